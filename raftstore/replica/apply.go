@@ -51,7 +51,7 @@ func (r *replica) flushApply(ack applyAck) {
 	}
 	ack.state = cloneState(r.state)
 	r.applyInFlight++
-	r.c.applyAcks = append(r.c.applyAcks, ack)
+	r.c.nextApplyAcks = append(r.c.nextApplyAcks, ack)
 }
 
 // ErrNewer is reported by Effects.Fatal and Load when a range has an entry or state that only a newer release can

@@ -36,7 +36,8 @@ type Config struct {
 	// answered with QueueFull. Default 32 MiB and 8,192.
 	QueueBytesMax int
 	QueueCountMax int
-	// StoreQueueBytesMax bounds the bytes of unapplied proposals over all ranges of the core. Default 64 MiB.
+	// StoreQueueBytesMax bounds the bytes of unapplied proposals over all ranges of the core. Each core of a store has
+	// this limit separately. Default 64 MiB.
 	StoreQueueBytesMax int
 	// CacheBytesMax bounds the log entries of all ranges of the core that stay in memory: see logCache. A larger cache
 	// saves reads from disk for followers that are behind. Default 8 MiB.

@@ -67,12 +67,10 @@ type Core struct {
 
 	// logAcks maps the token of each LogStep in flight to the replicas' parts of that step. Done deletes the token.
 	logAcks map[uint64][]logAck
-	// applyAcks lists the replicas' parts of the ApplyStep that is being filled. Ready moves them to
-	// applyAcksByToken.
-	applyAcks []applyAck
-	// applyAcksByToken maps the token of each ApplyStep in flight to the replicas' parts of that step. Done deletes the
-	// token.
-	applyAcksByToken map[uint64][]applyAck
+	// nextApplyAcks lists the replicas' parts of the ApplyStep that is being filled. Ready moves them to applyAcks.
+	nextApplyAcks []applyAck
+	// applyAcks maps the token of each ApplyStep in flight to the replicas' parts of that step. Done deletes the token.
+	applyAcks map[uint64][]applyAck
 
 	// queueBytes is the sum of replica.queueBytes. replica.admit keeps it at or below Config.StoreQueueBytesMax, except
 	// for changes of descriptors, which are always admitted.
@@ -119,17 +117,17 @@ type splitAck struct {
 // NewCore returns a core without replicas. Load adds the replicas that the engine holds.
 func NewCore(cfg Config) *Core {
 	return &Core{
-		cfg:              cfg,
-		replicas:         map[proto.RangeID]*replica{},
-		leaving:          map[proto.RangeID]bool{},
-		frozen:           map[proto.RangeID]bool{},
-		early:            map[proto.RangeID][]*internalpb.RaftMessage{},
-		logAcks:          map[uint64][]logAck{},
-		applyAcksByToken: map[uint64][]applyAck{},
-		cache:            logCache{max: cfg.CacheBytesMax},
-		lowDisks:         map[proto.StoreID]bool{},
-		changed:          map[proto.RangeID]bool{},
-		support:          &support.View{Starting: true},
+		cfg:       cfg,
+		replicas:  map[proto.RangeID]*replica{},
+		leaving:   map[proto.RangeID]bool{},
+		frozen:    map[proto.RangeID]bool{},
+		early:     map[proto.RangeID][]*internalpb.RaftMessage{},
+		logAcks:   map[uint64][]logAck{},
+		applyAcks: map[uint64][]applyAck{},
+		cache:     logCache{max: cfg.CacheBytesMax},
+		lowDisks:  map[proto.StoreID]bool{},
+		changed:   map[proto.RangeID]bool{},
+		support:   &support.View{Starting: true},
 	}
 }
 
@@ -269,9 +267,9 @@ func (c *Core) markDirty(r *replica) {
 // Done reports that a step of Effects.Log or Effects.Apply is in the engine, and durable if it had Sync set.
 func (c *Core) Done(token uint64) {
 	c.guard(func() {
-		logged, applied := c.logAcks[token], c.applyAcksByToken[token]
+		logged, applied := c.logAcks[token], c.applyAcks[token]
 		delete(c.logAcks, token)
-		delete(c.applyAcksByToken, token)
+		delete(c.applyAcks, token)
 		for _, a := range logged {
 			c.finishLogWrite(a)
 		}
@@ -366,18 +364,17 @@ func (c *Core) Ready() *Effects {
 			}
 		}
 		c.pendingPrepares = slices.DeleteFunc(c.pendingPrepares, c.tryAnswerPrepare)
-		if c.eff.Apply.Batch.SizeBytes() > 0 || len(c.applyAcks) > 0 { // an empty step gets no token
+		if c.eff.Apply.Batch.SizeBytes() > 0 || len(c.nextApplyAcks) > 0 { // an empty step gets no token
 			c.token++
 			c.eff.Apply.Token = c.token
-			c.applyAcksByToken[c.token], c.applyAcks = c.applyAcks, nil
+			c.applyAcks[c.token], c.nextApplyAcks = c.nextApplyAcks, nil
 		}
 	})
 	if c.fatal != nil {
-		eff := &Effects{Fatal: c.fatal}
-		if c.fatal == errStopped {
-			eff.Fatal = nil
+		eff := &Effects{}
+		if c.fatal != errStopped { // report the error only once
+			eff.Fatal, c.fatal = c.fatal, errStopped
 		}
-		c.fatal = errStopped
 		c.eff = Effects{}
 		return eff
 	}

@@ -84,7 +84,7 @@ func (r *replica) maybeDestroy() {
 	}
 	r.applyInFlight++
 	r.c.leaving[r.id] = true
-	r.c.applyAcks = append(r.c.applyAcks, applyAck{r: r, removed: true})
+	r.c.nextApplyAcks = append(r.c.nextApplyAcks, applyAck{r: r, removed: true})
 	r.c.queueBytes -= r.queueBytes
 	r.queueBytes = 0
 	r.c.drop(r)

@@ -55,8 +55,8 @@ type replica struct {
 	// ticks counts the ticks since load. It does not advance while the replica sleeps.
 	ticks int
 	// leaderlessTicks counts the ticks since the replica led the range or heard from a leader of its term. endPromise
-	// sets it to one tick less than the election timeout, so that the turns to campaign begin at the next tick. See
-	// Status.LeaderlessTicks.
+	// sets it to one tick less than the election timeout, so that the followers begin to campaign at the next tick
+	// (hasTurnToCampaign). See Status.LeaderlessTicks.
 	leaderlessTicks int
 	// resting is true on a leader that has declared the range idle with a Rest message, and on a follower that has
 	// accepted that message (handleRest). It is cleared when the leader next sends a raft message, or when the follower
@@ -80,9 +80,9 @@ type replica struct {
 	// writtenTerm and writtenVote are the term and vote of the last hard state that writeLog put into a LogStep; 0
 	// after load.
 	writtenTerm, writtenVote uint64
-	// unsynced is true if a term, a vote, an entry or the state that Core.load read is not yet covered by a LogStep
-	// with Sync. When raft next attaches responses to a log write, writeLog sets Sync on that step and clears unsynced.
-	// A new commit index alone does not set unsynced, and so causes no sync.
+	// unsynced is true while a term, vote or entry is written, but no LogStep has asked for a sync yet. It starts as
+	// true, because a split writes the new range's state without a sync. When raft next attaches responses to a log
+	// write, writeLog sets Sync on that step and clears unsynced. A new commit index alone causes no sync.
 	unsynced bool
 	// logWrites lists the parts that this replica has in LogSteps in flight, oldest first. beginLogWrite appends,
 	// Core.finishLogWrite removes.
@@ -214,7 +214,9 @@ func snapshotOf(s *internalpb.RangeState) *raftpb.Snapshot {
 
 // step passes a message from another replica to raft. rm is the decoded raft message inside the envelope m.
 func (r *replica) step(m *internalpb.RaftMessage, rm *raftpb.Message) {
-	r.resting = r.resting && r.leads()
+	if !r.leads() {
+		r.resting = false
+	}
 	r.c.markDirty(r)
 	switch rm.GetType() {
 	case raftpb.MsgVote, raftpb.MsgPreVote:
@@ -269,7 +271,8 @@ func (r *replica) ready() {
 				r.append(m)
 			case m.GetTo() == raft.LocalApplyThread:
 				r.applyQueue = append(r.applyQueue, applyItem{m.GetEntries(), m.GetResponses()})
-			case m.GetType() != raftpb.MsgApp || !r.delayCommit(m):
+			case m.GetType() == raftpb.MsgApp && r.delayCommit(m): // not sent now
+			default:
 				r.send(m)
 			}
 		}
@@ -310,11 +313,13 @@ func (r *replica) noteLeadership() {
 func (r *replica) send(m *raftpb.Message) {
 	if r.leads() {
 		r.resting, r.idleTicks = false, 0
-		r.heartbeatDue = r.heartbeatDue && m.GetType() != raftpb.MsgHeartbeat
+		if m.GetType() == raftpb.MsgHeartbeat {
+			r.heartbeatDue = false
+		}
 	}
 	// A leader that is cut off serves no request, so it must not keep its followers from electing another leader.
 	// A MsgSnap is exempt, because raft waits for a report of its outcome.
-	if r.cutOff && m.GetType() != raftpb.MsgSnap || r.withholdMessage(m) {
+	if (r.cutOff && m.GetType() != raftpb.MsgSnap) || r.withholdMessage(m) {
 		return
 	}
 	if out := r.envelope(m); out != nil {
@@ -404,10 +409,11 @@ func (r *replica) writeLog(m *raftpb.Message) {
 		return
 	}
 	local := r.routeResponses(m, step)
-	r.unsynced = r.unsynced || len(m.GetEntries()) > 0 ||
-		m.Term != nil && (m.GetTerm() != r.writtenTerm || m.GetVote() != r.writtenVote)
-	if m.Term != nil {
-		r.writtenTerm, r.writtenVote = m.GetTerm(), m.GetVote()
+	if len(m.GetEntries()) > 0 {
+		r.unsynced = true
+	}
+	if m.Term != nil && (m.GetTerm() != r.writtenTerm || m.GetVote() != r.writtenVote) {
+		r.writtenTerm, r.writtenVote, r.unsynced = m.GetTerm(), m.GetVote(), true
 	}
 	if len(m.GetResponses()) > 0 && r.unsynced {
 		step.Sync, r.unsynced = true, false

@@ -24,6 +24,7 @@ type logWrite struct {
 }
 
 // beginLogWrite records a log write that was put into a LogStep. Log writes end in the order in which they began.
+// install is true if the write installs a range snapshot. Such a write may take long, and never counts as overdue.
 func (r *replica) beginLogWrite(entries []*raftpb.Entry, install bool) {
 	w := logWrite{bytes: entriesBytes(entries)}
 	if n := len(entries); n > 0 && !install {

@@ -92,9 +92,16 @@ func (c *Core) ReserveSnapshot(snapshot uint64, m *internalpb.RaftMessage, s *in
 // reserve accepts a range snapshot and returns "", or returns the reason for refusing it.
 func (c *Core) reserve(snapshot uint64, m *internalpb.RaftMessage, s *internalpb.RangeState) (refusal string) {
 	id := proto.RangeID(m.RangeId)
-	if proto.StoreID(m.ToStore) != c.cfg.Store || c.leaving[id] || c.frozen[id] || s.GetDesc() == nil {
-		fault.Sometimes("snapshot-while-split", c.frozen[id])
-		return "the replica is being removed or split, or is not on this store"
+	switch {
+	case c.frozen[id]:
+		fault.Reached("snapshot-while-split")
+		return "a split on this store is about to create the replica"
+	case c.leaving[id]:
+		return "the replica is being removed"
+	case proto.StoreID(m.ToStore) != c.cfg.Store:
+		return "the range snapshot is addressed to another store"
+	case s.GetDesc() == nil:
+		return "the range snapshot has no descriptor"
 	}
 	if err := checkVersion(s); err != nil {
 		return err.Error()
@@ -147,13 +154,13 @@ func (c *Core) reserve(snapshot uint64, m *internalpb.RaftMessage, s *internalpb
 // leader decides to send a snapshot. The leader does not probe again, and without this answer it would keep offering
 // snapshots even after the split has supplied the data.
 func (r *replica) reportCommitIndex(m *internalpb.RaftMessage) {
-	offer := &raftpb.Message{}
-	if err := gproto.Unmarshal(m.Message, offer); err != nil {
+	msgSnap := &raftpb.Message{}
+	if err := gproto.Unmarshal(m.Message, msgSnap); err != nil {
 		return
 	}
 	r.senderStores[m.FromReplica] = m.FromStore
 	if err := r.node.Step(&raftpb.Message{
-		Type: raftpb.MsgApp.Enum(), From: offer.From, To: offer.To, Term: offer.Term,
+		Type: raftpb.MsgApp.Enum(), From: msgSnap.From, To: msgSnap.To, Term: msgSnap.Term,
 	}); err != nil {
 		r.c.cfg.Logger.Debugf("range %d: snapshot: %v", r.id, err)
 	}
