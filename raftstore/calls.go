@@ -154,7 +154,8 @@ func (s *Calls) Dispatch(e *replica.Effects, to Outlets) {
 }
 
 // OnLeader registers f to be called when a replica on this store learns of a new leader. f receives the range's
-// descriptor and the leader's store, and must not block.
+// descriptor and the leader's store, and must not block. It is not called if the replica's descriptor does not list the
+// leader at that time, for example because the replica is uninitialised.
 func (s *Calls) OnLeader(f func(d *internalpb.Descriptor, leader proto.StoreID)) {
 	s.onLeader.Store(&f)
 }
@@ -237,9 +238,9 @@ type waiter[T any] struct {
 // goroutine, with a new call id that the answer must carry. call can fail with ErrStopped, with the context's error, or
 // with *rpcerr.ThrottledError if the core's queue is full.
 func (w *waiters[T]) call(
-	ctx context.Context, s *Calls, id proto.RangeID, start func(c *replica.Core, call uint64),
+	ctx context.Context, s *Calls, rangeID proto.RangeID, start func(*replica.Core, uint64),
 ) (answer T, err error) {
-	call, pending := s.lastID.Add(1), &waiter[T]{done: make(chan struct{})}
+	callID, pending := s.lastID.Add(1), &waiter[T]{done: make(chan struct{})}
 	w.mu.Lock()
 	if w.stopped {
 		w.mu.Unlock()
@@ -248,14 +249,14 @@ func (w *waiters[T]) call(
 	if w.m == nil {
 		w.m = map[uint64]*waiter[T]{}
 	}
-	w.m[call] = pending
+	w.m[callID] = pending
 	w.mu.Unlock()
-	if !s.cfg.Offer(id, func(c *replica.Core) { start(c, call) }) {
-		w.remove(call)
+	if !s.cfg.Offer(rangeID, func(c *replica.Core) { start(c, callID) }) {
+		w.remove(callID)
 		return answer, rpcerr.Throttled("the store is busy", retryAfter)
 	}
 	if err := s.cfg.Wait.Await(ctx, pending.done); err != nil {
-		w.remove(call)
+		w.remove(callID)
 		return answer, err
 	}
 	if !pending.answered {
@@ -264,17 +265,17 @@ func (w *waiters[T]) call(
 	return pending.value, nil
 }
 
-func (w *waiters[T]) remove(id uint64) {
+func (w *waiters[T]) remove(callID uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	delete(w.m, id)
+	delete(w.m, callID)
 }
 
-func (w *waiters[T]) answer(id uint64, v T) {
+func (w *waiters[T]) answer(callID uint64, v T) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if pending := w.m[id]; pending != nil {
-		delete(w.m, id)
+	if pending := w.m[callID]; pending != nil {
+		delete(w.m, callID)
 		pending.value, pending.answered = v, true
 		close(pending.done)
 	}

@@ -65,7 +65,7 @@ type Config struct {
 	DiskInterval time.Duration
 	// SplitBytes is the size above which a range is split in the middle. 0: ranges are never split. Default 128 MiB.
 	SplitBytes uint64
-	// SplitInterval is the pause after a failed split. Default 1 s.
+	// SplitInterval is the minimum time between a failed split and the next attempt. Default 1 s.
 	SplitInterval time.Duration
 	// SendSlots and ReceiveSlots bound the range snapshots that are sent and received at the same time. Default 2 and 4.
 	SendSlots, ReceiveSlots int

@@ -198,7 +198,7 @@ func (s *Calls) Report(
 			}
 		}
 	}
-	for core := range s.cfg.Workers { // the range id n belongs to core n, so this visits every core
+	for core := range s.cfg.Workers { // the range ids 0 to Workers-1 select each core once
 		if err := s.runOnCore(ctx, proto.RangeID(core), describe); err != nil {
 			return nil, fmt.Errorf("describe the ranges of store %d: %w", s.cfg.Store, err)
 		}

@@ -26,8 +26,8 @@ func DiskReserve(totalBytes uint64) uint64 {
 }
 
 // fits reports whether a range snapshot of the given size would leave at least half of the reserve free. A snapshot may
-// use the other half because it is then urgent: a leader sends a snapshot to a store that is low on space only if the
-// range needs that store for a quorum.
+// use the other half, because a leader sends a snapshot to a store that is low on space only if the range needs that
+// store for a quorum.
 func (s Space) fits(bytes uint64) bool {
 	return s.TotalBytes == 0 || s.FreeBytes >= s.ReserveBytes/2+bytes
 }

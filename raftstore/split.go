@@ -90,23 +90,23 @@ func (s *Calls) Split(ctx context.Context, id proto.RangeID,
 		return nil, nil, err
 	}
 	d := status.Descriptor
-	point, err := s.splitPoint(ctx, d, key)
+	split, err := s.planSplit(ctx, d, key)
 	if err != nil {
 		return nil, nil, fmt.Errorf("split range %d: %w", id, err)
 	}
-	if point.Right, err = s.cfg.AllocateRange(ctx); err != nil {
+	if split.Right, err = s.cfg.AllocateRange(ctx); err != nil {
 		return nil, nil, fmt.Errorf("split range %d: %w", id, err)
 	}
-	point.Epoch = d.Epoch
-	point.Campaigner = s.campaigner(ctx, d, point.Right)
+	split.Epoch = d.Epoch
+	split.Campaigner = s.campaigner(ctx, d, split.Right)
 	ctx, cancel := s.cfg.Wait.WithTimeout(ctx, changeTimeout)
 	defer cancel()
-	o, err := s.propose(ctx, id, func(c *replica.Core, proposal uint64) { c.ProposeSplit(id, proposal, *point) })
+	o, err := s.propose(ctx, id, func(c *replica.Core, proposal uint64) { c.ProposeSplit(id, proposal, *split) })
 	if err != nil {
 		return nil, nil, fmt.Errorf("split range %d: %w", id, err)
 	}
 	s.cfg.OnSplit()
-	s.cfg.Logger.Info("range split", slog.Uint64("range", uint64(id)), slog.Uint64("right", uint64(point.Right)))
+	s.cfg.Logger.Info("range split", slog.Uint64("range", uint64(id)), slog.Uint64("right", uint64(split.Right)))
 	return o.Descriptors[0], o.Descriptors[1], nil
 }
 
@@ -134,9 +134,9 @@ func (s *Calls) campaigner(ctx context.Context, d *internalpb.Descriptor, right 
 	return proto.ReplicaID(voters[uint64(right)%uint64(len(voters))])
 }
 
-// splitPoint finds the split key and the size of the left-hand side. It reads the left-hand side from one view, so
+// planSplit finds the split key and the size of the left-hand side. It reads the left-hand side from one view, so
 // the size is exact for that view.
-func (s *Calls) splitPoint(ctx context.Context, d *internalpb.Descriptor, key []byte) (*replica.Split, error) {
+func (s *Calls) planSplit(ctx context.Context, d *internalpb.Descriptor, key []byte) (*replica.Split, error) {
 	view := s.NewView()
 	defer func() { _ = view.Close() }() // any read error has already been reported
 	total := uint64(0)

@@ -49,11 +49,13 @@ func Open(cfg Config) (*Store, error) {
 		sends: make(chan sendJob, sendQueueMax), stopped: make(chan struct{}),
 		budget: budget{max: cfg.UnsyncedBytesMax},
 	}
-	s.logs = &queue{newInbox[replica.Job](), "write the log", func(steps int) {
-		s.metrics.logWrites.Inc()
-		s.metrics.logSteps.Add(float64(steps))
-	}}
-	s.applies = &queue{newInbox[replica.Job](), "apply", func(int) { s.metrics.applyWrites.Inc() }}
+	s.logs = &queue{inbox: newInbox[replica.Job](), purpose: "write the log",
+		onWrite: func(steps int) {
+			s.metrics.logWrites.Inc()
+			s.metrics.logSteps.Add(float64(steps))
+		}}
+	s.applies = &queue{inbox: newInbox[replica.Job](), purpose: "apply",
+		onWrite: func(int) { s.metrics.applyWrites.Inc() }}
 	s.Calls = NewCalls(CallsConfig{
 		Support: support.Config{
 			Store: cfg.Store, Boot: rand.Uint64(), Promise: int64(cfg.promiseDuration())},

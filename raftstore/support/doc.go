@@ -10,9 +10,9 @@
 //  1. Store A needs the support of store B (Table.Request). From then on, Table.Advance returns heartbeats for B, at
 //     least four in each period of length Config.Promise.
 //  2. B answers the first heartbeat without a promise, because B does not know yet whether its answers reach A.
-//  3. A's next heartbeat says that A gets answers. B begins an epoch, which is one uninterrupted
-//     period of support, and names the epoch in its answer. Whenever another heartbeat arrives, B renews its promise:
-//     the epoch then lasts for Config.Promise from that moment.
+//  3. A's next heartbeat says that A gets answers. B begins an epoch, which is one uninterrupted period of support, and
+//     names the epoch in its answer. Whenever another heartbeat arrives, B renews its promise: the epoch then lasts for
+//     Config.Promise from that moment.
 //  4. B withdraws its support when the promise runs out, or when a heartbeat says that A gets no answers. So a network
 //     cut in either direction ends the epoch.
 //

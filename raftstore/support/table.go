@@ -66,8 +66,8 @@ type peer struct {
 
 // New returns the table of a process that has started at the given time.
 func New(cfg Config, now int64) *Table {
-	// Epochs count up from a random number, so a restarted store does not reuse one (I2). The number
-	// is halved so that the counter cannot overflow to 0, which means no support.
+	// Epochs count up from a random number, so a restarted store does not reuse one (I2). The number is halved so that
+	// the counter cannot overflow to 0, which means no support.
 	return &Table{cfg: cfg, epoch: Epoch(cfg.Boot >> 1), now: now}
 }
 

@@ -14,9 +14,8 @@ type Pair struct {
 	Received Epoch
 	// Requested is true if this store sends heartbeats to the other.
 	Requested bool
-	// Silent becomes true when the other store has not answered this store's heartbeats for
-	// Config.Promise. It becomes false again when the other store answers a heartbeat that was sent after Silent became
-	// true.
+	// Silent becomes true when the other store has not answered this store's heartbeats for Config.Promise. It becomes
+	// false again when the other store answers a heartbeat that was sent after Silent became true.
 	Silent bool
 }
 
@@ -24,8 +23,7 @@ type Pair struct {
 type View struct {
 	// Starting is true while other stores may rely on promises of an earlier process of this store (I5).
 	Starting bool
-	// Pairs has an entry for each store that this store has asked for support or has received a
-	// support message from.
+	// Pairs has an entry for each store that this store has asked for support or has received a support message from.
 	Pairs map[proto.StoreID]Pair
 
 	validUntil map[proto.StoreID]int64 // the time up to which this store may rely on Pair.Received
