@@ -85,7 +85,5 @@ func (r *replica) maybeDestroy() {
 	r.applyInFlight++
 	r.c.leaving[r.id] = true
 	r.c.nextApplyAcks = append(r.c.nextApplyAcks, applyAck{r: r, removed: true})
-	r.c.queueBytes -= r.queueBytes
-	r.queueBytes = 0
 	r.c.drop(r)
 }

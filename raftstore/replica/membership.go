@@ -127,13 +127,7 @@ func enterJoint(
 		p.Role = internalpb.ReplicaRole_VOTER_OUTGOING
 		addChange(cc, raftpb.ConfChangeAddLearnerNode, id)
 	}
-	voters := 0
-	for _, p := range after.Replicas {
-		if p.Role == internalpb.ReplicaRole_VOTER || p.Role == internalpb.ReplicaRole_VOTER_INCOMING {
-			voters++
-		}
-	}
-	if len(cc.Changes) == 0 || voters == 0 {
+	if len(cc.Changes) == 0 || Voters(after) == 0 {
 		return fmt.Errorf("a joint step must change something and keep at least one voter")
 	}
 	return nil

@@ -451,9 +451,6 @@ func (c *Core) logStep() *LogStep {
 
 // deliver passes the responses of finished log writes or applies to the raft node.
 func (r *replica) deliver(responses []*raftpb.Message) {
-	if r.dropped {
-		return
-	}
 	for _, m := range responses {
 		if err := r.node.Step(m); err != nil && err != raft.ErrStepPeerNotFound {
 			r.c.cfg.Logger.Debugf("range %d: storage response: %v", r.id, err)

@@ -25,10 +25,6 @@ func (r *replica) maybeTruncate() {
 	first, applied := r.log.truncated.Index+1, r.stored.AppliedIndex
 	minMatch := applied
 	for _, p := range r.progress() {
-		if p.InSnapshot { // the replica will need the entries that follow its range snapshot
-			minMatch = min(minMatch, max(p.Match, first-1))
-			continue
-		}
 		minMatch = min(minMatch, p.Match)
 	}
 	to := minMatch
