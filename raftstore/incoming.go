@@ -112,18 +112,18 @@ func (s *Store) ReceiveSnapshot(stream snapshotStream) error {
 	if h.GetMessage() == nil || h.GetState().GetDesc() == nil {
 		return errors.New("receive a range snapshot: no header")
 	}
-	if !s.Space().fits(h.ApproximateBytes) {
+	refuse := func(reason string) error {
 		return stream.Send(&internalpb.SnapshotResponse{
-			Reason:       "the receiver has too little free disk space",
-			RetryAfterMs: snapshotRetryAfterMs})
+			Reason: reason, RetryAfterMs: snapshotRetryAfterMs})
+	}
+	if !s.Space().fits(h.ApproximateBytes) {
+		return refuse("the receiver has too little free disk space")
 	}
 	select {
 	case s.incoming.slots <- struct{}{}:
 		defer func() { <-s.incoming.slots }()
 	default:
-		return stream.Send(&internalpb.SnapshotResponse{
-			Reason:       "the receiver is busy with other range snapshots",
-			RetryAfterMs: snapshotRetryAfterMs})
+		return refuse("the receiver is busy with other range snapshots")
 	}
 	dl := s.incoming.add()
 	defer s.incoming.forget(dl)
@@ -133,8 +133,7 @@ func (s *Store) ReceiveSnapshot(stream snapshotStream) error {
 	select {
 	case r := <-dl.answer:
 		if !r.Accepted {
-			return stream.Send(&internalpb.SnapshotResponse{
-				Reason: r.Reason, RetryAfterMs: snapshotRetryAfterMs})
+			return refuse(r.Reason)
 		}
 	case <-s.stopped:
 		return ErrStopped
@@ -147,8 +146,7 @@ func (s *Store) ReceiveSnapshot(stream snapshotStream) error {
 		w.post(func(c *replica.Core) { c.SnapshotAborted(id, dl.id) })
 		return fmt.Errorf("receive a snapshot of range %d: %w", id, err)
 	}
-	message := h.Message
-	w.post(func(c *replica.Core) { c.SnapshotReceived(dl.id, message) })
+	w.post(func(c *replica.Core) { c.SnapshotReceived(dl.id, h.Message) })
 	select { // the core now owns the tables, so wait for it even if the stream ends
 	case err := <-dl.done:
 		if err != nil {
