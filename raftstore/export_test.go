@@ -27,4 +27,6 @@ func (s *Store) Block(id proto.RangeID, release <-chan struct{}) {
 func (s *Store) Withdrawals() uint64 { return s.liveness.withdrawals.Load() }
 
 // Install exports install.
-func (s *Store) Install(ctx context.Context, in *replica.Install) error { return s.install(ctx, in) }
+func (s *Store) Install(ctx context.Context, in *replica.Install) error {
+	return s.install(ctx, in)
+}

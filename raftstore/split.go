@@ -101,12 +101,15 @@ func (s *Calls) Split(ctx context.Context, id proto.RangeID,
 	split.Campaigner = s.campaigner(ctx, d, split.Right)
 	ctx, cancel := s.cfg.Wait.WithTimeout(ctx, changeTimeout)
 	defer cancel()
-	o, err := s.propose(ctx, id, func(c *replica.Core, proposal uint64) { c.ProposeSplit(id, proposal, *split) })
+	o, err := s.propose(ctx, id, func(c *replica.Core, proposal uint64) {
+		c.ProposeSplit(id, proposal, *split)
+	})
 	if err != nil {
 		return nil, nil, fmt.Errorf("split range %d: %w", id, err)
 	}
 	s.cfg.OnSplit()
-	s.cfg.Logger.Info("range split", slog.Uint64("range", uint64(id)), slog.Uint64("right", uint64(split.Right)))
+	s.cfg.Logger.Info("range split", slog.Uint64("range", uint64(id)),
+		slog.Uint64("right", uint64(split.Right)))
 	return o.Descriptors[0], o.Descriptors[1], nil
 }
 
@@ -136,7 +139,9 @@ func (s *Calls) campaigner(ctx context.Context, d *internalpb.Descriptor, right 
 
 // planSplit finds the split key and the size of the left-hand side. It reads the left-hand side from one view, so
 // the size is exact for that view.
-func (s *Calls) planSplit(ctx context.Context, d *internalpb.Descriptor, key []byte) (*replica.Split, error) {
+func (s *Calls) planSplit(
+	ctx context.Context, d *internalpb.Descriptor, key []byte,
+) (*replica.Split, error) {
 	view := s.NewView()
 	defer func() { _ = view.Close() }() // any read error has already been reported
 	total := uint64(0)

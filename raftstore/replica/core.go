@@ -364,7 +364,8 @@ func (c *Core) Ready() *Effects {
 			}
 		}
 		c.pendingPrepares = slices.DeleteFunc(c.pendingPrepares, c.tryAnswerPrepare)
-		if c.eff.Apply.Batch.SizeBytes() > 0 || len(c.nextApplyAcks) > 0 { // an empty step gets no token
+		// An empty step gets no token.
+		if c.eff.Apply.Batch.SizeBytes() > 0 || len(c.nextApplyAcks) > 0 {
 			c.token++
 			c.eff.Apply.Token = c.token
 			c.applyAcks[c.token], c.nextApplyAcks = c.nextApplyAcks, nil
