@@ -73,7 +73,7 @@ func (p *nodeLocator) find() (nodeConfig, identity.Dir, error) {
 		}
 	}
 	if p.data != "" {
-		cfg.Data, cfg.Identity = p.data, ""
+		cfg.Data = p.data
 	}
 	if p.identity != "" {
 		cfg.Identity = p.identity

@@ -27,3 +27,11 @@ func TestCorrectClockSaysWhatItDid(t *testing.T) {
 		}
 	}
 }
+
+// vipkv start --config FILE --data DIR uses the identity directory that the file names.
+func TestDataFlagKeepsConfiguredIdentity(t *testing.T) {
+	locator := nodeLocator{config: writeFile(t, "node.yaml", "data: a\nidentity: id\n"), data: "b"}
+	if _, dir, err := locator.find(); err != nil || dir != "id" {
+		t.Errorf("the identity directory is %q, %v", dir, err)
+	}
+}
