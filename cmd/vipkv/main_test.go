@@ -368,3 +368,9 @@ func TestSlowestCaller(t *testing.T) {
 		t.Errorf("got %v", got)
 	}
 }
+
+func TestMistypedFirstWordGetsASuggestion(t *testing.T) {
+	if _, _, errs := vipkv(t, "", "stauts"); !strings.Contains(errs, "did you mean vipkv status?") {
+		t.Error(errs)
+	}
+}

@@ -106,6 +106,7 @@ func runGroup(c *cobra.Command, args []string) error {
 		return c.Help()
 	}
 	hint := c.CommandPath() + " --help lists the commands"
+	c.SuggestionsMinimumDistance = 2
 	if s := c.SuggestionsFor(args[0]); len(s) > 0 {
 		hint = "did you mean " + c.CommandPath() + " " + s[0] + "?"
 	}
@@ -115,7 +116,6 @@ func runGroup(c *cobra.Command, args []string) error {
 // newGroup makes a command that only has subcommands.
 func newGroup(use, short string, sub ...*cobra.Command) *cobra.Command {
 	c := &cobra.Command{Use: use, Short: short, Args: cobra.ArbitraryArgs, RunE: runGroup}
-	c.SuggestionsMinimumDistance = 2
 	c.AddCommand(sub...)
 	return c
 }
