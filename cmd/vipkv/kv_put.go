@@ -13,7 +13,7 @@ func newPut(a *app, enc *codec) *cobra.Command {
 	var o client.PutOptions
 	c := &cobra.Command{
 		Use: "put KEY VALUE|-", Short: "Set the value of a key (-: read it from standard input)",
-		Args: argsBetween(2, 2),
+		Args: argsBetween(2, 2), PreRunE: refuseVersionZero,
 		RunE: func(c *cobra.Command, args []string) error {
 			key, err := enc.decode("key", args[0])
 			if err != nil {
@@ -40,6 +40,15 @@ func newPut(a *app, enc *codec) *cobra.Command {
 	c.Flags().BoolVar(&o.IfAbsent, "if-absent", false, "write only if the key does not exist")
 	c.Flags().Uint64Var(&o.IfVersion, "if-version", 0, "write only if the key has this version")
 	return c
+}
+
+// refuseVersionZero refuses --if-version 0, which would make the write unconditional.
+func refuseVersionZero(c *cobra.Command, _ []string) error {
+	if f := c.Flag("if-version"); f.Changed && f.Value.String() == "0" {
+		return usagef("to write a key only if it does not exist, use vipkv kv put --if-absent",
+			"--if-version must be positive")
+	}
+	return nil
 }
 
 func (a *app) printWritten(w client.Written) error {

@@ -374,3 +374,14 @@ func TestMistypedFirstWordGetsASuggestion(t *testing.T) {
 		t.Error(errs)
 	}
 }
+
+func TestIfVersionZeroDoesNotWriteUnconditionally(t *testing.T) {
+	cluster := clienttest.Start(t, 1)
+	base := []string{"-e", cluster.Endpoints()[0], "--credential", cluster.Tenant("t")}
+	for _, command := range []string{"kv put k v", "kv del k", "stream replace s 1 v"} {
+		args := slices.Concat(base, strings.Fields(command+" --if-version 0"))
+		if code, out, errs := vipkv(t, "", args...); code != exitUsage {
+			t.Errorf("%s: exit %d: %s%s", command, code, out, errs)
+		}
+	}
+}

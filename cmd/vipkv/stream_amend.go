@@ -16,6 +16,7 @@ func newReplace(a *app) *cobra.Command {
 		Long: "Replaces the body of a record, which keeps its number. Without BODY, the new body is\n" +
 			"read from standard input. With --if-version, the body is replaced only if the record\n" +
 			"still has that version (\"stream read --json\" shows it).",
+		PreRunE: refuseVersionZero,
 		RunE: func(c *cobra.Command, args []string) error {
 			seq, err := seqArgument(args[1])
 			if err != nil {
