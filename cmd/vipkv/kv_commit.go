@@ -138,6 +138,9 @@ func parseCommit(b []byte) (client.Transaction, error) {
 			continue
 		}
 		m := client.Mutation{Key: key, Delete: x.Delete, TTL: time.Duration(x.TTLMillis) * time.Millisecond}
+		if m.TTL.Milliseconds() != x.TTLMillis { // the multiplication has overflowed
+			return t, fmt.Errorf(`mutation %d: "ttl_ms" is out of range`, i)
+		}
 		if x.Delete != (x.Value == nil) {
 			return t, fmt.Errorf(`mutation %d: needs either "value" or "delete": true`, i)
 		}

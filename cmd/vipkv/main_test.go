@@ -385,3 +385,12 @@ func TestIfVersionZeroDoesNotWriteUnconditionally(t *testing.T) {
 		}
 	}
 }
+
+func TestHugeTTLDoesNotWrapAround(t *testing.T) {
+	for _, ms := range []int64{1<<58 + 1, -1<<58 + 1} {
+		tx, err := parseCommit(fmt.Appendf(nil, `{"mutations":[{"key":"k","value":"v","ttl_ms":%d}]}`, ms))
+		if err == nil {
+			t.Errorf("ttl_ms %d became %v", ms, tx.Mutations[0].TTL)
+		}
+	}
+}
