@@ -394,3 +394,12 @@ func TestHugeTTLDoesNotWrapAround(t *testing.T) {
 		}
 	}
 }
+
+func TestSecondDashAppendsNoEmptyRecord(t *testing.T) {
+	cluster := clienttest.Start(t, 1)
+	code, out, errs := vipkv(t, "body", "-e", cluster.Endpoints()[0], "--credential", cluster.Tenant("t"),
+		"stream", "append", "s", "-", "-")
+	if code != exitUsage {
+		t.Errorf("exit %d: %s%s", code, out, errs)
+	}
+}

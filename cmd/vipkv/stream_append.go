@@ -3,6 +3,7 @@ package main
 import (
 	"encoding/hex"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -31,6 +32,9 @@ func newAppend(a *app) *cobra.Command {
 			}
 			records := make([]client.Record, len(bodies))
 			for i, b := range bodies {
+				if b == "-" && slices.Contains(bodies[:i], "-") {
+					return usagef("", "only one BODY can be read from standard input")
+				}
 				body, err := codec{}.value(a, b, valueBytesMax)
 				if err != nil {
 					return err
