@@ -30,10 +30,10 @@ func measureRate(ctx context.Context, op benchOp, rate float64, d time.Duration)
 	}
 	start := time.Now()
 	var running sync.WaitGroup
-	for i := 0; ctx.Err() == nil; i++ {
+	for i := 0; float64(i)/rate < d.Seconds(); i++ {
 		offset := time.Duration(float64(i) / rate * float64(time.Second))
 		due := start.Add(offset)
-		if offset >= d || sleepUntil(ctx, due) != nil {
+		if sleepUntil(ctx, due) != nil {
 			break
 		}
 		running.Go(func() {

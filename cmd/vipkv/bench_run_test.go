@@ -1,7 +1,10 @@
 package main
 
 import (
+	"context"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/klauspost/compress/zstd"
 )
@@ -16,5 +19,20 @@ func TestLargeBenchValuesDoNotCompress(t *testing.T) {
 		if n := len(encoder.EncodeAll(newUntimedCaller().value(size), nil)); n < size {
 			t.Errorf("a value of %d bytes was compressed to %d", size, n)
 		}
+	}
+}
+
+func TestTinyRateDoesNotFloodTheCluster(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	var calls atomic.Int64
+	op := func(context.Context, *benchCaller) error {
+		if calls.Add(1) > 1 {
+			cancel()
+		}
+		return nil
+	}
+	if _, err := measureRate(ctx, op, 1e-12, time.Second); err != nil {
+		t.Errorf("%v after %d operations", err, calls.Load())
 	}
 }
