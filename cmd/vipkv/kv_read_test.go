@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -21,5 +22,21 @@ func TestReadFlags(t *testing.T) {
 	plain, stale := gets[0].Request.(*vipkvpb.GetRequest), gets[1].Request.(*vipkvpb.GetRequest)
 	if plain.Follower != nil || stale.Follower.GetMaxStalenessMs() != 2000 || scan.At != 9 || scan.Follower.GetMinAt() != 7 {
 		t.Errorf("sent %v, %v and %v", plain, stale, scan)
+	}
+}
+
+func TestScanDoesNotEndWithALoneHeading(t *testing.T) {
+	cluster := clienttest.Start(t, 1)
+	base := []string{"-e", cluster.Endpoints()[0], "--credential", cluster.Tenant("t")}
+	put := slices.Concat(base, []string{"txn"})
+	for i := range 1000 {
+		put = append(put, fmt.Sprintf("put k%d v", i))
+	}
+	if code, _, errs := vipkv(t, "", put...); code != exitOK {
+		t.Fatal(errs)
+	}
+	_, out, errs := vipkv(t, "", append(base, "kv", "scan", "--limit", "1000")...)
+	if n := strings.Count(out, "\n"); n != 1001 {
+		t.Errorf("%d lines for 1000 keys; %s", n, errs)
 	}
 }

@@ -42,13 +42,13 @@ func newScan(a *app, enc *codec) *cobra.Command {
 					defer a.noteMore("keys")
 					break
 				}
-				rows = append(rows, []string{quote(item.Key), strconv.FormatUint(item.Version, 10), quote(item.Value)})
 				if len(rows) > 1000 { // print 1000 rows at a time, to bound memory
 					if err := a.table(rows); err != nil {
 						return err
 					}
 					rows = rows[:1]
 				}
+				rows = append(rows, []string{quote(item.Key), strconv.FormatUint(item.Version, 10), quote(item.Value)})
 			}
 			return a.table(rows)
 		},
