@@ -112,6 +112,9 @@ func readMessages(r io.Reader, f func(importMessage) error) error {
 			continue
 		}
 		m, err := parseMessage(scanner.Bytes())
+		if err != nil && scanner.Err() != nil { // the read error has cut the line short
+			return fmt.Errorf("read line %d: %w", line, scanner.Err())
+		}
 		if err != nil {
 			return failf(exitOther, "nothing after this line was imported; repair it and import again",
 				"line %d: %w", line, err)
@@ -125,7 +128,7 @@ func readMessages(r io.Reader, f func(importMessage) error) error {
 		return failf(exitOther, "", "line %d: longer than %s", line+1, size(importLineBytesMax))
 	}
 	if scanner.Err() != nil {
-		return fmt.Errorf("line %d: %w", line+1, scanner.Err())
+		return fmt.Errorf("read line %d: %w", line+1, scanner.Err())
 	}
 	return nil
 }

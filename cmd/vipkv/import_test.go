@@ -377,3 +377,15 @@ func TestNullCredentialsFile(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+func TestTruncatedGzipIsNotReportedAsABadLine(t *testing.T) {
+	var file bytes.Buffer
+	z := gzip.NewWriter(&file)
+	if _, err := z.Write([]byte(sample(1) + `{"tenant":`)); err != nil || z.Flush() != nil {
+		t.Fatal("cannot compress")
+	}
+	err := readMessages(&file, func(importMessage) error { return nil })
+	if _, hint := explain(err); err == nil || hint != "" || !strings.Contains(err.Error(), "read line 2") {
+		t.Errorf("%v; hint %q", err, hint)
+	}
+}
