@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/vipkv/vipkv/kv/identity"
+	"github.com/vipkv/vipkv/proto/wait"
 )
 
 func newCluster(a *app) *cobra.Command {
@@ -27,7 +29,7 @@ the admin credential. To choose that file, start the node with --admin-credentia
 
 func newClusterInit(a *app) *cobra.Command {
 	var locator nodeLocator
-	var wait time.Duration
+	var timeout time.Duration
 	c := &cobra.Command{
 		Use: "init --data DIR", Short: "Create a cluster with the node on this machine",
 		Long: clusterInitHelp, Args: argsBetween(0, 0),
@@ -36,7 +38,7 @@ func newClusterInit(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := a.instructNode(c.Context(), dir, identity.Instruction{Init: true}, wait); err != nil {
+			if err := a.instructNode(c.Context(), dir, identity.Instruction{Init: true}, timeout); err != nil {
 				return err
 			}
 			credential := cfg.AdminCredentialOut
@@ -48,7 +50,7 @@ func newClusterInit(a *app) *cobra.Command {
 		},
 	}
 	locator.register(c)
-	c.Flags().DurationVar(&wait, "wait", 30*time.Second, "maximum time to wait for the node")
+	c.Flags().DurationVar(&timeout, "wait", 30*time.Second, "maximum time to wait for the node")
 	return c
 }
 
@@ -106,8 +108,6 @@ func (a *app) instructNode(
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	t := time.NewTicker(100 * time.Millisecond)
-	defer t.Stop()
 	for {
 		pending, err := dir.Instruction()
 		if err != nil {
@@ -116,9 +116,11 @@ func (a *app) instructNode(
 		if !pending.IsSet() {
 			return nil
 		}
-		select {
-		case <-t.C:
-		case <-ctx.Done():
+		err = wait.Real{}.Sleep(ctx, 100*time.Millisecond)
+		if errors.Is(err, context.Canceled) {
+			return fmt.Errorf("interrupted; the request remains pending in %s", dir)
+		}
+		if err != nil {
 			return failf(exitUnavailable, "start the node; if it runs, see its log and /readyz",
 				"the node has not answered within %v; the request remains pending in %s", timeout, dir)
 		}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"strings"
 	"testing"
 
@@ -33,5 +34,15 @@ func TestDataFlagKeepsConfiguredIdentity(t *testing.T) {
 	locator := nodeLocator{config: writeFile(t, "node.yaml", "data: a\nidentity: id\n"), data: "b"}
 	if _, dir, err := locator.find(); err != nil || dir != "id" {
 		t.Errorf("the identity directory is %q, %v", dir, err)
+	}
+}
+
+func TestInterruptedInitReportsNoTimeout(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	var out bytes.Buffer
+	run(ctx, &app{out: &out, err: &out}, []string{"cluster", "init", "--data", t.TempDir() + "/node"})
+	if !strings.Contains(out.String(), "interrupted; the request remains pending") {
+		t.Error(out.String())
 	}
 }
