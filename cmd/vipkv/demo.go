@@ -159,15 +159,10 @@ func (d *demo) run(ctx context.Context) error {
 
 // bringUp starts the nodes, waits until the cluster is healthy, creates the tenant, and prints the addresses.
 func (d *demo) bringUp(ctx context.Context, start func(node int)) error {
-	start(1)
-	nextToStart := 2
-	if _, err := os.Stat(d.dir.adminCredential()); err == nil {
-		// An earlier run has created the cluster. Start all nodes now, because the cluster may not answer until a majority
-		// is running.
-		for node := 2; node <= len(d.plan.Nodes); node++ {
-			start(node)
-		}
-		nextToStart = len(d.plan.Nodes) + 1
+	// Start all members at once, because the cluster may not answer until a majority is running.
+	members := d.plan.lastMember(d.dir)
+	for node := 1; node <= members; node++ {
+		start(node)
 	}
 	readyBy := time.Now().Add(demoReadyTimeout)
 	admin, err := d.awaitAdminCredential(ctx, readyBy)
@@ -180,7 +175,7 @@ func (d *demo) bringUp(ctx context.Context, start func(node int)) error {
 		return err
 	}
 	defer cl.Close()
-	for node := nextToStart; node <= len(d.plan.Nodes); node++ {
+	for node := members + 1; node <= len(d.plan.Nodes); node++ {
 		// The nodes join one after the other, so that the demo's node n gets node id n.
 		if err := d.wait(ctx, cl, readyBy, func(s *vipkvpb.StatusResponse) string {
 			return notLiveReason(s, node-1)

@@ -110,6 +110,17 @@ func (p demoPlan) invite(dir demoDir, joiner int) error {
 	return node.Invite(dir.keyfile(), dir.identity(1), dir.identity(joiner), join)
 }
 
+// lastMember returns the highest number of a node that joined the cluster in an earlier run, or 1 if there is none. A
+// node whose membership cannot be read counts as a member: starting it will report the error.
+func (p demoPlan) lastMember(dir demoDir) int {
+	for n := len(p.Nodes); n > 1; n-- {
+		if member, err := dir.identity(n).Member(); member != nil || err != nil {
+			return n
+		}
+	}
+	return 1
+}
+
 func (p demoPlan) endpoints() (client, http []string) {
 	for _, n := range p.Nodes {
 		client, http = append(client, n.Listen), append(http, n.ListenHTTP)

@@ -220,3 +220,21 @@ func TestDemo(t *testing.T) {
 		t.Errorf("got %+v", e)
 	}
 }
+
+// Nodes get their ids in the order in which they join. The demo's node n must get id n.
+func TestNodesAddedToADemoDoNotJoinAtOnce(t *testing.T) {
+	a := &app{env: func(string) string { return "" }}
+	d := &demo{a: a, dir: demoDir(t.TempDir())}
+	if err := d.prepare(3); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(d.dir.adminCredential(), []byte("of an earlier run"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	started := 0
+	if err := d.bringUp(ctx, func(int) { started++ }); err == nil || started != 1 {
+		t.Errorf("started %d nodes before node 1 was live; %v", started, err)
+	}
+}
