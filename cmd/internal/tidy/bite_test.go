@@ -154,3 +154,11 @@ func TestDocumentsBite(t *testing.T) {
 		t.Errorf("got %s, want %q", got, want)
 	}
 }
+
+func TestBrokenLinkWithAnchorIsFound(t *testing.T) {
+	tree := newTree()
+	tree.add("README.md", []byte("[a](a.md#x) [b](README.md#y) [c](#z) [d](https://e.f/g#h)\n"))
+	if got := brokenLinks(tree); len(got) != 1 || !strings.Contains(got[0].What, "a.md,") {
+		t.Errorf("got %q", got)
+	}
+}

@@ -59,10 +59,10 @@ func duplicateADRNumbers(t *Tree) []Offence {
 	return out
 }
 
-// brokenLinks reports the relative links in Markdown files whose target does not exist.
+// brokenLinks reports the relative links in Markdown files whose target does not exist. It does not check anchors.
 func brokenLinks(t *Tree) []Offence {
 	var out []Offence
-	link := regexp.MustCompile(`\]\(([^)#:]+)\)`)
+	link := regexp.MustCompile(`\]\(([^)#:]+)(#[^)]*)?\)`)
 	for name, text := range t.texts {
 		if path.Ext(name) != ".md" {
 			continue
