@@ -63,6 +63,6 @@ func (a *app) runAuthorityCall(ctx context.Context, call authorityCall) error {
 	if state.OldFingerprint == "" {
 		return a.printf("authority %s\n", state.Fingerprint)
 	}
-	return a.printf("authority %s\nold authority %s, credentials for it: %d\n",
+	return a.printf("authority %s\nold authority %s, its credentials that are not revoked: %d\n",
 		state.Fingerprint, state.OldFingerprint, state.OldCredentials)
 }

@@ -43,9 +43,9 @@ func (d demoDir) keyfile() string         { return filepath.Join(string(d), "key
 func (d demoDir) credentials() string     { return filepath.Join(string(d), "credentials.json") }
 func (d demoDir) adminCredential() string { return filepath.Join(string(d), "admin.credential") }
 func (d demoDir) authority() string       { return filepath.Join(string(d), "ca.crt") }
-func (d demoDir) data(node int) string    { return filepath.Join(string(d), fmt.Sprintf("node%d", node)) }
-func (d demoDir) log(node int) string {
-	return filepath.Join(string(d), fmt.Sprintf("node%d.log", node))
+func (d demoDir) data(id int) string      { return filepath.Join(string(d), fmt.Sprintf("node%d", id)) }
+func (d demoDir) log(id int) string {
+	return filepath.Join(string(d), fmt.Sprintf("node%d.log", id))
 }
 
 // planDemo returns the plan for n nodes: the old plan, with more nodes added if needed. If n is 0, an existing demo
@@ -73,17 +73,17 @@ func planDemo(n int, old demoPlan, allocate func(n int) ([]string, error)) (demo
 	return p, nil
 }
 
-func (d demoDir) identity(node int) identity.Dir { return identity.DirFor(d.data(node)) }
+func (d demoDir) identity(id int) identity.Dir { return identity.DirFor(d.data(id)) }
 
 // startArgs returns the arguments of one node. Nodes are numbered from 1, and node 1 creates the cluster. The
 // parameter set holds the values of --set.
-func (p demoPlan) startArgs(dir demoDir, node int, set []string) []string {
-	n := p.Nodes[node-1]
+func (p demoPlan) startArgs(dir demoDir, id int, set []string) []string {
+	n := p.Nodes[id-1]
 	args := []string{
-		"start", "--data", dir.data(node), "--keyfile", dir.keyfile(),
+		"start", "--data", dir.data(id), "--keyfile", dir.keyfile(),
 		"--listen", n.Listen, "--listen-peer", n.ListenPeer, "--listen-http", n.ListenHTTP,
 	}
-	if node == 1 {
+	if id == 1 {
 		args = append(args, "--init", "--admin-credential-out", dir.adminCredential())
 	}
 	isCache := func(s string) bool { return strings.HasPrefix(s, "cache-bytes=") }

@@ -17,8 +17,8 @@ func configureBufferPool() {
 		256, 2<<10, 4<<10, 8<<10, 16<<10, 32<<10, 64<<10, 128<<10, 256<<10, 512<<10, 1<<20))
 }
 
-// heapGrowthBytesMin is the growth that gcPercent allows between two collections if there is little memory to scan. The
-// exception is a heap that is itself smaller than this: no heap may grow to more than twice its live size.
+// heapGrowthBytesMin is how much the heap may grow between two collections if there is little memory to scan. A heap
+// with a smaller live size may only double.
 const heapGrowthBytesMin = 48 << 20
 
 // tuneGC adjusts Go's garbage collector now and after each collection.

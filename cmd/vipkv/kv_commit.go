@@ -117,11 +117,11 @@ func parseCommit(b []byte) (client.Transaction, error) {
 	}
 	for i, x := range file.Conditions {
 		key, err := decodeJSONBytes(x.Key, x.KeyEncoding)
-		if err == nil && x.Version == nil {
-			err = fmt.Errorf("no version")
-		}
 		if err != nil {
-			return t, fmt.Errorf("condition %d: %w", i, err)
+			return t, fmt.Errorf("condition %d: key: %w", i, err)
+		}
+		if x.Version == nil {
+			return t, fmt.Errorf("condition %d: no version", i)
 		}
 		t.Conditions = append(t.Conditions, client.Condition{Key: key, Version: *x.Version})
 	}

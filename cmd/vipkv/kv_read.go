@@ -39,7 +39,8 @@ func (r *readFlags) get(c *cobra.Command, cl *client.Client, key []byte) (client
 func (r *readFlags) scan(
 	c *cobra.Command, cl *client.Client, o client.ScanOptions,
 ) iter.Seq2[client.Item, error] {
-	if o.At = r.at; !fromFollower(c) {
+	o.At = r.at
+	if !fromFollower(c) {
 		return cl.Scan(c.Context(), o)
 	}
 	return cl.Followers(r.FollowerOptions).Scan(c.Context(), o)

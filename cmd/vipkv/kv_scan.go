@@ -28,7 +28,7 @@ func newScan(a *app, enc *codec) *cobra.Command {
 			defer cl.Close()
 			shown, limit := 0, o.Limit
 			if !c.Flags().Changed("limit") {
-				o.Limit++ // to see whether more keys follow
+				o.Limit++ // one more key shows whether the default limit hides keys
 			}
 			if a.json {
 				return a.scanJSON(read.scan(c, cl, o), limit)

@@ -138,11 +138,11 @@ func (a *app) awaitDrain(
 // drainProgress describes the progress of a node's drain, in words that follow "node N". done is true if the node can
 // be stopped.
 func drainProgress(n *vipkvpb.Node) (text string, done bool) {
-	silent := time.Duration(n.LastHeartbeatMsAgo) * time.Millisecond
+	sinceHeartbeat := time.Duration(n.LastHeartbeatMsAgo) * time.Millisecond
 	down := n.State == vipkvpb.NodeState_NODE_STATE_UNREACHABLE ||
 		n.State == vipkvpb.NodeState_NODE_STATE_LOST
 	switch {
-	case down && silent > stoppedAfter:
+	case down && sinceHeartbeat > stoppedAfter:
 		return "is " + proto.Word(n.State) + " and drained", true
 	case n.State != vipkvpb.NodeState_NODE_STATE_LIVE:
 		return "has not reported to the placement driver yet", false

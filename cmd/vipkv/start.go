@@ -153,9 +153,9 @@ func strictYAML(b []byte, v any) error {
 	return nil
 }
 
-// overrideConfig copies the values given on the command line from flags to cfg. The function given reports whether the
-// flag with a name was on the command line.
-func overrideConfig(cfg, flags *nodeConfig, given func(string) bool) {
+// overrideConfig copies the values given on the command line from flags to cfg. isSet reports whether the named flag
+// was on the command line.
+func overrideConfig(cfg, flags *nodeConfig, isSet func(string) bool) {
 	for name, dstSrc := range map[string][2]*string{
 		"data": {&cfg.Data, &flags.Data}, "keyfile": {&cfg.Keyfile, &flags.Keyfile},
 		"identity": {&cfg.Identity, &flags.Identity}, "join-token": {&cfg.JoinToken, &flags.JoinToken},
@@ -166,23 +166,23 @@ func overrideConfig(cfg, flags *nodeConfig, given func(string) bool) {
 		"admin-credential-out": {&cfg.AdminCredentialOut, &flags.AdminCredentialOut},
 		"log-level":            {&cfg.LogLevel, &flags.LogLevel},
 	} {
-		if given(name) {
+		if isSet(name) {
 			*dstSrc[0] = *dstSrc[1]
 		}
 	}
-	if given("join") {
+	if isSet("join") {
 		cfg.Join = flags.Join
 	}
-	if given("init") {
+	if isSet("init") {
 		cfg.Init = flags.Init
 	}
-	if given("locality") {
+	if isSet("locality") {
 		cfg.Locality = flags.Locality
 	}
-	if given("names") {
+	if isSet("names") {
 		cfg.Names = flags.Names
 	}
-	if given("plaintext") {
+	if isSet("plaintext") {
 		cfg.Plaintext = flags.Plaintext
 	}
 	if cfg.Set == nil {

@@ -22,7 +22,10 @@ func newReplace(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			body, err := codec{}.value(a, append(args, "-")[2], valueBytesMax) // BODY defaults to "-"
+			if len(args) == 2 {
+				args = append(args, "-")
+			}
+			body, err := codec{}.value(a, args[2], valueBytesMax)
 			if err != nil {
 				return err
 			}
@@ -47,7 +50,7 @@ func newReplace(a *app) *cobra.Command {
 		},
 	}
 	c.Flags().Uint64Var(&version, "if-version", 0,
-		"replace only if the record has this version (default: any)")
+		"replace only if the record has this version (default: its current version)")
 	return c
 }
 

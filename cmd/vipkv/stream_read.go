@@ -19,7 +19,7 @@ func newRead(a *app) *cobra.Command {
 				return usagef("", "--last cannot be combined with --after, --before or --reverse")
 			}
 			if last < 0 || limit < 0 || (f.Changed("last") && last == 0) {
-				return usagef("", "--last and --limit must be positive")
+				return usagef("", "--last must be positive, and --limit must not be negative")
 			}
 			cl, err := a.open(c.Context())
 			if err != nil {

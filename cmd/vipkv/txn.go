@@ -41,7 +41,7 @@ This example appends a message only if its sender is a member of the room:
 const (
 	txnStepsMax       = 100_000
 	txnScriptBytesMax = 20 << 20 // bytes of all steps
-	txnItemsMax       = 10_000   // limit on the items that get and scan steps print
+	txnItemsMax       = 10_000   // a scan fails if the steps have read more items in total
 )
 
 // txnStep is one step of a transaction, as described in txnHelp.
