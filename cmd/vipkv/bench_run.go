@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -98,6 +99,17 @@ func measure(ctx context.Context, op benchOp, callers int, d time.Duration) (ben
 	return r, err
 }
 
+// slowestCallerRatio computes each caller's time per successful operation, and returns the maximum divided by the
+// median. It includes the warm-up, because a starved caller may start its only operation during the warm-up.
+func slowestCallerRatio(all []*benchCaller) float64 {
+	timePerOp := make([]float64, len(all))
+	for i, c := range all {
+		timePerOp[i] = float64(max(1, c.busy)) / float64(max(1, c.succeeded()))
+	}
+	slices.Sort(timePerOp)
+	return timePerOp[len(timePerOp)-1] / timePerOp[(len(timePerOp)-1)/2]
+}
+
 // summarize adds up the results of all callers, accumulating them in all[0]. The parameter seconds is the duration of
 // the measurement without the warm-up.
 func summarize(all []*benchCaller, seconds float64) (benchResult, error) {
@@ -143,8 +155,6 @@ func (c *benchCaller) recordFailure(err error) {
 // loop repeats op until the deadline. It records the latency of each successful operation that begins after the
 // warm-up.
 func (c *benchCaller) loop(ctx context.Context, op benchOp, warmUpEnd, deadline time.Time) {
-	failures := 0
-	succeeded := false
 	for ctx.Err() == nil {
 		begin := time.Now()
 		if !begin.Before(deadline) {
@@ -154,22 +164,19 @@ func (c *benchCaller) loop(ctx context.Context, op benchOp, warmUpEnd, deadline 
 		c.begun++
 		end := time.Now()
 		c.busy += end.Sub(begin)
-		switch {
-		case err != nil:
+		if err != nil {
 			c.recordFailure(err)
-			failures++
-			if !succeeded && failures >= benchFailuresMax {
+			if c.succeeded() == 0 && c.begun >= benchFailuresMax {
 				return
 			}
-		default:
-			succeeded = true
-			if !begin.Before(warmUpEnd) {
-				// This fails only for a latency above one hour, and the client times out long before.
-				_ = c.latency.RecordValue(max(1, end.Sub(begin).Microseconds()))
-			}
+		} else if !begin.Before(warmUpEnd) {
+			// This fails only for a latency above one hour, and the client times out long before.
+			_ = c.latency.RecordValue(max(1, end.Sub(begin).Microseconds()))
 		}
 	}
 }
+
+func (c *benchCaller) succeeded() int64 { return c.begun - c.refused - c.errors }
 
 // benchLoad writes all keys that benchGet reads, in batches.
 func benchLoad(ctx context.Context, cl *client.Client, o benchOptions) error {

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/vipkv/vipkv/kv/client"
 )
@@ -51,15 +50,4 @@ func benchChange(
 		return err
 	})
 	return err
-}
-
-// slowestCallerRatio computes each caller's time per successful operation, and returns the maximum divided by the
-// median. It includes the warm-up, because a starved caller may start its only operation during the warm-up.
-func slowestCallerRatio(all []*benchCaller) float64 {
-	timePerOp := make([]float64, len(all))
-	for i, c := range all {
-		timePerOp[i] = float64(max(1, c.busy)) / float64(max(1, c.begun-c.refused-c.errors))
-	}
-	slices.Sort(timePerOp)
-	return timePerOp[len(timePerOp)-1] / timePerOp[(len(timePerOp)-1)/2]
 }
