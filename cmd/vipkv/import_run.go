@@ -164,9 +164,9 @@ func (w *importWorker) process(ctx context.Context, job importJob) error {
 		w.streams[id] = s
 	}
 	w.heldBytes += job.memoryBytes()
-	before := s.appended + s.duplicates
+	before := s.done()
 	err := s.add(ctx, job.importMessage)
-	w.im.progress.Add(s.appended + s.duplicates - before)
+	w.im.progress.Add(s.done() - before)
 	if len(s.pending) > 0 {
 		w.unflushed[s] = true
 	} else {
@@ -182,9 +182,9 @@ func (w *importWorker) process(ctx context.Context, job importJob) error {
 // flush appends all pending messages and releases their memory.
 func (w *importWorker) flush(ctx context.Context) error {
 	for s := range w.unflushed {
-		before := s.appended + s.duplicates
+		before := s.done()
 		err := s.flush(ctx)
-		w.im.progress.Add(s.appended + s.duplicates - before)
+		w.im.progress.Add(s.done() - before)
 		if err != nil {
 			return err
 		}

@@ -42,6 +42,9 @@ type importStream struct {
 	duplicates uint64 // messages that the stream already had
 }
 
+// done returns the number of messages that are known to be in the stream.
+func (s *importStream) done() uint64 { return s.appended + s.duplicates }
+
 // add processes the next message of the file. It appends the pending messages when a batch is full.
 func (s *importStream) add(ctx context.Context, m importMessage) error {
 	if !s.headRead {
@@ -110,7 +113,8 @@ func (s *importStream) flush(ctx context.Context) error {
 			if want := s.lastSeq + uint64(len(records)); reply.LastSeq != want {
 				return s.mismatch(want, fmt.Sprintf("the append ended at %d", reply.LastSeq))
 			}
-			s.removePending(reply.LastSeq, true)
+			s.lastSeq = reply.LastSeq
+			s.removePending(uint64(len(records)), true)
 			return nil
 		case errors.As(err, &ambiguous) && ctx.Err() == nil:
 			outcomeUnknown = true
@@ -201,16 +205,14 @@ func (s *importStream) dropExisting(previousSeq uint64, appendedByUs bool) error
 			}
 		}
 	}
-	to := s.lastSeq
-	s.lastSeq = previousSeq
-	s.removePending(to, appendedByUs)
+	s.removePending(s.lastSeq-previousSeq, appendedByUs)
 	return nil
 }
 
-// removePending advances s.lastSeq to the given record number and removes the pending messages up to there. It counts
-// them as appended if appendedByUs is true, and as duplicates otherwise.
-func (s *importStream) removePending(to uint64, appendedByUs bool) {
-	n := min(to-s.lastSeq, uint64(len(s.pending)))
+// removePending removes the first n pending messages, or all if there are fewer. It counts them as appended if
+// appendedByUs is true, and as duplicates otherwise.
+func (s *importStream) removePending(n uint64, appendedByUs bool) {
+	n = min(n, uint64(len(s.pending)))
 	if appendedByUs {
 		s.appended += n
 	} else {
@@ -222,7 +224,6 @@ func (s *importStream) removePending(to uint64, appendedByUs bool) {
 	rest := copy(s.pending, s.pending[n:])
 	clear(s.pending[rest:])
 	s.pending = s.pending[:rest]
-	s.lastSeq = to
 }
 
 // finish appends the remaining messages. If the stream has more records than the conversation has messages, finish
