@@ -295,6 +295,6 @@ func (d *demo) waitToRetry(ctx context.Context, deadline time.Time, reason strin
 		return failf(exitUnavailable, "see the nodes' logs, such as "+d.dir.log(1), "the cluster is not ready after %v: %s",
 			demoReadyTimeout, reason)
 	}
-	d.showProgress(reason)
+	d.a.showProgress("waiting: " + reason)
 	return wait.Real{}.Sleep(ctx, demoPoll)
 }

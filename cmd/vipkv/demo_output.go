@@ -2,11 +2,8 @@ package main
 
 import (
 	"fmt"
-	"os"
 	"slices"
 	"strings"
-
-	"golang.org/x/term"
 )
 
 // demoReady is the line that --json prints when the cluster is ready. Arrays are in the order of the nodes.
@@ -28,7 +25,7 @@ func (d *demo) announce(r demoReady) error {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.clearProgress()
+	d.a.showProgress("")
 	d.mu.ready = true
 	r.PIDs = slices.Clone(d.mu.pids)
 	if d.a.json {
@@ -92,20 +89,6 @@ func (d *demo) handleEvent(e demoEvent) {
 
 // logf prints to standard error.
 func (d *demo) logf(format string, args ...any) {
-	d.clearProgress()
+	d.a.showProgress("")
 	fmt.Fprintf(d.a.err, "demo: "+format, args...)
-}
-
-// showProgress shows the reason why the demo is waiting, if standard error is a terminal.
-func (d *demo) showProgress(reason string) {
-	if f, ok := d.a.err.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
-		fmt.Fprintf(f, "\r\x1b[Kwaiting: %s", reason)
-	}
-}
-
-// clearProgress erases the line that showProgress has printed.
-func (d *demo) clearProgress() {
-	if f, ok := d.a.err.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
-		fmt.Fprint(f, "\r\x1b[K")
-	}
 }

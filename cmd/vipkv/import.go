@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/term"
 )
 
 const importHelp = `Imports messages from a file. Each conversation becomes a stream, with its
@@ -93,9 +92,8 @@ func importFailed(s importSummary, err error) error {
 
 // importWithProgress runs the import. If standard error is a terminal, it shows a progress bar.
 func (a *app) importWithProgress(ctx context.Context, im *importer, f *os.File) (importSummary, error) {
-	tty, ok := a.err.(*os.File)
 	info, err := f.Stat()
-	if !ok || !term.IsTerminal(int(tty.Fd())) || err != nil || info.Size() == 0 {
+	if err != nil || info.Size() == 0 {
 		return im.run(ctx, f)
 	}
 	counted := &countingReader{r: f}
@@ -109,9 +107,9 @@ func (a *app) importWithProgress(ctx context.Context, im *importer, f *os.File) 
 			select {
 			case <-t.C:
 				line := progressLine(counted.n.Load(), info.Size(), im.progress.Load(), time.Since(started))
-				fmt.Fprintf(tty, "\r\x1b[K%s", line)
+				a.showProgress(line)
 			case <-stop:
-				fmt.Fprint(tty, "\r\x1b[K")
+				a.showProgress("")
 				return
 			}
 		}

@@ -75,7 +75,7 @@ func newBarrierList(a *app) *cobra.Command {
 			for _, b := range list {
 				objects = append(objects, object{"owner": b.Owner, "at": b.At}.expires(b.Expires))
 				rows = append(rows, []string{
-					quote([]byte(b.Owner)), strconv.FormatUint(b.At, 10), b.Expires.UTC().Format(time.RFC3339)})
+					quote([]byte(b.Owner)), u64(b.At), b.Expires.UTC().Format(time.RFC3339)})
 			}
 			if a.json {
 				return a.printJSON(object{"safe_point": safe, "barriers": objects})

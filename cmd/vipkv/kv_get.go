@@ -27,8 +27,7 @@ func newGet(a *app, enc *codec) *cobra.Command {
 			}
 			switch {
 			case a.json:
-				return a.printJSON(object{"version": item.Version}.bytes("key", item.Key).
-					bytes("value", item.Value).expires(item.Expires))
+				return a.printJSON(itemJSON(item))
 			case raw:
 				_, err := a.out.Write(item.Value)
 				return err

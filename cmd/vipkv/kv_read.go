@@ -45,3 +45,8 @@ func (r *readFlags) scan(
 	}
 	return cl.Followers(r.FollowerOptions).Scan(c.Context(), o)
 }
+
+func itemJSON(item client.Item) object {
+	return object{"version": item.Version}.bytes("key", item.Key).bytes("value", item.Value).
+		expires(item.Expires)
+}

@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"encoding/json"
 	"iter"
-	"strconv"
 
 	"github.com/spf13/cobra"
 
@@ -48,7 +47,7 @@ func newScan(a *app, enc *codec) *cobra.Command {
 					}
 					rows = rows[:1]
 				}
-				rows = append(rows, []string{quote(item.Key), strconv.FormatUint(item.Version, 10), quote(item.Value)})
+				rows = append(rows, []string{quote(item.Key), u64(item.Version), quote(item.Value)})
 			}
 			return a.table(rows)
 		},
@@ -101,8 +100,7 @@ func (a *app) scanJSON(items iter.Seq2[client.Item, error], limit int) error {
 			defer a.noteMore("keys")
 			break
 		}
-		b, err := json.Marshal(object{"version": item.Version}.bytes("key", item.Key).
-			bytes("value", item.Value).expires(item.Expires))
+		b, err := json.Marshal(itemJSON(item))
 		if err != nil {
 			return err
 		}
