@@ -9,7 +9,8 @@
 // (ADR) in docs/adr. Never change a table just to make a build pass.
 //
 // ratchet.tsv lists the sizes that already exceeded their limit when the rule was introduced. These sizes may only
-// shrink, hence the name ratchet. When a size has shrunk, `go test ./cmd/internal/tidy -update` rewrites the file.
+// shrink, hence the name ratchet. When a size has shrunk, `go test ./cmd/internal/tidy -update` rewrites the file. The
+// flag also records sizes that have grown, so check its changes before you commit them.
 //
 // How to test it: `go test ./cmd/internal/tidy`.
 package tidy

@@ -108,9 +108,13 @@ func SameCores(t *Tree) []Offence {
 	testImports := map[string][]string{}
 	for _, s := range t.sources {
 		for _, i := range s.imports {
-			if folder, ok := moduleFolder(i.path); ok && strings.HasSuffix(s.path, "_test.go") {
+			folder, inModule := moduleFolder(i.path)
+			if !inModule {
+				continue
+			}
+			if strings.HasSuffix(s.path, "_test.go") {
 				testImports[s.folder] = append(testImports[s.folder], folder)
-			} else if ok {
+			} else {
 				imports[s.folder] = append(imports[s.folder], folder)
 			}
 		}

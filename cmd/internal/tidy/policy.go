@@ -68,6 +68,7 @@ func restrictions() []restrictedImport {
 		{module + "/chaos", []string{"chaos", "cmd/vipkv", "cmd/bench"}, "only cmd may import the test harness"},
 		{"github.com/spf13/cobra", []string{"cmd"}, "only cmd parses flags: packages take a Config"},
 		{"go.yaml.in/yaml", []string{"cmd"}, "only cmd reads the configuration file"},
+		// checkImport exempts test code from this row.
 		{"testing", []string{}, "only tests, and packages whose name ends in test, may import it"},
 	}
 }

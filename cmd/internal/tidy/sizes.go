@@ -14,7 +14,7 @@ import (
 type Size struct {
 	// Kind is the quantity that was measured:
 	//   - "file", "function": its number of lines
-	//   - "lines": the number of code lines in a folder that are wider than lineColumns
+	//   - "lines": the number of code lines in a folder that are wider than lineColumns; the limit is 0
 	//   - "columns": the width of a file's longest line
 	//   - "interface": its number of methods
 	//   - "exported": the number of exported names in a package
@@ -197,6 +197,8 @@ func (s Size) violation(ratchet map[string]int) string {
 	switch {
 	case s.Hard > 0 && s.Actual > s.Hard:
 		return fmt.Sprintf("%d, over the hard limit of %d: split it", s.Actual, s.Hard)
+	case !listed && s.Kind == "lines":
+		return fmt.Sprintf("%d are wider than %d columns", s.Actual, lineColumns)
 	case !listed:
 		return fmt.Sprintf("%d, the limit is %d", s.Actual, s.Limit)
 	case s.Actual > recorded:
