@@ -112,8 +112,13 @@ func isAssertion(call *ast.CallExpr) bool {
 	if c, ok := e.(*ast.CallExpr); ok && len(c.Args) > 0 {
 		e = c.Args[0]
 	}
+	return literalHasPrefix(e, "invariant")
+}
+
+// literalHasPrefix reports whether e is a string literal that begins with prefix.
+func literalHasPrefix(e ast.Expr, prefix string) bool {
 	lit, ok := e.(*ast.BasicLit)
-	return ok && strings.HasPrefix(strings.Trim(lit.Value, "\"`"), "invariant")
+	return ok && strings.HasPrefix(strings.Trim(lit.Value, "\"`"), prefix)
 }
 
 // State checks that there are no mutable package-level variables.
@@ -272,12 +277,5 @@ func usesSynctest(s *source) bool {
 
 // statesNeed reports whether a skip names the capability that the test needs.
 func statesNeed(call *ast.CallExpr) bool {
-	if len(call.Args) == 0 {
-		return false
-	}
-	lit, ok := call.Args[0].(*ast.BasicLit)
-	if !ok || lit.Kind != token.STRING {
-		return false
-	}
-	return strings.HasPrefix(strings.Trim(lit.Value, "\"`"), "needs ")
+	return len(call.Args) > 0 && literalHasPrefix(call.Args[0], "needs ")
 }

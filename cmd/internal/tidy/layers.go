@@ -41,7 +41,7 @@ func layerOf(folder string) *layer {
 func checkImport(s *source, target string) []string {
 	var out []string
 	for _, r := range restrictions() {
-		if target == r.target || strings.HasPrefix(target, r.target+"/") {
+		if within(target, r.target) {
 			if !withinAny(s.folder, r.only) && !(s.test && r.target == "testing") {
 				out = append(out, fmt.Sprintf("imports %s: %s", target, r.why))
 			}
