@@ -117,9 +117,10 @@ func (c *cluster) syncsOnQuorum(ctx context.Context) error {
 			return err
 		}
 	}
-	_, flushes := deviceWrites(dir)
+	_, flushesAfter := deviceWrites(dir)
+	flushes := flushesAfter - flushesBefore
 	after, err := c.sumMetric(ctx, c.syncMetric+"_count")
-	switch flushes -= flushesBefore; {
+	switch {
 	case err != nil:
 		return err
 	case after-before < 2*checkRounds:

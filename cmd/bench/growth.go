@@ -121,7 +121,8 @@ func (b *bench) killOne(ctx context.Context) error {
 // to defaultKeys, to the key at that position.
 //
 // A range can run only one split at a time. So split works in rounds: each round halves the ranges that the previous
-// round has produced, and these splits run concurrently.
+// round has produced, and these splits run concurrently. Range i, counted from 1, is cut off in the round whose stride
+// is the lowest set bit of i.
 func (b *bench) split(ctx context.Context, n int, key func(int) string) error {
 	admin, err := b.nodes.Admin(ctx)
 	if err != nil {
@@ -183,7 +184,8 @@ func (b *bench) saturate(ctx context.Context, dir string) error {
 		if err := errors.Join(measureErr, err); err != nil {
 			return err
 		}
-		if failed += int(f[failures]); stalls.Swap(0) > 0 {
+		failed += int(f[failures])
+		if stalls.Swap(0) > 0 {
 			excused = total - unexcused
 		}
 		unexcused = total - excused

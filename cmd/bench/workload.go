@@ -106,7 +106,8 @@ func transfer(ctx context.Context, c *caller) error {
 
 // appendOne appends one record. It avoids the streams that the workload "latest" reads.
 func appendOne(ctx context.Context, c *caller) error {
-	return c.store.(database).Append(ctx, streamName(streams+c.rand.IntN(defaultKeys)), c.value())
+	const appendStreams = 100_000
+	return c.store.(database).Append(ctx, streamName(streams+c.rand.IntN(appendStreams)), c.value())
 }
 
 func latest(ctx context.Context, c *caller) error {
