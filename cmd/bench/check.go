@@ -19,7 +19,6 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/chaos/observe"
-	"github.com/vipkv/vipkv/chaos/proc"
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
@@ -196,9 +195,9 @@ func (c *cluster) readsNewest(ctx context.Context) error {
 }
 
 // checkVIPKV runs the checks that apply to VIPKV only: values are encrypted on the disk, and each range has three
-// replicas. The parameter other is the system that VIPKV is compared with.
-func checkVIPKV(ctx context.Context, c, other *cluster, nodes *proc.Cluster) error {
-	ranges, err := nodes.Ranges(ctx)
+// replicas.
+func (b *bench) checkVIPKV(ctx context.Context) error {
+	ranges, err := b.nodes.Ranges(ctx)
 	if err != nil {
 		return err
 	}
@@ -207,19 +206,18 @@ func checkVIPKV(ctx context.Context, c, other *cluster, nodes *proc.Cluster) err
 			return fmt.Errorf("check VIPKV: range %d has %d replicas", r.Id, len(r.Replicas))
 		}
 	}
-	if err := checkEncryption(ctx, c, other); err != nil {
+	if err := b.checkEncryption(ctx); err != nil {
 		return fmt.Errorf("check VIPKV: %w", err)
 	}
-	return nodes.WaitHealthy(ctx, nodes.Len())
+	return b.nodes.WaitHealthy(ctx, b.nodes.Len())
 }
 
 // checkEncryption writes a value to both systems and searches their files for it. The value must not be in the files of
-// c, which is VIPKV. To show that the search works, the value must be in the files of the other system, which does not
-// encrypt.
-func checkEncryption(ctx context.Context, c, other *cluster) error {
+// VIPKV. To show that the search works, the value must be in the files of the baseline, which does not encrypt.
+func (b *bench) checkEncryption(ctx context.Context) error {
 	canary := make([]byte, 32)
 	_, _ = rand.Read(canary) // never fails
-	for _, s := range []*cluster{c, other} {
+	for _, s := range []*cluster{b.vipkv, b.baseline} {
 		if err := s.stores[0].Put(ctx, checkKey, canary); err != nil {
 			return err
 		}
@@ -227,9 +225,9 @@ func checkEncryption(ctx context.Context, c, other *cluster) error {
 		switch {
 		case err != nil:
 			return err
-		case s == c && where != "":
+		case s == b.vipkv && where != "":
 			return fmt.Errorf("a value is not encrypted in %s", where)
-		case s == other && where == "":
+		case s == b.baseline && where == "":
 			return fmt.Errorf("cannot check encryption: the test value was not found even in "+
 				"the unencrypted files of %s", s.name)
 		}

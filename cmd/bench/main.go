@@ -217,7 +217,7 @@ func (b *bench) check(ctx context.Context) error {
 		}
 		fmt.Println(s.name, "uses TLS and credentials, syncs on a quorum, and reads the newest value.")
 	}
-	if err := checkVIPKV(ctx, b.vipkv, b.baseline, b.nodes); err != nil {
+	if err := b.checkVIPKV(ctx); err != nil {
 		return err
 	}
 	fmt.Println("VIPKV encrypts values on the disk and has three replicas of each range.")

@@ -17,8 +17,8 @@ type usage struct {
 	machine time.Duration // processor time of the whole machine
 	// memory is the current resident memory of the measured system's nodes, in bytes, without mapped files.
 	memory int64
-	// The bytes written to the block device and the number of its flushes, by all processes.
-	written, flushes int64
+	// written is the number of bytes that all processes have written to the block device.
+	written int64
 }
 
 // since returns the usage between an earlier reading and u. The field memory keeps the value of u.
@@ -26,7 +26,7 @@ func (u usage) since(before usage) usage {
 	return usage{
 		servers: u.servers - before.servers, all: u.all - before.all,
 		client: u.client - before.client, machine: u.machine - before.machine,
-		memory: u.memory, written: u.written - before.written, flushes: u.flushes - before.flushes,
+		memory: u.memory, written: u.written - before.written,
 	}
 }
 
@@ -46,7 +46,7 @@ func (m meter) read() usage {
 	for _, pid := range m.all {
 		u.all += processorTime(pid)
 	}
-	u.written, u.flushes = deviceWrites(m.dir)
+	u.written, _ = deviceWrites(m.dir)
 	return u
 }
 
