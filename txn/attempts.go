@@ -55,7 +55,8 @@ func (l *lane) leave(w *write) (dropped bool) {
 		return false
 	}
 	fits := l.attempts.orphanedBytes == 0 || l.attempts.orphanedBytes+w.bytes <= groupBytesMax
-	if w.id != "" && fits || !w.state.CompareAndSwap(writeWaiting, writeDropped) {
+	keepForRetry := w.id != "" && fits
+	if keepForRetry || !w.state.CompareAndSwap(writeWaiting, writeDropped) {
 		l.attempts.orphanedBytes += w.bytes
 		return false
 	}
@@ -63,9 +64,9 @@ func (l *lane) leave(w *write) (dropped bool) {
 	return true
 }
 
-// answer delivers the outcomes of writes to their callers. err is non-nil if the whole group failed. The results of the
-// evaluation may then be based on stale state, so err replaces each result that reveals stored state (I4,
-// revealsState). The remaining results are kept, because they are errors that only make a node run the command again.
+// answer delivers the outcomes of writes to their callers. err is non-nil if their group failed, or if Latches.Enter
+// refused the write. The results of a failed group may be based on stale state, so err replaces each result that
+// reveals stored state (I4, revealsState). The other results are errors that only make a node run the command again.
 //
 // A retry that arrives after answer runs as a new write, and is recognised as a duplicate by the stored request id.
 func (l *lane) answer(err error, writes ...*write) {

@@ -97,7 +97,7 @@
 //	    retry of the request with "condition failed". The failed retry stores no request id, so the duplicate check would
 //	    not stop the original write. If that write could still run in a later term, it might succeed although the client
 //	    was told that it failed.
-//	I9. A cached version (newest.go) is used only in the term in which it was read. During that term every change to
+//	I9. A cached version (newest.go) is used only in the term in which it was read. During that term every write to
 //	    the key is proposed by this executor, which evicts the version first, so the cache is never stale. Cached
 //	    values remain encrypted.
 //	I10. A prewrite does not lock a key for which a read or an older request is waiting, so no command starves. When a
@@ -113,8 +113,8 @@
 //
 // Each group runs on its own goroutine, which exits once the group's outcome is known. A tenant has one more goroutine
 // while it has waves. Executor.Drain waits for all of them. No mutex is held while waiting. Executor.mu guards the map
-// of lanes, and Latches.mu guards one lane's latches and ready writes. Every other mutex guards only the data of the
-// type that declares it.
+// of lanes, and Latches.mu guards one lane's latches and ready writes. The other mutexes are described where they are
+// declared.
 //
 // To test: go test ./txn/... checks the latches against a model (latch_test.go), tests grouping (group_test.go), and
 // runs executors on an engine that loses proposals and responses (executor_test.go). txntest.RunEngine is the

@@ -186,18 +186,17 @@ func (e *Executor) Execute(ctx context.Context, cmd *mvcc.Command) (*mvcc.Respon
 	var locked *mvcc.LockedError
 	if errors.As(err, &locked) {
 		if c.NoWait {
-			// Recovery normally starts while a command waits for the intent. A refused prewrite is sent again and then
-			// waits. But a read with NoWait, or a command that met a lock-only intent, may never wait, so start
-			// recovery here.
+			// Recovery normally starts while a command waits for the intent. Start it here for a read and for a
+			// lock-only intent, because the next attempt may not wait either. In other cases, the next attempt waits.
 			if locked.LockOnly || c.Kind == mvcc.KindSnapshot {
 				e.cfg.Recover(ctx, c.Tenant, locked)
 			}
 			return &mvcc.Response{Message: &internalpb.Locked{}}, nil
 		}
-		resp, err = c.retry(ctx, locked)
+		resp, err = c.waitAndRetry(ctx, locked)
 	}
 	if c.Settles && err == nil {
-		e.locks.wakeNext(cmd, false) // wakePrewrites has already woken the prewrites
+		e.locks.wakeNext(cmd, exceptPrewrites) // wakePrewrites has already woken the prewrites
 	}
 	return resp, err
 }

@@ -7,10 +7,8 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// heartbeatKeepMillis is the interval between cleanups of heartbeats.deadlines. A cleanup must remove only expired
-// deadlines, but keepAlive has no clock. So it derives a cutoff from the newest heartbeat: that heartbeat's deadline
-// minus heartbeatKeepMillis. The cutoff lies in the past, because a deadline is always less than heartbeatKeepMillis in
-// the future.
+// heartbeatKeepMillis is the interval between cleanups of heartbeats.deadlines. It must be longer than the time by
+// which one heartbeat extends a transaction.
 const heartbeatKeepMillis = 10_000
 
 // heartbeats records how far transactions have extended their time limits. It covers the transactions whose primary key
@@ -27,6 +25,7 @@ type heartbeats struct {
 func (h *heartbeats) keepAlive(r *internalpb.KeepAliveRequest) *internalpb.KeepAliveResponse {
 	h.Lock()
 	defer h.Unlock()
+	// There is no clock here. But cutoff lies in the past, so all deadlines before it have expired.
 	if cutoff := r.UntilMs - heartbeatKeepMillis; cutoff > h.sweptAt {
 		maps.DeleteFunc(h.deadlines, func(_ uint64, until int64) bool { return until < cutoff })
 		h.sweptAt = r.UntilMs

@@ -117,7 +117,7 @@ func (l *lane) nextGroup() (g *group, joinWave bool) {
 	}
 	g = &group{}
 	add := func(w *write) bool {
-		if g.users > 0 && (g.users == groupWritesMax || g.bytes+w.bytes > groupBytesMax) {
+		if n := len(g.writes); n > 0 && (n == groupWritesMax || g.bytes+w.bytes > groupBytesMax) {
 			return false
 		}
 		g.writes, g.users, g.bytes = append(g.writes, w), g.users+1, g.bytes+w.bytes

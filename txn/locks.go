@@ -148,14 +148,21 @@ func (l *lockQueues) leaveLocked(w *waiter, keep int) {
 	w.keys = w.keys[:keep]
 }
 
-// wakeNext wakes the commands at the front of the queues for c's keys, where c is a command that removes intents. If
-// the parameter prewrites is true, wakeNext wakes only prewrites. Otherwise it wakes only the other kinds of commands.
-// It reports whether it has woken any.
-func (l *lockQueues) wakeNext(c *mvcc.Command, prewrites bool) (woken bool) {
+// waiterKind selects the commands that wakeNext wakes.
+type waiterKind bool
+
+const (
+	onlyPrewrites   waiterKind = true
+	exceptPrewrites waiterKind = false
+)
+
+// wakeNext wakes the commands of the given kind at the front of the queues for c's keys, and reports whether there were
+// any. c is a command that removes intents.
+func (l *lockQueues) wakeNext(c *mvcc.Command, kind waiterKind) (woken bool) {
 	l.Lock()
 	defer l.Unlock()
 	for _, s := range c.Spans {
-		if q := l.byKey[string(s.Start)]; len(q) > 0 && (q[0].txnStart != 0) == prewrites {
+		if q := l.byKey[string(s.Start)]; len(q) > 0 && waiterKind(q[0].txnStart != 0) == kind {
 			q.wakeFront()
 			woken = true
 		}
@@ -168,16 +175,16 @@ func (l *lockQueues) wakeNext(c *mvcc.Command, prewrites bool) (woken bool) {
 // the lane too. They queue for w's latches, and therefore join w's group. As a result, a single log entry passes a
 // contended key from one transaction to the next.
 func (c *command) wakePrewrites(ctx context.Context, w *write) {
-	if c.e.locks.wakeNext(c.Command, true) {
+	if c.e.locks.wakeNext(c.Command, onlyPrewrites) {
 		ctx, cancel := c.e.cfg.Wait.WithTimeout(ctx, prewriteJoinTime)
 		defer cancel()
 		_ = c.e.cfg.Wait.Await(ctx, w.done) // a woken prewrite normally starts the group meanwhile
 	}
 }
 
-// retry is called after the command has met an intent. It waits for the locked key and executes the command again,
-// until an attempt meets no intent. Whenever a wait for an intent times out, retry calls Config.Recover.
-func (c *command) retry(
+// waitAndRetry is called after the command has met an intent. It waits for the locked key and executes the command
+// again, until an attempt meets no intent. Whenever a wait for an intent times out, it calls Config.Recover.
+func (c *command) waitAndRetry(
 	ctx context.Context, locked *mvcc.LockedError,
 ) (_ *mvcc.Response, err error) {
 	w := newWaiter(c.Command)
@@ -190,7 +197,7 @@ func (c *command) retry(
 			}
 		}
 		if !c.push(ctx, w, locked) {
-			if err := c.await(ctx, w, locked); err != nil {
+			if err := c.awaitIntent(ctx, w, locked); err != nil {
 				return nil, err
 			}
 		}
@@ -219,8 +226,8 @@ func (c *command) push(ctx context.Context, w *waiter, locked *mvcc.LockedError)
 	return true
 }
 
-// await waits in the queue for a key until it is the command's turn, or until a timeout (see lockWaitMin).
-func (c *command) await(ctx context.Context, w *waiter, locked *mvcc.LockedError) error {
+// awaitIntent waits in the queue for a key until it is the command's turn, or until a timeout (see lockWaitMin).
+func (c *command) awaitIntent(ctx context.Context, w *waiter, locked *mvcc.LockedError) error {
 	fault.Reached("intent-waited-for")
 	timeout := lockWaitMax
 	if c.e.locks.enter(w, string(locked.Key)) {

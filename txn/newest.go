@@ -46,15 +46,15 @@ type newestShard struct {
 }
 
 type newestEntry struct {
-	version mvcc.Version
-	id      proto.RangeID // the range from which the version was read
-	term    uint64        // the range's term at that time
-	spans   uint64        // newestCache.spanChanges when the version was read
+	version     mvcc.Version
+	rangeID     proto.RangeID // the range from which the version was read
+	term        uint64        // the range's term at that time
+	spanChanges uint64        // newestCache.spanChanges when the version was read
 }
 
 // counterSnapshot is a snapshot of a key's counter in newestCache.changes and of newestCache.spanChanges. If two
 // snapshots are equal, no change of the key began or ended between them.
-type counterSnapshot struct{ key, spans uint64 }
+type counterSnapshot struct{ keyChanges, spanChanges uint64 }
 
 const (
 	changeBegins = 1<<32 + 1 // adds 1 to both halves of a counter
@@ -91,7 +91,7 @@ func (n *newestCache) find(c *command) mvcc.Version {
 	s.mu.Lock()
 	e := s.byKey[string(c.Newest)]
 	s.mu.Unlock()
-	if e.id != c.Range || e.term != c.state.Term || e.spans != n.spanChanges.Load() {
+	if e.rangeID != c.Range || e.term != c.state.Term || e.spanChanges != n.spanChanges.Load() {
 		n.misses.Add(1)
 		return mvcc.Version{}
 	}
@@ -106,7 +106,8 @@ func (n *newestCache) put(c *command, v mvcc.Version) {
 	s, _ := n.locate(c.Newest)
 	size := len(c.Newest) + len(v.Stored) + newestOverhead
 	// The lower 32 bits count the changes that were in progress when the Get began.
-	if uint32(c.cacheCounters.key) != 0 || uint32(c.cacheCounters.spans) != 0 || size > s.bytesMax/8 {
+	changing := uint32(c.cacheCounters.keyChanges) != 0 || uint32(c.cacheCounters.spanChanges) != 0
+	if changing || size > s.bytesMax/8 {
 		return
 	}
 	s.mu.Lock()
@@ -121,7 +122,7 @@ func (n *newestCache) put(c *command, v mvcc.Version) {
 		}
 		s.dropLocked(key)
 	}
-	s.byKey[string(c.Newest)] = newestEntry{v, c.Range, c.state.Term, c.cacheCounters.spans}
+	s.byKey[string(c.Newest)] = newestEntry{v, c.Range, c.state.Term, c.cacheCounters.spanChanges}
 	s.bytes += size
 }
 
