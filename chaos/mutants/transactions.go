@@ -121,7 +121,7 @@ func transactionMutants() []Mutant {
 			Killers: []string{finalRead},
 			Focus:   "bank crash-all",
 			Edits: []Edit{
-				{"txn/coordinator.Coordinator.recover", "until, err := ",
+				{"txn/coordinator.Coordinator.recoverIfExpired", "until, err := ",
 					"if MUTANT { _, _ = s.keepAlive(ctx, now.Physical()+timeLimitMillis) }; until, err := "},
 			},
 		},
@@ -156,7 +156,7 @@ func transactionMutants() []Mutant {
 			Edits: []Edit{
 				{"txn/coordinator.transaction.check", "for i, u := range", `
 	if MUTANT {
-		if parts, _ := group(ctx, t.c.cfg.Ranges, t.locks, bytes.Clone); len(parts) == 1 {
+		if parts, _ := divideByRange(ctx, t.c.cfg.Ranges, t.locks, bytes.Clone); len(parts) == 1 {
 			return nil
 		}
 	}

@@ -187,10 +187,10 @@ func (c *Coordinator) Commit(
 	}
 }
 
-// inBackground runs f in the background, or synchronously if the tenant gets no slot (see settlingMax). A large
-// transaction never gets a slot. It holds much memory, and that memory would no longer count against the tenant's
-// limits once Commit has returned.
-func (t *transaction) inBackground(ctx context.Context, f func(context.Context)) {
+// runSettling runs f, which settles the transaction. f runs in the background if the tenant gets a slot (see
+// settlingMax), and synchronously otherwise. A large transaction never gets a slot. It holds much memory, and that
+// memory would no longer count against the tenant's limits once Commit has returned.
+func (t *transaction) runSettling(ctx context.Context, f func(context.Context)) {
 	c, tenant := t.c, t.tenant
 	ctx, cancel := c.detach(ctx)
 	if t.large() || !c.acquireSlot(tenant) {

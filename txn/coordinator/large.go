@@ -78,7 +78,7 @@ func (t *transaction) commitLarge(ctx context.Context, commit proto.Timestamp) {
 	c, s, others := t.c, t.settler, t.others // the goroutine must not keep t and its values in memory
 	ctx, cancel := c.detach(ctx)
 	done := make(chan struct{})
-	var ended, detached bool // guarded by c.mu
+	var ended, stalled bool // guarded by c.mu
 	c.goroutines.Add(1)
 	c.cfg.Wait.Go(func() {
 		defer c.goroutines.Done()
@@ -87,7 +87,7 @@ func (t *transaction) commitLarge(ctx context.Context, commit proto.Timestamp) {
 		s.commitOthers(ctx, commit, others)
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if ended = true; detached {
+		if ended = true; stalled {
 			c.mu.stalled--
 		}
 	})
@@ -99,9 +99,9 @@ func (t *transaction) commitLarge(ctx context.Context, commit proto.Timestamp) {
 		c.mu.Lock()
 		if !ended && s.progress.committed.Load() == before && c.mu.stalled < stalledMax {
 			c.mu.stalled++
-			detached = true
+			stalled = true
 		}
-		waiting = !ended && !detached
+		waiting = !ended && !stalled
 		c.mu.Unlock()
 	}
 }

@@ -24,7 +24,7 @@ type Ranges interface {
 func PerRange[T any](
 	ctx context.Context, ranges Ranges, items []T, key func(T) []byte, send func([]T) error,
 ) error {
-	parts, err := group(ctx, ranges, items, key)
+	parts, err := divideByRange(ctx, ranges, items, key)
 	for i := 0; i < len(parts) && err == nil; i++ {
 		err = sendPart(ctx, ranges, parts[i], key, send)
 	}
@@ -36,7 +36,7 @@ func PerRange[T any](
 func PerRangeParallel[T any](
 	ctx context.Context, c *Coordinator, items []T, key func(T) []byte, send func([]T) error,
 ) error {
-	parts, err := group(ctx, c.cfg.Ranges, items, key)
+	parts, err := divideByRange(ctx, c.cfg.Ranges, items, key)
 	if err != nil {
 		return err
 	}
@@ -69,11 +69,11 @@ func sendPart[T any](
 	return err
 }
 
-// group groups items by the range that holds their keys, in the order of the ranges. Within a group, items keep their
-// original order.
-func group[T any](
+// divideByRange divides items into parts, one for each range that holds some of their keys, in the order of the ranges.
+// Within a part, items keep their original order.
+func divideByRange[T any](
 	ctx context.Context, ranges Ranges, items []T, key func(T) []byte,
-) (groups [][]T, err error) {
+) (divided [][]T, err error) {
 	type part struct {
 		d     *internalpb.Descriptor
 		items []T
@@ -102,9 +102,9 @@ func group[T any](
 		parts[at].items = append(parts[at].items, item)
 	}
 	for _, p := range parts {
-		groups = append(groups, p.items)
+		divided = append(divided, p.items)
 	}
-	return groups, nil
+	return divided, nil
 }
 
 // indexes returns the numbers from 0 to n-1.

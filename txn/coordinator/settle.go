@@ -25,6 +25,7 @@ type settler struct {
 	progress *progress       // nil, except in the coordinator of a large transaction
 }
 
+// send sends a request of the transaction's tenant to the range that holds its keys.
 func (s *settler) send(
 	ctx context.Context, req mvcc.Request,
 ) (*mvcc.Response, error) {
@@ -34,14 +35,14 @@ func (s *settler) send(
 		return nil, err
 	}
 	if fault.Buggify("command-again") {
-		s.duplicate(ctx, *cmd)
+		s.sendCopies(ctx, *cmd)
 	}
 	return s.c.cfg.Ranges.Send(ctx, cmd)
 }
 
-// duplicate is fault injection that tests C5. It sends one copy of a command now and another after a random delay, and
+// sendCopies is fault injection that tests C5. It sends one copy of a command now and another after a random delay, and
 // ignores the responses.
-func (s *settler) duplicate(ctx context.Context, cmd mvcc.Command) {
+func (s *settler) sendCopies(ctx context.Context, cmd mvcc.Command) {
 	cfg, late := &s.c.cfg, cmd
 	cfg.Wait.Go(func() {
 		ctx, cancel := s.c.detach(ctx)
@@ -141,14 +142,16 @@ func (c *Coordinator) Recover(
 	c.cfg.Wait.Go(func() {
 		defer c.goroutines.Done()
 		defer cancel()
-		_ = c.recover(ctx, tenant, locked) // on failure, waiting commands call Recover again
+		_ = c.recoverIfExpired(ctx, tenant, locked) // on failure, waiters call Recover again
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		delete(c.mu.recovering, id)
 	})
 }
 
-func (c *Coordinator) recover(
+// recoverIfExpired decides the outcome of an intent's transaction and settles it. It does nothing before the
+// transaction's time limit, which heartbeats may have extended.
+func (c *Coordinator) recoverIfExpired(
 	ctx context.Context, tenant proto.TenantID, locked *mvcc.LockedError,
 ) error {
 	now, err := c.cfg.Oracle.Timestamps(ctx, 1)

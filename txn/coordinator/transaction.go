@@ -156,7 +156,7 @@ func (t *transaction) commit(
 	if t.large() {
 		t.commitLarge(ctx, commit)
 	} else {
-		t.inBackground(ctx, func(ctx context.Context) {
+		t.runSettling(ctx, func(ctx context.Context) {
 			if !t.oneRound || t.commitPrimary(ctx, commit) == nil {
 				t.commitOthers(ctx, commit, t.others)
 			}
@@ -180,12 +180,12 @@ func (t *transaction) abort(ctx context.Context, err error) (*vipkvpb.CommitResp
 		if commit := proto.Timestamp(outcome.Committed); t.large() {
 			t.commitLarge(ctx, commit)
 		} else {
-			t.inBackground(ctx, func(ctx context.Context) { t.commitOthers(ctx, commit, t.others) })
+			t.runSettling(ctx, func(ctx context.Context) { t.commitOthers(ctx, commit, t.others) })
 		}
 		return t.committedResponse(ctx, outcome.Committed, false)
 	}
 	version, hasRecords := t.answers.duplicate, t.answers.hasRecords
-	t.inBackground(ctx, func(ctx context.Context) {
+	t.runSettling(ctx, func(ctx context.Context) {
 		if abortErr != nil {
 			outcome, err := t.settlePrimary(ctx, internalpb.SettleRequest_STEP_ABORT, 0)
 			if err != nil {
@@ -276,8 +276,8 @@ func (t *transaction) prewrite(ctx context.Context, inOrder bool) (proto.Timesta
 	a := &t.answers
 	switch {
 	case a.duplicate != 0 || a.hasRecords:
-		return 0, errors.New("an earlier attempt was committed")
-	case a.refusal != nil && a.notDuplicate:
+		return 0, errors.New("an earlier attempt was committed") // abort turns this into a response
+	case a.refusal != nil && a.notDuplicate: // a duplicate could cause a false refusal (C7)
 		return 0, a.refusal
 	case a.retry != nil:
 		return 0, a.retry
@@ -300,19 +300,20 @@ func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool
 		r.OneRound, r.Others, r.Digest = t.oneRound, t.others, mvcc.Digest(t.req)
 		r.Part.RequestId = t.req.RequestId
 	}
+	firstAppend, firstLockOnly := len(t.req.Mutations), len(t.req.Mutations)+len(t.appends)
 	var conditions, appends []int
 	for _, i := range part {
-		if n := i - len(t.req.Mutations) - len(t.appends); n >= 0 {
-			conditions = append(conditions, t.lockOnlyConditions[n]...)
-			continue
-		}
-		if n := i - len(t.req.Mutations); n >= 0 {
+		switch {
+		case i < firstAppend:
+			m := t.req.Mutations[i]
+			r.Part.Mutations = append(r.Part.Mutations, m)
+			conditions = append(conditions, t.conditions[string(m.Key)]...)
+		case i < firstLockOnly:
+			n := i - firstAppend
 			r.Part.Appends, appends = append(r.Part.Appends, t.appends[n]), append(appends, n)
-			continue
+		default:
+			conditions = append(conditions, t.lockOnlyConditions[i-firstLockOnly]...)
 		}
-		m := t.req.Mutations[i]
-		r.Part.Mutations = append(r.Part.Mutations, m)
-		conditions = append(conditions, t.conditions[string(m.Key)]...)
 	}
 	r.Part.Conditions = t.pick(conditions)
 	resp, err := t.send(ctx, mvcc.Request{Message: r, NoWait: !inOrder})
