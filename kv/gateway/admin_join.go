@@ -24,7 +24,7 @@ func (a *Admin) CreateJoinToken(
 		ttl = joinTokenTTL
 	}
 	if req.ValidMs < 0 || req.ValidMs > joinTokenTTLMax.Milliseconds() {
-		return nil, rpcerr.Invalid("valid_ms", "must be a positive time of at most a week")
+		return nil, rpcerr.Invalid("valid_ms", "must be between 0 (the default) and one week")
 	}
 	view, err := a.Cluster.View(ctx)
 	if err != nil {

@@ -31,7 +31,7 @@ func (a *Admin) Profile(
 		if err := pprof.StartCPUProfile(&out); err != nil { // another profile is in progress
 			return nil, status.Error(codes.FailedPrecondition, err.Error())
 		}
-		err := wait.OrReal(nil).Sleep(ctx, time.Duration(req.Seconds)*time.Second)
+		err := wait.Real{}.Sleep(ctx, time.Duration(req.Seconds)*time.Second)
 		pprof.StopCPUProfile()
 		if err != nil {
 			return nil, fmt.Errorf("profile: %w", err)

@@ -62,7 +62,7 @@ func (a *Admin) runStep(
 		if hint, again = shouldRetryStep(err); !again {
 			return nil, err
 		}
-		if wait.OrReal(nil).Sleep(ctx, stepRetryPause) != nil {
+		if (wait.Real{}).Sleep(ctx, stepRetryPause) != nil {
 			return nil, errors.Join(err, ctx.Err())
 		}
 	}

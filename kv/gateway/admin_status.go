@@ -33,7 +33,7 @@ func (a *Admin) Status(
 	var viewErr, tenantsErr error
 	limited, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	wait.All(wait.OrReal(nil),
+	wait.All(wait.Real{},
 		func() { pings = a.Cluster.PingAll(limited) },
 		func() { view, viewErr = a.Cluster.View(limited) },
 		func() {

@@ -116,8 +116,8 @@ func (g *Gateway) appendInRange(
 
 // sendAppends sends items as one command and sets their outcomes. If the items turn out to lie in several ranges, it
 // returns mvcc.ErrMultiRange, and PerRangeParallel regroups and resends them. But if an earlier attempt of the command
-// may have been executed, sendAppends sets the outcomes to ambiguous and returns nil. Resent items could get a new
-// request id, and would then be appended twice.
+// may have been executed, sendAppends sets the outcomes to ambiguous and returns nil. Resending the items is then
+// unsafe: they could get a new request id, and be appended twice.
 func (g *Gateway) sendAppends(
 	ctx context.Context, items []*batchItem, id *vipkvpb.RequestId,
 ) error {
@@ -137,7 +137,7 @@ func (g *Gateway) sendAppends(
 		for _, i := range items {
 			i.outcome = outcome
 		}
-	case errors.Is(err, mvcc.ErrMultiRange):
+	case errors.Is(err, mvcc.ErrMultiRange): // if err is also ambiguous, the previous case applies
 		return err
 	case rpcerr.RetryOf(err) == rpcerr.Final:
 		return fmt.Errorf("%w: %v", errBatchFailed, err)

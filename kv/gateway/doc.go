@@ -31,7 +31,8 @@
 //	    the gateway generated the old id, and it is certain that no attempt under the old id was executed.
 //	I3. If one page of a scan's results spans several ranges, all of them are read at the same timestamp.
 //
-// Goroutines and locks: none of its own.
+// Goroutines and locks: BatchAppend and Admin.Status start goroutines, and wait for them before they return. The
+// package has no mutexes.
 //
 // How to test it: `go test ./kv/gateway`; the tests of package kv/node cover the whole path.
 //

@@ -42,7 +42,7 @@ func (r *Registrar) servePiped(
 			out.Charge, err = chargeError(s, err)
 			return err
 		}
-		out, err = encode(s, answer)
+		out, err = chargeAndEncode(s, answer)
 		return err
 	})
 	return out, err
@@ -70,8 +70,8 @@ func chargeError(s *admission.Share, err error) (pipe.Charge, error) {
 	return charge, err
 }
 
-// encode charges and encodes an answer.
-func encode(s *admission.Share, answer any) (pipe.Response, error) {
+// chargeAndEncode charges an answer to s, and encodes it.
+func chargeAndEncode(s *admission.Share, answer any) (pipe.Response, error) {
 	m, ok := answer.(gproto.Message)
 	if !ok {
 		return pipe.Response{}, fmt.Errorf("an answer is a %T, not a message", answer)

@@ -138,7 +138,8 @@ func (w *wire) readMessage() (mem.Buffer, error) {
 	return mem.NewBuffer(body, buffers{}), nil
 }
 
-// decode decodes a message that is charged to s. A large message may first have to wait (Share.ChargeDecoding).
+// decode charges the memory for decoding a message to s, and then decodes it. The encoded bytes must be charged
+// already. A large message may first have to wait (Share.ChargeDecoding).
 func decode(
 	ctx context.Context, s *admission.Share, known shapes, encoded []byte, into any,
 ) error {
