@@ -192,7 +192,8 @@ type Call struct {
 	Method string
 	// Credential is the caller's credential, or empty if the caller gave none.
 	Credential string
-	// From is the connection on which the call came. It is nil for a call from this process.
+	// From is the connection on which the call came. It is nil for a call from this process. Such a call
+	// must not use Share.Answer, because answers are tracked by their connection.
 	From *Connection
 	// Stream is true for a streaming call. DeadlineMax does not bound it.
 	Stream bool

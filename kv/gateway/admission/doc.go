@@ -40,8 +40,9 @@
 //	I4. Errors from calls between nodes may contain node addresses, so only operators see their text. All callers
 //	    see the text of rpcerr errors, and of errors that the gateway itself produces, such as Unauthenticated.
 //
-// Goroutines and locks: Run watches connections; everything else runs on the callers' goroutines. pool.mu, Control.mu
-// and Connection.mu are never held during a call or I/O; Control.mu is taken before Connection.mu.
+// Goroutines and locks: Run watches connections, and Share.recheckCredential looks up a pipe's credential in the
+// background. Everything else runs on the callers' goroutines. pool.mu, Control.mu and Connection.mu are never held
+// during a call or I/O; Control.mu is taken before Connection.mu.
 //
 // How to test it: go test ./kv/gateway/...
 //

@@ -92,7 +92,7 @@ func (p *pool) observeAnswer(by party, n int) {
 }
 
 // take charges n units to the party if its quota allows it, and reports whether it did. With n = 0, it reports
-// whether the party is within its quota.
+// whether the party is within its quota. The quota of pipes is at most tenantPipesMax.
 func (p *pool) take(by party, r resource, n int64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -100,7 +100,8 @@ func (p *pool) take(by party, r resource, n int64) bool {
 	if h := p.held[by]; h != nil {
 		held = h[r]
 	}
-	if held+n > p.total[r]-p.used[r]-n || r == pipes && held+n > tenantPipesMax {
+	heldAfter, freeAfter := held+n, p.total[r]-p.used[r]-n
+	if heldAfter > freeAfter || r == pipes && heldAfter > tenantPipesMax {
 		return false
 	}
 	p.addLocked(by, r, n)
