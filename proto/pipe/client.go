@@ -151,10 +151,10 @@ func (p *clientPipe) end(err error) {
 	p.mu.calls, p.mu.queue = nil, nil
 }
 
-// invoke makes a call, and stores the server's address in *to. If sent is false, the call has not left this process,
-// and the caller must make an ordinary gRPC call.
+// invoke makes a call, and stores the server's address in *server. If sent is false, the call has not left this
+// process, and the caller must make an ordinary gRPC call.
 func (p *clientPipe) invoke(
-	ctx context.Context, method string, request, response proto.Message, to *peer.Peer,
+	ctx context.Context, method string, request, response proto.Message, server *peer.Peer,
 ) (sent bool, err error) {
 	encoded, err := proto.Marshal(request)
 	if err != nil {
@@ -162,7 +162,7 @@ func (p *clientPipe) invoke(
 	}
 	out, c := &vipkvpb.Call{Method: method, Request: encoded}, &call{done: make(chan struct{})}
 	c.deadline, _ = ctx.Deadline()
-	if !p.begin(out, c, to) {
+	if !p.begin(out, c, server) {
 		return false, nil
 	}
 	select {
@@ -172,7 +172,7 @@ func (p *clientPipe) invoke(
 		return true, status.FromContextError(ctx.Err()).Err()
 	}
 	if errors.Is(c.err, errNotSent) {
-		*to = peer.Peer{}
+		*server = peer.Peer{}
 		return false, nil
 	}
 	if c.err != nil {
@@ -184,9 +184,9 @@ func (p *clientPipe) invoke(
 	return true, nil
 }
 
-// begin assigns the call an id, queues it, and stores the server's address in *to. It returns false if the pipe is not
-// open or is full.
-func (p *clientPipe) begin(out *vipkvpb.Call, c *call, to *peer.Peer) bool {
+// begin assigns the call an id, queues it, and stores the server's address in *server. It returns false if the pipe is
+// not open or is full.
+func (p *clientPipe) begin(out *vipkvpb.Call, c *call, server *peer.Peer) bool {
 	p.mu.Lock()
 	if p.mu.state != open || len(p.mu.calls) >= callsMax {
 		p.mu.Unlock()
@@ -196,7 +196,7 @@ func (p *clientPipe) begin(out *vipkvpb.Call, c *call, to *peer.Peer) bool {
 	out.Id = p.mu.lastID
 	p.mu.calls[out.Id] = c
 	p.mu.queue = append(p.mu.queue, out)
-	*to = p.mu.peer
+	*server = p.mu.peer
 	p.mu.Unlock()
 	wait.Signal(p.wake)
 	return true

@@ -78,11 +78,11 @@ func (c *Conn) Invoke(
 	in, inOK := request.(proto.Message)
 	out, outOK := response.(proto.Message)
 	canUsePipe := inOK && outOK && ctx.Err() == nil && proto.Size(in) <= requestBytesMax
-	to := new(peer.Peer)
+	server := new(peer.Peer)
 	for _, o := range opts {
 		switch o := o.(type) {
 		case grpc.PeerCallOption:
-			to = o.PeerAddr
+			server = o.PeerAddr
 		case grpc.StaticMethodCallOption: // generated clients add it
 		default:
 			canUsePipe = false
@@ -90,7 +90,7 @@ func (c *Conn) Invoke(
 	}
 	if credential, ok := c.credential(ctx, method); ok && canUsePipe {
 		if p := c.pipeFor(credential); p != nil {
-			if sent, err := p.invoke(ctx, method, in, out, to); sent {
+			if sent, err := p.invoke(ctx, method, in, out, server); sent {
 				return err
 			}
 		}

@@ -14,8 +14,8 @@
 //     ordinary unary call, and a goroutine opens a pipe for later calls. If the server does not support pipes, all
 //     calls stay unary.
 //  2. clientPipe.write sends all queued calls in one message.
-//  3. serverPipe.startCalls runs each call on its own goroutine, except that Gets share a goroutine (see getCall).
-//     Before startCalls starts more calls, it waits briefly for the handlers to charge their requests.
+//  3. serverPipe.startCalls runs each call on its own goroutine, except that Gets with a timeout share a goroutine
+//     (getCall). Before startCalls starts more calls, it waits briefly for the handlers to charge their requests.
 //  4. serverPipe.write sends all queued answers in one message. A large answer is split into parts, which are
 //     interleaved with other answers.
 //  5. clientPipe.receive wakes the callers.

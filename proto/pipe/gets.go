@@ -8,7 +8,7 @@ import (
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
-// getCall is one call of KV.Get. It implements context.Context and is passed to the call's handler.
+// getCall is one call of KV.Get that has a timeout. It implements context.Context and is passed to the call's handler.
 //
 // Most Gets are answered from memory, in less time than it takes to start a timer and switch goroutines. So the Gets of
 // one message run one after the other on one goroutine. A handler must call the context's Done method before it blocks.
@@ -34,7 +34,7 @@ func (p *serverPipe) runGets(gets []*getCall) {
 			g := gets[0]
 			gets[0] = nil // lets the request be freed even if a later Get blocks
 			g.swapRest(gets[1:])
-			p.call(g, g.request)
+			p.runCall(g, g.request)
 			gets = g.swapRest(nil)
 		}
 		wait.Signal(p.wake)

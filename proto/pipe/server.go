@@ -129,7 +129,7 @@ func (s *Server) Connect(stream vipkvpb.Pipe_ConnectServer) error {
 		wake: make(chan struct{}, 1), room: make(chan struct{}, 1)}
 	p.mu.cancels = map[uint64]context.CancelFunc{}
 	var writer sync.WaitGroup
-	writer.Go(func() { p.write(ctx) })
+	writer.Go(p.write)
 	err := p.read(ctx, cancel)
 	if errors.Is(err, io.EOF) {
 		err = nil
@@ -227,7 +227,7 @@ func (p *serverPipe) startCalls(ctx context.Context, calls []*vipkvpb.Call, sent
 			continue
 		}
 		p.server.workers.do(func() {
-			p.call(callCtx, r)
+			p.runCall(callCtx, r)
 			wait.Signal(p.wake)
 		})
 	}
@@ -303,8 +303,8 @@ func (p *serverPipe) cancel(id uint64) {
 	}
 }
 
-// call carries out a call and queues its answer. The caller must then signal p.wake, so that the answer is sent.
-func (p *serverPipe) call(ctx context.Context, r *Request) {
+// runCall carries out a call and queues its answer. The caller must then signal p.wake, so that the answer is sent.
+func (p *serverPipe) runCall(ctx context.Context, r *Request) {
 	defer p.calls.Done()
 	defer r.MarkCharged() // runs after the answer is queued, so that hasRoom counts the answer
 	response, err := Response{}, context.DeadlineExceeded
@@ -345,7 +345,7 @@ func (p *serverPipe) finish() {
 }
 
 // write sends the queued answers, many in one message, until the pipe ends.
-func (p *serverPipe) write(ctx context.Context) {
+func (p *serverPipe) write() {
 	defer p.dropAnswers()
 	idle := time.NewTicker(idleTimeout)
 	defer idle.Stop()
