@@ -190,11 +190,11 @@ func (p *serverPipe) read(ctx context.Context, cancel func()) error {
 		if err != nil {
 			return err
 		}
+		arrived := time.Now()
 		if arrival != nil {
-			sent = sendTime(sent, in.GapNs, ready, *arrival)
-		} else {
-			sent = sendTime(sent, in.GapNs, ready, time.Now())
+			arrived = *arrival
 		}
+		sent = sendTime(sent, in.GapNs, ready, arrived)
 		for calls := range slices.Chunk(in.Calls, backlogMax) {
 			if err := p.startCalls(ctx, calls, sent); err != nil {
 				cancel()
