@@ -9,8 +9,10 @@ import (
 // wrong one, for example after a change of leader. The type parameter To identifies a destination. The zero value is
 // ready to use.
 type Attempts[To any] struct {
-	mu       sync.Mutex
-	inFlight map[*To]context.CancelFunc // keyed by pointer, so that each call has its own entry
+	mu sync.Mutex
+	// inFlight holds the destination of each call, by the address of its cancel function. The address of the
+	// destination would not do as a key: if To is an empty type, all such addresses may be equal.
+	inFlight map[*context.CancelFunc]To
 }
 
 // Begin registers a call with its destination and the function that cancels it. The caller must call done when the call
@@ -19,13 +21,13 @@ func (a *Attempts[To]) Begin(to To, cancel context.CancelFunc) (done func()) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.inFlight == nil {
-		a.inFlight = map[*To]context.CancelFunc{}
+		a.inFlight = map[*context.CancelFunc]To{}
 	}
-	a.inFlight[&to] = cancel
+	a.inFlight[&cancel] = to
 	return func() {
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		delete(a.inFlight, &to)
+		delete(a.inFlight, &cancel)
 	}
 }
 
@@ -33,9 +35,9 @@ func (a *Attempts[To]) Begin(to To, cancel context.CancelFunc) (done func()) {
 func (a *Attempts[To]) CancelIf(obsolete func(To) bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	for to, cancel := range a.inFlight {
-		if obsolete(*to) {
-			cancel()
+	for cancel, to := range a.inFlight {
+		if obsolete(to) {
+			(*cancel)()
 		}
 	}
 }

@@ -79,3 +79,18 @@ func TestAllPanicsInItsCaller(t *testing.T) {
 	other := func() { others.Add(1) }
 	wait.All(wait.Real{}, other, func() { panic("bug") }, other)
 }
+
+// All values of an empty type may have the same address, so the address of a destination cannot identify a call.
+func TestAttemptsWithEmptyDestinationAreAllCancelled(t *testing.T) {
+	var a wait.Attempts[struct{}]
+	cancelled := 0
+	cancel := func() { cancelled++ }
+	a.Begin(struct{}{}, cancel)
+	a.Begin(struct{}{}, cancel)
+	done := a.Begin(struct{}{}, cancel)
+	done()
+	a.CancelIf(func(struct{}) bool { return true })
+	if cancelled != 2 {
+		t.Errorf("cancelled %d calls, want 2", cancelled)
+	}
+}
