@@ -413,3 +413,38 @@ func TestFailureFreezesTheDisk(t *testing.T) {
 		t.Error("a compaction goes on")
 	}
 }
+
+// The first start ends after it has written the marker. The second start creates Pebble's files, and must replace the
+// first write-ahead log as well.
+func TestDamagedLogAfterInterruptedFirstStart(t *testing.T) {
+	disk := engine.NewCrashableMemFS()
+	rule := engine.FaultRule{Ops: engine.FaultCreate, Path: "MANIFEST", Err: syscall.EIO}
+	fs := engine.InjectFS(disk, rule)
+	if _, err := engine.OpenPebble(storeDir, engine.Options{FS: fs}); !errors.Is(err, syscall.EIO) {
+		t.Fatalf("first start: %v", err)
+	}
+	e, err := engine.OpenPebble(storeDir, engine.Options{FS: disk})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for step := range uint64(20) {
+		var b storage.Batch
+		b.Set(keys.LogEntry(1, step), make([]byte, 5000))
+		if err := e.Commit(&b, true); err != nil {
+			t.Fatal(err)
+		}
+	}
+	crashed := disk.CrashClone()
+	if err := e.Close(); err != nil {
+		t.Fatal(err)
+	}
+	path, data := walFile(t, crashed)
+	data[10_000] ^= 1
+	if err := engine.WriteFile(crashed, path, data); err != nil {
+		t.Fatal(err)
+	}
+	_, err = engine.OpenPebble(storeDir, engine.Options{FS: crashed})
+	if !errors.Is(err, engine.ErrCorrupt) {
+		t.Errorf("opened a store with a damaged log: %v", err)
+	}
+}

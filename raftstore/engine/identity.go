@@ -192,21 +192,19 @@ func readMarker(fs FS, path string) error {
 
 // writeMarker checks the marker again, now under the lock, and creates it if it is missing. It writes a temporary file
 // and renames it, so a crash never leaves a partial marker.
-func writeMarker(fs FS, dir string) (created bool, err error) {
+func writeMarker(fs FS, dir string) error {
 	if err := checkMarker(fs, dir); err != nil {
-		return false, err
+		return err
 	}
 	path, temp := fs.PathJoin(dir, Marker), fs.PathJoin(dir, markerTemp)
-	if _, err := fs.Stat(path); err == nil {
-		return false, nil
-	} else if !errors.Is(err, os.ErrNotExist) {
-		return false, err
+	if _, err := fs.Stat(path); !errors.Is(err, os.ErrNotExist) {
+		return err // nil if the marker exists
 	}
 	if err := WriteFile(fs, temp, fmt.Appendf(nil, markerText, FormatVersion)); err != nil {
-		return false, err
+		return err
 	}
 	if err := fs.Rename(temp, path); err != nil {
-		return false, err
+		return err
 	}
-	return true, syncDir(fs, dir)
+	return syncDir(fs, dir)
 }

@@ -83,8 +83,7 @@ func (e *pebbleEngine) open() (err error) {
 			_ = e.lock.Close() // err is the more useful error
 		}
 	}()
-	created, err := writeMarker(fs, e.dir)
-	if err != nil {
+	if err := writeMarker(fs, e.dir); err != nil {
 		return err
 	}
 	if err := removeLocalTables(fs, e.dir); err != nil {
@@ -93,12 +92,16 @@ func (e *pebbleEngine) open() (err error) {
 	if e.ballast, err = newBallast(fs, e.dir, e.opts.Logger); err != nil {
 		return err
 	}
+	before, err := pebble.Peek(e.dir, fs)
+	if err != nil {
+		return err
+	}
 	p := e.pebbleOptions()
 	p.Lock = e.lock
 	if e.db, err = openDB(e.dir, p); err != nil {
 		return errors.Join(e.fail.get(), err)
 	}
-	if created {
+	if before.FormatMajorVersion < p.FormatMajorVersion { // a new store, or an interrupted start
 		err = e.rotateFirstWAL()
 	}
 	e.fail.opened.Store(true)
@@ -110,9 +113,9 @@ func (e *pebbleEngine) open() (err error) {
 	return nil
 }
 
-// rotateFirstWAL replaces the write-ahead log of a new store. Pebble writes the first log of a directory in its oldest
-// format. That format does not record how much of the log was synced, so damage in the middle would be mistaken for a
-// write torn by a crash. A flush makes Pebble start a new log, in the current format.
+// rotateFirstWAL replaces the write-ahead log that Pebble has created before it upgraded the store's format. For a new
+// store, that log has Pebble's oldest format, which does not record how much of the log was synced. Damage in the
+// middle would be mistaken for a write torn by a crash. A flush makes Pebble start a new log, in the current format.
 func (e *pebbleEngine) rotateFirstWAL() error { return e.db.Flush() }
 
 // openDB opens Pebble. Pebble panics on some corrupt files; openDB returns ErrCorrupt instead.
