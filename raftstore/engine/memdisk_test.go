@@ -160,3 +160,24 @@ func TestMemDiskFullAndFailing(t *testing.T) {
 		}
 	}
 }
+
+// Recovery ignores a torn frame, so Rot must not rely on that frame to prove that an earlier one was durable.
+func TestMemRotAfterTornWriteIsFound(t *testing.T) {
+	disk := engine.NewMemDisk()
+	e, err := engine.OpenMem(disk, engine.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i, sync := range []bool{true, true, false} {
+		if err := e.Commit(one(i), sync); err != nil {
+			t.Fatal(err)
+		}
+	}
+	disk.CrashTorn(disk.UnsyncedBytes()-1, false)
+	if !disk.Rot(func(n int) int { return n - 1 }) {
+		t.Fatal("nothing rots")
+	}
+	if _, err := engine.OpenMem(disk, engine.Options{}); !errors.Is(err, engine.ErrCorrupt) {
+		t.Errorf("opened a rotten disk: %v", err)
+	}
+}

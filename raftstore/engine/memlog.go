@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
+	"slices"
 
 	"github.com/google/btree"
 
@@ -166,13 +167,16 @@ func (l *memLog) tear(keepBytes int, reordered bool) {
 	l.sync() // all bytes that survived the crash are durable
 }
 
-// rot flips a bit in the checkpoint or in the log. In the log it chooses only among the frames that the last synced
-// frame records as durable. If it damaged a newer frame, recovery would mistake the damage for a torn write. pick(n)
-// chooses a number below n.
+// rot flips a bit in the checkpoint or in the log. In the log it chooses only among the frames that the last intact
+// synced frame records as durable. If it damaged a newer frame, recovery would mistake the damage for a torn write.
+// pick(n) chooses a number below n.
 func (l *memLog) rot(pick func(n int) int) bool {
 	durableBytes := 0
-	if l.synced > 0 {
-		durableBytes = l.log[l.synced-1].durableBytes()
+	for _, f := range slices.Backward(l.log[:l.synced]) {
+		if f.intact() { // a crash may have left a torn frame, which recovery ignores
+			durableBytes = f.durableBytes()
+			break
+		}
 	}
 	at, eligible := 0, 0
 	for eligible < len(l.log) && at+len(l.log[eligible]) <= durableBytes {
