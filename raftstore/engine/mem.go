@@ -378,16 +378,19 @@ func (e *memEngine) Close() error {
 // memView is a storage.View on a tree that does not change.
 type memView struct {
 	e    *memEngine
-	tree *btree.BTreeG[item] // nil when closed
+	tree *btree.BTreeG[item] // nil after Close, or if the engine was closed or had failed at NewView
 }
 
 func (v *memView) check() error {
 	v.e.disk.mu.RLock()
 	defer v.e.disk.mu.RUnlock()
+	if err := v.e.errLocked(); err != nil {
+		return err
+	}
 	if v.tree == nil {
 		return ErrClosed
 	}
-	return v.e.errLocked()
+	return nil
 }
 
 func (v *memView) Get(key []byte) ([]byte, error) {

@@ -181,3 +181,19 @@ func TestMemRotAfterTornWriteIsFound(t *testing.T) {
 		t.Errorf("opened a rotten disk: %v", err)
 	}
 }
+
+// A view that is created after the failure reports the failure (I5), not ErrClosed.
+func TestViewOfFailedMemEngineReportsFailure(t *testing.T) {
+	disk := engine.NewMemDisk()
+	e, err := engine.OpenMem(disk, engine.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	disk.SetRoom(1)
+	if err := e.Commit(one(1), true); !errors.Is(err, engine.ErrFailed) {
+		t.Fatalf("commit on a full disk: %v", err)
+	}
+	if _, err := e.NewView().Get(keys.LogEntry(1, 1)); !errors.Is(err, engine.ErrFailed) {
+		t.Errorf("read of a view: %v", err)
+	}
+}
