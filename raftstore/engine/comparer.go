@@ -95,15 +95,18 @@ func validateKey(k []byte) error {
 // redactedKey prints a key without the bytes that a user has chosen, because Pebble writes keys into logs and errors.
 type redactedKey []byte
 
-// shownBytes is the length of the printed part of a data key: the leading byte and the 4 bytes of the tenant's id.
-const shownBytes = 5
+// The lengths of the printed part of a key.
+const (
+	shownUserBytes  = 1 + keys.TenantLength // a user's key: leading byte and tenant id
+	shownOtherBytes = 10                    // other keys: leading byte, range id and kind
+)
 
 func (k redactedKey) Format(s fmt.State, _ rune) {
 	n := keys.Split(k)
 	replicated, _, err := keys.ParseData(k)
-	if err != nil || len(replicated) < shownBytes { // not a key of a user: print its start
-		fmt.Fprintf(s, "%x", []byte(k[:min(len(k), 2*shownBytes)]))
+	if err != nil || len(replicated) <= keys.TenantLength { // not a key of a user: print its start
+		fmt.Fprintf(s, "%x", []byte(k[:min(len(k), shownOtherBytes)]))
 		return
 	}
-	fmt.Fprintf(s, "%x..(%d bytes)/%x", []byte(k[:shownBytes]), n, []byte(k[n:]))
+	fmt.Fprintf(s, "%x..(%d bytes)/%x", []byte(k[:shownUserBytes]), n, []byte(k[n:]))
 }

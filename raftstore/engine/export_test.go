@@ -5,6 +5,8 @@ import (
 	"errors"
 
 	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/vipkv/vipkv/proto/keys"
 )
 
 // FlushOrCompact flushes the memtable and, if compact is true, compacts everything.
@@ -16,8 +18,8 @@ func FlushOrCompact(e Engine, compact bool) error {
 	if err := p.db.Flush(); err != nil || !compact {
 		return err
 	}
-	all := allKeys()
-	return p.db.Compact(context.Background(), all.Start, all.End, false)
+	start, end := []byte{keys.Sentinel}, []byte{0xff, keys.Sentinel} // all engine keys
+	return p.db.Compact(context.Background(), start, end, false)
 }
 
 // NewComparer exports newComparer.

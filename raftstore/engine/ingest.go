@@ -79,20 +79,17 @@ func planLocal(in Ingest) ([]localRun, error) {
 	}
 	var below, above storage.Batch
 	for op := range in.Local.Ops {
-		end := op.Key // the last key of the operation; exclusive for OpDeleteRange
+		isBelow := keys.Compare(op.Key, in.Excise.Start) < 0
 		if op.Kind == storage.OpDeleteRange {
-			end = op.Value
-			if keys.Compare(op.Key, end) >= 0 {
-				continue
+			if keys.Compare(op.Key, op.Value) >= 0 {
+				continue // an empty span
 			}
+			isBelow = keys.Compare(op.Value, in.Excise.Start) <= 0
 		}
-		side := &below
-		switch {
-		case keys.Compare(op.Key, in.Excise.End) >= 0:
-			side = &above
-		case op.Kind == storage.OpDeleteRange && keys.Compare(end, in.Excise.Start) <= 0: // below
-		case op.Kind != storage.OpDeleteRange && keys.Compare(op.Key, in.Excise.Start) < 0: // below
-		default:
+		side := &above
+		if isBelow {
+			side = &below
+		} else if keys.Compare(op.Key, in.Excise.End) < 0 {
 			return nil, fmt.Errorf("%w: Ingest.Local overlaps the excised span", ErrBadIngest)
 		}
 		switch op.Kind {
@@ -101,7 +98,7 @@ func planLocal(in Ingest) ([]localRun, error) {
 		case storage.OpDelete:
 			side.Delete(op.Key)
 		case storage.OpDeleteRange:
-			side.DeleteRange(op.Key, end)
+			side.DeleteRange(op.Key, op.Value)
 		}
 	}
 	var runs []localRun

@@ -76,11 +76,6 @@ func (i *pebbleIter) Close() error {
 	return classify(err)
 }
 
-// allKeys returns a span that contains every engine key.
-func allKeys() pebble.KeyRange {
-	return pebble.KeyRange{Start: []byte{keys.Sentinel}, End: []byte{0xff, keys.Sentinel}}
-}
-
 // pebbleView is a storage.View. It holds a Pebble iterator, base, which pins the current memtables and files (I4). Each
 // read of the view either borrows base or uses a clone of it (see pebbleView.open).
 //

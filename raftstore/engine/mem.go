@@ -216,9 +216,7 @@ func (d *MemDisk) writeLocked(b *storage.Batch) error {
 		err = ErrDiskFull
 	}
 	if err != nil {
-		f := d.stored.append(b.Bytes())
-		d.stored.log[len(d.stored.log)-1] = f[:len(f)/2]
-		d.stored.bytes -= len(f) - len(f)/2
+		d.stored.appendHalf(b.Bytes())
 		return err
 	}
 	// The tree gets slices of the frame, not of b, because the caller may reuse b.

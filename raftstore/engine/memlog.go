@@ -63,6 +63,13 @@ func (l *memLog) append(payload []byte) frame {
 	return f
 }
 
+// appendHalf adds the first half of a step's frame to the log, as a failed write does.
+func (l *memLog) appendHalf(payload []byte) {
+	f := newFrame(l.syncedBytes, payload)
+	l.log = append(l.log, f[:len(f)/2])
+	l.bytes += len(f) / 2
+}
+
 func (l *memLog) sync() { l.synced, l.syncedBytes = len(l.log), l.bytes }
 
 // blockBytes is the size of a block of a checkpoint.
