@@ -288,8 +288,9 @@ func testReuse(t *testing.T, h *Harness) {
 }
 
 func testView(t *testing.T, h *Harness) {
-	before := Model{}.Apply(batch(bare("a"), []byte("1"), bare("m"), []byte("1"), keys.Local(7, 'a'), []byte("1")))
-	commit(t, h, batch(bare("a"), []byte("1"), bare("m"), []byte("1"), keys.Local(7, 'a'), []byte("1")), false)
+	first := batch(bare("a"), []byte("1"), bare("m"), []byte("1"), keys.Local(7, 'a'), []byte("1"))
+	before := Model{}.Apply(first)
+	commit(t, h, first, false)
 	// The three views show the same state. Only the first is read before the flush.
 	readEarly, readLate := h.Engine.NewView(), h.Engine.NewView()
 	expect(t, before, readEarly)

@@ -166,13 +166,13 @@ func (m *machine) scan(t *rapid.T) {
 			ok, at = it.SeekLT(k), i-1
 		case "next":
 			ok = it.Next()
-			at = positionAfter(at, len(want), at+1)
+			if at >= 0 { // an exhausted iterator does not move
+				at++
+			}
 		case "prev":
-			ok = it.Prev()
-			at = positionAfter(at, len(want), at-1)
+			ok, at = it.Prev(), at-1
 		case "prefix":
-			ok = it.NextPrefix()
-			at = positionAfter(at, len(want), want.nextPrefix(at))
+			ok, at = it.NextPrefix(), want.nextPrefix(at)
 		}
 		if at < 0 || at >= len(want) {
 			at = -1
@@ -182,15 +182,6 @@ func (m *machine) scan(t *rapid.T) {
 		}
 	}
 	check(t, it.Close())
-}
-
-// positionAfter returns the expected position of an iterator over n items after a move from pos to target. The result
-// is target, or -1 if pos is invalid, because an exhausted iterator does not move.
-func positionAfter(pos, n, target int) int {
-	if pos < 0 || pos >= n {
-		return -1
-	}
-	return target
 }
 
 // nextPrefix returns the position of the first key after m[at] with a different prefix, or -1 if m[at] does not exist.
