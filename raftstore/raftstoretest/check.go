@@ -70,11 +70,10 @@ func (w *Writer) Write(ctx context.Context, c *Cluster) error {
 			_ = pause(ctx)
 			return nil
 		}
+		w.countStale(err)
 		if !HadNoEffect(err) || ctx.Err() != nil {
-			w.countError(err)
 			return err
 		}
-		w.countError(err)
 		if err := pause(ctx); err != nil {
 			return err
 		}
@@ -237,7 +236,7 @@ func CheckDisk(r storage.Reader, writers ...*Writer) error {
 	return checkStrays(r, descs)
 }
 
-// CheckDisk runs the function CheckDisk on a view of the running store's engine.
+// CheckDisk runs the package-level CheckDisk on a view of the running store's engine.
 func (n *Node) CheckDisk(writers ...*Writer) error {
 	view := n.Engine().NewView()
 	return errors.Join(CheckDisk(view, writers...), view.Close())
@@ -448,8 +447,8 @@ func (c *Cluster) compare(id proto.RangeID) error {
 	return nil
 }
 
-// countError counts err if it reports a stale epoch, and ignores other errors.
-func (w *Writer) countError(err error) {
+// countStale counts err if it reports a stale epoch, and ignores other errors.
+func (w *Writer) countStale(err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if isStale(err) {

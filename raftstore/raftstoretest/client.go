@@ -187,7 +187,7 @@ func (c *Cluster) Place(id proto.RangeID, stores ...proto.StoreID) {
 
 // TryPlace is like Place, but returns an error instead of failing the test. So any goroutine may call it.
 func (c *Cluster) TryPlace(ctx context.Context, id proto.RangeID, stores ...proto.StoreID) error {
-	var last error
+	var last error // of the last step
 	for {
 		s, st := c.Leader(byID(id))
 		if s != nil {
@@ -200,7 +200,8 @@ func (c *Cluster) TryPlace(ctx context.Context, id proto.RangeID, stores ...prot
 			}
 		}
 		if err := pause(ctx); err != nil {
-			return fmt.Errorf("place range %d on %v: %w (last step: %w; leader %+v)", id, stores, err, last, st)
+			return fmt.Errorf("place range %d on %v (leader %+v): %w",
+				id, stores, st, errors.Join(err, last))
 		}
 	}
 }

@@ -290,8 +290,8 @@ func (n *Node) FatalErrors() []error {
 	return append([]error(nil), n.fatal...)
 }
 
-// dial returns the connection to the store's range snapshot server, or nil if the store is not running.
-func (n *Node) dial() *grpc.ClientConn {
+// snapshotConn returns the connection to the store's range snapshot server, or nil if the store is not running.
+func (n *Node) snapshotConn() *grpc.ClientConn {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.conn

@@ -9,5 +9,5 @@
 // to verify that a replica's data is the result of some prefix of the log. CheckDisk checks an engine's records without
 // a running store: logs have no holes, each applied index lies inside its log, and all data lies in a range.
 //
-// Every goroutine belongs to the Cluster and ends with the test. There are no sleeps: Wait polls with a deadline.
+// Every goroutine belongs to the Cluster and ends with the test. Tests wait by polling with a deadline (Wait).
 package raftstoretest

@@ -98,7 +98,7 @@ func (e *endpoint) Snapshot(ctx context.Context, to proto.StoreID) (internalpb.R
 	if !e.c.Net.isOpen(e.from, to) {
 		return nil, errCut
 	}
-	conn := e.c.Node(to).dial()
+	conn := e.c.Node(to).snapshotConn()
 	if conn == nil {
 		return nil, errors.New("the store is down")
 	}
