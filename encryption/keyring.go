@@ -141,7 +141,7 @@ func (k *Keyring) Domain(ctx context.Context, tenant proto.TenantID) (*Domain, e
 	if tenant == proto.SystemTenant {
 		return k.cfg.System, nil
 	}
-	d, err, mustLoad := k.cached(tenant)
+	d, mustLoad, err := k.cached(tenant)
 	if !mustLoad {
 		return d, err
 	}
@@ -197,16 +197,16 @@ func (k *Keyring) Close() {
 
 // cached returns the tenant's cached domain, or the error of its last load. If mustLoad is true, the caller must load
 // the keys. d is then either nil or an old domain that the caller may use if the load fails.
-func (k *Keyring) cached(tenant proto.TenantID) (d *Domain, err error, mustLoad bool) {
+func (k *Keyring) cached(tenant proto.TenantID) (d *Domain, mustLoad bool, err error) {
 	now := k.cfg.Domain.Now()
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.mu.closed {
-		return nil, closedError(), false
+		return nil, false, closedError()
 	}
 	e := k.mu.entries[tenant]
 	if e == nil {
-		return nil, nil, true
+		return nil, true, nil
 	}
 	k.mu.tick++
 	e.lastUsed = k.mu.tick
@@ -218,10 +218,10 @@ func (k *Keyring) cached(tenant proto.TenantID) (d *Domain, err error, mustLoad 
 	case e.domain == nil:
 		// Load the keys, except during the pause after a failed load. If e.retryAt is in the future but e.err is nil,
 		// no load has failed: another caller has started one (see the next case), and this caller joins it.
-		return nil, e.err, !backingOff || e.err == nil
+		return nil, !backingOff || e.err == nil, e.err
 	case now.Sub(e.loadedAt) >= k.cfg.SoftTTL && !backingOff:
 		e.retryAt = now.Add(k.cfg.LoadTimeout) // this caller waits; the others use the old keys
-		return e.domain, nil, true
+		return e.domain, true, nil
 	case now.Sub(e.loadedAt) >= k.cfg.RefreshAge && !backingOff && !e.queued:
 		select {
 		case k.refresh <- tenant:
@@ -229,7 +229,7 @@ func (k *Keyring) cached(tenant proto.TenantID) (d *Domain, err error, mustLoad 
 		default:
 		}
 	}
-	return e.domain, nil, false
+	return e.domain, false, nil
 }
 
 // load reads and unwraps the keys once for all waiting callers. If ctx ends, load returns, but the work continues for

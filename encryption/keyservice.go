@@ -82,9 +82,9 @@ func (k *Keyfile) Unwrap(
 ) ([]byte, error) {
 	aad := contextAAD(ec)
 	roots := slices.Clone(k.roots)
-	slices.SortStableFunc(roots, func(a, b rootKey) int {
-		return trueFirst(a.id == w.Version) - trueFirst(b.id == w.Version)
-	})
+	if i := slices.IndexFunc(roots, func(r rootKey) bool { return r.id == w.Version }); i > 0 {
+		roots[0], roots[i] = roots[i], roots[0]
+	}
 	for _, root := range roots {
 		if plain, err := unwrapKey(root.key, wrapInfo, aad, w.Blob); err == nil {
 			return plain, nil
@@ -95,14 +95,6 @@ func (k *Keyfile) Unwrap(
 			"restore that root key", ErrBadBlob, w.Version)
 	}
 	return nil, fmt.Errorf("%w with key %q of the keyfile", ErrBadBlob, w.Version)
-}
-
-// trueFirst returns a sort key that orders true before false.
-func trueFirst(first bool) int {
-	if first {
-		return 0
-	}
-	return 1
 }
 
 // contextAAD encodes the encryption context as associated data: a fixed label, number of pairs, and the pairs sorted by
