@@ -114,7 +114,7 @@ func (i *overlayIter) SeekGE(key []byte) bool {
 	}
 	i.reverse = false
 	i.baseOK = i.base.SeekGE(key)
-	i.seekChangeGE(key)
+	i.seekChangeGE(key, false)
 	return i.selectCurrent()
 }
 
@@ -128,10 +128,13 @@ func (i *overlayIter) SeekLT(key []byte) bool {
 	return i.selectCurrent()
 }
 
-// seekChangeGE moves the change cursor to the first change at or after key.
-func (i *overlayIter) seekChangeGE(key []byte) {
+// seekChangeGE moves the change cursor to the first change at or after key, or after key if exclusive is set.
+func (i *overlayIter) seekChangeGE(key []byte, exclusive bool) {
 	i.changeOK = false
 	i.changes.AscendGreaterOrEqual(overlayChange{key: key}, func(c overlayChange) bool {
+		if exclusive && keys.Compare(c.key, key) == 0 {
+			return true
+		}
 		i.change, i.changeOK = c, i.upper == nil || keys.Compare(c.key, i.upper) < 0
 		return false
 	})
@@ -189,15 +192,7 @@ func (i *overlayIter) stepChange() {
 		i.seekChangeLT(i.change.key)
 		return
 	}
-	at := i.change.key
-	i.changeOK = false
-	i.changes.AscendGreaterOrEqual(overlayChange{key: at}, func(c overlayChange) bool {
-		if keys.Compare(c.key, at) == 0 {
-			return true
-		}
-		i.change, i.changeOK = c, i.upper == nil || keys.Compare(c.key, i.upper) < 0
-		return false
-	})
+	i.seekChangeGE(i.change.key, true)
 }
 
 // exhausted reports whether the iterator is not positioned at an item. In that state, only a seek can move it.
