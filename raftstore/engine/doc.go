@@ -7,7 +7,6 @@
 //
 // An engine key consists of a prefix and an optional timestamp suffix (package keys). The engine knows only this
 // structure and the sort order; packages replica and mvcc give the keys their meaning. Values arrive already encrypted.
-// Pebble is configured with at most 4 memtables, and writes stall only when all of them are full.
 //
 // As in Pebble, a table is an SSTable, to ingest is to add finished tables to the store, and to excise is to remove all
 // keys in a span. A view is a point-in-time reader. A range is a span of keys that Raft replicates as a unit. Its local
@@ -38,10 +37,11 @@
 //   - I4. A view or iterator never changes: it sees no later commit and no later excise. It pins the memtables (up to
 //     4) and the files that it reads from until it is closed.
 //   - I5. The first failed write, sync, flush or compaction fails the engine permanently, and so does any corruption
-//     that the engine finds. Then OnFatal is called once, every call returns that error, no write is acknowledged, and
-//     the disk does not change any more (see fence). There are two exceptions for a full disk. First, a compaction that
-//     stops for lack of space does not fail the engine, and is tried again later. Second, when a write finds no space,
-//     the engine deletes its ballast, a file that keeps space in reserve, and tries the write once more (see ballast).
+//     that the engine finds. Then every call returns that error, no write is acknowledged, and the disk does not change
+//     any more (see fence). The engine on Pebble also calls OnFatal once, and makes two exceptions for a full disk.
+//     First, a compaction that stops for lack of space does not fail the engine, and is tried again later. Second, when
+//     a write finds no space, the engine deletes its ballast, a file that keeps space in reserve, and tries the write
+//     once more (see ballast).
 //   - I6. An iterator with MinTS and MaxTS never skips a key that has no timestamp. It skips a tombstone only if it
 //     also skips the version that the tombstone deletes.
 //   - I7. The tables that a caller ingests contain only Set entries. The table that the engine builds for Ingest.Local

@@ -19,7 +19,7 @@ var (
 	ErrCorrupt = errors.New("store is corrupt")
 	// ErrDiskFull means that a write failed for lack of disk space.
 	ErrDiskFull = errors.New("disk is full")
-	// ErrLocked means that another engine, in this or another process, has the directory open.
+	// ErrLocked means that another process has the directory open. Tests also get it if they open one store twice.
 	ErrLocked = errors.New("store directory is in use by another process")
 	// ErrForeignDir means that the directory holds files that are not those of a store.
 	ErrForeignDir = errors.New("directory is not empty and not a VIPKV store")

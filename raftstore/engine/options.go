@@ -20,9 +20,9 @@ type Options struct {
 	// CacheBytes is the size of the cache of uncompressed blocks. A larger cache saves reads and takes memory. Default 64
 	// MiB.
 	CacheBytes int64
-	// MemTableBytes is the size of one memtable, of which there are at most 4. With a larger memtable, more Raft log
-	// entries are deleted while they are still in memory, and so are never flushed. But memory use and recovery time
-	// grow. Default 16 MiB.
+	// MemTableBytes is the size of one memtable, of which there are at most 4. Writes stall when all are full. With a
+	// larger memtable, more Raft log entries are deleted while they are still in memory, and so are never flushed. But
+	// memory use and recovery time grow. Default 16 MiB.
 	MemTableBytes uint64
 	// WALBytesPerSync is the number of bytes of the write-ahead log after which Pebble starts a sync in the background.
 	// A sync that a commit waits for then has less to write, so its latency varies less. Default 512 KiB.
@@ -152,7 +152,8 @@ func (l *pebbleLogger) Errorf(format string, args ...any) {
 
 func (l *pebbleLogger) Fatalf(format string, args ...any) {
 	for _, a := range args {
-		if err, ok := a.(error); ok { // wrap err, so that errors.Is finds it
+		if err, ok := a.(error); ok {
+			// Keep the text before the first verb of format, and wrap err so that errors.Is finds it.
 			text, _, _ := strings.Cut(format, "%")
 			l.fail.set(fmt.Errorf("%s%w", text, err))
 			return
