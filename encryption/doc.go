@@ -51,8 +51,8 @@
 //   - I5. Open decompresses a value to at most MaxInflated bytes.
 //   - I6. No lock is held while calling KeyringConfig.Load or the key service.
 //   - I7. If the key service refuses to unwrap a tenant's KEK, the tenant's cached keys are dropped at once. If the
-//     service is unreachable, they are dropped after KeyringConfig.HardTTL. Requests of tenants whose keys are still
-//     cached are not affected.
+//     service is unreachable, the first request after KeyringConfig.HardTTL drops them. Requests of tenants whose keys
+//     are still cached are not affected.
 //
 // The keyfile is a file on each node that holds the root keys by id. The cluster records which root key is active. The
 // active root key wraps new KEKs, and the system domain seals new values with a DEK that is derived from the active

@@ -102,7 +102,8 @@ func encodeKeyfile(file keyfileJSON) ([]byte, error) {
 }
 
 // AddRootKey adds a new root key to a keyfile and keeps the old ones. The new key can be activated once the keyfiles of
-// all nodes have it. The process must run as the owner of the file.
+// all nodes have it. Its number is one more than the highest in the file, so the id of a removed key may be used again.
+// The process must run as the owner of the file.
 func AddRootKey(path string) (RootKey, error) {
 	k, err := editKeyfile(path, func(file *keyfileJSON, k *Keyfile) error {
 		last := uint32(0)

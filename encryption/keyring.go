@@ -105,9 +105,11 @@ type keyringEntry struct {
 	keys     *internalpb.TenantKeys // the wrapped keys from which the domain was made
 	loadedAt time.Time              // when the last successful load began
 	err      error                  // the error of the last load; nil if it succeeded
-	retryAt  time.Time              // no new load before this time
 	queued   bool                   // the tenant is queued in Keyring.refresh, or Run is loading it
 	lastUsed uint64                 // Keyring.mu.tick at the last use
+	// retryAt is the time until which callers use the cached domain or error without starting a load. It is set after
+	// a failed load, and when one caller begins to reload keys that are older than SoftTTL.
+	retryAt time.Time
 }
 
 // NewKeyring returns an empty keyring.
@@ -169,7 +171,7 @@ func (k *Keyring) Reload(ctx context.Context, tenant proto.TenantID) (*Domain, e
 }
 
 // Forget zeroes the tenant's cached keys and removes them from the cache. The next call of Domain tries to load them
-// again.
+// again. A load that began before Forget caches no keys, but its error is still cached if it fails.
 func (k *Keyring) Forget(tenant proto.TenantID) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
