@@ -57,7 +57,8 @@ func Compare(a, b []byte) int {
 	return bytes.Compare(a[ap:], b[bp:])
 }
 
-// Within reports whether key lies in [start, end). An empty end means that there is no upper bound.
+// Within reports whether key lies in [start, end). An empty end means that there is no upper bound. Within compares
+// bytewise, so it is not for engine keys.
 func Within(key, start, end []byte) bool {
 	return bytes.Compare(start, key) <= 0 && (len(end) == 0 || bytes.Compare(key, end) < 0)
 }

@@ -142,11 +142,11 @@ func (e *RequestOutsideWindowError) Error() string {
 	issued := fmt.Sprintf("issued %d s %s the cluster's time, %s", age/1000, side, now)
 	details := fmt.Sprintf("%s; the limit is %d s", issued, limit/1000)
 	switch {
-	case !e.ClientId && side == "before" && limit == 0: // limit 0 marks this special case
+	case !e.ClientId && e.IssuedMs <= e.NowMs && e.AgeMaxMs == 0: // superseded, not too old
 		return "not executed: a request with a newer id came first; send it again with a new id"
 	case !e.ClientId:
 		return "not executed: the request id was " + details
-	case side == "after": // this case and the final return are about client ids
+	case e.IssuedMs > e.NowMs: // this case and the final return are about client ids
 		return "not appended: a client id was " + details +
 			": send the time at which the id was made, from a correct clock"
 	}

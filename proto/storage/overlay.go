@@ -22,7 +22,7 @@ type Overlay struct {
 type overlayChange struct {
 	key, value []byte
 	deleted    bool
-	inBase     bool // the base may have the key, so a delete must be recorded in changes
+	inBase     bool // the first write was a Delete, so the base is assumed to have the key
 }
 
 // NewOverlay returns an overlay without changes.
