@@ -47,8 +47,8 @@ func transactionMutants() []Mutant {
 			Killers: []string{script},
 			Focus:   "sweep fast command-again prewrite-again",
 			Edits: []Edit{
-				{"txn/mvcc.eval.writeMark", "if o.committed != 0",
-					"if MUTANT && o.committed == 0 { return }; if o.committed != 0"},
+				{"txn/mvcc.eval.writeMark", "if mark.committed != 0",
+					"if MUTANT && mark.committed == 0 { return }; if mark.committed != 0"},
 			},
 		},
 		{
@@ -69,7 +69,7 @@ func transactionMutants() []Mutant {
 			Killers: []string{history},
 			Focus:   "bank snapshot fast",
 			Edits: []Edit{
-				{"txn/mvcc.eval.lock", "h, value := e.header(", `
+				{"txn/mvcc.eval.lockMutation", "h, value := e.header(", `
 	if MUTANT {
 		in.written = max(e.txnStart, last.ts+1)
 		defer func() { written = in.written }()
@@ -84,7 +84,7 @@ func transactionMutants() []Mutant {
 			Killers: []string{history},
 			Focus:   "bank fast small-batches",
 			Edits: []Edit{
-				{"txn/mvcc.eval.lock", "e.set(keys.Data(key)", `
+				{"txn/mvcc.eval.lockMutation", "e.set(keys.Data(key)", `
 	if MUTANT && in.primary && in.large {
 		in.written = max(e.txnStart, last.ts+1)
 		defer func() { written = in.written }()
@@ -110,8 +110,8 @@ func transactionMutants() []Mutant {
 			Killers: []string{history},
 			Focus:   "bank fast small-batches",
 			Edits: []Edit{
-				{"txn/mvcc.eval.push", "o.committed == 0",
-					"o.committed == 0 || MUTANT"},
+				{"txn/mvcc.eval.push", "mark.committed == 0",
+					"mark.committed == 0 || MUTANT"},
 			},
 		},
 		{

@@ -206,7 +206,7 @@ func evaluationMutants() []Mutant {
 			Focus:   "sweep short-history",
 			Edits: []Edit{
 				{"txn/mvcc.sweep.remove", "if len(doomed) <",
-					"if MUTANT && p.dead { doomed = doomed[:1] }; if len(doomed) <"},
+					"if MUTANT && history.dead { doomed = doomed[:1] }; if len(doomed) <"},
 			},
 		},
 		{
@@ -216,8 +216,8 @@ func evaluationMutants() []Mutant {
 			Killers: []string{past, history},
 			Focus:   "bank short-history",
 			Edits: []Edit{
-				{"txn/mvcc.sweep.remove", "doomed := p.older",
-					"p.dead = p.dead || MUTANT && !p.newest; doomed := p.older"},
+				{"txn/mvcc.sweep.remove", "doomed :=",
+					"if MUTANT && !history.noNewer { history.dead = true }; doomed :="},
 			},
 		},
 		{

@@ -21,8 +21,8 @@ type appender struct {
 	window *Window // if the leader has no cached window, nil until loadWindow is called
 }
 
-// load reads the head of the named stream and returns an appender for the stream.
-func (e *eval) load(name []byte) (*appender, error) {
+// newAppender reads the head of the named stream and returns an appender for the stream.
+func (e *eval) newAppender(name []byte) (*appender, error) {
 	a := &appender{eval: e, keys: streamKeys{keys.StreamPrefix(e.Tenant, name)}, window: e.Window}
 	var err error
 	a.h, err = e.readHead(a.keys)
@@ -39,7 +39,7 @@ func (a *appender) conflict(reason string) *rpcerr.StreamConflictError {
 }
 
 func (e *eval) append(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse, error) {
-	a, err := e.load(r.Stream)
+	a, err := e.newAppender(r.Stream)
 	if err != nil {
 		return nil, err
 	}
@@ -335,7 +335,7 @@ func (a *appender) tailFullError(blocks []idBlock) error {
 // asks for the current setting, and otherwise refuses r's id as too old. A client that is still waiting then retries
 // with a new id.
 func (e *eval) retain(r *vipkvpb.RetainRequest) (*vipkvpb.RetainResponse, error) {
-	a, err := e.load(r.Stream)
+	a, err := e.newAppender(r.Stream)
 	if err != nil {
 		return nil, err
 	}

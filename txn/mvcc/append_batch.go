@@ -75,7 +75,7 @@ func (e *eval) appendOrNothing(r *vipkvpb.AppendRequest) (*vipkvpb.AppendRespons
 		return nil, &rpcerr.ThrottledError{Throttled: &vipkvpb.Throttled{
 			Reason: "earlier appends conflict with large records", RetryAfterMs: conflictPauseMs}}
 	}
-	a, err := e.loadWithWindow(r.Stream)
+	a, err := e.appenderWithWindow(r.Stream)
 	if err != nil {
 		return nil, err
 	}

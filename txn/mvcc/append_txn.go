@@ -23,17 +23,17 @@ type pendingAppend struct {
 
 func (p *pendingAppend) append(b []byte) []byte {
 	b = binary.BigEndian.AppendUint64(b, p.first)
-	return appendKeys(append(b, p.epoch[:]...), p.records)
+	return appendList(append(b, p.epoch[:]...), p.records)
 }
 
 // parsePending is the inverse of pendingAppend.append. The result aliases b.
 func parsePending(b []byte) (pendingAppend, error) {
 	if len(b) < seqBytes+epochBytes {
-		return pendingAppend{}, badRow("pending append", b)
+		return pendingAppend{}, errMalformed("pending append", b)
 	}
-	records, rest, ok := parseKeys(b[seqBytes+epochBytes:])
+	records, rest, ok := parseList(b[seqBytes+epochBytes:])
 	if !ok || len(rest) > 0 || len(records) == 0 {
-		return pendingAppend{}, badRow("pending append", b)
+		return pendingAppend{}, errMalformed("pending append", b)
 	}
 	return pendingAppend{binary.BigEndian.Uint64(b), [epochBytes]byte(b[seqBytes:]), records}, nil
 }
@@ -55,10 +55,10 @@ func WithID(appends []*vipkvpb.AppendRequest, id *vipkvpb.RequestId) []*vipkvpb.
 	return out
 }
 
-// loadWithWindow is like load, for a command that appends to several streams. It takes the stream's window from
-// Env.Streams and brings the window up to date.
-func (e *eval) loadWithWindow(name []byte) (*appender, error) {
-	a, err := e.load(name)
+// appenderWithWindow is like newAppender, for a command that appends to several streams. It takes the stream's window
+// from Env.Streams and brings the window up to date.
+func (e *eval) appenderWithWindow(name []byte) (*appender, error) {
+	a, err := e.newAppender(name)
 	if err != nil {
 		return nil, err
 	}
@@ -94,7 +94,7 @@ func (e *eval) commitAppends(r *vipkvpb.CommitRequest) (*vipkvpb.CommitResponse,
 // appendedBefore reports whether the stream has the records of an append. A Commit without mutations writes no version
 // that could store its request id, so the records of its first append are used to detect a retry.
 func (e *eval) appendedBefore(r *vipkvpb.AppendRequest) (bool, error) {
-	a, err := e.loadWithWindow(r.Stream)
+	a, err := e.appenderWithWindow(r.Stream)
 	if err != nil {
 		return false, err
 	}
@@ -112,7 +112,7 @@ func (e *eval) findAppends(appends []*vipkvpb.AppendRequest) ([]*vipkvpb.AppendR
 		if err := e.checkIssued(r.RequestId); err != nil {
 			return nil, err
 		}
-		a, err := e.loadWithWindow(r.Stream)
+		a, err := e.appenderWithWindow(r.Stream)
 		if err != nil {
 			return nil, err
 		}
@@ -153,7 +153,7 @@ func (e *eval) writeAppends(appends []*vipkvpb.AppendRequest) ([]*vipkvpb.Append
 // different request must have appended them. It is unknown whether that request also made the Commit's other changes,
 // so the Commit is refused.
 func (e *eval) checkNew(r *vipkvpb.AppendRequest) (*appender, error) {
-	a, err := e.loadWithWindow(r.Stream)
+	a, err := e.appenderWithWindow(r.Stream)
 	if err != nil {
 		return nil, err
 	}
@@ -235,7 +235,7 @@ func (a *appender) checkRoom(count int) error {
 // the tail block get Env.Now instead, because the head's version identifies the state of a cached Window, and so must
 // be unique to this evaluation. The commit timestamp is not unique: a retry of the command uses it again.
 func (e *eval) commitStream(prefix []byte, in *intent, commit proto.Timestamp) error {
-	a, err := e.loadWithWindow(streamName(prefix))
+	a, err := e.appenderWithWindow(streamName(prefix))
 	if err != nil || a.h.lastVersion >= commit { // already committed; see commitIntent
 		return err
 	}

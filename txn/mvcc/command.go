@@ -53,8 +53,8 @@ func AnswerOf[M gproto.Message](r *Response) (m M) {
 }
 
 // Command is a valid request, with the properties that are needed to route, order and evaluate it. Parse creates it. To
-// add a command, write a method of Command in the file of its service (command_kv.go or command_streams.go), and add a
-// case to the switch at the top of that file.
+// add a command, write a method of Command that parses it, and call that method from the switch for its service (see
+// Parse).
 type Command struct {
 	Request
 	Kind Kind
@@ -90,8 +90,9 @@ type Command struct {
 	// The slice must not be changed, because earlier attempts of the command may still use it. All writes to one stream
 	// latch the key of its head, wherever the changed records lie.
 	Spans []Span
-	// Route selects the range that evaluates the command. By default this is the range of the first span. Replace and
-	// Redact go to the range of their record, and plans set their own routes.
+	// Route selects the range that evaluates the command. By default this is the range of the request's first key,
+	// which need not be Spans[0], because Spans is sorted. Replace and Redact go to the range of their record, and
+	// plans set their own routes.
 	Route Route
 	// OneRange is true if the range must hold all spans.
 	OneRange bool
@@ -160,7 +161,8 @@ func (s Span) Compare(o Span) int {
 	return 1
 }
 
-// Parse checks everything in a request that can be checked without stored state.
+// Parse checks everything in a request that can be checked without stored state. It tries one switch per group of
+// requests, in this order: parseKV, parseStreams, parseTxn, parseHistory, parseErasure.
 func Parse(r Request) (*Command, error) {
 	c := &Command{Request: r, Price: versionOverhead}
 	if err := c.parseKV(); err != nil {

@@ -7,9 +7,10 @@
 // Terms:
 //
 //   - A plain key is a key of the KV API. A stream is an append-only sequence of records, numbered from 1.
-//   - A row is an unencrypted entry with metadata of a stream. A stream's head is the row that holds its state. The
-//     stream's floor is the first sequence number that has not been truncated. The stream's epoch is a random id chosen
-//     when the stream is created. It is unrelated to a range's epoch (Request.Epoch).
+//   - A row is an unencrypted entry with metadata of a stream. A stream's head is the row that holds its state.
+//   - A stream's floor is the first sequence number that has not been truncated.
+//   - A stream's epoch is a random id chosen when the stream is created. It is unrelated to a range's epoch
+//     (Request.Epoch).
 //   - A replicated key is a key with its tenant prefix, as shown below. The routing form of a key omits the tenant, but
 //     keeps the byte 'k' or 's'. The client's key omits both. An engine key is the encoding of a replicated key on
 //     disk, usually with a timestamp.
@@ -32,8 +33,8 @@
 // latch. Evaluate then calls the method of type eval that implements the command, such as get, batchGet (read.go), scan
 // (scan.go), commit (Put, Delete and Commit: write.go), append, retain (append.go), read, truncate (stream_read.go),
 // head, batchHead, list (rows.go), replace, redact (record.go), batchAppend (append_batch.go), deleteRange
-// (delete_range.go) or eraseTenant (erase.go). These methods add their writes to eval.batch, and the change in stored
-// bytes to eval.delta.
+// (delete_range.go), number (Add and SetMax: number.go), prewrite (intent.go), settle (settle.go) or eraseTenant
+// (erase.go). These methods add their writes to eval.batch, and the change in stored bytes to eval.delta.
 //
 // A Walk (gc.go) removes old versions. Clients do not start it: package txn runs it in the background and proposes the
 // commands that it returns.

@@ -76,8 +76,8 @@ type Env struct {
 	// intents written after this timestamp, and is thus ordered before their transactions. That keeps new transactions
 	// from starving the read.
 	IntentCutoff proto.Timestamp
-	// Pushed has the start timestamps of transactions whose intents the read ignores. Each is certain not to commit at
-	// or below the read timestamp (or IntentCutoff, if that is set).
+	// Pushed has the start timestamps of transactions whose intents the read ignores. For each, a PushRequest has
+	// established that it will not commit at or below the read timestamp (or IntentCutoff, if that is set).
 	Pushed []proto.Timestamp
 	// Newest is the newest version of Command.Newest if the caller has it cached. In that case Reader is not used and
 	// may be nil.

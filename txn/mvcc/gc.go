@@ -63,7 +63,7 @@ type Walk struct {
 	expiring     expiring        // see Past.expiring
 	versionsSeen int             // versions visited, in all steps
 	removed      int64           // bytes removed, in all steps
-	changed      bool            // the final step must update RangeState.Past even without garbage
+	mustRecord   bool            // the final step must update RangeState.Past even without garbage
 	unsettled    []*LockedError  // see UnsettledTxns
 	streams      []*TruncatePlan // see Truncations
 	// cleanUpTo is the timestamp up to which the walk leaves no garbage: the safe point, or less if the walk has met an
@@ -122,16 +122,17 @@ func (w *Walk) begin(state *internalpb.RangeState) {
 		w.expiring = append(w.expiring, &internalpb.Expiring{UntilMs: e.UntilMs, Bytes: e.Bytes})
 	}
 	if w.expiring.needsFullScan(w.safe.Physical(), uint64(max(0, state.Bytes))) {
-		w.since, w.expiring, w.changed = 0, nil, true
+		w.since, w.expiring, w.mustRecord = 0, nil, true
 	}
 }
 
 // command returns the step's deletions and the new Past as a command, or nil if there is nothing to record.
 func (s *sweep) command(past *internalpb.Past, done bool) *internalpb.CollectCommand {
-	if s.batch.SizeBytes() == 0 && !(done && (s.changed || s.versionsSeen >= progressVersionsMin)) {
+	recordProgress := done && (s.mustRecord || s.versionsSeen >= progressVersionsMin)
+	if s.batch.SizeBytes() == 0 && !recordProgress {
 		return nil
 	}
-	s.changed = true
+	s.mustRecord = true
 	after := &internalpb.Past{
 		SafePoint: uint64(s.safe), Collected: past.GetCollected(), Expiring: past.GetExpiring(),
 		Removals: past.GetRemovals() + 1,
@@ -211,7 +212,7 @@ func (s *sweep) candidate() ([]byte, error) {
 			if head := (streamKeys{prefix}).row(rowHead); bytes.Compare(key, head) <= 0 {
 				return head, nil
 			}
-			s.next = prefixEnd(prefix)
+			s.next = streamEnd(prefix)
 			continue
 		}
 		var more bool
@@ -241,7 +242,7 @@ type versionRef struct {
 // keyHistory holds the versions of one key at or below the safe point.
 type keyHistory struct {
 	key     []byte       // replicated key
-	newest  bool         // no version lies above the safe point
+	noNewer bool         // no version lies above the safe point
 	marks   []versionRef // marks of transactions that have ended
 	visible versionRef   // the version that a read at the safe point finds, if any
 	dead    bool         // visible is a tombstone or has expired: for reads, the key does not exist
@@ -250,8 +251,8 @@ type keyHistory struct {
 }
 
 // gather collects the versions of a key. complete is false if the step reached a limit before the last version.
-func (s *sweep) gather(key []byte) (p keyHistory, complete bool, err error) {
-	p = keyHistory{key: key, newest: true}
+func (s *sweep) gather(key []byte) (history keyHistory, complete bool, err error) {
+	history = keyHistory{key: key, noNewer: true}
 	prefix := keys.Data(key)
 	for ok := s.all.SeekGE(prefix); ok; {
 		k, v := s.all.Item()
@@ -261,40 +262,40 @@ func (s *sweep) gather(key []byte) (p keyHistory, complete bool, err error) {
 		}
 		if n == len(k) { // no timestamp: an intent
 			if err := s.intent(key, v); err != nil {
-				return p, false, err
+				return history, false, err
 			}
 			ok = s.all.Next()
 			continue
 		}
 		f, err := parseItem(k, v)
 		if err != nil {
-			return p, false, err
+			return history, false, err
 		}
 		if f.kind == kindMark {
-			if s.limitReached() && len(p.marks) > 0 {
-				return p, false, nil
+			if s.limitReached() && len(history.marks) > 0 {
+				return history, false, nil
 			}
-			ok = s.mark(&p, k, &f)
+			ok = s.mark(&history, k, &f)
 			continue
 		}
 		if f.ts > s.safe {
-			p.newest = false
+			history.noNewer = false
 			ok = s.all.SeekGE(keys.Version(key, s.safe))
 			continue
 		}
-		if p.visible.key == nil && f.ts <= s.since {
+		if history.visible.key == nil && f.ts <= s.since {
 			break // unchanged since the previous walk
 		}
-		if p.visible.key != nil && s.limitReached() {
-			return p, false, nil
+		if history.visible.key != nil && s.limitReached() {
+			return history, false, nil
 		}
 		s.versionCount++
 		s.versionsSeen++
 		s.readBytes += len(k) + len(v)
-		p.add(versionRef{bytes.Clone(k), int64(len(k) + len(v))}, &f, s.safe.Physical())
+		history.add(versionRef{bytes.Clone(k), int64(len(k) + len(v))}, &f, s.safe.Physical())
 		ok = s.all.Next()
 	}
-	return p, true, nil
+	return history, true, nil
 }
 
 // intent adds the transaction of an intent to s.unsettled if it started at or below the safe point.
@@ -307,49 +308,49 @@ func (s *sweep) intent(key, stored []byte) error {
 }
 
 // mark handles the mark under the iterator and advances the iterator. Marks above the safe point are skipped. If the
-// transaction may have intents left, it is added to s.unsettled. Otherwise the mark is added to p for removal. ok
-// reports whether the iterator is still valid.
-func (s *sweep) mark(p *keyHistory, k []byte, f *foundVersion) (ok bool) {
+// transaction may have intents left, it is added to s.unsettled. Otherwise the mark is added to history for removal.
+// ok reports whether the iterator is still valid.
+func (s *sweep) mark(history *keyHistory, k []byte, f *foundVersion) (ok bool) {
 	if keys.TimeOf(f.ts) > s.safe {
-		return s.all.SeekGE(keys.Mark(p.key, s.safe))
+		return s.all.SeekGE(keys.Mark(history.key, s.safe))
 	}
 	if f.mayHaveIntents() {
 		primary := intent{start: keys.TimeOf(f.ts), primary: true}
-		s.unsettled = append(s.unsettled, primary.lockedError(p.key))
+		s.unsettled = append(s.unsettled, primary.lockedError(history.key))
 		s.cleanUpTo = min(s.cleanUpTo, primary.start-1) // the recovery may fail
 	} else {
 		s.versionCount++
 		s.versionsSeen++
-		p.marks = append(p.marks, versionRef{bytes.Clone(k), int64(len(k) + f.size)})
+		history.marks = append(history.marks, versionRef{bytes.Clone(k), int64(len(k) + f.size)})
 	}
 	return s.all.Next()
 }
 
 // add adds the next older version.
-func (p *keyHistory) add(ref versionRef, f *foundVersion, safeMillis int64) {
-	if p.visible.key != nil {
-		p.older = append(p.older, ref)
+func (h *keyHistory) add(ref versionRef, f *foundVersion, safeMillis int64) {
+	if h.visible.key != nil {
+		h.older = append(h.older, ref)
 		return
 	}
-	p.visible, p.dead, p.expiry = ref, !f.exists(safeMillis), f.expiry
+	h.visible, h.dead, h.expiry = ref, !f.exists(safeMillis), f.expiry
 }
 
-// end returns the first engine key after all versions of p.key.
-func (p *keyHistory) end() []byte { return keys.Data(append(bytes.Clone(p.key), 0)) }
+// end returns the first engine key after all versions of h.key.
+func (h *keyHistory) end() []byte { return keys.Data(append(bytes.Clone(h.key), 0)) }
 
-// remove deletes all versions in p except for the value that a read at the safe point returns. A tombstone or expired
-// value is deleted only together with all older versions. Otherwise an older version would become visible again.
-func (s *sweep) remove(p *keyHistory) {
-	s.drop(p.marks)
-	if p.visible.key == nil {
+// remove deletes all versions in history except for the value that a read at the safe point returns. A tombstone or
+// expired value is deleted only together with all older versions. Otherwise an older version would become visible.
+func (s *sweep) remove(history *keyHistory) {
+	s.drop(history.marks)
+	if history.visible.key == nil {
 		return
 	}
-	doomed := p.older
-	if p.dead {
-		doomed = append([]versionRef{p.visible}, p.older...)
-	} else if p.newest && p.expiry != 0 {
-		s.expiring = s.expiring.add(p.expiry, s.safe.Physical(), uint64(p.visible.size))
-		s.changed = true
+	doomed := history.older
+	if history.dead {
+		doomed = append([]versionRef{history.visible}, history.older...)
+	} else if history.noNewer && history.expiry != 0 {
+		s.expiring = s.expiring.add(history.expiry, s.safe.Physical(), uint64(history.visible.size))
+		s.mustRecord = true
 	}
 	if len(doomed) < rangeDeleteMin {
 		s.drop(doomed)
@@ -358,7 +359,7 @@ func (s *sweep) remove(p *keyHistory) {
 	for _, ref := range doomed {
 		s.delta -= ref.size
 	}
-	s.batch.DeleteRange(doomed[0].key, p.end())
+	s.batch.DeleteRange(doomed[0].key, history.end())
 }
 
 func (s *sweep) drop(list []versionRef) {
@@ -369,17 +370,18 @@ func (s *sweep) drop(list []versionRef) {
 }
 
 // removeOldest handles a key with too many versions for one step. It removes as many as the step's limits allow, oldest
-// first. It keeps p.visible until a later step can handle all remaining versions at once.
-func (s *sweep) removeOldest(p *keyHistory) {
-	if p.visible.key == nil {
-		s.drop(p.marks)
+// first. It keeps history.visible until a later step can handle all remaining versions at once.
+func (s *sweep) removeOldest(history *keyHistory) {
+	if history.visible.key == nil {
+		s.drop(history.marks)
 		return
 	}
 	var oldest []byte
 	count, readBytes := 0, 0
-	for ok := s.all.SeekLT(p.end()); ok; ok = s.all.Prev() {
+	for ok := s.all.SeekLT(history.end()); ok; ok = s.all.Prev() {
 		k, v := s.all.Item()
-		if keys.Compare(k, p.visible.key) <= 0 || count == s.stepLimit || readBytes >= stepReadBytes {
+		if keys.Compare(k, history.visible.key) <= 0 ||
+			count == s.stepLimit || readBytes >= stepReadBytes {
 			break
 		}
 		oldest = append(oldest[:0], k...)
@@ -387,6 +389,6 @@ func (s *sweep) removeOldest(p *keyHistory) {
 	}
 	if count > 0 {
 		s.delta -= int64(readBytes)
-		s.batch.DeleteRange(oldest, p.end())
+		s.batch.DeleteRange(oldest, history.end())
 	}
 }

@@ -39,11 +39,12 @@ func (s *sweep) stream(k streamKeys) error {
 	if h.idsExpired(s.safe) || s.mayHaveRecordsBelow(k, h.floor) {
 		s.streams = append(s.streams, &TruncatePlan{tenant: keys.TenantOf(key),
 			req: &vipkvpb.TruncateRequest{Stream: streamName(k.prefix), BeforeSeq: 1}})
-		s.changed = true
+		s.mustRecord = true
 	}
 	if h.blockBytes > 0 && f.ts <= s.safe && !h.idsExpired(s.safe) {
 		expiry := h.lastVersion.Physical() + rememberMillis + 1
-		s.expiring, s.changed = s.expiring.add(expiry, s.safe.Physical(), uint64(h.blockBytes)), true
+		s.expiring = s.expiring.add(expiry, s.safe.Physical(), uint64(h.blockBytes))
+		s.mustRecord = true
 	}
 	return nil
 }

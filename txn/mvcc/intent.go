@@ -64,8 +64,8 @@ func (e *LockedError) Error() string {
 // errEnded is returned for a prewrite whose transaction has already ended or has to abort.
 var errEnded = errors.New("the transaction has ended")
 
-// appendKeys appends the length of list to b, and then each element, prefixed by its length.
-func appendKeys(b []byte, list [][]byte) []byte {
+// appendList appends the length of list to b, and then each element, prefixed by its length.
+func appendList(b []byte, list [][]byte) []byte {
 	b = binary.AppendUvarint(b, uint64(len(list)))
 	for _, k := range list {
 		b = binary.AppendUvarint(b, uint64(len(k)))
@@ -74,8 +74,8 @@ func appendKeys(b []byte, list [][]byte) []byte {
 	return b
 }
 
-// parseKeys is the inverse of appendKeys. The results alias b.
-func parseKeys(b []byte) (list [][]byte, rest []byte, ok bool) {
+// parseList is the inverse of appendList. The results alias b.
+func parseList(b []byte) (list [][]byte, rest []byte, ok bool) {
 	count, w := binary.Uvarint(b)
 	if w <= 0 || count > uint64(len(b)) {
 		return nil, nil, false
@@ -109,7 +109,7 @@ func (in *intent) append(b []byte) []byte {
 	b = binary.BigEndian.AppendUint64(b, uint64(in.start))
 	b = binary.BigEndian.AppendUint64(b, uint64(in.written))
 	b = binary.BigEndian.AppendUint64(b, uint64(in.untilMillis))
-	return append(appendKeys(b, in.keys), in.version...)
+	return append(appendList(b, in.keys), in.version...)
 }
 
 // parseIntent parses a stored intent. The result aliases b.
@@ -125,7 +125,7 @@ func parseIntent(b []byte) (intent, error) {
 		large: b[1]&intentLarge != 0, lockOnly: b[1]&intentLockOnly != 0,
 	}
 	var ok bool
-	in.keys, in.version, ok = parseKeys(b[intentFixedBytes:])
+	in.keys, in.version, ok = parseList(b[intentFixedBytes:])
 	if !ok || !in.primary && len(in.keys) != 1 {
 		return intent{}, badIntent(b)
 	}
@@ -205,7 +205,7 @@ func (m *txnMark) append(start proto.Timestamp) []byte {
 	if b = binary.BigEndian.AppendUint64(b, uint64(m.committed)); m.settled {
 		return b
 	}
-	return appendKeys(b, m.others)
+	return appendList(b, m.others)
 }
 
 // mayHaveIntents reports whether f is the mark of a committed transaction that may have intents left. Such a mark has a
@@ -244,7 +244,7 @@ func (e *eval) readMark(key []byte) (mark txnMark, ok bool, err error) {
 	if mark.settled = len(rest) == 8; mark.settled {
 		return mark, true, nil
 	}
-	if mark.others, _, ok = parseKeys(rest[8:]); !ok {
+	if mark.others, _, ok = parseList(rest[8:]); !ok {
 		return txnMark{}, false, badVersion(v)
 	}
 	return mark, true, nil
@@ -254,9 +254,9 @@ func (e *eval) readMark(key []byte) (mark txnMark, ok bool, err error) {
 // the outcome for the remaining intents of a committed transaction, and to reject a late prewrite. writeMark writes
 // nothing if neither applies. That is the case if no committed intents remain and the transaction started at or below
 // the safe point, because prewrite rejects such a transaction even without a mark.
-func (e *eval) writeMark(key []byte, o txnMark) {
-	if o.committed != 0 && !o.settled || e.txnStart > e.SafePoint {
-		e.set(keys.Mark(key, e.txnStart), o.append(e.txnStart))
+func (e *eval) writeMark(key []byte, mark txnMark) {
+	if mark.committed != 0 && !mark.settled || e.txnStart > e.SafePoint {
+		e.set(keys.Mark(key, e.txnStart), mark.append(e.txnStart))
 	}
 }
 
@@ -290,7 +290,7 @@ func (e *eval) prewrite(
 		if i > 0 {
 			id = nil // only the first mutation's version holds the request id
 		}
-		written, err := e.lock(r, m, id)
+		written, err := e.lockMutation(r, m, id)
 		if err != nil {
 			return resp, err
 		}
@@ -318,9 +318,9 @@ func (e *eval) prewrite(
 	return resp, nil
 }
 
-// lock writes the intent of one mutation and returns its timestamp. It fails with errEnded if the transaction has
-// ended.
-func (e *eval) lock(
+// lockMutation writes the intent of one mutation and returns its timestamp. It fails with errEnded if the transaction
+// has ended.
+func (e *eval) lockMutation(
 	r *internalpb.PrewriteRequest, m *vipkvpb.Mutation, id *vipkvpb.RequestId,
 ) (written proto.Timestamp, err error) {
 	key := keys.Plain(e.Tenant, m.Key)
@@ -393,8 +393,8 @@ func (e *eval) push(primary []byte) (bool, error) {
 	if err != nil || ok {
 		return in.written > e.Now, err
 	}
-	o, _, err := e.readMark(primary)
-	return o.committed == 0 || o.committed > e.Now, err
+	mark, _, err := e.readMark(primary)
+	return mark.committed == 0 || mark.committed > e.Now, err
 }
 
 // undo discards the writes of the evaluation so far.

@@ -61,8 +61,8 @@ func recordKey(prefix []byte, seq uint64) []byte {
 	return binary.BigEndian.AppendUint64(k, seq)
 }
 
-// prefixEnd returns the end of a stream's keys: the prefix with its last byte 0x01 turned into 0x02.
-func prefixEnd(prefix []byte) []byte {
+// streamEnd returns the end of a stream's keys: the prefix with its last byte 0x01 turned into 0x02.
+func streamEnd(prefix []byte) []byte {
 	end := bytes.Clone(prefix)
 	end[len(end)-1]++
 	return end
@@ -105,9 +105,9 @@ func splitStreamKey(key []byte) (prefix, rest []byte, ok bool) {
 	return nil, nil, false
 }
 
-// SplitPoint returns the first valid split point at or after key, or nil if there is none. A range is never split
-// inside the system tenant, nor between a stream's first open record and the end of its tail block (I5). Before the
-// first open record, a stream is split only at the keys of existing records.
+// SplitPoint returns key if a range may be split there, and otherwise the end of the stream that contains key. Inside a
+// stream, a range may be split only at an existing record that is not after the first open record (I5). The system
+// tenant is never split, so SplitPoint returns nil for its keys.
 func SplitPoint(r storage.Reader, key []byte) ([]byte, error) {
 	if len(key) < keys.TenantLength || keys.TenantOf(key) == proto.SystemTenant {
 		return nil, nil
@@ -117,7 +117,7 @@ func SplitPoint(r storage.Reader, key []byte) ([]byte, error) {
 		return bytes.Clone(key), nil
 	}
 	if rest[0] != keys.PartRecords || len(rest) != 1+seqBytes {
-		return prefixEnd(prefix), nil
+		return streamEnd(prefix), nil
 	}
 	tenant := keys.TenantOf(key)
 	// An IntentCutoff of 1 makes the lookups ignore all intents, which do not affect the split point.
@@ -142,7 +142,7 @@ func (e *eval) splitPoint(s streamKeys, key []byte, seq uint64) ([]byte, error) 
 		return nil, err
 	}
 	if f.ts == 0 || h.version != 0 && seq > h.savedSeq+1 {
-		return prefixEnd(s.prefix), nil
+		return streamEnd(s.prefix), nil
 	}
 	return bytes.Clone(key), nil
 }

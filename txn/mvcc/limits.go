@@ -27,7 +27,7 @@ const (
 	// TailBytesMax limits the total size of one stream's id blocks, counting engine keys and values. That is enough for
 	// a stream that gets about 2,500 records a second.
 	TailBytesMax = 16 << 20
-	// maxBatchBytes bounds the bytes that one command writes, as priceMutations estimates them.
+	// maxBatchBytes bounds the size of one command's storage.Batch, as priceMutations estimates it.
 	maxBatchBytes = 12 << 20
 	// settleBytes is the size of the write batch at which a SettleRequest stops. The coordinator sends the remaining
 	// keys in another request.

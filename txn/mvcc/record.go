@@ -43,19 +43,19 @@ func (r *storedRecord) append(b []byte) []byte {
 // recordOf parses a record's version. The result aliases f.
 func recordOf(f *foundVersion) (storedRecord, error) {
 	if f.kind != kindRecord || len(f.rest) < 3 || f.rest[0] > recordRedacted || f.rest[1] > idRequest {
-		return storedRecord{}, badRow("record", f.rest)
+		return storedRecord{}, errMalformed("record", f.rest)
 	}
 	r := storedRecord{state: f.rest[0], appended: f.ts}
 	r.id.source = f.rest[1]
 	b := f.rest[2:]
 	n, w := binary.Uvarint(b)
 	if w <= 0 || n > uint64(len(b)-w) || (n == 0) != (r.id.source == idNone) {
-		return storedRecord{}, badRow("record", f.rest)
+		return storedRecord{}, errMalformed("record", f.rest)
 	}
 	r.id.id, b = b[w:w+int(n)], b[w+int(n):]
 	if r.state != recordAppended {
 		if len(b) < 8 {
-			return storedRecord{}, badRow("record", f.rest)
+			return storedRecord{}, errMalformed("record", f.rest)
 		}
 		r.appended, b = proto.Timestamp(binary.BigEndian.Uint64(b)), b[8:]
 	}

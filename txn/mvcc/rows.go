@@ -75,7 +75,7 @@ func (h *headRow) append(b []byte) []byte {
 
 func (h *headRow) parse(b []byte) error {
 	if len(b) != headPayloadBytes || b[0] != headStateNormal {
-		return badRow("head", b)
+		return errMalformed("head", b)
 	}
 	b = b[1:]
 	h.last, h.floor = binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:])
@@ -99,8 +99,8 @@ func (h *headRow) response() *vipkvpb.HeadResponse {
 	}
 }
 
-func badRow(what string, b []byte) error {
-	return rpcerr.Integrity(fmt.Sprintf("a stored %s row of %d bytes is malformed", what, len(b)))
+func errMalformed(what string, b []byte) error {
+	return rpcerr.Integrity(fmt.Sprintf("a stored %s of %d bytes is malformed", what, len(b)))
 }
 
 // idBlock holds the ids of consecutive records.
@@ -132,18 +132,18 @@ func (b *idBlock) parse(payload []byte) error {
 	b.ids, b.size = make([]windowID, 0, len(payload)/9), len(payload)
 	for rest := payload; len(rest) > 0; b.count++ {
 		if len(rest) < 9 { // a hash and at least one byte of time
-			return badRow("id block", payload)
+			return errMalformed("id block", payload)
 		}
 		ms, w := binary.Uvarint(rest[8:])
 		if w <= 0 || ms > maxMillis {
-			return badRow("id block", payload)
+			return errMalformed("id block", payload)
 		}
 		b.newest += int64(ms)
 		b.ids = append(b.ids, windowID{idHash(binary.BigEndian.Uint64(rest)), b.newest})
 		rest = rest[8+w:]
 	}
 	if b.count == 0 {
-		return badRow("id block", payload)
+		return errMalformed("id block", payload)
 	}
 	return nil
 }
@@ -284,7 +284,7 @@ func (e *eval) listPage(
 					Head: h.response()})
 			}
 		}
-		ok = it.SeekGE(keys.Data(prefixEnd(s.prefix)))
+		ok = it.SeekGE(keys.Data(streamEnd(s.prefix)))
 	}
 	return false, nil
 }

@@ -177,7 +177,7 @@ func (e *eval) truncate(
 			return nil, nil, errStale()
 		}
 	} else {
-		a, err := e.load(r.Stream)
+		a, err := e.newAppender(r.Stream)
 		if err != nil {
 			return nil, nil, err
 		}

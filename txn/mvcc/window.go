@@ -159,7 +159,7 @@ func (a *appender) readBlocks(w *Window) error {
 	return a.each(lower, upper, func(k, v []byte) error {
 		key, ts, err := keys.ParseData(k)
 		if err != nil {
-			return badRow("id block", k)
+			return errMalformed("id block", k)
 		}
 		h, payload, err := parseVersion(v)
 		if err != nil {

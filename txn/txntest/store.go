@@ -89,6 +89,7 @@ func (v *view) Get(key []byte) ([]byte, error) {
 	return bytes.Clone(i.value), nil
 }
 
+// NewIter ignores o.MinTS and o.MaxTS, as storage.IterOptions allows: the iterator returns every version.
 func (v *view) NewIter(o storage.IterOptions) (storage.Iter, error) {
 	return &iter{tree: v.tree, lower: o.Lower, upper: o.Upper}, nil
 }
