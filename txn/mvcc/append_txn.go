@@ -69,7 +69,9 @@ func (e *eval) appenderWithWindow(name []byte) (*appender, error) {
 // commitAppends carries out a Commit with appends whose keys and streams all lie in this range.
 func (e *eval) commitAppends(r *vipkvpb.CommitRequest) (*vipkvpb.CommitResponse, error) {
 	appends, c := WithID(r.Appends, r.RequestId), commitOf(r)
-	resp, ts, err := &vipkvpb.CommitResponse{}, proto.Timestamp(0), error(nil)
+	resp := &vipkvpb.CommitResponse{}
+	var ts proto.Timestamp
+	var err error
 	if len(r.Mutations) == 0 {
 		resp.Duplicate, err = e.appendedBefore(appends[0])
 	}

@@ -54,13 +54,6 @@ func listSpan(tenant proto.TenantID, r *vipkvpb.ListRequest) (start, end []byte)
 	return start, end
 }
 
-func recordKey(prefix []byte, seq uint64) []byte {
-	k := make([]byte, 0, len(prefix)+1+seqBytes+16)
-	k = append(k, prefix...)
-	k = append(k, keys.PartRecords)
-	return binary.BigEndian.AppendUint64(k, seq)
-}
-
 // streamEnd returns the end of a stream's keys: the prefix with its last byte 0x01 turned into 0x02.
 func streamEnd(prefix []byte) []byte {
 	end := bytes.Clone(prefix)

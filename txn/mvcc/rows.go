@@ -30,7 +30,12 @@ func (s streamKeys) row(kind byte, id ...byte) []byte {
 	return append(k, id...)
 }
 
-func (s streamKeys) record(seq uint64) []byte { return recordKey(s.prefix, seq) }
+func (s streamKeys) record(seq uint64) []byte {
+	k := make([]byte, 0, len(s.prefix)+1+seqBytes+16)
+	k = append(k, s.prefix...)
+	k = append(k, keys.PartRecords)
+	return binary.BigEndian.AppendUint64(k, seq)
+}
 
 func (s streamKeys) ids(first uint64) []byte { return s.row(rowIDs, encodeSeq(first)...) }
 
@@ -188,7 +193,8 @@ func (e *eval) readHead(s streamKeys) (headRow, error) {
 		return headRow{}, err
 	}
 	h := headRow{version: ts, size: size}
-	return h, h.parse(payload)
+	err = h.parse(payload)
+	return h, err
 }
 
 // writeHead replaces the head row.

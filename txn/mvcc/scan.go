@@ -122,7 +122,7 @@ func (s *scanner) visitForward() (foundVersion, error) {
 		if ts <= s.at {
 			return f, nil
 		}
-		if steps++; ts > s.at && steps > stepsBeforeSeek {
+		if steps++; steps > stepsBeforeSeek {
 			s.ok = s.it.SeekGE(keys.Version(s.key, s.at))
 		} else {
 			s.ok = s.it.Next()

@@ -22,11 +22,9 @@ func (s seqSpan) empty() bool { return s.lo >= s.hi }
 
 // seqsInRange returns the sequence numbers of the record keys that lie in the range.
 func (e *eval) seqsInRange(s streamKeys) seqSpan {
-	own := seqSpan{0, math.MaxUint64}
+	own := seqSpan{math.MaxUint64, math.MaxUint64}
 	if lo, ok := seqCeil(s.prefix, e.Start); ok {
 		own.lo = lo
-	} else {
-		own.lo = math.MaxUint64
 	}
 	if len(e.End) == 0 {
 		return own
@@ -44,11 +42,9 @@ func encodeSeq(seq uint64) []byte { return binary.BigEndian.AppendUint64(nil, se
 // a forward read and exclusive in a reverse read.
 func (e *eval) read(r *vipkvpb.ReadRequest, continued bool) (*vipkvpb.ReadResponse, []byte, error) {
 	s := streamKeys{keys.StreamPrefix(e.Tenant, r.Stream)}
-	want := seqSpan{1, math.MaxUint64}
+	want := seqSpan{math.MaxUint64, math.MaxUint64}
 	if r.AfterSeq != math.MaxUint64 {
 		want.lo = r.AfterSeq + 1
-	} else {
-		want.lo = math.MaxUint64
 	}
 	if r.BeforeSeq != 0 {
 		want.hi = r.BeforeSeq
@@ -62,7 +58,7 @@ func (e *eval) read(r *vipkvpb.ReadRequest, continued bool) (*vipkvpb.ReadRespon
 		resp.Head = h.response()
 		floor := resp.Head.FloorSeq
 		if !r.Reverse && r.AfterSeq > 0 && want.lo < floor {
-			return nil, nil, &rpcerr.BelowFloorError{BelowFloor: &vipkvpb.BelowFloor{FloorSeq: floor}}
+			return nil, nil, errBelowFloor(floor)
 		}
 		want.lo, want.hi = max(want.lo, floor), min(want.hi, h.last+1)
 	}

@@ -312,7 +312,8 @@ func (e *eval) versionOf(key []byte, id reqid.ID, f foundVersion) (foundVersion,
 // searchBytesMax, or at the first version committed before oldestMs. It resumes where an earlier request stopped, so
 // each version is read only once while the window stays cached.
 func (e *eval) readRecent(key []byte, newest foundVersion, oldestMs int64) error {
-	r, f, err := &e.Window.recent, newest, error(nil)
+	r, f := &e.Window.recent, newest
+	var err error
 	if r.isCurrent(newest.ts) {
 		f, err = e.lookup(key, r.since)
 	} else {
