@@ -1,6 +1,8 @@
 package mvcc
 
 import (
+	"cmp"
+
 	"github.com/vipkv/vipkv/proto/reqid"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -99,18 +101,33 @@ func validBatchGet(r *vipkvpb.BatchGetRequest) error {
 	return nil
 }
 
+// pageRequest is a ScanRequest or a ReadRequest.
+type pageRequest interface {
+	GetLimit() uint32
+	GetMaxBytes() uint32
+}
+
+func validPage(r pageRequest) error {
+	if r.GetLimit() > maxPageItems {
+		return rpcerr.TooLarge("limit", int(r.GetLimit()), maxPageItems)
+	}
+	if r.GetMaxBytes() > MaxPageBytes {
+		return rpcerr.TooLarge("max_bytes", int(r.GetMaxBytes()), MaxPageBytes)
+	}
+	return nil
+}
+
+// pageLimits returns the maximum number of items and bytes in the page for r, with defaults for unset fields.
+func pageLimits(r pageRequest, defaultItems int) (items, bytes int) {
+	return cmp.Or(int(r.GetLimit()), defaultItems), cmp.Or(int(r.GetMaxBytes()), MaxPageBytes)
+}
+
 // validScan allows bounds one byte longer than a key: the next page starts at the last key followed by a zero byte.
 func validScan(r *vipkvpb.ScanRequest) error {
 	if n := max(len(r.Start), len(r.End)); n > MaxKeyBytes+1 {
 		return rpcerr.TooLarge("key", n, MaxKeyBytes)
 	}
-	if r.Limit > maxPageItems {
-		return rpcerr.TooLarge("limit", int(r.Limit), maxPageItems)
-	}
-	if r.MaxBytes > MaxPageBytes {
-		return rpcerr.TooLarge("max_bytes", int(r.MaxBytes), MaxPageBytes)
-	}
-	return nil
+	return validPage(r)
 }
 
 func validPut(r *vipkvpb.PutRequest) error {
@@ -355,13 +372,7 @@ func validRead(r *vipkvpb.ReadRequest) error {
 	if err := validStream(r.Stream); err != nil {
 		return err
 	}
-	if r.Limit > maxPageItems {
-		return rpcerr.TooLarge("limit", int(r.Limit), maxPageItems)
-	}
-	if r.MaxBytes > MaxPageBytes {
-		return rpcerr.TooLarge("max_bytes", int(r.MaxBytes), MaxPageBytes)
-	}
-	return nil
+	return validPage(r)
 }
 
 func validTruncate(r *vipkvpb.TruncateRequest) error {

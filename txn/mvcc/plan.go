@@ -59,14 +59,9 @@ func NewScanPlan(tenant proto.TenantID, req *vipkvpb.ScanRequest) (*ScanPlan, er
 	}
 	p := &ScanPlan{
 		tenant: tenant, req: req, start: req.Start, end: req.End, at: req.At,
-		limit: defaultScanItems, bytesLeft: MaxPageBytes, resp: &vipkvpb.ScanResponse{At: req.At},
+		resp: &vipkvpb.ScanResponse{At: req.At},
 	}
-	if req.Limit != 0 {
-		p.limit = int(req.Limit)
-	}
-	if req.MaxBytes != 0 {
-		p.bytesLeft = int(req.MaxBytes)
-	}
+	p.limit, p.bytesLeft = pageLimits(req, defaultScanItems)
 	if len(req.ResumeToken) > 0 {
 		if err := p.resume(req.ResumeToken); err != nil {
 			return nil, err
@@ -205,13 +200,7 @@ func NewReadPlan(tenant proto.TenantID, req *vipkvpb.ReadRequest) (*ReadPlan, er
 }
 
 func (p *ReadPlan) start() {
-	p.limit, p.bytesLeft = defaultReadItems, MaxPageBytes
-	if p.req.Limit != 0 {
-		p.limit = int(p.req.Limit)
-	}
-	if p.req.MaxBytes != 0 {
-		p.bytesLeft = int(p.req.MaxBytes)
-	}
+	p.limit, p.bytesLeft = pageLimits(p.req, defaultReadItems)
 	p.part, p.resp, p.done = p.req, nil, false
 }
 
@@ -248,7 +237,7 @@ func (p *ReadPlan) Answer(resp *Response) error {
 		return err
 	}
 	for _, rec := range part.Records {
-		p.bytesLeft -= len(rec.ClientId) + len(rec.Body) + recordOverhead
+		p.bytesLeft -= recordBytes(rec)
 		if rec.Seq != next {
 			return p.handleGap()
 		}

@@ -230,13 +230,7 @@ func (e *eval) scan(r *vipkvpb.ScanRequest) (*vipkvpb.ScanResponse, error) {
 
 // page adds items to the response. done is true when it has read the range's whole part of the span.
 func (s *scanner) page(r *vipkvpb.ScanRequest, resp *vipkvpb.ScanResponse) (done bool, err error) {
-	limit, bytesLeft := defaultScanItems, MaxPageBytes
-	if r.Limit != 0 {
-		limit = int(r.Limit)
-	}
-	if r.MaxBytes != 0 {
-		bytesLeft = int(r.MaxBytes)
-	}
+	limit, bytesLeft := pageLimits(r, defaultScanItems)
 	prevKey := []byte(nil)
 	for {
 		f, done, err := s.next()

@@ -12,8 +12,11 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// recordOverhead is added to the length of a record's client id and body when the bytes of a page are counted.
-const recordOverhead = 16
+// recordBytes returns the size that a record counts against the byte limit of a page.
+func recordBytes(rec *vipkvpb.Record) int {
+	const overhead = 16
+	return len(rec.ClientId) + len(rec.Body) + overhead
+}
 
 // seqSpan is the interval [lo, hi) of sequence numbers.
 type seqSpan struct{ lo, hi uint64 }
@@ -116,13 +119,7 @@ func checkNoGaps(resp *vipkvpb.ReadResponse, here seqSpan, reverse bool) error {
 
 // records adds the records of the span to the response until the page is full.
 func (e *eval) records(s streamKeys, r *vipkvpb.ReadRequest, here seqSpan, resp *vipkvpb.ReadResponse) error {
-	limit, bytesLeft := defaultReadItems, MaxPageBytes
-	if r.Limit != 0 {
-		limit = int(r.Limit)
-	}
-	if r.MaxBytes != 0 {
-		bytesLeft = int(r.MaxBytes)
-	}
+	limit, bytesLeft := pageLimits(r, defaultReadItems)
 	lower, upper := keys.DataSpan(s.record(here.lo), s.record(here.hi))
 	it, err := e.Reader.NewIter(storage.IterOptions{Lower: lower, Upper: upper})
 	if err != nil {
@@ -139,7 +136,7 @@ func (e *eval) records(s streamKeys, r *vipkvpb.ReadRequest, here seqSpan, resp 
 		if rec, err = e.record(s, it); err != nil {
 			break
 		}
-		bytesLeft -= len(rec.ClientId) + len(rec.Body) + recordOverhead
+		bytesLeft -= recordBytes(rec)
 		if len(resp.Records) == limit || (bytesLeft < 0 && len(resp.Records) > 0) {
 			resp.More = true
 			break
