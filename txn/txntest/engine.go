@@ -2,6 +2,7 @@ package txntest
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -232,19 +233,19 @@ func (e *Engine) applyLocked(r *ledRange, cmd *internalpb.Command) error {
 	if cmd.EvalTerm != r.term {
 		return notLeader(ids.RangeID(r.desc.RangeId))
 	}
-	data, delta, prefix := cmd.GetWrite().GetBatch(), cmd.GetWrite().GetDeltaBytes(), []byte(nil)
+	var data, prefix []byte
+	var delta int64
 	past := r.past
-	if n := cmd.GetWrite().GetRemoval(); n != 0 {
-		past = proto.CloneOf(past)
-		if past == nil {
-			past = &internalpb.Past{}
-		}
-		past.Removals = n
-	}
 	if g := cmd.GetCollect(); g != nil {
 		data, delta, past = g.Batch, g.DeltaBytes, g.Past
 	} else {
-		prefix = keys.TenantPrefix(ids.TenantID(cmd.GetWrite().GetTenant()))
+		w := cmd.GetWrite()
+		data, delta = w.GetBatch(), w.GetDeltaBytes()
+		prefix = keys.TenantPrefix(ids.TenantID(w.GetTenant()))
+		if w.GetRemoval() != 0 {
+			past = proto.CloneOf(cmp.Or(past, &internalpb.Past{}))
+			past.Removals = w.Removal
+		}
 	}
 	batch, err := storage.Decode(bytes.Clone(data))
 	if err != nil {
