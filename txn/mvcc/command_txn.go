@@ -61,6 +61,9 @@ func (c *Command) prewrite(r *internalpb.PrewriteRequest) error {
 	if r.Start == 0 || len(r.Primary) == 0 || r.Part == nil || len(r.Part.Unchanged) > 0 {
 		return rpcerr.Invalid("prewrite", "needs start, primary, and a part without unchanged spans")
 	}
+	if r.Part.RequestId != nil && len(r.Part.Mutations)+len(r.Part.Appends) == 0 {
+		return rpcerr.Invalid("prewrite", "needs a mutation or an append to store its request id")
+	}
 	if err := validCommit(r.Part); err != nil {
 		return err
 	}

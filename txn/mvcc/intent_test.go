@@ -1,6 +1,7 @@
 package mvcc_test
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -291,5 +292,21 @@ func TestLargeUnchangedSpans(t *testing.T) {
 	r.Unchanged = slices.Repeat(r.Unchanged, 4)
 	if _, err := c.commit(r); !isA[*rpcerr.TooLargeError](err) {
 		t.Errorf("four spans with 70,000 keys each: %v", err)
+	}
+}
+
+// The search for an earlier attempt looked at the first append of a part that had neither mutations nor appends.
+func TestPrewriteOfConditionsWithIDDoesNotPanic(t *testing.T) {
+	x := newCluster().transaction(t)
+	id := make([]byte, 16) // a UUIDv7 that was issued at the start of the transaction
+	binary.BigEndian.PutUint64(id, uint64(x.start.Physical())<<16|0x7000)
+	id[8] = 0x80
+	_, err := x.do(&mvcc.Request{Message: &internalpb.PrewriteRequest{
+		Start: uint64(x.start), Primary: routing("a"), UntilMs: x.start.Physical() + 3000,
+		Part: &vipkvpb.CommitRequest{RequestId: &vipkvpb.RequestId{Id: id},
+			Conditions: []*vipkvpb.Condition{{Key: []byte("b")}}},
+	}})
+	if err == nil {
+		t.Error("the prewrite was accepted")
 	}
 }
