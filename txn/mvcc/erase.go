@@ -98,7 +98,8 @@ func (e *eval) eraseHistory(
 	if err := e.checkInRange(key); err != nil {
 		return nil, nil, err
 	}
-	lower, upper := keys.DataSpan(key, append(bytes.Clone(key), 0))
+	lower := keys.Version(key, keys.NewestVersion) // after the key's intent and marks
+	upper := keys.Data(append(bytes.Clone(key), 0))
 	stopped, n, err := e.eraseSpan(lower, upper, 1)
 	if err != nil {
 		return nil, nil, err

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	gproto "google.golang.org/protobuf/proto"
+
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -117,5 +119,28 @@ func TestErasureOfTheSystemIsRefused(t *testing.T) {
 		if _, err := mvcc.Parse(*req); err == nil {
 			t.Errorf("%v is valid", req)
 		}
+	}
+}
+
+// An intent sorts before the versions of its key, so EraseHistory kept the intent instead of the newest version.
+func TestErasedHistoryKeepsTheValueUnderAnIntent(t *testing.T) {
+	c, key := newCluster(), []byte("record")
+	do := func(m gproto.Message) *mvcc.Response {
+		t.Helper()
+		resp, err := c.as(0, &mvcc.Request{Message: m})
+		must(t, err)
+		return resp
+	}
+	do(&vipkvpb.PutRequest{Key: key, Value: []byte("value")})
+	start, primary := c.tick(1), keys.Routing(keys.Plain(0, key))
+	do(&internalpb.PrewriteRequest{Start: uint64(start), Primary: primary,
+		UntilMs: start.Physical() + 3000,
+		Part:    &vipkvpb.CommitRequest{Mutations: []*vipkvpb.Mutation{{Key: key}}}})
+	do(&internalpb.EraseHistoryRequest{Key: key})
+	do(&internalpb.SettleRequest{Step: internalpb.SettleRequest_STEP_ABORT, Start: uint64(start),
+		Primary: true, Keys: [][]byte{primary}})
+	got := mvcc.AnswerOf[*vipkvpb.GetResponse](do(&vipkvpb.GetRequest{Key: key}))
+	if string(got.Value) != "value" {
+		t.Errorf("Get returned %v, want the value from before the aborted transaction", got)
 	}
 }
