@@ -314,5 +314,5 @@ func (o *Oracle) Timestamps(_ context.Context, count int) (first ids.Timestamp, 
 func (o *Oracle) Advance(millis int64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.mu.last = ids.MakeTimestamp(o.mu.last.Physical()+millis, 0)
+	o.mu.last = max(o.mu.last, ids.MakeTimestamp(o.mu.last.Physical()+millis, 0))
 }
