@@ -273,8 +273,13 @@ func checkBounds(d *internalpb.Descriptor, prefix []byte, b *storage.Batch) erro
 		if err != nil {
 			return err
 		}
-		if keys.Compare(op.Key, lower) < 0 || keys.Compare(op.Key, upper) >= 0 || !bytes.HasPrefix(key, prefix) ||
-			(op.Kind == storage.OpDeleteRange && keys.Compare(op.Value, upper) > 0) {
+		inside := keys.Compare(op.Key, lower) >= 0 && keys.Compare(op.Key, upper) < 0 &&
+			bytes.HasPrefix(key, prefix)
+		if inside && op.Kind == storage.OpDeleteRange {
+			end, _, err := keys.ParseData(op.Value)
+			inside = err == nil && keys.Compare(op.Value, upper) <= 0 && bytes.HasPrefix(end, prefix)
+		}
+		if !inside {
 			return rpcerr.Integrity("a batch writes outside of its range or tenant")
 		}
 	}
