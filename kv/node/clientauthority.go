@@ -65,11 +65,11 @@ func (ca activeCA) fingerprints() (fingerprint, old string, err error) {
 	if len(ca.crossChain) == 0 {
 		return credential.Fingerprint(current), "", nil
 	}
-	before, err := x509.ParseCertificate(ca.crossChain[len(ca.crossChain)-1])
+	previous, err := x509.ParseCertificate(ca.crossChain[len(ca.crossChain)-1])
 	if err != nil {
 		return "", "", err
 	}
-	return credential.Fingerprint(current), credential.Fingerprint(before), nil
+	return credential.Fingerprint(current), credential.Fingerprint(previous), nil
 }
 
 // loadActiveCA reads the authority for clients. get returns the value and the version of a plain key of the system

@@ -45,7 +45,8 @@ type Config struct {
 	AdminCredentialOut string
 	// Version is this program's version, for display.
 	Version string
-	Logger  *slog.Logger
+	// Logger is required.
+	Logger *slog.Logger
 	// FS is the store's file system. Default: the operating system's.
 	FS engine.FS
 	// Net is the network for connections between nodes and for all listeners. Default: the operating system's TCP.

@@ -19,13 +19,13 @@
 //
 //  1. open listens on the ports, loads the keyfile and checks the directories.
 //  2. identify calls becomeMember, which returns once the node is a member. If necessary, becomeMember creates a
-//     cluster, joins one, or waits for an instruction. Then checkIn asks the other members whether they admit this
-//     process.
+//     cluster, joins one, or waits for an instruction. Then awaitAdmission asks the other members whether they
+//     admit this process.
 //  3. assemble builds the components, such as the raftstore and the gateway.
 //  4. serve runs them until the context ends or the store fails.
 //  5. close frees them in the opposite order.
 //
-// Other nodes call the services Ranges, Placement, Relay and Raft on the peer port, with a member's certificate.
+// Other nodes call the services Ranges, Placement, Relay, Raft and Pipe on the peer port, with a member's certificate.
 //
 // Invariants:
 //

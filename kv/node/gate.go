@@ -50,60 +50,60 @@ func newGate(self authority.Member, boot [16]byte, p *member.Peers, conns *conne
 }
 
 // Admit implements peering.Gate.
-func (g *gate) Admit(ctx context.Context, member authority.Member, p peering.Process) error {
-	if member.Store == g.self.Store && p.Boot != g.bootID {
+func (g *gate) Admit(ctx context.Context, m authority.Member, p peering.Process) error {
+	if m.Store == g.self.Store && p.Boot != g.bootID {
 		return peering.Refuse("node %d is already running: two processes must not run with copies "+
-			"of one directory", member.Node)
+			"of one directory", m.Node)
 	}
-	if err := g.checkMember(member, p); err != nil {
+	if err := g.checkMember(m, p); err != nil {
 		return err
 	}
 	g.mu.Lock()
-	admitted, seenBefore := g.mu.bootIDs[member.Store]
+	admitted, seenBefore := g.mu.bootIDs[m.Store]
 	if !seenBefore {
-		g.mu.bootIDs[member.Store] = p.Boot
+		g.mu.bootIDs[m.Store] = p.Boot
 	}
 	g.mu.Unlock()
 	if !seenBefore || admitted == p.Boot {
-		return g.peers.Learn(member.Node, p.Node)
+		return g.peers.Learn(m.Node, p.Node)
 	}
 	// Another process was admitted for this store before. Admit the new one only if the previous process no longer
 	// answers.
-	if found, err := g.probe(ctx, member); err == nil && found.Boot == admitted {
+	if found, err := g.probe(ctx, m); err == nil && found.Boot == admitted {
 		return peering.Refuse("another process with the identity of node %d still answers: two "+
-			"processes must not run with copies of one directory", member.Node)
+			"processes must not run with copies of one directory", m.Node)
 	}
 	g.mu.Lock()
-	g.mu.bootIDs[member.Store] = p.Boot
+	g.mu.bootIDs[m.Store] = p.Boot
 	g.mu.Unlock()
-	g.conns.forget(member.Node)
-	return g.peers.Learn(member.Node, p.Node)
+	g.conns.forget(m.Node)
+	return g.peers.Learn(m.Node, p.Node)
 }
 
 // checkMember checks the member, its certificate and its data directory against the address book.
-func (g *gate) checkMember(member authority.Member, p peering.Process) error {
-	state := g.peers.State(member.Node)
+func (g *gate) checkMember(m authority.Member, p peering.Process) error {
+	state := g.peers.State(m.Node)
 	if state.GetRemoved() {
 		return peering.Refuse("node %d was removed from the cluster: empty its directories and let it "+
-			"join as a new node", member.Node)
+			"join as a new node", m.Node)
 	}
-	if member.CertificateNumber < state.GetIssue() {
+	if m.CertificateNumber < state.GetIssue() { // Issue is the number of the newest certificate
 		return peering.Refuse("node %d was given a newer certificate, so this one is invalid",
-			member.Node)
+			m.Node)
 	}
 	// state holds the boot id and generation that the member last reported in a heartbeat. A process writes both to its
 	// data directory before it reports them. So the newest data directory contains both. If the directory of p lacks
 	// that boot id, or has a lower generation for it, the directory is an old copy (see generationEvery).
 	if len(state.GetBoot()) > 0 && !p.DescendsFrom(state.Boot, state.Generation) {
 		return peering.Refuse("the data directory of node %d is an old copy: its generation is %d, and "+
-			"another process has already reached generation %d", member.Node, p.Generation, state.Generation)
+			"another process has already reached generation %d", m.Node, p.Generation, state.Generation)
 	}
 	return nil
 }
 
 // probe asks which process answers at a member's last known address.
-func (g *gate) probe(ctx context.Context, member authority.Member) (peering.Process, error) {
-	to, err := g.peers.TargetOf(member.Store)
+func (g *gate) probe(ctx context.Context, m authority.Member) (peering.Process, error) {
+	to, err := g.peers.TargetOf(m.Store)
 	if err != nil {
 		return peering.Process{}, err
 	}

@@ -56,7 +56,7 @@ func nextProcess(e engine.Engine, boot [16]byte) (p peering.Process, err error) 
 	}
 	reported, err := e.Get(keys.Store(reportedRecord))
 	if err != nil && !errors.Is(err, storage.ErrNotFound) {
-		return p, fmt.Errorf("read the store's history: %w", err)
+		return p, fmt.Errorf("read the store's record %q: %w", reportedRecord, err)
 	}
 	last, err := readNumber(e, generationRecord)
 	if err != nil {
@@ -73,7 +73,7 @@ func (n *Node) beginReports() error {
 	var b storage.Batch
 	b.Set(keys.Store(reportedRecord), n.bootID[:])
 	if err := n.engine.Commit(&b, true); err != nil {
-		return fmt.Errorf("write the store's history: %w", err)
+		return fmt.Errorf("write the store's record %q: %w", reportedRecord, err)
 	}
 	return nil
 }

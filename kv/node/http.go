@@ -46,7 +46,7 @@ const httpConnectionsMax = 128
 // startHTTP serves metrics and health even before the node is a member, so that operators can see why the node is
 // waiting. The returned function stops the server.
 func (n *Node) startHTTP() (stop func()) {
-	s := httpServer(n.reg, n.ready)
+	s := httpServer(n.metrics, n.ready)
 	l := newPortListener(n.httpListener, httpConnectionsMax)
 	l.open()
 	ended := make(chan struct{})

@@ -16,9 +16,12 @@ import (
 // ErrWrongKeyfile means that the keyfile lacks a root key that the cluster uses. Nothing was changed.
 var ErrWrongKeyfile = errors.New("the keyfile lacks a root key that the cluster uses")
 
+// fingerprintRecord names the local record that holds the fingerprint of the active root key.
+const fingerprintRecord = "keyfile"
+
 // checkKeyfile checks that the keyfile has the root key that was active when this store was last in use.
 func checkKeyfile(e engine.Engine, k *encryption.Keyfile) error {
-	got, err := e.Get(keys.Store("keyfile"))
+	got, err := e.Get(keys.Store(fingerprintRecord))
 	if err != nil {
 		return fmt.Errorf("read the root key's fingerprint: %w", err)
 	}
@@ -41,7 +44,7 @@ func requireRootKey(k *encryption.Keyfile, fingerprint string) error {
 // writeRootKeyFingerprint stores the fingerprint of the active root key.
 func writeRootKeyFingerprint(e engine.Engine, fingerprint string) error {
 	var b storage.Batch
-	b.Set(keys.Store("keyfile"), []byte(fingerprint))
+	b.Set(keys.Store(fingerprintRecord), []byte(fingerprint))
 	if err := e.Commit(&b, true); err != nil {
 		return fmt.Errorf("save the root key's fingerprint: %w", err)
 	}

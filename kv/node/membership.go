@@ -159,7 +159,7 @@ func (n *Node) becomeMember(ctx context.Context) error {
 		case ready:
 			n.id = s.member
 			if s.instruction.Init {
-				return nil // writeAdminCredential removes the instruction later
+				return nil // writeAdminCredential still needs the instruction, and removes it
 			}
 			return n.identityDir.ClearInstruction()
 		case confirm:

@@ -49,13 +49,16 @@ const (
 	requestTimeMax = time.Minute
 	// joinRequestsMax bounds the join requests that are served at a time.
 	joinRequestsMax = 16
+	// orphanTicks is how many raft ticks a replica waits for a leader before its store asks the placement driver
+	// whether the replica was removed.
+	orphanTicks = 100
 )
 
-// Node is one process of a cluster. Its fields are set by Run, open, identify and assemble, in this order.
+// Node is the state of one call of Run. Its fields are set by Run, open, identify and assemble, in this order.
 type Node struct {
-	cfg Config
-	log *slog.Logger
-	reg *prometheus.Registry
+	cfg     Config
+	log     *slog.Logger
+	metrics *prometheus.Registry
 
 	clientListener, peerListener, httpListener net.Listener
 
@@ -97,13 +100,14 @@ func Run(ctx context.Context, cfg Config) error {
 	if err := cfg.Validate(); err != nil {
 		return err
 	}
-	n := &Node{cfg: cfg, log: cfg.Logger, reg: prometheus.NewRegistry(), fatal: make(chan error, 1),
-		identityDir: identity.Dir(cfg.Identity)}
+	n := &Node{cfg: cfg, log: cfg.Logger, metrics: prometheus.NewRegistry(),
+		fatal: make(chan error, 1), identityDir: identity.Dir(cfg.Identity)}
 	if cfg.Identity == "" {
 		n.identityDir = identity.DirFor(cfg.DataDir)
 	}
 	_, _ = rand.Read(n.bootID[:]) // never fails
-	n.reg.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	n.metrics.MustRegister(collectors.NewGoCollector(),
+		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	defer n.close()
 	if err := n.open(); err != nil {
 		return err
@@ -258,14 +262,14 @@ func (n *Node) identify(ctx context.Context) (err error) {
 	n.conns.handshaker = peering.New(peering.Config{Identity: *n.id, Secrets: n.keyfile.PeerSecrets(),
 		Self: n.process, Gate: n.gate, Join: n.handleJoin, JoinsMax: joinRequestsMax})
 	n.peerPort.setGreeter(n.conns.handshaker.Greet)
-	if err := n.checkIn(ctx); err != nil {
+	if err := n.awaitAdmission(ctx); err != nil {
 		return err
 	}
 	return n.beginReports()
 }
 
-// checkIn retries until no member refuses this process.
-func (n *Node) checkIn(ctx context.Context) error {
+// awaitAdmission repeats gate.checkIn until no member refuses this process.
+func (n *Node) awaitAdmission(ctx context.Context) error {
 	for pause := retryMin; ; pause = min(2*pause, retryMax) {
 		err := n.gate.checkIn(ctx, n.cfg.Join)
 		if err == nil {
@@ -294,7 +298,7 @@ func (n *Node) assemble() (err error) {
 	if err := n.openCertificate(); err != nil {
 		return err
 	}
-	n.member.RegisterMetrics(n.reg)
+	n.member.RegisterMetrics(n.metrics)
 	router := n.member.Router()
 	if n.registry, err = tenant.NewRegistry(tenant.RegistryConfig{
 		KV: n.member.SystemKV(), Service: n.keyfile, Pepper: n.keyfile.Pepper(),
@@ -325,7 +329,7 @@ func (n *Node) memberConfig() member.Config {
 		MonotonicMs: func() int64 { return time.Since(began).Milliseconds() },
 		Draw:        func(b []byte) { _, _ = rand.Read(b) }, SealerFor: n.sealerFor,
 		Oracle: tso.DefaultConfig(), Placement: placement.DefaultConfig(),
-		HeartbeatInterval: n.cfg.HeartbeatInterval, OrphanTicks: 100, Logger: n.log,
+		HeartbeatInterval: n.cfg.HeartbeatInterval, OrphanTicks: orphanTicks, Logger: n.log,
 		OnElected: n.onElected, SignServer: signServer}
 	c.Placement.LostAfter = n.cfg.LostAfter
 	c.Placement.UnreachableAfter = n.cfg.unreachableAfter(c.Placement.UnreachableAfter)
@@ -337,7 +341,7 @@ func (n *Node) openStore() (err error) {
 	sc.Store, sc.Engine, sc.FS, sc.Transport = n.id.Member.Store, n.engine, n.cfg.FS, n.transport
 	sc.SnapshotDir = n.cfg.FS.PathJoin(n.cfg.DataDir, "snapshots")
 	sc.AllocateRange, sc.SplitPoint = n.member.AllocateRange, mvcc.SplitPoint
-	sc.Logger, sc.Registerer, sc.OnFatal = n.log, n.reg, n.fail
+	sc.Logger, sc.Registerer, sc.OnFatal = n.log, n.metrics, n.fail
 	sc.SplitBytes, sc.TickInterval = n.cfg.SplitBytes, n.cfg.TickInterval
 	sc.DiskReserveBytes = n.cfg.DiskReserveBytes
 	n.store, err = raftstore.Open(sc)
@@ -350,9 +354,10 @@ func (n *Node) openGateway(router *route.Router) (err error) {
 		return err
 	}
 	ac := admission.DefaultConfig()
-	ac.Authenticator, ac.Active, ac.Logger, ac.Registerer = n.auth, n.checkTenant, n.log, n.reg
+	ac.Authenticator, ac.Active = n.auth, n.checkTenant
+	ac.Logger, ac.Registerer = n.log, n.metrics
 	ac.RequestsMax, ac.DeadlineMax = n.cfg.RequestsMax, requestTimeMax
-	ac.ConnectionsMax = min(ac.ConnectionsMax, int(connectionsMax())) // the listener's own limit
+	ac.ConnectionsMax = min(ac.ConnectionsMax, connectionsMax()) // the listener's own limit
 	n.admission = admission.New(ac)
 	n.gateway = gateway.New(gateway.Config{Router: router, Commits: n.member.Commits(),
 		NowMs: n.member.ClusterMs})

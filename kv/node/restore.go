@@ -33,8 +33,8 @@ type Copy struct {
 // Restored is one node of a restored cluster.
 type Restored struct {
 	Copy
-	Identity identity.Dir
-	Member   authority.Member
+	Identity identity.Dir     // the node's new identity directory
+	Member   authority.Member // the node's ids in the new cluster
 }
 
 // openedCopy is a copy with its store open.
@@ -369,7 +369,7 @@ func formatIDs(ids map[proto.StoreID]bool) string {
 	return fmt.Sprint(out)
 }
 
-// readRecords reads the certificate authority, and the number of each node's newest certificate, from the system range.
+// readRecords reads the system range. It returns the certificate authority, and sets certificateNumber in each store.
 func (r ranges) readRecords(
 	system *encryption.Domain, stores []*openedCopy,
 ) (*authority.Authority, error) {

@@ -59,7 +59,7 @@ func (n *Node) watchRootKey(ctx context.Context) error {
 		if err := requireRootKey(n.keyfile, record.Fingerprint); err != nil {
 			return err
 		}
-		known, err := n.engine.Get(keys.Store("keyfile"))
+		known, err := n.engine.Get(keys.Store(fingerprintRecord))
 		if err == nil && string(known) != record.Fingerprint {
 			err = writeRootKeyFingerprint(n.engine, record.Fingerprint)
 			n.log.Info("the cluster has switched to another root key", "key", record.Id)

@@ -72,7 +72,7 @@ func (n *Node) openCertificate() error {
 		sign: n.member.ServerCertificate, signers: n.authority.signers,
 		now: n.clusterTime, log: n.log,
 		names: func() ([]string, error) { return serverNames(addresses, n.cfg.Names) }}
-	n.reg.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+	n.metrics.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "vipkv_client_certificate_end_seconds",
 		Help: "Expiry of the certificate for clients, in seconds since 1970, or 0 if there is none.",
 	}, n.certificate.expirySeconds))
@@ -284,9 +284,9 @@ func serverNames(addresses, extraNames []string) (names []string, err error) {
 	all := slices.Clone(extraNames)
 	allInterfaces, loopback := false, false
 	for _, addr := range addresses {
-		host, _, stepErr := net.SplitHostPort(addr)
-		if stepErr != nil {
-			err = errors.Join(err, stepErr)
+		host, _, splitErr := net.SplitHostPort(addr)
+		if splitErr != nil {
+			err = errors.Join(err, splitErr)
 			continue
 		}
 		all = append(all, host)
@@ -297,16 +297,16 @@ func serverNames(addresses, extraNames []string) (names []string, err error) {
 		all = append(all, "localhost", "127.0.0.1", "::1")
 	}
 	if allInterfaces {
-		own, stepErr := net.InterfaceAddrs()
-		err = errors.Join(err, stepErr)
+		own, interfacesErr := net.InterfaceAddrs()
+		err = errors.Join(err, interfacesErr)
 		for _, a := range own {
 			if n, ok := a.(*net.IPNet); ok && n.IP.IsGlobalUnicast() {
 				all = append(all, n.IP.String())
 			}
 		}
 	}
-	machine, stepErr := os.Hostname()
-	err = errors.Join(err, stepErr)
+	machine, hostnameErr := os.Hostname()
+	err = errors.Join(err, hostnameErr)
 	if ValidName(machine) {
 		all = append(all, machine)
 	}
