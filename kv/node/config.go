@@ -113,13 +113,13 @@ type setting struct {
 }
 
 func settings() map[string]setting {
-	size := func(field func(*Tunables) *uint64, minimum uint64) func(*Tunables, string) error {
+	size := func(set func(*Tunables, uint64), minimum uint64) func(*Tunables, string) error {
 		return func(t *Tunables, v string) error {
 			n, err := strconv.ParseUint(v, 10, 63)
 			if err != nil || n < minimum {
 				return fmt.Errorf("want a number of bytes, at least %d, have %q", minimum, v)
 			}
-			*field(t) = n
+			set(t, n)
 			return nil
 		}
 	}
@@ -137,15 +137,11 @@ func settings() map[string]setting {
 	}
 	return map[string]setting{
 		"split-bytes": {"size above which a range splits",
-			size(func(t *Tunables) *uint64 { return &t.SplitBytes }, 64<<10)},
+			size(func(t *Tunables, n uint64) { t.SplitBytes = n }, 64<<10)},
 		"disk-reserve-bytes": {"free disk space below which the node takes no new data",
-			size(func(t *Tunables) *uint64 { return &t.DiskReserveBytes }, 1)},
-		"cache-bytes": {"size of the engine's block cache", func(t *Tunables, v string) error {
-			var n Tunables // scratch space: size needs a uint64 field, and CacheBytes is an int64
-			err := size(func(t *Tunables) *uint64 { return &t.SplitBytes }, 1<<20)(&n, v)
-			t.CacheBytes = int64(n.SplitBytes)
-			return err
-		}},
+			size(func(t *Tunables, n uint64) { t.DiskReserveBytes = n }, 1)},
+		"cache-bytes": {"size of the engine's block cache",
+			size(func(t *Tunables, n uint64) { t.CacheBytes = int64(n) }, 1<<20)},
 		"lost-after": {"silence after which a store's replicas are replaced",
 			duration(func(t *Tunables) *time.Duration { return &t.LostAfter }, time.Second)},
 		"heartbeat-interval": {"how often a node reports to the placement driver",
