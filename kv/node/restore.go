@@ -317,8 +317,8 @@ func (r ranges) checkComplete() error {
 		return bytes.Compare(a.Start, b.Start)
 	})
 	var coveredUpTo []byte // all keys below it are covered
-	for i, d := range all {
-		if bytes.Compare(d.Start, coveredUpTo) > 0 || i == 0 && len(d.Start) > 0 {
+	for _, d := range all {
+		if bytes.Compare(d.Start, coveredUpTo) > 0 {
 			return fmt.Errorf("no copy holds the keys from %x to %x: copies of more nodes are needed",
 				coveredUpTo, d.Start)
 		}
