@@ -39,10 +39,8 @@ func (n *Node) beginGeneration() error {
 		return err
 	}
 	n.history = next.History
-	var b storage.Batch
-	b.Set(keys.Store(historyRecord), []byte(next.History))
-	if err := n.engine.Commit(&b, true); err != nil {
-		return fmt.Errorf("write the store's history: %w", err)
+	if err := writeRecord(n.engine, historyRecord, []byte(next.History)); err != nil {
+		return err
 	}
 	return n.raiseGeneration()
 }
@@ -70,12 +68,7 @@ func nextProcess(e engine.Engine, boot [16]byte) (p peering.Process, err error) 
 // beginReports records durably that this process is about to send heartbeats. Other nodes may then remember the
 // process, so it must stay in the data directory's history (see peering.AddToHistory).
 func (n *Node) beginReports() error {
-	var b storage.Batch
-	b.Set(keys.Store(reportedRecord), n.bootID[:])
-	if err := n.engine.Commit(&b, true); err != nil {
-		return fmt.Errorf("write the store's record %q: %w", reportedRecord, err)
-	}
-	return nil
+	return writeRecord(n.engine, reportedRecord, n.bootID[:])
 }
 
 // raiseGeneration raises the generation, first in the data directory and then in the identity directory. With this

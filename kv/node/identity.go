@@ -41,19 +41,9 @@ func requireRootKey(k *encryption.Keyfile, fingerprint string) error {
 		ErrWrongKeyfile, fingerprint, strings.Join(has, ", "))
 }
 
-// writeRootKeyFingerprint stores the fingerprint of the active root key.
-func writeRootKeyFingerprint(e engine.Engine, fingerprint string) error {
-	var b storage.Batch
-	b.Set(keys.Store(fingerprintRecord), []byte(fingerprint))
-	if err := e.Commit(&b, true); err != nil {
-		return fmt.Errorf("save the root key's fingerprint: %w", err)
-	}
-	return nil
-}
-
 // writeIdentity writes the member's ids to the store, together with the fingerprint of the active root key.
 func writeIdentity(e engine.Engine, k *encryption.Keyfile, m authority.Member) error {
-	if err := writeRootKeyFingerprint(e, k.Active().Fingerprint); err != nil {
+	if err := writeRecord(e, fingerprintRecord, []byte(k.Active().Fingerprint)); err != nil {
 		return err
 	}
 	return engine.WriteIdentity(e,
@@ -89,8 +79,13 @@ func readNumber(e engine.Engine, name string) (uint64, error) {
 
 // writeNumber writes a number to the store's local records, durably.
 func writeNumber(e engine.Engine, name string, n uint64) error {
+	return writeRecord(e, name, binary.BigEndian.AppendUint64(nil, n))
+}
+
+// writeRecord writes one of the store's local records, durably.
+func writeRecord(e engine.Engine, name string, value []byte) error {
 	var b storage.Batch
-	b.Set(keys.Store(name), binary.BigEndian.AppendUint64(nil, n))
+	b.Set(keys.Store(name), value)
 	if err := e.Commit(&b, true); err != nil {
 		return fmt.Errorf("write the store's record %q: %w", name, err)
 	}

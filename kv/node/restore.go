@@ -454,9 +454,8 @@ func markRestoring(stores []*openedCopy) (cluster [16]byte, err error) {
 		}
 	}
 	for _, o := range stores {
-		var b storage.Batch
-		b.Set(keys.Store(restoringRecord), slices.Concat(cluster[:], o.id.ClusterID[:]))
-		if err := o.store.Commit(&b, true); err != nil {
+		ids := slices.Concat(cluster[:], o.id.ClusterID[:])
+		if err := writeRecord(o.store, restoringRecord, ids); err != nil {
 			return cluster, fmt.Errorf("%s: %w", o.DataDir, err)
 		}
 	}

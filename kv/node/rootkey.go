@@ -61,7 +61,7 @@ func (n *Node) watchRootKey(ctx context.Context) error {
 		}
 		known, err := n.engine.Get(keys.Store(fingerprintRecord))
 		if err == nil && string(known) != record.Fingerprint {
-			err = writeRootKeyFingerprint(n.engine, record.Fingerprint)
+			err = writeRecord(n.engine, fingerprintRecord, []byte(record.Fingerprint))
 			n.log.Info("the cluster has switched to another root key", "key", record.Id)
 		}
 		if err != nil {

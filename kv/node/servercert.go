@@ -79,7 +79,8 @@ func (n *Node) openCertificate() error {
 	return n.certificate.open()
 }
 
-func serverCertificateKey() []byte { return keys.Store("server-certificate") }
+// certificateRecord names the local record that holds the certificate and its sealed private key.
+const certificateRecord = "server-certificate"
 
 func serverCertificateMeta() encryption.Meta {
 	return encryption.Meta{Key: []byte("server-certificate")}
@@ -88,7 +89,7 @@ func serverCertificateMeta() encryption.Meta {
 // open reads the certificate from the store, so that a restarted node can serve at once.
 func (c *serverCertificate) open() error {
 	c.ready = make(chan struct{})
-	v, err := c.engine.Get(serverCertificateKey())
+	v, err := c.engine.Get(keys.Store(certificateRecord))
 	if errors.Is(err, storage.ErrNotFound) {
 		return nil
 	}
@@ -244,12 +245,7 @@ func (c *serverCertificate) save(chain [][]byte, key []byte) error {
 	if err != nil {
 		return fmt.Errorf("encode the node's certificate: %w", err)
 	}
-	var b storage.Batch
-	b.Set(serverCertificateKey(), v)
-	if err := c.engine.Commit(&b, true); err != nil {
-		return fmt.Errorf("save the node's certificate: %w", err)
-	}
-	return nil
+	return writeRecord(c.engine, certificateRecord, v)
 }
 
 // tlsConfig returns the configuration of the client port. It allows TLS 1.2, because some clients do not support TLS

@@ -19,6 +19,7 @@ import (
 
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/encryption/authority"
+	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/raftstore/engine"
 )
 
@@ -189,7 +190,7 @@ func TestServerKeyIsSealed(t *testing.T) {
 	if err := c.renew(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	stored, err := w.engine.Get(serverCertificateKey())
+	stored, err := w.engine.Get(keys.Store(certificateRecord))
 	if err != nil {
 		t.Fatal(err)
 	}
