@@ -20,7 +20,7 @@ type member struct {
 	rec *internalpb.NodeRecord // replaced, never changed in place
 
 	// The following fields come from heartbeats to this activation. Heartbeats that arrive out of order are ignored.
-	reported bool // a heartbeat has arrived
+	heard bool // a heartbeat has arrived
 	// lastHeartbeatMs is the time of the last heartbeat. Before the first one, it is the time of the activation or the
 	// join.
 	lastHeartbeatMs int64
@@ -44,9 +44,9 @@ type member struct {
 	newlyJoined bool // it joined during this activation, so no earlier driver has heard from it
 	removing    bool // Remove is saving its record; its heartbeats are refused meanwhile
 
-	// activation.updateStates sets the next two fields. A store that has not yet reported to this activation is
-	// Unreachable. For a grace period (firstReportGraceFactor), awaited is true for such a store: it may be live, so it
-	// is not counted as down when deciding whether a range has lost its quorum.
+	// activation.updateStates sets the next two fields. A store that has sent no heartbeat to this activation is
+	// Unreachable. For a grace period (firstHeartbeatGraceFactor), awaited is true for such a store: it may be live, so
+	// it is not counted as down when deciding whether a range has lost its quorum.
 	state   schedule.StoreState
 	awaited bool
 }
@@ -206,9 +206,9 @@ func (a *activation) rebuildMemberStates() {
 	}
 }
 
-// firstReportGraceFactor is how long, as a multiple of UnreachableAfter, a new activation waits for a store's first
-// report. After that the store counts as down when deciding whether a range has lost its quorum.
-const firstReportGraceFactor = 2
+// firstHeartbeatGraceFactor is how long, as a multiple of UnreachableAfter, a new activation waits for a store's first
+// heartbeat. After that the store counts as down when deciding whether a range has lost its quorum.
+const firstHeartbeatGraceFactor = 2
 
 // updateStates updates the state of all stores (I4) and returns the members with a new state.
 func (a *activation) updateStates(now int64, cfg *Config) []*member {
@@ -219,11 +219,11 @@ func (a *activation) updateStates(now int64, cfg *Config) []*member {
 		case m.rec.GetRemoved() ||
 			silentMs > max(cfg.LostAfter.Milliseconds(), m.rec.GetDownForMs()):
 			state = schedule.Lost
-		case !m.reported || silentMs > cfg.UnreachableAfter.Milliseconds():
+		case !m.heard || silentMs > cfg.UnreachableAfter.Milliseconds():
 			state = schedule.Unreachable
 		}
-		awaited := !m.reported &&
-			silentMs <= firstReportGraceFactor*cfg.UnreachableAfter.Milliseconds()
+		awaited := !m.heard &&
+			silentMs <= firstHeartbeatGraceFactor*cfg.UnreachableAfter.Milliseconds()
 		if awaited != m.awaited {
 			m.awaited, a.needsPlan = awaited, true
 		}

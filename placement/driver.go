@@ -102,7 +102,7 @@ func (d *Driver) Deactivate(term uint64) {
 		return
 	}
 	d.mu.deactivations++
-	if term > 0 {
+	if term > 0 { // only earlier terms are retired: this term may be activated again
 		d.mu.retiredTerm = max(d.mu.retiredTerm, term-1)
 	}
 	if d.mu.act != nil {

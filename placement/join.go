@@ -104,7 +104,7 @@ func (a *activation) admit(
 		highestID = max(highestID, uint64(m.node()), uint64(m.store()))
 		if len(req.GetPublicKey()) > 0 && bytes.Equal(m.rec.GetPublicKeyHash(), hash[:]) &&
 			!m.rec.GetRemoved() {
-			return a.rejoin(m, info), nil, nil // the answer to its first request was lost
+			return m.rejoin(info), nil, nil // the answer to its first request was lost
 		}
 		if m.rec.GetNode().GetPeerAddress() != info.GetPeerAddress() || m.rec.GetRemoved() {
 			continue
@@ -114,7 +114,7 @@ func (a *activation) admit(
 				"%s belongs to node %d, which %s",
 				info.GetPeerAddress(), m.node(), m.runningText()))
 		}
-		if !m.reported && m.rec.GetNode().GetBootEpoch() == 0 && len(a.rangesOn(m.store())) == 0 {
+		if !m.heard && m.rec.GetNode().GetBootEpoch() == 0 && len(a.rangesOn(m.store())) == 0 {
 			// The stale member may have a certificate, which must become invalid.
 			stale = gproto.Clone(m.rec).(*internalpb.NodeRecord)
 			stale.Removed = true
@@ -128,7 +128,7 @@ func (a *activation) admit(
 // rejoin returns the record of a member that asks to join again. Before the member's first heartbeat, the record takes
 // the addresses of the request. After that, only heartbeats change the addresses. So another machine that sends a
 // request in the member's name cannot change them.
-func (a *activation) rejoin(m *member, info *internalpb.NodeInfo) *internalpb.NodeRecord {
+func (m *member) rejoin(info *internalpb.NodeInfo) *internalpb.NodeRecord {
 	rec := gproto.Clone(m.rec).(*internalpb.NodeRecord)
 	if rec.Node.GetBootEpoch() == 0 {
 		info.NodeId = uint64(m.node())
@@ -150,7 +150,7 @@ func (a *activation) renew(
 	case m.rec.GetRemoved():
 		return nil, removedError("node.node_id", id)
 	}
-	rec := a.rejoin(m, info)
+	rec := m.rejoin(info)
 	if bytes.Equal(rec.PublicKeyHash, hash) {
 		return rec, nil
 	}
@@ -166,18 +166,19 @@ func (a *activation) renew(
 // began after cutoffMs, the member may have sent a heartbeat to the previous driver. That does not apply to a member
 // that joined during this activation.
 func (m *member) mayBeRunning(cutoffMs int64) bool {
-	return m.lastHeartbeatMs >= cutoffMs && (m.reported || !m.newlyJoined)
+	return m.lastHeartbeatMs >= cutoffMs && (m.heard || !m.newlyJoined)
 }
 
 // runningText returns the words for an error message about a member for which mayBeRunning is true.
 func (m *member) runningText() string {
-	if m.reported {
+	if m.heard {
 		return "is running"
 	}
 	return "may be running (the placement driver has just started and awaits its first heartbeat)"
 }
 
-// putRecord stores a saved record in memory.
+// putRecord adopts a record that was just saved. It adds the member, or replaces the member's record and drops any
+// unsaved change of that record.
 func (a *activation) putRecord(rec *internalpb.NodeRecord, now int64) {
 	if m := a.member(proto.StoreID(rec.StoreId)); m != nil {
 		m.rec = rec

@@ -85,12 +85,12 @@ func (a *activation) removable(id proto.NodeID, now int64, cfg *Config) (*member
 	silent := time.Duration(now-m.lastHeartbeatMs) * time.Millisecond
 	retryAfter := (cfg.UnreachableAfter - silent).Truncate(time.Second) + time.Second
 	switch held := a.rangesOn(m.store()); {
-	case silent <= cfg.UnreachableAfter && m.reported:
+	case silent <= cfg.UnreachableAfter && m.heard:
 		return refuse("it is running, or was a moment ago: stop it, and try again %v later",
 			retryAfter)
 	case silent <= cfg.UnreachableAfter:
-		return refuse("the placement driver has just started and does not know yet "+
-			"whether the node is running: try again in %v", retryAfter)
+		return refuse("it has just joined or the placement driver has just started, so it may "+
+			"be running: try again in %v", retryAfter)
 	case len(held) > 0:
 		return refuse("it still holds replicas of %d ranges, the first is range %d: they are "+
 			"replaced once the node has been silent for %v, if %d other nodes are live. "+

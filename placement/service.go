@@ -41,19 +41,19 @@ func (d *Driver) Heartbeat(
 	resp := a.membership()
 	bootEpoch := req.GetStore().GetBootEpoch()
 	if bootEpoch < m.bootEpoch ||
-		(bootEpoch == m.bootEpoch && req.GetSequence() <= m.sequence && m.reported) {
+		(bootEpoch == m.bootEpoch && req.GetSequence() <= m.sequence && m.heard) {
 		return resp, nil // a newer heartbeat has overtaken this one
 	}
 	if req.GetChangesOnly() &&
-		(!m.reported || bootEpoch != m.bootEpoch || req.GetSequence() != m.sequence+1) {
+		(!m.heard || bootEpoch != m.bootEpoch || req.GetSequence() != m.sequence+1) {
 		resp.WantsAll = true // this driver lacks the report that the changes are based on
 		return resp, nil
 	}
 	draining := req.GetDraining() || req.GetSlowDisk() || req.GetLowDisk()
-	if !m.reported || m.wantsDrain != draining {
+	if !m.heard || m.wantsDrain != draining {
 		a.needsPlan = true
 	}
-	m.reported, m.lastHeartbeatMs = true, d.cfg.NowMs()
+	m.heard, m.lastHeartbeatMs = true, d.cfg.NowMs()
 	m.bootEpoch, m.sequence = bootEpoch, req.GetSequence()
 	m.used, m.capacity = req.GetUsedBytes(), req.GetCapacityBytes()
 	m.available, m.reserve = req.GetAvailableBytes(), req.GetReserveBytes()

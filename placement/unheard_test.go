@@ -14,7 +14,7 @@ func TestNewDriverHandsNothingToAStoreItHasNotHeard(t *testing.T) {
 	m := func(store uint64, heard bool) *member {
 		return &member{rec: &internalpb.NodeRecord{
 			Node: &internalpb.NodeInfo{NodeId: store}, StoreId: store,
-		}, reported: heard}
+		}, heard: heard}
 	}
 	a := &activation{ranges: newRangeMap(), members: []*member{m(1, false), m(2, true)}}
 	cfg := DefaultConfig()
