@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 
@@ -263,10 +264,6 @@ func (d *Driver) flushSome(ctx context.Context) (more bool, err error) {
 
 // smallestKeys returns the n smallest keys, sorted.
 func smallestKeys[K proto.NodeID | proto.RangeID, V any](m map[K]V, n int) []K {
-	keys := make([]K, 0, len(m))
-	for k := range m {
-		keys = append(keys, k)
-	}
-	slices.Sort(keys)
+	keys := slices.Sorted(maps.Keys(m))
 	return keys[:min(n, len(keys))]
 }

@@ -31,12 +31,8 @@ func NodeKey(id proto.NodeID) string { return string(nodeKey(id)) }
 
 func rangeKey(id proto.RangeID) []byte { return fmt.Appendf(nil, rangePrefix+"%020d", id) }
 
-func marshal(m gproto.Message) ([]byte, error) {
-	return gproto.MarshalOptions{Deterministic: true}.Marshal(m)
-}
-
 func encodeRecord(key []byte, m gproto.Message) (KV, error) {
-	v, err := marshal(m)
+	v, err := gproto.MarshalOptions{Deterministic: true}.Marshal(m)
 	if err != nil {
 		return KV{}, fmt.Errorf("record %q: %w", key, err)
 	}
@@ -65,18 +61,17 @@ func BootstrapDescriptors(store proto.StoreID) []*internalpb.Descriptor {
 func BootstrapRecords(info *internalpb.NodeInfo) ([]KV, error) {
 	first := gproto.Clone(info).(*internalpb.NodeInfo)
 	first.NodeId = 1
-	records := []struct {
+	type record struct {
 		key []byte
 		msg gproto.Message
-	}{
+	}
+	records := []record{
 		{[]byte(allocatorKey), &internalpb.AllocatorRecord{Next: uint64(proto.FirstUserRange) + 1}},
 		{nodeKey(1), &internalpb.NodeRecord{Node: first, StoreId: 1, Issue: 1}},
 	}
 	for _, d := range BootstrapDescriptors(1) {
-		records = append(records, struct {
-			key []byte
-			msg gproto.Message
-		}{rangeKey(proto.RangeID(d.RangeId)), &internalpb.RangeRecord{Desc: d}})
+		records = append(records,
+			record{rangeKey(proto.RangeID(d.RangeId)), &internalpb.RangeRecord{Desc: d}})
 	}
 	out := make([]KV, 0, len(records))
 	for _, r := range records {

@@ -38,14 +38,14 @@ func (d *Driver) Heartbeat(
 	if err := m.checkMembership(req.GetStore()); err != nil {
 		return nil, err
 	}
-	resp := a.membership()
 	bootEpoch := req.GetStore().GetBootEpoch()
 	if bootEpoch < m.bootEpoch ||
 		(bootEpoch == m.bootEpoch && req.GetSequence() <= m.sequence && m.heard) {
-		return resp, nil // a newer heartbeat has overtaken this one
+		return a.membership(), nil // a newer heartbeat has overtaken this one
 	}
 	if req.GetChangesOnly() &&
 		(!m.heard || bootEpoch != m.bootEpoch || req.GetSequence() != m.sequence+1) {
+		resp := a.membership()
 		resp.WantsAll = true // this driver lacks the report that the changes are based on
 		return resp, nil
 	}
@@ -74,7 +74,7 @@ func (d *Driver) Heartbeat(
 		m.generation, m.bootID = g, req.GetStore().GetBoot()
 		a.rebuildMemberStates()
 	}
-	resp = a.membership()
+	resp := a.membership()
 	a.applyReports(m, req)
 	for _, id := range a.planner.RangesWithOperator() {
 		if r := a.ranges.byID[id]; r != nil && r.Leader == m.store() {
