@@ -25,7 +25,7 @@ type location struct {
 	lastAnswerMs int64         // when the leader last answered, on the clock Config.MonotonicMs
 	// candidateIndex, modulo the number of replicas, selects the replica to try while no leader is known.
 	candidateIndex  int
-	candidateFailed bool // an attempt on that replica has failed
+	candidateFailed bool // an attempt on that replica has failed; see tryElsewhere
 }
 
 // candidate returns the store to try while no leader is known, or 0 if the range has no replicas.
@@ -243,6 +243,7 @@ func (r *Router) tryElsewhere(loc *location, triedStore, leaderHint proto.StoreI
 		return // another request has already moved on to the next replica
 	}
 	loc.leader = 0
+	// A hint is followed first. If the hinted store fails too, candidateFailed keeps the candidate from being retried.
 	loc.candidateFailed = loc.candidateFailed || loc.candidate() == triedStore
 	if leaderHint != 0 && leaderHint != triedStore {
 		loc.leader = leaderHint
@@ -271,7 +272,7 @@ func (r *Router) removeLocked(loc *location) {
 	}
 }
 
-// The default and the maximum number of ranges in an answer to Locate.
+// The default and the maximum number of ranges that Routes returns.
 const (
 	routesDefault = 100
 	routesMax     = 1000
