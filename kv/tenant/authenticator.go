@@ -115,7 +115,7 @@ type lookupResult struct {
 	secretHMAC   []byte   // HMAC of the secret; nil if the credential does not exist
 	verifiedHash [32]byte // SHA-256 of the last credential text whose secret was correct
 	principal    authz.Principal
-	err          error     // set if the tenant is not active; returned only if the secret matches
+	refusal      error     // set if the tenant is not active; returned only if the secret matches
 	startedAt    time.Time // when the lookup began
 }
 
@@ -186,7 +186,7 @@ func (a *Authenticator) AuthenticateCached(text string) (p authz.Principal, err 
 	keyID, _, _ := strings.Cut(rest, "_")
 	cached, skipLookup := a.findCached(keyID)
 	if skipLookup && cached.verifiedHash == sum {
-		return cached.principal, cached.err, true
+		return cached.principal, cached.refusal, true
 	}
 	c, err := ParseCredential(text)
 	if err != nil {
@@ -198,7 +198,7 @@ func (a *Authenticator) AuthenticateCached(text string) (p authz.Principal, err 
 	if !skipLookup {
 		return authz.Principal{}, nil, false
 	}
-	p, err = a.verify(cached, c)
+	p, err = a.verifyAndRemember(cached, c)
 	return p, err, true
 }
 
@@ -215,13 +215,13 @@ func (a *Authenticator) Authenticate(ctx context.Context, text string) (authz.Pr
 	fallback, _ := a.findCached(c.KeyID())
 	found, err := a.lookup(ctx, c.KeyID(), fallback)
 	if err == nil {
-		return a.verify(found, c)
+		return a.verifyAndRemember(found, c)
 	}
 	if ctx.Err() != nil {
 		return authz.Principal{}, ctx.Err()
 	}
 	if fallback != nil {
-		return a.verify(fallback, c) // the cached result may be used until Grace ends
+		return a.verifyAndRemember(fallback, c) // the cached result may be used until Grace ends
 	}
 	// The cause is formatted with %v and not wrapped. It describes the system range, and a client could mistake it for
 	// an error from the range of its own request.
@@ -229,9 +229,11 @@ func (a *Authenticator) Authenticate(ctx context.Context, text string) (authz.Pr
 	return authz.Principal{}, fmt.Errorf("%w: %v", throttled, err)
 }
 
-// verify compares the HMAC of c's secret with the stored HMAC. If they match, it enables the fast path of
-// AuthenticateCached for c. A key id that does not exist gives the same error as a wrong secret (I3).
-func (a *Authenticator) verify(result *lookupResult, c Credential) (authz.Principal, error) {
+// verifyAndRemember compares the HMAC of c's secret with the stored HMAC. If they match, it enables the fast path
+// of AuthenticateCached for c. A key id that does not exist gives the same error as a wrong secret (I3).
+func (a *Authenticator) verifyAndRemember(
+	result *lookupResult, c Credential,
+) (authz.Principal, error) {
 	if result.secretHMAC == nil || !hmac.Equal(result.secretHMAC, c.secretHMAC(a.cfg.Pepper)) {
 		return authz.Principal{}, unknownCredential()
 	}
@@ -241,7 +243,7 @@ func (a *Authenticator) verify(result *lookupResult, c Credential) (authz.Princi
 	if e := a.mu.entries[c.KeyID()]; e != nil && e.startedAt.Equal(result.startedAt) {
 		e.verifiedHash = sha256.Sum256([]byte(c.Reveal()))
 	}
-	return result.principal, result.err
+	return result.principal, result.refusal
 }
 
 // findCached returns a copy of the cached result for a key id, or nil. If skipLookup is false, the key id must be
@@ -274,7 +276,7 @@ func (a *Authenticator) findCached(keyID string) (cached *lookupResult, skipLook
 
 // isRefusal reports whether the credential is refused even with the right secret, because it does not exist or its
 // tenant is not active.
-func (r *lookupResult) isRefusal() bool { return r.err != nil || r.secretHMAC == nil }
+func (r *lookupResult) isRefusal() bool { return r.refusal != nil || r.secretHMAC == nil }
 
 // lookup reads the records of a key id. Concurrent callers share one read. fallback is the cached result that the
 // caller uses if the lookup fails, or nil. If there is a fallback, lookup waits for at most GraceWait. An error means
@@ -353,19 +355,19 @@ func (a *Authenticator) readRecords(ctx context.Context, keyID string) (*lookupR
 	}
 	found.secretHMAC = record.Hmac
 	if role == authz.RoleTenant {
-		if found.err, err = a.checkTenant(ctx, id); err != nil {
+		if found.refusal, err = a.checkTenant(ctx, id); err != nil {
 			return nil, err
 		}
 	}
-	if found.err != nil {
+	if found.refusal != nil {
 		found.principal = authz.Principal{}
 	}
 	return found, nil
 }
 
-// checkTenant reads the tenant's record. If the tenant is not active, refused is the error for the client. err is set
+// checkTenant reads the tenant's record. If the tenant is not active, refusal is the error for the client. err is set
 // if the read failed.
-func (a *Authenticator) checkTenant(ctx context.Context, id proto.TenantID) (refused, err error) {
+func (a *Authenticator) checkTenant(ctx context.Context, id proto.TenantID) (refusal, err error) {
 	record, err := byID(ctx, a.cfg.KV, id)
 	var gone *NotFoundError
 	switch {

@@ -120,12 +120,12 @@ func (r *Registry) tryCreate(
 	if err != nil {
 		return nil, Credential{}, err
 	}
-	keys, err := encryption.NewTenantKeys(ctx, r.cfg.Service, root.Id, id, r.cfg.Now())
+	wrapped, err := encryption.NewTenantKeys(ctx, r.cfg.Service, root.Id, id, r.cfg.Now())
 	if err != nil {
 		return nil, Credential{}, err
 	}
 	record := &internalpb.TenantRecord{
-		Id: uint32(id), Name: name, Phase: active, CreatedMs: r.cfg.Now().UnixMilli(), Keys: keys,
+		Id: uint32(id), Name: name, Phase: active, CreatedMs: r.cfg.Now().UnixMilli(), Keys: wrapped,
 	}
 	credential, info, err := r.issue(ctx, "")
 	if err != nil {
@@ -155,11 +155,11 @@ func (r *Registry) tryCreate(
 
 // tenantMutations returns the writes for a new tenant's records and for the allocation of its id.
 func tenantMutations(record *internalpb.TenantRecord) ([]Mutation, error) {
-	byID, err1 := putRecord(idKey(proto.TenantID(record.Id)), record)
+	underID, err1 := putRecord(idKey(proto.TenantID(record.Id)), record)
 	ref := &internalpb.TenantRecord{Id: record.Id, Name: record.Name}
-	byName, err2 := putRecord(nameKey(record.Name), ref)
+	underName, err2 := putRecord(nameKey(record.Name), ref)
 	alloc, err3 := putRecord(allocKey, &internalpb.AllocatorRecord{Next: uint64(record.Id) + 1})
-	return []Mutation{byID, byName, alloc}, errors.Join(err1, err2, err3)
+	return []Mutation{underID, underName, alloc}, errors.Join(err1, err2, err3)
 }
 
 // resolveAmbiguous tries to resolve an AmbiguousError from the commit that creates a tenant. Each attempt generates a

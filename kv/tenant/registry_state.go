@@ -39,6 +39,7 @@ func (r *Registry) changePhase(
 		if err != nil {
 			return nil, err
 		}
+		// Get does not return the version, so read the record again.
 		id, record := proto.TenantID(found.Id), new(internalpb.TenantRecord)
 		version, err := getRecord(ctx, r.cfg.KV, idKey(id), record)
 		switch {
