@@ -83,26 +83,25 @@ func (r *Registry) Create(
 	}
 	for range createAttempts {
 		record, credential, err := r.tryCreate(ctx, name)
-		switch index, failed := failedCondition(err); {
-		case err == nil:
-			return record, credential, nil
-		case !failed:
+		var taken *AlreadyExistsError
+		switch _, raced := failedCondition(err); {
+		case err == nil || errors.As(err, &taken):
+			return record, credential, err
+		case !raced:
 			return nil, Credential{}, fmt.Errorf("create tenant %s: %w", name, err)
-		case index == 0: // the condition on the name; see tryCreate
-			return nil, Credential{}, &AlreadyExistsError{Name: name}
 		}
 	}
 	return nil, Credential{}, rpcerr.Throttled("too many tenants are being created", time.Second)
 }
 
-// tryCreate makes one attempt to create a tenant. It returns a ConditionFailedError with index 0 if the name is taken.
-// Any other index means that the attempt lost a race with another write, and should be retried.
+// tryCreate makes one attempt to create a tenant. It returns *AlreadyExistsError if the name is taken. A
+// ConditionFailedError means that the attempt lost a race with another write, and should be retried.
 func (r *Registry) tryCreate(
 	ctx context.Context, name string,
 ) (*internalpb.TenantRecord, Credential, error) {
 	if _, _, taken, err := r.cfg.KV.Get(ctx, nameKey(name)); err != nil || taken {
 		if taken {
-			err = &rpcerr.ConditionFailedError{ConditionFailed: &vipkvpb.ConditionFailed{}}
+			err = &AlreadyExistsError{Name: name}
 		}
 		return nil, Credential{}, err
 	}
@@ -136,7 +135,7 @@ func (r *Registry) tryCreate(
 		return nil, Credential{}, err
 	}
 	conditions := []Condition{
-		{nameKey(name), 0},              // the name is free; must be at index 0
+		{nameKey(name), 0},              // the name is free
 		{allocKey, version},             // no other tenant was created meanwhile
 		{idKey(id), 0},                  // the tenant id is unused
 		{mutations[0].Key, 0},           // the credential's key id is unused
