@@ -174,32 +174,35 @@ func (s *Resealer) resealNextPage(ctx context.Context) (more bool, err error) {
 	return !record.Done, err
 }
 
-// reseal writes a record again and deletes its older versions. The write seals the record with the active root key. The
-// content stays the same, except that the encryption keys in a tenant's record are wrapped again with the given root
-// key.
+// reseal writes a record again, unless it needs no rewrite, and deletes its older versions.
 func (s *Resealer) reseal(ctx context.Context, key, rootKeyID string) error {
-	// Records that need no rewrite skip this loop. For the others, it repeats only after a conflicting write.
-	for !s.cfg.SkipRewrite(key) && key != RootKeyRecordKey {
+	if !s.cfg.SkipRewrite(key) && key != RootKeyRecordKey {
+		if found, err := s.rewrite(ctx, key, rootKeyID); err != nil || !found {
+			return err
+		}
+	}
+	return s.cfg.Records.EraseHistory(ctx, key)
+}
+
+// rewrite writes a record again, which seals it with the active root key. The content stays the same, except that the
+// encryption keys in a tenant's record are wrapped again with the given root key. It retries after a conflicting write.
+func (s *Resealer) rewrite(ctx context.Context, key, rootKeyID string) (found bool, err error) {
+	for {
 		value, version, found, err := s.cfg.KV.Get(ctx, key)
 		if err != nil || !found {
-			return err
+			return false, err
 		}
 		if strings.HasPrefix(key, idPrefix) {
 			if value, err = s.rewrap(ctx, Item{Key: key, Value: value}, rootKeyID); err != nil {
-				return err
+				return true, err
 			}
 		}
 		err = s.cfg.KV.Commit(ctx,
 			[]Condition{{key, version}}, []Mutation{{Key: key, Value: value}})
-		if _, changed := failedCondition(err); changed {
-			continue // another writer has changed the record since the Get
+		if _, conflict := failedCondition(err); !conflict {
+			return true, err
 		}
-		if err != nil {
-			return err
-		}
-		break
 	}
-	return s.cfg.Records.EraseHistory(ctx, key)
 }
 
 // rewrap returns a tenant's record with its keys wrapped by the root key.
