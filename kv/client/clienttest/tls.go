@@ -93,6 +93,7 @@ func (c *Cluster) Resumed() int {
 	return c.mu.resumed
 }
 
+// transport returns the transport credentials of a node's server. They count the resumed TLS sessions.
 func (c *Cluster) transport() credentials.TransportCredentials {
 	if c.plaintext {
 		return insecure.NewCredentials()
