@@ -58,9 +58,10 @@ func commit(s *store, t *tenant, r *vipkvpb.CommitRequest) (*vipkvpb.CommitRespo
 	}
 	res := &vipkvpb.CommitResponse{Version: s.nextTimestamp()}
 	for i, m := range r.Mutations {
-		delete(t.keys, string(m.Key))
-		t.deleted[string(m.Key)] = res.Version
-		if !m.Delete {
+		if m.Delete {
+			delete(t.keys, string(m.Key))
+			t.deleted[string(m.Key)] = res.Version
+		} else {
 			t.keys[string(m.Key)] = &vipkvpb.Item{Key: m.Key, Value: values[i], Version: res.Version}
 		}
 	}

@@ -31,7 +31,7 @@ type tenant struct {
 	pb          *vipkvpb.Tenant // the description that the Admin service returns
 	credentials []issuedCredential
 	keys        map[string]*vipkvpb.Item
-	deleted     map[string]uint64 // version of each key's last deletion; Commit records puts too
+	deleted     map[string]uint64 // version of each key's last deletion
 	locks       []*vipkvpb.Lock   // see ShowLocks
 	lockOwners  map[string]string // the owner of each advisory lock, by key
 	streams     map[string]*stream
@@ -149,7 +149,7 @@ func (t *tenant) lastChange(start, end []byte) (last uint64) {
 		last = max(last, item.Version)
 	}
 	for key, version := range t.deleted {
-		if key >= string(start) && (len(end) == 0 || key < string(end)) {
+		if keys.Within([]byte(key), start, end) {
 			last = max(last, version)
 		}
 	}
