@@ -113,7 +113,7 @@ func (e *Eraser) advanceAll(ctx context.Context) (moreWork bool) {
 		if err != nil && ctx.Err() == nil {
 			e.cfg.Logger.Warn("deleting a tenant failed, trying again", "tenant", d.tenant, "error", err)
 		}
-		moreWork = moreWork || more
+		moreWork = moreWork || more && err == nil
 	}
 	return moreWork
 }

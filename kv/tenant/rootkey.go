@@ -116,7 +116,7 @@ func (s *Resealer) Run(ctx context.Context) error {
 		if err != nil && ctx.Err() == nil {
 			s.cfg.Logger.Warn("replacing the root key failed, trying again", "error", err)
 		}
-		return more
+		return more && err == nil
 	})
 }
 

@@ -236,3 +236,37 @@ func TestStuckDeletionStopsTheOthers(t *testing.T) {
 		}
 	})
 }
+
+// If the progress cannot be saved, the Eraser and the Resealer wait for their interval before they try again.
+func TestFailedSaveOfProgressIsRetriedWithoutPause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, both, _ := rotated(t)
+		f.create(t, "acme")
+		_, err := f.registry.Delete(t.Context(), "acme")
+		if err := errors.Join(err, f.registry.ActivateRootKey(t.Context(), both.RootKeys()[1])); err != nil {
+			t.Fatal(err)
+		}
+		commits := 0
+		f.kv.Before = func(_ context.Context, method, _ string) error {
+			if method != "Commit" {
+				return nil
+			}
+			commits++
+			return errors.New("the disk is full")
+		}
+		f.eraser(t, &stored{}, 22*time.Second)
+		if commits != 4 {
+			t.Errorf("the Eraser made %d attempts in four intervals", commits)
+		}
+		commits = 0
+		ctx, cancel := context.WithTimeout(t.Context(), 22*time.Second)
+		defer cancel()
+		always := func(string) bool { return true } // so the only commit is the save of the progress
+		err = tenant.NewResealer(tenant.ResealerConfig{KV: f.kv, Service: both, Records: &records{f: f},
+			IsLeader: func() bool { return true }, SkipRewrite: always,
+			UseRootKey: func(string) error { return nil }}).Run(ctx)
+		if err != nil || commits != 4 {
+			t.Errorf("the Resealer made %d attempts in four intervals: %v", commits, err)
+		}
+	})
+}
