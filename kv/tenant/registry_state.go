@@ -1,6 +1,7 @@
 package tenant
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -30,42 +31,56 @@ func (r *Registry) Delete(ctx context.Context, name string) (*internalpb.TenantR
 
 // changePhase writes the tenant's new phase. It retries if another call has changed the record meanwhile. It also
 // retries if the outcome of its own write is unknown, because the retry reads the record and stops if the phase is
-// already set.
+// already set. If no such retry succeeds, it returns the *rpcerr.AmbiguousError.
 func (r *Registry) changePhase(
 	ctx context.Context, name string, phase vipkvpb.TenantPhase,
 ) (*internalpb.TenantRecord, error) {
+	var ambiguous error // from an earlier attempt, which may have taken effect
 	for range changeAttempts {
-		found, err := r.Get(ctx, name)
-		if err != nil {
-			return nil, err
-		}
-		// Get does not return the version, so read the record again.
-		id, record := proto.TenantID(found.Id), new(internalpb.TenantRecord)
-		version, err := getRecord(ctx, r.cfg.KV, idKey(id), record)
-		switch {
-		case err != nil:
-			return nil, err
-		case version == 0:
-			return nil, &NotFoundError{What: fmt.Sprintf("tenant %q", name)}
-		case record.Phase == phase:
+		record, err := r.tryChangePhase(ctx, name, phase)
+		switch _, raced := failedCondition(err); {
+		case err == nil:
 			return record, nil
-		case record.Phase == deleting:
-			return nil, &DeletingError{Name: name}
-		}
-		record.Phase = phase
-		mutations, err := phaseMutations(record)
-		if err != nil {
-			return nil, err
-		}
-		err = r.cfg.KV.Commit(ctx, []Condition{{idKey(id), version}}, mutations)
-		if err == nil {
-			return record, nil
-		}
-		if _, failed := failedCondition(err); !failed && !isAmbiguous(err) {
-			return nil, fmt.Errorf("change the phase of tenant %s: %w", name, err)
+		case isAmbiguous(err):
+			ambiguous = err
+		case !raced:
+			return nil, cmp.Or(ambiguous, err)
 		}
 	}
-	return nil, rpcerr.Throttled("too many calls change the tenant at the same time", time.Second)
+	return nil, cmp.Or[error](ambiguous,
+		rpcerr.Throttled("too many calls change the tenant at the same time", time.Second))
+}
+
+// tryChangePhase makes one attempt to write the tenant's new phase.
+func (r *Registry) tryChangePhase(
+	ctx context.Context, name string, phase vipkvpb.TenantPhase,
+) (*internalpb.TenantRecord, error) {
+	found, err := r.Get(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	// Get does not return the version, so read the record again.
+	id, record := proto.TenantID(found.Id), new(internalpb.TenantRecord)
+	version, err := getRecord(ctx, r.cfg.KV, idKey(id), record)
+	switch {
+	case err != nil:
+		return nil, err
+	case version == 0:
+		return nil, &NotFoundError{What: fmt.Sprintf("tenant %q", name)}
+	case record.Phase == phase:
+		return record, nil
+	case record.Phase == deleting:
+		return nil, &DeletingError{Name: name}
+	}
+	record.Phase = phase
+	mutations, err := phaseMutations(record)
+	if err != nil {
+		return nil, err
+	}
+	if err := r.cfg.KV.Commit(ctx, []Condition{{idKey(id), version}}, mutations); err != nil {
+		return nil, fmt.Errorf("change the phase of tenant %s: %w", name, err)
+	}
+	return record, nil
 }
 
 // phaseMutations returns the writes for a record in its new phase. For the phase deleting, it removes the encryption

@@ -270,3 +270,19 @@ func TestFailedSaveOfProgressIsRetriedWithoutPause(t *testing.T) {
 		}
 	})
 }
+
+// If a deletion gets no answer and the record cannot be read afterwards, the error says that the outcome is unknown.
+func TestDeletionTakesEffectDespiteDefiniteError(t *testing.T) {
+	f := newFixture(t, nil)
+	f.create(t, "acme")
+	f.kv.After = func() error {
+		f.kv.Before = func(context.Context, string, string) error {
+			return rpcerr.Throttled("busy", time.Second)
+		}
+		return rpcerr.Ambiguous("lost the leader")
+	}
+	var unknown *rpcerr.AmbiguousError
+	if _, err := f.registry.Delete(t.Context(), "acme"); !errors.As(err, &unknown) {
+		t.Errorf("the tenant is deleted, but the error is: %v", err)
+	}
+}
