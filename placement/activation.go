@@ -42,7 +42,7 @@ type member struct {
 	unreached []uint64                   // ids of the nodes that it cannot reach
 
 	newlyJoined bool // it joined during this activation, so no earlier driver has heard from it
-	removing    bool // Remove is saving its record; its heartbeats are refused meanwhile
+	removing    bool // Remove or Join is saving its removal; its heartbeats are refused meanwhile
 
 	// activation.updateStates sets the next two fields. A store that has sent no heartbeat to this activation is
 	// Unreachable. For a grace period (firstHeartbeatGraceFactor), awaited is true for such a store: it may be live, so

@@ -503,3 +503,30 @@ func TestRunDecidesAndSaves(t *testing.T) {
 		}
 	})
 }
+
+// A join removes a member that has the same address and never sent a heartbeat. That member must not become live
+// while its removal is saved, or it could get replicas (I7).
+func TestJoinRemovesLiveNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t)
+		c.join(2)
+		saving := make(chan struct{})
+		c.state.set(nil, saving)
+		joined := make(chan error)
+		go func() {
+			_, err := c.driver.Join(t.Context(), &internalpb.JoinRequest{Node: address(2)})
+			joined <- err
+		}()
+		synctest.Wait()
+		req := &internalpb.HeartbeatRequest{Store: &internalpb.StoreInfo{StoreId: 2, BootEpoch: 1}}
+		if _, err := c.driver.Heartbeat(t.Context(), req); err == nil {
+			t.Error("node 2 became live during its removal")
+		}
+		c.state.set(errors.New("no quorum"), nil)
+		close(saving)
+		if err := <-joined; err == nil {
+			t.Error("joined without a record")
+		}
+		c.heartbeat(2) // the removal has failed, so the node is still a member
+	})
+}

@@ -50,6 +50,16 @@ func (d *Driver) Join(
 		return nil, notLeader()
 	}
 	rec, stale, err := a.admit(req, d.cfg.NowMs()-d.cfg.UnreachableAfter.Milliseconds())
+	if stale != nil {
+		// The stale member must not become live, and get replicas, while its removal is saved (I7).
+		m := a.member(proto.StoreID(stale.StoreId))
+		m.removing = true
+		defer func() {
+			d.mu.Lock()
+			defer d.mu.Unlock()
+			m.removing = false
+		}()
+	}
 	d.mu.Unlock()
 	if err != nil {
 		return nil, err
