@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"sort"
+	"time"
 
 	gproto "google.golang.org/protobuf/proto"
 
@@ -57,6 +58,11 @@ func (m *member) store() proto.StoreID { return proto.StoreID(m.rec.GetStoreId()
 // shouldDrain reports whether the store should lead no ranges and receive no new replicas: the node is stopping, its
 // disk is slow or is low on space, or an administrator drained it.
 func (m *member) shouldDrain() bool { return m.wantsDrain || m.rec.GetDrained() }
+
+// lostAfter returns how long the store may be silent before it is lost (I4).
+func (m *member) lostAfter(cfg *Config) time.Duration {
+	return max(cfg.LostAfter, time.Duration(m.rec.GetDownForMs())*time.Millisecond)
+}
 
 // activation is the driver's state in one term of leadership.
 type activation struct {
@@ -216,8 +222,7 @@ func (a *activation) updateStates(now int64, cfg *Config) []*member {
 	for _, m := range a.members {
 		state, silentMs := schedule.Live, now-m.lastHeartbeatMs
 		switch {
-		case m.rec.GetRemoved() ||
-			silentMs > max(cfg.LostAfter.Milliseconds(), m.rec.GetDownForMs()):
+		case m.rec.GetRemoved() || silentMs > m.lostAfter(cfg).Milliseconds():
 			state = schedule.Lost
 		case !m.heard || silentMs > cfg.UnreachableAfter.Milliseconds():
 			state = schedule.Unreachable

@@ -530,3 +530,16 @@ func TestJoinRemovesLiveNode(t *testing.T) {
 		c.heartbeat(2) // the removal has failed, so the node is still a member
 	})
 }
+
+// The refusal names the time after which the replicas are replaced. Drain may have made that time longer.
+func TestRefusedRemovalNamesTooShortAWait(t *testing.T) {
+	c := newCluster(t)
+	drain := &vipkvpb.DrainNodeRequest{NodeId: 1, DownForMs: time.Hour.Milliseconds()}
+	if err := c.driver.Drain(t.Context(), drain); err != nil {
+		t.Fatal(err)
+	}
+	for range 5 {
+		c.second()
+	}
+	c.refuses(1, "silent for 1h0m0s")
+}

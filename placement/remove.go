@@ -94,7 +94,7 @@ func (a *activation) removable(id proto.NodeID, now int64, cfg *Config) (*member
 	case len(held) > 0:
 		return refuse("it still holds replicas of %d ranges, the first is range %d: they are "+
 			"replaced once the node has been silent for %v, if %d other nodes are live. "+
-			"Try again after that", len(held), held[0], cfg.LostAfter, cfg.Schedule.Replicas)
+			"Try again after that", len(held), held[0], m.lostAfter(cfg), cfg.Schedule.Replicas)
 	case !a.ranges.allReported():
 		return refuse("not every range has a leader that has reported, so the node may still " +
 			"hold replicas: try again when vipkv status shows no range without a leader")
