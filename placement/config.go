@@ -32,7 +32,8 @@ type Config struct {
 	// NodeID and ClusterID identify this node and its cluster.
 	NodeID    proto.NodeID
 	ClusterID []byte
-	// Tick is how often the driver checks the stores and plans changes: 200 ms by default.
+	// Tick is how often the driver checks the stores and plans changes: 200 ms by default. It must be well below a
+	// second, because a longer gap between ticks counts as a pause of the driver and not as silence of the stores.
 	Tick time.Duration
 	// FlushEvery is how often changed records are saved: 200 ms by default. A new driver learns unsaved changes from
 	// heartbeats, so a longer interval only slows down routing right after a failover.
