@@ -161,6 +161,7 @@ func (r *run) release(ctx context.Context, s *planned, nodes []Node) {
 	}
 	giveUp := time.AfterFunc(recoveryTimeout, free)
 	defer giveUp.Stop()
+	began := time.Now()
 	took, recovered := measureRecovery(ctx, r.admin)
 	if recovered {
 		r.addEvent("healthy again after %s", s.fault.Name)
@@ -168,7 +169,9 @@ func (r *run) release(ctx context.Context, s *planned, nodes []Node) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.mu.recovery = max(r.mu.recovery, took)
-	r.mu.recovering = r.mu.recovering || !recovered // carryOut then completes the measurement
+	if !recovered { // ctx ended first; finishRecovery measures the rest
+		r.mu.recovering = append(r.mu.recovering, began)
+	}
 }
 
 // measureRecovery polls until the cluster is healthy. It ignores healthy reports during the first settleTime, because
@@ -245,9 +248,6 @@ func (r *run) end(ctx context.Context, s *planned, a *activeFault) {
 			err = r.journal.End(a.id, "the run undid it")
 		}
 		if err == nil {
-			r.mu.Lock()
-			defer r.mu.Unlock()
-			r.mu.lastUndo = time.Now()
 			return
 		}
 		errs = append(errs, err)

@@ -89,11 +89,9 @@ type run struct {
 
 	mu struct { // also protects work.Report while faults are injected
 		sync.Mutex
-		busy     map[uint64]bool // ids of nodes that have a fault or are recovering from one
-		lastUndo time.Time       // when the last fault was undone
-
-		recovery   time.Duration // longest time from an undo until the cluster was healthy
-		recovering bool          // true if the fault phase ended during a recovery
+		busy       map[uint64]bool // ids of nodes that have a fault or are recovering from one
+		recovery   time.Duration   // longest time from an undo until the cluster was healthy
+		recovering []time.Time     // start times of the recoveries that outlasted the fault phase
 	}
 }
 
@@ -240,16 +238,22 @@ func (r *run) carryOut(ctx context.Context, v *view) (*report.Run, error) {
 
 	// The remaining steps run even if ctx was cancelled: an interruption only ends the fault phase early.
 	ctx = context.WithoutCancel(ctx)
-	err := waitHealthy(ctx, r.admin, healTimeout)
-	if r.mu.recovering { // needs no lock, because the goroutines that use r.mu have ended
-		r.mu.recovery = max(r.mu.recovery, time.Since(r.mu.lastUndo))
-	}
+	err := r.finishRecovery(ctx)
 	r.work.Report.AddProblem(err)
 	if err == nil {
 		r.logf("all faults are undone, and the cluster is healthy")
 		r.addEvent("all faults are undone, and the cluster is healthy")
 	}
 	return r.conclude(ctx, cause)
+}
+
+// finishRecovery waits for a healthy cluster after the fault phase, and completes the measurement of the recovery.
+func (r *run) finishRecovery(ctx context.Context) error {
+	err := waitHealthy(ctx, r.admin, healTimeout)
+	for _, began := range r.mu.recovering { // needs no lock, because the goroutines that use r.mu have ended
+		r.mu.recovery = max(r.mu.recovery, time.Since(began))
+	}
+	return err
 }
 
 // injectAll injects each fault at its time, until the plan is over or ctx ends. When it returns, all faults are
