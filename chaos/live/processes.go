@@ -57,6 +57,8 @@ func (d *Processes) Prepare(_ context.Context, a Aim) (Injection, error) {
 		Text: fmt.Sprintf("kill -%s %d", name, p.PID),
 		Undo: undo,
 		Inject: func(ctx context.Context) error {
+			// Wait even if the run is interrupted: the undo does not start a node that still listens.
+			ctx = context.WithoutCancel(ctx)
 			if err := p.signal(signal); err != nil || observe.Poll(ctx, timeout, ended) {
 				return err
 			}
