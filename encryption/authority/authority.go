@@ -111,6 +111,9 @@ func (a *Authority) Endorse(other *Authority) (der []byte, err error) {
 	t := authorityTemplate()
 	t.MaxPathLenZero = true
 	t.SubjectKeyId = other.cert.SubjectKeyId
+	// All authorities have the same name, so crypto/x509 would omit the authority key id. Without it, OpenSSL takes the
+	// certificate for self-signed and refuses the chain.
+	t.AuthorityKeyId = a.cert.SubjectKeyId
 	der, err = x509.CreateCertificate(rand.Reader, t, a.cert, other.key.Public(), a.key)
 	if err != nil {
 		return nil, fmt.Errorf("endorse another authority: %w", err)
