@@ -154,9 +154,9 @@ type Config struct {
 	// AddsPerStoreMax is how many replicas a store may receive at once: 4 by default. Balancing uses only half of this
 	// limit.
 	AddsPerStoreMax int
-	// ChecksPerTick is the most ranges for which one tick tries to plan a repair: 1000 by default. It bounds the work
-	// that one call of Tick does. The number of concurrent repairs is usually bounded by AddsPerStoreMax instead.
-	ChecksPerTick int
+	// RepairsPerTick is how many repairs may begin in one tick: 1000 by default. Repairs that add replicas are usually
+	// limited by AddsPerStoreMax instead.
+	RepairsPerTick int
 	// TransfersPerTick is how many leader transfers for balance may begin in one tick: 4 by default.
 	TransfersPerTick int
 	// DrainsPerTick is how many leader transfers off draining stores may begin in one tick: 64 by default.
@@ -183,7 +183,7 @@ type Config struct {
 // DefaultConfig returns a complete config.
 func DefaultConfig() Config {
 	return Config{
-		Replicas: 3, AddsPerStoreMax: 4, ChecksPerTick: 1000, TransfersPerTick: 4, DrainsPerTick: 64,
+		Replicas: 3, AddsPerStoreMax: 4, RepairsPerTick: 1000, TransfersPerTick: 4, DrainsPerTick: 64,
 		LeaderTolerance: 1, ReplicaTolerance: 1, TolerancePercent: 2,
 		LagEntriesMax: 1000, LowSpacePercent: 10,
 		StepTimeoutTicks: 150, CatchUpTimeoutTicks: 3000, RetryTicks: 25,
@@ -195,9 +195,10 @@ func (c Config) Validate() error {
 	switch {
 	case c.Replicas < 1 || c.Replicas%2 == 0:
 		return fmt.Errorf("schedule: Replicas is %d; it must be odd and positive", c.Replicas)
-	case c.AddsPerStoreMax < 1 || c.ChecksPerTick < 1 || c.TransfersPerTick < 1 || c.DrainsPerTick < 1:
-		return fmt.Errorf("schedule: AddsPerStoreMax, ChecksPerTick, TransfersPerTick and DrainsPerTick " +
-			"must be positive")
+	case c.AddsPerStoreMax < 1 || c.RepairsPerTick < 1 ||
+		c.TransfersPerTick < 1 || c.DrainsPerTick < 1:
+		return fmt.Errorf("schedule: AddsPerStoreMax, RepairsPerTick, TransfersPerTick " +
+			"and DrainsPerTick must be positive")
 	case c.LeaderTolerance < 1 || c.ReplicaTolerance < 1 || c.TolerancePercent < 0:
 		return fmt.Errorf("schedule: LeaderTolerance and ReplicaTolerance must be at least 1, " +
 			"or balancing never ends; TolerancePercent must not be negative")

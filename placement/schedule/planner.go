@@ -204,19 +204,19 @@ func (p *Planner) noteOperator(o *operator, r *Range) {
 	p.notes[o.rangeID] = text + ": " + o.reason
 }
 
-// repair plans repairs for the ranges that need one, the most urgent first. It handles at most ChecksPerTick ranges.
+// repair begins up to RepairsPerTick repairs, the most urgent first. A range that cannot be repaired now does not count
+// towards the limit, because such ranges would otherwise starve the ranges after them.
 func (p *Planner) repair(c *Cluster) {
-	budget := p.cfg.ChecksPerTick
+	opsMax := len(p.ops) + p.cfg.RepairsPerTick
 	for _, level := range p.triage(c) {
 		for _, r := range level {
 			if _, running := p.find(r.ID()); running {
 				continue
 			}
-			if budget == 0 {
-				p.notes[r.ID()] = "waits for its turn: more urgent ranges come first"
+			if len(p.ops) == opsMax {
+				p.notes[r.ID()] = "not examined: the limit of new repairs per tick is reached"
 				continue
 			}
-			budget--
 			p.repairOne(r)
 		}
 	}

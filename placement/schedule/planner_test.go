@@ -1,0 +1,30 @@
+package schedule
+
+import (
+	"testing"
+
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+)
+
+// On two stores every range lacks voters for good. The ranges that already had their learner used up each tick's limit,
+// so the ranges after them never got one.
+func TestUnrepairableRangesDoNotStarveOthers(t *testing.T) {
+	cfg := DefaultConfig()
+	c := &Cluster{Stores: []Store{{ID: 1, State: Live}, {ID: 2, State: Live}}}
+	for i := range cfg.RepairsPerTick + 1 {
+		desc := &internalpb.Descriptor{RangeId: uint64(i + 1), Replicas: []*internalpb.Replica{
+			{StoreId: 1, ReplicaId: 1, Role: internalpb.ReplicaRole_VOTER},
+			{StoreId: 2, ReplicaId: 2, Role: internalpb.ReplicaRole_LEARNER},
+		}}
+		c.Ranges = append(c.Ranges, &Range{Desc: desc, Reported: true, Leader: 1})
+	}
+	last := c.Ranges[len(c.Ranges)-1]
+	last.Desc.Replicas = last.Desc.Replicas[:1]
+	p := New(cfg)
+	for range 10 {
+		p.Tick(c)
+	}
+	if p.Step(last).GetChange().GetAddLearnerStore() != 2 {
+		t.Errorf("the last range gets no learner: %s", p.Note(last.ID()))
+	}
+}
