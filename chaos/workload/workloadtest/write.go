@@ -103,7 +103,10 @@ func (t *tenant) applyLocked(x client.Transaction, how mode) (done client.Writte
 	}
 	done.Version = now
 	for _, a := range x.Appends {
-		r := t.appendLocked(a.Stream, a.Records[0], now, how) // workloads append single records
+		r := t.appendLocked(a.Stream, a.Records[0], now, how)
+		for _, further := range a.Records[1:] {
+			t.appendLocked(a.Stream, further, now, how)
+		}
 		done.Appended = append(done.Appended, client.Appended{FirstSeq: r.Seq, Version: r.Version})
 	}
 	if how.dryRun {
@@ -138,7 +141,7 @@ func (t *tenant) Append(
 func (t *tenant) appendLocked(name string, r client.Record, now uint64, how mode) client.Record {
 	s := t.streams[name]
 	i := slices.IndexFunc(s, func(old client.Record) bool { return old.ClientID == r.ClientID })
-	if i >= 0 && !how.duplicate && !t.c.chanceLocked(t.c.faults.Forgetful) {
+	if i >= 0 && r.ClientID != "" && !how.duplicate && !t.c.chanceLocked(t.c.faults.Forgetful) {
 		return s[i]
 	}
 	r.Seq, r.Version = uint64(len(s))+1, now
