@@ -165,7 +165,7 @@ func (p *Planner) balanceReplicas(c *Cluster) {
 	}
 	rangesOn := map[proto.StoreID][]*Range{}
 	for _, r := range c.Ranges {
-		if _, ok := p.view.healthy(r); !ok || !p.movable(r) {
+		if !p.view.healthy(r) || !p.movable(r) {
 			continue
 		}
 		for _, rep := range r.Desc.GetReplicas() {

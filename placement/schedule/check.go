@@ -9,18 +9,19 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// healthy returns the number of the range's voters on live stores. ok is true if the range is healthy: it has a live
-// leader and exactly Config.Replicas replicas, all of which are voters on live stores.
-func (v *view) healthy(r *Range) (liveVoters int, ok bool) {
-	ok = v.hasLiveLeader(r) && len(r.Desc.GetReplicas()) == v.cfg.Replicas
-	for _, rep := range r.Desc.GetReplicas() {
-		if rep.GetRole() != internalpb.ReplicaRole_VOTER || v.stateOf(rep) != Live {
-			ok = false
-			continue
-		}
-		liveVoters++
-	}
-	return liveVoters, ok
+// liveVoters counts the range's voters on live stores. It leaves out the incoming and outgoing voters of a joint
+// configuration.
+func (v *view) liveVoters(r *Range) int {
+	live, _, _ := v.countLive(r, func(rep *internalpb.Replica) bool {
+		return rep.GetRole() == internalpb.ReplicaRole_VOTER
+	})
+	return live
+}
+
+// healthy reports whether the range has a live leader and exactly Config.Replicas replicas, all of them live voters.
+func (v *view) healthy(r *Range) bool {
+	n := v.cfg.Replicas
+	return v.hasLiveLeader(r) && len(r.Desc.GetReplicas()) == n && v.liveVoters(r) == n
 }
 
 // replicaGroups groups a range's replicas by their role and the state of their store. Learners on unreachable stores
@@ -224,7 +225,7 @@ func (p *Planner) shrink(r *Range, groups *replicaGroups, surplus int) (o *opera
 		case bLeads:
 			return -1
 		}
-		la, lb := p.view.load(proto.StoreID(a.GetStoreId())), p.view.load(proto.StoreID(b.GetStoreId()))
+		la, lb := p.view.loadOf(a), p.view.loadOf(b)
 		if c := cmp.Compare(lb.replicas, la.replicas); c != 0 {
 			return c
 		}

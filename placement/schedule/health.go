@@ -87,7 +87,10 @@ func (v *view) upToDateVoters(r *Range) (n int) {
 // number of stores.
 func (v *view) wantedVoters() int {
 	n := len(v.loads)
-	return max(1, min(v.cfg.Replicas, n-(n+1)%2))
+	if n%2 == 0 {
+		n--
+	}
+	return max(1, min(v.cfg.Replicas, n))
 }
 
 // QuorumDependents returns, for each store, the number of ranges that would have no quorum if that store stopped.

@@ -244,11 +244,10 @@ func (p *Planner) triage(c *Cluster) [][]*Range {
 	// ranges without a live leader.
 	levels := make([][]*Range, p.cfg.Replicas+3)
 	for _, r := range c.Ranges {
-		live, ok := p.view.healthy(r)
-		if ok {
+		if p.view.healthy(r) {
 			continue
 		}
-		level := 1 + min(live, p.cfg.Replicas)
+		level := 1 + min(p.view.liveVoters(r), p.cfg.Replicas)
 		switch {
 		case !p.view.hasLiveLeader(r):
 			level = len(levels) - 1

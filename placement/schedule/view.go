@@ -33,7 +33,7 @@ func newView(cfg *Config, c *Cluster) *view {
 	for _, r := range c.Ranges {
 		for _, rep := range r.Desc.GetReplicas() {
 			leaving := rep.GetRole() == internalpb.ReplicaRole_VOTER_OUTGOING
-			if l := v.load(proto.StoreID(rep.GetStoreId())); l != nil && !leaving {
+			if l := v.loadOf(rep); l != nil && !leaving {
 				l.replicas++
 			}
 		}
@@ -105,7 +105,7 @@ func (v *view) countRemoval(r *Range, id uint64) {
 	if rep == nil {
 		return
 	}
-	if l := v.load(proto.StoreID(rep.GetStoreId())); l != nil {
+	if l := v.loadOf(rep); l != nil {
 		l.replicas--
 	}
 }
@@ -164,7 +164,7 @@ func (v *view) successor(r *Range, removed []uint64) *internalpb.Replica {
 		if !v.canLead(r, rep) || slices.Contains(removed, rep.GetReplicaId()) {
 			continue
 		}
-		l := v.load(proto.StoreID(rep.GetStoreId()))
+		l := v.loadOf(rep)
 		if best == nil || l.leaders < bestLoad.leaders || (l.leaders == bestLoad.leaders && l.ID < bestLoad.ID) {
 			best, bestLoad = rep, l
 		}
@@ -174,7 +174,7 @@ func (v *view) successor(r *Range, removed []uint64) *internalpb.Replica {
 
 // canLead reports whether a replica other than the leader could become leader now.
 func (v *view) canLead(r *Range, rep *internalpb.Replica) bool {
-	l := v.load(proto.StoreID(rep.GetStoreId()))
+	l := v.loadOf(rep)
 	return l != nil && l.ID != r.Leader && l.State == Live && !l.Draining && inNewHalf(rep) &&
 		r.caughtUp(rep.GetReplicaId(), v.cfg.LagEntriesMax)
 }
