@@ -302,7 +302,7 @@ func (o *Oracle) Run(ctx context.Context) error {
 			return nil
 		}
 		o.steer()
-		if o.extend(ctx) {
+		if err := o.extend(ctx); err != nil {
 			// Back off after a failed save. Waiting requests would otherwise trigger a retry at once.
 			_ = o.cfg.Wait.Sleep(ctx, o.cfg.ExtendEvery)
 		}
@@ -310,14 +310,14 @@ func (o *Oracle) Run(ctx context.Context) error {
 	return nil
 }
 
-// extend saves a new bound if one is due, and reports whether the save failed.
-func (o *Oracle) extend(ctx context.Context) (failed bool) {
+// extend saves a new bound if one is due. It logs and returns the error of a failed save.
+func (o *Oracle) extend(ctx context.Context) error {
 	o.mu.Lock()
 	members := o.mu.time.members
 	s, due := o.mu.core.Extend(o.nowLocked(o.mono()), !slices.Equal(members, o.mu.savedMembers))
 	o.mu.Unlock()
 	if !due {
-		return false
+		return nil
 	}
 	saveCtx, cancel := o.cfg.Wait.WithTimeout(ctx, o.cfg.SaveTimeout)
 	err := o.saver.SaveBound(saveCtx, s.Term, Bound{uint64(s.BoundMs), members}, s.Version)
@@ -327,8 +327,8 @@ func (o *Oracle) extend(ctx context.Context) (failed bool) {
 	if err != nil {
 		o.mu.core.SaveFailed(s)
 		o.cfg.Logger.Warn("timestamp bound was not saved", "term", s.Term, "err", err)
-		return true
+		return err
 	}
 	_ = o.savedLocked(s, members) // a superseded save needs no retry
-	return false
+	return nil
 }

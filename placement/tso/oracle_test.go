@@ -490,7 +490,7 @@ func TestLateSaveDoesNotChangeTheSavedMembers(t *testing.T) {
 			if !first {
 				save()
 				pass(DefaultWindowMs * time.Millisecond)
-				save = func() { o.extend(t.Context()) }
+				save = func() { _ = o.extend(t.Context()) }
 			}
 			saver.gate = gate
 			go save()
