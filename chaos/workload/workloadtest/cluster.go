@@ -93,11 +93,12 @@ func (c *Cluster) Settle() { c.delayed.Wait() }
 
 // nextLocked returns a new timestamp: milliseconds, then an 18-bit counter.
 func (c *Cluster) nextLocked() uint64 {
-	c.last = max(c.last+1, uint64(time.Now().UnixMilli())<<proto.TimestampLogicalBits)
+	c.last = max(c.last+1, timestampOf(time.Now()))
 	return c.last
 }
 
-func millisOf(ts uint64) int64 { return proto.Timestamp(ts).Physical() }
+func timestampOf(t time.Time) uint64 { return uint64(proto.MakeTimestamp(t.UnixMilli(), 0)) }
+func millisOf(ts uint64) int64       { return proto.Timestamp(ts).Physical() }
 
 // chanceLocked returns true with probability p.
 func (c *Cluster) chanceLocked(p float64) bool { return p > 0 && c.r.Float64() < p }

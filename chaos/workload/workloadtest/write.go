@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/kv/client"
-	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -158,6 +157,4 @@ func (t *tenant) appendLocked(name string, r client.Record, now uint64, how mode
 }
 
 // staleAt returns an old timestamp for stale reads.
-func staleAt() uint64 {
-	return uint64(time.Now().Add(-staleAge).UnixMilli()) << proto.TimestampLogicalBits
-}
+func staleAt() uint64 { return timestampOf(time.Now().Add(-staleAge)) }
