@@ -71,7 +71,12 @@ func (m *measurements) compare(name, limit string) (value string, kept bool, err
 	case len(parts) == 3 && parts[0] == "gap" && parts[2] == "max":
 		_, nameErr := findFault(parts[1])
 		matches := func(f history.Fault) bool { return f.Name == parts[1] && f.Effective }
-		n := len(m.faults) - len(slices.DeleteFunc(slices.Clone(m.faults), matches))
+		n := 0
+		for _, f := range m.faults {
+			if matches(f) {
+				n++
+			}
+		}
 		value, kept, err = atMost(m.longestGap(matches), limit)
 		return fmt.Sprintf("%s in %d faults", value, n), kept && probed && n > 0, cmp.Or(nameErr, err)
 	case name == "recovery.max":

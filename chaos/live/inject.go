@@ -27,7 +27,7 @@ type activeFault struct {
 
 // inject injects one fault, waits for its hold time, and undoes it. If ctx ends, inject undoes the fault early.
 func (r *run) inject(ctx context.Context, s *planned) {
-	rnd := rand.New(rand.NewPCG(s.seed, 2))
+	rnd := s.rand()
 	v, nodes, reason := r.reserve(ctx, s, rnd)
 	if reason != "" {
 		r.skip(s, reason)

@@ -173,7 +173,7 @@ func (r *run) dryRun(ctx context.Context, v *view) error {
 	for i := range r.steps {
 		s := &r.steps[i]
 		r.logf("%v", s)
-		rnd := rand.New(rand.NewPCG(s.seed, 2))
+		rnd := s.rand()
 		nodes, reason := r.tryReserve(v, s, rnd)
 		r.free(nodes)
 		if reason != "" {

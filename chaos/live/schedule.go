@@ -19,6 +19,9 @@ type planned struct {
 	seed   uint64 // seed of this fault's random choices, such as its nodes
 }
 
+// rand returns a new source of the fault's random choices. A dry run and a real run draw the same numbers from it.
+func (s *planned) rand() *rand.Rand { return rand.New(rand.NewPCG(s.seed, 2)) }
+
 func (s *planned) String() string {
 	return fmt.Sprintf("%7s  %-15s at %-12s for %-6v by %s",
 		s.At.Round(100*time.Millisecond), s.fault.Name, s.Target, s.Hold.Round(100*time.Millisecond),
@@ -84,11 +87,10 @@ func (s Step) parse() (p planned, err error) {
 
 // driverFor returns the first driver that supports a fault, or nil.
 func driverFor(fault string, drivers []Driver) Driver {
-	i := slices.IndexFunc(drivers, func(d Driver) bool { return d.Can(fault) })
-	if i < 0 {
-		return nil
+	if i := slices.IndexFunc(drivers, func(d Driver) bool { return d.Can(fault) }); i >= 0 {
+		return drivers[i]
 	}
-	return drivers[i]
+	return nil
 }
 
 // suiteScript returns the script for a plan that lists no faults. The suite "failover" injects each fault several times
