@@ -4,7 +4,7 @@
 // A runner provides a cluster and injects faults into it. The runners share these packages:
 //
 //	history   the file format for the clients' operations, their results, and the injected faults
-//	workload  generates the clients' operations; workload/load runs them in real time
+//	workload  generates the clients' operations; package workload/load runs these operations in real time
 //	nemesis   the catalogue of faults that vipkv chaos run knows by name
 //	observe   connects to real nodes, reads their health, ranges and leaders, and waits for conditions on them
 //	check     checks a history; check/cycle finds cycles of transactions; judge selects a history's checkers
@@ -13,12 +13,13 @@
 //
 // The runners, from the cheapest to the most realistic:
 //
-//	sim       one goroutine, virtual time, simulated network, disks and clocks, one seed: thousands of short runs
+//	sim       one goroutine, virtual time, simulated network, disks and clocks; a seed determines a run, and
+//	          runs are cheap enough to make thousands
 //	bubble    real nodes with all their goroutines, in virtual time, with network and disks in memory, for the race
 //	          detector
 //	proc      real processes on loopback, which are killed, paused, or lose their disks: needs no root
-//	machine   real processes on machines made of namespaces, loop devices and control groups (netns, disk, limits,
-//	          sandbox): power losses, one-way cuts, stalls; package failover measures write outages on them
+//	machine   real processes on simulated machines, for power losses, one-way network cuts and stalls. Packages netns,
+//	          disk, limits and sandbox build the machines. Package failover measures write outages on them.
 //	soak      real processes for hours, to find leaks of memory and other resources
 //	live      an existing cluster, with drivers that inject the faults: vipkv chaos run
 //
@@ -30,10 +31,10 @@
 //
 // The life of one run:
 //  1. A cluster starts, or exists already.
-//  2. The operations of each Workload.Setup are carried out. Then the clients start, and each operation is recorded.
+//  2. Each workload's setup runs (workload.Workload.Setup). Then the clients start, and each operation is recorded.
 //  3. Faults are injected, and each ends after a time.
 //  4. When all faults are over, the cluster must become healthy by itself.
-//  5. The reads of each Workload.Final fetch the final state.
+//  5. Each workload reads the final state (workload.Workload.Final).
 //  6. The checkers judge the history. The simulator also checks the internal state of the nodes.
 //  7. If too few operations succeeded, or a fault had no visible effect, the run proves nothing and is called void.
 //
