@@ -83,7 +83,7 @@ func TestAllWorkloadsPass(t *testing.T) {
 // TestWrongStoresFail: the errors of a faulty store are found in the history of all workloads together.
 func TestWrongStoresFail(t *testing.T) {
 	for name, f := range map[string]workloadtest.Faults{
-		"lost": {Lost: 0.01}, "denied": {Denied: 0.02}, "twice": {Twice: 0.02}, "stale": {Stale: 0.02}, "torn": {Torn: 0.05},
+		"lost": {AckedButLost: 0.01}, "denied": {AppliedButFailed: 0.02}, "twice": {Twice: 0.02}, "stale": {Stale: 0.02}, "torn": {Torn: 0.05},
 		"unchecked": {Unchecked: 0.05}, "foreign": {Foreign: 0.02}, "swapped": {Swapped: 0.05},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -105,7 +105,7 @@ func TestWrongStoresFail(t *testing.T) {
 
 // TestAuditAloneSeesLostWrites: the final state shows lost writes that no later read reveals.
 func TestAuditAloneSeesLostWrites(t *testing.T) {
-	ops, dump := live(t, workloadtest.Faults{Lost: 0.01}, 2)
+	ops, dump := live(t, workloadtest.Faults{AckedButLost: 0.01}, 2)
 	v, _ := check.Audit(ops, dump)
 	if !slices.ContainsFunc(v.Anomalies, func(a check.Anomaly) bool { return a.Name == "lost-write" }) {
 		t.Fatalf("%s: %s", v.Outcome, v.Reason)

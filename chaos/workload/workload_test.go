@@ -94,8 +94,8 @@ func TestCorrectStorePasses(t *testing.T) {
 // wrong returns the faults of incorrect stores, by name.
 func wrong() map[string]workloadtest.Faults {
 	return map[string]workloadtest.Faults{
-		"lost":      {Lost: 0.02},
-		"denied":    {Denied: 0.01},
+		"lost":      {AckedButLost: 0.02},
+		"denied":    {AppliedButFailed: 0.01},
 		"twice":     {Twice: 0.02},
 		"stale":     {Stale: 0.05},
 		"torn":      {Torn: 0.1},

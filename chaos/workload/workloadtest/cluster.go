@@ -22,10 +22,10 @@ type Faults struct {
 	// Refused fails a call without effect.
 	Refused float64
 
-	// Lost acknowledges a write without applying it.
-	Lost float64
-	// Denied applies a write but reports a failure.
-	Denied float64
+	// AckedButLost acknowledges a write without applying it.
+	AckedButLost float64
+	// AppliedButFailed applies a write but reports a failure.
+	AppliedButFailed float64
 	// Twice applies a write again some time later, regardless of its conditions.
 	Twice float64
 	// Stale answers a read from an old state.
@@ -54,7 +54,7 @@ const (
 	staleAge        = 500 * time.Millisecond
 )
 
-// Cluster holds the stores of all tenants. They are safe for concurrent use.
+// Cluster is an in-memory database with one workload.Store for each tenant. All methods are safe for concurrent use.
 type Cluster struct {
 	mu      sync.Mutex
 	faults  Faults

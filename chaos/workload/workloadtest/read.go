@@ -12,24 +12,23 @@ import (
 	"github.com/vipkv/vipkv/proto/keys"
 )
 
-// read calls f under the lock, and passes it the tenant and the timestamp at which to read. Normally these are t and
-// at; if at is 0, the current timestamp is used. The fault Foreign passes another tenant, and the fault Stale an older
-// timestamp if at is 0. read returns the timestamp to report to the client, which no fault changes.
+// read calls f under the lock with the tenant and the timestamp to read at: t and at, where 0 means now. The faults
+// Foreign and Stale (only if at is 0) change these arguments, but not the timestamp that read returns for the client.
 func (t *tenant) read(ctx context.Context, at uint64, f func(*tenant, uint64)) (uint64, error) {
-	c := t.c
+	c, reported := t.c, at
 	err := c.call(ctx, func() error {
-		from, readTS := t, c.nextLocked()
-		if c.chanceLocked(c.faults.Stale) {
-			readTS = staleAt()
+		reported = cmp.Or(at, c.nextLocked())
+		from, actual := t, reported
+		if c.chanceLocked(c.faults.Stale) && at == 0 {
+			actual = staleAt()
 		}
 		if c.chanceLocked(c.faults.Foreign) {
 			from = c.order[(slices.Index(c.order, t)+1)%len(c.order)]
 		}
-		f(from, cmp.Or(at, readTS))
-		at = cmp.Or(at, c.last)
+		f(from, actual)
 		return nil
 	})
-	return at, err
+	return reported, err
 }
 
 // appendItemLocked appends the item of a key to items, if the key exists at readTS.

@@ -12,7 +12,7 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// errRefused reports a failure without effect.
+// errRefused claims that a call had no effect. With the fault AppliedButFailed, the claim is false.
 var errRefused = errors.New("refused")
 
 // version is one value of a key.
@@ -39,6 +39,7 @@ type mode struct {
 }
 
 // newestLocked returns the version of a key at a timestamp, or the zero version if the key does not exist then.
+// With the fault Immortal it may return an expired version, even for the condition of a write.
 func (t *tenant) newestLocked(key []byte, at uint64) version {
 	for _, v := range slices.Backward(t.keys[string(key)]) {
 		if v.ts > at {
@@ -70,7 +71,7 @@ func (t *tenant) Commit(
 ) (done client.Written, err error) {
 	c, f := t.c, &t.c.faults
 	err = c.call(ctx, func() (err error) {
-		lost := c.chanceLocked(f.Lost)
+		lost := c.chanceLocked(f.AckedButLost)
 		if c.chanceLocked(f.Late) { // if a condition does not hold by then, the write has no effect
 			c.laterLocked(func() { _, _ = t.applyLocked(x, mode{}) })
 			return rpcerr.Ambiguous("not answered")
@@ -84,7 +85,7 @@ func (t *tenant) Commit(
 			c.laterLocked(func() { _, _ = t.applyLocked(x, mode{unchecked: true, duplicate: true}) })
 		case c.chanceLocked(f.LostAnswer):
 			done, err = client.Written{}, rpcerr.Ambiguous("the answer was lost")
-		case c.chanceLocked(f.Denied):
+		case c.chanceLocked(f.AppliedButFailed):
 			done, err = client.Written{}, errRefused
 		}
 		return err
