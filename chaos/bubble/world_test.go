@@ -50,7 +50,7 @@ func newWorld(t *testing.T, nodes int, o bubble.Options) *world {
 func (w *world) startLoad(tenant string) {
 	w.t.Helper()
 	var err error
-	w.load, err = live.Start(w.t.Context(), live.SessionConfig{
+	w.load, err = live.StartSession(w.t.Context(), live.SessionConfig{
 		Name: tenant, Tenant: w.Tenant, Timeout: time.Minute, Load: load.Config{Pace: 300 * time.Millisecond},
 		Workloads: []string{"register", "streams", "set", "counter"}, Options: workload.Options{Clients: 3},
 	})

@@ -27,25 +27,25 @@ func (*apiDriver) Name() string { return "api" }
 func (d *apiDriver) Can(fault string) bool { return d.faults()[fault] != nil }
 
 // Prepare implements Driver.
-func (d *apiDriver) Prepare(_ context.Context, a Aim) (Injection, error) {
-	return d.faults()[a.Fault](a)
+func (d *apiDriver) Prepare(_ context.Context, req FaultRequest) (Injection, error) {
+	return d.faults()[req.Fault](req)
 }
 
 // transfer prepares a fault that moves a random range's leadership to another voter. times is the number of transfers.
 // If it is more than 1, the leadership moves back and forth.
-func (d *apiDriver) transfer(a Aim, times int) (Injection, error) {
-	ranges := a.view.rangesOf(d.tenant)
+func (d *apiDriver) transfer(req FaultRequest, times int) (Injection, error) {
+	ranges := req.view.rangesOf(d.tenant)
 	if len(ranges) == 0 {
 		return Injection{}, errors.New("the run has no ranges yet")
 	}
-	r := ranges[a.rand.IntN(len(ranges))]
+	r := ranges[req.rand.IntN(len(ranges))]
 	followers := slices.DeleteFunc(slices.Clone(r.Replicas), func(p *vipkvpb.ReplicaInfo) bool {
 		return p.StoreId == r.LeaderStore || !p.Live || p.Role != vipkvpb.ReplicaRole_REPLICA_ROLE_VOTER
 	})
 	if r.LeaderStore == 0 || len(followers) == 0 {
 		return Injection{}, fmt.Errorf("range %d has no leader, or no other live voter", r.Id)
 	}
-	to, done := followers[a.rand.IntN(len(followers))].StoreId, 0
+	to, done := followers[req.rand.IntN(len(followers))].StoreId, 0
 	return Injection{
 		Text:   fmt.Sprintf("vipkv range transfer %d s%d", r.Id, to),
 		Target: fmt.Sprintf("range %d", r.Id),
@@ -66,8 +66,8 @@ func (d *apiDriver) transfer(a Aim, times int) (Injection, error) {
 }
 
 // split prepares a fault that splits a range at a random key of the run's workloads.
-func (d *apiDriver) split(a Aim) (Injection, error) {
-	key := keys.Plain(d.tenant, []byte(d.sampleKey(a.rand)))
+func (d *apiDriver) split(req FaultRequest) (Injection, error) {
+	key := keys.Plain(d.tenant, []byte(d.sampleKey(req.rand)))
 	var at []byte
 	prefix := keys.Plain(d.tenant, nil)
 	return Injection{
@@ -104,15 +104,15 @@ const (
 )
 
 // hotKey prepares a fault in which additional clients read and write one key without a pause.
-func (d *apiDriver) hotKey(a Aim) Injection {
+func (d *apiDriver) hotKey(req FaultRequest) Injection {
 	key := []byte(d.prefix + "hot")
 	var ops atomic.Int64
 	return Injection{
-		Text:   fmt.Sprintf("%d clients read and write the key %s for %v", hotClients, key, a.Hold),
+		Text:   fmt.Sprintf("%d clients read and write the key %s for %v", hotClients, key, req.Hold),
 		Target: "clients",
 		Undo:   Undo{Text: "nothing: the clients stop by themselves"},
 		Inject: func(ctx context.Context) error {
-			ctx, cancel := context.WithTimeout(ctx, a.Hold)
+			ctx, cancel := context.WithTimeout(ctx, req.Hold)
 			context.AfterFunc(ctx, cancel)
 			for range hotClients {
 				go func() { // ends with ctx, after the call in flight
@@ -142,12 +142,12 @@ func hammer(ctx context.Context, s workload.Store, key []byte) error {
 }
 
 // faults returns the functions that prepare the driver's faults, by name.
-func (d *apiDriver) faults() map[string]func(Aim) (Injection, error) {
-	return map[string]func(Aim) (Injection, error){
-		"transfer-leader": func(a Aim) (Injection, error) { return d.transfer(a, 1) },
-		"ping-pong":       func(a Aim) (Injection, error) { return d.transfer(a, 4) },
+func (d *apiDriver) faults() map[string]func(FaultRequest) (Injection, error) {
+	return map[string]func(FaultRequest) (Injection, error){
+		"transfer-leader": func(req FaultRequest) (Injection, error) { return d.transfer(req, 1) },
+		"ping-pong":       func(req FaultRequest) (Injection, error) { return d.transfer(req, 4) },
 		"split":           d.split,
-		"disconnect":      func(Aim) (Injection, error) { return d.disconnect(), nil },
-		"hot-key":         func(a Aim) (Injection, error) { return d.hotKey(a), nil },
+		"disconnect":      func(FaultRequest) (Injection, error) { return d.disconnect(), nil },
+		"hot-key":         func(req FaultRequest) (Injection, error) { return d.hotKey(req), nil },
 	}
 }

@@ -228,7 +228,7 @@ func testCommands(t *testing.T, d *demo) {
 	}
 	if o, _ := seen.Conclude(); o != report.Pass || len(seen.Faults) != 2 ||
 		!seen.Faults[0].Effective || !seen.Faults[1].Effective {
-		t.Errorf("%s\n%s", progress.String(), Text(seen))
+		t.Errorf("%s\n%s", progress.String(), FormatReport(seen))
 	}
 	b, err := os.ReadFile(calls)
 	if got := string(b); err != nil || got != strings.Repeat("-oBatchMode=yes user@127.0.0.1\n", 2) {
@@ -249,7 +249,7 @@ func testHalfInjected(t *testing.T, d *demo) {
 		t.Fatal(err)
 	}
 	if o, why := seen.Conclude(); o != report.Void || !strings.Contains(strings.Join(why, ""), "exit status 3: no") {
-		t.Errorf("%s: %v\n%s", o, why, Text(seen))
+		t.Errorf("%s: %v\n%s", o, why, FormatReport(seen))
 	}
 	if !strings.Contains(progress.String(), "isolate on node 1 for 0s") || !exists(mark) {
 		t.Errorf("undone: %v\n%s", exists(mark), progress.String())

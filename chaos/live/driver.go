@@ -13,11 +13,11 @@ type Driver interface {
 	// Can reports whether the driver supports a fault, without trying to inject it.
 	Can(fault string) bool
 	// Prepare works out how to inject a fault. It does not change the cluster.
-	Prepare(ctx context.Context, a Aim) (Injection, error)
+	Prepare(ctx context.Context, req FaultRequest) (Injection, error)
 }
 
-// Aim is the request to a driver to prepare a fault: which fault, on which node, and for how long.
-type Aim struct {
+// FaultRequest tells a driver which fault to prepare, on which node, and for how long.
+type FaultRequest struct {
 	Fault string
 	Node  Node          // zero for a fault of a range or of the clients
 	Peers []Node        // all other nodes
@@ -30,7 +30,7 @@ type Aim struct {
 // Injection is a fault that is ready to be injected.
 type Injection struct {
 	Text   string                          // describes the command or action of Inject
-	Target string                          // describes the target; empty: it is Aim.Node
+	Target string                          // describes the target; empty: it is FaultRequest.Node
 	Undo   Undo                            // ends the fault
 	Inject func(ctx context.Context) error // starts the fault
 	// Effective reports whether the fault had a visible effect, and describes the evidence. If Effective is nil,

@@ -26,10 +26,9 @@ type Template struct {
 // Exec injects faults by running commands that the user writes. It covers the faults that have no built-in driver.
 type Exec struct {
 	Faults map[string]Template `yaml:"faults"` // by the name of the fault
-	// Wrapper is a command line through which the commands of Faults run. For example, ["ssh", "-oBatchMode=yes",
-	// "{{.Host}}"] runs them on the node's host. Each word of Wrapper is a template. A fault's command is appended as a
-	// single argument, "sh -c '...'", so the wrapper must pass it to a shell, as ssh does. If Wrapper is empty, the
-	// commands run locally.
+	// Wrapper (in a plan file, the key "command") is a program with arguments that runs the scripts of Faults. For
+	// example, ["ssh", "-oBatchMode=yes", "{{.Host}}"] runs them on the node's host. Each word is a template. A script is
+	// appended as one argument, "sh -c '...'", which the program must pass to a shell. Empty: the scripts run locally.
 	Wrapper []string `yaml:"command"`
 }
 
@@ -45,11 +44,11 @@ func (d *Exec) Name() string {
 func (d *Exec) Can(fault string) bool { return d.Faults[fault].Do != "" }
 
 // Prepare renders the templates.
-func (d *Exec) Prepare(_ context.Context, a Aim) (Injection, error) {
-	t := d.Faults[a.Fault]
-	do, doErr := d.argv(a, "do", t.Do)
-	undo, undoErr := d.argv(a, "undo", t.Undo)
-	check, checkErr := d.argv(a, "check", t.Check)
+func (d *Exec) Prepare(_ context.Context, req FaultRequest) (Injection, error) {
+	t := d.Faults[req.Fault]
+	do, doErr := d.argv(req, "do", t.Do)
+	undo, undoErr := d.argv(req, "undo", t.Undo)
+	check, checkErr := d.argv(req, "check", t.Check)
 	if err := cmp.Or(doErr, undoErr, checkErr); err != nil {
 		return Injection{}, err
 	}
@@ -72,8 +71,8 @@ func (d *Exec) Prepare(_ context.Context, a Aim) (Injection, error) {
 }
 
 // argv renders the template text and returns the command line that runs it. field names the template in errors.
-func (d *Exec) argv(a Aim, field, text string) ([]string, error) {
-	script, err := render(a.Fault+"."+field, text, a)
+func (d *Exec) argv(req FaultRequest, field, text string) ([]string, error) {
+	script, err := render(req.Fault+"."+field, text, req)
 	if err != nil {
 		return nil, err
 	}
@@ -82,7 +81,7 @@ func (d *Exec) argv(a Aim, field, text string) ([]string, error) {
 	}
 	var argv []string
 	for _, word := range d.Wrapper {
-		w, err := render("command", word, a)
+		w, err := render("command", word, req)
 		if err != nil {
 			return nil, err
 		}
@@ -106,7 +105,7 @@ func (d *Exec) validate(vars map[string]string) error {
 		if t := d.Faults[name]; t.Do == "" || t.Undo == "" {
 			return fmt.Errorf("fault %s: do and undo must both be given", name)
 		}
-		if _, err := d.Prepare(context.Background(), Aim{Fault: name, Node: n}); err != nil {
+		if _, err := d.Prepare(context.Background(), FaultRequest{Fault: name, Node: n}); err != nil {
 			return fmt.Errorf("fault %s: %w", name, err)
 		}
 	}
@@ -115,9 +114,9 @@ func (d *Exec) validate(vars map[string]string) error {
 
 // render fills in a template. It refuses node addresses and localities with special characters, because the result goes
 // to a shell.
-func render(name, text string, a Aim) (string, error) {
+func render(name, text string, req FaultRequest) (string, error) {
 	safe := regexp.MustCompile(`^[A-Za-z0-9\[][A-Za-z0-9_.:\[\]%-]*$`)
-	for _, n := range append([]Node{a.Node}, a.Peers...) {
+	for _, n := range append([]Node{req.Node}, req.Peers...) {
 		names := []string{n.Host, n.ClientAddress, n.PeerAddress, n.HTTPAddress}
 		for _, s := range append(names, slices.Collect(maps.Values(n.Locality))...) {
 			if s != "" && !safe.MatchString(s) {
@@ -136,7 +135,7 @@ func render(name, text string, a Aim) (string, error) {
 		Peers   []Node
 		Fault   string
 		Seconds int
-	}{a.Node, a.Peers, a.Fault, int(math.Ceil(a.Hold.Seconds()))})
+	}{req.Node, req.Peers, req.Fault, int(math.Ceil(req.Hold.Seconds()))})
 	return out.String(), err
 }
 

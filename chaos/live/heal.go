@@ -17,28 +17,28 @@ const (
 	guardGrace        = 15 * time.Second       // the guard undoes a fault that is this long overdue
 )
 
-// Heal undoes all faults that a journal lists as open (not yet undone), the newest first, and records each as closed.
-// If an undo fails, its fault stays open, and the others are undone anyway. Heal is idempotent. It fails with ErrInUse
+// Heal undoes all faults that a journal lists as pending, the newest first, and records each as closed. If an undo
+// fails, its fault stays pending, and the others are undone anyway. Heal is idempotent. It fails with ErrInUse
 // while the run is in progress.
 func Heal(ctx context.Context, path string, log io.Writer) error {
 	if _, err := os.Stat(path); err != nil {
 		return fmt.Errorf("journal: %w", err)
 	}
-	j, open, err := lockJournal(path)
+	j, pending, err := lockJournal(path)
 	if err != nil {
 		return err
 	}
-	if len(open) == 0 {
+	if len(pending) == 0 {
 		fmt.Fprintln(log, "nothing to undo")
 	}
 	var errs []error
-	for i := len(open) - 1; i >= 0; i-- {
-		errs = append(errs, undoOne(ctx, j, &open[i], log))
+	for i := len(pending) - 1; i >= 0; i-- {
+		errs = append(errs, undoOne(ctx, j, &pending[i], log))
 	}
 	return errors.Join(append(errs, j.Close())...)
 }
 
-func undoOne(ctx context.Context, j *Journal, o *OpenFault, log io.Writer) error {
+func undoOne(ctx context.Context, j *Journal, o *PendingFault, log io.Writer) error {
 	if err := o.Undo.Do(ctx); err != nil {
 		fmt.Fprintf(log, "%s on %s is NOT undone: %v\n", o.Fault, o.Target, err)
 		return fmt.Errorf("undo %s on %s: %w", o.Fault, o.Target, err)
@@ -74,8 +74,8 @@ func Guard(ctx context.Context, path string, parent io.Reader, log io.Writer) er
 // healRemaining undoes the faults that are left. It waits while another process has locked the journal.
 func healRemaining(ctx context.Context, path string, log io.Writer) error {
 	for {
-		open, err := ReadJournal(path)
-		if err != nil || len(open) == 0 {
+		pending, err := ReadJournal(path)
+		if err != nil || len(pending) == 0 {
 			return err
 		}
 		if err := Heal(ctx, path, log); !errors.Is(err, ErrInUse) {
@@ -91,12 +91,12 @@ func healRemaining(ctx context.Context, path string, log io.Writer) error {
 // run resumes, it undoes these faults a second time, which is harmless (I2). undone holds the ids of the faults that
 // earlier calls have undone.
 func healOverdue(ctx context.Context, path string, undone map[int]bool, log io.Writer) error {
-	open, err := ReadJournal(path)
+	pending, err := ReadJournal(path)
 	if err != nil {
 		return err
 	}
 	var errs []error
-	for _, o := range open {
+	for _, o := range pending {
 		if undone[o.ID] || time.Since(o.Until) < guardGrace {
 			continue
 		}
@@ -108,9 +108,9 @@ func healOverdue(ctx context.Context, path string, undone map[int]bool, log io.W
 }
 
 // startGuard starts the guard process, if the run has one. The guard finishes when its standard input is closed, which
-// also happens if this process dies. release closes the run's journal, closes that input, and waits for the guard. The
+// also happens if this process dies. stop closes the run's journal, closes that input, and waits for the guard. The
 // journal must be closed first: if an undo has failed, the guard needs the journal's lock to retry it.
-func (r *run) startGuard() (release func() error, err error) {
+func (r *run) startGuard() (stop func() error, err error) {
 	if len(r.o.Guard) == 0 {
 		return r.journal.Close, nil
 	}

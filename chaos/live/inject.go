@@ -33,7 +33,7 @@ func (r *run) inject(ctx context.Context, s *planned) {
 		r.skip(s, reason)
 		return
 	}
-	defer r.releases.Go(func() { r.release(ctx, s, nodes) })
+	defer r.recoveries.Go(func() { r.awaitRecovery(ctx, s, nodes) })
 	f := history.Fault{Name: s.fault.Name, Start: r.work.Now()}
 	for _, n := range nodes {
 		f.Nodes = append(f.Nodes, n.ID)
@@ -47,7 +47,7 @@ func (r *run) inject(ctx context.Context, s *planned) {
 		targets = []Node{{}} // inject it once, without a node
 	}
 	for _, n := range targets {
-		a, err := r.begin(ctx, s, v.aim(s, n, rnd))
+		a, err := r.begin(ctx, s, v.request(s, n, rnd))
 		if err == nil {
 			hold = s.Hold
 		} else {
@@ -75,7 +75,7 @@ func (r *run) inject(ctx context.Context, s *planned) {
 	}
 	_ = observe.Sleep(ctx, time.Until(until)) // if ctx ends, undo early
 	for _, a := range active {
-		// Check again. The new result replaces the old one, unless only the old one showed an effect.
+		// Check again. An effect seen at either check counts.
 		if effective, why := a.Effective(context.WithoutCancel(ctx)); effective || !a.effective {
 			a.effective, a.evidence = effective, why
 		}
@@ -90,10 +90,10 @@ func (r *run) inject(ctx context.Context, s *planned) {
 	r.work.Report.Faults = append(r.work.Report.Faults, f)
 }
 
-// aim returns the Aim for injecting fault s into node n.
-func (v *view) aim(s *planned, n Node, rnd *rand.Rand) Aim {
+// request returns the FaultRequest for injecting fault s into node n.
+func (v *view) request(s *planned, n Node, rnd *rand.Rand) FaultRequest {
 	peers := v.find(func(o Node) bool { return o.ID != n.ID })
-	return Aim{Fault: s.fault.Name, Node: n, Peers: peers, Hold: s.Hold, view: v, rand: rnd}
+	return FaultRequest{Fault: s.fault.Name, Node: n, Peers: peers, Hold: s.Hold, view: v, rand: rnd}
 }
 
 // reserve chooses the nodes for a fault and marks them as busy. It retries for up to reserveTimeout, for example while
@@ -149,11 +149,10 @@ func (r *run) free(nodes []Node) {
 	}
 }
 
-// release makes nodes available for other faults after the undo. If their fault took them out of service, release first
-// waits until the cluster is healthy again or ctx ends, and records how long the recovery took. If the recovery takes
-// longer than recoveryTimeout, the nodes become available before it ends. This is safe, because reserve checks the
-// quorums before each fault.
-func (r *run) release(ctx context.Context, s *planned, nodes []Node) {
+// awaitRecovery waits until the cluster is healthy or ctx ends, records how long that took, and frees the nodes. It
+// does not wait if the fault left the nodes in service. If the recovery takes longer than recoveryTimeout, the nodes
+// are freed before it ends. This is safe, because reserve checks the quorums before each fault.
+func (r *run) awaitRecovery(ctx context.Context, s *planned, nodes []Node) {
 	free := sync.OnceFunc(func() { r.free(nodes) })
 	defer free()
 	if len(nodes) == 0 || !s.fault.RisksQuorum {
@@ -193,19 +192,19 @@ func measureRecovery(ctx context.Context, a admin) (took time.Duration, ok bool)
 
 // begin prepares an injection, journals its undo, and injects the fault. If the injection fails after the journal
 // entry, begin returns the fault together with the error, because a part of it may have taken effect.
-func (r *run) begin(ctx context.Context, s *planned, aim Aim) (*activeFault, error) {
-	injection, err := s.driver.Prepare(ctx, aim)
+func (r *run) begin(ctx context.Context, s *planned, req FaultRequest) (*activeFault, error) {
+	injection, err := s.driver.Prepare(ctx, req)
 	if err != nil {
 		return nil, err
 	}
 	if injection.Target == "" {
-		injection.Target = aim.Node.String()
+		injection.Target = req.Node.String()
 	}
 	if injection.Effective == nil {
-		injection.Effective = r.checkSilent(aim.Node, s.target.Kind == nemesis.All)
+		injection.Effective = r.checkSilent(req.Node, s.target.Kind == nemesis.All)
 	}
 	active := &activeFault{Injection: injection}
-	entry := OpenFault{Fault: s.fault.Name, Target: injection.Target,
+	entry := PendingFault{Fault: s.fault.Name, Target: injection.Target,
 		Until: time.Now().Add(s.Hold), Undo: injection.Undo}
 	if active.id, err = r.journal.Begin(entry); err != nil {
 		return nil, err // not journaled, so not injected
@@ -237,8 +236,8 @@ func (r *run) checkSilent(n Node, hitsAll bool) func(context.Context) (bool, str
 
 const undoAttempts = 3
 
-// end undoes a fault and closes it in the journal. If all attempts fail, the fault stays open in the journal, and the
-// report lists it as a problem.
+// end undoes a fault and closes it in the journal. If all attempts fail, the fault stays pending in the journal, and
+// the report lists it as a problem.
 func (r *run) end(ctx context.Context, s *planned, a *activeFault) {
 	ctx = context.WithoutCancel(ctx)
 	var errs []error

@@ -20,8 +20,8 @@ var ErrUnhealed = errors.New("an earlier run left faults behind")
 // ErrInUse means that another process has locked the journal.
 var ErrInUse = errors.New("another run is using this journal")
 
-// OpenFault is a fault in the journal. It is open from just before its injection until its undo closes it.
-type OpenFault struct {
+// PendingFault is a fault in the journal. It is pending from just before its injection until its undo closes it.
+type PendingFault struct {
 	ID     int       `json:"id"`
 	Fault  string    `json:"fault"`
 	Target string    `json:"target"`
@@ -31,10 +31,10 @@ type OpenFault struct {
 
 // journalLine is one line of the file. It sets either Open (before an injection) or Closed (after an undo).
 type journalLine struct {
-	At     time.Time  `json:"at"`
-	Open   *OpenFault `json:"open,omitempty"`
-	Closed int        `json:"closed,omitempty"` // ID of an earlier OpenFault
-	How    string     `json:"how,omitempty"`    // with Closed: why the fault was undone
+	At     time.Time     `json:"at"`
+	Open   *PendingFault `json:"open,omitempty"`
+	Closed int           `json:"closed,omitempty"` // ID of an earlier PendingFault
+	How    string        `json:"how,omitempty"`    // with Closed: why the fault was undone
 }
 
 // Journal is the record on disk of the faults that must be undone. Each fault is recorded and synced before it is
@@ -47,16 +47,16 @@ type Journal struct {
 	size int64 // offset for the next line, which is the end of the last complete line
 }
 
-// OpenJournal locks and empties a journal for a new run. It fails with ErrUnhealed if the journal has open faults,
+// OpenJournal locks and empties a journal for a new run. It fails with ErrUnhealed if the journal has pending faults,
 // and with ErrInUse if another process uses it.
 func OpenJournal(path string) (*Journal, error) {
-	j, open, err := lockJournal(path)
+	j, pending, err := lockJournal(path)
 	if err != nil {
 		return nil, err
 	}
-	if len(open) > 0 {
-		first := open[0]
-		err := fmt.Errorf("%w: %s on %s (%d in all)", ErrUnhealed, first.Fault, first.Target, len(open))
+	if len(pending) > 0 {
+		first, n := pending[0], len(pending)
+		err := fmt.Errorf("%w: %s on %s (%d in all)", ErrUnhealed, first.Fault, first.Target, n)
 		return nil, errors.Join(err, j.Close())
 	}
 	if err := errors.Join(j.f.Truncate(0), syncDir(path)); err != nil {
@@ -65,8 +65,8 @@ func OpenJournal(path string) (*Journal, error) {
 	return &Journal{f: j.f}, nil
 }
 
-// lockJournal opens and locks a journal and returns its open faults.
-func lockJournal(path string) (*Journal, []OpenFault, error) {
+// lockJournal opens and locks a journal and returns its pending faults.
+func lockJournal(path string) (*Journal, []PendingFault, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, nil, fmt.Errorf("journal: %w", err)
@@ -75,23 +75,23 @@ func lockJournal(path string) (*Journal, []OpenFault, error) {
 	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("journal %s: %w", path, ErrInUse), f.Close())
 	}
-	open, size, err := readOpen(path)
+	pending, size, err := readPending(path)
 	if err != nil {
 		return nil, nil, errors.Join(err, f.Close())
 	}
-	return &Journal{f: f, size: size}, open, nil
+	return &Journal{f: f, size: size}, pending, nil
 }
 
-// ReadJournal lists the open faults, the oldest first. A missing file counts as empty.
-func ReadJournal(path string) ([]OpenFault, error) {
-	open, _, err := readOpen(path)
-	return open, err
+// ReadJournal lists the pending faults, the oldest first. A missing file counts as empty.
+func ReadJournal(path string) ([]PendingFault, error) {
+	pending, _, err := readPending(path)
+	return pending, err
 }
 
-// readOpen returns the faults that are not closed, and the total size of the complete lines. It ignores an incomplete
-// last line, which was never synced: either its fault was not yet injected, or the fault stays open and is undone
+// readPending returns the pending faults, and the total size of the complete lines. It ignores an incomplete last
+// line, which was never synced: either its fault was not yet injected, or the fault stays pending and is undone
 // again. Any other line that it cannot parse is an error.
-func readOpen(path string) (open []OpenFault, size int64, err error) {
+func readPending(path string) (pending []PendingFault, size int64, err error) {
 	b, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, 0, fmt.Errorf("read the journal: %w", err)
@@ -103,13 +103,13 @@ func readOpen(path string) (open []OpenFault, size int64, err error) {
 		var l journalLine
 		switch err := d.Decode(&l); {
 		case errors.Is(err, io.EOF):
-			return open, int64(len(b)), nil
+			return pending, int64(len(b)), nil
 		case err != nil:
 			return nil, 0, fmt.Errorf("read the journal: line %d: %w", n, err)
 		case l.Open != nil:
-			open = append(open, *l.Open)
+			pending = append(pending, *l.Open)
 		case l.Closed > 0:
-			open = slices.DeleteFunc(open, func(o OpenFault) bool { return o.ID == l.Closed })
+			pending = slices.DeleteFunc(pending, func(o PendingFault) bool { return o.ID == l.Closed })
 		default:
 			return nil, 0, fmt.Errorf("read the journal: line %d neither opens nor closes a fault", n)
 		}
@@ -117,7 +117,7 @@ func readOpen(path string) (open []OpenFault, size int64, err error) {
 }
 
 // Begin records a fault that is about to be injected. It syncs the record and returns the fault's id.
-func (j *Journal) Begin(o OpenFault) (int, error) {
+func (j *Journal) Begin(o PendingFault) (int, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.last++

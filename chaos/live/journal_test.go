@@ -44,7 +44,7 @@ func TestJournalRefusesUntilHealed(t *testing.T) {
 	j := openJournal(t, path)
 	var ids []int
 	for _, m := range marks {
-		id, err := j.Begin(OpenFault{Fault: "pause", Target: "node 1", Undo: touch(m)})
+		id, err := j.Begin(PendingFault{Fault: "pause", Target: "node 1", Undo: touch(m)})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -85,14 +85,14 @@ func TestJournalCutAnywhere(t *testing.T) {
 	path := filepath.Join(dir, "journal")
 	j := openJournal(t, path)
 	first, second := filepath.Join(dir, "first"), filepath.Join(dir, "second")
-	if _, err := j.Begin(OpenFault{Fault: "kill", Target: "node 1", Undo: touch(first)}); err != nil {
+	if _, err := j.Begin(PendingFault{Fault: "kill", Target: "node 1", Undo: touch(first)}); err != nil {
 		t.Fatal(err)
 	}
 	one, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := j.Begin(OpenFault{Fault: "kill", Target: "node 2", Undo: touch(second)}); err != nil {
+	if _, err := j.Begin(PendingFault{Fault: "kill", Target: "node 2", Undo: touch(second)}); err != nil {
 		t.Fatal(err)
 	}
 	closeJournal(t, j)
@@ -140,7 +140,7 @@ func TestHealKeepsWhatFails(t *testing.T) {
 	path, mark := filepath.Join(dir, "journal"), filepath.Join(dir, "mark")
 	j := openJournal(t, path)
 	for _, u := range []Undo{touch(mark), {Text: "fail", Run: []string{"false"}}} {
-		if _, err := j.Begin(OpenFault{Fault: "isolate", Target: "node 1", Undo: u}); err != nil {
+		if _, err := j.Begin(PendingFault{Fault: "isolate", Target: "node 1", Undo: u}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -164,7 +164,7 @@ func TestGuard(t *testing.T) {
 	late, left := filepath.Join(dir, "late"), filepath.Join(dir, "left")
 	j := openJournal(t, path)
 	for mark, until := range map[string]time.Time{late: time.Now().Add(-time.Minute), left: time.Now().Add(time.Hour)} {
-		if _, err := j.Begin(OpenFault{Fault: "pause", Target: "node 1", Until: until, Undo: touch(mark)}); err != nil {
+		if _, err := j.Begin(PendingFault{Fault: "pause", Target: "node 1", Until: until, Undo: touch(mark)}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -196,7 +196,7 @@ func TestGuardUndoesOnce(t *testing.T) {
 	j := openJournal(t, path)
 	defer closeJournal(t, j)
 	for _, command := range []string{"true", "false"} {
-		if _, err := j.Begin(OpenFault{Fault: "pause", Undo: Undo{Text: command, Run: []string{command}}}); err != nil {
+		if _, err := j.Begin(PendingFault{Fault: "pause", Undo: Undo{Text: command, Run: []string{command}}}); err != nil {
 			t.Fatal(err)
 		}
 	}

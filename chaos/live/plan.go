@@ -24,11 +24,11 @@ type Plan struct {
 	WarmUp   time.Duration `yaml:"warm-up"`
 	// Workloads are names from package workload.
 	Workloads []string `yaml:"workloads"`
-	// Rate is the number of workload operations per second, for all clients together. The load is an open loop: operations
-	// start on a schedule, so slow answers do not lower the target rate. In addition, probes measure availability by
-	// writing to each of the run's ranges 20 times per second.
+	// Rate is the number of workload operations per second, for all clients together. Operations start on a schedule,
+	// even when answers are slow. The probes' writes are not counted.
 	Rate float64 `yaml:"rate"`
-	// Ranges is how many ranges the run's keys are split into before it begins. Default 4; -1: no split.
+	// Ranges is the number of probes. A probe measures availability by writing to one key 20 times per second. The run
+	// splits its tenant at each such key, so that each probe has a different range. Default 4; -1: one probe, no split.
 	Ranges int `yaml:"ranges"`
 	// Tenant to work in. Empty: the run creates one.
 	Tenant Tenant `yaml:"tenant"`
@@ -72,18 +72,19 @@ type FaultPlan struct {
 
 // Swarm describes a sequence of random faults.
 type Swarm struct {
-	Every   time.Duration `yaml:"every"`   // mean time from the end of one fault to the next
-	Hold    time.Duration `yaml:"hold"`    // mean duration of a fault
-	Allow   []string      `yaml:"allow"`   // names; empty: all supported faults that lose no data
-	Targets []string      `yaml:"targets"` // see nemesis.ParseTarget; default: one, leader, placement
+	Every time.Duration `yaml:"every"` // mean time from the end of one fault to the next
+	Hold  time.Duration `yaml:"hold"`  // mean duration of a fault
+	Allow []string      `yaml:"allow"` // names; empty: all supported faults that lose no data
+	// Targets defaults to one, leader and placement. A fault that supports none of the Targets gets its default target.
+	Targets []string `yaml:"targets"` // see nemesis.ParseTarget
 }
 
 // Step is one fault of a script.
 type Step struct {
 	At     time.Duration `yaml:"at"` // start time, counted from the end of the warm-up
 	Fault  string        `yaml:"fault"`
-	Target string        `yaml:"target"`
-	Hold   time.Duration `yaml:"hold"`
+	Target string        `yaml:"target"` // see nemesis.ParseTarget; default: the first that the fault supports
+	Hold   time.Duration `yaml:"hold"`   // how long the fault lasts; default 8 s
 }
 
 // StopIf is the condition that ends a run early: too many of the probes' recent writes were not acknowledged.
@@ -161,9 +162,10 @@ func (p Plan) Complete() (Plan, error) {
 
 func (p *Plan) checkSizes() error {
 	switch {
-	case p.Duration < 0 || p.Duration > durationMax || p.WarmUp < 0 || p.WarmUp > time.Hour:
-		return fmt.Errorf("duration %v (at most %v) or warm-up %v (at most 1h) is out of bounds",
-			p.Duration, durationMax, p.WarmUp)
+	case p.Duration < 0 || p.Duration > durationMax:
+		return fmt.Errorf("duration %v is not between 0 and %v", p.Duration, durationMax)
+	case p.WarmUp < 0 || p.WarmUp > time.Hour:
+		return fmt.Errorf("warm-up %v is not between 0 and 1h", p.WarmUp)
 	case p.Rate < 1 || p.Rate > 1e6:
 		return fmt.Errorf("rate %v is not between 1 and 1000000", p.Rate)
 	case p.Ranges < -1 || p.Ranges > rangesMax:
@@ -193,12 +195,13 @@ func (p *Plan) checkFaults() error {
 		}
 	}
 	s := p.Faults.Swarm
-	if s == nil {
+	switch {
+	case s == nil:
 		return nil
-	}
-	if s.Every < time.Second || s.Hold <= 0 || s.Hold > holdMax/2 {
-		return fmt.Errorf("swarm: every (%v, at least 1s) or hold (%v, at most %v) is out of bounds",
-			s.Every, s.Hold, holdMax/2)
+	case s.Every < time.Second:
+		return fmt.Errorf("swarm: every is %v; it must be at least 1s", s.Every)
+	case s.Hold <= 0 || s.Hold > holdMax/2:
+		return fmt.Errorf("swarm: hold %v is not between 0 and %v", s.Hold, holdMax/2)
 	}
 	for _, name := range s.Allow {
 		if _, err := findFault(name); err != nil {

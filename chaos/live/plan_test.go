@@ -25,7 +25,7 @@ func TestPlanRefuses(t *testing.T) {
 		"other name":       {Plan{Faults: FaultPlan{Script: []Step{{Fault: "crash"}}}}, "use the name kill"},
 		"target":           {Plan{Faults: FaultPlan{Script: []Step{{Fault: "kill", Target: "two"}}}}, "unknown target"},
 		"wrong target":     {Plan{Faults: FaultPlan{Script: []Step{{Fault: "kill", Target: "range"}}}}, "does not support the target"},
-		"too long":         {Plan{Faults: FaultPlan{Script: []Step{{Fault: "kill", Hold: time.Hour}}}}, "out of bounds"},
+		"too long":         {Plan{Faults: FaultPlan{Script: []Step{{Fault: "kill", Hold: time.Hour}}}}, "hold 1h0m0s"},
 		"swarm":            {Plan{Faults: FaultPlan{Swarm: &Swarm{Allow: []string{"x"}}}}, "swarm"},
 		"swarm too fast":   {Plan{Faults: FaultPlan{Swarm: &Swarm{Every: 1}}}, "swarm"},
 		"rate":             {Plan{Rate: -1}, "rate"},
@@ -88,7 +88,7 @@ func TestSchedule(t *testing.T) {
 func TestRenderRefusesWhatAShellWouldActOn(t *testing.T) {
 	fine := Node{ID: 3, Host: "10.0.0.3", ClientAddress: "10.0.0.3:7400", PeerAddress: "[fe80::1%eth0]:7401",
 		Vars: map[string]string{"unit": "vipkv a"}, Locality: map[string]string{"zone": "eu-1"}}
-	a := Aim{Fault: "kill", Node: fine, Hold: 1500 * time.Millisecond}
+	a := FaultRequest{Fault: "kill", Node: fine, Hold: 1500 * time.Millisecond}
 	const text = "{{.ID}} {{.Host}} {{quote .Vars.unit}} {{.Locality.zone}} {{.Seconds}}"
 	got, err := render("x", text, a)
 	if err != nil || got != "3 10.0.0.3 'vipkv a' eu-1 2" {
@@ -97,10 +97,10 @@ func TestRenderRefusesWhatAShellWouldActOn(t *testing.T) {
 	for _, bad := range []string{"a;reboot", "$(reboot)", "-oProxyCommand=x", "a b", "`x`", "a\nb"} {
 		n := fine
 		n.Host = bad
-		if got, err := render("x", text, Aim{Node: n}); err == nil {
+		if got, err := render("x", text, FaultRequest{Node: n}); err == nil {
 			t.Errorf("host %q gives %q", bad, got)
 		}
-		if got, err := render("x", text, Aim{Node: fine, Peers: []Node{n}}); err == nil {
+		if got, err := render("x", text, FaultRequest{Node: fine, Peers: []Node{n}}); err == nil {
 			t.Errorf("peer %q gives %q", bad, got)
 		}
 	}

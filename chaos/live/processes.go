@@ -33,19 +33,19 @@ func (*Processes) Can(fault string) bool {
 }
 
 // Prepare implements Driver. It finds the node's process.
-func (d *Processes) Prepare(_ context.Context, a Aim) (Injection, error) {
-	p, err := findListener(a.Node.ClientAddress)
+func (d *Processes) Prepare(_ context.Context, req FaultRequest) (Injection, error) {
+	p, err := findListener(req.Node.ClientAddress)
 	if err != nil {
-		return Injection{}, fmt.Errorf("%v: %w", a.Node, err)
+		return Injection{}, fmt.Errorf("%v: %w", req.Node, err)
 	}
-	if a.Fault == "pause" {
+	if req.Fault == "pause" {
 		return d.pause(p), nil
 	}
 	signal, name, timeout := syscall.SIGKILL, "KILL", killTimeout
-	if a.Fault == "restart" {
+	if req.Fault == "restart" {
 		signal, name, timeout = syscall.SIGTERM, "TERM", stopTimeout
 	}
-	undo, err := d.restartUndo(a)
+	undo, err := d.restartUndo(req)
 	if err != nil {
 		return Injection{}, err
 	}
@@ -76,7 +76,7 @@ func (d *Processes) Prepare(_ context.Context, a Aim) (Injection, error) {
 func (d *Processes) pause(p ProcessID) Injection {
 	return Injection{
 		Text:   fmt.Sprintf("kill -STOP %d", p.PID),
-		Undo:   Undo{Text: fmt.Sprintf("kill -CONT %d", p.PID), Continue: &p},
+		Undo:   Undo{Text: fmt.Sprintf("kill -CONT %d", p.PID), ResumeProcess: &p},
 		Inject: func(context.Context) error { return p.signal(syscall.SIGSTOP) },
 		Effective: func(context.Context) (bool, string) {
 			state, err := p.state()
@@ -89,21 +89,21 @@ func (d *Processes) pause(p ProcessID) Injection {
 }
 
 // restartUndo returns the undo that brings the node back.
-func (d *Processes) restartUndo(a Aim) (Undo, error) {
-	undo := Undo{Await: a.Node.ClientAddress,
-		Text: fmt.Sprintf("wait until %v is started again", a.Node)}
-	text, ok := d.Start[fmt.Sprint(a.Node.ID)]
+func (d *Processes) restartUndo(req FaultRequest) (Undo, error) {
+	undo := Undo{AwaitListening: req.Node.ClientAddress,
+		Text: fmt.Sprintf("wait until %v is started again", req.Node)}
+	text, ok := d.Start[fmt.Sprint(req.Node.ID)]
 	if !ok {
 		text = d.Start["default"]
 	}
 	if text == "" {
 		return undo, nil
 	}
-	rendered, err := render("start", text, a)
+	rendered, err := render("start", text, req)
 	if err != nil {
 		return undo, err
 	}
 	undo.Text, undo.Run = rendered, []string{"sh", "-c", rendered}
-	undo.Unless, undo.Detach = a.Node.ClientAddress, true
+	undo.SkipRunIfListening, undo.Detach = req.Node.ClientAddress, true
 	return undo, nil
 }

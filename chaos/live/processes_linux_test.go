@@ -38,7 +38,7 @@ func TestInterruptedRestartStartsTheNode(t *testing.T) {
 	started := filepath.Join(t.TempDir(), "started")
 	d := &Processes{Start: map[string]string{"default": "touch " + quote(started)}}
 	node := Node{ClientAddress: startSlowNode(t)}
-	injection, err := d.Prepare(t.Context(), Aim{Fault: "restart", Node: node})
+	injection, err := d.Prepare(t.Context(), FaultRequest{Fault: "restart", Node: node})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,7 +47,7 @@ func TestInterruptedRestartStartsTheNode(t *testing.T) {
 	if err := injection.Inject(interrupted); err != nil {
 		t.Error(err)
 	}
-	injection.Undo.Await = "" // the start command of this test does not listen
+	injection.Undo.AwaitListening = "" // the start command of this test does not listen
 	if err := injection.Undo.Do(t.Context()); err != nil {
 		t.Fatal(err)
 	}

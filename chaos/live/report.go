@@ -96,8 +96,8 @@ func groupOf(op *history.Op) string {
 	return op.Workload
 }
 
-// Text formats a report for a terminal.
-func Text(r *report.Run) string {
+// FormatReport formats a report for a terminal.
+func FormatReport(r *report.Run) string {
 	var b strings.Builder
 	outcome, reasons := r.Conclude()
 	took := r.Ended.Sub(r.Began).Round(time.Second)
@@ -130,7 +130,7 @@ func Text(r *report.Run) string {
 		if !x.OK {
 			verdict = "BROKEN"
 		}
-		fmt.Fprintf(&b, "budget   %-16s %-16s         %s of %s\n", x.Name, verdict, x.Value, x.Limit)
+		fmt.Fprintf(&b, "budget   %-16s %-24s %s (limit %s)\n", x.Name, verdict, x.Value, x.Limit)
 	}
 	return b.String()
 }

@@ -65,7 +65,7 @@ const (
 	stopIfInterval   = time.Second            // between two checks of Plan.StopIf
 )
 
-// run is the state of one call of Run. The methods watchStopIf, inject and release run in goroutines of their own.
+// run is the state of one call of Run. The methods watchStopIf, inject and awaitRecovery have their own goroutines.
 type run struct {
 	c       Cluster
 	p       Plan
@@ -85,7 +85,7 @@ type run struct {
 	work       *Session                  // the workloads, whose history is checked
 	probes     *load.Load                // the writes that measure availability
 
-	releases sync.WaitGroup // goroutines that run release
+	recoveries sync.WaitGroup // goroutines that run awaitRecovery
 
 	mu struct { // also protects work.Report while faults are injected
 		sync.Mutex
@@ -107,7 +107,7 @@ func Run(ctx context.Context, c Cluster, p Plan, o Options) (*report.Run, error)
 		return nil, &PlanError{err}
 	}
 	if p.Seed == 0 {
-		// The seed is not 0. It has at most 52 bits, so that JSON readers that use floats do not round it.
+		// Draw a non-zero seed of at most 52 bits, so that JSON readers that use floats do not round it.
 		p.Seed = rand.Uint64()>>12 | 1
 	}
 	r := &run{c: c, p: p, o: o, clients: map[string]*client.Client{}}
@@ -182,7 +182,7 @@ func (r *run) dryRun(ctx context.Context, v *view) error {
 			r.logf("         %s", s.fault.Text)
 		}
 		for _, n := range nodes {
-			injection, err := s.driver.Prepare(ctx, v.aim(s, n, rnd))
+			injection, err := s.driver.Prepare(ctx, v.request(s, n, rnd))
 			if err != nil {
 				r.logf("         %v: would fail: %v", n, err)
 				continue
@@ -195,7 +195,7 @@ func (r *run) dryRun(ctx context.Context, v *view) error {
 	return nil
 }
 
-// runWithGuard opens the journal and starts the guard, carries out the run, and then releases both.
+// runWithGuard opens the journal and starts the guard, carries out the run, and then ends both.
 func (r *run) runWithGuard(ctx context.Context, v *view) (rep *report.Run, err error) {
 	if r.o.Journal == "" {
 		return nil, &PlanError{errors.New("a run needs a journal")}
@@ -203,11 +203,11 @@ func (r *run) runWithGuard(ctx context.Context, v *view) (rep *report.Run, err e
 	if r.journal, err = OpenJournal(r.o.Journal); err != nil {
 		return nil, err
 	}
-	release, err := r.startGuard()
+	stopGuard, err := r.startGuard()
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = errors.Join(err, release()) }()
+	defer func() { err = errors.Join(err, stopGuard()) }()
 	r.id = time.Now().UTC().Format("20060102-150405") + fmt.Sprintf("-%04x", rand.IntN(1<<16))
 	r.prefix, r.tenantName = "chaos/"+r.id+"/", cmp.Or(r.p.Tenant.Name, "chaos-"+r.id)
 	defer func() {
@@ -234,7 +234,7 @@ func (r *run) carryOut(ctx context.Context, v *view) (*report.Run, error) {
 	cause := context.Cause(injecting)
 	stop(nil)
 	watching.Wait()
-	r.releases.Wait()
+	r.recoveries.Wait()
 
 	// The remaining steps run even if ctx was cancelled: an interruption only ends the fault phase early.
 	ctx = context.WithoutCancel(ctx)

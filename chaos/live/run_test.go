@@ -16,7 +16,7 @@ func TestRecoveryWithoutUndoIsNotCenturies(t *testing.T) {
 		r := &run{admin: leaderless{until: time.Now().Add(lasts)}}
 		faultPhase, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
-		r.release(faultPhase, &planned{fault: nemesis.Fault{RisksQuorum: true}}, []Node{{ID: 1}})
+		r.awaitRecovery(faultPhase, &planned{fault: nemesis.Fault{RisksQuorum: true}}, []Node{{ID: 1}})
 		err := r.finishRecovery(t.Context())
 		if err != nil || r.mu.recovery < lasts || r.mu.recovery > lasts+time.Second {
 			t.Errorf("without a leader for %v: %v, %v", lasts, r.mu.recovery, err)

@@ -79,8 +79,10 @@ func (s Step) parse() (p planned, err error) {
 	case err != nil:
 	case !slices.Contains(p.fault.Targets, p.target.Kind):
 		err = fmt.Errorf("fault %s does not support the target %q", s.Fault, s.Target)
-	case s.At < 0 || s.Hold < 0 || s.Hold > holdMax:
-		err = fmt.Errorf("at (%v) or hold (%v, at most %v) is out of bounds", s.At, s.Hold, holdMax)
+	case s.At < 0:
+		err = fmt.Errorf("at is %v; it must not be negative", s.At)
+	case s.Hold < 0 || s.Hold > holdMax:
+		err = fmt.Errorf("hold %v is not between 0 and %v", s.Hold, holdMax)
 	}
 	return p, err
 }

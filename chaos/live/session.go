@@ -23,7 +23,7 @@ type SessionConfig struct {
 	// Workloads names the workloads to run; if it is empty, all workloads run. Options configures them.
 	Workloads []string
 	Options   workload.Options
-	// Load configures the clients. Set only Pace or Rate, and Seed; Start fills in the other fields.
+	// Load configures the clients. Set only Pace or Rate, and Seed; StartSession fills in the other fields.
 	Load load.Config
 	// Timeout limits each call of Await, and the final reads. Required.
 	Timeout time.Duration
@@ -34,8 +34,8 @@ type SessionConfig struct {
 	Audit bool
 }
 
-// Session runs workloads on a cluster of real nodes and judges their history. The caller injects faults between Start
-// and Finish. Run uses a Session, and so do the scenarios of packages bubble, proc, machine and soak.
+// Session runs workloads on a cluster of real nodes and judges their history. The caller injects faults between
+// StartSession and Finish. Run uses a Session, and so do the scenarios of packages bubble, proc, machine and soak.
 type Session struct {
 	*load.Load
 	// Report is completed by Finish. Until then the caller may add faults, facts and problems.
@@ -44,8 +44,8 @@ type Session struct {
 	cfg SessionConfig
 }
 
-// Start opens the tenants of the workloads and starts their clients, which run until Finish or Stop.
-func Start(ctx context.Context, cfg SessionConfig) (s *Session, err error) {
+// StartSession opens the tenants of the workloads and starts their clients, which run until Finish or Stop.
+func StartSession(ctx context.Context, cfg SessionConfig) (s *Session, err error) {
 	if cfg.Load.Workloads, err = workload.NewAll(cfg.Workloads, cfg.Options); err != nil {
 		return nil, err
 	}

@@ -71,7 +71,7 @@ func (r *run) prepare(ctx context.Context) error {
 func (r *run) startLoad(ctx context.Context) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	r.work, err = Start(ctx, SessionConfig{
+	r.work, err = StartSession(ctx, SessionConfig{
 		Name: "chaos-" + r.id, Tenant: r.openTenant, Timeout: finalTimeout, MinOK: opsMin,
 		Workloads: r.p.Workloads, Options: workload.Options{Prefix: r.prefix},
 		Load: load.Config{Rate: r.p.Rate, Seed: r.p.Seed},

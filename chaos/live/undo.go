@@ -18,31 +18,28 @@ const (
 	outputMax       = 400              // bytes of a command's output that are kept
 )
 
-// Undo ends one fault. It is plain data, so that the journal can store it and another process can carry it out. It is
-// idempotent.
+// Undo ends one fault. It is idempotent, and it is plain data, so that another process can read it from the journal and
+// carry it out. Its steps are ResumeProcess, Run and AwaitListening, in this order. Each step is optional.
 type Undo struct {
-	// Text describes the undo. Its steps are Continue, Run and Await, in this order. Each step is optional.
-	Text string `json:"text"`
-	// Continue is a paused process that gets SIGCONT. If the process has ended, this step does nothing.
-	Continue *ProcessID `json:"continue,omitempty"`
-	// Run is a command to run, with its arguments.
-	Run []string `json:"run,omitempty"`
-	// Unless is an address. If a process listens there already, Run is skipped.
-	Unless string `json:"unless,omitempty"`
+	Text          string     `json:"text"`               // describes the undo
+	ResumeProcess *ProcessID `json:"continue,omitempty"` // gets SIGCONT, unless it has ended
+	Run           []string   `json:"run,omitempty"`      // a command with its arguments
+	// SkipRunIfListening is an address. If a process listens there already, Run is skipped.
+	SkipRunIfListening string `json:"unless,omitempty"`
 	// Detach starts Run in the background and does not wait for it. It is set for commands that start a node.
 	Detach bool `json:"detach,omitempty"`
-	// Await is an address. The undo waits until a process listens there.
-	Await string `json:"await,omitempty"`
+	// AwaitListening is an address. The undo waits until a process listens there.
+	AwaitListening string `json:"await,omitempty"`
 }
 
 // Do carries out the undo.
 func (u *Undo) Do(ctx context.Context) error {
-	if u.Continue != nil {
-		if err := u.Continue.signal(syscall.SIGCONT); err != nil && !errors.Is(err, errGone) {
+	if u.ResumeProcess != nil {
+		if err := u.ResumeProcess.signal(syscall.SIGCONT); err != nil && !errors.Is(err, errGone) {
 			return fmt.Errorf("%s: %w", u.Text, err)
 		}
 	}
-	if len(u.Run) > 0 && (u.Unless == "" || !observe.Listens(ctx, u.Unless)) {
+	if len(u.Run) > 0 && (u.SkipRunIfListening == "" || !observe.Listens(ctx, u.SkipRunIfListening)) {
 		start := runCommand
 		if u.Detach {
 			start = startDetached
@@ -51,11 +48,9 @@ func (u *Undo) Do(ctx context.Context) error {
 			return fmt.Errorf("%s: %w", u.Text, err)
 		}
 	}
-	if u.Await == "" {
-		return nil
-	}
-	if !observe.Poll(ctx, recoveryTimeout, func() bool { return observe.Listens(ctx, u.Await) }) {
-		return fmt.Errorf("%s: nothing listens at %s", u.Text, u.Await)
+	listens := func() bool { return observe.Listens(ctx, u.AwaitListening) }
+	if u.AwaitListening != "" && !observe.Poll(ctx, recoveryTimeout, listens) {
+		return fmt.Errorf("%s: nothing listens at %s", u.Text, u.AwaitListening)
 	}
 	return nil
 }

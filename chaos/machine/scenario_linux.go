@@ -50,7 +50,7 @@ type Scenario struct {
 func (c *Cluster) Run(ctx context.Context, s Scenario) (*report.Run, error) {
 	ctx, closeClients := context.WithCancel(ctx)
 	defer closeClients()
-	work, err := live.Start(ctx, live.SessionConfig{
+	work, err := live.StartSession(ctx, live.SessionConfig{
 		Name: s.Name, Workloads: s.Workloads, Timeout: finalTimeout, MinOK: okAtLeast, Audit: true,
 		Options: workload.Options{Prefix: s.Name + "/", Tenant: s.Canary, Tenants: []string{"a", "b"}},
 		Load:    load.Config{Seed: s.Seed, Pace: s.Pace},

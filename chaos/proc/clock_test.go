@@ -34,7 +34,7 @@ func TestWrongClocks(t *testing.T) {
 	must(t, err)
 	_, err = store.Put(ctx, []byte("long"), []byte("v"), client.PutOptions{TTL: 15 * time.Minute})
 	must(t, err)
-	run, err := live.Start(ctx, live.SessionConfig{
+	run, err := live.StartSession(ctx, live.SessionConfig{
 		Name: "clocks", Tenant: c.Tenant, Timeout: smokePatience, Load: load.Config{Pace: smokePace},
 		Workloads: []string{"register", "streams", "set", "counter"},
 	})

@@ -36,7 +36,7 @@ func TestSmoke(t *testing.T) {
 	must(t, err)
 	before, err := c.Ranges(ctx)
 	must(t, err)
-	run, err := live.Start(ctx, live.SessionConfig{
+	run, err := live.StartSession(ctx, live.SessionConfig{
 		Name: "smoke", Tenant: c.Tenant, Timeout: smokePatience, Audit: true, Load: load.Config{Pace: smokePace},
 		Options: workload.Options{Prefix: "smoke/", Tenants: []string{"a", "b"}},
 	})

@@ -94,7 +94,7 @@ func start(t *testing.T) *run {
 // window runs one load with faults, from its start to its verdict.
 func (s *run) window(n int) {
 	t := s.t
-	l, err := live.Start(t.Context(), live.SessionConfig{
+	l, err := live.StartSession(t.Context(), live.SessionConfig{
 		Name: "soak", Tenant: s.c.Tenant, Timeout: patience, Load: load.Config{Pace: pace},
 		Options: workload.Options{Prefix: fmt.Sprintf("window%06d/", n), Tenants: []string{"a", "b"}},
 	})

@@ -144,7 +144,7 @@ func (r *chaosRun) finish(run *chaosreport.Run) error {
 		if err := r.a.printJSON(o); err != nil {
 			return err
 		}
-	} else if err := r.a.printf("%s", live.Text(run)); err != nil {
+	} else if err := r.a.printf("%s", live.FormatReport(run)); err != nil {
 		return err
 	}
 	hint := "give --report DIR to keep the history"
