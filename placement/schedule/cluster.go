@@ -54,9 +54,9 @@ type Range struct {
 	Desc     *internalpb.Descriptor        // never nil, never changed in place
 	Reported bool                          // a leader has reported it to this driver
 	Leader   proto.StoreID                 // 0: unknown
-	Term     uint64                        // the leader's Raft term
+	Term     uint64                        // the leader's Raft term; only the driver reads it
 	Applied  uint64                        // the leader's applied index
-	Bytes    uint64                        // size of the range's data
+	Bytes    uint64                        // size of the range's data; only the driver reads it
 	Progress []*internalpb.ReplicaProgress // how far each replica has replicated the log
 }
 

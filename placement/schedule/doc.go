@@ -9,8 +9,8 @@
 // A store is live, unreachable or lost, depending on how long ago it last sent a heartbeat (StoreState). A draining
 // store is one that should give up its leaders. Voters are replaced through a Raft joint configuration, whose old half
 // and new half are the sets of voters before and after the change. A joint step enters such a configuration, and so
-// promotes and removes several replicas at once. A dead voter is a voter on a lost store. "The driver" means the
-// placement driver (package placement).
+// promotes and removes several voters at once. A removed voter stays as a learner until a later repair removes the
+// replica. A lost voter is a voter on a lost store. "The driver" means the placement driver (package placement).
 //
 // The life of one decision:
 //
@@ -28,7 +28,7 @@
 // voters would be less available, because the range would stop when either of them is lost. A second store gets a
 // learner, which holds a copy of the data but does not vote. When a third store joins, it gets a learner too, and both
 // learners become voters in one joint step. If a range loses one of three voters and no replacement is available, the
-// dead voter stays in the configuration. Removing it would gain nothing, because a quorum would still need both of the
+// lost voter stays in the configuration. Removing it would gain nothing, because a quorum would still need both of the
 // others.
 //
 // Invariants:
@@ -36,9 +36,9 @@
 //	I1. A joint configuration is entered only while live voters are a majority of the old half and of the new half.
 //	I2. A learner is promoted only when it is active, has acknowledged the range's data, is not receiving a range
 //	    snapshot, and is close to the leader's applied index.
-//	I3. A dead voter is removed in the same joint step in which its replacement becomes a voter, never before.
+//	I3. A lost voter is removed in the same joint step in which its replacement becomes a voter, never before.
 //	I4. Every step carries the epoch of the descriptor that the decision was based on.
-//	I5. A range has at most one operator. It is cancelled when the range is split or merged, or when its replicas are
+//	I5. A range has at most one operator. It is cancelled when the range is split, or when its replicas are
 //	    changed by a request that is not one of the operator's steps.
 //	I6. Balancing moves a leader or replica only if the counts of leaders or replicas on two stores differ by more than
 //	    the tolerance (see Config.LeaderTolerance). The counts include the effects of running operators. So a balanced

@@ -75,7 +75,7 @@ func (v *view) canElect(r *Range) bool {
 // upToDateVoters counts the live, up-to-date voters. In a joint configuration it counts the old half.
 func (v *view) upToDateVoters(r *Range) (n int) {
 	for _, rep := range r.Desc.GetReplicas() {
-		if inOldHalf(rep) && v.upToDate(r, rep) {
+		if inOldHalf(rep) && v.liveAndNotLagging(r, rep) {
 			n++
 		}
 	}
@@ -119,7 +119,7 @@ func (v *view) hasQuorumWithout(r *Range, excluded *internalpb.Replica) bool {
 				continue
 			}
 			all++
-			if rep != excluded && v.upToDate(r, rep) {
+			if rep != excluded && v.liveAndNotLagging(r, rep) {
 				remaining++
 			}
 		}
@@ -130,7 +130,8 @@ func (v *view) hasQuorumWithout(r *Range, excluded *internalpb.Replica) bool {
 	return true
 }
 
-// upToDate reports whether a replica is on a live store and not far behind the leader.
-func (v *view) upToDate(r *Range, rep *internalpb.Replica) bool {
+// liveAndNotLagging reports whether a replica is on a live store and is not known to be far behind the leader. Health
+// calls such a replica up to date. Unlike caughtUp, it needs no progress report.
+func (v *view) liveAndNotLagging(r *Range, rep *internalpb.Replica) bool {
 	return v.stateOf(rep) == Live && !r.lags(rep.GetReplicaId(), v.cfg.LagEntriesMax)
 }

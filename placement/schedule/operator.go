@@ -14,13 +14,13 @@ type Kind string
 
 // The kinds of operators.
 const (
-	FinishJoint    Kind = "finish-joint"
-	AddReplicas    Kind = "add-replicas"
-	ReplaceReplica Kind = "replace-replica"
-	RemoveReplica  Kind = "remove-replica"
-	MoveReplica    Kind = "move-replica"
-	TransferLeader Kind = "transfer-leader"
-	DrainLeader    Kind = "drain-leader"
+	FinishJoint    Kind = "finish-joint"    // leaves a joint configuration that an earlier operator entered
+	AddReplicas    Kind = "add-replicas"    // adds missing voters, or a learner as a second copy
+	ReplaceReplica Kind = "replace-replica" // replaces lost voters
+	RemoveReplica  Kind = "remove-replica"  // removes surplus or lost replicas
+	MoveReplica    Kind = "move-replica"    // moves a replica, to balance the stores
+	TransferLeader Kind = "transfer-leader" // moves a leader, to balance the stores
+	DrainLeader    Kind = "drain-leader"    // moves a leader off a draining store
 )
 
 // action is the type of a step.
@@ -28,7 +28,7 @@ type action uint8
 
 const (
 	addLearner    action = iota // add a learner on step.store
-	enterJoint                  // promote the learners on step.promote, remove step.remove
+	enterJoint                  // promote the learners on step.promote; the voters step.remove will become learners
 	leaveJoint                  // end the joint configuration with its new half
 	removeLearner               // remove the replica step.remove[0]
 	transfer                    // transfer leadership to the voter on step.store
@@ -50,12 +50,12 @@ type operator struct {
 	steps   []step
 	current int // index of the current step
 
-	// version is the range's Epoch.Version when the operator began. A split or merge changes the range's version, which
+	// version is the range's Epoch.Version when the operator began. A split changes the range's version, which
 	// cancels the operator. conf is the range's Epoch.Conf when advance last ran. If the range's conf changes although
 	// no step was completed, another request has changed the replicas, which also cancels the operator.
 	version, conf uint64
 
-	progressTick uint64 // the tick at which the operator last made progress; see timedOut
+	progressTick uint64 // the tick at which the operator last made progress; see checkProgress
 	matchSum     uint64 // sum of the lagging learners' match indexes; a change counts as progress
 }
 
@@ -104,7 +104,7 @@ func (s *step) membershipReached(r *Range) bool {
 func (o *operator) advance(r *Range, tick uint64) (finished bool, cancelReason string) {
 	epoch := r.Desc.GetEpoch()
 	if epoch.GetVersion() != o.version {
-		return false, "the range was split or merged"
+		return false, "the range was split"
 	}
 	before := o.current
 	for o.current < len(o.steps) && o.steps[o.current].done(r) {
@@ -118,9 +118,9 @@ func (o *operator) advance(r *Range, tick uint64) (finished bool, cancelReason s
 	return o.current == len(o.steps), ""
 }
 
-// timedOut reports whether the operator has made no progress for too long. A change in a lagging learner's match index
-// counts as progress.
-func (o *operator) timedOut(r *Range, tick uint64, cfg *Config) bool {
+// checkProgress records a change in a lagging learner's match index as progress. It then reports whether the operator
+// has made no progress for too long.
+func (o *operator) checkProgress(r *Range, tick uint64, cfg *Config) (timedOut bool) {
 	s := &o.steps[o.current]
 	limit := cfg.StepTimeoutTicks
 	if s.action == enterJoint && len(s.promote) > 0 {

@@ -76,7 +76,7 @@ func (p *Planner) Skip() { p.tick++ }
 func (p *Planner) BusyRanges() int { return len(p.ops) + len(p.backoff) }
 
 // Note describes the running operator of a range, or the reason why a needed change is not made. Administrators see it.
-// It is empty for a healthy range.
+// It is empty if the range has no operator and needs no change.
 func (p *Planner) Note(id proto.RangeID) string { return p.notes[id] }
 
 // RangesWithOperator lists the ranges with a running operator, in the order of their ids.
@@ -132,7 +132,7 @@ func (p *Planner) advance(c *Cluster) {
 		if !p.advanceOne(o, r) {
 			continue
 		}
-		if o.timedOut(r, p.tick, &p.cfg) {
+		if timedOut := o.checkProgress(r, p.tick, &p.cfg); timedOut {
 			fault.Reached("operator-timed-out")
 			p.event(o, "timed out: "+o.steps[o.current].String())
 			p.backoff[o.rangeID] = p.tick + p.cfg.RetryTicks

@@ -72,7 +72,8 @@ func (p *Planner) planRepair(r *Range) (o *operator, note string) {
 		if o, note = p.grow(r, &groups, need); o != nil {
 			return o, note
 		}
-	case need < 0 || len(groups.lostVoters) > 0:
+		// The range cannot grow now. Keep the note, and still remove a lost learner below.
+	case need < 0 || len(groups.lostVoters) > 0: // if need is 0, shrink removes only the lost voters
 		return p.shrink(r, &groups, -need)
 	case len(groups.learners) > 0:
 		rep := groups.learners[len(groups.learners)-1]
@@ -91,8 +92,8 @@ func (p *Planner) planRepair(r *Range) (o *operator, note string) {
 	return nil, note
 }
 
-// blockedReason explains why the range cannot be repaired now: it has no leader, or its leader could not commit a
-// change. Otherwise it returns "".
+// blockedReason explains why the range cannot be repaired now: it has no live leader, or too few of its voters are on
+// live stores. Otherwise it returns "".
 func (p *Planner) blockedReason(r *Range) string {
 	live, all, ok := p.view.countLive(r, inOldHalf)
 	if ok {
@@ -102,8 +103,7 @@ func (p *Planner) blockedReason(r *Range) string {
 	case ok && p.view.hasLiveLeader(r):
 		return ""
 	case p.view.hasLiveLeader(r):
-		// The leader is still reporting, so it must have a quorum. This means that some stores can reach the leader,
-		// although their heartbeats do not reach the driver.
+		// The leader has a quorum, but the driver hears from too few voters to change the range safely.
 		return fmt.Sprintf("only %d of %d voters are on live stores (%s)", live, all,
 			p.view.noHeartbeatText(r))
 	case !p.view.canElect(r):
