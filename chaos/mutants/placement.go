@@ -26,7 +26,7 @@ func placementMutants() []Mutant {
 			Killers: []string{timestamps, history, rest, invariant, time},
 			Focus:   "resend clock-wrong crash-all",
 			Edits: []Edit{
-				{"placement/tso.Oracle.start",
+				{"placement/tso.Oracle.loadAndSaveFirst",
 					"s, members, err := ", "if MUTANT { bound.Ms = 0 }; s, members, err := "},
 			},
 		},

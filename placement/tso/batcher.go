@@ -15,17 +15,17 @@ import (
 // until ctx ends.
 type Fetch func(ctx context.Context, count uint32) (first proto.Timestamp, err error)
 
-// BatcherConfig configures a Batcher.
+// BatcherConfig configures a Batcher. Its numbers must be positive; DefaultBatcherConfig sets their normal values.
 type BatcherConfig struct {
-	// CallsMax is how many calls may be in flight: 2 by default. With only one, a request that arrives just after a
+	// CallsMax is how many calls may be in flight (normally 2). With only one, a request that arrives just after a
 	// call was sent would first have to wait for that call to return.
 	CallsMax int
-	// BatchMax is the most timestamps that a shared call asks for: 8,192 by default, at most CountMax. A larger request
+	// BatchMax is the most timestamps that a shared call asks for (normally 8,192), at most CountMax. A larger request
 	// gets a call of its own.
 	BatchMax int
-	// QueueMax is how many requests may wait: 65,536 by default. Further ones are refused as throttled.
+	// QueueMax is how many requests may wait (normally 65,536). Further ones are refused as throttled.
 	QueueMax int
-	// CallTimeout bounds one call: 5 s by default.
+	// CallTimeout bounds one call (normally 5 s).
 	CallTimeout time.Duration
 	// Wait provides the timers and blocking operations, so that a simulator can control them. Default wait.Real.
 	Wait wait.Scheduler

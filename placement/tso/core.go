@@ -121,9 +121,8 @@ func (c *Core) Abort(generation uint64) {
 	}
 }
 
-// Stop ends the incarnation, unless the incarnation belongs to a later term than the given one. Afterwards Start
-// refuses all terms before the given one. The given term itself may be started again. That is safe, because the new
-// incarnation loads a bound above all timestamps handed out so far.
+// Stop ends an incarnation of this term or an earlier one. Earlier terms can never start again. This term can, which is
+// safe because the new incarnation loads a bound above all timestamps handed out so far.
 func (c *Core) Stop(term uint64) {
 	if term > 0 {
 		c.retiredTerm = max(c.retiredTerm, term-1)
@@ -147,7 +146,8 @@ func (c *Core) Take(count uint32, nowMs int64) (first proto.Timestamp, ok bool) 
 		return 0, false
 	}
 	physical, logical := c.next(int64(count), nowMs)
-	// Stop 1 ms below the bound: the write that raises the bound needs a timestamp too.
+	// Leave the last millisecond below the bound for the Versions of saves, so that they too normally stay below the
+	// saved bound. This is only a margin: no invariant depends on it (see Extend).
 	if physical >= c.bound-1 {
 		fault.Reached("oracle-save-late")
 		return 0, false

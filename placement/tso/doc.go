@@ -27,10 +27,11 @@
 //  1. Every heartbeat carries a Reading of its node's clocks (Oracle.AddReading).
 //  2. Oracle.Run steers the Clock towards the readings (timekeeper.steer).
 //  3. Heartbeat responses carry Oracle.Time, which each node keeps in memory.
-//  4. A new oracle continues from the time that its node remembers (timekeeper.begin).
+//  4. A new oracle continues from the time that its node remembers (timekeeper.startTime).
 //
-// After a full stop, no node remembers the time. The cluster's time then starts near the saved bound, and jumps forward
-// once a majority of the nodes have reported their clocks. While the time may still jump, it is called uncertain.
+// An oracle may start on a node that remembers no time, as after that node's restart or a full stop. The cluster's time
+// then starts near the saved bound, and jumps forward once a majority of the nodes have reported their clocks. While
+// the time may still jump, it is called uncertain.
 //
 // Invariants:
 //
@@ -46,8 +47,8 @@
 //	    Nothing is cached.
 //	I7. As long as only a minority of the nodes have wrong clocks, the cluster's time stays between the earliest and
 //	    the latest correct clock. Without readings from a majority, it advances at the rate of the monotonic clock.
-//	I8. The Clock advances by 0.9 to 1.1 seconds per elapsed second, and never goes back. It jumps forward only after
-//	    a full stop or at an administrator's request (Oracle.Correct).
+//	I8. The Clock advances by 0.9 to 1.1 seconds per elapsed second, and never goes back. It jumps forward only while the
+//	    time is uncertain, or at an administrator's request (Oracle.Correct).
 //	I9. Nodes never remember an uncertain time (see Oracle.Time).
 //
 // Correctness across leaders also depends on the contract of Saver.

@@ -42,19 +42,19 @@ type Saver interface {
 	SaveBound(ctx context.Context, term uint64, bound Bound, at proto.Timestamp) error
 }
 
-// Config configures an Oracle.
+// Config configures an Oracle. Its numbers must be positive; DefaultConfig sets their normal values.
 type Config struct {
-	// WindowMs is how far the saved bound lies ahead of the time: 3000 by default. A longer window needs fewer saves but
+	// WindowMs is how far the saved bound lies ahead of the time (normally 3000). A longer window needs fewer saves but
 	// makes timestamps jump further at failover.
 	WindowMs int64
-	// ExtendEvery is how often Run checks the bound and the nodes' clocks: 50 ms by default.
+	// ExtendEvery is how often Run checks the bound and the nodes' clocks (normally 50 ms).
 	ExtendEvery time.Duration
-	// SaveTimeout bounds one save: 2 s by default.
+	// SaveTimeout bounds each save made by Run (normally 2 s). Only the context of Start bounds the first save.
 	SaveTimeout time.Duration
-	// WaitersMax is how many requests may wait for a higher bound: 10,000 by default. Further ones are refused as
+	// WaitersMax is how many requests may wait for a higher bound (normally 10,000). Further ones are refused as
 	// throttled.
 	WaitersMax int
-	// ReadingTTL is how long a node's reading remains valid: 10 s by default. It must span several heartbeats.
+	// ReadingTTL is how long a node's reading remains valid (normally 10 s). It must span several heartbeats.
 	ReadingTTL time.Duration
 	// MonotonicMs returns the reading of a monotonic clock in milliseconds, from any starting point.
 	MonotonicMs func() int64
@@ -142,7 +142,7 @@ func (o *Oracle) Start(ctx context.Context, term uint64) error {
 	if err != nil {
 		return err
 	}
-	if err := o.start(ctx, term, generation); err != nil {
+	if err := o.loadAndSaveFirst(ctx, term, generation); err != nil {
 		o.mu.Lock()
 		o.mu.core.Abort(generation)
 		o.signalLocked()
@@ -152,8 +152,8 @@ func (o *Oracle) Start(ctx context.Context, term uint64) error {
 	return nil
 }
 
-// start does the I/O of Start: it loads the bound and saves the incarnation's first bound.
-func (o *Oracle) start(ctx context.Context, term, generation uint64) error {
+// loadAndSaveFirst does the I/O of Start: it loads the bound and saves the incarnation's first bound.
+func (o *Oracle) loadAndSaveFirst(ctx context.Context, term, generation uint64) error {
 	bound, err := o.saver.LoadBound(ctx, term)
 	if err != nil {
 		return fmt.Errorf("load the bound: %w", err)
@@ -161,7 +161,7 @@ func (o *Oracle) start(ctx context.Context, term, generation uint64) error {
 	if bound.Ms > math.MaxInt64>>proto.TimestampLogicalBits {
 		return fmt.Errorf("load the bound: %d ms is too large for a timestamp", bound.Ms)
 	}
-	s, members, err := o.begin(generation, bound)
+	s, members, err := o.prepareFirstSave(generation, bound)
 	if err != nil {
 		return err
 	}
@@ -185,9 +185,11 @@ func (o *Oracle) savedLocked(s PendingSave, members []proto.NodeID) error {
 	return nil
 }
 
-// begin starts the cluster's time for an incarnation that has loaded its bound, and returns the first save together
-// with the members to store in it.
-func (o *Oracle) begin(generation uint64, bound Bound) (PendingSave, []proto.NodeID, error) {
+// prepareFirstSave starts the cluster's time for an incarnation that has loaded its bound, and returns the first save
+// together with the members to store in it.
+func (o *Oracle) prepareFirstSave(
+	generation uint64, bound Bound,
+) (PendingSave, []proto.NodeID, error) {
 	self, members := o.cfg.Self(), bound.Members
 	if bound.Ms == 0 { // a new cluster, of which this is the only node
 		members = []proto.NodeID{self.Node}
@@ -200,12 +202,12 @@ func (o *Oracle) begin(generation uint64, bound Bound) (PendingSave, []proto.Nod
 	mono := o.mono()
 	// A bound normally lies one window ahead of the time at which it was saved. So the previous oracle's time had
 	// reached at least the bound minus the window.
-	o.mu.time.begin(mono, (int64(bound.Ms)-o.cfg.WindowMs)*usPerMs, self, members)
+	o.mu.time.startTime(mono, (int64(bound.Ms)-o.cfg.WindowMs)*usPerMs, self, members)
 	s, err := o.mu.core.Loaded(generation, int64(bound.Ms), o.nowLocked(mono))
 	return s, members, err
 }
 
-// Stop ends serving for this term and all earlier ones. A newer incarnation is left alone. Waiting requests fail.
+// Stop ends an incarnation of this term or an earlier one, as Core.Stop does. Its waiting requests fail.
 func (o *Oracle) Stop(term uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -229,11 +231,11 @@ func (o *Oracle) Timestamps(ctx context.Context, count uint32) (first proto.Time
 		return 0, err
 	}
 	for waited := false; ; waited = true {
-		first, term, changed, err := o.take(count, waited)
+		first, term, retry, err := o.take(count, waited)
 		if err != nil {
 			return 0, err
 		}
-		if changed == nil {
+		if retry == nil { // the block is taken
 			// Confirm the leadership (I5). If this node was paused, a new leader may have handed out later timestamps
 			// meanwhile.
 			if err := o.cfg.Confirm(ctx, proto.SystemRange, term); err != nil {
@@ -241,7 +243,7 @@ func (o *Oracle) Timestamps(ctx context.Context, count uint32) (first proto.Time
 			}
 			return first, nil
 		}
-		if err := o.cfg.Wait.Await(ctx, changed); err != nil {
+		if err := o.cfg.Wait.Await(ctx, retry); err != nil {
 			o.mu.Lock()
 			o.mu.waiters--
 			o.mu.Unlock()
@@ -257,16 +259,17 @@ func checkCount(count int64) error {
 	return nil
 }
 
-// take allocates a block, and returns its first timestamp and the term in which the oracle serves. If the block does
-// not fit below the bound, take instead adds the caller to o.mu.waiters and returns the channel changed, which is
-// closed when the caller should try again. On that retry the caller must set isWaiter, so that take removes it from the
-// count.
+// take makes one attempt to allocate a block. Unless it fails, there are two outcomes:
+//   - The block fits below the bound. take returns its first timestamp and the oracle's term, and retry is nil.
+//   - The block does not fit. take counts the caller in o.mu.waiters, and the caller must wait until retry is closed.
+//
+// After such a wait the caller sets waited, and take removes the caller from the count.
 func (o *Oracle) take(
-	count uint32, isWaiter bool,
-) (first proto.Timestamp, term uint64, changed <-chan struct{}, err error) {
+	count uint32, waited bool,
+) (first proto.Timestamp, term uint64, retry <-chan struct{}, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if isWaiter {
+	if waited {
 		o.mu.waiters--
 	}
 	term, _, ok := o.mu.core.Serving()

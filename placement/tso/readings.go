@@ -109,6 +109,7 @@ func (r *readings) estimate(members []proto.NodeID, mono int64) (e estimate, ok 
 	// be half of the members rather than a minority. Half of the clocks can be wrong after a member with a correct
 	// clock is removed: two wrong clocks out of five become two out of four.
 	aheadMax := len(members) / 2
+	// The min and max keep the median inside the interval: low is never above it, and high never below it.
 	return estimate{
 		low: clocks[min(middle, n-aheadMax-1)], high: clocks[max(n/2, wrongMax)],
 		median: clocks[middle], allReported: n == len(members),

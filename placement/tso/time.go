@@ -53,9 +53,9 @@ func (o *Oracle) steerWith(members []proto.NodeID) (from, to int64) {
 	return from, o.nowLocked(mono)
 }
 
-// Time returns the cluster's time in milliseconds since 1970. After a full stop, certain is false until enough nodes
-// have reported their clocks. Until then the time may still jump, so nodes must not remember it. ok is false unless the
-// oracle serves.
+// Time returns the cluster's time in milliseconds since 1970. If the oracle started on a node that remembered no time,
+// certain is false until enough nodes have reported their clocks. Until then the time may still jump, so nodes must not
+// remember it. ok is false unless the oracle serves.
 func (o *Oracle) Time() (ms int64, certain, ok bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -64,8 +64,9 @@ func (o *Oracle) Time() (ms int64, certain, ok bool) {
 }
 
 // Offsets compares the nodes' wall clocks with the cluster's time, in milliseconds. offsets[n] is node n's clock minus
-// the cluster's time. lag is how far the cluster's time is behind the time on which a majority of the clocks agree; it
-// is negative if the cluster's time is ahead. certain means the same as in Time.
+// the cluster's time. The clocks determine an interval in which the cluster's time should lie. lag is how far the time
+// is behind that interval, and negative if it is ahead. lag is 0 inside the interval, and also if no majority of the
+// clocks has reported. certain means the same as in Time.
 func (o *Oracle) Offsets() (offsets map[proto.NodeID]int64, lag int64, certain bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -17,10 +17,10 @@ type timekeeper struct {
 	certain bool
 }
 
-// begin starts the time of a new oracle. The time starts at self.ClusterMs, which is the time that this node remembers,
-// or at floor if floor is later. floor is a time, in microseconds, that an earlier oracle had reached. members are the
-// cluster's nodes as far as they are known.
-func (t *timekeeper) begin(mono, floor int64, self Reading, members []proto.NodeID) {
+// startTime sets the time of a new oracle to self.ClusterMs, which is the time that this node remembers, or to floor if
+// floor is later. floor is a time, in microseconds, that an earlier oracle had reached. members are the cluster's nodes
+// as far as they are known.
+func (t *timekeeper) startTime(mono, floor int64, self Reading, members []proto.NodeID) {
 	t.members, t.certain = members, self.ClusterMs > 0
 	t.readings.put(self, mono)
 	t.clock = Clock{baseTime: max(0, floor, min(self.ClusterMs, timeMaxMs)*usPerMs), baseMono: mono}
