@@ -8,8 +8,8 @@
 // A server certificate lists host names and addresses. Clients do not know which nodes were removed, so they would
 // accept the certificate of a removed node. To limit that risk, the certificate expires after ServerLifetime.
 //
-// Neither kind is accepted in place of the other: a member certificate is not valid for a TLS server, and MemberOf
-// refuses a server certificate.
+// Neither kind is accepted in place of the other: clients refuse a member certificate, because it lacks the usage
+// ServerAuth, and MemberOf refuses a server certificate. Between nodes, both sides present member certificates.
 //
 // How to test it: go test ./encryption/authority.
 //
@@ -52,8 +52,8 @@ type Member struct {
 	Cluster [16]byte
 	Node    proto.NodeID
 	Store   proto.StoreID
-	// CertificateNumber is the sequence number of the node's member certificate, from 1. Once the node has a
-	// certificate with a higher number, the other nodes refuse its earlier certificates.
+	// CertificateNumber counts the member certificates that the node has been given, from 1. It is not the X.509 serial
+	// number. Once the node has a certificate with a higher number, the other nodes refuse its earlier certificates.
 	CertificateNumber uint64
 }
 
