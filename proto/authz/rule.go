@@ -12,7 +12,7 @@ import (
 type Rule struct {
 	Public    bool // needs no credential
 	Writes    bool // may change a tenant's data or the cluster's state
-	Manages   bool // changes the cluster's state; such calls are logged
+	Manages   bool // is a method of the Admin service that writes; such calls are logged
 	OpensPipe bool // opens a pipe: a stream of other calls, each checked against its own rule
 	roles     Role // bit set of the roles that may call the method
 }
