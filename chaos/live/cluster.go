@@ -138,6 +138,3 @@ func (c Cluster) answers(ctx context.Context, n Node) bool {
 	_, err = cl.Admin().Status(ctx)
 	return err == nil
 }
-
-// answerTimeout is how long a node has to answer before it counts as unresponsive.
-const answerTimeout = 1500 * time.Millisecond

@@ -17,9 +17,8 @@ const (
 	guardGrace        = 15 * time.Second       // the guard undoes a fault that is this long overdue
 )
 
-// Heal undoes all faults that a journal lists as pending, the newest first, and records each as closed. If an undo
-// fails, its fault stays pending, and the others are undone anyway. Heal is idempotent. It fails with ErrInUse
-// while the run is in progress.
+// Heal undoes the pending faults of a journal, the newest first, and records each as closed. If an undo fails, its
+// fault stays pending, and the others are undone anyway. Heal is idempotent. During the run it fails with ErrInUse.
 func Heal(ctx context.Context, path string, log io.Writer) error {
 	if _, err := os.Stat(path); err != nil {
 		return fmt.Errorf("journal: %w", err)

@@ -34,14 +34,13 @@ func (r *run) inject(ctx context.Context, s *planned) {
 		return
 	}
 	defer r.recoveries.Go(func() { r.awaitRecovery(ctx, s, nodes) })
-	f := history.Fault{Name: s.fault.Name, Start: r.work.Now()}
+	f := history.Fault{Name: s.fault.Name, Start: r.work.Now(), Effective: true}
 	for _, n := range nodes {
 		f.Nodes = append(f.Nodes, n.ID)
 	}
 	var active []*activeFault
 	var targetNames, evidence []string
 	hold := time.Duration(0) // stays 0 if every injection fails, so that the undo follows at once
-	f.Effective = true
 	targets := nodes
 	if len(nodes) == 0 { // a fault of a range or of the clients
 		targets = []Node{{}} // inject it once, without a node
@@ -158,8 +157,7 @@ func (r *run) awaitRecovery(ctx context.Context, s *planned, nodes []Node) {
 	if len(nodes) == 0 || !s.fault.RisksQuorum {
 		return
 	}
-	giveUp := time.AfterFunc(recoveryTimeout, free)
-	defer giveUp.Stop()
+	defer time.AfterFunc(recoveryTimeout, free).Stop()
 	began := time.Now()
 	took, recovered := measureRecovery(ctx, r.admin)
 	if recovered {
@@ -233,8 +231,6 @@ func (r *run) checkSilent(n Node, hitsAll bool) func(context.Context) (bool, str
 		return true, fmt.Sprintf("%v does not answer, others do", n)
 	}
 }
-
-const undoAttempts = 3
 
 // end undoes a fault and closes it in the journal. If all attempts fail, the fault stays pending in the journal, and
 // the report lists it as a problem.

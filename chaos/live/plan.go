@@ -122,10 +122,9 @@ func (p *Plan) applySuite() error {
 	default:
 		return fmt.Errorf("unknown suite %q: choose one of %s", p.Suite, strings.Join(Suites(), ", "))
 	}
-	if p.Suite == "smoke" || p.Suite == "soak" {
-		if p.Faults.Swarm == nil && len(p.Faults.Script) == 0 {
-			p.Faults.Swarm = &Swarm{}
-		}
+	noFaults := p.Faults.Swarm == nil && len(p.Faults.Script) == 0
+	if noFaults && (p.Suite == "smoke" || p.Suite == "soak") {
+		p.Faults.Swarm = &Swarm{}
 	}
 	if s := p.Faults.Swarm; s != nil {
 		s.Every, s.Hold = cmp.Or(s.Every, swarm.Every), cmp.Or(s.Hold, swarm.Hold)
@@ -140,8 +139,7 @@ func (p *Plan) applySuite() error {
 // Complete returns a copy of the plan with defaults filled in and validated. It does not modify p.
 func (p Plan) Complete() (Plan, error) {
 	if s := p.Faults.Swarm; s != nil {
-		copied := *s
-		p.Faults.Swarm = &copied
+		p.Faults.Swarm = new(*s)
 	}
 	if err := p.applySuite(); err != nil {
 		return p, err

@@ -53,16 +53,17 @@ type Options struct {
 
 // Timeouts and polling intervals.
 const (
-	callTimeout      = 10 * time.Second       // one admin call, with its retries
-	preflightTimeout = 10 * time.Second       // for the cluster to become healthy before the run
-	startTimeout     = 30 * time.Second       // to prepare the tenant, and again to start the load
-	healTimeout      = 2 * time.Minute        // for the cluster to become healthy after the last fault
-	finalTimeout     = time.Minute            // for the final reads
-	pollInterval     = 500 * time.Millisecond // between two reads of the cluster's state
-	reserveTimeout   = 20 * time.Second       // to wait for nodes that a fault may safely hit
-	settleTime       = 3 * time.Second        // for the cluster's status to reflect an undo
-	effectTimeout    = 3 * time.Second        // for a fault to show its effect
-	stopIfInterval   = time.Second            // between two checks of Plan.StopIf
+	callTimeout      = 10 * time.Second        // one admin call, with its retries
+	preflightTimeout = 10 * time.Second        // for the cluster to become healthy before the run
+	startTimeout     = 30 * time.Second        // to prepare the tenant, and again to start the load
+	healTimeout      = 2 * time.Minute         // for the cluster to become healthy after the last fault
+	answerTimeout    = 1500 * time.Millisecond // for a node to answer before it counts as unresponsive
+	finalTimeout     = time.Minute             // for the final reads
+	pollInterval     = 500 * time.Millisecond  // between two reads of the cluster's state
+	reserveTimeout   = 20 * time.Second        // to wait for nodes that a fault may safely hit
+	settleTime       = 3 * time.Second         // for the cluster's status to reflect an undo
+	effectTimeout    = 3 * time.Second         // for a fault to show its effect
+	stopIfInterval   = time.Second             // between two checks of Plan.StopIf
 )
 
 // run is the state of one call of Run. The methods watchStopIf, inject and awaitRecovery have their own goroutines.

@@ -15,6 +15,7 @@ import (
 const (
 	commandTimeout  = 30 * time.Second // timeout of one command of a driver
 	recoveryTimeout = 60 * time.Second // for a node or the cluster to recover from a fault
+	undoAttempts    = 3                // before a run gives up on an undo
 	outputMax       = 400              // bytes of a command's output that are kept
 )
 
