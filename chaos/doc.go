@@ -13,10 +13,8 @@
 //
 // The runners, from the cheapest to the most realistic:
 //
-//	sim       one goroutine, virtual time, simulated network, disks and clocks; a seed determines a run, and
-//	          runs are cheap enough to make thousands
-//	bubble    real nodes with all their goroutines, in virtual time, with network and disks in memory, for the race
-//	          detector
+//	sim       one goroutine, virtual time, simulated network, disks and clocks: thousands of runs, one for each seed
+//	bubble    real nodes with all their goroutines, in virtual time, with in-memory network and disks: for -race
 //	proc      real processes on loopback, which are killed, paused, or lose their disks: needs no root
 //	machine   real processes on simulated machines, for power losses, one-way network cuts and stalls. Packages netns,
 //	          disk, limits and sandbox build the machines. Package failover measures write outages on them.
@@ -26,17 +24,14 @@
 // The runners bubble, proc, machine and soak also use live.Session, to run their workloads and check the history.
 //
 // The code of a node never imports the harness. The harness uses hooks in the node (package proto/fault, and the
-// environment variables of a build with the tag chaos), and a test checks that the release binary does not contain
-// these hooks.
+// environment variables of a build with the tag chaos). A test checks that the release binary has none of them.
 //
 // The life of one run:
-//  1. A cluster starts, or exists already.
-//  2. Each workload's setup runs (workload.Workload.Setup). Then the clients start, and each operation is recorded.
-//  3. Faults are injected, and each ends after a time.
-//  4. When all faults are over, the cluster must become healthy by itself.
-//  5. Each workload reads the final state (workload.Workload.Final).
-//  6. The checkers judge the history. The simulator also checks the internal state of the nodes.
-//  7. If too few operations succeeded, or a fault had no visible effect, the run proves nothing and is called void.
+//  1. Each workload's setup runs (workload.Workload.Setup). Then the clients start, and each operation is recorded.
+//  2. Faults are injected, and each ends after a time. Afterwards the cluster must become healthy by itself.
+//  3. Each workload reads the final state (workload.Workload.Final).
+//  4. The checkers judge the history. The simulator also checks the internal state of the nodes.
+//  5. If too few operations succeeded, or a fault had no visible effect, the run proves nothing and is called void.
 //
 // Invariants.
 //   - I1. An operation that ends with an ambiguous error is recorded with an unknown outcome. Any other error is
