@@ -108,7 +108,7 @@ func (d *apiDriver) hotKey(req FaultRequest) Injection {
 	key := []byte(d.prefix + "hot")
 	var ops atomic.Int64
 	return Injection{
-		Text:   fmt.Sprintf("%d clients read and write the key %s for %v", hotClients, key, req.Hold),
+		Text:   fmt.Sprintf("%d clients read and write key %s for %v", hotClients, key, req.Hold),
 		Target: "clients",
 		Undo:   Undo{Text: "nothing: the clients stop by themselves"},
 		Inject: func(ctx context.Context) error {

@@ -24,8 +24,7 @@ func parsePercent(s string) (float64, error) {
 	return f, nil
 }
 
-// stopThreshold returns the fraction of failed probe writes, from 0 to 1, at which the run ends early. It returns 0 if
-// Plan.StopIf is not set.
+// stopThreshold returns the fraction of failed probe writes at which the run ends early, or 0 without Plan.StopIf.
 func (p *Plan) stopThreshold() (float64, error) {
 	if p.StopIf.Errors == "" {
 		return 0, nil

@@ -105,7 +105,8 @@ func (d *Exec) validate(vars map[string]string) error {
 		if t := d.Faults[name]; t.Do == "" || t.Undo == "" {
 			return fmt.Errorf("fault %s: do and undo must both be given", name)
 		}
-		if _, err := d.Prepare(context.Background(), FaultRequest{Fault: name, Node: n}); err != nil {
+		req := FaultRequest{Fault: name, Node: n}
+		if _, err := d.Prepare(context.Background(), req); err != nil {
 			return fmt.Errorf("fault %s: %w", name, err)
 		}
 	}

@@ -90,9 +90,9 @@ func (r *run) inject(ctx context.Context, s *planned) {
 }
 
 // request returns the FaultRequest for injecting fault s into node n.
-func (v *view) request(s *planned, n Node, rnd *rand.Rand) FaultRequest {
+func (v *view) request(s *planned, n Node, r *rand.Rand) FaultRequest {
 	peers := v.find(func(o Node) bool { return o.ID != n.ID })
-	return FaultRequest{Fault: s.fault.Name, Node: n, Peers: peers, Hold: s.Hold, view: v, rand: rnd}
+	return FaultRequest{Fault: s.fault.Name, Node: n, Peers: peers, Hold: s.Hold, view: v, rand: r}
 }
 
 // reserve chooses the nodes for a fault and marks them as busy. It retries for up to reserveTimeout, for example while

@@ -109,7 +109,8 @@ func readPending(path string) (pending []PendingFault, size int64, err error) {
 		case l.Open != nil:
 			pending = append(pending, *l.Open)
 		case l.Closed > 0:
-			pending = slices.DeleteFunc(pending, func(o PendingFault) bool { return o.ID == l.Closed })
+			closed := func(f PendingFault) bool { return f.ID == l.Closed }
+			pending = slices.DeleteFunc(pending, closed)
 		default:
 			return nil, 0, fmt.Errorf("read the journal: line %d neither opens nor closes a fault", n)
 		}

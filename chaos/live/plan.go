@@ -83,7 +83,7 @@ type Swarm struct {
 type Step struct {
 	At     time.Duration `yaml:"at"` // start time, counted from the end of the warm-up
 	Fault  string        `yaml:"fault"`
-	Target string        `yaml:"target"` // see nemesis.ParseTarget; default: the first that the fault supports
+	Target string        `yaml:"target"` // see nemesis.ParseTarget; default: the fault's first one
 	Hold   time.Duration `yaml:"hold"`   // how long the fault lasts; default 8 s
 }
 

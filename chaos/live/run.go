@@ -56,8 +56,8 @@ const (
 	callTimeout      = 10 * time.Second        // one admin call, with its retries
 	preflightTimeout = 10 * time.Second        // for the cluster to become healthy before the run
 	startTimeout     = 30 * time.Second        // to prepare the tenant, and again to start the load
-	healTimeout      = 2 * time.Minute         // for the cluster to become healthy after the last fault
-	answerTimeout    = 1500 * time.Millisecond // for a node to answer before it counts as unresponsive
+	healTimeout      = 2 * time.Minute         // for the cluster to recover from the last fault
+	answerTimeout    = 1500 * time.Millisecond // before a node counts as unresponsive
 	finalTimeout     = time.Minute             // for the final reads
 	pollInterval     = 500 * time.Millisecond  // between two reads of the cluster's state
 	reserveTimeout   = 20 * time.Second        // to wait for nodes that a fault may safely hit
@@ -251,7 +251,7 @@ func (r *run) carryOut(ctx context.Context, v *view) (*report.Run, error) {
 // finishRecovery waits for a healthy cluster after the fault phase, and completes the measurement of the recovery.
 func (r *run) finishRecovery(ctx context.Context) error {
 	err := waitHealthy(ctx, r.admin, healTimeout)
-	for _, began := range r.mu.recovering { // needs no lock, because the goroutines that use r.mu have ended
+	for _, began := range r.mu.recovering { // needs no lock: the other goroutines have ended
 		r.mu.recovery = max(r.mu.recovery, time.Since(began))
 	}
 	return err

@@ -40,7 +40,7 @@ func (u *Undo) Do(ctx context.Context) error {
 			return fmt.Errorf("%s: %w", u.Text, err)
 		}
 	}
-	if len(u.Run) > 0 && (u.SkipRunIfListening == "" || !observe.Listens(ctx, u.SkipRunIfListening)) {
+	if addr := u.SkipRunIfListening; len(u.Run) > 0 && (addr == "" || !observe.Listens(ctx, addr)) {
 		start := runCommand
 		if u.Detach {
 			start = startDetached
@@ -77,8 +77,7 @@ func runCommand(ctx context.Context, argv []string) (string, error) {
 	return text, err
 }
 
-// startDetached starts argv in a Unix session of its own and returns without waiting for its end. The output is
-// discarded.
+// startDetached starts argv in a Unix session of its own, discards its output, and does not wait for its end.
 func startDetached(_ context.Context, argv []string) (string, error) {
 	cmd := inOwnSession(argv)
 	if err := cmd.Start(); err != nil {
