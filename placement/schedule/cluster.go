@@ -183,7 +183,8 @@ type Config struct {
 // DefaultConfig returns a complete config.
 func DefaultConfig() Config {
 	return Config{
-		Replicas: 3, AddsPerStoreMax: 4, RepairsPerTick: 1000, TransfersPerTick: 4, DrainsPerTick: 64,
+		Replicas: 3, AddsPerStoreMax: 4, RepairsPerTick: 1000,
+		TransfersPerTick: 4, DrainsPerTick: 64,
 		LeaderTolerance: 1, ReplicaTolerance: 1, TolerancePercent: 2,
 		LagEntriesMax: 1000, LowSpacePercent: 10,
 		StepTimeoutTicks: 150, CatchUpTimeoutTicks: 3000, RetryTicks: 25,

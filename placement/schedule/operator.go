@@ -14,7 +14,7 @@ type Kind string
 
 // The kinds of operators.
 const (
-	FinishJoint    Kind = "finish-joint"    // leaves a joint configuration that an earlier operator entered
+	FinishJoint    Kind = "finish-joint"    // ends an unfinished joint configuration
 	AddReplicas    Kind = "add-replicas"    // adds missing voters, or a learner as a second copy
 	ReplaceReplica Kind = "replace-replica" // replaces lost voters
 	RemoveReplica  Kind = "remove-replica"  // removes surplus or lost replicas
@@ -28,7 +28,7 @@ type action uint8
 
 const (
 	addLearner    action = iota // add a learner on step.store
-	enterJoint                  // promote the learners on step.promote; the voters step.remove will become learners
+	enterJoint                  // promote step.promote; demote step.remove to learners
 	leaveJoint                  // end the joint configuration with its new half
 	removeLearner               // remove the replica step.remove[0]
 	transfer                    // transfer leadership to the voter on step.store

@@ -73,7 +73,7 @@ func (p *Planner) planRepair(r *Range) (o *operator, note string) {
 			return o, note
 		}
 		// The range cannot grow now. Keep the note, and still remove a lost learner below.
-	case need < 0 || len(groups.lostVoters) > 0: // if need is 0, shrink removes only the lost voters
+	case need < 0 || len(groups.lostVoters) > 0: // need 0: only the lost voters are removed
 		return p.shrink(r, &groups, -need)
 	case len(groups.learners) > 0:
 		rep := groups.learners[len(groups.learners)-1]
