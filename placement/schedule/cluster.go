@@ -154,9 +154,9 @@ type Config struct {
 	// AddsPerStoreMax is how many replicas a store may receive at once: 4 by default. Balancing uses only half of this
 	// limit.
 	AddsPerStoreMax int
-	// RepairsPerTick is how many repairs may begin in one tick: 1000 by default. Repairs that add replicas are usually
-	// limited by AddsPerStoreMax instead.
-	RepairsPerTick int
+	// ChecksPerTick bounds the work of one tick: it tries to plan a repair for at most this many ranges of the same
+	// urgency, 1000 by default. The number of concurrent repairs is usually bounded by AddsPerStoreMax instead.
+	ChecksPerTick int
 	// TransfersPerTick is how many leader transfers for balance may begin in one tick: 4 by default.
 	TransfersPerTick int
 	// DrainsPerTick is how many leader transfers off draining stores may begin in one tick: 64 by default.
@@ -183,7 +183,7 @@ type Config struct {
 // DefaultConfig returns a complete config.
 func DefaultConfig() Config {
 	return Config{
-		Replicas: 3, AddsPerStoreMax: 4, RepairsPerTick: 1000,
+		Replicas: 3, AddsPerStoreMax: 4, ChecksPerTick: 1000,
 		TransfersPerTick: 4, DrainsPerTick: 64,
 		LeaderTolerance: 1, ReplicaTolerance: 1, TolerancePercent: 2,
 		LagEntriesMax: 1000, LowSpacePercent: 10,
@@ -196,9 +196,9 @@ func (c Config) Validate() error {
 	switch {
 	case c.Replicas < 1 || c.Replicas%2 == 0:
 		return fmt.Errorf("schedule: Replicas is %d; it must be odd and positive", c.Replicas)
-	case c.AddsPerStoreMax < 1 || c.RepairsPerTick < 1 ||
+	case c.AddsPerStoreMax < 1 || c.ChecksPerTick < 1 ||
 		c.TransfersPerTick < 1 || c.DrainsPerTick < 1:
-		return fmt.Errorf("schedule: AddsPerStoreMax, RepairsPerTick, TransfersPerTick " +
+		return fmt.Errorf("schedule: AddsPerStoreMax, ChecksPerTick, TransfersPerTick " +
 			"and DrainsPerTick must be positive")
 	case c.LeaderTolerance < 1 || c.ReplicaTolerance < 1 || c.TolerancePercent < 0:
 		return fmt.Errorf("schedule: LeaderTolerance and ReplicaTolerance must be at least 1, " +

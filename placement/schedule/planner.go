@@ -28,6 +28,8 @@ type Planner struct {
 	notes   map[proto.RangeID]string // see Note
 	view    *view                    // the cluster of the last Tick
 	events  []Event                  // collected for the result of the next Tick
+
+	repairRounds int // number of calls of repair
 }
 
 // New returns a planner without operators. It panics if Validate refuses the config.
@@ -204,17 +206,23 @@ func (p *Planner) noteOperator(o *operator, r *Range) {
 	p.notes[o.rangeID] = text + ": " + o.reason
 }
 
-// repair begins up to RepairsPerTick repairs, the most urgent first. A range that cannot be repaired now does not count
-// towards the limit, because such ranges would otherwise starve the ranges after them.
+// repair plans repairs for the ranges that need one, the most urgent level first. In each level it examines at most
+// ChecksPerTick ranges. If a level has more, each call examines the next ones, because ranges that cannot be repaired
+// would otherwise starve the ranges after them.
 func (p *Planner) repair(c *Cluster) {
-	opsMax := len(p.ops) + p.cfg.RepairsPerTick
+	p.repairRounds++
 	for _, level := range p.triage(c) {
-		for _, r := range level {
+		first := 0
+		if len(level) > p.cfg.ChecksPerTick {
+			first = p.repairRounds * p.cfg.ChecksPerTick % len(level)
+		}
+		for i := range level {
+			r := level[(first+i)%len(level)]
 			if _, running := p.find(r.ID()); running {
 				continue
 			}
-			if len(p.ops) == opsMax {
-				p.notes[r.ID()] = "not examined: the limit of new repairs per tick is reached"
+			if i >= p.cfg.ChecksPerTick {
+				p.notes[r.ID()] = "waits for its turn: many ranges need repair"
 				continue
 			}
 			p.repairOne(r)

@@ -3,6 +3,7 @@ package schedule
 import (
 	"testing"
 
+	"github.com/vipkv/vipkv/proto"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
@@ -11,7 +12,7 @@ import (
 func TestUnrepairableRangesDoNotStarveOthers(t *testing.T) {
 	cfg := DefaultConfig()
 	c := &Cluster{Stores: []Store{{ID: 1, State: Live}, {ID: 2, State: Live}}}
-	for i := range cfg.RepairsPerTick + 1 {
+	for i := range cfg.ChecksPerTick + 1 {
 		desc := &internalpb.Descriptor{RangeId: uint64(i + 1), Replicas: []*internalpb.Replica{
 			{StoreId: 1, ReplicaId: 1, Role: internalpb.ReplicaRole_VOTER},
 			{StoreId: 2, ReplicaId: 2, Role: internalpb.ReplicaRole_LEARNER},
@@ -26,5 +27,22 @@ func TestUnrepairableRangesDoNotStarveOthers(t *testing.T) {
 	}
 	if p.Step(last).GetChange().GetAddLearnerStore() != 2 {
 		t.Errorf("the last range gets no learner: %s", p.Note(last.ID()))
+	}
+}
+
+// A cluster of three stores has lost one. No range can be repaired, and all stay unhealthy.
+func BenchmarkTickWithUnrepairableRanges(b *testing.B) {
+	c := &Cluster{Stores: []Store{{ID: 1, State: Live}, {ID: 2, State: Live}, {ID: 3, State: Lost}}}
+	for id := range uint64(20_000) {
+		desc := &internalpb.Descriptor{RangeId: id + 1}
+		for store := range uint64(3) {
+			desc.Replicas = append(desc.Replicas,
+				&internalpb.Replica{StoreId: store + 1, ReplicaId: store + 1, Role: internalpb.ReplicaRole_VOTER})
+		}
+		c.Ranges = append(c.Ranges, &Range{Desc: desc, Reported: true, Leader: proto.StoreID(1 + id%2)})
+	}
+	p := New(DefaultConfig())
+	for b.Loop() {
+		p.Tick(c)
 	}
 }
