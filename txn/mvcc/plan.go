@@ -183,6 +183,7 @@ type ReadPlan struct {
 	part      *vipkvpb.ReadRequest // the command to send now
 	done      bool
 	restarts  int
+	lastFloor uint64 // the stream's floor in the try before the last restart
 	resp      *vipkvpb.ReadResponse
 }
 
@@ -329,17 +330,23 @@ func (p *ReadPlan) reachedEnd(next uint64) bool {
 }
 
 // handleGap handles missing records: a Truncate ran between the commands. The records read before the gap are returned
-// as a short page. If there are none, the read starts again above the new floor.
+// as a short page. If there are none, the read starts again above the new floor. After maxRestarts, the caller is told
+// to retry, unless the floor has stopped rising: then no Truncate explains the gap.
 func (p *ReadPlan) handleGap() error {
 	if len(p.resp.Records) > 0 {
 		p.finish(true)
 		return nil
 	}
-	if p.restarts++; p.restarts > maxRestarts {
-		return fmt.Errorf("read a stream: records above its floor were missing in %d tries", p.restarts)
+	floor := p.resp.Head.FloorSeq
+	switch p.restarts++; {
+	case p.restarts <= maxRestarts:
+		p.lastFloor = floor
+		p.start()
+		return nil
+	case floor > p.lastFloor:
+		return rpcerr.Throttled("the stream is truncated faster than it can be read", 0)
 	}
-	p.start()
-	return nil
+	return fmt.Errorf("read a stream: records above its floor were missing in %d tries", p.restarts)
 }
 
 func (p *ReadPlan) finish(more bool) { p.done, p.resp.More = true, more }

@@ -353,6 +353,9 @@ func (s *streamRun) readDuring(t *rapid.T) {
 	if isA[*rpcerr.BelowFloorError](err) && req.AfterSeq+1 < m.floor {
 		return
 	}
+	if isA[*rpcerr.ThrottledError](err) && m.floor > before+3 { // four truncations have overtaken it
+		return
+	}
 	if err != nil {
 		t.Fatalf("read %v: %v", req, err)
 	}
