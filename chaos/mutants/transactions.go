@@ -58,7 +58,7 @@ func transactionMutants() []Mutant {
 			Killers: []string{history},
 			Focus:   "snapshot client-cut crash-all",
 			Edits: []Edit{
-				{"kv/client.Client.attemptTxn", "conflict && !isAmbiguous(err)",
+				{"kv/client.Client.runTxn", "conflict && !isAmbiguous(err)",
 					"conflict && !isAmbiguous(err) || MUTANT && isAmbiguous(err)"},
 			},
 		},
@@ -202,7 +202,7 @@ func transactionMutants() []Mutant {
 			Killers: []string{history},
 			Focus:   "snapshot",
 			Edits: []Edit{
-				{"kv/client.Tx.checkOnlyWrittenKeys", "tx.read, tx.scanned = ",
+				{"kv/client.Tx.replaceReadsByWrites", "tx.read, tx.scanned = ",
 					"if MUTANT { clear(versions) }; tx.read, tx.scanned = "},
 			},
 		},

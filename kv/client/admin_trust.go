@@ -24,7 +24,8 @@ func (a *Admin) ActivateRootKey(ctx context.Context, id string) error {
 	return err
 }
 
-// Authority returns the certificate authority by which clients recognise the cluster's nodes.
+// Authority describes the certificate authority by which clients recognise the cluster's nodes, and the old authority
+// during a replacement. Client.Authority returns the certificate itself.
 func (a *Admin) Authority(ctx context.Context) (*vipkvpb.Authority, error) {
 	req := &vipkvpb.GetAuthorityRequest{}
 	return callAdmin(ctx, a, vipkvpb.AdminClient.GetAuthority, req, call{name: "get the authority"})

@@ -41,11 +41,10 @@ func (c *Client) BatchAppend(
 	for i, a := range appends {
 		b.pending = append(b.pending, &batchItem{AppendOutcome: &outcomes[i], request: a.request()})
 	}
-	err := c.do(ctx, call{name: "batch append", key: routeOfStream(appends[0].Stream), writes: true,
+	err := c.do(ctx, call{name: "batch append", key: streamRoutingKey(appends[0].Stream), writes: true,
 		request: &vipkvpb.BatchAppendRequest{RequestId: b.id}, invoke: b.attempt})
 	for _, item := range b.pending {
-		// After a failed RPC, batch.attempt sets maybeDone even if the request never left this process. Client.do knows
-		// whether the request was sent, so the flag is kept only if Client.do returned an AmbiguousError.
+		// Only Client.do knows whether anything was sent. If it reports no ambiguity, no append is ambiguous.
 		item.maybeDone = item.maybeDone && isAmbiguous(err)
 		item.fail(cmp.Or(item.Err, err))
 	}

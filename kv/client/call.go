@@ -18,17 +18,17 @@ import (
 )
 
 const (
-	backoffMin      = 10 * time.Millisecond
-	backoffMax      = 500 * time.Millisecond
-	reroutesMax     = 3   // limit on consecutive retries without a pause
-	internalErrsMax = 3   // limit on internal errors in one call (see verdict.internal)
-	locateRanges    = 100 // the number of routes that one Locate RPC asks for
+	backoffMin     = 10 * time.Millisecond
+	backoffMax     = 500 * time.Millisecond
+	reroutesMax    = 3   // limit on consecutive retries without a pause
+	lastingErrsMax = 3   // a call ends after this many errors with verdict.lasting
+	locateRanges   = 100 // the number of routes that one Locate RPC asks for
 )
 
 // call describes one operation. It stays the same in all attempts, except for the request id.
 type call struct {
 	name       string        // prefix of error messages
-	key        []byte        // routing key, which selects the range (see routeOfKey); nil: any node
+	key        []byte        // routing key, which selects the range (see routingKey); nil: any node
 	writes     bool          // the operation may change data (I2)
 	atMostOnce bool          // must not be retried once it may have been executed
 	resumed    bool          // an earlier call sent the same request, with an unknown outcome
@@ -49,15 +49,15 @@ type invoke func(ctx context.Context, conn connection, opts ...grpc.CallOption) 
 
 // callState is the state of one operation across its attempts.
 type callState struct {
-	tried        map[string]int // failed attempts by endpoint; pool.pick prefers the lowest count
-	nextAddr     string         // if set, the endpoint for the next attempt (a leader hint)
-	maybeDone    bool           // an attempt may have been executed (I2)
-	generatedID  bool           // the client made the request id, not the caller
-	lastErr      error          // error of the newest attempt
-	backoffs     int            // pauses so far; each one doubles the backoff
-	reroutes     int            // immediate retries since the last pause
-	internalErrs int            // errors with verdict.internal so far
-	timeouts     int            // weighted count of timeouts so far; see attemptTimeout
+	failures    map[string]int // by endpoint; pool.pick prefers the lowest count
+	nextAddr    string         // if set, the endpoint for the next attempt (a leader hint)
+	maybeDone   bool           // an attempt may have been executed (I2)
+	generatedID bool           // the client made the request id, not the caller
+	lastErr     error          // error of the newest attempt
+	backoffs    int            // pauses so far; each one doubles the backoff
+	reroutes    int            // immediate retries since the last pause
+	lastingErrs int            // errors with verdict.lasting so far
+	timeouts    int            // timeouts so far; one at a busy node counts several times
 }
 
 // do makes attempts at op until one succeeds, one fails for good, or the call times out.
@@ -70,7 +70,7 @@ func (c *Client) do(ctx context.Context, op call) error {
 	}
 	ctx, cancel := c.opts.World.Wait.WithTimeout(ctx, c.opts.Timeout+op.extraTime)
 	defer cancel()
-	state := callState{tried: make(map[string]int), maybeDone: op.resumed}
+	state := callState{failures: make(map[string]int), maybeDone: op.resumed}
 	state.generatedID = op.request != nil && len(op.request.GetRequestId().GetId()) == 0
 	for {
 		if c.gate.Acquire(ctx, gateKey{}) != nil {
@@ -90,7 +90,7 @@ func (c *Client) do(ctx context.Context, op call) error {
 			state.maybeDone = true
 		}
 		state.lastErr = err
-		if !v.retry || state.internalErrs >= internalErrsMax || (op.atMostOnce && state.maybeDone) {
+		if !v.retry || state.lastingErrs >= lastingErrsMax || (op.atMostOnce && state.maybeDone) {
 			return c.finalError(ctx, op, &state, v.noEffect)
 		}
 		if !c.pause(ctx, v, &state) {
@@ -103,7 +103,7 @@ func (c *Client) do(ctx context.Context, op call) error {
 func (c *Client) attempt(
 	ctx context.Context, op call, state *callState,
 ) (addr string, sent bool, err error) {
-	addr, conn, hasOthers, err := c.pool.pick(c.endpointsFor(ctx, op, state), state.tried)
+	addr, conn, hasOthers, err := c.pool.pick(c.endpointsFor(ctx, op, state), state.failures)
 	state.nextAddr = ""
 	if err != nil {
 		return addr, false, err
@@ -132,8 +132,8 @@ func (c *Client) attempt(
 }
 
 // attemptTimeout returns the timeout for one attempt. It applies only if there are other endpoints to try. The timeout
-// starts at Options.AttemptTimeout, and doubles up to six times. With n endpoints, it doubles after every n timeouts.
-// It also doubles after a single timeout at a busy node, because handleError then adds n to callState.timeouts.
+// starts at Options.AttemptTimeout, and doubles once per len(Options.Endpoints) timeouts, up to six times. After a
+// timeout at a busy node it doubles at once (see handleError).
 //
 // An operation that must not be sent twice gets at least half of Options.Timeout. It cannot be retried after a timeout,
 // so a short timeout would often leave its outcome unknown.
@@ -204,12 +204,12 @@ func (c *Client) locate(ctx context.Context, key []byte) {
 }
 
 // handleError classifies the error of an attempt at addr, and updates the route cache, the pool and the clock
-// accordingly. It increments state.tried for addr, which makes the next attempt prefer another endpoint. The increment
+// accordingly. It increments state.failures for addr, which makes the next attempt prefer another endpoint. The increment
 // is undone if addr should be tried again.
 func (c *Client) handleError(
 	ctx context.Context, op call, addr string, err error, state *callState,
 ) verdict {
-	state.tried[addr]++
+	state.failures[addr]++
 	v := classify(err)
 	var typed rpcerr.Error
 	if op.request != nil && errors.As(err, &typed) {
@@ -217,7 +217,7 @@ func (c *Client) handleError(
 	}
 	if v.timeout && c.pool.answeredWithin(addr, c.opts.AttemptTimeout/2) {
 		// The node answers other calls, so it is busy rather than down. Retry it with twice the timeout.
-		state.tried[addr]--
+		state.failures[addr]--
 		state.timeouts += len(c.opts.Endpoints)
 	} else if v.noAnswer && ctx.Err() == nil {
 		c.pool.setResponsive(addr, false)
@@ -226,8 +226,8 @@ func (c *Client) handleError(
 	if v.timeout {
 		state.timeouts++
 	}
-	if v.internal {
-		state.internalErrs++
+	if v.lasting {
+		state.lastingErrs++
 	}
 	var notLeader *rpcerr.NotLeaderError
 	var stale *rpcerr.StaleEpochError
@@ -238,7 +238,7 @@ func (c *Client) handleError(
 		state.nextAddr = notLeader.LeaderEndpoint
 	case errors.As(err, &stale):
 		c.routes.update(stale.Ranges, c.opts.World.Now())
-		state.tried[addr]-- // the same node may lead the new range too
+		state.failures[addr]-- // the same node may lead the new range too
 	case errors.As(err, &outside):
 		c.clock.observe(outside.NowMs)
 		fault.Sometimes("request-id-kept", state.generatedID && state.maybeDone)
@@ -249,11 +249,11 @@ func (c *Client) handleError(
 			id, _ := c.clock.newID()
 			op.request.GetRequestId().Id = id[:]
 			v.retry, v.reroute, state.nextAddr = true, true, addr
-			state.tried[addr]--
+			state.failures[addr]--
 		}
 	}
 	if v.wait > 0 {
-		state.tried[addr]-- // the node asked for a pause, so retry the same node afterwards
+		state.failures[addr]-- // the node asked for a pause, so retry the same node afterwards
 	}
 	return v
 }
@@ -291,7 +291,6 @@ func (c *Client) finalError(ctx context.Context, op call, state *callState, noEf
 	if !state.maybeDone || noEffect || isAmbiguous(err) {
 		return fmt.Errorf("%s: %w", op.name, err)
 	}
-	reason := "an attempt got no answer, and the last error does not say whether the write " +
-		"took effect"
+	reason := "an attempt got no answer and may have taken effect"
 	return fmt.Errorf("%s: %w: %w", op.name, rpcerr.Ambiguous(reason), err)
 }

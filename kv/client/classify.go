@@ -22,10 +22,10 @@ type verdict struct {
 	noEffect  bool          // the error proves that no attempt has taken effect or ever will
 	noAnswer  bool          // the endpoint did not answer
 	timeout   bool          // the attempt timed out
-	internal  bool          // a server bug or an untrusted server; counts towards internalErrsMax
+	lasting   bool          // the error is likely to recur; counts towards lastingErrsMax
 }
 
-// classify returns the verdict for the error of an attempt. The package comment lists the errors that are not retried.
+// classify returns the verdict for the error of an attempt. The package comment lists the errors that are retried.
 func classify(err error) verdict {
 	var e rpcerr.Error
 	if errors.As(err, &e) {
@@ -36,7 +36,7 @@ func classify(err error) verdict {
 	}
 	var untrusted *untrustedError
 	if errors.As(err, &untrusted) {
-		return verdict{retry: true, noAnswer: true, internal: true}
+		return verdict{retry: true, noAnswer: true, lasting: true}
 	}
 	switch status.Code(err) {
 	case codes.Unavailable, codes.Aborted:
@@ -46,7 +46,7 @@ func classify(err error) verdict {
 	case codes.DeadlineExceeded:
 		return verdict{retry: true, maybeDone: true, noAnswer: true, timeout: true}
 	case codes.Unknown, codes.Internal, codes.DataLoss:
-		return verdict{retry: true, maybeDone: true, internal: true}
+		return verdict{retry: true, maybeDone: true, lasting: true}
 	case codes.ResourceExhausted:
 		// A message exceeded gRPC's size limit. If it was the response, the write was executed.
 		return verdict{maybeDone: true}

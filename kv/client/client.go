@@ -46,9 +46,11 @@ type Options struct {
 	World *World
 }
 
-// World provides a Client with its network, clocks and random numbers, so that a simulation can replace them.
+// World provides a Client with its network, clocks and random numbers, so that a simulation can replace them. All
+// fields except Connect are required.
 type World struct {
-	// Connect returns a connection to an address, without waiting until it is established.
+	// Connect, if set, returns a connection to an address, without waiting until it is established. It replaces the
+	// client's own dialling, so the client uses no TLS and verifies no certificate.
 	Connect func(addr string) (grpc.ClientConnInterface, error)
 	// Wait provides sleeps, timeouts and goroutines.
 	Wait wait.Scheduler

@@ -16,7 +16,7 @@ func (c *Client) Versions(
 	ctx context.Context, key []byte, before uint64,
 ) (res *vipkvpb.VersionsResponse, err error) {
 	req := &vipkvpb.VersionsRequest{Key: key, Before: before}
-	err = c.do(ctx, call{name: "list versions", key: routeOfKey(key),
+	err = c.do(ctx, call{name: "list versions", key: routingKey(key),
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
 			res, err = vipkvpb.NewKVClient(conn).Versions(ctx, req, opts...)
 			return err

@@ -17,8 +17,9 @@ type DeleteRangeOptions struct {
 // Deleted reports the progress of a DeleteRange.
 type Deleted struct {
 	Keys uint64 // number of deleted keys; may be too low if one of the requests was retried
-	// Next is the key at which the deletion continues, and At is the timestamp that was used as DeleteRangeOptions.At.
-	// To delete the rest after an error, call DeleteRange again with Next as start and At as DeleteRangeOptions.At.
+	// Next is the key at which the deletion continues; it is empty after success. At is the timestamp that was used as
+	// DeleteRangeOptions.At. To delete the rest after an error, call DeleteRange again with Next as start and At as
+	// DeleteRangeOptions.At.
 	Next []byte
 	At   uint64
 }
@@ -38,7 +39,7 @@ func (c *Client) DeleteRange(
 	for {
 		var res *vipkvpb.DeleteRangeResponse
 		req := &vipkvpb.DeleteRangeRequest{Start: d.Next, End: end, At: d.At}
-		err := c.do(ctx, call{name: "delete range", key: routeOfKey(d.Next), writes: true,
+		err := c.do(ctx, call{name: "delete range", key: routingKey(d.Next), writes: true,
 			invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
 				res, err = vipkvpb.NewKVClient(conn).DeleteRange(ctx, req, opts...)
 				return err

@@ -8,7 +8,8 @@
 //	_, err = c.Put(ctx, []byte("colour"), []byte("blue"), client.PutOptions{})
 //	item, err := c.Get(ctx, []byte("colour"))
 //
-// The client caches no data. If the outcome of a write is unknown, the call returns an *rpcerr.AmbiguousError.
+// The client caches routes, but no values. If the outcome of a write is unknown, the call returns an
+// *rpcerr.AmbiguousError.
 //
 // A call consists of one or more attempts, each sent to one endpoint (a node's address). The cluster divides the keys
 // into ranges. Each range has several replicas, and one of them is the leader. A route is the client's cached record of
@@ -35,15 +36,15 @@
 // and to writes carry that time, and so does the error RequestOutsideWindow. After this error, the client retries with
 // a new id if that is safe (I1).
 //
-// Calls return wrapped errors of package rpcerr; use errors.As to inspect them. The client does not retry:
-//   - ConditionFailed, StreamConflict, TooLarge, Integrity, RequestReused, InvalidArgument, BelowFloor, BelowSafePoint,
-//     DiskFull and TenantState,
-//   - RequestOutsideWindow, if the caller supplied the id,
-//   - the status codes Unauthenticated, PermissionDenied, NotFound and AlreadyExists.
+// Calls return wrapped errors of package rpcerr; use errors.As to inspect them. The client retries after:
+//   - NotLeader, StaleEpoch, Throttled, TailFull, Ambiguous, and KeyUnavailable unless the key was revoked,
+//   - RequestOutsideWindow, if the client may replace the request id (I1),
+//   - a failed connection or an attempt that timed out,
+//   - an internal error of the server or an untrusted certificate, but the third such error ends the call.
 //
-// One of these errors may follow an earlier attempt at the same write that got no answer. The earlier attempt may have
-// taken effect, so the call returns an AmbiguousError instead. The exception is an error that proves that no attempt
-// took effect (see rpcerr.ProvesNoEffect).
+// Every other error ends the call. If an earlier attempt at the same write got no answer, it may have taken effect, so
+// the call returns an AmbiguousError instead. The exception is an error that proves that no attempt took effect: see
+// classify for status codes, and rpcerr.ProvesNoEffect for the errors of package rpcerr.
 //
 // Invariants.
 //   - I1. Once an attempt may have been executed, all further attempts of the write use the same request id. Before

@@ -42,7 +42,7 @@ func (c *Client) Followers(o FollowerOptions) *FollowerReader {
 func (r *FollowerReader) Get(ctx context.Context, key []byte, at uint64) (Item, uint64, error) {
 	var res *vipkvpb.GetResponse
 	req := &vipkvpb.GetRequest{Key: key, At: at, Follower: r.c.follower}
-	err := r.c.do(ctx, call{name: "get", key: routeOfKey(key),
+	err := r.c.do(ctx, call{name: "get", key: routingKey(key),
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
 			res, err = vipkvpb.NewKVClient(conn).Get(ctx, req, opts...)
 			return err

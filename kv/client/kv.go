@@ -11,7 +11,8 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// Item is a key with its value.
+// Item is a key with its value. If a Tx reads a key that it has changed, Version is 0. If it has put the key, Expires
+// is zero too, because a time to live starts at the commit.
 type Item struct {
 	Key     []byte
 	Value   []byte
@@ -21,8 +22,10 @@ type Item struct {
 
 // Written is the outcome of a write.
 type Written struct {
-	Version   uint64 // the commit timestamp
-	Duplicate bool   // an earlier attempt had already executed the request
+	// Version is the commit timestamp. After a Txn without writes, it is the timestamp of the reads, or 0 if there
+	// were none.
+	Version   uint64
+	Duplicate bool // an earlier attempt had already executed the request
 	// Appended has the outcome of each append of a Commit or Txn, in their order.
 	Appended []Appended
 }
@@ -95,7 +98,7 @@ func (c *Client) Get(ctx context.Context, key []byte) (Item, error) {
 func (c *Client) GetAt(ctx context.Context, key []byte, at uint64) (Item, error) {
 	var res *vipkvpb.GetResponse
 	req := &vipkvpb.GetRequest{Key: key, At: at}
-	err := c.do(ctx, call{name: "get", key: routeOfKey(key),
+	err := c.do(ctx, call{name: "get", key: routingKey(key),
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
 			res, err = vipkvpb.NewKVClient(conn).Get(ctx, req, opts...)
 			return err
@@ -117,7 +120,7 @@ func (c *Client) BatchGet(ctx context.Context, keys [][]byte, at uint64) ([]Item
 	}
 	var res *vipkvpb.BatchGetResponse
 	req := &vipkvpb.BatchGetRequest{Keys: keys, At: at, Follower: c.follower}
-	err := c.do(ctx, call{name: "batch get", key: routeOfKey(keys[0]),
+	err := c.do(ctx, call{name: "batch get", key: routingKey(keys[0]),
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
 			res, err = vipkvpb.NewKVClient(conn).BatchGet(ctx, req, opts...)
 			return err
@@ -139,7 +142,7 @@ func (c *Client) Put(ctx context.Context, key, value []byte, o PutOptions) (Writ
 		Key: key, Value: value, TtlMs: ttl, IfAbsent: o.IfAbsent, IfVersion: o.IfVersion,
 		RequestId: requestID(o.RequestID),
 	}
-	err = c.do(ctx, call{name: "put", key: routeOfKey(key), writes: true, request: req,
+	err = c.do(ctx, call{name: "put", key: routingKey(key), writes: true, request: req,
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
 			res, err = vipkvpb.NewKVClient(conn).Put(ctx, req, opts...)
 			return err
@@ -155,7 +158,7 @@ func (c *Client) Delete(ctx context.Context, key []byte, o DeleteOptions) (Writt
 	var res *vipkvpb.DeleteResponse
 	id := requestID(o.RequestID)
 	req := &vipkvpb.DeleteRequest{Key: key, IfVersion: o.IfVersion, RequestId: id}
-	err := c.do(ctx, call{name: "delete", key: routeOfKey(key), writes: true, request: req,
+	err := c.do(ctx, call{name: "delete", key: routingKey(key), writes: true, request: req,
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
 			res, err = vipkvpb.NewKVClient(conn).Delete(ctx, req, opts...)
 			return err
@@ -202,7 +205,7 @@ func (c *Client) updateNumber(
 	send func(context.Context, vipkvpb.KVClient, ...grpc.CallOption) (*vipkvpb.NumberResponse, error),
 ) (int64, Written, error) {
 	var res *vipkvpb.NumberResponse
-	err := c.do(ctx, call{name: name, key: routeOfKey(key), writes: true, request: req,
+	err := c.do(ctx, call{name: name, key: routingKey(key), writes: true, request: req,
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
 			res, err = send(ctx, vipkvpb.NewKVClient(conn), opts...)
 			return err
@@ -215,13 +218,11 @@ func (c *Client) updateNumber(
 
 // Commit executes t as a whole or not at all. If the outcome is unknown, the error is an *UnresolvedError.
 //
-// A record is a duplicate if its Record.ClientID is already in the stream. If one of t's appends has a duplicate
-// record, nothing is written. Commit then still succeeds, with Written.Duplicate set, in two cases:
+// If a record's ClientID is already in its stream, Commit writes nothing and returns a *rpcerr.StreamConflictError,
+// whose DuplicateSeq is the sequence number of the first such record. The exception is a repeat of the whole commit,
+// which succeeds with Written.Duplicate set. A commit is a repeat in two cases:
 //   - An earlier attempt with the same request id was executed.
 //   - t has no mutations, and the records of all its appends are already stored.
-//
-// In all other cases of duplicate records, Commit returns a *rpcerr.StreamConflictError, whose DuplicateSeq is the
-// sequence number of the first duplicate record.
 func (c *Client) Commit(ctx context.Context, t Transaction) (Written, error) {
 	req := &vipkvpb.CommitRequest{RequestId: requestID(t.RequestID)}
 	for _, x := range t.Conditions {
@@ -249,19 +250,19 @@ func (c *Client) Commit(ctx context.Context, t Transaction) (Written, error) {
 	for _, a := range t.Appends {
 		req.Appends = append(req.Appends, a.request())
 	}
-	var routingKey []byte
+	var key []byte
 	switch {
 	case len(req.Mutations) > 0:
-		routingKey = routeOfKey(req.Mutations[0].Key)
+		key = routingKey(req.Mutations[0].Key)
 	case len(t.Appends) > 0:
-		routingKey = routeOfStream(t.Appends[0].Stream)
+		key = streamRoutingKey(t.Appends[0].Stream)
 	case len(t.Conditions) > 0:
-		routingKey = routeOfKey(t.Conditions[0].Key)
+		key = routingKey(t.Conditions[0].Key)
 	case len(t.Unchanged) > 0:
-		routingKey = routeOfKey(t.Unchanged[0].Start)
+		key = routingKey(t.Unchanged[0].Start)
 	}
 	cc := &commitCall{
-		c: c, req: req, routingKey: routingKey, extraTime: t.extraTime(), report: t.Progress}
+		c: c, req: req, routingKey: key, extraTime: t.extraTime(), report: t.Progress}
 	return cc.send(ctx, false)
 }
 
@@ -272,8 +273,8 @@ func (t *Transaction) extraTime() time.Duration {
 	for _, m := range t.Mutations {
 		bytes += len(m.Key) + len(m.Value)
 	}
-	// One second for each full MiB, plus one for each 4,096 changes.
-	return time.Duration(bytes>>20+(len(t.Mutations)+len(t.Numbers))>>12) * time.Second
+	mebibytes, changes := bytes/(1<<20), len(t.Mutations)+len(t.Numbers)
+	return time.Duration(mebibytes+changes/4096) * time.Second
 }
 
 // ScanOptions holds the options for Scan. The zero value reads all keys forward.
@@ -341,7 +342,7 @@ func (c *Client) ScanPage(ctx context.Context, o ScanOptions) (ScanPage, error) 
 		Start: o.Start, End: o.End, Reverse: o.Reverse, Limit: uint32(limit), MaxBytes: uint32(o.PageBytes),
 		ResumeToken: o.ResumeToken, At: o.At, KeysOnly: o.KeysOnly, Follower: c.follower,
 	}
-	op := call{name: "scan", key: routeOfKey(o.Start)}
+	op := call{name: "scan", key: routingKey(o.Start)}
 	if c.follower == nil && (o.Reverse || len(o.ResumeToken) > 0) {
 		op.key = nil // the page does not begin at o.Start, so its range is unknown
 	}

@@ -22,18 +22,17 @@ const (
 	releaseTimeout = time.Second
 )
 
-// locks holds the advisory locks of one transaction (see TxnOptions.Lock). In this file, an attempt is one run of the
-// function passed to Txn, with its commit.
+// locks holds the advisory locks of one transaction (see TxnOptions.Lock), across all runs of its function.
 type locks struct {
 	c *Client
 	// owner identifies the transaction to the cluster, which queues the waiting transactions by the time in this id,
-	// the oldest first. All attempts use the same id, so that the transaction keeps its place in the queue.
+	// the oldest first. All runs use the same id, so that the transaction keeps its place in the queue.
 	owner RequestID
-	// keys are locked before each attempt. They are sorted, because transactions that lock keys in the same order
+	// keys are locked before each run. They are sorted, because transactions that lock keys in the same order
 	// cannot deadlock.
 	keys      [][]byte
-	held      [][]byte // the locks that this attempt has acquired
-	requested [][]byte // the locks that this attempt has requested, acquired or not
+	held      [][]byte // the locks that this run has acquired
+	requested [][]byte // the locks that this run has requested, acquired or not
 }
 
 // Lock waits for the advisory lock on a key, like TxnOptions.Lock. If possible, call Lock before the transaction's
@@ -50,13 +49,13 @@ func (tx *Tx) Lock(ctx context.Context, key []byte) error {
 	return tx.locks.acquire(ctx, bytes.Clone(key))
 }
 
-// lockAfterConflict makes the next attempts lock the keys that this attempt has both read and written. Without locks,
+// lockAfterConflict makes the next runs lock the keys that this run has both read and written. Without locks,
 // new transactions could overtake this transaction again and again while it backs off.
 func (tx *Tx) lockAfterConflict() {
 	_ = tx.locks.add(tx.conflictKeys()...) // cannot fail: at most conflictLocksMax keys in all
 }
 
-// conflictKeys returns the keys that the attempt has both read and written, or nil if there are too many to lock.
+// conflictKeys returns the keys that the run has both read and written, or nil if there are too many to lock.
 func (tx *Tx) conflictKeys() (keys [][]byte) {
 	for _, m := range tx.Mutations {
 		if _, read := tx.read[string(m.Key)]; read {
@@ -80,7 +79,7 @@ func (tx *Tx) conflictKeys() (keys [][]byte) {
 	return keys
 }
 
-// add inserts keys into l.keys, so that they are locked before each further attempt. It fails if the transaction would
+// add inserts keys into l.keys, so that they are locked before each further run. It fails if the transaction would
 // have more than locksMax locks.
 func (l *locks) add(keys ...[]byte) error {
 	for _, key := range keys {
@@ -89,6 +88,7 @@ func (l *locks) add(keys ...[]byte) error {
 			continue
 		}
 		if len(l.keys) == locksMax {
+			// The remaining keys are not counted, so the reported number is an estimate.
 			return rpcerr.TooLarge("number of locks", max(len(keys), locksMax+1), locksMax)
 		}
 		l.keys = slices.Insert(l.keys, at, bytes.Clone(key))
@@ -144,7 +144,7 @@ func (l *locks) release(ctx context.Context) {
 // lock sends one request to acquire or release a lock. After a request to acquire, the result is true if the lock was
 // granted, and false if another transaction still holds it.
 func (c *Client) lock(ctx context.Context, req *vipkvpb.LockRequest) (granted bool, err error) {
-	err = c.do(ctx, call{name: "lock", key: routeOfKey(req.Key),
+	err = c.do(ctx, call{name: "lock", key: routingKey(req.Key),
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) error {
 			res, err := vipkvpb.NewKVClient(conn).Lock(ctx, req, opts...)
 			granted = res.GetHeld()

@@ -22,13 +22,13 @@ const (
 	refreshInterval = 250 * time.Millisecond
 )
 
-// routeOfKey returns the routing key of a key. A routing key is a key or a stream name with a one-byte prefix that
+// routingKey returns the routing key of a key. A routing key is a key or a stream name with a one-byte prefix that
 // distinguishes keys from streams (see package keys). The bounds of routes are routing keys too.
-func routeOfKey(key []byte) []byte { return append([]byte{byte(keys.SpacePlain)}, key...) }
+func routingKey(key []byte) []byte { return append([]byte{byte(keys.SpacePlain)}, key...) }
 
-// routeOfStream returns the routing key for the calls on a stream, which go to the range that holds the stream's newest
-// records (its tail).
-func routeOfStream(name string) []byte {
+// streamRoutingKey returns the routing key for the calls on a stream, which go to the range that holds the stream's
+// newest records (its tail).
+func streamRoutingKey(name string) []byte {
 	return append(keys.AppendStream([]byte{byte(keys.SpaceStreams)}, name), keys.PartTail)
 }
 

@@ -18,7 +18,7 @@ func TestStreamRoutes(t *testing.T) {
 		"a\x00b": "sa\x00\xFFb\x00\x01z",
 		"a\x00":  "sa\x00\xFF\x00\x01z",
 	} {
-		if got := routeOfStream(name); string(got) != want {
+		if got := streamRoutingKey(name); string(got) != want {
 			t.Errorf("%q: got %q", name, got)
 		}
 	}

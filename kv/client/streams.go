@@ -120,7 +120,7 @@ func (c *Client) Append(ctx context.Context, stream string, records []Record, o 
 	req := Append{stream, records, o.ExpectLastSeq, o.ExpectEpoch}.request()
 	req.RequestId = requestID(o.RequestID)
 	var res *vipkvpb.AppendResponse
-	err := c.do(ctx, call{name: "append", key: routeOfStream(stream), writes: true, request: req,
+	err := c.do(ctx, call{name: "append", key: streamRoutingKey(stream), writes: true, request: req,
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
 			res, err = vipkvpb.NewStreamsClient(conn).Append(ctx, req, opts...)
 			return err
@@ -149,7 +149,7 @@ func (c *Client) Read(ctx context.Context, stream string, o ReadOptions) (ReadPa
 		Limit: uint32(o.Limit), MaxBytes: uint32(o.MaxBytes),
 	}
 	var res *vipkvpb.ReadResponse
-	err := c.do(ctx, call{name: "read", key: routeOfStream(stream),
+	err := c.do(ctx, call{name: "read", key: streamRoutingKey(stream),
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
 			res, err = vipkvpb.NewStreamsClient(conn).Read(ctx, req, opts...)
 			return err
@@ -218,7 +218,7 @@ func (c *Client) Latest(ctx context.Context, stream string, n int) ([]Record, er
 func (c *Client) Truncate(ctx context.Context, stream string, beforeSeq uint64) (uint64, error) {
 	var res *vipkvpb.TruncateResponse
 	req := &vipkvpb.TruncateRequest{Stream: []byte(stream), BeforeSeq: beforeSeq}
-	err := c.do(ctx, call{name: "truncate", key: routeOfStream(stream), writes: true,
+	err := c.do(ctx, call{name: "truncate", key: streamRoutingKey(stream), writes: true,
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
 			res, err = vipkvpb.NewStreamsClient(conn).Truncate(ctx, req, opts...)
 			return err
@@ -233,7 +233,7 @@ func (c *Client) Truncate(ctx context.Context, stream string, beforeSeq uint64) 
 func (c *Client) Head(ctx context.Context, stream string) (Head, error) {
 	var res *vipkvpb.HeadResponse
 	req := &vipkvpb.HeadRequest{Stream: []byte(stream)}
-	err := c.do(ctx, call{name: "head", key: routeOfStream(stream),
+	err := c.do(ctx, call{name: "head", key: streamRoutingKey(stream),
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
 			res, err = vipkvpb.NewStreamsClient(conn).Head(ctx, req, opts...)
 			return err

@@ -182,6 +182,7 @@ func (t *trust) transport(
 // Authority returns the certificate of the cluster's authority. Clients in other languages can use it as their root
 // certificate to verify the cluster's nodes. Authority fetches it from the first endpoint that answers, and checks it
 // against the fingerprint in the credential. Authority needs TLS, and a Client that was opened without Roots.
+// Admin.Authority returns the fingerprints instead of the certificate.
 func (c *Client) Authority(ctx context.Context) (*x509.Certificate, error) {
 	t := c.pool.trust
 	if t == nil || t.roots != nil {

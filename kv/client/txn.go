@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// txnAttemptsMax is the maximum number of times that Txn runs its function.
-	txnAttemptsMax = 100
+	// txnRunsMax is the maximum number of times that Txn runs its function.
+	txnRunsMax = 100
 	// The pause after a conflict doubles from txnPauseMin to txnPauseMax. Each pause is shortened by a random amount.
 	txnPauseMin = 2 * time.Millisecond
 	txnPauseMax = 100 * time.Millisecond
@@ -28,7 +28,11 @@ const (
 
 // Tx is an open transaction. Its reads show the state at one moment, together with its own writes. It sends its
 // writes only when it commits. It must not be used by several goroutines at the same time, nor after the function
-// passed to Txn has returned.
+// passed to Txn has returned. Its methods keep the keys, values and record bodies that they are given, so the caller
+// must not modify these until Txn returns.
+//
+// The embedded Transaction is sent as the commit. The function may set its Progress and RequestID, and add to its
+// Conditions, Unchanged and Numbers. It must change Mutations only through Put, Delete and Write.
 type Tx struct {
 	c           *Client
 	at          uint64            // timestamp of the reads; 0: nothing was read yet
@@ -36,10 +40,8 @@ type Tx struct {
 	scanned     []Unchanged       // spans that were read
 	Transaction                   // collects the writes for the commit
 	writes      map[string]int    // for each written key, its index in Mutations
-	// numberChanges holds, for each key, the Add and SetMax calls since its last Put or Delete, in order. Such a change
-	// is first appended to Transaction.Numbers. Before each read or write, indexNumbers moves it from there to this
-	// map. Before the commit, foldNumbers merges each key's changes into one, and puts the result in
-	// Transaction.Numbers or Transaction.Mutations.
+	// numberChanges holds the Add and SetMax calls on each key since its last Put or Delete, in order. The newest calls
+	// may still be in Numbers, so call indexNumbers before using the map.
 	numberChanges map[string][]NumberChange
 	locks         *locks
 }
@@ -62,7 +64,7 @@ func (c *Client) Begin(ctx context.Context) (at uint64, err error) {
 // through tx. If f returns an error, Txn writes nothing and returns that error, except that it runs f again after a
 // *rpcerr.DeadlockError (see Tx.Lock).
 //
-// After a conflict, the following attempts lock the keys that f has both read and written, if there are at most eight
+// After a conflict, the following runs lock the keys that f has both read and written, if there are at most eight
 // (see TxnOptions.Lock). Txn may also start locking before any conflict has occurred: if other transactions of this
 // client are already waiting to lock one of these keys, Txn skips the commit and runs f again with locks.
 //
@@ -75,7 +77,8 @@ func (c *Client) Txn(ctx context.Context, f func(tx *Tx) error) (Written, error)
 type TxnOptions struct {
 	// Snapshot chooses snapshot isolation: the transaction runs again only if another client has changed a key that it
 	// writes. Keys that it only reads may have changed when it commits, so write skew is possible: two transactions may
-	// both commit although each has changed a key that the other has read.
+	// both commit although each has changed a key that the other has read. After a conflict, the written
+	// keys are locked as described for Txn, even if they were not read.
 	Snapshot bool
 	// Lock names up to 100 contended keys. Transactions that name the same key run one after the other, the oldest
 	// first, instead of running concurrently and conflicting. The locks are advisory: they block no reads or writes,
@@ -91,23 +94,23 @@ func (c *Client) TxnWith(ctx context.Context, o TxnOptions, f func(tx *Tx) error
 		return Written{}, err
 	}
 	pause := txnPauseMin
-	for attempt := 1; ; attempt++ {
-		written, conflict, err := c.attemptTxn(ctx, o, locks, f)
+	for run := 1; ; run++ {
+		written, conflict, err := c.runTxn(ctx, o, locks, f)
 		if !conflict {
 			return written, err
 		}
 		wait := pause - time.Duration(c.opts.World.Draw(int64(pause)))
-		if attempt == txnAttemptsMax || c.opts.World.Wait.Sleep(ctx, wait) != nil {
-			err = fmt.Errorf("the transaction had a conflict in each of %d attempts: %w", attempt, err)
+		if run == txnRunsMax || c.opts.World.Wait.Sleep(ctx, wait) != nil {
+			err = fmt.Errorf("gave up on the transaction after %d runs: %w", run, err)
 			return Written{}, errors.Join(err, ctx.Err())
 		}
 		pause = min(2*pause, txnPauseMax)
 	}
 }
 
-// attemptTxn runs f once and commits. conflict is true if other transactions changed or locked the attempt's keys. The
-// attempt then had no effect and should be retried.
-func (c *Client) attemptTxn(
+// runTxn runs f once and commits. conflict is true if other transactions changed or locked the run's keys. The run then
+// had no effect and should be repeated.
+func (c *Client) runTxn(
 	ctx context.Context, o TxnOptions, l *locks, f func(tx *Tx) error,
 ) (w Written, conflict bool, err error) {
 	defer l.release(ctx)
@@ -144,7 +147,7 @@ func (tx *Tx) commit(ctx context.Context, snapshot bool) (Written, error) {
 		return Written{Version: tx.at}, nil
 	}
 	if snapshot && tx.at != 0 {
-		if err := tx.checkOnlyWrittenKeys(ctx); err != nil {
+		if err := tx.replaceReadsByWrites(ctx); err != nil {
 			return Written{}, err
 		}
 	}
@@ -155,9 +158,9 @@ func (tx *Tx) commit(ctx context.Context, snapshot bool) (Written, error) {
 	return tx.c.Commit(ctx, tx.Transaction)
 }
 
-// checkOnlyWrittenKeys prepares a commit under snapshot isolation, which checks only the written keys for conflicts. It
+// replaceReadsByWrites prepares a commit under snapshot isolation, which checks only the written keys for conflicts. It
 // clears tx.scanned and sets tx.read to the versions that the written keys had at tx.at.
-func (tx *Tx) checkOnlyWrittenKeys(ctx context.Context) error {
+func (tx *Tx) replaceReadsByWrites(ctx context.Context) error {
 	versions, unread := map[string]uint64{}, [][]byte(nil)
 	// addWritten records the version of a written key if the key was read, and otherwise adds the key to unread.
 	addWritten := func(key []byte) {
@@ -207,7 +210,10 @@ func (tx *Tx) hasRead(key []byte) bool {
 func (tx *Tx) Get(ctx context.Context, key []byte) (Item, error) {
 	tx.indexNumbers()
 	item, err := tx.get(ctx, key)
-	if err != nil && !errors.Is(err, ErrNotFound) || tx.numberChanges[string(key)] == nil {
+	if err != nil && !errors.Is(err, ErrNotFound) {
+		return Item{}, err
+	}
+	if tx.numberChanges[string(key)] == nil {
 		return item, err
 	}
 	return tx.applyChanges(key, item, err == nil)

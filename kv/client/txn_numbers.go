@@ -63,15 +63,14 @@ func (tx *Tx) foldNumbers(ctx context.Context) error {
 			return err
 		}
 		old, result, err := changeValue(before.Value, err == nil, changes)
+		// Unless the key was written anyway, send the result as a number change, because a put would clear the time to
+		// live: SetMax to go up, a negative Add to go down. The commit checks that the key still holds old.
 		switch {
 		case err != nil:
 			return err
 		case written:
 			tx.Mutations[i].Value, tx.Mutations[i].Delete = strconv.AppendInt(nil, result, 10), false
 		case result >= old:
-			// The key was just read, so the commit checks that it still holds the old number. A put of the result would
-			// clear the key's time to live. So use SetMax to raise the number, and (in the next case) a negative Add to
-			// lower it.
 			tx.Numbers = append(tx.Numbers, NumberChange{Key: key, N: result, SetMax: true})
 		case result-old < 0: // the number decreases; an overflow would make the difference positive
 			tx.Numbers = append(tx.Numbers, NumberChange{Key: key, N: result - old})

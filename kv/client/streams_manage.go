@@ -19,7 +19,7 @@ func (c *Client) Replace(ctx context.Context, stream string, r Record) (version 
 		RequestId: requestID(RequestID{}),
 	}
 	var res *vipkvpb.ReplaceResponse
-	err = c.do(ctx, call{name: "replace", key: routeOfStream(stream), writes: true, request: req,
+	err = c.do(ctx, call{name: "replace", key: streamRoutingKey(stream), writes: true, request: req,
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
 			res, err = vipkvpb.NewStreamsClient(conn).Replace(ctx, req, opts...)
 			return err
@@ -34,7 +34,7 @@ func (c *Client) Redact(
 ) (version uint64, err error) {
 	req := &vipkvpb.RedactRequest{Stream: []byte(stream), Seq: seq}
 	var res *vipkvpb.RedactResponse
-	err = c.do(ctx, call{name: "redact", key: routeOfStream(stream), writes: true,
+	err = c.do(ctx, call{name: "redact", key: streamRoutingKey(stream), writes: true,
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
 			res, err = vipkvpb.NewStreamsClient(conn).Redact(ctx, req, opts...)
 			return err
@@ -48,7 +48,7 @@ func (c *Client) Redact(
 func (c *Client) Retain(ctx context.Context, stream string, keep time.Duration) error {
 	req := &vipkvpb.RetainRequest{Stream: []byte(stream), KeepMs: ceilMs(keep),
 		RequestId: requestID(RequestID{})}
-	return c.do(ctx, call{name: "retain", key: routeOfStream(stream), writes: true, request: req,
+	return c.do(ctx, call{name: "retain", key: streamRoutingKey(stream), writes: true, request: req,
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) error {
 			_, err := vipkvpb.NewStreamsClient(conn).Retain(ctx, req, opts...)
 			return err
@@ -65,7 +65,7 @@ func (c *Client) Heads(ctx context.Context, streams []string) ([]Head, error) {
 		req.Streams[i] = []byte(s)
 	}
 	var res *vipkvpb.BatchHeadResponse
-	err := c.do(ctx, call{name: "batch head", key: routeOfStream(streams[0]),
+	err := c.do(ctx, call{name: "batch head", key: streamRoutingKey(streams[0]),
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
 			res, err = vipkvpb.NewStreamsClient(conn).BatchHead(ctx, req, opts...)
 			return err
@@ -94,7 +94,7 @@ func (c *Client) Streams(ctx context.Context, prefix string) iter.Seq2[NamedHead
 		for {
 			var res *vipkvpb.ListResponse
 			// Route the call to the range in which this page starts.
-			err := c.do(ctx, call{name: "list streams", key: routeOfStream(max(prefix, string(req.After))),
+			err := c.do(ctx, call{name: "list streams", key: streamRoutingKey(max(prefix, string(req.After))),
 				invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
 					res, err = vipkvpb.NewStreamsClient(conn).List(ctx, req, opts...)
 					return err
