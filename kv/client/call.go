@@ -204,20 +204,20 @@ func (c *Client) locate(ctx context.Context, key []byte) {
 }
 
 // handleError classifies the error of an attempt at addr, and updates the route cache, the pool and the clock
-// accordingly. It increments state.failures for addr, which makes the next attempt prefer another endpoint. The increment
-// is undone if addr should be tried again.
+// accordingly. Unless the same node should be tried again, it counts a failure of addr, which makes the next attempt
+// prefer another endpoint.
 func (c *Client) handleError(
 	ctx context.Context, op call, addr string, err error, state *callState,
 ) verdict {
-	state.failures[addr]++
 	v := classify(err)
+	retrySameNode := v.wait > 0 // the node only asked for a pause
 	var typed rpcerr.Error
 	if op.request != nil && errors.As(err, &typed) {
 		v.noEffect = rpcerr.ProvesNoEffect(err, op.request)
 	}
 	if v.timeout && c.pool.answeredWithin(addr, c.opts.AttemptTimeout/2) {
 		// The node answers other calls, so it is busy rather than down. Retry it with twice the timeout.
-		state.failures[addr]--
+		retrySameNode = true
 		state.timeouts += len(c.opts.Endpoints)
 	} else if v.noAnswer && ctx.Err() == nil {
 		c.pool.setResponsive(addr, false)
@@ -238,7 +238,7 @@ func (c *Client) handleError(
 		state.nextAddr = notLeader.LeaderEndpoint
 	case errors.As(err, &stale):
 		c.routes.update(stale.Ranges, c.opts.World.Now())
-		state.failures[addr]-- // the same node may lead the new range too
+		retrySameNode = true // the same node may lead the new range too
 	case errors.As(err, &outside):
 		c.clock.observe(outside.NowMs)
 		fault.Sometimes("request-id-kept", state.generatedID && state.maybeDone)
@@ -249,11 +249,11 @@ func (c *Client) handleError(
 			id, _ := c.clock.newID()
 			op.request.GetRequestId().Id = id[:]
 			v.retry, v.reroute, state.nextAddr = true, true, addr
-			state.failures[addr]--
+			retrySameNode = true
 		}
 	}
-	if v.wait > 0 {
-		state.failures[addr]-- // the node asked for a pause, so retry the same node afterwards
+	if !retrySameNode {
+		state.failures[addr]++
 	}
 	return v
 }
