@@ -261,7 +261,7 @@ func (n *Node) identify(ctx context.Context) (err error) {
 	n.gate = newGate(n.id.Member, n.bootID, n.member.Peers(), n.conns)
 	n.conns.handshaker = peering.New(peering.Config{Identity: *n.id, Secrets: n.keyfile.PeerSecrets(),
 		Self: n.process, Gate: n.gate, Join: n.handleJoin, JoinsMax: joinRequestsMax})
-	n.peerPort.setGreeter(n.conns.handshaker.Greet)
+	n.peerPort.setGreeter(n.conns.handshaker.AnswerAndClose)
 	if err := n.awaitAdmission(ctx); err != nil {
 		return err
 	}

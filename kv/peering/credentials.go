@@ -32,9 +32,9 @@ func (h *Handshaker) Client(node proto.NodeID) credentials.TransportCredentials 
 // open.
 func (h *Handshaker) Server() credentials.TransportCredentials { return transport{h: h} }
 
-// Greet performs one handshake as the called node and closes the connection. A starting node uses Greet to answer
+// AnswerAndClose performs one handshake as the called node and closes the connection. A starting node uses it to answer
 // handshakes before its gRPC server runs.
-func (h *Handshaker) Greet(raw net.Conn) {
+func (h *Handshaker) AnswerAndClose(raw net.Conn) {
 	_, _, _ = h.answer(raw) // the result does not matter: the connection is closed in any case
 	_ = raw.Close()
 }

@@ -17,10 +17,11 @@
 //     caller wants a particular node, it also checks the node id.
 //  3. The caller sends a Hello, which describes its process and proves that it has the cluster's keyfile.
 //  4. The called node checks the proof and the caller's certificate, and asks its Gate to admit the process. It answers
-//     with a Welcome, which describes its own process or gives the reason for a refusal.
-//  5. The caller asks its own Gate to admit the called process. Only then does gRPC take over the connection.
+//     with a Welcome, which proves that it has the keyfile too, and describes its process or gives a refusal's reason.
+//  5. The caller checks that proof, and asks its own Gate to admit the called process. Only then does gRPC take over
+//     the connection.
 //
-// A joining node has no member certificate, and presents a self-signed one. An operator gives it a join token (see
+// A joining node has no member certificate, and presents a self-signed one. It needs the keyfile and a join token (see
 // Token), which contains the authority's fingerprint. The joining node checks the called node's certificates against
 // that fingerprint, sends its request and the token in the Hello, and gets its member certificate in the Welcome. Then
 // the connection ends. So a caller without a member certificate never reaches gRPC, and can only send one message of up

@@ -42,8 +42,8 @@ const (
 // is not a failure, but an error is the way to make gRPC close the connection.
 var errHandshakeOnly = errors.New("the connection was opened only for a handshake")
 
-// RefusedError means that a node does not accept another one. A refused join request may succeed later. Other refusals
-// last until an operator acts.
+// RefusedError means that a node does not accept another one. Most refusals last until an operator acts. Some end by
+// themselves, for example if too many nodes are joining, or if the Gate could not decide in time.
 type RefusedError struct {
 	Reason string
 	ByPeer bool // true if the other node refused this node; false for the reverse
@@ -219,15 +219,14 @@ func (i *Identity) memberOf(state tls.ConnectionState) (authority.Member, error)
 	return m, nil
 }
 
-// Call performs the caller's side of the handshake on a new connection to the given node, and returns the process that
-// answered. Node id 0 accepts any member.
+// Call performs the caller's side of the handshake on a new connection to the given node. Node id 0 accepts any member.
+// Call returns the TLS connection, which is usable only for the purpose TALK, and the Peer that answered.
 //
 // The purpose TALK means that gRPC calls follow. With CHECK_IN, the caller only asks whether the called node would
 // admit it. With PROBE, the caller only asks which process answers. For these two purposes, Call does not consult this
 // node's Gate, and the called node closes the connection after the handshake.
 //
-// If either side refuses, the error is a *RefusedError. If the called node refuses, the result's Member field still
-// identifies that node.
+// If either side refuses, the error is a *RefusedError. If the called node refuses, Peer.Member still identifies it.
 func (h *Handshaker) Call(
 	ctx context.Context, raw net.Conn, node proto.NodeID, purpose internalpb.Purpose,
 ) (net.Conn, Peer, error) {
@@ -384,8 +383,8 @@ type Joiner struct {
 	Secrets     [][]byte // as in Config
 }
 
-// Join asks a member for a certificate, on a new connection. An error is usually a *RefusedError or a network error. In
-// both cases a later attempt may succeed.
+// Join asks a member for a certificate, on a new connection. The caller sets hello.Token and hello.Join. An error is
+// usually a *RefusedError or a network error. In both cases a later attempt may succeed.
 func Join(
 	ctx context.Context, raw net.Conn, joiner Joiner, hello *internalpb.Hello,
 ) (*internalpb.JoinResponse, error) {

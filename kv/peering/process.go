@@ -11,7 +11,7 @@ import (
 type Process struct {
 	Boot       [16]byte             // random id, chosen when the process starts
 	Generation uint64               // counter in the data directory; grows while a node runs
-	History    string               // processes that have run on the directory; see AddToHistory
+	History    string               // binary list of the directory's processes; see AddToHistory
 	Node       *internalpb.NodeInfo // the node's current names and addresses, or nil
 }
 
@@ -39,16 +39,13 @@ const (
 	historyBytesMax = 512 * entryLen
 )
 
-// AddToHistory returns a data directory's history with an entry appended for a new process, given by bootID and
-// generation.
+// AddToHistory returns a data directory's history after the start of a new process. It takes two steps:
+//  1. Close the previous process's entry. If that process may have sent a heartbeat (its boot id is heartbeatBootID),
+//     the entry gets its final generation, prevGeneration. Otherwise the entry is dropped.
+//  2. Append an entry for the new process, with bootID and generation.
 //
-// It first updates or drops the last entry, which belongs to the previous process. Other nodes learn of a process
-// through its heartbeats to the placement driver. heartbeatBootID identifies the last process that may have sent a
-// heartbeat. If that is the previous process, its entry gets its final generation, prevGeneration. Otherwise no other
-// node remembers the previous process, and its entry is dropped.
-//
-// Dropping matters because the history has a size limit: a node that crashes at every start would otherwise push the
-// useful entries out.
+// Other nodes remember only processes that have sent a heartbeat. The history has a size limit, so without the
+// dropping, a node that crashes at every start would push the useful entries out.
 func AddToHistory(
 	history []byte, prevGeneration uint64, heartbeatBootID []byte, bootID [16]byte, generation uint64,
 ) []byte {
