@@ -47,22 +47,22 @@ func (t *timestamps) Timestamps(ctx context.Context, count int) (proto.Timestamp
 // fillRandom fills b with random bytes from a cryptographic source.
 func fillRandom(b []byte) { _, _ = rand.Read(b) } // never fails
 
-// systemRange reads and writes plain keys of the system tenant while this node leads the system range.
-type systemRange struct {
+// localSystemRange reads and writes plain keys of the system tenant while this node leads the system range.
+type localSystemRange struct {
 	executor *txn.Executor
 	store    *raftstore.Calls
 	term     uint64 // the only term in which the methods succeed; 0: any
 }
 
 // inTerm returns a copy of s whose methods succeed only while this node leads the system range in the given term.
-func (s systemRange) inTerm(term uint64) systemRange {
+func (s localSystemRange) inTerm(term uint64) localSystemRange {
 	s.term = term
 	return s
 }
 
 // execute carries out a request on the system range. A write uses the timestamp at as its version. If at is 0, the
 // write gets a timestamp from the oracle.
-func (s systemRange) execute(
+func (s localSystemRange) execute(
 	ctx context.Context, request gproto.Message, at proto.Timestamp,
 ) (*mvcc.Response, error) {
 	cmd, err := mvcc.Parse(mvcc.Request{Message: request, Range: proto.SystemRange})
@@ -77,7 +77,7 @@ func (s systemRange) execute(
 }
 
 // get returns the value of a key, or nil if the key does not exist.
-func (s systemRange) get(ctx context.Context, key string) ([]byte, error) {
+func (s localSystemRange) get(ctx context.Context, key string) ([]byte, error) {
 	resp, err := s.execute(ctx, &vipkvpb.GetRequest{Key: []byte(key)}, 0)
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", key, err)
@@ -87,7 +87,7 @@ func (s systemRange) get(ctx context.Context, key string) ([]byte, error) {
 
 // putAt writes at a given timestamp. The oracle persists the upper bound of its timestamps this way, since it cannot
 // ask itself for a timestamp.
-func (s systemRange) putAt(
+func (s localSystemRange) putAt(
 	ctx context.Context, key string, value []byte, at proto.Timestamp,
 ) error {
 	put := &vipkvpb.PutRequest{Key: []byte(key), Value: value}
@@ -97,7 +97,7 @@ func (s systemRange) putAt(
 	return nil
 }
 
-func (s systemRange) commit(ctx context.Context, mutations []*vipkvpb.Mutation) error {
+func (s localSystemRange) commit(ctx context.Context, mutations []*vipkvpb.Mutation) error {
 	if _, err := s.execute(ctx, &vipkvpb.CommitRequest{Mutations: mutations}, 0); err != nil {
 		return fmt.Errorf("write %d records: %w", len(mutations), err)
 	}
@@ -105,7 +105,7 @@ func (s systemRange) commit(ctx context.Context, mutations []*vipkvpb.Mutation) 
 }
 
 // scan returns all items whose keys begin with prefix. It reads all pages at the same timestamp.
-func (s systemRange) scan(ctx context.Context, prefix string) (items []*vipkvpb.Item, err error) {
+func (s localSystemRange) scan(ctx context.Context, prefix string) (items []*vipkvpb.Item, err error) {
 	start, end := []byte(prefix), []byte(prefix)
 	end[len(end)-1]++ // cannot overflow, because prefixes are ASCII
 	page := &vipkvpb.ScanResponse{}

@@ -30,7 +30,7 @@ func newAuthority() (*authority.Authority, placement.KV, error) {
 }
 
 // loadAuthority reads the cluster's certificate authority.
-func (s systemRange) loadAuthority(ctx context.Context) (*authority.Authority, error) {
+func (s localSystemRange) loadAuthority(ctx context.Context) (*authority.Authority, error) {
 	v, err := s.get(ctx, placement.AuthorityKey)
 	if err != nil {
 		return nil, err

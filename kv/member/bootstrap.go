@@ -70,7 +70,7 @@ func Bootstrap(
 	return first, signer, nil
 }
 
-// ClearRanges removes all ranges from a store.
+// ClearRanges removes all ranges from a store. The store's own records, such as the address book, remain.
 func ClearRanges(e engine.Engine) error {
 	var b storage.Batch
 	b.DeleteRange(keys.AllLocal())
@@ -82,7 +82,8 @@ func ClearRanges(e engine.Engine) error {
 }
 
 // EvaluateOffline evaluates a request against the system range, described by d, while no node runs on the store. It
-// does not change the store; any writes are returned as a batch in the result.
+// does not change the store; any writes are returned as a batch in the result. The request's timestamp is always
+// bootstrapTime.
 func EvaluateOffline(
 	r storage.Reader, system *encryption.Domain, d *internalpb.Descriptor, request gproto.Message,
 ) (*mvcc.Result, error) {

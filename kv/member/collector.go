@@ -63,9 +63,8 @@ func (c *collector) run(ctx context.Context) error {
 	return nil
 }
 
-// peak is the largest size that a replica has had since its last compaction, together with the version of the range's
-// epoch at the last check. If that version has changed, the replica may have shrunk because of a split, and not because
-// data was deleted.
+// peak is the largest size that a replica has had since its last compaction. epoch is the version of the range's epoch
+// at the last check, which reveals a split.
 type peak struct{ bytes, epoch uint64 }
 
 // reclaimBytesMin is the least amount of deleted data that is worth a compaction while disk space is not low.
@@ -79,8 +78,10 @@ func (c *collector) shrunkReplicas() (shrunk []*replica.Status) {
 	c.store.Statuses(func(st *replica.Status) bool {
 		peakBytes := max(c.peaks[st.Range].bytes, st.Bytes)
 		epoch := st.Descriptor.GetEpoch().GetVersion()
+		// A split shrinks a range but frees no space, so the peak starts anew. On a low disk the peak is kept: data may
+		// have been deleted as well, and a needless compaction is the smaller risk.
 		if !diskLow && epoch != c.peaks[st.Range].epoch {
-			peakBytes = st.Bytes // the range was split, which frees no disk space
+			peakBytes = st.Bytes
 		}
 		peaks[st.Range] = peak{peakBytes, epoch}
 		shrunkBy := peakBytes - st.Bytes

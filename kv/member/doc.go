@@ -34,7 +34,7 @@
 // Invariants:
 //
 //	I1. The placement driver is active only in a term in which this node leads the system range, and all its writes are
-//	    evaluated in that same term (systemRange.inTerm).
+//	    evaluated in that same term (localSystemRange.inTerm).
 //	I2. After the oracle has taken a timestamp, raftstore must confirm that this node still leads the system range, by a
 //	    lease or by a round of messages to a quorum. Only then is the timestamp returned.
 //	I3. A change of replicas carries the range epoch for which it was decided.
@@ -49,7 +49,7 @@
 //
 // Goroutines: the caller runs the functions that Member.Loops returns. They end with their context. Each step runs in
 // its own goroutine with a timeout, and reporter.run waits for them. Locks: Peers.saveMu is held while the address book
-// is written. No other lock is held across a call or I/O.
+// is written, and Peers.mu while Config.OnRemoved runs. No other lock is held across a call or I/O.
 //
 // How to test it: `go test ./kv/member`; `go test ./chaos/sim` runs whole clusters of members. ADR 0008 (timestamps),
 // 0012 (the cluster's time) and 0013 (relays) record the decisions.

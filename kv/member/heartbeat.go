@@ -37,7 +37,7 @@ type reporter struct {
 	time        *clusterTime
 	stepEnded   chan struct{} // capacity 1: signals that a step has ended
 
-	retiring  atomic.Bool   // this node is stopping
+	stopping  atomic.Bool   // set by retire; heartbeats report it in the field Draining
 	wake      chan struct{} // capacity 1: requests a heartbeat at once
 	announced chan struct{} // capacity 1: signals that the driver knows that this node is stopping
 	slow      slowDisk      // owned by run
@@ -68,7 +68,7 @@ func (r *reporter) run(ctx context.Context) error {
 		switch {
 		case ctx.Err() != nil:
 		case err != nil && before == nil:
-			r.log.Warn("no answer from the placement driver: writes wait until it is back",
+			r.log.Warn("a heartbeat failed: if the placement driver is down, writes wait for it",
 				"error", err)
 		case err == nil && before != nil:
 			r.log.Info("the placement driver answers again")
@@ -88,7 +88,7 @@ const retireTimeout = 300 * time.Millisecond
 // retire notifies the driver that this node is stopping. The node must do so before it transfers the leadership of its
 // ranges. Otherwise the driver would see a live store without leaders, and move leaders back to it.
 func (r *reporter) retire(ctx context.Context) {
-	r.retiring.Store(true)
+	r.stopping.Store(true)
 	wait.Signal(r.wake)
 	ctx, cancel := r.wait.WithTimeout(ctx, retireTimeout)
 	defer cancel()
@@ -113,7 +113,7 @@ func (r *reporter) beat(ctx context.Context, sequence uint64) error {
 	req.Node, req.Store, req.Sequence = r.self, r.info.report(), sequence
 	req.UsedBytes, req.CapacityBytes = r.engine.Metrics().DiskBytes, disk.TotalBytes
 	req.AvailableBytes, req.ReserveBytes, req.LowDisk = disk.FreeBytes, disk.ReserveBytes, disk.Low
-	req.Draining, req.SlowDisk, req.Unreached = r.retiring.Load(), slow, r.links.unreached()
+	req.Draining, req.SlowDisk, req.Unreached = r.stopping.Load(), slow, r.links.unreached()
 	var resp *internalpb.HeartbeatResponse
 	send := func(ctx context.Context, driver internalpb.PlacementClient) (err error) {
 		clocks := r.time.reading(r.info.NodeID) // read the clocks again for each attempt

@@ -17,9 +17,9 @@ import (
 )
 
 // pingEvery is the interval at which each other node is pinged, and pingTimeout is how long to wait for the answer. A
-// broken link is detected within their sum. Calls that are already in flight on that link are not cancelled; they time
-// out. Both values can be short, because a link that is wrongly considered broken only causes calls to be relayed
-// through a third node.
+// broken link is detected within their sum, or within twice pingTimeout while another node is silent too. Calls that
+// are already in flight on that link are not cancelled; they time out. Both values can be short, because a link that is
+// wrongly considered broken only causes calls to be relayed through a third node.
 const (
 	pingEvery   = 300 * time.Millisecond
 	pingTimeout = 600 * time.Millisecond
@@ -73,7 +73,7 @@ func (l *links) run(ctx context.Context) error {
 			pings = append(pings, func() { l.ping(ctx, k) })
 		}
 		wait.All(l.wait, pings...)
-		_ = l.wait.Sleep(round, pingEvery) // ends pingEvery after the round began
+		_ = l.wait.Sleep(round, pingEvery) // sleeps only for the rest of the round
 		end()
 	}
 	return nil

@@ -26,16 +26,16 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// Config is the configuration of a Member.
+// Config is the configuration of a Member. A field is required unless its comment gives a default or says "if set".
 type Config struct {
 	// Engine is the node's storage engine. The member keeps the address book in it.
 	Engine engine.Engine
-	// Address is this node's peer address. Seeds are peer addresses of a cluster to join.
+	// Address is this node's peer address. Seeds, if set, are peer addresses of a cluster to join.
 	Address string
 	Seeds   []string
 	// Connect returns a connection to another node, without waiting for it to be established.
 	Connect func(to Target) (grpc.ClientConnInterface, error)
-	// OnRemoved, if set, is called when the membership of another node has ended.
+	// OnRemoved, if set, is called when the membership of another node has ended. It must not call Peers.
 	OnRemoved func(proto.NodeID)
 	// Wait starts goroutines and provides timers. Default wait.Real.
 	Wait wait.Scheduler
@@ -74,7 +74,7 @@ type Config struct {
 	// simulation SignServer is nil, since no node asks for a certificate.
 	SignServer func(ctx context.Context, get func(context.Context, string) ([]byte, error),
 		req *internalpb.ServerCertificateRequest, now time.Time) (chain [][]byte, err error)
-	// WrapFetch, if set, wraps the calls to the timestamp oracle.
+	// WrapFetch, if set, wraps the calls to the timestamp oracle, so that the simulator can check the timestamps.
 	WrapFetch func(tso.Fetch) tso.Fetch
 }
 
@@ -104,9 +104,10 @@ type Member struct {
 // StoreInfo describes a member's store in heartbeats.
 type StoreInfo struct {
 	engine.Identity
-	// BootCount is how often the store has been started.
+	// BootCount is how often the store has been started. Messages call it BootEpoch.
 	BootCount uint64
-	// CertificateNumber is the sequence number of the node's member certificate (see authority.Member).
+	// CertificateNumber is the sequence number of the node's member certificate (see authority.Member). Messages
+	// call it Issue.
 	CertificateNumber uint64
 	// Process describes the running process. Heartbeats carry its boot id (a random id of the process) and the
 	// generation of its data directory (a counter that reveals old copies). If Process is nil, they carry neither.
@@ -243,13 +244,13 @@ func (m *Member) leaderChanged(d *internalpb.Descriptor, leader proto.StoreID) {
 	m.router.LeaderChanged(d, leader)
 	if proto.RangeID(d.RangeId) == proto.SystemRange {
 		m.client.leaderChanged(m.peers.nodeOf(leader).GetPeerAddress())
-		m.server.pauses.CancelIf(func(struct{}) bool { return true }) // wake all leader tasks
+		m.server.wakeTasks()
 	}
 }
 
 // openPlacement creates this node's oracle, its placement driver and the server for both.
 func (m *Member) openPlacement(calls *raftstore.Calls, id engine.Identity) (err error) {
-	system := systemRange{executor: m.executor, store: calls}
+	system := localSystemRange{executor: m.executor, store: calls}
 	m.server = &placementServer{cfg: &m.cfg, store: calls, system: system, peers: m.peers,
 		links: m.links}
 	oracleCfg := m.cfg.Oracle
@@ -265,6 +266,7 @@ func (m *Member) openPlacement(calls *raftstore.Calls, id engine.Identity) (err 
 	driverCfg := m.cfg.Placement
 	driverCfg.NodeID, driverCfg.ClusterID = id.NodeID, id.ClusterID[:]
 	driverCfg.Logger, driverCfg.Wait = m.cfg.Logger, m.cfg.Wait
+	// The driver only measures durations, so its NowMs is the monotonic clock.
 	driverCfg.NowMs, driverCfg.ClockOffsets = m.cfg.MonotonicMs, m.server.oracle.Offsets
 	if m.server.driver, err = placement.New(driverCfg, driverState{system}); err != nil {
 		return err
@@ -303,10 +305,10 @@ func (m *Member) Cluster() gateway.Cluster { return m.client }
 // Steps returns the client through which gateway.Admin splits ranges and transfers their leadership.
 func (m *Member) Steps() gateway.RangeSteps { return m.rangeClient }
 
-// Leads reports whether this node leads the system range.
-func (m *Member) Leads() bool { return m.server.leaderTerm() != 0 }
+// LeadsSystemRange reports whether this node leads the system range.
+func (m *Member) LeadsSystemRange() bool { return m.server.leaderTerm() != 0 }
 
-// SystemKV provides access to the system tenant's keys.
+// SystemKV provides access to the system tenant's keys, and erases the data of deleted tenants.
 func (m *Member) SystemKV() SystemKV { return SystemKV{m.router, m.ClusterMs} }
 
 // Router returns the router that sends commands to ranges on any node.
@@ -342,7 +344,7 @@ var errHeartbeatPending = errors.New("a heartbeat is in flight")
 // Ready returns nil if the node is not stopping and the placement driver has answered recently: within four heartbeat
 // intervals plus two seconds.
 func (m *Member) Ready() error {
-	if m.reporter.retiring.Load() {
+	if m.reporter.stopping.Load() {
 		return wait.ErrStopping
 	}
 	silence, failure := m.reporter.sinceLastAnswer()

@@ -73,13 +73,13 @@ func (p *Peers) setLocked(book *internalpb.AddressBook) {
 	for _, m := range book.Members {
 		p.states[m.NodeId] = m
 	}
-	for i := 0; i+1 < len(book.NodeOfStore); i += 2 {
+	for i := 0; i+1 < len(book.NodeOfStore); i += 2 { // pairs of store id, node id
 		p.stores[proto.StoreID(book.NodeOfStore[i])] = book.NodeOfStore[i+1]
 	}
 }
 
-// nodeList is an answer of the placement driver that lists nodes: HeartbeatResponse, LookupResponse or JoinResponse.
-type nodeList interface {
+// NodeList is an answer of the placement driver that lists nodes: HeartbeatResponse, LookupResponse or JoinResponse.
+type NodeList interface {
 	GetNodes() []*internalpb.NodeInfo
 	GetNodeOfStore() []uint64
 }
@@ -87,7 +87,7 @@ type nodeList interface {
 // Update merges an answer of the placement driver into the address book. An answer without nodes changes nothing. A new
 // driver may still have a node's old addresses. So Update keeps the book's entry for a node if that entry is newer than
 // the driver's. The newer entry has the higher BootEpoch, which counts the node's starts.
-func (p *Peers) Update(answer nodeList) error {
+func (p *Peers) Update(answer NodeList) error {
 	if len(answer.GetNodes()) == 0 {
 		return nil
 	}

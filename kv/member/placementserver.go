@@ -38,7 +38,7 @@ type placementServer struct {
 	internalpb.UnimplementedPlacementServer
 	cfg    *Config
 	store  *raftstore.Calls
-	system systemRange
+	system localSystemRange
 	driver *placement.Driver
 	oracle *tso.Oracle
 	peers  *Peers
@@ -143,6 +143,9 @@ func (s *placementServer) pause(ctx context.Context, activeTerm uint64) error {
 	return ctx.Err()
 }
 
+// wakeTasks ends the pause of every task, so that the tasks check the leadership at once.
+func (s *placementServer) wakeTasks() { s.pauses.CancelIf(func(struct{}) bool { return true }) }
+
 // startingPause is how long a caller should wait before it retries a placement driver that is still starting.
 const startingPause = 10 * time.Millisecond
 
@@ -206,15 +209,14 @@ func (s *placementServer) certify(
 	return certificate, signer.Certificate(), err
 }
 
-// verifySender prevents one node from impersonating another. It refuses a heartbeat that names a node other than the
-// caller.
+// checkAndTrimSender refuses a heartbeat that names a node other than the caller, and removes the claims that it cannot
+// verify. For a relayed heartbeat, it trusts the relay to name the caller (see callerOf).
 //
-// A heartbeat also reports the node's certificate number, process (boot id and generation) and addresses. Members
-// accept only a node's newest reported certificate and process, so a forged report could lock the real node out. For a
-// heartbeat that arrives directly, verifySender therefore overwrites the certificate number and the boot id with the
-// values from the connection's handshake. A relayed heartbeat cannot be verified that way, so verifySender clears its
-// certificate number, process and addresses.
-func verifySender(ctx context.Context, req *internalpb.HeartbeatRequest) error {
+// A heartbeat reports the node's certificate number, process (boot id and generation) and addresses. Members accept
+// only a node's newest reported certificate and process, so a forged report could lock the real node out. In a
+// heartbeat that arrives directly, the certificate number and the boot id are therefore overwritten with the values
+// from the connection's handshake. In a relayed heartbeat, the certificate number, process and addresses are cleared.
+func checkAndTrimSender(ctx context.Context, req *internalpb.HeartbeatRequest) error {
 	from, ok := peering.PeerOf(ctx)
 	if !ok {
 		return nil // from this node itself, or in a simulation
@@ -236,7 +238,7 @@ func verifySender(ctx context.Context, req *internalpb.HeartbeatRequest) error {
 func (s *placementServer) Heartbeat(
 	ctx context.Context, req *internalpb.HeartbeatRequest,
 ) (*internalpb.HeartbeatResponse, error) {
-	if err := verifySender(ctx, req); err != nil {
+	if err := checkAndTrimSender(ctx, req); err != nil {
 		return nil, err
 	}
 	s.oracle.AddReading(tso.Reading{Node: proto.NodeID(req.GetStore().GetNodeId()),
@@ -295,7 +297,8 @@ func (s *placementServer) CorrectClock(
 		return nil, s.encodeError(err)
 	}
 	return &vipkvpb.CorrectClockResponse{
-		FromMs: c.FromMs, ToMs: c.ToMs, AheadMs: c.AheadMs, DriftMs: c.CatchUpMs,
+		FromMs: c.FromMs, ToMs: c.ToMs, AheadMs: c.AheadMs,
+		DriftMs: c.CatchUpMs, // the API's name for the same duration
 	}, nil
 }
 
@@ -355,7 +358,7 @@ func (s *placementServer) DrainNode(
 }
 
 // driverState stores the driver's records in the system range. It implements placement.State.
-type driverState struct{ system systemRange }
+type driverState struct{ system localSystemRange }
 
 // Load implements placement.State.
 func (d driverState) Load(ctx context.Context, term uint64, prefix string) ([]placement.KV, error) {
@@ -385,7 +388,7 @@ func (d driverState) Save(
 }
 
 // oracleState stores the upper bound of the oracle's timestamps in the system range. It implements tso.Saver.
-type oracleState struct{ system systemRange }
+type oracleState struct{ system localSystemRange }
 
 // LoadBound implements tso.Saver.
 func (o oracleState) LoadBound(ctx context.Context, term uint64) (tso.Bound, error) {

@@ -18,5 +18,5 @@ const eraseMargin = 30 * time.Second
 func (n *Node) newEraser() *tenant.Eraser {
 	return tenant.NewEraser(tenant.EraserConfig{KV: n.member.SystemKV(),
 		Data: n.member.SystemKV(), ForgetKeys: n.keyring.Forget, DrainDelay: eraseAfter,
-		Logger: n.log, IsLeader: n.member.Leads})
+		Logger: n.log, IsLeader: n.member.LeadsSystemRange})
 }

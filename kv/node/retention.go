@@ -17,7 +17,7 @@ const retentionEvery = 30 * time.Minute
 func (n *Node) enforceRetention(ctx context.Context) error {
 	r := gateway.Retention{Router: n.member.Router(), NowMs: n.member.ClusterMs}
 	for (wait.Real{}).Sleep(ctx, retentionEvery) == nil {
-		if !n.member.Leads() {
+		if !n.member.LeadsSystemRange() {
 			continue
 		}
 		tenants, err := n.registry.List(ctx)

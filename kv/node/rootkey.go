@@ -80,7 +80,7 @@ func (n *Node) newResealer() *tenant.Resealer {
 	}
 	return tenant.NewResealer(tenant.ResealerConfig{KV: n.member.SystemKV(), Service: n.keyfile,
 		Records:     n.member.SystemKV(),
-		IsLeader:    n.member.Leads,
+		IsLeader:    n.member.LeadsSystemRange,
 		SkipRewrite: func(key string) bool { return key == placement.OracleKey },
 		UseRootKey:  func(rootKey string) error { return encryption.UseRootKey(n.system, rootKey) },
 		DrainDelay:  delay, Logger: n.log})
