@@ -46,23 +46,17 @@ type links struct {
 // link is the state of this node's calls to another node.
 type link struct {
 	Target
-	state linkState
+	works bool // the last ping was answered; false until the first ping has ended
+	// missedPings counts the pings in a row without an answer. Calls are relayed after one missed ping. The node is
+	// reported to the driver, and logged, only after missedPingsToReport.
+	missedPings int
 	// reaches lists the nodes that the other node can reach, as reported in its last ping response. The ids are in
 	// ascending order.
 	reaches []uint64
-	// unreached becomes true after two pings in a row without an answer, and false at the next answer. It is reported
-	// to the driver, and each change is logged. Relaying depends on state instead, and so begins after one unanswered
-	// ping.
-	unreached bool
 }
 
-type linkState int
-
-const (
-	linkUntried linkState = iota // no ping has ended yet
-	linkWorks                    // the last ping was answered
-	linkLost                     // the last ping was not answered in time
-)
+// missedPingsToReport is 2, so that a single late ping, as on a busy machine, is not reported.
+const missedPingsToReport = 2
 
 // run pings all other nodes, in rounds, until ctx ends. Each ping has its own goroutine, and the round waits for all.
 func (l *links) run(ctx context.Context) error {
@@ -118,21 +112,18 @@ func (l *links) ping(ctx context.Context, other *link) {
 	if ctx.Err() != nil {
 		return // this node is stopping
 	}
-	state := linkWorks
-	if err != nil {
-		state = linkLost
-	}
 	l.mu.Lock()
-	wasUnreached := other.unreached
-	// A single late ping, as on a busy machine, is not logged.
-	other.unreached = state == linkLost && (wasUnreached || other.state == linkLost)
-	changed := other.unreached != wasUnreached
-	other.state, other.reaches = state, resp.GetReaches()
+	missedBefore := other.missedPings
+	other.works, other.reaches = err == nil, resp.GetReaches()
+	other.missedPings++
+	if other.works {
+		other.missedPings = 0
+	}
 	l.mu.Unlock()
 	switch {
-	case changed && wasUnreached:
+	case err == nil && missedBefore >= missedPingsToReport:
 		l.log.Info("a node answers again", "node", uint64(other.Node))
-	case changed:
+	case err != nil && missedBefore+1 == missedPingsToReport:
 		l.log.Warn("a node does not answer; calls to it are relayed if a third node can reach it",
 			"node", uint64(other.Node), "error", err)
 	}
@@ -143,19 +134,19 @@ func (l *links) reached() (ids []uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, k := range l.nodes {
-		if k.state == linkWorks {
+		if k.works {
 			ids = append(ids, uint64(k.Node))
 		}
 	}
 	return ids
 }
 
-// unreached returns the nodes that did not answer their last two pings.
+// unreached returns the nodes that have missed at least missedPingsToReport pings in a row.
 func (l *links) unreached() (ids []uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, k := range l.nodes {
-		if k.unreached {
+		if k.missedPings >= missedPingsToReport {
 			ids = append(ids, uint64(k.Node))
 		}
 	}
@@ -180,12 +171,12 @@ func (l *links) findRelay(to Target) (relay *link, target proto.NodeID) {
 	i := slices.IndexFunc(l.nodes, func(k *link) bool {
 		return k.Addr == to.Addr && (to.Node == 0 || to.Node == k.Node)
 	})
-	if i < 0 || l.nodes[i].state != linkLost {
+	if i < 0 || l.nodes[i].missedPings == 0 {
 		return nil, 0
 	}
 	target = l.nodes[i].Node
 	for _, k := range l.nodes {
-		if _, reaches := slices.BinarySearch(k.reaches, uint64(target)); reaches && k.state == linkWorks {
+		if _, reaches := slices.BinarySearch(k.reaches, uint64(target)); reaches && k.works {
 			return k, target
 		}
 	}
