@@ -104,11 +104,7 @@ func (r *reporter) beat(ctx context.Context, sequence uint64) error {
 	if err != nil {
 		return err
 	}
-	wasSlow := r.slow.isSlow
-	slow := r.checkSlowDisk()
-	if slow && !wasSlow {
-		r.shedLeaders(ctx)
-	}
+	slow := r.checkSlowDisk(ctx)
 	disk := r.store.Space()
 	req.Node, req.Store, req.Sequence = r.self, r.info.report(), sequence
 	req.UsedBytes, req.CapacityBytes = r.engine.Metrics().DiskBytes, disk.TotalBytes
@@ -148,19 +144,19 @@ func (r *reporter) beat(ctx context.Context, sequence uint64) error {
 	return r.peers.Update(resp)
 }
 
-// checkSlowDisk reports whether this store's disk was slow recently. It logs when the result changes.
-func (r *reporter) checkSlowDisk() bool {
-	before := r.slow.isSlow
-	if r.slow.recentlySlow(r.store.SlowDisk(), r.monotonicMs()) == before {
-		return before
-	}
-	if before {
+// checkSlowDisk reports whether this store's disk was slow recently. When the disk becomes slow, it sheds the leaders.
+func (r *reporter) checkSlowDisk(ctx context.Context) bool {
+	wasSlow := r.slow.isSlow
+	isSlow := r.slow.recentlySlow(r.store.SlowDisk(), r.monotonicMs())
+	switch {
+	case isSlow && !wasSlow:
+		r.log.Warn("the disk is slower than on other nodes: this node leads no ranges for now")
+		r.shedLeaders(ctx)
+	case wasSlow && !isSlow:
 		r.log.Info("the disk is no longer slower than on other nodes")
 		r.store.NotifySlowDisk(r.wake) // a notification fires only once, so request the next one
-	} else {
-		r.log.Warn("the disk is slower than on other nodes: this node leads no ranges for now")
 	}
-	return r.slow.isSlow
+	return isSlow
 }
 
 // slowDiskFor is how long a store avoids leadership after its disk was found to be slow. A disk is slow if a quorum of
