@@ -225,17 +225,17 @@ func (c *collector) truncate(
 	ctx context.Context, id proto.RangeID, plans []*mvcc.TruncatePlan,
 ) (finished bool) {
 	finished = true
-	failedTenant := proto.SystemTenant // means none: the system tenant has no streams
+	failedTenants := map[proto.TenantID]bool{}
 	for _, plan := range plans {
 		first, _ := plan.Next()
-		if first.Request.Tenant == failedTenant {
+		if failedTenants[first.Request.Tenant] {
 			continue
 		}
 		if err := c.runTruncation(ctx, plan); err != nil {
 			c.warn(ctx, "the garbage of a stream was not removed", id, err)
 			finished = false
 			if !plan.FloorMoved() { // the first command failed
-				failedTenant = first.Request.Tenant
+				failedTenants[first.Request.Tenant] = true
 			}
 		}
 	}

@@ -114,7 +114,7 @@ func (r *reporter) beat(ctx context.Context, sequence uint64) error {
 	send := func(ctx context.Context, driver internalpb.PlacementClient) (err error) {
 		clocks := r.time.reading(r.info.NodeID) // read the clocks again for each attempt
 		req.ClockMs, req.ClusterMs = clocks.WallMs, clocks.ClusterMs
-		if driver == nil { // try this node's own driver
+		if driver == nil { // the driver to try is this node's own, which needs no client
 			resp, err = r.client.self.Heartbeat(ctx, req)
 		} else {
 			resp, err = driver.Heartbeat(ctx, req)

@@ -37,8 +37,8 @@ type placementClient struct {
 	last  atomic.Value          // string: peer address of the node that answered last; empty: unknown
 }
 
-// call retries f until a driver answers or ctx ends. An error that cannot be retried is returned at once. When it tries
-// this node's own driver, call passes a nil client to f.
+// call retries f until a driver answers or ctx ends. An error that cannot be retried is returned at once. f gets the
+// client for the node to try. If the client is nil, that node is this one, and f must call c.self directly.
 func (c *placementClient) call(
 	ctx context.Context, f func(context.Context, internalpb.PlacementClient) error,
 ) error {

@@ -116,3 +116,73 @@ func (s *rangesServer) split(
 	}
 	return left, err
 }
+
+// rangeClient sends the gateway's commands to stores, on this node and others. It implements route.Ranges.
+type rangeClient struct {
+	self      proto.StoreID
+	executor  *txn.Executor
+	ranges    *rangesServer // of this node
+	links     *links
+	placement *placementClient
+}
+
+// Lookup implements route.Ranges.
+func (r *rangeClient) Lookup(
+	ctx context.Context, key []byte, limit int,
+) ([]*internalpb.RangeLocation, error) {
+	found, err := r.placement.lookup(ctx, key, limit)
+	for _, f := range found {
+		// If this node has a replica of the range, that replica may know a newer leader than the placement
+		// driver does.
+		if leader, term := r.ranges.store.Leader(proto.RangeID(f.Desc.RangeId)); term > f.Term {
+			f.LeaderStore, f.Term = uint64(leader), term
+		}
+	}
+	return found, err
+}
+
+// Execute implements route.Ranges.
+func (r *rangeClient) Execute(
+	ctx context.Context, store proto.StoreID, cmd *mvcc.Command,
+) (*mvcc.Response, error) {
+	if store == r.self {
+		resp, err := r.executor.Execute(ctx, cmd)
+		if fault.Built && err == nil {
+			hitAnswerPoint(cmd)
+		}
+		return resp, err
+	}
+	conn, err := r.links.connectStore(store)
+	if err != nil {
+		return nil, status.Error(codes.Unavailable, err.Error())
+	}
+	req, err := encodeCommand(cmd)
+	if err != nil {
+		return nil, err
+	}
+	resp, err := internalpb.NewRangesClient(conn).Execute(ctx, req)
+	if err != nil {
+		return nil, rpcerr.Decode(err)
+	}
+	return decodeResponse(resp)
+}
+
+// Step implements gateway.RangeSteps.
+func (r *rangeClient) Step(
+	ctx context.Context, store proto.StoreID, req *internalpb.AdminRangeRequest,
+) (*internalpb.AdminRangeResponse, error) {
+	if store == r.self {
+		return r.ranges.step(ctx, req)
+	}
+	conn, err := r.links.connectStore(store)
+	if err != nil {
+		return nil, status.Error(codes.Unavailable, err.Error())
+	}
+	resp, err := internalpb.NewRangesClient(conn).AdminRange(ctx, req)
+	return resp, rpcerr.Decode(err)
+}
+
+// Endpoint implements route.Ranges.
+func (r *rangeClient) Endpoint(store proto.StoreID) string {
+	return r.links.peers.nodeOf(store).GetClientAddress()
+}
