@@ -50,7 +50,9 @@ func classify(err error) verdict {
 	case codes.ResourceExhausted:
 		// A message exceeded gRPC's size limit. If it was the response, the write was executed.
 		return verdict{maybeDone: true}
-	case codes.InvalidArgument, codes.NotFound, codes.Unimplemented:
+	case codes.InvalidArgument:
+		// Other codes prove nothing about an earlier attempt. For example, that attempt may have removed the object
+		// that is now NotFound, or may have reached a newer node than the one that answers Unimplemented.
 		return verdict{noEffect: true}
 	}
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
