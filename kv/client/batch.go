@@ -47,6 +47,9 @@ func (c *Client) BatchAppend(
 		// Only Client.do knows whether anything was sent. If it reports no ambiguity, no append is ambiguous.
 		item.maybeDone = item.maybeDone && isAmbiguous(err)
 		item.fail(cmp.Or(item.Err, err))
+		if ended := ctx.Err(); ended != nil && !errors.Is(item.Err, ended) {
+			item.Err = fmt.Errorf("%w: %w", ended, item.Err)
+		}
 	}
 	failed, example := 0, 0
 	for i := range outcomes {
@@ -98,6 +101,9 @@ func (b *batch) attempt(ctx context.Context, conn connection, opts ...grpc.CallO
 		unknown := classify(rpcerr.Decode(err)).maybeDone
 		for _, item := range b.pending {
 			item.maybeDone = item.maybeDone || unknown
+			if !isAmbiguous(item.Err) {
+				item.Err = nil // the error of the whole RPC replaces the append's older error
+			}
 		}
 		return err
 	}

@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -85,5 +86,29 @@ func TestBatchAppendRenewsItsID(t *testing.T) {
 			t.Errorf("%s, %v", got, err)
 		}
 		cluster.SetAhead(time.Hour)
+	}
+}
+
+func TestBatchAppendKeepsTheErrorThatEndedIt(t *testing.T) {
+	for _, cancelled := range []bool{false, true} {
+		cluster := clienttest.Start(t, 1)
+		cl := open(t, cluster, client.Options{})
+		ctx, cancel := context.WithCancel(t.Context())
+		cluster.AfterAppend(func(string) error { return rpcerr.Throttled("busy", time.Millisecond) })
+		cluster.Before(func(ctx context.Context, c clienttest.Call) error {
+			switch {
+			case len(cluster.Calls("BatchAppend")) < 2:
+				return nil
+			case cancelled:
+				cancel()
+				return hang(ctx, c)
+			}
+			return status.Error(codes.Unauthenticated, "revoked")
+		})
+		_, err := cl.BatchAppend(ctx, toEach("ab"), client.BatchAppendOptions{})
+		cancel()
+		if cancelled && !errors.Is(err, context.Canceled) || !cancelled && status.Code(err) != codes.Unauthenticated {
+			t.Errorf("cancelled %v: %v", cancelled, err)
+		}
 	}
 }
