@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"time"
@@ -393,6 +394,8 @@ func ttlMillis(ttl time.Duration) (int64, error) {
 	return ttl.Milliseconds(), nil
 }
 
-// ceilMs rounds a duration up to milliseconds, so that a short duration does not become 0. In requests, 0 has a special
-// meaning, such as "the default".
-func ceilMs(d time.Duration) int64 { return int64((d + time.Millisecond - 1) / time.Millisecond) }
+// ceilMs rounds a duration to milliseconds, away from zero, so that a short duration does not become 0. In requests, 0
+// has a special meaning, such as "the default".
+func ceilMs(d time.Duration) int64 {
+	return d.Milliseconds() + int64(cmp.Compare(d%time.Millisecond, 0))
+}
