@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	gproto "google.golang.org/protobuf/proto"
 
@@ -24,7 +25,8 @@ type Peers struct {
 	// onRemoved is called with mu held when a node's membership has ended.
 	onRemoved func(proto.NodeID)
 
-	saveMu sync.Mutex // serialises writes of the book; taken before mu
+	saveMu     sync.Mutex  // serialises writes of the book; taken before mu
+	saveFailed atomic.Bool // the last write failed, so the next Update writes even an unchanged book
 
 	mu    sync.Mutex
 	book  *internalpb.AddressBook         // never changed in place; the maps below index it
@@ -113,7 +115,7 @@ func (p *Peers) Update(answer NodeList) error {
 		p.setLocked(book)
 	}
 	p.mu.Unlock()
-	if same {
+	if same && !p.saveFailed.Load() {
 		return nil
 	}
 	return p.save()
@@ -126,7 +128,9 @@ func (p *Peers) save() error {
 	p.mu.Lock()
 	book := p.book
 	p.mu.Unlock()
-	return WriteBook(p.engine, book)
+	err := WriteBook(p.engine, book)
+	p.saveFailed.Store(err != nil)
+	return err
 }
 
 // WriteBook writes the address book without a sync. If a crash loses the write, the node learns the addresses from the
