@@ -197,13 +197,13 @@ func (p *pool) evictLocked() {
 }
 
 // pick chooses the endpoint for the next attempt. The candidates are the addresses in preferred, followed by the seeds.
-// tried counts the call's failed attempts by endpoint. pick prefers, in this order:
-//  1. the endpoint with the lowest count in tried,
+// failures counts the call's failed attempts by endpoint. pick prefers, in this order:
+//  1. the endpoint with the lowest count in failures,
 //  2. an endpoint that has not failed recently,
 //  3. the earlier candidate.
 //
 // hasOthers reports whether there was more than one candidate.
-func (p *pool) pick(preferred []string, tried map[string]int) (
+func (p *pool) pick(preferred []string, failures map[string]int) (
 	addr string, conn connection, hasOthers bool, err error,
 ) {
 	p.mu.Lock()
@@ -221,7 +221,7 @@ func (p *pool) pick(preferred []string, tried map[string]int) (
 			return
 		}
 		hasOthers = addr != ""
-		if addr == "" || cmp.Or(tried[a]-tried[addr], avoided(a)-avoided(addr)) < 0 {
+		if addr == "" || cmp.Or(failures[a]-failures[addr], avoided(a)-avoided(addr)) < 0 {
 			addr = a
 		}
 	}

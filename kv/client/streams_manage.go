@@ -94,7 +94,8 @@ func (c *Client) Streams(ctx context.Context, prefix string) iter.Seq2[NamedHead
 		for {
 			var res *vipkvpb.ListResponse
 			// Route the call to the range in which this page starts.
-			err := c.do(ctx, call{name: "list streams", key: streamRoutingKey(max(prefix, string(req.After))),
+			err := c.do(ctx, call{name: "list streams",
+				key: streamRoutingKey(max(prefix, string(req.After))),
 				invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
 					res, err = vipkvpb.NewStreamsClient(conn).List(ctx, req, opts...)
 					return err

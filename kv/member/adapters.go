@@ -105,7 +105,9 @@ func (s localSystemRange) commit(ctx context.Context, mutations []*vipkvpb.Mutat
 }
 
 // scan returns all items whose keys begin with prefix. It reads all pages at the same timestamp.
-func (s localSystemRange) scan(ctx context.Context, prefix string) (items []*vipkvpb.Item, err error) {
+func (s localSystemRange) scan(
+	ctx context.Context, prefix string,
+) (items []*vipkvpb.Item, err error) {
 	start, end := []byte(prefix), []byte(prefix)
 	end[len(end)-1]++ // cannot overflow, because prefixes are ASCII
 	page := &vipkvpb.ScanResponse{}

@@ -43,7 +43,7 @@ type Config struct {
 	NowMs, MonotonicMs func() int64
 	// AttemptTimeout bounds one attempt of the router. 0: the router's default.
 	AttemptTimeout time.Duration
-	// Jitter randomises the pauses of the router and the transaction coordinator between retries.
+	// Jitter, if set, replaces the random numbers for the pauses of the router and the transaction coordinator.
 	Jitter func(d time.Duration) time.Duration
 	// Draw fills b with random bytes from a cryptographic source.
 	Draw func(b []byte)
