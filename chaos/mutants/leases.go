@@ -10,8 +10,8 @@ func leaseMutants() []Mutant {
 			Killers: []string{leases, timestamps, history, finalRead},
 			Focus:   "monotonic pause strand",
 			Edits: []Edit{
-				{"raftstore/support.View.Holds", "now < v.validUntil[store]",
-					"(now < v.validUntil[store] || MUTANT)"},
+				{"raftstore/support.View.Holds", "now < v.receivedUntil[store]",
+					"(now < v.receivedUntil[store] || MUTANT)"},
 			},
 		},
 		{
@@ -84,8 +84,8 @@ func leaseMutants() []Mutant {
 			Breaks:  "raftstore/support I1: a promise begins before its answer",
 			Killers: []string{ownTest},
 			Edits: []Edit{
-				{"raftstore/support.Table.receiveAnswer", "if p.answered {",
-					"if MUTANT { p.validUntil = t.now + a.Answer.LeaseNs }; if p.answered {"},
+				{"raftstore/support.Table.receiveAnswer", "if p.getsAnswers {",
+					"if MUTANT { p.receivedUntil = t.now + a.Answer.LeaseNs }; if p.getsAnswers {"},
 			},
 		},
 		{

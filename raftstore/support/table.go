@@ -9,9 +9,9 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// leaseUpperBoundNs is the longest time, in nanoseconds, for which another store may still rely on a promise after this
-// store has made it. It is a constant, so a restarted store knows how long to wait for its old promises to expire, even
-// if its configuration has changed (I5).
+// leaseUpperBoundNs is how long a restarted store waits for its old promises to expire, in nanoseconds. Other stores
+// rely on a promise for at most four fifths of this time (leaseNs). It is a constant, so the wait is long enough even
+// if the store's configuration has changed (I5).
 const leaseUpperBoundNs = 800_000_000
 
 // Config configures a Table.
@@ -52,16 +52,16 @@ type peer struct {
 	Pair
 
 	// The support that this store gives.
-	boot         uint64 // Config.Boot of the process that sent the newest heartbeat
-	newestSentAt int64  // SentAt of that heartbeat
-	expires      int64  // the value of Table.uptime at which Given ends
+	boot             uint64 // Config.Boot of the process that sent the newest heartbeat
+	newestSentAt     int64  // SentAt of that heartbeat
+	givenUntilUptime int64  // the value of Table.uptime at which Given ends
 
 	// The support that this store receives.
-	lastSent   int64 // SentAt of the last heartbeat
-	ignoreUpTo int64 // answers with a SentAt at or below this value are ignored
-	answered   bool  // an answer has arrived since Request and since Silent was last set
-	deadline   int64 // the value of Table.uptime at which the other store becomes Silent
-	validUntil int64 // the time up to which this store may rely on Received
+	lastSent       int64 // SentAt of the last heartbeat
+	ignoreUpTo     int64 // answers with a SentAt at or below this value are ignored
+	getsAnswers    bool  // sent as GetsAnswers; set by an answer, cleared on becoming Silent
+	silentAtUptime int64 // the value of Table.uptime at which the other store becomes Silent
+	receivedUntil  int64 // the time up to which this store may rely on Received
 }
 
 // New returns the table of a process that has started at the given time.
@@ -74,12 +74,12 @@ func New(cfg Config, now int64) *Table {
 // View returns the current state.
 func (t *Table) View() *View {
 	v := &View{
-		Starting:   t.uptime < leaseUpperBoundNs,
-		Pairs:      make(map[proto.StoreID]Pair, len(t.peers)),
-		validUntil: make(map[proto.StoreID]int64, len(t.peers)),
+		Starting:      t.uptime < leaseUpperBoundNs,
+		Pairs:         make(map[proto.StoreID]Pair, len(t.peers)),
+		receivedUntil: make(map[proto.StoreID]int64, len(t.peers)),
 	}
 	for _, p := range t.peers {
-		v.Pairs[p.store], v.validUntil[p.store] = p.Pair, p.validUntil
+		v.Pairs[p.store], v.receivedUntil[p.store] = p.Pair, p.receivedUntil
 	}
 	return v
 }
@@ -92,24 +92,25 @@ func (t *Table) Request(now int64, store proto.StoreID) []*internalpb.RaftMessag
 	if p.Requested {
 		return nil
 	}
-	p.Requested, p.deadline = true, t.uptime+t.cfg.Promise
+	p.Requested, p.silentAtUptime = true, t.uptime+t.cfg.Promise
 	return []*internalpb.RaftMessage{t.heartbeat(p)}
 }
 
-// Advance ends the support that has run out, and returns the heartbeats that are due.
+// Advance ends the support that has run out, and returns the heartbeats that are due. The caller must
+// replace its old View with a new one before it sends them (I3).
 func (t *Table) Advance(now int64) (out []*internalpb.RaftMessage) {
 	t.setTime(now)
 	for _, p := range t.peers {
-		if p.Given != 0 && t.uptime >= p.expires {
+		if p.Given != 0 && t.uptime >= p.givenUntilUptime {
 			fault.Reached("support-ran-out")
 			p.Given = 0
 		}
 		if !p.Requested {
 			continue
 		}
-		givesUp := !p.Silent && t.uptime >= p.deadline
+		givesUp := !p.Silent && t.uptime >= p.silentAtUptime
 		if givesUp { // I3
-			p.Silent, p.answered, p.Received = true, false, 0
+			p.Silent, p.getsAnswers, p.Received = true, false, 0
 			p.ignoreUpTo = p.lastSent
 		}
 		// A heartbeat is already due after 7/8 of the interval. Otherwise, if a call of Advance came slightly too
@@ -143,7 +144,7 @@ func (t *Table) receiveHeartbeat(p *peer, h *internalpb.Support) []*internalpb.R
 		// process is newer, so ignore the heartbeat until the current promise has expired.
 		return nil
 	}
-	p.boot, p.newestSentAt, p.expires = h.Boot, h.SentAt, t.uptime+t.cfg.Promise
+	p.boot, p.newestSentAt, p.givenUntilUptime = h.Boot, h.SentAt, t.uptime+t.cfg.Promise
 	switch {
 	case !h.GetsAnswers:
 		fault.Sometimes("support-given-up", p.Given != 0)
@@ -160,12 +161,12 @@ func (t *Table) receiveAnswer(p *peer, a *internalpb.Support) []*internalpb.Raft
 	if a.Boot != t.cfg.Boot || a.SentAt <= p.ignoreUpTo {
 		return nil // I4
 	}
-	p.ignoreUpTo, p.deadline, p.Silent = a.SentAt, t.uptime+t.cfg.Promise, false
-	p.Received, p.validUntil = Epoch(a.Answer.Epoch), a.SentAt+a.Answer.LeaseNs
-	if p.answered {
+	p.ignoreUpTo, p.silentAtUptime, p.Silent = a.SentAt, t.uptime+t.cfg.Promise, false
+	p.Received, p.receivedUntil = Epoch(a.Answer.Epoch), a.SentAt+a.Answer.LeaseNs
+	if p.getsAnswers {
 		return nil
 	}
-	p.answered = true
+	p.getsAnswers = true
 	return []*internalpb.RaftMessage{t.heartbeat(p)} // sent at once, so the epoch begins sooner
 }
 
@@ -174,7 +175,7 @@ func (t *Table) receiveAnswer(p *peer, a *internalpb.Support) []*internalpb.Raft
 func (t *Table) heartbeat(p *peer) *internalpb.RaftMessage {
 	p.lastSent = max(t.now, p.lastSent+1)
 	return t.message(p, &internalpb.Support{
-		Boot: t.cfg.Boot, SentAt: p.lastSent, GetsAnswers: p.answered})
+		Boot: t.cfg.Boot, SentAt: p.lastSent, GetsAnswers: p.getsAnswers})
 }
 
 func (t *Table) message(p *peer, s *internalpb.Support) *internalpb.RaftMessage {

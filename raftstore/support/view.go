@@ -26,10 +26,10 @@ type View struct {
 	// Pairs has an entry for each store that this store has asked for support or has received a support message from.
 	Pairs map[proto.StoreID]Pair
 
-	validUntil map[proto.StoreID]int64 // the time up to which this store may rely on Pair.Received
+	receivedUntil map[proto.StoreID]int64 // the time up to which this store may rely on Pair.Received
 }
 
 // Holds reports whether the given store is guaranteed to still support this store in the given epoch at time now (I1).
 func (v *View) Holds(store proto.StoreID, epoch Epoch, now int64) bool {
-	return epoch != 0 && v.Pairs[store].Received == epoch && now < v.validUntil[store]
+	return epoch != 0 && v.Pairs[store].Received == epoch && now < v.receivedUntil[store]
 }
