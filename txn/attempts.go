@@ -64,7 +64,7 @@ func (l *lane) leave(w *write) (dropped bool) {
 	return true
 }
 
-// answer delivers the outcomes of writes to their callers. err is non-nil if their group failed, or if Latches.Enter
+// answer delivers the outcomes of writes to their callers. err is non-nil if their group failed, or if latches.Enter
 // refused the write. The results of a failed group may be based on stale state, so err replaces each result that
 // reveals stored state (I4, revealsState). The other results are errors that only make a node run the command again.
 //

@@ -29,7 +29,7 @@
 //
 //  1. command.execute checks that this store leads the range (Engine.Begin) and that the command carries the range's
 //     current epoch. It fetches the tenant's sealer, which encrypts values.
-//  2. Latches.Enter queues the write for its latches, which are granted in order of arrival. A write that holds all its
+//  2. latches.Enter queues the write for its latches, which are granted in order of arrival. A write that holds all its
 //     latches is ready. If a caller times out and resends the request, the retry waits for the outcome of the write
 //     that is already in flight (attempts.go).
 //  3. lane.nextGroup forms a group from the ready writes, and adds any writes that are blocked only by members of that
@@ -53,7 +53,7 @@
 // transactions start in waves, so that they form larger groups (wave.go).
 //
 // A read of the newest state (Get, Head, Read; command.readLatest) calls Begin, and waits for the writers that hold
-// latches in its spans (Latches.Wait). Then it calls Confirm, takes a view, calls Begin again, and is evaluated. For a
+// latches in its spans (latches.Wait). Then it calls Confirm, takes a view, calls Begin again, and is evaluated. For a
 // Get of a key that was read before, a cached version (newest.go) is used instead of a view. If the value has an
 // expiry, the read needs the current time, so it takes a timestamp and starts again.
 //
@@ -113,7 +113,7 @@
 //
 // Each group runs on its own goroutine, which exits once the group's outcome is known. A tenant has one more goroutine
 // while it has waves. Executor.Drain waits for all of them. No mutex is held while waiting. Executor.mu guards the map
-// of lanes, and Latches.mu guards one lane's latches and ready writes. The other mutexes are described where they are
+// of lanes, and latches.mu guards one lane's latches and ready writes. The other mutexes are described where they are
 // declared.
 //
 // To test: go test ./txn/... checks the latches against a model (latch_test.go), tests grouping (group_test.go), and

@@ -20,8 +20,8 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// Evaluation is the state of a range under which a command is evaluated. Descriptor must not be changed.
-type Evaluation struct {
+// LeaderState is the state of a range under which a command is evaluated. Descriptor must not be changed.
+type LeaderState struct {
 	Descriptor *internalpb.Descriptor
 	Term       uint64
 	// FullDisks lists the range's stores whose disks are full. If there are any, the range refuses new data.
@@ -39,7 +39,7 @@ type Evaluation struct {
 type Engine interface {
 	// Begin returns the range's state if this store leads the range and has applied an entry of its term. Otherwise it
 	// fails with *rpcerr.NotLeaderError or another error of rpcerr's table.
-	Begin(ctx context.Context, id proto.RangeID) (Evaluation, error)
+	Begin(ctx context.Context, id proto.RangeID) (LeaderState, error)
 	// NewView returns a view of the applied state.
 	NewView() storage.View
 	// StateIn returns the range's state in a view. RangeState.Past (the safe point and the progress of garbage
@@ -139,7 +139,7 @@ type Executor struct {
 	windows        windows
 	waves          waves
 	newest         *newestCache
-	locks          lockQueues
+	intentQueues   intentQueues
 	advisory       advisory
 	heartbeats     heartbeats
 	// evalSlots is a semaphore that enforces cfg.EvaluationsMax, so that one tenant cannot occupy all processors.
@@ -165,7 +165,7 @@ func NewExecutor(cfg Config) *Executor {
 	e.evalSlots = wait.NewTurns[slotPoolID](cfg.EvaluationsMax, cfg.Wait)
 	e.mu.lanes = make(map[laneID]*lane)
 	e.waves.byTenant = make(map[proto.TenantID]*tenantWaves)
-	e.locks.byKey = make(map[string]queue)
+	e.intentQueues.byKey = make(map[string]queue)
 	e.heartbeats.deadlines = make(map[uint64]int64)
 	e.advisory.wait, e.advisory.waitersMax = cfg.Wait, cfg.LatchWaitersMax
 	e.advisory.byKey = make(map[advisoryKey]*advisoryLock)
@@ -196,7 +196,7 @@ func (e *Executor) Execute(ctx context.Context, cmd *mvcc.Command) (*mvcc.Respon
 		resp, err = c.waitAndRetry(ctx, locked)
 	}
 	if c.Settles && err == nil {
-		e.locks.wakeNext(cmd, exceptPrewrites) // wakePrewrites has already woken the prewrites
+		e.intentQueues.wakeNext(cmd, exceptPrewrites) // wakePrewrites has already woken the prewrites
 	}
 	return resp, err
 }
@@ -204,8 +204,8 @@ func (e *Executor) Execute(ctx context.Context, cmd *mvcc.Command) (*mvcc.Respon
 // execute makes one attempt at the command. If the attempt meets an intent, it has no effect and fails with a
 // *mvcc.LockedError.
 func (c *command) execute(ctx context.Context) (*mvcc.Response, error) {
-	if c.Newest != nil {
-		c.cacheCounters = c.e.newest.counters(c.Newest) // must precede c.begin; see newestCache
+	if c.NewestKey != nil {
+		c.cacheCounters = c.e.newest.counters(c.NewestKey) // must precede c.begin; see newestCache
 	}
 	err := c.begin(ctx, c.Term)
 	if err == nil {
@@ -227,7 +227,7 @@ func (c *command) execute(ctx context.Context) (*mvcc.Response, error) {
 		return c.write(ctx)
 	case mvcc.KindSnapshot:
 		return c.readAt(ctx)
-	case mvcc.KindLock:
+	case mvcc.KindInMemory:
 		return c.executeInMemory(ctx)
 	}
 	return c.readLatest(ctx)
@@ -285,7 +285,7 @@ type command struct {
 	*mvcc.Command
 	e      *Executor
 	sealer mvcc.Sealer
-	state  Evaluation // the range's state from the last call of command.begin
+	state  LeaderState // the range's state from the last call of command.begin
 	// cacheCounters and cachedVersion are set only for a Get of the newest version. cacheCounters is taken when the Get
 	// starts. cachedVersion comes from newestCache; its At is 0 after a cache miss.
 	cacheCounters counterSnapshot
@@ -382,7 +382,7 @@ func (c *command) evaluate(r storage.Reader, now proto.Timestamp) (*mvcc.Result,
 		HistoryMillis: int64(c.e.cfg.History / time.Millisecond),
 	}
 	if c.Kind == mvcc.KindWrite {
-		env.Queues = &c.e.locks
+		env.Queues = &c.e.intentQueues
 		env.Window = c.e.windows.take(string(c.Window))
 		if len(c.Streams) > 0 {
 			env.Streams = c.e.windows.takeAll(c.Streams)

@@ -10,15 +10,21 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
+// The tests in package txn_test use these names.
+type (
+	Latches = latches
+	Guard   = guard
+)
+
 // LatchedKeys returns the number of entries in the latches.
-func LatchedKeys(l *Latches) int {
+func LatchedKeys(l *latches) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.mu.points.Len() + len(l.mu.multiKey) + l.mu.waiters + l.mu.waitingSpans
 }
 
 // CountComparisons counts the comparisons of latched keys from now on. l must be empty.
-func CountComparisons(l *Latches) *int {
+func CountComparisons(l *latches) *int {
 	n := 0
 	l.mu.points = btree.NewG(16, func(a, b *point) bool {
 		n++
@@ -28,7 +34,7 @@ func CountComparisons(l *Latches) *int {
 }
 
 // WaitingFor returns the number of entries that a guard keeps for the guards that wait for it.
-func WaitingFor(g *Guard) int { return len(g.dependents) }
+func WaitingFor(g *guard) int { return len(g.dependents) }
 
 // LanesInUse returns the number of lanes with commands in flight.
 func LanesInUse(e *Executor) (n int) {
@@ -43,12 +49,12 @@ func LanesInUse(e *Executor) (n int) {
 }
 
 // NewLatches returns latches without an executor.
-func NewLatches(waitersMax int) *Latches { return newLatches(waitersMax, wait.Real{}) }
+func NewLatches(waitersMax int) *latches { return newLatches(waitersMax, wait.Real{}) }
 
 // Acquire enters a guard and waits for its turn. It fails with the context's error or that of Enter.
-func (l *Latches) Acquire(ctx context.Context, spans []mvcc.Span) (*Guard, error) {
+func (l *latches) Acquire(ctx context.Context, spans []mvcc.Span) (*guard, error) {
 	turn := make(chan struct{})
-	g := &Guard{spans: spans, onGranted: func() { close(turn) }}
+	g := &guard{spans: spans, onGranted: func() { close(turn) }}
 	if err := l.Enter(g); err != nil {
 		return nil, err
 	}
@@ -64,8 +70,8 @@ func (l *Latches) Acquire(ctx context.Context, spans []mvcc.Span) (*Guard, error
 }
 
 // Release releases a guard that Acquire has returned.
-func (l *Latches) Release(g *Guard) {
+func (l *latches) Release(g *guard) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.releaseLocked([]*Guard{g})
+	l.releaseLocked([]*guard{g})
 }

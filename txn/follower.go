@@ -192,7 +192,7 @@ func (c *command) whenApplied(ctx context.Context, cl closedTS, f func(storage.V
 			if err != nil {
 				return err
 			}
-			c.state = Evaluation{Descriptor: state.Desc,
+			c.state = LeaderState{Descriptor: state.Desc,
 				SafePoint: proto.Timestamp(state.Past.GetSafePoint())}
 			if err := c.checkEpoch(); err != nil {
 				return err

@@ -26,12 +26,12 @@ type write struct {
 	term     uint64 // the range's term when the write began (I8)
 	bytes    int    // estimated size (mvcc.Command.Price)
 	id       string // id of the client's request; empty: retries cannot join this write
-	guard    *Guard
+	guard    *guard
 	state    atomic.Int32  // writeWaiting, then writeTaken (group.evaluate) or writeDropped
 	ownEntry bool          // the write needs a log entry of its own
 	done     chan struct{} // closed when the outcome is known
 	// awaitsWave is true while the write waits for a wave (wave.go). Such a write does not start a group, but may join
-	// a group that another write starts. Guarded by Latches.mu.
+	// a group that another write starts. Guarded by latches.mu.
 	awaitsWave bool
 
 	callers  int  // number of callers that wait for the outcome; guarded by lane.attempts
@@ -57,16 +57,16 @@ type laneID struct {
 
 // lane holds the writes of one tenant to one range while they wait for their latches and then for a group.
 type lane struct {
-	*Latches
+	*latches
 	id    laneID
 	users int // commands that use the lane; guarded by Executor.mu
 
-	// Guarded by Latches.mu.
+	// Guarded by latches.mu.
 	ready  []*write // writes with all their latches, in the order in which they got them
 	groups int      // groups in flight, not counting those with group.ownEntry
 	bytes  int      // total write.bytes of these groups
 
-	joinedWave bool // the lane is listed for its tenant's next wave; guarded by Latches.mu
+	joinedWave bool // the lane is listed for its tenant's next wave; guarded by latches.mu
 
 	// evaluating is true from the call of nextGroup until the group is evaluated. Meanwhile ready writes gather for the
 	// next group. A group with ownEntry does not set it.
@@ -76,7 +76,7 @@ type lane struct {
 }
 
 func newLane(id laneID, waitersMax int, w wait.Scheduler) *lane {
-	l := &lane{id: id, Latches: newLatches(waitersMax, w)}
+	l := &lane{id: id, latches: newLatches(waitersMax, w)}
 	l.attempts.byID = make(map[string]*write)
 	return l
 }
@@ -84,7 +84,7 @@ func newLane(id laneID, waitersMax int, w wait.Scheduler) *lane {
 // group is a list of writes that become one log entry, in the order in which they take effect.
 type group struct {
 	writes   []*write
-	guards   []*Guard // guards of the writes, and of dropped writes that joined them (Latches.Abandon)
+	guards   []*guard // guards of the writes, and of dropped writes that joined them (latches.Abandon)
 	ownEntry bool     // a single write with write.ownEntry set; not counted in lane.groups
 	overlaps bool     // some writes depend on earlier writes of the group
 	users    int      // initial len(writes); subtracted from lane.users at the end
@@ -112,7 +112,7 @@ func (l *lane) nextGroup() (g *group, joinWave bool) {
 	}
 	if w := l.ready[0]; w.ownEntry {
 		l.ready = slices.Delete(l.ready, 0, 1)
-		g = &group{writes: []*write{w}, guards: []*Guard{w.guard}, users: 1, ownEntry: true}
+		g = &group{writes: []*write{w}, guards: []*guard{w.guard}, users: 1, ownEntry: true}
 		return g, false
 	}
 	g = &group{}
@@ -146,8 +146,8 @@ func (l *lane) nextGroup() (g *group, joinWave bool) {
 
 // checkLatches asserts that no write outside the group holds a latch on any of the group's one-key spans (I1).
 func (g *group) checkLatches() {
-	for _, guard := range g.guards {
-		for _, p := range guard.points {
+	for _, member := range g.guards {
+		for _, p := range member.points {
 			if p != nil && p.holder != nil && !slices.Contains(g.guards, p.holder) {
 				invariant.Broken("a group has a key that another write has latched")
 			}

@@ -15,19 +15,19 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// Latches orders the commands of one tenant on one range: commands that touch the same keys run one after the other. A
+// latches orders the commands of one tenant on one range: commands that touch the same keys run one after the other. A
 // command takes all its spans at once and waits only for commands that came before it. So there is no deadlock, and the
 // order is first come, first served. Read latches are shared, and write latches are exclusive. Writes of one group hold
 // their latches together (joinLocked).
-type Latches struct {
+type latches struct {
 	waitersMax int
 	wait       wait.Scheduler
 
 	mu struct { // never held while waiting
 		sync.Mutex
 		points       *btree.BTreeG[*point] // latches on single keys, sorted by key
-		multiKey     []*Guard              // guards with multi-key spans, in order of arrival
-		holders      []*Guard              // guards that hold write latches, in any order
+		multiKey     []*guard              // guards with multi-key spans, in order of arrival
+		holders      []*guard              // guards that hold write latches, in any order
 		waiters      int                   // number of waiting guards and callers of Wait
 		waitingSpans int                   // total number of spans of all waiting guards
 	}
@@ -36,15 +36,15 @@ type Latches struct {
 // point is one key with a latch on it.
 type point struct {
 	key     []byte
-	writer  *Guard              // the newest guard that writes the key, waiting or not
-	holder  *Guard              // the newest guard that holds the write latch
-	readers map[*Guard]struct{} // guards that read the key and came after writer, waiting or not
+	writer  *guard              // the newest guard that writes the key, waiting or not
+	holder  *guard              // the newest guard that holds the write latch
+	readers map[*guard]struct{} // guards that read the key and came after writer, waiting or not
 }
 
-// Guard is a command's place in the order of the latches. A guard waits until all conflicting guards that came before
+// guard is a command's place in the order of the latches. A guard waits until all conflicting guards that came before
 // it are released. Then its turn has come, that is, it is granted its latches, and holds them until it is released.
-// Latches.mu protects the fields. Guard.write no longer changes once the guard holds its latches.
-type Guard struct {
+// latches.mu protects the fields. guard.write no longer changes once the guard holds its latches.
+type guard struct {
 	spans      []mvcc.Span // in the order of mvcc.Command.Spans; never changed in place
 	writeSpans int         // number of written spans; they come first in spans
 	points     []*point    // points[i] is the latch of spans[i]; nil for a multi-key span
@@ -55,17 +55,17 @@ type Guard struct {
 	write           *write        // nil if the write cannot join a group, and after Abandon
 	blockers        int           // number of guards that this guard waits for
 	blockersInGroup int           // blockers that are in the group; used only by joinLocked
-	dependents      []*Guard      // guards that wait for this one, each once
+	dependents      []*guard      // guards that wait for this one, each once
 	held            bool          // the guard holds its latches
 	abandoned       bool          // Abandon was called while the guard waited
-	holderIndex     int           // index in Latches.mu.holders
+	holderIndex     int           // index in latches.mu.holders
 	released        chan struct{} // closed on release; nil until a caller of Wait needs it
 }
 
 // newLatches returns latches on which at most waitersMax commands may wait. Further commands are refused with
 // *rpcerr.ThrottledError.
-func newLatches(waitersMax int, w wait.Scheduler) *Latches {
-	l := &Latches{waitersMax: waitersMax, wait: w}
+func newLatches(waitersMax int, w wait.Scheduler) *latches {
+	l := &latches{waitersMax: waitersMax, wait: w}
 	l.mu.points = btree.NewG(16, func(a, b *point) bool { return bytes.Compare(a.key, b.key) < 0 })
 	return l
 }
@@ -80,7 +80,7 @@ const throttledRetry = 20 * time.Millisecond
 // Enter queues the guard behind all guards that conflict with its spans. If there are none, its turn comes at once. The
 // caller must release the guard after its turn, or call Abandon while the guard still waits. Enter fails with
 // *rpcerr.ThrottledError if the guard would have to wait and too many commands wait already.
-func (l *Latches) Enter(g *Guard) error {
+func (l *latches) Enter(g *guard) error {
 	for g.writeSpans < len(g.spans) && g.spans[g.writeSpans].Write {
 		g.writeSpans++
 	}
@@ -105,7 +105,7 @@ func (l *Latches) Enter(g *Guard) error {
 }
 
 // endWaitLocked updates the counts when a guard stops waiting.
-func (l *Latches) endWaitLocked(g *Guard) {
+func (l *latches) endWaitLocked(g *guard) {
 	l.mu.waiters--
 	l.mu.waitingSpans -= len(g.spans)
 }
@@ -116,7 +116,7 @@ func (l *Latches) endWaitLocked(g *Guard) {
 // Abandon drops the read latches and sets g.write to nil. The guard stays queued for its write latches, and
 // is released when its turn comes. This is because a guard waits only for the previous writer of a key: if A, B and C
 // write the same key, removing B would let C run concurrently with A.
-func (l *Latches) Abandon(g *Guard) bool {
+func (l *latches) Abandon(g *guard) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if g.held {
@@ -134,8 +134,8 @@ func (l *Latches) Abandon(g *Guard) bool {
 // the result, each guard comes after the guards that it waited for. The added guards hold their latches too, so the
 // whole group must be released together. add is called with the write of each such guard, and returns false if the
 // group has no room for it.
-func (l *Latches) joinLocked(group []*Guard, add func(*write) bool) []*Guard {
-	var touched []*Guard
+func (l *latches) joinLocked(group []*guard, add func(*write) bool) []*guard {
+	var touched []*guard
 	firstAdded := len(group)
 	for i := 0; i < len(group); i++ {
 		for _, dep := range group[i].dependents {
@@ -154,7 +154,7 @@ func (l *Latches) joinLocked(group []*Guard, add func(*write) bool) []*Guard {
 		dep.blockersInGroup = 0
 	}
 	for _, g := range group {
-		g.dependents = slices.DeleteFunc(g.dependents, func(dep *Guard) bool { return dep.held })
+		g.dependents = slices.DeleteFunc(g.dependents, func(dep *guard) bool { return dep.held })
 	}
 	for _, g := range group[firstAdded:] {
 		g.blockers = 0
@@ -166,7 +166,7 @@ func (l *Latches) joinLocked(group []*Guard, add func(*write) bool) []*Guard {
 
 // Wait blocks until the writers that currently hold latches in the spans have released them. It ignores writers that
 // are still queued for their latches. It fails with the context's error or *rpcerr.ThrottledError.
-func (l *Latches) Wait(ctx context.Context, spans []mvcc.Span) error {
+func (l *latches) Wait(ctx context.Context, spans []mvcc.Span) error {
 	l.mu.Lock()
 	releases := l.releasesLocked(spans)
 	if len(releases) == 0 {
@@ -190,7 +190,7 @@ func (l *Latches) Wait(ctx context.Context, spans []mvcc.Span) error {
 }
 
 // stopWaiting removes a caller of Wait from the number of waiters.
-func (l *Latches) stopWaiting() {
+func (l *latches) stopWaiting() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.mu.waiters--
@@ -203,8 +203,8 @@ func errTooManyWaiters() error {
 // releasesLocked returns a channel for each writer that holds a latch in the spans. The channel is closed when the
 // writer is released. For a multi-key span, it binary-searches the spans of each holder instead of visiting every
 // latched key, because a single Commit may latch 100,000 keys.
-func (l *Latches) releasesLocked(spans []mvcc.Span) (releases []chan struct{}) {
-	add := func(writer *Guard) {
+func (l *latches) releasesLocked(spans []mvcc.Span) (releases []chan struct{}) {
+	add := func(writer *guard) {
 		if writer.released == nil {
 			writer.released = make(chan struct{})
 		}
@@ -232,7 +232,7 @@ func (l *Latches) releasesLocked(spans []mvcc.Span) (releases []chan struct{}) {
 }
 
 // blockedLocked reports whether a guard with these spans would have to wait.
-func (l *Latches) blockedLocked(spans []mvcc.Span) bool {
+func (l *latches) blockedLocked(spans []mvcc.Span) bool {
 	for _, s := range spans {
 		blocked := false
 		l.mu.points.AscendRange(&point{key: s.Start}, &point{key: s.End}, func(p *point) bool {
@@ -250,7 +250,7 @@ func (l *Latches) blockedLocked(spans []mvcc.Span) bool {
 }
 
 // enterLocked queues the guard after all guards that it conflicts with.
-func (l *Latches) enterLocked(g *Guard) {
+func (l *latches) enterLocked(g *guard) {
 	g.points = make([]*point, len(g.spans))
 	for i, s := range g.spans {
 		if isPoint(s) {
@@ -271,7 +271,7 @@ func (l *Latches) enterLocked(g *Guard) {
 }
 
 // enterPointLocked queues g for the latch on the single key in s, and returns that latch.
-func (l *Latches) enterPointLocked(g *Guard, s mvcc.Span) *point {
+func (l *latches) enterPointLocked(g *guard, s mvcc.Span) *point {
 	p := &point{key: s.Start}
 	if latched, ok := l.mu.points.Get(p); ok {
 		p = latched
@@ -281,7 +281,7 @@ func (l *Latches) enterPointLocked(g *Guard, s mvcc.Span) *point {
 	}
 	if !s.Write {
 		if p.readers == nil {
-			p.readers = make(map[*Guard]struct{})
+			p.readers = make(map[*guard]struct{})
 		}
 		if p.writer != g {
 			p.readers[g] = struct{}{}
@@ -297,7 +297,7 @@ func (l *Latches) enterPointLocked(g *Guard, s mvcc.Span) *point {
 }
 
 // queueBehindPointsLocked makes g wait for the conflicting single-key latches inside the multi-key span s.
-func (l *Latches) queueBehindPointsLocked(g *Guard, s mvcc.Span) {
+func (l *latches) queueBehindPointsLocked(g *guard, s mvcc.Span) {
 	l.mu.points.AscendRange(&point{key: s.Start}, &point{key: s.End}, func(p *point) bool {
 		g.queueBehind(p.writer)
 		if s.Write {
@@ -316,7 +316,7 @@ func isPoint(s mvcc.Span) bool {
 }
 
 // conflicts reports whether one of the guard's multi-key spans overlaps s and at least one of the two is written.
-func (g *Guard) conflicts(s mvcc.Span) bool {
+func (g *guard) conflicts(s mvcc.Span) bool {
 	for i, o := range g.spans {
 		if g.points[i] == nil && (o.Write || s.Write) &&
 			bytes.Compare(o.Start, s.End) < 0 && bytes.Compare(s.Start, o.End) < 0 {
@@ -327,7 +327,7 @@ func (g *Guard) conflicts(s mvcc.Span) bool {
 }
 
 // writesIn reports whether one of the guard's written spans begins in s.
-func (g *Guard) writesIn(s mvcc.Span) bool {
+func (g *guard) writesIn(s mvcc.Span) bool {
 	i, _ := slices.BinarySearchFunc(g.spans[:g.writeSpans], s.Start,
 		func(w mvcc.Span, start []byte) int { return bytes.Compare(w.Start, start) })
 	return i < g.writeSpans && bytes.Compare(g.spans[i].Start, s.End) < 0
@@ -335,7 +335,7 @@ func (g *Guard) writesIn(s mvcc.Span) bool {
 
 // queueBehind makes g wait for o, unless it already does. Checking the last element of o.dependents is enough, because
 // g is the newest guard.
-func (g *Guard) queueBehind(o *Guard) {
+func (g *guard) queueBehind(o *guard) {
 	if o == nil || o == g {
 		return
 	}
@@ -347,7 +347,7 @@ func (g *Guard) queueBehind(o *Guard) {
 }
 
 // holdLocked gives the guard its latches, and makes it the holder of the keys that it writes.
-func (l *Latches) holdLocked(g *Guard) {
+func (l *latches) holdLocked(g *guard) {
 	g.held = true
 	if g.writeSpans == 0 {
 		return
@@ -361,11 +361,11 @@ func (l *Latches) holdLocked(g *Guard) {
 	l.mu.holders = append(l.mu.holders, g)
 }
 
-// dropLocked removes the latches that the guard holds, and wakes the callers of Wait.
-func (l *Latches) dropLocked(g *Guard) {
+// unlatchLocked removes the latches that the guard holds, and wakes the callers of Wait.
+func (l *latches) unlatchLocked(g *guard) {
 	l.leavePointsLocked(g, 0)
 	if g.multiKey {
-		l.mu.multiKey = slices.DeleteFunc(l.mu.multiKey, func(o *Guard) bool { return o == g })
+		l.mu.multiKey = slices.DeleteFunc(l.mu.multiKey, func(o *guard) bool { return o == g })
 	}
 	if g.released != nil {
 		close(g.released)
@@ -382,10 +382,10 @@ func (l *Latches) dropLocked(g *Guard) {
 
 // releaseLocked releases the guards, and grants latches to the guards that no longer have blockers. An abandoned guard
 // is released as soon as it is granted its latches.
-func (l *Latches) releaseLocked(guards []*Guard) {
+func (l *latches) releaseLocked(guards []*guard) {
 	for queue := slices.Clip(guards); len(queue) > 0; queue = queue[1:] {
 		done := queue[0]
-		l.dropLocked(done)
+		l.unlatchLocked(done)
 		for _, dep := range done.dependents {
 			if dep.blockers--; dep.blockers > 0 {
 				continue
@@ -403,7 +403,7 @@ func (l *Latches) releaseLocked(guards []*Guard) {
 }
 
 // leavePointsLocked removes the guard's single-key latches for g.spans[first:].
-func (l *Latches) leavePointsLocked(g *Guard, first int) {
+func (l *latches) leavePointsLocked(g *guard, first int) {
 	for i, p := range g.points[first:] {
 		if p == nil {
 			continue

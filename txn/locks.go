@@ -17,21 +17,21 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// lockWaitMin is how long a command at the front of a queue waits for an intent before it calls Config.Recover and
+// intentWaitMin is how long a command at the front of a queue waits for an intent before it calls Config.Recover and
 // tries again. The new attempt also notices if the range has split or has another leader. The wait doubles after each
-// timeout, up to lockWaitMax. Commands further back always wait for lockWaitMax, because there may be thousands of
+// timeout, up to intentWaitMax. Commands further back always wait for intentWaitMax, because there may be thousands of
 // them.
 const (
-	lockWaitMin = 50 * time.Millisecond
-	lockWaitMax = 400 * time.Millisecond
+	intentWaitMin = 50 * time.Millisecond
+	intentWaitMax = 400 * time.Millisecond
 )
 
 // prewriteJoinTime is the longest time that a write waits for woken prewrites to join its group (wakePrewrites).
 const prewriteJoinTime = time.Millisecond
 
-// lockQueues holds a queue for each locked key, with the commands that wait for the key's intent to be removed (I10).
+// intentQueues holds a queue for each locked key, with the commands that wait for the key's intent to be removed (I10).
 // The queues only decide which command runs next: the intents themselves protect the data.
-type lockQueues struct {
+type intentQueues struct {
 	sync.Mutex
 	byKey map[string]queue // by replicated key; no queue is empty
 }
@@ -88,7 +88,7 @@ func (q queue) wakeFront() {
 }
 
 // MayLock implements mvcc.Queues.
-func (l *lockQueues) MayLock(key []byte, start proto.Timestamp) bool {
+func (l *intentQueues) MayLock(key []byte, start proto.Timestamp) bool {
 	l.Lock()
 	defer l.Unlock()
 	q := l.byKey[string(key)]
@@ -100,7 +100,7 @@ func (l *lockQueues) MayLock(key []byte, start proto.Timestamp) bool {
 //
 // A write stays in the queues of smaller keys, because otherwise it might never find several contended keys free at the
 // same time. It leaves the queues of greater keys, so that waits cannot form a cycle. A read leaves all other queues.
-func (l *lockQueues) enter(w *waiter, key string) (front bool) {
+func (l *intentQueues) enter(w *waiter, key string) (front bool) {
 	l.Lock()
 	defer l.Unlock()
 	keep, queued := slices.BinarySearch(w.keys, key)
@@ -123,14 +123,14 @@ func (l *lockQueues) enter(w *waiter, key string) (front bool) {
 }
 
 // leave removes w from all queues.
-func (l *lockQueues) leave(w *waiter) {
+func (l *intentQueues) leave(w *waiter) {
 	l.Lock()
 	defer l.Unlock()
 	l.leaveLocked(w, 0)
 }
 
 // leaveLocked removes w from the queues of w.keys[keep:], and wakes the commands that reach the front as a result.
-func (l *lockQueues) leaveLocked(w *waiter, keep int) {
+func (l *intentQueues) leaveLocked(w *waiter, keep int) {
 	for _, key := range w.keys[keep:] {
 		q := l.byKey[key]
 		at := slices.Index(q, w)
@@ -158,7 +158,7 @@ const (
 
 // wakeNext wakes the commands of the given kind at the front of the queues for c's keys, and reports whether there were
 // any. c is a command that removes intents.
-func (l *lockQueues) wakeNext(c *mvcc.Command, kind waiterKind) (woken bool) {
+func (l *intentQueues) wakeNext(c *mvcc.Command, kind waiterKind) (woken bool) {
 	l.Lock()
 	defer l.Unlock()
 	for _, s := range c.Spans {
@@ -175,7 +175,7 @@ func (l *lockQueues) wakeNext(c *mvcc.Command, kind waiterKind) (woken bool) {
 // the lane too. They queue for w's latches, and therefore join w's group. As a result, a single log entry passes a
 // contended key from one transaction to the next.
 func (c *command) wakePrewrites(ctx context.Context, w *write) {
-	if c.e.locks.wakeNext(c.Command, onlyPrewrites) {
+	if c.e.intentQueues.wakeNext(c.Command, onlyPrewrites) {
 		ctx, cancel := c.e.cfg.Wait.WithTimeout(ctx, prewriteJoinTime)
 		defer cancel()
 		_ = c.e.cfg.Wait.Await(ctx, w.done) // a woken prewrite normally starts the group meanwhile
@@ -188,10 +188,10 @@ func (c *command) waitAndRetry(
 	ctx context.Context, locked *mvcc.LockedError,
 ) (_ *mvcc.Response, err error) {
 	w := newWaiter(c.Command)
-	defer c.e.locks.leave(w)
+	defer c.e.intentQueues.leave(w)
 	defer func() { w.stopTimer() }()
 	for {
-		if c.Kind == mvcc.KindLatest && (c.Newest == nil || locked.Large) && c.intentCutoff == 0 {
+		if c.Kind == mvcc.KindLatest && (c.NewestKey == nil || locked.Large) && c.intentCutoff == 0 {
 			if c.intentCutoff, err = c.timestamps(ctx, 1); err != nil {
 				return nil, err
 			}
@@ -216,7 +216,7 @@ func (c *command) push(ctx context.Context, w *waiter, locked *mvcc.LockedError)
 		return false
 	}
 	w.lastPushed = locked.Start
-	c.e.locks.leave(w) // do not block the queue during the call to another range
+	c.e.intentQueues.leave(w) // do not block the queue during the call to another range
 	if !c.e.cfg.Push(ctx, c.Tenant, locked, cmp.Or(c.readTS, c.intentCutoff)) {
 		return false
 	}
@@ -226,12 +226,12 @@ func (c *command) push(ctx context.Context, w *waiter, locked *mvcc.LockedError)
 	return true
 }
 
-// awaitIntent waits in the queue for a key until it is the command's turn, or until a timeout (see lockWaitMin).
+// awaitIntent waits in the queue for a key until it is the command's turn, or until a timeout (see intentWaitMin).
 func (c *command) awaitIntent(ctx context.Context, w *waiter, locked *mvcc.LockedError) error {
 	fault.Reached("intent-waited-for")
-	timeout := lockWaitMax
-	if c.e.locks.enter(w, string(locked.Key)) {
-		timeout = min(lockWaitMin<<c.waitTimeouts, timeout)
+	timeout := intentWaitMax
+	if c.e.intentQueues.enter(w, string(locked.Key)) {
+		timeout = min(intentWaitMin<<c.waitTimeouts, timeout)
 	}
 	if w.timer == nil || w.blockerStart != locked.Start {
 		// A failed coordinator may leave many transactions behind. So after its first timeout, the command calls
@@ -249,7 +249,7 @@ func (c *command) awaitIntent(ctx context.Context, w *waiter, locked *mvcc.Locke
 	}
 	w.timer = nil
 	// Start recovery even if the wait ended because ctx is done. If every caller had a deadline shorter than
-	// lockWaitMin, the transaction would otherwise never be recovered.
+	// intentWaitMin, the transaction would otherwise never be recovered.
 	if locked.Start != 0 { // 0: there is no intent, only another command ahead in the queue
 		c.waitTimeouts = min(c.waitTimeouts+1, 10) // capped, as it is used as a shift count
 		c.e.cfg.Recover(ctx, c.Tenant, locked)

@@ -84,12 +84,12 @@ func (n *newestCache) counters(key []byte) counterSnapshot {
 // find returns the cached version of the key that a Get reads. If no version was cached in the range's current term, it
 // returns the zero Version.
 func (n *newestCache) find(c *command) mvcc.Version {
-	if c.Newest == nil {
+	if c.NewestKey == nil {
 		return mvcc.Version{}
 	}
-	s, _ := n.locate(c.Newest)
+	s, _ := n.locate(c.NewestKey)
 	s.mu.Lock()
-	e := s.byKey[string(c.Newest)]
+	e := s.byKey[string(c.NewestKey)]
 	s.mu.Unlock()
 	if e.rangeID != c.Range || e.term != c.state.Term || e.spanChanges != n.spanChanges.Load() {
 		n.misses.Add(1)
@@ -103,8 +103,8 @@ func (n *newestCache) find(c *command) mvcc.Version {
 // version that would take more than an eighth of its shard. If the shard is full, put evicts arbitrary entries until
 // the version fits.
 func (n *newestCache) put(c *command, v mvcc.Version) {
-	s, _ := n.locate(c.Newest)
-	size := len(c.Newest) + len(v.Stored) + newestOverhead
+	s, _ := n.locate(c.NewestKey)
+	size := len(c.NewestKey) + len(v.Stored) + newestOverhead
 	// The lower 32 bits count the changes that were in progress when the Get began.
 	changing := uint32(c.cacheCounters.keyChanges) != 0 || uint32(c.cacheCounters.spanChanges) != 0
 	if changing || size > s.bytesMax/8 {
@@ -112,17 +112,17 @@ func (n *newestCache) put(c *command, v mvcc.Version) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if n.counters(c.Newest) != c.cacheCounters {
+	if n.counters(c.NewestKey) != c.cacheCounters {
 		return
 	}
-	s.dropLocked(string(c.Newest))
+	s.dropLocked(string(c.NewestKey))
 	for key := range s.byKey {
 		if s.bytes+size <= s.bytesMax {
 			break
 		}
 		s.dropLocked(key)
 	}
-	s.byKey[string(c.Newest)] = newestEntry{v, c.Range, c.state.Term, c.cacheCounters.spanChanges}
+	s.byKey[string(c.NewestKey)] = newestEntry{v, c.Range, c.state.Term, c.cacheCounters.spanChanges}
 	s.bytes += size
 }
 
@@ -170,8 +170,8 @@ type NewestStats struct {
 	Bytes        int
 }
 
-// Newest returns the statistics of the cache of newest versions.
-func (e *Executor) Newest() NewestStats {
+// NewestStats returns the statistics of the cache of newest versions.
+func (e *Executor) NewestStats() NewestStats {
 	n := e.newest
 	st := NewestStats{Hits: n.hits.Load(), Misses: n.misses.Load()}
 	for i := range n.shards {

@@ -134,7 +134,7 @@ func TestCachedVersionIsTheNewest(t *testing.T) {
 					t.Fatalf("read %q", got)
 				}
 			}
-			if st := n.exec.Newest(); st.Hits != 1 || st.Misses != 1 || st.Bytes == 0 {
+			if st := n.exec.NewestStats(); st.Hits != 1 || st.Misses != 1 || st.Bytes == 0 {
 				t.Fatalf("two Gets led to %+v", st)
 			}
 			change(n)
@@ -181,7 +181,7 @@ func TestNewestIsBounded(t *testing.T) {
 		n.put(key, "a value of some length")
 		n.get(key)
 	}
-	if st := n.exec.Newest(); st.Bytes > bytesMax || st.Bytes < bytesMax/2 {
+	if st := n.exec.NewestStats(); st.Bytes > bytesMax || st.Bytes < bytesMax/2 {
 		t.Errorf("the cache has %d bytes of %d", st.Bytes, bytesMax)
 	}
 }

@@ -39,7 +39,7 @@ func (c *command) write(ctx context.Context) (*mvcc.Response, error) {
 		c.e.releaseLane(l, 1)
 		return l.outcome(ctx, earlier)
 	}
-	w.guard = &Guard{spans: c.Spans, onGranted: func() { l.ready = append(l.ready, w) }}
+	w.guard = &guard{spans: c.Spans, onGranted: func() { l.ready = append(l.ready, w) }}
 	if !w.ownEntry {
 		w.guard.write = w
 	}
@@ -171,7 +171,7 @@ func (g *group) evaluate(ctx context.Context) (*internalpb.Command, error) {
 // evaluateOn returns one batch with the changes of all writes. Write i gets the timestamp firstTS+i. A write that fails
 // or panics does not affect the others. delta is the resulting change of the range's size in bytes.
 func (g *group) evaluateOn(
-	view storage.Reader, state Evaluation, firstTS proto.Timestamp,
+	view storage.Reader, state LeaderState, firstTS proto.Timestamp,
 ) (batch *storage.Batch, delta int64, err error) {
 	batch = &storage.Batch{}
 	var overlay *storage.Overlay

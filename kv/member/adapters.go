@@ -20,12 +20,12 @@ import (
 type replication struct{ *raftstore.Calls }
 
 // Begin implements txn.Engine.
-func (r replication) Begin(_ context.Context, id proto.RangeID) (txn.Evaluation, error) {
+func (r replication) Begin(_ context.Context, id proto.RangeID) (txn.LeaderState, error) {
 	st, err := r.Calls.Begin(id)
 	if err != nil {
-		return txn.Evaluation{}, err
+		return txn.LeaderState{}, err
 	}
-	return txn.Evaluation{Descriptor: st.Descriptor, Term: st.Term, FullDisks: st.FullDisks,
+	return txn.LeaderState{Descriptor: st.Descriptor, Term: st.Term, FullDisks: st.FullDisks,
 		SafePoint: st.SafePoint, Applied: st.Applied}, nil
 }
 

@@ -93,7 +93,7 @@ func (m *Member) registerNewest(r prometheus.Registerer) {
 	count := func(name, help string, read func(txn.NewestStats) uint64) {
 		o := prometheus.CounterOpts{Name: "vipkv_newest_" + name + "_total", Help: help}
 		r.MustRegister(prometheus.NewCounterFunc(o,
-			func() float64 { return float64(read(m.executor.Newest())) }))
+			func() float64 { return float64(read(m.executor.NewestStats())) }))
 	}
 	count("hits", "Gets that were answered from the cache of newest versions.",
 		func(s txn.NewestStats) uint64 { return s.Hits })
@@ -101,7 +101,7 @@ func (m *Member) registerNewest(r prometheus.Registerer) {
 		func(s txn.NewestStats) uint64 { return s.Misses })
 	r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "vipkv_newest_bytes", Help: "Memory used by the cache of newest versions.",
-	}, func() float64 { return float64(m.executor.Newest().Bytes) }))
+	}, func() float64 { return float64(m.executor.NewestStats().Bytes) }))
 }
 
 // registerFollowers adds the metrics of follower reads.

@@ -45,9 +45,9 @@ type store struct {
 	index int
 }
 
-func (s store) Begin(ctx context.Context, id proto.RangeID) (txn.Evaluation, error) {
+func (s store) Begin(ctx context.Context, id proto.RangeID) (txn.LeaderState, error) {
 	if s.b.leader(id) != s.index {
-		return txn.Evaluation{}, &rpcerr.NotLeaderError{NotLeader: &vipkvpb.NotLeader{RangeId: uint64(id)}}
+		return txn.LeaderState{}, &rpcerr.NotLeaderError{NotLeader: &vipkvpb.NotLeader{RangeId: uint64(id)}}
 	}
 	return s.Engine.Begin(ctx, id)
 }

@@ -20,7 +20,7 @@ type counting struct {
 	begun atomic.Int64
 }
 
-func (c *counting) Begin(ctx context.Context, id proto.RangeID) (txn.Evaluation, error) {
+func (c *counting) Begin(ctx context.Context, id proto.RangeID) (txn.LeaderState, error) {
 	c.begun.Add(1)
 	return c.Engine.Begin(ctx, id)
 }

@@ -99,8 +99,8 @@ type Command struct {
 	// Oversized is true for a Commit that is too large for one log entry. A coordinator must carry it out, as if its keys
 	// lay in several ranges.
 	Oversized bool
-	// Newest is the replicated key of a Get that reads the newest version. It is nil for all other commands.
-	Newest []byte
+	// NewestKey is the replicated key of a Get that reads the newest version. It is nil for all other commands.
+	NewestKey []byte
 	// Window identifies the cache of recent ids (type Window) that an evaluation uses. It is the prefix of a stream, or
 	// the plain key whose new version will store the request id. It is nil if the command uses no such cache. A
 	// continued Truncate uses none, because it does not touch the stream's tail block.
@@ -139,9 +139,9 @@ const (
 	KindSnapshot
 	// KindWrite takes latches, then a fresh timestamp.
 	KindWrite
-	// KindLock reads or changes advisory locks or heartbeats, which exist only in the leader's memory. Such a command
+	// KindInMemory reads or changes advisory locks or heartbeats, which exist only in the leader's memory. Such a command
 	// is not passed to Evaluate.
-	KindLock
+	KindInMemory
 )
 
 // Span is an interval of replicated keys, [Start, End), that a command reads or writes.

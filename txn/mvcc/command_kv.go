@@ -45,9 +45,9 @@ func (c *Command) get(r *vipkvpb.GetRequest) error {
 		return err
 	}
 	c.initRead(KindLatest, keys.Plain(c.Tenant, r.Key))
-	c.PointRead, c.Newest = true, c.Spans[0].Start
+	c.PointRead, c.NewestKey = true, c.Spans[0].Start
 	if r.At != 0 || r.Follower != nil {
-		c.Kind, c.ReadAt, c.Follower, c.Newest = KindSnapshot, r.At, r.Follower, nil
+		c.Kind, c.ReadAt, c.Follower, c.NewestKey = KindSnapshot, r.At, r.Follower, nil
 	}
 	c.run = func(e *eval) (gproto.Message, error) { return e.get(r) }
 	return nil
@@ -128,7 +128,7 @@ func (c *Command) lock(r *vipkvpb.LockRequest) error {
 			return err
 		}
 	}
-	c.initRead(KindLock, keys.Plain(c.Tenant, r.Key))
+	c.initRead(KindInMemory, keys.Plain(c.Tenant, r.Key))
 	return validKey("key", r.Key)
 }
 

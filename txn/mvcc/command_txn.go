@@ -32,10 +32,10 @@ func (c *Command) parseTxn() error {
 	case *internalpb.PushRequest:
 		return c.push(r)
 	case *internalpb.KeepAliveRequest:
-		c.initRead(KindLock, keys.FromRouting(c.Tenant, r.Primary))
+		c.initRead(KindInMemory, keys.FromRouting(c.Tenant, r.Primary))
 		return nil
 	case *internalpb.LockOwnerRequest:
-		c.initRead(KindLock, keys.Plain(c.Tenant, r.Key))
+		c.initRead(KindInMemory, keys.Plain(c.Tenant, r.Key))
 		return nil
 	}
 	return c.parseHistory()

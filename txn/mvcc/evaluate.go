@@ -79,7 +79,7 @@ type Env struct {
 	// Pushed has the start timestamps of transactions whose intents the read ignores. For each, a PushRequest has
 	// established that it will not commit at or below the read timestamp (or IntentCutoff, if that is set).
 	Pushed []proto.Timestamp
-	// Newest is the newest version of Command.Newest if the caller has it cached. In that case Reader is not used and
+	// Newest is the newest version of Command.NewestKey if the caller has it cached. In that case Reader is not used and
 	// may be nil.
 	Newest Version
 }
@@ -93,7 +93,7 @@ type Version struct {
 // Result is the outcome of an evaluation.
 type Result struct {
 	Response *Response
-	// Newest is a copy of the newest version of Command.Newest, for the caller to cache. Its At is 0 if there is no
+	// Newest is a copy of the newest version of Command.NewestKey, for the caller to cache. Its At is 0 if there is no
 	// version, or if the version has an expiry.
 	Newest Version
 	// Batch holds the writes; it is empty if there are none.

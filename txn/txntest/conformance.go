@@ -46,7 +46,7 @@ func RunEngine(t *testing.T, open func(t *testing.T) Subject) {
 
 type subject struct{ Subject }
 
-func (s *subject) begin(t *testing.T) txn.Evaluation {
+func (s *subject) begin(t *testing.T) txn.LeaderState {
 	t.Helper()
 	state, err := s.Engine.Begin(t.Context(), s.Range)
 	if err != nil {
@@ -64,7 +64,7 @@ func subjectKey(name string) []byte {
 }
 
 // write returns a command that writes the key with the given name, as if it had been evaluated under state.
-func write(state txn.Evaluation, name string) *internalpb.Command {
+func write(state txn.LeaderState, name string) *internalpb.Command {
 	b := &storage.Batch{}
 	key := subjectKey(name)
 	b.Set(key, []byte("value"))

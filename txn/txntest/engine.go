@@ -155,17 +155,17 @@ func notLeader(id ids.RangeID) error {
 }
 
 // Begin implements txn.Engine.
-func (e *Engine) Begin(ctx context.Context, id ids.RangeID) (txn.Evaluation, error) {
+func (e *Engine) Begin(ctx context.Context, id ids.RangeID) (txn.LeaderState, error) {
 	if err := ctx.Err(); err != nil {
-		return txn.Evaluation{}, err
+		return txn.LeaderState{}, err
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	r, err := e.ledLocked(id)
 	if err != nil {
-		return txn.Evaluation{}, err
+		return txn.LeaderState{}, err
 	}
-	return txn.Evaluation{Descriptor: r.desc, Term: r.term, Applied: r.index,
+	return txn.LeaderState{Descriptor: r.desc, Term: r.term, Applied: r.index,
 		SafePoint: ids.Timestamp(r.past.GetSafePoint())}, nil
 }
 
