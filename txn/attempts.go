@@ -65,8 +65,8 @@ func (l *lane) leave(w *write) (dropped bool) {
 }
 
 // answer delivers the outcomes of writes to their callers. err is non-nil if their group failed, or if latches.Enter
-// refused the write. The results of a failed group may be based on stale state, so err replaces each result that
-// reveals stored state (I4, revealsState). The other results are errors that only make a node run the command again.
+// refused the write. Each write then fails with err, because its result may be based on stale state (I4). The exception
+// is a write whose own error already makes a node run it again: it keeps that error (revealsState).
 //
 // A retry that arrives after answer runs as a new write, and is recognised as a duplicate by the stored request id.
 func (l *lane) answer(err error, writes ...*write) {

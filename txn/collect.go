@@ -11,8 +11,8 @@ import (
 )
 
 // Collect carries out the next step of a walk, which is one pass of garbage collection over a range. This store must
-// lead the range. done is true after the last step. After an error the caller must start a new walk, which finds the
-// remaining garbage. A range may have only one walk at a time.
+// lead the range. done is true after the last step. After an error, done has no meaning, and the caller must start a
+// new walk, which finds the remaining garbage. A range may have only one walk at a time.
 func (e *Executor) Collect(
 	ctx context.Context, id proto.RangeID, walk *mvcc.Walk,
 ) (done bool, err error) {

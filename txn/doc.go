@@ -13,7 +13,7 @@
 //   - A group is a sequence of writes from one lane that are replicated as a single log entry.
 //   - A wave is a set of one tenant's writes that start together in several lanes (wave.go).
 //   - A view is a snapshot of the store's applied state.
-//   - A range's epoch is a version number that changes when the range splits or merges.
+//   - A range's epoch is a version number that changes when the range splits.
 //   - The oracle is the cluster's source of strictly increasing timestamps.
 //   - The safe point is the oldest timestamp at which a range can be read. Garbage collection advances it.
 //   - An intent is a provisional version written by a multi-range transaction. It locks its key until the transaction
@@ -100,8 +100,9 @@
 //	I9. A cached version (newest.go) is used only in the term in which it was read. During that term every write to
 //	    the key is proposed by this executor, which evicts the version first, so the cache is never stale. Cached
 //	    values remain encrypted.
-//	I10. A prewrite does not lock a key for which a read or an older request is waiting, so no command starves. When a
-//	    command starts to wait for a key, it leaves the queues of all greater keys, so waits cannot form a cycle.
+//	I10. A prewrite does not lock a key for which a read or an older request is waiting, so no command starves. A
+//	    write that meets intents on several keys can be in several queues. When it starts to wait for a key, it leaves
+//	    the queues of all greater keys, so waits cannot form a cycle.
 //	I11. A follower read runs at or below a closed timestamp, on a view in which the corresponding log index is
 //	    applied. The leader closes a timestamp by performing a read at that timestamp, and then reports its applied
 //	    index. By I3, the follower's view therefore contains every write up to the timestamp, as a version or as an

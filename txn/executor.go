@@ -64,7 +64,8 @@ type Oracle interface {
 	Timestamps(ctx context.Context, count int) (first proto.Timestamp, err error)
 }
 
-// Config has the dependencies and limits of an Executor.
+// Config has the dependencies and limits of an Executor. Start from DefaultConfig: a limit that is left at 0 does not
+// get its default.
 type Config struct {
 	Engine Engine
 	Oracle Oracle
@@ -79,7 +80,7 @@ type Config struct {
 	// Draw fills b with random bytes from a cryptographic source.
 	Draw func(b []byte)
 	// Send and Clock are needed only for follower reads (mvcc.Command.Local). Send executes a command on the leader of
-	// its range. Clock is a monotonic clock that may run slow by at most 20%.
+	// its range. Clock measures the age of closed timestamps. It must be monotonic, and at most 20% slow.
 	Send  func(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, error)
 	Clock func() time.Duration
 	// History is how long old versions are kept for reads in the past. Request ids are accepted for a shorter time (see
@@ -97,7 +98,7 @@ type Config struct {
 	// EvaluationsMax limits a tenant's concurrent evaluations. The limit applies separately to writes and to reads; Get
 	// and Head are exempt. Default 2; a node sets it to its number of processors.
 	EvaluationsMax int
-	// Wait schedules the waits for latches and outcomes. Default wait.Real.
+	// Wait schedules the waits for latches and outcomes. If it is nil, wait.Real is used.
 	Wait wait.Scheduler
 }
 
@@ -186,8 +187,9 @@ func (e *Executor) Execute(ctx context.Context, cmd *mvcc.Command) (*mvcc.Respon
 	var locked *mvcc.LockedError
 	if errors.As(err, &locked) {
 		if c.NoWait {
-			// Recovery normally starts while a command waits for the intent. Start it here for a read and for a
-			// lock-only intent, because the next attempt may not wait either. In other cases, the next attempt waits.
+			// The sender asked not to wait, so awaitIntent will not call Recover. The sender's retry normally waits.
+			// But it may set NoWait again if it is a read at a timestamp, or if the intent only locks its key without
+			// changing it. In these cases, call Recover here.
 			if locked.LockOnly || c.Kind == mvcc.KindSnapshot {
 				e.cfg.Recover(ctx, c.Tenant, locked)
 			}

@@ -150,12 +150,14 @@ func (c *command) ageMax() time.Duration {
 func (c *command) askLeader(
 	ctx context.Context, entry *closedTSEntry, known closedTS,
 ) (closedTS, error) {
+	newest := known // stored in entry on return, even after an error
 	defer func() {
 		c.e.closedTimestamps.mu.Lock()
 		defer c.e.closedTimestamps.mu.Unlock()
 		close(entry.requestDone)
-		entry.newest, entry.requestDone = known, nil // the code below may have updated known
+		entry.newest, entry.requestDone = newest, nil
 	}()
+	// Wait for the index of known. This also sets c.state, whose span is compared with the leader's below.
 	if err := c.whenApplied(ctx, known, func(storage.View) error { return nil }); err != nil {
 		return closedTS{}, err
 	}
@@ -174,11 +176,11 @@ func (c *command) askLeader(
 	if !bytes.Equal(got.GetStart(), desc.GetStart()) || !bytes.Equal(got.GetEnd(), desc.GetEnd()) {
 		return closedTS{}, errBehind // the range was split, so the index may refer to another range's log
 	}
-	known = closedTS{at: proto.Timestamp(got.GetAt()), index: got.GetIndex(), requestedAt: asked}
-	if !c.coveredBy(known) {
+	newest = closedTS{at: proto.Timestamp(got.GetAt()), index: got.GetIndex(), requestedAt: asked}
+	if !c.coveredBy(newest) {
 		return closedTS{}, errBehind
 	}
-	return known, nil
+	return newest, nil
 }
 
 // whenApplied calls f with a view in which the replica has applied the index of a closed timestamp, and sets c.state to

@@ -25,7 +25,8 @@ type heartbeats struct {
 func (h *heartbeats) keepAlive(r *internalpb.KeepAliveRequest) *internalpb.KeepAliveResponse {
 	h.Lock()
 	defer h.Unlock()
-	// There is no clock here. But cutoff lies in the past, so all deadlines before it have expired.
+	// A heartbeat extends a transaction by less than heartbeatKeepMillis. So cutoff is in the past, and all earlier
+	// deadlines have expired.
 	if cutoff := r.UntilMs - heartbeatKeepMillis; cutoff > h.sweptAt {
 		maps.DeleteFunc(h.deadlines, func(_ uint64, until int64) bool { return until < cutoff })
 		h.sweptAt = r.UntilMs

@@ -46,7 +46,7 @@ type write struct {
 const (
 	writeWaiting = iota
 	writeTaken   // a group evaluates the write
-	writeDropped // all callers left before evaluation; the write is dropped
+	writeDropped // lane.leave cancelled the write; it is never evaluated
 )
 
 // laneID identifies a lane. Tenants on the same range share no latch, no queue and no mutex.
@@ -84,7 +84,7 @@ func newLane(id laneID, waitersMax int, w wait.Scheduler) *lane {
 // group is a list of writes that become one log entry, in the order in which they take effect.
 type group struct {
 	writes   []*write
-	guards   []*guard // guards of the writes, and of dropped writes that joined them (latches.Abandon)
+	guards   []*guard // guards of the writes, and abandoned guards that waited only for the group
 	ownEntry bool     // a single write with write.ownEntry set; not counted in lane.groups
 	overlaps bool     // some writes depend on earlier writes of the group
 	users    int      // initial len(writes); subtracted from lane.users at the end

@@ -15,10 +15,12 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// latches orders the commands of one tenant on one range: commands that touch the same keys run one after the other. A
-// command takes all its spans at once and waits only for commands that came before it. So there is no deadlock, and the
-// order is first come, first served. Read latches are shared, and write latches are exclusive. Writes of one group hold
-// their latches together (joinLocked).
+// latches orders the commands of one tenant on one range: writes that touch the same keys run one after the other. A
+// write takes exclusive write latches on the keys that it changes, and shared read latches on the keys that it only
+// checks. Reads take no latches; they call Wait.
+//
+// A write takes all its spans at once and waits only for writes that came before it. So there is no deadlock, and the
+// order is first come, first served. Writes of one group hold their latches together (joinLocked).
 type latches struct {
 	waitersMax int
 	wait       wait.Scheduler
@@ -52,7 +54,7 @@ type guard struct {
 	// onGranted is called once, under the mutex, when the guard's turn comes. It is not called if the guard joins a
 	// group or was abandoned.
 	onGranted       func()
-	write           *write        // nil if the write cannot join a group, and after Abandon
+	write           *write        // nil if write.ownEntry is set, and after Abandon
 	blockers        int           // number of guards that this guard waits for
 	blockersInGroup int           // blockers that are in the group; used only by joinLocked
 	dependents      []*guard      // guards that wait for this one, each once
@@ -78,8 +80,8 @@ const spansPerWaiter = 256
 const throttledRetry = 20 * time.Millisecond
 
 // Enter queues the guard behind all guards that conflict with its spans. If there are none, its turn comes at once. The
-// caller must release the guard after its turn, or call Abandon while the guard still waits. Enter fails with
-// *rpcerr.ThrottledError if the guard would have to wait and too many commands wait already.
+// caller must release the guard after its turn (releaseLocked), or call Abandon while the guard still waits. Enter
+// fails with *rpcerr.ThrottledError if the guard would have to wait and too many commands wait already.
 func (l *latches) Enter(g *guard) error {
 	for g.writeSpans < len(g.spans) && g.spans[g.writeSpans].Write {
 		g.writeSpans++
@@ -141,7 +143,8 @@ func (l *latches) joinLocked(group []*guard, add func(*write) bool) []*guard {
 		for _, dep := range group[i].dependents {
 			touched = append(touched, dep)
 			dep.blockersInGroup++
-			if dep.blockersInGroup < dep.blockers || dep.write == nil && !dep.abandoned {
+			ownEntry := dep.write == nil && !dep.abandoned
+			if dep.blockersInGroup < dep.blockers || ownEntry {
 				continue
 			}
 			if dep.abandoned || add(dep.write) {

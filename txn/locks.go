@@ -71,11 +71,13 @@ func newWaiter(c *mvcc.Command) *waiter {
 	return w
 }
 
+func (w *waiter) isPrewrite() bool { return w.txnStart != 0 }
+
 // front returns the commands that may run once the key is unlocked. If the first command is a prewrite, it runs alone.
 // Otherwise all commands before the first prewrite run: they write no intents, so they do not block each other and can
 // share a log entry.
 func (q queue) front() queue {
-	if n := slices.IndexFunc(q, func(w *waiter) bool { return w.txnStart != 0 }); n >= 0 {
+	if n := slices.IndexFunc(q, (*waiter).isPrewrite); n >= 0 {
 		return q[:max(n, 1)]
 	}
 	return q
@@ -139,9 +141,11 @@ func (l *intentQueues) leaveLocked(w *waiter, keep int) {
 			continue
 		}
 		l.byKey[key] = q
-		// Removing w brings a new command to the front (queue.front) only if w is a prewrite, or if a prewrite has
-		// become first. If w has written its intents, the key is locked again, so there is no reason to wake the front.
-		if !w.prewritten && (w.txnStart != 0 || q[0].txnStart != 0) && at < len(q.front()) {
+		// If w has written its intents, the key is locked again, and no command needs to wake up. Otherwise the front
+		// (queue.front) gains a command only if both of these hold:
+		//   - w is a prewrite, or a prewrite is now first.
+		//   - The command that moved into w's place, q[at], is now part of the front.
+		if !w.prewritten && (w.isPrewrite() || q[0].isPrewrite()) && at < len(q.front()) {
 			q.wakeFront()
 		}
 	}
@@ -162,7 +166,7 @@ func (l *intentQueues) wakeNext(c *mvcc.Command, kind waiterKind) (woken bool) {
 	l.Lock()
 	defer l.Unlock()
 	for _, s := range c.Spans {
-		if q := l.byKey[string(s.Start)]; len(q) > 0 && waiterKind(q[0].txnStart != 0) == kind {
+		if q := l.byKey[string(s.Start)]; len(q) > 0 && waiterKind(q[0].isPrewrite()) == kind {
 			q.wakeFront()
 			woken = true
 		}
@@ -190,8 +194,10 @@ func (c *command) waitAndRetry(
 	w := newWaiter(c.Command)
 	defer c.e.intentQueues.leave(w)
 	defer func() { w.stopTimer() }()
+	isGet := c.NewestKey != nil
 	for {
-		if c.Kind == mvcc.KindLatest && (c.NewestKey == nil || locked.Large) && c.intentCutoff == 0 {
+		// See command.intentCutoff. A Get needs it only to push a large transaction.
+		if c.Kind == mvcc.KindLatest && (!isGet || locked.Large) && c.intentCutoff == 0 {
 			if c.intentCutoff, err = c.timestamps(ctx, 1); err != nil {
 				return nil, err
 			}

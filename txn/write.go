@@ -144,7 +144,8 @@ func (g *group) evaluate(ctx context.Context) (*internalpb.Command, error) {
 	var batch *storage.Batch
 	writeCmd := &internalpb.WriteCommand{Tenant: uint32(c.Tenant)}
 	err = c.withView(ctx, func(view storage.View) error {
-		// Commands that remove versions are numbered (see mvcc.Walk). An erasure is always the only write of its group.
+		// Give an erasure the next removal number, so that a replica refuses it if another command has removed versions
+		// since this view (see mvcc.Walk). An erasure is always the only write of its group.
 		if c.Erases {
 			state, err := c.e.cfg.Engine.StateIn(view, c.Range)
 			if err != nil {
