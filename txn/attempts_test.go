@@ -91,8 +91,8 @@ func TestWaitingWriteEndsWithItsTerm(t *testing.T) {
 			o.Oracle, c.Oracle = c.Oracle, o
 		})}
 		moves := func() {
-			g.engine.SetAway(proto.FirstUserRange, true)
-			g.engine.SetAway(proto.FirstUserRange, false)
+			g.engine.SetLeads(proto.FirstUserRange, false)
+			g.engine.SetLeads(proto.FirstUserRange, true)
 		}
 		raise := request(1)
 		raise.Message = &vipkvpb.SetMaxRequest{Key: []byte("k"), Value: 5, RequestId: requestID(1)}

@@ -38,7 +38,7 @@ func TestEngineConformance(t *testing.T) {
 		return txntest.Subject{
 			Engine: e, Range: proto.FirstUserRange,
 			Split: func(key []byte) error { e.Split(proto.FirstUserRange, key); return nil },
-			Leave: func() { e.SetAway(proto.FirstUserRange, true) },
+			Leave: func() { e.SetLeads(proto.FirstUserRange, false) },
 		}
 	})
 }
@@ -429,7 +429,7 @@ func TestEpochAndLeadership(t *testing.T) {
 	if resp, err := execute(t.Context(), b.exec, misrouted); err != nil || !mvcc.AnswerOf[*vipkvpb.GetResponse](resp).Found {
 		t.Fatalf("%v, %v", resp, err)
 	}
-	b.engine.SetAway(right, true)
+	b.engine.SetLeads(right, false)
 	var leader *rpcerr.NotLeaderError
 	if _, err := execute(t.Context(), b.exec, misrouted); !errors.As(err, &leader) {
 		t.Fatalf("got %v", err)
@@ -509,8 +509,8 @@ type deposed struct {
 func (d *deposed) NewView() storage.View {
 	v := d.Engine.NewView()
 	if d.onceNow.Swap(false) {
-		d.SetAway(proto.FirstUserRange, true)
-		d.SetAway(proto.FirstUserRange, false)
+		d.SetLeads(proto.FirstUserRange, false)
+		d.SetLeads(proto.FirstUserRange, true)
 	}
 	return v
 }

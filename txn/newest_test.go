@@ -66,8 +66,8 @@ func (n *newestBench) get(key string) string {
 }
 
 func (n *newestBench) elect() {
-	n.engine.SetAway(proto.FirstUserRange, true)
-	n.engine.SetAway(proto.FirstUserRange, false)
+	n.engine.SetLeads(proto.FirstUserRange, false)
+	n.engine.SetLeads(proto.FirstUserRange, true)
 }
 
 // A Get must not return a cached version after any change of the key.

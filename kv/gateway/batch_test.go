@@ -70,7 +70,7 @@ func TestBatchAppend(t *testing.T) {
 		},
 		"a range without a leader does not hold up others": func(s *oneStore) {
 			s.split(beforeC)
-			s.engine.SetAway(proto.RangeID(s.engine.RangeOf(nil).RangeId), true)
+			s.engine.SetLeads(proto.RangeID(s.engine.RangeOf(nil).RangeId), false)
 			s.checkBatch(batchTo("abcd"), "Throttled Throttled 2 2")
 		},
 		"nor does a locked stream": func(s *oneStore) {

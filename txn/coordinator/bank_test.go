@@ -75,8 +75,8 @@ func (b *bank) lead(id proto.RangeID, store int) {
 func (b *bank) move(id proto.RangeID) {
 	next := 1 - b.leader(id)
 	b.lead(id, -1)
-	b.engine.SetAway(id, true)
-	b.engine.SetAway(id, false)
+	b.engine.SetLeads(id, false)
+	b.engine.SetLeads(id, true)
 	b.lead(id, next)
 }
 

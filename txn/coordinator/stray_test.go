@@ -42,13 +42,13 @@ func TestStrayIntentOnACollectedKeyIsRemoved(t *testing.T) {
 		// The walk starts the recovery, but its own proposal is faster.
 		id := proto.RangeID(w.engine.RangeOf(keys.Plain(tenant, b)).RangeId)
 		primary := proto.RangeID(w.engine.RangeOf(keys.Plain(tenant, []byte("a"))).RangeId)
-		w.engine.SetAway(primary, true)
+		w.engine.SetLeads(primary, false)
 		safe := proto.MakeTimestamp(time.Now().Add(-time.Minute).UnixMilli(), 0)
 		if _, err := w.exec.Collect(t.Context(), id, mvcc.NewWalk(safe)); err != nil {
 			t.Fatal(err)
 		}
 		synctest.Wait()
-		w.engine.SetAway(primary, false)
+		w.engine.SetLeads(primary, true)
 
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()

@@ -108,8 +108,8 @@ func appliedIsSeen(t *testing.T, s *subject) {
 	}
 }
 
-// withoutEffect reports whether an error guarantees that nothing was written.
-func withoutEffect(err error) bool {
+// isRefusal reports whether err is a StaleEpochError or a NotLeaderError.
+func isRefusal(err error) bool {
 	var stale *rpcerr.StaleEpochError
 	var leader *rpcerr.NotLeaderError
 	return errors.As(err, &stale) || errors.As(err, &leader)
@@ -119,12 +119,12 @@ func staleIsWithoutEffect(t *testing.T, s *subject) {
 	state := s.begin(t)
 	wrongEpoch := write(state, "epoch")
 	wrongEpoch.EpochVersion++
-	if err := s.Engine.Propose(t.Context(), s.Range, wrongEpoch); !withoutEffect(err) {
+	if err := s.Engine.Propose(t.Context(), s.Range, wrongEpoch); !isRefusal(err) {
 		t.Fatalf("Propose with a wrong epoch returned %v, want a refusal", err)
 	}
 	oldTerm := write(state, "term")
 	oldTerm.EvalTerm--
-	if err := s.Engine.Propose(t.Context(), s.Range, oldTerm); !withoutEffect(err) {
+	if err := s.Engine.Propose(t.Context(), s.Range, oldTerm); !isRefusal(err) {
 		t.Fatalf("Propose with an old term returned %v, want a refusal", err)
 	}
 	if s.seenNow(t, "epoch") || s.seenNow(t, "term") {
@@ -196,13 +196,13 @@ func removalRaisesSafePoint(t *testing.T, s *subject) {
 	if got := s.begin(t).SafePoint; initial.SafePoint != 0 || got != 200 {
 		t.Fatalf("Begin returned the safe points %d and %d, want 0 and 200", initial.SafePoint, got)
 	}
-	if _, err := s.Engine.StateIn(after, s.Range+1000); !withoutEffect(err) {
+	if _, err := s.Engine.StateIn(after, s.Range+1000); !isRefusal(err) {
 		t.Fatalf("StateIn of an unknown range returned %v, want a refusal", err)
 	}
 }
 
 func unknownRange(t *testing.T, s *subject) {
-	if _, err := s.Engine.Begin(t.Context(), s.Range+1000); !withoutEffect(err) {
+	if _, err := s.Engine.Begin(t.Context(), s.Range+1000); !isRefusal(err) {
 		t.Fatalf("Begin on an unknown range returned %v, want a refusal", err)
 	}
 }
@@ -216,7 +216,7 @@ func afterSplit(t *testing.T, s *subject) {
 	if err := s.Split(keys.Plain(subjectTenant, []byte("m"))); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.Engine.Propose(t.Context(), s.Range, write(before, "a")); !withoutEffect(err) {
+	if err := s.Engine.Propose(t.Context(), s.Range, write(before, "a")); !isRefusal(err) {
 		t.Fatalf("Propose with the epoch from before the split returned %v, want a refusal", err)
 	}
 	after := s.begin(t)
@@ -235,14 +235,14 @@ func afterLeaving(t *testing.T, s *subject) {
 	}
 	state := s.begin(t)
 	s.Leave()
-	if _, err := s.Engine.Begin(t.Context(), s.Range); !withoutEffect(err) {
+	if _, err := s.Engine.Begin(t.Context(), s.Range); !isRefusal(err) {
 		t.Fatalf("Begin after the loss of leadership returned %v, want a refusal", err)
 	}
 	if err := s.Engine.Confirm(t.Context(), s.Range, state.Term); err == nil {
 		t.Fatal("Confirm succeeded after the loss of leadership")
 	}
 	err := s.Engine.Propose(t.Context(), s.Range, write(state, "a"))
-	if !withoutEffect(err) || s.seenNow(t, "a") {
+	if !isRefusal(err) || s.seenNow(t, "a") {
 		t.Fatalf("Propose after the loss of leadership returned %v, want a refusal without effect", err)
 	}
 }

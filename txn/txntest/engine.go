@@ -50,7 +50,7 @@ type ledRange struct {
 	index uint64 // counts the applied commands
 	bytes int64
 	past  *internalpb.Past // replaced, never changed
-	away  bool             // the store does not lead the range; see SetAway
+	away  bool             // the store does not lead the range; see SetLeads
 }
 
 // save adds the range's state to a batch.
@@ -100,13 +100,12 @@ func (e *Engine) Bytes(id ids.RangeID) int64 {
 	return e.mu.ranges[id].bytes
 }
 
-// SetAway ends the store's leadership of a range if away is true, and restores it otherwise. Either way, a new term
-// begins.
-func (e *Engine) SetAway(id ids.RangeID, away bool) {
+// SetLeads sets whether the store leads a range. Either way, a new term begins.
+func (e *Engine) SetLeads(id ids.RangeID, leads bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	r := e.mu.ranges[id]
-	r.away = away
+	r.away = !leads
 	r.term++
 }
 
@@ -254,7 +253,8 @@ func (e *Engine) applyLocked(r *ledRange, cmd *internalpb.Command) error {
 	if err := checkBounds(r.desc, prefix, &batch); err != nil {
 		return err
 	}
-	if past != r.past && past.GetRemovals() != r.past.GetRemovals()+1 {
+	removesVersions := past != r.past // only such commands have replaced past above
+	if removesVersions && past.GetRemovals() != r.past.GetRemovals()+1 {
 		return rpcerr.Throttled("another command removed versions since the evaluation", 0)
 	}
 	r.bytes, r.past, r.index = r.bytes+delta, past, r.index+1
