@@ -7,7 +7,8 @@
 //	workload  generates the clients' operations; package workload/load runs these operations in real time
 //	nemesis   the catalogue of faults that vipkv chaos run knows by name
 //	observe   connects to real nodes, reads their health, ranges and leaders, and waits for conditions on them
-//	check     checks a history; check/cycle finds cycles of transactions; judge selects a history's checkers
+//	check     checks a history; check/cycle finds cycles of transactions
+//	judge     selects the checkers for a history
 //	mutants   the seeded bugs: bugs that are put into the product on purpose, and that the checkers must find
 //	report    writes an HTML page for people, and JSON and JUnit files for programs
 //
@@ -19,7 +20,7 @@
 //	machine   real processes on simulated machines, for power losses, one-way network cuts and stalls. Packages netns,
 //	          disk, limits and sandbox build the machines. Package failover measures write outages on them.
 //	soak      real processes for hours, to find leaks of memory and other resources
-//	live      an existing cluster, with drivers that inject the faults: vipkv chaos run
+//	live      an existing cluster: vipkv chaos run. It injects faults by signals or shell commands, for example.
 //
 // The runners bubble, proc, machine and soak also use live.Session, to run their workloads and check the history.
 //

@@ -124,7 +124,7 @@ func measure(t *testing.T, b *failover.Bench, m failover.Mode) failover.Row {
 		done()
 		must(t, err)
 		t.Logf("%-12s trial %d, %s: gap %d ms (open %v), %d before, %d after; %d acknowledged, %d failed; %s; "+
-			"took %v", m.Name, n+1, trial.Target, trial.Gap, trial.Open, trial.Quiet, trial.After, trial.Writes,
+			"took %v", m.Name, n+1, trial.Target, trial.Gap, trial.Open, trial.Before, trial.After, trial.Writes,
 			trial.Failed, trial.Evidence, time.Since(began).Round(time.Second))
 		for text, times := range trial.Errors {
 			t.Logf("  %d times: %s", times, text)

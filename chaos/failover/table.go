@@ -13,14 +13,13 @@ type Trial struct {
 	Target   string `json:"target"`   // the nodes that the fault hit
 	Evidence string `json:"evidence"` // observation that proves the fault's effect
 	Gap      int64  `json:"gap_ms"`   // gap during the fault; see the package comment
-	// Open is true if writes had not resumed by the end of the fault. Gap is then only a lower bound.
-	Open   bool  `json:"open,omitempty"`
-	Quiet  int64 `json:"quiet_ms"` // gap in the seconds before the fault
-	After  int64 `json:"after_ms"` // gap after the end of the fault
-	Writes int   `json:"acked"`    // acknowledged writes
-	Failed int   `json:"failed"`   // writes that failed or have an unknown outcome
-	// Errors counts the failed writes by error text.
-	Errors map[string]int `json:"errors,omitempty"`
+	// Open is true if the gap had not ended when the fault ended. Gap is then only a lower bound.
+	Open   bool           `json:"open,omitempty"`
+	Before int64          `json:"quiet_ms"`         // gap in the seconds before the fault
+	After  int64          `json:"after_ms"`         // gap after the end of the fault
+	Writes int            `json:"acked"`            // acknowledged writes
+	Failed int            `json:"failed"`           // writes that failed or have an unknown outcome
+	Errors map[string]int `json:"errors,omitempty"` // failed writes by error text
 }
 
 // Row holds the name and the description of one Mode, and all its trials.
@@ -32,8 +31,8 @@ type Row struct {
 
 // Table holds all measurements of one run.
 type Table struct {
-	When   string `json:"when"`
-	Host   string `json:"host"`
+	When   string `json:"when"`    // date of the run, as YYYY-MM-DD
+	Host   string `json:"host"`    // description of the machine, as free text
 	Build  string `json:"build"`   // commit of the measured binary
 	Ranges int    `json:"ranges"`  // number of ranges under load
 	Hold   int64  `json:"hold_ms"` // maximum duration of a fault
@@ -72,13 +71,13 @@ func (t *Table) Markdown() string {
 			continue
 		}
 		gaps := slices.SortedFunc(slices.Values(r.Trials), compareGaps)
-		var quiet, after int64
+		var before, after int64
 		failed := 0
 		for _, x := range r.Trials {
-			quiet, after, failed = max(quiet, x.Quiet), max(after, x.After), failed+x.Failed
+			before, after, failed = max(before, x.Before), max(after, x.After), failed+x.Failed
 		}
 		fmt.Fprintf(&b, "| %s | %d | %s | %s | %s | %s | %d |\n", r.Text, len(gaps),
-			gapText(gaps[len(gaps)/2]), gapText(gaps[len(gaps)-1]), seconds(quiet), seconds(after), failed)
+			gapText(gaps[len(gaps)/2]), gapText(gaps[len(gaps)-1]), seconds(before), seconds(after), failed)
 	}
 	return b.String()
 }

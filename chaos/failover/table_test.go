@@ -12,7 +12,7 @@ import (
 func TestMarkdown(t *testing.T) {
 	table := failover.Table{When: "2026-01-02", Host: "h", Build: "b", Ranges: 6, Hold: 15000, Rows: []failover.Row{
 		{Text: "killed", Trials: []failover.Trial{
-			{Gap: 3000, Quiet: 60, After: 100}, {Gap: 1000, Quiet: 90, Failed: 2}, {Gap: 2000, After: 500},
+			{Gap: 3000, Before: 60, After: 100}, {Gap: 1000, Before: 90, Failed: 2}, {Gap: 2000, After: 500},
 		}},
 		{Text: "stalled", Trials: []failover.Trial{
 			{Gap: 14900, Open: true}, {Gap: 15100, Open: true}, {Gap: 20000},

@@ -46,7 +46,7 @@ const (
 	atOracle           // the oracle, which may also lead ranges under load
 	leaderToOther      // the leader and any other node
 	otherToLeader      // any other node and the leader
-	leaderToOracle     // the leader and the oracle; the oracle cannot be chosen as the leader
+	leaderToOracle     // the leader among the nodes other than the oracle, and the oracle
 )
 
 // Modes returns all modes.
@@ -82,8 +82,7 @@ func Modes() []Mode {
 // Bench runs trials on a cluster. It writes to several ranges of one tenant, called the ranges under load.
 type Bench struct {
 	Cluster *machine.Cluster
-	// Hold is the maximum duration of a fault.
-	Hold time.Duration
+	Hold    time.Duration // maximum duration of a fault
 
 	client *client.Client
 	keys   [][]byte // the keys that are written to, one per range
@@ -91,7 +90,7 @@ type Bench struct {
 	rand   *rand.Rand
 }
 
-// Prepare creates the tenant and its ranges.
+// Prepare creates the tenant and its ranges. hold becomes Bench.Hold; seed determines the trials' random choices.
 func Prepare(ctx context.Context, c *machine.Cluster, hold time.Duration, seed uint64) (
 	*Bench, error) {
 	cl, err := c.NewTenantClient(ctx, tenant)
@@ -154,10 +153,10 @@ func (b *Bench) Trial(ctx context.Context, m Mode) (t Trial, err error) {
 	}
 	from := probe.Now()
 	var end int64
-	var silence time.Duration // Probe.Silence at the end of the fault
+	var lastGap time.Duration // the gap that is in progress when the fault ends
 	record, err := b.Cluster.Inject(ctx, fault, nodes, b.rand, func() {
 		b.hold(probe, m.Duration)
-		end, silence = probe.Now(), probe.Silence()
+		end, lastGap = probe.Now(), probe.Silence()
 	})
 	if err != nil {
 		return t, err
@@ -176,9 +175,8 @@ func (b *Bench) Trial(ctx context.Context, m Mode) (t Trial, err error) {
 		}
 	}
 	gap := check.LongestGap(gaps, from, end)
-	// The gap is open if a key was still waiting when the fault ended, and no earlier wait was longer.
-	t.Gap, t.Open = gap.Milliseconds(), silence > steadyGap && silence >= gap-pollEvery
-	t.Quiet = check.LongestGap(gaps, from-int64(warmUp), from).Milliseconds()
+	t.Gap, t.Open = gap.Milliseconds(), lastGap > steadyGap && lastGap >= gap-pollEvery
+	t.Before = check.LongestGap(gaps, from-int64(warmUp), from).Milliseconds()
 	t.After = check.LongestGap(gaps, end, stop).Milliseconds()
 	t.Target, t.Evidence = record.Target, record.Evidence
 	return t, b.settle(ctx)
