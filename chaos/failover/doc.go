@@ -3,7 +3,7 @@
 //
 // In one trial, clients write 20 times a second to one key in each of several ranges, with the SDK's default settings.
 // At a random time a fault is injected (package machine). The fault lasts until writes succeed steadily, but at most
-// for Bench.Hold.
+// for Bench.Hold. A mode can set a fixed duration instead (Mode.Duration).
 //
 // The result of a trial is its gap: the longest time during the fault in which some key had no acknowledged write. If
 // the gap has not ended when the fault ends, the table shows it as a lower bound, such as "> 14.90 s". For comparison,

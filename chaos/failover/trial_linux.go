@@ -82,7 +82,7 @@ func Modes() []Mode {
 // Bench runs trials on a cluster. It writes to several ranges of one tenant, called the ranges under load.
 type Bench struct {
 	Cluster *machine.Cluster
-	Hold    time.Duration // maximum duration of a fault
+	Hold    time.Duration // maximum duration of a fault, unless Mode.Duration is set
 
 	client *client.Client
 	keys   [][]byte // the keys that are written to, one per range
