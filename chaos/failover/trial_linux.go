@@ -146,7 +146,7 @@ func (b *Bench) Trial(ctx context.Context, m Mode) (t Trial, err error) {
 	}
 	probe := load.StartProbe(b.client, b.keys)
 	defer probe.Stop()
-	time.Sleep(warmUp + rand.N(time.Second)) // vary the fault's timing relative to heartbeats
+	time.Sleep(warmUp + time.Duration(b.rand.Int64N(1e9))) // vary the timing relative to heartbeats
 	nodes, err := b.victims(ctx, m)
 	if err != nil {
 		return t, err
