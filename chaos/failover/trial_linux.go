@@ -101,10 +101,13 @@ func Prepare(ctx context.Context, c *machine.Cluster, hold time.Duration, seed u
 	for i := range ranges {
 		b.keys = append(b.keys, fmt.Appendf(nil, "key-%d", i))
 	}
-	if b.starts, err = c.SplitAndWait(ctx, tenant, b.keys...); err != nil {
+	if b.starts, err = c.SplitAndWait(ctx, tenant, b.keys...); err == nil {
+		err = b.settle(ctx)
+	}
+	if err != nil {
 		return nil, errors.Join(err, cl.Close())
 	}
-	return b, b.settle(ctx)
+	return b, nil
 }
 
 // Close closes the client.
