@@ -116,7 +116,7 @@ func TestLeaderIsCutOff(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c.Net.Isolate(id, true)
+		c.Net.SetIsolated(id, true)
 		ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 		defer cancel()
 		write := make(chan error, 1)
@@ -130,7 +130,7 @@ func TestLeaderIsCutOff(t *testing.T) {
 			t.Fatal("a leader without a quorum acknowledged a write")
 		}
 		c.MustPut(key, []byte("new"))
-		c.Net.Isolate(id, false)
+		c.Net.SetIsolated(id, false)
 		if v, _ := c.MustGet(key); string(v) != "new" {
 			t.Fatalf("read %q", v)
 		}

@@ -233,7 +233,7 @@ func TestCrashDuringSnapshotAndDestroy(t *testing.T) {
 		stop := c.StartLoad(w)
 		defer stop()
 		waitWrites(c, 20, w)
-		c.Net.Isolate(3, true)
+		c.Net.SetIsolated(3, true)
 		waitWrites(c, 60, w)
 		behind, _ := c.Node(3).Store().Status(userRange)
 		c.Wait("the log is cut", func() bool {
@@ -241,7 +241,7 @@ func TestCrashDuringSnapshotAndDestroy(t *testing.T) {
 			return st != nil && st.FirstIndex > behind.LastIndex+1
 		})
 		r.turn(true)
-		c.Net.Isolate(3, false)
+		c.Net.SetIsolated(3, false)
 		c.Wait("store 3 has a range snapshot", func() bool {
 			st, _ := c.Node(3).Store().Status(userRange)
 			return st.Applied > behind.LastIndex+10

@@ -25,7 +25,7 @@ func cutLog(cfg *raftstore.Config) {
 // network.
 func fallBehind(c *raftstoretest.Cluster, id proto.StoreID) (behind uint64) {
 	c.T.Helper()
-	c.Net.Isolate(id, true)
+	c.Net.SetIsolated(id, true)
 	before, _ := c.Node(id).Store().Status(userRange)
 	c.Wait("the log is cut", func() bool {
 		_, st := c.Leader(func(st *replica.Status) bool { return st.Range == userRange })
@@ -33,7 +33,7 @@ func fallBehind(c *raftstoretest.Cluster, id proto.StoreID) (behind uint64) {
 		return st != nil && !(st.Leads && st.Replica == before.Replica) && st.FirstIndex > last.LastIndex+1
 	})
 	last, _ := c.Node(id).Store().Status(userRange)
-	c.Net.Isolate(id, false)
+	c.Net.SetIsolated(id, false)
 	return last.LastIndex
 }
 
@@ -119,8 +119,8 @@ func TestSnapshotIsInterrupted(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, harm := range []func(){
-			func() { c.Net.Isolate(2, true); c.Net.Isolate(2, false) },
-			func() { c.Net.Isolate(2, true); c.Crash(2); c.Node(2).Start() },
+			func() { c.Net.SetIsolated(2, true); c.Net.SetIsolated(2, false) },
+			func() { c.Net.SetIsolated(2, true); c.Crash(2); c.Node(2).Start() },
 		} {
 			ctx, cancel := context.WithTimeout(context.Background(), 25*time.Second)
 			placed := make(chan error, 1)
@@ -171,7 +171,7 @@ func TestReplaceDeadStore(t *testing.T) {
 			waitWrites(c, 10, ws...)
 			n := c.Node(dead)
 			if told {
-				c.Net.Isolate(dead, true)
+				c.Net.SetIsolated(dead, true)
 			}
 			n.Start()
 			if told {
@@ -185,7 +185,7 @@ func TestReplaceDeadStore(t *testing.T) {
 				_, there := n.Store().Status(userRange)
 				return !there && n.CheckDisk() == nil
 			})
-			c.Net.Isolate(dead, false)
+			c.Net.SetIsolated(dead, false)
 		}
 		stop()
 		c.CheckAcked(ws...)

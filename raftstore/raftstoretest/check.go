@@ -163,7 +163,6 @@ func (w *Writer) lastAcked(key uint64) uint64 {
 }
 
 // CheckReplica returns an error if a replica has a write but lacks an earlier acknowledged write of the same writer.
-// A nil result means that the writers' keys match some prefix of the log.
 func CheckReplica(r storage.Reader, d *internalpb.Descriptor, writers ...*Writer) error {
 	for _, w := range writers {
 		held := make([]uint64, w.Keys)

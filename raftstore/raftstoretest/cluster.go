@@ -37,7 +37,8 @@ type Options struct {
 	Config func(*raftstore.Config)
 	// WrapFS wraps a store's file system each time the store starts.
 	WrapFS func(id proto.StoreID, disk *engine.CrashableFS) engine.FS
-	// Disks holds an existing disk for each store. If it is nil, New creates empty disks and bootstraps store 1.
+	// Disks holds an existing disk for each store. If it is nil, New creates empty disks and bootstraps store 1. Do not
+	// combine it with Mem: the in-memory engine does not keep its data on these disks, and would start empty.
 	Disks []*engine.CrashableFS
 }
 
@@ -51,8 +52,9 @@ type Cluster struct {
 	lastRangeID atomic.Uint64
 	wg          sync.WaitGroup
 
-	// acks is locked for reading while a Writer records an acknowledgement, and for writing while Crash copies the
-	// disks. So a Writer can ignore acknowledgements that a store sent after its crash.
+	// Crash copies a disk before it stops the store, so the store may acknowledge a write that the copy lacks. acks
+	// lets a Writer ignore such acknowledgements. It is locked for reading while a Writer records an acknowledgement,
+	// and for writing while Crash copies the disks.
 	acks struct {
 		sync.RWMutex
 		crashes  int // completed calls of Crash
@@ -269,7 +271,7 @@ func (n *Node) Engine() engine.Engine {
 	return n.engine
 }
 
-// Disk returns the store's file system.
+// Disk returns the store's file system. With Options.Mem, it does not hold the engine's data.
 func (n *Node) Disk() *engine.CrashableFS {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -309,7 +311,7 @@ func (c *Cluster) Nodes() []*Node { return c.nodes }
 func (c *Cluster) Crash(ids ...proto.StoreID) {
 	c.acks.Lock()
 	for _, id := range ids {
-		c.Net.Isolate(id, true)
+		c.Net.SetIsolated(id, true)
 	}
 	disks := make([]*engine.CrashableFS, len(ids))
 	for i, id := range ids {
@@ -331,7 +333,7 @@ func (c *Cluster) Crash(ids ...proto.StoreID) {
 		c.Node(id).SetDisk(disks[i])
 	}
 	for _, id := range ids {
-		c.Net.Isolate(id, false)
+		c.Net.SetIsolated(id, false)
 	}
 }
 

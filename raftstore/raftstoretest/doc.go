@@ -6,8 +6,8 @@
 // it again.
 //
 // A Writer writes numbered values, one at a time, and records the acknowledged numbers. CheckReplica uses these records
-// to verify that a replica's data is the result of some prefix of the log. CheckDisk checks an engine's records without
-// a running store: logs have no holes, each applied index lies inside its log, and all data lies in a range.
+// to verify that a replica has not skipped an acknowledged write. CheckDisk checks an engine's records without a
+// running store: logs have no holes, each applied index lies inside its log, and all data lies in a range.
 //
 // Every goroutine belongs to the Cluster and ends with the test. Tests wait by polling with a deadline (Wait).
 package raftstoretest

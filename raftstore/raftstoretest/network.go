@@ -36,15 +36,15 @@ func newNetwork() *Network {
 	return &Network{cut: map[link]bool{}, queues: map[proto.StoreID]chan []byte{}}
 }
 
-// Cut cuts the link from one store to another if cut is true, and heals it otherwise.
-func (n *Network) Cut(from, to proto.StoreID, cut bool) {
+// SetCut cuts the link from one store to another if cut is true, and heals it otherwise.
+func (n *Network) SetCut(from, to proto.StoreID, cut bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.cut[link{from, to}] = cut
 }
 
-// Isolate cuts all links to and from a store if cut is true, and heals them otherwise.
-func (n *Network) Isolate(id proto.StoreID, cut bool) {
+// SetIsolated cuts all links to and from a store if cut is true, and heals them otherwise.
+func (n *Network) SetIsolated(id proto.StoreID, cut bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for other := range n.queues {
@@ -52,7 +52,8 @@ func (n *Network) Isolate(id proto.StoreID, cut bool) {
 	}
 }
 
-// Filter drops the messages for which f returns false. nil removes the filter.
+// Filter drops the messages for which f returns false. nil removes the filter. f runs under the Network's mutex, so it
+// must not call the Network.
 func (n *Network) Filter(f func(*internalpb.RaftMessage) bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
