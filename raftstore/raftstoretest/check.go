@@ -121,7 +121,9 @@ func (c *Cluster) StartLoad(writers ...*Writer) (stop func()) {
 		go func() {
 			defer wg.Done()
 			for ctx.Err() == nil {
-				_ = w.Write(ctx, c) // the writer records which numbers were acknowledged
+				if err := w.Write(ctx, c); err != nil {
+					_ = pause(ctx) // do not spin on an error that persists
+				}
 			}
 		}()
 	}
