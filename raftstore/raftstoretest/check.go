@@ -49,6 +49,12 @@ func (w *Writer) value(number uint64) []byte {
 	return v
 }
 
+// isIntact reports whether v is the value of a number that belongs to the key with the given index.
+func (w *Writer) isIntact(key uint64, v []byte) bool {
+	number := binary.BigEndian.Uint64(v)
+	return number%w.Keys == key && bytes.Equal(v, w.value(number))
+}
+
 // Write writes the next number. It retries while it is certain that the write had no effect. After an unknown outcome
 // it returns the error, and the number is not written again.
 func (w *Writer) Write(ctx context.Context, c *Cluster) error {
@@ -145,7 +151,7 @@ func (c *Cluster) CheckAcked(writers ...*Writer) {
 			if got < want {
 				c.T.Fatalf("writer %s: key %d holds %d, but %d was acknowledged", w.Name, k, got, want)
 			}
-			if found && !bytes.Equal(v, w.value(got)) {
+			if found && !w.isIntact(k, v) {
 				c.T.Fatalf("writer %s: key %d holds a damaged value of %d", w.Name, k, got)
 			}
 		}
@@ -181,7 +187,7 @@ func CheckReplica(r storage.Reader, d *internalpb.Descriptor, writers ...*Writer
 				return err
 			}
 			held[k] = binary.BigEndian.Uint64(v)
-			if !bytes.Equal(v, w.value(held[k])) || held[k]%w.Keys != k {
+			if !w.isIntact(k, v) {
 				return fmt.Errorf("range %d: writer %s: key %d holds a damaged value", d.RangeId, w.Name, k)
 			}
 			newest = max(newest, held[k])
