@@ -29,8 +29,8 @@ type LeaderState struct {
 	// SafePoint is a committed safe point of the range. It is at least as high as the safe point in any view that was
 	// taken before Begin was called (I7).
 	SafePoint proto.Timestamp
-	// Applied is a committed log index. The log up to this index has every proposal that succeeded before Begin was
-	// called, and every entry that was committed in an earlier term.
+	// Applied is the index of the last log entry that this store has applied. The log up to this index has every
+	// proposal that succeeded before Begin was called, and every entry that was committed in an earlier term.
 	Applied uint64
 }
 
