@@ -73,8 +73,8 @@ type advisoryWaiter struct {
 	granted chan struct{} // closed when the owner gets the lock
 }
 
-// executeInMemory carries out a command that touches only memory (mvcc.KindInMemory): an advisory lock, a deadlock query or
-// a heartbeat.
+// executeInMemory carries out a command that touches only memory (mvcc.KindInMemory): an advisory lock, a deadlock
+// query or a heartbeat.
 func (c *command) executeInMemory(ctx context.Context) (*mvcc.Response, error) {
 	key := advisoryKey(sha256.Sum256(c.Spans[0].Start))
 	switch r := c.Message.(type) {

@@ -198,7 +198,8 @@ func (e *Executor) Execute(ctx context.Context, cmd *mvcc.Command) (*mvcc.Respon
 		resp, err = c.waitAndRetry(ctx, locked)
 	}
 	if c.Settles && err == nil {
-		e.intentQueues.wakeNext(cmd, exceptPrewrites) // wakePrewrites has already woken the prewrites
+		// wakePrewrites has already woken the prewrites.
+		e.intentQueues.wakeNext(cmd, exceptPrewrites)
 	}
 	return resp, err
 }

@@ -122,7 +122,8 @@ func (n *newestCache) put(c *command, v mvcc.Version) {
 		}
 		s.dropLocked(key)
 	}
-	s.byKey[string(c.NewestKey)] = newestEntry{v, c.Range, c.state.Term, c.cacheCounters.spanChanges}
+	s.byKey[string(c.NewestKey)] = newestEntry{
+		v, c.Range, c.state.Term, c.cacheCounters.spanChanges}
 	s.bytes += size
 }
 

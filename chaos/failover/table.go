@@ -77,7 +77,8 @@ func (t *Table) Markdown() string {
 			before, after, failed = max(before, x.Before), max(after, x.After), failed+x.Failed
 		}
 		fmt.Fprintf(&b, "| %s | %d | %s | %s | %s | %s | %d |\n", r.Text, len(gaps),
-			gapText(gaps[len(gaps)/2]), gapText(gaps[len(gaps)-1]), seconds(before), seconds(after), failed)
+			gapText(gaps[len(gaps)/2]), gapText(gaps[len(gaps)-1]),
+			seconds(before), seconds(after), failed)
 	}
 	return b.String()
 }
@@ -99,6 +100,5 @@ func WriteInto(file, text string) error {
 	if !ok || !ok2 {
 		return fmt.Errorf("%s lacks the marker %q or %q", file, beginMarker, endMarker)
 	}
-	whole := before + beginMarker + "\n\n" + text + "\n" + endMarker + after
-	return os.WriteFile(file, []byte(whole), 0o644)
+	return os.WriteFile(file, []byte(before+beginMarker+"\n\n"+text+"\n"+endMarker+after), 0o644)
 }

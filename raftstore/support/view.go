@@ -26,7 +26,7 @@ type View struct {
 	// Pairs has an entry for each store that this store has asked for support or has received a support message from.
 	Pairs map[proto.StoreID]Pair
 
-	receivedUntil map[proto.StoreID]int64 // the time up to which this store may rely on Pair.Received
+	receivedUntil map[proto.StoreID]int64 // this store may rely on Pair.Received up to this time
 }
 
 // Holds reports whether the given store is guaranteed to still support this store in the given epoch at time now (I1).

@@ -139,8 +139,8 @@ const (
 	KindSnapshot
 	// KindWrite takes latches, then a fresh timestamp.
 	KindWrite
-	// KindInMemory reads or changes advisory locks or heartbeats, which exist only in the leader's memory. Such a command
-	// is not passed to Evaluate.
+	// KindInMemory reads or changes advisory locks or heartbeats, which exist only in the leader's memory. Such a
+	// command is not passed to Evaluate.
 	KindInMemory
 )
 

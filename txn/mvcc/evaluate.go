@@ -79,8 +79,8 @@ type Env struct {
 	// Pushed has the start timestamps of transactions whose intents the read ignores. For each, a PushRequest has
 	// established that it will not commit at or below the read timestamp (or IntentCutoff, if that is set).
 	Pushed []proto.Timestamp
-	// Newest is the newest version of Command.NewestKey if the caller has it cached. In that case Reader is not used and
-	// may be nil.
+	// Newest is the newest version of Command.NewestKey if the caller has it cached. In that case Reader is not used
+	// and may be nil.
 	Newest Version
 }
 

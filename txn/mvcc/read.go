@@ -84,8 +84,8 @@ func parseStored(ts proto.Timestamp, v []byte) (f foundVersion, err error) {
 	return f, err
 }
 
-// newest finds the newest version of Command.NewestKey. It uses Env.Newest if that is set. Otherwise it looks the version
-// up and, unless the version has an expiry, copies it for Result.Newest.
+// newest finds the newest version of Command.NewestKey. It uses Env.Newest if that is set. Otherwise it looks the
+// version up and, unless the version has an expiry, copies it for Result.Newest.
 func (e *eval) newest(key []byte) (foundVersion, error) {
 	if e.Newest.At != 0 {
 		return parseStored(e.Newest.At, e.Newest.Stored)
