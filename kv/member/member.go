@@ -332,7 +332,7 @@ func (m *Member) Retire(ctx context.Context) { m.reporter.retire(ctx) }
 
 // Close waits for the commands in progress. The caller must ensure that no new commands arrive.
 func (m *Member) Close() {
-	if m.executor != nil {
+	if m.commits != nil { // nil unless Assemble has succeeded
 		m.commits.Drain()
 		m.executor.Drain()
 	}
