@@ -23,8 +23,8 @@ type Item struct {
 
 // Written is the outcome of a write.
 type Written struct {
-	// Version is the commit timestamp. After a Txn without writes, it is the timestamp of the reads, or 0 if there
-	// were none.
+	// Version is the commit timestamp. After a Txn without writes or added conditions, it is the timestamp of the
+	// reads, or 0 if there were none.
 	Version   uint64
 	Duplicate bool // an earlier attempt had already executed the request
 	// Appended has the outcome of each append of a Commit or Txn, in their order.

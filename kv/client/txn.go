@@ -140,10 +140,10 @@ func (c *Client) runTxn(
 	return w, conflict && !isAmbiguous(err), err
 }
 
-// commit sends the writes, with the reads as conditions. A transaction without writes sends nothing: its reads were all
-// made at one timestamp, so they need no check.
+// commit sends the writes, with the reads as conditions. If the function has neither written nor added a condition,
+// commit sends nothing: the reads were all made at one timestamp, so they need no check.
 func (tx *Tx) commit(ctx context.Context, snapshot bool) (Written, error) {
-	if len(tx.Mutations)+len(tx.Numbers)+len(tx.Appends) == 0 {
+	if len(tx.Mutations)+len(tx.Numbers)+len(tx.Appends)+len(tx.Conditions)+len(tx.Unchanged) == 0 {
 		return Written{Version: tx.at}, nil
 	}
 	if snapshot && tx.at != 0 {
