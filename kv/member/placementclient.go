@@ -45,6 +45,7 @@ func (c *placementClient) call(
 	var lastErr error
 	pause := 10 * time.Millisecond
 	for {
+		lastBefore := c.last.Load()
 		starting := "" // address of a node that leads the system range but is not ready yet
 		for addr := range c.candidates {
 			hint, err := c.try(ctx, addr, f)
@@ -70,7 +71,7 @@ func (c *placementClient) call(
 				break
 			}
 		}
-		c.last.Store(starting)
+		c.last.CompareAndSwap(lastBefore, starting) // keeps an address that was stored meanwhile
 		if err := c.wait.Sleep(ctx, pause); err != nil {
 			return fmt.Errorf("reach the placement driver: %w", errors.Join(err, lastErr))
 		}
@@ -78,12 +79,13 @@ func (c *placementClient) call(
 	}
 }
 
-// try calls f on one node. If that node answers that another node leads the system range, hint is the peer address of
-// the other node.
+// try calls f on one node. If f fails, hint is the peer address of another node that leads the system range, if known.
+// The hint comes from the node's answer, or from a change of c.last during the call.
 func (c *placementClient) try(ctx context.Context, addr string,
 	f func(context.Context, internalpb.PlacementClient) error) (hint string, err error) {
 	ctx, cancel := c.wait.WithTimeout(ctx, placementAttemptTimeout)
 	defer cancel()
+	lastBefore, _ := c.last.Load().(string)
 	var client internalpb.PlacementClient
 	if addr != c.addr {
 		defer c.tries.Begin(addr, cancel)()
@@ -97,6 +99,9 @@ func (c *placementClient) try(ctx context.Context, addr string,
 		return "", nil
 	}
 	err = rpcerr.Decode(err)
+	if last, _ := c.last.Load().(string); last != lastBefore && rpcerr.RetryOf(err) != rpcerr.Final {
+		hint = last
+	}
 	var notLeader *rpcerr.NotLeaderError
 	if errors.As(err, &notLeader) && notLeader.LeaderStore != 0 {
 		// LeaderEndpoint is a peer address here. It is used if the address book does not have the leader.
