@@ -58,7 +58,7 @@ func transactionMutants() []Mutant {
 			Killers: []string{history},
 			Focus:   "snapshot client-cut crash-all",
 			Edits: []Edit{
-				{"kv/client.Client.runTxn", "conflict && !isAmbiguous(err)",
+				{"kv/client.Tx.run", "conflict && !isAmbiguous(err)",
 					"conflict && !isAmbiguous(err) || MUTANT && isAmbiguous(err)"},
 			},
 		},

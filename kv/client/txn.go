@@ -68,6 +68,10 @@ func (c *Client) Begin(ctx context.Context) (at uint64, err error) {
 // (see TxnOptions.Lock). Txn may also start locking before any conflict has occurred: if other transactions of this
 // client are already waiting to lock one of these keys, Txn skips the commit and runs f again with locks.
 //
+// If a condition that f has added to tx.Conditions or tx.Unchanged is false, Txn also calls f again, because f may have
+// derived the condition from its reads. If the next run fails on the same condition and finds the same version, Txn
+// returns the *rpcerr.ConditionFailedError.
+//
 // After an AmbiguousError, the transaction may have been committed. UnresolvedError.Resolve determines the outcome.
 func (c *Client) Txn(ctx context.Context, f func(tx *Tx) error) (Written, error) {
 	return c.TxnWith(ctx, TxnOptions{}, f)
@@ -94,11 +98,15 @@ func (c *Client) TxnWith(ctx context.Context, o TxnOptions, f func(tx *Tx) error
 		return Written{}, err
 	}
 	pause := txnPauseMin
+	var previous string // the result of Tx.falseCondition for the previous run
 	for run := 1; ; run++ {
-		written, conflict, err := c.runTxn(ctx, o, locks, f)
-		if !conflict {
+		tx := &Tx{c: c, locks: locks, read: map[string]uint64{}, writes: map[string]int{}}
+		written, conflict, err := tx.run(ctx, o, f)
+		failure := tx.falseCondition(err)
+		if !conflict || failure != "" && failure == previous {
 			return written, err
 		}
+		previous = failure
 		wait := pause - time.Duration(c.opts.World.Draw(int64(pause)))
 		if run == txnRunsMax || c.opts.World.Wait.Sleep(ctx, wait) != nil {
 			err = fmt.Errorf("gave up on the transaction after %d runs: %w", run, err)
@@ -108,13 +116,13 @@ func (c *Client) TxnWith(ctx context.Context, o TxnOptions, f func(tx *Tx) error
 	}
 }
 
-// runTxn runs f once and commits. conflict is true if other transactions changed or locked the run's keys. The run then
+// run runs f once and commits. conflict is true if other transactions changed or locked the run's keys. The run then
 // had no effect and should be repeated.
-func (c *Client) runTxn(
-	ctx context.Context, o TxnOptions, l *locks, f func(tx *Tx) error,
+func (tx *Tx) run(
+	ctx context.Context, o TxnOptions, f func(tx *Tx) error,
 ) (w Written, conflict bool, err error) {
+	l := tx.locks
 	defer l.release(ctx)
-	tx := &Tx{c: c, locks: l, read: map[string]uint64{}, writes: map[string]int{}}
 	if err = l.acquire(ctx, l.keys...); err == nil {
 		err = f(tx)
 	}
@@ -125,7 +133,7 @@ func (c *Client) runTxn(
 		_, conflict = errors.AsType[*rpcerr.DeadlockError](err)
 		return Written{}, conflict, err
 	}
-	if len(l.keys) == 0 && c.lockWaits.Any(tx.conflictKeys()) {
+	if len(l.keys) == 0 && tx.c.lockWaits.Any(tx.conflictKeys()) {
 		// Other transactions are queued for the locks on these keys. A commit without the locks would probably either
 		// fail with a conflict, or cause a conflict for the lock's holder. So retry with locks.
 		tx.lockAfterConflict()
@@ -151,11 +159,30 @@ func (tx *Tx) commit(ctx context.Context, snapshot bool) (Written, error) {
 			return Written{}, err
 		}
 	}
-	tx.Unchanged = append(tx.Unchanged, tx.scanned...)
+	t := tx.Transaction
+	t.Unchanged = append(t.Unchanged, tx.scanned...)
 	for _, key := range slices.Sorted(maps.Keys(tx.read)) {
-		tx.Conditions = append(tx.Conditions, Condition{Key: []byte(key), Version: tx.read[key]})
+		t.Conditions = append(t.Conditions, Condition{Key: []byte(key), Version: tx.read[key]})
 	}
-	return tx.c.Commit(ctx, tx.Transaction)
+	return tx.c.Commit(ctx, t)
+}
+
+// falseCondition describes the condition on which the commit failed with err, and the version that the commit found.
+// The result is empty unless the transaction's function has added that condition.
+func (tx *Tx) falseCondition(err error) string {
+	failed, ok := errors.AsType[*rpcerr.ConditionFailedError](err)
+	if !ok {
+		return ""
+	}
+	// The index counts tx.Conditions, tx.read, tx.Unchanged and tx.scanned, in this order.
+	i := int(failed.Index)
+	if i < len(tx.Conditions) {
+		return fmt.Sprint(tx.Conditions[i], failed.ActualVersion)
+	}
+	if i -= len(tx.Conditions) + len(tx.read); 0 <= i && i < len(tx.Unchanged) {
+		return fmt.Sprint(tx.Unchanged[i], failed.ActualVersion)
+	}
+	return ""
 }
 
 // replaceReadsByWrites prepares a commit under snapshot isolation, which checks only the written keys for conflicts. It

@@ -32,3 +32,23 @@ func TestTxnWithoutWritesChecksAddedConditions(t *testing.T) {
 		}
 	}
 }
+
+func TestTxnDoesNotKeepRetryingAFalseCondition(t *testing.T) {
+	cl := open(t, clienttest.Start(t, 1), client.Options{})
+	for name, add := range falseConditions(t, cl) {
+		for _, persists := range []bool{true, false} {
+			runs := 0
+			_, err := cl.Txn(t.Context(), func(tx *client.Tx) error {
+				if runs++; persists || runs == 1 {
+					add(tx)
+				}
+				_, _ = tx.Get(t.Context(), []byte("absent")) // adds a condition that holds
+				tx.Put([]byte("a"), nil)
+				return nil
+			})
+			if _, failed := errors.AsType[*rpcerr.ConditionFailedError](err); failed != persists || runs != 2 {
+				t.Errorf("%s, persists %v: %d runs, %v", name, persists, runs, err)
+			}
+		}
+	}
+}
