@@ -187,6 +187,13 @@ func (p *Peers) mergeStatesLocked(
 		}
 		out = append(out, merged)
 	}
+	// A driver lists all members that it knows, even removed ones. So only a stale answer omits a member.
+	for _, known := range p.book.GetMembers() {
+		listed := func(m *internalpb.MemberState) bool { return m.NodeId == known.NodeId }
+		if !slices.ContainsFunc(members, listed) {
+			out = append(out, known)
+		}
+	}
 	return out
 }
 

@@ -37,3 +37,19 @@ func TestAddressBookIsSavedAfterAFailedWrite(t *testing.T) {
 		}
 	}
 }
+
+// A driver that has lost its leadership may not know a member that has joined and was removed since.
+func TestRemovedMemberStaysRemovedAfterAStaleAnswer(t *testing.T) {
+	p, err := OpenPeers(&failOnceEngine{commits: 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	nodes := []*internalpb.NodeInfo{{NodeId: 1, PeerAddress: "a"}}
+	states := []*internalpb.MemberState{{NodeId: 1}, {NodeId: 2, Removed: true}}
+	for _, members := range [][]*internalpb.MemberState{states, states[:1]} {
+		err := p.Update(&internalpb.HeartbeatResponse{Nodes: nodes, Members: members})
+		if err != nil || !p.State(2).GetRemoved() {
+			t.Fatalf("after an answer with %d members: state %v, error %v", len(members), p.State(2), err)
+		}
+	}
+}
