@@ -35,7 +35,10 @@ func (h *Handshaker) Server() credentials.TransportCredentials { return transpor
 // AnswerAndClose performs one handshake as the called node and closes the connection. A starting node uses it to answer
 // handshakes before its gRPC server runs.
 func (h *Handshaker) AnswerAndClose(raw net.Conn) {
-	_, _, _ = h.answer(raw) // the result does not matter: the connection is closed in any case
+	if host, _, _ := net.SplitHostPort(raw.RemoteAddr().String()); h.handshakes.begin(host) {
+		_, _, _ = h.answer(raw) // the result does not matter: the connection is closed in any case
+		h.handshakes.end(host)
+	}
 	_ = raw.Close()
 }
 
