@@ -41,10 +41,12 @@ func (c *Client) BatchAppend(
 	for i, a := range appends {
 		b.pending = append(b.pending, &batchItem{AppendOutcome: &outcomes[i], request: a.request()})
 	}
+	// This request is never sent. Client.do fills in its id, which batch.attempt shares through b.id.
 	err := c.do(ctx, call{name: "batch append", key: streamRoutingKey(appends[0].Stream), writes: true,
 		request: &vipkvpb.BatchAppendRequest{RequestId: b.id}, invoke: b.attempt})
 	for _, item := range b.pending {
-		// Only Client.do knows whether anything was sent. If it reports no ambiguity, no append is ambiguous.
+		// batch.attempt sets maybeDone even if the RPC never left this process. Client.do knows whether it did, so an
+		// append is ambiguous only if the error of Client.do is.
 		item.maybeDone = item.maybeDone && isAmbiguous(err)
 		item.fail(cmp.Or(item.Err, err))
 		if ended := ctx.Err(); ended != nil && !errors.Is(item.Err, ended) {

@@ -18,11 +18,11 @@ import (
 )
 
 const (
-	backoffMin     = 10 * time.Millisecond
-	backoffMax     = 500 * time.Millisecond
-	reroutesMax    = 3   // limit on consecutive retries without a pause
-	lastingErrsMax = 3   // a call ends after this many errors with verdict.lasting
-	locateRanges   = 100 // the number of routes that one Locate RPC asks for
+	backoffMin       = 10 * time.Millisecond
+	backoffMax       = 500 * time.Millisecond
+	reroutesMax      = 3   // limit on consecutive retries without a pause
+	recurringErrsMax = 3   // a call ends after this many errors with verdict.likelyToRecur
+	locateRanges     = 100 // the number of routes that one Locate RPC asks for
 )
 
 // call describes one operation. It stays the same in all attempts, except for the request id.
@@ -49,15 +49,17 @@ type invoke func(ctx context.Context, conn connection, opts ...grpc.CallOption) 
 
 // callState is the state of one operation across its attempts.
 type callState struct {
-	failures    map[string]int // by endpoint; pool.pick prefers the lowest count
-	nextAddr    string         // if set, the endpoint for the next attempt (a leader hint)
-	maybeDone   bool           // an attempt may have been executed (I2)
-	generatedID bool           // the client made the request id, not the caller
-	lastErr     error          // error of the newest attempt
-	backoffs    int            // pauses so far; each one doubles the backoff
-	reroutes    int            // immediate retries since the last pause
-	lastingErrs int            // errors with verdict.lasting so far
-	timeouts    int            // timeouts so far; one at a busy node counts several times
+	failures      map[string]int // by endpoint; pool.pick prefers the lowest count
+	nextAddr      string         // if set, the endpoint for the next attempt (a leader hint)
+	maybeDone     bool           // an attempt may have been executed (I2)
+	generatedID   bool           // the client made the request id, not the caller
+	lastErr       error          // error of the newest attempt
+	backoffs      int            // pauses so far; each one doubles the backoff
+	reroutes      int            // immediate retries since the last pause
+	recurringErrs int            // errors with verdict.likelyToRecur so far
+	// timeouts grows by 1 with each timeout, and by len(Options.Endpoints) more if the node was busy. The attempt
+	// timeout doubles each time timeouts has grown by len(Options.Endpoints).
+	timeouts int
 }
 
 // do makes attempts at op until one succeeds, one fails for good, or the call times out.
@@ -90,7 +92,7 @@ func (c *Client) do(ctx context.Context, op call) error {
 			state.maybeDone = true
 		}
 		state.lastErr = err
-		if !v.retry || state.lastingErrs >= lastingErrsMax || (op.atMostOnce && state.maybeDone) {
+		if !v.retry || state.recurringErrs >= recurringErrsMax || (op.atMostOnce && state.maybeDone) {
 			return c.finalError(ctx, op, &state, v.noEffect)
 		}
 		if !c.pause(ctx, v, &state) {
@@ -177,7 +179,9 @@ func (c *Client) locate(ctx context.Context, key []byte) {
 	nextLocate := c.opts.World.Now().Add(locateBackoff)
 	defer func() { c.routes.endLocate(nextLocate) }()
 	limit := c.opts.AttemptTimeout
-	if r := c.routes.find(key); r != nil && r.leader != "" {
+	cached := c.routes.find(key)
+	refreshing := cached != nil && cached.leader != ""
+	if refreshing {
 		limit /= 10 // do not wait long, because the cached route is still usable
 	}
 	ctx, cancel := c.opts.World.Wait.WithTimeout(ctx, limit)
@@ -189,7 +193,7 @@ func (c *Client) locate(ctx context.Context, key []byte) {
 	res, err := vipkvpb.NewKVClient(conn).Locate(ctx, &vipkvpb.LocateRequest{Start: key, Limit: locateRanges})
 	if err != nil {
 		// Mark the node as unresponsive only if it had the full AttemptTimeout to answer.
-		if limit == c.opts.AttemptTimeout && classify(rpcerr.Decode(err)).noAnswer {
+		if !refreshing && classify(rpcerr.Decode(err)).noAnswer {
 			c.pool.setResponsive(addr, false)
 			c.routes.dropLeader(addr)
 		}
@@ -226,8 +230,8 @@ func (c *Client) handleError(
 	if v.timeout {
 		state.timeouts++
 	}
-	if v.lasting {
-		state.lastingErrs++
+	if v.likelyToRecur {
+		state.recurringErrs++
 	}
 	var notLeader *rpcerr.NotLeaderError
 	var stale *rpcerr.StaleEpochError

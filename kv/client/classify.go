@@ -13,16 +13,16 @@ import (
 
 // verdict classifies the error of an attempt, and says whether and how to retry.
 type verdict struct {
-	retry     bool          // another attempt may succeed
-	reroute   bool          // retry at once if there is a better endpoint
-	newRoutes bool          // the error brought new routes
-	wait      time.Duration // shortest pause before the retry, as the server asked
-	throttled bool          // the server is overloaded
-	maybeDone bool          // the write may have been executed
-	noEffect  bool          // the error proves that no attempt has taken effect or ever will
-	noAnswer  bool          // the endpoint did not answer
-	timeout   bool          // the attempt timed out
-	lasting   bool          // the error is likely to recur; counts towards lastingErrsMax
+	retry         bool          // another attempt may succeed
+	reroute       bool          // retry at once if there is a better endpoint
+	newRoutes     bool          // the error brought new routes
+	wait          time.Duration // shortest pause before the retry, as the server asked
+	throttled     bool          // the server is overloaded
+	maybeDone     bool          // the write may have been executed
+	noEffect      bool          // the error proves that no attempt has taken effect or ever will
+	noAnswer      bool          // the endpoint did not answer
+	timeout       bool          // the attempt timed out
+	likelyToRecur bool          // the error is retried, but counts towards recurringErrsMax
 }
 
 // classify returns the verdict for the error of an attempt. The package comment lists the errors that are retried.
@@ -36,7 +36,7 @@ func classify(err error) verdict {
 	}
 	var untrusted *untrustedError
 	if errors.As(err, &untrusted) {
-		return verdict{retry: true, noAnswer: true, lasting: true}
+		return verdict{retry: true, noAnswer: true, likelyToRecur: true}
 	}
 	switch status.Code(err) {
 	case codes.Unavailable, codes.Aborted:
@@ -46,7 +46,7 @@ func classify(err error) verdict {
 	case codes.DeadlineExceeded:
 		return verdict{retry: true, maybeDone: true, noAnswer: true, timeout: true}
 	case codes.Unknown, codes.Internal, codes.DataLoss:
-		return verdict{retry: true, maybeDone: true, lasting: true}
+		return verdict{retry: true, maybeDone: true, likelyToRecur: true}
 	case codes.ResourceExhausted:
 		// A message exceeded gRPC's size limit. If it was the response, the write was executed.
 		return verdict{maybeDone: true}

@@ -32,8 +32,8 @@ type Options struct {
 	// addresses.
 	Plaintext bool
 	// Timeout bounds one call with all its retries. An earlier deadline of the context also applies. Default: 10 s. For
-	// a Commit, Timeout and AttemptTimeout both grow by one second for each full MiB and by one second for each 4,096
-	// mutations.
+	// a Commit, Timeout and AttemptTimeout both grow by one second for each full MiB of keys and values in its
+	// Mutations, and by one second for each 4,096 Mutations and Numbers.
 	Timeout time.Duration
 	// AttemptTimeout bounds one attempt while there are other endpoints to try, so that a hung node costs no more than
 	// this. The timeout doubles each time all endpoints have timed out. Calls that must not be sent twice, such as

@@ -61,7 +61,7 @@
 //
 // Goroutines and locks. The package starts a goroutine only for Transaction.Progress; the goroutines of the connections
 // belong to gRPC and package pipe, and end with Client.Close. routeCache.mu, pool.mu and gate.mu are never held across
-// I/O. A Client is safe for concurrent use.
+// I/O, except that pool.mu is held while a connection is closed. A Client is safe for concurrent use.
 //
 // How to test it: go test ./kv/client. Package clienttest has an in-memory server that implements the API of
 // proto/vipkv/v1 and can inject faults.

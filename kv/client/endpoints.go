@@ -36,7 +36,7 @@ type pool struct {
 	plaintext bool     // Options.Plaintext: connect to loopback addresses only
 	world     *World
 
-	mu struct { // never held across I/O
+	mu struct { // not held across I/O, except to close a connection
 		sync.Mutex
 		closed    bool
 		endpoints map[string]*endpoint

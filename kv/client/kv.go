@@ -223,7 +223,7 @@ func (c *Client) updateNumber(
 // whose DuplicateSeq is the sequence number of the first such record. The exception is a repeat of the whole commit,
 // which succeeds with Written.Duplicate set. A commit is a repeat in two cases:
 //   - An earlier attempt with the same request id was executed.
-//   - t has no mutations, and the records of all its appends are already stored.
+//   - t has no Mutations and no Numbers, and the records of all its appends are already stored.
 func (c *Client) Commit(ctx context.Context, t Transaction) (Written, error) {
 	req := &vipkvpb.CommitRequest{RequestId: requestID(t.RequestID)}
 	for _, x := range t.Conditions {

@@ -18,8 +18,8 @@ const (
 	locksMax = 100
 	// conflictLocksMax is the largest number of keys that Txn locks automatically after a conflict.
 	conflictLocksMax = 8
-	// releaseTimeout bounds the release of locks. After this time the locks have expired anyway.
-	releaseTimeout = time.Second
+	// lockLifetime is the time after which the cluster lets a lock expire. It also bounds the release of locks.
+	lockLifetime = time.Second
 )
 
 // locks holds the advisory locks of one transaction (see TxnOptions.Lock), across all runs of its function.
@@ -52,7 +52,8 @@ func (tx *Tx) Lock(ctx context.Context, key []byte) error {
 // lockAfterConflict makes the next runs lock the keys that this run has both read and written. Without locks,
 // new transactions could overtake this transaction again and again while it backs off.
 func (tx *Tx) lockAfterConflict() {
-	_ = tx.locks.add(tx.conflictKeys()...) // cannot fail: at most conflictLocksMax keys in all
+	// add cannot fail: conflictKeys returns no keys if they would make more than conflictLocksMax locks.
+	_ = tx.locks.add(tx.conflictKeys()...)
 }
 
 // conflictKeys returns the keys that the run has both read and written, or nil if there are too many to lock.
@@ -88,7 +89,7 @@ func (l *locks) add(keys ...[]byte) error {
 			continue
 		}
 		if len(l.keys) == locksMax {
-			// The remaining keys are not counted, so the reported number is an estimate.
+			// Report the number of keys given, but at least locksMax+1.
 			return rpcerr.TooLarge("number of locks", max(len(keys), locksMax+1), locksMax)
 		}
 		l.keys = slices.Insert(l.keys, at, bytes.Clone(key))
@@ -117,7 +118,7 @@ func (l *locks) acquire(ctx context.Context, keys ...[]byte) (err error) {
 		for granted := false; !granted; {
 			if l.c.opts.World.Now().Sub(began) >= l.c.opts.Timeout {
 				return fmt.Errorf("lock: %w",
-					rpcerr.Throttled("timed out waiting for another transaction's lock", releaseTimeout))
+					rpcerr.Throttled("timed out waiting for another transaction's lock", lockLifetime))
 			}
 			if granted, err = lockClient.lock(ctx, req); err != nil {
 				return err
@@ -133,7 +134,7 @@ func (l *locks) release(ctx context.Context) {
 	if len(l.requested) == 0 {
 		return
 	}
-	ctx, cancel := l.c.opts.World.Wait.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
+	ctx, cancel := l.c.opts.World.Wait.WithTimeout(context.WithoutCancel(ctx), lockLifetime)
 	defer cancel()
 	for _, key := range l.requested {
 		_, _ = l.c.lock(ctx, &vipkvpb.LockRequest{Key: key, Owner: requestID(l.owner), Release: true})

@@ -19,9 +19,9 @@ type Record struct {
 	// ClientID is a deduplication id that the caller chooses for the record. If a record with the same id is appended
 	// to the stream again within 10 minutes, it is not stored twice. At most 256 bytes; may be empty.
 	ClientID string
-	// ClientIDTime is the time at which ClientID was made. It is optional, and used only by Append. If it is set,
-	// Append fails with *rpcerr.RequestOutsideWindowError when the id is so old that a duplicate could no longer be
-	// detected. Append also fails if the time is more than a second ahead of the cluster's time.
+	// ClientIDTime is the time at which ClientID was made. It is optional, and reads do not return it. If it is set,
+	// appending the record fails with *rpcerr.RequestOutsideWindowError when the id is so old that a duplicate could no
+	// longer be detected. It also fails if the time is more than a second ahead of the cluster's time.
 	ClientIDTime time.Time
 	Body         []byte
 	Version      uint64 // the commit timestamp of the Append, Replace or Redact

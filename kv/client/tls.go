@@ -137,9 +137,9 @@ type reportingTLS struct {
 
 // ClientHandshake implements credentials.TransportCredentials.
 func (r reportingTLS) ClientHandshake(
-	ctx context.Context, authority string, raw net.Conn,
+	ctx context.Context, serverName string, raw net.Conn,
 ) (net.Conn, credentials.AuthInfo, error) {
-	conn, info, err := r.TransportCredentials.ClientHandshake(ctx, authority, raw)
+	conn, info, err := r.TransportCredentials.ClientHandshake(ctx, serverName, raw)
 	err = explainTLSError(err)
 	var untrusted *untrustedError
 	if err == nil || errors.As(err, &untrusted) {

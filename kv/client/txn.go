@@ -32,7 +32,8 @@ const (
 // must not modify these until Txn returns.
 //
 // The embedded Transaction is sent as the commit. The function may set its Progress and RequestID, and add to its
-// Conditions, Unchanged and Numbers. It must change Mutations only through Put, Delete and Write.
+// Conditions, Unchanged and Numbers. Txn describes the effect of a false condition. The function must change Mutations
+// only through Put, Delete and Write, and Appends only through Append.
 type Tx struct {
 	c           *Client
 	at          uint64            // timestamp of the reads; 0: nothing was read yet
@@ -306,14 +307,17 @@ func (tx *Tx) Scan(ctx context.Context, start, end []byte) iter.Seq2[Item, error
 	return tx.scan(ctx, ScanOptions{Start: start, End: end})
 }
 
-// scan implements Scan. It adds the part of the span that the caller has seen to tx.scanned.
+// scan implements Scan. It adds the part of the span that the caller has seen to tx.scanned. Even with
+// o.KeysOnly, a key that the transaction has put comes with its value.
 func (tx *Tx) scan(ctx context.Context, o ScanOptions) iter.Seq2[Item, error] {
 	return func(yield func(Item, error) bool) {
 		var seenEnd []byte // exclusive end of the part that the caller has seen
 		complete := false
 		defer func() {
 			// An empty seenEnd means "no upper bound" after a complete scan, and "nothing was seen" otherwise.
-			if complete && len(seenEnd) == 0 || bytes.Compare(o.Start, seenEnd) < 0 {
+			unbounded := complete && len(seenEnd) == 0
+			nonEmpty := bytes.Compare(o.Start, seenEnd) < 0
+			if unbounded || nonEmpty {
 				tx.scanned = append(tx.scanned, Unchanged{Start: o.Start, End: seenEnd, Since: tx.at})
 			}
 		}()

@@ -64,7 +64,8 @@ func (tx *Tx) foldNumbers(ctx context.Context) error {
 		}
 		old, result, err := changeValue(before.Value, err == nil, changes)
 		// Unless the key was written anyway, send the result as a number change, because a put would clear the time to
-		// live: SetMax to go up, a negative Add to go down. The commit checks that the key still holds old.
+		// live. The commit checks that the key still holds old. If the number grows, SetMax avoids computing
+		// result-old, which may overflow. If it shrinks, only Add can express the change.
 		switch {
 		case err != nil:
 			return err
