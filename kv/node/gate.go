@@ -65,7 +65,7 @@ func (g *gate) Admit(ctx context.Context, m authority.Member, p peering.Process)
 	}
 	g.mu.Unlock()
 	if !seenBefore || admitted == p.Boot {
-		return g.peers.Learn(m.Node, p.Node)
+		return g.peers.Learn(m.Node, p.Info)
 	}
 	// Another process was admitted for this store before. Admit the new one only if the previous process no longer
 	// answers.
@@ -77,7 +77,7 @@ func (g *gate) Admit(ctx context.Context, m authority.Member, p peering.Process)
 	g.mu.bootIDs[m.Store] = p.Boot
 	g.mu.Unlock()
 	g.conns.forget(m.Node)
-	return g.peers.Learn(m.Node, p.Node)
+	return g.peers.Learn(m.Node, p.Info)
 }
 
 // checkMember checks the member, its certificate and its data directory against the address book.
@@ -133,7 +133,7 @@ func (g *gate) checkIn(ctx context.Context, seeds []string) error {
 		go func() { // ends with ctx
 			other, err := g.conns.handshake(ctx, to, internalpb.Purpose_CHECK_IN)
 			if err == nil {
-				err = g.peers.Learn(other.Member.Node, other.Process.Node)
+				err = g.peers.Learn(other.Member.Node, other.Process.Info)
 			}
 			answers <- answer{other.Member, err}
 		}()

@@ -112,7 +112,7 @@ func (n *Node) raiseGenerationLoop(ctx context.Context) error {
 // process describes this process for other nodes.
 func (n *Node) process() peering.Process {
 	return peering.Process{Boot: n.bootID, Generation: n.generation.Load(), History: n.history,
-		Node: n.self()}
+		Info: n.self()}
 }
 
 func (n *Node) storeInfo() member.StoreInfo {

@@ -27,9 +27,8 @@ func (h *Handshaker) Client(node proto.NodeID) credentials.TransportCredentials 
 
 // Server returns the gRPC transport credentials for the port that other nodes call.
 //
-// The listener on that port may close connections whose callers have not yet proved their membership. So if an accepted
-// connection has a Keep method, a successful handshake calls Keep, which tells the listener to leave the connection
-// open.
+// Package node's listener may close an accepted connection until the connection's Keep method is called. A successful
+// handshake calls Keep, if the connection has that method.
 func (h *Handshaker) Server() credentials.TransportCredentials { return transport{h: h} }
 
 // AnswerAndClose performs one handshake as the called node and closes the connection. A starting node uses it to answer

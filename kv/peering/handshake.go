@@ -27,7 +27,7 @@ import (
 )
 
 const (
-	// HelloBytesMax bounds the only message that a caller without a certificate can send.
+	// HelloBytesMax bounds a Hello. It is small because a Hello is read before the caller is verified.
 	HelloBytesMax = 16 << 10
 
 	// welcomeBytesMax bounds a Welcome. It is large because the Welcome for a joining node lists all members.
@@ -220,11 +220,11 @@ func (i *Identity) memberOf(state tls.ConnectionState) (authority.Member, error)
 }
 
 // Call performs the caller's side of the handshake on a new connection to the given node. Node id 0 accepts any member.
-// Call returns the TLS connection, which is usable only for the purpose TALK, and the Peer that answered.
+// Call returns the TLS connection and the Peer that answered.
 //
-// The purpose TALK means that gRPC calls follow. With CHECK_IN, the caller only asks whether the called node would
-// admit it. With PROBE, the caller only asks which process answers. For these two purposes, Call does not consult this
-// node's Gate, and the called node closes the connection after the handshake.
+// The purpose TALK means that the connection stays open for gRPC calls. With CHECK_IN, the caller only asks whether the
+// called node would admit it. With PROBE, the caller only asks which process answers. For these two purposes, Call
+// does not consult this node's Gate, and the called node closes the connection after the handshake.
 //
 // If either side refuses, the error is a *RefusedError. If the called node refuses, Peer.Member still identifies it.
 func (h *Handshaker) Call(
@@ -383,7 +383,7 @@ type Joiner struct {
 	Secrets     [][]byte // as in Config
 }
 
-// Join asks a member for a certificate, on a new connection. The caller sets hello.Token and hello.Join. An error is
+// Join asks a member for a certificate, on a new connection. hello must have Token and Join set. An error is
 // usually a *RefusedError or a network error. In both cases a later attempt may succeed.
 func Join(
 	ctx context.Context, raw net.Conn, joiner Joiner, hello *internalpb.Hello,
@@ -425,7 +425,7 @@ func closeOnCancel(ctx context.Context, conn net.Conn) (stop func() bool) {
 
 func encodeProcess(p Process) *internalpb.Process {
 	return &internalpb.Process{Boot: p.Boot[:], Generation: p.Generation, History: []byte(p.History),
-		Node: p.Node}
+		Node: p.Info}
 }
 
 func decodeProcess(p *internalpb.Process) (out Process, err error) {
@@ -433,7 +433,7 @@ func decodeProcess(p *internalpb.Process) (out Process, err error) {
 		return out, Refuse("the other node did not identify its process")
 	}
 	copy(out.Boot[:], p.Boot)
-	out.Generation, out.History, out.Node = p.Generation, string(p.History), p.Node
+	out.Generation, out.History, out.Info = p.Generation, string(p.History), p.Node
 	return out, nil
 }
 

@@ -7,12 +7,12 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// Process identifies one run of a node on its data directory. The fields are those of the protobuf message Process.
+// Process identifies one run of a node on its data directory. It is sent as the protobuf message Process.
 type Process struct {
 	Boot       [16]byte             // random id, chosen when the process starts
 	Generation uint64               // counter in the data directory; grows while a node runs
-	History    string               // binary list of the directory's processes; see AddToHistory
-	Node       *internalpb.NodeInfo // the node's current names and addresses, or nil
+	History    string               // the processes that have run on the directory, encoded by AddToHistory
+	Info       *internalpb.NodeInfo // the node's current names and addresses, or nil
 }
 
 // DescendsFrom reports whether p continues the work of the process with the given boot id. That is true if p is that
@@ -39,9 +39,10 @@ const (
 	historyBytesMax = 512 * entryLen
 )
 
-// AddToHistory returns a data directory's history after the start of a new process. It takes two steps:
-//  1. Close the previous process's entry. If that process may have sent a heartbeat (its boot id is heartbeatBootID),
-//     the entry gets its final generation, prevGeneration. Otherwise the entry is dropped.
+// AddToHistory returns a data directory's history after the start of a new process. heartbeatBootID is the boot id of
+// the last process on this directory that may have sent a heartbeat. AddToHistory takes two steps:
+//  1. Close the previous process's entry. If its boot id is heartbeatBootID, the entry gets its final generation,
+//     prevGeneration. Otherwise the entry is dropped.
 //  2. Append an entry for the new process, with bootID and generation.
 //
 // Other nodes remember only processes that have sent a heartbeat. The history has a size limit, so without the
