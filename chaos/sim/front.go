@@ -85,7 +85,7 @@ func (f *front) memberConfig() member.Config {
 		Seeds: s.c.addresses(), NowMs: s.wallMs, AttemptTimeout: time.Duration(o.AttemptNS),
 		MonotonicMs: func() int64 { return s.c.k.now / ms },
 		Jitter:      func(d time.Duration) time.Duration { return time.Duration(s.r.Int64N(int64(d))) },
-		Draw:        f.fillRandom, SealerFor: f.sealer,
+		FillRandom:  f.fillRandom, SealerFor: f.sealer,
 		HeartbeatInterval: time.Duration(o.HeartbeatNS), OrphanTicks: 20,
 		Logger: f.log, WrapFetch: s.c.clusterChecker.checkedFetch, History: time.Duration(o.HistoryNS),
 	}

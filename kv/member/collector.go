@@ -63,9 +63,9 @@ func (c *collector) run(ctx context.Context) error {
 	return nil
 }
 
-// peak is the largest size that a replica has had since its last compaction. epoch is the version of the range's epoch
-// at the last check, which reveals a split.
-type peak struct{ bytes, epoch uint64 }
+// peak is the largest size that a replica has had since its last compaction. epochVersion is the range's
+// Epoch.Version at the last check. A split changes it.
+type peak struct{ bytes, epochVersion uint64 }
 
 // reclaimBytesMin is the least amount of deleted data that is worth a compaction while disk space is not low.
 const reclaimBytesMin = 4 << 20
@@ -77,13 +77,13 @@ func (c *collector) shrunkReplicas() (shrunk []*replica.Status) {
 	diskLow, peaks := c.diskIsLow(), map[proto.RangeID]peak{}
 	c.store.Statuses(func(st *replica.Status) bool {
 		peakBytes := max(c.peaks[st.Range].bytes, st.Bytes)
-		epoch := st.Descriptor.GetEpoch().GetVersion()
+		epochVersion := st.Descriptor.GetEpoch().GetVersion()
 		// A split shrinks a range but frees no space, so the peak starts anew. On a low disk the peak is kept: data may
 		// have been deleted as well, and a needless compaction is the smaller risk.
-		if !diskLow && epoch != c.peaks[st.Range].epoch {
+		if !diskLow && epochVersion != c.peaks[st.Range].epochVersion {
 			peakBytes = st.Bytes
 		}
-		peaks[st.Range] = peak{peakBytes, epoch}
+		peaks[st.Range] = peak{peakBytes, epochVersion}
 		shrunkBy := peakBytes - st.Bytes
 		if st.Descriptor != nil &&
 			(diskLow && shrunkBy > peakBytes/8 || shrunkBy > max(peakBytes/2, reclaimBytesMin)) {
@@ -203,7 +203,7 @@ func (c *collector) walk(
 		tookMs := c.monotonicMs() - begun
 		// Truncations are not counted in tookMs, because they mostly wait for other ranges.
 		if !c.truncate(ctx, id, progress.Truncations()) {
-			progress.DiscardProgress()
+			progress.DiscardProgress() // the next walk must visit these streams again
 		}
 		if done && tookMs == 0 {
 			break // the range was idle, so there is no need to rest
@@ -227,14 +227,14 @@ func (c *collector) truncate(
 	finished = true
 	failedTenants := map[proto.TenantID]bool{}
 	for _, plan := range plans {
-		first, _ := plan.Next()
+		first, _ := plan.Next() // does not advance the plan
 		if failedTenants[first.Request.Tenant] {
 			continue
 		}
 		if err := c.runTruncation(ctx, plan); err != nil {
 			c.warn(ctx, "the garbage of a stream was not removed", id, err)
 			finished = false
-			if !plan.FloorMoved() { // the first command failed
+			if !plan.FloorMoved() { // FloorMoved is true once the first command has succeeded
 				failedTenants[first.Request.Tenant] = true
 			}
 		}
@@ -246,7 +246,8 @@ func (c *collector) truncate(
 // would block all garbage collection on this node.
 const truncateTimeout = time.Second
 
-// runTruncation sends the commands of a plan, each with a time limit of its own.
+// runTruncation sends the commands of a plan, each with a time limit of its own. Plan.Next only peeks: the plan
+// advances when the router gives it the answer to a command.
 func (c *collector) runTruncation(ctx context.Context, plan *mvcc.TruncatePlan) (err error) {
 	for _, more := plan.Next(); more && err == nil; _, more = plan.Next() {
 		limited, cancel := c.wait.WithTimeout(ctx, truncateTimeout)

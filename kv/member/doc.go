@@ -9,6 +9,8 @@
 // Terms:
 //   - The system range holds the cluster's metadata. Its leader runs two services: the placement driver ("the driver"),
 //     which decides where replicas live, and the timestamp oracle ("the oracle").
+//   - The gateway (kv/gateway) turns the requests of clients into commands. The router (kv/route) sends each command to
+//     the leader of its range.
 //   - A scheduling step, or step, is one change to a range: a split, a leadership transfer, or a change of its
 //     replicas.
 //   - A peer address is the address at which a node accepts other nodes. The address book (Peers) lists them.

@@ -37,7 +37,8 @@ type reporter struct {
 	time        *clusterTime
 	stepEnded   chan struct{} // capacity 1: signals that a step has ended
 
-	stopping  atomic.Bool   // set by retire; heartbeats report it in the field Draining
+	// stopping is set by announceStop. Heartbeats carry it in the field Draining, which is unrelated to DrainNode.
+	stopping  atomic.Bool
 	wake      chan struct{} // capacity 1: requests a heartbeat at once
 	announced chan struct{} // capacity 1: signals that the driver knows that this node is stopping
 	slow      slowDisk      // owned by run
@@ -68,8 +69,7 @@ func (r *reporter) run(ctx context.Context) error {
 		switch {
 		case ctx.Err() != nil:
 		case err != nil && before == nil:
-			r.log.Warn("a heartbeat failed: if the placement driver is down, writes wait for it",
-				"error", err)
+			r.log.Warn("a heartbeat failed", "error", err)
 		case err == nil && before != nil:
 			r.log.Info("the placement driver answers again")
 		}
@@ -82,15 +82,15 @@ func (r *reporter) run(ctx context.Context) error {
 	}
 }
 
-// retireTimeout bounds how long a stopping node waits for the driver to acknowledge that the node is stopping.
-const retireTimeout = 300 * time.Millisecond
+// announceTimeout bounds how long a stopping node waits for the driver to acknowledge that the node is stopping.
+const announceTimeout = 300 * time.Millisecond
 
-// retire notifies the driver that this node is stopping. The node must do so before it transfers the leadership of its
-// ranges. Otherwise the driver would see a live store without leaders, and move leaders back to it.
-func (r *reporter) retire(ctx context.Context) {
+// announceStop notifies the driver that this node is stopping. The node must do so before it transfers the leadership
+// of its ranges. Otherwise the driver would see a live store without leaders, and move leaders back to it.
+func (r *reporter) announceStop(ctx context.Context) {
 	r.stopping.Store(true)
 	wait.Signal(r.wake)
-	ctx, cancel := r.wait.WithTimeout(ctx, retireTimeout)
+	ctx, cancel := r.wait.WithTimeout(ctx, announceTimeout)
 	defer cancel()
 	_ = r.wait.Await(ctx, r.announced) // best effort
 }

@@ -17,8 +17,8 @@ import (
 )
 
 // pingEvery is the interval at which each other node is pinged, and pingTimeout is how long to wait for the answer. A
-// broken link is detected within their sum, or within twice pingTimeout while another node is silent too. Calls that
-// are already in flight on that link are not cancelled; they time out. Both values can be short, because a link that is
+// round of pings waits for its slowest ping, so a silent node stretches each round to pingTimeout. Calls that are
+// already in flight on a broken link are not cancelled; they time out. Both values can be short, because a link that is
 // wrongly considered broken only causes calls to be relayed through a third node.
 const (
 	pingEvery   = 300 * time.Millisecond

@@ -41,12 +41,13 @@ type Config struct {
 	Wait wait.Scheduler
 	// NowMs is the wall clock, MonotonicMs a monotonic clock, both in milliseconds.
 	NowMs, MonotonicMs func() int64
-	// AttemptTimeout bounds one attempt of the router. 0: the router's default.
+	// AttemptTimeout bounds one attempt of the router to send a command to a range. 0: the router's default.
 	AttemptTimeout time.Duration
-	// Jitter, if set, replaces the random numbers for the pauses of the router and the transaction coordinator.
+	// Jitter, if set, returns a duration in [0, d) in place of a random one. The router and the transaction
+	// coordinator use it to vary their pauses.
 	Jitter func(d time.Duration) time.Duration
-	// Draw fills b with random bytes from a cryptographic source.
-	Draw func(b []byte)
+	// FillRandom fills b with random bytes from a cryptographic source.
+	FillRandom func(b []byte)
 	// SealerFor returns the sealer that encrypts and decrypts a tenant's values.
 	SealerFor func(ctx context.Context, t proto.TenantID) (mvcc.Sealer, error)
 	// Oracle and Placement configure the timestamp oracle and the placement driver. Assemble fills in their callbacks
@@ -70,8 +71,8 @@ type Config struct {
 	// with get, which returns nil for a key that does not exist.
 	OnElected func(ctx context.Context, get func(context.Context, string) ([]byte, error)) error
 	// SignServer signs the certificate that a node presents to its clients. The certificate's lifetime starts at the
-	// given time. SignServer reads the certificate authority with get, which works as described for OnElected. In a
-	// simulation SignServer is nil, since no node asks for a certificate.
+	// given time. SignServer reads the certificate authority with get, which works as described for OnElected. It may
+	// be nil if no node asks for a certificate, as in a simulation.
 	SignServer func(ctx context.Context, get func(context.Context, string) ([]byte, error),
 		req *internalpb.ServerCertificateRequest, now time.Time) (chain [][]byte, err error)
 	// WrapFetch, if set, wraps the calls to the timestamp oracle, so that the simulator can check the timestamps.
@@ -104,10 +105,10 @@ type Member struct {
 // StoreInfo describes a member's store in heartbeats.
 type StoreInfo struct {
 	engine.Identity
-	// BootCount is how often the store has been started. Messages call it BootEpoch.
+	// BootCount is how often the store has been started. The protobuf field is BootEpoch.
 	BootCount uint64
-	// CertificateNumber is the sequence number of the node's member certificate (see authority.Member). Messages
-	// call it Issue.
+	// CertificateNumber is the sequence number of the node's member certificate (see authority.Member). The protobuf
+	// field is Issue.
 	CertificateNumber uint64
 	// Process describes the running process. Heartbeats carry its boot id (a random id of the process) and the
 	// generation of its data directory (a counter that reveals old copies). If Process is nil, they carry neither.
@@ -144,7 +145,8 @@ func Open(cfg Config) (*Member, error) {
 		seeds: cfg.Seeds, wait: cfg.Wait}}, nil
 }
 
-// Join asks the placement driver to admit a node.
+// Join asks the placement driver to make a node a member. If the request has a public key, the answer contains the
+// node's member certificate.
 func (m *Member) Join(
 	ctx context.Context, req *internalpb.JoinRequest,
 ) (*internalpb.JoinResponse, error) {
@@ -170,7 +172,7 @@ func (m *Member) ServerCertificate(
 }
 
 // Assemble creates the executor, router, transaction coordinator, oracle, placement driver and background workers for a
-// store. It starts nothing.
+// store. It starts nothing. self holds this node's names and addresses, which its heartbeats report.
 func (m *Member) Assemble(
 	calls *raftstore.Calls, store StoreInfo, self *internalpb.NodeInfo,
 ) (err error) {
@@ -182,7 +184,7 @@ func (m *Member) Assemble(
 	}
 	execCfg := txn.DefaultConfig()
 	execCfg.Engine, execCfg.Oracle = replication{calls}, &m.stamps
-	execCfg.SealerFor, execCfg.Draw, execCfg.Wait = m.cfg.SealerFor, m.cfg.Draw, m.cfg.Wait
+	execCfg.SealerFor, execCfg.Draw, execCfg.Wait = m.cfg.SealerFor, m.cfg.FillRandom, m.cfg.Wait
 	execCfg.Send, execCfg.Clock = m.send, calls.Clock
 	if m.cfg.History > 0 {
 		execCfg.History = m.cfg.History
@@ -327,8 +329,8 @@ func (m *Member) Driver() *placement.Driver { return m.server.driver }
 func (m *Member) Oracle() *tso.Oracle { return m.server.oracle }
 
 // Retire notifies the placement driver that this node is stopping, so that the driver moves no leaders here. It returns
-// when the driver has answered, or after retireTimeout.
-func (m *Member) Retire(ctx context.Context) { m.reporter.retire(ctx) }
+// when the driver has answered, or after announceTimeout.
+func (m *Member) Retire(ctx context.Context) { m.reporter.announceStop(ctx) }
 
 // Close waits for the commands in progress. The caller must ensure that no new commands arrive.
 func (m *Member) Close() {

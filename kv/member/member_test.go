@@ -11,7 +11,7 @@ import (
 )
 
 func TestCloseDoesNotPanicAfterAFailedAssemble(t *testing.T) {
-	m, err := Open(Config{Engine: &failOnceEngine{}, Logger: slog.New(slog.DiscardHandler), Draw: fillRandom,
+	m, err := Open(Config{Engine: &failOnceEngine{}, Logger: slog.New(slog.DiscardHandler), FillRandom: fillRandom,
 		SealerFor: func(context.Context, proto.TenantID) (mvcc.Sealer, error) { return nullSealer{}, nil }})
 	if err != nil {
 		t.Fatal(err)

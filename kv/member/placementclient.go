@@ -22,7 +22,7 @@ const placementAttemptTimeout = time.Second
 // hintsMax bounds how many hints in a row placementClient follows before it tries the next node.
 const hintsMax = 3
 
-// placementClient calls the placement driver on the node that runs it. It first tries the node that answered last, and
+// placementClient calls the placement driver on the node that runs it. It first tries the presumed driver, and
 // then the other nodes one by one. If a node's answer names the leader of the system range (a hint), that leader is
 // tried next.
 type placementClient struct {
@@ -33,8 +33,8 @@ type placementClient struct {
 	seeds []string         // peer addresses from Config.Seeds
 	wait  wait.Scheduler
 
-	tries wait.Attempts[string] // calls in flight to other nodes, by peer address
-	last  atomic.Value          // string: peer address of the node that answered last; empty: unknown
+	tries    wait.Attempts[string] // calls in flight to other nodes, by peer address
+	presumed atomic.Value          // string: peer address at which the driver was last seen; may be empty
 }
 
 // call retries f until a driver answers or ctx ends. An error that cannot be retried is returned at once. f gets the
@@ -45,8 +45,8 @@ func (c *placementClient) call(
 	var lastErr error
 	pause := 10 * time.Millisecond
 	for {
-		lastBefore := c.last.Load()
-		starting := "" // address of a node that leads the system range but is not ready yet
+		before := c.presumed.Load()
+		tryFirst := "" // for the next pass: the address of a driver that is starting or busy
 		for addr := range c.candidates {
 			hint, err := c.try(ctx, addr, f)
 			for hops := 0; hint != "" && hops < hintsMax; hops++ {
@@ -54,7 +54,7 @@ func (c *placementClient) call(
 				hint, err = c.try(ctx, addr, f)
 			}
 			if err == nil {
-				c.last.Store(addr)
+				c.presumed.Store(addr)
 				return nil
 			}
 			if ctx.Err() != nil {
@@ -67,11 +67,11 @@ func (c *placementClient) call(
 			if rpcerr.RetryOf(err) == rpcerr.Later {
 				// The driver at addr is still starting, or is busy. Wait and try it again: any other node would only
 				// redirect to addr, or might not answer at all.
-				starting = addr
+				tryFirst = addr
 				break
 			}
 		}
-		c.last.CompareAndSwap(lastBefore, starting) // keeps an address that was stored meanwhile
+		c.presumed.CompareAndSwap(before, tryFirst) // keeps an address that was stored meanwhile
 		if err := c.wait.Sleep(ctx, pause); err != nil {
 			return fmt.Errorf("reach the placement driver: %w", errors.Join(err, lastErr))
 		}
@@ -80,12 +80,12 @@ func (c *placementClient) call(
 }
 
 // try calls f on one node. If f fails, hint is the peer address of another node that leads the system range, if known.
-// The hint comes from the node's answer, or from a change of c.last during the call.
+// The hint comes from the node's answer, or from a change of c.presumed during the call.
 func (c *placementClient) try(ctx context.Context, addr string,
 	f func(context.Context, internalpb.PlacementClient) error) (hint string, err error) {
 	ctx, cancel := c.wait.WithTimeout(ctx, placementAttemptTimeout)
 	defer cancel()
-	lastBefore, _ := c.last.Load().(string)
+	before, _ := c.presumed.Load().(string)
 	var client internalpb.PlacementClient
 	if addr != c.addr {
 		defer c.tries.Begin(addr, cancel)()
@@ -99,8 +99,9 @@ func (c *placementClient) try(ctx context.Context, addr string,
 		return "", nil
 	}
 	err = rpcerr.Decode(err)
-	if last, _ := c.last.Load().(string); last != lastBefore && rpcerr.RetryOf(err) != rpcerr.Final {
-		hint = last
+	presumed, _ := c.presumed.Load().(string)
+	if presumed != before && rpcerr.RetryOf(err) != rpcerr.Final {
+		hint = presumed
 	}
 	var notLeader *rpcerr.NotLeaderError
 	if errors.As(err, &notLeader) && notLeader.LeaderStore != 0 {
@@ -123,11 +124,11 @@ func (c *placementClient) leaderChanged(addr string) {
 	if addr == "" {
 		return
 	}
-	c.last.Store(addr)
+	c.presumed.Store(addr)
 	c.tries.CancelIf(func(to string) bool { return to != addr })
 }
 
-// candidates yields the addresses to try: the node that answered last, this node, all known nodes, the seeds.
+// candidates yields the addresses to try: c.presumed, this node, all known nodes, the seeds.
 func (c *placementClient) candidates(yield func(addr string) bool) {
 	seen := map[string]bool{"": true, c.addr: c.self == nil} // skip self if it has no driver
 	each := func(addrs ...string) bool {
@@ -139,8 +140,8 @@ func (c *placementClient) candidates(yield func(addr string) bool) {
 		}
 		return true
 	}
-	last, _ := c.last.Load().(string)
-	_ = each(last, c.addr) && each(c.peers.addresses()...) && each(c.seeds...)
+	presumed, _ := c.presumed.Load().(string)
+	_ = each(presumed, c.addr) && each(c.peers.addresses()...) && each(c.seeds...)
 }
 
 // ask calls a method of the placement driver on the node that runs it. remote and local are the client and server forms

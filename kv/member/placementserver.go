@@ -43,7 +43,7 @@ type placementServer struct {
 	oracle *tso.Oracle
 	peers  *Peers
 	links  *links
-	// pauses tracks the tasks that are sleeping between leadership checks, so that a change of leader can wake them.
+	// pauses holds a cancel function for each task that sleeps between leadership checks. wakeTasks calls them.
 	pauses wait.Attempts[struct{}]
 }
 
@@ -131,7 +131,8 @@ func (s *placementServer) runWhileLeading(ctx context.Context, task *leaderTask)
 func (s *placementServer) pause(ctx context.Context, activeTerm uint64) error {
 	pause, end := s.cfg.Wait.WithTimeout(ctx, leaderPollSlow)
 	defer end()
-	defer s.pauses.Begin(struct{}{}, end)()
+	unregister := s.pauses.Begin(struct{}{}, end) // lets wakeTasks cut this pause short
+	defer unregister()
 	var term uint64
 	if st, ok := s.store.Status(proto.SystemRange); ok && st.Leads {
 		term = st.Term
@@ -209,14 +210,15 @@ func (s *placementServer) certify(
 	return certificate, signer.Certificate(), err
 }
 
-// checkAndTrimSender refuses a heartbeat that names a node other than the caller, and removes the claims that it cannot
+// verifyHeartbeat refuses a heartbeat that names a node other than the caller, and removes the claims that it cannot
 // verify. For a relayed heartbeat, it trusts the relay to name the caller (see callerOf).
 //
 // A heartbeat reports the node's certificate number, process (boot id and generation) and addresses. Members accept
 // only a node's newest reported certificate and process, so a forged report could lock the real node out. In a
 // heartbeat that arrives directly, the certificate number and the boot id are therefore overwritten with the values
-// from the connection's handshake. In a relayed heartbeat, the certificate number, process and addresses are cleared.
-func checkAndTrimSender(ctx context.Context, req *internalpb.HeartbeatRequest) error {
+// from the connection's handshake; its generation and addresses are taken as reported. In a relayed heartbeat, the
+// certificate number, process and addresses are cleared.
+func verifyHeartbeat(ctx context.Context, req *internalpb.HeartbeatRequest) error {
 	from, ok := peering.PeerOf(ctx)
 	if !ok {
 		return nil // from this node itself, or in a simulation
@@ -238,7 +240,7 @@ func checkAndTrimSender(ctx context.Context, req *internalpb.HeartbeatRequest) e
 func (s *placementServer) Heartbeat(
 	ctx context.Context, req *internalpb.HeartbeatRequest,
 ) (*internalpb.HeartbeatResponse, error) {
-	if err := checkAndTrimSender(ctx, req); err != nil {
+	if err := verifyHeartbeat(ctx, req); err != nil {
 		return nil, err
 	}
 	s.oracle.AddReading(tso.Reading{Node: proto.NodeID(req.GetStore().GetNodeId()),
@@ -309,7 +311,7 @@ func (s *placementServer) RemoveNode(
 	id := proto.NodeID(req.NodeId)
 	if _, active := s.driver.Active(); active && s.links.answersPing(ctx, id) {
 		return nil, status.Errorf(codes.FailedPrecondition,
-			"node %d %v: it answers pings. Stop it first", id, placement.ErrNotRemovable)
+			"node %d cannot be removed now: it answers pings. Stop it first", id)
 	}
 	info, err := s.driver.Remove(ctx, id)
 	if errors.Is(err, placement.ErrNotRemovable) {

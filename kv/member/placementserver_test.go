@@ -24,7 +24,7 @@ func runMember(t *testing.T, c *raftstoretest.Cluster) *Member {
 	t.Helper()
 	began := time.Now()
 	m, err := Open(Config{
-		Engine: c.Node(1).Engine(), Address: "node1", Draw: fillRandom,
+		Engine: c.Node(1).Engine(), Address: "node1", FillRandom: fillRandom,
 		NowMs:       func() int64 { return time.Now().UnixMilli() },
 		MonotonicMs: func() int64 { return time.Since(began).Milliseconds() },
 		SealerFor: func(context.Context, proto.TenantID) (mvcc.Sealer, error) {

@@ -327,7 +327,7 @@ func (n *Node) memberConfig() member.Config {
 		NowMs: n.cfg.WallMs, History: n.cfg.History, EvaluationsMax: runtime.GOMAXPROCS(0),
 		NewestBytes: min(newestBytesMax, n.cfg.cacheBytes()/4),
 		MonotonicMs: func() int64 { return time.Since(began).Milliseconds() },
-		Draw:        func(b []byte) { _, _ = rand.Read(b) }, SealerFor: n.sealerFor,
+		FillRandom:  func(b []byte) { _, _ = rand.Read(b) }, SealerFor: n.sealerFor,
 		Oracle: tso.DefaultConfig(), Placement: placement.DefaultConfig(),
 		HeartbeatInterval: n.cfg.HeartbeatInterval, OrphanTicks: orphanTicks, Logger: n.log,
 		OnElected: n.onElected, SignServer: signServer}
