@@ -234,7 +234,7 @@ func (c *collector) truncate(
 		if err := c.runTruncation(ctx, plan); err != nil {
 			c.warn(ctx, "the garbage of a stream was not removed", id, err)
 			finished = false
-			if !plan.FloorMoved() { // FloorMoved is true once the first command has succeeded
+			if !plan.FloorMoved() { // the first command has not succeeded
 				failedTenants[first.Request.Tenant] = true
 			}
 		}

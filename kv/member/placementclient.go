@@ -34,7 +34,7 @@ type placementClient struct {
 	wait  wait.Scheduler
 
 	tries    wait.Attempts[string] // calls in flight to other nodes, by peer address
-	presumed atomic.Value          // string: peer address at which the driver was last seen; may be empty
+	presumed atomic.Value          // string: the driver's last known peer address; may be empty
 }
 
 // call retries f until a driver answers or ctx ends. An error that cannot be retried is returned at once. f gets the

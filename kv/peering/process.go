@@ -11,7 +11,7 @@ import (
 type Process struct {
 	Boot       [16]byte             // random id, chosen when the process starts
 	Generation uint64               // counter in the data directory; grows while a node runs
-	History    string               // the processes that have run on the directory, encoded by AddToHistory
+	History    string               // the directory's processes, as AddToHistory encodes them
 	Info       *internalpb.NodeInfo // the node's current names and addresses, or nil
 }
 
