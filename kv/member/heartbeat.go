@@ -115,7 +115,7 @@ func (r *reporter) beat(ctx context.Context, sequence uint64) error {
 		clocks := r.time.reading(r.info.NodeID) // read the clocks again for each attempt
 		req.ClockMs, req.ClusterMs = clocks.WallMs, clocks.ClusterMs
 		if driver == nil { // the driver to try is this node's own, which needs no client
-			resp, err = r.client.self.Heartbeat(ctx, req)
+			resp, err = r.client.self.Load().Heartbeat(ctx, req)
 		} else {
 			resp, err = driver.Heartbeat(ctx, req)
 		}

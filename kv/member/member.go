@@ -273,7 +273,7 @@ func (m *Member) openPlacement(calls *raftstore.Calls, id engine.Identity) (err 
 	if m.server.driver, err = placement.New(driverCfg, driverState{system}); err != nil {
 		return err
 	}
-	m.client.self = m.server
+	m.client.self.Store(m.server)
 	return nil
 }
 

@@ -28,10 +28,13 @@ const hintsMax = 3
 type placementClient struct {
 	peers *Peers
 	links *links
-	self  *placementServer // this node's own driver, called directly; nil before Assemble
-	addr  string           // this node's peer address
-	seeds []string         // peer addresses from Config.Seeds
+	addr  string   // this node's peer address
+	seeds []string // peer addresses from Config.Seeds
 	wait  wait.Scheduler
+
+	// self is this node's own driver, which is called directly. It is nil before Assemble. A starting node may already
+	// forward a request to join while Assemble runs.
+	self atomic.Pointer[placementServer]
 
 	tries    wait.Attempts[string] // calls in flight to other nodes, by peer address
 	presumed atomic.Value          // string: the driver's last known peer address; may be empty
@@ -112,7 +115,7 @@ func (c *placementClient) try(ctx context.Context, addr string,
 		}
 	}
 	// Ignore a hint to the node that was just tried, and a hint to this node while it has no driver yet.
-	if hint == addr || hint == c.addr && c.self == nil {
+	if hint == addr || hint == c.addr && c.self.Load() == nil {
 		hint = ""
 	}
 	return hint, err
@@ -130,7 +133,7 @@ func (c *placementClient) leaderChanged(addr string) {
 
 // candidates yields the addresses to try: c.presumed, this node, all known nodes, the seeds.
 func (c *placementClient) candidates(yield func(addr string) bool) {
-	seen := map[string]bool{"": true, c.addr: c.self == nil} // skip self if it has no driver
+	seen := map[string]bool{"": true, c.addr: c.self.Load() == nil} // skip self without a driver
 	each := func(addrs ...string) bool {
 		for _, a := range addrs {
 			if !seen[a] && !yield(a) {
@@ -152,7 +155,7 @@ func ask[Q, R any](ctx context.Context, c *placementClient,
 ) (resp *R, err error) {
 	err = c.call(ctx, func(ctx context.Context, p internalpb.PlacementClient) (err error) {
 		if p == nil {
-			resp, err = local(c.self, ctx, req)
+			resp, err = local(c.self.Load(), ctx, req)
 		} else {
 			resp, err = remote(p, ctx, req)
 		}
