@@ -114,8 +114,7 @@ func netDeposit(o *history.Op, accounts map[string]bool) (amount int64, touches 
 func checkBalances(o *history.Op, accounts map[string]bool, f *findings) (sum int64, readAll bool) {
 	read := map[string]bool{}
 	changed := false // the transaction changed an account, so its results mix old and new balances
-	for i := range o.Txn {
-		m := &o.Txn[i]
+	for _, m := range o.Txn {
 		if !accounts[m.Key] || m.Part != history.PartRead && m.Part != history.PartIncr {
 			continue
 		}
@@ -142,16 +141,12 @@ func checkBalances(o *history.Op, accounts map[string]bool, f *findings) (sum in
 // text, or "".
 func tornTransferHint(r *history.Op, ops []*history.Op, total, want int64) string {
 	for _, o := range ops {
-		if !mayHaveHappened(o) || o.Invoke > r.Return || o == r {
+		if !mayHaveHappened(o) || o.Invoke > r.Return || o.Return < r.Invoke || o == r {
 			continue
 		}
-		for i := range o.Txn {
-			m := &o.Txn[i]
-			if m.Part != history.PartIncr {
-				continue
-			}
+		for _, m := range o.Txn {
 			n, err := strconv.ParseInt(m.Value, 10, 64)
-			if err == nil && (n == total-want || n == want-total) && o.Return >= r.Invoke {
+			if m.Part == history.PartIncr && err == nil && (n == total-want || n == want-total) {
 				return fmt.Sprintf(", as if half of the transfer by client %d had been seen", o.Client)
 			}
 		}

@@ -16,11 +16,7 @@ import (
 // Anomalies: gone-too-early, there-too-long, replaced-value, phantom-value, refused-value.
 func NewPresence() Checker {
 	return checker{"presence", func(ops []history.Op, f *findings) {
-		keys := groupByKey(ops, f, history.Touch, history.Peek)
-		if len(keys) == 0 {
-			return
-		}
-		c := clockOf(ops)
+		keys, c := groupByKey(ops, f, history.Touch, history.Peek), clockOf(ops)
 		for _, name := range sortedKeys(keys) {
 			checkPresence(name, keys[name], c, f)
 		}

@@ -111,19 +111,16 @@ func fileName(name keyID) string {
 // classifyAnomaly names and describes the anomaly. last is the operation whose response made the history
 // non-linearizable. ops holds all operations of the register.
 func classifyAnomaly(last *history.Op, ops []*history.Op) (name, description string) {
-	if last.Kind != history.Read {
-		if last.Kind == history.CAS {
-			return "wrong-cas", "the outcome of a compare-and-set cannot be explained"
-		}
-		return "not-linearizable", "no order of these operations explains their results"
-	}
-	if last.Result == "" {
-		return "lost-write", "a read saw nothing, although something had been written"
-	}
 	writer := slices.IndexFunc(ops, func(o *history.Op) bool {
 		return o.Kind != history.Read && o.Arg == last.Result
 	})
 	switch {
+	case last.Kind == history.CAS:
+		return "wrong-cas", "the outcome of a compare-and-set cannot be explained"
+	case last.Kind != history.Read:
+		return "not-linearizable", "no order of these operations explains their results"
+	case last.Result == "":
+		return "lost-write", "a read saw nothing, although something had been written"
 	case writer < 0:
 		return "phantom-read", "a read saw a value that no operation wrote"
 	case ops[writer].Type == history.Fail:

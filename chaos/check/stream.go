@@ -229,8 +229,8 @@ func (s *elements) checkAgreement(name keyID, f *findings) {
 // checkFinal makes the verdict void unless there is a final read. A read is final if each acknowledged write either
 // ended before the read began or is in its result.
 func (s *elements) checkFinal(name keyID, f *findings) {
-	for i := len(s.reads) - 1; i >= 0; i-- {
-		if r := s.reads[i]; !slices.ContainsFunc(s.all, func(e *element) bool {
+	for _, r := range slices.Backward(s.reads) {
+		if !slices.ContainsFunc(s.all, func(e *element) bool {
 			return e.acknowledged != nil && e.ackedAt() > r.Invoke && !slices.Contains(r.List, e.id)
 		}) {
 			return

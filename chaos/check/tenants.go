@@ -39,8 +39,7 @@ func receivedTexts(o *history.Op) []string {
 	if o.Kind == history.CAS {
 		out = append(out, o.Expect) // the client read Expect from the store
 	}
-	for i := range o.Txn {
-		m := &o.Txn[i]
+	for _, m := range o.Txn {
 		out = append(out, m.Result)
 		out = append(out, m.List...)
 	}

@@ -26,15 +26,11 @@ func (t *timestamps) checkObservations(o *history.Op) {
 		return
 	}
 	for _, s := range observedBy(o) {
-		if !s.hasVersion {
-			continue
-		}
-		if s.version > o.At {
+		switch n := t.timeline(s.key).newestUpTo(o.At, o); {
+		case s.version > o.At:
 			t.f.report("future-read", evidence(o),
 				"%s: version %d was seen at timestamp %d", s.key, s.version, o.At)
-			continue
-		}
-		if n := t.timeline(s.key).newestUpTo(o.At, o); n != nil && n.version > s.version {
+		case s.hasVersion && n != nil && n.version > s.version:
 			t.f.report("missed-write", evidence(n.op, o),
 				"%s: a read at timestamp %d did not see version %d", s.key, o.At, n.version)
 		}

@@ -47,13 +47,11 @@ func writesOf(o *history.Op) []keyWrite {
 // txnWrites returns the last write of a transaction to each key, in the order of its steps.
 func txnWrites(o *history.Op) []keyWrite {
 	var out []keyWrite
-	for i := range o.Txn {
-		m := &o.Txn[i]
-		if m.Part == history.PartRead {
-			continue
-		}
+	for _, m := range o.Txn {
 		w := keyWrite{key: keyID{o.Tenant, m.Key}, version: o.Version, op: o}
 		switch m.Part {
+		case history.PartRead:
+			continue
 		case history.PartWrite:
 			w.value = m.Value
 		case history.PartIncr:
@@ -117,8 +115,7 @@ func sumBefore(result, addend string) string {
 func txnObservations(o *history.Op) []observation {
 	var out []observation
 	seen := map[string]bool{}
-	for i := range o.Txn {
-		m := &o.Txn[i]
+	for _, m := range o.Txn {
 		if seen[m.Key] {
 			continue
 		}
