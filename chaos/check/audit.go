@@ -172,12 +172,14 @@ func (a *audit) findWriter(name keyID, k *auditedKey, i int) {
 	for _, w := range k.writes {
 		o := w.op
 		same := w.value != "" && w.value == v.Value
+		acknowledged := o.Type == history.OK && w.version != 0
+		foundElsewhere := a.found[o] != nil && a.found[o].Version != v.Version
 		switch {
 		case o.Type == history.Fail:
 			if same {
 				refused = o
 			}
-		case o.Type == history.OK && w.version != 0, a.found[o] != nil && a.found[o].Version != v.Version:
+		case acknowledged || foundElsewhere: // w belongs to another version
 			if same && uniqueValue(k, w.value) {
 				repeated = o
 			}

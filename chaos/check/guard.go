@@ -24,7 +24,7 @@ func Guard(ops []history.Op, faults []history.Fault, minOK int) Verdict {
 				cmp.Or(fault.Evidence, "there is no evidence"))
 		}
 	}
-	f.ops++ // keeps f.verdict from calling an empty history void; it passes if minOK is 0
+	f.ops = max(f.ops, 1) // an empty history passes if minOK is 0, but f.verdict would call it void
 	v := f.verdict("guard")
 	v.Ops = len(ops)
 	return v

@@ -135,9 +135,10 @@ func (t *timestamps) explain(s *observation) {
 		return
 	}
 	fit := l.unresolved[s.value] // writes of unknown outcome with this value
-	unknownValues := len(l.unresolved[""]) > 0
+	// Without the value read, or without the value written, a write can be neither confirmed nor ruled out.
+	uncertain := !s.hasValue && len(l.unresolved) > 0 || len(l.unresolved[""]) > 0
 	switch {
-	case !s.hasValue && len(l.unresolved) > 0, s.hasValue && unknownValues, len(fit) > 1:
+	case uncertain || len(fit) > 1:
 		l.insert(keyWrite{s.key, s.value, s.version, nil}) // several writes may fit
 	case s.hasValue && len(fit) == 1:
 		t.setVersion(fit[0].op, s)

@@ -91,8 +91,8 @@ type Op struct {
 	// Version is the commit timestamp of a write, or of the value that a read saw. It is 0 if it is not known, or if
 	// the read found no value.
 	Version uint64 `json:"version,omitempty"`
-	// Base is the version that a conditional write (cas, incr, advance) read. The write takes effect only if the key still
-	// has this version. Base is 0 if it is not known, or if the key had no value.
+	// Base is the version that a cas, incr or advance read first. The write that follows takes effect only if the key
+	// still has this version. Base is 0 if it is not known, or if the key had no value.
 	Base uint64 `json:"base,omitempty"`
 	// At is the timestamp of a read of several keys. It is 0 if the operation has no read timestamp.
 	At uint64 `json:"at,omitempty"`

@@ -85,7 +85,7 @@ type Outcome string
 // The outcomes. Only Pass counts as success.
 const (
 	Pass    Outcome = "pass"
-	Fail    Outcome = "fail"    // a checker found an anomaly, or a budget was exceeded
+	Fail    Outcome = "fail"    // the run has an anomaly, an exceeded budget, or a problem
 	Aborted Outcome = "aborted" // the run was ended early
 	Void    Outcome = "void"    // inconclusive: too few operations or effective faults
 )

@@ -12,8 +12,8 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 )
 
-// Write writes all files of a report into dir, which it creates. The page comes last: if it exists, the other files
-// are complete.
+// Write writes all files of a report into dir, which it creates. It writes the page last: in a new directory, the
+// other files are complete once the page exists.
 func Write(dir string, r *Run) error {
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return fmt.Errorf("write the report: %w", err)

@@ -72,7 +72,7 @@ func (w *messenger) drawOp(r *rand.Rand, slot int) history.Op {
 	t, user := &w.states[slot%len(w.states)], w.user(slot)
 	c := min(r.IntN(conversations), r.IntN(conversations)) // favors low numbers
 	op, membership := w.op(history.Pull, w.stream(c)), t.members[c*w.users+user]
-	switch percent := r.IntN(200) / 2; {
+	switch percent := r.IntN(200) / 2; { // 0 to 99; r.IntN(100) would change the runs of known seeds
 	case percent < 20:
 		op = drawSendMode(r, w.send(r, t, slot, c))
 	case percent < 40: // mark messages as read

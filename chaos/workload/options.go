@@ -59,8 +59,8 @@ func Names() []string { return slices.Sorted(maps.Keys(constructors())) }
 // New creates the workload with this name.
 func New(name string, o Options) (Workload, error) {
 	if strings.ContainsAny(o.Prefix, " \n") || o.Clients < 0 || o.KeyOps < 0 {
-		return nil, fmt.Errorf("workload %s: Prefix has spaces, or Clients or KeyOps is negative",
-			name)
+		return nil, fmt.Errorf("workload %s: want no spaces in Prefix, and no negative numbers: %+v",
+			name, o)
 	}
 	if create := constructors()[name]; create != nil {
 		return create(o), nil

@@ -42,10 +42,10 @@ func (c checker) findCycles(h *transactions, f *findings) {
 			if timeKinds == 0 && k.name == "G-single" {
 				h.reportLostUpdates(f) // they rank between G1c and G-single
 			}
-			if c.level == SnapshotIsolation && k.name == "G2-item" || len(components) == 0 {
-				continue
+			permitted := c.level == SnapshotIsolation && k.name == "G2-item"
+			if !permitted && len(components) > 0 {
+				s.reportClass(k, timeKinds)
 			}
-			s.reportClass(k, timeKinds)
 		}
 	}
 }

@@ -24,7 +24,7 @@ const (
 
 // Config configures a Load.
 type Config struct {
-	// Stores by tenant name; "" is for operations without a tenant. Required.
+	// Stores by tenant name; "" is for operations without a tenant. Each tenant of the workloads needs a store.
 	Stores map[string]workload.Store
 	// Workloads, with unique names. Required.
 	Workloads []workload.Workload
@@ -100,7 +100,7 @@ func Start(ctx context.Context, cfg Config) (*Load, error) {
 
 // runClient runs one client until ctx ends. slot is its index among the clients of the workload.
 func (l *Load) runClient(ctx context.Context, w workload.Workload, slot int, r *rand.Rand) {
-	number, pace := 0, int64(l.cfg.Pace) // for number, see the parameter client of execute
+	number, pace := 0, int64(l.cfg.Pace) // execute assigns the client's number
 	due := l.Now() + r.Int64N(pace)      // time of the next operation; random, to stagger the clients
 	for (wait.Real{}).Sleep(ctx, time.Duration(due-l.Now())) == nil {
 		op := l.draw(w, r, slot)
