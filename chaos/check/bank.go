@@ -45,8 +45,9 @@ func checkBank(ops []*history.Op, f *findings) {
 		return
 	}
 	var deposits tally
-	for _, op := range ops {
-		amount, touches, err := netDeposit(op, accounts)
+	opened := map[string]bool{}
+	for _, op := range slices.Backward(ops) {
+		amount, touches, err := netDeposit(op, accounts, opened)
 		if err != nil {
 			f.report("not-a-number", evidence(op), "A deposit is not a number: %v", err)
 			return
@@ -89,16 +90,20 @@ func formatBounds(low, high int64) string {
 	return fmt.Sprintf("between %d and %d", low, high)
 }
 
-// netDeposit returns the amount that an operation adds to all accounts together. touches is true if the operation reads
-// or writes an account.
-func netDeposit(o *history.Op, accounts map[string]bool) (amount int64, touches bool, err error) {
+// netDeposit returns the amount that an operation adds to all accounts together. The bool is true if the operation
+// uses an account. A repeated setup overwrites the earlier attempts, so only the last write to an account counts.
+// The caller passes the operations last first, and opened collects the accounts whose last write has been counted.
+func netDeposit(o *history.Op, accounts, opened map[string]bool) (int64, bool, error) {
+	amount, touches := int64(0), false
 	steps := o.Txn
 	if o.Kind == history.Write {
 		steps = []history.Mop{{Part: history.PartWrite, Key: o.Key, Value: o.Arg}}
 	}
 	for _, m := range steps {
 		touches = touches || accounts[m.Key] && m.Part != history.PartAppend
-		if accounts[m.Key] && (m.Part == history.PartWrite || m.Part == history.PartIncr) {
+		opens := m.Part == history.PartWrite && !opened[m.Key] && mayHaveHappened(o)
+		opened[m.Key] = opened[m.Key] || opens
+		if accounts[m.Key] && (opens || m.Part == history.PartIncr) {
 			n, err := strconv.ParseInt(m.Value, 10, 64)
 			if err != nil {
 				return 0, true, err

@@ -1,6 +1,7 @@
 package check_test
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"testing"
@@ -41,5 +42,44 @@ func TestNoFinalReadIsVoid(t *testing.T) {
 		if v := c.Check(ops); v.Outcome != check.Void {
 			t.Errorf("%s: %s: %s", kind, v.Outcome, v.Reason)
 		}
+	}
+}
+
+// inTurn lets the operations run one after another, each with a client of its own. The default outcome is OK.
+func inTurn(ops ...history.Op) []history.Op {
+	for i := range ops {
+		o := &ops[i]
+		o.Client, o.Invoke, o.Return = i+1, int64(i)*10, int64(i)*10+9
+		o.Type = cmp.Or(o.Type, history.OK)
+	}
+	return ops
+}
+
+func wantAnomaly(t *testing.T, c check.Checker, ops []history.Op, name string) {
+	t.Helper()
+	v := c.Check(ops)
+	if !slices.ContainsFunc(v.Anomalies, func(a check.Anomaly) bool { return a.Name == name }) {
+		t.Errorf("want %s, got %s: %s", name, v.Outcome, v.Reason)
+	}
+}
+
+// TestRepeatedBankSetup: a setup that is repeated deposits the initial balances only once.
+func TestRepeatedBankSetup(t *testing.T) {
+	txn := func(part history.Part, a, b history.Mop) history.Op {
+		a.Part, a.Key, b.Part, b.Key = part, "a", part, "b"
+		return history.Op{Kind: history.Txn, Txn: []history.Mop{a, b}}
+	}
+	type m = history.Mop
+	setup := txn(history.PartWrite, m{Value: "10"}, m{Value: "10"})
+	for _, first := range []history.Type{history.OK, history.Info, history.Fail} {
+		ops := inTurn(setup, setup,
+			txn(history.PartIncr, m{Value: "-1", Result: "9"}, m{Value: "1", Result: "11"}),
+			txn(history.PartRead, m{Result: "9"}, m{Result: "11"}))
+		ops[0].Type = first
+		if v := check.NewBank().Check(ops); v.Outcome != check.Pass {
+			t.Errorf("first attempt %s: %v", first, v.Err())
+		}
+		ops[3].Txn[0].Result = "10"
+		wantAnomaly(t, check.NewBank(), ops, "total-changed")
 	}
 }
