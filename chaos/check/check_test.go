@@ -83,3 +83,12 @@ func TestRepeatedBankSetup(t *testing.T) {
 		wantAnomaly(t, check.NewBank(), ops, "total-changed")
 	}
 }
+
+// TestStaleReadInUnmatchedCAS: the read of a compare-and-set is judged even if the write did not match.
+func TestStaleReadInUnmatchedCAS(t *testing.T) {
+	wantAnomaly(t, check.NewTimestamps(check.TimestampOptions{}), inTurn(
+		history.Op{Kind: history.Write, Key: "r", Arg: "a", Version: 1},
+		history.Op{Kind: history.Write, Key: "r", Arg: "b", Version: 2},
+		history.Op{Kind: history.CAS, Key: "r", Expect: "a", Base: 1, Arg: "c", Result: "false"},
+	), "stale-read")
+}

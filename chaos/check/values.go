@@ -77,7 +77,7 @@ func observedBy(o *history.Op) []observation {
 		return txnObservations(o)
 	case o.Kind == history.Read, o.Kind == history.Count:
 		s.hasVersion = s.version != 0 || s.value == ""
-	case o.Kind == history.CAS && !unmatched(o): // the value of a mismatch is not recorded
+	case o.Kind == history.CAS && (!unmatched(o) || o.Base != 0): // Base shows that Expect was read
 		s.value, s.version = o.Expect, o.Base
 		s.hasVersion = s.version != 0 || s.value == "" && o.Version != 0
 	case o.Kind == history.Incr:
