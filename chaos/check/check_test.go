@@ -92,3 +92,12 @@ func TestStaleReadInUnmatchedCAS(t *testing.T) {
 		history.Op{Kind: history.CAS, Key: "r", Expect: "a", Base: 1, Arg: "c", Result: "false"},
 	), "stale-read")
 }
+
+// TestUnknownAppendOvertakes: a record of unknown outcome follows the records acknowledged before it was sent.
+func TestUnknownAppendOvertakes(t *testing.T) {
+	wantAnomaly(t, check.NewStreams(), inTurn(
+		history.Op{Kind: history.Append, Key: "s", Arg: "a", Result: "2"},
+		history.Op{Kind: history.Append, Key: "s", Arg: "b", Type: history.Info},
+		history.Op{Kind: history.Stream, Key: "s", List: []string{"b", "a"}},
+	), "wrong-order")
+}

@@ -151,7 +151,7 @@ func (s *elements) checkRead(name keyID, r *history.Op, f *findings) {
 }
 
 // checkPresent checks an element that the read r returned. It reports an anomaly and returns false if the element was
-// never written, was refused, or was written only after r ended. If a record is not at its acknowledged number,
+// never written, was refused, or was written only after r ended. If a record has a number that it cannot have,
 // checkPresent reports that too, but returns true.
 func (s *elements) checkPresent(name keyID, r *history.Op, got history.Entry, f *findings) bool {
 	id, e := got.ID, s.byID[got.ID]
@@ -169,6 +169,10 @@ func (s *elements) checkPresent(name keyID, r *history.Op, got history.Entry, f 
 		if e.number != 0 && uint64(e.number) != got.Number {
 			f.report("wrong-number", evidence(e.acknowledged, r),
 				"Stream %s: %s is record %d, but was acknowledged as %d", name, id, got.Number, e.number)
+		}
+		if highest, by := s.numbers.before(e.first.Invoke); e.number == 0 && highest > got.Number {
+			f.report("wrong-order", evidence(by, e.first, r),
+				"Stream %s: %s precedes a record that was acknowledged before it was sent", name, id)
 		}
 		return true
 	}
