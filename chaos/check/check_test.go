@@ -101,3 +101,12 @@ func TestUnknownAppendOvertakes(t *testing.T) {
 		history.Op{Kind: history.Stream, Key: "s", List: []string{"b", "a"}},
 	), "wrong-order")
 }
+
+// TestStaleHeadInForwardPull: the head of a full page includes all acknowledged records.
+func TestStaleHeadInForwardPull(t *testing.T) {
+	wantAnomaly(t, check.NewMessenger(), inTurn(
+		history.Op{Kind: history.Append, Key: "s", Arg: "a", Result: "1"},
+		history.Op{Kind: history.Append, Key: "s", Arg: "b", Result: "2"},
+		history.Op{Kind: history.Pull, Key: "s", Limit: 1, List: []string{"1 a"}, Result: "1"},
+	), "lost-record")
+}

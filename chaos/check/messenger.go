@@ -160,12 +160,8 @@ func (m *messenger) checkPull(o *history.Op) {
 	}
 	m.checkHead(name, facts, head, o)
 	newest, by := facts.numbers.before(o.Invoke)
-	end := next - 1 // the last number in the list, or Arg if the list is empty
-	missing := end < newest && len(o.List) < o.Limit
-	if o.Backward {
-		missing = head < newest || next > 0 && len(o.List) < o.Limit
-	}
-	if missing {
+	remaining := !o.Backward && next <= newest || o.Backward && next > 0 // record next must exist
+	if head < newest || remaining && len(o.List) < o.Limit {
 		m.f.report("lost-record", evidence(by, o),
 			"Stream %s: a read ends before the acknowledged record %d", name, newest)
 	}
