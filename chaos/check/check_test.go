@@ -110,3 +110,12 @@ func TestStaleHeadInForwardPull(t *testing.T) {
 		history.Op{Kind: history.Pull, Key: "s", Limit: 1, List: []string{"1 a"}, Result: "1"},
 	), "lost-record")
 }
+
+// TestUnknownTouchNeverExpires: a value expires even if the outcome of its write is unknown.
+func TestUnknownTouchNeverExpires(t *testing.T) {
+	wantAnomaly(t, check.NewPresence(), inTurn(
+		history.Op{Kind: history.Touch, Key: "p", Arg: "on", TTLMs: 500, Type: history.Info},
+		history.Op{Kind: history.Write, Key: "r", Arg: "much later", Version: 1 << 50},
+		history.Op{Kind: history.Peek, Key: "p", Result: "on", Version: 1 << 30},
+	), "there-too-long")
+}

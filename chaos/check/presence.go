@@ -77,6 +77,10 @@ func (p *presence) checkRead(o *history.Op) {
 		}
 		return
 	}
+	if writer != nil && writer.Version == 0 { // the read shows the missing version
+		resolved := *writer
+		resolved.Version, writer = o.Version, &resolved
+	}
 	switch {
 	case writer == nil || writer.Invoke > o.Return:
 		f.report("phantom-value", evidence(o), "%s: no operation wrote the value read", name)
