@@ -135,8 +135,8 @@ func workloadCheckers(t traits, o Options) (checkers []check.Checker) {
 			checkers = append(checkers, c...)
 		}
 	}
-	// A workload with transfers or lists is judged by the bank or cycle checker instead of the register checker.
-	registers := t.hasAny(history.Write, history.CAS) && !t.transfers && !t.lists
+	// In a workload with transfers, plain writes set the initial balances, and the bank checker judges them.
+	registers := t.hasAny(history.Write, history.CAS) && !t.transfers
 	add(registers, check.NewRegisters(check.RegisterOptions{Limit: o.RegisterLimit, HTML: o.HTML}))
 	add(t.hasAny(history.Append, history.Stream), check.NewStreams())
 	add(t.hasAny(history.Add, history.Set), check.NewSets())

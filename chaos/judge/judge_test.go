@@ -130,3 +130,19 @@ func TestVoid(t *testing.T) {
 		t.Errorf("%+v", v)
 	}
 }
+
+// TestRegistersBesideLists: the registers of a workload are checked even if the workload also has lists.
+func TestRegistersBesideLists(t *testing.T) {
+	ops := []history.Op{
+		{Kind: history.Txn, Txn: []history.Mop{{Part: history.PartAppend, Key: "l", Value: "1"}}},
+		{Kind: history.Txn, Txn: []history.Mop{{Part: history.PartRead, Key: "l", Result: "1", List: []string{"1"}}}},
+		{Kind: history.Write, Key: "r", Arg: "written"},
+		{Kind: history.Read, Key: "r", Result: "invented"},
+	}
+	for i := range ops {
+		ops[i].Type, ops[i].Invoke, ops[i].Return = history.OK, int64(2*i), int64(2*i+1)
+	}
+	if judge.Passed(judge.All(ops, nil, judge.Options{})) {
+		t.Error("a read of a value that was never written passes")
+	}
+}
