@@ -137,6 +137,9 @@
 //   - I17. A replica leads at most once in a term. It asks for votes only when its new term is on its disk. Without
 //     this rule, it could win an election before persisting the term, crash, and then win the same term again with a
 //     different log.
+//   - I18. If a quorum of the newest membership that any of its replicas has applied is up and connected, the range
+//     elects a leader. For this, the messages of an election tell lagging replicas that the change of membership is
+//     committed (replica.learnMembership).
 //
 // # Ownership
 //

@@ -4,9 +4,11 @@ import (
 	"fmt"
 	"slices"
 
+	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
 	gproto "google.golang.org/protobuf/proto"
 
+	"github.com/vipkv/vipkv/proto/fault"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
@@ -49,7 +51,7 @@ func cloneDescriptor(d *internalpb.Descriptor) *internalpb.Descriptor {
 // committed still uses the joint configuration, and may need the vote of the departing replica. If the departing
 // replica is already gone, that voter cannot win an election. If the voter also has the longest log, no other voter can
 // win either. Removing the learner in a later entry is safe: a replica that stores the later entry learns in the same
-// log write that E is committed (I4).
+// log write that E is committed (I4). The departing replica may still refuse its vote; see replica.learnMembership.
 func Change(d *internalpb.Descriptor, step *internalpb.ChangeReplicasStep) (
 	after *internalpb.Descriptor, cc *raftpb.ConfChangeV2, err error) {
 	after = cloneDescriptor(d)
@@ -158,4 +160,31 @@ func confState(d *internalpb.Descriptor) *raftpb.ConfState {
 		cs.VotersOutgoing = nil
 	}
 	return cs
+}
+
+// learnMembership handles a vote request or its answer from a replica that has applied a newer change of membership. If
+// this replica's log holds the sender's last applied entry, learnMembership commits the log up to that entry (I18).
+//
+// Raft spreads the commit index only through a leader, so replicas can disagree about the membership during an
+// election. The replica with the longest log may then regard itself as a learner, and never campaign. It also refuses
+// its vote to the others, which still regard it as a voter and may need that vote. No leader would ever be elected.
+func (r *replica) learnMembership(m *internalpb.RaftMessage) {
+	st := r.node.BasicStatus()
+	if !r.initialised() || m.EpochConf <= r.state.Desc.Epoch.Conf ||
+		m.AppliedIndex <= st.HardState.GetCommit() {
+		return
+	}
+	if st.RaftState == raft.StateLeader || r.boundByPromise() {
+		return // a leader will commit the change
+	}
+	fault.Reached("membership-from-election")
+	// Raft has no method that advances the commit index. An empty MsgApp does so if the entry matches. It names no
+	// sender, so raft records no leader, and replica.envelope drops the response. A candidate becomes a follower: it
+	// either is about to change its membership, or lacks a committed entry and cannot win.
+	commit := &raftpb.Message{
+		Type: raftpb.MsgApp.Enum(), From: new(raft.None), To: new(uint64(r.replicaID)),
+		Term:  new(st.HardState.GetTerm()),
+		Index: new(m.AppliedIndex), LogTerm: new(m.AppliedTerm), Commit: new(m.AppliedIndex),
+	}
+	_ = r.node.Step(commit) // never fails for a MsgApp
 }

@@ -224,6 +224,9 @@ func (r *replica) step(m *internalpb.RaftMessage, rm *raftpb.Message) {
 			return
 		}
 		r.yieldTurn(rm)
+		r.learnMembership(m)
+	case raftpb.MsgVoteResp, raftpb.MsgPreVoteResp:
+		r.learnMembership(m)
 	case raftpb.MsgSnap:
 		return // range snapshots come through SnapshotReceived
 	case raftpb.MsgHup, raftpb.MsgBeat, raftpb.MsgProp, raftpb.MsgReadIndex, raftpb.MsgTransferLeader:
@@ -343,6 +346,10 @@ func (r *replica) envelope(m *raftpb.Message) *internalpb.RaftMessage {
 	out.HasEntries = len(m.GetEntries()) > 0
 	if m.GetTerm() == r.promise.term {
 		out.PromisedEpoch = uint64(r.promise.epoch)
+	}
+	switch m.GetType() {
+	case raftpb.MsgVote, raftpb.MsgPreVote, raftpb.MsgVoteResp, raftpb.MsgPreVoteResp: // I18
+		out.AppliedIndex, out.AppliedTerm = r.state.AppliedIndex, r.state.AppliedTerm
 	}
 	b, err := gproto.Marshal(m)
 	if err != nil {

@@ -1126,6 +1126,9 @@ type RaftMessage struct {
 	HasEntries  bool                   `protobuf:"varint,11,opt,name=has_entries,json=hasEntries,proto3" json:"has_entries,omitempty"` // message has log entries; a receiver with too many pending writes may drop it
 	// In a follower's response: the epoch of support for which it has promised not to replace the leader. 0: no promise.
 	PromisedEpoch uint64 `protobuf:"fixed64,13,opt,name=promised_epoch,json=promisedEpoch,proto3" json:"promised_epoch,omitempty"`
+	// In a request for a vote and in its answer: the last entry that the sender has applied. That entry is committed.
+	AppliedIndex uint64 `protobuf:"varint,18,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
+	AppliedTerm  uint64 `protobuf:"varint,19,opt,name=applied_term,json=appliedTerm,proto3" json:"applied_term,omitempty"`
 	// At most one of the following is set, and then there is no message.
 	Support       *Support `protobuf:"bytes,14,opt,name=support,proto3" json:"support,omitempty"` // between two stores; the ids of range and replicas are 0
 	Rest          *Rest    `protobuf:"bytes,15,opt,name=rest,proto3" json:"rest,omitempty"`       // from a leader: the range is idle, and no more heartbeats will come
@@ -1245,6 +1248,20 @@ func (x *RaftMessage) GetHasEntries() bool {
 func (x *RaftMessage) GetPromisedEpoch() uint64 {
 	if x != nil {
 		return x.PromisedEpoch
+	}
+	return 0
+}
+
+func (x *RaftMessage) GetAppliedIndex() uint64 {
+	if x != nil {
+		return x.AppliedIndex
+	}
+	return 0
+}
+
+func (x *RaftMessage) GetAppliedTerm() uint64 {
+	if x != nil {
+		return x.AppliedTerm
 	}
 	return 0
 }
@@ -2028,7 +2045,7 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\x15ChangeReplicasCommand\x12/\n" +
 	"\x05after\x18\x01 \x01(\v2\x19.vipkv.node.v1.DescriptorR\x05after\x12\x1f\n" +
 	"\vexpect_conf\x18\x02 \x01(\x04R\n" +
-	"expectConf\"\xcf\x04\n" +
+	"expectConf\"\x97\x05\n" +
 	"\vRaftMessage\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1d\n" +
 	"\n" +
@@ -2047,7 +2064,9 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	" \x01(\bR\alowDisk\x12\x1f\n" +
 	"\vhas_entries\x18\v \x01(\bR\n" +
 	"hasEntries\x12%\n" +
-	"\x0epromised_epoch\x18\r \x01(\x06R\rpromisedEpoch\x120\n" +
+	"\x0epromised_epoch\x18\r \x01(\x06R\rpromisedEpoch\x12#\n" +
+	"\rapplied_index\x18\x12 \x01(\x04R\fappliedIndex\x12!\n" +
+	"\fapplied_term\x18\x13 \x01(\x04R\vappliedTerm\x120\n" +
 	"\asupport\x18\x0e \x01(\v2\x16.vipkv.node.v1.SupportR\asupport\x12'\n" +
 	"\x04rest\x18\x0f \x01(\v2\x13.vipkv.node.v1.RestR\x04rest\x120\n" +
 	"\ainquiry\x18\x10 \x01(\v2\x16.vipkv.node.v1.PromiseR\ainquiry\x120\n" +
