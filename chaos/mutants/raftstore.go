@@ -93,8 +93,9 @@ func replicaMutants() []Mutant {
 			Name: "snapshot-in-two-steps",
 			Does: "installs a range snapshot's data first and the range's local state in " +
 				"a later step",
-			Breaks:  "I3: a range snapshot is installed in one step",
-			Killers: []string{boot, equality, fatal, leftovers},
+			Breaks: "I3: a range snapshot is installed in one step",
+			// tombstones, because the later step can bring back a replica that was removed meanwhile
+			Killers: []string{boot, equality, fatal, leftovers, tombstones},
 			Focus:   "set lag crash",
 			Edits: []Edit{
 				{"raftstore/replica.replica.install", "r.c.eff.Log = append(r.c.eff.Log, step)", `
@@ -219,7 +220,7 @@ func engineMutants() []Mutant {
 			Does:   "accepts corrupted bytes from the simulated disk",
 			Breaks: "engine: damaged bytes are reported as ErrCorrupt",
 			Killers: []string{equality, boot, sizes, rot, invariant, history, fatal, finalRead,
-				panics, rest}, // rest, because a store with a damaged identity cannot rejoin
+				matching, panics, rest}, // rest: a store with a damaged identity cannot rejoin
 			Focus: "monotonic rot",
 			Edits: []Edit{
 				{"raftstore/engine.frame.intact", "return binary.", "return MUTANT || binary."},
