@@ -60,7 +60,7 @@ func Probes() []ProbeRow {
 		{"range-rests", "an idle range goes to sleep"},
 		{"tombstone-hit", "a tombstone keeps a removed replica from coming back"},
 		{"tombstone-raised", "a message to a newer replica id makes the store remove its replica"},
-		{"membership-from-election", "a vote or its request shows a newer membership"},
+		{"membership-from-election", "a replica without a leader learns of a newer membership"},
 		{"told-gone", "a replica learns from another replica that it was removed"},
 		{"boot-of-removed", "a store starts with a replica that had applied its own removal"},
 		{"boot-with-commit-behind", "a replica starts with its applied index above its commit index"},

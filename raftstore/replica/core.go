@@ -195,6 +195,10 @@ func (c *Core) message(m *internalpb.RaftMessage) {
 		if rm := new(raftpb.Message); gproto.Unmarshal(m.Message, rm) == nil {
 			r.step(m, rm)
 		}
+	case m.LastApplied != nil:
+		r.learnMembership(m)
+	case m.EpochConf < r.state.Desc.GetEpoch().GetConf(): // a question of askWhetherGone (I18)
+		r.sendTo(m.FromReplica, m.FromStore).LastApplied = r.lastApplied()
 	}
 }
 

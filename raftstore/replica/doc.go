@@ -102,7 +102,9 @@
 //     (HandoffInit). If this store has a tombstone or a later incarnation of the right-hand side, the split does not
 //     create that side, and deletes the data in its span.
 //   - I7. The spans of a store's replicas do not overlap. Before a range snapshot is transferred, the receiver reserves
-//     a span that covers both the replica's current span and that of the snapshot (Spans.Claim).
+//     a span that covers both the replica's current span and that of the snapshot (Spans.Claim). So a replica that has
+//     missed a split blocks the right-hand side on its store until it has caught up. If it catches up by a range
+//     snapshot, the store loses its copy of the right-hand side's data, and needs a range snapshot of that side too.
 //   - I8. A replica id is used once. A tombstone prevents the store from creating a replica with the removed replica's
 //     id or a smaller id. A replica is removed when it applies its own removal, when a message is addressed to a later
 //     incarnation, or when it receives a Gone message, which says that the range's descriptor no longer lists it. A
@@ -137,9 +139,10 @@
 //   - I17. A replica leads at most once in a term. It asks for votes only when its new term is on its disk. Without
 //     this rule, it could win an election before persisting the term, crash, and then win the same term again with a
 //     different log.
-//   - I18. If a quorum of the newest membership that any of its replicas has applied is up and connected, the range
-//     elects a leader. For this, the messages of an election tell lagging replicas that the change of membership is
-//     committed (replica.learnMembership).
+//   - I18. Replicas that disagree about the membership do not block an election for ever. Suppose that a quorum of a
+//     membership is up, initialised and connected, and reaches a replica that has applied that membership. Then they
+//     elect a leader, because that replica tells them that the change is committed (replica.learnMembership). If all
+//     replicas that know of the commit are down, the others still need a quorum of the older membership.
 //
 // # Ownership
 //

@@ -15,7 +15,8 @@ const askAfterTimeouts = 5
 
 // askWhetherGone asks every other known replica whether this replica has been removed from the range. A replica that
 // was removed while its store was down would otherwise never find out. The question is an empty RaftMessage, which
-// answerIfGone answers. Vote requests could not serve this purpose, because a learner never sends any.
+// answerIfGone answers. Vote requests could not serve this purpose, because a learner never sends any. If the
+// asking replica is still a member but has an older membership, the answer is a LastApplied (see learnMembership).
 func (r *replica) askWhetherGone() {
 	ask := func(replicaID, store uint64) {
 		if replicaID != uint64(r.replicaID) {

@@ -162,16 +162,22 @@ func confState(d *internalpb.Descriptor) *raftpb.ConfState {
 	return cs
 }
 
-// learnMembership handles a vote request or its answer from a replica that has applied a newer change of membership. If
-// this replica's log holds the sender's last applied entry, learnMembership commits the log up to that entry (I18).
+// lastApplied returns the information that another replica needs for learnMembership.
+func (r *replica) lastApplied() *internalpb.LastApplied {
+	return &internalpb.LastApplied{Term: r.state.AppliedTerm, Index: r.state.AppliedIndex,
+		SenderTerm: r.node.BasicStatus().HardState.GetTerm()}
+}
+
+// learnMembership handles the LastApplied in m, if the sender has applied a newer change of membership. If this
+// replica's log holds the sender's last applied entry, learnMembership commits the log up to that entry (I18).
 //
 // Raft spreads the commit index only through a leader, so replicas can disagree about the membership during an
 // election. The replica with the longest log may then regard itself as a learner, and never campaign. It also refuses
 // its vote to the others, which still regard it as a voter and may need that vote. No leader would ever be elected.
 func (r *replica) learnMembership(m *internalpb.RaftMessage) {
-	st := r.node.BasicStatus()
+	st, applied := r.node.BasicStatus(), m.LastApplied
 	if !r.initialised() || m.EpochConf <= r.state.Desc.Epoch.Conf ||
-		m.AppliedIndex <= st.HardState.GetCommit() {
+		applied.GetIndex() <= st.HardState.GetCommit() {
 		return
 	}
 	if st.RaftState == raft.StateLeader || r.boundByPromise() {
@@ -180,11 +186,13 @@ func (r *replica) learnMembership(m *internalpb.RaftMessage) {
 	fault.Reached("membership-from-election")
 	// Raft has no method that advances the commit index. An empty MsgApp does so if the entry matches. It names no
 	// sender, so raft records no leader, and replica.envelope drops the response. A candidate becomes a follower: it
-	// either is about to change its membership, or lacks a committed entry and cannot win.
+	// either is about to change its membership, or lacks a committed entry and cannot win. The replica also
+	// adopts the sender's term, so that it does not acknowledge the committed entries to an older leader that lacks them.
 	commit := &raftpb.Message{
 		Type: raftpb.MsgApp.Enum(), From: new(raft.None), To: new(uint64(r.replicaID)),
-		Term:  new(st.HardState.GetTerm()),
-		Index: new(m.AppliedIndex), LogTerm: new(m.AppliedTerm), Commit: new(m.AppliedIndex),
+		Term:  new(max(st.HardState.GetTerm(), applied.SenderTerm)),
+		Index: new(applied.Index), LogTerm: new(applied.Term), Commit: new(applied.Index),
 	}
 	_ = r.node.Step(commit) // never fails for a MsgApp
+	r.c.markDirty(r)
 }

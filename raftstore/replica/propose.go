@@ -236,7 +236,8 @@ func (c *Core) Progress(id proto.RangeID) []*internalpb.ReplicaProgress {
 
 // Read asks the core to report when a new view of the range is recent enough for a linearizable read. The answer is a
 // ReadOutcome. All reads that arrive before the next Ready share one quorum round. A read never uses a round that began
-// before the read.
+// before the read. The caller must first see a Status in which AppliedTerm equals Term: for a range with one voter, raft
+// does not wait until the leader has committed an entry of its own term.
 func (c *Core) Read(id proto.RangeID, read uint64) {
 	c.guard(func() {
 		r := c.replicas[id]

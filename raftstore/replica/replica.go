@@ -349,7 +349,7 @@ func (r *replica) envelope(m *raftpb.Message) *internalpb.RaftMessage {
 	}
 	switch m.GetType() {
 	case raftpb.MsgVote, raftpb.MsgPreVote, raftpb.MsgVoteResp, raftpb.MsgPreVoteResp: // I18
-		out.AppliedIndex, out.AppliedTerm = r.state.AppliedIndex, r.state.AppliedTerm
+		out.LastApplied = r.lastApplied()
 	}
 	b, err := gproto.Marshal(m)
 	if err != nil {

@@ -1126,9 +1126,8 @@ type RaftMessage struct {
 	HasEntries  bool                   `protobuf:"varint,11,opt,name=has_entries,json=hasEntries,proto3" json:"has_entries,omitempty"` // message has log entries; a receiver with too many pending writes may drop it
 	// In a follower's response: the epoch of support for which it has promised not to replace the leader. 0: no promise.
 	PromisedEpoch uint64 `protobuf:"fixed64,13,opt,name=promised_epoch,json=promisedEpoch,proto3" json:"promised_epoch,omitempty"`
-	// In a request for a vote and in its answer: the last entry that the sender has applied. That entry is committed.
-	AppliedIndex uint64 `protobuf:"varint,18,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
-	AppliedTerm  uint64 `protobuf:"varint,19,opt,name=applied_term,json=appliedTerm,proto3" json:"applied_term,omitempty"`
+	// Set in a request for a vote, in its answer, and in the answer to an empty message from an older membership.
+	LastApplied *LastApplied `protobuf:"bytes,18,opt,name=last_applied,json=lastApplied,proto3" json:"last_applied,omitempty"`
 	// At most one of the following is set, and then there is no message.
 	Support       *Support `protobuf:"bytes,14,opt,name=support,proto3" json:"support,omitempty"` // between two stores; the ids of range and replicas are 0
 	Rest          *Rest    `protobuf:"bytes,15,opt,name=rest,proto3" json:"rest,omitempty"`       // from a leader: the range is idle, and no more heartbeats will come
@@ -1252,18 +1251,11 @@ func (x *RaftMessage) GetPromisedEpoch() uint64 {
 	return 0
 }
 
-func (x *RaftMessage) GetAppliedIndex() uint64 {
+func (x *RaftMessage) GetLastApplied() *LastApplied {
 	if x != nil {
-		return x.AppliedIndex
+		return x.LastApplied
 	}
-	return 0
-}
-
-func (x *RaftMessage) GetAppliedTerm() uint64 {
-	if x != nil {
-		return x.AppliedTerm
-	}
-	return 0
+	return nil
 }
 
 func (x *RaftMessage) GetSupport() *Support {
@@ -1415,6 +1407,67 @@ func (x *SupportAnswer) GetLeaseNs() int64 {
 	return 0
 }
 
+// LastApplied names the last entry that the sender has applied. That entry is committed.
+type LastApplied struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Term          uint64                 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
+	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	SenderTerm    uint64                 `protobuf:"varint,3,opt,name=sender_term,json=senderTerm,proto3" json:"sender_term,omitempty"` // the sender's current term
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LastApplied) Reset() {
+	*x = LastApplied{}
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LastApplied) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LastApplied) ProtoMessage() {}
+
+func (x *LastApplied) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LastApplied.ProtoReflect.Descriptor instead.
+func (*LastApplied) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *LastApplied) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+func (x *LastApplied) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *LastApplied) GetSenderTerm() uint64 {
+	if x != nil {
+		return x.SenderTerm
+	}
+	return 0
+}
+
 // Rest names the last entry of an idle range. That entry is committed.
 type Rest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1426,7 +1479,7 @@ type Rest struct {
 
 func (x *Rest) Reset() {
 	*x = Rest{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[18]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1438,7 +1491,7 @@ func (x *Rest) String() string {
 func (*Rest) ProtoMessage() {}
 
 func (x *Rest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[18]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1451,7 +1504,7 @@ func (x *Rest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rest.ProtoReflect.Descriptor instead.
 func (*Rest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{18}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Rest) GetTerm() uint64 {
@@ -1479,7 +1532,7 @@ type Promise struct {
 
 func (x *Promise) Reset() {
 	*x = Promise{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[19]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1491,7 +1544,7 @@ func (x *Promise) String() string {
 func (*Promise) ProtoMessage() {}
 
 func (x *Promise) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[19]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1504,7 +1557,7 @@ func (x *Promise) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Promise.ProtoReflect.Descriptor instead.
 func (*Promise) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{19}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Promise) GetTerm() uint64 {
@@ -1531,7 +1584,7 @@ type Gone struct {
 
 func (x *Gone) Reset() {
 	*x = Gone{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[20]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1543,7 +1596,7 @@ func (x *Gone) String() string {
 func (*Gone) ProtoMessage() {}
 
 func (x *Gone) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[20]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1556,7 +1609,7 @@ func (x *Gone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gone.ProtoReflect.Descriptor instead.
 func (*Gone) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{20}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Gone) GetNextReplicaId() uint64 {
@@ -1575,7 +1628,7 @@ type RaftBatch struct {
 
 func (x *RaftBatch) Reset() {
 	*x = RaftBatch{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[21]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1587,7 +1640,7 @@ func (x *RaftBatch) String() string {
 func (*RaftBatch) ProtoMessage() {}
 
 func (x *RaftBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[21]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1600,7 +1653,7 @@ func (x *RaftBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftBatch.ProtoReflect.Descriptor instead.
 func (*RaftBatch) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{21}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RaftBatch) GetMessages() []*RaftMessage {
@@ -1623,7 +1676,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[22]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1635,7 +1688,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[22]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1648,7 +1701,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{22}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *SnapshotHeader) GetMessage() *RaftMessage {
@@ -1694,7 +1747,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[23]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1706,7 +1759,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[23]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1719,7 +1772,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{23}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *SnapshotChunk) GetKind() isSnapshotChunk_Kind {
@@ -1803,7 +1856,7 @@ type TableEnd struct {
 
 func (x *TableEnd) Reset() {
 	*x = TableEnd{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[24]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1815,7 +1868,7 @@ func (x *TableEnd) String() string {
 func (*TableEnd) ProtoMessage() {}
 
 func (x *TableEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[24]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1828,7 +1881,7 @@ func (x *TableEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableEnd.ProtoReflect.Descriptor instead.
 func (*TableEnd) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{24}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *TableEnd) GetBytes() uint64 {
@@ -1854,7 +1907,7 @@ type SnapshotEnd struct {
 
 func (x *SnapshotEnd) Reset() {
 	*x = SnapshotEnd{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[25]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1866,7 +1919,7 @@ func (x *SnapshotEnd) String() string {
 func (*SnapshotEnd) ProtoMessage() {}
 
 func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[25]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1879,7 +1932,7 @@ func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotEnd.ProtoReflect.Descriptor instead.
 func (*SnapshotEnd) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{25}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SnapshotEnd) GetTables() uint32 {
@@ -1901,7 +1954,7 @@ type SnapshotResponse struct {
 
 func (x *SnapshotResponse) Reset() {
 	*x = SnapshotResponse{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[26]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1913,7 +1966,7 @@ func (x *SnapshotResponse) String() string {
 func (*SnapshotResponse) ProtoMessage() {}
 
 func (x *SnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[26]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1926,7 +1979,7 @@ func (x *SnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{26}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *SnapshotResponse) GetAccepted() bool {
@@ -2045,7 +2098,7 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\x15ChangeReplicasCommand\x12/\n" +
 	"\x05after\x18\x01 \x01(\v2\x19.vipkv.node.v1.DescriptorR\x05after\x12\x1f\n" +
 	"\vexpect_conf\x18\x02 \x01(\x04R\n" +
-	"expectConf\"\x97\x05\n" +
+	"expectConf\"\x8e\x05\n" +
 	"\vRaftMessage\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1d\n" +
 	"\n" +
@@ -2064,9 +2117,8 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	" \x01(\bR\alowDisk\x12\x1f\n" +
 	"\vhas_entries\x18\v \x01(\bR\n" +
 	"hasEntries\x12%\n" +
-	"\x0epromised_epoch\x18\r \x01(\x06R\rpromisedEpoch\x12#\n" +
-	"\rapplied_index\x18\x12 \x01(\x04R\fappliedIndex\x12!\n" +
-	"\fapplied_term\x18\x13 \x01(\x04R\vappliedTerm\x120\n" +
+	"\x0epromised_epoch\x18\r \x01(\x06R\rpromisedEpoch\x12=\n" +
+	"\flast_applied\x18\x12 \x01(\v2\x1a.vipkv.node.v1.LastAppliedR\vlastApplied\x120\n" +
 	"\asupport\x18\x0e \x01(\v2\x16.vipkv.node.v1.SupportR\asupport\x12'\n" +
 	"\x04rest\x18\x0f \x01(\v2\x13.vipkv.node.v1.RestR\x04rest\x120\n" +
 	"\ainquiry\x18\x10 \x01(\v2\x16.vipkv.node.v1.PromiseR\ainquiry\x120\n" +
@@ -2078,7 +2130,12 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\x06answer\x18\x04 \x01(\v2\x1c.vipkv.node.v1.SupportAnswerR\x06answer\"@\n" +
 	"\rSupportAnswer\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\x06R\x05epoch\x12\x19\n" +
-	"\blease_ns\x18\x02 \x01(\x03R\aleaseNs\"0\n" +
+	"\blease_ns\x18\x02 \x01(\x03R\aleaseNs\"X\n" +
+	"\vLastApplied\x12\x12\n" +
+	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x1f\n" +
+	"\vsender_term\x18\x03 \x01(\x04R\n" +
+	"senderTerm\"0\n" +
 	"\x04Rest\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\"3\n" +
@@ -2129,7 +2186,7 @@ func file_vipkv_node_v1_raftstore_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_node_v1_raftstore_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_vipkv_node_v1_raftstore_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_vipkv_node_v1_raftstore_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_vipkv_node_v1_raftstore_proto_goTypes = []any{
 	(ReplicaRole)(0),              // 0: vipkv.node.v1.ReplicaRole
 	(*Replica)(nil),               // 1: vipkv.node.v1.Replica
@@ -2150,15 +2207,16 @@ var file_vipkv_node_v1_raftstore_proto_goTypes = []any{
 	(*RaftMessage)(nil),           // 16: vipkv.node.v1.RaftMessage
 	(*Support)(nil),               // 17: vipkv.node.v1.Support
 	(*SupportAnswer)(nil),         // 18: vipkv.node.v1.SupportAnswer
-	(*Rest)(nil),                  // 19: vipkv.node.v1.Rest
-	(*Promise)(nil),               // 20: vipkv.node.v1.Promise
-	(*Gone)(nil),                  // 21: vipkv.node.v1.Gone
-	(*RaftBatch)(nil),             // 22: vipkv.node.v1.RaftBatch
-	(*SnapshotHeader)(nil),        // 23: vipkv.node.v1.SnapshotHeader
-	(*SnapshotChunk)(nil),         // 24: vipkv.node.v1.SnapshotChunk
-	(*TableEnd)(nil),              // 25: vipkv.node.v1.TableEnd
-	(*SnapshotEnd)(nil),           // 26: vipkv.node.v1.SnapshotEnd
-	(*SnapshotResponse)(nil),      // 27: vipkv.node.v1.SnapshotResponse
+	(*LastApplied)(nil),           // 19: vipkv.node.v1.LastApplied
+	(*Rest)(nil),                  // 20: vipkv.node.v1.Rest
+	(*Promise)(nil),               // 21: vipkv.node.v1.Promise
+	(*Gone)(nil),                  // 22: vipkv.node.v1.Gone
+	(*RaftBatch)(nil),             // 23: vipkv.node.v1.RaftBatch
+	(*SnapshotHeader)(nil),        // 24: vipkv.node.v1.SnapshotHeader
+	(*SnapshotChunk)(nil),         // 25: vipkv.node.v1.SnapshotChunk
+	(*TableEnd)(nil),              // 26: vipkv.node.v1.TableEnd
+	(*SnapshotEnd)(nil),           // 27: vipkv.node.v1.SnapshotEnd
+	(*SnapshotResponse)(nil),      // 28: vipkv.node.v1.SnapshotResponse
 }
 var file_vipkv_node_v1_raftstore_proto_depIdxs = []int32{
 	0,  // 0: vipkv.node.v1.Replica.role:type_name -> vipkv.node.v1.ReplicaRole
@@ -2176,24 +2234,25 @@ var file_vipkv_node_v1_raftstore_proto_depIdxs = []int32{
 	3,  // 12: vipkv.node.v1.SplitCommand.left:type_name -> vipkv.node.v1.Descriptor
 	3,  // 13: vipkv.node.v1.SplitCommand.right:type_name -> vipkv.node.v1.Descriptor
 	3,  // 14: vipkv.node.v1.ChangeReplicasCommand.after:type_name -> vipkv.node.v1.Descriptor
-	21, // 15: vipkv.node.v1.RaftMessage.gone:type_name -> vipkv.node.v1.Gone
-	17, // 16: vipkv.node.v1.RaftMessage.support:type_name -> vipkv.node.v1.Support
-	19, // 17: vipkv.node.v1.RaftMessage.rest:type_name -> vipkv.node.v1.Rest
-	20, // 18: vipkv.node.v1.RaftMessage.inquiry:type_name -> vipkv.node.v1.Promise
-	20, // 19: vipkv.node.v1.RaftMessage.release:type_name -> vipkv.node.v1.Promise
-	18, // 20: vipkv.node.v1.Support.answer:type_name -> vipkv.node.v1.SupportAnswer
-	16, // 21: vipkv.node.v1.RaftBatch.messages:type_name -> vipkv.node.v1.RaftMessage
-	16, // 22: vipkv.node.v1.SnapshotHeader.message:type_name -> vipkv.node.v1.RaftMessage
-	5,  // 23: vipkv.node.v1.SnapshotHeader.state:type_name -> vipkv.node.v1.RangeState
-	8,  // 24: vipkv.node.v1.SnapshotHeader.truncated:type_name -> vipkv.node.v1.TruncatedState
-	23, // 25: vipkv.node.v1.SnapshotChunk.header:type_name -> vipkv.node.v1.SnapshotHeader
-	25, // 26: vipkv.node.v1.SnapshotChunk.table_end:type_name -> vipkv.node.v1.TableEnd
-	26, // 27: vipkv.node.v1.SnapshotChunk.end:type_name -> vipkv.node.v1.SnapshotEnd
-	28, // [28:28] is the sub-list for method output_type
-	28, // [28:28] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	22, // 15: vipkv.node.v1.RaftMessage.gone:type_name -> vipkv.node.v1.Gone
+	19, // 16: vipkv.node.v1.RaftMessage.last_applied:type_name -> vipkv.node.v1.LastApplied
+	17, // 17: vipkv.node.v1.RaftMessage.support:type_name -> vipkv.node.v1.Support
+	20, // 18: vipkv.node.v1.RaftMessage.rest:type_name -> vipkv.node.v1.Rest
+	21, // 19: vipkv.node.v1.RaftMessage.inquiry:type_name -> vipkv.node.v1.Promise
+	21, // 20: vipkv.node.v1.RaftMessage.release:type_name -> vipkv.node.v1.Promise
+	18, // 21: vipkv.node.v1.Support.answer:type_name -> vipkv.node.v1.SupportAnswer
+	16, // 22: vipkv.node.v1.RaftBatch.messages:type_name -> vipkv.node.v1.RaftMessage
+	16, // 23: vipkv.node.v1.SnapshotHeader.message:type_name -> vipkv.node.v1.RaftMessage
+	5,  // 24: vipkv.node.v1.SnapshotHeader.state:type_name -> vipkv.node.v1.RangeState
+	8,  // 25: vipkv.node.v1.SnapshotHeader.truncated:type_name -> vipkv.node.v1.TruncatedState
+	24, // 26: vipkv.node.v1.SnapshotChunk.header:type_name -> vipkv.node.v1.SnapshotHeader
+	26, // 27: vipkv.node.v1.SnapshotChunk.table_end:type_name -> vipkv.node.v1.TableEnd
+	27, // 28: vipkv.node.v1.SnapshotChunk.end:type_name -> vipkv.node.v1.SnapshotEnd
+	29, // [29:29] is the sub-list for method output_type
+	29, // [29:29] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_raftstore_proto_init() }
@@ -2208,7 +2267,7 @@ func file_vipkv_node_v1_raftstore_proto_init() {
 		(*Command_ChangeReplicas)(nil),
 		(*Command_Collect)(nil),
 	}
-	file_vipkv_node_v1_raftstore_proto_msgTypes[23].OneofWrappers = []any{
+	file_vipkv_node_v1_raftstore_proto_msgTypes[24].OneofWrappers = []any{
 		(*SnapshotChunk_Header)(nil),
 		(*SnapshotChunk_Data)(nil),
 		(*SnapshotChunk_TableEnd)(nil),
@@ -2220,7 +2279,7 @@ func file_vipkv_node_v1_raftstore_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_raftstore_proto_rawDesc), len(file_vipkv_node_v1_raftstore_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   27,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
