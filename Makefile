@@ -22,6 +22,8 @@ RACE := ./kv/node ./raftstore ./raftstore/engine/... ./raftstore/transport ./txn
 	./encryption ./kv/... ./proto/authz ./proto/pipe ./chaos/workload/load
 # These break disks at every operation. unit runs them whole; race, where each operation is dear, an eighth of them (-short).
 DISKS := ./raftstore ./raftstore/engine
+# These tests of kv/node and kv/gateway move much data, which is slow with the race detector. make test-all runs them.
+LARGE := TestLargestTransaction|TestFanOut|TestUnreadPipesDoNotLock|TestTinyFrames|TestIdlePipesHoldNo|TestUnreadAnswersHoldNo
 FUZZ_TIME ?= 10s
 
 # As in the release, nothing needs a C compiler but the race detector. Pebble would bring half a minute of C with it.
@@ -47,13 +49,14 @@ test: ## lint, unit tests, race tests, 50 seeds, and a cluster of processes whos
 	@$(STAGE) unit $(MAKE) unit
 	@$(STAGE) race $(MAKE) race
 	@$(STAGE) "smoke, sim" ./tools/beside.sh "$(MAKE) sim SEEDS=50" "$(SMOKE)"
-	@echo "make test-all runs what is left: mutants, more seeds, faults of processes and machines, a short soak"
+	@echo "make test-all runs what is left: large data, mutants, more seeds, faults of processes and machines, a short soak"
 
 test-all: ## the tests that make test leaves out (half an hour; some need root)
 	@$(STAGE) "tests of the bench" ./tools/lint-bench.sh
 	@$(STAGE) nullcipher $(MAKE) nullcipher
 	@$(STAGE) no-faults $(MAKE) no-faults
 	@$(STAGE) "disk space" go test ./kv/node -run TestSpaceComesBack -count=1
+	@$(STAGE) "large data" env $(RACED) -short -vet=off -run '$(LARGE)' ./kv/node ./kv/gateway
 	@$(STAGE) costs $(MAKE) costs
 	@$(STAGE) "processes, sim, mutants" ./tools/beside.sh "$(MAKE) sim mutants" "$(MAKE) processes"
 	@$(STAGE) machines $(MAKE) machines
@@ -67,7 +70,7 @@ unit: ## the tests of all packages that have no other target, and those with fai
 
 # The test of disk space is too slow with the race detector. make test-all runs it without.
 race: ## the tests of packages with goroutines, with the race detector
-	$(RACED) -short -skip TestSpaceComesBack -p 3 -vet=off -timeout $(TEST_TIMEOUT) $(RACE)
+	$(RACED) -short -skip 'TestSpaceComesBack|$(LARGE)' -p 3 -vet=off -timeout $(TEST_TIMEOUT) $(RACE)
 
 sim: ## simulate a cluster with SEEDS=200 different seeds
 	./tools/sim.sh $(SEEDS)
