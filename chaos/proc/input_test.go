@@ -108,7 +108,7 @@ func refusals() []refusal {
 		{"newer format", false, func(t *testing.T, p *place) map[string]string {
 			p.mark(t, "format 1", "format 99")
 			return nil
-		}, 8, []string{"99", "the version that wrote it"}},
+		}, 8, []string{"99", "the version of vipkv that wrote the directory"}},
 		{"marker without a format", false, func(t *testing.T, p *place) map[string]string {
 			p.mark(t, "format 1", "form")
 			return nil
