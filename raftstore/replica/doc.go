@@ -157,5 +157,6 @@
 // Runs with faults, from a seed: go test ./chaos/sim. The seeded bugs that those runs must find are in package
 // chaos/mutants.
 //
-// Decided in ADR 0004 (workers and handoffs), 0011 (slow disks), 0031 (leases), 0028 (fast elections).
+// Decided in ADR 0004 (workers and handoffs), 0011 (slow disks), 0031 (leases), 0028 (fast elections),
+// 0041 (membership during elections).
 package replica
