@@ -173,9 +173,11 @@ func TestCrashAtEveryOperation(t *testing.T) {
 		{"split", 1, func(c *raftstoretest.Cluster, w *raftstoretest.Writer) error {
 			s, _ := c.WaitLeader(userRange)
 			for _, at := range []uint64{4, 8, 12} {
-				if _, _, err := s.Split(context.Background(), userRange, w.Key(w.Keys-at)); err != nil {
+				_, right, err := s.Split(context.Background(), userRange, w.Key(w.Keys-at))
+				if err != nil {
 					return err
 				}
+				c.WaitLeader(proto.RangeID(right.RangeId)) // the next split needs it
 				if err := writeSome(c, w, 5); err != nil {
 					return err
 				}

@@ -88,6 +88,7 @@ func TestSnapshotSlots(t *testing.T) {
 				t.Fatalf("split %v: %v", d, err)
 			}
 			ids = append(ids, proto.RangeID(right.RangeId))
+			c.WaitLeader(ids[i]) // the next split needs it
 		}
 		move, cancel := context.WithTimeout(ctx, 25*time.Second)
 		defer cancel()

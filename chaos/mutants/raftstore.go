@@ -139,6 +139,35 @@ func replicaMutants() []Mutant {
 			},
 		},
 		{
+			Name:    "snapshot-skips-split",
+			Does:    "installs a range snapshot instead of applying a split that is in the log",
+			Breaks:  "I19: a quorum keeps the data of a split's right-hand side",
+			Killers: []string{ownTest},
+			Edits: []Edit{
+				{"raftstore/replica.replica.hasUnapplied", "err == nil", "err == nil && !MUTANT"},
+			},
+		},
+		{
+			Name:    "change-before-right-side",
+			Does:    "changes a descriptor before the right-hand side of its last split has started",
+			Breaks:  "I19: a quorum keeps the data of a split's right-hand side",
+			Killers: []string{ownTest},
+			Edits: []Edit{
+				{"raftstore/replica.Core.isEstablished",
+					"> InitialIndex", "> InitialIndex || MUTANT"},
+			},
+		},
+		{
+			Name:    "ignore-newer-membership",
+			Does:    "ignores that another replica has applied a newer membership",
+			Breaks:  "I18: a disagreement about the membership does not block an election for ever",
+			Killers: []string{ownTest},
+			Edits: []Edit{
+				{"raftstore/replica.replica.learnMembership",
+					"!r.initialised()", "MUTANT || !r.initialised()"},
+			},
+		},
+		{
 			Name:   "forget-tombstone",
 			Does:   "lets a removed replica come back",
 			Breaks: "I8: a replica id is used once",

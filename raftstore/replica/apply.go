@@ -271,6 +271,7 @@ func (r *replica) applyChange(e *raftpb.Entry, cmd *internalpb.Command, ch *inte
 		fault.Sometimes("joint-leader-leaves", me == nil || me.Role == internalpb.ReplicaRole_LEARNER)
 	}
 	r.state.Desc, r.removalApplied = ch.After, me == nil
+	r.state.LastSplit = nil // the leader has found the right-hand side established (I19)
 	r.statusDirty = true
 	o.Descriptors = []*internalpb.Descriptor{ch.After}
 }

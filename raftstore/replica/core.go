@@ -190,6 +190,12 @@ func (c *Core) message(m *internalpb.RaftMessage) {
 		r.handleRelease(m.Release)
 	case m.Rest != nil:
 		r.handleRest(m.Rest)
+	case m.AskEstablished != 0:
+		if c.isEstablished(proto.RangeID(m.AskEstablished)) {
+			r.sendTo(m.FromReplica, m.FromStore).Established = m.AskEstablished
+		}
+	case m.Established != 0:
+		r.established = m.Established
 	case len(m.Message) > 0:
 		// A malformed message is dropped; raft tolerates lost messages.
 		if rm := new(raftpb.Message); gproto.Unmarshal(m.Message, rm) == nil {

@@ -105,6 +105,7 @@
 //     a span that covers both the replica's current span and that of the snapshot (Spans.Claim). So a replica that has
 //     missed a split blocks the right-hand side on its store until it has caught up. If it catches up by a range
 //     snapshot, the store loses its copy of the right-hand side's data, and needs a range snapshot of that side too.
+//     I19 limits which replicas can do so.
 //   - I8. A replica id is used once. A tombstone prevents the store from creating a replica with the removed replica's
 //     id or a smaller id. A replica is removed when it applies its own removal, when a message is addressed to a later
 //     incarnation, or when it receives a Gone message, which says that the range's descriptor no longer lists it. A
@@ -143,6 +144,10 @@
 //     membership is up, initialised and connected, and reaches a replica that has applied that membership. Then they
 //     elect a leader, because that replica tells them that the change is committed (replica.learnMembership). If all
 //     replicas that know of the commit are down, the others still need a quorum of the older membership.
+//   - I19. A quorum of the right-hand side of a split always has its data. Until that side has committed an entry of
+//     its own, the stores that committed the split keep their copies. A replica with the split in its log applies it
+//     before it takes a later range snapshot (replica.hasUnapplied), and the left-hand side neither splits again nor
+//     changes its membership (replica.awaitsRightSide).
 //
 // # Ownership
 //
@@ -158,5 +163,5 @@
 // chaos/mutants.
 //
 // Decided in ADR 0004 (workers and handoffs), 0011 (slow disks), 0031 (leases), 0028 (fast elections),
-// 0041 (membership during elections).
+// 0041 (membership during elections), 0042 (copies of a new range).
 package replica

@@ -32,20 +32,23 @@ func TestMutants(t *testing.T) {
 		t.Fatal(err)
 	}
 	for mutant, test := range map[string]string{
-		"":                        "",
-		"read-joins-round":        "TestStories/late_answers_and_reads",
-		"vote-soon-after-start":   "TestStories/lease_after_boot",
-		"promise-before-split":    "TestStories/lease_of_right_hand_side",
-		"lease-after-transfer":    "TestStories/lease_after_transfer",
-		"lease-during-split":      "TestStories/lease_and_split",
-		"lease-before-apply":      "TestStories/lease_of_new_leader",
-		"lease-of-other-epoch":    "TestStories/lease_needs_new_promise",
-		"campaign-during-promise": "TestStories/vote_after_promise",
-		"follow-without-support":  "TestStories/late_heartbeats_of_leader",
-		"campaign-before-sync":    "TestStories/same_term_twice",
-		"drop-delayed-commit":     "TestStories/busy_range",
-		"never-release":           "TestStories/leader_steps_down",
-		"lead-without-quorum":     "TestStories/leader_without_answers",
+		"":                         "",
+		"read-joins-round":         "TestStories/late_answers_and_reads",
+		"vote-soon-after-start":    "TestStories/lease_after_boot",
+		"promise-before-split":     "TestStories/lease_of_right_hand_side",
+		"lease-after-transfer":     "TestStories/lease_after_transfer",
+		"lease-during-split":       "TestStories/lease_and_split",
+		"lease-before-apply":       "TestStories/lease_of_new_leader",
+		"lease-of-other-epoch":     "TestStories/lease_needs_new_promise",
+		"campaign-during-promise":  "TestStories/vote_after_promise",
+		"follow-without-support":   "TestStories/late_heartbeats_of_leader",
+		"campaign-before-sync":     "TestStories/same_term_twice",
+		"drop-delayed-commit":      "TestStories/busy_range",
+		"never-release":            "TestStories/leader_steps_down",
+		"lead-without-quorum":      "TestStories/leader_without_answers",
+		"snapshot-skips-split":     "TestStories/snapshot_skips_split",
+		"change-before-right-side": "TestStories/change_before_right_side",
+		"ignore-newer-membership":  "TestStories/leaver_has_longest_log",
 	} {
 		cmd := exec.Command(self, "-test.run", "^TestStories$")
 		cmd.Env = append(os.Environ(), mutantVariable+"="+mutant)

@@ -172,7 +172,8 @@ func (c *Core) ProposeChange(id proto.RangeID, proposal uint64, epoch *internalp
 }
 
 // mayChange reports whether the descriptor can be changed now, and refuses the proposal otherwise. The epoch must be
-// the current one, all entries of earlier terms must be applied, and no other change may be in flight.
+// the current one, all entries of earlier terms must be applied, and no other change may be in flight. After a split,
+// the right-hand side must be established (I19).
 func (r *replica) mayChange(proposal uint64, epoch *internalpb.Epoch) bool {
 	d := r.state.Desc
 	switch {
@@ -183,6 +184,11 @@ func (r *replica) mayChange(proposal uint64, epoch *internalpb.Epoch) bool {
 	case r.stored.AppliedTerm != r.currentTerm(), r.node.BasicStatus().Applied < r.confBarrier:
 		fault.Reached("change-waits-for-new-leader")
 		r.refuse(proposal, QueueFull, "the leader is still applying earlier entries")
+	case r.awaitsRightSide():
+		fault.Reached("change-waits-for-right")
+		r.askWhetherEstablished()
+		r.refuse(proposal, QueueFull, fmt.Sprintf(
+			"range %d, created by the last split, is still starting", r.state.LastSplit.RightRangeId))
 	default:
 		return true
 	}

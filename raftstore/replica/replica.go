@@ -156,6 +156,8 @@ type replica struct {
 	// drops a proposed membership change until it learns that this entry is applied, so mayChange refuses changes until
 	// then.
 	confBarrier uint64
+	// established is the id of the right-hand side that another replica has last reported as established (I19), or 0.
+	established uint64
 
 	// A read passes through the next three fields in this order. failReads empties them when the term ends or
 	// leadership is lost, and when the replica is scheduled for removal.
@@ -184,7 +186,7 @@ func cloneState(s *internalpb.RangeState) *internalpb.RangeState {
 	return &internalpb.RangeState{ // descriptors are never changed in place
 		Desc: s.Desc, AppliedIndex: s.AppliedIndex, AppliedTerm: s.AppliedTerm,
 		Bytes: s.Bytes, ApplyVersion: s.ApplyVersion, ReplicaId: s.ReplicaId,
-		Past: s.Past, // replaced, never changed
+		Past: s.Past, LastSplit: s.LastSplit, // replaced, never changed
 	}
 }
 

@@ -124,14 +124,18 @@ func (c *Core) reserve(snapshot uint64, m *internalpb.RaftMessage, s *internalpb
 		return "another range snapshot is in progress"
 	case s.AppliedIndex <= r.stored.AppliedIndex:
 		fault.Reached("snapshot-is-behind")
-		r.reportCommitIndex(m)
+		r.reportCommitIndex(m, nil)
 		return "the range snapshot is not ahead of the replica"
+	case r.hasUnapplied(s.LastSplit):
+		fault.Reached("snapshot-would-skip-split")
+		r.reportCommitIndex(m, s.LastSplit)
+		return "the replica must first apply a split from its log"
 	case replicaByID(s.Desc, m.ToReplica) == nil:
 		return "the range snapshot's descriptor does not list the replica yet"
 	case r.stored.AppliedIndex == InitialIndex && !r.refusedOffer:
 		fault.Reached("split-instead-of-snapshot")
 		r.refusedOffer = true
-		r.reportCommitIndex(m)
+		r.reportCommitIndex(m, nil)
 		return "the replica has its data from a split, and needs the log only"
 	}
 	if fault.Buggify("refuse-reservation") {
@@ -148,12 +152,13 @@ func (c *Core) reserve(snapshot uint64, m *internalpb.RaftMessage, s *internalpb
 }
 
 // reportCommitIndex sends this replica's commit index to the leader that offers a range snapshot. To do so, it passes
-// raft an empty MsgApp from that leader at index 0, and raft responds with its commit index.
+// raft an empty MsgApp from that leader, and raft responds with its commit index. If split is not nil, the message
+// first commits the log up to that split.
 //
 // This matters after a split. Until this store applies the split, its replica of the right-hand side is empty, so the
 // leader decides to send a snapshot. The leader does not probe again, and without this answer it would keep offering
 // snapshots even after the split has supplied the data.
-func (r *replica) reportCommitIndex(m *internalpb.RaftMessage) {
+func (r *replica) reportCommitIndex(m *internalpb.RaftMessage, split *internalpb.LastSplit) {
 	msgSnap := &raftpb.Message{}
 	if err := gproto.Unmarshal(m.Message, msgSnap); err != nil {
 		return
@@ -161,6 +166,7 @@ func (r *replica) reportCommitIndex(m *internalpb.RaftMessage) {
 	r.senderStores[m.FromReplica] = m.FromStore
 	if err := r.node.Step(&raftpb.Message{
 		Type: raftpb.MsgApp.Enum(), From: msgSnap.From, To: msgSnap.To, Term: msgSnap.Term,
+		Index: new(split.GetIndex()), LogTerm: new(split.GetTerm()), Commit: new(split.GetIndex()),
 	}); err != nil {
 		r.c.cfg.Logger.Debugf("range %d: snapshot: %v", r.id, err)
 	}

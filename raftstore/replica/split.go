@@ -114,6 +114,8 @@ func (r *replica) applySplit(e *raftpb.Entry, cmd *internalpb.Command, s *intern
 	}
 	r.state.Desc = s.Left
 	r.state.Bytes = int64(s.LeftBytes)
+	r.state.LastSplit = &internalpb.LastSplit{
+		Term: e.GetTerm(), Index: e.GetIndex(), RightRangeId: s.Right.RangeId}
 	ack.split = &splitAck{right: right, key: s.Right.Start, rightCreated: !skip, handoff: Handoff{
 		Kind: HandoffInit, To: right, From: r.id, Replica: proto.ReplicaID(me.ReplicaId), Skip: skip,
 		Campaign: s.Campaigner == me.ReplicaId}}

@@ -277,12 +277,17 @@ func (c story) cut() {
 	}
 }
 
-// mute from=A to=B loses the messages of replicas, but not the heartbeats between the stores.
-func (c story) mute() { c.w.muted[c.link()] = true }
+// mute from=A to=B loses the messages of replicas, but not the heartbeats between the stores. mute range=N loses
+// all messages of one range.
+func (c story) mute() {
+	c.w.muted[c.link()] = true
+	c.w.silent = proto.RangeID(c.num("range", uint64(c.w.silent)))
+}
 
 func (c story) heal() {
 	clear(c.w.cut)
 	clear(c.w.muted)
+	c.w.silent = 0
 }
 
 // leaders prints the stores that lead the range in their own opinion, and whether they have a lease.

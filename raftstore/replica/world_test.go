@@ -28,6 +28,7 @@ type world struct {
 	cut    map[[2]proto.StoreID]bool
 	muted  map[[2]proto.StoreID]bool                      // links that carry only the heartbeats between stores
 	caught map[[2]proto.StoreID][]*internalpb.RaftMessage // links that hold messages back
+	silent proto.RangeID                                  // a range that loses all messages
 	wire   []*internalpb.RaftMessage
 	out    strings.Builder
 	next   uint64
@@ -286,7 +287,7 @@ func (w *world) deliver() bool {
 		case !to.up || w.cut[link]:
 		case m.Support != nil:
 			to.supportChanged(to.support.Receive(to.now, m))
-		case !w.muted[link]:
+		case !w.muted[link] && proto.RangeID(m.RangeId) != w.silent:
 			w.sent++
 			to.core(proto.RangeID(m.RangeId)).Message(gproto.Clone(m).(*internalpb.RaftMessage))
 		}

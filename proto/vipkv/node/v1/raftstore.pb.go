@@ -349,10 +349,11 @@ type RangeState struct {
 	// Size of the keys and values of all versions. It is replicated, so it is the same on all replicas. The sum over
 	// all ranges is exact. One side of a split may miss the writes that were made during the split, so a single number
 	// can be negative.
-	Bytes         int64  `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	ApplyVersion  uint32 `protobuf:"varint,5,opt,name=apply_version,json=applyVersion,proto3" json:"apply_version,omitempty"` // version of the rules for applying commands
-	ReplicaId     uint64 `protobuf:"varint,6,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`          // this store's replica; not replicated
-	Past          *Past  `protobuf:"bytes,7,opt,name=past,proto3" json:"past,omitempty"`                                      // a split copies it to both sides
+	Bytes         int64      `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	ApplyVersion  uint32     `protobuf:"varint,5,opt,name=apply_version,json=applyVersion,proto3" json:"apply_version,omitempty"` // version of the rules for applying commands
+	ReplicaId     uint64     `protobuf:"varint,6,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`          // this store's replica; not replicated
+	Past          *Past      `protobuf:"bytes,7,opt,name=past,proto3" json:"past,omitempty"`                                      // a split copies it to both sides
+	LastSplit     *LastSplit `protobuf:"bytes,8,opt,name=last_split,json=lastSplit,proto3" json:"last_split,omitempty"`           // set if the last change of the descriptor was a split, and this is its left-hand side
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -436,6 +437,74 @@ func (x *RangeState) GetPast() *Past {
 	return nil
 }
 
+func (x *RangeState) GetLastSplit() *LastSplit {
+	if x != nil {
+		return x.LastSplit
+	}
+	return nil
+}
+
+// LastSplit names the log entry of a split, and the range that it has created.
+type LastSplit struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Term          uint64                 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
+	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	RightRangeId  uint64                 `protobuf:"varint,3,opt,name=right_range_id,json=rightRangeId,proto3" json:"right_range_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LastSplit) Reset() {
+	*x = LastSplit{}
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LastSplit) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LastSplit) ProtoMessage() {}
+
+func (x *LastSplit) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LastSplit.ProtoReflect.Descriptor instead.
+func (*LastSplit) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *LastSplit) GetTerm() uint64 {
+	if x != nil {
+		return x.Term
+	}
+	return 0
+}
+
+func (x *LastSplit) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *LastSplit) GetRightRangeId() uint64 {
+	if x != nil {
+		return x.RightRangeId
+	}
+	return 0
+}
+
 // Past describes which older versions of a range still exist. Timestamps are the oracle's.
 type Past struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -449,7 +518,7 @@ type Past struct {
 
 func (x *Past) Reset() {
 	*x = Past{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[5]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -461,7 +530,7 @@ func (x *Past) String() string {
 func (*Past) ProtoMessage() {}
 
 func (x *Past) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[5]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -474,7 +543,7 @@ func (x *Past) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Past.ProtoReflect.Descriptor instead.
 func (*Past) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{5}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Past) GetSafePoint() uint64 {
@@ -516,7 +585,7 @@ type Expiring struct {
 
 func (x *Expiring) Reset() {
 	*x = Expiring{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[6]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -528,7 +597,7 @@ func (x *Expiring) String() string {
 func (*Expiring) ProtoMessage() {}
 
 func (x *Expiring) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[6]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -541,7 +610,7 @@ func (x *Expiring) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expiring.ProtoReflect.Descriptor instead.
 func (*Expiring) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{6}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Expiring) GetUntilMs() uint64 {
@@ -568,7 +637,7 @@ type TruncatedState struct {
 
 func (x *TruncatedState) Reset() {
 	*x = TruncatedState{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[7]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -580,7 +649,7 @@ func (x *TruncatedState) String() string {
 func (*TruncatedState) ProtoMessage() {}
 
 func (x *TruncatedState) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[7]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -593,7 +662,7 @@ func (x *TruncatedState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TruncatedState.ProtoReflect.Descriptor instead.
 func (*TruncatedState) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{7}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *TruncatedState) GetIndex() uint64 {
@@ -619,7 +688,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[8]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -631,7 +700,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[8]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -644,7 +713,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{8}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Tombstone) GetNextReplicaId() uint64 {
@@ -675,7 +744,7 @@ type Command struct {
 
 func (x *Command) Reset() {
 	*x = Command{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[9]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -687,7 +756,7 @@ func (x *Command) String() string {
 func (*Command) ProtoMessage() {}
 
 func (x *Command) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[9]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -700,7 +769,7 @@ func (x *Command) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Command.ProtoReflect.Descriptor instead.
 func (*Command) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{9}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Command) GetProposalId() uint64 {
@@ -829,7 +898,7 @@ type WriteCommand struct {
 
 func (x *WriteCommand) Reset() {
 	*x = WriteCommand{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[10]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -841,7 +910,7 @@ func (x *WriteCommand) String() string {
 func (*WriteCommand) ProtoMessage() {}
 
 func (x *WriteCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[10]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -854,7 +923,7 @@ func (x *WriteCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteCommand.ProtoReflect.Descriptor instead.
 func (*WriteCommand) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{10}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *WriteCommand) GetTenant() uint32 {
@@ -897,7 +966,7 @@ type CollectCommand struct {
 
 func (x *CollectCommand) Reset() {
 	*x = CollectCommand{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[11]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -909,7 +978,7 @@ func (x *CollectCommand) String() string {
 func (*CollectCommand) ProtoMessage() {}
 
 func (x *CollectCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[11]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -922,7 +991,7 @@ func (x *CollectCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectCommand.ProtoReflect.Descriptor instead.
 func (*CollectCommand) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{11}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *CollectCommand) GetBatch() []byte {
@@ -958,7 +1027,7 @@ type SplitCommand struct {
 
 func (x *SplitCommand) Reset() {
 	*x = SplitCommand{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[12]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -970,7 +1039,7 @@ func (x *SplitCommand) String() string {
 func (*SplitCommand) ProtoMessage() {}
 
 func (x *SplitCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[12]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -983,7 +1052,7 @@ func (x *SplitCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitCommand.ProtoReflect.Descriptor instead.
 func (*SplitCommand) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{12}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SplitCommand) GetLeft() *Descriptor {
@@ -1023,7 +1092,7 @@ type TruncateCommand struct {
 
 func (x *TruncateCommand) Reset() {
 	*x = TruncateCommand{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[13]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1035,7 +1104,7 @@ func (x *TruncateCommand) String() string {
 func (*TruncateCommand) ProtoMessage() {}
 
 func (x *TruncateCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[13]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1048,7 +1117,7 @@ func (x *TruncateCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TruncateCommand.ProtoReflect.Descriptor instead.
 func (*TruncateCommand) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{13}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *TruncateCommand) GetIndex() uint64 {
@@ -1068,7 +1137,7 @@ type ChangeReplicasCommand struct {
 
 func (x *ChangeReplicasCommand) Reset() {
 	*x = ChangeReplicasCommand{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[14]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1080,7 +1149,7 @@ func (x *ChangeReplicasCommand) String() string {
 func (*ChangeReplicasCommand) ProtoMessage() {}
 
 func (x *ChangeReplicasCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[14]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1093,7 +1162,7 @@ func (x *ChangeReplicasCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicasCommand.ProtoReflect.Descriptor instead.
 func (*ChangeReplicasCommand) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{14}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ChangeReplicasCommand) GetAfter() *Descriptor {
@@ -1129,17 +1198,20 @@ type RaftMessage struct {
 	// Set in a request for a vote, in its answer, and in the answer to an empty message from an older membership.
 	LastApplied *LastApplied `protobuf:"bytes,18,opt,name=last_applied,json=lastApplied,proto3" json:"last_applied,omitempty"`
 	// At most one of the following is set, and then there is no message.
-	Support       *Support `protobuf:"bytes,14,opt,name=support,proto3" json:"support,omitempty"` // between two stores; the ids of range and replicas are 0
-	Rest          *Rest    `protobuf:"bytes,15,opt,name=rest,proto3" json:"rest,omitempty"`       // from a leader: the range is idle, and no more heartbeats will come
-	Inquiry       *Promise `protobuf:"bytes,16,opt,name=inquiry,proto3" json:"inquiry,omitempty"` // from a follower: does the receiver still need this promise?
-	Release       *Promise `protobuf:"bytes,17,opt,name=release,proto3" json:"release,omitempty"` // answers an inquiry: the sender does not lead any more
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Support *Support `protobuf:"bytes,14,opt,name=support,proto3" json:"support,omitempty"` // between two stores; the ids of range and replicas are 0
+	Rest    *Rest    `protobuf:"bytes,15,opt,name=rest,proto3" json:"rest,omitempty"`       // from a leader: the range is idle, and no more heartbeats will come
+	Inquiry *Promise `protobuf:"bytes,16,opt,name=inquiry,proto3" json:"inquiry,omitempty"` // from a follower: does the receiver still need this promise?
+	Release *Promise `protobuf:"bytes,17,opt,name=release,proto3" json:"release,omitempty"` // answers an inquiry: the sender does not lead any more
+	// From a leader: has the range with this id, the right-hand side of the last split, committed an entry?
+	AskEstablished uint64 `protobuf:"varint,19,opt,name=ask_established,json=askEstablished,proto3" json:"ask_established,omitempty"`
+	Established    uint64 `protobuf:"varint,20,opt,name=established,proto3" json:"established,omitempty"` // answers ask_established with the same id, if the answer is yes
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *RaftMessage) Reset() {
 	*x = RaftMessage{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[15]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1151,7 +1223,7 @@ func (x *RaftMessage) String() string {
 func (*RaftMessage) ProtoMessage() {}
 
 func (x *RaftMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[15]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1164,7 +1236,7 @@ func (x *RaftMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftMessage.ProtoReflect.Descriptor instead.
 func (*RaftMessage) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{15}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RaftMessage) GetRangeId() uint64 {
@@ -1286,6 +1358,20 @@ func (x *RaftMessage) GetRelease() *Promise {
 	return nil
 }
 
+func (x *RaftMessage) GetAskEstablished() uint64 {
+	if x != nil {
+		return x.AskEstablished
+	}
+	return 0
+}
+
+func (x *RaftMessage) GetEstablished() uint64 {
+	if x != nil {
+		return x.Established
+	}
+	return 0
+}
+
 // Support is a heartbeat between two stores, or the answer to it. An answer repeats boot and sent_at.
 type Support struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1299,7 +1385,7 @@ type Support struct {
 
 func (x *Support) Reset() {
 	*x = Support{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[16]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1311,7 +1397,7 @@ func (x *Support) String() string {
 func (*Support) ProtoMessage() {}
 
 func (x *Support) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[16]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1324,7 +1410,7 @@ func (x *Support) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Support.ProtoReflect.Descriptor instead.
 func (*Support) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{16}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Support) GetBoot() uint64 {
@@ -1365,7 +1451,7 @@ type SupportAnswer struct {
 
 func (x *SupportAnswer) Reset() {
 	*x = SupportAnswer{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[17]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1377,7 +1463,7 @@ func (x *SupportAnswer) String() string {
 func (*SupportAnswer) ProtoMessage() {}
 
 func (x *SupportAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[17]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1390,7 +1476,7 @@ func (x *SupportAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SupportAnswer.ProtoReflect.Descriptor instead.
 func (*SupportAnswer) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{17}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SupportAnswer) GetEpoch() uint64 {
@@ -1419,7 +1505,7 @@ type LastApplied struct {
 
 func (x *LastApplied) Reset() {
 	*x = LastApplied{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[18]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1431,7 +1517,7 @@ func (x *LastApplied) String() string {
 func (*LastApplied) ProtoMessage() {}
 
 func (x *LastApplied) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[18]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1444,7 +1530,7 @@ func (x *LastApplied) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LastApplied.ProtoReflect.Descriptor instead.
 func (*LastApplied) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{18}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *LastApplied) GetTerm() uint64 {
@@ -1479,7 +1565,7 @@ type Rest struct {
 
 func (x *Rest) Reset() {
 	*x = Rest{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[19]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1491,7 +1577,7 @@ func (x *Rest) String() string {
 func (*Rest) ProtoMessage() {}
 
 func (x *Rest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[19]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1504,7 +1590,7 @@ func (x *Rest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rest.ProtoReflect.Descriptor instead.
 func (*Rest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{19}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Rest) GetTerm() uint64 {
@@ -1532,7 +1618,7 @@ type Promise struct {
 
 func (x *Promise) Reset() {
 	*x = Promise{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[20]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1544,7 +1630,7 @@ func (x *Promise) String() string {
 func (*Promise) ProtoMessage() {}
 
 func (x *Promise) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[20]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1557,7 +1643,7 @@ func (x *Promise) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Promise.ProtoReflect.Descriptor instead.
 func (*Promise) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{20}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Promise) GetTerm() uint64 {
@@ -1584,7 +1670,7 @@ type Gone struct {
 
 func (x *Gone) Reset() {
 	*x = Gone{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[21]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1596,7 +1682,7 @@ func (x *Gone) String() string {
 func (*Gone) ProtoMessage() {}
 
 func (x *Gone) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[21]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1609,7 +1695,7 @@ func (x *Gone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gone.ProtoReflect.Descriptor instead.
 func (*Gone) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{21}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Gone) GetNextReplicaId() uint64 {
@@ -1628,7 +1714,7 @@ type RaftBatch struct {
 
 func (x *RaftBatch) Reset() {
 	*x = RaftBatch{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[22]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1640,7 +1726,7 @@ func (x *RaftBatch) String() string {
 func (*RaftBatch) ProtoMessage() {}
 
 func (x *RaftBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[22]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1653,7 +1739,7 @@ func (x *RaftBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftBatch.ProtoReflect.Descriptor instead.
 func (*RaftBatch) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{22}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *RaftBatch) GetMessages() []*RaftMessage {
@@ -1676,7 +1762,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[23]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1688,7 +1774,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[23]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1701,7 +1787,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{23}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *SnapshotHeader) GetMessage() *RaftMessage {
@@ -1747,7 +1833,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[24]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1759,7 +1845,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[24]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1772,7 +1858,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{24}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SnapshotChunk) GetKind() isSnapshotChunk_Kind {
@@ -1856,7 +1942,7 @@ type TableEnd struct {
 
 func (x *TableEnd) Reset() {
 	*x = TableEnd{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[25]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1868,7 +1954,7 @@ func (x *TableEnd) String() string {
 func (*TableEnd) ProtoMessage() {}
 
 func (x *TableEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[25]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1881,7 +1967,7 @@ func (x *TableEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableEnd.ProtoReflect.Descriptor instead.
 func (*TableEnd) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{25}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *TableEnd) GetBytes() uint64 {
@@ -1907,7 +1993,7 @@ type SnapshotEnd struct {
 
 func (x *SnapshotEnd) Reset() {
 	*x = SnapshotEnd{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[26]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1919,7 +2005,7 @@ func (x *SnapshotEnd) String() string {
 func (*SnapshotEnd) ProtoMessage() {}
 
 func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[26]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1932,7 +2018,7 @@ func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotEnd.ProtoReflect.Descriptor instead.
 func (*SnapshotEnd) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{26}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *SnapshotEnd) GetTables() uint32 {
@@ -1954,7 +2040,7 @@ type SnapshotResponse struct {
 
 func (x *SnapshotResponse) Reset() {
 	*x = SnapshotResponse{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[27]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1966,7 +2052,7 @@ func (x *SnapshotResponse) String() string {
 func (*SnapshotResponse) ProtoMessage() {}
 
 func (x *SnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[27]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1979,7 +2065,7 @@ func (x *SnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{27}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SnapshotResponse) GetAccepted() bool {
@@ -2036,7 +2122,7 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\x04vote\x18\x02 \x01(\x04R\x04vote\x12\x16\n" +
 	"\x06commit\x18\x03 \x01(\x04R\x06commit\x12\x1d\n" +
 	"\n" +
-	"replica_id\x18\x04 \x01(\x04R\treplicaId\"\x86\x02\n" +
+	"replica_id\x18\x04 \x01(\x04R\treplicaId\"\xbf\x02\n" +
 	"\n" +
 	"RangeState\x12-\n" +
 	"\x04desc\x18\x01 \x01(\v2\x19.vipkv.node.v1.DescriptorR\x04desc\x12#\n" +
@@ -2046,7 +2132,13 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\rapply_version\x18\x05 \x01(\rR\fapplyVersion\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x06 \x01(\x04R\treplicaId\x12'\n" +
-	"\x04past\x18\a \x01(\v2\x13.vipkv.node.v1.PastR\x04past\"\x94\x01\n" +
+	"\x04past\x18\a \x01(\v2\x13.vipkv.node.v1.PastR\x04past\x127\n" +
+	"\n" +
+	"last_split\x18\b \x01(\v2\x18.vipkv.node.v1.LastSplitR\tlastSplit\"[\n" +
+	"\tLastSplit\x12\x12\n" +
+	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\x12$\n" +
+	"\x0eright_range_id\x18\x03 \x01(\x04R\frightRangeId\"\x94\x01\n" +
 	"\x04Past\x12\x1d\n" +
 	"\n" +
 	"safe_point\x18\x01 \x01(\x04R\tsafePoint\x12\x1c\n" +
@@ -2098,7 +2190,7 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\x15ChangeReplicasCommand\x12/\n" +
 	"\x05after\x18\x01 \x01(\v2\x19.vipkv.node.v1.DescriptorR\x05after\x12\x1f\n" +
 	"\vexpect_conf\x18\x02 \x01(\x04R\n" +
-	"expectConf\"\x8e\x05\n" +
+	"expectConf\"\xd9\x05\n" +
 	"\vRaftMessage\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1d\n" +
 	"\n" +
@@ -2122,7 +2214,9 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\asupport\x18\x0e \x01(\v2\x16.vipkv.node.v1.SupportR\asupport\x12'\n" +
 	"\x04rest\x18\x0f \x01(\v2\x13.vipkv.node.v1.RestR\x04rest\x120\n" +
 	"\ainquiry\x18\x10 \x01(\v2\x16.vipkv.node.v1.PromiseR\ainquiry\x120\n" +
-	"\arelease\x18\x11 \x01(\v2\x16.vipkv.node.v1.PromiseR\areleaseJ\x04\b\f\x10\r\"\x8f\x01\n" +
+	"\arelease\x18\x11 \x01(\v2\x16.vipkv.node.v1.PromiseR\arelease\x12'\n" +
+	"\x0fask_established\x18\x13 \x01(\x04R\x0easkEstablished\x12 \n" +
+	"\vestablished\x18\x14 \x01(\x04R\vestablishedJ\x04\b\f\x10\r\"\x8f\x01\n" +
 	"\aSupport\x12\x12\n" +
 	"\x04boot\x18\x01 \x01(\x06R\x04boot\x12\x17\n" +
 	"\asent_at\x18\x02 \x01(\x03R\x06sentAt\x12!\n" +
@@ -2186,7 +2280,7 @@ func file_vipkv_node_v1_raftstore_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_node_v1_raftstore_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_vipkv_node_v1_raftstore_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_vipkv_node_v1_raftstore_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_vipkv_node_v1_raftstore_proto_goTypes = []any{
 	(ReplicaRole)(0),              // 0: vipkv.node.v1.ReplicaRole
 	(*Replica)(nil),               // 1: vipkv.node.v1.Replica
@@ -2194,65 +2288,67 @@ var file_vipkv_node_v1_raftstore_proto_goTypes = []any{
 	(*Descriptor)(nil),            // 3: vipkv.node.v1.Descriptor
 	(*HardState)(nil),             // 4: vipkv.node.v1.HardState
 	(*RangeState)(nil),            // 5: vipkv.node.v1.RangeState
-	(*Past)(nil),                  // 6: vipkv.node.v1.Past
-	(*Expiring)(nil),              // 7: vipkv.node.v1.Expiring
-	(*TruncatedState)(nil),        // 8: vipkv.node.v1.TruncatedState
-	(*Tombstone)(nil),             // 9: vipkv.node.v1.Tombstone
-	(*Command)(nil),               // 10: vipkv.node.v1.Command
-	(*WriteCommand)(nil),          // 11: vipkv.node.v1.WriteCommand
-	(*CollectCommand)(nil),        // 12: vipkv.node.v1.CollectCommand
-	(*SplitCommand)(nil),          // 13: vipkv.node.v1.SplitCommand
-	(*TruncateCommand)(nil),       // 14: vipkv.node.v1.TruncateCommand
-	(*ChangeReplicasCommand)(nil), // 15: vipkv.node.v1.ChangeReplicasCommand
-	(*RaftMessage)(nil),           // 16: vipkv.node.v1.RaftMessage
-	(*Support)(nil),               // 17: vipkv.node.v1.Support
-	(*SupportAnswer)(nil),         // 18: vipkv.node.v1.SupportAnswer
-	(*LastApplied)(nil),           // 19: vipkv.node.v1.LastApplied
-	(*Rest)(nil),                  // 20: vipkv.node.v1.Rest
-	(*Promise)(nil),               // 21: vipkv.node.v1.Promise
-	(*Gone)(nil),                  // 22: vipkv.node.v1.Gone
-	(*RaftBatch)(nil),             // 23: vipkv.node.v1.RaftBatch
-	(*SnapshotHeader)(nil),        // 24: vipkv.node.v1.SnapshotHeader
-	(*SnapshotChunk)(nil),         // 25: vipkv.node.v1.SnapshotChunk
-	(*TableEnd)(nil),              // 26: vipkv.node.v1.TableEnd
-	(*SnapshotEnd)(nil),           // 27: vipkv.node.v1.SnapshotEnd
-	(*SnapshotResponse)(nil),      // 28: vipkv.node.v1.SnapshotResponse
+	(*LastSplit)(nil),             // 6: vipkv.node.v1.LastSplit
+	(*Past)(nil),                  // 7: vipkv.node.v1.Past
+	(*Expiring)(nil),              // 8: vipkv.node.v1.Expiring
+	(*TruncatedState)(nil),        // 9: vipkv.node.v1.TruncatedState
+	(*Tombstone)(nil),             // 10: vipkv.node.v1.Tombstone
+	(*Command)(nil),               // 11: vipkv.node.v1.Command
+	(*WriteCommand)(nil),          // 12: vipkv.node.v1.WriteCommand
+	(*CollectCommand)(nil),        // 13: vipkv.node.v1.CollectCommand
+	(*SplitCommand)(nil),          // 14: vipkv.node.v1.SplitCommand
+	(*TruncateCommand)(nil),       // 15: vipkv.node.v1.TruncateCommand
+	(*ChangeReplicasCommand)(nil), // 16: vipkv.node.v1.ChangeReplicasCommand
+	(*RaftMessage)(nil),           // 17: vipkv.node.v1.RaftMessage
+	(*Support)(nil),               // 18: vipkv.node.v1.Support
+	(*SupportAnswer)(nil),         // 19: vipkv.node.v1.SupportAnswer
+	(*LastApplied)(nil),           // 20: vipkv.node.v1.LastApplied
+	(*Rest)(nil),                  // 21: vipkv.node.v1.Rest
+	(*Promise)(nil),               // 22: vipkv.node.v1.Promise
+	(*Gone)(nil),                  // 23: vipkv.node.v1.Gone
+	(*RaftBatch)(nil),             // 24: vipkv.node.v1.RaftBatch
+	(*SnapshotHeader)(nil),        // 25: vipkv.node.v1.SnapshotHeader
+	(*SnapshotChunk)(nil),         // 26: vipkv.node.v1.SnapshotChunk
+	(*TableEnd)(nil),              // 27: vipkv.node.v1.TableEnd
+	(*SnapshotEnd)(nil),           // 28: vipkv.node.v1.SnapshotEnd
+	(*SnapshotResponse)(nil),      // 29: vipkv.node.v1.SnapshotResponse
 }
 var file_vipkv_node_v1_raftstore_proto_depIdxs = []int32{
 	0,  // 0: vipkv.node.v1.Replica.role:type_name -> vipkv.node.v1.ReplicaRole
 	2,  // 1: vipkv.node.v1.Descriptor.epoch:type_name -> vipkv.node.v1.Epoch
 	1,  // 2: vipkv.node.v1.Descriptor.replicas:type_name -> vipkv.node.v1.Replica
 	3,  // 3: vipkv.node.v1.RangeState.desc:type_name -> vipkv.node.v1.Descriptor
-	6,  // 4: vipkv.node.v1.RangeState.past:type_name -> vipkv.node.v1.Past
-	7,  // 5: vipkv.node.v1.Past.expiring:type_name -> vipkv.node.v1.Expiring
-	11, // 6: vipkv.node.v1.Command.write:type_name -> vipkv.node.v1.WriteCommand
-	13, // 7: vipkv.node.v1.Command.split:type_name -> vipkv.node.v1.SplitCommand
-	14, // 8: vipkv.node.v1.Command.truncate:type_name -> vipkv.node.v1.TruncateCommand
-	15, // 9: vipkv.node.v1.Command.change_replicas:type_name -> vipkv.node.v1.ChangeReplicasCommand
-	12, // 10: vipkv.node.v1.Command.collect:type_name -> vipkv.node.v1.CollectCommand
-	6,  // 11: vipkv.node.v1.CollectCommand.past:type_name -> vipkv.node.v1.Past
-	3,  // 12: vipkv.node.v1.SplitCommand.left:type_name -> vipkv.node.v1.Descriptor
-	3,  // 13: vipkv.node.v1.SplitCommand.right:type_name -> vipkv.node.v1.Descriptor
-	3,  // 14: vipkv.node.v1.ChangeReplicasCommand.after:type_name -> vipkv.node.v1.Descriptor
-	22, // 15: vipkv.node.v1.RaftMessage.gone:type_name -> vipkv.node.v1.Gone
-	19, // 16: vipkv.node.v1.RaftMessage.last_applied:type_name -> vipkv.node.v1.LastApplied
-	17, // 17: vipkv.node.v1.RaftMessage.support:type_name -> vipkv.node.v1.Support
-	20, // 18: vipkv.node.v1.RaftMessage.rest:type_name -> vipkv.node.v1.Rest
-	21, // 19: vipkv.node.v1.RaftMessage.inquiry:type_name -> vipkv.node.v1.Promise
-	21, // 20: vipkv.node.v1.RaftMessage.release:type_name -> vipkv.node.v1.Promise
-	18, // 21: vipkv.node.v1.Support.answer:type_name -> vipkv.node.v1.SupportAnswer
-	16, // 22: vipkv.node.v1.RaftBatch.messages:type_name -> vipkv.node.v1.RaftMessage
-	16, // 23: vipkv.node.v1.SnapshotHeader.message:type_name -> vipkv.node.v1.RaftMessage
-	5,  // 24: vipkv.node.v1.SnapshotHeader.state:type_name -> vipkv.node.v1.RangeState
-	8,  // 25: vipkv.node.v1.SnapshotHeader.truncated:type_name -> vipkv.node.v1.TruncatedState
-	24, // 26: vipkv.node.v1.SnapshotChunk.header:type_name -> vipkv.node.v1.SnapshotHeader
-	26, // 27: vipkv.node.v1.SnapshotChunk.table_end:type_name -> vipkv.node.v1.TableEnd
-	27, // 28: vipkv.node.v1.SnapshotChunk.end:type_name -> vipkv.node.v1.SnapshotEnd
-	29, // [29:29] is the sub-list for method output_type
-	29, // [29:29] is the sub-list for method input_type
-	29, // [29:29] is the sub-list for extension type_name
-	29, // [29:29] is the sub-list for extension extendee
-	0,  // [0:29] is the sub-list for field type_name
+	7,  // 4: vipkv.node.v1.RangeState.past:type_name -> vipkv.node.v1.Past
+	6,  // 5: vipkv.node.v1.RangeState.last_split:type_name -> vipkv.node.v1.LastSplit
+	8,  // 6: vipkv.node.v1.Past.expiring:type_name -> vipkv.node.v1.Expiring
+	12, // 7: vipkv.node.v1.Command.write:type_name -> vipkv.node.v1.WriteCommand
+	14, // 8: vipkv.node.v1.Command.split:type_name -> vipkv.node.v1.SplitCommand
+	15, // 9: vipkv.node.v1.Command.truncate:type_name -> vipkv.node.v1.TruncateCommand
+	16, // 10: vipkv.node.v1.Command.change_replicas:type_name -> vipkv.node.v1.ChangeReplicasCommand
+	13, // 11: vipkv.node.v1.Command.collect:type_name -> vipkv.node.v1.CollectCommand
+	7,  // 12: vipkv.node.v1.CollectCommand.past:type_name -> vipkv.node.v1.Past
+	3,  // 13: vipkv.node.v1.SplitCommand.left:type_name -> vipkv.node.v1.Descriptor
+	3,  // 14: vipkv.node.v1.SplitCommand.right:type_name -> vipkv.node.v1.Descriptor
+	3,  // 15: vipkv.node.v1.ChangeReplicasCommand.after:type_name -> vipkv.node.v1.Descriptor
+	23, // 16: vipkv.node.v1.RaftMessage.gone:type_name -> vipkv.node.v1.Gone
+	20, // 17: vipkv.node.v1.RaftMessage.last_applied:type_name -> vipkv.node.v1.LastApplied
+	18, // 18: vipkv.node.v1.RaftMessage.support:type_name -> vipkv.node.v1.Support
+	21, // 19: vipkv.node.v1.RaftMessage.rest:type_name -> vipkv.node.v1.Rest
+	22, // 20: vipkv.node.v1.RaftMessage.inquiry:type_name -> vipkv.node.v1.Promise
+	22, // 21: vipkv.node.v1.RaftMessage.release:type_name -> vipkv.node.v1.Promise
+	19, // 22: vipkv.node.v1.Support.answer:type_name -> vipkv.node.v1.SupportAnswer
+	17, // 23: vipkv.node.v1.RaftBatch.messages:type_name -> vipkv.node.v1.RaftMessage
+	17, // 24: vipkv.node.v1.SnapshotHeader.message:type_name -> vipkv.node.v1.RaftMessage
+	5,  // 25: vipkv.node.v1.SnapshotHeader.state:type_name -> vipkv.node.v1.RangeState
+	9,  // 26: vipkv.node.v1.SnapshotHeader.truncated:type_name -> vipkv.node.v1.TruncatedState
+	25, // 27: vipkv.node.v1.SnapshotChunk.header:type_name -> vipkv.node.v1.SnapshotHeader
+	27, // 28: vipkv.node.v1.SnapshotChunk.table_end:type_name -> vipkv.node.v1.TableEnd
+	28, // 29: vipkv.node.v1.SnapshotChunk.end:type_name -> vipkv.node.v1.SnapshotEnd
+	30, // [30:30] is the sub-list for method output_type
+	30, // [30:30] is the sub-list for method input_type
+	30, // [30:30] is the sub-list for extension type_name
+	30, // [30:30] is the sub-list for extension extendee
+	0,  // [0:30] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_raftstore_proto_init() }
@@ -2260,14 +2356,14 @@ func file_vipkv_node_v1_raftstore_proto_init() {
 	if File_vipkv_node_v1_raftstore_proto != nil {
 		return
 	}
-	file_vipkv_node_v1_raftstore_proto_msgTypes[9].OneofWrappers = []any{
+	file_vipkv_node_v1_raftstore_proto_msgTypes[10].OneofWrappers = []any{
 		(*Command_Write)(nil),
 		(*Command_Split)(nil),
 		(*Command_Truncate)(nil),
 		(*Command_ChangeReplicas)(nil),
 		(*Command_Collect)(nil),
 	}
-	file_vipkv_node_v1_raftstore_proto_msgTypes[24].OneofWrappers = []any{
+	file_vipkv_node_v1_raftstore_proto_msgTypes[25].OneofWrappers = []any{
 		(*SnapshotChunk_Header)(nil),
 		(*SnapshotChunk_Data)(nil),
 		(*SnapshotChunk_TableEnd)(nil),
@@ -2279,7 +2375,7 @@ func file_vipkv_node_v1_raftstore_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_raftstore_proto_rawDesc), len(file_vipkv_node_v1_raftstore_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   28,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
