@@ -40,14 +40,15 @@ type AuthConfig struct {
 	// revocation within 4 seconds, even if one read times out.
 	Poll, PollTimeout time.Duration
 	// NegativeTTL is how long a refusal is cached (an unknown key id, or a tenant that is not active). It is also the
-	// pause after a failed lookup: during the pause, the key id's cached result is used without a new lookup. Default:
-	// 1 second.
+	// backoff after a failed or slow lookup: for this long, callers use the key id's stale cached result and start no
+	// new lookup. Default: 1 second.
 	NegativeTTL time.Duration
-	// Grace is how long cached results are used while the system range is unreachable. Default: DefaultGrace.
+	// Grace is how long cached results are used while the system range is unreachable. It counts from the last poll
+	// that returned the result's revision, and must be at least Poll + PollTimeout. Default: DefaultGrace.
 	Grace time.Duration
 	// LookupTimeout bounds one lookup, which reads the records of a key id from the system range. Default: 3 seconds.
-	// GraceWait applies after the revision has changed, when cached results need a new lookup. If that lookup takes
-	// longer than GraceWait, the caller uses the cached result after all. Default: 300 milliseconds.
+	// GraceWait is how long a caller waits for a lookup if it has a stale cached result, that is, one from before the
+	// latest change of the revision. After GraceWait, the caller uses the stale result. Default: 300 milliseconds.
 	LookupTimeout, GraceWait time.Duration
 	// EntriesMax is how many credentials are cached, about 300 bytes each. Default: 16,384.
 	EntriesMax int
@@ -92,7 +93,7 @@ type Authenticator struct {
 		entries  map[string]*entry // by key id
 		useCount uint64            // counts uses, to find the least recently used entry
 		latest   revision          // the newest revision that poll has read
-		previous revision          // the revision before latest
+		previous revision          // the former value of latest; its entries are stale
 	}
 }
 
@@ -175,9 +176,9 @@ func (a *Authenticator) poll(ctx context.Context) error {
 	return nil
 }
 
-// AuthenticateCached is like Authenticate, but never does a lookup. It sets ok to true in three cases: the result is
-// cached, the credential is malformed, or its key id was not issued by this cluster. Otherwise ok is false, and the
-// caller must use Authenticate.
+// AuthenticateCached is like Authenticate, but never does a lookup. If ok is true, p and err are the final answer: the
+// result is cached, the credential is malformed, or its key id was not issued by this cluster. If ok is false, the
+// caller must call Authenticate.
 func (a *Authenticator) AuthenticateCached(text string) (p authz.Principal, err error, ok bool) {
 	// Fast path: if exactly this text was verified before, skip the parsing and the HMACs.
 	sum := sha256.Sum256([]byte(text))
@@ -223,8 +224,8 @@ func (a *Authenticator) Authenticate(ctx context.Context, text string) (authz.Pr
 	if fallback != nil {
 		return a.verifyAndRemember(fallback, c) // the cached result may be used until Grace ends
 	}
-	// The cause is formatted with %v and not wrapped. It describes the system range, and a client could mistake it for
-	// an error from the range of its own request.
+	// The cause is formatted with %v and not wrapped, because it is an error of the system range. If it were wrapped, a
+	// client could mistake it for an error of the range that the client's request addresses.
 	throttled := rpcerr.Throttled("credentials cannot be checked now", throttleWait)
 	return authz.Principal{}, fmt.Errorf("%w: %v", throttled, err)
 }
@@ -239,15 +240,16 @@ func (a *Authenticator) verifyAndRemember(
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	// Equal start times show that the entry still holds the result that was just compared.
+	// A concurrent lookup may have replaced the entry. startedAt identifies the lookup, so it detects that case.
 	if e := a.mu.entries[c.KeyID()]; e != nil && e.startedAt.Equal(result.startedAt) {
 		e.verifiedHash = sha256.Sum256([]byte(c.Reveal()))
 	}
 	return result.principal, result.refusal
 }
 
-// findCached returns a copy of the cached result for a key id, or nil. If skipLookup is false, the key id must be
-// looked up. The cached result may then be used only if that lookup fails or takes longer than GraceWait.
+// findCached returns a copy of the cached result for a key id, or nil if no usable result is cached. If skipLookup is
+// true, the caller uses the result at once. Otherwise the caller must look up the key id, and may fall back to the
+// result only if that lookup fails or takes longer than GraceWait.
 func (a *Authenticator) findCached(keyID string) (cached *lookupResult, skipLookup bool) {
 	now := a.cfg.Now()
 	a.mu.Lock()
@@ -278,9 +280,9 @@ func (a *Authenticator) findCached(keyID string) (cached *lookupResult, skipLook
 // tenant is not active.
 func (r *lookupResult) isRefusal() bool { return r.refusal != nil || r.secretHMAC == nil }
 
-// lookup reads the records of a key id. Concurrent callers share one read. fallback is the cached result that the
-// caller uses if the lookup fails, or nil. If there is a fallback, lookup waits for at most GraceWait. An error means
-// that the system range did not answer.
+// lookup reads the records of a key id. Concurrent callers share one read, which continues if a caller stops waiting.
+// fallback is the caller's stale cached result, or nil. If fallback is not nil, lookup waits for at most GraceWait.
+// lookup returns an error if the read fails, a record is invalid, ctx ends, or GraceWait passes.
 func (a *Authenticator) lookup(
 	ctx context.Context, keyID string, fallback *lookupResult,
 ) (*lookupResult, error) {
@@ -302,7 +304,7 @@ func (a *Authenticator) lookup(
 	}
 	select {
 	case <-waitCtx.Done():
-		if ctx.Err() == nil { // GraceWait has passed, as opposed to the caller giving up
+		if ctx.Err() == nil { // GraceWait has passed, and the caller has not given up
 			a.recordFailure(keyID) // lets other callers use the cached result without waiting
 		}
 		return nil, waitCtx.Err()
@@ -398,7 +400,7 @@ func (a *Authenticator) recordFailure(keyID string) {
 	}
 }
 
-// evictLocked compares up to evictionSample arbitrary entries, and evicts the first in the order of evictedBefore.
+// evictLocked evicts one entry. It samples up to evictionSample entries, and chooses among them with evictedBefore.
 func (a *Authenticator) evictLocked() {
 	var victimID string
 	var victim *entry

@@ -45,7 +45,7 @@ func (c Credential) hasValidKeyID(pepper []byte) bool {
 // randomText returns n characters, chosen uniformly at random from credential.Alphabet.
 func randomText(n int) string {
 	const alphabet = credential.Alphabet
-	// Random bytes from unbiasedLimit up are skipped. They would make the first characters more likely than the others.
+	// Skip random bytes >= unbiasedLimit, which would make the first characters of the alphabet more likely.
 	const unbiasedLimit = 256 - 256%len(alphabet)
 	text := make([]byte, 0, n)
 	for buf := make([]byte, 64); len(text) < n; {

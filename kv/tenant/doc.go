@@ -7,8 +7,9 @@
 //   - A credential is an API key. It contains a secret, and a key id that is not secret.
 //   - The keyfile holds the cluster's secret keys. Every node has a copy.
 //   - The pepper is an HMAC key from the keyfile. Only HMAC-SHA256(pepper, secret) is stored, never the secret.
-//   - A root key, also in the keyfile, encrypts the tenants' encryption keys ("wraps" them) and the records of this
-//     package ("seals" them). After a new root key is activated, the Resealer encrypts both again.
+//   - A root key is also in the keyfile. To "wrap" is to encrypt a tenant's encryption keys with a root key. To "seal"
+//     is to encrypt a record of this package. After a new root key is activated, the Resealer wraps the keys and seals
+//     the records again.
 //   - The system range is the part of the key space that belongs to tenant 0, the system tenant. All records of this
 //     package are stored there. The admin credentials also belong to tenant 0.
 //   - The revision is the version of the record auth/revision. It changes whenever access may have been revoked.
@@ -19,9 +20,9 @@
 //  2. An encryption.Keyring loads these keys with Registry.KeysOf.
 //  3. Suspend and Resume change the phase (active, suspended or deleting) in the record.
 //  4. Delete removes the encryption keys from the record and writes a DeletionRecord.
-//  5. The Eraser on the leader of the system range finds the DeletionRecord. It deletes the older versions of the
-//     tenant's record, which still contain the encryption keys. Then it deletes the data, and finally the credentials,
-//     the record and the name.
+//  5. The Eraser on the leader of the system range finds the DeletionRecord. The Eraser deletes the older versions of
+//     the tenant's record, which still contain the encryption keys. Then it deletes the tenant's data, and finally the
+//     tenant's credentials, record and name.
 //
 // The life of a request:
 //  1. Authenticator.AuthenticateCached parses the credential. A key id ends in a short MAC, so a forged id is refused

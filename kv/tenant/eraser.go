@@ -14,9 +14,9 @@ import (
 
 // Data provides the deletions that an Eraser needs and SystemKV does not offer. Both methods are idempotent.
 type Data interface {
-	// EraseTenant deletes a few megabytes of a tenant's data, all versions, on all replicas. It returns the key at
-	// which to continue, or an empty key when all data is deleted. It also returns the number of bytes deleted. For the
-	// parameter `from`, pass the key that the previous call returned, or an empty key in the first call.
+	// EraseTenant deletes a few megabytes of a tenant's data, starting at the key `from`. It deletes all versions, on
+	// all replicas, and returns the number of bytes deleted. In the first call, `from` is empty. In each later call, it
+	// is the `next` that the previous call returned. An empty `next` means that all data is deleted.
 	EraseTenant(
 		ctx context.Context, t proto.TenantID, from []byte,
 	) (next []byte, bytes uint64, err error)
@@ -88,8 +88,8 @@ func repeat(ctx context.Context, interval time.Duration, work func() (more bool)
 	return nil
 }
 
-// advanceAll calls ForgetKeys for each pending deletion and, if this node is the leader, also advance. It returns true
-// if more work can be done right away.
+// advanceAll calls ForgetKeys for each pending deletion. If this node leads the system range, it also does the next
+// part of each deletion. It returns true if more work can be done right away.
 func (e *Eraser) advanceAll(ctx context.Context) (moreWork bool) {
 	list, err := listDeletions(ctx, e.cfg.KV)
 	if err != nil {

@@ -161,10 +161,10 @@ func tenantMutations(record *internalpb.TenantRecord) ([]Mutation, error) {
 	return []Mutation{underID, underName, alloc}, errors.Join(err1, err2, err3)
 }
 
-// resolveAmbiguous tries to resolve an AmbiguousError from the commit that creates a tenant. Each attempt generates a
-// random Keys.DomainId, so that field identifies the attempt. If the stored record has this attempt's DomainId, the
-// commit succeeded and the result is nil. Otherwise the outcome is still unknown, because the commit may take effect
-// later, and the result is err. Any other err, including nil, is returned unchanged.
+// resolveAmbiguous checks whether an ambiguous commit has created the tenant. If err is not an AmbiguousError, it
+// returns err unchanged. Otherwise it reads the stored record and compares Keys.DomainId, which is random and so
+// identifies the attempt. If the ids match, the commit succeeded, and resolveAmbiguous returns nil. If they differ or
+// the read fails, it returns err, because the commit may still take effect later.
 func (r *Registry) resolveAmbiguous(
 	ctx context.Context, record *internalpb.TenantRecord, err error,
 ) error {

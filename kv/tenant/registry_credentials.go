@@ -26,9 +26,9 @@ type CredentialInfo struct {
 	Authority string // see Credential.Authority
 }
 
-// OwnerOf returns the id of the tenant whose credentials a request manages. A request either names a tenant, or sets
-// admin to manage the admin credentials, which belong to tenant 0. Errors: *rpcerr.InvalidArgumentError if it does both
-// or neither, *NotFoundError, *DeletingError.
+// OwnerOf returns the id of the tenant whose credentials a request manages: the named tenant, or tenant 0 if admin is
+// true. Errors: *rpcerr.InvalidArgumentError unless exactly one of tenant and admin is set, *NotFoundError,
+// *DeletingError.
 func (r *Registry) OwnerOf(
 	ctx context.Context, tenant string, admin bool,
 ) (proto.TenantID, error) {
@@ -162,7 +162,7 @@ func (r *Registry) CredentialCounts(ctx context.Context) (map[proto.TenantID]int
 	return counts, nil
 }
 
-// CountByAuthority returns how many credentials contain the fingerprint of an authority.
+// CountByAuthority returns how many credentials contain the given fingerprint of a certificate authority.
 func (r *Registry) CountByAuthority(ctx context.Context, fingerprint string) (n int, err error) {
 	items, err := r.cfg.KV.Scan(ctx, credentialPrefix)
 	if err != nil {

@@ -29,9 +29,10 @@ func (r *Registry) Delete(ctx context.Context, name string) (*internalpb.TenantR
 	return r.changePhase(ctx, name, deleting)
 }
 
-// changePhase writes the tenant's new phase. It retries if another call has changed the record meanwhile. It also
-// retries if the outcome of its own write is unknown, because the retry reads the record and stops if the phase is
-// already set. If no such retry succeeds, it returns the *rpcerr.AmbiguousError.
+// changePhase writes the tenant's new phase. It retries if another call has changed the record meanwhile, or if the
+// outcome of its own write is unknown. A retry is safe: it reads the record first, and succeeds without a write if the
+// phase is already set. If an attempt's outcome is unknown and no later attempt succeeds, changePhase returns that
+// attempt's *rpcerr.AmbiguousError.
 func (r *Registry) changePhase(
 	ctx context.Context, name string, phase vipkvpb.TenantPhase,
 ) (*internalpb.TenantRecord, error) {

@@ -52,10 +52,9 @@ func (r *Registry) ActivateRootKey(ctx context.Context, key encryption.RootKey) 
 	return nil
 }
 
-// Records provides the operations that a Resealer needs and SystemKV does not offer. All are idempotent.
+// Records provides the operations that a Resealer needs and SystemKV does not offer. Both methods are idempotent.
 type Records interface {
-	// Keys returns the first keys in SystemKV that are greater than the key `after`, in order, and at most limit of
-	// them.
+	// Keys returns up to limit keys of SystemKV in ascending order, starting with the first key greater than `after`.
 	Keys(ctx context.Context, after string, limit int) ([]string, error)
 	// EraseHistory deletes all but the newest version of a key in SystemKV.
 	EraseHistory(ctx context.Context, key string) error
@@ -71,8 +70,9 @@ type ResealerConfig struct {
 	SkipRewrite func(key string) bool
 	// IsLeader reports whether this node leads the system range. The Resealer works only while it does.
 	IsLeader func() bool
-	// UseRootKey makes this process seal the records of tenant 0 with the root key that has the given id. Other nodes
-	// need not be told, because only the leader of the system range seals records.
+	// UseRootKey makes this process seal the records of tenant 0 with the root key that has the given id. Only the
+	// leader of the system range seals records. The Resealer does not tell other nodes, so a node that becomes leader
+	// must read the RootKeyRecord and switch to the active key itself.
 	UseRootKey func(rootKeyID string) error
 	// DrainDelay is how long the Resealer waits after calling UseRootKey. It must be long enough for all writes that
 	// were sealed with the old key to finish.
@@ -165,7 +165,7 @@ func (s *Resealer) resealNextPage(ctx context.Context) (more bool, err error) {
 	}
 	err = s.cfg.KV.Commit(ctx, []Condition{{RootKeyRecordKey, version}}, []Mutation{m})
 	if _, failed := failedCondition(err); failed {
-		return false, nil // another root key was activated
+		return false, nil // ActivateRootKey or another node's Resealer has changed the record
 	}
 	if err == nil && record.Done {
 		s.cfg.Logger.Info("the root key is replaced: older root keys are no longer needed",
@@ -174,7 +174,8 @@ func (s *Resealer) resealNextPage(ctx context.Context) (more bool, err error) {
 	return !record.Done, err
 }
 
-// reseal writes a record again, unless it needs no rewrite, and deletes its older versions.
+// reseal rewrites a record and deletes its older versions. For the RootKeyRecord, and for keys that SkipRewrite
+// selects, it only deletes the older versions.
 func (s *Resealer) reseal(ctx context.Context, key, rootKeyID string) error {
 	if !s.cfg.SkipRewrite(key) && key != RootKeyRecordKey {
 		if found, err := s.rewrite(ctx, key, rootKeyID); err != nil || !found {
