@@ -1,5 +1,5 @@
-// Package netns gives each machine of a run a network of its own: Linux network namespaces, connected by a router in
-// this program.
+// Package netns simulates a faulty network for chaos tests. Each simulated machine (Host) is a Linux network namespace,
+// and a router in the test program connects the namespaces.
 //
 // Each host is a namespace with one TUN device, a virtual network interface whose packets go to this program. So all
 // packets between two hosts pass through the router. The router drops, delays or duplicates them according to the rule

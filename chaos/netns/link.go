@@ -5,7 +5,7 @@ import "time"
 // Host is a machine on the network; nodes count from 1.
 type Host int
 
-// Clients is the host on which this program, and so all its clients, run.
+// Clients is the host of the test program itself. All database clients that the program creates are on this host.
 const Clients Host = 250
 
 // Link is the rule for packets from one host to another. The zero Link passes all packets without delay.

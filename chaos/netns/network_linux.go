@@ -17,7 +17,9 @@ import (
 // packetMax is the size of the largest packet that a device returns.
 const packetMax = 1 << 16
 
-// Network connects hosts through a router. Any goroutine may change rules, but only one goroutine may add hosts.
+// Network connects hosts through a router. Set, Cut, Watch and the methods for counters are safe for concurrent use.
+// AddHost must not run concurrently with AddHost, SetAll, HealAll, Enter, Do or Close, because no lock guards the hosts
+// and namespaces.
 type Network struct {
 	router     *router
 	readers    sync.WaitGroup // one goroutine for each TUN device
@@ -27,7 +29,7 @@ type Network struct {
 }
 
 // New creates a network with the host Clients, which uses the network namespace of the calling program's sandbox.
-// seed determines which packets are lost.
+// seed initializes the random source for Link.Loss, Link.Duplicate and Link.Jitter.
 func New(seed uint64) (*Network, error) {
 	if err := sandbox.Missing(); err != nil {
 		return nil, err

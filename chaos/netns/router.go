@@ -49,8 +49,9 @@ func (r *router) addPort(h Host, w io.Writer) {
 	r.mu.ports[h] = w
 }
 
-// route forwards one packet from a host. The caller may reuse packet afterwards. route drops packets that are not IPv4
-// (such as neighbour discovery) or that go to an unknown host (such as multicast).
+// route forwards one packet from a host. The caller may reuse packet afterwards. The last byte of the destination
+// address selects the receiving host. route drops a packet if that host does not exist, or if the packet is not IPv4
+// (such as IPv6 neighbour discovery).
 func (r *router) route(from Host, packet []byte) {
 	if len(packet) < ipv4Header || packet[0]>>4 != 4 { // the first four bits are the IP version
 		return

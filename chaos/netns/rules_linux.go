@@ -38,7 +38,7 @@ func (n *Network) ResetCounters() {
 	}
 }
 
-// Total sums up the counters of all directions for which match returns true. nil matches all.
+// Total sums the counters of each sender and receiver for which match returns true. A nil match selects all pairs.
 func (n *Network) Total(match func(from, to Host) bool) (sum Counters) {
 	n.router.mu.Lock()
 	defer n.router.mu.Unlock()
