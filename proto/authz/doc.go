@@ -17,8 +17,8 @@
 //   - I4. A principal with RoleTenant belongs to a tenant other than 0. A principal with RoleAdmin belongs to tenant 0,
 //     the system tenant, and has no access to data.
 //
-// The keys in this package are database keys in their replicated form, which begins with the tenant's id (see package
-// keys).
+// In this package, a key is a database key, not an API key. Keys are in replicated form, which begins with the tenant's
+// id (see package keys).
 //
 // How to test it: go test ./proto/authz; TestRules lists the rules of all methods.
 package authz
