@@ -2,5 +2,5 @@
 
 package invariant
 
-// Costly is true in builds for tests: with the race detector, or with the tag assertions or chaos.
+// Costly enables the expensive checks. It is true with the race detector or the build tag `assertions` or `chaos`.
 const Costly = true

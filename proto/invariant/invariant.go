@@ -10,8 +10,8 @@ package invariant
 
 import "fmt"
 
-// Broken panics with a description of the state. Broken takes no condition: the caller tests the invariant in an if
-// statement, so that the arguments are evaluated only on failure.
+// Broken panics with the formatted message, which should describe the bad state. Broken takes no condition: the caller
+// tests the invariant in an if statement, so that the arguments are evaluated only on failure.
 func Broken(format string, args ...any) {
 	panic(fmt.Sprintf("invariant: %s", fmt.Sprintf(format, args...)))
 }
