@@ -2,5 +2,5 @@
 
 package fault
 
-// Built is false: this build has no probes, quirks or fault points (package point).
+// Built reports whether this build has probes, quirks and fault points (package point). It needs the tag `chaos`.
 const Built = false

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 )
 
-// Built is true: this build has probes, quirks and fault points (package point).
+// Built reports whether this build has probes, quirks and fault points (package point). It needs the tag `chaos`.
 const Built = true
 
 // enabled holds the name of the mutant that is on, as a string.
@@ -24,7 +24,7 @@ func Enable(name string) error {
 	return nil
 }
 
-// On reports whether the named mutant is on. Only the code that package chaos/mutants patches in calls it.
+// On reports whether the named mutant is on. Its only callers are the patches of package chaos/mutants.
 func On(name string) bool {
 	v, _ := enabled.Load().(string)
 	return v != "" && v == name

@@ -1,8 +1,8 @@
 package fault
 
-// Quirk names a place where the code can behave in a legal but rare way on demand. In each run a quirk is either active
-// or not. When the code reaches an active quirk, the quirk fires with some probability, and the code then takes the
-// rare path.
+// Quirk names a place where a test can make the code take a legal but rare path. Begin selects the quirks that are
+// active in a run. Each time the code reaches an active quirk, the quirk fires with its QuirkRow.Probability, and the
+// code then takes the rare path.
 type Quirk string
 
 // QuirkRow is a row of the list of quirks.

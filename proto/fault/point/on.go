@@ -11,7 +11,7 @@ import (
 type trap struct {
 	name     Name
 	hitsLeft int         // the process is killed when this reaches 0
-	active   func() bool // see KillAt
+	active   func() bool // if not nil, a hit counts only if active returns true
 }
 
 // traps holds the trap of the latest call of KillAt, if any.
