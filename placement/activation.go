@@ -28,11 +28,12 @@ type member struct {
 	bootEpoch       uint64 // how often the store has been started, according to the last heartbeat
 	sequence        uint64 // the number of the last heartbeat; restarts with each new bootEpoch
 	// generation is the highest generation that the store has reported. The generation is a counter in the store's data
-	// directory. Other nodes use it to detect a process that runs on an old copy (see internalpb.Process).
+	// directory. Other nodes use it to detect a process that runs on an old copy of that directory (see
+	// internalpb.Process).
 	generation uint64
 	bootID     []byte // identifies the process that reported this generation
 
-	used, capacity, available uint64 // bytes: the store's files, the whole disk, free space
+	used, capacity, available uint64 // bytes: size of its files, disk size, free disk space
 	reserve                   uint64 // bytes of its disk to keep free
 	replicas                  uint32 // the number of replicas on its store
 	wantsDrain                bool   // the node is stopping, or slowDisk or lowDisk is true
@@ -46,8 +47,9 @@ type member struct {
 	removing    bool // Remove or Join is saving its removal; its heartbeats are refused meanwhile
 
 	// activation.updateStates sets the next two fields. A store that has sent no heartbeat to this activation is
-	// Unreachable. For a grace period (firstHeartbeatGraceFactor), awaited is true for such a store: it may be live, so
-	// it is not counted as down when deciding whether a range has lost its quorum.
+	// Unreachable. awaited is true while the driver still waits for that first heartbeat (see
+	// firstHeartbeatGraceFactor). An awaited store may be live, so it does not count as down when the planner checks a
+	// range's quorum (I8).
 	state   schedule.StoreState
 	awaited bool
 }
@@ -127,8 +129,8 @@ func (a *activation) loadNodes(ctx context.Context, state State) error {
 			return fmt.Errorf("load nodes: record %q: %w", kv.Key, err)
 		}
 		if len(rec.ClusterId) > 0 && !bytes.Equal(rec.ClusterId, a.clusterID) {
-			// This cluster was restored from a copy of another cluster, and the record still has the addresses that the
-			// node had there. The other cluster may still be running at these addresses, so clear them.
+			// This cluster was restored from a copy of another cluster, and the record still has the node's addresses
+			// in the original cluster. Clear them, because the original cluster may still be running there.
 			rec.Node.PeerAddress, rec.Node.ClientAddress, rec.Node.HttpAddress = "", "", ""
 		}
 		a.members = append(a.members, &member{rec: rec})

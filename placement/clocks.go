@@ -12,9 +12,9 @@ import (
 // heartbeats, so this limit must be well above the delay of a heartbeat, which may reach a second.
 const toleratedOffsetMs = 5000
 
-// Members returns the nodes whose clocks determine the cluster's time, which is the clock of the timestamp oracle. A
-// member is left out if it was removed, or if it is lost and holds no replicas. Members returns nil when the driver is
-// not active.
+// Members returns the nodes whose clocks determine the cluster's time. The cluster's time is the timestamp oracle's
+// clock. A member is left out if it was removed, or if it is lost and holds no replicas. Members returns nil when the
+// driver is not active.
 func (d *Driver) Members() (out []proto.NodeID) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -33,7 +33,8 @@ type Config struct {
 	NodeID    proto.NodeID
 	ClusterID []byte
 	// Tick is how often the driver checks the stores and plans changes: 200 ms by default. It must be well below a
-	// second, because a longer gap between ticks counts as a pause of the driver and not as silence of the stores.
+	// second. A gap of more than a second between ticks counts as a pause of the driver, so a silent store would never
+	// become unreachable. Validate does not check this limit.
 	Tick time.Duration
 	// FlushEvery is how often changed records are saved: 200 ms by default. A new driver learns unsaved changes from
 	// heartbeats, so a longer interval only slows down routing right after a failover.
@@ -61,9 +62,9 @@ type Config struct {
 	NowMs func() int64
 	// ClockOffsets compares the nodes' wall clocks with the cluster's time (see tso.Oracle.Offsets). offsets gives the
 	// milliseconds by which each node's clock is ahead of the cluster's time. lagMs is how far the cluster's time is
-	// behind the majority of clocks. certain is false while the cluster's time may still jump. That is the case after
-	// all nodes were stopped, until enough nodes have reported their clocks. If ClockOffsets is nil, ClusterView
-	// reports no problems with clocks.
+	// behind the majority of clocks. After a restart of all nodes, the cluster's time may jump until enough nodes have
+	// reported their clocks; certain is false during that period. If ClockOffsets is nil, ClusterView reports no
+	// problems with clocks.
 	ClockOffsets func() (offsets map[proto.NodeID]int64, lagMs int64, certain bool)
 	// Logger gets an event for each move of a replica or leader, with the reason. Nil logs nothing.
 	Logger *slog.Logger

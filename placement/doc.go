@@ -11,9 +11,9 @@
 // lost store are replaced. A draining store gives up its leaders and gets no new replicas.
 //
 // A range's descriptor lists its span and replicas. The descriptor's epoch consists of two counters: version grows with
-// each split or merge, and conf grows with each change of the replicas. The range map holds the newest known descriptor
-// of each range. The planner (schedule.Planner) decides on changes to ranges. It calls such a change an operator, and
-// an operator consists of steps.
+// each split, and conf grows with each change of the replicas. The range map holds the newest known descriptor of each
+// range. The planner (schedule.Planner) decides on changes to ranges. A planned change is called an operator, and
+// consists of steps.
 //
 // The life of one decision:
 //

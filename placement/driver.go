@@ -17,8 +17,9 @@ import (
 )
 
 const (
-	// planEveryTicks is how often the planner runs even if activation.needsPlan is false. Some decisions depend on the
-	// progress of replication, which does not set that flag.
+	// planEveryTicks is the most ticks between two runs of the planner. The planner must run even if
+	// activation.needsPlan is false, because some decisions depend on replication progress, and a report of progress
+	// does not set that flag.
 	planEveryTicks = 25
 	// tickGapMaxMs is the longest normal gap between two ticks. After a longer gap, the driver assumes that it was
 	// paused and could not receive heartbeats.
@@ -37,8 +38,8 @@ type Driver struct {
 	mu struct { // never held across State calls
 		sync.Mutex
 		act           *activation // nil while the driver is not active
-		retiredTerm   uint64      // terms up to this one cannot be activated any more
-		deactivations uint64      // lets Activate detect a Deactivate during its load
+		retiredTerm   uint64      // Activate refuses this term and all earlier terms
+		deactivations uint64      // counts Deactivate calls, so Activate can detect one
 		lastTickMs    int64       // time of the last tick
 	}
 }
@@ -94,8 +95,8 @@ func (d *Driver) staleLocked(term uint64) bool {
 	return term <= d.mu.retiredTerm || (d.mu.act != nil && term <= d.mu.act.term)
 }
 
-// Deactivate ends the activation, unless the activation belongs to a later term than the given one. Calls in flight
-// fail with NotLeader.
+// Deactivate ends the activation, and makes an Activate in flight fail. It does nothing if the driver is active in a
+// later term. Requests then fail with NotLeader, but a request that is already saving its records may still succeed.
 func (d *Driver) Deactivate(term uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

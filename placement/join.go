@@ -21,8 +21,8 @@ const nodeInfoMax = 4 << 10
 // which is also the id of its store. Join saves the node's record before it returns. A retry with the same key gets the
 // same ids.
 //
-// A request that already has a node id comes from a member that has lost its private key. Join raises the number of
-// that member's certificate (NodeRecord.Issue), which makes the old certificate invalid.
+// A request that already has a node id comes from a member that has lost its private key. Join increments that member's
+// certificate number (NodeRecord.Issue), which revokes the old certificate.
 //
 // Join fails with NotLeader if the driver is not active, and passes on errors from State. It fails with InvalidArgument
 // if the given id is unknown or was removed, if a live node asks for a new certificate, or if the peer address belongs
@@ -94,11 +94,12 @@ func (d *Driver) Join(
 	}, nil
 }
 
-// admit returns the record for a joining node. A new node gets an id above all earlier ids. cutoffMs is passed to
-// member.mayBeRunning.
+// admit returns the record for a joining node. A new node gets an id above all earlier ids. A member that has been
+// silent since before cutoffMs counts as stopped (see member.mayBeRunning).
 //
-// An earlier join from the same address, with another key, may have left a member that never sent a heartbeat.
-// admit then also returns that stale member's record, marked as removed. The caller must save both records together.
+// A member is stale if it joined from the same peer address with another key, never sent a heartbeat, and holds no
+// replicas. If such a member exists, admit also returns its record, marked as removed. The caller must save both
+// records together.
 func (a *activation) admit(
 	req *internalpb.JoinRequest, cutoffMs int64,
 ) (rec, stale *internalpb.NodeRecord, err error) {
@@ -136,8 +137,8 @@ func (a *activation) admit(
 }
 
 // rejoin returns the record of a member that asks to join again. Before the member's first heartbeat, the record takes
-// the addresses of the request. After that, only heartbeats change the addresses. So another machine that sends a
-// request in the member's name cannot change them.
+// the addresses of the request. After that, only heartbeats change the addresses, so another machine cannot change them
+// by joining in the member's name.
 func (m *member) rejoin(info *internalpb.NodeInfo) *internalpb.NodeRecord {
 	rec := gproto.Clone(m.rec).(*internalpb.NodeRecord)
 	if rec.Node.GetBootEpoch() == 0 {
@@ -172,14 +173,15 @@ func (a *activation) renew(
 	return rec, nil
 }
 
-// mayBeRunning reports whether the member has sent a heartbeat at or after cutoffMs, or may have. If this activation
-// began after cutoffMs, the member may have sent a heartbeat to the previous driver. That does not apply to a member
-// that joined during this activation.
+// mayBeRunning reports whether the member's last heartbeat arrived at or after cutoffMs. If no heartbeat has arrived
+// yet, the start of the activation counts as one, because the member may have reported to the previous driver. A member
+// that joined during this activation does not count as running until its first heartbeat.
 func (m *member) mayBeRunning(cutoffMs int64) bool {
 	return m.lastHeartbeatMs >= cutoffMs && (m.heard || !m.newlyJoined)
 }
 
-// runningText returns the words for an error message about a member for which mayBeRunning is true.
+// runningText returns "is running" or "may be running" with the reason, for use in an error message. Call it only if
+// mayBeRunning is true.
 func (m *member) runningText() string {
 	if m.heard {
 		return "is running"

@@ -20,7 +20,7 @@ const (
 	allocateMax   = 100_000 // the most ids that one call of AllocateIDs hands out
 )
 
-// Heartbeat stores a store's report and returns the cluster's members and the scheduling steps for the store. It does
+// Heartbeat records a store's report and returns the cluster's members and the scheduling steps for the store. It does
 // no I/O. The driver retains parts of both the request and the response, so the caller must not modify either.
 //
 // It fails with NotLeader if the driver is not active, with InvalidArgument if the store is unknown or was removed, and
@@ -157,8 +157,8 @@ func (a *activation) updateNode(m *member, info *internalpb.NodeInfo) {
 	a.rebuildMemberLists()
 }
 
-// removedOrphans returns the orphans that their ranges have removed (I3). An orphan is a replica that has had no leader
-// for a long time, so its store asks the driver whether the replica still belongs to the range.
+// removedOrphans returns the orphans that are proven to be removed from their ranges (I3). An orphan is a replica that
+// has had no leader for a long time, so its store asks the driver whether the replica still belongs to the range.
 func (a *activation) removedOrphans(
 	orphans []*internalpb.OrphanReplica,
 ) []*internalpb.OrphanReplica {
