@@ -35,7 +35,7 @@ const (
 	portDraws          = 1000 // random ports that FreeAddresses tries before it gives up
 )
 
-// Options of a Cluster.
+// Options configures a Cluster.
 type Options struct {
 	// Binary is the path of vipkv. Required.
 	Binary string
@@ -123,7 +123,7 @@ func (c *Cluster) DataDir(n int) string { return c.nodes[n-1].site.Data }
 // Log returns the path of the file that receives a node's standard output and standard error.
 func (c *Cluster) Log(n int) string { return filepath.Join(c.opts.Dir, fmt.Sprintf("node%d.log", n)) }
 
-// Len returns how many nodes the cluster has had, including those that do not run.
+// Len returns the number of nodes ever added, including stopped nodes.
 func (c *Cluster) Len() int { return len(c.nodes) }
 
 // Endpoint returns a node's address for clients.
@@ -148,7 +148,7 @@ func (c *Cluster) ClientOptions() client.Options {
 	return client.Options{Endpoints: c.Endpoints(), Timeout: callTimeout}
 }
 
-// NewTenantClient creates a tenant and returns a client for it. Unlike the client from Tenant, this client has the
+// NewTenantClient creates a tenant and returns a client for it. Unlike the client from View.Tenant, this client has the
 // SDK's default timeout, and the caller must close it.
 func (c *Cluster) NewTenantClient(ctx context.Context, tenant string) (*client.Client, error) {
 	credential, err := c.NewTenant(ctx, tenant)
@@ -255,8 +255,8 @@ func (c *Cluster) launch(n int, extraArgs []string) (*Process, error) {
 		Enter: at.site.Enter}.Start()
 }
 
-// AddNode starts one more node, waits until the cluster reports it as live, and returns its number, which is also its
-// id.
+// AddNode starts one more node, waits until the cluster reports it as live, and returns its number. It assumes that the
+// number is also the node's id, which is false once a wiped node has joined again.
 func (c *Cluster) AddNode(ctx context.Context) (n int, err error) {
 	n = len(c.nodes) + 1
 	site := Site{Data: filepath.Join(c.opts.Dir, fmt.Sprintf("node%d", n))}

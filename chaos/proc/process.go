@@ -27,8 +27,8 @@ type Spec struct {
 	Args   []string
 	Env    []string // added to this program's environment
 	Log    string   // file to which the output is appended; its directory must exist
-	// Enter, when set, is called inside sandbox.InThread, on the thread that then starts the process. The process
-	// inherits the namespaces and control groups that Enter moves this thread into.
+	// Enter, when set, moves the calling thread into namespaces and control groups. Start calls it on a dedicated
+	// thread (sandbox.InThread) and starts the process from that thread, so the process inherits them.
 	Enter func() error
 }
 
