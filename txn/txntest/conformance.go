@@ -31,7 +31,7 @@ type Subject struct {
 const subjectTenant = ids.TenantID(7)
 
 // RunEngine checks that an engine keeps the promises of txn.Engine. The tests run in virtual time, so that a slow
-// machine does not change the range's leader.
+// machine cannot cause an election timeout and a change of leader.
 func RunEngine(t *testing.T, open func(t *testing.T) Subject) {
 	for name, test := range map[string]func(*testing.T, *subject){
 		"AppliedIsSeen": appliedIsSeen, "StaleIsWithoutEffect": staleIsWithoutEffect, "Confirm": confirm,
@@ -63,7 +63,8 @@ func subjectKey(name string) []byte {
 	return keys.Version(keys.Plain(subjectTenant, []byte(name)), 100)
 }
 
-// write returns a command that writes the key with the given name, as if it had been evaluated under state.
+// write returns a command that writes the key with the given name. The command carries the term and epoch version of
+// state.
 func write(state txn.LeaderState, name string) *internalpb.Command {
 	b := &storage.Batch{}
 	key := subjectKey(name)

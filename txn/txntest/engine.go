@@ -31,7 +31,7 @@ const (
 )
 
 // Engine is an in-memory txn.Engine without replicas: one store that leads all ranges. Each Fault other than None also
-// simulates an election, which this store wins. So the range moves to the next term.
+// increments the range's term, as if this store had won a new election.
 type Engine struct {
 	store *Store
 	fault func(id ids.RangeID, cmd *internalpb.Command) Fault
@@ -49,7 +49,7 @@ type ledRange struct {
 	term  uint64
 	index uint64 // counts the applied commands
 	bytes int64
-	past  *internalpb.Past // replaced, never changed
+	past  *internalpb.Past // safe point and garbage collection progress; replaced, never changed in place
 	away  bool             // the store does not lead the range; see SetLeads
 }
 
@@ -253,7 +253,7 @@ func (e *Engine) applyLocked(r *ledRange, cmd *internalpb.Command) error {
 	if err := checkBounds(r.desc, prefix, &batch); err != nil {
 		return err
 	}
-	removesVersions := past != r.past // only such commands have replaced past above
+	removesVersions := past != r.past // past was replaced above only if the command removes versions
 	if removesVersions && past.GetRemovals() != r.past.GetRemovals()+1 {
 		return rpcerr.Throttled("another command removed versions since the evaluation", 0)
 	}
@@ -286,7 +286,8 @@ func checkBounds(d *internalpb.Descriptor, prefix []byte, b *storage.Batch) erro
 	return nil
 }
 
-// NoTransactions is a txn.Config.Recover for tests without transactions over several ranges. It panics if it is called.
+// NoTransactions is a txn.Config.Recover function for tests that run no multi-range transactions. It panics if it is
+// called.
 func NoTransactions(context.Context, ids.TenantID, *mvcc.LockedError) {
 	panic("a command met an intent in a test without transactions")
 }

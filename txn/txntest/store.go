@@ -14,7 +14,7 @@ type item struct{ key, value []byte }
 
 func itemLess(a, b item) bool { return keys.Compare(a.key, b.key) < 0 }
 
-// Store is an ordered map of engine keys. Its views are cheap copies.
+// Store is an ordered map of engine keys. Its views are copy-on-write snapshots.
 type Store struct {
 	mu struct {
 		sync.Mutex
@@ -94,8 +94,8 @@ func (v *view) NewIter(o storage.IterOptions) (storage.Iter, error) {
 	return &iter{tree: v.tree, lower: o.Lower, upper: o.Upper}, nil
 }
 
-// iter is a storage.Iter over a view. While ok is true, cur is the current item. Each move overwrites the buffers that
-// Item returned, so a test fails if the code under test keeps them.
+// iter is a storage.Iter over a view. While ok is true, cur is the current item. Each move fills the buffers that Item
+// returned with garbage, to expose code that uses them after the move.
 type iter struct {
 	tree         *btree.BTreeG[item]
 	lower, upper []byte
