@@ -48,7 +48,8 @@ type AuthConfig struct {
 	Grace time.Duration
 	// LookupTimeout bounds one lookup, which reads the records of a key id from the system range. Default: 3 seconds.
 	// GraceWait is how long a caller waits for a lookup if it has a stale cached result, that is, one from before the
-	// latest change of the revision. After GraceWait, the caller uses the stale result. Default: 300 milliseconds.
+	// latest change of the revision. After GraceWait, the caller uses the stale result (but see staleLimitLocked).
+	// Default: 300 milliseconds.
 	LookupTimeout, GraceWait time.Duration
 	// EntriesMax is how many credentials are cached, about 300 bytes each. Default: 16,384.
 	EntriesMax int
@@ -93,7 +94,6 @@ type Authenticator struct {
 		entries  map[string]*entry // by key id
 		useCount uint64            // counts uses, to find the least recently used entry
 		latest   revision          // the newest revision that poll has read
-		previous revision          // the former value of latest; its entries are stale
 	}
 }
 
@@ -107,6 +107,7 @@ type revision struct {
 type entry struct {
 	lookupResult
 	revision uint64    // Authenticator.mu.latest.version when the lookup began
+	validAt  time.Time // when the result was last known to be valid, once revision is outdated
 	retryAt  time.Time // set by a failed lookup; no new lookup starts before this time
 	lastUse  uint64    // Authenticator.mu.useCount at the last use
 }
@@ -156,7 +157,7 @@ func (a *Authenticator) hasEntries() bool {
 	return len(a.mu.entries) > 0
 }
 
-// poll reads the revision, and updates a.mu.latest and a.mu.previous.
+// poll reads the revision, and updates a.mu.latest.
 func (a *Authenticator) poll(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, a.cfg.PollTimeout)
 	defer cancel()
@@ -169,7 +170,12 @@ func (a *Authenticator) poll(ctx context.Context) error {
 	defer a.mu.Unlock()
 	switch latest := a.mu.latest; {
 	case version > latest.version:
-		a.mu.previous, a.mu.latest = latest, revision{version, began}
+		for _, e := range a.mu.entries {
+			if e.revision == latest.version && e.validAt.Before(latest.confirmedAt) {
+				e.validAt = latest.confirmedAt
+			}
+		}
+		a.mu.latest = revision{version, began}
 	case version == latest.version && began.After(latest.confirmedAt):
 		a.mu.latest.confirmedAt = began
 	}
@@ -268,12 +274,22 @@ func (a *Authenticator) findCached(keyID string) (cached *lookupResult, skipLook
 		return nil, false
 	case e.revision == a.mu.latest.version && now.Sub(a.mu.latest.confirmedAt) < a.cfg.Grace:
 		return &result, true
-	case e.revision == a.mu.previous.version && now.Sub(a.mu.previous.confirmedAt) < a.cfg.Grace:
+	case e.revision != a.mu.latest.version && now.Sub(e.validAt) < a.staleLimitLocked(now):
 		// The revision has changed, so this credential may have been revoked. It needs a new lookup, unless one has
 		// just failed.
 		return &result, now.Before(e.retryAt)
 	}
 	return nil, false
+}
+
+// staleLimitLocked returns how long a result from an older revision may be used, counted from entry.validAt (I4). The
+// whole Grace applies only while the polls fail.
+func (a *Authenticator) staleLimitLocked(now time.Time) time.Duration {
+	longestPoll := a.cfg.Poll + a.cfg.PollTimeout
+	if now.Sub(a.mu.latest.confirmedAt) >= longestPoll {
+		return a.cfg.Grace
+	}
+	return min(a.cfg.Grace, longestPoll+a.cfg.Poll)
 }
 
 // isRefusal reports whether the credential is refused even with the right secret, because it does not exist or its
@@ -388,7 +404,8 @@ func (a *Authenticator) cacheResult(keyID string, found *lookupResult, revision 
 		a.evictLocked()
 	}
 	a.mu.useCount++
-	a.mu.entries[keyID] = &entry{lookupResult: *found, revision: revision, lastUse: a.mu.useCount}
+	a.mu.entries[keyID] = &entry{
+		lookupResult: *found, revision: revision, validAt: found.startedAt, lastUse: a.mu.useCount}
 }
 
 // recordFailure records that a lookup failed. For NegativeTTL, callers then use the cached result without a new lookup.
