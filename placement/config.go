@@ -32,9 +32,8 @@ type Config struct {
 	// NodeID and ClusterID identify this node and its cluster.
 	NodeID    proto.NodeID
 	ClusterID []byte
-	// Tick is how often the driver checks the stores and plans changes: 200 ms by default. It must be well below a
-	// second. A gap of more than a second between ticks counts as a pause of the driver, so a silent store would never
-	// become unreachable. Validate does not check this limit.
+	// Tick is how often the driver checks the stores and plans changes: 200 ms by default. It may be at most 500 ms,
+	// because a gap of more than a second between ticks counts as a pause of the driver.
 	Tick time.Duration
 	// FlushEvery is how often changed records are saved: 200 ms by default. A new driver learns unsaved changes from
 	// heartbeats, so a longer interval only slows down routing right after a failover.
@@ -88,6 +87,8 @@ func (c Config) Validate() error {
 	switch {
 	case c.Tick <= 0 || c.FlushEvery <= 0 || c.SaveTimeout <= 0:
 		return fmt.Errorf("placement: Tick, FlushEvery and SaveTimeout must be positive")
+	case c.Tick.Milliseconds() > tickGapMaxMs/2:
+		return fmt.Errorf("placement: Tick (%v) must be at most %d ms", c.Tick, tickGapMaxMs/2)
 	case c.FlushMax < 1 || c.IDBlock < 1:
 		return fmt.Errorf("placement: FlushMax and IDBlock must be positive")
 	case c.UnreachableAfter < 2*c.Tick || c.LostAfter < c.UnreachableAfter:

@@ -40,7 +40,7 @@ type Driver struct {
 		act           *activation // nil while the driver is not active
 		retiredTerm   uint64      // Activate refuses this term and all earlier terms
 		deactivations uint64      // counts Deactivate calls, so Activate can detect one
-		lastTickMs    int64       // time of the last tick
+		lastTickMs    int64       // time of the last tick, or of the end of a pause
 	}
 }
 
@@ -162,11 +162,7 @@ func (d *Driver) Tick() {
 	if a == nil {
 		return
 	}
-	now := d.cfg.NowMs()
-	if gap := now - d.mu.lastTickMs; gap > tickGapMaxMs {
-		a.discountPause(now, gap)
-		d.cfg.Logger.Warn("placement driver was paused", "ms", gap)
-	}
+	now := d.nowLocked()
 	d.mu.lastTickMs = now
 	for _, m := range a.updateStates(now, &d.cfg) {
 		d.cfg.Logger.Info("store changed its state", "store", m.store(), "state", m.state.String())
@@ -180,6 +176,18 @@ func (d *Driver) Tick() {
 	for _, e := range a.plan(&d.cfg) {
 		d.cfg.Logger.Info("operator", "range", e.Range, "kind", string(e.Kind), "what", e.Text)
 	}
+}
+
+// nowLocked returns the time by which an active driver judges the silence of members. If the driver was paused,
+// nowLocked first discounts the pause.
+func (d *Driver) nowLocked() int64 {
+	now := d.cfg.NowMs()
+	if gap := now - d.mu.lastTickMs; gap > tickGapMaxMs {
+		d.mu.act.discountPause(now, gap)
+		d.mu.lastTickMs = now
+		d.cfg.Logger.Warn("placement driver was paused", "ms", gap)
+	}
+	return now
 }
 
 // acquireSaveToken takes the token that permits State.Save.

@@ -518,7 +518,7 @@ func TestJoinRemovesLiveNode(t *testing.T) {
 			joined <- err
 		}()
 		synctest.Wait()
-		req := &internalpb.HeartbeatRequest{Store: &internalpb.StoreInfo{StoreId: 2, BootEpoch: 1}}
+		req := &internalpb.HeartbeatRequest{Store: &internalpb.StoreInfo{StoreId: 2, NodeId: 2, BootEpoch: 1}}
 		if _, err := c.driver.Heartbeat(t.Context(), req); err == nil {
 			t.Error("node 2 became live during its removal")
 		}

@@ -49,7 +49,7 @@ func (d *Driver) Join(
 		d.mu.Unlock()
 		return nil, notLeader()
 	}
-	rec, stale, err := a.admit(req, d.cfg.NowMs()-d.cfg.UnreachableAfter.Milliseconds())
+	rec, stale, err := a.admit(req, d.nowLocked()-d.cfg.UnreachableAfter.Milliseconds())
 	if stale != nil {
 		// The stale member must not become live, and get replicas, while its removal is saved (I7).
 		m := a.member(proto.StoreID(stale.StoreId))
@@ -76,11 +76,16 @@ func (d *Driver) Join(
 		}
 		kvs = append(kvs, kv)
 	}
-	if err := d.state.Save(ctx, a.term, kvs, nil); err != nil {
-		return nil, fmt.Errorf("join node %d: %w", rec.Node.NodeId, err)
-	}
+	err = d.state.Save(ctx, a.term, kvs, nil)
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if err != nil {
+		if stale != nil { // the save may have taken effect: undo the removal, as Remove does
+			m := a.member(proto.StoreID(stale.StoreId))
+			a.dirtyNodes[m.node()] = m.rec
+		}
+		return nil, fmt.Errorf("join node %d: %w", rec.Node.NodeId, err)
+	}
 	// The records are saved, so the response is valid even if this activation has ended.
 	now := d.cfg.NowMs()
 	if stale != nil {

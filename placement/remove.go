@@ -39,7 +39,7 @@ func (d *Driver) Remove(ctx context.Context, id proto.NodeID) (*internalpb.NodeI
 		d.mu.Unlock()
 		return nil, notLeader()
 	}
-	m, err := a.removable(id, d.cfg.NowMs(), &d.cfg)
+	m, err := a.removable(id, d.nowLocked(), &d.cfg)
 	if err != nil {
 		d.mu.Unlock()
 		return nil, err

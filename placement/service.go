@@ -23,8 +23,8 @@ const (
 // Heartbeat records a store's report and returns the cluster's members and the scheduling steps for the store. It does
 // no I/O. The driver retains parts of both the request and the response, so the caller must not modify either.
 //
-// It fails with NotLeader if the driver is not active, with InvalidArgument if the store is unknown or was removed, and
-// with Throttled while the store is being removed.
+// It fails with NotLeader if the driver is not active, with InvalidArgument if the store is unknown, was removed or
+// belongs to another node, and with Throttled while the store is being removed.
 func (d *Driver) Heartbeat(
 	_ context.Context, req *internalpb.HeartbeatRequest,
 ) (*internalpb.HeartbeatResponse, error) {
@@ -136,6 +136,9 @@ func (m *member) checkMembership(from *internalpb.StoreInfo) error {
 	case m == nil:
 		return rpcerr.Invalid("store", fmt.Sprintf(
 			"store %d is not known to this cluster; it has to join first", from.GetStoreId()))
+	case proto.NodeID(from.GetNodeId()) != m.node(): // only the node id is authenticated
+		return rpcerr.Invalid("store", fmt.Sprintf("store %d belongs to node %d, not to node %d",
+			m.store(), m.node(), from.GetNodeId()))
 	case m.rec.GetRemoved():
 		return removedError("store", m.node())
 	case m.removing:
@@ -144,10 +147,10 @@ func (m *member) checkMembership(from *internalpb.StoreInfo) error {
 	return nil
 }
 
-// updateNode stores a node's changed names and addresses. Flush saves them later.
+// updateNode stores a node's changed names and addresses, unless they exceed nodeInfoMax. Flush saves them later.
 func (a *activation) updateNode(m *member, info *internalpb.NodeInfo) {
 	if proto.NodeID(info.GetNodeId()) != m.node() || gproto.Equal(info, m.rec.GetNode()) ||
-		info.GetBootEpoch() < m.rec.GetNode().GetBootEpoch() {
+		info.GetBootEpoch() < m.rec.GetNode().GetBootEpoch() || gproto.Size(info) > nodeInfoMax {
 		return
 	}
 	rec := gproto.Clone(m.rec).(*internalpb.NodeRecord)
