@@ -25,7 +25,7 @@ type location struct {
 	lastAnswerMs int64         // when the leader last answered, on the clock Config.MonotonicMs
 	// candidateIndex, modulo the number of replicas, selects the replica to try while no leader is known.
 	candidateIndex  int
-	candidateFailed bool // an attempt on that replica has failed; see tryElsewhere
+	candidateFailed bool // an attempt on the current candidate has failed; see tryElsewhere
 }
 
 // candidate returns the store to try while no leader is known, or 0 if the range has no replicas.
@@ -62,7 +62,8 @@ func (r *Router) locate(ctx context.Context, route mvcc.Route) (*location, proto
 	}
 }
 
-// Range returns the range that holds a key.
+// Range returns the descriptor of the range that holds key. The descriptor may come from the cache, and so may be
+// stale. Unlike Send, Range does not retry a failed lookup.
 func (r *Router) Range(ctx context.Context, key []byte) (*internalpb.Descriptor, error) {
 	loc, _, err := r.locate(ctx, mvcc.Route{Key: key})
 	if err != nil {
@@ -114,11 +115,12 @@ func (r *Router) fillCache(ctx context.Context, route mvcc.Route) error {
 // lookupLimit is the number of ranges that a lookup asks for.
 const lookupLimit = 16
 
-// lookupKey returns the key to look up for a route. Normally that is route.Key. If route.Before is set, the route
-// selects the range with the keys just below route.Key, so lookupKey returns a slightly smaller key. A key has an exact
-// predecessor only if it ends in a zero byte. For other keys, lookupKey decrements the last byte and appends an
-// arbitrary number of 0xFF bytes. That approximation may fall in an earlier range than the wanted one. This rarely
-// matters, because a lookup also returns the following ranges, up to lookupLimit.
+// lookupKey returns the key to look up for a route: route.Key, or a slightly smaller key if route.Before is set.
+//
+// If route.Key ends in a zero byte, removing that byte gives the exact predecessor. Other keys have no exact
+// predecessor, so lookupKey decrements the last byte and pads the key with 0xFF bytes. The padded key may lie in an
+// earlier range than the wanted one. This rarely matters, because a lookup also returns the following ranges, up to
+// lookupLimit.
 func lookupKey(route mvcc.Route) []byte {
 	key := bytes.Clone(route.Key)
 	n := len(key)
@@ -162,7 +164,8 @@ func (r *Router) cached(route mvcc.Route) (*location, proto.StoreID) {
 	return loc, store
 }
 
-// insert caches a location that a lookup returned. An older descriptor never replaces a newer one.
+// insert caches a location that a lookup returned, and removes the cached locations that overlap it. If one of those
+// has a newer descriptor, insert changes nothing (I3).
 func (r *Router) insert(found *internalpb.RangeLocation) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -216,9 +219,9 @@ func (r *Router) confirmLeader(loc *location, store proto.StoreID) {
 	loc.leader, loc.lastAnswerMs = store, r.cfg.MonotonicMs()
 }
 
-// LeaderChanged is called when this node's replica of a range learns of a new leader. It updates the cache. It also
-// cancels the range's attempts in flight on other nodes, except those on the new leader's store. The old leader may be
-// stopped or cut off, so these attempts might never get an answer.
+// LeaderChanged records a range's new leader in the cache. Call it when this node's replica learns of the new leader.
+// It also cancels the pending attempts that this router has sent to the range's other remote replicas. The old leader
+// may be stopped or cut off, so these attempts might never get an answer.
 func (r *Router) LeaderChanged(d *internalpb.Descriptor, leader proto.StoreID) {
 	r.mu.Lock()
 	if loc, ok := r.cache.Get(&location{desc: d}); ok && loc.desc.RangeId == d.RangeId {
@@ -243,7 +246,8 @@ func (r *Router) tryElsewhere(loc *location, triedStore, leaderHint proto.StoreI
 		return // another request has already moved on to the next replica
 	}
 	loc.leader = 0
-	// A hint is followed first. If the hinted store fails too, candidateFailed keeps the candidate from being retried.
+	// Record the candidate's failure before following a hint. If the hinted store fails too, the next attempt then
+	// skips this candidate.
 	loc.candidateFailed = loc.candidateFailed || loc.candidate() == triedStore
 	if leaderHint != 0 && leaderHint != triedStore {
 		loc.leader = leaderHint

@@ -17,8 +17,8 @@
 //
 // Invariants:
 //
-//	I1. A write is sent again only under the same request id, so it takes effect once. Writes without an id (Truncate,
-//	    Redact) are idempotent.
+//	I1. A write is sent again only under the same request id, so it takes effect at most once. Writes without an id
+//	    (such as Truncate, Redact and DeleteRange) are idempotent.
 //	I2. If an attempt at a client's write may have been executed, and no later answer shows whether the write took
 //	    effect, the caller gets an AmbiguousError.
 //	I3. An older descriptor never replaces a newer one in the cache.

@@ -37,15 +37,18 @@ type Config struct {
 	Ranges Ranges
 	// Self is the store of this node.
 	Self proto.StoreID
-	// Timeout bounds one command with all its attempts, if the caller's context has no deadline. Default 10 s.
+	// Timeout bounds one command with all its attempts, if the caller's context has no deadline. DefaultConfig sets 10
+	// s.
 	Timeout time.Duration
 	// AttemptTimeout is the time limit of one attempt, so that a hanging node does not use up the deadline. Repeated
-	// timeouts may mean that the leader is busy or the command is slow. So after n timeouts, the limit grows to n times
-	// AttemptTimeout. Default 1 s.
+	// timeouts may mean that the leader is busy or the command is slow. So once n attempts of a command have timed out,
+	// its next attempt gets n times AttemptTimeout. DefaultConfig sets 1 s.
 	AttemptTimeout time.Duration
-	// BackoffMin and BackoffMax bound the pause between attempts. Default 5 ms and 200 ms.
+	// BackoffMin is the backoff before the first retry. The backoff doubles with each retry, up to BackoffMax. The
+	// actual pause is a random time between half the backoff and all of it, or longer if the last error asks for that.
+	// DefaultConfig sets 5 ms and 200 ms.
 	BackoffMin, BackoffMax time.Duration
-	// CacheMax bounds the cached locations; a full cache is emptied. Default 100,000.
+	// CacheMax bounds the number of cached locations; a full cache is emptied. DefaultConfig sets 100,000.
 	CacheMax int
 	// Wait provides the pauses and the time limits. Default wait.Real.
 	Wait wait.Scheduler
@@ -74,7 +77,7 @@ type Router struct {
 	// each gap between cached ranges (see startLookup). The map's key is the start key of the cached range before the
 	// gap.
 	lookups map[string]chan struct{}
-	remote  wait.Attempts[attemptTarget] // attempts in flight on other nodes; see LeaderChanged
+	remote  wait.Attempts[attemptTarget] // pending attempts sent to other nodes; see LeaderChanged
 }
 
 // attemptTarget is the range and the store to which an attempt was sent.
@@ -100,10 +103,12 @@ func New(cfg Config) *Router {
 
 // Send executes a command on the range that cmd.Route selects. If ctx has already ended, it sends nothing.
 //
-// Send returns mvcc.ErrMultiRange if a single range cannot execute the command, so that the caller must divide it.
-// There are two cases. Either the command is too large for one Raft log entry (cmd.Oversized), or it needs all its keys
-// in one range (cmd.OneRange) and some keys lie outside the range. The second case can also arise between two attempts,
-// if the range splits. If an earlier attempt may have been executed, ErrMultiRange is joined with an AmbiguousError.
+// Send returns mvcc.ErrMultiRange if the caller must divide the command. This happens in two cases:
+//   - The command is too large for one Raft log entry (cmd.Oversized).
+//   - The command needs all its keys in one range (cmd.OneRange), and some keys lie outside the selected range.
+//
+// A split can cause the second case between two attempts. If an earlier attempt at a write may have been executed, Send
+// joins ErrMultiRange with an AmbiguousError.
 func (r *Router) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, error) {
 	if ctx.Err() != nil {
 		return nil, r.deadlineError(ctx, errors.New("nothing was sent"), false)
@@ -281,10 +286,11 @@ func (r *Router) handleError(
 	return false, false
 }
 
-// answeredRecently reports whether the store has just answered other commands as the leader of the range. If so, a
-// command that timed out there was probably just queued, and the cached leader is still right. Without this check, a
-// queue longer than AttemptTimeout would make every command give up on the healthy leader. The commands would try the
-// other replicas and then ask the placement driver, and the range would make no progress.
+// answeredRecently reports whether the store is the cached leader, and the range has answered a command within the last
+// half AttemptTimeout. If so, a command that timed out there was probably waiting in a queue, and the cached leader is
+// still right. Without this check, a queueing delay above AttemptTimeout would make every command give up on a healthy
+// leader. The commands would try the other replicas and then ask the placement driver, and the range would make no
+// progress.
 func (r *Router) answeredRecently(loc *location, store proto.StoreID) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -292,9 +298,9 @@ func (r *Router) answeredRecently(loc *location, store proto.StoreID) bool {
 		r.cfg.MonotonicMs()-loc.lastAnswerMs < r.cfg.AttemptTimeout.Milliseconds()/2
 }
 
-// deadlineError returns the error for a command whose deadline has passed. If maybeWritten is true, a write may have
-// taken effect, and the result is an AmbiguousError. Otherwise, if lastErr is an rpcerr.Error, the result is lastErr.
-// In all other cases the result has the code Unavailable.
+// deadlineError returns the error for a command whose context has expired or was cancelled. If maybeWritten is true, a
+// write may have taken effect, and the result is an AmbiguousError. Otherwise, if lastErr is an rpcerr.Error, the
+// result is lastErr. In all other cases the result has the code Unavailable.
 func (r *Router) deadlineError(ctx context.Context, lastErr error, maybeWritten bool) error {
 	if maybeWritten {
 		noAnswer := rpcerr.Ambiguous("there was no answer before the deadline")
