@@ -31,9 +31,9 @@ type RangeSteps interface {
 // stepRetryPause is the pause before a failed step is retried.
 const stepRetryPause = 100 * time.Millisecond
 
-// findRange is a function that looks up a range. It returns the store that leads the range, and the request to send
-// there. The store is 0 if the leader is unknown. If the placement driver does not know the range yet, the store is 0
-// and the request's Step is nil.
+// findRange looks up a range. It returns the store that leads the range, or 0 if the leader is unknown, and the request
+// to send to that store. If the placement driver does not know the range yet, the request's Step is nil and the store
+// is 0.
 type findRange func(context.Context) (proto.StoreID, *internalpb.AdminRangeRequest, error)
 
 // runStep calls find, and sends the resulting request to the range's leader. It retries until the step succeeds or is
@@ -146,8 +146,8 @@ func (a *Admin) SplitRange(ctx context.Context, req *vipkvpb.SplitRangeRequest) 
 	if err != nil {
 		return nil, err
 	}
-	// resp.Desc is the current descriptor of the range that ran the step. After a split, that
-	// range ends at the split key.
+	// resp.Desc is the current descriptor of the range that ran the step. Unless that range already began at the key,
+	// it is now the left side of the split, and ends at the split key.
 	if d := resp.Desc; !bytes.Equal(d.GetStart(), req.Key) {
 		return &vipkvpb.SplitRangeResponse{RangeId: d.GetRangeId(), Key: d.GetEnd()}, nil
 	}

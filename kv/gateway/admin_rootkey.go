@@ -85,8 +85,8 @@ func (a *Admin) ActivateRootKey(
 	return &vipkvpb.ActivateRootKeyResponse{}, nil
 }
 
-// commonRootKey returns the root key with the given id, if all nodes have it. Once the key is active, a node without
-// it could not read new data.
+// commonRootKey returns the root key with the given id. It fails unless every node has the same key under that id,
+// because a node without the active key could not read new data.
 func commonRootKey(keys []*vipkvpb.RootKeyInfo, id string) (encryption.RootKey, error) {
 	refuse := func(format string, args ...any) (encryption.RootKey, error) {
 		return encryption.RootKey{}, status.Errorf(codes.FailedPrecondition, format, args...)

@@ -58,9 +58,9 @@ func (a *Admin) Status(
 	return out, nil
 }
 
-// reachabilityProblems returns a problem description for each node that does not answer the pings of another node. It
-// skips nodes that the placement driver already reports as down. self is this node's id, and pings holds the results
-// of the pings that this node has just sent. The other nodes' ping results come from their last heartbeats, in view.
+// reachabilityProblems returns one problem description for each node that some other node cannot reach. It skips nodes
+// that the placement driver already reports as down. self is this node's id, and pings holds the results of the pings
+// that this node has just sent. The other nodes' ping results come from their last heartbeats, in view.
 func reachabilityProblems(
 	self uint64, view *internalpb.ClusterViewResponse, pings []*internalpb.StoreStatus,
 ) (problems []string) {

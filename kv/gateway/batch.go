@@ -26,8 +26,8 @@ const (
 	// batchStreamsMax bounds the number of appends in one command. This limits how long the command holds the latches
 	// of its streams.
 	batchStreamsMax = 500
-	// batchWaitsMax bounds the appends of one BatchAppend that wait concurrently for a transaction to unlock their
-	// streams. This limit is divided among the ranges in proportion to their numbers of appends, rounding up.
+	// batchWaitsMax bounds how many appends of one BatchAppend may wait for locked streams at the same time. Each range
+	// gets a share of this limit in proportion to its number of appends, rounded up.
 	batchWaitsMax = 256
 )
 
@@ -78,9 +78,9 @@ func (g *Gateway) BatchAppend(
 // errBatchFailed marks an unexpected error, which fails the whole BatchAppend.
 var errBatchFailed = errors.New("a command of a batch failed")
 
-// appendInRange executes the items that have no outcome yet. Within a batch, an append is refused if a transaction has
-// locked its stream. appendInRange then resends that append in a command of its own, because a command with only one
-// append waits for the lock. waitsMax bounds the number of such commands in flight.
+// appendInRange executes the items that have no outcome yet. If a transaction has locked a stream, a command with
+// several appends refuses the append to that stream, but a command with a single append waits for the lock. So
+// appendInRange resends each refused append in a command of its own, at most waitsMax at a time.
 func (g *Gateway) appendInRange(
 	ctx context.Context, items []*batchItem, id *vipkvpb.RequestId, waitsMax int,
 ) error {
@@ -115,9 +115,10 @@ func (g *Gateway) appendInRange(
 }
 
 // sendAppends sends items as one command and sets their outcomes. If the items turn out to lie in several ranges, it
-// returns mvcc.ErrMultiRange, and PerRangeParallel regroups and resends them. But if an earlier attempt of the command
-// may have been executed, sendAppends sets the outcomes to ambiguous and returns nil. Resending the items is then
-// unsafe: they could get a new request id, and be appended twice.
+// returns mvcc.ErrMultiRange, and PerRangeParallel regroups and resends them.
+//
+// Resending is unsafe if an earlier attempt of the command may have been executed: the items could get a new request
+// id, and be appended twice. In that case sendAppends sets the outcomes to ambiguous and returns nil.
 func (g *Gateway) sendAppends(
 	ctx context.Context, items []*batchItem, id *vipkvpb.RequestId,
 ) error {

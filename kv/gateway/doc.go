@@ -9,6 +9,9 @@
 // The system range holds the cluster's metadata. The placement driver tracks all stores and ranges, and moves replicas
 // between stores.
 //
+// Gateway serves the KV and Streams services, and Admin serves the Admin service. Retention truncates expired records
+// in the background, on behalf of the cluster rather than a client.
+//
 // The word stream has two meanings. In the code that handles calls and pipes, it is a gRPC stream. In the Streams
 // service, it is a tenant's append-only sequence of records.
 //

@@ -14,8 +14,8 @@ const expectedBatchBytes = 512 << 10
 const outcomeBytes = 64
 
 // chargeExpected charges the expected size of a request's answer before the request is executed. For a paged read, it
-// may also lower the page size to fit the tenant's remaining budget. The client then simply needs more pages. For a
-// request that acquires a lock, chargeExpected calls Share.WaitForLock instead.
+// may also lower the page size to fit the tenant's remaining quota. The client then needs more pages. A request that
+// acquires a lock is not charged for its answer, but counted under the limit for waiting calls (Share.WaitForLock).
 func chargeExpected(s *admission.Share, request any) error {
 	switch r := request.(type) {
 	case *vipkvpb.ScanRequest:

@@ -94,7 +94,7 @@ func execute[Answer gproto.Message](
 		if commit, ok := request.(*vipkvpb.CommitRequest); ok && errors.Is(err, mvcc.ErrMultiRange) {
 			resp, err = g.commitAcrossRanges(ctx, commit, err)
 		}
-		// If outside.ClientId is set, the leader refused a record's client id, not the request id.
+		// If outside.ClientId is set, the leader refused a record's client id, so a new request id would not help.
 		var outside *rpcerr.RequestOutsideWindowError
 		if !generateID || attempt == requestIDsMax || !errors.As(err, &outside) || outside.ClientId {
 			return mvcc.AnswerOf[Answer](resp), err
@@ -104,9 +104,12 @@ func execute[Answer gproto.Message](
 	}
 }
 
-// commitAcrossRanges carries out a Commit with keys in several ranges. routerErr is the mvcc.ErrMultiRange that the
-// router returned for it. routerErr also wraps an AmbiguousError if an attempt before a range split may have been
-// executed. In that case a failure is reported as ambiguous, unless it proves that the earlier attempt did not commit.
+// commitAcrossRanges passes a Commit to the coordinator, because its keys lie in several ranges or it is too large for
+// one log entry. routerErr is the mvcc.ErrMultiRange that the router returned for the Commit.
+//
+// The router may have sent the Commit before the range split, and got no answer. routerErr then also wraps an
+// AmbiguousError. In that case commitAcrossRanges reports an error of the coordinator as ambiguous, unless that error
+// proves that the router's attempt did not commit.
 func (g *Gateway) commitAcrossRanges(
 	ctx context.Context, commit *vipkvpb.CommitRequest, routerErr error,
 ) (*mvcc.Response, error) {

@@ -38,8 +38,8 @@ func (g *Gateway) Lock(
 // gives up. The search is best effort and ignores errors.
 func (g *Gateway) findCycle(ctx context.Context, req *vipkvpb.LockRequest) []*vipkvpb.LockWait {
 	own := &vipkvpb.LockWait{Owner: req.Owner.Id, Key: req.Key}
-	// ownerWait returns the wait of the transaction that has locked key, or nil if none is known.
-	// If the caller has locked key, the leader first records the caller's wait.
+	// ownerWait returns the transaction that has locked key and the key that it is waiting for, or nil if no wait is
+	// known. If req.Owner has locked key, the leader first records that req.Owner is waiting for req.Key.
 	ownerWait := func(key []byte) *vipkvpb.LockWait {
 		resp, _ := execute[*internalpb.LockOwnerResponse](ctx, g,
 			&internalpb.LockOwnerRequest{Key: key, Note: own})

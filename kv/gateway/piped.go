@@ -12,9 +12,10 @@ import (
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
-// servePiped carries out a call that came on a pipe. The call passes through Control.Do like a unary call, so the
-// pipe's credential is checked again for each call. The request is already in memory, as the pipe has read and charged
-// the message that carried it. MarkCharged lets the pipe read on once the request is charged to the call itself.
+// servePiped carries out a call that arrived on a pipe. The call passes through Control.Do like a unary call, so the
+// pipe's credential is checked again for each call. The request is already in memory, charged as part of the pipe's
+// message. servePiped charges the request to the call's own Share, and then calls MarkCharged so that the pipe can
+// start further calls.
 func (r *Registrar) servePiped(
 	ctx context.Context, req *pipe.Request,
 ) (out pipe.Response, err error) {

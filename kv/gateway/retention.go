@@ -66,8 +66,9 @@ func (r *Retention) Sweep(ctx context.Context, t proto.TenantID) (truncated int,
 	}
 }
 
-// truncateExpired removes a stream's expired records, and reports whether it removed any. It finds the first unexpired
-// record by binary search, starting at the stream's floor (its first readable sequence number).
+// truncateExpired truncates a stream up to its first unexpired record. It finds that record by binary search, starting
+// at the stream's floor (its first readable sequence number). It returns true if records had expired and the truncation
+// completed.
 func (r *Retention) truncateExpired(
 	ctx context.Context, t proto.TenantID, s *vipkvpb.NamedHead,
 ) (bool, error) {

@@ -15,8 +15,8 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// windowBytes is the number of bytes that a client may send on a stream before the call is admitted. For a longer
-// message, wire.readMessage enlarges gRPC's flow control window.
+// windowBytes is the size of gRPC's flow control window for each stream. A client can send at most this many bytes
+// before its call is admitted. For a longer message, wire.readMessage enlarges the window.
 const windowBytes = 64 << 10
 
 // ServerOptions returns the options that a gRPC server needs for NewRegistrar. The server must also accept its

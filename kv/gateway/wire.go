@@ -155,9 +155,9 @@ func decode(
 	if err != nil {
 		return err
 	}
-	// Discard unknown fields. Some decoded data outlives the charge of its message: the calls in a message on a pipe,
-	// and a Commit whose cleanup continues after the answer. Unknown fields in that data would hold memory that is not
-	// charged.
+	// Discard unknown fields, because they could hold memory that is no longer charged. Decoded data can outlive the
+	// charge of its message in two cases: a pipe's calls keep running after the next message is read, and a Commit's
+	// cleanup continues after the answer.
 	options := gproto.UnmarshalOptions{DiscardUnknown: true}
 	if err := options.Unmarshal(encoded, message); err != nil {
 		return status.Error(codes.InvalidArgument, "the request cannot be decoded for this method")
@@ -170,7 +170,8 @@ func decode(
 	return nil
 }
 
-// endAfter returns a timer that ends the call after d, unless the timer is stopped. why begins the text of the error.
+// endAfter returns a timer that ends the call with DeadlineExceeded after d, unless the timer is stopped. The error
+// message starts with the text in the parameter why.
 func (w *wire) endAfter(d time.Duration, why string) *time.Timer {
 	return time.AfterFunc(d, func() {
 		late := status.Newf(codes.DeadlineExceeded, "%s within %s", why, d)
@@ -193,8 +194,9 @@ func notReceived(err error) error {
 // still reading the answer.
 const partBytes = 64 << 10
 
-// SendMsg implements grpc.ServerStream. The message stays charged until gRPC has written it to the connection. SendMsg
-// normally returns before then. It waits for the write only if a pipe's message exceeds the caller's quota.
+// SendMsg implements grpc.ServerStream. It normally returns once gRPC has queued the message. The message stays charged
+// until gRPC has written it to the connection. If a pipe's message exceeds the caller's quota, SendMsg blocks until the
+// message is written.
 func (w *wire) SendMsg(m any) error {
 	message, ok := m.(gproto.Message)
 	if !ok {
@@ -254,7 +256,7 @@ func (w *wire) newOutgoing(size int) (*outgoing, error) {
 	return out, err
 }
 
-// pipePooledBytesMax is the largest message of a pipe that gets its buffer from gRPC's buffer pool. The pool would give
+// pipePooledBytesMax is the size up to which an outgoing message on a pipe uses gRPC's buffer pool. The pool would give
 // a larger message a buffer of 1 MiB, and the charge for that buffer could throttle the tenant.
 const pipePooledBytesMax = 32 << 10
 
@@ -281,8 +283,8 @@ func (buffers) Put(b *[]byte) {
 	}
 }
 
-// bufferBytesMin is the minimum capacity of an answer's buffer. gRPC does not return smaller buffers to their pool, so
-// outgoing.Put would never be called and the answer would stay charged.
+// bufferBytesMin is the minimum capacity of an answer's buffer. gRPC does not call outgoing.Put for very small buffers,
+// so an answer in such a buffer would stay charged.
 const bufferBytesMin = 2 << 10
 
 // outgoing is an encoded answer that was passed to gRPC for sending. It implements mem.BufferPool in order to track
