@@ -64,13 +64,12 @@ func (d *Driver) Join(
 	if err != nil {
 		return nil, err
 	}
-	kv, err := encodeRecord(nodeKey(proto.NodeID(rec.Node.NodeId)), rec)
-	if err != nil {
-		return nil, err
-	}
-	kvs := []KV{kv}
-	if stale != nil {
-		kv, err := encodeRecord(nodeKey(proto.NodeID(stale.Node.NodeId)), stale)
+	var kvs []KV
+	for _, r := range []*internalpb.NodeRecord{rec, stale} {
+		if r == nil {
+			continue
+		}
+		kv, err := encodeRecord(nodeKey(proto.NodeID(r.Node.NodeId)), r)
 		if err != nil {
 			return nil, err
 		}
