@@ -38,6 +38,16 @@ func TestProvesNoEffect(t *testing.T) {
 	}
 }
 
+// A write with a timestamp in the future was reported as refused, although a delayed attempt could still take effect.
+func TestFutureTimestampCountsAsPermanentRefusal(t *testing.T) {
+	err := rpcerr.Invalid("at", "lies in the future")
+	for _, request := range []any{&vipkvpb.DeleteRangeRequest{}, &vipkvpb.SetBarrierRequest{}} {
+		if rpcerr.ProvesNoEffect(err, request) {
+			t.Errorf("%T: the refusal counts as permanent", request)
+		}
+	}
+}
+
 // A conflict proves that a Commit had no effect if it proves the same for the append to its stream.
 func TestStreamConflictOfACommit(t *testing.T) {
 	r := &vipkvpb.CommitRequest{Appends: []*vipkvpb.AppendRequest{
