@@ -43,13 +43,13 @@ type AuthConfig struct {
 	// backoff after a failed or slow lookup: for this long, callers use the key id's stale cached result and start no
 	// new lookup. Default: 1 second.
 	NegativeTTL time.Duration
-	// Grace is how long cached results are used while the system range is unreachable. It counts from the last poll
-	// that returned the result's revision, and must be at least Poll + PollTimeout. Default: DefaultGrace.
+	// Grace is how long cached results are used while the system range is unreachable. It counts from the last
+	// successful poll, and must be at least Poll + PollTimeout. Default: DefaultGrace.
 	Grace time.Duration
 	// LookupTimeout bounds one lookup, which reads the records of a key id from the system range. Default: 3 seconds.
 	// GraceWait is how long a caller waits for a lookup if it has a stale cached result, that is, one from before the
-	// latest change of the revision. After GraceWait, the caller uses the stale result (but see staleLimitLocked).
-	// Default: 300 milliseconds.
+	// latest change of the revision. After GraceWait, the caller uses the stale result. A stale result is dropped
+	// 2*Poll + PollTimeout after the last poll that returned its revision. Default: 300 milliseconds.
 	LookupTimeout, GraceWait time.Duration
 	// EntriesMax is how many credentials are cached, about 300 bytes each. Default: 16,384.
 	EntriesMax int
@@ -94,6 +94,7 @@ type Authenticator struct {
 		entries  map[string]*entry // by key id
 		useCount uint64            // counts uses, to find the least recently used entry
 		latest   revision          // the newest revision that poll has read
+		previous revision          // the former value of latest; its entries are stale
 	}
 }
 
@@ -107,7 +108,6 @@ type revision struct {
 type entry struct {
 	lookupResult
 	revision uint64    // Authenticator.mu.latest.version when the lookup began
-	validAt  time.Time // when the result was last known to be valid, once revision is outdated
 	retryAt  time.Time // set by a failed lookup; no new lookup starts before this time
 	lastUse  uint64    // Authenticator.mu.useCount at the last use
 }
@@ -157,7 +157,7 @@ func (a *Authenticator) hasEntries() bool {
 	return len(a.mu.entries) > 0
 }
 
-// poll reads the revision, and updates a.mu.latest.
+// poll reads the revision, and updates a.mu.latest and a.mu.previous.
 func (a *Authenticator) poll(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, a.cfg.PollTimeout)
 	defer cancel()
@@ -170,12 +170,7 @@ func (a *Authenticator) poll(ctx context.Context) error {
 	defer a.mu.Unlock()
 	switch latest := a.mu.latest; {
 	case version > latest.version:
-		for _, e := range a.mu.entries {
-			if e.revision == latest.version && e.validAt.Before(latest.confirmedAt) {
-				e.validAt = latest.confirmedAt
-			}
-		}
-		a.mu.latest = revision{version, began}
+		a.mu.previous, a.mu.latest = latest, revision{version, began}
 	case version == latest.version && began.After(latest.confirmedAt):
 		a.mu.latest.confirmedAt = began
 	}
@@ -228,7 +223,7 @@ func (a *Authenticator) Authenticate(ctx context.Context, text string) (authz.Pr
 		return authz.Principal{}, ctx.Err()
 	}
 	if fallback != nil {
-		return a.verifyAndRemember(fallback, c) // the cached result may be used until Grace ends
+		return a.verifyAndRemember(fallback, c)
 	}
 	// The cause is formatted with %v and not wrapped, because it is an error of the system range. If it were wrapped, a
 	// client could mistake it for an error of the range that the client's request addresses.
@@ -266,7 +261,7 @@ func (a *Authenticator) findCached(keyID string) (cached *lookupResult, skipLook
 	}
 	a.mu.useCount++
 	e.lastUse = a.mu.useCount
-	result := e.lookupResult
+	result, staleMax := e.lookupResult, 2*a.cfg.Poll+a.cfg.PollTimeout
 	switch {
 	case e.isRefusal() && now.Sub(e.startedAt) < a.cfg.NegativeTTL:
 		return &result, true
@@ -274,22 +269,12 @@ func (a *Authenticator) findCached(keyID string) (cached *lookupResult, skipLook
 		return nil, false
 	case e.revision == a.mu.latest.version && now.Sub(a.mu.latest.confirmedAt) < a.cfg.Grace:
 		return &result, true
-	case e.revision != a.mu.latest.version && now.Sub(e.validAt) < a.staleLimitLocked(now):
+	case e.revision == a.mu.previous.version && now.Sub(a.mu.previous.confirmedAt) < staleMax:
 		// The revision has changed, so this credential may have been revoked. It needs a new lookup, unless one has
-		// just failed.
+		// just failed. Grace does not apply, because this node has reached the system range since (I4).
 		return &result, now.Before(e.retryAt)
 	}
 	return nil, false
-}
-
-// staleLimitLocked returns how long a result from an older revision may be used, counted from entry.validAt (I4). The
-// whole Grace applies only while the polls fail.
-func (a *Authenticator) staleLimitLocked(now time.Time) time.Duration {
-	longestPoll := a.cfg.Poll + a.cfg.PollTimeout
-	if now.Sub(a.mu.latest.confirmedAt) >= longestPoll {
-		return a.cfg.Grace
-	}
-	return min(a.cfg.Grace, longestPoll+a.cfg.Poll)
 }
 
 // isRefusal reports whether the credential is refused even with the right secret, because it does not exist or its
@@ -404,8 +389,7 @@ func (a *Authenticator) cacheResult(keyID string, found *lookupResult, revision 
 		a.evictLocked()
 	}
 	a.mu.useCount++
-	a.mu.entries[keyID] = &entry{
-		lookupResult: *found, revision: revision, validAt: found.startedAt, lastUse: a.mu.useCount}
+	a.mu.entries[keyID] = &entry{lookupResult: *found, revision: revision, lastUse: a.mu.useCount}
 }
 
 // recordFailure records that a lookup failed. For NegativeTTL, callers then use the cached result without a new lookup.

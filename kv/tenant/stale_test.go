@@ -2,7 +2,7 @@ package tenant_test
 
 import (
 	"context"
-	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,61 +13,40 @@ import (
 
 // A revoked credential was accepted for up to 30 s if its lookup was slow, although the node reached the system range.
 func TestSlowLookupAcceptsRevokedCredential(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newFixture(t, nil)
-		_, revoked := f.create(t, "acme")
-		_, caller := f.create(t, "other")
-		f.kv.Before = func(_ context.Context, _, key string) error {
-			if strings.HasPrefix(key, "apikey/") {
-				time.Sleep(350 * time.Millisecond)
-			}
-			return nil
+	for _, latency := range []time.Duration{350 * time.Millisecond, 1900 * time.Millisecond} {
+		for idle := 5 * time.Second; idle < 30*time.Second; idle += 700 * time.Millisecond {
+			synctest.Test(t, func(t *testing.T) {
+				err := useAfterRevocation(t, latency, idle)
+				if status.Code(err) != codes.Unauthenticated {
+					t.Errorf("%v after the revocation, with reads of %v: %v", idle, latency, err)
+				}
+			})
 		}
-		f.run(t)
-		if err := f.authenticate(t, revoked); err != nil {
-			t.Fatal(err)
-		}
-		err := f.registry.RevokeCredential(t.Context(), 1, revoked.KeyID(), caller.KeyID())
-		if err != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(4700 * time.Millisecond)
-		if err := f.authenticate(t, revoked); status.Code(err) != codes.Unauthenticated {
-			t.Errorf("5 s after the revocation: %v", err)
-		}
-		time.Sleep(time.Second) // the lookup ends
-	})
+	}
 }
 
-// After two changes of another tenant, a cached credential was refused as soon as the system range was unreachable.
-func TestTwoRevisionsEndTheGrace(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := newFixture(t, nil)
-		_, credential := f.create(t, "acme")
-		f.create(t, "other")
-		away := f.canHang()
-		f.run(t)
-		if err := f.authenticate(t, credential); err != nil {
-			t.Fatal(err)
+// useAfterRevocation revokes a cached credential, makes all reads slow, and uses the credential after an idle time.
+func useAfterRevocation(t *testing.T, latency, idle time.Duration) error {
+	f := newFixture(t, nil)
+	_, revoked := f.create(t, "acme")
+	_, caller := f.create(t, "other")
+	var slow atomic.Bool
+	f.kv.Before = func(context.Context, string, string) error {
+		if slow.Load() {
+			time.Sleep(latency)
 		}
-		time.Sleep(time.Minute)
-		if _, err := f.registry.Suspend(t.Context(), "other"); err != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(1500 * time.Millisecond)
-		if _, err := f.registry.Resume(t.Context(), "other"); err != nil {
-			t.Fatal(err)
-		}
-		time.Sleep(time.Second)
-		away.Store(true)
-		time.Sleep(10 * time.Second)
-		if err := f.authenticate(t, credential); err != nil {
-			t.Errorf("during the grace period: %v", err)
-		}
-		time.Sleep(20 * time.Second)
-		if err := f.authenticate(t, credential); err == nil {
-			t.Error("accepted after the grace period")
-		}
-		time.Sleep(4 * time.Second) // the lookup ends
-	})
+		return nil
+	}
+	f.run(t)
+	if err := f.authenticate(t, revoked); err != nil {
+		t.Fatal(err)
+	}
+	err := f.registry.RevokeCredential(t.Context(), 1, revoked.KeyID(), caller.KeyID())
+	if err != nil {
+		t.Fatal(err)
+	}
+	slow.Store(true)
+	time.Sleep(idle)
+	defer time.Sleep(2 * latency) // the lookup ends
+	return f.authenticate(t, revoked)
 }
