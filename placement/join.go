@@ -79,9 +79,11 @@ func (d *Driver) Join(
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if err != nil {
-		if stale != nil { // the save may have taken effect: undo the removal, as Remove does
-			m := a.member(proto.StoreID(stale.StoreId))
-			a.dirtyNodes[m.node()] = m.rec
+		// The save may have taken effect. To undo it, make the next flush write the old records again.
+		for _, r := range []*internalpb.NodeRecord{rec, stale} {
+			if m := a.member(proto.StoreID(r.GetStoreId())); m != nil {
+				a.dirtyNodes[m.node()] = m.rec
+			}
 		}
 		return nil, fmt.Errorf("join node %d: %w", rec.Node.NodeId, err)
 	}

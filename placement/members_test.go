@@ -64,21 +64,24 @@ func (s *lostAnswers) Save(ctx context.Context, term uint64, puts []KV, deletes 
 	return err
 }
 
-// After a Join with an unknown outcome, the member that it replaced stayed in use, and was removed by a failover.
+// A Join with an unknown outcome could remove a member, or revoke its certificate, at a later failover.
 func TestFailedJoinRemovesMemberLater(t *testing.T) {
-	c := newCluster(t)
-	state := &lostAnswers{State: c.state}
-	c.driver = active(t, state, c.clock, 2)
-	c.join(2)
-	state.lose = true
-	req := &internalpb.JoinRequest{Node: address(2), PublicKey: []byte("new")}
-	if _, err := c.driver.Join(t.Context(), req); err == nil {
-		t.Fatal("the join succeeded")
-	}
-	if err := c.driver.Flush(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	if active(t, state, c.clock, 3).mu.act.member(2).rec.Removed {
-		t.Error("node 2 is removed after the failover")
+	for _, nodeID := range []uint64{0, 2} { // a new node, or node 2 with a new key
+		c := newCluster(t)
+		state := &lostAnswers{State: c.state}
+		c.driver = active(t, state, c.clock, 2)
+		c.join(2)
+		state.lose = true
+		req := &internalpb.JoinRequest{Node: address(2), PublicKey: []byte("new")}
+		req.Node.NodeId = nodeID
+		if _, err := c.driver.Join(t.Context(), req); err == nil || state.lose {
+			t.Fatalf("the join did not fail in its save: %v", err)
+		}
+		if err := c.driver.Flush(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if rec := active(t, state, c.clock, 3).mu.act.member(2).rec; rec.Removed || rec.Issue != 1 {
+			t.Errorf("node 2 after the failover: %v", rec)
+		}
 	}
 }
