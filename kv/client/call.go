@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,6 +34,7 @@ type call struct {
 	atMostOnce bool          // must not be retried once it may have been executed
 	resumed    bool          // an earlier call sent the same request, with an unknown outcome
 	request    requestWithID // the request, if it has an id field; attempt sets the id if empty
+	withoutID  any           // the request, if it has no id field and its refusals may be temporary
 	extraTime  time.Duration // extends the timeouts of the call and of each attempt
 	invoke     invoke
 }
@@ -216,8 +218,8 @@ func (c *Client) handleError(
 	v := classify(err)
 	retrySameNode := v.wait > 0 // the node only asked for a pause
 	var typed rpcerr.Error
-	if op.request != nil && errors.As(err, &typed) {
-		v.noEffect = rpcerr.ProvesNoEffect(err, op.request)
+	if request := cmp.Or[any](op.request, op.withoutID); request != nil && errors.As(err, &typed) {
+		v.noEffect = rpcerr.ProvesNoEffect(err, request)
 	}
 	if v.timeout && c.pool.answeredWithin(addr, c.opts.AttemptTimeout/2) {
 		// The node answers other calls, so it is busy rather than down. Retry it with twice the timeout.

@@ -39,7 +39,8 @@ func (c *Client) DeleteRange(
 	for {
 		var res *vipkvpb.DeleteRangeResponse
 		req := &vipkvpb.DeleteRangeRequest{Start: d.Next, End: end, At: d.At}
-		err := c.do(ctx, call{name: "delete range", key: routingKey(d.Next), writes: true,
+		err := c.do(ctx, call{name: "delete range", key: routingKey(d.Next),
+			writes: true, withoutID: req,
 			invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
 				res, err = vipkvpb.NewKVClient(conn).DeleteRange(ctx, req, opts...)
 				return err
