@@ -79,12 +79,7 @@ func (d *Driver) Join(
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if err != nil {
-		// The save may have taken effect. To undo it, make the next flush write the old records again.
-		for _, r := range []*internalpb.NodeRecord{rec, stale} {
-			if m := a.member(proto.StoreID(r.GetStoreId())); m != nil {
-				a.dirtyNodes[m.node()] = m.rec
-			}
-		}
+		a.undoSave(rec, stale)
 		return nil, fmt.Errorf("join node %d: %w", rec.Node.NodeId, err)
 	}
 	// The records are saved, so the response is valid even if this activation has ended.
@@ -193,6 +188,16 @@ func (m *member) runningText() string {
 		return "is running"
 	}
 	return "may be running (the placement driver has just started and awaits its first heartbeat)"
+}
+
+// undoSave handles a failed save of records, which may still have taken effect. It makes the next flush write the
+// members' old records again. It ignores records that are nil or belong to no member.
+func (a *activation) undoSave(recs ...*internalpb.NodeRecord) {
+	for _, rec := range recs {
+		if m := a.member(proto.StoreID(rec.GetStoreId())); m != nil {
+			a.dirtyNodes[m.node()] = m.rec
+		}
+	}
 }
 
 // putRecord adopts a record that was just saved. It adds the member, or replaces the member's record and drops any

@@ -59,8 +59,7 @@ func (d *Driver) Remove(ctx context.Context, id proto.NodeID) (*internalpb.NodeI
 	defer d.mu.Unlock()
 	m.removing = false
 	if err != nil {
-		// The save may have taken effect. To undo it, make the next flush write the old record again.
-		a.dirtyNodes[id] = m.rec
+		a.undoSave(rec)
 		return nil, fmt.Errorf("remove node %d: %w", id, err)
 	}
 	a.putRecord(rec, d.cfg.NowMs())
