@@ -273,11 +273,12 @@ type ranges map[proto.RangeID]*foundRange
 type foundRange struct {
 	newest     *internalpb.RangeState // state of the replica with the highest applied index
 	newestCopy *openedCopy            // the copy with that replica
-	holders    map[proto.StoreID]bool // all stores with a replica
+	holders    map[proto.StoreID]bool // all stores with a replica, or with one from before a split
 }
 
 func findRanges(stores []*openedCopy) (ranges, error) {
 	out := ranges{}
+	held := map[proto.StoreID][]*internalpb.Descriptor{}
 	for _, o := range stores {
 		ids, err := replica.Ranges(o.store)
 		if err != nil {
@@ -294,8 +295,22 @@ func findRanges(stores []*openedCopy) (ranges, error) {
 				out[id] = found
 			}
 			found.holders[o.id.StoreID] = true
+			held[o.id.StoreID] = append(held[o.id.StoreID], state.Desc)
 			if found.newest == nil || state.AppliedIndex > found.newest.AppliedIndex {
 				found.newest, found.newestCopy = state, o
+			}
+		}
+	}
+	// A store that has not applied the split that created a range still has the older range, and will catch up.
+	for _, found := range out {
+		d := found.newest.Desc
+		beforeSplit := func(old *internalpb.Descriptor) bool {
+			return old.Epoch.Version < d.Epoch.Version && keys.Within(d.Start, old.Start, old.End)
+		}
+		for _, p := range d.Replicas {
+			store := proto.StoreID(p.StoreId)
+			if !found.holders[store] && slices.ContainsFunc(held[store], beforeSplit) {
+				found.holders[store] = true
 			}
 		}
 	}

@@ -1,0 +1,52 @@
+package node
+
+import (
+	"errors"
+	"testing"
+
+	gproto "google.golang.org/protobuf/proto"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/storage"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	"github.com/vipkv/vipkv/raftstore/engine"
+)
+
+// The copies of all nodes were refused if only one of the nodes had applied a split.
+func TestRestoreRefusesCopiesAfterSplit(t *testing.T) {
+	state := func(id, version uint64, start, end string) *internalpb.RangeState {
+		d := &internalpb.Descriptor{RangeId: id, Start: []byte(start), End: []byte(end),
+			Epoch:    &internalpb.Epoch{Version: version},
+			Replicas: []*internalpb.Replica{{StoreId: 1}, {StoreId: 2}, {StoreId: 3}}}
+		return &internalpb.RangeState{Desc: d, AppliedIndex: 10 + version}
+	}
+	left, right, whole := state(2, 2, "", "m"), state(3, 2, "m", ""), state(2, 1, "", "")
+	for complete, second := range map[bool]*internalpb.RangeState{true: whole, false: left} {
+		found, err := findRanges([]*openedCopy{copyWith(t, 1, left, right), copyWith(t, 2, second)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := found.checkComplete(); (err == nil) != complete {
+			t.Errorf("store 2 has %v: %v", second.Desc, err)
+		}
+	}
+}
+
+// copyWith returns a copy of a store that holds only the given states of ranges.
+func copyWith(t *testing.T, store proto.StoreID, states ...*internalpb.RangeState) *openedCopy {
+	e, err := engine.OpenMem(engine.NewMemDisk(), engine.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = e.Close() })
+	for _, s := range states {
+		var b storage.Batch
+		v, err := gproto.Marshal(s)
+		b.Set(keys.Local(proto.RangeID(s.Desc.RangeId), keys.KindApplied), v)
+		if err := errors.Join(err, e.Commit(&b, true)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return &openedCopy{store: e, id: engine.Identity{StoreID: store}}
+}
