@@ -158,6 +158,15 @@ func replicaMutants() []Mutant {
 			},
 		},
 		{
+			Name:    "withhold-despite-need",
+			Does:    "withholds a split from a store that the right-hand side needs for its quorum",
+			Breaks:  "I12: a leader withholds nothing that another range needs for its quorum",
+			Killers: []string{ownTest},
+			Edits: []Edit{
+				{"raftstore/replica.replica.askForLog", "store != 0", "store != 0 && !MUTANT"},
+			},
+		},
+		{
 			Name:    "ignore-newer-membership",
 			Does:    "ignores that another replica has applied a newer membership",
 			Breaks:  "I18: a disagreement about the membership does not block an election for ever",

@@ -194,6 +194,8 @@ func (c *Core) message(m *internalpb.RaftMessage) {
 		if c.isEstablished(proto.RangeID(m.AskEstablished)) {
 			r.sendTo(m.FromReplica, m.FromStore).Established = m.AskEstablished
 		}
+	case m.NeedsLog:
+		r.stopWithholding(m.FromStore)
 	case m.Established != 0:
 		r.established = m.Established
 	case len(m.Message) > 0:
@@ -356,6 +358,9 @@ func (c *Core) Handoff(h Handoff) {
 		case HandoffWake:
 			if r := c.replicas[h.To]; r != nil {
 				r.wake()
+				if h.NeedsLog {
+					r.askForLog()
+				}
 			}
 		}
 	})

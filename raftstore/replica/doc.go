@@ -110,7 +110,8 @@
 //     id or a smaller id. A replica is removed when it applies its own removal, when a message is addressed to a later
 //     incarnation, or when it receives a Gone message, which says that the range's descriptor no longer lists it. A
 //     Gone message can be trusted, because its sender uses only applied, and thus committed, entries. A replica that
-//     stays without a leader asks the others whether it was removed (askWhetherGone).
+//     stays without a leader asks the others whether it was removed (askWhetherGone). If none of them answers, the
+//     driver learns of the removal from the placement driver (Status.LeaderlessTicks).
 //   - I9. The descriptor is the only record of membership; raft's configuration is derived from it (confState). To
 //     remove a voter, it is first demoted to a learner through a joint configuration (see Change for the reason).
 //   - I10. Every proposal gets exactly one answer: Applied, a refusal, or Unknown. A refused proposal has no effect.
@@ -122,7 +123,7 @@
 //   - I12. Raft counts an entry as being on a replica's disk only after that replica has acknowledged it. So a leader
 //     may withhold entries from a replica with a nearly full disk (replica.withholdMessage), and a store may drop
 //     entries that it cannot write soon enough: to raft, both look like lost messages. A full disk never stops writes
-//     to the system range.
+//     to the system range. A leader withholds nothing that another range needs for its quorum (replica.askForLog).
 //   - I13. An entry leaves the in-memory cache of a log only after it is applied in the engine. All caches of a core
 //     share one limit (logCache).
 //   - I14. The safe point never decreases, and a split copies it to both sides. It is written in the batch that removes

@@ -155,6 +155,7 @@ type Handoff struct {
 	Replica  proto.ReplicaID // the right-hand side's replica on this store
 	Skip     bool            // the split must not create the right-hand side (I6)
 	Campaign bool            // HandoffInit only: the new replica starts an election at once
+	NeedsLog bool            // HandoffWake only: catch up even if the disk is low on space
 }
 
 // Status describes a replica for readers on other goroutines. Descriptor, AppliedTerm, Applied and Bytes reflect only

@@ -49,6 +49,7 @@ func TestMutants(t *testing.T) {
 		"snapshot-skips-split":     "TestStories/snapshot_skips_split",
 		"change-before-right-side": "TestStories/change_before_right_side",
 		"ignore-newer-membership":  "TestStories/leaver_has_longest_log",
+		"withhold-despite-need":    "TestStories/low_disk_and_split",
 	} {
 		cmd := exec.Command(self, "-test.run", "^TestStories$")
 		cmd.Env = append(os.Environ(), mutantVariable+"="+mutant)

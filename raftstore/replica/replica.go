@@ -329,6 +329,7 @@ func (r *replica) send(m *raftpb.Message) {
 	}
 	if out := r.envelope(m); out != nil {
 		if m.GetType() == raftpb.MsgSnap {
+			out.NeedsLowDisks = r.space.fullDisks != nil
 			r.c.eff.Snapshots = append(r.c.eff.Snapshots, SendSnapshot{
 				Range: r.id, ToStore: proto.StoreID(out.ToStore), ToReplica: proto.ReplicaID(m.GetTo()), Template: out})
 			return

@@ -144,7 +144,8 @@ func (c *Core) reserve(snapshot uint64, m *internalpb.RaftMessage, s *internalpb
 	start, end := coveringSpan(r.state.Desc, s.Desc)
 	if other, ok := c.cfg.Spans.Claim(id, start, end); !ok {
 		fault.Reached("snapshot-overlaps")
-		c.eff.Handoffs = append(c.eff.Handoffs, Handoff{Kind: HandoffWake, To: other, From: id})
+		c.eff.Handoffs = append(c.eff.Handoffs, Handoff{
+			Kind: HandoffWake, To: other, From: id, NeedsLog: m.NeedsLowDisks})
 		return fmt.Sprintf("its span overlaps that of range %d on this store", other)
 	}
 	r.snapshot = &offer{id: snapshot}

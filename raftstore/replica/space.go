@@ -20,6 +20,8 @@ import (
 //     range snapshots to replicas on stores that are low on space. Raft treats the withheld messages as lost.
 //   - When the voters with disk space are too few for a quorum, the range takes no new data (Status.FullDisks). Other
 //     writes, such as deletions, go to all replicas.
+//   - A store that has missed a split cannot serve the right-hand side until it has caught up on the left-hand side
+//     (I7). So if the right-hand side needs the store, the left-hand side withholds nothing from it either.
 
 // lagTimeoutsMax is a grace period, in election timeouts. It applies when a quorum of voters has disk space, but too
 // few of those voters keep up with the log. The range accepts new data during this period, which is long enough for a
@@ -60,6 +62,9 @@ type space struct {
 	// previousEnd the sample before it. A replica keeps up with the log if it has acknowledged all entries up to
 	// previousEnd.
 	previousEnd, latestEnd uint64
+	// Nothing is withheld from the store exempt while Core.ticks is below exemptUntil. stopWithholding sets both.
+	exempt      uint64
+	exemptUntil int
 }
 
 // updateSpace recomputes r.space.
@@ -145,7 +150,22 @@ func (r *replica) lowVoters() (stores []proto.StoreID) {
 
 // withholds reports whether the leader currently withholds entries and range snapshots from a store.
 func (r *replica) withholds(store uint64) bool {
-	return r.space.withhold && r.c.lowDisks[proto.StoreID(store)]
+	s := &r.space
+	return s.withhold && r.c.lowDisks[proto.StoreID(store)] &&
+		(store != s.exempt || r.c.ticks >= s.exemptUntil)
+}
+
+// askForLog asks the leader to stop withholding entries. The replica's span blocks a range snapshot that another range
+// needs for its quorum. Each further offer of that snapshot repeats the request.
+func (r *replica) askForLog() {
+	if store := r.storeOf(r.raftStatus.Lead); store != 0 && !r.leads() {
+		r.sendTo(r.raftStatus.Lead, store).NeedsLog = true
+	}
+}
+
+// stopWithholding handles the request of askForLog. It exempts the store for an election timeout.
+func (r *replica) stopWithholding(store uint64) {
+	r.space.exempt, r.space.exemptUntil = store, r.c.ticks+r.c.cfg.ElectionTicks
 }
 
 // withholdMessage reports whether a message must be dropped because its receiver is low on disk space. It reports a

@@ -1197,6 +1197,8 @@ type RaftMessage struct {
 	PromisedEpoch uint64 `protobuf:"fixed64,13,opt,name=promised_epoch,json=promisedEpoch,proto3" json:"promised_epoch,omitempty"`
 	// Set in a request for a vote, in its answer, and in the answer to an empty message from an older membership.
 	LastApplied *LastApplied `protobuf:"bytes,18,opt,name=last_applied,json=lastApplied,proto3" json:"last_applied,omitempty"`
+	// In the offer of a range snapshot: the range needs stores that are low on disk space for its quorum.
+	NeedsLowDisks bool `protobuf:"varint,21,opt,name=needs_low_disks,json=needsLowDisks,proto3" json:"needs_low_disks,omitempty"`
 	// At most one of the following is set, and then there is no message.
 	Support *Support `protobuf:"bytes,14,opt,name=support,proto3" json:"support,omitempty"` // between two stores; the ids of range and replicas are 0
 	Rest    *Rest    `protobuf:"bytes,15,opt,name=rest,proto3" json:"rest,omitempty"`       // from a leader: the range is idle, and no more heartbeats will come
@@ -1205,8 +1207,10 @@ type RaftMessage struct {
 	// From a leader: has the range with this id, the right-hand side of the last split, committed an entry?
 	AskEstablished uint64 `protobuf:"varint,19,opt,name=ask_established,json=askEstablished,proto3" json:"ask_established,omitempty"`
 	Established    uint64 `protobuf:"varint,20,opt,name=established,proto3" json:"established,omitempty"` // answers ask_established with the same id, if the answer is yes
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// From a follower that is low on disk space: another range cannot use its store until it has caught up.
+	NeedsLog      bool `protobuf:"varint,22,opt,name=needs_log,json=needsLog,proto3" json:"needs_log,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RaftMessage) Reset() {
@@ -1330,6 +1334,13 @@ func (x *RaftMessage) GetLastApplied() *LastApplied {
 	return nil
 }
 
+func (x *RaftMessage) GetNeedsLowDisks() bool {
+	if x != nil {
+		return x.NeedsLowDisks
+	}
+	return false
+}
+
 func (x *RaftMessage) GetSupport() *Support {
 	if x != nil {
 		return x.Support
@@ -1370,6 +1381,13 @@ func (x *RaftMessage) GetEstablished() uint64 {
 		return x.Established
 	}
 	return 0
+}
+
+func (x *RaftMessage) GetNeedsLog() bool {
+	if x != nil {
+		return x.NeedsLog
+	}
+	return false
 }
 
 // Support is a heartbeat between two stores, or the answer to it. An answer repeats boot and sent_at.
@@ -2190,7 +2208,7 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\x15ChangeReplicasCommand\x12/\n" +
 	"\x05after\x18\x01 \x01(\v2\x19.vipkv.node.v1.DescriptorR\x05after\x12\x1f\n" +
 	"\vexpect_conf\x18\x02 \x01(\x04R\n" +
-	"expectConf\"\xd9\x05\n" +
+	"expectConf\"\x9e\x06\n" +
 	"\vRaftMessage\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1d\n" +
 	"\n" +
@@ -2210,13 +2228,15 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\vhas_entries\x18\v \x01(\bR\n" +
 	"hasEntries\x12%\n" +
 	"\x0epromised_epoch\x18\r \x01(\x06R\rpromisedEpoch\x12=\n" +
-	"\flast_applied\x18\x12 \x01(\v2\x1a.vipkv.node.v1.LastAppliedR\vlastApplied\x120\n" +
+	"\flast_applied\x18\x12 \x01(\v2\x1a.vipkv.node.v1.LastAppliedR\vlastApplied\x12&\n" +
+	"\x0fneeds_low_disks\x18\x15 \x01(\bR\rneedsLowDisks\x120\n" +
 	"\asupport\x18\x0e \x01(\v2\x16.vipkv.node.v1.SupportR\asupport\x12'\n" +
 	"\x04rest\x18\x0f \x01(\v2\x13.vipkv.node.v1.RestR\x04rest\x120\n" +
 	"\ainquiry\x18\x10 \x01(\v2\x16.vipkv.node.v1.PromiseR\ainquiry\x120\n" +
 	"\arelease\x18\x11 \x01(\v2\x16.vipkv.node.v1.PromiseR\arelease\x12'\n" +
 	"\x0fask_established\x18\x13 \x01(\x04R\x0easkEstablished\x12 \n" +
-	"\vestablished\x18\x14 \x01(\x04R\vestablishedJ\x04\b\f\x10\r\"\x8f\x01\n" +
+	"\vestablished\x18\x14 \x01(\x04R\vestablished\x12\x1b\n" +
+	"\tneeds_log\x18\x16 \x01(\bR\bneedsLogJ\x04\b\f\x10\r\"\x8f\x01\n" +
 	"\aSupport\x12\x12\n" +
 	"\x04boot\x18\x01 \x01(\x06R\x04boot\x12\x17\n" +
 	"\asent_at\x18\x02 \x01(\x03R\x06sentAt\x12!\n" +
