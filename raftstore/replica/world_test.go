@@ -35,6 +35,9 @@ type world struct {
 	boots  uint64
 	sent   int  // messages between replicas since the last command "traffic"
 	busy   bool // a core got new input while effects were carried out
+
+	err       error          // the errors that stores have printed
+	onOutcome func(*Outcome) // if not nil, is called for each answer to a proposal
 }
 
 type testStore struct {
@@ -164,6 +167,7 @@ func (s *testStore) take(c *Core, e *Effects) {
 	if e.Fatal != nil {
 		// The protobuf library picks the kind of its spaces anew for each binary.
 		w.printf("store %d stops: %s", s.id, strings.ReplaceAll(e.Fatal.Error(), "\u00a0", " "))
+		w.err = errors.Join(w.err, e.Fatal)
 		s.up = false
 		return
 	}
@@ -234,6 +238,9 @@ func (s *testStore) report(o *Outcome) {
 		text += "; " + describe(d)
 	}
 	s.w.printf("%s", text)
+	if s.w.onOutcome != nil {
+		s.w.onOutcome(o)
+	}
 }
 
 func describe(d *internalpb.Descriptor) string {
@@ -323,6 +330,7 @@ func (s *testStore) work() (did bool) {
 func (s *testStore) must(err error) {
 	if err != nil {
 		s.w.printf("store %d: %v", s.id, err)
+		s.w.err = errors.Join(s.w.err, err)
 	}
 }
 
