@@ -160,8 +160,9 @@
 // # How to test it
 //
 // Scripted tests in testdata, one file for each claim, run against the in-memory engine: go test ./raftstore/replica.
-// Runs with faults, from a seed: go test ./chaos/sim. The seeded bugs that those runs must find are in package
-// chaos/mutants.
+// TestRandomSteps mixes splits, moves and crashes in the same setting, and then destroys a store; -seeds=N runs more
+// seeds. Runs of the whole system with faults, from a seed: go test ./chaos/sim. The seeded bugs that those runs must
+// find are in package chaos/mutants.
 //
 // Decided in ADR 0004 (workers and handoffs), 0011 (slow disks), 0031 (leases), 0028 (fast elections),
 // 0041 (membership during elections), 0042 (copies of a new range).
