@@ -57,6 +57,7 @@ test-all: ## the tests that make test leaves out (half an hour; some need root)
 	@$(STAGE) no-faults $(MAKE) no-faults
 	@$(STAGE) "disk space" go test ./kv/node -run TestSpaceComesBack -count=1
 	@$(STAGE) "large data" env $(RACED) -short -vet=off -run '$(LARGE)' ./kv/node ./kv/gateway
+	@$(STAGE) "random steps" go test -tags assertions ./raftstore/replica -run 'TestRandomSteps$$' -from=121 -seeds=600
 	@$(STAGE) costs $(MAKE) costs
 	@$(STAGE) "processes, sim, mutants" ./tools/beside.sh "$(MAKE) sim mutants" "$(MAKE) processes"
 	@$(STAGE) machines $(MAKE) machines

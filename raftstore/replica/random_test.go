@@ -14,7 +14,7 @@ import (
 )
 
 var (
-	seedCount = flag.Int("seeds", 200, "how many seeds TestRandomSteps runs")
+	seedCount = flag.Int("seeds", 120, "how many seeds TestRandomSteps runs")
 	firstSeed = flag.Uint64("from", 1, "the first seed of TestRandomSteps")
 	oneSeed   = flag.Uint64("seed", 0, "run only this seed, and log its events")
 )
