@@ -100,6 +100,19 @@ func (in *incoming) forget(dl *download) {
 	}
 }
 
+// takeSlot takes a slot for a range snapshot of the given size and returns "", or returns the reason for refusing it.
+func (in *incoming) takeSlot(bytes uint64) (refusal string) {
+	if !in.s.Space().fits(bytes) {
+		return "the receiver has too little free disk space"
+	}
+	select {
+	case in.slots <- struct{}{}:
+		return ""
+	default:
+		return "the receiver is busy with other range snapshots"
+	}
+}
+
 // ReceiveSnapshot receives one range snapshot. It answers the sender twice: first to accept or refuse the snapshot,
 // before any data is sent, and again once the snapshot is installed or discarded. It writes the data to files as it
 // arrives, so it holds only one chunk in memory.
@@ -116,19 +129,11 @@ func (s *Store) ReceiveSnapshot(stream snapshotStream) error {
 		return stream.Send(&internalpb.SnapshotResponse{
 			Reason: reason, RetryAfterMs: snapshotRetryAfterMs})
 	}
-	if !s.Space().fits(h.ApproximateBytes) {
-		return refuse("the receiver has too little free disk space")
-	}
-	select {
-	case s.incoming.slots <- struct{}{}:
-		defer func() { <-s.incoming.slots }()
-	default:
-		return refuse("the receiver is busy with other range snapshots")
-	}
 	dl := s.incoming.add()
 	defer s.incoming.forget(dl)
 	id := proto.RangeID(h.Message.RangeId)
 	w := s.workerOf(id)
+	// The core must see even an offer that the store has no room for: it may catch up from the log instead.
 	w.post(func(c *replica.Core) { c.ReserveSnapshot(dl.id, h.Message, h.State) })
 	select {
 	case r := <-dl.answer:
@@ -138,12 +143,18 @@ func (s *Store) ReceiveSnapshot(stream snapshotStream) error {
 	case <-s.stopped:
 		return ErrStopped
 	}
+	abort := func(c *replica.Core) { c.SnapshotAborted(id, dl.id) }
+	if refusal := s.incoming.takeSlot(h.ApproximateBytes); refusal != "" {
+		w.post(abort)
+		return refuse(refusal)
+	}
+	defer func() { <-s.incoming.slots }()
 	err = stream.Send(&internalpb.SnapshotResponse{Accepted: true})
 	if err == nil {
 		err = s.receiveTables(stream, dl)
 	}
 	if err != nil {
-		w.post(func(c *replica.Core) { c.SnapshotAborted(id, dl.id) })
+		w.post(abort)
 		return fmt.Errorf("receive a snapshot of range %d: %w", id, err)
 	}
 	w.post(func(c *replica.Core) { c.SnapshotReceived(dl.id, h.Message) })

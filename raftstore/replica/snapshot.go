@@ -80,7 +80,8 @@ func (c *Core) SnapshotSent(id proto.RangeID, to proto.ReplicaID, ok bool) {
 
 // ReserveSnapshot asks whether this store accepts a range snapshot. The driver calls it before the sender moves any
 // data. snapshot is a nonzero id that the driver chooses. The answer is a Reservation. If the snapshot is accepted, the
-// driver must later call SnapshotReceived or SnapshotAborted.
+// driver must later call SnapshotReceived or SnapshotAborted. The driver must pass on every offer, even if the disk has
+// no room for it, because a refusal may make the replica catch up from the log.
 func (c *Core) ReserveSnapshot(snapshot uint64, m *internalpb.RaftMessage, s *internalpb.RangeState) {
 	c.guard(func() {
 		reason := c.reserve(snapshot, m, s)

@@ -62,9 +62,8 @@ type space struct {
 	// previousEnd the sample before it. A replica keeps up with the log if it has acknowledged all entries up to
 	// previousEnd.
 	previousEnd, latestEnd uint64
-	// Nothing is withheld from the store exempt while Core.ticks is below exemptUntil. stopWithholding sets both.
-	exempt      uint64
-	exemptUntil int
+	// exemptUntil maps a store to the value of Core.ticks before which nothing is withheld from it (stopWithholding).
+	exemptUntil map[uint64]int
 }
 
 // updateSpace recomputes r.space.
@@ -151,8 +150,7 @@ func (r *replica) lowVoters() (stores []proto.StoreID) {
 // withholds reports whether the leader currently withholds entries and range snapshots from a store.
 func (r *replica) withholds(store uint64) bool {
 	s := &r.space
-	return s.withhold && r.c.lowDisks[proto.StoreID(store)] &&
-		(store != s.exempt || r.c.ticks >= s.exemptUntil)
+	return s.withhold && r.c.lowDisks[proto.StoreID(store)] && r.c.ticks >= s.exemptUntil[store]
 }
 
 // askForLog asks the leader to stop withholding entries. The replica's span blocks a range snapshot that another range
@@ -165,7 +163,10 @@ func (r *replica) askForLog() {
 
 // stopWithholding handles the request of askForLog. It exempts the store for an election timeout.
 func (r *replica) stopWithholding(store uint64) {
-	r.space.exempt, r.space.exemptUntil = store, r.c.ticks+r.c.cfg.ElectionTicks
+	if r.space.exemptUntil == nil {
+		r.space.exemptUntil = map[uint64]int{}
+	}
+	r.space.exemptUntil[store] = r.c.ticks + r.c.cfg.ElectionTicks
 }
 
 // withholdMessage reports whether a message must be dropped because its receiver is low on disk space. It reports a

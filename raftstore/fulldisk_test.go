@@ -1,0 +1,90 @@
+package raftstore_test
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.etcd.io/raft/v3/raftpb"
+	gproto "google.golang.org/protobuf/proto"
+
+	"github.com/vipkv/vipkv/proto"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	"github.com/vipkv/vipkv/raftstore"
+	"github.com/vipkv/vipkv/raftstore/engine"
+	"github.com/vipkv/vipkv/raftstore/raftstoretest"
+)
+
+// smallDisks returns a cluster with disks of 1000 MiB and a reserve of 100 MiB. It fills the disks of the given
+// stores until they have no room for a range snapshot.
+func smallDisks(t *testing.T, stores int, full ...proto.StoreID) *raftstoretest.Cluster {
+	disks := map[proto.StoreID]*engine.SmallFS{}
+	c := three(t, raftstoretest.Options{Stores: stores,
+		Config: func(cfg *raftstore.Config) { cfg.DiskReserveBytes = 100 << 20 },
+		WrapFS: func(id proto.StoreID, d *engine.CrashableFS) engine.FS {
+			disks[id] = engine.NewSmallFS(d, 1000<<20)
+			return disks[id]
+		}})
+	c.MustPut(raftstoretest.Key("x"), []byte("1"))
+	for _, id := range full {
+		if err := disks[id].Fill(60 << 20); err != nil {
+			t.Fatal(err)
+		}
+	}
+	time.Sleep(time.Second)
+	c.MustPut(raftstoretest.Key("a"), []byte("1")) // the leader learns of the low disks
+	time.Sleep(time.Second)
+	return c
+}
+
+func splitAtM(c *raftstoretest.Cluster) proto.RangeID {
+	s, _ := c.WaitLeader(userRange)
+	_, right, err := s.Split(context.Background(), userRange, raftstoretest.Key("m"))
+	if err != nil {
+		c.T.Fatal(err)
+	}
+	return proto.RangeID(right.RangeId)
+}
+
+// The right-hand side of a split stopped when it needed a store from which the left-hand side withheld that split.
+func TestFullDiskStopsMovedRightSide(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := smallDisks(t, 4, 3)
+		right := splitAtM(c)
+		c.Place(right, 2, 3, 4)
+		_ = c.Node(4).Stop()
+		c.MustPut(raftstoretest.Key("x"), nil)
+	})
+}
+
+// The right-hand side of a split never started if all disks were low, and the followers learned of the commit late.
+func TestFullDisksStopLateSplit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := smallDisks(t, 3, 1, 2, 3)
+		s, _ := c.WaitLeader(userRange)
+		st, _ := s.Status(userRange)
+		c.Net.Filter(func(m *internalpb.RaftMessage) bool {
+			rm := &raftpb.Message{}
+			_ = gproto.Unmarshal(m.Message, rm)
+			return m.RangeId != uint64(userRange) || rm.GetCommit() <= st.Applied
+		})
+		right := splitAtM(c)
+		s.Campaign(right) // as if the leader's own replica were the campaigner
+		time.Sleep(20 * time.Millisecond)
+		c.Net.Filter(nil)
+		c.MustPut(raftstoretest.Key("x"), nil)
+	})
+}
+
+// A store with a low disk applied a split late. The right-hand side then offered it only range snapshots.
+func TestFullDiskStopsRightSideAfterFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := smallDisks(t, 3, 3)
+		right := splitAtM(c)
+		c.MustPut(raftstoretest.Key("x"), []byte("2"))
+		time.Sleep(time.Second)
+		_ = c.Node(3 - c.LeaderStore(right)).Stop()
+		c.MustPut(raftstoretest.Key("x"), nil)
+	})
+}
