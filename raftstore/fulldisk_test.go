@@ -2,6 +2,7 @@ package raftstore_test
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -84,6 +85,26 @@ func TestFullDiskStopsRightSideAfterFailure(t *testing.T) {
 		right := splitAtM(c)
 		c.MustPut(raftstoretest.Key("x"), []byte("2"))
 		time.Sleep(time.Second)
+		_ = c.Node(3 - c.LeaderStore(right)).Stop()
+		c.MustPut(raftstoretest.Key("x"), nil)
+	})
+}
+
+// A store with a low disk reported only once that it needed no range snapshot. A lost report stopped the range.
+func TestFullDiskAndLostReportStopRightSide(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := smallDisks(t, 3, 3)
+		right := splitAtM(c)
+		c.MustPut(raftstoretest.Key("x"), []byte("2"))
+		time.Sleep(time.Second)
+		var reports atomic.Int32
+		c.Net.Filter(func(m *internalpb.RaftMessage) bool {
+			rm := &raftpb.Message{}
+			_ = gproto.Unmarshal(m.Message, rm)
+			isReport := m.RangeId == uint64(right) && m.FromStore == 3 &&
+				rm.GetType() == raftpb.MsgAppResp && !rm.GetReject()
+			return !isReport || reports.Add(1) > 1
+		})
 		_ = c.Node(3 - c.LeaderStore(right)).Stop()
 		c.MustPut(raftstoretest.Key("x"), nil)
 	})

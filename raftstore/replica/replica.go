@@ -119,8 +119,8 @@ type replica struct {
 	installing bool
 	// refusedOffer matters only for a replica that a split has just created. Such a replica already has the data, so
 	// the leader can usually catch it up from the log. The replica therefore refuses the first range snapshot, reports
-	// its commit index, and sets refusedOffer. If the leader offers another snapshot, the necessary entries must have
-	// been truncated, and the replica accepts the offer.
+	// its commit index, and sets refusedOffer. If the leader offers another snapshot, the necessary entries have
+	// probably been truncated, and the replica accepts the offer.
 	refusedOffer bool
 
 	// applyQueue lists committed entries that are not in an ApplyStep yet, oldest first. replica.ready appends to it,

@@ -133,11 +133,13 @@ func (c *Core) reserve(snapshot uint64, m *internalpb.RaftMessage, s *internalpb
 		return "the replica must first apply a split from its log"
 	case replicaByID(s.Desc, m.ToReplica) == nil:
 		return "the range snapshot's descriptor does not list the replica yet"
-	case r.stored.AppliedIndex == InitialIndex && !r.refusedOffer:
-		fault.Reached("split-instead-of-snapshot")
-		r.refusedOffer = true
-		r.reportCommitIndex(m, nil)
-		return "the replica has its data from a split, and needs the log only"
+	case r.stored.AppliedIndex == InitialIndex:
+		r.reportCommitIndex(m, nil) // each time: a report can be lost, and the snapshot may not fit
+		if !r.refusedOffer {
+			fault.Reached("split-instead-of-snapshot")
+			r.refusedOffer = true
+			return "the replica has its data from a split, and needs the log only"
+		}
 	}
 	if fault.Buggify("refuse-reservation") {
 		return "refused by fault injection"
