@@ -48,7 +48,7 @@
 //
 // # The life of a range snapshot
 //
-//  1. On the sending store, startSend queues the snapshot, and runSends streams the tables of one view (sendSnapshot,
+//  1. On the sending store, the snapshot waits in sendQueue, and runSends streams the tables of one view (sendSnapshot,
 //     Export).
 //  2. On the receiving store, ReceiveSnapshot passes the header to the Core, which accepts or refuses the snapshot.
 //     Then ReceiveSnapshot writes the tables to files, checks them (Importer), and calls Core.SnapshotReceived.
@@ -85,8 +85,8 @@
 //
 // When a worker's inbox is full (InboxMax), it refuses new work, but always accepts notifications that a write or
 // another effect has completed. The log and apply queues have no limit of their own: the Core's proposal limits and
-// Raft's inflight limits bound them. If the queue of outgoing range snapshots is full, the snapshot is reported to Raft
-// as failed, and Raft requests it again.
+// Raft's inflight limits bound them. The queue of outgoing range snapshots holds at most one for each receiving
+// replica, and each gets its turn.
 //
 // # How to test it
 //

@@ -13,9 +13,6 @@ import (
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
 
-// sendQueueMax is the capacity of Store.sends.
-const sendQueueMax = 64
-
 // sendFailurePause is the time that a sender waits before it reports a failure to raft, which would retry soon after.
 const sendFailurePause = 200 * time.Millisecond
 
@@ -23,44 +20,45 @@ const sendFailurePause = 200 * time.Millisecond
 // receiver could block a sender goroutine until Config.SnapshotTimeout.
 const stallTimeout = 30 * time.Second
 
-// sendJob is a range snapshot to send, with the worker that must learn the result.
-type sendJob struct {
-	w    *worker
-	snap replica.SendSnapshot
-}
-
-// startSend queues a range snapshot. If the queue is full, it reports a failure to raft, which asks again later.
-func (s *Store) startSend(w *worker, snap replica.SendSnapshot) {
-	select {
-	case s.sends <- sendJob{w, snap}:
-	default:
-		w.post(func(c *replica.Core) { c.SnapshotSent(snap.Range, snap.ToReplica, false) })
-	}
-}
-
 // runSends sends range snapshots, one at a time, until ctx ends. Run starts SendSlots of these senders.
 func (s *Store) runSends(ctx context.Context) {
 	for {
-		select {
-		case <-ctx.Done():
+		snap, ok := s.sends.take(ctx)
+		if !ok {
 			return
-		case j := <-s.sends:
-			start := time.Now()
-			size, err := s.sendSnapshot(ctx, j.snap)
-			attrs := []any{slog.Uint64("range", uint64(j.snap.Range)), slog.Uint64("store", uint64(j.snap.ToStore)),
-				slog.Uint64("bytes", size), slog.Duration("took", time.Since(start))}
-			if err != nil {
-				s.metrics.snapshotsFailed.Inc()
-				s.cfg.Logger.Info("range snapshot failed", append(attrs, slog.Any("error", err))...)
-				_ = wait.Real{}.Sleep(ctx, sendFailurePause)
-			} else {
-				s.metrics.snapshotsSent.Inc()
-				s.metrics.snapshotBytes.Add(float64(size))
-				s.cfg.Logger.Info("range snapshot sent", attrs...)
-			}
-			j.w.post(func(c *replica.Core) { c.SnapshotSent(j.snap.Range, j.snap.ToReplica, err == nil) })
 		}
+		sent := s.worthSending(snap) && s.sendAndLog(ctx, snap)
+		s.workerOf(snap.Range).post(func(c *replica.Core) {
+			c.SnapshotSent(snap.Range, snap.ToReplica, sent)
+		})
 	}
+}
+
+// worthSending reports whether a range snapshot can still succeed after its wait in the queue. The receiver would
+// discard a snapshot from a former leader, and a store that has failed could block the sender for stallTimeout.
+func (s *Store) worthSending(snap replica.SendSnapshot) bool {
+	st, ok := s.Status(snap.Range)
+	view := s.liveness.view.Load()
+	return ok && st.Leads && view != nil && !view.Pairs[snap.ToStore].Silent
+}
+
+// sendAndLog sends a range snapshot, and reports whether it was installed. After a failure, it pauses.
+func (s *Store) sendAndLog(ctx context.Context, snap replica.SendSnapshot) bool {
+	start := time.Now()
+	size, err := s.sendSnapshot(ctx, snap)
+	attrs := []any{slog.Uint64("range", uint64(snap.Range)),
+		slog.Uint64("store", uint64(snap.ToStore)),
+		slog.Uint64("bytes", size), slog.Duration("took", time.Since(start))}
+	if err != nil {
+		s.metrics.snapshotsFailed.Inc()
+		s.cfg.Logger.Info("range snapshot failed", append(attrs, slog.Any("error", err))...)
+		_ = wait.Real{}.Sleep(ctx, sendFailurePause)
+		return false
+	}
+	s.metrics.snapshotsSent.Inc()
+	s.metrics.snapshotBytes.Add(float64(size))
+	s.cfg.Logger.Info("range snapshot sent", attrs...)
+	return true
 }
 
 // sendSnapshot sends one range snapshot and returns its uncompressed size in bytes. Raft's metadata, the range's state

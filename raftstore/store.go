@@ -31,8 +31,8 @@ type Store struct {
 	budget  budget
 
 	incoming *incoming
-	// sends holds the range snapshots that wait for a sender. If it is full, startSend reports a failure to raft.
-	sends chan sendJob
+	// sends holds the range snapshots that wait for a sender.
+	sends *sendQueue
 
 	stopped  chan struct{} // closed once, when the store fails or the context of Run ends
 	stopOnce sync.Once
@@ -46,7 +46,7 @@ func Open(cfg Config) (*Store, error) {
 	}
 	s := &Store{
 		cfg: cfg, spans: &lockedSpans{table: replica.NewSpanTable()}, metrics: newMetrics(cfg.Registerer),
-		sends: make(chan sendJob, sendQueueMax), stopped: make(chan struct{}),
+		sends: newSendQueue(), stopped: make(chan struct{}),
 		budget: budget{max: cfg.UnsyncedBytesMax},
 	}
 	s.logs = &queue{inbox: newInbox[replica.Job](), purpose: "write the log",

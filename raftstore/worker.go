@@ -88,6 +88,6 @@ func (w *worker) dispatch(e *replica.Effects) {
 		},
 		Reserved: s.incoming.reserved,
 		Dropped:  func(id uint64) { s.incoming.finish(id, errNotWanted) },
-		Snapshot: func(snap replica.SendSnapshot) { s.startSend(w, snap) },
+		Snapshot: s.sends.put,
 	})
 }
