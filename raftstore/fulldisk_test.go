@@ -109,3 +109,44 @@ func TestFullDiskAndLostReportStopRightSide(t *testing.T) {
 		c.MustPut(raftstoretest.Key("x"), nil)
 	})
 }
+
+// A late rejection and a lost acknowledgement made the leader offer only range snapshots to a store with a low disk,
+// although that store was one entry behind.
+func TestFullDiskAndLostAckStopRightSide(t *testing.T) { synctest.Test(t, loseAck) }
+
+func loseAck(t *testing.T) {
+	c := smallDisks(t, 3, 1, 2, 3)
+	var reject, ack atomic.Pointer[internalpb.RaftMessage]
+	acked := make(chan struct{})
+	c.Net.Filter(func(m *internalpb.RaftMessage) bool {
+		rm := &raftpb.Message{}
+		_ = gproto.Unmarshal(m.Message, rm)
+		isAnswer := m.FromStore == 3 && rm.GetType() == raftpb.MsgAppResp
+		switch {
+		case m.RangeId == uint64(userRange) && m.ToStore == 3 && rm.GetType() == raftpb.MsgApp:
+			return reject.Load() != nil // the split arrives after the first probe
+		case m.RangeId <= uint64(userRange) || !isAnswer:
+			return true
+		case rm.GetReject():
+			reject.CompareAndSwap(nil, gproto.CloneOf(m))
+			return false
+		case ack.CompareAndSwap(nil, gproto.CloneOf(m)):
+			close(acked)
+			return false
+		}
+		return true
+	})
+	right := splitAtM(c)
+	select {
+	case <-acked:
+	case <-time.After(20 * time.Second):
+		t.Fatal("store 3 has acknowledged nothing")
+	}
+	c.MustPut(raftstoretest.Key("x"), nil) // the leader is now ahead of store 3
+	leader, _ := c.WaitLeader(right)
+	leader.Step([]*internalpb.RaftMessage{reject.Load()})
+	c.Net.Filter(nil)
+	time.Sleep(time.Second)
+	_ = c.Node(3 - c.LeaderStore(right)).Stop()
+	c.MustPut(raftstoretest.Key("x"), nil)
+}

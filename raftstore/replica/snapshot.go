@@ -19,8 +19,9 @@ import (
 
 // offer is an incoming range snapshot that this replica has accepted.
 type offer struct {
-	id       uint64 // the driver's id: see ReserveSnapshot
-	received bool   // all tables have arrived (SnapshotReceived)
+	id       uint64                  // the driver's id: see ReserveSnapshot
+	message  *internalpb.RaftMessage // the leader's MsgSnap
+	received bool                    // all tables have arrived (SnapshotReceived)
 }
 
 // SnapshotHeader returns the header of a range snapshot. It completes template, which is SendSnapshot.Template, with
@@ -133,13 +134,11 @@ func (c *Core) reserve(snapshot uint64, m *internalpb.RaftMessage, s *internalpb
 		return "the replica must first apply a split from its log"
 	case replicaByID(s.Desc, m.ToReplica) == nil:
 		return "the range snapshot's descriptor does not list the replica yet"
-	case r.stored.AppliedIndex == InitialIndex:
-		r.reportCommitIndex(m, nil) // each time: a report can be lost, and the snapshot may not fit
-		if !r.refusedOffer {
-			fault.Reached("split-instead-of-snapshot")
-			r.refusedOffer = true
-			return "the replica has its data from a split, and needs the log only"
-		}
+	case r.stored.AppliedIndex == InitialIndex && !r.refusedOffer:
+		fault.Reached("split-instead-of-snapshot")
+		r.refusedOffer = true
+		r.reportCommitIndex(m, nil)
+		return "the replica has its data from a split, and needs the log only"
 	}
 	if fault.Buggify("refuse-reservation") {
 		return "refused by fault injection"
@@ -151,7 +150,7 @@ func (c *Core) reserve(snapshot uint64, m *internalpb.RaftMessage, s *internalpb
 			Kind: HandoffWake, To: other, From: id, NeedsLog: m.NeedsLowDisks})
 		return fmt.Sprintf("its span overlaps that of range %d on this store", other)
 	}
-	r.snapshot = &offer{id: snapshot}
+	r.snapshot = &offer{id: snapshot, message: m}
 	return ""
 }
 
@@ -217,9 +216,15 @@ func (c *Core) SnapshotReceived(snapshot uint64, m *internalpb.RaftMessage) {
 }
 
 // SnapshotAborted cancels a reservation before SnapshotReceived. The driver removes the files.
+//
+// The disk may have no room for any range snapshot. So the replica reports its commit index each time, and never
+// depends on a range snapshot if the leader's log can catch it up.
 func (c *Core) SnapshotAborted(id proto.RangeID, snapshot uint64) {
 	c.guard(func() {
 		if r := c.replicas[id]; r != nil && r.snapshot != nil && r.snapshot.id == snapshot && !r.snapshot.received {
+			if r.initialised() {
+				r.reportCommitIndex(r.snapshot.message, nil)
+			}
 			r.snapshot = nil
 			c.cfg.Spans.Release(id)
 		}
