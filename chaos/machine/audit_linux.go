@@ -2,6 +2,7 @@ package machine
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,9 +11,24 @@ import (
 	"github.com/vipkv/vipkv/chaos/netns"
 )
 
+// auditStopsMax is how often Audit stops the nodes before it gives up.
+const auditStopsMax = 4
+
 // Audit stops all nodes gracefully, compares their replicas, and searches their disks and logs for secret, which must
 // not be stored in clear text. Then it starts the nodes again. It returns a summary of the comparison.
+//
+// A stopping node hands over its leadership, and each new leader appends an entry. So the nodes may end at different
+// applied indexes, where they cannot be compared. Audit then stops them again. A difference fails the audit at once.
 func (c *Cluster) Audit(ctx context.Context, secret []byte) (summary string, err error) {
+	for range auditStopsMax {
+		if summary, err = c.auditOnce(ctx, secret); !errors.Is(err, errTooFewCompared) {
+			break
+		}
+	}
+	return summary, err
+}
+
+func (c *Cluster) auditOnce(ctx context.Context, secret []byte) (summary string, err error) {
 	if err := c.WaitCaughtUp(ctx); err != nil {
 		return "", err
 	}
@@ -24,14 +40,17 @@ func (c *Cluster) Audit(ctx context.Context, secret []byte) (summary string, err
 	for _, n := range nodes {
 		dirs = append(dirs, c.DataDir(n))
 	}
+	if err := c.searchAll(secret); err != nil {
+		return "", err
+	}
 	summary, err = CompareReplicas(dirs)
-	if err := errors.Join(err, c.searchAll(secret)); err != nil {
+	if err != nil && !errors.Is(err, errTooFewCompared) {
 		return summary, err
 	}
 	if err := c.restartExited(true); err != nil {
 		return summary, err
 	}
-	return summary, c.WaitReady(ctx)
+	return summary, cmp.Or(c.WaitReady(ctx), err)
 }
 
 // searchAll searches all disks and logs for secret.

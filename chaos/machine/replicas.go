@@ -11,6 +11,8 @@ import (
 // readCacheBytes is the size of the block cache of a store that is opened to be read once.
 const readCacheBytes = 16 << 20
 
+var errTooFewCompared = errors.New("void: too few replicas could be compared")
+
 // CompareReplicas compares the replicas in the data directories dirs: all keys and values of each range, and the
 // range's state. No process may have the stores open. Replicas with different applied indexes cannot be compared;
 // CompareReplicas returns an error if fewer than half of the ranges could be compared.
@@ -28,7 +30,7 @@ func CompareReplicas(dirs []string) (summary string, err error) {
 	ranges, compared := ledger.Compared()
 	summary = fmt.Sprintf("%d of %d ranges compared on %d stores", compared, ranges, len(dirs))
 	if ranges == 0 || 2*compared < ranges {
-		return summary, errors.New("void: too few replicas could be compared: " + summary)
+		return summary, fmt.Errorf("%w: %s", errTooFewCompared, summary)
 	}
 	return summary, nil
 }
