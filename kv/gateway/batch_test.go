@@ -93,15 +93,18 @@ func TestBatchAppend(t *testing.T) {
 
 // A small batch that repeats the client ids of large records must not make the node decrypt them all.
 func TestBatchDecryptsFewConflictingRecords(t *testing.T) {
-	s, r := newOneStore(t), batchTo("abc")
-	for _, a := range r.Appends {
-		a.Records[0].ClientId = "id"
-		large := []*vipkvpb.Record{{ClientId: "id", Body: make([]byte, 1<<20)}}
-		if _, err := s.Append(s.ctx, &vipkvpb.AppendRequest{Stream: a.Stream, Records: large}); err != nil {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		s, r := newOneStore(t), batchTo("abc")
+		for _, a := range r.Appends {
+			a.Records[0].ClientId = "id"
+			large := []*vipkvpb.Record{{ClientId: "id", Body: make([]byte, 1<<20)}}
+			_, err := s.Append(s.ctx, &vipkvpb.AppendRequest{Stream: a.Stream, Records: large})
+			if err != nil {
+				t.Fatal(err)
+			}
 		}
-	}
-	s.checkBatch(r, "StreamConflict Throttled Throttled")
+		s.checkBatch(r, "StreamConflict Throttled Throttled")
+	})
 }
 
 // Each stream has the intent of another failed coordinator. The batch had time for the recovery of only a few of them.
