@@ -31,7 +31,6 @@ func Probes() []ProbeRow {
 		{"snapshot-while-split", "a range snapshot arrives for a range that a split is creating"},
 		{"snapshot-waits-for-apply", "a range snapshot waits until earlier entries are applied"},
 		{"snapshot-is-behind", "a range snapshot was offered to a replica that is ahead of it"},
-		{"snapshot-would-skip-split", "a replica refuses a range snapshot, to apply a split first"},
 		{"split-instead-of-snapshot", "a replica just created by a split refuses a range snapshot"},
 		{"snapshot-overlaps", "a range snapshot's span overlaps another range of the store"},
 		{"snapshot-ignored", "Raft ignores a range snapshot that was received"},

@@ -129,7 +129,6 @@ func (c *Core) reserve(snapshot uint64, m *internalpb.RaftMessage, s *internalpb
 		r.reportCommitIndex(m, nil)
 		return "the range snapshot is not ahead of the replica"
 	case r.hasUnapplied(s.LastSplit):
-		fault.Reached("snapshot-would-skip-split")
 		r.reportCommitIndex(m, s.LastSplit)
 		return "the replica must first apply a split from its log"
 	case replicaByID(s.Desc, m.ToReplica) == nil:
