@@ -2,6 +2,7 @@ package raftstore_test
 
 import (
 	"context"
+	"fmt"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -20,23 +21,33 @@ import (
 // smallDisks returns a cluster with disks of 1000 MiB and a reserve of 100 MiB. It fills the disks of the given
 // stores until they have no room for a range snapshot.
 func smallDisks(t *testing.T, stores int, full ...proto.StoreID) *raftstoretest.Cluster {
+	c, fill := fillableDisks(t, stores, func(*raftstore.Config) {})
+	fill(full...)
+	return c
+}
+
+// fillableDisks is like smallDisks, but returns a function that fills the disks.
+func fillableDisks(
+	t *testing.T, stores int, change func(*raftstore.Config),
+) (c *raftstoretest.Cluster, fill func(...proto.StoreID)) {
 	disks := map[proto.StoreID]*engine.SmallFS{}
-	c := three(t, raftstoretest.Options{Stores: stores,
-		Config: func(cfg *raftstore.Config) { cfg.DiskReserveBytes = 100 << 20 },
+	c = three(t, raftstoretest.Options{Stores: stores,
+		Config: func(cfg *raftstore.Config) { cfg.DiskReserveBytes = 100 << 20; change(cfg) },
 		WrapFS: func(id proto.StoreID, d *engine.CrashableFS) engine.FS {
 			disks[id] = engine.NewSmallFS(d, 1000<<20)
 			return disks[id]
 		}})
 	c.MustPut(raftstoretest.Key("x"), []byte("1"))
-	for _, id := range full {
-		if err := disks[id].Fill(60 << 20); err != nil {
-			t.Fatal(err)
+	return c, func(full ...proto.StoreID) {
+		for _, id := range full {
+			if err := disks[id].Fill(60 << 20); err != nil {
+				t.Fatal(err)
+			}
 		}
+		time.Sleep(time.Second)
+		c.MustPut(raftstoretest.Key("a"), []byte("1")) // the leader learns of the low disks
+		time.Sleep(time.Second)
 	}
-	time.Sleep(time.Second)
-	c.MustPut(raftstoretest.Key("a"), []byte("1")) // the leader learns of the low disks
-	time.Sleep(time.Second)
-	return c
 }
 
 func splitAtM(c *raftstoretest.Cluster) proto.RangeID {
@@ -149,4 +160,42 @@ func loseAck(t *testing.T) {
 	time.Sleep(time.Second)
 	_ = c.Node(3 - c.LeaderStore(right)).Stop()
 	c.MustPut(raftstoretest.Key("x"), nil)
+}
+
+// A new range needed a store with a full disk. Each of its offers waited until the sender had paused after the refused
+// range snapshots of all other ranges, which took minutes with a thousand ranges.
+func TestRefusedSnapshotsDelayNewRange(t *testing.T) { synctest.Test(t, delayNewRange) }
+
+func delayNewRange(t *testing.T) {
+	const behind, logEntries = 60, 4
+	c, fill := fillableDisks(t, 3, func(cfg *raftstore.Config) {
+		cfg.Core.LogEntriesMax, cfg.SendSlots = logEntries, 1
+	})
+	last := proto.RangeID(userRange)
+	split := func(key string) {
+		c.WaitNil("split", func() error {
+			s, _ := c.WaitLeader(last)
+			_, right, err := s.Split(context.Background(), last, raftstoretest.Key(key))
+			if err == nil {
+				last = proto.RangeID(right.RangeId)
+			}
+			return err
+		})
+	}
+	for i := range behind + 1 {
+		split(fmt.Sprintf("b%03d", i))
+	}
+	fill(3)
+	for i := range behind * 2 * logEntries {
+		c.MustPut(raftstoretest.Key(fmt.Sprintf("b%03d", i%behind)), nil)
+	}
+	time.Sleep(time.Second)
+	split("m")
+	c.MustPut(raftstoretest.Key("x"), nil)
+	_ = c.Node(3 - c.LeaderStore(last)).Stop()
+	stopped := time.Now()
+	c.MustPut(raftstoretest.Key("x"), nil)
+	if waited := time.Since(stopped); waited > 3*time.Second {
+		t.Errorf("the new range has waited for %v", waited)
+	}
 }

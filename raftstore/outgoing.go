@@ -13,8 +13,13 @@ import (
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
 
-// sendFailurePause is the time that a sender waits before it reports a failure to raft, which would retry soon after.
-const sendFailurePause = 200 * time.Millisecond
+// After a failure, a sender pauses before it tells raft, which would retry soon after. The pause is sendFailurePause
+// divided among the waiting range snapshots, so that a long queue of refused ones delays the others only by seconds.
+// sendFailurePauseMin limits the rate of offers.
+const (
+	sendFailurePause    = 200 * time.Millisecond
+	sendFailurePauseMin = 5 * time.Millisecond
+)
 
 // stallTimeout is the time without progress after which a range snapshot is aborted. Without it, an unreachable
 // receiver could block a sender goroutine until Config.SnapshotTimeout.
@@ -51,8 +56,12 @@ func (s *Store) sendAndLog(ctx context.Context, snap replica.SendSnapshot) bool 
 		slog.Uint64("bytes", size), slog.Duration("took", time.Since(start))}
 	if err != nil {
 		s.metrics.snapshotsFailed.Inc()
-		s.cfg.Logger.Info("range snapshot failed", append(attrs, slog.Any("error", err))...)
-		_ = wait.Real{}.Sleep(ctx, sendFailurePause)
+		level, pause := slog.LevelDebug, sendFailurePause/time.Duration(1+s.sends.length())
+		if s.sends.mayLogFailure(time.Now()) {
+			level = slog.LevelInfo
+		}
+		s.cfg.Logger.Log(ctx, level, "range snapshot failed", append(attrs, slog.Any("error", err))...)
+		_ = wait.Real{}.Sleep(ctx, max(pause, sendFailurePauseMin))
 		return false
 	}
 	s.metrics.snapshotsSent.Inc()

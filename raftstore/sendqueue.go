@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/wait"
@@ -20,6 +21,7 @@ type sendQueue struct {
 	waiting map[sendTarget]replica.SendSnapshot
 	byStore map[proto.StoreID][]sendTarget // the keys of waiting, oldest first; no list is empty
 	turns   []proto.StoreID                // the keys of byStore, the next to be served first
+	logged  time.Time                      // when mayLogFailure last returned true
 }
 
 // sendTarget is the receiver of a range snapshot.
@@ -54,6 +56,24 @@ func (q *sendQueue) take(ctx context.Context) (snap replica.SendSnapshot, ok boo
 		snap, ok = q.pop()
 	}
 	return snap, ok
+}
+
+// length returns the number of range snapshots that wait.
+func (q *sendQueue) length() int {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return len(q.waiting)
+}
+
+// mayLogFailure limits the log to one failed range snapshot in each sendFailurePause.
+func (q *sendQueue) mayLogFailure(now time.Time) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if now.Sub(q.logged) < sendFailurePause {
+		return false
+	}
+	q.logged = now
+	return true
 }
 
 // pop removes the next range snapshot. ok is false if the queue is empty.
