@@ -173,7 +173,7 @@ func replicaMutants() []Mutant {
 			Killers: []string{ownTest},
 			Edits: []Edit{
 				{"raftstore/replica.replica.learnMembership",
-					"!r.initialised()", "MUTANT || !r.initialised()"},
+					"r.initialised()", "!MUTANT && r.initialised()"},
 			},
 		},
 		{

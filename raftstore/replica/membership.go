@@ -175,19 +175,45 @@ func (r *replica) lastApplied() *internalpb.LastApplied {
 // election. The replica with the longest log may then regard itself as a learner, and never campaign. It also refuses
 // its vote to the others, which still regard it as a voter and may need that vote. No leader would ever be elected.
 func (r *replica) learnMembership(m *internalpb.RaftMessage) {
-	st, applied := r.node.BasicStatus(), m.LastApplied
-	if !r.initialised() || m.EpochConf <= r.state.Desc.Epoch.Conf ||
-		applied.GetIndex() <= st.HardState.GetCommit() {
-		return
+	if r.initialised() && m.EpochConf > r.state.Desc.Epoch.Conf {
+		fault.Sometimes("membership-from-election", r.commitWithoutLeader(m.LastApplied))
 	}
-	if st.RaftState == raft.StateLeader || r.boundByPromise() {
-		return // a leader will commit the change
+}
+
+// finishLeaveAlone lets the remaining voter of a change from two voters to one commit its own log (I18). If the log
+// holds the entry that ends the joint configuration, the replica can then lead without the voter that leaves. That
+// voter may have applied the entry and failed before it announced the commit.
+//
+// This is safe because the replica is in every quorum of both memberships, and votes for no candidate that lacks its
+// entries. So no leader can replace them.
+func (r *replica) finishLeaveAlone() {
+	var staying, leaving int
+	for _, p := range r.state.Desc.GetReplicas() {
+		if staysVoter(p) {
+			staying++
+		} else if p.Role == internalpb.ReplicaRole_VOTER_OUTGOING {
+			leaving++
+		}
 	}
-	fault.Reached("membership-from-election")
+	me := replicaByID(r.state.Desc, uint64(r.replicaID))
+	if staying == 1 && leaving == 1 && me != nil && me.Role == internalpb.ReplicaRole_VOTER &&
+		len(r.logWrites) == 0 {
+		r.commitWithoutLeader(&internalpb.LastApplied{Term: r.log.lastTerm, Index: r.log.last})
+	}
+}
+
+// commitWithoutLeader commits the log up to an entry that is known to be committed, if the log has that entry. It does
+// nothing and returns false if the commit is no news, or if the replica has a leader, which will announce it.
+func (r *replica) commitWithoutLeader(applied *internalpb.LastApplied) bool {
+	st := r.node.BasicStatus()
+	if applied.GetIndex() <= st.HardState.GetCommit() || st.RaftState == raft.StateLeader ||
+		r.boundByPromise() {
+		return false
+	}
 	// Raft has no method that advances the commit index. An empty MsgApp does so if the entry matches. It names no
-	// sender, so raft records no leader, and replica.envelope drops the response. A candidate becomes a follower: it
-	// either is about to change its membership, or lacks a committed entry and cannot win. The replica also
-	// adopts the sender's term, so that it does not acknowledge the committed entries to an older leader that lacks them.
+	// sender, so raft records no leader, and replica.envelope drops the response. A candidate becomes a follower, and
+	// campaigns again later. The replica also adopts the sender's term, so that it does not acknowledge the committed
+	// entries to an older leader that lacks them.
 	commit := &raftpb.Message{
 		Type: raftpb.MsgApp.Enum(), From: new(raft.None), To: new(uint64(r.replicaID)),
 		Term:  new(max(st.HardState.GetTerm(), applied.SenderTerm)),
@@ -195,4 +221,5 @@ func (r *replica) learnMembership(m *internalpb.RaftMessage) {
 	}
 	_ = r.node.Step(commit) // never fails for a MsgApp
 	r.c.markDirty(r)
+	return true
 }

@@ -121,6 +121,9 @@ func (r *replica) tickFollower() {
 		r.c.campaigns++
 		r.campaign()
 	}
+	if r.leaderlessTicks%r.c.cfg.ElectionTicks == 0 {
+		r.finishLeaveAlone()
+	}
 	if r.leaderlessTicks%(askAfterTimeouts*r.c.cfg.ElectionTicks) == 0 {
 		r.statusDirty = true
 		r.askWhetherGone()
