@@ -134,7 +134,8 @@ func (s *Store) ReceiveSnapshot(stream snapshotStream) error {
 	id := proto.RangeID(h.Message.RangeId)
 	w := s.workerOf(id)
 	// The core must see even an offer that the store has no room for: it may catch up from the log instead.
-	w.post(func(c *replica.Core) { c.ReserveSnapshot(dl.id, h.Message, h.State) })
+	fits := s.Space().fits(h.ApproximateBytes)
+	w.post(func(c *replica.Core) { c.ReserveSnapshot(dl.id, h, fits) })
 	select {
 	case r := <-dl.answer:
 		if !r.Accepted {

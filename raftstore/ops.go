@@ -39,10 +39,11 @@ func (s *Calls) Begin(id proto.RangeID) (*replica.Status, error) {
 }
 
 // StateIn returns the range's state in a view. That state matches the data in the view, whereas the result of Begin may
-// be older or newer. StateIn fails with *rpcerr.NotLeaderError if the view has no replica of the range.
+// be older or newer. StateIn fails with *rpcerr.NotLeaderError if the view has no replica of the range, or one
+// that lacks a part of the range's keys (replica.HeldSpan).
 func (s *Calls) StateIn(view storage.Reader, id proto.RangeID) (*internalpb.RangeState, error) {
 	state, err := replica.ReadState(view, id)
-	if errors.Is(err, storage.ErrNotFound) {
+	if errors.Is(err, storage.ErrNotFound) || len(state.GetHeldEnd()) > 0 {
 		return nil, notLeader(id, 0)
 	}
 	return state, err

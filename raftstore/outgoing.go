@@ -114,7 +114,7 @@ func (s *Store) sendSnapshot(ctx context.Context, snap replica.SendSnapshot) (si
 		return 0, fmt.Errorf("refused: %s", answer.Reason)
 	}
 	began := time.Now()
-	size, err = Export(view, state.Desc, s.cfg.SnapshotTableBytes,
+	size, err = Export(view, header.State, s.cfg.SnapshotTableBytes,
 		func(c *internalpb.SnapshotChunk, total uint64) error {
 			if err := send(c); err != nil {
 				return err

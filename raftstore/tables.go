@@ -11,15 +11,16 @@ import (
 	"github.com/vipkv/vipkv/proto/storage"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/raftstore/engine"
+	"github.com/vipkv/vipkv/raftstore/replica"
 )
 
 // snapshotChunkBytes is the size of one chunk of a table, before compression.
 const snapshotChunkBytes = 256 << 10
 
-// Export encodes a range's data from view as SSTables of about tableBytes each. It cuts the tables into chunks, and
-// calls send with each chunk, in order, and with the number of uncompressed bytes sent so far. It returns the total
-// number of uncompressed bytes.
-func Export(view storage.Reader, d *internalpb.Descriptor, tableBytes int64,
+// Export encodes the data of a range snapshot with the state s, from view, as SSTables of about tableBytes each. It
+// cuts the tables into chunks, and calls send with each chunk, in order, and with the number of uncompressed bytes sent
+// so far. It returns the total number of uncompressed bytes.
+func Export(view storage.Reader, s *internalpb.RangeState, tableBytes int64,
 	send func(c *internalpb.SnapshotChunk, total uint64) error) (total uint64, err error) {
 	x := &exporter{send: send}
 	x.enc, err = zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedFastest),
@@ -27,7 +28,7 @@ func Export(view storage.Reader, d *internalpb.Descriptor, tableBytes int64,
 	if err != nil {
 		return 0, fmt.Errorf("create a zstd encoder: %w", err)
 	}
-	if err := x.walk(view, d, tableBytes); err != nil {
+	if err := x.walk(view, s, tableBytes); err != nil {
 		return x.total, err
 	}
 	return x.total, x.send(&internalpb.SnapshotChunk{Kind: &internalpb.SnapshotChunk_End{
@@ -47,8 +48,8 @@ type exporter struct {
 }
 
 // walk writes the range's data into tables, and starts a new table whenever one reaches tableBytes.
-func (x *exporter) walk(view storage.Reader, d *internalpb.Descriptor, tableBytes int64) (err error) {
-	lower, upper := keys.DataSpan(d.Start, d.End)
+func (x *exporter) walk(view storage.Reader, s *internalpb.RangeState, tableBytes int64) (err error) {
+	lower, upper := keys.DataSpan(replica.HeldSpan(s))
 	it, err := view.NewIter(storage.IterOptions{Lower: lower, Upper: upper})
 	if err != nil {
 		return err

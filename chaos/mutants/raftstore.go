@@ -167,6 +167,35 @@ func replicaMutants() []Mutant {
 			},
 		},
 		{
+			Name:    "write-yielded-keys",
+			Does:    "applies old writes to keys that the replica has yielded to a new range",
+			Breaks:  "I20: a replica changes only the keys that it holds",
+			Killers: []string{ownTest},
+			Edits: []Edit{
+				{"raftstore/replica.opsBefore", "keys.Compare(op.Key, limit) >= 0",
+					"keys.Compare(op.Key, limit) >= 0 && !MUTANT"},
+			},
+		},
+		{
+			Name:    "yield-stored-split",
+			Does:    "deletes the keys of a new range, although the split is in the log",
+			Breaks:  "I19: a quorum keeps the data of a split's right-hand side",
+			Killers: []string{ownTest},
+			Edits: []Edit{
+				{"raftstore/replica.replica.makeWay", "origin.LeftRangeId == uint64(r.id)",
+					"!MUTANT && origin.LeftRangeId == uint64(r.id)"},
+			},
+		},
+		{
+			Name:    "never-shorten-snapshot",
+			Does:    "offers only range snapshots that overlap a newer range of the receiver",
+			Breaks:  "I20: an overlap with the other side of a split stops no range",
+			Killers: []string{ownTest},
+			Edits: []Edit{
+				{"raftstore/replica.replica.askForShorterSnapshot", "found && ", "found && !MUTANT && "},
+			},
+		},
+		{
 			Name:    "ignore-newer-membership",
 			Does:    "ignores that another replica has applied a newer membership",
 			Breaks:  "I18: a disagreement about the membership does not block an election for ever",

@@ -137,7 +137,9 @@ func (o *replicaChecker) compareState(s *store, state *internalpb.RangeState) (s
 		h.Write(row.Bytes())
 		size += int64(len(key) + len(value))
 	}
-	state.ReplicaId = 0 // the only field in which replicas differ
+	if state = replica.Replicated(state); state == nil {
+		return size
+	}
 	h.Write(marshal(state))
 	id := hashKey{ReplicaEquality, proto.RangeID(state.Desc.RangeId), state.AppliedIndex}
 	if o.compareHash(s, id, h.Sum64()) {

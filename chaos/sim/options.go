@@ -107,5 +107,6 @@ func drawCore(r *rand.Rand) replica.Config {
 	c.QueueCountMax = oneOf(r, 3, c.QueueCountMax, c.QueueCountMax)
 	c.TruncateEntries = uint64(between(r, 4, 64))
 	c.LogEntriesMax = c.TruncateEntries + uint64(between(r, 4, oneOf[int64](r, 16, 60, 200)))
+	c.StuckTicks = oneOf(r, 0, c.StuckTicks)
 	return c
 }

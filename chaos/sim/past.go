@@ -88,7 +88,7 @@ func collectedRanges(b *storage.Batch) (states []*internalpb.RangeState) {
 		state := &internalpb.RangeState{}
 		mustSucceed(gproto.Unmarshal(newest[id], state))
 		holds := func(key []byte) bool { return keys.Within(key, state.Desc.Start, state.Desc.End) }
-		if slices.ContainsFunc(removed, holds) {
+		if len(state.HeldEnd) == 0 && slices.ContainsFunc(removed, holds) {
 			states = append(states, state)
 		}
 	}

@@ -46,13 +46,14 @@ func (s *store) sendSnapshot(send replica.SendSnapshot) {
 		end(false)
 		return
 	}
-	header := must(gproto.Marshal(must(replica.SnapshotHeader(send.Template, state))))
+	h := must(replica.SnapshotHeader(send.Template, state))
+	header := must(gproto.Marshal(h))
 	var tables bytes.Buffer
 	add := func(c *internalpb.SnapshotChunk, _ uint64) error {
 		_, err := protodelim.MarshalTo(&tables, c)
 		return err
 	}
-	must(raftstore.Export(view, state.Desc, tableBytes, add))
+	must(raftstore.Export(view, h.State, tableBytes, add))
 
 	to, boot := s.c.store(send.ToStore), s.boots
 	reply := func(kind string, handle func()) {
@@ -92,7 +93,7 @@ func (s *store) receiveOffer(header []byte, answer func(replica.Reservation)) {
 	s.inbound[s.lastOffer] = &inbound{message: h.Message, answer: answer}
 	s.c.count("range snapshots offered")
 	id := proto.RangeID(h.Message.RangeId)
-	s.withCore(id, func(c *replica.Core) { c.ReserveSnapshot(s.lastOffer, h.Message, h.State) })
+	s.withCore(id, func(c *replica.Core) { c.ReserveSnapshot(s.lastOffer, h, true) })
 }
 
 // answerOffer tells the sender whether the core has accepted its offer of a snapshot. It aborts an accepted snapshot if

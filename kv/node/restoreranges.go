@@ -34,6 +34,7 @@ func findRanges(stores []*openedCopy) (ranges, error) {
 			if err != nil {
 				return nil, fmt.Errorf("%s: range %d: %w", o.DataDir, id, err)
 			}
+			_, state.Desc.End = replica.HeldSpan(state) // only the data that the copy has
 			found := out[id]
 			if found == nil {
 				found = &foundRange{holders: map[proto.StoreID]bool{}}

@@ -33,6 +33,7 @@ func Probes() []ProbeRow {
 		{"snapshot-is-behind", "a range snapshot was offered to a replica that is ahead of it"},
 		{"split-instead-of-snapshot", "a replica just created by a split refuses a range snapshot"},
 		{"snapshot-overlaps", "a range snapshot's span overlaps another range of the store"},
+		{"keys-yielded", "a replica that has missed a split gives up the keys of the new range"},
 		{"snapshot-ignored", "Raft ignores a range snapshot that was received"},
 		{"snapshot-into-data", "a range snapshot replaces the existing data of a replica"},
 		{"log-cut-under-follower", "a leader truncates entries that a follower still needs"},

@@ -231,6 +231,7 @@ func CheckDisk(r storage.Reader, writers ...*Writer) error {
 		if err := checkLog(r, id, s); err != nil {
 			return fmt.Errorf("range %d: %w", id, err)
 		}
+		s.Desc.Start, s.Desc.End = replica.HeldSpan(s)
 		if other, ok := spans.Claim(id, s.Desc.Start, s.Desc.End); !ok {
 			return fmt.Errorf("ranges %d and %d overlap", id, other)
 		}
@@ -331,6 +332,9 @@ func (l *Ledger) Check(r storage.Reader) error {
 		if err != nil {
 			return err
 		}
+		if s = replica.Replicated(s); s == nil {
+			continue
+		}
 		sum, err := hashSpan(r, s)
 		if err != nil {
 			return err
@@ -370,11 +374,9 @@ func (l *Ledger) Compared() (ranges, compared int) {
 	return len(l.compared), compared
 }
 
-// hashSpan returns a hash of a range's data and state in r. It leaves out the replica's own id.
+// hashSpan returns a hash of a range's data and state in r. s is a result of replica.Replicated.
 func hashSpan(r storage.Reader, s *internalpb.RangeState) (sum uint64, err error) {
-	shared := gproto.CloneOf(s)
-	shared.ReplicaId = 0
-	state, err := gproto.MarshalOptions{Deterministic: true}.Marshal(shared)
+	state, err := gproto.MarshalOptions{Deterministic: true}.Marshal(s)
 	if err != nil {
 		return 0, err
 	}
@@ -433,7 +435,9 @@ func (c *Cluster) compare(id proto.RangeID) error {
 		if err != nil {
 			return err
 		}
-		state.ReplicaId = 0
+		if state = replica.Replicated(state); state == nil {
+			return fmt.Errorf("store %d has missed a split of range %d", p.StoreId, id)
+		}
 		states = append(states, state)
 		if !gproto.Equal(states[0], state) {
 			return fmt.Errorf("store %d has range state %v, but another store has %v",

@@ -42,7 +42,7 @@ func (r *replica) runApplies() {
 // flushApply adds the range's state to the batch that holds the effects of its entries (I1), and queues ack, which
 // Core.finishApply handles once the batch is in the engine.
 func (r *replica) flushApply(ack applyAck) {
-	if r.state.AppliedIndex == r.stored.AppliedIndex && len(ack.responses) == 0 {
+	if r.state.AppliedIndex == r.stored.AppliedIndex && len(ack.responses) == 0 && !ack.yielded {
 		return
 	}
 	if err := setProto(&r.c.eff.Apply.Batch, keys.Local(r.id, keys.KindApplied), r.state); err != nil {
@@ -158,6 +158,9 @@ func (r *replica) applyWrite(e *raftpb.Entry, cmd *internalpb.Command, w *intern
 	if err := r.checkOps(&batch, proto.TenantID(w.Tenant)); err != nil {
 		return Refused, err.Error()
 	}
+	if len(r.state.HeldEnd) > 0 {
+		batch = opsBefore(&batch, r.state.HeldEnd)
+	}
 	r.c.eff.Apply.Batch.Append(&batch)
 	r.state.Bytes += w.DeltaBytes
 	if w.Removal != 0 {
@@ -188,6 +191,9 @@ func (r *replica) applyCollect(
 	}
 	if g.Past.GetSafePoint() < r.state.Past.GetSafePoint() {
 		return Refused, "the safe point would go back"
+	}
+	if len(r.state.HeldEnd) > 0 {
+		batch = opsBefore(&batch, r.state.HeldEnd)
 	}
 	r.c.eff.Apply.Batch.Append(&batch)
 	r.state.Bytes += g.DeltaBytes

@@ -24,6 +24,10 @@ type Config struct {
 	// After that time the entry is overdue. A leader with an overdue entry transfers leadership to a follower that has
 	// stored the entry. 0: no limit. Default 7.
 	OverdueTicks int
+	// StuckTicks is how long a replica that has missed a split may block the new range without applying an entry. After
+	// that it yields the keys of the new range (I20). Catching up is cheaper, so the time should allow for an election.
+	// Default 50.
+	StuckTicks int
 	// MessageBytesMax bounds the entries in one append message. Default 1 MiB.
 	MessageBytesMax uint64
 	// InflightMessages and InflightBytes bound the append messages that a leader has in flight to one follower. Default
@@ -58,6 +62,7 @@ func DefaultConfig() Config {
 		ElectionTicks:      10,
 		HeartbeatTicks:     2,
 		OverdueTicks:       7,
+		StuckTicks:         50,
 		MessageBytesMax:    1 << 20,
 		InflightMessages:   256,
 		InflightBytes:      8 << 20,

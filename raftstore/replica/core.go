@@ -104,6 +104,7 @@ type applyAck struct {
 	state     *internalpb.RangeState // the range's state in this batch; nil when removed is true
 	removed   bool                   // the batch removes the replica
 	split     *splitAck              // set when the last entry of this part is a split
+	yielded   bool                   // the batch deletes the data from state.HeldEnd on
 }
 
 // splitAck is the part of a split that waits until its batch is in the engine.
@@ -203,6 +204,8 @@ func (c *Core) message(m *internalpb.RaftMessage) {
 		if rm := new(raftpb.Message); gproto.Unmarshal(m.Message, rm) == nil {
 			r.step(m, rm)
 		}
+	case len(m.SnapshotEnd) > 0:
+		r.shortenSnapshots(m.SnapshotEnd)
 	case m.LastApplied != nil:
 		r.learnMembership(m)
 	case m.EpochConf < r.state.Desc.GetEpoch().GetConf(): // a question of askWhetherGone (I18)
@@ -327,6 +330,9 @@ func (c *Core) finishApply(a applyAck) {
 		c.cfg.Spans.Split(r.id, right, a.split.key)
 		c.eff.Handoffs = append(c.eff.Handoffs, a.split.handoff)
 	}
+	if a.yielded {
+		c.cfg.Spans.Split(r.id, 0, a.state.HeldEnd)
+	}
 	if r.dropped {
 		return
 	}
@@ -355,12 +361,9 @@ func (c *Core) Handoff(h Handoff) {
 			}
 		case HandoffInit:
 			c.initRight(h)
-		case HandoffWake:
+		case HandoffOverlap:
 			if r := c.replicas[h.To]; r != nil {
-				r.wake()
-				if h.NeedsLog {
-					r.askForLog()
-				}
+				r.makeWay(h)
 			}
 		}
 	})

@@ -95,17 +95,17 @@
 //     is applied: the epoch against the RangeState, the term against the entry. If the entry has the term of the
 //     evaluation, no other leader has added an entry between the evaluation and this entry. A split or membership
 //     change checks both counters of the epoch, and a range has at most one such change in flight.
-//   - I6. Only the left-hand side of a split creates the right-hand side. First applySplit asks the core that owns the
+//   - I6. Only the left-hand side of a split creates the right-hand side. First createRight asks the core that owns the
 //     right-hand side to freeze that range: to hold back its messages, wait for its log writes, and drop any
-//     uninitialised replica of it (HandoffPrepare). After the answer (HandoffPrepared), applySplit writes the batch.
+//     uninitialised replica of it (HandoffPrepare). After the answer (HandoffPrepared), it writes the batch.
 //     When the batch is in the engine, the right-hand side starts and gets the messages that were held back
 //     (HandoffInit). If this store has a tombstone or a later incarnation of the right-hand side, the split does not
 //     create that side, and deletes the data in its span.
 //   - I7. The spans of a store's replicas do not overlap. Before a range snapshot is transferred, the receiver reserves
 //     a span that covers both the replica's current span and that of the snapshot (Spans.Claim). So a replica that has
-//     missed a split blocks the right-hand side on its store until it has caught up. If it catches up by a range
-//     snapshot, the store loses its copy of the right-hand side's data, and needs a range snapshot of that side too.
-//     I19 limits which replicas can do so.
+//     missed a split blocks the right-hand side on its store until it has caught up or yielded (I20). If it catches up
+//     by a range snapshot, the store loses its copy of the right-hand side's data, and needs a range snapshot of that
+//     side too. I19 limits which replicas can do so.
 //   - I8. A replica id is used once. A tombstone prevents the store from creating a replica with the removed replica's
 //     id or a smaller id. A replica is removed when it applies its own removal, when a message is addressed to a later
 //     incarnation, or when it receives a Gone message, which says that the range's descriptor no longer lists it. A
@@ -144,11 +144,17 @@
 //   - I18. Replicas that disagree about the membership do not block an election for ever. Suppose that a quorum of a
 //     membership is up, initialised and connected, and reaches a replica that has applied that membership. Then they
 //     elect a leader, because that replica tells them that the change is committed (replica.learnMembership). If all
-//     replicas that know of the commit are down, the others still need a quorum of the older membership.
+//     replicas that know of the commit are down, the others still need a quorum of the older membership. The
+//     exception is the voter that remains of two, which needs no other (replica.finishLeaveAlone).
 //   - I19. A quorum of the right-hand side of a split always has its data. Until that side has committed an entry of
 //     its own, the stores that committed the split keep their copies. A replica with the split in its log applies it
 //     before it takes a later range snapshot (replica.hasUnapplied), and the left-hand side neither splits again nor
 //     changes its membership (replica.awaitsRightSide).
+//   - I20. A range does not depend on the quorum of a range from which it has split. A replica that has missed the
+//     split and cannot catch up makes way (replica.makeWay). If its log holds the split, it applies it. Otherwise it
+//     yields the keys from the new range's start on: it deletes them, and records this in RangeState.HeldEnd in the
+//     same batch. From then on it writes, deletes and sends only its HeldSpan, and it serves no read until it has
+//     applied the split. A leader that has missed a split shortens its range snapshots in the same way.
 //
 // # Ownership
 //
@@ -165,5 +171,5 @@
 // find are in package chaos/mutants.
 //
 // Decided in ADR 0004 (workers and handoffs), 0011 (slow disks), 0031 (leases), 0028 (fast elections),
-// 0041 (membership during elections), 0042 (copies of a new range).
+// 0041 (membership during elections), 0042 (copies of a new range), 0043 (missed splits).
 package replica

@@ -137,14 +137,13 @@ type HandoffKind int
 // answered (Prepared), the left-hand side applies the split. When the batch is in the engine, the right-hand side can
 // start (Init).
 //
-// Wake is not part of a split. It goes to a replica whose span overlaps an offered range snapshot, and wakes that
-// replica. The replica may have been removed from its range without knowing it, and can find out only while it is
-// awake.
+// Overlap is not part of a split. It goes to a replica whose span overlaps an offered range snapshot: see
+// replica.makeWay.
 const (
 	HandoffPrepare HandoffKind = iota + 1
 	HandoffPrepared
 	HandoffInit
-	HandoffWake
+	HandoffOverlap
 )
 
 // Handoff is a message from one core of a store to the core that owns To.
@@ -155,7 +154,9 @@ type Handoff struct {
 	Replica  proto.ReplicaID // the right-hand side's replica on this store
 	Skip     bool            // the split must not create the right-hand side (I6)
 	Campaign bool            // HandoffInit only: the new replica starts an election at once
-	NeedsLog bool            // HandoffWake only: catch up even if the disk is low on space
+	// Offer and Fits are set in a HandoffOverlap only: the range snapshot, and whether the disk has room for it.
+	Offer *internalpb.SnapshotHeader
+	Fits  bool
 }
 
 // Status describes a replica for readers on other goroutines. Descriptor, AppliedTerm, Applied and Bytes reflect only

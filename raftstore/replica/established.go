@@ -13,14 +13,14 @@ import (
 // left-hand side's replicas. This file holds the rules that keep these copies until the right-hand side is established:
 // until it has committed an entry, which proves that a quorum of its own replicas has the data (I19).
 
-// hasUnapplied reports whether this replica's log holds the given split, and the replica has not applied it yet. split
-// may be nil. A range snapshot from after the split would make such a replica skip it.
-func (r *replica) hasUnapplied(split *internalpb.LastSplit) bool {
-	if split.GetIndex() <= r.state.AppliedIndex {
+// hasUnapplied reports whether this replica's log holds the split with the given index and term, and the replica has
+// not applied it yet. A range snapshot from after the split would make such a replica skip it.
+func (r *replica) hasUnapplied(index, term uint64) bool {
+	if index <= r.state.AppliedIndex {
 		return false
 	}
-	term, err := r.log.Term(split.Index)
-	return err == nil && term == split.Term
+	stored, err := r.log.Term(index)
+	return err == nil && stored == term
 }
 
 // awaitsRightSide reports whether the last change of the descriptor was a split whose right-hand side is not known to

@@ -72,9 +72,8 @@ func (r *replica) maybeDestroy() {
 		r.snapshot = nil
 	}
 	b := &r.c.eff.Apply.Batch
-	if d := r.state.Desc; d != nil {
-		lower, upper := keys.DataSpan(d.Start, d.End)
-		b.DeleteRange(lower, upper)
+	if r.initialised() {
+		b.DeleteRange(keys.DataSpan(HeldSpan(r.state)))
 	}
 	lower, upper := keys.LocalSpan(r.id)
 	b.DeleteRange(lower, upper)

@@ -64,10 +64,11 @@ func (c *Core) Load(id proto.RangeID) error {
 		return fmt.Errorf("load range %d: %w", id, err)
 	}
 	d := r.state.Desc
-	if other, ok := c.cfg.Spans.Claim(id, d.Start, d.End); !ok {
+	start, end := HeldSpan(r.state)
+	if other, ok := c.cfg.Spans.Claim(id, start, end); !ok {
 		return fmt.Errorf("load range %d: its span overlaps that of range %d", id, other)
 	}
-	c.cfg.Spans.Set(id, d.Start, d.End)
+	c.cfg.Spans.Set(id, start, end)
 	if replicaByID(d, uint64(r.replicaID)) == nil {
 		// The store crashed after it applied the replica's removal, but before it deleted the data.
 		fault.Reached("boot-of-removed")

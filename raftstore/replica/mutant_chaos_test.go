@@ -50,6 +50,9 @@ func TestMutants(t *testing.T) {
 		"change-before-right-side": "TestStories/change_before_right_side",
 		"ignore-newer-membership":  "TestStories/leaver_has_longest_log",
 		"withhold-despite-need":    "TestStories/low_disk_and_split",
+		"write-yielded-keys":       "TestStories/missed_split_yields",
+		"yield-stored-split":       "TestStories/stored_split_without_quorum",
+		"never-shorten-snapshot":   "TestStories/leader_missed_split",
 	} {
 		cmd := exec.Command(self, "-test.run", "^TestStories$")
 		cmd.Env = append(os.Environ(), mutantVariable+"="+mutant)

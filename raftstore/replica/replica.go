@@ -122,6 +122,8 @@ type replica struct {
 	// its commit index, and sets refusedOffer. If the leader offers another snapshot, the necessary entries have
 	// probably been truncated, and the replica accepts the offer.
 	refusedOffer bool
+	// overlap holds what the replica has learned from overlapping range snapshots about splits that it has missed.
+	overlap overlap
 
 	// applyQueue lists committed entries that are not in an ApplyStep yet, oldest first. replica.ready appends to it,
 	// and runApplies consumes it. Consumption pauses while preparing is true, and stops once the replica is scheduled
@@ -186,7 +188,7 @@ func cloneState(s *internalpb.RangeState) *internalpb.RangeState {
 	return &internalpb.RangeState{ // descriptors are never changed in place
 		Desc: s.Desc, AppliedIndex: s.AppliedIndex, AppliedTerm: s.AppliedTerm,
 		Bytes: s.Bytes, ApplyVersion: s.ApplyVersion, ReplicaId: s.ReplicaId,
-		Past: s.Past, LastSplit: s.LastSplit, // replaced, never changed
+		Past: s.Past, LastSplit: s.LastSplit, HeldEnd: s.HeldEnd, Origin: s.Origin, // replaced, never changed
 	}
 }
 
@@ -329,7 +331,7 @@ func (r *replica) send(m *raftpb.Message) {
 	}
 	if out := r.envelope(m); out != nil {
 		if m.GetType() == raftpb.MsgSnap {
-			out.NeedsLowDisks = r.space.fullDisks != nil
+			out.NeedsLowDisks, out.SnapshotEnd = r.space.fullDisks != nil, r.overlap.snapshotEnd
 			r.c.eff.Snapshots = append(r.c.eff.Snapshots, SendSnapshot{
 				Range: r.id, ToStore: proto.StoreID(out.ToStore), ToReplica: proto.ReplicaID(m.GetTo()), Template: out})
 			return

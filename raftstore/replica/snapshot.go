@@ -26,7 +26,7 @@ type offer struct {
 
 // SnapshotHeader returns the header of a range snapshot. It completes template, which is SendSnapshot.Template, with
 // raft's snapshot metadata and the range's state, both taken from s. The caller must read s from the same view as the
-// data.
+// data, and send the data in the HeldSpan of the header's state.
 func SnapshotHeader(
 	template *internalpb.RaftMessage, s *internalpb.RangeState,
 ) (*internalpb.SnapshotHeader, error) {
@@ -36,6 +36,9 @@ func SnapshotHeader(
 	}
 	state := cloneState(s)
 	state.ReplicaId = template.ToReplica
+	if dividesHeldSpan(template.SnapshotEnd, state) {
+		state.HeldEnd = template.SnapshotEnd
+	}
 	data, err := gproto.MarshalOptions{Deterministic: true}.Marshal(state)
 	if err != nil {
 		return nil, fmt.Errorf("encode the state: %w", err)
@@ -47,7 +50,7 @@ func SnapshotHeader(
 		return nil, fmt.Errorf("encode the message: %w", err)
 	}
 	size := uint64(max(0, s.Bytes))
-	return &internalpb.SnapshotHeader{Message: out, State: s, ApproximateBytes: size}, nil
+	return &internalpb.SnapshotHeader{Message: out, State: state, ApproximateBytes: size}, nil
 }
 
 // ReadState reads a range's state from a view.
@@ -82,17 +85,18 @@ func (c *Core) SnapshotSent(id proto.RangeID, to proto.ReplicaID, ok bool) {
 // ReserveSnapshot asks whether this store accepts a range snapshot. The driver calls it before the sender moves any
 // data. snapshot is a nonzero id that the driver chooses. The answer is a Reservation. If the snapshot is accepted, the
 // driver must later call SnapshotReceived or SnapshotAborted. The driver must pass on every offer, even if the disk has
-// no room for it, because a refusal may make the replica catch up from the log.
-func (c *Core) ReserveSnapshot(snapshot uint64, m *internalpb.RaftMessage, s *internalpb.RangeState) {
+// no room for it, because a refusal may make the replica catch up from the log. fits says whether it has room.
+func (c *Core) ReserveSnapshot(snapshot uint64, h *internalpb.SnapshotHeader, fits bool) {
 	c.guard(func() {
-		reason := c.reserve(snapshot, m, s)
+		reason := c.reserve(snapshot, h, fits)
 		c.eff.Reservations = append(c.eff.Reservations,
 			Reservation{Snapshot: snapshot, Accepted: reason == "", Reason: reason})
 	})
 }
 
 // reserve accepts a range snapshot and returns "", or returns the reason for refusing it.
-func (c *Core) reserve(snapshot uint64, m *internalpb.RaftMessage, s *internalpb.RangeState) (refusal string) {
+func (c *Core) reserve(snapshot uint64, h *internalpb.SnapshotHeader, fits bool) (refusal string) {
+	m, s := h.Message, h.State
 	id := proto.RangeID(m.RangeId)
 	switch {
 	case c.frozen[id]:
@@ -128,7 +132,7 @@ func (c *Core) reserve(snapshot uint64, m *internalpb.RaftMessage, s *internalpb
 		fault.Reached("snapshot-is-behind")
 		r.reportCommitIndex(m, nil)
 		return "the range snapshot is not ahead of the replica"
-	case r.hasUnapplied(s.LastSplit):
+	case r.hasUnapplied(s.LastSplit.GetIndex(), s.LastSplit.GetTerm()):
 		r.reportCommitIndex(m, s.LastSplit)
 		return "the replica must first apply a split from its log"
 	case replicaByID(s.Desc, m.ToReplica) == nil:
@@ -142,11 +146,12 @@ func (c *Core) reserve(snapshot uint64, m *internalpb.RaftMessage, s *internalpb
 	if fault.Buggify("refuse-reservation") {
 		return "refused by fault injection"
 	}
-	start, end := coveringSpan(r.state.Desc, s.Desc)
+	start, end := coveringSpan(r.state, s)
 	if other, ok := c.cfg.Spans.Claim(id, start, end); !ok {
 		fault.Reached("snapshot-overlaps")
 		c.eff.Handoffs = append(c.eff.Handoffs, Handoff{
-			Kind: HandoffWake, To: other, From: id, NeedsLog: m.NeedsLowDisks})
+			Kind: HandoffOverlap, To: other, From: id, Offer: h, Fits: fits})
+		r.askForShorterSnapshot(h, other)
 		return fmt.Sprintf("its span overlaps that of range %d on this store", other)
 	}
 	r.snapshot = &offer{id: snapshot, message: m}
@@ -175,17 +180,18 @@ func (r *replica) reportCommitIndex(m *internalpb.RaftMessage, split *internalpb
 	r.c.markDirty(r)
 }
 
-// coveringSpan returns the smallest span that covers both descriptors. a may be nil.
-func coveringSpan(a, b *internalpb.Descriptor) (start, end []byte) {
-	start, end = b.Start, b.End
-	if a == nil {
+// coveringSpan returns the smallest span that covers the data of a replica and of a range snapshot for it.
+func coveringSpan(own, snapshot *internalpb.RangeState) (start, end []byte) {
+	start, end = HeldSpan(snapshot)
+	if own.Desc == nil {
 		return start, end
 	}
-	if bytes.Compare(a.Start, start) < 0 {
-		start = a.Start
+	ownStart, ownEnd := HeldSpan(own)
+	if bytes.Compare(ownStart, start) < 0 {
+		start = ownStart
 	}
-	if len(a.End) == 0 || (len(end) > 0 && bytes.Compare(a.End, end) > 0) {
-		end = a.End
+	if len(ownEnd) == 0 || (len(end) > 0 && bytes.Compare(ownEnd, end) > 0) {
+		end = ownEnd
 	}
 	return start, end
 }
@@ -280,8 +286,7 @@ func (r *replica) install(m *raftpb.Message) {
 		invariant.Broken("range %d: a range snapshot without a hard state", r.id)
 	}
 	state.ReplicaId = uint64(r.replicaID)
-	start, end := coveringSpan(r.state.Desc, state.Desc)
-	lower, upper := keys.DataSpan(start, end)
+	lower, upper := keys.DataSpan(coveringSpan(r.state, state))
 	in := &Install{Snapshot: r.snapshot.id, Range: r.id, ExciseStart: lower, ExciseEnd: upper}
 	if err := errors.Join(
 		r.log.reset(&in.Local, state.AppliedIndex, state.AppliedTerm),
@@ -309,8 +314,8 @@ func (r *replica) install(m *raftpb.Message) {
 func (r *replica) finishInstall(responses []*raftpb.Message) {
 	r.installing, r.snapshot = false, nil
 	r.stored, r.statusDirty = cloneState(r.state), true
-	d := r.state.Desc
-	r.c.cfg.Spans.Set(r.id, d.Start, d.End)
+	start, end := HeldSpan(r.state)
+	r.c.cfg.Spans.Set(r.id, start, end)
 	r.deliver(responses)
 	r.runHeld()
 }

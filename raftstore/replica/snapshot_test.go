@@ -41,7 +41,7 @@ func TestTickBetweenFirstSnapshotAndReady(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c.ReserveSnapshot(1, header.Message, state)
+		c.ReserveSnapshot(1, header, true)
 		c.Ready()
 		c.SnapshotReceived(1, header.Message)
 		c.Message(fromLeader(raftpb.MsgHeartbeat))

@@ -73,9 +73,8 @@ func (c *Core) ProposeSplit(id proto.RangeID, proposal uint64, s Split) {
 	})
 }
 
-// applySplit writes both sides in one batch (I3). A message from a store that applied the split earlier may already
-// have created an uninitialised replica of the right-hand side. So applySplit first asks that range's core to stop the
-// replica and wait for its writes (I6). It returns false while it waits for the answer, or if the core has failed.
+// applySplit writes both sides in one batch (I3). It returns false while it waits for the core of the right-hand side
+// (I6), or if the core has failed.
 func (r *replica) applySplit(e *raftpb.Entry, cmd *internalpb.Command, s *internalpb.SplitCommand, ack *applyAck,
 	o *Outcome) bool {
 	d := r.state.Desc
@@ -87,6 +86,27 @@ func (r *replica) applySplit(e *raftpb.Entry, cmd *internalpb.Command, s *intern
 		o.Verdict = StaleEpoch
 		return true
 	}
+	if dividesHeldSpan(s.Right.Start, r.state) { // otherwise the right-hand side's keys were yielded (I20)
+		if ack.split = r.createRight(e, s); ack.split == nil {
+			return false
+		}
+	}
+	r.state.Desc = s.Left
+	if bytes.Compare(r.state.HeldEnd, s.Left.End) >= 0 {
+		r.state.HeldEnd = nil
+	}
+	r.state.Bytes = int64(s.LeftBytes)
+	r.state.LastSplit = &internalpb.LastSplit{
+		Term: e.GetTerm(), Index: e.GetIndex(), RightRangeId: s.Right.RangeId}
+	o.Descriptors = []*internalpb.Descriptor{s.Left, s.Right}
+	return true
+}
+
+// createRight adds the right-hand side of a split to the ApplyStep. A message from a store that applied the split
+// earlier may already have created an uninitialised replica of that side. So createRight first asks that range's core
+// to stop the replica and wait for its writes (I6). It returns nil while it waits for the answer, or if the core has
+// failed.
+func (r *replica) createRight(e *raftpb.Entry, s *internalpb.SplitCommand) *splitAck {
 	me := replicaOnStore(s.Right, uint64(r.c.cfg.Store))
 	if me == nil {
 		invariant.Broken("range %d: a split without a replica for store %d", r.id, r.c.cfg.Store)
@@ -96,31 +116,27 @@ func (r *replica) applySplit(e *raftpb.Entry, cmd *internalpb.Command, s *intern
 		r.preparing = true
 		r.c.eff.Handoffs = append(r.c.eff.Handoffs, Handoff{
 			Kind: HandoffPrepare, To: right, From: r.id, Replica: proto.ReplicaID(me.ReplicaId)})
-		return false
+		return nil
 	}
 	skip := r.preparedFor.Skip
 	fault.Sometimes("split-skips-right", skip)
 	r.preparedFor = nil
+	state := &internalpb.RangeState{
+		Desc: s.Right, ReplicaId: me.ReplicaId, ApplyVersion: r.state.ApplyVersion,
+		Bytes: r.state.Bytes - int64(s.LeftBytes), Past: r.state.Past, HeldEnd: r.state.HeldEnd,
+		Origin: &internalpb.Origin{LeftRangeId: uint64(r.id), Split: &internalpb.LastApplied{
+			Term: e.GetTerm(), Index: e.GetIndex(), SenderTerm: r.currentTerm()}},
+	}
 	b := &r.c.eff.Apply.Batch
 	if skip {
-		lower, upper := keys.DataSpan(s.Right.Start, s.Right.End)
-		b.DeleteRange(lower, upper)
-	} else if err := writeInitial(b, &internalpb.RangeState{
-		Desc: s.Right, ReplicaId: me.ReplicaId, ApplyVersion: r.state.ApplyVersion,
-		Bytes: r.state.Bytes - int64(s.LeftBytes), Past: r.state.Past,
-	}); err != nil {
+		b.DeleteRange(keys.DataSpan(HeldSpan(state)))
+	} else if err := writeInitial(b, state); err != nil {
 		r.c.fail(err)
-		return false
+		return nil
 	}
-	r.state.Desc = s.Left
-	r.state.Bytes = int64(s.LeftBytes)
-	r.state.LastSplit = &internalpb.LastSplit{
-		Term: e.GetTerm(), Index: e.GetIndex(), RightRangeId: s.Right.RangeId}
-	ack.split = &splitAck{right: right, key: s.Right.Start, rightCreated: !skip, handoff: Handoff{
+	return &splitAck{right: right, key: s.Right.Start, rightCreated: !skip, handoff: Handoff{
 		Kind: HandoffInit, To: right, From: r.id, Replica: proto.ReplicaID(me.ReplicaId), Skip: skip,
 		Campaign: s.Campaigner == me.ReplicaId}}
-	o.Descriptors = []*internalpb.Descriptor{s.Left, s.Right}
-	return true
 }
 
 // rightPrepared handles a HandoffPrepared: it resumes the split that was waiting for it.

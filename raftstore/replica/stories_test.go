@@ -111,6 +111,7 @@ func (c story) stores() {
 	cfg.TruncateEntries = c.num("truncate", cfg.TruncateEntries)
 	cfg.LogEntriesMax = c.num("log-entries", cfg.LogEntriesMax)
 	cfg.QueueCountMax = int(c.num("queue", uint64(cfg.QueueCountMax)))
+	cfg.StuckTicks = int(c.num("stuck", uint64(cfg.StuckTicks)))
 	cfg.CacheBytesMax = int(c.num("cache", uint64(cfg.CacheBytesMax)))
 	for i := range c.num("n", 3) {
 		c.w.addStore(proto.StoreID(i + 1))

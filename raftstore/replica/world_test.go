@@ -361,7 +361,7 @@ func (s *testStore) offer(snap SendSnapshot) {
 	h, err := SnapshotHeader(snap.Template, state)
 	s.must(err)
 	o := &offered{m: h.Message, from: s}
-	lower, upper := keys.DataSpan(state.Desc.Start, state.Desc.End)
+	lower, upper := keys.DataSpan(HeldSpan(h.State))
 	it, err := view.NewIter(storage.IterOptions{Lower: lower, Upper: upper})
 	s.must(err)
 	for ok := it.SeekGE(lower); ok; ok = it.Next() {
@@ -375,7 +375,7 @@ func (s *testStore) offer(snap SendSnapshot) {
 	}
 	s.w.next++
 	to.offers[s.w.next] = o
-	to.core(snap.Range).ReserveSnapshot(s.w.next, h.Message, state)
+	to.core(snap.Range).ReserveSnapshot(s.w.next, h, true)
 }
 
 func (s *testStore) reserved(r Reservation) {

@@ -349,11 +349,15 @@ type RangeState struct {
 	// Size of the keys and values of all versions. It is replicated, so it is the same on all replicas. The sum over
 	// all ranges is exact. One side of a split may miss the writes that were made during the split, so a single number
 	// can be negative.
-	Bytes         int64      `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	ApplyVersion  uint32     `protobuf:"varint,5,opt,name=apply_version,json=applyVersion,proto3" json:"apply_version,omitempty"` // version of the rules for applying commands
-	ReplicaId     uint64     `protobuf:"varint,6,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`          // this store's replica; not replicated
-	Past          *Past      `protobuf:"bytes,7,opt,name=past,proto3" json:"past,omitempty"`                                      // a split copies it to both sides
-	LastSplit     *LastSplit `protobuf:"bytes,8,opt,name=last_split,json=lastSplit,proto3" json:"last_split,omitempty"`           // set if the last change of the descriptor was a split, and this is its left-hand side
+	Bytes        int64      `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	ApplyVersion uint32     `protobuf:"varint,5,opt,name=apply_version,json=applyVersion,proto3" json:"apply_version,omitempty"` // version of the rules for applying commands
+	ReplicaId    uint64     `protobuf:"varint,6,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`          // this store's replica; not replicated
+	Past         *Past      `protobuf:"bytes,7,opt,name=past,proto3" json:"past,omitempty"`                                      // a split copies it to both sides
+	LastSplit    *LastSplit `protobuf:"bytes,8,opt,name=last_split,json=lastSplit,proto3" json:"last_split,omitempty"`           // set if the last change of the descriptor was a split, and this is its left-hand side
+	// If not empty, this replica lacks the data from this key on: it has yielded those keys to the new ranges of splits
+	// that it has not applied yet. The key lies inside the descriptor's span. Not replicated.
+	HeldEnd       []byte  `protobuf:"bytes,9,opt,name=held_end,json=heldEnd,proto3" json:"held_end,omitempty"`
+	Origin        *Origin `protobuf:"bytes,10,opt,name=origin,proto3" json:"origin,omitempty"` // set if a split has created this range; not replicated
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -444,6 +448,73 @@ func (x *RangeState) GetLastSplit() *LastSplit {
 	return nil
 }
 
+func (x *RangeState) GetHeldEnd() []byte {
+	if x != nil {
+		return x.HeldEnd
+	}
+	return nil
+}
+
+func (x *RangeState) GetOrigin() *Origin {
+	if x != nil {
+		return x.Origin
+	}
+	return nil
+}
+
+// Origin names the log entry of the split that has created a range.
+type Origin struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	LeftRangeId   uint64                 `protobuf:"varint,1,opt,name=left_range_id,json=leftRangeId,proto3" json:"left_range_id,omitempty"`
+	Split         *LastApplied           `protobuf:"bytes,2,opt,name=split,proto3" json:"split,omitempty"` // sender_term is the term of a replica that has applied the split
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Origin) Reset() {
+	*x = Origin{}
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Origin) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Origin) ProtoMessage() {}
+
+func (x *Origin) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Origin.ProtoReflect.Descriptor instead.
+func (*Origin) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Origin) GetLeftRangeId() uint64 {
+	if x != nil {
+		return x.LeftRangeId
+	}
+	return 0
+}
+
+func (x *Origin) GetSplit() *LastApplied {
+	if x != nil {
+		return x.Split
+	}
+	return nil
+}
+
 // LastSplit names the log entry of a split, and the range that it has created.
 type LastSplit struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -456,7 +527,7 @@ type LastSplit struct {
 
 func (x *LastSplit) Reset() {
 	*x = LastSplit{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[5]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -468,7 +539,7 @@ func (x *LastSplit) String() string {
 func (*LastSplit) ProtoMessage() {}
 
 func (x *LastSplit) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[5]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -481,7 +552,7 @@ func (x *LastSplit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LastSplit.ProtoReflect.Descriptor instead.
 func (*LastSplit) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{5}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *LastSplit) GetTerm() uint64 {
@@ -518,7 +589,7 @@ type Past struct {
 
 func (x *Past) Reset() {
 	*x = Past{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[6]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -530,7 +601,7 @@ func (x *Past) String() string {
 func (*Past) ProtoMessage() {}
 
 func (x *Past) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[6]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -543,7 +614,7 @@ func (x *Past) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Past.ProtoReflect.Descriptor instead.
 func (*Past) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{6}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Past) GetSafePoint() uint64 {
@@ -585,7 +656,7 @@ type Expiring struct {
 
 func (x *Expiring) Reset() {
 	*x = Expiring{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[7]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -597,7 +668,7 @@ func (x *Expiring) String() string {
 func (*Expiring) ProtoMessage() {}
 
 func (x *Expiring) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[7]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -610,7 +681,7 @@ func (x *Expiring) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expiring.ProtoReflect.Descriptor instead.
 func (*Expiring) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{7}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Expiring) GetUntilMs() uint64 {
@@ -637,7 +708,7 @@ type TruncatedState struct {
 
 func (x *TruncatedState) Reset() {
 	*x = TruncatedState{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[8]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -649,7 +720,7 @@ func (x *TruncatedState) String() string {
 func (*TruncatedState) ProtoMessage() {}
 
 func (x *TruncatedState) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[8]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -662,7 +733,7 @@ func (x *TruncatedState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TruncatedState.ProtoReflect.Descriptor instead.
 func (*TruncatedState) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{8}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *TruncatedState) GetIndex() uint64 {
@@ -688,7 +759,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[9]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -700,7 +771,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[9]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -713,7 +784,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{9}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Tombstone) GetNextReplicaId() uint64 {
@@ -744,7 +815,7 @@ type Command struct {
 
 func (x *Command) Reset() {
 	*x = Command{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[10]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -756,7 +827,7 @@ func (x *Command) String() string {
 func (*Command) ProtoMessage() {}
 
 func (x *Command) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[10]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -769,7 +840,7 @@ func (x *Command) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Command.ProtoReflect.Descriptor instead.
 func (*Command) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{10}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Command) GetProposalId() uint64 {
@@ -898,7 +969,7 @@ type WriteCommand struct {
 
 func (x *WriteCommand) Reset() {
 	*x = WriteCommand{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[11]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -910,7 +981,7 @@ func (x *WriteCommand) String() string {
 func (*WriteCommand) ProtoMessage() {}
 
 func (x *WriteCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[11]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -923,7 +994,7 @@ func (x *WriteCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteCommand.ProtoReflect.Descriptor instead.
 func (*WriteCommand) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{11}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *WriteCommand) GetTenant() uint32 {
@@ -966,7 +1037,7 @@ type CollectCommand struct {
 
 func (x *CollectCommand) Reset() {
 	*x = CollectCommand{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[12]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -978,7 +1049,7 @@ func (x *CollectCommand) String() string {
 func (*CollectCommand) ProtoMessage() {}
 
 func (x *CollectCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[12]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -991,7 +1062,7 @@ func (x *CollectCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectCommand.ProtoReflect.Descriptor instead.
 func (*CollectCommand) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{12}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *CollectCommand) GetBatch() []byte {
@@ -1027,7 +1098,7 @@ type SplitCommand struct {
 
 func (x *SplitCommand) Reset() {
 	*x = SplitCommand{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[13]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1039,7 +1110,7 @@ func (x *SplitCommand) String() string {
 func (*SplitCommand) ProtoMessage() {}
 
 func (x *SplitCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[13]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1052,7 +1123,7 @@ func (x *SplitCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitCommand.ProtoReflect.Descriptor instead.
 func (*SplitCommand) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{13}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SplitCommand) GetLeft() *Descriptor {
@@ -1092,7 +1163,7 @@ type TruncateCommand struct {
 
 func (x *TruncateCommand) Reset() {
 	*x = TruncateCommand{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[14]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1104,7 +1175,7 @@ func (x *TruncateCommand) String() string {
 func (*TruncateCommand) ProtoMessage() {}
 
 func (x *TruncateCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[14]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1117,7 +1188,7 @@ func (x *TruncateCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TruncateCommand.ProtoReflect.Descriptor instead.
 func (*TruncateCommand) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{14}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *TruncateCommand) GetIndex() uint64 {
@@ -1137,7 +1208,7 @@ type ChangeReplicasCommand struct {
 
 func (x *ChangeReplicasCommand) Reset() {
 	*x = ChangeReplicasCommand{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[15]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1149,7 +1220,7 @@ func (x *ChangeReplicasCommand) String() string {
 func (*ChangeReplicasCommand) ProtoMessage() {}
 
 func (x *ChangeReplicasCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[15]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1162,7 +1233,7 @@ func (x *ChangeReplicasCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicasCommand.ProtoReflect.Descriptor instead.
 func (*ChangeReplicasCommand) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{15}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ChangeReplicasCommand) GetAfter() *Descriptor {
@@ -1208,14 +1279,17 @@ type RaftMessage struct {
 	AskEstablished uint64 `protobuf:"varint,19,opt,name=ask_established,json=askEstablished,proto3" json:"ask_established,omitempty"`
 	Established    uint64 `protobuf:"varint,20,opt,name=established,proto3" json:"established,omitempty"` // answers ask_established with the same id, if the answer is yes
 	// From a follower that is low on disk space: another range cannot use its store until it has caught up.
-	NeedsLog      bool `protobuf:"varint,22,opt,name=needs_log,json=needsLog,proto3" json:"needs_log,omitempty"`
+	NeedsLog bool `protobuf:"varint,22,opt,name=needs_log,json=needsLog,proto3" json:"needs_log,omitempty"`
+	// From a follower that has refused a range snapshot: another range begins at this key, inside the snapshot's span.
+	// In the offer of a range snapshot: the snapshot leaves out the data from this key on.
+	SnapshotEnd   []byte `protobuf:"bytes,23,opt,name=snapshot_end,json=snapshotEnd,proto3" json:"snapshot_end,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RaftMessage) Reset() {
 	*x = RaftMessage{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[16]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1227,7 +1301,7 @@ func (x *RaftMessage) String() string {
 func (*RaftMessage) ProtoMessage() {}
 
 func (x *RaftMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[16]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1240,7 +1314,7 @@ func (x *RaftMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftMessage.ProtoReflect.Descriptor instead.
 func (*RaftMessage) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{16}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RaftMessage) GetRangeId() uint64 {
@@ -1390,6 +1464,13 @@ func (x *RaftMessage) GetNeedsLog() bool {
 	return false
 }
 
+func (x *RaftMessage) GetSnapshotEnd() []byte {
+	if x != nil {
+		return x.SnapshotEnd
+	}
+	return nil
+}
+
 // Support is a heartbeat between two stores, or the answer to it. An answer repeats boot and sent_at.
 type Support struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1403,7 +1484,7 @@ type Support struct {
 
 func (x *Support) Reset() {
 	*x = Support{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[17]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1415,7 +1496,7 @@ func (x *Support) String() string {
 func (*Support) ProtoMessage() {}
 
 func (x *Support) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[17]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1428,7 +1509,7 @@ func (x *Support) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Support.ProtoReflect.Descriptor instead.
 func (*Support) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{17}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Support) GetBoot() uint64 {
@@ -1469,7 +1550,7 @@ type SupportAnswer struct {
 
 func (x *SupportAnswer) Reset() {
 	*x = SupportAnswer{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[18]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1481,7 +1562,7 @@ func (x *SupportAnswer) String() string {
 func (*SupportAnswer) ProtoMessage() {}
 
 func (x *SupportAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[18]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1494,7 +1575,7 @@ func (x *SupportAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SupportAnswer.ProtoReflect.Descriptor instead.
 func (*SupportAnswer) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{18}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SupportAnswer) GetEpoch() uint64 {
@@ -1523,7 +1604,7 @@ type LastApplied struct {
 
 func (x *LastApplied) Reset() {
 	*x = LastApplied{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[19]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1535,7 +1616,7 @@ func (x *LastApplied) String() string {
 func (*LastApplied) ProtoMessage() {}
 
 func (x *LastApplied) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[19]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1548,7 +1629,7 @@ func (x *LastApplied) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LastApplied.ProtoReflect.Descriptor instead.
 func (*LastApplied) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{19}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *LastApplied) GetTerm() uint64 {
@@ -1583,7 +1664,7 @@ type Rest struct {
 
 func (x *Rest) Reset() {
 	*x = Rest{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[20]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1595,7 +1676,7 @@ func (x *Rest) String() string {
 func (*Rest) ProtoMessage() {}
 
 func (x *Rest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[20]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1608,7 +1689,7 @@ func (x *Rest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rest.ProtoReflect.Descriptor instead.
 func (*Rest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{20}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Rest) GetTerm() uint64 {
@@ -1636,7 +1717,7 @@ type Promise struct {
 
 func (x *Promise) Reset() {
 	*x = Promise{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[21]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1648,7 +1729,7 @@ func (x *Promise) String() string {
 func (*Promise) ProtoMessage() {}
 
 func (x *Promise) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[21]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1661,7 +1742,7 @@ func (x *Promise) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Promise.ProtoReflect.Descriptor instead.
 func (*Promise) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{21}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Promise) GetTerm() uint64 {
@@ -1688,7 +1769,7 @@ type Gone struct {
 
 func (x *Gone) Reset() {
 	*x = Gone{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[22]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1700,7 +1781,7 @@ func (x *Gone) String() string {
 func (*Gone) ProtoMessage() {}
 
 func (x *Gone) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[22]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1713,7 +1794,7 @@ func (x *Gone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gone.ProtoReflect.Descriptor instead.
 func (*Gone) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{22}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Gone) GetNextReplicaId() uint64 {
@@ -1732,7 +1813,7 @@ type RaftBatch struct {
 
 func (x *RaftBatch) Reset() {
 	*x = RaftBatch{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[23]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1744,7 +1825,7 @@ func (x *RaftBatch) String() string {
 func (*RaftBatch) ProtoMessage() {}
 
 func (x *RaftBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[23]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1757,7 +1838,7 @@ func (x *RaftBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftBatch.ProtoReflect.Descriptor instead.
 func (*RaftBatch) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{23}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RaftBatch) GetMessages() []*RaftMessage {
@@ -1780,7 +1861,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[24]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1792,7 +1873,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[24]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1805,7 +1886,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{24}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SnapshotHeader) GetMessage() *RaftMessage {
@@ -1851,7 +1932,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[25]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1863,7 +1944,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[25]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1876,7 +1957,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{25}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SnapshotChunk) GetKind() isSnapshotChunk_Kind {
@@ -1960,7 +2041,7 @@ type TableEnd struct {
 
 func (x *TableEnd) Reset() {
 	*x = TableEnd{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[26]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1972,7 +2053,7 @@ func (x *TableEnd) String() string {
 func (*TableEnd) ProtoMessage() {}
 
 func (x *TableEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[26]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1985,7 +2066,7 @@ func (x *TableEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableEnd.ProtoReflect.Descriptor instead.
 func (*TableEnd) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{26}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *TableEnd) GetBytes() uint64 {
@@ -2011,7 +2092,7 @@ type SnapshotEnd struct {
 
 func (x *SnapshotEnd) Reset() {
 	*x = SnapshotEnd{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[27]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2023,7 +2104,7 @@ func (x *SnapshotEnd) String() string {
 func (*SnapshotEnd) ProtoMessage() {}
 
 func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[27]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2036,7 +2117,7 @@ func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotEnd.ProtoReflect.Descriptor instead.
 func (*SnapshotEnd) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{27}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SnapshotEnd) GetTables() uint32 {
@@ -2058,7 +2139,7 @@ type SnapshotResponse struct {
 
 func (x *SnapshotResponse) Reset() {
 	*x = SnapshotResponse{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[28]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2070,7 +2151,7 @@ func (x *SnapshotResponse) String() string {
 func (*SnapshotResponse) ProtoMessage() {}
 
 func (x *SnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[28]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2083,7 +2164,7 @@ func (x *SnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{28}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *SnapshotResponse) GetAccepted() bool {
@@ -2140,7 +2221,7 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\x04vote\x18\x02 \x01(\x04R\x04vote\x12\x16\n" +
 	"\x06commit\x18\x03 \x01(\x04R\x06commit\x12\x1d\n" +
 	"\n" +
-	"replica_id\x18\x04 \x01(\x04R\treplicaId\"\xbf\x02\n" +
+	"replica_id\x18\x04 \x01(\x04R\treplicaId\"\x89\x03\n" +
 	"\n" +
 	"RangeState\x12-\n" +
 	"\x04desc\x18\x01 \x01(\v2\x19.vipkv.node.v1.DescriptorR\x04desc\x12#\n" +
@@ -2152,7 +2233,13 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"replica_id\x18\x06 \x01(\x04R\treplicaId\x12'\n" +
 	"\x04past\x18\a \x01(\v2\x13.vipkv.node.v1.PastR\x04past\x127\n" +
 	"\n" +
-	"last_split\x18\b \x01(\v2\x18.vipkv.node.v1.LastSplitR\tlastSplit\"[\n" +
+	"last_split\x18\b \x01(\v2\x18.vipkv.node.v1.LastSplitR\tlastSplit\x12\x19\n" +
+	"\bheld_end\x18\t \x01(\fR\aheldEnd\x12-\n" +
+	"\x06origin\x18\n" +
+	" \x01(\v2\x15.vipkv.node.v1.OriginR\x06origin\"^\n" +
+	"\x06Origin\x12\"\n" +
+	"\rleft_range_id\x18\x01 \x01(\x04R\vleftRangeId\x120\n" +
+	"\x05split\x18\x02 \x01(\v2\x1a.vipkv.node.v1.LastAppliedR\x05split\"[\n" +
 	"\tLastSplit\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12$\n" +
@@ -2208,7 +2295,7 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\x15ChangeReplicasCommand\x12/\n" +
 	"\x05after\x18\x01 \x01(\v2\x19.vipkv.node.v1.DescriptorR\x05after\x12\x1f\n" +
 	"\vexpect_conf\x18\x02 \x01(\x04R\n" +
-	"expectConf\"\x9e\x06\n" +
+	"expectConf\"\xc1\x06\n" +
 	"\vRaftMessage\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1d\n" +
 	"\n" +
@@ -2236,7 +2323,8 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\arelease\x18\x11 \x01(\v2\x16.vipkv.node.v1.PromiseR\arelease\x12'\n" +
 	"\x0fask_established\x18\x13 \x01(\x04R\x0easkEstablished\x12 \n" +
 	"\vestablished\x18\x14 \x01(\x04R\vestablished\x12\x1b\n" +
-	"\tneeds_log\x18\x16 \x01(\bR\bneedsLogJ\x04\b\f\x10\r\"\x8f\x01\n" +
+	"\tneeds_log\x18\x16 \x01(\bR\bneedsLog\x12!\n" +
+	"\fsnapshot_end\x18\x17 \x01(\fR\vsnapshotEndJ\x04\b\f\x10\r\"\x8f\x01\n" +
 	"\aSupport\x12\x12\n" +
 	"\x04boot\x18\x01 \x01(\x06R\x04boot\x12\x17\n" +
 	"\asent_at\x18\x02 \x01(\x03R\x06sentAt\x12!\n" +
@@ -2300,7 +2388,7 @@ func file_vipkv_node_v1_raftstore_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_node_v1_raftstore_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_vipkv_node_v1_raftstore_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
+var file_vipkv_node_v1_raftstore_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_vipkv_node_v1_raftstore_proto_goTypes = []any{
 	(ReplicaRole)(0),              // 0: vipkv.node.v1.ReplicaRole
 	(*Replica)(nil),               // 1: vipkv.node.v1.Replica
@@ -2308,67 +2396,70 @@ var file_vipkv_node_v1_raftstore_proto_goTypes = []any{
 	(*Descriptor)(nil),            // 3: vipkv.node.v1.Descriptor
 	(*HardState)(nil),             // 4: vipkv.node.v1.HardState
 	(*RangeState)(nil),            // 5: vipkv.node.v1.RangeState
-	(*LastSplit)(nil),             // 6: vipkv.node.v1.LastSplit
-	(*Past)(nil),                  // 7: vipkv.node.v1.Past
-	(*Expiring)(nil),              // 8: vipkv.node.v1.Expiring
-	(*TruncatedState)(nil),        // 9: vipkv.node.v1.TruncatedState
-	(*Tombstone)(nil),             // 10: vipkv.node.v1.Tombstone
-	(*Command)(nil),               // 11: vipkv.node.v1.Command
-	(*WriteCommand)(nil),          // 12: vipkv.node.v1.WriteCommand
-	(*CollectCommand)(nil),        // 13: vipkv.node.v1.CollectCommand
-	(*SplitCommand)(nil),          // 14: vipkv.node.v1.SplitCommand
-	(*TruncateCommand)(nil),       // 15: vipkv.node.v1.TruncateCommand
-	(*ChangeReplicasCommand)(nil), // 16: vipkv.node.v1.ChangeReplicasCommand
-	(*RaftMessage)(nil),           // 17: vipkv.node.v1.RaftMessage
-	(*Support)(nil),               // 18: vipkv.node.v1.Support
-	(*SupportAnswer)(nil),         // 19: vipkv.node.v1.SupportAnswer
-	(*LastApplied)(nil),           // 20: vipkv.node.v1.LastApplied
-	(*Rest)(nil),                  // 21: vipkv.node.v1.Rest
-	(*Promise)(nil),               // 22: vipkv.node.v1.Promise
-	(*Gone)(nil),                  // 23: vipkv.node.v1.Gone
-	(*RaftBatch)(nil),             // 24: vipkv.node.v1.RaftBatch
-	(*SnapshotHeader)(nil),        // 25: vipkv.node.v1.SnapshotHeader
-	(*SnapshotChunk)(nil),         // 26: vipkv.node.v1.SnapshotChunk
-	(*TableEnd)(nil),              // 27: vipkv.node.v1.TableEnd
-	(*SnapshotEnd)(nil),           // 28: vipkv.node.v1.SnapshotEnd
-	(*SnapshotResponse)(nil),      // 29: vipkv.node.v1.SnapshotResponse
+	(*Origin)(nil),                // 6: vipkv.node.v1.Origin
+	(*LastSplit)(nil),             // 7: vipkv.node.v1.LastSplit
+	(*Past)(nil),                  // 8: vipkv.node.v1.Past
+	(*Expiring)(nil),              // 9: vipkv.node.v1.Expiring
+	(*TruncatedState)(nil),        // 10: vipkv.node.v1.TruncatedState
+	(*Tombstone)(nil),             // 11: vipkv.node.v1.Tombstone
+	(*Command)(nil),               // 12: vipkv.node.v1.Command
+	(*WriteCommand)(nil),          // 13: vipkv.node.v1.WriteCommand
+	(*CollectCommand)(nil),        // 14: vipkv.node.v1.CollectCommand
+	(*SplitCommand)(nil),          // 15: vipkv.node.v1.SplitCommand
+	(*TruncateCommand)(nil),       // 16: vipkv.node.v1.TruncateCommand
+	(*ChangeReplicasCommand)(nil), // 17: vipkv.node.v1.ChangeReplicasCommand
+	(*RaftMessage)(nil),           // 18: vipkv.node.v1.RaftMessage
+	(*Support)(nil),               // 19: vipkv.node.v1.Support
+	(*SupportAnswer)(nil),         // 20: vipkv.node.v1.SupportAnswer
+	(*LastApplied)(nil),           // 21: vipkv.node.v1.LastApplied
+	(*Rest)(nil),                  // 22: vipkv.node.v1.Rest
+	(*Promise)(nil),               // 23: vipkv.node.v1.Promise
+	(*Gone)(nil),                  // 24: vipkv.node.v1.Gone
+	(*RaftBatch)(nil),             // 25: vipkv.node.v1.RaftBatch
+	(*SnapshotHeader)(nil),        // 26: vipkv.node.v1.SnapshotHeader
+	(*SnapshotChunk)(nil),         // 27: vipkv.node.v1.SnapshotChunk
+	(*TableEnd)(nil),              // 28: vipkv.node.v1.TableEnd
+	(*SnapshotEnd)(nil),           // 29: vipkv.node.v1.SnapshotEnd
+	(*SnapshotResponse)(nil),      // 30: vipkv.node.v1.SnapshotResponse
 }
 var file_vipkv_node_v1_raftstore_proto_depIdxs = []int32{
 	0,  // 0: vipkv.node.v1.Replica.role:type_name -> vipkv.node.v1.ReplicaRole
 	2,  // 1: vipkv.node.v1.Descriptor.epoch:type_name -> vipkv.node.v1.Epoch
 	1,  // 2: vipkv.node.v1.Descriptor.replicas:type_name -> vipkv.node.v1.Replica
 	3,  // 3: vipkv.node.v1.RangeState.desc:type_name -> vipkv.node.v1.Descriptor
-	7,  // 4: vipkv.node.v1.RangeState.past:type_name -> vipkv.node.v1.Past
-	6,  // 5: vipkv.node.v1.RangeState.last_split:type_name -> vipkv.node.v1.LastSplit
-	8,  // 6: vipkv.node.v1.Past.expiring:type_name -> vipkv.node.v1.Expiring
-	12, // 7: vipkv.node.v1.Command.write:type_name -> vipkv.node.v1.WriteCommand
-	14, // 8: vipkv.node.v1.Command.split:type_name -> vipkv.node.v1.SplitCommand
-	15, // 9: vipkv.node.v1.Command.truncate:type_name -> vipkv.node.v1.TruncateCommand
-	16, // 10: vipkv.node.v1.Command.change_replicas:type_name -> vipkv.node.v1.ChangeReplicasCommand
-	13, // 11: vipkv.node.v1.Command.collect:type_name -> vipkv.node.v1.CollectCommand
-	7,  // 12: vipkv.node.v1.CollectCommand.past:type_name -> vipkv.node.v1.Past
-	3,  // 13: vipkv.node.v1.SplitCommand.left:type_name -> vipkv.node.v1.Descriptor
-	3,  // 14: vipkv.node.v1.SplitCommand.right:type_name -> vipkv.node.v1.Descriptor
-	3,  // 15: vipkv.node.v1.ChangeReplicasCommand.after:type_name -> vipkv.node.v1.Descriptor
-	23, // 16: vipkv.node.v1.RaftMessage.gone:type_name -> vipkv.node.v1.Gone
-	20, // 17: vipkv.node.v1.RaftMessage.last_applied:type_name -> vipkv.node.v1.LastApplied
-	18, // 18: vipkv.node.v1.RaftMessage.support:type_name -> vipkv.node.v1.Support
-	21, // 19: vipkv.node.v1.RaftMessage.rest:type_name -> vipkv.node.v1.Rest
-	22, // 20: vipkv.node.v1.RaftMessage.inquiry:type_name -> vipkv.node.v1.Promise
-	22, // 21: vipkv.node.v1.RaftMessage.release:type_name -> vipkv.node.v1.Promise
-	19, // 22: vipkv.node.v1.Support.answer:type_name -> vipkv.node.v1.SupportAnswer
-	17, // 23: vipkv.node.v1.RaftBatch.messages:type_name -> vipkv.node.v1.RaftMessage
-	17, // 24: vipkv.node.v1.SnapshotHeader.message:type_name -> vipkv.node.v1.RaftMessage
-	5,  // 25: vipkv.node.v1.SnapshotHeader.state:type_name -> vipkv.node.v1.RangeState
-	9,  // 26: vipkv.node.v1.SnapshotHeader.truncated:type_name -> vipkv.node.v1.TruncatedState
-	25, // 27: vipkv.node.v1.SnapshotChunk.header:type_name -> vipkv.node.v1.SnapshotHeader
-	27, // 28: vipkv.node.v1.SnapshotChunk.table_end:type_name -> vipkv.node.v1.TableEnd
-	28, // 29: vipkv.node.v1.SnapshotChunk.end:type_name -> vipkv.node.v1.SnapshotEnd
-	30, // [30:30] is the sub-list for method output_type
-	30, // [30:30] is the sub-list for method input_type
-	30, // [30:30] is the sub-list for extension type_name
-	30, // [30:30] is the sub-list for extension extendee
-	0,  // [0:30] is the sub-list for field type_name
+	8,  // 4: vipkv.node.v1.RangeState.past:type_name -> vipkv.node.v1.Past
+	7,  // 5: vipkv.node.v1.RangeState.last_split:type_name -> vipkv.node.v1.LastSplit
+	6,  // 6: vipkv.node.v1.RangeState.origin:type_name -> vipkv.node.v1.Origin
+	21, // 7: vipkv.node.v1.Origin.split:type_name -> vipkv.node.v1.LastApplied
+	9,  // 8: vipkv.node.v1.Past.expiring:type_name -> vipkv.node.v1.Expiring
+	13, // 9: vipkv.node.v1.Command.write:type_name -> vipkv.node.v1.WriteCommand
+	15, // 10: vipkv.node.v1.Command.split:type_name -> vipkv.node.v1.SplitCommand
+	16, // 11: vipkv.node.v1.Command.truncate:type_name -> vipkv.node.v1.TruncateCommand
+	17, // 12: vipkv.node.v1.Command.change_replicas:type_name -> vipkv.node.v1.ChangeReplicasCommand
+	14, // 13: vipkv.node.v1.Command.collect:type_name -> vipkv.node.v1.CollectCommand
+	8,  // 14: vipkv.node.v1.CollectCommand.past:type_name -> vipkv.node.v1.Past
+	3,  // 15: vipkv.node.v1.SplitCommand.left:type_name -> vipkv.node.v1.Descriptor
+	3,  // 16: vipkv.node.v1.SplitCommand.right:type_name -> vipkv.node.v1.Descriptor
+	3,  // 17: vipkv.node.v1.ChangeReplicasCommand.after:type_name -> vipkv.node.v1.Descriptor
+	24, // 18: vipkv.node.v1.RaftMessage.gone:type_name -> vipkv.node.v1.Gone
+	21, // 19: vipkv.node.v1.RaftMessage.last_applied:type_name -> vipkv.node.v1.LastApplied
+	19, // 20: vipkv.node.v1.RaftMessage.support:type_name -> vipkv.node.v1.Support
+	22, // 21: vipkv.node.v1.RaftMessage.rest:type_name -> vipkv.node.v1.Rest
+	23, // 22: vipkv.node.v1.RaftMessage.inquiry:type_name -> vipkv.node.v1.Promise
+	23, // 23: vipkv.node.v1.RaftMessage.release:type_name -> vipkv.node.v1.Promise
+	20, // 24: vipkv.node.v1.Support.answer:type_name -> vipkv.node.v1.SupportAnswer
+	18, // 25: vipkv.node.v1.RaftBatch.messages:type_name -> vipkv.node.v1.RaftMessage
+	18, // 26: vipkv.node.v1.SnapshotHeader.message:type_name -> vipkv.node.v1.RaftMessage
+	5,  // 27: vipkv.node.v1.SnapshotHeader.state:type_name -> vipkv.node.v1.RangeState
+	10, // 28: vipkv.node.v1.SnapshotHeader.truncated:type_name -> vipkv.node.v1.TruncatedState
+	26, // 29: vipkv.node.v1.SnapshotChunk.header:type_name -> vipkv.node.v1.SnapshotHeader
+	28, // 30: vipkv.node.v1.SnapshotChunk.table_end:type_name -> vipkv.node.v1.TableEnd
+	29, // 31: vipkv.node.v1.SnapshotChunk.end:type_name -> vipkv.node.v1.SnapshotEnd
+	32, // [32:32] is the sub-list for method output_type
+	32, // [32:32] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_raftstore_proto_init() }
@@ -2376,14 +2467,14 @@ func file_vipkv_node_v1_raftstore_proto_init() {
 	if File_vipkv_node_v1_raftstore_proto != nil {
 		return
 	}
-	file_vipkv_node_v1_raftstore_proto_msgTypes[10].OneofWrappers = []any{
+	file_vipkv_node_v1_raftstore_proto_msgTypes[11].OneofWrappers = []any{
 		(*Command_Write)(nil),
 		(*Command_Split)(nil),
 		(*Command_Truncate)(nil),
 		(*Command_ChangeReplicas)(nil),
 		(*Command_Collect)(nil),
 	}
-	file_vipkv_node_v1_raftstore_proto_msgTypes[25].OneofWrappers = []any{
+	file_vipkv_node_v1_raftstore_proto_msgTypes[26].OneofWrappers = []any{
 		(*SnapshotChunk_Header)(nil),
 		(*SnapshotChunk_Data)(nil),
 		(*SnapshotChunk_TableEnd)(nil),
@@ -2395,7 +2486,7 @@ func file_vipkv_node_v1_raftstore_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_raftstore_proto_rawDesc), len(file_vipkv_node_v1_raftstore_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   29,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,139 @@
+package replica
+
+import (
+	"bytes"
+	"fmt"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/fault"
+	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/storage"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+)
+
+// A replica that has missed a split still claims the keys of the new range. So a range snapshot of either side can
+// overlap a replica of the other side, and is refused (I7). This file keeps such an overlap from stopping a range
+// (I20). It relies on one fact: ranges never merge, so the first key of any range proves a committed split at that key.
+
+// overlap holds what a replica has learned from overlapping range snapshots. A restart loses it, and the next offers
+// restore it.
+type overlap struct {
+	// blockedIndex and blockedAt are the applied index and the value of Core.ticks when the replica last blocked a range
+	// snapshot. stuckTicks is how long it has done so at that index.
+	blockedIndex uint64
+	blockedAt    int
+	stuckTicks   int
+	// snapshotEnd is the smallest key at which another replica's store has reported a split, or nil. The range snapshots
+	// that this replica sends end there.
+	snapshotEnd []byte
+}
+
+// HeldSpan returns the span whose data a replica with this state holds. It is the span of the descriptor, unless the
+// replica has yielded keys (I20). An empty end is the end of all data.
+func HeldSpan(s *internalpb.RangeState) (start, end []byte) {
+	if len(s.HeldEnd) > 0 {
+		return s.Desc.Start, s.HeldEnd
+	}
+	return s.Desc.Start, s.Desc.End
+}
+
+// Replicated returns the part of a state that all replicas share at the same applied index. It returns nil if the
+// replica has yielded keys, because its data then differs from that of the others.
+func Replicated(s *internalpb.RangeState) *internalpb.RangeState {
+	if len(s.HeldEnd) > 0 {
+		return nil
+	}
+	shared := cloneState(s)
+	shared.ReplicaId, shared.Origin = 0, nil
+	return shared
+}
+
+// dividesHeldSpan reports whether key lies in the HeldSpan of s, and is not its first key.
+func dividesHeldSpan(key []byte, s *internalpb.RangeState) bool {
+	start, end := HeldSpan(s)
+	return keys.Within(key, start, end) && !bytes.Equal(key, start)
+}
+
+// makeWay handles a HandoffOverlap: this replica blocks the range snapshot of another range. The replica wakes, so that
+// it catches up, or learns that it was removed. If it has missed a split and stays stuck, it goes on without a leader.
+// If its log holds the split, it commits and applies it. Otherwise it yields the keys of the other range.
+func (r *replica) makeWay(h Handoff) {
+	r.wake()
+	if h.Offer.Message.NeedsLowDisks {
+		r.askForLog()
+	}
+	key, origin := h.Offer.State.Desc.Start, h.Offer.State.Origin
+	if origin == nil || !r.initialised() || !dividesHeldSpan(key, r.state) || !r.noteStuck() {
+		return
+	}
+	split := origin.Split
+	if origin.LeftRangeId == uint64(r.id) && r.hasUnapplied(split.GetIndex(), split.GetTerm()) {
+		r.commitWithoutLeader(split) // the other range may depend on this copy of its data (I19)
+	} else if h.Fits {
+		r.yieldKeys(key)
+	}
+}
+
+// noteStuck records that the replica blocks a range snapshot. It reports whether the replica has done so for
+// Config.StuckTicks without progress, and has no work in flight that could end the overlap. A pause between two offers
+// counts as one election timeout at most, because a replica may get entries only while offers arrive (askForLog).
+func (r *replica) noteStuck() bool {
+	o, cfg, applied := &r.overlap, &r.c.cfg, r.stored.AppliedIndex
+	o.stuckTicks += min(r.c.ticks-o.blockedAt, cfg.ElectionTicks)
+	if o.blockedIndex != applied {
+		o.stuckTicks = 0
+	}
+	o.blockedIndex, o.blockedAt = applied, r.c.ticks
+	busy := r.leads() || r.tombstone != 0 || r.snapshot != nil || r.applyInFlight > 0 ||
+		r.node.BasicStatus().HardState.GetCommit() > applied
+	return !busy && o.stuckTicks >= cfg.StuckTicks
+}
+
+// yieldKeys deletes the replica's data from key on, and releases that span when the deletion is in the engine. The
+// replica keeps its log and the rest of its data, which may be the last copy of its range.
+func (r *replica) yieldKeys(key []byte) {
+	fault.Reached("keys-yielded")
+	_, end := HeldSpan(r.state)
+	r.c.eff.Apply.Batch.DeleteRange(keys.DataSpan(key, end))
+	r.state.HeldEnd = key
+	r.flushApply(applyAck{r: r, yielded: true})
+}
+
+// opsBefore returns the operations of b, without their effects on the keys from end on.
+func opsBefore(b *storage.Batch, end []byte) (kept storage.Batch) {
+	limit := keys.Data(end)
+	for op := range b.Ops {
+		switch {
+		case keys.Compare(op.Key, limit) >= 0:
+		case op.Kind == storage.OpSet:
+			kept.Set(op.Key, op.Value)
+		case op.Kind == storage.OpDelete:
+			kept.Delete(op.Key)
+		case keys.Compare(op.Value, limit) > 0:
+			kept.DeleteRange(op.Key, limit)
+		default:
+			kept.DeleteRange(op.Key, op.Value)
+		}
+	}
+	return kept
+}
+
+// askForShorterSnapshot tells the sender of a range snapshot where the range other begins, if that is inside the
+// snapshot. The sender has then not applied the split at that key. It may be unable to, because it needs this replica
+// to commit an entry first.
+func (r *replica) askForShorterSnapshot(h *internalpb.SnapshotHeader, other proto.RangeID) {
+	state := &internalpb.RangeState{}
+	found, err := getProto(r.c.cfg.Reader, keys.Local(other, keys.KindApplied), state)
+	if err != nil {
+		r.c.fail(fmt.Errorf("read the state of range %d: %w", other, err))
+	} else if found && dividesHeldSpan(state.Desc.Start, h.State) {
+		r.sendTo(h.Message.FromReplica, h.Message.FromStore).SnapshotEnd = state.Desc.Start
+	}
+}
+
+// shortenSnapshots handles the message of askForShorterSnapshot.
+func (r *replica) shortenSnapshots(end []byte) {
+	if o := &r.overlap; o.snapshotEnd == nil || bytes.Compare(end, o.snapshotEnd) < 0 {
+		o.snapshotEnd = end
+	}
+}
