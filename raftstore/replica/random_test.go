@@ -116,6 +116,7 @@ func (tr *trial) start() {
 	tr.cfg.LogEntriesMax = pick[uint64](tr, 2, 4, 12)
 	tr.cfg.MessageBytesMax = pick(tr, 1, tr.cfg.MessageBytesMax)
 	tr.cfg.CacheBytesMax = pick(tr, 100, tr.cfg.CacheBytesMax)
+	tr.cfg.StuckTicks = pick(tr, 0, 5, tr.cfg.StuckTicks)
 	tr.onOutcome = func(o *Outcome) {
 		if p := tr.putByID[o.Proposal]; p != nil {
 			p.verdict = o.Verdict
@@ -156,7 +157,7 @@ func (tr *trial) randomSteps() {
 		run              func()
 	}{
 		{12, 1, tr.putSome}, {1, 0, tr.split}, {3, 1, tr.splitPastLaggard}, {12, 0, tr.change},
-		{1, 0, tr.transfer},
+		{1, 0, tr.transfer}, {2, 0, tr.strandLaggard}, {1, 0, tr.silenceAnyRange},
 		{10, 1, tr.tickSome}, {1, 0, tr.tickOne}, {4, 0, tr.disturbMessage}, {3, 0, tr.workOnce},
 		{1, 0, tr.failAnyStore}, {1, 0, tr.cutLink}, {1, 0, tr.holdWork},
 		{1, 0, tr.holdAnySnapshots}, {2, 0, tr.swapLaggard}, {1, 1, tr.endStoreFaults},

@@ -116,8 +116,20 @@ func (tr *trial) finish() error {
 	tr.wire = append(tr.wire, tr.late...)
 	tr.printf("the faults have ended")
 	tr.printReplicas()
+	if tr.chance(50) {
+		if err := tr.outage(); err != nil {
+			return err
+		}
+	}
+	if err := tr.tickUntil(tr.recovered); err != nil {
+		return err
+	}
+	return tr.checkData()
+}
+
+// tickUntil ticks until check returns nil. It passes check the puts that were proposed since the call.
+func (tr *trial) tickUntil(check func([]*put) error) (err error) {
 	firstPut := len(tr.puts)
-	var err error
 	for range recoveryTicksMax {
 		tr.tickAll()
 		tr.stabilize()
@@ -125,32 +137,98 @@ func (tr *trial) finish() error {
 		if tr.err != nil {
 			return tr.err
 		}
-		if err = tr.recovered(tr.puts[firstPut:]); err == nil {
-			return tr.checkData()
+		if err = check(tr.puts[firstPut:]); err == nil {
+			return nil
 		}
 	}
 	return fmt.Errorf("%d ticks after the last fault: %w", recoveryTicksMax, err)
 }
 
-// recovered returns nil if the ranges cover all keys, and each range has a leader, has applied one of the given puts,
-// and has no running member that lags. It proposes another put to each leader that needs one.
+// outage stops more stores for a while. Meanwhile each range must accept a write if a quorum of its voters is up,
+// whatever has become of the other ranges (I18, I20).
+func (tr *trial) outage() error {
+	stopped := tr.chooseOutage()
+	for _, s := range stopped {
+		tr.printf("store %d stops for a while", s.id)
+		s.crash(s.disk.Unsynced())
+	}
+	err := tr.tickUntil(func(puts []*put) (err error) {
+		for _, id := range tr.rangeIDs() {
+			if tr.mustServe(tr.ranges[id]) {
+				err = errors.Join(err, tr.serves(id, puts))
+			}
+		}
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("during an outage: %w", err)
+	}
+	for _, s := range stopped {
+		s.must(s.boot())
+	}
+	return nil
+}
+
+// chooseOutage returns a few running stores. It prefers stores without which some ranges have a quorum and others none.
+func (tr *trial) chooseOutage() (stores []*testStore) {
+	for range 20 {
+		stores = nil
+		for range tr.between(1, 2) {
+			if s := tr.anyStore(); s.up && !slices.Contains(stores, s) {
+				stores = append(stores, s)
+			}
+		}
+		hasQuorum := map[bool]bool{}
+		for _, d := range tr.ranges {
+			hasQuorum[quorum(d, func(p *internalpb.Replica) bool {
+				s := tr.stores[proto.StoreID(p.StoreId)]
+				return s.up && !slices.Contains(stores, s)
+			})] = true
+		}
+		if len(hasQuorum) > 1 {
+			break
+		}
+	}
+	return stores
+}
+
+// mustServe reports whether a quorum of d is up, and a running member has applied the membership of d (I18).
+func (tr *trial) mustServe(d *internalpb.Descriptor) bool {
+	store := func(p *internalpb.Replica) *testStore { return tr.stores[proto.StoreID(p.StoreId)] }
+	knows := func(p *internalpb.Replica) bool {
+		known := store(p).status[proto.RangeID(d.RangeId)].Descriptor
+		return store(p).up && known.GetEpoch().GetConf() == d.Epoch.Conf
+	}
+	return quorum(d, func(p *internalpb.Replica) bool { return store(p).up }) &&
+		slices.ContainsFunc(d.Replicas, knows)
+}
+
+// serves returns nil if the range has a leader and has applied one of the given puts. It proposes another put if the
+// leader needs one.
+func (tr *trial) serves(id proto.RangeID, puts []*put) error {
+	leader := tr.leader(id)
+	if leader == nil {
+		return fmt.Errorf("range %d has no leader", id)
+	}
+	if !slices.ContainsFunc(puts, func(p *put) bool { return p.to == id && p.verdict == Applied }) {
+		tr.put(leader, new(leader.status[id]))
+		return fmt.Errorf("range %d accepts no write", id)
+	}
+	return nil
+}
+
+// recovered returns nil if the ranges cover all keys, and each range serves and has no running member that lags.
 func (tr *trial) recovered(puts []*put) error {
 	var errs []error
 	covered := 0
 	for _, id := range tr.rangeIDs() {
 		start, end := positions(tr.ranges[id])
 		covered += end - start
-		leader := tr.leader(id)
-		if leader == nil {
-			errs = append(errs, fmt.Errorf("range %d has no leader", id))
+		if err := tr.serves(id, puts); err != nil {
+			errs = append(errs, err)
 			continue
 		}
-		st := leader.status[id]
-		applied := func(p *put) bool { return p.to == id && p.verdict == Applied }
-		if !slices.ContainsFunc(puts, applied) {
-			errs = append(errs, fmt.Errorf("range %d accepts no write", id))
-			tr.put(leader, &st)
-		}
+		st := tr.leader(id).status[id]
 		for _, p := range st.Descriptor.Replicas {
 			s := tr.stores[proto.StoreID(p.StoreId)]
 			if s.up && s.status[id].Applied != st.Applied {

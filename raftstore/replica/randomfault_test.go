@@ -10,7 +10,7 @@ import (
 // activeFault is a fault of a trial that has begun and not yet ended.
 type activeFault struct {
 	name  string
-	store proto.StoreID // 0: the fault holds back range snapshots
+	store proto.StoreID // 0: the fault concerns a range
 	since int           // the value of trial.begun when the fault began
 	until int           // the step at which the fault ends
 	undo  func()
@@ -127,6 +127,54 @@ func (tr *trial) holdSnapshots(id proto.RangeID) {
 	name := fmt.Sprint("hold of the snapshots of range ", id)
 	tr.begin(name, 0, func() { delete(tr.heldSnaps, id) })
 	tr.faults[len(tr.faults)-1].until += pick(tr, 0, 50, 200)
+}
+
+func (tr *trial) silenceAnyRange() { tr.silence(pick(tr, tr.rangeIDs()...)) }
+
+// silence loses all messages of one range.
+func (tr *trial) silence(id proto.RangeID) {
+	tr.silent = id
+	tr.begin(fmt.Sprint("silence of range ", id), 0, func() { tr.silent = 0 })
+}
+
+// strandLaggard splits a range, perhaps several times, while one of its stores has failed. Then it moves some of the
+// ranges, so that they no longer have their quorums at the same times. The store returns to a silent range (I20).
+func (tr *trial) strandLaggard() {
+	if len(tr.ranges) >= tr.rangesMax {
+		return
+	}
+	old, all := tr.focus, func(activeFault) bool { return true }
+	tr.endFaults(all)
+	tr.swapLaggard()
+	if len(tr.faults) == 0 {
+		return
+	}
+	laggard := uint64(tr.faults[0].store)
+	for i := range tr.between(2, 5) {
+		tr.focus = pick(tr, append(tr.rangeIDs(), old)...)
+		if i == 0 {
+			tr.focus = old
+		}
+		for n := 0; n < 30 && tr.leader(tr.focus) == nil; n++ {
+			tr.tickAll()
+			tr.rounds(roundsMax)
+		}
+		tr.putSome()
+		if s := tr.leader(tr.focus); s != nil && (i == 0 || tr.chance(40)) {
+			tr.proposeSplit(s, new(s.status[tr.focus]))
+		} else if other := pick(tr, tr.ranges[tr.focus].Replicas...).StoreId; other != laggard {
+			tr.replace(other)
+		}
+		tr.tickSome()
+		tr.rounds(roundsMax)
+		tr.observe()
+	}
+	if tr.chance(50) {
+		tr.lastStep = tr.step
+		return
+	}
+	tr.endFaults(all)
+	tr.silence(old)
 }
 
 // disturbMessage loses, delays, duplicates or delivers a single message, or sends a delayed one.
@@ -258,18 +306,20 @@ func (tr *trial) changeLeader() {
 
 // replaceLaggard tries to move a replica of the range in focus from a failed store to another one.
 func (tr *trial) replaceLaggard() {
-	i := slices.IndexFunc(tr.faults, func(f activeFault) bool { return f.store != 0 })
-	if i < 0 {
-		return
+	if i := slices.IndexFunc(tr.faults, func(f activeFault) bool { return f.store != 0 }); i >= 0 {
+		tr.replace(uint64(tr.faults[i].store))
 	}
-	failed := uint64(tr.faults[i].store)
+}
+
+// replace tries to move the replica of the range in focus from the given store to another one.
+func (tr *trial) replace(store uint64) {
 	for range 10 {
 		s := tr.leader(tr.focus)
 		if s == nil {
 			return
 		}
 		st := s.status[tr.focus]
-		old := replicaOnStore(st.Descriptor, failed)
+		old := replicaOnStore(st.Descriptor, store)
 		if old == nil {
 			return
 		}

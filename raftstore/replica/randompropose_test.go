@@ -74,24 +74,33 @@ func (tr *trial) splitPastLaggard() {
 
 func (tr *trial) split() {
 	tr.target(func(s *testStore, st *Status) {
-		d := st.Descriptor
-		start, end := positions(d)
-		if end-start < 2 || len(tr.ranges) >= tr.rangesMax {
+		right := tr.proposeSplit(s, st)
+		if right == 0 {
 			return
 		}
-		at, right := tr.between(start+1, end-1), tr.nextRange
-		tr.nextRange += proto.RangeID(tr.between(1, 2)) // the id decides which core owns the range
-		tr.next++
-		tr.printf("store %d: range %d: proposal %d splits off range %d at %03d",
-			s.id, st.Range, tr.next, right, at)
-		campaigner := pick(tr, 0, pick(tr, d.Replicas...).ReplicaId)
-		s.core(st.Range).ProposeSplit(st.Range, tr.next, Split{Epoch: d.Epoch, Key: positionKey(at),
-			Right: right, Campaigner: proto.ReplicaID(campaigner)})
 		if tr.chance(80) {
 			tr.holdSnapshots(right)
 		}
 		tr.followChange(s, st, true)
 	})
+}
+
+// proposeSplit returns the id of the right-hand side, or 0 if it has proposed nothing.
+func (tr *trial) proposeSplit(s *testStore, st *Status) proto.RangeID {
+	d := st.Descriptor
+	start, end := positions(d)
+	if end-start < 2 || len(tr.ranges) >= tr.rangesMax {
+		return 0
+	}
+	at, right := tr.between(start+1, end-1), tr.nextRange
+	tr.nextRange += proto.RangeID(tr.between(1, 2)) // the id decides which core owns the range
+	tr.next++
+	tr.printf("store %d: range %d: proposal %d splits off range %d at %03d",
+		s.id, st.Range, tr.next, right, at)
+	campaigner := pick(tr, 0, pick(tr, d.Replicas...).ReplicaId)
+	s.core(st.Range).ProposeSplit(st.Range, tr.next, Split{Epoch: d.Epoch, Key: positionKey(at),
+		Right: right, Campaigner: proto.ReplicaID(campaigner)})
+	return right
 }
 
 func (tr *trial) change() {
