@@ -42,7 +42,7 @@ func findRanges(stores []*openedCopy) (ranges, error) {
 			}
 			found.holders[o.id.StoreID] = true
 			held[o.id.StoreID] = append(held[o.id.StoreID], state.Desc)
-			if found.newest == nil || state.AppliedIndex > found.newest.AppliedIndex {
+			if found.newest == nil || isNewer(state, found.newest) {
 				found.newest, found.newestCopy = state, o
 			}
 		}
@@ -61,6 +61,15 @@ func findRanges(stores []*openedCopy) (ranges, error) {
 		}
 	}
 	return out, nil
+}
+
+// isNewer reports whether one replica of a range knows more than another. At the same applied index, that is the one
+// that has yielded more keys: it has learned of a split, so the copies must hold the new range too.
+func isNewer(a, b *internalpb.RangeState) bool {
+	if a.AppliedIndex != b.AppliedIndex {
+		return a.AppliedIndex > b.AppliedIndex
+	}
+	return len(a.HeldEnd) > 0 && keys.Within(a.HeldEnd, b.Desc.Start, b.Desc.End)
 }
 
 // checkComplete checks that the ranges cover all keys and that each range has a quorum.

@@ -33,6 +33,25 @@ func TestRestoreRefusesCopiesAfterSplit(t *testing.T) {
 	}
 }
 
+// The order of the copies decided whether restore noticed a missing range, to which one replica had yielded its keys.
+func TestRestoreDependsOnOrderOfCopies(t *testing.T) {
+	replica := func(store proto.StoreID, heldEnd string) *openedCopy {
+		return copyWith(t, store, &internalpb.RangeState{AppliedIndex: 20, HeldEnd: []byte(heldEnd),
+			Desc: &internalpb.Descriptor{RangeId: 2, Epoch: &internalpb.Epoch{Version: 1},
+				Replicas: []*internalpb.Replica{{StoreId: 1}, {StoreId: 2}, {StoreId: 3}}}})
+	}
+	whole, yielded := replica(2, ""), replica(3, "m")
+	for _, copies := range [][]*openedCopy{{whole, yielded}, {yielded, whole}} {
+		found, err := findRanges(copies)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if found.checkComplete() == nil {
+			t.Errorf("store %d first: the keys from m on are not missed", copies[0].id.StoreID)
+		}
+	}
+}
+
 // copyWith returns a copy of a store that holds only the given states of ranges.
 func copyWith(t *testing.T, store proto.StoreID, states ...*internalpb.RangeState) *openedCopy {
 	e, err := engine.OpenMem(engine.NewMemDisk(), engine.Options{})
