@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/vipkv/vipkv/proto/storage"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/raftstore/replica"
@@ -77,11 +78,7 @@ func (s *Store) sendSnapshot(ctx context.Context, snap replica.SendSnapshot) (si
 	defer cancel()
 	view := s.NewView()
 	defer func() { err = errors.Join(err, view.Close()) }()
-	state, err := replica.ReadState(view, snap.Range)
-	if err != nil {
-		return 0, err
-	}
-	header, err := replica.SnapshotHeader(snap.Template, state)
+	header, err := snapshotHeader(view, snap)
 	if err != nil {
 		return 0, err
 	}
@@ -137,4 +134,19 @@ func (s *Store) sendSnapshot(ctx context.Context, snap replica.SendSnapshot) (si
 		return size, fmt.Errorf("not installed: %s", answer.Reason)
 	}
 	return size, stream.CloseSend()
+}
+
+// snapshotHeader returns the header of a range snapshot that is made from view.
+func snapshotHeader(
+	view storage.Reader, snap replica.SendSnapshot,
+) (*internalpb.SnapshotHeader, error) {
+	state, err := replica.ReadState(view, snap.Range)
+	if err != nil {
+		return nil, err
+	}
+	header, err := replica.SnapshotHeader(snap.Template, state)
+	if err == nil && len(header.State.HeldEnd) > 0 { // the range's size covers more than the snapshot
+		header.ApproximateBytes, err = heldBytes(view, header.State)
+	}
+	return header, err
 }

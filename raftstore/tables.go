@@ -35,6 +35,20 @@ func Export(view storage.Reader, s *internalpb.RangeState, tableBytes int64,
 		End: &internalpb.SnapshotEnd{Tables: x.tables}}}, x.total)
 }
 
+// heldBytes returns the size of the keys and values in a range snapshot with the state s.
+func heldBytes(view storage.Reader, s *internalpb.RangeState) (size uint64, err error) {
+	lower, upper := keys.DataSpan(replica.HeldSpan(s))
+	it, err := view.NewIter(storage.IterOptions{Lower: lower, Upper: upper})
+	if err != nil {
+		return 0, err
+	}
+	for ok := it.SeekGE(lower); ok; ok = it.Next() {
+		k, v := it.Item()
+		size += uint64(len(k) + len(v))
+	}
+	return size, it.Close()
+}
+
 // exporter is the io.Writer to which the engine.TableWriter writes. It hashes, compresses and sends the bytes in
 // chunks. It holds only the current chunk and the table's index in memory.
 type exporter struct {
