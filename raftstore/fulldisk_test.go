@@ -22,14 +22,15 @@ import (
 // stores until they have no room for a range snapshot.
 func smallDisks(t *testing.T, stores int, full ...proto.StoreID) *raftstoretest.Cluster {
 	c, fill := fillableDisks(t, stores, func(*raftstore.Config) {})
-	fill(full...)
+	fill(60<<20, full...)
+	tellLeader(c)
 	return c
 }
 
 // fillableDisks is like smallDisks, but returns a function that fills the disks.
 func fillableDisks(
 	t *testing.T, stores int, change func(*raftstore.Config),
-) (c *raftstoretest.Cluster, fill func(...proto.StoreID)) {
+) (c *raftstoretest.Cluster, fill func(free uint64, stores ...proto.StoreID)) {
 	disks := map[proto.StoreID]*engine.SmallFS{}
 	c = three(t, raftstoretest.Options{Stores: stores,
 		Config: func(cfg *raftstore.Config) { cfg.DiskReserveBytes = 100 << 20; change(cfg) },
@@ -38,32 +39,38 @@ func fillableDisks(
 			return disks[id]
 		}})
 	c.MustPut(raftstoretest.Key("x"), []byte("1"))
-	return c, func(full ...proto.StoreID) {
+	return c, func(free uint64, full ...proto.StoreID) {
 		for _, id := range full {
-			if err := disks[id].Fill(60 << 20); err != nil {
+			if err := disks[id].Fill(free); err != nil {
 				t.Fatal(err)
 			}
 		}
 		time.Sleep(time.Second)
-		c.MustPut(raftstoretest.Key("a"), []byte("1")) // the leader learns of the low disks
-		time.Sleep(time.Second)
 	}
 }
 
-func splitAtM(c *raftstoretest.Cluster) proto.RangeID {
-	s, _ := c.WaitLeader(userRange)
-	_, right, err := s.Split(context.Background(), userRange, raftstoretest.Key("m"))
-	if err != nil {
-		c.T.Fatal(err)
-	}
-	return proto.RangeID(right.RangeId)
+// tellLeader lets the leader of the first keys learn of the low disks.
+func tellLeader(c *raftstoretest.Cluster) {
+	c.MustPut(raftstoretest.Key("a"), []byte("1"))
+	time.Sleep(time.Second)
+}
+
+// splitAt splits a range, and returns the right-hand side.
+func splitAt(c *raftstoretest.Cluster, id proto.RangeID, key string) (right proto.RangeID) {
+	c.WaitNil("split", func() error {
+		s, _ := c.WaitLeader(id)
+		_, d, err := s.Split(context.Background(), id, raftstoretest.Key(key))
+		right = proto.RangeID(d.GetRangeId())
+		return err
+	})
+	return right
 }
 
 // The right-hand side of a split stopped when it needed a store from which the left-hand side withheld that split.
 func TestFullDiskStopsMovedRightSide(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := smallDisks(t, 4, 3)
-		right := splitAtM(c)
+		right := splitAt(c, userRange, "m")
 		c.Place(right, 2, 3, 4)
 		_ = c.Node(4).Stop()
 		c.MustPut(raftstoretest.Key("x"), nil)
@@ -81,7 +88,7 @@ func TestFullDisksStopLateSplit(t *testing.T) {
 			_ = gproto.Unmarshal(m.Message, rm)
 			return m.RangeId != uint64(userRange) || rm.GetCommit() <= st.Applied
 		})
-		right := splitAtM(c)
+		right := splitAt(c, userRange, "m")
 		s.Campaign(right) // as if the leader's own replica were the campaigner
 		time.Sleep(20 * time.Millisecond)
 		c.Net.Filter(nil)
@@ -93,7 +100,7 @@ func TestFullDisksStopLateSplit(t *testing.T) {
 func TestFullDiskStopsRightSideAfterFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := smallDisks(t, 3, 3)
-		right := splitAtM(c)
+		right := splitAt(c, userRange, "m")
 		c.MustPut(raftstoretest.Key("x"), []byte("2"))
 		time.Sleep(time.Second)
 		_ = c.Node(3 - c.LeaderStore(right)).Stop()
@@ -105,7 +112,7 @@ func TestFullDiskStopsRightSideAfterFailure(t *testing.T) {
 func TestFullDiskAndLostReportStopRightSide(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := smallDisks(t, 3, 3)
-		right := splitAtM(c)
+		right := splitAt(c, userRange, "m")
 		c.MustPut(raftstoretest.Key("x"), []byte("2"))
 		time.Sleep(time.Second)
 		var reports atomic.Int32
@@ -147,7 +154,7 @@ func loseAck(t *testing.T) {
 		}
 		return true
 	})
-	right := splitAtM(c)
+	right := splitAt(c, userRange, "m")
 	select {
 	case <-acked:
 	case <-time.After(20 * time.Second):
@@ -172,25 +179,16 @@ func delayNewRange(t *testing.T) {
 		cfg.Core.LogEntriesMax, cfg.SendSlots = logEntries, 1
 	})
 	last := proto.RangeID(userRange)
-	split := func(key string) {
-		c.WaitNil("split", func() error {
-			s, _ := c.WaitLeader(last)
-			_, right, err := s.Split(context.Background(), last, raftstoretest.Key(key))
-			if err == nil {
-				last = proto.RangeID(right.RangeId)
-			}
-			return err
-		})
-	}
 	for i := range behind + 1 {
-		split(fmt.Sprintf("b%03d", i))
+		last = splitAt(c, last, fmt.Sprintf("b%03d", i))
 	}
-	fill(3)
+	fill(60<<20, 3)
+	tellLeader(c)
 	for i := range behind * 2 * logEntries {
 		c.MustPut(raftstoretest.Key(fmt.Sprintf("b%03d", i%behind)), nil)
 	}
 	time.Sleep(time.Second)
-	split("m")
+	last = splitAt(c, last, "m")
 	c.MustPut(raftstoretest.Key("x"), nil)
 	_ = c.Node(3 - c.LeaderStore(last)).Stop()
 	stopped := time.Now()

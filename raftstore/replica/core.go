@@ -205,7 +205,7 @@ func (c *Core) message(m *internalpb.RaftMessage) {
 			r.step(m, rm)
 		}
 	case len(m.SnapshotEnd) > 0:
-		r.shortenSnapshots(m.SnapshotEnd)
+		r.shortenSnapshots(m.FromStore, m.SnapshotEnd)
 	case m.LastApplied != nil:
 		r.learnMembership(m)
 	case m.EpochConf < r.state.Desc.GetEpoch().GetConf(): // a question of askWhetherGone (I18)

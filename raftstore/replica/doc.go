@@ -151,10 +151,11 @@
 //     before it takes a later range snapshot (replica.hasUnapplied), and the left-hand side neither splits again nor
 //     changes its membership (replica.awaitsRightSide).
 //   - I20. A range does not depend on the quorum of a range from which it has split. A replica that has missed the
-//     split and cannot catch up makes way (replica.makeWay). If its log holds the split, it applies it. Otherwise it
-//     yields the keys from the new range's start on: it deletes them, and records this in RangeState.HeldEnd in the
-//     same batch. From then on it writes, deletes and sends only its HeldSpan, and it serves no read until it has
-//     applied the split. A leader that has missed a split shortens its range snapshots in the same way.
+//     split and does not catch up makes way (replica.makeWay). If its log holds the split, it applies it. Otherwise,
+//     if the disk has room for the new range's snapshot beside the old data, it yields the keys from that range's start
+//     on: it deletes them, and records this in RangeState.HeldEnd in the same batch. From then on it writes, deletes
+//     and sends only its HeldSpan, and it serves no read until it has applied the split. A leader that has missed a
+//     split shortens its range snapshots in the same way, for a store that has the new range already.
 //
 // # Ownership
 //

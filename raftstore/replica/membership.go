@@ -175,7 +175,7 @@ func (r *replica) lastApplied() *internalpb.LastApplied {
 // election. The replica with the longest log may then regard itself as a learner, and never campaign. It also refuses
 // its vote to the others, which still regard it as a voter and may need that vote. No leader would ever be elected.
 func (r *replica) learnMembership(m *internalpb.RaftMessage) {
-	if r.initialised() && m.EpochConf > r.state.Desc.Epoch.Conf {
+	if r.initialised() && m.EpochConf > r.state.Desc.Epoch.Conf && !r.mayHaveLeader() {
 		fault.Sometimes("membership-from-election", r.commitWithoutLeader(m.LastApplied))
 	}
 }
@@ -197,26 +197,33 @@ func (r *replica) finishLeaveAlone() {
 	}
 	me := replicaByID(r.state.Desc, uint64(r.replicaID))
 	if staying == 1 && leaving == 1 && me != nil && me.Role == internalpb.ReplicaRole_VOTER &&
-		len(r.logWrites) == 0 {
+		len(r.logWrites) == 0 && !r.mayHaveLeader() {
 		r.commitWithoutLeader(&internalpb.LastApplied{Term: r.log.lastTerm, Index: r.log.last})
 	}
 }
 
+// mayHaveLeader reports whether this replica leads, or may be bound to a leader. A leader will announce its commits.
+func (r *replica) mayHaveLeader() bool {
+	return r.node.BasicStatus().RaftState == raft.StateLeader || r.boundByPromise()
+}
+
 // commitWithoutLeader commits the log up to an entry that is known to be committed, if the log has that entry. It does
-// nothing and returns false if the commit is no news, or if the replica has a leader, which will announce it.
+// nothing and returns false if the commit is no news. Otherwise the replica becomes a follower. It keeps its promise.
 func (r *replica) commitWithoutLeader(applied *internalpb.LastApplied) bool {
 	st := r.node.BasicStatus()
-	if applied.GetIndex() <= st.HardState.GetCommit() || st.RaftState == raft.StateLeader ||
-		r.boundByPromise() {
+	if applied.GetIndex() <= st.HardState.GetCommit() {
 		return false
 	}
+	term := st.HardState.GetTerm()
+	if st.RaftState == raft.StateLeader {
+		term++ // a leader ignores a MsgApp of its own term
+	}
 	// Raft has no method that advances the commit index. An empty MsgApp does so if the entry matches. It names no
-	// sender, so raft records no leader, and replica.envelope drops the response. A candidate becomes a follower, and
-	// campaigns again later. The replica also adopts the sender's term, so that it does not acknowledge the committed
-	// entries to an older leader that lacks them.
+	// sender, so raft records no leader, and replica.envelope drops the response. The replica adopts the sender's
+	// term, so that it does not acknowledge the committed entries to an older leader that lacks them.
 	commit := &raftpb.Message{
 		Type: raftpb.MsgApp.Enum(), From: new(raft.None), To: new(uint64(r.replicaID)),
-		Term:  new(max(st.HardState.GetTerm(), applied.SenderTerm)),
+		Term:  new(max(term, applied.SenderTerm)),
 		Index: new(applied.Index), LogTerm: new(applied.Term), Commit: new(applied.Index),
 	}
 	_ = r.node.Step(commit) // never fails for a MsgApp

@@ -23,9 +23,8 @@ type overlap struct {
 	blockedIndex uint64
 	blockedAt    int
 	stuckTicks   int
-	// snapshotEnd is the smallest key at which another replica's store has reported a split, or nil. The range snapshots
-	// that this replica sends end there.
-	snapshotEnd []byte
+	// snapshotEnds maps a store to the first key of a newer range there. Range snapshots for that store end at the key.
+	snapshotEnds map[uint64][]byte
 }
 
 // HeldSpan returns the span whose data a replica with this state holds. It is the span of the descriptor, unless the
@@ -52,6 +51,23 @@ func Replicated(s *internalpb.RangeState) *internalpb.RangeState {
 func dividesHeldSpan(key []byte, s *internalpb.RangeState) bool {
 	start, end := HeldSpan(s)
 	return keys.Within(key, start, end) && !bytes.Equal(key, start)
+}
+
+// handleOverlap acts on a range snapshot for this replica that overlaps the range other on this store.
+//
+// The store may have missed several splits in a row. Then other is older than the range from which this one has split,
+// and only an offer of that range in between can name the first split. So that range is asked to catch up too.
+func (r *replica) handleOverlap(h *internalpb.SnapshotHeader, other proto.RangeID, fits bool) {
+	tell := func(to proto.RangeID) {
+		r.c.eff.Handoffs = append(r.c.eff.Handoffs,
+			Handoff{Kind: HandoffOverlap, To: to, From: r.id, Offer: h, Fits: fits})
+	}
+	tell(other)
+	left := proto.RangeID(h.State.Origin.GetLeftRangeId())
+	if h.Message.NeedsLowDisks && left != 0 && left != other {
+		tell(left)
+	}
+	r.askForShorterSnapshot(h, other)
 }
 
 // makeWay handles a HandoffOverlap: this replica blocks the range snapshot of another range. The replica wakes, so that
@@ -84,7 +100,8 @@ func (r *replica) noteStuck() bool {
 		o.stuckTicks = 0
 	}
 	o.blockedIndex, o.blockedAt = applied, r.c.ticks
-	busy := r.leads() || r.tombstone != 0 || r.snapshot != nil || r.applyInFlight > 0 ||
+	serves := r.leads() && r.stored.AppliedTerm == r.currentTerm()
+	busy := serves || r.tombstone != 0 || r.snapshot != nil || r.applyInFlight > 0 ||
 		r.node.BasicStatus().HardState.GetCommit() > applied
 	return !busy && o.stuckTicks >= cfg.StuckTicks
 }
@@ -132,8 +149,9 @@ func (r *replica) askForShorterSnapshot(h *internalpb.SnapshotHeader, other prot
 }
 
 // shortenSnapshots handles the message of askForShorterSnapshot.
-func (r *replica) shortenSnapshots(end []byte) {
-	if o := &r.overlap; o.snapshotEnd == nil || bytes.Compare(end, o.snapshotEnd) < 0 {
-		o.snapshotEnd = end
+func (r *replica) shortenSnapshots(store uint64, end []byte) {
+	if r.overlap.snapshotEnds == nil {
+		r.overlap.snapshotEnds = map[uint64][]byte{}
 	}
+	r.overlap.snapshotEnds[store] = end
 }

@@ -331,7 +331,8 @@ func (r *replica) send(m *raftpb.Message) {
 	}
 	if out := r.envelope(m); out != nil {
 		if m.GetType() == raftpb.MsgSnap {
-			out.NeedsLowDisks, out.SnapshotEnd = r.space.fullDisks != nil, r.overlap.snapshotEnd
+			out.NeedsLowDisks = r.needsLowDisk(out.ToStore)
+			out.SnapshotEnd = r.overlap.snapshotEnds[out.ToStore]
 			r.c.eff.Snapshots = append(r.c.eff.Snapshots, SendSnapshot{
 				Range: r.id, ToStore: proto.StoreID(out.ToStore), ToReplica: proto.ReplicaID(m.GetTo()), Template: out})
 			return

@@ -149,9 +149,7 @@ func (c *Core) reserve(snapshot uint64, h *internalpb.SnapshotHeader, fits bool)
 	start, end := coveringSpan(r.state, s)
 	if other, ok := c.cfg.Spans.Claim(id, start, end); !ok {
 		fault.Reached("snapshot-overlaps")
-		c.eff.Handoffs = append(c.eff.Handoffs, Handoff{
-			Kind: HandoffOverlap, To: other, From: id, Offer: h, Fits: fits})
-		r.askForShorterSnapshot(h, other)
+		r.handleOverlap(h, other, fits)
 		return fmt.Sprintf("its span overlaps that of range %d on this store", other)
 	}
 	r.snapshot = &offer{id: snapshot, message: m}

@@ -153,6 +153,13 @@ func (r *replica) withholds(store uint64) bool {
 	return s.withhold && r.c.lowDisks[proto.StoreID(store)] && r.c.ticks >= s.exemptUntil[store]
 }
 
+// needsLowDisk reports whether a store should catch up even if it is low on disk space: either this range has too few
+// other voters that keep up, or another range has asked for it (stopWithholding).
+func (r *replica) needsLowDisk(store uint64) bool {
+	s := &r.space
+	return s.fullDisks != nil || s.lagTicks > 0 || r.c.ticks < s.exemptUntil[store]
+}
+
 // askForLog asks the leader to stop withholding entries. The replica's span blocks a range snapshot that another range
 // needs for its quorum. Each further offer of that snapshot repeats the request.
 func (r *replica) askForLog() {

@@ -1268,7 +1268,7 @@ type RaftMessage struct {
 	PromisedEpoch uint64 `protobuf:"fixed64,13,opt,name=promised_epoch,json=promisedEpoch,proto3" json:"promised_epoch,omitempty"`
 	// Set in a request for a vote, in its answer, and in the answer to an empty message from an older membership.
 	LastApplied *LastApplied `protobuf:"bytes,18,opt,name=last_applied,json=lastApplied,proto3" json:"last_applied,omitempty"`
-	// In the offer of a range snapshot: the range needs stores that are low on disk space for its quorum.
+	// In the offer of a range snapshot: a range needs the receiver for its quorum, even if it is low on disk space.
 	NeedsLowDisks bool `protobuf:"varint,21,opt,name=needs_low_disks,json=needsLowDisks,proto3" json:"needs_low_disks,omitempty"`
 	// At most one of the following is set, and then there is no message.
 	Support *Support `protobuf:"bytes,14,opt,name=support,proto3" json:"support,omitempty"` // between two stores; the ids of range and replicas are 0
