@@ -2,11 +2,13 @@ package node
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/storage"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
@@ -19,11 +21,13 @@ type foundRange struct {
 	newest     *internalpb.RangeState // state of the replica with the highest applied index
 	newestCopy *openedCopy            // the copy with that replica
 	holders    map[proto.StoreID]bool // all stores with a replica, or with one from before a split
+	end        []byte                 // the end of newest.Desc, or an earlier yielded key
 }
 
+// findRanges reads the states of all replicas in the copies.
 func findRanges(stores []*openedCopy) (ranges, error) {
 	out := ranges{}
-	held := map[proto.StoreID][]*internalpb.Descriptor{}
+	held := map[*openedCopy][]*internalpb.RangeState{}
 	for _, o := range stores {
 		ids, err := replica.Ranges(o.store)
 		if err != nil {
@@ -34,49 +38,57 @@ func findRanges(stores []*openedCopy) (ranges, error) {
 			if err != nil {
 				return nil, fmt.Errorf("%s: range %d: %w", o.DataDir, id, err)
 			}
-			_, state.Desc.End = replica.HeldSpan(state) // only the data that the copy has
 			found := out[id]
 			if found == nil {
 				found = &foundRange{holders: map[proto.StoreID]bool{}}
 				out[id] = found
 			}
 			found.holders[o.id.StoreID] = true
-			held[o.id.StoreID] = append(held[o.id.StoreID], state.Desc)
-			if found.newest == nil || isNewer(state, found.newest) {
+			held[o] = append(held[o], state)
+			if found.newest == nil || state.AppliedIndex > found.newest.AppliedIndex {
 				found.newest, found.newestCopy = state, o
 			}
 		}
 	}
-	// A store that has not applied the split that created a range still has the older range, and will catch up.
 	for _, found := range out {
-		d := found.newest.Desc
-		beforeSplit := func(old *internalpb.Descriptor) bool {
-			return old.Epoch.Version < d.Epoch.Version && keys.Within(d.Start, old.Start, old.End)
-		}
-		for _, p := range d.Replicas {
-			store := proto.StoreID(p.StoreId)
-			if !found.holders[store] && slices.ContainsFunc(held[store], beforeSplit) {
-				found.holders[store] = true
+		found.end = found.newest.Desc.End
+		for _, o := range stores {
+			if err := found.noteMissedSplits(o, held[o]); err != nil {
+				return nil, fmt.Errorf("%s: %w", o.DataDir, err)
 			}
 		}
 	}
 	return out, nil
 }
 
-// isNewer reports whether one replica of a range knows more than another. At the same applied index, that is the one
-// that has yielded more keys: it has learned of a split, so the copies must hold the new range too.
-func isNewer(a, b *internalpb.RangeState) bool {
-	if a.AppliedIndex != b.AppliedIndex {
-		return a.AppliedIndex > b.AppliedIndex
+// noteMissedSplits updates f from the replicas of one copy that have missed a split.
+//
+// If such a replica has yielded keys, another range begins there, even if no copy has applied that split. And if it is
+// older than this range, its store will catch up on this range, unless the store was removed from it.
+func (f *foundRange) noteMissedSplits(o *openedCopy, replicas []*internalpb.RangeState) error {
+	d, beforeSplit := f.newest.Desc, false
+	for _, s := range replicas {
+		if bytes.Compare(s.HeldEnd, d.Start) > 0 && keys.Within(s.HeldEnd, d.Start, f.end) {
+			f.end = s.HeldEnd
+		}
+		beforeSplit = beforeSplit ||
+			s.Desc.Epoch.Version < d.Epoch.Version && keys.Within(d.Start, s.Desc.Start, s.Desc.End)
 	}
-	return len(a.HeldEnd) > 0 && keys.Within(a.HeldEnd, b.Desc.Start, b.Desc.End)
+	if !beforeSplit {
+		return nil
+	}
+	_, err := o.store.Get(keys.Local(proto.RangeID(d.RangeId), keys.KindTombstone))
+	if errors.Is(err, storage.ErrNotFound) {
+		f.holders[o.id.StoreID], err = true, nil
+	}
+	return err
 }
 
 // checkComplete checks that the ranges cover all keys and that each range has a quorum.
 func (r ranges) checkComplete() error {
 	all := make([]*internalpb.Descriptor, 0, len(r))
 	for _, found := range r {
-		all = append(all, found.newest.Desc)
+		all = append(all, &internalpb.Descriptor{Start: found.newest.Desc.Start, End: found.end})
 		if !hasQuorum(found.newest.Desc, found.holders) {
 			return fmt.Errorf("range %d has no quorum in these copies: its replicas were on stores %s, and "+
 				"the copies that hold it are of stores %s",

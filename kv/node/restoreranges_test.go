@@ -33,23 +33,35 @@ func TestRestoreRefusesCopiesAfterSplit(t *testing.T) {
 	}
 }
 
-// The order of the copies decided whether restore noticed a missing range, to which one replica had yielded its keys.
-func TestRestoreDependsOnOrderOfCopies(t *testing.T) {
-	replica := func(store proto.StoreID, heldEnd string) *openedCopy {
-		return copyWith(t, store, &internalpb.RangeState{AppliedIndex: 20, HeldEnd: []byte(heldEnd),
-			Desc: &internalpb.Descriptor{RangeId: 2, Epoch: &internalpb.Epoch{Version: 1},
-				Replicas: []*internalpb.Replica{{StoreId: 1}, {StoreId: 2}, {StoreId: 3}}}})
+// Restore accepted copies without a whole range, although one replica had yielded its keys to that range.
+func TestRestoreMissesRangeOfYieldedKeys(t *testing.T) {
+	state := func(id, version, applied uint64, start, end, heldEnd string) *internalpb.RangeState {
+		return &internalpb.RangeState{AppliedIndex: applied, HeldEnd: []byte(heldEnd),
+			Desc: &internalpb.Descriptor{RangeId: id, Start: []byte(start), End: []byte(end),
+				Epoch:    &internalpb.Epoch{Version: version},
+				Replicas: []*internalpb.Replica{{StoreId: 1}, {StoreId: 2}, {StoreId: 3}}}}
 	}
-	whole, yielded := replica(2, ""), replica(3, "m")
-	for _, copies := range [][]*openedCopy{{whole, yielded}, {yielded, whole}} {
+	split := copyWith(t, 1, state(2, 2, 14, "", "m", ""), state(3, 2, 11, "m", "", ""))
+	whole := copyWith(t, 2, state(2, 1, 13, "", "", ""))
+	yielded := copyWith(t, 3, state(2, 1, 11, "", "", "m"))
+	check := func(name string, complete bool, copies ...*openedCopy) {
 		found, err := findRanges(copies)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if found.checkComplete() == nil {
-			t.Errorf("store %d first: the keys from m on are not missed", copies[0].id.StoreID)
+		if err := found.checkComplete(); (err == nil) != complete {
+			t.Errorf("%s: %v", name, err)
 		}
 	}
+	check("no copy has the new range", false, whole, yielded)
+	check("the same in the other order", false, yielded, whole)
+	check("store 3 will catch up", true, split, yielded)
+	var b storage.Batch
+	b.Set(keys.Local(3, keys.KindTombstone), nil)
+	if err := yielded.store.Commit(&b, true); err != nil {
+		t.Fatal(err)
+	}
+	check("the new range has moved away from store 3", false, split, yielded)
 }
 
 // copyWith returns a copy of a store that holds only the given states of ranges.
