@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"sync"
 	"time"
 
 	"github.com/vipkv/vipkv/proto/storage"
@@ -15,12 +16,14 @@ import (
 )
 
 // After a failure, a sender pauses before it tells raft, which would retry soon after. The pause is sendFailurePause
-// divided among the waiting range snapshots, so that a long queue of refused ones delays the others only by seconds.
-// sendFailurePauseMin limits the rate of offers.
+// divided by one plus the length of the queue, so that many refused snapshots delay the others only by seconds. It is
+// at least sendFailurePauseMin, which limits the rate of offers.
 const (
 	sendFailurePause    = 200 * time.Millisecond
 	sendFailurePauseMin = 5 * time.Millisecond
 )
+
+var errRefused = errors.New("refused")
 
 // stallTimeout is the time without progress after which a range snapshot is aborted. Without it, an unreachable
 // receiver could block a sender goroutine until Config.SnapshotTimeout.
@@ -57,11 +60,10 @@ func (s *Store) sendAndLog(ctx context.Context, snap replica.SendSnapshot) bool 
 		slog.Uint64("bytes", size), slog.Duration("took", time.Since(start))}
 	if err != nil {
 		s.metrics.snapshotsFailed.Inc()
-		level, pause := slog.LevelDebug, sendFailurePause/time.Duration(1+s.sends.length())
-		if s.sends.mayLogFailure(time.Now()) {
-			level = slog.LevelInfo
+		if !errors.Is(err, errRefused) || s.sends.mayLogRefusal(time.Now()) {
+			s.cfg.Logger.Info("range snapshot failed", append(attrs, slog.Any("error", err))...)
 		}
-		s.cfg.Logger.Log(ctx, level, "range snapshot failed", append(attrs, slog.Any("error", err))...)
+		pause := sendFailurePause / time.Duration(1+s.sends.length())
 		_ = wait.Real{}.Sleep(ctx, max(pause, sendFailurePauseMin))
 		return false
 	}
@@ -78,7 +80,7 @@ func (s *Store) sendSnapshot(ctx context.Context, snap replica.SendSnapshot) (si
 	defer cancel()
 	view := s.NewView()
 	defer func() { err = errors.Join(err, view.Close()) }()
-	header, err := snapshotHeader(view, snap)
+	header, err := s.heldSizes.header(view, snap)
 	if err != nil {
 		return 0, err
 	}
@@ -108,7 +110,7 @@ func (s *Store) sendSnapshot(ctx context.Context, snap replica.SendSnapshot) (si
 		return 0, err
 	}
 	if !answer.Accepted {
-		return 0, fmt.Errorf("refused: %s", answer.Reason)
+		return 0, fmt.Errorf("%w: %s", errRefused, answer.Reason)
 	}
 	began := time.Now()
 	size, err = Export(view, header.State, s.cfg.SnapshotTableBytes,
@@ -136,8 +138,21 @@ func (s *Store) sendSnapshot(ctx context.Context, snap replica.SendSnapshot) (si
 	return size, stream.CloseSend()
 }
 
-// snapshotHeader returns the header of a range snapshot that is made from view.
-func snapshotHeader(
+// heldSizes remembers the sizes of shortened range snapshots (I20 of package replica). Measuring one reads all its
+// data, and a refused snapshot is offered again and again. The zero value is ready to use.
+type heldSizes struct {
+	byRange sync.Map // proto.RangeID to heldSize
+}
+
+// heldSize is the size of a range's data below end, at an applied index.
+type heldSize struct {
+	applied uint64
+	end     string
+	bytes   uint64
+}
+
+// header returns the header of a range snapshot that is made from view.
+func (h *heldSizes) header(
 	view storage.Reader, snap replica.SendSnapshot,
 ) (*internalpb.SnapshotHeader, error) {
 	state, err := replica.ReadState(view, snap.Range)
@@ -145,8 +160,18 @@ func snapshotHeader(
 		return nil, err
 	}
 	header, err := replica.SnapshotHeader(snap.Template, state)
-	if err == nil && len(header.State.HeldEnd) > 0 { // the range's size covers more than the snapshot
-		header.ApproximateBytes, err = heldBytes(view, header.State)
+	if err != nil || len(header.State.HeldEnd) == 0 {
+		return header, err
 	}
-	return header, err
+	stored, _ := h.byRange.Load(snap.Range)
+	size, _ := stored.(heldSize)
+	if end := string(header.State.HeldEnd); size.applied != state.AppliedIndex || size.end != end {
+		size = heldSize{applied: state.AppliedIndex, end: end}
+		if size.bytes, err = heldBytes(view, header.State); err != nil {
+			return nil, err
+		}
+		h.byRange.Store(snap.Range, size)
+	}
+	header.ApproximateBytes = size.bytes
+	return header, nil
 }

@@ -28,7 +28,7 @@ func TestShortSnapshotClaimsWholeSize(t *testing.T) {
 	if err := errors.Join(err, e.Commit(&b, false)); err != nil {
 		t.Fatal(err)
 	}
-	h, err := snapshotHeader(e, replica.SendSnapshot{
+	h, err := new(heldSizes).header(e, replica.SendSnapshot{
 		Range: 2, Template: &internalpb.RaftMessage{SnapshotEnd: []byte("m")}})
 	if err := errors.Join(err, e.Close()); err != nil {
 		t.Fatal(err)

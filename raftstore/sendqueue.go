@@ -21,7 +21,7 @@ type sendQueue struct {
 	waiting map[sendTarget]replica.SendSnapshot
 	byStore map[proto.StoreID][]sendTarget // the keys of waiting, oldest first; no list is empty
 	turns   []proto.StoreID                // the keys of byStore, the next to be served first
-	logged  time.Time                      // when mayLogFailure last returned true
+	logged  time.Time                      // when mayLogRefusal last returned true
 }
 
 // sendTarget is the receiver of a range snapshot.
@@ -65,11 +65,13 @@ func (q *sendQueue) length() int {
 	return len(q.waiting)
 }
 
-// mayLogFailure limits the log to one failed range snapshot in each sendFailurePause.
-func (q *sendQueue) mayLogFailure(now time.Time) bool {
+const refusalLogInterval = 200 * time.Millisecond
+
+// mayLogRefusal limits the log to one refused range snapshot in each refusalLogInterval.
+func (q *sendQueue) mayLogRefusal(now time.Time) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if now.Sub(q.logged) < sendFailurePause {
+	if now.Sub(q.logged) < refusalLogInterval {
 		return false
 	}
 	q.logged = now

@@ -32,7 +32,8 @@ type Store struct {
 
 	incoming *incoming
 	// sends holds the range snapshots that wait for a sender.
-	sends *sendQueue
+	sends     *sendQueue
+	heldSizes heldSizes
 
 	stopped  chan struct{} // closed once, when the store fails or the context of Run ends
 	stopOnce sync.Once
