@@ -25,7 +25,7 @@ type Config struct {
 	// stored the entry. 0: no limit. Default 7.
 	OverdueTicks int
 	// StuckTicks is how long a replica that has missed a split may block the new range without applying an entry. After
-	// that it yields the keys of the new range (I20). Catching up is cheaper, so the time should allow for an election.
+	// that it makes way (I20). Catching up is cheaper, so the time should allow for an election. 0: it does not wait.
 	// Default 50.
 	StuckTicks int
 	// MessageBytesMax bounds the entries in one append message. Default 1 MiB.

@@ -18,6 +18,8 @@
 //     before any data is sent. A replica is uninitialised until a snapshot or a split gives it data.
 //   - In a split, the left-hand side is the existing range, and the right-hand side is the new one. The two sides may
 //     belong to different cores of the store, which coordinate through messages called handoffs.
+//   - A replica that has missed a split yields keys by deleting its copy of them, so that the store can take the new
+//     range's snapshot. Its held span is the rest of its span.
 //   - A tombstone records that a replica was removed from this store. If the store later gets a replica of the same
 //     range again, the new replica has a greater id, and is called a later incarnation.
 //   - A store supports another store while it receives that store's heartbeats. An epoch of support is one
@@ -100,7 +102,8 @@
 //     uninitialised replica of it (HandoffPrepare). After the answer (HandoffPrepared), it writes the batch.
 //     When the batch is in the engine, the right-hand side starts and gets the messages that were held back
 //     (HandoffInit). If this store has a tombstone or a later incarnation of the right-hand side, the split does not
-//     create that side, and deletes the data in its span.
+//     create that side, and deletes the data in its span. A split whose right-hand keys were yielded does neither
+//     (I20).
 //   - I7. The spans of a store's replicas do not overlap. Before a range snapshot is transferred, the receiver reserves
 //     a span that covers both the replica's current span and that of the snapshot (Spans.Claim). So a replica that has
 //     missed a split blocks the right-hand side on its store until it has caught up or yielded (I20). If it catches up
@@ -144,18 +147,19 @@
 //   - I18. Replicas that disagree about the membership do not block an election for ever. Suppose that a quorum of a
 //     membership is up, initialised and connected, and reaches a replica that has applied that membership. Then they
 //     elect a leader, because that replica tells them that the change is committed (replica.learnMembership). If all
-//     replicas that know of the commit are down, the others still need a quorum of the older membership. The
-//     exception is the voter that remains of two, which needs no other (replica.finishLeaveAlone).
+//     replicas that know of the commit are down, the others still need a quorum of the older membership. But
+//     when a range goes from two voters to one, the remaining voter needs no other replica (replica.finishLeaveAlone).
 //   - I19. A quorum of the right-hand side of a split always has its data. Until that side has committed an entry of
 //     its own, the stores that committed the split keep their copies. A replica with the split in its log applies it
 //     before it takes a later range snapshot (replica.hasUnapplied), and the left-hand side neither splits again nor
 //     changes its membership (replica.awaitsRightSide).
-//   - I20. A range does not depend on the quorum of a range from which it has split. A replica that has missed the
-//     split and does not catch up makes way (replica.makeWay). If its log holds the split, it applies it. Otherwise,
-//     if the disk has room for the new range's snapshot beside the old data, it yields the keys from that range's start
-//     on: it deletes them, and records this in RangeState.HeldEnd in the same batch. From then on it writes, deletes
-//     and sends only its HeldSpan, and it serves no read until it has applied the split. A leader that has missed a
-//     split shortens its range snapshots in the same way, for a store that has the new range already.
+//   - I20. On a store with room for its range snapshot, a range does not depend on the quorum of a range from which it
+//     has split. A replica that has missed the split and does not catch up makes way (replica.makeWay). If its log
+//     holds the split, it applies it. Otherwise it yields the keys from the new range's start on, and records this in
+//     RangeState.HeldEnd in the same batch. From then on it writes, deletes and sends only its HeldSpan, and it serves
+//     no read until it has applied the split. A leader that has missed a split shortens its range snapshots in the
+//     same way, for a store that has the new range already. Other ranges in the yielded keys need range
+//     snapshots too. All this relies on ranges never merging.
 //
 // # Ownership
 //
@@ -172,5 +176,6 @@
 // find are in package chaos/mutants.
 //
 // Decided in ADR 0004 (workers and handoffs), 0011 (slow disks), 0031 (leases), 0028 (fast elections),
-// 0041 (membership during elections), 0042 (copies of a new range), 0043 (missed splits).
+// 0041 (membership during elections), 0042 (copies of a new range), 0043 (missed splits), 0044
+// (two voters become one).
 package replica

@@ -137,8 +137,8 @@ type HandoffKind int
 // answered (Prepared), the left-hand side applies the split. When the batch is in the engine, the right-hand side can
 // start (Init).
 //
-// Overlap is not part of a split. It goes to a replica whose span overlaps an offered range snapshot: see
-// replica.makeWay.
+// Overlap is not part of a split. It goes to a replica that must catch up or make way before the store can accept an
+// offered range snapshot: see replica.handleOverlap.
 const (
 	HandoffPrepare HandoffKind = iota + 1
 	HandoffPrepared

@@ -202,13 +202,14 @@ func (r *replica) finishLeaveAlone() {
 	}
 }
 
-// mayHaveLeader reports whether this replica leads, or may be bound to a leader. A leader will announce its commits.
+// mayHaveLeader reports whether this replica leads or is bound by a promise. A leader will announce its commits.
 func (r *replica) mayHaveLeader() bool {
 	return r.node.BasicStatus().RaftState == raft.StateLeader || r.boundByPromise()
 }
 
-// commitWithoutLeader commits the log up to an entry that is known to be committed, if the log has that entry. It does
-// nothing and returns false if the commit is no news. Otherwise the replica becomes a follower. It keeps its promise.
+// commitWithoutLeader commits the log up to the given entry, if the log has it. The caller must know that no leader can
+// replace that entry. If the commit index already covers the entry, commitWithoutLeader does nothing and returns false.
+// Otherwise the replica becomes a follower, and keeps its promise.
 func (r *replica) commitWithoutLeader(applied *internalpb.LastApplied) bool {
 	st := r.node.BasicStatus()
 	if applied.GetIndex() <= st.HardState.GetCommit() {

@@ -55,8 +55,8 @@ func dividesHeldSpan(key []byte, s *internalpb.RangeState) bool {
 
 // handleOverlap acts on a range snapshot for this replica that overlaps the range other on this store.
 //
-// The store may have missed several splits in a row. Then other is older than the range from which this one has split,
-// and only an offer of that range in between can name the first split. So that range is asked to catch up too.
+// If the store has missed two splits, A to B and then B to C, A blocks the snapshot of C. But only an offer of B names
+// the split in the log of A, and B's leader may withhold its offers. So the replica of B gets the handoff too.
 func (r *replica) handleOverlap(h *internalpb.SnapshotHeader, other proto.RangeID, fits bool) {
 	tell := func(to proto.RangeID) {
 		r.c.eff.Handoffs = append(r.c.eff.Handoffs,
@@ -70,53 +70,66 @@ func (r *replica) handleOverlap(h *internalpb.SnapshotHeader, other proto.RangeI
 	r.askForShorterSnapshot(h, other)
 }
 
-// makeWay handles a HandoffOverlap: this replica blocks the range snapshot of another range. The replica wakes, so that
-// it catches up, or learns that it was removed. If it has missed a split and stays stuck, it goes on without a leader.
-// If its log holds the split, it commits and applies it. Otherwise it yields the keys of the other range.
+// makeWay handles a HandoffOverlap: the range snapshot of another range waits for this replica. The replica wakes, so
+// that it catches up, or learns that it was removed. If it has missed a split and stays stuck, it ends the overlap
+// itself. If its log holds the split, it commits and applies it. Otherwise it yields the keys of the other range.
 func (r *replica) makeWay(h Handoff) {
 	r.wake()
 	if h.Offer.Message.NeedsLowDisks {
 		r.askForLog()
 	}
-	key, origin := h.Offer.State.Desc.Start, h.Offer.State.Origin
-	if origin == nil || !r.initialised() || !dividesHeldSpan(key, r.state) || !r.noteStuck() {
+	d, origin := h.Offer.State.Desc, h.Offer.State.Origin
+	missedSplit := r.initialised() && dividesHeldSpan(d.Start, r.state) &&
+		d.Epoch.GetVersion() > r.state.Desc.Epoch.Version
+	if origin == nil || !missedSplit {
+		return
+	}
+	if r.noteBlocking(); !r.isStuck() {
 		return
 	}
 	split := origin.Split
 	if origin.LeftRangeId == uint64(r.id) && r.hasUnapplied(split.GetIndex(), split.GetTerm()) {
 		r.commitWithoutLeader(split) // the other range may depend on this copy of its data (I19)
 	} else if h.Fits {
-		r.yieldKeys(key)
+		r.yieldKeys(d.Start)
 	}
 }
 
-// noteStuck records that the replica blocks a range snapshot. It reports whether the replica has done so for
-// Config.StuckTicks without progress, and has no work in flight that could end the overlap. A pause between two offers
-// counts as one election timeout at most, because a replica may get entries only while offers arrive (askForLog).
-func (r *replica) noteStuck() bool {
-	o, cfg, applied := &r.overlap, &r.c.cfg, r.stored.AppliedIndex
-	o.stuckTicks += min(r.c.ticks-o.blockedAt, cfg.ElectionTicks)
-	if o.blockedIndex != applied {
+// noteBlocking records that the replica blocks a range snapshot. A pause between two offers counts as one election
+// timeout at most, because a store with a low disk gets entries only while offers arrive (askForLog).
+func (r *replica) noteBlocking() {
+	o := &r.overlap
+	o.stuckTicks += min(r.c.ticks-o.blockedAt, r.c.cfg.ElectionTicks)
+	if o.blockedIndex != r.stored.AppliedIndex {
 		o.stuckTicks = 0
 	}
-	o.blockedIndex, o.blockedAt = applied, r.c.ticks
+	o.blockedIndex, o.blockedAt = r.stored.AppliedIndex, r.c.ticks
+}
+
+// isStuck reports whether the replica has blocked range snapshots for Config.StuckTicks without progress, and has no
+// work in flight that could end the overlap. A leader that has applied an entry of its term is never stuck, because it
+// may be serving reads.
+func (r *replica) isStuck() bool {
 	serves := r.leads() && r.stored.AppliedTerm == r.currentTerm()
-	busy := serves || r.tombstone != 0 || r.snapshot != nil || r.applyInFlight > 0 ||
-		r.node.BasicStatus().HardState.GetCommit() > applied
-	return !busy && o.stuckTicks >= cfg.StuckTicks
+	busy := r.tombstone != 0 || r.snapshot != nil || r.applyInFlight > 0 ||
+		r.node.BasicStatus().HardState.GetCommit() > r.stored.AppliedIndex
+	return !serves && !busy && r.overlap.stuckTicks >= r.c.cfg.StuckTicks
 }
 
 // yieldKeys deletes the replica's data from key on, and releases that span when the deletion is in the engine. The
 // replica keeps its log and the rest of its data, which may be the last copy of its range.
 func (r *replica) yieldKeys(key []byte) {
 	fault.Reached("keys-yielded")
+	r.c.cfg.Logger.Errorf("range %d: the replica has missed a split and does not catch up, "+
+		"so it deletes its copy of the new range's keys", r.id)
 	_, end := HeldSpan(r.state)
 	r.c.eff.Apply.Batch.DeleteRange(keys.DataSpan(key, end))
 	r.state.HeldEnd = key
 	r.flushApply(applyAck{r: r, yielded: true})
 }
 
-// opsBefore returns the operations of b, without their effects on the keys from end on.
+// opsBefore returns the operations of b, without their effects on the keys from end on. In a range deletion, the
+// operation's value is the end key.
 func opsBefore(b *storage.Batch, end []byte) (kept storage.Batch) {
 	limit := keys.Data(end)
 	for op := range b.Ops {
@@ -136,8 +149,8 @@ func opsBefore(b *storage.Batch, end []byte) (kept storage.Batch) {
 }
 
 // askForShorterSnapshot tells the sender of a range snapshot where the range other begins, if that is inside the
-// snapshot. The sender has then not applied the split at that key. It may be unable to, because it needs this replica
-// to commit an entry first.
+// snapshot. In that case the sender has not applied the split at that key, and may need this replica's acknowledgement
+// before it can.
 func (r *replica) askForShorterSnapshot(h *internalpb.SnapshotHeader, other proto.RangeID) {
 	state := &internalpb.RangeState{}
 	found, err := getProto(r.c.cfg.Reader, keys.Local(other, keys.KindApplied), state)
@@ -150,6 +163,9 @@ func (r *replica) askForShorterSnapshot(h *internalpb.SnapshotHeader, other prot
 
 // shortenSnapshots handles the message of askForShorterSnapshot.
 func (r *replica) shortenSnapshots(store uint64, end []byte) {
+	if !r.leads() || replicaOnStore(r.state.Desc, store) == nil {
+		return
+	}
 	if r.overlap.snapshotEnds == nil {
 		r.overlap.snapshotEnds = map[uint64][]byte{}
 	}

@@ -135,7 +135,7 @@ type replica struct {
 	// from HandoffPrepare to HandoffPrepared (I6).
 	preparing bool
 	// preparedFor holds the HandoffPrepared for the split at the front of applyQueue. It is nil except during
-	// rightPrepared, which sets it so that applySplit can continue.
+	// rightPrepared, which sets it so that createRight can continue.
 	preparedFor *Handoff
 	// removalApplied is true once applyChange has applied a descriptor without this replica. The replica applies no
 	// later entry, and is scheduled for removal when that descriptor is in the engine.
@@ -331,7 +331,7 @@ func (r *replica) send(m *raftpb.Message) {
 	}
 	if out := r.envelope(m); out != nil {
 		if m.GetType() == raftpb.MsgSnap {
-			out.NeedsLowDisks = r.needsLowDisk(out.ToStore)
+			out.NeedsLowDisks = r.mustCatchUp(out.ToStore)
 			out.SnapshotEnd = r.overlap.snapshotEnds[out.ToStore]
 			r.c.eff.Snapshots = append(r.c.eff.Snapshots, SendSnapshot{
 				Range: r.id, ToStore: proto.StoreID(out.ToStore), ToReplica: proto.ReplicaID(m.GetTo()), Template: out})

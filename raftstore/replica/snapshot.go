@@ -85,7 +85,8 @@ func (c *Core) SnapshotSent(id proto.RangeID, to proto.ReplicaID, ok bool) {
 // ReserveSnapshot asks whether this store accepts a range snapshot. The driver calls it before the sender moves any
 // data. snapshot is a nonzero id that the driver chooses. The answer is a Reservation. If the snapshot is accepted, the
 // driver must later call SnapshotReceived or SnapshotAborted. The driver must pass on every offer, even if the disk has
-// no room for it, because a refusal may make the replica catch up from the log. fits says whether it has room.
+// no room for it, because a refusal may make the replica catch up from the log. fits reports whether the disk has room.
+// It only allows another replica to yield keys (I20). The driver must abort an accepted snapshot that does not fit.
 func (c *Core) ReserveSnapshot(snapshot uint64, h *internalpb.SnapshotHeader, fits bool) {
 	c.guard(func() {
 		reason := c.reserve(snapshot, h, fits)

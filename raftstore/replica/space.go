@@ -21,7 +21,8 @@ import (
 //   - When the voters with disk space are too few for a quorum, the range takes no new data (Status.FullDisks). Other
 //     writes, such as deletions, go to all replicas.
 //   - A store that has missed a split cannot serve the right-hand side until it has caught up on the left-hand side
-//     (I7). So if the right-hand side needs the store, the left-hand side withholds nothing from it either.
+//     (I7), or has room for a range snapshot (I20). So if the right-hand side needs the store, the left-hand side
+//     withholds nothing from it either.
 
 // lagTimeoutsMax is a grace period, in election timeouts. It applies when a quorum of voters has disk space, but too
 // few of those voters keep up with the log. The range accepts new data during this period, which is long enough for a
@@ -153,9 +154,9 @@ func (r *replica) withholds(store uint64) bool {
 	return s.withhold && r.c.lowDisks[proto.StoreID(store)] && r.c.ticks >= s.exemptUntil[store]
 }
 
-// needsLowDisk reports whether a store should catch up even if it is low on disk space: either this range has too few
+// mustCatchUp reports whether a store should catch up even if it is low on disk space: either this range has too few
 // other voters that keep up, or another range has asked for it (stopWithholding).
-func (r *replica) needsLowDisk(store uint64) bool {
+func (r *replica) mustCatchUp(store uint64) bool {
 	s := &r.space
 	return s.fullDisks != nil || s.lagTicks > 0 || r.c.ticks < s.exemptUntil[store]
 }

@@ -73,8 +73,8 @@ func (c *Core) ProposeSplit(id proto.RangeID, proposal uint64, s Split) {
 	})
 }
 
-// applySplit writes both sides in one batch (I3). It returns false while it waits for the core of the right-hand side
-// (I6), or if the core has failed.
+// applySplit writes both sides in one batch (I3), or only the left-hand side if the replica has yielded the keys of the
+// other (I20). It returns false while it waits for the core of the right-hand side (I6), or if the core has failed.
 func (r *replica) applySplit(e *raftpb.Entry, cmd *internalpb.Command, s *internalpb.SplitCommand, ack *applyAck,
 	o *Outcome) bool {
 	d := r.state.Desc

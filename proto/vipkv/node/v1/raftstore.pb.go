@@ -354,8 +354,9 @@ type RangeState struct {
 	ReplicaId    uint64     `protobuf:"varint,6,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`          // this store's replica; not replicated
 	Past         *Past      `protobuf:"bytes,7,opt,name=past,proto3" json:"past,omitempty"`                                      // a split copies it to both sides
 	LastSplit    *LastSplit `protobuf:"bytes,8,opt,name=last_split,json=lastSplit,proto3" json:"last_split,omitempty"`           // set if the last change of the descriptor was a split, and this is its left-hand side
-	// If not empty, this replica lacks the data from this key on: it has yielded those keys to the new ranges of splits
-	// that it has not applied yet. The key lies inside the descriptor's span. Not replicated.
+	// If not empty, this replica lacks the data from this key on, because it has yielded those keys or has installed a
+	// shortened range snapshot. They belong to the new ranges of splits that it has not applied yet. The key lies inside
+	// the descriptor's span. Not replicated.
 	HeldEnd       []byte  `protobuf:"bytes,9,opt,name=held_end,json=heldEnd,proto3" json:"held_end,omitempty"`
 	Origin        *Origin `protobuf:"bytes,10,opt,name=origin,proto3" json:"origin,omitempty"` // set if a split has created this range; not replicated
 	unknownFields protoimpl.UnknownFields
@@ -1281,7 +1282,7 @@ type RaftMessage struct {
 	// From a follower that is low on disk space: another range cannot use its store until it has caught up.
 	NeedsLog bool `protobuf:"varint,22,opt,name=needs_log,json=needsLog,proto3" json:"needs_log,omitempty"`
 	// From a follower that has refused a range snapshot: another range begins at this key, inside the snapshot's span.
-	// In the offer of a range snapshot: the snapshot leaves out the data from this key on.
+	// It is also set beside a message: in the offer of a range snapshot that leaves out the data from this key on.
 	SnapshotEnd   []byte `protobuf:"bytes,23,opt,name=snapshot_end,json=snapshotEnd,proto3" json:"snapshot_end,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
