@@ -2,13 +2,11 @@ package node
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
-	"github.com/vipkv/vipkv/proto/storage"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
@@ -22,9 +20,11 @@ type foundRange struct {
 	newestCopy *openedCopy            // the copy with that replica
 	holders    map[proto.StoreID]bool // all stores with a replica, or with one from before a split
 	end        []byte                 // the end of newest.Desc, or an earlier yielded key
+	// pending holds the results of the changes of membership that a replica has stored but not applied.
+	pending []*internalpb.Descriptor
 }
 
-// findRanges reads the states of all replicas in the copies.
+// findRanges reads the states of all replicas in the copies. It fails if a copy names a range that none holds.
 func findRanges(stores []*openedCopy) (ranges, error) {
 	out := ranges{}
 	held := map[*openedCopy][]*internalpb.RangeState{}
@@ -45,6 +45,11 @@ func findRanges(stores []*openedCopy) (ranges, error) {
 			}
 			found.holders[o.id.StoreID] = true
 			held[o] = append(held[o], state)
+			pending, err := replica.PendingChanges(o.store, state)
+			if err != nil {
+				return nil, fmt.Errorf("%s: range %d: %w", o.DataDir, id, err)
+			}
+			found.pending = append(found.pending, pending...)
 			if found.newest == nil || state.AppliedIndex > found.newest.AppliedIndex {
 				found.newest, found.newestCopy = state, o
 			}
@@ -52,36 +57,58 @@ func findRanges(stores []*openedCopy) (ranges, error) {
 	}
 	for _, found := range out {
 		found.end = found.newest.Desc.End
-		for _, o := range stores {
-			if err := found.noteMissedSplits(o, held[o]); err != nil {
-				return nil, fmt.Errorf("%s: %w", o.DataDir, err)
+	}
+	for _, o := range stores {
+		removed, err := replica.Removed(o.store)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", o.DataDir, err)
+		}
+		for _, id := range removed { // ranges never merge, so each of these still exists
+			if out[id] == nil {
+				return nil, fmt.Errorf("no copy holds range %d: more copies are needed", id)
+			}
+		}
+		for id, found := range out {
+			found.noteYieldedKeys(held[o])
+			if _, gone := slices.BinarySearch(removed, id); !gone && found.splitsFrom(held[o]) {
+				found.holders[o.id.StoreID] = true // the store will catch up
 			}
 		}
 	}
 	return out, nil
 }
 
-// noteMissedSplits updates f from the replicas of one copy that have missed a split.
-//
-// If such a replica has yielded keys, another range begins there, even if no copy has applied that split. And if it is
-// older than this range, its store will catch up on this range, unless the store was removed from it.
-func (f *foundRange) noteMissedSplits(o *openedCopy, replicas []*internalpb.RangeState) error {
-	d, beforeSplit := f.newest.Desc, false
+// noteYieldedKeys lowers f.end to each key in the range that one of the replicas has yielded. Another range begins
+// there, even if no copy has applied that split.
+func (f *foundRange) noteYieldedKeys(replicas []*internalpb.RangeState) {
+	start := f.newest.Desc.Start
 	for _, s := range replicas {
-		if bytes.Compare(s.HeldEnd, d.Start) > 0 && keys.Within(s.HeldEnd, d.Start, f.end) {
+		if bytes.Compare(s.HeldEnd, start) > 0 && keys.Within(s.HeldEnd, start, f.end) {
 			f.end = s.HeldEnd
 		}
-		beforeSplit = beforeSplit ||
-			s.Desc.Epoch.Version < d.Epoch.Version && keys.Within(d.Start, s.Desc.Start, s.Desc.End)
 	}
-	if !beforeSplit {
-		return nil
+}
+
+// splitsFrom reports whether one of the replicas is from before the split that has created the range.
+func (f *foundRange) splitsFrom(replicas []*internalpb.RangeState) bool {
+	d := f.newest.Desc
+	return slices.ContainsFunc(replicas, func(s *internalpb.RangeState) bool {
+		old := s.Desc
+		return old.Epoch.Version < d.Epoch.Version && keys.Within(d.Start, old.Start, old.End)
+	})
+}
+
+// checkQuorum checks that the copies hold a quorum of the range, also after any change of membership that the restored
+// cluster may still apply.
+func (f *foundRange) checkQuorum() error {
+	for _, d := range append([]*internalpb.Descriptor{f.newest.Desc}, f.pending...) {
+		if d.GetEpoch().GetConf() >= f.newest.Desc.Epoch.Conf && !hasQuorum(d, f.holders) {
+			return fmt.Errorf("range %d has no quorum in these copies: its replicas were on stores %s, and "+
+				"the copies that hold it are of stores %s",
+				d.RangeId, storesOf(d), formatIDs(f.holders))
+		}
 	}
-	_, err := o.store.Get(keys.Local(proto.RangeID(d.RangeId), keys.KindTombstone))
-	if errors.Is(err, storage.ErrNotFound) {
-		f.holders[o.id.StoreID], err = true, nil
-	}
-	return err
+	return nil
 }
 
 // checkComplete checks that the ranges cover all keys and that each range has a quorum.
@@ -89,10 +116,8 @@ func (r ranges) checkComplete() error {
 	all := make([]*internalpb.Descriptor, 0, len(r))
 	for _, found := range r {
 		all = append(all, &internalpb.Descriptor{Start: found.newest.Desc.Start, End: found.end})
-		if !hasQuorum(found.newest.Desc, found.holders) {
-			return fmt.Errorf("range %d has no quorum in these copies: its replicas were on stores %s, and "+
-				"the copies that hold it are of stores %s",
-				found.newest.Desc.RangeId, storesOf(found.newest.Desc), formatIDs(found.holders))
+		if err := found.checkQuorum(); err != nil {
+			return err
 		}
 	}
 	slices.SortFunc(all, func(a, b *internalpb.Descriptor) int {

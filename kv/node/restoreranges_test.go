@@ -11,6 +11,7 @@ import (
 	"github.com/vipkv/vipkv/proto/storage"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/raftstore/engine"
+	"github.com/vipkv/vipkv/raftstore/replica"
 )
 
 // The copies of all nodes were refused if only one of the nodes had applied a split.
@@ -23,11 +24,8 @@ func TestRestoreRefusesCopiesAfterSplit(t *testing.T) {
 	}
 	left, right, whole := state(2, 2, "", "m"), state(3, 2, "m", ""), state(2, 1, "", "")
 	for complete, second := range map[bool]*internalpb.RangeState{true: whole, false: left} {
-		found, err := findRanges([]*openedCopy{copyWith(t, 1, left, right), copyWith(t, 2, second)})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := found.checkComplete(); (err == nil) != complete {
+		err := checkCopies(copyWith(t, 1, left, right), copyWith(t, 2, second))
+		if (err == nil) != complete {
 			t.Errorf("store 2 has %v: %v", second.Desc, err)
 		}
 	}
@@ -45,23 +43,59 @@ func TestRestoreMissesRangeOfYieldedKeys(t *testing.T) {
 	whole := copyWith(t, 2, state(2, 1, 13, "", "", ""))
 	yielded := copyWith(t, 3, state(2, 1, 11, "", "", "m"))
 	check := func(name string, complete bool, copies ...*openedCopy) {
-		found, err := findRanges(copies)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := found.checkComplete(); (err == nil) != complete {
+		if err := checkCopies(copies...); (err == nil) != complete {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 	check("no copy has the new range", false, whole, yielded)
 	check("the same in the other order", false, yielded, whole)
 	check("store 3 will catch up", true, split, yielded)
-	var b storage.Batch
-	b.Set(keys.Local(3, keys.KindTombstone), nil)
-	if err := yielded.store.Commit(&b, true); err != nil {
+	setRecord(t, yielded, keys.Local(3, keys.KindTombstone), &internalpb.Tombstone{})
+	check("the new range has moved away from store 3", false, split, yielded)
+	yielded = copyWith(t, 3, state(2, 1, 11, "", "", "m"))
+	setRecord(t, yielded, keys.Local(4, keys.KindTombstone), &internalpb.Tombstone{})
+	check("only a tombstone tells of a third range", false, split, yielded)
+}
+
+// Restore accepted copies that held a quorum of a range, but lost it when the range applied a stored change.
+func TestRestoreIgnoresStoredChange(t *testing.T) {
+	state := &internalpb.RangeState{AppliedIndex: 20, Desc: &internalpb.Descriptor{
+		RangeId: 2, Epoch: &internalpb.Epoch{}, Replicas: []*internalpb.Replica{
+			{StoreId: 1, ReplicaId: 1}, {StoreId: 2, ReplicaId: 2}, {StoreId: 3, ReplicaId: 3},
+			{StoreId: 4, ReplicaId: 4, Role: internalpb.ReplicaRole_LEARNER}}}}
+	after, _, err := replica.Change(state.Desc, &internalpb.ChangeReplicasStep{
+		EnterJoint: &internalpb.JointStep{
+			PromoteReplicas: []uint64{4}, RemoveReplicas: []uint64{2}}})
+	if err != nil {
 		t.Fatal(err)
 	}
-	check("the new range has moved away from store 3", false, split, yielded)
+	for other, complete := range map[proto.StoreID]bool{2: false, 3: true} {
+		found, err := findRanges([]*openedCopy{copyWith(t, 1, state), copyWith(t, other, state)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		found[2].pending = append(found[2].pending, after) // see replica.PendingChanges
+		if err := found.checkComplete(); (err == nil) != complete {
+			t.Errorf("stores 1 and %d: %v", other, err)
+		}
+	}
+}
+
+func checkCopies(copies ...*openedCopy) error {
+	found, err := findRanges(copies)
+	if err != nil {
+		return err
+	}
+	return found.checkComplete()
+}
+
+func setRecord(t *testing.T, o *openedCopy, key []byte, m gproto.Message) {
+	var b storage.Batch
+	v, err := gproto.Marshal(m)
+	b.Set(key, v)
+	if err := errors.Join(err, o.store.Commit(&b, true)); err != nil {
+		t.Fatal(err)
+	}
 }
 
 // copyWith returns a copy of a store that holds only the given states of ranges.
@@ -71,13 +105,9 @@ func copyWith(t *testing.T, store proto.StoreID, states ...*internalpb.RangeStat
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = e.Close() })
+	o := &openedCopy{store: e, id: engine.Identity{StoreID: store}}
 	for _, s := range states {
-		var b storage.Batch
-		v, err := gproto.Marshal(s)
-		b.Set(keys.Local(proto.RangeID(s.Desc.RangeId), keys.KindApplied), v)
-		if err := errors.Join(err, e.Commit(&b, true)); err != nil {
-			t.Fatal(err)
-		}
+		setRecord(t, o, keys.Local(proto.RangeID(s.Desc.RangeId), keys.KindApplied), s)
 	}
-	return &openedCopy{store: e, id: engine.Identity{StoreID: store}}
+	return o
 }

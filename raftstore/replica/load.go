@@ -6,6 +6,7 @@ import (
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
+	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/fault"
@@ -15,13 +16,19 @@ import (
 )
 
 // Ranges lists the ranges that have an initialised replica in the engine.
-func Ranges(r storage.Reader) (ids []proto.RangeID, err error) {
+func Ranges(r storage.Reader) ([]proto.RangeID, error) { return rangesWith(r, keys.KindApplied) }
+
+// Removed lists the ranges that have a tombstone in the engine.
+func Removed(r storage.Reader) ([]proto.RangeID, error) { return rangesWith(r, keys.KindTombstone) }
+
+// rangesWith lists the ranges that have a local record of the wanted kind.
+func rangesWith(r storage.Reader, wanted byte) (ids []proto.RangeID, err error) {
 	lower, upper := keys.AllLocal()
 	it, err := r.NewIter(storage.IterOptions{Lower: lower, Upper: upper})
 	if err != nil {
 		return nil, err
 	}
-	// Visit each range's KindApplied record, and skip its other records, including the log.
+	// Visit that record of each range, and skip its other records, including the log.
 	seek := lower
 	for it.SeekGE(seek) {
 		k, _ := it.Item()
@@ -29,18 +36,39 @@ func Ranges(r storage.Reader) (ids []proto.RangeID, err error) {
 		if err != nil {
 			return nil, errors.Join(err, it.Close())
 		}
-		if kind == keys.KindApplied {
+		if kind == wanted {
 			ids = append(ids, id)
 			_, seek = keys.LocalSpan(id)
 			continue
 		}
-		if kind < keys.KindApplied {
-			seek = keys.Local(id, keys.KindApplied)
+		if kind < wanted {
+			seek = keys.Local(id, wanted)
 			continue
 		}
 		_, seek = keys.LocalSpan(id)
 	}
 	return ids, it.Close()
+}
+
+// PendingChanges returns the descriptors that would result from the changes of membership in a replica's log that it
+// has not applied. s is the replica's state. The changes may or may not be committed.
+func PendingChanges(r storage.Reader, s *internalpb.RangeState) ([]*internalpb.Descriptor, error) {
+	var after []*internalpb.Descriptor
+	for index := s.AppliedIndex + 1; ; index++ {
+		e, cc, cmd := &raftpb.Entry{}, &raftpb.ConfChangeV2{}, &internalpb.Command{}
+		found, err := getProto(r, keys.LogEntry(proto.RangeID(s.Desc.RangeId), index), e)
+		if err != nil || !found {
+			return after, err
+		}
+		if e.GetType() != raftpb.EntryConfChangeV2 {
+			continue
+		}
+		err = errors.Join(gproto.Unmarshal(e.GetData(), cc), gproto.Unmarshal(cc.GetContext(), cmd))
+		if err != nil {
+			return nil, fmt.Errorf("entry %d: %w", index, err)
+		}
+		after = append(after, cmd.GetChangeReplicas().GetAfter())
+	}
 }
 
 // LoadAll adds the replicas of all ranges in the engine, each to the core that owns the range.

@@ -24,7 +24,7 @@ import (
 //	range id=2 replicas=1,2,3 [start=] [end=]   a range's first state, replica i on the i-th store, then boot
 //	campaign | tick | stabilize | transfer | crash | restart | cut | heal | hold | release | catch | let
 //	put | delete-range | split | change | read | status | data | votes | wire | log | lose | damage | newer | hand-over
-//	low-disk | mute | leaders | traffic
+//	low-disk | mute | leaders | traffic | pending
 func TestStories(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		w := newWorld()
@@ -58,7 +58,7 @@ func (c story) commands() map[string]func() {
 		"split": c.split, "change": c.change, "read": c.read, "status": c.status, "data": c.data, "log": c.log,
 		"step": c.step, "lose": c.lose, "damage": c.damage, "newer": c.newer, "hand-over": c.handOver,
 		"low-disk": c.lowDisk, "mute": c.mute, "leaders": c.leaders, "traffic": c.traffic,
-		"collect": c.collect, "past": c.past,
+		"collect": c.collect, "past": c.past, "pending": c.pending,
 	}
 }
 
@@ -431,6 +431,18 @@ func (c story) past() {
 			c.w.printf("store %d: range %d: safe point %d, collected %d", id, c.rangeID(), state.Past.GetSafePoint(),
 				state.Past.GetCollected())
 		}
+	}
+}
+
+// pending prints the result of each change of membership that a store has in its log and has not applied.
+func (c story) pending() {
+	s := c.store()
+	state, err := ReadState(s.engine, c.rangeID())
+	s.must(err)
+	changes, err := PendingChanges(s.engine, state)
+	s.must(err)
+	for _, d := range changes {
+		c.w.printf("%s", describe(d))
 	}
 }
 
