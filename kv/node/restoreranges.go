@@ -19,8 +19,9 @@ type foundRange struct {
 	newest     *internalpb.RangeState // state of the replica with the highest applied index
 	newestCopy *openedCopy            // the copy with that replica
 	holders    map[proto.StoreID]bool // all stores with a replica, or with one from before a split
-	end        []byte                 // the end of newest.Desc, or an earlier yielded key
-	// pending holds the results of the changes of membership that a replica has stored but not applied.
+	end        []byte                 // the end of newest.Desc, or an earlier known split
+	// pending holds the results of the changes of membership that a replica has stored but not applied. It leaves out
+	// those whose stores all have a copy, because no further copy could help them.
 	pending []*internalpb.Descriptor
 }
 
@@ -28,6 +29,7 @@ type foundRange struct {
 func findRanges(stores []*openedCopy) (ranges, error) {
 	out := ranges{}
 	held := map[*openedCopy][]*internalpb.RangeState{}
+	var splitKeys [][]byte
 	for _, o := range stores {
 		ids, err := replica.Ranges(o.store)
 		if err != nil {
@@ -45,19 +47,19 @@ func findRanges(stores []*openedCopy) (ranges, error) {
 			}
 			found.holders[o.id.StoreID] = true
 			held[o] = append(held[o], state)
+			splitKeys = append(splitKeys, state.Desc.Start, state.Desc.End, state.HeldEnd)
 			pending, err := replica.PendingChanges(o.store, state)
 			if err != nil {
 				return nil, fmt.Errorf("%s: range %d: %w", o.DataDir, id, err)
 			}
-			found.pending = append(found.pending, pending...)
+			allCopied := func(d *internalpb.Descriptor) bool { return areCopied(d, stores) }
+			found.pending = append(found.pending, slices.DeleteFunc(pending, allCopied)...)
 			if found.newest == nil || state.AppliedIndex > found.newest.AppliedIndex {
 				found.newest, found.newestCopy = state, o
 			}
 		}
 	}
-	for _, found := range out {
-		found.end = found.newest.Desc.End
-	}
+	out.setEnds(splitKeys)
 	for _, o := range stores {
 		removed, err := replica.Removed(o.store)
 		if err != nil {
@@ -69,7 +71,6 @@ func findRanges(stores []*openedCopy) (ranges, error) {
 			}
 		}
 		for id, found := range out {
-			found.noteYieldedKeys(held[o])
 			if _, gone := slices.BinarySearch(removed, id); !gone && found.splitsFrom(held[o]) {
 				found.holders[o.id.StoreID] = true // the store will catch up
 			}
@@ -78,13 +79,25 @@ func findRanges(stores []*openedCopy) (ranges, error) {
 	return out, nil
 }
 
-// noteYieldedKeys lowers f.end to each key in the range that one of the replicas has yielded. Another range begins
-// there, even if no copy has applied that split.
-func (f *foundRange) noteYieldedKeys(replicas []*internalpb.RangeState) {
-	start := f.newest.Desc.Start
-	for _, s := range replicas {
-		if bytes.Compare(s.HeldEnd, start) > 0 && keys.Within(s.HeldEnd, start, f.end) {
-			f.end = s.HeldEnd
+// areCopied reports whether each store of d is among the copies.
+func areCopied(d *internalpb.Descriptor, copies []*openedCopy) bool {
+	for _, p := range d.GetReplicas() {
+		isCopy := func(o *openedCopy) bool { return uint64(o.id.StoreID) == p.StoreId }
+		if !slices.ContainsFunc(copies, isCopy) {
+			return false
+		}
+	}
+	return true
+}
+
+// setEnds ends each range at the first of splitKeys after its start. A range begins at each of these keys, even if the
+// newest replica of the range before it has not applied that split.
+func (r ranges) setEnds(splitKeys [][]byte) {
+	slices.SortFunc(splitKeys, bytes.Compare)
+	for _, found := range r {
+		after := append(bytes.Clone(found.newest.Desc.Start), 0)
+		if i, _ := slices.BinarySearchFunc(splitKeys, after, bytes.Compare); i < len(splitKeys) {
+			found.end = splitKeys[i]
 		}
 	}
 }
@@ -101,11 +114,17 @@ func (f *foundRange) splitsFrom(replicas []*internalpb.RangeState) bool {
 // checkQuorum checks that the copies hold a quorum of the range, also after any change of membership that the restored
 // cluster may still apply.
 func (f *foundRange) checkQuorum() error {
-	for _, d := range append([]*internalpb.Descriptor{f.newest.Desc}, f.pending...) {
-		if d.GetEpoch().GetConf() >= f.newest.Desc.Epoch.Conf && !hasQuorum(d, f.holders) {
-			return fmt.Errorf("range %d has no quorum in these copies: its replicas were on stores %s, and "+
-				"the copies that hold it are of stores %s",
-				d.RangeId, storesOf(d), formatIDs(f.holders))
+	now := f.newest.Desc
+	if !hasQuorum(now, f.holders) {
+		return fmt.Errorf("range %d has no quorum in these copies: its replicas were on stores %s, and "+
+			"the copies that hold it are of stores %s",
+			now.RangeId, storesOf(now), formatIDs(f.holders))
+	}
+	for _, d := range f.pending {
+		superseded := d.Epoch.Conf <= now.Epoch.Conf || d.Epoch.Version < now.Epoch.Version
+		if !superseded && !hasQuorum(d, f.holders) {
+			return fmt.Errorf("range %d was moving among stores %s, and would have no quorum "+
+				"on stores %s, whose copies hold it", d.RangeId, storesOf(d), formatIDs(f.holders))
 		}
 	}
 	return nil

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"testing"
 
+	"google.golang.org/protobuf/encoding/protowire"
 	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/proto"
@@ -55,6 +56,10 @@ func TestRestoreMissesRangeOfYieldedKeys(t *testing.T) {
 	yielded = copyWith(t, 3, state(2, 1, 11, "", "", "m"))
 	setRecord(t, yielded, keys.Local(4, keys.KindTombstone), &internalpb.Tombstone{})
 	check("only a tombstone tells of a third range", false, split, yielded)
+	third := state(4, 4, 11, "t", "w", "")
+	check("only a descriptor tells of a fourth range", false,
+		copyWith(t, 1, state(2, 2, 14, "", "m", ""), state(3, 2, 11, "m", "", ""), third),
+		copyWith(t, 3, state(2, 1, 11, "", "", "m"), third))
 }
 
 // Restore accepted copies that held a quorum of a range, but lost it when the range applied a stored change.
@@ -69,14 +74,33 @@ func TestRestoreIgnoresStoredChange(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for other, complete := range map[proto.StoreID]bool{2: false, 3: true} {
-		found, err := findRanges([]*openedCopy{copyWith(t, 1, state), copyWith(t, other, state)})
-		if err != nil {
-			t.Fatal(err)
-		}
-		found[2].pending = append(found[2].pending, after) // see replica.PendingChanges
-		if err := found.checkComplete(); (err == nil) != complete {
-			t.Errorf("stores 1 and %d: %v", other, err)
+	command, err := gproto.Marshal(&internalpb.Command{Kind: &internalpb.Command_ChangeReplicas{
+		ChangeReplicas: &internalpb.ChangeReplicasCommand{After: after}}})
+	field := func(number protowire.Number, value []byte) []byte {
+		return protowire.AppendBytes(protowire.AppendTag(nil, number, protowire.BytesType), value)
+	}
+	// A raft entry of the type ConfChangeV2, whose data has the command as its context.
+	entry := append([]byte{1 << 3, 2}, field(4, field(3, command))...)
+	leader := copyWith(t, 1, state)
+	var b storage.Batch
+	b.Set(keys.LogEntry(2, 21), entry)
+	if err := errors.Join(err, leader.store.Commit(&b, true)); err != nil {
+		t.Fatal(err)
+	}
+	changedOtherwise := gproto.CloneOf(state)
+	changedOtherwise.AppliedIndex, changedOtherwise.Desc.Epoch.Conf = 22, after.Epoch.Conf
+	for name, c := range map[string]struct {
+		others   []*openedCopy
+		complete bool
+	}{
+		"no quorum after the change": {[]*openedCopy{copyWith(t, 2, state)}, false},
+		"a quorum before and after":  {[]*openedCopy{copyWith(t, 3, state)}, true},
+		"the change is superseded":   {[]*openedCopy{copyWith(t, 2, changedOtherwise)}, true},
+		"all stores are copied": {
+			[]*openedCopy{copyWith(t, 2, state), copyWith(t, 3), copyWith(t, 4)}, true},
+	} {
+		if err := checkCopies(append(c.others, leader)...); (err == nil) != c.complete {
+			t.Errorf("%s: %v", name, err)
 		}
 	}
 }
