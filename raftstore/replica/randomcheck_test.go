@@ -145,7 +145,7 @@ func (tr *trial) tickUntil(check func([]*put) error) (err error) {
 }
 
 // outage stops more stores for a while. Meanwhile each range must accept a write if a quorum of its voters is up,
-// whatever has become of the other ranges (I18, I20).
+// even if other ranges have no quorum (I18, I20).
 func (tr *trial) outage() error {
 	stopped := tr.chooseOutage()
 	for _, s := range stopped {
