@@ -51,8 +51,9 @@ func (c *cluster) age(cl *client.Client) {
 	})
 }
 
-// foreground puts and gets a key every 5 ms until stop is called, which returns the p99 of such a pair.
-func foreground(t *testing.T, cl *client.Client) (stop func() time.Duration) {
+// foreground puts and gets a key every 5 ms until stop is called, which returns the p99 of such a pair. A slow pair
+// delays the next ones, and counts only once. So stop returns the slowest pair as well.
+func foreground(t *testing.T, cl *client.Client) (stop func() (p99, slowest time.Duration)) {
 	var stopped atomic.Bool
 	var took []time.Duration
 	var running sync.WaitGroup
@@ -69,11 +70,11 @@ func foreground(t *testing.T, cl *client.Client) (stop func() time.Duration) {
 			}
 		}
 	})
-	stop = func() time.Duration {
+	stop = func() (p99, slowest time.Duration) {
 		stopped.Store(true)
 		running.Wait()
 		slices.Sort(took)
-		return took[len(took)*99/100]
+		return took[len(took)*99/100], took[len(took)-1]
 	}
 	t.Cleanup(func() { stop() })
 	return stop
@@ -117,7 +118,8 @@ func TestSpaceComesBack(t *testing.T) {
 	}
 	stop := foreground(t, acme)
 	c.age(other)
-	before, full, all := stop(), c.fileBytes(".sst"), c.fileBytes("")
+	before, slowestBefore := stop()
+	full, all := c.fileBytes(".sst"), c.fileBytes("")
 
 	stop, began := foreground(t, acme), time.Now()
 	must(nil, acme.ReleaseBarrier(ctx, "test", at))
@@ -130,9 +132,10 @@ func TestSpaceComesBack(t *testing.T) {
 		}
 		return nil
 	})
-	during := stop()
+	during, slowest := stop()
 	t.Logf("in %v: tables %d -> %d MiB, all files %d -> %d MiB; p99 %v before, %v meanwhile",
 		time.Since(began).Round(time.Second), full>>20, left>>20, all>>20, c.fileBytes("")>>20, before, during)
+	t.Logf("slowest: %v before, %v meanwhile", slowestBefore, slowest)
 	if full < 2*want || *spaceLatency && during > 2*before {
 		t.Error("too little was written, or the p99 has more than doubled")
 	}
