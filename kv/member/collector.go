@@ -13,7 +13,6 @@ import (
 
 	"github.com/vipkv/vipkv/kv/route"
 	"github.com/vipkv/vipkv/proto"
-	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/raftstore"
@@ -49,7 +48,8 @@ type collector struct {
 	log         *slog.Logger
 
 	peaks        map[proto.RangeID]peak // each replica's peak size; see shrunkReplicas
-	removedBytes atomic.Int64           // total bytes of removed keys and values
+	delay        reclaimDelay
+	removedBytes atomic.Int64 // total bytes of removed keys and values
 }
 
 // run collects the garbage of all ranges that this node leads, round after round, until ctx ends.
@@ -61,73 +61,6 @@ func (c *collector) run(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// peak is the largest size that a replica has had since its last compaction. epochVersion is the range's
-// Epoch.Version at the last check. A split changes it.
-type peak struct{ bytes, epochVersion uint64 }
-
-// reclaimBytesMin is the least amount of deleted data that is worth a compaction while disk space is not low.
-const reclaimBytesMin = 4 << 20
-
-// shrunkReplicas returns the replicas that are worth compacting: those that have shrunk by more than half of their peak
-// size, and by more than reclaimBytesMin. While disk space is low, shrinking by more than an eighth is enough. It also
-// updates c.peaks.
-func (c *collector) shrunkReplicas() (shrunk []*replica.Status) {
-	diskLow, peaks := c.diskIsLow(), map[proto.RangeID]peak{}
-	c.store.Statuses(func(st *replica.Status) bool {
-		peakBytes := max(c.peaks[st.Range].bytes, st.Bytes)
-		epochVersion := st.Descriptor.GetEpoch().GetVersion()
-		// A split shrinks a range but frees no space, so the peak starts anew. On a low disk the peak is kept: data may
-		// have been deleted as well, and a needless compaction is the smaller risk.
-		if !diskLow && epochVersion != c.peaks[st.Range].epochVersion {
-			peakBytes = st.Bytes
-		}
-		peaks[st.Range] = peak{peakBytes, epochVersion}
-		shrunkBy := peakBytes - st.Bytes
-		if st.Descriptor != nil &&
-			(diskLow && shrunkBy > peakBytes/8 || shrunkBy > max(peakBytes/2, reclaimBytesMin)) {
-			shrunk = append(shrunk, st)
-		}
-		return true
-	})
-	c.peaks = peaks
-	slices.SortFunc(shrunk, byRange)
-	return shrunk
-}
-
-// reclaim frees the disk space of deleted data. It compacts the replicas that have shrunk. It also compacts their raft
-// logs, because the deleted data passed through these logs. The engine would not do this by itself on a full disk: it
-// starts compactions only when new data arrives, and a node with a full disk accepts no new data.
-func (c *collector) reclaim(ctx context.Context) error {
-	for _, st := range c.shrunkReplicas() {
-		begun := c.monotonicMs()
-		if c.hasRoomFor(st.Bytes) {
-			lower, upper := keys.DataSpan(st.Descriptor.Start, st.Descriptor.End)
-			if err := c.engine.Compact(ctx, engine.Span{Start: lower, End: upper}); err != nil {
-				return err
-			}
-			c.peaks[st.Range] = peak{st.Bytes, st.Descriptor.Epoch.Version}
-		}
-		if c.hasRoomFor(st.LogBytes) {
-			lower, upper := keys.LocalSpan(st.Range)
-			if err := c.engine.Compact(ctx, engine.Span{Start: lower, End: upper}); err != nil {
-				return err
-			}
-		}
-		if err := c.wait.Sleep(ctx, min(c.rest(c.monotonicMs()-begun), roundPauseMax)); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// hasRoomFor reports whether the disk has room for a compaction that writes this many bytes. The compaction may use
-// most of the disk's reserve, but must leave an eighth of it free. hasRoomFor returns true if the size of the disk is
-// unknown.
-func (c *collector) hasRoomFor(bytes uint64) bool {
-	disk := c.store.Space()
-	return disk.TotalBytes == 0 || disk.FreeBytes >= bytes+disk.ReserveBytes/8
 }
 
 // diskIsLow reports whether the free disk space is less than twice the reserve. The store stops accepting new data when

@@ -49,6 +49,10 @@
 //     ingested table have the same sequence number.
 //   - I8. OpenPebble refuses a directory, and leaves it unchanged, if it is in use, has a newer format, or holds files
 //     but is not a store.
+//   - I9. The engine truncates a table only after Pebble has removed it and it has no name left. So a hard link to a
+//     table stays intact (see gradualFS).
+//   - I10. Pacing pauses only compactions, never a read or a flush. It ends after pacedFlushes flushes, so it cannot
+//     make writes stall (see pacer).
 //
 // Undetected damage: damage within the last 32 KiB of the write-ahead log is indistinguishable from a write torn by a
 // crash, so the batches after it are dropped. Damage earlier in that log, in a table or in the manifest is reported as
@@ -64,5 +68,5 @@
 // data-driven tests in testdata, and tests that damage the log or inject a power loss or an error at every file
 // operation. Changing an option that affects the on-disk format requires a new FormatVersion.
 //
-// Decided in ADR 0002 (dependencies).
+// Decided in ADR 0002 (dependencies) and ADR 0045 (freeing space).
 package engine

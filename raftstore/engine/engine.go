@@ -2,6 +2,7 @@ package engine
 
 import (
 	"context"
+	"time"
 
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/storage"
@@ -26,8 +27,9 @@ type Engine interface {
 	// during the atomic step wait for its end. A malformed ingest has no effect.
 	IngestAndExcise(ctx context.Context, in Ingest) error
 	// Compact rewrites the tables of a span, so that deleted data there leaves the disk. While it runs, it needs space for
-	// another copy of the remaining data in the span. It returns early when ctx ends.
-	Compact(ctx context.Context, s Span) error
+	// another copy of the remaining data in the span. It returns early when ctx ends. If paced is set, it makes many
+	// short pauses, so that other calls stay fast, and returns their sum.
+	Compact(ctx context.Context, s Span, paced bool) (paused time.Duration, err error)
 	// Metrics returns the engine's current statistics.
 	Metrics() Metrics
 	// Close makes all committed batches durable and frees the engine. It waits for calls in progress.

@@ -219,7 +219,7 @@ func TestCompactFreesSpace(t *testing.T) {
 		t.Fatal(err)
 	}
 	lower, upper := keys.DataSpan(nil, nil)
-	if err := e.Compact(t.Context(), engine.Span{Start: lower, End: upper}); err != nil {
+	if _, err := e.Compact(t.Context(), engine.Span{Start: lower, End: upper}, false); err != nil {
 		t.Fatal(err)
 	}
 	if held := e.Metrics().TableBytes; held > 2<<20 {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/google/btree"
 
@@ -307,10 +308,10 @@ func (e *memEngine) NewView() storage.View {
 }
 
 // Compact does nothing, because deleted data takes no space in the tree.
-func (e *memEngine) Compact(context.Context, Span) error {
+func (e *memEngine) Compact(context.Context, Span, bool) (time.Duration, error) {
 	e.disk.mu.RLock()
 	defer e.disk.mu.RUnlock()
-	return e.errLocked()
+	return 0, e.errLocked()
 }
 
 func (e *memEngine) IngestAndExcise(ctx context.Context, in Ingest) error {

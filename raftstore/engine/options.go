@@ -101,7 +101,10 @@ func tableOptions(fs FS) *pebble.Options {
 
 // pebbleOptions returns the options of a store.
 func (e *pebbleEngine) pebbleOptions() *pebble.Options {
-	p := tableOptions(&fence{FS: e.opts.FS, fail: &e.fail, ballast: e.ballast, closing: e.closing})
+	fs := &gradualFS{FS: e.opts.FS, dir: e.dir, ballast: e.ballast, closing: e.closing}
+	p := tableOptions(&fence{FS: pacedFS{FS: fs, pacer: &e.pacer, closing: e.closing},
+		fail: &e.fail, ballast: e.ballast, closing: e.closing})
+	p.Local.ReadaheadConfig = pacedReadahead()
 	p.CacheSize = e.opts.CacheBytes
 	p.MemTableSize = e.opts.MemTableBytes
 	p.MemTableStopWritesThreshold = memTablesMax
@@ -126,6 +129,7 @@ func (e *pebbleEngine) pebbleOptions() *pebble.Options {
 	p.Logger = p.LoggerAndTracer
 	p.EventListener = &pebble.EventListener{
 		BackgroundError: e.backgroundError,
+		FlushEnd:        e.pacer.flushed,
 		DataCorruption: func(i pebble.DataCorruptionInfo) {
 			e.fail.set(fmt.Errorf("%w: file %s: %w", ErrCorrupt, i.Path, i.Details))
 		},

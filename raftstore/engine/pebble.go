@@ -1,7 +1,6 @@
 package engine
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -36,6 +35,7 @@ type pebbleEngine struct {
 
 	ballast       *ballast      // immutable after open
 	fail          failure       // the first fatal error (I5)
+	pacer         pacer         // slows compactions down during Compact
 	localTableSeq atomic.Uint64 // the number in the name of the last temporary table
 	detachedCalls atomic.Int64  // running goroutines of runDetached, which may outlive their callers
 	closed        atomic.Bool   // Close was called
@@ -208,10 +208,15 @@ func (e *pebbleEngine) backgroundError(err error) {
 		return
 	}
 	e.fail.set(fmt.Errorf("flush or compaction: %w", err))
-	t := time.NewTimer(retryPause)
+	sleepUnlessClosing(retryPause, e.closing)
+}
+
+// sleepUnlessClosing sleeps for d, or until closing is closed.
+func sleepUnlessClosing(d time.Duration, closing <-chan struct{}) {
+	t := time.NewTimer(d)
 	defer t.Stop()
 	select {
-	case <-e.closing:
+	case <-closing:
 	case <-t.C:
 	}
 }
@@ -330,14 +335,6 @@ func (e *pebbleEngine) NewIter(o storage.IterOptions) (storage.Iter, error) {
 		return nil, classify(err)
 	}
 	return &pebbleIter{it: it, upper: o.Upper}, nil
-}
-
-func (e *pebbleEngine) Compact(ctx context.Context, s Span) error {
-	if err := e.enter(); err != nil {
-		return err
-	}
-	defer e.leave()
-	return e.result(e.db.Compact(ctx, s.Start, s.End, false))
 }
 
 func (e *pebbleEngine) Metrics() Metrics {

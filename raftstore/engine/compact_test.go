@@ -1,0 +1,93 @@
+package engine
+
+import (
+	"crypto/rand"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/storage"
+)
+
+func TestPacerAlternatesWorkAndPauses(t *testing.T) {
+	var p pacer
+	now := time.Unix(1000, 0)
+	want := func(when string, after, pause time.Duration) {
+		t.Helper()
+		now = now.Add(after)
+		if got := p.pause(now); got != pause {
+			t.Errorf("%s: a pause of %v, want %v", when, got, pause)
+		}
+	}
+	want("before the start", 0, 0)
+	want("before the start", time.Second, 0)
+	p.start(now)
+	want("first read", 0, 0)
+	want("during the work", paceWork-1, 0)
+	want("after the work", 1, pacePause)
+	want("another compaction", time.Millisecond, pacePause-time.Millisecond)
+	want("woken late", time.Second, 0)
+	for range pacedFlushes - 1 {
+		p.flushed(pebble.FlushInfo{})
+	}
+	want("after a few flushes", paceWork, pacePause)
+	p.flushed(pebble.FlushInfo{})
+	want("after many flushes", 0, 0)
+	p.start(now)
+	want("too late", pacedTime+1, 0)
+	want("too late", paceWork, 0)
+	if got := p.totalPause(); got != 2*pacePause {
+		t.Errorf("the pauses add up to %v", got)
+	}
+}
+
+// slowReads is a file system on which each read of a file takes longer than paceWork.
+type slowReads struct{ vfs.FS }
+
+func (s slowReads) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
+	file, err := s.FS.Open(name, opts...)
+	return slowFile{file}, err
+}
+
+type slowFile struct{ vfs.File }
+
+func (f slowFile) ReadAt(p []byte, off int64) (int, error) {
+	sleepUnlessClosing(2*paceWork, nil)
+	return f.File.ReadAt(p, off)
+}
+
+// Compact makes pauses if it is paced. A scan that reads far ahead makes none, even while compactions
+// are paced. This test fails if Pebble changes how it opens the inputs of compactions.
+func TestCompactionDelaysOtherCalls(t *testing.T) {
+	for _, paced := range []bool{true, false} {
+		e := must(OpenPebble("/store", Options{FS: slowReads{MemFS()}})).(*pebbleEngine)
+		defer e.Close()
+		for range 2 { // overlapping tables, which a compaction cannot just move
+			var b storage.Batch
+			for i := range 64 {
+				value := make([]byte, 32<<10)
+				must(rand.Read(value))
+				b.Set(keys.Data(fmt.Appendf(nil, "key%02d", i)), value)
+			}
+			must(0, e.Commit(&b, false))
+			must(0, e.db.Flush())
+		}
+		lower, upper := keys.DataSpan(nil, nil)
+		paused := must(e.Compact(t.Context(), Span{Start: lower, End: upper}, paced))
+		if paused > 0 != paced {
+			t.Errorf("paced %v: Compact paused for %v", paced, paused)
+		}
+		it := must(e.NewIter(storage.IterOptions{Lower: lower, Upper: upper}))
+		for ok := it.SeekGE(lower); ok; ok = it.Next() {
+			it.Item()
+		}
+		must(0, it.Close())
+		if got := e.pacer.totalPause(); got != paused {
+			t.Errorf("a scan paused for %v", got-paused)
+		}
+	}
+}

@@ -1,0 +1,108 @@
+package engine
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/storage"
+)
+
+// diskWithFree is the operating system's file system, with a disk of 100 GiB of which freeGiB are free.
+type diskWithFree struct {
+	vfs.FS
+	freeGiB uint64
+}
+
+func (d diskWithFree) Unwrap() vfs.FS { return d.FS }
+
+func (d diskWithFree) GetDiskUsage(string) (vfs.DiskUsage, error) {
+	return vfs.DiskUsage{TotalBytes: 100 << 30, AvailBytes: d.freeGiB << 30}, nil
+}
+
+func must[T any](v T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return v
+}
+
+// The test keeps each file open, and so sees how much of it Remove has freed by truncating.
+func TestRemoveShrinksOnlyNamelessTables(t *testing.T) {
+	const size = 3*removeStepBytes + 1
+	for name, tc := range map[string]struct {
+		file                           string
+		linked, low, longSeries, close bool
+		wantLeft                       int64
+	}{
+		"table":            {file: "000007.sst"},
+		"hard link":        {file: "000007.sst", linked: true, wantLeft: size},
+		"low disk":         {file: "000007.sst", low: true, wantLeft: size},
+		"long series":      {file: "000007.sst", longSeries: true, wantLeft: size},
+		"closing":          {file: "000007.sst", close: true, wantLeft: size},
+		"write-ahead log":  {file: "000007.log", wantLeft: size},
+		"local ingest":     {file: "local-7.sst", wantLeft: size},
+		"ingest elsewhere": {file: "in/000007.sst", wantLeft: size},
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir, disk, closing := t.TempDir(), diskWithFree{vfs.Default, 50}, make(chan struct{})
+			path := filepath.Join(dir, tc.file)
+			must(0, os.MkdirAll(filepath.Dir(path), 0o700))
+			must(0, os.WriteFile(path, make([]byte, size), 0o600))
+			file := must(os.Open(path))
+			defer file.Close()
+			if tc.linked {
+				must(0, os.Link(path, filepath.Join(dir, "backup")))
+			}
+			if tc.low {
+				disk.freeGiB = 9
+			}
+			if tc.close {
+				close(closing)
+			}
+			fs := &gradualFS{FS: disk, dir: dir, ballast: must(newBallast(disk, dir, nil)),
+				closing: closing}
+			if tc.longSeries {
+				fs.seriesBegun = time.Now().Add(-removeSeriesMax)
+				fs.lastEnded = time.Now().Add(time.Hour)
+			}
+			must(0, fs.Remove(path))
+			if _, err := os.Stat(path); !os.IsNotExist(err) {
+				t.Errorf("the name remains: %v", err)
+			}
+			if left := must(file.Stat()).Size(); left != tc.wantLeft {
+				t.Errorf("%d bytes are left, want %d", left, tc.wantLeft)
+			}
+		})
+	}
+}
+
+// A store frees an obsolete table by truncating it, and keeps the tables that replace it intact.
+func TestFreeingTablesDelaysCommits(t *testing.T) {
+	dir, key := t.TempDir(), keys.Data([]byte("key"))
+	e := must(OpenPebble(dir, Options{FS: diskWithFree{vfs.Default, 50}})).(*pebbleEngine)
+	defer e.Close()
+	lower, upper := keys.DataSpan(nil, nil)
+	putAndCompact := func(value string) {
+		var b storage.Batch
+		b.Set(key, []byte(value))
+		must(0, e.Commit(&b, false))
+		must(e.Compact(t.Context(), Span{Start: lower, End: upper}, false))
+		e.db.TestOnlyWaitForCleaning()
+	}
+	putAndCompact("old")
+	table := must(os.Open(must(filepath.Glob(filepath.Join(dir, "*.sst")))[0]))
+	defer table.Close()
+	putAndCompact("new")
+	if left := must(table.Stat()).Size(); left != 0 {
+		t.Errorf("the obsolete table has %d bytes", left)
+	}
+	if got := must(e.Get(key)); !bytes.Equal(got, []byte("new")) {
+		t.Errorf("read %q", got)
+	}
+}
