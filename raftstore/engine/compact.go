@@ -11,16 +11,16 @@ import (
 )
 
 const (
-	// Paced compactions work for paceWork, and then pause for pacePause. So a call that has to wait for a processor
-	// loses about as much time as a sync takes.
+	// Paced compactions work for paceWork, and then pause for pacePause. So a call waits at most about paceWork for a
+	// processor that a compaction uses. Waiting for the disk counts as work.
 	paceWork  = 500 * time.Microsecond
 	pacePause = 15 * time.Millisecond
-	// Pacing ends pacedTime after the latest call of Compact has begun. So it also covers the compactions that Pebble
-	// starts by itself once Compact has flushed the deletions.
-	pacedTime = time.Minute
-	// Pacing ends earlier after pacedFlushes flushes. The first is usually caused by Compact. The others show that new
-	// data arrives fast, and its compactions must not be delayed.
-	pacedFlushes = 3
+	// Pacing ends pacingTimeMax after the latest call of Compact has begun. So it also covers the compactions that
+	// Pebble starts by itself once Compact has flushed the deletions.
+	pacingTimeMax = time.Minute
+	// If more than busyMemTables memtables of data are flushed within pacingTimeMax, the store is busy. Its compactions
+	// must not fall behind, so they are not paced.
+	busyMemTables = 2
 )
 
 // Compact implements Engine. It starts or stops the pacing of all compactions (I10).
@@ -44,31 +44,38 @@ func (e *pebbleEngine) Compact(
 // pacer slows compactions down by pausing their reads. Pacing their writes would not be enough, because a compaction of
 // deleted data writes almost nothing. All compactions pause at the same time, so that a processor becomes idle.
 type pacer struct {
-	mu          sync.Mutex
-	until       time.Time     // the end of the pacing
-	flushesLeft int           // the pacing ends when this is 0
-	resumeAt    time.Time     // the planned end of the latest pause
-	workBegun   time.Time     // the first read after that pause, which may have ended late
-	paused      time.Duration // the sum of all pauses
+	busyBytes uint64 // the size of busyMemTables memtables; immutable after open
+
+	mu           sync.Mutex
+	until        time.Time     // the end of the pacing
+	countBegun   time.Time     // when flushedBytes was last reset
+	flushedBytes uint64        // the data that was flushed since countBegun
+	resumeAt     time.Time     // the planned end of the latest pause
+	workBegun    time.Time     // the first read after that pause, which may have ended late
+	paused       time.Duration // the sum of all pauses
 }
 
+// start starts or prolongs the pacing. Frequent calls do not hide that the store is busy.
 func (p *pacer) start(now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.until, p.flushesLeft = now.Add(pacedTime), pacedFlushes
+	p.until = now.Add(pacingTimeMax)
+	if now.Sub(p.countBegun) >= pacingTimeMax {
+		p.countBegun, p.flushedBytes = now, 0
+	}
 }
 
 func (p *pacer) stop() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.flushesLeft = 0
+	p.until = time.Time{}
 }
 
-// flushed counts a flush of memtables.
-func (p *pacer) flushed(pebble.FlushInfo) {
+// flushed counts the data of a flush.
+func (p *pacer) flushed(info pebble.FlushInfo) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.flushesLeft = max(0, p.flushesLeft-1)
+	p.flushedBytes += info.InputBytes
 }
 
 func (p *pacer) totalPause() time.Duration {
@@ -77,15 +84,17 @@ func (p *pacer) totalPause() time.Duration {
 	return p.paused
 }
 
-// pause returns how long a compaction must pause before its next read.
-func (p *pacer) pause(now time.Time) time.Duration {
+// beforeRead records that a compaction is about to read, and returns how long it must pause first.
+func (p *pacer) beforeRead(now time.Time) (pause time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if p.flushedBytes > p.busyBytes || now.After(p.until) {
+		return 0
+	}
 	switch {
-	case p.flushesLeft == 0 || now.After(p.until):
-	case now.Before(p.resumeAt):
+	case now.Before(p.resumeAt): // another compaction has begun a pause
 		return p.resumeAt.Sub(now)
-	case !p.workBegun.After(p.resumeAt):
+	case !p.workBegun.After(p.resumeAt): // the first read after a pause
 		p.workBegun = now
 	case now.Sub(p.workBegun) >= paceWork:
 		p.resumeAt, p.paused = now.Add(pacePause), p.paused+pacePause
@@ -94,16 +103,16 @@ func (p *pacer) pause(now time.Time) time.Duration {
 	return 0
 }
 
-// pacedReadahead returns the settings that pacedFS needs. By default, Pebble would also open a table for sequential
-// reads when an iterator has read much of it. With these settings, such an iterator asks for each readahead itself.
-func pacedReadahead() *pebble.ReadaheadConfig {
+// readaheadConfig makes compactions the only readers that open tables for sequential reading, which pacedFS relies on.
+// An iterator that reads far prefetches instead.
+func readaheadConfig() *pebble.ReadaheadConfig {
 	c := objstorageprovider.NewReadaheadConfig()
 	c.Set(objstorageprovider.FadviseSequential, objstorageprovider.SysReadahead)
 	return c
 }
 
 // pacedFS wraps a file system, and paces the reads of compactions. It recognises their inputs by the option
-// vfs.SequentialReadsOption (see pacedReadahead).
+// vfs.SequentialReadsOption (see readaheadConfig).
 type pacedFS struct {
 	vfs.FS
 	pacer   *pacer
@@ -127,7 +136,7 @@ type pacedFile struct {
 }
 
 func (f pacedFile) ReadAt(p []byte, off int64) (int, error) {
-	if pause := f.fs.pacer.pause(time.Now()); pause > 0 {
+	if pause := f.fs.pacer.beforeRead(time.Now()); pause > 0 {
 		sleepUnlessClosing(pause, f.fs.closing) // Close waits for compactions
 	}
 	return f.File.ReadAt(p, off)

@@ -14,12 +14,12 @@ import (
 )
 
 func TestPacerAlternatesWorkAndPauses(t *testing.T) {
-	var p pacer
+	p := pacer{busyBytes: 100}
 	now := time.Unix(1000, 0)
 	want := func(when string, after, pause time.Duration) {
 		t.Helper()
 		now = now.Add(after)
-		if got := p.pause(now); got != pause {
+		if got := p.beforeRead(now); got != pause {
 			t.Errorf("%s: a pause of %v, want %v", when, got, pause)
 		}
 	}
@@ -31,16 +31,22 @@ func TestPacerAlternatesWorkAndPauses(t *testing.T) {
 	want("after the work", 1, pacePause)
 	want("another compaction", time.Millisecond, pacePause-time.Millisecond)
 	want("woken late", time.Second, 0)
-	for range pacedFlushes - 1 {
-		p.flushed(pebble.FlushInfo{})
-	}
-	want("after a few flushes", paceWork, pacePause)
-	p.flushed(pebble.FlushInfo{})
-	want("after many flushes", 0, 0)
+	p.flushed(pebble.FlushInfo{InputBytes: 100})
+	want("after a small flush", paceWork, pacePause)
+	p.flushed(pebble.FlushInfo{InputBytes: 1})
+	want("busy", 0, 0)
 	p.start(now)
-	want("too late", pacedTime+1, 0)
+	want("still busy", 0, 0)
+	now = now.Add(pacingTimeMax)
+	p.start(now)
+	want("first read of the next minute", 0, 0)
+	want("in the next minute", paceWork, pacePause)
+	p.stop()
+	want("stopped", 0, 0)
+	p.start(now)
+	want("too late", pacingTimeMax+1, 0)
 	want("too late", paceWork, 0)
-	if got := p.totalPause(); got != 2*pacePause {
+	if got := p.totalPause(); got != 3*pacePause {
 		t.Errorf("the pauses add up to %v", got)
 	}
 }
@@ -61,7 +67,7 @@ func (f slowFile) ReadAt(p []byte, off int64) (int, error) {
 }
 
 // Compact makes pauses if it is paced. A scan that reads far ahead makes none, even while compactions
-// are paced. This test fails if Pebble changes how it opens the inputs of compactions.
+// are paced. The test checks this mechanism, not latencies. It fails if Pebble changes how it opens the inputs of compactions.
 func TestCompactionDelaysOtherCalls(t *testing.T) {
 	for _, paced := range []bool{true, false} {
 		e := must(OpenPebble("/store", Options{FS: slowReads{MemFS()}})).(*pebbleEngine)

@@ -27,8 +27,11 @@ type Engine interface {
 	// during the atomic step wait for its end. A malformed ingest has no effect.
 	IngestAndExcise(ctx context.Context, in Ingest) error
 	// Compact rewrites the tables of a span, so that deleted data there leaves the disk. While it runs, it needs space for
-	// another copy of the remaining data in the span. It returns early when ctx ends. If paced is set, it makes many
-	// short pauses, so that other calls stay fast, and returns their sum.
+	// another copy of the remaining data in the span. It returns early when ctx ends.
+	//
+	// If paced is set, all compactions make many short pauses for the next minute, so that other calls stay fast. They
+	// make none while the store receives much data. If paced is not set, any earlier pacing ends. paused is the sum of
+	// the pauses during the call.
 	Compact(ctx context.Context, s Span, paced bool) (paused time.Duration, err error)
 	// Metrics returns the engine's current statistics.
 	Metrics() Metrics

@@ -104,7 +104,7 @@ func (e *pebbleEngine) pebbleOptions() *pebble.Options {
 	fs := &gradualFS{FS: e.opts.FS, dir: e.dir, ballast: e.ballast, closing: e.closing}
 	p := tableOptions(&fence{FS: pacedFS{FS: fs, pacer: &e.pacer, closing: e.closing},
 		fail: &e.fail, ballast: e.ballast, closing: e.closing})
-	p.Local.ReadaheadConfig = pacedReadahead()
+	p.Local.ReadaheadConfig = readaheadConfig()
 	p.CacheSize = e.opts.CacheBytes
 	p.MemTableSize = e.opts.MemTableBytes
 	p.MemTableStopWritesThreshold = memTablesMax

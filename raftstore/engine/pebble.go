@@ -35,7 +35,7 @@ type pebbleEngine struct {
 
 	ballast       *ballast      // immutable after open
 	fail          failure       // the first fatal error (I5)
-	pacer         pacer         // slows compactions down during Compact
+	pacer         pacer         // slows compactions down after a paced Compact has begun
 	localTableSeq atomic.Uint64 // the number in the name of the last temporary table
 	detachedCalls atomic.Int64  // running goroutines of runDetached, which may outlive their callers
 	closed        atomic.Bool   // Close was called
@@ -60,6 +60,7 @@ type pebbleEngine struct {
 // ErrForeignDir, ErrNewerFormat, ErrCorrupt or ErrDiskFull. The engine holds all durable batches (I1).
 func OpenPebble(dir string, o Options) (Engine, error) {
 	e := &pebbleEngine{dir: dir, opts: o.withDefaults(), closing: make(chan struct{})}
+	e.pacer.busyBytes = busyMemTables * e.opts.MemTableBytes
 	e.fail.notify, e.fail.failed = e.opts.OnFatal, make(chan struct{})
 	if err := e.open(); err != nil {
 		return nil, fmt.Errorf("open store %s: %w", dir, classify(err))

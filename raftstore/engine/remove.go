@@ -35,7 +35,7 @@ type gradualFS struct {
 
 	mu          sync.Mutex
 	seriesBegun time.Time // the start of the latest series of removals
-	lastEnded   time.Time // the end of the latest removal of a table
+	lastEnded   time.Time // the end of the latest removal
 }
 
 func (f *gradualFS) Unwrap() vfs.FS { return f.FS }
@@ -43,16 +43,16 @@ func (f *gradualFS) Unwrap() vfs.FS { return f.FS }
 // Remove removes a file. It keeps a table open while it removes the name, and then shrinks the nameless file. While
 // disk space is scarce, it frees the space at once.
 func (f *gradualFS) Remove(name string) error {
+	deadline := f.beginRemoval() // for any file, because all wait in one queue
+	defer f.endRemoval()
 	if !f.isTableOnDisk(name) || f.ballast.lowOnSpace() {
 		return f.FS.Remove(name)
 	}
-	deadline := f.beginRemoval()
-	defer f.endRemoval()
 	file, err := os.OpenFile(name, os.O_WRONLY|syscall.O_NOFOLLOW, 0)
 	if err != nil {
 		return f.FS.Remove(name)
 	}
-	defer file.Close() // frees the remaining space; no data can be lost
+	defer file.Close() // frees the remaining space; an error is harmless for an obsolete table
 	if err := f.FS.Remove(name); err != nil {
 		return err
 	}
@@ -60,8 +60,8 @@ func (f *gradualFS) Remove(name string) error {
 	return nil
 }
 
-// isTableOnDisk reports whether name is a table of the store, on the operating system's file system. That excludes the
-// input of an ingest, which Pebble removes while reads wait.
+// isTableOnDisk reports whether name is a table of the store, on the operating system's file system. The inputs of an
+// ingest have other names. They must be removed at once, because reads wait meanwhile.
 func (f *gradualFS) isTableOnDisk(name string) bool {
 	base := f.PathBase(name)
 	return vfs.Root(f.FS) == vfs.Default && tableName.MatchString(base) &&

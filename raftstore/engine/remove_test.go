@@ -82,27 +82,51 @@ func TestRemoveShrinksOnlyNamelessTables(t *testing.T) {
 	}
 }
 
-// A store frees an obsolete table by truncating it, and keeps the tables that replace it intact.
+// A store frees an obsolete table by truncating it, and keeps the tables that replace it intact. The test checks
+// this mechanism, not latencies.
 func TestFreeingTablesDelaysCommits(t *testing.T) {
 	dir, key := t.TempDir(), keys.Data([]byte("key"))
-	e := must(OpenPebble(dir, Options{FS: diskWithFree{vfs.Default, 50}})).(*pebbleEngine)
+	e := must(OpenPebble(dir, Options{FS: diskWithFree{vfs.Default, 50}}))
 	defer e.Close()
-	lower, upper := keys.DataSpan(nil, nil)
-	putAndCompact := func(value string) {
-		var b storage.Batch
-		b.Set(key, []byte(value))
-		must(0, e.Commit(&b, false))
-		must(e.Compact(t.Context(), Span{Start: lower, End: upper}, false))
-		e.db.TestOnlyWaitForCleaning()
-	}
-	putAndCompact("old")
+	putAndCompact(t, e, key, "old")
 	table := must(os.Open(must(filepath.Glob(filepath.Join(dir, "*.sst")))[0]))
 	defer table.Close()
-	putAndCompact("new")
+	putAndCompact(t, e, key, "new")
 	if left := must(table.Stat()).Size(); left != 0 {
 		t.Errorf("the obsolete table has %d bytes", left)
 	}
 	if got := must(e.Get(key)); !bytes.Equal(got, []byte("new")) {
 		t.Errorf("read %q", got)
 	}
+}
+
+// A power loss may keep the truncation of an obsolete table, and lose the removal of its name.
+func TestOpenRemovesTruncatedObsoleteTable(t *testing.T) {
+	dir, key := t.TempDir(), keys.Data([]byte("key"))
+	e := must(OpenPebble(dir, Options{}))
+	putAndCompact(t, e, key, "old")
+	table := must(filepath.Glob(filepath.Join(dir, "*.sst")))[0]
+	content := must(os.ReadFile(table))
+	putAndCompact(t, e, key, "new")
+	must(0, e.Close())
+	must(0, os.WriteFile(table, content[:100], 0o600))
+
+	e = must(OpenPebble(dir, Options{}))
+	if got := must(e.Get(key)); !bytes.Equal(got, []byte("new")) {
+		t.Errorf("read %q", got)
+	}
+	must(0, e.Close())
+	if _, err := os.Stat(table); !os.IsNotExist(err) {
+		t.Errorf("the table remains: %v", err)
+	}
+}
+
+// putAndCompact returns once the tables that have become obsolete are removed.
+func putAndCompact(t *testing.T, e Engine, key []byte, value string) {
+	var b storage.Batch
+	b.Set(key, []byte(value))
+	must(0, e.Commit(&b, false))
+	lower, upper := keys.DataSpan(nil, nil)
+	must(e.Compact(t.Context(), Span{Start: lower, End: upper}, false))
+	e.(*pebbleEngine).db.TestOnlyWaitForCleaning()
 }
