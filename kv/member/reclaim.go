@@ -13,7 +13,10 @@ import (
 
 // peak is the largest size that a replica has had since its last compaction. epochVersion is the range's
 // Epoch.Version at the last check. A split changes it.
-type peak struct{ bytes, epochVersion uint64 }
+type peak struct {
+	bytes, epochVersion uint64
+	due                 *replica.Status // the state to compact, while the compaction waits
+}
 
 // reclaimBytesMin is the least amount of deleted data that is worth a compaction while disk space is not low.
 const reclaimBytesMin = 4 << 20
@@ -31,11 +34,19 @@ func (c *collector) shrunkReplicas() (shrunk []*replica.Status) {
 		if !diskLow && epochVersion != c.peaks[st.Range].epochVersion {
 			peakBytes = st.Bytes
 		}
-		peaks[st.Range] = peak{peakBytes, epochVersion}
-		shrunkBy := peakBytes - st.Bytes
-		if st.Descriptor != nil &&
-			(diskLow && shrunkBy > peakBytes/8 || shrunkBy > max(peakBytes/2, reclaimBytesMin)) {
-			shrunk = append(shrunk, st)
+		due, shrunkBy := c.peaks[st.Range].due, peakBytes-st.Bytes
+		switch {
+		case due != nil && due.Descriptor.Epoch.Version != epochVersion:
+			// The range has split during the wait. Compact the keys of both parts.
+		case st.Descriptor != nil &&
+			(diskLow && shrunkBy > peakBytes/8 || shrunkBy > max(peakBytes/2, reclaimBytesMin)):
+			due = st
+		default:
+			due = nil
+		}
+		peaks[st.Range] = peak{peakBytes, epochVersion, due}
+		if due != nil {
+			shrunk = append(shrunk, due)
 		}
 		return true
 	})
@@ -53,7 +64,8 @@ func (c *collector) storeBytes() (total uint64) {
 	return total
 }
 
-// Compactions wait until the store has not shrunk for reclaimQuiet, but at most reclaimDelayMax.
+// Compactions wait until the store has not shrunk for reclaimQuiet, or since the previous check if checks are further
+// apart. The first check after reclaimDelayMax ends the wait in any case.
 const (
 	reclaimQuiet    = 5 * time.Second
 	reclaimDelayMax = 10 * time.Minute
@@ -64,20 +76,20 @@ const (
 type reclaimDelay struct {
 	lastBytes  uint64 // the store's size at the previous check
 	shrankAtMs int64  // the latest check at which the store had shrunk
-	clearAtMs  int64  // the latest check at which no compaction had to wait
+	noWaitAtMs int64  // the latest check at which no compaction had to wait
 }
 
-// waits records a check, and reports whether compactions must wait. due tells whether any replica is worth one.
-func (d *reclaimDelay) waits(storeBytes uint64, due bool, nowMs int64) bool {
+// check records a check, and reports whether compactions must wait. due tells whether any replica is worth one.
+func (d *reclaimDelay) check(storeBytes uint64, due bool, nowMs int64) (wait bool) {
 	if storeBytes < d.lastBytes {
 		d.shrankAtMs = nowMs
 	}
 	d.lastBytes = storeBytes
 	if due && nowMs-d.shrankAtMs < reclaimQuiet.Milliseconds() &&
-		nowMs-d.clearAtMs < reclaimDelayMax.Milliseconds() {
+		nowMs-d.noWaitAtMs < reclaimDelayMax.Milliseconds() {
 		return true
 	}
-	d.clearAtMs = nowMs
+	d.noWaitAtMs = nowMs
 	return false
 }
 
@@ -86,7 +98,8 @@ func (d *reclaimDelay) waits(storeBytes uint64, due bool, nowMs int64) bool {
 // starts compactions only when new data arrives, and a node with a full disk accepts no new data.
 func (c *collector) reclaim(ctx context.Context) error {
 	shrunk := c.shrunkReplicas()
-	if c.delay.waits(c.storeBytes(), len(shrunk) > 0, c.monotonicMs()) && !c.diskIsLow() {
+	wait := c.delay.check(c.storeBytes(), len(shrunk) > 0, c.monotonicMs())
+	if wait && !c.diskIsLow() {
 		return nil
 	}
 	for _, st := range shrunk {
@@ -95,7 +108,7 @@ func (c *collector) reclaim(ctx context.Context) error {
 			if err := c.compact(ctx, lower, upper); err != nil {
 				return err
 			}
-			c.peaks[st.Range] = peak{st.Bytes, st.Descriptor.Epoch.Version}
+			c.peaks[st.Range] = peak{bytes: st.Bytes, epochVersion: st.Descriptor.Epoch.Version}
 		}
 		if c.hasRoomFor(st.LogBytes) {
 			lower, upper := keys.LocalSpan(st.Range)
@@ -107,7 +120,8 @@ func (c *collector) reclaim(ctx context.Context) error {
 	return nil
 }
 
-// compact compacts a span of engine keys, and then rests. The engine's pauses count as rest, not as work.
+// compact compacts a span of engine keys, and then rests. The engine's pauses are no work, and they are a part of
+// the rest that is already taken.
 func (c *collector) compact(ctx context.Context, lower, upper []byte) error {
 	begun := c.monotonicMs()
 	paused, err := c.engine.Compact(ctx, engine.Span{Start: lower, End: upper}, !c.diskIsLow())

@@ -1,6 +1,7 @@
 package member
 
 import (
+	"bytes"
 	"context"
 	"strconv"
 	"strings"
@@ -20,11 +21,12 @@ import (
 type compactions struct {
 	engine.Engine
 	of    []string
+	spans []engine.Span
 	paced bool // of the latest compaction
 }
 
 func (e *compactions) Compact(_ context.Context, s engine.Span, paced bool) (time.Duration, error) {
-	e.paced = paced
+	e.spans, e.paced = append(e.spans, s), paced
 	what := "data"
 	if _, _, err := keys.ParseData(s.Start); err != nil {
 		what = "log"
@@ -52,7 +54,7 @@ func TestReclaimDoesNotFillTheDisk(t *testing.T) {
 		dispatch(calls, &replica.Effects{Statuses: []replica.Status{{Range: 2, Bytes: tc.left << 20, LogBytes: tc.log << 20,
 			Descriptor: &internalpb.Descriptor{Epoch: &internalpb.Epoch{Version: tc.epoch}}}}})
 		c := &collector{store: calls, engine: e, wait: wait.Real{}, monotonicMs: func() int64 { return 60_000 },
-			peaks: map[proto.RangeID]peak{2: {100 << 20, 1}}}
+			peaks: map[proto.RangeID]peak{2: {bytes: 100 << 20, epochVersion: 1}}}
 		if err := c.reclaim(t.Context()); err != nil || strings.Join(e.of, " ") != tc.want {
 			t.Errorf("%+v: compacted %q, %v", tc, e.of, err)
 		}
@@ -99,6 +101,29 @@ func TestReclaimCopiesDataThatIsBeingDeleted(t *testing.T) {
 				t.Errorf("%s, check %d: compacted %q, %v", name, i, e.of, err)
 			}
 		}
+	}
+}
+
+func TestSplitCancelsWaitingCompaction(t *testing.T) {
+	e, calls, nowMs := &compactions{}, &raftstore.Calls{}, int64(0)
+	c := &collector{store: calls, engine: e, wait: wait.Real{},
+		monotonicMs: func() int64 { return nowMs }}
+	whole := &internalpb.Descriptor{End: []byte("z"), Epoch: &internalpb.Epoch{Version: 1}}
+	left := &internalpb.Descriptor{End: []byte("m"), Epoch: &internalpb.Epoch{Version: 2}}
+	for _, st := range []replica.Status{
+		{Bytes: 100 << 20, Descriptor: whole}, {Bytes: 10 << 20, Descriptor: whole},
+		{Bytes: 5 << 20, Descriptor: left}, {Bytes: 5 << 20, Descriptor: left},
+		{Bytes: 5 << 20, Descriptor: left},
+	} {
+		st.Range, nowMs = 2, nowMs+60_000
+		dispatch(calls, &replica.Effects{Statuses: []replica.Status{st}})
+		if err := c.reclaim(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	_, end := keys.DataSpan(whole.Start, whole.End)
+	if strings.Join(e.of, " ") != "data log" || !bytes.Equal(e.spans[0].End, end) {
+		t.Errorf("compacted %q: %q", e.of, e.spans)
 	}
 }
 
