@@ -20,9 +20,10 @@ type foundRange struct {
 	newestCopy *openedCopy            // the copy with that replica
 	holders    map[proto.StoreID]bool // all stores with a replica, or with one from before a split
 	end        []byte                 // the end of newest.Desc, or an earlier known split
-	// pending holds the results of the changes of membership that a replica has stored but not applied. It leaves out
-	// those whose stores all have a copy, because no further copy could help them.
+	// pending holds the results of the changes of membership that a replica has stored but not applied.
 	pending []*internalpb.Descriptor
+	// tombstones has an entry for each copied store: its tombstone for this range, or nil.
+	tombstones map[proto.StoreID]*internalpb.Tombstone
 }
 
 // findRanges reads the states of all replicas in the copies. It fails if a copy names a range that none holds.
@@ -42,7 +43,8 @@ func findRanges(stores []*openedCopy) (ranges, error) {
 			}
 			found := out[id]
 			if found == nil {
-				found = &foundRange{holders: map[proto.StoreID]bool{}}
+				found = &foundRange{holders: map[proto.StoreID]bool{},
+					tombstones: map[proto.StoreID]*internalpb.Tombstone{}}
 				out[id] = found
 			}
 			found.holders[o.id.StoreID] = true
@@ -52,8 +54,7 @@ func findRanges(stores []*openedCopy) (ranges, error) {
 			if err != nil {
 				return nil, fmt.Errorf("%s: range %d: %w", o.DataDir, id, err)
 			}
-			allCopied := func(d *internalpb.Descriptor) bool { return areCopied(d, stores) }
-			found.pending = append(found.pending, slices.DeleteFunc(pending, allCopied)...)
+			found.pending = append(found.pending, pending...)
 			if found.newest == nil || state.AppliedIndex > found.newest.AppliedIndex {
 				found.newest, found.newestCopy = state, o
 			}
@@ -61,33 +62,23 @@ func findRanges(stores []*openedCopy) (ranges, error) {
 	}
 	out.setEnds(splitKeys)
 	for _, o := range stores {
-		removed, err := replica.Removed(o.store)
+		removed, err := replica.Tombstones(o.store)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", o.DataDir, err)
 		}
-		for _, id := range removed { // ranges never merge, so each of these still exists
+		for id := range removed { // ranges never merge, so each of these still exists
 			if out[id] == nil {
 				return nil, fmt.Errorf("no copy holds range %d: more copies are needed", id)
 			}
 		}
 		for id, found := range out {
-			if _, gone := slices.BinarySearch(removed, id); !gone && found.splitsFrom(held[o]) {
+			found.tombstones[o.id.StoreID] = removed[id]
+			if removed[id] == nil && found.splitsFrom(held[o]) {
 				found.holders[o.id.StoreID] = true // the store will catch up
 			}
 		}
 	}
 	return out, nil
-}
-
-// areCopied reports whether each store of d is among the copies.
-func areCopied(d *internalpb.Descriptor, copies []*openedCopy) bool {
-	for _, p := range d.GetReplicas() {
-		isCopy := func(o *openedCopy) bool { return uint64(o.id.StoreID) == p.StoreId }
-		if !slices.ContainsFunc(copies, isCopy) {
-			return false
-		}
-	}
-	return true
 }
 
 // setEnds ends each range at the first of splitKeys after its start. A range begins at each of these keys, even if the
@@ -111,18 +102,30 @@ func (f *foundRange) splitsFrom(replicas []*internalpb.RangeState) bool {
 	})
 }
 
+// isEnoughFor reports whether the copies suffice for the range with the membership d. They do if they hold a quorum.
+// They also do if each store of d is copied and none has removed its replica: the range then has all that it had in
+// the old cluster, where some replicas were still waiting for a range snapshot. A removed replica shows that the range
+// has moved on, perhaps to stores without a copy.
+func (f *foundRange) isEnoughFor(d *internalpb.Descriptor) bool {
+	isMissing := func(p *internalpb.Replica) bool {
+		tombstone, copied := f.tombstones[proto.StoreID(p.StoreId)]
+		return !copied || p.ReplicaId < tombstone.GetNextReplicaId()
+	}
+	return hasQuorum(d, f.holders) || !slices.ContainsFunc(d.Replicas, isMissing)
+}
+
 // checkQuorum checks that the copies hold a quorum of the range, also after any change of membership that the restored
 // cluster may still apply.
 func (f *foundRange) checkQuorum() error {
 	now := f.newest.Desc
-	if !hasQuorum(now, f.holders) {
+	if !f.isEnoughFor(now) {
 		return fmt.Errorf("range %d has no quorum in these copies: its replicas were on stores %s, and "+
 			"the copies that hold it are of stores %s",
 			now.RangeId, storesOf(now), formatIDs(f.holders))
 	}
 	for _, d := range f.pending {
 		superseded := d.Epoch.Conf <= now.Epoch.Conf || d.Epoch.Version < now.Epoch.Version
-		if !superseded && !hasQuorum(d, f.holders) {
+		if !superseded && !f.isEnoughFor(d) {
 			return fmt.Errorf("range %d was moving among stores %s, and would have no quorum "+
 				"on stores %s, whose copies hold it", d.RangeId, storesOf(d), formatIDs(f.holders))
 		}

@@ -89,6 +89,12 @@ func TestRestoreIgnoresStoredChange(t *testing.T) {
 	}
 	changedOtherwise := gproto.CloneOf(state)
 	changedOtherwise.AppliedIndex, changedOtherwise.Desc.Epoch.Conf = 22, after.Epoch.Conf
+	removedFrom := func(store proto.StoreID, nextReplica uint64) *openedCopy {
+		o := copyWith(t, store)
+		setRecord(t, o, keys.Local(2, keys.KindTombstone),
+			&internalpb.Tombstone{NextReplicaId: nextReplica})
+		return o
+	}
 	for name, c := range map[string]struct {
 		others   []*openedCopy
 		complete bool
@@ -98,10 +104,29 @@ func TestRestoreIgnoresStoredChange(t *testing.T) {
 		"the change is superseded":   {[]*openedCopy{copyWith(t, 2, changedOtherwise)}, true},
 		"all stores are copied": {
 			[]*openedCopy{copyWith(t, 2, state), copyWith(t, 3), copyWith(t, 4)}, true},
+		"all are copied, but the range has moved on": {
+			[]*openedCopy{copyWith(t, 2, state), removedFrom(3, 4), removedFrom(4, 5)}, false},
+		"all are copied, and the tombstones are of earlier replicas": {
+			[]*openedCopy{copyWith(t, 2, state), removedFrom(3, 3), removedFrom(4, 4)}, true},
 	} {
 		if err := checkCopies(append(c.others, leader)...); (err == nil) != c.complete {
 			t.Errorf("%s: %v", name, err)
 		}
+	}
+}
+
+// The copies of all nodes were refused while a voter that the range needs was waiting for its range snapshot.
+func TestRestoreRefusesAllCopies(t *testing.T) {
+	state := &internalpb.RangeState{AppliedIndex: 20, Desc: &internalpb.Descriptor{
+		RangeId: 2, Epoch: &internalpb.Epoch{}, Replicas: []*internalpb.Replica{
+			{StoreId: 1, ReplicaId: 1, Role: internalpb.ReplicaRole_VOTER_OUTGOING},
+			{StoreId: 2, ReplicaId: 2}, {StoreId: 3, ReplicaId: 3}}}}
+	first, third := copyWith(t, 1, state), copyWith(t, 3, state)
+	if err := checkCopies(first, copyWith(t, 2), third); err != nil {
+		t.Error(err)
+	}
+	if checkCopies(first, third) == nil {
+		t.Error("copies without store 2 were accepted")
 	}
 }
 

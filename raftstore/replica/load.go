@@ -18,8 +18,21 @@ import (
 // Ranges lists the ranges that have an initialised replica in the engine.
 func Ranges(r storage.Reader) ([]proto.RangeID, error) { return rangesWith(r, keys.KindApplied) }
 
-// Removed lists the ranges that have a tombstone in the engine.
-func Removed(r storage.Reader) ([]proto.RangeID, error) { return rangesWith(r, keys.KindTombstone) }
+// Tombstones returns the tombstones in the engine, by range.
+func Tombstones(r storage.Reader) (map[proto.RangeID]*internalpb.Tombstone, error) {
+	ids, err := rangesWith(r, keys.KindTombstone)
+	if err != nil {
+		return nil, err
+	}
+	out := map[proto.RangeID]*internalpb.Tombstone{}
+	for _, id := range ids {
+		out[id] = &internalpb.Tombstone{}
+		if _, err := getProto(r, keys.Local(id, keys.KindTombstone), out[id]); err != nil {
+			return nil, fmt.Errorf("read the tombstone of range %d: %w", id, err)
+		}
+	}
+	return out, nil
+}
 
 // rangesWith lists the ranges that have a local record of the wanted kind.
 func rangesWith(r storage.Reader, wanted byte) (ids []proto.RangeID, err error) {
