@@ -7,6 +7,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/raftstore/engine"
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
@@ -15,7 +16,10 @@ import (
 // Epoch.Version at the last check. A split changes it.
 type peak struct {
 	bytes, epochVersion uint64
-	due                 *replica.Status // the state to compact, while the compaction waits
+	// waiting is the replica's descriptor if it was worth a compaction at the last check, and has not had one since.
+	waiting *internalpb.Descriptor
+	// inherited is set if the replica is a part of a range that split while it waited for a compaction.
+	inherited bool
 }
 
 // reclaimBytesMin is the least amount of deleted data that is worth a compaction while disk space is not low.
@@ -26,28 +30,35 @@ const reclaimBytesMin = 4 << 20
 // updates c.peaks.
 func (c *collector) shrunkReplicas() (shrunk []*replica.Status) {
 	diskLow, peaks := c.diskIsLow(), map[proto.RangeID]peak{}
+	var waiting []*internalpb.Descriptor
+	for _, p := range c.peaks {
+		if p.waiting != nil {
+			waiting = append(waiting, p.waiting)
+		}
+	}
 	c.store.Statuses(func(st *replica.Status) bool {
-		peakBytes := max(c.peaks[st.Range].bytes, st.Bytes)
-		epochVersion := st.Descriptor.GetEpoch().GetVersion()
-		// A split shrinks a range but frees no space, so the peak starts anew. On a low disk the peak is kept: data may
-		// have been deleted as well, and a needless compaction is the smaller risk.
-		if !diskLow && epochVersion != c.peaks[st.Range].epochVersion {
-			peakBytes = st.Bytes
+		if st.Descriptor == nil {
+			return true
 		}
-		due, shrunkBy := c.peaks[st.Range].due, peakBytes-st.Bytes
-		switch {
-		case due != nil && due.Descriptor.Epoch.Version != epochVersion:
-			// The range has split during the wait. Compact the keys of both parts.
-		case st.Descriptor != nil &&
-			(diskLow && shrunkBy > peakBytes/8 || shrunkBy > max(peakBytes/2, reclaimBytesMin)):
-			due = st
-		default:
-			due = nil
+		before := c.peaks[st.Range]
+		p := peak{bytes: max(before.bytes, st.Bytes), inherited: before.inherited,
+			epochVersion: st.Descriptor.GetEpoch().GetVersion()}
+		if p.epochVersion != before.epochVersion {
+			// A split shrinks a range but frees no space, so the peak starts anew. On a low disk the peak is kept: data
+			// may have been deleted as well, and a needless compaction is the smaller risk.
+			if !diskLow {
+				p.bytes = st.Bytes
+			}
+			p.inherited = slices.ContainsFunc(waiting, func(d *internalpb.Descriptor) bool {
+				return keys.Within(st.Descriptor.Start, d.Start, d.End)
+			})
 		}
-		peaks[st.Range] = peak{peakBytes, epochVersion, due}
-		if due != nil {
-			shrunk = append(shrunk, due)
+		shrunkBy := p.bytes - st.Bytes
+		if p.inherited || diskLow && shrunkBy > p.bytes/8 ||
+			shrunkBy > max(p.bytes/2, reclaimBytesMin) {
+			p.waiting, shrunk = st.Descriptor, append(shrunk, st)
 		}
+		peaks[st.Range] = p
 		return true
 	})
 	c.peaks = peaks

@@ -1,7 +1,6 @@
 package member
 
 import (
-	"bytes"
 	"context"
 	"strconv"
 	"strings"
@@ -20,17 +19,19 @@ import (
 // compactions records whether data or a log was compacted.
 type compactions struct {
 	engine.Engine
-	of    []string
-	spans []engine.Span
-	paced bool // of the latest compaction
+	of         []string
+	dataStarts string // the start keys of the compacted data
+	paced      bool   // of the latest compaction
 }
 
 func (e *compactions) Compact(_ context.Context, s engine.Span, paced bool) (time.Duration, error) {
-	e.spans, e.paced = append(e.spans, s), paced
+	e.paced = paced
 	what := "data"
-	if _, _, err := keys.ParseData(s.Start); err != nil {
+	start, _, err := keys.ParseData(s.Start)
+	if err != nil {
 		what = "log"
 	}
+	e.dataStarts += string(start)
 	e.of = append(e.of, what)
 	return 0, nil
 }
@@ -104,27 +105,31 @@ func TestReclaimCopiesDataThatIsBeingDeleted(t *testing.T) {
 	}
 }
 
+// Each part of the split is compacted once, as soon as the disk has room for its current size.
 func TestSplitCancelsWaitingCompaction(t *testing.T) {
 	e, calls, nowMs := &compactions{}, &raftstore.Calls{}, int64(0)
 	c := &collector{store: calls, engine: e, wait: wait.Real{},
 		monotonicMs: func() int64 { return nowMs }}
-	whole := &internalpb.Descriptor{End: []byte("z"), Epoch: &internalpb.Epoch{Version: 1}}
-	left := &internalpb.Descriptor{End: []byte("m"), Epoch: &internalpb.Epoch{Version: 2}}
-	for _, st := range []replica.Status{
-		{Bytes: 100 << 20, Descriptor: whole}, {Bytes: 10 << 20, Descriptor: whole},
-		{Bytes: 5 << 20, Descriptor: left}, {Bytes: 5 << 20, Descriptor: left},
-		{Bytes: 5 << 20, Descriptor: left},
-	} {
-		st.Range, nowMs = 2, nowMs+60_000
-		dispatch(calls, &replica.Effects{Statuses: []replica.Status{st}})
-		if err := c.reclaim(t.Context()); err != nil {
-			t.Fatal(err)
+	status := func(id proto.RangeID, version, mib uint64, start, end string) replica.Status {
+		return replica.Status{Range: id, Bytes: mib << 20, Descriptor: &internalpb.Descriptor{
+			Start: []byte(start), End: []byte(end), Epoch: &internalpb.Epoch{Version: version}}}
+	}
+	check := func(freeMiB uint64, wantStarts string, changed ...replica.Status) {
+		t.Helper()
+		calls.SetSpace(raftstore.Space{
+			TotalBytes: 1 << 30, FreeBytes: freeMiB << 20, ReserveBytes: 80 << 20})
+		dispatch(calls, &replica.Effects{Statuses: changed})
+		e.dataStarts, nowMs = "", nowMs+60_000
+		if err := c.reclaim(t.Context()); err != nil || e.dataStarts != wantStarts {
+			t.Errorf("compacted the ranges at %q, want %q: %v", e.dataStarts, wantStarts, err)
 		}
 	}
-	_, end := keys.DataSpan(whole.Start, whole.End)
-	if strings.Join(e.of, " ") != "data log" || !bytes.Equal(e.spans[0].End, end) {
-		t.Errorf("compacted %q: %q", e.of, e.spans)
-	}
+	check(900, "", status(2, 1, 100, "a", "x"))
+	check(900, "", status(2, 1, 10, "a", "x"))
+	check(70, "m", status(2, 2, 80, "a", "m"), status(3, 2, 5, "m", "x"), status(4, 1, 5, "x", ""))
+	check(70, "")
+	check(70, "a", status(2, 2, 40, "a", "m"))
+	check(900, "")
 }
 
 // dispatch carries out effects that need no disk and no network.
