@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/vipkv/vipkv/proto"
-	"github.com/vipkv/vipkv/proto/keys"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
@@ -18,7 +17,6 @@ type ranges map[proto.RangeID]*foundRange
 type foundRange struct {
 	newest     *internalpb.RangeState // state of the replica with the highest applied index
 	newestCopy *openedCopy            // the copy with that replica
-	holders    map[proto.StoreID]bool // all stores with a replica, or with one from before a split
 	end        []byte                 // the end of newest.Desc, or an earlier known split
 	// pending holds the results of the changes of membership that a replica has stored but not applied.
 	pending []*internalpb.Descriptor
@@ -29,7 +27,6 @@ type foundRange struct {
 // findRanges reads the states of all replicas in the copies. It fails if a copy names a range that none holds.
 func findRanges(stores []*openedCopy) (ranges, error) {
 	out := ranges{}
-	held := map[*openedCopy][]*internalpb.RangeState{}
 	var splitKeys [][]byte
 	for _, o := range stores {
 		ids, err := replica.Ranges(o.store)
@@ -43,12 +40,9 @@ func findRanges(stores []*openedCopy) (ranges, error) {
 			}
 			found := out[id]
 			if found == nil {
-				found = &foundRange{holders: map[proto.StoreID]bool{},
-					tombstones: map[proto.StoreID]*internalpb.Tombstone{}}
+				found = &foundRange{tombstones: map[proto.StoreID]*internalpb.Tombstone{}}
 				out[id] = found
 			}
-			found.holders[o.id.StoreID] = true
-			held[o] = append(held[o], state)
 			splitKeys = append(splitKeys, state.Desc.Start, state.Desc.End, state.HeldEnd)
 			pending, err := replica.PendingChanges(o.store, state)
 			if err != nil {
@@ -73,9 +67,6 @@ func findRanges(stores []*openedCopy) (ranges, error) {
 		}
 		for id, found := range out {
 			found.tombstones[o.id.StoreID] = removed[id]
-			if removed[id] == nil && found.splitsFrom(held[o]) {
-				found.holders[o.id.StoreID] = true // the store will catch up
-			}
 		}
 	}
 	return out, nil
@@ -93,41 +84,34 @@ func (r ranges) setEnds(splitKeys [][]byte) {
 	}
 }
 
-// splitsFrom reports whether one of the replicas is from before the split that has created the range.
-func (f *foundRange) splitsFrom(replicas []*internalpb.RangeState) bool {
-	d := f.newest.Desc
-	return slices.ContainsFunc(replicas, func(s *internalpb.RangeState) bool {
-		old := s.Desc
-		return old.Epoch.Version < d.Epoch.Version && keys.Within(d.Start, old.Start, old.End)
-	})
-}
-
-// isEnoughFor reports whether the copies suffice for the range with the membership d. They do if they hold a quorum.
-// They also do if each store of d is copied and none has removed its replica: the range then has all that it had in
-// the old cluster, where some replicas were still waiting for a range snapshot. A removed replica shows that the range
-// has moved on, perhaps to stores without a copy.
-func (f *foundRange) isEnoughFor(d *internalpb.Descriptor) bool {
-	isMissing := func(p *internalpb.Replica) bool {
+// copiedMembers returns the stores of d that have a copy and have not removed their replica. A store counts even if it
+// is still waiting for its replica, because it can vote and will catch up. A quorum of these stores overlaps the quorum
+// of each commit, so one of the copies has each committed entry.
+func (f *foundRange) copiedMembers(d *internalpb.Descriptor) map[proto.StoreID]bool {
+	out := map[proto.StoreID]bool{}
+	for _, p := range d.Replicas {
 		tombstone, copied := f.tombstones[proto.StoreID(p.StoreId)]
-		return !copied || p.ReplicaId < tombstone.GetNextReplicaId()
+		if copied && p.ReplicaId >= tombstone.GetNextReplicaId() {
+			out[proto.StoreID(p.StoreId)] = true
+		}
 	}
-	return hasQuorum(d, f.holders) || !slices.ContainsFunc(d.Replicas, isMissing)
+	return out
 }
 
 // checkQuorum checks that the copies hold a quorum of the range, also after any change of membership that the restored
 // cluster may still apply.
 func (f *foundRange) checkQuorum() error {
 	now := f.newest.Desc
-	if !f.isEnoughFor(now) {
+	if copied := f.copiedMembers(now); !hasQuorum(now, copied) {
 		return fmt.Errorf("range %d has no quorum in these copies: its replicas were on stores %s, and "+
 			"the copies that hold it are of stores %s",
-			now.RangeId, storesOf(now), formatIDs(f.holders))
+			now.RangeId, storesOf(now), formatIDs(copied))
 	}
 	for _, d := range f.pending {
 		superseded := d.Epoch.Conf <= now.Epoch.Conf || d.Epoch.Version < now.Epoch.Version
-		if !superseded && !f.isEnoughFor(d) {
+		if copied := f.copiedMembers(d); !superseded && !hasQuorum(d, copied) {
 			return fmt.Errorf("range %d was moving among stores %s, and would have no quorum "+
-				"on stores %s, whose copies hold it", d.RangeId, storesOf(d), formatIDs(f.holders))
+				"on stores %s, whose copies hold it", d.RangeId, storesOf(d), formatIDs(copied))
 		}
 	}
 	return nil

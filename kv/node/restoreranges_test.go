@@ -24,11 +24,13 @@ func TestRestoreRefusesCopiesAfterSplit(t *testing.T) {
 		return &internalpb.RangeState{Desc: d, AppliedIndex: 10 + version}
 	}
 	left, right, whole := state(2, 2, "", "m"), state(3, 2, "m", ""), state(2, 1, "", "")
-	for complete, second := range map[bool]*internalpb.RangeState{true: whole, false: left} {
-		err := checkCopies(copyWith(t, 1, left, right), copyWith(t, 2, second))
-		if (err == nil) != complete {
+	for _, second := range []*internalpb.RangeState{whole, left} {
+		if err := checkCopies(copyWith(t, 1, left, right), copyWith(t, 2, second)); err != nil {
 			t.Errorf("store 2 has %v: %v", second.Desc, err)
 		}
+	}
+	if checkCopies(copyWith(t, 1, left, right)) == nil {
+		t.Error("one copy of three was accepted")
 	}
 }
 
@@ -51,7 +53,7 @@ func TestRestoreMissesRangeOfYieldedKeys(t *testing.T) {
 	check("no copy has the new range", false, whole, yielded)
 	check("the same in the other order", false, yielded, whole)
 	check("store 3 will catch up", true, split, yielded)
-	setRecord(t, yielded, keys.Local(3, keys.KindTombstone), &internalpb.Tombstone{})
+	setRecord(t, yielded, keys.Local(3, keys.KindTombstone), &internalpb.Tombstone{NextReplicaId: 1})
 	check("the new range has moved away from store 3", false, split, yielded)
 	yielded = copyWith(t, 3, state(2, 1, 11, "", "", "m"))
 	setRecord(t, yielded, keys.Local(4, keys.KindTombstone), &internalpb.Tombstone{})
