@@ -104,14 +104,14 @@ func (f *foundRange) checkQuorum() error {
 	now := f.newest.Desc
 	if copied := f.copiedMembers(now); !hasQuorum(now, copied) {
 		return fmt.Errorf("range %d has no quorum in these copies: its replicas were on stores %s, and "+
-			"the copies that hold it are of stores %s",
+			"the usable copies are of stores %s",
 			now.RangeId, storesOf(now), formatIDs(copied))
 	}
 	for _, d := range f.pending {
 		superseded := d.Epoch.Conf <= now.Epoch.Conf || d.Epoch.Version < now.Epoch.Version
 		if copied := f.copiedMembers(d); !superseded && !hasQuorum(d, copied) {
 			return fmt.Errorf("range %d was moving among stores %s, and would have no quorum "+
-				"on stores %s, whose copies hold it", d.RangeId, storesOf(d), formatIDs(copied))
+				"in the usable copies, of stores %s", d.RangeId, storesOf(d), formatIDs(copied))
 		}
 	}
 	return nil
