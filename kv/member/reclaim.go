@@ -131,8 +131,8 @@ func (c *collector) reclaim(ctx context.Context) error {
 	return nil
 }
 
-// compact compacts a span of engine keys, and then rests. The engine's pauses are no work, and they are a part of
-// the rest that is already taken.
+// compact compacts a span of engine keys, and then rests. The engine's pauses are subtracted twice: they are not work,
+// and they count towards the rest.
 func (c *collector) compact(ctx context.Context, lower, upper []byte) error {
 	begun := c.monotonicMs()
 	paused, err := c.engine.Compact(ctx, engine.Span{Start: lower, End: upper}, !c.diskIsLow())

@@ -62,7 +62,8 @@
 // OpenPebble to Close. The lock pebbleEngine.closeMu is held for reading by every call, and for writing by Close. The
 // lock pebbleEngine.swapMu is held for reading while a reader is created, and for writing during the atomic step of an
 // ingest. An iterator or view belongs to one goroutine and is closed before the engine. MemDisk.mu guards all state of
-// the in-memory engine, which has no goroutine. OnFatal runs on any goroutine, with locks held.
+// the in-memory engine, which has no goroutine. OnFatal runs on any goroutine, with locks held. No other lock is taken,
+// and nothing sleeps, while pacer.mu or gradualFS.mu is held.
 //
 // How to test it: go test ./raftstore/engine/... runs both engines through enginetest.RunConformance and RunModel, the
 // data-driven tests in testdata, and tests that damage the log or inject a power loss or an error at every file
