@@ -21,6 +21,9 @@ const (
 	// If more than busyMemTables memtables of data are flushed within pacingTimeMax, the store is busy. Its compactions
 	// must not fall behind, so they are not paced.
 	busyMemTables = 2
+	// A paced Compact skips a span that has less than pacedBytesMin in tables. It would rewrite whole tables, which
+	// mostly hold other keys, and gain almost nothing.
+	pacedBytesMin = 1 << 20
 )
 
 // Compact implements Engine. It starts or stops the pacing of all compactions (I10).
@@ -33,6 +36,9 @@ func (e *pebbleEngine) Compact(
 	defer e.leave()
 	if paced {
 		e.pacer.start(time.Now())
+		if size, err := e.db.EstimateDiskUsage(s.Start, s.End); err != nil || size < pacedBytesMin {
+			return 0, e.result(err)
+		}
 	} else {
 		e.pacer.stop()
 	}
@@ -84,11 +90,22 @@ func (p *pacer) totalPause() time.Duration {
 	return p.paused
 }
 
+// active reports whether compactions are paced.
+func (p *pacer) active(now time.Time) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.activeLocked(now)
+}
+
+func (p *pacer) activeLocked(now time.Time) bool {
+	return p.flushedBytes <= p.busyBytes && !now.After(p.until)
+}
+
 // beforeRead records that a compaction is about to read, and returns how long it must pause first.
 func (p *pacer) beforeRead(now time.Time) (pause time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.flushedBytes > p.busyBytes || now.After(p.until) {
+	if !p.activeLocked(now) {
 		return 0
 	}
 	switch {

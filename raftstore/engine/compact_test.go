@@ -51,6 +51,39 @@ func TestPacerAlternatesWorkAndPauses(t *testing.T) {
 	}
 }
 
+// flushTable writes a table of 2 MiB with the keys key00 to key63.
+func flushTable(e *pebbleEngine) {
+	var b storage.Batch
+	for i := range 64 {
+		value := make([]byte, 32<<10)
+		must(rand.Read(value))
+		b.Set(keys.Data(fmt.Appendf(nil, "key%02d", i)), value)
+	}
+	must(0, e.Commit(&b, false))
+	must(0, e.db.Flush())
+}
+
+// A paced Compact skips a span with little data in tables. One that is not paced never skips.
+func TestCompactRewritesTablesForLittleGain(t *testing.T) {
+	for _, tc := range []struct {
+		end             string
+		paced, wantSkip bool
+	}{{"key04", true, true}, {"key04", false, false}, {"key40", true, false}} {
+		e := must(OpenPebble("/store", Options{FS: MemFS()})).(*pebbleEngine)
+		defer e.Close()
+		flushTable(e)
+		lower, upper := keys.DataSpan([]byte("key00"), []byte(tc.end))
+		var b storage.Batch
+		b.DeleteRange(lower, upper)
+		must(0, e.Commit(&b, false))
+		before := must(e.db.EstimateDiskUsage(lower, upper))
+		must(e.Compact(t.Context(), Span{Start: lower, End: upper}, tc.paced))
+		if after := must(e.db.EstimateDiskUsage(lower, upper)); after == before != tc.wantSkip {
+			t.Errorf("%+v: the span had %d bytes, and has %d", tc, before, after)
+		}
+	}
+}
+
 // slowReads is a file system on which each read of a file takes longer than paceWork.
 type slowReads struct{ vfs.FS }
 
@@ -73,14 +106,7 @@ func TestCompactionDelaysOtherCalls(t *testing.T) {
 		e := must(OpenPebble("/store", Options{FS: slowReads{MemFS()}})).(*pebbleEngine)
 		defer e.Close()
 		for range 2 { // overlapping tables, which a compaction cannot just move
-			var b storage.Batch
-			for i := range 64 {
-				value := make([]byte, 32<<10)
-				must(rand.Read(value))
-				b.Set(keys.Data(fmt.Appendf(nil, "key%02d", i)), value)
-			}
-			must(0, e.Commit(&b, false))
-			must(0, e.db.Flush())
+			flushTable(e)
 		}
 		lower, upper := keys.DataSpan(nil, nil)
 		paused := must(e.Compact(t.Context(), Span{Start: lower, End: upper}, paced))

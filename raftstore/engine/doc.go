@@ -51,8 +51,8 @@
 //     but is not a store.
 //   - I9. The engine truncates a table only after Pebble has removed it and it has no name left. So a hard link to a
 //     table stays intact (see gradualFS).
-//   - I10. Pacing pauses only compactions, never a read or a flush. In each minute it ends once more than
-//     busyMemTables memtables of data have been flushed, so a busy store's compactions keep up (see pacer).
+//   - I10. Pacing pauses only compactions and the removal of obsolete files, never a read or a flush. In each minute
+//     it ends once more than busyMemTables memtables of data have been flushed, so a busy store keeps up (see pacer).
 //
 // Undetected damage: damage within the last 32 KiB of the write-ahead log is indistinguishable from a write torn by a
 // crash, so the batches after it are dropped. Damage earlier in that log, in a table or in the manifest is reported as
@@ -69,5 +69,5 @@
 // data-driven tests in testdata, and tests that damage the log or inject a power loss or an error at every file
 // operation. Changing an option that affects the on-disk format requires a new FormatVersion.
 //
-// Decided in ADR 0002 (dependencies) and ADR 0045 (freeing space).
+// Decided in ADR 0002 (dependencies) and ADR 0045 and 0046 (freeing space).
 package engine

@@ -101,7 +101,8 @@ func tableOptions(fs FS) *pebble.Options {
 
 // pebbleOptions returns the options of a store.
 func (e *pebbleEngine) pebbleOptions() *pebble.Options {
-	fs := &gradualFS{FS: e.opts.FS, dir: e.dir, ballast: e.ballast, closing: e.closing}
+	fs := &gradualFS{FS: e.opts.FS, dir: e.dir, ballast: e.ballast, pacer: &e.pacer,
+		closing: e.closing}
 	p := tableOptions(&fence{FS: pacedFS{FS: fs, pacer: &e.pacer, closing: e.closing},
 		fail: &e.fail, ballast: e.ballast, closing: e.closing})
 	p.Local.ReadaheadConfig = readaheadConfig()

@@ -13,11 +13,14 @@ import (
 const (
 	// removeStepBytes is how much of a removed table is freed at a time.
 	removeStepBytes = 512 << 10
-	// After a step that took time t, the removal pauses for removePauseFactor * t, but at most removePauseMax.
-	removePauseFactor = 4
-	removePauseMax    = 100 * time.Millisecond
+	// After a step that took time t, the removal pauses for removePauseFactor * t, but at most removePauseMax. While
+	// compactions are paced, the factor is removePauseFactorPaced, so the removal uses the disk 5% of the time.
+	removePauseFactor      = 4
+	removePauseFactorPaced = 19
+	removePauseMax         = 100 * time.Millisecond
 	// Removals form a series if each begins within removeGap of the end of the one before. After removeSeriesMax, the
-	// rest of a series runs at full speed, so that obsolete tables cannot pile up.
+	// rest of a series runs at full speed, so that obsolete tables cannot pile up. While compactions are paced, the
+	// series begins anew with each step: they make many tables obsolete at once, and the store is not busy.
 	removeGap       = 100 * time.Millisecond
 	removeSeriesMax = 20 * time.Second
 )
@@ -31,6 +34,7 @@ type gradualFS struct {
 	vfs.FS
 	dir     string // the store's directory
 	ballast *ballast
+	pacer   *pacer
 	closing <-chan struct{} // pebbleEngine.closing
 
 	mu          sync.Mutex
@@ -43,7 +47,7 @@ func (f *gradualFS) Unwrap() vfs.FS { return f.FS }
 // Remove removes a file. It keeps a table open while it removes the name, and then shrinks the nameless file. While
 // disk space is scarce, it frees the space at once.
 func (f *gradualFS) Remove(name string) error {
-	deadline := f.beginRemoval() // for any file, because all wait in one queue
+	f.beginRemoval() // for any file, because all wait in one queue
 	defer f.endRemoval()
 	if !f.isTableOnDisk(name) || f.ballast.lowOnSpace() {
 		return f.FS.Remove(name)
@@ -56,7 +60,7 @@ func (f *gradualFS) Remove(name string) error {
 	if err := f.FS.Remove(name); err != nil {
 		return err
 	}
-	f.shrink(file, deadline)
+	f.shrink(file)
 	return nil
 }
 
@@ -68,14 +72,13 @@ func (f *gradualFS) isTableOnDisk(name string) bool {
 		name == f.PathJoin(f.dir, base)
 }
 
-// beginRemoval returns the time from which the current series of removals runs at full speed.
-func (f *gradualFS) beginRemoval() (deadline time.Time) {
+// beginRemoval begins a new series if the previous one has ended.
+func (f *gradualFS) beginRemoval() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if time.Since(f.lastEnded) > removeGap {
 		f.seriesBegun = time.Now()
 	}
-	return f.seriesBegun.Add(removeSeriesMax)
 }
 
 func (f *gradualFS) endRemoval() {
@@ -84,9 +87,24 @@ func (f *gradualFS) endRemoval() {
 	f.lastEnded = time.Now()
 }
 
+// pauseFactor returns the factor for the pause after the next step, or 0 if the series must run at full speed.
+func (f *gradualFS) pauseFactor(now time.Time) time.Duration {
+	paced := f.pacer.active(now)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	switch {
+	case paced:
+		f.seriesBegun = now
+		return removePauseFactorPaced
+	case now.Sub(f.seriesBegun) < removeSeriesMax:
+		return removePauseFactor
+	}
+	return 0
+}
+
 // shrink truncates a file step by step. It leaves the file unchanged if it still has a name, such as a hard link in a
-// backup. It stops at the deadline, at an error, or when the engine closes.
-func (f *gradualFS) shrink(file *os.File, deadline time.Time) {
+// backup. It stops when the series must run at full speed, at an error, or when the engine closes.
+func (f *gradualFS) shrink(file *os.File) {
 	info, err := file.Stat()
 	if err != nil {
 		return
@@ -94,7 +112,7 @@ func (f *gradualFS) shrink(file *os.File, deadline time.Time) {
 	if stat, ok := info.Sys().(*syscall.Stat_t); !ok || stat.Nlink != 0 {
 		return
 	}
-	for size := info.Size(); size > 0 && time.Now().Before(deadline); {
+	for size := info.Size(); size > 0; {
 		select {
 		case <-f.closing:
 			return
@@ -102,9 +120,10 @@ func (f *gradualFS) shrink(file *os.File, deadline time.Time) {
 		}
 		size = max(0, size-removeStepBytes)
 		begun := time.Now()
-		if file.Truncate(size) != nil {
+		factor := f.pauseFactor(begun)
+		if factor == 0 || file.Truncate(size) != nil {
 			return
 		}
-		sleepUnlessClosing(min(removePauseFactor*time.Since(begun), removePauseMax), f.closing)
+		sleepUnlessClosing(min(factor*time.Since(begun), removePauseMax), f.closing)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/vipkv/vipkv/proto/keys"
@@ -66,7 +67,7 @@ func TestRemoveShrinksOnlyNamelessTables(t *testing.T) {
 				close(closing)
 			}
 			fs := &gradualFS{FS: disk, dir: dir, ballast: must(newBallast(disk, dir, nil)),
-				closing: closing}
+				pacer: &pacer{}, closing: closing}
 			if tc.longSeries {
 				fs.seriesBegun = time.Now().Add(-removeSeriesMax)
 				fs.lastEnded = time.Now().Add(time.Hour)
@@ -80,6 +81,29 @@ func TestRemoveShrinksOnlyNamelessTables(t *testing.T) {
 			}
 		})
 	}
+}
+
+// While compactions are paced, removals rest longer, and a long series does not end in a burst.
+func TestLongRemovalDelaysCommits(t *testing.T) {
+	now := time.Unix(1000, 0)
+	fs := &gradualFS{pacer: &pacer{busyBytes: 100}, seriesBegun: now}
+	want := func(when string, after, factor time.Duration) {
+		t.Helper()
+		now = now.Add(after)
+		if got := fs.pauseFactor(now); got != factor {
+			t.Errorf("%s: a factor of %d, want %d", when, got, factor)
+		}
+	}
+	want("not paced", 0, removePauseFactor)
+	fs.pacer.start(now)
+	want("paced for a long series", pacingTimeMax, removePauseFactorPaced)
+	want("after the pacing", removeSeriesMax-1, removePauseFactor)
+	want("a long series after the pacing", 1, 0)
+	fs.pacer.start(now)
+	want("paced again", 0, removePauseFactorPaced)
+	fs.pacer.flushed(pebble.FlushInfo{InputBytes: 101})
+	want("busy", 0, removePauseFactor)
+	want("busy for a long series", removeSeriesMax, 0)
 }
 
 // A store frees an obsolete table by truncating it, and keeps the tables that replace it intact. The test checks
