@@ -21,9 +21,9 @@ const (
 	// If more than busyMemTables memtables of data are flushed within pacingTimeMax, the store is busy. Its compactions
 	// must not fall behind, so they are not paced.
 	busyMemTables = 2
-	// A paced Compact skips a span that has less than pacedBytesMin in tables. It would rewrite whole tables, which
-	// mostly hold other keys, and gain almost nothing.
-	pacedBytesMin = 1 << 20
+	// skipBelowBytes is the size below which a paced Compact skips a span. Compacting such a span would rewrite whole
+	// tables, which mostly hold other keys, and gain almost nothing.
+	skipBelowBytes = 1 << 20
 )
 
 // Compact implements Engine. It starts or stops the pacing of all compactions (I10).
@@ -35,9 +35,9 @@ func (e *pebbleEngine) Compact(
 	}
 	defer e.leave()
 	if paced {
-		e.pacer.start(time.Now())
-		if size, err := e.db.EstimateDiskUsage(s.Start, s.End); err != nil || size < pacedBytesMin {
-			return 0, e.result(err)
+		e.pacer.start(time.Now()) // even for a skipped span: the work of earlier calls may go on
+		if e.holdsLittle(s) {
+			return 0, nil
 		}
 	} else {
 		e.pacer.stop()
@@ -45,6 +45,14 @@ func (e *pebbleEngine) Compact(
 	before := e.pacer.totalPause()
 	err = e.db.Compact(ctx, s.Start, s.End, false)
 	return e.pacer.totalPause() - before, e.result(err)
+}
+
+// holdsLittle reports whether a span has less than skipBelowBytes on the disk. All unflushed data counts, because it
+// may lie in the span. It is measured first, so that a concurrent flush cannot hide it.
+func (e *pebbleEngine) holdsLittle(s Span) bool {
+	unflushed := e.db.Metrics().WAL.Size
+	inTables, err := e.db.EstimateDiskUsage(s.Start, s.End)
+	return err == nil && unflushed+inTables < skipBelowBytes
 }
 
 // pacer slows compactions down by pausing their reads. Pacing their writes would not be enough, because a compaction of

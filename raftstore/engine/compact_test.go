@@ -63,22 +63,31 @@ func flushTable(e *pebbleEngine) {
 	must(0, e.db.Flush())
 }
 
-// A paced Compact skips a span with little data in tables. One that is not paced never skips.
+// A paced Compact skips a span with little data. It must not overlook unflushed data, which may be on its way into a
+// table without the deletions that follow it. A Compact that is not paced never skips.
 func TestCompactRewritesTablesForLittleGain(t *testing.T) {
 	for _, tc := range []struct {
 		end             string
+		unflushed       int
 		paced, wantSkip bool
-	}{{"key04", true, true}, {"key04", false, false}, {"key40", true, false}} {
+	}{
+		{"key04", 0, true, true},
+		{"key04", 0, false, false},
+		{"key40", 0, true, false},
+		{"key04", skipBelowBytes, true, false},
+	} {
 		e := must(OpenPebble("/store", Options{FS: MemFS()})).(*pebbleEngine)
 		defer e.Close()
 		flushTable(e)
 		lower, upper := keys.DataSpan([]byte("key00"), []byte(tc.end))
 		var b storage.Batch
+		b.Set(keys.Data([]byte("key01")), make([]byte, tc.unflushed))
 		b.DeleteRange(lower, upper)
 		must(0, e.Commit(&b, false))
 		before := must(e.db.EstimateDiskUsage(lower, upper))
 		must(e.Compact(t.Context(), Span{Start: lower, End: upper}, tc.paced))
-		if after := must(e.db.EstimateDiskUsage(lower, upper)); after == before != tc.wantSkip {
+		after := must(e.db.EstimateDiskUsage(lower, upper))
+		if skipped := after == before; skipped != tc.wantSkip {
 			t.Errorf("%+v: the span had %d bytes, and has %d", tc, before, after)
 		}
 	}

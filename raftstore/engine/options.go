@@ -130,7 +130,12 @@ func (e *pebbleEngine) pebbleOptions() *pebble.Options {
 	p.Logger = p.LoggerAndTracer
 	p.EventListener = &pebble.EventListener{
 		BackgroundError: e.backgroundError,
-		FlushEnd:        e.pacer.flushed,
+		FlushEnd: func(i pebble.FlushInfo) {
+			e.pacer.flushed(i)
+			fs.jobEnded()
+		},
+		CompactionEnd: func(pebble.CompactionInfo) { fs.jobEnded() },
+		TableIngested: func(pebble.TableIngestInfo) { fs.jobEnded() },
 		DataCorruption: func(i pebble.DataCorruptionInfo) {
 			e.fail.set(fmt.Errorf("%w: file %s: %w", ErrCorrupt, i.Path, i.Details))
 		},

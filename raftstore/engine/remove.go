@@ -14,15 +14,19 @@ const (
 	// removeStepBytes is how much of a removed table is freed at a time.
 	removeStepBytes = 512 << 10
 	// After a step that took time t, the removal pauses for removePauseFactor * t, but at most removePauseMax. While
-	// compactions are paced, the factor is removePauseFactorPaced, so the removal uses the disk 5% of the time.
+	// compactions are paced, it uses removePauseFactorPaced instead.
 	removePauseFactor      = 4
 	removePauseFactorPaced = 19
 	removePauseMax         = 100 * time.Millisecond
 	// Removals form a series if each begins within removeGap of the end of the one before. After removeSeriesMax, the
-	// rest of a series runs at full speed, so that obsolete tables cannot pile up. While compactions are paced, the
-	// series begins anew with each step: they make many tables obsolete at once, and the store is not busy.
+	// rest of a series runs at full speed, so that obsolete tables cannot pile up. This time starts anew while
+	// compactions are paced.
 	removeGap       = 100 * time.Millisecond
 	removeSeriesMax = 20 * time.Second
+	// A series also changes to full speed once seriesJobsMax flushes, compactions and ingests have ended during it.
+	// Each of them can add two entries to Pebble's queue of removals. That queue holds 1,000, and reads and flushes
+	// wait while it is full.
+	seriesJobsMax = 200
 )
 
 // tableName matches the names that Pebble gives to the tables of a store.
@@ -39,6 +43,7 @@ type gradualFS struct {
 
 	mu          sync.Mutex
 	seriesBegun time.Time // the start of the latest series of removals
+	seriesJobs  int       // the flushes, compactions and ingests that have ended during it
 	lastEnded   time.Time // the end of the latest removal
 }
 
@@ -77,7 +82,7 @@ func (f *gradualFS) beginRemoval() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if time.Since(f.lastEnded) > removeGap {
-		f.seriesBegun = time.Now()
+		f.seriesBegun, f.seriesJobs = time.Now(), 0
 	}
 }
 
@@ -87,23 +92,28 @@ func (f *gradualFS) endRemoval() {
 	f.lastEnded = time.Now()
 }
 
-// pauseFactor returns the factor for the pause after the next step, or 0 if the series must run at full speed.
-func (f *gradualFS) pauseFactor(now time.Time) time.Duration {
+// jobEnded counts a flush, a compaction or an ingest.
+func (f *gradualFS) jobEnded() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.seriesJobs++
+}
+
+// beginStep returns the factor for the pause after a step. gradual is false if the rest of the series must run at full
+// speed. While compactions are paced, beginStep restarts the time of the series.
+func (f *gradualFS) beginStep(now time.Time) (pauseFactor time.Duration, gradual bool) {
 	paced := f.pacer.active(now)
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	switch {
-	case paced:
-		f.seriesBegun = now
-		return removePauseFactorPaced
-	case now.Sub(f.seriesBegun) < removeSeriesMax:
-		return removePauseFactor
+	pauseFactor = removePauseFactor
+	if paced {
+		f.seriesBegun, pauseFactor = now, removePauseFactorPaced
 	}
-	return 0
+	return pauseFactor, now.Sub(f.seriesBegun) < removeSeriesMax && f.seriesJobs < seriesJobsMax
 }
 
 // shrink truncates a file step by step. It leaves the file unchanged if it still has a name, such as a hard link in a
-// backup. It stops when the series must run at full speed, at an error, or when the engine closes.
+// backup. It returns early if the series has grown too long, at an error, or when the engine closes.
 func (f *gradualFS) shrink(file *os.File) {
 	info, err := file.Stat()
 	if err != nil {
@@ -120,8 +130,8 @@ func (f *gradualFS) shrink(file *os.File) {
 		}
 		size = max(0, size-removeStepBytes)
 		begun := time.Now()
-		factor := f.pauseFactor(begun)
-		if factor == 0 || file.Truncate(size) != nil {
+		factor, gradual := f.beginStep(begun)
+		if !gradual || file.Truncate(size) != nil {
 			return
 		}
 		sleepUnlessClosing(min(factor*time.Since(begun), removePauseMax), f.closing)

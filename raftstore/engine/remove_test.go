@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"os"
 	"path/filepath"
+	"runtime"
 	"testing"
 	"time"
 
@@ -85,25 +86,27 @@ func TestRemoveShrinksOnlyNamelessTables(t *testing.T) {
 
 // While compactions are paced, removals rest longer, and a long series does not end in a burst.
 func TestLongRemovalDelaysCommits(t *testing.T) {
+	const fullSpeed = 0
 	now := time.Unix(1000, 0)
 	fs := &gradualFS{pacer: &pacer{busyBytes: 100}, seriesBegun: now}
 	want := func(when string, after, factor time.Duration) {
 		t.Helper()
 		now = now.Add(after)
-		if got := fs.pauseFactor(now); got != factor {
-			t.Errorf("%s: a factor of %d, want %d", when, got, factor)
+		got, gradual := fs.beginStep(now)
+		if gradual != (factor != fullSpeed) || gradual && got != factor {
+			t.Errorf("%s: a factor of %d, gradual %v; want %d", when, got, gradual, factor)
 		}
 	}
 	want("not paced", 0, removePauseFactor)
 	fs.pacer.start(now)
 	want("paced for a long series", pacingTimeMax, removePauseFactorPaced)
 	want("after the pacing", removeSeriesMax-1, removePauseFactor)
-	want("a long series after the pacing", 1, 0)
+	want("a long series after the pacing", 1, fullSpeed)
 	fs.pacer.start(now)
 	want("paced again", 0, removePauseFactorPaced)
 	fs.pacer.flushed(pebble.FlushInfo{InputBytes: 101})
 	want("busy", 0, removePauseFactor)
-	want("busy for a long series", removeSeriesMax, 0)
+	want("busy for a long series", removeSeriesMax, fullSpeed)
 }
 
 // A store frees an obsolete table by truncating it, and keeps the tables that replace it intact. The test checks
@@ -121,6 +124,37 @@ func TestFreeingTablesDelaysCommits(t *testing.T) {
 	}
 	if got := must(e.Get(key)); !bytes.Equal(got, []byte("new")) {
 		t.Errorf("read %q", got)
+	}
+}
+
+// Freeing a huge sparse table step by step would never end. Meanwhile, flushes must not fill Pebble's queue of removals.
+func TestRemovalQueueStopsReads(t *testing.T) {
+	dir, key := t.TempDir(), keys.Data([]byte("key"))
+	e := must(OpenPebble(dir, Options{FS: diskWithFree{vfs.Default, 50}})).(*pebbleEngine)
+	defer e.Close()
+	putAndCompact(t, e, key, "old")
+	table := must(filepath.Glob(filepath.Join(dir, "*.sst")))[0]
+	pinsTable := must(e.db.NewIter(nil))
+	putAndCompact(t, e, key, "new")
+	must(0, os.Truncate(table, 8<<40))
+	e.pacer.start(time.Now().Add(time.Hour))
+	must(0, pinsTable.Close())
+	for _, err := os.Stat(table); err == nil; _, err = os.Stat(table) {
+		runtime.Gosched() // until the series has begun
+	}
+	for range seriesJobsMax {
+		must(0, e.db.Set(key, nil, pebble.NoSync))
+		must(0, e.db.Flush())
+	}
+	removed := make(chan struct{})
+	go func() {
+		e.db.TestOnlyWaitForCleaning()
+		close(removed)
+	}()
+	select {
+	case <-removed:
+	case <-time.After(2 * time.Minute):
+		t.Error("the removals still wait")
 	}
 }
 
