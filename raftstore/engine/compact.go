@@ -2,6 +2,7 @@ package engine
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -35,7 +36,7 @@ func (e *pebbleEngine) Compact(
 	}
 	defer e.leave()
 	if paced {
-		e.pacer.start(time.Now()) // even for a skipped span: the work of earlier calls may go on
+		e.pacer.start(time.Now()) // even for a skipped span: earlier removals may still run
 		if e.holdsLittle(s) {
 			return 0, nil
 		}
@@ -47,12 +48,20 @@ func (e *pebbleEngine) Compact(
 	return e.pacer.totalPause() - before, e.result(err)
 }
 
-// holdsLittle reports whether a span has less than skipBelowBytes on the disk. All unflushed data counts, because it
-// may lie in the span. It is measured first, so that a concurrent flush cannot hide it.
+// holdsLittle reports whether a span is estimated to have less than skipBelowBytes on the disk. All unflushed data
+// counts, because it may lie in the span. That size is read first, so data that is flushed meanwhile is not missed.
 func (e *pebbleEngine) holdsLittle(s Span) bool {
-	unflushed := e.db.Metrics().WAL.Size
+	size := e.db.Metrics().WAL.Size
 	inTables, err := e.db.EstimateDiskUsage(s.Start, s.End)
-	return err == nil && unflushed+inTables < skipBelowBytes
+	if size += inTables; err != nil || size >= skipBelowBytes {
+		return false
+	}
+	// Old versions lie in value blocks. The estimate spreads these evenly over a table, but all may be in the span.
+	levels, err := e.db.SSTables(pebble.WithKeyRangeFilter(s.Start, s.End), pebble.WithProperties())
+	for _, table := range slices.Concat(levels...) {
+		size += table.Properties.ValueBlocksSize
+	}
+	return err == nil && size < skipBelowBytes
 }
 
 // pacer slows compactions down by pausing their reads. Pacing their writes would not be enough, because a compaction of

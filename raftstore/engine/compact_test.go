@@ -9,6 +9,7 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/storage"
 )
@@ -90,6 +91,25 @@ func TestCompactRewritesTablesForLittleGain(t *testing.T) {
 		if skipped := after == before; skipped != tc.wantSkip {
 			t.Errorf("%+v: the span had %d bytes, and has %d", tc, before, after)
 		}
+	}
+}
+
+// One key of a table has 2 MiB of old versions. Pebble's estimate attributes most of them to the other keys.
+func TestCompactSkipsOldVersions(t *testing.T) {
+	e := must(OpenPebble("/store", Options{FS: MemFS()})).(*pebbleEngine)
+	defer e.Close()
+	hot := keys.Plain(1, []byte("hot"))
+	var b storage.Batch
+	for i := range 64 {
+		value := make([]byte, 32<<10)
+		must(rand.Read(value))
+		b.Set(keys.Version(hot, proto.Timestamp(i+1)), value)
+	}
+	must(0, e.Commit(&b, false))
+	flushTable(e)
+	lower, upper := keys.DataSpan(hot, keys.Plain(1, []byte("hou")))
+	if e.holdsLittle(Span{Start: lower, End: upper}) {
+		t.Error("the span would be skipped")
 	}
 }
 

@@ -52,8 +52,8 @@
 //   - I9. The engine truncates a table only after Pebble has removed it and it has no name left. So a hard link to a
 //     table stays intact (see gradualFS).
 //   - I10. Pacing pauses only compactions and the removal of obsolete files, never a read or a flush. Once more
-//     than busyMemTables memtables have been flushed in a minute, it is suspended for the rest of that minute, so a
-//     busy store keeps up (see pacer). Removals speed up before Pebble's queue of them is full (see seriesJobsMax).
+//     than busyMemTables memtables have been flushed in a minute, it is suspended at least until that minute ends, so
+//     a busy store keeps up (see pacer). Removals speed up before Pebble's removal queue is full (see seriesJobsMax).
 //
 // Undetected damage: damage within the last 32 KiB of the write-ahead log is indistinguishable from a write torn by a
 // crash, so the batches after it are dropped. Damage earlier in that log, in a table or in the manifest is reported as

@@ -19,13 +19,13 @@ const (
 	removePauseFactorPaced = 19
 	removePauseMax         = 100 * time.Millisecond
 	// Removals form a series if each begins within removeGap of the end of the one before. After removeSeriesMax, the
-	// rest of a series runs at full speed, so that obsolete tables cannot pile up. This time starts anew while
-	// compactions are paced.
+	// rest of a series runs at full speed, so that obsolete tables cannot pile up. That time begins only when the
+	// pacing of compactions ends.
 	removeGap       = 100 * time.Millisecond
 	removeSeriesMax = 20 * time.Second
-	// A series also changes to full speed once seriesJobsMax flushes, compactions and ingests have ended during it.
-	// Each of them can add two entries to Pebble's queue of removals. That queue holds 1,000, and reads and flushes
-	// wait while it is full.
+	// A job is a flush, a compaction or an ingest. A series also changes to full speed once seriesJobsMax jobs have
+	// ended during it. A job adds an entry to Pebble's removal queue, and a reader that still used its inputs adds
+	// another. That queue holds 1,000 entries, and reads and flushes wait while it is full.
 	seriesJobsMax = 200
 )
 
@@ -43,7 +43,8 @@ type gradualFS struct {
 
 	mu          sync.Mutex
 	seriesBegun time.Time // the start of the latest series of removals
-	seriesJobs  int       // the flushes, compactions and ingests that have ended during it
+	seriesJobs  int       // the jobs that have ended during it
+	running     int       // removals in progress; an ingest removes its inputs outside the queue
 	lastEnded   time.Time // the end of the latest removal
 }
 
@@ -52,7 +53,7 @@ func (f *gradualFS) Unwrap() vfs.FS { return f.FS }
 // Remove removes a file. It keeps a table open while it removes the name, and then shrinks the nameless file. While
 // disk space is scarce, it frees the space at once.
 func (f *gradualFS) Remove(name string) error {
-	f.beginRemoval() // for any file, because all wait in one queue
+	f.beginRemoval() // for any file, because other files wait in the same queue as tables
 	defer f.endRemoval()
 	if !f.isTableOnDisk(name) || f.ballast.lowOnSpace() {
 		return f.FS.Remove(name)
@@ -81,14 +82,16 @@ func (f *gradualFS) isTableOnDisk(name string) bool {
 func (f *gradualFS) beginRemoval() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if time.Since(f.lastEnded) > removeGap {
+	if f.running == 0 && time.Since(f.lastEnded) > removeGap {
 		f.seriesBegun, f.seriesJobs = time.Now(), 0
 	}
+	f.running++
 }
 
 func (f *gradualFS) endRemoval() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	f.running--
 	f.lastEnded = time.Now()
 }
 
@@ -113,7 +116,7 @@ func (f *gradualFS) beginStep(now time.Time) (pauseFactor time.Duration, gradual
 }
 
 // shrink truncates a file step by step. It leaves the file unchanged if it still has a name, such as a hard link in a
-// backup. It returns early if the series has grown too long, at an error, or when the engine closes.
+// backup. It returns early at removeSeriesMax or seriesJobsMax, at an error, or when the engine closes.
 func (f *gradualFS) shrink(file *os.File) {
 	info, err := file.Stat()
 	if err != nil {

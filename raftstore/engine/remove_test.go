@@ -109,6 +109,26 @@ func TestLongRemovalDelaysCommits(t *testing.T) {
 	want("busy for a long series", removeSeriesMax, fullSpeed)
 }
 
+// An ingest removes its inputs while a table is still being freed. That must not reset the limits of the series.
+func TestIngestRestartsSeriesOfRemovals(t *testing.T) {
+	fs := &gradualFS{FS: MemFS(), pacer: &pacer{}}
+	must(0, must(fs.Create("input", vfs.WriteCategoryUnspecified)).Close())
+	fs.beginRemoval()
+	for range seriesJobsMax {
+		fs.jobEnded()
+	}
+	must(0, fs.Remove("input"))
+	if _, gradual := fs.beginStep(time.Now()); gradual {
+		t.Error("the series has forgotten its jobs")
+	}
+	fs.endRemoval()
+	fs.lastEnded = fs.lastEnded.Add(-2 * removeGap)
+	fs.beginRemoval()
+	if _, gradual := fs.beginStep(fs.seriesBegun); !gradual {
+		t.Error("a new series runs at full speed")
+	}
+}
+
 // A store frees an obsolete table by truncating it, and keeps the tables that replace it intact. The test checks
 // this mechanism, not latencies.
 func TestFreeingTablesDelaysCommits(t *testing.T) {
