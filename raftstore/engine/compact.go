@@ -38,7 +38,7 @@ func (e *pebbleEngine) Compact(
 	if paced {
 		e.pacer.start(time.Now()) // even for a skipped span: earlier removals may still run
 		if e.holdsLittle(s) {
-			return 0, nil
+			return 0, e.result(nil)
 		}
 	} else {
 		e.pacer.stop()
@@ -52,14 +52,11 @@ func (e *pebbleEngine) Compact(
 // counts, because it may lie in the span. That size is read first, so data that is flushed meanwhile is not missed.
 func (e *pebbleEngine) holdsLittle(s Span) bool {
 	size := e.db.Metrics().WAL.Size
-	inTables, err := e.db.EstimateDiskUsage(s.Start, s.End)
-	if size += inTables; err != nil || size >= skipBelowBytes {
-		return false
-	}
-	// Old versions lie in value blocks. The estimate spreads these evenly over a table, but all may be in the span.
-	levels, err := e.db.SSTables(pebble.WithKeyRangeFilter(s.Start, s.End), pebble.WithProperties())
+	levels, err := e.db.SSTables(pebble.WithKeyRangeFilter(s.Start, s.End),
+		pebble.WithProperties(), pebble.WithApproximateSpanBytes())
 	for _, table := range slices.Concat(levels...) {
-		size += table.Properties.ValueBlocksSize
+		// Old versions lie in value blocks. Pebble assumes that they are spread evenly, but all may be in the span.
+		size += table.ApproximateSpanBytes + table.Properties.ValueBlocksSize
 	}
 	return err == nil && size < skipBelowBytes
 }

@@ -3,6 +3,8 @@ package engine
 import (
 	"crypto/rand"
 	"fmt"
+	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -108,6 +110,22 @@ func TestCompactSkipsOldVersions(t *testing.T) {
 	must(0, e.Commit(&b, false))
 	flushTable(e)
 	lower, upper := keys.DataSpan(hot, keys.Plain(1, []byte("hou")))
+	if e.holdsLittle(Span{Start: lower, End: upper}) {
+		t.Error("the span would be skipped")
+	}
+}
+
+// The index of a table is damaged, so the size of a part of it is unknown.
+func TestCompactSkipsUnreadableTable(t *testing.T) {
+	dir := t.TempDir()
+	e := must(OpenPebble(dir, Options{})).(*pebbleEngine)
+	defer e.Close()
+	flushTable(e)
+	p := must(e.db.SSTables(pebble.WithProperties()))[0][0].Properties
+	file := must(os.OpenFile(must(filepath.Glob(filepath.Join(dir, "*.sst")))[0], os.O_WRONLY, 0))
+	defer file.Close()
+	must(file.WriteAt(make([]byte, p.FilterSize+64), int64(p.DataSize))) // the index follows the filter
+	lower, upper := keys.DataSpan([]byte("key01"), []byte("key60"))
 	if e.holdsLittle(Span{Start: lower, End: upper}) {
 		t.Error("the span would be skipped")
 	}

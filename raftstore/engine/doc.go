@@ -53,7 +53,8 @@
 //     table stays intact (see gradualFS).
 //   - I10. Pacing pauses only compactions and the removal of obsolete files, never a read or a flush. Once more
 //     than busyMemTables memtables have been flushed in a minute, it is suspended at least until that minute ends, so
-//     a busy store keeps up (see pacer). Removals speed up before Pebble's removal queue is full (see seriesJobsMax).
+//     a busy store keeps up (see pacer). Removals speed up before Pebble's removal queue is full (see seriesJobsMax),
+//     provided that at most a few hundred views and iterators are open.
 //
 // Undetected damage: damage within the last 32 KiB of the write-ahead log is indistinguishable from a write torn by a
 // crash, so the batches after it are dropped. Damage earlier in that log, in a table or in the manifest is reported as

@@ -30,7 +30,7 @@ type Engine interface {
 	// another copy of the remaining data in the span. It returns early when ctx ends.
 	//
 	// If paced is set, all compactions make many short pauses for the next minute, so that other calls stay fast. They
-	// make none while the store receives much data. If paced is not set, any earlier pacing ends. paused is the sum of
+	// make none while much data is committed. If paced is not set, any earlier pacing ends. paused is the sum of
 	// the pauses during the call. A paced call may skip a span that is estimated at less than 1 MiB.
 	Compact(ctx context.Context, s Span, paced bool) (paused time.Duration, err error)
 	// Metrics returns the engine's current statistics.

@@ -55,7 +55,7 @@ func (f *gradualFS) Unwrap() vfs.FS { return f.FS }
 func (f *gradualFS) Remove(name string) error {
 	f.beginRemoval() // for any file, because other files wait in the same queue as tables
 	defer f.endRemoval()
-	if !f.isTableOnDisk(name) || f.ballast.lowOnSpace() {
+	if !f.isTableOnDisk(name) {
 		return f.FS.Remove(name)
 	}
 	file, err := os.OpenFile(name, os.O_WRONLY|syscall.O_NOFOLLOW, 0)
@@ -116,7 +116,8 @@ func (f *gradualFS) beginStep(now time.Time) (pauseFactor time.Duration, gradual
 }
 
 // shrink truncates a file step by step. It leaves the file unchanged if it still has a name, such as a hard link in a
-// backup. It returns early at removeSeriesMax or seriesJobsMax, at an error, or when the engine closes.
+// backup. It returns early at removeSeriesMax or seriesJobsMax, at an error, when disk space is scarce, or when the
+// engine closes.
 func (f *gradualFS) shrink(file *os.File) {
 	info, err := file.Stat()
 	if err != nil {
@@ -125,7 +126,7 @@ func (f *gradualFS) shrink(file *os.File) {
 	if stat, ok := info.Sys().(*syscall.Stat_t); !ok || stat.Nlink != 0 {
 		return
 	}
-	for size := info.Size(); size > 0; {
+	for size := info.Size(); size > 0 && !f.ballast.lowOnSpace(); {
 		select {
 		case <-f.closing:
 			return

@@ -84,6 +84,29 @@ func TestRemoveShrinksOnlyNamelessTables(t *testing.T) {
 	}
 }
 
+// fillingDisk is a diskWithFree that has 1 GiB less at each check.
+type fillingDisk struct{ diskWithFree }
+
+func (d *fillingDisk) GetDiskUsage(dir string) (vfs.DiskUsage, error) {
+	d.freeGiB--
+	return d.diskWithFree.GetDiskUsage(dir)
+}
+
+// The disk becomes low after two steps. The rest of the table must then be freed at once.
+func TestRemovalIgnoresFillingDisk(t *testing.T) {
+	dir, disk := t.TempDir(), &fillingDisk{diskWithFree{vfs.Default, 50}}
+	path := filepath.Join(dir, "000007.sst")
+	must(0, os.WriteFile(path, make([]byte, 5*removeStepBytes), 0o600))
+	file := must(os.Open(path))
+	defer file.Close()
+	fs := &gradualFS{FS: disk, dir: dir, ballast: must(newBallast(disk, dir, nil)), pacer: &pacer{}}
+	disk.freeGiB = 12
+	must(0, fs.Remove(path))
+	if left := must(file.Stat()).Size(); left != 3*removeStepBytes {
+		t.Errorf("%d bytes were left for the end", left)
+	}
+}
+
 // While compactions are paced, removals rest longer, and a long series does not end in a burst.
 func TestLongRemovalDelaysCommits(t *testing.T) {
 	const fullSpeed = 0
