@@ -19,8 +19,8 @@ const (
 	removePauseFactorPaced = 19
 	removePauseMax         = 100 * time.Millisecond
 	// Removals form a series if each begins within removeGap of the end of the one before. After removeSeriesMax, the
-	// rest of a series runs at full speed, so that obsolete tables cannot pile up. That time begins only when the
-	// pacing of compactions ends.
+	// rest of a series runs at full speed, so that obsolete tables cannot pile up. While compactions are paced,
+	// this limit does not apply; it counts from the end of the pacing.
 	removeGap       = 100 * time.Millisecond
 	removeSeriesMax = 20 * time.Second
 	// A job is a flush, a compaction or an ingest. A series also changes to full speed once seriesJobsMax jobs have

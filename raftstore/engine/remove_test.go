@@ -107,7 +107,7 @@ func TestRemovalIgnoresFillingDisk(t *testing.T) {
 	}
 }
 
-// While compactions are paced, removals rest longer, and a long series does not end in a burst.
+// While compactions are paced, removals pause longer, and removeSeriesMax does not apply.
 func TestLongRemovalDelaysCommits(t *testing.T) {
 	const fullSpeed = 0
 	now := time.Unix(1000, 0)
