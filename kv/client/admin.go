@@ -62,6 +62,7 @@ func (a *Admin) ListNodes(ctx context.Context) ([]*vipkvpb.Node, error) {
 
 // ListRanges returns one page of the ranges whose start keys are greater than the key `after`. limit is the page size;
 // 0 means 1,000. The result `next` is the value of `after` for the following page, and is empty on the last page.
+// The list is built from the nodes' heartbeats, so a split or a new leader appears only after the next one.
 func (a *Admin) ListRanges(ctx context.Context, after []byte, limit int) (
 	ranges []*vipkvpb.RangeInfo, next []byte, err error,
 ) {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"testing"
 
@@ -57,19 +58,24 @@ func TestAdministratorChangesRanges(t *testing.T) {
 	if err != nil || len(page.Records) != 6 || page.Records[5].Seq != 6 {
 		t.Errorf("after the splits: %v %v", page, err)
 	}
-	ranges, _, err := admin.ListRanges(ctx, nil, 0)
-	if err != nil {
-		t.Fatal(err)
+	var last *vipkvpb.RangeInfo
+	listLast := func() error {
+		ranges, _, err := admin.ListRanges(ctx, nil, 0)
+		if err != nil {
+			return err
+		}
+		// A new range is listed only after its first heartbeat. Until then, an older range may be the last one.
+		if last = ranges[len(ranges)-1]; !bytes.Equal(last.Start, keys.StreamEnd(id, room)) {
+			return fmt.Errorf("the last range is %v", last)
+		}
+		return nil
 	}
-	last := ranges[len(ranges)-1]
+	c.wait("the range after the stream is listed", listLast)
 	for _, r := range last.Replicas {
 		c.wait(fmt.Sprintf("range %d is led by store %d", last.Id, r.StoreId), func() error {
-			if err := admin.TransferLeader(ctx, last.Id, r.StoreId); err != nil {
-				return err
-			}
-			now, _, err := admin.ListRanges(ctx, nil, 0)
-			if err == nil && now[len(now)-1].LeaderStore != r.StoreId {
-				err = fmt.Errorf("led by store %d", now[len(now)-1].LeaderStore)
+			err := errors.Join(admin.TransferLeader(ctx, last.Id, r.StoreId), listLast())
+			if err == nil && last.LeaderStore != r.StoreId {
+				err = fmt.Errorf("led by store %d", last.LeaderStore)
 			}
 			return err
 		})
