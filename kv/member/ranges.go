@@ -85,7 +85,7 @@ func (s *rangesServer) step(
 
 // split splits a range at the requested key. If a split is not allowed at exactly that key, it uses the next key
 // where a split is allowed. If key is empty, the store chooses one. split returns the descriptor of the left-hand
-// range. If the range already begins at the split key, it returns the unchanged descriptor.
+// range. If the range already begins or ends at the split key, it returns the unchanged descriptor.
 func (s *rangesServer) split(
 	ctx context.Context, id proto.RangeID, key []byte,
 ) (*internalpb.Descriptor, error) {
@@ -98,6 +98,9 @@ func (s *rangesServer) split(
 		if !keys.Within(key, d.Start, d.End) {
 			return nil, &rpcerr.StaleEpochError{StaleEpoch: &vipkvpb.StaleEpoch{}}
 		}
+		if bytes.Equal(key, d.Start) {
+			return d, nil
+		}
 		view := s.store.NewView()
 		key, err = mvcc.SplitPoint(view, key)
 		if err := errors.Join(err, view.Close()); err != nil {
@@ -106,15 +109,16 @@ func (s *rangesServer) split(
 		if key == nil {
 			return nil, status.Error(codes.FailedPrecondition, raftstore.ErrNoSplitKey.Error())
 		}
-		if bytes.Equal(key, d.Start) {
-			return d, nil
-		}
 	}
 	left, _, err := s.store.Split(ctx, id, key)
-	if errors.Is(err, raftstore.ErrNoSplitKey) {
-		return nil, status.Error(codes.FailedPrecondition, err.Error())
+	if !errors.Is(err, raftstore.ErrNoSplitKey) {
+		return left, err
 	}
-	return left, err
+	// An earlier attempt may have made this split, even after d was read.
+	if now, ok := s.store.Status(id); ok && len(key) > 0 && bytes.Equal(key, now.Descriptor.GetEnd()) {
+		return now.Descriptor, nil
+	}
+	return nil, status.Error(codes.FailedPrecondition, err.Error())
 }
 
 // rangeClient sends the gateway's commands to stores, on this node and others. It implements route.Ranges.

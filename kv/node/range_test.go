@@ -19,21 +19,27 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
+// fillRoom appends five records to the stream "room", and returns its name.
+func fillRoom(t *testing.T, cl *client.Client) []byte {
+	t.Helper()
+	body := make([]byte, 16<<10) // large enough for an id block: a range is not split between the last one and the tail
+	_, _ = rand.Read(body)
+	for i := range 5 {
+		r := []client.Record{{ClientID: fmt.Sprint("m", i), Body: body}}
+		if _, err := cl.Append(t.Context(), "room", r, client.AppendOptions{}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return []byte("room")
+}
+
 // An administrator splits a range and transfers its leadership, through any node.
 func TestAdministratorChangesRanges(t *testing.T) {
 	c := newCluster(t, 3)
 	ctx := context.Background()
 	acme, admin := c.tenant("acme"), c.admin.Admin()
 	id := proto.TenantID(c.tenantID("acme"))
-	body := make([]byte, 16<<10) // large enough for an id block: a range is not split between the last one and the tail
-	_, _ = rand.Read(body)
-	for i := range 5 {
-		r := []client.Record{{ClientID: fmt.Sprint("m", i), Body: body}}
-		if _, err := acme.Append(ctx, "room", r, client.AppendOptions{}); err != nil {
-			t.Fatal(err)
-		}
-	}
-	room := []byte("room")
+	room := fillRoom(t, acme)
 	for _, test := range []struct{ key, want []byte }{
 		{keys.Plain(id, []byte("m")), keys.Plain(id, []byte("m"))},
 		{keys.Plain(id, []byte("m")), keys.Plain(id, []byte("m"))},         // again
@@ -83,6 +89,28 @@ func TestAdministratorChangesRanges(t *testing.T) {
 	if err := admin.TransferLeader(ctx, last.Id, 99); status.Code(err) != codes.FailedPrecondition {
 		t.Errorf("to a store that is not there: %v", err)
 	}
+}
+
+// A split at a key inside a stream may be moved to the stream's end. Repeating such a split, as the SDK does after a
+// lost answer, gives the same result and makes no further range.
+func TestRepeatedSplitFails(t *testing.T) {
+	c := newCluster(t, 1)
+	acme, ctx := c.tenant("acme"), t.Context()
+	id, room := proto.TenantID(c.tenantID("acme")), fillRoom(t, acme)
+	split := func(seq uint64, want []byte) {
+		t.Helper()
+		got, err := c.admin.Admin().SplitRange(ctx, keys.StreamRecord(id, room, seq))
+		if err != nil || !bytes.Equal(got, want) {
+			t.Errorf("split at record %d: %x, %v; want %x", seq, got, err, want)
+		}
+	}
+	split(3, keys.StreamRecord(id, room, 3))
+	split(1000, keys.StreamEnd(id, room))
+	split(1000, keys.StreamEnd(id, room))
+	if _, err := acme.Truncate(ctx, "room", 5); err != nil {
+		t.Fatal(err)
+	}
+	split(3, keys.StreamRecord(id, room, 3)) // the record is gone, but a range still begins there
 }
 
 // The answer to a Commit was lost, and its range was split. A retry returns the recorded answer, although the keys
