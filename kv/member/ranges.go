@@ -114,8 +114,10 @@ func (s *rangesServer) split(
 	if !errors.Is(err, raftstore.ErrNoSplitKey) {
 		return left, err
 	}
-	// An earlier attempt may have made this split, even after d was read.
-	if now, ok := s.store.Status(id); ok && len(key) > 0 && bytes.Equal(key, now.Descriptor.GetEnd()) {
+	// If the range ends at or before key, its end is the next allowed key. An earlier attempt may have made that split,
+	// even after d was read.
+	now, ok := s.store.Status(id)
+	if ok && len(key) > 0 && !keys.Within(key, nil, now.Descriptor.GetEnd()) {
 		return now.Descriptor, nil
 	}
 	return nil, status.Error(codes.FailedPrecondition, err.Error())

@@ -111,6 +111,8 @@ func TestRepeatedSplitFails(t *testing.T) {
 		t.Fatal(err)
 	}
 	split(3, keys.StreamRecord(id, room, 3)) // the record is gone, but a range still begins there
+	split(5, keys.StreamRecord(id, room, 5))
+	split(4, keys.StreamRecord(id, room, 5)) // the record is gone, and its range ends before the stream does
 }
 
 // The answer to a Commit was lost, and its range was split. A retry returns the recorded answer, although the keys
