@@ -88,7 +88,8 @@ func (a *Admin) TransferLeader(ctx context.Context, rangeID, store uint64) error
 
 // SplitRange splits the range that holds key. The key has the same format as the range bounds from ListRanges. If a
 // split is not allowed exactly at key, the next allowed key is used. SplitRange returns the key that was used. It fails
-// with the status code FailedPrecondition if the range cannot be split there. Calling it again is harmless.
+// with the status code FailedPrecondition if the range cannot be split there, and with *rpcerr.TooLargeError if key is
+// longer than any key of a tenant can be. Calling it again is harmless.
 func (a *Admin) SplitRange(ctx context.Context, key []byte) ([]byte, error) {
 	req := &vipkvpb.SplitRangeRequest{Key: key}
 	res, err := callAdmin(ctx, a, vipkvpb.AdminClient.SplitRange, req,

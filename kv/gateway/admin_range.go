@@ -17,6 +17,7 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
+	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
 // RangeSteps lets Admin change single ranges. A step is one such change: a split or a transfer of leadership.
@@ -123,11 +124,18 @@ func (a *Admin) TransferLeader(ctx context.Context, req *vipkvpb.TransferLeaderR
 	return &vipkvpb.TransferLeaderResponse{}, nil
 }
 
+// splitKeyBytesMax is the size of the longest plain key with its tenant id and space byte. The keys of streams are
+// shorter. The placement driver saves both bounds of a range in one value, so they must be limited.
+const splitKeyBytesMax = keys.TenantLength + 1 + mvcc.MaxKeyBytes
+
 // SplitRange implements vipkvpb.AdminServer.
 func (a *Admin) SplitRange(ctx context.Context, req *vipkvpb.SplitRangeRequest) (
 	*vipkvpb.SplitRangeResponse, error) {
 	if len(req.Key) == 0 {
 		return nil, rpcerr.Invalid("key", "is empty")
+	}
+	if len(req.Key) > splitKeyBytesMax {
+		return nil, rpcerr.TooLarge("key", len(req.Key), splitKeyBytesMax)
 	}
 	find := func(ctx context.Context) (proto.StoreID, *internalpb.AdminRangeRequest, error) {
 		found, err := a.Steps.Lookup(ctx, req.Key, 1)

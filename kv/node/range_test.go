@@ -17,6 +17,7 @@ import (
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
 // fillRoom appends five records to the stream "room", and returns its name.
@@ -113,6 +114,21 @@ func TestRepeatedSplitFails(t *testing.T) {
 	split(3, keys.StreamRecord(id, room, 3)) // the record is gone, but a range still begins there
 	split(5, keys.StreamRecord(id, room, 5))
 	split(4, keys.StreamRecord(id, room, 5)) // the record is gone, and its range ends before the stream does
+}
+
+// A split at a key of 1 MiB made the range's record too large to save. The placement driver then saved no record at
+// all, so no node could be drained.
+func TestLongSplitKeyStopsDriver(t *testing.T) {
+	c := newCluster(t, 1)
+	c.tenant("acme")
+	longest := keys.Plain(proto.TenantID(c.tenantID("acme")), make([]byte, mvcc.MaxKeyBytes))
+	if _, err := c.admin.Admin().SplitRange(t.Context(), longest); err != nil {
+		t.Errorf("split at the longest key: %v", err)
+	}
+	var tooLarge *rpcerr.TooLargeError
+	if _, err := c.admin.Admin().SplitRange(t.Context(), append(longest, 0)); !errors.As(err, &tooLarge) {
+		t.Errorf("split at a longer key: %v", err)
+	}
 }
 
 // The answer to a Commit was lost, and its range was split. A retry returns the recorded answer, although the keys
