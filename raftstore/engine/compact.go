@@ -2,6 +2,8 @@ package engine
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -37,8 +39,8 @@ func (e *pebbleEngine) Compact(
 	defer e.leave()
 	if paced {
 		e.pacer.start(time.Now()) // even for a skipped span: earlier removals may still run
-		if e.holdsLittle(s) {
-			return 0, e.result(nil)
+		if little, err := e.holdsLittle(s); little || err != nil {
+			return 0, e.result(err)
 		}
 	} else {
 		e.pacer.stop()
@@ -50,15 +52,22 @@ func (e *pebbleEngine) Compact(
 
 // holdsLittle reports whether a span is estimated to have less than skipBelowBytes on the disk. All unflushed data
 // counts, because it may lie in the span. That size is read first, so data that is flushed meanwhile is not missed.
-func (e *pebbleEngine) holdsLittle(s Span) bool {
+func (e *pebbleEngine) holdsLittle(s Span) (bool, error) {
 	size := e.db.Metrics().WAL.Size
 	levels, err := e.db.SSTables(pebble.WithKeyRangeFilter(s.Start, s.End),
 		pebble.WithProperties(), pebble.WithApproximateSpanBytes())
+	if err != nil {
+		err = fmt.Errorf("estimate the size of a span: %w", classify(err))
+		if errors.Is(err, ErrCorrupt) { // I5; Pebble does not call DataCorruption for these reads
+			e.fail.set(err)
+		}
+		return false, err
+	}
 	for _, table := range slices.Concat(levels...) {
 		// Old versions lie in value blocks. Pebble assumes that they are spread evenly, but all may be in the span.
 		size += table.ApproximateSpanBytes + table.Properties.ValueBlocksSize
 	}
-	return err == nil && size < skipBelowBytes
+	return size < skipBelowBytes, nil
 }
 
 // pacer slows compactions down by pausing their reads. Pacing their writes would not be enough, because a compaction of

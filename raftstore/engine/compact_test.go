@@ -2,6 +2,7 @@ package engine
 
 import (
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -110,12 +111,12 @@ func TestCompactSkipsOldVersions(t *testing.T) {
 	must(0, e.Commit(&b, false))
 	flushTable(e)
 	lower, upper := keys.DataSpan(hot, keys.Plain(1, []byte("hou")))
-	if e.holdsLittle(Span{Start: lower, End: upper}) {
+	if must(e.holdsLittle(Span{Start: lower, End: upper})) {
 		t.Error("the span would be skipped")
 	}
 }
 
-// The index of a table is damaged, so the size of a part of it is unknown.
+// The index of a table is damaged, so the size of a part of it is unknown. That fails the engine (I5).
 func TestCompactSkipsUnreadableTable(t *testing.T) {
 	dir := t.TempDir()
 	e := must(OpenPebble(dir, Options{})).(*pebbleEngine)
@@ -126,8 +127,9 @@ func TestCompactSkipsUnreadableTable(t *testing.T) {
 	defer file.Close()
 	must(file.WriteAt(make([]byte, p.FilterSize+64), int64(p.DataSize))) // the index follows the filter
 	lower, upper := keys.DataSpan([]byte("key01"), []byte("key60"))
-	if e.holdsLittle(Span{Start: lower, End: upper}) {
-		t.Error("the span would be skipped")
+	_, err := e.Compact(t.Context(), Span{Start: lower, End: upper}, true)
+	if !errors.Is(err, ErrCorrupt) || !errors.Is(err, ErrFailed) {
+		t.Errorf("Compact: %v", err)
 	}
 }
 
