@@ -15,7 +15,8 @@ import (
 
 const txnHelp = `Runs the steps as one transaction: all of its writes take effect, or none.
 If another client changes data that the steps have read, the steps run again. Each argument is
-a step. With the single argument "-", the steps are read from standard input, one per line.
+a step. With the single argument "-", the steps are read from standard input, one per line, as
+in "vipkv txn - <FILE". Lines that begin with # are comments.
 
   get KEY              print the value of a key; if it does not exist, the transaction fails
   scan PREFIX          print all keys that begin with PREFIX
@@ -29,6 +30,11 @@ a step. With the single argument "-", the steps are read from standard input, on
   abort                end without writing anything
 
 Write a key with spaces in quotes, as in Go.
+
+No step compares a value, so "add" may make a balance negative. For conditions, use
+"vipkv kv commit". After exit code 7 the transaction may have taken effect, and running it again
+may repeat it. A commit with the condition that a new key does not exist, and that writes this key,
+is safe to repeat.
 
 This example moves 5 from one account to another:
 
@@ -110,7 +116,7 @@ func (a *app) txnSteps(args []string) (steps []txnStep, err error) {
 		args = strings.Split(string(b), "\n")
 	}
 	for i, line := range args {
-		if strings.TrimSpace(line) == "" {
+		if text := strings.TrimSpace(line); text == "" || text[0] == '#' {
 			continue
 		}
 		step, err := parseStep(strings.TrimLeft(line, " \t"))
@@ -159,7 +165,9 @@ func parseStep(line string) (s txnStep, err error) {
 		if !hasKey || !hasValue {
 			err = fmt.Errorf("%s takes a key and a value", s.verb)
 		} else if s.verb == "add" {
-			s.delta, err = strconv.ParseInt(value, 10, 64)
+			if s.delta, err = strconv.ParseInt(value, 10, 64); err != nil {
+				err = errors.New("add takes a whole number that fits into 64 bits")
+			}
 		}
 	default:
 		err = errors.New("unknown step")

@@ -21,7 +21,7 @@ func TestTxn(t *testing.T) {
 	}{
 		{"", []string{"put a/1 10", "add a/2 -3", `put "with space" x  y `, "scan a/"}, exitOK,
 			"KEY  VALUE\na/1  10\na/2  -3\n", ""},
-		{"get a/1\n\n add a/1 5\nget a/1\n", []string{"-"}, exitOK,
+		{"# a comment\nget a/1\n\n add a/1 5\nget a/1\n", []string{"-"}, exitOK,
 			"KEY  VALUE\na/1  10\na/1  15\n", ""},
 		{"", []string{"delete a/2", "abort"}, exitOK, "", "aborted: nothing was written"},
 		{"", []string{`get "with space"`, "get a/2"}, exitOK,
@@ -30,7 +30,7 @@ func TestTxn(t *testing.T) {
 		{"", []string{"scan a/3"}, exitOK, "ok, version", ""},
 		{"", []string{"put x text", "add x 1"}, exitOther, "", "not a whole number"},
 		{"", []string{"add a/1 9223372036854775807"}, exitOther, "", "too large"},
-		{"", []string{"add a/1 one"}, exitUsage, "", "step 1"},
+		{"", []string{"add a/1 one"}, exitUsage, "", `step 1, "add a/1 one": add takes a whole number`},
 		{"", []string{"get none", "append s no"}, exitNotFound, "", "key none"},
 		{"", []string{"append s x y", "append t z", "get a/1", "append s z"}, exitOK,
 			"a/1  15\nstream s: ok, 1 to 2\nstream t: ok, 1 to 1\n", ""},
