@@ -47,7 +47,7 @@ func newRangeSplit(a *app) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "split KEY", Short: "Split a range at a key",
 		Long: "Splits a range at a key. The newest records of a stream must stay in one range. If the\n" +
-			"key lies among them, the range is split at the next allowed key instead. If a range\n" +
+			"key lies among them, the range is split at the end of the stream instead. If a range\n" +
 			"already begins at the key, the command does nothing.\n\n" +
 			"  vipkv range split --tenant acme user/m      at a key of a tenant\n" +
 			"  vipkv range split --hex 000000016b6d        at a key that includes its tenant's prefix",

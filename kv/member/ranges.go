@@ -83,9 +83,9 @@ func (s *rangesServer) step(
 	return &internalpb.AdminRangeResponse{Desc: st.Descriptor}, nil
 }
 
-// split splits a range at the requested key. If a split is not allowed at exactly that key, it uses the next key
-// where a split is allowed. If key is empty, the store chooses one. split returns the descriptor of the left-hand
-// range. If the range already begins or ends at the split key, it returns the unchanged descriptor.
+// split splits a range at the requested key, and returns the descriptor of the left-hand range. If key is empty, the
+// store chooses one. A key at which a stream may not be split is moved to the end of the stream. If the range begins at
+// the requested key, or ends at or before the moved key, split returns the unchanged descriptor.
 func (s *rangesServer) split(
 	ctx context.Context, id proto.RangeID, key []byte,
 ) (*internalpb.Descriptor, error) {
@@ -109,16 +109,17 @@ func (s *rangesServer) split(
 		if key == nil {
 			return nil, status.Error(codes.FailedPrecondition, raftstore.ErrNoSplitKey.Error())
 		}
+		if !keys.Within(key, d.Start, d.End) {
+			return d, nil
+		}
 	}
 	left, _, err := s.store.Split(ctx, id, key)
-	if !errors.Is(err, raftstore.ErrNoSplitKey) {
+	switch {
+	case !errors.Is(err, raftstore.ErrNoSplitKey):
 		return left, err
-	}
-	// If the range ends at or before key, its end is the next allowed key. An earlier attempt may have made that split,
-	// even after d was read.
-	now, ok := s.store.Status(id)
-	if ok && len(key) > 0 && !keys.Within(key, nil, now.Descriptor.GetEnd()) {
-		return now.Descriptor, nil
+	case len(key) > 0:
+		// The range or its stream has changed since the checks above, so the caller must retry.
+		return nil, &rpcerr.StaleEpochError{StaleEpoch: &vipkvpb.StaleEpoch{}}
 	}
 	return nil, status.Error(codes.FailedPrecondition, err.Error())
 }
