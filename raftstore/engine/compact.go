@@ -2,7 +2,6 @@ package engine
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -39,8 +38,8 @@ func (e *pebbleEngine) Compact(
 	defer e.leave()
 	if paced {
 		e.pacer.start(time.Now()) // even for a skipped span: earlier removals may still run
-		if little, err := e.holdsLittle(s); little || err != nil {
-			return 0, e.result(err)
+		if e.holdsLittle(s) || e.fail.get() != nil {
+			return 0, e.result(nil)
 		}
 	} else {
 		e.pacer.stop()
@@ -52,22 +51,19 @@ func (e *pebbleEngine) Compact(
 
 // holdsLittle reports whether a span is estimated to have less than skipBelowBytes on the disk. All unflushed data
 // counts, because it may lie in the span. That size is read first, so data that is flushed meanwhile is not missed.
-func (e *pebbleEngine) holdsLittle(s Span) (bool, error) {
+// After an error the result is false, and corruption also fails the engine.
+func (e *pebbleEngine) holdsLittle(s Span) bool {
 	size := e.db.Metrics().WAL.Size
 	levels, err := e.db.SSTables(pebble.WithKeyRangeFilter(s.Start, s.End),
 		pebble.WithProperties(), pebble.WithApproximateSpanBytes())
-	if err != nil {
-		err = fmt.Errorf("estimate the size of a span: %w", classify(err))
-		if errors.Is(err, ErrCorrupt) { // I5; Pebble does not call DataCorruption for these reads
-			e.fail.set(err)
-		}
-		return false, err
+	if pebble.IsCorruptionError(err) { // I5; Pebble does not call DataCorruption for these reads
+		e.fail.set(fmt.Errorf("estimate the size of a span: %w", err))
 	}
 	for _, table := range slices.Concat(levels...) {
 		// Old versions lie in value blocks. Pebble assumes that they are spread evenly, but all may be in the span.
 		size += table.ApproximateSpanBytes + table.Properties.ValueBlocksSize
 	}
-	return size < skipBelowBytes, nil
+	return err == nil && size < skipBelowBytes
 }
 
 // pacer slows compactions down by pausing their reads. Pacing their writes would not be enough, because a compaction of

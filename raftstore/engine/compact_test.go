@@ -111,7 +111,7 @@ func TestCompactSkipsOldVersions(t *testing.T) {
 	must(0, e.Commit(&b, false))
 	flushTable(e)
 	lower, upper := keys.DataSpan(hot, keys.Plain(1, []byte("hou")))
-	if must(e.holdsLittle(Span{Start: lower, End: upper})) {
+	if e.holdsLittle(Span{Start: lower, End: upper}) {
 		t.Error("the span would be skipped")
 	}
 }
