@@ -16,7 +16,7 @@ import (
 const txnHelp = `Runs the steps as one transaction: all of its writes take effect, or none.
 If another client changes data that the steps have read, the steps run again. Each argument is
 a step. With the single argument "-", the steps are read from standard input, one per line, as
-in "vipkv txn - <FILE". Lines that begin with # are comments.
+in "vipkv txn - <FILE". There, lines that begin with # are comments.
 
   get KEY              print the value of a key; if it does not exist, the transaction fails
   scan PREFIX          print all keys that begin with PREFIX
@@ -31,10 +31,10 @@ in "vipkv txn - <FILE". Lines that begin with # are comments.
 
 Write a key with spaces in quotes, as in Go.
 
-No step compares a value, so "add" may make a balance negative. For conditions, use
-"vipkv kv commit". After exit code 7 the transaction may have taken effect, and running it again
-may repeat it. A commit with the condition that a new key does not exist, and that writes this key,
-is safe to repeat.
+No step compares a value, so "add" may make a balance negative. After exit code 7 the transaction
+may have taken effect, and running it again may repeat it. "vipkv kv commit" has conditions. Let it
+write a new key, on the condition that this key does not exist. While the key exists, a repetition
+then fails on that condition, which means that the work is done.
 
 This example moves 5 from one account to another:
 
@@ -105,7 +105,8 @@ func newTxn(a *app) *cobra.Command {
 
 // txnSteps parses the steps in args, or those on standard input if the only argument is "-".
 func (a *app) txnSteps(args []string) (steps []txnStep, err error) {
-	if len(args) == 1 && args[0] == "-" {
+	fromInput := len(args) == 1 && args[0] == "-"
+	if fromInput {
 		b, err := io.ReadAll(io.LimitReader(a.in, txnScriptBytesMax+1))
 		if err != nil {
 			return nil, fmt.Errorf("read the steps: %w", err)
@@ -116,7 +117,8 @@ func (a *app) txnSteps(args []string) (steps []txnStep, err error) {
 		args = strings.Split(string(b), "\n")
 	}
 	for i, line := range args {
-		if text := strings.TrimSpace(line); text == "" || text[0] == '#' {
+		// An argument may have several lines, so treating it as a comment could drop a step.
+		if text := strings.TrimSpace(line); text == "" || fromInput && text[0] == '#' {
 			continue
 		}
 		step, err := parseStep(strings.TrimLeft(line, " \t"))

@@ -42,6 +42,7 @@ func TestTxn(t *testing.T) {
 		{"", []string{"put a"}, exitUsage, "", "takes a key and a value"},
 		{"", []string{`delete-prefix "a"b`}, exitUsage, "", "closing quote"},
 		{"", []string{"move a b"}, exitUsage, "", "unknown step"},
+		{"", []string{"# debit\nadd a/1 -5", "add a/2 5"}, exitUsage, "", "unknown step"},
 		{"\n", []string{"-"}, exitUsage, "", "0 steps"},
 		{"", []string{"get a/1", "--json"}, exitOK, `"items":[{"key":"a/1","value":"15"}]`, ""},
 	} {
