@@ -24,6 +24,9 @@ func (e *UnresolvedError) Unwrap() error { return e.cause }
 // Resolve returns its result. Otherwise Resolve commits it now, if its conditions still hold. If Resolve returns
 // another *UnresolvedError, the outcome is still unknown. Any other error proves that the transaction has no effect.
 // The cluster remembers a request for only ten minutes. After that, Resolve cannot determine the outcome.
+//
+// The outcome may also stay unknown before that, for example if the transaction requires that a key is missing, and
+// another client has created it since. So pause between calls, and limit their number.
 func (e *UnresolvedError) Resolve(ctx context.Context) (Written, error) {
 	return e.commit.send(ctx, true)
 }
