@@ -88,8 +88,9 @@ func (a *Admin) TransferLeader(ctx context.Context, rangeID, store uint64) error
 
 // SplitRange splits the range that holds key, and returns the key that was used. The key has the same format as the
 // range bounds from ListRanges. If a stream may not be split at key, the end of the stream or of the range is used,
-// whichever comes first. SplitRange fails with the status code FailedPrecondition for a key of the system range, and
-// with *rpcerr.TooLargeError if key is longer than any key of a tenant can be. Calling it again is harmless.
+// whichever comes first. SplitRange fails with the status code FailedPrecondition if key is shorter than the id of a
+// tenant or lies in the system range, and with *rpcerr.TooLargeError if key is longer than any key of a tenant can
+// be. Calling it again is harmless.
 func (a *Admin) SplitRange(ctx context.Context, key []byte) ([]byte, error) {
 	req := &vipkvpb.SplitRangeRequest{Key: key}
 	res, err := callAdmin(ctx, a, vipkvpb.AdminClient.SplitRange, req,

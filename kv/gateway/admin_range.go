@@ -125,7 +125,7 @@ func (a *Admin) TransferLeader(ctx context.Context, req *vipkvpb.TransferLeaderR
 }
 
 // splitKeyBytesMax is the size of the longest plain key with its tenant id and space byte. The keys of streams are
-// shorter. The placement driver saves both bounds of a range in one value, so they must be limited.
+// shorter. The placement driver saves both bounds of a range in one value, which longer bounds could overfill.
 const splitKeyBytesMax = keys.TenantLength + 1 + mvcc.MaxKeyBytes
 
 // SplitRange implements vipkvpb.AdminServer.

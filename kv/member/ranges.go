@@ -84,8 +84,9 @@ func (s *rangesServer) step(
 }
 
 // split splits a range at the requested key, and returns the descriptor of the left-hand range. If key is empty, the
-// store chooses one. A key at which a stream may not be split is moved to the end of the stream. If the range begins at
-// the requested key, or ends at or before the moved key, split returns the unchanged descriptor.
+// store chooses one. A key at which a stream may not be split is moved to the end of the stream. In two cases a
+// suitable bound exists already, and split succeeds with the unchanged descriptor: the range begins at the requested
+// key, or it ends at or before the moved key.
 func (s *rangesServer) split(
 	ctx context.Context, id proto.RangeID, key []byte,
 ) (*internalpb.Descriptor, error) {

@@ -51,7 +51,7 @@ func (e *pebbleEngine) Compact(
 
 // holdsLittle reports whether a span is estimated to have less than skipBelowBytes on the disk. All unflushed data
 // counts, because it may lie in the span. That size is read first, so data that is flushed meanwhile is not missed.
-// After an error the result is false, and corruption also fails the engine.
+// It returns false if the estimate fails. If the cause is corruption, it also fails the engine.
 func (e *pebbleEngine) holdsLittle(s Span) bool {
 	size := e.db.Metrics().WAL.Size
 	levels, err := e.db.SSTables(pebble.WithKeyRangeFilter(s.Start, s.End),
