@@ -19,6 +19,7 @@ const (
 	// sync writes the journal.
 	mountOptions = "commit=600"
 	unsyncedName = "vkchaos-unsynced" // file that PowerOff writes without a sync
+	unsyncedText = "not synced"       // its contents
 	fillerName   = "vkchaos-filler"   // file with which Fill takes up the free space
 	loopTries    = 20                 // attempts to get a free loop device
 )

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -71,6 +72,28 @@ func TestPowerLossTakesWhatWasNotSynced(t *testing.T) {
 		if b, err := os.ReadFile(filepath.Join(d.Path(), lost)); err == nil && len(b) > 0 {
 			t.Errorf("the unsynced file still has %d bytes", len(b))
 		}
+	}
+}
+
+// The sync of any file commits the whole journal, and with it the name of the file that PowerOff leaves unsynced.
+// PowerOn took that name as proof that nothing was lost.
+func TestPowerLossDuringSyncHasNoEffect(t *testing.T) {
+	d := newDisk(t)
+	for range 30 {
+		f, err := os.Create(filepath.Join(d.Path(), "log"))
+		must(t, err)
+		var syncing sync.WaitGroup
+		syncing.Go(func() {
+			defer f.Close()
+			for err := error(nil); err == nil; err = f.Sync() { // until the power is off
+				_, _ = f.WriteString("x")
+			}
+		})
+		write(t, d, "kept", true)
+		must(t, d.PowerOff())
+		syncing.Wait()
+		_, err = d.PowerOn()
+		must(t, err)
 	}
 }
 

@@ -11,8 +11,9 @@ import (
 // PowerOff cuts the disk's power: all unsynced data is lost, and every call on the disk fails until PowerOn. Pause the
 // disk's processes first (SIGSTOP), so that they do not notice the failure, and kill them afterwards.
 func (d *Disk) PowerOff() error {
-	// This file is not synced. Its absence after PowerOn proves that the page cache was lost.
-	err := os.WriteFile(filepath.Join(d.mount, unsyncedName), []byte("not synced"), 0o600)
+	// This file is not synced. The loss of its contents proves that the page cache was lost. Its name may survive,
+	// because the sync of any other file commits the whole journal.
+	err := os.WriteFile(filepath.Join(d.mount, unsyncedName), []byte(unsyncedText), 0o600)
 	if err != nil {
 		return fmt.Errorf("power loss: %w", err)
 	}
@@ -35,12 +36,17 @@ func (d *Disk) PowerOn() (evidence string, err error) {
 	if err := d.mountDevice(); err != nil {
 		return "", err
 	}
-	_, err = os.Stat(filepath.Join(d.mount, unsyncedName))
-	switch {
-	case err == nil:
-		return "", errors.New("power loss: the fault had no effect: an unsynced file has survived")
-	case !errors.Is(err, fs.ErrNotExist):
-		return "", err
+	path := filepath.Join(d.mount, unsyncedName)
+	text, err := os.ReadFile(path)
+	if err == nil {
+		// PowerOff must create a new file, because ext4 writes a truncated file to the disk when it is closed.
+		err = os.Remove(path)
 	}
-	return "an unsynced file written just before the power loss was gone afterwards", nil
+	switch {
+	case string(text) == unsyncedText:
+		return "", errors.New("power loss: the fault had no effect: unsynced data has survived")
+	case err != nil && !errors.Is(err, fs.ErrNotExist):
+		return "", fmt.Errorf("power on: %w", err)
+	}
+	return "unsynced data written just before the power loss was gone afterwards", nil
 }
