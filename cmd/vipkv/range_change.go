@@ -46,10 +46,10 @@ func newRangeSplit(a *app) *cobra.Command {
 	var enc codec
 	cmd := &cobra.Command{
 		Use: "split KEY", Short: "Split a range at a key",
-		Long: "Splits a range at a key. A stream may be split only at an existing record that is\n" +
-			"not among its newest. For any other key of a stream, the end of the stream or of\n" +
-			"the range is used, whichever comes first. If a range already begins at that key,\n" +
-			"the command does nothing.\n\n" +
+		Long: "Splits a range at a key. A stream may be split only before its records, or at an\n" +
+			"existing record that is not among its newest. For any other key of a stream, the\n" +
+			"end of the stream or of the range is used, whichever comes first. If a range\n" +
+			"already begins at that key, the command does nothing.\n\n" +
 			"  vipkv range split --tenant acme user/m      at a key of a tenant\n" +
 			"  vipkv range split --hex 000000016b6d        at a key that includes its tenant's prefix",
 		Args: argsBetween(1, 1),
