@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -112,7 +114,11 @@ func parseCommit(b []byte) (client.Transaction, error) {
 	if len(b) > commitFileBytesMax {
 		return t, fmt.Errorf("the document is longer than %s", size(commitFileBytesMax))
 	}
-	if err := strictJSON(b, &file); err != nil {
+	err := strictJSON(b, &file)
+	if err == nil {
+		err = checkFieldsUnique(json.NewDecoder(bytes.NewReader(b)))
+	}
+	if err != nil {
 		return t, err
 	}
 	for i, x := range file.Conditions {
@@ -219,6 +225,34 @@ func strictJSON(b []byte, v any) error {
 		return fmt.Errorf("unexpected data follows the JSON document")
 	}
 	return nil
+}
+
+// checkFieldsUnique reads one JSON value from d, and fails if one of its objects has a field twice. Decoding would
+// silently keep only one of the two. Like decoding, it ignores the case of names.
+func checkFieldsUnique(d *json.Decoder) error {
+	start, err := d.Token()
+	if _, nested := start.(json.Delim); err != nil || !nested {
+		return err
+	}
+	var names []string
+	for d.More() {
+		if start == json.Delim('{') {
+			token, err := d.Token()
+			if err != nil {
+				return err
+			}
+			name, _ := token.(string) // the name of a field is always a string
+			if slices.ContainsFunc(names, func(n string) bool { return strings.EqualFold(n, name) }) {
+				return fmt.Errorf("the field %q appears twice", name)
+			}
+			names = append(names, name)
+		}
+		if err := checkFieldsUnique(d); err != nil {
+			return err
+		}
+	}
+	_, err = d.Token() // the closing bracket
+	return err
 }
 
 // commitProgress returns a callback for Transaction.Progress. The client calls it about ten times a second, and it

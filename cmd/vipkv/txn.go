@@ -7,6 +7,7 @@ import (
 	"io"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
@@ -34,7 +35,7 @@ Write a key with spaces in quotes, as in Go.
 No step compares a value, so "add" may make a balance negative. After exit code 7 the transaction
 may have taken effect, and running it again may repeat it. "vipkv kv commit" has conditions. Let it
 write a new key, on the condition that this key does not exist. While the key exists, a repetition
-then fails on that condition, which means that the work is done.
+fails, on this condition or on another one. Read the key then: if it exists, the work is done.
 
 This example moves 5 from one account to another:
 
@@ -114,11 +115,11 @@ func (a *app) txnSteps(args []string) (steps []txnStep, err error) {
 		if len(b) > txnScriptBytesMax {
 			return nil, fmt.Errorf("the steps are longer than %s", size(txnScriptBytesMax))
 		}
-		args = strings.Split(string(b), "\n")
+		args = strings.Split(strings.ReplaceAll(string(b), "\r\n", "\n"), "\n")
 	}
 	for i, line := range args {
-		// An argument may have several lines, so treating it as a comment could drop a step.
-		if text := strings.TrimSpace(line); text == "" || fromInput && text[0] == '#' {
+		// An argument is never skipped. An empty one may come from a shell variable that was meant to hold a step.
+		if text := strings.TrimSpace(line); fromInput && (text == "" || text[0] == '#') {
 			continue
 		}
 		step, err := parseStep(strings.TrimLeft(line, " \t"))
@@ -137,17 +138,22 @@ func (a *app) txnSteps(args []string) (steps []txnStep, err error) {
 }
 
 func parseStep(line string) (s txnStep, err error) {
+	if line == "" {
+		return s, errors.New("the step is empty")
+	}
+	if strings.ContainsAny(line, "\r\n") {
+		return s, errors.New(`a step is one line; pass a script with "vipkv txn - <FILE"`)
+	}
 	var rest string
 	s.verb, rest, _ = strings.Cut(line, " ")
-	key, hasKey, value, hasValue := "", rest != "", "", false
-	if quoted, err := strconv.QuotedPrefix(rest); err == nil {
-		key, _ = strconv.Unquote(quoted) // QuotedPrefix has checked it
-		value, hasValue = strings.CutPrefix(rest[len(quoted):], " ")
-		if !hasValue && value != "" {
-			return s, errors.New("a space must follow the closing quote of a key")
-		}
-	} else {
-		key, value, hasValue = strings.Cut(rest, " ")
+	hasKey := rest != ""
+	key, rest, err := cutKey(rest)
+	if err != nil {
+		return s, err
+	}
+	value, hasValue := strings.CutPrefix(rest, " ")
+	if !hasValue && value != "" {
+		return s, errors.New("a space must follow the closing quote of a key")
 	}
 	s.key, s.value = []byte(key), value
 	switch s.verb {
@@ -175,6 +181,22 @@ func parseStep(line string) (s txnStep, err error) {
 		err = errors.New("unknown step")
 	}
 	return s, err
+}
+
+// cutKey returns the key at the start of text, and the text after it. The key is quoted as a Go string, or ends before
+// the first space.
+func cutKey(text string) (key, rest string, err error) {
+	if !strings.HasPrefix(text, `"`) && !strings.HasPrefix(text, "`") {
+		key, _, _ = strings.Cut(text, " ")
+		return key, text[len(key):], nil
+	}
+	quoted, err := strconv.QuotedPrefix(text)
+	// Unquote would silently replace bytes that are not UTF-8.
+	if err != nil || !utf8.ValidString(quoted) {
+		return "", "", errors.New("the quoted key is not a valid Go string")
+	}
+	key, err = strconv.Unquote(quoted)
+	return key, text[len(quoted):], err
 }
 
 // runSteps runs the steps in tx, and returns the items that the steps "get" and "scan" have read.

@@ -42,7 +42,7 @@ func TestTxn(t *testing.T) {
 		{"", []string{"put a"}, exitUsage, "", "takes a key and a value"},
 		{"", []string{`delete-prefix "a"b`}, exitUsage, "", "closing quote"},
 		{"", []string{"move a b"}, exitUsage, "", "unknown step"},
-		{"", []string{"# debit\nadd a/1 -5", "add a/2 5"}, exitUsage, "", "unknown step"},
+		{"", []string{"# debit", "add a/2 5"}, exitUsage, "", "unknown step"},
 		{"\n", []string{"-"}, exitUsage, "", "0 steps"},
 		{"", []string{"get a/1", "--json"}, exitOK, `"items":[{"key":"a/1","value":"15"}]`, ""},
 	} {
@@ -64,6 +64,43 @@ func session(t *testing.T, locks ...*vipkvpb.Lock) func(in, command string, code
 		if got != code || !strings.Contains(out+errs, want) {
 			t.Errorf("%s: exit %d\n%s%s", command, got, out, errs)
 		}
+	}
+}
+
+// Each of these inputs used to commit something other than what its author meant.
+func TestTxnMisreadsSteps(t *testing.T) {
+	cluster := clienttest.Start(t, 1)
+	base := []string{"-e", cluster.Endpoints()[0], "--credential", cluster.Tenant("t"), "txn"}
+	for step, want := range map[string]string{
+		"put a 1\nabort":   "one line",
+		"# debit\nadd a 1": "one line",
+		"":                 "empty",
+		`put "a\d b" 1`:    "quoted key",
+		`put "a b 1`:       "quoted key",
+		"put \"\xff\" 1":   "quoted key",
+	} {
+		code, _, errs := vipkv(t, "", slices.Concat(base, []string{step, "add b 5"})...)
+		if code != exitUsage || !strings.Contains(errs, want) {
+			t.Errorf("%q: exit %d\n%s", step, code, errs)
+		}
+	}
+	if n := len(cluster.Calls("Commit")); n != 0 {
+		t.Errorf("%d calls of Commit", n)
+	}
+	run := session(t)
+	run("put c/1 x\r\nput c/2 y\r\ndelete c/1\r\nscan c/\r\n", "txn -", exitOK, "VALUE\nc/2  y\n")
+	run("put 'e' 1\nget e", "txn -", exitNotFound, "key e")
+}
+
+func TestCommitDropsCondition(t *testing.T) {
+	run := session(t)
+	const put = `"mutations": [{"key": "a", "value": "1"}]}`
+	for _, conditions := range []string{
+		`{"conditions": [{"key": "a", "version": 1}], "conditions": [], `,
+		`{"conditions": [{"key": "a", "version": 1}], "Conditions": [], `,
+		`{"conditions": [{"key": "a", "version": 1, "version": 0}], `,
+	} {
+		run(conditions+put, "kv commit -", exitUsage, "appears twice")
 	}
 }
 
