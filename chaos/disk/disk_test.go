@@ -55,7 +55,6 @@ func write(t *testing.T, d *disk.Disk, name string, sync bool) {
 
 func TestPowerLossTakesWhatWasNotSynced(t *testing.T) {
 	d := newDisk(t)
-	namesLost := 0
 	for round := range 3 {
 		kept, lost := "kept"+string(rune('0'+round)), "lost"+string(rune('0'+round))
 		write(t, d, kept, true)
@@ -70,17 +69,10 @@ func TestPowerLossTakesWhatWasNotSynced(t *testing.T) {
 		if b, err := os.ReadFile(filepath.Join(d.Path(), kept)); err != nil || len(b) != 100_000 {
 			t.Errorf("the synced file has %d bytes, %v", len(b), err)
 		}
-		b, err := os.ReadFile(filepath.Join(d.Path(), lost))
-		if len(b) > 0 {
-			t.Errorf("the unsynced file still has %d bytes", len(b))
+		// The name must be gone too, or a power loss could not reveal a missing sync of a directory.
+		if _, err := os.Stat(filepath.Join(d.Path(), lost)); !errors.Is(err, os.ErrNotExist) {
+			t.Errorf("the unsynced file still exists: %v", err)
 		}
-		if errors.Is(err, os.ErrNotExist) {
-			namesLost++
-		}
-	}
-	// The periodic commit of the journal may save a name by chance, so one lost name is enough.
-	if namesLost == 0 {
-		t.Error("all unsynced names survived, so the fault cannot reveal a missing sync of a directory")
 	}
 }
 
