@@ -46,8 +46,8 @@ func newRangeSplit(a *app) *cobra.Command {
 	var enc codec
 	cmd := &cobra.Command{
 		Use: "split KEY", Short: "Split a range at a key",
-		Long: "Splits a range at a key. A stream may be split only before its records, or at an\n" +
-			"existing record that is not among its newest. For any other key of a stream, the\n" +
+		Long: "Splits a range at a key. A stream may be split only before its first record, or at\n" +
+			"an existing record other than the newest ones. For any other key of a stream, the\n" +
 			"end of the stream or of the range is used, whichever comes first. If a range\n" +
 			"already begins at that key, the command does nothing.\n\n" +
 			"  vipkv range split --tenant acme user/m      at a key of a tenant\n" +
