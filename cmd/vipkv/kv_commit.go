@@ -1,16 +1,12 @@
 package main
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/base64"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -116,7 +112,7 @@ func parseCommit(b []byte) (client.Transaction, error) {
 	}
 	err := strictJSON(b, &file)
 	if err == nil {
-		err = checkFieldsUnique(json.NewDecoder(bytes.NewReader(b)))
+		err = checkLossless(b)
 	}
 	if err != nil {
 		return t, err
@@ -212,47 +208,6 @@ func decodeJSONBytes(s *string, encoding string) ([]byte, error) {
 		return base64.StdEncoding.DecodeString(*s)
 	}
 	return nil, fmt.Errorf("unknown encoding %q", encoding)
-}
-
-// strictJSON decodes a JSON document into v. Unknown fields and data after the document are errors.
-func strictJSON(b []byte, v any) error {
-	d := json.NewDecoder(bytes.NewReader(b))
-	d.DisallowUnknownFields()
-	if err := d.Decode(v); err != nil {
-		return err
-	}
-	if _, err := d.Token(); err != io.EOF {
-		return fmt.Errorf("unexpected data follows the JSON document")
-	}
-	return nil
-}
-
-// checkFieldsUnique reads one JSON value from d, and fails if one of its objects has a field twice. Decoding would
-// silently keep only one of the two. Like decoding, it ignores the case of names.
-func checkFieldsUnique(d *json.Decoder) error {
-	start, err := d.Token()
-	if _, nested := start.(json.Delim); err != nil || !nested {
-		return err
-	}
-	var names []string
-	for d.More() {
-		if start == json.Delim('{') {
-			token, err := d.Token()
-			if err != nil {
-				return err
-			}
-			name, _ := token.(string) // the name of a field is always a string
-			if slices.ContainsFunc(names, func(n string) bool { return strings.EqualFold(n, name) }) {
-				return fmt.Errorf("the field %q appears twice", name)
-			}
-			names = append(names, name)
-		}
-		if err := checkFieldsUnique(d); err != nil {
-			return err
-		}
-	}
-	_, err = d.Token() // the closing bracket
-	return err
 }
 
 // commitProgress returns a callback for Transaction.Progress. The client calls it about ten times a second, and it

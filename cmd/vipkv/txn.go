@@ -30,12 +30,12 @@ in "vipkv txn - <FILE". There, lines that begin with # are comments.
   commit               optional, as the last step
   abort                end without writing anything
 
-Write a key with spaces in quotes, as in Go.
+Write a key in double quotes, as in Go, if it has spaces or tabs or begins with a quote.
 
 No step compares a value, so "add" may make a balance negative. After exit code 7 the transaction
-may have taken effect, and running it again may repeat it. "vipkv kv commit" has conditions. Let it
-write a new key, on the condition that this key does not exist. While the key exists, a repetition
-fails, on this condition or on another one. Read the key then: if it exists, the work is done.
+may have taken effect, and running it again may repeat it. To retry safely, use "vipkv kv commit":
+also write a unique marker key, on the condition that it does not exist. If a retry fails on any
+condition, read the marker. If it exists, an earlier attempt has succeeded.
 
 This example moves 5 from one account to another:
 
@@ -107,7 +107,9 @@ func newTxn(a *app) *cobra.Command {
 // txnSteps parses the steps in args, or those on standard input if the only argument is "-".
 func (a *app) txnSteps(args []string) (steps []txnStep, err error) {
 	fromInput := len(args) == 1 && args[0] == "-"
+	unit := "step"
 	if fromInput {
+		unit = "line"
 		b, err := io.ReadAll(io.LimitReader(a.in, txnScriptBytesMax+1))
 		if err != nil {
 			return nil, fmt.Errorf("read the steps: %w", err)
@@ -115,10 +117,14 @@ func (a *app) txnSteps(args []string) (steps []txnStep, err error) {
 		if len(b) > txnScriptBytesMax {
 			return nil, fmt.Errorf("the steps are longer than %s", size(txnScriptBytesMax))
 		}
-		args = strings.Split(strings.ReplaceAll(string(b), "\r\n", "\n"), "\n")
+		script := strings.ReplaceAll(string(b), "\r\n", "\n")
+		if strings.Contains(script, "\r") {
+			return nil, errors.New("the script contains a CR that is not followed by LF")
+		}
+		args = strings.Split(script, "\n")
 	}
 	for i, line := range args {
-		// An argument is never skipped. An empty one may come from a shell variable that was meant to hold a step.
+		// Skip blank lines and comments only in scripts. An empty argument is an error: it may be an unset variable.
 		if text := strings.TrimSpace(line); fromInput && (text == "" || text[0] == '#') {
 			continue
 		}
@@ -127,12 +133,14 @@ func (a *app) txnSteps(args []string) (steps []txnStep, err error) {
 			err = errors.New("commit must be the last step")
 		}
 		if err != nil {
-			return nil, fmt.Errorf("step %d, %q: %w", i+1, line, err)
+			return nil, fmt.Errorf("%s %d, %.80q: %w", unit, i+1, line, err)
 		}
-		steps = append(steps, step)
+		if steps = append(steps, step); len(steps) > txnStepsMax {
+			return nil, fmt.Errorf("more than %d steps", txnStepsMax)
+		}
 	}
-	if n := len(steps); n == 0 || n > txnStepsMax {
-		return nil, fmt.Errorf("%d steps; there must be 1 to %d", n, txnStepsMax)
+	if len(steps) == 0 {
+		return nil, fmt.Errorf("0 steps; there must be 1 to %d", txnStepsMax)
 	}
 	return steps, nil
 }
@@ -142,7 +150,8 @@ func parseStep(line string) (s txnStep, err error) {
 		return s, errors.New("the step is empty")
 	}
 	if strings.ContainsAny(line, "\r\n") {
-		return s, errors.New(`a step is one line; pass a script with "vipkv txn - <FILE"`)
+		return s, errors.New(`the step contains a line break; use "vipkv txn - <FILE" for a script, ` +
+			`or "vipkv kv commit" for a value of several lines`)
 	}
 	var rest string
 	s.verb, rest, _ = strings.Cut(line, " ")
@@ -183,17 +192,21 @@ func parseStep(line string) (s txnStep, err error) {
 	return s, err
 }
 
-// cutKey returns the key at the start of text, and the text after it. The key is quoted as a Go string, or ends before
-// the first space.
+// cutKey returns the key at the start of text, and the text after it. The key is either a quoted Go string or
+// everything up to the first space.
 func cutKey(text string) (key, rest string, err error) {
 	if !strings.HasPrefix(text, `"`) && !strings.HasPrefix(text, "`") {
 		key, _, _ = strings.Cut(text, " ")
+		if strings.HasPrefix(key, "'") || strings.Contains(key, "\t") {
+			return "", "", errors.New("a key that begins with ' or contains a tab needs double quotes")
+		}
 		return key, text[len(key):], nil
 	}
 	quoted, err := strconv.QuotedPrefix(text)
 	// Unquote would silently replace bytes that are not UTF-8.
 	if err != nil || !utf8.ValidString(quoted) {
-		return "", "", errors.New("the quoted key is not a valid Go string")
+		return "", "", errors.New("the quoted key is not a valid Go string; check its closing quote " +
+			`and its backslashes, and write bytes that are not UTF-8 as \xNN`)
 	}
 	key, err = strconv.Unquote(quoted)
 	return key, text[len(quoted):], err

@@ -72,10 +72,12 @@ func TestTxnMisreadsSteps(t *testing.T) {
 	cluster := clienttest.Start(t, 1)
 	base := []string{"-e", cluster.Endpoints()[0], "--credential", cluster.Tenant("t"), "txn"}
 	for step, want := range map[string]string{
-		"put a 1\nabort":   "one line",
-		"# debit\nadd a 1": "one line",
+		"put a 1\nabort":   "line break",
+		"# debit\nadd a 1": "line break",
 		"":                 "empty",
 		`put "a\d b" 1`:    "quoted key",
+		"put 'a b' 1":      "double quotes",
+		"delete d\t":       "double quotes",
 		`put "a b 1`:       "quoted key",
 		"put \"\xff\" 1":   "quoted key",
 	} {
@@ -89,19 +91,27 @@ func TestTxnMisreadsSteps(t *testing.T) {
 	}
 	run := session(t)
 	run("put c/1 x\r\nput c/2 y\r\ndelete c/1\r\nscan c/\r\n", "txn -", exitOK, "VALUE\nc/2  y\n")
-	run("put 'e' 1\nget e", "txn -", exitNotFound, "key e")
+	run("# comment\rput a 1\nput b 2", "txn -", exitUsage, "not followed by LF")
+	run("# comment\n\nbad", "txn -", exitUsage, "line 3")
+	run(strings.Repeat("abort\n", txnStepsMax+1), "txn -", exitUsage, "more than 100000 steps")
 }
 
 func TestCommitDropsCondition(t *testing.T) {
 	run := session(t)
 	const put = `"mutations": [{"key": "a", "value": "1"}]}`
-	for _, conditions := range []string{
-		`{"conditions": [{"key": "a", "version": 1}], "conditions": [], `,
-		`{"conditions": [{"key": "a", "version": 1}], "Conditions": [], `,
-		`{"conditions": [{"key": "a", "version": 1, "version": 0}], `,
+	for conditions, want := range map[string]string{
+		`[{"key": "a", "version": 1}], "conditions": []`: "appears twice",
+		`[{"key": "a", "version": 1}], "Conditions": []`: "appears twice",
+		`[{"key": "a", "version": 1, "version": 0}]`:     "appears twice",
+		`null`:                                          "null is not allowed",
+		"[{\"key\": \"\xe9\", \"version\": 0}]":         "UTF-8",
+		`[{"key": "\ud800a", "version": 0}]`:            "UTF-8",
+		`[{"key": "\ud83d\ude00\uDC00", "version": 0}]`: "UTF-8",
 	} {
-		run(conditions+put, "kv commit -", exitUsage, "appears twice")
+		run(`{"conditions": `+conditions+", "+put, "kv commit -", exitUsage, want)
 	}
+	const valid = `{"conditions": [{"key": "\uD83D\ude00 \\ud800 \ufffd", "version": 0}], `
+	run(valid+put, "kv commit -", exitOK, "ok")
 }
 
 func TestCommitAppends(t *testing.T) {
