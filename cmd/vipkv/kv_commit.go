@@ -33,7 +33,7 @@ the number, and "set_max" raises the number to at least N.
 An append with "expect_last_seq": N requires that the stream's last record has the number N.
 
 To give a key, value or body in base64, add the field "key_encoding", "value_encoding" or
-"body_encoding" with the value "base64". Unknown fields are errors.`
+"body_encoding" with the value "base64". Unknown fields, repeated fields and null are errors.`
 
 // commitFile is the JSON document that commitHelp describes.
 type commitFile struct {

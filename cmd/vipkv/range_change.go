@@ -46,9 +46,9 @@ func newRangeSplit(a *app) *cobra.Command {
 	var enc codec
 	cmd := &cobra.Command{
 		Use: "split KEY", Short: "Split a range at a key",
-		Long: "Splits a range at a key. A stream may be split only before its first record, or at\n" +
-			"an existing record other than the newest ones. For any other key of a stream, the\n" +
-			"end of the stream or of the range is used, whichever comes first. If a range\n" +
+		Long: "Splits a range at a key. A stream may be split only at its start, or at an existing\n" +
+			"record, though its newest records may be excluded. For any other key of a stream,\n" +
+			"the end of the stream or of the range is used, whichever comes first. If a range\n" +
 			"already begins at that key, the command does nothing.\n\n" +
 			"  vipkv range split --tenant acme user/m      at a key of a tenant\n" +
 			"  vipkv range split --hex 000000016b6d        at a key that includes its tenant's prefix",

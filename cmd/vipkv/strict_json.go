@@ -6,14 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"slices"
+	"strconv"
 	"strings"
+	"unicode/utf16"
 	"unicode/utf8"
 )
-
-// jsonEscape matches one escape sequence, or a pair of surrogates. Its group matches a surrogate without a partner.
-var jsonEscape = regexp.MustCompile(`(?i)\\ud[89ab]..\\ud[c-f]..|(\\ud[89a-f])|\\.`)
 
 // strictJSON decodes a JSON document into v. Unknown fields and data after the document are errors.
 func strictJSON(b []byte, v any) error {
@@ -28,10 +26,10 @@ func strictJSON(b []byte, v any) error {
 	return nil
 }
 
-// checkLossless fails if decoding the JSON document b would silently change or drop a part of it.
+// checkLossless fails if decoding the valid JSON document b would silently change or drop a part of it.
 func checkLossless(b []byte) error {
 	if !utf8.Valid(b) || hasLoneSurrogate(b) {
-		return errors.New("the document is not valid UTF-8 text; encode such data as base64")
+		return errors.New("not valid UTF-8 text; encode binary keys, values and bodies as base64")
 	}
 	d := json.NewDecoder(bytes.NewReader(b))
 	if err := checkFields(d); err != nil {
@@ -40,14 +38,32 @@ func checkLossless(b []byte) error {
 	return nil
 }
 
+// hasLoneSurrogate reports whether the valid JSON document b has an escaped UTF-16 surrogate without its partner.
 func hasLoneSurrogate(b []byte) bool {
-	for m := jsonEscape.FindSubmatchIndex(b); m != nil; m = jsonEscape.FindSubmatchIndex(b) {
-		if m[2] >= 0 {
-			return true
+	const escapeBytes = len(`\uXXXX`)
+	for i := 0; i < len(b); i++ {
+		if b[i] != '\\' {
+			continue
 		}
-		b = b[m[1]:]
+		if r := escapedRune(b[i:]); utf16.IsSurrogate(r) {
+			i += escapeBytes
+			if utf16.DecodeRune(r, escapedRune(b[i:])) == utf8.RuneError {
+				return true
+			}
+		}
+		i++ // skip the escaped character, which may be another backslash
 	}
 	return false
+}
+
+// escapedRune returns the value of the escape \uXXXX at the start of b, or 0 if there is none.
+func escapedRune(b []byte) rune {
+	digits, ok := bytes.CutPrefix(b, []byte(`\u`))
+	if !ok {
+		return 0
+	}
+	n, _ := strconv.ParseUint(string(digits[:4]), 16, 16) // valid JSON has four hex digits here
+	return rune(n)
 }
 
 // checkFields reads one JSON value from d. It fails if the value contains a null, or an object that has a field twice.

@@ -30,7 +30,7 @@ in "vipkv txn - <FILE". There, lines that begin with # are comments.
   commit               optional, as the last step
   abort                end without writing anything
 
-Write a key in double quotes, as in Go, if it has spaces or tabs or begins with a quote.
+If a key contains spaces, tabs or quotes, write all of it in double quotes, as in Go.
 
 No step compares a value, so "add" may make a balance negative. After exit code 7 the transaction
 may have taken effect, and running it again may repeat it. To retry safely, use "vipkv kv commit":
@@ -197,8 +197,8 @@ func parseStep(line string) (s txnStep, err error) {
 func cutKey(text string) (key, rest string, err error) {
 	if !strings.HasPrefix(text, `"`) && !strings.HasPrefix(text, "`") {
 		key, _, _ = strings.Cut(text, " ")
-		if strings.HasPrefix(key, "'") || strings.Contains(key, "\t") {
-			return "", "", errors.New("a key that begins with ' or contains a tab needs double quotes")
+		if strings.ContainsAny(key, "\"'`\t") {
+			return "", "", errors.New("a key with a quote or a tab must be in double quotes as a whole")
 		}
 		return key, text[len(key):], nil
 	}

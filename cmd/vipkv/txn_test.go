@@ -76,6 +76,7 @@ func TestTxnMisreadsSteps(t *testing.T) {
 		"# debit\nadd a 1": "line break",
 		"":                 "empty",
 		`put "a\d b" 1`:    "quoted key",
+		`put a/"b c" 1`:    "double quotes",
 		"put 'a b' 1":      "double quotes",
 		"delete d\t":       "double quotes",
 		`put "a b 1`:       "quoted key",
