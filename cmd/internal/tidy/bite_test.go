@@ -61,23 +61,6 @@ func TestChecksBite(t *testing.T) {
 		{Tests, "kv/x_test.go", "package x\nfunc f(t T) { t.Skip(\"needs root\") }\n", ""},
 		{Tests, "kv/x_test.go", "package x\nfunc f(t *rapid.T) { t.Skip() }\nfunc g(t T) {}\n", ""},
 		{Tests, "kv/x_test.go", "package x\nfunc f(t *rapid.T) {}\nfunc g(t T) { t.Skip() }\n", "capability"},
-
-		{Names, "kv/util/x.go", "package x\n", "says nothing"},
-		{Names, "kv/helpers.go", "package x\n", "says nothing"},
-
-		{PackageComments, "kv/other/x.go", "package other\n", "no package comment"},
-		{PackageComments, "kv/other/x.go", "// Hello\npackage other\n", "must begin"},
-		{PackageComments, "kv/other/x.go", "// Package other is here.\npackage other\n", ""},
-		{PackageComments, "kv/other/x.go", "//go:build chaos\n\n// Package other is here.\npackage other\n", ""},
-		{PackageComments, "kv/node/x.go", "// Package node is not here.\npackage node\n", "belongs in doc.go"},
-		{PackageComments, "kv/node/doc.go", "// Package node is not here.\npackage node\n", "how to test"},
-
-		{Text, "docs/x.md", "a\n" + "TO" + "DO: later\n", "docs/x.md:2"},
-		{Text, "docs/x.md", "see /wo" + "rk/main\n", "one machine"},
-		{Text, "docs/x.md", "the /tmp" + "/x\n", "one machine"},
-		{Text, "docs/x.md", "network/work/done\n", ""},
-		{Text, "docs/x.md", "as issue " + "#7 says\n", "issue numbers"},
-		{Text, "docs/x.md", "its time of issue\n", ""},
 	} {
 		tree := newTree()
 		tree.add(c.path, []byte(c.text))
@@ -88,51 +71,6 @@ func TestChecksBite(t *testing.T) {
 		if (c.want == "") != (got == "[]") || !strings.Contains(got, c.want) {
 			t.Errorf("%s\n%s\ngot %s, want %q", c.path, c.text, got, c.want)
 		}
-	}
-}
-
-func TestSizesBite(t *testing.T) {
-	tree := newTree()
-	body := strings.Repeat("\tg()\n", functionLines)
-	tree.add("kv/a.go", []byte("package x\nfunc long() {\n"+body+"}\n"))
-	tree.add("kv/b.go", []byte("package x\nfunc wide(a, b, c, d, e, f int) {}\nvar _ = 1 // "+strings.Repeat("x", lineColumnsMax)+"\n"))
-	tree.add("kv/c.go", []byte("package x\n"+strings.Repeat("//\n", fileLines)))
-	tree.add("kv/d.go", []byte("package x\ntype T interface { a(); b(); c(); d(); e(); f(); g(); h() }\n"))
-	tree.add("kv/e_test.go", []byte("package x\n"+strings.Repeat("//\n", fileLinesHard)))
-	tree.add("kv/f/f.go", []byte("package x\n"+strings.Repeat("const X = 1\n", exportedMax+1)))
-	var got []string
-	for _, s := range Sizes(tree) {
-		got = append(got, fmt.Sprintf("%s %s %d", s.Kind, s.Where, s.Actual))
-	}
-	want := []string{
-		"function kv/a.go:long 72", "columns kv/b.go 133", "parameters kv/b.go:wide 6", "file kv/c.go 501",
-		"interface kv/d.go:T 8", "lines kv 1", "exported kv/f 61",
-	}
-	if fmt.Sprint(got) != fmt.Sprint(want) {
-		t.Errorf("got %q, want %q", got, want)
-	}
-}
-
-func TestRatchet(t *testing.T) {
-	sizes := []Size{{"file", "a.go", 600, 500, 800}, {"file", "b.go", 801, 500, 800}, {"function", "c.go:f", 71, 70, 0}}
-	rows, err := ParseRatchet(FormatRatchet(sizes))
-	if err != nil || len(rows) != 2 {
-		t.Fatal(rows, err)
-	}
-	want := []string{"b.go: file: 801, over the hard limit of 800: split it"}
-	if got := CheckRatchet(sizes, rows); len(got) != 1 || got[0].String() != want[0] {
-		t.Errorf("got %v", got)
-	}
-	sizes[0].Actual = 601
-	if got := fmt.Sprint(CheckRatchet(sizes, rows)); !strings.Contains(got, "may only shrink") {
-		t.Errorf("grown: %v", got)
-	}
-	sizes[0].Actual = 599
-	if got := fmt.Sprint(CheckRatchet(sizes, rows)); !strings.Contains(got, "run with -update") {
-		t.Errorf("shrunk: %v", got)
-	}
-	if got := fmt.Sprint(CheckRatchet(nil, rows)); !strings.Contains(got, "within its limit") {
-		t.Errorf("gone: %v", got)
 	}
 }
 

@@ -279,3 +279,25 @@ func usesSynctest(s *source) bool {
 func statesNeed(call *ast.CallExpr) bool {
 	return len(call.Args) > 0 && literalHasPrefix(call.Args[0], "needs ")
 }
+
+// functionName returns the name of a function, or Type.Method for a method.
+func functionName(f *ast.FuncDecl) string {
+	if f.Recv == nil || len(f.Recv.List) == 0 {
+		return f.Name.Name
+	}
+	return receiverName(f.Recv.List[0].Type) + "." + f.Name.Name
+}
+
+func receiverName(e ast.Expr) string {
+	switch e := e.(type) {
+	case *ast.StarExpr:
+		return receiverName(e.X)
+	case *ast.IndexExpr:
+		return receiverName(e.X)
+	case *ast.IndexListExpr:
+		return receiverName(e.X)
+	case *ast.Ident:
+		return e.Name
+	}
+	return "?"
+}

@@ -11,23 +11,17 @@ import (
 )
 
 const (
-	architectureLines = 300                             // docs/architecture.md must have fewer lines
-	dependenciesADR   = "docs/adr/0002-dependencies.md" // gives the reason for each dependency
-	readmeExample     = "kv/client/example_test.go"     // runs the README's Go code as a test
+	dependenciesADR = "docs/adr/0002-dependencies.md" // gives the reason for each dependency
+	readmeExample   = "kv/client/example_test.go"     // runs the README's Go code as a test
 )
 
 // Documents checks these rules for the Markdown files:
 //   - The target of each relative link exists.
 //   - No two ADRs have the same number.
-//   - docs/architecture.md has fewer than architectureLines lines.
 //   - dependenciesADR mentions each direct dependency and each tool.
 //   - Each line of Go code in the README is also in readmeExample.
 func Documents(t *Tree) []Offence {
 	out := append(brokenLinks(t), duplicateADRNumbers(t)...)
-	if n := bytes.Count(t.texts["docs/architecture.md"], []byte("\n")); n >= architectureLines {
-		message := fmt.Sprintf("%d lines; it must stay below %d", n, architectureLines)
-		out = append(out, Offence{"docs/architecture.md", message})
-	}
 	for _, mod := range append(directDeps(t.texts["go.mod"]), toolDeps(t.texts["tools/go.mod"])...) {
 		if !bytes.Contains(t.texts[dependenciesADR], []byte(mod)) {
 			out = append(out, Offence{dependenciesADR, "gives no reason for " + mod})

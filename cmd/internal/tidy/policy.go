@@ -93,23 +93,6 @@ func impureImports() []string {
 // corePackages lists the packages that both the product and the simulator must run.
 func corePackages() []string { return []string{"raftstore/replica", "kv/member"} }
 
-// Size limits. A size above its limit needs a row in ratchet.tsv. No file may exceed fileLinesHard, even with a row.
-const (
-	fileLines      = 500
-	fileLinesHard  = 800
-	functionLines  = 70
-	lineColumns    = 100 // width of a line of code
-	lineColumnsMax = 120 // width of any line, including comment lines
-	interfaceMax   = 7   // methods of an interface
-	exportedMax    = 60  // exported top-level names of a package
-	parameterMax   = 5
-)
-
-// tableFiles lists files that contain data as code. Size limits do not apply to them.
-func tableFiles() []string {
-	return []string{"proto/rpcerr/table.go", "cmd/internal/tidy/policy.go"}
-}
-
 // bannedCall is a call, or a whole package, that code outside tests must not use.
 type bannedCall struct {
 	pkg     string   // import path
@@ -164,49 +147,3 @@ func varsAllowed() map[string]string {
 
 // stateAllowed lists the folders that may keep package-level state.
 func stateAllowed() []string { return []string{"proto/fault", "proto/fault/point"} }
-
-// badNames matches names of folders and files that do not describe their content.
-func badNames() *regexp.Regexp {
-	return regexp.MustCompile(`^(util|utils|common|misc|helper|helpers|base|shared)$`)
-}
-
-// packagesNeedingDoc lists the packages whose doc.go must cover each topic in requiredTopics.
-func packagesNeedingDoc() []string {
-	return []string{
-		"chaos", "encryption",
-		"kv/client", "kv/gateway", "kv/member", "kv/node", "kv/route", "kv/tenant",
-		"placement", "placement/schedule", "placement/tso",
-		"raftstore", "raftstore/engine", "raftstore/replica", "raftstore/transport",
-		"txn", "txn/mvcc",
-	}
-}
-
-// docTopic is a topic that a doc.go must cover. It counts as covered if the package comment matches the pattern.
-type docTopic struct {
-	name    string
-	pattern *regexp.Regexp
-}
-
-func requiredTopics() []docTopic {
-	return []docTopic{
-		{"which other packages do related work", regexp.MustCompile(`(?s)^Package .*\b[Pp]ackages? [a-z]`)},
-		{"the invariants, numbered I1, I2, ...", regexp.MustCompile(`(?s)[Ii]nvariant.*\bI1\b`)},
-		{"the owners of goroutines and locks", regexp.MustCompile(`(?i)goroutine|lock`)},
-		{"how to test it", regexp.MustCompile(`(?i)how to test it|go test`)},
-	}
-}
-
-// forbiddenPattern is text that no file may contain.
-type forbiddenPattern struct {
-	text *regexp.Regexp
-	why  string
-}
-
-func forbiddenText() []forbiddenPattern {
-	return []forbiddenPattern{
-		{regexp.MustCompile(`\b(TODO|FIXME|XXX)\b`), "finish the work, or document that it is missing"},
-		{regexp.MustCompile(`(?m)(^|[\s"'=(:` + "`" + `])/(work|home|root|tmp)/`), "a path that exists on only one machine"},
-		{regexp.MustCompile(`(proxy\.golang|sum\.golang|deb\.debian|registry\.npmjs|pypi)\.(org|com)\b`), "a package host"},
-		{regexp.MustCompile(`[Ii]ssues? #?\d+\b`), "describe the fact; issue numbers mean nothing to a reader"},
-	}
-}

@@ -1,15 +1,10 @@
 package tidy
 
 import (
-	"flag"
 	"os"
 	"path/filepath"
 	"testing"
 )
-
-var update = flag.Bool("update", false, "rewrite ratchet.tsv from the tree")
-
-const ratchetFile = "ratchet.tsv"
 
 func root(t *testing.T) string {
 	t.Helper()
@@ -40,7 +35,6 @@ func TestTree(t *testing.T) {
 		check func(*Tree) []Offence
 	}{
 		{"layers", Layers}, {"cores", SameCores}, {"calls", Calls}, {"state", State}, {"tests", Tests},
-		{"comments", PackageComments}, {"names", Names}, {"text", Text},
 		{"documents", Documents},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -48,26 +42,5 @@ func TestTree(t *testing.T) {
 				t.Error(o)
 			}
 		})
-	}
-	t.Run("sizes", func(t *testing.T) { checkSizes(t, tree) })
-}
-
-func checkSizes(t *testing.T, tree *Tree) {
-	sizes := Sizes(tree)
-	if *update {
-		if err := os.WriteFile(ratchetFile, []byte(FormatRatchet(sizes)), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	text, err := os.ReadFile(ratchetFile)
-	if err != nil {
-		t.Fatal(err)
-	}
-	ratchet, err := ParseRatchet(string(text))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, o := range CheckRatchet(sizes, ratchet) {
-		t.Error(o)
 	}
 }

@@ -29,7 +29,6 @@ type source struct {
 	folder    string
 	test      bool // true for a _test.go file, and for any file of a package such as enginetest
 	generated bool
-	text      []byte
 	file      *ast.File
 	imports   []importSpec
 }
@@ -63,7 +62,7 @@ func Load(root string) (*Tree, error) {
 		}
 		rel = filepath.ToSlash(rel)
 		if d.IsDir() {
-			if slices.Contains([]string{".git", "bin", ".vipkv"}, rel) {
+			if slices.Contains([]string{".git", "bin", "dist", ".vipkv"}, rel) {
 				return filepath.SkipDir
 			}
 			return nil
@@ -94,7 +93,7 @@ func (t *Tree) add(name string, text []byte) {
 	if !strings.HasSuffix(name, ".go") {
 		return
 	}
-	s := &source{path: name, folder: path.Dir(name), text: text}
+	s := &source{path: name, folder: path.Dir(name)}
 	base := path.Base(s.folder)
 	s.test = strings.HasSuffix(name, "_test.go") || (base != "test" && strings.HasSuffix(base, "test"))
 	file, err := parser.ParseFile(t.fset, name, text, parser.ParseComments|parser.SkipObjectResolution)
@@ -118,16 +117,6 @@ func (t *Tree) line(p token.Pos) int { return t.fset.Position(p).Line }
 
 func (t *Tree) location(s *source, p token.Pos) string {
 	return fmt.Sprintf("%s:%d", s.path, t.line(p))
-}
-
-// folders returns the folders that contain Go files, sorted.
-func (t *Tree) folders() []string {
-	var all []string
-	for _, s := range t.sources {
-		all = append(all, s.folder)
-	}
-	slices.Sort(all)
-	return slices.Compact(all)
 }
 
 // within reports whether name is the folder or a path below it.
