@@ -20,8 +20,8 @@ TOOL := go tool -modfile=tools/go.mod
 # kv/node takes longest, so it starts first.
 RACE := ./kv/node ./raftstore ./raftstore/engine/... ./raftstore/transport ./txn ./placement ./placement/tso \
 	./encryption ./kv/... ./proto/authz ./proto/pipe ./chaos/workload/load
-# These break disks at every operation. unit runs them whole; race, where each operation is dear, an eighth of them (-short).
-DISKS := ./raftstore ./raftstore/engine
+# These have a target of their own.
+APART := /chaos/(proc|bubble|live|netns|disk|limits|sandbox|upgrade)$$
 # These tests of kv/node and kv/gateway move much data, which is slow with the race detector. make test-all runs them.
 LARGE := TestLargestTransaction|TestFanOut|TestUnreadPipesDoNotLock|TestTinyFrames|TestIdlePipesHoldNo|TestUnreadAnswersHoldNo
 FUZZ_TIME ?= 10s
@@ -51,27 +51,31 @@ test: ## lint, unit tests, race tests, 50 seeds, and a cluster of processes whos
 	@$(STAGE) "smoke, sim" ./tools/beside.sh "$(MAKE) sim SEEDS=50" "$(SMOKE)"
 	@echo "make test-all runs what is left: large data, mutants, more seeds, faults of processes and machines, a short soak"
 
-test-all: ## the tests that make test leaves out (half an hour; some need root)
-	@$(STAGE) "tests of the bench" ./tools/lint-bench.sh
+test-quick: ## the quick stages of test-all, which CI runs too
 	@$(STAGE) nullcipher $(MAKE) nullcipher
 	@$(STAGE) no-faults $(MAKE) no-faults
-	@$(STAGE) "disk space" go test ./kv/node -run TestSpaceComesBack -count=1
+	@$(STAGE) costs $(MAKE) costs
+
+test-all: test-quick ## the tests that make test leaves out (40 minutes; some need root)
+	@$(STAGE) "tests of the bench" ./tools/lint-bench.sh
+	@$(STAGE) long $(MAKE) long
 	@$(STAGE) "large data" env $(RACED) -short -vet=off -run '$(LARGE)' ./kv/node ./kv/gateway
 	@$(STAGE) "random steps" go test -tags assertions ./raftstore/replica -run 'TestRandomSteps$$' -from=121 -seeds=600
-	@$(STAGE) costs $(MAKE) costs
 	@$(STAGE) "processes, sim, mutants" ./tools/beside.sh "$(MAKE) sim mutants" "$(MAKE) processes"
 	@$(STAGE) machines $(MAKE) machines
 	@$(STAGE) bubble $(MAKE) bubble
 	@$(STAGE) chaos-short $(MAKE) chaos-short
 	@$(STAGE) soak-short $(MAKE) soak-short
 
-unit: ## the tests of all packages that have no other target, and those with failing disks
-	go test -tags assertions -vet=off -timeout $(TEST_TIMEOUT) $(DISKS) $$(go list ./... | grep -vxF "$$(go list $(RACE))" | \
-		grep -vE '/chaos/(proc|bubble|live|netns|disk|limits|sandbox)$$')
+unit: ## the tests of all packages that have no other target
+	go test -tags assertions -short -vet=off -timeout $(TEST_TIMEOUT) $$(go list ./... | grep -vxF "$$(go list $(RACE))" | grep -vE '$(APART)')
 
-# The test of disk space is too slow with the race detector. make test-all runs it without.
+long: ## the packages whose tests -short skips or shortens, in full
+	go test -tags assertions -vet=off -timeout $(TEST_TIMEOUT) \
+		$$(grep -rlF --include='*_test.go' 'testing.Short()' . | xargs -n1 dirname | sort -u | grep -vE '$(APART)')
+
 race: ## the tests of packages with goroutines, with the race detector
-	$(RACED) -short -skip 'TestSpaceComesBack|$(LARGE)' -p 3 -vet=off -timeout $(TEST_TIMEOUT) $(RACE)
+	$(RACED) -short -skip '$(LARGE)' -p 3 -vet=off -timeout $(TEST_TIMEOUT) $(RACE)
 
 sim: ## simulate a cluster with SEEDS=200 different seeds
 	./tools/sim.sh $(SEEDS)
@@ -201,6 +205,6 @@ clean: ## remove bin/ and cached test results (the data in DATA stays)
 	rm -rf bin
 	go clean -testcache
 
-.PHONY: help build run test test-all unit race sim mutants mutants-full nullcipher no-faults processes machines chaos chaos-short chaos-hour \
+.PHONY: help build run test test-quick test-all unit long race sim mutants mutants-full nullcipher no-faults processes machines chaos chaos-short chaos-hour \
 	failover neighbour way costs cpu chaos-smoke bubble bubble-day soak soak-short accept bench bench-all bench-contention bench-growth bench-saturated \
 	bench-others bench-large bench-restart build-bench load fuzz-short lint proto proto-check govulncheck clean
