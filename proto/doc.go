@@ -3,6 +3,7 @@
 //   - authz: permissions for methods and keys
 //   - credential: the text format of API keys
 //   - fault: hooks for the simulator and for crash tests
+//   - input: text files, numbers and times as people write them
 //   - invariant: assertions
 //   - keys: the layout of keys in the storage engine
 //   - pipe: many calls on one gRPC stream
