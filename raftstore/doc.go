@@ -95,5 +95,5 @@
 // ranges under load. They compare disks and replicas with the acknowledged writes. BenchmarkPropose measures the write
 // path. Run the tests with `go test -race ./raftstore/...`.
 //
-// Decided in ADR 0004 (workers and handoffs), 0011 (slow disks), 0031 (leases).
+// Decided in ADR 0004 (workers and handoffs), 0007 (leases), 0011 (slow disks).
 package raftstore

@@ -39,7 +39,7 @@ const (
 )
 
 // advisory is the table of locks taken with KV.Lock. These locks only reduce conflicts by letting transactions take
-// turns; correctness never depends on them (ADR 0032). Expired locks are released by later calls, not by a background
+// turns; correctness never depends on them (ADR 0027). Expired locks are released by later calls, not by a background
 // goroutine.
 type advisory struct {
 	wait       wait.Scheduler

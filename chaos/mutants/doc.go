@@ -27,5 +27,5 @@
 // If a change to the product removes the text of an edit, make lint fails and names the mutant, the function and the
 // text. Then update the edit, so that the mutant breaks the same rule as before.
 //
-// Decided in ADR 0024 (mutants).
+// Decided in ADR 0010 (ways of running, mutants).
 package mutants

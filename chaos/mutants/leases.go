@@ -161,7 +161,7 @@ func leaseMutants() []Mutant {
 		{
 			Name:    "follow-without-support",
 			Does:    "follows a leader after withdrawing support from the leader's store",
-			Breaks:  "ADR 0031: a leader that has lost its support is replaced at once",
+			Breaks:  "ADR 0007: a leader that has lost its support is replaced at once",
 			Killers: []string{ownTest},
 			Edits: []Edit{
 				{"raftstore/replica.replica.acceptLeader", "if r.promise.withdrawn",

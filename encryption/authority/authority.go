@@ -13,7 +13,7 @@
 //
 // How to test it: go test ./encryption/authority.
 //
-// The design is explained in ADR 0014, ADR 0016 and ADR 0022.
+// The design is explained in ADR 0014 and ADR 0016.
 package authority
 
 import (

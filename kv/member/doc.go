@@ -54,5 +54,5 @@
 // is written, and Peers.mu while Config.OnRemoved runs. No other lock is held across a call or I/O.
 //
 // How to test it: `go test ./kv/member`; `go test ./chaos/sim` runs whole clusters of members. ADR 0008 (timestamps),
-// 0012 (the cluster's time) and 0013 (relays) record the decisions.
+// 0009 (the cluster's time) and 0013 (relays) record the decisions.
 package member

@@ -48,5 +48,5 @@
 //
 // How to test it: `go test ./kv/node` runs clusters in one process on real files; chaos/proc runs real processes.
 //
-// Decided in ADR 0014 (TLS for clients), 0016 (identity of nodes), 0022 (a new authority).
+// Decided in ADR 0014 (TLS for clients), 0016 (identity of nodes).
 package node

@@ -28,5 +28,5 @@
 //
 // How to test it: `go test ./kv/route`; the tests of package kv/node cover the whole path.
 //
-// Decided in ADR 0015 (request ids), 0028 (fast elections).
+// Decided in ADR 0007 (failover), 0015 (request ids).
 package route

@@ -58,5 +58,5 @@
 // and follows the clocks. Batcher.mu guards the queue; Batcher.Run owns the loops that call the oracle.
 //
 // How to test it: `go test -race ./placement/tso`. TestLeadersInSequence and TestWrongClocksDoNotMoveTheTime check the
-// main properties. ADR 0008 and 0012 record the decisions.
+// main properties. ADR 0008 and 0009 record the decisions.
 package tso

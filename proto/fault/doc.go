@@ -10,5 +10,5 @@
 // Without the build tag `chaos`, all hooks are no-ops that the compiler removes. A test asserts that the release binary
 // contains no symbol of this package.
 //
-// The design is explained in ADR 0024.
+// The design is explained in ADR 0010.
 package fault

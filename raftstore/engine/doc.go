@@ -71,5 +71,5 @@
 // data-driven tests in testdata, and tests that damage the log or inject a power loss or an error at every file
 // operation. Changing an option that affects the on-disk format requires a new FormatVersion.
 //
-// Decided in ADR 0002 (dependencies) and ADR 0045 and 0046 (freeing space).
+// Decided in ADR 0002 (dependencies) and ADR 0021 (freeing space).
 package engine

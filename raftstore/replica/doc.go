@@ -136,7 +136,7 @@
 //     that counts towards the lease has made a promise to this leader in this term, for an epoch of support that has
 //     not ended (Status.Leased). The voter neither votes nor campaigns until that epoch ends (replica.deferVote), even
 //     if it restarts (replica.boundByPromise). Leadership transfers and splits end the lease (replica.mayLease). See
-//     ADR 0031.
+//     ADR 0007.
 //   - I16. The replicas of an idle range sleep. A follower sleeps only while it is bound by a promise. If the leader's
 //     store fails, the promise ends, which wakes the follower. A leader sleeps only while all followers have its whole
 //     log, except those on silent stores (replica.idle). The leader wakes when a follower's store stops or resumes
@@ -175,7 +175,6 @@
 // seeds. Runs of the whole system with faults, from a seed: go test ./chaos/sim. The seeded bugs that those runs must
 // find are in package chaos/mutants.
 //
-// Decided in ADR 0004 (workers and handoffs), 0011 (slow disks), 0031 (leases), 0028 (fast elections),
-// 0041 (membership during elections), 0042 (copies of a new range), 0043 (missed splits), 0044
-// (two voters become one).
+// Decided in ADR 0004 (workers and handoffs), 0007 (leases, elections), 0011 (slow disks), 0041 (membership
+// during elections), 0042 (the data of a new range).
 package replica

@@ -1,6 +1,6 @@
 // Package support detects failures between pairs of stores, with one series of heartbeats per pair instead of one per
 // range. A store that answers a heartbeat promises to support the sender for some time, that is, to treat it as alive.
-// These promises let leaders hold leases, and let idle ranges stop sending Raft heartbeats (ADR 0031). The package is
+// These promises let leaders hold leases, and let idle ranges stop sending Raft heartbeats (ADR 0007). The package is
 // PURE (no I/O, clocks or goroutines): the caller passes the time in, and sends the messages.
 //
 // The package knows nothing about ranges. Package replica decides what support means for a range.

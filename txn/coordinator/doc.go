@@ -84,6 +84,5 @@
 //
 // To test: go test ./txn/coordinator; the simulator's workloads bank, list-append and streams (chaos/sim).
 //
-// Decided in ADR 0027 (transactions), 0033 (queues, heartbeats, large transactions), 0037 (shared log entries),
-// 0038 (lock-only intents).
+// Decided in ADR 0027 (transactions).
 package coordinator
