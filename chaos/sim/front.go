@@ -150,7 +150,7 @@ func (f *front) assemble(id engine.Identity) {
 	admit.Authenticator = authenticator{}
 	admit.Active = func(context.Context, proto.TenantID) error { return nil }
 	admit.Logger, admit.Registerer, admit.Wait = f.log, prometheus.NewRegistry(), f.proc
-	g := gateway.New(gateway.Config{Router: f.member.Router(),
+	g := gateway.New(gateway.Config{Router: f.member.Router(), ClusterVersion: f.member.Version,
 		Commits: f.member.Commits(), NowMs: f.member.ClusterMs, Wait: f.proc})
 	f.member.Register(registrar{f.services, nil})
 	g.Register(registrar{f.services, gateway.Unary(admission.New(admit))})

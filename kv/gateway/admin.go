@@ -9,6 +9,7 @@ import (
 
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -46,6 +47,8 @@ type Admin struct {
 	JoinToken func(node proto.NodeID, valid time.Duration) (token string, expires time.Time)
 	// Authorities manages the certificate authority by which clients verify the cluster.
 	Authorities Authorities
+	// ClusterVersion says which gates are open. Default: none.
+	ClusterVersion version.Source
 }
 
 func nodesOf(v *internalpb.ClusterViewResponse) (out []*vipkvpb.Node) {

@@ -19,6 +19,7 @@ import (
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/reqid"
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/version"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/txn/coordinator"
@@ -33,6 +34,8 @@ type Config struct {
 	// NowMs returns the cluster's time as this node knows it, in milliseconds since 1970. Locate returns this time to
 	// clients, and the request ids that the gateway generates contain it.
 	NowMs func() int64
+	// ClusterVersion says which gates are open. Default: none.
+	ClusterVersion version.Source
 	// Wait provides timeouts and goroutines. Default: wait.Real.
 	Wait wait.Scheduler
 }

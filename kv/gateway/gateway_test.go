@@ -24,6 +24,7 @@ import (
 	"github.com/vipkv/vipkv/proto/credential"
 	"github.com/vipkv/vipkv/proto/reqid"
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/txn/mvcc"
@@ -75,7 +76,8 @@ func testRouter(r route.Ranges) *route.Router {
 }
 
 func testGateway(t *testing.T, f *routetest.Ranges) admitted {
-	return admitted{New(Config{Router: testRouter(f), NowMs: func() int64 { return 1 }}), Unary(testControl(t, nil))}
+	return admitted{New(Config{Router: testRouter(f), ClusterVersion: version.Fixed(version.Newest),
+		NowMs: func() int64 { return 1 }}), Unary(testControl(t, nil))}
 }
 
 // testControl admits one call of a tenant at a time, unless change says otherwise.

@@ -11,6 +11,7 @@ import (
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/authz"
 	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/txn"
@@ -48,7 +49,8 @@ func newOneStore(t *testing.T) *oneStore {
 	tc.Engine, tc.Oracle, tc.Draw, tc.Recover = s.engine, s, func([]byte) {}, commits.Recover
 	tc.SealerFor = func(context.Context, proto.TenantID) (mvcc.Sealer, error) { return txntest.Sealer{}, nil }
 	s.exec = txn.NewExecutor(tc)
-	s.Gateway = New(Config{Router: router, Commits: commits, NowMs: func() int64 { return time.Now().UnixMilli() }})
+	s.Gateway = New(Config{Router: router, Commits: commits, ClusterVersion: version.Fixed(version.Newest),
+		NowMs: func() int64 { return time.Now().UnixMilli() }})
 	t.Cleanup(commits.Drain)
 	return s
 }

@@ -11,5 +11,6 @@ func (n *Node) administration() *gateway.Admin {
 	return &gateway.Admin{Registry: n.registry, Steps: n.member.Steps(),
 		Cluster: n.member.Cluster(),
 		ID:      hex.EncodeToString(n.id.Member.Cluster[:]), Node: uint64(n.id.Member.Node),
-		Version: n.cfg.Version, JoinToken: n.joinToken, Authorities: n.authority}
+		Version: n.cfg.Version, JoinToken: n.joinToken, Authorities: n.authority,
+		ClusterVersion: n.member.Version}
 }

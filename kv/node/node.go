@@ -302,7 +302,7 @@ func (n *Node) assemble() (err error) {
 	router := n.member.Router()
 	if n.registry, err = tenant.NewRegistry(tenant.RegistryConfig{
 		KV: n.member.SystemKV(), Service: n.keyfile, Pepper: n.keyfile.Pepper(),
-		RootKey:     n.keyfile.Active(),
+		RootKey: n.keyfile.Active(), ClusterVersion: n.member.Version,
 		Fingerprint: n.authority.fingerprint}); err != nil {
 		return err
 	}
@@ -360,7 +360,7 @@ func (n *Node) openGateway(router *route.Router) (err error) {
 	ac.ConnectionsMax = min(ac.ConnectionsMax, connectionsMax()) // the listener's own limit
 	n.admission = admission.New(ac)
 	n.gateway = gateway.New(gateway.Config{Router: router, Commits: n.member.Commits(),
-		NowMs: n.member.ClusterMs})
+		NowMs: n.member.ClusterMs, ClusterVersion: n.member.Version})
 	n.admin = n.administration()
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -41,6 +42,8 @@ type RegistryConfig struct {
 	// Fingerprint returns the certificate authority's fingerprint, which is embedded in new credentials.
 	Fingerprint func(ctx context.Context) (string, error)
 	Now         func() time.Time // default: time.Now
+	// ClusterVersion says which gates are open. Default: none.
+	ClusterVersion version.Source
 }
 
 // Registry manages tenants and credentials. It has no state; safe for concurrent use.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/kv/tenant"
+	"github.com/vipkv/vipkv/proto/version"
 )
 
 // records implements tenant.Records on the fixture's store. It collects the keys passed to EraseHistory.
@@ -55,7 +56,8 @@ func rotated(t *testing.T) (f *fixture, both, fresh *encryption.Keyfile) {
 	both = load(err)
 	fresh = load(encryption.RemoveRootKey(path, "k1"))
 	f.registry, err = tenant.NewRegistry(tenant.RegistryConfig{
-		KV: f.kv, Service: both, RootKey: both.Active(), Pepper: both.Pepper(), Now: f.clock, Fingerprint: ownAuthority})
+		ClusterVersion: version.Fixed(version.Newest),
+		KV:             f.kv, Service: both, RootKey: both.Active(), Pepper: both.Pepper(), Now: f.clock, Fingerprint: ownAuthority})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -25,6 +25,7 @@ import (
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/authz"
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -81,7 +82,8 @@ func newFixture(t testing.TB, change func(*tenant.AuthConfig)) *fixture {
 	}
 	f := &fixture{kv: tenanttest.New(), keys: keys, now: time.Unix(1e9, 0)}
 	f.registry, err = tenant.NewRegistry(tenant.RegistryConfig{
-		KV: f.kv, Service: keys, RootKey: keys.Active(), Pepper: keys.Pepper(), Now: f.clock,
+		ClusterVersion: version.Fixed(version.Newest),
+		KV:             f.kv, Service: keys, RootKey: keys.Active(), Pepper: keys.Pepper(), Now: f.clock,
 		Fingerprint: ownAuthority,
 	})
 	if err != nil {

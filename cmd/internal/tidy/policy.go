@@ -77,7 +77,7 @@ func restrictions() []restrictedImport {
 // perform all disk and network operations for them.
 func purePackages() []string {
 	return []string{
-		"proto/authz", "proto/invariant", "proto/keys", "proto/reqid", "proto/storage",
+		"proto/authz", "proto/invariant", "proto/keys", "proto/reqid", "proto/storage", "proto/version",
 		"raftstore/replica", "raftstore/support", "txn/mvcc", "placement/schedule",
 	}
 }

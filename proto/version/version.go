@@ -1,0 +1,71 @@
+// Package version names the versions of a cluster. It is PURE.
+//
+// A cluster has one version, which only `vipkv upgrade finish` raises. Each change that an older node would refuse,
+// ignore or misread has a gate: the version from which the change may be written. Only the writer checks a gate. A node
+// reads and applies all that its binary knows, because nodes learn of a new version at different moments (ADR 0047).
+package version
+
+import (
+	"fmt"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+// Version is the version of a cluster, a gate, or the format of a data directory.
+type Version uint32
+
+// The gates. Their numbers are stored, so a new gate goes directly above end, and none is ever moved or removed.
+const (
+	First    Version = iota + 1 // a cluster without a record of its version
+	Settings                    // the records of the cluster's version and of its settings
+	end
+)
+
+// Newest is the newest version that this binary knows. A new cluster starts at it.
+const Newest = end - 1
+
+// Of returns the version in a field of a message. Nodes that know only First leave such fields 0.
+func Of(field uint32) Version { return max(Version(field), First) }
+
+// Source returns the cluster's version as a node knows it. The result never decreases, and is never higher than the
+// cluster's real version. A nil Source stands for First, so a component that was given none keeps all gates closed.
+type Source func() Version
+
+// Fixed returns a Source that always reports v.
+func Fixed(v Version) Source { return func() Version { return v } }
+
+func (s Source) current() Version {
+	if s == nil {
+		return First
+	}
+	return s()
+}
+
+// Open reports whether a gate is open. An open gate never closes.
+func (s Source) Open(gate Version) bool { return s.current() >= gate }
+
+// Require returns nil if a gate is open, and a *ClosedError otherwise. action is the subject of the error's text, such
+// as "changing a setting".
+func (s Source) Require(gate Version, action string) error {
+	if current := s.current(); current < gate {
+		return &ClosedError{Action: action, Gate: gate, Current: current}
+	}
+	return nil
+}
+
+// ClosedError refuses a call that needs a closed gate. Nothing was done. Callers receive it as FailedPrecondition.
+type ClosedError struct {
+	Action        string
+	Gate, Current Version
+}
+
+func (e *ClosedError) Error() string {
+	return fmt.Sprintf("%s needs cluster version %d, and the cluster is at version %d: "+
+		"when all nodes run the new binary, run `vipkv upgrade finish`", e.Action, e.Gate, e.Current)
+}
+
+// GRPCStatus returns the status with which a server answers.
+func (e *ClosedError) GRPCStatus() *status.Status {
+	return status.New(codes.FailedPrecondition, e.Error())
+}
