@@ -4,6 +4,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 dir=$(mktemp -d bin/contention-XXXX)
+export VIPKV_CONTEXT_FILE=$dir/contexts.json
 bin/vipkv demo --data "$dir/data" >"$dir/log" 2>&1 &
 demo=$!
 trap 'kill "$demo" && wait "$demo"; rm -rf "$dir"' EXIT

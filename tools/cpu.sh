@@ -10,6 +10,7 @@ base=$(git rev-parse --verify --quiet "$1^{commit}") || {
 }
 windows=5
 dir=$(mktemp -d)
+export VIPKV_CONTEXT_FILE=$dir/contexts.json
 declare -A demo
 end() {
 	for pid in "${demo[@]}"; do kill -INT "$pid" && wait "$pid" || true; done

@@ -5,6 +5,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 seconds=5
 dir=$(mktemp -d)
+export VIPKV_CONTEXT_FILE=$dir/contexts.json
 trap 'kill "${pid:-}" 2>/dev/null || true; rm -rf "$dir"' EXIT
 go build -cover -covermode=atomic -coverpkg=./... -o "$dir/vipkv" ./cmd/vipkv
 

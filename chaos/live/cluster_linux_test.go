@@ -80,6 +80,7 @@ func (d *demo) command(args ...string) *exec.Cmd {
 	cmd := exec.Command(d.binary, args...)
 	cmd.Dir = d.dir
 	cmd.Env = append(os.Environ(), "VIPKV_CREDENTIAL="+d.ready.Admin,
+		"VIPKV_CONTEXT_FILE="+filepath.Join(d.dir, "contexts.json"),
 		"VIPKV_ENDPOINTS="+strings.Join(d.ready.Endpoints, ","))
 	return cmd
 }

@@ -115,7 +115,8 @@ func within(t *testing.T, d time.Duration) context.Context {
 func vipkv(t *testing.T, c *proc.Cluster, credential string, args ...string) (code int, stdout, stderr string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), bin.release, args...)
-	cmd.Env = append(os.Environ(), "VIPKV_CREDENTIAL="+credential, "VIPKV_ENDPOINTS="+strings.Join(c.Endpoints(), ","))
+	cmd.Env = append(os.Environ(), "VIPKV_CREDENTIAL="+credential, "VIPKV_ENDPOINTS="+strings.Join(c.Endpoints(), ","),
+		"VIPKV_CONTEXT_FILE="+filepath.Join(bin.dir, "contexts.json"))
 	return runCommand(t, cmd)
 }
 

@@ -40,7 +40,8 @@ func (s Spec) Start() (*Process, error) {
 	}
 	p := &Process{cmd: exec.Command(s.Binary, s.Args...), done: make(chan struct{})}
 	p.cmd.Stdout, p.cmd.Stderr = out, out
-	p.cmd.Env = append(os.Environ(), s.Env...)
+	// A demo must not save its context among the user's.
+	p.cmd.Env = append(append(os.Environ(), "VIPKV_CONTEXT_FILE="+s.Log+".contexts"), s.Env...)
 	p.cmd.SysProcAttr = attributes()
 	started := make(chan error, 1)
 	run := func() error {

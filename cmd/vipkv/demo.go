@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/vipkv/vipkv/cmd/internal/contexts"
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/kv/client"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -33,19 +35,26 @@ The directory --data holds the keyfile, the credentials, the certificate for cli
 languages (ca.crt), the nodes' addresses (demo.json), their logs (nodeN.log) and their data
 (node1, node2, ...). A second run with the same directory starts the same cluster again.
 
+The demo saves its addresses and credentials as the context "demo", and selects it unless another
+context is selected. Other vipkv commands then need no flags: see vipkv context. The nodes share
+the block cache that a single node would have on this machine.
+
 With --json, the command prints one line when the cluster is ready, and one line each time it
 has started a node again: {"event":"restarted","node":1,"pid":4711}. With --no-restart it prints
 a line for each node that has ended: {"event":"exited",...}.`
 
 // demo holds the state of one run of vipkv demo.
 type demo struct {
-	a    *app
-	dir  demoDir
-	plan demoPlan
+	a   *app
+	dir demoDir
+	// absolute is dir as an absolute path, for commands that run in other directories.
+	absolute demoDir
+	plan     demoPlan
 	// plaintext is true if the nodes serve clients without TLS.
 	plaintext    bool
 	restartDelay time.Duration // delay before a node that has ended is restarted; 0: no restart
 	set          []string      // the values of --set, passed on to every node
+	noContext    bool          // --no-context
 	exe          string        // path of this program
 
 	mu struct {
@@ -90,6 +99,7 @@ func newDemo(a *app) *cobra.Command {
 	f.IntVar(&nodes, "nodes", 0, "number of nodes (default: that of the last run, or 3)")
 	f.StringVar(&dir, "data", "", "directory for everything that the demo stores")
 	f.BoolVar(&noRestart, "no-restart", false, "do not start a node again after it has ended")
+	f.BoolVar(&d.noContext, "no-context", false, "do not save or select a context")
 	f.StringArrayVar(&d.set, "set", nil,
 		"a setting for the nodes, KEY=VALUE; can be repeated (see vipkv start)")
 	return c
@@ -104,6 +114,11 @@ func (d *demo) prepare(nodes int) (err error) {
 	if err := os.MkdirAll(string(d.dir), 0o700); err != nil {
 		return err
 	}
+	absolute, err := filepath.Abs(string(d.dir))
+	if err != nil {
+		return err
+	}
+	d.absolute = demoDir(absolute)
 	old, err := loadDemoPlan(d.dir.plan())
 	if err != nil {
 		return err
@@ -125,6 +140,12 @@ func (d *demo) prepare(nodes int) (err error) {
 
 // run runs the nodes until ctx ends, the cluster fails to become ready, or a node cannot be run (see demoChild.run).
 func (d *demo) run(ctx context.Context) error {
+	// Without the mark, another demo takes this one's context for stale. The cluster runs all the same.
+	if mark, err := contexts.HoldDemo(string(d.dir)); err != nil {
+		d.logf("cannot mark the demo as running: %v\n", err)
+	} else {
+		defer mark.Close()
+	}
 	g, groupCtx := errgroup.WithContext(ctx)
 	start := func(node int) {
 		args := d.plan.startArgs(d.dir, node, d.set)
@@ -213,6 +234,7 @@ func (d *demo) bringUp(ctx context.Context, start func(node int)) error {
 			return err
 		}
 	}
+	d.saveContext(&ready)
 	return d.announce(ready)
 }
 

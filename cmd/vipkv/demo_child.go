@@ -73,7 +73,6 @@ func (c *demoChild) runOnce(ctx context.Context, event string) (code int, err er
 	cmd := exec.CommandContext(ctx, c.exe, c.args...)
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.SysProcAttr = childAttributes()
-	cmd.Env = append([]string{demoMemoryEnv}, os.Environ()...) // the user's GOMEMLIMIT, if set, wins
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.WaitDelay = demoStopTimeout
 	if err := cmd.Start(); err != nil {

@@ -1,9 +1,16 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/vipkv/vipkv/cmd/internal/contexts"
+	"github.com/vipkv/vipkv/proto/credential"
 )
 
 // demoReady is the line that --json prints when the cluster is ready. Arrays are in the order of the nodes.
@@ -16,6 +23,8 @@ type demoReady struct {
 	CA              string   `json:"ca,omitempty"` // certificate's path; empty with --plaintext
 	PIDs            []int    `json:"pids"`
 	Data            []string `json:"data"`
+	Context         string   `json:"context,omitempty"` // name of the saved context; empty if none was saved
+	ContextSelected bool     `json:"context_selected"`
 }
 
 // announce prints the cluster's addresses and credentials. It is called when the cluster is ready.
@@ -39,26 +48,77 @@ func (d *demo) announce(r demoReady) error {
 	if err := d.a.table(rows); err != nil {
 		return err
 	}
-	ca, plaintext := r.CA, ""
-	if ca == "" {
-		ca, plaintext = "none: --plaintext", " VIPKV_PLAINTEXT=true"
-	}
-	endpoints := strings.Join(r.Endpoints, ",")
 	return d.a.printf(`
 tenant            %s
 credential        %s
 admin credential  %s
 certificate       %s
 
-Paste these:
-
-  export VIPKV_ENDPOINTS=%s VIPKV_CREDENTIAL=%s%s
-  %s kv put hello world && %s kv get hello
-  %s status --credential @%s
-
+%s
 Ctrl-C stops the cluster.
-`, r.Tenant, r.Credential, r.AdminCredential, ca, endpoints, r.Credential, plaintext,
-		d.exe, d.exe, d.exe, d.dir.adminCredential())
+`, r.Tenant, r.Credential, r.AdminCredential, cmp.Or(r.CA, "none: --plaintext"), d.firstSteps(r))
+}
+
+// firstSteps returns commands that the user can paste. Scripts evaluate the line that begins with "export".
+func (d *demo) firstSteps(r demoReady) string {
+	export := fmt.Sprintf("  export VIPKV_ENDPOINTS=%s VIPKV_CREDENTIAL=%s", strings.Join(r.Endpoints, ","), r.Credential)
+	if d.plaintext {
+		export += " VIPKV_PLAINTEXT=true"
+	}
+	vipkv := commandName(d.exe)
+	try := fmt.Sprintf("  %s kv put hello world && %[1]s kv get hello\n  %[1]s status", vipkv)
+	if r.Context == "" {
+		return fmt.Sprintf("Paste these:\n\n%s\n%s --credential @%s\n", export, try, shellQuote(d.absolute.adminCredential()))
+	}
+	intro := fmt.Sprintf("The context %s is selected. Paste these into another terminal:\n\n", r.Context)
+	if !r.ContextSelected {
+		intro = fmt.Sprintf("Another context is selected. Paste these into another terminal:\n\n  %s context use %s\n",
+			vipkv, r.Context)
+	}
+	if over := d.a.overridingVariables(); over != "" {
+		intro += "  unset " + over + "\n"
+	}
+	return fmt.Sprintf("%s%s\n\nFor your own programs:\n\n%s\n", intro, try, export)
+}
+
+// commandName returns the word with which a shell runs the executable: its name if PATH leads to it, or else its path.
+func commandName(exe string) string {
+	if found, err := exec.LookPath(filepath.Base(exe)); err == nil {
+		a, errA := os.Stat(found)
+		b, errB := os.Stat(exe)
+		if errA == nil && errB == nil && os.SameFile(a, b) {
+			return shellQuote(filepath.Base(exe))
+		}
+	}
+	return shellQuote(exe)
+}
+
+// shellQuote returns text as one word of a POSIX shell.
+func shellQuote(text string) string {
+	if text != "" && strings.Trim(text, credential.Alphabet+"/._-:,+@") == "" {
+		return text
+	}
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+}
+
+// saveContext saves the demo's context, and records its name in r. The demo is usable without a context, so a failure
+// is only reported.
+func (d *demo) saveContext(r *demoReady) {
+	if d.noContext {
+		return
+	}
+	err := contexts.Update(contexts.Path(d.a.env), func(set *contexts.Set) error {
+		r.Context = set.AddDemo(contexts.Context{
+			Endpoints: r.Endpoints, Credential: r.Credential, AdminCredential: r.AdminCredential,
+			Plaintext: d.plaintext, Demo: string(d.absolute),
+		})
+		r.ContextSelected = set.Selected == r.Context
+		return nil
+	})
+	if err != nil {
+		r.Context, r.ContextSelected = "", false
+		d.logf("continuing without a context: %v\n", err)
+	}
 }
 
 // handleEvent records and prints the start or end of a node's process. Until the cluster is ready, it prints only

@@ -14,14 +14,9 @@ import (
 	"github.com/vipkv/vipkv/kv/node"
 )
 
-// The nodes of a demo share one machine. They divide demoCacheBytes among their block caches, but each node gets at
-// least demoCacheBytesMin. demoMemoryEnv sets each node's soft memory limit, near which Go's garbage collector runs
-// more often.
-const (
-	demoCacheBytes    = 48 << 20
-	demoCacheBytesMin = 8 << 20
-	demoMemoryEnv     = "GOMEMLIMIT=104MiB"
-)
+// The nodes of a demo share one machine, so they divide one node's default block cache among them. Each gets at least
+// demoCacheBytesMin.
+const demoCacheBytesMin = 8 << 20
 
 // demoPlan is the content of DIR/demo.json. It records the nodes' addresses, so that the next run uses them again.
 type demoPlan struct {
@@ -88,7 +83,7 @@ func (p demoPlan) startArgs(dir demoDir, id int, set []string) []string {
 	}
 	isCache := func(s string) bool { return strings.HasPrefix(s, "cache-bytes=") }
 	if !slices.ContainsFunc(set, isCache) {
-		cache := max(demoCacheBytes/len(p.Nodes), demoCacheBytesMin)
+		cache := max(node.DefaultCacheBytes()/int64(len(p.Nodes)), demoCacheBytesMin)
 		args = append(args, "--set", fmt.Sprintf("cache-bytes=%d", cache))
 	}
 	for _, s := range set {

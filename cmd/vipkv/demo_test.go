@@ -13,6 +13,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/vipkv/vipkv/kv/node"
 )
 
 func ports(from int) func(int) ([]string, error) {
@@ -71,7 +73,7 @@ func TestStartArgsOfADemo(t *testing.T) {
 	first := strings.Join(p.startArgs("d", 1, set), " ")
 	want := "start --data d/node1 --keyfile d/keyfile --listen 127.0.0.1:1 --listen-peer 127.0.0.1:2" +
 		" --listen-http 127.0.0.1:3 --init --admin-credential-out d/admin.credential" +
-		" --set cache-bytes=16777216 --set split-bytes=1 --set lost-after=2s"
+		fmt.Sprintf(" --set cache-bytes=%d --set split-bytes=1 --set lost-after=2s", node.DefaultCacheBytes()/3)
 	if first != want {
 		t.Errorf("got  %s\nwant %s", first, want)
 	}
@@ -135,7 +137,7 @@ type demoProcess struct {
 func startDemo(t *testing.T, dir string, args ...string) *demoProcess {
 	t.Helper()
 	cmd := exec.Command(os.Args[0], append([]string{"demo", "--json", "--data", dir}, args...)...)
-	cmd.Env = append(os.Environ(), beVipkv+"=1")
+	cmd.Env = append(os.Environ(), beVipkv+"=1", "VIPKV_CONTEXT_FILE="+filepath.Join(dir, "contexts.json"))
 	cmd.Stderr = t.Output()
 	out, err := cmd.StdoutPipe()
 	if err != nil {
@@ -191,6 +193,13 @@ func TestDemo(t *testing.T) {
 		return out
 	}
 	vipkvOK("kv", "put", "a", "1")
+	// The demo's context makes flags unnecessary.
+	shell := &contextShell{t: t, env: map[string]string{"VIPKV_CONTEXT_FILE": filepath.Join(dir, "contexts.json")}}
+	if d.ready.Context != "demo" || !d.ready.ContextSelected {
+		t.Errorf("got %+v", d.ready)
+	}
+	shell.want(exitOK, "1\n", "kv get a")
+	shell.want(exitOK, "demo", "tenant list")
 	if err := syscall.Kill(d.ready.PIDs[0], syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
@@ -204,6 +213,7 @@ func TestDemo(t *testing.T) {
 	}
 	d.ready.PIDs[0] = e.PID
 	d.stop(t)
+	shell.want(exitUnavailable, "start it: vipkv demo --data "+shellQuote(dir), "kv get a --timeout 100ms")
 
 	again := startDemo(t, dir, "--no-restart")
 	if !reflect.DeepEqual(again.ready.Endpoints, d.ready.Endpoints) || again.ready.Credential != d.ready.Credential {

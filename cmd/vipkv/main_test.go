@@ -28,7 +28,17 @@ func TestMain(m *testing.M) {
 	if os.Getenv(beVipkv) != "" {
 		main()
 	}
-	os.Exit(m.Run())
+	// The processes that tests start must not read or change the user's contexts.
+	dir, err := os.MkdirTemp("", "vipkv-contexts-")
+	if err == nil {
+		err = os.Setenv("VIPKV_CONTEXT_FILE", filepath.Join(dir, "contexts.json"))
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+	defer os.RemoveAll(dir)
+	m.Run()
 }
 
 // vipkv runs a command line in this process, as main does.

@@ -6,7 +6,6 @@ import (
 	"io"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -34,6 +33,8 @@ type app struct {
 	json       bool
 	timeout    time.Duration
 	plaintext  bool
+
+	target target
 }
 
 // run executes one command line and returns the exit code.
@@ -49,7 +50,7 @@ func run(ctx context.Context, a *app, args []string) int {
 	}
 	// After an error in the flags, a.json may not have been set yet.
 	json := a.json || slices.Contains(args[:optionsEnd(args)], "--json")
-	return report(a.err, err, json)
+	return report(a.err, a.target.explain(err), json)
 }
 
 // optionsEnd returns the index of the argument "--", which ends the flags, or len(args) if there is none.
@@ -76,7 +77,6 @@ func newRoot(a *app) *cobra.Command {
 		Args:          cobra.ArbitraryArgs,
 		RunE:          runGroup,
 	}
-	root.CompletionOptions.HiddenDefaultCmd = true
 	root.SetFlagErrorFunc(func(c *cobra.Command, err error) error {
 		return usagef(c.CommandPath()+" --help lists the flags", "%s", err)
 	})
@@ -96,6 +96,7 @@ func newRoot(a *app) *cobra.Command {
 		newDemo(a), newChaos(a), newDebug(a),
 		newExitCodes(),
 	)
+	addContexts(a, root)
 	return root
 }
 
@@ -146,14 +147,15 @@ func (a *app) withClient(
 	}
 }
 
-// open makes a client from the global flags and the environment.
+// open makes a client from the global flags, the environment and the context.
 func (a *app) open(ctx context.Context) (*client.Client, error) {
 	credential, err := a.resolveCredential()
 	if err != nil {
 		return nil, err
 	}
 	if credential == "" {
-		return nil, usagef("give --credential KEY, --credential @FILE or VIPKV_CREDENTIAL", "no credential")
+		return nil, usagef("give --credential KEY, --credential @FILE or VIPKV_CREDENTIAL, or see vipkv context",
+			"no credential")
 	}
 	return a.openWith(ctx, a.resolveEndpoints(), credential, a.timeout)
 }
@@ -171,37 +173,6 @@ func (a *app) openWith(ctx context.Context, endpoints []string, credential strin
 	return client.Open(ctx, client.Options{
 		Endpoints: endpoints, Credential: credential, Plaintext: plaintext, Timeout: timeout,
 	})
-}
-
-// resolvePlaintext reports whether clients connect without TLS.
-func (a *app) resolvePlaintext() (bool, error) {
-	value := a.env("VIPKV_PLAINTEXT")
-	if a.plaintext || value == "" {
-		return a.plaintext, nil
-	}
-	on, err := strconv.ParseBool(value)
-	if err != nil {
-		return false, usagef("true or false", "VIPKV_PLAINTEXT: invalid value %q", value)
-	}
-	return on, nil
-}
-
-func (a *app) resolveEndpoints() []string {
-	if len(a.endpoints) > 0 {
-		return a.endpoints
-	}
-	if e := a.env("VIPKV_ENDPOINTS"); e != "" {
-		return strings.Split(e, ",")
-	}
-	return []string{defaultListen}
-}
-
-func (a *app) resolveCredential() (string, error) {
-	value := a.credential
-	if value == "" {
-		value = a.env("VIPKV_CREDENTIAL")
-	}
-	return secretArgument(value)
 }
 
 // secretArgument resolves a credential or token from the command line. If value has the form @FILE, the result is the

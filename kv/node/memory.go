@@ -53,6 +53,9 @@ func memoryBytes(read func(file string) ([]byte, error)) uint64 {
 // the Go heap, so a larger cache means more work for the garbage collector.
 const newestBytesMax = 64 << 20
 
+// DefaultCacheBytes returns the size of the block cache of a node on this machine that does not set cache-bytes.
+func DefaultCacheBytes() int64 { return new(Tunables).cacheBytes() }
+
 // cacheBytes returns the size of the engine's block cache.
 func (t *Tunables) cacheBytes() int64 {
 	if t.CacheBytes > 0 {
