@@ -1,6 +1,7 @@
 # make alone prints the targets. Each is one line that can be typed by hand.
 DATA ?= ./.vipkv
 NODES ?= 3
+PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 SEEDS ?= 200
 HOURS ?= 1
 TEST_TIMEOUT ?= 30m
@@ -39,7 +40,10 @@ help: ## print the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | sort | expand -t 16
 
 build: ## build bin/vipkv
-	go build -trimpath -buildvcs=auto -o bin/vipkv ./cmd/vipkv
+	go build -trimpath -buildvcs=auto -ldflags "-X main.buildVersion=$$(./tools/version.sh)" -o bin/vipkv ./cmd/vipkv
+
+dist: ## build archives, .deb packages and checksums into bin/dist (PLATFORMS=linux/amd64: only this one)
+	./tools/dist.sh $(PLATFORMS)
 
 run: build ## start a three-node cluster on this machine (DATA=./.vipkv, NODES=3); Ctrl-C stops it
 	bin/vipkv demo --nodes $(NODES) --data $(DATA)
@@ -205,6 +209,6 @@ clean: ## remove bin/ and cached test results (the data in DATA stays)
 	rm -rf bin
 	go clean -testcache
 
-.PHONY: help build run test test-quick test-all unit long race sim mutants mutants-full nullcipher no-faults processes machines chaos chaos-short chaos-hour \
+.PHONY: help build dist run test test-quick test-all unit long race sim mutants mutants-full nullcipher no-faults processes machines chaos chaos-short chaos-hour \
 	failover neighbour way costs cpu chaos-smoke bubble bubble-day soak soak-short accept bench bench-all bench-contention bench-growth bench-saturated \
 	bench-others bench-large bench-restart build-bench load fuzz-short lint proto proto-check govulncheck clean

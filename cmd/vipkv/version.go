@@ -17,9 +17,14 @@ func newVersion(a *app) *cobra.Command {
 	}
 }
 
-// version returns the version that the build recorded: the module's version if it has one, and otherwise the commit
-// hash.
+// buildVersion is set by the linker in make build and make dist. Other builds leave it empty.
+var buildVersion string
+
+// version returns the version that the build recorded: buildVersion, the module's version, or the commit hash.
 func version() string {
+	if buildVersion != "" {
+		return buildVersion
+	}
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
 		return "unknown"

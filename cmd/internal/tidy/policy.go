@@ -142,7 +142,7 @@ func panicsAllowed() map[string]string {
 // varsAllowed lists exceptions to the ban on package-level variables. Each key is a folder and a variable's name,
 // separated by a space. The values give the reason.
 func varsAllowed() map[string]string {
-	return map[string]string{}
+	return map[string]string{"cmd/vipkv buildVersion": "the linker sets it, and nothing changes it"}
 }
 
 // stateAllowed lists the folders that may keep package-level state.
