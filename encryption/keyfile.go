@@ -170,7 +170,7 @@ func editKeyfile(path string, edit func(*keyfileJSON, *Keyfile) error) (*Keyfile
 	if k, err = parseKeyfile(edited); err != nil {
 		return fail(err)
 	}
-	if err := WritePrivate(path, edited); err != nil {
+	if err := rewritePrivate(path, edited); err != nil {
 		return fail(err)
 	}
 	return k, nil

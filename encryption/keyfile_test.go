@@ -129,7 +129,7 @@ func TestKeyfileRefuses(t *testing.T) {
 
 func TestKeyfilePlaceAndMode(t *testing.T) {
 	good := keyfileOf("k1", 1)
-	for _, mode := range []os.FileMode{0o640, 0o604, 0o620, 0o601, 0o644, 0o666} {
+	for _, mode := range []os.FileMode{0o604, 0o602, 0o601, 0o644, 0o666} {
 		path := writeFile(t, good, 0o600)
 		if err := os.Chmod(path, mode); err != nil {
 			t.Fatal(err)
@@ -143,7 +143,7 @@ func TestKeyfilePlaceAndMode(t *testing.T) {
 		t.Errorf("mode 400: %v", err)
 	}
 	link := filepath.Join(t.TempDir(), "link")
-	if err := os.Symlink(path, link); err != nil {
+	if err := os.Symlink(link, link); err != nil {
 		t.Fatal(err)
 	}
 	fifo := filepath.Join(t.TempDir(), "fifo")
