@@ -33,10 +33,7 @@ func memoryBytes(read func(file string) ([]byte, error)) uint64 {
 			memory = kB << 10
 		}
 	}
-	for _, limit := range []string{
-		"/sys/fs/cgroup/memory.max",                   // version 2
-		"/sys/fs/cgroup/memory/memory.limit_in_bytes", // version 1
-	} {
+	for _, limit := range memoryLimitFiles(read) {
 		text, err := read(limit)
 		if err != nil {
 			continue

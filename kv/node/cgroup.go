@@ -1,0 +1,72 @@
+package node
+
+import (
+	"path"
+	"slices"
+	"strings"
+)
+
+// memoryLimitFiles lists the files that may limit this process's memory: those of its control group and of all groups
+// above it, in both versions of cgroups(7). Some of them may not exist. read reads a file, as os.ReadFile does.
+func memoryLimitFiles(read func(file string) ([]byte, error)) (files []string) {
+	groups, _ := read("/proc/self/cgroup") // if it is missing, only the top groups are listed
+	mounts, _ := read("/proc/self/mountinfo")
+	for _, h := range []cgroupHierarchy{
+		{"cgroup2", "", "/sys/fs/cgroup", []string{"memory.max", "memory.high"}},
+		{"cgroup", "memory", "/sys/fs/cgroup/memory", []string{"memory.limit_in_bytes"}},
+	} {
+		top, group := h.locate(string(mounts), h.groupIn(string(groups)))
+		for ; ; group = path.Dir(group) {
+			for _, name := range h.limits {
+				files = append(files, path.Join(top, group, name))
+			}
+			if group == "/" {
+				break
+			}
+		}
+	}
+	return files
+}
+
+// cgroupHierarchy describes the tree of control groups that limits memory, in one version of cgroups.
+type cgroupHierarchy struct {
+	fsType     string   // of its mounts
+	controller string   // its name in /proc/self/cgroup and in the options of its mounts; empty in version 2
+	usualMount string   // the mount point to assume if none is listed
+	limits     []string // the files of a group that hold a limit
+}
+
+// groupIn returns the process's group, given the text of /proc/self/cgroup, whose lines are ID:CONTROLLERS:GROUP. It
+// returns the top group if the process's own is not listed, or lies outside the process's cgroup namespace.
+func (h cgroupHierarchy) groupIn(text string) string {
+	for line := range strings.SplitSeq(text, "\n") {
+		f := strings.SplitN(line, ":", 3)
+		if len(f) == 3 && slices.Contains(strings.Split(f[1], ","), h.controller) &&
+			path.IsAbs(f[2]) && path.Clean(f[2]) == f[2] {
+			return f[2]
+		}
+	}
+	return "/"
+}
+
+// locate returns the mount point that shows the group, and the group's absolute path below it. A container without a
+// cgroup namespace mounts only its own part of the tree. mounts is the text of /proc/self/mountinfo, whose lines are:
+//
+//	ID PARENT DEVICE ROOT MOUNT-POINT OPTIONS... - TYPE SOURCE OPTIONS
+func (h cgroupHierarchy) locate(mounts, group string) (top, below string) {
+	unescape := strings.NewReplacer(`\040`, " ", `\011`, "\t", `\012`, "\n", `\134`, `\`).Replace
+	top, below = h.usualMount, group
+	for line := range strings.SplitSeq(mounts, "\n") {
+		left, right, _ := strings.Cut(line, " - ")
+		mount, fs := strings.Fields(left), strings.Fields(right)
+		if len(mount) < 5 || len(fs) < 2 || fs[0] != h.fsType ||
+			h.controller != "" && !slices.Contains(strings.Split(fs[len(fs)-1], ","), h.controller) {
+			continue
+		}
+		// A later mount may hide an earlier one, so the last match counts.
+		if rest, ok := strings.CutPrefix(group+"/", strings.TrimSuffix(unescape(mount[3]), "/")+"/"); ok {
+			top, below = unescape(mount[4]), path.Clean("/"+rest)
+		}
+	}
+	return top, below
+}
