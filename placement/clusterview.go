@@ -36,6 +36,12 @@ func (d *Driver) ClusterView(
 		}
 		s := m.status(now, &clocks)
 		s.Needed = dependentRanges[m.store()]
+		if m.state != schedule.Live { // its last heartbeat is out of date, or there was none
+			s.Replicas = a.replicasOn(m.store())
+		}
+		if m.state == schedule.Lost {
+			s.Leaders = 0
+		}
 		resp.Stores = append(resp.Stores, s)
 		for _, p := range []string{m.problem(now), clocks.problemOf(m.node())} {
 			if p != "" {
@@ -52,12 +58,24 @@ func (d *Driver) ClusterView(
 			Range: &internalpb.RangeHeartbeat{
 				Desc: r.Desc, Term: r.Term, Applied: r.Applied, Bytes: r.Bytes, Progress: r.Progress,
 			},
-			LeaderStore: uint64(r.Leader), Note: a.planner.Note(r.ID()),
+			LeaderStore: uint64(r.Leader), Note: a.planner.Explain(r),
 		})
 	}
 	health, problems := a.assess()
 	resp.Health, resp.Problems = health, append(resp.Problems, problems...)
 	return resp, nil
+}
+
+// replicasOn returns the number of ranges whose descriptor lists a replica on the store.
+func (a *activation) replicasOn(store proto.StoreID) (n uint32) {
+	for _, r := range a.ranges.ordered {
+		for _, rep := range r.Desc.GetReplicas() {
+			if proto.StoreID(rep.GetStoreId()) == store {
+				n++
+			}
+		}
+	}
+	return n
 }
 
 func (m *member) status(now int64, clocks *clocks) *internalpb.StoreStatus {

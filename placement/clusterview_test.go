@@ -134,3 +134,36 @@ func TestReplicaThatCatchesUpIsAProblem(t *testing.T) {
 		t.Errorf("%q, %v", problems, v.Health)
 	}
 }
+
+func TestNewDriverCallsNoVoterDead(t *testing.T) {
+	c := whole(t)
+	c.driver = active(t, c.state, c.clock, 2)
+	for _, heard := range [][]uint64{nil, {1}, {1, 2}} {
+		c.second(heard...)
+		v, problems := c.view()
+		for _, r := range v.Ranges {
+			problems += "\n" + r.Note
+		}
+		if v.Health.UnderReplicated != 0 || strings.Contains(problems, "voters") ||
+			!strings.Contains(problems, "waits for the first heartbeat from store") {
+			t.Errorf("heard from %v: %q, %v", heard, problems, v.Health)
+		}
+	}
+}
+
+func TestLostNodeHasNoStaleCounts(t *testing.T) {
+	c := whole(t)
+	c.join(4)
+	for range 30 {
+		c.second(1, 2, 3, 4)
+	}
+	c.driver.mu.act.member(3).replicas = 2 // as its last heartbeat said
+	c.kill(3)
+	for range int(DefaultConfig().LostAfter.Seconds()) + 60 {
+		c.second(1, 2, 4)
+	}
+	v, _ := c.view()
+	if s := v.Stores[2]; proto.Word(s.State) != "lost" || s.Replicas != 0 || s.Leaders != 0 {
+		t.Errorf("its replicas were replaced, and the view has %v", s)
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/vipkv/vipkv/kv/client"
@@ -91,6 +92,10 @@ func UnhealthyReason(s *vipkvpb.StatusResponse, live int) string {
 		return "the cluster has no ranges"
 	case s.WithoutLeader > 0:
 		return fmt.Sprintf("%d ranges have no leader", s.WithoutLeader)
+	case slices.ContainsFunc(s.Nodes, func(n *vipkvpb.Node) bool {
+		return n.State == vipkvpb.NodeState_NODE_STATE_UNKNOWN
+	}):
+		return "a node has not reported yet, so its replicas may be missing"
 	case s.UnderReplicated > 0:
 		return fmt.Sprintf("%d ranges have too few replicas", s.UnderReplicated)
 	}

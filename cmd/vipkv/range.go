@@ -87,7 +87,7 @@ func (a *app) printRanges(ranges []*vipkvpb.RangeInfo, names map[proto.TenantID]
 	for _, r := range ranges {
 		rows = append(rows, []string{
 			u64(r.Id), formatBound(r.Start, "first", names), formatBound(r.End, "last", names),
-			fmt.Sprintf("v%d.c%d", r.EpochVersion, r.EpochConf), leaderName(r.LeaderStore), replicaList(r.Replicas),
+			fmt.Sprintf("v%d.c%d", r.EpochVersion, r.EpochConf), leaderName(r.LeaderStore), replicaList(r),
 			u64(r.Applied), size(r.Bytes), r.Note,
 		})
 	}
@@ -144,9 +144,9 @@ func leaderName(store uint64) string {
 }
 
 // replicaList lists the stores of the replicas. Non-voters are in parentheses, and replicas that are not live are
-// followed by an exclamation mark.
-func replicaList(replicas []*vipkvpb.ReplicaInfo) string {
-	sorted := slices.SortedFunc(slices.Values(replicas), func(a, b *vipkvpb.ReplicaInfo) int {
+// followed by an exclamation mark. Only the leader knows which are live, so without one all get a question mark.
+func replicaList(info *vipkvpb.RangeInfo) string {
+	sorted := slices.SortedFunc(slices.Values(info.Replicas), func(a, b *vipkvpb.ReplicaInfo) int {
 		return int(a.StoreId) - int(b.StoreId)
 	})
 	var out []string
@@ -155,7 +155,9 @@ func replicaList(replicas []*vipkvpb.ReplicaInfo) string {
 		if r.Role != vipkvpb.ReplicaRole_REPLICA_ROLE_VOTER {
 			s = "(" + s + " " + proto.Word(r.Role) + ")"
 		}
-		if !r.Live {
+		if info.LeaderStore == 0 {
+			s += "?"
+		} else if !r.Live {
 			s += "!"
 		}
 		out = append(out, s)

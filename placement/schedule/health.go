@@ -2,6 +2,7 @@ package schedule
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/vipkv/vipkv/proto"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -17,7 +18,7 @@ type Health struct {
 	// WithoutQuorum counts the ranges in WithoutLeader that have too few live voters to elect a leader.
 	WithoutQuorum uint32
 	// UnderReplicated counts the ranges with fewer live, up-to-date voters than they should have, given Config.Replicas
-	// and the number of stores.
+	// and the number of stores. A voter on an awaited store (see Store.Awaited) does not count as missing.
 	UnderReplicated uint32
 }
 
@@ -33,10 +34,10 @@ func (p *Planner) Assess(r *Range, h *Health) (problem string) {
 			h.WithoutQuorum++
 		}
 	}
-	if upToDateVoters < v.wantedVoters() {
+	if upToDateVoters+len(v.awaitedVoters(r)) < v.wantedVoters() {
 		h.UnderReplicated++
 	}
-	switch note := p.Note(r.ID()); {
+	switch note := p.Explain(r); {
 	case hasLeader && upToDateVoters >= v.cfg.Replicas:
 		return ""
 	case note != "":
@@ -45,6 +46,28 @@ func (p *Planner) Assess(r *Range, h *Health) (problem string) {
 		return p.blockedReason(r)
 	}
 	return fmt.Sprintf("%d of %d voters are live and up to date", upToDateVoters, v.cfg.Replicas)
+}
+
+// Explain is Note for administrators. The planner treats an awaited store as unreachable, and its notes say so. But such
+// a store is probably live, so while a voter's store is awaited, Explain says that instead, unless the range has no
+// quorum in any case.
+func (p *Planner) Explain(r *Range) string {
+	if awaited := p.view.awaitedVoters(r); len(awaited) > 0 && p.view.canElect(r) {
+		return "waits for the first heartbeat from " + storeList(awaited)
+	}
+	return p.Note(r.ID())
+}
+
+// awaitedVoters returns the awaited stores that have a voter of the range, sorted. In a joint configuration it looks at
+// the old half.
+func (v *view) awaitedVoters(r *Range) (stores []proto.StoreID) {
+	for _, rep := range r.Desc.GetReplicas() {
+		if l := v.loadOf(rep); l != nil && l.Awaited && inOldHalf(rep) {
+			stores = append(stores, proto.StoreID(rep.GetStoreId()))
+		}
+	}
+	slices.Sort(stores)
+	return stores
 }
 
 // hasLiveLeader reports whether a leader on a live store has reported the range. Such a leader has a quorum: without
