@@ -1,6 +1,8 @@
 package main
 
 import (
+	"slices"
+
 	"github.com/spf13/cobra"
 
 	"github.com/vipkv/vipkv/kv/client"
@@ -13,9 +15,14 @@ credential).
 
 If all nodes answer, their clocks are correct, and each range has a leader and three live
 replicas, the last line is "no problems" and the exit code is 0. Otherwise the command lists the
-problems, and the exit code is 12. If no node answers, the exit code is 6.
+problems, and the exit code is 12.
 
-With --json, the same result is in the fields "healthy" and "problems".`
+A cluster that has lost its quorum cannot check credentials for long. If no status arrives
+within --timeout, the command asks each endpoint directly, for at most 3 s more. It then shows
+which endpoints answer, which nodes they miss, and what to do; the exit code is 12. Give all
+nodes in --endpoints to see the most. If no endpoint answers, the exit code is 6.
+
+With --json, the same result is in the fields "healthy", "problems" and "advice".`
 
 func newStatus(a *app) *cobra.Command {
 	return &cobra.Command{
@@ -25,7 +32,7 @@ func newStatus(a *app) *cobra.Command {
 		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 			s, err := cl.Admin().Status(c.Context())
 			if err != nil {
-				return err
+				return a.diagnose(c.Context(), cl, err)
 			}
 			return a.showStatus(s)
 		}),
@@ -43,7 +50,21 @@ func (a *app) showStatus(s *vipkvpb.StatusResponse) (err error) {
 	if err != nil || len(s.Problems) == 0 {
 		return err
 	}
-	return failf(exitProblems, "", "the cluster has problems: %d", len(s.Problems))
+	return problemsError(s.Problems, adviceFor(s))
+}
+
+// problemsError returns the error with which the command ends after it has listed problems.
+func problemsError(problems []string, advice string) error {
+	return failf(exitProblems, advice, "the cluster has problems: %d", len(problems))
+}
+
+// adviceFor says what to do if a quorum is missing. Otherwise it returns "".
+func adviceFor(s *vipkvpb.StatusResponse) string {
+	if s.WithoutQuorum > 0 || s.PlacementLeaderNode == 0 && slices.ContainsFunc(s.Nodes,
+		func(n *vipkvpb.Node) bool { return n.State != vipkvpb.NodeState_NODE_STATE_LIVE }) {
+		return quorumAdvice
+	}
+	return ""
 }
 
 func statusJSON(s *vipkvpb.StatusResponse) object {
@@ -55,6 +76,9 @@ func statusJSON(s *vipkvpb.StatusResponse) object {
 		"cluster_id": s.ClusterId, "version": s.Version, "answering_node": s.AnsweringNode,
 		"placement_leader_node": s.PlacementLeaderNode, "nodes": nodesJSON(s.Nodes),
 		"healthy": len(problems) == 0, "problems": problems,
+	}
+	if advice := adviceFor(s); advice != "" {
+		o["advice"] = advice
 	}
 	if s.PlacementLeaderNode != 0 {
 		o["ranges"], o["under_replicated"], o["tenants"] = s.Ranges, s.UnderReplicated, s.Tenants
@@ -84,13 +108,17 @@ func (a *app) printStatus(s *vipkvpb.StatusResponse) error {
 	if err := a.table(nodes); err != nil {
 		return err
 	}
-	if len(s.Problems) == 0 {
+	return a.printProblems(s.Problems)
+}
+
+func (a *app) printProblems(problems []string) error {
+	if len(problems) == 0 {
 		return a.printf("\nno problems\n")
 	}
 	if err := a.printf("\nproblems:\n"); err != nil {
 		return err
 	}
-	for _, p := range s.Problems {
+	for _, p := range problems {
 		if err := a.printf("  %s\n", p); err != nil {
 			return err
 		}

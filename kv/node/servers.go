@@ -70,7 +70,7 @@ func (n *Node) servers() (clientServer, peerServer *grpc.Server, healthServer *h
 		vipkvpb.Admin_ServiceDesc.ServiceName} {
 		healthServer.SetServingStatus(service, healthpb.HealthCheckResponse_SERVING)
 	}
-	healthpb.RegisterHealthServer(n.services, healthServer)
+	healthpb.RegisterHealthServer(n.services, readinessServer{healthServer, n})
 	reflection.Register(struct {
 		grpc.ServiceRegistrar
 		reflection.ServiceInfoProvider

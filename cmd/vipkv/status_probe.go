@@ -1,0 +1,145 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/vipkv/vipkv/kv/client"
+)
+
+// probeTimeout is how long the command status waits for endpoints after the call for the status has failed.
+const probeTimeout = 3 * time.Second
+
+// quorumAdvice says what to do about a missing quorum.
+const quorumAdvice = "start the nodes that are down, or repair the network between the peer ports; the cluster " +
+	"continues by itself once a majority is back. If their disks are lost, keep the remaining data " +
+	"directories and see vipkv cluster restore --help"
+
+// diagnose explains why the call for the status has failed with the error cause. If the cluster did not answer, it asks
+// each endpoint directly, and prints the result.
+func (a *app) diagnose(ctx context.Context, cl *client.Client, cause error) error {
+	if code, _ := explain(cause); code != exitUnavailable || ctx.Err() != nil {
+		return cause
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	return a.showEndpoints(cl.Probe(ctx), cause)
+}
+
+// showEndpoints prints the result of a probe, and returns the error with which the command ends.
+func (a *app) showEndpoints(states []client.EndpointState, cause error) error {
+	var problems []string
+	answering := 0
+	for _, s := range states {
+		problems = append(problems, endpointProblems(s)...)
+		if s.Err == nil {
+			answering++
+		}
+	}
+	switch {
+	case answering == 0:
+		return failf(exitUnavailable, "check --endpoints, that the nodes run, and their logs; "+
+			"/readyz on a node's HTTP port says why it waits", "no node answers:\n  %s", strings.Join(problems, "\n  "))
+	case len(problems) == 0:
+		return failf(exitUnavailable, "all endpoints answer and are ready; try again, or raise --timeout", "%w", cause)
+	}
+	problems = append([]string{"no node could give the cluster's status in time: that needs a quorum"}, problems...)
+	var err error
+	if a.json {
+		err = a.printJSON(object{"healthy": false, "problems": problems, "advice": quorumAdvice,
+			"endpoints": endpointsJSON(states), "nodes": []object{}, "placement_leader_node": 0})
+	} else {
+		err = a.printEndpoints(states, answering, problems)
+	}
+	if err != nil {
+		return err
+	}
+	return problemsError(problems, quorumAdvice)
+}
+
+// endpointProblems describes what is wrong at an endpoint.
+func endpointProblems(s client.EndpointState) (problems []string) {
+	switch {
+	case s.Err != nil:
+		return []string{fmt.Sprintf("%s does not answer: %s", s.Endpoint, failureText(s.Err))}
+	case s.Node == 0:
+		return []string{s.Endpoint + " answers, but its version does not say which nodes it reaches"}
+	}
+	name := fmt.Sprintf("node %d (%s)", s.Node, s.Endpoint)
+	if len(s.Unreached) > 0 {
+		text := fmt.Sprintf("%s gets no answer from %s", name, strings.Join(nodeNames(s.Unreached), ", "))
+		if reached := s.Nodes - len(s.Unreached); reached <= s.Nodes/2 {
+			text += fmt.Sprintf(": it has %d of %d nodes, and a majority is %d", reached, s.Nodes, s.Nodes/2+1)
+		}
+		problems = append(problems, text)
+	}
+	if !s.Ready {
+		problems = append(problems, name+" is not ready: the placement driver does not answer it")
+	}
+	return problems
+}
+
+func nodeNames(ids []uint64) (names []string) {
+	for _, id := range ids {
+		names = append(names, "node "+u64(id))
+	}
+	return names
+}
+
+// failureText returns the reason for a failed probe, without the wrapping that gRPC adds.
+func failureText(err error) string {
+	s := status.Convert(err)
+	if s.Code() == codes.DeadlineExceeded {
+		return "timed out"
+	}
+	text := s.Message()
+	if inner, ok := strings.CutPrefix(text, `connection error: desc = "`); ok {
+		text = strings.ReplaceAll(strings.TrimSuffix(inner, `"`), `\"`, `"`)
+	}
+	return strings.TrimPrefix(strings.TrimPrefix(text, "transport: "), "Error while dialing: ")
+}
+
+func endpointsJSON(states []client.EndpointState) (out []object) {
+	for _, s := range states {
+		o := object{"endpoint": s.Endpoint, "answers": s.Err == nil}
+		if s.Err != nil {
+			o["error"] = failureText(s.Err)
+		} else if s.Node != 0 {
+			o["node"], o["ready"], o["known_nodes"] = s.Node, s.Ready, s.Nodes
+			o["unreached_nodes"] = append([]uint64{}, s.Unreached...)
+		}
+		out = append(out, o)
+	}
+	return out
+}
+
+func (a *app) printEndpoints(states []client.EndpointState, answering int, problems []string) error {
+	if err := a.printf("the cluster gives no status; %d of %d endpoints answer\n\n", answering, len(states)); err != nil {
+		return err
+	}
+	rows := [][]string{{"ENDPOINT", "STATE", "NODE", "REACHES"}}
+	for _, s := range states {
+		switch {
+		case s.Err != nil:
+			rows = append(rows, []string{s.Endpoint, "no answer"})
+		case s.Node == 0:
+			rows = append(rows, []string{s.Endpoint, "answers"})
+		default:
+			state := "not ready"
+			if s.Ready {
+				state = "ready"
+			}
+			rows = append(rows, []string{s.Endpoint, state, u64(s.Node),
+				fmt.Sprintf("%d of %d nodes", s.Nodes-len(s.Unreached), s.Nodes)})
+		}
+	}
+	if err := a.table(rows); err != nil {
+		return err
+	}
+	return a.printProblems(problems)
+}
