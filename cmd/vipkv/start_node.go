@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"os"
 	"runtime/debug"
@@ -17,6 +18,9 @@ func runNode(ctx context.Context, c nodeConfig) error {
 	// Make a panic end the process by SIGABRT, so that systemd restarts the node. Go's default, exit code 2, would look
 	// like a usage error, after which the node is not restarted.
 	debug.SetTraceback("crash")
+	if err := forbidCoreDumps(); err != nil {
+		return fmt.Errorf("turn off core dumps, which would hold keys and values: %w", err)
+	}
 	unix.Umask(0o077) // keep files private: they contain key names and stream names unencrypted
 	token, err := secretArgument(c.JoinToken)
 	if err != nil {
