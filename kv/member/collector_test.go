@@ -50,6 +50,8 @@ func (i *countingIter) SeekLT(key []byte) bool { return i.count(i.Iter.SeekLT(ke
 func (i *countingIter) Next() bool             { return i.count(i.Iter.Next()) }
 func (i *countingIter) Prev() bool             { return i.count(i.Iter.Prev()) }
 
+func (i *countingIter) SeekPrefixGE(key []byte) bool { return i.count(i.Iter.SeekPrefixGE(key)) }
+
 // putVersions writes a version of each numbered key.
 func putVersions(t *testing.T, e engine.Engine, ts proto.Timestamp, numbers ...int) {
 	t.Helper()

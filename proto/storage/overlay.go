@@ -101,6 +101,8 @@ type overlayIter struct {
 	base         Iter
 	lower, upper []byte
 
+	prefix []byte // after SeekPrefixGE, the prefix to which the iterator is confined; otherwise empty
+
 	reverse  bool // the iterator is moving backward
 	baseOK   bool // base is at an item
 	change   overlayChange
@@ -112,8 +114,18 @@ func (i *overlayIter) SeekGE(key []byte) bool {
 	if keys.Compare(key, i.lower) < 0 {
 		key = i.lower
 	}
-	i.reverse = false
+	i.reverse, i.prefix = false, i.prefix[:0]
 	i.baseOK = i.base.SeekGE(key)
+	i.seekChangeGE(key, false)
+	return i.selectCurrent()
+}
+
+func (i *overlayIter) SeekPrefixGE(key []byte) bool {
+	i.reverse, i.prefix = false, append(i.prefix[:0], key[:keys.Split(key)]...)
+	i.baseOK = i.base.SeekPrefixGE(key)
+	if keys.Compare(key, i.lower) < 0 {
+		key = i.lower
+	}
 	i.seekChangeGE(key, false)
 	return i.selectCurrent()
 }
@@ -122,7 +134,7 @@ func (i *overlayIter) SeekLT(key []byte) bool {
 	if i.upper != nil && keys.Compare(key, i.upper) > 0 {
 		key = i.upper
 	}
-	i.reverse = true
+	i.reverse, i.prefix = true, i.prefix[:0]
 	i.baseOK = i.base.SeekLT(key)
 	i.seekChangeLT(key)
 	return i.selectCurrent()
@@ -134,6 +146,9 @@ func (i *overlayIter) seekChangeGE(key []byte, exclusive bool) {
 	i.changes.AscendGreaterOrEqual(overlayChange{key: key}, func(c overlayChange) bool {
 		if exclusive && keys.Compare(c.key, key) == 0 {
 			return true
+		}
+		if len(i.prefix) > 0 && !bytes.Equal(c.key[:keys.Split(c.key)], i.prefix) {
+			return false
 		}
 		i.change, i.changeOK = c, i.upper == nil || keys.Compare(c.key, i.upper) < 0
 		return false

@@ -30,7 +30,8 @@ type View interface {
 	Close() error
 }
 
-// IterOptions bound an iterator. A nil bound means no limit on that side.
+// IterOptions bound an iterator. A nil bound means no limit on that side. The caller must not change the bytes of a
+// bound before it has closed the iterator.
 type IterOptions struct {
 	Lower, Upper []byte
 	// If MaxTS is not 0, the iterator may skip versions whose timestamps lie outside [MinTS, MaxTS]. This is only an
@@ -41,6 +42,10 @@ type IterOptions struct {
 // Iter walks keys in engine order (keys.Compare). Every positioning method returns whether the iterator is at an item.
 type Iter interface {
 	SeekGE(key []byte) bool
+	// SeekPrefixGE is like SeekGE, but finds only keys that have the prefix of key (see keys.Split), and so do the calls
+	// of Next that follow. It skips the tables whose Bloom filters exclude that prefix. Prev and NextPrefix must not be
+	// called before another kind of seek.
+	SeekPrefixGE(key []byte) bool
 	SeekLT(key []byte) bool
 	Next() bool
 	Prev() bool

@@ -145,6 +145,7 @@ func (e *pebbleEngine) spaceLoop() {
 			return
 		case <-t.C:
 		}
+		e.checkFiltersFit()
 		if written := e.walBytesWritten(); b.lowOnSpace() && written != writtenAtFlush {
 			writtenAtFlush = written
 			if err := e.flush(); err != nil {

@@ -22,6 +22,9 @@ func FlushOrCompact(e Engine, compact bool) error {
 	return p.db.Compact(context.Background(), start, end, false)
 }
 
+// PebbleMetrics returns Pebble's own statistics.
+func PebbleMetrics(e Engine) *pebble.Metrics { return e.(*pebbleEngine).db.Metrics() }
+
 // NewComparer exports newComparer.
 var NewComparer = newComparer
 

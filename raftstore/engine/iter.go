@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"bytes"
 	"fmt"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -16,14 +17,21 @@ type pebbleIter struct {
 	lender  *pebbleView // the view from which Pebble's iterator is borrowed, or nil
 	valid   bool        // the iterator is at an item
 	value   []byte      // the value of that item
-	err     error       // the error from reading a value; Close returns it
+	err     error       // the first error, after which no move succeeds; Close returns it
+	lower   []byte      // the lower bound
 	upper   []byte      // the upper bound
 	seekBuf []byte      // memory for the key that NextPrefix seeks
 }
 
 // finishMove completes a move: it reads the value of the item to which Pebble's iterator has moved. ok is the result of
 // Pebble's move.
+//
+// Pebble forgets an iterator's error at the next seek. finishMove keeps it, because otherwise a key in a damaged block
+// would look absent to a caller that seeks again before it calls Close.
 func (i *pebbleIter) finishMove(ok bool) bool {
+	if !ok && i.err == nil {
+		i.err = i.it.Error()
+	}
 	i.valid, i.value = ok && i.err == nil, nil
 	if i.valid {
 		v, err := i.it.ValueAndErr()
@@ -39,6 +47,14 @@ func (i *pebbleIter) SeekGE(key []byte) bool { return i.finishMove(i.it.SeekGE(k
 func (i *pebbleIter) SeekLT(key []byte) bool { return i.finishMove(i.it.SeekLT(key)) }
 func (i *pebbleIter) Next() bool             { return i.valid && i.finishMove(i.it.Next()) }
 func (i *pebbleIter) Prev() bool             { return i.valid && i.finishMove(i.it.Prev()) }
+
+func (i *pebbleIter) SeekPrefixGE(key []byte) bool {
+	// Pebble reports an error for a prefix outside the bounds.
+	below := i.lower != nil && keys.Compare(key, i.lower) < 0 &&
+		!bytes.Equal(key[:keys.Split(key)], i.lower[:keys.Split(i.lower)])
+	above := i.upper != nil && keys.Compare(key, i.upper) >= 0
+	return i.finishMove(!below && !above && i.it.SeekPrefixGE(key))
+}
 
 func (i *pebbleIter) NextPrefix() bool {
 	if !i.valid {
@@ -95,7 +111,7 @@ func (e *pebbleEngine) NewView() storage.View {
 		return v
 	}
 	defer e.leaveRead()
-	base, err := e.db.NewIter(nil)
+	base, err := e.db.NewIter(&pebble.IterOptions{UseL6Filters: e.filtersFit.Load()})
 	if err != nil {
 		e.fail.set(fmt.Errorf("new view: %w", err)) // cannot happen with the current Pebble
 		return v
@@ -159,10 +175,10 @@ func (v *pebbleView) open(o storage.IterOptions) (pebbleIter, error) {
 	if !v.lent && o.MaxTS == 0 && v.base.Error() == nil {
 		v.lent = true
 		v.base.SetBounds(o.Lower, o.Upper)
-		return pebbleIter{it: v.base, lender: v, upper: o.Upper}, nil
+		return pebbleIter{it: v.base, lender: v, lower: o.Lower, upper: o.Upper}, nil
 	}
-	it, err := v.base.Clone(pebble.CloneOptions{IterOptions: iterOptions(o)})
-	return pebbleIter{it: it, upper: o.Upper}, classify(err)
+	it, err := v.base.Clone(pebble.CloneOptions{IterOptions: v.e.iterOptions(o)})
+	return pebbleIter{it: it, lower: o.Lower, upper: o.Upper}, classify(err)
 }
 
 // Close implements storage.View. It also works on a failed engine. A second call does nothing.

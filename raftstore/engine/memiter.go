@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"bytes"
 	"slices"
 
 	"github.com/google/btree"
@@ -23,6 +24,7 @@ type memIter struct {
 	more      bool   // the tree may have more items after the end of the buffer
 	readAhead int    // size of the next refill
 	seekBuf   []byte // memory for the key that NextPrefix seeks
+	prefix    []byte // after SeekPrefixGE, the prefix to which the iterator is confined; otherwise empty
 }
 
 const readAheadMax = 64
@@ -31,7 +33,12 @@ func newMemIter(t *btree.BTreeG[item], o storage.IterOptions) *memIter {
 	return &memIter{tree: t, lower: slices.Clone(o.Lower), upper: slices.Clone(o.Upper)}
 }
 
-func (i *memIter) SeekGE(key []byte) bool {
+func (i *memIter) SeekGE(key []byte) bool { return i.seekGE(key, nil) }
+
+func (i *memIter) SeekPrefixGE(key []byte) bool { return i.seekGE(key, key[:keys.Split(key)]) }
+
+func (i *memIter) seekGE(key, prefix []byte) bool {
+	i.prefix = append(i.prefix[:0], prefix...)
 	if i.lower != nil && keys.Compare(key, i.lower) < 0 {
 		key = i.lower
 	}
@@ -43,7 +50,7 @@ func (i *memIter) SeekLT(key []byte) bool {
 	if i.upper != nil && keys.Compare(key, i.upper) > 0 {
 		key = i.upper
 	}
-	i.readAhead = 1
+	i.readAhead, i.prefix = 1, i.prefix[:0]
 	return i.backward(key)
 }
 
@@ -55,6 +62,9 @@ func (i *memIter) forward(key []byte, exclusive bool) bool {
 			return true
 		}
 		if i.upper != nil && keys.Compare(it.key, i.upper) >= 0 {
+			return false
+		}
+		if len(i.prefix) > 0 && !bytes.Equal(it.key[:keys.Split(it.key)], i.prefix) {
 			return false
 		}
 		i.items = append(i.items, it)

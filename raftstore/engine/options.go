@@ -17,8 +17,8 @@ import (
 type Options struct {
 	// FS holds the store directory and the tables to ingest. Default: the operating system's.
 	FS FS
-	// CacheBytes is the size of the cache of uncompressed blocks. A larger cache saves reads and takes memory. Default 64
-	// MiB.
+	// CacheBytes is the size of the cache of uncompressed blocks. A larger cache saves reads and takes memory. Two
+	// memtables come on top of it; further ones take their memory from the cache. Default 64 MiB.
 	CacheBytes int64
 	// MemTableBytes is the size of one memtable, of which there are at most 4. Writes stall when all are full. With a
 	// larger memtable, more Raft log entries are deleted while they are still in memory, and so are never flushed. But
@@ -49,6 +49,10 @@ const (
 	defaultSpaceInterval   = 10 * time.Second
 	memTablesMax           = 4
 )
+
+// pebbleFormat is Pebble's format for stores and for the tables of range snapshots. Pebble upgrades a store to it for
+// good, and an older node cannot ingest newer tables. So a change needs a new FormatVersion and a version gate.
+const pebbleFormat = pebble.FormatValueSeparation
 
 // withDefaults returns o with defaults for the fields that are zero.
 func (o Options) withDefaults() Options {
@@ -88,7 +92,7 @@ func tableOptions(fs FS) *pebble.Options {
 	o := &pebble.Options{
 		FS:                      fs, // with nil, Pebble would start a goroutine to monitor the disk
 		Comparer:                newComparer(),
-		FormatMajorVersion:      pebble.FormatNewest,
+		FormatMajorVersion:      pebbleFormat,
 		BlockPropertyCollectors: []func() pebble.BlockPropertyCollector{newTimeCollector},
 	}
 	for i := range o.Levels {
@@ -99,6 +103,17 @@ func tableOptions(fs FS) *pebble.Options {
 	return o
 }
 
+// tableBytesPerCacheByte is the largest ratio of the tables' size to the cache's at which the Bloom filters of all
+// tables are taken to fit into the cache. With entries of 100 bytes, they then take 40 % of it.
+const tableBytesPerCacheByte = 32
+
+// checkFiltersFit decides whether new iterators use the Bloom filters of the last level, which holds most of the data.
+// The filter of a table is one block of up to some megabytes. If it is not in the cache, reading it costs far more than
+// the search that it may save. The filters of the other levels are always used.
+func (e *pebbleEngine) checkFiltersFit() {
+	e.filtersFit.Store(e.db.Metrics().Total().TablesSize/tableBytesPerCacheByte <= e.opts.CacheBytes)
+}
+
 // pebbleOptions returns the options of a store.
 func (e *pebbleEngine) pebbleOptions() *pebble.Options {
 	fs := &gradualFS{FS: e.opts.FS, dir: e.dir, ballast: e.ballast, pacer: &e.pacer,
@@ -106,7 +121,8 @@ func (e *pebbleEngine) pebbleOptions() *pebble.Options {
 	p := tableOptions(&fence{FS: pacedFS{FS: fs, pacer: &e.pacer, closing: e.closing},
 		fail: &e.fail, ballast: e.ballast, closing: e.closing})
 	p.Local.ReadaheadConfig = readaheadConfig()
-	p.CacheSize = e.opts.CacheBytes
+	// Pebble subtracts its memtables from the cache. There are usually two: the current one, and one kept for reuse.
+	p.CacheSize = e.opts.CacheBytes + 2*int64(e.opts.MemTableBytes)
 	p.MemTableSize = e.opts.MemTableBytes
 	p.MemTableStopWritesThreshold = memTablesMax
 	// A compaction out of level 0 rewrites most of the next level, so wait until three memtables have been flushed.

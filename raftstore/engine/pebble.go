@@ -38,6 +38,7 @@ type pebbleEngine struct {
 	pacer         pacer         // slows compactions down after a paced Compact has begun
 	localTableSeq atomic.Uint64 // the number in the name of the last temporary table
 	detachedCalls atomic.Int64  // running goroutines of runDetached, which may outlive their callers
+	filtersFit    atomic.Bool   // see checkFiltersFit
 	closed        atomic.Bool   // Close was called
 	closing       chan struct{} // closed when Close begins to close Pebble
 
@@ -110,6 +111,7 @@ func (e *pebbleEngine) open() (err error) {
 		_ = closeDB(e.db) // err is the more useful error
 		return err
 	}
+	e.checkFiltersFit()
 	go e.spaceLoop() // Close waits for it
 	return nil
 }
@@ -331,11 +333,11 @@ func (e *pebbleEngine) NewIter(o storage.IterOptions) (storage.Iter, error) {
 		return nil, err
 	}
 	defer e.leaveRead()
-	it, err := e.db.NewIter(iterOptions(o))
+	it, err := e.db.NewIter(e.iterOptions(o))
 	if err != nil {
 		return nil, classify(err)
 	}
-	return &pebbleIter{it: it, upper: o.Upper}, nil
+	return &pebbleIter{it: it, lower: o.Lower, upper: o.Upper}, nil
 }
 
 func (e *pebbleEngine) Metrics() Metrics {

@@ -44,8 +44,8 @@ func (timeMapper) MapRangeKeys(sstable.Span) (sstable.BlockInterval, error) {
 func clampTime(ts uint64) uint64 { return min(ts, math.MaxUint64-1) }
 
 // iterOptions translates the options for Pebble. The timestamps become a filter on timeProperty.
-func iterOptions(o storage.IterOptions) *pebble.IterOptions {
-	p := &pebble.IterOptions{LowerBound: o.Lower, UpperBound: o.Upper}
+func (e *pebbleEngine) iterOptions(o storage.IterOptions) *pebble.IterOptions {
+	p := &pebble.IterOptions{LowerBound: o.Lower, UpperBound: o.Upper, UseL6Filters: e.filtersFit.Load()}
 	if o.MaxTS != 0 {
 		f := sstable.NewBlockIntervalFilter(timeProperty, clampTime(o.MinTS), clampTime(o.MaxTS)+1, nil)
 		p.PointKeyFilters = []pebble.BlockPropertyFilter{f}

@@ -30,7 +30,7 @@ func NewTableWriter(w io.Writer) *TableWriter {
 	out := &tableOutput{w: w}
 	// Write the table as for level 0. In a table for the last level, Pebble would treat tombstones as obsolete and hide
 	// them.
-	wo := o.MakeWriterOptions(0, pebble.FormatNewest.MaxTableFormat())
+	wo := o.MakeWriterOptions(0, pebbleFormat.MaxTableFormat())
 	return &TableWriter{w: sstable.NewWriter(out, wo), out: out}
 }
 

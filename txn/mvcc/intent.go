@@ -175,11 +175,12 @@ func (e *eval) ownIntent(key []byte) (in intent, size int, ok bool, err error) {
 		return intent{}, 0, false, err
 	}
 	intentKey := keys.Data(key)
-	if bytes.Equal(intentKey, e.noIntent) || !it.SeekGE(intentKey) {
+	if bytes.Equal(intentKey, e.noIntent) {
 		return intent{}, 0, false, nil
 	}
+	found := it.SeekPrefixGE(intentKey)
 	k, v := it.Item()
-	if !bytes.Equal(k, intentKey) {
+	if !found || !bytes.Equal(k, intentKey) {
 		e.noIntent = intentKey
 		return intent{}, 0, false, nil
 	}
@@ -219,7 +220,7 @@ func (e *eval) readMark(key []byte) (mark txnMark, ok bool, err error) {
 		return txnMark{}, false, err
 	}
 	markKey := keys.Mark(key, e.txnStart)
-	if !it.SeekGE(markKey) {
+	if !it.SeekPrefixGE(markKey) {
 		return txnMark{}, false, nil
 	}
 	k, v := it.Item()

@@ -479,6 +479,8 @@ func (i countingIter) SeekGE(key []byte) bool { return i.count(i.Iter.SeekGE(key
 func (i countingIter) Next() bool             { return i.count(i.Iter.Next()) }
 func (i countingIter) NextPrefix() bool       { return i.count(i.Iter.NextPrefix()) }
 
+func (i countingIter) SeekPrefixGE(key []byte) bool { return i.count(i.Iter.SeekPrefixGE(key)) }
+
 // A one-byte write with an old request id must not make the node read all versions since then.
 func TestOldRequestIDReadsLittle(t *testing.T) {
 	c := newCluster()

@@ -45,13 +45,9 @@ func (e *eval) lookup(key []byte, at proto.Timestamp) (foundVersion, error) {
 		from = target
 	}
 	e.noIntent = prefix // reset below if the key has an intent
-	for ok := it.SeekGE(from); ok; ok = it.SeekGE(target) {
+	for ok := it.SeekPrefixGE(from); ok; ok = it.SeekPrefixGE(target) {
 		k, v := it.Item()
-		n := keys.Split(k)
-		if !bytes.Equal(k[:n], prefix) {
-			break
-		}
-		if n == len(k) { // no timestamp: an intent
+		if len(k) == len(prefix) { // no timestamp: an intent
 			e.noIntent = nil
 			if err := e.checkIntent(key, v, at); err != nil {
 				return foundVersion{}, err

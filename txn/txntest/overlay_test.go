@@ -67,6 +67,14 @@ func (r *overlayRun) walk(t *rapid.T) {
 			move = "ge"
 		}
 		key := drawEngineKey(t)
+		if rapid.Bool().Draw(t, "first read a prefix") {
+			if got, want := withPrefix(got, key), withPrefix(want, key); !slices.Equal(got, want) {
+				t.Fatalf("prefix of %x: %q, want %q", key, got, want)
+			}
+			if move != "lt" {
+				move = "ge"
+			}
+		}
 		step := func(it storage.Iter) bool {
 			switch move {
 			case "ge":
@@ -91,6 +99,14 @@ func (r *overlayRun) walk(t *rapid.T) {
 	if err := errors.Join(got.Close(), want.Close()); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// withPrefix returns the items from key on that have its prefix.
+func withPrefix(it storage.Iter, key []byte) (items []string) {
+	for ok := it.SeekPrefixGE(key); ok; ok = it.Next() {
+		items = append(items, item(it))
+	}
+	return items
 }
 
 func item(it storage.Iter) string {

@@ -102,6 +102,7 @@ type iter struct {
 	cur          item
 	ok           bool
 	key, value   []byte
+	prefix       []byte // after SeekPrefixGE, the prefix to which the iterator is confined
 }
 
 // moveTo moves the iterator to found, and reports whether the iterator is valid. It is valid if ok is true and found is
@@ -120,6 +121,9 @@ func (i *iter) moveTo(found item, ok bool) bool {
 	if ok && i.upper != nil && keys.Compare(found.key, i.upper) >= 0 {
 		ok = false
 	}
+	if ok && i.prefix != nil && !bytes.Equal(found.key[:keys.Split(found.key)], i.prefix) {
+		ok = false
+	}
 	i.cur, i.ok = found, ok
 	if ok {
 		i.key, i.value = bytes.Clone(found.key), bytes.Clone(found.value)
@@ -127,7 +131,12 @@ func (i *iter) moveTo(found item, ok bool) bool {
 	return ok
 }
 
-func (i *iter) SeekGE(key []byte) bool {
+func (i *iter) SeekGE(key []byte) bool { return i.seekGE(key, nil) }
+
+func (i *iter) SeekPrefixGE(key []byte) bool { return i.seekGE(key, key[:keys.Split(key)]) }
+
+func (i *iter) seekGE(key, prefix []byte) bool {
+	i.prefix = bytes.Clone(prefix)
 	if i.lower != nil && keys.Compare(key, i.lower) < 0 {
 		key = i.lower
 	}
@@ -141,6 +150,7 @@ func (i *iter) SeekGE(key []byte) bool {
 }
 
 func (i *iter) SeekLT(key []byte) bool {
+	i.prefix = nil
 	if i.upper != nil && keys.Compare(key, i.upper) > 0 {
 		key = i.upper
 	}

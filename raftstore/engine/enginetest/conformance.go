@@ -135,6 +135,12 @@ func checkBoundedIter(t *testing.T, r storage.Reader, m Model, lower, upper []by
 	}
 	for _, p := range probes {
 		i, _ := m.find(p)
+		ok, j := it.SeekPrefixGE(p), i
+		for ; j < len(m) && bytes.Equal(m[j].Key[:keys.Split(m[j].Key)], p[:keys.Split(p)]); j++ {
+			expectAt(fmt.Sprintf("prefix of %x", p), ok, j)
+			ok = it.Next()
+		}
+		expectAt(fmt.Sprintf("end of the prefix of %x", p), ok, -1)
 		expectAt(fmt.Sprintf("seek >= %x", p), it.SeekGE(p), i)
 		if i+1 < len(m) {
 			expectAt("next", it.Next(), i+1)
