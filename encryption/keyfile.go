@@ -10,12 +10,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/vipkv/vipkv/proto/input"
 )
 
 const keyfileVersion = 1
@@ -156,7 +157,7 @@ func editKeyfile(path string, edit func(*keyfileJSON, *Keyfile) error) (*Keyfile
 		return fail(err)
 	}
 	var file keyfileJSON
-	if err := json.Unmarshal(content, &file); err != nil {
+	if err := input.DecodeJSON(content, &file); err != nil {
 		return fail(err)
 	}
 	if err := edit(&file, k); err != nil {
@@ -197,13 +198,8 @@ func LoadKeyfile(path string) (*Keyfile, error) {
 
 func parseKeyfile(content []byte) (*Keyfile, error) {
 	var file keyfileJSON
-	dec := json.NewDecoder(bytes.NewReader(content))
-	dec.DisallowUnknownFields()
-	if err := dec.Decode(&file); err != nil {
+	if err := input.DecodeJSON(content, &file); err != nil {
 		return nil, fmt.Errorf("it is not a keyfile: %w", err)
-	}
-	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
-		return nil, errors.New("something follows the JSON object; remove it")
 	}
 	if file.Version != keyfileVersion {
 		return nil, fmt.Errorf("version is %d; this program reads version %d",

@@ -134,8 +134,10 @@ func FuzzValues(f *testing.F) {
 				t.Errorf("ParseTime: %v, %v", got, err)
 			}
 		}
-		if n, err := ParseTimestamp(s); err == nil && n > math.MaxInt64 {
-			t.Errorf("ParseTimestamp: %d", n)
+		if n, err := ParseTimestamp(s); err == nil && n >= 1e17 && n < 1e18 {
+			if again, err := ParseTimestamp(fmt.Sprint(n)); err != nil || again != n {
+				t.Errorf("ParseTimestamp: %d, then %d, %v", n, again, err)
+			}
 		}
 	})
 }

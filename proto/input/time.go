@@ -3,6 +3,7 @@ package input
 import (
 	"errors"
 	"fmt"
+	"math"
 	"strings"
 	"time"
 
@@ -68,9 +69,10 @@ func UnixTime(n int64) (t time.Time, unit time.Duration) {
 // for the first timestamp of its millisecond.
 //
 // The two cannot be confused: the timestamps of the years 1982 to 2090 have 18 digits, which no count that UnixTime
-// accepts has. A number of up to 9 digits is also a timestamp, one that precedes all data.
+// accepts has. A number of up to 9 digits is also a timestamp, one that precedes all data, and one from
+// 2^63-1 on follows all data.
 func ParseTimestamp(text string) (uint64, error) {
-	if n, err := ParseInt[uint64](text); err == nil && (n < 1e9 || (n >= 1e17 && n < 1e18)) {
+	if n, err := ParseInt[uint64](text); err == nil && (n < 1e9 || (n >= 1e17 && n < 1e18) || n >= math.MaxInt64) {
 		return n, nil
 	}
 	t, err := ParseTime(text)
