@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/input"
 )
 
 // benchOptions are the flags of vipkv bench.
@@ -104,7 +105,8 @@ func newBenchOp(a *app, name, short string, setup benchSetup) *cobra.Command {
 	f.IntSliceVar(&o.callers, "callers", []int{1, 64, 256},
 		"numbers of concurrent callers; each number is one measurement")
 	f.DurationVar(&o.duration, "duration", 10*time.Second, "duration of one measurement")
-	f.IntVar(&o.valueSize, "value-size", 256, "size of a value or a record in bytes")
+	o.valueSize = 256
+	f.Var(input.SizeFlag(&o.valueSize), "value-size", "size of a value or a record, in bytes or such as 4KiB")
 	f.IntVar(&o.keys, "keys", 100_000, "number of different keys (put, get)")
 	f.IntVar(&o.streams, "streams", 1000, "number of different streams (append)")
 	f.IntVar(&o.accounts, "accounts", 10, "number of different accounts (transfer)")

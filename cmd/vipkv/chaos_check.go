@@ -13,6 +13,7 @@ import (
 	"github.com/vipkv/vipkv/chaos/check/cycle"
 	"github.com/vipkv/vipkv/chaos/history"
 	"github.com/vipkv/vipkv/chaos/judge"
+	"github.com/vipkv/vipkv/proto/input"
 )
 
 const chaosCheckHelp = `Runs the checkers on the recorded operations of a run. It needs no
@@ -123,7 +124,10 @@ func parseFile[T any](a *app, file string, read func(io.Reader) (T, error)) (res
 		defer f.Close()
 		in = f
 	}
-	if result, err = read(in); err != nil {
+	if in, err = input.NewReader(in); err == nil {
+		result, err = read(in)
+	}
+	if err != nil {
 		return result, usagef("", "%s: %s", file, err)
 	}
 	return result, nil
@@ -135,7 +139,7 @@ func readDump(r io.Reader) (*check.Dump, error) {
 		return nil, err
 	}
 	var d check.Dump
-	if err := strictJSON(b, &d); err != nil {
+	if err := input.DecodeJSON(b, &d); err != nil {
 		return nil, fmt.Errorf("read the final state: %w", err)
 	}
 	return &d, nil

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -76,15 +75,17 @@ func (p *nodeLocator) find() (nodeConfig, identity.Dir, error) {
 	}
 	if p.data != "" {
 		cfg.Data = p.data
+		delete(cfg.places, "data")
 	}
 	if p.identity != "" {
 		cfg.Identity = p.identity
+		delete(cfg.places, "identity")
 	}
-	switch {
-	case cfg.Identity != "":
-		return cfg, identity.Dir(cfg.Identity), nil
-	case cfg.Data != "":
-		return cfg, identity.DirFor(cfg.Data), nil
+	if err := cfg.expandPaths(); err != nil {
+		return cfg, "", err
+	}
+	if cfg.Identity != "" || cfg.Data != "" {
+		return cfg, cfg.identityDir(), nil
 	}
 	return cfg, "", usagef("give the same --data or --config as to vipkv start",
 		"cannot find the node's identity directory")
@@ -125,16 +126,4 @@ func (a *app) instructNode(
 				"the node has not answered within %v; the request remains pending in %s", timeout, dir)
 		}
 	}
-}
-
-// readConfig reads a node's configuration file into cfg. Fields that the file does not set keep their values.
-func readConfig(file string, cfg *nodeConfig) error {
-	b, err := os.ReadFile(file)
-	if err != nil {
-		return fmt.Errorf("read configuration: %w", err)
-	}
-	if err := strictYAML(b, cfg); err != nil {
-		return usagef("vipkv start --help lists the keys", "configuration %s: %w", file, err)
-	}
-	return nil
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/vipkv/vipkv/cmd/internal/contexts"
+	"github.com/vipkv/vipkv/proto/input"
 )
 
 // role says which credential of a context a command needs.
@@ -59,7 +60,7 @@ func addContexts(a *app, root *cobra.Command) {
 	root.PersistentPreRunE = func(c *cobra.Command, _ []string) error {
 		a.target.role = roleOf(c)
 		changed := c.Flags().Changed
-		a.target.emptyFlag = (changed("endpoints") && len(a.endpoints) == 0) || (changed("credential") && a.credential == "")
+		a.target.emptyFlag = (changed("endpoints") && len(input.List(a.endpoints)) == 0) || (changed("credential") && a.credential == "")
 		if changed("context") && a.target.contextFlag == "" { // as from an unset variable
 			return usagef("vipkv context list shows the names", "--context is empty")
 		}
@@ -104,9 +105,10 @@ func (a *app) resolveConnection() (given contexts.Connection, err error) {
 	if force { // a flag wins over the environment
 		env = func(string) string { return "" }
 	}
-	given = contexts.Connection{Endpoints: a.endpoints, Plaintext: a.plaintext}
+	given = contexts.Connection{Endpoints: input.List(a.endpoints), Plaintext: a.plaintext}
 	if e := env("VIPKV_ENDPOINTS"); e != "" && len(given.Endpoints) == 0 {
-		given.Endpoints = strings.Split(e, ",")
+		given.Endpoints = input.List(strings.Split(e, ","))
+		t.emptyFlag = t.emptyFlag || len(given.Endpoints) == 0
 	}
 	plaintext := env("VIPKV_PLAINTEXT")
 	if plaintext != "" && !a.plaintext {

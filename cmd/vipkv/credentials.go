@@ -7,6 +7,7 @@ import (
 	"os"
 
 	"github.com/vipkv/vipkv/encryption"
+	"github.com/vipkv/vipkv/proto/input"
 )
 
 // credentials holds one credential for each tenant, kept in a file that only its owner can read.
@@ -28,7 +29,7 @@ func loadCredentials(file string) (*credentials, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read credentials: %w", err)
 	}
-	if err := strictJSON(b, &c.byTenant); err != nil {
+	if err := input.DecodeJSON(b, &c.byTenant); err != nil {
 		return nil, fmt.Errorf("read credentials %s: %w", file, err)
 	}
 	if c.byTenant == nil { // the file contains null

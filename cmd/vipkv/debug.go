@@ -9,6 +9,7 @@ import (
 
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/input"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -61,7 +62,7 @@ func newDebugMVCC(a *app) *cobra.Command {
 		},
 	}
 	c.Flags().BoolVar(&enc.hex, "hex", false, "the key is hexadecimal")
-	c.Flags().Uint64Var(&before, "before", 0, "show only versions that are older than this version")
+	c.Flags().Var(input.TimestampFlag(&before), "before", "show only versions that are older than this version or time")
 	return c
 }
 
@@ -79,7 +80,7 @@ func (a *app) printVersions(page *vipkvpb.VersionsResponse) error {
 		rows = append(rows, []string{u64(v.Version), timeText(proto.Timestamp(v.Version).Physical()),
 			kind, u64(uint64(v.Bytes)), timeText(v.ExpiresMs), transaction, cmp.Or(id, "-")})
 		list = append(list, object{"version": v.Version, "deleted": v.Deleted, "bytes": v.Bytes,
-			"expires_ms": v.ExpiresMs, "transaction": v.Transaction, "request_id": id})
+			"expires_ms": v.ExpiresMs, "transaction": v.Transaction, "request_id": id}.withText("version", "transaction"))
 	}
 	if a.json {
 		return a.printJSON(object{"lock": lockJSON(page.Lock), "versions": list, "more": page.More})
@@ -133,7 +134,7 @@ func lockJSON(l *vipkvpb.Lock) object {
 	if l == nil {
 		return nil
 	}
-	return object{"transaction": l.Transaction, "until_ms": l.UntilMs}.
+	return object{"transaction": l.Transaction, "until_ms": l.UntilMs}.withText("transaction").
 		bytes(lockableKind(l.On), l.On.GetName()).
 		bytes("primary_"+lockableKind(l.Primary), l.Primary.GetName())
 }

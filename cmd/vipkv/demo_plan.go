@@ -12,6 +12,7 @@ import (
 
 	"github.com/vipkv/vipkv/kv/identity"
 	"github.com/vipkv/vipkv/kv/node"
+	"github.com/vipkv/vipkv/proto/input"
 )
 
 // The nodes of a demo share one machine, so they divide one node's default block cache among them. Each gets at least
@@ -156,7 +157,7 @@ func loadDemoPlan(file string) (p demoPlan, err error) {
 	if err != nil {
 		return p, fmt.Errorf("read the demo's plan: %w", err)
 	}
-	if err := strictJSON(b, &p); err != nil {
+	if err := input.DecodeJSON(b, &p); err != nil {
 		return p, fmt.Errorf("read the demo's plan %s: %w", file, err)
 	}
 	return p, nil

@@ -161,7 +161,7 @@ func explainTyped(err error) (code int, hint string, ok bool) {
 	}
 	switch e := typed.(type) {
 	case *rpcerr.ConditionFailedError:
-		return exitConflict, "vipkv kv get --json shows the key's version", true
+		return exitConflict, "vipkv kv get --json shows the key's version; use version_text, because jq and JavaScript round the number", true
 	case *rpcerr.StreamConflictError:
 		return exitConflict, "vipkv stream head shows the stream's last record", true
 	case *rpcerr.RequestReusedError:

@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"io"
 	"unicode/utf8"
+
+	"github.com/vipkv/vipkv/proto/input"
 )
 
 const importLineBytesMax = 2 << 20 // maximum length of a line, in bytes
@@ -51,7 +53,7 @@ func parseMessage(line []byte) (importMessage, error) {
 	if !utf8.Valid(line) {
 		return importMessage{}, errors.New("not valid UTF-8")
 	}
-	if err := strictJSON(line, &l); err != nil {
+	if err := input.DecodeJSON(line, &l); err != nil {
 		return importMessage{}, err
 	}
 	for _, f := range []struct {

@@ -38,7 +38,7 @@ func newAdd(a *app, enc *codec) *cobra.Command {
 				return keyError(key, err)
 			}
 			if a.json {
-				o := object{"value": n, "version": w.Version, "duplicate": w.Duplicate}
+				o := object{"value": n, "version": w.Version, "duplicate": w.Duplicate}.withText("value", "version")
 				return a.printJSON(o)
 			}
 			return a.printf("%d\n", n)

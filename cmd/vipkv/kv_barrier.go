@@ -2,12 +2,12 @@ package main
 
 import (
 	"errors"
-	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/input"
 )
 
 func newBarrier(a *app) *cobra.Command {
@@ -32,10 +32,10 @@ func newBarrierSet(a *app) *cobra.Command {
 			if err := cl.SetBarrier(c.Context(), args[0], at, ttl); err != nil {
 				return err
 			}
-			return a.result(object{"owner": args[0], "at": at}, "%d\n", at)
+			return a.result(object{"owner": args[0], "at": at}.withText("at"), "%d\n", at)
 		}),
 	}
-	c.Flags().Uint64Var(&at, "at", 0, "timestamp that stays readable (default: now)")
+	c.Flags().Var(input.TimestampFlag(&at), "at", "timestamp or time that stays readable (default: now)")
 	c.Flags().DurationVar(&ttl, "ttl", time.Hour, "time after which the barrier expires")
 	return c
 }
@@ -44,9 +44,9 @@ func newBarrierRelease(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "release OWNER TIMESTAMP", Short: "Remove a barrier", Args: argsBetween(2, 2),
 		RunE: func(c *cobra.Command, args []string) error {
-			at, err := strconv.ParseUint(args[1], 10, 64)
+			at, err := input.ParseTimestamp(args[1])
 			if err != nil {
-				return usagef("vipkv kv barrier list shows the timestamps", "%q is not a timestamp", args[1])
+				return usagef("vipkv kv barrier list shows the timestamps", "%w", err)
 			}
 			cl, err := a.open(c.Context())
 			if err != nil {
@@ -56,7 +56,7 @@ func newBarrierRelease(a *app) *cobra.Command {
 			if err := cl.ReleaseBarrier(c.Context(), args[0], at); err != nil {
 				return err
 			}
-			return a.result(object{"owner": args[0], "at": at}, "ok\n")
+			return a.result(object{"owner": args[0], "at": at}.withText("at"), "ok\n")
 		},
 	}
 }
@@ -73,12 +73,12 @@ func newBarrierList(a *app) *cobra.Command {
 			}
 			rows, objects := [][]string{{"OWNER", "TIMESTAMP", "EXPIRES"}}, []object{}
 			for _, b := range list {
-				objects = append(objects, object{"owner": b.Owner, "at": b.At}.expires(b.Expires))
+				objects = append(objects, object{"owner": b.Owner, "at": b.At}.withText("at").expires(b.Expires))
 				rows = append(rows, []string{
 					quote([]byte(b.Owner)), u64(b.At), b.Expires.UTC().Format(time.RFC3339)})
 			}
 			if a.json {
-				return a.printJSON(object{"safe_point": safe, "barriers": objects})
+				return a.printJSON(object{"safe_point": safe, "barriers": objects}.withText("safe_point"))
 			}
 			return errors.Join(a.printf("safe point %d\n", safe), a.table(rows))
 		}),

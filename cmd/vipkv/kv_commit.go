@@ -1,13 +1,10 @@
 package main
 
 import (
-	"cmp"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -24,7 +21,8 @@ const commitHelp = `Changes keys and appends to streams atomically, if all condi
    "appends":    [{"stream": "s", "records": [{"body": "hello", "client_id": "m1"}]}]}
 
 A condition requires that the key has the given version. Version 0 means that the key must not
-exist.
+exist. Any number may be written as a string of digits. Do that for a version that passes through
+jq or JavaScript, which round it: --json prints the string as "version_text".
 
 A value written with "ttl_ms" expires after that many milliseconds. Instead of "value", a
 mutation may have "add": N or "set_max": N, if the key holds a whole number. "add" adds N to
@@ -34,39 +32,6 @@ An append with "expect_last_seq": N requires that the stream's last record has t
 
 To give a key, value or body in base64, add the field "key_encoding", "value_encoding" or
 "body_encoding" with the value "base64". Unknown fields, repeated fields and null are errors.`
-
-// commitFile is the JSON document that commitHelp describes.
-type commitFile struct {
-	Conditions []struct {
-		commitKey
-		Version *uint64 `json:"version"`
-	} `json:"conditions"`
-	Mutations []struct {
-		commitKey
-		Value         *string `json:"value"`
-		ValueEncoding string  `json:"value_encoding"`
-		TTLMillis     int64   `json:"ttl_ms"`
-		Delete        bool    `json:"delete"`
-		Add           *int64  `json:"add"`
-		SetMax        *int64  `json:"set_max"`
-	} `json:"mutations"`
-	Appends []commitAppend `json:"appends"`
-}
-
-type commitAppend struct {
-	Stream        string  `json:"stream"`
-	ExpectLastSeq *uint64 `json:"expect_last_seq"`
-	Records       []struct {
-		ClientID     string  `json:"client_id"`
-		Body         *string `json:"body"`
-		BodyEncoding string  `json:"body_encoding"`
-	} `json:"records"`
-}
-
-type commitKey struct {
-	Key         *string `json:"key"`
-	KeyEncoding string  `json:"key_encoding"`
-}
 
 func newCommit(a *app) *cobra.Command {
 	return &cobra.Command{
@@ -87,7 +52,7 @@ func newCommit(a *app) *cobra.Command {
 			}
 			t, err := parseCommit(b)
 			if err != nil {
-				return &cliError{exitUsage, "vipkv kv commit --help shows the format", err}
+				return &cliError{exitUsage, "vipkv kv commit --help shows the format", fmt.Errorf("%s: %w", inputName(args[0]), err)}
 			}
 			cl, err := a.open(c.Context())
 			if err != nil {
@@ -104,74 +69,16 @@ func newCommit(a *app) *cobra.Command {
 	}
 }
 
-func parseCommit(b []byte) (client.Transaction, error) {
-	var file commitFile
-	var t client.Transaction
-	if len(b) > commitFileBytesMax {
-		return t, fmt.Errorf("the document is longer than %s", size(commitFileBytesMax))
+// inputName names a file argument in a message.
+func inputName(arg string) string {
+	if arg == "-" {
+		return "standard input"
 	}
-	err := strictJSON(b, &file)
-	if err == nil {
-		err = checkLossless(b)
-	}
-	if err != nil {
-		return t, err
-	}
-	for i, x := range file.Conditions {
-		key, err := decodeJSONBytes(x.Key, x.KeyEncoding)
-		if err != nil {
-			return t, fmt.Errorf("condition %d: key: %w", i, err)
-		}
-		if x.Version == nil {
-			return t, fmt.Errorf("condition %d: no version", i)
-		}
-		t.Conditions = append(t.Conditions, client.Condition{Key: key, Version: *x.Version})
-	}
-	for i, x := range file.Mutations {
-		key, err := decodeJSONBytes(x.Key, x.KeyEncoding)
-		if err != nil {
-			return t, fmt.Errorf("mutation %d: key: %w", i, err)
-		}
-		if n := cmp.Or(x.Add, x.SetMax); n != nil {
-			if x.Value != nil || x.Delete || x.TTLMillis != 0 || x.Add != nil && x.SetMax != nil {
-				return t, fmt.Errorf(`mutation %d: "add" or "set_max" can be combined only with "key"`, i)
-			}
-			t.Numbers = append(t.Numbers, client.NumberChange{Key: key, N: *n, SetMax: x.Add == nil})
-			continue
-		}
-		m := client.Mutation{Key: key, Delete: x.Delete, TTL: time.Duration(x.TTLMillis) * time.Millisecond}
-		if m.TTL.Milliseconds() != x.TTLMillis { // the multiplication has overflowed
-			return t, fmt.Errorf(`mutation %d: "ttl_ms" is out of range`, i)
-		}
-		if x.Delete != (x.Value == nil) {
-			return t, fmt.Errorf(`mutation %d: needs either "value" or "delete": true`, i)
-		}
-		if !x.Delete {
-			if m.Value, err = decodeJSONBytes(x.Value, x.ValueEncoding); err != nil {
-				return t, fmt.Errorf("mutation %d: value: %w", i, err)
-			}
-		}
-		t.Mutations = append(t.Mutations, m)
-	}
-	for i, x := range file.Appends {
-		add := client.Append{Stream: x.Stream, ExpectLastSeq: x.ExpectLastSeq}
-		for _, r := range x.Records {
-			body, err := decodeJSONBytes(r.Body, r.BodyEncoding)
-			if err != nil {
-				return t, fmt.Errorf("append %d: body: %w", i, err)
-			}
-			add.Records = append(add.Records, client.Record{ClientID: r.ClientID, Body: body})
-		}
-		t.Appends = append(t.Appends, add)
-	}
-	if len(t.Conditions)+len(file.Mutations)+len(t.Appends) == 0 {
-		return t, fmt.Errorf("no conditions, mutations or appends")
-	}
-	return t, nil
+	return arg
 }
 
 func commitJSON(w client.Written, appends []client.Append) object {
-	out, list := object{"version": w.Version, "duplicate": w.Duplicate}, []object(nil)
+	out, list := object{"version": w.Version, "duplicate": w.Duplicate}.withText("version"), []object(nil)
 	for i, done := range w.Appended {
 		list = append(list, appendedJSON(done).bytes("stream", []byte(appends[i].Stream)))
 	}
@@ -194,20 +101,6 @@ func (a *app) printAppended(w client.Written, appends []client.Append) (err erro
 		err = a.printf("stream %s: %s\n", quote([]byte(appends[i].Stream)), appendedText(w.Appended[i]))
 	}
 	return err
-}
-
-// decodeJSONBytes decodes a key, value or body from its JSON field s and the field's encoding, which is "" or "base64".
-// It is the inverse of object.bytes.
-func decodeJSONBytes(s *string, encoding string) ([]byte, error) {
-	switch {
-	case s == nil:
-		return nil, fmt.Errorf("missing")
-	case encoding == "":
-		return []byte(*s), nil
-	case encoding == "base64":
-		return base64.StdEncoding.DecodeString(*s)
-	}
-	return nil, fmt.Errorf("unknown encoding %q", encoding)
 }
 
 // commitProgress returns a callback for Transaction.Progress. The client calls it about ten times a second, and it

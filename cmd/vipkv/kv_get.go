@@ -21,6 +21,7 @@ func newGet(a *app, enc *codec) *cobra.Command {
 				return err
 			}
 			defer cl.Close()
+			a.noteReadTime(read.at)
 			item, err := read.get(c, cl, key)
 			if err != nil {
 				return keyError(key, err)

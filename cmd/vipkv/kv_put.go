@@ -52,7 +52,7 @@ func refuseVersionZero(c *cobra.Command, _ []string) error {
 }
 
 func (a *app) printWritten(w client.Written) error {
-	return a.result(object{"version": w.Version, "duplicate": w.Duplicate},
+	return a.result(object{"version": w.Version, "duplicate": w.Duplicate}.withText("version"),
 		"ok, version %d\n", w.Version)
 }
 

@@ -6,20 +6,21 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/input"
 )
 
 // readFlags choose the timestamp of a read, and whether a follower may answer it.
 type readFlags struct {
-	at uint64
+	at readTime
 	client.FollowerOptions
 }
 
 func (r *readFlags) register(c *cobra.Command) {
 	f := c.Flags()
-	f.Uint64Var(&r.at, "at", 0, "read at this timestamp (default: now)")
+	f.Var(&r.at, "at", "read at this version, or at a time such as 2026-12-27T09:29:34Z (default: now)")
 	f.DurationVar(&r.MaxStaleness, "stale", 0,
 		"read from a follower, whose data may be out of date by up to this long, such as 5s")
-	f.Uint64Var(&r.MinAt, "min-at", 0,
+	f.Var(input.TimestampFlag(&r.MinAt), "min-at",
 		"read from a follower, at this timestamp or later; to see a write, give its version")
 }
 
@@ -30,16 +31,16 @@ func fromFollower(c *cobra.Command) bool {
 
 func (r *readFlags) get(c *cobra.Command, cl *client.Client, key []byte) (client.Item, error) {
 	if !fromFollower(c) {
-		return cl.GetAt(c.Context(), key, r.at)
+		return cl.GetAt(c.Context(), key, r.at.timestamp)
 	}
-	item, _, err := cl.Followers(r.FollowerOptions).Get(c.Context(), key, r.at)
+	item, _, err := cl.Followers(r.FollowerOptions).Get(c.Context(), key, r.at.timestamp)
 	return item, err
 }
 
 func (r *readFlags) scan(
 	c *cobra.Command, cl *client.Client, o client.ScanOptions,
 ) iter.Seq2[client.Item, error] {
-	o.At = r.at
+	o.At = r.at.timestamp
 	if !fromFollower(c) {
 		return cl.Scan(c.Context(), o)
 	}
@@ -47,6 +48,6 @@ func (r *readFlags) scan(
 }
 
 func itemJSON(item client.Item) object {
-	return object{"version": item.Version}.bytes("key", item.Key).bytes("value", item.Value).
+	return object{"version": item.Version}.withText("version").bytes("key", item.Key).bytes("value", item.Value).
 		expires(item.Expires)
 }

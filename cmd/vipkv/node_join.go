@@ -11,6 +11,7 @@ import (
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/kv/identity"
 	"github.com/vipkv/vipkv/kv/peering"
+	"github.com/vipkv/vipkv/proto/input"
 )
 
 const nodeJoinHelp = `Lets the node on this machine join a cluster. If the node is not running,
@@ -33,10 +34,10 @@ func newNodeJoin(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if len(join) == 0 {
+			if join = input.List(join); len(join) == 0 {
 				join = cfg.Join
 			}
-			text, err := secretArgument(token)
+			text, err := tokenArgument(token)
 			if err != nil {
 				return err
 			}

@@ -55,6 +55,15 @@ func (o object) bytes(name string, b []byte) object {
 	return o
 }
 
+// withText adds for each named field, which holds a 64-bit integer, a field NAME_text with its digits as a string. jq
+// and JavaScript round numbers above 2^53, which all versions and timestamps are.
+func (o object) withText(names ...string) object {
+	for _, name := range names {
+		o[name+"_text"] = fmt.Sprintf("%d", o[name])
+	}
+	return o
+}
+
 // expires adds the field "expires_ms", unless t is zero.
 func (o object) expires(t time.Time) object {
 	if !t.IsZero() {

@@ -2,11 +2,8 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"io"
-	"os"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -97,6 +94,7 @@ func newRoot(a *app) *cobra.Command {
 		newExitCodes(),
 	)
 	addContexts(a, root)
+	useInputParsers(root)
 	return root
 }
 
@@ -173,18 +171,4 @@ func (a *app) openWith(ctx context.Context, endpoints []string, credential strin
 	return client.Open(ctx, client.Options{
 		Endpoints: endpoints, Credential: credential, Plaintext: plaintext, Timeout: timeout,
 	})
-}
-
-// secretArgument resolves a credential or token from the command line. If value has the form @FILE, the result is the
-// content of that file. Otherwise it is value itself.
-func secretArgument(value string) (string, error) {
-	file, ok := strings.CutPrefix(value, "@")
-	if !ok {
-		return value, nil
-	}
-	b, err := os.ReadFile(file)
-	if err != nil {
-		return "", fmt.Errorf("read a credential or token: %w", err)
-	}
-	return strings.TrimSpace(string(b)), nil
 }

@@ -1,16 +1,15 @@
 package main
 
 import (
-	"errors"
-	"io"
 	"log/slog"
+	"maps"
 	"net"
 	"strings"
 
 	"github.com/spf13/cobra"
-	"go.yaml.in/yaml/v3"
 
 	"github.com/vipkv/vipkv/kv/node"
+	"github.com/vipkv/vipkv/proto/input"
 )
 
 // nodeConfig is the configuration of a node. Flags override the file, and the file overrides the defaults.
@@ -33,14 +32,14 @@ type nodeConfig struct {
 
 	// The next fields say how a new node becomes part of a cluster. If neither Init nor Join is set, the node waits for
 	// vipkv cluster init or vipkv node join.
-	Init      bool     `yaml:"-"`          // create a cluster; available only as a flag
-	Join      []string `yaml:"join"`       // join a cluster: peer addresses of some of its nodes
-	JoinToken string   `yaml:"join-token"` // token for Join, or @FILE to read it from
+	Init      bool       `yaml:"-"`          // create a cluster; available only as a flag
+	Join      stringList `yaml:"join"`       // join a cluster: peer addresses of some of its nodes
+	JoinToken string     `yaml:"join-token"` // token for Join, or @FILE to read it from
 
 	Locality map[string]string `yaml:"locality"` // zone=a, rack=3, ...
 
-	Names     []string `yaml:"names"`     // more hosts and addresses by which clients reach the node
-	Plaintext bool     `yaml:"plaintext"` // no TLS for clients; loopback only
+	Names     stringList `yaml:"names"`     // more hosts and addresses by which clients reach the node
+	Plaintext bool       `yaml:"plaintext"` // no TLS for clients; loopback only
 
 	AdminCredentialOut string `yaml:"admin-credential-out"` // file for a new cluster's admin credential, mode 0600
 	LogLevel           string `yaml:"log-level"`            // debug, info, warn, error
@@ -48,6 +47,7 @@ type nodeConfig struct {
 	// Set holds the node's settings (--set), by name. An unknown name is an error.
 	Set map[string]string `yaml:"set"`
 
+	places map[string]string // file and line of each key that the file decides; "set NAME" for a setting
 	logger *slog.Logger
 }
 
@@ -61,8 +61,8 @@ directory is empty. So a node whose data disk is not mounted does not create a s
 by accident.
 
 All flags except --init can also be given in a YAML file (--config), with their names as keys.
-In the file, join is a list, and locality and set are maps. A flag on the command line overrides
-the file. An unknown key is an error.
+In the file, join and names are lists, and locality and set are maps. A flag on the command line
+overrides the file. An unknown key is an error.
 
 Clients connect with TLS. The node's certificate is valid for the addresses at which it listens,
 for those that it advertises, and for the machine's name. If clients use other names, add them
@@ -90,8 +90,14 @@ func newStart(a *app) *cobra.Command {
 			if err := cfg.validate(); err != nil {
 				return err
 			}
-			level, err := parseLevel(cfg.LogLevel)
+			level, err := cfg.level()
 			if err != nil {
+				return err
+			}
+			if err := cfg.expandPaths(); err != nil {
+				return err
+			}
+			if err := cfg.resolveJoinToken(c.Flags().Changed("join-token")); err != nil {
 				return err
 			}
 			cfg.logger = slog.New(slog.NewTextHandler(a.err, &slog.HandlerOptions{Level: level}))
@@ -117,11 +123,11 @@ func newStart(a *app) *cobra.Command {
 	f.StringVar(&flags.Identity, "identity", "",
 		"directory for the node's private key and membership (default: DATA.identity)")
 	f.BoolVar(&flags.Init, "init", false, "create a cluster, unless this node already belongs to one")
-	f.StringSliceVar(&flags.Join, "join", nil,
+	f.StringSliceVar((*[]string)(&flags.Join), "join", nil,
 		"address of at least one node of the cluster to join (its --listen-peer)")
 	f.StringVar(&flags.JoinToken, "join-token", "",
 		"token from vipkv node join-token create, or @FILE that contains it")
-	f.StringSliceVar(&flags.Names, "names", nil,
+	f.StringSliceVar((*[]string)(&flags.Names), "names", nil,
 		"other host names and IP addresses at which clients reach the node, for its certificate")
 	f.StringToStringVar(&flags.Locality, "locality", nil,
 		"region, zone, rack and host of the node, such as zone=a,rack=3, to keep replicas apart")
@@ -138,19 +144,6 @@ func defaultNodeConfig() nodeConfig {
 		Listen: defaultListen, ListenPeer: defaultListenPeer, ListenHTTP: defaultListenHTTP, LogLevel: "info",
 		Locality: map[string]string{}, Set: map[string]string{},
 	}
-}
-
-// strictYAML decodes one YAML document into v. If the document has an unknown key, the error gives its line number.
-func strictYAML(b []byte, v any) error {
-	d := yaml.NewDecoder(strings.NewReader(string(b)))
-	d.KnownFields(true)
-	if err := d.Decode(v); err != nil && !errors.Is(err, io.EOF) { // EOF: an empty file
-		return err
-	}
-	if err := d.Decode(&yaml.Node{}); !errors.Is(err, io.EOF) {
-		return errors.New("the file has more than one YAML document")
-	}
-	return nil
 }
 
 // overrideConfig copies the values given on the command line from flags to cfg. isSet reports whether the named flag
@@ -171,7 +164,7 @@ func overrideConfig(cfg, flags *nodeConfig, isSet func(string) bool) {
 		}
 	}
 	if isSet("join") {
-		cfg.Join = flags.Join
+		cfg.Join = input.List(flags.Join)
 	}
 	if isSet("init") {
 		cfg.Init = flags.Init
@@ -180,7 +173,7 @@ func overrideConfig(cfg, flags *nodeConfig, isSet func(string) bool) {
 		cfg.Locality = flags.Locality
 	}
 	if isSet("names") {
-		cfg.Names = flags.Names
+		cfg.Names = input.List(flags.Names)
 	}
 	if isSet("plaintext") {
 		cfg.Plaintext = flags.Plaintext
@@ -190,7 +183,9 @@ func overrideConfig(cfg, flags *nodeConfig, isSet func(string) bool) {
 	}
 	for k, v := range flags.Set {
 		cfg.Set[k] = v
+		delete(cfg.places, "set "+k)
 	}
+	maps.DeleteFunc(cfg.places, func(key, _ string) bool { return isSet(key) })
 }
 
 // validate checks the configuration without touching the disk or the network.
@@ -203,12 +198,12 @@ func (c *nodeConfig) validate() error {
 	}
 	for _, addr := range c.addresses() {
 		if _, _, err := net.SplitHostPort(addr.value); err != nil {
-			return usagef("host:port", "--%s: %q is not an address", addr.flag, addr.value)
+			return usagef("host:port", "%s: %q is not an address", c.origin(addr.flag), addr.value)
 		}
 	}
 	for _, j := range c.Join {
 		if _, _, err := net.SplitHostPort(j); err != nil {
-			return usagef("host:port of a node's --listen-peer", "--join: %q is not an address", j)
+			return usagef("host:port of a node's --listen-peer", "%s: %q is not an address", c.origin("join"), j)
 		}
 	}
 	if c.Init && c.JoinToken != "" {
@@ -217,7 +212,7 @@ func (c *nodeConfig) validate() error {
 	for _, n := range c.Names {
 		if !node.ValidName(n) {
 			return usagef("kv.example.net,192.0.2.7",
-				"--names: %q is neither an IP address nor a DNS name", n)
+				"%s: %q is neither an IP address nor a DNS name", c.origin("names"), n)
 		}
 	}
 	for _, addr := range []string{c.Listen, c.Advertise} {
@@ -226,7 +221,7 @@ func (c *nodeConfig) validate() error {
 				"%s is not a loopback address: --plaintext is for clients on this machine only", addr)
 		}
 	}
-	return nil
+	return c.checkSettings()
 }
 
 // flagAddress is an address, together with the name of the flag that sets it.
@@ -246,10 +241,10 @@ func (c *nodeConfig) addresses() []flagAddress {
 	return out
 }
 
-func parseLevel(s string) (slog.Level, error) {
+func (c *nodeConfig) level() (slog.Level, error) {
 	var level slog.Level
-	if err := level.UnmarshalText([]byte(s)); err != nil {
-		return 0, usagef("debug, info, warn or error", "--log-level: unknown level %q", s)
+	if err := level.UnmarshalText([]byte(c.LogLevel)); err != nil {
+		return 0, usagef("debug, info, warn or error", "%s: unknown level %q", c.origin("log-level"), c.LogLevel)
 	}
 	return level, nil
 }

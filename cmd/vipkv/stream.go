@@ -43,7 +43,7 @@ func headJSON(h client.Head) object {
 		"exists": h.Exists, "last_seq": h.LastSeq, "floor_seq": h.FloorSeq,
 		"epoch": hex.EncodeToString(h.Epoch), "last_version": h.LastVersion,
 		"keep_ms": h.Keep.Milliseconds(),
-	}
+	}.withText("last_version")
 }
 
 func newTruncate(a *app) *cobra.Command {

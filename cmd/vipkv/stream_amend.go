@@ -114,7 +114,7 @@ func (a *app) printAmended(stream, action string, seq, version uint64, err error
 	if err != nil {
 		return streamError(stream, err)
 	}
-	return a.result(object{"seq": seq, "version": version}, "ok, record %d is %s\n", seq, action)
+	return a.result(object{"seq": seq, "version": version}.withText("version"), "ok, record %d is %s\n", seq, action)
 }
 
 func newStreamList(a *app) *cobra.Command {

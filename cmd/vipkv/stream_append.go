@@ -75,7 +75,7 @@ func appendedJSON(res client.Appended) object {
 	return object{
 		"first_seq": res.FirstSeq, "last_seq": res.LastSeq, "duplicate": res.Duplicate,
 		"epoch": hex.EncodeToString(res.Epoch), "version": res.Version,
-	}
+	}.withText("version")
 }
 
 func appendedText(res client.Appended) string {

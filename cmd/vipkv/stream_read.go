@@ -81,7 +81,7 @@ func (a *app) printRecords(records []client.Record) error {
 		for i, r := range records {
 			out[i] = object{
 				"seq": r.Seq, "client_id": r.ClientID, "version": r.Version, "state": r.State.String(),
-			}.bytes("body", r.Body)
+			}.withText("version").bytes("body", r.Body)
 		}
 		return a.printJSON(object{"records": out})
 	}

@@ -5,65 +5,23 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
-	"strconv"
 	"strings"
-	"unicode/utf16"
-	"unicode/utf8"
-)
 
-// strictJSON decodes a JSON document into v. Unknown fields and data after the document are errors.
-func strictJSON(b []byte, v any) error {
-	d := json.NewDecoder(bytes.NewReader(b))
-	d.DisallowUnknownFields()
-	if err := d.Decode(v); err != nil {
-		return err
-	}
-	if _, err := d.Token(); err != io.EOF {
-		return fmt.Errorf("unexpected data follows the JSON document")
-	}
-	return nil
-}
+	"github.com/vipkv/vipkv/proto/input"
+)
 
 // checkLossless fails if decoding the valid JSON document b would silently change or drop a part of it.
 func checkLossless(b []byte) error {
-	if !utf8.Valid(b) || hasLoneSurrogate(b) {
-		return errors.New("not valid UTF-8 text; encode binary keys, values and bodies as base64")
+	if i := max(input.InvalidUTF8(b), input.LoneSurrogate(b)); i >= 0 {
+		return fmt.Errorf("line %d: not valid UTF-8 text; encode binary keys, values and bodies as base64", input.LineAt(b, i))
 	}
 	d := json.NewDecoder(bytes.NewReader(b))
+	d.UseNumber()
 	if err := checkFields(d); err != nil {
-		return fmt.Errorf("at byte %d: %w", d.InputOffset(), err)
+		return fmt.Errorf("line %d: %w", input.LineAt(b, int(d.InputOffset())-1), err)
 	}
 	return nil
-}
-
-// hasLoneSurrogate reports whether the valid JSON document b has an escaped UTF-16 surrogate without its partner.
-func hasLoneSurrogate(b []byte) bool {
-	const escapeBytes = len(`\uXXXX`)
-	for i := 0; i < len(b); i++ {
-		if b[i] != '\\' {
-			continue
-		}
-		if r := escapedRune(b[i:]); utf16.IsSurrogate(r) {
-			i += escapeBytes
-			if utf16.DecodeRune(r, escapedRune(b[i:])) == utf8.RuneError {
-				return true
-			}
-		}
-		i++ // skip the escaped character, which may be another backslash
-	}
-	return false
-}
-
-// escapedRune returns the value of the escape \uXXXX at the start of b, or 0 if there is none.
-func escapedRune(b []byte) rune {
-	digits, ok := bytes.CutPrefix(b, []byte(`\u`))
-	if !ok {
-		return 0
-	}
-	n, _ := strconv.ParseUint(string(digits[:4]), 16, 16) // valid JSON has four hex digits here
-	return rune(n)
 }
 
 // checkFields reads one JSON value from d. It fails if the value contains a null, or an object that has a field twice.
@@ -76,6 +34,7 @@ func checkFields(d *json.Decoder) error {
 	if _, nested := start.(json.Delim); err != nil || !nested {
 		return err
 	}
+	const fieldsMax = 100 // only an object that stands in place of a number can have more
 	var names []string
 	for d.More() {
 		if start == json.Delim('{') {
@@ -87,7 +46,9 @@ func checkFields(d *json.Decoder) error {
 			if slices.ContainsFunc(names, func(n string) bool { return strings.EqualFold(n, name) }) {
 				return fmt.Errorf("the field %q appears twice, ignoring case", name)
 			}
-			names = append(names, name)
+			if names = append(names, name); len(names) > fieldsMax {
+				return errors.New("the object has too many fields")
+			}
 		}
 		if err := checkFields(d); err != nil {
 			return err

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/input"
 )
 
 const txnHelp = `Runs the steps as one transaction: all of its writes take effect, or none.
@@ -117,11 +119,13 @@ func (a *app) txnSteps(args []string) (steps []txnStep, err error) {
 		if len(b) > txnScriptBytesMax {
 			return nil, fmt.Errorf("the steps are longer than %s", size(txnScriptBytesMax))
 		}
-		script := strings.ReplaceAll(string(b), "\r\n", "\n")
-		if strings.Contains(script, "\r") {
-			return nil, errors.New("the script contains a CR that is not followed by LF")
+		if b, err = input.Text(b); err != nil {
+			return nil, fmt.Errorf("standard input: %w", err)
 		}
-		args = strings.Split(script, "\n")
+		if i := bytes.IndexByte(b, '\r'); i >= 0 {
+			return nil, fmt.Errorf("line %d: the script contains a CR that is not followed by LF", input.LineAt(b, i))
+		}
+		args = strings.Split(string(b), "\n")
 	}
 	for i, line := range args {
 		// Skip blank lines and comments only in scripts. An empty argument is an error: it may be an unset variable.

@@ -1,0 +1,101 @@
+package main
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"reflect"
+	"regexp"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/vipkv/vipkv/proto/input"
+)
+
+// strictYAML decodes one YAML document into v. If the document has an unknown key, the error gives its line number.
+func strictYAML(b []byte, v any) error {
+	d := yaml.NewDecoder(bytes.NewReader(b))
+	d.KnownFields(true)
+	if err := d.Decode(v); err != nil && !errors.Is(err, io.EOF) { // EOF: an empty file
+		return explainYAML(b, reflect.TypeOf(v).Elem(), err)
+	}
+	if err := d.Decode(&yaml.Node{}); !errors.Is(err, io.EOF) {
+		return errors.New("the file has more than one YAML document")
+	}
+	return nil
+}
+
+// explainYAML rewords an error of package yaml without the names of Go types. t is the type of the document b.
+func explainYAML(b []byte, t reflect.Type, err error) error {
+	typed, ok := errors.AsType[*yaml.TypeError](err)
+	if !ok {
+		hasMark := bytes.HasPrefix(b, []byte{0xff, 0xfe}) || bytes.HasPrefix(b, []byte{0xfe, 0xff}) // yaml reads these
+		if _, encoding := input.Text(b); encoding != nil && (!hasMark || errors.Is(encoding, input.ErrUTF32)) {
+			return encoding
+		}
+		if i := input.InvalidUTF8(b); i >= 0 && !hasMark {
+			return fmt.Errorf("line %d: not valid UTF-8; save the file as UTF-8", input.LineAt(b, i))
+		}
+		if at := regexp.MustCompile(`(?m)^ *\t+ *[^\s#]`).FindIndex(b); at != nil {
+			return fmt.Errorf("%s (line %d is indented with a tab; YAML needs spaces)",
+				strings.TrimPrefix(err.Error(), "yaml: "), input.LineAt(b, at[0]))
+		}
+		return errors.New(strings.TrimPrefix(err.Error(), "yaml: "))
+	}
+	unknown := regexp.MustCompile(`(?s)^(line \d+: field (.*) not found) in type (\S+)$`)
+	wrongKind := regexp.MustCompile(`(?s)^(line \d+): cannot unmarshal .* into (\S+)$`)
+	var messages []string
+	for _, message := range typed.Errors {
+		if m := unknown.FindStringSubmatch(message); m != nil {
+			message = m[1]
+			if key := input.Closest(m[2], yamlKeys(t)); key != "" && m[3] == t.String() {
+				message += "; did you mean " + key + "?"
+			}
+		} else if m := wrongKind.FindStringSubmatch(message); m != nil {
+			message = m[1] + ": " + yamlKind(m[2]) + " is needed here"
+		}
+		message, _, _ = strings.Cut(message, " in type ")
+		messages = append(messages, message)
+	}
+	return errors.New(strings.Join(messages, "\n  "))
+}
+
+func yamlKeys(t reflect.Type) (keys []string) {
+	for field := range t.Fields() {
+		if key, _, _ := strings.Cut(field.Tag.Get("yaml"), ","); key != "" && key != "-" {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}
+
+// yamlKind describes the values that fit the Go type with the given name.
+func yamlKind(goType string) string {
+	switch {
+	case goType == "string":
+		return "a single value"
+	case goType == "bool":
+		return "true or false"
+	case goType == "time.Duration":
+		return "a duration such as 30s"
+	case strings.HasPrefix(goType, "[]"):
+		return "a list"
+	case strings.HasPrefix(goType, "map[") || strings.Contains(goType, "."):
+		return `a map with lines of the form "key: value"`
+	}
+	return "a number"
+}
+
+// stringList is a list of strings in a YAML file. It may also be written as on the command line: one item, or several
+// with commas between them.
+type stringList []string
+
+func (l *stringList) UnmarshalYAML(n *yaml.Node) error {
+	if n.Kind != yaml.ScalarNode {
+		return n.Decode((*[]string)(l))
+	}
+	*l = input.List(strings.Split(n.Value, ","))
+	return nil
+}
