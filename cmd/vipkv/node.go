@@ -18,7 +18,7 @@ import (
 func newNode(a *app) *cobra.Command {
 	return newGroup("node", "List, join, drain and remove nodes",
 		newNodeJoin(a), newJoinToken(a), newNodeDrain(a), newNodeUndrain(a), newNodeRemove(a),
-		newNodeProfile(a),
+		newNodeProfile(a), newNodeOKToStop(a),
 		&cobra.Command{
 			Use: "list", Short: "List all nodes", Args: argsBetween(0, 0),
 			RunE: a.withClient(func(c *cobra.Command, cl *client.Client, _ []string) error {

@@ -1,0 +1,132 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/vipkv/vipkv/kv/stopcheck"
+	"github.com/vipkv/vipkv/proto/wait"
+)
+
+const nodeOKToStopHelp = `Checks that every range keeps its quorum if the node stops now. It changes nothing.
+
+The exit code is 0 if the node can be stopped, and 4 if a range needs it. The command then names
+one such range. The code is 3 for an unknown node, and 6 if the cluster cannot tell.
+
+Run it before each restart of a rolling upgrade. With --wait, it waits until the node that was
+restarted last has caught up:
+
+  vipkv node ok-to-stop 2 --wait 5m && systemctl restart vipkv
+
+The answer is not a lock. Stop one node at a time, and ask again before the next.`
+
+func newNodeOKToStop(a *app) *cobra.Command {
+	var limit time.Duration
+	c := &cobra.Command{
+		Use: "ok-to-stop NODE", Short: "Check that a node can be stopped without a loss of quorum",
+		Long: nodeOKToStopHelp, Args: argsBetween(1, 1),
+		RunE: func(c *cobra.Command, args []string) error {
+			id, err := nodeArgument(args[0])
+			if err != nil {
+				return err
+			}
+			if limit < 0 {
+				return usagef("0 asks once", "--wait must not be negative")
+			}
+			cl, err := a.open(c.Context())
+			if err != nil {
+				return err
+			}
+			defer cl.Close()
+			answer, err := a.awaitOKToStop(c.Context(), cl.Admin(), id, time.Now().Add(limit))
+			if err != nil {
+				return err
+			}
+			return a.printOKToStop(id, answer)
+		},
+	}
+	c.Flags().DurationVar(&limit, "wait", 0, "maximum time to wait until the node can be stopped (default: ask once)")
+	return c
+}
+
+// awaitOKToStop asks until the node can be stopped or the deadline has passed, and returns the last answer. It also
+// waits for a cluster that is unavailable.
+func (a *app) awaitOKToStop(
+	ctx context.Context, cluster stopcheck.Cluster, id uint64, deadline time.Time,
+) (stopcheck.Answer, error) {
+	for shown := ""; ; {
+		answer, err := stopcheck.Check(ctx, cluster, id, a.timeout)
+		reason := whyNeeded(answer)
+		switch {
+		case errors.Is(err, stopcheck.ErrNoSuchNode):
+			return answer, failf(exitNotFound, "vipkv node list shows the ids", "%w", err)
+		case errors.Is(err, stopcheck.ErrUndecided):
+			err = failf(exitUnavailable, "ask again, or raise --timeout above the heartbeat-interval", "%w", err)
+		case err == nil && answer.Needed == 0:
+			return answer, nil
+		}
+		if err != nil {
+			if code, _ := explain(err); code != exitUnavailable {
+				return answer, err
+			}
+			reason = "the cluster cannot tell yet"
+		}
+		if !time.Now().Before(deadline) {
+			return answer, err
+		}
+		if reason != shown && !a.json {
+			a.note(fmt.Sprintf("waiting to stop node %d: %s", id, reason))
+			shown = reason
+		}
+		if err := (wait.Real{}).Sleep(ctx, drainPoll); err != nil {
+			return answer, err
+		}
+	}
+}
+
+// printOKToStop prints the answer, and returns an error if the node is needed.
+func (a *app) printOKToStop(id uint64, answer stopcheck.Answer) error {
+	document := object{"node": id, "ok_to_stop": answer.Needed == 0, "needed": answer.Needed}
+	if answer.Needed == 0 {
+		return a.result(document, "node %d can be stopped: every range keeps its quorum\n", id)
+	}
+	hint := "--wait waits for the other nodes; vipkv status shows their state"
+	if answer.Range != 0 {
+		document["range"] = answer.Range
+		document["down"] = append([]uint64{}, answer.Down...)
+		document["behind"] = append([]uint64{}, answer.Behind...)
+		if len(answer.Down)+len(answer.Behind) == 0 {
+			hint = "a range needs three replicas to stay available without one of them: add nodes"
+		}
+	}
+	if a.json {
+		if err := a.printJSON(document); err != nil {
+			return err
+		}
+	}
+	return failf(exitConflict, hint, "node %d cannot be stopped: %s", id, whyNeeded(answer))
+}
+
+// whyNeeded describes the ranges that need a node.
+func whyNeeded(answer stopcheck.Answer) string {
+	text := rangeCount(answer.Needed) + " would have no quorum"
+	if answer.Range == 0 {
+		return text + "; vipkv range list shows the replicas"
+	}
+	var causes []string
+	for _, n := range answer.Down {
+		causes = append(causes, fmt.Sprintf("node %d is down", n))
+	}
+	for _, n := range answer.Behind {
+		causes = append(causes, fmt.Sprintf("node %d is catching up", n))
+	}
+	if causes == nil {
+		causes = []string{"it has too few replicas"}
+	}
+	return fmt.Sprintf("%s (range %d: %s)", text, answer.Range, strings.Join(causes, ", "))
+}
