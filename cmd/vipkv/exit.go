@@ -201,6 +201,9 @@ func explainLocal(err error) (code int, hint string, ok bool) {
 		return exitDirectory, "use the keyfile of the cluster that the directory belongs to", true
 	case errors.Is(err, node.ErrOldCopy):
 		return exitDirectory, "vipkv cluster restore makes a new cluster from copies", true
+	case errors.Is(err, node.ErrPrerelease):
+		return exitDirectory, "the directory is unchanged: run the version that wrote it, " +
+			"and copy the data to a new cluster", true
 	case errors.Is(err, engine.ErrNewerFormat):
 		return exitDirectory, "use the version of vipkv that wrote the directory, or a newer one", true
 	case errors.Is(err, engine.ErrCorrupt), errors.As(err, &integrity):

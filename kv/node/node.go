@@ -166,7 +166,7 @@ func (n *Node) open() (err error) {
 	if n.cfg.FS == nil {
 		n.cfg.FS = engine.DefaultFS()
 	}
-	return engine.CheckDir(n.cfg.FS, n.cfg.DataDir)
+	return n.checkDataDir()
 }
 
 // openEngine opens the store, or creates it in an empty directory. It does nothing if the store is open.

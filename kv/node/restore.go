@@ -120,6 +120,9 @@ func openCopy(c Copy, k *encryption.Keyfile) (*openedCopy, error) {
 	if err == nil {
 		err = engine.CheckDir(fs, c.DataDir)
 	}
+	if err == nil {
+		err = checkReleased(fs, c.DataDir)
+	}
 	if err != nil {
 		return nil, err
 	}
