@@ -41,6 +41,8 @@ type nodeConfig struct {
 	Names     stringList `yaml:"names"`     // more hosts and addresses by which clients reach the node
 	Plaintext bool       `yaml:"plaintext"` // no TLS for clients; loopback only
 
+	InsecurePlaintext bool `yaml:"insecure-plaintext"` // an earlier name of Plaintext
+
 	AdminCredentialOut string `yaml:"admin-credential-out"` // file for a new cluster's admin credential, mode 0600
 	LogLevel           string `yaml:"log-level"`            // debug, info, warn, error
 
@@ -175,6 +177,7 @@ func overrideConfig(cfg, flags *nodeConfig, isSet func(string) bool) {
 	if isSet("names") {
 		cfg.Names = input.List(flags.Names)
 	}
+	cfg.Plaintext = cfg.Plaintext || cfg.InsecurePlaintext
 	if isSet("plaintext") {
 		cfg.Plaintext = flags.Plaintext
 	}
