@@ -1,0 +1,65 @@
+package compat_test
+
+import (
+	"testing"
+	"time"
+)
+
+// contentsFile is the file in a sample that holds its contents, as JSON.
+const contentsFile = "contents.json"
+
+// contents lists what was written to a sample. Committed samples are never rewritten, so fields may only be added to
+// these types, and an absent field must mean that the sample has no such data.
+type contents struct {
+	Stopped time.Time // when the last node was stopped
+	Nodes   []sampleNode
+	Admin   string   // credential
+	Ranges  [][]byte // start keys
+	Metrics []string // each as its name, its type and the names of its labels
+	Tenants []*tenant
+}
+
+type sampleNode struct{ Dir, Client, Peer, HTTP string }
+
+type tenant struct {
+	Name       string
+	Credential string
+	Revoked    string // a credential that must not work
+	Suspended  bool
+	Barrier    uint64 // timestamp of the barrier that the tenant has set
+	Writes     []write
+	Streams    []*stream
+}
+
+// write is one version of a key. The writes of a tenant are in the order of their versions.
+type write struct {
+	Key, Value []byte
+	Version    uint64
+	Deleted    bool
+	Expires    time.Time `json:",omitzero"`
+	RequestID  []byte    `json:",omitempty"`
+}
+
+type stream struct {
+	Name        string
+	Epoch       []byte
+	Floor, Last uint64
+	Keep        time.Duration
+	Records     []record // from Floor to Last
+}
+
+type record struct {
+	Seq      uint64
+	ClientID string
+	Body     []byte
+	Version  uint64
+	State    string
+}
+
+// must ends the test on an error.
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}

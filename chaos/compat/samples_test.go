@@ -1,0 +1,179 @@
+package compat_test
+
+import (
+	"context"
+	"encoding/json"
+	"log/slog"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"runtime"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/vipkv/vipkv/chaos/bubble"
+	"github.com/vipkv/vipkv/chaos/compat"
+	"github.com/vipkv/vipkv/chaos/observe"
+	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/kv/node"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+const (
+	year     = 365 * 24 * time.Hour
+	patience = 5 * time.Minute // of virtual time
+)
+
+// Every sample opens, and has all that was written to it. The nodes run on real files, but in virtual time and on a
+// network in memory. So the result depends neither on today's date nor on whether the sample's ports are free.
+func TestSamplesOpenWhole(t *testing.T) {
+	archives, err := filepath.Glob("testdata/format-*.tar.gz")
+	must(t, err)
+	if !slices.Contains(archives, "testdata/format-1.tar.gz") {
+		t.Fatalf("the sample of the first release is not among %v", archives)
+	}
+	for _, archive := range archives {
+		t.Run(filepath.Base(archive), func(t *testing.T) {
+			// Two collections empty every sync.Pool. What an earlier bubble has put there cannot be used in this one.
+			runtime.GC()
+			runtime.GC()
+			synctest.Test(t, func(t *testing.T) { openSample(t, archive) })
+		})
+	}
+}
+
+func openSample(t *testing.T, archive string) {
+	c := unpack(t, archive)
+
+	// A minute after the stop, old versions, request ids and client ids are still known.
+	time.Sleep(time.Until(c.Stopped.Add(time.Minute)))
+	c.run(t, func(admin *client.Admin) {
+		c.checkRegistry(t, admin)
+		for n := range c.Nodes {
+			c.leadAll(t, admin, uint64(n+1))
+			for _, tenant := range c.Tenants {
+				r := c.reader(t, tenant)
+				r.checkKeys()
+				r.checkVersions()
+				r.checkStreams()
+			}
+		}
+		for _, tenant := range c.Tenants {
+			c.reader(t, tenant).checkRetries()
+		}
+		dial := func(ctx context.Context, _, addr string) (net.Conn, error) { return c.host.Dial(ctx, addr) }
+		checkMetrics(t, c.Metrics, scrape(t, &http.Transport{DialContext: dial}, c.Nodes))
+		for _, tenant := range c.Tenants {
+			filler(c.reader(t, tenant)).fill("this build")
+		}
+	})
+
+	// Ten years later, the certificates for clients and most keys with a time to live have expired.
+	time.Sleep(10 * year)
+	c.run(t, func(*client.Admin) {
+		for _, tenant := range c.Tenants {
+			r := c.reader(t, tenant)
+			r.checkKeys()
+			r.checkStreams()
+		}
+	})
+}
+
+// cluster is an unpacked sample.
+type cluster struct {
+	contents
+	dir    string
+	host   *bubble.Host   // of all nodes and clients
+	client *client.Client // with the admin credential; set by run
+}
+
+func unpack(t *testing.T, archive string) *cluster {
+	c := &cluster{dir: t.TempDir(), host: bubble.NewNetwork(1).AddHost("127.0.0.1")}
+	must(t, compat.Unpack(archive, c.dir))
+	text, err := os.ReadFile(filepath.Join(c.dir, contentsFile))
+	must(t, err)
+	must(t, json.Unmarshal(text, &c.contents))
+	return c
+}
+
+// run starts the nodes, calls check when the cluster is healthy, and stops them.
+func (c *cluster) run(t *testing.T, check func(*client.Admin)) {
+	ctx, stop := context.WithCancel(t.Context())
+	nodes, ctx := errgroup.WithContext(ctx)
+	defer func() {
+		stop()
+		if err := nodes.Wait(); err != nil {
+			t.Error(err)
+		}
+	}()
+	o := client.Options{Credential: c.Admin, Dial: c.host.Dial, Timeout: time.Minute}
+	for _, n := range c.Nodes {
+		cfg := node.Config{DataDir: filepath.Join(c.dir, n.Dir), Keyfile: filepath.Join(c.dir, "keyfile"),
+			Listen: n.Client, ListenPeer: n.Peer, ListenHTTP: n.HTTP, Net: c.host, Tunables: node.DefaultTunables(),
+			Logger: slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))}
+		nodes.Go(func() error { return node.Run(ctx, cfg) })
+		o.Endpoints = append(o.Endpoints, n.Client)
+	}
+	var err error
+	c.client, err = client.Open(ctx, o)
+	must(t, err)
+	defer c.client.Close()
+	must(t, observe.WaitFor(ctx, patience, "wait for a healthy cluster", func() (string, error) {
+		s, err := c.client.Admin().Status(ctx)
+		if err != nil {
+			return err.Error(), nil
+		}
+		return observe.UnhealthyReason(s, len(c.Nodes)), nil
+	}))
+	check(c.client.Admin())
+}
+
+func (c *cluster) reader(t *testing.T, of *tenant) reader {
+	return reader{tenant: of, t: t, c: c.client.WithCredential(of.Credential)}
+}
+
+// checkRegistry checks the ranges, the tenants and their credentials. It resumes the suspended tenants.
+func (c *cluster) checkRegistry(t *testing.T, admin *client.Admin) {
+	ranges, err := observe.List(t.Context(), admin)
+	must(t, err)
+	if found := ranges.StartingAt(c.Ranges); len(found) != len(c.Ranges) {
+		t.Errorf("%d of %d ranges exist", len(found), len(c.Ranges))
+	}
+	tenants, err := admin.ListTenants(t.Context())
+	must(t, err)
+	if len(tenants) != len(c.Tenants) {
+		t.Errorf("the tenants are %v", tenants)
+	}
+	for _, tenant := range c.Tenants {
+		checkRefused(t, c.client.WithCredential(tenant.Revoked))
+		if tenant.Suspended {
+			checkRefused(t, c.client.WithCredential(tenant.Credential))
+			_, err := admin.ResumeTenant(t.Context(), tenant.Name)
+			must(t, err)
+			time.Sleep(6 * time.Second) // until all nodes know
+		}
+	}
+}
+
+// leadAll makes one node the leader of all ranges, so that reads come from its directory.
+func (c *cluster) leadAll(t *testing.T, admin *client.Admin, leader uint64) {
+	ctx := t.Context()
+	must(t, admin.UndrainNode(ctx, leader))
+	for n := uint64(1); n <= uint64(len(c.Nodes)); n++ {
+		if n != leader {
+			must(t, admin.DrainNode(ctx, n, 0))
+		}
+	}
+	must(t, observe.WaitFor(ctx, patience, "move the leaders", func() (string, error) {
+		ranges, err := observe.List(ctx, admin)
+		if slices.ContainsFunc(ranges, func(r *vipkvpb.RangeInfo) bool { return r.LeaderStore != leader }) {
+			return "other nodes lead ranges", nil
+		}
+		return "", err
+	}))
+}
