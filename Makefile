@@ -202,6 +202,12 @@ proto: ## generate Go code from proto/**/*.proto (needs protoc, in Debian's prot
 proto-check: ## check that the generated code matches the .proto files
 	./tools/proto-check.sh
 
+api-check: ## check that Go programs written for the first release still compile (needs the git history)
+	./tools/api-check.sh
+
+sample: ## save a small cluster in this build's format, which make test opens from then on (COMMIT=C: in that commit's)
+	./tools/sample.sh $(COMMIT)
+
 govulncheck: ## look for known vulnerabilities in dependencies (needs vuln.go.dev)
 	go run golang.org/x/vuln/cmd/govulncheck@latest ./...
 
@@ -211,4 +217,5 @@ clean: ## remove bin/ and cached test results (the data in DATA stays)
 
 .PHONY: help build dist run test test-quick test-all unit long race sim mutants mutants-full nullcipher no-faults processes machines chaos chaos-short chaos-hour \
 	failover neighbour way costs cpu chaos-smoke bubble bubble-day soak soak-short accept bench bench-all bench-contention bench-growth bench-saturated \
-	bench-others bench-large bench-restart build-bench load fuzz-short lint proto proto-check govulncheck clean
+	bench-others bench-large bench-restart build-bench load fuzz-short lint proto proto-check govulncheck clean \
+	api-check sample

@@ -1,12 +1,18 @@
 package compat_test
 
 import (
+	"context"
 	"io"
+	"net"
 	"net/http"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/vipkv/vipkv/kv/client"
 )
 
 // scrape returns the product's metrics that any of the nodes has, in the form of contents.Metrics.
@@ -47,4 +53,23 @@ func checkMetrics(t *testing.T, old, current []string) {
 			t.Errorf("the metric %q is gone, or has lost its type or a label", metric)
 		}
 	}
+}
+
+func (c *cluster) scrape(t *testing.T) []string {
+	dial := func(ctx context.Context, _, addr string) (net.Conn, error) { return c.host.Dial(ctx, addr) }
+	return scrape(t, &http.Transport{DialContext: dial}, c.Nodes)
+}
+
+// checkMetricOfRefusals checks the release's one metric that no sample lists, because it appears only after a refusal.
+// The nodes must run with a small requests-max.
+func (c *cluster) checkMetricOfRefusals(t *testing.T) {
+	var puts errgroup.Group
+	for i := range byte(8) {
+		puts.Go(func() error {
+			_, err := c.reader(t, c.Tenants[0]).c.Put(t.Context(), []byte{'a', i}, nil, client.PutOptions{})
+			return err
+		})
+	}
+	must(t, puts.Wait())
+	checkMetrics(t, []string{"vipkv_gateway_refusals_total counter resource"}, c.scrape(t))
 }

@@ -4,8 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"log/slog"
-	"net"
-	"net/http"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -66,8 +64,7 @@ func openSample(t *testing.T, archive string) {
 		for _, tenant := range c.Tenants {
 			c.reader(t, tenant).checkRetries()
 		}
-		dial := func(ctx context.Context, _, addr string) (net.Conn, error) { return c.host.Dial(ctx, addr) }
-		checkMetrics(t, c.Metrics, scrape(t, &http.Transport{DialContext: dial}, c.Nodes))
+		checkMetrics(t, c.Metrics, c.scrape(t))
 		for _, tenant := range c.Tenants {
 			filler(c.reader(t, tenant)).fill("this build")
 		}
@@ -75,25 +72,28 @@ func openSample(t *testing.T, archive string) {
 
 	// Ten years later, the certificates for clients and most keys with a time to live have expired.
 	time.Sleep(10 * year)
+	c.tunables.RequestsMax = 2
 	c.run(t, func(*client.Admin) {
 		for _, tenant := range c.Tenants {
 			r := c.reader(t, tenant)
 			r.checkKeys()
 			r.checkStreams()
 		}
+		c.checkMetricOfRefusals(t)
 	})
 }
 
 // cluster is an unpacked sample.
 type cluster struct {
 	contents
-	dir    string
-	host   *bubble.Host   // of all nodes and clients
-	client *client.Client // with the admin credential; set by run
+	dir      string
+	host     *bubble.Host   // of all nodes and clients
+	client   *client.Client // with the admin credential; set by run
+	tunables node.Tunables
 }
 
 func unpack(t *testing.T, archive string) *cluster {
-	c := &cluster{dir: t.TempDir(), host: bubble.NewNetwork(1).AddHost("127.0.0.1")}
+	c := &cluster{dir: t.TempDir(), host: bubble.NewNetwork(1).AddHost("127.0.0.1"), tunables: node.DefaultTunables()}
 	must(t, compat.Unpack(archive, c.dir))
 	text, err := os.ReadFile(filepath.Join(c.dir, contentsFile))
 	must(t, err)
@@ -114,7 +114,7 @@ func (c *cluster) run(t *testing.T, check func(*client.Admin)) {
 	o := client.Options{Credential: c.Admin, Dial: c.host.Dial, Timeout: time.Minute}
 	for _, n := range c.Nodes {
 		cfg := node.Config{DataDir: filepath.Join(c.dir, n.Dir), Keyfile: filepath.Join(c.dir, "keyfile"),
-			Listen: n.Client, ListenPeer: n.Peer, ListenHTTP: n.HTTP, Net: c.host, Tunables: node.DefaultTunables(),
+			Listen: n.Client, ListenPeer: n.Peer, ListenHTTP: n.HTTP, Net: c.host, Tunables: c.tunables,
 			Logger: slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))}
 		nodes.Go(func() error { return node.Run(ctx, cfg) })
 		o.Endpoints = append(o.Endpoints, n.Client)

@@ -25,7 +25,7 @@ var writer = flag.String("writer", "", "the vipkv binary with which TestWriteSam
 // tables; the second round stays in the write-ahead log of at least node 3, which is killed.
 func TestWriteSample(t *testing.T) {
 	if *writer == "" {
-		t.Skip("make sample runs it")
+		t.Skip("needs -writer: make sample runs it")
 	}
 	ctx, dir := t.Context(), t.TempDir()
 	c, err := proc.New(ctx, proc.Options{Binary: *writer, Dir: dir})
@@ -72,9 +72,6 @@ func TestWriteSample(t *testing.T) {
 	for n := 1; n <= 3; n++ {
 		sample.Nodes = append(sample.Nodes, sampleNode{filepath.Base(c.DataDir(n)), c.Endpoint(n), c.Peer(n), c.HTTP(n)})
 	}
-	revoked, err := c.Open(fillers[0].Revoked)
-	must(t, err)
-	checkRefused(t, revoked) // also counts a refusal in the metrics
 	sample.Metrics = scrape(t, &http.Transport{}, sample.Nodes)
 	must(t, c.Kill(3))
 	must(t, c.Stop(1, 2))

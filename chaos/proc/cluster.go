@@ -76,6 +76,7 @@ func (s Site) addresses(port int) ([]string, error) {
 type node struct {
 	client, peer, http string // addresses
 	site               Site
+	binary             string   // see SetBinary; empty: Options.Binary
 	process            *Process // nil before the first start
 }
 
@@ -170,6 +171,9 @@ func (c *Cluster) Running(n int) bool {
 // Retune replaces Options.Set. A node gets the new tunables at its next start.
 func (c *Cluster) Retune(set ...string) { c.opts.Set = set }
 
+// SetBinary makes a node run another build of vipkv, from its next start on.
+func (c *Cluster) SetBinary(n int, path string) { c.nodes[n-1].binary = path }
+
 // Identity returns a node's identity directory.
 func (c *Cluster) Identity(n int) identity.Dir { return identity.DirFor(c.DataDir(n)) }
 
@@ -251,8 +255,8 @@ func (c *Cluster) launch(n int, extraArgs []string) (*Process, error) {
 	if c.opts.Clocks {
 		env = append(env, "VIPKV_FAULT_CLOCK="+c.clockFile(n))
 	}
-	return Spec{Binary: c.opts.Binary, Args: append(args, extraArgs...), Env: env, Log: c.Log(n),
-		Enter: at.site.Enter}.Start()
+	return Spec{Binary: cmp.Or(at.binary, c.opts.Binary), Args: append(args, extraArgs...), Env: env,
+		Log: c.Log(n), Enter: at.site.Enter}.Start()
 }
 
 // AddNode starts one more node, waits until the cluster reports it as live, and returns its number. It assumes that the
