@@ -13,6 +13,7 @@ import (
 
 	"github.com/vipkv/vipkv/placement/schedule"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
@@ -41,6 +42,7 @@ type member struct {
 	lowDisk                   bool   // its disk has less free space than the reserve
 
 	ledRanges map[proto.RangeID]struct{} // the ranges that it leads
+	saved     *internalpb.VersionReport  // its versions; nil if its binary knows only version 1
 	unreached []uint64                   // ids of the nodes that it cannot reach
 
 	newlyJoined bool // it joined during this activation, so no earlier driver has heard from it
@@ -77,6 +79,11 @@ type activation struct {
 	ticks     uint64                    // the number of calls of Driver.Tick
 	health    *internalpb.ClusterHealth // as of the planner's last run; never changed in place
 
+	version *internalpb.VersionRecord // as saved; replaced, never changed in place
+	// target is the version that a joining node must know. It is above the target in version while the save of a new
+	// target is in flight or has failed, since that save may still take effect.
+	target version.Version
+
 	nextID, idLimit uint64 // ids in [nextID, idLimit) may be handed out
 
 	// The records that have changed and still have to be saved. After a save, Flush deletes an entry unless the record
@@ -106,6 +113,11 @@ func (d *Driver) load(ctx context.Context, term uint64) (*activation, error) {
 	if err := a.loadRanges(ctx, d.state); err != nil {
 		return nil, err
 	}
+	a.version = &internalpb.VersionRecord{}
+	if err := d.loadRecord(ctx, term, versionKey, a.version); err != nil {
+		return nil, err
+	}
+	a.target = version.Of(a.version.Target)
 	var alloc internalpb.AllocatorRecord
 	kvs, err := d.state.Load(ctx, term, allocatorKey)
 	if err != nil {

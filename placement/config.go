@@ -59,6 +59,8 @@ type Config struct {
 	Schedule schedule.Config
 	// NowMs returns the reading of a monotonic clock in milliseconds, from any starting point.
 	NowMs func() int64
+	// Timestamp returns a new timestamp of the oracle. Upgrades and changes of settings need it.
+	Timestamp func(ctx context.Context) (proto.Timestamp, error)
 	// ClockOffsets compares the nodes' wall clocks with the cluster's time (see tso.Oracle.Offsets). offsets gives the
 	// milliseconds by which each node's clock is ahead of the cluster's time. lagMs is how far the cluster's time is
 	// behind the majority of clocks. After a restart of all nodes, the cluster's time may jump until enough nodes have
@@ -71,7 +73,7 @@ type Config struct {
 	Wait wait.Scheduler
 }
 
-// DefaultConfig returns the defaults. The caller must add NodeID, ClusterID and NowMs.
+// DefaultConfig returns the defaults. The caller must add NodeID, ClusterID, NowMs and Timestamp.
 func DefaultConfig() Config {
 	return Config{
 		Tick: 200 * time.Millisecond, FlushEvery: 200 * time.Millisecond,

@@ -44,6 +44,8 @@
 //	    range. The record of a removed node stays forever.
 //	I8. A range counts as having lost its quorum only if no leader reports it and too few of its voters are on live
 //	    stores. A new activation first gives each store time to send a heartbeat.
+//	I9. The cluster's version rises only after FinishUpgrade, and only when every member that was not removed has
+//	    reported a data directory of that format. Nodes learn of a version, a target or a setting only once it is saved.
 //
 // Goroutines and locks: Driver.mu guards the activation and is never held across State calls. Driver.saveToken, a
 // channel of capacity 1, lets only one goroutine at a time call State.Save. Driver.Run owns two loops: ticks and
@@ -51,5 +53,5 @@
 //
 // How to test it: `go test -race ./placement/...`; call Tick and Flush directly with a fake clock, as TestCluster does.
 //
-// Decided in ADR 0006 (two stores), 0016 (identity of nodes).
+// Decided in ADR 0006 (two stores), 0016 (identity of nodes), 0047 (cluster versions).
 package placement

@@ -197,13 +197,23 @@ func (d *Driver) acquireSaveToken(ctx context.Context) error {
 
 func (d *Driver) releaseSaveToken() { d.saveToken <- struct{}{} }
 
-// Flush saves all changed records, up to FlushMax nodes and FlushMax ranges at a time. Run calls it.
+// Flush saves all changed records, up to FlushMax nodes and FlushMax ranges at a time, and then the next step of an
+// upgrade. Run calls it.
 func (d *Driver) Flush(ctx context.Context) error {
 	if err := d.acquireSaveToken(ctx); err != nil {
 		return err
 	}
 	defer d.releaseSaveToken()
-	return d.flushAll(ctx)
+	if err := d.flushAll(ctx); err != nil {
+		return err
+	}
+	d.mu.Lock()
+	a := d.mu.act
+	d.mu.Unlock()
+	if a == nil {
+		return nil
+	}
+	return d.advanceUpgrade(ctx, a)
 }
 
 // flushAll is Flush for a caller that has acquired the token.

@@ -25,8 +25,8 @@ const nodeInfoMax = 4 << 10
 // certificate number (NodeRecord.Issue), which revokes the old certificate.
 //
 // Join fails with NotLeader if the driver is not active, and passes on errors from State. It fails with InvalidArgument
-// if the given id is unknown or was removed, if a live node asks for a new certificate, or if the peer address belongs
-// to another live node.
+// if the given id is unknown or was removed, if a live node asks for a new certificate, if the peer address belongs
+// to another live node, or if the binary is too old for the cluster.
 func (d *Driver) Join(
 	ctx context.Context, req *internalpb.JoinRequest,
 ) (*internalpb.JoinResponse, error) {
@@ -91,7 +91,7 @@ func (d *Driver) Join(
 	d.cfg.Logger.Info("node joined", "node", rec.Node.NodeId, "peer_address", rec.Node.PeerAddress)
 	return &internalpb.JoinResponse{
 		ClusterId: d.cfg.ClusterID, NodeId: rec.Node.NodeId, StoreId: rec.StoreId, Issue: rec.Issue,
-		Nodes: a.infos, NodeOfStore: a.nodeOfStore,
+		Nodes: a.infos, NodeOfStore: a.nodeOfStore, Version: a.version,
 	}, nil
 }
 
@@ -104,6 +104,9 @@ func (d *Driver) Join(
 func (a *activation) admit(
 	req *internalpb.JoinRequest, cutoffMs int64,
 ) (rec, stale *internalpb.NodeRecord, err error) {
+	if err := a.checkBinary(req.GetNode()); err != nil {
+		return nil, nil, err
+	}
 	info := gproto.Clone(req.GetNode()).(*internalpb.NodeInfo)
 	info.BootEpoch = 0 // no heartbeat yet
 	hash := sha256.Sum256(req.GetPublicKey())

@@ -59,7 +59,7 @@ func (d *Driver) Heartbeat(
 	m.available, m.reserve = req.GetAvailableBytes(), req.GetReserveBytes()
 	m.lowDisk = req.GetLowDisk()
 	m.replicas, m.wantsDrain, m.slowDisk = req.GetReplicas(), draining, req.GetSlowDisk()
-	m.unreached = req.GetUnreached()
+	m.unreached, m.saved = req.GetUnreached(), req.GetSaved()
 	a.updateNode(m, req.GetNode())
 	if issue := req.GetStore().GetIssue(); issue > m.rec.GetIssue() {
 		// Issue is the number of the node's newest certificate. If the records were restored from an older copy, the
@@ -126,7 +126,7 @@ func (d *Driver) Membership() *internalpb.HeartbeatResponse {
 
 func (a *activation) membership() *internalpb.HeartbeatResponse {
 	return &internalpb.HeartbeatResponse{
-		Nodes: a.infos, NodeOfStore: a.nodeOfStore, Members: a.states, Health: a.health,
+		Nodes: a.infos, NodeOfStore: a.nodeOfStore, Members: a.states, Health: a.health, Version: a.version,
 	}
 }
 

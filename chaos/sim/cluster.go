@@ -84,7 +84,8 @@ func (c *cluster) bootstrap() {
 	e := must(engine.OpenMem(c.stores[0].disk, engine.Options{}))
 	first, _, err := member.Bootstrap(e, c.domain(proto.SystemTenant), nodeInfo(1))
 	mustSucceed(err)
-	id := engine.Identity{ClusterID: first.Cluster, StoreID: first.Store, NodeID: first.Node}
+	id := engine.Identity{ClusterID: first.Cluster, StoreID: first.Store, NodeID: first.Node,
+		FormatVersion: nodeInfo(1).NewestVersion}
 	mustSucceed(errors.Join(engine.WriteIdentity(e, id), e.Close()))
 	for _, s := range c.stores {
 		s.boot()

@@ -24,6 +24,7 @@ import (
 	"github.com/vipkv/vipkv/kv/member"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/authz"
+	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/raftstore"
 	"github.com/vipkv/vipkv/raftstore/engine"
@@ -100,7 +101,8 @@ func (f *front) fillRandom(b []byte) {
 // nodeInfo describes the node of a store. A node and its store have the same id.
 func nodeInfo(id proto.StoreID) *internalpb.NodeInfo {
 	return &internalpb.NodeInfo{
-		NodeId: uint64(id), ClientAddress: address(id), PeerAddress: address(id)}
+		NodeId: uint64(id), ClientAddress: address(id), PeerAddress: address(id),
+		NewestVersion: uint32(version.Newest)}
 }
 
 // publicKey returns a fixed key for a store. The cluster uses the key to recognise a repeated join request.
@@ -132,6 +134,7 @@ func (f *front) join() {
 			s.c.k.fail("store %d was assigned the unexpected id %d", s.id, id.StoreID)
 			return
 		}
+		id.FormatVersion = uint32(must(member.SaveJoin(s.engine, resp)))
 		mustSucceed(engine.WriteIdentity(s.engine, id))
 		f.assemble(id)
 		s.c.maybeAddStore()

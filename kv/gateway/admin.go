@@ -39,6 +39,7 @@ type Admin struct {
 	Registry *tenant.Registry
 	Cluster  Cluster
 	Steps    RangeSteps
+	Upgrades Upgrades
 	ID       string // the cluster's id, in hexadecimal
 	Node     uint64 // this node's id
 	Version  string // this node's software version

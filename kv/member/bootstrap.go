@@ -19,16 +19,12 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// bootstrapTime is the version of a new cluster's first records. It is lower than any timestamp that an oracle
-// returns.
-const bootstrapTime = proto.Timestamp(1 << proto.TimestampLogicalBits)
-
 // Bootstrap writes the first two ranges of a new cluster, with the driver's first records and the certificate
 // authority. system encrypts the records, and self describes the first node. Bootstrap returns the ids of that node,
 // and the authority.
 //
-// The caller writes the store's identity afterwards, as the last step. After a crash before that step the store has no
-// identity, and the caller calls Bootstrap again.
+// The caller writes the store's identity afterwards, as the last step, with self.NewestVersion as its format.
+// After a crash before that step the store has no identity, and the caller calls Bootstrap again.
 func Bootstrap(
 	e engine.Engine, system *encryption.Domain, self *internalpb.NodeInfo,
 ) (authority.Member, *authority.Authority, error) {
@@ -67,7 +63,7 @@ func Bootstrap(
 	if err := e.Commit(&b, true); err != nil {
 		return first, nil, fmt.Errorf("write the first ranges: %w", err)
 	}
-	return first, signer, nil
+	return first, signer, writeStoreRecord(e, versionRecord, placement.FirstVersionRecord(self))
 }
 
 // ClearRanges removes all ranges from a store. The store's own records, such as the address book, remain.
@@ -83,7 +79,7 @@ func ClearRanges(e engine.Engine) error {
 
 // EvaluateOffline evaluates a request against the system range, described by d, while no node runs on the store. It
 // does not change the store; any writes are returned as a batch in the result. The request's timestamp is always
-// bootstrapTime.
+// placement.BootstrapTime.
 func EvaluateOffline(
 	r storage.Reader, system *encryption.Domain, d *internalpb.Descriptor, request gproto.Message,
 ) (*mvcc.Result, error) {
@@ -92,5 +88,5 @@ func EvaluateOffline(
 		return nil, err
 	}
 	return mvcc.Evaluate(&mvcc.Env{Reader: r, Sealer: system, Tenant: proto.SystemTenant,
-		Start: d.Start, End: d.End, Now: bootstrapTime, Draw: fillRandom}, cmd)
+		Start: d.Start, End: d.End, Now: placement.BootstrapTime, Draw: fillRandom}, cmd)
 }

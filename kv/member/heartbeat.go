@@ -2,6 +2,7 @@ package member
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"math"
 	"sync"
@@ -35,6 +36,7 @@ type reporter struct {
 	wait        wait.Scheduler
 	monotonicMs func() int64
 	time        *clusterTime
+	version     *savedVersion
 	stepEnded   chan struct{} // capacity 1: signals that a step has ended
 
 	// stopping is set by announceStop. Heartbeats carry it in the field Draining, which is unrelated to DrainNode.
@@ -110,6 +112,7 @@ func (r *reporter) beat(ctx context.Context, sequence uint64) error {
 	req.UsedBytes, req.CapacityBytes = r.engine.Metrics().DiskBytes, disk.TotalBytes
 	req.AvailableBytes, req.ReserveBytes, req.LowDisk = disk.FreeBytes, disk.ReserveBytes, disk.Low
 	req.Draining, req.SlowDisk, req.Unreached = r.stopping.Load(), slow, r.links.unreached()
+	req.Saved = r.version.report()
 	var resp *internalpb.HeartbeatResponse
 	send := func(ctx context.Context, driver internalpb.PlacementClient) (err error) {
 		clocks := r.time.reading(r.info.NodeID) // read the clocks again for each attempt
@@ -141,7 +144,18 @@ func (r *reporter) beat(ctx context.Context, sequence uint64) error {
 	for _, step := range resp.Steps {
 		r.startStep(ctx, step)
 	}
-	return r.peers.Update(resp)
+	return errors.Join(r.peers.Update(resp), r.adopt(resp))
+}
+
+// adopt saves the cluster's records from the driver's answer. If they are news, the next heartbeat follows at once,
+// because an administrator waits for its report.
+func (r *reporter) adopt(resp *internalpb.HeartbeatResponse) error {
+	news, err := r.version.adopt(resp.Version)
+	if news {
+		r.log.Info("cluster version saved", "version", r.version.report().Version, "format", uint32(r.version.format))
+		wait.Signal(r.wake)
+	}
+	return err
 }
 
 // checkSlowDisk reports whether this store's disk was slow recently. When the disk becomes slow, it sheds the leaders.

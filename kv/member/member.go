@@ -100,6 +100,7 @@ type Member struct {
 	reporter    *reporter
 	rangeClient *rangeClient
 	garbage     *collector
+	version     savedVersion
 }
 
 // StoreInfo describes a member's store in heartbeats.
@@ -177,6 +178,9 @@ func (m *Member) Assemble(
 	calls *raftstore.Calls, store StoreInfo, self *internalpb.NodeInfo,
 ) (err error) {
 	id := store.Identity
+	if err := m.version.load(m.cfg.Engine, self); err != nil {
+		return err
+	}
 	batcherCfg := tso.DefaultBatcherConfig()
 	batcherCfg.Wait = m.cfg.Wait
 	if m.stamps.batcher, err = tso.NewBatcher(batcherCfg); err != nil {
@@ -229,7 +233,7 @@ func (m *Member) Assemble(
 	m.reporter = &reporter{store: calls, engine: m.cfg.Engine, ranges: m.ranges, client: m.client,
 		peers: m.peers, links: m.links, self: self,
 		interval: m.cfg.HeartbeatInterval, orphanTicks: m.cfg.OrphanTicks,
-		log: m.cfg.Logger, wait: m.cfg.Wait, monotonicMs: m.cfg.MonotonicMs, time: m.time,
+		log: m.cfg.Logger, wait: m.cfg.Wait, monotonicMs: m.cfg.MonotonicMs, time: m.time, version: &m.version,
 		running:   map[proto.RangeID]bool{},
 		stepEnded: make(chan struct{}, 1), wake: make(chan struct{}, 1),
 		announced: make(chan struct{}, 1), info: store}
@@ -270,6 +274,7 @@ func (m *Member) openPlacement(calls *raftstore.Calls, id engine.Identity) (err 
 	driverCfg.Logger, driverCfg.Wait = m.cfg.Logger, m.cfg.Wait
 	// The driver only measures durations, so its NowMs is the monotonic clock.
 	driverCfg.NowMs, driverCfg.ClockOffsets = m.cfg.MonotonicMs, m.server.oracle.Offsets
+	driverCfg.Timestamp = func(ctx context.Context) (proto.Timestamp, error) { return m.stamps.Timestamps(ctx, 1) }
 	if m.server.driver, err = placement.New(driverCfg, driverState{system}); err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/vipkv/vipkv/proto/version"
 	"github.com/vipkv/vipkv/raftstore/engine"
 )
 
@@ -59,7 +61,12 @@ type Config struct {
 	// Ready, if set, is called when the node begins to serve.
 	Ready func(Addresses)
 	Tunables
+
+	olderBinary version.Version // if set, a test makes the node act as a binary that knows no newer version
 }
+
+// newestVersion returns the newest cluster version that the node knows.
+func (c *Config) newestVersion() version.Version { return cmp.Or(c.olderBinary, version.Newest) }
 
 // Network connects a node to others. Tests use an in-memory network that they can partition.
 type Network interface {

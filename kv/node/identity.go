@@ -10,6 +10,7 @@ import (
 	"github.com/vipkv/vipkv/encryption/authority"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/storage"
+	"github.com/vipkv/vipkv/proto/version"
 	"github.com/vipkv/vipkv/raftstore/engine"
 )
 
@@ -41,13 +42,13 @@ func requireRootKey(k *encryption.Keyfile, fingerprint string) error {
 		ErrWrongKeyfile, fingerprint, strings.Join(has, ", "))
 }
 
-// writeIdentity writes the member's ids to the store, together with the fingerprint of the active root key.
-func writeIdentity(e engine.Engine, k *encryption.Keyfile, m authority.Member) error {
+// writeIdentity writes the member's ids and the format to the store, together with the fingerprint of the active root key.
+func writeIdentity(e engine.Engine, k *encryption.Keyfile, m authority.Member, format version.Version) error {
 	if err := writeRecord(e, fingerprintRecord, []byte(k.Active().Fingerprint)); err != nil {
 		return err
 	}
 	return engine.WriteIdentity(e,
-		engine.Identity{ClusterID: m.Cluster, StoreID: m.Store, NodeID: m.Node})
+		engine.Identity{ClusterID: m.Cluster, StoreID: m.Store, NodeID: m.Node, FormatVersion: uint32(format)})
 }
 
 // bootRecord names the local record that counts how often the store has been started.

@@ -16,6 +16,7 @@ import (
 	"github.com/vipkv/vipkv/kv/peering"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/credential"
+	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/raftstore/engine"
@@ -222,7 +223,7 @@ func (n *Node) createCluster() error {
 	if _, err := n.identityDir.Certify(cert, signer.Certificate()); err != nil {
 		return err
 	}
-	if err := writeIdentity(n.engine, n.keyfile, first); err != nil {
+	if err := writeIdentity(n.engine, n.keyfile, first, n.cfg.newestVersion()); err != nil {
 		return err
 	}
 	n.log.Info("a new cluster was made", "cluster", fmt.Sprintf("%x", first.Cluster))
@@ -304,10 +305,16 @@ func (n *Node) saveMembership(s situation, resp *internalpb.JoinResponse) error 
 	if err := n.openEngine(); err != nil {
 		return err
 	}
+	var format version.Version
 	if s.store == nil {
 		if err := member.ClearRanges(n.engine); err != nil { // createCluster may have left ranges
 			return err
 		}
+		if format, err = member.SaveJoin(n.engine, resp); err != nil {
+			return err
+		}
+	} else {
+		format = version.Of(s.store.FormatVersion) // a member follows an upgrade by its heartbeats
 	}
 	p, err := member.OpenPeers(n.engine)
 	if err != nil {
@@ -316,7 +323,7 @@ func (n *Node) saveMembership(s situation, resp *internalpb.JoinResponse) error 
 	if err := p.Update(resp); err != nil {
 		return err
 	}
-	if err := writeIdentity(n.engine, n.keyfile, id.Member); err != nil {
+	if err := writeIdentity(n.engine, n.keyfile, id.Member, format); err != nil {
 		return err
 	}
 	n.log.Info("this node is a member now", "node", uint64(id.Member.Node))

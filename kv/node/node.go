@@ -215,7 +215,8 @@ func (n *Node) self() *internalpb.NodeInfo {
 	info := &internalpb.NodeInfo{ClientAddress: advertised(n.cfg.Advertise, n.clientListener),
 		PeerAddress: advertised(n.cfg.AdvertisePeer, n.peerListener),
 		HttpAddress: advertised(n.cfg.AdvertiseHTTP, n.httpListener),
-		Locality:    n.cfg.Locality, Version: n.cfg.Version, BootEpoch: n.bootCount}
+		Locality:    n.cfg.Locality, Version: n.cfg.Version, BootEpoch: n.bootCount,
+		NewestVersion: uint32(n.cfg.newestVersion())}
 	if n.id != nil {
 		info.NodeId = uint64(n.id.Member.Node)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/storage"
+	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/raftstore/engine"
@@ -381,7 +382,8 @@ func (o *openedCopy) moveToCluster(r Restored, k *encryption.Keyfile, signer *au
 	if err := member.WriteBook(o.store, book); err != nil {
 		return err
 	}
-	if err := writeIdentity(o.store, k, r.Member); err != nil {
+	// The copy keeps its format, so that the binary that wrote it can still run on it.
+	if err := writeIdentity(o.store, k, r.Member, version.Of(o.id.FormatVersion)); err != nil {
 		return err
 	}
 	return r.Identity.Confirm()

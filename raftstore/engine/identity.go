@@ -15,11 +15,12 @@ import (
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/storage"
+	"github.com/vipkv/vipkv/proto/version"
 )
 
-// FormatVersion is the format that this release writes, and the newest one that it reads. Any change that an older
-// release could misread must increase it, including a change of Pebble's own format.
-const FormatVersion uint32 = 1
+// FormatVersion is the newest format that this release reads. A store's format is never below the version of its
+// cluster, so a binary refuses a store that may hold what it does not know (ADR 0047).
+const FormatVersion = uint32(version.Newest)
 
 // Marker is the name of the file that marks a directory as a store.
 const Marker = "VIPKV"
@@ -45,19 +46,37 @@ const (
 	identityLength = 1 + 16 + 8 + 8 + 4 // that byte and the fields of Identity
 )
 
-// WriteIdentity writes the store's identity durably, with this release's FormatVersion.
+// WriteIdentity writes the store's identity durably. id.FormatVersion becomes the store's format; 0 stands for the
+// first. The marker file gets the format before the record does, so a crash never leaves the record ahead.
 func WriteIdentity(e Engine, id Identity) error {
+	format := uint32(version.Of(id.FormatVersion))
+	if p, onDisk := e.(*pebbleEngine); onDisk {
+		if err := replaceMarker(p.opts.FS, p.dir, format); err != nil {
+			return fmt.Errorf("write the file %s: %w", Marker, classify(err))
+		}
+	}
 	v := append(make([]byte, 0, identityLength), identityLayout)
 	v = append(v, id.ClusterID[:]...)
 	v = binary.BigEndian.AppendUint64(v, uint64(id.StoreID))
 	v = binary.BigEndian.AppendUint64(v, uint64(id.NodeID))
-	v = binary.BigEndian.AppendUint32(v, FormatVersion)
+	v = binary.BigEndian.AppendUint32(v, format)
 	var b storage.Batch
 	b.Set(keys.Store(identityKey), v)
 	if err := e.Commit(&b, true); err != nil {
 		return fmt.Errorf("write identity: %w", err)
 	}
 	return nil
+}
+
+// RaiseFormat durably raises the format of a store that has an identity. It never lowers it. After an error or a
+// crash, calling it again completes the change.
+func RaiseFormat(e Engine, format version.Version) error {
+	id, err := ReadIdentity(e)
+	if err != nil || id.FormatVersion >= uint32(format) {
+		return err
+	}
+	id.FormatVersion = uint32(format)
+	return WriteIdentity(e, id)
 }
 
 // ReadIdentity returns the store's identity, ErrNoIdentity, a *NewerFormatError or ErrCorrupt.
@@ -190,17 +209,22 @@ func readMarker(fs FS, path string) error {
 	return fmt.Errorf("%w: file %s names no format", ErrCorrupt, Marker)
 }
 
-// writeMarker checks the marker again, now under the lock, and creates it if it is missing. It writes a temporary file
-// and renames it, so a crash never leaves a partial marker.
+// writeMarker checks the marker again, now under the lock, and creates it if it is missing. A new store has the
+// first format until WriteIdentity gives it that of its cluster.
 func writeMarker(fs FS, dir string) error {
 	if err := checkMarker(fs, dir); err != nil {
 		return err
 	}
-	path, temp := fs.PathJoin(dir, Marker), fs.PathJoin(dir, markerTemp)
-	if _, err := fs.Stat(path); !errors.Is(err, os.ErrNotExist) {
+	if _, err := fs.Stat(fs.PathJoin(dir, Marker)); !errors.Is(err, os.ErrNotExist) {
 		return err // nil if the marker exists
 	}
-	if err := WriteFile(fs, temp, fmt.Appendf(nil, markerText, FormatVersion)); err != nil {
+	return replaceMarker(fs, dir, uint32(version.First))
+}
+
+// replaceMarker writes a temporary file and renames it, so a crash never leaves a partial marker.
+func replaceMarker(fs FS, dir string, format uint32) error {
+	path, temp := fs.PathJoin(dir, Marker), fs.PathJoin(dir, markerTemp)
+	if err := WriteFile(fs, temp, fmt.Appendf(nil, markerText, format)); err != nil {
 		return err
 	}
 	if err := fs.Rename(temp, path); err != nil {

@@ -22,7 +22,7 @@ func TestStoreDirectory(t *testing.T) {
 		{"of a file system", map[string]string{"lost+found": ""}, nil},
 		{"of a first start cut short", map[string]string{marker + ".tmp": "This dir", "LOCK": ""}, nil},
 		{"somebody else's", map[string]string{"etcd.db": "x", "LOCK": ""}, engine.ErrForeignDir},
-		{"newer", map[string]string{marker: "a store\nformat 7\n"}, engine.ErrNewerFormat},
+		{"newer", map[string]string{marker: "a store\nformat 7000\n"}, engine.ErrNewerFormat},
 		{"marker without format", map[string]string{marker: "a store\n"}, engine.ErrCorrupt},
 		{"marker with garbage", map[string]string{marker: "format x\n"}, engine.ErrCorrupt},
 	} {

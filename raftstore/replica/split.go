@@ -14,10 +14,9 @@ import (
 )
 
 // ApplyVersion is the newest version of the rules for applying entries that this release knows. The ranges of a new
-// cluster start with it. The right-hand side of a split inherits the version of the left-hand side. A release that
-// applies an entry differently, or adds a kind of command, must raise the constant. It may use the new rules only in
-// ranges at the new version: during a rolling upgrade, other ranges can have replicas on nodes with the older release,
-// and those nodes would stop (ErrNewer).
+// cluster start with it. The right-hand side of a split inherits the version of the left-hand side. The constant
+// stays 1, and an existing entry never changes its effect. New behaviour is a new kind of entry or a new field, which
+// leaders propose only behind a gate of package version (ADR 0047).
 const ApplyVersion = 1
 
 // checkVersion returns an error if the range's state was written under newer rules than this release knows.

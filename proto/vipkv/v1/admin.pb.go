@@ -1454,10 +1454,12 @@ type Node struct {
 	Leaders            uint32                 `protobuf:"varint,9,opt,name=leaders,proto3" json:"leaders,omitempty"`
 	Version            string                 `protobuf:"bytes,10,opt,name=version,proto3" json:"version,omitempty"`
 	StoreId            uint64                 `protobuf:"varint,11,opt,name=store_id,json=storeId,proto3" json:"store_id,omitempty"`
-	ClockOffsetMs      int64                  `protobuf:"varint,12,opt,name=clock_offset_ms,json=clockOffsetMs,proto3" json:"clock_offset_ms,omitempty"` // how far its wall clock is ahead of the cluster's time; negative: behind
-	Drained            bool                   `protobuf:"varint,20,opt,name=drained,proto3" json:"drained,omitempty"`                                    // see DrainNode
-	DownForMs          int64                  `protobuf:"varint,21,opt,name=down_for_ms,json=downForMs,proto3" json:"down_for_ms,omitempty"`             // see DrainNodeRequest
-	Needed             uint32                 `protobuf:"varint,22,opt,name=needed,proto3" json:"needed,omitempty"`                                      // ranges that would lose their quorum if the node stopped now
+	ClockOffsetMs      int64                  `protobuf:"varint,12,opt,name=clock_offset_ms,json=clockOffsetMs,proto3" json:"clock_offset_ms,omitempty"`                                 // how far its wall clock is ahead of the cluster's time; negative: behind
+	Drained            bool                   `protobuf:"varint,20,opt,name=drained,proto3" json:"drained,omitempty"`                                                                    // see DrainNode
+	DownForMs          int64                  `protobuf:"varint,21,opt,name=down_for_ms,json=downForMs,proto3" json:"down_for_ms,omitempty"`                                             // see DrainNodeRequest
+	Needed             uint32                 `protobuf:"varint,22,opt,name=needed,proto3" json:"needed,omitempty"`                                                                      // ranges that would lose their quorum if the node stopped now
+	NewestVersion      uint32                 `protobuf:"varint,40,opt,name=newest_version,json=newestVersion,proto3" json:"newest_version,omitempty"`                                   // the newest cluster version that its binary knows; 0 stands for 1
+	Pins               map[string]string      `protobuf:"bytes,41,rep,name=pins,proto3" json:"pins,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // the settings with which it was started; see SettingPin
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -1595,6 +1597,20 @@ func (x *Node) GetNeeded() uint32 {
 		return x.Needed
 	}
 	return 0
+}
+
+func (x *Node) GetNewestVersion() uint32 {
+	if x != nil {
+		return x.NewestVersion
+	}
+	return 0
+}
+
+func (x *Node) GetPins() map[string]string {
+	if x != nil {
+		return x.Pins
+	}
+	return nil
 }
 
 type ListNodesRequest struct {
@@ -2030,8 +2046,9 @@ type StatusResponse struct {
 	UnderReplicated     uint32   `protobuf:"varint,7,opt,name=under_replicated,json=underReplicated,proto3" json:"under_replicated,omitempty"` // ranges with fewer live voters than the number of nodes allows
 	WithoutLeader       uint32   `protobuf:"varint,8,opt,name=without_leader,json=withoutLeader,proto3" json:"without_leader,omitempty"`       // ranges with keys that can be neither read nor written
 	Tenants             uint32   `protobuf:"varint,9,opt,name=tenants,proto3" json:"tenants,omitempty"`
-	Problems            []string `protobuf:"bytes,10,rep,name=problems,proto3" json:"problems,omitempty"`                                 // in words; empty: the cluster is healthy
-	WithoutQuorum       uint32   `protobuf:"varint,11,opt,name=without_quorum,json=withoutQuorum,proto3" json:"without_quorum,omitempty"` // a part of without_leader: too few voters are live to elect one
+	Problems            []string `protobuf:"bytes,10,rep,name=problems,proto3" json:"problems,omitempty"`                                    // in words; empty: the cluster is healthy
+	WithoutQuorum       uint32   `protobuf:"varint,11,opt,name=without_quorum,json=withoutQuorum,proto3" json:"without_quorum,omitempty"`    // a part of without_leader: too few voters are live to elect one
+	ClusterVersion      uint32   `protobuf:"varint,40,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"` // as the answering node knows it; 0 stands for 1
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
 }
@@ -2139,6 +2156,13 @@ func (x *StatusResponse) GetProblems() []string {
 func (x *StatusResponse) GetWithoutQuorum() uint32 {
 	if x != nil {
 		return x.WithoutQuorum
+	}
+	return 0
+}
+
+func (x *StatusResponse) GetClusterVersion() uint32 {
+	if x != nil {
+		return x.ClusterVersion
 	}
 	return 0
 }
@@ -2831,7 +2855,7 @@ var File_vipkv_v1_admin_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x14vipkv/v1/admin.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\"\xca\x01\n" +
+	"\x14vipkv/v1/admin.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/upgrade.proto\"\xca\x01\n" +
 	"\x06Tenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12+\n" +
@@ -2906,7 +2930,7 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\x04keys\x18\x01 \x03(\v2\x15.vipkv.v1.RootKeyInfoR\x04keys\"(\n" +
 	"\x16ActivateRootKeyRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\x19\n" +
-	"\x17ActivateRootKeyResponse\"\xbd\x04\n" +
+	"\x17ActivateRootKeyResponse\"\xcb\x05\n" +
 	"\x04Node\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12%\n" +
 	"\x0eclient_address\x18\x02 \x01(\tR\rclientAddress\x12!\n" +
@@ -2923,8 +2947,13 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\x0fclock_offset_ms\x18\f \x01(\x03R\rclockOffsetMs\x12\x18\n" +
 	"\adrained\x18\x14 \x01(\bR\adrained\x12\x1e\n" +
 	"\vdown_for_ms\x18\x15 \x01(\x03R\tdownForMs\x12\x16\n" +
-	"\x06needed\x18\x16 \x01(\rR\x06needed\x1a;\n" +
+	"\x06needed\x18\x16 \x01(\rR\x06needed\x12%\n" +
+	"\x0enewest_version\x18( \x01(\rR\rnewestVersion\x12,\n" +
+	"\x04pins\x18) \x03(\v2\x18.vipkv.v1.Node.PinsEntryR\x04pins\x1a;\n" +
 	"\rLocalityEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a7\n" +
+	"\tPinsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x12\n" +
 	"\x10ListNodesRequest\"9\n" +
@@ -2957,7 +2986,7 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\x12ListRangesResponse\x12+\n" +
 	"\x06ranges\x18\x01 \x03(\v2\x13.vipkv.v1.RangeInfoR\x06ranges\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\fR\x04next\"\x0f\n" +
-	"\rStatusRequest\"\x91\x03\n" +
+	"\rStatusRequest\"\xba\x03\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x18\n" +
@@ -2971,7 +3000,8 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\atenants\x18\t \x01(\rR\atenants\x12\x1a\n" +
 	"\bproblems\x18\n" +
 	" \x03(\tR\bproblems\x12%\n" +
-	"\x0ewithout_quorum\x18\v \x01(\rR\rwithoutQuorum\"M\n" +
+	"\x0ewithout_quorum\x18\v \x01(\rR\rwithoutQuorum\x12'\n" +
+	"\x0fcluster_version\x18( \x01(\rR\x0eclusterVersion\"M\n" +
 	"\x15TransferLeaderRequest\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\x04R\astoreId\"\x18\n" +
@@ -3025,7 +3055,7 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\x12REPLICA_ROLE_VOTER\x10\x01\x12\x18\n" +
 	"\x14REPLICA_ROLE_LEARNER\x10\x02\x12\x19\n" +
 	"\x15REPLICA_ROLE_INCOMING\x10\x03\x12\x19\n" +
-	"\x15REPLICA_ROLE_OUTGOING\x10\x042\xb8\x0e\n" +
+	"\x15REPLICA_ROLE_OUTGOING\x10\x042\xd4\x10\n" +
 	"\x05Admin\x12M\n" +
 	"\fCreateTenant\x12\x1d.vipkv.v1.CreateTenantRequest\x1a\x1e.vipkv.v1.CreateTenantResponse\x12>\n" +
 	"\tGetTenant\x12\x1a.vipkv.v1.GetTenantRequest\x1a\x10.vipkv.v1.Tenant\"\x03\x90\x02\x01\x12O\n" +
@@ -3052,7 +3082,11 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\fCorrectClock\x12\x1d.vipkv.v1.CorrectClockRequest\x1a\x1e.vipkv.v1.CorrectClockResponse\x12G\n" +
 	"\n" +
 	"RemoveNode\x12\x1b.vipkv.v1.RemoveNodeRequest\x1a\x1c.vipkv.v1.RemoveNodeResponse\x12D\n" +
-	"\tDrainNode\x12\x1a.vipkv.v1.DrainNodeRequest\x1a\x1b.vipkv.v1.DrainNodeResponse\x12C\n" +
+	"\tDrainNode\x12\x1a.vipkv.v1.DrainNodeRequest\x1a\x1b.vipkv.v1.DrainNodeResponse\x12G\n" +
+	"\rUpgradeStatus\x12\x1e.vipkv.v1.UpgradeStatusRequest\x1a\x11.vipkv.v1.Upgrade\"\x03\x90\x02\x01\x12B\n" +
+	"\rFinishUpgrade\x12\x1e.vipkv.v1.FinishUpgradeRequest\x1a\x11.vipkv.v1.Upgrade\x12F\n" +
+	"\fListSettings\x12\x1d.vipkv.v1.ListSettingsRequest\x1a\x12.vipkv.v1.Settings\"\x03\x90\x02\x01\x12E\n" +
+	"\x0eChangeSettings\x12\x1f.vipkv.v1.ChangeSettingsRequest\x1a\x12.vipkv.v1.Settings\x12C\n" +
 	"\aProfile\x12\x18.vipkv.v1.ProfileRequest\x1a\x19.vipkv.v1.ProfileResponse\"\x03\x90\x02\x01B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
@@ -3068,7 +3102,7 @@ func file_vipkv_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_vipkv_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
+var file_vipkv_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
 var file_vipkv_v1_admin_proto_goTypes = []any{
 	(RootKeyState)(0),                // 0: vipkv.v1.RootKeyState
 	(NodeState)(0),                   // 1: vipkv.v1.NodeState
@@ -3123,10 +3157,17 @@ var file_vipkv_v1_admin_proto_goTypes = []any{
 	(*ProfileRequest)(nil),           // 50: vipkv.v1.ProfileRequest
 	(*ProfileResponse)(nil),          // 51: vipkv.v1.ProfileResponse
 	nil,                              // 52: vipkv.v1.Node.LocalityEntry
-	(TenantPhase)(0),                 // 53: vipkv.v1.TenantPhase
+	nil,                              // 53: vipkv.v1.Node.PinsEntry
+	(TenantPhase)(0),                 // 54: vipkv.v1.TenantPhase
+	(*UpgradeStatusRequest)(nil),     // 55: vipkv.v1.UpgradeStatusRequest
+	(*FinishUpgradeRequest)(nil),     // 56: vipkv.v1.FinishUpgradeRequest
+	(*ListSettingsRequest)(nil),      // 57: vipkv.v1.ListSettingsRequest
+	(*ChangeSettingsRequest)(nil),    // 58: vipkv.v1.ChangeSettingsRequest
+	(*Upgrade)(nil),                  // 59: vipkv.v1.Upgrade
+	(*Settings)(nil),                 // 60: vipkv.v1.Settings
 }
 var file_vipkv_v1_admin_proto_depIdxs = []int32{
-	53, // 0: vipkv.v1.Tenant.phase:type_name -> vipkv.v1.TenantPhase
+	54, // 0: vipkv.v1.Tenant.phase:type_name -> vipkv.v1.TenantPhase
 	4,  // 1: vipkv.v1.Tenant.deletion:type_name -> vipkv.v1.Deletion
 	3,  // 2: vipkv.v1.CreateTenantResponse.tenant:type_name -> vipkv.v1.Tenant
 	3,  // 3: vipkv.v1.ListTenantsResponse.tenants:type_name -> vipkv.v1.Tenant
@@ -3136,64 +3177,73 @@ var file_vipkv_v1_admin_proto_depIdxs = []int32{
 	24, // 7: vipkv.v1.ListRootKeysResponse.keys:type_name -> vipkv.v1.RootKeyInfo
 	52, // 8: vipkv.v1.Node.locality:type_name -> vipkv.v1.Node.LocalityEntry
 	1,  // 9: vipkv.v1.Node.state:type_name -> vipkv.v1.NodeState
-	29, // 10: vipkv.v1.ListNodesResponse.nodes:type_name -> vipkv.v1.Node
-	2,  // 11: vipkv.v1.ReplicaInfo.role:type_name -> vipkv.v1.ReplicaRole
-	32, // 12: vipkv.v1.RangeInfo.replicas:type_name -> vipkv.v1.ReplicaInfo
-	33, // 13: vipkv.v1.ListRangesResponse.ranges:type_name -> vipkv.v1.RangeInfo
-	29, // 14: vipkv.v1.StatusResponse.nodes:type_name -> vipkv.v1.Node
-	5,  // 15: vipkv.v1.Admin.CreateTenant:input_type -> vipkv.v1.CreateTenantRequest
-	7,  // 16: vipkv.v1.Admin.GetTenant:input_type -> vipkv.v1.GetTenantRequest
-	8,  // 17: vipkv.v1.Admin.ListTenants:input_type -> vipkv.v1.ListTenantsRequest
-	11, // 18: vipkv.v1.Admin.CreateCredential:input_type -> vipkv.v1.CreateCredentialRequest
-	13, // 19: vipkv.v1.Admin.ListCredentials:input_type -> vipkv.v1.ListCredentialsRequest
-	15, // 20: vipkv.v1.Admin.RevokeCredential:input_type -> vipkv.v1.RevokeCredentialRequest
-	17, // 21: vipkv.v1.Admin.SuspendTenant:input_type -> vipkv.v1.SuspendTenantRequest
-	18, // 22: vipkv.v1.Admin.ResumeTenant:input_type -> vipkv.v1.ResumeTenantRequest
-	19, // 23: vipkv.v1.Admin.DeleteTenant:input_type -> vipkv.v1.DeleteTenantRequest
-	25, // 24: vipkv.v1.Admin.ListRootKeys:input_type -> vipkv.v1.ListRootKeysRequest
-	27, // 25: vipkv.v1.Admin.ActivateRootKey:input_type -> vipkv.v1.ActivateRootKeyRequest
-	21, // 26: vipkv.v1.Admin.GetAuthority:input_type -> vipkv.v1.GetAuthorityRequest
-	22, // 27: vipkv.v1.Admin.ReplaceAuthority:input_type -> vipkv.v1.ReplaceAuthorityRequest
-	23, // 28: vipkv.v1.Admin.EndAuthority:input_type -> vipkv.v1.EndAuthorityRequest
-	30, // 29: vipkv.v1.Admin.ListNodes:input_type -> vipkv.v1.ListNodesRequest
-	34, // 30: vipkv.v1.Admin.ListRanges:input_type -> vipkv.v1.ListRangesRequest
-	36, // 31: vipkv.v1.Admin.Status:input_type -> vipkv.v1.StatusRequest
-	38, // 32: vipkv.v1.Admin.TransferLeader:input_type -> vipkv.v1.TransferLeaderRequest
-	40, // 33: vipkv.v1.Admin.SplitRange:input_type -> vipkv.v1.SplitRangeRequest
-	42, // 34: vipkv.v1.Admin.CreateJoinToken:input_type -> vipkv.v1.CreateJoinTokenRequest
-	44, // 35: vipkv.v1.Admin.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
-	46, // 36: vipkv.v1.Admin.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
-	48, // 37: vipkv.v1.Admin.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
-	50, // 38: vipkv.v1.Admin.Profile:input_type -> vipkv.v1.ProfileRequest
-	6,  // 39: vipkv.v1.Admin.CreateTenant:output_type -> vipkv.v1.CreateTenantResponse
-	3,  // 40: vipkv.v1.Admin.GetTenant:output_type -> vipkv.v1.Tenant
-	9,  // 41: vipkv.v1.Admin.ListTenants:output_type -> vipkv.v1.ListTenantsResponse
-	12, // 42: vipkv.v1.Admin.CreateCredential:output_type -> vipkv.v1.CreateCredentialResponse
-	14, // 43: vipkv.v1.Admin.ListCredentials:output_type -> vipkv.v1.ListCredentialsResponse
-	16, // 44: vipkv.v1.Admin.RevokeCredential:output_type -> vipkv.v1.RevokeCredentialResponse
-	3,  // 45: vipkv.v1.Admin.SuspendTenant:output_type -> vipkv.v1.Tenant
-	3,  // 46: vipkv.v1.Admin.ResumeTenant:output_type -> vipkv.v1.Tenant
-	3,  // 47: vipkv.v1.Admin.DeleteTenant:output_type -> vipkv.v1.Tenant
-	26, // 48: vipkv.v1.Admin.ListRootKeys:output_type -> vipkv.v1.ListRootKeysResponse
-	28, // 49: vipkv.v1.Admin.ActivateRootKey:output_type -> vipkv.v1.ActivateRootKeyResponse
-	20, // 50: vipkv.v1.Admin.GetAuthority:output_type -> vipkv.v1.Authority
-	20, // 51: vipkv.v1.Admin.ReplaceAuthority:output_type -> vipkv.v1.Authority
-	20, // 52: vipkv.v1.Admin.EndAuthority:output_type -> vipkv.v1.Authority
-	31, // 53: vipkv.v1.Admin.ListNodes:output_type -> vipkv.v1.ListNodesResponse
-	35, // 54: vipkv.v1.Admin.ListRanges:output_type -> vipkv.v1.ListRangesResponse
-	37, // 55: vipkv.v1.Admin.Status:output_type -> vipkv.v1.StatusResponse
-	39, // 56: vipkv.v1.Admin.TransferLeader:output_type -> vipkv.v1.TransferLeaderResponse
-	41, // 57: vipkv.v1.Admin.SplitRange:output_type -> vipkv.v1.SplitRangeResponse
-	43, // 58: vipkv.v1.Admin.CreateJoinToken:output_type -> vipkv.v1.CreateJoinTokenResponse
-	45, // 59: vipkv.v1.Admin.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	47, // 60: vipkv.v1.Admin.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	49, // 61: vipkv.v1.Admin.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	51, // 62: vipkv.v1.Admin.Profile:output_type -> vipkv.v1.ProfileResponse
-	39, // [39:63] is the sub-list for method output_type
-	15, // [15:39] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	53, // 10: vipkv.v1.Node.pins:type_name -> vipkv.v1.Node.PinsEntry
+	29, // 11: vipkv.v1.ListNodesResponse.nodes:type_name -> vipkv.v1.Node
+	2,  // 12: vipkv.v1.ReplicaInfo.role:type_name -> vipkv.v1.ReplicaRole
+	32, // 13: vipkv.v1.RangeInfo.replicas:type_name -> vipkv.v1.ReplicaInfo
+	33, // 14: vipkv.v1.ListRangesResponse.ranges:type_name -> vipkv.v1.RangeInfo
+	29, // 15: vipkv.v1.StatusResponse.nodes:type_name -> vipkv.v1.Node
+	5,  // 16: vipkv.v1.Admin.CreateTenant:input_type -> vipkv.v1.CreateTenantRequest
+	7,  // 17: vipkv.v1.Admin.GetTenant:input_type -> vipkv.v1.GetTenantRequest
+	8,  // 18: vipkv.v1.Admin.ListTenants:input_type -> vipkv.v1.ListTenantsRequest
+	11, // 19: vipkv.v1.Admin.CreateCredential:input_type -> vipkv.v1.CreateCredentialRequest
+	13, // 20: vipkv.v1.Admin.ListCredentials:input_type -> vipkv.v1.ListCredentialsRequest
+	15, // 21: vipkv.v1.Admin.RevokeCredential:input_type -> vipkv.v1.RevokeCredentialRequest
+	17, // 22: vipkv.v1.Admin.SuspendTenant:input_type -> vipkv.v1.SuspendTenantRequest
+	18, // 23: vipkv.v1.Admin.ResumeTenant:input_type -> vipkv.v1.ResumeTenantRequest
+	19, // 24: vipkv.v1.Admin.DeleteTenant:input_type -> vipkv.v1.DeleteTenantRequest
+	25, // 25: vipkv.v1.Admin.ListRootKeys:input_type -> vipkv.v1.ListRootKeysRequest
+	27, // 26: vipkv.v1.Admin.ActivateRootKey:input_type -> vipkv.v1.ActivateRootKeyRequest
+	21, // 27: vipkv.v1.Admin.GetAuthority:input_type -> vipkv.v1.GetAuthorityRequest
+	22, // 28: vipkv.v1.Admin.ReplaceAuthority:input_type -> vipkv.v1.ReplaceAuthorityRequest
+	23, // 29: vipkv.v1.Admin.EndAuthority:input_type -> vipkv.v1.EndAuthorityRequest
+	30, // 30: vipkv.v1.Admin.ListNodes:input_type -> vipkv.v1.ListNodesRequest
+	34, // 31: vipkv.v1.Admin.ListRanges:input_type -> vipkv.v1.ListRangesRequest
+	36, // 32: vipkv.v1.Admin.Status:input_type -> vipkv.v1.StatusRequest
+	38, // 33: vipkv.v1.Admin.TransferLeader:input_type -> vipkv.v1.TransferLeaderRequest
+	40, // 34: vipkv.v1.Admin.SplitRange:input_type -> vipkv.v1.SplitRangeRequest
+	42, // 35: vipkv.v1.Admin.CreateJoinToken:input_type -> vipkv.v1.CreateJoinTokenRequest
+	44, // 36: vipkv.v1.Admin.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
+	46, // 37: vipkv.v1.Admin.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
+	48, // 38: vipkv.v1.Admin.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
+	55, // 39: vipkv.v1.Admin.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
+	56, // 40: vipkv.v1.Admin.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
+	57, // 41: vipkv.v1.Admin.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
+	58, // 42: vipkv.v1.Admin.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
+	50, // 43: vipkv.v1.Admin.Profile:input_type -> vipkv.v1.ProfileRequest
+	6,  // 44: vipkv.v1.Admin.CreateTenant:output_type -> vipkv.v1.CreateTenantResponse
+	3,  // 45: vipkv.v1.Admin.GetTenant:output_type -> vipkv.v1.Tenant
+	9,  // 46: vipkv.v1.Admin.ListTenants:output_type -> vipkv.v1.ListTenantsResponse
+	12, // 47: vipkv.v1.Admin.CreateCredential:output_type -> vipkv.v1.CreateCredentialResponse
+	14, // 48: vipkv.v1.Admin.ListCredentials:output_type -> vipkv.v1.ListCredentialsResponse
+	16, // 49: vipkv.v1.Admin.RevokeCredential:output_type -> vipkv.v1.RevokeCredentialResponse
+	3,  // 50: vipkv.v1.Admin.SuspendTenant:output_type -> vipkv.v1.Tenant
+	3,  // 51: vipkv.v1.Admin.ResumeTenant:output_type -> vipkv.v1.Tenant
+	3,  // 52: vipkv.v1.Admin.DeleteTenant:output_type -> vipkv.v1.Tenant
+	26, // 53: vipkv.v1.Admin.ListRootKeys:output_type -> vipkv.v1.ListRootKeysResponse
+	28, // 54: vipkv.v1.Admin.ActivateRootKey:output_type -> vipkv.v1.ActivateRootKeyResponse
+	20, // 55: vipkv.v1.Admin.GetAuthority:output_type -> vipkv.v1.Authority
+	20, // 56: vipkv.v1.Admin.ReplaceAuthority:output_type -> vipkv.v1.Authority
+	20, // 57: vipkv.v1.Admin.EndAuthority:output_type -> vipkv.v1.Authority
+	31, // 58: vipkv.v1.Admin.ListNodes:output_type -> vipkv.v1.ListNodesResponse
+	35, // 59: vipkv.v1.Admin.ListRanges:output_type -> vipkv.v1.ListRangesResponse
+	37, // 60: vipkv.v1.Admin.Status:output_type -> vipkv.v1.StatusResponse
+	39, // 61: vipkv.v1.Admin.TransferLeader:output_type -> vipkv.v1.TransferLeaderResponse
+	41, // 62: vipkv.v1.Admin.SplitRange:output_type -> vipkv.v1.SplitRangeResponse
+	43, // 63: vipkv.v1.Admin.CreateJoinToken:output_type -> vipkv.v1.CreateJoinTokenResponse
+	45, // 64: vipkv.v1.Admin.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	47, // 65: vipkv.v1.Admin.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	49, // 66: vipkv.v1.Admin.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	59, // 67: vipkv.v1.Admin.UpgradeStatus:output_type -> vipkv.v1.Upgrade
+	59, // 68: vipkv.v1.Admin.FinishUpgrade:output_type -> vipkv.v1.Upgrade
+	60, // 69: vipkv.v1.Admin.ListSettings:output_type -> vipkv.v1.Settings
+	60, // 70: vipkv.v1.Admin.ChangeSettings:output_type -> vipkv.v1.Settings
+	51, // 71: vipkv.v1.Admin.Profile:output_type -> vipkv.v1.ProfileResponse
+	44, // [44:72] is the sub-list for method output_type
+	16, // [16:44] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_admin_proto_init() }
@@ -3202,13 +3252,15 @@ func file_vipkv_v1_admin_proto_init() {
 		return
 	}
 	file_vipkv_v1_errors_proto_init()
+	file_vipkv_v1_settings_proto_init()
+	file_vipkv_v1_upgrade_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_admin_proto_rawDesc), len(file_vipkv_v1_admin_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   50,
+			NumMessages:   51,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

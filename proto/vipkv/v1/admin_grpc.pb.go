@@ -42,6 +42,10 @@ const (
 	Admin_CorrectClock_FullMethodName     = "/vipkv.v1.Admin/CorrectClock"
 	Admin_RemoveNode_FullMethodName       = "/vipkv.v1.Admin/RemoveNode"
 	Admin_DrainNode_FullMethodName        = "/vipkv.v1.Admin/DrainNode"
+	Admin_UpgradeStatus_FullMethodName    = "/vipkv.v1.Admin/UpgradeStatus"
+	Admin_FinishUpgrade_FullMethodName    = "/vipkv.v1.Admin/FinishUpgrade"
+	Admin_ListSettings_FullMethodName     = "/vipkv.v1.Admin/ListSettings"
+	Admin_ChangeSettings_FullMethodName   = "/vipkv.v1.Admin/ChangeSettings"
 	Admin_Profile_FullMethodName          = "/vipkv.v1.Admin/Profile"
 )
 
@@ -104,6 +108,17 @@ type AdminClient interface {
 	// DrainNode makes the placement driver move all leaders off a node and place nothing on it, until the drain is
 	// undone. It returns once this is saved; Node shows the progress. Draining a node again changes down_for_ms.
 	DrainNode(ctx context.Context, in *DrainNodeRequest, opts ...grpc.CallOption) (*DrainNodeResponse, error)
+	// UpgradeStatus returns the cluster's version, and what an upgrade waits for.
+	UpgradeStatus(ctx context.Context, in *UpgradeStatusRequest, opts ...grpc.CallOption) (*Upgrade, error)
+	// FinishUpgrade begins to raise the cluster's version, which cannot be undone. It returns once the target is saved;
+	// UpgradeStatus shows the remaining steps. It fails with FAILED_PRECONDITION while the binary of a node does not know
+	// the version. Finishing again changes nothing.
+	FinishUpgrade(ctx context.Context, in *FinishUpgradeRequest, opts ...grpc.CallOption) (*Upgrade, error)
+	// ListSettings returns the cluster's settings, the nodes' pins and the last changes.
+	ListSettings(ctx context.Context, in *ListSettingsRequest, opts ...grpc.CallOption) (*Settings, error)
+	// ChangeSettings sets and resets settings of the cluster. It fails with INVALID_ARGUMENT, and changes nothing, if a
+	// value is bad by itself, beside the others, or beside a node's pins. Making a change again changes nothing.
+	ChangeSettings(ctx context.Context, in *ChangeSettingsRequest, opts ...grpc.CallOption) (*Settings, error)
 	// Profile returns a profile of the answering process, for go tool pprof.
 	Profile(ctx context.Context, in *ProfileRequest, opts ...grpc.CallOption) (*ProfileResponse, error)
 }
@@ -346,6 +361,46 @@ func (c *adminClient) DrainNode(ctx context.Context, in *DrainNodeRequest, opts 
 	return out, nil
 }
 
+func (c *adminClient) UpgradeStatus(ctx context.Context, in *UpgradeStatusRequest, opts ...grpc.CallOption) (*Upgrade, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Upgrade)
+	err := c.cc.Invoke(ctx, Admin_UpgradeStatus_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) FinishUpgrade(ctx context.Context, in *FinishUpgradeRequest, opts ...grpc.CallOption) (*Upgrade, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Upgrade)
+	err := c.cc.Invoke(ctx, Admin_FinishUpgrade_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) ListSettings(ctx context.Context, in *ListSettingsRequest, opts ...grpc.CallOption) (*Settings, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Settings)
+	err := c.cc.Invoke(ctx, Admin_ListSettings_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) ChangeSettings(ctx context.Context, in *ChangeSettingsRequest, opts ...grpc.CallOption) (*Settings, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Settings)
+	err := c.cc.Invoke(ctx, Admin_ChangeSettings_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminClient) Profile(ctx context.Context, in *ProfileRequest, opts ...grpc.CallOption) (*ProfileResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ProfileResponse)
@@ -415,6 +470,17 @@ type AdminServer interface {
 	// DrainNode makes the placement driver move all leaders off a node and place nothing on it, until the drain is
 	// undone. It returns once this is saved; Node shows the progress. Draining a node again changes down_for_ms.
 	DrainNode(context.Context, *DrainNodeRequest) (*DrainNodeResponse, error)
+	// UpgradeStatus returns the cluster's version, and what an upgrade waits for.
+	UpgradeStatus(context.Context, *UpgradeStatusRequest) (*Upgrade, error)
+	// FinishUpgrade begins to raise the cluster's version, which cannot be undone. It returns once the target is saved;
+	// UpgradeStatus shows the remaining steps. It fails with FAILED_PRECONDITION while the binary of a node does not know
+	// the version. Finishing again changes nothing.
+	FinishUpgrade(context.Context, *FinishUpgradeRequest) (*Upgrade, error)
+	// ListSettings returns the cluster's settings, the nodes' pins and the last changes.
+	ListSettings(context.Context, *ListSettingsRequest) (*Settings, error)
+	// ChangeSettings sets and resets settings of the cluster. It fails with INVALID_ARGUMENT, and changes nothing, if a
+	// value is bad by itself, beside the others, or beside a node's pins. Making a change again changes nothing.
+	ChangeSettings(context.Context, *ChangeSettingsRequest) (*Settings, error)
 	// Profile returns a profile of the answering process, for go tool pprof.
 	Profile(context.Context, *ProfileRequest) (*ProfileResponse, error)
 	mustEmbedUnimplementedAdminServer()
@@ -495,6 +561,18 @@ func (UnimplementedAdminServer) RemoveNode(context.Context, *RemoveNodeRequest) 
 }
 func (UnimplementedAdminServer) DrainNode(context.Context, *DrainNodeRequest) (*DrainNodeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DrainNode not implemented")
+}
+func (UnimplementedAdminServer) UpgradeStatus(context.Context, *UpgradeStatusRequest) (*Upgrade, error) {
+	return nil, status.Error(codes.Unimplemented, "method UpgradeStatus not implemented")
+}
+func (UnimplementedAdminServer) FinishUpgrade(context.Context, *FinishUpgradeRequest) (*Upgrade, error) {
+	return nil, status.Error(codes.Unimplemented, "method FinishUpgrade not implemented")
+}
+func (UnimplementedAdminServer) ListSettings(context.Context, *ListSettingsRequest) (*Settings, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListSettings not implemented")
+}
+func (UnimplementedAdminServer) ChangeSettings(context.Context, *ChangeSettingsRequest) (*Settings, error) {
+	return nil, status.Error(codes.Unimplemented, "method ChangeSettings not implemented")
 }
 func (UnimplementedAdminServer) Profile(context.Context, *ProfileRequest) (*ProfileResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Profile not implemented")
@@ -934,6 +1012,78 @@ func _Admin_DrainNode_Handler(srv interface{}, ctx context.Context, dec func(int
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_UpgradeStatus_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(UpgradeStatusRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).UpgradeStatus(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_UpgradeStatus_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).UpgradeStatus(ctx, req.(*UpgradeStatusRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_FinishUpgrade_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(FinishUpgradeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).FinishUpgrade(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_FinishUpgrade_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).FinishUpgrade(ctx, req.(*FinishUpgradeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_ListSettings_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListSettingsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).ListSettings(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_ListSettings_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).ListSettings(ctx, req.(*ListSettingsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_ChangeSettings_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ChangeSettingsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).ChangeSettings(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_ChangeSettings_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).ChangeSettings(ctx, req.(*ChangeSettingsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Admin_Profile_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ProfileRequest)
 	if err := dec(in); err != nil {
@@ -1050,6 +1200,22 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DrainNode",
 			Handler:    _Admin_DrainNode_Handler,
+		},
+		{
+			MethodName: "UpgradeStatus",
+			Handler:    _Admin_UpgradeStatus_Handler,
+		},
+		{
+			MethodName: "FinishUpgrade",
+			Handler:    _Admin_FinishUpgrade_Handler,
+		},
+		{
+			MethodName: "ListSettings",
+			Handler:    _Admin_ListSettings_Handler,
+		},
+		{
+			MethodName: "ChangeSettings",
+			Handler:    _Admin_ChangeSettings_Handler,
 		},
 		{
 			MethodName: "Profile",

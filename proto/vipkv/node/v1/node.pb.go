@@ -1772,8 +1772,11 @@ type NodeInfo struct {
 	HttpAddress   string                 `protobuf:"bytes,4,opt,name=http_address,json=httpAddress,proto3" json:"http_address,omitempty"`
 	Locality      map[string]string      `protobuf:"bytes,5,rep,name=locality,proto3" json:"locality,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	Version       string                 `protobuf:"bytes,6,opt,name=version,proto3" json:"version,omitempty"`
-	BootEpoch     uint64                 `protobuf:"varint,7,opt,name=boot_epoch,json=bootEpoch,proto3" json:"boot_epoch,omitempty"` // the store's start that reported these addresses; a later start replaces them
-	RootKeys      []*RootKey             `protobuf:"bytes,8,rep,name=root_keys,json=rootKeys,proto3" json:"root_keys,omitempty"`     // the root keys in the node's keyfile
+	BootEpoch     uint64                 `protobuf:"varint,7,opt,name=boot_epoch,json=bootEpoch,proto3" json:"boot_epoch,omitempty"`                                                                                 // the store's start that reported these addresses; a later start replaces them
+	RootKeys      []*RootKey             `protobuf:"bytes,8,rep,name=root_keys,json=rootKeys,proto3" json:"root_keys,omitempty"`                                                                                     // the root keys in the node's keyfile
+	NewestVersion uint32                 `protobuf:"varint,9,opt,name=newest_version,json=newestVersion,proto3" json:"newest_version,omitempty"`                                                                     // the newest cluster version that the node's binary knows; 0 stands for 1
+	Pins          map[string]string      `protobuf:"bytes,10,rep,name=pins,proto3" json:"pins,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`                                  // the settings that the node's own configuration fixes
+	StartedWith   map[string]string      `protobuf:"bytes,11,rep,name=started_with,json=startedWith,proto3" json:"started_with,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // the settings that need a restart, where they differ from their defaults
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1860,6 +1863,27 @@ func (x *NodeInfo) GetBootEpoch() uint64 {
 func (x *NodeInfo) GetRootKeys() []*RootKey {
 	if x != nil {
 		return x.RootKeys
+	}
+	return nil
+}
+
+func (x *NodeInfo) GetNewestVersion() uint32 {
+	if x != nil {
+		return x.NewestVersion
+	}
+	return 0
+}
+
+func (x *NodeInfo) GetPins() map[string]string {
+	if x != nil {
+		return x.Pins
+	}
+	return nil
+}
+
+func (x *NodeInfo) GetStartedWith() map[string]string {
+	if x != nil {
+		return x.StartedWith
 	}
 	return nil
 }
@@ -2062,6 +2086,8 @@ type JoinResponse struct {
 	Issue         uint64                 `protobuf:"varint,6,opt,name=issue,proto3" json:"issue,omitempty"`            // how many certificates the node was given, including this one
 	Nodes         []*NodeInfo            `protobuf:"bytes,7,rep,name=nodes,proto3" json:"nodes,omitempty"`             // all members, so that the new node can reach them
 	NodeOfStore   []uint64               `protobuf:"varint,8,rep,packed,name=node_of_store,json=nodeOfStore,proto3" json:"node_of_store,omitempty"`
+	Version       *VersionRecord         `protobuf:"bytes,9,opt,name=version,proto3" json:"version,omitempty"`
+	Settings      *SettingsRecord        `protobuf:"bytes,10,opt,name=settings,proto3" json:"settings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2148,6 +2174,20 @@ func (x *JoinResponse) GetNodes() []*NodeInfo {
 func (x *JoinResponse) GetNodeOfStore() []uint64 {
 	if x != nil {
 		return x.NodeOfStore
+	}
+	return nil
+}
+
+func (x *JoinResponse) GetVersion() *VersionRecord {
+	if x != nil {
+		return x.Version
+	}
+	return nil
+}
+
+func (x *JoinResponse) GetSettings() *SettingsRecord {
+	if x != nil {
+		return x.Settings
 	}
 	return nil
 }
@@ -2311,14 +2351,15 @@ type HeartbeatRequest struct {
 	Sequence       uint64                 `protobuf:"varint,10,opt,name=sequence,proto3" json:"sequence,omitempty"` // counts the heartbeats since boot
 	// If true, led and not_led name only the ranges that may have changed since the previous heartbeat. Otherwise led is
 	// complete.
-	ChangesOnly   bool     `protobuf:"varint,16,opt,name=changes_only,json=changesOnly,proto3" json:"changes_only,omitempty"`
-	NotLed        []uint64 `protobuf:"varint,17,rep,packed,name=not_led,json=notLed,proto3" json:"not_led,omitempty"`            // ids of ranges that the sender does not lead
-	SlowDisk      bool     `protobuf:"varint,11,opt,name=slow_disk,json=slowDisk,proto3" json:"slow_disk,omitempty"`             // its disk was much slower than a quorum's, so it is treated as draining for a while
-	ClockMs       int64    `protobuf:"varint,12,opt,name=clock_ms,json=clockMs,proto3" json:"clock_ms,omitempty"`                // the node's wall clock; 0: unknown
-	ClusterMs     int64    `protobuf:"varint,13,opt,name=cluster_ms,json=clusterMs,proto3" json:"cluster_ms,omitempty"`          // the cluster's time that the node remembers; 0: unknown
-	ReserveBytes  uint64   `protobuf:"varint,14,opt,name=reserve_bytes,json=reserveBytes,proto3" json:"reserve_bytes,omitempty"` // bytes of the disk to keep free of new data; 0: the size of the disk is unknown
-	LowDisk       bool     `protobuf:"varint,15,opt,name=low_disk,json=lowDisk,proto3" json:"low_disk,omitempty"`                // available_bytes is below the reserve: the store leads nothing and takes no new data
-	Unreached     []uint64 `protobuf:"varint,20,rep,packed,name=unreached,proto3" json:"unreached,omitempty"`                    // ids of the nodes that did not answer this node's last two pings
+	ChangesOnly   bool           `protobuf:"varint,16,opt,name=changes_only,json=changesOnly,proto3" json:"changes_only,omitempty"`
+	NotLed        []uint64       `protobuf:"varint,17,rep,packed,name=not_led,json=notLed,proto3" json:"not_led,omitempty"`            // ids of ranges that the sender does not lead
+	SlowDisk      bool           `protobuf:"varint,11,opt,name=slow_disk,json=slowDisk,proto3" json:"slow_disk,omitempty"`             // its disk was much slower than a quorum's, so it is treated as draining for a while
+	ClockMs       int64          `protobuf:"varint,12,opt,name=clock_ms,json=clockMs,proto3" json:"clock_ms,omitempty"`                // the node's wall clock; 0: unknown
+	ClusterMs     int64          `protobuf:"varint,13,opt,name=cluster_ms,json=clusterMs,proto3" json:"cluster_ms,omitempty"`          // the cluster's time that the node remembers; 0: unknown
+	ReserveBytes  uint64         `protobuf:"varint,14,opt,name=reserve_bytes,json=reserveBytes,proto3" json:"reserve_bytes,omitempty"` // bytes of the disk to keep free of new data; 0: the size of the disk is unknown
+	LowDisk       bool           `protobuf:"varint,15,opt,name=low_disk,json=lowDisk,proto3" json:"low_disk,omitempty"`                // available_bytes is below the reserve: the store leads nothing and takes no new data
+	Unreached     []uint64       `protobuf:"varint,20,rep,packed,name=unreached,proto3" json:"unreached,omitempty"`                    // ids of the nodes that did not answer this node's last two pings
+	Saved         *VersionReport `protobuf:"bytes,30,opt,name=saved,proto3" json:"saved,omitempty"`                                    // absent if the binary knows only version 1
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2479,6 +2520,13 @@ func (x *HeartbeatRequest) GetUnreached() []uint64 {
 	return nil
 }
 
+func (x *HeartbeatRequest) GetSaved() *VersionReport {
+	if x != nil {
+		return x.Saved
+	}
+	return nil
+}
+
 type OrphanReplica struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RangeId       uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
@@ -2543,8 +2591,11 @@ type HeartbeatResponse struct {
 	// cluster_ms for request ids, but must not remember it.
 	ClusterMsProvisional bool `protobuf:"varint,7,opt,name=cluster_ms_provisional,json=clusterMsProvisional,proto3" json:"cluster_ms_provisional,omitempty"`
 	// The driver has ignored a heartbeat with changes_only, because it lacks the previous one.
-	WantsAll      bool           `protobuf:"varint,8,opt,name=wants_all,json=wantsAll,proto3" json:"wants_all,omitempty"`
-	Health        *ClusterHealth `protobuf:"bytes,20,opt,name=health,proto3" json:"health,omitempty"`
+	WantsAll bool           `protobuf:"varint,8,opt,name=wants_all,json=wantsAll,proto3" json:"wants_all,omitempty"`
+	Health   *ClusterHealth `protobuf:"bytes,20,opt,name=health,proto3" json:"health,omitempty"`
+	// If one of these is absent, the node keeps what it has. A driver of version 1 sends neither.
+	Version       *VersionRecord  `protobuf:"bytes,30,opt,name=version,proto3" json:"version,omitempty"`
+	Settings      *SettingsRecord `protobuf:"bytes,31,opt,name=settings,proto3" json:"settings,omitempty"` // only if its revision is above the sender's
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2638,6 +2689,20 @@ func (x *HeartbeatResponse) GetWantsAll() bool {
 func (x *HeartbeatResponse) GetHealth() *ClusterHealth {
 	if x != nil {
 		return x.Health
+	}
+	return nil
+}
+
+func (x *HeartbeatResponse) GetVersion() *VersionRecord {
+	if x != nil {
+		return x.Version
+	}
+	return nil
+}
+
+func (x *HeartbeatResponse) GetSettings() *SettingsRecord {
+	if x != nil {
+		return x.Settings
 	}
 	return nil
 }
@@ -3648,7 +3713,7 @@ var File_vipkv_node_v1_node_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\n" +
-	"\x18vipkv/node/v1/node.proto\x12\rvipkv.node.v1\x1a\x1dvipkv/node/v1/raftstore.proto\x1a\x14vipkv/v1/admin.proto\x1a\x15vipkv/v1/errors.proto\x1a\x11vipkv/v1/kv.proto\x1a\x16vipkv/v1/streams.proto\"\a\n" +
+	"\x18vipkv/node/v1/node.proto\x12\rvipkv.node.v1\x1a\x1dvipkv/node/v1/raftstore.proto\x1a\x1bvipkv/node/v1/version.proto\x1a\x14vipkv/v1/admin.proto\x1a\x15vipkv/v1/errors.proto\x1a\x11vipkv/v1/kv.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/streams.proto\x1a\x16vipkv/v1/upgrade.proto\"\a\n" +
 	"\x05Empty\"\xe6\x01\n" +
 	"\x0eExecuteRequest\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x18\n" +
@@ -3774,7 +3839,7 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\tSplitStep\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\"C\n" +
 	"\x12AdminRangeResponse\x12-\n" +
-	"\x04desc\x18\x01 \x01(\v2\x19.vipkv.node.v1.DescriptorR\x04desc\"\xfe\x02\n" +
+	"\x04desc\x18\x01 \x01(\v2\x19.vipkv.node.v1.DescriptorR\x04desc\"\xa2\x05\n" +
 	"\bNodeInfo\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12%\n" +
 	"\x0eclient_address\x18\x02 \x01(\tR\rclientAddress\x12!\n" +
@@ -3784,8 +3849,18 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\aversion\x18\x06 \x01(\tR\aversion\x12\x1d\n" +
 	"\n" +
 	"boot_epoch\x18\a \x01(\x04R\tbootEpoch\x123\n" +
-	"\troot_keys\x18\b \x03(\v2\x16.vipkv.node.v1.RootKeyR\brootKeys\x1a;\n" +
+	"\troot_keys\x18\b \x03(\v2\x16.vipkv.node.v1.RootKeyR\brootKeys\x12%\n" +
+	"\x0enewest_version\x18\t \x01(\rR\rnewestVersion\x125\n" +
+	"\x04pins\x18\n" +
+	" \x03(\v2!.vipkv.node.v1.NodeInfo.PinsEntryR\x04pins\x12K\n" +
+	"\fstarted_with\x18\v \x03(\v2(.vipkv.node.v1.NodeInfo.StartedWithEntryR\vstartedWith\x1a;\n" +
 	"\rLocalityEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a7\n" +
+	"\tPinsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a>\n" +
+	"\x10StartedWithEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\";\n" +
 	"\aRootKey\x12\x0e\n" +
@@ -3804,7 +3879,7 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\vJoinRequest\x12+\n" +
 	"\x04node\x18\x01 \x01(\v2\x17.vipkv.node.v1.NodeInfoR\x04node\x12\x1d\n" +
 	"\n" +
-	"public_key\x18\x02 \x01(\fR\tpublicKey\"\x8a\x02\n" +
+	"public_key\x18\x02 \x01(\fR\tpublicKey\"\xfd\x02\n" +
 	"\fJoinResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\fR\tclusterId\x12\x17\n" +
@@ -3814,7 +3889,10 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\tauthority\x18\x05 \x01(\fR\tauthority\x12\x14\n" +
 	"\x05issue\x18\x06 \x01(\x04R\x05issue\x12-\n" +
 	"\x05nodes\x18\a \x03(\v2\x17.vipkv.node.v1.NodeInfoR\x05nodes\x12\"\n" +
-	"\rnode_of_store\x18\b \x03(\x04R\vnodeOfStore\"\xbf\x01\n" +
+	"\rnode_of_store\x18\b \x03(\x04R\vnodeOfStore\x126\n" +
+	"\aversion\x18\t \x01(\v2\x1c.vipkv.node.v1.VersionRecordR\aversion\x129\n" +
+	"\bsettings\x18\n" +
+	" \x01(\v2\x1d.vipkv.node.v1.SettingsRecordR\bsettings\"\xbf\x01\n" +
 	"\x0eRangeHeartbeat\x12-\n" +
 	"\x04desc\x18\x01 \x01(\v2\x19.vipkv.node.v1.DescriptorR\x04desc\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x18\n" +
@@ -3827,7 +3905,7 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\x05match\x18\x02 \x01(\x04R\x05match\x12'\n" +
 	"\x0frecently_active\x18\x03 \x01(\bR\x0erecentlyActive\x12\x1f\n" +
 	"\vin_snapshot\x18\x04 \x01(\bR\n" +
-	"inSnapshot\"\x8c\x05\n" +
+	"inSnapshot\"\xc0\x05\n" +
 	"\x10HeartbeatRequest\x12+\n" +
 	"\x04node\x18\x01 \x01(\v2\x17.vipkv.node.v1.NodeInfoR\x04node\x12.\n" +
 	"\x05store\x18\x02 \x01(\v2\x18.vipkv.node.v1.StoreInfoR\x05store\x12\x1d\n" +
@@ -3849,11 +3927,12 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"cluster_ms\x18\r \x01(\x03R\tclusterMs\x12#\n" +
 	"\rreserve_bytes\x18\x0e \x01(\x04R\freserveBytes\x12\x19\n" +
 	"\blow_disk\x18\x0f \x01(\bR\alowDisk\x12\x1c\n" +
-	"\tunreached\x18\x14 \x03(\x04R\tunreached\"I\n" +
+	"\tunreached\x18\x14 \x03(\x04R\tunreached\x122\n" +
+	"\x05saved\x18\x1e \x01(\v2\x1c.vipkv.node.v1.VersionReportR\x05saved\"I\n" +
 	"\rOrphanReplica\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1d\n" +
 	"\n" +
-	"replica_id\x18\x02 \x01(\x04R\treplicaId\"\xae\x03\n" +
+	"replica_id\x18\x02 \x01(\x04R\treplicaId\"\xa1\x04\n" +
 	"\x11HeartbeatResponse\x12-\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x17.vipkv.node.v1.NodeInfoR\x05nodes\x12\"\n" +
 	"\rnode_of_store\x18\x02 \x03(\x04R\vnodeOfStore\x120\n" +
@@ -3864,7 +3943,9 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\amembers\x18\x06 \x03(\v2\x1a.vipkv.node.v1.MemberStateR\amembers\x124\n" +
 	"\x16cluster_ms_provisional\x18\a \x01(\bR\x14clusterMsProvisional\x12\x1b\n" +
 	"\twants_all\x18\b \x01(\bR\bwantsAll\x124\n" +
-	"\x06health\x18\x14 \x01(\v2\x1c.vipkv.node.v1.ClusterHealthR\x06health\"\xd5\x01\n" +
+	"\x06health\x18\x14 \x01(\v2\x1c.vipkv.node.v1.ClusterHealthR\x06health\x126\n" +
+	"\aversion\x18\x1e \x01(\v2\x1c.vipkv.node.v1.VersionRecordR\aversion\x129\n" +
+	"\bsettings\x18\x1f \x01(\v2\x1d.vipkv.node.v1.SettingsRecordR\bsettings\"\xd5\x01\n" +
 	"\rClusterHealth\x12\x14\n" +
 	"\x05nodes\x18\x01 \x01(\rR\x05nodes\x12\x1d\n" +
 	"\n" +
@@ -3945,7 +4026,7 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\x06Ranges\x12H\n" +
 	"\aExecute\x12\x1d.vipkv.node.v1.ExecuteRequest\x1a\x1e.vipkv.node.v1.ExecuteResponse\x12Q\n" +
 	"\n" +
-	"AdminRange\x12 .vipkv.node.v1.AdminRangeRequest\x1a!.vipkv.node.v1.AdminRangeResponse2\xa8\x06\n" +
+	"AdminRange\x12 .vipkv.node.v1.AdminRangeRequest\x1a!.vipkv.node.v1.AdminRangeResponse2\xba\b\n" +
 	"\tPlacement\x12?\n" +
 	"\x04Join\x12\x1a.vipkv.node.v1.JoinRequest\x1a\x1b.vipkv.node.v1.JoinResponse\x12N\n" +
 	"\tHeartbeat\x12\x1f.vipkv.node.v1.HeartbeatRequest\x1a .vipkv.node.v1.HeartbeatResponse\x12Q\n" +
@@ -3958,7 +4039,11 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\fCorrectClock\x12\x1d.vipkv.v1.CorrectClockRequest\x1a\x1e.vipkv.v1.CorrectClockResponse\x12G\n" +
 	"\n" +
 	"RemoveNode\x12\x1b.vipkv.v1.RemoveNodeRequest\x1a\x1c.vipkv.v1.RemoveNodeResponse\x12D\n" +
-	"\tDrainNode\x12\x1a.vipkv.v1.DrainNodeRequest\x1a\x1b.vipkv.v1.DrainNodeResponseB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
+	"\tDrainNode\x12\x1a.vipkv.v1.DrainNodeRequest\x1a\x1b.vipkv.v1.DrainNodeResponse\x12B\n" +
+	"\rUpgradeStatus\x12\x1e.vipkv.v1.UpgradeStatusRequest\x1a\x11.vipkv.v1.Upgrade\x12B\n" +
+	"\rFinishUpgrade\x12\x1e.vipkv.v1.FinishUpgradeRequest\x1a\x11.vipkv.v1.Upgrade\x12A\n" +
+	"\fListSettings\x12\x1d.vipkv.v1.ListSettingsRequest\x1a\x12.vipkv.v1.Settings\x12E\n" +
+	"\x0eChangeSettings\x12\x1f.vipkv.v1.ChangeSettingsRequest\x1a\x12.vipkv.v1.SettingsB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
 
 var (
 	file_vipkv_node_v1_node_proto_rawDescOnce sync.Once
@@ -3973,7 +4058,7 @@ func file_vipkv_node_v1_node_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_node_v1_node_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_vipkv_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
+var file_vipkv_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 57)
 var file_vipkv_node_v1_node_proto_goTypes = []any{
 	(SettleRequest_Step)(0),           // 0: vipkv.node.v1.SettleRequest.Step
 	(*Empty)(nil),                     // 1: vipkv.node.v1.Empty
@@ -4031,100 +4116,126 @@ var file_vipkv_node_v1_node_proto_goTypes = []any{
 	(*ServerCertificateResponse)(nil), // 53: vipkv.node.v1.ServerCertificateResponse
 	(*ForgetRequest_Transaction)(nil), // 54: vipkv.node.v1.ForgetRequest.Transaction
 	nil,                               // 55: vipkv.node.v1.NodeInfo.LocalityEntry
-	(*v1.CommitRequest)(nil),          // 56: vipkv.v1.CommitRequest
-	(*v1.AppendResponse)(nil),         // 57: vipkv.v1.AppendResponse
-	(*v1.AppendRequest)(nil),          // 58: vipkv.v1.AppendRequest
-	(*v1.LockWait)(nil),               // 59: vipkv.v1.LockWait
-	(*v1.Condition)(nil),              // 60: vipkv.v1.Condition
-	(*v1.Unchanged)(nil),              // 61: vipkv.v1.Unchanged
-	(*Epoch)(nil),                     // 62: vipkv.node.v1.Epoch
-	(*Descriptor)(nil),                // 63: vipkv.node.v1.Descriptor
-	(v1.NodeState)(0),                 // 64: vipkv.v1.NodeState
-	(*RaftBatch)(nil),                 // 65: vipkv.node.v1.RaftBatch
-	(*SnapshotChunk)(nil),             // 66: vipkv.node.v1.SnapshotChunk
-	(*v1.CorrectClockRequest)(nil),    // 67: vipkv.v1.CorrectClockRequest
-	(*v1.RemoveNodeRequest)(nil),      // 68: vipkv.v1.RemoveNodeRequest
-	(*v1.DrainNodeRequest)(nil),       // 69: vipkv.v1.DrainNodeRequest
-	(*SnapshotResponse)(nil),          // 70: vipkv.node.v1.SnapshotResponse
-	(*v1.CorrectClockResponse)(nil),   // 71: vipkv.v1.CorrectClockResponse
-	(*v1.RemoveNodeResponse)(nil),     // 72: vipkv.v1.RemoveNodeResponse
-	(*v1.DrainNodeResponse)(nil),      // 73: vipkv.v1.DrainNodeResponse
+	nil,                               // 56: vipkv.node.v1.NodeInfo.PinsEntry
+	nil,                               // 57: vipkv.node.v1.NodeInfo.StartedWithEntry
+	(*v1.CommitRequest)(nil),          // 58: vipkv.v1.CommitRequest
+	(*v1.AppendResponse)(nil),         // 59: vipkv.v1.AppendResponse
+	(*v1.AppendRequest)(nil),          // 60: vipkv.v1.AppendRequest
+	(*v1.LockWait)(nil),               // 61: vipkv.v1.LockWait
+	(*v1.Condition)(nil),              // 62: vipkv.v1.Condition
+	(*v1.Unchanged)(nil),              // 63: vipkv.v1.Unchanged
+	(*Epoch)(nil),                     // 64: vipkv.node.v1.Epoch
+	(*Descriptor)(nil),                // 65: vipkv.node.v1.Descriptor
+	(*VersionRecord)(nil),             // 66: vipkv.node.v1.VersionRecord
+	(*SettingsRecord)(nil),            // 67: vipkv.node.v1.SettingsRecord
+	(*VersionReport)(nil),             // 68: vipkv.node.v1.VersionReport
+	(v1.NodeState)(0),                 // 69: vipkv.v1.NodeState
+	(*RaftBatch)(nil),                 // 70: vipkv.node.v1.RaftBatch
+	(*SnapshotChunk)(nil),             // 71: vipkv.node.v1.SnapshotChunk
+	(*v1.CorrectClockRequest)(nil),    // 72: vipkv.v1.CorrectClockRequest
+	(*v1.RemoveNodeRequest)(nil),      // 73: vipkv.v1.RemoveNodeRequest
+	(*v1.DrainNodeRequest)(nil),       // 74: vipkv.v1.DrainNodeRequest
+	(*v1.UpgradeStatusRequest)(nil),   // 75: vipkv.v1.UpgradeStatusRequest
+	(*v1.FinishUpgradeRequest)(nil),   // 76: vipkv.v1.FinishUpgradeRequest
+	(*v1.ListSettingsRequest)(nil),    // 77: vipkv.v1.ListSettingsRequest
+	(*v1.ChangeSettingsRequest)(nil),  // 78: vipkv.v1.ChangeSettingsRequest
+	(*SnapshotResponse)(nil),          // 79: vipkv.node.v1.SnapshotResponse
+	(*v1.CorrectClockResponse)(nil),   // 80: vipkv.v1.CorrectClockResponse
+	(*v1.RemoveNodeResponse)(nil),     // 81: vipkv.v1.RemoveNodeResponse
+	(*v1.DrainNodeResponse)(nil),      // 82: vipkv.v1.DrainNodeResponse
+	(*v1.Upgrade)(nil),                // 83: vipkv.v1.Upgrade
+	(*v1.Settings)(nil),               // 84: vipkv.v1.Settings
 }
 var file_vipkv_node_v1_node_proto_depIdxs = []int32{
-	56, // 0: vipkv.node.v1.PrewriteRequest.part:type_name -> vipkv.v1.CommitRequest
-	57, // 1: vipkv.node.v1.PrewriteResponse.appended:type_name -> vipkv.v1.AppendResponse
-	58, // 2: vipkv.node.v1.FindAppendsRequest.appends:type_name -> vipkv.v1.AppendRequest
-	57, // 3: vipkv.node.v1.FindAppendsResponse.appended:type_name -> vipkv.v1.AppendResponse
+	58, // 0: vipkv.node.v1.PrewriteRequest.part:type_name -> vipkv.v1.CommitRequest
+	59, // 1: vipkv.node.v1.PrewriteResponse.appended:type_name -> vipkv.v1.AppendResponse
+	60, // 2: vipkv.node.v1.FindAppendsRequest.appends:type_name -> vipkv.v1.AppendRequest
+	59, // 3: vipkv.node.v1.FindAppendsResponse.appended:type_name -> vipkv.v1.AppendResponse
 	0,  // 4: vipkv.node.v1.SettleRequest.step:type_name -> vipkv.node.v1.SettleRequest.Step
 	54, // 5: vipkv.node.v1.ForgetRequest.transactions:type_name -> vipkv.node.v1.ForgetRequest.Transaction
-	59, // 6: vipkv.node.v1.LockOwnerRequest.note:type_name -> vipkv.v1.LockWait
-	59, // 7: vipkv.node.v1.LockOwnerResponse.wait:type_name -> vipkv.v1.LockWait
-	60, // 8: vipkv.node.v1.CheckRequest.conditions:type_name -> vipkv.v1.Condition
-	61, // 9: vipkv.node.v1.CheckRequest.unchanged:type_name -> vipkv.v1.Unchanged
-	62, // 10: vipkv.node.v1.AdminRangeRequest.epoch:type_name -> vipkv.node.v1.Epoch
+	61, // 6: vipkv.node.v1.LockOwnerRequest.note:type_name -> vipkv.v1.LockWait
+	61, // 7: vipkv.node.v1.LockOwnerResponse.wait:type_name -> vipkv.v1.LockWait
+	62, // 8: vipkv.node.v1.CheckRequest.conditions:type_name -> vipkv.v1.Condition
+	63, // 9: vipkv.node.v1.CheckRequest.unchanged:type_name -> vipkv.v1.Unchanged
+	64, // 10: vipkv.node.v1.AdminRangeRequest.epoch:type_name -> vipkv.node.v1.Epoch
 	24, // 11: vipkv.node.v1.AdminRangeRequest.change:type_name -> vipkv.node.v1.ChangeReplicasStep
 	26, // 12: vipkv.node.v1.AdminRangeRequest.transfer:type_name -> vipkv.node.v1.TransferLeaderStep
 	27, // 13: vipkv.node.v1.AdminRangeRequest.split:type_name -> vipkv.node.v1.SplitStep
 	25, // 14: vipkv.node.v1.ChangeReplicasStep.enter_joint:type_name -> vipkv.node.v1.JointStep
-	63, // 15: vipkv.node.v1.AdminRangeResponse.desc:type_name -> vipkv.node.v1.Descriptor
+	65, // 15: vipkv.node.v1.AdminRangeResponse.desc:type_name -> vipkv.node.v1.Descriptor
 	55, // 16: vipkv.node.v1.NodeInfo.locality:type_name -> vipkv.node.v1.NodeInfo.LocalityEntry
 	30, // 17: vipkv.node.v1.NodeInfo.root_keys:type_name -> vipkv.node.v1.RootKey
-	29, // 18: vipkv.node.v1.JoinRequest.node:type_name -> vipkv.node.v1.NodeInfo
-	29, // 19: vipkv.node.v1.JoinResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	63, // 20: vipkv.node.v1.RangeHeartbeat.desc:type_name -> vipkv.node.v1.Descriptor
-	35, // 21: vipkv.node.v1.RangeHeartbeat.progress:type_name -> vipkv.node.v1.ReplicaProgress
-	29, // 22: vipkv.node.v1.HeartbeatRequest.node:type_name -> vipkv.node.v1.NodeInfo
-	31, // 23: vipkv.node.v1.HeartbeatRequest.store:type_name -> vipkv.node.v1.StoreInfo
-	34, // 24: vipkv.node.v1.HeartbeatRequest.led:type_name -> vipkv.node.v1.RangeHeartbeat
-	37, // 25: vipkv.node.v1.HeartbeatRequest.orphans:type_name -> vipkv.node.v1.OrphanReplica
-	29, // 26: vipkv.node.v1.HeartbeatResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	37, // 27: vipkv.node.v1.HeartbeatResponse.gone:type_name -> vipkv.node.v1.OrphanReplica
-	23, // 28: vipkv.node.v1.HeartbeatResponse.steps:type_name -> vipkv.node.v1.AdminRangeRequest
-	40, // 29: vipkv.node.v1.HeartbeatResponse.members:type_name -> vipkv.node.v1.MemberState
-	39, // 30: vipkv.node.v1.HeartbeatResponse.health:type_name -> vipkv.node.v1.ClusterHealth
-	63, // 31: vipkv.node.v1.RangeLocation.desc:type_name -> vipkv.node.v1.Descriptor
-	44, // 32: vipkv.node.v1.LookupResponse.ranges:type_name -> vipkv.node.v1.RangeLocation
-	29, // 33: vipkv.node.v1.LookupResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	31, // 34: vipkv.node.v1.StoreStatus.store:type_name -> vipkv.node.v1.StoreInfo
-	29, // 35: vipkv.node.v1.StoreStatus.node:type_name -> vipkv.node.v1.NodeInfo
-	64, // 36: vipkv.node.v1.StoreStatus.state:type_name -> vipkv.v1.NodeState
-	34, // 37: vipkv.node.v1.RangeStatus.range:type_name -> vipkv.node.v1.RangeHeartbeat
-	49, // 38: vipkv.node.v1.ClusterViewResponse.stores:type_name -> vipkv.node.v1.StoreStatus
-	50, // 39: vipkv.node.v1.ClusterViewResponse.ranges:type_name -> vipkv.node.v1.RangeStatus
-	39, // 40: vipkv.node.v1.ClusterViewResponse.health:type_name -> vipkv.node.v1.ClusterHealth
-	65, // 41: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
-	66, // 42: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
-	2,  // 43: vipkv.node.v1.Ranges.Execute:input_type -> vipkv.node.v1.ExecuteRequest
-	23, // 44: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
-	32, // 45: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
-	36, // 46: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
-	41, // 47: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
-	43, // 48: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
-	46, // 49: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
-	48, // 50: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
-	52, // 51: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
-	67, // 52: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
-	68, // 53: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
-	69, // 54: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
-	1,  // 55: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
-	70, // 56: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
-	3,  // 57: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
-	28, // 58: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
-	33, // 59: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
-	38, // 60: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
-	42, // 61: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
-	45, // 62: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
-	47, // 63: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
-	51, // 64: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
-	53, // 65: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
-	71, // 66: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	72, // 67: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	73, // 68: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	55, // [55:69] is the sub-list for method output_type
-	41, // [41:55] is the sub-list for method input_type
-	41, // [41:41] is the sub-list for extension type_name
-	41, // [41:41] is the sub-list for extension extendee
-	0,  // [0:41] is the sub-list for field type_name
+	56, // 18: vipkv.node.v1.NodeInfo.pins:type_name -> vipkv.node.v1.NodeInfo.PinsEntry
+	57, // 19: vipkv.node.v1.NodeInfo.started_with:type_name -> vipkv.node.v1.NodeInfo.StartedWithEntry
+	29, // 20: vipkv.node.v1.JoinRequest.node:type_name -> vipkv.node.v1.NodeInfo
+	29, // 21: vipkv.node.v1.JoinResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	66, // 22: vipkv.node.v1.JoinResponse.version:type_name -> vipkv.node.v1.VersionRecord
+	67, // 23: vipkv.node.v1.JoinResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
+	65, // 24: vipkv.node.v1.RangeHeartbeat.desc:type_name -> vipkv.node.v1.Descriptor
+	35, // 25: vipkv.node.v1.RangeHeartbeat.progress:type_name -> vipkv.node.v1.ReplicaProgress
+	29, // 26: vipkv.node.v1.HeartbeatRequest.node:type_name -> vipkv.node.v1.NodeInfo
+	31, // 27: vipkv.node.v1.HeartbeatRequest.store:type_name -> vipkv.node.v1.StoreInfo
+	34, // 28: vipkv.node.v1.HeartbeatRequest.led:type_name -> vipkv.node.v1.RangeHeartbeat
+	37, // 29: vipkv.node.v1.HeartbeatRequest.orphans:type_name -> vipkv.node.v1.OrphanReplica
+	68, // 30: vipkv.node.v1.HeartbeatRequest.saved:type_name -> vipkv.node.v1.VersionReport
+	29, // 31: vipkv.node.v1.HeartbeatResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	37, // 32: vipkv.node.v1.HeartbeatResponse.gone:type_name -> vipkv.node.v1.OrphanReplica
+	23, // 33: vipkv.node.v1.HeartbeatResponse.steps:type_name -> vipkv.node.v1.AdminRangeRequest
+	40, // 34: vipkv.node.v1.HeartbeatResponse.members:type_name -> vipkv.node.v1.MemberState
+	39, // 35: vipkv.node.v1.HeartbeatResponse.health:type_name -> vipkv.node.v1.ClusterHealth
+	66, // 36: vipkv.node.v1.HeartbeatResponse.version:type_name -> vipkv.node.v1.VersionRecord
+	67, // 37: vipkv.node.v1.HeartbeatResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
+	65, // 38: vipkv.node.v1.RangeLocation.desc:type_name -> vipkv.node.v1.Descriptor
+	44, // 39: vipkv.node.v1.LookupResponse.ranges:type_name -> vipkv.node.v1.RangeLocation
+	29, // 40: vipkv.node.v1.LookupResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	31, // 41: vipkv.node.v1.StoreStatus.store:type_name -> vipkv.node.v1.StoreInfo
+	29, // 42: vipkv.node.v1.StoreStatus.node:type_name -> vipkv.node.v1.NodeInfo
+	69, // 43: vipkv.node.v1.StoreStatus.state:type_name -> vipkv.v1.NodeState
+	34, // 44: vipkv.node.v1.RangeStatus.range:type_name -> vipkv.node.v1.RangeHeartbeat
+	49, // 45: vipkv.node.v1.ClusterViewResponse.stores:type_name -> vipkv.node.v1.StoreStatus
+	50, // 46: vipkv.node.v1.ClusterViewResponse.ranges:type_name -> vipkv.node.v1.RangeStatus
+	39, // 47: vipkv.node.v1.ClusterViewResponse.health:type_name -> vipkv.node.v1.ClusterHealth
+	70, // 48: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
+	71, // 49: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
+	2,  // 50: vipkv.node.v1.Ranges.Execute:input_type -> vipkv.node.v1.ExecuteRequest
+	23, // 51: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
+	32, // 52: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
+	36, // 53: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
+	41, // 54: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
+	43, // 55: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
+	46, // 56: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
+	48, // 57: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
+	52, // 58: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
+	72, // 59: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
+	73, // 60: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
+	74, // 61: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
+	75, // 62: vipkv.node.v1.Placement.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
+	76, // 63: vipkv.node.v1.Placement.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
+	77, // 64: vipkv.node.v1.Placement.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
+	78, // 65: vipkv.node.v1.Placement.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
+	1,  // 66: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
+	79, // 67: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
+	3,  // 68: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
+	28, // 69: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
+	33, // 70: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
+	38, // 71: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
+	42, // 72: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
+	45, // 73: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
+	47, // 74: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
+	51, // 75: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
+	53, // 76: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
+	80, // 77: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	81, // 78: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	82, // 79: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	83, // 80: vipkv.node.v1.Placement.UpgradeStatus:output_type -> vipkv.v1.Upgrade
+	83, // 81: vipkv.node.v1.Placement.FinishUpgrade:output_type -> vipkv.v1.Upgrade
+	84, // 82: vipkv.node.v1.Placement.ListSettings:output_type -> vipkv.v1.Settings
+	84, // 83: vipkv.node.v1.Placement.ChangeSettings:output_type -> vipkv.v1.Settings
+	66, // [66:84] is the sub-list for method output_type
+	48, // [48:66] is the sub-list for method input_type
+	48, // [48:48] is the sub-list for extension type_name
+	48, // [48:48] is the sub-list for extension extendee
+	0,  // [0:48] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_node_proto_init() }
@@ -4133,6 +4244,7 @@ func file_vipkv_node_v1_node_proto_init() {
 		return
 	}
 	file_vipkv_node_v1_raftstore_proto_init()
+	file_vipkv_node_v1_version_proto_init()
 	file_vipkv_node_v1_node_proto_msgTypes[22].OneofWrappers = []any{
 		(*AdminRangeRequest_Change)(nil),
 		(*AdminRangeRequest_Transfer)(nil),
@@ -4144,7 +4256,7 @@ func file_vipkv_node_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_node_proto_rawDesc), len(file_vipkv_node_v1_node_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   55,
+			NumMessages:   57,
 			NumExtensions: 0,
 			NumServices:   3,
 		},

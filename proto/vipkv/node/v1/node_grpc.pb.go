@@ -311,6 +311,10 @@ const (
 	Placement_CorrectClock_FullMethodName      = "/vipkv.node.v1.Placement/CorrectClock"
 	Placement_RemoveNode_FullMethodName        = "/vipkv.node.v1.Placement/RemoveNode"
 	Placement_DrainNode_FullMethodName         = "/vipkv.node.v1.Placement/DrainNode"
+	Placement_UpgradeStatus_FullMethodName     = "/vipkv.node.v1.Placement/UpgradeStatus"
+	Placement_FinishUpgrade_FullMethodName     = "/vipkv.node.v1.Placement/FinishUpgrade"
+	Placement_ListSettings_FullMethodName      = "/vipkv.node.v1.Placement/ListSettings"
+	Placement_ChangeSettings_FullMethodName    = "/vipkv.node.v1.Placement/ChangeSettings"
 )
 
 // PlacementClient is the client API for Placement service.
@@ -330,6 +334,10 @@ type PlacementClient interface {
 	CorrectClock(ctx context.Context, in *v1.CorrectClockRequest, opts ...grpc.CallOption) (*v1.CorrectClockResponse, error)
 	RemoveNode(ctx context.Context, in *v1.RemoveNodeRequest, opts ...grpc.CallOption) (*v1.RemoveNodeResponse, error)
 	DrainNode(ctx context.Context, in *v1.DrainNodeRequest, opts ...grpc.CallOption) (*v1.DrainNodeResponse, error)
+	UpgradeStatus(ctx context.Context, in *v1.UpgradeStatusRequest, opts ...grpc.CallOption) (*v1.Upgrade, error)
+	FinishUpgrade(ctx context.Context, in *v1.FinishUpgradeRequest, opts ...grpc.CallOption) (*v1.Upgrade, error)
+	ListSettings(ctx context.Context, in *v1.ListSettingsRequest, opts ...grpc.CallOption) (*v1.Settings, error)
+	ChangeSettings(ctx context.Context, in *v1.ChangeSettingsRequest, opts ...grpc.CallOption) (*v1.Settings, error)
 }
 
 type placementClient struct {
@@ -440,6 +448,46 @@ func (c *placementClient) DrainNode(ctx context.Context, in *v1.DrainNodeRequest
 	return out, nil
 }
 
+func (c *placementClient) UpgradeStatus(ctx context.Context, in *v1.UpgradeStatusRequest, opts ...grpc.CallOption) (*v1.Upgrade, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(v1.Upgrade)
+	err := c.cc.Invoke(ctx, Placement_UpgradeStatus_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *placementClient) FinishUpgrade(ctx context.Context, in *v1.FinishUpgradeRequest, opts ...grpc.CallOption) (*v1.Upgrade, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(v1.Upgrade)
+	err := c.cc.Invoke(ctx, Placement_FinishUpgrade_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *placementClient) ListSettings(ctx context.Context, in *v1.ListSettingsRequest, opts ...grpc.CallOption) (*v1.Settings, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(v1.Settings)
+	err := c.cc.Invoke(ctx, Placement_ListSettings_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *placementClient) ChangeSettings(ctx context.Context, in *v1.ChangeSettingsRequest, opts ...grpc.CallOption) (*v1.Settings, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(v1.Settings)
+	err := c.cc.Invoke(ctx, Placement_ChangeSettings_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // PlacementServer is the server API for Placement service.
 // All implementations must embed UnimplementedPlacementServer
 // for forward compatibility.
@@ -457,6 +505,10 @@ type PlacementServer interface {
 	CorrectClock(context.Context, *v1.CorrectClockRequest) (*v1.CorrectClockResponse, error)
 	RemoveNode(context.Context, *v1.RemoveNodeRequest) (*v1.RemoveNodeResponse, error)
 	DrainNode(context.Context, *v1.DrainNodeRequest) (*v1.DrainNodeResponse, error)
+	UpgradeStatus(context.Context, *v1.UpgradeStatusRequest) (*v1.Upgrade, error)
+	FinishUpgrade(context.Context, *v1.FinishUpgradeRequest) (*v1.Upgrade, error)
+	ListSettings(context.Context, *v1.ListSettingsRequest) (*v1.Settings, error)
+	ChangeSettings(context.Context, *v1.ChangeSettingsRequest) (*v1.Settings, error)
 	mustEmbedUnimplementedPlacementServer()
 }
 
@@ -496,6 +548,18 @@ func (UnimplementedPlacementServer) RemoveNode(context.Context, *v1.RemoveNodeRe
 }
 func (UnimplementedPlacementServer) DrainNode(context.Context, *v1.DrainNodeRequest) (*v1.DrainNodeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DrainNode not implemented")
+}
+func (UnimplementedPlacementServer) UpgradeStatus(context.Context, *v1.UpgradeStatusRequest) (*v1.Upgrade, error) {
+	return nil, status.Error(codes.Unimplemented, "method UpgradeStatus not implemented")
+}
+func (UnimplementedPlacementServer) FinishUpgrade(context.Context, *v1.FinishUpgradeRequest) (*v1.Upgrade, error) {
+	return nil, status.Error(codes.Unimplemented, "method FinishUpgrade not implemented")
+}
+func (UnimplementedPlacementServer) ListSettings(context.Context, *v1.ListSettingsRequest) (*v1.Settings, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListSettings not implemented")
+}
+func (UnimplementedPlacementServer) ChangeSettings(context.Context, *v1.ChangeSettingsRequest) (*v1.Settings, error) {
+	return nil, status.Error(codes.Unimplemented, "method ChangeSettings not implemented")
 }
 func (UnimplementedPlacementServer) mustEmbedUnimplementedPlacementServer() {}
 func (UnimplementedPlacementServer) testEmbeddedByValue()                   {}
@@ -698,6 +762,78 @@ func _Placement_DrainNode_Handler(srv interface{}, ctx context.Context, dec func
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Placement_UpgradeStatus_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(v1.UpgradeStatusRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlacementServer).UpgradeStatus(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Placement_UpgradeStatus_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlacementServer).UpgradeStatus(ctx, req.(*v1.UpgradeStatusRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Placement_FinishUpgrade_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(v1.FinishUpgradeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlacementServer).FinishUpgrade(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Placement_FinishUpgrade_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlacementServer).FinishUpgrade(ctx, req.(*v1.FinishUpgradeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Placement_ListSettings_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(v1.ListSettingsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlacementServer).ListSettings(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Placement_ListSettings_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlacementServer).ListSettings(ctx, req.(*v1.ListSettingsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Placement_ChangeSettings_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(v1.ChangeSettingsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlacementServer).ChangeSettings(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Placement_ChangeSettings_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlacementServer).ChangeSettings(ctx, req.(*v1.ChangeSettingsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Placement_ServiceDesc is the grpc.ServiceDesc for Placement service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -744,6 +880,22 @@ var Placement_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DrainNode",
 			Handler:    _Placement_DrainNode_Handler,
+		},
+		{
+			MethodName: "UpgradeStatus",
+			Handler:    _Placement_UpgradeStatus_Handler,
+		},
+		{
+			MethodName: "FinishUpgrade",
+			Handler:    _Placement_FinishUpgrade_Handler,
+		},
+		{
+			MethodName: "ListSettings",
+			Handler:    _Placement_ListSettings_Handler,
+		},
+		{
+			MethodName: "ChangeSettings",
+			Handler:    _Placement_ChangeSettings_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

@@ -1,0 +1,9 @@
+package node
+
+import "github.com/vipkv/vipkv/proto/version"
+
+// AsFirstBinary returns cfg for a node that knows only the first cluster version.
+func AsFirstBinary(cfg Config) Config {
+	cfg.olderBinary = version.First
+	return cfg
+}
