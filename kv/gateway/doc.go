@@ -17,8 +17,8 @@
 //
 // The life of a request:
 //  1. The gRPC handler (see NewRegistrar) passes the call's headers to admission.Control.Do.
-//  2. wire.receiveSingle charges the request and then reads it. For a read, chargeExpected also charges the expected
-//     size of the answer.
+//  2. wire.receiveSingle charges the request and then reads it. decode checks the whole request against the caller's
+//     role (admission.Share.Authorize). For a read, chargeExpected also charges the expected size of the answer.
 //  3. The method, such as Gateway.Put, calls execute, which validates the request, adds a request id if a write has
 //     none, and passes the command to route.Router.Send.
 //  4. wire.SendMsg encodes the answer, which stays charged until it is sent.

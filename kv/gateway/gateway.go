@@ -263,7 +263,9 @@ func (g *Gateway) Progress(
 func (g *Gateway) Versions(
 	ctx context.Context, req *vipkvpb.VersionsRequest,
 ) (*vipkvpb.VersionsResponse, error) {
-	return execute[*vipkvpb.VersionsResponse](ctx, g, req)
+	resp, err := execute[*vipkvpb.VersionsResponse](ctx, g, req)
+	principal(ctx).Policy().HideLock(resp.GetLock())
+	return resp, err
 }
 
 // Locks implements vipkvpb.KVServer.
@@ -277,7 +279,10 @@ func (g *Gateway) Locks(
 func (g *Gateway) Locate(
 	ctx context.Context, req *vipkvpb.LocateRequest,
 ) (*vipkvpb.LocateResponse, error) {
-	routes, err := g.cfg.Router.Routes(ctx, principal(ctx), req)
+	p := principal(ctx)
+	routes, err := p.Policy().HideBounds(req, func(req *vipkvpb.LocateRequest) ([]*vipkvpb.RangeRoute, error) {
+		return g.cfg.Router.Routes(ctx, p, req)
+	})
 	if err != nil {
 		return nil, err
 	}

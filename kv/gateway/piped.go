@@ -23,9 +23,13 @@ func (r *Registrar) servePiped(
 	if err != nil {
 		return out, err
 	}
-	call := ctx.Value(callerKey{}).(*caller).Call
+	opener := ctx.Value(callerKey{}).(*caller)
+	call := opener.Call
 	call.Method, call.Stream = req.Method, false
 	err = r.control.Do(ctx, call, func(ctx context.Context, s *admission.Share) error {
+		if s.Principal != opener.principal { // its role was read again since the pipe was opened
+			ctx = context.WithValue(ctx, callerKey{}, &caller{call, s.Principal})
+		}
 		answer, err := method.Handle(method.Service, ctx, func(into any) error {
 			err := s.Receive(len(req.Request))
 			req.MarkCharged()

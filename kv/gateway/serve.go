@@ -146,7 +146,7 @@ func callOf(ctx context.Context, method string) (admission.Call, error) {
 }
 
 // caller identifies the client that made an admitted call. It is stored in the call's context. Calls on a pipe
-// inherit the pipe's caller.
+// inherit the pipe's caller while its principal stays the same.
 type caller struct {
 	admission.Call
 	principal authz.Principal
@@ -181,6 +181,9 @@ func Unary(c *admission.Control) grpc.UnaryServerInterceptor {
 		call := admission.Call{Method: info.FullMethod, Credential: bearer(ctx)}
 		err = c.Do(ctx, call, func(ctx context.Context, s *admission.Share) (err error) {
 			s.Request = req
+			if err := s.Authorize(req); err != nil {
+				return err
+			}
 			resp, err = handle(context.WithValue(ctx, callerKey{}, &caller{call, s.Principal}), req)
 			return err
 		})

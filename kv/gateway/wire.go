@@ -167,7 +167,7 @@ func decode(
 	if s.Rule.Manages {
 		s.Request = message
 	}
-	return nil
+	return s.Authorize(message)
 }
 
 // endAfter returns a timer that ends the call with DeadlineExceeded after d, unless the timer is stopped. The error

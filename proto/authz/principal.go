@@ -17,7 +17,12 @@ type Role byte
 const (
 	RoleTenant Role = 1 << iota // access to the data of its tenant
 	RoleAdmin                   // manages the cluster, without access to tenants' data
+	RoleViewer                  // may call those methods of RoleAdmin that change nothing
+	RoleBackup                  // for backup jobs; has the rights of RoleViewer
 )
+
+// IsOperator reports whether r is a role of those who run the cluster. They belong to the system tenant.
+func (r Role) IsOperator() bool { return r == RoleAdmin || r == RoleViewer || r == RoleBackup }
 
 func (r Role) String() string {
 	switch r {
@@ -25,17 +30,20 @@ func (r Role) String() string {
 		return "tenant"
 	case RoleAdmin:
 		return "admin"
+	case RoleViewer:
+		return "viewer"
+	case RoleBackup:
+		return "backup"
 	}
 	return "none"
 }
 
-// ParseRole parses the role of a stored credential: "tenant" or "admin".
+// ParseRole is the inverse of Role.String.
 func ParseRole(s string) (Role, error) {
-	switch s {
-	case "tenant":
-		return RoleTenant, nil
-	case "admin":
-		return RoleAdmin, nil
+	for _, r := range []Role{RoleTenant, RoleAdmin, RoleViewer, RoleBackup} {
+		if s == r.String() {
+			return r, nil
+		}
 	}
 	return 0, fmt.Errorf("the credential has the unknown role %q", s)
 }
@@ -44,17 +52,18 @@ func ParseRole(s string) (Role, error) {
 type Principal struct {
 	tenant proto.TenantID
 	role   Role
+	policy *Policy // only with RoleTenant; nil: all rights within the tenant
 }
 
 // NewPrincipal returns the principal of a caller. Call it only after checking the caller's credential. RoleTenant needs
-// a tenant other than 0; RoleAdmin needs tenant 0 (I4).
+// a tenant other than 0; the other roles need tenant 0 (I4).
 func NewPrincipal(tenant proto.TenantID, role Role) (Principal, error) {
 	switch role {
 	case RoleTenant:
 		if tenant == proto.SystemTenant || tenant > keys.MaxTenant {
 			return Principal{}, fmt.Errorf("tenant %d cannot have the role %s", tenant, role)
 		}
-	case RoleAdmin:
+	case RoleAdmin, RoleViewer, RoleBackup:
 		if tenant != proto.SystemTenant {
 			return Principal{}, fmt.Errorf("tenant %d cannot have the role %s", tenant, role)
 		}
@@ -64,7 +73,20 @@ func NewPrincipal(tenant proto.TenantID, role Role) (Principal, error) {
 	return Principal{tenant: tenant, role: role}, nil
 }
 
-// Tenant returns the tenant that the principal acts for; 0 for RoleAdmin.
+// Restrict returns a principal of p's tenant that may do only what the policy permits. p must have RoleTenant;
+// otherwise the result permits nothing.
+func (p Principal) Restrict(policy *Policy) Principal {
+	if p.role != RoleTenant || policy == nil {
+		return Principal{}
+	}
+	p.policy = policy
+	return p
+}
+
+// Policy returns the policy that restricts the principal within its tenant, or nil if there is none.
+func (p Principal) Policy() *Policy { return p.policy }
+
+// Tenant returns the tenant that the principal acts for; 0 for an operator.
 func (p Principal) Tenant() proto.TenantID { return p.tenant }
 
 // Role returns the principal's role.

@@ -1,6 +1,8 @@
 package authz
 
 import (
+	"fmt"
+
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/descriptorpb"
 
@@ -50,18 +52,27 @@ func Rules() map[string]Rule {
 }
 
 // Check returns a *DeniedError unless the principal may call the method that r describes. The parameter method is used
-// only in the error.
+// only in the error. Viewers and backup jobs may call the methods of administrators that do not write, and open pipes.
 func (r Rule) Check(p Principal, method string) error {
 	reason := ""
 	switch {
-	case r.Public || p.role&r.roles != 0:
+	case r.Public:
 		return nil
+	case p.policy.Missing() && r.roles == RoleTenant:
+		reason = fmt.Sprintf("the tenant has no role %q; `vipkv tenant role set` makes it", p.policy.role)
+	case p.role&r.roles != 0:
+		return nil
+	case p.role.IsOperator() && r.roles&RoleAdmin != 0:
+		if !r.Writes || r.OpensPipe {
+			return nil
+		}
+		reason = fmt.Sprintf("the role %s may change nothing; this needs the admin credential", p.role)
 	case r.roles == 0:
 		reason = "no such method"
 	case p.role == 0:
 		reason = "the caller is not authenticated"
-	case p.role == RoleAdmin:
-		reason = "the admin credential has no access to tenants' data; " +
+	case p.role.IsOperator():
+		reason = "the " + p.role.String() + " credential has no access to tenants' data; " +
 			"use a credential of the tenant"
 	default:
 		reason = "this needs the admin credential"

@@ -123,7 +123,7 @@ type Control struct {
 	rules map[string]authz.Rule // by method
 	// Each call is charged to one of three pools:
 	//   - tenants, for calls with a tenant's credential,
-	//   - operators, for calls with an admin credential,
+	//   - operators, for calls with an operator's credential,
 	//   - anonymous, for calls without a credential, and while a credential is being looked up.
 	tenants, operators, anonymous *pool
 	turns                         *wait.Turns[party] // limits concurrent large requests
@@ -199,7 +199,8 @@ type Call struct {
 	Stream bool
 }
 
-// Work executes an admitted call. It charges the memory of its messages to the share.
+// Work executes an admitted call. It charges the memory of its messages to the share, and passes each decoded
+// request to Share.Authorize.
 type Work func(context.Context, *Share) error
 
 // Do admits a call and passes it to work. It returns the error for the caller, which always has a gRPC status.
@@ -224,7 +225,11 @@ func (c *Control) Do(ctx context.Context, call Call, work Work) (err error) {
 		ctx = limited
 	}
 	if err := s.enter(ctx); err != nil {
-		return c.errorForCaller(s, err)
+		err = c.errorForCaller(s, err)
+		if s.Rule.Manages && s.Principal.Role().IsOperator() { // such as a viewer that tries a change
+			c.audit(s, err)
+		}
+		return err
 	}
 	if err = work(ctx, s); err != nil {
 		err = c.errorForCaller(s, err)

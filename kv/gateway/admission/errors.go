@@ -6,8 +6,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/vipkv/vipkv/proto/authz"
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 // errorForCaller returns the error that the caller may see (I4). Operators see the whole text. For other callers, an
@@ -17,9 +17,13 @@ import (
 func (c *Control) errorForCaller(s *Share, err error) error {
 	var typed rpcerr.Error
 	switch {
-	case s.Principal.Role() == authz.RoleAdmin:
+	case s.Principal.Role().IsOperator():
 		return rpcerr.Encode(err)
 	case errors.As(err, &typed):
+		if _, stale := typed.(*rpcerr.StaleEpochError); stale && s.Principal.Policy() != nil {
+			// The bounds of its routes are keys that the caller's role may be unable to read.
+			typed = &rpcerr.StaleEpochError{StaleEpoch: &vipkvpb.StaleEpoch{}}
+		}
 		return rpcerr.Encode(typed)
 	}
 	encoded := rpcerr.Encode(err)

@@ -10,6 +10,8 @@ import (
 type party struct {
 	tenant  proto.TenantID
 	address string
+	// readOnly marks viewers and backup jobs, so that they cannot use up the share of administrators.
+	readOnly bool
 }
 
 // resource is one of the kinds of resources that a pool divides.

@@ -58,8 +58,8 @@ func (s *Share) enter(ctx context.Context) error {
 		return err
 	}
 	payer := owner{c.tenants, party{tenant: p.Tenant()}}
-	if p.Role() != authz.RoleTenant {
-		payer.pool = c.operators
+	if p.Role().IsOperator() {
+		payer = owner{c.operators, party{readOnly: p.Role() != authz.RoleAdmin}}
 	}
 	if from := s.call.From; from != nil && from.owner.Load() == nil && !from.setOwner(payer) {
 		return c.throttled(connections)
@@ -71,6 +71,12 @@ func (s *Share) enter(ctx context.Context) error {
 		return c.cfg.Active(ctx, p.Tenant())
 	}
 	return nil
+}
+
+// Authorize returns a *authz.DeniedError unless the caller's role permits all that the decoded request asks for. Every
+// protocol must call it for each request, before it carries out any part of the request.
+func (s *Share) Authorize(request any) error {
+	return s.Rule.CheckRequest(s.Principal, s.call.Method, request)
 }
 
 // anonymousOwner returns the owner that pays for an anonymous call. The party is the caller's address, which is empty
