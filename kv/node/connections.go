@@ -4,17 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"sync"
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/keepalive"
 
 	"github.com/vipkv/vipkv/kv/member"
 	"github.com/vipkv/vipkv/kv/peering"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/dial"
 	"github.com/vipkv/vipkv/proto/pipe"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
@@ -27,7 +26,8 @@ const peerMessageBytesMax = 64 << 20
 // connections holds one gRPC connection to each other node. The two most frequent kinds of call, commands and requests
 // for timestamps, travel on a pipe: a gRPC stream that carries many calls (package pipe).
 type connections struct {
-	net        Network // nil: TCP
+	dialer     *dial.Dialer
+	connect    dial.Func
 	handshaker *peering.Handshaker
 
 	mu     sync.Mutex
@@ -36,7 +36,17 @@ type connections struct {
 }
 
 func newConnections(network Network) *connections {
-	return &connections{net: network, open: map[member.Target]*pipe.Conn{}}
+	d := dial.New()
+	return &connections{dialer: d, connect: connectFunc(d, network), open: map[member.Target]*pipe.Conn{}}
+}
+
+// connectFunc returns the function that connects to other nodes: through network or, if that is nil, by TCP. Nodes
+// ignore the proxy variables, which machines have for downloads.
+func connectFunc(d *dial.Dialer, network Network) dial.Func {
+	if network != nil {
+		return network.Dial
+	}
+	return d.TCP
 }
 
 // errClosed means that this node is stopping.
@@ -53,18 +63,12 @@ func (c *connections) dial(to member.Target) (grpc.ClientConnInterface, error) {
 	if c.closed { // a gRPC handler may still dial after close; its connection would never be closed
 		return nil, errClosed
 	}
-	options := []grpc.DialOption{
-		grpc.WithTransportCredentials(c.handshaker.Client(to.Node)),
-		grpc.WithConnectParams(grpc.ConnectParams{MinConnectTimeout: time.Second, Backoff: backoff.Config{
-			BaseDelay: 50 * time.Millisecond, Multiplier: 1.5, Jitter: 0.2, MaxDelay: 500 * time.Millisecond}}),
+	options := append(c.dialer.Options(c.connect, c.handshaker.Client(to.Node)),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 3 * time.Second}),
 		grpc.WithDefaultCallOptions(
 			grpc.MaxCallRecvMsgSize(peerMessageBytesMax), grpc.MaxCallSendMsgSize(peerMessageBytesMax)),
-		grpc.WithInitialWindowSize(1 << 20), grpc.WithInitialConnWindowSize(4 << 20),
-	}
-	if c.net != nil {
-		options = append(options, grpc.WithContextDialer(c.net.Dial))
-	}
+		grpc.WithInitialWindowSize(1<<20), grpc.WithInitialConnWindowSize(4<<20),
+	)
 	conn, err := grpc.NewClient("passthrough:///"+to.Addr, options...)
 	if err != nil {
 		return nil, fmt.Errorf("dial %s: %w", to.Addr, err)
@@ -88,6 +92,7 @@ func (c *connections) forget(node proto.NodeID) {
 }
 
 func (c *connections) close() {
+	defer c.dialer.Close()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.closed = true
@@ -102,18 +107,11 @@ func (c *connections) close() {
 func (c *connections) handshake(
 	ctx context.Context, to member.Target, purpose internalpb.Purpose,
 ) (peering.Peer, error) {
-	raw, err := dialRaw(ctx, c.net, to.Addr)
+	raw, err := c.connect(ctx, to.Addr)
 	if err != nil {
 		return peering.Peer{}, err
 	}
 	defer func() { _ = raw.Close() }() // the result of the handshake is already known
 	_, other, err := c.handshaker.Call(ctx, raw, to.Node, purpose)
 	return other, err
-}
-
-func dialRaw(ctx context.Context, network Network, addr string) (net.Conn, error) {
-	if network != nil {
-		return network.Dial(ctx, addr)
-	}
-	return (&net.Dialer{}).DialContext(ctx, "tcp", addr)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/vipkv/vipkv/kv/peering"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/credential"
+	"github.com/vipkv/vipkv/proto/dial"
 	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/proto/wait"
@@ -270,9 +271,15 @@ func (n *Node) joinAny(
 ) (*internalpb.JoinResponse, error) {
 	var failed []string
 	var refused *peering.RefusedError
+	dialer := dial.New()
+	defer dialer.Close()
 	for _, addr := range addrs {
+		if host, _, err := net.SplitHostPort(addr); err == nil && n.cfg.Net == nil {
+			// A slow look-up must not use up the attempt's time. The attempt reports an error of the look-up.
+			_, _ = dialer.LookUp(ctx, host)
+		}
 		attempt, cancel := context.WithTimeout(ctx, joinTimeout)
-		raw, err := dialRaw(attempt, n.cfg.Net, addr)
+		raw, err := connectFunc(dialer, n.cfg.Net)(attempt, addr)
 		var resp *internalpb.JoinResponse
 		if err == nil {
 			resp, err = join(attempt, raw)
