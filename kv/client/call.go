@@ -107,7 +107,7 @@ func (c *Client) do(ctx context.Context, op call) error {
 func (c *Client) attempt(
 	ctx context.Context, op call, state *callState,
 ) (addr string, sent bool, err error) {
-	addr, conn, hasOthers, err := c.pool.pick(c.endpointsFor(ctx, op, state), state.failures)
+	addr, conn, hasOthers, err := c.pool.pick(c.endpointsFor(ctx, op, state), state.nextAddr, state.failures)
 	state.nextAddr = ""
 	if err != nil {
 		return addr, false, err
@@ -188,7 +188,7 @@ func (c *Client) locate(ctx context.Context, key []byte) {
 	}
 	ctx, cancel := c.opts.World.Wait.WithTimeout(ctx, limit)
 	defer cancel()
-	addr, conn, _, err := c.pool.pick(nil, nil)
+	addr, conn, _, err := c.pool.pick(nil, "", nil)
 	if err != nil {
 		return
 	}

@@ -20,7 +20,8 @@ var ErrNotFound = errors.New("not found")
 
 // Options configures a Client.
 type Options struct {
-	// Endpoints are host:port addresses of nodes. One reachable node is enough. Required.
+	// Endpoints are host:port addresses of nodes. One reachable node is enough, also behind a port forwarding or a load
+	// balancer. The client also uses the addresses that nodes advertise, as far as it can connect to them. Required.
 	Endpoints []string
 	// Credential is the API key of a tenant, or the cluster's admin credential. It also contains the fingerprint of the
 	// cluster's certificate authority: the client connects only to servers with a certificate from this authority.
@@ -40,7 +41,8 @@ type Options struct {
 	// CreateTenant, get at least half of Timeout for an attempt. Default: 1 s.
 	AttemptTimeout time.Duration
 	// Dial makes the connections, for instance through a tunnel or, in tests, over an in-memory network. It must
-	// return when its context ends. Default: TCP.
+	// return when its context ends. Default: TCP, through the proxy in the variable HTTPS_PROXY if that is set, and the
+	// address is neither on loopback nor excluded by NO_PROXY.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 	// World replaces network, clocks and random numbers in a simulation. Default: the real ones.
 	World *World

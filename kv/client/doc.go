@@ -23,7 +23,7 @@
 //  1. A method builds the request, chooses the key to route it by, and calls Client.do.
 //  2. If the client has too many attempts in flight, the call waits. Type gate adapts this limit to the cluster's load.
 //  3. Client.endpointsFor looks the key up in the route cache, or, on a miss, asks a node with the RPC Locate.
-//     pool.pick chooses the leader's endpoint, or another one if the leader is unknown or does not answer.
+//     pool.pick chooses the leader's endpoint, or another one if the leader is unknown, not connected or silent.
 //  4. For a write, the first attempt generates the request id, which contains the cluster's current time.
 //  5. Client.attempt sends the request. If there are other endpoints to try, the attempt has its own, shorter deadline.
 //     Calls to one node share a gRPC stream (package pipe), unless the node is too old to support that.
@@ -60,7 +60,8 @@
 //     Routes do not overlap.
 //
 // Goroutines and locks. The package starts a goroutine only for Transaction.Progress; the goroutines of the connections
-// belong to gRPC and package pipe, and end with Client.Close. routeCache.mu, pool.mu and gate.mu are never held across
+// belong to gRPC and the packages pipe and dial, and end with Client.Close.
+// routeCache.mu, pool.mu and gate.mu are never held across
 // I/O, except that pool.mu is held while a connection is closed. A Client is safe for concurrent use.
 //
 // How to test it: go test ./kv/client. Package clienttest has an in-memory server that implements the API of

@@ -2,7 +2,6 @@ package client
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -12,9 +11,10 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/keepalive"
 
+	"github.com/vipkv/vipkv/proto/dial"
 	"github.com/vipkv/vipkv/proto/pipe"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )
@@ -35,6 +35,8 @@ type pool struct {
 	trust     *trust   // nil: connections are not encrypted
 	plaintext bool     // Options.Plaintext: connect to loopback addresses only
 	world     *World
+	dialer    *dial.Dialer
+	connect   dial.Func // Options.Dial, or its default
 
 	mu struct { // not held across I/O, except to close a connection
 		sync.Mutex
@@ -47,6 +49,7 @@ type pool struct {
 // endpoint is the connection to one node, and the node's recent history.
 type endpoint struct {
 	conn       grpc.ClientConnInterface
+	learned    bool      // it is not a seed
 	lastUsed   time.Time // time of the last use, for eviction
 	avoidUntil time.Time // until this time, other endpoints are preferred
 	lastAnswer time.Time // time of the last answer
@@ -72,10 +75,13 @@ func newPool(o Options) (*pool, error) {
 	if p.trust, err = trustOf(o); err != nil {
 		return nil, err
 	}
+	if p.dialer, p.connect = dial.New(), o.Dial; p.connect == nil {
+		p.connect = p.dialer.TCPOrProxy
+	}
 	if p.world.Connect == nil {
 		world := *o.World
 		world.Connect = func(addr string) (grpc.ClientConnInterface, error) {
-			return p.dial(addr, o.Dial)
+			return p.dial(addr)
 		}
 		p.world = &world
 	}
@@ -118,37 +124,24 @@ func (p *pool) connectLocked(addr string) (connection, error) {
 	if err != nil {
 		return nil, fmt.Errorf("endpoint %s: %w", addr, err)
 	}
-	p.mu.endpoints[addr] = &endpoint{conn: conn, lastUsed: p.world.Now()}
+	p.mu.endpoints[addr] = &endpoint{conn: conn, learned: !slices.Contains(p.seeds, addr), lastUsed: p.world.Now()}
 	return conn, nil
 }
 
-// dialer is Options.Dial.
-type dialer = func(context.Context, string) (net.Conn, error)
-
-// dial returns a new connection that uses customDial or, if that is nil, TCP.
-func (p *pool) dial(addr string, customDial dialer) (*pipe.Conn, error) {
+// dial returns a new connection.
+func (p *pool) dial(addr string) (*pipe.Conn, error) {
 	transport, err := p.trust.transport(addr, func(err error) { p.onHandshake(addr, err) })
 	if err != nil {
 		return nil, err
 	}
-	options := []grpc.DialOption{
-		grpc.WithTransportCredentials(transport),
+	options := append(p.dialer.Options(p.connect, transport),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(messageBytesMax), grpc.MaxCallSendMsgSize(messageBytesMax)),
-		grpc.WithConnectParams(grpc.ConnectParams{
-			Backoff: backoff.Config{
-				BaseDelay: 50 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: 500 * time.Millisecond,
-			},
-			MinConnectTimeout: time.Second,
-		}),
 		// With keepalive enabled, gRPC also sets TCP_USER_TIMEOUT on the socket.
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: 3 * time.Second}),
 		// Fixed flow control windows stop gRPC from sending a ping after each response to estimate the bandwidth.
 		grpc.WithStaticStreamWindowSize(messageBytesMax), grpc.WithStaticConnWindowSize(messageBytesMax),
 		grpc.WithDisableServiceConfig(), grpc.WithDisableRetry(),
-	}
-	if customDial != nil {
-		options = append(options, grpc.WithContextDialer(customDial))
-	}
+	)
 	conn, err := grpc.NewClient("passthrough:///"+addr, options...)
 	if err != nil {
 		return nil, err
@@ -202,8 +195,9 @@ func (p *pool) evictLocked() {
 //  2. an endpoint that has not failed recently,
 //  3. the earlier candidate.
 //
-// hasOthers reports whether there was more than one candidate.
-func (p *pool) pick(preferred []string, failures map[string]int) (
+// pick skips the candidates that are not reachable (see reachableLocked), except for hint: the leader to which a node
+// has just referred the call, or "". hasOthers reports whether there was more than one candidate.
+func (p *pool) pick(preferred []string, hint string, failures map[string]int) (
 	addr string, conn connection, hasOthers bool, err error,
 ) {
 	p.mu.Lock()
@@ -215,13 +209,16 @@ func (p *pool) pick(preferred []string, failures map[string]int) (
 		}
 		return 0
 	}
+	var first string // the first candidate
 	// consider replaces addr, the best candidate so far, if a is better.
 	consider := func(a string) {
 		if a == addr || p.mu.endpoints[a] == nil && !p.allowed(a) {
 			return
 		}
-		hasOthers = addr != ""
-		if addr == "" || cmp.Or(failures[a]-failures[addr], avoided(a)-avoided(addr)) < 0 {
+		hasOthers = hasOthers || first != "" && first != a
+		first = cmp.Or(first, a)
+		better := addr == "" || cmp.Or(failures[a]-failures[addr], avoided(a)-avoided(addr)) < 0
+		if better && (a == hint || p.reachableLocked(a, now)) {
 			addr = a
 		}
 	}
@@ -240,6 +237,32 @@ func (p *pool) pick(preferred []string, failures map[string]int) (
 		conn, e.lastUsed = e.conn, now
 	}
 	return addr, conn, hasOthers, err
+}
+
+// reachableLocked reports whether calls may go to addr. A seed always qualifies. An address from a route qualifies only
+// while a connection to it stands: behind a port forwarding, a load balancer or a firewall, it may be a black hole, and
+// the seeds pass calls on anyway. If there is no connection, reachableLocked starts to make one.
+func (p *pool) reachableLocked(addr string, now time.Time) bool {
+	e := p.mu.endpoints[addr]
+	if e == nil {
+		if p.mu.closed || slices.Contains(p.seeds, addr) {
+			return true
+		}
+		if _, err := p.connectLocked(addr); err != nil {
+			return false
+		}
+		e = p.mu.endpoints[addr]
+	}
+	conn, ok := e.conn.(*pipe.Conn) // simulated connections have no state
+	if !e.learned || !ok {
+		return true
+	}
+	state := conn.GetState()
+	if state == connectivity.Idle {
+		conn.Connect()
+	}
+	e.lastUsed = now
+	return state == connectivity.Ready
 }
 
 // setResponsive records whether addr answered an attempt. If it did not, pick prefers other endpoints for the duration
@@ -271,6 +294,7 @@ func (p *pool) answeredWithin(addr string, within time.Duration) bool {
 }
 
 func (p *pool) close() error {
+	defer p.dialer.Close()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mu.closed = true

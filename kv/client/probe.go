@@ -50,7 +50,7 @@ func (c *Client) Probe(ctx context.Context) []EndpointState {
 }
 
 func (c *Client) probe(ctx context.Context, addr string) EndpointState {
-	_, conn, _, err := c.pool.pick([]string{addr}, map[string]int{addr: -1}) // the lowest count wins
+	_, conn, _, err := c.pool.pick([]string{addr}, "", map[string]int{addr: -1}) // the lowest count wins
 	if err != nil {
 		return EndpointState{Endpoint: addr, Err: err}
 	}

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/vipkv/vipkv/proto/credential"
+	"github.com/vipkv/vipkv/proto/dial"
 )
 
 // trust decides whether a server is a node of the client's cluster.
@@ -193,7 +194,7 @@ func (c *Client) Authority(ctx context.Context) (*x509.Certificate, error) {
 	for timeout := c.opts.AttemptTimeout; ; timeout = min(2*timeout, c.opts.Timeout) {
 		var errs []error
 		for _, addr := range c.opts.Endpoints {
-			root, err := t.fetchAuthority(ctx, addr, timeout, c.opts.Dial)
+			root, err := t.fetchAuthority(ctx, addr, timeout, c.pool.connect)
 			if err == nil {
 				return root, nil
 			}
@@ -208,20 +209,15 @@ func (c *Client) Authority(ctx context.Context) (*x509.Certificate, error) {
 // fetchAuthority makes a TLS handshake with a server, within the timeout, and returns the authority's certificate from
 // the server's chain.
 func (t *trust) fetchAuthority(
-	ctx context.Context, addr string, timeout time.Duration, dial dialer,
+	ctx context.Context, addr string, timeout time.Duration, connect dial.Func,
 ) (*x509.Certificate, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	if dial == nil {
-		dial = func(ctx context.Context, addr string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "tcp", addr)
-		}
-	}
 	host, _, err := net.SplitHostPort(addr)
 	if err != nil {
 		return nil, err
 	}
-	raw, err := dial(ctx, addr)
+	raw, err := connect(ctx, addr)
 	if err != nil {
 		return nil, err
 	}
