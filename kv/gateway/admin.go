@@ -109,6 +109,9 @@ func (a *Admin) ListRanges(
 		}
 		out.Ranges = append(out.Ranges, rangeOf(r))
 	}
+	if page := fitPage(out.Ranges); len(page) < len(out.Ranges) {
+		out.Ranges, out.Next = page, page[len(page)-1].Start
+	}
 	return out, nil
 }
 

@@ -286,5 +286,5 @@ func (g *Gateway) Locate(
 	if err != nil {
 		return nil, err
 	}
-	return &vipkvpb.LocateResponse{Ranges: routes, NowMs: g.cfg.NowMs()}, nil
+	return &vipkvpb.LocateResponse{Ranges: fitPage(routes), NowMs: g.cfg.NowMs()}, nil
 }

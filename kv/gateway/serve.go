@@ -122,7 +122,7 @@ func (r *Registrar) admit(
 		return err
 	}
 	call.Stream = stream
-	return r.control.Do(ctx, call, func(ctx context.Context, s *admission.Share) error {
+	err = r.control.Do(ctx, call, func(ctx context.Context, s *admission.Share) error {
 		ctx = context.WithValue(ctx, callerKey{}, &caller{call, s.Principal})
 		w, err := newWire(ctx, ss, s, r.shapes)
 		if err != nil {
@@ -130,6 +130,7 @@ func (r *Registrar) admit(
 		}
 		return work(ctx, w)
 	})
+	return fitTrailers(err)
 }
 
 // callOf builds an admission.Call from the headers and the connection in ctx.
