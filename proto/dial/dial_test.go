@@ -93,7 +93,9 @@ func (w *world) ClientHandshake(ctx context.Context, name string, raw net.Conn) 
 	return w.TransportCredentials.ClientHandshake(ctx, name, raw)
 }
 
-func (w *world) Info() credentials.ProtocolInfo { return credentials.ProtocolInfo{SecurityProtocol: "test"} }
+func (w *world) Info() credentials.ProtocolInfo {
+	return credentials.ProtocolInfo{SecurityProtocol: "test"}
+}
 
 func (w *world) now() conditions {
 	w.mu.Lock()
