@@ -34,11 +34,14 @@ func (a *app) diagnose(ctx context.Context, cl *client.Client, cause error) erro
 // showEndpoints prints the result of a probe, and returns the error with which the command ends.
 func (a *app) showEndpoints(states []client.EndpointState, cause error) error {
 	var problems []string
-	answering := 0
+	answering, ready := 0, 0
 	for _, s := range states {
 		problems = append(problems, endpointProblems(s)...)
 		if s.Err == nil {
 			answering++
+		}
+		if s.Ready {
+			ready++
 		}
 	}
 	switch {
@@ -48,10 +51,14 @@ func (a *app) showEndpoints(states []client.EndpointState, cause error) error {
 	case len(problems) == 0:
 		return failf(exitUnavailable, "all endpoints answer and are ready; try again, or raise --timeout", "%w", cause)
 	}
-	problems = append([]string{"no node could give the cluster's status in time: that needs a quorum"}, problems...)
+	problems = append([]string{"no node gave the cluster's status in time"}, problems...)
+	advice := quorumAdvice
+	if ready > 0 {
+		advice = "a node that is ready has lately reached a quorum: try again with it in --endpoints, or raise --timeout"
+	}
 	var err error
 	if a.json {
-		err = a.printJSON(object{"healthy": false, "problems": problems, "advice": quorumAdvice,
+		err = a.printJSON(object{"healthy": false, "problems": problems, "advice": advice,
 			"endpoints": endpointsJSON(states), "nodes": []object{}, "placement_leader_node": 0})
 	} else {
 		err = a.printEndpoints(states, answering, problems)
@@ -59,7 +66,7 @@ func (a *app) showEndpoints(states []client.EndpointState, cause error) error {
 	if err != nil {
 		return err
 	}
-	return problemsError(problems, quorumAdvice)
+	return problemsError(problems, advice)
 }
 
 // endpointProblems describes what is wrong at an endpoint.

@@ -45,6 +45,11 @@ func TestStatusWithoutQuorumSaysWhatIsMissing(t *testing.T) {
 		t.Errorf("%v, exit %d: %s", err, code, &out)
 	}
 
+	states[0].Ready = true
+	if _, hint := explain(a.showEndpoints(states, context.DeadlineExceeded)); hint == quorumAdvice {
+		t.Errorf("a node is ready, and the hint is %q", hint)
+	}
+
 	for _, s := range []client.EndpointState{down, {Endpoint: "a:1", Node: 1, Nodes: 3, Ready: true}} {
 		code, hint := explain(a.showEndpoints([]client.EndpointState{s}, context.DeadlineExceeded))
 		if code != exitUnavailable || strings.Contains(hint, "vipkv status") {
