@@ -25,6 +25,7 @@ type Options struct {
 	Endpoints []string
 	// Credential is the API key of a tenant, or the cluster's admin credential. It also contains the fingerprint of the
 	// cluster's certificate authority: the client connects only to servers with a certificate from this authority.
+	// A token (package token) can take its place. To renew a token, call WithCredential with the new one.
 	Credential string
 	// Roots, if set, lists the certificate authorities to trust instead of the cluster's own, for example when a proxy
 	// in front of the cluster terminates TLS.

@@ -40,14 +40,14 @@ func trustOf(o Options) (*trust, error) {
 	return t, err
 }
 
-// authorityOf returns the authority's fingerprint in a credential. For a malformed credential it returns the code
+// authorityOf returns the authority's fingerprint in a credential or token. For a malformed one it returns the code
 // Unauthenticated, as a server would.
 func authorityOf(text string) (string, error) {
-	p, err := credential.Parse(text)
+	authority, err := credential.AuthorityOf(text)
 	if err != nil {
 		return "", status.Error(codes.Unauthenticated, err.Error())
 	}
-	return p.Authority, nil
+	return authority, nil
 }
 
 // checkCredential returns an error if the credential must not be sent to the servers that t trusts, because it is

@@ -166,7 +166,7 @@ func (a *Admin) CreateCredential(
 }
 
 func credentialOf(c tenant.CredentialInfo) *vipkvpb.Credential {
-	return &vipkvpb.Credential{Id: c.KeyID, Label: c.Label, CreatedMs: c.CreatedMs}
+	return &vipkvpb.Credential{Id: c.KeyID, Label: c.Label, CreatedMs: c.CreatedMs, Role: c.Role, ExpiresMs: c.ExpiresMs}
 }
 
 // ListCredentials implements vipkvpb.AdminServer.

@@ -303,7 +303,7 @@ func (n *Node) assemble() (err error) {
 	router := n.member.Router()
 	if n.registry, err = tenant.NewRegistry(tenant.RegistryConfig{
 		KV: n.member.SystemKV(), Service: n.keyfile, Pepper: n.keyfile.Pepper(),
-		RootKey: n.keyfile.Active(), ClusterVersion: n.member.Version,
+		RootKey: n.keyfile.Active(), ClusterVersion: n.member.Version, ClusterTime: n.clusterTime,
 		Fingerprint: n.authority.fingerprint}); err != nil {
 		return err
 	}
@@ -350,7 +350,8 @@ func (n *Node) openStore() (err error) {
 }
 
 func (n *Node) openGateway(router *route.Router) (err error) {
-	n.auth, err = tenant.NewAuthenticator(tenant.AuthConfig{KV: n.member.SystemKV(), Pepper: n.keyfile.Pepper()})
+	n.auth, err = tenant.NewAuthenticator(tenant.AuthConfig{KV: n.member.SystemKV(), Pepper: n.keyfile.Pepper(),
+		ClusterTime: n.clusterTime})
 	if err != nil {
 		return err
 	}

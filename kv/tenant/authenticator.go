@@ -13,10 +13,9 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"github.com/vipkv/vipkv/encryption"
-	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/authz"
+	"github.com/vipkv/vipkv/proto/credential"
 	"github.com/vipkv/vipkv/proto/rpcerr"
-	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
 const (
@@ -34,6 +33,8 @@ type AuthConfig struct {
 	KV     SystemKV
 	Pepper []byte           // encryption.Keyfile.Pepper
 	Now    func() time.Time // default: time.Now
+	// ClusterTime returns the cluster's time, by which credentials and tokens expire. Default: Now.
+	ClusterTime func() time.Time
 
 	// Poll is how often Run reads the revision (the version of the key auth/revision), to see whether access was taken
 	// away. Default: 1 second. PollTimeout bounds one such read. Default: 2 seconds. With these defaults, a node sees a
@@ -51,7 +52,8 @@ type AuthConfig struct {
 	// latest change of the revision. After GraceWait, the caller uses the stale result. A stale result is dropped
 	// 2*Poll + PollTimeout after the last poll that returned its revision. Default: 300 milliseconds.
 	LookupTimeout, GraceWait time.Duration
-	// EntriesMax is how many credentials are cached, about 300 bytes each. Default: 16,384.
+	// EntriesMax is how many credentials and token keys are cached, about 300 bytes each besides their roles. As many
+	// tokens are cached. Default: 131,072.
 	EntriesMax int
 }
 
@@ -62,6 +64,9 @@ func (c AuthConfig) withDefaults() (AuthConfig, error) {
 	}
 	if c.Now == nil {
 		c.Now = time.Now
+	}
+	if c.ClusterTime == nil {
+		c.ClusterTime = c.Now
 	}
 	for _, d := range []struct {
 		field *time.Duration
@@ -79,7 +84,7 @@ func (c AuthConfig) withDefaults() (AuthConfig, error) {
 		return c, errors.New("authenticator: Grace must not be shorter than Poll + PollTimeout")
 	}
 	if c.EntriesMax <= 0 {
-		c.EntriesMax = 16384
+		c.EntriesMax = 1 << 17
 	}
 	return c, nil
 }
@@ -88,37 +93,33 @@ func (c AuthConfig) withDefaults() (AuthConfig, error) {
 type Authenticator struct {
 	cfg     AuthConfig
 	lookups singleflight.Group // lookups in progress, by key id
+	tokens  tokenCache
 
 	mu struct { // never held during a call to SystemKV (I5)
 		sync.Mutex
-		entries  map[string]*entry // by key id
+		entries  map[string]*entry // by key id; for a token key, by the key of its record
 		useCount uint64            // counts uses, to find the least recently used entry
-		latest   revision          // the newest revision that poll has read
-		previous revision          // the former value of latest; its entries are stale
+		invalidations
 	}
-}
-
-// revision is a version of revisionKey.
-type revision struct {
-	version     uint64
-	confirmedAt time.Time // start time of the latest read that returned this version
 }
 
 // entry is the cached result for a key id. It is guarded by Authenticator.mu.
 type entry struct {
 	lookupResult
-	revision uint64    // Authenticator.mu.latest.version when the lookup began
+	revision uint64    // the newest revision at which the result is known to be valid
 	retryAt  time.Time // set by a failed lookup; no new lookup starts before this time
 	lastUse  uint64    // Authenticator.mu.useCount at the last use
 }
 
 // lookupResult is the result of a lookup.
 type lookupResult struct {
-	secretHMAC   []byte   // HMAC of the secret; nil if the credential does not exist
-	verifiedHash [32]byte // SHA-256 of the last credential text whose secret was correct
-	principal    authz.Principal
-	refusal      error     // set if the tenant is not active; returned only if the secret matches
-	startedAt    time.Time // when the lookup began
+	secretHMAC   []byte          // HMAC of the secret; nil if the credential does not exist
+	verifiedHash [32]byte        // SHA-256 of the last credential text whose secret was correct
+	tokenKey     *tokenKey       // set instead of secretHMAC for a token key that exists
+	principal    authz.Principal // for a token key: without the role, which each token names
+	expiresMs    int64           // 0: never
+	refusal      error           // set if the tenant is not active; returned only if the secret matches
+	startedAt    time.Time       // when the lookup began
 }
 
 // NewAuthenticator returns an Authenticator with an empty cache.
@@ -157,23 +158,18 @@ func (a *Authenticator) hasEntries() bool {
 	return len(a.mu.entries) > 0
 }
 
-// poll reads the revision, and updates a.mu.latest and a.mu.previous.
+// poll reads the revision, and updates a.mu.invalidations.
 func (a *Authenticator) poll(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, a.cfg.PollTimeout)
 	defer cancel()
 	began := a.cfg.Now()
-	_, version, _, err := a.cfg.KV.Get(ctx, revisionKey)
+	value, version, _, err := a.cfg.KV.Get(ctx, revisionKey)
 	if err != nil {
 		return fmt.Errorf("read %s: %w", revisionKey, err)
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	switch latest := a.mu.latest; {
-	case version > latest.version:
-		a.mu.previous, a.mu.latest = latest, revision{version, began}
-	case version == latest.version && began.After(latest.confirmedAt):
-		a.mu.latest.confirmedAt = began
-	}
+	a.mu.observe(value, version, began)
 	return nil
 }
 
@@ -181,6 +177,9 @@ func (a *Authenticator) poll(ctx context.Context) error {
 // result is cached, the credential is malformed, or its key id was not issued by this cluster. If ok is false, the
 // caller must call Authenticate.
 func (a *Authenticator) AuthenticateCached(text string) (p authz.Principal, err error, ok bool) {
+	if credential.IsToken(text) {
+		return a.cachedToken(text)
+	}
 	// Fast path: if exactly this text was verified before, skip the parsing and the HMACs.
 	sum := sha256.Sum256([]byte(text))
 	// The key id is the second field of the text, between the first two underscores.
@@ -188,13 +187,14 @@ func (a *Authenticator) AuthenticateCached(text string) (p authz.Principal, err 
 	keyID, _, _ := strings.Cut(rest, "_")
 	cached, skipLookup := a.findCached(keyID)
 	if skipLookup && cached.verifiedHash == sum {
-		return cached.principal, cached.refusal, true
+		p, err = a.principalOf(cached)
+		return p, err, true
 	}
 	c, err := ParseCredential(text)
 	if err != nil {
 		return authz.Principal{}, err, true
 	}
-	if !c.hasValidKeyID(a.cfg.Pepper) {
+	if !isIssuedKeyID(a.cfg.Pepper, c.KeyID()) {
 		return authz.Principal{}, unknownCredential(), true
 	}
 	if !skipLookup {
@@ -204,31 +204,45 @@ func (a *Authenticator) AuthenticateCached(text string) (p authz.Principal, err 
 	return p, err, true
 }
 
-// Authenticate returns the principal of a credential. Errors: *UnauthenticatedError, *rpcerr.TenantStateError,
-// *rpcerr.ThrottledError when credentials cannot be checked now, or ctx.Err().
+// Authenticate returns the principal of a credential or token. Errors: *UnauthenticatedError,
+// *rpcerr.TenantStateError, *rpcerr.ThrottledError when credentials cannot be checked now, or ctx.Err().
 func (a *Authenticator) Authenticate(ctx context.Context, text string) (authz.Principal, error) {
 	if p, err, ok := a.AuthenticateCached(text); ok {
 		return p, err
+	}
+	if credential.IsToken(text) {
+		return a.authenticateToken(ctx, text)
 	}
 	c, err := ParseCredential(text)
 	if err != nil {
 		return authz.Principal{}, err
 	}
-	fallback, _ := a.findCached(c.KeyID())
-	found, err := a.lookup(ctx, c.KeyID(), fallback)
-	if err == nil {
-		return a.verifyAndRemember(found, c)
+	found, err := a.findOrLookUp(ctx, c.KeyID())
+	if err != nil {
+		return authz.Principal{}, err
 	}
-	if ctx.Err() != nil {
-		return authz.Principal{}, ctx.Err()
+	return a.verifyAndRemember(found, c)
+}
+
+// findOrLookUp returns the result for a key of the cache. If a lookup is needed and fails, the result may be stale.
+func (a *Authenticator) findOrLookUp(ctx context.Context, id string) (*lookupResult, error) {
+	fallback, skipLookup := a.findCached(id)
+	if skipLookup {
+		return fallback, nil
 	}
-	if fallback != nil {
-		return a.verifyAndRemember(fallback, c)
+	found, err := a.lookup(ctx, id, fallback)
+	switch {
+	case err == nil:
+		return found, nil
+	case ctx.Err() != nil:
+		return nil, ctx.Err()
+	case fallback != nil:
+		return fallback, nil
 	}
 	// The cause is formatted with %v and not wrapped, because it is an error of the system range. If it were wrapped, a
 	// client could mistake it for an error of the range that the client's request addresses.
 	throttled := rpcerr.Throttled("credentials cannot be checked now", throttleWait)
-	return authz.Principal{}, fmt.Errorf("%w: %v", throttled, err)
+	return nil, fmt.Errorf("%w: %v", throttled, err)
 }
 
 // verifyAndRemember compares the HMAC of c's secret with the stored HMAC. If they match, it enables the fast path
@@ -240,10 +254,18 @@ func (a *Authenticator) verifyAndRemember(
 		return authz.Principal{}, unknownCredential()
 	}
 	a.mu.Lock()
-	defer a.mu.Unlock()
 	// A concurrent lookup may have replaced the entry. startedAt identifies the lookup, so it detects that case.
 	if e := a.mu.entries[c.KeyID()]; e != nil && e.startedAt.Equal(result.startedAt) {
 		e.verifiedHash = sha256.Sum256([]byte(c.Reveal()))
+	}
+	a.mu.Unlock()
+	return a.principalOf(result)
+}
+
+// principalOf returns the answer for a caller who has given the right secret.
+func (a *Authenticator) principalOf(result *lookupResult) (authz.Principal, error) {
+	if result.expiresMs != 0 && a.cfg.ClusterTime().UnixMilli() >= result.expiresMs {
+		return authz.Principal{}, expiredCredential(result.expiresMs)
 	}
 	return result.principal, result.refusal
 }
@@ -262,24 +284,35 @@ func (a *Authenticator) findCached(keyID string) (cached *lookupResult, skipLook
 	a.mu.useCount++
 	e.lastUse = a.mu.useCount
 	result, staleMax := e.lookupResult, 2*a.cfg.Poll+a.cfg.PollTimeout
-	switch {
-	case e.isRefusal() && now.Sub(e.startedAt) < a.cfg.NegativeTTL:
-		return &result, true
-	case e.isRefusal():
+	if e.isRefusal() {
+		if now.Sub(e.startedAt) < a.cfg.NegativeTTL {
+			return &result, true
+		}
 		return nil, false
-	case e.revision == a.mu.latest.version && now.Sub(a.mu.latest.confirmedAt) < a.cfg.Grace:
+	}
+	if e.revision != a.mu.latest.version {
+		switch last := a.mu.last(e.principal.Tenant()); {
+		case e.revision >= last.version: // only other tenants have changed
+			e.revision = a.mu.latest.version
+		case e.revision >= last.validFrom && now.Sub(last.confirmedAt) < staleMax:
+			// The tenant has changed, so this credential may have been revoked. It needs a new lookup, unless one has
+			// just failed. Grace does not apply, because this node has reached the system range since (I4).
+			return &result, now.Before(e.retryAt)
+		default:
+			return nil, false
+		}
+	}
+	if now.Sub(a.mu.latest.confirmedAt) < a.cfg.Grace {
 		return &result, true
-	case e.revision == a.mu.previous.version && now.Sub(a.mu.previous.confirmedAt) < staleMax:
-		// The revision has changed, so this credential may have been revoked. It needs a new lookup, unless one has
-		// just failed. Grace does not apply, because this node has reached the system range since (I4).
-		return &result, now.Before(e.retryAt)
 	}
 	return nil, false
 }
 
 // isRefusal reports whether the credential is refused even with the right secret, because it does not exist or its
 // tenant is not active.
-func (r *lookupResult) isRefusal() bool { return r.refusal != nil || r.secretHMAC == nil }
+func (r *lookupResult) isRefusal() bool {
+	return r.refusal != nil || r.secretHMAC == nil && r.tokenKey == nil
+}
 
 // lookup reads the records of a key id. Concurrent callers share one read, which continues if a caller stops waiting.
 // fallback is the caller's stale cached result, or nil. If fallback is not nil, lookup waits for at most GraceWait.
@@ -338,48 +371,6 @@ func (a *Authenticator) refresh(ctx context.Context, keyID string) (*lookupResul
 		a.cacheResult(keyID, found, current.version)
 	}
 	return found, err
-}
-
-// readRecords reads the records of a credential and its tenant.
-func (a *Authenticator) readRecords(ctx context.Context, keyID string) (*lookupResult, error) {
-	found := &lookupResult{startedAt: a.cfg.Now()}
-	record := new(internalpb.ApiKeyRecord)
-	version, err := getRecord(ctx, a.cfg.KV, apiKeyRecordKey(keyID), record)
-	if err != nil || version == 0 {
-		return found, err
-	}
-	role, err := authz.ParseRole(record.Role)
-	if err != nil {
-		return nil, err
-	}
-	id := proto.TenantID(record.Tenant)
-	if found.principal, err = authz.NewPrincipal(id, role); err != nil {
-		return nil, err
-	}
-	found.secretHMAC = record.Hmac
-	if role == authz.RoleTenant {
-		if found.refusal, err = a.checkTenant(ctx, id); err != nil {
-			return nil, err
-		}
-	}
-	if found.refusal != nil {
-		found.principal = authz.Principal{}
-	}
-	return found, nil
-}
-
-// checkTenant reads the tenant's record. If the tenant is not active, refusal is the error for the client. err is set
-// if the read failed.
-func (a *Authenticator) checkTenant(ctx context.Context, id proto.TenantID) (refusal, err error) {
-	record, err := byID(ctx, a.cfg.KV, id)
-	var gone *NotFoundError
-	switch {
-	case errors.As(err, &gone):
-		return unknownCredential(), nil
-	case err != nil:
-		return nil, err
-	}
-	return checkActive(record), nil
 }
 
 func (a *Authenticator) cacheResult(keyID string, found *lookupResult, revision uint64) {

@@ -13,9 +13,14 @@ type Credential struct{ parts credential.Parts }
 
 // newCredential makes a credential for a cluster, given its pepper and its authority's fingerprint.
 func newCredential(fingerprint string, pepper []byte) Credential {
-	random := randomText(credential.KeyIDLength - macLength)
-	return Credential{credential.Parts{KeyID: random + keyIDMAC(pepper, random),
+	return Credential{credential.Parts{KeyID: newKeyID(pepper),
 		Secret: randomText(credential.SecretLength), Authority: fingerprint}}
+}
+
+// newKeyID makes the id of a credential or token key.
+func newKeyID(pepper []byte) string {
+	random := randomText(credential.KeyIDLength - macLength)
+	return random + keyIDMAC(pepper, random)
 }
 
 // macLength is the length of the MAC at the end of a key id, in characters. A guessed key id has a valid MAC with a
@@ -35,10 +40,10 @@ func keyIDMAC(pepper []byte, random string) string {
 	return string(text)
 }
 
-// hasValidKeyID reports whether the key id has a valid MAC under the pepper, which shows that this cluster issued it.
-func (c Credential) hasValidKeyID(pepper []byte) bool {
+// isIssuedKeyID reports whether a key id has a valid MAC under the pepper, which shows that this cluster issued it.
+func isIssuedKeyID(pepper []byte, keyID string) bool {
 	const macStart = credential.KeyIDLength - macLength
-	random, mac := c.KeyID()[:macStart], c.KeyID()[macStart:]
+	random, mac := keyID[:macStart], keyID[macStart:]
 	return hmac.Equal([]byte(mac), []byte(keyIDMAC(pepper, random)))
 }
 

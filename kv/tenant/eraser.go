@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/vipkv/vipkv/proto"
@@ -163,31 +164,19 @@ func (e *Eraser) saveProgress(ctx context.Context, d deletion) error {
 	return err
 }
 
-// finish deletes the tenant's credentials, and then its records and its name in one Commit. The tenant's id is never
-// reused, because ids only increase.
+// finish deletes the tenant's credentials, token keys and roles, and then its records and its name in one Commit. The
+// tenant's id is never reused, because ids only increase.
 func (e *Eraser) finish(ctx context.Context, d deletion) error {
-	items, err := e.cfg.KV.Scan(ctx, credentialPrefixOf(d.tenant))
-	if err != nil {
-		return fmt.Errorf("list the tenant's credentials: %w", err)
-	}
-	const credentialsPerCommit = 1000
-	for len(items) > 0 {
-		n := min(credentialsPerCommit, len(items))
-		var deletes []Mutation
-		for _, item := range items[:n] {
-			_, keyID, err := parseCredentialKey(item.Key)
-			if err != nil {
-				return err
-			}
-			deletes = append(deletes, Mutation{Key: apiKeyRecordKey(keyID), Delete: true},
-				Mutation{Key: item.Key, Delete: true})
+	for _, list := range []struct{ prefix, twinPrefix string }{
+		{credentialPrefixOf(d.tenant), apiKeyPrefix},
+		{tokenKeyListPrefixOf(d.tenant), tokenKeyPrefix},
+		{rolePrefixOf(d.tenant), ""},
+	} {
+		if err := e.deleteList(ctx, list.prefix, list.twinPrefix); err != nil {
+			return fmt.Errorf("delete the records under %s: %w", list.prefix, err)
 		}
-		if err := e.cfg.KV.Commit(ctx, nil, deletes); err != nil {
-			return fmt.Errorf("delete the tenant's credentials: %w", err)
-		}
-		items = items[n:]
 	}
-	err = e.cfg.KV.Commit(ctx, []Condition{{deletionKey(d.tenant), d.version}}, []Mutation{
+	err := e.cfg.KV.Commit(ctx, []Condition{{deletionKey(d.tenant), d.version}}, []Mutation{
 		{Key: deletionKey(d.tenant), Delete: true}, {Key: idKey(d.tenant), Delete: true},
 		{Key: nameKey(d.record.Name), Delete: true},
 	})
@@ -198,6 +187,29 @@ func (e *Eraser) finish(ctx context.Context, d deletion) error {
 		return fmt.Errorf("delete the tenant's records: %w", err)
 	}
 	e.cfg.Logger.Info("tenant deleted", "tenant", d.tenant, "bytes", d.record.BytesDeleted)
+	return nil
+}
+
+// deleteList deletes all records with a prefix. If twinPrefix is not empty, each has a second record, whose key has
+// twinPrefix in place of prefix. The two are deleted in the same Commit.
+func (e *Eraser) deleteList(ctx context.Context, prefix, twinPrefix string) error {
+	items, err := e.cfg.KV.Scan(ctx, prefix)
+	if err != nil {
+		return err
+	}
+	const itemsPerCommit = 1000
+	for chunk := range slices.Chunk(items, itemsPerCommit) {
+		var deletes []Mutation
+		for _, item := range chunk {
+			deletes = append(deletes, Mutation{Key: item.Key, Delete: true})
+			if twinPrefix != "" {
+				deletes = append(deletes, Mutation{Key: twinPrefix + item.Key[len(prefix):], Delete: true})
+			}
+		}
+		if err := e.cfg.KV.Commit(ctx, nil, deletes); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 

@@ -2,6 +2,7 @@ package tenant
 
 import (
 	"fmt"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -55,6 +56,20 @@ func (e *OwnCredentialError) GRPCStatus() *status.Status {
 	return status.New(codes.FailedPrecondition, e.Error())
 }
 
+// LastingAdminError means that an admin credential that expires tried to revoke one that does not. Nothing was changed.
+// Its gRPC code is FailedPrecondition.
+type LastingAdminError struct{ KeyID string }
+
+func (e *LastingAdminError) Error() string {
+	return fmt.Sprintf("credential %s never expires, so only an admin credential that never expires can revoke it; "+
+		"otherwise the cluster could be left without one", e.KeyID)
+}
+
+// GRPCStatus returns the error's gRPC status.
+func (e *LastingAdminError) GRPCStatus() *status.Status {
+	return status.New(codes.FailedPrecondition, e.Error())
+}
+
 // UnauthenticatedError means that the caller has no valid credential. Nothing was changed. Its gRPC code is
 // Unauthenticated. Reason says what to do and contains no part of the secret.
 type UnauthenticatedError struct{ Reason string }
@@ -76,4 +91,14 @@ func unknownCredential() error {
 	return &UnauthenticatedError{Reason: "the credential is not known here or was revoked; " +
 		"check that --credential or VIPKV_CREDENTIAL is for this cluster, " +
 		"or make a new one with `vipkv tenant credential create`"}
+}
+
+func expiredCredential(expiresMs int64) error {
+	return &UnauthenticatedError{Reason: "the credential expired at " +
+		time.UnixMilli(expiresMs).UTC().Format(time.RFC3339) + "; an administrator can make a new one"}
+}
+
+func unknownToken() error {
+	return &UnauthenticatedError{Reason: "the token's signature does not match, or its key is not known here or was " +
+		"revoked; the header \"kid\" must be an id from `vipkv tenant token-key list`"}
 }

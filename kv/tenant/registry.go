@@ -27,6 +27,7 @@ const (
 
 const (
 	nameLengthMax  = 63
+	nameRule       = "must be 1 to 63 of a-z 0-9 . _ -, the first a letter or digit"
 	createAttempts = 16 // limit on attempts when a Create races with other calls of Create
 	changeAttempts = 16 // limit on attempts when a change races with other changes of the record
 )
@@ -42,6 +43,8 @@ type RegistryConfig struct {
 	// Fingerprint returns the certificate authority's fingerprint, which is embedded in new credentials.
 	Fingerprint func(ctx context.Context) (string, error)
 	Now         func() time.Time // default: time.Now
+	// ClusterTime returns the cluster's time, by which credentials expire. Default: Now.
+	ClusterTime func() time.Time
 	// ClusterVersion says which gates are open. Default: none.
 	ClusterVersion version.Source
 }
@@ -59,7 +62,10 @@ func NewRegistry(cfg RegistryConfig) (*Registry, error) {
 	if cfg.Now == nil {
 		cfg.Now = time.Now
 	}
-	cfg.KV = revisionKV{cfg.KV}
+	if cfg.ClusterTime == nil {
+		cfg.ClusterTime = cfg.Now
+	}
+	cfg.KV = revisionKV{cfg.KV, cfg.ClusterVersion}
 	return &Registry{cfg: cfg}, nil
 }
 
@@ -69,7 +75,7 @@ func CheckName(name string) error {
 	const first, rest = "abcdefghijklmnopqrstuvwxyz0123456789", "._-"
 	if name == "" || len(name) > nameLengthMax || strings.IndexByte(first, name[0]) < 0 ||
 		strings.Trim(name, first+rest) != "" {
-		return rpcerr.Invalid("name", "must be 1 to 63 of a-z 0-9 . _ -, the first a letter or digit")
+		return rpcerr.Invalid("name", nameRule)
 	}
 	return nil
 }

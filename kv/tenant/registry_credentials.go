@@ -24,6 +24,8 @@ type CredentialInfo struct {
 	Label     string
 	CreatedMs int64
 	Authority string // see Credential.Authority
+	Role      string // see Limits.Role; empty for all rights
+	ExpiresMs int64  // by the cluster's time; 0: never
 }
 
 // OwnerOf returns the id of the tenant whose credentials a request manages: the named tenant, or tenant 0 if admin is
@@ -59,16 +61,19 @@ func roleOf(owner proto.TenantID) authz.Role {
 func (r *Registry) credentialMutations(
 	c Credential, owner proto.TenantID, info CredentialInfo,
 ) ([]Mutation, error) {
-	key, err := putRecord(apiKeyRecordKey(c.KeyID()), &internalpb.ApiKeyRecord{
+	record := &internalpb.ApiKeyRecord{
 		KeyId: c.KeyID(), Hmac: c.secretHMAC(r.cfg.Pepper), Tenant: uint32(owner),
 		Role: roleOf(owner).String(),
-	})
+	}
+	applyLimits(record, info)
+	key, err := putRecord(apiKeyRecordKey(c.KeyID()), record)
 	if err != nil {
 		return nil, err
 	}
 	listEntry, err := putRecord(credentialKey(owner, c.KeyID()),
 		&internalpb.CredentialRecord{
-			Label: info.Label, CreatedMs: info.CreatedMs, Authority: info.Authority})
+			Label: info.Label, CreatedMs: info.CreatedMs, Authority: info.Authority,
+			Role: info.Role, ExpiresMs: info.ExpiresMs})
 	return []Mutation{key, listEntry}, err
 }
 
@@ -90,15 +95,31 @@ func (r *Registry) issue(ctx context.Context, label string) (Credential, Credent
 func (r *Registry) CreateCredential(
 	ctx context.Context, owner proto.TenantID, label string,
 ) (Credential, CredentialInfo, error) {
+	return r.createCredential(ctx, owner, label, Limits{})
+}
+
+func checkLabel(label string) error {
 	unprintable := func(c rune) bool { return !unicode.IsPrint(c) }
 	if !utf8.ValidString(label) || utf8.RuneCountInString(label) > labelLengthMax ||
 		strings.ContainsFunc(label, unprintable) {
-		return Credential{}, CredentialInfo{}, rpcerr.Invalid("label",
-			fmt.Sprintf("must be at most %d printable characters", labelLengthMax))
+		return rpcerr.Invalid("label", fmt.Sprintf("must be at most %d printable characters", labelLengthMax))
+	}
+	return nil
+}
+
+// createCredential stores a new credential. The caller has checked the limits.
+func (r *Registry) createCredential(
+	ctx context.Context, owner proto.TenantID, label string, limits Limits,
+) (Credential, CredentialInfo, error) {
+	if err := checkLabel(label); err != nil {
+		return Credential{}, CredentialInfo{}, err
 	}
 	c, info, err := r.issue(ctx, label)
 	if err != nil {
 		return Credential{}, CredentialInfo{}, err
+	}
+	if info.Role = limits.Role; limits.ValidMs != 0 {
+		info.ExpiresMs = r.cfg.ClusterTime().UnixMilli() + limits.ValidMs
 	}
 	mutations, err := r.credentialMutations(c, owner, info)
 	if err != nil {
@@ -137,7 +158,7 @@ func (r *Registry) Credentials(
 			return nil, fmt.Errorf("list credentials of tenant %d: %w", owner, err)
 		}
 		list[i] = CredentialInfo{KeyID: keyID, Label: record.Label, CreatedMs: record.CreatedMs,
-			Authority: record.Authority}
+			Authority: record.Authority, Role: record.Role, ExpiresMs: record.ExpiresMs}
 	}
 	slices.SortStableFunc(list, func(a, b CredentialInfo) int {
 		return cmp.Compare(a.CreatedMs, b.CreatedMs)
@@ -184,8 +205,8 @@ func (r *Registry) CountByAuthority(ctx context.Context, fingerprint string) (n 
 // admin credential that makes the call. That credential cannot revoke itself, and must still exist when the revocation
 // commits. So at least one admin credential always remains (I6).
 //
-// Errors: *NotFoundError, *OwnCredentialError, *UnauthenticatedError when the caller's own credential was revoked
-// meanwhile.
+// Errors: *NotFoundError, *OwnCredentialError, *LastingAdminError, *UnauthenticatedError when the caller's own
+// credential was revoked meanwhile.
 func (r *Registry) RevokeCredential(
 	ctx context.Context, owner proto.TenantID, keyID, callerKeyID string,
 ) error {
@@ -220,6 +241,9 @@ func (r *Registry) tryRevoke(
 	}
 	if callerVersion == 0 {
 		return unknownCredential()
+	}
+	if isLastingAdmin(record) && !isLastingAdmin(callerRecord) {
+		return &LastingAdminError{KeyID: keyID}
 	}
 	conditions := []Condition{
 		{apiKeyRecordKey(keyID), version}, {apiKeyRecordKey(callerKeyID), callerVersion},

@@ -48,12 +48,15 @@ type Mutation struct {
 }
 
 const (
-	idPrefix         = "tenant/id/"
-	namePrefix       = "tenant/name/"
-	credentialPrefix = "tenant/cred/"
-	apiKeyPrefix     = "apikey/"
-	deletionPrefix   = "tenant/deletion/"
-	allocKey         = "alloc/tenant"
+	idPrefix           = "tenant/id/"
+	namePrefix         = "tenant/name/"
+	credentialPrefix   = "tenant/cred/"
+	apiKeyPrefix       = "apikey/"
+	deletionPrefix     = "tenant/deletion/"
+	rolePrefix         = "tenant/role/"
+	tokenKeyListPrefix = "tenant/tokenkey/"
+	tokenKeyPrefix     = "tokenkey/"
+	allocKey           = "alloc/tenant"
 )
 
 func idKey(t proto.TenantID) string { return fmt.Sprintf("%s%010d", idPrefix, t) }
@@ -84,6 +87,16 @@ func credentialPrefixOf(t proto.TenantID) string {
 }
 
 func credentialKey(t proto.TenantID, keyID string) string { return credentialPrefixOf(t) + keyID }
+
+func rolePrefixOf(t proto.TenantID) string { return fmt.Sprintf("%s%010d/", rolePrefix, t) }
+
+func roleKey(t proto.TenantID, name string) string { return rolePrefixOf(t) + name }
+
+func tokenKeyRecordKey(id string) string { return tokenKeyPrefix + id }
+
+func tokenKeyListPrefixOf(t proto.TenantID) string {
+	return fmt.Sprintf("%s%010d/", tokenKeyListPrefix, t)
+}
 
 // parseCredentialKey is the inverse of credentialKey.
 func parseCredentialKey(key string) (t proto.TenantID, keyID string, err error) {

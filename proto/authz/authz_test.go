@@ -49,13 +49,15 @@ func methods(pkg protoreflect.FullName) (names []string) {
 func TestRules(t *testing.T) {
 	reads := map[string]string{
 		"KV": "Get BatchGet Scan Begin Progress Barriers Versions Locks Locate", "Streams": "Read Head BatchHead List",
-		"Admin": "GetTenant ListTenants ListCredentials ListRootKeys GetAuthority ListNodes ListRanges Status Profile " +
+		"Admin": "GetRole ListRoles ListTokenKeys " +
+			"GetTenant ListTenants ListCredentials ListRootKeys GetAuthority ListNodes ListRanges Status Profile " +
 			"UpgradeStatus ListSettings",
 	}
 	writes := map[string]string{
 		"KV":      "Put Delete DeleteRange Add SetMax Lock Commit SetBarrier ReleaseBarrier",
 		"Streams": "Append BatchAppend Replace Redact Truncate Retain",
-		"Admin": "CreateTenant CreateCredential RevokeCredential SuspendTenant ResumeTenant DeleteTenant " +
+		"Admin": "CreateLimitedCredential SetRole DeleteRole AddTokenKey RevokeTokenKey " +
+			"CreateTenant CreateCredential RevokeCredential SuspendTenant ResumeTenant DeleteTenant " +
 			"ActivateRootKey ReplaceAuthority EndAuthority TransferLeader SplitRange CreateJoinToken CorrectClock " +
 			"RemoveNode DrainNode FinishUpgrade ChangeSettings",
 	}

@@ -14,7 +14,7 @@ import (
 // administrative call. Keys, values and secrets are not among them.
 func auditedFields() []protoreflect.Name {
 	return []protoreflect.Name{"name", "tenant", "node_id", "store_id", "range_id",
-		"id", "admin", "undo", "down_for_ms"}
+		"id", "admin", "undo", "down_for_ms", "role", "valid_ms"}
 }
 
 // audit logs a call that changes the cluster: the method, its target, the credential's id, the caller's address and
@@ -32,6 +32,9 @@ func (c *Control) audit(s *Share, err error) {
 		for _, name := range auditedFields() {
 			if f := r.Descriptor().Fields().ByName(name); f != nil && r.Has(f) {
 				value := r.Get(f).Interface()
+				if role, ok := value.(protoreflect.Message); ok { // its grants have prefixes of keys
+					value = nameOf(role.Interface())
+				}
 				if text, ok := value.(string); ok {
 					value = credential.Hide(text)
 				}
@@ -40,4 +43,12 @@ func (c *Control) audit(s *Share, err error) {
 		}
 	}
 	c.cfg.Logger.Info("administrative act", attrs...)
+}
+
+// nameOf returns the name in a message, or "" if it has none.
+func nameOf(m gproto.Message) string {
+	if named, ok := m.(interface{ GetName() string }); ok {
+		return named.GetName()
+	}
+	return ""
 }

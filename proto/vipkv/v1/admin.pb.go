@@ -554,6 +554,8 @@ type Credential struct {
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // not secret: the second part of the credential's text
 	Label         string                 `protobuf:"bytes,2,opt,name=label,proto3" json:"label,omitempty"`
 	CreatedMs     int64                  `protobuf:"varint,3,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
+	Role          string                 `protobuf:"bytes,4,opt,name=role,proto3" json:"role,omitempty"`                             // empty: all rights of its owner
+	ExpiresMs     int64                  `protobuf:"varint,5,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"` // by the cluster's time; 0: never
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -605,6 +607,20 @@ func (x *Credential) GetLabel() string {
 func (x *Credential) GetCreatedMs() int64 {
 	if x != nil {
 		return x.CreatedMs
+	}
+	return 0
+}
+
+func (x *Credential) GetRole() string {
+	if x != nil {
+		return x.Role
+	}
+	return ""
+}
+
+func (x *Credential) GetExpiresMs() int64 {
+	if x != nil {
+		return x.ExpiresMs
 	}
 	return 0
 }
@@ -2855,7 +2871,7 @@ var File_vipkv_v1_admin_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x14vipkv/v1/admin.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/upgrade.proto\"\xca\x01\n" +
+	"\x14vipkv/v1/admin.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/upgrade.proto\"\xca\x01\n" +
 	"\x06Tenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12+\n" +
@@ -2880,13 +2896,16 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\x14\n" +
 	"\x12ListTenantsRequest\"A\n" +
 	"\x13ListTenantsResponse\x12*\n" +
-	"\atenants\x18\x01 \x03(\v2\x10.vipkv.v1.TenantR\atenants\"Q\n" +
+	"\atenants\x18\x01 \x03(\v2\x10.vipkv.v1.TenantR\atenants\"\x84\x01\n" +
 	"\n" +
 	"Credential\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05label\x18\x02 \x01(\tR\x05label\x12\x1d\n" +
 	"\n" +
-	"created_ms\x18\x03 \x01(\x03R\tcreatedMs\"]\n" +
+	"created_ms\x18\x03 \x01(\x03R\tcreatedMs\x12\x12\n" +
+	"\x04role\x18\x04 \x01(\tR\x04role\x12\x1d\n" +
+	"\n" +
+	"expires_ms\x18\x05 \x01(\x03R\texpiresMs\"]\n" +
 	"\x17CreateCredentialRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x14\n" +
 	"\x05admin\x18\x02 \x01(\bR\x05admin\x12\x14\n" +
@@ -3055,14 +3074,23 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\x12REPLICA_ROLE_VOTER\x10\x01\x12\x18\n" +
 	"\x14REPLICA_ROLE_LEARNER\x10\x02\x12\x19\n" +
 	"\x15REPLICA_ROLE_INCOMING\x10\x03\x12\x19\n" +
-	"\x15REPLICA_ROLE_OUTGOING\x10\x042\xd4\x10\n" +
+	"\x15REPLICA_ROLE_OUTGOING\x10\x042\xb8\x15\n" +
 	"\x05Admin\x12M\n" +
 	"\fCreateTenant\x12\x1d.vipkv.v1.CreateTenantRequest\x1a\x1e.vipkv.v1.CreateTenantResponse\x12>\n" +
 	"\tGetTenant\x12\x1a.vipkv.v1.GetTenantRequest\x1a\x10.vipkv.v1.Tenant\"\x03\x90\x02\x01\x12O\n" +
 	"\vListTenants\x12\x1c.vipkv.v1.ListTenantsRequest\x1a\x1d.vipkv.v1.ListTenantsResponse\"\x03\x90\x02\x01\x12Y\n" +
 	"\x10CreateCredential\x12!.vipkv.v1.CreateCredentialRequest\x1a\".vipkv.v1.CreateCredentialResponse\x12[\n" +
 	"\x0fListCredentials\x12 .vipkv.v1.ListCredentialsRequest\x1a!.vipkv.v1.ListCredentialsResponse\"\x03\x90\x02\x01\x12Y\n" +
-	"\x10RevokeCredential\x12!.vipkv.v1.RevokeCredentialRequest\x1a\".vipkv.v1.RevokeCredentialResponse\x12A\n" +
+	"\x10RevokeCredential\x12!.vipkv.v1.RevokeCredentialRequest\x1a\".vipkv.v1.RevokeCredentialResponse\x12g\n" +
+	"\x17CreateLimitedCredential\x12(.vipkv.v1.CreateLimitedCredentialRequest\x1a\".vipkv.v1.CreateCredentialResponse\x123\n" +
+	"\aSetRole\x12\x18.vipkv.v1.SetRoleRequest\x1a\x0e.vipkv.v1.Role\x128\n" +
+	"\aGetRole\x12\x18.vipkv.v1.GetRoleRequest\x1a\x0e.vipkv.v1.Role\"\x03\x90\x02\x01\x12I\n" +
+	"\tListRoles\x12\x1a.vipkv.v1.ListRolesRequest\x1a\x1b.vipkv.v1.ListRolesResponse\"\x03\x90\x02\x01\x12G\n" +
+	"\n" +
+	"DeleteRole\x12\x1b.vipkv.v1.DeleteRoleRequest\x1a\x1c.vipkv.v1.DeleteRoleResponse\x12J\n" +
+	"\vAddTokenKey\x12\x1c.vipkv.v1.AddTokenKeyRequest\x1a\x1d.vipkv.v1.AddTokenKeyResponse\x12U\n" +
+	"\rListTokenKeys\x12\x1e.vipkv.v1.ListTokenKeysRequest\x1a\x1f.vipkv.v1.ListTokenKeysResponse\"\x03\x90\x02\x01\x12S\n" +
+	"\x0eRevokeTokenKey\x12\x1f.vipkv.v1.RevokeTokenKeyRequest\x1a .vipkv.v1.RevokeTokenKeyResponse\x12A\n" +
 	"\rSuspendTenant\x12\x1e.vipkv.v1.SuspendTenantRequest\x1a\x10.vipkv.v1.Tenant\x12?\n" +
 	"\fResumeTenant\x12\x1d.vipkv.v1.ResumeTenantRequest\x1a\x10.vipkv.v1.Tenant\x12?\n" +
 	"\fDeleteTenant\x12\x1d.vipkv.v1.DeleteTenantRequest\x1a\x10.vipkv.v1.Tenant\x12R\n" +
@@ -3104,67 +3132,81 @@ func file_vipkv_v1_admin_proto_rawDescGZIP() []byte {
 var file_vipkv_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
 var file_vipkv_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
 var file_vipkv_v1_admin_proto_goTypes = []any{
-	(RootKeyState)(0),                // 0: vipkv.v1.RootKeyState
-	(NodeState)(0),                   // 1: vipkv.v1.NodeState
-	(ReplicaRole)(0),                 // 2: vipkv.v1.ReplicaRole
-	(*Tenant)(nil),                   // 3: vipkv.v1.Tenant
-	(*Deletion)(nil),                 // 4: vipkv.v1.Deletion
-	(*CreateTenantRequest)(nil),      // 5: vipkv.v1.CreateTenantRequest
-	(*CreateTenantResponse)(nil),     // 6: vipkv.v1.CreateTenantResponse
-	(*GetTenantRequest)(nil),         // 7: vipkv.v1.GetTenantRequest
-	(*ListTenantsRequest)(nil),       // 8: vipkv.v1.ListTenantsRequest
-	(*ListTenantsResponse)(nil),      // 9: vipkv.v1.ListTenantsResponse
-	(*Credential)(nil),               // 10: vipkv.v1.Credential
-	(*CreateCredentialRequest)(nil),  // 11: vipkv.v1.CreateCredentialRequest
-	(*CreateCredentialResponse)(nil), // 12: vipkv.v1.CreateCredentialResponse
-	(*ListCredentialsRequest)(nil),   // 13: vipkv.v1.ListCredentialsRequest
-	(*ListCredentialsResponse)(nil),  // 14: vipkv.v1.ListCredentialsResponse
-	(*RevokeCredentialRequest)(nil),  // 15: vipkv.v1.RevokeCredentialRequest
-	(*RevokeCredentialResponse)(nil), // 16: vipkv.v1.RevokeCredentialResponse
-	(*SuspendTenantRequest)(nil),     // 17: vipkv.v1.SuspendTenantRequest
-	(*ResumeTenantRequest)(nil),      // 18: vipkv.v1.ResumeTenantRequest
-	(*DeleteTenantRequest)(nil),      // 19: vipkv.v1.DeleteTenantRequest
-	(*Authority)(nil),                // 20: vipkv.v1.Authority
-	(*GetAuthorityRequest)(nil),      // 21: vipkv.v1.GetAuthorityRequest
-	(*ReplaceAuthorityRequest)(nil),  // 22: vipkv.v1.ReplaceAuthorityRequest
-	(*EndAuthorityRequest)(nil),      // 23: vipkv.v1.EndAuthorityRequest
-	(*RootKeyInfo)(nil),              // 24: vipkv.v1.RootKeyInfo
-	(*ListRootKeysRequest)(nil),      // 25: vipkv.v1.ListRootKeysRequest
-	(*ListRootKeysResponse)(nil),     // 26: vipkv.v1.ListRootKeysResponse
-	(*ActivateRootKeyRequest)(nil),   // 27: vipkv.v1.ActivateRootKeyRequest
-	(*ActivateRootKeyResponse)(nil),  // 28: vipkv.v1.ActivateRootKeyResponse
-	(*Node)(nil),                     // 29: vipkv.v1.Node
-	(*ListNodesRequest)(nil),         // 30: vipkv.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),        // 31: vipkv.v1.ListNodesResponse
-	(*ReplicaInfo)(nil),              // 32: vipkv.v1.ReplicaInfo
-	(*RangeInfo)(nil),                // 33: vipkv.v1.RangeInfo
-	(*ListRangesRequest)(nil),        // 34: vipkv.v1.ListRangesRequest
-	(*ListRangesResponse)(nil),       // 35: vipkv.v1.ListRangesResponse
-	(*StatusRequest)(nil),            // 36: vipkv.v1.StatusRequest
-	(*StatusResponse)(nil),           // 37: vipkv.v1.StatusResponse
-	(*TransferLeaderRequest)(nil),    // 38: vipkv.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),   // 39: vipkv.v1.TransferLeaderResponse
-	(*SplitRangeRequest)(nil),        // 40: vipkv.v1.SplitRangeRequest
-	(*SplitRangeResponse)(nil),       // 41: vipkv.v1.SplitRangeResponse
-	(*CreateJoinTokenRequest)(nil),   // 42: vipkv.v1.CreateJoinTokenRequest
-	(*CreateJoinTokenResponse)(nil),  // 43: vipkv.v1.CreateJoinTokenResponse
-	(*CorrectClockRequest)(nil),      // 44: vipkv.v1.CorrectClockRequest
-	(*CorrectClockResponse)(nil),     // 45: vipkv.v1.CorrectClockResponse
-	(*RemoveNodeRequest)(nil),        // 46: vipkv.v1.RemoveNodeRequest
-	(*RemoveNodeResponse)(nil),       // 47: vipkv.v1.RemoveNodeResponse
-	(*DrainNodeRequest)(nil),         // 48: vipkv.v1.DrainNodeRequest
-	(*DrainNodeResponse)(nil),        // 49: vipkv.v1.DrainNodeResponse
-	(*ProfileRequest)(nil),           // 50: vipkv.v1.ProfileRequest
-	(*ProfileResponse)(nil),          // 51: vipkv.v1.ProfileResponse
-	nil,                              // 52: vipkv.v1.Node.LocalityEntry
-	nil,                              // 53: vipkv.v1.Node.PinsEntry
-	(TenantPhase)(0),                 // 54: vipkv.v1.TenantPhase
-	(*UpgradeStatusRequest)(nil),     // 55: vipkv.v1.UpgradeStatusRequest
-	(*FinishUpgradeRequest)(nil),     // 56: vipkv.v1.FinishUpgradeRequest
-	(*ListSettingsRequest)(nil),      // 57: vipkv.v1.ListSettingsRequest
-	(*ChangeSettingsRequest)(nil),    // 58: vipkv.v1.ChangeSettingsRequest
-	(*Upgrade)(nil),                  // 59: vipkv.v1.Upgrade
-	(*Settings)(nil),                 // 60: vipkv.v1.Settings
+	(RootKeyState)(0),                      // 0: vipkv.v1.RootKeyState
+	(NodeState)(0),                         // 1: vipkv.v1.NodeState
+	(ReplicaRole)(0),                       // 2: vipkv.v1.ReplicaRole
+	(*Tenant)(nil),                         // 3: vipkv.v1.Tenant
+	(*Deletion)(nil),                       // 4: vipkv.v1.Deletion
+	(*CreateTenantRequest)(nil),            // 5: vipkv.v1.CreateTenantRequest
+	(*CreateTenantResponse)(nil),           // 6: vipkv.v1.CreateTenantResponse
+	(*GetTenantRequest)(nil),               // 7: vipkv.v1.GetTenantRequest
+	(*ListTenantsRequest)(nil),             // 8: vipkv.v1.ListTenantsRequest
+	(*ListTenantsResponse)(nil),            // 9: vipkv.v1.ListTenantsResponse
+	(*Credential)(nil),                     // 10: vipkv.v1.Credential
+	(*CreateCredentialRequest)(nil),        // 11: vipkv.v1.CreateCredentialRequest
+	(*CreateCredentialResponse)(nil),       // 12: vipkv.v1.CreateCredentialResponse
+	(*ListCredentialsRequest)(nil),         // 13: vipkv.v1.ListCredentialsRequest
+	(*ListCredentialsResponse)(nil),        // 14: vipkv.v1.ListCredentialsResponse
+	(*RevokeCredentialRequest)(nil),        // 15: vipkv.v1.RevokeCredentialRequest
+	(*RevokeCredentialResponse)(nil),       // 16: vipkv.v1.RevokeCredentialResponse
+	(*SuspendTenantRequest)(nil),           // 17: vipkv.v1.SuspendTenantRequest
+	(*ResumeTenantRequest)(nil),            // 18: vipkv.v1.ResumeTenantRequest
+	(*DeleteTenantRequest)(nil),            // 19: vipkv.v1.DeleteTenantRequest
+	(*Authority)(nil),                      // 20: vipkv.v1.Authority
+	(*GetAuthorityRequest)(nil),            // 21: vipkv.v1.GetAuthorityRequest
+	(*ReplaceAuthorityRequest)(nil),        // 22: vipkv.v1.ReplaceAuthorityRequest
+	(*EndAuthorityRequest)(nil),            // 23: vipkv.v1.EndAuthorityRequest
+	(*RootKeyInfo)(nil),                    // 24: vipkv.v1.RootKeyInfo
+	(*ListRootKeysRequest)(nil),            // 25: vipkv.v1.ListRootKeysRequest
+	(*ListRootKeysResponse)(nil),           // 26: vipkv.v1.ListRootKeysResponse
+	(*ActivateRootKeyRequest)(nil),         // 27: vipkv.v1.ActivateRootKeyRequest
+	(*ActivateRootKeyResponse)(nil),        // 28: vipkv.v1.ActivateRootKeyResponse
+	(*Node)(nil),                           // 29: vipkv.v1.Node
+	(*ListNodesRequest)(nil),               // 30: vipkv.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),              // 31: vipkv.v1.ListNodesResponse
+	(*ReplicaInfo)(nil),                    // 32: vipkv.v1.ReplicaInfo
+	(*RangeInfo)(nil),                      // 33: vipkv.v1.RangeInfo
+	(*ListRangesRequest)(nil),              // 34: vipkv.v1.ListRangesRequest
+	(*ListRangesResponse)(nil),             // 35: vipkv.v1.ListRangesResponse
+	(*StatusRequest)(nil),                  // 36: vipkv.v1.StatusRequest
+	(*StatusResponse)(nil),                 // 37: vipkv.v1.StatusResponse
+	(*TransferLeaderRequest)(nil),          // 38: vipkv.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),         // 39: vipkv.v1.TransferLeaderResponse
+	(*SplitRangeRequest)(nil),              // 40: vipkv.v1.SplitRangeRequest
+	(*SplitRangeResponse)(nil),             // 41: vipkv.v1.SplitRangeResponse
+	(*CreateJoinTokenRequest)(nil),         // 42: vipkv.v1.CreateJoinTokenRequest
+	(*CreateJoinTokenResponse)(nil),        // 43: vipkv.v1.CreateJoinTokenResponse
+	(*CorrectClockRequest)(nil),            // 44: vipkv.v1.CorrectClockRequest
+	(*CorrectClockResponse)(nil),           // 45: vipkv.v1.CorrectClockResponse
+	(*RemoveNodeRequest)(nil),              // 46: vipkv.v1.RemoveNodeRequest
+	(*RemoveNodeResponse)(nil),             // 47: vipkv.v1.RemoveNodeResponse
+	(*DrainNodeRequest)(nil),               // 48: vipkv.v1.DrainNodeRequest
+	(*DrainNodeResponse)(nil),              // 49: vipkv.v1.DrainNodeResponse
+	(*ProfileRequest)(nil),                 // 50: vipkv.v1.ProfileRequest
+	(*ProfileResponse)(nil),                // 51: vipkv.v1.ProfileResponse
+	nil,                                    // 52: vipkv.v1.Node.LocalityEntry
+	nil,                                    // 53: vipkv.v1.Node.PinsEntry
+	(TenantPhase)(0),                       // 54: vipkv.v1.TenantPhase
+	(*CreateLimitedCredentialRequest)(nil), // 55: vipkv.v1.CreateLimitedCredentialRequest
+	(*SetRoleRequest)(nil),                 // 56: vipkv.v1.SetRoleRequest
+	(*GetRoleRequest)(nil),                 // 57: vipkv.v1.GetRoleRequest
+	(*ListRolesRequest)(nil),               // 58: vipkv.v1.ListRolesRequest
+	(*DeleteRoleRequest)(nil),              // 59: vipkv.v1.DeleteRoleRequest
+	(*AddTokenKeyRequest)(nil),             // 60: vipkv.v1.AddTokenKeyRequest
+	(*ListTokenKeysRequest)(nil),           // 61: vipkv.v1.ListTokenKeysRequest
+	(*RevokeTokenKeyRequest)(nil),          // 62: vipkv.v1.RevokeTokenKeyRequest
+	(*UpgradeStatusRequest)(nil),           // 63: vipkv.v1.UpgradeStatusRequest
+	(*FinishUpgradeRequest)(nil),           // 64: vipkv.v1.FinishUpgradeRequest
+	(*ListSettingsRequest)(nil),            // 65: vipkv.v1.ListSettingsRequest
+	(*ChangeSettingsRequest)(nil),          // 66: vipkv.v1.ChangeSettingsRequest
+	(*Role)(nil),                           // 67: vipkv.v1.Role
+	(*ListRolesResponse)(nil),              // 68: vipkv.v1.ListRolesResponse
+	(*DeleteRoleResponse)(nil),             // 69: vipkv.v1.DeleteRoleResponse
+	(*AddTokenKeyResponse)(nil),            // 70: vipkv.v1.AddTokenKeyResponse
+	(*ListTokenKeysResponse)(nil),          // 71: vipkv.v1.ListTokenKeysResponse
+	(*RevokeTokenKeyResponse)(nil),         // 72: vipkv.v1.RevokeTokenKeyResponse
+	(*Upgrade)(nil),                        // 73: vipkv.v1.Upgrade
+	(*Settings)(nil),                       // 74: vipkv.v1.Settings
 }
 var file_vipkv_v1_admin_proto_depIdxs = []int32{
 	54, // 0: vipkv.v1.Tenant.phase:type_name -> vipkv.v1.TenantPhase
@@ -3189,58 +3231,74 @@ var file_vipkv_v1_admin_proto_depIdxs = []int32{
 	11, // 19: vipkv.v1.Admin.CreateCredential:input_type -> vipkv.v1.CreateCredentialRequest
 	13, // 20: vipkv.v1.Admin.ListCredentials:input_type -> vipkv.v1.ListCredentialsRequest
 	15, // 21: vipkv.v1.Admin.RevokeCredential:input_type -> vipkv.v1.RevokeCredentialRequest
-	17, // 22: vipkv.v1.Admin.SuspendTenant:input_type -> vipkv.v1.SuspendTenantRequest
-	18, // 23: vipkv.v1.Admin.ResumeTenant:input_type -> vipkv.v1.ResumeTenantRequest
-	19, // 24: vipkv.v1.Admin.DeleteTenant:input_type -> vipkv.v1.DeleteTenantRequest
-	25, // 25: vipkv.v1.Admin.ListRootKeys:input_type -> vipkv.v1.ListRootKeysRequest
-	27, // 26: vipkv.v1.Admin.ActivateRootKey:input_type -> vipkv.v1.ActivateRootKeyRequest
-	21, // 27: vipkv.v1.Admin.GetAuthority:input_type -> vipkv.v1.GetAuthorityRequest
-	22, // 28: vipkv.v1.Admin.ReplaceAuthority:input_type -> vipkv.v1.ReplaceAuthorityRequest
-	23, // 29: vipkv.v1.Admin.EndAuthority:input_type -> vipkv.v1.EndAuthorityRequest
-	30, // 30: vipkv.v1.Admin.ListNodes:input_type -> vipkv.v1.ListNodesRequest
-	34, // 31: vipkv.v1.Admin.ListRanges:input_type -> vipkv.v1.ListRangesRequest
-	36, // 32: vipkv.v1.Admin.Status:input_type -> vipkv.v1.StatusRequest
-	38, // 33: vipkv.v1.Admin.TransferLeader:input_type -> vipkv.v1.TransferLeaderRequest
-	40, // 34: vipkv.v1.Admin.SplitRange:input_type -> vipkv.v1.SplitRangeRequest
-	42, // 35: vipkv.v1.Admin.CreateJoinToken:input_type -> vipkv.v1.CreateJoinTokenRequest
-	44, // 36: vipkv.v1.Admin.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
-	46, // 37: vipkv.v1.Admin.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
-	48, // 38: vipkv.v1.Admin.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
-	55, // 39: vipkv.v1.Admin.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
-	56, // 40: vipkv.v1.Admin.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
-	57, // 41: vipkv.v1.Admin.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
-	58, // 42: vipkv.v1.Admin.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
-	50, // 43: vipkv.v1.Admin.Profile:input_type -> vipkv.v1.ProfileRequest
-	6,  // 44: vipkv.v1.Admin.CreateTenant:output_type -> vipkv.v1.CreateTenantResponse
-	3,  // 45: vipkv.v1.Admin.GetTenant:output_type -> vipkv.v1.Tenant
-	9,  // 46: vipkv.v1.Admin.ListTenants:output_type -> vipkv.v1.ListTenantsResponse
-	12, // 47: vipkv.v1.Admin.CreateCredential:output_type -> vipkv.v1.CreateCredentialResponse
-	14, // 48: vipkv.v1.Admin.ListCredentials:output_type -> vipkv.v1.ListCredentialsResponse
-	16, // 49: vipkv.v1.Admin.RevokeCredential:output_type -> vipkv.v1.RevokeCredentialResponse
-	3,  // 50: vipkv.v1.Admin.SuspendTenant:output_type -> vipkv.v1.Tenant
-	3,  // 51: vipkv.v1.Admin.ResumeTenant:output_type -> vipkv.v1.Tenant
-	3,  // 52: vipkv.v1.Admin.DeleteTenant:output_type -> vipkv.v1.Tenant
-	26, // 53: vipkv.v1.Admin.ListRootKeys:output_type -> vipkv.v1.ListRootKeysResponse
-	28, // 54: vipkv.v1.Admin.ActivateRootKey:output_type -> vipkv.v1.ActivateRootKeyResponse
-	20, // 55: vipkv.v1.Admin.GetAuthority:output_type -> vipkv.v1.Authority
-	20, // 56: vipkv.v1.Admin.ReplaceAuthority:output_type -> vipkv.v1.Authority
-	20, // 57: vipkv.v1.Admin.EndAuthority:output_type -> vipkv.v1.Authority
-	31, // 58: vipkv.v1.Admin.ListNodes:output_type -> vipkv.v1.ListNodesResponse
-	35, // 59: vipkv.v1.Admin.ListRanges:output_type -> vipkv.v1.ListRangesResponse
-	37, // 60: vipkv.v1.Admin.Status:output_type -> vipkv.v1.StatusResponse
-	39, // 61: vipkv.v1.Admin.TransferLeader:output_type -> vipkv.v1.TransferLeaderResponse
-	41, // 62: vipkv.v1.Admin.SplitRange:output_type -> vipkv.v1.SplitRangeResponse
-	43, // 63: vipkv.v1.Admin.CreateJoinToken:output_type -> vipkv.v1.CreateJoinTokenResponse
-	45, // 64: vipkv.v1.Admin.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	47, // 65: vipkv.v1.Admin.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	49, // 66: vipkv.v1.Admin.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	59, // 67: vipkv.v1.Admin.UpgradeStatus:output_type -> vipkv.v1.Upgrade
-	59, // 68: vipkv.v1.Admin.FinishUpgrade:output_type -> vipkv.v1.Upgrade
-	60, // 69: vipkv.v1.Admin.ListSettings:output_type -> vipkv.v1.Settings
-	60, // 70: vipkv.v1.Admin.ChangeSettings:output_type -> vipkv.v1.Settings
-	51, // 71: vipkv.v1.Admin.Profile:output_type -> vipkv.v1.ProfileResponse
-	44, // [44:72] is the sub-list for method output_type
-	16, // [16:44] is the sub-list for method input_type
+	55, // 22: vipkv.v1.Admin.CreateLimitedCredential:input_type -> vipkv.v1.CreateLimitedCredentialRequest
+	56, // 23: vipkv.v1.Admin.SetRole:input_type -> vipkv.v1.SetRoleRequest
+	57, // 24: vipkv.v1.Admin.GetRole:input_type -> vipkv.v1.GetRoleRequest
+	58, // 25: vipkv.v1.Admin.ListRoles:input_type -> vipkv.v1.ListRolesRequest
+	59, // 26: vipkv.v1.Admin.DeleteRole:input_type -> vipkv.v1.DeleteRoleRequest
+	60, // 27: vipkv.v1.Admin.AddTokenKey:input_type -> vipkv.v1.AddTokenKeyRequest
+	61, // 28: vipkv.v1.Admin.ListTokenKeys:input_type -> vipkv.v1.ListTokenKeysRequest
+	62, // 29: vipkv.v1.Admin.RevokeTokenKey:input_type -> vipkv.v1.RevokeTokenKeyRequest
+	17, // 30: vipkv.v1.Admin.SuspendTenant:input_type -> vipkv.v1.SuspendTenantRequest
+	18, // 31: vipkv.v1.Admin.ResumeTenant:input_type -> vipkv.v1.ResumeTenantRequest
+	19, // 32: vipkv.v1.Admin.DeleteTenant:input_type -> vipkv.v1.DeleteTenantRequest
+	25, // 33: vipkv.v1.Admin.ListRootKeys:input_type -> vipkv.v1.ListRootKeysRequest
+	27, // 34: vipkv.v1.Admin.ActivateRootKey:input_type -> vipkv.v1.ActivateRootKeyRequest
+	21, // 35: vipkv.v1.Admin.GetAuthority:input_type -> vipkv.v1.GetAuthorityRequest
+	22, // 36: vipkv.v1.Admin.ReplaceAuthority:input_type -> vipkv.v1.ReplaceAuthorityRequest
+	23, // 37: vipkv.v1.Admin.EndAuthority:input_type -> vipkv.v1.EndAuthorityRequest
+	30, // 38: vipkv.v1.Admin.ListNodes:input_type -> vipkv.v1.ListNodesRequest
+	34, // 39: vipkv.v1.Admin.ListRanges:input_type -> vipkv.v1.ListRangesRequest
+	36, // 40: vipkv.v1.Admin.Status:input_type -> vipkv.v1.StatusRequest
+	38, // 41: vipkv.v1.Admin.TransferLeader:input_type -> vipkv.v1.TransferLeaderRequest
+	40, // 42: vipkv.v1.Admin.SplitRange:input_type -> vipkv.v1.SplitRangeRequest
+	42, // 43: vipkv.v1.Admin.CreateJoinToken:input_type -> vipkv.v1.CreateJoinTokenRequest
+	44, // 44: vipkv.v1.Admin.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
+	46, // 45: vipkv.v1.Admin.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
+	48, // 46: vipkv.v1.Admin.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
+	63, // 47: vipkv.v1.Admin.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
+	64, // 48: vipkv.v1.Admin.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
+	65, // 49: vipkv.v1.Admin.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
+	66, // 50: vipkv.v1.Admin.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
+	50, // 51: vipkv.v1.Admin.Profile:input_type -> vipkv.v1.ProfileRequest
+	6,  // 52: vipkv.v1.Admin.CreateTenant:output_type -> vipkv.v1.CreateTenantResponse
+	3,  // 53: vipkv.v1.Admin.GetTenant:output_type -> vipkv.v1.Tenant
+	9,  // 54: vipkv.v1.Admin.ListTenants:output_type -> vipkv.v1.ListTenantsResponse
+	12, // 55: vipkv.v1.Admin.CreateCredential:output_type -> vipkv.v1.CreateCredentialResponse
+	14, // 56: vipkv.v1.Admin.ListCredentials:output_type -> vipkv.v1.ListCredentialsResponse
+	16, // 57: vipkv.v1.Admin.RevokeCredential:output_type -> vipkv.v1.RevokeCredentialResponse
+	12, // 58: vipkv.v1.Admin.CreateLimitedCredential:output_type -> vipkv.v1.CreateCredentialResponse
+	67, // 59: vipkv.v1.Admin.SetRole:output_type -> vipkv.v1.Role
+	67, // 60: vipkv.v1.Admin.GetRole:output_type -> vipkv.v1.Role
+	68, // 61: vipkv.v1.Admin.ListRoles:output_type -> vipkv.v1.ListRolesResponse
+	69, // 62: vipkv.v1.Admin.DeleteRole:output_type -> vipkv.v1.DeleteRoleResponse
+	70, // 63: vipkv.v1.Admin.AddTokenKey:output_type -> vipkv.v1.AddTokenKeyResponse
+	71, // 64: vipkv.v1.Admin.ListTokenKeys:output_type -> vipkv.v1.ListTokenKeysResponse
+	72, // 65: vipkv.v1.Admin.RevokeTokenKey:output_type -> vipkv.v1.RevokeTokenKeyResponse
+	3,  // 66: vipkv.v1.Admin.SuspendTenant:output_type -> vipkv.v1.Tenant
+	3,  // 67: vipkv.v1.Admin.ResumeTenant:output_type -> vipkv.v1.Tenant
+	3,  // 68: vipkv.v1.Admin.DeleteTenant:output_type -> vipkv.v1.Tenant
+	26, // 69: vipkv.v1.Admin.ListRootKeys:output_type -> vipkv.v1.ListRootKeysResponse
+	28, // 70: vipkv.v1.Admin.ActivateRootKey:output_type -> vipkv.v1.ActivateRootKeyResponse
+	20, // 71: vipkv.v1.Admin.GetAuthority:output_type -> vipkv.v1.Authority
+	20, // 72: vipkv.v1.Admin.ReplaceAuthority:output_type -> vipkv.v1.Authority
+	20, // 73: vipkv.v1.Admin.EndAuthority:output_type -> vipkv.v1.Authority
+	31, // 74: vipkv.v1.Admin.ListNodes:output_type -> vipkv.v1.ListNodesResponse
+	35, // 75: vipkv.v1.Admin.ListRanges:output_type -> vipkv.v1.ListRangesResponse
+	37, // 76: vipkv.v1.Admin.Status:output_type -> vipkv.v1.StatusResponse
+	39, // 77: vipkv.v1.Admin.TransferLeader:output_type -> vipkv.v1.TransferLeaderResponse
+	41, // 78: vipkv.v1.Admin.SplitRange:output_type -> vipkv.v1.SplitRangeResponse
+	43, // 79: vipkv.v1.Admin.CreateJoinToken:output_type -> vipkv.v1.CreateJoinTokenResponse
+	45, // 80: vipkv.v1.Admin.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	47, // 81: vipkv.v1.Admin.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	49, // 82: vipkv.v1.Admin.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	73, // 83: vipkv.v1.Admin.UpgradeStatus:output_type -> vipkv.v1.Upgrade
+	73, // 84: vipkv.v1.Admin.FinishUpgrade:output_type -> vipkv.v1.Upgrade
+	74, // 85: vipkv.v1.Admin.ListSettings:output_type -> vipkv.v1.Settings
+	74, // 86: vipkv.v1.Admin.ChangeSettings:output_type -> vipkv.v1.Settings
+	51, // 87: vipkv.v1.Admin.Profile:output_type -> vipkv.v1.ProfileResponse
+	52, // [52:88] is the sub-list for method output_type
+	16, // [16:52] is the sub-list for method input_type
 	16, // [16:16] is the sub-list for extension type_name
 	16, // [16:16] is the sub-list for extension extendee
 	0,  // [0:16] is the sub-list for field type_name
@@ -3252,6 +3310,7 @@ func file_vipkv_v1_admin_proto_init() {
 		return
 	}
 	file_vipkv_v1_errors_proto_init()
+	file_vipkv_v1_permissions_proto_init()
 	file_vipkv_v1_settings_proto_init()
 	file_vipkv_v1_upgrade_proto_init()
 	type x struct{}

@@ -19,41 +19,49 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Admin_CreateTenant_FullMethodName     = "/vipkv.v1.Admin/CreateTenant"
-	Admin_GetTenant_FullMethodName        = "/vipkv.v1.Admin/GetTenant"
-	Admin_ListTenants_FullMethodName      = "/vipkv.v1.Admin/ListTenants"
-	Admin_CreateCredential_FullMethodName = "/vipkv.v1.Admin/CreateCredential"
-	Admin_ListCredentials_FullMethodName  = "/vipkv.v1.Admin/ListCredentials"
-	Admin_RevokeCredential_FullMethodName = "/vipkv.v1.Admin/RevokeCredential"
-	Admin_SuspendTenant_FullMethodName    = "/vipkv.v1.Admin/SuspendTenant"
-	Admin_ResumeTenant_FullMethodName     = "/vipkv.v1.Admin/ResumeTenant"
-	Admin_DeleteTenant_FullMethodName     = "/vipkv.v1.Admin/DeleteTenant"
-	Admin_ListRootKeys_FullMethodName     = "/vipkv.v1.Admin/ListRootKeys"
-	Admin_ActivateRootKey_FullMethodName  = "/vipkv.v1.Admin/ActivateRootKey"
-	Admin_GetAuthority_FullMethodName     = "/vipkv.v1.Admin/GetAuthority"
-	Admin_ReplaceAuthority_FullMethodName = "/vipkv.v1.Admin/ReplaceAuthority"
-	Admin_EndAuthority_FullMethodName     = "/vipkv.v1.Admin/EndAuthority"
-	Admin_ListNodes_FullMethodName        = "/vipkv.v1.Admin/ListNodes"
-	Admin_ListRanges_FullMethodName       = "/vipkv.v1.Admin/ListRanges"
-	Admin_Status_FullMethodName           = "/vipkv.v1.Admin/Status"
-	Admin_TransferLeader_FullMethodName   = "/vipkv.v1.Admin/TransferLeader"
-	Admin_SplitRange_FullMethodName       = "/vipkv.v1.Admin/SplitRange"
-	Admin_CreateJoinToken_FullMethodName  = "/vipkv.v1.Admin/CreateJoinToken"
-	Admin_CorrectClock_FullMethodName     = "/vipkv.v1.Admin/CorrectClock"
-	Admin_RemoveNode_FullMethodName       = "/vipkv.v1.Admin/RemoveNode"
-	Admin_DrainNode_FullMethodName        = "/vipkv.v1.Admin/DrainNode"
-	Admin_UpgradeStatus_FullMethodName    = "/vipkv.v1.Admin/UpgradeStatus"
-	Admin_FinishUpgrade_FullMethodName    = "/vipkv.v1.Admin/FinishUpgrade"
-	Admin_ListSettings_FullMethodName     = "/vipkv.v1.Admin/ListSettings"
-	Admin_ChangeSettings_FullMethodName   = "/vipkv.v1.Admin/ChangeSettings"
-	Admin_Profile_FullMethodName          = "/vipkv.v1.Admin/Profile"
+	Admin_CreateTenant_FullMethodName            = "/vipkv.v1.Admin/CreateTenant"
+	Admin_GetTenant_FullMethodName               = "/vipkv.v1.Admin/GetTenant"
+	Admin_ListTenants_FullMethodName             = "/vipkv.v1.Admin/ListTenants"
+	Admin_CreateCredential_FullMethodName        = "/vipkv.v1.Admin/CreateCredential"
+	Admin_ListCredentials_FullMethodName         = "/vipkv.v1.Admin/ListCredentials"
+	Admin_RevokeCredential_FullMethodName        = "/vipkv.v1.Admin/RevokeCredential"
+	Admin_CreateLimitedCredential_FullMethodName = "/vipkv.v1.Admin/CreateLimitedCredential"
+	Admin_SetRole_FullMethodName                 = "/vipkv.v1.Admin/SetRole"
+	Admin_GetRole_FullMethodName                 = "/vipkv.v1.Admin/GetRole"
+	Admin_ListRoles_FullMethodName               = "/vipkv.v1.Admin/ListRoles"
+	Admin_DeleteRole_FullMethodName              = "/vipkv.v1.Admin/DeleteRole"
+	Admin_AddTokenKey_FullMethodName             = "/vipkv.v1.Admin/AddTokenKey"
+	Admin_ListTokenKeys_FullMethodName           = "/vipkv.v1.Admin/ListTokenKeys"
+	Admin_RevokeTokenKey_FullMethodName          = "/vipkv.v1.Admin/RevokeTokenKey"
+	Admin_SuspendTenant_FullMethodName           = "/vipkv.v1.Admin/SuspendTenant"
+	Admin_ResumeTenant_FullMethodName            = "/vipkv.v1.Admin/ResumeTenant"
+	Admin_DeleteTenant_FullMethodName            = "/vipkv.v1.Admin/DeleteTenant"
+	Admin_ListRootKeys_FullMethodName            = "/vipkv.v1.Admin/ListRootKeys"
+	Admin_ActivateRootKey_FullMethodName         = "/vipkv.v1.Admin/ActivateRootKey"
+	Admin_GetAuthority_FullMethodName            = "/vipkv.v1.Admin/GetAuthority"
+	Admin_ReplaceAuthority_FullMethodName        = "/vipkv.v1.Admin/ReplaceAuthority"
+	Admin_EndAuthority_FullMethodName            = "/vipkv.v1.Admin/EndAuthority"
+	Admin_ListNodes_FullMethodName               = "/vipkv.v1.Admin/ListNodes"
+	Admin_ListRanges_FullMethodName              = "/vipkv.v1.Admin/ListRanges"
+	Admin_Status_FullMethodName                  = "/vipkv.v1.Admin/Status"
+	Admin_TransferLeader_FullMethodName          = "/vipkv.v1.Admin/TransferLeader"
+	Admin_SplitRange_FullMethodName              = "/vipkv.v1.Admin/SplitRange"
+	Admin_CreateJoinToken_FullMethodName         = "/vipkv.v1.Admin/CreateJoinToken"
+	Admin_CorrectClock_FullMethodName            = "/vipkv.v1.Admin/CorrectClock"
+	Admin_RemoveNode_FullMethodName              = "/vipkv.v1.Admin/RemoveNode"
+	Admin_DrainNode_FullMethodName               = "/vipkv.v1.Admin/DrainNode"
+	Admin_UpgradeStatus_FullMethodName           = "/vipkv.v1.Admin/UpgradeStatus"
+	Admin_FinishUpgrade_FullMethodName           = "/vipkv.v1.Admin/FinishUpgrade"
+	Admin_ListSettings_FullMethodName            = "/vipkv.v1.Admin/ListSettings"
+	Admin_ChangeSettings_FullMethodName          = "/vipkv.v1.Admin/ChangeSettings"
+	Admin_Profile_FullMethodName                 = "/vipkv.v1.Admin/Profile"
 )
 
 // AdminClient is the client API for Admin service.
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Admin needs the cluster's admin credential.
+// Admin needs the cluster's admin credential. The roles viewer and backup may call the methods with NO_SIDE_EFFECTS.
 type AdminClient interface {
 	CreateTenant(ctx context.Context, in *CreateTenantRequest, opts ...grpc.CallOption) (*CreateTenantResponse, error)
 	GetTenant(ctx context.Context, in *GetTenantRequest, opts ...grpc.CallOption) (*Tenant, error)
@@ -65,6 +73,19 @@ type AdminClient interface {
 	// the system range within 30. It fails with FAILED_PRECONDITION for the credential that makes the call, so that one
 	// always remains.
 	RevokeCredential(ctx context.Context, in *RevokeCredentialRequest, opts ...grpc.CallOption) (*RevokeCredentialResponse, error)
+	// CreateLimitedCredential is like CreateCredential, for a credential that has a role or expires.
+	CreateLimitedCredential(ctx context.Context, in *CreateLimitedCredentialRequest, opts ...grpc.CallOption) (*CreateCredentialResponse, error)
+	// SetRole creates a role of a tenant, or replaces all its grants. It takes effect as quickly as RevokeCredential.
+	SetRole(ctx context.Context, in *SetRoleRequest, opts ...grpc.CallOption) (*Role, error)
+	GetRole(ctx context.Context, in *GetRoleRequest, opts ...grpc.CallOption) (*Role, error)
+	ListRoles(ctx context.Context, in *ListRolesRequest, opts ...grpc.CallOption) (*ListRolesResponse, error)
+	// DeleteRole deletes a role. Its credentials and tokens permit nothing, until a role with the name is set again.
+	DeleteRole(ctx context.Context, in *DeleteRoleRequest, opts ...grpc.CallOption) (*DeleteRoleResponse, error)
+	// AddTokenKey stores a public key that verifies a tenant's tokens. Adding the same key again returns the stored one.
+	AddTokenKey(ctx context.Context, in *AddTokenKeyRequest, opts ...grpc.CallOption) (*AddTokenKeyResponse, error)
+	ListTokenKeys(ctx context.Context, in *ListTokenKeysRequest, opts ...grpc.CallOption) (*ListTokenKeysResponse, error)
+	// RevokeTokenKey ends a token key and all its tokens. It takes effect as quickly as RevokeCredential.
+	RevokeTokenKey(ctx context.Context, in *RevokeTokenKeyRequest, opts ...grpc.CallOption) (*RevokeTokenKeyResponse, error)
 	// SuspendTenant makes all nodes refuse the tenant's calls until ResumeTenant. It takes effect as quickly as
 	// RevokeCredential. The data stays.
 	SuspendTenant(ctx context.Context, in *SuspendTenantRequest, opts ...grpc.CallOption) (*Tenant, error)
@@ -185,6 +206,86 @@ func (c *adminClient) RevokeCredential(ctx context.Context, in *RevokeCredential
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(RevokeCredentialResponse)
 	err := c.cc.Invoke(ctx, Admin_RevokeCredential_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) CreateLimitedCredential(ctx context.Context, in *CreateLimitedCredentialRequest, opts ...grpc.CallOption) (*CreateCredentialResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CreateCredentialResponse)
+	err := c.cc.Invoke(ctx, Admin_CreateLimitedCredential_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) SetRole(ctx context.Context, in *SetRoleRequest, opts ...grpc.CallOption) (*Role, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Role)
+	err := c.cc.Invoke(ctx, Admin_SetRole_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) GetRole(ctx context.Context, in *GetRoleRequest, opts ...grpc.CallOption) (*Role, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Role)
+	err := c.cc.Invoke(ctx, Admin_GetRole_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) ListRoles(ctx context.Context, in *ListRolesRequest, opts ...grpc.CallOption) (*ListRolesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListRolesResponse)
+	err := c.cc.Invoke(ctx, Admin_ListRoles_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) DeleteRole(ctx context.Context, in *DeleteRoleRequest, opts ...grpc.CallOption) (*DeleteRoleResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DeleteRoleResponse)
+	err := c.cc.Invoke(ctx, Admin_DeleteRole_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) AddTokenKey(ctx context.Context, in *AddTokenKeyRequest, opts ...grpc.CallOption) (*AddTokenKeyResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AddTokenKeyResponse)
+	err := c.cc.Invoke(ctx, Admin_AddTokenKey_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) ListTokenKeys(ctx context.Context, in *ListTokenKeysRequest, opts ...grpc.CallOption) (*ListTokenKeysResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListTokenKeysResponse)
+	err := c.cc.Invoke(ctx, Admin_ListTokenKeys_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) RevokeTokenKey(ctx context.Context, in *RevokeTokenKeyRequest, opts ...grpc.CallOption) (*RevokeTokenKeyResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RevokeTokenKeyResponse)
+	err := c.cc.Invoke(ctx, Admin_RevokeTokenKey_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -415,7 +516,7 @@ func (c *adminClient) Profile(ctx context.Context, in *ProfileRequest, opts ...g
 // All implementations must embed UnimplementedAdminServer
 // for forward compatibility.
 //
-// Admin needs the cluster's admin credential.
+// Admin needs the cluster's admin credential. The roles viewer and backup may call the methods with NO_SIDE_EFFECTS.
 type AdminServer interface {
 	CreateTenant(context.Context, *CreateTenantRequest) (*CreateTenantResponse, error)
 	GetTenant(context.Context, *GetTenantRequest) (*Tenant, error)
@@ -427,6 +528,19 @@ type AdminServer interface {
 	// the system range within 30. It fails with FAILED_PRECONDITION for the credential that makes the call, so that one
 	// always remains.
 	RevokeCredential(context.Context, *RevokeCredentialRequest) (*RevokeCredentialResponse, error)
+	// CreateLimitedCredential is like CreateCredential, for a credential that has a role or expires.
+	CreateLimitedCredential(context.Context, *CreateLimitedCredentialRequest) (*CreateCredentialResponse, error)
+	// SetRole creates a role of a tenant, or replaces all its grants. It takes effect as quickly as RevokeCredential.
+	SetRole(context.Context, *SetRoleRequest) (*Role, error)
+	GetRole(context.Context, *GetRoleRequest) (*Role, error)
+	ListRoles(context.Context, *ListRolesRequest) (*ListRolesResponse, error)
+	// DeleteRole deletes a role. Its credentials and tokens permit nothing, until a role with the name is set again.
+	DeleteRole(context.Context, *DeleteRoleRequest) (*DeleteRoleResponse, error)
+	// AddTokenKey stores a public key that verifies a tenant's tokens. Adding the same key again returns the stored one.
+	AddTokenKey(context.Context, *AddTokenKeyRequest) (*AddTokenKeyResponse, error)
+	ListTokenKeys(context.Context, *ListTokenKeysRequest) (*ListTokenKeysResponse, error)
+	// RevokeTokenKey ends a token key and all its tokens. It takes effect as quickly as RevokeCredential.
+	RevokeTokenKey(context.Context, *RevokeTokenKeyRequest) (*RevokeTokenKeyResponse, error)
 	// SuspendTenant makes all nodes refuse the tenant's calls until ResumeTenant. It takes effect as quickly as
 	// RevokeCredential. The data stays.
 	SuspendTenant(context.Context, *SuspendTenantRequest) (*Tenant, error)
@@ -510,6 +624,30 @@ func (UnimplementedAdminServer) ListCredentials(context.Context, *ListCredential
 }
 func (UnimplementedAdminServer) RevokeCredential(context.Context, *RevokeCredentialRequest) (*RevokeCredentialResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RevokeCredential not implemented")
+}
+func (UnimplementedAdminServer) CreateLimitedCredential(context.Context, *CreateLimitedCredentialRequest) (*CreateCredentialResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CreateLimitedCredential not implemented")
+}
+func (UnimplementedAdminServer) SetRole(context.Context, *SetRoleRequest) (*Role, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetRole not implemented")
+}
+func (UnimplementedAdminServer) GetRole(context.Context, *GetRoleRequest) (*Role, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetRole not implemented")
+}
+func (UnimplementedAdminServer) ListRoles(context.Context, *ListRolesRequest) (*ListRolesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListRoles not implemented")
+}
+func (UnimplementedAdminServer) DeleteRole(context.Context, *DeleteRoleRequest) (*DeleteRoleResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DeleteRole not implemented")
+}
+func (UnimplementedAdminServer) AddTokenKey(context.Context, *AddTokenKeyRequest) (*AddTokenKeyResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AddTokenKey not implemented")
+}
+func (UnimplementedAdminServer) ListTokenKeys(context.Context, *ListTokenKeysRequest) (*ListTokenKeysResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListTokenKeys not implemented")
+}
+func (UnimplementedAdminServer) RevokeTokenKey(context.Context, *RevokeTokenKeyRequest) (*RevokeTokenKeyResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RevokeTokenKey not implemented")
 }
 func (UnimplementedAdminServer) SuspendTenant(context.Context, *SuspendTenantRequest) (*Tenant, error) {
 	return nil, status.Error(codes.Unimplemented, "method SuspendTenant not implemented")
@@ -702,6 +840,150 @@ func _Admin_RevokeCredential_Handler(srv interface{}, ctx context.Context, dec f
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AdminServer).RevokeCredential(ctx, req.(*RevokeCredentialRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_CreateLimitedCredential_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CreateLimitedCredentialRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).CreateLimitedCredential(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_CreateLimitedCredential_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).CreateLimitedCredential(ctx, req.(*CreateLimitedCredentialRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_SetRole_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetRoleRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).SetRole(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_SetRole_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).SetRole(ctx, req.(*SetRoleRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_GetRole_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetRoleRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).GetRole(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_GetRole_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).GetRole(ctx, req.(*GetRoleRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_ListRoles_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListRolesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).ListRoles(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_ListRoles_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).ListRoles(ctx, req.(*ListRolesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_DeleteRole_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DeleteRoleRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).DeleteRole(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_DeleteRole_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).DeleteRole(ctx, req.(*DeleteRoleRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_AddTokenKey_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AddTokenKeyRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).AddTokenKey(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_AddTokenKey_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).AddTokenKey(ctx, req.(*AddTokenKeyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_ListTokenKeys_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListTokenKeysRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).ListTokenKeys(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_ListTokenKeys_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).ListTokenKeys(ctx, req.(*ListTokenKeysRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_RevokeTokenKey_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RevokeTokenKeyRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).RevokeTokenKey(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_RevokeTokenKey_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).RevokeTokenKey(ctx, req.(*RevokeTokenKeyRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1132,6 +1414,38 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RevokeCredential",
 			Handler:    _Admin_RevokeCredential_Handler,
+		},
+		{
+			MethodName: "CreateLimitedCredential",
+			Handler:    _Admin_CreateLimitedCredential_Handler,
+		},
+		{
+			MethodName: "SetRole",
+			Handler:    _Admin_SetRole_Handler,
+		},
+		{
+			MethodName: "GetRole",
+			Handler:    _Admin_GetRole_Handler,
+		},
+		{
+			MethodName: "ListRoles",
+			Handler:    _Admin_ListRoles_Handler,
+		},
+		{
+			MethodName: "DeleteRole",
+			Handler:    _Admin_DeleteRole_Handler,
+		},
+		{
+			MethodName: "AddTokenKey",
+			Handler:    _Admin_AddTokenKey_Handler,
+		},
+		{
+			MethodName: "ListTokenKeys",
+			Handler:    _Admin_ListTokenKeys_Handler,
+		},
+		{
+			MethodName: "RevokeTokenKey",
+			Handler:    _Admin_RevokeTokenKey_Handler,
 		},
 		{
 			MethodName: "SuspendTenant",

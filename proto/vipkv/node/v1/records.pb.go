@@ -391,11 +391,14 @@ func (x *WrappedDek) GetState() string {
 
 // ApiKeyRecord is used to check a credential. The secret itself is stored nowhere.
 type ApiKeyRecord struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	KeyId         string                 `protobuf:"bytes,1,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`
-	Hmac          []byte                 `protobuf:"bytes,2,opt,name=hmac,proto3" json:"hmac,omitempty"` // HMAC-SHA256(pepper, secret)
-	Tenant        uint32                 `protobuf:"varint,3,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	Role          string                 `protobuf:"bytes,4,opt,name=role,proto3" json:"role,omitempty"` // tenant, admin
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	KeyId  string                 `protobuf:"bytes,1,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`
+	Hmac   []byte                 `protobuf:"bytes,2,opt,name=hmac,proto3" json:"hmac,omitempty"` // HMAC-SHA256(pepper, secret)
+	Tenant uint32                 `protobuf:"varint,3,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	// tenant or admin. For a credential that has a role or expires: "limited-", then tenant, admin, viewer or backup.
+	Role          string `protobuf:"bytes,4,opt,name=role,proto3" json:"role,omitempty"`
+	TenantRole    string `protobuf:"bytes,5,opt,name=tenant_role,json=tenantRole,proto3" json:"tenant_role,omitempty"` // the name of one of the tenant's roles; empty: none
+	ExpiresMs     int64  `protobuf:"varint,6,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`   // 0: never
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -458,19 +461,133 @@ func (x *ApiKeyRecord) GetRole() string {
 	return ""
 }
 
+func (x *ApiKeyRecord) GetTenantRole() string {
+	if x != nil {
+		return x.TenantRole
+	}
+	return ""
+}
+
+func (x *ApiKeyRecord) GetExpiresMs() int64 {
+	if x != nil {
+		return x.ExpiresMs
+	}
+	return 0
+}
+
+// TokenKeyRecord is used to check a tenant's tokens.
+type TokenKeyRecord struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Tenant        uint32                 `protobuf:"varint,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	Key           *v1.TokenKey           `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TokenKeyRecord) Reset() {
+	*x = TokenKeyRecord{}
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TokenKeyRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TokenKeyRecord) ProtoMessage() {}
+
+func (x *TokenKeyRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TokenKeyRecord.ProtoReflect.Descriptor instead.
+func (*TokenKeyRecord) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *TokenKeyRecord) GetTenant() uint32 {
+	if x != nil {
+		return x.Tenant
+	}
+	return 0
+}
+
+func (x *TokenKeyRecord) GetKey() *v1.TokenKey {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+// RevisionRecord lists the latest changes that may have taken access away, the oldest first and without gaps.
+type RevisionRecord struct {
+	state         protoimpl.MessageState   `protogen:"open.v1"`
+	Changes       []*RevisionRecord_Change `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RevisionRecord) Reset() {
+	*x = RevisionRecord{}
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RevisionRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RevisionRecord) ProtoMessage() {}
+
+func (x *RevisionRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RevisionRecord.ProtoReflect.Descriptor instead.
+func (*RevisionRecord) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *RevisionRecord) GetChanges() []*RevisionRecord_Change {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
 // CredentialRecord describes a credential in lists.
 type CredentialRecord struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Label         string                 `protobuf:"bytes,1,opt,name=label,proto3" json:"label,omitempty"`
 	CreatedMs     int64                  `protobuf:"varint,2,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
 	Authority     string                 `protobuf:"bytes,3,opt,name=authority,proto3" json:"authority,omitempty"` // fingerprint in the credential, of the authority with which its bearer verifies the cluster
+	Role          string                 `protobuf:"bytes,4,opt,name=role,proto3" json:"role,omitempty"`           // as in vipkv.v1.Credential
+	ExpiresMs     int64                  `protobuf:"varint,5,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CredentialRecord) Reset() {
 	*x = CredentialRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[6]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -482,7 +599,7 @@ func (x *CredentialRecord) String() string {
 func (*CredentialRecord) ProtoMessage() {}
 
 func (x *CredentialRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[6]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -495,7 +612,7 @@ func (x *CredentialRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CredentialRecord.ProtoReflect.Descriptor instead.
 func (*CredentialRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{6}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *CredentialRecord) GetLabel() string {
@@ -519,6 +636,20 @@ func (x *CredentialRecord) GetAuthority() string {
 	return ""
 }
 
+func (x *CredentialRecord) GetRole() string {
+	if x != nil {
+		return x.Role
+	}
+	return ""
+}
+
+func (x *CredentialRecord) GetExpiresMs() int64 {
+	if x != nil {
+		return x.ExpiresMs
+	}
+	return 0
+}
+
 // RootKeyRecord names the active root key. Without this record it is the key that the keyfiles name as active.
 type RootKeyRecord struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -532,7 +663,7 @@ type RootKeyRecord struct {
 
 func (x *RootKeyRecord) Reset() {
 	*x = RootKeyRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[7]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -544,7 +675,7 @@ func (x *RootKeyRecord) String() string {
 func (*RootKeyRecord) ProtoMessage() {}
 
 func (x *RootKeyRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[7]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -557,7 +688,7 @@ func (x *RootKeyRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RootKeyRecord.ProtoReflect.Descriptor instead.
 func (*RootKeyRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{7}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *RootKeyRecord) GetId() string {
@@ -599,7 +730,7 @@ type AuthorityRecord struct {
 
 func (x *AuthorityRecord) Reset() {
 	*x = AuthorityRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[8]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -611,7 +742,7 @@ func (x *AuthorityRecord) String() string {
 func (*AuthorityRecord) ProtoMessage() {}
 
 func (x *AuthorityRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[8]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -624,7 +755,7 @@ func (x *AuthorityRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthorityRecord.ProtoReflect.Descriptor instead.
 func (*AuthorityRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{8}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *AuthorityRecord) GetCertificate() []byte {
@@ -657,7 +788,7 @@ type ClientAuthorityRecord struct {
 
 func (x *ClientAuthorityRecord) Reset() {
 	*x = ClientAuthorityRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[9]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -669,7 +800,7 @@ func (x *ClientAuthorityRecord) String() string {
 func (*ClientAuthorityRecord) ProtoMessage() {}
 
 func (x *ClientAuthorityRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[9]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -682,7 +813,7 @@ func (x *ClientAuthorityRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientAuthorityRecord.ProtoReflect.Descriptor instead.
 func (*ClientAuthorityRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{9}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ClientAuthorityRecord) GetCertificate() []byte {
@@ -724,7 +855,7 @@ type ServerCertificateRecord struct {
 
 func (x *ServerCertificateRecord) Reset() {
 	*x = ServerCertificateRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[10]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -736,7 +867,7 @@ func (x *ServerCertificateRecord) String() string {
 func (*ServerCertificateRecord) ProtoMessage() {}
 
 func (x *ServerCertificateRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[10]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -749,7 +880,7 @@ func (x *ServerCertificateRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerCertificateRecord.ProtoReflect.Descriptor instead.
 func (*ServerCertificateRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{10}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ServerCertificateRecord) GetChain() [][]byte {
@@ -782,7 +913,7 @@ type NodeRecord struct {
 
 func (x *NodeRecord) Reset() {
 	*x = NodeRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[11]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -794,7 +925,7 @@ func (x *NodeRecord) String() string {
 func (*NodeRecord) ProtoMessage() {}
 
 func (x *NodeRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[11]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -807,7 +938,7 @@ func (x *NodeRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeRecord.ProtoReflect.Descriptor instead.
 func (*NodeRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{11}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *NodeRecord) GetNode() *NodeInfo {
@@ -875,7 +1006,7 @@ type RangeRecord struct {
 
 func (x *RangeRecord) Reset() {
 	*x = RangeRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[12]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -887,7 +1018,7 @@ func (x *RangeRecord) String() string {
 func (*RangeRecord) ProtoMessage() {}
 
 func (x *RangeRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[12]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -900,7 +1031,7 @@ func (x *RangeRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeRecord.ProtoReflect.Descriptor instead.
 func (*RangeRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{12}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RangeRecord) GetDesc() *Descriptor {
@@ -920,7 +1051,7 @@ type OracleRecord struct {
 
 func (x *OracleRecord) Reset() {
 	*x = OracleRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[13]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -932,7 +1063,7 @@ func (x *OracleRecord) String() string {
 func (*OracleRecord) ProtoMessage() {}
 
 func (x *OracleRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[13]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -945,7 +1076,7 @@ func (x *OracleRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OracleRecord.ProtoReflect.Descriptor instead.
 func (*OracleRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{13}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *OracleRecord) GetUpperBoundMs() uint64 {
@@ -971,7 +1102,7 @@ type AllocatorRecord struct {
 
 func (x *AllocatorRecord) Reset() {
 	*x = AllocatorRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[14]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -983,7 +1114,7 @@ func (x *AllocatorRecord) String() string {
 func (*AllocatorRecord) ProtoMessage() {}
 
 func (x *AllocatorRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[14]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -996,7 +1127,7 @@ func (x *AllocatorRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocatorRecord.ProtoReflect.Descriptor instead.
 func (*AllocatorRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{14}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *AllocatorRecord) GetNext() uint64 {
@@ -1019,7 +1150,7 @@ type AddressBook struct {
 
 func (x *AddressBook) Reset() {
 	*x = AddressBook{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[15]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1031,7 +1162,7 @@ func (x *AddressBook) String() string {
 func (*AddressBook) ProtoMessage() {}
 
 func (x *AddressBook) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[15]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1044,7 +1175,7 @@ func (x *AddressBook) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddressBook.ProtoReflect.Descriptor instead.
 func (*AddressBook) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{15}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *AddressBook) GetNodes() []*NodeInfo {
@@ -1068,11 +1199,63 @@ func (x *AddressBook) GetMembers() []*MemberState {
 	return nil
 }
 
+type RevisionRecord_Change struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Tenant        uint32                 `protobuf:"varint,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	Replaces      uint64                 `protobuf:"varint,2,opt,name=replaces,proto3" json:"replaces,omitempty"` // the version that this record had before the change
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RevisionRecord_Change) Reset() {
+	*x = RevisionRecord_Change{}
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RevisionRecord_Change) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RevisionRecord_Change) ProtoMessage() {}
+
+func (x *RevisionRecord_Change) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RevisionRecord_Change.ProtoReflect.Descriptor instead.
+func (*RevisionRecord_Change) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{7, 0}
+}
+
+func (x *RevisionRecord_Change) GetTenant() uint32 {
+	if x != nil {
+		return x.Tenant
+	}
+	return 0
+}
+
+func (x *RevisionRecord_Change) GetReplaces() uint64 {
+	if x != nil {
+		return x.Replaces
+	}
+	return 0
+}
+
 var File_vipkv_node_v1_records_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_records_proto_rawDesc = "" +
 	"\n" +
-	"\x1bvipkv/node/v1/records.proto\x12\rvipkv.node.v1\x1a\x1dvipkv/node/v1/raftstore.proto\x1a\x18vipkv/node/v1/node.proto\x1a\x15vipkv/v1/errors.proto\"\xad\x01\n" +
+	"\x1bvipkv/node/v1/records.proto\x12\rvipkv.node.v1\x1a\x1dvipkv/node/v1/raftstore.proto\x1a\x18vipkv/node/v1/node.proto\x1a\x15vipkv/v1/errors.proto\x1a\x1avipkv/v1/permissions.proto\"\xad\x01\n" +
 	"\fTenantRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12+\n" +
@@ -1105,17 +1288,32 @@ const file_vipkv_node_v1_records_proto_rawDesc = "" +
 	"\x05check\x18\x05 \x01(\fR\x05check\x12\x1d\n" +
 	"\n" +
 	"created_ms\x18\x06 \x01(\x03R\tcreatedMs\x12\x14\n" +
-	"\x05state\x18\a \x01(\tR\x05state\"e\n" +
+	"\x05state\x18\a \x01(\tR\x05state\"\xa5\x01\n" +
 	"\fApiKeyRecord\x12\x15\n" +
 	"\x06key_id\x18\x01 \x01(\tR\x05keyId\x12\x12\n" +
 	"\x04hmac\x18\x02 \x01(\fR\x04hmac\x12\x16\n" +
 	"\x06tenant\x18\x03 \x01(\rR\x06tenant\x12\x12\n" +
-	"\x04role\x18\x04 \x01(\tR\x04role\"e\n" +
+	"\x04role\x18\x04 \x01(\tR\x04role\x12\x1f\n" +
+	"\vtenant_role\x18\x05 \x01(\tR\n" +
+	"tenantRole\x12\x1d\n" +
+	"\n" +
+	"expires_ms\x18\x06 \x01(\x03R\texpiresMs\"N\n" +
+	"\x0eTokenKeyRecord\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12$\n" +
+	"\x03key\x18\x02 \x01(\v2\x12.vipkv.v1.TokenKeyR\x03key\"\x8e\x01\n" +
+	"\x0eRevisionRecord\x12>\n" +
+	"\achanges\x18\x01 \x03(\v2$.vipkv.node.v1.RevisionRecord.ChangeR\achanges\x1a<\n" +
+	"\x06Change\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x1a\n" +
+	"\breplaces\x18\x02 \x01(\x04R\breplaces\"\x98\x01\n" +
 	"\x10CredentialRecord\x12\x14\n" +
 	"\x05label\x18\x01 \x01(\tR\x05label\x12\x1d\n" +
 	"\n" +
 	"created_ms\x18\x02 \x01(\x03R\tcreatedMs\x12\x1c\n" +
-	"\tauthority\x18\x03 \x01(\tR\tauthority\"i\n" +
+	"\tauthority\x18\x03 \x01(\tR\tauthority\x12\x12\n" +
+	"\x04role\x18\x04 \x01(\tR\x04role\x12\x1d\n" +
+	"\n" +
+	"expires_ms\x18\x05 \x01(\x03R\texpiresMs\"i\n" +
 	"\rRootKeyRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12 \n" +
 	"\vfingerprint\x18\x02 \x01(\tR\vfingerprint\x12\x12\n" +
@@ -1168,7 +1366,7 @@ func file_vipkv_node_v1_records_proto_rawDescGZIP() []byte {
 	return file_vipkv_node_v1_records_proto_rawDescData
 }
 
-var file_vipkv_node_v1_records_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_vipkv_node_v1_records_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_vipkv_node_v1_records_proto_goTypes = []any{
 	(*TenantRecord)(nil),            // 0: vipkv.node.v1.TenantRecord
 	(*DeletionRecord)(nil),          // 1: vipkv.node.v1.DeletionRecord
@@ -1176,35 +1374,41 @@ var file_vipkv_node_v1_records_proto_goTypes = []any{
 	(*WrappedKek)(nil),              // 3: vipkv.node.v1.WrappedKek
 	(*WrappedDek)(nil),              // 4: vipkv.node.v1.WrappedDek
 	(*ApiKeyRecord)(nil),            // 5: vipkv.node.v1.ApiKeyRecord
-	(*CredentialRecord)(nil),        // 6: vipkv.node.v1.CredentialRecord
-	(*RootKeyRecord)(nil),           // 7: vipkv.node.v1.RootKeyRecord
-	(*AuthorityRecord)(nil),         // 8: vipkv.node.v1.AuthorityRecord
-	(*ClientAuthorityRecord)(nil),   // 9: vipkv.node.v1.ClientAuthorityRecord
-	(*ServerCertificateRecord)(nil), // 10: vipkv.node.v1.ServerCertificateRecord
-	(*NodeRecord)(nil),              // 11: vipkv.node.v1.NodeRecord
-	(*RangeRecord)(nil),             // 12: vipkv.node.v1.RangeRecord
-	(*OracleRecord)(nil),            // 13: vipkv.node.v1.OracleRecord
-	(*AllocatorRecord)(nil),         // 14: vipkv.node.v1.AllocatorRecord
-	(*AddressBook)(nil),             // 15: vipkv.node.v1.AddressBook
-	(v1.TenantPhase)(0),             // 16: vipkv.v1.TenantPhase
-	(*NodeInfo)(nil),                // 17: vipkv.node.v1.NodeInfo
-	(*Descriptor)(nil),              // 18: vipkv.node.v1.Descriptor
-	(*MemberState)(nil),             // 19: vipkv.node.v1.MemberState
+	(*TokenKeyRecord)(nil),          // 6: vipkv.node.v1.TokenKeyRecord
+	(*RevisionRecord)(nil),          // 7: vipkv.node.v1.RevisionRecord
+	(*CredentialRecord)(nil),        // 8: vipkv.node.v1.CredentialRecord
+	(*RootKeyRecord)(nil),           // 9: vipkv.node.v1.RootKeyRecord
+	(*AuthorityRecord)(nil),         // 10: vipkv.node.v1.AuthorityRecord
+	(*ClientAuthorityRecord)(nil),   // 11: vipkv.node.v1.ClientAuthorityRecord
+	(*ServerCertificateRecord)(nil), // 12: vipkv.node.v1.ServerCertificateRecord
+	(*NodeRecord)(nil),              // 13: vipkv.node.v1.NodeRecord
+	(*RangeRecord)(nil),             // 14: vipkv.node.v1.RangeRecord
+	(*OracleRecord)(nil),            // 15: vipkv.node.v1.OracleRecord
+	(*AllocatorRecord)(nil),         // 16: vipkv.node.v1.AllocatorRecord
+	(*AddressBook)(nil),             // 17: vipkv.node.v1.AddressBook
+	(*RevisionRecord_Change)(nil),   // 18: vipkv.node.v1.RevisionRecord.Change
+	(v1.TenantPhase)(0),             // 19: vipkv.v1.TenantPhase
+	(*v1.TokenKey)(nil),             // 20: vipkv.v1.TokenKey
+	(*NodeInfo)(nil),                // 21: vipkv.node.v1.NodeInfo
+	(*Descriptor)(nil),              // 22: vipkv.node.v1.Descriptor
+	(*MemberState)(nil),             // 23: vipkv.node.v1.MemberState
 }
 var file_vipkv_node_v1_records_proto_depIdxs = []int32{
-	16, // 0: vipkv.node.v1.TenantRecord.phase:type_name -> vipkv.v1.TenantPhase
+	19, // 0: vipkv.node.v1.TenantRecord.phase:type_name -> vipkv.v1.TenantPhase
 	2,  // 1: vipkv.node.v1.TenantRecord.keys:type_name -> vipkv.node.v1.TenantKeys
 	3,  // 2: vipkv.node.v1.TenantKeys.keks:type_name -> vipkv.node.v1.WrappedKek
 	4,  // 3: vipkv.node.v1.TenantKeys.deks:type_name -> vipkv.node.v1.WrappedDek
-	17, // 4: vipkv.node.v1.NodeRecord.node:type_name -> vipkv.node.v1.NodeInfo
-	18, // 5: vipkv.node.v1.RangeRecord.desc:type_name -> vipkv.node.v1.Descriptor
-	17, // 6: vipkv.node.v1.AddressBook.nodes:type_name -> vipkv.node.v1.NodeInfo
-	19, // 7: vipkv.node.v1.AddressBook.members:type_name -> vipkv.node.v1.MemberState
-	8,  // [8:8] is the sub-list for method output_type
-	8,  // [8:8] is the sub-list for method input_type
-	8,  // [8:8] is the sub-list for extension type_name
-	8,  // [8:8] is the sub-list for extension extendee
-	0,  // [0:8] is the sub-list for field type_name
+	20, // 4: vipkv.node.v1.TokenKeyRecord.key:type_name -> vipkv.v1.TokenKey
+	18, // 5: vipkv.node.v1.RevisionRecord.changes:type_name -> vipkv.node.v1.RevisionRecord.Change
+	21, // 6: vipkv.node.v1.NodeRecord.node:type_name -> vipkv.node.v1.NodeInfo
+	22, // 7: vipkv.node.v1.RangeRecord.desc:type_name -> vipkv.node.v1.Descriptor
+	21, // 8: vipkv.node.v1.AddressBook.nodes:type_name -> vipkv.node.v1.NodeInfo
+	23, // 9: vipkv.node.v1.AddressBook.members:type_name -> vipkv.node.v1.MemberState
+	10, // [10:10] is the sub-list for method output_type
+	10, // [10:10] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_records_proto_init() }
@@ -1220,7 +1424,7 @@ func file_vipkv_node_v1_records_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_records_proto_rawDesc), len(file_vipkv_node_v1_records_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   16,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,147 @@
+// Package token signs and verifies tokens. A token is a short-lived JWT that grants one role of a tenant. A back end
+// signs it without a call to the cluster, and a client uses it in place of a credential.
+//
+// The header has "alg" (EdDSA, ES256 or RS256) and "kid", the id that the cluster gave to the public key. The key
+// determines the tenant and the algorithm. The claims are:
+//
+//	role       a role of the tenant; required
+//	iat, exp   required, and at most 15 minutes apart
+//	nbf        optional
+//	authority  fingerprint of the cluster's certificate authority; only clients read it, to verify the nodes
+//
+// Other claims and headers are ignored. In particular, no key is taken from a token or fetched from a URL.
+//
+// How to test it: go test ./proto/token.
+package token
+
+import (
+	"crypto"
+	"crypto/ecdsa"
+	"crypto/ed25519"
+	"crypto/elliptic"
+	"crypto/rsa"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/go-jose/go-jose/v4"
+	"github.com/go-jose/go-jose/v4/jwt"
+
+	"github.com/vipkv/vipkv/proto/credential"
+)
+
+const (
+	// LifetimeMax is the longest time for which a token can be valid.
+	LifetimeMax = 15 * time.Minute
+	// skewMax is how far the signer's clock may be ahead of the cluster's time.
+	skewMax = time.Minute
+	// roleBytesMax is the length of the longest name of a role.
+	roleBytesMax = 63
+)
+
+// payload has the claims of a token.
+type payload struct {
+	Role      string           `json:"role"`
+	IssuedAt  *jwt.NumericDate `json:"iat"`
+	Expiry    *jwt.NumericDate `json:"exp"`
+	NotBefore *jwt.NumericDate `json:"nbf,omitempty"`
+	Authority string           `json:"authority,omitempty"`
+}
+
+// PublicKey verifies tokens.
+type PublicKey struct {
+	key       crypto.PublicKey
+	algorithm jose.SignatureAlgorithm
+}
+
+// ParsePublicKey parses a key in PKIX, DER form. It fails for a kind of key that cannot verify tokens.
+func ParsePublicKey(der []byte) (*PublicKey, error) {
+	key, err := x509.ParsePKIXPublicKey(der)
+	if err != nil {
+		return nil, errors.New("it is not a public key in PKIX form")
+	}
+	algorithm, err := algorithmOf(key)
+	if err != nil {
+		return nil, err
+	}
+	return &PublicKey{key, algorithm}, nil
+}
+
+// Algorithm returns the header "alg" of the key's tokens.
+func (k *PublicKey) Algorithm() string { return string(k.algorithm) }
+
+func algorithmOf(key crypto.PublicKey) (jose.SignatureAlgorithm, error) {
+	switch k := key.(type) {
+	case ed25519.PublicKey:
+		return jose.EdDSA, nil
+	case *ecdsa.PublicKey:
+		if k.Curve == elliptic.P256() {
+			return jose.ES256, nil
+		}
+	case *rsa.PublicKey:
+		if bits := k.N.BitLen(); 2048 <= bits && bits <= 4096 {
+			return jose.RS256, nil
+		}
+	}
+	return "", errors.New("the key must be Ed25519, ECDSA on P-256, or RSA with 2,048 to 4,096 bits")
+}
+
+// Unverified is a token whose signature has not been checked.
+type Unverified struct{ jwt *jwt.JSONWebToken }
+
+// Parse decodes a token. Its error contains no part of the token.
+func Parse(text string) (Unverified, error) {
+	if len(text) > credential.TokenBytesMax {
+		return Unverified{}, fmt.Errorf("the token has %d bytes, and the limit is %d", len(text), credential.TokenBytesMax)
+	}
+	parsed, err := jwt.ParseSigned(text, []jose.SignatureAlgorithm{jose.EdDSA, jose.ES256, jose.RS256})
+	if err != nil {
+		return Unverified{}, errors.New("the token is not a well-formed JWT with the algorithm EdDSA, ES256 or RS256")
+	}
+	return Unverified{parsed}, nil
+}
+
+// KeyID returns the id of the key that the token claims to be signed with.
+func (u Unverified) KeyID() string { return u.jwt.Headers[0].KeyID }
+
+// ErrSignature means that a token was not signed with the key, or was changed afterwards.
+var ErrSignature = errors.New("the token's signature does not match")
+
+// Verify checks the signature and the form of the claims. It does not look at the time: call Claims.Check for each use.
+func (u Unverified) Verify(key *PublicKey) (Claims, error) {
+	if u.jwt.Headers[0].Algorithm != key.Algorithm() || u.jwt.Claims(key.key) != nil {
+		return Claims{}, ErrSignature
+	}
+	var p payload
+	err := u.jwt.UnsafeClaimsWithoutVerification(&p) // verified above
+	if err != nil || p.Role == "" || len(p.Role) > roleBytesMax || p.IssuedAt == nil || p.Expiry == nil {
+		return Claims{}, errors.New(`the token needs the claims "role" (a role's name), "iat" and "exp" (in seconds)`)
+	}
+	c := Claims{Role: p.Role, From: p.IssuedAt.Time(), Expires: p.Expiry.Time()}
+	if c.Expires.Sub(c.From) > LifetimeMax {
+		return Claims{}, errors.New(`the token's "exp" is more than 15 minutes after its "iat"`)
+	}
+	if p.NotBefore != nil && p.NotBefore.Time().After(c.From) {
+		c.From = p.NotBefore.Time()
+	}
+	return c, nil
+}
+
+// Claims are the contents of a verified token.
+type Claims struct {
+	Role          string
+	From, Expires time.Time
+}
+
+// Check returns an error unless the token is valid at the given time.
+func (c Claims) Check(now time.Time) error {
+	switch {
+	case !now.Before(c.Expires):
+		return fmt.Errorf("the token expired at %s; get a new one", c.Expires.UTC().Format(time.RFC3339))
+	case now.Add(skewMax).Before(c.From):
+		return fmt.Errorf("the token is not valid before %s, and the cluster's time is %s; check the signer's clock",
+			c.From.UTC().Format(time.RFC3339), now.UTC().Format(time.RFC3339))
+	}
+	return nil
+}
