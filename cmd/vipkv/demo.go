@@ -234,6 +234,11 @@ func (d *demo) bringUp(ctx context.Context, start func(node int)) error {
 			return err
 		}
 	}
+	if upgrade, err := cl.Admin().UpgradeStatus(ctx); err != nil {
+		d.logf("cannot tell whether an upgrade waits to be finished; see vipkv upgrade status: %v\n", err)
+	} else {
+		ready.UpgradeWaits = upgradeWaits(upgrade)
+	}
 	d.saveContext(&ready)
 	return d.announce(ready)
 }

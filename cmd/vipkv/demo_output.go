@@ -25,6 +25,7 @@ type demoReady struct {
 	Data            []string `json:"data"`
 	Context         string   `json:"context,omitempty"` // name of the saved context; empty if none was saved
 	ContextSelected bool     `json:"context_selected"`
+	UpgradeWaits    bool     `json:"upgrade_waits"` // for vipkv upgrade finish
 }
 
 // announce prints the cluster's addresses and credentials. It is called when the cluster is ready.
@@ -54,9 +55,9 @@ credential        %s
 admin credential  %s
 certificate       %s
 
-%s
+%s%s
 Ctrl-C stops the cluster.
-`, r.Tenant, r.Credential, r.AdminCredential, cmp.Or(r.CA, "none: --plaintext"), d.firstSteps(r))
+`, r.Tenant, r.Credential, r.AdminCredential, cmp.Or(r.CA, "none: --plaintext"), d.firstSteps(r), d.upgradeNotice(r))
 }
 
 // firstSteps returns commands that the user can paste. Scripts evaluate the line that begins with "export".

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/kv/node"
+	clusterversion "github.com/vipkv/vipkv/proto/version"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 func ports(from int) func(int) ([]string, error) {
@@ -195,7 +197,7 @@ func TestDemo(t *testing.T) {
 	vipkvOK("kv", "put", "a", "1")
 	// The demo's context makes flags unnecessary.
 	shell := &contextShell{t: t, env: map[string]string{"VIPKV_CONTEXT_FILE": filepath.Join(dir, "contexts.json")}}
-	if d.ready.Context != "demo" || !d.ready.ContextSelected {
+	if d.ready.Context != "demo" || !d.ready.ContextSelected || d.ready.UpgradeWaits {
 		t.Errorf("got %+v", d.ready)
 	}
 	shell.want(exitOK, "1\n", "kv get a")
@@ -246,5 +248,25 @@ func TestNodesAddedToADemoDoNotJoinAtOnce(t *testing.T) {
 	started := 0
 	if err := d.bringUp(ctx, func(int) { started++ }); err == nil || started != 1 {
 		t.Errorf("started %d nodes before node 1 was live; %v", started, err)
+	}
+}
+
+func TestDemoTellsOfAWaitingUpgrade(t *testing.T) {
+	const newest = uint32(clusterversion.Newest)
+	d := &demo{exe: "/opt/vipkv", absolute: "/srv/demo"}
+	for _, c := range []struct {
+		version, target uint32
+		context, want   string
+	}{
+		{1, 1, "demo-2", "/opt/vipkv upgrade finish --context demo-2\n"},
+		{newest - 1, 0, "", "upgrade finish -e 127.0.0.1:1 --credential @/srv/demo/admin.credential\n"},
+		{1, newest, "demo", ""},
+		{newest, newest, "demo", ""},
+	} {
+		got := d.upgradeNotice(demoReady{Endpoints: []string{"127.0.0.1:1"}, Context: c.context,
+			UpgradeWaits: upgradeWaits(&vipkvpb.Upgrade{Version: c.version, Target: c.target})})
+		if !strings.HasSuffix(got, c.want) || (got == "") != (c.want == "") {
+			t.Errorf("%+v: got %q", c, got)
+		}
 	}
 }
