@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"crypto/sha256"
 	"io/fs"
 	"maps"
@@ -10,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/spf13/pflag"
 
@@ -146,19 +148,25 @@ func TestADirectoryFromBeforeTheReleaseIsRefusedUnchanged(t *testing.T) {
 	if err := compat.Unpack("testdata/bea3461.tar.gz", dir); err != nil {
 		t.Fatal(err)
 	}
+	if err := os.Rename(filepath.Join(dir, "data"), demoDir(dir).data(1)); err != nil {
+		t.Fatal(err)
+	}
 	before := checksums(t, dir)
-	start := []string{"start", "--data", "data", "--keyfile", "keyfile",
+	start := []string{"start", "--data", "node1", "--keyfile", "keyfile",
 		"--listen", "127.0.0.1:0", "--listen-peer", "127.0.0.1:0", "--listen-http", "127.0.0.1:0"}
 	for _, args := range [][]string{
 		start,
 		append(start, "--init", "--insecure-plaintext"),
-		{"cluster", "restore", "--keyfile", "keyfile", "data=127.0.0.1:7401"},
+		{"cluster", "restore", "--keyfile", "keyfile", "node1=127.0.0.1:7401"},
+		{"demo", "--data", "."},
 	} {
 		self, err := os.Executable()
 		if err != nil {
 			t.Fatal(err)
 		}
-		cmd := exec.CommandContext(t.Context(), self, args...)
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute) // a node that does not refuse would wait
+		defer cancel()
+		cmd := exec.CommandContext(ctx, self, args...)
 		cmd.Dir, cmd.Env = dir, append(os.Environ(), beVipkv+"=1")
 		out, _ := cmd.CombinedOutput() // the exit code is checked
 		if code := cmd.ProcessState.ExitCode(); code != exitDirectory ||

@@ -16,8 +16,10 @@ import (
 	"github.com/vipkv/vipkv/cmd/internal/contexts"
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/kv/node"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
+	"github.com/vipkv/vipkv/raftstore/engine"
 )
 
 const (
@@ -119,6 +121,9 @@ func (d *demo) prepare(nodes int) (err error) {
 		return err
 	}
 	d.absolute = demoDir(absolute)
+	if err := node.CheckReleased(engine.DefaultFS(), d.dir.data(1), d.dir.identity(1)); err != nil {
+		return err
+	}
 	old, err := loadDemoPlan(d.dir.plan())
 	if err != nil {
 		return err

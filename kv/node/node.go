@@ -166,7 +166,10 @@ func (n *Node) open() (err error) {
 	if n.cfg.FS == nil {
 		n.cfg.FS = engine.DefaultFS()
 	}
-	return n.checkDataDir()
+	if err := engine.CheckDir(n.cfg.FS, n.cfg.DataDir); err != nil {
+		return err
+	}
+	return CheckReleased(n.cfg.FS, n.cfg.DataDir, n.identityDir)
 }
 
 // openEngine opens the store, or creates it in an empty directory. It does nothing if the store is open.

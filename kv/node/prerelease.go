@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/vipkv/vipkv/kv/identity"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/raftstore/engine"
 )
@@ -13,11 +14,11 @@ import (
 var ErrPrerelease = errors.New("it was written by a development version from before the first release: " +
 	"its marker says format 1, but its values, streams and transactions have another layout")
 
-// checkReleased returns ErrPrerelease for the store of a development version. It writes nothing.
+// checkStoreReleased returns ErrPrerelease for the store of a development version. It writes nothing.
 //
 // Such a store has counted its starts, but has no generation. Every release writes the generation first (see identify).
 // A store that cannot be read passes the check, because engine.OpenPebble either recovers it or names the damage.
-func checkReleased(fs engine.FS, dir string) error {
+func checkStoreReleased(fs engine.FS, dir string) error {
 	if exists, err := engine.IsStore(fs, dir); err != nil || !exists {
 		return err
 	}
@@ -28,19 +29,18 @@ func checkReleased(fs engine.FS, dir string) error {
 	return nil
 }
 
-// checkDataDir checks that the node may open its data directory. It writes nothing.
+// CheckReleased returns an error that matches ErrPrerelease if a node's data directory is that of a development version.
+// It writes nothing.
 //
-// Development versions had no identity directory. A node with a member's identity therefore skips checkReleased, which
-// would double the time of its recovery. Such a node never serves the store of another cluster (see situation.next).
-func (n *Node) checkDataDir() error {
-	if err := engine.CheckDir(n.cfg.FS, n.cfg.DataDir); err != nil {
+// Development versions had no identity directory. The store of a node with a member's identity is therefore not read,
+// which would double the time of its recovery. Such a node never serves the store of another cluster (see
+// situation.next).
+func CheckReleased(fs engine.FS, dataDir string, identityDir identity.Dir) error {
+	if member, err := identityDir.Member(); err != nil || member != nil {
 		return err
 	}
-	if member, err := n.identityDir.Member(); err != nil || member != nil {
-		return err
-	}
-	if err := checkReleased(n.cfg.FS, n.cfg.DataDir); err != nil {
-		return fmt.Errorf("data directory %s: %w", n.cfg.DataDir, err)
+	if err := checkStoreReleased(fs, dataDir); err != nil {
+		return fmt.Errorf("data directory %s: %w", dataDir, err)
 	}
 	return nil
 }

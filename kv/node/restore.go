@@ -122,7 +122,7 @@ func openCopy(c Copy, k *encryption.Keyfile) (*openedCopy, error) {
 		err = engine.CheckDir(fs, c.DataDir)
 	}
 	if err == nil {
-		err = checkReleased(fs, c.DataDir)
+		err = checkStoreReleased(fs, c.DataDir)
 	}
 	if err != nil {
 		return nil, err

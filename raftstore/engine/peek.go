@@ -8,9 +8,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// PeekKeys reports for each key whether the store in dir has it. It changes no file, and takes no lock: the caller must
-// have checked with CheckDir that no process uses the store. It reads the whole write-ahead log, so it takes about as
-// long as OpenPebble.
+// PeekKeys reports for each key whether the store in dir has it. It changes no file and takes no lock, so it may fail
+// while a process uses the store. It reads the whole write-ahead log, so it takes about as long as OpenPebble.
 func PeekKeys(fs FS, dir string, keys ...[]byte) (found []bool, err error) {
 	fail := &failure{failed: make(chan struct{})}
 	o := tableOptions(unlockedFS{fs})
