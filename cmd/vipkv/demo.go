@@ -16,6 +16,7 @@ import (
 	"github.com/vipkv/vipkv/cmd/internal/contexts"
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/kv/importer"
 	"github.com/vipkv/vipkv/kv/node"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
@@ -219,7 +220,7 @@ func (d *demo) bringUp(ctx context.Context, start func(node int)) error {
 	if err != nil {
 		return err
 	}
-	credential, err := ensureTenant(ctx, cl.Admin(), demoTenant, creds.byTenant[demoTenant])
+	credential, _, err := importer.EnsureTenant(ctx, cl.Admin(), demoTenant, creds.byTenant[demoTenant])
 	if err != nil {
 		return err
 	}

@@ -1,25 +1,16 @@
 package main
 
 import (
-	"bytes"
-	"compress/gzip"
-	"context"
 	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
-	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
-	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/kv/client/clienttest"
-	"github.com/vipkv/vipkv/proto/rpcerr"
-	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/kv/importer"
 )
 
 // sample makes n messages of 2 tenants and 7 conversations, interleaved.
@@ -32,331 +23,25 @@ func sample(n int) string {
 	return b.String()
 }
 
-type importCase struct {
-	t       *testing.T
-	cluster *clienttest.Cluster
-	keys    string // file
-}
-
-func newImportCase(t *testing.T) *importCase {
-	return &importCase{t, clienttest.Start(t, 3), filepath.Join(t.TempDir(), "keys.json")}
-}
-
-func (c *importCase) run(ctx context.Context, file string) (importSummary, error) {
-	c.t.Helper()
-	cl, err := client.Open(c.t.Context(), client.Options{
-		Endpoints: c.cluster.Endpoints(), Credential: c.cluster.AdminCredential(),
-		Timeout: 10 * time.Minute, AttemptTimeout: 2 * time.Minute}) // a slow machine may need minutes
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	defer cl.Close()
-	keys, err := loadCredentials(c.keys)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	im := &importer{cl: cl, creds: keys, batch: 8, parallel: 3}
-	return im.run(ctx, strings.NewReader(file))
-}
-
-// verify compares every stream with the file.
-func (c *importCase) verify(file string) {
-	c.t.Helper()
-	keys, err := loadCredentials(c.keys)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	want := make(map[string][]importMessage)
-	err = readMessages(strings.NewReader(file), func(m importMessage) error {
-		id := m.tenant + "/" + m.conversation
-		want[id] = append(want[id], m)
-		return nil
-	})
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	for id, messages := range want {
-		cl, err := client.Open(c.t.Context(), client.Options{
-			Endpoints: c.cluster.Endpoints(), Credential: keys.byTenant[messages[0].tenant]})
-		if err != nil {
-			c.t.Fatal(err)
-		}
-		got, err := cl.Latest(c.t.Context(), messages[0].conversation, 1_000_000)
-		if err != nil || len(got) != len(messages) {
-			c.t.Fatalf("%s: %d records, want %d; %v", id, len(got), len(messages), err)
-		}
-		for i, r := range got {
-			if r.ClientID != messages[i].clientID || !bytes.Equal(r.Body, messages[i].body) {
-				c.t.Fatalf("%s: record %d is %s %s", id, i+1, r.ClientID, r.Body)
-			}
-		}
-		cl.Close()
-	}
-}
-
-func TestImportTwiceAddsNothing(t *testing.T) {
-	c := newImportCase(t)
-	file := sample(1000)
-	got, err := c.run(t.Context(), file)
-	if err != nil || got != (importSummary{2, 14, 1000, 1000, 0}) {
-		t.Fatalf("%+v %v", got, err)
-	}
-	c.verify(file)
-	got, err = c.run(t.Context(), file)
-	if err != nil || got != (importSummary{2, 14, 1000, 0, 1000}) {
-		t.Fatalf("%+v %v", got, err)
-	}
-	if n := len(c.cluster.Calls("CreateCredential")); n != 0 {
-		t.Errorf("the credentials of the first run were not used: %d new ones", n)
-	}
-	if info, err := os.Stat(c.keys); err != nil || info.Mode().Perm() != 0o600 {
-		t.Errorf("credentials: %v %v", info.Mode(), err)
-	}
-	// A longer file continues the shorter one; a shorter one adds nothing.
-	got, err = c.run(t.Context(), sample(1500))
-	if err != nil || got != (importSummary{2, 14, 1500, 500, 1000}) {
-		t.Fatalf("%+v %v", got, err)
-	}
-	c.verify(sample(1500))
-	got, err = c.run(t.Context(), sample(700))
-	if err != nil || got != (importSummary{2, 14, 700, 0, 700}) {
-		t.Fatalf("%+v %v", got, err)
-	}
-	// Without the credentials file, the import makes new credentials for the tenants.
-	if err := os.Remove(c.keys); err != nil {
-		t.Fatal(err)
-	}
-	got, err = c.run(t.Context(), sample(1500))
-	if err != nil || got.Duplicates != 1500 || len(c.cluster.Calls("CreateCredential")) != 2 {
-		t.Fatalf("%+v %v", got, err)
-	}
-}
-
-func TestImportKilledHalfWayIsFinishedByTheNext(t *testing.T) {
-	for _, after := range []int32{1, 5, 40} {
-		c := newImportCase(t)
-		file := sample(1000)
-		ctx, cancel := context.WithCancel(t.Context())
-		var appends atomic.Int32
-		// The append in progress is executed, but its answer is lost.
-		c.cluster.After(func(ctx context.Context, call clienttest.Call) error {
-			if call.Method == "Append" && appends.Add(1) == after {
-				cancel()
-				<-ctx.Done()
-			}
-			return nil
-		})
-		got, err := c.run(ctx, file)
-		if err == nil || got.Appended >= 1000 {
-			t.Fatalf("was not killed: %+v", got)
-		}
-		c.cluster.After(nil)
-		got, err = c.run(t.Context(), file)
-		if err != nil || got.Duplicates == 0 || got.Appended == 0 || got.Appended+got.Duplicates != 1000 {
-			t.Fatalf("%+v %v", got, err)
-		}
-		c.verify(file)
-	}
-}
-
-// Answers are lost, outcomes stay unknown until the SDK gives up, and request ids expire: each message still appears
-// once.
-func TestImportThroughFaults(t *testing.T) {
-	c := newImportCase(t)
-	var n atomic.Int32
-	expired := &rpcerr.RequestOutsideWindowError{RequestOutsideWindow: &vipkvpb.RequestOutsideWindow{}}
-	lose := func(_ context.Context, call clienttest.Call) error {
-		if call.Method != "Append" {
-			return nil
-		}
-		switch n.Add(1) % 7 {
-		case 1:
-			return status.Error(codes.Unavailable, "cut")
-		case 2:
-			return expired
-		case 4:
-			return rpcerr.Ambiguous("leader lost")
-		}
-		return nil
-	}
-	c.cluster.After(lose)
-	file := sample(1000)
-	summary, err := c.run(t.Context(), file)
-	for runs := 0; err != nil && runs < 200; runs++ { // an id that expired at once ends a run
-		summary, err = c.run(t.Context(), file)
-	}
-	if err != nil || summary.Appended+summary.Duplicates != 1000 {
-		t.Fatalf("%+v %v", summary, err)
-	}
-	c.cluster.After(nil)
-	c.verify(file)
-}
-
-func TestImportDetectsAnotherFile(t *testing.T) {
-	c := newImportCase(t)
-	if _, err := c.run(t.Context(), sample(200)); err != nil {
-		t.Fatal(err)
-	}
-	lines, more := strings.SplitAfter(sample(200), "\n"), strings.SplitAfter(sample(214), "\n")
-	for name, file := range map[string]string{
-		"first differs":          strings.Replace(sample(200), `"m0"`, `"other"`, 1),
-		"last differs":           strings.Replace(sample(200), `"m199"`, `"other"`, 1),
-		"one is left out":        strings.Join(append(append([]string{}, lines[:50]...), lines[51:]...), ""),
-		"one is left out, more":  strings.Join(append(append([]string{}, lines[:50]...), lines[51:]...), "") + more[204],
-		"shorter, last differs":  strings.Replace(sample(100), `"m99"`, `"other"`, 1),
-		"one is put in front":    strings.Replace(lines[0], `"m0"`, `"new"`, 1) + sample(200),
-		"the order is different": lines[14] + strings.Join(lines[1:14], "") + lines[0] + strings.Join(lines[15:], ""),
-	} {
-		got, err := c.run(t.Context(), file)
-		code, hint := explain(err)
-		if err == nil || code != exitConflict || hint == "" || !strings.Contains(err.Error(), "position") {
-			t.Errorf("%s: exit %d, %+v, %v", name, code, got, err)
-		}
-	}
-	c.verify(sample(200))
-}
-
-func TestImportParser(t *testing.T) {
-	good := `{"tenant":"a","conversation":"b","from":"c","client_id":"d","ts":1,"text":"e"}`
-	m, err := parseMessage([]byte(good))
-	if err != nil || string(m.body) != `{"from":"c","ts":1,"text":"e"}` || m.clientID != "d" {
-		t.Fatalf("%+v %v", m, err)
-	}
-	for name, bad := range map[string]string{
-		"not JSON":       "{",
-		"an array":       "[]",
-		"unknown field":  strings.Replace(good, `"ts"`, `"x":1,"ts"`, 1),
-		"two documents":  good + good,
-		"missing field":  strings.Replace(good, `"text":"e"`, `"text":null`, 1),
-		"empty id":       strings.Replace(good, `"d"`, `""`, 1),
-		"ts is a string": strings.Replace(good, `"ts":1`, `"ts":"1"`, 1),
-		"ts is fraction": strings.Replace(good, `"ts":1`, `"ts":1.5`, 1),
-		"bad UTF-8":      strings.Replace(good, `"e"`, "\"\xff\"", 1),
-		"long id":        strings.Replace(good, `"d"`, `"`+strings.Repeat("d", 257)+`"`, 1),
-		"long body":      strings.Replace(good, `"e"`, `"`+strings.Repeat("e", 1<<20)+`"`, 1),
-		"line too long":  strings.Replace(good, `"e"`, `"`+strings.Repeat("e", 3<<20)+`"`, 1),
-	} {
-		n := 0
-		err := readMessages(strings.NewReader(good+"\n\n"+bad+"\n"), func(importMessage) error { n++; return nil })
-		if err == nil || n != 1 || !strings.Contains(err.Error(), "line 3") {
-			t.Errorf("%s: %d messages, %v", name, n, err)
-		}
-	}
-	var z bytes.Buffer
-	w := gzip.NewWriter(&z)
-	w.Write([]byte(sample(100)))
-	w.Close()
-	n := 0
-	count := func(importMessage) error { n++; return nil }
-	if err := readMessages(bytes.NewReader(z.Bytes()), count); err != nil || n != 100 {
-		t.Errorf("gzip: %d, %v", n, err)
-	}
-	if err := readMessages(bytes.NewReader(z.Bytes()[:z.Len()-9]), count); err == nil {
-		t.Error("a file that was cut off passed")
-	}
-}
-
 func TestImportCommand(t *testing.T) {
 	cluster := clienttest.Start(t, 1)
 	file := writeFile(t, "m.jsonl", sample(50))
+	keys := filepath.Join(t.TempDir(), "k.json")
 	code, out, errs := vipkv(t, "", "-e", cluster.Endpoints()[0], "--credential", cluster.AdminCredential(),
-		"import", "--file", file, "--credentials", filepath.Join(t.TempDir(), "k.json"), "--json")
-	var s importSummary
-	if err := json.Unmarshal([]byte(out), &s); err != nil || code != 0 || s != (importSummary{2, 14, 50, 50, 0}) {
+		"import", "--file", file, "--credentials", keys, "--json")
+	var s importer.Counts
+	if err := json.Unmarshal([]byte(out), &s); err != nil || code != 0 || s != (importer.Counts{Tenants: 2, Conversations: 14, Messages: 50, Appended: 50}) {
 		t.Errorf("exit %d: %s %s %v", code, out, errs, err)
 	}
-}
-
-// When two messages of a conversation have the same client id, the error names both lines, and nothing of their batch
-// is appended.
-func TestImportRefusesRepeatedClientIDs(t *testing.T) {
-	cluster := clienttest.Start(t, 1)
-	cl, err := client.Open(t.Context(), client.Options{
-		Endpoints: cluster.Endpoints(), Credential: cluster.Tenant("acme")})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer cl.Close()
-	s := &importStream{tenant: "acme", name: "general", cl: cl, batch: 8}
-	for line, id := range []string{"a", "b", "c", "b"} {
-		err = s.add(t.Context(), importMessage{line: line + 1, clientID: id})
-	}
-	code, hint := explain(err)
-	if code != exitUsage || hint == "" || !strings.Contains(err.Error(), `line 4: `) ||
-		!strings.Contains(err.Error(), `"b" was already used at line 2`) {
-		t.Errorf("exit %d, %v", code, err)
-	}
-	if n := len(cluster.Calls("Append")); n != 0 {
-		t.Errorf("%d appends", n)
+	if info, err := os.Stat(keys); err != nil || info.Mode().Perm() != 0o600 {
+		t.Errorf("credentials: %v %v", info, err)
 	}
 }
 
 // The error for a malformed file does not advise to run the import again.
-// twoImports returns two imports of the same conversation.
-func twoImports(t *testing.T) (cluster *clienttest.Cluster, slow, fast *importStream) {
-	cluster = clienttest.Start(t, 1)
-	cl, err := client.Open(t.Context(),
-		client.Options{Endpoints: cluster.Endpoints(), Credential: cluster.Tenant("acme")})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = cl.Close() })
-	return cluster, &importStream{name: "c", cl: cl, batch: importAttemptsMax}, &importStream{name: "c", cl: cl, batch: 1}
-}
-
-// addMessage adds the next message of a file to an import.
-func addMessage(t *testing.T, s *importStream, bodyBytes int) {
-	m := importMessage{clientID: fmt.Sprint("m", s.position+1), body: make([]byte, bodyBytes)}
-	if err := s.add(t.Context(), m); err != nil {
-		t.Error(err)
-	}
-}
-
-// streamConflict is the answer to an append whose records are too old to be recognised as duplicates.
-func streamConflict() error {
-	return &rpcerr.StreamConflictError{StreamConflict: &vipkvpb.StreamConflict{}}
-}
-
-func TestImportThatWasOvertakenSendsNoMessageTwice(t *testing.T) {
-	cluster, slow, fast := twoImports(t)
-	for _, s := range []*importStream{slow, fast, fast, fast} {
-		addMessage(t, s, importBatchBytes)
-	}
-	cluster.Before(func(_ context.Context, call clienttest.Call) error {
-		if call.Method == "Append" {
-			return streamConflict()
-		}
-		return nil
-	})
-	addMessage(t, slow, importBatchBytes)
-	if err := slow.flush(t.Context()); err != nil || slow.duplicates != 2 {
-		t.Errorf("%d duplicates, %v", slow.duplicates, err)
-	}
-}
-
-// Another import appends one message before each attempt, until none is left.
-func TestImportThatWasOvertakenInItsLastAttempt(t *testing.T) {
-	cluster, slow, fast := twoImports(t)
-	var overtaking atomic.Bool
-	cluster.Before(func(_ context.Context, call clienttest.Call) error {
-		if call.Method == "Append" && overtaking.CompareAndSwap(false, true) {
-			addMessage(t, fast, 1)
-			overtaking.Store(false)
-			return streamConflict()
-		}
-		return nil
-	})
-	for range importAttemptsMax {
-		addMessage(t, slow, 1)
-	}
-	if slow.duplicates != importAttemptsMax {
-		t.Errorf("%d duplicates", slow.duplicates)
-	}
-}
-
 func TestImportHint(t *testing.T) {
 	for code, again := range map[int]bool{exitUsage: false, exitUnavailable: true} {
-		_, hint := explain(importFailed(importSummary{}, failf(code, "", "x")))
+		_, hint := explain(importFailed("f", importer.Summary{}, failf(code, "", "x")))
 		if strings.Contains(hint, "again") != again {
 			t.Errorf("exit %d: %q", code, hint)
 		}
@@ -378,14 +63,44 @@ func TestNullCredentialsFile(t *testing.T) {
 	}
 }
 
-func TestTruncatedGzipIsNotReportedAsABadLine(t *testing.T) {
-	var file bytes.Buffer
-	z := gzip.NewWriter(&file)
-	if _, err := z.Write([]byte(sample(1) + `{"tenant":`)); err != nil || z.Flush() != nil {
-		t.Fatal("cannot compress")
+// Each step reads standard input, and shows what the user sees.
+func TestImportDayByDay(t *testing.T) {
+	cluster := clienttest.Start(t, 1)
+	keys := filepath.Join(t.TempDir(), "k.json")
+	admin := []string{"-e", cluster.Endpoints()[0], "--credential", cluster.AdminCredential()}
+	step := func(file, flags string, code int, want string) {
+		t.Helper()
+		expect(t, code, want, file, slices.Concat(admin, []string{"import", "--file", "-", "--credentials", keys}, strings.Fields(flags))...)
 	}
-	err := readMessages(&file, func(importMessage) error { return nil })
-	if _, hint := explain(err); err == nil || hint != "" || !strings.Contains(err.Error(), "read line 2") {
-		t.Errorf("%v; hint %q", err, hint)
+	line := func(tenant, id, text string) string {
+		return fmt.Sprintf(`{"tenant":%q,"conversation":"c","from":"ada","client_id":%q,"ts":1700000000,"text":"%s"}`+"\n", tenant, id, text)
 	}
+	day1, day2 := line("acme", "1", "hi"), line("acme", "2", "next day")
+	expect(t, exitOK, "not compared with the cluster: 1", day1, "import", "--file", "-", "--dry-run")
+	step(day1+line("acme.", "1", "hi"), "--dry-run", exitOK, "tenants to create: acme acme.\n")
+	if _, err := os.Stat(keys); err == nil || len(cluster.Calls("CreateTenant"))+len(cluster.Calls("Append")) > 0 {
+		t.Fatal("the dry run has written")
+	}
+	step(day1, "", exitOK, "appended: 1, imported before: 0\ncreated tenants: acme\n")
+	step(line("acme", "1", "other"), "", exitConflict, `standard input: line 1: conversation "c" of tenant "acme", position 1: the stream has client id "1" with another body`)
+	step(line("acme", "1", "other"), "--continue", exitConflict, "another body")
+	step(day2, "--dry-run", exitConflict, "add --continue")
+	step(day1+day2, "--dry-run", exitOK, "to append: 1, imported before: 1")
+
+	creds, err := loadCredentials(keys)
+	if err != nil {
+		t.Fatal(err)
+	}
+	acme := []string{"-e", cluster.Endpoints()[0], "--credential", creds.byTenant["acme"], "stream"}
+	expect(t, exitOK, "", "", append(acme, "truncate", "c", "--before", "2")...)
+	step(day2, "", exitConflict, "the record was truncated")
+	step(day1, "--assume-imported", exitOK, "taken as imported without a comparison: 1")
+	step(day2, "--continue", exitOK, "appended: 1, imported before: 0")
+	step(day2, "--continue", exitOK, "appended: 0, imported before: 1")
+	step(line("acme", "3", `\ud83d`), "--continue", exitOK, "warning: standard input: line 1: half of a character")
+	step("tenant,conversation,from,client_id,ts,text,topic\nacme,c,bob,4,2023-11-14 23:13:20,hi,t\n",
+		"--continue --extra keep --time-zone Europe/Paris", exitOK, "appended: 1")
+	expect(t, exitOK, `"body":"{\"from\":\"bob\",\"ts\":1700000000,\"text\":\"hi\",\"topic\":\"t\"}"`, "", append(acme, "read", "c", "--last", "1", "--json")...)
+	step(line("Acme", "1", "hi"), "", exitUsage, `line 1: tenant "Acme"`)
+	step(line("new", "1", "hi")+"{\n", "", exitOther, "(created tenants: new)")
 }

@@ -203,7 +203,7 @@ func TestJSONUsageErrorAndHelp(t *testing.T) {
 		}
 	}
 	code, out, _ := vipkv(t, "", "help", "exit-codes")
-	readme, err := os.ReadFile("../../README.md")
+	page, err := os.ReadFile("../../docs/cli.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -211,8 +211,8 @@ func TestJSONUsageErrorAndHelp(t *testing.T) {
 		if !strings.Contains(out, n.name) || code != exitOK {
 			t.Errorf("help exit-codes does not explain %s", n.name)
 		}
-		if !strings.Contains(string(readme), fmt.Sprintf("\n| %d | %s |", i, n.name)) {
-			t.Errorf("README.md does not list %d, %s", i, n.name)
+		if !strings.Contains(string(page), fmt.Sprintf("\n| %d | %s |", i, n.name)) {
+			t.Errorf("docs/cli.md does not list %d, %s", i, n.name)
 		}
 	}
 }

@@ -1,19 +1,14 @@
 package main
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto"
-	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -96,33 +91,4 @@ func (a *app) printTenants(tenants []*vipkvpb.Tenant) error {
 		})
 	}
 	return a.table(rows)
-}
-
-// ensureTenant returns a credential of a tenant, and creates the tenant if it does not exist. If the tenant exists and
-// saved is not empty, ensureTenant returns saved. Otherwise it creates a new credential.
-func ensureTenant(ctx context.Context, admin *client.Admin, name, saved string) (credential string, err error) {
-	_, err = admin.GetTenant(ctx, name)
-	if err == nil && saved != "" {
-		return saved, nil
-	}
-	if status.Code(err) == codes.NotFound {
-		_, credential, err = admin.CreateTenant(ctx, name)
-		var ambiguous *rpcerr.AmbiguousError
-		switch {
-		case err == nil:
-			return credential, nil
-		case errors.As(err, &ambiguous):
-			_, err = admin.GetTenant(ctx, name) // was the tenant created?
-		case status.Code(err) == codes.AlreadyExists:
-			err = nil // another client has created it meanwhile
-		}
-	}
-	var created *vipkvpb.CreateCredentialResponse
-	if err == nil {
-		created, err = admin.CreateCredential(ctx, client.Owner{Tenant: name}, "")
-	}
-	if err != nil {
-		return "", fmt.Errorf("tenant %q: %w", name, err)
-	}
-	return created.Credential, nil
 }

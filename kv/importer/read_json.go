@@ -1,0 +1,173 @@
+package importer
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"io"
+
+	"github.com/vipkv/vipkv/proto/input"
+)
+
+// readJSON reads an array of objects, or one object after another.
+func (r *reader) readJSON() error {
+	for {
+		c, err := r.skip(space)
+		switch start, _ := r.in.Peek(3); {
+		case err == io.EOF:
+			return nil
+		case err != nil:
+			return err
+		case string(start) == "\ufeff": // from files that were concatenated
+			_, err = r.in.Discard(len(start))
+		case c == '[':
+			err = r.readArray()
+		default:
+			err = r.readTopLevel()
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// readTopLevel reads an object that fills one line, or that is indented over several lines, as jq prints it.
+func (r *reader) readTopLevel() error {
+	line := r.line
+	next := r.nextLine
+	if start, _ := r.in.Peek(2); string(start) == "{\n" || string(start) == "{\r" {
+		next = r.nextObject
+	}
+	b, err := next()
+	if err != nil {
+		return err
+	}
+	return r.object(line, b)
+}
+
+// readArray reads an array of objects, from its opening bracket to its closing one.
+func (r *reader) readArray() error {
+	for first := true; ; first = false {
+		_, _ = r.in.Discard(1) // the bracket or the comma, which is buffered
+		c, err := r.skip(space)
+		if line := r.line; err == nil && c == '{' {
+			var b []byte
+			if b, err = r.nextObject(); err == nil {
+				err = r.object(line, b)
+			}
+			if err == nil {
+				c, err = r.skip(space)
+			}
+			if err == nil && c == ',' {
+				continue
+			}
+		} else if err == nil && c == ']' && !first {
+			return malformed(line, "a comma comes before ']'; remove it")
+		} else if err == nil && (c != ']' || r.seenJSON) {
+			return malformed(line, "the array must hold messages, each an object in { }")
+		}
+		switch {
+		case err == io.EOF:
+			return malformed(r.line, "the file ends before the ] of its array; it may have been cut off")
+		case err != nil:
+			return err
+		case c != ']':
+			return malformed(r.line, "a comma or ] must follow a message of an array")
+		}
+		_, err = r.in.Discard(1)
+		return err
+	}
+}
+
+// nextObject returns the bytes from an opening brace to the one that matches it. It leaves all checks to r.object: if
+// there is no such brace, it returns what it has read.
+func (r *reader) nextObject() (b []byte, err error) {
+	inString, escaped := false, false
+	for depth := 0; len(b) <= itemBytesMax; {
+		c, err := r.in.ReadByte()
+		if err == io.EOF {
+			break
+		}
+		if err != nil {
+			return nil, r.readError(err)
+		}
+		if b = append(b, c); c == '\n' {
+			r.line++
+		}
+		switch {
+		case escaped:
+			escaped = false
+		case c == '"':
+			inString = !inString
+		case inString:
+			escaped = c == '\\'
+		case c == '{':
+			depth++
+		case c == '}':
+			if depth--; depth == 0 {
+				return b, nil
+			}
+		}
+	}
+	return b, nil
+}
+
+// object reads the message in b, which begins on the given line.
+func (r *reader) object(line int, b []byte) error {
+	r.seenJSON = true
+	if len(bytes.TrimSpace(b)) == 0 { // a line of space that is not ASCII
+		return nil
+	}
+	b = bytes.TrimRight(b, space)
+	lineAt := func(offset int) int { return line + input.LineAt(b, offset) - 1 }
+	d := json.NewDecoder(bytes.NewReader(b))
+	var whole json.RawMessage
+	err := d.Decode(&whole)
+	switch syntax, isSyntax := errors.AsType[*json.SyntaxError](err); {
+	case isSyntax:
+		return malformed(lineAt(int(syntax.Offset)-1), "%s", input.SyntaxCause(b, int(syntax.Offset)-1))
+	case len(b) > itemBytesMax:
+		return tooLong(line)
+	case err != nil:
+		return malformed(line, "the object is not closed; it may have been cut off")
+	case b[0] != '{':
+		return malformed(line, "a message must be an object, in { }")
+	case len(whole) < len(b):
+		return malformed(line, "%.20q follows the object; a line must hold one message and nothing else", b[len(whole):])
+	}
+	if i := input.InvalidUTF8(b); i >= 0 {
+		return malformed(lineAt(i), "not valid UTF-8; save the file as UTF-8")
+	}
+	if i := input.LoneSurrogate(b); i >= 0 {
+		r.warn(lineAt(i), `half of a character, such as \ud83d from an emoji that was cut, is stored as U+FFFD`)
+	}
+	fields, err := splitObject(b)
+	if err != nil {
+		return malformed(line, "%v", err)
+	}
+	return r.message(line, fields)
+}
+
+// splitObject returns the fields of a valid JSON object, including those whose names repeat.
+func splitObject(b []byte) (fields []field, err error) {
+	d := json.NewDecoder(bytes.NewReader(b))
+	if _, err := d.Token(); err != nil {
+		return nil, err
+	}
+	for d.More() {
+		name, err := d.Token()
+		if err != nil {
+			return nil, err
+		}
+		var f field
+		f.name, _ = name.(string) // the name of a field is always a string
+		if err = d.Decode(&f.raw); err == nil && f.isText() {
+			err = json.Unmarshal(f.raw, &f.text)
+		}
+		if err != nil {
+			return nil, err
+		}
+		fields = append(fields, f)
+	}
+	return fields, nil
+}

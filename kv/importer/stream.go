@@ -1,0 +1,210 @@
+package importer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/wait"
+)
+
+// Limits for appending one batch.
+const (
+	batchBytesMax = 256 << 10
+	attemptsMax   = 5 // attempts per batch that may end in a conflict or an unknown outcome
+	// continueAttemptsMax replaces attemptsMax with Config.Continue, where other clients may be appending too.
+	continueAttemptsMax = 100
+)
+
+// stream imports one conversation. Only one worker uses it.
+type stream struct {
+	cfg    *Config
+	tenant string
+	name   string
+	tenantState
+
+	headRead bool   // true once readHead has succeeded
+	position uint64 // position of the last message passed to add
+	lastSeq  uint64 // number of the stream's last known record
+	floorSeq uint64 // number of its first readable record
+
+	pending      []message // messages that are not known to be in the stream
+	pendingBytes int       // total size of the bodies in pending
+	// lines holds the line of each client id. To bound its memory, a plain import empties it after each batch, and
+	// leaves it to the stream to refuse an id of an earlier batch.
+	lines map[digest]int
+
+	index   map[digest]indexEntry // with Config.Continue: the records by client id
+	indexed uint64                // index needs no record up to this number
+
+	appended   uint64 // messages that this import has appended
+	duplicates uint64 // messages that the stream already had
+	unverified uint64 // duplicates whose record has lost its body
+	uncompared uint64 // messages of a dry run that cannot read the stream
+	doubt      error  // describes the first unverified message
+	verified   bool   // a message had the client id and the body of its record
+}
+
+// done returns the number of messages that need no more work.
+func (s *stream) done() uint64 { return s.appended + s.duplicates + s.uncompared }
+
+// add processes the next message of the file. It flushes when a batch is full.
+func (s *stream) add(ctx context.Context, m message) error {
+	if !s.headRead && s.cl != nil {
+		if err := s.readHead(ctx); err != nil {
+			return err
+		}
+		s.headRead = true
+	}
+	if len(s.pending) > 0 && s.pendingBytes+len(m.body) > batchBytesMax {
+		if err := s.flush(ctx); err != nil {
+			return err
+		}
+	}
+	s.position++
+	m.position = s.position
+	id := digestOf([]byte(m.clientID))
+	if line, ok := s.lines[id]; ok {
+		return s.repeatedIDError(m, fmt.Sprintf("line %d", line))
+	}
+	if s.lines == nil {
+		s.lines = make(map[digest]int)
+	}
+	s.lines[id] = m.line
+	s.pending = append(s.pending, m)
+	s.pendingBytes += len(m.body)
+	if len(s.pending) >= s.cfg.Batch {
+		return s.flush(ctx)
+	}
+	return nil
+}
+
+// flush appends the pending messages that the stream does not have (I2).
+func (s *stream) flush(ctx context.Context) error {
+	limit := attemptsMax
+	if s.cfg.Continue {
+		limit = continueAttemptsMax
+	} else if !s.cfg.DryRun {
+		s.lines = nil
+	}
+	outcomeUnknown := false // true once an append has had an unknown outcome
+	for attempts := 0; ; attempts++ {
+		if err := s.settle(ctx, outcomeUnknown); err != nil || len(s.pending) == 0 {
+			return err
+		}
+		if err := s.checkDoubt(); err != nil {
+			return err
+		}
+		switch {
+		case s.cl == nil && !s.isNew:
+			s.uncompared += s.takePending()
+			return nil
+		case s.cfg.DryRun:
+			s.appended += s.takePending()
+			return nil
+		case attempts == limit:
+			return s.unconfirmedError(outcomeUnknown)
+		}
+		expectedSeq := s.lastSeq
+		reply, err := s.append(ctx)
+		_, conflict := errors.AsType[*rpcerr.StreamConflictError](err)
+		_, ambiguous := errors.AsType[*rpcerr.AmbiguousError](err)
+		switch {
+		case err == nil && reply.Duplicate && reply.LastSeq <= expectedSeq:
+			return s.repeatedIDError(s.pending[0], fmt.Sprintf("position %d", reply.FirstSeq))
+		case err == nil && reply.FirstSeq == expectedSeq+1:
+			s.lastSeq, s.indexed = reply.LastSeq, reply.LastSeq
+			s.appended += s.takePending()
+			return nil
+		case ambiguous && ctx.Err() == nil:
+			outcomeUnknown = true
+		case err != nil && !conflict:
+			return s.wrapError(err)
+		}
+		if err := s.readHead(ctx); err != nil {
+			return err
+		}
+		if s.lastSeq == expectedSeq && conflict { // no other client has appended, so a retry would conflict again
+			return &Error{Mismatch, s.wrapError(err).Error(),
+				"this message or one of the next repeats a client id; --dry-run finds ids that repeat in the file"}
+		}
+	}
+}
+
+// append sends the pending messages, on condition that the stream ends at s.lastSeq. It waits while the stream cannot
+// take more records.
+func (s *stream) append(ctx context.Context) (client.Appended, error) {
+	records := make([]client.Record, len(s.pending))
+	for i, m := range s.pending {
+		records[i] = client.Record{ClientID: m.clientID, Body: m.body}
+	}
+	for expectedSeq := s.lastSeq; ; {
+		reply, err := s.cl.Append(ctx, s.name, records, client.AppendOptions{ExpectLastSeq: &expectedSeq})
+		full, ok := errors.AsType[*rpcerr.TailFullError](err)
+		if !ok {
+			return reply, err
+		}
+		if err := (wait.Real{}).Sleep(ctx, max(rpcerr.PauseOf(full), time.Second)); err != nil {
+			return reply, err
+		}
+	}
+}
+
+// takePending empties s.pending, and returns how many messages it had.
+func (s *stream) takePending() uint64 {
+	n := len(s.pending)
+	s.pending, s.pendingBytes = nil, 0
+	return uint64(n)
+}
+
+// readHead sets s.lastSeq and s.floorSeq.
+func (s *stream) readHead(ctx context.Context) error {
+	h, err := s.cl.Head(ctx, s.name)
+	if err != nil {
+		return s.wrapError(err)
+	}
+	if h.LastSeq < s.lastSeq {
+		return &Error{Mismatch, s.wrapError(fmt.Errorf("the stream ends at %d, but it was longer before", h.LastSeq)).Error(), ""}
+	}
+	s.lastSeq, s.floorSeq = h.LastSeq, max(h.FloorSeq, 1)
+	return nil
+}
+
+// finish appends the remaining messages.
+func (s *stream) finish(ctx context.Context) error {
+	if err := s.flush(ctx); err != nil {
+		return err
+	}
+	return s.checkDoubt()
+}
+
+// unconfirmedError returns the error of a flush that gives up. unknown is true if an append may still take effect.
+func (s *stream) unconfirmedError(unknown bool) error {
+	kind := Unconfirmed
+	if unknown {
+		kind = Ambiguous
+	}
+	return &Error{kind, s.where(s.pending[0]) + ": the append could not be confirmed", ""}
+}
+
+// repeatedIDError returns the error for a message that repeats the client id of an earlier message in its conversation.
+// firstUse locates the earlier message, for example "line 7".
+func (s *stream) repeatedIDError(m message, firstUse string) error {
+	return &Error{Invalid, fmt.Sprintf("%s: client id %q was already used at %s", s.where(m), m.clientID, firstUse),
+		"give each message of a conversation a different client id"}
+}
+
+func (s *stream) where(m message) string {
+	return fmt.Sprintf("line %d: conversation %q of tenant %q", m.line, s.name, s.tenant)
+}
+
+// wrapError adds the conversation, the tenant and the line of the first pending message, if any, to an error.
+func (s *stream) wrapError(err error) error {
+	if len(s.pending) > 0 {
+		return fmt.Errorf("%s: %w", s.where(s.pending[0]), err)
+	}
+	return fmt.Errorf("conversation %q of tenant %q: %w", s.name, s.tenant, err)
+}

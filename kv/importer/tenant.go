@@ -1,0 +1,78 @@
+package importer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+)
+
+// EnsureTenant returns a credential of a tenant, and creates the tenant if it does not exist. If the tenant exists and
+// saved is not empty, EnsureTenant returns saved. Otherwise it creates a new credential. created is true if the tenant
+// did not exist at first.
+func EnsureTenant(ctx context.Context, admin *client.Admin, name, saved string) (credential string, created bool, err error) {
+	for range attemptsMax {
+		switch _, err = admin.GetTenant(ctx, name); {
+		case status.Code(err) == codes.NotFound:
+			created = true
+			_, credential, err = admin.CreateTenant(ctx, name)
+		case err == nil && saved != "" && !created:
+			credential = saved
+		case err == nil:
+			reply, e := admin.CreateCredential(ctx, client.Owner{Tenant: name}, "")
+			credential, err = reply.GetCredential(), e
+		}
+		// If the outcome is unknown, or another client has created the tenant meanwhile, look again.
+		if _, unknown := errors.AsType[*rpcerr.AmbiguousError](err); ctx.Err() != nil ||
+			!unknown && status.Code(err) != codes.AlreadyExists {
+			break
+		}
+	}
+	if err != nil {
+		return "", false, fmt.Errorf("tenant %q: %w", name, err)
+	}
+	return credential, created, nil
+}
+
+// tenantState is what the importer knows of a tenant of the file.
+type tenantState struct {
+	cl    *client.Client // nil in a dry run that cannot read the tenant's streams
+	isNew bool           // the tenant did not exist before
+}
+
+// tenant returns the state of a tenant. Unless this is a dry run, it creates a tenant that does not exist.
+func (im *importer) tenant(ctx context.Context, name string) (t tenantState, err error) {
+	if t, ok := im.tenants[name]; ok {
+		return t, nil
+	}
+	credential := im.Credentials[name]
+	switch {
+	case im.Admin == nil:
+		credential = ""
+	case im.DryRun:
+		_, err = im.Admin.Admin().GetTenant(ctx, name)
+		if t.isNew = status.Code(err) == codes.NotFound; t.isNew {
+			credential, err = "", nil
+		}
+	default:
+		if credential, t.isNew, err = EnsureTenant(ctx, im.Admin.Admin(), name, credential); err == nil {
+			err = im.SaveCredential(name, credential)
+		}
+	}
+	if t.isNew {
+		im.created = append(im.created, name)
+	}
+	if err != nil {
+		return t, err
+	}
+	if credential != "" {
+		t.cl = im.Admin.WithCredential(credential)
+	}
+	im.tenants[name] = t
+	return t, nil
+}
