@@ -117,8 +117,8 @@ chaos-hour: ## kills, pauses, network cuts and moves of leaders for an hour, on 
 failover: ## measure how long writes wait after each fault, as root (TRIALS=9; WRITE=1 updates docs/recovery.md)
 	$(FAILOVER) -trials=$(TRIALS) $(if $(WRITE),-doc=$(CURDIR)/docs/recovery.md -figures=$(CURDIR)/docs/recovery.json)
 
-neighbour: ## measure a tenant's writes while another tenant overloads the cluster
-	go test ./chaos/proc -run TestNeighbour -count=1 -v -timeout=30m -windows=5
+neighbour: ## measure a tenant's writes while another tenant overloads the cluster (LOADS=REGEXP: only these loads)
+	go test ./chaos/proc -run TestNeighbour -count=1 -timeout=30m -v -windows=5 -loads='$(LOADS)'
 
 way: ## print the files and functions that a Put executes
 	./tools/way.sh

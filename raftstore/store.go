@@ -45,6 +45,9 @@ func Open(cfg Config) (*Store, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
+	if cfg.Strains != nil {
+		cfg.Transport = strainedTransport{cfg.Transport, cfg.Strains}
+	}
 	s := &Store{
 		cfg: cfg, spans: &lockedSpans{table: replica.NewSpanTable()}, metrics: newMetrics(cfg.Registerer),
 		sends: newSendQueue(), stopped: make(chan struct{}),

@@ -44,6 +44,9 @@
 //     (duplicate requests, failed conditions), Engine.Confirm is called instead of Propose, to check that this store
 //     still leads the range.
 //
+// Before step 1, the command waits for its tenant's share of the store (pace.go, package fair). In step 5, small groups
+// of different lanes may share a log entry (shared.go).
+//
 // If a caller's context ends before the outcome is known, the caller gets an AmbiguousError. It gets the context's
 // error instead if the write is dropped without being evaluated (lane.leave).
 //

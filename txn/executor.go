@@ -14,9 +14,11 @@ import (
 	"github.com/vipkv/vipkv/proto/reqid"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/storage"
+	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
+	"github.com/vipkv/vipkv/txn/fair"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
@@ -98,6 +100,10 @@ type Config struct {
 	// EvaluationsMax limits a tenant's concurrent evaluations. The limit applies separately to writes and to reads; Get
 	// and Head are exempt. Default 2; a node sets it to its number of processors.
 	EvaluationsMax int
+	// Pacer, if set, shares the store between tenants. Its weights also divide the caches. It needs Clock.
+	Pacer *fair.Pacer
+	// ClusterVersion says whether tenants may share log entries.
+	ClusterVersion version.Source
 	// Wait schedules the waits for latches and outcomes. If it is nil, wait.Real is used.
 	Wait wait.Scheduler
 }
@@ -113,6 +119,9 @@ func DefaultConfig() Config {
 func (c *Config) Validate() error {
 	if c.Engine == nil || c.Oracle == nil || c.Recover == nil || c.SealerFor == nil || c.Draw == nil {
 		return errors.New("txn: Engine, Oracle, Recover, SealerFor and Draw must be set")
+	}
+	if c.Pacer != nil && c.Clock == nil {
+		return errors.New("txn: a Pacer needs a Clock")
 	}
 	if c.History < time.Second {
 		return errors.New("txn: History must be at least a second")
@@ -139,6 +148,7 @@ type Executor struct {
 	runners        sync.WaitGroup // goroutines that evaluate writes or wait for a proposal's outcome
 	windows        windows
 	waves          waves
+	shared         sharedEntries
 	newest         *newestCache
 	intentQueues   intentQueues
 	advisory       advisory
@@ -163,9 +173,16 @@ func NewExecutor(cfg Config) *Executor {
 	e := &Executor{cfg: cfg, requestWindow: reqid.WindowWithin(cfg.History.Milliseconds()),
 		newest: newNewestCache(cfg.NewestBytes)}
 	e.windows.bytesMax = cfg.WindowBytes
+	if cfg.Pacer != nil {
+		e.windows.shares.weight = cfg.Pacer.Weight
+		for i := range e.newest.shards {
+			e.newest.shards[i].shares.weight = cfg.Pacer.Weight
+		}
+	}
 	e.evalSlots = wait.NewTurns[slotPoolID](cfg.EvaluationsMax, cfg.Wait)
 	e.mu.lanes = make(map[laneID]*lane)
 	e.waves.byTenant = make(map[proto.TenantID]*tenantWaves)
+	e.shared.byRange = make(map[proto.RangeID]*rangeEntries)
 	e.intentQueues.byKey = make(map[string]queue)
 	e.heartbeats.deadlines = make(map[uint64]int64)
 	e.advisory.wait, e.advisory.waitersMax = cfg.Wait, cfg.LatchWaitersMax
@@ -181,7 +198,7 @@ func (e *Executor) Drain() { e.runners.Wait() }
 func (e *Executor) Execute(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, error) {
 	c := &command{Command: cmd, e: e}
 	if c.Local {
-		return c.readLocal(ctx)
+		return c.paced(ctx, (*command).readLocal)
 	}
 	resp, err := c.execute(ctx)
 	var locked *mvcc.LockedError
@@ -207,6 +224,11 @@ func (e *Executor) Execute(ctx context.Context, cmd *mvcc.Command) (*mvcc.Respon
 // execute makes one attempt at the command. If the attempt meets an intent, it has no effect and fails with a
 // *mvcc.LockedError.
 func (c *command) execute(ctx context.Context) (*mvcc.Response, error) {
+	return c.paced(ctx, (*command).attempt)
+}
+
+// attempt is execute after the wait for the tenant's share.
+func (c *command) attempt(ctx context.Context) (*mvcc.Response, error) {
 	if c.NewestKey != nil {
 		c.cacheCounters = c.e.newest.counters(c.NewestKey) // must precede c.begin; see newestCache
 	}
@@ -302,6 +324,12 @@ type command struct {
 	// reads only one key, so it sets intentCutoff only when it needs a timestamp for Config.Push.
 	intentCutoff proto.Timestamp
 	pushed       []proto.Timestamp // transactions whose intents the read ignores (mvcc.Env.Pushed)
+
+	// For the pacer: whether an earlier attempt was admitted, how long a read of many keys held views, and whether a
+	// write went through the log.
+	admitted   bool
+	readTime   time.Duration
+	replicated bool
 }
 
 // begin checks that this store leads the range, and refreshes c.state. If term is not 0, the range must be in that
@@ -352,6 +380,9 @@ func (c *command) withView(ctx context.Context, f func(view storage.View) error)
 			return fmt.Errorf("wait for other commands of the tenant: %w", err)
 		}
 		defer c.e.evalSlots.Release(pool)
+		if !pool.writes && c.e.cfg.Pacer != nil {
+			defer c.timeRead()()
+		}
 	}
 	// Reading a view may block on the disk. Package pipe, which serves requests, treats a call of Done on its contexts
 	// as a signal that the handler may block (see pipe.Handler). For any other ctx, the call has no effect.

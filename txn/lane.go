@@ -38,9 +38,10 @@ type write struct {
 	answered bool // done is closed; guarded by lane.attempts
 
 	// The outcome, set before done is closed.
-	resp     *mvcc.Response
-	err      error
-	panicked any // describes a panic during evaluation; lane.outcome raises it again
+	resp       *mvcc.Response
+	err        error
+	replicated bool // its group was proposed
+	panicked   any  // describes a panic during evaluation; lane.outcome raises it again
 }
 
 const (

@@ -40,13 +40,15 @@ type newestCache struct {
 type newestShard struct {
 	bytesMax int
 
-	mu    sync.Mutex
-	byKey map[string]newestEntry
-	bytes int
+	mu     sync.Mutex
+	byKey  map[string]newestEntry
+	bytes  int
+	shares cacheShares
 }
 
 type newestEntry struct {
 	version     mvcc.Version
+	tenant      proto.TenantID
 	rangeID     proto.RangeID // the range from which the version was read
 	term        uint64        // the range's term at that time
 	spanChanges uint64        // newestCache.spanChanges when the version was read
@@ -100,8 +102,8 @@ func (n *newestCache) find(c *command) mvcc.Version {
 }
 
 // put adds the version that a Get has read, unless the key may have changed since the Get began. It also skips a
-// version that would take more than an eighth of its shard. If the shard is full, put evicts arbitrary entries until
-// the version fits.
+// version that would take more than an eighth of its shard. If the shard is full, put evicts entries until the
+// version fits.
 func (n *newestCache) put(c *command, v mvcc.Version) {
 	s, _ := n.locate(c.NewestKey)
 	size := len(c.NewestKey) + len(v.Stored) + newestOverhead
@@ -116,20 +118,35 @@ func (n *newestCache) put(c *command, v mvcc.Version) {
 		return
 	}
 	s.dropLocked(string(c.NewestKey))
-	for key := range s.byKey {
-		if s.bytes+size <= s.bytesMax {
-			break
-		}
-		s.dropLocked(key)
+	for s.bytes+size > s.bytesMax {
+		s.dropLocked(s.victimLocked(c.Tenant))
 	}
 	s.byKey[string(c.NewestKey)] = newestEntry{
-		v, c.Range, c.state.Term, c.cacheCounters.spanChanges}
+		v, c.Tenant, c.Range, c.state.Term, c.cacheCounters.spanChanges}
 	s.bytes += size
+	s.shares.add(c.Tenant, size)
+}
+
+// victimLocked chooses the key to evict for a tenant. Among a few arbitrary entries, it takes the first whose tenant
+// has at least as much of the shard as that tenant, or else the one whose tenant has the most. The shard is not empty.
+func (s *newestShard) victimLocked(forTenant proto.TenantID) (victim string) {
+	own, most, seen := s.shares.of(forTenant), -1.0, 0
+	for key, e := range s.byKey {
+		if share := s.shares.of(e.tenant); share > most {
+			victim, most = key, share
+		}
+		if seen++; most >= own || seen == evictionCandidates {
+			break
+		}
+	}
+	return victim
 }
 
 func (s *newestShard) dropLocked(key string) {
 	if e, ok := s.byKey[key]; ok {
-		s.bytes -= len(key) + len(e.version.Stored) + newestOverhead
+		size := len(key) + len(e.version.Stored) + newestOverhead
+		s.bytes -= size
+		s.shares.add(e.tenant, -size)
 		delete(s.byKey, key)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"container/list"
 	"sync"
 
+	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
@@ -17,10 +18,12 @@ type windows struct {
 	byName map[string]*list.Element
 	byUse  list.List // of *cachedWindow, the most recently used first
 	bytes  int64
+	shares cacheShares
 }
 
 type cachedWindow struct {
 	name   string
+	tenant proto.TenantID
 	window *mvcc.Window
 	bytes  int64
 }
@@ -52,8 +55,7 @@ func (w *windows) takeAll(names []string) map[string]*mvcc.Window {
 	return all
 }
 
-// put puts a window back, unless it is empty or has no name. If the cache is full, it evicts the least recently used
-// windows, but never the new one.
+// put puts a window back, unless it is empty or has no name. If the cache is full, it evicts other windows.
 func (w *windows) put(name string, window *mvcc.Window) {
 	if name == "" || window == nil || window.Bytes() == 0 {
 		return
@@ -66,16 +68,33 @@ func (w *windows) put(name string, window *mvcc.Window) {
 	if e := w.byName[name]; e != nil { // during a split, two lanes may each have built a window
 		w.removeLocked(e)
 	}
-	k := &cachedWindow{name, window, window.Bytes() + int64(len(name))}
+	tenant, _, _, _ := keys.ParseReplicated([]byte(name))
+	k := &cachedWindow{name, tenant, window, window.Bytes() + int64(len(name))}
 	w.byName[name] = w.byUse.PushFront(k)
+	w.shares.add(tenant, int(k.bytes))
 	for w.bytes += k.bytes; w.bytes > w.bytesMax && w.byUse.Len() > 1; {
-		w.removeLocked(w.byUse.Back())
+		w.removeLocked(w.victimLocked(k))
 	}
+}
+
+// victimLocked chooses the window to evict for the newest one: the least recently used one whose tenant has at least as
+// much of the cache as the tenant of newest. It spares only a few windows, which then count as recently used.
+func (w *windows) victimLocked(newest *cachedWindow) *list.Element {
+	own := w.shares.of(newest.tenant)
+	for range evictionCandidates {
+		oldest := w.byUse.Back()
+		if w.shares.of(oldest.Value.(*cachedWindow).tenant) >= own {
+			break
+		}
+		w.byUse.MoveAfter(oldest, w.byUse.Front())
+	}
+	return w.byUse.Back()
 }
 
 func (w *windows) removeLocked(e *list.Element) *cachedWindow {
 	k := w.byUse.Remove(e).(*cachedWindow)
 	delete(w.byName, k.name)
 	w.bytes -= k.bytes
+	w.shares.add(k.tenant, -int(k.bytes))
 	return k
 }

@@ -53,7 +53,9 @@ func (c *command) write(ctx context.Context) (*mvcc.Response, error) {
 		c.wakePrewrites(ctx, w)
 	}
 	c.e.startGroups(context.WithoutCancel(ctx), l)
-	return l.outcome(ctx, w)
+	resp, err := l.outcome(ctx, w)
+	c.replicated = err == nil && w.replicated
+	return resp, err
 }
 
 // outcome waits until the outcome of the write is known or the caller leaves.
@@ -103,8 +105,11 @@ func (e *Executor) runGroup(ctx context.Context, l *lane, g *group) {
 	}
 	if err == nil && cmd != nil {
 		endChange := e.newest.beginChange(cmd.GetWrite().GetBatch())
-		err = e.cfg.Engine.Propose(ctx, l.id.rangeID, cmd)
+		err = e.propose(ctx, l.id.rangeID, g, cmd)
 		endChange()
+		for _, w := range g.writes {
+			w.replicated = true
+		}
 	}
 	e.groupsInFlight.Add(-1)
 	l.finish(g)

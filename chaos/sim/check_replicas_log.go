@@ -62,7 +62,7 @@ func (o *replicaChecker) checkTerm(st *replica.Status, entry []byte) {
 		gproto.Unmarshal(e.GetData(), cmd) != nil {
 		return // not a command; the core itself reports damaged entries
 	}
-	if cmd.GetWrite() != nil && cmd.EvalTerm != e.GetTerm() {
+	if (cmd.GetWrite() != nil || cmd.GetWrites() != nil) && cmd.EvalTerm != e.GetTerm() {
 		o.c.k.failCheck(EvalTerm, "range %d: entry %d of term %d has a write from term %d",
 			st.Range, e.GetIndex(), e.GetTerm(), cmd.EvalTerm)
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/vipkv/vipkv/raftstore/engine"
 	"github.com/vipkv/vipkv/raftstore/replica"
 	"github.com/vipkv/vipkv/txn"
+	"github.com/vipkv/vipkv/txn/fair"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
@@ -37,6 +38,7 @@ const (
 // collector removes garbage from the ranges that this node leads, one range at a time.
 type collector struct {
 	executor    *txn.Executor
+	pacer       *fair.Pacer
 	ranges      *rangesServer
 	system      SystemKV
 	store       *raftstore.Calls
@@ -143,6 +145,11 @@ func (c *collector) walk(
 		}
 		if err := c.wait.Sleep(ctx, c.rest(tookMs)); err != nil {
 			return err
+		}
+		if !c.diskIsLow() {
+			if err := c.pacer.Yield(ctx); err != nil {
+				return err
+			}
 		}
 	}
 	return nil

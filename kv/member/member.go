@@ -23,6 +23,7 @@ import (
 	"github.com/vipkv/vipkv/raftstore/engine"
 	"github.com/vipkv/vipkv/txn"
 	"github.com/vipkv/vipkv/txn/coordinator"
+	"github.com/vipkv/vipkv/txn/fair"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
@@ -50,6 +51,8 @@ type Config struct {
 	FillRandom func(b []byte)
 	// SealerFor returns the sealer that encrypts and decrypts a tenant's values.
 	SealerFor func(ctx context.Context, t proto.TenantID) (mvcc.Sealer, error)
+	// TenantWeight, if set, returns a tenant's weight in the sharing of this store; see fair.Config.
+	TenantWeight func(proto.TenantID) float64
 	// Oracle and Placement configure the timestamp oracle and the placement driver. Assemble fills in their callbacks
 	// and ids.
 	Oracle    tso.Config
@@ -92,6 +95,7 @@ type Member struct {
 
 	// Set by Assemble.
 	executor    *txn.Executor
+	pacer       *fair.Pacer
 	stamps      timestamps
 	ranges      *rangesServer
 	server      *placementServer
@@ -190,6 +194,8 @@ func (m *Member) Assemble(
 	execCfg.Engine, execCfg.Oracle = replication{calls}, &m.stamps
 	execCfg.SealerFor, execCfg.Draw, execCfg.Wait = m.cfg.SealerFor, m.cfg.FillRandom, m.cfg.Wait
 	execCfg.Send, execCfg.Clock = m.send, calls.Clock
+	m.pacer = fair.New(fair.Config{Clock: calls.Clock, Weight: m.cfg.TenantWeight, Wait: m.cfg.Wait})
+	execCfg.Pacer, execCfg.ClusterVersion = m.pacer, m.Version
 	if m.cfg.History > 0 {
 		execCfg.History = m.cfg.History
 	}
@@ -222,7 +228,7 @@ func (m *Member) Assemble(
 		routerCfg.AttemptTimeout = m.cfg.AttemptTimeout
 	}
 	m.router = route.New(routerCfg)
-	m.garbage = &collector{executor: m.executor, store: calls, engine: m.cfg.Engine,
+	m.garbage = &collector{executor: m.executor, pacer: m.pacer, store: calls, engine: m.cfg.Engine,
 		oracle: execCfg.Oracle, ranges: m.ranges, system: m.SystemKV(), history: execCfg.History,
 		wait: m.cfg.Wait, monotonicMs: m.cfg.MonotonicMs, log: m.cfg.Logger}
 	calls.OnLeader(m.leaderChanged)
@@ -287,7 +293,7 @@ func (m *Member) Loops() []func(context.Context) error {
 	fetch := m.cfg.WrapFetch(m.client.timestamps)
 	runBatcher := func(ctx context.Context) error { return m.stamps.batcher.Run(ctx, fetch) }
 	return []func(context.Context) error{runBatcher, m.server.oracle.Run, m.server.driver.Run,
-		m.server.runOracle, m.server.runDriver, m.reporter.run, m.links.run, m.garbage.run}
+		m.server.runOracle, m.server.runDriver, m.reporter.run, m.links.run, m.garbage.run, m.splitOffDominant}
 }
 
 // Register registers the services for other nodes.

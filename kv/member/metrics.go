@@ -49,6 +49,7 @@ func (m *Member) RegisterMetrics(r prometheus.Registerer) {
 	m.registerClock(r)
 	m.garbage.register(r)
 	m.registerNewest(r)
+	m.registerFairness(r)
 	m.registerFollowers(r)
 	type health = *internalpb.ClusterHealth
 	count := func(name, help string, read func(health) uint32) gauge[health] {

@@ -348,6 +348,7 @@ func (n *Node) openStore() (err error) {
 	sc.Logger, sc.Registerer, sc.OnFatal = n.log, n.metrics, n.fail
 	sc.SplitBytes, sc.TickInterval = n.cfg.SplitBytes, n.cfg.TickInterval
 	sc.DiskReserveBytes = n.cfg.DiskReserveBytes
+	sc.Strains = n.member.Strains()
 	n.store, err = raftstore.Open(sc)
 	return err
 }

@@ -75,6 +75,7 @@ func Probes() []ProbeRow {
 		{"request-id-kept", "a client keeps a refused request id: the write may have been executed"},
 		{"record-known", "an append finds that all its records are already in the stream"},
 		{"record-known-by-hash", "an append's duplicate record was truncated or is in another range"},
+		{"tenants-share-an-entry", "groups of writes that were evaluated apart share a log entry"},
 		{"writes-in-a-chain", "writes to the same key share a log entry"},
 		{"intent-waited-for", "a command waits for the end of a transaction"},
 		{"prewrite-queued", "a prewrite yields to commands that are already waiting for its key"},

@@ -33,6 +33,7 @@ func Quirks() []QuirkRow {
 		{"short-time-to-live", "a transaction expires after 15 ms without a heartbeat", 0.25},
 		{"small-batches", "a transaction counts as large, and writes its intents one by one", 0.25},
 		{"settle-in-steps", "a request to check, commit or abort intents handles only some keys", 0.25},
+		{"share-entries-early", "small groups of writes gather behind a single log entry in flight", 0.5},
 		{"wait-for-wave", "a step of a transaction waits for a wave as if its store were busy", 0.5},
 		{"command-again", "a coordinator's command is delivered twice, and a third time later", 0.5},
 		{"prewrite-again", "prewrites arrive again after their transaction has ended", 0.1},

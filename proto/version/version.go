@@ -17,9 +17,10 @@ type Version uint32
 
 // The gates. Their numbers are stored, so a new gate goes directly above end, and none is ever moved or removed.
 const (
-	First       Version = iota + 1 // a cluster without a record of its version
-	Settings                       // the records of the cluster's version and of its settings
-	Permissions                    // roles, credentials with a role or an expiry, and token keys
+	First         Version = iota + 1 // a cluster without a record of its version
+	Settings                         // the records of the cluster's version and of its settings
+	Permissions                      // roles, credentials with a role or an expiry, and token keys
+	SharedEntries                    // log entries with the writes of several tenants
 	end
 )
 

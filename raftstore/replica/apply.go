@@ -80,6 +80,8 @@ func (r *replica) applyEntry(e *raftpb.Entry, ack *applyAck) bool {
 	switch kind := cmd.Kind.(type) {
 	case *internalpb.Command_Write:
 		outcome.Verdict, outcome.Reason = r.applyWrite(e, cmd, kind.Write)
+	case *internalpb.Command_Writes:
+		outcome.Verdict, outcome.Reason = r.applyWrites(e, cmd, kind.Writes.Writes)
 	case *internalpb.Command_Collect:
 		outcome.Verdict, outcome.Reason = r.applyCollect(e, cmd, kind.Collect)
 	case *internalpb.Command_Split:
@@ -167,6 +169,36 @@ func (r *replica) applyWrite(e *raftpb.Entry, cmd *internalpb.Command, w *intern
 		past := r.state.Past
 		r.state.Past = &internalpb.Past{SafePoint: past.GetSafePoint(),
 			Collected: past.GetCollected(), Expiring: past.GetExpiring(), Removals: w.Removal}
+	}
+	return Applied, ""
+}
+
+// applyWrites is applyWrite for an entry that several groups share. It applies all writes or none.
+func (r *replica) applyWrites(
+	e *raftpb.Entry, cmd *internalpb.Command, writes []*internalpb.WriteCommand,
+) (Verdict, string) {
+	if verdict := r.checkEpochAndTerm(e, cmd); verdict != Applied {
+		return verdict, ""
+	}
+	batches := make([]storage.Batch, len(writes))
+	for i, part := range writes {
+		if part.Removal != 0 {
+			return Refused, "a write that removes versions needs an entry of its own"
+		}
+		var err error
+		if batches[i], err = storage.Decode(part.Batch); err == nil {
+			err = r.checkOps(&batches[i], proto.TenantID(part.Tenant))
+		}
+		if err != nil {
+			return Refused, err.Error()
+		}
+	}
+	for i, part := range writes {
+		if end := r.state.HeldEnd; len(end) > 0 {
+			batches[i] = opsBefore(&batches[i], end)
+		}
+		r.c.eff.Apply.Batch.Append(&batches[i])
+		r.state.Bytes += part.DeltaBytes
 	}
 	return Applied, ""
 }

@@ -232,6 +232,9 @@ func (e *Engine) applyLocked(r *ledRange, cmd *internalpb.Command) error {
 	if cmd.EvalTerm != r.term {
 		return notLeader(ids.RangeID(r.desc.RangeId))
 	}
+	if shared := cmd.GetWrites(); shared != nil {
+		return e.applySharedLocked(r, shared.Writes)
+	}
 	var data, prefix []byte
 	var delta int64
 	past := r.past
@@ -262,6 +265,28 @@ func (e *Engine) applyLocked(r *ledRange, cmd *internalpb.Command) error {
 		return err
 	}
 	return e.store.Apply(&batch)
+}
+
+// applySharedLocked applies the writes of a shared entry, all or none.
+func (e *Engine) applySharedLocked(r *ledRange, writes []*internalpb.WriteCommand) error {
+	var all storage.Batch
+	var delta int64
+	for _, w := range writes {
+		batch, err := storage.Decode(w.Batch)
+		if err != nil {
+			return err
+		}
+		if err := checkBounds(r.desc, keys.TenantPrefix(ids.TenantID(w.Tenant)), &batch); err != nil {
+			return err
+		}
+		all.Append(&batch)
+		delta += w.DeltaBytes
+	}
+	r.bytes, r.index = r.bytes+delta, r.index+1
+	if err := r.save(&all); err != nil {
+		return err
+	}
+	return e.store.Apply(&all)
 }
 
 // checkBounds checks, as a real replica does, that the batch writes only in the range's span, and only keys with the

@@ -809,6 +809,7 @@ type Command struct {
 	//	*Command_Truncate
 	//	*Command_ChangeReplicas
 	//	*Command_Collect
+	//	*Command_Writes
 	Kind          isCommand_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -924,6 +925,15 @@ func (x *Command) GetCollect() *CollectCommand {
 	return nil
 }
 
+func (x *Command) GetWrites() *WritesCommand {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_Writes); ok {
+			return x.Writes
+		}
+	}
+	return nil
+}
+
 type isCommand_Kind interface {
 	isCommand_Kind()
 }
@@ -948,6 +958,10 @@ type Command_Collect struct {
 	Collect *CollectCommand `protobuf:"bytes,14,opt,name=collect,proto3,oneof"`
 }
 
+type Command_Writes struct {
+	Writes *WritesCommand `protobuf:"bytes,15,opt,name=writes,proto3,oneof"` // behind the gate version.SharedEntries
+}
+
 func (*Command_Write) isCommand_Kind() {}
 
 func (*Command_Split) isCommand_Kind() {}
@@ -957,6 +971,8 @@ func (*Command_Truncate) isCommand_Kind() {}
 func (*Command_ChangeReplicas) isCommand_Kind() {}
 
 func (*Command_Collect) isCommand_Kind() {}
+
+func (*Command_Writes) isCommand_Kind() {}
 
 type WriteCommand struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1026,6 +1042,51 @@ func (x *WriteCommand) GetRemoval() uint64 {
 	return 0
 }
 
+// WritesCommand has writes of any tenants to different keys. All of them take effect, or none. None has a removal.
+type WritesCommand struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Writes        []*WriteCommand        `protobuf:"bytes,1,rep,name=writes,proto3" json:"writes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WritesCommand) Reset() {
+	*x = WritesCommand{}
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WritesCommand) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WritesCommand) ProtoMessage() {}
+
+func (x *WritesCommand) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WritesCommand.ProtoReflect.Descriptor instead.
+func (*WritesCommand) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *WritesCommand) GetWrites() []*WriteCommand {
+	if x != nil {
+		return x.Writes
+	}
+	return nil
+}
+
 // CollectCommand is garbage collection: it removes versions that no read at or above the new safe point needs.
 type CollectCommand struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1038,7 +1099,7 @@ type CollectCommand struct {
 
 func (x *CollectCommand) Reset() {
 	*x = CollectCommand{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[13]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1050,7 +1111,7 @@ func (x *CollectCommand) String() string {
 func (*CollectCommand) ProtoMessage() {}
 
 func (x *CollectCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[13]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1063,7 +1124,7 @@ func (x *CollectCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectCommand.ProtoReflect.Descriptor instead.
 func (*CollectCommand) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{13}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *CollectCommand) GetBatch() []byte {
@@ -1099,7 +1160,7 @@ type SplitCommand struct {
 
 func (x *SplitCommand) Reset() {
 	*x = SplitCommand{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[14]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1111,7 +1172,7 @@ func (x *SplitCommand) String() string {
 func (*SplitCommand) ProtoMessage() {}
 
 func (x *SplitCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[14]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1124,7 +1185,7 @@ func (x *SplitCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitCommand.ProtoReflect.Descriptor instead.
 func (*SplitCommand) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{14}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SplitCommand) GetLeft() *Descriptor {
@@ -1164,7 +1225,7 @@ type TruncateCommand struct {
 
 func (x *TruncateCommand) Reset() {
 	*x = TruncateCommand{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[15]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1176,7 +1237,7 @@ func (x *TruncateCommand) String() string {
 func (*TruncateCommand) ProtoMessage() {}
 
 func (x *TruncateCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[15]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1189,7 +1250,7 @@ func (x *TruncateCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TruncateCommand.ProtoReflect.Descriptor instead.
 func (*TruncateCommand) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{15}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *TruncateCommand) GetIndex() uint64 {
@@ -1209,7 +1270,7 @@ type ChangeReplicasCommand struct {
 
 func (x *ChangeReplicasCommand) Reset() {
 	*x = ChangeReplicasCommand{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[16]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1221,7 +1282,7 @@ func (x *ChangeReplicasCommand) String() string {
 func (*ChangeReplicasCommand) ProtoMessage() {}
 
 func (x *ChangeReplicasCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[16]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1234,7 +1295,7 @@ func (x *ChangeReplicasCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicasCommand.ProtoReflect.Descriptor instead.
 func (*ChangeReplicasCommand) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{16}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ChangeReplicasCommand) GetAfter() *Descriptor {
@@ -1270,7 +1331,8 @@ type RaftMessage struct {
 	// Set in a request for a vote, in its answer, and in the answer to an empty message from an older membership.
 	LastApplied *LastApplied `protobuf:"bytes,18,opt,name=last_applied,json=lastApplied,proto3" json:"last_applied,omitempty"`
 	// In the offer of a range snapshot: a range needs the receiver for its quorum, even if it is low on disk space.
-	NeedsLowDisks bool `protobuf:"varint,21,opt,name=needs_low_disks,json=needsLowDisks,proto3" json:"needs_low_disks,omitempty"`
+	NeedsLowDisks bool    `protobuf:"varint,21,opt,name=needs_low_disks,json=needsLowDisks,proto3" json:"needs_low_disks,omitempty"`
+	Strain        *Strain `protobuf:"bytes,24,opt,name=strain,proto3" json:"strain,omitempty"` // set while a tenant suffers from the load on the sender's store
 	// At most one of the following is set, and then there is no message.
 	Support *Support `protobuf:"bytes,14,opt,name=support,proto3" json:"support,omitempty"` // between two stores; the ids of range and replicas are 0
 	Rest    *Rest    `protobuf:"bytes,15,opt,name=rest,proto3" json:"rest,omitempty"`       // from a leader: the range is idle, and no more heartbeats will come
@@ -1290,7 +1352,7 @@ type RaftMessage struct {
 
 func (x *RaftMessage) Reset() {
 	*x = RaftMessage{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[17]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1302,7 +1364,7 @@ func (x *RaftMessage) String() string {
 func (*RaftMessage) ProtoMessage() {}
 
 func (x *RaftMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[17]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1315,7 +1377,7 @@ func (x *RaftMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftMessage.ProtoReflect.Descriptor instead.
 func (*RaftMessage) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{17}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RaftMessage) GetRangeId() uint64 {
@@ -1416,6 +1478,13 @@ func (x *RaftMessage) GetNeedsLowDisks() bool {
 	return false
 }
 
+func (x *RaftMessage) GetStrain() *Strain {
+	if x != nil {
+		return x.Strain
+	}
+	return nil
+}
+
 func (x *RaftMessage) GetSupport() *Support {
 	if x != nil {
 		return x.Support
@@ -1472,6 +1541,67 @@ func (x *RaftMessage) GetSnapshotEnd() []byte {
 	return nil
 }
 
+// Strain reports a tenant whose small commands are slow (package txn/fair). A store that ignores it paces less.
+type Strain struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Tenant        uint32                 `protobuf:"varint,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	Level         float32                `protobuf:"fixed32,2,opt,name=level,proto3" json:"level,omitempty"`        // the tenant's work per second on the sender's store, divided by its weight
+	Congested     bool                   `protobuf:"varint,3,opt,name=congested,proto3" json:"congested,omitempty"` // the sender's store is congested
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Strain) Reset() {
+	*x = Strain{}
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Strain) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Strain) ProtoMessage() {}
+
+func (x *Strain) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Strain.ProtoReflect.Descriptor instead.
+func (*Strain) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *Strain) GetTenant() uint32 {
+	if x != nil {
+		return x.Tenant
+	}
+	return 0
+}
+
+func (x *Strain) GetLevel() float32 {
+	if x != nil {
+		return x.Level
+	}
+	return 0
+}
+
+func (x *Strain) GetCongested() bool {
+	if x != nil {
+		return x.Congested
+	}
+	return false
+}
+
 // Support is a heartbeat between two stores, or the answer to it. An answer repeats boot and sent_at.
 type Support struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1485,7 +1615,7 @@ type Support struct {
 
 func (x *Support) Reset() {
 	*x = Support{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[18]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1497,7 +1627,7 @@ func (x *Support) String() string {
 func (*Support) ProtoMessage() {}
 
 func (x *Support) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[18]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1510,7 +1640,7 @@ func (x *Support) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Support.ProtoReflect.Descriptor instead.
 func (*Support) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{18}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Support) GetBoot() uint64 {
@@ -1551,7 +1681,7 @@ type SupportAnswer struct {
 
 func (x *SupportAnswer) Reset() {
 	*x = SupportAnswer{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[19]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1563,7 +1693,7 @@ func (x *SupportAnswer) String() string {
 func (*SupportAnswer) ProtoMessage() {}
 
 func (x *SupportAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[19]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1576,7 +1706,7 @@ func (x *SupportAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SupportAnswer.ProtoReflect.Descriptor instead.
 func (*SupportAnswer) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{19}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SupportAnswer) GetEpoch() uint64 {
@@ -1605,7 +1735,7 @@ type LastApplied struct {
 
 func (x *LastApplied) Reset() {
 	*x = LastApplied{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[20]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1617,7 +1747,7 @@ func (x *LastApplied) String() string {
 func (*LastApplied) ProtoMessage() {}
 
 func (x *LastApplied) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[20]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1630,7 +1760,7 @@ func (x *LastApplied) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LastApplied.ProtoReflect.Descriptor instead.
 func (*LastApplied) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{20}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *LastApplied) GetTerm() uint64 {
@@ -1665,7 +1795,7 @@ type Rest struct {
 
 func (x *Rest) Reset() {
 	*x = Rest{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[21]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1677,7 +1807,7 @@ func (x *Rest) String() string {
 func (*Rest) ProtoMessage() {}
 
 func (x *Rest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[21]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1690,7 +1820,7 @@ func (x *Rest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rest.ProtoReflect.Descriptor instead.
 func (*Rest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{21}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Rest) GetTerm() uint64 {
@@ -1718,7 +1848,7 @@ type Promise struct {
 
 func (x *Promise) Reset() {
 	*x = Promise{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[22]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1730,7 +1860,7 @@ func (x *Promise) String() string {
 func (*Promise) ProtoMessage() {}
 
 func (x *Promise) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[22]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1743,7 +1873,7 @@ func (x *Promise) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Promise.ProtoReflect.Descriptor instead.
 func (*Promise) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{22}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Promise) GetTerm() uint64 {
@@ -1770,7 +1900,7 @@ type Gone struct {
 
 func (x *Gone) Reset() {
 	*x = Gone{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[23]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1782,7 +1912,7 @@ func (x *Gone) String() string {
 func (*Gone) ProtoMessage() {}
 
 func (x *Gone) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[23]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1795,7 +1925,7 @@ func (x *Gone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gone.ProtoReflect.Descriptor instead.
 func (*Gone) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{23}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Gone) GetNextReplicaId() uint64 {
@@ -1814,7 +1944,7 @@ type RaftBatch struct {
 
 func (x *RaftBatch) Reset() {
 	*x = RaftBatch{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[24]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1826,7 +1956,7 @@ func (x *RaftBatch) String() string {
 func (*RaftBatch) ProtoMessage() {}
 
 func (x *RaftBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[24]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1839,7 +1969,7 @@ func (x *RaftBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftBatch.ProtoReflect.Descriptor instead.
 func (*RaftBatch) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{24}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RaftBatch) GetMessages() []*RaftMessage {
@@ -1862,7 +1992,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[25]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1874,7 +2004,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[25]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1887,7 +2017,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{25}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *SnapshotHeader) GetMessage() *RaftMessage {
@@ -1933,7 +2063,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[26]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1945,7 +2075,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[26]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1958,7 +2088,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{26}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SnapshotChunk) GetKind() isSnapshotChunk_Kind {
@@ -2042,7 +2172,7 @@ type TableEnd struct {
 
 func (x *TableEnd) Reset() {
 	*x = TableEnd{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[27]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2054,7 +2184,7 @@ func (x *TableEnd) String() string {
 func (*TableEnd) ProtoMessage() {}
 
 func (x *TableEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[27]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2067,7 +2197,7 @@ func (x *TableEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableEnd.ProtoReflect.Descriptor instead.
 func (*TableEnd) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{27}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *TableEnd) GetBytes() uint64 {
@@ -2093,7 +2223,7 @@ type SnapshotEnd struct {
 
 func (x *SnapshotEnd) Reset() {
 	*x = SnapshotEnd{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[28]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2105,7 +2235,7 @@ func (x *SnapshotEnd) String() string {
 func (*SnapshotEnd) ProtoMessage() {}
 
 func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[28]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2118,7 +2248,7 @@ func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotEnd.ProtoReflect.Descriptor instead.
 func (*SnapshotEnd) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{28}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SnapshotEnd) GetTables() uint32 {
@@ -2140,7 +2270,7 @@ type SnapshotResponse struct {
 
 func (x *SnapshotResponse) Reset() {
 	*x = SnapshotResponse{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[29]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2152,7 +2282,7 @@ func (x *SnapshotResponse) String() string {
 func (*SnapshotResponse) ProtoMessage() {}
 
 func (x *SnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[29]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2165,7 +2295,7 @@ func (x *SnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{29}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *SnapshotResponse) GetAccepted() bool {
@@ -2258,7 +2388,7 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\"3\n" +
 	"\tTombstone\x12&\n" +
-	"\x0fnext_replica_id\x18\x01 \x01(\x04R\rnextReplicaId\"\xcf\x03\n" +
+	"\x0fnext_replica_id\x18\x01 \x01(\x04R\rnextReplicaId\"\x87\x04\n" +
 	"\aCommand\x12\x1f\n" +
 	"\vproposal_id\x18\x01 \x01(\x04R\n" +
 	"proposalId\x12%\n" +
@@ -2270,14 +2400,17 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\x05split\x18\v \x01(\v2\x1b.vipkv.node.v1.SplitCommandH\x00R\x05split\x12<\n" +
 	"\btruncate\x18\f \x01(\v2\x1e.vipkv.node.v1.TruncateCommandH\x00R\btruncate\x12O\n" +
 	"\x0fchange_replicas\x18\r \x01(\v2$.vipkv.node.v1.ChangeReplicasCommandH\x00R\x0echangeReplicas\x129\n" +
-	"\acollect\x18\x0e \x01(\v2\x1d.vipkv.node.v1.CollectCommandH\x00R\acollectB\x06\n" +
+	"\acollect\x18\x0e \x01(\v2\x1d.vipkv.node.v1.CollectCommandH\x00R\acollect\x126\n" +
+	"\x06writes\x18\x0f \x01(\v2\x1c.vipkv.node.v1.WritesCommandH\x00R\x06writesB\x06\n" +
 	"\x04kind\"w\n" +
 	"\fWriteCommand\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x14\n" +
 	"\x05batch\x18\x02 \x01(\fR\x05batch\x12\x1f\n" +
 	"\vdelta_bytes\x18\x03 \x01(\x12R\n" +
 	"deltaBytes\x12\x18\n" +
-	"\aremoval\x18\x04 \x01(\x04R\aremoval\"p\n" +
+	"\aremoval\x18\x04 \x01(\x04R\aremoval\"D\n" +
+	"\rWritesCommand\x123\n" +
+	"\x06writes\x18\x01 \x03(\v2\x1b.vipkv.node.v1.WriteCommandR\x06writes\"p\n" +
 	"\x0eCollectCommand\x12\x14\n" +
 	"\x05batch\x18\x01 \x01(\fR\x05batch\x12\x1f\n" +
 	"\vdelta_bytes\x18\x02 \x01(\x12R\n" +
@@ -2296,7 +2429,7 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\x15ChangeReplicasCommand\x12/\n" +
 	"\x05after\x18\x01 \x01(\v2\x19.vipkv.node.v1.DescriptorR\x05after\x12\x1f\n" +
 	"\vexpect_conf\x18\x02 \x01(\x04R\n" +
-	"expectConf\"\xc1\x06\n" +
+	"expectConf\"\xf0\x06\n" +
 	"\vRaftMessage\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1d\n" +
 	"\n" +
@@ -2317,7 +2450,8 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"hasEntries\x12%\n" +
 	"\x0epromised_epoch\x18\r \x01(\x06R\rpromisedEpoch\x12=\n" +
 	"\flast_applied\x18\x12 \x01(\v2\x1a.vipkv.node.v1.LastAppliedR\vlastApplied\x12&\n" +
-	"\x0fneeds_low_disks\x18\x15 \x01(\bR\rneedsLowDisks\x120\n" +
+	"\x0fneeds_low_disks\x18\x15 \x01(\bR\rneedsLowDisks\x12-\n" +
+	"\x06strain\x18\x18 \x01(\v2\x15.vipkv.node.v1.StrainR\x06strain\x120\n" +
 	"\asupport\x18\x0e \x01(\v2\x16.vipkv.node.v1.SupportR\asupport\x12'\n" +
 	"\x04rest\x18\x0f \x01(\v2\x13.vipkv.node.v1.RestR\x04rest\x120\n" +
 	"\ainquiry\x18\x10 \x01(\v2\x16.vipkv.node.v1.PromiseR\ainquiry\x120\n" +
@@ -2325,7 +2459,11 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\x0fask_established\x18\x13 \x01(\x04R\x0easkEstablished\x12 \n" +
 	"\vestablished\x18\x14 \x01(\x04R\vestablished\x12\x1b\n" +
 	"\tneeds_log\x18\x16 \x01(\bR\bneedsLog\x12!\n" +
-	"\fsnapshot_end\x18\x17 \x01(\fR\vsnapshotEndJ\x04\b\f\x10\r\"\x8f\x01\n" +
+	"\fsnapshot_end\x18\x17 \x01(\fR\vsnapshotEndJ\x04\b\f\x10\r\"T\n" +
+	"\x06Strain\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x14\n" +
+	"\x05level\x18\x02 \x01(\x02R\x05level\x12\x1c\n" +
+	"\tcongested\x18\x03 \x01(\bR\tcongested\"\x8f\x01\n" +
 	"\aSupport\x12\x12\n" +
 	"\x04boot\x18\x01 \x01(\x06R\x04boot\x12\x17\n" +
 	"\asent_at\x18\x02 \x01(\x03R\x06sentAt\x12!\n" +
@@ -2389,7 +2527,7 @@ func file_vipkv_node_v1_raftstore_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_node_v1_raftstore_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_vipkv_node_v1_raftstore_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_vipkv_node_v1_raftstore_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
 var file_vipkv_node_v1_raftstore_proto_goTypes = []any{
 	(ReplicaRole)(0),              // 0: vipkv.node.v1.ReplicaRole
 	(*Replica)(nil),               // 1: vipkv.node.v1.Replica
@@ -2405,23 +2543,25 @@ var file_vipkv_node_v1_raftstore_proto_goTypes = []any{
 	(*Tombstone)(nil),             // 11: vipkv.node.v1.Tombstone
 	(*Command)(nil),               // 12: vipkv.node.v1.Command
 	(*WriteCommand)(nil),          // 13: vipkv.node.v1.WriteCommand
-	(*CollectCommand)(nil),        // 14: vipkv.node.v1.CollectCommand
-	(*SplitCommand)(nil),          // 15: vipkv.node.v1.SplitCommand
-	(*TruncateCommand)(nil),       // 16: vipkv.node.v1.TruncateCommand
-	(*ChangeReplicasCommand)(nil), // 17: vipkv.node.v1.ChangeReplicasCommand
-	(*RaftMessage)(nil),           // 18: vipkv.node.v1.RaftMessage
-	(*Support)(nil),               // 19: vipkv.node.v1.Support
-	(*SupportAnswer)(nil),         // 20: vipkv.node.v1.SupportAnswer
-	(*LastApplied)(nil),           // 21: vipkv.node.v1.LastApplied
-	(*Rest)(nil),                  // 22: vipkv.node.v1.Rest
-	(*Promise)(nil),               // 23: vipkv.node.v1.Promise
-	(*Gone)(nil),                  // 24: vipkv.node.v1.Gone
-	(*RaftBatch)(nil),             // 25: vipkv.node.v1.RaftBatch
-	(*SnapshotHeader)(nil),        // 26: vipkv.node.v1.SnapshotHeader
-	(*SnapshotChunk)(nil),         // 27: vipkv.node.v1.SnapshotChunk
-	(*TableEnd)(nil),              // 28: vipkv.node.v1.TableEnd
-	(*SnapshotEnd)(nil),           // 29: vipkv.node.v1.SnapshotEnd
-	(*SnapshotResponse)(nil),      // 30: vipkv.node.v1.SnapshotResponse
+	(*WritesCommand)(nil),         // 14: vipkv.node.v1.WritesCommand
+	(*CollectCommand)(nil),        // 15: vipkv.node.v1.CollectCommand
+	(*SplitCommand)(nil),          // 16: vipkv.node.v1.SplitCommand
+	(*TruncateCommand)(nil),       // 17: vipkv.node.v1.TruncateCommand
+	(*ChangeReplicasCommand)(nil), // 18: vipkv.node.v1.ChangeReplicasCommand
+	(*RaftMessage)(nil),           // 19: vipkv.node.v1.RaftMessage
+	(*Strain)(nil),                // 20: vipkv.node.v1.Strain
+	(*Support)(nil),               // 21: vipkv.node.v1.Support
+	(*SupportAnswer)(nil),         // 22: vipkv.node.v1.SupportAnswer
+	(*LastApplied)(nil),           // 23: vipkv.node.v1.LastApplied
+	(*Rest)(nil),                  // 24: vipkv.node.v1.Rest
+	(*Promise)(nil),               // 25: vipkv.node.v1.Promise
+	(*Gone)(nil),                  // 26: vipkv.node.v1.Gone
+	(*RaftBatch)(nil),             // 27: vipkv.node.v1.RaftBatch
+	(*SnapshotHeader)(nil),        // 28: vipkv.node.v1.SnapshotHeader
+	(*SnapshotChunk)(nil),         // 29: vipkv.node.v1.SnapshotChunk
+	(*TableEnd)(nil),              // 30: vipkv.node.v1.TableEnd
+	(*SnapshotEnd)(nil),           // 31: vipkv.node.v1.SnapshotEnd
+	(*SnapshotResponse)(nil),      // 32: vipkv.node.v1.SnapshotResponse
 }
 var file_vipkv_node_v1_raftstore_proto_depIdxs = []int32{
 	0,  // 0: vipkv.node.v1.Replica.role:type_name -> vipkv.node.v1.ReplicaRole
@@ -2431,36 +2571,39 @@ var file_vipkv_node_v1_raftstore_proto_depIdxs = []int32{
 	8,  // 4: vipkv.node.v1.RangeState.past:type_name -> vipkv.node.v1.Past
 	7,  // 5: vipkv.node.v1.RangeState.last_split:type_name -> vipkv.node.v1.LastSplit
 	6,  // 6: vipkv.node.v1.RangeState.origin:type_name -> vipkv.node.v1.Origin
-	21, // 7: vipkv.node.v1.Origin.split:type_name -> vipkv.node.v1.LastApplied
+	23, // 7: vipkv.node.v1.Origin.split:type_name -> vipkv.node.v1.LastApplied
 	9,  // 8: vipkv.node.v1.Past.expiring:type_name -> vipkv.node.v1.Expiring
 	13, // 9: vipkv.node.v1.Command.write:type_name -> vipkv.node.v1.WriteCommand
-	15, // 10: vipkv.node.v1.Command.split:type_name -> vipkv.node.v1.SplitCommand
-	16, // 11: vipkv.node.v1.Command.truncate:type_name -> vipkv.node.v1.TruncateCommand
-	17, // 12: vipkv.node.v1.Command.change_replicas:type_name -> vipkv.node.v1.ChangeReplicasCommand
-	14, // 13: vipkv.node.v1.Command.collect:type_name -> vipkv.node.v1.CollectCommand
-	8,  // 14: vipkv.node.v1.CollectCommand.past:type_name -> vipkv.node.v1.Past
-	3,  // 15: vipkv.node.v1.SplitCommand.left:type_name -> vipkv.node.v1.Descriptor
-	3,  // 16: vipkv.node.v1.SplitCommand.right:type_name -> vipkv.node.v1.Descriptor
-	3,  // 17: vipkv.node.v1.ChangeReplicasCommand.after:type_name -> vipkv.node.v1.Descriptor
-	24, // 18: vipkv.node.v1.RaftMessage.gone:type_name -> vipkv.node.v1.Gone
-	21, // 19: vipkv.node.v1.RaftMessage.last_applied:type_name -> vipkv.node.v1.LastApplied
-	19, // 20: vipkv.node.v1.RaftMessage.support:type_name -> vipkv.node.v1.Support
-	22, // 21: vipkv.node.v1.RaftMessage.rest:type_name -> vipkv.node.v1.Rest
-	23, // 22: vipkv.node.v1.RaftMessage.inquiry:type_name -> vipkv.node.v1.Promise
-	23, // 23: vipkv.node.v1.RaftMessage.release:type_name -> vipkv.node.v1.Promise
-	20, // 24: vipkv.node.v1.Support.answer:type_name -> vipkv.node.v1.SupportAnswer
-	18, // 25: vipkv.node.v1.RaftBatch.messages:type_name -> vipkv.node.v1.RaftMessage
-	18, // 26: vipkv.node.v1.SnapshotHeader.message:type_name -> vipkv.node.v1.RaftMessage
-	5,  // 27: vipkv.node.v1.SnapshotHeader.state:type_name -> vipkv.node.v1.RangeState
-	10, // 28: vipkv.node.v1.SnapshotHeader.truncated:type_name -> vipkv.node.v1.TruncatedState
-	26, // 29: vipkv.node.v1.SnapshotChunk.header:type_name -> vipkv.node.v1.SnapshotHeader
-	28, // 30: vipkv.node.v1.SnapshotChunk.table_end:type_name -> vipkv.node.v1.TableEnd
-	29, // 31: vipkv.node.v1.SnapshotChunk.end:type_name -> vipkv.node.v1.SnapshotEnd
-	32, // [32:32] is the sub-list for method output_type
-	32, // [32:32] is the sub-list for method input_type
-	32, // [32:32] is the sub-list for extension type_name
-	32, // [32:32] is the sub-list for extension extendee
-	0,  // [0:32] is the sub-list for field type_name
+	16, // 10: vipkv.node.v1.Command.split:type_name -> vipkv.node.v1.SplitCommand
+	17, // 11: vipkv.node.v1.Command.truncate:type_name -> vipkv.node.v1.TruncateCommand
+	18, // 12: vipkv.node.v1.Command.change_replicas:type_name -> vipkv.node.v1.ChangeReplicasCommand
+	15, // 13: vipkv.node.v1.Command.collect:type_name -> vipkv.node.v1.CollectCommand
+	14, // 14: vipkv.node.v1.Command.writes:type_name -> vipkv.node.v1.WritesCommand
+	13, // 15: vipkv.node.v1.WritesCommand.writes:type_name -> vipkv.node.v1.WriteCommand
+	8,  // 16: vipkv.node.v1.CollectCommand.past:type_name -> vipkv.node.v1.Past
+	3,  // 17: vipkv.node.v1.SplitCommand.left:type_name -> vipkv.node.v1.Descriptor
+	3,  // 18: vipkv.node.v1.SplitCommand.right:type_name -> vipkv.node.v1.Descriptor
+	3,  // 19: vipkv.node.v1.ChangeReplicasCommand.after:type_name -> vipkv.node.v1.Descriptor
+	26, // 20: vipkv.node.v1.RaftMessage.gone:type_name -> vipkv.node.v1.Gone
+	23, // 21: vipkv.node.v1.RaftMessage.last_applied:type_name -> vipkv.node.v1.LastApplied
+	20, // 22: vipkv.node.v1.RaftMessage.strain:type_name -> vipkv.node.v1.Strain
+	21, // 23: vipkv.node.v1.RaftMessage.support:type_name -> vipkv.node.v1.Support
+	24, // 24: vipkv.node.v1.RaftMessage.rest:type_name -> vipkv.node.v1.Rest
+	25, // 25: vipkv.node.v1.RaftMessage.inquiry:type_name -> vipkv.node.v1.Promise
+	25, // 26: vipkv.node.v1.RaftMessage.release:type_name -> vipkv.node.v1.Promise
+	22, // 27: vipkv.node.v1.Support.answer:type_name -> vipkv.node.v1.SupportAnswer
+	19, // 28: vipkv.node.v1.RaftBatch.messages:type_name -> vipkv.node.v1.RaftMessage
+	19, // 29: vipkv.node.v1.SnapshotHeader.message:type_name -> vipkv.node.v1.RaftMessage
+	5,  // 30: vipkv.node.v1.SnapshotHeader.state:type_name -> vipkv.node.v1.RangeState
+	10, // 31: vipkv.node.v1.SnapshotHeader.truncated:type_name -> vipkv.node.v1.TruncatedState
+	28, // 32: vipkv.node.v1.SnapshotChunk.header:type_name -> vipkv.node.v1.SnapshotHeader
+	30, // 33: vipkv.node.v1.SnapshotChunk.table_end:type_name -> vipkv.node.v1.TableEnd
+	31, // 34: vipkv.node.v1.SnapshotChunk.end:type_name -> vipkv.node.v1.SnapshotEnd
+	35, // [35:35] is the sub-list for method output_type
+	35, // [35:35] is the sub-list for method input_type
+	35, // [35:35] is the sub-list for extension type_name
+	35, // [35:35] is the sub-list for extension extendee
+	0,  // [0:35] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_raftstore_proto_init() }
@@ -2474,8 +2617,9 @@ func file_vipkv_node_v1_raftstore_proto_init() {
 		(*Command_Truncate)(nil),
 		(*Command_ChangeReplicas)(nil),
 		(*Command_Collect)(nil),
+		(*Command_Writes)(nil),
 	}
-	file_vipkv_node_v1_raftstore_proto_msgTypes[26].OneofWrappers = []any{
+	file_vipkv_node_v1_raftstore_proto_msgTypes[28].OneofWrappers = []any{
 		(*SnapshotChunk_Header)(nil),
 		(*SnapshotChunk_Data)(nil),
 		(*SnapshotChunk_TableEnd)(nil),
@@ -2487,7 +2631,7 @@ func file_vipkv_node_v1_raftstore_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_raftstore_proto_rawDesc), len(file_vipkv_node_v1_raftstore_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   30,
+			NumMessages:   32,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

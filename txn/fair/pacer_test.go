@@ -1,0 +1,247 @@
+package fair_test
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/txn/fair"
+)
+
+const (
+	quiet, busy = proto.TenantID(1), proto.TenantID(2)
+	// The model does 10,000 work a second, in order of arrival, and adds a fixed time for the network.
+	timePerWork = 100 * time.Microsecond
+	capacity    = float64(time.Second / timePerWork)
+	roundTrip   = time.Millisecond
+	warmUp      = 5 * time.Second
+	measured    = 5 * time.Second
+)
+
+// model is a log that all tenants share, with a pacer for each leader in front of it.
+type model struct {
+	began  time.Time
+	weight map[proto.TenantID]float64
+
+	mu     sync.Mutex
+	freeAt time.Time
+	work   map[proto.TenantID]float64
+	took   map[proto.TenantID][]time.Duration
+}
+
+func newModel() *model {
+	return &model{began: time.Now().Add(-time.Hour), weight: map[proto.TenantID]float64{quiet: 1, busy: 1},
+		work: map[proto.TenantID]float64{}, took: map[proto.TenantID][]time.Duration{}}
+}
+
+func (m *model) pacer() *fair.Pacer {
+	return fair.New(fair.Config{Clock: func() time.Duration { return time.Since(m.began) },
+		Weight: func(t proto.TenantID) float64 { return m.weight[t] }})
+}
+
+// callers is a tenant's load.
+type callers struct {
+	pacer  *fair.Pacer
+	tenant proto.TenantID
+	count  int
+	work   float64
+	pause  time.Duration // between two calls of a caller
+}
+
+func (m *model) call(ctx context.Context, c callers, counts func() bool) {
+	began := time.Now()
+	ticket, err := c.pacer.Admit(ctx, fair.Command{Tenant: c.tenant, Range: 7, Work: c.work})
+	if err != nil {
+		time.Sleep(100 * time.Millisecond)
+		return
+	}
+	m.mu.Lock()
+	if now := time.Now(); m.freeAt.Before(now) {
+		m.freeAt = now
+	}
+	m.freeAt = m.freeAt.Add(time.Duration(c.work * float64(timePerWork)))
+	done := m.freeAt.Add(roundTrip)
+	m.mu.Unlock()
+	time.Sleep(time.Until(done))
+	ticket.Done(fair.Outcome{SmallWrite: c.work == 1})
+	if counts() {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.work[c.tenant] += c.work
+		m.took[c.tenant] = append(m.took[c.tenant], time.Since(began))
+	}
+}
+
+// run applies the loads, and records what they achieve after a warm-up.
+func (m *model) run(t *testing.T, length time.Duration, loads ...callers) {
+	ctx, cancel := context.WithTimeout(t.Context(), warmUp+length)
+	defer cancel()
+	from := time.Now().Add(warmUp)
+	counts := func() bool { return time.Now().After(from) && ctx.Err() == nil }
+	clear(m.work)
+	clear(m.took)
+	var wg sync.WaitGroup
+	for _, c := range loads {
+		for range c.count {
+			wg.Go(func() {
+				for ctx.Err() == nil {
+					m.call(ctx, c, counts)
+					time.Sleep(c.pause)
+				}
+			})
+		}
+	}
+	wg.Wait()
+}
+
+func (m *model) rate(t proto.TenantID) float64 { return m.work[t] / measured.Seconds() }
+
+func (m *model) quantile(t proto.TenantID, q float64) time.Duration {
+	slices.Sort(m.took[t])
+	return m.took[t][int(q*float64(len(m.took[t])))]
+}
+
+func TestTenantAloneIsNeverPaced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newModel()
+		p := m.pacer()
+		m.run(t, measured, callers{p, busy, 512, 1, 0})
+		if delayed, _ := p.Counts(); delayed > 0 || m.rate(busy) < 0.99*capacity {
+			t.Errorf("%d commands waited, and the rate is %.0f", delayed, m.rate(busy))
+		}
+	})
+}
+
+func TestNobodyIsPacedOnAStoreWithRoom(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newModel()
+		p := m.pacer()
+		m.run(t, measured, callers{p, busy, 8, 1, 0}, callers{p, quiet, 1, 1, 10 * time.Millisecond})
+		if delayed, _ := p.Counts(); delayed > 0 {
+			t.Errorf("%d commands waited", delayed)
+		}
+	})
+}
+
+// Without pacing, each of the quiet tenant's commands would wait 51 ms.
+func TestQuietTenantIsSpared(t *testing.T) {
+	for name, apart := range map[string]bool{"one leader": false, "two leaders": true} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				m := newModel()
+				p := m.pacer()
+				q := p
+				if apart {
+					q = m.pacer()
+					ctx, cancel := context.WithCancel(t.Context())
+					defer time.Sleep(time.Second)
+					defer cancel()
+					go func() {
+						for ; ctx.Err() == nil; time.Sleep(5 * time.Millisecond) {
+							if s, ok := q.Strain(); ok {
+								p.Hear(s)
+							}
+						}
+					}()
+				}
+				small := callers{q, quiet, 1, 1, 5 * time.Millisecond}
+				m.run(t, 0, small)
+				m.run(t, measured, callers{p, busy, 512, 1, 0}, small)
+				if p90 := m.quantile(quiet, 0.9); p90 > 6*time.Millisecond || m.rate(busy) < 0.4*capacity {
+					t.Errorf("the quiet tenant's p90 is %v, and the busy one does %.0f", p90, m.rate(busy))
+				}
+			})
+		})
+	}
+}
+
+func TestSharesFollowWeightsAndNotCallers(t *testing.T) {
+	for _, weight := range []float64{1, 3} {
+		synctest.Test(t, func(t *testing.T) {
+			m := newModel()
+			m.weight[quiet] = weight
+			p := m.pacer()
+			m.run(t, measured, callers{p, busy, 512, 1, 0}, callers{p, quiet, 64, 1, 0})
+			ratio, total := m.rate(quiet)/m.rate(busy), m.rate(quiet)+m.rate(busy)
+			if ratio < 0.75*weight || ratio > 1.25*weight || total < 0.8*capacity {
+				t.Errorf("weight %v: the rates are %.0f and %.0f", weight, m.rate(quiet), m.rate(busy))
+			}
+		})
+	}
+}
+
+// Each large command takes 50 ms, so no limit can satisfy the quiet tenant.
+func TestBusyTenantKeepsAShareAndGetsAllBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newModel()
+		p := m.pacer()
+		large, small := callers{p, busy, 2, 500, 0}, callers{p, quiet, 1, 1, time.Millisecond}
+		m.run(t, 0, small)
+		m.run(t, measured, large, small)
+		if share := m.rate(busy) / capacity; share < 0.3 || share > 0.7 {
+			t.Errorf("the busy tenant gets %.2f of the store", share)
+		}
+		if got := p.Dominant(); got != nil {
+			t.Errorf("dominant after ten seconds: %v", got)
+		}
+		m.run(t, 30*time.Second, large, small)
+		if got := p.Dominant(); !slices.Equal(got, []fair.Dominance{{Tenant: busy, Range: 7}}) {
+			t.Errorf("dominant: %v", got)
+		}
+		m.run(t, measured, large)
+		if m.rate(busy) < 0.98*capacity || p.Limit() != 0 {
+			t.Errorf("alone again, it does %.0f under a limit of %.0f", m.rate(busy), p.Limit())
+		}
+	})
+}
+
+func TestQueueIsBoundedAndSurvivesCallersThatLeave(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newModel()
+		p := m.pacer()
+		m.run(t, 0, callers{p, quiet, 1, 1, 0})
+		m.run(t, time.Second, callers{p, busy, 2, 500, 0}, callers{p, quiet, 1, 1, 0})
+		if p.Limit() == 0 {
+			t.Fatal("the store does not pace")
+		}
+		began := time.Now()
+		if _, err := p.Admit(t.Context(), fair.Command{Tenant: busy, Work: 1000, Urgent: true}); err != nil ||
+			time.Since(began) > 0 {
+			t.Errorf("an urgent command took %v: %v", time.Since(began), err)
+		}
+		var wg sync.WaitGroup
+		errs := make([]error, 100)
+		for i := range errs {
+			wg.Go(func() {
+				ctx, cancel := context.WithTimeout(t.Context(), time.Duration(1+i%2*5000)*time.Millisecond)
+				defer cancel()
+				_, errs[i] = p.Admit(ctx, fair.Command{Tenant: busy, Work: 100})
+			})
+			synctest.Wait()
+		}
+		wg.Wait()
+		var admitted, left, refused int
+		for i, err := range errs {
+			var throttled *rpcerr.ThrottledError
+			switch {
+			case err == nil:
+				admitted++
+			case errors.As(err, &throttled):
+				refused++
+			case i%2 == 0:
+				left++
+			default:
+				t.Errorf("caller %d: %v", i, err)
+			}
+		}
+		if admitted == 0 || left == 0 || refused == 0 {
+			t.Errorf("%d admitted, %d left, %d refused", admitted, left, refused)
+		}
+	})
+}
