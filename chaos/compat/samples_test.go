@@ -19,6 +19,7 @@ import (
 	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/kv/node"
+	"github.com/vipkv/vipkv/proto/version"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -65,7 +66,9 @@ func openSample(t *testing.T, archive string) {
 			c.reader(t, tenant).checkRetries()
 		}
 		checkMetrics(t, c.Metrics, c.scrape(t))
+		finishUpgrade(t, admin)
 		for _, tenant := range c.Tenants {
+			c.reader(t, tenant).checkVersions()
 			filler(c.reader(t, tenant)).fill("this build")
 		}
 	})
@@ -173,6 +176,19 @@ func (c *cluster) leadAll(t *testing.T, admin *client.Admin, leader uint64) {
 		ranges, err := observe.List(ctx, admin)
 		if slices.ContainsFunc(ranges, func(r *vipkvpb.RangeInfo) bool { return r.LeaderStore != leader }) {
 			return "other nodes lead ranges", nil
+		}
+		return "", err
+	}))
+}
+
+// finishUpgrade raises the cluster to the newest version, unless the sample has it already.
+func finishUpgrade(t *testing.T, admin *client.Admin) {
+	_, err := admin.FinishUpgrade(t.Context(), 0)
+	must(t, err)
+	must(t, observe.WaitFor(t.Context(), patience, "finish the upgrade", func() (string, error) {
+		u, err := admin.UpgradeStatus(t.Context())
+		if u.GetStep() != vipkvpb.UpgradeStep_UPGRADE_STEP_NONE || u.GetVersion() != uint32(version.Newest) {
+			return u.String(), err
 		}
 		return "", err
 	}))
