@@ -202,6 +202,9 @@ proto: ## generate Go code from proto/**/*.proto (needs protoc, in Debian's prot
 proto-check: ## check that the generated code matches the .proto files
 	./tools/proto-check.sh
 
+upgrade: ## upgrade three nodes of the first release to this build, under load (needs the git history)
+	go test ./chaos/upgrade -count=1 -v -timeout=20m
+
 api-check: ## check that Go programs written for the first release still compile (needs the git history)
 	./tools/api-check.sh
 
@@ -218,4 +221,4 @@ clean: ## remove bin/ and cached test results (the data in DATA stays)
 .PHONY: help build dist run test test-quick test-all unit long race sim mutants mutants-full nullcipher no-faults processes machines chaos chaos-short chaos-hour \
 	failover neighbour way costs cpu chaos-smoke bubble bubble-day soak soak-short accept bench bench-all bench-contention bench-growth bench-saturated \
 	bench-others bench-large bench-restart build-bench load fuzz-short lint proto proto-check govulncheck clean \
-	api-check sample
+	upgrade api-check sample
