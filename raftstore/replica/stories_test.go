@@ -54,7 +54,7 @@ func (c story) commands() map[string]func() {
 	return map[string]func(){
 		"stores": c.stores, "range": c.makeRange, "campaign": c.campaign, "tick": c.tick, "stabilize": c.stabilize,
 		"transfer": c.transfer, "crash": c.crash, "restart": c.restart, "cut": c.cut, "heal": c.heal, "hold": c.hold,
-		"release": c.release, "catch": c.catch, "let": c.let, "put": c.put, "delete-range": c.deleteRange,
+		"release": c.release, "catch": c.catch, "let": c.let, "put": c.put, "share": c.share, "delete-range": c.deleteRange,
 		"split": c.split, "change": c.change, "read": c.read, "status": c.status, "data": c.data, "log": c.log,
 		"step": c.step, "lose": c.lose, "damage": c.damage, "newer": c.newer, "hand-over": c.handOver,
 		"low-disk": c.lowDisk, "mute": c.mute, "leaders": c.leaders, "traffic": c.traffic,
@@ -394,6 +394,19 @@ func (c story) putOne(key string) {
 	var b storage.Batch
 	b.Set(keys.Data(testKey(key)), []byte(c.text("value")))
 	c.propose(&b, int64(len(key)+len(c.text("value"))))
+}
+
+// share key=k second=l [tenant=N] [removal=N]: one entry with two writes. The options apply to the second write.
+func (c story) share() {
+	var writes []*internalpb.WriteCommand
+	for _, key := range []string{c.text("key"), c.text("second")} {
+		var b storage.Batch
+		b.Set(keys.Data(testKey(key)), []byte("1"))
+		writes = append(writes, &internalpb.WriteCommand{Tenant: testTenant, Batch: b.Bytes(), DeltaBytes: 2})
+	}
+	writes[1].Tenant, writes[1].Removal = uint32(c.num("tenant", testTenant)), c.num("removal", 0)
+	c.proposeCommand(&internalpb.Command{
+		Kind: &internalpb.Command_Writes{Writes: &internalpb.WritesCommand{Writes: writes}}})
 }
 
 func (c story) deleteRange() {
