@@ -13,6 +13,6 @@ join:
   - node2.example.net:7401
   - node3.example.net:7401
 log-level: info
+# A value here overrides `vipkv config set` on this node, so keep it to what depends on the machine.
 set:
   cache-bytes: "1073741824"
-  lost-after: 5m

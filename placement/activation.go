@@ -84,6 +84,10 @@ type activation struct {
 	// target is in flight or has failed, since that save may still take effect.
 	target version.Version
 
+	// settings is as saved; replaced, never changed in place. Changing it takes both Driver.mu and the save token.
+	settings        *internalpb.SettingsRecord
+	settingsInDoubt bool // the last save of the settings has failed; guarded by the save token
+
 	nextID, idLimit uint64 // ids in [nextID, idLimit) may be handed out
 
 	// The records that have changed and still have to be saved. After a save, Flush deletes an entry unless the record
@@ -117,7 +121,10 @@ func (d *Driver) load(ctx context.Context, term uint64) (*activation, error) {
 	if err := d.loadRecord(ctx, term, versionKey, a.version); err != nil {
 		return nil, err
 	}
-	a.target = version.Of(a.version.Target)
+	a.target, a.settings = version.Of(a.version.Target), &internalpb.SettingsRecord{}
+	if err := d.loadRecord(ctx, term, settingsKey, a.settings); err != nil {
+		return nil, err
+	}
 	var alloc internalpb.AllocatorRecord
 	kvs, err := d.state.Load(ctx, term, allocatorKey)
 	if err != nil {
@@ -238,7 +245,7 @@ func (a *activation) updateStates(now int64, cfg *Config) []*member {
 		switch {
 		case m.rec.GetRemoved() || silentMs > m.lostAfter(cfg).Milliseconds():
 			state = schedule.Lost
-		case !m.heard || silentMs > cfg.UnreachableAfter.Milliseconds():
+		case !m.heard || silentMs > m.unreachableAfter(cfg).Milliseconds():
 			state = schedule.Unreachable
 		}
 		awaited := !m.heard &&

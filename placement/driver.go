@@ -31,7 +31,7 @@ var ErrSuperseded = errors.New("the placement driver was activated or deactivate
 
 // Driver is the placement driver of one node; it is active while the node leads the system range.
 type Driver struct {
-	cfg       Config
+	cfg       Config // immutable, except that mu guards UnreachableAfter and LostAfter
 	state     State
 	saveToken chan struct{} // holds one token, which a caller of State.Save must take (I6)
 
@@ -213,7 +213,7 @@ func (d *Driver) Flush(ctx context.Context) error {
 	if a == nil {
 		return nil
 	}
-	return d.advanceUpgrade(ctx, a)
+	return errors.Join(d.saveSettings(ctx, a, a.settings), d.advanceUpgrade(ctx, a))
 }
 
 // flushAll is Flush for a caller that has acquired the token.

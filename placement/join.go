@@ -91,7 +91,7 @@ func (d *Driver) Join(
 	d.cfg.Logger.Info("node joined", "node", rec.Node.NodeId, "peer_address", rec.Node.PeerAddress)
 	return &internalpb.JoinResponse{
 		ClusterId: d.cfg.ClusterID, NodeId: rec.Node.NodeId, StoreId: rec.StoreId, Issue: rec.Issue,
-		Nodes: a.infos, NodeOfStore: a.nodeOfStore, Version: a.version,
+		Nodes: a.infos, NodeOfStore: a.nodeOfStore, Version: a.version, Settings: a.settingsAfter(0),
 	}, nil
 }
 

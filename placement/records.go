@@ -19,6 +19,7 @@ const (
 	rangePrefix  = "range/"
 	allocatorKey = "alloc/ids"
 	versionKey   = "version"
+	settingsKey  = "settings"
 
 	// OracleKey is the key of the oracle's OracleRecord. The implementation of tso.Saver writes it.
 	OracleKey = "oracle"

@@ -75,6 +75,7 @@ func (d *Driver) Heartbeat(
 		a.rebuildMemberStates()
 	}
 	resp := a.membership()
+	resp.Settings = a.settingsAfter(m.saved.GetSettingsRevision())
 	a.applyReports(m, req)
 	for _, id := range a.planner.RangesWithOperator() {
 		if r := a.ranges.byID[id]; r != nil && r.Leader == m.store() {

@@ -42,6 +42,7 @@ type Calls struct {
 	slowDisk     slowDisk
 	space        atomic.Pointer[Space]
 	wakeSplits   chan struct{} // capacity 1; wakes RunSplits when a range is too large
+	splitBytes   atomic.Uint64 // CallsConfig.SplitBytes, or what SetSplitBytes has set
 	onLeader     atomic.Pointer[func(*internalpb.Descriptor, proto.StoreID)]
 }
 
@@ -94,6 +95,7 @@ func NewCalls(cfg CallsConfig) *Calls {
 		}
 	}
 	s := &Calls{Viewer: cfg.Engine, cfg: cfg, wakeSplits: make(chan struct{}, 1)}
+	s.splitBytes.Store(cfg.SplitBytes)
 	s.liveness.table = support.New(cfg.Support, int64(cfg.Clock()))
 	s.liveness.view.Store(s.liveness.table.View())
 	return s
@@ -179,7 +181,7 @@ func (s *Calls) publish(st *replica.Status) {
 			(*f)(st.Descriptor, leader)
 		}
 	}
-	if s.cfg.SplitBytes > 0 && st.Leads && st.Bytes > s.cfg.SplitBytes {
+	if s.isOversized(st) {
 		wait.Signal(s.wakeSplits)
 	}
 }

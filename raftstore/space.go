@@ -43,6 +43,9 @@ func (s *Calls) Space() Space {
 // SetSpace records the result of a check of the disk, which Space then returns.
 func (s *Calls) SetSpace(space Space) { s.space.Store(&space) }
 
+// SetDiskReserve overrides Config.DiskReserveBytes, from the next check of the disk on.
+func (s *Store) SetDiskReserve(bytes uint64) { s.diskReserve.Store(&bytes) }
+
 // checkSpace measures the free disk space and reports whether Space.Low has changed.
 func (s *Store) checkSpace() (changed bool) {
 	usage, err := s.cfg.FS.GetDiskUsage(s.cfg.SnapshotDir)
@@ -52,6 +55,9 @@ func (s *Store) checkSpace() (changed bool) {
 	before := s.Space()
 	space := Space{TotalBytes: usage.TotalBytes, FreeBytes: usage.AvailBytes,
 		ReserveBytes: s.cfg.DiskReserveBytes}
+	if changed := s.diskReserve.Load(); changed != nil {
+		space.ReserveBytes = *changed
+	}
 	if space.ReserveBytes == 0 {
 		space.ReserveBytes = DiskReserve(space.TotalBytes)
 	}

@@ -42,6 +42,19 @@ func (s *Calls) RunSplits(ctx context.Context) {
 	}
 }
 
+// SetSplitBytes changes Config.SplitBytes of a running store.
+func (s *Calls) SetSplitBytes(n uint64) {
+	if s.splitBytes.Swap(n) != n {
+		wait.Signal(s.wakeSplits)
+	}
+}
+
+// isOversized reports whether this store leads the range, and the range is above the size at which ranges split.
+func (s *Calls) isOversized(st *replica.Status) bool {
+	limit := s.splitBytes.Load()
+	return limit > 0 && st.Leads && st.Bytes > limit
+}
+
 // splitAll splits ranges in the middle. It returns true if ids is not empty and every split succeeded. For each range
 // without a split key, it records the range's size in unsplittable.
 func (s *Calls) splitAll(
@@ -69,7 +82,7 @@ func (s *Calls) splitAll(
 // has grown by a quarter.
 func (s *Calls) oversizedRanges(unsplittable map[proto.RangeID]uint64) (ids []proto.RangeID) {
 	s.Statuses(func(st *replica.Status) bool {
-		if st.Leads && st.AppliedTerm == st.Term && st.Bytes > s.cfg.SplitBytes && st.Range != proto.SystemRange &&
+		if s.isOversized(st) && st.AppliedTerm == st.Term && st.Range != proto.SystemRange &&
 			st.Bytes > unsplittable[st.Range]+unsplittable[st.Range]/4 {
 			ids = append(ids, st.Range)
 		}

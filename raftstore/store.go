@@ -38,6 +38,8 @@ type Store struct {
 	stopped  chan struct{} // closed once, when the store fails or the context of Run ends
 	stopOnce sync.Once
 	failure  atomic.Pointer[error] // the first error passed to Store.fail, or nil
+
+	diskReserve atomic.Pointer[uint64] // see SetDiskReserve; nil before its first call
 }
 
 // Open creates a store with the replicas that the engine holds. The store does no work until Run.

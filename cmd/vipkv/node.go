@@ -38,7 +38,10 @@ func nodesJSON(nodes []*vipkvpb.Node) []object {
 		if locality == nil {
 			locality = map[string]string{}
 		}
+		pins := map[string]string{}
+		maps.Copy(pins, n.Pins)
 		out[i] = object{
+			"newest_version": max(n.NewestVersion, 1), "pins": pins,
 			"id": n.Id, "client_address": n.ClientAddress, "peer_address": n.PeerAddress,
 			"http_address": n.HttpAddress, "locality": locality, "state": proto.Word(n.State),
 			"last_heartbeat_ms_ago": n.LastHeartbeatMsAgo, "replicas": n.Replicas, "leaders": n.Leaders,

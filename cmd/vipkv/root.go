@@ -91,7 +91,7 @@ func newRoot(a *app) *cobra.Command {
 	root.AddCommand(
 		newKV(a), newTxn(a), newStream(a), newTenant(a), newNode(a), newRange(a), newStatus(a),
 		newImport(a), newBench(a), newKeyfile(a), newVersion(a), newStart(a), newCluster(a),
-		newDemo(a), newChaos(a), newDebug(a), newUpgrade(a),
+		newDemo(a), newChaos(a), newDebug(a), newUpgrade(a), newConfig(a),
 		newExitCodes(),
 	)
 	addContexts(a, root)

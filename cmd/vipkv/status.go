@@ -75,7 +75,7 @@ func statusJSON(s *vipkvpb.StatusResponse) object {
 	o := object{
 		"cluster_id": s.ClusterId, "version": s.Version, "answering_node": s.AnsweringNode,
 		"placement_leader_node": s.PlacementLeaderNode, "nodes": nodesJSON(s.Nodes),
-		"healthy": len(problems) == 0, "problems": problems,
+		"healthy": len(problems) == 0, "problems": problems, "cluster_version": max(s.ClusterVersion, 1),
 	}
 	if advice := adviceFor(s); advice != "" {
 		o["advice"] = advice
@@ -88,8 +88,8 @@ func statusJSON(s *vipkvpb.StatusResponse) object {
 }
 
 func (a *app) printStatus(s *vipkvpb.StatusResponse) error {
-	err := a.printf("cluster %s, version %s, answered by node %d\n",
-		s.ClusterId, s.Version, s.AnsweringNode)
+	err := a.printf("cluster %s, version %s, answered by node %d\n%s",
+		s.ClusterId, s.Version, s.AnsweringNode, versionAndPins(s))
 	if err != nil {
 		return err
 	}

@@ -95,6 +95,9 @@ func openUpgraded[T any](
 			return cl, answer, nil
 		}
 		cl.Close()
+		if code, _ := explain(err); code != exitUnavailable && status.Code(err) != codes.Unimplemented {
+			return nil, answer, err
+		}
 	}
 	return nil, answer, failf(exitConflict, "start the nodes with the new binary, or give one that runs it "+
 		"with --endpoints; vipkv node list shows their binaries",

@@ -40,6 +40,7 @@ type Admin struct {
 	Cluster  Cluster
 	Steps    RangeSteps
 	Upgrades Upgrades
+	Settings Settings
 	ID       string // the cluster's id, in hexadecimal
 	Node     uint64 // this node's id
 	Version  string // this node's software version
@@ -58,6 +59,7 @@ func nodesOf(v *internalpb.ClusterViewResponse) (out []*vipkvpb.Node) {
 			PeerAddress: s.Node.GetPeerAddress(), HttpAddress: s.Node.GetHttpAddress(), Locality: s.Node.GetLocality(),
 			State: s.State, LastHeartbeatMsAgo: s.LastHeartbeatMsAgo, Replicas: s.Replicas, Leaders: s.Leaders,
 			Version: s.Node.GetVersion(), StoreId: s.Store.GetStoreId(),
+			NewestVersion: uint32(version.Of(s.Node.GetNewestVersion())), Pins: s.Node.GetPins(),
 			ClockOffsetMs: s.ClockOffsetMs, Drained: s.Drained, DownForMs: s.DownForMs, Needed: s.Needed})
 	}
 	return out

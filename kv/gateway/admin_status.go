@@ -27,7 +27,8 @@ const statusTimeout = 600 * time.Millisecond
 func (a *Admin) Status(
 	ctx context.Context, _ *vipkvpb.StatusRequest,
 ) (*vipkvpb.StatusResponse, error) {
-	out := &vipkvpb.StatusResponse{ClusterId: a.ID, Version: a.Version, AnsweringNode: a.Node}
+	out := &vipkvpb.StatusResponse{ClusterId: a.ID, Version: a.Version, AnsweringNode: a.Node,
+		ClusterVersion: uint32(a.ClusterVersion.Current())}
 	var view *internalpb.ClusterViewResponse
 	var pings []*internalpb.StoreStatus
 	var viewErr, tenantsErr error

@@ -47,6 +47,9 @@ type reporter struct {
 	// changesOnly is true if the driver has the previous report, so that the next heartbeat need only report changes.
 	// Owned by run.
 	changesOnly bool
+	// settingsRevision is the revision of the settings that the store has saved. Owned by run.
+	settingsRevision uint64
+	onSettings       func(map[string]string) // see Config.OnSettings
 
 	mu sync.Mutex
 	// running is the set of ranges with a step in progress. It also contains the special key allRanges while
@@ -113,6 +116,7 @@ func (r *reporter) beat(ctx context.Context, sequence uint64) error {
 	req.AvailableBytes, req.ReserveBytes, req.LowDisk = disk.FreeBytes, disk.ReserveBytes, disk.Low
 	req.Draining, req.SlowDisk, req.Unreached = r.stopping.Load(), slow, r.links.unreached()
 	req.Saved = r.version.report()
+	req.Saved.SettingsRevision = r.settingsRevision
 	var resp *internalpb.HeartbeatResponse
 	send := func(ctx context.Context, driver internalpb.PlacementClient) (err error) {
 		clocks := r.time.reading(r.info.NodeID) // read the clocks again for each attempt
@@ -153,9 +157,12 @@ func (r *reporter) adopt(resp *internalpb.HeartbeatResponse) error {
 	news, err := r.version.adopt(resp.Version)
 	if news {
 		r.log.Info("cluster version saved", "version", r.version.report().Version, "format", uint32(r.version.format))
+	}
+	newSettings, settingsErr := r.adoptSettings(resp.Settings)
+	if news || newSettings {
 		wait.Signal(r.wake)
 	}
-	return err
+	return errors.Join(err, settingsErr)
 }
 
 // checkSlowDisk reports whether this store's disk was slow recently. When the disk becomes slow, it sheds the leaders.

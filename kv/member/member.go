@@ -78,6 +78,8 @@ type Config struct {
 	// be nil if no node asks for a certificate, as in a simulation.
 	SignServer func(ctx context.Context, get func(context.Context, string) ([]byte, error),
 		req *internalpb.ServerCertificateRequest, now time.Time) (chain [][]byte, err error)
+	// OnSettings, if set, is called with the values of the cluster's settings when the store has saved newer ones.
+	OnSettings func(values map[string]string)
 	// WrapFetch, if set, wraps the calls to the timestamp oracle, so that the simulator can check the timestamps.
 	WrapFetch func(tso.Fetch) tso.Fetch
 }
@@ -185,6 +187,10 @@ func (m *Member) Assemble(
 	if err := m.version.load(m.cfg.Engine, self); err != nil {
 		return err
 	}
+	saved, err := ReadSettings(m.cfg.Engine)
+	if err != nil {
+		return err
+	}
 	batcherCfg := tso.DefaultBatcherConfig()
 	batcherCfg.Wait = m.cfg.Wait
 	if m.stamps.batcher, err = tso.NewBatcher(batcherCfg); err != nil {
@@ -240,6 +246,7 @@ func (m *Member) Assemble(
 		peers: m.peers, links: m.links, self: self,
 		interval: m.cfg.HeartbeatInterval, orphanTicks: m.cfg.OrphanTicks,
 		log: m.cfg.Logger, wait: m.cfg.Wait, monotonicMs: m.cfg.MonotonicMs, time: m.time, version: &m.version,
+		settingsRevision: saved.Revision, onSettings: m.cfg.OnSettings,
 		running:   map[proto.RangeID]bool{},
 		stepEnded: make(chan struct{}, 1), wake: make(chan struct{}, 1),
 		announced: make(chan struct{}, 1), info: store}

@@ -82,7 +82,8 @@ func (s *savedVersion) report() *internalpb.VersionReport {
 // SaveJoin saves the cluster's records in the store of a new member, in place of any that an interrupted Bootstrap has
 // left. It returns the format with which the caller must then write the store's identity.
 func SaveJoin(e engine.Engine, resp *internalpb.JoinResponse) (format version.Version, err error) {
-	return version.Of(resp.Version.GetTarget()), writeStoreRecord(e, versionRecord, resp.Version)
+	return version.Of(resp.Version.GetTarget()), errors.Join(
+		writeStoreRecord(e, versionRecord, resp.Version), writeStoreRecord(e, settingsRecord, resp.Settings))
 }
 
 // readStoreRecord decodes one of the store's own records. If there is none, into stays as it is.

@@ -12,5 +12,5 @@ func (n *Node) administration() *gateway.Admin {
 		Cluster: n.member.Cluster(),
 		ID:      hex.EncodeToString(n.id.Member.Cluster[:]), Node: uint64(n.id.Member.Node),
 		Version: n.cfg.Version, JoinToken: n.joinToken, Authorities: n.authority,
-		ClusterVersion: n.member.Version, Upgrades: n.member.Upgrades()}
+		ClusterVersion: n.member.Version, Upgrades: n.member.Upgrades(), Settings: n.member.Settings()}
 }

@@ -7,10 +7,9 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"sort"
-	"strconv"
 	"time"
 
+	"github.com/vipkv/vipkv/proto/settings"
 	"github.com/vipkv/vipkv/proto/version"
 	"github.com/vipkv/vipkv/raftstore/engine"
 )
@@ -62,6 +61,7 @@ type Config struct {
 	Ready func(Addresses)
 	Tunables
 
+	named       []string        // the settings that were given to Set
 	olderBinary version.Version // if set, a test makes the node act as a binary that knows no newer version
 }
 
@@ -79,117 +79,27 @@ type Network interface {
 // Addresses are the addresses on which a node listens.
 type Addresses struct{ Client, Peer, HTTP string }
 
-// Tunables are settings whose defaults suit almost every cluster. `--set name=value` and the `set` section of the
-// config file change them.
-type Tunables struct {
-	// SplitBytes is the size above which a range splits. Default 128 MiB.
-	SplitBytes uint64
-	// CacheBytes is the size of the engine's block cache. Default (0): an eighth of the memory that the process may
-	// use, at least 32 MiB and at most 4 GiB. If several nodes share a machine, set it explicitly, because each node's
-	// default assumes that it has all the memory.
-	CacheBytes int64
-	// DiskReserveBytes is the free disk space below which the store refuses new data. Default (0): see
-	// raftstore.DiskReserve.
-	DiskReserveBytes uint64
-	// LostAfter is how long a store may be silent before its replicas are replaced. Default: 60 seconds.
-	LostAfter time.Duration
-	// HeartbeatInterval is the time between two reports to the placement driver. Default: 500 ms.
-	HeartbeatInterval time.Duration
-	// TickInterval is the length of a raft tick. An election starts after 10 to 20 ticks without a leader. Default:
-	// 100 ms.
-	TickInterval time.Duration
-	// History is how long past versions stay readable, and so how long deleted data still takes space. It must be the
-	// same on all nodes. History also limits how long a write can be retried with its request id. That limit is 2/3 of
-	// History, but at most 10 minutes. Default: 15 minutes.
-	History time.Duration
-	// RequestsMax bounds the client requests in progress on a node. More are refused. Default: 4,096.
-	RequestsMax int
-}
+// Tunables are a node's own values of the settings. A value that differs from its default is a pin: it overrides the
+// cluster's value on this node.
+type Tunables settings.Values
 
-// DefaultTunables returns the default settings.
-func DefaultTunables() Tunables {
-	return Tunables{SplitBytes: 128 << 20, LostAfter: 60 * time.Second,
-		HeartbeatInterval: 500 * time.Millisecond, TickInterval: 100 * time.Millisecond,
-		RequestsMax: 4096, History: 15 * time.Minute}
-}
-
-// setting describes a tunable and parses its value.
-type setting struct {
-	help string
-	set  func(*Tunables, string) error
-}
-
-func settings() map[string]setting {
-	size := func(set func(*Tunables, uint64), minimum uint64) func(*Tunables, string) error {
-		return func(t *Tunables, v string) error {
-			n, err := strconv.ParseUint(v, 10, 63)
-			if err != nil || n < minimum {
-				return fmt.Errorf("want a number of bytes, at least %d, have %q", minimum, v)
-			}
-			set(t, n)
-			return nil
-		}
-	}
-	duration := func(
-		field func(*Tunables) *time.Duration, minimum time.Duration,
-	) func(*Tunables, string) error {
-		return func(t *Tunables, v string) error {
-			d, err := time.ParseDuration(v)
-			if err != nil || d < minimum {
-				return fmt.Errorf("want a duration such as 500ms, at least %s, have %q", minimum, v)
-			}
-			*field(t) = d
-			return nil
-		}
-	}
-	return map[string]setting{
-		"split-bytes": {"size above which a range splits",
-			size(func(t *Tunables, n uint64) { t.SplitBytes = n }, 64<<10)},
-		"disk-reserve-bytes": {"free disk space below which the node takes no new data",
-			size(func(t *Tunables, n uint64) { t.DiskReserveBytes = n }, 1)},
-		"cache-bytes": {"size of the engine's block cache",
-			size(func(t *Tunables, n uint64) { t.CacheBytes = int64(n) }, 1<<20)},
-		"lost-after": {"silence after which a store's replicas are replaced",
-			duration(func(t *Tunables) *time.Duration { return &t.LostAfter }, time.Second)},
-		"heartbeat-interval": {"how often a node reports to the placement driver",
-			duration(func(t *Tunables) *time.Duration { return &t.HeartbeatInterval },
-				50*time.Millisecond)},
-		"tick-interval": {"raft's tick; an election starts after 10 to 20 ticks without a leader",
-			duration(func(t *Tunables) *time.Duration { return &t.TickInterval },
-				10*time.Millisecond)},
-		"history": {"how long past versions stay readable; must be the same on all nodes",
-			duration(func(t *Tunables) *time.Duration { return &t.History }, time.Second)},
-		"requests-max": {"client requests a node works on at a time", func(t *Tunables, v string) error {
-			n, err := strconv.Atoi(v)
-			if err != nil || n < 2 { // one tenant may use only half, which must be at least 1
-				return fmt.Errorf("want a number, at least 2, have %q", v)
-			}
-			t.RequestsMax = n
-			return nil
-		}},
-	}
-}
+// DefaultTunables returns the defaults, with which a node follows the cluster's settings.
+func DefaultTunables() Tunables { return Tunables(settings.Defaults()) }
 
 // Set changes the tunable with this name.
-func (t *Tunables) Set(name, value string) error {
-	s, ok := settings()[name]
-	if !ok {
-		return fmt.Errorf("unknown setting %q; the settings are %v", name, SettingNames())
+func (t *Tunables) Set(name, value string) error { return (*settings.Values)(t).Set(name, value) }
+
+// Set pins a setting, even to its default value. `--set name=value` and the `set` section of the config file call it.
+func (c *Config) Set(name, value string) error {
+	if err := c.Tunables.Set(name, value); err != nil {
+		return err
 	}
-	if err := s.set(t, value); err != nil {
-		return fmt.Errorf("setting %s: %w", name, err)
-	}
+	c.named = append(c.named, name)
 	return nil
 }
 
-// SettingNames returns the names that Set accepts, sorted.
-func SettingNames() (names []string) {
-	for n := range settings() {
-		names = append(names, n)
-	}
-	sort.Strings(names)
-	return names
-}
+// pins returns the pinned values as text, by name.
+func (c *Config) pins() map[string]string { return settings.Values(c.Tunables).Pins(c.named) }
 
 // unreachableAfter returns how long a node may be silent before it counts as unreachable. That is normally
 // driverDefault, the placement driver's default. It is raised to three heartbeat intervals if those are longer, so that
@@ -200,9 +110,8 @@ func (t *Tunables) unreachableAfter(driverDefault time.Duration) time.Duration {
 
 // Validate checks the config.
 func (c *Config) Validate() error {
-	if c.LostAfter < 2*c.HeartbeatInterval {
-		return fmt.Errorf("heartbeat-interval is %v and lost-after is %v: "+
-			"lost-after must be at least two heartbeat-intervals", c.HeartbeatInterval, c.LostAfter)
+	if err := settings.Values(c.Tunables).Validate(); err != nil {
+		return err
 	}
 	if c.DataDir == "" || c.Keyfile == "" {
 		return errors.New("a data directory and a keyfile are needed")

@@ -68,6 +68,9 @@ type Node struct {
 	engine               engine.Engine      // see openEngine
 	fatal                chan error         // capacity 1: the first error that ends the node
 
+	pins        map[string]string // the settings that the node's own configuration fixes
+	startedWith map[string]string // see settings.Values.StartedWith; set by loadSettings
+
 	identityDir identity.Dir
 	serving     atomic.Bool            // true once serve has started the servers
 	waitReason  atomic.Pointer[string] // why the node is waiting, or nil
@@ -101,7 +104,7 @@ func Run(ctx context.Context, cfg Config) error {
 		return err
 	}
 	n := &Node{cfg: cfg, log: cfg.Logger, metrics: prometheus.NewRegistry(),
-		fatal: make(chan error, 1), identityDir: identity.Dir(cfg.Identity)}
+		fatal: make(chan error, 1), identityDir: identity.Dir(cfg.Identity), pins: cfg.pins()}
 	if cfg.Identity == "" {
 		n.identityDir = identity.DirFor(cfg.DataDir)
 	}
@@ -219,7 +222,7 @@ func (n *Node) self() *internalpb.NodeInfo {
 		PeerAddress: advertised(n.cfg.AdvertisePeer, n.peerListener),
 		HttpAddress: advertised(n.cfg.AdvertiseHTTP, n.httpListener),
 		Locality:    n.cfg.Locality, Version: n.cfg.Version, BootEpoch: n.bootCount,
-		NewestVersion: uint32(n.cfg.newestVersion())}
+		NewestVersion: uint32(n.cfg.newestVersion()), Pins: n.pins, StartedWith: n.startedWith}
 	if n.id != nil {
 		info.NodeId = uint64(n.id.Member.Node)
 	}
@@ -250,6 +253,9 @@ func advertised(configured string, l net.Listener) string {
 // identify makes the node a member, and checks that the other members still accept its identity.
 func (n *Node) identify(ctx context.Context) (err error) {
 	if err := n.becomeMember(ctx); err != nil {
+		return err
+	}
+	if err := n.loadSettings(); err != nil {
 		return err
 	}
 	if err := n.beginGeneration(); err != nil {
@@ -334,7 +340,7 @@ func (n *Node) memberConfig() member.Config {
 		FillRandom:  func(b []byte) { _, _ = rand.Read(b) }, SealerFor: n.sealerFor,
 		Oracle: tso.DefaultConfig(), Placement: placement.DefaultConfig(),
 		HeartbeatInterval: n.cfg.HeartbeatInterval, OrphanTicks: orphanTicks, Logger: n.log,
-		OnElected: n.onElected, SignServer: signServer}
+		OnElected: n.onElected, SignServer: signServer, OnSettings: n.applySettings}
 	c.Placement.LostAfter = n.cfg.LostAfter
 	c.Placement.UnreachableAfter = n.cfg.unreachableAfter(c.Placement.UnreachableAfter)
 	return c

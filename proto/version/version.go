@@ -37,7 +37,8 @@ type Source func() Version
 // Fixed returns a Source that always reports v.
 func Fixed(v Version) Source { return func() Version { return v } }
 
-func (s Source) current() Version {
+// Current returns the version, also for a nil Source.
+func (s Source) Current() Version {
 	if s == nil {
 		return First
 	}
@@ -45,12 +46,12 @@ func (s Source) current() Version {
 }
 
 // Open reports whether a gate is open. An open gate never closes.
-func (s Source) Open(gate Version) bool { return s.current() >= gate }
+func (s Source) Open(gate Version) bool { return s.Current() >= gate }
 
 // Require returns nil if a gate is open, and a *ClosedError otherwise. action is the subject of the error's text, such
 // as "changing a setting".
 func (s Source) Require(gate Version, action string) error {
-	if current := s.current(); current < gate {
+	if current := s.Current(); current < gate {
 		return &ClosedError{Action: action, Gate: gate, Current: current}
 	}
 	return nil

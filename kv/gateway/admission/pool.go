@@ -52,11 +52,10 @@ type amounts [resourceCount]int64
 // pool divides resources among parties. A charge succeeds only if, after the charge, at least as much is free as the
 // party holds. So n greedy parties each hold 1/(n+1) of the total, and another 1/(n+1) is free for the next party.
 type pool struct {
-	total amounts // the capacity of the pool; immutable
-
-	mu   sync.Mutex
-	used amounts            // the sum of held
-	held map[party]*amounts // only parties that hold something
+	mu    sync.Mutex
+	total amounts            // the capacity of the pool
+	used  amounts            // the sum of held
+	held  map[party]*amounts // only parties that hold something
 	// predictions has, for each party, the predicted size in bytes of the answer to its next read. After each
 	// answer, the prediction becomes that answer's size or half of the old prediction, whichever is larger.
 	// Predictions up to predictionBytesMin are not stored.
@@ -152,4 +151,12 @@ func (p *pool) totalHeld(r resource) int64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.used[r]
+}
+
+// SetRequestsMax changes Config.RequestsMax. Calls in progress continue, even if there are more than the new limit.
+func (c *Control) SetRequestsMax(n int) {
+	p := c.tenants
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.total[slots], p.total[firstLocks], p.total[furtherLocks] = int64(n), int64(n), int64(n)
 }

@@ -1,0 +1,39 @@
+package node
+
+import (
+	"fmt"
+
+	"github.com/vipkv/vipkv/kv/member"
+	"github.com/vipkv/vipkv/placement"
+	"github.com/vipkv/vipkv/proto/settings"
+)
+
+// loadSettings puts the cluster's settings, as the store has saved them, into n.cfg, except where the node has pins.
+func (n *Node) loadSettings() error {
+	saved, err := member.ReadSettings(n.engine)
+	if err != nil {
+		return err
+	}
+	v, err := settings.Resolve(saved.Values, n.pins)
+	if err != nil {
+		return fmt.Errorf("this node's --set %v does not suit the cluster's settings %v: %w", n.pins, saved.Values, err)
+	}
+	n.cfg.Tunables, n.startedWith = Tunables(v), v.StartedWith()
+	return nil
+}
+
+// applySettings passes changed settings of the cluster on to the running components. n.cfg keeps the values of the
+// node's start.
+func (n *Node) applySettings(cluster map[string]string) {
+	v, err := settings.Resolve(cluster, settings.InUse(n.startedWith), n.pins)
+	if err != nil { // the driver did not know this process yet when it checked the change
+		n.log.Error("the cluster's settings do not suit this node's --set, so the earlier ones stay in use", "error", err)
+		return
+	}
+	t := Tunables(v)
+	n.member.Driver().SetTimeouts(t.unreachableAfter(placement.DefaultConfig().UnreachableAfter), t.LostAfter)
+	n.store.SetSplitBytes(t.SplitBytes)
+	n.store.SetDiskReserve(t.DiskReserveBytes)
+	n.admission.SetRequestsMax(t.RequestsMax)
+	n.log.Info("the cluster's settings changed", "values", cluster, "pins", n.pins)
+}

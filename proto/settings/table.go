@@ -1,0 +1,103 @@
+// Package settings is the table of a cluster's settings: their names, defaults and limits, and when a change takes
+// effect.
+//
+// A node uses the last of three values: the default, the cluster's (`vipkv config set`), and its own pin (`vipkv start
+// --set`). Package placement keeps the cluster's values, and package kv/node applies them.
+//
+// To add a setting, add a field to Values, its default to Defaults, a row to Table and a row to docs/settings.md. Give
+// the row the gate of its feature. If it is Live, pass the value on in Node.applySettings.
+package settings
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/vipkv/vipkv/proto/version"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// Values has a value for each setting.
+type Values struct {
+	// SplitBytes is the size above which a range splits.
+	SplitBytes uint64
+	// CacheBytes is the size of the engine's block cache. 0 selects an eighth of the memory that the process may use,
+	// at least 32 MiB and at most 4 GiB. If several nodes share a machine, set it explicitly, because each node's
+	// default assumes that it has all the memory.
+	CacheBytes int64
+	// DiskReserveBytes is the free disk space below which the store refuses new data. 0: see raftstore.DiskReserve.
+	DiskReserveBytes uint64
+	// LostAfter is how long a store may be silent before its replicas are replaced.
+	LostAfter time.Duration
+	// HeartbeatInterval is the time between two reports to the placement driver.
+	HeartbeatInterval time.Duration
+	// TickInterval is the length of a raft tick. An election starts after 10 to 20 ticks without a leader.
+	TickInterval time.Duration
+	// History is how long past versions stay readable, and so how long deleted data still takes space. It must be the
+	// same on all nodes. History also limits how long a write can be retried with its request id. That limit is 2/3 of
+	// History, but at most 10 minutes.
+	History time.Duration
+	// RequestsMax bounds the client requests in progress on a node. More are refused.
+	RequestsMax int
+}
+
+// Defaults returns the values that apply where nothing was set.
+func Defaults() Values {
+	return Values{
+		SplitBytes:        128 << 20,
+		LostAfter:         time.Minute,
+		HeartbeatInterval: 500 * time.Millisecond,
+		TickInterval:      100 * time.Millisecond,
+		History:           15 * time.Minute,
+		RequestsMax:       4096,
+	}
+}
+
+// When a change takes effect; see vipkvpb.SettingEffect.
+const (
+	Live    = vipkvpb.SettingEffect_SETTING_EFFECT_LIVE
+	Restart = vipkvpb.SettingEffect_SETTING_EFFECT_RESTART
+	Own     = vipkvpb.SettingEffect_SETTING_EFFECT_NODE
+)
+
+// Setting is a row of the table.
+type Setting struct {
+	Name   string
+	Effect vipkvpb.SettingEffect
+	Gate   version.Version // from which it can be set for the cluster
+	Help   string
+	value
+}
+
+// Table returns all settings, sorted by name. A value's maximum, where it is not 0, binds only the cluster's value. It
+// keeps one typing error from stopping all nodes, after which no command could take it back.
+func Table() []Setting {
+	const day = 24 * time.Hour
+	return []Setting{
+		{"cache-bytes", Own, version.Settings, "size of the engine's block cache",
+			size(func(v *Values) *int64 { return &v.CacheBytes }, 1<<20, 0)},
+		{"disk-reserve-bytes", Live, version.Settings, "free disk space below which a node takes no new data",
+			size(func(v *Values) *uint64 { return &v.DiskReserveBytes }, 1, 0)},
+		{"heartbeat-interval", Restart, version.Settings, "how often a node reports to the placement driver",
+			duration(func(v *Values) *time.Duration { return &v.HeartbeatInterval }, 50*time.Millisecond, 30*time.Second)},
+		{"history", Restart, version.Settings, "how long past versions stay readable; must be the same on all nodes",
+			duration(func(v *Values) *time.Duration { return &v.History }, time.Second, 365*day)},
+		{"lost-after", Live, version.Settings, "silence after which a store's replicas are replaced",
+			duration(func(v *Values) *time.Duration { return &v.LostAfter }, time.Second, 0)},
+		// One tenant may use only half of the requests, which must be at least 1.
+		{"requests-max", Live, version.Settings, "client requests that a node works on at a time",
+			count(func(v *Values) *int { return &v.RequestsMax }, 2, 0)},
+		{"split-bytes", Live, version.Settings, "size above which a range splits",
+			size(func(v *Values) *uint64 { return &v.SplitBytes }, 64<<10, 0)},
+		{"tick-interval", Restart, version.Settings, "raft's tick; an election starts after 10 to 20 ticks without a leader",
+			duration(func(v *Values) *time.Duration { return &v.TickInterval }, 10*time.Millisecond, 2*time.Second)},
+	}
+}
+
+// Validate checks the rules that concern more than one setting.
+func (v Values) Validate() error {
+	if v.LostAfter/2 < v.HeartbeatInterval {
+		return fmt.Errorf("heartbeat-interval is %v and lost-after is %v: "+
+			"lost-after must be at least two heartbeat-intervals", v.HeartbeatInterval, v.LostAfter)
+	}
+	return nil
+}

@@ -1,0 +1,170 @@
+package settings
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/vipkv/vipkv/proto/input"
+)
+
+// textBytesMax bounds the text of a name or a value.
+const textBytesMax = 100
+
+// value says where a setting is in Values, and how it is written.
+type value struct {
+	get      func(*Values) int64
+	set      func(*Values, int64)
+	parse    func(string) (int64, error)
+	format   func(int64) string
+	min, max int64
+}
+
+func number[T ~int | ~int64 | ~uint64](
+	field func(*Values) *T, low, high T, parse func(string) (int64, error), format func(int64) string,
+) value {
+	return value{min: int64(low), max: int64(high), parse: parse, format: format,
+		get: func(v *Values) int64 { return int64(*field(v)) },
+		set: func(v *Values, n int64) { *field(v) = T(n) }}
+}
+
+func count(field func(*Values) *int, low, high int) value {
+	return number(field, low, high, input.ParseInt[int64], func(n int64) string { return strconv.FormatInt(n, 10) })
+}
+
+func size[T int64 | uint64](field func(*Values) *T, low, high T) value {
+	parse := func(text string) (int64, error) {
+		n, err := input.ParseSize(text)
+		return int64(n), err
+	}
+	return number(field, low, high, parse, func(n int64) string { return input.FormatSize(uint64(n)) })
+}
+
+func duration(field func(*Values) *time.Duration, low, high time.Duration) value {
+	parse := func(text string) (int64, error) {
+		d, err := input.ParseDuration(text)
+		return int64(d), err
+	}
+	return number(field, low, high, parse, func(n int64) string { return input.FormatDuration(time.Duration(n)) })
+}
+
+// Find returns the setting with this name.
+func Find(name string) (Setting, error) {
+	var names []string
+	for _, s := range Table() {
+		if s.Name == name {
+			return s, nil
+		}
+		names = append(names, s.Name)
+	}
+	return Setting{}, fmt.Errorf("unknown setting %.*q; the settings are %s", textBytesMax, name, strings.Join(names, ", "))
+}
+
+// read parses a value and checks its minimum.
+func (s Setting) read(text string) (int64, error) {
+	if len(text) > textBytesMax {
+		return 0, fmt.Errorf("setting %s: the value has more than %d bytes", s.Name, textBytesMax)
+	}
+	n, err := s.parse(text)
+	if err != nil {
+		return 0, fmt.Errorf("setting %s: %w", s.Name, err)
+	}
+	if n < s.min {
+		return 0, fmt.Errorf("setting %s: want at least %s, have %q", s.Name, s.format(s.min), text)
+	}
+	return n, nil
+}
+
+// ForCluster checks a value that is to apply to all nodes, and returns its usual spelling.
+func (s Setting) ForCluster(text string) (string, error) {
+	if s.Effect == Own {
+		return "", fmt.Errorf("setting %s is each node's own: give it to vipkv start --set", s.Name)
+	}
+	n, err := s.read(text)
+	if err != nil {
+		return "", err
+	}
+	if s.max != 0 && n > s.max {
+		return "", fmt.Errorf("setting %s: want at most %s, have %q", s.Name, s.format(s.max), text)
+	}
+	return s.format(n), nil
+}
+
+// Default returns the default value as text. It is "auto" if each node derives the value from its machine.
+func (s Setting) Default() string {
+	defaults := Defaults()
+	if n := s.get(&defaults); n >= s.min {
+		return s.format(n)
+	}
+	return "auto"
+}
+
+// Set changes one of a node's own values.
+func (v *Values) Set(name, text string) error {
+	s, err := Find(name)
+	if err != nil {
+		return err
+	}
+	n, err := s.read(text)
+	if err == nil {
+		s.set(v, n)
+	}
+	return err
+}
+
+// Pins returns, as text by name, the values that differ from their defaults, and those of the named settings.
+func (v Values) Pins(named []string) map[string]string {
+	pins, defaults := map[string]string{}, Defaults()
+	for _, s := range Table() {
+		if s.get(&v) != s.get(&defaults) || slices.Contains(named, s.Name) {
+			pins[s.Name] = s.format(s.get(&v))
+		}
+	}
+	return pins
+}
+
+// StartedWith returns, as text by name, the values that need a restart and differ from their defaults.
+func (v Values) StartedWith() map[string]string {
+	texts := v.Pins(nil)
+	for _, s := range Table() {
+		if s.Effect != Restart {
+			delete(texts, s.Name)
+		}
+	}
+	return texts
+}
+
+// InUse is the reverse of StartedWith: it returns the values of all settings that need a restart.
+func InUse(startedWith map[string]string) map[string]string {
+	texts := map[string]string{}
+	for _, s := range Table() {
+		if text, ok := startedWith[s.Name]; ok {
+			texts[s.Name] = text
+		} else if s.Effect == Restart {
+			texts[s.Name] = s.Default()
+		}
+	}
+	return texts
+}
+
+// Resolve applies layers of values over the defaults, so that the last one wins, and validates the result. It skips
+// unknown names, which the pins of a node with a newer binary may have.
+func Resolve(layers ...map[string]string) (Values, error) {
+	v := Defaults()
+	for _, s := range Table() {
+		for _, layer := range layers {
+			text, ok := layer[s.Name]
+			if !ok {
+				continue
+			}
+			n, err := s.parse(text)
+			if err != nil {
+				return v, fmt.Errorf("setting %s: %w", s.Name, err)
+			}
+			s.set(&v, n)
+		}
+	}
+	return v, v.Validate()
+}
