@@ -29,5 +29,6 @@ const (
 	Panic           = "panic"               // the code does not panic
 	Past            = "past"                // garbage collection changes no readable data
 	Script          = "script"              // a script gets the answers that it expects
+	Versions        = "versions"            // the cluster's version never passes the format of a store
 	Invariant       = "invariant"           // any other condition
 )

@@ -33,6 +33,7 @@ type cluster struct {
 	clusterChecker *clusterChecker
 	operator       *operator
 	nemesis        *nemesis
+	upgrade        *upgrade
 	history        []history.Op
 	counts         Counts
 	codec          *encryption.Codec
@@ -48,7 +49,7 @@ func newCluster(o *Options, log func(string, ...any)) *cluster {
 	c.net = newNetwork(c.k, o)
 	c.replicaChecker = newReplicaChecker(c)
 	c.clusterChecker = &clusterChecker{c: c, markers: [][]byte{[]byte(workload.BodyMark)}}
-	c.operator = newOperator(c)
+	c.operator, c.upgrade = newOperator(c), &upgrade{c: c}
 	for i := 1; i <= o.Stores; i++ {
 		c.stores = append(c.stores, newStore(c, i))
 	}
@@ -82,10 +83,12 @@ func (c *cluster) store(id proto.StoreID) *store { return c.stores[id-1] }
 func (c *cluster) bootstrap() {
 	c.codec = must(encryption.NewCodec())
 	e := must(engine.OpenMem(c.stores[0].disk, engine.Options{}))
-	first, _, err := member.Bootstrap(e, c.domain(proto.SystemTenant), nodeInfo(1))
+	founder := nodeInfo(1)
+	founder.NewestVersion = uint32(c.o.Upper.firstVersion())
+	first, _, err := member.Bootstrap(e, c.domain(proto.SystemTenant), founder)
 	mustSucceed(err)
 	id := engine.Identity{ClusterID: first.Cluster, StoreID: first.Store, NodeID: first.Node,
-		FormatVersion: nodeInfo(1).NewestVersion}
+		FormatVersion: founder.NewestVersion}
 	mustSucceed(errors.Join(engine.WriteIdentity(e, id), e.Close()))
 	for _, s := range c.stores {
 		s.boot()

@@ -53,6 +53,7 @@ func Run(o Options, log func(format string, args ...any)) (res Result) {
 	c.formed = true
 	c.startClients()
 	c.startScript()
+	c.upgrade.start()
 	if o.Upper.SplitEarly {
 		for at := 200 * ms; at < o.Duration; at += min(at, 3*sec) {
 			c.k.after(at, 0, "apart", c.operator.splitWorkloadKeys)
@@ -90,6 +91,9 @@ func (c *cluster) awaitConvergence() {
 		why := c.replicaChecker.whyNotConverged()
 		if why == "" {
 			why = c.clusterChecker.whyNotConverged()
+		}
+		if why == "" {
+			why = c.upgrade.whyNotEnded()
 		}
 		if why == "" && c.inFlight > 0 {
 			why = "operations of clients have not ended"

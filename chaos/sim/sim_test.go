@@ -51,6 +51,7 @@ func focused(t *testing.T, seed uint64, focus string) Options {
 	u := &o.Upper
 	o.Duration, o.Faults, o.FaultGap, o.ProbeReads = 2*sec, nil, min(o.FaultGap, 600*ms), false
 	u.Workloads, u.Script, u.Clients, u.SplitEarly = nil, "", 4, true
+	u.FinishAfterNS = 0
 	for word := range strings.FieldsSeq(focus) {
 		switch {
 		case slices.Contains(workload.Names(), word):

@@ -25,6 +25,9 @@ type UpperOptions struct {
 	// SplitEarly splits ranges soon after the start, so that the workloads' transactions span several ranges
 	// (operator.splitWorkloadKeys).
 	SplitEarly bool
+	// FinishAfterNS, unless it is 0, starts the cluster at version 1, and finishes its upgrade this long after the
+	// clients have started.
+	FinishAfterNS int64
 }
 
 // drawUpper draws the UpperOptions of a seed. It has its own random source, so that DrawOptions can change without
@@ -36,15 +39,16 @@ func drawUpper(seed uint64) UpperOptions {
 	names = names[:min(len(names), 3+r.IntN(2))]
 	return UpperOptions{
 		Workloads: names, Clients: 12 / len(names), KeyOps: 60 + r.IntN(120),
-		HeartbeatNS: oneOf[int64](r, 200, 500) * ms,
-		WindowMs:    oneOf[int64](r, 200, 1000, tso.DefaultWindowMs),
-		FlushMax:    oneOf(r, 1, 256),
-		IDBlock:     oneOf[uint64](r, 1, 1000),
-		AttemptNS:   oneOf[int64](r, 300, 1000) * ms,
-		SplitBytes:  oneOf[uint64](r, 0, 40<<10, 100<<10),
-		HistoryNS:   oneOf[int64](r, 6, 12, 900) * sec,
-		SplitEarly:  r.IntN(2) == 0,
-		Script:      oneOf(r, scriptNames()...),
+		HeartbeatNS:   oneOf[int64](r, 200, 500) * ms,
+		WindowMs:      oneOf[int64](r, 200, 1000, tso.DefaultWindowMs),
+		FlushMax:      oneOf(r, 1, 256),
+		IDBlock:       oneOf[uint64](r, 1, 1000),
+		AttemptNS:     oneOf[int64](r, 300, 1000) * ms,
+		SplitBytes:    oneOf[uint64](r, 0, 40<<10, 100<<10),
+		HistoryNS:     oneOf[int64](r, 6, 12, 900) * sec,
+		SplitEarly:    r.IntN(2) == 0,
+		Script:        oneOf(r, scriptNames()...),
+		FinishAfterNS: oneOf(r, 0, between(r, 1, 15000)*ms),
 	}
 }
 
