@@ -107,7 +107,7 @@ func (a *app) runImport(ctx context.Context, flags importFlags, cfg importer.Con
 		return err
 	}
 	cfg.Credentials, cfg.SaveCredential = creds.byTenant, creds.set
-	if credential, err := a.resolveCredential(); err != nil || credential != "" || !cfg.DryRun {
+	if credential, err := a.resolveCredential(); err != nil || credential != "" || a.credential != "" || !cfg.DryRun {
 		if cfg.Admin, err = a.open(ctx); err != nil {
 			return err
 		}
@@ -117,6 +117,9 @@ func (a *app) runImport(ctx context.Context, flags importFlags, cfg importer.Con
 	if !a.json {
 		for _, w := range summary.Warnings {
 			a.note(fmt.Sprintf("warning: %s: %s", inputName(flags.file), w))
+		}
+		if err == nil && summary.Messages == 0 {
+			a.note("warning: " + inputName(flags.file) + " has no messages")
 		}
 	}
 	if err != nil {

@@ -101,6 +101,7 @@ func TestImportDayByDay(t *testing.T) {
 	step("tenant,conversation,from,client_id,ts,text,topic\nacme,c,bob,4,2023-11-14 23:13:20,hi,t\n",
 		"--continue --extra keep --time-zone Europe/Paris", exitOK, "appended: 1")
 	expect(t, exitOK, `"body":"{\"from\":\"bob\",\"ts\":1700000000,\"text\":\"hi\",\"topic\":\"t\"}"`, "", append(acme, "read", "c", "--last", "1", "--json")...)
+	step("", "", exitOK, "standard input has no messages")
 	step(line("Acme", "1", "hi"), "", exitUsage, `line 1: tenant "Acme"`)
 	step(line("new", "1", "hi")+"{\n", "", exitOther, "(created tenants: new)")
 }

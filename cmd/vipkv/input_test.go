@@ -147,6 +147,7 @@ func TestSecretsAsPeopleSaveThem(t *testing.T) {
 		get(exitOK, "ok", good)
 	}
 	get(exitDenied, "write @"+file, file)
+	get(exitUsage, "none is empty", "@"+writeFile(t, "none", "\n"))
 	get(exitDenied, "2 credentials", "@"+writeFile(t, "two", created+credential))
 
 	dir := t.TempDir()

@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -151,6 +152,9 @@ func (a *app) open(ctx context.Context) (*client.Client, error) {
 	credential, err := a.resolveCredential()
 	if err != nil {
 		return nil, err
+	}
+	if file, ok := strings.CutPrefix(a.credential, "@"); ok && credential == "" {
+		return nil, usagef("", "no credential: %s is empty", file)
 	}
 	if credential == "" {
 		return nil, usagef("give --credential KEY, --credential @FILE or VIPKV_CREDENTIAL, or see vipkv context",

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/text/unicode/norm"
+
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto/input"
 	"github.com/vipkv/vipkv/proto/rpcerr"
@@ -90,6 +92,7 @@ func (r *reader) message(line int, fields []field) error {
 	if invalid, ok := errors.AsType[*rpcerr.InvalidArgumentError](tenant.CheckName(m.tenant)); ok {
 		return &Error{Invalid, fmt.Sprintf("line %d: tenant %q: %v", line, m.tenant, invalid), ""}
 	}
+	r.checkSpelling(m)
 	ts, err := r.seconds(line, known["ts"])
 	if err != nil {
 		return malformed(line, `field "ts": %v`, err)
@@ -101,6 +104,18 @@ func (r *reader) message(line int, fields []field) error {
 		m.verbatim, _ = encodeBody(from, n, text, extra) // fails only for a body that no stream can hold
 	}
 	return r.emit(m)
+}
+
+// checkSpelling warns if the name of a message's conversation looks like another name of the file. Names are bytes, so
+// the two become different streams.
+func (r *reader) checkSpelling(m message) {
+	looks := [2]string{m.tenant, norm.NFC.String(strings.TrimSpace(m.conversation))}
+	if first, ok := r.spellings[looks]; !ok {
+		r.spellings[looks] = m.conversation
+	} else if first != m.conversation {
+		r.warn(m.line, "the conversation differs from an earlier one only in space or in how an accent is encoded, "+
+			"and becomes a stream of its own")
+	}
 }
 
 // sortFields separates the fields of fieldNames, which must all be there, from the further fields to keep.

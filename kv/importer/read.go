@@ -24,10 +24,11 @@ type reader struct {
 	zone  *time.Location
 	emit  func(message) error // receives the messages, in order
 
-	in       *bufio.Reader
-	line     int  // the line of the next byte of in
-	seenJSON bool // an object was read, so an empty array is not the whole file
-	warnings []Warning
+	in        *bufio.Reader
+	line      int                  // the line of the next byte of in
+	seenJSON  bool                 // an object was read, so an empty array is not the whole file
+	spellings map[[2]string]string // the first name of each conversation, by tenant and normalised name
+	warnings  []Warning
 }
 
 // read finds the format of a file by its content, and passes each message to r.emit.
@@ -52,7 +53,7 @@ func (r *reader) read(file io.Reader) error {
 	if err != nil {
 		return err
 	}
-	r.line = 1
+	r.line, r.spellings = 1, make(map[[2]string]string)
 	switch first, err := r.skip(" \r\n"); { // a tab may be a delimiter
 	case err == io.EOF:
 		return nil

@@ -30,6 +30,7 @@ func (r *reader) readCSV() error {
 	rows := csv.NewReader(lines)
 	rows.Comma, rows.TrimLeadingSpace, rows.FieldsPerRecord = h.delimiter, h.padded, -1
 	rounded := regexp.MustCompile(`^\d([.,]\d+)?E\+\d\d$`)
+	float := regexp.MustCompile(`^\d+\.0$`)
 	for {
 		lines.first, lines.bytes = r.line, 0
 		row, err := rows.Read()
@@ -56,6 +57,9 @@ func (r *reader) readCSV() error {
 		for _, f := range fields {
 			if f.name != "text" && knownName(f.name) == f.name && rounded.MatchString(f.text) {
 				return malformed(line, "field %q is %s, a number that a spreadsheet has rounded; export the column as text", f.name, f.text)
+			}
+			if f.name == "client_id" && float.MatchString(f.text) {
+				r.warn(line, "client_id ends in .0, and is stored so; 7.0 and 7 are different ids")
 			}
 		}
 		if err := r.message(line, fields); err != nil {
