@@ -131,7 +131,8 @@ func explain(err error) (code int, hint string) {
 	case codes.Unauthenticated:
 		return exitDenied, "check --credential or VIPKV_CREDENTIAL: the credential must belong to this cluster"
 	case codes.PermissionDenied:
-		return exitDenied, "use a tenant's credential for its data, and the admin credential for administration"
+		return exitDenied, "use a tenant's credential for its data, and the admin credential for administration; " +
+			"vipkv tenant role show lists what a role permits"
 	case codes.InvalidArgument:
 		return exitUsage, ""
 	case codes.DataLoss:

@@ -93,7 +93,7 @@ func newRoot(a *app) *cobra.Command {
 		newKV(a), newTxn(a), newStream(a), newTenant(a), newNode(a), newRange(a), newStatus(a),
 		newImport(a), newBench(a), newKeyfile(a), newVersion(a), newStart(a), newCluster(a),
 		newDemo(a), newChaos(a), newDebug(a), newUpgrade(a), newConfig(a),
-		newExitCodes(),
+		newToken(a), newExitCodes(),
 	)
 	addContexts(a, root)
 	useInputParsers(root)

@@ -50,12 +50,16 @@ func (c credentialCommands) owner(args []string) (owner client.Owner, rest []str
 
 func (c credentialCommands) create() *cobra.Command {
 	var label string
+	var limits credentialLimits
 	cmd := &cobra.Command{
-		Use: "create " + c.nameArg + "[--label TEXT]", Args: c.args(0),
+		Use: "create " + c.nameArg + "[--role ROLE] [--expires DURATION] [--label TEXT]", Args: c.args(0),
 		Short: "Create a credential, and print it",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			owner, _, err := c.owner(args)
 			if err != nil {
+				return err
+			}
+			if err := limits.check(cmd); err != nil {
 				return err
 			}
 			cl, err := c.open(cmd.Context())
@@ -63,7 +67,7 @@ func (c credentialCommands) create() *cobra.Command {
 				return err
 			}
 			defer cl.Close()
-			created, err := cl.Admin().CreateCredential(cmd.Context(), owner, label)
+			created, err := limits.create(cmd.Context(), cl.Admin(), owner, label)
 			if err != nil {
 				return err
 			}
@@ -76,6 +80,7 @@ func (c credentialCommands) create() *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVar(&label, "label", "", "the purpose of the credential, shown by list")
+	limits.addFlags(cmd, c.admin)
 	return cmd
 }
 
@@ -140,7 +145,7 @@ func (c credentialCommands) revoke() *cobra.Command {
 }
 
 func credentialJSON(c *vipkvpb.Credential) object {
-	return object{"id": c.Id, "label": c.Label, "created_ms": c.CreatedMs}
+	return addLimitsJSON(object{"id": c.Id, "label": c.Label, "created_ms": c.CreatedMs}, c)
 }
 
 func (c credentialCommands) print(list []*vipkvpb.Credential) error {
@@ -156,5 +161,5 @@ func (c credentialCommands) print(list []*vipkvpb.Credential) error {
 		created := time.UnixMilli(cred.CreatedMs).UTC().Format(time.DateTime)
 		rows = append(rows, []string{cred.Id, created, cred.Label})
 	}
-	return c.table(rows)
+	return c.table(addLimitsColumns(rows, list))
 }

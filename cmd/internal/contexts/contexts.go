@@ -107,12 +107,12 @@ func (c Context) isOfAnotherCluster(text string) bool {
 	if text == "" || (c.Credential == "" && c.AdminCredential == "") {
 		return false
 	}
-	given, err := credential.Parse(text)
+	given, err := credential.AuthorityOf(text)
 	if err != nil {
 		return true
 	}
 	return !slices.ContainsFunc([]string{c.Credential, c.AdminCredential}, func(own string) bool {
 		p, err := credential.Parse(own)
-		return err == nil && p.Authority == given.Authority
+		return err == nil && p.Authority == given
 	})
 }

@@ -1,0 +1,188 @@
+package main
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/authz"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+func newTenantRole(a *app) *cobra.Command {
+	return newGroup("role", "Set, list and delete the roles that limit a tenant's credentials and tokens",
+		newRoleSet(a), newRoleList(a), newRoleShow(a), newRoleDelete(a))
+}
+
+const roleSetHelp = `Creates a role of a tenant, or replaces all its grants. Within 5 seconds the change
+holds for all credentials and tokens with this role.
+
+  vipkv tenant role set acme web --allow read:user/ --allow read,append:room/ --deny read:user/secret
+  vipkv tenant credential create acme --role web --expires 30d
+
+A grant is ACTIONS:PREFIX. It applies to all keys and streams whose names begin with PREFIX; an
+empty PREFIX means all. ACTIONS is "all", or some of these with commas between them:
+
+  read    get and scan keys, read and list streams; conditions and counters need it too
+  write   put keys, and change counters
+  delete  delete keys; truncate streams, and set how long they keep records
+  append  append to streams
+  amend   replace and redact records of streams
+
+A role permits what an --allow grants and no --deny names. A scan is refused unless the role may
+read all of its span.`
+
+func newRoleSet(a *app) *cobra.Command {
+	var allow, deny []string
+	var names codec
+	cmd := &cobra.Command{
+		Use: "set NAME ROLE --allow ACTIONS:PREFIX... [--deny ACTIONS:PREFIX...]", Args: argsBetween(2, 2),
+		Short: "Create a role, or replace its grants", Long: roleSetHelp,
+		RunE: func(c *cobra.Command, args []string) (err error) {
+			if len(allow) == 0 {
+				return usagef("--allow all: allows everything that no --deny names",
+					"--allow is missing: a role permits only what it allows")
+			}
+			role := &vipkvpb.Role{Name: args[1]}
+			if role.Allow, err = parseGrants("--allow", allow, names); err != nil {
+				return err
+			}
+			if role.Deny, err = parseGrants("--deny", deny, names); err != nil {
+				return err
+			}
+			cl, err := a.open(c.Context())
+			if err != nil {
+				return err
+			}
+			defer cl.Close()
+			if err := cl.Admin().SetRole(c.Context(), args[0], role); err != nil {
+				return err
+			}
+			return a.result(roleJSON(role), "role %s of tenant %s is set; nodes apply it within 5 seconds\n",
+				role.Name, args[0])
+		},
+	}
+	cmd.Flags().StringArrayVar(&allow, "allow", nil, "grant `ACTIONS:PREFIX`; repeat the flag for more grants")
+	cmd.Flags().StringArrayVar(&deny, "deny", nil, "refuse `ACTIONS:PREFIX` even if it is allowed; repeatable")
+	cmd.Flags().BoolVar(&names.hex, "hex", false, "the prefixes are hexadecimal")
+	return cmd
+}
+
+// parseGrants parses the values of a flag. Each has the form ACTIONS:PREFIX, and yields one grant for each action.
+func parseGrants(flag string, values []string, names codec) (grants []*vipkvpb.Grant, err error) {
+	const hint = "a grant is ACTIONS:PREFIX, such as read,write:user/ or read: for all keys and streams; " +
+		"the actions are read, write, delete, append, amend and all"
+	for _, value := range values {
+		actions, text, ok := strings.Cut(value, ":")
+		if !ok {
+			return nil, usagef(hint, "%s %q has no colon", flag, value)
+		}
+		// A deny that was meant as a pattern would silently deny nothing.
+		if strings.Contains(text, "*") {
+			return nil, usagef("leave the * out; for names that contain a *, give the prefixes with --hex",
+				"%s %q: a prefix has no wildcards", flag, value)
+		}
+		prefix, err := names.decode("prefix", text)
+		if err != nil {
+			return nil, err
+		}
+		for name := range strings.SplitSeq(actions, ",") {
+			named := slices.DeleteFunc(authz.Actions(), func(action vipkvpb.Action) bool {
+				return name != "all" && name != authz.ActionName(action)
+			})
+			if len(named) == 0 {
+				return nil, usagef(hint, "%s %q: unknown action %q", flag, value, name)
+			}
+			for _, action := range named {
+				grants = append(grants, &vipkvpb.Grant{Action: action, Prefix: prefix})
+			}
+		}
+	}
+	return grants, nil
+}
+
+func newRoleList(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "list NAME", Short: "List a tenant's roles with their grants", Args: argsBetween(1, 1),
+		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+			roles, err := cl.Admin().ListRoles(c.Context(), args[0])
+			if err != nil {
+				return err
+			}
+			list := make([]object, len(roles))
+			for i, role := range roles {
+				list[i] = roleJSON(role)
+			}
+			return a.resultTable(object{"roles": list}, roleRows(roles...))
+		}),
+	}
+}
+
+func newRoleShow(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "show NAME ROLE", Short: "Show the grants of a role", Args: argsBetween(2, 2),
+		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+			role, err := cl.Admin().GetRole(c.Context(), args[0], args[1])
+			if err != nil {
+				return err
+			}
+			return a.resultTable(roleJSON(role), roleRows(role))
+		}),
+	}
+}
+
+const roleDeleteHelp = `Deletes a role. Within 5 seconds, its credentials and tokens permit nothing. They
+work again if a role with this name is set later; to end a credential for good, revoke it.`
+
+func newRoleDelete(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "delete NAME ROLE", Short: "Delete a role", Long: roleDeleteHelp, Args: argsBetween(2, 2),
+		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+			n, err := cl.Admin().DeleteRole(c.Context(), args[0], args[1])
+			if err != nil {
+				return err
+			}
+			document := object{"deleted": args[1], "credentials": n}
+			if n == 0 {
+				return a.result(document, "role %s is deleted\n", args[1])
+			}
+			return a.result(document, "role %s is deleted; its credentials (%d) permit nothing until it is set again\n",
+				args[1], n)
+		}),
+	}
+}
+
+func roleJSON(role *vipkvpb.Role) object {
+	grantsJSON := func(grants []*vipkvpb.Grant) []object {
+		list := make([]object, len(grants))
+		for i, g := range grants {
+			list[i] = object{"action": authz.ActionName(g.Action)}.bytes("prefix", g.Prefix)
+		}
+		return list
+	}
+	return object{"name": role.Name, "allow": grantsJSON(role.Allow), "deny": grantsJSON(role.Deny)}
+}
+
+// roleRows returns a table with a row for each grant. Consecutive grants with the same prefix share a row.
+func roleRows(roles ...*vipkvpb.Role) [][]string {
+	rows := [][]string{{"ROLE", "EFFECT", "ACTIONS", "PREFIX"}}
+	for _, role := range roles {
+		add := func(effect string, grants []*vipkvpb.Grant) {
+			for i, g := range grants {
+				if i > 0 && slices.Equal(g.Prefix, grants[i-1].Prefix) {
+					rows[len(rows)-1][2] += "," + authz.ActionName(g.Action)
+					continue
+				}
+				rows = append(rows, []string{role.Name, effect, authz.ActionName(g.Action), quote(g.Prefix)})
+			}
+		}
+		add("allow", role.Allow)
+		add("deny", role.Deny)
+		if len(role.Allow)+len(role.Deny) == 0 {
+			rows = append(rows, []string{role.Name, "-", "-", "-"})
+		}
+	}
+	return rows
+}
