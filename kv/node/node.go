@@ -20,6 +20,7 @@ import (
 	"github.com/vipkv/vipkv/kv/gateway"
 	"github.com/vipkv/vipkv/kv/gateway/admission"
 	"github.com/vipkv/vipkv/kv/identity"
+	"github.com/vipkv/vipkv/kv/internaltenant"
 	"github.com/vipkv/vipkv/kv/member"
 	"github.com/vipkv/vipkv/kv/peering"
 	"github.com/vipkv/vipkv/kv/route"
@@ -87,6 +88,7 @@ type Node struct {
 	member    *member.Member
 	keyring   *encryption.Keyring
 	registry  *tenant.Registry
+	internal  *internaltenant.Store
 	gateway   *gateway.Gateway
 	services  *gateway.Registrar // the client port's services; set by servers
 	peerPipes *pipe.Server       // the peer port's pipes; set by servers
@@ -317,6 +319,7 @@ func (n *Node) assemble() (err error) {
 		return err
 	}
 	n.authority.registry = n.registry
+	n.internal = n.newInternalTenant()
 	if n.keyring, err = encryption.NewKeyring(encryption.KeyringConfig{
 		Load: n.registry.KeysOf, Service: n.keyfile, System: n.system}); err != nil {
 		return err
@@ -411,6 +414,7 @@ func (n *Node) serve(stopCtx context.Context) error {
 	run(n.writeAdminCredential)
 	run(n.raiseGenerationLoop)
 	run(n.enforceRetention)
+	run(n.enforceInternalRetention)
 	run(n.newEraser().Run)
 	run(n.newResealer().Run)
 	run(n.watchRootKey)

@@ -120,9 +120,9 @@ func (r *Registry) tryCreate(
 		return nil, Credential{}, err
 	}
 	id := proto.TenantID(alloc.Next)
-	if alloc.Next == 0 || alloc.Next > uint64(keys.MaxTenant) {
+	if alloc.Next == 0 || alloc.Next >= uint64(keys.InternalTenant) {
 		return nil, Credential{},
-			fmt.Errorf("cannot allocate a tenant id: %d is outside 1 to %d", alloc.Next, keys.MaxTenant)
+			fmt.Errorf("cannot allocate a tenant id: %d is outside 1 to %d", alloc.Next, keys.InternalTenant-1)
 	}
 	root, rootVersion, err := r.rootKey(ctx)
 	if err != nil {

@@ -193,7 +193,7 @@ func (s *Resealer) rewrite(ctx context.Context, key, rootKeyID string) (found bo
 		if err != nil || !found {
 			return false, err
 		}
-		if strings.HasPrefix(key, idPrefix) {
+		if strings.HasPrefix(key, idPrefix) || key == internalKey {
 			if value, err = s.rewrap(ctx, Item{Key: key, Value: value}, rootKeyID); err != nil {
 				return true, err
 			}

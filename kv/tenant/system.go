@@ -10,6 +10,7 @@ import (
 	pb "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
@@ -59,7 +60,12 @@ const (
 	allocKey           = "alloc/tenant"
 )
 
-func idKey(t proto.TenantID) string { return fmt.Sprintf("%s%010d", idPrefix, t) }
+func idKey(t proto.TenantID) string {
+	if t == keys.InternalTenant {
+		return internalKey
+	}
+	return fmt.Sprintf("%s%010d", idPrefix, t)
+}
 
 func nameKey(name string) string { return namePrefix + name }
 

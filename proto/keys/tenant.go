@@ -29,6 +29,9 @@ const TenantLength = 4
 // the last tenant's span.
 const MaxTenant proto.TenantID = math.MaxUint32 - 1
 
+// InternalTenant holds what the cluster records about itself. It has no name and no credentials.
+const InternalTenant = MaxTenant
+
 // A stream is an append-only sequence of records. In each of its keys, the byte after the stream's name says which part
 // of the stream the key belongs to.
 const (

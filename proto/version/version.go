@@ -21,6 +21,7 @@ const (
 	Settings                         // the records of the cluster's version and of its settings
 	Permissions                      // roles, credentials with a role or an expiry, and token keys
 	SharedEntries                    // log entries with the writes of several tenants
+	Quotas                           // the internal tenant, quotas and usage
 	end
 )
 
