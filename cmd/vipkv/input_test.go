@@ -172,7 +172,7 @@ func TestConfigAsPeopleWriteIt(t *testing.T) {
 	home := t.TempDir()
 	t.Setenv("HOME", home)
 	t.Chdir(t.TempDir())
-	const text = "\ufeffdata: ~/store\r\nkeyfile: k\r\nnames: kv.example.net\r\nset:\r\n  history: 24h\r\n  cache-bytes: 1073741824\r\n"
+	const text = "\ufeffdata: ~/store\r\nkeyfile: k\r\nnames: kv.example.net\r\nset:\r\n  history: 1d\r\n  cache-bytes: 1GiB\r\n"
 	locator := nodeLocator{config: writeFile(t, "c.yaml", text)}
 	cfg, _, err := locator.find()
 	if err != nil || cfg.validate() != nil || cfg.Data != home+"/store" || !slices.Equal(cfg.Names, []string{"kv.example.net"}) {
