@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/input"
 )
 
 // The default addresses of a node.
@@ -109,7 +111,7 @@ func runGroup(c *cobra.Command, args []string) error {
 	hint := c.CommandPath() + " --help lists the commands"
 	c.SuggestionsMinimumDistance = 2
 	if s := c.SuggestionsFor(args[0]); len(s) > 0 {
-		hint = "did you mean " + c.CommandPath() + " " + s[0] + "?"
+		hint = "did you mean " + c.CommandPath() + " " + cmp.Or(input.Closest(args[0], s), s[0]) + "?"
 	}
 	return usagef(hint, "%s: unknown command %q", c.CommandPath(), args[0])
 }

@@ -49,7 +49,7 @@ func TestSecret(t *testing.T) {
 
 func TestClosest(t *testing.T) {
 	closest := func(s string) (string, error) { return Closest(s, []string{"ts", "listen", "log-level"}), nil }
-	check(t, closest, map[string]string{"log_level": "log-level", "LogLevel": "log-level", "lisetn": "listen", "id": "", "colour": ""})
+	check(t, closest, map[string]string{"log_level": "log-level", "LogLevel": "log-level", "lisetn": "listen", "id": "", "st": "ts", "colour": ""})
 }
 
 func FuzzJSON(f *testing.F) {
