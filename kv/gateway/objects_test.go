@@ -159,6 +159,9 @@ func TestObjectsOfRequests(t *testing.T) {
 			if f.IsPacked() {
 				t.Errorf("%s is packed", f.FullName())
 			}
+			if f.IsMap() { // an entry counts as an object, but has no Go type
+				f = f.MapValue()
+			}
 			if f.Message() != nil {
 				check(f.Message(), depth+1)
 			}
