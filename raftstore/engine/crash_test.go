@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -307,7 +308,8 @@ func readFile(t *testing.T, fs engine.FS, path string) []byte {
 // missing in the middle.
 func TestDamagedLogTail(t *testing.T) {
 	disk := engine.NewCrashableMemFS()
-	e, err := engine.OpenPebble(storeDir, engine.Options{FS: disk})
+	// The crash comes before any of the batches is recorded as synced.
+	e, err := engine.OpenPebble(storeDir, engine.Options{FS: disk, RecordInterval: time.Hour})
 	if err != nil {
 		t.Fatal(err)
 	}

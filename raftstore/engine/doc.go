@@ -55,13 +55,17 @@
 //     than busyMemTables memtables have been flushed in a minute, it is suspended at least until that minute ends, so
 //     a busy store keeps up (see pacer). Removals speed up before Pebble's removal queue is full (see seriesJobsMax),
 //     provided that at most a few hundred views and iterators are open.
+//   - I11. If a file is changed, shortened or missing, the engine has all durable batches or reports ErrCorrupt.
+//     OpenPebble does so before it changes the store, except for a changed block of a table: there the read that needs
+//     the block fails, and so does the engine (see checkStore and Synced).
 //
-// Undetected damage: damage within the last 32 KiB of the write-ahead log is indistinguishable from a write torn by a
-// crash, so the batches after it are dropped. Damage earlier in that log, in a table or in the manifest is reported as
-// ErrCorrupt.
+// Undetected damage: after a crash, damage to what the log and the manifest received in the last Options.RecordInterval
+// may look like a write torn by the crash, so the batches after it are dropped. The same holds for all that was written
+// by a release that does not keep the file Synced. docs/damage.md has the details.
 //
-// Ownership: an Engine is safe for concurrent use. Pebble's own goroutines and the goroutine of spaceLoop live from
-// OpenPebble to Close. The lock pebbleEngine.closeMu is held for reading by every call, and for writing by Close. The
+// Ownership: an Engine is safe for concurrent use. Pebble's own goroutines and those of spaceLoop and
+// syncRecorder.run live from OpenPebble to Close.
+// The lock pebbleEngine.closeMu is held for reading by every call, and for writing by Close. The
 // lock pebbleEngine.swapMu is held for reading while a reader is created, and for writing during the atomic step of an
 // ingest. An iterator or view belongs to one goroutine and is closed before the engine. MemDisk.mu guards all state of
 // the in-memory engine, which has no goroutine. OnFatal runs on any goroutine, with locks held. No other lock is taken,

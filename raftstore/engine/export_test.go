@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/vipkv/vipkv/proto/keys"
 )
@@ -25,6 +26,9 @@ func FlushOrCompact(e Engine, compact bool) error {
 // PebbleMetrics returns Pebble's own statistics.
 func PebbleMetrics(e Engine) *pebble.Metrics { return e.(*pebbleEngine).db.Metrics() }
 
+// RecordSynced updates the file Synced now. Options.RecordInterval must be too long to do so at the same time.
+func RecordSynced(e Engine) { e.(*pebbleEngine).synced.record() }
+
 // NewComparer exports newComparer.
 var NewComparer = newComparer
 
@@ -42,3 +46,10 @@ func RestoreBallast(e Engine) error { return e.(*pebbleEngine).ballast.restore()
 
 // CancelFlush reports the error that Pebble reports when an excise cancels a flush.
 func CancelFlush(e Engine) { e.(*pebbleEngine).backgroundError(pebble.ErrCancelledCompaction) }
+
+// TornClone is like CrashClone, but keeps some of the unsynced writes.
+func TornClone(c *CrashableFS, cfg vfs.CrashCloneCfg) FS {
+	c.cloneMu.Lock()
+	defer c.cloneMu.Unlock()
+	return c.MemFS.CrashClone(cfg)
+}

@@ -172,6 +172,9 @@ func checkMarker(fs FS, dir string) error {
 		}
 	}
 	if !marked && foreign != "" {
+		if err := lostMarker(fs, dir, names); err != nil {
+			return err
+		}
 		return fmt.Errorf("%w: it holds %q and no file %s", ErrForeignDir, foreign, Marker)
 	}
 	if !marked {

@@ -33,6 +33,9 @@ type Options struct {
 	CompactionsMax int
 	// SpaceInterval is the time between two checks of the disk space: see spaceLoop. Default 10 s.
 	SpaceInterval time.Duration
+	// RecordInterval is the time between two updates of the file Synced. After a crash, damage to the writes of this
+	// last period may go unnoticed. Each update takes one small write and a sync. Default 1 s.
+	RecordInterval time.Duration
 	// Logger receives Pebble's messages. Default: they are discarded.
 	Logger *slog.Logger
 	// OnFatal is called once, with the first fatal error (I5): a failed write, sync, flush or compaction, or
@@ -47,6 +50,7 @@ const (
 	defaultWALBytesPerSync = 512 << 10
 	defaultMaxOpenFiles    = 1000
 	defaultSpaceInterval   = 10 * time.Second
+	defaultRecordInterval  = time.Second
 	memTablesMax           = 4
 )
 
@@ -73,6 +77,9 @@ func (o Options) withDefaults() Options {
 	}
 	if o.SpaceInterval == 0 {
 		o.SpaceInterval = defaultSpaceInterval
+	}
+	if o.RecordInterval == 0 {
+		o.RecordInterval = defaultRecordInterval
 	}
 	if o.CompactionsMax == 0 {
 		o.CompactionsMax = min(4, max(2, runtime.NumCPU()))
@@ -118,8 +125,10 @@ func (e *pebbleEngine) checkFiltersFit() {
 func (e *pebbleEngine) pebbleOptions() *pebble.Options {
 	fs := &gradualFS{FS: e.opts.FS, dir: e.dir, ballast: e.ballast, pacer: &e.pacer,
 		closing: e.closing}
-	p := tableOptions(&fence{FS: pacedFS{FS: fs, pacer: &e.pacer, closing: e.closing},
-		fail: &e.fail, ballast: e.ballast, closing: e.closing})
+	e.synced.dir = e.dir
+	e.synced.FS = &fence{FS: pacedFS{FS: fs, pacer: &e.pacer, closing: e.closing},
+		fail: &e.fail, ballast: e.ballast, closing: e.closing}
+	p := tableOptions(&e.synced)
 	p.Local.ReadaheadConfig = readaheadConfig()
 	// Pebble subtracts its memtables from the cache. There are usually two: the current one, and one kept for reuse.
 	p.CacheSize = e.opts.CacheBytes + 2*int64(e.opts.MemTableBytes)
@@ -146,6 +155,7 @@ func (e *pebbleEngine) pebbleOptions() *pebble.Options {
 	p.Logger = p.LoggerAndTracer
 	p.EventListener = &pebble.EventListener{
 		BackgroundError: e.backgroundError,
+		ManifestCreated: e.synced.manifestCreated,
 		FlushEnd: func(i pebble.FlushInfo) {
 			e.pacer.flushed(i)
 			fs.jobEnded()

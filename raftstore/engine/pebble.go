@@ -24,6 +24,8 @@ const (
 	// closePoll whether the calls have ended.
 	closeGrace = time.Second
 	closePoll  = 5 * time.Millisecond
+	// openGrace is how long OpenPebble waits for Pebble after a failure other than corruption.
+	openGrace = 10 * time.Second
 )
 
 // pebbleEngine is an Engine on a directory.
@@ -34,6 +36,7 @@ type pebbleEngine struct {
 	db   *pebble.DB
 
 	ballast       *ballast      // immutable after open
+	synced        syncRecorder  // keeps the file Synced
 	fail          failure       // the first fatal error (I5)
 	pacer         pacer         // slows compactions down after a paced Compact has begun
 	localTableSeq atomic.Uint64 // the number in the name of the last temporary table
@@ -88,30 +91,40 @@ func (e *pebbleEngine) open() (err error) {
 	if err := writeMarker(fs, e.dir); err != nil {
 		return err
 	}
+	before, err := e.checkStore()
+	if err != nil {
+		return err
+	}
 	if err := removeLocalTables(fs, e.dir); err != nil {
 		return err
 	}
 	if e.ballast, err = newBallast(fs, e.dir, e.opts.Logger); err != nil {
 		return err
 	}
-	before, err := pebble.Peek(e.dir, fs)
-	if err != nil {
-		return err
-	}
 	p := e.pebbleOptions()
 	p.Lock = e.lock
-	if e.db, err = openDB(e.dir, p); err != nil {
-		return errors.Join(e.fail.get(), err)
+	if e.db, err = e.openUnlessStuck(p); err != nil {
+		if failed := e.fail.get(); failed != nil {
+			return errors.Join(failed, err)
+		}
+		return asDamage(err)
 	}
-	if before.FormatMajorVersion < p.FormatMajorVersion { // a new store, or an interrupted start
+	// Either means a new store or an interrupted start. The flush also makes Pebble write a manifest, which the
+	// recorder then knows.
+	if before.FormatMajorVersion < p.FormatMajorVersion || !e.synced.knowsManifest() {
 		err = e.rotateFirstWAL()
+	}
+	if err == nil {
+		err = e.synced.start()
 	}
 	e.fail.opened.Store(true)
 	if err = e.result(err); err != nil {
-		_ = closeDB(e.db) // err is the more useful error
+		close(e.closing)
+		_ = errors.Join(closeDB(e.db), e.synced.stop()) // err is the more useful error
 		return err
 	}
 	e.checkFiltersFit()
+	e.synced.loop.Go(func() { e.synced.run(e.opts.RecordInterval, e.closing, e.fail.failed) })
 	go e.spaceLoop() // Close waits for it
 	return nil
 }
@@ -120,6 +133,41 @@ func (e *pebbleEngine) open() (err error) {
 // store, that log has Pebble's oldest format, which does not record how much of the log was synced. Damage in the
 // middle would be mistaken for a write torn by a crash. A flush makes Pebble start a new log, in the current format.
 func (e *pebbleEngine) rotateFirstWAL() error { return e.db.Flush() }
+
+// openUnlessStuck opens Pebble. Pebble flushes the replayed logs, and retries that for ever if it fails, for instance
+// on a damaged table. So openUnlessStuck gives up when the engine has failed. The disk is then frozen, and the
+// directory stays locked until Pebble returns or the process ends.
+func (e *pebbleEngine) openUnlessStuck(p *pebble.Options) (*pebble.DB, error) {
+	type result struct {
+		db  *pebble.DB
+		err error
+	}
+	done, abandoned := make(chan result), make(chan struct{})
+	defer close(abandoned)
+	go func() {
+		db, err := openDB(e.dir, p)
+		select {
+		case done <- result{db, err}:
+		case <-abandoned:
+			if err == nil {
+				_ = closeDB(db) // the caller has the engine's failure
+			}
+		}
+	}()
+	select {
+	case r := <-done:
+		return r.db, r.err
+	case <-e.fail.failed:
+	}
+	if !errors.Is(e.fail.get(), ErrCorrupt) { // the caller may want to try again, and then needs the lock
+		select {
+		case r := <-done:
+			return r.db, r.err
+		case <-time.After(openGrace):
+		}
+	}
+	return nil, errors.New("recovery was abandoned")
+}
 
 // openDB opens Pebble. Pebble panics on some corrupt files; openDB returns ErrCorrupt instead.
 func openDB(dir string, p *pebble.Options) (db *pebble.DB, err error) {
@@ -370,7 +418,7 @@ func (e *pebbleEngine) Close() error {
 	defer e.closeMu.Unlock()
 	close(e.closing)
 	<-e.ballast.loopDone
-	err := closeDB(e.db)
+	err := errors.Join(closeDB(e.db), e.synced.stop())
 	if lerr := e.lock.Close(); err == nil {
 		err = lerr
 	}
