@@ -17,6 +17,8 @@ type contents struct {
 	Ranges  [][]byte // start keys
 	Metrics []string // each as its name, its type and the names of its labels
 	Tenants []*tenant
+
+	Settings map[string]string `json:",omitempty"` // those that were set for the cluster
 }
 
 type sampleNode struct{ Dir, Client, Peer, HTTP string }
@@ -25,6 +27,7 @@ type tenant struct {
 	Name       string
 	Credential string
 	Revoked    string // a credential that must not work
+	Reader     string `json:",omitempty"` // a credential whose role may read only the key "counter"
 	Suspended  bool
 	Barrier    uint64 // timestamp of the barrier that the tenant has set
 	Writes     []write

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/kv/client"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 // filler writes a tenant's data, and records each acknowledged write.
@@ -144,4 +145,14 @@ func (f filler) truncate(s *stream, n uint64) {
 	s.Floor, s.Records = s.Floor+n, s.Records[n:]
 	_, err := f.c.Truncate(f.t.Context(), s.Name, s.Floor)
 	must(f.t, err)
+}
+
+// addReader makes tenant.Reader.
+func (f filler) addReader(admin *client.Admin) {
+	read := []*vipkvpb.Grant{{Action: vipkvpb.Action_ACTION_READ, Prefix: []byte("counter")}}
+	must(f.t, admin.SetRole(f.t.Context(), f.Name, &vipkvpb.Role{Name: "reader", Allow: read}))
+	made, err := admin.CreateLimitedCredential(f.t.Context(), client.Owner{Tenant: f.Name}, "reader",
+		client.CredentialLimits{Role: "reader", ValidFor: year})
+	must(f.t, err)
+	f.Reader = made.Credential
 }

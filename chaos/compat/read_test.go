@@ -121,6 +121,18 @@ func (r reader) checkRetries() {
 	}
 }
 
+// checkRole checks that tenant.Reader, if there is one, has the rights of its role and no others.
+func (r reader) checkRole() {
+	if r.Reader == "" {
+		return
+	}
+	for key, want := range map[string]codes.Code{"counter": codes.OK, "versions": codes.PermissionDenied} {
+		if _, err := r.c.WithCredential(r.Reader).Get(r.t.Context(), []byte(key)); status.Code(err) != want {
+			r.t.Errorf("%s: the reader's get of %q: %v, want %v", r.Name, key, err, want)
+		}
+	}
+}
+
 // checkRefused requires that a client's credential is revoked, or that its tenant is suspended.
 func checkRefused(t *testing.T, c *client.Client) {
 	_, err := c.Get(t.Context(), []byte("counter"))

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"log/slog"
+	"maps"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -53,12 +54,14 @@ func openSample(t *testing.T, archive string) {
 	time.Sleep(time.Until(c.Stopped.Add(time.Minute)))
 	c.run(t, func(admin *client.Admin) {
 		c.checkRegistry(t, admin)
+		c.checkSettings(t, admin)
 		for n := range c.Nodes {
 			c.leadAll(t, admin, uint64(n+1))
 			for _, tenant := range c.Tenants {
 				r := c.reader(t, tenant)
 				r.checkKeys()
 				r.checkVersions()
+				r.checkRole()
 				r.checkStreams()
 			}
 		}
@@ -160,6 +163,20 @@ func (c *cluster) checkRegistry(t *testing.T, admin *client.Admin) {
 			must(t, err)
 			time.Sleep(6 * time.Second) // until all nodes know
 		}
+	}
+}
+
+func (c *cluster) checkSettings(t *testing.T, admin *client.Admin) {
+	list, err := admin.ListSettings(t.Context())
+	must(t, err)
+	changed := map[string]string{}
+	for _, s := range list.Settings {
+		if s.Changed {
+			changed[s.Name] = s.Value
+		}
+	}
+	if !maps.Equal(changed, c.Settings) {
+		t.Errorf("the cluster's settings are %v, want %v", changed, c.Settings)
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 
 	"github.com/vipkv/vipkv/chaos/proc"
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/version"
 	"github.com/vipkv/vipkv/raftstore/engine"
 )
 
@@ -31,7 +32,8 @@ func TestWriteSample(t *testing.T) {
 	c, err := proc.New(ctx, proc.Options{Binary: *writer, Dir: dir})
 	must(t, err)
 	defer c.Close()
-	archive := fmt.Sprintf("testdata/format-%s.tar.gz", formatOf(t, c.DataDir(1)))
+	format := formatOf(t, c.DataDir(1))
+	archive := fmt.Sprintf("testdata/format-%d.tar.gz", format)
 	if _, err := os.Stat(archive); err == nil {
 		t.Fatalf("%s exists; remove it first, but only if its format was never released", archive)
 	}
@@ -41,9 +43,18 @@ func TestWriteSample(t *testing.T) {
 	sample.Admin, err = c.AdminCredential()
 	must(t, err)
 
+	if format >= version.Settings {
+		sample.Settings = map[string]string{"lost-after": "7m", "requests-max": "2000"}
+		_, err := admin.ChangeSettings(ctx, sample.Settings)
+		must(t, err)
+	}
+
 	var fillers []filler
 	for _, name := range []string{"shop", "chat", "suspended"} {
 		f := newFiller(t, c, name)
+		if format >= version.Permissions {
+			f.addReader(admin)
+		}
 		f.fill("tables")
 		fillers, sample.Tenants = append(fillers, f), append(sample.Tenants, f.tenant)
 	}
@@ -99,14 +110,13 @@ func newFiller(t *testing.T, c *proc.Cluster, name string) filler {
 }
 
 // formatOf returns the format that a store's marker names.
-func formatOf(t *testing.T, dataDir string) string {
+func formatOf(t *testing.T, dataDir string) (format version.Version) {
 	marker, err := os.ReadFile(filepath.Join(dataDir, engine.Marker))
 	must(t, err)
-	_, rest, found := strings.Cut(string(marker), "\nformat ")
-	if !found {
-		t.Fatalf("the marker names no format: %s", marker)
-	}
-	return strings.Fields(rest)[0]
+	_, rest, _ := strings.Cut(string(marker), "\nformat ")
+	_, err = fmt.Sscan(rest, &format)
+	must(t, err)
+	return format
 }
 
 // pack writes the directory of a stopped cluster to an archive, without the nodes' output and ballast.
