@@ -66,7 +66,9 @@ func TestRollingUpgrade(t *testing.T) {
 	s.useOldCommands()
 
 	s.operator.expect(0, `"step":"ready"`, "--json", "upgrade", "status")
+	s.operator.expect(exitConflict, "vipkv upgrade finish", "config", "set", "lost-after", "2m")
 	s.operator.expect(0, "", "upgrade", "finish", "--yes")
+	s.operator.expect(0, "", "config", "set", "lost-after", "2m")
 	s.operator.expect(0, `"step":"none"`, "--json", "upgrade", "status")
 	s.work()
 	s.useOldCommands()
@@ -156,26 +158,31 @@ func (s *scenario) driveFrom(n int) {
 	s.work()
 }
 
-// useOldCommands runs the release's command line against each node.
+// useOldCommands runs the release's command line. Each call of it knows only one node, and the nodes take turns.
 func (s *scenario) useOldCommands() {
 	s.t.Helper()
-	for n := 1; n <= 3; n++ {
-		s.visits++
-		user, operator, name := s.oldUser, s.oldOperator, fmt.Sprint("visit-", s.visits)
-		user.endpoints, operator.endpoints = s.c.Endpoint(n), s.c.Endpoint(n)
-		user.expect(exitNotFound, "", "kv", "get", name)
-		user.expect(0, "", "kv", "put", name, "blue")
-		user.expect(exitConflict, "", "kv", "put", "--if-absent", name, "red")
-		user.expect(0, `"value":"blue"`, "--json", "kv", "get", name)
-		user.expect(0, "", "stream", "append", "visits", name, "--expect-last-seq", strconv.Itoa(s.visits-1))
-		user.expect(0, name, "stream", "read", "visits", "--last", "1")
-
-		created := operator.expect(0, "", "tenant", "create", name)
-		user.credential = regexp.MustCompile(`vipkv1_\w+`).FindString(created)
-		user.expect(0, "", "kv", "put", "a", "b")
-		operator.expect(0, s.c.Endpoint(n), "node", "list")
-		operator.expect(0, "", "range", "list")
+	s.visits++
+	name, calls := fmt.Sprint("visit-", s.visits), s.visits
+	next := func(c cli) cli {
+		calls++
+		c.endpoints = s.c.Endpoint(calls%3 + 1)
+		return c
 	}
+	user := s.oldUser
+	next(user).expect(exitNotFound, "", "kv", "get", name)
+	next(user).expect(0, "", "kv", "put", name, "blue")
+	next(user).expect(exitConflict, "", "kv", "put", "--if-absent", name, "red")
+	next(user).expect(0, `"value":"blue"`, "--json", "kv", "get", name)
+	next(user).expect(0, "", "stream", "append", "visits", name, "--expect-last-seq", strconv.Itoa(s.visits-1))
+	next(user).expect(0, name, "stream", "read", "visits", "--last", "1")
+
+	created := next(s.oldOperator).expect(0, "", "tenant", "create", name)
+	user.credential = regexp.MustCompile(`vipkv1_\w+`).FindString(created)
+	for n := 1; n <= 3; n++ {
+		next(user).expect(0, "", "kv", "put", "a", "b")
+	}
+	next(s.oldOperator).expect(0, s.c.Endpoint(3), "node", "list")
+	next(s.oldOperator).expect(0, "", "range", "list")
 	// Scripts wait for exit code 0 between restarts, so mixed versions must not count as a problem.
 	must(s.t, observe.WaitFor(s.t.Context(), patience, "wait for a status without problems", func() (string, error) {
 		status, err := s.c.Status(s.t.Context())
