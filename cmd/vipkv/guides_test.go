@@ -38,9 +38,9 @@ func guideScript(t *testing.T) string {
 	t.Helper()
 	text := readPage(t, "README.md")
 	_, table, _ := strings.Cut(text, "\n## Pages\n")
-	guide := regexp.MustCompile(`docs/(keys|streams|transactions|clients|cluster|tenants|monitoring|maintenance)\.md`)
+	guide := regexp.MustCompile(`docs/(keys|streams|transactions|clients|cluster|tenants|permissions|monitoring|maintenance)\.md`)
 	pages := guide.FindAllString(table, -1)
-	if len(pages) != 8 {
+	if len(pages) != 9 {
 		t.Fatalf("the README's table lists only these guides: %v", pages)
 	}
 	for _, page := range pages {
