@@ -91,3 +91,26 @@ func TestRollingUpgrade(t *testing.T) {
 	c.start(4)
 	c.expectFormat(version.Newest, 1, 2, 3, 4)
 }
+
+// A restored copy must neither lock the old binary out before the upgrade is finished, nor let it in afterwards.
+func TestRestoredCopyKeepsItsFormat(t *testing.T) {
+	c := newFirstCluster(t)
+	for _, want := range []version.Version{version.First, version.Newest} {
+		if want > version.First {
+			c.start(1)
+			c.waitUpgrade("ready", version.First)
+			if _, err := c.admin.Admin().FinishUpgrade(t.Context(), 0); err != nil {
+				t.Fatal(err)
+			}
+			c.waitUpgrade("none", want)
+		}
+		c.stop(1)
+		copied := &cluster{t: t, dir: t.TempDir()}
+		copyTree(t, c.data(0), copied.data(0))
+		copies := []node.Copy{{DataDir: copied.data(0), PeerAddress: c.nodes[0].addrs.Peer}}
+		if _, err := node.Restore(filepath.Join(c.home, "keyfile"), copies); err != nil {
+			t.Fatal(err)
+		}
+		copied.expectFormat(want, 1)
+	}
+}

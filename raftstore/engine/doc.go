@@ -73,7 +73,7 @@
 //
 // How to test it: go test ./raftstore/engine/... runs both engines through enginetest.RunConformance and RunModel, the
 // data-driven tests in testdata, and tests that damage the log or inject a power loss or an error at every file
-// operation. Changing an option that affects the on-disk format requires a new FormatVersion.
+// operation. Changing an option that affects the on-disk format requires a gate in package version.
 //
 // Decided in ADR 0002 (dependencies) and ADR 0021 (freeing space).
 package engine
