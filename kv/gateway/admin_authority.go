@@ -40,7 +40,7 @@ func (a *Admin) ReplaceAuthority(
 func (a *Admin) EndAuthority(
 	ctx context.Context, _ *vipkvpb.EndAuthorityRequest,
 ) (*vipkvpb.Authority, error) {
-	caller, err := tenant.ParseCredential(bearer(ctx))
+	caller, err := tenant.ParseCredential(callerCredential(ctx))
 	if err != nil {
 		return nil, err
 	}

@@ -196,7 +196,7 @@ func (a *Admin) RevokeCredential(
 	if err != nil {
 		return nil, err
 	}
-	caller, err := tenant.ParseCredential(bearer(ctx))
+	caller, err := tenant.ParseCredential(callerCredential(ctx))
 	if err != nil {
 		return nil, err
 	}

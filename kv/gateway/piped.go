@@ -15,7 +15,7 @@ import (
 // servePiped carries out a call that arrived on a pipe. The call passes through Control.Do like a unary call, so the
 // pipe's credential is checked again for each call. The request is already in memory, charged as part of the pipe's
 // message. servePiped charges the request to the call's own Share, and then calls MarkCharged so that the pipe can
-// start further calls.
+// start further calls. A call on a shared pipe has its own credential, and Control.Do charges its request.
 func (r *Registrar) servePiped(
 	ctx context.Context, req *pipe.Request,
 ) (out pipe.Response, err error) {
@@ -26,17 +26,23 @@ func (r *Registrar) servePiped(
 	opener := ctx.Value(callerKey{}).(*caller)
 	call := opener.Call
 	call.Method, call.Stream = req.Method, false
+	if req.Shared {
+		call.Credential, call.Arrived = parseBearer(req.Authorization), req
+	}
 	err = r.control.Do(ctx, call, func(ctx context.Context, s *admission.Share) error {
-		if s.Principal != opener.principal { // its role was read again since the pipe was opened
+		// The principal of an ordinary pipe differs if its role was read again since the pipe was opened.
+		if req.Shared || s.Principal != opener.principal {
 			ctx = context.WithValue(ctx, callerKey{}, &caller{call, s.Principal})
 		}
 		answer, err := method.Handle(method.Service, ctx, func(into any) error {
-			err := s.Receive(len(req.Request))
-			req.MarkCharged()
-			if err != nil {
-				return err
+			if !req.Shared {
+				err := s.Receive(len(req.Request))
+				req.MarkCharged()
+				if err != nil {
+					return err
+				}
 			}
-			err = decode(ctx, s, r.shapes, req.Request, into)
+			err := decode(ctx, s, r.shapes, req.Request, into)
 			req.Request = nil // frees its memory
 			if err != nil {
 				return err

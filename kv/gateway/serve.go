@@ -166,9 +166,23 @@ func principal(ctx context.Context) authz.Principal {
 // bearer returns the credential in the call's authorization header, or "" if there is none.
 func bearer(ctx context.Context) string {
 	if v := metadata.ValueFromIncomingContext(ctx, "authorization"); len(v) == 1 {
-		if token, ok := strings.CutPrefix(v[0], "Bearer "); ok {
-			return strings.TrimSpace(token)
-		}
+		return parseBearer(v[0])
+	}
+	return ""
+}
+
+// parseBearer returns the credential in the value of an authorization header, or "" if there is none.
+func parseBearer(value string) string {
+	if token, ok := strings.CutPrefix(value, "Bearer "); ok {
+		return strings.TrimSpace(token)
+	}
+	return ""
+}
+
+// callerCredential returns the credential with which admission has authenticated the caller, or "".
+func callerCredential(ctx context.Context) string {
+	if c, ok := ctx.Value(callerKey{}).(*caller); ok {
+		return c.Credential
 	}
 	return ""
 }

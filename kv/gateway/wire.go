@@ -54,6 +54,7 @@ func newWire(
 	w := &wire{ServerStream: ss, ctx: ctx, transport: t, share: s, shapes: known}
 	if s.Rule.OpensPipe {
 		w.ctx = pipe.WithArrival(ctx, &w.arrived)
+		w.ctx = pipe.WithRetirement(w.ctx, s.Retired)
 	}
 	return w, nil
 }

@@ -50,7 +50,9 @@ func allRPCs() (all []rpc) {
 
 func (m rpc) path() string { return fmt.Sprintf("/%s/%s", m.Parent().FullName(), m.Name()) }
 
-func (m rpc) opensPipe() bool { return m.path() == vipkvpb.Pipe_Connect_FullMethodName }
+func (m rpc) opensPipe() bool {
+	return m.path() == vipkvpb.Pipe_Connect_FullMethodName || m.path() == vipkvpb.Pipe_Share_FullMethodName
+}
 
 // ofTenants reports whether the method is for tenants. Except for the pipe, all others must be for operators only.
 func (m rpc) ofTenants() bool { return m.Parent().Name() == "KV" || m.Parent().Name() == "Streams" }

@@ -75,6 +75,7 @@ func TestRules(t *testing.T) {
 		}
 	}
 	want["/vipkv.v1.Pipe/Connect"] = Rule{Writes: true, OpensPipe: true, roles: RoleTenant | RoleAdmin}
+	want["/vipkv.v1.Pipe/Share"] = Rule{Writes: true, OpensPipe: true, SharesPipe: true, roles: RoleTenant | RoleAdmin}
 	for _, m := range methods("grpc.health.v1") {
 		want[m] = Rule{Public: true}
 	}

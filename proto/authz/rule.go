@@ -12,11 +12,12 @@ import (
 // Rule describes a method: the roles that may call it, and the effects that it may have. The zero value permits
 // nothing.
 type Rule struct {
-	Public    bool // needs no credential
-	Writes    bool // may change a tenant's data or the cluster's state
-	Manages   bool // is a method of the Admin service that writes; such calls are logged
-	OpensPipe bool // opens a pipe: a stream of other calls, each checked against its own rule
-	roles     Role // bit set of the roles that may call the method
+	Public     bool // needs no credential
+	Writes     bool // may change a tenant's data or the cluster's state
+	Manages    bool // is a method of the Admin service that writes; such calls are logged
+	OpensPipe  bool // opens a pipe: a stream of other calls, each checked against its own rule
+	SharesPipe bool // the pipe that it opens carries the calls of any credentials
+	roles      Role // bit set of the roles that may call the method
 }
 
 // Rules returns the rules of all methods that a node offers to clients, keyed by full method name, such as
@@ -27,6 +28,7 @@ func Rules() map[string]Rule {
 	const both = RoleTenant | RoleAdmin
 	rules := map[string]Rule{
 		vipkvpb.Pipe_Connect_FullMethodName: {Writes: true, OpensPipe: true, roles: both},
+		vipkvpb.Pipe_Share_FullMethodName:   {Writes: true, OpensPipe: true, SharesPipe: true, roles: both},
 
 		"/grpc.health.v1.Health/Check": {Public: true},
 		"/grpc.health.v1.Health/List":  {Public: true},

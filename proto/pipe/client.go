@@ -34,6 +34,7 @@ const responseBytesMax = 16 << 20
 type clientPipe struct {
 	wake        chan struct{} // capacity 1: there is something to write, or the pipe is closing
 	responseMax int           // size of the largest accepted response, in bytes
+	shared      bool          // each call carries its credential
 
 	mu struct { // never held across I/O
 		sync.Mutex
@@ -85,7 +86,11 @@ func (p *clientPipe) run(cc grpc.ClientConnInterface, credential string) {
 	ctx := metadata.AppendToOutgoingContext(context.Background(), credentialHeader, credential)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stream, err := vipkvpb.NewPipeClient(cc).Connect(ctx)
+	connect := vipkvpb.PipeClient.Connect
+	if p.shared {
+		connect = vipkvpb.PipeClient.Share
+	}
+	stream, err := connect(vipkvpb.NewPipeClient(cc), ctx)
 	if err != nil {
 		p.end(err)
 		return
@@ -124,15 +129,20 @@ func (p *clientPipe) opened(ctx context.Context) {
 //   - Calls that were sent get the code Unavailable, because the server may have executed them.
 //   - If err says that the server has rejected the pipe's credential, calls that were sent get err instead. Before such
 //     a rejection the server answers every call that it has started, so an unanswered call was not executed.
+//     On a shared pipe the rejection does not concern the calls, so they get errNotSent.
 func (p *clientPipe) end(err error) {
 	sentErr := status.Errorf(codes.Unavailable, "the connection ended before the answer: %v", err)
 	if code := status.Code(err); code == codes.Unauthenticated || code == codes.PermissionDenied {
-		sentErr = err
+		if sentErr = err; p.shared {
+			sentErr = errNotSent
+		}
+	} else if p.shared { // err may describe the tenant that opened the pipe
+		sentErr = status.Errorf(codes.Unavailable, "the connection ended before the answer: %s", code)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mu.state, p.mu.reopenAt = ended, time.Now().Add(reopenAfter)
-	if status.Code(err) == codes.ResourceExhausted {
+	if code := status.Code(err); code == codes.ResourceExhausted || p.shared && code == codes.Unimplemented {
 		p.mu.reopenAt = time.Now().Add(reopenAfterFull)
 	}
 	for _, out := range p.mu.queue {
@@ -156,11 +166,18 @@ func (p *clientPipe) end(err error) {
 func (p *clientPipe) invoke(
 	ctx context.Context, method string, request, response proto.Message, server *peer.Peer,
 ) (sent bool, err error) {
+	return p.invokeAs(ctx, "", method, request, response, server)
+}
+
+// invokeAs is like invoke. On a shared pipe, credential is the call's own; otherwise it must be empty.
+func (p *clientPipe) invokeAs(
+	ctx context.Context, credential, method string, request, response proto.Message, server *peer.Peer,
+) (sent bool, err error) {
 	encoded, err := proto.Marshal(request)
 	if err != nil {
 		return false, nil // the ordinary gRPC call will report this error
 	}
-	out, c := &vipkvpb.Call{Method: method, Request: encoded}, &call{done: make(chan struct{})}
+	out, c := &vipkvpb.Call{Method: method, Request: encoded, Authorization: credential}, &call{done: make(chan struct{})}
 	c.deadline, _ = ctx.Deadline()
 	if !p.begin(out, c, server) {
 		return false, nil
@@ -239,7 +256,7 @@ func (p *clientPipe) write(ctx context.Context, stream vipkvpb.Pipe_ConnectClien
 		for len(batch) > 0 {
 			n, size := 0, 0
 			for n < len(batch) && size < callBatchBytes {
-				size += len(batch[n].Request)
+				size += len(batch[n].Request) + len(batch[n].Authorization)
 				n++
 			}
 			gap := max(1, now.Sub(previous)) // the server treats a gap of 0 as unknown

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -16,11 +17,12 @@ const (
 	// requestBytesMax is the size of the largest request that travels on a pipe. A larger request would delay the calls
 	// behind it.
 	requestBytesMax = 32 << 10
-	// pipesMax bounds the pipes of one connection. Each credential needs its own pipe.
+	// pipesMax bounds the pipes for single credentials on one connection. With more credentials, all share one pipe.
 	pipesMax = 16
 	// reopenAfter is how long the client waits before it replaces a pipe that was refused or has ended.
 	reopenAfter = time.Second
-	// reopenAfterFull replaces reopenAfter if the server has refused the pipe because too many pipes are open.
+	// reopenAfterFull replaces reopenAfter if the server has refused the pipe because too many pipes are open,
+	// or if it has no shared pipes.
 	reopenAfterFull = 30 * time.Second
 	// credentialHeader is the only header that calls on a pipe may have.
 	credentialHeader = "authorization"
@@ -39,10 +41,15 @@ type Conn struct {
 
 	running sync.WaitGroup // the goroutines of all pipes
 
+	// shared is the pipe for the calls of all credentials. It is nil until there are more than pipesMax credentials,
+	// and is replaced under mu.
+	shared atomic.Pointer[clientPipe]
+
 	mu struct { // never held across I/O
 		sync.Mutex
-		closed bool
-		pipes  map[string]*clientPipe // by credential
+		closed  bool
+		crowded bool                   // a credential has found no room for a pipe of its own
+		pipes   map[string]*clientPipe // by credential
 	}
 }
 
@@ -88,14 +95,25 @@ func (c *Conn) Invoke(
 			canUsePipe = false
 		}
 	}
-	if credential, ok := c.credential(ctx, method); ok && canUsePipe {
-		if p := c.pipeFor(credential); p != nil {
-			if sent, err := p.invoke(ctx, method, in, out, server); sent {
-				return err
-			}
+	credential, ok := c.credential(ctx, method)
+	if !ok || !canUsePipe {
+		return c.ClientConn.Invoke(ctx, method, request, response, opts...)
+	}
+	if p := c.shared.Load(); p != nil && canShare(credential) {
+		if sent, err := p.invokeAs(ctx, credential, method, in, out, server); sent {
+			return err
 		}
 	}
-	return c.ClientConn.Invoke(ctx, method, request, response, opts...)
+	if p := c.pipeFor(credential); p != nil {
+		if sent, err := p.invoke(ctx, method, in, out, server); sent {
+			return err
+		}
+	}
+	err := c.ClientConn.Invoke(ctx, method, request, response, opts...)
+	if err == nil {
+		c.openShared(credential)
+	}
+	return err
 }
 
 // credential returns the credential of a call, which is empty between nodes. ok is false if the call's headers or its
@@ -120,7 +138,11 @@ func (c *Conn) pipeFor(credential string) *clientPipe {
 	if p != nil && !p.needsReplacement() {
 		return p
 	}
-	if p == nil && len(c.mu.pipes) >= pipesMax && !c.evictLocked() || c.mu.closed {
+	if p == nil && len(c.mu.pipes) >= pipesMax && !c.evictLocked() {
+		c.mu.crowded = true
+		return nil
+	}
+	if c.mu.closed {
 		return nil
 	}
 	p = newClientPipe()

@@ -12,7 +12,7 @@
 //
 //  1. Conn.Invoke passes the call to the pipe for the call's credential. While no pipe is open, the call is sent as an
 //     ordinary unary call, and a goroutine opens a pipe for later calls. If the server does not support pipes, all
-//     calls stay unary.
+//     calls stay unary. A connection with more than pipesMax credentials opens one shared pipe for all of them.
 //  2. clientPipe.write sends all queued calls in one message.
 //  3. serverPipe.startCalls runs each call on its own goroutine, except that Gets with a timeout share a goroutine
 //     (getCall). Before startCalls starts more calls, it waits briefly for the handlers to charge their requests.
@@ -30,11 +30,13 @@
 //   - I2. Each call that the server has begun gets exactly one complete answer, unless the pipe breaks.
 //   - I3. A client counts a call as in progress at least as long as the server does. callsMax limits the calls in
 //     progress on one pipe. If the client's count stays within this limit, so does the server's count.
-//   - I4. All calls on a pipe have the same credential.
+//   - I4. All calls on a pipe have the same credential, except on a shared pipe. There each call runs under its own
+//     credential, and never under that of the pipe. Shared pipes have their own RPC, so that a server which knows
+//     nothing of them refuses the pipe instead of ignoring the calls' credentials.
 //   - I5. The server reads no further calls while backlogMax answers wait to be sent. So a client that reads no answers
 //     cannot make the server's queue of answers grow without bound. The Handler's limits alone would not ensure this,
-//     because a call that the Handler refuses also gets an answer. Between nodes, only callsMax bounds the waiting
-//     answers (NewPeerServer).
+//     because a call that the Handler refuses also gets an answer. Between nodes (NewPeerServer) and on shared pipes,
+//     only callsMax bounds the waiting answers.
 //   - I6. A slow call does not block other calls. A call waits only for earlier requests to be charged, and for room
 //     in the backlog (I5). A Get also waits for the earlier Gets of its message, but only while they run without
 //     blocking.

@@ -5,6 +5,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 )
@@ -45,6 +46,9 @@ func (m *Methods) Handler(i grpc.UnaryServerInterceptor) Handler {
 		method, err := m.Find(r.Method)
 		if err != nil {
 			return Response{}, err
+		}
+		if r.Shared {
+			ctx = metadata.NewIncomingContext(ctx, metadata.Pairs(credentialHeader, r.Authorization))
 		}
 		answer, err := method.Handle(method.Service, ctx, func(into any) error {
 			defer r.MarkCharged()

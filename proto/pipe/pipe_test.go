@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -38,7 +39,7 @@ func echo(_ context.Context, r *vipkvpb.GetRequest) (*vipkvpb.GetResponse, error
 }
 
 func (s *kv) Get(ctx context.Context, r *vipkvpb.GetRequest) (*vipkvpb.GetResponse, error) {
-	if method, _ := grpc.Method(ctx); method == vipkvpb.Pipe_Connect_FullMethodName {
+	if method, _ := grpc.Method(ctx); strings.HasPrefix(method, "/vipkv.v1.Pipe/") {
 		s.pipe.Add(1)
 	} else {
 		s.unary.Add(1)

@@ -38,7 +38,9 @@ const (
 // Request is a call that has arrived on a pipe.
 type Request struct {
 	*vipkvpb.Call
-	pipe *serverPipe // nil after MarkCharged
+	// Shared is true if the call arrived on a shared pipe. Its credential is then Call.Authorization alone.
+	Shared bool
+	pipe   *serverPipe // nil after MarkCharged
 	// size is the length of the encoded request. It is kept here because the handler may free the request.
 	size int
 	// groupPending is shared by the requests that serverPipe.startCalls began together. It counts the requests in this
@@ -47,6 +49,9 @@ type Request struct {
 	// expired is true if the call's deadline passed before the call could begin. The handler is then not called.
 	expired bool
 }
+
+// Size returns the length of the encoded request.
+func (r *Request) Size() int { return r.size }
 
 // MarkCharged records that the handler has charged the request, or will not read it. The pipe waits for MarkCharged
 // before it begins further calls (see chargeTimeout for the limit of this wait). MarkCharged is idempotent. The pipe
@@ -60,7 +65,7 @@ func (r *Request) MarkCharged() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	before := p.mu.unchargedBytes
-	p.mu.unchargedBytes -= r.size
+	p.mu.unchargedBytes -= r.size + len(r.Authorization)
 	if *r.groupPending--; *r.groupPending == 0 ||
 		before > unchargedBytesMax && p.mu.unchargedBytes <= unchargedBytesMax {
 		wait.Signal(p.room)
@@ -80,7 +85,7 @@ type Charge interface {
 }
 
 // Handler carries out a call. The context has the headers of the pipe, and ends at the call's deadline or when the
-// caller cancels the call. The handler of a Get must call the context's Done before it waits or reads from a disk,
+// caller cancels the call. On a shared pipe it has no headers; see Request.Shared. The handler of a Get must call the context's Done before it waits or reads from a disk,
 // because other Gets share its goroutine until then.
 type Handler func(context.Context, *Request) (Response, error)
 
@@ -115,6 +120,11 @@ func (s *Server) Drain() { s.once.Do(func() { close(s.drain) }) }
 
 // Connect implements vipkvpb.PipeServer.
 func (s *Server) Connect(stream vipkvpb.Pipe_ConnectServer) error {
+	return s.serve(stream.Context(), stream, false)
+}
+
+// serve serves a pipe until it ends. ctx is the parent of the calls' contexts.
+func (s *Server) serve(ctx context.Context, stream vipkvpb.Pipe_ConnectServer, shared bool) error {
 	select {
 	case <-s.drain:
 		return status.Error(codes.Unavailable, "the server is stopping")
@@ -123,9 +133,9 @@ func (s *Server) Connect(stream vipkvpb.Pipe_ConnectServer) error {
 	if err := stream.SendHeader(nil); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithCancel(stream.Context())
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	p := &serverPipe{server: s, stream: stream,
+	p := &serverPipe{server: s, stream: stream, shared: shared, retire: make(chan struct{}, 1),
 		wake: make(chan struct{}, 1), room: make(chan struct{}, 1)}
 	p.mu.cancels = map[uint64]context.CancelFunc{}
 	var writer sync.WaitGroup
@@ -144,6 +154,8 @@ func (s *Server) Connect(stream vipkvpb.Pipe_ConnectServer) error {
 type serverPipe struct {
 	server *Server
 	stream vipkvpb.Pipe_ConnectServer
+	shared bool           // each call has its own credential
+	retire chan struct{}  // capacity 1: the client should close the pipe; see WithRetirement
 	wake   chan struct{}  // capacity 1: an answer was queued, or mu.finished was set
 	room   chan struct{}  // capacity 1: the result of hasRoom may have changed
 	calls  sync.WaitGroup // in progress
@@ -183,12 +195,17 @@ func (o *outgoing) updateCharge(finished bool) {
 // the protocol, read cancels those calls.
 func (p *serverPipe) read(ctx context.Context, cancel func()) error {
 	arrival, _ := ctx.Value(arrivalKey{}).(*time.Time)
+	retired, _ := ctx.Value(retirementKey{}).(func() bool)
 	var sent time.Time // estimated time at which the client sent the newest message
 	for {
 		ready := time.Now()
 		in, err := p.stream.Recv()
 		if err != nil {
 			return err
+		}
+		if retired != nil && retired() {
+			retired = nil
+			wait.Signal(p.retire)
 		}
 		arrived := time.Now()
 		if arrival != nil {
@@ -217,7 +234,10 @@ func (p *serverPipe) startCalls(ctx context.Context, calls []*vipkvpb.Call, sent
 			p.cancel(c.Id)
 			continue
 		}
-		r := &Request{Call: c, pipe: p, size: len(c.Request), groupPending: groupPending}
+		if err = p.checkAuthorization(c); err != nil {
+			break
+		}
+		r := &Request{Call: c, Shared: p.shared, pipe: p, size: len(c.Request), groupPending: groupPending}
 		var callCtx context.Context
 		if callCtx, err = p.register(ctx, r, sent, age); err != nil {
 			break
@@ -234,12 +254,13 @@ func (p *serverPipe) startCalls(ctx context.Context, calls []*vipkvpb.Call, sent
 	if len(gets) > 0 {
 		p.runGets(gets)
 	}
-	if err != nil || p.hasRoom(groupPending, false) {
+	// On a shared pipe, one tenant's slow handler must not delay the others even until chargeTimeout.
+	if err != nil || p.hasRoom(groupPending, p.shared) {
 		return err
 	}
 	timer := time.NewTimer(chargeTimeout)
 	defer timer.Stop()
-	for timedOut := false; !p.hasRoom(groupPending, timedOut); {
+	for timedOut := p.shared; !p.hasRoom(groupPending, timedOut); {
 		select {
 		case <-p.room:
 		case <-timer.C:
@@ -252,13 +273,13 @@ func (p *serverPipe) startCalls(ctx context.Context, calls []*vipkvpb.Call, sent
 }
 
 // hasRoom reports whether more calls may begin. That requires two things:
-//   - Fewer than backlogMax answers are queued, or the client is another node.
+//   - Fewer than backlogMax answers are queued, or the pipe carries the calls of many tenants.
 //   - The requests that were just started are all charged (*groupPending is 0). If chargeTimeout has passed (timedOut),
 //     a weaker condition is enough: at most unchargedBytesMax bytes of requests are still uncharged.
 func (p *serverPipe) hasRoom(groupPending *int, timedOut bool) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return (p.server.peers || len(p.mu.queue) < backlogMax) &&
+	return (p.server.peers || p.shared || len(p.mu.queue) < backlogMax) &&
 		(*groupPending == 0 || timedOut && p.mu.unchargedBytes <= unchargedBytesMax)
 }
 
@@ -288,7 +309,7 @@ func (p *serverPipe) register(
 	}
 	p.mu.cancels[r.Id] = cancel
 	p.mu.used = true
-	p.mu.unchargedBytes += r.size
+	p.mu.unchargedBytes += r.size + len(r.Authorization)
 	*r.groupPending++
 	p.calls.Add(1)
 	return ctx, nil
@@ -356,6 +377,8 @@ func (p *serverPipe) write() {
 		case <-p.wake:
 		case <-drain:
 			closing, drain = true, nil
+		case <-p.retire:
+			closing = true
 		case <-idle.C:
 			closing = p.checkIdle()
 		}

@@ -17,11 +17,13 @@ type Version uint32
 
 // The gates. Their numbers are stored, so a new gate goes directly above end, and none is ever moved or removed.
 const (
-	First         Version = iota + 1 // a cluster without a record of its version
-	Settings                         // the records of the cluster's version and of its settings
-	Permissions                      // roles, credentials with a role or an expiry, and token keys
-	SharedEntries                    // log entries with the writes of several tenants
-	Quotas                           // the internal tenant, quotas and usage
+	First          Version = iota + 1 // a cluster without a record of its version
+	Settings                          // the records of the cluster's version and of its settings
+	Permissions                       // roles, credentials with a role or an expiry, and token keys
+	SharedEntries                     // log entries with the writes of several tenants
+	Quotas                            // the internal tenant, quotas and usage
+	ProvenSenders                     // relayed reports need their sender's signature, and the driver checks join tokens
+	LocalRetention                    // each node enforces the retention of streams in the ranges that it leads
 	end
 )
 

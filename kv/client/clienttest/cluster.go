@@ -210,7 +210,7 @@ func (c *Cluster) Tenant(name string) string {
 func (c *Cluster) interceptor(i int) grpc.UnaryServerInterceptor {
 	return func(ctx context.Context, req any, info *grpc.UnaryServerInfo, h grpc.UnaryHandler) (any, error) {
 		call := Call{Node: i, Method: info.FullMethod[strings.LastIndexByte(info.FullMethod, '/')+1:], Request: req}
-		if outerMethod, _ := grpc.Method(ctx); outerMethod == vipkvpb.Pipe_Connect_FullMethodName {
+		if outerMethod, _ := grpc.Method(ctx); strings.HasPrefix(outerMethod, "/vipkv.v1.Pipe/") {
 			call.Piped = true
 		}
 		if r, ok := req.(interface{ GetRequestId() *vipkvpb.RequestId }); ok {

@@ -126,10 +126,13 @@ type Control struct {
 	//   - operators, for calls with an operator's credential,
 	//   - anonymous, for calls without a credential, and while a credential is being looked up.
 	tenants, operators, anonymous *pool
-	turns                         *wait.Turns[party] // limits concurrent large requests
-	latency                       *prometheus.HistogramVec
-	refused                       *prometheus.CounterVec
-	usage                         *usage
+	// sharedPipes pays for shared pipes and their messages, but not for the calls in them. If the pool of tenants did,
+	// the load of the tenant that has opened a pipe could stall the calls of all others on it.
+	sharedPipes *pool
+	turns       *wait.Turns[party] // limits concurrent large requests
+	latency     *prometheus.HistogramVec
+	refused     *prometheus.CounterVec
+	usage       *usage
 
 	mu struct {
 		sync.Mutex
@@ -148,8 +151,9 @@ func New(cfg Config) *Control {
 			pipes: int64(min(cfg.ConnectionsMax, pipesMax))}),
 		operators: newPool(amounts{slots: 512, received: 16 << 20, unsent: 64 << 20,
 			connections: 1024, pipes: 1024}),
-		anonymous: newPool(amounts{slots: 2048, received: 4 << 20, unsent: 4 << 20}),
-		turns:     wait.NewTurns[party](largeRequestsMax, cfg.Wait),
+		sharedPipes: newPool(amounts{pipes: int64(min(cfg.ConnectionsMax, sharedPipesMax)), received: 32 << 20, unsent: 32 << 20}),
+		anonymous:   newPool(amounts{slots: 2048, received: 4 << 20, unsent: 4 << 20}),
+		turns:       wait.NewTurns[party](largeRequestsMax, cfg.Wait),
 		latency: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name:    "vipkv_gateway_request_seconds",
 			Help:    "Time of a request, by method and status code.",
@@ -176,7 +180,7 @@ func (c *Control) gauge(r resource) prometheus.Collector {
 // held returns the amount of a resource that is charged in all pools together. For the resource unsent, the result
 // includes the resource overdraft.
 func (c *Control) held(r resource) int64 {
-	n := c.tenants.totalHeld(r) + c.operators.totalHeld(r) + c.anonymous.totalHeld(r)
+	n := c.tenants.totalHeld(r) + c.operators.totalHeld(r) + c.anonymous.totalHeld(r) + c.sharedPipes.totalHeld(r)
 	if r == unsent {
 		n += c.held(overdraft)
 	}
@@ -197,6 +201,8 @@ type Call struct {
 	From *Connection
 	// Stream is true for a streaming call. DeadlineMax does not bound it.
 	Stream bool
+	// Arrived is set for a call on a shared pipe. Do then charges the request, so Work must not call Share.Receive.
+	Arrived Arrived
 }
 
 // Work executes an admitted call. It charges the memory of its messages to the share, and passes each decoded

@@ -3,6 +3,7 @@ package admission
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -38,13 +39,18 @@ type Share struct {
 	// lookup receives the result of the credential lookup that recheckCredential started. It is nil
 	// if no lookup is pending.
 	lookup chan error
+	// retiredAt is the time at which the credential of a shared pipe was found to be invalid, or zero.
+	retiredAt time.Time
 }
 
 // enter authenticates the caller, checks that it may call the method, and takes a slot for the call.
 func (s *Share) enter(ctx context.Context) error {
 	c := s.control
 	if s.Rule.Public {
-		return s.takeSlot(c.anonymousOwner(s.call.From))
+		if err := s.takeSlot(c.anonymousOwner(s.call.From)); err != nil {
+			return err
+		}
+		return s.chargeArrived()
 	}
 	p, err, cached := c.cfg.Authenticator.AuthenticateCached(s.call.Credential)
 	if !cached {
@@ -64,7 +70,13 @@ func (s *Share) enter(ctx context.Context) error {
 	if from := s.call.From; from != nil && from.owner.Load() == nil && !from.setOwner(payer) {
 		return c.throttled(connections)
 	}
+	if s.Rule.SharesPipe {
+		payer.pool = c.sharedPipes
+	}
 	if err := s.takeSlot(payer); err != nil {
+		return err
+	}
+	if err := s.chargeArrived(); err != nil {
 		return err
 	}
 	if p.Role() == authz.RoleTenant {
@@ -94,6 +106,9 @@ func (c *Control) lookUp(ctx context.Context, call Call) (authz.Principal, error
 	share := Share{control: c, call: call}
 	defer share.end()
 	if err := share.takeSlot(c.anonymousOwner(call.From)); err != nil {
+		return authz.Principal{}, err
+	}
+	if err := share.holdArrived(); err != nil {
 		return authz.Principal{}, err
 	}
 	return c.cfg.Authenticator.Authenticate(ctx, call.Credential)
@@ -178,8 +193,11 @@ func (s *Share) ReceiveCalls(ctx context.Context, n int) error {
 	if n > RequestBytesMax {
 		return rpcerr.TooLarge("request", n, RequestBytesMax)
 	}
-	if err := s.recheckCredential(ctx); err != nil {
+	if err := s.recheckCredential(ctx); err != nil && !s.retire() {
 		return err
+	}
+	if s.Retired() && time.Since(s.retiredAt) > retirementTimeout {
+		return status.Error(codes.Unauthenticated, "the credential that opened the pipe is no longer valid")
 	}
 	// An encoded call has at least 2 bytes, so the message holds at most n/2 calls.
 	charge := int64(n) + int64(min(n/2, pipeCallsMax))*objectBytes

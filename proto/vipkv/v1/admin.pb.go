@@ -470,6 +470,8 @@ func (x *GetTenantRequest) GetName() string {
 
 type ListTenantsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	Limit         uint32                 `protobuf:"varint,1,opt,name=limit,proto3" json:"limit,omitempty"`                    // the most tenants to return; values above 10,000 count as 10,000; 0: all
+	AfterId       uint32                 `protobuf:"varint,2,opt,name=after_id,json=afterId,proto3" json:"after_id,omitempty"` // list only tenants with a higher id
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -504,9 +506,24 @@ func (*ListTenantsRequest) Descriptor() ([]byte, []int) {
 	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{5}
 }
 
+func (x *ListTenantsRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *ListTenantsRequest) GetAfterId() uint32 {
+	if x != nil {
+		return x.AfterId
+	}
+	return 0
+}
+
 type ListTenantsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Tenants       []*Tenant              `protobuf:"bytes,1,rep,name=tenants,proto3" json:"tenants,omitempty"`
+	Tenants       []*Tenant              `protobuf:"bytes,1,rep,name=tenants,proto3" json:"tenants,omitempty"` // ordered by id
+	More          bool                   `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`      // further tenants may follow: ask again, with the last id as after_id
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -546,6 +563,13 @@ func (x *ListTenantsResponse) GetTenants() []*Tenant {
 		return x.Tenants
 	}
 	return nil
+}
+
+func (x *ListTenantsResponse) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
 }
 
 // Credential describes a credential without its secret, which is stored nowhere.
@@ -741,6 +765,8 @@ type ListCredentialsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Tenant        string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"` // as in CreateCredentialRequest
 	Admin         bool                   `protobuf:"varint,2,opt,name=admin,proto3" json:"admin,omitempty"`
+	Limit         uint32                 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`                   // the most credentials to return; values above 10,000 count as 10,000; 0: all
+	AfterId       string                 `protobuf:"bytes,4,opt,name=after_id,json=afterId,proto3" json:"after_id,omitempty"` // list only credentials whose id sorts after this one
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -789,9 +815,24 @@ func (x *ListCredentialsRequest) GetAdmin() bool {
 	return false
 }
 
+func (x *ListCredentialsRequest) GetLimit() uint32 {
+	if x != nil {
+		return x.Limit
+	}
+	return 0
+}
+
+func (x *ListCredentialsRequest) GetAfterId() string {
+	if x != nil {
+		return x.AfterId
+	}
+	return ""
+}
+
 type ListCredentialsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Credentials   []*Credential          `protobuf:"bytes,1,rep,name=credentials,proto3" json:"credentials,omitempty"` // the oldest first
+	Credentials   []*Credential          `protobuf:"bytes,1,rep,name=credentials,proto3" json:"credentials,omitempty"` // the oldest first; with a limit, ordered by id
+	More          bool                   `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`              // further credentials may follow: ask again, with the last id as after_id
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -831,6 +872,13 @@ func (x *ListCredentialsResponse) GetCredentials() []*Credential {
 		return x.Credentials
 	}
 	return nil
+}
+
+func (x *ListCredentialsResponse) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
 }
 
 type RevokeCredentialRequest struct {
@@ -2893,10 +2941,13 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"credential\x18\x02 \x01(\tR\n" +
 	"credential\"&\n" +
 	"\x10GetTenantRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\x14\n" +
-	"\x12ListTenantsRequest\"A\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"E\n" +
+	"\x12ListTenantsRequest\x12\x14\n" +
+	"\x05limit\x18\x01 \x01(\rR\x05limit\x12\x19\n" +
+	"\bafter_id\x18\x02 \x01(\rR\aafterId\"U\n" +
 	"\x13ListTenantsResponse\x12*\n" +
-	"\atenants\x18\x01 \x03(\v2\x10.vipkv.v1.TenantR\atenants\"\x84\x01\n" +
+	"\atenants\x18\x01 \x03(\v2\x10.vipkv.v1.TenantR\atenants\x12\x12\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\"\x84\x01\n" +
 	"\n" +
 	"Credential\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
@@ -2914,12 +2965,15 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"credential\x18\x01 \x01(\tR\n" +
 	"credential\x12(\n" +
-	"\x04info\x18\x02 \x01(\v2\x14.vipkv.v1.CredentialR\x04info\"F\n" +
+	"\x04info\x18\x02 \x01(\v2\x14.vipkv.v1.CredentialR\x04info\"w\n" +
 	"\x16ListCredentialsRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x14\n" +
-	"\x05admin\x18\x02 \x01(\bR\x05admin\"Q\n" +
+	"\x05admin\x18\x02 \x01(\bR\x05admin\x12\x14\n" +
+	"\x05limit\x18\x03 \x01(\rR\x05limit\x12\x19\n" +
+	"\bafter_id\x18\x04 \x01(\tR\aafterId\"e\n" +
 	"\x17ListCredentialsResponse\x126\n" +
-	"\vcredentials\x18\x01 \x03(\v2\x14.vipkv.v1.CredentialR\vcredentials\"W\n" +
+	"\vcredentials\x18\x01 \x03(\v2\x14.vipkv.v1.CredentialR\vcredentials\x12\x12\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\"W\n" +
 	"\x17RevokeCredentialRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x14\n" +
 	"\x05admin\x18\x02 \x01(\bR\x05admin\x12\x0e\n" +

@@ -81,10 +81,12 @@ type Call struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Chosen by the client. No two calls in progress may have the same id, and at most 1,024 may be in progress: the
 	// server ends the pipe otherwise. A call is in progress until its last Answer, also if it was cancelled.
-	Id            uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	Method        string `protobuf:"bytes,2,opt,name=method,proto3" json:"method,omitempty"`                         // full name, such as "/vipkv.v1.KV/Get"; empty: cancel the call with this id
-	TimeoutMs     uint32 `protobuf:"varint,3,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"` // the server gives the call up this long after it was sent; 0: after its own limit
-	Request       []byte `protobuf:"bytes,4,opt,name=request,proto3" json:"request,omitempty"`                       // the method's request, encoded; send large ones as unary calls
+	Id        uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Method    string `protobuf:"bytes,2,opt,name=method,proto3" json:"method,omitempty"`                         // full name, such as "/vipkv.v1.KV/Get"; empty: cancel the call with this id
+	TimeoutMs uint32 `protobuf:"varint,3,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"` // the server gives the call up this long after it was sent; 0: after its own limit
+	Request   []byte `protobuf:"bytes,4,opt,name=request,proto3" json:"request,omitempty"`                       // the method's request, encoded; send large ones as unary calls
+	// Only on a pipe from Share: what the header "authorization" of a unary call would hold. At most 8 KiB.
+	Authorization string `protobuf:"bytes,5,opt,name=authorization,proto3" json:"authorization,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -145,6 +147,13 @@ func (x *Call) GetRequest() []byte {
 		return x.Request
 	}
 	return nil
+}
+
+func (x *Call) GetAuthorization() string {
+	if x != nil {
+		return x.Authorization
+	}
+	return ""
 }
 
 type Answers struct {
@@ -275,13 +284,14 @@ const file_vipkv_v1_pipe_proto_rawDesc = "" +
 	"\x13vipkv/v1/pipe.proto\x12\bvipkv.v1\"D\n" +
 	"\x05Calls\x12$\n" +
 	"\x05calls\x18\x01 \x03(\v2\x0e.vipkv.v1.CallR\x05calls\x12\x15\n" +
-	"\x06gap_ns\x18\x02 \x01(\x04R\x05gapNs\"g\n" +
+	"\x06gap_ns\x18\x02 \x01(\x04R\x05gapNs\"\x8d\x01\n" +
 	"\x04Call\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06method\x18\x02 \x01(\tR\x06method\x12\x1d\n" +
 	"\n" +
 	"timeout_ms\x18\x03 \x01(\rR\ttimeoutMs\x12\x18\n" +
-	"\arequest\x18\x04 \x01(\fR\arequest\"O\n" +
+	"\arequest\x18\x04 \x01(\fR\arequest\x12$\n" +
+	"\rauthorization\x18\x05 \x01(\tR\rauthorization\"O\n" +
 	"\aAnswers\x12*\n" +
 	"\aanswers\x18\x01 \x03(\v2\x10.vipkv.v1.AnswerR\aanswers\x12\x18\n" +
 	"\aclosing\x18\x02 \x01(\bR\aclosing\"`\n" +
@@ -289,9 +299,10 @@ const file_vipkv_v1_pipe_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1a\n" +
 	"\bresponse\x18\x02 \x01(\fR\bresponse\x12\x12\n" +
 	"\x04more\x18\x03 \x01(\bR\x04more\x12\x16\n" +
-	"\x06status\x18\x04 \x01(\fR\x06status29\n" +
+	"\x06status\x18\x04 \x01(\fR\x06status2j\n" +
 	"\x04Pipe\x121\n" +
-	"\aConnect\x12\x0f.vipkv.v1.Calls\x1a\x11.vipkv.v1.Answers(\x010\x01B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\aConnect\x12\x0f.vipkv.v1.Calls\x1a\x11.vipkv.v1.Answers(\x010\x01\x12/\n" +
+	"\x05Share\x12\x0f.vipkv.v1.Calls\x1a\x11.vipkv.v1.Answers(\x010\x01B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_pipe_proto_rawDescOnce sync.Once
@@ -316,9 +327,11 @@ var file_vipkv_v1_pipe_proto_depIdxs = []int32{
 	1, // 0: vipkv.v1.Calls.calls:type_name -> vipkv.v1.Call
 	3, // 1: vipkv.v1.Answers.answers:type_name -> vipkv.v1.Answer
 	0, // 2: vipkv.v1.Pipe.Connect:input_type -> vipkv.v1.Calls
-	2, // 3: vipkv.v1.Pipe.Connect:output_type -> vipkv.v1.Answers
-	3, // [3:4] is the sub-list for method output_type
-	2, // [2:3] is the sub-list for method input_type
+	0, // 3: vipkv.v1.Pipe.Share:input_type -> vipkv.v1.Calls
+	2, // 4: vipkv.v1.Pipe.Connect:output_type -> vipkv.v1.Answers
+	2, // 5: vipkv.v1.Pipe.Share:output_type -> vipkv.v1.Answers
+	4, // [4:6] is the sub-list for method output_type
+	2, // [2:4] is the sub-list for method input_type
 	2, // [2:2] is the sub-list for extension type_name
 	2, // [2:2] is the sub-list for extension extendee
 	0, // [0:2] is the sub-list for field type_name

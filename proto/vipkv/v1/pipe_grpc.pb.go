@@ -20,6 +20,7 @@ const _ = grpc.SupportPackageIsVersion9
 
 const (
 	Pipe_Connect_FullMethodName = "/vipkv.v1.Pipe/Connect"
+	Pipe_Share_FullMethodName   = "/vipkv.v1.Pipe/Share"
 )
 
 // PipeClient is the client API for Pipe service.
@@ -33,6 +34,10 @@ type PipeClient interface {
 	// Connect opens a pipe. The server sends its headers at once: the client can make calls when it has them. To end the
 	// pipe, the client closes its side. The server then completes the calls in progress, and ends the stream.
 	Connect(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Calls, Answers], error)
+	// Share is like Connect, but each call brings its own credential, so one pipe serves any number of tenants. The
+	// credential in the header only admits the pipe; it gives the calls no rights, and its tenant does not pay for them.
+	// If that credential becomes invalid, the server sets Answers.closing, and ends the pipe some seconds later.
+	Share(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Calls, Answers], error)
 }
 
 type pipeClient struct {
@@ -56,6 +61,19 @@ func (c *pipeClient) Connect(ctx context.Context, opts ...grpc.CallOption) (grpc
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Pipe_ConnectClient = grpc.BidiStreamingClient[Calls, Answers]
 
+func (c *pipeClient) Share(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[Calls, Answers], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Pipe_ServiceDesc.Streams[1], Pipe_Share_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[Calls, Answers]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Pipe_ShareClient = grpc.BidiStreamingClient[Calls, Answers]
+
 // PipeServer is the server API for Pipe service.
 // All implementations must embed UnimplementedPipeServer
 // for forward compatibility.
@@ -67,6 +85,10 @@ type PipeServer interface {
 	// Connect opens a pipe. The server sends its headers at once: the client can make calls when it has them. To end the
 	// pipe, the client closes its side. The server then completes the calls in progress, and ends the stream.
 	Connect(grpc.BidiStreamingServer[Calls, Answers]) error
+	// Share is like Connect, but each call brings its own credential, so one pipe serves any number of tenants. The
+	// credential in the header only admits the pipe; it gives the calls no rights, and its tenant does not pay for them.
+	// If that credential becomes invalid, the server sets Answers.closing, and ends the pipe some seconds later.
+	Share(grpc.BidiStreamingServer[Calls, Answers]) error
 	mustEmbedUnimplementedPipeServer()
 }
 
@@ -79,6 +101,9 @@ type UnimplementedPipeServer struct{}
 
 func (UnimplementedPipeServer) Connect(grpc.BidiStreamingServer[Calls, Answers]) error {
 	return status.Error(codes.Unimplemented, "method Connect not implemented")
+}
+func (UnimplementedPipeServer) Share(grpc.BidiStreamingServer[Calls, Answers]) error {
+	return status.Error(codes.Unimplemented, "method Share not implemented")
 }
 func (UnimplementedPipeServer) mustEmbedUnimplementedPipeServer() {}
 func (UnimplementedPipeServer) testEmbeddedByValue()              {}
@@ -108,6 +133,13 @@ func _Pipe_Connect_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Pipe_ConnectServer = grpc.BidiStreamingServer[Calls, Answers]
 
+func _Pipe_Share_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(PipeServer).Share(&grpc.GenericServerStream[Calls, Answers]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Pipe_ShareServer = grpc.BidiStreamingServer[Calls, Answers]
+
 // Pipe_ServiceDesc is the grpc.ServiceDesc for Pipe service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -119,6 +151,12 @@ var Pipe_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Connect",
 			Handler:       _Pipe_Connect_Handler,
+			ServerStreams: true,
+			ClientStreams: true,
+		},
+		{
+			StreamName:    "Share",
+			Handler:       _Pipe_Share_Handler,
 			ServerStreams: true,
 			ClientStreams: true,
 		},

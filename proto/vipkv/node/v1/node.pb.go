@@ -2028,6 +2028,7 @@ type JoinRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          *NodeInfo              `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`                            // node_id 0: a new node; otherwise a member that needs a new certificate
 	PublicKey     []byte                 `protobuf:"bytes,2,opt,name=public_key,json=publicKey,proto3" json:"public_key,omitempty"` // PKIX; the same key gets the same ids again, so a join can be repeated if its answer was lost
+	Token         string                 `protobuf:"bytes,3,opt,name=token,proto3" json:"token,omitempty"`                          // the join token; set by the member that passes the request on to the driver
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2076,6 +2077,149 @@ func (x *JoinRequest) GetPublicKey() []byte {
 	return nil
 }
 
+func (x *JoinRequest) GetToken() string {
+	if x != nil {
+		return x.Token
+	}
+	return ""
+}
+
+type SignedRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Method        string                 `protobuf:"bytes,1,opt,name=method,proto3" json:"method,omitempty"`           // full name, as in gRPC
+	Request       []byte                 `protobuf:"bytes,2,opt,name=request,proto3" json:"request,omitempty"`         // encoded
+	Challenge     []byte                 `protobuf:"bytes,3,opt,name=challenge,proto3" json:"challenge,omitempty"`     // from the called node's last SignedResponse; empty at first
+	Certificate   []byte                 `protobuf:"bytes,4,opt,name=certificate,proto3" json:"certificate,omitempty"` // the sender's member certificate
+	Signature     []byte                 `protobuf:"bytes,5,opt,name=signature,proto3" json:"signature,omitempty"`     // of method, challenge and request, by the key of the certificate
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SignedRequest) Reset() {
+	*x = SignedRequest{}
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[32]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SignedRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SignedRequest) ProtoMessage() {}
+
+func (x *SignedRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[32]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SignedRequest.ProtoReflect.Descriptor instead.
+func (*SignedRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{32}
+}
+
+func (x *SignedRequest) GetMethod() string {
+	if x != nil {
+		return x.Method
+	}
+	return ""
+}
+
+func (x *SignedRequest) GetRequest() []byte {
+	if x != nil {
+		return x.Request
+	}
+	return nil
+}
+
+func (x *SignedRequest) GetChallenge() []byte {
+	if x != nil {
+		return x.Challenge
+	}
+	return nil
+}
+
+func (x *SignedRequest) GetCertificate() []byte {
+	if x != nil {
+		return x.Certificate
+	}
+	return nil
+}
+
+func (x *SignedRequest) GetSignature() []byte {
+	if x != nil {
+		return x.Signature
+	}
+	return nil
+}
+
+type SignedResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Executed      bool                   `protobuf:"varint,1,opt,name=executed,proto3" json:"executed,omitempty"`  // false: the request's challenge was used or too old, so sign the call again
+	Response      []byte                 `protobuf:"bytes,2,opt,name=response,proto3" json:"response,omitempty"`   // encoded
+	Challenge     []byte                 `protobuf:"bytes,3,opt,name=challenge,proto3" json:"challenge,omitempty"` // for the sender's next call; valid once, for a few seconds
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SignedResponse) Reset() {
+	*x = SignedResponse{}
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SignedResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SignedResponse) ProtoMessage() {}
+
+func (x *SignedResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SignedResponse.ProtoReflect.Descriptor instead.
+func (*SignedResponse) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *SignedResponse) GetExecuted() bool {
+	if x != nil {
+		return x.Executed
+	}
+	return false
+}
+
+func (x *SignedResponse) GetResponse() []byte {
+	if x != nil {
+		return x.Response
+	}
+	return nil
+}
+
+func (x *SignedResponse) GetChallenge() []byte {
+	if x != nil {
+		return x.Challenge
+	}
+	return nil
+}
+
 type JoinResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     []byte                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -2094,7 +2238,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[32]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2106,7 +2250,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[32]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2119,7 +2263,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{32}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *JoinResponse) GetClusterId() []byte {
@@ -2206,7 +2350,7 @@ type RangeHeartbeat struct {
 
 func (x *RangeHeartbeat) Reset() {
 	*x = RangeHeartbeat{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[33]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2218,7 +2362,7 @@ func (x *RangeHeartbeat) String() string {
 func (*RangeHeartbeat) ProtoMessage() {}
 
 func (x *RangeHeartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[33]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2231,7 +2375,7 @@ func (x *RangeHeartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeHeartbeat.ProtoReflect.Descriptor instead.
 func (*RangeHeartbeat) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{33}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *RangeHeartbeat) GetDesc() *Descriptor {
@@ -2281,7 +2425,7 @@ type ReplicaProgress struct {
 
 func (x *ReplicaProgress) Reset() {
 	*x = ReplicaProgress{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[34]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2293,7 +2437,7 @@ func (x *ReplicaProgress) String() string {
 func (*ReplicaProgress) ProtoMessage() {}
 
 func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[34]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2306,7 +2450,7 @@ func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaProgress.ProtoReflect.Descriptor instead.
 func (*ReplicaProgress) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{34}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ReplicaProgress) GetReplicaId() uint64 {
@@ -2366,7 +2510,7 @@ type HeartbeatRequest struct {
 
 func (x *HeartbeatRequest) Reset() {
 	*x = HeartbeatRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[35]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2378,7 +2522,7 @@ func (x *HeartbeatRequest) String() string {
 func (*HeartbeatRequest) ProtoMessage() {}
 
 func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[35]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2391,7 +2535,7 @@ func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*HeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{35}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *HeartbeatRequest) GetNode() *NodeInfo {
@@ -2537,7 +2681,7 @@ type OrphanReplica struct {
 
 func (x *OrphanReplica) Reset() {
 	*x = OrphanReplica{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[36]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2549,7 +2693,7 @@ func (x *OrphanReplica) String() string {
 func (*OrphanReplica) ProtoMessage() {}
 
 func (x *OrphanReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[36]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2562,7 +2706,7 @@ func (x *OrphanReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrphanReplica.ProtoReflect.Descriptor instead.
 func (*OrphanReplica) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{36}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *OrphanReplica) GetRangeId() uint64 {
@@ -2602,7 +2746,7 @@ type HeartbeatResponse struct {
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[37]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2614,7 +2758,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[37]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2627,7 +2771,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{37}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *HeartbeatResponse) GetNodes() []*NodeInfo {
@@ -2722,7 +2866,7 @@ type ClusterHealth struct {
 
 func (x *ClusterHealth) Reset() {
 	*x = ClusterHealth{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[38]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2734,7 +2878,7 @@ func (x *ClusterHealth) String() string {
 func (*ClusterHealth) ProtoMessage() {}
 
 func (x *ClusterHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[38]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2747,7 +2891,7 @@ func (x *ClusterHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterHealth.ProtoReflect.Descriptor instead.
 func (*ClusterHealth) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{38}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ClusterHealth) GetNodes() uint32 {
@@ -2806,7 +2950,7 @@ type MemberState struct {
 
 func (x *MemberState) Reset() {
 	*x = MemberState{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[39]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2818,7 +2962,7 @@ func (x *MemberState) String() string {
 func (*MemberState) ProtoMessage() {}
 
 func (x *MemberState) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[39]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2831,7 +2975,7 @@ func (x *MemberState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberState.ProtoReflect.Descriptor instead.
 func (*MemberState) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{39}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *MemberState) GetNodeId() uint64 {
@@ -2878,7 +3022,7 @@ type TimestampsRequest struct {
 
 func (x *TimestampsRequest) Reset() {
 	*x = TimestampsRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[40]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2890,7 +3034,7 @@ func (x *TimestampsRequest) String() string {
 func (*TimestampsRequest) ProtoMessage() {}
 
 func (x *TimestampsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[40]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2903,7 +3047,7 @@ func (x *TimestampsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimestampsRequest.ProtoReflect.Descriptor instead.
 func (*TimestampsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{40}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *TimestampsRequest) GetCount() uint32 {
@@ -2922,7 +3066,7 @@ type TimestampsResponse struct {
 
 func (x *TimestampsResponse) Reset() {
 	*x = TimestampsResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[41]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2934,7 +3078,7 @@ func (x *TimestampsResponse) String() string {
 func (*TimestampsResponse) ProtoMessage() {}
 
 func (x *TimestampsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[41]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2947,7 +3091,7 @@ func (x *TimestampsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimestampsResponse.ProtoReflect.Descriptor instead.
 func (*TimestampsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{41}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *TimestampsResponse) GetFirst() uint64 {
@@ -2967,7 +3111,7 @@ type LookupRequest struct {
 
 func (x *LookupRequest) Reset() {
 	*x = LookupRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[42]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2979,7 +3123,7 @@ func (x *LookupRequest) String() string {
 func (*LookupRequest) ProtoMessage() {}
 
 func (x *LookupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[42]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2992,7 +3136,7 @@ func (x *LookupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupRequest.ProtoReflect.Descriptor instead.
 func (*LookupRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{42}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *LookupRequest) GetStart() []byte {
@@ -3020,7 +3164,7 @@ type RangeLocation struct {
 
 func (x *RangeLocation) Reset() {
 	*x = RangeLocation{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[43]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3032,7 +3176,7 @@ func (x *RangeLocation) String() string {
 func (*RangeLocation) ProtoMessage() {}
 
 func (x *RangeLocation) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[43]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3045,7 +3189,7 @@ func (x *RangeLocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeLocation.ProtoReflect.Descriptor instead.
 func (*RangeLocation) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{43}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *RangeLocation) GetDesc() *Descriptor {
@@ -3080,7 +3224,7 @@ type LookupResponse struct {
 
 func (x *LookupResponse) Reset() {
 	*x = LookupResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[44]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3092,7 +3236,7 @@ func (x *LookupResponse) String() string {
 func (*LookupResponse) ProtoMessage() {}
 
 func (x *LookupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[44]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3105,7 +3249,7 @@ func (x *LookupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupResponse.ProtoReflect.Descriptor instead.
 func (*LookupResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{44}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *LookupResponse) GetRanges() []*RangeLocation {
@@ -3138,7 +3282,7 @@ type AllocateIdsRequest struct {
 
 func (x *AllocateIdsRequest) Reset() {
 	*x = AllocateIdsRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[45]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3150,7 +3294,7 @@ func (x *AllocateIdsRequest) String() string {
 func (*AllocateIdsRequest) ProtoMessage() {}
 
 func (x *AllocateIdsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[45]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3163,7 +3307,7 @@ func (x *AllocateIdsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateIdsRequest.ProtoReflect.Descriptor instead.
 func (*AllocateIdsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{45}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *AllocateIdsRequest) GetCount() uint32 {
@@ -3182,7 +3326,7 @@ type AllocateIdsResponse struct {
 
 func (x *AllocateIdsResponse) Reset() {
 	*x = AllocateIdsResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[46]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3194,7 +3338,7 @@ func (x *AllocateIdsResponse) String() string {
 func (*AllocateIdsResponse) ProtoMessage() {}
 
 func (x *AllocateIdsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[46]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3207,7 +3351,7 @@ func (x *AllocateIdsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateIdsResponse.ProtoReflect.Descriptor instead.
 func (*AllocateIdsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{46}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *AllocateIdsResponse) GetFirst() uint64 {
@@ -3225,7 +3369,7 @@ type ClusterViewRequest struct {
 
 func (x *ClusterViewRequest) Reset() {
 	*x = ClusterViewRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[47]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3237,7 +3381,7 @@ func (x *ClusterViewRequest) String() string {
 func (*ClusterViewRequest) ProtoMessage() {}
 
 func (x *ClusterViewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[47]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3250,7 +3394,7 @@ func (x *ClusterViewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterViewRequest.ProtoReflect.Descriptor instead.
 func (*ClusterViewRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{47}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{49}
 }
 
 type StoreStatus struct {
@@ -3277,7 +3421,7 @@ type StoreStatus struct {
 
 func (x *StoreStatus) Reset() {
 	*x = StoreStatus{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[48]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3289,7 +3433,7 @@ func (x *StoreStatus) String() string {
 func (*StoreStatus) ProtoMessage() {}
 
 func (x *StoreStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[48]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3302,7 +3446,7 @@ func (x *StoreStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreStatus.ProtoReflect.Descriptor instead.
 func (*StoreStatus) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{48}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *StoreStatus) GetStore() *StoreInfo {
@@ -3428,7 +3572,7 @@ type RangeStatus struct {
 
 func (x *RangeStatus) Reset() {
 	*x = RangeStatus{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[49]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3440,7 +3584,7 @@ func (x *RangeStatus) String() string {
 func (*RangeStatus) ProtoMessage() {}
 
 func (x *RangeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[49]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3453,7 +3597,7 @@ func (x *RangeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeStatus.ProtoReflect.Descriptor instead.
 func (*RangeStatus) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{49}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *RangeStatus) GetRange() *RangeHeartbeat {
@@ -3491,7 +3635,7 @@ type ClusterViewResponse struct {
 
 func (x *ClusterViewResponse) Reset() {
 	*x = ClusterViewResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[50]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3503,7 +3647,7 @@ func (x *ClusterViewResponse) String() string {
 func (*ClusterViewResponse) ProtoMessage() {}
 
 func (x *ClusterViewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[50]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3516,7 +3660,7 @@ func (x *ClusterViewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterViewResponse.ProtoReflect.Descriptor instead.
 func (*ClusterViewResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{50}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ClusterViewResponse) GetClusterId() []byte {
@@ -3571,7 +3715,7 @@ type ServerCertificateRequest struct {
 
 func (x *ServerCertificateRequest) Reset() {
 	*x = ServerCertificateRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[51]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3583,7 +3727,7 @@ func (x *ServerCertificateRequest) String() string {
 func (*ServerCertificateRequest) ProtoMessage() {}
 
 func (x *ServerCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[51]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3596,7 +3740,7 @@ func (x *ServerCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerCertificateRequest.ProtoReflect.Descriptor instead.
 func (*ServerCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{51}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ServerCertificateRequest) GetPublicKey() []byte {
@@ -3622,7 +3766,7 @@ type ServerCertificateResponse struct {
 
 func (x *ServerCertificateResponse) Reset() {
 	*x = ServerCertificateResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[52]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3634,7 +3778,7 @@ func (x *ServerCertificateResponse) String() string {
 func (*ServerCertificateResponse) ProtoMessage() {}
 
 func (x *ServerCertificateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[52]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3647,7 +3791,7 @@ func (x *ServerCertificateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerCertificateResponse.ProtoReflect.Descriptor instead.
 func (*ServerCertificateResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{52}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ServerCertificateResponse) GetChain() [][]byte {
@@ -3667,7 +3811,7 @@ type ForgetRequest_Transaction struct {
 
 func (x *ForgetRequest_Transaction) Reset() {
 	*x = ForgetRequest_Transaction{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[53]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3679,7 +3823,7 @@ func (x *ForgetRequest_Transaction) String() string {
 func (*ForgetRequest_Transaction) ProtoMessage() {}
 
 func (x *ForgetRequest_Transaction) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[53]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3875,11 +4019,22 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"generation\x18\x04 \x01(\x04R\n" +
 	"generation\x12\x12\n" +
 	"\x04boot\x18\x05 \x01(\fR\x04boot\x12\x14\n" +
-	"\x05issue\x18\x06 \x01(\x04R\x05issue\"Y\n" +
+	"\x05issue\x18\x06 \x01(\x04R\x05issue\"o\n" +
 	"\vJoinRequest\x12+\n" +
 	"\x04node\x18\x01 \x01(\v2\x17.vipkv.node.v1.NodeInfoR\x04node\x12\x1d\n" +
 	"\n" +
-	"public_key\x18\x02 \x01(\fR\tpublicKey\"\xfd\x02\n" +
+	"public_key\x18\x02 \x01(\fR\tpublicKey\x12\x14\n" +
+	"\x05token\x18\x03 \x01(\tR\x05token\"\x9f\x01\n" +
+	"\rSignedRequest\x12\x16\n" +
+	"\x06method\x18\x01 \x01(\tR\x06method\x12\x18\n" +
+	"\arequest\x18\x02 \x01(\fR\arequest\x12\x1c\n" +
+	"\tchallenge\x18\x03 \x01(\fR\tchallenge\x12 \n" +
+	"\vcertificate\x18\x04 \x01(\fR\vcertificate\x12\x1c\n" +
+	"\tsignature\x18\x05 \x01(\fR\tsignature\"f\n" +
+	"\x0eSignedResponse\x12\x1a\n" +
+	"\bexecuted\x18\x01 \x01(\bR\bexecuted\x12\x1a\n" +
+	"\bresponse\x18\x02 \x01(\fR\bresponse\x12\x1c\n" +
+	"\tchallenge\x18\x03 \x01(\fR\tchallenge\"\xfd\x02\n" +
 	"\fJoinResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\fR\tclusterId\x12\x17\n" +
@@ -4026,10 +4181,11 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\x06Ranges\x12H\n" +
 	"\aExecute\x12\x1d.vipkv.node.v1.ExecuteRequest\x1a\x1e.vipkv.node.v1.ExecuteResponse\x12Q\n" +
 	"\n" +
-	"AdminRange\x12 .vipkv.node.v1.AdminRangeRequest\x1a!.vipkv.node.v1.AdminRangeResponse2\xba\b\n" +
+	"AdminRange\x12 .vipkv.node.v1.AdminRangeRequest\x1a!.vipkv.node.v1.AdminRangeResponse2\x81\t\n" +
 	"\tPlacement\x12?\n" +
 	"\x04Join\x12\x1a.vipkv.node.v1.JoinRequest\x1a\x1b.vipkv.node.v1.JoinResponse\x12N\n" +
-	"\tHeartbeat\x12\x1f.vipkv.node.v1.HeartbeatRequest\x1a .vipkv.node.v1.HeartbeatResponse\x12Q\n" +
+	"\tHeartbeat\x12\x1f.vipkv.node.v1.HeartbeatRequest\x1a .vipkv.node.v1.HeartbeatResponse\x12E\n" +
+	"\x06Signed\x12\x1c.vipkv.node.v1.SignedRequest\x1a\x1d.vipkv.node.v1.SignedResponse\x12Q\n" +
 	"\n" +
 	"Timestamps\x12 .vipkv.node.v1.TimestampsRequest\x1a!.vipkv.node.v1.TimestampsResponse\x12E\n" +
 	"\x06Lookup\x12\x1c.vipkv.node.v1.LookupRequest\x1a\x1d.vipkv.node.v1.LookupResponse\x12T\n" +
@@ -4058,7 +4214,7 @@ func file_vipkv_node_v1_node_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_node_v1_node_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_vipkv_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 57)
+var file_vipkv_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 59)
 var file_vipkv_node_v1_node_proto_goTypes = []any{
 	(SettleRequest_Step)(0),           // 0: vipkv.node.v1.SettleRequest.Step
 	(*Empty)(nil),                     // 1: vipkv.node.v1.Empty
@@ -4093,146 +4249,150 @@ var file_vipkv_node_v1_node_proto_goTypes = []any{
 	(*RootKey)(nil),                   // 30: vipkv.node.v1.RootKey
 	(*StoreInfo)(nil),                 // 31: vipkv.node.v1.StoreInfo
 	(*JoinRequest)(nil),               // 32: vipkv.node.v1.JoinRequest
-	(*JoinResponse)(nil),              // 33: vipkv.node.v1.JoinResponse
-	(*RangeHeartbeat)(nil),            // 34: vipkv.node.v1.RangeHeartbeat
-	(*ReplicaProgress)(nil),           // 35: vipkv.node.v1.ReplicaProgress
-	(*HeartbeatRequest)(nil),          // 36: vipkv.node.v1.HeartbeatRequest
-	(*OrphanReplica)(nil),             // 37: vipkv.node.v1.OrphanReplica
-	(*HeartbeatResponse)(nil),         // 38: vipkv.node.v1.HeartbeatResponse
-	(*ClusterHealth)(nil),             // 39: vipkv.node.v1.ClusterHealth
-	(*MemberState)(nil),               // 40: vipkv.node.v1.MemberState
-	(*TimestampsRequest)(nil),         // 41: vipkv.node.v1.TimestampsRequest
-	(*TimestampsResponse)(nil),        // 42: vipkv.node.v1.TimestampsResponse
-	(*LookupRequest)(nil),             // 43: vipkv.node.v1.LookupRequest
-	(*RangeLocation)(nil),             // 44: vipkv.node.v1.RangeLocation
-	(*LookupResponse)(nil),            // 45: vipkv.node.v1.LookupResponse
-	(*AllocateIdsRequest)(nil),        // 46: vipkv.node.v1.AllocateIdsRequest
-	(*AllocateIdsResponse)(nil),       // 47: vipkv.node.v1.AllocateIdsResponse
-	(*ClusterViewRequest)(nil),        // 48: vipkv.node.v1.ClusterViewRequest
-	(*StoreStatus)(nil),               // 49: vipkv.node.v1.StoreStatus
-	(*RangeStatus)(nil),               // 50: vipkv.node.v1.RangeStatus
-	(*ClusterViewResponse)(nil),       // 51: vipkv.node.v1.ClusterViewResponse
-	(*ServerCertificateRequest)(nil),  // 52: vipkv.node.v1.ServerCertificateRequest
-	(*ServerCertificateResponse)(nil), // 53: vipkv.node.v1.ServerCertificateResponse
-	(*ForgetRequest_Transaction)(nil), // 54: vipkv.node.v1.ForgetRequest.Transaction
-	nil,                               // 55: vipkv.node.v1.NodeInfo.LocalityEntry
-	nil,                               // 56: vipkv.node.v1.NodeInfo.PinsEntry
-	nil,                               // 57: vipkv.node.v1.NodeInfo.StartedWithEntry
-	(*v1.CommitRequest)(nil),          // 58: vipkv.v1.CommitRequest
-	(*v1.AppendResponse)(nil),         // 59: vipkv.v1.AppendResponse
-	(*v1.AppendRequest)(nil),          // 60: vipkv.v1.AppendRequest
-	(*v1.LockWait)(nil),               // 61: vipkv.v1.LockWait
-	(*v1.Condition)(nil),              // 62: vipkv.v1.Condition
-	(*v1.Unchanged)(nil),              // 63: vipkv.v1.Unchanged
-	(*Epoch)(nil),                     // 64: vipkv.node.v1.Epoch
-	(*Descriptor)(nil),                // 65: vipkv.node.v1.Descriptor
-	(*VersionRecord)(nil),             // 66: vipkv.node.v1.VersionRecord
-	(*SettingsRecord)(nil),            // 67: vipkv.node.v1.SettingsRecord
-	(*VersionReport)(nil),             // 68: vipkv.node.v1.VersionReport
-	(v1.NodeState)(0),                 // 69: vipkv.v1.NodeState
-	(*RaftBatch)(nil),                 // 70: vipkv.node.v1.RaftBatch
-	(*SnapshotChunk)(nil),             // 71: vipkv.node.v1.SnapshotChunk
-	(*v1.CorrectClockRequest)(nil),    // 72: vipkv.v1.CorrectClockRequest
-	(*v1.RemoveNodeRequest)(nil),      // 73: vipkv.v1.RemoveNodeRequest
-	(*v1.DrainNodeRequest)(nil),       // 74: vipkv.v1.DrainNodeRequest
-	(*v1.UpgradeStatusRequest)(nil),   // 75: vipkv.v1.UpgradeStatusRequest
-	(*v1.FinishUpgradeRequest)(nil),   // 76: vipkv.v1.FinishUpgradeRequest
-	(*v1.ListSettingsRequest)(nil),    // 77: vipkv.v1.ListSettingsRequest
-	(*v1.ChangeSettingsRequest)(nil),  // 78: vipkv.v1.ChangeSettingsRequest
-	(*SnapshotResponse)(nil),          // 79: vipkv.node.v1.SnapshotResponse
-	(*v1.CorrectClockResponse)(nil),   // 80: vipkv.v1.CorrectClockResponse
-	(*v1.RemoveNodeResponse)(nil),     // 81: vipkv.v1.RemoveNodeResponse
-	(*v1.DrainNodeResponse)(nil),      // 82: vipkv.v1.DrainNodeResponse
-	(*v1.Upgrade)(nil),                // 83: vipkv.v1.Upgrade
-	(*v1.Settings)(nil),               // 84: vipkv.v1.Settings
+	(*SignedRequest)(nil),             // 33: vipkv.node.v1.SignedRequest
+	(*SignedResponse)(nil),            // 34: vipkv.node.v1.SignedResponse
+	(*JoinResponse)(nil),              // 35: vipkv.node.v1.JoinResponse
+	(*RangeHeartbeat)(nil),            // 36: vipkv.node.v1.RangeHeartbeat
+	(*ReplicaProgress)(nil),           // 37: vipkv.node.v1.ReplicaProgress
+	(*HeartbeatRequest)(nil),          // 38: vipkv.node.v1.HeartbeatRequest
+	(*OrphanReplica)(nil),             // 39: vipkv.node.v1.OrphanReplica
+	(*HeartbeatResponse)(nil),         // 40: vipkv.node.v1.HeartbeatResponse
+	(*ClusterHealth)(nil),             // 41: vipkv.node.v1.ClusterHealth
+	(*MemberState)(nil),               // 42: vipkv.node.v1.MemberState
+	(*TimestampsRequest)(nil),         // 43: vipkv.node.v1.TimestampsRequest
+	(*TimestampsResponse)(nil),        // 44: vipkv.node.v1.TimestampsResponse
+	(*LookupRequest)(nil),             // 45: vipkv.node.v1.LookupRequest
+	(*RangeLocation)(nil),             // 46: vipkv.node.v1.RangeLocation
+	(*LookupResponse)(nil),            // 47: vipkv.node.v1.LookupResponse
+	(*AllocateIdsRequest)(nil),        // 48: vipkv.node.v1.AllocateIdsRequest
+	(*AllocateIdsResponse)(nil),       // 49: vipkv.node.v1.AllocateIdsResponse
+	(*ClusterViewRequest)(nil),        // 50: vipkv.node.v1.ClusterViewRequest
+	(*StoreStatus)(nil),               // 51: vipkv.node.v1.StoreStatus
+	(*RangeStatus)(nil),               // 52: vipkv.node.v1.RangeStatus
+	(*ClusterViewResponse)(nil),       // 53: vipkv.node.v1.ClusterViewResponse
+	(*ServerCertificateRequest)(nil),  // 54: vipkv.node.v1.ServerCertificateRequest
+	(*ServerCertificateResponse)(nil), // 55: vipkv.node.v1.ServerCertificateResponse
+	(*ForgetRequest_Transaction)(nil), // 56: vipkv.node.v1.ForgetRequest.Transaction
+	nil,                               // 57: vipkv.node.v1.NodeInfo.LocalityEntry
+	nil,                               // 58: vipkv.node.v1.NodeInfo.PinsEntry
+	nil,                               // 59: vipkv.node.v1.NodeInfo.StartedWithEntry
+	(*v1.CommitRequest)(nil),          // 60: vipkv.v1.CommitRequest
+	(*v1.AppendResponse)(nil),         // 61: vipkv.v1.AppendResponse
+	(*v1.AppendRequest)(nil),          // 62: vipkv.v1.AppendRequest
+	(*v1.LockWait)(nil),               // 63: vipkv.v1.LockWait
+	(*v1.Condition)(nil),              // 64: vipkv.v1.Condition
+	(*v1.Unchanged)(nil),              // 65: vipkv.v1.Unchanged
+	(*Epoch)(nil),                     // 66: vipkv.node.v1.Epoch
+	(*Descriptor)(nil),                // 67: vipkv.node.v1.Descriptor
+	(*VersionRecord)(nil),             // 68: vipkv.node.v1.VersionRecord
+	(*SettingsRecord)(nil),            // 69: vipkv.node.v1.SettingsRecord
+	(*VersionReport)(nil),             // 70: vipkv.node.v1.VersionReport
+	(v1.NodeState)(0),                 // 71: vipkv.v1.NodeState
+	(*RaftBatch)(nil),                 // 72: vipkv.node.v1.RaftBatch
+	(*SnapshotChunk)(nil),             // 73: vipkv.node.v1.SnapshotChunk
+	(*v1.CorrectClockRequest)(nil),    // 74: vipkv.v1.CorrectClockRequest
+	(*v1.RemoveNodeRequest)(nil),      // 75: vipkv.v1.RemoveNodeRequest
+	(*v1.DrainNodeRequest)(nil),       // 76: vipkv.v1.DrainNodeRequest
+	(*v1.UpgradeStatusRequest)(nil),   // 77: vipkv.v1.UpgradeStatusRequest
+	(*v1.FinishUpgradeRequest)(nil),   // 78: vipkv.v1.FinishUpgradeRequest
+	(*v1.ListSettingsRequest)(nil),    // 79: vipkv.v1.ListSettingsRequest
+	(*v1.ChangeSettingsRequest)(nil),  // 80: vipkv.v1.ChangeSettingsRequest
+	(*SnapshotResponse)(nil),          // 81: vipkv.node.v1.SnapshotResponse
+	(*v1.CorrectClockResponse)(nil),   // 82: vipkv.v1.CorrectClockResponse
+	(*v1.RemoveNodeResponse)(nil),     // 83: vipkv.v1.RemoveNodeResponse
+	(*v1.DrainNodeResponse)(nil),      // 84: vipkv.v1.DrainNodeResponse
+	(*v1.Upgrade)(nil),                // 85: vipkv.v1.Upgrade
+	(*v1.Settings)(nil),               // 86: vipkv.v1.Settings
 }
 var file_vipkv_node_v1_node_proto_depIdxs = []int32{
-	58, // 0: vipkv.node.v1.PrewriteRequest.part:type_name -> vipkv.v1.CommitRequest
-	59, // 1: vipkv.node.v1.PrewriteResponse.appended:type_name -> vipkv.v1.AppendResponse
-	60, // 2: vipkv.node.v1.FindAppendsRequest.appends:type_name -> vipkv.v1.AppendRequest
-	59, // 3: vipkv.node.v1.FindAppendsResponse.appended:type_name -> vipkv.v1.AppendResponse
+	60, // 0: vipkv.node.v1.PrewriteRequest.part:type_name -> vipkv.v1.CommitRequest
+	61, // 1: vipkv.node.v1.PrewriteResponse.appended:type_name -> vipkv.v1.AppendResponse
+	62, // 2: vipkv.node.v1.FindAppendsRequest.appends:type_name -> vipkv.v1.AppendRequest
+	61, // 3: vipkv.node.v1.FindAppendsResponse.appended:type_name -> vipkv.v1.AppendResponse
 	0,  // 4: vipkv.node.v1.SettleRequest.step:type_name -> vipkv.node.v1.SettleRequest.Step
-	54, // 5: vipkv.node.v1.ForgetRequest.transactions:type_name -> vipkv.node.v1.ForgetRequest.Transaction
-	61, // 6: vipkv.node.v1.LockOwnerRequest.note:type_name -> vipkv.v1.LockWait
-	61, // 7: vipkv.node.v1.LockOwnerResponse.wait:type_name -> vipkv.v1.LockWait
-	62, // 8: vipkv.node.v1.CheckRequest.conditions:type_name -> vipkv.v1.Condition
-	63, // 9: vipkv.node.v1.CheckRequest.unchanged:type_name -> vipkv.v1.Unchanged
-	64, // 10: vipkv.node.v1.AdminRangeRequest.epoch:type_name -> vipkv.node.v1.Epoch
+	56, // 5: vipkv.node.v1.ForgetRequest.transactions:type_name -> vipkv.node.v1.ForgetRequest.Transaction
+	63, // 6: vipkv.node.v1.LockOwnerRequest.note:type_name -> vipkv.v1.LockWait
+	63, // 7: vipkv.node.v1.LockOwnerResponse.wait:type_name -> vipkv.v1.LockWait
+	64, // 8: vipkv.node.v1.CheckRequest.conditions:type_name -> vipkv.v1.Condition
+	65, // 9: vipkv.node.v1.CheckRequest.unchanged:type_name -> vipkv.v1.Unchanged
+	66, // 10: vipkv.node.v1.AdminRangeRequest.epoch:type_name -> vipkv.node.v1.Epoch
 	24, // 11: vipkv.node.v1.AdminRangeRequest.change:type_name -> vipkv.node.v1.ChangeReplicasStep
 	26, // 12: vipkv.node.v1.AdminRangeRequest.transfer:type_name -> vipkv.node.v1.TransferLeaderStep
 	27, // 13: vipkv.node.v1.AdminRangeRequest.split:type_name -> vipkv.node.v1.SplitStep
 	25, // 14: vipkv.node.v1.ChangeReplicasStep.enter_joint:type_name -> vipkv.node.v1.JointStep
-	65, // 15: vipkv.node.v1.AdminRangeResponse.desc:type_name -> vipkv.node.v1.Descriptor
-	55, // 16: vipkv.node.v1.NodeInfo.locality:type_name -> vipkv.node.v1.NodeInfo.LocalityEntry
+	67, // 15: vipkv.node.v1.AdminRangeResponse.desc:type_name -> vipkv.node.v1.Descriptor
+	57, // 16: vipkv.node.v1.NodeInfo.locality:type_name -> vipkv.node.v1.NodeInfo.LocalityEntry
 	30, // 17: vipkv.node.v1.NodeInfo.root_keys:type_name -> vipkv.node.v1.RootKey
-	56, // 18: vipkv.node.v1.NodeInfo.pins:type_name -> vipkv.node.v1.NodeInfo.PinsEntry
-	57, // 19: vipkv.node.v1.NodeInfo.started_with:type_name -> vipkv.node.v1.NodeInfo.StartedWithEntry
+	58, // 18: vipkv.node.v1.NodeInfo.pins:type_name -> vipkv.node.v1.NodeInfo.PinsEntry
+	59, // 19: vipkv.node.v1.NodeInfo.started_with:type_name -> vipkv.node.v1.NodeInfo.StartedWithEntry
 	29, // 20: vipkv.node.v1.JoinRequest.node:type_name -> vipkv.node.v1.NodeInfo
 	29, // 21: vipkv.node.v1.JoinResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	66, // 22: vipkv.node.v1.JoinResponse.version:type_name -> vipkv.node.v1.VersionRecord
-	67, // 23: vipkv.node.v1.JoinResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
-	65, // 24: vipkv.node.v1.RangeHeartbeat.desc:type_name -> vipkv.node.v1.Descriptor
-	35, // 25: vipkv.node.v1.RangeHeartbeat.progress:type_name -> vipkv.node.v1.ReplicaProgress
+	68, // 22: vipkv.node.v1.JoinResponse.version:type_name -> vipkv.node.v1.VersionRecord
+	69, // 23: vipkv.node.v1.JoinResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
+	67, // 24: vipkv.node.v1.RangeHeartbeat.desc:type_name -> vipkv.node.v1.Descriptor
+	37, // 25: vipkv.node.v1.RangeHeartbeat.progress:type_name -> vipkv.node.v1.ReplicaProgress
 	29, // 26: vipkv.node.v1.HeartbeatRequest.node:type_name -> vipkv.node.v1.NodeInfo
 	31, // 27: vipkv.node.v1.HeartbeatRequest.store:type_name -> vipkv.node.v1.StoreInfo
-	34, // 28: vipkv.node.v1.HeartbeatRequest.led:type_name -> vipkv.node.v1.RangeHeartbeat
-	37, // 29: vipkv.node.v1.HeartbeatRequest.orphans:type_name -> vipkv.node.v1.OrphanReplica
-	68, // 30: vipkv.node.v1.HeartbeatRequest.saved:type_name -> vipkv.node.v1.VersionReport
+	36, // 28: vipkv.node.v1.HeartbeatRequest.led:type_name -> vipkv.node.v1.RangeHeartbeat
+	39, // 29: vipkv.node.v1.HeartbeatRequest.orphans:type_name -> vipkv.node.v1.OrphanReplica
+	70, // 30: vipkv.node.v1.HeartbeatRequest.saved:type_name -> vipkv.node.v1.VersionReport
 	29, // 31: vipkv.node.v1.HeartbeatResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	37, // 32: vipkv.node.v1.HeartbeatResponse.gone:type_name -> vipkv.node.v1.OrphanReplica
+	39, // 32: vipkv.node.v1.HeartbeatResponse.gone:type_name -> vipkv.node.v1.OrphanReplica
 	23, // 33: vipkv.node.v1.HeartbeatResponse.steps:type_name -> vipkv.node.v1.AdminRangeRequest
-	40, // 34: vipkv.node.v1.HeartbeatResponse.members:type_name -> vipkv.node.v1.MemberState
-	39, // 35: vipkv.node.v1.HeartbeatResponse.health:type_name -> vipkv.node.v1.ClusterHealth
-	66, // 36: vipkv.node.v1.HeartbeatResponse.version:type_name -> vipkv.node.v1.VersionRecord
-	67, // 37: vipkv.node.v1.HeartbeatResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
-	65, // 38: vipkv.node.v1.RangeLocation.desc:type_name -> vipkv.node.v1.Descriptor
-	44, // 39: vipkv.node.v1.LookupResponse.ranges:type_name -> vipkv.node.v1.RangeLocation
+	42, // 34: vipkv.node.v1.HeartbeatResponse.members:type_name -> vipkv.node.v1.MemberState
+	41, // 35: vipkv.node.v1.HeartbeatResponse.health:type_name -> vipkv.node.v1.ClusterHealth
+	68, // 36: vipkv.node.v1.HeartbeatResponse.version:type_name -> vipkv.node.v1.VersionRecord
+	69, // 37: vipkv.node.v1.HeartbeatResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
+	67, // 38: vipkv.node.v1.RangeLocation.desc:type_name -> vipkv.node.v1.Descriptor
+	46, // 39: vipkv.node.v1.LookupResponse.ranges:type_name -> vipkv.node.v1.RangeLocation
 	29, // 40: vipkv.node.v1.LookupResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
 	31, // 41: vipkv.node.v1.StoreStatus.store:type_name -> vipkv.node.v1.StoreInfo
 	29, // 42: vipkv.node.v1.StoreStatus.node:type_name -> vipkv.node.v1.NodeInfo
-	69, // 43: vipkv.node.v1.StoreStatus.state:type_name -> vipkv.v1.NodeState
-	34, // 44: vipkv.node.v1.RangeStatus.range:type_name -> vipkv.node.v1.RangeHeartbeat
-	49, // 45: vipkv.node.v1.ClusterViewResponse.stores:type_name -> vipkv.node.v1.StoreStatus
-	50, // 46: vipkv.node.v1.ClusterViewResponse.ranges:type_name -> vipkv.node.v1.RangeStatus
-	39, // 47: vipkv.node.v1.ClusterViewResponse.health:type_name -> vipkv.node.v1.ClusterHealth
-	70, // 48: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
-	71, // 49: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
+	71, // 43: vipkv.node.v1.StoreStatus.state:type_name -> vipkv.v1.NodeState
+	36, // 44: vipkv.node.v1.RangeStatus.range:type_name -> vipkv.node.v1.RangeHeartbeat
+	51, // 45: vipkv.node.v1.ClusterViewResponse.stores:type_name -> vipkv.node.v1.StoreStatus
+	52, // 46: vipkv.node.v1.ClusterViewResponse.ranges:type_name -> vipkv.node.v1.RangeStatus
+	41, // 47: vipkv.node.v1.ClusterViewResponse.health:type_name -> vipkv.node.v1.ClusterHealth
+	72, // 48: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
+	73, // 49: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
 	2,  // 50: vipkv.node.v1.Ranges.Execute:input_type -> vipkv.node.v1.ExecuteRequest
 	23, // 51: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
 	32, // 52: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
-	36, // 53: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
-	41, // 54: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
-	43, // 55: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
-	46, // 56: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
-	48, // 57: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
-	52, // 58: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
-	72, // 59: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
-	73, // 60: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
-	74, // 61: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
-	75, // 62: vipkv.node.v1.Placement.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
-	76, // 63: vipkv.node.v1.Placement.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
-	77, // 64: vipkv.node.v1.Placement.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
-	78, // 65: vipkv.node.v1.Placement.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
-	1,  // 66: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
-	79, // 67: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
-	3,  // 68: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
-	28, // 69: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
-	33, // 70: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
-	38, // 71: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
-	42, // 72: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
-	45, // 73: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
-	47, // 74: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
-	51, // 75: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
-	53, // 76: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
-	80, // 77: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	81, // 78: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	82, // 79: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	83, // 80: vipkv.node.v1.Placement.UpgradeStatus:output_type -> vipkv.v1.Upgrade
-	83, // 81: vipkv.node.v1.Placement.FinishUpgrade:output_type -> vipkv.v1.Upgrade
-	84, // 82: vipkv.node.v1.Placement.ListSettings:output_type -> vipkv.v1.Settings
-	84, // 83: vipkv.node.v1.Placement.ChangeSettings:output_type -> vipkv.v1.Settings
-	66, // [66:84] is the sub-list for method output_type
-	48, // [48:66] is the sub-list for method input_type
+	38, // 53: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
+	33, // 54: vipkv.node.v1.Placement.Signed:input_type -> vipkv.node.v1.SignedRequest
+	43, // 55: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
+	45, // 56: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
+	48, // 57: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
+	50, // 58: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
+	54, // 59: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
+	74, // 60: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
+	75, // 61: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
+	76, // 62: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
+	77, // 63: vipkv.node.v1.Placement.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
+	78, // 64: vipkv.node.v1.Placement.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
+	79, // 65: vipkv.node.v1.Placement.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
+	80, // 66: vipkv.node.v1.Placement.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
+	1,  // 67: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
+	81, // 68: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
+	3,  // 69: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
+	28, // 70: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
+	35, // 71: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
+	40, // 72: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
+	34, // 73: vipkv.node.v1.Placement.Signed:output_type -> vipkv.node.v1.SignedResponse
+	44, // 74: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
+	47, // 75: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
+	49, // 76: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
+	53, // 77: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
+	55, // 78: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
+	82, // 79: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	83, // 80: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	84, // 81: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	85, // 82: vipkv.node.v1.Placement.UpgradeStatus:output_type -> vipkv.v1.Upgrade
+	85, // 83: vipkv.node.v1.Placement.FinishUpgrade:output_type -> vipkv.v1.Upgrade
+	86, // 84: vipkv.node.v1.Placement.ListSettings:output_type -> vipkv.v1.Settings
+	86, // 85: vipkv.node.v1.Placement.ChangeSettings:output_type -> vipkv.v1.Settings
+	67, // [67:86] is the sub-list for method output_type
+	48, // [48:67] is the sub-list for method input_type
 	48, // [48:48] is the sub-list for extension type_name
 	48, // [48:48] is the sub-list for extension extendee
 	0,  // [0:48] is the sub-list for field type_name
@@ -4256,7 +4416,7 @@ func file_vipkv_node_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_node_proto_rawDesc), len(file_vipkv_node_v1_node_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   57,
+			NumMessages:   59,
 			NumExtensions: 0,
 			NumServices:   3,
 		},

@@ -303,6 +303,7 @@ var Ranges_ServiceDesc = grpc.ServiceDesc{
 const (
 	Placement_Join_FullMethodName              = "/vipkv.node.v1.Placement/Join"
 	Placement_Heartbeat_FullMethodName         = "/vipkv.node.v1.Placement/Heartbeat"
+	Placement_Signed_FullMethodName            = "/vipkv.node.v1.Placement/Signed"
 	Placement_Timestamps_FullMethodName        = "/vipkv.node.v1.Placement/Timestamps"
 	Placement_Lookup_FullMethodName            = "/vipkv.node.v1.Placement/Lookup"
 	Placement_AllocateIds_FullMethodName       = "/vipkv.node.v1.Placement/AllocateIds"
@@ -325,6 +326,8 @@ const (
 type PlacementClient interface {
 	Join(ctx context.Context, in *JoinRequest, opts ...grpc.CallOption) (*JoinResponse, error)
 	Heartbeat(ctx context.Context, in *HeartbeatRequest, opts ...grpc.CallOption) (*HeartbeatResponse, error)
+	// Signed carries a call of Join, Heartbeat or ServerCertificate through a relay, with a proof of its sender.
+	Signed(ctx context.Context, in *SignedRequest, opts ...grpc.CallOption) (*SignedResponse, error)
 	Timestamps(ctx context.Context, in *TimestampsRequest, opts ...grpc.CallOption) (*TimestampsResponse, error)
 	Lookup(ctx context.Context, in *LookupRequest, opts ...grpc.CallOption) (*LookupResponse, error)
 	AllocateIds(ctx context.Context, in *AllocateIdsRequest, opts ...grpc.CallOption) (*AllocateIdsResponse, error)
@@ -362,6 +365,16 @@ func (c *placementClient) Heartbeat(ctx context.Context, in *HeartbeatRequest, o
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(HeartbeatResponse)
 	err := c.cc.Invoke(ctx, Placement_Heartbeat_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *placementClient) Signed(ctx context.Context, in *SignedRequest, opts ...grpc.CallOption) (*SignedResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SignedResponse)
+	err := c.cc.Invoke(ctx, Placement_Signed_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -496,6 +509,8 @@ func (c *placementClient) ChangeSettings(ctx context.Context, in *v1.ChangeSetti
 type PlacementServer interface {
 	Join(context.Context, *JoinRequest) (*JoinResponse, error)
 	Heartbeat(context.Context, *HeartbeatRequest) (*HeartbeatResponse, error)
+	// Signed carries a call of Join, Heartbeat or ServerCertificate through a relay, with a proof of its sender.
+	Signed(context.Context, *SignedRequest) (*SignedResponse, error)
 	Timestamps(context.Context, *TimestampsRequest) (*TimestampsResponse, error)
 	Lookup(context.Context, *LookupRequest) (*LookupResponse, error)
 	AllocateIds(context.Context, *AllocateIdsRequest) (*AllocateIdsResponse, error)
@@ -524,6 +539,9 @@ func (UnimplementedPlacementServer) Join(context.Context, *JoinRequest) (*JoinRe
 }
 func (UnimplementedPlacementServer) Heartbeat(context.Context, *HeartbeatRequest) (*HeartbeatResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Heartbeat not implemented")
+}
+func (UnimplementedPlacementServer) Signed(context.Context, *SignedRequest) (*SignedResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Signed not implemented")
 }
 func (UnimplementedPlacementServer) Timestamps(context.Context, *TimestampsRequest) (*TimestampsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Timestamps not implemented")
@@ -614,6 +632,24 @@ func _Placement_Heartbeat_Handler(srv interface{}, ctx context.Context, dec func
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(PlacementServer).Heartbeat(ctx, req.(*HeartbeatRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Placement_Signed_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SignedRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlacementServer).Signed(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Placement_Signed_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlacementServer).Signed(ctx, req.(*SignedRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -848,6 +884,10 @@ var Placement_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Heartbeat",
 			Handler:    _Placement_Heartbeat_Handler,
+		},
+		{
+			MethodName: "Signed",
+			Handler:    _Placement_Signed_Handler,
 		},
 		{
 			MethodName: "Timestamps",
