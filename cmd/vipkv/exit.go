@@ -16,6 +16,7 @@ import (
 
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/kv/identity"
 	"github.com/vipkv/vipkv/kv/node"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/raftstore/engine"
@@ -208,7 +209,13 @@ func explainLocal(err error) (code int, hint string, ok bool) {
 	case errors.Is(err, engine.ErrNewerFormat):
 		return exitDirectory, "use the version of vipkv that wrote the directory, or a newer one", true
 	case errors.Is(err, engine.ErrCorrupt), errors.As(err, &integrity):
-		return exitCorrupt, "remove the data and identity directories, and let the node join again", true
+		return exitCorrupt, "replace this node: move its data and identity directories away, let it join again " +
+			"(vipkv node join), then remove its old id (vipkv node remove); if no other node has the data, " +
+			"restore a copy (vipkv cluster restore)", true
+	case errors.Is(err, identity.ErrDamaged):
+		return exitCorrupt, "the data is not affected: move the identity directory away, and let the node join " +
+			"again with a token from vipkv node join-token create --node ID; a single node gets a new " +
+			"identity from vipkv cluster restore", true
 	case errors.Is(err, engine.ErrDiskFull), errors.Is(err, syscall.ENOSPC):
 		return exitDiskFull, "free space, then start again", true
 	case errors.Is(err, syscall.EIO):

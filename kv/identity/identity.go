@@ -53,6 +53,9 @@ const (
 	keyBlock, certificateBlock = "PRIVATE KEY", "CERTIFICATE"
 )
 
+// ErrDamaged means that member.pem, pending.pem or generation can be read, but has no valid content.
+var ErrDamaged = errors.New("the file is damaged")
+
 // Dir is the path of an identity directory.
 type Dir string
 
@@ -68,8 +71,7 @@ func (d Dir) Make() error { return encryption.MakePrivateDir(string(d)) }
 func (d Dir) Member() (*peering.Identity, error) {
 	id, err := d.load(memberFile)
 	if err == nil && id != nil && id.Certificate == nil {
-		return nil, fmt.Errorf("%s has no certificate: restore the file from a backup, or remove it "+
-			"and join again with a token from `vipkv node join-token create --node`", d.file(memberFile))
+		return nil, fmt.Errorf("%s has no certificate: %w", d.file(memberFile), ErrDamaged)
 	}
 	return id, err
 }
@@ -141,7 +143,7 @@ func (d Dir) Generation() (uint64, error) {
 	}
 	n, err := strconv.ParseUint(strings.TrimSpace(string(b)), 10, 64)
 	if err != nil {
-		return 0, fmt.Errorf("%s: %w", d.file(generationFile), err)
+		return 0, fmt.Errorf("%s: %w: it holds no number", d.file(generationFile), ErrDamaged)
 	}
 	return n, nil
 }
@@ -221,7 +223,7 @@ func (d Dir) load(name string) (*peering.Identity, error) {
 	}
 	id, err := decode(content)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", d.file(name), err)
+		return nil, fmt.Errorf("%s: %w: %w", d.file(name), ErrDamaged, err)
 	}
 	return id, nil
 }
