@@ -57,19 +57,18 @@
 //     provided that at most a few hundred views and iterators are open.
 //   - I11. If a file is changed, shortened or missing, the engine has all durable batches or reports ErrCorrupt.
 //     OpenPebble does so before it changes the store, except for a changed block of a table: there the read that needs
-//     the block fails, and so does the engine (see checkStore and Synced).
+//     the block fails, and so does the engine, at the latest in the next scrub (see checkStore, Synced and scrubLoop).
 //
 // Undetected damage: after a crash, damage to what the log and the manifest received in the last Options.RecordInterval
 // may look like a write torn by the crash, so the batches after it are dropped. The same holds for all that was written
 // by a release that does not keep the file Synced. docs/damage.md has the details.
 //
-// Ownership: an Engine is safe for concurrent use. Pebble's own goroutines and those of spaceLoop and
-// syncRecorder.run live from OpenPebble to Close.
-// The lock pebbleEngine.closeMu is held for reading by every call, and for writing by Close. The
-// lock pebbleEngine.swapMu is held for reading while a reader is created, and for writing during the atomic step of an
-// ingest. An iterator or view belongs to one goroutine and is closed before the engine. MemDisk.mu guards all state of
-// the in-memory engine, which has no goroutine. OnFatal runs on any goroutine, with locks held. No other lock is taken,
-// and nothing sleeps, while pacer.mu or gradualFS.mu is held.
+// Ownership: an Engine is safe for concurrent use. Pebble's own goroutines and those of spaceLoop, scrubLoop and
+// syncRecorder.run live from OpenPebble to Close. The lock pebbleEngine.closeMu is held for reading by every call, and
+// for writing by Close. The lock pebbleEngine.swapMu is held for reading while a reader is created, and for writing
+// during the atomic step of an ingest. An iterator or view belongs to one goroutine and is closed before the engine.
+// MemDisk.mu guards all state of the in-memory engine, which has no goroutine. OnFatal runs on any goroutine, with
+// locks held. No other lock is taken, and nothing sleeps, while pacer.mu or gradualFS.mu is held.
 //
 // How to test it: go test ./raftstore/engine/... runs both engines through enginetest.RunConformance and RunModel, the
 // data-driven tests in testdata, and tests that damage the log or inject a power loss or an error at every file

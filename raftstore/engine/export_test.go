@@ -29,6 +29,9 @@ func PebbleMetrics(e Engine) *pebble.Metrics { return e.(*pebbleEngine).db.Metri
 // RecordSynced updates the file Synced now. Options.RecordInterval must be too long to do so at the same time.
 func RecordSynced(e Engine) { e.(*pebbleEngine).synced.record() }
 
+// Scrub verifies the tables now.
+func Scrub(e Engine) { e.(*pebbleEngine).scrub() }
+
 // NewComparer exports newComparer.
 var NewComparer = newComparer
 

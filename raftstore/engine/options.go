@@ -36,6 +36,9 @@ type Options struct {
 	// RecordInterval is the time between two updates of the file Synced. After a crash, damage to the writes of this
 	// last period may go unnoticed. Each update takes one small write and a sync. Default 1 s.
 	RecordInterval time.Duration
+	// ScrubDelay is the time from OpenPebble to the first scrub (see scrubLoop). It leaves the disk to recovery. Default
+	// 5 s.
+	ScrubDelay time.Duration
 	// Logger receives Pebble's messages. Default: they are discarded.
 	Logger *slog.Logger
 	// OnFatal is called once, with the first fatal error (I5): a failed write, sync, flush or compaction, or
@@ -51,6 +54,7 @@ const (
 	defaultMaxOpenFiles    = 1000
 	defaultSpaceInterval   = 10 * time.Second
 	defaultRecordInterval  = time.Second
+	defaultScrubDelay      = 5 * time.Second
 	memTablesMax           = 4
 )
 
@@ -80,6 +84,9 @@ func (o Options) withDefaults() Options {
 	}
 	if o.RecordInterval == 0 {
 		o.RecordInterval = defaultRecordInterval
+	}
+	if o.ScrubDelay == 0 {
+		o.ScrubDelay = defaultScrubDelay
 	}
 	if o.CompactionsMax == 0 {
 		o.CompactionsMax = min(4, max(2, runtime.NumCPU()))

@@ -35,15 +35,16 @@ type pebbleEngine struct {
 	lock *pebble.Lock
 	db   *pebble.DB
 
-	ballast       *ballast      // immutable after open
-	synced        syncRecorder  // keeps the file Synced
-	fail          failure       // the first fatal error (I5)
-	pacer         pacer         // slows compactions down after a paced Compact has begun
-	localTableSeq atomic.Uint64 // the number in the name of the last temporary table
-	detachedCalls atomic.Int64  // running goroutines of runDetached, which may outlive their callers
-	filtersFit    atomic.Bool   // see checkFiltersFit
-	closed        atomic.Bool   // Close was called
-	closing       chan struct{} // closed when Close begins to close Pebble
+	ballast       *ballast       // immutable after open
+	synced        syncRecorder   // keeps the file Synced
+	scrubber      sync.WaitGroup // the goroutine of scrubLoop
+	fail          failure        // the first fatal error (I5)
+	pacer         pacer          // slows compactions down after a paced Compact has begun
+	localTableSeq atomic.Uint64  // the number in the name of the last temporary table
+	detachedCalls atomic.Int64   // running goroutines of runDetached, which may outlive their callers
+	filtersFit    atomic.Bool    // see checkFiltersFit
+	closed        atomic.Bool    // Close was called
+	closing       chan struct{}  // closed when Close begins to close Pebble
 
 	// closeMu is held for reading by every call and for writing by Close.
 	closeMu sync.RWMutex
@@ -125,6 +126,7 @@ func (e *pebbleEngine) open() (err error) {
 	}
 	e.checkFiltersFit()
 	e.synced.loop.Go(func() { e.synced.run(e.opts.RecordInterval, e.closing, e.fail.failed) })
+	e.scrubber.Go(e.scrubLoop)
 	go e.spaceLoop() // Close waits for it
 	return nil
 }
@@ -418,6 +420,7 @@ func (e *pebbleEngine) Close() error {
 	defer e.closeMu.Unlock()
 	close(e.closing)
 	<-e.ballast.loopDone
+	e.scrubber.Wait()
 	err := errors.Join(closeDB(e.db), e.synced.stop())
 	if lerr := e.lock.Close(); err == nil {
 		err = lerr

@@ -105,6 +105,7 @@ func readStart(fs FS, path string, n int64) ([]byte, error) {
 type fileKind struct{ prefix, suffix string }
 
 func logKind() fileKind      { return fileKind{suffix: ".log"} }
+func tableKind() fileKind    { return fileKind{suffix: ".sst"} }
 func manifestKind() fileKind { return fileKind{prefix: "MANIFEST-"} }
 func optionsKind() fileKind  { return fileKind{prefix: "OPTIONS-"} }
 

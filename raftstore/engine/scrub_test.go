@@ -1,0 +1,56 @@
+package engine_test
+
+import (
+	"errors"
+	"math/rand/v2"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/storage"
+	"github.com/vipkv/vipkv/raftstore/engine"
+)
+
+func TestScrubFindsDamageThatNobodyReads(t *testing.T) {
+	fs := engine.MemFS()
+	e, err := engine.OpenPebble(storeDir, smallStore(fs))
+	must(t, err)
+	var b storage.Batch
+	b.Set(keys.Data([]byte("k")), []byte("value"))
+	must(t, errors.Join(e.Commit(&b, true), engine.FlushOrCompact(e, false), e.Close()))
+	files := imageOf(t, fs)
+	name := files.newest(".sst")
+	fatal := make(chan error, 1)
+	o := smallStore(files.with(name, flip(files[name], 10, 0)).disk(t))
+	o.ScrubDelay, o.OnFatal = time.Nanosecond, func(err error) { fatal <- err }
+	e, err = engine.OpenPebble(storeDir, o)
+	must(t, err)
+	defer e.Close()
+	select {
+	case err := <-fatal:
+		if !errors.Is(err, engine.ErrCorrupt) || !strings.Contains(err.Error(), name) {
+			t.Errorf("the engine failed with: %v", err)
+		}
+	case <-time.After(time.Minute):
+		t.Error("the damage was not found")
+	}
+}
+
+// Tables of flushes, compactions and range snapshots pass, also if they are excised or removed during the scrub.
+func TestScrubRaisesNoFalseAlarm(t *testing.T) {
+	disk := engine.NewCrashableMemFS()
+	e, err := engine.OpenPebble(storeDir, smallStore(disk))
+	must(t, err)
+	var scrubs sync.WaitGroup
+	r := rand.New(rand.NewPCG(1, 1))
+	for step := range storySteps {
+		_, _, err := story(disk, e, step)
+		must(t, errors.Join(err, engine.FlushOrCompact(e, false)))
+		scrubs.Go(func() { engine.Scrub(e) })
+		must(t, engine.FlushOrCompact(e, r.IntN(3) == 0))
+	}
+	scrubs.Wait()
+	must(t, e.Close())
+}
