@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/vipkv/vipkv/proto"
-	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
 // movable reports whether balancing or draining may begin an operator for the range. The range must have a live leader,
@@ -18,6 +17,9 @@ func (p *Planner) movable(r *Range) bool {
 // drainLeaders moves leaders off draining stores.
 func (p *Planner) drainLeaders(c *Cluster) {
 	budget := p.cfg.DrainsPerTick
+	if !slices.ContainsFunc(p.view.loads, func(l load) bool { return l.Draining && l.leaders > 0 }) {
+		return
+	}
 	for _, r := range c.Ranges {
 		l := p.view.load(r.Leader)
 		if budget == 0 || l == nil || !l.Draining || !p.movable(r) {
@@ -48,8 +50,7 @@ func (p *Planner) balancedStores() []*load {
 // balanceLeaders transfers leaders from the stores with the most leaders to stores with fewer (I6). If no direct
 // transfer is possible, it looks for the shortest chain of transfers. For example, one transfer from store 1 to store 2
 // and another from store 2 to store 3 lower the count of store 1 and raise that of store 3.
-func (p *Planner) balanceLeaders(c *Cluster) {
-	stores := p.balancedStores()
+func (p *Planner) balanceLeaders(stores []*load) {
 	if len(stores) < 2 {
 		return
 	}
@@ -61,15 +62,8 @@ func (p *Planner) balanceLeaders(c *Cluster) {
 	if spread(stores, func(l *load) int { return l.leaders }) <= tolerance {
 		return
 	}
-	rangesByLeader := map[proto.StoreID][]*Range{}
-	for _, r := range c.Ranges {
-		// Skip the system range, because a transfer of its leadership briefly interrupts the driver and the timestamp
-		// oracle.
-		if p.movable(r) && r.ID() != proto.SystemRange {
-			rangesByLeader[r.Leader] = append(rangesByLeader[r.Leader], r)
-		}
-	}
-	for budget := p.cfg.TransfersPerTick; budget > 0; {
+	failed := map[proto.StoreID]bool{}
+	for budget := p.cfg.TransfersPerTick * (1 + len(stores)/50); budget > 0; {
 		slices.SortFunc(stores, func(a, b *load) int {
 			return cmp.Or(cmp.Compare(b.leaders, a.leaders), cmp.Compare(a.ID, b.ID))
 		})
@@ -79,7 +73,9 @@ func (p *Planner) balanceLeaders(c *Cluster) {
 			if from.leaders-fewestLeaders <= tolerance || begun > 0 {
 				break
 			}
-			begun = p.transferChain(rangesByLeader, from, tolerance)
+			if !failed[from.ID] {
+				begun = p.transferChain(from, tolerance, failed)
+			}
 		}
 		if begun == 0 {
 			return
@@ -104,23 +100,20 @@ type hop struct {
 }
 
 // transferChain begins the shortest chain of transfers from the given store to any store whose leader count is lower by
-// more than the tolerance. It searches breadth first through rangesByLeader, which lists the movable ranges that each
-// store leads. It returns the number of transfers that it began.
-func (p *Planner) transferChain(
-	rangesByLeader map[proto.StoreID][]*Range, from *load, tolerance int,
-) int {
+// more than the tolerance. It searches breadth first through the ranges that each store leads, and returns the
+// number of transfers that it began. If that is 0, it adds the stores that it reached to failed: a search from one of
+// them would reach no further.
+func (p *Planner) transferChain(from *load, tolerance int, failed map[proto.StoreID]bool) int {
 	cameFrom := map[proto.StoreID]hop{from.ID: {}}
 	queue := []proto.StoreID{from.ID}
 	for len(queue) > 0 {
 		at := queue[0]
 		queue = queue[1:]
-		for _, r := range rangesByLeader[at] {
-			if p.busy(r.ID()) {
-				continue
-			}
+		for _, r := range p.candidates(p.view.load(at)).led {
 			for _, rep := range r.Desc.GetReplicas() {
 				to := proto.StoreID(rep.GetStoreId())
-				if _, seen := cameFrom[to]; seen || !p.view.canLead(r, rep) {
+				if _, seen := cameFrom[to]; seen || failed[to] || !p.view.mayLead(r, rep) ||
+					!p.balanceable(r) || p.view.load(to).Pool != from.Pool {
 					continue
 				}
 				cameFrom[to] = hop{at, r}
@@ -130,6 +123,9 @@ func (p *Planner) transferChain(
 				queue = append(queue, to)
 			}
 		}
+	}
+	for store := range cameFrom {
+		failed[store] = true
 	}
 	return 0
 }
@@ -148,13 +144,8 @@ func (p *Planner) beginChain(cameFrom map[proto.StoreID]hop, from, to proto.Stor
 	return n
 }
 
-// balanceReplicas moves replicas of healthy ranges from stores with many replicas to stores with fewer. It uses only
-// half of AddsPerStoreMax, which leaves the other half for repairs.
-func (p *Planner) balanceReplicas(c *Cluster) {
-	stores := p.balancedStores()
-	if len(stores) <= p.cfg.Replicas {
-		return // every healthy range has a replica on each store
-	}
+// balanceReplicas moves replicas of healthy ranges from the stores of a pool with many replicas to those with fewer.
+func (p *Planner) balanceReplicas(stores []*load) {
 	total := 0
 	for _, l := range stores {
 		total += l.replicas
@@ -163,78 +154,57 @@ func (p *Planner) balanceReplicas(c *Cluster) {
 	if spread(stores, func(l *load) int { return l.replicas }) <= tolerance {
 		return
 	}
-	rangesOn := map[proto.StoreID][]*Range{}
-	for _, r := range c.Ranges {
-		if !p.view.healthy(r) || !p.movable(r) {
-			continue
-		}
-		for _, rep := range r.Desc.GetReplicas() {
-			rangesOn[proto.StoreID(rep.GetStoreId())] = append(rangesOn[proto.StoreID(rep.GetStoreId())], r)
-		}
-	}
-	limit := max(1, p.cfg.AddsPerStoreMax/2)
-	for p.moveOne(rangesOn, stores, tolerance, limit) {
+	for b := p.view.bandOf(stores); p.moveOne(stores, tolerance, b); {
 	}
 }
 
-// moveOne begins to move one replica from a store with many replicas to a store with fewer. The target store must have
-// fewer than limit incoming replicas. ranges lists the movable ranges on each store. moveOne returns false if no move
+// moveOne begins to move one replica from a store with many replicas to a store with fewer. It returns false if no move
 // is possible or needed.
-func (p *Planner) moveOne(ranges map[proto.StoreID][]*Range, stores []*load, tolerance, limit int) bool {
+func (p *Planner) moveOne(stores []*load, tolerance int, b band) bool {
 	slices.SortFunc(stores, func(a, b *load) int {
 		return cmp.Or(cmp.Compare(b.replicas, a.replicas), cmp.Compare(a.ID, b.ID))
 	})
+	p.effort -= len(stores) / 4 // for the sorting
 	for _, from := range stores {
-		for i := len(stores) - 1; i >= 0; i-- {
-			to := stores[i]
+		if p.effort <= 0 {
+			return false
+		}
+		if p.tried[from.ID] {
+			continue
+		}
+		for _, to := range slices.Backward(stores) {
 			if from.replicas-to.replicas <= tolerance {
 				break
 			}
-			if to.incoming >= limit || !p.view.hasSpace(to) {
+			if to.incoming >= p.balanceMovesMax() {
 				continue
 			}
-			if r, rep := p.pickReplica(ranges[from.ID], from, to); r != nil {
+			if r := p.pickReplica(from, to, b); r != nil {
 				reason := fmt.Sprintf("store %d has %d replicas, store %d has %d",
 					from.ID, from.replicas, to.ID, to.replicas)
-				p.begin(newOperator(r, MoveReplica, reason,
-					step{action: addLearner, store: to.ID},
-					step{action: enterJoint, promote: []proto.StoreID{to.ID}, remove: []uint64{rep.GetReplicaId()}},
-					step{action: leaveJoint}), r)
+				p.begin(moveOperator(r, MoveReplica, reason, from.ID, to.ID), r)
 				return true
 			}
 		}
+		p.tried[from.ID] = true
 	}
 	return false
 }
 
-// pickReplica chooses a replica to move from the source store (from) to the target store (to), and returns it with its
-// range. The range must have no replica on the target, and the target must not share more failure domains with the
-// range's other replicas than the source does (sharedLevels). pickReplica prefers ranges that the source does not lead.
-// It returns nil if no range qualifies.
-func (p *Planner) pickReplica(ranges []*Range, from, to *load) (*Range, *internalpb.Replica) {
-	var fallback *Range
-	for _, r := range ranges {
-		if p.busy(r.ID()) || r.replicaOn(to.ID) != nil {
-			continue
-		}
-		var others []proto.StoreID
-		for _, rep := range r.Desc.GetReplicas() {
-			if store := proto.StoreID(rep.GetStoreId()); store != from.ID {
-				others = append(others, store)
-			}
-		}
-		if p.view.sharedLevels(to.ID, others) > p.view.sharedLevels(from.ID, others) {
+// pickReplica chooses a range whose replica may move from the source store (from) to the target store (to) within a band
+// of bytes. It prefers ranges that the source does not lead, and returns nil if no range qualifies.
+func (p *Planner) pickReplica(from, to *load, b band) (fallback *Range) {
+	for _, r := range p.candidates(from).held {
+		p.effort--
+		if !b.allows(r, from, to) || !p.view.mayMove(r, from, to) || !p.balanceable(r) {
 			continue
 		}
 		if r.Leader != from.ID {
-			return r, r.replicaOn(from.ID)
+			return r
 		}
-		if fallback == nil && p.view.successor(r, nil) != nil {
+		if fallback == nil {
 			fallback = r
 		}
 	}
-	if fallback != nil {
-		return fallback, fallback.replicaOn(from.ID)
-	}
-	return nil, nil
+	return fallback
 }

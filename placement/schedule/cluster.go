@@ -44,29 +44,48 @@ type Store struct {
 	// Locality is where the store is, from the outermost level to the innermost: region, zone, rack, host. All stores
 	// have the same levels. A level that the node does not name is "".
 	Locality []string
+	// Labels are all labels of the store's node, which policies select.
+	Labels Labels
+	// Pool, unless empty, reserves the store for the policies that require this value of PoolLabel.
+	Pool string
+	// Leaving is true while the store is being decommissioned: no policy admits it. Such a store is also Draining.
+	Leaving bool
 
 	// CapacityBytes is the size of the store's disk, or 0 if that is unknown. AvailableBytes is the free space.
 	CapacityBytes, AvailableBytes uint64
 }
 
-// Range is one range as its leader reported it. The planner keeps no reference to it between calls.
+// available reports whether the store may get leaders and replicas now.
+func (s *Store) available() bool { return s.State == Live && !s.Draining }
+
+// Range is one range as its leader reported it.
 type Range struct {
 	Desc     *internalpb.Descriptor        // never nil, never changed in place
 	Reported bool                          // a leader has reported it to this driver
 	Leader   proto.StoreID                 // 0: unknown
 	Term     uint64                        // the leader's Raft term; only the driver reads it
 	Applied  uint64                        // the leader's applied index
-	Bytes    uint64                        // size of the range's data; only the driver reads it
-	Progress []*internalpb.ReplicaProgress // how far each replica has replicated the log
+	Bytes    uint64                        // size of the range's data
+	Progress []*internalpb.ReplicaProgress // how far each replica has replicated the log; replaced, never changed in place
+	// Hot is true while the range is placed by its load. Balancing by numbers or bytes leaves it alone (I9).
+	Hot bool
+
+	sum summary // owned by the planner
 }
 
 // ID returns the range's id.
-func (r *Range) ID() proto.RangeID { return proto.RangeID(r.Desc.GetRangeId()) }
+func (r *Range) ID() proto.RangeID {
+	if r.sum.desc == r.Desc {
+		return r.sum.id
+	}
+	return proto.RangeID(r.Desc.GetRangeId())
+}
 
 // Cluster is the input of all decisions.
 type Cluster struct {
-	Stores []Store  // sorted by id
-	Ranges []*Range // sorted by id
+	Stores   []Store   // sorted by id
+	Ranges   []*Range  // sorted by id
+	Policies []*Policy // sorted by tenant
 }
 
 func (c *Cluster) rangeByID(id proto.RangeID) *Range {
@@ -86,6 +105,16 @@ func (r *Range) replicaOn(store proto.StoreID) *internalpb.Replica {
 		}
 	}
 	return nil
+}
+
+// storesExcept returns the stores of the range's replicas, without the given one.
+func (r *Range) storesExcept(store proto.StoreID) (ids []proto.StoreID) {
+	for _, rep := range r.Desc.GetReplicas() {
+		if id := proto.StoreID(rep.GetStoreId()); id != store {
+			ids = append(ids, id)
+		}
+	}
+	return ids
 }
 
 func (r *Range) replica(id uint64) *internalpb.Replica {
@@ -149,7 +178,7 @@ func inNewHalf(rep *internalpb.Replica) bool {
 
 // Config configures a Planner. Times are in ticks, whose length the driver sets: 200 ms by default.
 type Config struct {
-	// Replicas is how many voters a range should have: 3 by default. It must be odd.
+	// Replicas is how many voters a range without a policy should have: 3 by default. It must be odd.
 	Replicas int
 	// AddsPerStoreMax is how many replicas a store may receive at once: 4 by default. Balancing uses only half of this
 	// limit.
@@ -157,7 +186,8 @@ type Config struct {
 	// ChecksPerTick bounds the work of one tick: it tries to plan a repair for at most this many ranges of the same
 	// urgency, 1000 by default. The number of concurrent repairs is usually bounded by AddsPerStoreMax instead.
 	ChecksPerTick int
-	// TransfersPerTick is how many leader transfers for balance may begin in one tick: 4 by default.
+	// TransfersPerTick is how many leader transfers for balance may begin in one tick, for each 50 stores of a
+	// pool: 4 by default.
 	TransfersPerTick int
 	// DrainsPerTick is how many leader transfers off draining stores may begin in one tick: 64 by default.
 	DrainsPerTick int

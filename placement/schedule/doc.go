@@ -2,9 +2,8 @@
 // cluster to operators. An operator is a sequence of steps that changes the placement of one range. The package is
 // deterministic and pure: no clock, no locks, no I/O, and no output depends on the order of a map.
 //
-// Package placement collects the state of the cluster and sends the steps to leaders. Stores split ranges by themselves
-// (package raftstore). Ranges are never merged, and balancing looks only at the numbers of replicas and leaders, not at
-// traffic.
+// Package placement collects the state of the cluster and sends the steps to leaders. Stores split ranges by size by
+// themselves (package raftstore).
 //
 // A store is live, unreachable or lost, depending on how long ago it last sent a heartbeat (StoreState). A draining
 // store is one that should give up its leaders. Voters are replaced through a Raft joint configuration, whose old half
@@ -15,16 +14,15 @@
 // The life of one decision:
 //
 //  1. Planner.Tick gets the cluster, and advances, finishes or cancels the running operators (advance).
-//  2. It repairs ranges in order of urgency (repair): the system range, then those with the fewest live voters. A
-//     repair ends an unfinished joint configuration, replaces missing and lost replicas, or removes surplus ones
-//     (planRepair).
-//  3. It moves leaders off draining stores, and balances the numbers of leaders among the stores (drainLeaders,
-//     balanceLeaders).
-//  4. It balances the numbers of replicas among the stores (balanceReplicas).
+//  2. It repairs ranges in order of urgency (repair, triage). A repair ends an unfinished joint configuration, replaces
+//     missing and lost replicas, removes surplus ones, or brings a range in line with its Policy (planRepair).
+//  3. It moves leaders off draining stores (drainLeaders).
+//  4. Within each pool, it balances leaders, free space, replicas and bytes (balance).
 //  5. Planner.Step returns the request that a range's leader should carry out now. It returns the same request until
 //     the leader's report shows that the step is done. Steps are idempotent, so resending is safe.
 //
-// The number of replicas is Config.Replicas, three by default. On fewer than three stores, a range has one voter: two
+// The number of replicas is Config.Replicas, three by default, unless the range's tenant has a policy.
+// On fewer than three stores, a range has one voter: two
 // voters would be less available, because the range would stop when either of them is lost. A second store gets a
 // learner, which holds a copy of the data but does not vote. When a third store joins, it gets a learner too, and both
 // learners become voters in one joint step. If a range loses one of three voters and no replacement is available, the
@@ -44,6 +42,9 @@
 //	    the tolerance (see Config.LeaderTolerance). The counts include the effects of running operators. So a balanced
 //	    cluster stays unchanged.
 //	I7. When a range needs a change that cannot be made now, Planner.Note says why.
+//	I8. A new replica goes only to a store that the range's policy admits. A voter on another store is replaced, and
+//	    stays while there is no replacement.
+//	I9. Balancing by numbers or bytes moves no range that is Hot, or that an administrator has just moved.
 //
 // Goroutines and locks: none; the caller serialises calls.
 //

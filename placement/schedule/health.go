@@ -17,35 +17,51 @@ type Health struct {
 	WithoutLeader uint32
 	// WithoutQuorum counts the ranges in WithoutLeader that have too few live voters to elect a leader.
 	WithoutQuorum uint32
-	// UnderReplicated counts the ranges with fewer live, up-to-date voters than they should have, given Config.Replicas
+	// UnderReplicated counts the ranges with fewer live, up-to-date voters than they should have, given their policy
 	// and the number of stores. A voter on an awaited store (see Store.Awaited) does not count as missing.
 	UnderReplicated uint32
 }
 
 // Assess adds a range to the counts in h, and describes the range's problem. It returns "" when the range has a leader
-// and Config.Replicas live, up-to-date voters. It uses the stores' states as of the last Tick.
+// and all its voters are live and up to date. It uses the stores' states as of the last Tick.
 func (p *Planner) Assess(r *Range, h *Health) (problem string) {
 	v := p.view
-	h.Ranges++
-	hasLeader, upToDateVoters := v.hasLiveLeader(r), v.upToDateVoters(r)
-	if !hasLeader {
-		h.WithoutLeader++
-		if !v.canElect(r) {
-			h.WithoutQuorum++
-		}
-	}
-	if upToDateVoters+len(v.awaitedVoters(r)) < v.wantedVoters() {
-		h.UnderReplicated++
-	}
+	hasLeader, upToDateVoters := p.assess(r, h)
 	switch note := p.Explain(r); {
-	case hasLeader && upToDateVoters >= v.cfg.Replicas:
+	case hasLeader && upToDateVoters >= v.wanted(r):
 		return ""
 	case note != "":
 		return note
 	case !hasLeader:
 		return p.blockedReason(r)
 	}
-	return fmt.Sprintf("%d of %d voters are live and up to date", upToDateVoters, v.cfg.Replicas)
+	return fmt.Sprintf("%d of %d voters are live and up to date", upToDateVoters, v.wanted(r))
+}
+
+// assess adds a range to the counts in h.
+func (p *Planner) assess(r *Range, h *Health) (hasLeader bool, upToDateVoters int) {
+	v := p.view
+	h.Ranges++
+	hasLeader, upToDateVoters = v.hasLiveLeader(r), v.upToDateVoters(r)
+	if !hasLeader {
+		h.WithoutLeader++
+		if !v.canElect(r) {
+			h.WithoutQuorum++
+		}
+	}
+	if upToDateVoters+len(v.awaitedVoters(r)) < v.wantedVoters(r) {
+		h.UnderReplicated++
+	}
+	return hasLeader, upToDateVoters
+}
+
+// Health is the result of Assess for all of the ranges of the last Tick, of which there were so many.
+func (p *Planner) Health(ranges int) (h Health) {
+	for _, r := range slices.Concat(p.view.unhealthy, p.view.lagging) {
+		p.assess(r, &h)
+	}
+	h.Ranges = uint32(ranges)
+	return h
 }
 
 // Explain is Note for administrators. The planner treats an awaited store as unreachable, and its notes say so. But such
@@ -105,11 +121,14 @@ func (v *view) upToDateVoters(r *Range) (n int) {
 	return n
 }
 
-// wantedVoters returns how many voters a range should have. That is normally Config.Replicas. If the cluster has fewer
-// stores, it is the number of stores, rounded down to an odd number. Unreachable and lost stores are included in the
-// number of stores.
-func (v *view) wantedVoters() int {
-	n := len(v.loads)
+// wantedVoters returns how many voters a range should have. That is normally what its policy says. For the default
+// policy in a cluster with fewer stores, it is the number of stores, rounded down to an odd number. Unreachable and lost
+// stores are included in the number of stores.
+func (v *view) wantedVoters(r *Range) int {
+	if v.summary(r).class != v.rules.classes[0] {
+		return v.wanted(r)
+	}
+	n := v.shared
 	if n%2 == 0 {
 		n--
 	}

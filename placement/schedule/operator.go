@@ -21,6 +21,9 @@ const (
 	MoveReplica    Kind = "move-replica"    // moves a replica, to balance the stores
 	TransferLeader Kind = "transfer-leader" // moves a leader, to balance the stores
 	DrainLeader    Kind = "drain-leader"    // moves a leader off a draining store
+
+	RelocateReplica Kind = "relocate-replica" // moves a replica for a policy, a pool or a decommission
+	SplitRange      Kind = "split-range"      // splits a range
 )
 
 // action is the type of a step.
@@ -32,6 +35,7 @@ const (
 	leaveJoint                  // end the joint configuration with its new half
 	removeLearner               // remove the replica step.remove[0]
 	transfer                    // transfer leadership to the voter on step.store
+	split                       // split the range at step.key; the only step of its operator
 )
 
 // step is one request to the leader of a range.
@@ -40,6 +44,7 @@ type step struct {
 	store   proto.StoreID   // used by addLearner and transfer
 	promote []proto.StoreID // used by enterJoint
 	remove  []uint64        // replica ids; used by enterJoint and removeLearner
+	key     []byte          // used by split
 }
 
 // operator is a sequence of steps that changes the placement of one range.
@@ -55,6 +60,7 @@ type operator struct {
 	// no step was completed, another request has changed the replicas, which also cancels the operator.
 	version, conf uint64
 
+	beganTick    uint64
 	progressTick uint64 // the tick at which the operator last made progress; see checkProgress
 	matchSum     uint64 // sum of the lagging learners' match indexes; a change counts as progress
 }
@@ -77,6 +83,8 @@ func (s *step) done(r *Range) bool {
 		return !r.joint()
 	case removeLearner:
 		return r.replica(s.remove[0]) == nil
+	case split:
+		return false // see operator.advance
 	default:
 		return r.Leader == s.store
 	}
@@ -104,6 +112,9 @@ func (s *step) membershipReached(r *Range) bool {
 func (o *operator) advance(r *Range, tick uint64) (finished bool, cancelReason string) {
 	epoch := r.Desc.GetEpoch()
 	if epoch.GetVersion() != o.version {
+		if o.steps[0].action == split {
+			return true, ""
+		}
 		return false, "the range was split"
 	}
 	before := o.current
@@ -151,6 +162,13 @@ func (o *operator) targets() []proto.StoreID {
 	return out
 }
 
+// addsTo reports whether a remaining step adds or promotes a replica on a store.
+func (o *operator) addsTo(store proto.StoreID) bool {
+	return slices.ContainsFunc(o.steps[o.current:], func(s step) bool {
+		return s.action == addLearner && s.store == store || slices.Contains(s.promote, store)
+	})
+}
+
 // request returns the current step as a request to the range's leader. If the step has to wait, req is nil and blocker
 // gives the reason. If the step would remove the leader, req transfers the leadership instead, and the step follows in
 // a later call.
@@ -165,6 +183,11 @@ func (o *operator) request(r *Range, v *view) (req *internalpb.AdminRangeRequest
 		change.AddLearnerStore = uint64(s.store)
 	case removeLearner:
 		change.RemoveLearnerReplica = s.remove[0]
+	case split:
+		return &internalpb.AdminRangeRequest{
+			RangeId: uint64(o.rangeID), Epoch: r.Desc.GetEpoch(),
+			Step: &internalpb.AdminRangeRequest_Split{Split: &internalpb.SplitStep{Key: s.key}},
+		}, ""
 	case transfer:
 		return o.transferTo(r, r.replicaOn(s.store))
 	case leaveJoint:
@@ -219,6 +242,8 @@ func (s *step) String() string {
 		return "leave the joint configuration"
 	case removeLearner:
 		return fmt.Sprintf("remove learner %d", s.remove[0])
+	case split:
+		return "split the range"
 	default:
 		return fmt.Sprintf("transfer leadership to store %d", s.store)
 	}

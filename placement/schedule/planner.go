@@ -3,6 +3,7 @@ package schedule
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/vipkv/vipkv/proto"
@@ -29,7 +30,14 @@ type Planner struct {
 	view    *view                    // the cluster of the last Tick
 	events  []Event                  // collected for the result of the next Tick
 
-	repairRounds int // number of calls of repair
+	held   map[proto.RangeID]uint64 // the tick until which balancing leaves each range alone; see hold
+	rounds int                      // number of calls of Tick
+
+	// The state of balancing. tried and triedBytes are the stores that have had their turn as the source of moves.
+	window            []*Range     // see moveWindow
+	byStore           []candidates // for each of view.loads; nil until it is needed
+	effort            int          // what is left of effortPerTick
+	tried, triedBytes map[proto.StoreID]bool
 }
 
 // New returns a planner without operators. It panics if Validate refuses the config.
@@ -39,7 +47,8 @@ func New(cfg Config) *Planner {
 	}
 	return &Planner{
 		cfg: cfg, backoff: map[proto.RangeID]uint64{}, notes: map[proto.RangeID]string{},
-		view: newView(&cfg, &Cluster{}),
+		view: newView(&cfg, &Cluster{}, nil), held: map[proto.RangeID]uint64{},
+		tried: map[proto.StoreID]bool{}, triedBytes: map[proto.StoreID]bool{},
 	}
 }
 
@@ -48,7 +57,8 @@ func New(cfg Config) *Planner {
 // instead.
 func (p *Planner) Tick(c *Cluster) []Event {
 	p.tick++
-	p.view = newView(&p.cfg, c)
+	p.rounds++
+	p.view = newView(&p.cfg, c, p.view.rules)
 	p.notes = map[proto.RangeID]string{}
 	p.advance(c)
 	for id, until := range p.backoff {
@@ -56,10 +66,10 @@ func (p *Planner) Tick(c *Cluster) []Event {
 			delete(p.backoff, id)
 		}
 	}
-	p.repair(c)
+	maps.DeleteFunc(p.held, func(_ proto.RangeID, until uint64) bool { return until <= p.tick })
+	p.repair()
 	p.drainLeaders(c)
-	p.balanceLeaders(c)
-	p.balanceReplicas(c)
+	p.balance(c)
 	for _, o := range p.ops {
 		if r := c.rangeByID(o.rangeID); r != nil {
 			p.noteOperator(o, r)
@@ -155,6 +165,8 @@ func (p *Planner) advanceOne(o *operator, r *Range) bool {
 		for _, store := range o.targets() {
 			if p.view.state(store) == Lost {
 				cancelReason = fmt.Sprintf("store %d is lost", store)
+			} else if l := p.view.load(store); o.addsTo(store) && !p.view.mayHold(r, l) && !r.joint() {
+				cancelReason = p.view.misplacedText(r, l)
 			}
 		}
 	}
@@ -176,7 +188,7 @@ func (p *Planner) event(o *operator, text string) {
 
 // begin starts an operator, and updates the stores' loads as if it had already finished.
 func (p *Planner) begin(o *operator, r *Range) {
-	o.progressTick = p.tick
+	o.beganTick, o.progressTick = p.tick, p.tick
 	i, _ := p.find(o.rangeID)
 	p.ops = slices.Insert(p.ops, i, o)
 	p.view.countOperator(o, r)
@@ -209,12 +221,11 @@ func (p *Planner) noteOperator(o *operator, r *Range) {
 // repair plans repairs for the ranges that need one, the most urgent level first. In each level it examines at most
 // ChecksPerTick ranges. If a level has more, each call examines the next ones, because ranges that cannot be repaired
 // would otherwise starve the ranges after them.
-func (p *Planner) repair(c *Cluster) {
-	p.repairRounds++
-	for _, level := range p.triage(c) {
+func (p *Planner) repair() {
+	for _, level := range p.triage() {
 		first := 0
 		if len(level) > p.cfg.ChecksPerTick {
-			first = p.repairRounds * p.cfg.ChecksPerTick % len(level)
+			first = p.rounds * p.cfg.ChecksPerTick % len(level)
 		}
 		for i := range level {
 			r := level[(first+i)%len(level)]
@@ -244,23 +255,26 @@ func (p *Planner) repairOne(r *Range) {
 	p.begin(o, r)
 }
 
-// triage finds the ranges that need repair, and groups them by urgency. The most urgent group comes first: the system
-// range, then those with the fewest live voters. Ranges without a live leader come last, because nothing can be done
-// for them now.
-func (p *Planner) triage(c *Cluster) [][]*Range {
-	// Level 0 is for the system range, level 1+n for ranges with n live voters (0 to Replicas), and the last level for
-	// ranges without a live leader.
-	levels := make([][]*Range, p.cfg.Replicas+3)
-	for _, r := range c.Ranges {
-		if p.view.healthy(r) {
-			continue
-		}
-		level := 1 + min(p.view.liveVoters(r), p.cfg.Replicas)
+// triage groups the ranges that need repair by urgency. The most urgent group comes first: the system range, then those
+// that one more failure would stop, then the others that lack a live voter. Within these two, fewer live voters come
+// first. Ranges that only wait for a better place follow. Ranges without a live leader come last, because nothing can be
+// done for them now.
+func (p *Planner) triage() [][]*Range {
+	const counts = 6 // 0 to 5 live voters
+	const endangered, reduced, misplaced, leaderless = 1, 1 + counts, 1 + 2*counts, 2 + 2*counts
+	levels := make([][]*Range, leaderless+1)
+	for _, r := range p.view.unhealthy {
+		live, all, _ := p.view.countLive(r, inOldHalf)
+		level := misplaced
 		switch {
 		case !p.view.hasLiveLeader(r):
-			level = len(levels) - 1
+			level = leaderless
 		case r.ID() == proto.SystemRange:
 			level = 0
+		case live <= all/2+1:
+			level = endangered + min(live, counts-1)
+		case live < p.view.wanted(r):
+			level = reduced + min(live, counts-1)
 		}
 		levels[level] = append(levels[level], r)
 	}

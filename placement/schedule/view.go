@@ -1,6 +1,7 @@
 package schedule
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -11,10 +12,21 @@ import (
 // load is a store together with its numbers of replicas and leaders. The numbers include the effects of running
 // operators.
 type load struct {
-	Store
 	replicas int
+	bytes    int64 // the sum of its replicas' sizes
 	leaders  int
 	incoming int // replicas that it is receiving or about to receive
+	Store
+	index int // its position in view.loads
+	// domains has a number for each level of Locality. Two stores have the same number if they agree in this level and
+	// all outer ones. It is 0 for a level that the store does not name.
+	domains []int
+}
+
+// add counts n more replicas of a range.
+func (l *load) add(r *Range, n int) {
+	l.replicas += n
+	l.bytes += int64(n) * int64(r.Bytes)
 }
 
 // view is the state of the cluster during one tick.
@@ -22,23 +34,47 @@ type view struct {
 	cfg   *Config
 	loads []load                // sorted by store id
 	index map[proto.StoreID]int // the position of each store in loads
+	rules *rules
+
+	shared    int      // the stores outside all pools
+	largest   int64    // the bytes of the largest range
+	unhealthy []*Range // sorted by id
+	lagging   []*Range // the healthy ranges with a replica that is far behind
 }
 
-func newView(cfg *Config, c *Cluster) *view {
-	v := &view{cfg: cfg, loads: make([]load, len(c.Stores)), index: make(map[proto.StoreID]int, len(c.Stores))}
-	for i, s := range c.Stores {
-		v.loads[i].Store = s
-		v.index[s.ID] = i
+// newView returns the view of a cluster. rules are those of the previous view, or nil.
+func newView(cfg *Config, c *Cluster, rules *rules) *view {
+	v := &view{cfg: cfg, loads: make([]load, len(c.Stores)), index: make(map[proto.StoreID]int, len(c.Stores)),
+		rules: rulesFor(rules, cfg, c)}
+	type domain struct {
+		outer int
+		name  string
 	}
-	for _, r := range c.Ranges {
-		for _, rep := range r.Desc.GetReplicas() {
-			leaving := rep.GetRole() == internalpb.ReplicaRole_VOTER_OUTGOING
-			if l := v.loadOf(rep); l != nil && !leaving {
-				l.replicas++
+	domains := map[domain]int{}
+	for i, s := range c.Stores {
+		v.loads[i], v.index[s.ID] = load{Store: s, index: i, domains: make([]int, len(s.Locality))}, i
+		if s.Pool == "" {
+			v.shared++
+		}
+		outer := 0
+		for level, name := range s.Locality {
+			d := domain{outer, name}
+			if domains[d] == 0 {
+				domains[d] = len(domains) + 1
+			}
+			if outer = domains[d]; name != "" {
+				v.loads[i].domains[level] = outer
 			}
 		}
-		if l := v.load(r.Leader); l != nil && r.Reported {
-			l.leaders++
+	}
+	for _, class := range v.rules.classes {
+		class.rate(v.loads)
+	}
+	for _, r := range c.Ranges {
+		if !v.count(r) {
+			v.unhealthy = append(v.unhealthy, r)
+		} else if v.anyLags(r) {
+			v.lagging = append(v.lagging, r)
 		}
 	}
 	return v
@@ -69,6 +105,16 @@ func (v *view) loadOf(rep *internalpb.Replica) *load {
 	return v.load(proto.StoreID(rep.GetStoreId()))
 }
 
+// loadsOf returns the loads of those stores that are known.
+func (v *view) loadsOf(ids []proto.StoreID) (loads []*load) {
+	for _, id := range ids {
+		if l := v.load(id); l != nil {
+			loads = append(loads, l)
+		}
+	}
+	return loads
+}
+
 // countOperator adds the effects of an operator's remaining steps to the loads.
 func (v *view) countOperator(o *operator, r *Range) {
 	for i := o.current; i < len(o.steps); i++ {
@@ -76,7 +122,7 @@ func (v *view) countOperator(o *operator, r *Range) {
 		switch s.action {
 		case addLearner:
 			if l := v.load(s.store); l != nil {
-				l.replicas++
+				l.add(r, 1)
 				l.incoming++
 			}
 		case enterJoint:
@@ -106,7 +152,7 @@ func (v *view) countRemoval(r *Range, id uint64) {
 		return
 	}
 	if l := v.loadOf(rep); l != nil {
-		l.replicas--
+		l.add(r, -1)
 	}
 }
 
@@ -156,7 +202,8 @@ func (v *view) checkEnterJoint(r *Range, s *step) (ids []uint64, blocker string)
 }
 
 // successor returns the voter that should take over from the current leader, or nil if there is none. The voter must
-// pass canLead, and its replica id must not be in removed. The store with the fewest leaders is preferred.
+// pass canLead, and its replica id must not be in removed. It prefers the stores that suit the range's policy
+// best, and of those the one with the fewest leaders.
 func (v *view) successor(r *Range, removed []uint64) *internalpb.Replica {
 	var best *internalpb.Replica
 	var bestLoad *load
@@ -165,7 +212,8 @@ func (v *view) successor(r *Range, removed []uint64) *internalpb.Replica {
 			continue
 		}
 		l := v.loadOf(rep)
-		if best == nil || l.leaders < bestLoad.leaders || (l.leaders == bestLoad.leaders && l.ID < bestLoad.ID) {
+		if best == nil || cmp.Or(cmp.Compare(v.fit(r, bestLoad), v.fit(r, l)),
+			cmp.Compare(l.leaders, bestLoad.leaders), cmp.Compare(l.ID, bestLoad.ID)) < 0 {
 			best, bestLoad = rep, l
 		}
 	}
@@ -198,8 +246,8 @@ func (v *view) hasSpace(l *load) bool {
 	return l.CapacityBytes == 0 || l.AvailableBytes >= l.CapacityBytes/100*uint64(v.cfg.LowSpacePercent)
 }
 
-// pickTarget picks the store for a new replica. The others parameter lists the stores of the range's other replicas.
-// Stores in the taken set are excluded.
+// pickTarget picks the store for a new replica of a range. It must suit the range at least as well as least. The others
+// parameter lists the stores of the range's other replicas. Stores that have a replica or are in taken are excluded.
 //
 // A store is eligible if it is live, is not draining and has space. The candidates are the eligible stores that share
 // the fewest locality levels with the other replicas. pickTarget skips candidates that already have addsMax incoming
@@ -207,60 +255,52 @@ func (v *view) hasSpace(l *load) bool {
 // rather than a store that shares more levels.
 //
 // When the store is nil, why gives the reason. why is empty if there are simply too few live stores.
-func (v *view) pickTarget(taken map[proto.StoreID]bool, others []proto.StoreID, addsMax int) (l *load, why string) {
-	var eligible []*load
-	lowOnSpace := false
+func (v *view) pickTarget(r *Range, least fit, taken, others []proto.StoreID, addsMax int) (best *load, why string) {
+	fits, neighbours := v.summary(r).class.fits, v.loadsOf(others)
+	taken = append(r.storesExcept(0), taken...)
+	var busy *load
+	fewestShared, lowOnSpace := -1, false
 	for i := range v.loads {
 		l := &v.loads[i]
-		if l.State != Live || l.Draining || taken[l.ID] {
+		if best != nil && fewestShared == 0 && l.replicas >= best.replicas {
+			continue
+		}
+		if fits[i] < least || !l.available() || slices.Contains(taken, l.ID) {
 			continue
 		}
 		if !v.hasSpace(l) {
 			lowOnSpace = true
 			continue
 		}
-		eligible = append(eligible, l)
-	}
-	if len(eligible) == 0 {
-		if lowOnSpace {
-			return nil, "the stores that could take a replica are low on space"
+		n := v.sharedLevels(l, neighbours)
+		if fewestShared < 0 || n < fewestShared {
+			fewestShared, best, busy = n, nil, nil
 		}
-		return nil, ""
-	}
-	fewestShared := -1
-	for _, l := range eligible {
-		if n := v.sharedLevels(l.ID, others); fewestShared < 0 || n < fewestShared {
-			fewestShared = n
-		}
-	}
-	var best *load
-	for _, l := range eligible {
-		if v.sharedLevels(l.ID, others) != fewestShared {
-			continue
-		}
-		why = fmt.Sprintf("store %d is receiving %d replicas, which is the limit", l.ID, l.incoming)
-		if l.incoming < addsMax && (best == nil || l.replicas < best.replicas) {
+		switch {
+		case n > fewestShared:
+		case l.incoming >= addsMax:
+			busy = l
+		case best == nil || l.replicas < best.replicas:
 			best = l
 		}
 	}
-	if best != nil {
+	switch {
+	case best != nil:
 		return best, ""
+	case busy != nil:
+		return nil, fmt.Sprintf("store %d is receiving %d replicas, which is the limit", busy.ID, busy.incoming)
+	case lowOnSpace:
+		return nil, "the stores that could take a replica are low on space"
 	}
-	return nil, why
+	return nil, ""
 }
 
 // sharedLevels counts the locality levels, such as zone or rack, that a store shares with each of the others, and
 // returns the sum. The lower the sum, the fewer replicas one failure can affect.
-func (v *view) sharedLevels(id proto.StoreID, others []proto.StoreID) int {
-	l := v.load(id)
-	n := 0
-	for _, other := range others {
-		o := v.load(other)
-		if l == nil || o == nil || other == id {
-			continue
-		}
-		for i := 0; i < len(l.Locality) && i < len(o.Locality) && l.Locality[i] == o.Locality[i]; i++ {
-			if l.Locality[i] != "" {
+func (v *view) sharedLevels(l *load, others []*load) (n int) {
+	for _, o := range others {
+		for i := range min(len(l.domains), len(o.domains)) {
+			if o != l && l.domains[i] != 0 && l.domains[i] == o.domains[i] {
 				n++
 			}
 		}
