@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -330,19 +331,21 @@ func TestStopOnFullDiskRecordsAllWrites(t *testing.T) {
 	}
 }
 
+// A second after a write, a crash no longer hides its loss.
 func TestRunningEngineRecordsItsWrites(t *testing.T) {
-	disk := engine.NewCrashableMemFS()
-	e, err := engine.OpenPebble(storeDir, engine.Options{FS: disk, RecordInterval: time.Millisecond})
-	must(t, err)
-	defer e.Close()
-	var b storage.Batch
-	b.Set(keys.Data([]byte("k")), make([]byte, 100))
-	must(t, e.Commit(&b, true))
-	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(time.Millisecond) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := engine.NewCrashableMemFS()
+		e, err := engine.OpenPebble(storeDir, engine.Options{FS: disk})
+		must(t, err)
+		defer e.Close()
+		var b storage.Batch
+		b.Set(keys.Data([]byte("k")), make([]byte, 100))
+		must(t, e.Commit(&b, true))
+		<-time.After(time.Second)
+		synctest.Wait()
 		files := imageOf(t, disk.CrashClone())
-		if refused, _ := wholeOrRefused(t, files.with(files.newest(".log"), []byte{}), nil); refused {
-			return
+		if refused, err := wholeOrRefused(t, files.with(files.newest(".log"), []byte{}), nil); !refused || err != nil {
+			t.Errorf("without its log: refused %v, %v", refused, err)
 		}
-	}
-	t.Error("the loss of a synced batch stays unnoticed")
+	})
 }
