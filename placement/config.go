@@ -8,6 +8,7 @@ import (
 
 	"github.com/vipkv/vipkv/placement/schedule"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/event"
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
@@ -69,6 +70,8 @@ type Config struct {
 	ClockOffsets func() (offsets map[proto.NodeID]int64, lagMs int64, certain bool)
 	// Logger gets an event for each move of a replica or leader, with the reason. Nil logs nothing.
 	Logger *slog.Logger
+	// Events, if set, receives what has happened to nodes, ranges and settings.
+	Events event.Sink
 	// Wait provides the timers and blocking operations, so that a simulator can control them. Default wait.Real.
 	Wait wait.Scheduler
 }

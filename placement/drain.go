@@ -8,6 +8,7 @@ import (
 	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/event"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -55,5 +56,10 @@ func (d *Driver) Drain(ctx context.Context, req *vipkvpb.DrainNodeRequest) error
 	if d.mu.act != a {
 		return notLeader() // the activation ended, perhaps before the record was saved
 	}
+	text := "drained by an administrator"
+	if req.GetUndo() {
+		text = "no longer drained"
+	}
+	d.cfg.Events.Emit(event.Event{Kind: event.Node, Node: id}, "%s", text)
 	return nil
 }

@@ -87,6 +87,7 @@ func (d *Driver) Activate(ctx context.Context, term uint64) error {
 	d.mu.act, d.mu.lastTickMs = a, now
 	d.cfg.Logger.Info("placement driver active",
 		"term", term, "nodes", len(a.members), "ranges", len(a.ranges.ordered))
+	d.emitActivation(term)
 	return nil
 }
 
@@ -166,6 +167,7 @@ func (d *Driver) Tick() {
 	d.mu.lastTickMs = now
 	for _, m := range a.updateStates(now, &d.cfg) {
 		d.cfg.Logger.Info("store changed its state", "store", m.store(), "state", m.state.String())
+		d.emitState(m, now)
 	}
 	a.ticks++
 	if !a.needsPlan && a.planner.BusyRanges() == 0 && a.ticks%planEveryTicks != 0 {
@@ -175,6 +177,7 @@ func (d *Driver) Tick() {
 	a.needsPlan = false
 	for _, e := range a.plan(&d.cfg) {
 		d.cfg.Logger.Info("operator", "range", e.Range, "kind", string(e.Kind), "what", e.Text)
+		d.emitOperator(e)
 	}
 }
 

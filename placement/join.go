@@ -9,6 +9,7 @@ import (
 	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/event"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
@@ -89,6 +90,8 @@ func (d *Driver) Join(
 	}
 	a.putRecord(rec, now)
 	d.cfg.Logger.Info("node joined", "node", rec.Node.NodeId, "peer_address", rec.Node.PeerAddress)
+	d.cfg.Events.Emit(event.Event{Kind: event.Node, Node: proto.NodeID(rec.Node.NodeId)},
+		"joined from %s", rec.Node.PeerAddress)
 	return &internalpb.JoinResponse{
 		ClusterId: d.cfg.ClusterID, NodeId: rec.Node.NodeId, StoreId: rec.StoreId, Issue: rec.Issue,
 		Nodes: a.infos, NodeOfStore: a.nodeOfStore, Version: a.version, Settings: a.settingsAfter(0),

@@ -9,6 +9,7 @@ import (
 	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/event"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
@@ -64,6 +65,7 @@ func (d *Driver) Remove(ctx context.Context, id proto.NodeID) (*internalpb.NodeI
 	}
 	a.putRecord(rec, d.cfg.NowMs())
 	d.cfg.Logger.Info("node removed", "node", uint64(id), "peer_address", rec.Node.GetPeerAddress())
+	d.cfg.Events.Emit(event.Event{Kind: event.Node, Node: id}, "removed from the cluster")
 	return rec.Node, nil
 }
 

@@ -76,6 +76,7 @@ func (d *Driver) Heartbeat(
 	}
 	resp := a.membership()
 	resp.Settings = a.settingsAfter(m.saved.GetSettingsRevision())
+	d.emitMerges(a, req.GetLed())
 	a.applyReports(m, req)
 	for _, id := range a.planner.RangesWithOperator() {
 		if r := a.ranges.byID[id]; r != nil && r.Leader == m.store() {

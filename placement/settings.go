@@ -188,6 +188,7 @@ func (d *Driver) saveSettings(ctx context.Context, a *activation, rec *internalp
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	d.emitSettings(a.settings.Revision, rec)
 	a.settings = rec
 	d.cfg.Logger.Info("settings saved", "revision", rec.Revision, "values", rec.Values)
 	return nil

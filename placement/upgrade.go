@@ -9,6 +9,8 @@ import (
 	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/placement/schedule"
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/event"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -176,6 +178,8 @@ func (d *Driver) advanceUpgrade(ctx context.Context, a *activation) error {
 	a.version = rec
 	u = a.upgrade()
 	d.cfg.Logger.Info("upgrade advanced", "version", u.Version, "target", u.Target, "step", u.Step.String())
+	d.cfg.Events.Emit(event.Event{Kind: event.Upgrade}, "the cluster is at version %d, its target is %d; next step: %s",
+		u.Version, u.Target, proto.Word(u.Step))
 	return nil
 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/proto"
+	clusterevent "github.com/vipkv/vipkv/proto/event"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/storage"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -82,6 +83,8 @@ type CallsConfig struct {
 	// Wait performs all blocking, so that the simulator can control it. nil selects real time.
 	Wait   wait.Scheduler
 	Logger *slog.Logger
+	// Events, if set, receives the splits.
+	Events clusterevent.Sink
 	// OnQueueFull is called for each proposal that a full queue refuses, OnSplit for each split. Both can be nil.
 	OnQueueFull, OnSplit func()
 }

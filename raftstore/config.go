@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/vipkv/vipkv/proto"
+	clusterevent "github.com/vipkv/vipkv/proto/event"
 	"github.com/vipkv/vipkv/proto/storage"
 	"github.com/vipkv/vipkv/raftstore/engine"
 	"github.com/vipkv/vipkv/raftstore/replica"
@@ -65,6 +66,8 @@ type Config struct {
 	DiskReserveBytes uint64
 	// DiskInterval is the time between two checks of the free disk space. Default 250 ms.
 	DiskInterval time.Duration
+	// Events, if set, receives the splits.
+	Events clusterevent.Sink
 	// SplitBytes is the size above which a range is split in the middle. 0: ranges are never split. Default 128 MiB.
 	SplitBytes uint64
 	// SplitInterval is the minimum time between a failed split and the next attempt. Default 1 s.

@@ -121,6 +121,7 @@ func (s *Calls) Split(ctx context.Context, id proto.RangeID,
 		return nil, nil, fmt.Errorf("split range %d: %w", id, err)
 	}
 	s.cfg.OnSplit()
+	s.emitSplit(ctx, status, split.Right)
 	s.cfg.Logger.Info("range split", slog.Uint64("range", uint64(id)),
 		slog.Uint64("right", uint64(split.Right)))
 	return o.Descriptors[0], o.Descriptors[1], nil

@@ -72,6 +72,7 @@ func Open(cfg Config) (*Store, error) {
 			return s.workerOf(id).box.put(cfg.InboxMax, f)
 		},
 		AllocateRange: cfg.AllocateRange, SplitPoint: cfg.SplitPoint, Logger: cfg.Logger,
+		Events:     cfg.Events,
 		SplitBytes: cfg.SplitBytes, SplitInterval: cfg.SplitInterval,
 		TransferTimeout: 2 * time.Duration(cfg.Core.ElectionTicks) * cfg.TickInterval,
 		OnQueueFull:     s.metrics.queueFull.Inc, OnSplit: s.metrics.splits.Inc,

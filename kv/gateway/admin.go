@@ -39,6 +39,7 @@ type Admin struct {
 	Registry *tenant.Registry
 	Cluster  Cluster
 	Steps    RangeSteps
+	Events   Events
 	Upgrades Upgrades
 	Settings Settings
 	ID       string // the cluster's id, in hexadecimal

@@ -110,7 +110,7 @@ func (c *collector) round(ctx context.Context) {
 		// The safe point stays valid if the range splits, because the range then holds a subset of the same tenants.
 		safe, splitKey := points.forRange(st.Descriptor)
 		if splitKey != nil {
-			_, err := c.ranges.split(ctx, st.Range, splitKey)
+			_, err := c.ranges.split(raftstore.WithSplitReason(ctx, "a barrier holds a tenant's history"), st.Range, splitKey)
 			c.warn(ctx, "cannot split off the keys of a tenant with a barrier", st.Range, err)
 		}
 		c.warn(ctx, "garbage collection failed", st.Range, c.walk(ctx, st.Range, safe))

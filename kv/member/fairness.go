@@ -64,7 +64,7 @@ func (m *Member) splitOff(ctx context.Context, d fair.Dominance) error {
 		if !keys.Within(border, led.Descriptor.Start, led.Descriptor.End) || bytes.Equal(border, led.Descriptor.Start) {
 			continue
 		}
-		if _, err := m.ranges.split(ctx, d.Range, border); err != nil {
+		if _, err := m.ranges.split(raftstore.WithSplitReason(ctx, "a busy tenant gets a range of its own"), d.Range, border); err != nil {
 			return err
 		}
 		m.cfg.Logger.Info("split a range at the border of a busy tenant",

@@ -17,6 +17,7 @@ import (
 	"github.com/vipkv/vipkv/placement"
 	"github.com/vipkv/vipkv/placement/tso"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/event"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/raftstore"
@@ -80,6 +81,8 @@ type Config struct {
 		req *internalpb.ServerCertificateRequest, now time.Time) (chain [][]byte, err error)
 	// OnSettings, if set, is called with the values of the cluster's settings when the store has saved newer ones.
 	OnSettings func(values map[string]string)
+	// Events, if set, receives what has happened to the cluster.
+	Events event.Sink
 	// WrapFetch, if set, wraps the calls to the timestamp oracle, so that the simulator can check the timestamps.
 	WrapFetch func(tso.Fetch) tso.Fetch
 }
@@ -285,6 +288,7 @@ func (m *Member) openPlacement(calls *raftstore.Calls, id engine.Identity) (err 
 	driverCfg := m.cfg.Placement
 	driverCfg.NodeID, driverCfg.ClusterID = id.NodeID, id.ClusterID[:]
 	driverCfg.Logger, driverCfg.Wait = m.cfg.Logger, m.cfg.Wait
+	driverCfg.Events = m.cfg.Events
 	// The driver only measures durations, so its NowMs is the monotonic clock.
 	driverCfg.NowMs, driverCfg.ClockOffsets = m.cfg.MonotonicMs, m.server.oracle.Offsets
 	driverCfg.Timestamp = func(ctx context.Context) (proto.Timestamp, error) { return m.stamps.Timestamps(ctx, 1) }

@@ -3,6 +3,7 @@ package node
 import (
 	"encoding/hex"
 
+	"github.com/vipkv/vipkv/kv/events"
 	"github.com/vipkv/vipkv/kv/gateway"
 )
 
@@ -10,6 +11,7 @@ import (
 func (n *Node) administration() *gateway.Admin {
 	return &gateway.Admin{Registry: n.registry, Steps: n.member.Steps(),
 		Cluster: n.member.Cluster(),
+		Events:  events.Reader{Stream: n.internal},
 		ID:      hex.EncodeToString(n.id.Member.Cluster[:]), Node: uint64(n.id.Member.Node),
 		Version: n.cfg.Version, JoinToken: n.joinToken, Authorities: n.authority,
 		ClusterVersion: n.member.Version, Upgrades: n.member.Upgrades(), Settings: n.member.Settings()}

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/vipkv/vipkv/encryption"
+	"github.com/vipkv/vipkv/kv/events"
 	"github.com/vipkv/vipkv/kv/gateway"
 	"github.com/vipkv/vipkv/kv/gateway/admission"
 	"github.com/vipkv/vipkv/kv/identity"
@@ -89,6 +90,7 @@ type Node struct {
 	keyring   *encryption.Keyring
 	registry  *tenant.Registry
 	internal  *internaltenant.Store
+	events    *events.Log
 	gateway   *gateway.Gateway
 	services  *gateway.Registrar // the client port's services; set by servers
 	peerPipes *pipe.Server       // the peer port's pipes; set by servers
@@ -266,6 +268,7 @@ func (n *Node) identify(ctx context.Context) (err error) {
 	if n.bootCount, err = incrementBootCount(n.engine); err != nil {
 		return err
 	}
+	n.events = n.newEvents()
 	n.conns = newConnections(n.cfg.Net)
 	if n.member, err = member.Open(n.memberConfig()); err != nil {
 		return err
@@ -345,6 +348,7 @@ func (n *Node) memberConfig() member.Config {
 		HeartbeatInterval: n.cfg.HeartbeatInterval, OrphanTicks: orphanTicks, Logger: n.log,
 		OnElected: n.onElected, SignServer: signServer, OnSettings: n.applySettings}
 	c.Placement.LostAfter = n.cfg.LostAfter
+	c.Events = n.events.Record
 	c.Placement.UnreachableAfter = n.cfg.unreachableAfter(c.Placement.UnreachableAfter)
 	return c
 }
@@ -358,6 +362,7 @@ func (n *Node) openStore() (err error) {
 	sc.SplitBytes, sc.TickInterval = n.cfg.SplitBytes, n.cfg.TickInterval
 	sc.DiskReserveBytes = n.cfg.DiskReserveBytes
 	sc.Strains = n.member.Strains()
+	sc.Events = n.events.Record
 	n.store, err = raftstore.Open(sc)
 	return err
 }
@@ -418,6 +423,7 @@ func (n *Node) serve(stopCtx context.Context) error {
 	run(n.newEraser().Run)
 	run(n.newResealer().Run)
 	run(n.watchRootKey)
+	run(n.storeEvents)
 	g.Go(func() error { return clientServer.Serve(n.admission.Listen(n.clientPort)) })
 	g.Go(func() error { return peerServer.Serve(n.peerPort) })
 	n.clientPort.open()

@@ -16,6 +16,7 @@ type Event struct {
 	Range proto.RangeID
 	Kind  Kind
 	Text  string
+	Steps string // what the operator does
 }
 
 func (e Event) String() string { return fmt.Sprintf("range %d: %s: %s", e.Range, e.Kind, e.Text) }
@@ -183,7 +184,7 @@ func (p *Planner) advanceOne(o *operator, r *Range) bool {
 }
 
 func (p *Planner) event(o *operator, text string) {
-	p.events = append(p.events, Event{Range: o.rangeID, Kind: o.kind, Text: text})
+	p.events = append(p.events, Event{Range: o.rangeID, Kind: o.kind, Text: text, Steps: o.describeSteps()})
 }
 
 // begin starts an operator, and updates the stores' loads as if it had already finished.

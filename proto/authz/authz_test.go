@@ -49,7 +49,7 @@ func methods(pkg protoreflect.FullName) (names []string) {
 func TestRules(t *testing.T) {
 	reads := map[string]string{
 		"KV": "Get BatchGet Scan Begin Progress Barriers Versions Locks Locate", "Streams": "Read Head BatchHead List",
-		"Admin": "GetRole ListRoles ListTokenKeys " +
+		"Admin": "ListEvents GetRole ListRoles ListTokenKeys " +
 			"GetTenant ListTenants ListCredentials ListRootKeys GetAuthority ListNodes ListRanges Status Profile " +
 			"UpgradeStatus ListSettings",
 	}
@@ -57,6 +57,7 @@ func TestRules(t *testing.T) {
 		"KV":      "Put Delete DeleteRange Add SetMax Lock Commit SetBarrier ReleaseBarrier",
 		"Streams": "Append BatchAppend Replace Redact Truncate Retain",
 		"Admin": "CreateLimitedCredential SetRole DeleteRole AddTokenKey RevokeTokenKey " +
+			"VerifyRange ConfirmRecovery " +
 			"CreateTenant CreateCredential RevokeCredential SuspendTenant ResumeTenant DeleteTenant " +
 			"ActivateRootKey ReplaceAuthority EndAuthority TransferLeader SplitRange CreateJoinToken CorrectClock " +
 			"RemoveNode DrainNode FinishUpgrade ChangeSettings",

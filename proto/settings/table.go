@@ -26,6 +26,12 @@ type Values struct {
 	CacheBytes int64
 	// DiskReserveBytes is the free disk space below which the store refuses new data. 0: see raftstore.DiskReserve.
 	DiskReserveBytes uint64
+	// EventsKeep is how long the cluster's events are kept.
+	EventsKeep time.Duration
+	// VerifyInterval is the time between two comparisons of a range's replicas.
+	VerifyInterval time.Duration
+	// VerifyRateBytes is how many bytes a second a store reads for comparisons.
+	VerifyRateBytes uint64
 	// LostAfter is how long a store may be silent before its replicas are replaced.
 	LostAfter time.Duration
 	// HeartbeatInterval is the time between two reports to the placement driver.
@@ -44,6 +50,9 @@ type Values struct {
 func Defaults() Values {
 	return Values{
 		SplitBytes:        128 << 20,
+		EventsKeep:        30 * 24 * time.Hour,
+		VerifyInterval:    24 * time.Hour,
+		VerifyRateBytes:   32 << 20,
 		LostAfter:         time.Minute,
 		HeartbeatInterval: 500 * time.Millisecond,
 		TickInterval:      100 * time.Millisecond,
@@ -77,6 +86,8 @@ func Table() []Setting {
 			size(func(v *Values) *int64 { return &v.CacheBytes }, 1<<20, 0)},
 		{"disk-reserve-bytes", Live, version.Settings, "free disk space below which a node takes no new data",
 			size(func(v *Values) *uint64 { return &v.DiskReserveBytes }, 1, 0)},
+		{"events-keep", Live, version.Checks, "how long the cluster's events are kept",
+			duration(func(v *Values) *time.Duration { return &v.EventsKeep }, time.Minute, 365*day)},
 		{"heartbeat-interval", Restart, version.Settings, "how often a node reports to the placement driver",
 			duration(func(v *Values) *time.Duration { return &v.HeartbeatInterval }, 50*time.Millisecond, 30*time.Second)},
 		{"history", Restart, version.Settings, "how long past versions stay readable; must be the same on all nodes",
@@ -90,6 +101,10 @@ func Table() []Setting {
 			size(func(v *Values) *uint64 { return &v.SplitBytes }, 64<<10, 0)},
 		{"tick-interval", Restart, version.Settings, "raft's tick; an election starts after 10 to 20 ticks without a leader",
 			duration(func(v *Values) *time.Duration { return &v.TickInterval }, 10*time.Millisecond, 2*time.Second)},
+		{"verify-interval", Live, version.Checks, "time between two comparisons of a range's replicas",
+			duration(func(v *Values) *time.Duration { return &v.VerifyInterval }, time.Second, 365*day)},
+		{"verify-rate-bytes", Live, version.Checks, "bytes a second that a node reads to compare replicas",
+			size(func(v *Values) *uint64 { return &v.VerifyRateBytes }, 1<<20, 0)},
 	}
 }
 

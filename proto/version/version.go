@@ -24,6 +24,7 @@ const (
 	Quotas                            // the internal tenant, quotas and usage
 	ProvenSenders                     // relayed reports need their sender's signature, and the driver checks join tokens
 	LocalRetention                    // each node enforces the retention of streams in the ranges that it leads
+	Checks                            // comparisons of replicas, with their log entry and settings; the setting events-keep
 	end
 )
 

@@ -2919,7 +2919,7 @@ var File_vipkv_v1_admin_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x14vipkv/v1/admin.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/upgrade.proto\"\xca\x01\n" +
+	"\x14vipkv/v1/admin.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\x1a\x15vipkv/v1/events.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/upgrade.proto\x1a\x15vipkv/v1/verify.proto\"\xca\x01\n" +
 	"\x06Tenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12+\n" +
@@ -3128,7 +3128,7 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\x12REPLICA_ROLE_VOTER\x10\x01\x12\x18\n" +
 	"\x14REPLICA_ROLE_LEARNER\x10\x02\x12\x19\n" +
 	"\x15REPLICA_ROLE_INCOMING\x10\x03\x12\x19\n" +
-	"\x15REPLICA_ROLE_OUTGOING\x10\x042\xb8\x15\n" +
+	"\x15REPLICA_ROLE_OUTGOING\x10\x042\xa3\x17\n" +
 	"\x05Admin\x12M\n" +
 	"\fCreateTenant\x12\x1d.vipkv.v1.CreateTenantRequest\x1a\x1e.vipkv.v1.CreateTenantResponse\x12>\n" +
 	"\tGetTenant\x12\x1a.vipkv.v1.GetTenantRequest\x1a\x10.vipkv.v1.Tenant\"\x03\x90\x02\x01\x12O\n" +
@@ -3159,7 +3159,11 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\x06Status\x12\x17.vipkv.v1.StatusRequest\x1a\x18.vipkv.v1.StatusResponse\"\x03\x90\x02\x01\x12S\n" +
 	"\x0eTransferLeader\x12\x1f.vipkv.v1.TransferLeaderRequest\x1a .vipkv.v1.TransferLeaderResponse\x12G\n" +
 	"\n" +
-	"SplitRange\x12\x1b.vipkv.v1.SplitRangeRequest\x1a\x1c.vipkv.v1.SplitRangeResponse\x12V\n" +
+	"SplitRange\x12\x1b.vipkv.v1.SplitRangeRequest\x1a\x1c.vipkv.v1.SplitRangeResponse\x12C\n" +
+	"\vVerifyRange\x12\x1c.vipkv.v1.VerifyRangeRequest\x1a\x16.vipkv.v1.Verification\x12L\n" +
+	"\n" +
+	"ListEvents\x12\x1b.vipkv.v1.ListEventsRequest\x1a\x1c.vipkv.v1.ListEventsResponse\"\x03\x90\x02\x01\x12V\n" +
+	"\x0fConfirmRecovery\x12 .vipkv.v1.ConfirmRecoveryRequest\x1a!.vipkv.v1.ConfirmRecoveryResponse\x12V\n" +
 	"\x0fCreateJoinToken\x12 .vipkv.v1.CreateJoinTokenRequest\x1a!.vipkv.v1.CreateJoinTokenResponse\x12M\n" +
 	"\fCorrectClock\x12\x1d.vipkv.v1.CorrectClockRequest\x1a\x1e.vipkv.v1.CorrectClockResponse\x12G\n" +
 	"\n" +
@@ -3249,18 +3253,24 @@ var file_vipkv_v1_admin_proto_goTypes = []any{
 	(*AddTokenKeyRequest)(nil),             // 60: vipkv.v1.AddTokenKeyRequest
 	(*ListTokenKeysRequest)(nil),           // 61: vipkv.v1.ListTokenKeysRequest
 	(*RevokeTokenKeyRequest)(nil),          // 62: vipkv.v1.RevokeTokenKeyRequest
-	(*UpgradeStatusRequest)(nil),           // 63: vipkv.v1.UpgradeStatusRequest
-	(*FinishUpgradeRequest)(nil),           // 64: vipkv.v1.FinishUpgradeRequest
-	(*ListSettingsRequest)(nil),            // 65: vipkv.v1.ListSettingsRequest
-	(*ChangeSettingsRequest)(nil),          // 66: vipkv.v1.ChangeSettingsRequest
-	(*Role)(nil),                           // 67: vipkv.v1.Role
-	(*ListRolesResponse)(nil),              // 68: vipkv.v1.ListRolesResponse
-	(*DeleteRoleResponse)(nil),             // 69: vipkv.v1.DeleteRoleResponse
-	(*AddTokenKeyResponse)(nil),            // 70: vipkv.v1.AddTokenKeyResponse
-	(*ListTokenKeysResponse)(nil),          // 71: vipkv.v1.ListTokenKeysResponse
-	(*RevokeTokenKeyResponse)(nil),         // 72: vipkv.v1.RevokeTokenKeyResponse
-	(*Upgrade)(nil),                        // 73: vipkv.v1.Upgrade
-	(*Settings)(nil),                       // 74: vipkv.v1.Settings
+	(*VerifyRangeRequest)(nil),             // 63: vipkv.v1.VerifyRangeRequest
+	(*ListEventsRequest)(nil),              // 64: vipkv.v1.ListEventsRequest
+	(*ConfirmRecoveryRequest)(nil),         // 65: vipkv.v1.ConfirmRecoveryRequest
+	(*UpgradeStatusRequest)(nil),           // 66: vipkv.v1.UpgradeStatusRequest
+	(*FinishUpgradeRequest)(nil),           // 67: vipkv.v1.FinishUpgradeRequest
+	(*ListSettingsRequest)(nil),            // 68: vipkv.v1.ListSettingsRequest
+	(*ChangeSettingsRequest)(nil),          // 69: vipkv.v1.ChangeSettingsRequest
+	(*Role)(nil),                           // 70: vipkv.v1.Role
+	(*ListRolesResponse)(nil),              // 71: vipkv.v1.ListRolesResponse
+	(*DeleteRoleResponse)(nil),             // 72: vipkv.v1.DeleteRoleResponse
+	(*AddTokenKeyResponse)(nil),            // 73: vipkv.v1.AddTokenKeyResponse
+	(*ListTokenKeysResponse)(nil),          // 74: vipkv.v1.ListTokenKeysResponse
+	(*RevokeTokenKeyResponse)(nil),         // 75: vipkv.v1.RevokeTokenKeyResponse
+	(*Verification)(nil),                   // 76: vipkv.v1.Verification
+	(*ListEventsResponse)(nil),             // 77: vipkv.v1.ListEventsResponse
+	(*ConfirmRecoveryResponse)(nil),        // 78: vipkv.v1.ConfirmRecoveryResponse
+	(*Upgrade)(nil),                        // 79: vipkv.v1.Upgrade
+	(*Settings)(nil),                       // 80: vipkv.v1.Settings
 }
 var file_vipkv_v1_admin_proto_depIdxs = []int32{
 	54, // 0: vipkv.v1.Tenant.phase:type_name -> vipkv.v1.TenantPhase
@@ -3306,53 +3316,59 @@ var file_vipkv_v1_admin_proto_depIdxs = []int32{
 	36, // 40: vipkv.v1.Admin.Status:input_type -> vipkv.v1.StatusRequest
 	38, // 41: vipkv.v1.Admin.TransferLeader:input_type -> vipkv.v1.TransferLeaderRequest
 	40, // 42: vipkv.v1.Admin.SplitRange:input_type -> vipkv.v1.SplitRangeRequest
-	42, // 43: vipkv.v1.Admin.CreateJoinToken:input_type -> vipkv.v1.CreateJoinTokenRequest
-	44, // 44: vipkv.v1.Admin.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
-	46, // 45: vipkv.v1.Admin.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
-	48, // 46: vipkv.v1.Admin.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
-	63, // 47: vipkv.v1.Admin.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
-	64, // 48: vipkv.v1.Admin.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
-	65, // 49: vipkv.v1.Admin.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
-	66, // 50: vipkv.v1.Admin.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
-	50, // 51: vipkv.v1.Admin.Profile:input_type -> vipkv.v1.ProfileRequest
-	6,  // 52: vipkv.v1.Admin.CreateTenant:output_type -> vipkv.v1.CreateTenantResponse
-	3,  // 53: vipkv.v1.Admin.GetTenant:output_type -> vipkv.v1.Tenant
-	9,  // 54: vipkv.v1.Admin.ListTenants:output_type -> vipkv.v1.ListTenantsResponse
-	12, // 55: vipkv.v1.Admin.CreateCredential:output_type -> vipkv.v1.CreateCredentialResponse
-	14, // 56: vipkv.v1.Admin.ListCredentials:output_type -> vipkv.v1.ListCredentialsResponse
-	16, // 57: vipkv.v1.Admin.RevokeCredential:output_type -> vipkv.v1.RevokeCredentialResponse
-	12, // 58: vipkv.v1.Admin.CreateLimitedCredential:output_type -> vipkv.v1.CreateCredentialResponse
-	67, // 59: vipkv.v1.Admin.SetRole:output_type -> vipkv.v1.Role
-	67, // 60: vipkv.v1.Admin.GetRole:output_type -> vipkv.v1.Role
-	68, // 61: vipkv.v1.Admin.ListRoles:output_type -> vipkv.v1.ListRolesResponse
-	69, // 62: vipkv.v1.Admin.DeleteRole:output_type -> vipkv.v1.DeleteRoleResponse
-	70, // 63: vipkv.v1.Admin.AddTokenKey:output_type -> vipkv.v1.AddTokenKeyResponse
-	71, // 64: vipkv.v1.Admin.ListTokenKeys:output_type -> vipkv.v1.ListTokenKeysResponse
-	72, // 65: vipkv.v1.Admin.RevokeTokenKey:output_type -> vipkv.v1.RevokeTokenKeyResponse
-	3,  // 66: vipkv.v1.Admin.SuspendTenant:output_type -> vipkv.v1.Tenant
-	3,  // 67: vipkv.v1.Admin.ResumeTenant:output_type -> vipkv.v1.Tenant
-	3,  // 68: vipkv.v1.Admin.DeleteTenant:output_type -> vipkv.v1.Tenant
-	26, // 69: vipkv.v1.Admin.ListRootKeys:output_type -> vipkv.v1.ListRootKeysResponse
-	28, // 70: vipkv.v1.Admin.ActivateRootKey:output_type -> vipkv.v1.ActivateRootKeyResponse
-	20, // 71: vipkv.v1.Admin.GetAuthority:output_type -> vipkv.v1.Authority
-	20, // 72: vipkv.v1.Admin.ReplaceAuthority:output_type -> vipkv.v1.Authority
-	20, // 73: vipkv.v1.Admin.EndAuthority:output_type -> vipkv.v1.Authority
-	31, // 74: vipkv.v1.Admin.ListNodes:output_type -> vipkv.v1.ListNodesResponse
-	35, // 75: vipkv.v1.Admin.ListRanges:output_type -> vipkv.v1.ListRangesResponse
-	37, // 76: vipkv.v1.Admin.Status:output_type -> vipkv.v1.StatusResponse
-	39, // 77: vipkv.v1.Admin.TransferLeader:output_type -> vipkv.v1.TransferLeaderResponse
-	41, // 78: vipkv.v1.Admin.SplitRange:output_type -> vipkv.v1.SplitRangeResponse
-	43, // 79: vipkv.v1.Admin.CreateJoinToken:output_type -> vipkv.v1.CreateJoinTokenResponse
-	45, // 80: vipkv.v1.Admin.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	47, // 81: vipkv.v1.Admin.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	49, // 82: vipkv.v1.Admin.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	73, // 83: vipkv.v1.Admin.UpgradeStatus:output_type -> vipkv.v1.Upgrade
-	73, // 84: vipkv.v1.Admin.FinishUpgrade:output_type -> vipkv.v1.Upgrade
-	74, // 85: vipkv.v1.Admin.ListSettings:output_type -> vipkv.v1.Settings
-	74, // 86: vipkv.v1.Admin.ChangeSettings:output_type -> vipkv.v1.Settings
-	51, // 87: vipkv.v1.Admin.Profile:output_type -> vipkv.v1.ProfileResponse
-	52, // [52:88] is the sub-list for method output_type
-	16, // [16:52] is the sub-list for method input_type
+	63, // 43: vipkv.v1.Admin.VerifyRange:input_type -> vipkv.v1.VerifyRangeRequest
+	64, // 44: vipkv.v1.Admin.ListEvents:input_type -> vipkv.v1.ListEventsRequest
+	65, // 45: vipkv.v1.Admin.ConfirmRecovery:input_type -> vipkv.v1.ConfirmRecoveryRequest
+	42, // 46: vipkv.v1.Admin.CreateJoinToken:input_type -> vipkv.v1.CreateJoinTokenRequest
+	44, // 47: vipkv.v1.Admin.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
+	46, // 48: vipkv.v1.Admin.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
+	48, // 49: vipkv.v1.Admin.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
+	66, // 50: vipkv.v1.Admin.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
+	67, // 51: vipkv.v1.Admin.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
+	68, // 52: vipkv.v1.Admin.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
+	69, // 53: vipkv.v1.Admin.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
+	50, // 54: vipkv.v1.Admin.Profile:input_type -> vipkv.v1.ProfileRequest
+	6,  // 55: vipkv.v1.Admin.CreateTenant:output_type -> vipkv.v1.CreateTenantResponse
+	3,  // 56: vipkv.v1.Admin.GetTenant:output_type -> vipkv.v1.Tenant
+	9,  // 57: vipkv.v1.Admin.ListTenants:output_type -> vipkv.v1.ListTenantsResponse
+	12, // 58: vipkv.v1.Admin.CreateCredential:output_type -> vipkv.v1.CreateCredentialResponse
+	14, // 59: vipkv.v1.Admin.ListCredentials:output_type -> vipkv.v1.ListCredentialsResponse
+	16, // 60: vipkv.v1.Admin.RevokeCredential:output_type -> vipkv.v1.RevokeCredentialResponse
+	12, // 61: vipkv.v1.Admin.CreateLimitedCredential:output_type -> vipkv.v1.CreateCredentialResponse
+	70, // 62: vipkv.v1.Admin.SetRole:output_type -> vipkv.v1.Role
+	70, // 63: vipkv.v1.Admin.GetRole:output_type -> vipkv.v1.Role
+	71, // 64: vipkv.v1.Admin.ListRoles:output_type -> vipkv.v1.ListRolesResponse
+	72, // 65: vipkv.v1.Admin.DeleteRole:output_type -> vipkv.v1.DeleteRoleResponse
+	73, // 66: vipkv.v1.Admin.AddTokenKey:output_type -> vipkv.v1.AddTokenKeyResponse
+	74, // 67: vipkv.v1.Admin.ListTokenKeys:output_type -> vipkv.v1.ListTokenKeysResponse
+	75, // 68: vipkv.v1.Admin.RevokeTokenKey:output_type -> vipkv.v1.RevokeTokenKeyResponse
+	3,  // 69: vipkv.v1.Admin.SuspendTenant:output_type -> vipkv.v1.Tenant
+	3,  // 70: vipkv.v1.Admin.ResumeTenant:output_type -> vipkv.v1.Tenant
+	3,  // 71: vipkv.v1.Admin.DeleteTenant:output_type -> vipkv.v1.Tenant
+	26, // 72: vipkv.v1.Admin.ListRootKeys:output_type -> vipkv.v1.ListRootKeysResponse
+	28, // 73: vipkv.v1.Admin.ActivateRootKey:output_type -> vipkv.v1.ActivateRootKeyResponse
+	20, // 74: vipkv.v1.Admin.GetAuthority:output_type -> vipkv.v1.Authority
+	20, // 75: vipkv.v1.Admin.ReplaceAuthority:output_type -> vipkv.v1.Authority
+	20, // 76: vipkv.v1.Admin.EndAuthority:output_type -> vipkv.v1.Authority
+	31, // 77: vipkv.v1.Admin.ListNodes:output_type -> vipkv.v1.ListNodesResponse
+	35, // 78: vipkv.v1.Admin.ListRanges:output_type -> vipkv.v1.ListRangesResponse
+	37, // 79: vipkv.v1.Admin.Status:output_type -> vipkv.v1.StatusResponse
+	39, // 80: vipkv.v1.Admin.TransferLeader:output_type -> vipkv.v1.TransferLeaderResponse
+	41, // 81: vipkv.v1.Admin.SplitRange:output_type -> vipkv.v1.SplitRangeResponse
+	76, // 82: vipkv.v1.Admin.VerifyRange:output_type -> vipkv.v1.Verification
+	77, // 83: vipkv.v1.Admin.ListEvents:output_type -> vipkv.v1.ListEventsResponse
+	78, // 84: vipkv.v1.Admin.ConfirmRecovery:output_type -> vipkv.v1.ConfirmRecoveryResponse
+	43, // 85: vipkv.v1.Admin.CreateJoinToken:output_type -> vipkv.v1.CreateJoinTokenResponse
+	45, // 86: vipkv.v1.Admin.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	47, // 87: vipkv.v1.Admin.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	49, // 88: vipkv.v1.Admin.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	79, // 89: vipkv.v1.Admin.UpgradeStatus:output_type -> vipkv.v1.Upgrade
+	79, // 90: vipkv.v1.Admin.FinishUpgrade:output_type -> vipkv.v1.Upgrade
+	80, // 91: vipkv.v1.Admin.ListSettings:output_type -> vipkv.v1.Settings
+	80, // 92: vipkv.v1.Admin.ChangeSettings:output_type -> vipkv.v1.Settings
+	51, // 93: vipkv.v1.Admin.Profile:output_type -> vipkv.v1.ProfileResponse
+	55, // [55:94] is the sub-list for method output_type
+	16, // [16:55] is the sub-list for method input_type
 	16, // [16:16] is the sub-list for extension type_name
 	16, // [16:16] is the sub-list for extension extendee
 	0,  // [0:16] is the sub-list for field type_name
@@ -3364,9 +3380,11 @@ func file_vipkv_v1_admin_proto_init() {
 		return
 	}
 	file_vipkv_v1_errors_proto_init()
+	file_vipkv_v1_events_proto_init()
 	file_vipkv_v1_permissions_proto_init()
 	file_vipkv_v1_settings_proto_init()
 	file_vipkv_v1_upgrade_proto_init()
+	file_vipkv_v1_verify_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -46,6 +46,9 @@ const (
 	Admin_Status_FullMethodName                  = "/vipkv.v1.Admin/Status"
 	Admin_TransferLeader_FullMethodName          = "/vipkv.v1.Admin/TransferLeader"
 	Admin_SplitRange_FullMethodName              = "/vipkv.v1.Admin/SplitRange"
+	Admin_VerifyRange_FullMethodName             = "/vipkv.v1.Admin/VerifyRange"
+	Admin_ListEvents_FullMethodName              = "/vipkv.v1.Admin/ListEvents"
+	Admin_ConfirmRecovery_FullMethodName         = "/vipkv.v1.Admin/ConfirmRecovery"
 	Admin_CreateJoinToken_FullMethodName         = "/vipkv.v1.Admin/CreateJoinToken"
 	Admin_CorrectClock_FullMethodName            = "/vipkv.v1.Admin/CorrectClock"
 	Admin_RemoveNode_FullMethodName              = "/vipkv.v1.Admin/RemoveNode"
@@ -118,6 +121,12 @@ type AdminClient interface {
 	// are not allowed inside the tail of a stream or in the system's own ranges. If a range begins there already, it
 	// does nothing.
 	SplitRange(ctx context.Context, in *SplitRangeRequest, opts ...grpc.CallOption) (*SplitRangeResponse, error)
+	// VerifyRange compares the replicas of a range. One that differs from a majority is quarantined and replaced.
+	VerifyRange(ctx context.Context, in *VerifyRangeRequest, opts ...grpc.CallOption) (*Verification, error)
+	// ListEvents returns one page of the events that say what has moved, when and why.
+	ListEvents(ctx context.Context, in *ListEventsRequest, opts ...grpc.CallOption) (*ListEventsResponse, error)
+	// ConfirmRecovery resumes the tenants that the recovery from a lost majority has suspended.
+	ConfirmRecovery(ctx context.Context, in *ConfirmRecoveryRequest, opts ...grpc.CallOption) (*ConfirmRecoveryResponse, error)
 	// CreateJoinToken makes a token with which nodes join the cluster until it expires.
 	CreateJoinToken(ctx context.Context, in *CreateJoinTokenRequest, opts ...grpc.CallOption) (*CreateJoinTokenResponse, error)
 	// CorrectClock sets the cluster's time forward to the median of the nodes' wall clocks. The time never goes back:
@@ -422,6 +431,36 @@ func (c *adminClient) SplitRange(ctx context.Context, in *SplitRangeRequest, opt
 	return out, nil
 }
 
+func (c *adminClient) VerifyRange(ctx context.Context, in *VerifyRangeRequest, opts ...grpc.CallOption) (*Verification, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Verification)
+	err := c.cc.Invoke(ctx, Admin_VerifyRange_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) ListEvents(ctx context.Context, in *ListEventsRequest, opts ...grpc.CallOption) (*ListEventsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListEventsResponse)
+	err := c.cc.Invoke(ctx, Admin_ListEvents_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) ConfirmRecovery(ctx context.Context, in *ConfirmRecoveryRequest, opts ...grpc.CallOption) (*ConfirmRecoveryResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ConfirmRecoveryResponse)
+	err := c.cc.Invoke(ctx, Admin_ConfirmRecovery_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminClient) CreateJoinToken(ctx context.Context, in *CreateJoinTokenRequest, opts ...grpc.CallOption) (*CreateJoinTokenResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(CreateJoinTokenResponse)
@@ -573,6 +612,12 @@ type AdminServer interface {
 	// are not allowed inside the tail of a stream or in the system's own ranges. If a range begins there already, it
 	// does nothing.
 	SplitRange(context.Context, *SplitRangeRequest) (*SplitRangeResponse, error)
+	// VerifyRange compares the replicas of a range. One that differs from a majority is quarantined and replaced.
+	VerifyRange(context.Context, *VerifyRangeRequest) (*Verification, error)
+	// ListEvents returns one page of the events that say what has moved, when and why.
+	ListEvents(context.Context, *ListEventsRequest) (*ListEventsResponse, error)
+	// ConfirmRecovery resumes the tenants that the recovery from a lost majority has suspended.
+	ConfirmRecovery(context.Context, *ConfirmRecoveryRequest) (*ConfirmRecoveryResponse, error)
 	// CreateJoinToken makes a token with which nodes join the cluster until it expires.
 	CreateJoinToken(context.Context, *CreateJoinTokenRequest) (*CreateJoinTokenResponse, error)
 	// CorrectClock sets the cluster's time forward to the median of the nodes' wall clocks. The time never goes back:
@@ -687,6 +732,15 @@ func (UnimplementedAdminServer) TransferLeader(context.Context, *TransferLeaderR
 }
 func (UnimplementedAdminServer) SplitRange(context.Context, *SplitRangeRequest) (*SplitRangeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SplitRange not implemented")
+}
+func (UnimplementedAdminServer) VerifyRange(context.Context, *VerifyRangeRequest) (*Verification, error) {
+	return nil, status.Error(codes.Unimplemented, "method VerifyRange not implemented")
+}
+func (UnimplementedAdminServer) ListEvents(context.Context, *ListEventsRequest) (*ListEventsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListEvents not implemented")
+}
+func (UnimplementedAdminServer) ConfirmRecovery(context.Context, *ConfirmRecoveryRequest) (*ConfirmRecoveryResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ConfirmRecovery not implemented")
 }
 func (UnimplementedAdminServer) CreateJoinToken(context.Context, *CreateJoinTokenRequest) (*CreateJoinTokenResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CreateJoinToken not implemented")
@@ -1222,6 +1276,60 @@ func _Admin_SplitRange_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_VerifyRange_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(VerifyRangeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).VerifyRange(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_VerifyRange_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).VerifyRange(ctx, req.(*VerifyRangeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_ListEvents_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListEventsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).ListEvents(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_ListEvents_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).ListEvents(ctx, req.(*ListEventsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_ConfirmRecovery_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ConfirmRecoveryRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).ConfirmRecovery(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_ConfirmRecovery_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).ConfirmRecovery(ctx, req.(*ConfirmRecoveryRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Admin_CreateJoinToken_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(CreateJoinTokenRequest)
 	if err := dec(in); err != nil {
@@ -1498,6 +1606,18 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SplitRange",
 			Handler:    _Admin_SplitRange_Handler,
+		},
+		{
+			MethodName: "VerifyRange",
+			Handler:    _Admin_VerifyRange_Handler,
+		},
+		{
+			MethodName: "ListEvents",
+			Handler:    _Admin_ListEvents_Handler,
+		},
+		{
+			MethodName: "ConfirmRecovery",
+			Handler:    _Admin_ConfirmRecovery_Handler,
 		},
 		{
 			MethodName: "CreateJoinToken",

@@ -349,11 +349,13 @@ type RangeState struct {
 	// Size of the keys and values of all versions. It is replicated, so it is the same on all replicas. The sum over
 	// all ranges is exact. One side of a split may miss the writes that were made during the split, so a single number
 	// can be negative.
-	Bytes        int64      `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	ApplyVersion uint32     `protobuf:"varint,5,opt,name=apply_version,json=applyVersion,proto3" json:"apply_version,omitempty"` // version of the rules for applying commands
-	ReplicaId    uint64     `protobuf:"varint,6,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`          // this store's replica; not replicated
-	Past         *Past      `protobuf:"bytes,7,opt,name=past,proto3" json:"past,omitempty"`                                      // a split copies it to both sides
-	LastSplit    *LastSplit `protobuf:"bytes,8,opt,name=last_split,json=lastSplit,proto3" json:"last_split,omitempty"`           // set if the last change of the descriptor was a split, and this is its left-hand side
+	Bytes        int64  `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	ApplyVersion uint32 `protobuf:"varint,5,opt,name=apply_version,json=applyVersion,proto3" json:"apply_version,omitempty"` // version of the rules for applying commands
+	// The data differs from that of a majority, so the replica serves nothing until it is replaced. Not replicated.
+	Quarantined bool       `protobuf:"varint,40,opt,name=quarantined,proto3" json:"quarantined,omitempty"`
+	ReplicaId   uint64     `protobuf:"varint,6,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"` // this store's replica; not replicated
+	Past        *Past      `protobuf:"bytes,7,opt,name=past,proto3" json:"past,omitempty"`                             // a split copies it to both sides
+	LastSplit   *LastSplit `protobuf:"bytes,8,opt,name=last_split,json=lastSplit,proto3" json:"last_split,omitempty"`  // set if the last change of the descriptor was a split, and this is its left-hand side
 	// If not empty, this replica lacks the data from this key on, because it has yielded those keys or has installed a
 	// shortened range snapshot. They belong to the new ranges of splits that it has not applied yet. The key lies inside
 	// the descriptor's span. Not replicated.
@@ -426,6 +428,13 @@ func (x *RangeState) GetApplyVersion() uint32 {
 		return x.ApplyVersion
 	}
 	return 0
+}
+
+func (x *RangeState) GetQuarantined() bool {
+	if x != nil {
+		return x.Quarantined
+	}
+	return false
 }
 
 func (x *RangeState) GetReplicaId() uint64 {
@@ -808,6 +817,7 @@ type Command struct {
 	//	*Command_Split
 	//	*Command_Truncate
 	//	*Command_ChangeReplicas
+	//	*Command_Checkpoint
 	//	*Command_Collect
 	//	*Command_Writes
 	Kind          isCommand_Kind `protobuf_oneof:"kind"`
@@ -916,6 +926,15 @@ func (x *Command) GetChangeReplicas() *ChangeReplicasCommand {
 	return nil
 }
 
+func (x *Command) GetCheckpoint() uint64 {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_Checkpoint); ok {
+			return x.Checkpoint
+		}
+	}
+	return 0
+}
+
 func (x *Command) GetCollect() *CollectCommand {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_Collect); ok {
@@ -954,6 +973,11 @@ type Command_ChangeReplicas struct {
 	ChangeReplicas *ChangeReplicasCommand `protobuf:"bytes,13,opt,name=change_replicas,json=changeReplicas,proto3,oneof"` // only in entries of kind conf change
 }
 
+type Command_Checkpoint struct {
+	// Has no effect. Each replica lets its store see the state at this entry. Not 0; behind the gate version.Checks.
+	Checkpoint uint64 `protobuf:"fixed64,40,opt,name=checkpoint,proto3,oneof"`
+}
+
 type Command_Collect struct {
 	Collect *CollectCommand `protobuf:"bytes,14,opt,name=collect,proto3,oneof"`
 }
@@ -969,6 +993,8 @@ func (*Command_Split) isCommand_Kind() {}
 func (*Command_Truncate) isCommand_Kind() {}
 
 func (*Command_ChangeReplicas) isCommand_Kind() {}
+
+func (*Command_Checkpoint) isCommand_Kind() {}
 
 func (*Command_Collect) isCommand_Kind() {}
 
@@ -2352,14 +2378,15 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\x04vote\x18\x02 \x01(\x04R\x04vote\x12\x16\n" +
 	"\x06commit\x18\x03 \x01(\x04R\x06commit\x12\x1d\n" +
 	"\n" +
-	"replica_id\x18\x04 \x01(\x04R\treplicaId\"\x89\x03\n" +
+	"replica_id\x18\x04 \x01(\x04R\treplicaId\"\xab\x03\n" +
 	"\n" +
 	"RangeState\x12-\n" +
 	"\x04desc\x18\x01 \x01(\v2\x19.vipkv.node.v1.DescriptorR\x04desc\x12#\n" +
 	"\rapplied_index\x18\x02 \x01(\x04R\fappliedIndex\x12!\n" +
 	"\fapplied_term\x18\x03 \x01(\x04R\vappliedTerm\x12\x14\n" +
 	"\x05bytes\x18\x04 \x01(\x03R\x05bytes\x12#\n" +
-	"\rapply_version\x18\x05 \x01(\rR\fapplyVersion\x12\x1d\n" +
+	"\rapply_version\x18\x05 \x01(\rR\fapplyVersion\x12 \n" +
+	"\vquarantined\x18( \x01(\bR\vquarantined\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x06 \x01(\x04R\treplicaId\x12'\n" +
 	"\x04past\x18\a \x01(\v2\x13.vipkv.node.v1.PastR\x04past\x127\n" +
@@ -2388,7 +2415,7 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\"3\n" +
 	"\tTombstone\x12&\n" +
-	"\x0fnext_replica_id\x18\x01 \x01(\x04R\rnextReplicaId\"\x87\x04\n" +
+	"\x0fnext_replica_id\x18\x01 \x01(\x04R\rnextReplicaId\"\xa9\x04\n" +
 	"\aCommand\x12\x1f\n" +
 	"\vproposal_id\x18\x01 \x01(\x04R\n" +
 	"proposalId\x12%\n" +
@@ -2399,7 +2426,10 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	" \x01(\v2\x1b.vipkv.node.v1.WriteCommandH\x00R\x05write\x123\n" +
 	"\x05split\x18\v \x01(\v2\x1b.vipkv.node.v1.SplitCommandH\x00R\x05split\x12<\n" +
 	"\btruncate\x18\f \x01(\v2\x1e.vipkv.node.v1.TruncateCommandH\x00R\btruncate\x12O\n" +
-	"\x0fchange_replicas\x18\r \x01(\v2$.vipkv.node.v1.ChangeReplicasCommandH\x00R\x0echangeReplicas\x129\n" +
+	"\x0fchange_replicas\x18\r \x01(\v2$.vipkv.node.v1.ChangeReplicasCommandH\x00R\x0echangeReplicas\x12 \n" +
+	"\n" +
+	"checkpoint\x18( \x01(\x06H\x00R\n" +
+	"checkpoint\x129\n" +
 	"\acollect\x18\x0e \x01(\v2\x1d.vipkv.node.v1.CollectCommandH\x00R\acollect\x126\n" +
 	"\x06writes\x18\x0f \x01(\v2\x1c.vipkv.node.v1.WritesCommandH\x00R\x06writesB\x06\n" +
 	"\x04kind\"w\n" +
@@ -2616,6 +2646,7 @@ func file_vipkv_node_v1_raftstore_proto_init() {
 		(*Command_Split)(nil),
 		(*Command_Truncate)(nil),
 		(*Command_ChangeReplicas)(nil),
+		(*Command_Checkpoint)(nil),
 		(*Command_Collect)(nil),
 		(*Command_Writes)(nil),
 	}

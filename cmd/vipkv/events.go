@@ -1,0 +1,104 @@
+package main
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/vipkv/vipkv/kv/client"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/proto/wait"
+)
+
+const eventsHelp = `Shows what has moved in the cluster, when and why, oldest first. It needs the admin or a
+viewer's credential. With --json, each event is a line of its own.
+
+  vipkv events
+  vipkv events --follow
+  vipkv events --kind alarm,node --since 24h
+  vipkv events --range 12 --limit 0
+
+The kinds are alarm, cluster, merge, node, operator, setting, split, tenant and upgrade.`
+
+func newEvents(a *app) *cobra.Command {
+	req := &vipkvpb.ListEventsRequest{}
+	var follow bool
+	var limit int
+	var since time.Duration
+	c := &cobra.Command{
+		Use: "events", Short: "Show what has moved in the cluster, when and why", Long: eventsHelp,
+		Args: argsBetween(0, 0),
+		RunE: func(c *cobra.Command, _ []string) error {
+			if limit < 0 || since < 0 {
+				return usagef("0 means no limit", "--limit or --since is negative")
+			}
+			if since > 0 {
+				req.SinceMs = time.Now().Add(-since).UnixMilli()
+			}
+			cl, err := a.open(c.Context())
+			if err != nil {
+				return err
+			}
+			defer cl.Close()
+			events, last, err := cl.Admin().LatestEvents(c.Context(), req, limit)
+			if err != nil {
+				return err
+			}
+			for _, e := range events {
+				if err := a.printEvent(e); err != nil {
+					return err
+				}
+			}
+			if follow {
+				req.AfterSeq = last
+				return a.followEvents(c.Context(), cl.Admin(), req)
+			}
+			if len(events) == 0 && !a.json {
+				a.note("no event matches")
+			}
+			return nil
+		},
+	}
+	c.Flags().BoolVar(&follow, "follow", false, "keep printing new events until interrupted")
+	c.Flags().IntVar(&limit, "limit", 100, "how many of the newest events to show; 0: all")
+	c.Flags().DurationVar(&since, "since", 0, "only events that are at most this old")
+	c.Flags().StringSliceVar(&req.Kinds, "kind", nil, "only events of these kinds")
+	c.Flags().Uint64Var(&req.RangeId, "range", 0, "only events about this range")
+	c.Flags().Uint64Var(&req.NodeId, "node", 0, "only events about this node")
+	return c
+}
+
+// followEvents prints events until ctx ends. It outlasts an unavailable cluster.
+func (a *app) followEvents(ctx context.Context, admin *client.Admin, req *vipkvpb.ListEventsRequest) error {
+	for {
+		err := admin.FollowEvents(ctx, req, func(e *vipkvpb.ClusterEvent) error {
+			req.AfterSeq = e.Seq
+			return a.printEvent(e)
+		})
+		if code, _ := explain(err); ctx.Err() == nil && code != exitUnavailable {
+			return err
+		}
+		if (wait.Real{}).Sleep(ctx, time.Second) != nil {
+			return nil
+		}
+		a.note("the cluster does not answer; trying again")
+	}
+}
+
+func (a *app) printEvent(e *vipkvpb.ClusterEvent) error {
+	about := "cluster"
+	if e.RangeId != 0 {
+		about = "range " + u64(e.RangeId)
+	} else if e.NodeId != 0 {
+		about = "node " + u64(e.NodeId)
+	}
+	text := e.Text
+	if strings.ContainsFunc(text, func(r rune) bool { return r < ' ' || r > '~' }) {
+		text = quote([]byte(text))
+	}
+	return a.result(object{"seq": e.Seq, "time_ms": e.TimeMs, "kind": e.Kind, "range": e.RangeId, "node": e.NodeId,
+		"text": e.Text, "reporter": e.Reporter},
+		"%s  %-8s  %-10s  %s\n", time.UnixMilli(e.TimeMs).UTC().Format("2006-01-02T15:04:05.000Z"), e.Kind, about, text)
+}

@@ -1,0 +1,63 @@
+package placement
+
+import (
+	"bytes"
+	"cmp"
+
+	"github.com/vipkv/vipkv/placement/schedule"
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/event"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+)
+
+func (d *Driver) emitActivation(term uint64) {
+	d.cfg.Events.Emit(event.Event{Kind: event.Cluster, Node: d.cfg.NodeID},
+		"runs the placement driver now: it leads the system range in term %d", term)
+}
+
+// emitState reports a member's new state.
+func (d *Driver) emitState(m *member, nowMs int64) {
+	about := event.Event{Kind: event.Node, Node: m.node()}
+	switch {
+	case m.rec.GetRemoved():
+	case m.state == schedule.Live:
+		d.cfg.Events.Emit(about, "live: its heartbeats arrive")
+	default:
+		d.cfg.Events.Emit(about, "%s: no heartbeat for %d s", m.state, max(0, nowMs-m.lastHeartbeatMs)/1000)
+	}
+}
+
+func (d *Driver) emitOperator(e schedule.Event) {
+	d.cfg.Events.Emit(event.Event{Kind: event.Operator, Range: e.Range}, "%s %s (%s)", e.Kind, e.Text, e.Steps)
+}
+
+// emitSettings reports the changes in rec that came after a revision.
+func (d *Driver) emitSettings(after uint64, rec *internalpb.SettingsRecord) {
+	for _, c := range rec.History {
+		if c.Revision > after {
+			d.cfg.Events.Emit(event.Event{Kind: event.Setting}, "%s was changed from %s to %s",
+				c.Name, cmp.Or(c.Before, "its default"), cmp.Or(c.After, "its default"))
+		}
+	}
+}
+
+// emitMerges reports the ranges that have grown. It must be called before the reports are stored.
+func (d *Driver) emitMerges(a *activation, reports []*internalpb.RangeHeartbeat) {
+	for _, report := range reports {
+		now := report.GetDesc()
+		known := a.ranges.byID[proto.RangeID(now.GetRangeId())]
+		if known == nil || now.GetEpoch().GetVersion() <= known.Desc.GetEpoch().GetVersion() {
+			continue
+		}
+		end := known.Desc.GetEnd()
+		if len(end) == 0 || !beforeEnd(end, now.GetEnd()) {
+			continue
+		}
+		for _, right := range a.ranges.lookup(end, 1) {
+			if bytes.Equal(right.Desc.GetStart(), end) {
+				d.cfg.Events.Emit(event.Event{Kind: event.Merge, Range: known.ID()},
+					"range %d was merged into it; together they have %d bytes", right.ID(), report.GetBytes())
+			}
+		}
+	}
+}
