@@ -25,6 +25,9 @@ in "vipkv txn - <FILE". There, lines that begin with # are comments.
   scan PREFIX          print all keys that begin with PREFIX
   put KEY VALUE        the value is the rest of the line
   add KEY NUMBER       add to a value that is a whole number; a missing key counts as 0
+  check KEY = VALUE    fail with exit code 4 unless the key has this value; also !=
+  check KEY >= NUMBER  the same for whole numbers, also with <, <= and >; a missing key counts as 0
+  check KEY exists     the same for the key's presence; also "absent"
   delete KEY
   delete-prefix PREFIX delete all keys that begin with PREFIX, at most 100,000
   append STREAM BODY   append a record; the body is the rest of the line
@@ -34,14 +37,13 @@ in "vipkv txn - <FILE". There, lines that begin with # are comments.
 
 If a key contains spaces, tabs or quotes, write all of it in double quotes, as in Go.
 
-No step compares a value, so "add" may make a balance negative. After exit code 7 the transaction
-may have taken effect, and running it again may repeat it. To retry safely, use "vipkv kv commit":
-also write a unique marker key, on the condition that it does not exist. If a retry fails on any
-condition, read the marker. If it exists, an earlier attempt has succeeded.
+After exit code 7 the transaction may have taken effect, and running it again may repeat it. To
+retry safely, begin with "check MARKER absent" and "put MARKER 1", with a key of your own for each
+transaction. If that check fails in a retry, an earlier attempt has succeeded.
 
-This example moves 5 from one account to another:
+This example moves 5 from one account to another, unless the first has too little:
 
-  vipkv txn "add account/1 -5" "add account/2 5" "scan account/"
+  vipkv txn "check account/1 >= 5" "add account/1 -5" "add account/2 5" "scan account/"
 
 This example appends a message only if its sender is a member of the room:
 
@@ -58,7 +60,8 @@ type txnStep struct {
 	verb  string // the first word, such as "get"
 	key   []byte // the key, prefix or stream
 	value string
-	delta int64 // the number to add, for the verb "add"
+	delta int64    // the number to add, for the verb "add"
+	check txnCheck // for the verb "check"
 }
 
 // errAborted is returned by the step "abort", so that the transaction does not commit.
@@ -178,6 +181,8 @@ func parseStep(line string) (s txnStep, err error) {
 		if !hasKey || hasValue {
 			err = fmt.Errorf("%s takes one key", s.verb)
 		}
+	case "check":
+		s.check, err = parseCheck(value)
 	case "append":
 		if !hasKey || !hasValue {
 			err = errors.New("append takes a stream and a body")
@@ -238,6 +243,10 @@ func runSteps(ctx context.Context, tx *client.Tx, steps []txnStep) (seen []clien
 				return nil, keyError(s.key, err)
 			}
 			seen = append(seen, item)
+		case "check":
+			if err := s.check.run(ctx, tx, s.key); err != nil {
+				return nil, err
+			}
 		case "add":
 			tx.Add(s.key, s.delta)
 			// Read the key back to detect a value that is not a number. The commit would detect it too, but its error

@@ -38,6 +38,15 @@ func TestTxn(t *testing.T) {
 		{"", []string{"append s"}, exitUsage, "", "takes a stream and a body"},
 		{"", []string{"put c 1", "commit"}, exitOK, "ok, version", ""},
 		{"", []string{"commit", "put c 2"}, exitUsage, "", "must be the last step"},
+		{"", []string{"check a/1 >= 15", "check a/1 < 16", "check none <= 0", "check a/2 != 3", "check a/2 exists",
+			`check "with space" = x  y `, "check once absent", "put once text"}, exitOK, "ok, version", ""},
+		{"", []string{"check once absent", "add a/1 1"}, exitConflict, "", `key once fails the check "absent"`},
+		{"", []string{"add a/1 -20", "check a/1 >= 0"}, exitConflict, "", `its value is "-5"`},
+		{"", []string{"check a/1 > 15"}, exitConflict, "", "fails the check"},
+		{"", []string{"check once <= 0"}, exitConflict, "", `its value is "text"`},
+		{"", []string{"check none = "}, exitConflict, "", "it does not exist"},
+		{"", []string{"check a/1 > many"}, exitUsage, "", "a whole number"},
+		{"", []string{"check a/1"}, exitUsage, "", "check takes a key"},
 		{"", []string{"get"}, exitUsage, "", "takes one key"},
 		{"", []string{"put a"}, exitUsage, "", "takes a key and a value"},
 		{"", []string{`delete-prefix "a"b`}, exitUsage, "", "closing quote"},
@@ -165,4 +174,16 @@ func TestTxnOptions(t *testing.T) {
 	if n := len(cluster.Calls("Lock")); n != 2 || len(commit.Unchanged) != 0 {
 		t.Errorf("%d calls of Lock, and the commit %v", n, commit)
 	}
+}
+
+func FuzzParseStep(f *testing.F) {
+	for _, line := range []string{"check a >= -1", `check "a b" = x y`, "check a absent", "put a 1"} {
+		f.Add(line)
+	}
+	f.Fuzz(func(t *testing.T, line string) {
+		s, err := parseStep(line)
+		if err == nil && s.verb == "check" && !strings.Contains(line, " "+s.check.operator) {
+			t.Errorf("%q was read as %+v", line, s)
+		}
+	})
 }

@@ -66,7 +66,7 @@ const (
 func (tx *Tx) DeleteRange(ctx context.Context, start, end []byte) error {
 	var found [][]byte
 	size := 0
-	for item, err := range tx.scan(ctx, ScanOptions{Start: start, End: end, KeysOnly: true}) {
+	for item, err := range tx.ScanWith(ctx, TxScanOptions{Start: start, End: end, KeysOnly: true}) {
 		if err != nil {
 			return err
 		}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"maps"
 	"slices"
 	"time"
@@ -155,13 +154,14 @@ func (tx *Tx) commit(ctx context.Context, snapshot bool) (Written, error) {
 	if len(tx.Mutations)+len(tx.Numbers)+len(tx.Appends)+len(tx.Conditions)+len(tx.Unchanged) == 0 {
 		return Written{Version: tx.at}, nil
 	}
+	tx.scanned = mergeSpans(tx.scanned)
 	if snapshot && tx.at != 0 {
 		if err := tx.replaceReadsByWrites(ctx); err != nil {
 			return Written{}, err
 		}
 	}
 	t := tx.Transaction
-	t.Unchanged = append(t.Unchanged, tx.scanned...)
+	t.Unchanged = append(t.Unchanged, widenSpans(tx.scanned, unchangedMax-len(t.Unchanged))...)
 	for _, key := range slices.Sorted(maps.Keys(tx.read)) {
 		t.Conditions = append(t.Conditions, Condition{Key: []byte(key), Version: tx.read[key]})
 	}
@@ -206,10 +206,18 @@ func (tx *Tx) replaceReadsByWrites(ctx context.Context) error {
 			addWritten(n.Key)
 		}
 	}
-	// Read the missing versions, n keys at a time.
-	for n := batchGetMax; len(unread) > 0; {
-		n = min(n, len(unread))
-		found, _, err := tx.c.BatchGet(ctx, unread[:n], tx.at)
+	if err := tx.fetch(ctx, unread, func(item Item) { versions[string(item.Key)] = item.Version }); err != nil {
+		return err
+	}
+	tx.read, tx.scanned = versions, nil
+	return nil
+}
+
+// fetch reads any number of keys at tx.at, and passes those that exist to found. It sets tx.at if that is still 0.
+func (tx *Tx) fetch(ctx context.Context, keys [][]byte, found func(Item)) error {
+	for n := batchGetMax; len(keys) > 0; {
+		n = min(n, len(keys))
+		items, at, err := tx.c.BatchGet(ctx, keys[:n], tx.at)
 		if _, large := errors.AsType[*rpcerr.TooLargeError](err); large && n > 1 {
 			n /= 2 // the values do not fit into one answer
 			continue
@@ -217,12 +225,11 @@ func (tx *Tx) replaceReadsByWrites(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		for _, item := range found {
-			versions[string(item.Key)] = item.Version
+		for _, item := range items {
+			found(item)
 		}
-		unread = unread[n:]
+		tx.at, keys = at, keys[n:]
 	}
-	tx.read, tx.scanned = versions, nil
 	return nil
 }
 
@@ -245,6 +252,53 @@ func (tx *Tx) Get(ctx context.Context, key []byte) (Item, error) {
 		return item, err
 	}
 	return tx.applyChanges(key, item, err == nil)
+}
+
+// BatchGet is Get for any number of keys, with one call for each 1,000 of them. It returns the keys that exist, in the
+// order of the request.
+func (tx *Tx) BatchGet(ctx context.Context, keys [][]byte) ([]Item, error) {
+	tx.indexNumbers()
+	unwritten := slices.DeleteFunc(slices.Clone(keys), func(key []byte) bool {
+		_, written := tx.writes[string(key)]
+		return written
+	})
+	stored := make(map[string]Item, len(unwritten))
+	if err := tx.fetch(ctx, unwritten, func(item Item) { stored[string(item.Key)] = item }); err != nil {
+		return nil, err
+	}
+	var items []Item
+	for _, key := range keys {
+		item, exists := stored[string(key)]
+		if i, written := tx.writes[string(key)]; written {
+			item, exists = tx.Mutations[i].item(), !tx.Mutations[i].Delete
+		} else {
+			tx.read[string(key)] = item.Version
+		}
+		if tx.numberChanges[string(key)] != nil {
+			var err error
+			if item, err = tx.applyChanges(key, item, exists); err != nil {
+				return nil, err
+			}
+			exists = true
+		}
+		if exists {
+			items = append(items, item)
+		}
+	}
+	return items, nil
+}
+
+// Timestamp returns the timestamp at which this run of the transaction reads. If nothing was read yet, it takes one
+// from the cluster. The version of the transaction's writes is higher.
+func (tx *Tx) Timestamp(ctx context.Context) (uint64, error) {
+	if tx.at == 0 {
+		at, err := tx.c.Begin(ctx)
+		if err != nil {
+			return 0, err
+		}
+		tx.at = at
+	}
+	return tx.at, nil
 }
 
 // get returns the value of a key without applying tx.numberChanges, or ErrNotFound.
@@ -298,104 +352,4 @@ func (tx *Tx) Append(stream string, records ...Record) {
 	} else if len(records) > 0 {
 		tx.Appends = append(tx.Appends, Append{Stream: stream, Records: slices.Clone(records)})
 	}
-}
-
-// Scan reads the keys in [start, end) in order; an empty end is the end of all keys. If the caller stops early or the
-// scan fails, only the part of the span that the caller has seen is checked for conflicts. The transaction must not
-// write during a Scan.
-func (tx *Tx) Scan(ctx context.Context, start, end []byte) iter.Seq2[Item, error] {
-	return tx.scan(ctx, ScanOptions{Start: start, End: end})
-}
-
-// scan implements Scan. It adds the part of the span that the caller has seen to tx.scanned. Even with
-// o.KeysOnly, a key that the transaction has put comes with its value.
-func (tx *Tx) scan(ctx context.Context, o ScanOptions) iter.Seq2[Item, error] {
-	return func(yield func(Item, error) bool) {
-		var seenEnd []byte // exclusive end of the part that the caller has seen
-		complete := false
-		defer func() {
-			// An empty seenEnd means "no upper bound" after a complete scan, and "nothing was seen" otherwise.
-			unbounded := complete && len(seenEnd) == 0
-			nonEmpty := bytes.Compare(o.Start, seenEnd) < 0
-			if unbounded || nonEmpty {
-				tx.scanned = append(tx.scanned, Unchanged{Start: o.Start, End: seenEnd, Since: tx.at})
-			}
-		}()
-		for item, err := range tx.merged(ctx, o) {
-			if item.Key != nil {
-				seenEnd = append(append(seenEnd[:0], item.Key...), 0) // the smallest key after item.Key
-			}
-			if !yield(item, err) || err != nil {
-				return
-			}
-		}
-		seenEnd, complete = o.End, true
-	}
-}
-
-// merged returns the stored items of a span together with the transaction's own writes.
-func (tx *Tx) merged(ctx context.Context, o ScanOptions) iter.Seq2[Item, error] {
-	return func(yield func(Item, error) bool) {
-		own := tx.ownKeys(o.Start, o.End) // keys changed by tx that have not been yielded yet
-		// yieldChanged yields an item with the transaction's changes applied, or skips it if it is deleted. If exists
-		// is true, item is the stored item. Otherwise only item.Key is set. Like yield, it returns false if the caller
-		// has stopped.
-		yieldChanged := func(item Item, exists bool) bool {
-			if i, written := tx.writes[string(item.Key)]; written {
-				item, exists = tx.Mutations[i].item(), !tx.Mutations[i].Delete
-			} else if !item.Expires.IsZero() {
-				// The key has a time to live, and may expire before the commit. The span's Unchanged condition detects
-				// only writes and deletions, so the key gets a Condition of its own.
-				tx.read[string(item.Key)] = item.Version
-			}
-			switch {
-			case tx.numberChanges[string(item.Key)] == nil:
-				return !exists || yield(item, nil)
-			case o.KeysOnly:
-				return yield(item, nil)
-			}
-			return yield(tx.applyChanges(item.Key, item, exists))
-		}
-		// yieldOwn yields the keys of own that sort before the stored key, or all of them if stored is nil. It removes
-		// these keys from own, and also the stored key, which is yielded separately.
-		yieldOwn := func(stored []byte) bool {
-			for ; len(own) > 0 && (stored == nil || own[0] <= string(stored)); own = own[1:] {
-				if own[0] != string(stored) && !yieldChanged(Item{Key: []byte(own[0])}, false) {
-					return false
-				}
-			}
-			return true
-		}
-		for o.At = tx.at; ; {
-			page, err := tx.c.ScanPage(ctx, o)
-			if err != nil {
-				yield(Item{}, err)
-				return
-			}
-			tx.at = page.At
-			for _, item := range page.Items {
-				if !yieldOwn(item.Key) || !yieldChanged(item, true) {
-					return
-				}
-			}
-			if o.ResumeToken = page.ResumeToken; len(o.ResumeToken) == 0 {
-				yieldOwn(nil)
-				return
-			}
-		}
-	}
-}
-
-// ownKeys returns the keys in [start, end) that the transaction changes, in order.
-func (tx *Tx) ownKeys(start, end []byte) (own []string) {
-	tx.indexNumbers()
-	for _, keys := range []iter.Seq[string]{maps.Keys(tx.writes), maps.Keys(tx.numberChanges)} {
-		for key := range keys {
-			if key >= string(start) && (len(end) == 0 || key < string(end)) {
-				own = append(own, key)
-			}
-		}
-	}
-	slices.Sort(own)
-	return slices.Compact(own)
 }
