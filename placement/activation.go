@@ -15,6 +15,7 @@ import (
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 // member is a node with its one store, as this activation knows it.
@@ -87,6 +88,9 @@ type activation struct {
 	// settings is as saved; replaced, never changed in place. Changing it takes both Driver.mu and the save token.
 	settings        *internalpb.SettingsRecord
 	settingsInDoubt bool // the last save of the settings has failed; guarded by the save token
+
+	pools     *vipkvpb.CapacityResponse // for heartbeats, as of the tick poolsTick; never changed in place
+	poolsTick uint64
 
 	nextID, idLimit uint64 // ids in [nextID, idLimit) may be handed out
 

@@ -78,6 +78,7 @@ func (d *Driver) Heartbeat(
 	resp.Settings = a.settingsAfter(m.saved.GetSettingsRevision())
 	d.emitMerges(a, req.GetLed())
 	a.applyReports(m, req)
+	resp.Capacity = a.applyLoad(m, req.GetLoad(), &d.cfg)
 	for _, id := range a.planner.RangesWithOperator() {
 		if r := a.ranges.byID[id]; r != nil && r.Leader == m.store() {
 			if step := a.planner.Step(r); step != nil {

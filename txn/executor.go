@@ -20,6 +20,7 @@ import (
 	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/txn/fair"
 	"github.com/vipkv/vipkv/txn/mvcc"
+	"github.com/vipkv/vipkv/txn/traffic"
 )
 
 // LeaderState is the state of a range under which a command is evaluated. Descriptor must not be changed.
@@ -102,6 +103,8 @@ type Config struct {
 	EvaluationsMax int
 	// Pacer, if set, shares the store between tenants. Its weights also divide the caches. It needs Clock.
 	Pacer *fair.Pacer
+	// Meter, if set, counts the commands of each range.
+	Meter *traffic.Meter
 	// ClusterVersion says whether tenants may share log entries.
 	ClusterVersion version.Source
 	// Wait schedules the waits for latches and outcomes. If it is nil, wait.Real is used.
@@ -197,6 +200,14 @@ func (e *Executor) Drain() { e.runners.Wait() }
 // Execute carries out one command. Its errors are those of rpcerr's table and the context's.
 func (e *Executor) Execute(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, error) {
 	c := &command{Command: cmd, e: e}
+	resp, err := c.run(ctx)
+	c.measure(resp)
+	return resp, err
+}
+
+// run makes the attempts at the command.
+func (c *command) run(ctx context.Context) (*mvcc.Response, error) {
+	e, cmd := c.e, c.Command
 	if c.Local {
 		return c.paced(ctx, (*command).readLocal)
 	}

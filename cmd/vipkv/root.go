@@ -94,7 +94,7 @@ func newRoot(a *app) *cobra.Command {
 	root.AddCommand(
 		newKV(a), newTxn(a), newStream(a), newTenant(a), newNode(a), newRange(a), newStatus(a),
 		newEvents(a), newImport(a), newBench(a), newKeyfile(a), newVersion(a), newStart(a), newCluster(a),
-		newDemo(a), newChaos(a), newDebug(a), newUpgrade(a), newConfig(a),
+		newDemo(a), newChaos(a), newDebug(a), newCapacity(a), newUpgrade(a), newConfig(a),
 		newToken(a), newExitCodes(),
 	)
 	addContexts(a, root)

@@ -41,6 +41,7 @@ type Admin struct {
 	Steps    RangeSteps
 	Events   Events
 	Upgrades Upgrades
+	Load     Load
 	Settings Settings
 	ID       string // the cluster's id, in hexadecimal
 	Node     uint64 // this node's id

@@ -37,6 +37,7 @@ type reporter struct {
 	monotonicMs func() int64
 	time        *clusterTime
 	version     *savedVersion
+	load        *loadReporter
 	stepEnded   chan struct{} // capacity 1: signals that a step has ended
 
 	// stopping is set by announceStop. Heartbeats carry it in the field Draining, which is unrelated to DrainNode.
@@ -115,6 +116,7 @@ func (r *reporter) beat(ctx context.Context, sequence uint64) error {
 	req.UsedBytes, req.CapacityBytes = r.engine.Metrics().DiskBytes, disk.TotalBytes
 	req.AvailableBytes, req.ReserveBytes, req.LowDisk = disk.FreeBytes, disk.ReserveBytes, disk.Low
 	req.Draining, req.SlowDisk, req.Unreached = r.stopping.Load(), slow, r.links.unreached()
+	req.Load = r.loadReport(req.ChangesOnly)
 	req.Saved = r.version.report()
 	req.Saved.SettingsRevision = r.settingsRevision
 	var resp *internalpb.HeartbeatResponse
@@ -147,6 +149,9 @@ func (r *reporter) beat(ctx context.Context, sequence uint64) error {
 	}
 	for _, step := range resp.Steps {
 		r.startStep(ctx, step)
+	}
+	if resp.Capacity != nil {
+		r.load.pools.Store(resp.Capacity)
 	}
 	return errors.Join(r.peers.Update(resp), r.adopt(resp))
 }

@@ -26,6 +26,7 @@ import (
 	"github.com/vipkv/vipkv/txn/coordinator"
 	"github.com/vipkv/vipkv/txn/fair"
 	"github.com/vipkv/vipkv/txn/mvcc"
+	"github.com/vipkv/vipkv/txn/traffic"
 )
 
 // Config is the configuration of a Member. A field is required unless its comment gives a default or says "if set".
@@ -79,6 +80,8 @@ type Config struct {
 	// be nil if no node asks for a certificate, as in a simulation.
 	SignServer func(ctx context.Context, get func(context.Context, string) ([]byte, error),
 		req *internalpb.ServerCertificateRequest, now time.Time) (chain [][]byte, err error)
+	// Load, if set, makes the heartbeats report the store's load.
+	Load LoadConfig
 	// OnSettings, if set, is called with the values of the cluster's settings when the store has saved newer ones.
 	OnSettings func(values map[string]string)
 	// Events, if set, receives what has happened to the cluster.
@@ -101,6 +104,7 @@ type Member struct {
 	// Set by Assemble.
 	executor    *txn.Executor
 	pacer       *fair.Pacer
+	load        loadReporter
 	stamps      timestamps
 	ranges      *rangesServer
 	server      *placementServer
@@ -205,6 +209,9 @@ func (m *Member) Assemble(
 	execCfg.Send, execCfg.Clock = m.send, calls.Clock
 	m.pacer = fair.New(fair.Config{Clock: calls.Clock, Weight: m.cfg.TenantWeight, Wait: m.cfg.Wait})
 	execCfg.Pacer, execCfg.ClusterVersion = m.pacer, m.Version
+	m.load.meter = traffic.New(calls.Clock)
+	execCfg.Meter = m.load.meter
+	m.SetLoadConfig(m.cfg.Load)
 	if m.cfg.History > 0 {
 		execCfg.History = m.cfg.History
 	}
@@ -223,7 +230,7 @@ func (m *Member) Assemble(
 		return m.commits.Push(ctx, t, locked, at)
 	}
 	m.executor = txn.NewExecutor(execCfg)
-	m.ranges = &rangesServer{store: calls, executor: m.executor}
+	m.ranges = &rangesServer{store: calls, meter: m.load.meter, executor: m.executor}
 	if err := m.openPlacement(calls, id); err != nil {
 		return err
 	}
@@ -246,7 +253,7 @@ func (m *Member) Assemble(
 	commitCfg.Wait, commitCfg.Jitter = m.cfg.Wait, m.cfg.Jitter
 	m.commits = coordinator.New(commitCfg)
 	m.reporter = &reporter{store: calls, engine: m.cfg.Engine, ranges: m.ranges, client: m.client,
-		peers: m.peers, links: m.links, self: self,
+		peers: m.peers, links: m.links, self: self, load: &m.load,
 		interval: m.cfg.HeartbeatInterval, orphanTicks: m.cfg.OrphanTicks,
 		log: m.cfg.Logger, wait: m.cfg.Wait, monotonicMs: m.cfg.MonotonicMs, time: m.time, version: &m.version,
 		settingsRevision: saved.Revision, onSettings: m.cfg.OnSettings,

@@ -50,6 +50,7 @@ func (m *Member) RegisterMetrics(r prometheus.Registerer) {
 	m.garbage.register(r)
 	m.registerNewest(r)
 	m.registerFairness(r)
+	r.MustRegister(newPoolMetrics(&m.load))
 	m.registerFollowers(r)
 	type health = *internalpb.ClusterHealth
 	count := func(name, help string, read func(health) uint32) gauge[health] {

@@ -17,6 +17,7 @@ import (
 	"github.com/vipkv/vipkv/raftstore"
 	"github.com/vipkv/vipkv/txn"
 	"github.com/vipkv/vipkv/txn/mvcc"
+	"github.com/vipkv/vipkv/txn/traffic"
 )
 
 // rangesServer executes the commands and scheduling steps that other nodes send to this store. This node's own
@@ -25,6 +26,7 @@ type rangesServer struct {
 	internalpb.UnimplementedRangesServer
 	store    *raftstore.Calls
 	executor *txn.Executor
+	meter    *traffic.Meter
 }
 
 func (s *rangesServer) Execute(
@@ -68,6 +70,9 @@ func (s *rangesServer) step(
 			return nil, err
 		}
 	case *internalpb.AdminRangeRequest_Split:
+		if k.Split.GetLoadPieces() > 0 {
+			return s.splitByLoad(ctx, req)
+		}
 		d, err := s.split(ctx, id, k.Split.Key)
 		if err != nil {
 			return nil, err

@@ -14,5 +14,6 @@ func (n *Node) administration() *gateway.Admin {
 		Events:  events.Reader{Stream: n.internal},
 		ID:      hex.EncodeToString(n.id.Member.Cluster[:]), Node: uint64(n.id.Member.Node),
 		Version: n.cfg.Version, JoinToken: n.joinToken, Authorities: n.authority,
+		Load:           n.member.Load(),
 		ClusterVersion: n.member.Version, Upgrades: n.member.Upgrades(), Settings: n.member.Settings()}
 }

@@ -347,6 +347,7 @@ func (n *Node) memberConfig() member.Config {
 		Oracle: tso.DefaultConfig(), Placement: placement.DefaultConfig(),
 		HeartbeatInterval: n.cfg.HeartbeatInterval, OrphanTicks: orphanTicks, Logger: n.log,
 		OnElected: n.onElected, SignServer: signServer, OnSettings: n.applySettings}
+	c.Load = n.cfg.loadConfig()
 	c.Placement.LostAfter = n.cfg.LostAfter
 	c.Events = n.events.Record
 	c.Placement.UnreachableAfter = n.cfg.unreachableAfter(c.Placement.UnreachableAfter)

@@ -33,6 +33,7 @@ func (n *Node) applySettings(cluster map[string]string) {
 	t := Tunables(v)
 	n.member.Driver().SetTimeouts(t.unreachableAfter(placement.DefaultConfig().UnreachableAfter), t.LostAfter)
 	n.events.SetKeep(t.EventsKeep)
+	n.member.SetLoadConfig(t.loadConfig())
 	n.store.SetSplitBytes(t.SplitBytes)
 	n.store.SetDiskReserve(t.DiskReserveBytes)
 	n.admission.SetRequestsMax(t.RequestsMax)

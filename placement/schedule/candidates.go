@@ -57,7 +57,7 @@ func (p *Planner) candidates(l *load) *candidates {
 
 // balanceable reports whether balancing by numbers or bytes may move the range's leader or one of its replicas (I9).
 func (p *Planner) balanceable(r *Range) bool {
-	return !r.Hot && p.held[r.ID()] <= p.tick && p.movable(r)
+	return !r.Hot && !p.awaitsLoad(r) && p.held[r.ID()] <= p.tick && p.movable(r)
 }
 
 // hold keeps balancing by numbers and bytes away from a range for holdTicks.

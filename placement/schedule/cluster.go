@@ -70,7 +70,9 @@ type Range struct {
 	// Hot is true while the range is placed by its load. Balancing by numbers or bytes leaves it alone (I9).
 	Hot bool
 
-	sum summary // owned by the planner
+	sum       summary       // owned by the planner
+	traffic   *rangeTraffic // likewise; nil while no load is reported
+	coldSince uint64        // likewise; the tick from which ColdTicks counts, or 0
 }
 
 // ID returns the range's id.

@@ -45,6 +45,7 @@ type step struct {
 	promote []proto.StoreID // used by enterJoint
 	remove  []uint64        // replica ids; used by enterJoint and removeLearner
 	key     []byte          // used by split
+	pieces  uint32          // used by split in place of key: the leader cuts this many pieces of equal load
 }
 
 // operator is a sequence of steps that changes the placement of one range.
@@ -186,7 +187,7 @@ func (o *operator) request(r *Range, v *view) (req *internalpb.AdminRangeRequest
 	case split:
 		return &internalpb.AdminRangeRequest{
 			RangeId: uint64(o.rangeID), Epoch: r.Desc.GetEpoch(),
-			Step: &internalpb.AdminRangeRequest_Split{Split: &internalpb.SplitStep{Key: s.key}},
+			Step: &internalpb.AdminRangeRequest_Split{Split: &internalpb.SplitStep{Key: s.key, LoadPieces: s.pieces}},
 		}, ""
 	case transfer:
 		return o.transferTo(r, r.replicaOn(s.store))

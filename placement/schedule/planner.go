@@ -34,6 +34,8 @@ type Planner struct {
 	held   map[proto.RangeID]uint64 // the tick until which balancing leaves each range alone; see hold
 	rounds int                      // number of calls of Tick
 
+	traffic traffic // the reported load
+
 	// The state of balancing. tried and triedBytes are the stores that have had their turn as the source of moves.
 	window            []*Range     // see moveWindow
 	byStore           []candidates // for each of view.loads; nil until it is needed
@@ -70,6 +72,7 @@ func (p *Planner) Tick(c *Cluster) []Event {
 	maps.DeleteFunc(p.held, func(_ proto.RangeID, until uint64) bool { return until <= p.tick })
 	p.repair()
 	p.drainLeaders(c)
+	p.balanceLoad(c)
 	p.balance(c)
 	for _, o := range p.ops {
 		if r := c.rangeByID(o.rangeID); r != nil {

@@ -231,7 +231,7 @@ func (v *view) canLead(r *Range, rep *internalpb.Replica) bool {
 // cancelled as soon as its target cannot lead. Retrying it would do harm, because each attempt blocks the range's
 // writes.
 func (v *view) transferBlocked(o *operator, r *Range) string {
-	if o.kind != TransferLeader && o.kind != DrainLeader {
+	if o.steps[o.current].action != transfer {
 		return ""
 	}
 	to := o.steps[o.current].store

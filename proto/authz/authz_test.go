@@ -51,6 +51,7 @@ func TestRules(t *testing.T) {
 		"KV": "Get BatchGet Scan Begin Progress Barriers Versions Locks Locate", "Streams": "Read Head BatchHead List",
 		"Admin": "ListEvents GetRole ListRoles ListTokenKeys " +
 			"GetTenant ListTenants ListCredentials ListRootKeys GetAuthority ListNodes ListRanges Status Profile " +
+			"TopRanges Capacity " +
 			"UpgradeStatus ListSettings",
 	}
 	writes := map[string]string{

@@ -32,6 +32,12 @@ type Values struct {
 	VerifyInterval time.Duration
 	// VerifyRateBytes is how many bytes a second a store reads for comparisons.
 	VerifyRateBytes uint64
+	// LoadInterval is the time between two reports of a node's load.
+	LoadInterval time.Duration
+	// LoadCapacity is the load that a node can carry, in small puts per second. 0 derives it from the processors.
+	LoadCapacity int
+	// LoadBalancePercent is the share of LoadCapacity from which a node's ranges split and move by load. 0: never.
+	LoadBalancePercent int
 	// LostAfter is how long a store may be silent before its replicas are replaced.
 	LostAfter time.Duration
 	// HeartbeatInterval is the time between two reports to the placement driver.
@@ -58,6 +64,9 @@ func Defaults() Values {
 		TickInterval:      100 * time.Millisecond,
 		History:           15 * time.Minute,
 		RequestsMax:       4096,
+
+		LoadInterval:       10 * time.Second,
+		LoadBalancePercent: 10,
 	}
 }
 
@@ -92,6 +101,12 @@ func Table() []Setting {
 			duration(func(v *Values) *time.Duration { return &v.HeartbeatInterval }, 50*time.Millisecond, 30*time.Second)},
 		{"history", Restart, version.Settings, "how long past versions stay readable; must be the same on all nodes",
 			duration(func(v *Values) *time.Duration { return &v.History }, time.Second, 365*day)},
+		{"load-balance-percent", Live, version.Settings, "share of load-capacity from which a node sheds load; 0: never",
+			count(func(v *Values) *int { return &v.LoadBalancePercent }, 0, 100)},
+		{"load-capacity", Live, version.Settings, "load that a node can carry, in small puts per second",
+			count(func(v *Values) *int { return &v.LoadCapacity }, 10, 0)},
+		{"load-interval", Live, version.Settings, "how often a node reports its load",
+			duration(func(v *Values) *time.Duration { return &v.LoadInterval }, time.Second, time.Hour)},
 		{"lost-after", Live, version.Settings, "silence after which a store's replicas are replaced",
 			duration(func(v *Values) *time.Duration { return &v.LostAfter }, time.Second, 0)},
 		// One tenant may use only half of the requests, which must be at least 1.

@@ -2919,7 +2919,7 @@ var File_vipkv_v1_admin_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x14vipkv/v1/admin.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\x1a\x15vipkv/v1/events.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/upgrade.proto\x1a\x15vipkv/v1/verify.proto\"\xca\x01\n" +
+	"\x14vipkv/v1/admin.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\x1a\x15vipkv/v1/events.proto\x1a\x13vipkv/v1/load.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/upgrade.proto\x1a\x15vipkv/v1/verify.proto\"\xca\x01\n" +
 	"\x06Tenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12+\n" +
@@ -3128,7 +3128,7 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\x12REPLICA_ROLE_VOTER\x10\x01\x12\x18\n" +
 	"\x14REPLICA_ROLE_LEARNER\x10\x02\x12\x19\n" +
 	"\x15REPLICA_ROLE_INCOMING\x10\x03\x12\x19\n" +
-	"\x15REPLICA_ROLE_OUTGOING\x10\x042\xa3\x17\n" +
+	"\x15REPLICA_ROLE_OUTGOING\x10\x042\xb6\x18\n" +
 	"\x05Admin\x12M\n" +
 	"\fCreateTenant\x12\x1d.vipkv.v1.CreateTenantRequest\x1a\x1e.vipkv.v1.CreateTenantResponse\x12>\n" +
 	"\tGetTenant\x12\x1a.vipkv.v1.GetTenantRequest\x1a\x10.vipkv.v1.Tenant\"\x03\x90\x02\x01\x12O\n" +
@@ -3155,7 +3155,9 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\fEndAuthority\x12\x1d.vipkv.v1.EndAuthorityRequest\x1a\x13.vipkv.v1.Authority\x12I\n" +
 	"\tListNodes\x12\x1a.vipkv.v1.ListNodesRequest\x1a\x1b.vipkv.v1.ListNodesResponse\"\x03\x90\x02\x01\x12L\n" +
 	"\n" +
-	"ListRanges\x12\x1b.vipkv.v1.ListRangesRequest\x1a\x1c.vipkv.v1.ListRangesResponse\"\x03\x90\x02\x01\x12@\n" +
+	"ListRanges\x12\x1b.vipkv.v1.ListRangesRequest\x1a\x1c.vipkv.v1.ListRangesResponse\"\x03\x90\x02\x01\x12I\n" +
+	"\tTopRanges\x12\x1a.vipkv.v1.TopRangesRequest\x1a\x1b.vipkv.v1.TopRangesResponse\"\x03\x90\x02\x01\x12F\n" +
+	"\bCapacity\x12\x19.vipkv.v1.CapacityRequest\x1a\x1a.vipkv.v1.CapacityResponse\"\x03\x90\x02\x01\x12@\n" +
 	"\x06Status\x12\x17.vipkv.v1.StatusRequest\x1a\x18.vipkv.v1.StatusResponse\"\x03\x90\x02\x01\x12S\n" +
 	"\x0eTransferLeader\x12\x1f.vipkv.v1.TransferLeaderRequest\x1a .vipkv.v1.TransferLeaderResponse\x12G\n" +
 	"\n" +
@@ -3253,24 +3255,28 @@ var file_vipkv_v1_admin_proto_goTypes = []any{
 	(*AddTokenKeyRequest)(nil),             // 60: vipkv.v1.AddTokenKeyRequest
 	(*ListTokenKeysRequest)(nil),           // 61: vipkv.v1.ListTokenKeysRequest
 	(*RevokeTokenKeyRequest)(nil),          // 62: vipkv.v1.RevokeTokenKeyRequest
-	(*VerifyRangeRequest)(nil),             // 63: vipkv.v1.VerifyRangeRequest
-	(*ListEventsRequest)(nil),              // 64: vipkv.v1.ListEventsRequest
-	(*ConfirmRecoveryRequest)(nil),         // 65: vipkv.v1.ConfirmRecoveryRequest
-	(*UpgradeStatusRequest)(nil),           // 66: vipkv.v1.UpgradeStatusRequest
-	(*FinishUpgradeRequest)(nil),           // 67: vipkv.v1.FinishUpgradeRequest
-	(*ListSettingsRequest)(nil),            // 68: vipkv.v1.ListSettingsRequest
-	(*ChangeSettingsRequest)(nil),          // 69: vipkv.v1.ChangeSettingsRequest
-	(*Role)(nil),                           // 70: vipkv.v1.Role
-	(*ListRolesResponse)(nil),              // 71: vipkv.v1.ListRolesResponse
-	(*DeleteRoleResponse)(nil),             // 72: vipkv.v1.DeleteRoleResponse
-	(*AddTokenKeyResponse)(nil),            // 73: vipkv.v1.AddTokenKeyResponse
-	(*ListTokenKeysResponse)(nil),          // 74: vipkv.v1.ListTokenKeysResponse
-	(*RevokeTokenKeyResponse)(nil),         // 75: vipkv.v1.RevokeTokenKeyResponse
-	(*Verification)(nil),                   // 76: vipkv.v1.Verification
-	(*ListEventsResponse)(nil),             // 77: vipkv.v1.ListEventsResponse
-	(*ConfirmRecoveryResponse)(nil),        // 78: vipkv.v1.ConfirmRecoveryResponse
-	(*Upgrade)(nil),                        // 79: vipkv.v1.Upgrade
-	(*Settings)(nil),                       // 80: vipkv.v1.Settings
+	(*TopRangesRequest)(nil),               // 63: vipkv.v1.TopRangesRequest
+	(*CapacityRequest)(nil),                // 64: vipkv.v1.CapacityRequest
+	(*VerifyRangeRequest)(nil),             // 65: vipkv.v1.VerifyRangeRequest
+	(*ListEventsRequest)(nil),              // 66: vipkv.v1.ListEventsRequest
+	(*ConfirmRecoveryRequest)(nil),         // 67: vipkv.v1.ConfirmRecoveryRequest
+	(*UpgradeStatusRequest)(nil),           // 68: vipkv.v1.UpgradeStatusRequest
+	(*FinishUpgradeRequest)(nil),           // 69: vipkv.v1.FinishUpgradeRequest
+	(*ListSettingsRequest)(nil),            // 70: vipkv.v1.ListSettingsRequest
+	(*ChangeSettingsRequest)(nil),          // 71: vipkv.v1.ChangeSettingsRequest
+	(*Role)(nil),                           // 72: vipkv.v1.Role
+	(*ListRolesResponse)(nil),              // 73: vipkv.v1.ListRolesResponse
+	(*DeleteRoleResponse)(nil),             // 74: vipkv.v1.DeleteRoleResponse
+	(*AddTokenKeyResponse)(nil),            // 75: vipkv.v1.AddTokenKeyResponse
+	(*ListTokenKeysResponse)(nil),          // 76: vipkv.v1.ListTokenKeysResponse
+	(*RevokeTokenKeyResponse)(nil),         // 77: vipkv.v1.RevokeTokenKeyResponse
+	(*TopRangesResponse)(nil),              // 78: vipkv.v1.TopRangesResponse
+	(*CapacityResponse)(nil),               // 79: vipkv.v1.CapacityResponse
+	(*Verification)(nil),                   // 80: vipkv.v1.Verification
+	(*ListEventsResponse)(nil),             // 81: vipkv.v1.ListEventsResponse
+	(*ConfirmRecoveryResponse)(nil),        // 82: vipkv.v1.ConfirmRecoveryResponse
+	(*Upgrade)(nil),                        // 83: vipkv.v1.Upgrade
+	(*Settings)(nil),                       // 84: vipkv.v1.Settings
 }
 var file_vipkv_v1_admin_proto_depIdxs = []int32{
 	54, // 0: vipkv.v1.Tenant.phase:type_name -> vipkv.v1.TenantPhase
@@ -3313,62 +3319,66 @@ var file_vipkv_v1_admin_proto_depIdxs = []int32{
 	23, // 37: vipkv.v1.Admin.EndAuthority:input_type -> vipkv.v1.EndAuthorityRequest
 	30, // 38: vipkv.v1.Admin.ListNodes:input_type -> vipkv.v1.ListNodesRequest
 	34, // 39: vipkv.v1.Admin.ListRanges:input_type -> vipkv.v1.ListRangesRequest
-	36, // 40: vipkv.v1.Admin.Status:input_type -> vipkv.v1.StatusRequest
-	38, // 41: vipkv.v1.Admin.TransferLeader:input_type -> vipkv.v1.TransferLeaderRequest
-	40, // 42: vipkv.v1.Admin.SplitRange:input_type -> vipkv.v1.SplitRangeRequest
-	63, // 43: vipkv.v1.Admin.VerifyRange:input_type -> vipkv.v1.VerifyRangeRequest
-	64, // 44: vipkv.v1.Admin.ListEvents:input_type -> vipkv.v1.ListEventsRequest
-	65, // 45: vipkv.v1.Admin.ConfirmRecovery:input_type -> vipkv.v1.ConfirmRecoveryRequest
-	42, // 46: vipkv.v1.Admin.CreateJoinToken:input_type -> vipkv.v1.CreateJoinTokenRequest
-	44, // 47: vipkv.v1.Admin.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
-	46, // 48: vipkv.v1.Admin.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
-	48, // 49: vipkv.v1.Admin.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
-	66, // 50: vipkv.v1.Admin.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
-	67, // 51: vipkv.v1.Admin.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
-	68, // 52: vipkv.v1.Admin.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
-	69, // 53: vipkv.v1.Admin.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
-	50, // 54: vipkv.v1.Admin.Profile:input_type -> vipkv.v1.ProfileRequest
-	6,  // 55: vipkv.v1.Admin.CreateTenant:output_type -> vipkv.v1.CreateTenantResponse
-	3,  // 56: vipkv.v1.Admin.GetTenant:output_type -> vipkv.v1.Tenant
-	9,  // 57: vipkv.v1.Admin.ListTenants:output_type -> vipkv.v1.ListTenantsResponse
-	12, // 58: vipkv.v1.Admin.CreateCredential:output_type -> vipkv.v1.CreateCredentialResponse
-	14, // 59: vipkv.v1.Admin.ListCredentials:output_type -> vipkv.v1.ListCredentialsResponse
-	16, // 60: vipkv.v1.Admin.RevokeCredential:output_type -> vipkv.v1.RevokeCredentialResponse
-	12, // 61: vipkv.v1.Admin.CreateLimitedCredential:output_type -> vipkv.v1.CreateCredentialResponse
-	70, // 62: vipkv.v1.Admin.SetRole:output_type -> vipkv.v1.Role
-	70, // 63: vipkv.v1.Admin.GetRole:output_type -> vipkv.v1.Role
-	71, // 64: vipkv.v1.Admin.ListRoles:output_type -> vipkv.v1.ListRolesResponse
-	72, // 65: vipkv.v1.Admin.DeleteRole:output_type -> vipkv.v1.DeleteRoleResponse
-	73, // 66: vipkv.v1.Admin.AddTokenKey:output_type -> vipkv.v1.AddTokenKeyResponse
-	74, // 67: vipkv.v1.Admin.ListTokenKeys:output_type -> vipkv.v1.ListTokenKeysResponse
-	75, // 68: vipkv.v1.Admin.RevokeTokenKey:output_type -> vipkv.v1.RevokeTokenKeyResponse
-	3,  // 69: vipkv.v1.Admin.SuspendTenant:output_type -> vipkv.v1.Tenant
-	3,  // 70: vipkv.v1.Admin.ResumeTenant:output_type -> vipkv.v1.Tenant
-	3,  // 71: vipkv.v1.Admin.DeleteTenant:output_type -> vipkv.v1.Tenant
-	26, // 72: vipkv.v1.Admin.ListRootKeys:output_type -> vipkv.v1.ListRootKeysResponse
-	28, // 73: vipkv.v1.Admin.ActivateRootKey:output_type -> vipkv.v1.ActivateRootKeyResponse
-	20, // 74: vipkv.v1.Admin.GetAuthority:output_type -> vipkv.v1.Authority
-	20, // 75: vipkv.v1.Admin.ReplaceAuthority:output_type -> vipkv.v1.Authority
-	20, // 76: vipkv.v1.Admin.EndAuthority:output_type -> vipkv.v1.Authority
-	31, // 77: vipkv.v1.Admin.ListNodes:output_type -> vipkv.v1.ListNodesResponse
-	35, // 78: vipkv.v1.Admin.ListRanges:output_type -> vipkv.v1.ListRangesResponse
-	37, // 79: vipkv.v1.Admin.Status:output_type -> vipkv.v1.StatusResponse
-	39, // 80: vipkv.v1.Admin.TransferLeader:output_type -> vipkv.v1.TransferLeaderResponse
-	41, // 81: vipkv.v1.Admin.SplitRange:output_type -> vipkv.v1.SplitRangeResponse
-	76, // 82: vipkv.v1.Admin.VerifyRange:output_type -> vipkv.v1.Verification
-	77, // 83: vipkv.v1.Admin.ListEvents:output_type -> vipkv.v1.ListEventsResponse
-	78, // 84: vipkv.v1.Admin.ConfirmRecovery:output_type -> vipkv.v1.ConfirmRecoveryResponse
-	43, // 85: vipkv.v1.Admin.CreateJoinToken:output_type -> vipkv.v1.CreateJoinTokenResponse
-	45, // 86: vipkv.v1.Admin.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	47, // 87: vipkv.v1.Admin.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	49, // 88: vipkv.v1.Admin.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	79, // 89: vipkv.v1.Admin.UpgradeStatus:output_type -> vipkv.v1.Upgrade
-	79, // 90: vipkv.v1.Admin.FinishUpgrade:output_type -> vipkv.v1.Upgrade
-	80, // 91: vipkv.v1.Admin.ListSettings:output_type -> vipkv.v1.Settings
-	80, // 92: vipkv.v1.Admin.ChangeSettings:output_type -> vipkv.v1.Settings
-	51, // 93: vipkv.v1.Admin.Profile:output_type -> vipkv.v1.ProfileResponse
-	55, // [55:94] is the sub-list for method output_type
-	16, // [16:55] is the sub-list for method input_type
+	63, // 40: vipkv.v1.Admin.TopRanges:input_type -> vipkv.v1.TopRangesRequest
+	64, // 41: vipkv.v1.Admin.Capacity:input_type -> vipkv.v1.CapacityRequest
+	36, // 42: vipkv.v1.Admin.Status:input_type -> vipkv.v1.StatusRequest
+	38, // 43: vipkv.v1.Admin.TransferLeader:input_type -> vipkv.v1.TransferLeaderRequest
+	40, // 44: vipkv.v1.Admin.SplitRange:input_type -> vipkv.v1.SplitRangeRequest
+	65, // 45: vipkv.v1.Admin.VerifyRange:input_type -> vipkv.v1.VerifyRangeRequest
+	66, // 46: vipkv.v1.Admin.ListEvents:input_type -> vipkv.v1.ListEventsRequest
+	67, // 47: vipkv.v1.Admin.ConfirmRecovery:input_type -> vipkv.v1.ConfirmRecoveryRequest
+	42, // 48: vipkv.v1.Admin.CreateJoinToken:input_type -> vipkv.v1.CreateJoinTokenRequest
+	44, // 49: vipkv.v1.Admin.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
+	46, // 50: vipkv.v1.Admin.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
+	48, // 51: vipkv.v1.Admin.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
+	68, // 52: vipkv.v1.Admin.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
+	69, // 53: vipkv.v1.Admin.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
+	70, // 54: vipkv.v1.Admin.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
+	71, // 55: vipkv.v1.Admin.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
+	50, // 56: vipkv.v1.Admin.Profile:input_type -> vipkv.v1.ProfileRequest
+	6,  // 57: vipkv.v1.Admin.CreateTenant:output_type -> vipkv.v1.CreateTenantResponse
+	3,  // 58: vipkv.v1.Admin.GetTenant:output_type -> vipkv.v1.Tenant
+	9,  // 59: vipkv.v1.Admin.ListTenants:output_type -> vipkv.v1.ListTenantsResponse
+	12, // 60: vipkv.v1.Admin.CreateCredential:output_type -> vipkv.v1.CreateCredentialResponse
+	14, // 61: vipkv.v1.Admin.ListCredentials:output_type -> vipkv.v1.ListCredentialsResponse
+	16, // 62: vipkv.v1.Admin.RevokeCredential:output_type -> vipkv.v1.RevokeCredentialResponse
+	12, // 63: vipkv.v1.Admin.CreateLimitedCredential:output_type -> vipkv.v1.CreateCredentialResponse
+	72, // 64: vipkv.v1.Admin.SetRole:output_type -> vipkv.v1.Role
+	72, // 65: vipkv.v1.Admin.GetRole:output_type -> vipkv.v1.Role
+	73, // 66: vipkv.v1.Admin.ListRoles:output_type -> vipkv.v1.ListRolesResponse
+	74, // 67: vipkv.v1.Admin.DeleteRole:output_type -> vipkv.v1.DeleteRoleResponse
+	75, // 68: vipkv.v1.Admin.AddTokenKey:output_type -> vipkv.v1.AddTokenKeyResponse
+	76, // 69: vipkv.v1.Admin.ListTokenKeys:output_type -> vipkv.v1.ListTokenKeysResponse
+	77, // 70: vipkv.v1.Admin.RevokeTokenKey:output_type -> vipkv.v1.RevokeTokenKeyResponse
+	3,  // 71: vipkv.v1.Admin.SuspendTenant:output_type -> vipkv.v1.Tenant
+	3,  // 72: vipkv.v1.Admin.ResumeTenant:output_type -> vipkv.v1.Tenant
+	3,  // 73: vipkv.v1.Admin.DeleteTenant:output_type -> vipkv.v1.Tenant
+	26, // 74: vipkv.v1.Admin.ListRootKeys:output_type -> vipkv.v1.ListRootKeysResponse
+	28, // 75: vipkv.v1.Admin.ActivateRootKey:output_type -> vipkv.v1.ActivateRootKeyResponse
+	20, // 76: vipkv.v1.Admin.GetAuthority:output_type -> vipkv.v1.Authority
+	20, // 77: vipkv.v1.Admin.ReplaceAuthority:output_type -> vipkv.v1.Authority
+	20, // 78: vipkv.v1.Admin.EndAuthority:output_type -> vipkv.v1.Authority
+	31, // 79: vipkv.v1.Admin.ListNodes:output_type -> vipkv.v1.ListNodesResponse
+	35, // 80: vipkv.v1.Admin.ListRanges:output_type -> vipkv.v1.ListRangesResponse
+	78, // 81: vipkv.v1.Admin.TopRanges:output_type -> vipkv.v1.TopRangesResponse
+	79, // 82: vipkv.v1.Admin.Capacity:output_type -> vipkv.v1.CapacityResponse
+	37, // 83: vipkv.v1.Admin.Status:output_type -> vipkv.v1.StatusResponse
+	39, // 84: vipkv.v1.Admin.TransferLeader:output_type -> vipkv.v1.TransferLeaderResponse
+	41, // 85: vipkv.v1.Admin.SplitRange:output_type -> vipkv.v1.SplitRangeResponse
+	80, // 86: vipkv.v1.Admin.VerifyRange:output_type -> vipkv.v1.Verification
+	81, // 87: vipkv.v1.Admin.ListEvents:output_type -> vipkv.v1.ListEventsResponse
+	82, // 88: vipkv.v1.Admin.ConfirmRecovery:output_type -> vipkv.v1.ConfirmRecoveryResponse
+	43, // 89: vipkv.v1.Admin.CreateJoinToken:output_type -> vipkv.v1.CreateJoinTokenResponse
+	45, // 90: vipkv.v1.Admin.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	47, // 91: vipkv.v1.Admin.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	49, // 92: vipkv.v1.Admin.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	83, // 93: vipkv.v1.Admin.UpgradeStatus:output_type -> vipkv.v1.Upgrade
+	83, // 94: vipkv.v1.Admin.FinishUpgrade:output_type -> vipkv.v1.Upgrade
+	84, // 95: vipkv.v1.Admin.ListSettings:output_type -> vipkv.v1.Settings
+	84, // 96: vipkv.v1.Admin.ChangeSettings:output_type -> vipkv.v1.Settings
+	51, // 97: vipkv.v1.Admin.Profile:output_type -> vipkv.v1.ProfileResponse
+	57, // [57:98] is the sub-list for method output_type
+	16, // [16:57] is the sub-list for method input_type
 	16, // [16:16] is the sub-list for extension type_name
 	16, // [16:16] is the sub-list for extension extendee
 	0,  // [0:16] is the sub-list for field type_name
@@ -3381,6 +3391,7 @@ func file_vipkv_v1_admin_proto_init() {
 	}
 	file_vipkv_v1_errors_proto_init()
 	file_vipkv_v1_events_proto_init()
+	file_vipkv_v1_load_proto_init()
 	file_vipkv_v1_permissions_proto_init()
 	file_vipkv_v1_settings_proto_init()
 	file_vipkv_v1_upgrade_proto_init()

@@ -43,6 +43,8 @@ const (
 	Admin_EndAuthority_FullMethodName            = "/vipkv.v1.Admin/EndAuthority"
 	Admin_ListNodes_FullMethodName               = "/vipkv.v1.Admin/ListNodes"
 	Admin_ListRanges_FullMethodName              = "/vipkv.v1.Admin/ListRanges"
+	Admin_TopRanges_FullMethodName               = "/vipkv.v1.Admin/TopRanges"
+	Admin_Capacity_FullMethodName                = "/vipkv.v1.Admin/Capacity"
 	Admin_Status_FullMethodName                  = "/vipkv.v1.Admin/Status"
 	Admin_TransferLeader_FullMethodName          = "/vipkv.v1.Admin/TransferLeader"
 	Admin_SplitRange_FullMethodName              = "/vipkv.v1.Admin/SplitRange"
@@ -113,6 +115,10 @@ type AdminClient interface {
 	EndAuthority(ctx context.Context, in *EndAuthorityRequest, opts ...grpc.CallOption) (*Authority, error)
 	ListNodes(ctx context.Context, in *ListNodesRequest, opts ...grpc.CallOption) (*ListNodesResponse, error)
 	ListRanges(ctx context.Context, in *ListRangesRequest, opts ...grpc.CallOption) (*ListRangesResponse, error)
+	// TopRanges returns the busiest ranges with their hot keys, and the load of each node.
+	TopRanges(ctx context.Context, in *TopRangesRequest, opts ...grpc.CallOption) (*TopRangesResponse, error)
+	// Capacity returns for each pool how many nodes it has, and how many its load and its data need.
+	Capacity(ctx context.Context, in *CapacityRequest, opts ...grpc.CallOption) (*CapacityResponse, error)
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusResponse, error)
 	// TransferLeader transfers a range's leadership to its replica on a store, and returns when the old leader has handed
 	// over. If that store leads the range already, it does nothing.
@@ -401,6 +407,26 @@ func (c *adminClient) ListRanges(ctx context.Context, in *ListRangesRequest, opt
 	return out, nil
 }
 
+func (c *adminClient) TopRanges(ctx context.Context, in *TopRangesRequest, opts ...grpc.CallOption) (*TopRangesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TopRangesResponse)
+	err := c.cc.Invoke(ctx, Admin_TopRanges_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) Capacity(ctx context.Context, in *CapacityRequest, opts ...grpc.CallOption) (*CapacityResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CapacityResponse)
+	err := c.cc.Invoke(ctx, Admin_Capacity_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminClient) Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(StatusResponse)
@@ -604,6 +630,10 @@ type AdminServer interface {
 	EndAuthority(context.Context, *EndAuthorityRequest) (*Authority, error)
 	ListNodes(context.Context, *ListNodesRequest) (*ListNodesResponse, error)
 	ListRanges(context.Context, *ListRangesRequest) (*ListRangesResponse, error)
+	// TopRanges returns the busiest ranges with their hot keys, and the load of each node.
+	TopRanges(context.Context, *TopRangesRequest) (*TopRangesResponse, error)
+	// Capacity returns for each pool how many nodes it has, and how many its load and its data need.
+	Capacity(context.Context, *CapacityRequest) (*CapacityResponse, error)
 	Status(context.Context, *StatusRequest) (*StatusResponse, error)
 	// TransferLeader transfers a range's leadership to its replica on a store, and returns when the old leader has handed
 	// over. If that store leads the range already, it does nothing.
@@ -723,6 +753,12 @@ func (UnimplementedAdminServer) ListNodes(context.Context, *ListNodesRequest) (*
 }
 func (UnimplementedAdminServer) ListRanges(context.Context, *ListRangesRequest) (*ListRangesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListRanges not implemented")
+}
+func (UnimplementedAdminServer) TopRanges(context.Context, *TopRangesRequest) (*TopRangesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method TopRanges not implemented")
+}
+func (UnimplementedAdminServer) Capacity(context.Context, *CapacityRequest) (*CapacityResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Capacity not implemented")
 }
 func (UnimplementedAdminServer) Status(context.Context, *StatusRequest) (*StatusResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Status not implemented")
@@ -1222,6 +1258,42 @@ func _Admin_ListRanges_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_TopRanges_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TopRangesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).TopRanges(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_TopRanges_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).TopRanges(ctx, req.(*TopRangesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_Capacity_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CapacityRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).Capacity(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_Capacity_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).Capacity(ctx, req.(*CapacityRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Admin_Status_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(StatusRequest)
 	if err := dec(in); err != nil {
@@ -1594,6 +1666,14 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ListRanges",
 			Handler:    _Admin_ListRanges_Handler,
+		},
+		{
+			MethodName: "TopRanges",
+			Handler:    _Admin_TopRanges_Handler,
+		},
+		{
+			MethodName: "Capacity",
+			Handler:    _Admin_Capacity_Handler,
 		},
 		{
 			MethodName: "Status",

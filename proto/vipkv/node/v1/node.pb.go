@@ -1678,7 +1678,8 @@ func (x *TransferLeaderStep) GetToReplica() uint64 {
 
 type SplitStep struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // empty: near the middle of the data
+	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`                                   // empty: near the middle of the data
+	LoadPieces    uint32                 `protobuf:"varint,10,opt,name=load_pieces,json=loadPieces,proto3" json:"load_pieces,omitempty"` // if not 0, the leader chooses the keys for this many pieces of equal load
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1718,6 +1719,13 @@ func (x *SplitStep) GetKey() []byte {
 		return x.Key
 	}
 	return nil
+}
+
+func (x *SplitStep) GetLoadPieces() uint32 {
+	if x != nil {
+		return x.LoadPieces
+	}
+	return 0
 }
 
 type AdminRangeResponse struct {
@@ -2503,6 +2511,7 @@ type HeartbeatRequest struct {
 	ReserveBytes  uint64         `protobuf:"varint,14,opt,name=reserve_bytes,json=reserveBytes,proto3" json:"reserve_bytes,omitempty"` // bytes of the disk to keep free of new data; 0: the size of the disk is unknown
 	LowDisk       bool           `protobuf:"varint,15,opt,name=low_disk,json=lowDisk,proto3" json:"low_disk,omitempty"`                // available_bytes is below the reserve: the store leads nothing and takes no new data
 	Unreached     []uint64       `protobuf:"varint,20,rep,packed,name=unreached,proto3" json:"unreached,omitempty"`                    // ids of the nodes that did not answer this node's last two pings
+	Load          *LoadReport    `protobuf:"bytes,25,opt,name=load,proto3" json:"load,omitempty"`                                      // once in each load-interval, and again if changes_only is false
 	Saved         *VersionReport `protobuf:"bytes,30,opt,name=saved,proto3" json:"saved,omitempty"`                                    // absent if the binary knows only version 1
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2664,6 +2673,13 @@ func (x *HeartbeatRequest) GetUnreached() []uint64 {
 	return nil
 }
 
+func (x *HeartbeatRequest) GetLoad() *LoadReport {
+	if x != nil {
+		return x.Load
+	}
+	return nil
+}
+
 func (x *HeartbeatRequest) GetSaved() *VersionReport {
 	if x != nil {
 		return x.Saved
@@ -2735,8 +2751,9 @@ type HeartbeatResponse struct {
 	// cluster_ms for request ids, but must not remember it.
 	ClusterMsProvisional bool `protobuf:"varint,7,opt,name=cluster_ms_provisional,json=clusterMsProvisional,proto3" json:"cluster_ms_provisional,omitempty"`
 	// The driver has ignored a heartbeat with changes_only, because it lacks the previous one.
-	WantsAll bool           `protobuf:"varint,8,opt,name=wants_all,json=wantsAll,proto3" json:"wants_all,omitempty"`
-	Health   *ClusterHealth `protobuf:"bytes,20,opt,name=health,proto3" json:"health,omitempty"`
+	WantsAll bool                 `protobuf:"varint,8,opt,name=wants_all,json=wantsAll,proto3" json:"wants_all,omitempty"`
+	Health   *ClusterHealth       `protobuf:"bytes,20,opt,name=health,proto3" json:"health,omitempty"`
+	Capacity *v1.CapacityResponse `protobuf:"bytes,26,opt,name=capacity,proto3" json:"capacity,omitempty"` // only in the answer to a LoadReport
 	// If one of these is absent, the node keeps what it has. A driver of version 1 sends neither.
 	Version       *VersionRecord  `protobuf:"bytes,30,opt,name=version,proto3" json:"version,omitempty"`
 	Settings      *SettingsRecord `protobuf:"bytes,31,opt,name=settings,proto3" json:"settings,omitempty"` // only if its revision is above the sender's
@@ -2833,6 +2850,13 @@ func (x *HeartbeatResponse) GetWantsAll() bool {
 func (x *HeartbeatResponse) GetHealth() *ClusterHealth {
 	if x != nil {
 		return x.Health
+	}
+	return nil
+}
+
+func (x *HeartbeatResponse) GetCapacity() *v1.CapacityResponse {
+	if x != nil {
+		return x.Capacity
 	}
 	return nil
 }
@@ -3857,7 +3881,7 @@ var File_vipkv_node_v1_node_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\n" +
-	"\x18vipkv/node/v1/node.proto\x12\rvipkv.node.v1\x1a\x1dvipkv/node/v1/raftstore.proto\x1a\x1bvipkv/node/v1/version.proto\x1a\x14vipkv/v1/admin.proto\x1a\x15vipkv/v1/errors.proto\x1a\x11vipkv/v1/kv.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/streams.proto\x1a\x16vipkv/v1/upgrade.proto\"\a\n" +
+	"\x18vipkv/node/v1/node.proto\x12\rvipkv.node.v1\x1a\x18vipkv/node/v1/load.proto\x1a\x1dvipkv/node/v1/raftstore.proto\x1a\x1bvipkv/node/v1/version.proto\x1a\x14vipkv/v1/admin.proto\x1a\x15vipkv/v1/errors.proto\x1a\x11vipkv/v1/kv.proto\x1a\x13vipkv/v1/load.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/streams.proto\x1a\x16vipkv/v1/upgrade.proto\"\a\n" +
 	"\x05Empty\"\xe6\x01\n" +
 	"\x0eExecuteRequest\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x18\n" +
@@ -3979,9 +4003,12 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\x0fremove_replicas\x18\x02 \x03(\x04R\x0eremoveReplicas\"3\n" +
 	"\x12TransferLeaderStep\x12\x1d\n" +
 	"\n" +
-	"to_replica\x18\x01 \x01(\x04R\ttoReplica\"\x1d\n" +
+	"to_replica\x18\x01 \x01(\x04R\ttoReplica\">\n" +
 	"\tSplitStep\x12\x10\n" +
-	"\x03key\x18\x01 \x01(\fR\x03key\"C\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1f\n" +
+	"\vload_pieces\x18\n" +
+	" \x01(\rR\n" +
+	"loadPieces\"C\n" +
 	"\x12AdminRangeResponse\x12-\n" +
 	"\x04desc\x18\x01 \x01(\v2\x19.vipkv.node.v1.DescriptorR\x04desc\"\xa2\x05\n" +
 	"\bNodeInfo\x12\x17\n" +
@@ -4060,7 +4087,7 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\x05match\x18\x02 \x01(\x04R\x05match\x12'\n" +
 	"\x0frecently_active\x18\x03 \x01(\bR\x0erecentlyActive\x12\x1f\n" +
 	"\vin_snapshot\x18\x04 \x01(\bR\n" +
-	"inSnapshot\"\xc0\x05\n" +
+	"inSnapshot\"\xef\x05\n" +
 	"\x10HeartbeatRequest\x12+\n" +
 	"\x04node\x18\x01 \x01(\v2\x17.vipkv.node.v1.NodeInfoR\x04node\x12.\n" +
 	"\x05store\x18\x02 \x01(\v2\x18.vipkv.node.v1.StoreInfoR\x05store\x12\x1d\n" +
@@ -4082,12 +4109,13 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"cluster_ms\x18\r \x01(\x03R\tclusterMs\x12#\n" +
 	"\rreserve_bytes\x18\x0e \x01(\x04R\freserveBytes\x12\x19\n" +
 	"\blow_disk\x18\x0f \x01(\bR\alowDisk\x12\x1c\n" +
-	"\tunreached\x18\x14 \x03(\x04R\tunreached\x122\n" +
+	"\tunreached\x18\x14 \x03(\x04R\tunreached\x12-\n" +
+	"\x04load\x18\x19 \x01(\v2\x19.vipkv.node.v1.LoadReportR\x04load\x122\n" +
 	"\x05saved\x18\x1e \x01(\v2\x1c.vipkv.node.v1.VersionReportR\x05saved\"I\n" +
 	"\rOrphanReplica\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1d\n" +
 	"\n" +
-	"replica_id\x18\x02 \x01(\x04R\treplicaId\"\xa1\x04\n" +
+	"replica_id\x18\x02 \x01(\x04R\treplicaId\"\xd9\x04\n" +
 	"\x11HeartbeatResponse\x12-\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x17.vipkv.node.v1.NodeInfoR\x05nodes\x12\"\n" +
 	"\rnode_of_store\x18\x02 \x03(\x04R\vnodeOfStore\x120\n" +
@@ -4099,6 +4127,7 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\x16cluster_ms_provisional\x18\a \x01(\bR\x14clusterMsProvisional\x12\x1b\n" +
 	"\twants_all\x18\b \x01(\bR\bwantsAll\x124\n" +
 	"\x06health\x18\x14 \x01(\v2\x1c.vipkv.node.v1.ClusterHealthR\x06health\x126\n" +
+	"\bcapacity\x18\x1a \x01(\v2\x1a.vipkv.v1.CapacityResponseR\bcapacity\x126\n" +
 	"\aversion\x18\x1e \x01(\v2\x1c.vipkv.node.v1.VersionRecordR\aversion\x129\n" +
 	"\bsettings\x18\x1f \x01(\v2\x1d.vipkv.node.v1.SettingsRecordR\bsettings\"\xd5\x01\n" +
 	"\rClusterHealth\x12\x14\n" +
@@ -4181,7 +4210,8 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\x06Ranges\x12H\n" +
 	"\aExecute\x12\x1d.vipkv.node.v1.ExecuteRequest\x1a\x1e.vipkv.node.v1.ExecuteResponse\x12Q\n" +
 	"\n" +
-	"AdminRange\x12 .vipkv.node.v1.AdminRangeRequest\x1a!.vipkv.node.v1.AdminRangeResponse2\x81\t\n" +
+	"AdminRange\x12 .vipkv.node.v1.AdminRangeRequest\x1a!.vipkv.node.v1.AdminRangeResponse2\x8a\n" +
+	"\n" +
 	"\tPlacement\x12?\n" +
 	"\x04Join\x12\x1a.vipkv.node.v1.JoinRequest\x1a\x1b.vipkv.node.v1.JoinResponse\x12N\n" +
 	"\tHeartbeat\x12\x1f.vipkv.node.v1.HeartbeatRequest\x1a .vipkv.node.v1.HeartbeatResponse\x12E\n" +
@@ -4195,7 +4225,9 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\fCorrectClock\x12\x1d.vipkv.v1.CorrectClockRequest\x1a\x1e.vipkv.v1.CorrectClockResponse\x12G\n" +
 	"\n" +
 	"RemoveNode\x12\x1b.vipkv.v1.RemoveNodeRequest\x1a\x1c.vipkv.v1.RemoveNodeResponse\x12D\n" +
-	"\tDrainNode\x12\x1a.vipkv.v1.DrainNodeRequest\x1a\x1b.vipkv.v1.DrainNodeResponse\x12B\n" +
+	"\tDrainNode\x12\x1a.vipkv.v1.DrainNodeRequest\x1a\x1b.vipkv.v1.DrainNodeResponse\x12D\n" +
+	"\tTopRanges\x12\x1a.vipkv.v1.TopRangesRequest\x1a\x1b.vipkv.v1.TopRangesResponse\x12A\n" +
+	"\bCapacity\x12\x19.vipkv.v1.CapacityRequest\x1a\x1a.vipkv.v1.CapacityResponse\x12B\n" +
 	"\rUpgradeStatus\x12\x1e.vipkv.v1.UpgradeStatusRequest\x1a\x11.vipkv.v1.Upgrade\x12B\n" +
 	"\rFinishUpgrade\x12\x1e.vipkv.v1.FinishUpgradeRequest\x1a\x11.vipkv.v1.Upgrade\x12A\n" +
 	"\fListSettings\x12\x1d.vipkv.v1.ListSettingsRequest\x1a\x12.vipkv.v1.Settings\x12E\n" +
@@ -4286,23 +4318,28 @@ var file_vipkv_node_v1_node_proto_goTypes = []any{
 	(*Descriptor)(nil),                // 67: vipkv.node.v1.Descriptor
 	(*VersionRecord)(nil),             // 68: vipkv.node.v1.VersionRecord
 	(*SettingsRecord)(nil),            // 69: vipkv.node.v1.SettingsRecord
-	(*VersionReport)(nil),             // 70: vipkv.node.v1.VersionReport
-	(v1.NodeState)(0),                 // 71: vipkv.v1.NodeState
-	(*RaftBatch)(nil),                 // 72: vipkv.node.v1.RaftBatch
-	(*SnapshotChunk)(nil),             // 73: vipkv.node.v1.SnapshotChunk
-	(*v1.CorrectClockRequest)(nil),    // 74: vipkv.v1.CorrectClockRequest
-	(*v1.RemoveNodeRequest)(nil),      // 75: vipkv.v1.RemoveNodeRequest
-	(*v1.DrainNodeRequest)(nil),       // 76: vipkv.v1.DrainNodeRequest
-	(*v1.UpgradeStatusRequest)(nil),   // 77: vipkv.v1.UpgradeStatusRequest
-	(*v1.FinishUpgradeRequest)(nil),   // 78: vipkv.v1.FinishUpgradeRequest
-	(*v1.ListSettingsRequest)(nil),    // 79: vipkv.v1.ListSettingsRequest
-	(*v1.ChangeSettingsRequest)(nil),  // 80: vipkv.v1.ChangeSettingsRequest
-	(*SnapshotResponse)(nil),          // 81: vipkv.node.v1.SnapshotResponse
-	(*v1.CorrectClockResponse)(nil),   // 82: vipkv.v1.CorrectClockResponse
-	(*v1.RemoveNodeResponse)(nil),     // 83: vipkv.v1.RemoveNodeResponse
-	(*v1.DrainNodeResponse)(nil),      // 84: vipkv.v1.DrainNodeResponse
-	(*v1.Upgrade)(nil),                // 85: vipkv.v1.Upgrade
-	(*v1.Settings)(nil),               // 86: vipkv.v1.Settings
+	(*LoadReport)(nil),                // 70: vipkv.node.v1.LoadReport
+	(*VersionReport)(nil),             // 71: vipkv.node.v1.VersionReport
+	(*v1.CapacityResponse)(nil),       // 72: vipkv.v1.CapacityResponse
+	(v1.NodeState)(0),                 // 73: vipkv.v1.NodeState
+	(*RaftBatch)(nil),                 // 74: vipkv.node.v1.RaftBatch
+	(*SnapshotChunk)(nil),             // 75: vipkv.node.v1.SnapshotChunk
+	(*v1.CorrectClockRequest)(nil),    // 76: vipkv.v1.CorrectClockRequest
+	(*v1.RemoveNodeRequest)(nil),      // 77: vipkv.v1.RemoveNodeRequest
+	(*v1.DrainNodeRequest)(nil),       // 78: vipkv.v1.DrainNodeRequest
+	(*v1.TopRangesRequest)(nil),       // 79: vipkv.v1.TopRangesRequest
+	(*v1.CapacityRequest)(nil),        // 80: vipkv.v1.CapacityRequest
+	(*v1.UpgradeStatusRequest)(nil),   // 81: vipkv.v1.UpgradeStatusRequest
+	(*v1.FinishUpgradeRequest)(nil),   // 82: vipkv.v1.FinishUpgradeRequest
+	(*v1.ListSettingsRequest)(nil),    // 83: vipkv.v1.ListSettingsRequest
+	(*v1.ChangeSettingsRequest)(nil),  // 84: vipkv.v1.ChangeSettingsRequest
+	(*SnapshotResponse)(nil),          // 85: vipkv.node.v1.SnapshotResponse
+	(*v1.CorrectClockResponse)(nil),   // 86: vipkv.v1.CorrectClockResponse
+	(*v1.RemoveNodeResponse)(nil),     // 87: vipkv.v1.RemoveNodeResponse
+	(*v1.DrainNodeResponse)(nil),      // 88: vipkv.v1.DrainNodeResponse
+	(*v1.TopRangesResponse)(nil),      // 89: vipkv.v1.TopRangesResponse
+	(*v1.Upgrade)(nil),                // 90: vipkv.v1.Upgrade
+	(*v1.Settings)(nil),               // 91: vipkv.v1.Settings
 }
 var file_vipkv_node_v1_node_proto_depIdxs = []int32{
 	60, // 0: vipkv.node.v1.PrewriteRequest.part:type_name -> vipkv.v1.CommitRequest
@@ -4335,67 +4372,73 @@ var file_vipkv_node_v1_node_proto_depIdxs = []int32{
 	31, // 27: vipkv.node.v1.HeartbeatRequest.store:type_name -> vipkv.node.v1.StoreInfo
 	36, // 28: vipkv.node.v1.HeartbeatRequest.led:type_name -> vipkv.node.v1.RangeHeartbeat
 	39, // 29: vipkv.node.v1.HeartbeatRequest.orphans:type_name -> vipkv.node.v1.OrphanReplica
-	70, // 30: vipkv.node.v1.HeartbeatRequest.saved:type_name -> vipkv.node.v1.VersionReport
-	29, // 31: vipkv.node.v1.HeartbeatResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	39, // 32: vipkv.node.v1.HeartbeatResponse.gone:type_name -> vipkv.node.v1.OrphanReplica
-	23, // 33: vipkv.node.v1.HeartbeatResponse.steps:type_name -> vipkv.node.v1.AdminRangeRequest
-	42, // 34: vipkv.node.v1.HeartbeatResponse.members:type_name -> vipkv.node.v1.MemberState
-	41, // 35: vipkv.node.v1.HeartbeatResponse.health:type_name -> vipkv.node.v1.ClusterHealth
-	68, // 36: vipkv.node.v1.HeartbeatResponse.version:type_name -> vipkv.node.v1.VersionRecord
-	69, // 37: vipkv.node.v1.HeartbeatResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
-	67, // 38: vipkv.node.v1.RangeLocation.desc:type_name -> vipkv.node.v1.Descriptor
-	46, // 39: vipkv.node.v1.LookupResponse.ranges:type_name -> vipkv.node.v1.RangeLocation
-	29, // 40: vipkv.node.v1.LookupResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	31, // 41: vipkv.node.v1.StoreStatus.store:type_name -> vipkv.node.v1.StoreInfo
-	29, // 42: vipkv.node.v1.StoreStatus.node:type_name -> vipkv.node.v1.NodeInfo
-	71, // 43: vipkv.node.v1.StoreStatus.state:type_name -> vipkv.v1.NodeState
-	36, // 44: vipkv.node.v1.RangeStatus.range:type_name -> vipkv.node.v1.RangeHeartbeat
-	51, // 45: vipkv.node.v1.ClusterViewResponse.stores:type_name -> vipkv.node.v1.StoreStatus
-	52, // 46: vipkv.node.v1.ClusterViewResponse.ranges:type_name -> vipkv.node.v1.RangeStatus
-	41, // 47: vipkv.node.v1.ClusterViewResponse.health:type_name -> vipkv.node.v1.ClusterHealth
-	72, // 48: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
-	73, // 49: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
-	2,  // 50: vipkv.node.v1.Ranges.Execute:input_type -> vipkv.node.v1.ExecuteRequest
-	23, // 51: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
-	32, // 52: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
-	38, // 53: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
-	33, // 54: vipkv.node.v1.Placement.Signed:input_type -> vipkv.node.v1.SignedRequest
-	43, // 55: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
-	45, // 56: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
-	48, // 57: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
-	50, // 58: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
-	54, // 59: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
-	74, // 60: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
-	75, // 61: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
-	76, // 62: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
-	77, // 63: vipkv.node.v1.Placement.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
-	78, // 64: vipkv.node.v1.Placement.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
-	79, // 65: vipkv.node.v1.Placement.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
-	80, // 66: vipkv.node.v1.Placement.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
-	1,  // 67: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
-	81, // 68: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
-	3,  // 69: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
-	28, // 70: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
-	35, // 71: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
-	40, // 72: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
-	34, // 73: vipkv.node.v1.Placement.Signed:output_type -> vipkv.node.v1.SignedResponse
-	44, // 74: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
-	47, // 75: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
-	49, // 76: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
-	53, // 77: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
-	55, // 78: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
-	82, // 79: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	83, // 80: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	84, // 81: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	85, // 82: vipkv.node.v1.Placement.UpgradeStatus:output_type -> vipkv.v1.Upgrade
-	85, // 83: vipkv.node.v1.Placement.FinishUpgrade:output_type -> vipkv.v1.Upgrade
-	86, // 84: vipkv.node.v1.Placement.ListSettings:output_type -> vipkv.v1.Settings
-	86, // 85: vipkv.node.v1.Placement.ChangeSettings:output_type -> vipkv.v1.Settings
-	67, // [67:86] is the sub-list for method output_type
-	48, // [48:67] is the sub-list for method input_type
-	48, // [48:48] is the sub-list for extension type_name
-	48, // [48:48] is the sub-list for extension extendee
-	0,  // [0:48] is the sub-list for field type_name
+	70, // 30: vipkv.node.v1.HeartbeatRequest.load:type_name -> vipkv.node.v1.LoadReport
+	71, // 31: vipkv.node.v1.HeartbeatRequest.saved:type_name -> vipkv.node.v1.VersionReport
+	29, // 32: vipkv.node.v1.HeartbeatResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	39, // 33: vipkv.node.v1.HeartbeatResponse.gone:type_name -> vipkv.node.v1.OrphanReplica
+	23, // 34: vipkv.node.v1.HeartbeatResponse.steps:type_name -> vipkv.node.v1.AdminRangeRequest
+	42, // 35: vipkv.node.v1.HeartbeatResponse.members:type_name -> vipkv.node.v1.MemberState
+	41, // 36: vipkv.node.v1.HeartbeatResponse.health:type_name -> vipkv.node.v1.ClusterHealth
+	72, // 37: vipkv.node.v1.HeartbeatResponse.capacity:type_name -> vipkv.v1.CapacityResponse
+	68, // 38: vipkv.node.v1.HeartbeatResponse.version:type_name -> vipkv.node.v1.VersionRecord
+	69, // 39: vipkv.node.v1.HeartbeatResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
+	67, // 40: vipkv.node.v1.RangeLocation.desc:type_name -> vipkv.node.v1.Descriptor
+	46, // 41: vipkv.node.v1.LookupResponse.ranges:type_name -> vipkv.node.v1.RangeLocation
+	29, // 42: vipkv.node.v1.LookupResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	31, // 43: vipkv.node.v1.StoreStatus.store:type_name -> vipkv.node.v1.StoreInfo
+	29, // 44: vipkv.node.v1.StoreStatus.node:type_name -> vipkv.node.v1.NodeInfo
+	73, // 45: vipkv.node.v1.StoreStatus.state:type_name -> vipkv.v1.NodeState
+	36, // 46: vipkv.node.v1.RangeStatus.range:type_name -> vipkv.node.v1.RangeHeartbeat
+	51, // 47: vipkv.node.v1.ClusterViewResponse.stores:type_name -> vipkv.node.v1.StoreStatus
+	52, // 48: vipkv.node.v1.ClusterViewResponse.ranges:type_name -> vipkv.node.v1.RangeStatus
+	41, // 49: vipkv.node.v1.ClusterViewResponse.health:type_name -> vipkv.node.v1.ClusterHealth
+	74, // 50: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
+	75, // 51: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
+	2,  // 52: vipkv.node.v1.Ranges.Execute:input_type -> vipkv.node.v1.ExecuteRequest
+	23, // 53: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
+	32, // 54: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
+	38, // 55: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
+	33, // 56: vipkv.node.v1.Placement.Signed:input_type -> vipkv.node.v1.SignedRequest
+	43, // 57: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
+	45, // 58: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
+	48, // 59: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
+	50, // 60: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
+	54, // 61: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
+	76, // 62: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
+	77, // 63: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
+	78, // 64: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
+	79, // 65: vipkv.node.v1.Placement.TopRanges:input_type -> vipkv.v1.TopRangesRequest
+	80, // 66: vipkv.node.v1.Placement.Capacity:input_type -> vipkv.v1.CapacityRequest
+	81, // 67: vipkv.node.v1.Placement.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
+	82, // 68: vipkv.node.v1.Placement.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
+	83, // 69: vipkv.node.v1.Placement.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
+	84, // 70: vipkv.node.v1.Placement.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
+	1,  // 71: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
+	85, // 72: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
+	3,  // 73: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
+	28, // 74: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
+	35, // 75: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
+	40, // 76: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
+	34, // 77: vipkv.node.v1.Placement.Signed:output_type -> vipkv.node.v1.SignedResponse
+	44, // 78: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
+	47, // 79: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
+	49, // 80: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
+	53, // 81: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
+	55, // 82: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
+	86, // 83: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	87, // 84: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	88, // 85: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	89, // 86: vipkv.node.v1.Placement.TopRanges:output_type -> vipkv.v1.TopRangesResponse
+	72, // 87: vipkv.node.v1.Placement.Capacity:output_type -> vipkv.v1.CapacityResponse
+	90, // 88: vipkv.node.v1.Placement.UpgradeStatus:output_type -> vipkv.v1.Upgrade
+	90, // 89: vipkv.node.v1.Placement.FinishUpgrade:output_type -> vipkv.v1.Upgrade
+	91, // 90: vipkv.node.v1.Placement.ListSettings:output_type -> vipkv.v1.Settings
+	91, // 91: vipkv.node.v1.Placement.ChangeSettings:output_type -> vipkv.v1.Settings
+	71, // [71:92] is the sub-list for method output_type
+	50, // [50:71] is the sub-list for method input_type
+	50, // [50:50] is the sub-list for extension type_name
+	50, // [50:50] is the sub-list for extension extendee
+	0,  // [0:50] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_node_proto_init() }
@@ -4403,6 +4446,7 @@ func file_vipkv_node_v1_node_proto_init() {
 	if File_vipkv_node_v1_node_proto != nil {
 		return
 	}
+	file_vipkv_node_v1_load_proto_init()
 	file_vipkv_node_v1_raftstore_proto_init()
 	file_vipkv_node_v1_version_proto_init()
 	file_vipkv_node_v1_node_proto_msgTypes[22].OneofWrappers = []any{

@@ -312,6 +312,8 @@ const (
 	Placement_CorrectClock_FullMethodName      = "/vipkv.node.v1.Placement/CorrectClock"
 	Placement_RemoveNode_FullMethodName        = "/vipkv.node.v1.Placement/RemoveNode"
 	Placement_DrainNode_FullMethodName         = "/vipkv.node.v1.Placement/DrainNode"
+	Placement_TopRanges_FullMethodName         = "/vipkv.node.v1.Placement/TopRanges"
+	Placement_Capacity_FullMethodName          = "/vipkv.node.v1.Placement/Capacity"
 	Placement_UpgradeStatus_FullMethodName     = "/vipkv.node.v1.Placement/UpgradeStatus"
 	Placement_FinishUpgrade_FullMethodName     = "/vipkv.node.v1.Placement/FinishUpgrade"
 	Placement_ListSettings_FullMethodName      = "/vipkv.node.v1.Placement/ListSettings"
@@ -337,6 +339,8 @@ type PlacementClient interface {
 	CorrectClock(ctx context.Context, in *v1.CorrectClockRequest, opts ...grpc.CallOption) (*v1.CorrectClockResponse, error)
 	RemoveNode(ctx context.Context, in *v1.RemoveNodeRequest, opts ...grpc.CallOption) (*v1.RemoveNodeResponse, error)
 	DrainNode(ctx context.Context, in *v1.DrainNodeRequest, opts ...grpc.CallOption) (*v1.DrainNodeResponse, error)
+	TopRanges(ctx context.Context, in *v1.TopRangesRequest, opts ...grpc.CallOption) (*v1.TopRangesResponse, error)
+	Capacity(ctx context.Context, in *v1.CapacityRequest, opts ...grpc.CallOption) (*v1.CapacityResponse, error)
 	UpgradeStatus(ctx context.Context, in *v1.UpgradeStatusRequest, opts ...grpc.CallOption) (*v1.Upgrade, error)
 	FinishUpgrade(ctx context.Context, in *v1.FinishUpgradeRequest, opts ...grpc.CallOption) (*v1.Upgrade, error)
 	ListSettings(ctx context.Context, in *v1.ListSettingsRequest, opts ...grpc.CallOption) (*v1.Settings, error)
@@ -461,6 +465,26 @@ func (c *placementClient) DrainNode(ctx context.Context, in *v1.DrainNodeRequest
 	return out, nil
 }
 
+func (c *placementClient) TopRanges(ctx context.Context, in *v1.TopRangesRequest, opts ...grpc.CallOption) (*v1.TopRangesResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(v1.TopRangesResponse)
+	err := c.cc.Invoke(ctx, Placement_TopRanges_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *placementClient) Capacity(ctx context.Context, in *v1.CapacityRequest, opts ...grpc.CallOption) (*v1.CapacityResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(v1.CapacityResponse)
+	err := c.cc.Invoke(ctx, Placement_Capacity_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *placementClient) UpgradeStatus(ctx context.Context, in *v1.UpgradeStatusRequest, opts ...grpc.CallOption) (*v1.Upgrade, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(v1.Upgrade)
@@ -520,6 +544,8 @@ type PlacementServer interface {
 	CorrectClock(context.Context, *v1.CorrectClockRequest) (*v1.CorrectClockResponse, error)
 	RemoveNode(context.Context, *v1.RemoveNodeRequest) (*v1.RemoveNodeResponse, error)
 	DrainNode(context.Context, *v1.DrainNodeRequest) (*v1.DrainNodeResponse, error)
+	TopRanges(context.Context, *v1.TopRangesRequest) (*v1.TopRangesResponse, error)
+	Capacity(context.Context, *v1.CapacityRequest) (*v1.CapacityResponse, error)
 	UpgradeStatus(context.Context, *v1.UpgradeStatusRequest) (*v1.Upgrade, error)
 	FinishUpgrade(context.Context, *v1.FinishUpgradeRequest) (*v1.Upgrade, error)
 	ListSettings(context.Context, *v1.ListSettingsRequest) (*v1.Settings, error)
@@ -566,6 +592,12 @@ func (UnimplementedPlacementServer) RemoveNode(context.Context, *v1.RemoveNodeRe
 }
 func (UnimplementedPlacementServer) DrainNode(context.Context, *v1.DrainNodeRequest) (*v1.DrainNodeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DrainNode not implemented")
+}
+func (UnimplementedPlacementServer) TopRanges(context.Context, *v1.TopRangesRequest) (*v1.TopRangesResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method TopRanges not implemented")
+}
+func (UnimplementedPlacementServer) Capacity(context.Context, *v1.CapacityRequest) (*v1.CapacityResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Capacity not implemented")
 }
 func (UnimplementedPlacementServer) UpgradeStatus(context.Context, *v1.UpgradeStatusRequest) (*v1.Upgrade, error) {
 	return nil, status.Error(codes.Unimplemented, "method UpgradeStatus not implemented")
@@ -798,6 +830,42 @@ func _Placement_DrainNode_Handler(srv interface{}, ctx context.Context, dec func
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Placement_TopRanges_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(v1.TopRangesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlacementServer).TopRanges(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Placement_TopRanges_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlacementServer).TopRanges(ctx, req.(*v1.TopRangesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Placement_Capacity_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(v1.CapacityRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlacementServer).Capacity(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Placement_Capacity_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlacementServer).Capacity(ctx, req.(*v1.CapacityRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Placement_UpgradeStatus_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(v1.UpgradeStatusRequest)
 	if err := dec(in); err != nil {
@@ -920,6 +988,14 @@ var Placement_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DrainNode",
 			Handler:    _Placement_DrainNode_Handler,
+		},
+		{
+			MethodName: "TopRanges",
+			Handler:    _Placement_TopRanges_Handler,
+		},
+		{
+			MethodName: "Capacity",
+			Handler:    _Placement_Capacity_Handler,
 		},
 		{
 			MethodName: "UpgradeStatus",

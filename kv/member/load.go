@@ -1,0 +1,164 @@
+package member
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/vipkv/vipkv/kv/gateway"
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/txn/traffic"
+)
+
+// LoadConfig says how a member reports its load; see internalpb.LoadReport. With an Interval of 0 it reports none.
+type LoadConfig struct {
+	Interval           time.Duration
+	Capacity, BusyFrom float64
+}
+
+// loadReporter is the part of the heartbeats that concerns load.
+type loadReporter struct {
+	meter *traffic.Meter
+	cfg   atomic.Pointer[LoadConfig]
+	pools atomic.Pointer[vipkvpb.CapacityResponse] // from the driver's answer to the last report
+
+	// The last report and its time. Owned by reporter.run.
+	last   *internalpb.LoadReport
+	lastMs int64
+}
+
+// SetLoadConfig changes Config.Load of a running member.
+func (m *Member) SetLoadConfig(c LoadConfig) { m.load.cfg.Store(&c) }
+
+// loadReport returns the load for a heartbeat, or nil if no report is due. A complete heartbeat repeats the last report,
+// so a new driver learns the load together with the ranges, and does not move them by numbers meanwhile.
+func (r *reporter) loadReport(changesOnly bool) *internalpb.LoadReport {
+	l, cfg, now := r.load, r.load.cfg.Load(), r.monotonicMs()
+	if cfg.Interval > 0 && (l.last == nil || now-l.lastMs >= cfg.Interval.Milliseconds()) {
+		l.lastMs, l.last = now, &internalpb.LoadReport{Capacity: cfg.Capacity, BusyFrom: cfg.BusyFrom,
+			IntervalMs: (cfg.Interval + r.interval).Milliseconds()} // a report waits for the next heartbeat
+		l.last.Ranges, l.last.OtherLoad = l.meter.Collect(r.leadsAt)
+	} else if changesOnly {
+		return nil
+	}
+	return l.last
+}
+
+// leadsAt reports whether this store leads a range at a version of its epoch.
+func (r *reporter) leadsAt(id proto.RangeID, version uint64) bool {
+	st, ok := r.store.Status(id)
+	return ok && st.Leads && st.Descriptor.GetEpoch().GetVersion() == version
+}
+
+// splitByLoad splits a range into pieces of equal load, and returns the first. The highest key comes first, because this
+// store keeps the leadership of the left-hand side only. It stops when the range's version changes for another reason.
+func (s *rangesServer) splitByLoad(
+	ctx context.Context, req *internalpb.AdminRangeRequest,
+) (*internalpb.AdminRangeResponse, error) {
+	id, version := proto.RangeID(req.RangeId), req.Epoch.GetVersion()
+	resp := &internalpb.AdminRangeResponse{}
+	for _, key := range s.meter.SplitKeys(id, version, int(req.GetSplit().LoadPieces)) {
+		led, err := s.store.Begin(id)
+		if err != nil {
+			return nil, err
+		}
+		d := led.Descriptor
+		if d.GetEpoch().GetVersion() != version {
+			return nil, &rpcerr.StaleEpochError{StaleEpoch: &vipkvpb.StaleEpoch{}}
+		}
+		if !keys.Within(key, d.Start, d.End) { // a read of many keys may begin in another range
+			continue
+		}
+		if resp.Desc, err = s.split(ctx, id, key); err != nil {
+			return nil, err
+		}
+		version = resp.Desc.GetEpoch().GetVersion()
+	}
+	return resp, nil
+}
+
+// Load returns the client through which gateway.Admin asks for the cluster's load.
+func (m *Member) Load() gateway.Load { return m.client }
+
+// TopRanges implements gateway.Load.
+func (c *placementClient) TopRanges(
+	ctx context.Context, req *vipkvpb.TopRangesRequest,
+) (*vipkvpb.TopRangesResponse, error) {
+	resp, err := ask(ctx, c, internalpb.PlacementClient.TopRanges, internalpb.PlacementServer.TopRanges, req)
+	return resp, explainUnmeasured(err)
+}
+
+// Capacity implements gateway.Load.
+func (c *placementClient) Capacity(ctx context.Context) (*vipkvpb.CapacityResponse, error) {
+	resp, err := ask(ctx, c, internalpb.PlacementClient.Capacity, internalpb.PlacementServer.Capacity,
+		&vipkvpb.CapacityRequest{})
+	return resp, explainUnmeasured(err)
+}
+
+// explainUnmeasured replaces the error of a driver that knows no load.
+func explainUnmeasured(err error) error {
+	if status.Code(err) != codes.Unimplemented {
+		return err
+	}
+	return status.Error(codes.FailedPrecondition, "the placement driver runs on a node whose binary does not measure "+
+		"load: replace the binaries of all nodes (vipkv upgrade status)")
+}
+
+// TopRanges implements internalpb.PlacementServer.
+func (s *placementServer) TopRanges(
+	_ context.Context, req *vipkvpb.TopRangesRequest,
+) (*vipkvpb.TopRangesResponse, error) {
+	resp, err := s.driver.TopRanges(req)
+	return resp, s.encodeError(err)
+}
+
+// Capacity implements internalpb.PlacementServer.
+func (s *placementServer) Capacity(context.Context, *vipkvpb.CapacityRequest) (*vipkvpb.CapacityResponse, error) {
+	resp, err := s.driver.Capacity()
+	return resp, s.encodeError(err)
+}
+
+// poolMetrics is a prometheus.Collector with the figures of each pool.
+type poolMetrics struct {
+	load   *loadReporter
+	gauges []gauge[*vipkvpb.PoolCapacity]
+}
+
+func newPoolMetrics(load *loadReporter) *poolMetrics {
+	type pool = *vipkvpb.PoolCapacity
+	byPool := func(name, help string, read func(pool) float64) gauge[pool] {
+		return gauge[pool]{prometheus.NewDesc("vipkv_pool_"+name, help, []string{"pool"}, nil), read}
+	}
+	return &poolMetrics{load, []gauge[pool]{
+		byPool("nodes", "Live nodes of the pool that are not leaving.", func(p pool) float64 { return float64(p.Nodes) }),
+		byPool("nodes_needed", "Nodes that the pool's load, data and replicas need.",
+			func(p pool) float64 { return float64(p.NodesNeeded) }),
+		byPool("load", "Load of the pool's nodes, in small puts per second.", pool.GetLoad),
+		byPool("node_capacity", "Load that one node of the pool can carry.", pool.GetNodeCapacity),
+		byPool("data_bytes", "Size of the files of the pool's nodes.", func(p pool) float64 { return float64(p.DataBytes) }),
+	}}
+}
+
+// Describe implements prometheus.Collector.
+func (m *poolMetrics) Describe(out chan<- *prometheus.Desc) {
+	for _, g := range m.gauges {
+		out <- g.desc
+	}
+}
+
+// Collect implements prometheus.Collector.
+func (m *poolMetrics) Collect(out chan<- prometheus.Metric) {
+	for _, pool := range m.load.pools.Load().GetPools() {
+		for _, g := range m.gauges {
+			out <- prometheus.MustNewConstMetric(g.desc, prometheus.GaugeValue, g.read(pool), pool.Pool)
+		}
+	}
+}

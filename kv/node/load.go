@@ -1,0 +1,18 @@
+package node
+
+import (
+	"cmp"
+	"runtime"
+
+	"github.com/vipkv/vipkv/kv/member"
+)
+
+// loadPerProcessor is the default capacity for each processor. It is about half of what one busy range reaches, because
+// writes to different ranges share no log entries.
+const loadPerProcessor = 5000
+
+func (t *Tunables) loadConfig() member.LoadConfig {
+	capacity := float64(cmp.Or(t.LoadCapacity, loadPerProcessor*runtime.GOMAXPROCS(0)))
+	return member.LoadConfig{Interval: t.LoadInterval, Capacity: capacity,
+		BusyFrom: capacity * float64(t.LoadBalancePercent) / 100}
+}

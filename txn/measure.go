@@ -1,0 +1,39 @@
+package txn
+
+import (
+	gproto "google.golang.org/protobuf/proto"
+
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/txn/mvcc"
+	"github.com/vipkv/vipkv/txn/traffic"
+)
+
+// wideReadWork is the least work of a read that is not a point read.
+const wideReadWork = 0.5
+
+// measure counts a command that has ended, with its answer or nil. Commands that failed count too, unless they were
+// sent to the wrong store or range. Reads are priced by their size and not by their time, because the time depends on
+// the store, and the figure has to hold wherever the range moves.
+func (c *command) measure(resp *mvcc.Response) {
+	meter := c.e.cfg.Meter
+	if meter == nil || !c.Local && (c.state.Descriptor == nil || c.state.Descriptor.GetEpoch().GetVersion() != c.Epoch) {
+		return
+	}
+	counted := traffic.Command{Range: c.Range, Epoch: c.Epoch, Key: c.Route.Key, Work: pointReadWork}
+	switch {
+	case c.Kind == mvcc.KindWrite:
+		counted.Write, counted.Bytes, counted.Work = true, c.Price, 1
+	case resp == nil:
+	case c.PointRead:
+		got, _ := resp.Message.(*vipkvpb.GetResponse)
+		counted.Bytes = len(got.GetValue())
+	case c.Kind != mvcc.KindInMemory:
+		counted.Bytes, counted.Work = gproto.Size(resp.Message), wideReadWork
+	}
+	counted.Work += float64(counted.Bytes)/bytesPerWork + float64(max(0, len(c.Spans)-1))*spanWork
+	if c.Local {
+		meter.CountFollowerRead(counted.Work)
+	} else {
+		meter.Count(&counted)
+	}
+}
