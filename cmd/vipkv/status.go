@@ -2,6 +2,7 @@ package main
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -22,7 +23,10 @@ within --timeout, the command asks each endpoint directly, for at most 3 s more.
 which endpoints answer, which nodes they miss, and what to do; the exit code is 12. Give all
 nodes in --endpoints to see the most. If no endpoint answers, the exit code is 6.
 
-With --json, the same result is in the fields "healthy", "problems" and "advice".`
+With --json, the same result is in the fields "healthy", "problems" and "advice".
+
+Warnings, such as a tenant at 80 % of a quota, do not change the exit code. They are in the
+field "warnings".`
 
 func newStatus(a *app) *cobra.Command {
 	return &cobra.Command{
@@ -77,6 +81,7 @@ func statusJSON(s *vipkvpb.StatusResponse) object {
 		"placement_leader_node": s.PlacementLeaderNode, "nodes": nodesJSON(s.Nodes),
 		"healthy": len(problems) == 0, "problems": problems, "cluster_version": max(s.ClusterVersion, 1),
 	}
+	o["warnings"] = append([]string{}, s.Warnings...)
 	if advice := adviceFor(s); advice != "" {
 		o["advice"] = advice
 	}
@@ -107,6 +112,11 @@ func (a *app) printStatus(s *vipkvpb.StatusResponse) error {
 	}
 	if err := a.table(nodes); err != nil {
 		return err
+	}
+	if len(s.Warnings) > 0 {
+		if err := a.printf("\nwarnings:\n  %s\n", strings.Join(s.Warnings, "\n  ")); err != nil {
+			return err
+		}
 	}
 	return a.printProblems(s.Problems)
 }

@@ -16,6 +16,7 @@ func newTenant(a *app) *cobra.Command {
 	return newGroup("tenant", "Create, list, suspend and delete tenants (needs the admin credential)",
 		newTenantCreate(a), newTenantList(a), newTenantShow(a), newCredentials(a, false),
 		newTenantRole(a), newTenantTokenKey(a),
+		newTenantQuota(a), newTenantUsage(a), newTenantTop(a),
 		newTenantSuspend(a), newTenantResume(a), newTenantDelete(a))
 }
 
@@ -66,6 +67,9 @@ func newTenantShow(a *app) *cobra.Command {
 func tenantJSON(t *vipkvpb.Tenant) object {
 	o := object{
 		"id": t.Id, "name": t.Name, "state": proto.Word(t.Phase), "created_ms": t.CreatedMs, "credentials": t.Credentials,
+	}
+	if t.StoredBytes != nil {
+		o["stored_bytes"] = *t.StoredBytes
 	}
 	if d := t.Deletion; d != nil {
 		o["deletion"] = object{

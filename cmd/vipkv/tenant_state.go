@@ -103,8 +103,14 @@ func (a *app) printTenant(t *vipkvpb.Tenant) error {
 	if a.json {
 		return a.printJSON(tenantJSON(t))
 	}
-	if err := a.printTenants([]*vipkvpb.Tenant{t}); err != nil || t.Deletion == nil {
+	if err := a.printTenants([]*vipkvpb.Tenant{t}); err != nil {
 		return err
+	}
+	if t.Deletion == nil {
+		if t.StoredBytes == nil {
+			return nil
+		}
+		return a.printf("stored: %s\n", size(*t.StoredBytes))
 	}
 	keys := "its keys are being destroyed"
 	if t.Deletion.KeysDestroyed {

@@ -42,6 +42,7 @@ type Admin struct {
 	Events   Events
 	Upgrades Upgrades
 	Load     Load
+	Use      Use
 	Settings Settings
 	ID       string // the cluster's id, in hexadecimal
 	Node     uint64 // this node's id

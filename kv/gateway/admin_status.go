@@ -36,6 +36,7 @@ func (a *Admin) Status(
 	defer cancel()
 	wait.All(wait.Real{},
 		func() { pings = a.Cluster.PingAll(limited) },
+		func() { out.Warnings = a.viewUse(limited).GetWarnings() },
 		func() { view, viewErr = a.Cluster.View(limited) },
 		func() {
 			var tenants []*internalpb.TenantRecord

@@ -36,7 +36,11 @@ func (a *Admin) GetTenant(
 	if err != nil {
 		return nil, err
 	}
-	return a.describe(ctx, rec)
+	t, err := a.describe(ctx, rec)
+	if err == nil {
+		a.addStoredBytes(ctx, t)
+	}
+	return t, err
 }
 
 // describe converts a tenant's record to its API form. It adds the number of the tenant's credentials and, if the

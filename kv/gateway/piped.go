@@ -53,6 +53,7 @@ func (r *Registrar) servePiped(
 			out.Charge, err = chargeError(s, err)
 			return err
 		}
+		s.Answered(answer)
 		out, err = chargeAndEncode(s, answer)
 		return err
 	})

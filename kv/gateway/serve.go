@@ -84,6 +84,7 @@ func (r *Registrar) unary(method string, handle grpc.MethodHandler) grpc.StreamH
 			if err != nil {
 				return err
 			}
+			w.share.Answered(answer)
 			return w.SendMsg(answer)
 		})
 	}
@@ -200,6 +201,9 @@ func Unary(c *admission.Control) grpc.UnaryServerInterceptor {
 				return err
 			}
 			resp, err = handle(context.WithValue(ctx, callerKey{}, &caller{call, s.Principal}), req)
+			if err == nil {
+				s.Answered(resp)
+			}
 			return err
 		})
 		if err != nil {

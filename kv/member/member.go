@@ -55,6 +55,8 @@ type Config struct {
 	SealerFor func(ctx context.Context, t proto.TenantID) (mvcc.Sealer, error)
 	// TenantWeight, if set, returns a tenant's weight in the sharing of this store; see fair.Config.
 	TenantWeight func(proto.TenantID) float64
+	// OnStored, if set, is called with the change of size of each write that this store has applied as the leader.
+	OnStored func(id proto.RangeID, t proto.TenantID, deltaBytes int64)
 	// Oracle and Placement configure the timestamp oracle and the placement driver. Assemble fills in their callbacks
 	// and ids.
 	Oracle    tso.Config
@@ -204,7 +206,7 @@ func (m *Member) Assemble(
 		return err
 	}
 	execCfg := txn.DefaultConfig()
-	execCfg.Engine, execCfg.Oracle = replication{calls}, &m.stamps
+	execCfg.Engine, execCfg.Oracle = countedReplication{replication{calls}, m.cfg.OnStored}, &m.stamps
 	execCfg.SealerFor, execCfg.Draw, execCfg.Wait = m.cfg.SealerFor, m.cfg.FillRandom, m.cfg.Wait
 	execCfg.Send, execCfg.Clock = m.send, calls.Clock
 	m.pacer = fair.New(fair.Config{Clock: calls.Clock, Weight: m.cfg.TenantWeight, Wait: m.cfg.Wait})

@@ -43,6 +43,7 @@ type placementServer struct {
 	oracle *tso.Oracle
 	peers  *Peers
 	links  *links
+	use    UseDriver // see Member.SetUseDriver
 	// pauses holds a cancel function for each task that sleeps between leadership checks. wakeTasks calls them.
 	pauses wait.Attempts[struct{}]
 }

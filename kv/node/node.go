@@ -95,6 +95,7 @@ type Node struct {
 	services  *gateway.Registrar // the client port's services; set by servers
 	peerPipes *pipe.Server       // the peer port's pipes; set by servers
 	admission *admission.Control
+	quotas    quotas
 	auth      *tenant.Authenticator
 	// certificate is presented to clients.
 	certificate *serverCertificate
@@ -323,6 +324,7 @@ func (n *Node) assemble() (err error) {
 	}
 	n.authority.registry = n.registry
 	n.internal = n.newInternalTenant()
+	n.openQuotas()
 	if n.keyring, err = encryption.NewKeyring(encryption.KeyringConfig{
 		Load: n.registry.KeysOf, Service: n.keyfile, System: n.system}); err != nil {
 		return err
@@ -348,6 +350,7 @@ func (n *Node) memberConfig() member.Config {
 		HeartbeatInterval: n.cfg.HeartbeatInterval, OrphanTicks: orphanTicks, Logger: n.log,
 		OnElected: n.onElected, SignServer: signServer, OnSettings: n.applySettings}
 	c.Load = n.cfg.loadConfig()
+	c.TenantWeight, c.OnStored = n.quotas.weight, n.quotas.onStored
 	c.Placement.LostAfter = n.cfg.LostAfter
 	c.Events = n.events.Record
 	c.Placement.UnreachableAfter = n.cfg.unreachableAfter(c.Placement.UnreachableAfter)
@@ -379,6 +382,7 @@ func (n *Node) openGateway(router *route.Router) (err error) {
 	ac.Logger, ac.Registerer = n.log, n.metrics
 	ac.RequestsMax, ac.DeadlineMax = n.cfg.RequestsMax, requestTimeMax
 	ac.ConnectionsMax = min(ac.ConnectionsMax, connectionsMax()) // the listener's own limit
+	ac.Quotas = n.quotas.limiter
 	n.admission = admission.New(ac)
 	n.gateway = gateway.New(gateway.Config{Router: router, Commits: n.member.Commits(),
 		NowMs: n.member.ClusterMs, ClusterVersion: n.member.Version})
@@ -419,6 +423,9 @@ func (n *Node) serve(stopCtx context.Context) error {
 	}
 	run(n.writeAdminCredential)
 	run(n.raiseGenerationLoop)
+	for _, loop := range n.quotas.loops() {
+		run(loop)
+	}
 	run(n.enforceRetention)
 	run(n.enforceInternalRetention)
 	run(n.newEraser().Run)
@@ -440,9 +447,11 @@ func (n *Node) serve(stopCtx context.Context) error {
 		case <-ctx.Done():
 		}
 		healthServer.Shutdown()
-		n.retire(ctx)
-		n.services.Drain()
-		stopServer(clientServer)
+		n.stopServing(ctx, func() {
+			n.retire(ctx)
+			n.services.Drain()
+			stopServer(clientServer)
+		})
 		n.handOver(ctx) // this node may have become a leader again meanwhile
 		return nil
 	})

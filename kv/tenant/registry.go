@@ -132,8 +132,13 @@ func (r *Registry) tryCreate(
 	if err != nil {
 		return nil, Credential{}, err
 	}
+	quotas, err := r.Quotas(ctx)
+	if err != nil {
+		return nil, Credential{}, err
+	}
 	record := &internalpb.TenantRecord{
 		Id: uint32(id), Name: name, Phase: active, CreatedMs: r.cfg.Now().UnixMilli(), Keys: wrapped,
+		Quota: quotas.ForNewTenants,
 	}
 	credential, info, err := r.issue(ctx, "")
 	if err != nil {

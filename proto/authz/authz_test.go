@@ -52,6 +52,7 @@ func TestRules(t *testing.T) {
 		"Admin": "ListEvents GetRole ListRoles ListTokenKeys " +
 			"GetTenant ListTenants ListCredentials ListRootKeys GetAuthority ListNodes ListRanges Status Profile " +
 			"TopRanges Capacity " +
+			"GetQuota TopTenants ListUsage " +
 			"UpgradeStatus ListSettings",
 	}
 	writes := map[string]string{
@@ -61,6 +62,7 @@ func TestRules(t *testing.T) {
 			"VerifyRange ConfirmRecovery " +
 			"CreateTenant CreateCredential RevokeCredential SuspendTenant ResumeTenant DeleteTenant " +
 			"ActivateRootKey ReplaceAuthority EndAuthority TransferLeader SplitRange CreateJoinToken CorrectClock " +
+			"SetQuota " +
 			"RemoveNode DrainNode FinishUpgrade ChangeSettings",
 	}
 	want := map[string]Rule{}

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/vipkv/vipkv/kv/quota"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/authz"
 	"github.com/vipkv/vipkv/proto/rpcerr"
@@ -88,11 +89,13 @@ type Authenticator interface {
 	Authenticate(ctx context.Context, credential string) (authz.Principal, error)
 }
 
-// Config configures a Control. All fields are required, except Wait.
+// Config configures a Control. All fields are required, except Quotas and Wait.
 type Config struct {
 	Authenticator Authenticator
 	// Active returns nil if the tenant may be served, and else the error for the caller.
 	Active func(ctx context.Context, t proto.TenantID) error
+	// Quotas charges the calls of tenants. Default: all calls are free.
+	Quotas *quota.Limiter
 	Logger *slog.Logger
 	// Registerer receives the metrics.
 	Registerer prometheus.Registerer
@@ -222,8 +225,9 @@ func (c *Control) Do(ctx context.Context, call Call, work Work) (err error) {
 			err = status.Error(codes.Internal, "internal error")
 		}
 		s.end()
-		code := status.Code(err).String()
-		c.latency.WithLabelValues(call.Method, code).Observe(time.Since(began).Seconds())
+		code := status.Code(err)
+		s.bill.End(code, s.receivedBytes, s.sentBytes)
+		c.latency.WithLabelValues(call.Method, code.String()).Observe(time.Since(began).Seconds())
 	}()
 	if !call.Stream {
 		limited, cancel := wait.EnsureTimeout(ctx, c.cfg.Wait, c.cfg.DeadlineMax)

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/vipkv/vipkv/kv/quota"
 	"github.com/vipkv/vipkv/proto/authz"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -35,6 +36,8 @@ type Share struct {
 	answerCharge int64 // bytes charged by Expect, until the answer is ready
 
 	receivedBytes, sentBytes int // bytes of all messages of the call, for the metrics
+
+	bill quota.Call
 
 	// lookup receives the result of the credential lookup that recheckCredential started. It is nil
 	// if no lookup is pending.
@@ -79,17 +82,27 @@ func (s *Share) enter(ctx context.Context) error {
 	if err := s.chargeArrived(); err != nil {
 		return err
 	}
-	if p.Role() == authz.RoleTenant {
-		return c.cfg.Active(ctx, p.Tenant())
+	if p.Role() != authz.RoleTenant {
+		return nil
 	}
-	return nil
+	if err = c.cfg.Active(ctx, p.Tenant()); err == nil && !s.Rule.OpensPipe {
+		s.bill, err = c.cfg.Quotas.Begin(ctx, p.Tenant(), s.call.Method)
+	}
+	return err
 }
 
 // Authorize returns a *authz.DeniedError unless the caller's role permits all that the decoded request asks for. Every
-// protocol must call it for each request, before it carries out any part of the request.
+// protocol must call it for each request, before it carries out any part of the request. It also charges the request
+// to the tenant's quota, and returns the errors of quota.Call.Charge.
 func (s *Share) Authorize(request any) error {
-	return s.Rule.CheckRequest(s.Principal, s.call.Method, request)
+	if err := s.Rule.CheckRequest(s.Principal, s.call.Method, request); err != nil {
+		return err
+	}
+	return s.bill.Charge(request)
 }
+
+// Answered adds the answer of a unary call to its price. Every protocol must call it before it encodes the answer.
+func (s *Share) Answered(answer any) { s.bill.Answered(answer) }
 
 // anonymousOwner returns the owner that pays for an anonymous call. The party is the caller's address, which is empty
 // for a caller in this process.

@@ -190,7 +190,8 @@ type Tenant struct {
 	Phase         TenantPhase            `protobuf:"varint,3,opt,name=phase,proto3,enum=vipkv.v1.TenantPhase" json:"phase,omitempty"`
 	CreatedMs     int64                  `protobuf:"varint,4,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
 	Credentials   uint32                 `protobuf:"varint,5,opt,name=credentials,proto3" json:"credentials,omitempty"`
-	Deletion      *Deletion              `protobuf:"bytes,6,opt,name=deletion,proto3" json:"deletion,omitempty"` // only in the phase DELETING
+	Deletion      *Deletion              `protobuf:"bytes,6,opt,name=deletion,proto3" json:"deletion,omitempty"`                                 // only in the phase DELETING
+	StoredBytes   *uint64                `protobuf:"varint,7,opt,name=stored_bytes,json=storedBytes,proto3,oneof" json:"stored_bytes,omitempty"` // only from GetTenant; absent while a range is not counted
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -265,6 +266,13 @@ func (x *Tenant) GetDeletion() *Deletion {
 		return x.Deletion
 	}
 	return nil
+}
+
+func (x *Tenant) GetStoredBytes() uint64 {
+	if x != nil && x.StoredBytes != nil {
+		return *x.StoredBytes
+	}
+	return 0
 }
 
 // Deletion shows the progress of deleting a tenant.
@@ -2112,6 +2120,7 @@ type StatusResponse struct {
 	Tenants             uint32   `protobuf:"varint,9,opt,name=tenants,proto3" json:"tenants,omitempty"`
 	Problems            []string `protobuf:"bytes,10,rep,name=problems,proto3" json:"problems,omitempty"`                                    // in words; empty: the cluster is healthy
 	WithoutQuorum       uint32   `protobuf:"varint,11,opt,name=without_quorum,json=withoutQuorum,proto3" json:"without_quorum,omitempty"`    // a part of without_leader: too few voters are live to elect one
+	Warnings            []string `protobuf:"bytes,12,rep,name=warnings,proto3" json:"warnings,omitempty"`                                    // in words: what needs attention although the cluster is healthy
 	ClusterVersion      uint32   `protobuf:"varint,40,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"` // as the answering node knows it; 0 stands for 1
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
@@ -2222,6 +2231,13 @@ func (x *StatusResponse) GetWithoutQuorum() uint32 {
 		return x.WithoutQuorum
 	}
 	return 0
+}
+
+func (x *StatusResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 func (x *StatusResponse) GetClusterVersion() uint32 {
@@ -2919,7 +2935,7 @@ var File_vipkv_v1_admin_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x14vipkv/v1/admin.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\x1a\x15vipkv/v1/events.proto\x1a\x13vipkv/v1/load.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/upgrade.proto\x1a\x15vipkv/v1/verify.proto\"\xca\x01\n" +
+	"\x14vipkv/v1/admin.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\x1a\x15vipkv/v1/events.proto\x1a\x13vipkv/v1/load.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x15vipkv/v1/quotas.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/upgrade.proto\x1a\x15vipkv/v1/verify.proto\"\x83\x02\n" +
 	"\x06Tenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12+\n" +
@@ -2927,7 +2943,9 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"created_ms\x18\x04 \x01(\x03R\tcreatedMs\x12 \n" +
 	"\vcredentials\x18\x05 \x01(\rR\vcredentials\x12.\n" +
-	"\bdeletion\x18\x06 \x01(\v2\x12.vipkv.v1.DeletionR\bdeletion\"w\n" +
+	"\bdeletion\x18\x06 \x01(\v2\x12.vipkv.v1.DeletionR\bdeletion\x12&\n" +
+	"\fstored_bytes\x18\a \x01(\x04H\x00R\vstoredBytes\x88\x01\x01B\x0f\n" +
+	"\r_stored_bytes\"w\n" +
 	"\bDeletion\x12%\n" +
 	"\x0ekeys_destroyed\x18\x01 \x01(\bR\rkeysDestroyed\x12#\n" +
 	"\rbytes_deleted\x18\x02 \x01(\x04R\fbytesDeleted\x12\x1f\n" +
@@ -3059,7 +3077,7 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\x12ListRangesResponse\x12+\n" +
 	"\x06ranges\x18\x01 \x03(\v2\x13.vipkv.v1.RangeInfoR\x06ranges\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\fR\x04next\"\x0f\n" +
-	"\rStatusRequest\"\xba\x03\n" +
+	"\rStatusRequest\"\xd6\x03\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x18\n" +
@@ -3073,7 +3091,8 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\atenants\x18\t \x01(\rR\atenants\x12\x1a\n" +
 	"\bproblems\x18\n" +
 	" \x03(\tR\bproblems\x12%\n" +
-	"\x0ewithout_quorum\x18\v \x01(\rR\rwithoutQuorum\x12'\n" +
+	"\x0ewithout_quorum\x18\v \x01(\rR\rwithoutQuorum\x12\x1a\n" +
+	"\bwarnings\x18\f \x03(\tR\bwarnings\x12'\n" +
 	"\x0fcluster_version\x18( \x01(\rR\x0eclusterVersion\"M\n" +
 	"\x15TransferLeaderRequest\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x19\n" +
@@ -3128,7 +3147,7 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\x12REPLICA_ROLE_VOTER\x10\x01\x12\x18\n" +
 	"\x14REPLICA_ROLE_LEARNER\x10\x02\x12\x19\n" +
 	"\x15REPLICA_ROLE_INCOMING\x10\x03\x12\x19\n" +
-	"\x15REPLICA_ROLE_OUTGOING\x10\x042\xb6\x18\n" +
+	"\x15REPLICA_ROLE_OUTGOING\x10\x042\xc8\x1a\n" +
 	"\x05Admin\x12M\n" +
 	"\fCreateTenant\x12\x1d.vipkv.v1.CreateTenantRequest\x1a\x1e.vipkv.v1.CreateTenantResponse\x12>\n" +
 	"\tGetTenant\x12\x1a.vipkv.v1.GetTenantRequest\x1a\x10.vipkv.v1.Tenant\"\x03\x90\x02\x01\x12O\n" +
@@ -3144,7 +3163,12 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"DeleteRole\x12\x1b.vipkv.v1.DeleteRoleRequest\x1a\x1c.vipkv.v1.DeleteRoleResponse\x12J\n" +
 	"\vAddTokenKey\x12\x1c.vipkv.v1.AddTokenKeyRequest\x1a\x1d.vipkv.v1.AddTokenKeyResponse\x12U\n" +
 	"\rListTokenKeys\x12\x1e.vipkv.v1.ListTokenKeysRequest\x1a\x1f.vipkv.v1.ListTokenKeysResponse\"\x03\x90\x02\x01\x12S\n" +
-	"\x0eRevokeTokenKey\x12\x1f.vipkv.v1.RevokeTokenKeyRequest\x1a .vipkv.v1.RevokeTokenKeyResponse\x12A\n" +
+	"\x0eRevokeTokenKey\x12\x1f.vipkv.v1.RevokeTokenKeyRequest\x1a .vipkv.v1.RevokeTokenKeyResponse\x126\n" +
+	"\bSetQuota\x12\x19.vipkv.v1.SetQuotaRequest\x1a\x0f.vipkv.v1.Quota\x12?\n" +
+	"\bGetQuota\x12\x19.vipkv.v1.GetQuotaRequest\x1a\x13.vipkv.v1.TenantUse\"\x03\x90\x02\x01\x12L\n" +
+	"\n" +
+	"TopTenants\x12\x1b.vipkv.v1.TopTenantsRequest\x1a\x1c.vipkv.v1.TopTenantsResponse\"\x03\x90\x02\x01\x12I\n" +
+	"\tListUsage\x12\x1a.vipkv.v1.ListUsageRequest\x1a\x1b.vipkv.v1.ListUsageResponse\"\x03\x90\x02\x01\x12A\n" +
 	"\rSuspendTenant\x12\x1e.vipkv.v1.SuspendTenantRequest\x1a\x10.vipkv.v1.Tenant\x12?\n" +
 	"\fResumeTenant\x12\x1d.vipkv.v1.ResumeTenantRequest\x1a\x10.vipkv.v1.Tenant\x12?\n" +
 	"\fDeleteTenant\x12\x1d.vipkv.v1.DeleteTenantRequest\x1a\x10.vipkv.v1.Tenant\x12R\n" +
@@ -3255,28 +3279,36 @@ var file_vipkv_v1_admin_proto_goTypes = []any{
 	(*AddTokenKeyRequest)(nil),             // 60: vipkv.v1.AddTokenKeyRequest
 	(*ListTokenKeysRequest)(nil),           // 61: vipkv.v1.ListTokenKeysRequest
 	(*RevokeTokenKeyRequest)(nil),          // 62: vipkv.v1.RevokeTokenKeyRequest
-	(*TopRangesRequest)(nil),               // 63: vipkv.v1.TopRangesRequest
-	(*CapacityRequest)(nil),                // 64: vipkv.v1.CapacityRequest
-	(*VerifyRangeRequest)(nil),             // 65: vipkv.v1.VerifyRangeRequest
-	(*ListEventsRequest)(nil),              // 66: vipkv.v1.ListEventsRequest
-	(*ConfirmRecoveryRequest)(nil),         // 67: vipkv.v1.ConfirmRecoveryRequest
-	(*UpgradeStatusRequest)(nil),           // 68: vipkv.v1.UpgradeStatusRequest
-	(*FinishUpgradeRequest)(nil),           // 69: vipkv.v1.FinishUpgradeRequest
-	(*ListSettingsRequest)(nil),            // 70: vipkv.v1.ListSettingsRequest
-	(*ChangeSettingsRequest)(nil),          // 71: vipkv.v1.ChangeSettingsRequest
-	(*Role)(nil),                           // 72: vipkv.v1.Role
-	(*ListRolesResponse)(nil),              // 73: vipkv.v1.ListRolesResponse
-	(*DeleteRoleResponse)(nil),             // 74: vipkv.v1.DeleteRoleResponse
-	(*AddTokenKeyResponse)(nil),            // 75: vipkv.v1.AddTokenKeyResponse
-	(*ListTokenKeysResponse)(nil),          // 76: vipkv.v1.ListTokenKeysResponse
-	(*RevokeTokenKeyResponse)(nil),         // 77: vipkv.v1.RevokeTokenKeyResponse
-	(*TopRangesResponse)(nil),              // 78: vipkv.v1.TopRangesResponse
-	(*CapacityResponse)(nil),               // 79: vipkv.v1.CapacityResponse
-	(*Verification)(nil),                   // 80: vipkv.v1.Verification
-	(*ListEventsResponse)(nil),             // 81: vipkv.v1.ListEventsResponse
-	(*ConfirmRecoveryResponse)(nil),        // 82: vipkv.v1.ConfirmRecoveryResponse
-	(*Upgrade)(nil),                        // 83: vipkv.v1.Upgrade
-	(*Settings)(nil),                       // 84: vipkv.v1.Settings
+	(*SetQuotaRequest)(nil),                // 63: vipkv.v1.SetQuotaRequest
+	(*GetQuotaRequest)(nil),                // 64: vipkv.v1.GetQuotaRequest
+	(*TopTenantsRequest)(nil),              // 65: vipkv.v1.TopTenantsRequest
+	(*ListUsageRequest)(nil),               // 66: vipkv.v1.ListUsageRequest
+	(*TopRangesRequest)(nil),               // 67: vipkv.v1.TopRangesRequest
+	(*CapacityRequest)(nil),                // 68: vipkv.v1.CapacityRequest
+	(*VerifyRangeRequest)(nil),             // 69: vipkv.v1.VerifyRangeRequest
+	(*ListEventsRequest)(nil),              // 70: vipkv.v1.ListEventsRequest
+	(*ConfirmRecoveryRequest)(nil),         // 71: vipkv.v1.ConfirmRecoveryRequest
+	(*UpgradeStatusRequest)(nil),           // 72: vipkv.v1.UpgradeStatusRequest
+	(*FinishUpgradeRequest)(nil),           // 73: vipkv.v1.FinishUpgradeRequest
+	(*ListSettingsRequest)(nil),            // 74: vipkv.v1.ListSettingsRequest
+	(*ChangeSettingsRequest)(nil),          // 75: vipkv.v1.ChangeSettingsRequest
+	(*Role)(nil),                           // 76: vipkv.v1.Role
+	(*ListRolesResponse)(nil),              // 77: vipkv.v1.ListRolesResponse
+	(*DeleteRoleResponse)(nil),             // 78: vipkv.v1.DeleteRoleResponse
+	(*AddTokenKeyResponse)(nil),            // 79: vipkv.v1.AddTokenKeyResponse
+	(*ListTokenKeysResponse)(nil),          // 80: vipkv.v1.ListTokenKeysResponse
+	(*RevokeTokenKeyResponse)(nil),         // 81: vipkv.v1.RevokeTokenKeyResponse
+	(*Quota)(nil),                          // 82: vipkv.v1.Quota
+	(*TenantUse)(nil),                      // 83: vipkv.v1.TenantUse
+	(*TopTenantsResponse)(nil),             // 84: vipkv.v1.TopTenantsResponse
+	(*ListUsageResponse)(nil),              // 85: vipkv.v1.ListUsageResponse
+	(*TopRangesResponse)(nil),              // 86: vipkv.v1.TopRangesResponse
+	(*CapacityResponse)(nil),               // 87: vipkv.v1.CapacityResponse
+	(*Verification)(nil),                   // 88: vipkv.v1.Verification
+	(*ListEventsResponse)(nil),             // 89: vipkv.v1.ListEventsResponse
+	(*ConfirmRecoveryResponse)(nil),        // 90: vipkv.v1.ConfirmRecoveryResponse
+	(*Upgrade)(nil),                        // 91: vipkv.v1.Upgrade
+	(*Settings)(nil),                       // 92: vipkv.v1.Settings
 }
 var file_vipkv_v1_admin_proto_depIdxs = []int32{
 	54, // 0: vipkv.v1.Tenant.phase:type_name -> vipkv.v1.TenantPhase
@@ -3309,76 +3341,84 @@ var file_vipkv_v1_admin_proto_depIdxs = []int32{
 	60, // 27: vipkv.v1.Admin.AddTokenKey:input_type -> vipkv.v1.AddTokenKeyRequest
 	61, // 28: vipkv.v1.Admin.ListTokenKeys:input_type -> vipkv.v1.ListTokenKeysRequest
 	62, // 29: vipkv.v1.Admin.RevokeTokenKey:input_type -> vipkv.v1.RevokeTokenKeyRequest
-	17, // 30: vipkv.v1.Admin.SuspendTenant:input_type -> vipkv.v1.SuspendTenantRequest
-	18, // 31: vipkv.v1.Admin.ResumeTenant:input_type -> vipkv.v1.ResumeTenantRequest
-	19, // 32: vipkv.v1.Admin.DeleteTenant:input_type -> vipkv.v1.DeleteTenantRequest
-	25, // 33: vipkv.v1.Admin.ListRootKeys:input_type -> vipkv.v1.ListRootKeysRequest
-	27, // 34: vipkv.v1.Admin.ActivateRootKey:input_type -> vipkv.v1.ActivateRootKeyRequest
-	21, // 35: vipkv.v1.Admin.GetAuthority:input_type -> vipkv.v1.GetAuthorityRequest
-	22, // 36: vipkv.v1.Admin.ReplaceAuthority:input_type -> vipkv.v1.ReplaceAuthorityRequest
-	23, // 37: vipkv.v1.Admin.EndAuthority:input_type -> vipkv.v1.EndAuthorityRequest
-	30, // 38: vipkv.v1.Admin.ListNodes:input_type -> vipkv.v1.ListNodesRequest
-	34, // 39: vipkv.v1.Admin.ListRanges:input_type -> vipkv.v1.ListRangesRequest
-	63, // 40: vipkv.v1.Admin.TopRanges:input_type -> vipkv.v1.TopRangesRequest
-	64, // 41: vipkv.v1.Admin.Capacity:input_type -> vipkv.v1.CapacityRequest
-	36, // 42: vipkv.v1.Admin.Status:input_type -> vipkv.v1.StatusRequest
-	38, // 43: vipkv.v1.Admin.TransferLeader:input_type -> vipkv.v1.TransferLeaderRequest
-	40, // 44: vipkv.v1.Admin.SplitRange:input_type -> vipkv.v1.SplitRangeRequest
-	65, // 45: vipkv.v1.Admin.VerifyRange:input_type -> vipkv.v1.VerifyRangeRequest
-	66, // 46: vipkv.v1.Admin.ListEvents:input_type -> vipkv.v1.ListEventsRequest
-	67, // 47: vipkv.v1.Admin.ConfirmRecovery:input_type -> vipkv.v1.ConfirmRecoveryRequest
-	42, // 48: vipkv.v1.Admin.CreateJoinToken:input_type -> vipkv.v1.CreateJoinTokenRequest
-	44, // 49: vipkv.v1.Admin.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
-	46, // 50: vipkv.v1.Admin.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
-	48, // 51: vipkv.v1.Admin.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
-	68, // 52: vipkv.v1.Admin.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
-	69, // 53: vipkv.v1.Admin.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
-	70, // 54: vipkv.v1.Admin.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
-	71, // 55: vipkv.v1.Admin.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
-	50, // 56: vipkv.v1.Admin.Profile:input_type -> vipkv.v1.ProfileRequest
-	6,  // 57: vipkv.v1.Admin.CreateTenant:output_type -> vipkv.v1.CreateTenantResponse
-	3,  // 58: vipkv.v1.Admin.GetTenant:output_type -> vipkv.v1.Tenant
-	9,  // 59: vipkv.v1.Admin.ListTenants:output_type -> vipkv.v1.ListTenantsResponse
-	12, // 60: vipkv.v1.Admin.CreateCredential:output_type -> vipkv.v1.CreateCredentialResponse
-	14, // 61: vipkv.v1.Admin.ListCredentials:output_type -> vipkv.v1.ListCredentialsResponse
-	16, // 62: vipkv.v1.Admin.RevokeCredential:output_type -> vipkv.v1.RevokeCredentialResponse
-	12, // 63: vipkv.v1.Admin.CreateLimitedCredential:output_type -> vipkv.v1.CreateCredentialResponse
-	72, // 64: vipkv.v1.Admin.SetRole:output_type -> vipkv.v1.Role
-	72, // 65: vipkv.v1.Admin.GetRole:output_type -> vipkv.v1.Role
-	73, // 66: vipkv.v1.Admin.ListRoles:output_type -> vipkv.v1.ListRolesResponse
-	74, // 67: vipkv.v1.Admin.DeleteRole:output_type -> vipkv.v1.DeleteRoleResponse
-	75, // 68: vipkv.v1.Admin.AddTokenKey:output_type -> vipkv.v1.AddTokenKeyResponse
-	76, // 69: vipkv.v1.Admin.ListTokenKeys:output_type -> vipkv.v1.ListTokenKeysResponse
-	77, // 70: vipkv.v1.Admin.RevokeTokenKey:output_type -> vipkv.v1.RevokeTokenKeyResponse
-	3,  // 71: vipkv.v1.Admin.SuspendTenant:output_type -> vipkv.v1.Tenant
-	3,  // 72: vipkv.v1.Admin.ResumeTenant:output_type -> vipkv.v1.Tenant
-	3,  // 73: vipkv.v1.Admin.DeleteTenant:output_type -> vipkv.v1.Tenant
-	26, // 74: vipkv.v1.Admin.ListRootKeys:output_type -> vipkv.v1.ListRootKeysResponse
-	28, // 75: vipkv.v1.Admin.ActivateRootKey:output_type -> vipkv.v1.ActivateRootKeyResponse
-	20, // 76: vipkv.v1.Admin.GetAuthority:output_type -> vipkv.v1.Authority
-	20, // 77: vipkv.v1.Admin.ReplaceAuthority:output_type -> vipkv.v1.Authority
-	20, // 78: vipkv.v1.Admin.EndAuthority:output_type -> vipkv.v1.Authority
-	31, // 79: vipkv.v1.Admin.ListNodes:output_type -> vipkv.v1.ListNodesResponse
-	35, // 80: vipkv.v1.Admin.ListRanges:output_type -> vipkv.v1.ListRangesResponse
-	78, // 81: vipkv.v1.Admin.TopRanges:output_type -> vipkv.v1.TopRangesResponse
-	79, // 82: vipkv.v1.Admin.Capacity:output_type -> vipkv.v1.CapacityResponse
-	37, // 83: vipkv.v1.Admin.Status:output_type -> vipkv.v1.StatusResponse
-	39, // 84: vipkv.v1.Admin.TransferLeader:output_type -> vipkv.v1.TransferLeaderResponse
-	41, // 85: vipkv.v1.Admin.SplitRange:output_type -> vipkv.v1.SplitRangeResponse
-	80, // 86: vipkv.v1.Admin.VerifyRange:output_type -> vipkv.v1.Verification
-	81, // 87: vipkv.v1.Admin.ListEvents:output_type -> vipkv.v1.ListEventsResponse
-	82, // 88: vipkv.v1.Admin.ConfirmRecovery:output_type -> vipkv.v1.ConfirmRecoveryResponse
-	43, // 89: vipkv.v1.Admin.CreateJoinToken:output_type -> vipkv.v1.CreateJoinTokenResponse
-	45, // 90: vipkv.v1.Admin.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	47, // 91: vipkv.v1.Admin.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	49, // 92: vipkv.v1.Admin.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	83, // 93: vipkv.v1.Admin.UpgradeStatus:output_type -> vipkv.v1.Upgrade
-	83, // 94: vipkv.v1.Admin.FinishUpgrade:output_type -> vipkv.v1.Upgrade
-	84, // 95: vipkv.v1.Admin.ListSettings:output_type -> vipkv.v1.Settings
-	84, // 96: vipkv.v1.Admin.ChangeSettings:output_type -> vipkv.v1.Settings
-	51, // 97: vipkv.v1.Admin.Profile:output_type -> vipkv.v1.ProfileResponse
-	57, // [57:98] is the sub-list for method output_type
-	16, // [16:57] is the sub-list for method input_type
+	63, // 30: vipkv.v1.Admin.SetQuota:input_type -> vipkv.v1.SetQuotaRequest
+	64, // 31: vipkv.v1.Admin.GetQuota:input_type -> vipkv.v1.GetQuotaRequest
+	65, // 32: vipkv.v1.Admin.TopTenants:input_type -> vipkv.v1.TopTenantsRequest
+	66, // 33: vipkv.v1.Admin.ListUsage:input_type -> vipkv.v1.ListUsageRequest
+	17, // 34: vipkv.v1.Admin.SuspendTenant:input_type -> vipkv.v1.SuspendTenantRequest
+	18, // 35: vipkv.v1.Admin.ResumeTenant:input_type -> vipkv.v1.ResumeTenantRequest
+	19, // 36: vipkv.v1.Admin.DeleteTenant:input_type -> vipkv.v1.DeleteTenantRequest
+	25, // 37: vipkv.v1.Admin.ListRootKeys:input_type -> vipkv.v1.ListRootKeysRequest
+	27, // 38: vipkv.v1.Admin.ActivateRootKey:input_type -> vipkv.v1.ActivateRootKeyRequest
+	21, // 39: vipkv.v1.Admin.GetAuthority:input_type -> vipkv.v1.GetAuthorityRequest
+	22, // 40: vipkv.v1.Admin.ReplaceAuthority:input_type -> vipkv.v1.ReplaceAuthorityRequest
+	23, // 41: vipkv.v1.Admin.EndAuthority:input_type -> vipkv.v1.EndAuthorityRequest
+	30, // 42: vipkv.v1.Admin.ListNodes:input_type -> vipkv.v1.ListNodesRequest
+	34, // 43: vipkv.v1.Admin.ListRanges:input_type -> vipkv.v1.ListRangesRequest
+	67, // 44: vipkv.v1.Admin.TopRanges:input_type -> vipkv.v1.TopRangesRequest
+	68, // 45: vipkv.v1.Admin.Capacity:input_type -> vipkv.v1.CapacityRequest
+	36, // 46: vipkv.v1.Admin.Status:input_type -> vipkv.v1.StatusRequest
+	38, // 47: vipkv.v1.Admin.TransferLeader:input_type -> vipkv.v1.TransferLeaderRequest
+	40, // 48: vipkv.v1.Admin.SplitRange:input_type -> vipkv.v1.SplitRangeRequest
+	69, // 49: vipkv.v1.Admin.VerifyRange:input_type -> vipkv.v1.VerifyRangeRequest
+	70, // 50: vipkv.v1.Admin.ListEvents:input_type -> vipkv.v1.ListEventsRequest
+	71, // 51: vipkv.v1.Admin.ConfirmRecovery:input_type -> vipkv.v1.ConfirmRecoveryRequest
+	42, // 52: vipkv.v1.Admin.CreateJoinToken:input_type -> vipkv.v1.CreateJoinTokenRequest
+	44, // 53: vipkv.v1.Admin.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
+	46, // 54: vipkv.v1.Admin.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
+	48, // 55: vipkv.v1.Admin.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
+	72, // 56: vipkv.v1.Admin.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
+	73, // 57: vipkv.v1.Admin.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
+	74, // 58: vipkv.v1.Admin.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
+	75, // 59: vipkv.v1.Admin.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
+	50, // 60: vipkv.v1.Admin.Profile:input_type -> vipkv.v1.ProfileRequest
+	6,  // 61: vipkv.v1.Admin.CreateTenant:output_type -> vipkv.v1.CreateTenantResponse
+	3,  // 62: vipkv.v1.Admin.GetTenant:output_type -> vipkv.v1.Tenant
+	9,  // 63: vipkv.v1.Admin.ListTenants:output_type -> vipkv.v1.ListTenantsResponse
+	12, // 64: vipkv.v1.Admin.CreateCredential:output_type -> vipkv.v1.CreateCredentialResponse
+	14, // 65: vipkv.v1.Admin.ListCredentials:output_type -> vipkv.v1.ListCredentialsResponse
+	16, // 66: vipkv.v1.Admin.RevokeCredential:output_type -> vipkv.v1.RevokeCredentialResponse
+	12, // 67: vipkv.v1.Admin.CreateLimitedCredential:output_type -> vipkv.v1.CreateCredentialResponse
+	76, // 68: vipkv.v1.Admin.SetRole:output_type -> vipkv.v1.Role
+	76, // 69: vipkv.v1.Admin.GetRole:output_type -> vipkv.v1.Role
+	77, // 70: vipkv.v1.Admin.ListRoles:output_type -> vipkv.v1.ListRolesResponse
+	78, // 71: vipkv.v1.Admin.DeleteRole:output_type -> vipkv.v1.DeleteRoleResponse
+	79, // 72: vipkv.v1.Admin.AddTokenKey:output_type -> vipkv.v1.AddTokenKeyResponse
+	80, // 73: vipkv.v1.Admin.ListTokenKeys:output_type -> vipkv.v1.ListTokenKeysResponse
+	81, // 74: vipkv.v1.Admin.RevokeTokenKey:output_type -> vipkv.v1.RevokeTokenKeyResponse
+	82, // 75: vipkv.v1.Admin.SetQuota:output_type -> vipkv.v1.Quota
+	83, // 76: vipkv.v1.Admin.GetQuota:output_type -> vipkv.v1.TenantUse
+	84, // 77: vipkv.v1.Admin.TopTenants:output_type -> vipkv.v1.TopTenantsResponse
+	85, // 78: vipkv.v1.Admin.ListUsage:output_type -> vipkv.v1.ListUsageResponse
+	3,  // 79: vipkv.v1.Admin.SuspendTenant:output_type -> vipkv.v1.Tenant
+	3,  // 80: vipkv.v1.Admin.ResumeTenant:output_type -> vipkv.v1.Tenant
+	3,  // 81: vipkv.v1.Admin.DeleteTenant:output_type -> vipkv.v1.Tenant
+	26, // 82: vipkv.v1.Admin.ListRootKeys:output_type -> vipkv.v1.ListRootKeysResponse
+	28, // 83: vipkv.v1.Admin.ActivateRootKey:output_type -> vipkv.v1.ActivateRootKeyResponse
+	20, // 84: vipkv.v1.Admin.GetAuthority:output_type -> vipkv.v1.Authority
+	20, // 85: vipkv.v1.Admin.ReplaceAuthority:output_type -> vipkv.v1.Authority
+	20, // 86: vipkv.v1.Admin.EndAuthority:output_type -> vipkv.v1.Authority
+	31, // 87: vipkv.v1.Admin.ListNodes:output_type -> vipkv.v1.ListNodesResponse
+	35, // 88: vipkv.v1.Admin.ListRanges:output_type -> vipkv.v1.ListRangesResponse
+	86, // 89: vipkv.v1.Admin.TopRanges:output_type -> vipkv.v1.TopRangesResponse
+	87, // 90: vipkv.v1.Admin.Capacity:output_type -> vipkv.v1.CapacityResponse
+	37, // 91: vipkv.v1.Admin.Status:output_type -> vipkv.v1.StatusResponse
+	39, // 92: vipkv.v1.Admin.TransferLeader:output_type -> vipkv.v1.TransferLeaderResponse
+	41, // 93: vipkv.v1.Admin.SplitRange:output_type -> vipkv.v1.SplitRangeResponse
+	88, // 94: vipkv.v1.Admin.VerifyRange:output_type -> vipkv.v1.Verification
+	89, // 95: vipkv.v1.Admin.ListEvents:output_type -> vipkv.v1.ListEventsResponse
+	90, // 96: vipkv.v1.Admin.ConfirmRecovery:output_type -> vipkv.v1.ConfirmRecoveryResponse
+	43, // 97: vipkv.v1.Admin.CreateJoinToken:output_type -> vipkv.v1.CreateJoinTokenResponse
+	45, // 98: vipkv.v1.Admin.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	47, // 99: vipkv.v1.Admin.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	49, // 100: vipkv.v1.Admin.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	91, // 101: vipkv.v1.Admin.UpgradeStatus:output_type -> vipkv.v1.Upgrade
+	91, // 102: vipkv.v1.Admin.FinishUpgrade:output_type -> vipkv.v1.Upgrade
+	92, // 103: vipkv.v1.Admin.ListSettings:output_type -> vipkv.v1.Settings
+	92, // 104: vipkv.v1.Admin.ChangeSettings:output_type -> vipkv.v1.Settings
+	51, // 105: vipkv.v1.Admin.Profile:output_type -> vipkv.v1.ProfileResponse
+	61, // [61:106] is the sub-list for method output_type
+	16, // [16:61] is the sub-list for method input_type
 	16, // [16:16] is the sub-list for extension type_name
 	16, // [16:16] is the sub-list for extension extendee
 	0,  // [0:16] is the sub-list for field type_name
@@ -3393,9 +3433,11 @@ func file_vipkv_v1_admin_proto_init() {
 	file_vipkv_v1_events_proto_init()
 	file_vipkv_v1_load_proto_init()
 	file_vipkv_v1_permissions_proto_init()
+	file_vipkv_v1_quotas_proto_init()
 	file_vipkv_v1_settings_proto_init()
 	file_vipkv_v1_upgrade_proto_init()
 	file_vipkv_v1_verify_proto_init()
+	file_vipkv_v1_admin_proto_msgTypes[0].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -33,6 +33,10 @@ const (
 	Admin_AddTokenKey_FullMethodName             = "/vipkv.v1.Admin/AddTokenKey"
 	Admin_ListTokenKeys_FullMethodName           = "/vipkv.v1.Admin/ListTokenKeys"
 	Admin_RevokeTokenKey_FullMethodName          = "/vipkv.v1.Admin/RevokeTokenKey"
+	Admin_SetQuota_FullMethodName                = "/vipkv.v1.Admin/SetQuota"
+	Admin_GetQuota_FullMethodName                = "/vipkv.v1.Admin/GetQuota"
+	Admin_TopTenants_FullMethodName              = "/vipkv.v1.Admin/TopTenants"
+	Admin_ListUsage_FullMethodName               = "/vipkv.v1.Admin/ListUsage"
 	Admin_SuspendTenant_FullMethodName           = "/vipkv.v1.Admin/SuspendTenant"
 	Admin_ResumeTenant_FullMethodName            = "/vipkv.v1.Admin/ResumeTenant"
 	Admin_DeleteTenant_FullMethodName            = "/vipkv.v1.Admin/DeleteTenant"
@@ -91,6 +95,14 @@ type AdminClient interface {
 	ListTokenKeys(ctx context.Context, in *ListTokenKeysRequest, opts ...grpc.CallOption) (*ListTokenKeysResponse, error)
 	// RevokeTokenKey ends a token key and all its tokens. It takes effect as quickly as RevokeCredential.
 	RevokeTokenKey(ctx context.Context, in *RevokeTokenKeyRequest, opts ...grpc.CallOption) (*RevokeTokenKeyResponse, error)
+	// SetQuota changes a tenant's quota, or that of new tenants, and returns the whole quota. Nodes follow within 5
+	// seconds. Making a change again changes nothing.
+	SetQuota(ctx context.Context, in *SetQuotaRequest, opts ...grpc.CallOption) (*Quota, error)
+	GetQuota(ctx context.Context, in *GetQuotaRequest, opts ...grpc.CallOption) (*TenantUse, error)
+	// TopTenants returns the tenants that use the most request units now.
+	TopTenants(ctx context.Context, in *TopTenantsRequest, opts ...grpc.CallOption) (*TopTenantsResponse, error)
+	// ListUsage returns a page of what tenants have used, by hour. Calls appear within about a minute.
+	ListUsage(ctx context.Context, in *ListUsageRequest, opts ...grpc.CallOption) (*ListUsageResponse, error)
 	// SuspendTenant makes all nodes refuse the tenant's calls until ResumeTenant. It takes effect as quickly as
 	// RevokeCredential. The data stays.
 	SuspendTenant(ctx context.Context, in *SuspendTenantRequest, opts ...grpc.CallOption) (*Tenant, error)
@@ -301,6 +313,46 @@ func (c *adminClient) RevokeTokenKey(ctx context.Context, in *RevokeTokenKeyRequ
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(RevokeTokenKeyResponse)
 	err := c.cc.Invoke(ctx, Admin_RevokeTokenKey_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) SetQuota(ctx context.Context, in *SetQuotaRequest, opts ...grpc.CallOption) (*Quota, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Quota)
+	err := c.cc.Invoke(ctx, Admin_SetQuota_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) GetQuota(ctx context.Context, in *GetQuotaRequest, opts ...grpc.CallOption) (*TenantUse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TenantUse)
+	err := c.cc.Invoke(ctx, Admin_GetQuota_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) TopTenants(ctx context.Context, in *TopTenantsRequest, opts ...grpc.CallOption) (*TopTenantsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TopTenantsResponse)
+	err := c.cc.Invoke(ctx, Admin_TopTenants_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) ListUsage(ctx context.Context, in *ListUsageRequest, opts ...grpc.CallOption) (*ListUsageResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListUsageResponse)
+	err := c.cc.Invoke(ctx, Admin_ListUsage_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -606,6 +658,14 @@ type AdminServer interface {
 	ListTokenKeys(context.Context, *ListTokenKeysRequest) (*ListTokenKeysResponse, error)
 	// RevokeTokenKey ends a token key and all its tokens. It takes effect as quickly as RevokeCredential.
 	RevokeTokenKey(context.Context, *RevokeTokenKeyRequest) (*RevokeTokenKeyResponse, error)
+	// SetQuota changes a tenant's quota, or that of new tenants, and returns the whole quota. Nodes follow within 5
+	// seconds. Making a change again changes nothing.
+	SetQuota(context.Context, *SetQuotaRequest) (*Quota, error)
+	GetQuota(context.Context, *GetQuotaRequest) (*TenantUse, error)
+	// TopTenants returns the tenants that use the most request units now.
+	TopTenants(context.Context, *TopTenantsRequest) (*TopTenantsResponse, error)
+	// ListUsage returns a page of what tenants have used, by hour. Calls appear within about a minute.
+	ListUsage(context.Context, *ListUsageRequest) (*ListUsageResponse, error)
 	// SuspendTenant makes all nodes refuse the tenant's calls until ResumeTenant. It takes effect as quickly as
 	// RevokeCredential. The data stays.
 	SuspendTenant(context.Context, *SuspendTenantRequest) (*Tenant, error)
@@ -723,6 +783,18 @@ func (UnimplementedAdminServer) ListTokenKeys(context.Context, *ListTokenKeysReq
 }
 func (UnimplementedAdminServer) RevokeTokenKey(context.Context, *RevokeTokenKeyRequest) (*RevokeTokenKeyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RevokeTokenKey not implemented")
+}
+func (UnimplementedAdminServer) SetQuota(context.Context, *SetQuotaRequest) (*Quota, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetQuota not implemented")
+}
+func (UnimplementedAdminServer) GetQuota(context.Context, *GetQuotaRequest) (*TenantUse, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetQuota not implemented")
+}
+func (UnimplementedAdminServer) TopTenants(context.Context, *TopTenantsRequest) (*TopTenantsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method TopTenants not implemented")
+}
+func (UnimplementedAdminServer) ListUsage(context.Context, *ListUsageRequest) (*ListUsageResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListUsage not implemented")
 }
 func (UnimplementedAdminServer) SuspendTenant(context.Context, *SuspendTenantRequest) (*Tenant, error) {
 	return nil, status.Error(codes.Unimplemented, "method SuspendTenant not implemented")
@@ -1074,6 +1146,78 @@ func _Admin_RevokeTokenKey_Handler(srv interface{}, ctx context.Context, dec fun
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AdminServer).RevokeTokenKey(ctx, req.(*RevokeTokenKeyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_SetQuota_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetQuotaRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).SetQuota(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_SetQuota_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).SetQuota(ctx, req.(*SetQuotaRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_GetQuota_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetQuotaRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).GetQuota(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_GetQuota_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).GetQuota(ctx, req.(*GetQuotaRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_TopTenants_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TopTenantsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).TopTenants(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_TopTenants_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).TopTenants(ctx, req.(*TopTenantsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_ListUsage_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListUsageRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).ListUsage(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_ListUsage_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).ListUsage(ctx, req.(*ListUsageRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1626,6 +1770,22 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RevokeTokenKey",
 			Handler:    _Admin_RevokeTokenKey_Handler,
+		},
+		{
+			MethodName: "SetQuota",
+			Handler:    _Admin_SetQuota_Handler,
+		},
+		{
+			MethodName: "GetQuota",
+			Handler:    _Admin_GetQuota_Handler,
+		},
+		{
+			MethodName: "TopTenants",
+			Handler:    _Admin_TopTenants_Handler,
+		},
+		{
+			MethodName: "ListUsage",
+			Handler:    _Admin_ListUsage_Handler,
 		},
 		{
 			MethodName: "SuspendTenant",

@@ -3881,7 +3881,7 @@ var File_vipkv_node_v1_node_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\n" +
-	"\x18vipkv/node/v1/node.proto\x12\rvipkv.node.v1\x1a\x18vipkv/node/v1/load.proto\x1a\x1dvipkv/node/v1/raftstore.proto\x1a\x1bvipkv/node/v1/version.proto\x1a\x14vipkv/v1/admin.proto\x1a\x15vipkv/v1/errors.proto\x1a\x11vipkv/v1/kv.proto\x1a\x13vipkv/v1/load.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/streams.proto\x1a\x16vipkv/v1/upgrade.proto\"\a\n" +
+	"\x18vipkv/node/v1/node.proto\x12\rvipkv.node.v1\x1a\x18vipkv/node/v1/load.proto\x1a\x1avipkv/node/v1/quotas.proto\x1a\x1dvipkv/node/v1/raftstore.proto\x1a\x1bvipkv/node/v1/version.proto\x1a\x14vipkv/v1/admin.proto\x1a\x15vipkv/v1/errors.proto\x1a\x11vipkv/v1/kv.proto\x1a\x13vipkv/v1/load.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/streams.proto\x1a\x16vipkv/v1/upgrade.proto\"\a\n" +
 	"\x05Empty\"\xe6\x01\n" +
 	"\x0eExecuteRequest\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x18\n" +
@@ -4210,8 +4210,7 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\x06Ranges\x12H\n" +
 	"\aExecute\x12\x1d.vipkv.node.v1.ExecuteRequest\x1a\x1e.vipkv.node.v1.ExecuteResponse\x12Q\n" +
 	"\n" +
-	"AdminRange\x12 .vipkv.node.v1.AdminRangeRequest\x1a!.vipkv.node.v1.AdminRangeResponse2\x8a\n" +
-	"\n" +
+	"AdminRange\x12 .vipkv.node.v1.AdminRangeRequest\x1a!.vipkv.node.v1.AdminRangeResponse2\x8d\v\n" +
 	"\tPlacement\x12?\n" +
 	"\x04Join\x12\x1a.vipkv.node.v1.JoinRequest\x1a\x1b.vipkv.node.v1.JoinResponse\x12N\n" +
 	"\tHeartbeat\x12\x1f.vipkv.node.v1.HeartbeatRequest\x1a .vipkv.node.v1.HeartbeatResponse\x12E\n" +
@@ -4229,7 +4228,9 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\tTopRanges\x12\x1a.vipkv.v1.TopRangesRequest\x1a\x1b.vipkv.v1.TopRangesResponse\x12A\n" +
 	"\bCapacity\x12\x19.vipkv.v1.CapacityRequest\x1a\x1a.vipkv.v1.CapacityResponse\x12B\n" +
 	"\rUpgradeStatus\x12\x1e.vipkv.v1.UpgradeStatusRequest\x1a\x11.vipkv.v1.Upgrade\x12B\n" +
-	"\rFinishUpgrade\x12\x1e.vipkv.v1.FinishUpgradeRequest\x1a\x11.vipkv.v1.Upgrade\x12A\n" +
+	"\rFinishUpgrade\x12\x1e.vipkv.v1.FinishUpgradeRequest\x1a\x11.vipkv.v1.Upgrade\x12?\n" +
+	"\tReportUse\x12\x18.vipkv.node.v1.UseReport\x1a\x18.vipkv.node.v1.UseAnswer\x12@\n" +
+	"\aViewUse\x12\x1d.vipkv.node.v1.UseViewRequest\x1a\x16.vipkv.node.v1.UseView\x12A\n" +
 	"\fListSettings\x12\x1d.vipkv.v1.ListSettingsRequest\x1a\x12.vipkv.v1.Settings\x12E\n" +
 	"\x0eChangeSettings\x12\x1f.vipkv.v1.ChangeSettingsRequest\x1a\x12.vipkv.v1.SettingsB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
 
@@ -4331,15 +4332,19 @@ var file_vipkv_node_v1_node_proto_goTypes = []any{
 	(*v1.CapacityRequest)(nil),        // 80: vipkv.v1.CapacityRequest
 	(*v1.UpgradeStatusRequest)(nil),   // 81: vipkv.v1.UpgradeStatusRequest
 	(*v1.FinishUpgradeRequest)(nil),   // 82: vipkv.v1.FinishUpgradeRequest
-	(*v1.ListSettingsRequest)(nil),    // 83: vipkv.v1.ListSettingsRequest
-	(*v1.ChangeSettingsRequest)(nil),  // 84: vipkv.v1.ChangeSettingsRequest
-	(*SnapshotResponse)(nil),          // 85: vipkv.node.v1.SnapshotResponse
-	(*v1.CorrectClockResponse)(nil),   // 86: vipkv.v1.CorrectClockResponse
-	(*v1.RemoveNodeResponse)(nil),     // 87: vipkv.v1.RemoveNodeResponse
-	(*v1.DrainNodeResponse)(nil),      // 88: vipkv.v1.DrainNodeResponse
-	(*v1.TopRangesResponse)(nil),      // 89: vipkv.v1.TopRangesResponse
-	(*v1.Upgrade)(nil),                // 90: vipkv.v1.Upgrade
-	(*v1.Settings)(nil),               // 91: vipkv.v1.Settings
+	(*UseReport)(nil),                 // 83: vipkv.node.v1.UseReport
+	(*UseViewRequest)(nil),            // 84: vipkv.node.v1.UseViewRequest
+	(*v1.ListSettingsRequest)(nil),    // 85: vipkv.v1.ListSettingsRequest
+	(*v1.ChangeSettingsRequest)(nil),  // 86: vipkv.v1.ChangeSettingsRequest
+	(*SnapshotResponse)(nil),          // 87: vipkv.node.v1.SnapshotResponse
+	(*v1.CorrectClockResponse)(nil),   // 88: vipkv.v1.CorrectClockResponse
+	(*v1.RemoveNodeResponse)(nil),     // 89: vipkv.v1.RemoveNodeResponse
+	(*v1.DrainNodeResponse)(nil),      // 90: vipkv.v1.DrainNodeResponse
+	(*v1.TopRangesResponse)(nil),      // 91: vipkv.v1.TopRangesResponse
+	(*v1.Upgrade)(nil),                // 92: vipkv.v1.Upgrade
+	(*UseAnswer)(nil),                 // 93: vipkv.node.v1.UseAnswer
+	(*UseView)(nil),                   // 94: vipkv.node.v1.UseView
+	(*v1.Settings)(nil),               // 95: vipkv.v1.Settings
 }
 var file_vipkv_node_v1_node_proto_depIdxs = []int32{
 	60, // 0: vipkv.node.v1.PrewriteRequest.part:type_name -> vipkv.v1.CommitRequest
@@ -4411,31 +4416,35 @@ var file_vipkv_node_v1_node_proto_depIdxs = []int32{
 	80, // 66: vipkv.node.v1.Placement.Capacity:input_type -> vipkv.v1.CapacityRequest
 	81, // 67: vipkv.node.v1.Placement.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
 	82, // 68: vipkv.node.v1.Placement.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
-	83, // 69: vipkv.node.v1.Placement.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
-	84, // 70: vipkv.node.v1.Placement.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
-	1,  // 71: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
-	85, // 72: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
-	3,  // 73: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
-	28, // 74: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
-	35, // 75: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
-	40, // 76: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
-	34, // 77: vipkv.node.v1.Placement.Signed:output_type -> vipkv.node.v1.SignedResponse
-	44, // 78: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
-	47, // 79: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
-	49, // 80: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
-	53, // 81: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
-	55, // 82: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
-	86, // 83: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	87, // 84: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	88, // 85: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	89, // 86: vipkv.node.v1.Placement.TopRanges:output_type -> vipkv.v1.TopRangesResponse
-	72, // 87: vipkv.node.v1.Placement.Capacity:output_type -> vipkv.v1.CapacityResponse
-	90, // 88: vipkv.node.v1.Placement.UpgradeStatus:output_type -> vipkv.v1.Upgrade
-	90, // 89: vipkv.node.v1.Placement.FinishUpgrade:output_type -> vipkv.v1.Upgrade
-	91, // 90: vipkv.node.v1.Placement.ListSettings:output_type -> vipkv.v1.Settings
-	91, // 91: vipkv.node.v1.Placement.ChangeSettings:output_type -> vipkv.v1.Settings
-	71, // [71:92] is the sub-list for method output_type
-	50, // [50:71] is the sub-list for method input_type
+	83, // 69: vipkv.node.v1.Placement.ReportUse:input_type -> vipkv.node.v1.UseReport
+	84, // 70: vipkv.node.v1.Placement.ViewUse:input_type -> vipkv.node.v1.UseViewRequest
+	85, // 71: vipkv.node.v1.Placement.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
+	86, // 72: vipkv.node.v1.Placement.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
+	1,  // 73: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
+	87, // 74: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
+	3,  // 75: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
+	28, // 76: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
+	35, // 77: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
+	40, // 78: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
+	34, // 79: vipkv.node.v1.Placement.Signed:output_type -> vipkv.node.v1.SignedResponse
+	44, // 80: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
+	47, // 81: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
+	49, // 82: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
+	53, // 83: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
+	55, // 84: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
+	88, // 85: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	89, // 86: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	90, // 87: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	91, // 88: vipkv.node.v1.Placement.TopRanges:output_type -> vipkv.v1.TopRangesResponse
+	72, // 89: vipkv.node.v1.Placement.Capacity:output_type -> vipkv.v1.CapacityResponse
+	92, // 90: vipkv.node.v1.Placement.UpgradeStatus:output_type -> vipkv.v1.Upgrade
+	92, // 91: vipkv.node.v1.Placement.FinishUpgrade:output_type -> vipkv.v1.Upgrade
+	93, // 92: vipkv.node.v1.Placement.ReportUse:output_type -> vipkv.node.v1.UseAnswer
+	94, // 93: vipkv.node.v1.Placement.ViewUse:output_type -> vipkv.node.v1.UseView
+	95, // 94: vipkv.node.v1.Placement.ListSettings:output_type -> vipkv.v1.Settings
+	95, // 95: vipkv.node.v1.Placement.ChangeSettings:output_type -> vipkv.v1.Settings
+	73, // [73:96] is the sub-list for method output_type
+	50, // [50:73] is the sub-list for method input_type
 	50, // [50:50] is the sub-list for extension type_name
 	50, // [50:50] is the sub-list for extension extendee
 	0,  // [0:50] is the sub-list for field type_name
@@ -4447,6 +4456,7 @@ func file_vipkv_node_v1_node_proto_init() {
 		return
 	}
 	file_vipkv_node_v1_load_proto_init()
+	file_vipkv_node_v1_quotas_proto_init()
 	file_vipkv_node_v1_raftstore_proto_init()
 	file_vipkv_node_v1_version_proto_init()
 	file_vipkv_node_v1_node_proto_msgTypes[22].OneofWrappers = []any{

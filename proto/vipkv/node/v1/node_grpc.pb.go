@@ -316,6 +316,8 @@ const (
 	Placement_Capacity_FullMethodName          = "/vipkv.node.v1.Placement/Capacity"
 	Placement_UpgradeStatus_FullMethodName     = "/vipkv.node.v1.Placement/UpgradeStatus"
 	Placement_FinishUpgrade_FullMethodName     = "/vipkv.node.v1.Placement/FinishUpgrade"
+	Placement_ReportUse_FullMethodName         = "/vipkv.node.v1.Placement/ReportUse"
+	Placement_ViewUse_FullMethodName           = "/vipkv.node.v1.Placement/ViewUse"
 	Placement_ListSettings_FullMethodName      = "/vipkv.node.v1.Placement/ListSettings"
 	Placement_ChangeSettings_FullMethodName    = "/vipkv.node.v1.Placement/ChangeSettings"
 )
@@ -343,6 +345,8 @@ type PlacementClient interface {
 	Capacity(ctx context.Context, in *v1.CapacityRequest, opts ...grpc.CallOption) (*v1.CapacityResponse, error)
 	UpgradeStatus(ctx context.Context, in *v1.UpgradeStatusRequest, opts ...grpc.CallOption) (*v1.Upgrade, error)
 	FinishUpgrade(ctx context.Context, in *v1.FinishUpgradeRequest, opts ...grpc.CallOption) (*v1.Upgrade, error)
+	ReportUse(ctx context.Context, in *UseReport, opts ...grpc.CallOption) (*UseAnswer, error)
+	ViewUse(ctx context.Context, in *UseViewRequest, opts ...grpc.CallOption) (*UseView, error)
 	ListSettings(ctx context.Context, in *v1.ListSettingsRequest, opts ...grpc.CallOption) (*v1.Settings, error)
 	ChangeSettings(ctx context.Context, in *v1.ChangeSettingsRequest, opts ...grpc.CallOption) (*v1.Settings, error)
 }
@@ -505,6 +509,26 @@ func (c *placementClient) FinishUpgrade(ctx context.Context, in *v1.FinishUpgrad
 	return out, nil
 }
 
+func (c *placementClient) ReportUse(ctx context.Context, in *UseReport, opts ...grpc.CallOption) (*UseAnswer, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(UseAnswer)
+	err := c.cc.Invoke(ctx, Placement_ReportUse_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *placementClient) ViewUse(ctx context.Context, in *UseViewRequest, opts ...grpc.CallOption) (*UseView, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(UseView)
+	err := c.cc.Invoke(ctx, Placement_ViewUse_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *placementClient) ListSettings(ctx context.Context, in *v1.ListSettingsRequest, opts ...grpc.CallOption) (*v1.Settings, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(v1.Settings)
@@ -548,6 +572,8 @@ type PlacementServer interface {
 	Capacity(context.Context, *v1.CapacityRequest) (*v1.CapacityResponse, error)
 	UpgradeStatus(context.Context, *v1.UpgradeStatusRequest) (*v1.Upgrade, error)
 	FinishUpgrade(context.Context, *v1.FinishUpgradeRequest) (*v1.Upgrade, error)
+	ReportUse(context.Context, *UseReport) (*UseAnswer, error)
+	ViewUse(context.Context, *UseViewRequest) (*UseView, error)
 	ListSettings(context.Context, *v1.ListSettingsRequest) (*v1.Settings, error)
 	ChangeSettings(context.Context, *v1.ChangeSettingsRequest) (*v1.Settings, error)
 	mustEmbedUnimplementedPlacementServer()
@@ -604,6 +630,12 @@ func (UnimplementedPlacementServer) UpgradeStatus(context.Context, *v1.UpgradeSt
 }
 func (UnimplementedPlacementServer) FinishUpgrade(context.Context, *v1.FinishUpgradeRequest) (*v1.Upgrade, error) {
 	return nil, status.Error(codes.Unimplemented, "method FinishUpgrade not implemented")
+}
+func (UnimplementedPlacementServer) ReportUse(context.Context, *UseReport) (*UseAnswer, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReportUse not implemented")
+}
+func (UnimplementedPlacementServer) ViewUse(context.Context, *UseViewRequest) (*UseView, error) {
+	return nil, status.Error(codes.Unimplemented, "method ViewUse not implemented")
 }
 func (UnimplementedPlacementServer) ListSettings(context.Context, *v1.ListSettingsRequest) (*v1.Settings, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListSettings not implemented")
@@ -902,6 +934,42 @@ func _Placement_FinishUpgrade_Handler(srv interface{}, ctx context.Context, dec 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Placement_ReportUse_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(UseReport)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlacementServer).ReportUse(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Placement_ReportUse_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlacementServer).ReportUse(ctx, req.(*UseReport))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Placement_ViewUse_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(UseViewRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlacementServer).ViewUse(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Placement_ViewUse_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlacementServer).ViewUse(ctx, req.(*UseViewRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Placement_ListSettings_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(v1.ListSettingsRequest)
 	if err := dec(in); err != nil {
@@ -1004,6 +1072,14 @@ var Placement_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "FinishUpgrade",
 			Handler:    _Placement_FinishUpgrade_Handler,
+		},
+		{
+			MethodName: "ReportUse",
+			Handler:    _Placement_ReportUse_Handler,
+		},
+		{
+			MethodName: "ViewUse",
+			Handler:    _Placement_ViewUse_Handler,
 		},
 		{
 			MethodName: "ListSettings",

@@ -29,7 +29,8 @@ type TenantRecord struct {
 	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Phase         v1.TenantPhase         `protobuf:"varint,3,opt,name=phase,proto3,enum=vipkv.v1.TenantPhase" json:"phase,omitempty"`
 	CreatedMs     int64                  `protobuf:"varint,4,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
-	Keys          *TenantKeys            `protobuf:"bytes,5,opt,name=keys,proto3" json:"keys,omitempty"` // not set in the phase DELETING
+	Keys          *TenantKeys            `protobuf:"bytes,5,opt,name=keys,proto3" json:"keys,omitempty"`   // not set in the phase DELETING
+	Quota         *v1.Quota              `protobuf:"bytes,6,opt,name=quota,proto3" json:"quota,omitempty"` // absent: no limits, and the weight 1
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -95,6 +96,13 @@ func (x *TenantRecord) GetCreatedMs() int64 {
 func (x *TenantRecord) GetKeys() *TenantKeys {
 	if x != nil {
 		return x.Keys
+	}
+	return nil
+}
+
+func (x *TenantRecord) GetQuota() *v1.Quota {
+	if x != nil {
+		return x.Quota
 	}
 	return nil
 }
@@ -1255,14 +1263,15 @@ var File_vipkv_node_v1_records_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_records_proto_rawDesc = "" +
 	"\n" +
-	"\x1bvipkv/node/v1/records.proto\x12\rvipkv.node.v1\x1a\x1dvipkv/node/v1/raftstore.proto\x1a\x18vipkv/node/v1/node.proto\x1a\x15vipkv/v1/errors.proto\x1a\x1avipkv/v1/permissions.proto\"\xad\x01\n" +
+	"\x1bvipkv/node/v1/records.proto\x12\rvipkv.node.v1\x1a\x1dvipkv/node/v1/raftstore.proto\x1a\x18vipkv/node/v1/node.proto\x1a\x15vipkv/v1/errors.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x15vipkv/v1/quotas.proto\"\xd4\x01\n" +
 	"\fTenantRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12+\n" +
 	"\x05phase\x18\x03 \x01(\x0e2\x15.vipkv.v1.TenantPhaseR\x05phase\x12\x1d\n" +
 	"\n" +
 	"created_ms\x18\x04 \x01(\x03R\tcreatedMs\x12-\n" +
-	"\x04keys\x18\x05 \x01(\v2\x19.vipkv.node.v1.TenantKeysR\x04keys\"\x84\x01\n" +
+	"\x04keys\x18\x05 \x01(\v2\x19.vipkv.node.v1.TenantKeysR\x04keys\x12%\n" +
+	"\x05quota\x18\x06 \x01(\v2\x0f.vipkv.v1.QuotaR\x05quota\"\x84\x01\n" +
 	"\x0eDeletionRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12%\n" +
 	"\x0ekeys_destroyed\x18\x02 \x01(\bR\rkeysDestroyed\x12\x12\n" +
@@ -1388,27 +1397,29 @@ var file_vipkv_node_v1_records_proto_goTypes = []any{
 	(*AddressBook)(nil),             // 17: vipkv.node.v1.AddressBook
 	(*RevisionRecord_Change)(nil),   // 18: vipkv.node.v1.RevisionRecord.Change
 	(v1.TenantPhase)(0),             // 19: vipkv.v1.TenantPhase
-	(*v1.TokenKey)(nil),             // 20: vipkv.v1.TokenKey
-	(*NodeInfo)(nil),                // 21: vipkv.node.v1.NodeInfo
-	(*Descriptor)(nil),              // 22: vipkv.node.v1.Descriptor
-	(*MemberState)(nil),             // 23: vipkv.node.v1.MemberState
+	(*v1.Quota)(nil),                // 20: vipkv.v1.Quota
+	(*v1.TokenKey)(nil),             // 21: vipkv.v1.TokenKey
+	(*NodeInfo)(nil),                // 22: vipkv.node.v1.NodeInfo
+	(*Descriptor)(nil),              // 23: vipkv.node.v1.Descriptor
+	(*MemberState)(nil),             // 24: vipkv.node.v1.MemberState
 }
 var file_vipkv_node_v1_records_proto_depIdxs = []int32{
 	19, // 0: vipkv.node.v1.TenantRecord.phase:type_name -> vipkv.v1.TenantPhase
 	2,  // 1: vipkv.node.v1.TenantRecord.keys:type_name -> vipkv.node.v1.TenantKeys
-	3,  // 2: vipkv.node.v1.TenantKeys.keks:type_name -> vipkv.node.v1.WrappedKek
-	4,  // 3: vipkv.node.v1.TenantKeys.deks:type_name -> vipkv.node.v1.WrappedDek
-	20, // 4: vipkv.node.v1.TokenKeyRecord.key:type_name -> vipkv.v1.TokenKey
-	18, // 5: vipkv.node.v1.RevisionRecord.changes:type_name -> vipkv.node.v1.RevisionRecord.Change
-	21, // 6: vipkv.node.v1.NodeRecord.node:type_name -> vipkv.node.v1.NodeInfo
-	22, // 7: vipkv.node.v1.RangeRecord.desc:type_name -> vipkv.node.v1.Descriptor
-	21, // 8: vipkv.node.v1.AddressBook.nodes:type_name -> vipkv.node.v1.NodeInfo
-	23, // 9: vipkv.node.v1.AddressBook.members:type_name -> vipkv.node.v1.MemberState
-	10, // [10:10] is the sub-list for method output_type
-	10, // [10:10] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	20, // 2: vipkv.node.v1.TenantRecord.quota:type_name -> vipkv.v1.Quota
+	3,  // 3: vipkv.node.v1.TenantKeys.keks:type_name -> vipkv.node.v1.WrappedKek
+	4,  // 4: vipkv.node.v1.TenantKeys.deks:type_name -> vipkv.node.v1.WrappedDek
+	21, // 5: vipkv.node.v1.TokenKeyRecord.key:type_name -> vipkv.v1.TokenKey
+	18, // 6: vipkv.node.v1.RevisionRecord.changes:type_name -> vipkv.node.v1.RevisionRecord.Change
+	22, // 7: vipkv.node.v1.NodeRecord.node:type_name -> vipkv.node.v1.NodeInfo
+	23, // 8: vipkv.node.v1.RangeRecord.desc:type_name -> vipkv.node.v1.Descriptor
+	22, // 9: vipkv.node.v1.AddressBook.nodes:type_name -> vipkv.node.v1.NodeInfo
+	24, // 10: vipkv.node.v1.AddressBook.members:type_name -> vipkv.node.v1.MemberState
+	11, // [11:11] is the sub-list for method output_type
+	11, // [11:11] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_records_proto_init() }

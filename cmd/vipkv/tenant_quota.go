@@ -1,0 +1,202 @@
+package main
+
+import (
+	"fmt"
+	"math"
+
+	"github.com/spf13/cobra"
+
+	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/input"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+const quotaSetHelp = `Changes the parts of a tenant's quota that the flags name. The limits hold
+for the whole cluster, within 5 seconds. 0 removes a limit.
+
+A write costs one request unit for each started KiB of a value, and a read one for each
+started 4 KiB. A call above the rate is refused with the time to wait, and the Go client
+waits. Above its storage quota, a tenant can only read and delete.
+
+With --default, the quota is for the tenants that are created from now on.`
+
+func newTenantQuota(a *app) *cobra.Command {
+	return newGroup("quota", "Limit the request units and the storage of tenants", newQuotaSet(a), newQuotaShow(a))
+}
+
+// quotaTarget returns the tenant that a command names, or "" for --default.
+func quotaTarget(c *cobra.Command, args []string, forNew bool) (string, error) {
+	if forNew == (len(args) == 1) || !forNew && args[0] == "" {
+		return "", usagef("usage: "+c.UseLine(), "give either the name of a tenant or --default")
+	}
+	if forNew {
+		return "", nil
+	}
+	return args[0], nil
+}
+
+func newQuotaSet(a *app) *cobra.Command {
+	var units, storage uint64
+	var weight uint32
+	var forNew bool
+	var name string
+	var change client.QuotaChange
+	c := &cobra.Command{
+		Use: "set {NAME | --default}", Short: "Change a tenant's quota, or that of new tenants",
+		Long: quotaSetHelp, Args: argsBetween(0, 1),
+		Example: "  vipkv tenant quota set acme --units 5000 --storage 10GiB --weight 4\n" +
+			"  vipkv tenant quota set --default --units 500",
+		PreRunE: func(c *cobra.Command, args []string) (err error) {
+			if name, err = quotaTarget(c, args, forNew); err != nil {
+				return err
+			}
+			change = client.QuotaChange{UnitsPerSecond: ifGiven(c, "units", &units),
+				StorageBytes: ifGiven(c, "storage", &storage), Weight: ifGiven(c, "weight", &weight)}
+			if change == (client.QuotaChange{}) {
+				return usagef("give --units, --storage or --weight", "nothing to change")
+			}
+			return nil
+		},
+		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, _ []string) (err error) {
+			var q *vipkvpb.Quota
+			owner := "tenant " + name
+			if forNew {
+				owner = "new tenants"
+				q, err = cl.Admin().SetDefaultQuota(c.Context(), change)
+			} else {
+				q, err = cl.Admin().SetQuota(c.Context(), name, change)
+			}
+			if err != nil {
+				return err
+			}
+			return a.result(quotaJSON(name, q), "quota of %s: units a second %s, storage %s, weight %d\n",
+				owner, limitText(q.UnitsPerSecond, u64), limitText(q.StorageBytes, size), q.Weight)
+		}),
+	}
+	c.Flags().Uint64Var(&units, "units", 0, "request units a second; 0: no limit")
+	c.Flags().Var(input.SizeFlag(&storage), "storage", "stored bytes, such as 10GiB; 0: no limit")
+	c.Flags().Uint32Var(&weight, "weight", 0, "share of busy nodes, relative to other tenants: 1 to 1000")
+	c.Flags().BoolVar(&forNew, "default", false, "change the quota of new tenants")
+	return c
+}
+
+// ifGiven returns the value of a flag, or nil if the command line does not have the flag.
+func ifGiven[T any](c *cobra.Command, flag string, value *T) *T {
+	if !c.Flags().Changed(flag) {
+		return nil
+	}
+	return value
+}
+
+func newQuotaShow(a *app) *cobra.Command {
+	var forNew bool
+	var name string
+	c := &cobra.Command{
+		Use: "show {NAME | --default}", Short: "Show a tenant's quota and how much of it is used", Args: argsBetween(0, 1),
+		PreRunE: func(c *cobra.Command, args []string) (err error) {
+			name, err = quotaTarget(c, args, forNew)
+			return err
+		},
+		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
+			u, err := cl.Admin().GetQuota(c.Context(), name)
+			if err != nil {
+				return err
+			}
+			q := u.Quota
+			rows := [][]string{{"RESOURCE", "QUOTA", "USED", "OF QUOTA"},
+				{"units a second", limitText(q.GetUnitsPerSecond(), u64), rateText(u.UnitsPerSecond), unitsPercent(u)},
+				{"storage", limitText(q.GetStorageBytes(), size), storedText(u.StoredBytes), storagePercent(u)},
+				{"weight", u64(uint64(q.GetWeight())), "", ""}}
+			if !forNew {
+				return a.resultTable(useJSON(u), rows)
+			}
+			for i := range rows {
+				rows[i] = rows[i][:2]
+			}
+			return a.resultTable(quotaJSON("", q), rows)
+		}),
+	}
+	c.Flags().BoolVar(&forNew, "default", false, "show the quota of new tenants")
+	return c
+}
+
+func newTenantTop(a *app) *cobra.Command {
+	var limit uint32
+	c := &cobra.Command{
+		Use: "top", Short: "List the tenants that use the most request units now", Args: argsBetween(0, 0),
+		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
+			top, err := cl.Admin().TopTenants(c.Context(), limit)
+			if err != nil {
+				return err
+			}
+			list := []object{}
+			rows := [][]string{{"TENANT", "UNITS/S", "OF QUOTA", "REQUESTS/S", "REFUSED/S", "STORED", "OF QUOTA", "WEIGHT"}}
+			for _, u := range top {
+				list = append(list, useJSON(u))
+				rows = append(rows, []string{u.Tenant, rateText(u.UnitsPerSecond), unitsPercent(u),
+					rateText(u.RequestsPerSecond), rateText(u.RefusalsPerSecond), storedText(u.StoredBytes),
+					storagePercent(u), u64(uint64(u.Quota.GetWeight()))})
+			}
+			return a.resultTable(object{"tenants": list}, rows)
+		}),
+	}
+	c.Flags().Uint32Var(&limit, "limit", 20, "number of tenants, at most 100")
+	return c
+}
+
+// quotaJSON describes the quota of a tenant, or of new tenants if name is empty.
+func quotaJSON(name string, q *vipkvpb.Quota) object {
+	o := object{"quota": object{
+		"units_per_second": q.GetUnitsPerSecond(), "storage_bytes": q.GetStorageBytes(), "weight": q.GetWeight()}}
+	if o["default"] = name == ""; name != "" {
+		o["tenant"] = name
+	}
+	return o
+}
+
+func useJSON(u *vipkvpb.TenantUse) object {
+	round := func(rate float64) float64 { return math.Round(rate*100) / 100 }
+	o := quotaJSON(u.Tenant, u.Quota)
+	o["tenant_id"], o["stored_bytes"], o["units_per_second"] = u.TenantId, u.StoredBytes, round(u.UnitsPerSecond)
+	o["requests_per_second"], o["refusals_per_second"] = round(u.RequestsPerSecond), round(u.RefusalsPerSecond)
+	return o
+}
+
+func limitText(limit uint64, format func(uint64) string) string {
+	if limit == 0 {
+		return "unlimited"
+	}
+	return format(limit)
+}
+
+func rateText(rate float64) string {
+	if rate >= 100 {
+		return fmt.Sprintf("%.0f", rate)
+	}
+	return fmt.Sprintf("%.1f", rate)
+}
+
+func storedText(stored *uint64) string {
+	if stored == nil {
+		return "unknown"
+	}
+	return size(*stored)
+}
+
+func percentText(used float64, limit uint64) string {
+	if limit == 0 {
+		return "-"
+	}
+	return fmt.Sprintf("%d %%", int(100*used/float64(limit)))
+}
+
+func unitsPercent(u *vipkvpb.TenantUse) string {
+	return percentText(u.UnitsPerSecond, u.Quota.GetUnitsPerSecond())
+}
+
+func storagePercent(u *vipkvpb.TenantUse) string {
+	if u.StoredBytes == nil {
+		return "-"
+	}
+	return percentText(float64(*u.StoredBytes), u.Quota.GetStorageBytes())
+}

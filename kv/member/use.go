@@ -1,0 +1,88 @@
+package member
+
+import (
+	"context"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/vipkv/vipkv/proto"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+)
+
+// UseDriver is the part of the placement driver that knows what tenants use; see quota.Driver. term is the term in
+// which this node leads the system range.
+type UseDriver interface {
+	Report(term uint64, req *internalpb.UseReport) *internalpb.UseAnswer
+	View(term uint64, req *internalpb.UseViewRequest) *internalpb.UseView
+}
+
+// SetUseDriver makes the member serve ReportUse and ViewUse. Call it after Assemble, and before the member runs.
+func (m *Member) SetUseDriver(d UseDriver) { m.server.use = d }
+
+// SystemTerm returns the term in which this node leads the system range, or 0.
+func (m *Member) SystemTerm() uint64 { return m.server.leaderTerm() }
+
+// ReportUse sends a report to the UseDriver on the node that leads the system range.
+func (m *Member) ReportUse(ctx context.Context, req *internalpb.UseReport) (*internalpb.UseAnswer, error) {
+	return ask(ctx, m.client, internalpb.PlacementClient.ReportUse, internalpb.PlacementServer.ReportUse, req)
+}
+
+// ViewUse asks the UseDriver on the node that leads the system range.
+func (m *Member) ViewUse(ctx context.Context, req *internalpb.UseViewRequest) (*internalpb.UseView, error) {
+	return ask(ctx, m.client, internalpb.PlacementClient.ViewUse, internalpb.PlacementServer.ViewUse, req)
+}
+
+// useTerm returns the term in which this node's UseDriver serves, or the error that names the leader.
+func (s *placementServer) useTerm() (uint64, error) {
+	if s.use == nil {
+		return 0, status.Error(codes.Unimplemented, "this member does not count what tenants use")
+	}
+	term := s.leaderTerm()
+	if term == 0 {
+		return 0, s.encodeError(s.redirect())
+	}
+	return term, nil
+}
+
+// ReportUse implements internalpb.PlacementServer.
+func (s *placementServer) ReportUse(ctx context.Context, req *internalpb.UseReport) (*internalpb.UseAnswer, error) {
+	if caller := callerOf(ctx); caller != 0 && caller != proto.NodeID(req.NodeId) {
+		return nil, status.Errorf(codes.PermissionDenied, "node %d may not report for node %d", caller, req.NodeId)
+	}
+	term, err := s.useTerm()
+	if err != nil {
+		return nil, err
+	}
+	return s.use.Report(term, req), nil
+}
+
+// ViewUse implements internalpb.PlacementServer.
+func (s *placementServer) ViewUse(_ context.Context, req *internalpb.UseViewRequest) (*internalpb.UseView, error) {
+	term, err := s.useTerm()
+	if err != nil {
+		return nil, err
+	}
+	return s.use.View(term, req), nil
+}
+
+// countedReplication is replication that passes the change of size of each applied write to Config.OnStored.
+type countedReplication struct {
+	replication
+	onStored func(id proto.RangeID, t proto.TenantID, deltaBytes int64)
+}
+
+// Propose implements txn.Engine.
+func (r countedReplication) Propose(ctx context.Context, id proto.RangeID, cmd *internalpb.Command) error {
+	err := r.replication.Propose(ctx, id, cmd)
+	if err != nil || r.onStored == nil {
+		return err
+	}
+	if w := cmd.GetWrite(); w != nil {
+		r.onStored(id, proto.TenantID(w.Tenant), w.DeltaBytes)
+	}
+	for _, w := range cmd.GetWrites().GetWrites() {
+		r.onStored(id, proto.TenantID(w.Tenant), w.DeltaBytes)
+	}
+	return nil
+}

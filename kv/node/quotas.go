@@ -1,0 +1,87 @@
+package node
+
+import (
+	"context"
+	"encoding/hex"
+	"errors"
+	"time"
+
+	"github.com/vipkv/vipkv/kv/quota"
+	"github.com/vipkv/vipkv/kv/quota/census"
+	"github.com/vipkv/vipkv/kv/usage"
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/storage"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	"github.com/vipkv/vipkv/raftstore/replica"
+)
+
+// usageFlushTimeout bounds how long a stopping node tries to write its usage.
+const usageFlushTimeout = 500 * time.Millisecond
+
+// quotas holds the components that limit and meter tenants.
+type quotas struct {
+	census   *census.Census
+	limiter  *quota.Limiter
+	driver   *quota.Driver
+	recorder *usage.Recorder
+}
+
+func (n *Node) openQuotas() {
+	q, self := &n.quotas, n.id.Member.Node
+	nodes := func() int { return len(n.member.Peers().Others(self)) + 1 }
+	q.census = census.New(census.Config{Led: n.ledRanges, Open: n.viewRange, Logger: n.log})
+	q.limiter = quota.NewLimiter(quota.LimiterConfig{Node: self, Nodes: nodes, Records: n.registry, Census: q.census,
+		Report: n.member.ReportUse, ClusterVersion: n.member.Version, Logger: n.log, Registerer: n.metrics})
+	q.driver = quota.NewDriver(quota.DriverConfig{Term: n.member.SystemTerm, Nodes: nodes, Records: n.registry,
+		Registerer: n.metrics})
+	n.member.SetUseDriver(q.driver)
+	q.recorder = usage.NewRecorder(usage.Config{Store: n.internal, Process: hex.EncodeToString(n.bootID[:8]),
+		Drain: q.limiter.Drain, Resized: q.driver.Resized, View: n.member.ViewUse, Tenant: n.registry.ByID,
+		NowMs: n.member.ClusterMs, Logger: n.log})
+}
+
+func (q *quotas) loops() []func(context.Context) error {
+	return []func(context.Context) error{q.census.Run, q.limiter.Run, q.driver.Run, q.recorder.Run}
+}
+
+// weight and onStored are passed to the member before openQuotas has run.
+func (q *quotas) weight(t proto.TenantID) float64 { return q.limiter.Weight(t) }
+
+func (q *quotas) onStored(id proto.RangeID, t proto.TenantID, delta int64) {
+	q.census.Add(id, t, delta)
+}
+
+// flushUsage writes the usage of a node that is stopping.
+func (n *Node) flushUsage(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, usageFlushTimeout)
+	defer cancel()
+	return n.quotas.recorder.Flush(ctx)
+}
+
+// stopServing ends the calls of clients, and then writes their usage.
+func (n *Node) stopServing(ctx context.Context, stop func()) {
+	// When all nodes stop at once, only this first attempt finds a quorum.
+	_ = n.flushUsage(ctx)
+	stop()
+	if err := n.flushUsage(ctx); err != nil && ctx.Err() == nil {
+		n.log.Warn("the usage of the last seconds was not written", "error", err)
+	}
+}
+
+// ledRanges yields the ranges that this node leads, once it has applied all their earlier writes.
+func (n *Node) ledRanges(yield func(census.Range) bool) {
+	n.store.Statuses(func(st *replica.Status) bool {
+		return !st.Leads || st.Descriptor == nil || st.AppliedTerm != st.Term ||
+			yield(census.Range{Descriptor: st.Descriptor, Term: st.Term, Applied: st.Applied, Bytes: st.Bytes})
+	})
+}
+
+// viewRange returns a view of the store, and the state of a range in it.
+func (n *Node) viewRange(id proto.RangeID) (storage.View, *internalpb.RangeState, error) {
+	view := n.store.NewView()
+	state, err := replica.ReadState(view, id)
+	if err != nil {
+		return nil, nil, errors.Join(err, view.Close())
+	}
+	return view, state, nil
+}

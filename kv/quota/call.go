@@ -1,0 +1,149 @@
+package quota
+
+import (
+	"context"
+	"fmt"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/input"
+	"github.com/vipkv/vipkv/proto/version"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// Call is the bill of one call. The zero value belongs to a free call: its methods do nothing.
+type Call struct {
+	limiter   *Limiter
+	account   *account
+	request   any   // kept only if surchargeOf needs it
+	units     int64 // the price of the requests so far
+	surcharge int64
+	taken     int64 // from the bucket
+	answer    answerKind
+	answered  bool
+	refused   bool
+}
+
+// Begin starts the bill of a call whose request has not been read yet. It returns a *rpcerr.ThrottledError if the
+// tenant is in debt on this node. Call.End must follow, also after an error. A nil Limiter makes all calls free.
+func (l *Limiter) Begin(ctx context.Context, t proto.TenantID, method string) (Call, error) {
+	if l == nil || isFree(method) || !l.cfg.ClusterVersion.Open(version.Quotas) {
+		return Call{}, nil
+	}
+	c := Call{limiter: l, account: l.account(t)}
+	if c.account.terms.Load() == nil {
+		select {
+		case <-c.account.tried:
+		case <-ctx.Done():
+			return Call{}, ctx.Err()
+		}
+	}
+	err := c.take(0, fixedAnswer)
+	return c, err
+}
+
+func (c *Call) quota() *vipkvpb.Quota {
+	if t := c.account.terms.Load(); t != nil {
+		return t.quota
+	}
+	return nil
+}
+
+func (c *Call) take(units int64, answer answerKind) error {
+	if c.quota().GetUnitsPerSecond() == 0 {
+		return nil
+	}
+	taken, err := c.account.take(units, answer)
+	c.taken += taken
+	if err != nil {
+		c.refused = true
+		c.limiter.metrics.rateRefusals.Inc()
+	}
+	return err
+}
+
+// Charge charges a decoded request. If it returns an error, no part of the request may be carried out. The error is a
+// *rpcerr.ThrottledError for the rate, and has the code FailedPrecondition for the storage.
+func (c *Call) Charge(request any) error {
+	if c.account == nil {
+		return nil
+	}
+	p := priceOf(request)
+	if limit := c.quota().GetStorageBytes(); limit > 0 && p.addsData {
+		if stored := (*c.limiter.full.Load())[uint32(c.account.tenant)]; stored >= limit {
+			c.refused = true
+			c.limiter.metrics.storageRefusals.Inc()
+			return status.Errorf(codes.FailedPrecondition, "the tenant stores %s, and its storage quota is %s: "+
+				"delete data, or have the quota raised with `vipkv tenant quota set`; deleted data stops counting "+
+				"when its history has expired", roughSize(stored), input.FormatSize(limit))
+		}
+	}
+	if err := c.take(p.units, p.answer); err != nil {
+		return err
+	}
+	c.units, c.answer = c.units+p.units, p.answer
+	if _, ok := request.(*vipkvpb.BatchAppendRequest); ok {
+		c.request = request
+	}
+	return nil
+}
+
+// Answered prices the answer of a call that has only one.
+func (c *Call) Answered(answer any) {
+	if c.account != nil {
+		c.surcharge, c.answered = surchargeOf(c.request, answer), true
+	}
+}
+
+// End settles the call. The bill has only calls whose outcome the caller learns. The bucket also keeps the price of
+// work that may have been done in vain, so that a caller gains nothing by giving up early.
+func (c *Call) End(outcome codes.Code, receivedBytes, sentBytes int) {
+	if c.account == nil {
+		return
+	}
+	var billed, spent int64
+	var counts Counts
+	switch full := max(c.units+c.surcharge, 0); {
+	case c.refused:
+		counts.Refusals = 1
+	case costsFullPrice(outcome):
+		billed, spent = full, full
+	case outcome == codes.InvalidArgument:
+		billed, spent = 1, 1
+	case c.answered || mayHaveRun(outcome):
+		spent = full
+	}
+	if billed > 0 {
+		counts = Counts{Units: uint64(billed), Requests: 1,
+			ReceivedBytes: uint64(receivedBytes), SentBytes: uint64(sentBytes)}
+	}
+	a := c.account
+	for a.mu.Lock(); a.dropped; a.mu.Lock() { // the call has outlasted the account
+		a.mu.Unlock()
+		a = c.limiter.account(a.tenant)
+	}
+	a.unbilled.add(counts)
+	a.round.add(counts)
+	if a.bucket.rate > 0 {
+		a.bucket.tokens -= float64(spent - c.taken)
+		a.offered += spent - c.taken
+		if c.answered && c.answer != fixedAnswer {
+			a.surcharges[c.answer] = c.surcharge
+		}
+	}
+	a.mu.Unlock()
+}
+
+// roughSize formats a measured size.
+func roughSize(n uint64) string {
+	value, unit := float64(n), 0
+	for ; value >= 1<<10; unit++ {
+		value /= 1 << 10
+	}
+	if unit == 0 {
+		return fmt.Sprintf("%dB", n)
+	}
+	return fmt.Sprintf("%.1f%ciB", value, " KMGTPE"[unit])
+}

@@ -1,0 +1,262 @@
+// Package census counts the bytes of each tenant in the ranges that a store leads.
+//
+// A range knows only its own size. That is enough if all its keys are one tenant's. A shared range is counted by a paced
+// walk when this store becomes its leader, and each write adds its change of size afterwards. Garbage collection does
+// not say whose bytes it removes, so the range is walked again when the counts no longer add up to its size. A range
+// that does not change costs no work but a comparison.
+package census
+
+import (
+	"bytes"
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/storage"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+)
+
+const (
+	// After a walk that worked for the time t, a range is not walked for restFactor * t, and at least for restMin.
+	restFactor = 50
+	restMin    = time.Second
+	// While a range is written, its counts are always off by the writes in flight. It is then walked only for a
+	// difference of at least driftBytes, or after driftTime.
+	driftBytes = 4 << 20
+	driftTime  = time.Minute
+)
+
+// Range is the state of a range that this store leads.
+type Range struct {
+	Descriptor           *internalpb.Descriptor
+	Term, Applied, Bytes uint64
+}
+
+// Config configures a Census. All fields are required.
+type Config struct {
+	// Led yields the ranges that this store leads.
+	Led func(yield func(Range) bool)
+	// Open returns a view of the store, and the state of a range in it.
+	Open   func(proto.RangeID) (storage.View, *internalpb.RangeState, error)
+	Logger *slog.Logger
+}
+
+// Census is safe for concurrent use, and needs Run.
+type Census struct {
+	cfg     Config
+	hasWork chan struct{} // capacity 1
+
+	mu     sync.Mutex
+	ranges map[proto.RangeID]*count
+	queue  []*count // the ranges to walk
+	pass   uint64   // the number of calls of Changes
+}
+
+type sizes map[proto.TenantID]int64
+
+// count is the state of one range, in one term and with one span.
+type count struct {
+	Range
+	pass   uint64 // the last pass that saw the range
+	shared bool
+
+	sizes    sizes // nil: not counted yet
+	expected int64 // the size of the range that sizes explains
+	changed  map[proto.TenantID]struct{}
+	reported bool // false: the next report must be whole
+
+	queued    bool  // from the decision to walk until the walk's end
+	sinceWalk sizes // the changes since the view of the walk in progress, or nil
+	walkedAt  time.Time
+	restUntil time.Time
+}
+
+// New returns a Census that has counted nothing.
+func New(cfg Config) *Census {
+	return &Census{cfg: cfg, hasWork: make(chan struct{}, 1), ranges: map[proto.RangeID]*count{}}
+}
+
+// Add notes that an applied write has changed a tenant's bytes in a range.
+func (c *Census) Add(id proto.RangeID, t proto.TenantID, delta int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	r := c.ranges[id]
+	if r == nil || !r.shared {
+		return
+	}
+	if r.sinceWalk != nil {
+		r.sinceWalk[t] += delta
+	}
+	if r.sizes != nil {
+		r.expected += delta
+		r.set(t, r.sizes[t]+delta)
+	}
+}
+
+func (r *count) set(t proto.TenantID, n int64) {
+	if r.sizes[t] == n {
+		return
+	}
+	if r.sizes[t] = n; n == 0 {
+		delete(r.sizes, t)
+	}
+	if t != proto.SystemTenant && t != keys.InternalTenant {
+		if r.changed == nil {
+			r.changed = map[proto.TenantID]struct{}{}
+		}
+		r.changed[t] = struct{}{}
+	}
+}
+
+// Changes returns the reports about the ranges that have changed since the last call, and schedules walks. If a report
+// is lost, the caller must call Resend.
+func (c *Census) Changes() (reports []*internalpb.RangeBytes) {
+	var led []Range
+	for r := range c.cfg.Led {
+		led = append(led, r)
+	}
+	now := time.Now()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.pass++
+	for _, state := range led {
+		if r := c.observeLocked(state, now); r.sizes != nil && (!r.reported || len(r.changed) > 0) {
+			reports = append(reports, r.report())
+		}
+	}
+	if len(c.ranges) > len(led) {
+		for id, r := range c.ranges {
+			if r.pass != c.pass {
+				delete(c.ranges, id)
+			}
+		}
+	}
+	return reports
+}
+
+// observeLocked brings the count of a range up to date, or queues a walk.
+func (c *Census) observeLocked(state Range, now time.Time) *count {
+	d := state.Descriptor
+	r := c.ranges[proto.RangeID(d.RangeId)]
+	if r == nil || r.Term != state.Term || r.Descriptor.GetEpoch().GetVersion() != d.GetEpoch().GetVersion() {
+		_, tenantEnd := keys.TenantSpan(keys.TenantOf(d.Start))
+		r = &count{shared: len(d.End) == 0 || bytes.Compare(d.End, tenantEnd) > 0}
+		if !r.shared {
+			r.sizes = sizes{}
+		}
+		c.ranges[proto.RangeID(d.RangeId)] = r
+	}
+	quiet := r.Applied == state.Applied
+	r.Range, r.pass = state, c.pass
+	if !r.shared {
+		r.set(keys.TenantOf(d.Start), int64(state.Bytes))
+		return r
+	}
+	drift := int64(state.Bytes) - r.expected
+	due := r.sizes == nil || drift != 0 && (quiet || max(drift, -drift) >= driftBytes || now.Sub(r.walkedAt) >= driftTime)
+	if due && !r.queued && !now.Before(r.restUntil) {
+		r.queued, c.queue = true, append(c.queue, r)
+		select {
+		case c.hasWork <- struct{}{}:
+		default:
+		}
+	}
+	return r
+}
+
+func (r *count) report() *internalpb.RangeBytes {
+	d := r.Descriptor
+	report := &internalpb.RangeBytes{RangeId: d.RangeId, EpochVersion: d.GetEpoch().GetVersion(), Start: d.Start,
+		End: d.End, Applied: r.Applied, Whole: !r.reported, Tenants: map[uint32]uint64{}}
+	for t := range r.changed {
+		report.Tenants[uint32(t)] = uint64(max(r.sizes[t], 0))
+	}
+	if report.Whole {
+		for t, n := range r.sizes {
+			report.Tenants[uint32(t)] = uint64(max(n, 0))
+		}
+		delete(report.Tenants, uint32(proto.SystemTenant))
+		delete(report.Tenants, uint32(keys.InternalTenant))
+	}
+	r.changed, r.reported = nil, true
+	return report
+}
+
+// Resend makes the next reports about the given ranges whole.
+func (c *Census) Resend(ranges ...uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, id := range ranges {
+		if r := c.ranges[proto.RangeID(id)]; r != nil {
+			r.reported = false
+		}
+	}
+}
+
+// ResendAll is Resend for all ranges.
+func (c *Census) ResendAll() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, r := range c.ranges {
+		r.reported = false
+	}
+}
+
+// Run walks the ranges that Changes has scheduled, one at a time, until ctx ends.
+func (c *Census) Run(ctx context.Context) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-c.hasWork:
+		}
+		c.mu.Lock()
+		queue := c.queue
+		c.queue = nil
+		c.mu.Unlock()
+		for _, r := range queue {
+			c.recount(ctx, r)
+		}
+	}
+}
+
+// recount replaces the counts of a range by those of a walk.
+func (c *Census) recount(ctx context.Context, r *count) {
+	c.mu.Lock()
+	d := r.Descriptor
+	current := c.ranges[proto.RangeID(d.RangeId)] == r
+	r.sinceWalk = sizes{}
+	c.mu.Unlock()
+	if !current || ctx.Err() != nil {
+		return
+	}
+	w, err := c.walk(ctx, d)
+	if err != nil && ctx.Err() == nil {
+		c.cfg.Logger.Warn("cannot count the bytes of tenants", "range", d.RangeId, "error", err)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	since := r.sinceWalk
+	r.queued, r.sinceWalk, r.walkedAt = false, nil, time.Now()
+	r.restUntil = r.walkedAt.Add(max(restMin, restFactor*w.busy))
+	if err != nil || w.sizes == nil {
+		return
+	}
+	r.expected = w.total
+	for t, delta := range since {
+		w.sizes[t] += delta
+		r.expected += delta
+	}
+	if r.sizes == nil {
+		r.sizes = sizes{}
+	}
+	for t := range r.sizes {
+		r.set(t, w.sizes[t])
+	}
+	for t, n := range w.sizes {
+		r.set(t, n)
+	}
+}

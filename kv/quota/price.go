@@ -1,0 +1,159 @@
+package quota
+
+import (
+	"strings"
+
+	"google.golang.org/grpc/codes"
+
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// The prices, which docs/quotas.md publishes. They depend only on what the caller sends and receives, so a caller can
+// check its bill.
+const (
+	writeUnitBytes = 1 << 10
+	readUnitBytes  = 4 << 10
+	itemBytes      = 64 // what each item of a page counts besides its own bytes
+)
+
+// isFree reports whether a method costs nothing and is never refused. Clients call these methods by themselves.
+func isFree(method string) bool {
+	return method == vipkvpb.KV_Locate_FullMethodName || method == vipkvpb.KV_Progress_FullMethodName ||
+		strings.HasPrefix(method, "/grpc.")
+}
+
+// answerKind groups the calls whose answers tend to cost the same.
+type answerKind uint8
+
+const (
+	fixedAnswer answerKind = iota // not estimated
+	valueAnswer
+	pageAnswer
+	answerKinds
+)
+
+// price is what is known of a call's price from its request.
+type price struct {
+	units    int64 // at least 1
+	addsData bool
+	answer   answerKind
+}
+
+// started returns the number of blocks that n bytes begin, and at least 1.
+func started(n, blockBytes int) int64 { return int64(max(1, (n+blockBytes-1)/blockBytes)) }
+
+// writeUnits is the price of writing or deleting one key or record.
+func writeUnits(key, value []byte) int64 {
+	return started(len(value), writeUnitBytes) + int64(len(key)/writeUnitBytes)
+}
+
+func appendUnits(r *vipkvpb.AppendRequest) (units int64) {
+	for _, record := range r.GetRecords() {
+		units += writeUnits(nil, record.GetBody())
+	}
+	return units
+}
+
+// priceOf returns the price of a request. A request that it does not list costs one unit.
+func priceOf(request any) (p price) {
+	switch r := request.(type) {
+	case *vipkvpb.GetRequest:
+		p.answer = valueAnswer
+	case *vipkvpb.PutRequest:
+		p.units, p.addsData = writeUnits(r.Key, r.Value), true
+	case *vipkvpb.DeleteRequest:
+		p.units = writeUnits(r.Key, nil)
+	case *vipkvpb.AddRequest:
+		p.units, p.addsData = writeUnits(r.Key, nil), true
+	case *vipkvpb.SetMaxRequest:
+		p.units, p.addsData = writeUnits(r.Key, nil), true
+	case *vipkvpb.CommitRequest:
+		p.units, p.addsData = int64(len(r.Conditions)+len(r.Unchanged)), len(r.Appends) > 0
+		for _, m := range r.Mutations {
+			p.units += writeUnits(m.GetKey(), m.GetValue())
+			p.addsData = p.addsData || !m.GetDelete()
+		}
+		for _, a := range r.Appends {
+			p.units += appendUnits(a)
+		}
+	case *vipkvpb.AppendRequest:
+		p.units, p.addsData = appendUnits(r), true
+	case *vipkvpb.BatchAppendRequest:
+		p.addsData = true
+		for _, a := range r.Appends {
+			p.units += appendUnits(a)
+		}
+	case *vipkvpb.ReplaceRequest:
+		p.units, p.addsData = writeUnits(nil, r.Body), true
+	case *vipkvpb.BatchGetRequest:
+		p.units, p.answer = int64(len(r.Keys)), pageAnswer
+	case *vipkvpb.BatchHeadRequest:
+		p.units = int64(len(r.Streams))
+	case *vipkvpb.ScanRequest, *vipkvpb.ReadRequest, *vipkvpb.ListRequest:
+		p.answer = pageAnswer
+	}
+	p.units = max(p.units, 1)
+	return p
+}
+
+// surchargeOf returns what an answer adds to the price of its request. It is negative for a batch with appends that the
+// cluster could not carry out.
+func surchargeOf(request, answer any) (units int64) {
+	pageBytes := 0
+	switch a := answer.(type) {
+	case *vipkvpb.GetResponse:
+		return started(len(a.GetValue()), readUnitBytes) - 1
+	case *vipkvpb.BatchGetResponse:
+		for _, item := range a.GetItems() {
+			units += started(len(item.Value), readUnitBytes) - 1
+		}
+		return units
+	case *vipkvpb.DeleteRangeResponse:
+		return int64(max(a.GetDeleted(), 1)) - 1
+	case *vipkvpb.BatchAppendResponse:
+		batch, _ := request.(*vipkvpb.BatchAppendRequest)
+		for i, appended := range batch.GetAppends() {
+			if i < len(a.GetOutcomes()) && !costsFullPrice(codeOf(a.Outcomes[i].GetError())) {
+				units -= appendUnits(appended)
+			}
+		}
+		return units
+	case *vipkvpb.ScanResponse:
+		for _, item := range a.GetItems() {
+			pageBytes += itemBytes + len(item.Key) + len(item.Value)
+		}
+	case *vipkvpb.ReadResponse:
+		for _, record := range a.GetRecords() {
+			pageBytes += itemBytes + len(record.Body)
+		}
+	case *vipkvpb.ListResponse:
+		for _, stream := range a.GetStreams() {
+			pageBytes += itemBytes + len(stream.Stream)
+		}
+	}
+	return started(pageBytes, readUnitBytes) - 1
+}
+
+// costsFullPrice reports whether a call with this outcome was evaluated against the tenant's data, like one whose
+// condition has failed.
+func costsFullPrice(outcome codes.Code) bool {
+	return outcome == codes.OK || outcome == codes.FailedPrecondition || outcome == codes.OutOfRange ||
+		outcome == codes.NotFound
+}
+
+// mayHaveRun reports whether a failed call may have been carried out.
+func mayHaveRun(outcome codes.Code) bool {
+	return outcome == codes.Canceled || outcome == codes.DeadlineExceeded || outcome == codes.Unknown
+}
+
+// codeOf returns the outcome of one part of a batch.
+func codeOf(detail *vipkvpb.ErrorDetail) codes.Code {
+	if detail == nil {
+		return codes.OK
+	}
+	if err := rpcerr.FromDetail(detail); err != nil {
+		return err.Code()
+	}
+	return codes.Unknown
+}

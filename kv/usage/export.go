@@ -1,0 +1,79 @@
+package usage
+
+import (
+	"cmp"
+	"encoding/csv"
+	"io"
+	"maps"
+	"regexp"
+	"slices"
+	"strconv"
+	"time"
+
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// Sums adds up rows by tenant. The zero value is empty.
+type Sums struct{ byTenant map[uint32]*vipkvpb.Usage }
+
+// Add adds a row. The rows of a tenant must come in the order of their hours.
+func (s *Sums) Add(row *vipkvpb.Usage) {
+	if s.byTenant == nil {
+		s.byTenant = map[uint32]*vipkvpb.Usage{}
+	}
+	sum := s.byTenant[row.TenantId]
+	if sum == nil {
+		sum = &vipkvpb.Usage{HourMs: row.HourMs, Tenant: row.Tenant, TenantId: row.TenantId}
+		s.byTenant[row.TenantId] = sum
+	}
+	sum.Units += row.Units
+	sum.Requests += row.Requests
+	sum.Refusals += row.Refusals
+	sum.ReceivedBytes += row.ReceivedBytes
+	sum.SentBytes += row.SentBytes
+	sum.StoredBytes = cmp.Or(row.StoredBytes, sum.StoredBytes)
+}
+
+// Rows returns one row for each tenant, ordered by name. It has the tenant's first hour and its last stored bytes.
+func (s *Sums) Rows() []*vipkvpb.Usage {
+	return slices.SortedFunc(maps.Values(s.byTenant), func(a, b *vipkvpb.Usage) int {
+		return cmp.Or(cmp.Compare(a.Tenant, b.Tenant), cmp.Compare(a.TenantId, b.TenantId))
+	})
+}
+
+// CSV writes rows as comma-separated values.
+type CSV struct {
+	out *csv.Writer
+	// notText matches what a spreadsheet may take for a formula, a number, a date or a truth value.
+	notText *regexp.Regexp
+}
+
+// NewCSV returns a CSV that has written its heading. Flush must follow the last row.
+func NewCSV(w io.Writer) *CSV {
+	c := &CSV{out: csv.NewWriter(w), notText: regexp.MustCompile(
+		`(?i)^([^a-z]|(true|false)$|(jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)[a-z]*[-. ]?\d[-.\d]*$)`)}
+	_ = c.out.Write([]string{"hour", "tenant", "tenant_id", "units", "requests", "refusals",
+		"received_bytes", "sent_bytes", "stored_bytes"}) // Flush returns the error
+	return c
+}
+
+// Write writes a row. A name that a spreadsheet would not keep as text gets an apostrophe in front.
+func (c *CSV) Write(row *vipkvpb.Usage) error {
+	name, stored := row.Tenant, ""
+	if c.notText.MatchString(name) {
+		name = "'" + name
+	}
+	number := func(n uint64) string { return strconv.FormatUint(n, 10) }
+	if row.StoredBytes != nil {
+		stored = number(*row.StoredBytes)
+	}
+	return c.out.Write([]string{time.UnixMilli(row.HourMs).UTC().Format(time.RFC3339), name,
+		number(uint64(row.TenantId)), number(row.Units), number(row.Requests), number(row.Refusals),
+		number(row.ReceivedBytes), number(row.SentBytes), stored})
+}
+
+// Flush writes what is buffered.
+func (c *CSV) Flush() error {
+	c.out.Flush()
+	return c.out.Error()
+}
