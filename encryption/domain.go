@@ -43,6 +43,8 @@ type Options struct {
 	// CachedSubkeys is how many subkeys are cached for opening, 0.8 KiB each. A miss costs about 2 microseconds.
 	// Default: 32.
 	CachedSubkeys int
+
+	budget *subkeyBudget // shared by the domains of a Keyring; nil: only CachedSubkeys applies
 }
 
 // maxSeals is the default and the maximum of Options.SealsPerSubkey.
@@ -91,12 +93,19 @@ type Domain struct {
 
 // secrets holds the DEKs by id. It is separate from Domain, so that runtime.AddCleanup can zero the keys once the
 // Domain is unreachable.
-type secrets struct{ keys map[uint32]*[KeyLength]byte }
+type secrets struct {
+	keys map[uint32]*[KeyLength]byte
+	// borrowed is the number of subkeys that the domain has taken from budget. wipe gives them back.
+	borrowed int
+	budget   *subkeyBudget
+}
 
 func (s *secrets) wipe() {
 	for _, k := range s.keys {
 		clear(k[:])
 	}
+	s.budget.giveBack(s.borrowed)
+	s.borrowed = 0
 }
 
 // subkeyID holds the fields of an envelope's header from which its subkey is derived.
@@ -127,7 +136,7 @@ func NewDomain(domainID uint64, deks []DEK, o Options) (*Domain, error) {
 		return nil, errors.New("key domain: the id must not be 0")
 	}
 	d := &Domain{id: domainID, opts: o}
-	keys := &secrets{keys: make(map[uint32]*[KeyLength]byte, len(deks))}
+	keys := &secrets{keys: make(map[uint32]*[KeyLength]byte, len(deks)), budget: o.budget}
 	for _, dek := range deks {
 		if err := keys.add(dek); err != nil {
 			keys.wipe()
@@ -283,7 +292,7 @@ func (d *Domain) deriveLocked(id subkeyID) (*subkey, error) {
 // cacheLocked caches k and evicts the least recently used subkey when the cache is full. The cache is small, so the
 // linear search costs little compared with deriving a subkey.
 func (d *Domain) cacheLocked(k *subkey) {
-	for len(d.mu.subkeys) >= d.opts.CachedSubkeys {
+	for !d.roomForSubkeyLocked() {
 		var oldest *subkey
 		for _, o := range d.mu.subkeys {
 			if oldest == nil || o.lastUsed < oldest.lastUsed {

@@ -47,7 +47,8 @@ type KeyringConfig struct {
 	RetryDelay time.Duration
 	// LoadTimeout bounds one load, including the unwrapping of the keys. Default: 5 seconds.
 	LoadTimeout time.Duration
-	// TenantsMax is the maximum number of tenants in the cache. Each takes up to about 30 KiB. Default: 8,192.
+	// TenantsMax is the maximum number of tenants in the cache. Each takes up to about 3 KiB, and 1 KiB more for
+	// each subkey that it gets from the common budget (see subkeyBudget). Default: 131,072.
 	TenantsMax int
 	// RefreshQueue is how many background refreshes may wait. When the queue is full, the refresh is skipped, and the
 	// tenant's next request queues it again. Default: 256.
@@ -73,13 +74,14 @@ func (c KeyringConfig) withDefaults() (KeyringConfig, error) {
 		return c, errors.New("keyring: RefreshAge <= SoftTTL <= HardTTL must hold")
 	}
 	if c.TenantsMax <= 0 {
-		c.TenantsMax = 8192
+		c.TenantsMax = 1 << 17
 	}
 	if c.RefreshQueue <= 0 {
 		c.RefreshQueue = 256
 	}
 	o, err := c.Domain.withDefaults()
 	c.Domain = o
+	c.Domain.budget = newSubkeyBudget(spareSubkeys)
 	return c, err
 }
 
