@@ -157,8 +157,12 @@ func (c *Client) endpointsFor(ctx context.Context, op call, state *callState) []
 	if op.key == nil {
 		return nil
 	}
-	r := c.routes.find(op.key)
-	if c.routes.needsLocate(r, c.opts.World.Now()) {
+	r, now := c.routes.find(op.key), c.opts.World.Now()
+	if renewed := c.sharedRoutes.renew(r, now); renewed != nil {
+		c.routes.replace(r, renewed)
+		r = renewed
+	}
+	if c.routes.needsLocate(r, now) {
 		c.locate(ctx, op.key)
 		r = c.routes.find(op.key)
 	}
@@ -204,6 +208,9 @@ func (c *Client) locate(ctx context.Context, key []byte) {
 	c.pool.setResponsive(addr, true)
 	c.clock.observe(res.NowMs)
 	c.routes.update(res.Ranges, c.opts.World.Now())
+	if c.sharesPool {
+		c.sharedRoutes.learn(res.Ranges, c.opts.World.Now())
+	}
 	if c.routes.find(key).fresh(c.opts.World.Now()) {
 		nextLocate = time.Time{} // the key has a leader now, so the next Locate need not back off
 	}

@@ -77,8 +77,10 @@ type Client struct {
 	opts   Options
 	pool   *pool
 	routes *routeCache
-	clock  *clusterClock
-	gate   *gate
+	// sharedRoutes is common to all clients that use the same pool.
+	sharedRoutes *sharedRoutes
+	clock        *clusterClock
+	gate         *gate
 	// lockGate replaces gate for calls that wait for an advisory lock (see TxnOptions.Lock). With a single gate, the
 	// waiting calls could take all its slots. The transaction that holds the lock could then make no calls, and would
 	// never finish.
@@ -119,12 +121,13 @@ func Open(ctx context.Context, o Options) (*Client, error) {
 	}
 	clock := &clusterClock{localNow: o.World.Clock}
 	return &Client{
-		opts: o, pool: p, routes: newRouteCache(), gate: newGate(o.World.Wait), clock: clock,
+		opts: o, pool: p, routes: newRouteCache(), sharedRoutes: newSharedRoutes(), gate: newGate(o.World.Wait), clock: clock,
 		lockGate: newGate(o.World.Wait), lockWaits: new(wait.KeyWaiters)}, nil
 }
 
 // WithCredential returns a client for another credential of the same cluster. The new client shares c's connections,
-// and only c.Close closes them.
+// and only c.Close closes them. WithCredential sends nothing, and c remembers the routes of recently used credentials.
+// So a back end for many tenants may call it for each request.
 //
 // Both credentials must name the same authority, because the servers were verified only against the authority in c's
 // credential (I3). Otherwise every call fails with the code Unauthenticated and sends nothing. The authorities differ
@@ -134,7 +137,8 @@ func (c *Client) WithCredential(credential string) *Client {
 	o := c.opts
 	o.Credential = credential
 	return &Client{
-		opts: o, pool: c.pool, routes: newRouteCache(), gate: newGate(o.World.Wait), clock: c.clock,
+		opts: o, pool: c.pool, routes: c.sharedRoutes.of(credential), sharedRoutes: c.sharedRoutes,
+		gate: newGate(o.World.Wait), clock: c.clock,
 		lockGate: newGate(o.World.Wait), lockWaits: new(wait.KeyWaiters),
 		sharesPool: true, credentialErr: c.pool.trust.checkCredential(credential)}
 }

@@ -116,6 +116,18 @@ func (c *routeCache) update(ranges []*vipkvpb.RangeRoute, now time.Time) {
 	}
 }
 
+// replace puts a route with the same bounds in the place of old, if old is still cached.
+func (c *routeCache) replace(old, r *route) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	i, found := slices.BinarySearchFunc(c.mu.routes, old.start, func(o *route, start []byte) int {
+		return bytes.Compare(o.start, start)
+	})
+	if found && c.mu.routes[i] == old {
+		c.mu.routes[i] = r
+	}
+}
+
 // setLeader records the leader of a range. An empty endpoint means that it is unknown.
 func (c *routeCache) setLeader(rangeID uint64, endpoint string) {
 	c.setLeaderWhere(func(r *route) bool { return r.rangeID == rangeID }, endpoint)
