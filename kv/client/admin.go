@@ -46,13 +46,6 @@ func (a *Admin) GetTenant(ctx context.Context, name string) (*vipkvpb.Tenant, er
 	return callAdmin(ctx, a, vipkvpb.AdminClient.GetTenant, req, call{name: "get tenant"})
 }
 
-// ListTenants returns all tenants.
-func (a *Admin) ListTenants(ctx context.Context) ([]*vipkvpb.Tenant, error) {
-	req := &vipkvpb.ListTenantsRequest{}
-	res, err := callAdmin(ctx, a, vipkvpb.AdminClient.ListTenants, req, call{name: "list tenants"})
-	return res.GetTenants(), err
-}
-
 // ListNodes returns all nodes.
 func (a *Admin) ListNodes(ctx context.Context) ([]*vipkvpb.Node, error) {
 	req := &vipkvpb.ListNodesRequest{}

@@ -24,14 +24,6 @@ func (a *Admin) CreateCredential(
 		call{name: "create credential", writes: true})
 }
 
-// ListCredentials returns descriptions of the owner's credentials, the oldest first.
-func (a *Admin) ListCredentials(ctx context.Context, owner Owner) ([]*vipkvpb.Credential, error) {
-	req := &vipkvpb.ListCredentialsRequest{Tenant: owner.Tenant, Admin: owner.Admin}
-	res, err := callAdmin(ctx, a, vipkvpb.AdminClient.ListCredentials, req,
-		call{name: "list credentials"})
-	return res.GetCredentials(), err
-}
-
 // RevokeCredential revokes one of the owner's credentials for good. A node refuses the credential within 5 seconds, or
 // within 30 seconds if the node is cut off from the cluster. The call fails with the status code FailedPrecondition for
 // this client's own credential, and with NotFound if the owner has no credential with this id.

@@ -39,9 +39,9 @@ func (a *Admin) Status(
 		func() { out.Warnings = a.viewUse(limited).GetWarnings() },
 		func() { view, viewErr = a.Cluster.View(limited) },
 		func() {
-			var tenants []*internalpb.TenantRecord
-			tenants, tenantsErr = a.Registry.List(limited)
-			out.Tenants = uint32(len(tenants))
+			var tenants int
+			tenants, tenantsErr = a.Registry.Count(limited)
+			out.Tenants = uint32(tenants)
 		})
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("status: %w", err)

@@ -58,17 +58,18 @@ func (a *Admin) describe(
 
 // ListTenants implements vipkvpb.AdminServer.
 func (a *Admin) ListTenants(
-	ctx context.Context, _ *vipkvpb.ListTenantsRequest,
+	ctx context.Context, req *vipkvpb.ListTenantsRequest,
 ) (*vipkvpb.ListTenantsResponse, error) {
-	recs, err := a.Registry.List(ctx)
+	limit := int(min(req.Limit, listItemsMax))
+	recs, err := a.Registry.ListAfter(ctx, proto.TenantID(req.AfterId), limit)
+	if err != nil || len(recs) == 0 {
+		return &vipkvpb.ListTenantsResponse{}, err
+	}
+	counts, err := a.Registry.CredentialCounts(ctx, proto.TenantID(recs[0].Id), proto.TenantID(recs[len(recs)-1].Id))
 	if err != nil {
 		return nil, err
 	}
-	counts, err := a.Registry.CredentialCounts(ctx)
-	if err != nil {
-		return nil, err
-	}
-	out := &vipkvpb.ListTenantsResponse{}
+	out := &vipkvpb.ListTenantsResponse{More: len(recs) == limit}
 	for _, r := range recs {
 		out.Tenants = append(out.Tenants, tenantOf(r, counts[proto.TenantID(r.Id)]))
 	}
@@ -181,11 +182,17 @@ func (a *Admin) ListCredentials(
 	if err != nil {
 		return nil, err
 	}
-	list, err := a.Registry.Credentials(ctx, owner)
+	limit := int(min(req.Limit, listItemsMax))
+	var list []tenant.CredentialInfo
+	if limit == 0 && req.AfterId == "" {
+		list, err = a.Registry.Credentials(ctx, owner)
+	} else {
+		list, err = a.Registry.CredentialsAfter(ctx, owner, req.AfterId, limit)
+	}
 	if err != nil {
 		return nil, err
 	}
-	out := &vipkvpb.ListCredentialsResponse{}
+	out := &vipkvpb.ListCredentialsResponse{More: limit > 0 && len(list) == limit}
 	for _, c := range list {
 		out.Credentials = append(out.Credentials, credentialOf(c))
 	}

@@ -42,12 +42,21 @@ func (s SystemKV) Get(
 	return g.GetValue(), g.GetVersion(), g.GetFound(), err
 }
 
+// scanPageItems is the most items that ScanSpan asks for at a time.
+const scanPageItems = 1000
+
 // Scan implements tenant.SystemKV.
-func (s SystemKV) Scan(ctx context.Context, prefix string) (items []tenant.Item, err error) {
-	start, end := []byte(prefix), []byte(prefix)
-	end[len(end)-1]++ // cannot overflow, because prefixes are ASCII
-	req := &vipkvpb.ScanRequest{Start: start, End: end}
+func (s SystemKV) Scan(ctx context.Context, prefix string) ([]tenant.Item, error) {
+	return s.ScanSpan(ctx, tenant.PrefixSpan(prefix))
+}
+
+// ScanSpan implements tenant.SystemKV.
+func (s SystemKV) ScanSpan(ctx context.Context, span tenant.Span) (items []tenant.Item, err error) {
+	req := &vipkvpb.ScanRequest{Start: []byte(span.Start), End: []byte(span.End), KeysOnly: span.KeysOnly}
 	for {
+		if span.Limit > 0 {
+			req.Limit = uint32(min(span.Limit-len(items), scanPageItems))
+		}
 		page, err := s.page(ctx, req)
 		if err != nil {
 			return nil, err
@@ -56,7 +65,7 @@ func (s SystemKV) Scan(ctx context.Context, prefix string) (items []tenant.Item,
 			items = append(items,
 				tenant.Item{Key: string(item.Key), Value: item.Value, Version: item.Version})
 		}
-		if len(page.ResumeToken) == 0 {
+		if len(page.ResumeToken) == 0 || span.Limit > 0 && len(items) >= span.Limit {
 			return items, nil
 		}
 		req.ResumeToken = page.ResumeToken

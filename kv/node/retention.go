@@ -6,6 +6,7 @@ import (
 
 	"github.com/vipkv/vipkv/kv/gateway"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/version"
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
@@ -13,28 +14,40 @@ import (
 const retentionEvery = 30 * time.Minute
 
 // enforceRetention periodically deletes the expired records of all streams that have a retention time, until ctx ends.
-// It does so only while this node leads the system range.
 func (n *Node) enforceRetention(ctx context.Context) error {
 	r := gateway.Retention{Router: n.member.Router(), NowMs: n.member.ClusterMs}
 	for (wait.Real{}).Sleep(ctx, retentionEvery) == nil {
-		if !n.member.LeadsSystemRange() {
-			continue
-		}
-		tenants, err := n.registry.List(ctx)
+		tenants, err := n.tenantsToSweep(ctx)
 		if err != nil {
 			n.log.Warn("expired stream records were not truncated", "error", err)
 			continue
 		}
 		for _, t := range tenants {
-			truncated, err := r.Sweep(ctx, proto.TenantID(t.Id))
+			truncated, err := r.Sweep(ctx, t)
 			if err != nil && ctx.Err() == nil {
-				n.log.Warn("some streams still have expired records", "tenant", t.Id, "error", err)
+				n.log.Warn("some streams still have expired records", "tenant", uint32(t), "error", err)
 			}
 			if truncated > 0 {
 				n.log.Info("expired stream records were truncated",
-					"tenant", t.Id, "streams", truncated)
+					"tenant", uint32(t), "streams", truncated)
 			}
 		}
 	}
 	return nil
+}
+
+// tenantsToSweep returns the tenants whose streams this node must search. Each node takes those that have streams in
+// the ranges that it leads. Older nodes do not, so while any may run, the leader of the system range takes all tenants.
+func (n *Node) tenantsToSweep(ctx context.Context) (tenants []proto.TenantID, err error) {
+	if n.member.Version() >= version.LocalRetention {
+		return n.member.TenantsWithStreams()
+	}
+	if !n.member.LeadsSystemRange() {
+		return nil, nil
+	}
+	records, err := n.registry.List(ctx)
+	for _, r := range records {
+		tenants = append(tenants, proto.TenantID(r.Id))
+	}
+	return tenants, err
 }

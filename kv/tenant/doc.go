@@ -72,7 +72,8 @@
 //
 // Goroutines and locks: Authenticator.Run reads the revision. Authenticator.mu guards the cache, and tokenCache.mu
 // the verified tokens. A lookup runs in its
-// own goroutine (package singleflight), which ends within AuthConfig.LookupTimeout. The Registry has no state.
+// own goroutine (package singleflight), which ends within AuthConfig.LookupTimeout. While tenants are being
+// created, one goroutine of the Registry commits them (creationQueue). One call of Registry.Count at a time owns the census.
 // Eraser.Run owns the state of the Eraser, and Resealer.Run owns the state of the Resealer.
 //
 // How to test it: go test ./kv/tenant/...; tenanttest has an in-memory SystemKV and the suite that every SystemKV

@@ -9,7 +9,6 @@ import (
 
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/proto"
-	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -49,8 +48,12 @@ type RegistryConfig struct {
 	ClusterVersion version.Source
 }
 
-// Registry manages tenants and credentials. It has no state; safe for concurrent use.
-type Registry struct{ cfg RegistryConfig }
+// Registry manages tenants and credentials. Safe for concurrent use.
+type Registry struct {
+	cfg       RegistryConfig
+	creations creationQueue
+	census    census
+}
 
 // NewRegistry returns a Registry, or an error when the configuration is incomplete.
 func NewRegistry(cfg RegistryConfig) (*Registry, error) {
@@ -66,7 +69,7 @@ func NewRegistry(cfg RegistryConfig) (*Registry, error) {
 		cfg.ClusterTime = cfg.Now
 	}
 	cfg.KV = revisionKV{cfg.KV, cfg.ClusterVersion}
-	return &Registry{cfg: cfg}, nil
+	return &Registry{cfg: cfg, census: census{turn: make(chan struct{}, 1)}}, nil
 }
 
 // CheckName returns a *rpcerr.InvalidArgumentError unless name is a valid tenant name: 1 to 63 lowercase letters,
@@ -76,119 +79,6 @@ func CheckName(name string) error {
 	if name == "" || len(name) > nameLengthMax || strings.IndexByte(first, name[0]) < 0 ||
 		strings.Trim(name, first+rest) != "" {
 		return rpcerr.Invalid("name", nameRule)
-	}
-	return nil
-}
-
-// Create makes a tenant with its encryption keys and its first credential, atomically. Errors: *AlreadyExistsError,
-// *rpcerr.InvalidArgumentError, *rpcerr.ThrottledError when too many calls of Create race, *rpcerr.AmbiguousError, and
-// those of the key service. After an AmbiguousError, Get shows whether the tenant exists. If the tenant does exist, its
-// first credential is lost; CreateCredential makes another.
-func (r *Registry) Create(
-	ctx context.Context, name string,
-) (*internalpb.TenantRecord, Credential, error) {
-	if err := CheckName(name); err != nil {
-		return nil, Credential{}, err
-	}
-	for range createAttempts {
-		record, credential, err := r.tryCreate(ctx, name)
-		var taken *AlreadyExistsError
-		switch _, raced := failedCondition(err); {
-		case err == nil || errors.As(err, &taken):
-			return record, credential, err
-		case !raced:
-			return nil, Credential{}, fmt.Errorf("create tenant %s: %w", name, err)
-		}
-	}
-	return nil, Credential{}, rpcerr.Throttled("too many tenants are being created", time.Second)
-}
-
-// tryCreate makes one attempt to create a tenant. It returns *AlreadyExistsError if the name is taken. A
-// ConditionFailedError means that the attempt lost a race with another write, and should be retried.
-func (r *Registry) tryCreate(
-	ctx context.Context, name string,
-) (*internalpb.TenantRecord, Credential, error) {
-	if _, _, taken, err := r.cfg.KV.Get(ctx, nameKey(name)); err != nil || taken {
-		if taken {
-			err = &AlreadyExistsError{Name: name}
-		}
-		return nil, Credential{}, err
-	}
-	alloc := &internalpb.AllocatorRecord{Next: 1}
-	version, err := getRecord(ctx, r.cfg.KV, allocKey, alloc)
-	if err != nil {
-		return nil, Credential{}, err
-	}
-	id := proto.TenantID(alloc.Next)
-	if alloc.Next == 0 || alloc.Next >= uint64(keys.InternalTenant) {
-		return nil, Credential{},
-			fmt.Errorf("cannot allocate a tenant id: %d is outside 1 to %d", alloc.Next, keys.InternalTenant-1)
-	}
-	root, rootVersion, err := r.rootKey(ctx)
-	if err != nil {
-		return nil, Credential{}, err
-	}
-	wrapped, err := encryption.NewTenantKeys(ctx, r.cfg.Service, root.Id, id, r.cfg.Now())
-	if err != nil {
-		return nil, Credential{}, err
-	}
-	quotas, err := r.Quotas(ctx)
-	if err != nil {
-		return nil, Credential{}, err
-	}
-	record := &internalpb.TenantRecord{
-		Id: uint32(id), Name: name, Phase: active, CreatedMs: r.cfg.Now().UnixMilli(), Keys: wrapped,
-		Quota: quotas.ForNewTenants,
-	}
-	credential, info, err := r.issue(ctx, "")
-	if err != nil {
-		return nil, Credential{}, err
-	}
-	mutations, err := r.credentialMutations(credential, id, info)
-	if err != nil {
-		return nil, Credential{}, err
-	}
-	conditions := []Condition{
-		{nameKey(name), 0},              // the name is free
-		{allocKey, version},             // no other tenant was created meanwhile
-		{idKey(id), 0},                  // the tenant id is unused
-		{mutations[0].Key, 0},           // the credential's key id is unused
-		{RootKeyRecordKey, rootVersion}, // the root key has not been replaced meanwhile
-	}
-	more, err := tenantMutations(record)
-	if err != nil {
-		return nil, Credential{}, err
-	}
-	err = r.cfg.KV.Commit(ctx, conditions, append(mutations, more...))
-	if err := r.resolveAmbiguous(ctx, record, err); err != nil {
-		return nil, Credential{}, err
-	}
-	return record, credential, nil
-}
-
-// tenantMutations returns the writes for a new tenant's records and for the allocation of its id.
-func tenantMutations(record *internalpb.TenantRecord) ([]Mutation, error) {
-	underID, err1 := putRecord(idKey(proto.TenantID(record.Id)), record)
-	ref := &internalpb.TenantRecord{Id: record.Id, Name: record.Name}
-	underName, err2 := putRecord(nameKey(record.Name), ref)
-	alloc, err3 := putRecord(allocKey, &internalpb.AllocatorRecord{Next: uint64(record.Id) + 1})
-	return []Mutation{underID, underName, alloc}, errors.Join(err1, err2, err3)
-}
-
-// resolveAmbiguous checks whether an ambiguous commit has created the tenant. If err is not an AmbiguousError, it
-// returns err unchanged. Otherwise it reads the stored record and compares Keys.DomainId, which is random and so
-// identifies the attempt. If the ids match, the commit succeeded, and resolveAmbiguous returns nil. If they differ or
-// the read fails, it returns err, because the commit may still take effect later.
-func (r *Registry) resolveAmbiguous(
-	ctx context.Context, record *internalpb.TenantRecord, err error,
-) error {
-	if !isAmbiguous(err) {
-		return err
-	}
-	stored := new(internalpb.TenantRecord)
-	_, readErr := getRecord(ctx, r.cfg.KV, idKey(proto.TenantID(record.Id)), stored)
-	if readErr != nil || stored.GetKeys().GetDomainId() != record.Keys.DomainId {
-		return err
 	}
 	return nil
 }
@@ -249,20 +139,4 @@ func checkActive(record *internalpb.TenantRecord) error {
 		return nil
 	}
 	return &rpcerr.TenantStateError{TenantState: &vipkvpb.TenantState{Phase: record.Phase}}
-}
-
-// List returns all tenants, ordered by id.
-func (r *Registry) List(ctx context.Context) ([]*internalpb.TenantRecord, error) {
-	items, err := r.cfg.KV.Scan(ctx, idPrefix)
-	if err != nil {
-		return nil, fmt.Errorf("list tenants: %w", err)
-	}
-	records := make([]*internalpb.TenantRecord, len(items))
-	for i, item := range items {
-		records[i] = new(internalpb.TenantRecord)
-		if err := unmarshal(item, records[i]); err != nil {
-			return nil, fmt.Errorf("list tenants: %w", err)
-		}
-	}
-	return records, nil
 }

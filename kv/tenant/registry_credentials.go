@@ -84,9 +84,14 @@ func (r *Registry) issue(ctx context.Context, label string) (Credential, Credent
 		return Credential{}, CredentialInfo{},
 			fmt.Errorf("get the certificate authority's fingerprint for a new credential: %w", err)
 	}
+	c, info := r.issueUnder(authority, label)
+	return c, info, nil
+}
+
+// issueUnder is like issue, for a caller that has the authority's fingerprint.
+func (r *Registry) issueUnder(authority, label string) (Credential, CredentialInfo) {
 	c := newCredential(authority, r.cfg.Pepper)
-	return c, CredentialInfo{KeyID: c.KeyID(), Label: label, CreatedMs: r.cfg.Now().UnixMilli(),
-		Authority: authority}, nil
+	return c, CredentialInfo{KeyID: c.KeyID(), Label: label, CreatedMs: r.cfg.Now().UnixMilli(), Authority: authority}
 }
 
 // CreateCredential makes another credential for a tenant, or for an administrator if owner is tenant 0. The label is
@@ -147,6 +152,18 @@ func (r *Registry) Credentials(
 	if err != nil {
 		return nil, fmt.Errorf("list credentials of tenant %d: %w", owner, err)
 	}
+	list, err := credentialsIn(items)
+	if err != nil {
+		return nil, fmt.Errorf("list credentials of tenant %d: %w", owner, err)
+	}
+	slices.SortStableFunc(list, func(a, b CredentialInfo) int {
+		return cmp.Compare(a.CreatedMs, b.CreatedMs)
+	})
+	return list, nil
+}
+
+// credentialsIn decodes entries of the lists of credentials.
+func credentialsIn(items []Item) ([]CredentialInfo, error) {
 	list := make([]CredentialInfo, len(items))
 	for i, item := range items {
 		record := new(internalpb.CredentialRecord)
@@ -155,32 +172,12 @@ func (r *Registry) Credentials(
 			err = unmarshal(item, record)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("list credentials of tenant %d: %w", owner, err)
+			return nil, err
 		}
 		list[i] = CredentialInfo{KeyID: keyID, Label: record.Label, CreatedMs: record.CreatedMs,
 			Authority: record.Authority, Role: record.Role, ExpiresMs: record.ExpiresMs}
 	}
-	slices.SortStableFunc(list, func(a, b CredentialInfo) int {
-		return cmp.Compare(a.CreatedMs, b.CreatedMs)
-	})
 	return list, nil
-}
-
-// CredentialCounts returns how many credentials each tenant has.
-func (r *Registry) CredentialCounts(ctx context.Context) (map[proto.TenantID]int, error) {
-	items, err := r.cfg.KV.Scan(ctx, credentialPrefix)
-	if err != nil {
-		return nil, fmt.Errorf("count credentials: %w", err)
-	}
-	counts := make(map[proto.TenantID]int)
-	for _, item := range items {
-		id, _, err := parseCredentialKey(item.Key)
-		if err != nil {
-			return nil, fmt.Errorf("count credentials: %w", err)
-		}
-		counts[id]++
-	}
-	return counts, nil
 }
 
 // CountByAuthority returns how many credentials contain the given fingerprint of a certificate authority.

@@ -22,10 +22,26 @@ type SystemKV interface {
 	Get(ctx context.Context, key string) (value []byte, version uint64, found bool, err error)
 	// Scan returns all keys with the prefix, in order, from one snapshot. The prefix must not be empty.
 	Scan(ctx context.Context, prefix string) ([]Item, error)
+	// ScanSpan returns the keys of a span, in order, from one snapshot.
+	ScanSpan(ctx context.Context, s Span) ([]Item, error)
 	// Commit checks all conditions and, if they hold, makes all mutations atomically. Otherwise it writes nothing and
 	// returns a *rpcerr.ConditionFailedError with the index of a failed condition. After a *rpcerr.AmbiguousError it is
 	// unknown whether the mutations were made.
 	Commit(ctx context.Context, conditions []Condition, mutations []Mutation) error
+}
+
+// Span selects the keys from Start up to, but not including, End. Neither may be empty.
+type Span struct {
+	Start, End string
+	Limit      int  // the most keys to return; 0: all
+	KeysOnly   bool // leave Item.Value empty
+}
+
+// PrefixSpan returns the span of all keys with a prefix, which must be ASCII and not empty.
+func PrefixSpan(prefix string) Span {
+	end := []byte(prefix)
+	end[len(end)-1]++
+	return Span{Start: prefix, End: string(end)}
 }
 
 // Item is a key with its value and version, as Scan returns it.

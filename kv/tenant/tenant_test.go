@@ -296,7 +296,7 @@ func TestCredentials(t *testing.T) {
 			t.Errorf("%v: %v, %v", credential, p, err)
 		}
 	}
-	counts, err := f.registry.CredentialCounts(t.Context())
+	counts, err := f.registry.CredentialCounts(t.Context(), 0, 2)
 	if err != nil || fmt.Sprint(counts) != fmt.Sprint(map[proto.TenantID]int{0: 1, 1: 2, 2: 1}) {
 		t.Errorf("%v, %v", counts, err)
 	}

@@ -52,16 +52,23 @@ func (kv *KV) Get(ctx context.Context, key string) ([]byte, uint64, bool, error)
 
 // Scan implements tenant.SystemKV.
 func (kv *KV) Scan(ctx context.Context, prefix string) ([]tenant.Item, error) {
-	if err := kv.before(ctx, "Scan", prefix); err != nil {
+	return kv.ScanSpan(ctx, tenant.Span{Start: prefix, End: prefix + "\xff"})
+}
+
+// ScanSpan implements tenant.SystemKV. The hook Before sees it as Scan.
+func (kv *KV) ScanSpan(ctx context.Context, s tenant.Span) ([]tenant.Item, error) {
+	if err := kv.before(ctx, "Scan", s.Start); err != nil {
 		return nil, err
 	}
 	kv.mu.Lock()
 	defer kv.mu.Unlock()
 	var items []tenant.Item
 	for _, key := range slices.Sorted(maps.Keys(kv.items)) {
-		if strings.HasPrefix(key, prefix) {
+		if s.Start <= key && key < s.End && (s.Limit == 0 || len(items) < s.Limit) {
 			item := kv.items[key]
-			item.Value = slices.Clone(item.Value)
+			if item.Value = slices.Clone(item.Value); s.KeysOnly {
+				item.Value = nil
+			}
 			items = append(items, item)
 		}
 	}
@@ -110,11 +117,30 @@ func (kv *KV) Commit(
 func RunSystemKV(t *testing.T, open func(t *testing.T) tenant.SystemKV) {
 	for name, test := range map[string]func(*testing.T, tenant.SystemKV){
 		"GetAndCommit": getAndCommit, "Conditions": conditions, "Scan": scan, "RacingCommits": racingCommits,
-		"EndedContext": endedContext,
+		"EndedContext": endedContext, "ScanSpan": scanSpan,
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { test(t, open(t)) })
 		})
+	}
+}
+
+func scanSpan(t *testing.T, kv tenant.SystemKV) {
+	mustCommit(t, kv, put("s/a", "1"), put("s/b", "2"), put("s/c", "3"), put("s/d", "4"))
+	for span, want := range map[tenant.Span]string{
+		{Start: "s/b", End: "s/d"}:                 "s/b=2 s/c=3",
+		{Start: "s/", End: "s0", Limit: 3}:         "s/a=1 s/b=2 s/c=3",
+		{Start: "s/c", End: "s0", KeysOnly: true}:  "s/c= s/d=",
+		{Start: "s/d\x00", End: "s0", Limit: 1000}: "",
+	} {
+		items, err := kv.ScanSpan(t.Context(), span)
+		var got []string
+		for _, item := range items {
+			got = append(got, item.Key+"="+string(item.Value))
+		}
+		if err != nil || strings.Join(got, " ") != want {
+			t.Errorf("%+v: %q, %v; want %q", span, got, err, want)
+		}
 	}
 }
 

@@ -839,7 +839,7 @@ func (x *ListCredentialsRequest) GetAfterId() string {
 
 type ListCredentialsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Credentials   []*Credential          `protobuf:"bytes,1,rep,name=credentials,proto3" json:"credentials,omitempty"` // the oldest first; with a limit, ordered by id
+	Credentials   []*Credential          `protobuf:"bytes,1,rep,name=credentials,proto3" json:"credentials,omitempty"` // the oldest first; with limit or after_id, ordered by id
 	More          bool                   `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`              // further credentials may follow: ask again, with the last id as after_id
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
