@@ -117,6 +117,9 @@ chaos-hour: ## kills, pauses, network cuts and moves of leaders for an hour, on 
 failover: ## measure how long writes wait after each fault, as root (TRIALS=9; WRITE=1 updates docs/recovery.md)
 	$(FAILOVER) -trials=$(TRIALS) $(if $(WRITE),-doc=$(CURDIR)/docs/recovery.md -figures=$(CURDIR)/docs/recovery.json)
 
+density: ## measure 100,000 idle tenants, and 200 and 20,000 active ones against one (three minutes)
+	go test ./chaos/proc -run TestDensity -count=1 -timeout=20m -v -tenants=100000
+
 neighbour: ## measure a tenant's writes while another tenant overloads the cluster (LOADS=REGEXP: only these loads)
 	go test ./chaos/proc -run TestNeighbour -count=1 -timeout=30m -v -windows=5 -loads='$(LOADS)'
 
@@ -221,4 +224,4 @@ clean: ## remove bin/ and cached test results (the data in DATA stays)
 .PHONY: help build dist run test test-quick test-all unit long race sim mutants mutants-full nullcipher no-faults processes machines chaos chaos-short chaos-hour \
 	failover neighbour way costs cpu chaos-smoke bubble bubble-day soak soak-short accept bench bench-all bench-contention bench-growth bench-saturated \
 	bench-others bench-large bench-restart build-bench load fuzz-short lint proto proto-check govulncheck clean \
-	upgrade api-check sample
+	upgrade api-check sample density
