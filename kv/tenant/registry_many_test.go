@@ -17,12 +17,14 @@ import (
 
 // createMany creates the tenants t0, t1 and so on concurrently, and returns the number of Commits. It needs a bubble.
 func (f *fixture) createMany(t *testing.T, n int) (commits int) {
-	f.kv.After = func() error {
-		commits++
-		<-time.After(time.Millisecond)
+	f.kv.Before = func(_ context.Context, method, _ string) error {
+		if method == "Commit" {
+			commits++
+			<-time.After(time.Millisecond)
+		}
 		return nil
 	}
-	defer func() { f.kv.After = nil }()
+	defer func() { f.kv.Before = nil }()
 	var all sync.WaitGroup
 	for i := range n {
 		all.Go(func() {
