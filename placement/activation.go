@@ -61,11 +61,14 @@ func (m *member) node() proto.NodeID   { return proto.NodeID(m.rec.GetNode().Get
 func (m *member) store() proto.StoreID { return proto.StoreID(m.rec.GetStoreId()) }
 
 // shouldDrain reports whether the store should lead no ranges and receive no new replicas: the node is stopping, its
-// disk is slow or is low on space, or an administrator drained it.
-func (m *member) shouldDrain() bool { return m.wantsDrain || m.rec.GetDrained() }
+// disk is slow or is low on space, or an administrator drained or decommissioned it.
+func (m *member) shouldDrain() bool { return m.wantsDrain || m.rec.GetDrained() || m.rec.GetLeaving() }
 
 // lostAfter returns how long the store may be silent before it is lost (I4).
 func (m *member) lostAfter(cfg *Config) time.Duration {
+	if m.rec.GetDead() {
+		return m.unreachableAfter(cfg)
+	}
 	return max(cfg.LostAfter, time.Duration(m.rec.GetDownForMs())*time.Millisecond)
 }
 
@@ -91,6 +94,8 @@ type activation struct {
 
 	pools     *vipkvpb.CapacityResponse // for heartbeats, as of the tick poolsTick; never changed in place
 	poolsTick uint64
+
+	policies policies
 
 	nextID, idLimit uint64 // ids in [nextID, idLimit) may be handed out
 
@@ -127,6 +132,9 @@ func (d *Driver) load(ctx context.Context, term uint64) (*activation, error) {
 	}
 	a.target, a.settings = version.Of(a.version.Target), &internalpb.SettingsRecord{}
 	if err := d.loadRecord(ctx, term, settingsKey, a.settings); err != nil {
+		return nil, err
+	}
+	if err := d.loadPolicies(ctx, a); err != nil {
 		return nil, err
 	}
 	var alloc internalpb.AllocatorRecord
@@ -279,23 +287,25 @@ func (a *activation) discountPause(now, pauseMs int64) {
 // plan runs the planner and updates the health of the ranges.
 func (a *activation) plan(cfg *Config) []schedule.Event {
 	events := a.planner.Tick(a.plannerInput(cfg.LocalityLevels))
-	a.health, _ = a.assess()
+	a.health = a.healthOf(a.planner.Health(len(a.ranges.ordered)))
 	return events
 }
 
 // plannerInput returns the cluster as the planner needs it. levels is Config.LocalityLevels.
 func (a *activation) plannerInput(levels []string) *schedule.Cluster {
-	c := &schedule.Cluster{Ranges: a.ranges.ordered, Stores: make([]schedule.Store, 0, len(a.members))}
+	c := &schedule.Cluster{Ranges: a.ranges.ordered, Policies: a.policies.sorted, Stores: make([]schedule.Store, 0, len(a.members))}
 	for _, m := range a.members {
 		if m.rec.GetRemoved() {
 			continue // its store holds no replica
 		}
+		labels := m.rec.GetNode().GetLocality()
 		s := schedule.Store{
 			ID: m.store(), State: m.state, Awaited: m.awaited, Draining: m.shouldDrain(),
 			CapacityBytes: m.capacity, AvailableBytes: m.available,
+			Labels: labels, Pool: a.policies.poolOf(labels), Leaving: m.rec.GetLeaving(),
 		}
 		for _, level := range levels {
-			s.Locality = append(s.Locality, m.rec.GetNode().GetLocality()[level])
+			s.Locality = append(s.Locality, labels[level])
 		}
 		c.Stores = append(c.Stores, s)
 	}

@@ -61,6 +61,7 @@ func (d *Driver) ClusterView(
 			LeaderStore: uint64(r.Leader), Note: a.planner.Explain(r),
 		})
 	}
+	resp.Problems = append(resp.Problems, a.policyProblems(&d.cfg)...)
 	health, problems := a.assess()
 	resp.Health, resp.Problems = health, append(resp.Problems, problems...)
 	return resp, nil
@@ -87,7 +88,7 @@ func (m *member) status(now int64, clocks *clocks) *internalpb.StoreStatus {
 		Replicas: m.replicas, Leaders: uint32(len(m.ledRanges)),
 		UsedBytes: m.used, AvailableBytes: m.available, ClockOffsetMs: clocks.offsets[m.node()],
 		CapacityBytes: m.capacity, ReserveBytes: m.reserve, LowDisk: m.lowDisk,
-		Unreached: m.unreached, Drained: m.rec.GetDrained(), DownForMs: m.rec.GetDownForMs(),
+		Leaving: m.rec.GetLeaving(), Unreached: m.unreached, Drained: m.rec.GetDrained(), DownForMs: m.rec.GetDownForMs(),
 	}
 }
 
@@ -111,6 +112,9 @@ func (m *member) problem(now int64) string {
 		return "has not reported to the placement driver yet"
 	}
 	text := fmt.Sprintf("is %s: no heartbeat for %d s", m.state, silentSeconds)
+	if m.rec.GetLeaving() {
+		return text + fmt.Sprintf("; it is decommissioned, so run vipkv node remove %d", m.node())
+	}
 	if ms := m.rec.GetDownForMs(); ms > 0 && m.state != schedule.Lost {
 		text += fmt.Sprintf("; its replicas are not replaced before %v",
 			time.Duration(ms)*time.Millisecond)
@@ -141,7 +145,12 @@ func (a *activation) assess() (health *internalpb.ClusterHealth, problems []stri
 		}
 		problems = append(problems, problem)
 	}
-	health = &internalpb.ClusterHealth{
+	return a.healthOf(counts), problems
+}
+
+// healthOf adds the numbers of nodes to the planner's counts.
+func (a *activation) healthOf(counts schedule.Health) *internalpb.ClusterHealth {
+	health := &internalpb.ClusterHealth{
 		Ranges: counts.Ranges, WithoutLeader: counts.WithoutLeader, WithoutQuorum: counts.WithoutQuorum,
 		UnderReplicated: counts.UnderReplicated,
 	}
@@ -154,7 +163,7 @@ func (a *activation) assess() (health *internalpb.ClusterHealth, problems []stri
 			health.LiveNodes++
 		}
 	}
-	return health, problems
+	return health
 }
 
 // nodeState returns the state that administrators see. While a store's first heartbeat is still awaited, the planner

@@ -56,6 +56,9 @@ type Config struct {
 	// LocalityLevels lists the keys of a node's locality map that describe failure domains, from the largest domain to
 	// the smallest. The default is region, zone, rack, host.
 	LocalityLevels []string
+	// TenantKey returns the key of a record that exists as long as the tenant does. If it is nil, the policy of a deleted
+	// tenant is kept.
+	TenantKey func(proto.TenantID) string
 	// Schedule configures the planner.
 	Schedule schedule.Config
 	// NowMs returns the reading of a monotonic clock in milliseconds, from any starting point.

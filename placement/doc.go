@@ -46,6 +46,8 @@
 //	    stores. A new activation first gives each store time to send a heartbeat.
 //	I9. The cluster's version rises only after FinishUpgrade, and only when every member that was not removed has
 //	    reported a data directory of that format. Nodes learn of a version, a target or a setting only once it is saved.
+//	I10. The planner follows a tenant's policy only once it is saved. A pool's label reserves a node only if no member
+//	    had that value when the cluster began to know pools, so an upgrade moves no replica.
 //
 // Goroutines and locks: Driver.mu guards the activation and is never held across State calls. Driver.saveToken, a
 // channel of capacity 1, lets only one goroutine at a time call State.Save. Driver.Run owns two loops: ticks and

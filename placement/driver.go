@@ -216,7 +216,7 @@ func (d *Driver) Flush(ctx context.Context) error {
 	if a == nil {
 		return nil
 	}
-	return errors.Join(d.saveSettings(ctx, a, a.settings), d.advanceUpgrade(ctx, a))
+	return errors.Join(d.saveSettings(ctx, a, a.settings), d.flushPolicies(ctx, a), d.advanceUpgrade(ctx, a))
 }
 
 // flushAll is Flush for a caller that has acquired the token.

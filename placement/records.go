@@ -100,6 +100,9 @@ func BootstrapRecords(info *internalpb.NodeInfo) ([]KV, error) {
 		{[]byte(allocatorKey), &internalpb.AllocatorRecord{Next: uint64(proto.FirstUserRange) + 1}},
 		{nodeKey(1), &internalpb.NodeRecord{Node: first, StoreId: 1, Issue: 1}},
 	}
+	if version.Of(info.NewestVersion) >= version.Placement {
+		records = append(records, record{[]byte(poolsKey), poolsRecord(info)})
+	}
 	for _, d := range BootstrapDescriptors(1) {
 		records = append(records,
 			record{rangeKey(proto.RangeID(d.RangeId)), &internalpb.RangeRecord{Desc: d}})

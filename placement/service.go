@@ -60,6 +60,7 @@ func (d *Driver) Heartbeat(
 	m.lowDisk = req.GetLowDisk()
 	m.replicas, m.wantsDrain, m.slowDisk = req.GetReplicas(), draining, req.GetSlowDisk()
 	m.unreached, m.saved = req.GetUnreached(), req.GetSaved()
+	a.revive(m)
 	a.updateNode(m, req.GetNode())
 	if issue := req.GetStore().GetIssue(); issue > m.rec.GetIssue() {
 		// Issue is the number of the node's newest certificate. If the records were restored from an older copy, the

@@ -74,8 +74,11 @@ type Config struct {
 	SplitInterval time.Duration
 	// SendSlots and ReceiveSlots bound the range snapshots that are sent and received at the same time. Default 2 and 4.
 	SendSlots, ReceiveSlots int
-	// SnapshotBytesPerSecond bounds the rate of one range snapshot, before compression. Default 64 MiB/s.
+	// SnapshotBytesPerSecond bounds the rate of all range snapshots that the store sends, and that of all it receives,
+	// before compression. Default 128 MiB/s.
 	SnapshotBytesPerSecond int
+	// Yield, if set, is called after each chunk of a range snapshot. It pauses while clients suffer from congestion.
+	Yield func(context.Context) error
 	// SnapshotTableBytes is the size of one table of a range snapshot. Default 16 MiB.
 	SnapshotTableBytes int64
 	// SnapshotTimeout bounds the duration of one range snapshot. Default 10 min.
@@ -99,7 +102,7 @@ func DefaultConfig() Config {
 		SplitInterval:          time.Second,
 		SendSlots:              2,
 		ReceiveSlots:           4,
-		SnapshotBytesPerSecond: 64 << 20,
+		SnapshotBytesPerSecond: 128 << 20,
 		SnapshotTableBytes:     16 << 20,
 		SnapshotTimeout:        10 * time.Minute,
 	}

@@ -189,5 +189,10 @@ func (s *Store) receiveTables(stream snapshotStream, dl *download) error {
 		if complete, err := in.Add(chunk); complete || err != nil {
 			return err
 		}
+		if chunk.GetData() != nil {
+			if err := s.paceSnapshot(stream.Context(), &s.receiveRate, uint64(len(in.buf))); err != nil {
+				return err
+			}
+		}
 	}
 }

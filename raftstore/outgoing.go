@@ -112,18 +112,15 @@ func (s *Store) sendSnapshot(ctx context.Context, snap replica.SendSnapshot) (si
 	if !answer.Accepted {
 		return 0, fmt.Errorf("%w: %s", errRefused, answer.Reason)
 	}
-	began := time.Now()
+	var paid uint64
 	size, err = Export(view, header.State, s.cfg.SnapshotTableBytes,
 		func(c *internalpb.SnapshotChunk, total uint64) error {
 			if err := send(c); err != nil {
 				return err
 			}
-			// Limit the rate: due is the time that total bytes should take at SnapshotBytesPerSecond.
-			due := time.Duration(float64(total) / float64(s.cfg.SnapshotBytesPerSecond) * float64(time.Second))
-			if ahead := due - time.Since(began); ahead > 0 {
-				_ = wait.Real{}.Sleep(ctx, ahead)
-			}
-			return ctx.Err()
+			bytes := total - paid
+			paid = total
+			return s.paceSnapshot(ctx, &s.sendRate, bytes)
 		})
 	if err != nil {
 		return size, err

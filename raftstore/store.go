@@ -35,6 +35,8 @@ type Store struct {
 	sends     *sendQueue
 	heldSizes heldSizes
 
+	sendRate, receiveRate snapshotRate
+
 	stopped  chan struct{} // closed once, when the store fails or the context of Run ends
 	stopOnce sync.Once
 	failure  atomic.Pointer[error] // the first error passed to Store.fail, or nil
@@ -77,6 +79,7 @@ func Open(cfg Config) (*Store, error) {
 		TransferTimeout: 2 * time.Duration(cfg.Core.ElectionTicks) * cfg.TickInterval,
 		OnQueueFull:     s.metrics.queueFull.Inc, OnSplit: s.metrics.splits.Inc,
 	})
+	s.SetSnapshotRate(uint64(cfg.SnapshotBytesPerSecond))
 	var err error
 	if s.incoming, err = newIncoming(s); err != nil {
 		return nil, err

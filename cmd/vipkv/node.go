@@ -18,6 +18,7 @@ import (
 func newNode(a *app) *cobra.Command {
 	return newGroup("node", "List, join, drain and remove nodes",
 		newNodeJoin(a), newJoinToken(a), newNodeDrain(a), newNodeUndrain(a), newNodeRemove(a),
+		newNodeDecommission(a), newNodeDead(a),
 		newNodeProfile(a), newNodeOKToStop(a),
 		&cobra.Command{
 			Use: "list", Short: "List all nodes", Args: argsBetween(0, 0),
@@ -46,7 +47,7 @@ func nodesJSON(nodes []*vipkvpb.Node) []object {
 			"http_address": n.HttpAddress, "locality": locality, "state": proto.Word(n.State),
 			"last_heartbeat_ms_ago": n.LastHeartbeatMsAgo, "replicas": n.Replicas, "leaders": n.Leaders,
 			"version": n.Version, "clock_offset_ms": n.ClockOffsetMs, "drained": n.Drained,
-			"down_for_ms": n.DownForMs, "needed": n.Needed,
+			"down_for_ms": n.DownForMs, "needed": n.Needed, "decommissioning": n.Decommissioning,
 		}
 	}
 	return out
@@ -62,6 +63,11 @@ func nodeRows(nodes []*vipkvpb.Node) [][]string {
 		}
 		ago := (time.Duration(n.LastHeartbeatMsAgo) * time.Millisecond).Round(100 * time.Millisecond)
 		state := proto.Word(n.State)
+		if n.Decommissioning && n.Replicas == 0 {
+			state += ", decommissioned"
+		} else if n.Decommissioning {
+			state += ", decommissioning"
+		}
 		if n.Drained {
 			state += ", drained"
 		}

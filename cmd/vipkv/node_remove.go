@@ -8,7 +8,7 @@ starts again, the other nodes refuse it. Its id is never reused.
 The node must be stopped, and its replicas must have been replaced on other nodes. That happens
 automatically when the node has been down for longer than the setting lost-after (default 1m)
 and at least three other nodes are live. If the node cannot be removed yet, the command prints
-the reason.
+the reason. To move the replicas off a running node first, use vipkv node decommission.
 
   vipkv node list
   vipkv node remove 3`

@@ -15,7 +15,7 @@ import (
 func newTenant(a *app) *cobra.Command {
 	return newGroup("tenant", "Create, list, suspend and delete tenants (needs the admin credential)",
 		newTenantCreate(a), newTenantList(a), newTenantShow(a), newCredentials(a, false),
-		newTenantRole(a), newTenantTokenKey(a),
+		newTenantPlace(a), newTenantRole(a), newTenantTokenKey(a),
 		newTenantQuota(a), newTenantUsage(a), newTenantTop(a),
 		newTenantSuspend(a), newTenantResume(a), newTenantDelete(a))
 }

@@ -40,6 +40,7 @@ type Admin struct {
 	Cluster  Cluster
 	Steps    RangeSteps
 	Events   Events
+	Planner  Planner
 	Upgrades Upgrades
 	Load     Load
 	Use      Use
@@ -63,7 +64,7 @@ func nodesOf(v *internalpb.ClusterViewResponse) (out []*vipkvpb.Node) {
 			State: s.State, LastHeartbeatMsAgo: s.LastHeartbeatMsAgo, Replicas: s.Replicas, Leaders: s.Leaders,
 			Version: s.Node.GetVersion(), StoreId: s.Store.GetStoreId(),
 			NewestVersion: uint32(version.Of(s.Node.GetNewestVersion())), Pins: s.Node.GetPins(),
-			ClockOffsetMs: s.ClockOffsetMs, Drained: s.Drained, DownForMs: s.DownForMs, Needed: s.Needed})
+			ClockOffsetMs: s.ClockOffsetMs, Decommissioning: s.Leaving, Drained: s.Drained, DownForMs: s.DownForMs, Needed: s.Needed})
 	}
 	return out
 }

@@ -21,6 +21,9 @@ const dominanceInterval = 10 * time.Second
 // not run before Assemble has returned.
 func (m *Member) Strains() raftstore.Strains { return strains{m} }
 
+// Yield delays background work while clients suffer from congestion, for raftstore.Config.
+func (m *Member) Yield(ctx context.Context) error { return m.pacer.Yield(ctx) }
+
 type strains struct{ *Member }
 
 // Own implements raftstore.Strains.

@@ -232,7 +232,7 @@ func (m *Member) Assemble(
 		return m.commits.Push(ctx, t, locked, at)
 	}
 	m.executor = txn.NewExecutor(execCfg)
-	m.ranges = &rangesServer{store: calls, meter: m.load.meter, executor: m.executor}
+	m.ranges = &rangesServer{store: calls, meter: m.load.meter, executor: m.executor, vacancies: newVacancies()}
 	if err := m.openPlacement(calls, id); err != nil {
 		return err
 	}
@@ -313,7 +313,7 @@ func (m *Member) Loops() []func(context.Context) error {
 	fetch := m.cfg.WrapFetch(m.client.timestamps)
 	runBatcher := func(ctx context.Context) error { return m.stamps.batcher.Run(ctx, fetch) }
 	return []func(context.Context) error{runBatcher, m.server.oracle.Run, m.server.driver.Run,
-		m.server.runOracle, m.server.runDriver, m.reporter.run, m.links.run, m.garbage.run, m.splitOffDominant}
+		m.server.runOracle, m.server.runDriver, m.reporter.run, m.links.run, m.garbage.run, m.runVacancies, m.splitOffDominant}
 }
 
 // Register registers the services for other nodes.

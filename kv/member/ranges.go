@@ -24,9 +24,10 @@ import (
 // scheduling steps also go through it (see step).
 type rangesServer struct {
 	internalpb.UnimplementedRangesServer
-	store    *raftstore.Calls
-	executor *txn.Executor
-	meter    *traffic.Meter
+	store     *raftstore.Calls
+	executor  *txn.Executor
+	meter     *traffic.Meter
+	vacancies *vacancies
 }
 
 func (s *rangesServer) Execute(

@@ -10,10 +10,10 @@ import (
 // administration returns the service for administrators.
 func (n *Node) administration() *gateway.Admin {
 	return &gateway.Admin{Registry: n.registry, Steps: n.member.Steps(),
-		Cluster: n.member.Cluster(),
-		Events:  events.Reader{Stream: n.internal},
-		Use:     gateway.Use{View: n.member.ViewUse, History: n.internal},
-		ID:      hex.EncodeToString(n.id.Member.Cluster[:]), Node: uint64(n.id.Member.Node),
+		Cluster: n.member.Cluster(), Planner: n.member.Planner(),
+		Events: events.Reader{Stream: n.internal},
+		Use:    gateway.Use{View: n.member.ViewUse, History: n.internal},
+		ID:     hex.EncodeToString(n.id.Member.Cluster[:]), Node: uint64(n.id.Member.Node),
 		Version: n.cfg.Version, JoinToken: n.joinToken, Authorities: n.authority,
 		Load:           n.member.Load(),
 		ClusterVersion: n.member.Version, Upgrades: n.member.Upgrades(), Settings: n.member.Settings()}

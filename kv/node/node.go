@@ -351,7 +351,7 @@ func (n *Node) memberConfig() member.Config {
 		OnElected: n.onElected, SignServer: signServer, OnSettings: n.applySettings}
 	c.Load = n.cfg.loadConfig()
 	c.TenantWeight, c.OnStored = n.quotas.weight, n.quotas.onStored
-	c.Placement.LostAfter = n.cfg.LostAfter
+	c.Placement.LostAfter, c.Placement.TenantKey = n.cfg.LostAfter, tenant.RecordKey
 	c.Events = n.events.Record
 	c.Placement.UnreachableAfter = n.cfg.unreachableAfter(c.Placement.UnreachableAfter)
 	return c
@@ -366,6 +366,7 @@ func (n *Node) openStore() (err error) {
 	sc.SplitBytes, sc.TickInterval = n.cfg.SplitBytes, n.cfg.TickInterval
 	sc.DiskReserveBytes = n.cfg.DiskReserveBytes
 	sc.Strains = n.member.Strains()
+	sc.SnapshotBytesPerSecond, sc.Yield = int(n.cfg.SnapshotRate), n.member.Yield
 	sc.Events = n.events.Record
 	n.store, err = raftstore.Open(sc)
 	return err

@@ -35,6 +35,7 @@ func (n *Node) applySettings(cluster map[string]string) {
 	n.events.SetKeep(t.EventsKeep)
 	n.member.SetLoadConfig(t.loadConfig())
 	n.store.SetSplitBytes(t.SplitBytes)
+	n.store.SetSnapshotRate(t.SnapshotRate)
 	n.store.SetDiskReserve(t.DiskReserveBytes)
 	n.admission.SetRequestsMax(t.RequestsMax)
 	n.log.Info("the cluster's settings changed", "values", cluster, "pins", n.pins)

@@ -83,6 +83,9 @@ func idKey(t proto.TenantID) string {
 	return fmt.Sprintf("%s%010d", idPrefix, t)
 }
 
+// RecordKey returns the key of a tenant's record, which exists until its deletion is complete.
+func RecordKey(t proto.TenantID) string { return idKey(t) }
+
 func nameKey(name string) string { return namePrefix + name }
 
 func deletionKey(t proto.TenantID) string { return fmt.Sprintf("%s%010d", deletionPrefix, t) }

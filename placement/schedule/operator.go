@@ -50,11 +50,12 @@ type step struct {
 
 // operator is a sequence of steps that changes the placement of one range.
 type operator struct {
-	rangeID proto.RangeID
-	kind    Kind
-	reason  string // why the operator began; shown in events and notes
-	steps   []step
-	current int // index of the current step
+	rangeID   proto.RangeID
+	kind      Kind
+	reason    string           // why the operator began; shown in events and notes
+	requested [2]proto.StoreID // the source and the target of a move that an administrator asked for
+	steps     []step
+	current   int // index of the current step
 
 	// version is the range's Epoch.Version when the operator began. A split changes the range's version, which
 	// cancels the operator. conf is the range's Epoch.Conf when advance last ran. If the range's conf changes although

@@ -49,7 +49,8 @@ func methods(pkg protoreflect.FullName) (names []string) {
 func TestRules(t *testing.T) {
 	reads := map[string]string{
 		"KV": "Get BatchGet Scan Begin Progress Barriers Versions Locks Locate", "Streams": "Read Head BatchHead List",
-		"Admin": "ListEvents GetRole ListRoles ListTokenKeys " +
+		"Admin": "GetDecommission GetTenantPlacement GetRange ListOperators " +
+			"ListEvents GetRole ListRoles ListTokenKeys " +
 			"GetTenant ListTenants ListCredentials ListRootKeys GetAuthority ListNodes ListRanges Status Profile " +
 			"TopRanges Capacity " +
 			"GetQuota TopTenants ListUsage " +
@@ -58,7 +59,8 @@ func TestRules(t *testing.T) {
 	writes := map[string]string{
 		"KV":      "Put Delete DeleteRange Add SetMax Lock Commit SetBarrier ReleaseBarrier",
 		"Streams": "Append BatchAppend Replace Redact Truncate Retain",
-		"Admin": "CreateLimitedCredential SetRole DeleteRole AddTokenKey RevokeTokenKey " +
+		"Admin": "DecommissionNode MarkNodeDead PlaceTenant ConfirmTenantPlacement MoveReplica CancelOperator " +
+			"CreateLimitedCredential SetRole DeleteRole AddTokenKey RevokeTokenKey " +
 			"VerifyRange ConfirmRecovery " +
 			"CreateTenant CreateCredential RevokeCredential SuspendTenant ResumeTenant DeleteTenant " +
 			"ActivateRootKey ReplaceAuthority EndAuthority TransferLeader SplitRange CreateJoinToken CorrectClock " +

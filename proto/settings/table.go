@@ -20,6 +20,8 @@ import (
 type Values struct {
 	// SplitBytes is the size above which a range splits.
 	SplitBytes uint64
+	// SnapshotRate bounds the bytes per second of the range snapshots that a node sends, and of those that it receives.
+	SnapshotRate uint64
 	// CacheBytes is the size of the engine's block cache. 0 selects an eighth of the memory that the process may use,
 	// at least 32 MiB and at most 4 GiB. If several nodes share a machine, set it explicitly, because each node's
 	// default assumes that it has all the memory.
@@ -55,6 +57,7 @@ type Values struct {
 // Defaults returns the values that apply where nothing was set.
 func Defaults() Values {
 	return Values{
+		SnapshotRate:      128 << 20,
 		SplitBytes:        128 << 20,
 		EventsKeep:        30 * 24 * time.Hour,
 		VerifyInterval:    24 * time.Hour,
@@ -112,6 +115,8 @@ func Table() []Setting {
 		// One tenant may use only half of the requests, which must be at least 1.
 		{"requests-max", Live, version.Settings, "client requests that a node works on at a time",
 			count(func(v *Values) *int { return &v.RequestsMax }, 2, 0)},
+		{"snapshot-rate", Live, version.Placement, "bytes per second at which a node sends, and receives, copies of ranges",
+			size(func(v *Values) *uint64 { return &v.SnapshotRate }, 4<<20, 1<<40)},
 		{"split-bytes", Live, version.Settings, "size above which a range splits",
 			size(func(v *Values) *uint64 { return &v.SplitBytes }, 64<<10, 0)},
 		{"tick-interval", Restart, version.Settings, "raft's tick; an election starts after 10 to 20 ticks without a leader",

@@ -25,6 +25,7 @@ const (
 	ProvenSenders                     // relayed reports need their sender's signature, and the driver checks join tokens
 	LocalRetention                    // each node enforces the retention of streams in the ranges that it leads
 	Checks                            // comparisons of replicas, with their log entry and settings; the setting events-keep
+	Placement                         // tenants' policies, pools, and nodes that are decommissioned or declared dead
 	end
 )
 

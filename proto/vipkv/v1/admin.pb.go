@@ -1530,6 +1530,7 @@ type Node struct {
 	Drained            bool                   `protobuf:"varint,20,opt,name=drained,proto3" json:"drained,omitempty"`                                                                    // see DrainNode
 	DownForMs          int64                  `protobuf:"varint,21,opt,name=down_for_ms,json=downForMs,proto3" json:"down_for_ms,omitempty"`                                             // see DrainNodeRequest
 	Needed             uint32                 `protobuf:"varint,22,opt,name=needed,proto3" json:"needed,omitempty"`                                                                      // ranges that would lose their quorum if the node stopped now
+	Decommissioning    bool                   `protobuf:"varint,23,opt,name=decommissioning,proto3" json:"decommissioning,omitempty"`                                                    // it is being emptied, or is kept empty; see DecommissionNode
 	NewestVersion      uint32                 `protobuf:"varint,40,opt,name=newest_version,json=newestVersion,proto3" json:"newest_version,omitempty"`                                   // the newest cluster version that its binary knows; 0 stands for 1
 	Pins               map[string]string      `protobuf:"bytes,41,rep,name=pins,proto3" json:"pins,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // the settings with which it was started; see SettingPin
 	unknownFields      protoimpl.UnknownFields
@@ -1669,6 +1670,13 @@ func (x *Node) GetNeeded() uint32 {
 		return x.Needed
 	}
 	return 0
+}
+
+func (x *Node) GetDecommissioning() bool {
+	if x != nil {
+		return x.Decommissioning
+	}
+	return false
 }
 
 func (x *Node) GetNewestVersion() uint32 {
@@ -1965,6 +1973,50 @@ func (x *RangeInfo) GetNote() string {
 	return ""
 }
 
+type GetRangeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RangeId       uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetRangeRequest) Reset() {
+	*x = GetRangeRequest{}
+	mi := &file_vipkv_v1_admin_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetRangeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetRangeRequest) ProtoMessage() {}
+
+func (x *GetRangeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_admin_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetRangeRequest.ProtoReflect.Descriptor instead.
+func (*GetRangeRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *GetRangeRequest) GetRangeId() uint64 {
+	if x != nil {
+		return x.RangeId
+	}
+	return 0
+}
+
 type ListRangesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Limit         uint32                 `protobuf:"varint,1,opt,name=limit,proto3" json:"limit,omitempty"` // 0: 1,000
@@ -1975,7 +2027,7 @@ type ListRangesRequest struct {
 
 func (x *ListRangesRequest) Reset() {
 	*x = ListRangesRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[31]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1987,7 +2039,7 @@ func (x *ListRangesRequest) String() string {
 func (*ListRangesRequest) ProtoMessage() {}
 
 func (x *ListRangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[31]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2000,7 +2052,7 @@ func (x *ListRangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRangesRequest.ProtoReflect.Descriptor instead.
 func (*ListRangesRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{31}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ListRangesRequest) GetLimit() uint32 {
@@ -2027,7 +2079,7 @@ type ListRangesResponse struct {
 
 func (x *ListRangesResponse) Reset() {
 	*x = ListRangesResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[32]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2039,7 +2091,7 @@ func (x *ListRangesResponse) String() string {
 func (*ListRangesResponse) ProtoMessage() {}
 
 func (x *ListRangesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[32]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2052,7 +2104,7 @@ func (x *ListRangesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRangesResponse.ProtoReflect.Descriptor instead.
 func (*ListRangesResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{32}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ListRangesResponse) GetRanges() []*RangeInfo {
@@ -2077,7 +2129,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[33]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2089,7 +2141,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[33]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2102,7 +2154,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{33}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{34}
 }
 
 type StatusResponse struct {
@@ -2128,7 +2180,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[34]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2140,7 +2192,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[34]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2153,7 +2205,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{34}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *StatusResponse) GetClusterId() string {
@@ -2257,7 +2309,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[35]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2269,7 +2321,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[35]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2282,7 +2334,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{35}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *TransferLeaderRequest) GetRangeId() uint64 {
@@ -2307,7 +2359,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[36]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2319,7 +2371,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[36]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2332,7 +2384,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{36}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{37}
 }
 
 type SplitRangeRequest struct {
@@ -2344,7 +2396,7 @@ type SplitRangeRequest struct {
 
 func (x *SplitRangeRequest) Reset() {
 	*x = SplitRangeRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[37]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2356,7 +2408,7 @@ func (x *SplitRangeRequest) String() string {
 func (*SplitRangeRequest) ProtoMessage() {}
 
 func (x *SplitRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[37]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2369,7 +2421,7 @@ func (x *SplitRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitRangeRequest.ProtoReflect.Descriptor instead.
 func (*SplitRangeRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{37}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SplitRangeRequest) GetKey() []byte {
@@ -2389,7 +2441,7 @@ type SplitRangeResponse struct {
 
 func (x *SplitRangeResponse) Reset() {
 	*x = SplitRangeResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[38]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2401,7 +2453,7 @@ func (x *SplitRangeResponse) String() string {
 func (*SplitRangeResponse) ProtoMessage() {}
 
 func (x *SplitRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[38]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2414,7 +2466,7 @@ func (x *SplitRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitRangeResponse.ProtoReflect.Descriptor instead.
 func (*SplitRangeResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{38}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SplitRangeResponse) GetRangeId() uint64 {
@@ -2443,7 +2495,7 @@ type CreateJoinTokenRequest struct {
 
 func (x *CreateJoinTokenRequest) Reset() {
 	*x = CreateJoinTokenRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[39]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2455,7 +2507,7 @@ func (x *CreateJoinTokenRequest) String() string {
 func (*CreateJoinTokenRequest) ProtoMessage() {}
 
 func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[39]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2468,7 +2520,7 @@ func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{39}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *CreateJoinTokenRequest) GetValidMs() int64 {
@@ -2496,7 +2548,7 @@ type CreateJoinTokenResponse struct {
 
 func (x *CreateJoinTokenResponse) Reset() {
 	*x = CreateJoinTokenResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[40]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2508,7 +2560,7 @@ func (x *CreateJoinTokenResponse) String() string {
 func (*CreateJoinTokenResponse) ProtoMessage() {}
 
 func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[40]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2521,7 +2573,7 @@ func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{40}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *CreateJoinTokenResponse) GetToken() string {
@@ -2553,7 +2605,7 @@ type CorrectClockRequest struct {
 
 func (x *CorrectClockRequest) Reset() {
 	*x = CorrectClockRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[41]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2565,7 +2617,7 @@ func (x *CorrectClockRequest) String() string {
 func (*CorrectClockRequest) ProtoMessage() {}
 
 func (x *CorrectClockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[41]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2578,7 +2630,7 @@ func (x *CorrectClockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CorrectClockRequest.ProtoReflect.Descriptor instead.
 func (*CorrectClockRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{41}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{42}
 }
 
 type CorrectClockResponse struct {
@@ -2593,7 +2645,7 @@ type CorrectClockResponse struct {
 
 func (x *CorrectClockResponse) Reset() {
 	*x = CorrectClockResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[42]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2605,7 +2657,7 @@ func (x *CorrectClockResponse) String() string {
 func (*CorrectClockResponse) ProtoMessage() {}
 
 func (x *CorrectClockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[42]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2618,7 +2670,7 @@ func (x *CorrectClockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CorrectClockResponse.ProtoReflect.Descriptor instead.
 func (*CorrectClockResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{42}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *CorrectClockResponse) GetFromMs() int64 {
@@ -2658,7 +2710,7 @@ type RemoveNodeRequest struct {
 
 func (x *RemoveNodeRequest) Reset() {
 	*x = RemoveNodeRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[43]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2670,7 +2722,7 @@ func (x *RemoveNodeRequest) String() string {
 func (*RemoveNodeRequest) ProtoMessage() {}
 
 func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[43]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2683,7 +2735,7 @@ func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{43}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *RemoveNodeRequest) GetNodeId() uint64 {
@@ -2702,7 +2754,7 @@ type RemoveNodeResponse struct {
 
 func (x *RemoveNodeResponse) Reset() {
 	*x = RemoveNodeResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[44]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2714,7 +2766,7 @@ func (x *RemoveNodeResponse) String() string {
 func (*RemoveNodeResponse) ProtoMessage() {}
 
 func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[44]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2727,7 +2779,7 @@ func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeResponse.ProtoReflect.Descriptor instead.
 func (*RemoveNodeResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{44}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *RemoveNodeResponse) GetPeerAddress() string {
@@ -2750,7 +2802,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[45]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2762,7 +2814,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[45]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2775,7 +2827,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{45}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *DrainNodeRequest) GetNodeId() uint64 {
@@ -2807,7 +2859,7 @@ type DrainNodeResponse struct {
 
 func (x *DrainNodeResponse) Reset() {
 	*x = DrainNodeResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[46]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2819,7 +2871,7 @@ func (x *DrainNodeResponse) String() string {
 func (*DrainNodeResponse) ProtoMessage() {}
 
 func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[46]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2832,7 +2884,7 @@ func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*DrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{46}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{47}
 }
 
 type ProfileRequest struct {
@@ -2845,7 +2897,7 @@ type ProfileRequest struct {
 
 func (x *ProfileRequest) Reset() {
 	*x = ProfileRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[47]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2857,7 +2909,7 @@ func (x *ProfileRequest) String() string {
 func (*ProfileRequest) ProtoMessage() {}
 
 func (x *ProfileRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[47]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2870,7 +2922,7 @@ func (x *ProfileRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProfileRequest.ProtoReflect.Descriptor instead.
 func (*ProfileRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{47}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ProfileRequest) GetKind() string {
@@ -2896,7 +2948,7 @@ type ProfileResponse struct {
 
 func (x *ProfileResponse) Reset() {
 	*x = ProfileResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[48]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2908,7 +2960,7 @@ func (x *ProfileResponse) String() string {
 func (*ProfileResponse) ProtoMessage() {}
 
 func (x *ProfileResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[48]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2921,7 +2973,7 @@ func (x *ProfileResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProfileResponse.ProtoReflect.Descriptor instead.
 func (*ProfileResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{48}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ProfileResponse) GetProfile() []byte {
@@ -2935,7 +2987,7 @@ var File_vipkv_v1_admin_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x14vipkv/v1/admin.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\x1a\x15vipkv/v1/events.proto\x1a\x13vipkv/v1/load.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x15vipkv/v1/quotas.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/upgrade.proto\x1a\x15vipkv/v1/verify.proto\"\x83\x02\n" +
+	"\x14vipkv/v1/admin.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\x1a\x15vipkv/v1/events.proto\x1a\x13vipkv/v1/load.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x15vipkv/v1/quotas.proto\x1a\x18vipkv/v1/placement.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/upgrade.proto\x1a\x15vipkv/v1/verify.proto\"\x83\x02\n" +
 	"\x06Tenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12+\n" +
@@ -3021,7 +3073,7 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\x04keys\x18\x01 \x03(\v2\x15.vipkv.v1.RootKeyInfoR\x04keys\"(\n" +
 	"\x16ActivateRootKeyRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\x19\n" +
-	"\x17ActivateRootKeyResponse\"\xcb\x05\n" +
+	"\x17ActivateRootKeyResponse\"\xf5\x05\n" +
 	"\x04Node\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12%\n" +
 	"\x0eclient_address\x18\x02 \x01(\tR\rclientAddress\x12!\n" +
@@ -3038,7 +3090,8 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\x0fclock_offset_ms\x18\f \x01(\x03R\rclockOffsetMs\x12\x18\n" +
 	"\adrained\x18\x14 \x01(\bR\adrained\x12\x1e\n" +
 	"\vdown_for_ms\x18\x15 \x01(\x03R\tdownForMs\x12\x16\n" +
-	"\x06needed\x18\x16 \x01(\rR\x06needed\x12%\n" +
+	"\x06needed\x18\x16 \x01(\rR\x06needed\x12(\n" +
+	"\x0fdecommissioning\x18\x17 \x01(\bR\x0fdecommissioning\x12%\n" +
 	"\x0enewest_version\x18( \x01(\rR\rnewestVersion\x12,\n" +
 	"\x04pins\x18) \x03(\v2\x18.vipkv.v1.Node.PinsEntryR\x04pins\x1a;\n" +
 	"\rLocalityEntry\x12\x10\n" +
@@ -3070,7 +3123,9 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\aapplied\x18\t \x01(\x04R\aapplied\x12\x14\n" +
 	"\x05bytes\x18\n" +
 	" \x01(\x04R\x05bytes\x12\x12\n" +
-	"\x04note\x18\v \x01(\tR\x04note\"?\n" +
+	"\x04note\x18\v \x01(\tR\x04note\",\n" +
+	"\x0fGetRangeRequest\x12\x19\n" +
+	"\brange_id\x18\x01 \x01(\x04R\arangeId\"?\n" +
 	"\x11ListRangesRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\rR\x05limit\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\fR\x05after\"U\n" +
@@ -3147,7 +3202,7 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\x12REPLICA_ROLE_VOTER\x10\x01\x12\x18\n" +
 	"\x14REPLICA_ROLE_LEARNER\x10\x02\x12\x19\n" +
 	"\x15REPLICA_ROLE_INCOMING\x10\x03\x12\x19\n" +
-	"\x15REPLICA_ROLE_OUTGOING\x10\x042\xc8\x1a\n" +
+	"\x15REPLICA_ROLE_OUTGOING\x10\x042\xda \n" +
 	"\x05Admin\x12M\n" +
 	"\fCreateTenant\x12\x1d.vipkv.v1.CreateTenantRequest\x1a\x1e.vipkv.v1.CreateTenantResponse\x12>\n" +
 	"\tGetTenant\x12\x1a.vipkv.v1.GetTenantRequest\x1a\x10.vipkv.v1.Tenant\"\x03\x90\x02\x01\x12O\n" +
@@ -3194,7 +3249,17 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\fCorrectClock\x12\x1d.vipkv.v1.CorrectClockRequest\x1a\x1e.vipkv.v1.CorrectClockResponse\x12G\n" +
 	"\n" +
 	"RemoveNode\x12\x1b.vipkv.v1.RemoveNodeRequest\x1a\x1c.vipkv.v1.RemoveNodeResponse\x12D\n" +
-	"\tDrainNode\x12\x1a.vipkv.v1.DrainNodeRequest\x1a\x1b.vipkv.v1.DrainNodeResponse\x12G\n" +
+	"\tDrainNode\x12\x1a.vipkv.v1.DrainNodeRequest\x1a\x1b.vipkv.v1.DrainNodeResponse\x12M\n" +
+	"\x10DecommissionNode\x12!.vipkv.v1.DecommissionNodeRequest\x1a\x16.vipkv.v1.Decommission\x12P\n" +
+	"\x0fGetDecommission\x12 .vipkv.v1.GetDecommissionRequest\x1a\x16.vipkv.v1.Decommission\"\x03\x90\x02\x01\x12M\n" +
+	"\fMarkNodeDead\x12\x1d.vipkv.v1.MarkNodeDeadRequest\x1a\x1e.vipkv.v1.MarkNodeDeadResponse\x12F\n" +
+	"\vPlaceTenant\x12\x1c.vipkv.v1.PlaceTenantRequest\x1a\x19.vipkv.v1.TenantPlacement\x12V\n" +
+	"\x12GetTenantPlacement\x12 .vipkv.v1.TenantPlacementRequest\x1a\x19.vipkv.v1.TenantPlacement\"\x03\x90\x02\x01\x12U\n" +
+	"\x16ConfirmTenantPlacement\x12 .vipkv.v1.TenantPlacementRequest\x1a\x19.vipkv.v1.TenantPlacement\x12?\n" +
+	"\bGetRange\x12\x19.vipkv.v1.GetRangeRequest\x1a\x13.vipkv.v1.RangeInfo\"\x03\x90\x02\x01\x12J\n" +
+	"\vMoveReplica\x12\x1c.vipkv.v1.MoveReplicaRequest\x1a\x1d.vipkv.v1.MoveReplicaResponse\x12U\n" +
+	"\rListOperators\x12\x1e.vipkv.v1.ListOperatorsRequest\x1a\x1f.vipkv.v1.ListOperatorsResponse\"\x03\x90\x02\x01\x12E\n" +
+	"\x0eCancelOperator\x12\x1f.vipkv.v1.CancelOperatorRequest\x1a\x12.vipkv.v1.Operator\x12G\n" +
 	"\rUpgradeStatus\x12\x1e.vipkv.v1.UpgradeStatusRequest\x1a\x11.vipkv.v1.Upgrade\"\x03\x90\x02\x01\x12B\n" +
 	"\rFinishUpgrade\x12\x1e.vipkv.v1.FinishUpgradeRequest\x1a\x11.vipkv.v1.Upgrade\x12F\n" +
 	"\fListSettings\x12\x1d.vipkv.v1.ListSettingsRequest\x1a\x12.vipkv.v1.Settings\"\x03\x90\x02\x01\x12E\n" +
@@ -3214,7 +3279,7 @@ func file_vipkv_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_vipkv_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
+var file_vipkv_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 52)
 var file_vipkv_v1_admin_proto_goTypes = []any{
 	(RootKeyState)(0),                      // 0: vipkv.v1.RootKeyState
 	(NodeState)(0),                         // 1: vipkv.v1.NodeState
@@ -3250,178 +3315,213 @@ var file_vipkv_v1_admin_proto_goTypes = []any{
 	(*ListNodesResponse)(nil),              // 31: vipkv.v1.ListNodesResponse
 	(*ReplicaInfo)(nil),                    // 32: vipkv.v1.ReplicaInfo
 	(*RangeInfo)(nil),                      // 33: vipkv.v1.RangeInfo
-	(*ListRangesRequest)(nil),              // 34: vipkv.v1.ListRangesRequest
-	(*ListRangesResponse)(nil),             // 35: vipkv.v1.ListRangesResponse
-	(*StatusRequest)(nil),                  // 36: vipkv.v1.StatusRequest
-	(*StatusResponse)(nil),                 // 37: vipkv.v1.StatusResponse
-	(*TransferLeaderRequest)(nil),          // 38: vipkv.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),         // 39: vipkv.v1.TransferLeaderResponse
-	(*SplitRangeRequest)(nil),              // 40: vipkv.v1.SplitRangeRequest
-	(*SplitRangeResponse)(nil),             // 41: vipkv.v1.SplitRangeResponse
-	(*CreateJoinTokenRequest)(nil),         // 42: vipkv.v1.CreateJoinTokenRequest
-	(*CreateJoinTokenResponse)(nil),        // 43: vipkv.v1.CreateJoinTokenResponse
-	(*CorrectClockRequest)(nil),            // 44: vipkv.v1.CorrectClockRequest
-	(*CorrectClockResponse)(nil),           // 45: vipkv.v1.CorrectClockResponse
-	(*RemoveNodeRequest)(nil),              // 46: vipkv.v1.RemoveNodeRequest
-	(*RemoveNodeResponse)(nil),             // 47: vipkv.v1.RemoveNodeResponse
-	(*DrainNodeRequest)(nil),               // 48: vipkv.v1.DrainNodeRequest
-	(*DrainNodeResponse)(nil),              // 49: vipkv.v1.DrainNodeResponse
-	(*ProfileRequest)(nil),                 // 50: vipkv.v1.ProfileRequest
-	(*ProfileResponse)(nil),                // 51: vipkv.v1.ProfileResponse
-	nil,                                    // 52: vipkv.v1.Node.LocalityEntry
-	nil,                                    // 53: vipkv.v1.Node.PinsEntry
-	(TenantPhase)(0),                       // 54: vipkv.v1.TenantPhase
-	(*CreateLimitedCredentialRequest)(nil), // 55: vipkv.v1.CreateLimitedCredentialRequest
-	(*SetRoleRequest)(nil),                 // 56: vipkv.v1.SetRoleRequest
-	(*GetRoleRequest)(nil),                 // 57: vipkv.v1.GetRoleRequest
-	(*ListRolesRequest)(nil),               // 58: vipkv.v1.ListRolesRequest
-	(*DeleteRoleRequest)(nil),              // 59: vipkv.v1.DeleteRoleRequest
-	(*AddTokenKeyRequest)(nil),             // 60: vipkv.v1.AddTokenKeyRequest
-	(*ListTokenKeysRequest)(nil),           // 61: vipkv.v1.ListTokenKeysRequest
-	(*RevokeTokenKeyRequest)(nil),          // 62: vipkv.v1.RevokeTokenKeyRequest
-	(*SetQuotaRequest)(nil),                // 63: vipkv.v1.SetQuotaRequest
-	(*GetQuotaRequest)(nil),                // 64: vipkv.v1.GetQuotaRequest
-	(*TopTenantsRequest)(nil),              // 65: vipkv.v1.TopTenantsRequest
-	(*ListUsageRequest)(nil),               // 66: vipkv.v1.ListUsageRequest
-	(*TopRangesRequest)(nil),               // 67: vipkv.v1.TopRangesRequest
-	(*CapacityRequest)(nil),                // 68: vipkv.v1.CapacityRequest
-	(*VerifyRangeRequest)(nil),             // 69: vipkv.v1.VerifyRangeRequest
-	(*ListEventsRequest)(nil),              // 70: vipkv.v1.ListEventsRequest
-	(*ConfirmRecoveryRequest)(nil),         // 71: vipkv.v1.ConfirmRecoveryRequest
-	(*UpgradeStatusRequest)(nil),           // 72: vipkv.v1.UpgradeStatusRequest
-	(*FinishUpgradeRequest)(nil),           // 73: vipkv.v1.FinishUpgradeRequest
-	(*ListSettingsRequest)(nil),            // 74: vipkv.v1.ListSettingsRequest
-	(*ChangeSettingsRequest)(nil),          // 75: vipkv.v1.ChangeSettingsRequest
-	(*Role)(nil),                           // 76: vipkv.v1.Role
-	(*ListRolesResponse)(nil),              // 77: vipkv.v1.ListRolesResponse
-	(*DeleteRoleResponse)(nil),             // 78: vipkv.v1.DeleteRoleResponse
-	(*AddTokenKeyResponse)(nil),            // 79: vipkv.v1.AddTokenKeyResponse
-	(*ListTokenKeysResponse)(nil),          // 80: vipkv.v1.ListTokenKeysResponse
-	(*RevokeTokenKeyResponse)(nil),         // 81: vipkv.v1.RevokeTokenKeyResponse
-	(*Quota)(nil),                          // 82: vipkv.v1.Quota
-	(*TenantUse)(nil),                      // 83: vipkv.v1.TenantUse
-	(*TopTenantsResponse)(nil),             // 84: vipkv.v1.TopTenantsResponse
-	(*ListUsageResponse)(nil),              // 85: vipkv.v1.ListUsageResponse
-	(*TopRangesResponse)(nil),              // 86: vipkv.v1.TopRangesResponse
-	(*CapacityResponse)(nil),               // 87: vipkv.v1.CapacityResponse
-	(*Verification)(nil),                   // 88: vipkv.v1.Verification
-	(*ListEventsResponse)(nil),             // 89: vipkv.v1.ListEventsResponse
-	(*ConfirmRecoveryResponse)(nil),        // 90: vipkv.v1.ConfirmRecoveryResponse
-	(*Upgrade)(nil),                        // 91: vipkv.v1.Upgrade
-	(*Settings)(nil),                       // 92: vipkv.v1.Settings
+	(*GetRangeRequest)(nil),                // 34: vipkv.v1.GetRangeRequest
+	(*ListRangesRequest)(nil),              // 35: vipkv.v1.ListRangesRequest
+	(*ListRangesResponse)(nil),             // 36: vipkv.v1.ListRangesResponse
+	(*StatusRequest)(nil),                  // 37: vipkv.v1.StatusRequest
+	(*StatusResponse)(nil),                 // 38: vipkv.v1.StatusResponse
+	(*TransferLeaderRequest)(nil),          // 39: vipkv.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),         // 40: vipkv.v1.TransferLeaderResponse
+	(*SplitRangeRequest)(nil),              // 41: vipkv.v1.SplitRangeRequest
+	(*SplitRangeResponse)(nil),             // 42: vipkv.v1.SplitRangeResponse
+	(*CreateJoinTokenRequest)(nil),         // 43: vipkv.v1.CreateJoinTokenRequest
+	(*CreateJoinTokenResponse)(nil),        // 44: vipkv.v1.CreateJoinTokenResponse
+	(*CorrectClockRequest)(nil),            // 45: vipkv.v1.CorrectClockRequest
+	(*CorrectClockResponse)(nil),           // 46: vipkv.v1.CorrectClockResponse
+	(*RemoveNodeRequest)(nil),              // 47: vipkv.v1.RemoveNodeRequest
+	(*RemoveNodeResponse)(nil),             // 48: vipkv.v1.RemoveNodeResponse
+	(*DrainNodeRequest)(nil),               // 49: vipkv.v1.DrainNodeRequest
+	(*DrainNodeResponse)(nil),              // 50: vipkv.v1.DrainNodeResponse
+	(*ProfileRequest)(nil),                 // 51: vipkv.v1.ProfileRequest
+	(*ProfileResponse)(nil),                // 52: vipkv.v1.ProfileResponse
+	nil,                                    // 53: vipkv.v1.Node.LocalityEntry
+	nil,                                    // 54: vipkv.v1.Node.PinsEntry
+	(TenantPhase)(0),                       // 55: vipkv.v1.TenantPhase
+	(*CreateLimitedCredentialRequest)(nil), // 56: vipkv.v1.CreateLimitedCredentialRequest
+	(*SetRoleRequest)(nil),                 // 57: vipkv.v1.SetRoleRequest
+	(*GetRoleRequest)(nil),                 // 58: vipkv.v1.GetRoleRequest
+	(*ListRolesRequest)(nil),               // 59: vipkv.v1.ListRolesRequest
+	(*DeleteRoleRequest)(nil),              // 60: vipkv.v1.DeleteRoleRequest
+	(*AddTokenKeyRequest)(nil),             // 61: vipkv.v1.AddTokenKeyRequest
+	(*ListTokenKeysRequest)(nil),           // 62: vipkv.v1.ListTokenKeysRequest
+	(*RevokeTokenKeyRequest)(nil),          // 63: vipkv.v1.RevokeTokenKeyRequest
+	(*SetQuotaRequest)(nil),                // 64: vipkv.v1.SetQuotaRequest
+	(*GetQuotaRequest)(nil),                // 65: vipkv.v1.GetQuotaRequest
+	(*TopTenantsRequest)(nil),              // 66: vipkv.v1.TopTenantsRequest
+	(*ListUsageRequest)(nil),               // 67: vipkv.v1.ListUsageRequest
+	(*TopRangesRequest)(nil),               // 68: vipkv.v1.TopRangesRequest
+	(*CapacityRequest)(nil),                // 69: vipkv.v1.CapacityRequest
+	(*VerifyRangeRequest)(nil),             // 70: vipkv.v1.VerifyRangeRequest
+	(*ListEventsRequest)(nil),              // 71: vipkv.v1.ListEventsRequest
+	(*ConfirmRecoveryRequest)(nil),         // 72: vipkv.v1.ConfirmRecoveryRequest
+	(*DecommissionNodeRequest)(nil),        // 73: vipkv.v1.DecommissionNodeRequest
+	(*GetDecommissionRequest)(nil),         // 74: vipkv.v1.GetDecommissionRequest
+	(*MarkNodeDeadRequest)(nil),            // 75: vipkv.v1.MarkNodeDeadRequest
+	(*PlaceTenantRequest)(nil),             // 76: vipkv.v1.PlaceTenantRequest
+	(*TenantPlacementRequest)(nil),         // 77: vipkv.v1.TenantPlacementRequest
+	(*MoveReplicaRequest)(nil),             // 78: vipkv.v1.MoveReplicaRequest
+	(*ListOperatorsRequest)(nil),           // 79: vipkv.v1.ListOperatorsRequest
+	(*CancelOperatorRequest)(nil),          // 80: vipkv.v1.CancelOperatorRequest
+	(*UpgradeStatusRequest)(nil),           // 81: vipkv.v1.UpgradeStatusRequest
+	(*FinishUpgradeRequest)(nil),           // 82: vipkv.v1.FinishUpgradeRequest
+	(*ListSettingsRequest)(nil),            // 83: vipkv.v1.ListSettingsRequest
+	(*ChangeSettingsRequest)(nil),          // 84: vipkv.v1.ChangeSettingsRequest
+	(*Role)(nil),                           // 85: vipkv.v1.Role
+	(*ListRolesResponse)(nil),              // 86: vipkv.v1.ListRolesResponse
+	(*DeleteRoleResponse)(nil),             // 87: vipkv.v1.DeleteRoleResponse
+	(*AddTokenKeyResponse)(nil),            // 88: vipkv.v1.AddTokenKeyResponse
+	(*ListTokenKeysResponse)(nil),          // 89: vipkv.v1.ListTokenKeysResponse
+	(*RevokeTokenKeyResponse)(nil),         // 90: vipkv.v1.RevokeTokenKeyResponse
+	(*Quota)(nil),                          // 91: vipkv.v1.Quota
+	(*TenantUse)(nil),                      // 92: vipkv.v1.TenantUse
+	(*TopTenantsResponse)(nil),             // 93: vipkv.v1.TopTenantsResponse
+	(*ListUsageResponse)(nil),              // 94: vipkv.v1.ListUsageResponse
+	(*TopRangesResponse)(nil),              // 95: vipkv.v1.TopRangesResponse
+	(*CapacityResponse)(nil),               // 96: vipkv.v1.CapacityResponse
+	(*Verification)(nil),                   // 97: vipkv.v1.Verification
+	(*ListEventsResponse)(nil),             // 98: vipkv.v1.ListEventsResponse
+	(*ConfirmRecoveryResponse)(nil),        // 99: vipkv.v1.ConfirmRecoveryResponse
+	(*Decommission)(nil),                   // 100: vipkv.v1.Decommission
+	(*MarkNodeDeadResponse)(nil),           // 101: vipkv.v1.MarkNodeDeadResponse
+	(*TenantPlacement)(nil),                // 102: vipkv.v1.TenantPlacement
+	(*MoveReplicaResponse)(nil),            // 103: vipkv.v1.MoveReplicaResponse
+	(*ListOperatorsResponse)(nil),          // 104: vipkv.v1.ListOperatorsResponse
+	(*Operator)(nil),                       // 105: vipkv.v1.Operator
+	(*Upgrade)(nil),                        // 106: vipkv.v1.Upgrade
+	(*Settings)(nil),                       // 107: vipkv.v1.Settings
 }
 var file_vipkv_v1_admin_proto_depIdxs = []int32{
-	54, // 0: vipkv.v1.Tenant.phase:type_name -> vipkv.v1.TenantPhase
-	4,  // 1: vipkv.v1.Tenant.deletion:type_name -> vipkv.v1.Deletion
-	3,  // 2: vipkv.v1.CreateTenantResponse.tenant:type_name -> vipkv.v1.Tenant
-	3,  // 3: vipkv.v1.ListTenantsResponse.tenants:type_name -> vipkv.v1.Tenant
-	10, // 4: vipkv.v1.CreateCredentialResponse.info:type_name -> vipkv.v1.Credential
-	10, // 5: vipkv.v1.ListCredentialsResponse.credentials:type_name -> vipkv.v1.Credential
-	0,  // 6: vipkv.v1.RootKeyInfo.state:type_name -> vipkv.v1.RootKeyState
-	24, // 7: vipkv.v1.ListRootKeysResponse.keys:type_name -> vipkv.v1.RootKeyInfo
-	52, // 8: vipkv.v1.Node.locality:type_name -> vipkv.v1.Node.LocalityEntry
-	1,  // 9: vipkv.v1.Node.state:type_name -> vipkv.v1.NodeState
-	53, // 10: vipkv.v1.Node.pins:type_name -> vipkv.v1.Node.PinsEntry
-	29, // 11: vipkv.v1.ListNodesResponse.nodes:type_name -> vipkv.v1.Node
-	2,  // 12: vipkv.v1.ReplicaInfo.role:type_name -> vipkv.v1.ReplicaRole
-	32, // 13: vipkv.v1.RangeInfo.replicas:type_name -> vipkv.v1.ReplicaInfo
-	33, // 14: vipkv.v1.ListRangesResponse.ranges:type_name -> vipkv.v1.RangeInfo
-	29, // 15: vipkv.v1.StatusResponse.nodes:type_name -> vipkv.v1.Node
-	5,  // 16: vipkv.v1.Admin.CreateTenant:input_type -> vipkv.v1.CreateTenantRequest
-	7,  // 17: vipkv.v1.Admin.GetTenant:input_type -> vipkv.v1.GetTenantRequest
-	8,  // 18: vipkv.v1.Admin.ListTenants:input_type -> vipkv.v1.ListTenantsRequest
-	11, // 19: vipkv.v1.Admin.CreateCredential:input_type -> vipkv.v1.CreateCredentialRequest
-	13, // 20: vipkv.v1.Admin.ListCredentials:input_type -> vipkv.v1.ListCredentialsRequest
-	15, // 21: vipkv.v1.Admin.RevokeCredential:input_type -> vipkv.v1.RevokeCredentialRequest
-	55, // 22: vipkv.v1.Admin.CreateLimitedCredential:input_type -> vipkv.v1.CreateLimitedCredentialRequest
-	56, // 23: vipkv.v1.Admin.SetRole:input_type -> vipkv.v1.SetRoleRequest
-	57, // 24: vipkv.v1.Admin.GetRole:input_type -> vipkv.v1.GetRoleRequest
-	58, // 25: vipkv.v1.Admin.ListRoles:input_type -> vipkv.v1.ListRolesRequest
-	59, // 26: vipkv.v1.Admin.DeleteRole:input_type -> vipkv.v1.DeleteRoleRequest
-	60, // 27: vipkv.v1.Admin.AddTokenKey:input_type -> vipkv.v1.AddTokenKeyRequest
-	61, // 28: vipkv.v1.Admin.ListTokenKeys:input_type -> vipkv.v1.ListTokenKeysRequest
-	62, // 29: vipkv.v1.Admin.RevokeTokenKey:input_type -> vipkv.v1.RevokeTokenKeyRequest
-	63, // 30: vipkv.v1.Admin.SetQuota:input_type -> vipkv.v1.SetQuotaRequest
-	64, // 31: vipkv.v1.Admin.GetQuota:input_type -> vipkv.v1.GetQuotaRequest
-	65, // 32: vipkv.v1.Admin.TopTenants:input_type -> vipkv.v1.TopTenantsRequest
-	66, // 33: vipkv.v1.Admin.ListUsage:input_type -> vipkv.v1.ListUsageRequest
-	17, // 34: vipkv.v1.Admin.SuspendTenant:input_type -> vipkv.v1.SuspendTenantRequest
-	18, // 35: vipkv.v1.Admin.ResumeTenant:input_type -> vipkv.v1.ResumeTenantRequest
-	19, // 36: vipkv.v1.Admin.DeleteTenant:input_type -> vipkv.v1.DeleteTenantRequest
-	25, // 37: vipkv.v1.Admin.ListRootKeys:input_type -> vipkv.v1.ListRootKeysRequest
-	27, // 38: vipkv.v1.Admin.ActivateRootKey:input_type -> vipkv.v1.ActivateRootKeyRequest
-	21, // 39: vipkv.v1.Admin.GetAuthority:input_type -> vipkv.v1.GetAuthorityRequest
-	22, // 40: vipkv.v1.Admin.ReplaceAuthority:input_type -> vipkv.v1.ReplaceAuthorityRequest
-	23, // 41: vipkv.v1.Admin.EndAuthority:input_type -> vipkv.v1.EndAuthorityRequest
-	30, // 42: vipkv.v1.Admin.ListNodes:input_type -> vipkv.v1.ListNodesRequest
-	34, // 43: vipkv.v1.Admin.ListRanges:input_type -> vipkv.v1.ListRangesRequest
-	67, // 44: vipkv.v1.Admin.TopRanges:input_type -> vipkv.v1.TopRangesRequest
-	68, // 45: vipkv.v1.Admin.Capacity:input_type -> vipkv.v1.CapacityRequest
-	36, // 46: vipkv.v1.Admin.Status:input_type -> vipkv.v1.StatusRequest
-	38, // 47: vipkv.v1.Admin.TransferLeader:input_type -> vipkv.v1.TransferLeaderRequest
-	40, // 48: vipkv.v1.Admin.SplitRange:input_type -> vipkv.v1.SplitRangeRequest
-	69, // 49: vipkv.v1.Admin.VerifyRange:input_type -> vipkv.v1.VerifyRangeRequest
-	70, // 50: vipkv.v1.Admin.ListEvents:input_type -> vipkv.v1.ListEventsRequest
-	71, // 51: vipkv.v1.Admin.ConfirmRecovery:input_type -> vipkv.v1.ConfirmRecoveryRequest
-	42, // 52: vipkv.v1.Admin.CreateJoinToken:input_type -> vipkv.v1.CreateJoinTokenRequest
-	44, // 53: vipkv.v1.Admin.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
-	46, // 54: vipkv.v1.Admin.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
-	48, // 55: vipkv.v1.Admin.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
-	72, // 56: vipkv.v1.Admin.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
-	73, // 57: vipkv.v1.Admin.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
-	74, // 58: vipkv.v1.Admin.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
-	75, // 59: vipkv.v1.Admin.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
-	50, // 60: vipkv.v1.Admin.Profile:input_type -> vipkv.v1.ProfileRequest
-	6,  // 61: vipkv.v1.Admin.CreateTenant:output_type -> vipkv.v1.CreateTenantResponse
-	3,  // 62: vipkv.v1.Admin.GetTenant:output_type -> vipkv.v1.Tenant
-	9,  // 63: vipkv.v1.Admin.ListTenants:output_type -> vipkv.v1.ListTenantsResponse
-	12, // 64: vipkv.v1.Admin.CreateCredential:output_type -> vipkv.v1.CreateCredentialResponse
-	14, // 65: vipkv.v1.Admin.ListCredentials:output_type -> vipkv.v1.ListCredentialsResponse
-	16, // 66: vipkv.v1.Admin.RevokeCredential:output_type -> vipkv.v1.RevokeCredentialResponse
-	12, // 67: vipkv.v1.Admin.CreateLimitedCredential:output_type -> vipkv.v1.CreateCredentialResponse
-	76, // 68: vipkv.v1.Admin.SetRole:output_type -> vipkv.v1.Role
-	76, // 69: vipkv.v1.Admin.GetRole:output_type -> vipkv.v1.Role
-	77, // 70: vipkv.v1.Admin.ListRoles:output_type -> vipkv.v1.ListRolesResponse
-	78, // 71: vipkv.v1.Admin.DeleteRole:output_type -> vipkv.v1.DeleteRoleResponse
-	79, // 72: vipkv.v1.Admin.AddTokenKey:output_type -> vipkv.v1.AddTokenKeyResponse
-	80, // 73: vipkv.v1.Admin.ListTokenKeys:output_type -> vipkv.v1.ListTokenKeysResponse
-	81, // 74: vipkv.v1.Admin.RevokeTokenKey:output_type -> vipkv.v1.RevokeTokenKeyResponse
-	82, // 75: vipkv.v1.Admin.SetQuota:output_type -> vipkv.v1.Quota
-	83, // 76: vipkv.v1.Admin.GetQuota:output_type -> vipkv.v1.TenantUse
-	84, // 77: vipkv.v1.Admin.TopTenants:output_type -> vipkv.v1.TopTenantsResponse
-	85, // 78: vipkv.v1.Admin.ListUsage:output_type -> vipkv.v1.ListUsageResponse
-	3,  // 79: vipkv.v1.Admin.SuspendTenant:output_type -> vipkv.v1.Tenant
-	3,  // 80: vipkv.v1.Admin.ResumeTenant:output_type -> vipkv.v1.Tenant
-	3,  // 81: vipkv.v1.Admin.DeleteTenant:output_type -> vipkv.v1.Tenant
-	26, // 82: vipkv.v1.Admin.ListRootKeys:output_type -> vipkv.v1.ListRootKeysResponse
-	28, // 83: vipkv.v1.Admin.ActivateRootKey:output_type -> vipkv.v1.ActivateRootKeyResponse
-	20, // 84: vipkv.v1.Admin.GetAuthority:output_type -> vipkv.v1.Authority
-	20, // 85: vipkv.v1.Admin.ReplaceAuthority:output_type -> vipkv.v1.Authority
-	20, // 86: vipkv.v1.Admin.EndAuthority:output_type -> vipkv.v1.Authority
-	31, // 87: vipkv.v1.Admin.ListNodes:output_type -> vipkv.v1.ListNodesResponse
-	35, // 88: vipkv.v1.Admin.ListRanges:output_type -> vipkv.v1.ListRangesResponse
-	86, // 89: vipkv.v1.Admin.TopRanges:output_type -> vipkv.v1.TopRangesResponse
-	87, // 90: vipkv.v1.Admin.Capacity:output_type -> vipkv.v1.CapacityResponse
-	37, // 91: vipkv.v1.Admin.Status:output_type -> vipkv.v1.StatusResponse
-	39, // 92: vipkv.v1.Admin.TransferLeader:output_type -> vipkv.v1.TransferLeaderResponse
-	41, // 93: vipkv.v1.Admin.SplitRange:output_type -> vipkv.v1.SplitRangeResponse
-	88, // 94: vipkv.v1.Admin.VerifyRange:output_type -> vipkv.v1.Verification
-	89, // 95: vipkv.v1.Admin.ListEvents:output_type -> vipkv.v1.ListEventsResponse
-	90, // 96: vipkv.v1.Admin.ConfirmRecovery:output_type -> vipkv.v1.ConfirmRecoveryResponse
-	43, // 97: vipkv.v1.Admin.CreateJoinToken:output_type -> vipkv.v1.CreateJoinTokenResponse
-	45, // 98: vipkv.v1.Admin.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	47, // 99: vipkv.v1.Admin.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	49, // 100: vipkv.v1.Admin.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	91, // 101: vipkv.v1.Admin.UpgradeStatus:output_type -> vipkv.v1.Upgrade
-	91, // 102: vipkv.v1.Admin.FinishUpgrade:output_type -> vipkv.v1.Upgrade
-	92, // 103: vipkv.v1.Admin.ListSettings:output_type -> vipkv.v1.Settings
-	92, // 104: vipkv.v1.Admin.ChangeSettings:output_type -> vipkv.v1.Settings
-	51, // 105: vipkv.v1.Admin.Profile:output_type -> vipkv.v1.ProfileResponse
-	61, // [61:106] is the sub-list for method output_type
-	16, // [16:61] is the sub-list for method input_type
-	16, // [16:16] is the sub-list for extension type_name
-	16, // [16:16] is the sub-list for extension extendee
-	0,  // [0:16] is the sub-list for field type_name
+	55,  // 0: vipkv.v1.Tenant.phase:type_name -> vipkv.v1.TenantPhase
+	4,   // 1: vipkv.v1.Tenant.deletion:type_name -> vipkv.v1.Deletion
+	3,   // 2: vipkv.v1.CreateTenantResponse.tenant:type_name -> vipkv.v1.Tenant
+	3,   // 3: vipkv.v1.ListTenantsResponse.tenants:type_name -> vipkv.v1.Tenant
+	10,  // 4: vipkv.v1.CreateCredentialResponse.info:type_name -> vipkv.v1.Credential
+	10,  // 5: vipkv.v1.ListCredentialsResponse.credentials:type_name -> vipkv.v1.Credential
+	0,   // 6: vipkv.v1.RootKeyInfo.state:type_name -> vipkv.v1.RootKeyState
+	24,  // 7: vipkv.v1.ListRootKeysResponse.keys:type_name -> vipkv.v1.RootKeyInfo
+	53,  // 8: vipkv.v1.Node.locality:type_name -> vipkv.v1.Node.LocalityEntry
+	1,   // 9: vipkv.v1.Node.state:type_name -> vipkv.v1.NodeState
+	54,  // 10: vipkv.v1.Node.pins:type_name -> vipkv.v1.Node.PinsEntry
+	29,  // 11: vipkv.v1.ListNodesResponse.nodes:type_name -> vipkv.v1.Node
+	2,   // 12: vipkv.v1.ReplicaInfo.role:type_name -> vipkv.v1.ReplicaRole
+	32,  // 13: vipkv.v1.RangeInfo.replicas:type_name -> vipkv.v1.ReplicaInfo
+	33,  // 14: vipkv.v1.ListRangesResponse.ranges:type_name -> vipkv.v1.RangeInfo
+	29,  // 15: vipkv.v1.StatusResponse.nodes:type_name -> vipkv.v1.Node
+	5,   // 16: vipkv.v1.Admin.CreateTenant:input_type -> vipkv.v1.CreateTenantRequest
+	7,   // 17: vipkv.v1.Admin.GetTenant:input_type -> vipkv.v1.GetTenantRequest
+	8,   // 18: vipkv.v1.Admin.ListTenants:input_type -> vipkv.v1.ListTenantsRequest
+	11,  // 19: vipkv.v1.Admin.CreateCredential:input_type -> vipkv.v1.CreateCredentialRequest
+	13,  // 20: vipkv.v1.Admin.ListCredentials:input_type -> vipkv.v1.ListCredentialsRequest
+	15,  // 21: vipkv.v1.Admin.RevokeCredential:input_type -> vipkv.v1.RevokeCredentialRequest
+	56,  // 22: vipkv.v1.Admin.CreateLimitedCredential:input_type -> vipkv.v1.CreateLimitedCredentialRequest
+	57,  // 23: vipkv.v1.Admin.SetRole:input_type -> vipkv.v1.SetRoleRequest
+	58,  // 24: vipkv.v1.Admin.GetRole:input_type -> vipkv.v1.GetRoleRequest
+	59,  // 25: vipkv.v1.Admin.ListRoles:input_type -> vipkv.v1.ListRolesRequest
+	60,  // 26: vipkv.v1.Admin.DeleteRole:input_type -> vipkv.v1.DeleteRoleRequest
+	61,  // 27: vipkv.v1.Admin.AddTokenKey:input_type -> vipkv.v1.AddTokenKeyRequest
+	62,  // 28: vipkv.v1.Admin.ListTokenKeys:input_type -> vipkv.v1.ListTokenKeysRequest
+	63,  // 29: vipkv.v1.Admin.RevokeTokenKey:input_type -> vipkv.v1.RevokeTokenKeyRequest
+	64,  // 30: vipkv.v1.Admin.SetQuota:input_type -> vipkv.v1.SetQuotaRequest
+	65,  // 31: vipkv.v1.Admin.GetQuota:input_type -> vipkv.v1.GetQuotaRequest
+	66,  // 32: vipkv.v1.Admin.TopTenants:input_type -> vipkv.v1.TopTenantsRequest
+	67,  // 33: vipkv.v1.Admin.ListUsage:input_type -> vipkv.v1.ListUsageRequest
+	17,  // 34: vipkv.v1.Admin.SuspendTenant:input_type -> vipkv.v1.SuspendTenantRequest
+	18,  // 35: vipkv.v1.Admin.ResumeTenant:input_type -> vipkv.v1.ResumeTenantRequest
+	19,  // 36: vipkv.v1.Admin.DeleteTenant:input_type -> vipkv.v1.DeleteTenantRequest
+	25,  // 37: vipkv.v1.Admin.ListRootKeys:input_type -> vipkv.v1.ListRootKeysRequest
+	27,  // 38: vipkv.v1.Admin.ActivateRootKey:input_type -> vipkv.v1.ActivateRootKeyRequest
+	21,  // 39: vipkv.v1.Admin.GetAuthority:input_type -> vipkv.v1.GetAuthorityRequest
+	22,  // 40: vipkv.v1.Admin.ReplaceAuthority:input_type -> vipkv.v1.ReplaceAuthorityRequest
+	23,  // 41: vipkv.v1.Admin.EndAuthority:input_type -> vipkv.v1.EndAuthorityRequest
+	30,  // 42: vipkv.v1.Admin.ListNodes:input_type -> vipkv.v1.ListNodesRequest
+	35,  // 43: vipkv.v1.Admin.ListRanges:input_type -> vipkv.v1.ListRangesRequest
+	68,  // 44: vipkv.v1.Admin.TopRanges:input_type -> vipkv.v1.TopRangesRequest
+	69,  // 45: vipkv.v1.Admin.Capacity:input_type -> vipkv.v1.CapacityRequest
+	37,  // 46: vipkv.v1.Admin.Status:input_type -> vipkv.v1.StatusRequest
+	39,  // 47: vipkv.v1.Admin.TransferLeader:input_type -> vipkv.v1.TransferLeaderRequest
+	41,  // 48: vipkv.v1.Admin.SplitRange:input_type -> vipkv.v1.SplitRangeRequest
+	70,  // 49: vipkv.v1.Admin.VerifyRange:input_type -> vipkv.v1.VerifyRangeRequest
+	71,  // 50: vipkv.v1.Admin.ListEvents:input_type -> vipkv.v1.ListEventsRequest
+	72,  // 51: vipkv.v1.Admin.ConfirmRecovery:input_type -> vipkv.v1.ConfirmRecoveryRequest
+	43,  // 52: vipkv.v1.Admin.CreateJoinToken:input_type -> vipkv.v1.CreateJoinTokenRequest
+	45,  // 53: vipkv.v1.Admin.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
+	47,  // 54: vipkv.v1.Admin.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
+	49,  // 55: vipkv.v1.Admin.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
+	73,  // 56: vipkv.v1.Admin.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
+	74,  // 57: vipkv.v1.Admin.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
+	75,  // 58: vipkv.v1.Admin.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
+	76,  // 59: vipkv.v1.Admin.PlaceTenant:input_type -> vipkv.v1.PlaceTenantRequest
+	77,  // 60: vipkv.v1.Admin.GetTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
+	77,  // 61: vipkv.v1.Admin.ConfirmTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
+	34,  // 62: vipkv.v1.Admin.GetRange:input_type -> vipkv.v1.GetRangeRequest
+	78,  // 63: vipkv.v1.Admin.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
+	79,  // 64: vipkv.v1.Admin.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
+	80,  // 65: vipkv.v1.Admin.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
+	81,  // 66: vipkv.v1.Admin.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
+	82,  // 67: vipkv.v1.Admin.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
+	83,  // 68: vipkv.v1.Admin.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
+	84,  // 69: vipkv.v1.Admin.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
+	51,  // 70: vipkv.v1.Admin.Profile:input_type -> vipkv.v1.ProfileRequest
+	6,   // 71: vipkv.v1.Admin.CreateTenant:output_type -> vipkv.v1.CreateTenantResponse
+	3,   // 72: vipkv.v1.Admin.GetTenant:output_type -> vipkv.v1.Tenant
+	9,   // 73: vipkv.v1.Admin.ListTenants:output_type -> vipkv.v1.ListTenantsResponse
+	12,  // 74: vipkv.v1.Admin.CreateCredential:output_type -> vipkv.v1.CreateCredentialResponse
+	14,  // 75: vipkv.v1.Admin.ListCredentials:output_type -> vipkv.v1.ListCredentialsResponse
+	16,  // 76: vipkv.v1.Admin.RevokeCredential:output_type -> vipkv.v1.RevokeCredentialResponse
+	12,  // 77: vipkv.v1.Admin.CreateLimitedCredential:output_type -> vipkv.v1.CreateCredentialResponse
+	85,  // 78: vipkv.v1.Admin.SetRole:output_type -> vipkv.v1.Role
+	85,  // 79: vipkv.v1.Admin.GetRole:output_type -> vipkv.v1.Role
+	86,  // 80: vipkv.v1.Admin.ListRoles:output_type -> vipkv.v1.ListRolesResponse
+	87,  // 81: vipkv.v1.Admin.DeleteRole:output_type -> vipkv.v1.DeleteRoleResponse
+	88,  // 82: vipkv.v1.Admin.AddTokenKey:output_type -> vipkv.v1.AddTokenKeyResponse
+	89,  // 83: vipkv.v1.Admin.ListTokenKeys:output_type -> vipkv.v1.ListTokenKeysResponse
+	90,  // 84: vipkv.v1.Admin.RevokeTokenKey:output_type -> vipkv.v1.RevokeTokenKeyResponse
+	91,  // 85: vipkv.v1.Admin.SetQuota:output_type -> vipkv.v1.Quota
+	92,  // 86: vipkv.v1.Admin.GetQuota:output_type -> vipkv.v1.TenantUse
+	93,  // 87: vipkv.v1.Admin.TopTenants:output_type -> vipkv.v1.TopTenantsResponse
+	94,  // 88: vipkv.v1.Admin.ListUsage:output_type -> vipkv.v1.ListUsageResponse
+	3,   // 89: vipkv.v1.Admin.SuspendTenant:output_type -> vipkv.v1.Tenant
+	3,   // 90: vipkv.v1.Admin.ResumeTenant:output_type -> vipkv.v1.Tenant
+	3,   // 91: vipkv.v1.Admin.DeleteTenant:output_type -> vipkv.v1.Tenant
+	26,  // 92: vipkv.v1.Admin.ListRootKeys:output_type -> vipkv.v1.ListRootKeysResponse
+	28,  // 93: vipkv.v1.Admin.ActivateRootKey:output_type -> vipkv.v1.ActivateRootKeyResponse
+	20,  // 94: vipkv.v1.Admin.GetAuthority:output_type -> vipkv.v1.Authority
+	20,  // 95: vipkv.v1.Admin.ReplaceAuthority:output_type -> vipkv.v1.Authority
+	20,  // 96: vipkv.v1.Admin.EndAuthority:output_type -> vipkv.v1.Authority
+	31,  // 97: vipkv.v1.Admin.ListNodes:output_type -> vipkv.v1.ListNodesResponse
+	36,  // 98: vipkv.v1.Admin.ListRanges:output_type -> vipkv.v1.ListRangesResponse
+	95,  // 99: vipkv.v1.Admin.TopRanges:output_type -> vipkv.v1.TopRangesResponse
+	96,  // 100: vipkv.v1.Admin.Capacity:output_type -> vipkv.v1.CapacityResponse
+	38,  // 101: vipkv.v1.Admin.Status:output_type -> vipkv.v1.StatusResponse
+	40,  // 102: vipkv.v1.Admin.TransferLeader:output_type -> vipkv.v1.TransferLeaderResponse
+	42,  // 103: vipkv.v1.Admin.SplitRange:output_type -> vipkv.v1.SplitRangeResponse
+	97,  // 104: vipkv.v1.Admin.VerifyRange:output_type -> vipkv.v1.Verification
+	98,  // 105: vipkv.v1.Admin.ListEvents:output_type -> vipkv.v1.ListEventsResponse
+	99,  // 106: vipkv.v1.Admin.ConfirmRecovery:output_type -> vipkv.v1.ConfirmRecoveryResponse
+	44,  // 107: vipkv.v1.Admin.CreateJoinToken:output_type -> vipkv.v1.CreateJoinTokenResponse
+	46,  // 108: vipkv.v1.Admin.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	48,  // 109: vipkv.v1.Admin.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	50,  // 110: vipkv.v1.Admin.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	100, // 111: vipkv.v1.Admin.DecommissionNode:output_type -> vipkv.v1.Decommission
+	100, // 112: vipkv.v1.Admin.GetDecommission:output_type -> vipkv.v1.Decommission
+	101, // 113: vipkv.v1.Admin.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
+	102, // 114: vipkv.v1.Admin.PlaceTenant:output_type -> vipkv.v1.TenantPlacement
+	102, // 115: vipkv.v1.Admin.GetTenantPlacement:output_type -> vipkv.v1.TenantPlacement
+	102, // 116: vipkv.v1.Admin.ConfirmTenantPlacement:output_type -> vipkv.v1.TenantPlacement
+	33,  // 117: vipkv.v1.Admin.GetRange:output_type -> vipkv.v1.RangeInfo
+	103, // 118: vipkv.v1.Admin.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
+	104, // 119: vipkv.v1.Admin.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
+	105, // 120: vipkv.v1.Admin.CancelOperator:output_type -> vipkv.v1.Operator
+	106, // 121: vipkv.v1.Admin.UpgradeStatus:output_type -> vipkv.v1.Upgrade
+	106, // 122: vipkv.v1.Admin.FinishUpgrade:output_type -> vipkv.v1.Upgrade
+	107, // 123: vipkv.v1.Admin.ListSettings:output_type -> vipkv.v1.Settings
+	107, // 124: vipkv.v1.Admin.ChangeSettings:output_type -> vipkv.v1.Settings
+	52,  // 125: vipkv.v1.Admin.Profile:output_type -> vipkv.v1.ProfileResponse
+	71,  // [71:126] is the sub-list for method output_type
+	16,  // [16:71] is the sub-list for method input_type
+	16,  // [16:16] is the sub-list for extension type_name
+	16,  // [16:16] is the sub-list for extension extendee
+	0,   // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_admin_proto_init() }
@@ -3434,6 +3534,7 @@ func file_vipkv_v1_admin_proto_init() {
 	file_vipkv_v1_load_proto_init()
 	file_vipkv_v1_permissions_proto_init()
 	file_vipkv_v1_quotas_proto_init()
+	file_vipkv_v1_placement_proto_init()
 	file_vipkv_v1_settings_proto_init()
 	file_vipkv_v1_upgrade_proto_init()
 	file_vipkv_v1_verify_proto_init()
@@ -3444,7 +3545,7 @@ func file_vipkv_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_admin_proto_rawDesc), len(file_vipkv_v1_admin_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   51,
+			NumMessages:   52,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -59,6 +59,16 @@ const (
 	Admin_CorrectClock_FullMethodName            = "/vipkv.v1.Admin/CorrectClock"
 	Admin_RemoveNode_FullMethodName              = "/vipkv.v1.Admin/RemoveNode"
 	Admin_DrainNode_FullMethodName               = "/vipkv.v1.Admin/DrainNode"
+	Admin_DecommissionNode_FullMethodName        = "/vipkv.v1.Admin/DecommissionNode"
+	Admin_GetDecommission_FullMethodName         = "/vipkv.v1.Admin/GetDecommission"
+	Admin_MarkNodeDead_FullMethodName            = "/vipkv.v1.Admin/MarkNodeDead"
+	Admin_PlaceTenant_FullMethodName             = "/vipkv.v1.Admin/PlaceTenant"
+	Admin_GetTenantPlacement_FullMethodName      = "/vipkv.v1.Admin/GetTenantPlacement"
+	Admin_ConfirmTenantPlacement_FullMethodName  = "/vipkv.v1.Admin/ConfirmTenantPlacement"
+	Admin_GetRange_FullMethodName                = "/vipkv.v1.Admin/GetRange"
+	Admin_MoveReplica_FullMethodName             = "/vipkv.v1.Admin/MoveReplica"
+	Admin_ListOperators_FullMethodName           = "/vipkv.v1.Admin/ListOperators"
+	Admin_CancelOperator_FullMethodName          = "/vipkv.v1.Admin/CancelOperator"
 	Admin_UpgradeStatus_FullMethodName           = "/vipkv.v1.Admin/UpgradeStatus"
 	Admin_FinishUpgrade_FullMethodName           = "/vipkv.v1.Admin/FinishUpgrade"
 	Admin_ListSettings_FullMethodName            = "/vipkv.v1.Admin/ListSettings"
@@ -156,6 +166,26 @@ type AdminClient interface {
 	// DrainNode makes the placement driver move all leaders off a node and place nothing on it, until the drain is
 	// undone. It returns once this is saved; Node shows the progress. Draining a node again changes down_for_ms.
 	DrainNode(ctx context.Context, in *DrainNodeRequest, opts ...grpc.CallOption) (*DrainNodeResponse, error)
+	// DecommissionNode begins to move all replicas off a node, which then stays empty, or cancels that. It returns once
+	// this is saved. It fails with FAILED_PRECONDITION if a replica has no other place.
+	DecommissionNode(ctx context.Context, in *DecommissionNodeRequest, opts ...grpc.CallOption) (*Decommission, error)
+	GetDecommission(ctx context.Context, in *GetDecommissionRequest, opts ...grpc.CallOption) (*Decommission, error)
+	// MarkNodeDead makes a silent node lost at once, until it returns. It fails with FAILED_PRECONDITION if it is live.
+	MarkNodeDead(ctx context.Context, in *MarkNodeDeadRequest, opts ...grpc.CallOption) (*MarkNodeDeadResponse, error)
+	// PlaceTenant replaces or removes a tenant's policy. It returns once this is saved, and the ranges move afterwards. A
+	// policy that the cluster cannot meet is kept, and never weakened.
+	PlaceTenant(ctx context.Context, in *PlaceTenantRequest, opts ...grpc.CallOption) (*TenantPlacement, error)
+	GetTenantPlacement(ctx context.Context, in *TenantPlacementRequest, opts ...grpc.CallOption) (*TenantPlacement, error)
+	// ConfirmTenantPlacement is like GetTenantPlacement. When all ranges are placed, it also makes the nodes that the
+	// policy excludes compact their deleted copies. Call it until the answer is confirmed.
+	ConfirmTenantPlacement(ctx context.Context, in *TenantPlacementRequest, opts ...grpc.CallOption) (*TenantPlacement, error)
+	GetRange(ctx context.Context, in *GetRangeRequest, opts ...grpc.CallOption) (*RangeInfo, error)
+	// MoveReplica begins to move a range's voter to another store. It fails with FAILED_PRECONDITION if that store cannot
+	// take it, or the range has another operator. If the move is running or done, it does nothing.
+	MoveReplica(ctx context.Context, in *MoveReplicaRequest, opts ...grpc.CallOption) (*MoveReplicaResponse, error)
+	ListOperators(ctx context.Context, in *ListOperatorsRequest, opts ...grpc.CallOption) (*ListOperatorsResponse, error)
+	// CancelOperator ends the operator of a range and returns it, or fails with NOT_FOUND. A repair begins again soon.
+	CancelOperator(ctx context.Context, in *CancelOperatorRequest, opts ...grpc.CallOption) (*Operator, error)
 	// UpgradeStatus returns the cluster's version, and what an upgrade waits for.
 	UpgradeStatus(ctx context.Context, in *UpgradeStatusRequest, opts ...grpc.CallOption) (*Upgrade, error)
 	// FinishUpgrade begins to raise the cluster's version, which cannot be undone. It returns once the target is saved;
@@ -579,6 +609,106 @@ func (c *adminClient) DrainNode(ctx context.Context, in *DrainNodeRequest, opts 
 	return out, nil
 }
 
+func (c *adminClient) DecommissionNode(ctx context.Context, in *DecommissionNodeRequest, opts ...grpc.CallOption) (*Decommission, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Decommission)
+	err := c.cc.Invoke(ctx, Admin_DecommissionNode_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) GetDecommission(ctx context.Context, in *GetDecommissionRequest, opts ...grpc.CallOption) (*Decommission, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Decommission)
+	err := c.cc.Invoke(ctx, Admin_GetDecommission_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) MarkNodeDead(ctx context.Context, in *MarkNodeDeadRequest, opts ...grpc.CallOption) (*MarkNodeDeadResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(MarkNodeDeadResponse)
+	err := c.cc.Invoke(ctx, Admin_MarkNodeDead_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) PlaceTenant(ctx context.Context, in *PlaceTenantRequest, opts ...grpc.CallOption) (*TenantPlacement, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TenantPlacement)
+	err := c.cc.Invoke(ctx, Admin_PlaceTenant_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) GetTenantPlacement(ctx context.Context, in *TenantPlacementRequest, opts ...grpc.CallOption) (*TenantPlacement, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TenantPlacement)
+	err := c.cc.Invoke(ctx, Admin_GetTenantPlacement_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) ConfirmTenantPlacement(ctx context.Context, in *TenantPlacementRequest, opts ...grpc.CallOption) (*TenantPlacement, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TenantPlacement)
+	err := c.cc.Invoke(ctx, Admin_ConfirmTenantPlacement_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) GetRange(ctx context.Context, in *GetRangeRequest, opts ...grpc.CallOption) (*RangeInfo, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RangeInfo)
+	err := c.cc.Invoke(ctx, Admin_GetRange_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) MoveReplica(ctx context.Context, in *MoveReplicaRequest, opts ...grpc.CallOption) (*MoveReplicaResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(MoveReplicaResponse)
+	err := c.cc.Invoke(ctx, Admin_MoveReplica_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) ListOperators(ctx context.Context, in *ListOperatorsRequest, opts ...grpc.CallOption) (*ListOperatorsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListOperatorsResponse)
+	err := c.cc.Invoke(ctx, Admin_ListOperators_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) CancelOperator(ctx context.Context, in *CancelOperatorRequest, opts ...grpc.CallOption) (*Operator, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Operator)
+	err := c.cc.Invoke(ctx, Admin_CancelOperator_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminClient) UpgradeStatus(ctx context.Context, in *UpgradeStatusRequest, opts ...grpc.CallOption) (*Upgrade, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(Upgrade)
@@ -719,6 +849,26 @@ type AdminServer interface {
 	// DrainNode makes the placement driver move all leaders off a node and place nothing on it, until the drain is
 	// undone. It returns once this is saved; Node shows the progress. Draining a node again changes down_for_ms.
 	DrainNode(context.Context, *DrainNodeRequest) (*DrainNodeResponse, error)
+	// DecommissionNode begins to move all replicas off a node, which then stays empty, or cancels that. It returns once
+	// this is saved. It fails with FAILED_PRECONDITION if a replica has no other place.
+	DecommissionNode(context.Context, *DecommissionNodeRequest) (*Decommission, error)
+	GetDecommission(context.Context, *GetDecommissionRequest) (*Decommission, error)
+	// MarkNodeDead makes a silent node lost at once, until it returns. It fails with FAILED_PRECONDITION if it is live.
+	MarkNodeDead(context.Context, *MarkNodeDeadRequest) (*MarkNodeDeadResponse, error)
+	// PlaceTenant replaces or removes a tenant's policy. It returns once this is saved, and the ranges move afterwards. A
+	// policy that the cluster cannot meet is kept, and never weakened.
+	PlaceTenant(context.Context, *PlaceTenantRequest) (*TenantPlacement, error)
+	GetTenantPlacement(context.Context, *TenantPlacementRequest) (*TenantPlacement, error)
+	// ConfirmTenantPlacement is like GetTenantPlacement. When all ranges are placed, it also makes the nodes that the
+	// policy excludes compact their deleted copies. Call it until the answer is confirmed.
+	ConfirmTenantPlacement(context.Context, *TenantPlacementRequest) (*TenantPlacement, error)
+	GetRange(context.Context, *GetRangeRequest) (*RangeInfo, error)
+	// MoveReplica begins to move a range's voter to another store. It fails with FAILED_PRECONDITION if that store cannot
+	// take it, or the range has another operator. If the move is running or done, it does nothing.
+	MoveReplica(context.Context, *MoveReplicaRequest) (*MoveReplicaResponse, error)
+	ListOperators(context.Context, *ListOperatorsRequest) (*ListOperatorsResponse, error)
+	// CancelOperator ends the operator of a range and returns it, or fails with NOT_FOUND. A repair begins again soon.
+	CancelOperator(context.Context, *CancelOperatorRequest) (*Operator, error)
 	// UpgradeStatus returns the cluster's version, and what an upgrade waits for.
 	UpgradeStatus(context.Context, *UpgradeStatusRequest) (*Upgrade, error)
 	// FinishUpgrade begins to raise the cluster's version, which cannot be undone. It returns once the target is saved;
@@ -861,6 +1011,36 @@ func (UnimplementedAdminServer) RemoveNode(context.Context, *RemoveNodeRequest) 
 }
 func (UnimplementedAdminServer) DrainNode(context.Context, *DrainNodeRequest) (*DrainNodeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DrainNode not implemented")
+}
+func (UnimplementedAdminServer) DecommissionNode(context.Context, *DecommissionNodeRequest) (*Decommission, error) {
+	return nil, status.Error(codes.Unimplemented, "method DecommissionNode not implemented")
+}
+func (UnimplementedAdminServer) GetDecommission(context.Context, *GetDecommissionRequest) (*Decommission, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetDecommission not implemented")
+}
+func (UnimplementedAdminServer) MarkNodeDead(context.Context, *MarkNodeDeadRequest) (*MarkNodeDeadResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method MarkNodeDead not implemented")
+}
+func (UnimplementedAdminServer) PlaceTenant(context.Context, *PlaceTenantRequest) (*TenantPlacement, error) {
+	return nil, status.Error(codes.Unimplemented, "method PlaceTenant not implemented")
+}
+func (UnimplementedAdminServer) GetTenantPlacement(context.Context, *TenantPlacementRequest) (*TenantPlacement, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetTenantPlacement not implemented")
+}
+func (UnimplementedAdminServer) ConfirmTenantPlacement(context.Context, *TenantPlacementRequest) (*TenantPlacement, error) {
+	return nil, status.Error(codes.Unimplemented, "method ConfirmTenantPlacement not implemented")
+}
+func (UnimplementedAdminServer) GetRange(context.Context, *GetRangeRequest) (*RangeInfo, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetRange not implemented")
+}
+func (UnimplementedAdminServer) MoveReplica(context.Context, *MoveReplicaRequest) (*MoveReplicaResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method MoveReplica not implemented")
+}
+func (UnimplementedAdminServer) ListOperators(context.Context, *ListOperatorsRequest) (*ListOperatorsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListOperators not implemented")
+}
+func (UnimplementedAdminServer) CancelOperator(context.Context, *CancelOperatorRequest) (*Operator, error) {
+	return nil, status.Error(codes.Unimplemented, "method CancelOperator not implemented")
 }
 func (UnimplementedAdminServer) UpgradeStatus(context.Context, *UpgradeStatusRequest) (*Upgrade, error) {
 	return nil, status.Error(codes.Unimplemented, "method UpgradeStatus not implemented")
@@ -1618,6 +1798,186 @@ func _Admin_DrainNode_Handler(srv interface{}, ctx context.Context, dec func(int
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_DecommissionNode_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DecommissionNodeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).DecommissionNode(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_DecommissionNode_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).DecommissionNode(ctx, req.(*DecommissionNodeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_GetDecommission_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetDecommissionRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).GetDecommission(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_GetDecommission_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).GetDecommission(ctx, req.(*GetDecommissionRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_MarkNodeDead_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(MarkNodeDeadRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).MarkNodeDead(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_MarkNodeDead_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).MarkNodeDead(ctx, req.(*MarkNodeDeadRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_PlaceTenant_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PlaceTenantRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).PlaceTenant(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_PlaceTenant_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).PlaceTenant(ctx, req.(*PlaceTenantRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_GetTenantPlacement_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TenantPlacementRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).GetTenantPlacement(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_GetTenantPlacement_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).GetTenantPlacement(ctx, req.(*TenantPlacementRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_ConfirmTenantPlacement_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TenantPlacementRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).ConfirmTenantPlacement(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_ConfirmTenantPlacement_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).ConfirmTenantPlacement(ctx, req.(*TenantPlacementRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_GetRange_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetRangeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).GetRange(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_GetRange_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).GetRange(ctx, req.(*GetRangeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_MoveReplica_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(MoveReplicaRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).MoveReplica(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_MoveReplica_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).MoveReplica(ctx, req.(*MoveReplicaRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_ListOperators_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListOperatorsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).ListOperators(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_ListOperators_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).ListOperators(ctx, req.(*ListOperatorsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_CancelOperator_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CancelOperatorRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).CancelOperator(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_CancelOperator_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).CancelOperator(ctx, req.(*CancelOperatorRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Admin_UpgradeStatus_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(UpgradeStatusRequest)
 	if err := dec(in); err != nil {
@@ -1874,6 +2234,46 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DrainNode",
 			Handler:    _Admin_DrainNode_Handler,
+		},
+		{
+			MethodName: "DecommissionNode",
+			Handler:    _Admin_DecommissionNode_Handler,
+		},
+		{
+			MethodName: "GetDecommission",
+			Handler:    _Admin_GetDecommission_Handler,
+		},
+		{
+			MethodName: "MarkNodeDead",
+			Handler:    _Admin_MarkNodeDead_Handler,
+		},
+		{
+			MethodName: "PlaceTenant",
+			Handler:    _Admin_PlaceTenant_Handler,
+		},
+		{
+			MethodName: "GetTenantPlacement",
+			Handler:    _Admin_GetTenantPlacement_Handler,
+		},
+		{
+			MethodName: "ConfirmTenantPlacement",
+			Handler:    _Admin_ConfirmTenantPlacement_Handler,
+		},
+		{
+			MethodName: "GetRange",
+			Handler:    _Admin_GetRange_Handler,
+		},
+		{
+			MethodName: "MoveReplica",
+			Handler:    _Admin_MoveReplica_Handler,
+		},
+		{
+			MethodName: "ListOperators",
+			Handler:    _Admin_ListOperators_Handler,
+		},
+		{
+			MethodName: "CancelOperator",
+			Handler:    _Admin_CancelOperator_Handler,
 		},
 		{
 			MethodName: "UpgradeStatus",

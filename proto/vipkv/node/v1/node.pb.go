@@ -3439,6 +3439,7 @@ type StoreStatus struct {
 	Drained            bool                   `protobuf:"varint,21,opt,name=drained,proto3" json:"drained,omitempty"`                               // by an operator
 	DownForMs          int64                  `protobuf:"varint,22,opt,name=down_for_ms,json=downForMs,proto3" json:"down_for_ms,omitempty"`        // see NodeRecord
 	Needed             uint32                 `protobuf:"varint,23,opt,name=needed,proto3" json:"needed,omitempty"`                                 // ranges that would lose their quorum without the store
+	Leaving            bool                   `protobuf:"varint,24,opt,name=leaving,proto3" json:"leaving,omitempty"`                               // see NodeRecord
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -3583,6 +3584,13 @@ func (x *StoreStatus) GetNeeded() uint32 {
 		return x.Needed
 	}
 	return 0
+}
+
+func (x *StoreStatus) GetLeaving() bool {
+	if x != nil {
+		return x.Leaving
+	}
+	return false
 }
 
 type RangeStatus struct {
@@ -3881,7 +3889,7 @@ var File_vipkv_node_v1_node_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\n" +
-	"\x18vipkv/node/v1/node.proto\x12\rvipkv.node.v1\x1a\x18vipkv/node/v1/load.proto\x1a\x1avipkv/node/v1/quotas.proto\x1a\x1dvipkv/node/v1/raftstore.proto\x1a\x1bvipkv/node/v1/version.proto\x1a\x14vipkv/v1/admin.proto\x1a\x15vipkv/v1/errors.proto\x1a\x11vipkv/v1/kv.proto\x1a\x13vipkv/v1/load.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/streams.proto\x1a\x16vipkv/v1/upgrade.proto\"\a\n" +
+	"\x18vipkv/node/v1/node.proto\x12\rvipkv.node.v1\x1a\x18vipkv/node/v1/load.proto\x1a\x1avipkv/node/v1/quotas.proto\x1a\x1dvipkv/node/v1/placement.proto\x1a\x1dvipkv/node/v1/raftstore.proto\x1a\x1bvipkv/node/v1/version.proto\x1a\x14vipkv/v1/admin.proto\x1a\x15vipkv/v1/errors.proto\x1a\x11vipkv/v1/kv.proto\x1a\x13vipkv/v1/load.proto\x1a\x18vipkv/v1/placement.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/streams.proto\x1a\x16vipkv/v1/upgrade.proto\"\a\n" +
 	"\x05Empty\"\xe6\x01\n" +
 	"\x0eExecuteRequest\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x18\n" +
@@ -4165,7 +4173,7 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\x05count\x18\x01 \x01(\rR\x05count\"+\n" +
 	"\x13AllocateIdsResponse\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\x04R\x05first\"\x14\n" +
-	"\x12ClusterViewRequest\"\xc5\x04\n" +
+	"\x12ClusterViewRequest\"\xdf\x04\n" +
 	"\vStoreStatus\x12.\n" +
 	"\x05store\x18\x01 \x01(\v2\x18.vipkv.node.v1.StoreInfoR\x05store\x12+\n" +
 	"\x04node\x18\x02 \x01(\v2\x17.vipkv.node.v1.NodeInfoR\x04node\x12)\n" +
@@ -4184,7 +4192,8 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\tunreached\x18\x14 \x03(\x04R\tunreached\x12\x18\n" +
 	"\adrained\x18\x15 \x01(\bR\adrained\x12\x1e\n" +
 	"\vdown_for_ms\x18\x16 \x01(\x03R\tdownForMs\x12\x16\n" +
-	"\x06needed\x18\x17 \x01(\rR\x06needed\"y\n" +
+	"\x06needed\x18\x17 \x01(\rR\x06needed\x12\x18\n" +
+	"\aleaving\x18\x18 \x01(\bR\aleaving\"y\n" +
 	"\vRangeStatus\x123\n" +
 	"\x05range\x18\x01 \x01(\v2\x1d.vipkv.node.v1.RangeHeartbeatR\x05range\x12!\n" +
 	"\fleader_store\x18\x02 \x01(\x04R\vleaderStore\x12\x12\n" +
@@ -4206,11 +4215,12 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\x05chain\x18\x01 \x03(\fR\x05chain2\x93\x01\n" +
 	"\x04Raft\x12<\n" +
 	"\bMessages\x12\x18.vipkv.node.v1.RaftBatch\x1a\x14.vipkv.node.v1.Empty(\x01\x12M\n" +
-	"\bSnapshot\x12\x1c.vipkv.node.v1.SnapshotChunk\x1a\x1f.vipkv.node.v1.SnapshotResponse(\x010\x012\xa5\x01\n" +
+	"\bSnapshot\x12\x1c.vipkv.node.v1.SnapshotChunk\x1a\x1f.vipkv.node.v1.SnapshotResponse(\x010\x012\xec\x01\n" +
 	"\x06Ranges\x12H\n" +
 	"\aExecute\x12\x1d.vipkv.node.v1.ExecuteRequest\x1a\x1e.vipkv.node.v1.ExecuteResponse\x12Q\n" +
 	"\n" +
-	"AdminRange\x12 .vipkv.node.v1.AdminRangeRequest\x1a!.vipkv.node.v1.AdminRangeResponse2\x8d\v\n" +
+	"AdminRange\x12 .vipkv.node.v1.AdminRangeRequest\x1a!.vipkv.node.v1.AdminRangeResponse\x12E\n" +
+	"\x06Vacate\x12\x1c.vipkv.node.v1.VacateRequest\x1a\x1d.vipkv.node.v1.VacateResponse2\x83\x10\n" +
 	"\tPlacement\x12?\n" +
 	"\x04Join\x12\x1a.vipkv.node.v1.JoinRequest\x1a\x1b.vipkv.node.v1.JoinResponse\x12N\n" +
 	"\tHeartbeat\x12\x1f.vipkv.node.v1.HeartbeatRequest\x1a .vipkv.node.v1.HeartbeatResponse\x12E\n" +
@@ -4226,7 +4236,15 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"RemoveNode\x12\x1b.vipkv.v1.RemoveNodeRequest\x1a\x1c.vipkv.v1.RemoveNodeResponse\x12D\n" +
 	"\tDrainNode\x12\x1a.vipkv.v1.DrainNodeRequest\x1a\x1b.vipkv.v1.DrainNodeResponse\x12D\n" +
 	"\tTopRanges\x12\x1a.vipkv.v1.TopRangesRequest\x1a\x1b.vipkv.v1.TopRangesResponse\x12A\n" +
-	"\bCapacity\x12\x19.vipkv.v1.CapacityRequest\x1a\x1a.vipkv.v1.CapacityResponse\x12B\n" +
+	"\bCapacity\x12\x19.vipkv.v1.CapacityRequest\x1a\x1a.vipkv.v1.CapacityResponse\x12N\n" +
+	"\vPlaceTenant\x12\x1b.vipkv.node.v1.PolicyRecord\x1a\".vipkv.node.v1.PlacementOfResponse\x12T\n" +
+	"\vPlacementOf\x12!.vipkv.node.v1.PlacementOfRequest\x1a\".vipkv.node.v1.PlacementOfResponse\x12M\n" +
+	"\x10DecommissionNode\x12!.vipkv.v1.DecommissionNodeRequest\x1a\x16.vipkv.v1.Decommission\x12K\n" +
+	"\x0fGetDecommission\x12 .vipkv.v1.GetDecommissionRequest\x1a\x16.vipkv.v1.Decommission\x12M\n" +
+	"\fMarkNodeDead\x12\x1d.vipkv.v1.MarkNodeDeadRequest\x1a\x1e.vipkv.v1.MarkNodeDeadResponse\x12P\n" +
+	"\rListOperators\x12\x1e.vipkv.v1.ListOperatorsRequest\x1a\x1f.vipkv.v1.ListOperatorsResponse\x12E\n" +
+	"\x0eCancelOperator\x12\x1f.vipkv.v1.CancelOperatorRequest\x1a\x12.vipkv.v1.Operator\x12J\n" +
+	"\vMoveReplica\x12\x1c.vipkv.v1.MoveReplicaRequest\x1a\x1d.vipkv.v1.MoveReplicaResponse\x12B\n" +
 	"\rUpgradeStatus\x12\x1e.vipkv.v1.UpgradeStatusRequest\x1a\x11.vipkv.v1.Upgrade\x12B\n" +
 	"\rFinishUpgrade\x12\x1e.vipkv.v1.FinishUpgradeRequest\x1a\x11.vipkv.v1.Upgrade\x12?\n" +
 	"\tReportUse\x12\x18.vipkv.node.v1.UseReport\x1a\x18.vipkv.node.v1.UseAnswer\x12@\n" +
@@ -4249,205 +4267,239 @@ func file_vipkv_node_v1_node_proto_rawDescGZIP() []byte {
 var file_vipkv_node_v1_node_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
 var file_vipkv_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 59)
 var file_vipkv_node_v1_node_proto_goTypes = []any{
-	(SettleRequest_Step)(0),           // 0: vipkv.node.v1.SettleRequest.Step
-	(*Empty)(nil),                     // 1: vipkv.node.v1.Empty
-	(*ExecuteRequest)(nil),            // 2: vipkv.node.v1.ExecuteRequest
-	(*ExecuteResponse)(nil),           // 3: vipkv.node.v1.ExecuteResponse
-	(*Locked)(nil),                    // 4: vipkv.node.v1.Locked
-	(*PrewriteRequest)(nil),           // 5: vipkv.node.v1.PrewriteRequest
-	(*PrewriteResponse)(nil),          // 6: vipkv.node.v1.PrewriteResponse
-	(*FindAppendsRequest)(nil),        // 7: vipkv.node.v1.FindAppendsRequest
-	(*FindAppendsResponse)(nil),       // 8: vipkv.node.v1.FindAppendsResponse
-	(*SettleRequest)(nil),             // 9: vipkv.node.v1.SettleRequest
-	(*SettleResponse)(nil),            // 10: vipkv.node.v1.SettleResponse
-	(*ForgetRequest)(nil),             // 11: vipkv.node.v1.ForgetRequest
-	(*KeepAliveRequest)(nil),          // 12: vipkv.node.v1.KeepAliveRequest
-	(*KeepAliveResponse)(nil),         // 13: vipkv.node.v1.KeepAliveResponse
-	(*PushRequest)(nil),               // 14: vipkv.node.v1.PushRequest
-	(*PushResponse)(nil),              // 15: vipkv.node.v1.PushResponse
-	(*LockOwnerRequest)(nil),          // 16: vipkv.node.v1.LockOwnerRequest
-	(*LockOwnerResponse)(nil),         // 17: vipkv.node.v1.LockOwnerResponse
-	(*EraseTenantRequest)(nil),        // 18: vipkv.node.v1.EraseTenantRequest
-	(*EraseHistoryRequest)(nil),       // 19: vipkv.node.v1.EraseHistoryRequest
-	(*EraseResponse)(nil),             // 20: vipkv.node.v1.EraseResponse
-	(*CheckRequest)(nil),              // 21: vipkv.node.v1.CheckRequest
-	(*CheckResponse)(nil),             // 22: vipkv.node.v1.CheckResponse
-	(*AdminRangeRequest)(nil),         // 23: vipkv.node.v1.AdminRangeRequest
-	(*ChangeReplicasStep)(nil),        // 24: vipkv.node.v1.ChangeReplicasStep
-	(*JointStep)(nil),                 // 25: vipkv.node.v1.JointStep
-	(*TransferLeaderStep)(nil),        // 26: vipkv.node.v1.TransferLeaderStep
-	(*SplitStep)(nil),                 // 27: vipkv.node.v1.SplitStep
-	(*AdminRangeResponse)(nil),        // 28: vipkv.node.v1.AdminRangeResponse
-	(*NodeInfo)(nil),                  // 29: vipkv.node.v1.NodeInfo
-	(*RootKey)(nil),                   // 30: vipkv.node.v1.RootKey
-	(*StoreInfo)(nil),                 // 31: vipkv.node.v1.StoreInfo
-	(*JoinRequest)(nil),               // 32: vipkv.node.v1.JoinRequest
-	(*SignedRequest)(nil),             // 33: vipkv.node.v1.SignedRequest
-	(*SignedResponse)(nil),            // 34: vipkv.node.v1.SignedResponse
-	(*JoinResponse)(nil),              // 35: vipkv.node.v1.JoinResponse
-	(*RangeHeartbeat)(nil),            // 36: vipkv.node.v1.RangeHeartbeat
-	(*ReplicaProgress)(nil),           // 37: vipkv.node.v1.ReplicaProgress
-	(*HeartbeatRequest)(nil),          // 38: vipkv.node.v1.HeartbeatRequest
-	(*OrphanReplica)(nil),             // 39: vipkv.node.v1.OrphanReplica
-	(*HeartbeatResponse)(nil),         // 40: vipkv.node.v1.HeartbeatResponse
-	(*ClusterHealth)(nil),             // 41: vipkv.node.v1.ClusterHealth
-	(*MemberState)(nil),               // 42: vipkv.node.v1.MemberState
-	(*TimestampsRequest)(nil),         // 43: vipkv.node.v1.TimestampsRequest
-	(*TimestampsResponse)(nil),        // 44: vipkv.node.v1.TimestampsResponse
-	(*LookupRequest)(nil),             // 45: vipkv.node.v1.LookupRequest
-	(*RangeLocation)(nil),             // 46: vipkv.node.v1.RangeLocation
-	(*LookupResponse)(nil),            // 47: vipkv.node.v1.LookupResponse
-	(*AllocateIdsRequest)(nil),        // 48: vipkv.node.v1.AllocateIdsRequest
-	(*AllocateIdsResponse)(nil),       // 49: vipkv.node.v1.AllocateIdsResponse
-	(*ClusterViewRequest)(nil),        // 50: vipkv.node.v1.ClusterViewRequest
-	(*StoreStatus)(nil),               // 51: vipkv.node.v1.StoreStatus
-	(*RangeStatus)(nil),               // 52: vipkv.node.v1.RangeStatus
-	(*ClusterViewResponse)(nil),       // 53: vipkv.node.v1.ClusterViewResponse
-	(*ServerCertificateRequest)(nil),  // 54: vipkv.node.v1.ServerCertificateRequest
-	(*ServerCertificateResponse)(nil), // 55: vipkv.node.v1.ServerCertificateResponse
-	(*ForgetRequest_Transaction)(nil), // 56: vipkv.node.v1.ForgetRequest.Transaction
-	nil,                               // 57: vipkv.node.v1.NodeInfo.LocalityEntry
-	nil,                               // 58: vipkv.node.v1.NodeInfo.PinsEntry
-	nil,                               // 59: vipkv.node.v1.NodeInfo.StartedWithEntry
-	(*v1.CommitRequest)(nil),          // 60: vipkv.v1.CommitRequest
-	(*v1.AppendResponse)(nil),         // 61: vipkv.v1.AppendResponse
-	(*v1.AppendRequest)(nil),          // 62: vipkv.v1.AppendRequest
-	(*v1.LockWait)(nil),               // 63: vipkv.v1.LockWait
-	(*v1.Condition)(nil),              // 64: vipkv.v1.Condition
-	(*v1.Unchanged)(nil),              // 65: vipkv.v1.Unchanged
-	(*Epoch)(nil),                     // 66: vipkv.node.v1.Epoch
-	(*Descriptor)(nil),                // 67: vipkv.node.v1.Descriptor
-	(*VersionRecord)(nil),             // 68: vipkv.node.v1.VersionRecord
-	(*SettingsRecord)(nil),            // 69: vipkv.node.v1.SettingsRecord
-	(*LoadReport)(nil),                // 70: vipkv.node.v1.LoadReport
-	(*VersionReport)(nil),             // 71: vipkv.node.v1.VersionReport
-	(*v1.CapacityResponse)(nil),       // 72: vipkv.v1.CapacityResponse
-	(v1.NodeState)(0),                 // 73: vipkv.v1.NodeState
-	(*RaftBatch)(nil),                 // 74: vipkv.node.v1.RaftBatch
-	(*SnapshotChunk)(nil),             // 75: vipkv.node.v1.SnapshotChunk
-	(*v1.CorrectClockRequest)(nil),    // 76: vipkv.v1.CorrectClockRequest
-	(*v1.RemoveNodeRequest)(nil),      // 77: vipkv.v1.RemoveNodeRequest
-	(*v1.DrainNodeRequest)(nil),       // 78: vipkv.v1.DrainNodeRequest
-	(*v1.TopRangesRequest)(nil),       // 79: vipkv.v1.TopRangesRequest
-	(*v1.CapacityRequest)(nil),        // 80: vipkv.v1.CapacityRequest
-	(*v1.UpgradeStatusRequest)(nil),   // 81: vipkv.v1.UpgradeStatusRequest
-	(*v1.FinishUpgradeRequest)(nil),   // 82: vipkv.v1.FinishUpgradeRequest
-	(*UseReport)(nil),                 // 83: vipkv.node.v1.UseReport
-	(*UseViewRequest)(nil),            // 84: vipkv.node.v1.UseViewRequest
-	(*v1.ListSettingsRequest)(nil),    // 85: vipkv.v1.ListSettingsRequest
-	(*v1.ChangeSettingsRequest)(nil),  // 86: vipkv.v1.ChangeSettingsRequest
-	(*SnapshotResponse)(nil),          // 87: vipkv.node.v1.SnapshotResponse
-	(*v1.CorrectClockResponse)(nil),   // 88: vipkv.v1.CorrectClockResponse
-	(*v1.RemoveNodeResponse)(nil),     // 89: vipkv.v1.RemoveNodeResponse
-	(*v1.DrainNodeResponse)(nil),      // 90: vipkv.v1.DrainNodeResponse
-	(*v1.TopRangesResponse)(nil),      // 91: vipkv.v1.TopRangesResponse
-	(*v1.Upgrade)(nil),                // 92: vipkv.v1.Upgrade
-	(*UseAnswer)(nil),                 // 93: vipkv.node.v1.UseAnswer
-	(*UseView)(nil),                   // 94: vipkv.node.v1.UseView
-	(*v1.Settings)(nil),               // 95: vipkv.v1.Settings
+	(SettleRequest_Step)(0),            // 0: vipkv.node.v1.SettleRequest.Step
+	(*Empty)(nil),                      // 1: vipkv.node.v1.Empty
+	(*ExecuteRequest)(nil),             // 2: vipkv.node.v1.ExecuteRequest
+	(*ExecuteResponse)(nil),            // 3: vipkv.node.v1.ExecuteResponse
+	(*Locked)(nil),                     // 4: vipkv.node.v1.Locked
+	(*PrewriteRequest)(nil),            // 5: vipkv.node.v1.PrewriteRequest
+	(*PrewriteResponse)(nil),           // 6: vipkv.node.v1.PrewriteResponse
+	(*FindAppendsRequest)(nil),         // 7: vipkv.node.v1.FindAppendsRequest
+	(*FindAppendsResponse)(nil),        // 8: vipkv.node.v1.FindAppendsResponse
+	(*SettleRequest)(nil),              // 9: vipkv.node.v1.SettleRequest
+	(*SettleResponse)(nil),             // 10: vipkv.node.v1.SettleResponse
+	(*ForgetRequest)(nil),              // 11: vipkv.node.v1.ForgetRequest
+	(*KeepAliveRequest)(nil),           // 12: vipkv.node.v1.KeepAliveRequest
+	(*KeepAliveResponse)(nil),          // 13: vipkv.node.v1.KeepAliveResponse
+	(*PushRequest)(nil),                // 14: vipkv.node.v1.PushRequest
+	(*PushResponse)(nil),               // 15: vipkv.node.v1.PushResponse
+	(*LockOwnerRequest)(nil),           // 16: vipkv.node.v1.LockOwnerRequest
+	(*LockOwnerResponse)(nil),          // 17: vipkv.node.v1.LockOwnerResponse
+	(*EraseTenantRequest)(nil),         // 18: vipkv.node.v1.EraseTenantRequest
+	(*EraseHistoryRequest)(nil),        // 19: vipkv.node.v1.EraseHistoryRequest
+	(*EraseResponse)(nil),              // 20: vipkv.node.v1.EraseResponse
+	(*CheckRequest)(nil),               // 21: vipkv.node.v1.CheckRequest
+	(*CheckResponse)(nil),              // 22: vipkv.node.v1.CheckResponse
+	(*AdminRangeRequest)(nil),          // 23: vipkv.node.v1.AdminRangeRequest
+	(*ChangeReplicasStep)(nil),         // 24: vipkv.node.v1.ChangeReplicasStep
+	(*JointStep)(nil),                  // 25: vipkv.node.v1.JointStep
+	(*TransferLeaderStep)(nil),         // 26: vipkv.node.v1.TransferLeaderStep
+	(*SplitStep)(nil),                  // 27: vipkv.node.v1.SplitStep
+	(*AdminRangeResponse)(nil),         // 28: vipkv.node.v1.AdminRangeResponse
+	(*NodeInfo)(nil),                   // 29: vipkv.node.v1.NodeInfo
+	(*RootKey)(nil),                    // 30: vipkv.node.v1.RootKey
+	(*StoreInfo)(nil),                  // 31: vipkv.node.v1.StoreInfo
+	(*JoinRequest)(nil),                // 32: vipkv.node.v1.JoinRequest
+	(*SignedRequest)(nil),              // 33: vipkv.node.v1.SignedRequest
+	(*SignedResponse)(nil),             // 34: vipkv.node.v1.SignedResponse
+	(*JoinResponse)(nil),               // 35: vipkv.node.v1.JoinResponse
+	(*RangeHeartbeat)(nil),             // 36: vipkv.node.v1.RangeHeartbeat
+	(*ReplicaProgress)(nil),            // 37: vipkv.node.v1.ReplicaProgress
+	(*HeartbeatRequest)(nil),           // 38: vipkv.node.v1.HeartbeatRequest
+	(*OrphanReplica)(nil),              // 39: vipkv.node.v1.OrphanReplica
+	(*HeartbeatResponse)(nil),          // 40: vipkv.node.v1.HeartbeatResponse
+	(*ClusterHealth)(nil),              // 41: vipkv.node.v1.ClusterHealth
+	(*MemberState)(nil),                // 42: vipkv.node.v1.MemberState
+	(*TimestampsRequest)(nil),          // 43: vipkv.node.v1.TimestampsRequest
+	(*TimestampsResponse)(nil),         // 44: vipkv.node.v1.TimestampsResponse
+	(*LookupRequest)(nil),              // 45: vipkv.node.v1.LookupRequest
+	(*RangeLocation)(nil),              // 46: vipkv.node.v1.RangeLocation
+	(*LookupResponse)(nil),             // 47: vipkv.node.v1.LookupResponse
+	(*AllocateIdsRequest)(nil),         // 48: vipkv.node.v1.AllocateIdsRequest
+	(*AllocateIdsResponse)(nil),        // 49: vipkv.node.v1.AllocateIdsResponse
+	(*ClusterViewRequest)(nil),         // 50: vipkv.node.v1.ClusterViewRequest
+	(*StoreStatus)(nil),                // 51: vipkv.node.v1.StoreStatus
+	(*RangeStatus)(nil),                // 52: vipkv.node.v1.RangeStatus
+	(*ClusterViewResponse)(nil),        // 53: vipkv.node.v1.ClusterViewResponse
+	(*ServerCertificateRequest)(nil),   // 54: vipkv.node.v1.ServerCertificateRequest
+	(*ServerCertificateResponse)(nil),  // 55: vipkv.node.v1.ServerCertificateResponse
+	(*ForgetRequest_Transaction)(nil),  // 56: vipkv.node.v1.ForgetRequest.Transaction
+	nil,                                // 57: vipkv.node.v1.NodeInfo.LocalityEntry
+	nil,                                // 58: vipkv.node.v1.NodeInfo.PinsEntry
+	nil,                                // 59: vipkv.node.v1.NodeInfo.StartedWithEntry
+	(*v1.CommitRequest)(nil),           // 60: vipkv.v1.CommitRequest
+	(*v1.AppendResponse)(nil),          // 61: vipkv.v1.AppendResponse
+	(*v1.AppendRequest)(nil),           // 62: vipkv.v1.AppendRequest
+	(*v1.LockWait)(nil),                // 63: vipkv.v1.LockWait
+	(*v1.Condition)(nil),               // 64: vipkv.v1.Condition
+	(*v1.Unchanged)(nil),               // 65: vipkv.v1.Unchanged
+	(*Epoch)(nil),                      // 66: vipkv.node.v1.Epoch
+	(*Descriptor)(nil),                 // 67: vipkv.node.v1.Descriptor
+	(*VersionRecord)(nil),              // 68: vipkv.node.v1.VersionRecord
+	(*SettingsRecord)(nil),             // 69: vipkv.node.v1.SettingsRecord
+	(*LoadReport)(nil),                 // 70: vipkv.node.v1.LoadReport
+	(*VersionReport)(nil),              // 71: vipkv.node.v1.VersionReport
+	(*v1.CapacityResponse)(nil),        // 72: vipkv.v1.CapacityResponse
+	(v1.NodeState)(0),                  // 73: vipkv.v1.NodeState
+	(*RaftBatch)(nil),                  // 74: vipkv.node.v1.RaftBatch
+	(*SnapshotChunk)(nil),              // 75: vipkv.node.v1.SnapshotChunk
+	(*VacateRequest)(nil),              // 76: vipkv.node.v1.VacateRequest
+	(*v1.CorrectClockRequest)(nil),     // 77: vipkv.v1.CorrectClockRequest
+	(*v1.RemoveNodeRequest)(nil),       // 78: vipkv.v1.RemoveNodeRequest
+	(*v1.DrainNodeRequest)(nil),        // 79: vipkv.v1.DrainNodeRequest
+	(*v1.TopRangesRequest)(nil),        // 80: vipkv.v1.TopRangesRequest
+	(*v1.CapacityRequest)(nil),         // 81: vipkv.v1.CapacityRequest
+	(*PolicyRecord)(nil),               // 82: vipkv.node.v1.PolicyRecord
+	(*PlacementOfRequest)(nil),         // 83: vipkv.node.v1.PlacementOfRequest
+	(*v1.DecommissionNodeRequest)(nil), // 84: vipkv.v1.DecommissionNodeRequest
+	(*v1.GetDecommissionRequest)(nil),  // 85: vipkv.v1.GetDecommissionRequest
+	(*v1.MarkNodeDeadRequest)(nil),     // 86: vipkv.v1.MarkNodeDeadRequest
+	(*v1.ListOperatorsRequest)(nil),    // 87: vipkv.v1.ListOperatorsRequest
+	(*v1.CancelOperatorRequest)(nil),   // 88: vipkv.v1.CancelOperatorRequest
+	(*v1.MoveReplicaRequest)(nil),      // 89: vipkv.v1.MoveReplicaRequest
+	(*v1.UpgradeStatusRequest)(nil),    // 90: vipkv.v1.UpgradeStatusRequest
+	(*v1.FinishUpgradeRequest)(nil),    // 91: vipkv.v1.FinishUpgradeRequest
+	(*UseReport)(nil),                  // 92: vipkv.node.v1.UseReport
+	(*UseViewRequest)(nil),             // 93: vipkv.node.v1.UseViewRequest
+	(*v1.ListSettingsRequest)(nil),     // 94: vipkv.v1.ListSettingsRequest
+	(*v1.ChangeSettingsRequest)(nil),   // 95: vipkv.v1.ChangeSettingsRequest
+	(*SnapshotResponse)(nil),           // 96: vipkv.node.v1.SnapshotResponse
+	(*VacateResponse)(nil),             // 97: vipkv.node.v1.VacateResponse
+	(*v1.CorrectClockResponse)(nil),    // 98: vipkv.v1.CorrectClockResponse
+	(*v1.RemoveNodeResponse)(nil),      // 99: vipkv.v1.RemoveNodeResponse
+	(*v1.DrainNodeResponse)(nil),       // 100: vipkv.v1.DrainNodeResponse
+	(*v1.TopRangesResponse)(nil),       // 101: vipkv.v1.TopRangesResponse
+	(*PlacementOfResponse)(nil),        // 102: vipkv.node.v1.PlacementOfResponse
+	(*v1.Decommission)(nil),            // 103: vipkv.v1.Decommission
+	(*v1.MarkNodeDeadResponse)(nil),    // 104: vipkv.v1.MarkNodeDeadResponse
+	(*v1.ListOperatorsResponse)(nil),   // 105: vipkv.v1.ListOperatorsResponse
+	(*v1.Operator)(nil),                // 106: vipkv.v1.Operator
+	(*v1.MoveReplicaResponse)(nil),     // 107: vipkv.v1.MoveReplicaResponse
+	(*v1.Upgrade)(nil),                 // 108: vipkv.v1.Upgrade
+	(*UseAnswer)(nil),                  // 109: vipkv.node.v1.UseAnswer
+	(*UseView)(nil),                    // 110: vipkv.node.v1.UseView
+	(*v1.Settings)(nil),                // 111: vipkv.v1.Settings
 }
 var file_vipkv_node_v1_node_proto_depIdxs = []int32{
-	60, // 0: vipkv.node.v1.PrewriteRequest.part:type_name -> vipkv.v1.CommitRequest
-	61, // 1: vipkv.node.v1.PrewriteResponse.appended:type_name -> vipkv.v1.AppendResponse
-	62, // 2: vipkv.node.v1.FindAppendsRequest.appends:type_name -> vipkv.v1.AppendRequest
-	61, // 3: vipkv.node.v1.FindAppendsResponse.appended:type_name -> vipkv.v1.AppendResponse
-	0,  // 4: vipkv.node.v1.SettleRequest.step:type_name -> vipkv.node.v1.SettleRequest.Step
-	56, // 5: vipkv.node.v1.ForgetRequest.transactions:type_name -> vipkv.node.v1.ForgetRequest.Transaction
-	63, // 6: vipkv.node.v1.LockOwnerRequest.note:type_name -> vipkv.v1.LockWait
-	63, // 7: vipkv.node.v1.LockOwnerResponse.wait:type_name -> vipkv.v1.LockWait
-	64, // 8: vipkv.node.v1.CheckRequest.conditions:type_name -> vipkv.v1.Condition
-	65, // 9: vipkv.node.v1.CheckRequest.unchanged:type_name -> vipkv.v1.Unchanged
-	66, // 10: vipkv.node.v1.AdminRangeRequest.epoch:type_name -> vipkv.node.v1.Epoch
-	24, // 11: vipkv.node.v1.AdminRangeRequest.change:type_name -> vipkv.node.v1.ChangeReplicasStep
-	26, // 12: vipkv.node.v1.AdminRangeRequest.transfer:type_name -> vipkv.node.v1.TransferLeaderStep
-	27, // 13: vipkv.node.v1.AdminRangeRequest.split:type_name -> vipkv.node.v1.SplitStep
-	25, // 14: vipkv.node.v1.ChangeReplicasStep.enter_joint:type_name -> vipkv.node.v1.JointStep
-	67, // 15: vipkv.node.v1.AdminRangeResponse.desc:type_name -> vipkv.node.v1.Descriptor
-	57, // 16: vipkv.node.v1.NodeInfo.locality:type_name -> vipkv.node.v1.NodeInfo.LocalityEntry
-	30, // 17: vipkv.node.v1.NodeInfo.root_keys:type_name -> vipkv.node.v1.RootKey
-	58, // 18: vipkv.node.v1.NodeInfo.pins:type_name -> vipkv.node.v1.NodeInfo.PinsEntry
-	59, // 19: vipkv.node.v1.NodeInfo.started_with:type_name -> vipkv.node.v1.NodeInfo.StartedWithEntry
-	29, // 20: vipkv.node.v1.JoinRequest.node:type_name -> vipkv.node.v1.NodeInfo
-	29, // 21: vipkv.node.v1.JoinResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	68, // 22: vipkv.node.v1.JoinResponse.version:type_name -> vipkv.node.v1.VersionRecord
-	69, // 23: vipkv.node.v1.JoinResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
-	67, // 24: vipkv.node.v1.RangeHeartbeat.desc:type_name -> vipkv.node.v1.Descriptor
-	37, // 25: vipkv.node.v1.RangeHeartbeat.progress:type_name -> vipkv.node.v1.ReplicaProgress
-	29, // 26: vipkv.node.v1.HeartbeatRequest.node:type_name -> vipkv.node.v1.NodeInfo
-	31, // 27: vipkv.node.v1.HeartbeatRequest.store:type_name -> vipkv.node.v1.StoreInfo
-	36, // 28: vipkv.node.v1.HeartbeatRequest.led:type_name -> vipkv.node.v1.RangeHeartbeat
-	39, // 29: vipkv.node.v1.HeartbeatRequest.orphans:type_name -> vipkv.node.v1.OrphanReplica
-	70, // 30: vipkv.node.v1.HeartbeatRequest.load:type_name -> vipkv.node.v1.LoadReport
-	71, // 31: vipkv.node.v1.HeartbeatRequest.saved:type_name -> vipkv.node.v1.VersionReport
-	29, // 32: vipkv.node.v1.HeartbeatResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	39, // 33: vipkv.node.v1.HeartbeatResponse.gone:type_name -> vipkv.node.v1.OrphanReplica
-	23, // 34: vipkv.node.v1.HeartbeatResponse.steps:type_name -> vipkv.node.v1.AdminRangeRequest
-	42, // 35: vipkv.node.v1.HeartbeatResponse.members:type_name -> vipkv.node.v1.MemberState
-	41, // 36: vipkv.node.v1.HeartbeatResponse.health:type_name -> vipkv.node.v1.ClusterHealth
-	72, // 37: vipkv.node.v1.HeartbeatResponse.capacity:type_name -> vipkv.v1.CapacityResponse
-	68, // 38: vipkv.node.v1.HeartbeatResponse.version:type_name -> vipkv.node.v1.VersionRecord
-	69, // 39: vipkv.node.v1.HeartbeatResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
-	67, // 40: vipkv.node.v1.RangeLocation.desc:type_name -> vipkv.node.v1.Descriptor
-	46, // 41: vipkv.node.v1.LookupResponse.ranges:type_name -> vipkv.node.v1.RangeLocation
-	29, // 42: vipkv.node.v1.LookupResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	31, // 43: vipkv.node.v1.StoreStatus.store:type_name -> vipkv.node.v1.StoreInfo
-	29, // 44: vipkv.node.v1.StoreStatus.node:type_name -> vipkv.node.v1.NodeInfo
-	73, // 45: vipkv.node.v1.StoreStatus.state:type_name -> vipkv.v1.NodeState
-	36, // 46: vipkv.node.v1.RangeStatus.range:type_name -> vipkv.node.v1.RangeHeartbeat
-	51, // 47: vipkv.node.v1.ClusterViewResponse.stores:type_name -> vipkv.node.v1.StoreStatus
-	52, // 48: vipkv.node.v1.ClusterViewResponse.ranges:type_name -> vipkv.node.v1.RangeStatus
-	41, // 49: vipkv.node.v1.ClusterViewResponse.health:type_name -> vipkv.node.v1.ClusterHealth
-	74, // 50: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
-	75, // 51: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
-	2,  // 52: vipkv.node.v1.Ranges.Execute:input_type -> vipkv.node.v1.ExecuteRequest
-	23, // 53: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
-	32, // 54: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
-	38, // 55: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
-	33, // 56: vipkv.node.v1.Placement.Signed:input_type -> vipkv.node.v1.SignedRequest
-	43, // 57: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
-	45, // 58: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
-	48, // 59: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
-	50, // 60: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
-	54, // 61: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
-	76, // 62: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
-	77, // 63: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
-	78, // 64: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
-	79, // 65: vipkv.node.v1.Placement.TopRanges:input_type -> vipkv.v1.TopRangesRequest
-	80, // 66: vipkv.node.v1.Placement.Capacity:input_type -> vipkv.v1.CapacityRequest
-	81, // 67: vipkv.node.v1.Placement.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
-	82, // 68: vipkv.node.v1.Placement.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
-	83, // 69: vipkv.node.v1.Placement.ReportUse:input_type -> vipkv.node.v1.UseReport
-	84, // 70: vipkv.node.v1.Placement.ViewUse:input_type -> vipkv.node.v1.UseViewRequest
-	85, // 71: vipkv.node.v1.Placement.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
-	86, // 72: vipkv.node.v1.Placement.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
-	1,  // 73: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
-	87, // 74: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
-	3,  // 75: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
-	28, // 76: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
-	35, // 77: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
-	40, // 78: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
-	34, // 79: vipkv.node.v1.Placement.Signed:output_type -> vipkv.node.v1.SignedResponse
-	44, // 80: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
-	47, // 81: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
-	49, // 82: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
-	53, // 83: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
-	55, // 84: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
-	88, // 85: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	89, // 86: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	90, // 87: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	91, // 88: vipkv.node.v1.Placement.TopRanges:output_type -> vipkv.v1.TopRangesResponse
-	72, // 89: vipkv.node.v1.Placement.Capacity:output_type -> vipkv.v1.CapacityResponse
-	92, // 90: vipkv.node.v1.Placement.UpgradeStatus:output_type -> vipkv.v1.Upgrade
-	92, // 91: vipkv.node.v1.Placement.FinishUpgrade:output_type -> vipkv.v1.Upgrade
-	93, // 92: vipkv.node.v1.Placement.ReportUse:output_type -> vipkv.node.v1.UseAnswer
-	94, // 93: vipkv.node.v1.Placement.ViewUse:output_type -> vipkv.node.v1.UseView
-	95, // 94: vipkv.node.v1.Placement.ListSettings:output_type -> vipkv.v1.Settings
-	95, // 95: vipkv.node.v1.Placement.ChangeSettings:output_type -> vipkv.v1.Settings
-	73, // [73:96] is the sub-list for method output_type
-	50, // [50:73] is the sub-list for method input_type
-	50, // [50:50] is the sub-list for extension type_name
-	50, // [50:50] is the sub-list for extension extendee
-	0,  // [0:50] is the sub-list for field type_name
+	60,  // 0: vipkv.node.v1.PrewriteRequest.part:type_name -> vipkv.v1.CommitRequest
+	61,  // 1: vipkv.node.v1.PrewriteResponse.appended:type_name -> vipkv.v1.AppendResponse
+	62,  // 2: vipkv.node.v1.FindAppendsRequest.appends:type_name -> vipkv.v1.AppendRequest
+	61,  // 3: vipkv.node.v1.FindAppendsResponse.appended:type_name -> vipkv.v1.AppendResponse
+	0,   // 4: vipkv.node.v1.SettleRequest.step:type_name -> vipkv.node.v1.SettleRequest.Step
+	56,  // 5: vipkv.node.v1.ForgetRequest.transactions:type_name -> vipkv.node.v1.ForgetRequest.Transaction
+	63,  // 6: vipkv.node.v1.LockOwnerRequest.note:type_name -> vipkv.v1.LockWait
+	63,  // 7: vipkv.node.v1.LockOwnerResponse.wait:type_name -> vipkv.v1.LockWait
+	64,  // 8: vipkv.node.v1.CheckRequest.conditions:type_name -> vipkv.v1.Condition
+	65,  // 9: vipkv.node.v1.CheckRequest.unchanged:type_name -> vipkv.v1.Unchanged
+	66,  // 10: vipkv.node.v1.AdminRangeRequest.epoch:type_name -> vipkv.node.v1.Epoch
+	24,  // 11: vipkv.node.v1.AdminRangeRequest.change:type_name -> vipkv.node.v1.ChangeReplicasStep
+	26,  // 12: vipkv.node.v1.AdminRangeRequest.transfer:type_name -> vipkv.node.v1.TransferLeaderStep
+	27,  // 13: vipkv.node.v1.AdminRangeRequest.split:type_name -> vipkv.node.v1.SplitStep
+	25,  // 14: vipkv.node.v1.ChangeReplicasStep.enter_joint:type_name -> vipkv.node.v1.JointStep
+	67,  // 15: vipkv.node.v1.AdminRangeResponse.desc:type_name -> vipkv.node.v1.Descriptor
+	57,  // 16: vipkv.node.v1.NodeInfo.locality:type_name -> vipkv.node.v1.NodeInfo.LocalityEntry
+	30,  // 17: vipkv.node.v1.NodeInfo.root_keys:type_name -> vipkv.node.v1.RootKey
+	58,  // 18: vipkv.node.v1.NodeInfo.pins:type_name -> vipkv.node.v1.NodeInfo.PinsEntry
+	59,  // 19: vipkv.node.v1.NodeInfo.started_with:type_name -> vipkv.node.v1.NodeInfo.StartedWithEntry
+	29,  // 20: vipkv.node.v1.JoinRequest.node:type_name -> vipkv.node.v1.NodeInfo
+	29,  // 21: vipkv.node.v1.JoinResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	68,  // 22: vipkv.node.v1.JoinResponse.version:type_name -> vipkv.node.v1.VersionRecord
+	69,  // 23: vipkv.node.v1.JoinResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
+	67,  // 24: vipkv.node.v1.RangeHeartbeat.desc:type_name -> vipkv.node.v1.Descriptor
+	37,  // 25: vipkv.node.v1.RangeHeartbeat.progress:type_name -> vipkv.node.v1.ReplicaProgress
+	29,  // 26: vipkv.node.v1.HeartbeatRequest.node:type_name -> vipkv.node.v1.NodeInfo
+	31,  // 27: vipkv.node.v1.HeartbeatRequest.store:type_name -> vipkv.node.v1.StoreInfo
+	36,  // 28: vipkv.node.v1.HeartbeatRequest.led:type_name -> vipkv.node.v1.RangeHeartbeat
+	39,  // 29: vipkv.node.v1.HeartbeatRequest.orphans:type_name -> vipkv.node.v1.OrphanReplica
+	70,  // 30: vipkv.node.v1.HeartbeatRequest.load:type_name -> vipkv.node.v1.LoadReport
+	71,  // 31: vipkv.node.v1.HeartbeatRequest.saved:type_name -> vipkv.node.v1.VersionReport
+	29,  // 32: vipkv.node.v1.HeartbeatResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	39,  // 33: vipkv.node.v1.HeartbeatResponse.gone:type_name -> vipkv.node.v1.OrphanReplica
+	23,  // 34: vipkv.node.v1.HeartbeatResponse.steps:type_name -> vipkv.node.v1.AdminRangeRequest
+	42,  // 35: vipkv.node.v1.HeartbeatResponse.members:type_name -> vipkv.node.v1.MemberState
+	41,  // 36: vipkv.node.v1.HeartbeatResponse.health:type_name -> vipkv.node.v1.ClusterHealth
+	72,  // 37: vipkv.node.v1.HeartbeatResponse.capacity:type_name -> vipkv.v1.CapacityResponse
+	68,  // 38: vipkv.node.v1.HeartbeatResponse.version:type_name -> vipkv.node.v1.VersionRecord
+	69,  // 39: vipkv.node.v1.HeartbeatResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
+	67,  // 40: vipkv.node.v1.RangeLocation.desc:type_name -> vipkv.node.v1.Descriptor
+	46,  // 41: vipkv.node.v1.LookupResponse.ranges:type_name -> vipkv.node.v1.RangeLocation
+	29,  // 42: vipkv.node.v1.LookupResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	31,  // 43: vipkv.node.v1.StoreStatus.store:type_name -> vipkv.node.v1.StoreInfo
+	29,  // 44: vipkv.node.v1.StoreStatus.node:type_name -> vipkv.node.v1.NodeInfo
+	73,  // 45: vipkv.node.v1.StoreStatus.state:type_name -> vipkv.v1.NodeState
+	36,  // 46: vipkv.node.v1.RangeStatus.range:type_name -> vipkv.node.v1.RangeHeartbeat
+	51,  // 47: vipkv.node.v1.ClusterViewResponse.stores:type_name -> vipkv.node.v1.StoreStatus
+	52,  // 48: vipkv.node.v1.ClusterViewResponse.ranges:type_name -> vipkv.node.v1.RangeStatus
+	41,  // 49: vipkv.node.v1.ClusterViewResponse.health:type_name -> vipkv.node.v1.ClusterHealth
+	74,  // 50: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
+	75,  // 51: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
+	2,   // 52: vipkv.node.v1.Ranges.Execute:input_type -> vipkv.node.v1.ExecuteRequest
+	23,  // 53: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
+	76,  // 54: vipkv.node.v1.Ranges.Vacate:input_type -> vipkv.node.v1.VacateRequest
+	32,  // 55: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
+	38,  // 56: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
+	33,  // 57: vipkv.node.v1.Placement.Signed:input_type -> vipkv.node.v1.SignedRequest
+	43,  // 58: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
+	45,  // 59: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
+	48,  // 60: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
+	50,  // 61: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
+	54,  // 62: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
+	77,  // 63: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
+	78,  // 64: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
+	79,  // 65: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
+	80,  // 66: vipkv.node.v1.Placement.TopRanges:input_type -> vipkv.v1.TopRangesRequest
+	81,  // 67: vipkv.node.v1.Placement.Capacity:input_type -> vipkv.v1.CapacityRequest
+	82,  // 68: vipkv.node.v1.Placement.PlaceTenant:input_type -> vipkv.node.v1.PolicyRecord
+	83,  // 69: vipkv.node.v1.Placement.PlacementOf:input_type -> vipkv.node.v1.PlacementOfRequest
+	84,  // 70: vipkv.node.v1.Placement.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
+	85,  // 71: vipkv.node.v1.Placement.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
+	86,  // 72: vipkv.node.v1.Placement.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
+	87,  // 73: vipkv.node.v1.Placement.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
+	88,  // 74: vipkv.node.v1.Placement.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
+	89,  // 75: vipkv.node.v1.Placement.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
+	90,  // 76: vipkv.node.v1.Placement.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
+	91,  // 77: vipkv.node.v1.Placement.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
+	92,  // 78: vipkv.node.v1.Placement.ReportUse:input_type -> vipkv.node.v1.UseReport
+	93,  // 79: vipkv.node.v1.Placement.ViewUse:input_type -> vipkv.node.v1.UseViewRequest
+	94,  // 80: vipkv.node.v1.Placement.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
+	95,  // 81: vipkv.node.v1.Placement.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
+	1,   // 82: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
+	96,  // 83: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
+	3,   // 84: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
+	28,  // 85: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
+	97,  // 86: vipkv.node.v1.Ranges.Vacate:output_type -> vipkv.node.v1.VacateResponse
+	35,  // 87: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
+	40,  // 88: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
+	34,  // 89: vipkv.node.v1.Placement.Signed:output_type -> vipkv.node.v1.SignedResponse
+	44,  // 90: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
+	47,  // 91: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
+	49,  // 92: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
+	53,  // 93: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
+	55,  // 94: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
+	98,  // 95: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	99,  // 96: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	100, // 97: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	101, // 98: vipkv.node.v1.Placement.TopRanges:output_type -> vipkv.v1.TopRangesResponse
+	72,  // 99: vipkv.node.v1.Placement.Capacity:output_type -> vipkv.v1.CapacityResponse
+	102, // 100: vipkv.node.v1.Placement.PlaceTenant:output_type -> vipkv.node.v1.PlacementOfResponse
+	102, // 101: vipkv.node.v1.Placement.PlacementOf:output_type -> vipkv.node.v1.PlacementOfResponse
+	103, // 102: vipkv.node.v1.Placement.DecommissionNode:output_type -> vipkv.v1.Decommission
+	103, // 103: vipkv.node.v1.Placement.GetDecommission:output_type -> vipkv.v1.Decommission
+	104, // 104: vipkv.node.v1.Placement.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
+	105, // 105: vipkv.node.v1.Placement.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
+	106, // 106: vipkv.node.v1.Placement.CancelOperator:output_type -> vipkv.v1.Operator
+	107, // 107: vipkv.node.v1.Placement.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
+	108, // 108: vipkv.node.v1.Placement.UpgradeStatus:output_type -> vipkv.v1.Upgrade
+	108, // 109: vipkv.node.v1.Placement.FinishUpgrade:output_type -> vipkv.v1.Upgrade
+	109, // 110: vipkv.node.v1.Placement.ReportUse:output_type -> vipkv.node.v1.UseAnswer
+	110, // 111: vipkv.node.v1.Placement.ViewUse:output_type -> vipkv.node.v1.UseView
+	111, // 112: vipkv.node.v1.Placement.ListSettings:output_type -> vipkv.v1.Settings
+	111, // 113: vipkv.node.v1.Placement.ChangeSettings:output_type -> vipkv.v1.Settings
+	82,  // [82:114] is the sub-list for method output_type
+	50,  // [50:82] is the sub-list for method input_type
+	50,  // [50:50] is the sub-list for extension type_name
+	50,  // [50:50] is the sub-list for extension extendee
+	0,   // [0:50] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_node_proto_init() }
@@ -4457,6 +4509,7 @@ func file_vipkv_node_v1_node_proto_init() {
 	}
 	file_vipkv_node_v1_load_proto_init()
 	file_vipkv_node_v1_quotas_proto_init()
+	file_vipkv_node_v1_placement_proto_init()
 	file_vipkv_node_v1_raftstore_proto_init()
 	file_vipkv_node_v1_version_proto_init()
 	file_vipkv_node_v1_node_proto_msgTypes[22].OneofWrappers = []any{

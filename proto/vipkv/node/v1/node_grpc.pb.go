@@ -157,6 +157,7 @@ var Raft_ServiceDesc = grpc.ServiceDesc{
 const (
 	Ranges_Execute_FullMethodName    = "/vipkv.node.v1.Ranges/Execute"
 	Ranges_AdminRange_FullMethodName = "/vipkv.node.v1.Ranges/AdminRange"
+	Ranges_Vacate_FullMethodName     = "/vipkv.node.v1.Ranges/Vacate"
 )
 
 // RangesClient is the client API for Ranges service.
@@ -168,6 +169,8 @@ type RangesClient interface {
 	Execute(ctx context.Context, in *ExecuteRequest, opts ...grpc.CallOption) (*ExecuteResponse, error)
 	// AdminRange carries out an operator's step, or a split, on a range that this node leads.
 	AdminRange(ctx context.Context, in *AdminRangeRequest, opts ...grpc.CallOption) (*AdminRangeResponse, error)
+	// Vacate reports whether the store has no rows of a tenant, and has compacted its tables since. It starts that.
+	Vacate(ctx context.Context, in *VacateRequest, opts ...grpc.CallOption) (*VacateResponse, error)
 }
 
 type rangesClient struct {
@@ -198,6 +201,16 @@ func (c *rangesClient) AdminRange(ctx context.Context, in *AdminRangeRequest, op
 	return out, nil
 }
 
+func (c *rangesClient) Vacate(ctx context.Context, in *VacateRequest, opts ...grpc.CallOption) (*VacateResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(VacateResponse)
+	err := c.cc.Invoke(ctx, Ranges_Vacate_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // RangesServer is the server API for Ranges service.
 // All implementations must embed UnimplementedRangesServer
 // for forward compatibility.
@@ -207,6 +220,8 @@ type RangesServer interface {
 	Execute(context.Context, *ExecuteRequest) (*ExecuteResponse, error)
 	// AdminRange carries out an operator's step, or a split, on a range that this node leads.
 	AdminRange(context.Context, *AdminRangeRequest) (*AdminRangeResponse, error)
+	// Vacate reports whether the store has no rows of a tenant, and has compacted its tables since. It starts that.
+	Vacate(context.Context, *VacateRequest) (*VacateResponse, error)
 	mustEmbedUnimplementedRangesServer()
 }
 
@@ -222,6 +237,9 @@ func (UnimplementedRangesServer) Execute(context.Context, *ExecuteRequest) (*Exe
 }
 func (UnimplementedRangesServer) AdminRange(context.Context, *AdminRangeRequest) (*AdminRangeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method AdminRange not implemented")
+}
+func (UnimplementedRangesServer) Vacate(context.Context, *VacateRequest) (*VacateResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Vacate not implemented")
 }
 func (UnimplementedRangesServer) mustEmbedUnimplementedRangesServer() {}
 func (UnimplementedRangesServer) testEmbeddedByValue()                {}
@@ -280,6 +298,24 @@ func _Ranges_AdminRange_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Ranges_Vacate_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(VacateRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RangesServer).Vacate(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Ranges_Vacate_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RangesServer).Vacate(ctx, req.(*VacateRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Ranges_ServiceDesc is the grpc.ServiceDesc for Ranges service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -294,6 +330,10 @@ var Ranges_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "AdminRange",
 			Handler:    _Ranges_AdminRange_Handler,
+		},
+		{
+			MethodName: "Vacate",
+			Handler:    _Ranges_Vacate_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},
@@ -314,6 +354,14 @@ const (
 	Placement_DrainNode_FullMethodName         = "/vipkv.node.v1.Placement/DrainNode"
 	Placement_TopRanges_FullMethodName         = "/vipkv.node.v1.Placement/TopRanges"
 	Placement_Capacity_FullMethodName          = "/vipkv.node.v1.Placement/Capacity"
+	Placement_PlaceTenant_FullMethodName       = "/vipkv.node.v1.Placement/PlaceTenant"
+	Placement_PlacementOf_FullMethodName       = "/vipkv.node.v1.Placement/PlacementOf"
+	Placement_DecommissionNode_FullMethodName  = "/vipkv.node.v1.Placement/DecommissionNode"
+	Placement_GetDecommission_FullMethodName   = "/vipkv.node.v1.Placement/GetDecommission"
+	Placement_MarkNodeDead_FullMethodName      = "/vipkv.node.v1.Placement/MarkNodeDead"
+	Placement_ListOperators_FullMethodName     = "/vipkv.node.v1.Placement/ListOperators"
+	Placement_CancelOperator_FullMethodName    = "/vipkv.node.v1.Placement/CancelOperator"
+	Placement_MoveReplica_FullMethodName       = "/vipkv.node.v1.Placement/MoveReplica"
 	Placement_UpgradeStatus_FullMethodName     = "/vipkv.node.v1.Placement/UpgradeStatus"
 	Placement_FinishUpgrade_FullMethodName     = "/vipkv.node.v1.Placement/FinishUpgrade"
 	Placement_ReportUse_FullMethodName         = "/vipkv.node.v1.Placement/ReportUse"
@@ -343,6 +391,15 @@ type PlacementClient interface {
 	DrainNode(ctx context.Context, in *v1.DrainNodeRequest, opts ...grpc.CallOption) (*v1.DrainNodeResponse, error)
 	TopRanges(ctx context.Context, in *v1.TopRangesRequest, opts ...grpc.CallOption) (*v1.TopRangesResponse, error)
 	Capacity(ctx context.Context, in *v1.CapacityRequest, opts ...grpc.CallOption) (*v1.CapacityResponse, error)
+	// The following eight serve the methods of vipkv.v1.Admin for policies, decommissions and operators.
+	PlaceTenant(ctx context.Context, in *PolicyRecord, opts ...grpc.CallOption) (*PlacementOfResponse, error)
+	PlacementOf(ctx context.Context, in *PlacementOfRequest, opts ...grpc.CallOption) (*PlacementOfResponse, error)
+	DecommissionNode(ctx context.Context, in *v1.DecommissionNodeRequest, opts ...grpc.CallOption) (*v1.Decommission, error)
+	GetDecommission(ctx context.Context, in *v1.GetDecommissionRequest, opts ...grpc.CallOption) (*v1.Decommission, error)
+	MarkNodeDead(ctx context.Context, in *v1.MarkNodeDeadRequest, opts ...grpc.CallOption) (*v1.MarkNodeDeadResponse, error)
+	ListOperators(ctx context.Context, in *v1.ListOperatorsRequest, opts ...grpc.CallOption) (*v1.ListOperatorsResponse, error)
+	CancelOperator(ctx context.Context, in *v1.CancelOperatorRequest, opts ...grpc.CallOption) (*v1.Operator, error)
+	MoveReplica(ctx context.Context, in *v1.MoveReplicaRequest, opts ...grpc.CallOption) (*v1.MoveReplicaResponse, error)
 	UpgradeStatus(ctx context.Context, in *v1.UpgradeStatusRequest, opts ...grpc.CallOption) (*v1.Upgrade, error)
 	FinishUpgrade(ctx context.Context, in *v1.FinishUpgradeRequest, opts ...grpc.CallOption) (*v1.Upgrade, error)
 	ReportUse(ctx context.Context, in *UseReport, opts ...grpc.CallOption) (*UseAnswer, error)
@@ -489,6 +546,86 @@ func (c *placementClient) Capacity(ctx context.Context, in *v1.CapacityRequest, 
 	return out, nil
 }
 
+func (c *placementClient) PlaceTenant(ctx context.Context, in *PolicyRecord, opts ...grpc.CallOption) (*PlacementOfResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PlacementOfResponse)
+	err := c.cc.Invoke(ctx, Placement_PlaceTenant_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *placementClient) PlacementOf(ctx context.Context, in *PlacementOfRequest, opts ...grpc.CallOption) (*PlacementOfResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PlacementOfResponse)
+	err := c.cc.Invoke(ctx, Placement_PlacementOf_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *placementClient) DecommissionNode(ctx context.Context, in *v1.DecommissionNodeRequest, opts ...grpc.CallOption) (*v1.Decommission, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(v1.Decommission)
+	err := c.cc.Invoke(ctx, Placement_DecommissionNode_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *placementClient) GetDecommission(ctx context.Context, in *v1.GetDecommissionRequest, opts ...grpc.CallOption) (*v1.Decommission, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(v1.Decommission)
+	err := c.cc.Invoke(ctx, Placement_GetDecommission_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *placementClient) MarkNodeDead(ctx context.Context, in *v1.MarkNodeDeadRequest, opts ...grpc.CallOption) (*v1.MarkNodeDeadResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(v1.MarkNodeDeadResponse)
+	err := c.cc.Invoke(ctx, Placement_MarkNodeDead_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *placementClient) ListOperators(ctx context.Context, in *v1.ListOperatorsRequest, opts ...grpc.CallOption) (*v1.ListOperatorsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(v1.ListOperatorsResponse)
+	err := c.cc.Invoke(ctx, Placement_ListOperators_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *placementClient) CancelOperator(ctx context.Context, in *v1.CancelOperatorRequest, opts ...grpc.CallOption) (*v1.Operator, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(v1.Operator)
+	err := c.cc.Invoke(ctx, Placement_CancelOperator_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *placementClient) MoveReplica(ctx context.Context, in *v1.MoveReplicaRequest, opts ...grpc.CallOption) (*v1.MoveReplicaResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(v1.MoveReplicaResponse)
+	err := c.cc.Invoke(ctx, Placement_MoveReplica_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *placementClient) UpgradeStatus(ctx context.Context, in *v1.UpgradeStatusRequest, opts ...grpc.CallOption) (*v1.Upgrade, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(v1.Upgrade)
@@ -570,6 +707,15 @@ type PlacementServer interface {
 	DrainNode(context.Context, *v1.DrainNodeRequest) (*v1.DrainNodeResponse, error)
 	TopRanges(context.Context, *v1.TopRangesRequest) (*v1.TopRangesResponse, error)
 	Capacity(context.Context, *v1.CapacityRequest) (*v1.CapacityResponse, error)
+	// The following eight serve the methods of vipkv.v1.Admin for policies, decommissions and operators.
+	PlaceTenant(context.Context, *PolicyRecord) (*PlacementOfResponse, error)
+	PlacementOf(context.Context, *PlacementOfRequest) (*PlacementOfResponse, error)
+	DecommissionNode(context.Context, *v1.DecommissionNodeRequest) (*v1.Decommission, error)
+	GetDecommission(context.Context, *v1.GetDecommissionRequest) (*v1.Decommission, error)
+	MarkNodeDead(context.Context, *v1.MarkNodeDeadRequest) (*v1.MarkNodeDeadResponse, error)
+	ListOperators(context.Context, *v1.ListOperatorsRequest) (*v1.ListOperatorsResponse, error)
+	CancelOperator(context.Context, *v1.CancelOperatorRequest) (*v1.Operator, error)
+	MoveReplica(context.Context, *v1.MoveReplicaRequest) (*v1.MoveReplicaResponse, error)
 	UpgradeStatus(context.Context, *v1.UpgradeStatusRequest) (*v1.Upgrade, error)
 	FinishUpgrade(context.Context, *v1.FinishUpgradeRequest) (*v1.Upgrade, error)
 	ReportUse(context.Context, *UseReport) (*UseAnswer, error)
@@ -624,6 +770,30 @@ func (UnimplementedPlacementServer) TopRanges(context.Context, *v1.TopRangesRequ
 }
 func (UnimplementedPlacementServer) Capacity(context.Context, *v1.CapacityRequest) (*v1.CapacityResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Capacity not implemented")
+}
+func (UnimplementedPlacementServer) PlaceTenant(context.Context, *PolicyRecord) (*PlacementOfResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method PlaceTenant not implemented")
+}
+func (UnimplementedPlacementServer) PlacementOf(context.Context, *PlacementOfRequest) (*PlacementOfResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method PlacementOf not implemented")
+}
+func (UnimplementedPlacementServer) DecommissionNode(context.Context, *v1.DecommissionNodeRequest) (*v1.Decommission, error) {
+	return nil, status.Error(codes.Unimplemented, "method DecommissionNode not implemented")
+}
+func (UnimplementedPlacementServer) GetDecommission(context.Context, *v1.GetDecommissionRequest) (*v1.Decommission, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetDecommission not implemented")
+}
+func (UnimplementedPlacementServer) MarkNodeDead(context.Context, *v1.MarkNodeDeadRequest) (*v1.MarkNodeDeadResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method MarkNodeDead not implemented")
+}
+func (UnimplementedPlacementServer) ListOperators(context.Context, *v1.ListOperatorsRequest) (*v1.ListOperatorsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListOperators not implemented")
+}
+func (UnimplementedPlacementServer) CancelOperator(context.Context, *v1.CancelOperatorRequest) (*v1.Operator, error) {
+	return nil, status.Error(codes.Unimplemented, "method CancelOperator not implemented")
+}
+func (UnimplementedPlacementServer) MoveReplica(context.Context, *v1.MoveReplicaRequest) (*v1.MoveReplicaResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method MoveReplica not implemented")
 }
 func (UnimplementedPlacementServer) UpgradeStatus(context.Context, *v1.UpgradeStatusRequest) (*v1.Upgrade, error) {
 	return nil, status.Error(codes.Unimplemented, "method UpgradeStatus not implemented")
@@ -898,6 +1068,150 @@ func _Placement_Capacity_Handler(srv interface{}, ctx context.Context, dec func(
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Placement_PlaceTenant_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PolicyRecord)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlacementServer).PlaceTenant(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Placement_PlaceTenant_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlacementServer).PlaceTenant(ctx, req.(*PolicyRecord))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Placement_PlacementOf_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PlacementOfRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlacementServer).PlacementOf(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Placement_PlacementOf_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlacementServer).PlacementOf(ctx, req.(*PlacementOfRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Placement_DecommissionNode_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(v1.DecommissionNodeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlacementServer).DecommissionNode(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Placement_DecommissionNode_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlacementServer).DecommissionNode(ctx, req.(*v1.DecommissionNodeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Placement_GetDecommission_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(v1.GetDecommissionRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlacementServer).GetDecommission(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Placement_GetDecommission_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlacementServer).GetDecommission(ctx, req.(*v1.GetDecommissionRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Placement_MarkNodeDead_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(v1.MarkNodeDeadRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlacementServer).MarkNodeDead(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Placement_MarkNodeDead_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlacementServer).MarkNodeDead(ctx, req.(*v1.MarkNodeDeadRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Placement_ListOperators_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(v1.ListOperatorsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlacementServer).ListOperators(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Placement_ListOperators_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlacementServer).ListOperators(ctx, req.(*v1.ListOperatorsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Placement_CancelOperator_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(v1.CancelOperatorRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlacementServer).CancelOperator(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Placement_CancelOperator_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlacementServer).CancelOperator(ctx, req.(*v1.CancelOperatorRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Placement_MoveReplica_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(v1.MoveReplicaRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlacementServer).MoveReplica(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Placement_MoveReplica_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlacementServer).MoveReplica(ctx, req.(*v1.MoveReplicaRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Placement_UpgradeStatus_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(v1.UpgradeStatusRequest)
 	if err := dec(in); err != nil {
@@ -1064,6 +1378,38 @@ var Placement_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Capacity",
 			Handler:    _Placement_Capacity_Handler,
+		},
+		{
+			MethodName: "PlaceTenant",
+			Handler:    _Placement_PlaceTenant_Handler,
+		},
+		{
+			MethodName: "PlacementOf",
+			Handler:    _Placement_PlacementOf_Handler,
+		},
+		{
+			MethodName: "DecommissionNode",
+			Handler:    _Placement_DecommissionNode_Handler,
+		},
+		{
+			MethodName: "GetDecommission",
+			Handler:    _Placement_GetDecommission_Handler,
+		},
+		{
+			MethodName: "MarkNodeDead",
+			Handler:    _Placement_MarkNodeDead_Handler,
+		},
+		{
+			MethodName: "ListOperators",
+			Handler:    _Placement_ListOperators_Handler,
+		},
+		{
+			MethodName: "CancelOperator",
+			Handler:    _Placement_CancelOperator_Handler,
+		},
+		{
+			MethodName: "MoveReplica",
+			Handler:    _Placement_MoveReplica_Handler,
 		},
 		{
 			MethodName: "UpgradeStatus",

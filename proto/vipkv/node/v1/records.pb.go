@@ -915,6 +915,8 @@ type NodeRecord struct {
 	ClusterId     []byte                 `protobuf:"bytes,6,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`               // the cluster in which the node reported its addresses; empty before its first report
 	Drained       bool                   `protobuf:"varint,7,opt,name=drained,proto3" json:"drained,omitempty"`                                   // an operator has drained the node: it leads no ranges and takes no replicas
 	DownForMs     int64                  `protobuf:"varint,8,opt,name=down_for_ms,json=downForMs,proto3" json:"down_for_ms,omitempty"`            // how long the drained node may be silent before its replicas are replaced; 0: the default
+	Leaving       bool                   `protobuf:"varint,20,opt,name=leaving,proto3" json:"leaving,omitempty"`                                  // an operator has decommissioned the node: its replicas move away, and it takes none
+	Dead          bool                   `protobuf:"varint,21,opt,name=dead,proto3" json:"dead,omitempty"`                                        // an operator has declared the silent node lost; its next heartbeat ends this
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1003,6 +1005,20 @@ func (x *NodeRecord) GetDownForMs() int64 {
 		return x.DownForMs
 	}
 	return 0
+}
+
+func (x *NodeRecord) GetLeaving() bool {
+	if x != nil {
+		return x.Leaving
+	}
+	return false
+}
+
+func (x *NodeRecord) GetDead() bool {
+	if x != nil {
+		return x.Dead
+	}
+	return false
 }
 
 type RangeRecord struct {
@@ -1339,7 +1355,7 @@ const file_vipkv_node_v1_records_proto_rawDesc = "" +
 	"created_ms\x18\x04 \x01(\x03R\tcreatedMs\"A\n" +
 	"\x17ServerCertificateRecord\x12\x14\n" +
 	"\x05chain\x18\x01 \x03(\fR\x05chain\x12\x10\n" +
-	"\x03key\x18\x02 \x01(\fR\x03key\"\x85\x02\n" +
+	"\x03key\x18\x02 \x01(\fR\x03key\"\xb3\x02\n" +
 	"\n" +
 	"NodeRecord\x12+\n" +
 	"\x04node\x18\x01 \x01(\v2\x17.vipkv.node.v1.NodeInfoR\x04node\x12\x19\n" +
@@ -1350,7 +1366,9 @@ const file_vipkv_node_v1_records_proto_rawDesc = "" +
 	"\n" +
 	"cluster_id\x18\x06 \x01(\fR\tclusterId\x12\x18\n" +
 	"\adrained\x18\a \x01(\bR\adrained\x12\x1e\n" +
-	"\vdown_for_ms\x18\b \x01(\x03R\tdownForMs\"<\n" +
+	"\vdown_for_ms\x18\b \x01(\x03R\tdownForMs\x12\x18\n" +
+	"\aleaving\x18\x14 \x01(\bR\aleaving\x12\x12\n" +
+	"\x04dead\x18\x15 \x01(\bR\x04dead\"<\n" +
 	"\vRangeRecord\x12-\n" +
 	"\x04desc\x18\x01 \x01(\v2\x19.vipkv.node.v1.DescriptorR\x04desc\"J\n" +
 	"\fOracleRecord\x12$\n" +

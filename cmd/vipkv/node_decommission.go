@@ -1,0 +1,120 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/vipkv/vipkv/kv/client"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+const nodeDecommissionHelp = `Moves all replicas off a node, and returns when it holds nothing. Each replica is copied
+before it is removed. If the replicas have no other place, the command changes nothing and exits
+with 4. Ctrl-C ends only the waiting: run the command again to go on watching, or with --cancel.
+
+  vipkv node decommission 4
+  (stop the node)
+  vipkv node remove 4`
+
+const nodeDeadHelp = `Says that a node that is down will not come back. Its replicas are replaced now, and not only
+after the setting lost-after. If the node does come back, it is used again. To make sure that it
+cannot, run vipkv node remove once its replicas are replaced.
+
+  vipkv node dead 3
+  vipkv node decommission 3     waits until they are
+  vipkv node remove 3`
+
+// onNode returns a RunE function for a command whose one argument is a node's id.
+func (a *app) onNode(run func(ctx context.Context, admin *client.Admin, id uint64) error) func(*cobra.Command, []string) error {
+	return func(c *cobra.Command, args []string) error {
+		id, err := nodeArgument(args[0])
+		if err != nil {
+			return err
+		}
+		return a.withClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
+			return run(c.Context(), cl.Admin(), id)
+		})(c, args)
+	}
+}
+
+func newNodeDecommission(a *app) *cobra.Command {
+	var cancel, noWait bool
+	var waitMax time.Duration
+	c := &cobra.Command{
+		Use: "decommission NODE", Short: "Move all replicas off a node, so that it can leave",
+		Long: nodeDecommissionHelp, Args: argsBetween(1, 1),
+		RunE: a.onNode(func(ctx context.Context, admin *client.Admin, id uint64) error {
+			if cancel {
+				if err := admin.CancelDecommission(ctx, id); err != nil {
+					return err
+				}
+				return a.result(object{"node": id, "decommissioning": false}, "node %d takes replicas again\n", id)
+			}
+			d, err := admin.DecommissionNode(ctx, id)
+			if err == nil && !noWait {
+				d, err = a.awaitDecommission(ctx, admin, id, d.Replicas, waitMax)
+			}
+			if err != nil {
+				return err
+			}
+			o := object{"node": id, "decommissioning": true, "done": d.Done, "replicas": d.Replicas, "bytes": d.Bytes}
+			if !d.Done {
+				return a.result(o, "node %d is being emptied: %s\n", id, leftText(d))
+			}
+			return a.result(o, "node %d holds nothing: stop it, then run vipkv node remove %[1]d\n", id)
+		}),
+	}
+	c.Flags().BoolVar(&cancel, "cancel", false, "end the decommission: the node takes replicas again")
+	c.Flags().BoolVar(&noWait, "no-wait", false, "return when the decommission has begun")
+	c.Flags().DurationVar(&waitMax, "wait-max", 0, "give up waiting after this time (default: never)")
+	return c
+}
+
+func leftText(d *vipkvpb.Decommission) string {
+	return fmt.Sprintf("replicas of %s left, %s", rangeCount(d.Replicas), size(d.Bytes))
+}
+
+// awaitDecommission returns when a node that had so many replicas holds nothing.
+func (a *app) awaitDecommission(
+	ctx context.Context, admin *client.Admin, id uint64, replicas uint32, waitMax time.Duration,
+) (d *vipkvpb.Decommission, err error) {
+	hint := fmt.Sprintf("the decommission continues; vipkv node decommission %d --cancel ends it", id)
+	err = a.awaitProgress(ctx, waitMax, hint, func() (progress, error) {
+		if d, err = admin.Decommission(ctx, id); err != nil {
+			return progress{}, err
+		}
+		if !d.Active {
+			return progress{}, failf(exitConflict, "", "the decommission of node %d was cancelled", id)
+		}
+		replicas = max(replicas, d.Replicas)
+		now := progress{done: d.Done, part: uint64(replicas - d.Replicas), whole: uint64(replicas),
+			text: leftText(d), detail: d.Note}
+		if d.Missing != "" {
+			now.text, now.detail = now.text+"; "+d.Missing, ""
+		}
+		return now, nil
+	})
+	return d, err
+}
+
+func newNodeDead(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "dead NODE", Short: "Replace the replicas of a node that is down, without waiting",
+		Long: nodeDeadHelp, Args: argsBetween(1, 1),
+		RunE: a.onNode(func(ctx context.Context, admin *client.Admin, id uint64) error {
+			if err := admin.MarkNodeDead(ctx, id); err != nil {
+				return err
+			}
+			d, err := admin.Decommission(ctx, id)
+			if err != nil {
+				return fmt.Errorf("node %d counts as lost, but its replicas were not counted: %w", id, err)
+			}
+			return a.result(object{"node": id, "state": "lost", "replicas": d.Replicas, "missing": d.Missing},
+				"node %d counts as lost: %s; %s\n", id, leftText(d), cmp.Or(d.Missing, "other nodes take them"))
+		}),
+	}
+}

@@ -1,0 +1,178 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/placement/schedule"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+const tenantPlaceHelp = `Says where a tenant's data belongs, or shows that if no flag changes it. A node's labels
+are those of vipkv start --locality. A node with the label pool holds only the tenants that
+require its pool.
+
+Each call replaces the whole policy. A policy that the cluster cannot meet is kept and never
+weakened: vipkv status says what is missing, and the data stays where it is meanwhile.
+
+With --wait, the command returns when all ranges have moved, and the nodes that the policy
+excludes have deleted and compacted their copies. It exits with 4 if the policy cannot be met.
+
+  vipkv tenant place acme --require pool=vip --replicas 5 --leaders zone=a --wait
+  vipkv tenant place acme
+  vipkv tenant place acme --reset --wait`
+
+func newTenantPlace(a *app) *cobra.Command {
+	var require, leaders []string
+	var reset, wait bool
+	var waitMax time.Duration
+	policy := &vipkvpb.PlacementPolicy{}
+	c := &cobra.Command{
+		Use: "place NAME", Short: "Place a tenant on certain nodes, or show its placement",
+		Long: tenantPlaceHelp, Args: argsBetween(1, 1),
+		RunE: func(c *cobra.Command, args []string) (err error) {
+			name, changed := args[0], c.Flags().Changed
+			set := changed("require") || changed("leaders") || changed("replicas")
+			if set && reset {
+				return usagef("", "--reset excludes --require, --leaders and --replicas")
+			}
+			if policy.Replicas != 3 && policy.Replicas != 5 {
+				return usagef("", "--replicas must be 3 or 5")
+			}
+			if policy.Require, err = parseLabels("require", require); err != nil {
+				return err
+			}
+			if policy.Leaders, err = parseLabels("leaders", leaders); err != nil {
+				return err
+			}
+			cl, err := a.open(c.Context())
+			if err != nil {
+				return err
+			}
+			defer cl.Close()
+			var p *vipkvpb.TenantPlacement
+			switch {
+			case set:
+				p, err = cl.Admin().PlaceTenant(c.Context(), name, policy)
+			case reset:
+				p, err = cl.Admin().PlaceTenant(c.Context(), name, nil)
+			default:
+				p, err = cl.Admin().TenantPlacement(c.Context(), name)
+			}
+			if err != nil {
+				return fmt.Errorf("tenant %q: %w", name, err)
+			}
+			if wait || changed("wait-max") {
+				if p, err = a.awaitPlacement(c.Context(), cl.Admin(), name, waitMax); err != nil {
+					return err
+				}
+			}
+			return a.printPlacement(name, p)
+		},
+	}
+	f := c.Flags()
+	f.StringArrayVar(&require, "require", nil, "labels that the node of each replica must have: KEY=VALUE,...")
+	f.StringArrayVar(&leaders, "leaders", nil, "labels of the nodes that should lead: KEY=VALUE,...")
+	f.Uint32Var(&policy.Replicas, "replicas", 3, "number of replicas: 3 or 5")
+	f.BoolVar(&reset, "reset", false, "remove the policy")
+	f.BoolVar(&wait, "wait", false, "return when the data has moved, and the old copies are gone")
+	f.DurationVar(&waitMax, "wait-max", 0, "like --wait, but give up after this time")
+	return c
+}
+
+// parseLabels reads the values of a flag that may be repeated, each of the form KEY=VALUE,KEY=VALUE.
+func parseLabels(flag string, values []string) (map[string]string, error) {
+	labels := map[string]string{}
+	for _, list := range values {
+		for pair := range strings.SplitSeq(list, ",") {
+			key, value, _ := strings.Cut(pair, "=")
+			if key == "" || value == "" || key != strings.TrimSpace(key) || value != strings.TrimSpace(value) {
+				return nil, usagef("write labels as in pool=vip,zone=a", "--%s: %q is not KEY=VALUE", flag, pair)
+			}
+			if old, ok := labels[key]; ok && old != value {
+				return nil, usagef("a node has one value for each key", "--%s: %q has two values", flag, key)
+			}
+			labels[key] = value
+		}
+	}
+	return labels, nil
+}
+
+// awaitPlacement returns a tenant's placement once it is confirmed.
+func (a *app) awaitPlacement(
+	ctx context.Context, admin *client.Admin, name string, waitMax time.Duration,
+) (p *vipkvpb.TenantPlacement, err error) {
+	const continues = "the policy is saved, and the cluster continues by itself"
+	err = a.awaitProgress(ctx, waitMax, continues, func() (progress, error) {
+		if p, err = admin.ConfirmTenantPlacement(ctx, name); err != nil {
+			return progress{}, err
+		}
+		if len(p.Missing) > 0 {
+			return progress{}, failf(exitConflict, "the policy stays, and takes effect when you add such nodes; "+
+				"vipkv node list shows their labels", "tenant %s %s", name, strings.Join(p.Missing, "; it "))
+		}
+		now := progress{done: p.Confirmed, part: uint64(p.RangesPlaced), whole: uint64(p.Ranges), detail: p.Note,
+			text: fmt.Sprintf("%d of %s placed", p.RangesPlaced, rangeCount(p.Ranges))}
+		if len(p.Unreached) > 0 {
+			now.text += "; no answer from " + nodeList(p.Unreached) + ", which may have a copy: start or remove it"
+		} else if len(p.Deleting) > 0 {
+			now.text += "; deleting the old copies on " + nodeList(p.Deleting)
+		}
+		return now, nil
+	})
+	return p, err
+}
+
+func (a *app) printPlacement(name string, p *vipkvpb.TenantPlacement) error {
+	if a.json {
+		return a.printJSON(object{"tenant": name, "policy": policyJSON(p.Policy), "ranges": p.Ranges,
+			"ranges_placed": p.RangesPlaced, "nodes": append([]uint64{}, p.Nodes...), "note": p.Note,
+			"missing": append([]string{}, p.Missing...), "shared_pool": p.SharedPool, "confirmed": p.Confirmed})
+	}
+	rows := [][]string{{"tenant", name}, {"policy", policyText(p.Policy)},
+		{"ranges", fmt.Sprintf("%d of %d placed, on %s", p.RangesPlaced, p.Ranges, nodeList(p.Nodes))}}
+	for _, text := range p.Missing {
+		rows = append(rows, []string{"missing", text})
+	}
+	if p.Note != "" {
+		rows = append(rows, []string{"note", p.Note})
+	}
+	if p.SharedPool {
+		rows = append(rows, []string{"note", "this pool also holds other tenants, because its label is as old as the " +
+			"cluster or its upgrade; a pool with a new name is reserved"})
+	}
+	if p.Confirmed {
+		rows = append(rows, []string{"copies", "none on nodes that the policy excludes"})
+	}
+	return a.table(rows)
+}
+
+func policyJSON(p *vipkvpb.PlacementPolicy) any {
+	if p == nil {
+		return nil
+	}
+	require, leaders := map[string]string{}, map[string]string{}
+	maps.Copy(require, p.Require)
+	maps.Copy(leaders, p.Leaders)
+	return object{"replicas": p.Replicas, "require": require, "leaders": leaders}
+}
+
+func policyText(p *vipkvpb.PlacementPolicy) string {
+	if p == nil {
+		return "none: 3 replicas outside the pools"
+	}
+	text := fmt.Sprintf("%d replicas outside the pools", p.Replicas)
+	if len(p.Require) > 0 {
+		text = fmt.Sprintf("%d replicas on nodes with %s", p.Replicas, schedule.Labels(p.Require))
+	}
+	if len(p.Leaders) > 0 {
+		text += fmt.Sprintf(", leaders on nodes with %s", schedule.Labels(p.Leaders))
+	}
+	return text
+}
