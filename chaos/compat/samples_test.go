@@ -55,6 +55,9 @@ func openSample(t *testing.T, archive string) {
 	c.run(t, func(admin *client.Admin) {
 		c.checkRegistry(t, admin)
 		c.checkSettings(t, admin)
+		if c.Metered {
+			checkQuotas(t, admin)
+		}
 		for n := range c.Nodes {
 			c.leadAll(t, admin, uint64(n+1))
 			for _, tenant := range c.Tenants {

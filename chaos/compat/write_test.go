@@ -59,6 +59,9 @@ func TestWriteSample(t *testing.T) {
 		fillers, sample.Tenants = append(fillers, f), append(sample.Tenants, f.tenant)
 	}
 	fillers[0].append("long", "tables", 300) // has blocks of ids
+	if sample.Metered = format >= version.Quotas; sample.Metered {
+		addQuotas(t, admin)
+	}
 	must(t, c.WaitCaughtUp(ctx))
 	must(t, c.Stop(1, 2, 3))
 	for n := 1; n <= 3; n++ {
