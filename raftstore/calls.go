@@ -44,6 +44,7 @@ type Calls struct {
 	space        atomic.Pointer[Space]
 	wakeSplits   chan struct{} // capacity 1; wakes RunSplits when a range is too large
 	splitBytes   atomic.Uint64 // CallsConfig.SplitBytes, or what SetSplitBytes has set
+	onCheckpoint atomic.Pointer[func(replica.Checkpoint)]
 	onLeader     atomic.Pointer[func(*internalpb.Descriptor, proto.StoreID)]
 }
 
@@ -126,6 +127,7 @@ func (s *Calls) Dispatch(e *replica.Effects, to Outlets) {
 	for i := range e.Statuses {
 		s.publish(&e.Statuses[i])
 	}
+	s.announceCheckpoints(e.Checkpoints)
 	for _, store := range e.Supporters {
 		s.requestSupport(store)
 	}

@@ -43,7 +43,7 @@ func (s *Calls) Begin(id proto.RangeID) (*replica.Status, error) {
 // that lacks a part of the range's keys (replica.HeldSpan).
 func (s *Calls) StateIn(view storage.Reader, id proto.RangeID) (*internalpb.RangeState, error) {
 	state, err := replica.ReadState(view, id)
-	if errors.Is(err, storage.ErrNotFound) || len(state.GetHeldEnd()) > 0 {
+	if errors.Is(err, storage.ErrNotFound) || len(state.GetHeldEnd()) > 0 || state.GetQuarantined() {
 		return nil, notLeader(id, 0)
 	}
 	return state, err

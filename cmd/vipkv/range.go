@@ -71,7 +71,7 @@ func newRange(a *app) *cobra.Command {
 	}
 	list.Flags().IntVar(&limit, "limit", 1000, "maximum number of ranges; 0: no limit")
 	return newGroup("range", "Show and change ranges (needs the admin credential)",
-		list, newRangeTop(a), newRangeTransfer(a), newRangeSplit(a), newRangeShow(a), newRangeMove(a))
+		list, newRangeTop(a), newRangeTransfer(a), newRangeSplit(a), newRangeVerify(a), newRangeShow(a), newRangeMove(a))
 }
 
 // printRanges prints ranges. Tenants that are missing from the names map are shown by id.

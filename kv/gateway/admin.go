@@ -48,6 +48,8 @@ type Admin struct {
 	ID       string // the cluster's id, in hexadecimal
 	Node     uint64 // this node's id
 	Version  string // this node's software version
+	// Safeguards compares replicas, and lists the alarms.
+	Safeguards Safeguards
 	// JoinToken makes a token for joining the cluster. If node is 0, any new node can use the token. Otherwise only the
 	// existing member with this id can use it.
 	JoinToken func(node proto.NodeID, valid time.Duration) (token string, expires time.Time)

@@ -32,11 +32,13 @@ func (a *Admin) Status(
 	var view *internalpb.ClusterViewResponse
 	var pings []*internalpb.StoreStatus
 	var viewErr, tenantsErr error
+	var alarms []string
 	limited, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	wait.All(wait.Real{},
 		func() { pings = a.Cluster.PingAll(limited) },
 		func() { out.Warnings = a.viewUse(limited).GetWarnings() },
+		func() { alarms = a.Safeguards.alarms(limited) },
 		func() { view, viewErr = a.Cluster.View(limited) },
 		func() {
 			var tenants int
@@ -51,6 +53,8 @@ func (a *Admin) Status(
 			"the placement driver does not answer node %d: writes wait until it does", a.Node)}}
 	} else if tenantsErr != nil {
 		view.Problems = append(view.Problems, "the records of tenants cannot be read")
+	} else {
+		view.Problems = append(view.Problems, alarms...)
 	}
 	h := view.Health
 	out.PlacementLeaderNode, out.Nodes = view.DriverNode, nodesOf(view)

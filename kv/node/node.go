@@ -26,6 +26,7 @@ import (
 	"github.com/vipkv/vipkv/kv/peering"
 	"github.com/vipkv/vipkv/kv/route"
 	"github.com/vipkv/vipkv/kv/tenant"
+	"github.com/vipkv/vipkv/kv/verify"
 	"github.com/vipkv/vipkv/placement"
 	"github.com/vipkv/vipkv/placement/tso"
 	"github.com/vipkv/vipkv/proto"
@@ -91,6 +92,7 @@ type Node struct {
 	registry  *tenant.Registry
 	internal  *internaltenant.Store
 	events    *events.Log
+	verifier  *verify.Verifier
 	gateway   *gateway.Gateway
 	services  *gateway.Registrar // the client port's services; set by servers
 	peerPipes *pipe.Server       // the peer port's pipes; set by servers
@@ -325,6 +327,7 @@ func (n *Node) assemble() (err error) {
 	n.authority.registry = n.registry
 	n.internal = n.newInternalTenant()
 	n.openQuotas()
+	n.verifier = n.newVerifier()
 	if n.keyring, err = encryption.NewKeyring(encryption.KeyringConfig{
 		Load: n.registry.KeysOf, Service: n.keyfile, System: n.system}); err != nil {
 		return err
@@ -433,6 +436,7 @@ func (n *Node) serve(stopCtx context.Context) error {
 	run(n.newResealer().Run)
 	run(n.watchRootKey)
 	run(n.storeEvents)
+	run(n.verifier.Run)
 	g.Go(func() error { return clientServer.Serve(n.admission.Listen(n.clientPort)) })
 	g.Go(func() error { return peerServer.Serve(n.peerPort) })
 	n.clientPort.open()

@@ -82,6 +82,7 @@ func (n *Node) servers() (clientServer, peerServer *grpc.Server, healthServer *h
 		grpc.StreamInterceptor(n.gate.stream))...)
 	internalpb.RegisterRaftServer(peerServer, &raftServer{store: n.store})
 	n.member.Register(peerServer)
+	internalpb.RegisterVerifierServer(peerServer, n.verifier)
 	methods := new(pipe.Methods)
 	n.member.Register(methods)
 	n.peerPipes = pipe.NewPeerServer(methods.Handler(recoverCommands(n.log)))

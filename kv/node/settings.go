@@ -32,6 +32,7 @@ func (n *Node) applySettings(cluster map[string]string) {
 	}
 	t := Tunables(v)
 	n.member.Driver().SetTimeouts(t.unreachableAfter(placement.DefaultConfig().UnreachableAfter), t.LostAfter)
+	n.verifier.SetPace(t.VerifyInterval, t.VerifyRateBytes)
 	n.events.SetKeep(t.EventsKeep)
 	n.member.SetLoadConfig(t.loadConfig())
 	n.store.SetSplitBytes(t.SplitBytes)

@@ -18,11 +18,11 @@ import (
 // runApplies applies the committed entries in r.applyQueue: it adds their effects to the ApplyStep. It stops at a split
 // that must wait for the right-hand side's core, and when the replica is being removed.
 func (r *replica) runApplies() {
-	for len(r.applyQueue) > 0 && !r.preparing && r.tombstone == 0 && !r.removalApplied &&
+	for len(r.applyQueue) > 0 && !r.preparing && !r.atCheckpoint && r.tombstone == 0 && !r.removalApplied &&
 		r.c.fatal == nil {
 		item := &r.applyQueue[0]
 		ack := applyAck{r: r}
-		for len(item.entries) > 0 && ack.split == nil && !r.removalApplied {
+		for len(item.entries) > 0 && ack.split == nil && !r.atCheckpoint && !r.removalApplied {
 			if !r.applyEntry(item.entries[0], &ack) {
 				break
 			}
@@ -42,7 +42,8 @@ func (r *replica) runApplies() {
 // flushApply adds the range's state to the batch that holds the effects of its entries (I1), and queues ack, which
 // Core.finishApply handles once the batch is in the engine.
 func (r *replica) flushApply(ack applyAck) {
-	if r.state.AppliedIndex == r.stored.AppliedIndex && len(ack.responses) == 0 && !ack.yielded {
+	if r.state.AppliedIndex == r.stored.AppliedIndex && len(ack.responses) == 0 && !ack.yielded &&
+		r.state.Quarantined == r.stored.Quarantined {
 		return
 	}
 	if err := setProto(&r.c.eff.Apply.Batch, keys.Local(r.id, keys.KindApplied), r.state); err != nil {
@@ -88,6 +89,8 @@ func (r *replica) applyEntry(e *raftpb.Entry, ack *applyAck) bool {
 		if !r.applySplit(e, cmd, kind.Split, ack, &outcome) {
 			return false
 		}
+	case *internalpb.Command_Checkpoint:
+		ack.checkpoint, r.atCheckpoint = kind.Checkpoint, kind.Checkpoint != 0
 	case *internalpb.Command_Truncate:
 		r.applyTruncate(kind.Truncate)
 	case *internalpb.Command_ChangeReplicas:

@@ -98,13 +98,14 @@ type logAck struct {
 
 // applyAck is one replica's part of an ApplyStep. Core.finishApply acts on it when the step is in the engine.
 type applyAck struct {
-	r         *replica
-	responses []*raftpb.Message      // delivered to the replica's own raft node after the step
-	outcomes  []Outcome              // the outcomes of the proposals in this part
-	state     *internalpb.RangeState // the range's state in this batch; nil when removed is true
-	removed   bool                   // the batch removes the replica
-	split     *splitAck              // set when the last entry of this part is a split
-	yielded   bool                   // the batch deletes the data from state.HeldEnd on
+	r          *replica
+	responses  []*raftpb.Message      // delivered to the replica's own raft node after the step
+	outcomes   []Outcome              // the outcomes of the proposals in this part
+	state      *internalpb.RangeState // the range's state in this batch; nil when removed is true
+	checkpoint uint64                 // not 0: the last entry of this part is the checkpoint with this id
+	removed    bool                   // the batch removes the replica
+	split      *splitAck              // set when the last entry of this part is a split
+	yielded    bool                   // the batch deletes the data from state.HeldEnd on
 }
 
 // splitAck is the part of a split that waits until its batch is in the engine.
@@ -340,6 +341,9 @@ func (c *Core) finishApply(a applyAck) {
 	c.cache.noteApplied(r.log, a.state.AppliedIndex)
 	r.deliver(a.responses)
 	r.answerReads()
+	if a.checkpoint != 0 {
+		r.leaveCheckpoint(a.checkpoint)
+	}
 	if len(r.heldWrites) > 0 { // a range snapshot waits for the applies (I4)
 		r.runHeld()
 	}

@@ -25,6 +25,8 @@ type Effects struct {
 	Reservations []Reservation
 	// Dropped lists the ids of reserved range snapshots that will not be installed. The driver removes their files.
 	Dropped []uint64
+	// Checkpoints must be handled before Log and Apply.
+	Checkpoints []Checkpoint
 	// Outcomes answer proposals.
 	Outcomes []Outcome
 	// Reads answer Read.
@@ -175,6 +177,8 @@ type Status struct {
 	LastIndex   uint64          // the last index of the log
 	Bytes       uint64          // the size of the range's data
 	LogBytes    uint64          // an estimate of the log's size
+	// Quarantined is true if the replica serves nothing (Core.Quarantine). Leads is then false.
+	Quarantined bool
 	// Removed is true if this store no longer has a replica of the range. All fields but Range are then empty.
 	Removed bool
 	// LeaderlessTicks counts the ticks since the replica led the range or heard from a leader. A change of this field

@@ -39,7 +39,7 @@ func (s *Status) Leased(v *support.View, now int64) bool {
 // another store may lead the right-hand side before this store has applied the split.
 func (r *replica) mayLease() bool {
 	term := r.currentTerm()
-	return r.leads() && r.tombstone == 0 && r.stored.AppliedTerm == term &&
+	return r.leads() && r.tombstone == 0 && !r.state.Quarantined && r.stored.AppliedTerm == term &&
 		r.transferTerm != term && r.changeID == 0 && r.stored.Desc == r.state.Desc
 }
 

@@ -44,6 +44,7 @@ func Replicated(s *internalpb.RangeState) *internalpb.RangeState {
 	}
 	shared := cloneState(s)
 	shared.ReplicaId, shared.Origin = 0, nil
+	shared.Quarantined = false
 	return shared
 }
 

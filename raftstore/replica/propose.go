@@ -36,7 +36,7 @@ func (c *Core) leaderOrRefuse(id proto.RangeID, proposal uint64) (*replica, bool
 		c.eff.Outcomes = append(c.eff.Outcomes, Outcome{Range: id, Proposal: proposal, Verdict: NotLeader})
 		return nil, false
 	}
-	if !r.leads() || r.cutOff || r.tombstone != 0 {
+	if !r.leads() || r.state.Quarantined || r.cutOff || r.tombstone != 0 {
 		r.refuse(proposal, NotLeader, "")
 		return nil, false
 	}
@@ -250,7 +250,7 @@ func (c *Core) Read(id proto.RangeID, read uint64) {
 		switch {
 		case r == nil:
 			c.eff.Reads = append(c.eff.Reads, ReadOutcome{Range: id, Read: read})
-		case !r.leads() || r.cutOff || r.tombstone != 0:
+		case !r.leads() || r.state.Quarantined || r.cutOff || r.tombstone != 0:
 			c.eff.Reads = append(c.eff.Reads, ReadOutcome{Range: id, Read: read, Leader: r.leaderHint()})
 		default:
 			r.readQueue = append(r.readQueue, read)

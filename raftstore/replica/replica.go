@@ -129,6 +129,8 @@ type replica struct {
 	// and runApplies consumes it. Consumption pauses while preparing is true, and stops once the replica is scheduled
 	// for removal.
 	applyQueue []applyItem
+	// atCheckpoint is true from the apply of a checkpoint until its batch is in the engine. Applies pause meanwhile.
+	atCheckpoint bool
 	// applyInFlight counts the parts that this replica has in ApplySteps in flight.
 	applyInFlight int
 	// preparing is true while the first entry of applyQueue is a split that waits for the core of the right-hand side:
@@ -187,7 +189,8 @@ type applyItem struct {
 func cloneState(s *internalpb.RangeState) *internalpb.RangeState {
 	return &internalpb.RangeState{ // descriptors are never changed in place
 		Desc: s.Desc, AppliedIndex: s.AppliedIndex, AppliedTerm: s.AppliedTerm,
-		Bytes: s.Bytes, ApplyVersion: s.ApplyVersion, ReplicaId: s.ReplicaId,
+		Quarantined: s.Quarantined,
+		Bytes:       s.Bytes, ApplyVersion: s.ApplyVersion, ReplicaId: s.ReplicaId,
 		Past: s.Past, LastSplit: s.LastSplit, HeldEnd: s.HeldEnd, Origin: s.Origin, // replaced, never changed
 	}
 }
@@ -485,7 +488,8 @@ func (r *replica) publish() {
 	r.c.eff.Statuses = append(r.c.eff.Statuses, Status{
 		Range: r.id, Replica: r.replicaID, Descriptor: r.stored.Desc,
 		Term: r.currentTerm(), Leader: proto.ReplicaID(r.raftStatus.Lead),
-		Leads:       r.leads() && r.tombstone == 0,
+		Leads:       r.leads() && r.tombstone == 0 && !r.state.Quarantined,
+		Quarantined: r.state.Quarantined,
 		AppliedTerm: r.stored.AppliedTerm, Applied: r.stored.AppliedIndex,
 		Commit:     r.raftStatus.HardState.GetCommit(),
 		FirstIndex: first, LastIndex: last, Bytes: uint64(max(0, r.stored.Bytes)),

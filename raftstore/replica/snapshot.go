@@ -30,6 +30,9 @@ type offer struct {
 func SnapshotHeader(
 	template *internalpb.RaftMessage, s *internalpb.RangeState,
 ) (*internalpb.SnapshotHeader, error) {
+	if s.Quarantined {
+		return nil, errQuarantined
+	}
 	rm := &raftpb.Message{}
 	if err := gproto.Unmarshal(template.Message, rm); err != nil {
 		return nil, fmt.Errorf("decode the template: %w", err)

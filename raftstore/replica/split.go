@@ -123,6 +123,7 @@ func (r *replica) createRight(e *raftpb.Entry, s *internalpb.SplitCommand) *spli
 	state := &internalpb.RangeState{
 		Desc: s.Right, ReplicaId: me.ReplicaId, ApplyVersion: r.state.ApplyVersion,
 		Bytes: r.state.Bytes - int64(s.LeftBytes), Past: r.state.Past, HeldEnd: r.state.HeldEnd,
+		Quarantined: r.state.Quarantined,
 		Origin: &internalpb.Origin{LeftRangeId: uint64(r.id), Split: &internalpb.LastApplied{
 			Term: e.GetTerm(), Index: e.GetIndex(), SenderTerm: r.currentTerm()}},
 	}

@@ -160,6 +160,7 @@ func (r *replica) tickLeader() {
 	r.delayedCommits, r.appendsSent = nil, 0
 	r.watchSupport()
 	r.retryTransfer()
+	r.leaveIfQuarantined()
 	restDue := !r.resting && r.idleTicks+1 >= r.c.cfg.HeartbeatTicks
 	if restDue || r.ticks%r.c.cfg.ElectionTicks == 0 {
 		r.maybeTruncate()
@@ -186,7 +187,7 @@ func (r *replica) tickLeader() {
 // is on a silent store, or has promised and has the whole log.
 func (r *replica) idle() bool {
 	if r.stored.AppliedIndex != r.log.last || r.node.HasReady() || r.heartbeatDue || r.needsNewTerm() ||
-		len(r.readQueue)+len(r.readWait) > 0 || r.space.fullDisks != nil || r.space.lagTicks > 0 {
+		r.state.Quarantined || len(r.readQueue)+len(r.readWait) > 0 || r.space.fullDisks != nil || r.space.lagTicks > 0 {
 		return false
 	}
 	idle := quorum(r.state.Desc, r.hasPromised) && r.node.BasicStatus().LeadTransferee == raft.None

@@ -32,7 +32,7 @@ const (
 	// Some replicas differ from a majority of the voters. They are quarantined, and will be replaced.
 	VerificationResult_VERIFICATION_RESULT_DIVERGED VerificationResult = 3
 	// The replicas differ, and no majority of the voters agrees. All keep serving.
-	VerificationResult_VERIFICATION_RESULT_NO_MAJORITY VerificationResult = 4
+	VerificationResult_VERIFICATION_RESULT_UNDECIDED VerificationResult = 4
 )
 
 // Enum value maps for VerificationResult.
@@ -42,14 +42,14 @@ var (
 		1: "VERIFICATION_RESULT_EQUAL",
 		2: "VERIFICATION_RESULT_INCOMPLETE",
 		3: "VERIFICATION_RESULT_DIVERGED",
-		4: "VERIFICATION_RESULT_NO_MAJORITY",
+		4: "VERIFICATION_RESULT_UNDECIDED",
 	}
 	VerificationResult_value = map[string]int32{
 		"VERIFICATION_RESULT_UNSPECIFIED": 0,
 		"VERIFICATION_RESULT_EQUAL":       1,
 		"VERIFICATION_RESULT_INCOMPLETE":  2,
 		"VERIFICATION_RESULT_DIVERGED":    3,
-		"VERIFICATION_RESULT_NO_MAJORITY": 4,
+		"VERIFICATION_RESULT_UNDECIDED":   4,
 	}
 )
 
@@ -415,13 +415,13 @@ const file_vipkv_v1_verify_proto_rawDesc = "" +
 	"\x16ConfirmRecoveryRequest\"G\n" +
 	"\x17ConfirmRecoveryResponse\x12\x18\n" +
 	"\aresumed\x18\x01 \x03(\tR\aresumed\x12\x12\n" +
-	"\x04kept\x18\x02 \x03(\tR\x04kept*\xc3\x01\n" +
+	"\x04kept\x18\x02 \x03(\tR\x04kept*\xc1\x01\n" +
 	"\x12VerificationResult\x12#\n" +
 	"\x1fVERIFICATION_RESULT_UNSPECIFIED\x10\x00\x12\x1d\n" +
 	"\x19VERIFICATION_RESULT_EQUAL\x10\x01\x12\"\n" +
 	"\x1eVERIFICATION_RESULT_INCOMPLETE\x10\x02\x12 \n" +
-	"\x1cVERIFICATION_RESULT_DIVERGED\x10\x03\x12#\n" +
-	"\x1fVERIFICATION_RESULT_NO_MAJORITY\x10\x04B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\x1cVERIFICATION_RESULT_DIVERGED\x10\x03\x12!\n" +
+	"\x1dVERIFICATION_RESULT_UNDECIDED\x10\x04B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_verify_proto_rawDescOnce sync.Once

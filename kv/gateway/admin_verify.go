@@ -1,0 +1,48 @@
+package gateway
+
+import (
+	"context"
+
+	"github.com/vipkv/vipkv/proto/event"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// Safeguards connects Admin to the comparison of replicas, and to what a recovery has left for the operator.
+type Safeguards struct {
+	// Verify compares the replicas of the range that holds a replicated key.
+	Verify func(ctx context.Context, key []byte) (*vipkvpb.Verification, error)
+	// Alarms, if set, returns further problems for Status.
+	Alarms func(context.Context) ([]string, error)
+	Events event.Sink
+}
+
+func (s Safeguards) alarms(ctx context.Context) []string {
+	if s.Alarms == nil {
+		return nil
+	}
+	problems, err := s.Alarms(ctx)
+	if err != nil {
+		problems = append(problems, "the alarms cannot be read")
+	}
+	return problems
+}
+
+// VerifyRange implements vipkvpb.AdminServer.
+func (a *Admin) VerifyRange(ctx context.Context, req *vipkvpb.VerifyRangeRequest) (*vipkvpb.Verification, error) {
+	return a.Safeguards.Verify(ctx, req.Key)
+}
+
+// ConfirmRecovery implements vipkvpb.AdminServer.
+func (a *Admin) ConfirmRecovery(
+	ctx context.Context, _ *vipkvpb.ConfirmRecoveryRequest,
+) (*vipkvpb.ConfirmRecoveryResponse, error) {
+	resumed, kept, err := a.Registry.ConfirmRecovery(ctx)
+	if len(resumed) > 0 {
+		a.Safeguards.Events.Emit(event.Event{Kind: event.Cluster},
+			"an administrator has confirmed the recovery from a lost majority: %d tenants are served again", len(resumed))
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &vipkvpb.ConfirmRecoveryResponse{Resumed: resumed, Kept: kept}, nil
+}

@@ -1,0 +1,22 @@
+package node
+
+import (
+	"context"
+	"errors"
+
+	"github.com/vipkv/vipkv/kv/verify"
+)
+
+func (n *Node) newVerifier() *verify.Verifier {
+	return verify.New(verify.Config{Self: n.id.Member.Store, Store: n.store.Calls, Engine: n.engine,
+		Dial: n.member.Dial, Lookup: n.member.Steps().Lookup, System: n.member.SystemKV(), NowMs: n.member.ClusterMs,
+		Interval: n.cfg.VerifyInterval, RateBytes: n.cfg.VerifyRateBytes, ClusterVersion: n.member.Version,
+		Events: n.events.Record, Logger: n.log, Registerer: n.metrics})
+}
+
+// alarms returns the problems that are recorded in the system range.
+func (n *Node) alarms(ctx context.Context) ([]string, error) {
+	differing, err := n.verifier.Problems(ctx)
+	held, heldErr := n.registry.RecoveryProblems(ctx)
+	return append(differing, held...), errors.Join(err, heldErr)
+}

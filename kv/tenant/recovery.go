@@ -1,0 +1,114 @@
+package tenant
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/keys"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+)
+
+// A cluster that has lost writes of its system range may have lost revocations. So a recovery suspends all tenants,
+// which binaries of every version respect, until the operator confirms. heldPrefix marks the tenants that it has
+// suspended. A mark is written together with the tenant's record, so their versions differ once the record has changed.
+const heldPrefix = "tenant/held/"
+
+// lostTenantIDs is how many ids Hold skips, for tenants whose creation was lost.
+const lostTenantIDs = 1000
+
+// Hold suspends all active tenants until Registry.ConfirmRecovery, and returns their names. It also makes sure that new
+// tenants get ids above highest, so that they inherit no data of a tenant whose record was lost. No node may run on kv.
+func Hold(ctx context.Context, kv SystemKV, highest proto.TenantID) (names []string, err error) {
+	items, err := kv.Scan(ctx, idPrefix)
+	if err != nil {
+		return nil, fmt.Errorf("list the tenants: %w", err)
+	}
+	for _, item := range items {
+		record := new(internalpb.TenantRecord)
+		if err := unmarshal(item, record); err != nil {
+			return nil, err
+		}
+		if record.Phase != active {
+			continue
+		}
+		record.Phase = suspended
+		m, err := putRecord(item.Key, record)
+		if err == nil {
+			mark := Mutation{Key: heldPrefix + strings.TrimPrefix(item.Key, idPrefix), Value: []byte(record.Name)}
+			err = kv.Commit(ctx, nil, []Mutation{m, mark})
+		}
+		if err != nil {
+			return nil, fmt.Errorf("suspend tenant %s: %w", record.Name, err)
+		}
+		names = append(names, record.Name)
+	}
+	alloc := &internalpb.AllocatorRecord{Next: 1}
+	if _, err := getRecord(ctx, kv, allocKey, alloc); err != nil {
+		return nil, err
+	}
+	alloc.Next = min(max(alloc.Next, uint64(highest)+1)+lostTenantIDs, uint64(keys.InternalTenant))
+	m, err := putRecord(allocKey, alloc)
+	if err != nil {
+		return nil, err
+	}
+	return names, kv.Commit(ctx, nil, []Mutation{m})
+}
+
+// Names returns the names of all tenants in kv, by id.
+func Names(ctx context.Context, kv SystemKV) (map[proto.TenantID]string, error) {
+	items, err := kv.Scan(ctx, idPrefix)
+	names := map[proto.TenantID]string{}
+	for _, item := range items {
+		record := new(internalpb.TenantRecord)
+		err = errors.Join(err, unmarshal(item, record))
+		names[proto.TenantID(record.Id)] = record.Name
+	}
+	return names, err
+}
+
+// RecoveryProblems tells the cluster's status whether a recovery waits for its confirmation.
+func (r *Registry) RecoveryProblems(ctx context.Context) ([]string, error) {
+	marks, err := r.cfg.KV.Scan(ctx, heldPrefix)
+	if len(marks) == 0 {
+		return nil, err
+	}
+	return []string{fmt.Sprintf("the recovery from a lost majority has suspended %d tenants, because revoked "+
+		"credentials may be valid again: revoke those again, then run vipkv cluster recover confirm", len(marks))}, nil
+}
+
+// ConfirmRecovery resumes the tenants that Hold has suspended. A suspended tenant whose record has changed since stays
+// suspended, because an administrator may have decided so; kept names these. After an error, the call can be repeated.
+func (r *Registry) ConfirmRecovery(ctx context.Context) (resumed, kept []string, err error) {
+	marks, err := r.cfg.KV.Scan(ctx, heldPrefix)
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, mark := range marks {
+		key, record := idPrefix+strings.TrimPrefix(mark.Key, heldPrefix), new(internalpb.TenantRecord)
+		version, err := getRecord(ctx, r.cfg.KV, key, record)
+		if err != nil {
+			return resumed, kept, err
+		}
+		mutations := []Mutation{{Key: mark.Key, Delete: true}}
+		if version == mark.Version {
+			record.Phase = active
+			m, err := putRecord(key, record)
+			if err != nil {
+				return resumed, kept, err
+			}
+			mutations = append(mutations, m)
+		}
+		if err := r.cfg.KV.Commit(ctx, []Condition{{key, version}}, mutations); err != nil {
+			return resumed, kept, fmt.Errorf("resume tenant %s: %w", mark.Value, err)
+		}
+		if version == mark.Version {
+			resumed = append(resumed, record.Name)
+		} else if record.Phase == suspended {
+			kept = append(kept, record.Name)
+		}
+	}
+	return resumed, kept, nil
+}
