@@ -155,7 +155,7 @@ func importFailed(file string, s importer.Summary, err error) error {
 	if e, ok := errors.AsType[*importer.Error](err); ok {
 		code, hint = map[importer.Kind]int{
 			importer.Malformed: exitOther, importer.Invalid: exitUsage, importer.Mismatch: exitConflict,
-			importer.Unconfirmed: exitUnavailable, importer.Ambiguous: exitAmbiguous,
+			importer.Unconfirmed: exitUnavailable, importer.Ambiguous: exitAmbiguous, importer.Denied: exitDenied,
 		}[e.Kind], e.Hint
 		if s.DryRun && e.Kind == importer.Malformed {
 			hint = "vipkv import --help describes the file"

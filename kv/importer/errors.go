@@ -15,6 +15,7 @@ const (
 	Mismatch                // a stream contradicts the file
 	Unconfirmed             // an append kept failing, without effect
 	Ambiguous               // an append may or may not have taken effect
+	Denied                  // a saved credential does not belong to its tenant
 )
 
 // Error is an error that the importer itself has found. Errors of the cluster and of reading keep their own types.

@@ -355,3 +355,17 @@ func TestTruncatedGzipIsNotReportedAsABadLine(t *testing.T) {
 		t.Errorf("%v; hint %q", err, hint)
 	}
 }
+
+func TestCredentialOfAnotherTenantIsRefused(t *testing.T) {
+	c := newImportCase(t)
+	if _, err := c.run(t.Context(), sample(2)); err != nil {
+		t.Fatal(err)
+	}
+	c.cfg.Credentials["t0"] = c.cfg.Credentials["t1"]
+	for _, c.cfg.DryRun = range []bool{false, true} {
+		got, err := c.run(t.Context(), sample(1))
+		if kind, _ := explain(err); kind != Denied || got.Appended != 0 {
+			t.Errorf("dry run %v: %+v, %v", c.cfg.DryRun, got, err)
+		}
+	}
+}

@@ -62,10 +62,23 @@ func (r *reader) readCSV() error {
 				r.warn(line, "client_id ends in .0, and is stored so; 7.0 and 7 are different ids")
 			}
 		}
+		if hidesRows(h, fields) {
+			r.warn(line, "a cell in double quotes seems to contain further rows, which are stored as part of it; "+
+				"if they are messages, export the file with quoting")
+		}
 		if err := r.message(line, fields); err != nil {
 			return err
 		}
 	}
+}
+
+// hidesRows reports whether a cell has a line break, the delimiters of a row, and the name of its own row's tenant.
+func hidesRows(h header, fields []field) bool {
+	tenant := fields[slices.IndexFunc(fields, func(f field) bool { return f.name == "tenant" })].text
+	return slices.ContainsFunc(fields, func(f field) bool {
+		return strings.Contains(f.text, "\n") && strings.Contains(f.text, tenant) &&
+			strings.Count(f.text, string(h.delimiter)) >= len(h.names)-1
+	})
 }
 
 // cells pairs the cells of a row with their names.

@@ -138,3 +138,16 @@ func FuzzRead(f *testing.F) {
 		}
 	})
 }
+
+// An export without quoting is valid CSV if one text begins with a double quote and a later one ends with it.
+func TestRowsInsideACellGetAWarning(t *testing.T) {
+	const warning = "line 2: a cell in double quotes seems to contain further rows"
+	for text, want := range map[string]bool{
+		"\"I think\nacme,c,ada,2,1700000000,therefore I am\"": true,
+		"\"one,\ntwo, three, four, five, six\"":               false,
+	} {
+		if got := describe(reader{}, table+"acme,c,ada,1,1700000000,"+text); strings.Contains(got, warning) != want {
+			t.Errorf("%q:\n%s", text, got)
+		}
+	}
+}

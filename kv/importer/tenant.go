@@ -4,12 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/credential"
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 // EnsureTenant returns a credential of a tenant, and creates the tenant if it does not exist. If the tenant exists and
@@ -50,7 +53,8 @@ func (im *importer) tenant(ctx context.Context, name string) (t tenantState, err
 	if t, ok := im.tenants[name]; ok {
 		return t, nil
 	}
-	credential := im.Credentials[name]
+	saved := im.Credentials[name]
+	credential := saved
 	switch {
 	case im.Admin == nil:
 		credential = ""
@@ -67,6 +71,9 @@ func (im *importer) tenant(ctx context.Context, name string) (t tenantState, err
 	if t.isNew {
 		im.created = append(im.created, name)
 	}
+	if err == nil && credential != "" && credential == saved {
+		err = im.checkOwner(ctx, name, saved)
+	}
 	if err != nil {
 		return t, err
 	}
@@ -76,3 +83,23 @@ func (im *importer) tenant(ctx context.Context, name string) (t tenantState, err
 	im.tenants[name] = t
 	return t, nil
 }
+
+// checkOwner fails if a saved credential is not one of the tenant's. The credential alone decides where an append goes,
+// so that of another tenant would store the messages there.
+func (im *importer) checkOwner(ctx context.Context, name, saved string) error {
+	parts, err := credential.Parse(saved)
+	if err != nil {
+		return &Error{Denied, fmt.Sprintf("the saved credential of tenant %q: %v", name, err), removeSaved}
+	}
+	owned, err := im.Admin.Admin().ListCredentials(ctx, client.Owner{Tenant: name})
+	if err != nil {
+		return fmt.Errorf("tenant %q: %w", name, err)
+	}
+	if !slices.ContainsFunc(owned, func(c *vipkvpb.Credential) bool { return c.Id == parts.KeyID }) {
+		return &Error{Denied, fmt.Sprintf("the saved credential of tenant %q was revoked, or belongs to another tenant "+
+			"or cluster", name), removeSaved}
+	}
+	return nil
+}
+
+const removeSaved = "remove the tenant from the file of --credentials; the import then makes a new credential"
