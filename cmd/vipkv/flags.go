@@ -54,9 +54,17 @@ func (r respelled) Set(text string) error {
 
 func respell[T any](parse func(string) (T, error)) func(string) (string, error) {
 	return func(text string) (string, error) {
-		v, err := parse(text)
+		v, err := parse(unquoted(text))
 		return fmt.Sprint(v), err
 	}
+}
+
+// unquoted removes the double quotes in which jq prints a string such as version_text.
+func unquoted(text string) string {
+	if len(text) >= 2 && text[0] == '"' && text[len(text)-1] == '"' {
+		return text[1 : len(text)-1]
+	}
+	return text
 }
 
 // readTime is the value of a flag that gives the timestamp of a read.
@@ -66,7 +74,7 @@ type readTime struct {
 }
 
 func (r *readTime) Set(text string) (err error) {
-	r.timestamp, err = input.ParseTimestamp(text)
+	r.timestamp, err = input.ParseTimestamp(unquoted(text))
 	r.converted = r.timestamp != 0 && !strings.Contains(text, r.String())
 	return err
 }

@@ -77,6 +77,9 @@ func TestVersionsSurviveRounding(t *testing.T) {
 	}
 	run("", "kv put k 1 --ttl 7d")
 	run("", "kv put k 2 --if-version "+version(run("", "kv get k")))
+	quoted := fmt.Sprintf("%q", version(run("", "kv get k"))) // as jq prints it without -r
+	run("", "kv get k --at "+quoted)
+	run("", "kv put k 2 --if-version "+quoted)
 	for _, field := range []string{`"version"`, `"version":4.7e+17,"version_text"`} {
 		run(fmt.Sprintf(`{"conditions":[{"key":"k",%s:%q}],"mutations":[{"key":"k","value":"3"}]}`,
 			field, version(run("", "kv get k"))), "kv commit -")
