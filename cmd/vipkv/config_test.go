@@ -2,9 +2,12 @@ package main
 
 import (
 	"bytes"
+	"context"
 	"maps"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -45,4 +48,16 @@ func TestFinishNeedsConsent(t *testing.T) {
 			t.Errorf("with yes %v and no terminal: %v, %q", yes, err, warning.String())
 		}
 	}
+}
+
+func TestInterruptedFinishSaysThatTheUpgradeContinues(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		u := &vipkvpb.Upgrade{Step: vipkvpb.UpgradeStep_UPGRADE_STEP_FORMATS}
+		err := (&app{json: true}).awaitUpgrade(ctx, nil, u, time.Now().Add(time.Hour))
+		if code, hint := explain(err); code != exitOther || !strings.Contains(hint, "continues by itself") {
+			t.Errorf("code %d, hint %q: %v", code, hint, err)
+		}
+	})
 }

@@ -167,10 +167,10 @@ func (a *app) confirmUpgrade(ctx context.Context, u *vipkvpb.Upgrade, yes bool) 
 		if line == "y" || line == "yes" {
 			return nil
 		}
-		return failf(exitOther, "", "the upgrade was not finished; nothing was changed")
 	case <-ctx.Done():
-		return ctx.Err()
+		fmt.Fprintln(a.err) // ends the line of the question
 	}
+	return failf(exitOther, "", "the upgrade was not finished; nothing was changed")
 }
 
 // awaitUpgrade prints the steps of an upgrade that is being finished, until it has ended.
@@ -189,7 +189,7 @@ func (a *app) awaitUpgrade(ctx context.Context, admin *client.Admin, u *vipkvpb.
 		select {
 		case <-time.After(upgradePoll):
 		case <-ctx.Done():
-			return ctx.Err()
+			return failf(exitOther, continues, "interrupted after the upgrade has begun")
 		}
 		var err error
 		if u, err = admin.UpgradeStatus(ctx); err != nil {
