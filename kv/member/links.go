@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/vipkv/vipkv/kv/peering"
 	"github.com/vipkv/vipkv/proto"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/proto/wait"
@@ -36,6 +37,9 @@ type links struct {
 	self string // this node's peer address
 	wait wait.Scheduler
 	log  *slog.Logger
+	// identity signs relayed calls, unless it is nil. challenges maps each exchange to the challenge to sign next.
+	identity   *peering.Identity
+	challenges sync.Map
 
 	mu sync.Mutex
 	// nodes has the other nodes of the address book, sorted by node id. No two have the same address. The slice is

@@ -38,6 +38,10 @@ type Config struct {
 	Seeds   []string
 	// Connect returns a connection to another node, without waiting for it to be established.
 	Connect func(to Target) (grpc.ClientConnInterface, error)
+	// Identity signs this node's relayed calls, and verifies those of others. CheckJoin checks the token in a request to
+	// join. Both may be nil if connections have no certificates, as in a simulation.
+	Identity  *peering.Identity
+	CheckJoin func(*internalpb.JoinRequest) error
 	// OnRemoved, if set, is called when the membership of another node has ended. It must not call Peers.
 	OnRemoved func(proto.NodeID)
 	// Wait starts goroutines and provides timers. Default wait.Real.
@@ -155,7 +159,7 @@ func Open(cfg Config) (*Member, error) {
 		cfg.WrapFetch = func(f tso.Fetch) tso.Fetch { return f }
 	}
 	cfg.Wait = wait.OrReal(cfg.Wait)
-	l := &links{peers: p, dial: cfg.Connect, self: cfg.Address, wait: cfg.Wait, log: cfg.Logger}
+	l := &links{identity: cfg.Identity, peers: p, dial: cfg.Connect, self: cfg.Address, wait: cfg.Wait, log: cfg.Logger}
 	return &Member{cfg: cfg, peers: p, links: l, time: &clusterTime{wallMs: cfg.NowMs,
 		monotonicMs: cfg.MonotonicMs}, client: &placementClient{peers: p, links: l, addr: cfg.Address,
 		seeds: cfg.Seeds, wait: cfg.Wait}}, nil
@@ -282,7 +286,7 @@ func (m *Member) leaderChanged(d *internalpb.Descriptor, leader proto.StoreID) {
 // openPlacement creates this node's oracle, its placement driver and the server for both.
 func (m *Member) openPlacement(calls *raftstore.Calls, id engine.Identity) (err error) {
 	system := localSystemRange{executor: m.executor, store: calls}
-	m.server = &placementServer{cfg: &m.cfg, store: calls, system: system, peers: m.peers,
+	m.server = &placementServer{cfg: &m.cfg, version: m.Version, store: calls, system: system, peers: m.peers,
 		links: m.links}
 	oracleCfg := m.cfg.Oracle
 	oracleCfg.Logger, oracleCfg.Wait = m.cfg.Logger, m.cfg.Wait

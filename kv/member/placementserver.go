@@ -16,6 +16,7 @@ import (
 	"github.com/vipkv/vipkv/placement/tso"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
@@ -36,14 +37,16 @@ const (
 // Otherwise it returns errors that redirect the caller to the leader.
 type placementServer struct {
 	internalpb.UnimplementedPlacementServer
-	cfg    *Config
-	store  *raftstore.Calls
-	system localSystemRange
-	driver *placement.Driver
-	oracle *tso.Oracle
-	peers  *Peers
-	links  *links
-	use    UseDriver // see Member.SetUseDriver
+	cfg        *Config
+	store      *raftstore.Calls
+	system     localSystemRange
+	driver     *placement.Driver
+	oracle     *tso.Oracle
+	peers      *Peers
+	links      *links
+	version    version.Source
+	challenges challenges
+	use        UseDriver // see Member.SetUseDriver
 	// pauses holds a cancel function for each task that sleeps between leadership checks. wakeTasks calls them.
 	pauses wait.Attempts[struct{}]
 }
@@ -186,6 +189,9 @@ func (s *placementServer) encodeError(err error) error {
 func (s *placementServer) Join(
 	ctx context.Context, req *internalpb.JoinRequest,
 ) (*internalpb.JoinResponse, error) {
+	if err := s.checkJoin(ctx, req); err != nil {
+		return nil, err
+	}
 	resp, err := s.driver.Join(ctx, req)
 	if err == nil && len(req.PublicKey) > 0 {
 		resp.Certificate, resp.Authority, err = s.certify(ctx, req.PublicKey, resp)
@@ -212,22 +218,24 @@ func (s *placementServer) certify(
 }
 
 // verifyHeartbeat refuses a heartbeat that names a node other than the caller, and removes the claims that it cannot
-// verify. For a relayed heartbeat, it trusts the relay to name the caller (see callerOf).
+// verify. See checkSender for how the caller is known.
 //
 // A heartbeat reports the node's certificate number, process (boot id and generation) and addresses. Members accept
 // only a node's newest reported certificate and process, so a forged report could lock the real node out. In a
 // heartbeat that arrives directly, the certificate number and the boot id are therefore overwritten with the values
 // from the connection's handshake; its generation and addresses are taken as reported. In a relayed heartbeat, the
 // certificate number, process and addresses are cleared.
-func verifyHeartbeat(ctx context.Context, req *internalpb.HeartbeatRequest) error {
+func (s *placementServer) verifyHeartbeat(ctx context.Context, req *internalpb.HeartbeatRequest) error {
 	from, ok := peering.PeerOf(ctx)
 	if !ok {
 		return nil // from this node itself, or in a simulation
 	}
 	node, store := proto.NodeID(req.GetStore().GetNodeId()), req.GetStore()
-	if caller := callerOf(ctx); caller != node {
-		return status.Errorf(codes.PermissionDenied, "node %d may not send a heartbeat for node %d",
-			caller, node)
+	if node == 0 {
+		return status.Error(codes.PermissionDenied, "a heartbeat must name its node")
+	}
+	if err := s.checkSender(ctx, node); err != nil {
+		return err
 	}
 	if from.Member.Node == node {
 		store.Issue, store.Boot = from.Member.CertificateNumber, from.Process.Boot[:]
@@ -241,7 +249,7 @@ func verifyHeartbeat(ctx context.Context, req *internalpb.HeartbeatRequest) erro
 func (s *placementServer) Heartbeat(
 	ctx context.Context, req *internalpb.HeartbeatRequest,
 ) (*internalpb.HeartbeatResponse, error) {
-	if err := verifyHeartbeat(ctx, req); err != nil {
+	if err := s.verifyHeartbeat(ctx, req); err != nil {
 		return nil, err
 	}
 	s.oracle.AddReading(tso.Reading{Node: proto.NodeID(req.GetStore().GetNodeId()),
@@ -333,6 +341,9 @@ func (s *placementServer) RemoveNode(
 func (s *placementServer) ServerCertificate(
 	ctx context.Context, req *internalpb.ServerCertificateRequest,
 ) (*internalpb.ServerCertificateResponse, error) {
+	if err := s.checkSender(ctx, 0); err != nil {
+		return nil, err
+	}
 	term := s.leaderTerm()
 	// Signing needs the cluster's time, because this node's clock may be wrong. Refuse the request until the oracle
 	// knows the cluster's time.

@@ -65,16 +65,29 @@ func (c *conn) Invoke(
 	if err != nil {
 		return fmt.Errorf("encode a call of %s: %w", method, err)
 	}
-	resp, err := internalpb.NewRelayClient(relay).Forward(ctx,
-		&internalpb.ForwardRequest{NodeId: uint64(to), Method: method, Request: request}, opts...)
+	send := forward
+	if c.links.identity != nil && needsProof(method) {
+		send = c.links.invokeSigned
+	}
+	response, err := send(ctx, relay, to, method, request, opts...)
 	if err != nil {
 		return err
 	}
 	fault.Reached("call-relayed")
-	if err := gproto.Unmarshal(resp.Response, reply.(gproto.Message)); err != nil {
+	if err := gproto.Unmarshal(response, reply.(gproto.Message)); err != nil {
 		return fmt.Errorf("decode the answer of %s: %w", method, err)
 	}
 	return nil
+}
+
+// forward makes a call through a relay. The request and the response are encoded.
+func forward(
+	ctx context.Context, relay grpc.ClientConnInterface, to proto.NodeID, method string, request []byte,
+	opts ...grpc.CallOption,
+) (response []byte, err error) {
+	resp, err := internalpb.NewRelayClient(relay).Forward(ctx,
+		&internalpb.ForwardRequest{NodeId: uint64(to), Method: method, Request: request}, opts...)
+	return resp.GetResponse(), err
 }
 
 // canRelay reports whether calls of a method may go through a third node. That is true only for the Placement and
@@ -130,7 +143,8 @@ func (s *relayServer) Forward(
 }
 
 // callerOf returns the node that made a call: the node at the other end of the connection or, for a relayed call, the
-// node that the relay names. It returns 0 if the connection is not from a member.
+// node that the relay names. It returns 0 if the connection is not from a member. Nothing proves the relay's word; a
+// handler that depends on its caller uses checkSender.
 func callerOf(ctx context.Context) proto.NodeID {
 	from, ok := peering.PeerOf(ctx)
 	if !ok {

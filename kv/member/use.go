@@ -47,8 +47,11 @@ func (s *placementServer) useTerm() (uint64, error) {
 
 // ReportUse implements internalpb.PlacementServer.
 func (s *placementServer) ReportUse(ctx context.Context, req *internalpb.UseReport) (*internalpb.UseAnswer, error) {
-	if caller := callerOf(ctx); caller != 0 && caller != proto.NodeID(req.NodeId) {
-		return nil, status.Errorf(codes.PermissionDenied, "node %d may not report for node %d", caller, req.NodeId)
+	if req.NodeId == 0 {
+		return nil, status.Error(codes.PermissionDenied, "a report must name its node")
+	}
+	if err := s.checkSender(ctx, proto.NodeID(req.NodeId)); err != nil {
+		return nil, err
 	}
 	term, err := s.useTerm()
 	if err != nil {

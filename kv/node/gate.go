@@ -198,5 +198,29 @@ func (s gatedStream) RecvMsg(m any) error {
 	if err := s.ServerStream.RecvMsg(m); err != nil {
 		return err
 	}
-	return s.gate.checkCaller(s.Context())
+	if err := s.gate.checkCaller(s.Context()); err != nil {
+		return err
+	}
+	return checkRaftSender(s.Context(), m)
+}
+
+// checkRaftSender refuses raft messages and range snapshots in the name of another store. They are never relayed.
+func checkRaftSender(ctx context.Context, m any) error {
+	var messages []*internalpb.RaftMessage
+	switch m := m.(type) {
+	case *internalpb.RaftBatch:
+		messages = m.Messages
+	case *internalpb.SnapshotChunk:
+		if first := m.GetHeader().GetMessage(); first != nil {
+			messages = append(messages, first)
+		}
+	}
+	from, _ := peering.PeerOf(ctx)
+	for _, message := range messages {
+		if proto.StoreID(message.FromStore) != from.Member.Store {
+			return status.Errorf(codes.PermissionDenied, "store %d may not send a message for store %d",
+				from.Member.Store, message.FromStore)
+		}
+	}
+	return nil
 }

@@ -383,19 +383,28 @@ func Invite(keyfile string, memberDir, joinerDir identity.Dir, seeds []string) e
 func (n *Node) handleJoin(
 	ctx context.Context, token string, req *internalpb.JoinRequest,
 ) (*internalpb.JoinResponse, error) {
-	t, err := peering.CheckToken(token, tokenSecrets(n.keyfile, n.id.Member.Cluster),
-		n.clusterTime())
-	if err != nil {
+	req.Token = token
+	if err := n.checkJoin(req); err != nil {
 		return nil, err
 	}
+	return n.member.Join(ctx, req)
+}
+
+// checkJoin fails unless a request to join has a public key, and a valid token for the node that it names.
+func (n *Node) checkJoin(req *internalpb.JoinRequest) error {
+	t, err := peering.CheckToken(req.Token, tokenSecrets(n.keyfile, n.id.Member.Cluster),
+		n.clusterTime())
+	if err != nil {
+		return err
+	}
 	if t.Node != proto.NodeID(req.GetNode().GetNodeId()) {
-		return nil, fmt.Errorf("the join token is for %s, but the request to join is from %s",
+		return fmt.Errorf("the join token is for %s, but the request to join is from %s",
 			describeNode(t.Node), describeNode(proto.NodeID(req.GetNode().GetNodeId())))
 	}
 	if len(req.PublicKey) == 0 {
-		return nil, errors.New("a public key is needed to join")
+		return errors.New("a public key is needed to join")
 	}
-	return n.member.Join(ctx, req)
+	return nil
 }
 
 // tokenSecrets returns the secrets that sign the join tokens of a cluster; new tokens are signed with the first. Each

@@ -344,7 +344,7 @@ func (n *Node) memberConfig() member.Config {
 	}
 	began := time.Now()
 	c := member.Config{Engine: n.engine, Address: n.self().PeerAddress, Seeds: n.cfg.Join,
-		Connect: n.conns.dial, OnRemoved: n.conns.forget,
+		Connect: n.conns.dial, OnRemoved: n.conns.forget, Identity: n.id, CheckJoin: n.checkJoin,
 		NowMs: n.cfg.WallMs, History: n.cfg.History, EvaluationsMax: runtime.GOMAXPROCS(0),
 		NewestBytes: min(newestBytesMax, n.cfg.cacheBytes()/4),
 		MonotonicMs: func() int64 { return time.Since(began).Milliseconds() },

@@ -378,7 +378,7 @@ const (
 type PlacementClient interface {
 	Join(ctx context.Context, in *JoinRequest, opts ...grpc.CallOption) (*JoinResponse, error)
 	Heartbeat(ctx context.Context, in *HeartbeatRequest, opts ...grpc.CallOption) (*HeartbeatResponse, error)
-	// Signed carries a call of Join, Heartbeat or ServerCertificate through a relay, with a proof of its sender.
+	// Signed carries a call of Join, Heartbeat, ReportUse or ServerCertificate through a relay, with a proof of its sender.
 	Signed(ctx context.Context, in *SignedRequest, opts ...grpc.CallOption) (*SignedResponse, error)
 	Timestamps(ctx context.Context, in *TimestampsRequest, opts ...grpc.CallOption) (*TimestampsResponse, error)
 	Lookup(ctx context.Context, in *LookupRequest, opts ...grpc.CallOption) (*LookupResponse, error)
@@ -694,7 +694,7 @@ func (c *placementClient) ChangeSettings(ctx context.Context, in *v1.ChangeSetti
 type PlacementServer interface {
 	Join(context.Context, *JoinRequest) (*JoinResponse, error)
 	Heartbeat(context.Context, *HeartbeatRequest) (*HeartbeatResponse, error)
-	// Signed carries a call of Join, Heartbeat or ServerCertificate through a relay, with a proof of its sender.
+	// Signed carries a call of Join, Heartbeat, ReportUse or ServerCertificate through a relay, with a proof of its sender.
 	Signed(context.Context, *SignedRequest) (*SignedResponse, error)
 	Timestamps(context.Context, *TimestampsRequest) (*TimestampsResponse, error)
 	Lookup(context.Context, *LookupRequest) (*LookupResponse, error)
