@@ -24,5 +24,6 @@ func TestHeartbeatsGoAroundACut(t *testing.T) {
 			}
 		}
 		w.mend()
+		w.finish(0)
 	})
 }

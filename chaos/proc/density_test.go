@@ -47,7 +47,7 @@ func TestDensity(t *testing.T) {
 		t.Fatal("-tenants must be at least 20,201")
 	}
 	c := newCluster(t, proc.Options{})
-	root, err := client.Open(t.Context(), c.ClientOptions())
+	root, err := openAdmin(t, c, c.Endpoints()...)
 	must(t, err)
 	defer root.Close()
 
@@ -85,6 +85,15 @@ func TestDensity(t *testing.T) {
 	}
 	compareGroups(t, c, "gets", groups, (*tenantGroup).get)
 	compareGroups(t, c, "puts", groups, (*tenantGroup).put)
+}
+
+// openAdmin opens a client with the admin credential and the default timeouts.
+func openAdmin(t *testing.T, c *proc.Cluster, endpoints ...string) (*client.Client, error) {
+	credential, err := c.AdminCredential()
+	if err != nil {
+		return nil, err
+	}
+	return client.Open(t.Context(), client.Options{Endpoints: endpoints, Credential: credential})
 }
 
 // tenantGroup is the tenants of one load. Like a back end, it calls WithCredential for each request.
@@ -217,9 +226,7 @@ func profileNodes(t *testing.T, c *proc.Cluster, name string) (wait func() error
 	var all errgroup.Group
 	for n := 1; n <= c.Len() && *densityProfiles != ""; n++ {
 		all.Go(func() error {
-			o := c.ClientOptions()
-			o.Endpoints = []string{c.Endpoint(n)}
-			cl, err := client.Open(t.Context(), o)
+			cl, err := openAdmin(t, c, c.Endpoint(n))
 			if err != nil {
 				return err
 			}
