@@ -431,6 +431,7 @@ func (n *Node) serve(stopCtx context.Context) error {
 		run(loop)
 	}
 	run(n.enforceRetention)
+	run(n.registry.KeepCount)
 	run(n.enforceInternalRetention)
 	run(n.newEraser().Run)
 	run(n.newResealer().Run)

@@ -3,9 +3,11 @@ package tenant
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/vipkv/vipkv/proto"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	"github.com/vipkv/vipkv/proto/wait"
 )
 
 // censusBlock is the number of consecutive tenant ids that are counted together.
@@ -30,6 +32,20 @@ func (r *Registry) Count(ctx context.Context) (int, error) {
 		return 0, fmt.Errorf("count tenants: %w", err)
 	}
 	return n, nil
+}
+
+// censusInterval is the time between two updates of the census by KeepCount.
+const censusInterval = 20 * time.Second
+
+// KeepCount updates the census until ctx ends, so that a call of Count has little to read, even after a restart or
+// after many creations. While no tenant changes, an update makes three small reads.
+func (r *Registry) KeepCount(ctx context.Context) error {
+	for pause := time.Second; (wait.Real{}).Sleep(ctx, pause) == nil; pause = censusInterval {
+		limited, cancel := context.WithTimeout(ctx, censusInterval)
+		_, _ = r.Count(limited) // the next update continues after an error
+		cancel()
+	}
+	return nil
 }
 
 func (c *census) count(ctx context.Context, kv SystemKV) (total int, err error) {
