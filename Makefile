@@ -147,6 +147,9 @@ soak-short: ## make soak for two minutes
 soak: ## load and faults for HOURS=1: the memory of the nodes must not grow
 	go test ./chaos/soak -count=1 -v -timeout=0 -hours=$(HOURS)
 
+sales-day: ## play a sales day on real processes; the report is in bin/sales-day (DAY=-peak=500: flags, see docs/load.md)
+	go test ./chaos/salesday -count=1 -v -timeout=30m -out=$(CURDIR)/bin/sales-day $(DAY)
+
 accept: ## the long acceptance run with real processes and kills (MESSAGES=FILE: a file to import)
 	$(ACCEPT)
 
@@ -222,6 +225,6 @@ clean: ## remove bin/ and cached test results (the data in DATA stays)
 	go clean -testcache
 
 .PHONY: help build dist run test test-quick test-all unit long race sim mutants mutants-full nullcipher no-faults processes machines chaos chaos-short chaos-hour \
-	failover neighbour way costs cpu chaos-smoke bubble bubble-day soak soak-short accept bench bench-all bench-contention bench-growth bench-saturated \
+	failover neighbour way costs cpu chaos-smoke bubble bubble-day soak soak-short sales-day accept bench bench-all bench-contention bench-growth bench-saturated \
 	bench-others bench-large bench-restart build-bench load fuzz-short lint proto proto-check govulncheck clean \
 	upgrade api-check sample density

@@ -47,6 +47,8 @@ type Options struct {
 	Set []string
 	// Env, when set, returns additional environment variables for a node.
 	Env func(node int) []string
+	// Args, when set, returns additional arguments of vipkv start for a node.
+	Args func(node int) []string
 	// Clocks enables SetClock. Binary must be built with the tag chaos.
 	Clocks bool
 	// Site, when set, is called for each new node, and returns the network and the disk on which that node runs.
@@ -247,6 +249,9 @@ func (c *Cluster) launch(n int, extraArgs []string) (*Process, error) {
 	}
 	for _, s := range c.opts.Set {
 		args = append(args, "--set", s)
+	}
+	if c.opts.Args != nil {
+		args = append(args, c.opts.Args(n)...)
 	}
 	var env []string
 	if c.opts.Env != nil {

@@ -24,6 +24,7 @@ type chart struct {
 	Height int // of the whole drawing
 	Plot   frame
 	Bands  []band
+	Marks  []mark
 	X, Y   []tick // the ticks of the two axes
 	Paths  []path
 	Legend []legendItem

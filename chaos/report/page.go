@@ -84,6 +84,12 @@ func newPage(d *drawing) *page {
 	}
 	if len(r.Ops) > 0 {
 		p.Charts = []chart{d.latency(), d.rate(), d.quantiles()}
+		for _, plot := range r.Plots {
+			p.Charts = append(p.Charts, d.plot(plot))
+		}
+		for i := range p.Charts {
+			p.Charts[i].Marks = d.marks()
+		}
 		p.Strip = d.strip()
 	}
 	p.setAnomalies()

@@ -28,6 +28,10 @@ type Run struct {
 	Verdicts []check.Verdict `json:"verdicts,omitempty"`
 	Budgets  []Budget        `json:"budgets,omitempty"`
 
+	// Phases are marked in all charts. Plots are further charts, drawn if the run has operations.
+	Phases []Event `json:"phases,omitempty"`
+	Plots  []Plot  `json:"plots,omitempty"`
+
 	// Problems lists reasons, other than verdicts and budgets, why the run failed. Doubts lists reasons why the run is
 	// inconclusive (see Void). Aborted is the reason why the run was ended early, if it was.
 	Problems []string `json:"problems,omitempty"`

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sort"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/vipkv/vipkv/chaos/history"
@@ -58,7 +59,8 @@ func (c *Config) validate() error {
 // Load runs the clients of all workloads.
 type Load struct {
 	Began time.Time // time 0 of the history
-	cfg   Config    // if cfg.Rate is set, Start derives cfg.Pace from that rate
+	cfg   Config
+	pace  atomic.Int64 // cfg.Pace in nanoseconds, or the pace that gives the rate
 	stop  context.CancelFunc
 	wg    sync.WaitGroup
 
@@ -76,16 +78,14 @@ func Start(ctx context.Context, cfg Config) (*Load, error) {
 	}
 	working, stop := context.WithCancel(context.Background())
 	l := &Load{cfg: cfg, Began: time.Now(), stop: stop}
-	clients := 0
 	for _, w := range cfg.Workloads {
 		if err := l.complete(ctx, w, w.Setup()); err != nil {
 			stop()
 			return nil, fmt.Errorf("load: prepare %s: %w", w.Name(), err)
 		}
-		clients += w.Clients()
 	}
-	if cfg.Rate > 0 {
-		l.cfg.Pace = max(1, time.Duration(float64(clients)/cfg.Rate*float64(time.Second)))
+	if l.pace.Store(int64(cfg.Pace)); cfg.Rate > 0 {
+		l.SetRate(cfg.Rate)
 	}
 	n := uint64(0)
 	for _, w := range cfg.Workloads {
@@ -98,14 +98,25 @@ func Start(ctx context.Context, cfg Config) (*Load, error) {
 	return l, nil
 }
 
+// SetRate changes Config.Rate of a load that was started with one. A client that is pausing finishes its pause first.
+func (l *Load) SetRate(rate float64) {
+	clients := 0
+	for _, w := range l.cfg.Workloads {
+		clients += w.Clients()
+	}
+	l.pace.Store(max(1, int64(float64(clients)/rate*float64(time.Second))))
+}
+
 // runClient runs one client until ctx ends. slot is its index among the clients of the workload.
 func (l *Load) runClient(ctx context.Context, w workload.Workload, slot int, r *rand.Rand) {
-	number, pace := 0, int64(l.cfg.Pace) // execute assigns the client's number
-	due := l.Now() + r.Int64N(pace)      // time of the next operation; random, to stagger the clients
+	number, pace := 0, l.pace.Load() // execute assigns the client's number
+	due := l.Now() + r.Int64N(pace)  // time of the next operation; random, to stagger the clients
 	for (wait.Real{}).Sleep(ctx, time.Duration(due-l.Now())) == nil {
 		op := l.draw(w, r, slot)
 		l.execute(context.Background(), w, &number, &op)
-		if l.cfg.Rate > 0 {
+		if changed := l.pace.Load(); changed != pace {
+			pace, due = changed, l.Now()+r.Int64N(changed) // staggers the clients again
+		} else if l.cfg.Rate > 0 {
 			due = max(due+pace, l.Now()-int64(lateMax))
 		} else {
 			due = l.Now() + pace/2 + r.Int64N(pace)
