@@ -67,12 +67,12 @@ func TestSalesDay(t *testing.T) {
 
 	burst := d.phase("tenfold load")
 	d.load.SetRate(d.peak)
-	d.awaitBalance("three nodes, from the start of the burst", burst, 3, 5*calm)
+	d.awaitBalance("three nodes, from the start of the burst", burst, 3, 3*calm)
 	three := d.watch("three nodes", min(*quiet, 20*time.Second))
 
 	joined := d.phase("three nodes join")
 	d.join(3)
-	d.awaitBalance("six nodes, from the first join", joined, 6, 5*calm)
+	d.awaitBalance("six nodes, from the first join", joined, 6, 3*calm)
 	six := d.watch("six nodes", *quiet)
 	d.figure("processor time of the busiest node for each operation, six nodes against three", "%.2f", six/three)
 

@@ -58,6 +58,10 @@ func (r *reporter) leadsAt(id proto.RangeID, version uint64) bool {
 	return ok && st.Leads && st.Descriptor.GetEpoch().GetVersion() == version
 }
 
+// A range refuses a split until the range that its last split created has started. So splitByLoad pauses after each
+// attempt, and repeats those that were refused.
+const splitPause, splitRetriesMax = 50 * time.Millisecond, 60
+
 // splitByLoad splits a range into pieces of equal load, and returns the first. The highest key comes first, because this
 // store keeps the leadership of the left-hand side only. It stops when the range's version changes for another reason.
 func (s *rangesServer) splitByLoad(
@@ -65,7 +69,8 @@ func (s *rangesServer) splitByLoad(
 ) (*internalpb.AdminRangeResponse, error) {
 	id, version := proto.RangeID(req.RangeId), req.Epoch.GetVersion()
 	resp := &internalpb.AdminRangeResponse{}
-	for _, key := range s.meter.SplitKeys(id, version, int(req.GetSplit().LoadPieces)) {
+	cuts := s.meter.SplitKeys(id, version, int(req.GetSplit().LoadPieces))
+	for retries := 0; len(cuts) > 0; {
 		led, err := s.store.Begin(id)
 		if err != nil {
 			return nil, err
@@ -74,13 +79,17 @@ func (s *rangesServer) splitByLoad(
 		if d.GetEpoch().GetVersion() != version {
 			return nil, &rpcerr.StaleEpochError{StaleEpoch: &vipkvpb.StaleEpoch{}}
 		}
-		if !keys.Within(key, d.Start, d.End) { // a read of many keys may begin in another range
-			continue
+		if keys.Within(cuts[0], d.Start, d.End) { // a read of many keys may begin in another range
+			d, err = s.split(ctx, id, cuts[0])
 		}
-		if resp.Desc, err = s.split(ctx, id, key); err != nil {
+		if err == nil {
+			resp.Desc, version, cuts, retries = d, d.GetEpoch().GetVersion(), cuts[1:], 0
+		} else if retries++; rpcerr.RetryOf(err) != rpcerr.Later || retries > splitRetriesMax {
 			return nil, err
 		}
-		version = resp.Desc.GetEpoch().GetVersion()
+		if err := s.wait.Sleep(ctx, splitPause); err != nil {
+			return nil, err
+		}
 	}
 	return resp, nil
 }

@@ -236,7 +236,7 @@ func (m *Member) Assemble(
 		return m.commits.Push(ctx, t, locked, at)
 	}
 	m.executor = txn.NewExecutor(execCfg)
-	m.ranges = &rangesServer{store: calls, meter: m.load.meter, executor: m.executor, vacancies: newVacancies()}
+	m.ranges = &rangesServer{store: calls, meter: m.load.meter, wait: m.cfg.Wait, executor: m.executor, vacancies: newVacancies()}
 	if err := m.openPlacement(calls, id); err != nil {
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/raftstore"
 	"github.com/vipkv/vipkv/txn"
 	"github.com/vipkv/vipkv/txn/mvcc"
@@ -27,6 +28,7 @@ type rangesServer struct {
 	store     *raftstore.Calls
 	executor  *txn.Executor
 	meter     *traffic.Meter
+	wait      wait.Scheduler
 	vacancies *vacancies
 }
 

@@ -105,8 +105,8 @@ func (s *spreading) add(t *rangeTraffic) {
 	if t.ofLeader() < hotFrom*s.mean {
 		return
 	}
-	split := t.last.EpochVersion != t.r.Desc.GetEpoch().GetVersion() && !t.outdated
-	t.outdated, t.r.Hot = t.outdated || split, true
+	split := t.version != t.r.Desc.GetEpoch().GetVersion()
+	t.version, t.r.Hot = t.r.Desc.GetEpoch().GetVersion(), true
 	for _, rep := range t.r.Desc.GetReplicas() {
 		l := s.p.view.loadOf(rep)
 		if l == nil || !inNewHalf(rep) {
@@ -116,7 +116,7 @@ func (s *spreading) add(t *rangeTraffic) {
 		if report := s.p.reportOf(l.ID); report != nil && split && t.ofLeader() >= splitMin*s.mean {
 			report.unsureUntil = s.p.tick + s.interval*8/5
 		}
-		if !t.outdated && t.r.ID() != proto.SystemRange {
+		if t.version == t.last.EpochVersion && t.r.ID() != proto.SystemRange {
 			s.held[l.index] = append(s.held[l.index], t)
 		}
 	}

@@ -42,7 +42,7 @@ type rangeTraffic struct {
 	reads, writes float64 // the load from each, smoothed
 	expires       uint64  // the tick from which the range counts as idle
 	restsUntil    uint64  // the tick before which it is not moved by load again
-	outdated      bool    // the range has a newer version than last, and its stores have been marked as unsure
+	version       uint64  // the range's newest known version; above that of last after a split
 }
 
 func (t *rangeTraffic) ofLeader() float64   { return t.reads + t.writes }
@@ -90,7 +90,7 @@ func (t *rangeTraffic) update(l *vipkvpb.RangeLoad, expires uint64) {
 	} else {
 		t.reads, t.writes = l.ReadLoad, l.WriteLoad
 	}
-	t.last, t.expires, t.outdated = l, expires, false
+	t.last, t.expires, t.version = l, expires, l.EpochVersion
 }
 
 // expireTraffic forgets the load that was not reported again in time.
