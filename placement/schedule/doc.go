@@ -17,7 +17,8 @@
 //  2. It repairs ranges in order of urgency (repair, triage). A repair ends an unfinished joint configuration, replaces
 //     missing and lost replicas, removes surplus ones, or brings a range in line with its Policy (planRepair).
 //  3. It moves leaders off draining stores (drainLeaders).
-//  4. Within each pool, it balances leaders, free space, replicas and bytes (balance).
+//  4. Within each pool, it splits and moves ranges by load (balanceLoad), and then balances leaders, free space, replicas
+//     and bytes (balance).
 //  5. Planner.Step returns the request that a range's leader should carry out now. It returns the same request until
 //     the leader's report shows that the step is done. Steps are idempotent, so resending is safe.
 //
