@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -27,7 +28,10 @@ const (
 	demoTenant       = "demo"
 	demoReadyTimeout = 2 * time.Minute
 	demoPoll         = 200 * time.Millisecond // interval between checks whether the cluster is ready
-	demoNodesMax     = 32
+	// demoRepairTimeout is how long a demo that has run before waits for missing replicas once its nodes are live. A
+	// stopped node or a tenant's policy may keep them missing.
+	demoRepairTimeout = 10 * time.Second
+	demoNodesMax      = 32
 )
 
 const demoHelp = `Runs a cluster on this machine, with each node as a child process, and creates
@@ -36,7 +40,8 @@ a tenant "demo". Ctrl-C stops all nodes. A node that ends is started again after
 
 The directory --data holds the keyfile, the credentials, the certificate for clients in other
 languages (ca.crt), the nodes' addresses (demo.json), their logs (nodeN.log) and their data
-(node1, node2, ...). A second run with the same directory starts the same cluster again.
+(node1, node2, ...). A second run with the same directory starts the same cluster again. While it
+runs, vipkv demo add, stop and start change its nodes.
 
 The demo saves its addresses and credentials as the context "demo", and selects it unless another
 context is selected. Other vipkv commands then need no flags: see vipkv context. The nodes share
@@ -59,6 +64,11 @@ type demo struct {
 	set          []string      // the values of --set, passed on to every node
 	noContext    bool          // --no-context
 	exe          string        // path of this program
+
+	// The goroutine that brings the cluster up and then follows the plan owns plan and these.
+	stops map[int]func() // for each node that was started: stops it, and waits for its end
+	ready demoReady
+	start func(node int)
 
 	mu struct {
 		sync.Mutex
@@ -105,6 +115,7 @@ func newDemo(a *app) *cobra.Command {
 	f.BoolVar(&d.noContext, "no-context", false, "do not save or select a context")
 	f.StringArrayVar(&d.set, "set", nil,
 		"a setting for the nodes, KEY=VALUE; can be repeated (see vipkv start)")
+	c.AddCommand(newDemoAdd(a), newDemoSwitch(a, true), newDemoSwitch(a, false))
 	return c
 }
 
@@ -140,7 +151,10 @@ func (d *demo) prepare(nodes int) (err error) {
 	if err := encryption.CreateKeyfile(d.dir.keyfile()); err != nil && !errors.Is(err, os.ErrExist) {
 		return err
 	}
-	d.mu.pids = make([]int, len(d.plan.Nodes))
+	if err := os.Remove(d.dir.running()); err != nil && !errors.Is(err, os.ErrNotExist) {
+		return err
+	}
+	d.stops, d.mu.pids = map[int]func(){}, make([]int, len(d.plan.Nodes))
 	return nil
 }
 
@@ -162,18 +176,26 @@ func (d *demo) run(ctx context.Context) error {
 			node: node, exe: d.exe, args: args, log: d.dir.log(node),
 			restartDelay: d.restartDelay, report: d.handleEvent,
 		}
+		nodeCtx, cancel := context.WithCancel(groupCtx)
+		plan, ended := demoPlan{Nodes: slices.Clone(d.plan.Nodes)}, make(chan struct{})
+		d.stops[node] = func() {
+			cancel()
+			<-ended
+		}
 		g.Go(func() error {
-			if err := d.plan.invite(d.dir, node); err != nil {
+			defer close(ended)
+			defer cancel()
+			if err := plan.invite(d.dir, node); err != nil {
 				return fmt.Errorf("invite node %d: %w", node, err)
 			}
-			return child.run(groupCtx)
+			return child.run(nodeCtx)
 		})
 	}
+	d.start = start
 	g.Go(func() error {
 		err := d.bringUp(groupCtx, start)
 		if err == nil || ctx.Err() != nil {
-			<-groupCtx.Done() // keep the demo running, even if all nodes have ended
-			return nil
+			return d.follow(groupCtx, start) // keeps the demo running, even if all nodes have ended
 		}
 		return err
 	})
@@ -188,8 +210,13 @@ func (d *demo) run(ctx context.Context) error {
 func (d *demo) bringUp(ctx context.Context, start func(node int)) error {
 	// Start all members at once, because the cluster may not answer until a majority is running.
 	members := d.plan.lastMember(d.dir)
-	for node := 1; node <= members; node++ {
+	for _, node := range d.plan.wanted()[:d.plan.wantedUpTo(members)] {
 		start(node)
+	}
+	for i, n := range d.plan.Nodes {
+		if n.Stopped {
+			d.logf("node %d stays stopped until vipkv demo start %[1]d\n", i+1)
+		}
 	}
 	readyBy := time.Now().Add(demoReadyTimeout)
 	admin, err := d.awaitAdminCredential(ctx, readyBy)
@@ -205,14 +232,29 @@ func (d *demo) bringUp(ctx context.Context, start func(node int)) error {
 	for node := members + 1; node <= len(d.plan.Nodes); node++ {
 		// The nodes join one after the other, so that the demo's node n gets node id n.
 		if err := d.wait(ctx, cl, readyBy, func(s *vipkvpb.StatusResponse) string {
-			return notLiveReason(s, node-1)
+			d.stopRemoved(s, members)
+			return notLiveReason(s, d.plan.wantedUpTo(node-1))
 		}); err != nil {
 			return err
 		}
-		start(node)
+		if !d.plan.Nodes[node-1].Stopped {
+			start(node)
+		}
 	}
+	repairBy := time.Now().Add(demoRepairTimeout)
 	if err := d.wait(ctx, cl, readyBy, func(s *vipkvpb.StatusResponse) string {
-		return unhealthyReason(s, len(d.plan.Nodes))
+		d.stopRemoved(s, members)
+		nodes := len(d.plan.wanted())
+		switch reason := unhealthyReason(s, nodes); {
+		case notLiveReason(s, nodes) != "" || s.Ranges == 0 || members == 1:
+			repairBy = time.Now().Add(demoRepairTimeout)
+			return reason
+		case reason != "" && time.Now().Before(repairBy):
+			return reason
+		case reason != "":
+			d.logf("continuing with %s: see vipkv status\n", reason)
+		}
+		return ""
 	}); err != nil {
 		return err
 	}
@@ -246,6 +288,7 @@ func (d *demo) bringUp(ctx context.Context, start func(node int)) error {
 		ready.UpgradeWaits = upgradeWaits(upgrade)
 	}
 	d.saveContext(&ready)
+	d.ready = ready
 	return d.announce(ready)
 }
 
@@ -272,6 +315,7 @@ func (d *demo) wait(
 	ctx context.Context, cl *client.Client, deadline time.Time, check func(*vipkvpb.StatusResponse) string,
 ) error {
 	for {
+		d.resumeStarted()
 		s, err := cl.Admin().Status(ctx)
 		if code, _ := explain(err); err != nil && code == exitDenied {
 			return err

@@ -20,7 +20,7 @@ const (
 
 // demoEvent reports the start or the end of a node's process.
 type demoEvent struct {
-	Event string `json:"event"` // started, restarted, exited
+	Event string `json:"event"` // started, restarted, exited, stopped
 	Node  int    `json:"node"`
 	PID   int    `json:"pid"`
 	Code  int    `json:"code,omitempty"` // exit code, for "exited"; -1: ended by a signal

@@ -127,6 +127,9 @@ func (d *demo) saveContext(r *demoReady) {
 func (d *demo) handleEvent(e demoEvent) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	for len(d.mu.pids) < e.Node {
+		d.mu.pids = append(d.mu.pids, 0)
+	}
 	d.mu.pids[e.Node-1] = e.PID
 	if e.Event == "exited" {
 		d.mu.pids[e.Node-1] = 0
@@ -143,6 +146,10 @@ func (d *demo) handleEvent(e demoEvent) {
 		}
 		// Ignore the error: the cluster keeps running even if standard output is closed.
 		_ = d.a.printJSON(e)
+		return
+	}
+	if e.PID == 0 {
+		d.logf("node %d %s\n", e.Node, e.Event)
 		return
 	}
 	d.logf("node %d %s, pid %d\n", e.Node, e.Event, e.PID)

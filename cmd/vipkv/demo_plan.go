@@ -24,17 +24,20 @@ type demoPlan struct {
 	Nodes []demoNode `json:"nodes"`
 }
 
-// demoNode is one node's addresses.
+// demoNode is one node's addresses and labels.
 type demoNode struct {
 	Listen     string `json:"listen"`
 	ListenPeer string `json:"listen_peer"`
 	ListenHTTP string `json:"listen_http"`
+	Locality   string `json:"locality,omitempty"` // as for vipkv start
+	Stopped    bool   `json:"stopped,omitempty"`  // by vipkv demo stop, or because it was removed
 }
 
 // demoDir is the directory of a demo (--data). Its methods return the paths of the files in it.
 type demoDir string
 
 func (d demoDir) plan() string            { return filepath.Join(string(d), "demo.json") }
+func (d demoDir) running() string         { return filepath.Join(string(d), "running.json") }
 func (d demoDir) keyfile() string         { return filepath.Join(string(d), "keyfile") }
 func (d demoDir) credentials() string     { return filepath.Join(string(d), "credentials.json") }
 func (d demoDir) adminCredential() string { return filepath.Join(string(d), "admin.credential") }
@@ -81,6 +84,9 @@ func (p demoPlan) startArgs(dir demoDir, id int, set []string) []string {
 	}
 	if id == 1 {
 		args = append(args, "--init", "--admin-credential-out", dir.adminCredential())
+	}
+	if n.Locality != "" {
+		args = append(args, "--locality="+n.Locality)
 	}
 	isCache := func(s string) bool { return strings.HasPrefix(s, "cache-bytes=") }
 	if !slices.ContainsFunc(set, isCache) {

@@ -4,7 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"time"
+	"strings"
+"time"
 
 	"github.com/spf13/cobra"
 
@@ -92,7 +93,7 @@ func (a *app) awaitDecommission(
 		}
 		replicas = max(replicas, d.Replicas)
 		now := progress{done: d.Done, part: uint64(replicas - d.Replicas), whole: uint64(replicas),
-			text: leftText(d), detail: d.Note}
+			text: "replicas of " + rangeCount(d.Replicas) + " left", detail: strings.TrimSuffix(size(d.Bytes)+"; "+d.Note, "; ")}
 		if d.Missing != "" {
 			now.text, now.detail = now.text+"; "+d.Missing, ""
 		}
@@ -113,8 +114,12 @@ func newNodeDead(a *app) *cobra.Command {
 			if err != nil {
 				return fmt.Errorf("node %d counts as lost, but its replicas were not counted: %w", id, err)
 			}
+			text := leftText(d) + "; " + cmp.Or(d.Missing, "other nodes take them")
+			if d.Replicas == 0 {
+				text = "it holds nothing"
+			}
 			return a.result(object{"node": id, "state": "lost", "replicas": d.Replicas, "missing": d.Missing},
-				"node %d counts as lost: %s; %s\n", id, leftText(d), cmp.Or(d.Missing, "other nodes take them"))
+				"node %d counts as lost: %s\n", id, text)
 		}),
 	}
 }

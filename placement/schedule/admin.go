@@ -137,11 +137,16 @@ func (p *Planner) Stranded(c *Cluster, store proto.StoreID) string {
 				}
 			}
 		}
-		places := in.targets
+		places, held := in.targets, 0
 		for _, id := range r.storesExcept(store) {
-			if takes, admitted := in.places[id]; admitted && !takes {
-				places++
+			if takes, admitted := in.places[id]; admitted {
+				if held++; !takes {
+					places++
+				}
 			}
+		}
+		if held >= class.Replicas {
+			continue // its replacement is there already
 		}
 		if places < class.Replicas {
 			return fmt.Sprintf("range %d needs %d other nodes%s that are live, not drained and not low on space, "+

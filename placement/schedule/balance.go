@@ -194,8 +194,7 @@ func (p *Planner) moveOne(stores []*load, tolerance int, b band) bool {
 // pickReplica chooses a range whose replica may move from the source store (from) to the target store (to) within a band
 // of bytes. It prefers ranges that the source does not lead, and returns nil if no range qualifies.
 func (p *Planner) pickReplica(from, to *load, b band) (fallback *Range) {
-	for _, r := range p.candidates(from).held {
-		p.effort--
+	for r := range p.sample(from) {
 		if !b.allows(r, from, to) || !p.view.mayMove(r, from, to) || !p.balanceable(r) {
 			continue
 		}

@@ -1,6 +1,7 @@
 package schedule
 
 import (
+	"iter"
 	"slices"
 
 	"github.com/vipkv/vipkv/proto"
@@ -11,7 +12,9 @@ const (
 	// each tick.
 	windowRanges = 20_000
 	// effortPerTick is about how many times a tick may examine a range for a move of a replica.
-	effortPerTick = 50_000
+	effortPerTick = 30_000
+	// sampleRanges is how many of a store's ranges are examined for a move to one other store.
+	sampleRanges = 48
 	// holdTicks is how long balancing leaves a range alone after hold.
 	holdTicks = 3000
 )
@@ -55,6 +58,23 @@ func (p *Planner) candidates(l *load) *candidates {
 	return &p.byStore[l.index]
 }
 
+// sample yields up to sampleRanges of the healthy ranges on a store, and charges them to the tick's effort. In a longer
+// list, each call begins somewhere else. Otherwise a new store would get neighbouring ranges, and so whole tenants.
+func (p *Planner) sample(l *load) iter.Seq[*Range] {
+	held, first := p.candidates(l).held, uint64(0)
+	if len(held) > sampleRanges {
+		p.samples++
+		first = p.samples * 0x9E3779B97F4A7C15 >> 32 // Fibonacci hashing spreads consecutive numbers evenly
+	}
+	return func(yield func(*Range) bool) {
+		for i := range min(len(held), sampleRanges) {
+			if p.effort--; !yield(held[(first+uint64(i))%uint64(len(held))]) {
+				return
+			}
+		}
+	}
+}
+
 // balanceable reports whether balancing by numbers or bytes may move the range's leader or one of its replicas (I9).
 func (p *Planner) balanceable(r *Range) bool {
 	return !r.Hot && !p.awaitsLoad(r) && p.held[r.ID()] <= p.tick && p.movable(r)
@@ -80,6 +100,23 @@ func (p *Planner) pools() (pools [][]*load) {
 	return pools
 }
 
+// repairingPools returns the pools that replicas are entering for a repair, a policy or a decommission.
+// Balancing waits there: it would take bandwidth from these moves, and judge by numbers that they are about to change.
+// An operator that makes no progress does not count.
+func (p *Planner) repairingPools() map[string]bool {
+	pools := map[string]bool{}
+	for _, o := range p.ops {
+		if o.kind != AddReplicas && o.kind != ReplaceReplica && o.kind != RelocateReplica ||
+			p.tick-o.progressTick > p.cfg.StepTimeoutTicks {
+			continue
+		}
+		for _, l := range p.view.loadsOf(o.targets()) {
+			pools[l.Pool] = true
+		}
+	}
+	return pools
+}
+
 // balance evens out leaders, free space, replicas and bytes, in this order.
 func (p *Planner) balance(c *Cluster) {
 	p.moveWindow(c)
@@ -88,8 +125,10 @@ func (p *Planner) balance(c *Cluster) {
 		p.balanceLeaders(stores)
 	}
 	p.relieveDisks()
+	repairing := p.repairingPools()
 	for _, stores := range pools {
-		if len(stores) > p.cfg.Replicas { // otherwise every healthy range has a replica on each store
+		// With no more stores than replicas, every healthy range has a replica on each store.
+		if len(stores) > p.cfg.Replicas && !repairing[stores[0].Pool] {
 			p.balanceReplicas(stores)
 			p.balanceBytes(stores)
 		}

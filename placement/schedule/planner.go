@@ -39,6 +39,7 @@ type Planner struct {
 	// The state of balancing. tried and triedBytes are the stores that have had their turn as the source of moves.
 	window            []*Range     // see moveWindow
 	byStore           []candidates // for each of view.loads; nil until it is needed
+	samples           uint64       // see sample
 	effort            int          // what is left of effortPerTick
 	tried, triedBytes map[proto.StoreID]bool
 }

@@ -41,6 +41,7 @@ type sim struct {
 	slow     float64 // probability that a step, a report or an election does not happen in a round
 	begun    int     // operators begun since it was reset
 	trace    []string
+	amend    func(*Cluster) // if set, adds labels and policies to the planner's input
 }
 
 func newSim(seed uint64, stores, ranges int) *sim {
@@ -98,6 +99,9 @@ func (s *sim) cluster() *Cluster {
 	}
 	for _, r := range s.ranges {
 		c.Ranges = append(c.Ranges, &r.Range)
+	}
+	if s.amend != nil {
+		s.amend(c)
 	}
 	return c
 }

@@ -106,13 +106,12 @@ func (p *Planner) balanceBytes(stores []*load) {
 	}
 }
 
-// largestMovable returns the largest range whose replica may move between two stores within a band, or nil.
+// largestMovable returns the largest range of a sample whose replica may move between two stores within a band, or nil.
 func (p *Planner) largestMovable(from, to *load, b band) (best *Range) {
 	if to.incoming >= p.balanceMovesMax() {
 		return nil
 	}
-	for _, r := range p.candidates(from).held {
-		p.effort--
+	for r := range p.sample(from) {
 		if r.Bytes >= negligibleBytes && (best == nil || r.Bytes > best.Bytes) &&
 			b.allows(r, from, to) && p.view.mayMove(r, from, to) && p.balanceable(r) {
 			best = r
