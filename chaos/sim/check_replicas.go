@@ -251,7 +251,7 @@ func coverAll(ranges []*internalpb.Descriptor) bool {
 
 // whyRangeNotConverged returns why the range of l has not converged, or "" if it has.
 func (o *replicaChecker) whyRangeNotConverged(l leaderStatus) string {
-	if replica.InJoint(l.Descriptor) || len(l.Descriptor.Replicas) != min(wantVoters, o.c.o.Stores) {
+	if replica.InJoint(l.Descriptor) || len(l.Descriptor.Replicas) != o.c.policies.wanted(l.Descriptor) {
 		return fmt.Sprintf("has %d replicas", len(l.Descriptor.Replicas))
 	}
 	for _, p := range l.Descriptor.Replicas {

@@ -30,5 +30,6 @@ const (
 	Past            = "past"                // garbage collection changes no readable data
 	Script          = "script"              // a script gets the answers that it expects
 	Versions        = "versions"            // the cluster's version never passes the format of a store
+	Residency       = "residency"           // a store that confirms that a tenant has left has none of its rows
 	Invariant       = "invariant"           // any other condition
 )

@@ -34,6 +34,7 @@ type cluster struct {
 	operator       *operator
 	nemesis        *nemesis
 	upgrade        *upgrade
+	policies       *policies
 	history        []history.Op
 	counts         Counts
 	codec          *encryption.Codec
@@ -50,6 +51,7 @@ func newCluster(o *Options, log func(string, ...any)) *cluster {
 	c.replicaChecker = newReplicaChecker(c)
 	c.clusterChecker = &clusterChecker{c: c, markers: [][]byte{[]byte(workload.BodyMark)}}
 	c.operator, c.upgrade = newOperator(c), &upgrade{c: c}
+	c.policies = newPolicies(c)
 	for i := 1; i <= o.Stores; i++ {
 		c.stores = append(c.stores, newStore(c, i))
 	}

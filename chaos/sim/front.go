@@ -101,7 +101,7 @@ func (f *front) fillRandom(b []byte) {
 // nodeInfo describes the node of a store. A node and its store have the same id.
 func nodeInfo(id proto.StoreID) *internalpb.NodeInfo {
 	return &internalpb.NodeInfo{
-		NodeId: uint64(id), ClientAddress: address(id), PeerAddress: address(id),
+		NodeId: uint64(id), ClientAddress: address(id), PeerAddress: address(id), Locality: labelsOf(id),
 		NewestVersion: uint32(version.Newest)}
 }
 

@@ -36,7 +36,7 @@ type faultClass struct {
 }
 
 func faultClasses() []faultClass {
-	return slices.Concat(processFaults(), netFaults(), diskFaults(), rangeFaults())
+	return slices.Concat(processFaults(), netFaults(), diskFaults(), rangeFaults(), policyFaults())
 }
 
 func classOf(name string) *faultClass {

@@ -88,7 +88,10 @@ func (c *cluster) logReplicas() {
 // awaitConvergence is the liveness phase: it fails the run unless the cluster converges within healMax.
 func (c *cluster) awaitConvergence() {
 	for deadline := c.k.now + healMax; c.k.failure == nil; c.k.runUntil(c.k.now+100*ms, nil) {
-		why := c.replicaChecker.whyNotConverged()
+		why := c.policies.whyNotMet()
+		if why == "" {
+			why = c.replicaChecker.whyNotConverged()
+		}
 		if why == "" {
 			why = c.clusterChecker.whyNotConverged()
 		}
