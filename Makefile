@@ -175,6 +175,13 @@ bench-others: build build-bench ## compare with NATS and Redis (needs nats-serve
 bench-large: build build-bench ## compare with etcd at 10 million keys (needs 24 GiB of memory, 30 GiB of disk)
 	GOMEMLIMIT=3GiB bin/bench -keys 10000000 -only '^(put|get|scan), 64$$' $(BENCH)
 
+bench-planner: ## simulate the planner with 1,000 stores and 1,000,000 ranges (five minutes, 2 GiB of memory)
+	go test ./placement/schedule -run TestLargeCluster -count=1 -v -timeout=1h -stores 1002 -ranges 1000000
+
+REPAIR_MIB ?= 2048
+bench-repair: ## measure the repair of REPAIR_MIB=2048 against a plain copy, and the clients' p99 meanwhile
+	go test ./chaos/proc -run TestRepairRate -count=1 -v -timeout=1h -repair-mib $(REPAIR_MIB)
+
 bench-restart: build build-bench ## check that a node with 8 GiB is ready in 3 s (needs 20 GiB of disk)
 	bin/bench -restart 8 $(BENCH)
 

@@ -5,7 +5,7 @@ import (
 	"context"
 	"fmt"
 	"strings"
-"time"
+	"time"
 
 	"github.com/spf13/cobra"
 
