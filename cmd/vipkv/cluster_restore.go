@@ -22,7 +22,8 @@ DIR.identity. Move DIR and DIR.identity to the machine of their node, and start 
 
 The new cluster has the tenants, data and credentials of the old one, but a different id. It
 never connects to the old cluster, which can keep running. The copies must include a quorum of
-each range's replicas. Otherwise the command fails and changes nothing.`
+each range's replicas. Otherwise the command fails and changes nothing. If a majority of
+the nodes is lost and there are no such copies, see vipkv cluster recover.`
 
 func newClusterRestore(a *app) *cobra.Command {
 	var keyfile string

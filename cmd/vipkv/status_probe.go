@@ -18,7 +18,7 @@ const probeTimeout = 3 * time.Second
 // quorumAdvice says what to do about a missing quorum.
 const quorumAdvice = "start the nodes that are down, or repair the network between the peer ports; the cluster " +
 	"continues by itself once a majority is back. If their disks are lost, keep the remaining data " +
-	"directories and see vipkv cluster restore --help"
+	"directories and see vipkv cluster recover --help"
 
 // diagnose explains why the call for the status has failed with the error cause. If the cluster did not answer, it asks
 // each endpoint directly, and prints the result.

@@ -388,3 +388,24 @@ func (o *openedCopy) moveToCluster(r Restored, k *encryption.Keyfile, signer *au
 	}
 	return r.Identity.Confirm()
 }
+
+// CheckSurvivors checks that the stores belong to different nodes of one cluster, and that the keyfile is that
+// cluster's. It reads only the stores' own records. stale is set, with the reason, if a node has kept running after its
+// directory was copied, so that the copy may lack entries that the node has acknowledged.
+func CheckSurvivors(k *encryption.Keyfile, copies []Copy, stores []engine.Engine) (stale, err error) {
+	var opened []*openedCopy
+	for i, e := range stores {
+		o := &openedCopy{Copy: copies[i], store: e}
+		if o.id, err = engine.ReadIdentity(e); err == nil {
+			err = errors.Join(checkKeyfile(e, k), checkNotRestoring(e))
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", o.DataDir, err)
+		}
+		opened = append(opened, o)
+	}
+	if err := checkSameCluster(opened); err != nil {
+		return nil, err
+	}
+	return checkNoStaleCopy(opened), nil
+}

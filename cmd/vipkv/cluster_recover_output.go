@@ -1,0 +1,107 @@
+package main
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/vipkv/vipkv/kv/recovery"
+	"github.com/vipkv/vipkv/proto"
+)
+
+const planLosses = `
+behind       may lack any write after its newest one
+gone         no survivor has these keys; they will be empty
+quarantined  as behind, and the replica was found to differ from the others
+
+A transaction with keys in such a range and in another may be there in part. A stream that has
+lost records gives their sequence numbers to new ones.
+`
+
+const planHold = `
+The system range may have lost changes: revoked credentials may be valid again, and a tenant
+created at the end may be gone with its keys. So all tenants will be suspended until
+vipkv cluster recover confirm.
+`
+
+func nodeIDs(ids []proto.NodeID) []uint64 {
+	out := []uint64{}
+	for _, id := range ids {
+		out = append(out, uint64(id))
+	}
+	return out
+}
+
+func planJSON(p *recovery.Plan) object {
+	var spans []object
+	for _, s := range p.Spans {
+		spans = append(spans, object{"id": s.Range, "node": s.Node, "fate": s.Fate, "bytes": max(s.Bytes, 0),
+			"newest_write_ms": s.NewestMs}.bytes("start", s.Start).bytes("end", s.End))
+	}
+	return object{"cluster_id": fmt.Sprintf("%x", p.Cluster), "survivors": nodeIDs(p.Survivors), "lost": nodeIDs(p.Lost),
+		"needed": p.Needed(), "suspends_tenants": p.HoldsTenants(), "stale": p.Stale, "ranges": spans}
+}
+
+func (a *app) printPlan(p *recovery.Plan) error {
+	rows := [][]string{{"RANGE", "START", "END", "FATE", "NODE", "SIZE", "NEWEST WRITE"}}
+	for _, s := range p.Spans {
+		if s.Fate == recovery.Whole {
+			continue
+		}
+		newest := "none"
+		if s.NewestMs != 0 {
+			newest = time.UnixMilli(s.NewestMs).UTC().Format("2006-01-02T15:04:05.000Z")
+		}
+		rows = append(rows, []string{u64(uint64(s.Range)), formatBound(s.Start, "first", p.Tenants),
+			formatBound(s.End, "last", p.Tenants), string(s.Fate), u64(uint64(s.Node)), size(uint64(max(s.Bytes, 0))), newest})
+	}
+	head := fmt.Sprintf("cluster %x\nsurviving: %s\n", p.Cluster, strings.Join(nodeNames(nodeIDs(p.Survivors)), ", "))
+	if len(p.Lost) > 0 {
+		head += "lost:      " + strings.Join(nodeNames(nodeIDs(p.Lost)), ", ") + "\n"
+	}
+	if !p.Needed() {
+		return a.printf("%s\n%v\n", head, recovery.ErrNotNeeded)
+	}
+	if p.Stale != "" {
+		head += "warning:   " + p.Stale + "\n"
+	}
+	if err := a.printf("%s\n%d of %d ranges may have lost writes:\n\n", head, len(rows)-1, len(p.Spans)); err != nil {
+		return err
+	}
+	if err := a.table(rows); err != nil {
+		return err
+	}
+	if p.HoldsTenants() {
+		return a.printf("%s%s", planLosses, planHold)
+	}
+	return a.printf("%s", planLosses)
+}
+
+func (a *app) printRecovered(r *recovery.Result) error {
+	rows, nodes := [][]string{{"NODE", "PEERS", "DATA", "IDENTITY"}}, []object{}
+	for _, n := range r.Nodes {
+		rows = append(rows, []string{u64(uint64(n.ID)), n.Source.PeerAddress, n.DataDir, n.Identity})
+		nodes = append(nodes, object{"node": n.ID, "peer_address": n.Source.PeerAddress, "data": n.DataDir, "identity": n.Identity})
+	}
+	if a.json {
+		return a.printJSON(object{"cluster_id": fmt.Sprintf("%x", r.Cluster), "nodes": nodes, "repeated": r.Repeated,
+			"suspended": append([]string{}, r.Suspended...), "plan": planJSON(r.Plan)})
+	}
+	head := "\ncluster %x is ready to be started\n\n"
+	if r.Repeated {
+		head = "an earlier run has finished this recovery, and made cluster %x\n\n"
+	}
+	if err := a.printf(head, r.Cluster); err != nil {
+		return err
+	}
+	if err := a.table(rows); err != nil {
+		return err
+	}
+	next := "\nStart each node with its new data and identity directories, and never on its old ones.\n" +
+		"Each range has one replica now, so let new nodes join soon (vipkv node join).\n"
+	if len(r.Suspended) > 0 {
+		next += fmt.Sprintf("Suspended tenants: %d. Repeat the latest revocations, then run vipkv cluster recover confirm.\n",
+			len(r.Suspended))
+	}
+	return a.printf("%s", next)
+}
