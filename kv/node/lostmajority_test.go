@@ -3,6 +3,7 @@ package node_test
 import (
 	"context"
 	"crypto/sha256"
+	"encoding/binary"
 	"errors"
 	"io/fs"
 	"maps"
@@ -18,6 +19,7 @@ import (
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/porttest"
+	"github.com/vipkv/vipkv/proto/storage"
 	"github.com/vipkv/vipkv/raftstore/engine"
 )
 
@@ -49,6 +51,21 @@ func (c endsAfter) Err() error {
 		return context.Canceled
 	}
 	return nil
+}
+
+// leaveIntent gives a key an intent whose primary key, "b", has none. The intent gets the stored value of the key like.
+func (c *cluster) leaveIntent(i int, like, key []byte, start uint64) {
+	c.withEngine(i-1, func(e engine.Engine) {
+		intent := []byte{0x12, 0} // see docs/formats.md
+		for _, n := range []uint64{start + 1, start + 2, uint64(proto.Timestamp(start).Physical())} {
+			intent = binary.BigEndian.AppendUint64(intent, n)
+		}
+		value, err := e.Get(keys.Version(like, proto.Timestamp(start)))
+		c.must(err)
+		var b storage.Batch
+		b.Set(keys.Data(key), slices.Concat(intent, []byte{1, 2, byte(keys.SpacePlain), 'b'}, value))
+		c.must(e.Commit(&b, true))
+	})
 }
 
 func agree(*recovery.Plan) error { return nil }
@@ -91,6 +108,8 @@ func TestLostMajorityTheLastNodeIsRecoveredAndGrowsToThree(t *testing.T) {
 	both := []client.Mutation{{Key: []byte("a"), Value: []byte("1")}, {Key: []byte("z"), Value: []byte("1")}}
 	written, err := acme.Commit(ctx, client.Transaction{Mutations: both})
 	c.must(err)
+	_, err = acme.Get(ctx, []byte("z")) // waits until the intent is a version
+	c.must(err)
 	for _, key := range [][]byte{nil, keys.TenantPrefix(1), keys.TenantPrefix(2)} {
 		c.verified(key) // node 1 has all entries
 	}
@@ -104,6 +123,7 @@ func TestLostMajorityTheLastNodeIsRecoveredAndGrowsToThree(t *testing.T) {
 	if _, err := recovery.Apply(ctx, c.survivors(1, 2), out, agree); !errors.Is(err, recovery.ErrNotNeeded) {
 		t.Fatalf("two of three: %v", err)
 	}
+	c.leaveIntent(1, keys.Plain(1, []byte("z")), keys.Plain(1, []byte("y")), written.Version)
 	cfg, before := c.survivors(1), fileHashes(t, c.data(0))
 	plan, err := recovery.Examine(ctx, cfg)
 	c.must(err)
@@ -155,10 +175,53 @@ func TestLostMajorityTheLastNodeIsRecoveredAndGrowsToThree(t *testing.T) {
 			t.Fatalf("%s: %q, %v", m.Key, got.Value, err)
 		}
 	}
+	if got, err := acme.Get(ctx, []byte("y")); !errors.Is(err, client.ErrNotFound) {
+		t.Fatalf("the key of a transaction whose primary key was lost: %+v, %v", got, err)
+	}
 	if later, err := acme.Commit(ctx, client.Transaction{Mutations: both}); err != nil || later.Version <= written.Version {
 		t.Fatalf("version %d after %d: %v", later.Version, written.Version, err)
 	}
 	if !maps.Equal(before, fileHashes(t, c.data(0))) {
 		t.Error("the survivor's files have changed")
+	}
+}
+
+// Two of four nodes are a quorum of some ranges only, and the result must use both.
+func TestLostMajorityWithTwoSurvivors(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: two clusters")
+	}
+	c := newCluster(t, 4)
+	ctx := t.Context()
+	_, credential, err := c.admin.Admin().CreateTenant(ctx, "acme")
+	c.must(err)
+	names := []string{"b", "d", "f", "h", "k", "m", "p"}
+	c.splitAt("acme", names...)
+	c.wait("replicas on node 4", func() error {
+		nodes, err := c.admin.Admin().ListNodes(ctx)
+		if err == nil && nodes[3].Replicas < 4 {
+			err = errors.New("it has too few")
+		}
+		return err
+	})
+	acme := c.open(credential)
+	for _, name := range names {
+		_, err := acme.Put(ctx, []byte(name), []byte(name), client.PutOptions{})
+		c.must(err)
+		c.verified(keys.Plain(1, []byte(name)))
+	}
+	c.stopAll()
+	result, err := recovery.Apply(ctx, c.survivors(2, 4), filepath.Join(c.home, "recovered"), agree)
+	c.must(err)
+	r := c.recovered(result)
+	done, err := r.admin.Admin().ConfirmRecovery(ctx)
+	if err != nil || (len(done.Resumed) == 1) != result.Plan.HoldsTenants() {
+		t.Fatalf("%v, %v after %+v", done, err, result.Plan)
+	}
+	acme = r.open(credential)
+	for _, name := range names {
+		if got, err := acme.Get(ctx, []byte(name)); err != nil || string(got.Value) != name {
+			t.Errorf("%s: %q, %v after %+v", name, got.Value, err, result.Plan)
+		}
 	}
 }

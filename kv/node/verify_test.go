@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -172,9 +173,9 @@ func TestVerifyByItselfOnlyAlarmsWithoutAMajority(t *testing.T) {
 	}
 }
 
-func TestVerifyRaisesNoFalseAlarmAndWakesNothing(t *testing.T) {
+func TestVerifyRaisesNoFalseAlarmUnderLoad(t *testing.T) {
 	if testing.Short() {
-		t.Skip("needs time: a load, and ranges that go to sleep")
+		t.Skip("needs time: a load with splits and garbage")
 	}
 	c := newCluster(t, 3, func(t *node.Tunables) { t.SplitBytes, t.History = 64<<10, 3*time.Second })
 	acme, admin := c.tenant("acme"), c.admin.Admin()
@@ -215,12 +216,27 @@ func TestVerifyRaisesNoFalseAlarmAndWakesNothing(t *testing.T) {
 		}
 		return nil
 	})
-	stop()
-	writers.Wait()
-	key := keys.Plain(proto.TenantID(c.tenantID("acme")), []byte("5"))
-	c.wait("checks that log nothing", func() error {
-		if before, after := c.verified(key), c.verified(key); before.Index != after.Index {
-			return fmt.Errorf("the index went from %d to %d", before.Index, after.Index)
+}
+
+func TestVerifyWakesNoRange(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: ranges that go to sleep")
+	}
+	c := newCluster(t, 3)
+	c.tenant("acme")
+	names := strings.Split("abcdefghijklmnop", "")
+	c.splitAt("acme", names...)
+	// The system range and the cluster's own records are awake, and each worker wakes a replica now and then.
+	few := regexp.MustCompile(`vipkv_raftstore_awake_replicas [0-6]\n`)
+	c.wait("comparisons that log nothing and wake nothing", func() error {
+		for _, name := range names[:len(names)-1] {
+			key := keys.Plain(1, []byte(name))
+			if before, after := c.verified(key), c.verified(key); before.Index != after.Index {
+				return fmt.Errorf("the index of range %d went from %d to %d", after.RangeId, before.Index, after.Index)
+			}
+			if !few.MatchString(c.scrape(1)) {
+				return fmt.Errorf("many replicas are awake")
+			}
 		}
 		return nil
 	})
