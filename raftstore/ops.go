@@ -32,6 +32,8 @@ func (s *Calls) Begin(id proto.RangeID) (*replica.Status, error) {
 		return nil, notLeader(id, 0)
 	case !st.Leads:
 		return nil, notLeader(id, storeOf(st.Descriptor, st.Leader))
+	case st.Frozen: // the caller looks the keys up again, until the range has merged or thawed
+		return nil, &rpcerr.StaleEpochError{StaleEpoch: &vipkvpb.StaleEpoch{}}
 	case st.AppliedTerm != st.Term:
 		return nil, rpcerr.Throttled(fmt.Sprintf("range %d has a new leader", id), retryAfter)
 	}
@@ -39,11 +41,12 @@ func (s *Calls) Begin(id proto.RangeID) (*replica.Status, error) {
 }
 
 // StateIn returns the range's state in a view. That state matches the data in the view, whereas the result of Begin may
-// be older or newer. StateIn fails with *rpcerr.NotLeaderError if the view has no replica of the range, or one
-// that lacks a part of the range's keys (replica.HeldSpan).
+// be older or newer. StateIn fails with *rpcerr.NotLeaderError if the view has no replica of the range, one
+// that lacks a part of the range's keys (replica.HeldSpan), or one that is frozen for a merge.
 func (s *Calls) StateIn(view storage.Reader, id proto.RangeID) (*internalpb.RangeState, error) {
 	state, err := replica.ReadState(view, id)
-	if errors.Is(err, storage.ErrNotFound) || len(state.GetHeldEnd()) > 0 || state.GetQuarantined() {
+	if errors.Is(err, storage.ErrNotFound) || len(state.GetHeldEnd()) > 0 || state.GetQuarantined() ||
+		state.GetFreeze() != nil {
 		return nil, notLeader(id, 0)
 	}
 	return state, err
@@ -189,13 +192,14 @@ func (s *Calls) Report(
 			st, ok := s.Status(id)
 			if p := c.Progress(id); ok && p != nil {
 				r.Led = append(r.Led, &internalpb.RangeHeartbeat{
-					Desc: st.Descriptor, Term: st.Term, Applied: st.Applied, Bytes: st.Bytes, Progress: p})
+					Desc: st.Descriptor, Term: st.Term, Applied: st.Applied, Bytes: st.Bytes, Progress: p,
+					Merging: st.Merge != nil || st.Frozen})
 			} else if changesOnly {
 				r.NotLed = append(r.NotLed, uint64(id))
 			}
 			if ok && st.LeaderlessTicks >= orphanTicks {
-				r.Orphans = append(r.Orphans,
-					&internalpb.OrphanReplica{RangeId: uint64(id), ReplicaId: uint64(st.Replica)})
+				r.Orphans = append(r.Orphans, &internalpb.OrphanReplica{
+					RangeId: uint64(id), ReplicaId: uint64(st.Replica), Start: st.Start, Version: st.Version})
 			}
 		}
 	}

@@ -95,6 +95,12 @@ func (s *Calls) oversizedRanges(unsplittable map[proto.RangeID]uint64) (ids []pr
 // Split splits a range that this store leads at key, or in the middle if key is nil.
 func (s *Calls) Split(ctx context.Context, id proto.RangeID,
 	key []byte) (left, right *internalpb.Descriptor, err error) {
+	return s.SplitFor(ctx, id, key, internalpb.Border_BORDER_AUTOMATIC)
+}
+
+// SplitFor is Split with a reason. Any reason but BORDER_AUTOMATIC needs the gate version.Merges.
+func (s *Calls) SplitFor(ctx context.Context, id proto.RangeID, key []byte,
+	reason internalpb.Border) (left, right *internalpb.Descriptor, err error) {
 	if id == proto.SystemRange {
 		return nil, nil, errors.New("the system range is never split")
 	}
@@ -110,7 +116,7 @@ func (s *Calls) Split(ctx context.Context, id proto.RangeID,
 	if split.Right, err = s.cfg.AllocateRange(ctx); err != nil {
 		return nil, nil, fmt.Errorf("split range %d: %w", id, err)
 	}
-	split.Epoch = d.Epoch
+	split.Epoch, split.Border = d.Epoch, reason
 	split.Campaigner = s.campaigner(ctx, d, split.Right)
 	ctx, cancel := s.cfg.Wait.WithTimeout(ctx, changeTimeout)
 	defer cancel()

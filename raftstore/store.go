@@ -199,6 +199,12 @@ func (l *lockedSpans) Split(left, right proto.RangeID, key []byte) {
 	l.table.Split(left, right, key)
 }
 
+func (l *lockedSpans) Merge(left, right proto.RangeID, end []byte) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.table.Merge(left, right, end)
+}
+
 func (l *lockedSpans) Remove(id proto.RangeID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

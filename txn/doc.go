@@ -13,7 +13,7 @@
 //   - A group is a sequence of writes from one lane that are replicated as a single log entry.
 //   - A wave is a set of one tenant's writes that start together in several lanes (wave.go).
 //   - A view is a snapshot of the store's applied state.
-//   - A range's epoch is a version number that changes when the range splits.
+//   - A range's epoch is a version number that changes when the range splits or merges.
 //   - The oracle is the cluster's source of strictly increasing timestamps.
 //   - The safe point is the oldest timestamp at which a range can be read. Garbage collection advances it.
 //   - An intent is a provisional version written by a multi-range transaction. It locks its key until the transaction
@@ -100,7 +100,7 @@
 //	    retry of the request with "condition failed". The failed retry stores no request id, so the duplicate check would
 //	    not stop the original write. If that write could still run in a later term, it might succeed although the client
 //	    was told that it failed.
-//	I9. A cached version (newest.go) is used only in the term in which it was read. During that term every write to
+//	I9. A cached version (newest.go) is used only in the term and epoch in which it was read. Meanwhile every write to
 //	    the key is proposed by this executor, which evicts the version first, so the cache is never stale. Cached
 //	    values remain encrypted.
 //	I10. A prewrite does not lock a key for which a read or an older request is waiting, so no command starves. A

@@ -419,7 +419,7 @@ func (c *command) withView(ctx context.Context, f func(view storage.View) error)
 func (c *command) evaluate(r storage.Reader, now proto.Timestamp) (*mvcc.Result, error) {
 	env := &mvcc.Env{
 		Reader: r, Sealer: c.sealer, Tenant: c.Tenant, Draw: c.e.cfg.Draw, Now: now,
-		Start: c.state.Descriptor.GetStart(), End: c.state.Descriptor.GetEnd(),
+		Range: c.Range, Start: c.state.Descriptor.GetStart(), End: c.state.Descriptor.GetEnd(),
 		Newest: c.cachedVersion, IntentCutoff: c.intentCutoff, Pushed: c.pushed,
 		SafePoint:     c.state.SafePoint,
 		RequestWindow: c.e.requestWindow,

@@ -176,6 +176,9 @@ func (c *command) askLeader(
 	if !bytes.Equal(got.GetStart(), desc.GetStart()) || !bytes.Equal(got.GetEnd(), desc.GetEnd()) {
 		return closedTS{}, errBehind // the range was split, so the index may refer to another range's log
 	}
+	if id := proto.RangeID(got.GetRangeId()); id != 0 && id != c.Range {
+		return closedTS{}, errBehind // the range has merged, and another one has split off with the same span
+	}
 	newest = closedTS{at: proto.Timestamp(got.GetAt()), index: got.GetIndex(), requestedAt: asked}
 	if !c.coveredBy(newest) {
 		return closedTS{}, errBehind

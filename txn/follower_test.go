@@ -26,6 +26,8 @@ type follower struct {
 	exec   *txn.Executor
 	held   storage.View
 	asked  atomic.Int32 // requests to the leader
+	// answering, if not 0, replaces the id of the range that has closed a timestamp.
+	answering uint64
 }
 
 type sharedView struct{ storage.View }
@@ -54,7 +56,11 @@ func followerTest(t *testing.T, test func(t *testing.T, f *follower)) {
 				time.Sleep(time.Millisecond)
 				d := b.engine.RangeOf(cmd.Route.Key)
 				cmd.Range, cmd.Epoch = proto.RangeID(d.RangeId), d.Epoch.Version
-				return b.exec.Execute(ctx, cmd)
+				resp, err := b.exec.Execute(ctx, cmd)
+				if err == nil && f.answering != 0 {
+					mvcc.AnswerOf[*internalpb.ClosedTimestamp](resp).RangeId = f.answering
+				}
+				return resp, err
 			}
 		}).exec
 		test(t, f)
@@ -133,6 +139,15 @@ func TestFollowerThatMissedASplitRefuses(t *testing.T) {
 		f.held = f.NewView()
 		f.put("1")
 		f.Split(proto.FirstUserRange, keys.Plain(tenant, []byte("a")))
+		f.expect(0, 0, "refused", 1)
+	})
+}
+
+// After a merge and a split at the same key, another range with another log has the span of the follower's.
+func TestFollowerOfAMergedRangeRefuses(t *testing.T) {
+	followerTest(t, func(t *testing.T, f *follower) {
+		f.put("1")
+		f.answering = 99
 		f.expect(0, 0, "refused", 1)
 	})
 }

@@ -23,7 +23,7 @@ const (
 // newestCache is a cache of the newest versions of plain keys, that is, keys of the KV API. The values stay encrypted,
 // as on the disk (I9).
 //
-// An entry is valid only in the Raft term in which its version was read. In that term, every write to the key goes
+// An entry is valid only in the Raft term and epoch in which its version was read. Meanwhile, every write to the key goes
 // through beginChange, which removes the entry before the write is proposed. A Get that overlaps with a change of its
 // key does not cache its result, because its view may be older than the change. To detect an overlap, the Get compares
 // the key's change counter at its start and at its end.
@@ -51,6 +51,7 @@ type newestEntry struct {
 	tenant      proto.TenantID
 	rangeID     proto.RangeID // the range from which the version was read
 	term        uint64        // the range's term at that time
+	epoch       uint64        // and its version: keys that split off and merge back may have changed meanwhile
 	spanChanges uint64        // newestCache.spanChanges when the version was read
 }
 
@@ -93,7 +94,8 @@ func (n *newestCache) find(c *command) mvcc.Version {
 	s.mu.Lock()
 	e := s.byKey[string(c.NewestKey)]
 	s.mu.Unlock()
-	if e.rangeID != c.Range || e.term != c.state.Term || e.spanChanges != n.spanChanges.Load() {
+	if e.rangeID != c.Range || e.term != c.state.Term || e.epoch != c.Epoch ||
+		e.spanChanges != n.spanChanges.Load() {
 		n.misses.Add(1)
 		return mvcc.Version{}
 	}
@@ -122,7 +124,7 @@ func (n *newestCache) put(c *command, v mvcc.Version) {
 		s.dropLocked(s.victimLocked(c.Tenant))
 	}
 	s.byKey[string(c.NewestKey)] = newestEntry{
-		v, c.Tenant, c.Range, c.state.Term, c.cacheCounters.spanChanges}
+		v, c.Tenant, c.Range, c.state.Term, c.Epoch, c.cacheCounters.spanChanges}
 	s.bytes += size
 	s.shares.add(c.Tenant, size)
 }

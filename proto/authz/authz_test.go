@@ -61,7 +61,7 @@ func TestRules(t *testing.T) {
 		"Streams": "Append BatchAppend Replace Redact Truncate Retain",
 		"Admin": "DecommissionNode MarkNodeDead PlaceTenant ConfirmTenantPlacement MoveReplica CancelOperator " +
 			"CreateLimitedCredential SetRole DeleteRole AddTokenKey RevokeTokenKey " +
-			"VerifyRange ConfirmRecovery " +
+			"MergeRange VerifyRange ConfirmRecovery " +
 			"CreateTenant CreateCredential RevokeCredential SuspendTenant ResumeTenant DeleteTenant " +
 			"ActivateRootKey ReplaceAuthority EndAuthority TransferLeader SplitRange CreateJoinToken CorrectClock " +
 			"SetQuota " +

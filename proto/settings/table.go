@@ -52,6 +52,9 @@ type Values struct {
 	History time.Duration
 	// RequestsMax bounds the client requests in progress on a node. More are refused.
 	RequestsMax int
+	// Merge says whether small ranges merge, and MergeAfter how long they must have been cold (see placement.Merges).
+	Merge      Switch
+	MergeAfter time.Duration
 }
 
 // Defaults returns the values that apply where nothing was set.
@@ -66,6 +69,7 @@ func Defaults() Values {
 		HeartbeatInterval: 500 * time.Millisecond,
 		TickInterval:      100 * time.Millisecond,
 		History:           15 * time.Minute,
+		MergeAfter:        10 * time.Minute,
 		RequestsMax:       4096,
 
 		LoadInterval:       10 * time.Second,
@@ -112,6 +116,10 @@ func Table() []Setting {
 			duration(func(v *Values) *time.Duration { return &v.LoadInterval }, time.Second, time.Hour)},
 		{"lost-after", Live, version.Settings, "silence after which a store's replicas are replaced",
 			duration(func(v *Values) *time.Duration { return &v.LostAfter }, time.Second, 0)},
+		{"merge", Live, version.Merges, "whether small, cold ranges merge: on, off, or auto (off in an upgraded cluster)",
+			toggle(func(v *Values) *Switch { return &v.Merge })},
+		{"merge-after", Live, version.Merges, "how long two neighbours must have been cold before they merge",
+			duration(func(v *Values) *time.Duration { return &v.MergeAfter }, time.Second, 365*day)},
 		// One tenant may use only half of the requests, which must be at least 1.
 		{"requests-max", Live, version.Settings, "client requests that a node works on at a time",
 			count(func(v *Values) *int { return &v.RequestsMax }, 2, 0)},

@@ -50,6 +50,27 @@ func duration(field func(*Values) *time.Duration, low, high time.Duration) value
 	return number(field, low, high, parse, func(n int64) string { return input.FormatDuration(time.Duration(n)) })
 }
 
+// Switch is the value of a setting that turns a feature on or off.
+type Switch int
+
+// The values of a Switch. With Auto, the feature decides.
+const (
+	Auto Switch = iota
+	Off
+	On
+)
+
+func toggle(field func(*Values) *Switch) value {
+	words := []string{Auto: "auto", Off: "off", On: "on"}
+	parse := func(text string) (int64, error) {
+		if i := slices.Index(words, text); i >= 0 {
+			return int64(i), nil
+		}
+		return 0, fmt.Errorf("want on, off or auto, have %q", text)
+	}
+	return number(field, Auto, On, parse, func(n int64) string { return words[n] })
+}
+
 // Find returns the setting with this name.
 func Find(name string) (Setting, error) {
 	var names []string

@@ -26,6 +26,7 @@ const (
 	LocalRetention                    // each node enforces the retention of streams in the ranges that it leads
 	Checks                            // comparisons of replicas, with their log entry and settings; the setting events-keep
 	Placement                         // tenants' policies, pools, and nodes that are decommissioned or declared dead
+	Merges                            // merges of ranges, and the reasons for splits
 	end
 )
 

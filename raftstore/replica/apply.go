@@ -16,13 +16,13 @@ import (
 )
 
 // runApplies applies the committed entries in r.applyQueue: it adds their effects to the ApplyStep. It stops at a split
-// that must wait for the right-hand side's core, and when the replica is being removed.
+// or merge that must wait for the right-hand side's core, and when the replica is being removed.
 func (r *replica) runApplies() {
 	for len(r.applyQueue) > 0 && !r.preparing && !r.atCheckpoint && r.tombstone == 0 && !r.removalApplied &&
-		r.c.fatal == nil {
+		!r.retiring && r.c.fatal == nil {
 		item := &r.applyQueue[0]
 		ack := applyAck{r: r}
-		for len(item.entries) > 0 && ack.split == nil && !r.atCheckpoint && !r.removalApplied {
+		for len(item.entries) > 0 && ack.split == nil && ack.absorbed == 0 && !r.atCheckpoint && !r.removalApplied {
 			if !r.applyEntry(item.entries[0], &ack) {
 				break
 			}
@@ -91,6 +91,10 @@ func (r *replica) applyEntry(e *raftpb.Entry, ack *applyAck) bool {
 		}
 	case *internalpb.Command_Checkpoint:
 		ack.checkpoint, r.atCheckpoint = kind.Checkpoint, kind.Checkpoint != 0
+	case *internalpb.Command_Merge:
+		if !r.applyMerge(e, cmd, kind.Merge, ack, &outcome) {
+			return false
+		}
 	case *internalpb.Command_Truncate:
 		r.applyTruncate(kind.Truncate)
 	case *internalpb.Command_ChangeReplicas:
@@ -138,6 +142,9 @@ func (r *replica) recordOutcome(e *raftpb.Entry, cmd *internalpb.Command, o Outc
 func (r *replica) checkEpochAndTerm(e *raftpb.Entry, cmd *internalpb.Command) Verdict {
 	if cmd.EpochVersion != r.state.Desc.Epoch.Version {
 		fault.Reached("applied-in-other-epoch")
+		return StaleEpoch
+	}
+	if r.state.Freeze != nil { // the command was evaluated on a view that has the freeze
 		return StaleEpoch
 	}
 	if cmd.EvalTerm != e.GetTerm() {

@@ -10,7 +10,6 @@ import (
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/fault"
-	"github.com/vipkv/vipkv/proto/keys"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/raftstore/support"
 )
@@ -20,7 +19,8 @@ import (
 // A range's replica on this core is in one of these states:
 //
 //   - live: in replicas. It may be uninitialised (see replica.state) or about to be removed (see replica.tombstone).
-//   - leaving: the deletion of the replica is in an ApplyStep that is not yet in the engine.
+//   - leaving: the deletion of the replica is in an ApplyStep that is not yet in the engine, or the replica is
+//     retired, and its left-hand neighbour will delete it (I22).
 //   - frozen: the range is the right-hand side of a split that this store is about to apply. The range may also have a
 //     live, uninitialised replica. That replica is dropped when HandoffPrepare is answered, unless it is a later
 //     incarnation than the one that the split would create.
@@ -67,6 +67,8 @@ type Core struct {
 
 	// logAcks maps the token of each LogStep in flight to the replicas' parts of that step. Done deletes the token.
 	logAcks map[uint64][]logAck
+	// confirmations maps the token of a LogStep in flight to the answers that wait for its sync (Core.confirm).
+	confirmations map[uint64][]*internalpb.RaftMessage
 	// nextApplyAcks lists the replicas' parts of the ApplyStep that is being filled. Ready moves them to applyAcks.
 	nextApplyAcks []applyAck
 	// applyAcks maps the token of each ApplyStep in flight to the replicas' parts of that step. Done deletes the token.
@@ -94,6 +96,7 @@ type logAck struct {
 	r         *replica
 	responses []*raftpb.Message // delivered to the replica's own raft node after the step
 	install   bool              // the step installs a range snapshot
+	absorbed  proto.RangeID     // the range whose replica the range snapshot removes; 0: none
 }
 
 // applyAck is one replica's part of an ApplyStep. Core.finishApply acts on it when the step is in the engine.
@@ -106,6 +109,7 @@ type applyAck struct {
 	removed    bool                   // the batch removes the replica
 	split      *splitAck              // set when the last entry of this part is a split
 	yielded    bool                   // the batch deletes the data from state.HeldEnd on
+	absorbed   proto.RangeID          // the range whose retired replica the batch removes; 0: none
 }
 
 // splitAck is the part of a split that waits until its batch is in the engine.
@@ -130,6 +134,8 @@ func NewCore(cfg Config) *Core {
 		lowDisks:  map[proto.StoreID]bool{},
 		changed:   map[proto.RangeID]bool{},
 		support:   &support.View{Starting: true},
+
+		confirmations: map[uint64][]*internalpb.RaftMessage{},
 	}
 }
 
@@ -151,6 +157,10 @@ func (c *Core) message(m *internalpb.RaftMessage) {
 	if proto.StoreID(m.ToStore) != c.cfg.Store || c.leaving[id] {
 		return
 	}
+	if m.Merge != nil {
+		c.handleSignal(m)
+		return
+	}
 	if len(m.Message) > 0 || m.Inquiry != nil {
 		c.noteDisk(proto.StoreID(m.FromStore), m.LowDisk)
 	}
@@ -160,7 +170,9 @@ func (c *Core) message(m *internalpb.RaftMessage) {
 	}
 	r := c.replicas[id]
 	if m.Gone != nil {
-		if r != nil && uint64(r.replicaID) < m.Gone.NextReplicaId {
+		if r != nil && m.Gone.NextReplicaId == Merged {
+			r.removeMerged()
+		} else if r != nil && uint64(r.replicaID) < m.Gone.NextReplicaId {
 			fault.Reached("told-gone")
 			r.scheduleRemoval(m.Gone.NextReplicaId)
 		}
@@ -171,10 +183,11 @@ func (c *Core) message(m *internalpb.RaftMessage) {
 		c.answerInquiry(nil, m)
 		return
 	case r == nil:
-		if len(m.Message) == 0 {
-			return
+		if len(m.Message) > 0 {
+			r = c.create(m)
 		}
-		if r = c.create(m); r == nil {
+		if r == nil {
+			c.answerIfMerged(m)
 			return
 		}
 	case m.ToReplica > uint64(r.replicaID):
@@ -206,7 +219,7 @@ func (c *Core) message(m *internalpb.RaftMessage) {
 			r.step(m, rm)
 		}
 	case len(m.SnapshotEnd) > 0:
-		r.shortenSnapshots(m.FromStore, m.SnapshotEnd)
+		r.shortenSnapshots(m.FromStore, snapshotEnd{m.SnapshotEnd, m.SnapshotEndVersion})
 	case m.LastApplied != nil:
 		r.learnMembership(m)
 	case m.EpochConf < r.state.Desc.GetEpoch().GetConf(): // a question of askWhetherGone (I18)
@@ -230,11 +243,7 @@ func (c *Core) keepEarly(m *internalpb.RaftMessage) {
 // forbids the replica id.
 func (c *Core) create(m *internalpb.RaftMessage) *replica {
 	id := proto.RangeID(m.RangeId)
-	t := &internalpb.Tombstone{}
-	if _, err := getProto(c.cfg.Reader, keys.Local(id, keys.KindTombstone), t); err != nil {
-		c.fail(fmt.Errorf("read the tombstone of range %d: %w", id, err))
-		return nil
-	}
+	t := c.readTombstone(id)
 	if m.ToReplica < t.NextReplicaId || m.ToReplica == 0 {
 		fault.Reached("tombstone-hit")
 		return nil
@@ -244,6 +253,7 @@ func (c *Core) create(m *internalpb.RaftMessage) *replica {
 		c.fail(fmt.Errorf("create a replica of range %d: %w", id, err))
 		return nil
 	}
+	r.hear(m)
 	return r
 }
 
@@ -292,6 +302,10 @@ func (c *Core) Done(token uint64) {
 		for _, a := range applied {
 			c.finishApply(a)
 		}
+		for _, m := range c.confirmations[token] {
+			c.signal(m)
+		}
+		delete(c.confirmations, token)
 	})
 }
 
@@ -302,6 +316,9 @@ func (c *Core) finishLogWrite(a logAck) {
 	r.logWrites = r.logWrites[1:]
 	if r.dropped {
 		return
+	}
+	if a.absorbed != 0 {
+		r.finishAbsorption(a.absorbed, r.state)
 	}
 	if a.install {
 		r.finishInstall(a.responses)
@@ -317,10 +334,12 @@ func (c *Core) finishApply(a applyAck) {
 	r := a.r
 	r.applyInFlight--
 	c.eff.Outcomes = append(c.eff.Outcomes, a.outcomes...)
+	if a.absorbed != 0 {
+		r.finishAbsorption(a.absorbed, a.state)
+	}
 	if a.removed {
-		delete(c.leaving, r.id)
 		c.cfg.Spans.Remove(r.id)
-		c.eff.Statuses = append(c.eff.Statuses, Status{Range: r.id, Removed: true})
+		c.finishLeaving(r.id)
 		return
 	}
 	if a.split != nil {
@@ -368,6 +387,18 @@ func (c *Core) Handoff(h Handoff) {
 		case HandoffOverlap:
 			if r := c.replicas[h.To]; r != nil {
 				r.makeWay(h)
+			}
+		case HandoffRetire:
+			c.retire(h)
+		case HandoffRetired:
+			c.replicas[h.To].rightRetired(h) // a replica that waits for this handoff is not dropped
+		case HandoffAbsorbed:
+			c.finishLeaving(h.To)
+		case HandoffSignal:
+			c.message(h.Signal)
+		case HandoffWake:
+			if r := c.replicas[h.To]; r != nil {
+				r.wake()
 			}
 		}
 	})

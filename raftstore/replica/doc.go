@@ -11,13 +11,14 @@
 //   - The engine is the store's storage engine, and a view is a point-in-time reader of it. A step is one write to the
 //     engine that a Core asks for: a LogStep for the Raft logs, or an ApplyStep for the data that committed entries
 //     change. A step is in flight from the Ready that returns it until Core.Done.
-//   - A range's descriptor lists its span and replicas. Its epoch has two counters: Version for splits and Conf for
-//     membership changes. A range's RangeState is a record in the engine with the descriptor, the applied index and
+//   - A range's descriptor lists its span and replicas. Its epoch has two counters: Version for splits and merges, and
+//     Conf for membership changes. A range's RangeState is a record in the engine with the descriptor, the applied index and
 //     term, and the size of the data.
 //   - A range snapshot is a Raft snapshot. The leader offers it to a store, which accepts (reserves) or refuses it
 //     before any data is sent. A replica is uninitialised until a snapshot or a split gives it data.
 //   - In a split, the left-hand side is the existing range, and the right-hand side is the new one. The two sides may
 //     belong to different cores of the store, which coordinate through messages called handoffs.
+//   - In a merge, the left-hand range takes over the keys of its right-hand neighbour, which ceases to exist.
 //   - A replica that has missed a split yields keys by deleting its copy of them, so that the store can take the new
 //     range's snapshot. Its held span is the rest of its span.
 //   - A tombstone records that a replica was removed from this store. If the store later gets a replica of the same
@@ -159,7 +160,16 @@
 //     RangeState.HeldEnd in the same batch. From then on it writes, deletes and sends only its HeldSpan, and it serves
 //     no read until it has applied the split. A leader that has missed a split shortens its range snapshots in the
 //     same way, for a store that has the new range already. Other ranges in the yielded keys need range
-//     snapshots too. All this relies on ranges never merging.
+//     snapshots too. All this relies on the versions of I21.
+//   - I21. The version of the range that holds a key only grows: a merged range gets a version above both sides'. A
+//     merge is committed only after all replicas of both ranges have confirmed, from their disks, that the attempt has
+//     begun and that the right-hand range is frozen. A frozen range serves nothing, and neither descriptor changes until
+//     the attempt is decided. Only the recorded abort of that attempt thaws the range, and the left-hand range keeps the
+//     record until the right-hand one can neither be frozen nor freeze any more. See merge.go.
+//   - I22. A frozen replica keeps its data while the left-hand replica on its store may still apply the merge
+//     (replica.removeMerged). One write widens that replica and leaves a permanent tombstone for the frozen one, whether
+//     it applies the merge or installs a later range snapshot. A merged range may change its members, but it neither
+//     splits nor merges until all its replicas have the merge on their disks. See absorb.go.
 //
 // # Ownership
 //
@@ -171,10 +181,10 @@
 // # How to test it
 //
 // Scripted tests in testdata, one file for each claim, run against the in-memory engine: go test ./raftstore/replica.
-// TestRandomSteps mixes splits, moves and crashes in the same setting, and then destroys a store; -seeds=N runs more
+// TestRandomSteps mixes splits, merges, moves and crashes in the same setting, and then destroys a store; -seeds=N runs more
 // seeds. Runs of the whole system with faults, from a seed: go test ./chaos/sim. The seeded bugs that those runs must
 // find are in package chaos/mutants.
 //
 // Decided in ADR 0004 (workers and handoffs), 0007 (leases, elections), 0011 (slow disks), 0041 (membership
-// during elections), 0042 (the data of a new range).
+// during elections), 0042 (the data of a new range), 0050 (merges).
 package replica

@@ -97,7 +97,7 @@ const (
 	Applied Verdict = iota + 1
 	// NotLeader means that this replica does not lead, or that the leader changed after the command was evaluated.
 	NotLeader
-	// StaleEpoch means that the range has been split since the command was evaluated. For a change of the descriptor, it
+	// StaleEpoch means that the range has split, frozen or merged since the command was evaluated. For a change of the descriptor, it
 	// means that the descriptor has changed in any way.
 	StaleEpoch
 	// QueueFull means that the range or the store cannot take the proposal now, for example because a queue is full or
@@ -141,11 +141,20 @@ type HandoffKind int
 //
 // Overlap is not part of a split. It goes to a replica that must catch up or make way before the store can accept an
 // offered range snapshot: see replica.handleOverlap.
+//
+// The others belong to a merge (I22). The left-hand replica asks the core of the right-hand one to stop it (Retire).
+// After the answer (Retired), it removes that replica from the engine, and reports this (Absorbed). Signal carries a
+// MergeSignal within the store. Wake goes to a left-hand replica that has missed the merge.
 const (
 	HandoffPrepare HandoffKind = iota + 1
 	HandoffPrepared
 	HandoffInit
 	HandoffOverlap
+	HandoffRetire
+	HandoffRetired
+	HandoffAbsorbed
+	HandoffSignal
+	HandoffWake
 )
 
 // Handoff is a message from one core of a store to the core that owns To.
@@ -159,6 +168,8 @@ type Handoff struct {
 	// Offer and Fits are set in a HandoffOverlap only: the range snapshot, and whether the disk has room for it.
 	Offer *internalpb.SnapshotHeader
 	Fits  bool
+	// Signal is set in a HandoffSignal only.
+	Signal *internalpb.RaftMessage
 }
 
 // Status describes a replica for readers on other goroutines. Descriptor, AppliedTerm, Applied and Bytes reflect only
@@ -192,6 +203,14 @@ type Status struct {
 	// SafePoint is the range's committed safe point. Unlike the other fields it may be ahead of the engine: it is
 	// published before the batch that removes versions is written (I14).
 	SafePoint proto.Timestamp
+	// Merge is the attempt to merge in which the range is the left-hand side, or nil. Frozen is true if the range is the
+	// right-hand side of one, and must serve nothing.
+	Merge  *internalpb.Merge
+	Frozen bool
+	// Start and Version are the range's first key and one of its versions. An uninitialised replica has them from a
+	// message. If Version is 0, neither is known.
+	Start   []byte
+	Version uint64
 
 	// mayLease and promises are the values of replica.mayLease and replica.promises, for use by Status.Leased.
 	mayLease bool
@@ -206,6 +225,8 @@ type Spans interface {
 	// Split ends the span of left at key, and assigns the rest of the span to right. If right is 0, no range gets the
 	// rest.
 	Split(left, right proto.RangeID, key []byte)
+	// Merge deletes the span and claim of right, and ends the span of left at end.
+	Merge(left, right proto.RangeID, end []byte)
 	// Remove deletes the range's span and claim.
 	Remove(id proto.RangeID)
 	// Claim reserves [start, end) for a range snapshot. If another range holds or claims a part of the span, Claim

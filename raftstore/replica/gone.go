@@ -1,11 +1,14 @@
 package replica
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 
+	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/fault"
 	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/storage"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
@@ -64,26 +67,56 @@ func (r *replica) scheduleRemoval(next uint64) {
 // maybeDestroy removes a replica that is scheduled for removal, once none of its writes is in flight. One batch deletes
 // all its data and writes the tombstone (I3).
 func (r *replica) maybeDestroy() {
-	if len(r.logWrites) > 0 || r.applyInFlight > 0 || r.preparing || r.installing {
+	if len(r.logWrites) > 0 || r.applyInFlight > 0 || r.preparing || r.retiring || r.installing {
 		return
 	}
 	if r.snapshot != nil {
 		r.c.eff.Dropped = append(r.c.eff.Dropped, r.snapshot.id)
 		r.snapshot = nil
 	}
-	b := &r.c.eff.Apply.Batch
+	r.c.leaving[r.id] = true
+	r.c.drop(r)
+	if r.absorber != 0 { // the left-hand replica removes this one, and keeps the data
+		r.c.eff.Handoffs = append(r.c.eff.Handoffs, Handoff{Kind: HandoffRetired, To: r.absorber, From: r.id})
+		return
+	}
+	b, ack := &r.c.eff.Apply.Batch, applyAck{r: r, removed: true}
 	if r.initialised() {
 		b.DeleteRange(keys.DataSpan(HeldSpan(r.state)))
 	}
-	lower, upper := keys.LocalSpan(r.id)
-	b.DeleteRange(lower, upper)
+	if r.retired != nil {
+		b.DeleteRange(keys.DataSpan(HeldSpan(r.retired)))
+		ack.absorbed = r.buryRetired(b)
+	}
 	tombstone := &internalpb.Tombstone{NextReplicaId: r.tombstone}
-	if err := setProto(b, keys.Local(r.id, keys.KindTombstone), tombstone); err != nil {
+	tombstone.Start, tombstone.Version = r.whereabouts()
+	if err := bury(b, r.id, tombstone); err != nil {
 		r.c.fail(err)
 		return
 	}
 	r.applyInFlight++
-	r.c.leaving[r.id] = true
-	r.c.nextApplyAcks = append(r.c.nextApplyAcks, applyAck{r: r, removed: true})
-	r.c.drop(r)
+	r.c.nextApplyAcks = append(r.c.nextApplyAcks, ack)
+}
+
+// bury adds to b the replacement of a range's local records by a tombstone.
+func bury(b *storage.Batch, id proto.RangeID, tombstone *internalpb.Tombstone) error {
+	b.DeleteRange(keys.LocalSpan(id))
+	return setProto(b, keys.Local(id, keys.KindTombstone), tombstone)
+}
+
+// finishLeaving is called when the engine has the tombstone of a range in Core.leaving.
+func (c *Core) finishLeaving(id proto.RangeID) {
+	delete(c.leaving, id)
+	c.changed[id] = true
+	c.eff.Statuses = append(c.eff.Statuses, Status{Range: id, Removed: true})
+}
+
+// readTombstone returns the tombstone of a range, which is empty if the engine has none. If the read fails, the core
+// stops, and none of its effects is carried out.
+func (c *Core) readTombstone(id proto.RangeID) *internalpb.Tombstone {
+	t := &internalpb.Tombstone{}
+	if _, err := getProto(c.cfg.Reader, keys.Local(id, keys.KindTombstone), t); err != nil {
+		c.fail(fmt.Errorf("read the tombstone of range %d: %w", id, err))
+	}
+	return t
 }

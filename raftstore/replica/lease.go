@@ -40,7 +40,7 @@ func (s *Status) Leased(v *support.View, now int64) bool {
 func (r *replica) mayLease() bool {
 	term := r.currentTerm()
 	return r.leads() && r.tombstone == 0 && !r.state.Quarantined && r.stored.AppliedTerm == term &&
-		r.transferTerm != term && r.changeID == 0 && r.stored.Desc == r.state.Desc
+		r.transferTerm != term && r.changeID == 0 && r.stored.Desc == r.state.Desc && r.state.Freeze == nil
 }
 
 // notePromise records the promise in a follower's response.

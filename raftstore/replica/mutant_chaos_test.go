@@ -3,6 +3,7 @@
 package replica
 
 import (
+	"cmp"
 	"errors"
 	"os"
 	"os/exec"
@@ -53,8 +54,25 @@ func TestMutants(t *testing.T) {
 		"write-yielded-keys":       "TestStories/missed_split_yields",
 		"yield-stored-split":       "TestStories/stored_split_without_quorum",
 		"never-shorten-snapshot":   "TestStories/leader_missed_split",
+		"write-while-frozen":       "TestStories/merge",
+		"lease-while-frozen":       "TestStories/merge",
+		"change-during-merge":      "TestStories/merge",
+		"freeze-changed-range":     "TestStories/merge_refused",
+		"merge-with-quorum":        "TestStories/merge_waits_for_all",
+		"confirm-without-sync":     "TestStories/merge_missed",
+		"thaw-for-other-attempt":   "TestStories/merge_late_thaw",
+		"freeze-after-abort":       "TestStories/merge_late_freeze",
+		"merged-version-too-low":   "TestStories/merge",
+		"merge-lowers-safe-point":  "TestStories/merge",
+		"merge-skips-garbage":      "TestStories/merge",
+		"merge-passes-barrier":     "TestStories/merge_refused",
+		"drop-frozen-replica":      "TestStories/merge_missed",
+		"split-before-all-merged":  "TestStories/merge_missed",
+		"snapshot-keeps-frozen":    "TestStories/merge_snapshot",
+		"shorten-merged-snapshot":  "TestStories/merge_stale_replica",
 	} {
-		cmd := exec.Command(self, "-test.run", "^TestStories$")
+		// A mutant may make a story panic, so each runs only the story that must find it.
+		cmd := exec.Command(self, "-test.run", "^"+cmp.Or(test, "TestStories")+"$")
 		cmd.Env = append(os.Environ(), mutantVariable+"="+mutant)
 		out, err := cmd.CombinedOutput()
 		if test == "" && err != nil {

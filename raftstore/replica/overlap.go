@@ -13,7 +13,8 @@ import (
 
 // A replica that has missed a split still claims the keys of the new range. So a range snapshot of either side can
 // overlap a replica of the other side, and is refused (I7). This file keeps such an overlap from stopping a range
-// (I20). It relies on one fact: ranges never merge, so the first key of any range proves a committed split at that key.
+// (I20). It relies on one fact: the version of the range that holds a key only grows (I21). So a range with a greater
+// version proves a split if it begins inside a replica's span, and a merge if it holds the replica's first key.
 
 // overlap holds what a replica has learned from overlapping range snapshots. A restart loses it, and the next offers
 // restore it.
@@ -23,8 +24,20 @@ type overlap struct {
 	blockedIndex uint64
 	blockedAt    int
 	stuckTicks   int
-	// snapshotEnds maps a store to the first key of a newer range there. Range snapshots for that store end at the key.
-	snapshotEnds map[uint64][]byte
+	// snapshotEnds maps a store to a newer range there. Range snapshots for that store end where that range begins.
+	snapshotEnds map[uint64]snapshotEnd
+}
+
+// snapshotEnd is the first key and the version of a range that overlaps a range snapshot. The version is 0 if the
+// message came from a node that knows no merges.
+type snapshotEnd struct {
+	key     []byte
+	version uint64
+}
+
+// shortens reports whether the range has split off after the state s. If it is older than s, it has merged into s.
+func (e snapshotEnd) shortens(s *internalpb.RangeState) bool {
+	return dividesHeldSpan(e.key, s) && (e.version == 0 || e.version > s.Desc.Epoch.Version)
 }
 
 // HeldSpan returns the span whose data a replica with this state holds. It is the span of the descriptor, unless the
@@ -80,6 +93,10 @@ func (r *replica) makeWay(h Handoff) {
 		r.askForLog()
 	}
 	d, origin := h.Offer.State.Desc, h.Offer.State.Origin
+	if start, version := r.whereabouts(); d.HasAbsorbed(uint64(r.id), start, version) {
+		r.removeMerged()
+		return
+	}
 	missedSplit := r.initialised() && dividesHeldSpan(d.Start, r.state) &&
 		d.Epoch.GetVersion() > r.state.Desc.Epoch.Version
 	if origin == nil || !missedSplit {
@@ -157,18 +174,22 @@ func (r *replica) askForShorterSnapshot(h *internalpb.SnapshotHeader, other prot
 	found, err := getProto(r.c.cfg.Reader, keys.Local(other, keys.KindApplied), state)
 	if err != nil {
 		r.c.fail(fmt.Errorf("read the state of range %d: %w", other, err))
-	} else if found && dividesHeldSpan(state.Desc.Start, h.State) {
-		r.sendTo(h.Message.FromReplica, h.Message.FromStore).SnapshotEnd = state.Desc.Start
+		return
+	}
+	end := snapshotEnd{state.Desc.GetStart(), state.Desc.GetEpoch().GetVersion()}
+	if found && end.shortens(h.State) {
+		m := r.sendTo(h.Message.FromReplica, h.Message.FromStore)
+		m.SnapshotEnd, m.SnapshotEndVersion = end.key, end.version
 	}
 }
 
 // shortenSnapshots handles the message of askForShorterSnapshot.
-func (r *replica) shortenSnapshots(store uint64, end []byte) {
+func (r *replica) shortenSnapshots(store uint64, end snapshotEnd) {
 	if !r.leads() || replicaOnStore(r.state.Desc, store) == nil {
 		return
 	}
 	if r.overlap.snapshotEnds == nil {
-		r.overlap.snapshotEnds = map[uint64][]byte{}
+		r.overlap.snapshotEnds = map[uint64]snapshotEnd{}
 	}
 	r.overlap.snapshotEnds[store] = end
 }

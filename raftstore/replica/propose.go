@@ -181,6 +181,8 @@ func (r *replica) mayChange(proposal uint64, epoch *internalpb.Epoch) bool {
 		r.refuse(proposal, StaleEpoch, "")
 	case r.changeID != 0 || r.preparing:
 		r.refuse(proposal, QueueFull, "another split or membership change is in progress")
+	case isPinned(r.state):
+		r.refuse(proposal, QueueFull, reasonMerging)
 	case r.stored.AppliedTerm != r.currentTerm(), r.node.BasicStatus().Applied < r.confBarrier:
 		fault.Reached("change-waits-for-new-leader")
 		r.refuse(proposal, QueueFull, "the leader is still applying earlier entries")

@@ -21,27 +21,30 @@ var (
 
 // TestRandomSteps runs a few hundred random steps for each seed: proposals, faults, and single pieces of work. Then it
 // ends all faults, and checks that every range serves and that no acknowledged write is lost (trial.finish).
+// Each odd seed runs a second time, with merges.
 func TestRandomSteps(t *testing.T) {
 	first, count := *firstSeed, uint64(*seedCount)
 	if *oneSeed != 0 {
 		first, count = *oneSeed, 1
 	}
 	for seed := first; seed < first+count; seed++ {
-		events, err := runSeed(t, seed)
-		if *oneSeed != 0 {
-			t.Log(events)
-		}
-		if err != nil {
-			const replay = "go test ./raftstore/replica -run 'TestRandomSteps$' -v -seed"
-			t.Errorf("seed %d: %v\nreplay: %s %d", seed, err, replay, seed)
+		for _, merges := range []bool{false, true}[:1+seed%2] {
+			events, err := runSeed(t, seed, merges)
+			if *oneSeed != 0 {
+				t.Log(events)
+			}
+			if err != nil {
+				const replay = "go test ./raftstore/replica -run 'TestRandomSteps$' -v -seed"
+				t.Errorf("seed %d, merges %v: %v\nreplay: %s %d", seed, merges, err, replay, seed)
+			}
 		}
 	}
 }
 
 func TestRandomStepsReplayExactly(t *testing.T) {
 	for seed := range uint64(5) {
-		first, _ := runSeed(t, seed)
-		if second, _ := runSeed(t, seed); first != second {
+		first, _ := runSeed(t, seed, seed%2 == 0)
+		if second, _ := runSeed(t, seed, seed%2 == 0); first != second {
 			t.Errorf("seed %d: two runs have different events", seed)
 		}
 	}
@@ -55,6 +58,8 @@ type trial struct {
 	losesStore bool
 	step       int // the number of the current step
 	lastStep   int
+	merges     bool                   // the steps include merges
+	mergedAway map[proto.RangeID]bool // the ranges that have merged into others
 
 	// ranges holds the newest descriptor that any store has published for each range.
 	ranges    map[proto.RangeID]*internalpb.Descriptor
@@ -80,11 +85,11 @@ type put struct {
 }
 
 // runSeed returns the events of one trial, and the first violation.
-func runSeed(t *testing.T, seed uint64) (events string, err error) {
+func runSeed(t *testing.T, seed uint64, merges bool) (events string, err error) {
 	cryptotest.SetGlobalRandom(t, seed) // raft draws its election timeouts from it
 	tr := &trial{world: newWorld(), rand: rand.New(rand.NewPCG(seed, 0)), nextRange: 3, focus: 2,
 		ranges: map[proto.RangeID]*internalpb.Descriptor{}, putByID: map[uint64]*put{},
-		heldSnaps: map[proto.RangeID]bool{}}
+		heldSnaps: map[proto.RangeID]bool{}, merges: merges, mergedAway: map[proto.RangeID]bool{}}
 	defer func() {
 		if p := recover(); p != nil {
 			events, err = tr.out.String(), fmt.Errorf("panic: %v\n%s", p, debug.Stack())
@@ -117,11 +122,7 @@ func (tr *trial) start() {
 	tr.cfg.MessageBytesMax = pick(tr, 1, tr.cfg.MessageBytesMax)
 	tr.cfg.CacheBytesMax = pick(tr, 100, tr.cfg.CacheBytesMax)
 	tr.cfg.StuckTicks = pick(tr, 0, 5, tr.cfg.StuckTicks)
-	tr.onOutcome = func(o *Outcome) {
-		if p := tr.putByID[o.Proposal]; p != nil {
-			p.verdict = o.Verdict
-		}
-	}
+	tr.onOutcome = tr.noteVerdict
 	for i := range tr.between(3, 5) {
 		tr.addStore(proto.StoreID(i + 1))
 	}
@@ -138,6 +139,12 @@ func (tr *trial) start() {
 	for i := 0; i < 50 && tr.leader(2) == nil; i++ {
 		tr.tickAll()
 		tr.stabilize()
+	}
+}
+
+func (tr *trial) noteVerdict(o *Outcome) {
+	if p := tr.putByID[o.Proposal]; p != nil {
+		p.verdict = o.Verdict
 	}
 }
 
@@ -164,6 +171,10 @@ func (tr *trial) randomSteps() {
 	} {
 		weight := kind.weight * tr.between(kind.scaleMin, 3)
 		steps = append(steps, slices.Repeat([]func(){kind.run}, weight)...)
+	}
+	if tr.merges {
+		tr.lastStep, tr.rangesMax = tr.lastStep/2, tr.rangesMax+1
+		steps = append(steps, slices.Repeat([]func(){tr.merge}, len(steps)/tr.between(4, 12))...)
 	}
 	settlePercent := pick(tr, 30, 70, 95)
 	for ; tr.step < tr.lastStep && tr.err == nil; tr.step++ {
@@ -250,6 +261,9 @@ func (tr *trial) tickAll() {
 	}
 	tr.collect()
 	tr.tellGone()
+	if tr.merges {
+		tr.tellMerged()
+	}
 }
 
 func (tr *trial) tickOne() { tr.anyStore().tick() }

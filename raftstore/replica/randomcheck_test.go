@@ -42,11 +42,12 @@ func (tr *trial) observe() {
 	}
 	for _, s := range tr.stores {
 		for id, st := range s.status {
-			if age(st.Descriptor) > age(tr.ranges[id]) {
+			if age(st.Descriptor) > age(tr.ranges[id]) && !tr.mergedAway[id] {
 				tr.ranges[id] = st.Descriptor
 			}
 		}
 	}
+	tr.forgetMerged()
 }
 
 // tellGone imitates the placement driver: it sends a Gone message to each replica that has been without a leader for
@@ -235,6 +236,9 @@ func (tr *trial) recovered(puts []*put) error {
 				errs = append(errs, fmt.Errorf("range %d lags on store %d", id, s.id))
 			}
 		}
+	}
+	if tr.merges {
+		errs = append(errs, tr.mergesEnded())
 	}
 	if covered != positionsMax {
 		errs = append(errs, fmt.Errorf("ranges cover %d of %d positions", covered, positionsMax))

@@ -76,6 +76,10 @@ type replica struct {
 	// senderStores maps replica ids to stores, for all replicas from which this one has received a message. storeOf
 	// needs it for replicas that the descriptor does not list, and while there is no descriptor.
 	senderStores map[uint64]uint64
+	// heardStart and heardVersion are the range's first key and version according to a message, while the replica is
+	// uninitialised. See whereabouts.
+	heardStart   []byte
+	heardVersion uint64
 
 	// writtenTerm and writtenVote are the term and vote of the last hard state that writeLog put into a LogStep; 0
 	// after load.
@@ -139,6 +143,12 @@ type replica struct {
 	// preparedFor holds the HandoffPrepared for the split at the front of applyQueue. It is nil except during
 	// rightPrepared, which sets it so that createRight can continue.
 	preparedFor *Handoff
+	// retiring is true from HandoffRetire to HandoffRetired. After that, retired is the state of the right-hand replica
+	// of a committed merge, until a write that removes that replica is in a step (I22).
+	retiring bool
+	retired  *internalpb.RangeState
+	// absorber is the left-hand range, once its replica has asked this one to retire. Otherwise it is 0.
+	absorber proto.RangeID
 	// removalApplied is true once applyChange has applied a descriptor without this replica. The replica applies no
 	// later entry, and is scheduled for removal when that descriptor is in the engine.
 	removalApplied bool
@@ -162,6 +172,12 @@ type replica struct {
 	confBarrier uint64
 	// established is the id of the right-hand side that another replica has last reported as established (I19), or 0.
 	established uint64
+	// merging holds the answers that this leader has received in the current phase of a merge.
+	merging mergeProgress
+	// mergeStep is the last entry that proposeMergeStep has proposed in this term, and mergeStepTick the value of ticks
+	// at that time.
+	mergeStep     *internalpb.MergeCommand
+	mergeStepTick int
 
 	// A read passes through the next three fields in this order. failReads empties them when the term ends or
 	// leadership is lost, and when the replica is scheduled for removal.
@@ -192,10 +208,27 @@ func cloneState(s *internalpb.RangeState) *internalpb.RangeState {
 		Quarantined: s.Quarantined,
 		Bytes:       s.Bytes, ApplyVersion: s.ApplyVersion, ReplicaId: s.ReplicaId,
 		Past: s.Past, LastSplit: s.LastSplit, HeldEnd: s.HeldEnd, Origin: s.Origin, // replaced, never changed
+		Merge: s.Merge, Freeze: s.Freeze, MergedVersion: s.MergedVersion,
 	}
 }
 
 func (r *replica) initialised() bool { return r.state.Desc != nil }
+
+// whereabouts returns the range's first key and one of its versions, for Descriptor.HasAbsorbed. The version is 0 if
+// neither is known.
+func (r *replica) whereabouts() (start []byte, version uint64) {
+	if d := r.stored.Desc; d != nil {
+		return d.Start, d.Epoch.Version
+	}
+	return r.heardStart, r.heardVersion
+}
+
+// hear notes the whereabouts of the range in a message, if the replica does not know them yet.
+func (r *replica) hear(m *internalpb.RaftMessage) {
+	if !r.initialised() && r.heardVersion == 0 {
+		r.heardStart, r.heardVersion = m.RangeStart, m.EpochVersion
+	}
+}
 
 func (r *replica) leads() bool { return r.raftStatus.RaftState == raft.StateLeader }
 
@@ -253,6 +286,7 @@ func (r *replica) step(m *internalpb.RaftMessage, rm *raftpb.Message) {
 		}
 	}
 	r.senderStores[m.FromReplica] = m.FromStore
+	r.hear(m)
 	r.log.oneEntryOnly = r.withholds(m.FromStore) // avoid loading entries that would not be sent
 	if err := r.node.Step(rm); err != nil && err != raft.ErrStepPeerNotFound {
 		r.c.cfg.Logger.Debugf("range %d: step: %v", r.id, err)
@@ -308,6 +342,7 @@ func (r *replica) noteLeadership() {
 	}
 	r.statusDirty, r.transferees, r.delayedCommits = true, nil, nil
 	r.promises, r.cutOff, r.resting = nil, false, false
+	r.merging, r.mergeStep = mergeProgress{}, nil
 	if r.leads() {
 		r.promise, r.voteRequest, r.leaderlessTicks = promise{}, nil, 0
 	}
@@ -335,7 +370,8 @@ func (r *replica) send(m *raftpb.Message) {
 	if out := r.envelope(m); out != nil {
 		if m.GetType() == raftpb.MsgSnap {
 			out.NeedsLowDisks = r.mustCatchUp(out.ToStore)
-			out.SnapshotEnd = r.overlap.snapshotEnds[out.ToStore]
+			end := r.overlap.snapshotEnds[out.ToStore]
+			out.SnapshotEnd, out.SnapshotEndVersion = end.key, end.version
 			r.c.eff.Snapshots = append(r.c.eff.Snapshots, SendSnapshot{
 				Range: r.id, ToStore: proto.StoreID(out.ToStore), ToReplica: proto.ReplicaID(m.GetTo()), Template: out})
 			return
@@ -375,7 +411,7 @@ func (r *replica) newMessage(replicaID, store uint64) *internalpb.RaftMessage {
 	return &internalpb.RaftMessage{
 		RangeId: uint64(r.id), FromStore: uint64(r.c.cfg.Store), FromReplica: uint64(r.replicaID),
 		ToStore: store, ToReplica: replicaID, LowDisk: r.c.lowDisks[r.c.cfg.Store],
-		RangeStart: d.GetStart(), EpochConf: d.GetEpoch().GetConf(),
+		RangeStart: d.GetStart(), EpochConf: d.GetEpoch().GetConf(), EpochVersion: d.GetEpoch().GetVersion(),
 	}
 }
 
@@ -485,6 +521,7 @@ func (r *replica) publish() {
 	if r.installing { // the log has been reset in memory, but not yet in the engine
 		first, last = r.stored.AppliedIndex+1, r.stored.AppliedIndex
 	}
+	start, version := r.whereabouts()
 	r.c.eff.Statuses = append(r.c.eff.Statuses, Status{
 		Range: r.id, Replica: r.replicaID, Descriptor: r.stored.Desc,
 		Term: r.currentTerm(), Leader: proto.ReplicaID(r.raftStatus.Lead),
@@ -494,6 +531,7 @@ func (r *replica) publish() {
 		Commit:     r.raftStatus.HardState.GetCommit(),
 		FirstIndex: first, LastIndex: last, Bytes: uint64(max(0, r.stored.Bytes)),
 		LeaderlessTicks: r.leaderlessTicks, FullDisks: r.space.fullDisks, LogBytes: r.log.bytes,
+		Merge: r.stored.Merge, Frozen: r.stored.Freeze != nil, Start: start, Version: version,
 		SafePoint: proto.Timestamp(r.state.Past.GetSafePoint()),
 		mayLease:  mayLease, promises: r.promises,
 	})

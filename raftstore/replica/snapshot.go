@@ -39,7 +39,7 @@ func SnapshotHeader(
 	}
 	state := cloneState(s)
 	state.ReplicaId = template.ToReplica
-	if dividesHeldSpan(template.SnapshotEnd, state) {
+	if (snapshotEnd{template.SnapshotEnd, template.SnapshotEndVersion}).shortens(state) {
 		state.HeldEnd = template.SnapshotEnd
 	}
 	data, err := gproto.MarshalOptions{Deterministic: true}.Marshal(state)
@@ -151,6 +151,12 @@ func (c *Core) reserve(snapshot uint64, h *internalpb.SnapshotHeader, fits bool)
 		return "refused by fault injection"
 	}
 	start, end := coveringSpan(r.state, s)
+	if r.skipsMerge(s) {
+		if refusal := r.prepareToSkipMerge(s); refusal != "" {
+			return refusal
+		}
+		start, end = HeldSpan(r.state) // the retired replica holds the rest, until the snapshot removes it
+	}
 	if other, ok := c.cfg.Spans.Claim(id, start, end); !ok {
 		fault.Reached("snapshot-overlaps")
 		r.handleOverlap(h, other, fits)
@@ -301,6 +307,10 @@ func (r *replica) install(m *raftpb.Message) {
 		r.c.fail(err)
 		return
 	}
+	var absorbed proto.RangeID
+	if r.skipsMerge(state) {
+		absorbed = r.buryRetired(&in.Local)
+	}
 	fault.Sometimes("snapshot-into-data", r.initialised())
 	r.state = state
 	r.installing = true
@@ -308,7 +318,7 @@ func (r *replica) install(m *raftpb.Message) {
 	step := LogStep{Token: r.c.token, Sync: true, Install: in}
 	local := r.routeResponses(m, &step)
 	r.beginLogWrite(m.GetEntries(), true)
-	r.c.logAcks[step.Token] = []logAck{{r: r, responses: local, install: true}}
+	r.c.logAcks[step.Token] = []logAck{{r: r, responses: local, install: true, absorbed: absorbed}}
 	r.c.eff.Log = append(r.c.eff.Log, step)
 }
 

@@ -62,6 +62,12 @@ func (t *SpanTable) Split(left, right proto.RangeID, key []byte) {
 	}
 }
 
+// Merge implements Spans.
+func (t *SpanTable) Merge(left, right proto.RangeID, end []byte) {
+	t.Remove(right)
+	t.put(left, span{t.held[left].start, end})
+}
+
 // Remove implements Spans.
 func (t *SpanTable) Remove(id proto.RangeID) {
 	t.drop(id)

@@ -36,6 +36,7 @@ type Split struct {
 	LeftBytes uint64            // the size of the left-hand side
 	// Campaigner is the replica that campaigns for the right-hand side at once. 0: this replica.
 	Campaigner proto.ReplicaID
+	Border     internalpb.Border // the reason for the split
 }
 
 // ProposeSplit proposes a split of the range. The answer is an Outcome, as for Propose.
@@ -54,12 +55,17 @@ func (c *Core) ProposeSplit(id proto.RangeID, proposal uint64, s Split) {
 			r.refuse(proposal, QueueFull, "the range is in a joint configuration")
 			return
 		}
+		if r.state.Merge.GetPhase() == merged { // I22
+			r.refuse(proposal, QueueFull, reasonMerging)
+			return
+		}
 		if s.Campaigner == 0 {
 			s.Campaigner = r.replicaID
 		}
 		left, right := cloneDescriptor(d), cloneDescriptor(d)
 		left.End, left.Epoch.Version = s.Key, d.Epoch.Version+1
 		right.Start = s.Key
+		right.Border = s.Border
 		right.Epoch.Version, right.RangeId = d.Epoch.Version+1, uint64(s.Right)
 		r.changeID = proposal
 		r.proposeData(proposal, &internalpb.Command{
@@ -123,7 +129,8 @@ func (r *replica) createRight(e *raftpb.Entry, s *internalpb.SplitCommand) *spli
 	state := &internalpb.RangeState{
 		Desc: s.Right, ReplicaId: me.ReplicaId, ApplyVersion: r.state.ApplyVersion,
 		Bytes: r.state.Bytes - int64(s.LeftBytes), Past: r.state.Past, HeldEnd: r.state.HeldEnd,
-		Quarantined: r.state.Quarantined,
+		Quarantined:   r.state.Quarantined,
+		MergedVersion: r.state.MergedVersion,
 		Origin: &internalpb.Origin{LeftRangeId: uint64(r.id), Split: &internalpb.LastApplied{
 			Term: e.GetTerm(), Index: e.GetIndex(), SenderTerm: r.currentTerm()}},
 	}
@@ -191,11 +198,7 @@ func (c *Core) tryAnswerPrepare(h Handoff) (answered bool) {
 			c.drop(r)
 		}
 	}
-	t := &internalpb.Tombstone{}
-	if _, err := getProto(c.cfg.Reader, keys.Local(id, keys.KindTombstone), t); err != nil {
-		c.fail(fmt.Errorf("read the tombstone of range %d: %w", id, err))
-		return false
-	}
+	t := c.readTombstone(id)
 	answer.Skip = answer.Skip || uint64(h.Replica) < t.NextReplicaId
 	c.eff.Handoffs = append(c.eff.Handoffs, answer)
 	return true

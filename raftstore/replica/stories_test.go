@@ -24,7 +24,7 @@ import (
 //	range id=2 replicas=1,2,3 [start=] [end=]   a range's first state, replica i on the i-th store, then boot
 //	campaign | tick | stabilize | transfer | crash | restart | cut | heal | hold | release | catch | let
 //	put | delete-range | split | change | read | status | data | votes | wire | log | lose | damage | newer | hand-over
-//	low-disk | mute | leaders | traffic | pending
+//	low-disk | mute | leaders | traffic | pending | merge | merges | power-loss
 func TestStories(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		w := newWorld()
@@ -59,6 +59,7 @@ func (c story) commands() map[string]func() {
 		"step": c.step, "lose": c.lose, "damage": c.damage, "newer": c.newer, "hand-over": c.handOver,
 		"low-disk": c.lowDisk, "mute": c.mute, "leaders": c.leaders, "traffic": c.traffic,
 		"collect": c.collect, "past": c.past, "pending": c.pending,
+		"merge": c.merge, "merges": c.merges, "power-loss": c.powerLoss,
 	}
 }
 

@@ -161,6 +161,7 @@ func (r *replica) tickLeader() {
 	r.watchSupport()
 	r.retryTransfer()
 	r.leaveIfQuarantined()
+	r.tickMerge()
 	restDue := !r.resting && r.idleTicks+1 >= r.c.cfg.HeartbeatTicks
 	if restDue || r.ticks%r.c.cfg.ElectionTicks == 0 {
 		r.maybeTruncate()
@@ -188,6 +189,9 @@ func (r *replica) tickLeader() {
 func (r *replica) idle() bool {
 	if r.stored.AppliedIndex != r.log.last || r.node.HasReady() || r.heartbeatDue || r.needsNewTerm() ||
 		r.state.Quarantined || len(r.readQueue)+len(r.readWait) > 0 || r.space.fullDisks != nil || r.space.lagTicks > 0 {
+		return false
+	}
+	if r.state.Merge != nil || r.state.Freeze != nil {
 		return false
 	}
 	idle := quorum(r.state.Desc, r.hasPromised) && r.node.BasicStatus().LeadTransferee == raft.None

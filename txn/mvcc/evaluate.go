@@ -44,6 +44,7 @@ type Env struct {
 	Reader storage.Reader
 	Sealer Sealer
 	Tenant proto.TenantID
+	Range  proto.RangeID
 	// Start and End are the span of the range, as replicated keys; an empty End is the end of all data.
 	Start, End []byte
 	// Now is the timestamp of the command. For a write it is fresh: above all versions of the keys. For a Scan or

@@ -55,6 +55,7 @@ func belowSafePoint(at, safe proto.Timestamp) error {
 // number, and the second is refused when it is applied.
 type Walk struct {
 	safe      proto.Timestamp // the new safe point
+	version   uint64          // see ForVersion; 0: the version at the first step
 	stepLimit int             // limit of keys and versions in one step
 
 	begun        bool            // the first step has called begin
@@ -74,6 +75,13 @@ type Walk struct {
 // NewWalk returns a walk that removes garbage below a safe point from one range.
 func NewWalk(safe proto.Timestamp) *Walk { return &Walk{safe: safe, stepLimit: stepVersions} }
 
+// ForVersion says that the safe point was chosen for the keys that the range had at this version of its epoch. Step
+// fails with *rpcerr.StaleEpochError after a later merge, because the new keys may need a lower safe point.
+func (w *Walk) ForVersion(version uint64) *Walk {
+	w.version = version
+	return w
+}
+
 // Removed returns the total length of the engine keys and values that the steps have removed so far.
 func (w *Walk) Removed() int64 { return w.removed }
 
@@ -88,6 +96,9 @@ func (w *Walk) Step(
 	r storage.Reader, state *internalpb.RangeState,
 ) (cmd *internalpb.CollectCommand, done bool, err error) {
 	w.unsettled, w.streams = nil, nil
+	if w.version = cmp.Or(w.version, state.Desc.GetEpoch().GetVersion()); state.MergedVersion > w.version {
+		return nil, false, &rpcerr.StaleEpochError{StaleEpoch: &vipkvpb.StaleEpoch{}}
+	}
 	if !w.begun {
 		if uint64(w.safe) <= state.Past.GetSafePoint() {
 			return nil, true, nil

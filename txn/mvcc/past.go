@@ -26,7 +26,7 @@ func (c *Command) closeTimestamp() error {
 	c.PointRead, c.NeedsNoSealer = true, true
 	c.run = func(e *eval) (gproto.Message, error) {
 		return &internalpb.ClosedTimestamp{
-			At: uint64(e.Now), Index: e.Applied, Start: e.Start, End: e.End}, nil
+			At: uint64(e.Now), Index: e.Applied, Start: e.Start, End: e.End, RangeId: uint64(e.Range)}, nil
 	}
 	return nil
 }

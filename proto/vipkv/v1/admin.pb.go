@@ -2483,6 +2483,118 @@ func (x *SplitRangeResponse) GetKey() []byte {
 	return nil
 }
 
+type MergeRangeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RangeId       uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
+	RightRangeId  uint64                 `protobuf:"varint,2,opt,name=right_range_id,json=rightRangeId,proto3" json:"right_range_id,omitempty"` // from an earlier response; 0: the range's present neighbour
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MergeRangeRequest) Reset() {
+	*x = MergeRangeRequest{}
+	mi := &file_vipkv_v1_admin_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MergeRangeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MergeRangeRequest) ProtoMessage() {}
+
+func (x *MergeRangeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_admin_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MergeRangeRequest.ProtoReflect.Descriptor instead.
+func (*MergeRangeRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *MergeRangeRequest) GetRangeId() uint64 {
+	if x != nil {
+		return x.RangeId
+	}
+	return 0
+}
+
+func (x *MergeRangeRequest) GetRightRangeId() uint64 {
+	if x != nil {
+		return x.RightRangeId
+	}
+	return 0
+}
+
+type MergeRangeResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	RightRangeId  uint64                 `protobuf:"varint,1,opt,name=right_range_id,json=rightRangeId,proto3" json:"right_range_id,omitempty"` // 0: not known yet
+	Merged        bool                   `protobuf:"varint,2,opt,name=merged,proto3" json:"merged,omitempty"`                                   // that range does not exist any more
+	Note          string                 `protobuf:"bytes,3,opt,name=note,proto3" json:"note,omitempty"`                                        // what the merge waits for
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MergeRangeResponse) Reset() {
+	*x = MergeRangeResponse{}
+	mi := &file_vipkv_v1_admin_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MergeRangeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MergeRangeResponse) ProtoMessage() {}
+
+func (x *MergeRangeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_admin_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MergeRangeResponse.ProtoReflect.Descriptor instead.
+func (*MergeRangeResponse) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *MergeRangeResponse) GetRightRangeId() uint64 {
+	if x != nil {
+		return x.RightRangeId
+	}
+	return 0
+}
+
+func (x *MergeRangeResponse) GetMerged() bool {
+	if x != nil {
+		return x.Merged
+	}
+	return false
+}
+
+func (x *MergeRangeResponse) GetNote() string {
+	if x != nil {
+		return x.Note
+	}
+	return ""
+}
+
 type CreateJoinTokenRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	ValidMs int64                  `protobuf:"varint,1,opt,name=valid_ms,json=validMs,proto3" json:"valid_ms,omitempty"` // 0: an hour; at most a week
@@ -2495,7 +2607,7 @@ type CreateJoinTokenRequest struct {
 
 func (x *CreateJoinTokenRequest) Reset() {
 	*x = CreateJoinTokenRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[40]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2507,7 +2619,7 @@ func (x *CreateJoinTokenRequest) String() string {
 func (*CreateJoinTokenRequest) ProtoMessage() {}
 
 func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[40]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2520,7 +2632,7 @@ func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{40}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *CreateJoinTokenRequest) GetValidMs() int64 {
@@ -2548,7 +2660,7 @@ type CreateJoinTokenResponse struct {
 
 func (x *CreateJoinTokenResponse) Reset() {
 	*x = CreateJoinTokenResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[41]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2560,7 +2672,7 @@ func (x *CreateJoinTokenResponse) String() string {
 func (*CreateJoinTokenResponse) ProtoMessage() {}
 
 func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[41]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2573,7 +2685,7 @@ func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{41}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *CreateJoinTokenResponse) GetToken() string {
@@ -2605,7 +2717,7 @@ type CorrectClockRequest struct {
 
 func (x *CorrectClockRequest) Reset() {
 	*x = CorrectClockRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[42]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2617,7 +2729,7 @@ func (x *CorrectClockRequest) String() string {
 func (*CorrectClockRequest) ProtoMessage() {}
 
 func (x *CorrectClockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[42]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2630,7 +2742,7 @@ func (x *CorrectClockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CorrectClockRequest.ProtoReflect.Descriptor instead.
 func (*CorrectClockRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{42}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{44}
 }
 
 type CorrectClockResponse struct {
@@ -2645,7 +2757,7 @@ type CorrectClockResponse struct {
 
 func (x *CorrectClockResponse) Reset() {
 	*x = CorrectClockResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[43]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2657,7 +2769,7 @@ func (x *CorrectClockResponse) String() string {
 func (*CorrectClockResponse) ProtoMessage() {}
 
 func (x *CorrectClockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[43]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2670,7 +2782,7 @@ func (x *CorrectClockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CorrectClockResponse.ProtoReflect.Descriptor instead.
 func (*CorrectClockResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{43}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *CorrectClockResponse) GetFromMs() int64 {
@@ -2710,7 +2822,7 @@ type RemoveNodeRequest struct {
 
 func (x *RemoveNodeRequest) Reset() {
 	*x = RemoveNodeRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[44]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2722,7 +2834,7 @@ func (x *RemoveNodeRequest) String() string {
 func (*RemoveNodeRequest) ProtoMessage() {}
 
 func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[44]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2735,7 +2847,7 @@ func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{44}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *RemoveNodeRequest) GetNodeId() uint64 {
@@ -2754,7 +2866,7 @@ type RemoveNodeResponse struct {
 
 func (x *RemoveNodeResponse) Reset() {
 	*x = RemoveNodeResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[45]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2766,7 +2878,7 @@ func (x *RemoveNodeResponse) String() string {
 func (*RemoveNodeResponse) ProtoMessage() {}
 
 func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[45]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2779,7 +2891,7 @@ func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeResponse.ProtoReflect.Descriptor instead.
 func (*RemoveNodeResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{45}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RemoveNodeResponse) GetPeerAddress() string {
@@ -2802,7 +2914,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[46]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2814,7 +2926,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[46]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2827,7 +2939,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{46}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *DrainNodeRequest) GetNodeId() uint64 {
@@ -2859,7 +2971,7 @@ type DrainNodeResponse struct {
 
 func (x *DrainNodeResponse) Reset() {
 	*x = DrainNodeResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[47]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2871,7 +2983,7 @@ func (x *DrainNodeResponse) String() string {
 func (*DrainNodeResponse) ProtoMessage() {}
 
 func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[47]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2884,7 +2996,7 @@ func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*DrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{47}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{49}
 }
 
 type ProfileRequest struct {
@@ -2897,7 +3009,7 @@ type ProfileRequest struct {
 
 func (x *ProfileRequest) Reset() {
 	*x = ProfileRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[48]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2909,7 +3021,7 @@ func (x *ProfileRequest) String() string {
 func (*ProfileRequest) ProtoMessage() {}
 
 func (x *ProfileRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[48]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2922,7 +3034,7 @@ func (x *ProfileRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProfileRequest.ProtoReflect.Descriptor instead.
 func (*ProfileRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{48}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ProfileRequest) GetKind() string {
@@ -2948,7 +3060,7 @@ type ProfileResponse struct {
 
 func (x *ProfileResponse) Reset() {
 	*x = ProfileResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[49]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2960,7 +3072,7 @@ func (x *ProfileResponse) String() string {
 func (*ProfileResponse) ProtoMessage() {}
 
 func (x *ProfileResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[49]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2973,7 +3085,7 @@ func (x *ProfileResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProfileResponse.ProtoReflect.Descriptor instead.
 func (*ProfileResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{49}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ProfileResponse) GetProfile() []byte {
@@ -3157,7 +3269,14 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\fR\x03key\"A\n" +
 	"\x12SplitRangeResponse\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x10\n" +
-	"\x03key\x18\x02 \x01(\fR\x03key\"L\n" +
+	"\x03key\x18\x02 \x01(\fR\x03key\"T\n" +
+	"\x11MergeRangeRequest\x12\x19\n" +
+	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12$\n" +
+	"\x0eright_range_id\x18\x02 \x01(\x04R\frightRangeId\"f\n" +
+	"\x12MergeRangeResponse\x12$\n" +
+	"\x0eright_range_id\x18\x01 \x01(\x04R\frightRangeId\x12\x16\n" +
+	"\x06merged\x18\x02 \x01(\bR\x06merged\x12\x12\n" +
+	"\x04note\x18\x03 \x01(\tR\x04note\"L\n" +
 	"\x16CreateJoinTokenRequest\x12\x19\n" +
 	"\bvalid_ms\x18\x01 \x01(\x03R\avalidMs\x12\x17\n" +
 	"\anode_id\x18\x02 \x01(\x04R\x06nodeId\"b\n" +
@@ -3202,7 +3321,7 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\x12REPLICA_ROLE_VOTER\x10\x01\x12\x18\n" +
 	"\x14REPLICA_ROLE_LEARNER\x10\x02\x12\x19\n" +
 	"\x15REPLICA_ROLE_INCOMING\x10\x03\x12\x19\n" +
-	"\x15REPLICA_ROLE_OUTGOING\x10\x042\xda \n" +
+	"\x15REPLICA_ROLE_OUTGOING\x10\x042\xa3!\n" +
 	"\x05Admin\x12M\n" +
 	"\fCreateTenant\x12\x1d.vipkv.v1.CreateTenantRequest\x1a\x1e.vipkv.v1.CreateTenantResponse\x12>\n" +
 	"\tGetTenant\x12\x1a.vipkv.v1.GetTenantRequest\x1a\x10.vipkv.v1.Tenant\"\x03\x90\x02\x01\x12O\n" +
@@ -3240,7 +3359,9 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\x06Status\x12\x17.vipkv.v1.StatusRequest\x1a\x18.vipkv.v1.StatusResponse\"\x03\x90\x02\x01\x12S\n" +
 	"\x0eTransferLeader\x12\x1f.vipkv.v1.TransferLeaderRequest\x1a .vipkv.v1.TransferLeaderResponse\x12G\n" +
 	"\n" +
-	"SplitRange\x12\x1b.vipkv.v1.SplitRangeRequest\x1a\x1c.vipkv.v1.SplitRangeResponse\x12C\n" +
+	"SplitRange\x12\x1b.vipkv.v1.SplitRangeRequest\x1a\x1c.vipkv.v1.SplitRangeResponse\x12G\n" +
+	"\n" +
+	"MergeRange\x12\x1b.vipkv.v1.MergeRangeRequest\x1a\x1c.vipkv.v1.MergeRangeResponse\x12C\n" +
 	"\vVerifyRange\x12\x1c.vipkv.v1.VerifyRangeRequest\x1a\x16.vipkv.v1.Verification\x12L\n" +
 	"\n" +
 	"ListEvents\x12\x1b.vipkv.v1.ListEventsRequest\x1a\x1c.vipkv.v1.ListEventsResponse\"\x03\x90\x02\x01\x12V\n" +
@@ -3279,7 +3400,7 @@ func file_vipkv_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_vipkv_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 52)
+var file_vipkv_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 54)
 var file_vipkv_v1_admin_proto_goTypes = []any{
 	(RootKeyState)(0),                      // 0: vipkv.v1.RootKeyState
 	(NodeState)(0),                         // 1: vipkv.v1.NodeState
@@ -3324,74 +3445,76 @@ var file_vipkv_v1_admin_proto_goTypes = []any{
 	(*TransferLeaderResponse)(nil),         // 40: vipkv.v1.TransferLeaderResponse
 	(*SplitRangeRequest)(nil),              // 41: vipkv.v1.SplitRangeRequest
 	(*SplitRangeResponse)(nil),             // 42: vipkv.v1.SplitRangeResponse
-	(*CreateJoinTokenRequest)(nil),         // 43: vipkv.v1.CreateJoinTokenRequest
-	(*CreateJoinTokenResponse)(nil),        // 44: vipkv.v1.CreateJoinTokenResponse
-	(*CorrectClockRequest)(nil),            // 45: vipkv.v1.CorrectClockRequest
-	(*CorrectClockResponse)(nil),           // 46: vipkv.v1.CorrectClockResponse
-	(*RemoveNodeRequest)(nil),              // 47: vipkv.v1.RemoveNodeRequest
-	(*RemoveNodeResponse)(nil),             // 48: vipkv.v1.RemoveNodeResponse
-	(*DrainNodeRequest)(nil),               // 49: vipkv.v1.DrainNodeRequest
-	(*DrainNodeResponse)(nil),              // 50: vipkv.v1.DrainNodeResponse
-	(*ProfileRequest)(nil),                 // 51: vipkv.v1.ProfileRequest
-	(*ProfileResponse)(nil),                // 52: vipkv.v1.ProfileResponse
-	nil,                                    // 53: vipkv.v1.Node.LocalityEntry
-	nil,                                    // 54: vipkv.v1.Node.PinsEntry
-	(TenantPhase)(0),                       // 55: vipkv.v1.TenantPhase
-	(*CreateLimitedCredentialRequest)(nil), // 56: vipkv.v1.CreateLimitedCredentialRequest
-	(*SetRoleRequest)(nil),                 // 57: vipkv.v1.SetRoleRequest
-	(*GetRoleRequest)(nil),                 // 58: vipkv.v1.GetRoleRequest
-	(*ListRolesRequest)(nil),               // 59: vipkv.v1.ListRolesRequest
-	(*DeleteRoleRequest)(nil),              // 60: vipkv.v1.DeleteRoleRequest
-	(*AddTokenKeyRequest)(nil),             // 61: vipkv.v1.AddTokenKeyRequest
-	(*ListTokenKeysRequest)(nil),           // 62: vipkv.v1.ListTokenKeysRequest
-	(*RevokeTokenKeyRequest)(nil),          // 63: vipkv.v1.RevokeTokenKeyRequest
-	(*SetQuotaRequest)(nil),                // 64: vipkv.v1.SetQuotaRequest
-	(*GetQuotaRequest)(nil),                // 65: vipkv.v1.GetQuotaRequest
-	(*TopTenantsRequest)(nil),              // 66: vipkv.v1.TopTenantsRequest
-	(*ListUsageRequest)(nil),               // 67: vipkv.v1.ListUsageRequest
-	(*TopRangesRequest)(nil),               // 68: vipkv.v1.TopRangesRequest
-	(*CapacityRequest)(nil),                // 69: vipkv.v1.CapacityRequest
-	(*VerifyRangeRequest)(nil),             // 70: vipkv.v1.VerifyRangeRequest
-	(*ListEventsRequest)(nil),              // 71: vipkv.v1.ListEventsRequest
-	(*ConfirmRecoveryRequest)(nil),         // 72: vipkv.v1.ConfirmRecoveryRequest
-	(*DecommissionNodeRequest)(nil),        // 73: vipkv.v1.DecommissionNodeRequest
-	(*GetDecommissionRequest)(nil),         // 74: vipkv.v1.GetDecommissionRequest
-	(*MarkNodeDeadRequest)(nil),            // 75: vipkv.v1.MarkNodeDeadRequest
-	(*PlaceTenantRequest)(nil),             // 76: vipkv.v1.PlaceTenantRequest
-	(*TenantPlacementRequest)(nil),         // 77: vipkv.v1.TenantPlacementRequest
-	(*MoveReplicaRequest)(nil),             // 78: vipkv.v1.MoveReplicaRequest
-	(*ListOperatorsRequest)(nil),           // 79: vipkv.v1.ListOperatorsRequest
-	(*CancelOperatorRequest)(nil),          // 80: vipkv.v1.CancelOperatorRequest
-	(*UpgradeStatusRequest)(nil),           // 81: vipkv.v1.UpgradeStatusRequest
-	(*FinishUpgradeRequest)(nil),           // 82: vipkv.v1.FinishUpgradeRequest
-	(*ListSettingsRequest)(nil),            // 83: vipkv.v1.ListSettingsRequest
-	(*ChangeSettingsRequest)(nil),          // 84: vipkv.v1.ChangeSettingsRequest
-	(*Role)(nil),                           // 85: vipkv.v1.Role
-	(*ListRolesResponse)(nil),              // 86: vipkv.v1.ListRolesResponse
-	(*DeleteRoleResponse)(nil),             // 87: vipkv.v1.DeleteRoleResponse
-	(*AddTokenKeyResponse)(nil),            // 88: vipkv.v1.AddTokenKeyResponse
-	(*ListTokenKeysResponse)(nil),          // 89: vipkv.v1.ListTokenKeysResponse
-	(*RevokeTokenKeyResponse)(nil),         // 90: vipkv.v1.RevokeTokenKeyResponse
-	(*Quota)(nil),                          // 91: vipkv.v1.Quota
-	(*TenantUse)(nil),                      // 92: vipkv.v1.TenantUse
-	(*TopTenantsResponse)(nil),             // 93: vipkv.v1.TopTenantsResponse
-	(*ListUsageResponse)(nil),              // 94: vipkv.v1.ListUsageResponse
-	(*TopRangesResponse)(nil),              // 95: vipkv.v1.TopRangesResponse
-	(*CapacityResponse)(nil),               // 96: vipkv.v1.CapacityResponse
-	(*Verification)(nil),                   // 97: vipkv.v1.Verification
-	(*ListEventsResponse)(nil),             // 98: vipkv.v1.ListEventsResponse
-	(*ConfirmRecoveryResponse)(nil),        // 99: vipkv.v1.ConfirmRecoveryResponse
-	(*Decommission)(nil),                   // 100: vipkv.v1.Decommission
-	(*MarkNodeDeadResponse)(nil),           // 101: vipkv.v1.MarkNodeDeadResponse
-	(*TenantPlacement)(nil),                // 102: vipkv.v1.TenantPlacement
-	(*MoveReplicaResponse)(nil),            // 103: vipkv.v1.MoveReplicaResponse
-	(*ListOperatorsResponse)(nil),          // 104: vipkv.v1.ListOperatorsResponse
-	(*Operator)(nil),                       // 105: vipkv.v1.Operator
-	(*Upgrade)(nil),                        // 106: vipkv.v1.Upgrade
-	(*Settings)(nil),                       // 107: vipkv.v1.Settings
+	(*MergeRangeRequest)(nil),              // 43: vipkv.v1.MergeRangeRequest
+	(*MergeRangeResponse)(nil),             // 44: vipkv.v1.MergeRangeResponse
+	(*CreateJoinTokenRequest)(nil),         // 45: vipkv.v1.CreateJoinTokenRequest
+	(*CreateJoinTokenResponse)(nil),        // 46: vipkv.v1.CreateJoinTokenResponse
+	(*CorrectClockRequest)(nil),            // 47: vipkv.v1.CorrectClockRequest
+	(*CorrectClockResponse)(nil),           // 48: vipkv.v1.CorrectClockResponse
+	(*RemoveNodeRequest)(nil),              // 49: vipkv.v1.RemoveNodeRequest
+	(*RemoveNodeResponse)(nil),             // 50: vipkv.v1.RemoveNodeResponse
+	(*DrainNodeRequest)(nil),               // 51: vipkv.v1.DrainNodeRequest
+	(*DrainNodeResponse)(nil),              // 52: vipkv.v1.DrainNodeResponse
+	(*ProfileRequest)(nil),                 // 53: vipkv.v1.ProfileRequest
+	(*ProfileResponse)(nil),                // 54: vipkv.v1.ProfileResponse
+	nil,                                    // 55: vipkv.v1.Node.LocalityEntry
+	nil,                                    // 56: vipkv.v1.Node.PinsEntry
+	(TenantPhase)(0),                       // 57: vipkv.v1.TenantPhase
+	(*CreateLimitedCredentialRequest)(nil), // 58: vipkv.v1.CreateLimitedCredentialRequest
+	(*SetRoleRequest)(nil),                 // 59: vipkv.v1.SetRoleRequest
+	(*GetRoleRequest)(nil),                 // 60: vipkv.v1.GetRoleRequest
+	(*ListRolesRequest)(nil),               // 61: vipkv.v1.ListRolesRequest
+	(*DeleteRoleRequest)(nil),              // 62: vipkv.v1.DeleteRoleRequest
+	(*AddTokenKeyRequest)(nil),             // 63: vipkv.v1.AddTokenKeyRequest
+	(*ListTokenKeysRequest)(nil),           // 64: vipkv.v1.ListTokenKeysRequest
+	(*RevokeTokenKeyRequest)(nil),          // 65: vipkv.v1.RevokeTokenKeyRequest
+	(*SetQuotaRequest)(nil),                // 66: vipkv.v1.SetQuotaRequest
+	(*GetQuotaRequest)(nil),                // 67: vipkv.v1.GetQuotaRequest
+	(*TopTenantsRequest)(nil),              // 68: vipkv.v1.TopTenantsRequest
+	(*ListUsageRequest)(nil),               // 69: vipkv.v1.ListUsageRequest
+	(*TopRangesRequest)(nil),               // 70: vipkv.v1.TopRangesRequest
+	(*CapacityRequest)(nil),                // 71: vipkv.v1.CapacityRequest
+	(*VerifyRangeRequest)(nil),             // 72: vipkv.v1.VerifyRangeRequest
+	(*ListEventsRequest)(nil),              // 73: vipkv.v1.ListEventsRequest
+	(*ConfirmRecoveryRequest)(nil),         // 74: vipkv.v1.ConfirmRecoveryRequest
+	(*DecommissionNodeRequest)(nil),        // 75: vipkv.v1.DecommissionNodeRequest
+	(*GetDecommissionRequest)(nil),         // 76: vipkv.v1.GetDecommissionRequest
+	(*MarkNodeDeadRequest)(nil),            // 77: vipkv.v1.MarkNodeDeadRequest
+	(*PlaceTenantRequest)(nil),             // 78: vipkv.v1.PlaceTenantRequest
+	(*TenantPlacementRequest)(nil),         // 79: vipkv.v1.TenantPlacementRequest
+	(*MoveReplicaRequest)(nil),             // 80: vipkv.v1.MoveReplicaRequest
+	(*ListOperatorsRequest)(nil),           // 81: vipkv.v1.ListOperatorsRequest
+	(*CancelOperatorRequest)(nil),          // 82: vipkv.v1.CancelOperatorRequest
+	(*UpgradeStatusRequest)(nil),           // 83: vipkv.v1.UpgradeStatusRequest
+	(*FinishUpgradeRequest)(nil),           // 84: vipkv.v1.FinishUpgradeRequest
+	(*ListSettingsRequest)(nil),            // 85: vipkv.v1.ListSettingsRequest
+	(*ChangeSettingsRequest)(nil),          // 86: vipkv.v1.ChangeSettingsRequest
+	(*Role)(nil),                           // 87: vipkv.v1.Role
+	(*ListRolesResponse)(nil),              // 88: vipkv.v1.ListRolesResponse
+	(*DeleteRoleResponse)(nil),             // 89: vipkv.v1.DeleteRoleResponse
+	(*AddTokenKeyResponse)(nil),            // 90: vipkv.v1.AddTokenKeyResponse
+	(*ListTokenKeysResponse)(nil),          // 91: vipkv.v1.ListTokenKeysResponse
+	(*RevokeTokenKeyResponse)(nil),         // 92: vipkv.v1.RevokeTokenKeyResponse
+	(*Quota)(nil),                          // 93: vipkv.v1.Quota
+	(*TenantUse)(nil),                      // 94: vipkv.v1.TenantUse
+	(*TopTenantsResponse)(nil),             // 95: vipkv.v1.TopTenantsResponse
+	(*ListUsageResponse)(nil),              // 96: vipkv.v1.ListUsageResponse
+	(*TopRangesResponse)(nil),              // 97: vipkv.v1.TopRangesResponse
+	(*CapacityResponse)(nil),               // 98: vipkv.v1.CapacityResponse
+	(*Verification)(nil),                   // 99: vipkv.v1.Verification
+	(*ListEventsResponse)(nil),             // 100: vipkv.v1.ListEventsResponse
+	(*ConfirmRecoveryResponse)(nil),        // 101: vipkv.v1.ConfirmRecoveryResponse
+	(*Decommission)(nil),                   // 102: vipkv.v1.Decommission
+	(*MarkNodeDeadResponse)(nil),           // 103: vipkv.v1.MarkNodeDeadResponse
+	(*TenantPlacement)(nil),                // 104: vipkv.v1.TenantPlacement
+	(*MoveReplicaResponse)(nil),            // 105: vipkv.v1.MoveReplicaResponse
+	(*ListOperatorsResponse)(nil),          // 106: vipkv.v1.ListOperatorsResponse
+	(*Operator)(nil),                       // 107: vipkv.v1.Operator
+	(*Upgrade)(nil),                        // 108: vipkv.v1.Upgrade
+	(*Settings)(nil),                       // 109: vipkv.v1.Settings
 }
 var file_vipkv_v1_admin_proto_depIdxs = []int32{
-	55,  // 0: vipkv.v1.Tenant.phase:type_name -> vipkv.v1.TenantPhase
+	57,  // 0: vipkv.v1.Tenant.phase:type_name -> vipkv.v1.TenantPhase
 	4,   // 1: vipkv.v1.Tenant.deletion:type_name -> vipkv.v1.Deletion
 	3,   // 2: vipkv.v1.CreateTenantResponse.tenant:type_name -> vipkv.v1.Tenant
 	3,   // 3: vipkv.v1.ListTenantsResponse.tenants:type_name -> vipkv.v1.Tenant
@@ -3399,9 +3522,9 @@ var file_vipkv_v1_admin_proto_depIdxs = []int32{
 	10,  // 5: vipkv.v1.ListCredentialsResponse.credentials:type_name -> vipkv.v1.Credential
 	0,   // 6: vipkv.v1.RootKeyInfo.state:type_name -> vipkv.v1.RootKeyState
 	24,  // 7: vipkv.v1.ListRootKeysResponse.keys:type_name -> vipkv.v1.RootKeyInfo
-	53,  // 8: vipkv.v1.Node.locality:type_name -> vipkv.v1.Node.LocalityEntry
+	55,  // 8: vipkv.v1.Node.locality:type_name -> vipkv.v1.Node.LocalityEntry
 	1,   // 9: vipkv.v1.Node.state:type_name -> vipkv.v1.NodeState
-	54,  // 10: vipkv.v1.Node.pins:type_name -> vipkv.v1.Node.PinsEntry
+	56,  // 10: vipkv.v1.Node.pins:type_name -> vipkv.v1.Node.PinsEntry
 	29,  // 11: vipkv.v1.ListNodesResponse.nodes:type_name -> vipkv.v1.Node
 	2,   // 12: vipkv.v1.ReplicaInfo.role:type_name -> vipkv.v1.ReplicaRole
 	32,  // 13: vipkv.v1.RangeInfo.replicas:type_name -> vipkv.v1.ReplicaInfo
@@ -3413,18 +3536,18 @@ var file_vipkv_v1_admin_proto_depIdxs = []int32{
 	11,  // 19: vipkv.v1.Admin.CreateCredential:input_type -> vipkv.v1.CreateCredentialRequest
 	13,  // 20: vipkv.v1.Admin.ListCredentials:input_type -> vipkv.v1.ListCredentialsRequest
 	15,  // 21: vipkv.v1.Admin.RevokeCredential:input_type -> vipkv.v1.RevokeCredentialRequest
-	56,  // 22: vipkv.v1.Admin.CreateLimitedCredential:input_type -> vipkv.v1.CreateLimitedCredentialRequest
-	57,  // 23: vipkv.v1.Admin.SetRole:input_type -> vipkv.v1.SetRoleRequest
-	58,  // 24: vipkv.v1.Admin.GetRole:input_type -> vipkv.v1.GetRoleRequest
-	59,  // 25: vipkv.v1.Admin.ListRoles:input_type -> vipkv.v1.ListRolesRequest
-	60,  // 26: vipkv.v1.Admin.DeleteRole:input_type -> vipkv.v1.DeleteRoleRequest
-	61,  // 27: vipkv.v1.Admin.AddTokenKey:input_type -> vipkv.v1.AddTokenKeyRequest
-	62,  // 28: vipkv.v1.Admin.ListTokenKeys:input_type -> vipkv.v1.ListTokenKeysRequest
-	63,  // 29: vipkv.v1.Admin.RevokeTokenKey:input_type -> vipkv.v1.RevokeTokenKeyRequest
-	64,  // 30: vipkv.v1.Admin.SetQuota:input_type -> vipkv.v1.SetQuotaRequest
-	65,  // 31: vipkv.v1.Admin.GetQuota:input_type -> vipkv.v1.GetQuotaRequest
-	66,  // 32: vipkv.v1.Admin.TopTenants:input_type -> vipkv.v1.TopTenantsRequest
-	67,  // 33: vipkv.v1.Admin.ListUsage:input_type -> vipkv.v1.ListUsageRequest
+	58,  // 22: vipkv.v1.Admin.CreateLimitedCredential:input_type -> vipkv.v1.CreateLimitedCredentialRequest
+	59,  // 23: vipkv.v1.Admin.SetRole:input_type -> vipkv.v1.SetRoleRequest
+	60,  // 24: vipkv.v1.Admin.GetRole:input_type -> vipkv.v1.GetRoleRequest
+	61,  // 25: vipkv.v1.Admin.ListRoles:input_type -> vipkv.v1.ListRolesRequest
+	62,  // 26: vipkv.v1.Admin.DeleteRole:input_type -> vipkv.v1.DeleteRoleRequest
+	63,  // 27: vipkv.v1.Admin.AddTokenKey:input_type -> vipkv.v1.AddTokenKeyRequest
+	64,  // 28: vipkv.v1.Admin.ListTokenKeys:input_type -> vipkv.v1.ListTokenKeysRequest
+	65,  // 29: vipkv.v1.Admin.RevokeTokenKey:input_type -> vipkv.v1.RevokeTokenKeyRequest
+	66,  // 30: vipkv.v1.Admin.SetQuota:input_type -> vipkv.v1.SetQuotaRequest
+	67,  // 31: vipkv.v1.Admin.GetQuota:input_type -> vipkv.v1.GetQuotaRequest
+	68,  // 32: vipkv.v1.Admin.TopTenants:input_type -> vipkv.v1.TopTenantsRequest
+	69,  // 33: vipkv.v1.Admin.ListUsage:input_type -> vipkv.v1.ListUsageRequest
 	17,  // 34: vipkv.v1.Admin.SuspendTenant:input_type -> vipkv.v1.SuspendTenantRequest
 	18,  // 35: vipkv.v1.Admin.ResumeTenant:input_type -> vipkv.v1.ResumeTenantRequest
 	19,  // 36: vipkv.v1.Admin.DeleteTenant:input_type -> vipkv.v1.DeleteTenantRequest
@@ -3435,90 +3558,92 @@ var file_vipkv_v1_admin_proto_depIdxs = []int32{
 	23,  // 41: vipkv.v1.Admin.EndAuthority:input_type -> vipkv.v1.EndAuthorityRequest
 	30,  // 42: vipkv.v1.Admin.ListNodes:input_type -> vipkv.v1.ListNodesRequest
 	35,  // 43: vipkv.v1.Admin.ListRanges:input_type -> vipkv.v1.ListRangesRequest
-	68,  // 44: vipkv.v1.Admin.TopRanges:input_type -> vipkv.v1.TopRangesRequest
-	69,  // 45: vipkv.v1.Admin.Capacity:input_type -> vipkv.v1.CapacityRequest
+	70,  // 44: vipkv.v1.Admin.TopRanges:input_type -> vipkv.v1.TopRangesRequest
+	71,  // 45: vipkv.v1.Admin.Capacity:input_type -> vipkv.v1.CapacityRequest
 	37,  // 46: vipkv.v1.Admin.Status:input_type -> vipkv.v1.StatusRequest
 	39,  // 47: vipkv.v1.Admin.TransferLeader:input_type -> vipkv.v1.TransferLeaderRequest
 	41,  // 48: vipkv.v1.Admin.SplitRange:input_type -> vipkv.v1.SplitRangeRequest
-	70,  // 49: vipkv.v1.Admin.VerifyRange:input_type -> vipkv.v1.VerifyRangeRequest
-	71,  // 50: vipkv.v1.Admin.ListEvents:input_type -> vipkv.v1.ListEventsRequest
-	72,  // 51: vipkv.v1.Admin.ConfirmRecovery:input_type -> vipkv.v1.ConfirmRecoveryRequest
-	43,  // 52: vipkv.v1.Admin.CreateJoinToken:input_type -> vipkv.v1.CreateJoinTokenRequest
-	45,  // 53: vipkv.v1.Admin.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
-	47,  // 54: vipkv.v1.Admin.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
-	49,  // 55: vipkv.v1.Admin.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
-	73,  // 56: vipkv.v1.Admin.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
-	74,  // 57: vipkv.v1.Admin.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
-	75,  // 58: vipkv.v1.Admin.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
-	76,  // 59: vipkv.v1.Admin.PlaceTenant:input_type -> vipkv.v1.PlaceTenantRequest
-	77,  // 60: vipkv.v1.Admin.GetTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
-	77,  // 61: vipkv.v1.Admin.ConfirmTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
-	34,  // 62: vipkv.v1.Admin.GetRange:input_type -> vipkv.v1.GetRangeRequest
-	78,  // 63: vipkv.v1.Admin.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
-	79,  // 64: vipkv.v1.Admin.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
-	80,  // 65: vipkv.v1.Admin.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
-	81,  // 66: vipkv.v1.Admin.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
-	82,  // 67: vipkv.v1.Admin.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
-	83,  // 68: vipkv.v1.Admin.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
-	84,  // 69: vipkv.v1.Admin.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
-	51,  // 70: vipkv.v1.Admin.Profile:input_type -> vipkv.v1.ProfileRequest
-	6,   // 71: vipkv.v1.Admin.CreateTenant:output_type -> vipkv.v1.CreateTenantResponse
-	3,   // 72: vipkv.v1.Admin.GetTenant:output_type -> vipkv.v1.Tenant
-	9,   // 73: vipkv.v1.Admin.ListTenants:output_type -> vipkv.v1.ListTenantsResponse
-	12,  // 74: vipkv.v1.Admin.CreateCredential:output_type -> vipkv.v1.CreateCredentialResponse
-	14,  // 75: vipkv.v1.Admin.ListCredentials:output_type -> vipkv.v1.ListCredentialsResponse
-	16,  // 76: vipkv.v1.Admin.RevokeCredential:output_type -> vipkv.v1.RevokeCredentialResponse
-	12,  // 77: vipkv.v1.Admin.CreateLimitedCredential:output_type -> vipkv.v1.CreateCredentialResponse
-	85,  // 78: vipkv.v1.Admin.SetRole:output_type -> vipkv.v1.Role
-	85,  // 79: vipkv.v1.Admin.GetRole:output_type -> vipkv.v1.Role
-	86,  // 80: vipkv.v1.Admin.ListRoles:output_type -> vipkv.v1.ListRolesResponse
-	87,  // 81: vipkv.v1.Admin.DeleteRole:output_type -> vipkv.v1.DeleteRoleResponse
-	88,  // 82: vipkv.v1.Admin.AddTokenKey:output_type -> vipkv.v1.AddTokenKeyResponse
-	89,  // 83: vipkv.v1.Admin.ListTokenKeys:output_type -> vipkv.v1.ListTokenKeysResponse
-	90,  // 84: vipkv.v1.Admin.RevokeTokenKey:output_type -> vipkv.v1.RevokeTokenKeyResponse
-	91,  // 85: vipkv.v1.Admin.SetQuota:output_type -> vipkv.v1.Quota
-	92,  // 86: vipkv.v1.Admin.GetQuota:output_type -> vipkv.v1.TenantUse
-	93,  // 87: vipkv.v1.Admin.TopTenants:output_type -> vipkv.v1.TopTenantsResponse
-	94,  // 88: vipkv.v1.Admin.ListUsage:output_type -> vipkv.v1.ListUsageResponse
-	3,   // 89: vipkv.v1.Admin.SuspendTenant:output_type -> vipkv.v1.Tenant
-	3,   // 90: vipkv.v1.Admin.ResumeTenant:output_type -> vipkv.v1.Tenant
-	3,   // 91: vipkv.v1.Admin.DeleteTenant:output_type -> vipkv.v1.Tenant
-	26,  // 92: vipkv.v1.Admin.ListRootKeys:output_type -> vipkv.v1.ListRootKeysResponse
-	28,  // 93: vipkv.v1.Admin.ActivateRootKey:output_type -> vipkv.v1.ActivateRootKeyResponse
-	20,  // 94: vipkv.v1.Admin.GetAuthority:output_type -> vipkv.v1.Authority
-	20,  // 95: vipkv.v1.Admin.ReplaceAuthority:output_type -> vipkv.v1.Authority
-	20,  // 96: vipkv.v1.Admin.EndAuthority:output_type -> vipkv.v1.Authority
-	31,  // 97: vipkv.v1.Admin.ListNodes:output_type -> vipkv.v1.ListNodesResponse
-	36,  // 98: vipkv.v1.Admin.ListRanges:output_type -> vipkv.v1.ListRangesResponse
-	95,  // 99: vipkv.v1.Admin.TopRanges:output_type -> vipkv.v1.TopRangesResponse
-	96,  // 100: vipkv.v1.Admin.Capacity:output_type -> vipkv.v1.CapacityResponse
-	38,  // 101: vipkv.v1.Admin.Status:output_type -> vipkv.v1.StatusResponse
-	40,  // 102: vipkv.v1.Admin.TransferLeader:output_type -> vipkv.v1.TransferLeaderResponse
-	42,  // 103: vipkv.v1.Admin.SplitRange:output_type -> vipkv.v1.SplitRangeResponse
-	97,  // 104: vipkv.v1.Admin.VerifyRange:output_type -> vipkv.v1.Verification
-	98,  // 105: vipkv.v1.Admin.ListEvents:output_type -> vipkv.v1.ListEventsResponse
-	99,  // 106: vipkv.v1.Admin.ConfirmRecovery:output_type -> vipkv.v1.ConfirmRecoveryResponse
-	44,  // 107: vipkv.v1.Admin.CreateJoinToken:output_type -> vipkv.v1.CreateJoinTokenResponse
-	46,  // 108: vipkv.v1.Admin.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	48,  // 109: vipkv.v1.Admin.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	50,  // 110: vipkv.v1.Admin.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	100, // 111: vipkv.v1.Admin.DecommissionNode:output_type -> vipkv.v1.Decommission
-	100, // 112: vipkv.v1.Admin.GetDecommission:output_type -> vipkv.v1.Decommission
-	101, // 113: vipkv.v1.Admin.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
-	102, // 114: vipkv.v1.Admin.PlaceTenant:output_type -> vipkv.v1.TenantPlacement
-	102, // 115: vipkv.v1.Admin.GetTenantPlacement:output_type -> vipkv.v1.TenantPlacement
-	102, // 116: vipkv.v1.Admin.ConfirmTenantPlacement:output_type -> vipkv.v1.TenantPlacement
-	33,  // 117: vipkv.v1.Admin.GetRange:output_type -> vipkv.v1.RangeInfo
-	103, // 118: vipkv.v1.Admin.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
-	104, // 119: vipkv.v1.Admin.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
-	105, // 120: vipkv.v1.Admin.CancelOperator:output_type -> vipkv.v1.Operator
-	106, // 121: vipkv.v1.Admin.UpgradeStatus:output_type -> vipkv.v1.Upgrade
-	106, // 122: vipkv.v1.Admin.FinishUpgrade:output_type -> vipkv.v1.Upgrade
-	107, // 123: vipkv.v1.Admin.ListSettings:output_type -> vipkv.v1.Settings
-	107, // 124: vipkv.v1.Admin.ChangeSettings:output_type -> vipkv.v1.Settings
-	52,  // 125: vipkv.v1.Admin.Profile:output_type -> vipkv.v1.ProfileResponse
-	71,  // [71:126] is the sub-list for method output_type
-	16,  // [16:71] is the sub-list for method input_type
+	43,  // 49: vipkv.v1.Admin.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
+	72,  // 50: vipkv.v1.Admin.VerifyRange:input_type -> vipkv.v1.VerifyRangeRequest
+	73,  // 51: vipkv.v1.Admin.ListEvents:input_type -> vipkv.v1.ListEventsRequest
+	74,  // 52: vipkv.v1.Admin.ConfirmRecovery:input_type -> vipkv.v1.ConfirmRecoveryRequest
+	45,  // 53: vipkv.v1.Admin.CreateJoinToken:input_type -> vipkv.v1.CreateJoinTokenRequest
+	47,  // 54: vipkv.v1.Admin.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
+	49,  // 55: vipkv.v1.Admin.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
+	51,  // 56: vipkv.v1.Admin.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
+	75,  // 57: vipkv.v1.Admin.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
+	76,  // 58: vipkv.v1.Admin.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
+	77,  // 59: vipkv.v1.Admin.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
+	78,  // 60: vipkv.v1.Admin.PlaceTenant:input_type -> vipkv.v1.PlaceTenantRequest
+	79,  // 61: vipkv.v1.Admin.GetTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
+	79,  // 62: vipkv.v1.Admin.ConfirmTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
+	34,  // 63: vipkv.v1.Admin.GetRange:input_type -> vipkv.v1.GetRangeRequest
+	80,  // 64: vipkv.v1.Admin.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
+	81,  // 65: vipkv.v1.Admin.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
+	82,  // 66: vipkv.v1.Admin.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
+	83,  // 67: vipkv.v1.Admin.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
+	84,  // 68: vipkv.v1.Admin.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
+	85,  // 69: vipkv.v1.Admin.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
+	86,  // 70: vipkv.v1.Admin.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
+	53,  // 71: vipkv.v1.Admin.Profile:input_type -> vipkv.v1.ProfileRequest
+	6,   // 72: vipkv.v1.Admin.CreateTenant:output_type -> vipkv.v1.CreateTenantResponse
+	3,   // 73: vipkv.v1.Admin.GetTenant:output_type -> vipkv.v1.Tenant
+	9,   // 74: vipkv.v1.Admin.ListTenants:output_type -> vipkv.v1.ListTenantsResponse
+	12,  // 75: vipkv.v1.Admin.CreateCredential:output_type -> vipkv.v1.CreateCredentialResponse
+	14,  // 76: vipkv.v1.Admin.ListCredentials:output_type -> vipkv.v1.ListCredentialsResponse
+	16,  // 77: vipkv.v1.Admin.RevokeCredential:output_type -> vipkv.v1.RevokeCredentialResponse
+	12,  // 78: vipkv.v1.Admin.CreateLimitedCredential:output_type -> vipkv.v1.CreateCredentialResponse
+	87,  // 79: vipkv.v1.Admin.SetRole:output_type -> vipkv.v1.Role
+	87,  // 80: vipkv.v1.Admin.GetRole:output_type -> vipkv.v1.Role
+	88,  // 81: vipkv.v1.Admin.ListRoles:output_type -> vipkv.v1.ListRolesResponse
+	89,  // 82: vipkv.v1.Admin.DeleteRole:output_type -> vipkv.v1.DeleteRoleResponse
+	90,  // 83: vipkv.v1.Admin.AddTokenKey:output_type -> vipkv.v1.AddTokenKeyResponse
+	91,  // 84: vipkv.v1.Admin.ListTokenKeys:output_type -> vipkv.v1.ListTokenKeysResponse
+	92,  // 85: vipkv.v1.Admin.RevokeTokenKey:output_type -> vipkv.v1.RevokeTokenKeyResponse
+	93,  // 86: vipkv.v1.Admin.SetQuota:output_type -> vipkv.v1.Quota
+	94,  // 87: vipkv.v1.Admin.GetQuota:output_type -> vipkv.v1.TenantUse
+	95,  // 88: vipkv.v1.Admin.TopTenants:output_type -> vipkv.v1.TopTenantsResponse
+	96,  // 89: vipkv.v1.Admin.ListUsage:output_type -> vipkv.v1.ListUsageResponse
+	3,   // 90: vipkv.v1.Admin.SuspendTenant:output_type -> vipkv.v1.Tenant
+	3,   // 91: vipkv.v1.Admin.ResumeTenant:output_type -> vipkv.v1.Tenant
+	3,   // 92: vipkv.v1.Admin.DeleteTenant:output_type -> vipkv.v1.Tenant
+	26,  // 93: vipkv.v1.Admin.ListRootKeys:output_type -> vipkv.v1.ListRootKeysResponse
+	28,  // 94: vipkv.v1.Admin.ActivateRootKey:output_type -> vipkv.v1.ActivateRootKeyResponse
+	20,  // 95: vipkv.v1.Admin.GetAuthority:output_type -> vipkv.v1.Authority
+	20,  // 96: vipkv.v1.Admin.ReplaceAuthority:output_type -> vipkv.v1.Authority
+	20,  // 97: vipkv.v1.Admin.EndAuthority:output_type -> vipkv.v1.Authority
+	31,  // 98: vipkv.v1.Admin.ListNodes:output_type -> vipkv.v1.ListNodesResponse
+	36,  // 99: vipkv.v1.Admin.ListRanges:output_type -> vipkv.v1.ListRangesResponse
+	97,  // 100: vipkv.v1.Admin.TopRanges:output_type -> vipkv.v1.TopRangesResponse
+	98,  // 101: vipkv.v1.Admin.Capacity:output_type -> vipkv.v1.CapacityResponse
+	38,  // 102: vipkv.v1.Admin.Status:output_type -> vipkv.v1.StatusResponse
+	40,  // 103: vipkv.v1.Admin.TransferLeader:output_type -> vipkv.v1.TransferLeaderResponse
+	42,  // 104: vipkv.v1.Admin.SplitRange:output_type -> vipkv.v1.SplitRangeResponse
+	44,  // 105: vipkv.v1.Admin.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
+	99,  // 106: vipkv.v1.Admin.VerifyRange:output_type -> vipkv.v1.Verification
+	100, // 107: vipkv.v1.Admin.ListEvents:output_type -> vipkv.v1.ListEventsResponse
+	101, // 108: vipkv.v1.Admin.ConfirmRecovery:output_type -> vipkv.v1.ConfirmRecoveryResponse
+	46,  // 109: vipkv.v1.Admin.CreateJoinToken:output_type -> vipkv.v1.CreateJoinTokenResponse
+	48,  // 110: vipkv.v1.Admin.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	50,  // 111: vipkv.v1.Admin.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	52,  // 112: vipkv.v1.Admin.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	102, // 113: vipkv.v1.Admin.DecommissionNode:output_type -> vipkv.v1.Decommission
+	102, // 114: vipkv.v1.Admin.GetDecommission:output_type -> vipkv.v1.Decommission
+	103, // 115: vipkv.v1.Admin.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
+	104, // 116: vipkv.v1.Admin.PlaceTenant:output_type -> vipkv.v1.TenantPlacement
+	104, // 117: vipkv.v1.Admin.GetTenantPlacement:output_type -> vipkv.v1.TenantPlacement
+	104, // 118: vipkv.v1.Admin.ConfirmTenantPlacement:output_type -> vipkv.v1.TenantPlacement
+	33,  // 119: vipkv.v1.Admin.GetRange:output_type -> vipkv.v1.RangeInfo
+	105, // 120: vipkv.v1.Admin.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
+	106, // 121: vipkv.v1.Admin.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
+	107, // 122: vipkv.v1.Admin.CancelOperator:output_type -> vipkv.v1.Operator
+	108, // 123: vipkv.v1.Admin.UpgradeStatus:output_type -> vipkv.v1.Upgrade
+	108, // 124: vipkv.v1.Admin.FinishUpgrade:output_type -> vipkv.v1.Upgrade
+	109, // 125: vipkv.v1.Admin.ListSettings:output_type -> vipkv.v1.Settings
+	109, // 126: vipkv.v1.Admin.ChangeSettings:output_type -> vipkv.v1.Settings
+	54,  // 127: vipkv.v1.Admin.Profile:output_type -> vipkv.v1.ProfileResponse
+	72,  // [72:128] is the sub-list for method output_type
+	16,  // [16:72] is the sub-list for method input_type
 	16,  // [16:16] is the sub-list for extension type_name
 	16,  // [16:16] is the sub-list for extension extendee
 	0,   // [0:16] is the sub-list for field type_name
@@ -3545,7 +3670,7 @@ func file_vipkv_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_admin_proto_rawDesc), len(file_vipkv_v1_admin_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   52,
+			NumMessages:   54,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

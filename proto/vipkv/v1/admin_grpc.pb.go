@@ -52,6 +52,7 @@ const (
 	Admin_Status_FullMethodName                  = "/vipkv.v1.Admin/Status"
 	Admin_TransferLeader_FullMethodName          = "/vipkv.v1.Admin/TransferLeader"
 	Admin_SplitRange_FullMethodName              = "/vipkv.v1.Admin/SplitRange"
+	Admin_MergeRange_FullMethodName              = "/vipkv.v1.Admin/MergeRange"
 	Admin_VerifyRange_FullMethodName             = "/vipkv.v1.Admin/VerifyRange"
 	Admin_ListEvents_FullMethodName              = "/vipkv.v1.Admin/ListEvents"
 	Admin_ConfirmRecovery_FullMethodName         = "/vipkv.v1.Admin/ConfirmRecovery"
@@ -147,8 +148,12 @@ type AdminClient interface {
 	TransferLeader(ctx context.Context, in *TransferLeaderRequest, opts ...grpc.CallOption) (*TransferLeaderResponse, error)
 	// SplitRange splits the range that contains a key: at the key, or at the next key where a split is allowed. Splits
 	// are not allowed inside the tail of a stream or in the system's own ranges. If a range begins there already, it
-	// does nothing.
+	// does nothing. The placement driver does not undo such a split by itself.
 	SplitRange(ctx context.Context, in *SplitRangeRequest, opts ...grpc.CallOption) (*SplitRangeResponse, error)
+	// MergeRange asks for the merge of a range with its right-hand neighbour, and returns at once. The caller repeats the
+	// call, with right_range_id, until the ranges have merged. The request is forgotten ten seconds after the last call.
+	// It fails with FAILED_PRECONDITION if the ranges must stay apart.
+	MergeRange(ctx context.Context, in *MergeRangeRequest, opts ...grpc.CallOption) (*MergeRangeResponse, error)
 	// VerifyRange compares the replicas of a range. One that differs from a majority is quarantined and replaced.
 	VerifyRange(ctx context.Context, in *VerifyRangeRequest, opts ...grpc.CallOption) (*Verification, error)
 	// ListEvents returns one page of the events that say what has moved, when and why.
@@ -539,6 +544,16 @@ func (c *adminClient) SplitRange(ctx context.Context, in *SplitRangeRequest, opt
 	return out, nil
 }
 
+func (c *adminClient) MergeRange(ctx context.Context, in *MergeRangeRequest, opts ...grpc.CallOption) (*MergeRangeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(MergeRangeResponse)
+	err := c.cc.Invoke(ctx, Admin_MergeRange_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminClient) VerifyRange(ctx context.Context, in *VerifyRangeRequest, opts ...grpc.CallOption) (*Verification, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(Verification)
@@ -830,8 +845,12 @@ type AdminServer interface {
 	TransferLeader(context.Context, *TransferLeaderRequest) (*TransferLeaderResponse, error)
 	// SplitRange splits the range that contains a key: at the key, or at the next key where a split is allowed. Splits
 	// are not allowed inside the tail of a stream or in the system's own ranges. If a range begins there already, it
-	// does nothing.
+	// does nothing. The placement driver does not undo such a split by itself.
 	SplitRange(context.Context, *SplitRangeRequest) (*SplitRangeResponse, error)
+	// MergeRange asks for the merge of a range with its right-hand neighbour, and returns at once. The caller repeats the
+	// call, with right_range_id, until the ranges have merged. The request is forgotten ten seconds after the last call.
+	// It fails with FAILED_PRECONDITION if the ranges must stay apart.
+	MergeRange(context.Context, *MergeRangeRequest) (*MergeRangeResponse, error)
 	// VerifyRange compares the replicas of a range. One that differs from a majority is quarantined and replaced.
 	VerifyRange(context.Context, *VerifyRangeRequest) (*Verification, error)
 	// ListEvents returns one page of the events that say what has moved, when and why.
@@ -990,6 +1009,9 @@ func (UnimplementedAdminServer) TransferLeader(context.Context, *TransferLeaderR
 }
 func (UnimplementedAdminServer) SplitRange(context.Context, *SplitRangeRequest) (*SplitRangeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SplitRange not implemented")
+}
+func (UnimplementedAdminServer) MergeRange(context.Context, *MergeRangeRequest) (*MergeRangeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method MergeRange not implemented")
 }
 func (UnimplementedAdminServer) VerifyRange(context.Context, *VerifyRangeRequest) (*Verification, error) {
 	return nil, status.Error(codes.Unimplemented, "method VerifyRange not implemented")
@@ -1672,6 +1694,24 @@ func _Admin_SplitRange_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_MergeRange_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(MergeRangeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).MergeRange(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_MergeRange_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).MergeRange(ctx, req.(*MergeRangeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Admin_VerifyRange_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(VerifyRangeRequest)
 	if err := dec(in); err != nil {
@@ -2206,6 +2246,10 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SplitRange",
 			Handler:    _Admin_SplitRange_Handler,
+		},
+		{
+			MethodName: "MergeRange",
+			Handler:    _Admin_MergeRange_Handler,
 		},
 		{
 			MethodName: "VerifyRange",

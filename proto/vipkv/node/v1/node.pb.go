@@ -1405,6 +1405,7 @@ type AdminRangeRequest struct {
 	//	*AdminRangeRequest_Change
 	//	*AdminRangeRequest_Transfer
 	//	*AdminRangeRequest_Split
+	//	*AdminRangeRequest_Merge
 	Step          isAdminRangeRequest_Step `protobuf_oneof:"step"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1488,6 +1489,15 @@ func (x *AdminRangeRequest) GetSplit() *SplitStep {
 	return nil
 }
 
+func (x *AdminRangeRequest) GetMerge() *MergeStep {
+	if x != nil {
+		if x, ok := x.Step.(*AdminRangeRequest_Merge); ok {
+			return x.Merge
+		}
+	}
+	return nil
+}
+
 type isAdminRangeRequest_Step interface {
 	isAdminRangeRequest_Step()
 }
@@ -1504,11 +1514,17 @@ type AdminRangeRequest_Split struct {
 	Split *SplitStep `protobuf:"bytes,5,opt,name=split,proto3,oneof"`
 }
 
+type AdminRangeRequest_Merge struct {
+	Merge *MergeStep `protobuf:"bytes,10,opt,name=merge,proto3,oneof"` // behind the gate version.Merges
+}
+
 func (*AdminRangeRequest_Change) isAdminRangeRequest_Step() {}
 
 func (*AdminRangeRequest_Transfer) isAdminRangeRequest_Step() {}
 
 func (*AdminRangeRequest_Split) isAdminRangeRequest_Step() {}
+
+func (*AdminRangeRequest_Merge) isAdminRangeRequest_Step() {}
 
 // ChangeReplicasStep is one step of membership; exactly one of the fields is set.
 type ChangeReplicasStep struct {
@@ -1680,6 +1696,7 @@ type SplitStep struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`                                   // empty: near the middle of the data
 	LoadPieces    uint32                 `protobuf:"varint,10,opt,name=load_pieces,json=loadPieces,proto3" json:"load_pieces,omitempty"` // if not 0, the leader chooses the keys for this many pieces of equal load
+	Border        Border                 `protobuf:"varint,11,opt,name=border,proto3,enum=vipkv.node.v1.Border" json:"border,omitempty"` // the reason for the split
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1728,6 +1745,58 @@ func (x *SplitStep) GetLoadPieces() uint32 {
 	return 0
 }
 
+func (x *SplitStep) GetBorder() Border {
+	if x != nil {
+		return x.Border
+	}
+	return Border_BORDER_AUTOMATIC
+}
+
+// MergeStep merges a range with its right-hand neighbour. The answer comes when the attempt is decided.
+type MergeStep struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Right         *Descriptor            `protobuf:"bytes,1,opt,name=right,proto3" json:"right,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MergeStep) Reset() {
+	*x = MergeStep{}
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MergeStep) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MergeStep) ProtoMessage() {}
+
+func (x *MergeStep) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MergeStep.ProtoReflect.Descriptor instead.
+func (*MergeStep) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *MergeStep) GetRight() *Descriptor {
+	if x != nil {
+		return x.Right
+	}
+	return nil
+}
+
 type AdminRangeResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Desc          *Descriptor            `protobuf:"bytes,1,opt,name=desc,proto3" json:"desc,omitempty"` // the current one
@@ -1737,7 +1806,7 @@ type AdminRangeResponse struct {
 
 func (x *AdminRangeResponse) Reset() {
 	*x = AdminRangeResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[27]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1749,7 +1818,7 @@ func (x *AdminRangeResponse) String() string {
 func (*AdminRangeResponse) ProtoMessage() {}
 
 func (x *AdminRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[27]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1762,7 +1831,7 @@ func (x *AdminRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdminRangeResponse.ProtoReflect.Descriptor instead.
 func (*AdminRangeResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{27}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *AdminRangeResponse) GetDesc() *Descriptor {
@@ -1791,7 +1860,7 @@ type NodeInfo struct {
 
 func (x *NodeInfo) Reset() {
 	*x = NodeInfo{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[28]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1803,7 +1872,7 @@ func (x *NodeInfo) String() string {
 func (*NodeInfo) ProtoMessage() {}
 
 func (x *NodeInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[28]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1816,7 +1885,7 @@ func (x *NodeInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeInfo.ProtoReflect.Descriptor instead.
 func (*NodeInfo) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{28}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *NodeInfo) GetNodeId() uint64 {
@@ -1906,7 +1975,7 @@ type RootKey struct {
 
 func (x *RootKey) Reset() {
 	*x = RootKey{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[29]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1918,7 +1987,7 @@ func (x *RootKey) String() string {
 func (*RootKey) ProtoMessage() {}
 
 func (x *RootKey) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[29]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1931,7 +2000,7 @@ func (x *RootKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RootKey.ProtoReflect.Descriptor instead.
 func (*RootKey) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{29}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RootKey) GetId() string {
@@ -1962,7 +2031,7 @@ type StoreInfo struct {
 
 func (x *StoreInfo) Reset() {
 	*x = StoreInfo{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[30]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1974,7 +2043,7 @@ func (x *StoreInfo) String() string {
 func (*StoreInfo) ProtoMessage() {}
 
 func (x *StoreInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[30]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1987,7 +2056,7 @@ func (x *StoreInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreInfo.ProtoReflect.Descriptor instead.
 func (*StoreInfo) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{30}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *StoreInfo) GetStoreId() uint64 {
@@ -2043,7 +2112,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[31]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2055,7 +2124,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[31]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2068,7 +2137,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{31}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *JoinRequest) GetNode() *NodeInfo {
@@ -2105,7 +2174,7 @@ type SignedRequest struct {
 
 func (x *SignedRequest) Reset() {
 	*x = SignedRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[32]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2117,7 +2186,7 @@ func (x *SignedRequest) String() string {
 func (*SignedRequest) ProtoMessage() {}
 
 func (x *SignedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[32]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2130,7 +2199,7 @@ func (x *SignedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignedRequest.ProtoReflect.Descriptor instead.
 func (*SignedRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{32}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *SignedRequest) GetMethod() string {
@@ -2179,7 +2248,7 @@ type SignedResponse struct {
 
 func (x *SignedResponse) Reset() {
 	*x = SignedResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[33]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2191,7 +2260,7 @@ func (x *SignedResponse) String() string {
 func (*SignedResponse) ProtoMessage() {}
 
 func (x *SignedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[33]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2204,7 +2273,7 @@ func (x *SignedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignedResponse.ProtoReflect.Descriptor instead.
 func (*SignedResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{33}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SignedResponse) GetExecuted() bool {
@@ -2246,7 +2315,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[34]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2258,7 +2327,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[34]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2271,7 +2340,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{34}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *JoinResponse) GetClusterId() []byte {
@@ -2352,13 +2421,14 @@ type RangeHeartbeat struct {
 	Applied       uint64                 `protobuf:"varint,3,opt,name=applied,proto3" json:"applied,omitempty"`
 	Bytes         uint64                 `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	Progress      []*ReplicaProgress     `protobuf:"bytes,5,rep,name=progress,proto3" json:"progress,omitempty"`
+	Merging       bool                   `protobuf:"varint,20,opt,name=merging,proto3" json:"merging,omitempty"` // the range takes part in a merge that has not ended
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RangeHeartbeat) Reset() {
 	*x = RangeHeartbeat{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[35]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2370,7 +2440,7 @@ func (x *RangeHeartbeat) String() string {
 func (*RangeHeartbeat) ProtoMessage() {}
 
 func (x *RangeHeartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[35]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2383,7 +2453,7 @@ func (x *RangeHeartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeHeartbeat.ProtoReflect.Descriptor instead.
 func (*RangeHeartbeat) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{35}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *RangeHeartbeat) GetDesc() *Descriptor {
@@ -2421,6 +2491,13 @@ func (x *RangeHeartbeat) GetProgress() []*ReplicaProgress {
 	return nil
 }
 
+func (x *RangeHeartbeat) GetMerging() bool {
+	if x != nil {
+		return x.Merging
+	}
+	return false
+}
+
 type ReplicaProgress struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	ReplicaId      uint64                 `protobuf:"varint,1,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
@@ -2433,7 +2510,7 @@ type ReplicaProgress struct {
 
 func (x *ReplicaProgress) Reset() {
 	*x = ReplicaProgress{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[36]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2445,7 +2522,7 @@ func (x *ReplicaProgress) String() string {
 func (*ReplicaProgress) ProtoMessage() {}
 
 func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[36]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2458,7 +2535,7 @@ func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaProgress.ProtoReflect.Descriptor instead.
 func (*ReplicaProgress) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{36}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ReplicaProgress) GetReplicaId() uint64 {
@@ -2519,7 +2596,7 @@ type HeartbeatRequest struct {
 
 func (x *HeartbeatRequest) Reset() {
 	*x = HeartbeatRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[37]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2531,7 +2608,7 @@ func (x *HeartbeatRequest) String() string {
 func (*HeartbeatRequest) ProtoMessage() {}
 
 func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[37]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2544,7 +2621,7 @@ func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*HeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{37}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *HeartbeatRequest) GetNode() *NodeInfo {
@@ -2691,13 +2768,16 @@ type OrphanReplica struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	RangeId       uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
 	ReplicaId     uint64                 `protobuf:"varint,2,opt,name=replica_id,json=replicaId,proto3" json:"replica_id,omitempty"`
+	Start         []byte                 `protobuf:"bytes,3,opt,name=start,proto3" json:"start,omitempty"`      // the range's first key
+	Version       uint64                 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"` // one of the range's versions; 0: neither it nor start is known
+	Merged        bool                   `protobuf:"varint,5,opt,name=merged,proto3" json:"merged,omitempty"`   // in the driver's answer: the range has merged into another
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *OrphanReplica) Reset() {
 	*x = OrphanReplica{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[38]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2709,7 +2789,7 @@ func (x *OrphanReplica) String() string {
 func (*OrphanReplica) ProtoMessage() {}
 
 func (x *OrphanReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[38]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2722,7 +2802,7 @@ func (x *OrphanReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrphanReplica.ProtoReflect.Descriptor instead.
 func (*OrphanReplica) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{38}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *OrphanReplica) GetRangeId() uint64 {
@@ -2737,6 +2817,27 @@ func (x *OrphanReplica) GetReplicaId() uint64 {
 		return x.ReplicaId
 	}
 	return 0
+}
+
+func (x *OrphanReplica) GetStart() []byte {
+	if x != nil {
+		return x.Start
+	}
+	return nil
+}
+
+func (x *OrphanReplica) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *OrphanReplica) GetMerged() bool {
+	if x != nil {
+		return x.Merged
+	}
+	return false
 }
 
 type HeartbeatResponse struct {
@@ -2763,7 +2864,7 @@ type HeartbeatResponse struct {
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[39]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2775,7 +2876,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[39]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2788,7 +2889,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{39}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *HeartbeatResponse) GetNodes() []*NodeInfo {
@@ -2890,7 +2991,7 @@ type ClusterHealth struct {
 
 func (x *ClusterHealth) Reset() {
 	*x = ClusterHealth{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[40]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2902,7 +3003,7 @@ func (x *ClusterHealth) String() string {
 func (*ClusterHealth) ProtoMessage() {}
 
 func (x *ClusterHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[40]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2915,7 +3016,7 @@ func (x *ClusterHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterHealth.ProtoReflect.Descriptor instead.
 func (*ClusterHealth) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{40}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *ClusterHealth) GetNodes() uint32 {
@@ -2974,7 +3075,7 @@ type MemberState struct {
 
 func (x *MemberState) Reset() {
 	*x = MemberState{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[41]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2986,7 +3087,7 @@ func (x *MemberState) String() string {
 func (*MemberState) ProtoMessage() {}
 
 func (x *MemberState) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[41]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2999,7 +3100,7 @@ func (x *MemberState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberState.ProtoReflect.Descriptor instead.
 func (*MemberState) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{41}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *MemberState) GetNodeId() uint64 {
@@ -3046,7 +3147,7 @@ type TimestampsRequest struct {
 
 func (x *TimestampsRequest) Reset() {
 	*x = TimestampsRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[42]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3058,7 +3159,7 @@ func (x *TimestampsRequest) String() string {
 func (*TimestampsRequest) ProtoMessage() {}
 
 func (x *TimestampsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[42]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3071,7 +3172,7 @@ func (x *TimestampsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimestampsRequest.ProtoReflect.Descriptor instead.
 func (*TimestampsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{42}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *TimestampsRequest) GetCount() uint32 {
@@ -3090,7 +3191,7 @@ type TimestampsResponse struct {
 
 func (x *TimestampsResponse) Reset() {
 	*x = TimestampsResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[43]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3102,7 +3203,7 @@ func (x *TimestampsResponse) String() string {
 func (*TimestampsResponse) ProtoMessage() {}
 
 func (x *TimestampsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[43]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3115,7 +3216,7 @@ func (x *TimestampsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimestampsResponse.ProtoReflect.Descriptor instead.
 func (*TimestampsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{43}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *TimestampsResponse) GetFirst() uint64 {
@@ -3135,7 +3236,7 @@ type LookupRequest struct {
 
 func (x *LookupRequest) Reset() {
 	*x = LookupRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[44]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3147,7 +3248,7 @@ func (x *LookupRequest) String() string {
 func (*LookupRequest) ProtoMessage() {}
 
 func (x *LookupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[44]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3160,7 +3261,7 @@ func (x *LookupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupRequest.ProtoReflect.Descriptor instead.
 func (*LookupRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{44}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *LookupRequest) GetStart() []byte {
@@ -3188,7 +3289,7 @@ type RangeLocation struct {
 
 func (x *RangeLocation) Reset() {
 	*x = RangeLocation{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[45]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3200,7 +3301,7 @@ func (x *RangeLocation) String() string {
 func (*RangeLocation) ProtoMessage() {}
 
 func (x *RangeLocation) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[45]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3213,7 +3314,7 @@ func (x *RangeLocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeLocation.ProtoReflect.Descriptor instead.
 func (*RangeLocation) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{45}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *RangeLocation) GetDesc() *Descriptor {
@@ -3248,7 +3349,7 @@ type LookupResponse struct {
 
 func (x *LookupResponse) Reset() {
 	*x = LookupResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[46]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3260,7 +3361,7 @@ func (x *LookupResponse) String() string {
 func (*LookupResponse) ProtoMessage() {}
 
 func (x *LookupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[46]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3273,7 +3374,7 @@ func (x *LookupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupResponse.ProtoReflect.Descriptor instead.
 func (*LookupResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{46}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *LookupResponse) GetRanges() []*RangeLocation {
@@ -3306,7 +3407,7 @@ type AllocateIdsRequest struct {
 
 func (x *AllocateIdsRequest) Reset() {
 	*x = AllocateIdsRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[47]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3318,7 +3419,7 @@ func (x *AllocateIdsRequest) String() string {
 func (*AllocateIdsRequest) ProtoMessage() {}
 
 func (x *AllocateIdsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[47]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3331,7 +3432,7 @@ func (x *AllocateIdsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateIdsRequest.ProtoReflect.Descriptor instead.
 func (*AllocateIdsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{47}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *AllocateIdsRequest) GetCount() uint32 {
@@ -3350,7 +3451,7 @@ type AllocateIdsResponse struct {
 
 func (x *AllocateIdsResponse) Reset() {
 	*x = AllocateIdsResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[48]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3362,7 +3463,7 @@ func (x *AllocateIdsResponse) String() string {
 func (*AllocateIdsResponse) ProtoMessage() {}
 
 func (x *AllocateIdsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[48]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3375,7 +3476,7 @@ func (x *AllocateIdsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateIdsResponse.ProtoReflect.Descriptor instead.
 func (*AllocateIdsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{48}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *AllocateIdsResponse) GetFirst() uint64 {
@@ -3393,7 +3494,7 @@ type ClusterViewRequest struct {
 
 func (x *ClusterViewRequest) Reset() {
 	*x = ClusterViewRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[49]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3405,7 +3506,7 @@ func (x *ClusterViewRequest) String() string {
 func (*ClusterViewRequest) ProtoMessage() {}
 
 func (x *ClusterViewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[49]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3418,7 +3519,7 @@ func (x *ClusterViewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterViewRequest.ProtoReflect.Descriptor instead.
 func (*ClusterViewRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{49}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{50}
 }
 
 type StoreStatus struct {
@@ -3446,7 +3547,7 @@ type StoreStatus struct {
 
 func (x *StoreStatus) Reset() {
 	*x = StoreStatus{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[50]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3458,7 +3559,7 @@ func (x *StoreStatus) String() string {
 func (*StoreStatus) ProtoMessage() {}
 
 func (x *StoreStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[50]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3471,7 +3572,7 @@ func (x *StoreStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreStatus.ProtoReflect.Descriptor instead.
 func (*StoreStatus) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{50}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *StoreStatus) GetStore() *StoreInfo {
@@ -3604,7 +3705,7 @@ type RangeStatus struct {
 
 func (x *RangeStatus) Reset() {
 	*x = RangeStatus{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[51]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3616,7 +3717,7 @@ func (x *RangeStatus) String() string {
 func (*RangeStatus) ProtoMessage() {}
 
 func (x *RangeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[51]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3629,7 +3730,7 @@ func (x *RangeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeStatus.ProtoReflect.Descriptor instead.
 func (*RangeStatus) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{51}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *RangeStatus) GetRange() *RangeHeartbeat {
@@ -3667,7 +3768,7 @@ type ClusterViewResponse struct {
 
 func (x *ClusterViewResponse) Reset() {
 	*x = ClusterViewResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[52]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3679,7 +3780,7 @@ func (x *ClusterViewResponse) String() string {
 func (*ClusterViewResponse) ProtoMessage() {}
 
 func (x *ClusterViewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[52]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3692,7 +3793,7 @@ func (x *ClusterViewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterViewResponse.ProtoReflect.Descriptor instead.
 func (*ClusterViewResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{52}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ClusterViewResponse) GetClusterId() []byte {
@@ -3747,7 +3848,7 @@ type ServerCertificateRequest struct {
 
 func (x *ServerCertificateRequest) Reset() {
 	*x = ServerCertificateRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[53]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3759,7 +3860,7 @@ func (x *ServerCertificateRequest) String() string {
 func (*ServerCertificateRequest) ProtoMessage() {}
 
 func (x *ServerCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[53]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3772,7 +3873,7 @@ func (x *ServerCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerCertificateRequest.ProtoReflect.Descriptor instead.
 func (*ServerCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{53}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ServerCertificateRequest) GetPublicKey() []byte {
@@ -3798,7 +3899,7 @@ type ServerCertificateResponse struct {
 
 func (x *ServerCertificateResponse) Reset() {
 	*x = ServerCertificateResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[54]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3810,7 +3911,7 @@ func (x *ServerCertificateResponse) String() string {
 func (*ServerCertificateResponse) ProtoMessage() {}
 
 func (x *ServerCertificateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[54]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3823,7 +3924,7 @@ func (x *ServerCertificateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerCertificateResponse.ProtoReflect.Descriptor instead.
 func (*ServerCertificateResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{54}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ServerCertificateResponse) GetChain() [][]byte {
@@ -3843,7 +3944,7 @@ type ForgetRequest_Transaction struct {
 
 func (x *ForgetRequest_Transaction) Reset() {
 	*x = ForgetRequest_Transaction{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[55]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3855,7 +3956,7 @@ func (x *ForgetRequest_Transaction) String() string {
 func (*ForgetRequest_Transaction) ProtoMessage() {}
 
 func (x *ForgetRequest_Transaction) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[55]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3991,13 +4092,15 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\tunchanged\x18\x02 \x03(\v2\x13.vipkv.v1.UnchangedR\tunchanged\x12\x0e\n" +
 	"\x02at\x18\x03 \x01(\x04R\x02at\x12\x14\n" +
 	"\x05start\x18\x04 \x01(\x04R\x05start\"\x0f\n" +
-	"\rCheckResponse\"\x92\x02\n" +
+	"\rCheckResponse\"\xc4\x02\n" +
 	"\x11AdminRangeRequest\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12*\n" +
 	"\x05epoch\x18\x02 \x01(\v2\x14.vipkv.node.v1.EpochR\x05epoch\x12;\n" +
 	"\x06change\x18\x03 \x01(\v2!.vipkv.node.v1.ChangeReplicasStepH\x00R\x06change\x12?\n" +
 	"\btransfer\x18\x04 \x01(\v2!.vipkv.node.v1.TransferLeaderStepH\x00R\btransfer\x120\n" +
-	"\x05split\x18\x05 \x01(\v2\x18.vipkv.node.v1.SplitStepH\x00R\x05splitB\x06\n" +
+	"\x05split\x18\x05 \x01(\v2\x18.vipkv.node.v1.SplitStepH\x00R\x05split\x120\n" +
+	"\x05merge\x18\n" +
+	" \x01(\v2\x18.vipkv.node.v1.MergeStepH\x00R\x05mergeB\x06\n" +
 	"\x04step\"\xd2\x01\n" +
 	"\x12ChangeReplicasStep\x12*\n" +
 	"\x11add_learner_store\x18\x01 \x01(\x04R\x0faddLearnerStore\x124\n" +
@@ -4011,12 +4114,15 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\x0fremove_replicas\x18\x02 \x03(\x04R\x0eremoveReplicas\"3\n" +
 	"\x12TransferLeaderStep\x12\x1d\n" +
 	"\n" +
-	"to_replica\x18\x01 \x01(\x04R\ttoReplica\">\n" +
+	"to_replica\x18\x01 \x01(\x04R\ttoReplica\"m\n" +
 	"\tSplitStep\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x1f\n" +
 	"\vload_pieces\x18\n" +
 	" \x01(\rR\n" +
-	"loadPieces\"C\n" +
+	"loadPieces\x12-\n" +
+	"\x06border\x18\v \x01(\x0e2\x15.vipkv.node.v1.BorderR\x06border\"<\n" +
+	"\tMergeStep\x12/\n" +
+	"\x05right\x18\x01 \x01(\v2\x19.vipkv.node.v1.DescriptorR\x05right\"C\n" +
 	"\x12AdminRangeResponse\x12-\n" +
 	"\x04desc\x18\x01 \x01(\v2\x19.vipkv.node.v1.DescriptorR\x04desc\"\xa2\x05\n" +
 	"\bNodeInfo\x12\x17\n" +
@@ -4082,13 +4188,14 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\rnode_of_store\x18\b \x03(\x04R\vnodeOfStore\x126\n" +
 	"\aversion\x18\t \x01(\v2\x1c.vipkv.node.v1.VersionRecordR\aversion\x129\n" +
 	"\bsettings\x18\n" +
-	" \x01(\v2\x1d.vipkv.node.v1.SettingsRecordR\bsettings\"\xbf\x01\n" +
+	" \x01(\v2\x1d.vipkv.node.v1.SettingsRecordR\bsettings\"\xd9\x01\n" +
 	"\x0eRangeHeartbeat\x12-\n" +
 	"\x04desc\x18\x01 \x01(\v2\x19.vipkv.node.v1.DescriptorR\x04desc\x12\x12\n" +
 	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x18\n" +
 	"\aapplied\x18\x03 \x01(\x04R\aapplied\x12\x14\n" +
 	"\x05bytes\x18\x04 \x01(\x04R\x05bytes\x12:\n" +
-	"\bprogress\x18\x05 \x03(\v2\x1e.vipkv.node.v1.ReplicaProgressR\bprogress\"\x90\x01\n" +
+	"\bprogress\x18\x05 \x03(\v2\x1e.vipkv.node.v1.ReplicaProgressR\bprogress\x12\x18\n" +
+	"\amerging\x18\x14 \x01(\bR\amerging\"\x90\x01\n" +
 	"\x0fReplicaProgress\x12\x1d\n" +
 	"\n" +
 	"replica_id\x18\x01 \x01(\x04R\treplicaId\x12\x14\n" +
@@ -4119,11 +4226,14 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\blow_disk\x18\x0f \x01(\bR\alowDisk\x12\x1c\n" +
 	"\tunreached\x18\x14 \x03(\x04R\tunreached\x12-\n" +
 	"\x04load\x18\x19 \x01(\v2\x19.vipkv.node.v1.LoadReportR\x04load\x122\n" +
-	"\x05saved\x18\x1e \x01(\v2\x1c.vipkv.node.v1.VersionReportR\x05saved\"I\n" +
+	"\x05saved\x18\x1e \x01(\v2\x1c.vipkv.node.v1.VersionReportR\x05saved\"\x91\x01\n" +
 	"\rOrphanReplica\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1d\n" +
 	"\n" +
-	"replica_id\x18\x02 \x01(\x04R\treplicaId\"\xd9\x04\n" +
+	"replica_id\x18\x02 \x01(\x04R\treplicaId\x12\x14\n" +
+	"\x05start\x18\x03 \x01(\fR\x05start\x12\x18\n" +
+	"\aversion\x18\x04 \x01(\x04R\aversion\x12\x16\n" +
+	"\x06merged\x18\x05 \x01(\bR\x06merged\"\xd9\x04\n" +
 	"\x11HeartbeatResponse\x12-\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x17.vipkv.node.v1.NodeInfoR\x05nodes\x12\"\n" +
 	"\rnode_of_store\x18\x02 \x03(\x04R\vnodeOfStore\x120\n" +
@@ -4220,7 +4330,7 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\aExecute\x12\x1d.vipkv.node.v1.ExecuteRequest\x1a\x1e.vipkv.node.v1.ExecuteResponse\x12Q\n" +
 	"\n" +
 	"AdminRange\x12 .vipkv.node.v1.AdminRangeRequest\x1a!.vipkv.node.v1.AdminRangeResponse\x12E\n" +
-	"\x06Vacate\x12\x1c.vipkv.node.v1.VacateRequest\x1a\x1d.vipkv.node.v1.VacateResponse2\x83\x10\n" +
+	"\x06Vacate\x12\x1c.vipkv.node.v1.VacateRequest\x1a\x1d.vipkv.node.v1.VacateResponse2\xcc\x10\n" +
 	"\tPlacement\x12?\n" +
 	"\x04Join\x12\x1a.vipkv.node.v1.JoinRequest\x1a\x1b.vipkv.node.v1.JoinResponse\x12N\n" +
 	"\tHeartbeat\x12\x1f.vipkv.node.v1.HeartbeatRequest\x1a .vipkv.node.v1.HeartbeatResponse\x12E\n" +
@@ -4233,7 +4343,9 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\x11ServerCertificate\x12'.vipkv.node.v1.ServerCertificateRequest\x1a(.vipkv.node.v1.ServerCertificateResponse\x12M\n" +
 	"\fCorrectClock\x12\x1d.vipkv.v1.CorrectClockRequest\x1a\x1e.vipkv.v1.CorrectClockResponse\x12G\n" +
 	"\n" +
-	"RemoveNode\x12\x1b.vipkv.v1.RemoveNodeRequest\x1a\x1c.vipkv.v1.RemoveNodeResponse\x12D\n" +
+	"RemoveNode\x12\x1b.vipkv.v1.RemoveNodeRequest\x1a\x1c.vipkv.v1.RemoveNodeResponse\x12G\n" +
+	"\n" +
+	"MergeRange\x12\x1b.vipkv.v1.MergeRangeRequest\x1a\x1c.vipkv.v1.MergeRangeResponse\x12D\n" +
 	"\tDrainNode\x12\x1a.vipkv.v1.DrainNodeRequest\x1a\x1b.vipkv.v1.DrainNodeResponse\x12D\n" +
 	"\tTopRanges\x12\x1a.vipkv.v1.TopRangesRequest\x1a\x1b.vipkv.v1.TopRangesResponse\x12A\n" +
 	"\bCapacity\x12\x19.vipkv.v1.CapacityRequest\x1a\x1a.vipkv.v1.CapacityResponse\x12N\n" +
@@ -4265,7 +4377,7 @@ func file_vipkv_node_v1_node_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_node_v1_node_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_vipkv_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 59)
+var file_vipkv_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 60)
 var file_vipkv_node_v1_node_proto_goTypes = []any{
 	(SettleRequest_Step)(0),            // 0: vipkv.node.v1.SettleRequest.Step
 	(*Empty)(nil),                      // 1: vipkv.node.v1.Empty
@@ -4295,211 +4407,220 @@ var file_vipkv_node_v1_node_proto_goTypes = []any{
 	(*JointStep)(nil),                  // 25: vipkv.node.v1.JointStep
 	(*TransferLeaderStep)(nil),         // 26: vipkv.node.v1.TransferLeaderStep
 	(*SplitStep)(nil),                  // 27: vipkv.node.v1.SplitStep
-	(*AdminRangeResponse)(nil),         // 28: vipkv.node.v1.AdminRangeResponse
-	(*NodeInfo)(nil),                   // 29: vipkv.node.v1.NodeInfo
-	(*RootKey)(nil),                    // 30: vipkv.node.v1.RootKey
-	(*StoreInfo)(nil),                  // 31: vipkv.node.v1.StoreInfo
-	(*JoinRequest)(nil),                // 32: vipkv.node.v1.JoinRequest
-	(*SignedRequest)(nil),              // 33: vipkv.node.v1.SignedRequest
-	(*SignedResponse)(nil),             // 34: vipkv.node.v1.SignedResponse
-	(*JoinResponse)(nil),               // 35: vipkv.node.v1.JoinResponse
-	(*RangeHeartbeat)(nil),             // 36: vipkv.node.v1.RangeHeartbeat
-	(*ReplicaProgress)(nil),            // 37: vipkv.node.v1.ReplicaProgress
-	(*HeartbeatRequest)(nil),           // 38: vipkv.node.v1.HeartbeatRequest
-	(*OrphanReplica)(nil),              // 39: vipkv.node.v1.OrphanReplica
-	(*HeartbeatResponse)(nil),          // 40: vipkv.node.v1.HeartbeatResponse
-	(*ClusterHealth)(nil),              // 41: vipkv.node.v1.ClusterHealth
-	(*MemberState)(nil),                // 42: vipkv.node.v1.MemberState
-	(*TimestampsRequest)(nil),          // 43: vipkv.node.v1.TimestampsRequest
-	(*TimestampsResponse)(nil),         // 44: vipkv.node.v1.TimestampsResponse
-	(*LookupRequest)(nil),              // 45: vipkv.node.v1.LookupRequest
-	(*RangeLocation)(nil),              // 46: vipkv.node.v1.RangeLocation
-	(*LookupResponse)(nil),             // 47: vipkv.node.v1.LookupResponse
-	(*AllocateIdsRequest)(nil),         // 48: vipkv.node.v1.AllocateIdsRequest
-	(*AllocateIdsResponse)(nil),        // 49: vipkv.node.v1.AllocateIdsResponse
-	(*ClusterViewRequest)(nil),         // 50: vipkv.node.v1.ClusterViewRequest
-	(*StoreStatus)(nil),                // 51: vipkv.node.v1.StoreStatus
-	(*RangeStatus)(nil),                // 52: vipkv.node.v1.RangeStatus
-	(*ClusterViewResponse)(nil),        // 53: vipkv.node.v1.ClusterViewResponse
-	(*ServerCertificateRequest)(nil),   // 54: vipkv.node.v1.ServerCertificateRequest
-	(*ServerCertificateResponse)(nil),  // 55: vipkv.node.v1.ServerCertificateResponse
-	(*ForgetRequest_Transaction)(nil),  // 56: vipkv.node.v1.ForgetRequest.Transaction
-	nil,                                // 57: vipkv.node.v1.NodeInfo.LocalityEntry
-	nil,                                // 58: vipkv.node.v1.NodeInfo.PinsEntry
-	nil,                                // 59: vipkv.node.v1.NodeInfo.StartedWithEntry
-	(*v1.CommitRequest)(nil),           // 60: vipkv.v1.CommitRequest
-	(*v1.AppendResponse)(nil),          // 61: vipkv.v1.AppendResponse
-	(*v1.AppendRequest)(nil),           // 62: vipkv.v1.AppendRequest
-	(*v1.LockWait)(nil),                // 63: vipkv.v1.LockWait
-	(*v1.Condition)(nil),               // 64: vipkv.v1.Condition
-	(*v1.Unchanged)(nil),               // 65: vipkv.v1.Unchanged
-	(*Epoch)(nil),                      // 66: vipkv.node.v1.Epoch
-	(*Descriptor)(nil),                 // 67: vipkv.node.v1.Descriptor
-	(*VersionRecord)(nil),              // 68: vipkv.node.v1.VersionRecord
-	(*SettingsRecord)(nil),             // 69: vipkv.node.v1.SettingsRecord
-	(*LoadReport)(nil),                 // 70: vipkv.node.v1.LoadReport
-	(*VersionReport)(nil),              // 71: vipkv.node.v1.VersionReport
-	(*v1.CapacityResponse)(nil),        // 72: vipkv.v1.CapacityResponse
-	(v1.NodeState)(0),                  // 73: vipkv.v1.NodeState
-	(*RaftBatch)(nil),                  // 74: vipkv.node.v1.RaftBatch
-	(*SnapshotChunk)(nil),              // 75: vipkv.node.v1.SnapshotChunk
-	(*VacateRequest)(nil),              // 76: vipkv.node.v1.VacateRequest
-	(*v1.CorrectClockRequest)(nil),     // 77: vipkv.v1.CorrectClockRequest
-	(*v1.RemoveNodeRequest)(nil),       // 78: vipkv.v1.RemoveNodeRequest
-	(*v1.DrainNodeRequest)(nil),        // 79: vipkv.v1.DrainNodeRequest
-	(*v1.TopRangesRequest)(nil),        // 80: vipkv.v1.TopRangesRequest
-	(*v1.CapacityRequest)(nil),         // 81: vipkv.v1.CapacityRequest
-	(*PolicyRecord)(nil),               // 82: vipkv.node.v1.PolicyRecord
-	(*PlacementOfRequest)(nil),         // 83: vipkv.node.v1.PlacementOfRequest
-	(*v1.DecommissionNodeRequest)(nil), // 84: vipkv.v1.DecommissionNodeRequest
-	(*v1.GetDecommissionRequest)(nil),  // 85: vipkv.v1.GetDecommissionRequest
-	(*v1.MarkNodeDeadRequest)(nil),     // 86: vipkv.v1.MarkNodeDeadRequest
-	(*v1.ListOperatorsRequest)(nil),    // 87: vipkv.v1.ListOperatorsRequest
-	(*v1.CancelOperatorRequest)(nil),   // 88: vipkv.v1.CancelOperatorRequest
-	(*v1.MoveReplicaRequest)(nil),      // 89: vipkv.v1.MoveReplicaRequest
-	(*v1.UpgradeStatusRequest)(nil),    // 90: vipkv.v1.UpgradeStatusRequest
-	(*v1.FinishUpgradeRequest)(nil),    // 91: vipkv.v1.FinishUpgradeRequest
-	(*UseReport)(nil),                  // 92: vipkv.node.v1.UseReport
-	(*UseViewRequest)(nil),             // 93: vipkv.node.v1.UseViewRequest
-	(*v1.ListSettingsRequest)(nil),     // 94: vipkv.v1.ListSettingsRequest
-	(*v1.ChangeSettingsRequest)(nil),   // 95: vipkv.v1.ChangeSettingsRequest
-	(*SnapshotResponse)(nil),           // 96: vipkv.node.v1.SnapshotResponse
-	(*VacateResponse)(nil),             // 97: vipkv.node.v1.VacateResponse
-	(*v1.CorrectClockResponse)(nil),    // 98: vipkv.v1.CorrectClockResponse
-	(*v1.RemoveNodeResponse)(nil),      // 99: vipkv.v1.RemoveNodeResponse
-	(*v1.DrainNodeResponse)(nil),       // 100: vipkv.v1.DrainNodeResponse
-	(*v1.TopRangesResponse)(nil),       // 101: vipkv.v1.TopRangesResponse
-	(*PlacementOfResponse)(nil),        // 102: vipkv.node.v1.PlacementOfResponse
-	(*v1.Decommission)(nil),            // 103: vipkv.v1.Decommission
-	(*v1.MarkNodeDeadResponse)(nil),    // 104: vipkv.v1.MarkNodeDeadResponse
-	(*v1.ListOperatorsResponse)(nil),   // 105: vipkv.v1.ListOperatorsResponse
-	(*v1.Operator)(nil),                // 106: vipkv.v1.Operator
-	(*v1.MoveReplicaResponse)(nil),     // 107: vipkv.v1.MoveReplicaResponse
-	(*v1.Upgrade)(nil),                 // 108: vipkv.v1.Upgrade
-	(*UseAnswer)(nil),                  // 109: vipkv.node.v1.UseAnswer
-	(*UseView)(nil),                    // 110: vipkv.node.v1.UseView
-	(*v1.Settings)(nil),                // 111: vipkv.v1.Settings
+	(*MergeStep)(nil),                  // 28: vipkv.node.v1.MergeStep
+	(*AdminRangeResponse)(nil),         // 29: vipkv.node.v1.AdminRangeResponse
+	(*NodeInfo)(nil),                   // 30: vipkv.node.v1.NodeInfo
+	(*RootKey)(nil),                    // 31: vipkv.node.v1.RootKey
+	(*StoreInfo)(nil),                  // 32: vipkv.node.v1.StoreInfo
+	(*JoinRequest)(nil),                // 33: vipkv.node.v1.JoinRequest
+	(*SignedRequest)(nil),              // 34: vipkv.node.v1.SignedRequest
+	(*SignedResponse)(nil),             // 35: vipkv.node.v1.SignedResponse
+	(*JoinResponse)(nil),               // 36: vipkv.node.v1.JoinResponse
+	(*RangeHeartbeat)(nil),             // 37: vipkv.node.v1.RangeHeartbeat
+	(*ReplicaProgress)(nil),            // 38: vipkv.node.v1.ReplicaProgress
+	(*HeartbeatRequest)(nil),           // 39: vipkv.node.v1.HeartbeatRequest
+	(*OrphanReplica)(nil),              // 40: vipkv.node.v1.OrphanReplica
+	(*HeartbeatResponse)(nil),          // 41: vipkv.node.v1.HeartbeatResponse
+	(*ClusterHealth)(nil),              // 42: vipkv.node.v1.ClusterHealth
+	(*MemberState)(nil),                // 43: vipkv.node.v1.MemberState
+	(*TimestampsRequest)(nil),          // 44: vipkv.node.v1.TimestampsRequest
+	(*TimestampsResponse)(nil),         // 45: vipkv.node.v1.TimestampsResponse
+	(*LookupRequest)(nil),              // 46: vipkv.node.v1.LookupRequest
+	(*RangeLocation)(nil),              // 47: vipkv.node.v1.RangeLocation
+	(*LookupResponse)(nil),             // 48: vipkv.node.v1.LookupResponse
+	(*AllocateIdsRequest)(nil),         // 49: vipkv.node.v1.AllocateIdsRequest
+	(*AllocateIdsResponse)(nil),        // 50: vipkv.node.v1.AllocateIdsResponse
+	(*ClusterViewRequest)(nil),         // 51: vipkv.node.v1.ClusterViewRequest
+	(*StoreStatus)(nil),                // 52: vipkv.node.v1.StoreStatus
+	(*RangeStatus)(nil),                // 53: vipkv.node.v1.RangeStatus
+	(*ClusterViewResponse)(nil),        // 54: vipkv.node.v1.ClusterViewResponse
+	(*ServerCertificateRequest)(nil),   // 55: vipkv.node.v1.ServerCertificateRequest
+	(*ServerCertificateResponse)(nil),  // 56: vipkv.node.v1.ServerCertificateResponse
+	(*ForgetRequest_Transaction)(nil),  // 57: vipkv.node.v1.ForgetRequest.Transaction
+	nil,                                // 58: vipkv.node.v1.NodeInfo.LocalityEntry
+	nil,                                // 59: vipkv.node.v1.NodeInfo.PinsEntry
+	nil,                                // 60: vipkv.node.v1.NodeInfo.StartedWithEntry
+	(*v1.CommitRequest)(nil),           // 61: vipkv.v1.CommitRequest
+	(*v1.AppendResponse)(nil),          // 62: vipkv.v1.AppendResponse
+	(*v1.AppendRequest)(nil),           // 63: vipkv.v1.AppendRequest
+	(*v1.LockWait)(nil),                // 64: vipkv.v1.LockWait
+	(*v1.Condition)(nil),               // 65: vipkv.v1.Condition
+	(*v1.Unchanged)(nil),               // 66: vipkv.v1.Unchanged
+	(*Epoch)(nil),                      // 67: vipkv.node.v1.Epoch
+	(Border)(0),                        // 68: vipkv.node.v1.Border
+	(*Descriptor)(nil),                 // 69: vipkv.node.v1.Descriptor
+	(*VersionRecord)(nil),              // 70: vipkv.node.v1.VersionRecord
+	(*SettingsRecord)(nil),             // 71: vipkv.node.v1.SettingsRecord
+	(*LoadReport)(nil),                 // 72: vipkv.node.v1.LoadReport
+	(*VersionReport)(nil),              // 73: vipkv.node.v1.VersionReport
+	(*v1.CapacityResponse)(nil),        // 74: vipkv.v1.CapacityResponse
+	(v1.NodeState)(0),                  // 75: vipkv.v1.NodeState
+	(*RaftBatch)(nil),                  // 76: vipkv.node.v1.RaftBatch
+	(*SnapshotChunk)(nil),              // 77: vipkv.node.v1.SnapshotChunk
+	(*VacateRequest)(nil),              // 78: vipkv.node.v1.VacateRequest
+	(*v1.CorrectClockRequest)(nil),     // 79: vipkv.v1.CorrectClockRequest
+	(*v1.RemoveNodeRequest)(nil),       // 80: vipkv.v1.RemoveNodeRequest
+	(*v1.MergeRangeRequest)(nil),       // 81: vipkv.v1.MergeRangeRequest
+	(*v1.DrainNodeRequest)(nil),        // 82: vipkv.v1.DrainNodeRequest
+	(*v1.TopRangesRequest)(nil),        // 83: vipkv.v1.TopRangesRequest
+	(*v1.CapacityRequest)(nil),         // 84: vipkv.v1.CapacityRequest
+	(*PolicyRecord)(nil),               // 85: vipkv.node.v1.PolicyRecord
+	(*PlacementOfRequest)(nil),         // 86: vipkv.node.v1.PlacementOfRequest
+	(*v1.DecommissionNodeRequest)(nil), // 87: vipkv.v1.DecommissionNodeRequest
+	(*v1.GetDecommissionRequest)(nil),  // 88: vipkv.v1.GetDecommissionRequest
+	(*v1.MarkNodeDeadRequest)(nil),     // 89: vipkv.v1.MarkNodeDeadRequest
+	(*v1.ListOperatorsRequest)(nil),    // 90: vipkv.v1.ListOperatorsRequest
+	(*v1.CancelOperatorRequest)(nil),   // 91: vipkv.v1.CancelOperatorRequest
+	(*v1.MoveReplicaRequest)(nil),      // 92: vipkv.v1.MoveReplicaRequest
+	(*v1.UpgradeStatusRequest)(nil),    // 93: vipkv.v1.UpgradeStatusRequest
+	(*v1.FinishUpgradeRequest)(nil),    // 94: vipkv.v1.FinishUpgradeRequest
+	(*UseReport)(nil),                  // 95: vipkv.node.v1.UseReport
+	(*UseViewRequest)(nil),             // 96: vipkv.node.v1.UseViewRequest
+	(*v1.ListSettingsRequest)(nil),     // 97: vipkv.v1.ListSettingsRequest
+	(*v1.ChangeSettingsRequest)(nil),   // 98: vipkv.v1.ChangeSettingsRequest
+	(*SnapshotResponse)(nil),           // 99: vipkv.node.v1.SnapshotResponse
+	(*VacateResponse)(nil),             // 100: vipkv.node.v1.VacateResponse
+	(*v1.CorrectClockResponse)(nil),    // 101: vipkv.v1.CorrectClockResponse
+	(*v1.RemoveNodeResponse)(nil),      // 102: vipkv.v1.RemoveNodeResponse
+	(*v1.MergeRangeResponse)(nil),      // 103: vipkv.v1.MergeRangeResponse
+	(*v1.DrainNodeResponse)(nil),       // 104: vipkv.v1.DrainNodeResponse
+	(*v1.TopRangesResponse)(nil),       // 105: vipkv.v1.TopRangesResponse
+	(*PlacementOfResponse)(nil),        // 106: vipkv.node.v1.PlacementOfResponse
+	(*v1.Decommission)(nil),            // 107: vipkv.v1.Decommission
+	(*v1.MarkNodeDeadResponse)(nil),    // 108: vipkv.v1.MarkNodeDeadResponse
+	(*v1.ListOperatorsResponse)(nil),   // 109: vipkv.v1.ListOperatorsResponse
+	(*v1.Operator)(nil),                // 110: vipkv.v1.Operator
+	(*v1.MoveReplicaResponse)(nil),     // 111: vipkv.v1.MoveReplicaResponse
+	(*v1.Upgrade)(nil),                 // 112: vipkv.v1.Upgrade
+	(*UseAnswer)(nil),                  // 113: vipkv.node.v1.UseAnswer
+	(*UseView)(nil),                    // 114: vipkv.node.v1.UseView
+	(*v1.Settings)(nil),                // 115: vipkv.v1.Settings
 }
 var file_vipkv_node_v1_node_proto_depIdxs = []int32{
-	60,  // 0: vipkv.node.v1.PrewriteRequest.part:type_name -> vipkv.v1.CommitRequest
-	61,  // 1: vipkv.node.v1.PrewriteResponse.appended:type_name -> vipkv.v1.AppendResponse
-	62,  // 2: vipkv.node.v1.FindAppendsRequest.appends:type_name -> vipkv.v1.AppendRequest
-	61,  // 3: vipkv.node.v1.FindAppendsResponse.appended:type_name -> vipkv.v1.AppendResponse
+	61,  // 0: vipkv.node.v1.PrewriteRequest.part:type_name -> vipkv.v1.CommitRequest
+	62,  // 1: vipkv.node.v1.PrewriteResponse.appended:type_name -> vipkv.v1.AppendResponse
+	63,  // 2: vipkv.node.v1.FindAppendsRequest.appends:type_name -> vipkv.v1.AppendRequest
+	62,  // 3: vipkv.node.v1.FindAppendsResponse.appended:type_name -> vipkv.v1.AppendResponse
 	0,   // 4: vipkv.node.v1.SettleRequest.step:type_name -> vipkv.node.v1.SettleRequest.Step
-	56,  // 5: vipkv.node.v1.ForgetRequest.transactions:type_name -> vipkv.node.v1.ForgetRequest.Transaction
-	63,  // 6: vipkv.node.v1.LockOwnerRequest.note:type_name -> vipkv.v1.LockWait
-	63,  // 7: vipkv.node.v1.LockOwnerResponse.wait:type_name -> vipkv.v1.LockWait
-	64,  // 8: vipkv.node.v1.CheckRequest.conditions:type_name -> vipkv.v1.Condition
-	65,  // 9: vipkv.node.v1.CheckRequest.unchanged:type_name -> vipkv.v1.Unchanged
-	66,  // 10: vipkv.node.v1.AdminRangeRequest.epoch:type_name -> vipkv.node.v1.Epoch
+	57,  // 5: vipkv.node.v1.ForgetRequest.transactions:type_name -> vipkv.node.v1.ForgetRequest.Transaction
+	64,  // 6: vipkv.node.v1.LockOwnerRequest.note:type_name -> vipkv.v1.LockWait
+	64,  // 7: vipkv.node.v1.LockOwnerResponse.wait:type_name -> vipkv.v1.LockWait
+	65,  // 8: vipkv.node.v1.CheckRequest.conditions:type_name -> vipkv.v1.Condition
+	66,  // 9: vipkv.node.v1.CheckRequest.unchanged:type_name -> vipkv.v1.Unchanged
+	67,  // 10: vipkv.node.v1.AdminRangeRequest.epoch:type_name -> vipkv.node.v1.Epoch
 	24,  // 11: vipkv.node.v1.AdminRangeRequest.change:type_name -> vipkv.node.v1.ChangeReplicasStep
 	26,  // 12: vipkv.node.v1.AdminRangeRequest.transfer:type_name -> vipkv.node.v1.TransferLeaderStep
 	27,  // 13: vipkv.node.v1.AdminRangeRequest.split:type_name -> vipkv.node.v1.SplitStep
-	25,  // 14: vipkv.node.v1.ChangeReplicasStep.enter_joint:type_name -> vipkv.node.v1.JointStep
-	67,  // 15: vipkv.node.v1.AdminRangeResponse.desc:type_name -> vipkv.node.v1.Descriptor
-	57,  // 16: vipkv.node.v1.NodeInfo.locality:type_name -> vipkv.node.v1.NodeInfo.LocalityEntry
-	30,  // 17: vipkv.node.v1.NodeInfo.root_keys:type_name -> vipkv.node.v1.RootKey
-	58,  // 18: vipkv.node.v1.NodeInfo.pins:type_name -> vipkv.node.v1.NodeInfo.PinsEntry
-	59,  // 19: vipkv.node.v1.NodeInfo.started_with:type_name -> vipkv.node.v1.NodeInfo.StartedWithEntry
-	29,  // 20: vipkv.node.v1.JoinRequest.node:type_name -> vipkv.node.v1.NodeInfo
-	29,  // 21: vipkv.node.v1.JoinResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	68,  // 22: vipkv.node.v1.JoinResponse.version:type_name -> vipkv.node.v1.VersionRecord
-	69,  // 23: vipkv.node.v1.JoinResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
-	67,  // 24: vipkv.node.v1.RangeHeartbeat.desc:type_name -> vipkv.node.v1.Descriptor
-	37,  // 25: vipkv.node.v1.RangeHeartbeat.progress:type_name -> vipkv.node.v1.ReplicaProgress
-	29,  // 26: vipkv.node.v1.HeartbeatRequest.node:type_name -> vipkv.node.v1.NodeInfo
-	31,  // 27: vipkv.node.v1.HeartbeatRequest.store:type_name -> vipkv.node.v1.StoreInfo
-	36,  // 28: vipkv.node.v1.HeartbeatRequest.led:type_name -> vipkv.node.v1.RangeHeartbeat
-	39,  // 29: vipkv.node.v1.HeartbeatRequest.orphans:type_name -> vipkv.node.v1.OrphanReplica
-	70,  // 30: vipkv.node.v1.HeartbeatRequest.load:type_name -> vipkv.node.v1.LoadReport
-	71,  // 31: vipkv.node.v1.HeartbeatRequest.saved:type_name -> vipkv.node.v1.VersionReport
-	29,  // 32: vipkv.node.v1.HeartbeatResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	39,  // 33: vipkv.node.v1.HeartbeatResponse.gone:type_name -> vipkv.node.v1.OrphanReplica
-	23,  // 34: vipkv.node.v1.HeartbeatResponse.steps:type_name -> vipkv.node.v1.AdminRangeRequest
-	42,  // 35: vipkv.node.v1.HeartbeatResponse.members:type_name -> vipkv.node.v1.MemberState
-	41,  // 36: vipkv.node.v1.HeartbeatResponse.health:type_name -> vipkv.node.v1.ClusterHealth
-	72,  // 37: vipkv.node.v1.HeartbeatResponse.capacity:type_name -> vipkv.v1.CapacityResponse
-	68,  // 38: vipkv.node.v1.HeartbeatResponse.version:type_name -> vipkv.node.v1.VersionRecord
-	69,  // 39: vipkv.node.v1.HeartbeatResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
-	67,  // 40: vipkv.node.v1.RangeLocation.desc:type_name -> vipkv.node.v1.Descriptor
-	46,  // 41: vipkv.node.v1.LookupResponse.ranges:type_name -> vipkv.node.v1.RangeLocation
-	29,  // 42: vipkv.node.v1.LookupResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	31,  // 43: vipkv.node.v1.StoreStatus.store:type_name -> vipkv.node.v1.StoreInfo
-	29,  // 44: vipkv.node.v1.StoreStatus.node:type_name -> vipkv.node.v1.NodeInfo
-	73,  // 45: vipkv.node.v1.StoreStatus.state:type_name -> vipkv.v1.NodeState
-	36,  // 46: vipkv.node.v1.RangeStatus.range:type_name -> vipkv.node.v1.RangeHeartbeat
-	51,  // 47: vipkv.node.v1.ClusterViewResponse.stores:type_name -> vipkv.node.v1.StoreStatus
-	52,  // 48: vipkv.node.v1.ClusterViewResponse.ranges:type_name -> vipkv.node.v1.RangeStatus
-	41,  // 49: vipkv.node.v1.ClusterViewResponse.health:type_name -> vipkv.node.v1.ClusterHealth
-	74,  // 50: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
-	75,  // 51: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
-	2,   // 52: vipkv.node.v1.Ranges.Execute:input_type -> vipkv.node.v1.ExecuteRequest
-	23,  // 53: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
-	76,  // 54: vipkv.node.v1.Ranges.Vacate:input_type -> vipkv.node.v1.VacateRequest
-	32,  // 55: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
-	38,  // 56: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
-	33,  // 57: vipkv.node.v1.Placement.Signed:input_type -> vipkv.node.v1.SignedRequest
-	43,  // 58: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
-	45,  // 59: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
-	48,  // 60: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
-	50,  // 61: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
-	54,  // 62: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
-	77,  // 63: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
-	78,  // 64: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
-	79,  // 65: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
-	80,  // 66: vipkv.node.v1.Placement.TopRanges:input_type -> vipkv.v1.TopRangesRequest
-	81,  // 67: vipkv.node.v1.Placement.Capacity:input_type -> vipkv.v1.CapacityRequest
-	82,  // 68: vipkv.node.v1.Placement.PlaceTenant:input_type -> vipkv.node.v1.PolicyRecord
-	83,  // 69: vipkv.node.v1.Placement.PlacementOf:input_type -> vipkv.node.v1.PlacementOfRequest
-	84,  // 70: vipkv.node.v1.Placement.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
-	85,  // 71: vipkv.node.v1.Placement.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
-	86,  // 72: vipkv.node.v1.Placement.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
-	87,  // 73: vipkv.node.v1.Placement.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
-	88,  // 74: vipkv.node.v1.Placement.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
-	89,  // 75: vipkv.node.v1.Placement.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
-	90,  // 76: vipkv.node.v1.Placement.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
-	91,  // 77: vipkv.node.v1.Placement.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
-	92,  // 78: vipkv.node.v1.Placement.ReportUse:input_type -> vipkv.node.v1.UseReport
-	93,  // 79: vipkv.node.v1.Placement.ViewUse:input_type -> vipkv.node.v1.UseViewRequest
-	94,  // 80: vipkv.node.v1.Placement.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
-	95,  // 81: vipkv.node.v1.Placement.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
-	1,   // 82: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
-	96,  // 83: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
-	3,   // 84: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
-	28,  // 85: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
-	97,  // 86: vipkv.node.v1.Ranges.Vacate:output_type -> vipkv.node.v1.VacateResponse
-	35,  // 87: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
-	40,  // 88: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
-	34,  // 89: vipkv.node.v1.Placement.Signed:output_type -> vipkv.node.v1.SignedResponse
-	44,  // 90: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
-	47,  // 91: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
-	49,  // 92: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
-	53,  // 93: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
-	55,  // 94: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
-	98,  // 95: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	99,  // 96: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	100, // 97: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	101, // 98: vipkv.node.v1.Placement.TopRanges:output_type -> vipkv.v1.TopRangesResponse
-	72,  // 99: vipkv.node.v1.Placement.Capacity:output_type -> vipkv.v1.CapacityResponse
-	102, // 100: vipkv.node.v1.Placement.PlaceTenant:output_type -> vipkv.node.v1.PlacementOfResponse
-	102, // 101: vipkv.node.v1.Placement.PlacementOf:output_type -> vipkv.node.v1.PlacementOfResponse
-	103, // 102: vipkv.node.v1.Placement.DecommissionNode:output_type -> vipkv.v1.Decommission
-	103, // 103: vipkv.node.v1.Placement.GetDecommission:output_type -> vipkv.v1.Decommission
-	104, // 104: vipkv.node.v1.Placement.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
-	105, // 105: vipkv.node.v1.Placement.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
-	106, // 106: vipkv.node.v1.Placement.CancelOperator:output_type -> vipkv.v1.Operator
-	107, // 107: vipkv.node.v1.Placement.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
-	108, // 108: vipkv.node.v1.Placement.UpgradeStatus:output_type -> vipkv.v1.Upgrade
-	108, // 109: vipkv.node.v1.Placement.FinishUpgrade:output_type -> vipkv.v1.Upgrade
-	109, // 110: vipkv.node.v1.Placement.ReportUse:output_type -> vipkv.node.v1.UseAnswer
-	110, // 111: vipkv.node.v1.Placement.ViewUse:output_type -> vipkv.node.v1.UseView
-	111, // 112: vipkv.node.v1.Placement.ListSettings:output_type -> vipkv.v1.Settings
-	111, // 113: vipkv.node.v1.Placement.ChangeSettings:output_type -> vipkv.v1.Settings
-	82,  // [82:114] is the sub-list for method output_type
-	50,  // [50:82] is the sub-list for method input_type
-	50,  // [50:50] is the sub-list for extension type_name
-	50,  // [50:50] is the sub-list for extension extendee
-	0,   // [0:50] is the sub-list for field type_name
+	28,  // 14: vipkv.node.v1.AdminRangeRequest.merge:type_name -> vipkv.node.v1.MergeStep
+	25,  // 15: vipkv.node.v1.ChangeReplicasStep.enter_joint:type_name -> vipkv.node.v1.JointStep
+	68,  // 16: vipkv.node.v1.SplitStep.border:type_name -> vipkv.node.v1.Border
+	69,  // 17: vipkv.node.v1.MergeStep.right:type_name -> vipkv.node.v1.Descriptor
+	69,  // 18: vipkv.node.v1.AdminRangeResponse.desc:type_name -> vipkv.node.v1.Descriptor
+	58,  // 19: vipkv.node.v1.NodeInfo.locality:type_name -> vipkv.node.v1.NodeInfo.LocalityEntry
+	31,  // 20: vipkv.node.v1.NodeInfo.root_keys:type_name -> vipkv.node.v1.RootKey
+	59,  // 21: vipkv.node.v1.NodeInfo.pins:type_name -> vipkv.node.v1.NodeInfo.PinsEntry
+	60,  // 22: vipkv.node.v1.NodeInfo.started_with:type_name -> vipkv.node.v1.NodeInfo.StartedWithEntry
+	30,  // 23: vipkv.node.v1.JoinRequest.node:type_name -> vipkv.node.v1.NodeInfo
+	30,  // 24: vipkv.node.v1.JoinResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	70,  // 25: vipkv.node.v1.JoinResponse.version:type_name -> vipkv.node.v1.VersionRecord
+	71,  // 26: vipkv.node.v1.JoinResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
+	69,  // 27: vipkv.node.v1.RangeHeartbeat.desc:type_name -> vipkv.node.v1.Descriptor
+	38,  // 28: vipkv.node.v1.RangeHeartbeat.progress:type_name -> vipkv.node.v1.ReplicaProgress
+	30,  // 29: vipkv.node.v1.HeartbeatRequest.node:type_name -> vipkv.node.v1.NodeInfo
+	32,  // 30: vipkv.node.v1.HeartbeatRequest.store:type_name -> vipkv.node.v1.StoreInfo
+	37,  // 31: vipkv.node.v1.HeartbeatRequest.led:type_name -> vipkv.node.v1.RangeHeartbeat
+	40,  // 32: vipkv.node.v1.HeartbeatRequest.orphans:type_name -> vipkv.node.v1.OrphanReplica
+	72,  // 33: vipkv.node.v1.HeartbeatRequest.load:type_name -> vipkv.node.v1.LoadReport
+	73,  // 34: vipkv.node.v1.HeartbeatRequest.saved:type_name -> vipkv.node.v1.VersionReport
+	30,  // 35: vipkv.node.v1.HeartbeatResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	40,  // 36: vipkv.node.v1.HeartbeatResponse.gone:type_name -> vipkv.node.v1.OrphanReplica
+	23,  // 37: vipkv.node.v1.HeartbeatResponse.steps:type_name -> vipkv.node.v1.AdminRangeRequest
+	43,  // 38: vipkv.node.v1.HeartbeatResponse.members:type_name -> vipkv.node.v1.MemberState
+	42,  // 39: vipkv.node.v1.HeartbeatResponse.health:type_name -> vipkv.node.v1.ClusterHealth
+	74,  // 40: vipkv.node.v1.HeartbeatResponse.capacity:type_name -> vipkv.v1.CapacityResponse
+	70,  // 41: vipkv.node.v1.HeartbeatResponse.version:type_name -> vipkv.node.v1.VersionRecord
+	71,  // 42: vipkv.node.v1.HeartbeatResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
+	69,  // 43: vipkv.node.v1.RangeLocation.desc:type_name -> vipkv.node.v1.Descriptor
+	47,  // 44: vipkv.node.v1.LookupResponse.ranges:type_name -> vipkv.node.v1.RangeLocation
+	30,  // 45: vipkv.node.v1.LookupResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	32,  // 46: vipkv.node.v1.StoreStatus.store:type_name -> vipkv.node.v1.StoreInfo
+	30,  // 47: vipkv.node.v1.StoreStatus.node:type_name -> vipkv.node.v1.NodeInfo
+	75,  // 48: vipkv.node.v1.StoreStatus.state:type_name -> vipkv.v1.NodeState
+	37,  // 49: vipkv.node.v1.RangeStatus.range:type_name -> vipkv.node.v1.RangeHeartbeat
+	52,  // 50: vipkv.node.v1.ClusterViewResponse.stores:type_name -> vipkv.node.v1.StoreStatus
+	53,  // 51: vipkv.node.v1.ClusterViewResponse.ranges:type_name -> vipkv.node.v1.RangeStatus
+	42,  // 52: vipkv.node.v1.ClusterViewResponse.health:type_name -> vipkv.node.v1.ClusterHealth
+	76,  // 53: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
+	77,  // 54: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
+	2,   // 55: vipkv.node.v1.Ranges.Execute:input_type -> vipkv.node.v1.ExecuteRequest
+	23,  // 56: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
+	78,  // 57: vipkv.node.v1.Ranges.Vacate:input_type -> vipkv.node.v1.VacateRequest
+	33,  // 58: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
+	39,  // 59: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
+	34,  // 60: vipkv.node.v1.Placement.Signed:input_type -> vipkv.node.v1.SignedRequest
+	44,  // 61: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
+	46,  // 62: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
+	49,  // 63: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
+	51,  // 64: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
+	55,  // 65: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
+	79,  // 66: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
+	80,  // 67: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
+	81,  // 68: vipkv.node.v1.Placement.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
+	82,  // 69: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
+	83,  // 70: vipkv.node.v1.Placement.TopRanges:input_type -> vipkv.v1.TopRangesRequest
+	84,  // 71: vipkv.node.v1.Placement.Capacity:input_type -> vipkv.v1.CapacityRequest
+	85,  // 72: vipkv.node.v1.Placement.PlaceTenant:input_type -> vipkv.node.v1.PolicyRecord
+	86,  // 73: vipkv.node.v1.Placement.PlacementOf:input_type -> vipkv.node.v1.PlacementOfRequest
+	87,  // 74: vipkv.node.v1.Placement.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
+	88,  // 75: vipkv.node.v1.Placement.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
+	89,  // 76: vipkv.node.v1.Placement.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
+	90,  // 77: vipkv.node.v1.Placement.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
+	91,  // 78: vipkv.node.v1.Placement.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
+	92,  // 79: vipkv.node.v1.Placement.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
+	93,  // 80: vipkv.node.v1.Placement.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
+	94,  // 81: vipkv.node.v1.Placement.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
+	95,  // 82: vipkv.node.v1.Placement.ReportUse:input_type -> vipkv.node.v1.UseReport
+	96,  // 83: vipkv.node.v1.Placement.ViewUse:input_type -> vipkv.node.v1.UseViewRequest
+	97,  // 84: vipkv.node.v1.Placement.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
+	98,  // 85: vipkv.node.v1.Placement.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
+	1,   // 86: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
+	99,  // 87: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
+	3,   // 88: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
+	29,  // 89: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
+	100, // 90: vipkv.node.v1.Ranges.Vacate:output_type -> vipkv.node.v1.VacateResponse
+	36,  // 91: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
+	41,  // 92: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
+	35,  // 93: vipkv.node.v1.Placement.Signed:output_type -> vipkv.node.v1.SignedResponse
+	45,  // 94: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
+	48,  // 95: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
+	50,  // 96: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
+	54,  // 97: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
+	56,  // 98: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
+	101, // 99: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	102, // 100: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	103, // 101: vipkv.node.v1.Placement.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
+	104, // 102: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	105, // 103: vipkv.node.v1.Placement.TopRanges:output_type -> vipkv.v1.TopRangesResponse
+	74,  // 104: vipkv.node.v1.Placement.Capacity:output_type -> vipkv.v1.CapacityResponse
+	106, // 105: vipkv.node.v1.Placement.PlaceTenant:output_type -> vipkv.node.v1.PlacementOfResponse
+	106, // 106: vipkv.node.v1.Placement.PlacementOf:output_type -> vipkv.node.v1.PlacementOfResponse
+	107, // 107: vipkv.node.v1.Placement.DecommissionNode:output_type -> vipkv.v1.Decommission
+	107, // 108: vipkv.node.v1.Placement.GetDecommission:output_type -> vipkv.v1.Decommission
+	108, // 109: vipkv.node.v1.Placement.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
+	109, // 110: vipkv.node.v1.Placement.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
+	110, // 111: vipkv.node.v1.Placement.CancelOperator:output_type -> vipkv.v1.Operator
+	111, // 112: vipkv.node.v1.Placement.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
+	112, // 113: vipkv.node.v1.Placement.UpgradeStatus:output_type -> vipkv.v1.Upgrade
+	112, // 114: vipkv.node.v1.Placement.FinishUpgrade:output_type -> vipkv.v1.Upgrade
+	113, // 115: vipkv.node.v1.Placement.ReportUse:output_type -> vipkv.node.v1.UseAnswer
+	114, // 116: vipkv.node.v1.Placement.ViewUse:output_type -> vipkv.node.v1.UseView
+	115, // 117: vipkv.node.v1.Placement.ListSettings:output_type -> vipkv.v1.Settings
+	115, // 118: vipkv.node.v1.Placement.ChangeSettings:output_type -> vipkv.v1.Settings
+	86,  // [86:119] is the sub-list for method output_type
+	53,  // [53:86] is the sub-list for method input_type
+	53,  // [53:53] is the sub-list for extension type_name
+	53,  // [53:53] is the sub-list for extension extendee
+	0,   // [0:53] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_node_proto_init() }
@@ -4516,6 +4637,7 @@ func file_vipkv_node_v1_node_proto_init() {
 		(*AdminRangeRequest_Change)(nil),
 		(*AdminRangeRequest_Transfer)(nil),
 		(*AdminRangeRequest_Split)(nil),
+		(*AdminRangeRequest_Merge)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -4523,7 +4645,7 @@ func file_vipkv_node_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_node_proto_rawDesc), len(file_vipkv_node_v1_node_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   59,
+			NumMessages:   60,
 			NumExtensions: 0,
 			NumServices:   3,
 		},

@@ -351,6 +351,7 @@ const (
 	Placement_ServerCertificate_FullMethodName = "/vipkv.node.v1.Placement/ServerCertificate"
 	Placement_CorrectClock_FullMethodName      = "/vipkv.node.v1.Placement/CorrectClock"
 	Placement_RemoveNode_FullMethodName        = "/vipkv.node.v1.Placement/RemoveNode"
+	Placement_MergeRange_FullMethodName        = "/vipkv.node.v1.Placement/MergeRange"
 	Placement_DrainNode_FullMethodName         = "/vipkv.node.v1.Placement/DrainNode"
 	Placement_TopRanges_FullMethodName         = "/vipkv.node.v1.Placement/TopRanges"
 	Placement_Capacity_FullMethodName          = "/vipkv.node.v1.Placement/Capacity"
@@ -388,6 +389,7 @@ type PlacementClient interface {
 	ServerCertificate(ctx context.Context, in *ServerCertificateRequest, opts ...grpc.CallOption) (*ServerCertificateResponse, error)
 	CorrectClock(ctx context.Context, in *v1.CorrectClockRequest, opts ...grpc.CallOption) (*v1.CorrectClockResponse, error)
 	RemoveNode(ctx context.Context, in *v1.RemoveNodeRequest, opts ...grpc.CallOption) (*v1.RemoveNodeResponse, error)
+	MergeRange(ctx context.Context, in *v1.MergeRangeRequest, opts ...grpc.CallOption) (*v1.MergeRangeResponse, error)
 	DrainNode(ctx context.Context, in *v1.DrainNodeRequest, opts ...grpc.CallOption) (*v1.DrainNodeResponse, error)
 	TopRanges(ctx context.Context, in *v1.TopRangesRequest, opts ...grpc.CallOption) (*v1.TopRangesResponse, error)
 	Capacity(ctx context.Context, in *v1.CapacityRequest, opts ...grpc.CallOption) (*v1.CapacityResponse, error)
@@ -510,6 +512,16 @@ func (c *placementClient) RemoveNode(ctx context.Context, in *v1.RemoveNodeReque
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(v1.RemoveNodeResponse)
 	err := c.cc.Invoke(ctx, Placement_RemoveNode_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *placementClient) MergeRange(ctx context.Context, in *v1.MergeRangeRequest, opts ...grpc.CallOption) (*v1.MergeRangeResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(v1.MergeRangeResponse)
+	err := c.cc.Invoke(ctx, Placement_MergeRange_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -704,6 +716,7 @@ type PlacementServer interface {
 	ServerCertificate(context.Context, *ServerCertificateRequest) (*ServerCertificateResponse, error)
 	CorrectClock(context.Context, *v1.CorrectClockRequest) (*v1.CorrectClockResponse, error)
 	RemoveNode(context.Context, *v1.RemoveNodeRequest) (*v1.RemoveNodeResponse, error)
+	MergeRange(context.Context, *v1.MergeRangeRequest) (*v1.MergeRangeResponse, error)
 	DrainNode(context.Context, *v1.DrainNodeRequest) (*v1.DrainNodeResponse, error)
 	TopRanges(context.Context, *v1.TopRangesRequest) (*v1.TopRangesResponse, error)
 	Capacity(context.Context, *v1.CapacityRequest) (*v1.CapacityResponse, error)
@@ -761,6 +774,9 @@ func (UnimplementedPlacementServer) CorrectClock(context.Context, *v1.CorrectClo
 }
 func (UnimplementedPlacementServer) RemoveNode(context.Context, *v1.RemoveNodeRequest) (*v1.RemoveNodeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RemoveNode not implemented")
+}
+func (UnimplementedPlacementServer) MergeRange(context.Context, *v1.MergeRangeRequest) (*v1.MergeRangeResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method MergeRange not implemented")
 }
 func (UnimplementedPlacementServer) DrainNode(context.Context, *v1.DrainNodeRequest) (*v1.DrainNodeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method DrainNode not implemented")
@@ -1010,6 +1026,24 @@ func _Placement_RemoveNode_Handler(srv interface{}, ctx context.Context, dec fun
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(PlacementServer).RemoveNode(ctx, req.(*v1.RemoveNodeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Placement_MergeRange_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(v1.MergeRangeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PlacementServer).MergeRange(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Placement_MergeRange_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PlacementServer).MergeRange(ctx, req.(*v1.MergeRangeRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1366,6 +1400,10 @@ var Placement_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RemoveNode",
 			Handler:    _Placement_RemoveNode_Handler,
+		},
+		{
+			MethodName: "MergeRange",
+			Handler:    _Placement_MergeRange_Handler,
 		},
 		{
 			MethodName: "DrainNode",

@@ -67,6 +67,7 @@ type ClosedTimestamp struct {
 	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
 	Start         []byte                 `protobuf:"bytes,3,opt,name=start,proto3" json:"start,omitempty"` // the span of the range that has answered
 	End           []byte                 `protobuf:"bytes,4,opt,name=end,proto3" json:"end,omitempty"`
+	RangeId       uint64                 `protobuf:"varint,5,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"` // of that range; 0 from a node that knows no merges
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -127,6 +128,13 @@ func (x *ClosedTimestamp) GetEnd() []byte {
 		return x.End
 	}
 	return nil
+}
+
+func (x *ClosedTimestamp) GetRangeId() uint64 {
+	if x != nil {
+		return x.RangeId
+	}
+	return 0
 }
 
 // TenantBarriersRequest is a command for the system range. It returns a tenant's barriers after at most one change.
@@ -257,12 +265,13 @@ var File_vipkv_node_v1_past_proto protoreflect.FileDescriptor
 const file_vipkv_node_v1_past_proto_rawDesc = "" +
 	"\n" +
 	"\x18vipkv/node/v1/past.proto\x12\rvipkv.node.v1\x1a\x11vipkv/v1/kv.proto\"\x17\n" +
-	"\x15CloseTimestampRequest\"_\n" +
+	"\x15CloseTimestampRequest\"z\n" +
 	"\x0fClosedTimestamp\x12\x0e\n" +
 	"\x02at\x18\x01 \x01(\x04R\x02at\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x14\n" +
 	"\x05start\x18\x03 \x01(\fR\x05start\x12\x10\n" +
-	"\x03end\x18\x04 \x01(\fR\x03end\"\x99\x01\n" +
+	"\x03end\x18\x04 \x01(\fR\x03end\x12\x19\n" +
+	"\brange_id\x18\x05 \x01(\x04R\arangeId\"\x99\x01\n" +
 	"\x15TenantBarriersRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12-\n" +
 	"\x03set\x18\x02 \x01(\v2\x1b.vipkv.v1.SetBarrierRequestR\x03set\x129\n" +

@@ -73,6 +73,172 @@ func (ReplicaRole) EnumDescriptor() ([]byte, []int) {
 	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{0}
 }
 
+// Border is the reason for a split. It decides whether the placement driver may undo the split.
+type Border int32
+
+const (
+	Border_BORDER_AUTOMATIC   Border = 0 // or the reason is not known
+	Border_BORDER_BUSY_TENANT Border = 1 // it keeps a busy tenant apart from others
+	Border_BORDER_MANUAL      Border = 2 // an administrator has asked for it
+)
+
+// Enum value maps for Border.
+var (
+	Border_name = map[int32]string{
+		0: "BORDER_AUTOMATIC",
+		1: "BORDER_BUSY_TENANT",
+		2: "BORDER_MANUAL",
+	}
+	Border_value = map[string]int32{
+		"BORDER_AUTOMATIC":   0,
+		"BORDER_BUSY_TENANT": 1,
+		"BORDER_MANUAL":      2,
+	}
+)
+
+func (x Border) Enum() *Border {
+	p := new(Border)
+	*p = x
+	return p
+}
+
+func (x Border) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Border) Descriptor() protoreflect.EnumDescriptor {
+	return file_vipkv_node_v1_raftstore_proto_enumTypes[1].Descriptor()
+}
+
+func (Border) Type() protoreflect.EnumType {
+	return &file_vipkv_node_v1_raftstore_proto_enumTypes[1]
+}
+
+func (x Border) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Border.Descriptor instead.
+func (Border) EnumDescriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{1}
+}
+
+type Merge_Phase int32
+
+const (
+	Merge_PHASE_UNSPECIFIED Merge_Phase = 0
+	Merge_PREPARING         Merge_Phase = 1 // the outcome is open
+	Merge_MERGED            Merge_Phase = 2 // some replicas may not have applied the merge yet
+	Merge_ABORTED           Merge_Phase = 3 // the right-hand range may still be frozen
+)
+
+// Enum value maps for Merge_Phase.
+var (
+	Merge_Phase_name = map[int32]string{
+		0: "PHASE_UNSPECIFIED",
+		1: "PREPARING",
+		2: "MERGED",
+		3: "ABORTED",
+	}
+	Merge_Phase_value = map[string]int32{
+		"PHASE_UNSPECIFIED": 0,
+		"PREPARING":         1,
+		"MERGED":            2,
+		"ABORTED":           3,
+	}
+)
+
+func (x Merge_Phase) Enum() *Merge_Phase {
+	p := new(Merge_Phase)
+	*p = x
+	return p
+}
+
+func (x Merge_Phase) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Merge_Phase) Descriptor() protoreflect.EnumDescriptor {
+	return file_vipkv_node_v1_raftstore_proto_enumTypes[2].Descriptor()
+}
+
+func (Merge_Phase) Type() protoreflect.EnumType {
+	return &file_vipkv_node_v1_raftstore_proto_enumTypes[2]
+}
+
+func (x Merge_Phase) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Merge_Phase.Descriptor instead.
+func (Merge_Phase) EnumDescriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{5, 0}
+}
+
+type MergeCommand_Step int32
+
+const (
+	MergeCommand_STEP_UNSPECIFIED MergeCommand_Step = 0
+	MergeCommand_BEGIN            MergeCommand_Step = 1 // left: begins an attempt
+	MergeCommand_FREEZE           MergeCommand_Step = 2 // right: stops serving
+	MergeCommand_COMMIT           MergeCommand_Step = 3 // left: takes over the keys of the right-hand range
+	MergeCommand_ABORT            MergeCommand_Step = 4 // left: gives up
+	MergeCommand_THAW             MergeCommand_Step = 5 // right: serves again, after ABORT
+	MergeCommand_END              MergeCommand_Step = 6 // left: forgets the attempt, after COMMIT or ABORT
+	MergeCommand_BORDER           MergeCommand_Step = 7 // changes Descriptor.border; not a part of an attempt
+)
+
+// Enum value maps for MergeCommand_Step.
+var (
+	MergeCommand_Step_name = map[int32]string{
+		0: "STEP_UNSPECIFIED",
+		1: "BEGIN",
+		2: "FREEZE",
+		3: "COMMIT",
+		4: "ABORT",
+		5: "THAW",
+		6: "END",
+		7: "BORDER",
+	}
+	MergeCommand_Step_value = map[string]int32{
+		"STEP_UNSPECIFIED": 0,
+		"BEGIN":            1,
+		"FREEZE":           2,
+		"COMMIT":           3,
+		"ABORT":            4,
+		"THAW":             5,
+		"END":              6,
+		"BORDER":           7,
+	}
+)
+
+func (x MergeCommand_Step) Enum() *MergeCommand_Step {
+	p := new(MergeCommand_Step)
+	*p = x
+	return p
+}
+
+func (x MergeCommand_Step) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (MergeCommand_Step) Descriptor() protoreflect.EnumDescriptor {
+	return file_vipkv_node_v1_raftstore_proto_enumTypes[3].Descriptor()
+}
+
+func (MergeCommand_Step) Type() protoreflect.EnumType {
+	return &file_vipkv_node_v1_raftstore_proto_enumTypes[3]
+}
+
+func (x MergeCommand_Step) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use MergeCommand_Step.Descriptor instead.
+func (MergeCommand_Step) EnumDescriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{18, 0}
+}
+
 type Replica struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	StoreId       uint64                 `protobuf:"varint,1,opt,name=store_id,json=storeId,proto3" json:"store_id,omitempty"`
@@ -195,6 +361,7 @@ type Descriptor struct {
 	Epoch         *Epoch                 `protobuf:"bytes,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Replicas      []*Replica             `protobuf:"bytes,5,rep,name=replicas,proto3" json:"replicas,omitempty"` // ordered by replica id
 	NextReplicaId uint64                 `protobuf:"varint,6,opt,name=next_replica_id,json=nextReplicaId,proto3" json:"next_replica_id,omitempty"`
+	Border        Border                 `protobuf:"varint,7,opt,name=border,proto3,enum=vipkv.node.v1.Border" json:"border,omitempty"` // why the range begins at start; behind the gate version.Merges
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -269,6 +436,13 @@ func (x *Descriptor) GetNextReplicaId() uint64 {
 		return x.NextReplicaId
 	}
 	return 0
+}
+
+func (x *Descriptor) GetBorder() Border {
+	if x != nil {
+		return x.Border
+	}
+	return Border_BORDER_AUTOMATIC
 }
 
 // HardState is Raft's hard state, in a format of our own.
@@ -359,8 +533,12 @@ type RangeState struct {
 	// If not empty, this replica lacks the data from this key on, because it has yielded those keys or has installed a
 	// shortened range snapshot. They belong to the new ranges of splits that it has not applied yet. The key lies inside
 	// the descriptor's span. Not replicated.
-	HeldEnd       []byte  `protobuf:"bytes,9,opt,name=held_end,json=heldEnd,proto3" json:"held_end,omitempty"`
-	Origin        *Origin `protobuf:"bytes,10,opt,name=origin,proto3" json:"origin,omitempty"` // set if a split has created this range; not replicated
+	HeldEnd []byte  `protobuf:"bytes,9,opt,name=held_end,json=heldEnd,proto3" json:"held_end,omitempty"`
+	Origin  *Origin `protobuf:"bytes,10,opt,name=origin,proto3" json:"origin,omitempty"` // set if a split has created this range; not replicated
+	Merge   *Merge  `protobuf:"bytes,20,opt,name=merge,proto3" json:"merge,omitempty"`   // set while the range is the left-hand side of an attempt to merge
+	Freeze  *Freeze `protobuf:"bytes,21,opt,name=freeze,proto3" json:"freeze,omitempty"` // set while the range is the right-hand side of one, and serves nothing
+	// The version that the last merge gave to this range, or to the range from which it has split. 0: there was none.
+	MergedVersion uint64 `protobuf:"varint,22,opt,name=merged_version,json=mergedVersion,proto3" json:"merged_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -472,6 +650,149 @@ func (x *RangeState) GetOrigin() *Origin {
 	return nil
 }
 
+func (x *RangeState) GetMerge() *Merge {
+	if x != nil {
+		return x.Merge
+	}
+	return nil
+}
+
+func (x *RangeState) GetFreeze() *Freeze {
+	if x != nil {
+		return x.Freeze
+	}
+	return nil
+}
+
+func (x *RangeState) GetMergedVersion() uint64 {
+	if x != nil {
+		return x.MergedVersion
+	}
+	return 0
+}
+
+// Merge is an attempt to merge a range with its right-hand neighbour.
+type Merge struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Attempt       uint64                 `protobuf:"varint,1,opt,name=attempt,proto3" json:"attempt,omitempty"` // the index of the entry that has begun it, in the left-hand range's log
+	Phase         Merge_Phase            `protobuf:"varint,2,opt,name=phase,proto3,enum=vipkv.node.v1.Merge_Phase" json:"phase,omitempty"`
+	Right         *Descriptor            `protobuf:"bytes,3,opt,name=right,proto3" json:"right,omitempty"`                                      // before the freeze
+	SafePointMax  uint64                 `protobuf:"varint,4,opt,name=safe_point_max,json=safePointMax,proto3" json:"safe_point_max,omitempty"` // the merge raises neither side's safe point above it
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Merge) Reset() {
+	*x = Merge{}
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Merge) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Merge) ProtoMessage() {}
+
+func (x *Merge) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Merge.ProtoReflect.Descriptor instead.
+func (*Merge) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Merge) GetAttempt() uint64 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+func (x *Merge) GetPhase() Merge_Phase {
+	if x != nil {
+		return x.Phase
+	}
+	return Merge_PHASE_UNSPECIFIED
+}
+
+func (x *Merge) GetRight() *Descriptor {
+	if x != nil {
+		return x.Right
+	}
+	return nil
+}
+
+func (x *Merge) GetSafePointMax() uint64 {
+	if x != nil {
+		return x.SafePointMax
+	}
+	return 0
+}
+
+// Freeze names the attempt for which a range has stopped serving.
+type Freeze struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	LeftRangeId   uint64                 `protobuf:"varint,1,opt,name=left_range_id,json=leftRangeId,proto3" json:"left_range_id,omitempty"`
+	Attempt       uint64                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Freeze) Reset() {
+	*x = Freeze{}
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Freeze) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Freeze) ProtoMessage() {}
+
+func (x *Freeze) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Freeze.ProtoReflect.Descriptor instead.
+func (*Freeze) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *Freeze) GetLeftRangeId() uint64 {
+	if x != nil {
+		return x.LeftRangeId
+	}
+	return 0
+}
+
+func (x *Freeze) GetAttempt() uint64 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
 // Origin names the log entry of the split that has created a range.
 type Origin struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -483,7 +804,7 @@ type Origin struct {
 
 func (x *Origin) Reset() {
 	*x = Origin{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[5]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -495,7 +816,7 @@ func (x *Origin) String() string {
 func (*Origin) ProtoMessage() {}
 
 func (x *Origin) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[5]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -508,7 +829,7 @@ func (x *Origin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Origin.ProtoReflect.Descriptor instead.
 func (*Origin) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{5}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Origin) GetLeftRangeId() uint64 {
@@ -537,7 +858,7 @@ type LastSplit struct {
 
 func (x *LastSplit) Reset() {
 	*x = LastSplit{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[6]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -549,7 +870,7 @@ func (x *LastSplit) String() string {
 func (*LastSplit) ProtoMessage() {}
 
 func (x *LastSplit) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[6]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -562,7 +883,7 @@ func (x *LastSplit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LastSplit.ProtoReflect.Descriptor instead.
 func (*LastSplit) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{6}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *LastSplit) GetTerm() uint64 {
@@ -599,7 +920,7 @@ type Past struct {
 
 func (x *Past) Reset() {
 	*x = Past{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[7]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -611,7 +932,7 @@ func (x *Past) String() string {
 func (*Past) ProtoMessage() {}
 
 func (x *Past) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[7]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -624,7 +945,7 @@ func (x *Past) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Past.ProtoReflect.Descriptor instead.
 func (*Past) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{7}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Past) GetSafePoint() uint64 {
@@ -666,7 +987,7 @@ type Expiring struct {
 
 func (x *Expiring) Reset() {
 	*x = Expiring{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[8]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -678,7 +999,7 @@ func (x *Expiring) String() string {
 func (*Expiring) ProtoMessage() {}
 
 func (x *Expiring) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[8]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -691,7 +1012,7 @@ func (x *Expiring) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expiring.ProtoReflect.Descriptor instead.
 func (*Expiring) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{8}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Expiring) GetUntilMs() uint64 {
@@ -718,7 +1039,7 @@ type TruncatedState struct {
 
 func (x *TruncatedState) Reset() {
 	*x = TruncatedState{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[9]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -730,7 +1051,7 @@ func (x *TruncatedState) String() string {
 func (*TruncatedState) ProtoMessage() {}
 
 func (x *TruncatedState) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[9]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -743,7 +1064,7 @@ func (x *TruncatedState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TruncatedState.ProtoReflect.Descriptor instead.
 func (*TruncatedState) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{9}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *TruncatedState) GetIndex() uint64 {
@@ -762,14 +1083,17 @@ func (x *TruncatedState) GetTerm() uint64 {
 
 type Tombstone struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	NextReplicaId uint64                 `protobuf:"varint,1,opt,name=next_replica_id,json=nextReplicaId,proto3" json:"next_replica_id,omitempty"` // replicas with a smaller id must not come back
+	NextReplicaId uint64                 `protobuf:"varint,1,opt,name=next_replica_id,json=nextReplicaId,proto3" json:"next_replica_id,omitempty"` // replicas with a smaller id must not come back. 2^64-1: the range has merged
+	// The range's first key and one of its versions, which tell whether it has merged since. Version 0: not known.
+	Start         []byte `protobuf:"bytes,2,opt,name=start,proto3" json:"start,omitempty"`
+	Version       uint64 `protobuf:"varint,3,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[10]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -781,7 +1105,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[10]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -794,12 +1118,26 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{10}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Tombstone) GetNextReplicaId() uint64 {
 	if x != nil {
 		return x.NextReplicaId
+	}
+	return 0
+}
+
+func (x *Tombstone) GetStart() []byte {
+	if x != nil {
+		return x.Start
+	}
+	return nil
+}
+
+func (x *Tombstone) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
 	}
 	return 0
 }
@@ -820,6 +1158,7 @@ type Command struct {
 	//	*Command_Checkpoint
 	//	*Command_Collect
 	//	*Command_Writes
+	//	*Command_Merge
 	Kind          isCommand_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -827,7 +1166,7 @@ type Command struct {
 
 func (x *Command) Reset() {
 	*x = Command{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[11]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -839,7 +1178,7 @@ func (x *Command) String() string {
 func (*Command) ProtoMessage() {}
 
 func (x *Command) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[11]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -852,7 +1191,7 @@ func (x *Command) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Command.ProtoReflect.Descriptor instead.
 func (*Command) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{11}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Command) GetProposalId() uint64 {
@@ -953,6 +1292,15 @@ func (x *Command) GetWrites() *WritesCommand {
 	return nil
 }
 
+func (x *Command) GetMerge() *MergeCommand {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_Merge); ok {
+			return x.Merge
+		}
+	}
+	return nil
+}
+
 type isCommand_Kind interface {
 	isCommand_Kind()
 }
@@ -986,6 +1334,10 @@ type Command_Writes struct {
 	Writes *WritesCommand `protobuf:"bytes,15,opt,name=writes,proto3,oneof"` // behind the gate version.SharedEntries
 }
 
+type Command_Merge struct {
+	Merge *MergeCommand `protobuf:"bytes,20,opt,name=merge,proto3,oneof"` // behind the gate version.Merges
+}
+
 func (*Command_Write) isCommand_Kind() {}
 
 func (*Command_Split) isCommand_Kind() {}
@@ -1000,6 +1352,8 @@ func (*Command_Collect) isCommand_Kind() {}
 
 func (*Command_Writes) isCommand_Kind() {}
 
+func (*Command_Merge) isCommand_Kind() {}
+
 type WriteCommand struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Tenant        uint32                 `protobuf:"varint,1,opt,name=tenant,proto3" json:"tenant,omitempty"` // all keys of the batch have its prefix
@@ -1012,7 +1366,7 @@ type WriteCommand struct {
 
 func (x *WriteCommand) Reset() {
 	*x = WriteCommand{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[12]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1024,7 +1378,7 @@ func (x *WriteCommand) String() string {
 func (*WriteCommand) ProtoMessage() {}
 
 func (x *WriteCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[12]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1037,7 +1391,7 @@ func (x *WriteCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteCommand.ProtoReflect.Descriptor instead.
 func (*WriteCommand) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{12}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *WriteCommand) GetTenant() uint32 {
@@ -1078,7 +1432,7 @@ type WritesCommand struct {
 
 func (x *WritesCommand) Reset() {
 	*x = WritesCommand{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[13]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1090,7 +1444,7 @@ func (x *WritesCommand) String() string {
 func (*WritesCommand) ProtoMessage() {}
 
 func (x *WritesCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[13]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1103,7 +1457,7 @@ func (x *WritesCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WritesCommand.ProtoReflect.Descriptor instead.
 func (*WritesCommand) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{13}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *WritesCommand) GetWrites() []*WriteCommand {
@@ -1125,7 +1479,7 @@ type CollectCommand struct {
 
 func (x *CollectCommand) Reset() {
 	*x = CollectCommand{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[14]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1137,7 +1491,7 @@ func (x *CollectCommand) String() string {
 func (*CollectCommand) ProtoMessage() {}
 
 func (x *CollectCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[14]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1150,7 +1504,7 @@ func (x *CollectCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectCommand.ProtoReflect.Descriptor instead.
 func (*CollectCommand) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{14}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CollectCommand) GetBatch() []byte {
@@ -1186,7 +1540,7 @@ type SplitCommand struct {
 
 func (x *SplitCommand) Reset() {
 	*x = SplitCommand{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[15]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1198,7 +1552,7 @@ func (x *SplitCommand) String() string {
 func (*SplitCommand) ProtoMessage() {}
 
 func (x *SplitCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[15]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1211,7 +1565,7 @@ func (x *SplitCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitCommand.ProtoReflect.Descriptor instead.
 func (*SplitCommand) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{15}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SplitCommand) GetLeft() *Descriptor {
@@ -1242,6 +1596,185 @@ func (x *SplitCommand) GetCampaigner() uint64 {
 	return 0
 }
 
+// MergeCommand is one step of a merge. Only BEGIN and BORDER depend on the epoch and term in their Command.
+type MergeCommand struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Step          MergeCommand_Step      `protobuf:"varint,1,opt,name=step,proto3,enum=vipkv.node.v1.MergeCommand_Step" json:"step,omitempty"`
+	Merge         *Merge                 `protobuf:"bytes,2,opt,name=merge,proto3" json:"merge,omitempty"`                                   // the attempt, as the proposer knows it
+	LeftRangeId   uint64                 `protobuf:"varint,3,opt,name=left_range_id,json=leftRangeId,proto3" json:"left_range_id,omitempty"` // FREEZE, THAW
+	RightBytes    int64                  `protobuf:"varint,4,opt,name=right_bytes,json=rightBytes,proto3" json:"right_bytes,omitempty"`      // COMMIT: from the state of the frozen range
+	RightPast     *Past                  `protobuf:"bytes,5,opt,name=right_past,json=rightPast,proto3" json:"right_past,omitempty"`          // COMMIT: likewise
+	ExpectConf    uint64                 `protobuf:"varint,6,opt,name=expect_conf,json=expectConf,proto3" json:"expect_conf,omitempty"`      // BEGIN, BORDER
+	Border        Border                 `protobuf:"varint,7,opt,name=border,proto3,enum=vipkv.node.v1.Border" json:"border,omitempty"`      // BORDER
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MergeCommand) Reset() {
+	*x = MergeCommand{}
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MergeCommand) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MergeCommand) ProtoMessage() {}
+
+func (x *MergeCommand) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MergeCommand.ProtoReflect.Descriptor instead.
+func (*MergeCommand) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *MergeCommand) GetStep() MergeCommand_Step {
+	if x != nil {
+		return x.Step
+	}
+	return MergeCommand_STEP_UNSPECIFIED
+}
+
+func (x *MergeCommand) GetMerge() *Merge {
+	if x != nil {
+		return x.Merge
+	}
+	return nil
+}
+
+func (x *MergeCommand) GetLeftRangeId() uint64 {
+	if x != nil {
+		return x.LeftRangeId
+	}
+	return 0
+}
+
+func (x *MergeCommand) GetRightBytes() int64 {
+	if x != nil {
+		return x.RightBytes
+	}
+	return 0
+}
+
+func (x *MergeCommand) GetRightPast() *Past {
+	if x != nil {
+		return x.RightPast
+	}
+	return nil
+}
+
+func (x *MergeCommand) GetExpectConf() uint64 {
+	if x != nil {
+		return x.ExpectConf
+	}
+	return 0
+}
+
+func (x *MergeCommand) GetBorder() Border {
+	if x != nil {
+		return x.Border
+	}
+	return Border_BORDER_AUTOMATIC
+}
+
+// MergeSignal is a question from the left-hand leader of a merge to a replica of either range, or the answer. An answer
+// without released confirms that the replica has the phase, or the freeze, on its disk.
+type MergeSignal struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	LeftRangeId   uint64                 `protobuf:"varint,1,opt,name=left_range_id,json=leftRangeId,proto3" json:"left_range_id,omitempty"`
+	Merge         *Merge                 `protobuf:"bytes,2,opt,name=merge,proto3" json:"merge,omitempty"`
+	FromRangeId   uint64                 `protobuf:"varint,3,opt,name=from_range_id,json=fromRangeId,proto3" json:"from_range_id,omitempty"` // the range that answers; 0 in a question
+	Released      bool                   `protobuf:"varint,4,opt,name=released,proto3" json:"released,omitempty"`                            // the right-hand range is not frozen for this attempt, and never will be
+	Bytes         int64                  `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`                                  // from the state of a frozen range
+	Past          *Past                  `protobuf:"bytes,6,opt,name=past,proto3" json:"past,omitempty"`                                     // likewise
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MergeSignal) Reset() {
+	*x = MergeSignal{}
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MergeSignal) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MergeSignal) ProtoMessage() {}
+
+func (x *MergeSignal) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MergeSignal.ProtoReflect.Descriptor instead.
+func (*MergeSignal) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *MergeSignal) GetLeftRangeId() uint64 {
+	if x != nil {
+		return x.LeftRangeId
+	}
+	return 0
+}
+
+func (x *MergeSignal) GetMerge() *Merge {
+	if x != nil {
+		return x.Merge
+	}
+	return nil
+}
+
+func (x *MergeSignal) GetFromRangeId() uint64 {
+	if x != nil {
+		return x.FromRangeId
+	}
+	return 0
+}
+
+func (x *MergeSignal) GetReleased() bool {
+	if x != nil {
+		return x.Released
+	}
+	return false
+}
+
+func (x *MergeSignal) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *MergeSignal) GetPast() *Past {
+	if x != nil {
+		return x.Past
+	}
+	return nil
+}
+
 type TruncateCommand struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"` // entries up to and including this index are deleted
@@ -1251,7 +1784,7 @@ type TruncateCommand struct {
 
 func (x *TruncateCommand) Reset() {
 	*x = TruncateCommand{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[16]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1263,7 +1796,7 @@ func (x *TruncateCommand) String() string {
 func (*TruncateCommand) ProtoMessage() {}
 
 func (x *TruncateCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[16]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1276,7 +1809,7 @@ func (x *TruncateCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TruncateCommand.ProtoReflect.Descriptor instead.
 func (*TruncateCommand) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{16}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *TruncateCommand) GetIndex() uint64 {
@@ -1296,7 +1829,7 @@ type ChangeReplicasCommand struct {
 
 func (x *ChangeReplicasCommand) Reset() {
 	*x = ChangeReplicasCommand{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[17]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1308,7 +1841,7 @@ func (x *ChangeReplicasCommand) String() string {
 func (*ChangeReplicasCommand) ProtoMessage() {}
 
 func (x *ChangeReplicasCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[17]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1321,7 +1854,7 @@ func (x *ChangeReplicasCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicasCommand.ProtoReflect.Descriptor instead.
 func (*ChangeReplicasCommand) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{17}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ChangeReplicasCommand) GetAfter() *Descriptor {
@@ -1340,18 +1873,19 @@ func (x *ChangeReplicasCommand) GetExpectConf() uint64 {
 
 // RaftMessage carries one Raft message between two replicas.
 type RaftMessage struct {
-	state       protoimpl.MessageState `protogen:"open.v1"`
-	RangeId     uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
-	FromStore   uint64                 `protobuf:"varint,2,opt,name=from_store,json=fromStore,proto3" json:"from_store,omitempty"`
-	FromReplica uint64                 `protobuf:"varint,3,opt,name=from_replica,json=fromReplica,proto3" json:"from_replica,omitempty"`
-	ToStore     uint64                 `protobuf:"varint,4,opt,name=to_store,json=toStore,proto3" json:"to_store,omitempty"`
-	ToReplica   uint64                 `protobuf:"varint,5,opt,name=to_replica,json=toReplica,proto3" json:"to_replica,omitempty"`
-	Message     []byte                 `protobuf:"bytes,6,opt,name=message,proto3" json:"message,omitempty"`                         // raftpb.Message
-	RangeStart  []byte                 `protobuf:"bytes,7,opt,name=range_start,json=rangeStart,proto3" json:"range_start,omitempty"` // of the sender's descriptor: shows a store without this replica where the range lies
-	EpochConf   uint64                 `protobuf:"varint,8,opt,name=epoch_conf,json=epochConf,proto3" json:"epoch_conf,omitempty"`
-	Gone        *Gone                  `protobuf:"bytes,9,opt,name=gone,proto3" json:"gone,omitempty"`                                 // if set, there is no message
-	LowDisk     bool                   `protobuf:"varint,10,opt,name=low_disk,json=lowDisk,proto3" json:"low_disk,omitempty"`          // the sender's store has less free disk space than its reserve
-	HasEntries  bool                   `protobuf:"varint,11,opt,name=has_entries,json=hasEntries,proto3" json:"has_entries,omitempty"` // message has log entries; a receiver with too many pending writes may drop it
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	RangeId      uint64                 `protobuf:"varint,1,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
+	FromStore    uint64                 `protobuf:"varint,2,opt,name=from_store,json=fromStore,proto3" json:"from_store,omitempty"`
+	FromReplica  uint64                 `protobuf:"varint,3,opt,name=from_replica,json=fromReplica,proto3" json:"from_replica,omitempty"`
+	ToStore      uint64                 `protobuf:"varint,4,opt,name=to_store,json=toStore,proto3" json:"to_store,omitempty"`
+	ToReplica    uint64                 `protobuf:"varint,5,opt,name=to_replica,json=toReplica,proto3" json:"to_replica,omitempty"`
+	Message      []byte                 `protobuf:"bytes,6,opt,name=message,proto3" json:"message,omitempty"`                         // raftpb.Message
+	RangeStart   []byte                 `protobuf:"bytes,7,opt,name=range_start,json=rangeStart,proto3" json:"range_start,omitempty"` // of the sender's descriptor: shows a store without this replica where the range lies
+	EpochConf    uint64                 `protobuf:"varint,8,opt,name=epoch_conf,json=epochConf,proto3" json:"epoch_conf,omitempty"`
+	EpochVersion uint64                 `protobuf:"varint,30,opt,name=epoch_version,json=epochVersion,proto3" json:"epoch_version,omitempty"` // of the sender's descriptor; 0: not known
+	Gone         *Gone                  `protobuf:"bytes,9,opt,name=gone,proto3" json:"gone,omitempty"`                                       // if set, there is no message
+	LowDisk      bool                   `protobuf:"varint,10,opt,name=low_disk,json=lowDisk,proto3" json:"low_disk,omitempty"`                // the sender's store has less free disk space than its reserve
+	HasEntries   bool                   `protobuf:"varint,11,opt,name=has_entries,json=hasEntries,proto3" json:"has_entries,omitempty"`       // message has log entries; a receiver with too many pending writes may drop it
 	// In a follower's response: the epoch of support for which it has promised not to replace the leader. 0: no promise.
 	PromisedEpoch uint64 `protobuf:"fixed64,13,opt,name=promised_epoch,json=promisedEpoch,proto3" json:"promised_epoch,omitempty"`
 	// Set in a request for a vote, in its answer, and in the answer to an empty message from an older membership.
@@ -1371,14 +1905,18 @@ type RaftMessage struct {
 	NeedsLog bool `protobuf:"varint,22,opt,name=needs_log,json=needsLog,proto3" json:"needs_log,omitempty"`
 	// From a follower that has refused a range snapshot: another range begins at this key, inside the snapshot's span.
 	// It is also set beside a message: in the offer of a range snapshot that leaves out the data from this key on.
-	SnapshotEnd   []byte `protobuf:"bytes,23,opt,name=snapshot_end,json=snapshotEnd,proto3" json:"snapshot_end,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	SnapshotEnd []byte `protobuf:"bytes,23,opt,name=snapshot_end,json=snapshotEnd,proto3" json:"snapshot_end,omitempty"`
+	// With snapshot_end: the version of that range. A snapshot with this version or a greater one is not shortened, because
+	// the range has merged into it. 0: not known.
+	SnapshotEndVersion uint64       `protobuf:"varint,31,opt,name=snapshot_end_version,json=snapshotEndVersion,proto3" json:"snapshot_end_version,omitempty"`
+	Merge              *MergeSignal `protobuf:"bytes,32,opt,name=merge,proto3" json:"merge,omitempty"` // may go from one range to another; from_replica is 0
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *RaftMessage) Reset() {
 	*x = RaftMessage{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[18]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1390,7 +1928,7 @@ func (x *RaftMessage) String() string {
 func (*RaftMessage) ProtoMessage() {}
 
 func (x *RaftMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[18]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1403,7 +1941,7 @@ func (x *RaftMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftMessage.ProtoReflect.Descriptor instead.
 func (*RaftMessage) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{18}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *RaftMessage) GetRangeId() uint64 {
@@ -1458,6 +1996,13 @@ func (x *RaftMessage) GetRangeStart() []byte {
 func (x *RaftMessage) GetEpochConf() uint64 {
 	if x != nil {
 		return x.EpochConf
+	}
+	return 0
+}
+
+func (x *RaftMessage) GetEpochVersion() uint64 {
+	if x != nil {
+		return x.EpochVersion
 	}
 	return 0
 }
@@ -1567,6 +2112,20 @@ func (x *RaftMessage) GetSnapshotEnd() []byte {
 	return nil
 }
 
+func (x *RaftMessage) GetSnapshotEndVersion() uint64 {
+	if x != nil {
+		return x.SnapshotEndVersion
+	}
+	return 0
+}
+
+func (x *RaftMessage) GetMerge() *MergeSignal {
+	if x != nil {
+		return x.Merge
+	}
+	return nil
+}
+
 // Strain reports a tenant whose small commands are slow (package txn/fair). A store that ignores it paces less.
 type Strain struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1579,7 +2138,7 @@ type Strain struct {
 
 func (x *Strain) Reset() {
 	*x = Strain{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[19]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1591,7 +2150,7 @@ func (x *Strain) String() string {
 func (*Strain) ProtoMessage() {}
 
 func (x *Strain) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[19]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1604,7 +2163,7 @@ func (x *Strain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Strain.ProtoReflect.Descriptor instead.
 func (*Strain) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{19}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Strain) GetTenant() uint32 {
@@ -1641,7 +2200,7 @@ type Support struct {
 
 func (x *Support) Reset() {
 	*x = Support{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[20]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1653,7 +2212,7 @@ func (x *Support) String() string {
 func (*Support) ProtoMessage() {}
 
 func (x *Support) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[20]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1666,7 +2225,7 @@ func (x *Support) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Support.ProtoReflect.Descriptor instead.
 func (*Support) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{20}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Support) GetBoot() uint64 {
@@ -1707,7 +2266,7 @@ type SupportAnswer struct {
 
 func (x *SupportAnswer) Reset() {
 	*x = SupportAnswer{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[21]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1719,7 +2278,7 @@ func (x *SupportAnswer) String() string {
 func (*SupportAnswer) ProtoMessage() {}
 
 func (x *SupportAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[21]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1732,7 +2291,7 @@ func (x *SupportAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SupportAnswer.ProtoReflect.Descriptor instead.
 func (*SupportAnswer) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{21}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SupportAnswer) GetEpoch() uint64 {
@@ -1761,7 +2320,7 @@ type LastApplied struct {
 
 func (x *LastApplied) Reset() {
 	*x = LastApplied{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[22]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1773,7 +2332,7 @@ func (x *LastApplied) String() string {
 func (*LastApplied) ProtoMessage() {}
 
 func (x *LastApplied) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[22]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1786,7 +2345,7 @@ func (x *LastApplied) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LastApplied.ProtoReflect.Descriptor instead.
 func (*LastApplied) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{22}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *LastApplied) GetTerm() uint64 {
@@ -1821,7 +2380,7 @@ type Rest struct {
 
 func (x *Rest) Reset() {
 	*x = Rest{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[23]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1833,7 +2392,7 @@ func (x *Rest) String() string {
 func (*Rest) ProtoMessage() {}
 
 func (x *Rest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[23]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1846,7 +2405,7 @@ func (x *Rest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rest.ProtoReflect.Descriptor instead.
 func (*Rest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{23}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Rest) GetTerm() uint64 {
@@ -1874,7 +2433,7 @@ type Promise struct {
 
 func (x *Promise) Reset() {
 	*x = Promise{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[24]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1886,7 +2445,7 @@ func (x *Promise) String() string {
 func (*Promise) ProtoMessage() {}
 
 func (x *Promise) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[24]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1899,7 +2458,7 @@ func (x *Promise) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Promise.ProtoReflect.Descriptor instead.
 func (*Promise) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{24}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Promise) GetTerm() uint64 {
@@ -1926,7 +2485,7 @@ type Gone struct {
 
 func (x *Gone) Reset() {
 	*x = Gone{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[25]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1938,7 +2497,7 @@ func (x *Gone) String() string {
 func (*Gone) ProtoMessage() {}
 
 func (x *Gone) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[25]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1951,7 +2510,7 @@ func (x *Gone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gone.ProtoReflect.Descriptor instead.
 func (*Gone) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{25}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Gone) GetNextReplicaId() uint64 {
@@ -1970,7 +2529,7 @@ type RaftBatch struct {
 
 func (x *RaftBatch) Reset() {
 	*x = RaftBatch{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[26]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1982,7 +2541,7 @@ func (x *RaftBatch) String() string {
 func (*RaftBatch) ProtoMessage() {}
 
 func (x *RaftBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[26]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1995,7 +2554,7 @@ func (x *RaftBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftBatch.ProtoReflect.Descriptor instead.
 func (*RaftBatch) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{26}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RaftBatch) GetMessages() []*RaftMessage {
@@ -2018,7 +2577,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[27]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2030,7 +2589,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[27]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2043,7 +2602,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{27}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *SnapshotHeader) GetMessage() *RaftMessage {
@@ -2089,7 +2648,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[28]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2101,7 +2660,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[28]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2114,7 +2673,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{28}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SnapshotChunk) GetKind() isSnapshotChunk_Kind {
@@ -2198,7 +2757,7 @@ type TableEnd struct {
 
 func (x *TableEnd) Reset() {
 	*x = TableEnd{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[29]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2210,7 +2769,7 @@ func (x *TableEnd) String() string {
 func (*TableEnd) ProtoMessage() {}
 
 func (x *TableEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[29]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2223,7 +2782,7 @@ func (x *TableEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableEnd.ProtoReflect.Descriptor instead.
 func (*TableEnd) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{29}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *TableEnd) GetBytes() uint64 {
@@ -2249,7 +2808,7 @@ type SnapshotEnd struct {
 
 func (x *SnapshotEnd) Reset() {
 	*x = SnapshotEnd{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[30]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2261,7 +2820,7 @@ func (x *SnapshotEnd) String() string {
 func (*SnapshotEnd) ProtoMessage() {}
 
 func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[30]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2274,7 +2833,7 @@ func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotEnd.ProtoReflect.Descriptor instead.
 func (*SnapshotEnd) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{30}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SnapshotEnd) GetTables() uint32 {
@@ -2296,7 +2855,7 @@ type SnapshotResponse struct {
 
 func (x *SnapshotResponse) Reset() {
 	*x = SnapshotResponse{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[31]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2308,7 +2867,7 @@ func (x *SnapshotResponse) String() string {
 func (*SnapshotResponse) ProtoMessage() {}
 
 func (x *SnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[31]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2321,7 +2880,7 @@ func (x *SnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{31}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *SnapshotResponse) GetAccepted() bool {
@@ -2364,7 +2923,7 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\x04role\x18\x03 \x01(\x0e2\x1a.vipkv.node.v1.ReplicaRoleR\x04role\"5\n" +
 	"\x05Epoch\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x12\n" +
-	"\x04conf\x18\x02 \x01(\x04R\x04conf\"\xd7\x01\n" +
+	"\x04conf\x18\x02 \x01(\x04R\x04conf\"\x86\x02\n" +
 	"\n" +
 	"Descriptor\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x14\n" +
@@ -2372,13 +2931,14 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\x03end\x18\x03 \x01(\fR\x03end\x12*\n" +
 	"\x05epoch\x18\x04 \x01(\v2\x14.vipkv.node.v1.EpochR\x05epoch\x122\n" +
 	"\breplicas\x18\x05 \x03(\v2\x16.vipkv.node.v1.ReplicaR\breplicas\x12&\n" +
-	"\x0fnext_replica_id\x18\x06 \x01(\x04R\rnextReplicaId\"j\n" +
+	"\x0fnext_replica_id\x18\x06 \x01(\x04R\rnextReplicaId\x12-\n" +
+	"\x06border\x18\a \x01(\x0e2\x15.vipkv.node.v1.BorderR\x06border\"j\n" +
 	"\tHardState\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x12\n" +
 	"\x04vote\x18\x02 \x01(\x04R\x04vote\x12\x16\n" +
 	"\x06commit\x18\x03 \x01(\x04R\x06commit\x12\x1d\n" +
 	"\n" +
-	"replica_id\x18\x04 \x01(\x04R\treplicaId\"\xab\x03\n" +
+	"replica_id\x18\x04 \x01(\x04R\treplicaId\"\xad\x04\n" +
 	"\n" +
 	"RangeState\x12-\n" +
 	"\x04desc\x18\x01 \x01(\v2\x19.vipkv.node.v1.DescriptorR\x04desc\x12#\n" +
@@ -2394,7 +2954,24 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"last_split\x18\b \x01(\v2\x18.vipkv.node.v1.LastSplitR\tlastSplit\x12\x19\n" +
 	"\bheld_end\x18\t \x01(\fR\aheldEnd\x12-\n" +
 	"\x06origin\x18\n" +
-	" \x01(\v2\x15.vipkv.node.v1.OriginR\x06origin\"^\n" +
+	" \x01(\v2\x15.vipkv.node.v1.OriginR\x06origin\x12*\n" +
+	"\x05merge\x18\x14 \x01(\v2\x14.vipkv.node.v1.MergeR\x05merge\x12-\n" +
+	"\x06freeze\x18\x15 \x01(\v2\x15.vipkv.node.v1.FreezeR\x06freeze\x12%\n" +
+	"\x0emerged_version\x18\x16 \x01(\x04R\rmergedVersion\"\xf2\x01\n" +
+	"\x05Merge\x12\x18\n" +
+	"\aattempt\x18\x01 \x01(\x04R\aattempt\x120\n" +
+	"\x05phase\x18\x02 \x01(\x0e2\x1a.vipkv.node.v1.Merge.PhaseR\x05phase\x12/\n" +
+	"\x05right\x18\x03 \x01(\v2\x19.vipkv.node.v1.DescriptorR\x05right\x12$\n" +
+	"\x0esafe_point_max\x18\x04 \x01(\x04R\fsafePointMax\"F\n" +
+	"\x05Phase\x12\x15\n" +
+	"\x11PHASE_UNSPECIFIED\x10\x00\x12\r\n" +
+	"\tPREPARING\x10\x01\x12\n" +
+	"\n" +
+	"\x06MERGED\x10\x02\x12\v\n" +
+	"\aABORTED\x10\x03\"F\n" +
+	"\x06Freeze\x12\"\n" +
+	"\rleft_range_id\x18\x01 \x01(\x04R\vleftRangeId\x12\x18\n" +
+	"\aattempt\x18\x02 \x01(\x04R\aattempt\"^\n" +
 	"\x06Origin\x12\"\n" +
 	"\rleft_range_id\x18\x01 \x01(\x04R\vleftRangeId\x120\n" +
 	"\x05split\x18\x02 \x01(\v2\x1a.vipkv.node.v1.LastAppliedR\x05split\"[\n" +
@@ -2413,9 +2990,11 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\":\n" +
 	"\x0eTruncatedState\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
-	"\x04term\x18\x02 \x01(\x04R\x04term\"3\n" +
+	"\x04term\x18\x02 \x01(\x04R\x04term\"c\n" +
 	"\tTombstone\x12&\n" +
-	"\x0fnext_replica_id\x18\x01 \x01(\x04R\rnextReplicaId\"\xa9\x04\n" +
+	"\x0fnext_replica_id\x18\x01 \x01(\x04R\rnextReplicaId\x12\x14\n" +
+	"\x05start\x18\x02 \x01(\fR\x05start\x12\x18\n" +
+	"\aversion\x18\x03 \x01(\x04R\aversion\"\xde\x04\n" +
 	"\aCommand\x12\x1f\n" +
 	"\vproposal_id\x18\x01 \x01(\x04R\n" +
 	"proposalId\x12%\n" +
@@ -2431,7 +3010,8 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"checkpoint\x18( \x01(\x06H\x00R\n" +
 	"checkpoint\x129\n" +
 	"\acollect\x18\x0e \x01(\v2\x1d.vipkv.node.v1.CollectCommandH\x00R\acollect\x126\n" +
-	"\x06writes\x18\x0f \x01(\v2\x1c.vipkv.node.v1.WritesCommandH\x00R\x06writesB\x06\n" +
+	"\x06writes\x18\x0f \x01(\v2\x1c.vipkv.node.v1.WritesCommandH\x00R\x06writes\x123\n" +
+	"\x05merge\x18\x14 \x01(\v2\x1b.vipkv.node.v1.MergeCommandH\x00R\x05mergeB\x06\n" +
 	"\x04kind\"w\n" +
 	"\fWriteCommand\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x14\n" +
@@ -2453,13 +3033,43 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"left_bytes\x18\x03 \x01(\x04R\tleftBytes\x12\x1e\n" +
 	"\n" +
 	"campaigner\x18\x04 \x01(\x04R\n" +
-	"campaigner\"'\n" +
+	"campaigner\"\xa4\x03\n" +
+	"\fMergeCommand\x124\n" +
+	"\x04step\x18\x01 \x01(\x0e2 .vipkv.node.v1.MergeCommand.StepR\x04step\x12*\n" +
+	"\x05merge\x18\x02 \x01(\v2\x14.vipkv.node.v1.MergeR\x05merge\x12\"\n" +
+	"\rleft_range_id\x18\x03 \x01(\x04R\vleftRangeId\x12\x1f\n" +
+	"\vright_bytes\x18\x04 \x01(\x03R\n" +
+	"rightBytes\x122\n" +
+	"\n" +
+	"right_past\x18\x05 \x01(\v2\x13.vipkv.node.v1.PastR\trightPast\x12\x1f\n" +
+	"\vexpect_conf\x18\x06 \x01(\x04R\n" +
+	"expectConf\x12-\n" +
+	"\x06border\x18\a \x01(\x0e2\x15.vipkv.node.v1.BorderR\x06border\"i\n" +
+	"\x04Step\x12\x14\n" +
+	"\x10STEP_UNSPECIFIED\x10\x00\x12\t\n" +
+	"\x05BEGIN\x10\x01\x12\n" +
+	"\n" +
+	"\x06FREEZE\x10\x02\x12\n" +
+	"\n" +
+	"\x06COMMIT\x10\x03\x12\t\n" +
+	"\x05ABORT\x10\x04\x12\b\n" +
+	"\x04THAW\x10\x05\x12\a\n" +
+	"\x03END\x10\x06\x12\n" +
+	"\n" +
+	"\x06BORDER\x10\a\"\xdc\x01\n" +
+	"\vMergeSignal\x12\"\n" +
+	"\rleft_range_id\x18\x01 \x01(\x04R\vleftRangeId\x12*\n" +
+	"\x05merge\x18\x02 \x01(\v2\x14.vipkv.node.v1.MergeR\x05merge\x12\"\n" +
+	"\rfrom_range_id\x18\x03 \x01(\x04R\vfromRangeId\x12\x1a\n" +
+	"\breleased\x18\x04 \x01(\bR\breleased\x12\x14\n" +
+	"\x05bytes\x18\x05 \x01(\x03R\x05bytes\x12'\n" +
+	"\x04past\x18\x06 \x01(\v2\x13.vipkv.node.v1.PastR\x04past\"'\n" +
 	"\x0fTruncateCommand\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\"i\n" +
 	"\x15ChangeReplicasCommand\x12/\n" +
 	"\x05after\x18\x01 \x01(\v2\x19.vipkv.node.v1.DescriptorR\x05after\x12\x1f\n" +
 	"\vexpect_conf\x18\x02 \x01(\x04R\n" +
-	"expectConf\"\xf0\x06\n" +
+	"expectConf\"\xf9\a\n" +
 	"\vRaftMessage\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1d\n" +
 	"\n" +
@@ -2472,7 +3082,8 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\vrange_start\x18\a \x01(\fR\n" +
 	"rangeStart\x12\x1d\n" +
 	"\n" +
-	"epoch_conf\x18\b \x01(\x04R\tepochConf\x12'\n" +
+	"epoch_conf\x18\b \x01(\x04R\tepochConf\x12#\n" +
+	"\repoch_version\x18\x1e \x01(\x04R\fepochVersion\x12'\n" +
 	"\x04gone\x18\t \x01(\v2\x13.vipkv.node.v1.GoneR\x04gone\x12\x19\n" +
 	"\blow_disk\x18\n" +
 	" \x01(\bR\alowDisk\x12\x1f\n" +
@@ -2489,7 +3100,9 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\x0fask_established\x18\x13 \x01(\x04R\x0easkEstablished\x12 \n" +
 	"\vestablished\x18\x14 \x01(\x04R\vestablished\x12\x1b\n" +
 	"\tneeds_log\x18\x16 \x01(\bR\bneedsLog\x12!\n" +
-	"\fsnapshot_end\x18\x17 \x01(\fR\vsnapshotEndJ\x04\b\f\x10\r\"T\n" +
+	"\fsnapshot_end\x18\x17 \x01(\fR\vsnapshotEnd\x120\n" +
+	"\x14snapshot_end_version\x18\x1f \x01(\x04R\x12snapshotEndVersion\x120\n" +
+	"\x05merge\x18  \x01(\v2\x1a.vipkv.node.v1.MergeSignalR\x05mergeJ\x04\b\f\x10\r\"T\n" +
 	"\x06Strain\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\x02R\x05level\x12\x1c\n" +
@@ -2542,7 +3155,11 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\x05VOTER\x10\x00\x12\v\n" +
 	"\aLEARNER\x10\x01\x12\x12\n" +
 	"\x0eVOTER_INCOMING\x10\x02\x12\x12\n" +
-	"\x0eVOTER_OUTGOING\x10\x03B7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
+	"\x0eVOTER_OUTGOING\x10\x03*I\n" +
+	"\x06Border\x12\x14\n" +
+	"\x10BORDER_AUTOMATIC\x10\x00\x12\x16\n" +
+	"\x12BORDER_BUSY_TENANT\x10\x01\x12\x11\n" +
+	"\rBORDER_MANUAL\x10\x02B7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
 
 var (
 	file_vipkv_node_v1_raftstore_proto_rawDescOnce sync.Once
@@ -2556,84 +3173,104 @@ func file_vipkv_node_v1_raftstore_proto_rawDescGZIP() []byte {
 	return file_vipkv_node_v1_raftstore_proto_rawDescData
 }
 
-var file_vipkv_node_v1_raftstore_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_vipkv_node_v1_raftstore_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
+var file_vipkv_node_v1_raftstore_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
+var file_vipkv_node_v1_raftstore_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
 var file_vipkv_node_v1_raftstore_proto_goTypes = []any{
 	(ReplicaRole)(0),              // 0: vipkv.node.v1.ReplicaRole
-	(*Replica)(nil),               // 1: vipkv.node.v1.Replica
-	(*Epoch)(nil),                 // 2: vipkv.node.v1.Epoch
-	(*Descriptor)(nil),            // 3: vipkv.node.v1.Descriptor
-	(*HardState)(nil),             // 4: vipkv.node.v1.HardState
-	(*RangeState)(nil),            // 5: vipkv.node.v1.RangeState
-	(*Origin)(nil),                // 6: vipkv.node.v1.Origin
-	(*LastSplit)(nil),             // 7: vipkv.node.v1.LastSplit
-	(*Past)(nil),                  // 8: vipkv.node.v1.Past
-	(*Expiring)(nil),              // 9: vipkv.node.v1.Expiring
-	(*TruncatedState)(nil),        // 10: vipkv.node.v1.TruncatedState
-	(*Tombstone)(nil),             // 11: vipkv.node.v1.Tombstone
-	(*Command)(nil),               // 12: vipkv.node.v1.Command
-	(*WriteCommand)(nil),          // 13: vipkv.node.v1.WriteCommand
-	(*WritesCommand)(nil),         // 14: vipkv.node.v1.WritesCommand
-	(*CollectCommand)(nil),        // 15: vipkv.node.v1.CollectCommand
-	(*SplitCommand)(nil),          // 16: vipkv.node.v1.SplitCommand
-	(*TruncateCommand)(nil),       // 17: vipkv.node.v1.TruncateCommand
-	(*ChangeReplicasCommand)(nil), // 18: vipkv.node.v1.ChangeReplicasCommand
-	(*RaftMessage)(nil),           // 19: vipkv.node.v1.RaftMessage
-	(*Strain)(nil),                // 20: vipkv.node.v1.Strain
-	(*Support)(nil),               // 21: vipkv.node.v1.Support
-	(*SupportAnswer)(nil),         // 22: vipkv.node.v1.SupportAnswer
-	(*LastApplied)(nil),           // 23: vipkv.node.v1.LastApplied
-	(*Rest)(nil),                  // 24: vipkv.node.v1.Rest
-	(*Promise)(nil),               // 25: vipkv.node.v1.Promise
-	(*Gone)(nil),                  // 26: vipkv.node.v1.Gone
-	(*RaftBatch)(nil),             // 27: vipkv.node.v1.RaftBatch
-	(*SnapshotHeader)(nil),        // 28: vipkv.node.v1.SnapshotHeader
-	(*SnapshotChunk)(nil),         // 29: vipkv.node.v1.SnapshotChunk
-	(*TableEnd)(nil),              // 30: vipkv.node.v1.TableEnd
-	(*SnapshotEnd)(nil),           // 31: vipkv.node.v1.SnapshotEnd
-	(*SnapshotResponse)(nil),      // 32: vipkv.node.v1.SnapshotResponse
+	(Border)(0),                   // 1: vipkv.node.v1.Border
+	(Merge_Phase)(0),              // 2: vipkv.node.v1.Merge.Phase
+	(MergeCommand_Step)(0),        // 3: vipkv.node.v1.MergeCommand.Step
+	(*Replica)(nil),               // 4: vipkv.node.v1.Replica
+	(*Epoch)(nil),                 // 5: vipkv.node.v1.Epoch
+	(*Descriptor)(nil),            // 6: vipkv.node.v1.Descriptor
+	(*HardState)(nil),             // 7: vipkv.node.v1.HardState
+	(*RangeState)(nil),            // 8: vipkv.node.v1.RangeState
+	(*Merge)(nil),                 // 9: vipkv.node.v1.Merge
+	(*Freeze)(nil),                // 10: vipkv.node.v1.Freeze
+	(*Origin)(nil),                // 11: vipkv.node.v1.Origin
+	(*LastSplit)(nil),             // 12: vipkv.node.v1.LastSplit
+	(*Past)(nil),                  // 13: vipkv.node.v1.Past
+	(*Expiring)(nil),              // 14: vipkv.node.v1.Expiring
+	(*TruncatedState)(nil),        // 15: vipkv.node.v1.TruncatedState
+	(*Tombstone)(nil),             // 16: vipkv.node.v1.Tombstone
+	(*Command)(nil),               // 17: vipkv.node.v1.Command
+	(*WriteCommand)(nil),          // 18: vipkv.node.v1.WriteCommand
+	(*WritesCommand)(nil),         // 19: vipkv.node.v1.WritesCommand
+	(*CollectCommand)(nil),        // 20: vipkv.node.v1.CollectCommand
+	(*SplitCommand)(nil),          // 21: vipkv.node.v1.SplitCommand
+	(*MergeCommand)(nil),          // 22: vipkv.node.v1.MergeCommand
+	(*MergeSignal)(nil),           // 23: vipkv.node.v1.MergeSignal
+	(*TruncateCommand)(nil),       // 24: vipkv.node.v1.TruncateCommand
+	(*ChangeReplicasCommand)(nil), // 25: vipkv.node.v1.ChangeReplicasCommand
+	(*RaftMessage)(nil),           // 26: vipkv.node.v1.RaftMessage
+	(*Strain)(nil),                // 27: vipkv.node.v1.Strain
+	(*Support)(nil),               // 28: vipkv.node.v1.Support
+	(*SupportAnswer)(nil),         // 29: vipkv.node.v1.SupportAnswer
+	(*LastApplied)(nil),           // 30: vipkv.node.v1.LastApplied
+	(*Rest)(nil),                  // 31: vipkv.node.v1.Rest
+	(*Promise)(nil),               // 32: vipkv.node.v1.Promise
+	(*Gone)(nil),                  // 33: vipkv.node.v1.Gone
+	(*RaftBatch)(nil),             // 34: vipkv.node.v1.RaftBatch
+	(*SnapshotHeader)(nil),        // 35: vipkv.node.v1.SnapshotHeader
+	(*SnapshotChunk)(nil),         // 36: vipkv.node.v1.SnapshotChunk
+	(*TableEnd)(nil),              // 37: vipkv.node.v1.TableEnd
+	(*SnapshotEnd)(nil),           // 38: vipkv.node.v1.SnapshotEnd
+	(*SnapshotResponse)(nil),      // 39: vipkv.node.v1.SnapshotResponse
 }
 var file_vipkv_node_v1_raftstore_proto_depIdxs = []int32{
 	0,  // 0: vipkv.node.v1.Replica.role:type_name -> vipkv.node.v1.ReplicaRole
-	2,  // 1: vipkv.node.v1.Descriptor.epoch:type_name -> vipkv.node.v1.Epoch
-	1,  // 2: vipkv.node.v1.Descriptor.replicas:type_name -> vipkv.node.v1.Replica
-	3,  // 3: vipkv.node.v1.RangeState.desc:type_name -> vipkv.node.v1.Descriptor
-	8,  // 4: vipkv.node.v1.RangeState.past:type_name -> vipkv.node.v1.Past
-	7,  // 5: vipkv.node.v1.RangeState.last_split:type_name -> vipkv.node.v1.LastSplit
-	6,  // 6: vipkv.node.v1.RangeState.origin:type_name -> vipkv.node.v1.Origin
-	23, // 7: vipkv.node.v1.Origin.split:type_name -> vipkv.node.v1.LastApplied
-	9,  // 8: vipkv.node.v1.Past.expiring:type_name -> vipkv.node.v1.Expiring
-	13, // 9: vipkv.node.v1.Command.write:type_name -> vipkv.node.v1.WriteCommand
-	16, // 10: vipkv.node.v1.Command.split:type_name -> vipkv.node.v1.SplitCommand
-	17, // 11: vipkv.node.v1.Command.truncate:type_name -> vipkv.node.v1.TruncateCommand
-	18, // 12: vipkv.node.v1.Command.change_replicas:type_name -> vipkv.node.v1.ChangeReplicasCommand
-	15, // 13: vipkv.node.v1.Command.collect:type_name -> vipkv.node.v1.CollectCommand
-	14, // 14: vipkv.node.v1.Command.writes:type_name -> vipkv.node.v1.WritesCommand
-	13, // 15: vipkv.node.v1.WritesCommand.writes:type_name -> vipkv.node.v1.WriteCommand
-	8,  // 16: vipkv.node.v1.CollectCommand.past:type_name -> vipkv.node.v1.Past
-	3,  // 17: vipkv.node.v1.SplitCommand.left:type_name -> vipkv.node.v1.Descriptor
-	3,  // 18: vipkv.node.v1.SplitCommand.right:type_name -> vipkv.node.v1.Descriptor
-	3,  // 19: vipkv.node.v1.ChangeReplicasCommand.after:type_name -> vipkv.node.v1.Descriptor
-	26, // 20: vipkv.node.v1.RaftMessage.gone:type_name -> vipkv.node.v1.Gone
-	23, // 21: vipkv.node.v1.RaftMessage.last_applied:type_name -> vipkv.node.v1.LastApplied
-	20, // 22: vipkv.node.v1.RaftMessage.strain:type_name -> vipkv.node.v1.Strain
-	21, // 23: vipkv.node.v1.RaftMessage.support:type_name -> vipkv.node.v1.Support
-	24, // 24: vipkv.node.v1.RaftMessage.rest:type_name -> vipkv.node.v1.Rest
-	25, // 25: vipkv.node.v1.RaftMessage.inquiry:type_name -> vipkv.node.v1.Promise
-	25, // 26: vipkv.node.v1.RaftMessage.release:type_name -> vipkv.node.v1.Promise
-	22, // 27: vipkv.node.v1.Support.answer:type_name -> vipkv.node.v1.SupportAnswer
-	19, // 28: vipkv.node.v1.RaftBatch.messages:type_name -> vipkv.node.v1.RaftMessage
-	19, // 29: vipkv.node.v1.SnapshotHeader.message:type_name -> vipkv.node.v1.RaftMessage
-	5,  // 30: vipkv.node.v1.SnapshotHeader.state:type_name -> vipkv.node.v1.RangeState
-	10, // 31: vipkv.node.v1.SnapshotHeader.truncated:type_name -> vipkv.node.v1.TruncatedState
-	28, // 32: vipkv.node.v1.SnapshotChunk.header:type_name -> vipkv.node.v1.SnapshotHeader
-	30, // 33: vipkv.node.v1.SnapshotChunk.table_end:type_name -> vipkv.node.v1.TableEnd
-	31, // 34: vipkv.node.v1.SnapshotChunk.end:type_name -> vipkv.node.v1.SnapshotEnd
-	35, // [35:35] is the sub-list for method output_type
-	35, // [35:35] is the sub-list for method input_type
-	35, // [35:35] is the sub-list for extension type_name
-	35, // [35:35] is the sub-list for extension extendee
-	0,  // [0:35] is the sub-list for field type_name
+	5,  // 1: vipkv.node.v1.Descriptor.epoch:type_name -> vipkv.node.v1.Epoch
+	4,  // 2: vipkv.node.v1.Descriptor.replicas:type_name -> vipkv.node.v1.Replica
+	1,  // 3: vipkv.node.v1.Descriptor.border:type_name -> vipkv.node.v1.Border
+	6,  // 4: vipkv.node.v1.RangeState.desc:type_name -> vipkv.node.v1.Descriptor
+	13, // 5: vipkv.node.v1.RangeState.past:type_name -> vipkv.node.v1.Past
+	12, // 6: vipkv.node.v1.RangeState.last_split:type_name -> vipkv.node.v1.LastSplit
+	11, // 7: vipkv.node.v1.RangeState.origin:type_name -> vipkv.node.v1.Origin
+	9,  // 8: vipkv.node.v1.RangeState.merge:type_name -> vipkv.node.v1.Merge
+	10, // 9: vipkv.node.v1.RangeState.freeze:type_name -> vipkv.node.v1.Freeze
+	2,  // 10: vipkv.node.v1.Merge.phase:type_name -> vipkv.node.v1.Merge.Phase
+	6,  // 11: vipkv.node.v1.Merge.right:type_name -> vipkv.node.v1.Descriptor
+	30, // 12: vipkv.node.v1.Origin.split:type_name -> vipkv.node.v1.LastApplied
+	14, // 13: vipkv.node.v1.Past.expiring:type_name -> vipkv.node.v1.Expiring
+	18, // 14: vipkv.node.v1.Command.write:type_name -> vipkv.node.v1.WriteCommand
+	21, // 15: vipkv.node.v1.Command.split:type_name -> vipkv.node.v1.SplitCommand
+	24, // 16: vipkv.node.v1.Command.truncate:type_name -> vipkv.node.v1.TruncateCommand
+	25, // 17: vipkv.node.v1.Command.change_replicas:type_name -> vipkv.node.v1.ChangeReplicasCommand
+	20, // 18: vipkv.node.v1.Command.collect:type_name -> vipkv.node.v1.CollectCommand
+	19, // 19: vipkv.node.v1.Command.writes:type_name -> vipkv.node.v1.WritesCommand
+	22, // 20: vipkv.node.v1.Command.merge:type_name -> vipkv.node.v1.MergeCommand
+	18, // 21: vipkv.node.v1.WritesCommand.writes:type_name -> vipkv.node.v1.WriteCommand
+	13, // 22: vipkv.node.v1.CollectCommand.past:type_name -> vipkv.node.v1.Past
+	6,  // 23: vipkv.node.v1.SplitCommand.left:type_name -> vipkv.node.v1.Descriptor
+	6,  // 24: vipkv.node.v1.SplitCommand.right:type_name -> vipkv.node.v1.Descriptor
+	3,  // 25: vipkv.node.v1.MergeCommand.step:type_name -> vipkv.node.v1.MergeCommand.Step
+	9,  // 26: vipkv.node.v1.MergeCommand.merge:type_name -> vipkv.node.v1.Merge
+	13, // 27: vipkv.node.v1.MergeCommand.right_past:type_name -> vipkv.node.v1.Past
+	1,  // 28: vipkv.node.v1.MergeCommand.border:type_name -> vipkv.node.v1.Border
+	9,  // 29: vipkv.node.v1.MergeSignal.merge:type_name -> vipkv.node.v1.Merge
+	13, // 30: vipkv.node.v1.MergeSignal.past:type_name -> vipkv.node.v1.Past
+	6,  // 31: vipkv.node.v1.ChangeReplicasCommand.after:type_name -> vipkv.node.v1.Descriptor
+	33, // 32: vipkv.node.v1.RaftMessage.gone:type_name -> vipkv.node.v1.Gone
+	30, // 33: vipkv.node.v1.RaftMessage.last_applied:type_name -> vipkv.node.v1.LastApplied
+	27, // 34: vipkv.node.v1.RaftMessage.strain:type_name -> vipkv.node.v1.Strain
+	28, // 35: vipkv.node.v1.RaftMessage.support:type_name -> vipkv.node.v1.Support
+	31, // 36: vipkv.node.v1.RaftMessage.rest:type_name -> vipkv.node.v1.Rest
+	32, // 37: vipkv.node.v1.RaftMessage.inquiry:type_name -> vipkv.node.v1.Promise
+	32, // 38: vipkv.node.v1.RaftMessage.release:type_name -> vipkv.node.v1.Promise
+	23, // 39: vipkv.node.v1.RaftMessage.merge:type_name -> vipkv.node.v1.MergeSignal
+	29, // 40: vipkv.node.v1.Support.answer:type_name -> vipkv.node.v1.SupportAnswer
+	26, // 41: vipkv.node.v1.RaftBatch.messages:type_name -> vipkv.node.v1.RaftMessage
+	26, // 42: vipkv.node.v1.SnapshotHeader.message:type_name -> vipkv.node.v1.RaftMessage
+	8,  // 43: vipkv.node.v1.SnapshotHeader.state:type_name -> vipkv.node.v1.RangeState
+	15, // 44: vipkv.node.v1.SnapshotHeader.truncated:type_name -> vipkv.node.v1.TruncatedState
+	35, // 45: vipkv.node.v1.SnapshotChunk.header:type_name -> vipkv.node.v1.SnapshotHeader
+	37, // 46: vipkv.node.v1.SnapshotChunk.table_end:type_name -> vipkv.node.v1.TableEnd
+	38, // 47: vipkv.node.v1.SnapshotChunk.end:type_name -> vipkv.node.v1.SnapshotEnd
+	48, // [48:48] is the sub-list for method output_type
+	48, // [48:48] is the sub-list for method input_type
+	48, // [48:48] is the sub-list for extension type_name
+	48, // [48:48] is the sub-list for extension extendee
+	0,  // [0:48] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_raftstore_proto_init() }
@@ -2641,7 +3278,7 @@ func file_vipkv_node_v1_raftstore_proto_init() {
 	if File_vipkv_node_v1_raftstore_proto != nil {
 		return
 	}
-	file_vipkv_node_v1_raftstore_proto_msgTypes[11].OneofWrappers = []any{
+	file_vipkv_node_v1_raftstore_proto_msgTypes[13].OneofWrappers = []any{
 		(*Command_Write)(nil),
 		(*Command_Split)(nil),
 		(*Command_Truncate)(nil),
@@ -2649,8 +3286,9 @@ func file_vipkv_node_v1_raftstore_proto_init() {
 		(*Command_Checkpoint)(nil),
 		(*Command_Collect)(nil),
 		(*Command_Writes)(nil),
+		(*Command_Merge)(nil),
 	}
-	file_vipkv_node_v1_raftstore_proto_msgTypes[28].OneofWrappers = []any{
+	file_vipkv_node_v1_raftstore_proto_msgTypes[32].OneofWrappers = []any{
 		(*SnapshotChunk_Header)(nil),
 		(*SnapshotChunk_Data)(nil),
 		(*SnapshotChunk_TableEnd)(nil),
@@ -2661,8 +3299,8 @@ func file_vipkv_node_v1_raftstore_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_raftstore_proto_rawDesc), len(file_vipkv_node_v1_raftstore_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   32,
+			NumEnums:      4,
+			NumMessages:   36,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
