@@ -96,11 +96,12 @@ type activation struct {
 	poolsTick uint64
 
 	policies policies
+	merges   merges
 
 	nextID, idLimit uint64 // ids in [nextID, idLimit) may be handed out
 
 	// The records that have changed and still have to be saved. After a save, Flush deletes an entry unless the record
-	// has changed again meanwhile.
+	// has changed again meanwhile. A nil descriptor stands for a range that has merged, whose record is deleted.
 	dirtyRanges map[proto.RangeID]*internalpb.Descriptor
 	dirtyNodes  map[proto.NodeID]*internalpb.NodeRecord
 
@@ -117,6 +118,7 @@ func (d *Driver) load(ctx context.Context, term uint64) (*activation, error) {
 	a := &activation{
 		term: term, clusterID: d.cfg.ClusterID, ranges: newRangeMap(),
 		planner: schedule.New(d.cfg.Schedule), needsPlan: true,
+		merges:      merges{requests: map[proto.RangeID]mergeRequest{}},
 		dirtyRanges: map[proto.RangeID]*internalpb.Descriptor{},
 		dirtyNodes:  map[proto.NodeID]*internalpb.NodeRecord{},
 	}
@@ -199,6 +201,7 @@ func (a *activation) loadRanges(ctx context.Context, state State) error {
 	for _, desc := range descs {
 		a.ranges.put(desc)
 	}
+	a.forgetMerged()
 	return nil
 }
 
@@ -286,7 +289,9 @@ func (a *activation) discountPause(now, pauseMs int64) {
 
 // plan runs the planner and updates the health of the ranges.
 func (a *activation) plan(cfg *Config) []schedule.Event {
-	events := a.planner.Tick(a.plannerInput(cfg.LocalityLevels))
+	c := a.plannerInput(cfg.LocalityLevels)
+	c.Neighbours = a.neighbours(cfg)
+	events := a.planner.Tick(c)
 	a.health = a.healthOf(a.planner.Health(len(a.ranges.ordered)))
 	return events
 }
@@ -312,6 +317,17 @@ func (a *activation) plannerInput(levels []string) *schedule.Cluster {
 	return c
 }
 
+// forgetMerged schedules the deletion of the records of the ranges that rangeMap.put has found to be merged.
+func (a *activation) forgetMerged() {
+	for _, r := range a.ranges.merged {
+		a.dirtyRanges[r.ID()] = nil
+		if m := a.member(r.Leader); m != nil {
+			delete(m.ledRanges, r.ID())
+		}
+	}
+	a.ranges.merged = nil
+}
+
 // applyReport stores a leader's report of a range (I2). It returns the range, or nil if the report is stale or
 // incomplete.
 func (a *activation) applyReport(from *member, report *internalpb.RangeHeartbeat) *schedule.Range {
@@ -329,8 +345,9 @@ func (a *activation) applyReport(from *member, report *internalpb.RangeHeartbeat
 	}
 	if changed {
 		a.dirtyRanges[r.ID()] = desc
+		a.forgetMerged()
 	}
-	if changed || !r.Reported || r.Leader != from.store() {
+	if changed || !r.Reported || r.Leader != from.store() || r.Merging != report.GetMerging() {
 		a.needsPlan = true
 	}
 	if r.Leader != from.store() {
@@ -338,6 +355,7 @@ func (a *activation) applyReport(from *member, report *internalpb.RangeHeartbeat
 			delete(old.ledRanges, r.ID())
 		}
 	}
+	r.Merging = report.GetMerging()
 	r.Reported, r.Leader, r.Term = true, from.store(), report.GetTerm()
 	r.Applied, r.Bytes, r.Progress = report.GetApplied(), report.GetBytes(), report.GetProgress()
 	return r

@@ -59,6 +59,10 @@ type Config struct {
 	// TenantKey returns the key of a record that exists as long as the tenant does. If it is nil, the policy of a deleted
 	// tenant is kept.
 	TenantKey func(proto.TenantID) string
+	// Merges configures merges. By default the driver begins none by itself.
+	Merges Merges
+	// Tenants reads what merges need to know about tenants. If it is nil, the driver begins no merges by itself.
+	Tenants func(ctx context.Context) (*Tenants, error)
 	// Schedule configures the planner.
 	Schedule schedule.Config
 	// NowMs returns the reading of a monotonic clock in milliseconds, from any starting point.

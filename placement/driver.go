@@ -31,7 +31,7 @@ var ErrSuperseded = errors.New("the placement driver was activated or deactivate
 
 // Driver is the placement driver of one node; it is active while the node leads the system range.
 type Driver struct {
-	cfg       Config // immutable, except that mu guards UnreachableAfter and LostAfter
+	cfg       Config // immutable, except that mu guards Merges, UnreachableAfter and LostAfter
 	state     State
 	saveToken chan struct{} // holds one token, which a caller of State.Save must take (I6)
 
@@ -129,10 +129,10 @@ func notLeader() error {
 	return &rpcerr.NotLeaderError{NotLeader: &vipkvpb.NotLeader{RangeId: uint64(proto.SystemRange)}}
 }
 
-// Run calls Tick and Flush periodically, each in its own goroutine, until ctx ends. It returns nil when both goroutines
+// Run calls Tick and Flush periodically, each in its own goroutine, until ctx ends. It returns nil when all goroutines
 // have ended.
 func (d *Driver) Run(ctx context.Context) error {
-	wait.All(d.cfg.Wait, func() { d.tickLoop(ctx) }, func() { d.flushLoop(ctx) })
+	wait.All(d.cfg.Wait, func() { d.tickLoop(ctx) }, func() { d.flushLoop(ctx) }, func() { d.tenantsLoop(ctx) })
 	return nil
 }
 
@@ -259,14 +259,19 @@ func (d *Driver) flushSome(ctx context.Context) (more bool, err error) {
 		}
 		puts = append(puts, kv)
 	}
+	var deletes [][]byte
 	for i, desc := range descs {
+		if desc == nil {
+			deletes = append(deletes, rangeKey(ranges[i]))
+			continue
+		}
 		kv, err := encodeRecord(rangeKey(ranges[i]), &internalpb.RangeRecord{Desc: desc})
 		if err != nil {
 			return false, err
 		}
 		puts = append(puts, kv)
 	}
-	if err := d.state.Save(ctx, a.term, puts, nil); err != nil {
+	if err := d.state.Save(ctx, a.term, puts, deletes); err != nil {
 		return false, fmt.Errorf("save %d records: %w", len(puts), err)
 	}
 	d.mu.Lock()

@@ -21,6 +21,8 @@ type rangeMap struct {
 	// displaced holds the ranges whose known descriptor is stale: a newer range covers at least a part of their span,
 	// usually after a split. They are not in byStart, and stay here until their leader reports a newer descriptor.
 	displaced map[proto.RangeID]*schedule.Range
+	// merged lists the ranges that put has removed, because they have merged into others. The caller empties it.
+	merged []*schedule.Range
 }
 
 func newRangeMap() *rangeMap {
@@ -91,16 +93,22 @@ func (m *rangeMap) put(d *internalpb.Descriptor) (r *schedule.Range, changed, ok
 	}
 	for _, other := range overlapping {
 		m.byStart.Delete(other)
+		if hasAbsorbed(d, other) {
+			m.remove(other)
+			continue
+		}
 		other.Reported, other.Leader = false, 0
 		m.displaced[other.ID()] = other
+	}
+	for _, other := range m.displaced { // the order does not matter
+		if hasAbsorbed(d, other) {
+			m.remove(other)
+		}
 	}
 	if r == nil {
 		r = &schedule.Range{}
 		m.byID[id] = r
-		i, _ := slices.BinarySearchFunc(m.ordered, id, func(r *schedule.Range, id proto.RangeID) int {
-			return cmp.Compare(r.ID(), id)
-		})
-		m.ordered = slices.Insert(m.ordered, i, r)
+		m.ordered = slices.Insert(m.ordered, m.position(id), r)
 	} else if m.displaced[id] == nil {
 		m.byStart.Delete(r)
 	}
@@ -108,6 +116,45 @@ func (m *rangeMap) put(d *internalpb.Descriptor) (r *schedule.Range, changed, ok
 	r.Desc = d
 	m.byStart.ReplaceOrInsert(r)
 	return r, true, true
+}
+
+// position returns the index in m.ordered that a range has, or would have.
+func (m *rangeMap) position(id proto.RangeID) int {
+	i, _ := slices.BinarySearchFunc(m.ordered, id, func(r *schedule.Range, id proto.RangeID) int {
+		return cmp.Compare(r.ID(), id)
+	})
+	return i
+}
+
+func hasAbsorbed(d *internalpb.Descriptor, r *schedule.Range) bool {
+	return d.HasAbsorbed(uint64(r.ID()), r.Desc.GetStart(), r.Desc.GetEpoch().GetVersion())
+}
+
+// remove forgets a range that has merged into another. It must not be in byStart.
+func (m *rangeMap) remove(r *schedule.Range) {
+	i := m.position(r.ID())
+	m.ordered = slices.Delete(m.ordered, i, i+1)
+	delete(m.byID, r.ID())
+	delete(m.displaced, r.ID())
+	m.merged = append(m.merged, r)
+}
+
+// hasMerged reports whether the map proves that a range has merged into another (see Descriptor.HasAbsorbed).
+func (m *rangeMap) hasMerged(id uint64, start []byte, version uint64) (merged bool) {
+	m.ascendFrom(start, func(holder *schedule.Range) bool {
+		merged = holder.Desc.HasAbsorbed(id, start, version)
+		return false
+	})
+	return merged
+}
+
+// after returns the range that begins where r ends, or nil if none is known. r may be nil.
+func (m *rangeMap) after(r *schedule.Range) *schedule.Range {
+	if r == nil || len(r.Desc.GetEnd()) == 0 || m.displaced[r.ID()] != nil {
+		return nil
+	}
+	next, _ := m.byStart.Get(&schedule.Range{Desc: &internalpb.Descriptor{Start: r.Desc.GetEnd()}})
+	return next
 }
 
 // lookup returns up to limit ranges, beginning with the one that holds start. The newest descriptors may leave a gap,

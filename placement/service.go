@@ -164,13 +164,17 @@ func (a *activation) updateNode(m *member, info *internalpb.NodeInfo) {
 	a.rebuildMemberLists()
 }
 
-// removedOrphans returns the orphans that are proven to be removed from their ranges (I3). An orphan is a replica that
+// removedOrphans returns the orphans that are proven to be removed, or whose ranges have merged (I3). An orphan is a replica that
 // has had no leader for a long time, so its store asks the driver whether the replica still belongs to the range.
 func (a *activation) removedOrphans(
 	orphans []*internalpb.OrphanReplica,
 ) []*internalpb.OrphanReplica {
 	var out []*internalpb.OrphanReplica
 	for _, o := range orphans {
+		if a.ranges.hasMerged(o.GetRangeId(), o.GetStart(), o.GetVersion()) {
+			out = append(out, &internalpb.OrphanReplica{RangeId: o.RangeId, ReplicaId: o.ReplicaId, Merged: true})
+			continue
+		}
 		r := a.ranges.byID[proto.RangeID(o.GetRangeId())]
 		if r == nil || o.GetReplicaId() >= r.Desc.GetNextReplicaId() {
 			continue

@@ -17,7 +17,7 @@ const rangeListHelp = `List the ranges in key order. The columns:
 
   START, END  the tenant's name, followed by a key or a stream. START belongs to the range, END
               to the next one.
-  EPOCH       v increases with each split, and c with each change of the replicas.
+  EPOCH       v increases with each split or merge, and c with each change of the replicas.
   LEADER      the store that leads the range; s2 is the store of node 2.
   REPLICAS    the stores that hold the range. A replica that is not an ordinary voter is shown
               in parentheses, with its role. An exclamation mark follows one that is not live.
@@ -71,7 +71,8 @@ func newRange(a *app) *cobra.Command {
 	}
 	list.Flags().IntVar(&limit, "limit", 1000, "maximum number of ranges; 0: no limit")
 	return newGroup("range", "Show and change ranges (needs the admin credential)",
-		list, newRangeTop(a), newRangeTransfer(a), newRangeSplit(a), newRangeVerify(a), newRangeShow(a), newRangeMove(a))
+		list, newRangeTop(a), newRangeTransfer(a), newRangeSplit(a), newRangeVerify(a), newRangeShow(a), newRangeMove(a),
+		newRangeMerge(a))
 }
 
 // printRanges prints ranges. Tenants that are missing from the names map are shown by id.

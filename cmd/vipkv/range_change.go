@@ -49,7 +49,7 @@ func newRangeSplit(a *app) *cobra.Command {
 		Long: "Splits a range at a key. A stream may be split only at its start, or at an existing\n" +
 			"record, though its newest records may be excluded. For any other key of a stream,\n" +
 			"the end of the stream or of the range is used, whichever comes first. If a range\n" +
-			"already begins at that key, the command does nothing.\n\n" +
+			"already begins at that key, it is not split again. Only vipkv range merge undoes the split.\n\n" +
 			"  vipkv range split --tenant acme user/m      at a key of a tenant\n" +
 			"  vipkv range split --hex 000000016b6d        at a key that includes its tenant's prefix",
 		Args: argsBetween(1, 1),

@@ -39,6 +39,7 @@ type Admin struct {
 	Registry *tenant.Registry
 	Cluster  Cluster
 	Steps    RangeSteps
+	Merges   Merges
 	Events   Events
 	Planner  Planner
 	Upgrades Upgrades

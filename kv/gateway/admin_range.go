@@ -147,7 +147,8 @@ func (a *Admin) SplitRange(ctx context.Context, req *vipkvpb.SplitRangeRequest) 
 			return 0, &internalpb.AdminRangeRequest{}, nil
 		}
 		step := &internalpb.AdminRangeRequest{RangeId: found[0].Desc.GetRangeId(),
-			Step: &internalpb.AdminRangeRequest_Split{Split: &internalpb.SplitStep{Key: req.Key}}}
+			Step: &internalpb.AdminRangeRequest_Split{Split: &internalpb.SplitStep{
+				Key: req.Key, Border: internalpb.Border_BORDER_MANUAL}}}
 		return proto.StoreID(found[0].LeaderStore), step, nil
 	}
 	resp, err := a.runStep(ctx, find)

@@ -108,12 +108,14 @@ func (c *collector) round(ctx context.Context) {
 	}
 	for _, st := range c.ledRanges() {
 		// The safe point stays valid if the range splits, because the range then holds a subset of the same tenants.
+		// A merge ends the walk.
 		safe, splitKey := points.forRange(st.Descriptor)
 		if splitKey != nil {
 			_, err := c.ranges.split(raftstore.WithSplitReason(ctx, "a barrier holds a tenant's history"), st.Range, splitKey)
 			c.warn(ctx, "cannot split off the keys of a tenant with a barrier", st.Range, err)
 		}
-		c.warn(ctx, "garbage collection failed", st.Range, c.walk(ctx, st.Range, safe))
+		progress := mvcc.NewWalk(safe).ForVersion(st.Descriptor.Epoch.Version)
+		c.warn(ctx, "garbage collection failed", st.Range, c.walk(ctx, st.Range, progress))
 	}
 }
 
@@ -124,11 +126,8 @@ func (c *collector) warn(ctx context.Context, message string, id proto.RangeID, 
 	}
 }
 
-// walk removes from one range the versions that no read at or above safePoint can see.
-func (c *collector) walk(
-	ctx context.Context, id proto.RangeID, safePoint proto.Timestamp,
-) (err error) {
-	progress := mvcc.NewWalk(safePoint)
+// walk removes from one range the versions that no read at or above the walk's safe point can see.
+func (c *collector) walk(ctx context.Context, id proto.RangeID, progress *mvcc.Walk) (err error) {
 	for done := false; !done; {
 		begun, before := c.monotonicMs(), progress.Removed()
 		if done, err = c.executor.Collect(ctx, id, progress); err != nil {

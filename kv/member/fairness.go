@@ -67,7 +67,8 @@ func (m *Member) splitOff(ctx context.Context, d fair.Dominance) error {
 		if !keys.Within(border, led.Descriptor.Start, led.Descriptor.End) || bytes.Equal(border, led.Descriptor.Start) {
 			continue
 		}
-		if _, err := m.ranges.split(raftstore.WithSplitReason(ctx, "a busy tenant gets a range of its own"), d.Range, border); err != nil {
+		ctx := raftstore.WithSplitReason(ctx, "a busy tenant gets a range of its own")
+		if _, err := m.ranges.splitFor(ctx, d.Range, border, internalpb.Border_BORDER_BUSY_TENANT); err != nil {
 			return err
 		}
 		m.cfg.Logger.Info("split a range at the border of a busy tenant",

@@ -145,7 +145,11 @@ func (r *reporter) beat(ctx context.Context, sequence uint64) error {
 	r.everAnswered, r.lastAnswerMs, r.health = true, r.monotonicMs(), resp.Health
 	r.mu.Unlock()
 	for _, o := range resp.Gone {
-		r.store.NotifyRemoved(proto.RangeID(o.RangeId), proto.ReplicaID(o.ReplicaId))
+		if o.Merged {
+			r.store.NotifyMerged(proto.RangeID(o.RangeId))
+		} else {
+			r.store.NotifyRemoved(proto.RangeID(o.RangeId), proto.ReplicaID(o.ReplicaId))
+		}
 	}
 	for _, step := range resp.Steps {
 		r.startStep(ctx, step)

@@ -236,7 +236,8 @@ func (m *Member) Assemble(
 		return m.commits.Push(ctx, t, locked, at)
 	}
 	m.executor = txn.NewExecutor(execCfg)
-	m.ranges = &rangesServer{store: calls, meter: m.load.meter, wait: m.cfg.Wait, executor: m.executor, vacancies: newVacancies()}
+	m.ranges = &rangesServer{store: calls, meter: m.load.meter, wait: m.cfg.Wait, executor: m.executor,
+		vacancies: newVacancies(), version: m.Version, safePoints: m.currentSafePoints}
 	if err := m.openPlacement(calls, id); err != nil {
 		return err
 	}
@@ -305,6 +306,7 @@ func (m *Member) openPlacement(calls *raftstore.Calls, id engine.Identity) (err 
 	// The driver only measures durations, so its NowMs is the monotonic clock.
 	driverCfg.NowMs, driverCfg.ClockOffsets = m.cfg.MonotonicMs, m.server.oracle.Offsets
 	driverCfg.Timestamp = func(ctx context.Context) (proto.Timestamp, error) { return m.stamps.Timestamps(ctx, 1) }
+	driverCfg.Tenants = m.tenantsForMerges
 	if m.server.driver, err = placement.New(driverCfg, driverState{system}); err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/vipkv/vipkv/proto/fault"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
@@ -30,6 +31,9 @@ type rangesServer struct {
 	meter     *traffic.Meter
 	wait      wait.Scheduler
 	vacancies *vacancies
+	version   version.Source
+	// safePoints returns the tenants' safe points at a fresh timestamp.
+	safePoints func(context.Context) (safePoints, error)
 }
 
 func (s *rangesServer) Execute(
@@ -76,7 +80,17 @@ func (s *rangesServer) step(
 		if k.Split.GetLoadPieces() > 0 {
 			return s.splitByLoad(ctx, req)
 		}
-		d, err := s.split(ctx, id, k.Split.Key)
+		st, ok := s.store.Status(id)
+		if ok && req.Epoch != nil && req.Epoch.Version < st.Descriptor.GetEpoch().GetVersion() {
+			return nil, &rpcerr.StaleEpochError{StaleEpoch: &vipkvpb.StaleEpoch{}} // a late step could undo a merge
+		}
+		d, err := s.splitFor(ctx, id, k.Split.Key, k.Split.Border)
+		if err != nil {
+			return nil, err
+		}
+		return &internalpb.AdminRangeResponse{Desc: d}, nil
+	case *internalpb.AdminRangeRequest_Merge:
+		d, err := s.merge(ctx, id, req.Epoch, k.Merge.GetRight())
 		if err != nil {
 			return nil, err
 		}
@@ -98,6 +112,17 @@ func (s *rangesServer) step(
 func (s *rangesServer) split(
 	ctx context.Context, id proto.RangeID, key []byte,
 ) (*internalpb.Descriptor, error) {
+	return s.splitFor(ctx, id, key, internalpb.Border_BORDER_AUTOMATIC)
+}
+
+// splitFor is split with a reason, which it records once the gate is open. If the range begins at the key already, a
+// stronger reason replaces the recorded one.
+func (s *rangesServer) splitFor(
+	ctx context.Context, id proto.RangeID, key []byte, reason internalpb.Border,
+) (*internalpb.Descriptor, error) {
+	if !s.version.Open(version.Merges) {
+		reason = internalpb.Border_BORDER_AUTOMATIC
+	}
 	led, err := s.store.Begin(id)
 	if err != nil {
 		return nil, err
@@ -108,6 +133,9 @@ func (s *rangesServer) split(
 			return nil, &rpcerr.StaleEpochError{StaleEpoch: &vipkvpb.StaleEpoch{}}
 		}
 		if bytes.Equal(key, d.Start) {
+			if reason > d.Border {
+				return s.store.SetBorder(ctx, id, d.Epoch, reason)
+			}
 			return d, nil
 		}
 		view := s.store.NewView()
@@ -122,7 +150,7 @@ func (s *rangesServer) split(
 			return d, nil
 		}
 	}
-	left, _, err := s.store.Split(ctx, id, key)
+	left, _, err := s.store.SplitFor(ctx, id, key, reason)
 	switch {
 	case !errors.Is(err, raftstore.ErrNoSplitKey):
 		return left, err

@@ -355,6 +355,7 @@ func (n *Node) memberConfig() member.Config {
 	c.Load = n.cfg.loadConfig()
 	c.TenantWeight, c.OnStored = n.quotas.weight, n.quotas.onStored
 	c.Placement.LostAfter, c.Placement.TenantKey = n.cfg.LostAfter, tenant.RecordKey
+	c.Placement.Merges = n.cfg.merges()
 	c.Events = n.events.Record
 	c.Placement.UnreachableAfter = n.cfg.unreachableAfter(c.Placement.UnreachableAfter)
 	return c

@@ -3,9 +3,11 @@ package node
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/keys"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
@@ -27,7 +29,7 @@ type foundRange struct {
 // findRanges reads the states of all replicas in the copies. It fails if a copy names a range that none holds.
 func findRanges(stores []*openedCopy) (ranges, error) {
 	out := ranges{}
-	var splitKeys [][]byte
+	var splitKeys []splitKey
 	for _, o := range stores {
 		ids, err := replica.Ranges(o.store)
 		if err != nil {
@@ -43,7 +45,9 @@ func findRanges(stores []*openedCopy) (ranges, error) {
 				found = &foundRange{tombstones: map[proto.StoreID]*internalpb.Tombstone{}}
 				out[id] = found
 			}
-			splitKeys = append(splitKeys, state.Desc.Start, state.Desc.End, state.HeldEnd)
+			for _, key := range [][]byte{state.Desc.Start, state.Desc.End, state.HeldEnd} {
+				splitKeys = append(splitKeys, splitKey{key, state.Desc.Epoch.GetVersion()})
+			}
 			pending, err := replica.PendingChanges(o.store, state)
 			if err != nil {
 				return nil, fmt.Errorf("%s: range %d: %w", o.DataDir, id, err)
@@ -54,14 +58,15 @@ func findRanges(stores []*openedCopy) (ranges, error) {
 			}
 		}
 	}
+	out.dropMerged()
 	out.setEnds(splitKeys)
 	for _, o := range stores {
 		removed, err := replica.Tombstones(o.store)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", o.DataDir, err)
 		}
-		for id := range removed { // ranges never merge, so each of these still exists
-			if out[id] == nil {
+		for id, tombstone := range removed {
+			if out[id] == nil && !out.mayHaveMerged(id, tombstone) {
 				return nil, fmt.Errorf("no copy holds range %d: more copies are needed", id)
 			}
 		}
@@ -72,14 +77,63 @@ func findRanges(stores []*openedCopy) (ranges, error) {
 	return out, nil
 }
 
+// dropMerged removes the ranges that have merged into others. The restored cluster removes their replicas.
+func (r ranges) dropMerged() {
+	byStart := slices.SortedFunc(maps.Values(r), func(a, b *foundRange) int {
+		return bytes.Compare(a.newest.Desc.Start, b.newest.Desc.Start)
+	})
+	for _, found := range byStart {
+		d := found.newest.Desc
+		first, _ := slices.BinarySearchFunc(byStart, d.Start, func(f *foundRange, key []byte) int {
+			return bytes.Compare(f.newest.Desc.Start, key)
+		})
+		for _, other := range byStart[first:] {
+			o := other.newest.Desc
+			if found.newest.MergedVersion == 0 || !keys.Within(o.Start, d.Start, d.End) {
+				break
+			}
+			if d.HasAbsorbed(o.RangeId, o.Start, o.Epoch.GetVersion()) {
+				delete(r, proto.RangeID(o.RangeId))
+			}
+		}
+	}
+}
+
+// mayHaveMerged reports whether a merge explains why a range with this tombstone is in no copy. A tombstone from before
+// the cluster knew merges does not say where the range was, so any merge may explain it.
+func (r ranges) mayHaveMerged(id proto.RangeID, t *internalpb.Tombstone) bool {
+	if t.NextReplicaId == replica.Merged {
+		return true
+	}
+	for _, found := range r {
+		s := found.newest
+		if s.MergedVersion != 0 && (t.Version == 0 || s.Desc.HasAbsorbed(uint64(id), t.Start, t.Version)) {
+			return true
+		}
+	}
+	return false
+}
+
+// splitKey is a key at which a range began, according to a replica with this version.
+type splitKey struct {
+	key     []byte
+	version uint64
+}
+
 // setEnds ends each range at the first of splitKeys after its start. A range begins at each of these keys, even if the
-// newest replica of the range before it has not applied that split.
-func (r ranges) setEnds(splitKeys [][]byte) {
-	slices.SortFunc(splitKeys, bytes.Compare)
+// newest replica of the range before it has not applied that split. A key from before the range's last merge does not
+// count.
+func (r ranges) setEnds(splitKeys []splitKey) {
+	byKey := func(a, b splitKey) int { return bytes.Compare(a.key, b.key) }
+	slices.SortFunc(splitKeys, byKey)
 	for _, found := range r {
 		after := append(bytes.Clone(found.newest.Desc.Start), 0)
-		if i, _ := slices.BinarySearchFunc(splitKeys, after, bytes.Compare); i < len(splitKeys) {
-			found.end = splitKeys[i]
+		first, _ := slices.BinarySearchFunc(splitKeys, splitKey{key: after}, byKey)
+		for _, k := range splitKeys[first:] {
+			if k.version >= found.newest.MergedVersion {
+				found.end = k.key
+				break
+			}
 		}
 	}
 }

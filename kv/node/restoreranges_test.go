@@ -162,3 +162,26 @@ func copyWith(t *testing.T, store proto.StoreID, states ...*internalpb.RangeStat
 	}
 	return o
 }
+
+// A range that has merged needs no copy, and its old bounds leave no gap.
+func TestRestoreAfterMerge(t *testing.T) {
+	state := func(id, version uint64, start, end string) *internalpb.RangeState {
+		return &internalpb.RangeState{AppliedIndex: 10 + version,
+			Desc: &internalpb.Descriptor{RangeId: id, Start: []byte(start), End: []byte(end),
+				Epoch:    &internalpb.Epoch{Version: version},
+				Replicas: []*internalpb.Replica{{StoreId: 1}, {StoreId: 2}, {StoreId: 3}}}}
+	}
+	whole := state(2, 4, "", "t")
+	whole.MergedVersion = 4
+	applied := copyWith(t, 1, whole, state(5, 2, "t", ""))
+	setRecord(t, applied, keys.Local(3, keys.KindTombstone), &internalpb.Tombstone{NextReplicaId: replica.Merged})
+	behind := copyWith(t, 2, state(2, 2, "", "m"), state(3, 3, "m", "t"), state(5, 2, "t", ""))
+	setRecord(t, behind, keys.Local(6, keys.KindTombstone), &internalpb.Tombstone{Start: []byte("f"), Version: 1})
+	if err := checkCopies(applied, behind); err != nil {
+		t.Errorf("only one store has applied the merge: %v", err)
+	}
+	setRecord(t, behind, keys.Local(7, keys.KindTombstone), &internalpb.Tombstone{Start: []byte("f"), Version: 5})
+	if checkCopies(applied, behind) == nil {
+		t.Error("copies without a range that has split off after the merge were accepted")
+	}
+}

@@ -35,9 +35,15 @@ func (n *Node) applySettings(cluster map[string]string) {
 	n.verifier.SetPace(t.VerifyInterval, t.VerifyRateBytes)
 	n.events.SetKeep(t.EventsKeep)
 	n.member.SetLoadConfig(t.loadConfig())
+	n.member.Driver().SetMerges(t.merges())
 	n.store.SetSplitBytes(t.SplitBytes)
 	n.store.SetSnapshotRate(t.SnapshotRate)
 	n.store.SetDiskReserve(t.DiskReserveBytes)
 	n.admission.SetRequestsMax(t.RequestsMax)
 	n.log.Info("the cluster's settings changed", "values", cluster, "pins", n.pins)
+}
+
+// merges returns the settings by which the placement driver merges ranges.
+func (t *Tunables) merges() placement.Merges {
+	return placement.Merges{Switch: t.Merge, After: t.MergeAfter, SplitBytes: t.SplitBytes}
 }

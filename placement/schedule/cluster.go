@@ -61,6 +61,7 @@ func (s *Store) available() bool { return s.State == Live && !s.Draining }
 // Range is one range as its leader reported it.
 type Range struct {
 	Desc     *internalpb.Descriptor        // never nil, never changed in place
+	Merging  bool                          // it takes part in a merge that has not ended
 	Reported bool                          // a leader has reported it to this driver
 	Leader   proto.StoreID                 // 0: unknown
 	Term     uint64                        // the leader's Raft term; only the driver reads it
@@ -88,6 +89,8 @@ type Cluster struct {
 	Stores   []Store   // sorted by id
 	Ranges   []*Range  // sorted by id
 	Policies []*Policy // sorted by tenant
+	// Neighbours lists the ranges that may merge, the most urgent first.
+	Neighbours []Neighbours
 }
 
 func (c *Cluster) rangeByID(id proto.RangeID) *Range {

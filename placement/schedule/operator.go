@@ -36,6 +36,7 @@ const (
 	removeLearner               // remove the replica step.remove[0]
 	transfer                    // transfer leadership to the voter on step.store
 	split                       // split the range at step.key; the only step of its operator
+	merge                       // merge the range with step.right; the only step of its operator
 )
 
 // step is one request to the leader of a range.
@@ -46,6 +47,8 @@ type step struct {
 	remove  []uint64        // replica ids; used by enterJoint and removeLearner
 	key     []byte          // used by split
 	pieces  uint32          // used by split in place of key: the leader cuts this many pieces of equal load
+
+	right *internalpb.Descriptor // used by merge
 }
 
 // operator is a sequence of steps that changes the placement of one range.
@@ -85,7 +88,7 @@ func (s *step) done(r *Range) bool {
 		return !r.joint()
 	case removeLearner:
 		return r.replica(s.remove[0]) == nil
-	case split:
+	case split, merge:
 		return false // see operator.advance
 	default:
 		return r.Leader == s.store
@@ -114,10 +117,10 @@ func (s *step) membershipReached(r *Range) bool {
 func (o *operator) advance(r *Range, tick uint64) (finished bool, cancelReason string) {
 	epoch := r.Desc.GetEpoch()
 	if epoch.GetVersion() != o.version {
-		if o.steps[0].action == split {
+		if o.steps[0].action == split || o.steps[0].action == merge {
 			return true, ""
 		}
-		return false, "the range was split"
+		return false, "the range was split or merged"
 	}
 	before := o.current
 	for o.current < len(o.steps) && o.steps[o.current].done(r) {
@@ -185,6 +188,8 @@ func (o *operator) request(r *Range, v *view) (req *internalpb.AdminRangeRequest
 		change.AddLearnerStore = uint64(s.store)
 	case removeLearner:
 		change.RemoveLearnerReplica = s.remove[0]
+	case merge:
+		return mergeRequest(r, s.right)
 	case split:
 		return &internalpb.AdminRangeRequest{
 			RangeId: uint64(o.rangeID), Epoch: r.Desc.GetEpoch(),
@@ -244,6 +249,8 @@ func (s *step) String() string {
 		return "leave the joint configuration"
 	case removeLearner:
 		return fmt.Sprintf("remove learner %d", s.remove[0])
+	case merge:
+		return fmt.Sprintf("merge with range %d", s.right.GetRangeId())
 	case split:
 		return "split the range"
 	default:

@@ -75,6 +75,7 @@ func (p *Planner) Tick(c *Cluster) []Event {
 	p.drainLeaders(c)
 	p.balanceLoad(c)
 	p.balance(c)
+	p.merge(c)
 	for _, o := range p.ops {
 		if r := c.rangeByID(o.rangeID); r != nil {
 			p.noteOperator(o, r)
