@@ -29,7 +29,7 @@ type Edit struct {
 // All lists all mutants.
 func All() []Mutant {
 	return slices.Concat(kvMutants(), evaluationMutants(), transactionMutants(), pastReadMutants(),
-		placementMutants(), replicaMutants(), leaseMutants(), engineMutants())
+		placementMutants(), replicaMutants(), leaseMutants(), engineMutants(), mergeMutants())
 }
 
 // Simulated lists the mutants that chaos/sim must find.

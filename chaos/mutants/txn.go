@@ -90,7 +90,7 @@ func evaluationMutants() []Mutant {
 			Killers: []string{history, finalRead},
 			Focus:   "canary",
 			Edits: []Edit{
-				{"txn.Executor.Execute", "resp, err := c.execute(ctx)", `
+				{"txn.command.run", "resp, err := c.execute(ctx)", `
 	if _, get := c.Message.(*vipkvpb.GetRequest); MUTANT && get && c.Tenant > 1 {
 		c.Tenant--
 	}

@@ -22,7 +22,7 @@ var (
 	part      = flag.Int("part", 0, "which part of the campaigns, or mutants, this process runs, of -parts")
 	parts     = flag.Int("parts", 1, "among how many processes they are shared")
 	scores    = flag.String("scores", "", "a directory: TestCampaigns writes into it, TestScore puts together")
-	version   = flag.String("version", "", "the commit that TestScore records")
+	commitID  = flag.String("version", "", "the commit that TestScore records")
 	scorePage = flag.String("page", "", "the page between whose markers TestScore puts its table")
 	scoreFile = flag.String("score", "", "the file into which TestScore writes all campaigns")
 )
@@ -122,7 +122,7 @@ func TestScore(t *testing.T) {
 		known[s.Mutant] = s
 	}
 	for _, m := range chosenMutants() {
-		s := score{Killers: m.Killers, Focus: m.Focus, Version: *version, Budget: *mutantSeeds}
+		s := score{Killers: m.Killers, Focus: m.Focus, Version: *commitID, Budget: *mutantSeeds}
 		for n := range *campaigns {
 			if c := (campaign{}); readJSON(t, campaignFile(m, n), &c) {
 				s.Campaigns = append(s.Campaigns, c)

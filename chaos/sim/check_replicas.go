@@ -251,6 +251,9 @@ func coverAll(ranges []*internalpb.Descriptor) bool {
 
 // whyRangeNotConverged returns why the range of l has not converged, or "" if it has.
 func (o *replicaChecker) whyRangeNotConverged(l leaderStatus) string {
+	if why := whyStillMerging(l.Status); why != "" {
+		return why
+	}
 	if replica.InJoint(l.Descriptor) || len(l.Descriptor.Replicas) != o.c.policies.wanted(l.Descriptor) {
 		return fmt.Sprintf("has %d replicas", len(l.Descriptor.Replicas))
 	}

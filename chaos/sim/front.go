@@ -89,6 +89,7 @@ func (f *front) memberConfig() member.Config {
 		FillRandom:  f.fillRandom, SealerFor: f.sealer,
 		HeartbeatInterval: time.Duration(o.HeartbeatNS), OrphanTicks: 20,
 		Logger: f.log, WrapFetch: s.c.clusterChecker.checkedFetch, History: time.Duration(o.HistoryNS),
+		Load: o.load(),
 	}
 }
 

@@ -26,11 +26,13 @@ type operator struct {
 	c      *cluster
 	r      *rand.Rand
 	latest map[proto.RangeID]*internalpb.Descriptor // newest descriptor applied on any store
+	merged map[proto.RangeID]bool                   // the ranges that have merged into others, and are not in latest
 }
 
 func newOperator(c *cluster) *operator {
 	// The name "hand" seeds the random source. Changing it would change the run of every seed and saved plan.
-	return &operator{c: c, r: c.k.rng("hand", 0), latest: map[proto.RangeID]*internalpb.Descriptor{}}
+	return &operator{c: c, r: c.k.rng("hand", 0), latest: map[proto.RangeID]*internalpb.Descriptor{},
+		merged: map[proto.RangeID]bool{}}
 }
 
 // newer tells whether epoch a is later than epoch b of the same range.
@@ -40,10 +42,11 @@ func newer(a, b *internalpb.Epoch) bool { return a.Version+a.Conf > b.Version+b.
 func (o *operator) observe(d *internalpb.Descriptor) {
 	id := proto.RangeID(d.RangeId)
 	prev := o.latest[id]
-	if prev != nil && !newer(d.Epoch, prev.Epoch) {
+	if o.merged[id] || prev != nil && !newer(d.Epoch, prev.Epoch) {
 		return
 	}
 	o.latest[id] = d
+	o.forgetMerged(d)
 	if prev == nil || prev.Epoch.Conf == d.Epoch.Conf {
 		return
 	}

@@ -54,6 +54,9 @@ func WritePlan(w io.Writer, o *Options, plan []Entry, comment string) error {
 		fmt.Fprintf(b, "# %s\n", line)
 	}
 	fmt.Fprintf(b, "seed %d\nduration %d\nclients %d\n", o.Seed, o.Duration, o.Upper.Clients)
+	if gap := o.Upper.MergeGapNS; gap != 0 {
+		fmt.Fprintf(b, "merges %d\n", gap)
+	}
 	for _, w := range o.Upper.Workloads {
 		fmt.Fprintf(b, "workload %s\n", w)
 	}
@@ -88,10 +91,11 @@ func (o *Options) parsePlanLine(line string) error {
 	case line == "" || line[0] == '#':
 	case scan("seed %d", &o.Seed):
 		*o = DrawOptions(o.Seed)
-		o.Planned, o.Quirks, o.Upper.Workloads = true, nil, nil
+		o.Planned, o.Quirks, o.Upper.Workloads, o.Upper.MergeGapNS = true, nil, nil, 0
 	case !o.Planned:
 		return errors.New("the line with the seed must come first")
-	case scan("duration %d", &o.Duration), scan("clients %d", &o.Upper.Clients):
+	case scan("duration %d", &o.Duration), scan("clients %d", &o.Upper.Clients),
+		scan("merges %d", &o.Upper.MergeGapNS):
 	case scan("quirk %s", &name):
 		o.Quirks = append(o.Quirks, fault.Quirk(name))
 	case scan("workload %s", &name):
@@ -100,7 +104,7 @@ func (o *Options) parsePlanLine(line string) error {
 		scan("fault %d "+crashPointClass+" %x %s", &e.At, &e.Seed, &e.Point):
 		o.Plan = append(o.Plan, e)
 	default:
-		return errors.New("want a duration, clients, a quirk, a workload, or a known fault")
+		return errors.New("want a duration, clients, merges, a quirk, a workload, or a known fault")
 	}
 	return nil
 }

@@ -60,6 +60,7 @@ func Run(o Options, log func(format string, args ...any)) (res Result) {
 		}
 	}
 	c.nemesis.start()
+	c.startMerger()
 	c.k.runUntil(c.k.now+o.Duration, nil)
 	c.k.logf("heal")
 	c.nemesis.stop()

@@ -51,7 +51,7 @@ func focused(t *testing.T, seed uint64, focus string) Options {
 	u := &o.Upper
 	o.Duration, o.Faults, o.FaultGap, o.ProbeReads = 2*sec, nil, min(o.FaultGap, 600*ms), false
 	u.Workloads, u.Script, u.Clients, u.SplitEarly = nil, "", 4, true
-	u.FinishAfterNS = 0
+	u.FinishAfterNS, u.MergeGapNS = 0, 0
 	for word := range strings.FieldsSeq(focus) {
 		switch {
 		case slices.Contains(workload.Names(), word):
@@ -70,6 +70,8 @@ func focused(t *testing.T, seed uint64, focus string) Options {
 			o.LatencyHi, o.Loss, o.DelayedProposals, o.SlowDisks = ms, 0, 0, false
 		case word == "impatient":
 			u.AttemptNS, o.LatencyHi, o.SlowDisks = 30*ms, ms, false
+		case word == "merges":
+			u.MergeGapNS, o.Duration = 400*ms, 15*sec
 		case word == "unsplit":
 			u.SplitEarly = false
 		default:

@@ -53,6 +53,8 @@ type store struct {
 	inbound   map[uint64]*inbound               // range snapshots, by the number of their offer
 	lastOffer uint64                            // number of the newest offer
 	status    map[proto.RangeID]*replica.Status // newest published status of each replica
+
+	onSignal func(*internalpb.MergeSignal) // if set, sees the signals that the store sends; see merger.ambush
 }
 
 // core is a replica.Core. readyPending is true while a call of its Ready is scheduled.
@@ -322,6 +324,9 @@ func (s *store) observe(e *replica.Effects) {
 func (s *store) send(m *internalpb.RaftMessage) {
 	data, to := must(gproto.Marshal(m)), s.c.store(proto.StoreID(m.ToStore))
 	s.c.clusterChecker.checkEncrypted(data, "a message", s.id)
+	if m.Merge != nil && s.onSignal != nil {
+		s.onSignal(m.Merge)
+	}
 	s.c.net.send(int(s.id), int(to.id), "raft", data, to.receive)
 }
 

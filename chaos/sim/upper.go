@@ -5,8 +5,10 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/chaos/workload"
+	"github.com/vipkv/vipkv/kv/member"
 	"github.com/vipkv/vipkv/placement"
 	"github.com/vipkv/vipkv/placement/tso"
+	"github.com/vipkv/vipkv/proto/settings"
 )
 
 // UpperOptions are the options of a run for the layers above the replicas: clients, transactions and placement.
@@ -28,6 +30,8 @@ type UpperOptions struct {
 	// FinishAfterNS, unless it is 0, starts the cluster at version 1, and finishes its upgrade this long after the
 	// clients have started.
 	FinishAfterNS int64
+	// MergeGapNS, unless it is 0, is the mean time between two steps of the merger. The driver then merges by itself too.
+	MergeGapNS int64
 }
 
 // drawUpper draws the UpperOptions of a seed. It has its own random source, so that DrawOptions can change without
@@ -49,6 +53,7 @@ func drawUpper(seed uint64) UpperOptions {
 		SplitEarly:    r.IntN(2) == 0,
 		Script:        oneOf(r, scriptNames()...),
 		FinishAfterNS: oneOf(r, 0, between(r, 1, 15000)*ms),
+		MergeGapNS:    oneOf[int64](r, 0, 300, 1000) * ms,
 	}
 }
 
@@ -65,5 +70,16 @@ func (u *UpperOptions) placement() placement.Config {
 	c.UnreachableAfter, c.LostAfter = 2*time.Second, time.Duration(deadAfter)
 	c.Schedule.StepTimeoutTicks, c.Schedule.CatchUpTimeoutTicks, c.Schedule.RetryTicks = 20, 50, 5
 	c.Schedule.LagEntriesMax = 20
+	if u.MergeGapNS > 0 {
+		c.Merges = placement.Merges{Switch: settings.On, After: 2 * time.Second, SplitBytes: u.SplitBytes}
+	}
 	return c
+}
+
+// load returns how nodes report their load. The driver merges only ranges that it knows to be cold.
+func (u *UpperOptions) load() member.LoadConfig {
+	if u.MergeGapNS == 0 {
+		return member.LoadConfig{}
+	}
+	return member.LoadConfig{Interval: time.Second, Capacity: 10_000}
 }
