@@ -20,6 +20,7 @@ type Call struct {
 	request   any   // kept only if surchargeOf needs it
 	units     int64 // the price of the requests so far
 	surcharge int64
+	inDoubt   int64 // the price of those parts of a batch that are not billed, but may have been carried out
 	taken     int64 // from the bucket
 	answer    answerKind
 	answered  bool
@@ -94,6 +95,7 @@ func (c *Call) Charge(request any) error {
 func (c *Call) Answered(answer any) {
 	if c.account != nil {
 		c.surcharge, c.answered = surchargeOf(c.request, answer), true
+		c.inDoubt = unitsOfAppends(c.request, answer, mayHaveRun)
 	}
 }
 
@@ -115,6 +117,7 @@ func (c *Call) End(outcome codes.Code, receivedBytes, sentBytes int) {
 	case c.answered || mayHaveRun(outcome):
 		spent = full
 	}
+	spent += c.inDoubt
 	if billed > 0 {
 		counts = Counts{Units: uint64(billed), Requests: 1,
 			ReceivedBytes: uint64(receivedBytes), SentBytes: uint64(sentBytes)}

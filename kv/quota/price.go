@@ -112,13 +112,7 @@ func surchargeOf(request, answer any) (units int64) {
 	case *vipkvpb.DeleteRangeResponse:
 		return int64(max(a.GetDeleted(), 1)) - 1
 	case *vipkvpb.BatchAppendResponse:
-		batch, _ := request.(*vipkvpb.BatchAppendRequest)
-		for i, appended := range batch.GetAppends() {
-			if i < len(a.GetOutcomes()) && !costsFullPrice(codeOf(a.Outcomes[i].GetError())) {
-				units -= appendUnits(appended)
-			}
-		}
-		return units
+		return -unitsOfAppends(request, a, func(outcome codes.Code) bool { return !costsFullPrice(outcome) })
 	case *vipkvpb.ScanResponse:
 		for _, item := range a.GetItems() {
 			pageBytes += itemBytes + len(item.Key) + len(item.Value)
@@ -133,6 +127,18 @@ func surchargeOf(request, answer any) (units int64) {
 		}
 	}
 	return started(pageBytes, readUnitBytes) - 1
+}
+
+// unitsOfAppends returns the price of those appends of a BatchAppend whose outcome matches. It is 0 for other calls.
+func unitsOfAppends(request, answer any, matches func(outcome codes.Code) bool) (units int64) {
+	batch, _ := request.(*vipkvpb.BatchAppendRequest)
+	a, _ := answer.(*vipkvpb.BatchAppendResponse)
+	for i, appended := range batch.GetAppends() {
+		if i < len(a.GetOutcomes()) && matches(codeOf(a.Outcomes[i].GetError())) {
+			units += appendUnits(appended)
+		}
+	}
+	return units
 }
 
 // costsFullPrice reports whether a call with this outcome was evaluated against the tenant's data, like one whose
