@@ -66,22 +66,19 @@ func (c *Call) take(units int64, answer answerKind) error {
 }
 
 // Charge charges a decoded request. If it returns an error, no part of the request may be carried out. The error is a
-// *rpcerr.ThrottledError for the rate, and has the code FailedPrecondition for the storage.
+// *rpcerr.ThrottledError if waiting helps, and otherwise has the code FailedPrecondition.
 func (c *Call) Charge(request any) error {
 	if c.account == nil {
 		return nil
 	}
 	p := priceOf(request)
-	if limit := c.quota().GetStorageBytes(); limit > 0 && p.addsData {
-		if stored := (*c.limiter.full.Load())[uint32(c.account.tenant)]; stored >= limit {
-			c.refused = true
-			c.limiter.metrics.storageRefusals.Inc()
-			return status.Errorf(codes.FailedPrecondition, "the tenant stores %s, and its storage quota is %s: "+
-				"delete data, or have the quota raised with `vipkv tenant quota set`; deleted data stops counting "+
-				"when its history has expired", roughSize(stored), input.FormatSize(limit))
-		}
-	}
 	if err := c.take(p.units, p.answer); err != nil {
+		return err
+	}
+	// This comes second, so that a call that the rate refuses uses no allowance. End returns the units of a refused call.
+	if err := c.checkStorage(request, p); err != nil {
+		c.refused = true
+		c.limiter.metrics.storageRefusals.Inc()
 		return err
 	}
 	c.units, c.answer = c.units+p.units, p.answer
@@ -89,6 +86,24 @@ func (c *Call) Charge(request any) error {
 		c.request = request
 	}
 	return nil
+}
+
+// checkStorage refuses a request if the tenant is at its storage quota, and the request would take it further.
+func (c *Call) checkStorage(request any, p price) error {
+	limit := c.quota().GetStorageBytes()
+	if limit == 0 {
+		return nil
+	}
+	switch stored := (*c.limiter.full.Load())[uint32(c.account.tenant)]; {
+	case stored < limit:
+		return nil
+	case p.addsData:
+		return status.Errorf(codes.FailedPrecondition, "the tenant stores %s, and its storage quota is %s: "+
+			"delete data, or have the quota raised with `vipkv tenant quota set`; deleted data stops counting "+
+			"when its history has expired", roughSize(stored), input.FormatSize(limit))
+	default:
+		return c.limiter.allowances.take(c.account.tenant, stored, markerBytes(request))
+	}
 }
 
 // Answered prices the answer of a call that has only one.

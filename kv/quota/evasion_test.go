@@ -1,13 +1,17 @@
 package quota_test
 
 import (
+	"errors"
 	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -26,5 +30,57 @@ func TestRateHoldsAgainstBatchesThatGiveUpEarly(t *testing.T) {
 			time.Sleep(10 * time.Millisecond)
 		}
 		near(t, "appends with an unknown outcome", float64(records)/60, 100)
+	})
+}
+
+// Each deletion stores a marker, also for a key that does not exist.
+func TestFullTenantCannotGrowByDeleting(t *testing.T) {
+	const stored, keyBytes = 1 << 20, 4064
+	del := &vipkvpb.CommitRequest{Mutations: []*vipkvpb.Mutation{{Key: make([]byte, keyBytes), Delete: true}}}
+	synctest.Test(t, func(t *testing.T) {
+		c, applied := start(t, &vipkvpb.Quota{StorageBytes: stored}), uint64(0)
+		store := func(n uint64) {
+			applied++
+			c.driver.Report(1, &internalpb.UseReport{Ranges: []*internalpb.RangeBytes{
+				{RangeId: 1, EpochVersion: 1, Applied: applied, Whole: true, Tenants: map[uint32]uint64{1: n}}}})
+			time.Sleep(5 * time.Second)
+		}
+		// deleteAll deletes keys until a call is refused, and returns their bytes and the time to wait.
+		deleteAll := func() (n int, pause time.Duration) {
+			t.Helper()
+			for ; n < 100*stored; n += keyBytes {
+				if refusal, ok := errors.AsType[*rpcerr.ThrottledError](c.call(0, 1, del, nil, codes.OK)); ok {
+					return n, rpcerr.PauseOf(refusal)
+				}
+			}
+			t.Fatal("no deletion was refused")
+			return 0, 0
+		}
+		store(stored)
+		if err := c.put(0, 1); status.Code(err) != codes.FailedPrecondition {
+			t.Fatalf("a put of a full tenant: %v", err)
+		}
+		if n, _ := deleteAll(); n < stored*99/100 || n > stored+keyBytes {
+			t.Errorf("a full tenant deleted %d bytes of keys, want about %d", n, stored)
+		}
+		for _, request := range []any{&vipkvpb.GetRequest{}, &vipkvpb.DeleteRangeRequest{}} {
+			if err := c.call(0, 1, request, nil, codes.OK); err != nil {
+				t.Errorf("%T: %v", request, err)
+			}
+		}
+		_, pause := deleteAll()
+		time.Sleep(pause)
+		if n, _ := deleteAll(); n != keyBytes {
+			t.Errorf("after the pause of %v, it deleted %d bytes of keys, want one key", pause, n)
+		}
+		store(2 * stored)
+		if n, _ := deleteAll(); n > 2*keyBytes {
+			t.Errorf("its own markers have renewed its allowance: %d bytes", n)
+		}
+		store(0)
+		store(stored)
+		if n, _ := deleteAll(); n < stored*99/100 {
+			t.Errorf("when it was full again, it deleted only %d bytes of keys", n)
+		}
 	})
 }

@@ -77,6 +77,8 @@ type Limiter struct {
 	accounts sync.Map                          // proto.TenantID to *account
 	full     atomic.Pointer[map[uint32]uint64] // the stored bytes of tenants at their quota; never changed in place
 
+	allowances allowances
+
 	mu struct {
 		sync.Mutex
 		fresh []*account // their records were never read

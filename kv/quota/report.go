@@ -120,4 +120,5 @@ func (l *Limiter) adopt(req *internalpb.UseReport, answer *internalpb.UseAnswer)
 	}
 	maps.Copy(full, answer.Full.Stored)
 	l.full.Store(&full)
+	l.allowances.keepOnly(full)
 }
