@@ -1,10 +1,14 @@
 package main
 
 import (
+	"context"
+	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto/authz"
@@ -57,8 +61,16 @@ func newRoleSet(a *app) *cobra.Command {
 				return err
 			}
 			defer cl.Close()
+			revived, err := credentialsOfDeletedRole(c.Context(), cl.Admin(), args[0], role.Name)
+			if err != nil {
+				return err
+			}
 			if err := cl.Admin().SetRole(c.Context(), args[0], role); err != nil {
 				return err
+			}
+			for _, id := range revived {
+				a.note(fmt.Sprintf("warning: credential %s of a deleted role with this name works again, with the new grants; "+
+					"to end it: vipkv tenant credential revoke %s %s", id, args[0], id))
 			}
 			return a.result(roleJSON(role), "role %s of tenant %s is set; nodes apply it within 5 seconds\n",
 				role.Name, args[0])
@@ -68,6 +80,20 @@ func newRoleSet(a *app) *cobra.Command {
 	cmd.Flags().StringArrayVar(&deny, "deny", nil, "refuse `ACTIONS:PREFIX` even if it is allowed; repeatable")
 	cmd.Flags().BoolVar(&names.hex, "hex", false, "the prefixes are hexadecimal")
 	return cmd
+}
+
+// credentialsOfDeletedRole returns the ids of the credentials that name a role, if the tenant does not have that role.
+func credentialsOfDeletedRole(ctx context.Context, admin *client.Admin, tenant, role string) (ids []string, err error) {
+	if _, err := admin.GetRole(ctx, tenant, role); status.Code(err) != codes.NotFound {
+		return nil, err
+	}
+	credentials, err := admin.ListCredentials(ctx, client.Owner{Tenant: tenant})
+	for _, c := range credentials {
+		if c.Role == role {
+			ids = append(ids, c.Id)
+		}
+	}
+	return ids, err
 }
 
 // parseGrants parses the values of a flag. Each has the form ACTIONS:PREFIX, and yields one grant for each action.

@@ -109,4 +109,9 @@ func TestPermissionCommands(t *testing.T) {
 	want(exitUsage, "viewer, backup or admin", "cluster credential create --role web")
 	want(exitOK, "its credentials (1)", "tenant role delete demo web")
 	want(exitNotFound, "no role", "tenant role show demo web")
+	revoke := "vipkv tenant credential revoke demo " + strings.Split(created.Credential, "_")[1]
+	want(exitOK, revoke, "tenant role set demo web --allow all:")
+	if out := want(exitOK, "is set", "tenant role set demo web --allow read:"); strings.Contains(out, "warning") {
+		t.Errorf("replacing the grants of a role: %s", out)
+	}
 }
