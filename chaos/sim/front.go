@@ -87,6 +87,7 @@ func (f *front) memberConfig() member.Config {
 		MonotonicMs: func() int64 { return s.c.k.now / ms },
 		Jitter:      func(d time.Duration) time.Duration { return time.Duration(s.r.Int64N(int64(d))) },
 		FillRandom:  f.fillRandom, SealerFor: f.sealer,
+		CheckJoin:         func(*internalpb.JoinRequest) error { return nil }, // the simulated stores have no tokens
 		HeartbeatInterval: time.Duration(o.HeartbeatNS), OrphanTicks: 20,
 		Logger: f.log, WrapFetch: s.c.clusterChecker.checkedFetch, History: time.Duration(o.HistoryNS),
 		Load: o.load(),
