@@ -71,6 +71,9 @@ func descriptors(pieces []*piece) (descs []*internalpb.Descriptor) {
 		descs = append(descs, &internalpb.Descriptor{RangeId: uint64(p.Range), Start: p.Start, End: p.End,
 			Epoch:    &internalpb.Epoch{Version: version + lostVersions, Conf: 1},
 			Replicas: []*internalpb.Replica{{StoreId: uint64(p.store.id.StoreID), ReplicaId: 1}}, NextReplicaId: 2})
+		if old := p.state.GetDesc(); old.GetRangeId() == uint64(p.Range) {
+			descs[len(descs)-1].Border = old.Border
+		}
 	}
 	return descs
 }

@@ -158,3 +158,19 @@ func TestWithoutTheSystemRangeNothingIsRecovered(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+func TestAMergeAtTheEndOfTheLog(t *testing.T) {
+	attempt := &internalpb.Merge{Attempt: 9, Phase: internalpb.Merge_PREPARING, Right: desc(3, 2, "m", "")}
+	step := func(s internalpb.MergeCommand_Step) *internalpb.Command {
+		return &internalpb.Command{Kind: &internalpb.Command_Merge{
+			Merge: &internalpb.MergeCommand{Step: s, Merge: attempt, LeftRangeId: 2}}}
+	}
+	left := of(desc(2, 2, "<", "m"), 6, put(2, "a"), step(internalpb.MergeCommand_COMMIT), put(4, "x"))
+	left.state.Merge = attempt
+	frozen := of(desc(3, 3, "m", ""), 6)
+	frozen.state.Freeze = &internalpb.Freeze{LeftRangeId: 2, Attempt: 9}
+	expect(t, "2:@1 behind a x", storeWith(t, 1, system(), left, frozen))
+	// The right-hand range has thawed, so the merge is from a deposed leader.
+	frozen.tail = []*internalpb.Command{step(internalpb.MergeCommand_THAW), put(4, "y")}
+	expect(t, "2:@1 behind a, 3:m@1 behind y", storeWith(t, 1, system(), left, frozen))
+}

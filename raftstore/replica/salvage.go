@@ -122,11 +122,33 @@ func setCommit(b *storage.Batch, r storage.Reader, id proto.RangeID, whole bool)
 		if !whole && index > hard.Commit || after != nil && replicaByID(after, s.ReplicaId) == nil {
 			return false, nil
 		}
+		if m := cmd.GetMerge(); m.GetStep() == internalpb.MergeCommand_COMMIT && index > hard.Commit {
+			if frozen, err := staysFrozen(r, id, m.Merge); err != nil || !frozen {
+				return false, err
+			}
+		}
 		last = index
 		return true, nil
 	})
 	hard.Commit = last
 	return true, errors.Join(err, setProto(b, keys.Local(id, keys.KindHardState), hard))
+}
+
+// staysFrozen reports whether this store has the right-hand range of a merge, frozen and with no thaw in its log. If
+// not, the attempt was aborted, and an entry that commits it is from a deposed leader.
+func staysFrozen(r storage.Reader, left proto.RangeID, m *internalpb.Merge) (frozen bool, err error) {
+	right := &internalpb.RangeState{}
+	_, err = getProto(r, keys.Local(proto.RangeID(m.GetRight().GetRangeId()), keys.KindApplied), right)
+	if err != nil || !isFrozenFor(right, uint64(left), m.GetAttempt()) {
+		return false, err
+	}
+	frozen = true
+	err = visitUnapplied(r, right, func(_ uint64, cmd *internalpb.Command) (bool, error) {
+		step := cmd.GetMerge()
+		frozen = step.GetStep() != internalpb.MergeCommand_THAW || step.Merge.GetAttempt() != m.Attempt
+		return frozen, nil
+	})
+	return frozen, err
 }
 
 // visitUnapplied calls f for the entries that a replica has not applied, until f returns false or an error.
