@@ -26,7 +26,7 @@ var repairMiB = flag.Int("repair-mib", 0, "the data that TestRepairRate repairs;
 // plain copy of as many bytes, and the p99 of a client before and during the repair. It judges no time.
 func TestRepairRate(t *testing.T) {
 	if *repairMiB == 0 {
-		t.Skip("a measurement: make bench-repair runs it")
+		t.Skip("needs -repair-mib: make bench-repair runs it")
 	}
 	c, ctx := newCluster(t, proc.Options{}), t.Context()
 	cl, err := c.Tenant(ctx, "data")
