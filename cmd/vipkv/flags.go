@@ -82,6 +82,30 @@ func (r *readTime) Set(text string) (err error) {
 func (r *readTime) String() string { return u64(r.timestamp) }
 func (r *readTime) Type() string   { return "time" }
 
+// pastTime is the value of a flag that gives a time, or a duration before now.
+type pastTime struct{ at *time.Time }
+
+func (p pastTime) Set(text string) (err error) {
+	if *p.at, err = input.ParseTime(unquoted(text)); err == nil {
+		return nil
+	}
+	ago, notDuration := input.ParseDuration(text)
+	if notDuration != nil || ago < 0 {
+		return fmt.Errorf("%w; or give a duration before now, such as 2h", err)
+	}
+	*p.at = time.Now().Add(-ago)
+	return nil
+}
+
+func (p pastTime) String() string {
+	if p.at == nil || p.at.IsZero() {
+		return ""
+	}
+	return timeText(p.at.UnixMilli())
+}
+
+func (p pastTime) Type() string { return "time" }
+
 // noteReadTime says which instant a time stands for: a read at a whole second does not see that second's writes.
 func (a *app) noteReadTime(r readTime) {
 	if r.converted && !a.json {

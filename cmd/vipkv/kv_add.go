@@ -10,11 +10,17 @@ import (
 
 func newAdd(a *app, enc *codec) *cobra.Command {
 	var setMax bool
+	var o client.NumberOptions
 	c := &cobra.Command{
 		Use: "add KEY NUMBER", Short: "Add to a whole number", Args: argsBetween(2, 2),
 		Long: "Adds NUMBER to the value of a key, and prints the result. A key that does not exist\n" +
-			"counts as 0. For a negative number, write -- before KEY.",
+			"counts as 0. For a negative number, write -- before KEY.\n\n" +
+			"With --ttl, a key that has no time to live gets one, so a counter starts again that long\n" +
+			"after its first add. With --renew as well, it does so that long after its last add.",
 		RunE: func(c *cobra.Command, args []string) error {
+			if (c.Flags().Changed("ttl") || o.RenewTTL) && (o.TTL <= 0 || setMax) {
+				return usagef("for example --ttl 1m", "--ttl must be positive, --renew needs it, and --max allows neither")
+			}
 			key, err := enc.decode("key", args[0])
 			if err != nil {
 				return err
@@ -33,7 +39,7 @@ func newAdd(a *app, enc *codec) *cobra.Command {
 			if setMax {
 				change = cl.SetMax
 			}
-			n, w, err := change(c.Context(), key, operand, client.NumberOptions{})
+			n, w, err := change(c.Context(), key, operand, o)
 			if err != nil {
 				return keyError(key, err)
 			}
@@ -45,5 +51,7 @@ func newAdd(a *app, enc *codec) *cobra.Command {
 		},
 	}
 	c.Flags().BoolVar(&setMax, "max", false, "instead of adding, raise the value to at least NUMBER")
+	c.Flags().DurationVar(&o.TTL, "ttl", 0, "time to live for a key that has none, such as 1m")
+	c.Flags().BoolVar(&o.RenewTTL, "renew", false, "with --ttl, also replace the time to live that the key has")
 	return c
 }

@@ -12,7 +12,7 @@ import (
 
 func newStream(a *app) *cobra.Command {
 	return newGroup("stream", "Read and write streams of numbered records",
-		newAppend(a), newRead(a), newHead(a), newStreamList(a), newReplace(a), newRedact(a),
+		newAppend(a), newRead(a), newHead(a), newStreamLast(a), newStreamList(a), newReplace(a), newRedact(a),
 		newTruncate(a), newRetain(a), newFanOut(a))
 }
 
@@ -42,7 +42,7 @@ func headJSON(h client.Head) object {
 	return object{
 		"exists": h.Exists, "last_seq": h.LastSeq, "floor_seq": h.FloorSeq,
 		"epoch": hex.EncodeToString(h.Epoch), "last_version": h.LastVersion,
-		"keep_ms": h.Keep.Milliseconds(),
+		"keep_ms": h.Keep.Milliseconds(), "keep_set": h.KeepSet,
 	}.withText("last_version")
 }
 

@@ -13,13 +13,15 @@ import (
 func newAppend(a *app) *cobra.Command {
 	var clientIDs []string
 	var expect int64
+	var o client.AppendOptions
 	c := &cobra.Command{
 		Use:   "append NAME [BODY|-]...",
 		Short: "Append records to a stream",
 		Long: "Appends one record for each BODY, atomically. Without BODY, one record is read from\n" +
 			"standard input.\n\n" +
 			"If --client-id is given, it must be given once for each record. If a record is sent again\n" +
-			"with the same client id within 10 minutes, it is not appended twice.",
+			"with the same client id within 10 minutes, it is not appended twice. --remember extends\n" +
+			"that time to up to 7 days; give it with every attempt.",
 		Args: argsBetween(1, -1),
 		RunE: func(c *cobra.Command, args []string) error {
 			bodies := args[1:]
@@ -29,6 +31,9 @@ func newAppend(a *app) *cobra.Command {
 			if len(clientIDs) > 0 && len(clientIDs) != len(bodies) {
 				return usagef("give --client-id once for each record",
 					"--client-id is given %d times for %d records", len(clientIDs), len(bodies))
+			}
+			if c.Flags().Changed("remember") && (len(clientIDs) == 0 || o.Remember <= 0) {
+				return usagef("for example --client-id m-17 --remember 7d", "--remember needs --client-id, and 10m to 7d")
 			}
 			records := make([]client.Record, len(bodies))
 			for i, b := range bodies {
@@ -44,7 +49,6 @@ func newAppend(a *app) *cobra.Command {
 					records[i].ClientID = clientIDs[i]
 				}
 			}
-			var o client.AppendOptions
 			if c.Flags().Changed("expect-last-seq") {
 				if expect < 0 {
 					return usagef("0 means that the stream does not exist", "--expect-last-seq is negative")
@@ -68,6 +72,7 @@ func newAppend(a *app) *cobra.Command {
 		"client id of a record; give one for each record")
 	c.Flags().Int64Var(&expect, "expect-last-seq", 0,
 		"append only if the stream's last record has this number")
+	c.Flags().DurationVar(&o.Remember, "remember", 0, "recognise the client ids for this long, from 10m to 7d")
 	return c
 }
 

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"slices"
+
 	"github.com/spf13/cobra"
 
 	"github.com/vipkv/vipkv/kv/client"
@@ -9,6 +11,7 @@ import (
 func newRead(a *app) *cobra.Command {
 	var last, limit int
 	var o client.ReadOptions
+	var times bool
 	c := &cobra.Command{
 		Use: "read NAME", Short: "Print the records of a stream", Args: argsBetween(1, 1),
 		Long: "Prints records in the order of their numbers. --last N prints the newest N records.\n" +
@@ -17,6 +20,10 @@ func newRead(a *app) *cobra.Command {
 			f := c.Flags()
 			if f.Changed("last") && (f.Changed("after") || f.Changed("before") || f.Changed("reverse")) {
 				return usagef("", "--last cannot be combined with --after, --before or --reverse")
+			}
+			byTime := f.Changed("since") || f.Changed("until")
+			if byTime && f.Changed("last") {
+				return usagef("use --reverse --limit N", "--last cannot be combined with --since or --until")
 			}
 			if last < 0 || limit < 0 || (f.Changed("last") && last == 0) {
 				return usagef("", "--last must be positive, and --limit must not be negative")
@@ -36,7 +43,7 @@ func newRead(a *app) *cobra.Command {
 			if err != nil {
 				return streamError(args[0], err)
 			}
-			if err := a.printRecords(records); err != nil || !more || f.Changed("limit") {
+			if err := a.printRecords(records, times || byTime); err != nil || !more || f.Changed("limit") {
 				return err
 			}
 			from := "--after "
@@ -53,6 +60,9 @@ func newRead(a *app) *cobra.Command {
 	f.Uint64Var(&o.Before, "before", 0, "print records with a smaller number; 0: no limit")
 	f.BoolVar(&o.Reverse, "reverse", false, "print the newest record first")
 	f.IntVar(&limit, "limit", 100, "maximum number of records; 0: no limit")
+	f.Var(pastTime{&o.Since}, "since", "print records appended at or after this time, such as 2026-03-01T09:00Z, or 2h for two hours ago")
+	f.Var(pastTime{&o.Until}, "until", "print records appended before this time")
+	f.BoolVar(&times, "times", false, "print when each record was appended; --json, --since and --until do so too")
 	return c
 }
 
@@ -75,23 +85,35 @@ func readRecords(c *cobra.Command, cl *client.Client, name string, o client.Read
 	return out, false, nil
 }
 
-func (a *app) printRecords(records []client.Record) error {
+// printRecords prints records, in a table with their times only if times is true.
+func (a *app) printRecords(records []client.Record, times bool) error {
 	if a.json {
 		out := make([]object, len(records))
 		for i, r := range records {
-			out[i] = object{
-				"seq": r.Seq, "client_id": r.ClientID, "version": r.Version, "state": r.State.String(),
-			}.withText("version").bytes("body", r.Body)
+			out[i] = recordJSON(r)
 		}
 		return a.printJSON(object{"records": out})
 	}
-	rows := [][]string{{"SEQ", "CLIENT ID", "BODY"}}
+	rows := [][]string{{"SEQ", "APPENDED", "CLIENT ID", "BODY"}}
 	for _, r := range records {
-		body := quote(r.Body)
-		if r.State == client.RecordRedacted {
-			body = "(redacted)"
-		}
-		rows = append(rows, []string{u64(r.Seq), quote([]byte(r.ClientID)), body})
+		rows = append(rows, []string{u64(r.Seq), timeText(r.AppendTime.UnixMilli()), quote([]byte(r.ClientID)), bodyText(r)})
+	}
+	for i := 0; i < len(rows) && !times; i++ {
+		rows[i] = slices.Delete(rows[i], 1, 2)
 	}
 	return a.table(rows)
+}
+
+func recordJSON(r client.Record) object {
+	return object{
+		"seq": r.Seq, "client_id": r.ClientID, "version": r.Version, "state": r.State.String(),
+		"appended_ms": r.AppendTime.UnixMilli(),
+	}.withText("version").bytes("body", r.Body)
+}
+
+func bodyText(r client.Record) string {
+	if r.State == client.RecordRedacted {
+		return "(redacted)"
+	}
+	return quote(r.Body)
 }

@@ -16,7 +16,7 @@ func newTenant(a *app) *cobra.Command {
 	return newGroup("tenant", "Create, list, suspend and delete tenants (needs the admin credential)",
 		newTenantCreate(a), newTenantList(a), newTenantShow(a), newCredentials(a, false),
 		newTenantPlace(a), newTenantRole(a), newTenantTokenKey(a),
-		newTenantQuota(a), newTenantUsage(a), newTenantTop(a),
+		newTenantQuota(a), newTenantUsage(a), newTenantTop(a), newTenantRetain(a),
 		newTenantSuspend(a), newTenantResume(a), newTenantDelete(a))
 }
 
@@ -67,6 +67,9 @@ func newTenantShow(a *app) *cobra.Command {
 func tenantJSON(t *vipkvpb.Tenant) object {
 	o := object{
 		"id": t.Id, "name": t.Name, "state": proto.Word(t.Phase), "created_ms": t.CreatedMs, "credentials": t.Credentials,
+	}
+	if t.KeepMs != 0 {
+		o["keep_ms"] = t.KeepMs
 	}
 	if t.StoredBytes != nil {
 		o["stored_bytes"] = *t.StoredBytes

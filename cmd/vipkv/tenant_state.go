@@ -7,10 +7,12 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/input"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -105,6 +107,11 @@ func (a *app) printTenant(t *vipkvpb.Tenant) error {
 	}
 	if err := a.printTenants([]*vipkvpb.Tenant{t}); err != nil {
 		return err
+	}
+	if keep := time.Duration(t.KeepMs) * time.Millisecond; keep != 0 {
+		if err := a.printf("streams keep their records for %s by default\n", input.DurationFlag(&keep)); err != nil {
+			return err
+		}
 	}
 	if t.Deletion == nil {
 		if t.StoredBytes == nil {

@@ -44,7 +44,7 @@ func (c *Client) Redact(
 
 // Retain sets how long a stream keeps its records. The duration must be at least a minute, or 0 to keep records
 // forever. A record is truncated within an hour after it has reached that age. The call fails with the status code
-// NotFound if the stream does not exist.
+// NotFound if the stream does not exist. From then on, the tenant's default retention does not apply to the stream.
 func (c *Client) Retain(ctx context.Context, stream string, keep time.Duration) error {
 	req := &vipkvpb.RetainRequest{Stream: []byte(stream), KeepMs: ceilMs(keep),
 		RequestId: requestID(RequestID{})}

@@ -22,6 +22,8 @@ func chargeExpected(s *admission.Share, request any) error {
 		return chargePage(s, &r.MaxBytes)
 	case *vipkvpb.ReadRequest:
 		return chargePage(s, &r.MaxBytes)
+	case *vipkvpb.BatchLastRequest:
+		return chargePage(s, &r.MaxBytes)
 	case *vipkvpb.BatchAppendRequest: // the handler refuses more than MaxAppendRecords appends
 		return s.Expect(outcomeBytes * min(len(r.Appends), mvcc.MaxAppendRecords))
 	case *vipkvpb.LockRequest:

@@ -1,10 +1,11 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"sort"
+	"sync"
 
 	"github.com/vipkv/vipkv/kv/route"
 	"github.com/vipkv/vipkv/proto"
@@ -18,6 +19,8 @@ type Retention struct {
 	Router *route.Router
 	// NowMs is the cluster's time, in milliseconds since 1970.
 	NowMs func() int64
+	// DefaultKeepMs, if not nil, returns the retention of a tenant's streams that have none of their own; 0: forever.
+	DefaultKeepMs func(context.Context, proto.TenantID) (int64, error)
 }
 
 // retentionPageStreams is the number of streams listed at a time.
@@ -28,6 +31,7 @@ const retentionPageStreams = 1000
 func (r *Retention) Sweep(ctx context.Context, t proto.TenantID) (truncated int, err error) {
 	req := &vipkvpb.ListRequest{Limit: retentionPageStreams}
 	failed, firstErr := 0, error(nil)
+	byDefault := sync.OnceValues(func() (int64, error) { return r.defaultKeepMs(ctx, t) })
 	for {
 		list, err := mvcc.NewListPlan(t, req)
 		if err == nil {
@@ -39,10 +43,17 @@ func (r *Retention) Sweep(ctx context.Context, t proto.TenantID) (truncated int,
 		page := list.Response()
 		for _, s := range page.Streams {
 			req.After = s.Stream
-			if s.Head.KeepMs == 0 || s.Head.FloorSeq > s.Head.LastSeq {
-				continue // the stream keeps its records forever, or is empty
+			if s.Head.FloorSeq > s.Head.LastSeq {
+				continue // the stream is empty
 			}
-			removed, err := r.truncateExpired(ctx, t, s)
+			keepMs, removed := s.Head.KeepMs, false
+			var err error
+			if keepMs == 0 && !s.Head.KeepSet {
+				keepMs, err = byDefault()
+			}
+			if err == nil && keepMs != 0 {
+				removed, err = r.truncateExpired(ctx, t, s, keepMs)
+			}
 			if err != nil {
 				if failed++; failed == 1 {
 					firstErr = err
@@ -66,60 +77,38 @@ func (r *Retention) Sweep(ctx context.Context, t proto.TenantID) (truncated int,
 	}
 }
 
-// truncateExpired truncates a stream up to its first unexpired record. It finds that record by binary search, starting
-// at the stream's floor (its first readable sequence number). It returns true if records had expired and the truncation
-// completed.
+// defaultKeepMs returns a tenant's default retention, or 0.
+func (r *Retention) defaultKeepMs(ctx context.Context, t proto.TenantID) (int64, error) {
+	if r.DefaultKeepMs == nil {
+		return 0, nil
+	}
+	return r.DefaultKeepMs(ctx, t)
+}
+
+// truncateExpired truncates a stream up to its first record that is at most keepMs old. It returns true if records had
+// expired and the truncation completed.
 func (r *Retention) truncateExpired(
-	ctx context.Context, t proto.TenantID, s *vipkvpb.NamedHead,
+	ctx context.Context, t proto.TenantID, s *vipkvpb.NamedHead, keepMs int64,
 ) (bool, error) {
-	cutoffMs := r.NowMs() - s.Head.KeepMs
-	var readErr error
-	unexpired := func(i int) bool {
-		if readErr != nil {
-			return true
+	run := func(p route.Plan) error { return r.Router.Run(ctx, p, route.AllowAll) }
+	beforeSeq, err := seek(run, t, s, r.NowMs()-keepMs)
+	if err != nil || beforeSeq == s.Head.FloorSeq {
+		return false, err
+	}
+	if s.Head.KeepMs == 0 { // a sweep can take long, and the default may have been raised since it began
+		if now, err := r.defaultKeepMs(ctx, t); err != nil || now != keepMs {
+			return false, err
 		}
-		ms, err := r.appendedMs(ctx, t, s.Stream, s.Head.FloorSeq+uint64(i))
-		readErr = err
-		return ms >= cutoffMs
 	}
-	if unexpired(0) {
-		return false, readErr
-	}
-	n := sort.Search(int(s.Head.LastSeq-s.Head.FloorSeq)+1, unexpired)
-	if readErr != nil {
-		return false, readErr
-	}
-	beforeSeq := s.Head.FloorSeq + uint64(n)
 	req := &vipkvpb.TruncateRequest{Stream: s.Stream, BeforeSeq: beforeSeq}
 	p, err := mvcc.NewTruncatePlan(t, req)
 	if err == nil {
-		p.KeptMs = s.Head.KeepMs
-		err = r.Router.Run(ctx, p, route.AllowAll)
+		p.KeptMs = cmp.Or(s.Head.KeepMs, mvcc.KeptByDefault)
+		err = run(p)
 	}
 	var conflict *rpcerr.StreamConflictError
 	if errors.As(err, &conflict) {
 		return false, nil // the stream's retention time has changed; the next sweep uses the new one
 	}
 	return err == nil, err
-}
-
-// appendedMs returns the time at which a record was appended, in milliseconds since 1970, or 0 if the record is gone.
-func (r *Retention) appendedMs(
-	ctx context.Context, t proto.TenantID, stream []byte, seq uint64,
-) (int64, error) {
-	p, err := mvcc.NewReadPlan(t, &vipkvpb.ReadRequest{
-		Stream: stream, BeforeSeq: seq + 1, Reverse: true, Limit: 1, MaxBytes: 1,
-	})
-	if err == nil {
-		err = r.Router.Run(ctx, p, route.AllowAll)
-	}
-	if err != nil || len(p.Response().Records) == 0 {
-		return 0, err
-	}
-	rec := p.Response().Records[0]
-	at := rec.Version
-	if rec.AppendedVersion != 0 { // Version is the time of a later Replace or Redact
-		at = rec.AppendedVersion
-	}
-	return proto.Timestamp(at).Physical(), nil
 }

@@ -15,7 +15,7 @@ const retentionEvery = 30 * time.Minute
 
 // enforceRetention periodically deletes the expired records of all streams that have a retention time, until ctx ends.
 func (n *Node) enforceRetention(ctx context.Context) error {
-	r := gateway.Retention{Router: n.member.Router(), NowMs: n.member.ClusterMs}
+	r := gateway.Retention{Router: n.member.Router(), NowMs: n.member.ClusterMs, DefaultKeepMs: n.registry.Retention}
 	for (wait.Real{}).Sleep(ctx, retentionEvery) == nil {
 		tenants, err := n.tenantsToSweep(ctx)
 		if err != nil {

@@ -15,6 +15,7 @@ const (
 	writeUnitBytes = 1 << 10
 	readUnitBytes  = 4 << 10
 	itemBytes      = 64 // what each item of a page counts besides its own bytes
+	seekUnits      = 10 // a Seek reads one record for each doubling of the stream
 )
 
 // isFree reports whether a method costs nothing and is never refused. Clients call these methods by themselves.
@@ -66,6 +67,8 @@ func priceOf(request any) (p price) {
 		p.units = writeUnits(r.Key, nil)
 	case *vipkvpb.AddRequest:
 		p.units, p.addsData = writeUnits(r.Key, nil), true
+	case *vipkvpb.AddExpiringRequest:
+		p.units, p.addsData = writeUnits(r.Key, nil), true
 	case *vipkvpb.SetMaxRequest:
 		p.units, p.addsData = writeUnits(r.Key, nil), true
 	case *vipkvpb.CommitRequest:
@@ -88,6 +91,12 @@ func priceOf(request any) (p price) {
 		p.units, p.addsData = writeUnits(nil, r.Body), true
 	case *vipkvpb.BatchGetRequest:
 		p.units, p.answer = int64(len(r.Keys)), pageAnswer
+	case *vipkvpb.AppendRememberedRequest:
+		p.units, p.addsData = appendUnits(r.Append)+int64(len(r.Append.GetRecords())), true
+	case *vipkvpb.SeekRequest:
+		p.units = seekUnits
+	case *vipkvpb.BatchLastRequest:
+		p.units, p.answer = int64(len(r.Streams)), pageAnswer
 	case *vipkvpb.BatchHeadRequest:
 		p.units = int64(len(r.Streams))
 	case *vipkvpb.ScanRequest, *vipkvpb.ReadRequest, *vipkvpb.ListRequest:
@@ -107,6 +116,11 @@ func surchargeOf(request, answer any) (units int64) {
 	case *vipkvpb.BatchGetResponse:
 		for _, item := range a.GetItems() {
 			units += started(len(item.Value), readUnitBytes) - 1
+		}
+		return units
+	case *vipkvpb.BatchLastResponse:
+		for _, last := range a.GetStreams() {
+			units += started(len(last.GetRecord().GetBody()), readUnitBytes) - 1
 		}
 		return units
 	case *vipkvpb.DeleteRangeResponse:

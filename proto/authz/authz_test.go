@@ -48,7 +48,7 @@ func methods(pkg protoreflect.FullName) (names []string) {
 // list, so that its permission is a decision.
 func TestRules(t *testing.T) {
 	reads := map[string]string{
-		"KV": "Get BatchGet Scan Begin Progress Barriers Versions Locks Locate", "Streams": "Read Head BatchHead List",
+		"KV": "Get BatchGet Scan Begin Progress Barriers Versions Locks Locate", "Streams": "Read Seek BatchLast Head BatchHead List",
 		"Admin": "GetDecommission GetTenantPlacement GetRange ListOperators " +
 			"ListEvents GetRole ListRoles ListTokenKeys " +
 			"GetTenant ListTenants ListCredentials ListRootKeys GetAuthority ListNodes ListRanges Status Profile " +
@@ -57,14 +57,14 @@ func TestRules(t *testing.T) {
 			"UpgradeStatus ListSettings",
 	}
 	writes := map[string]string{
-		"KV":      "Put Delete DeleteRange Add SetMax Lock Commit SetBarrier ReleaseBarrier",
-		"Streams": "Append BatchAppend Replace Redact Truncate Retain",
+		"KV":      "Put Delete DeleteRange Add AddExpiring SetMax Lock Commit SetBarrier ReleaseBarrier",
+		"Streams": "Append AppendRemembered BatchAppend Replace Redact Truncate Retain",
 		"Admin": "DecommissionNode MarkNodeDead PlaceTenant ConfirmTenantPlacement MoveReplica CancelOperator " +
 			"CreateLimitedCredential SetRole DeleteRole AddTokenKey RevokeTokenKey " +
 			"MergeRange VerifyRange ConfirmRecovery " +
 			"CreateTenant CreateCredential RevokeCredential SuspendTenant ResumeTenant DeleteTenant " +
 			"ActivateRootKey ReplaceAuthority EndAuthority TransferLeader SplitRange CreateJoinToken CorrectClock " +
-			"SetQuota " +
+			"SetQuota SetTenantRetention " +
 			"RemoveNode DrainNode FinishUpgrade ChangeSettings",
 	}
 	want := map[string]Rule{}

@@ -125,7 +125,11 @@ func TestRequestsAgainstNaiveCheck(t *testing.T) {
 				&vipkvpb.CommitRequest{Unchanged: []*vipkvpb.Unchanged{{Start: a, End: b}}}:          n.mayAll(inSpan, read),
 				&vipkvpb.CommitRequest{Appends: []*vipkvpb.AppendRequest{appendA},
 					Conditions: []*vipkvpb.Condition{{Key: b}}}: n.may(a, appendTo) && n.may(b, read),
-				"a request of a later version": false,
+				&vipkvpb.AddExpiringRequest{Key: a}:               n.may(a, write, read),
+				&vipkvpb.SeekRequest{Stream: a}:                   n.may(a, read),
+				&vipkvpb.BatchLastRequest{Streams: both}:          n.may(a, read) && n.may(b, read),
+				&vipkvpb.AppendRememberedRequest{Append: appendA}: n.may(a, appendTo),
+				"a request of a later version":                    false,
 			} {
 				if err := rule.CheckRequest(p, "m", request); (err == nil) != want {
 					t.Fatalf("%T %v: %v, want permitted: %v", request, request, err, want)

@@ -59,6 +59,8 @@ func (c *checker) request(request any) {
 		c.span(read, "keys", r.Start, r.End)
 	case *vipkvpb.AddRequest:
 		c.number(r.Key)
+	case *vipkvpb.AddExpiringRequest:
+		c.number(r.Key)
 	case *vipkvpb.SetMaxRequest:
 		c.number(r.Key)
 	case *vipkvpb.CommitRequest:
@@ -91,6 +93,14 @@ func (c *checker) streamRequest(request any) {
 		c.appends(r.Appends...)
 	case *vipkvpb.ReadRequest:
 		c.stream(read, r.Stream)
+	case *vipkvpb.AppendRememberedRequest:
+		c.appends(r.Append)
+	case *vipkvpb.SeekRequest:
+		c.stream(read, r.Stream)
+	case *vipkvpb.BatchLastRequest:
+		for _, name := range r.Streams {
+			c.stream(read, name)
+		}
 	case *vipkvpb.HeadRequest:
 		c.stream(read, r.Stream)
 	case *vipkvpb.BatchHeadRequest:

@@ -27,6 +27,7 @@ const (
 	Checks                            // comparisons of replicas, with their log entry and settings; the setting events-keep
 	Placement                         // tenants' policies, pools, and nodes that are decommissioned or declared dead
 	Merges                            // merges of ranges, and the reasons for splits
+	Conversations                     // remembered client ids, a default retention for each tenant, AddExpiring and BatchLast
 	end
 )
 

@@ -26,6 +26,8 @@ func (c *Command) parseKV() error {
 		return c.deleteRange(r)
 	case *vipkvpb.AddRequest:
 		return c.add(r)
+	case *vipkvpb.AddExpiringRequest:
+		return c.addExpiring(r)
 	case *vipkvpb.SetMaxRequest:
 		return c.setMax(r)
 	case *vipkvpb.CommitRequest:

@@ -12,6 +12,10 @@ func (c *Command) parseStreams() error {
 	switch r := c.Message.(type) {
 	case *vipkvpb.AppendRequest:
 		return c.append(r)
+	case *vipkvpb.AppendRememberedRequest:
+		return c.appendRemembered(r)
+	case *vipkvpb.BatchLastRequest:
+		return c.batchLast(r)
 	case *vipkvpb.BatchAppendRequest:
 		return c.batchAppend(r)
 	case *vipkvpb.ReadRequest:

@@ -323,9 +323,17 @@ func validRecord(stream []byte, seq uint64) error {
 	return validStream(stream)
 }
 
-func validRetain(r *vipkvpb.RetainRequest) error {
-	if r.KeepMs != 0 && (r.KeepMs < minKeepMillis || r.KeepMs > maxTTLMillis) {
+// ValidKeep checks a retention time in milliseconds.
+func ValidKeep(ms int64) error {
+	if ms != 0 && (ms < minKeepMillis || ms > maxTTLMillis) {
 		return rpcerr.Invalid("keep_ms", "must be between a minute and 100 years, or 0 for no limit")
+	}
+	return nil
+}
+
+func validRetain(r *vipkvpb.RetainRequest) error {
+	if err := ValidKeep(r.KeepMs); err != nil {
+		return err
 	}
 	if err := validStream(r.Stream); err != nil {
 		return err

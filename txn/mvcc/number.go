@@ -23,6 +23,9 @@ type numberChange struct {
 	change func(was int64) (next int64, ok bool)
 	// isSetMax is true for a SetMax. Its request id is recorded even if the number stays the same; see eval.number.
 	isSetMax bool
+	// ttlMs, if not 0, is the time to live for a key that has none. If renew is true, it also replaces an existing one.
+	ttlMs int64
+	renew bool
 }
 
 func numberDigest(op byte, key []byte, operand int64) []byte {
@@ -50,6 +53,22 @@ func (c *Command) add(r *vipkvpb.AddRequest) error {
 		digest: numberDigest('a', r.Key, r.By), change: adding(r.By)})
 }
 
+func (c *Command) addExpiring(r *vipkvpb.AddExpiringRequest) error {
+	if r.TtlMs <= 0 || r.TtlMs > maxTTLMillis {
+		return rpcerr.Invalid("ttl_ms", "must be between 1 ms and 100 years")
+	}
+	op := byte('t')
+	if r.Renew {
+		op = 'r'
+	}
+	d := newDigester(op)
+	d.bytes(r.Key)
+	d.number(uint64(r.By))
+	d.number(uint64(r.TtlMs))
+	return c.number(&numberChange{key: r.Key, id: &r.RequestId,
+		digest: d.sum(), change: adding(r.By), ttlMs: r.TtlMs, renew: r.Renew})
+}
+
 func (c *Command) setMax(r *vipkvpb.SetMaxRequest) error {
 	return c.number(&numberChange{key: r.Key, id: &r.RequestId,
 		digest: numberDigest('m', r.Key, r.Value), change: raising(r.Value), isSetMax: true})
@@ -72,7 +91,8 @@ func (c *Command) number(n *numberChange) error {
 // number applies n to its key. If an earlier attempt of the request applied it, number returns that attempt's result.
 //
 // If the number stays the same, nothing is written, except by a SetMax with a request id. Its id must be recorded.
-// Otherwise a delayed copy of the request could raise the number after another write has lowered it.
+// Otherwise a delayed copy of the request could raise the number after another write has lowered it. An Add with a
+// time to live is always written, for the same reason.
 func (e *eval) number(n *numberChange) (*vipkvpb.NumberResponse, error) {
 	key := keys.Plain(e.Tenant, n.key)
 	ch := change{mutations: []*vipkvpb.Mutation{{Key: n.key}}, id: *n.id}
@@ -94,7 +114,7 @@ func (e *eval) number(n *numberChange) (*vipkvpb.NumberResponse, error) {
 	}
 	next, ok := n.change(resp.Value)
 	switch {
-	case resp.Duplicate || next == resp.Value && (!n.isSetMax || *n.id == nil):
+	case resp.Duplicate || next == resp.Value && n.ttlMs == 0 && (!n.isSetMax || *n.id == nil):
 		return resp, nil
 	case !ok:
 		return nil, errOverflow()
@@ -102,6 +122,9 @@ func (e *eval) number(n *numberChange) (*vipkvpb.NumberResponse, error) {
 	h := header{kind: kindPut, start: e.Now}
 	if exists {
 		h.expiry = last.expiry
+	}
+	if n.ttlMs != 0 && (h.expiry == 0 || n.renew) {
+		h.expiry = e.Now.Physical() + n.ttlMs
 	}
 	if *n.id != nil {
 		h.hasID, h.id = true, reqid.ID((*n.id).Id)

@@ -101,6 +101,7 @@ func (h *headRow) response() *vipkvpb.HeadResponse {
 	return &vipkvpb.HeadResponse{
 		Exists: true, LastSeq: h.last, FloorSeq: h.floor,
 		Epoch: bytes.Clone(h.epoch[:]), LastVersion: uint64(h.lastVersion), KeepMs: h.keepMs,
+		KeepSet: h.keepIssuedMs != 0,
 	}
 }
 

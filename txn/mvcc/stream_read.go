@@ -177,7 +177,7 @@ func (e *eval) truncate(
 		if a.h.version == 0 && r.BeforeSeq == 1 {
 			return &vipkvpb.TruncateResponse{FloorSeq: 1}, nil, nil
 		}
-		if keptMs != 0 && keptMs != a.h.keepMs {
+		if !a.h.stillKeeps(keptMs) {
 			return nil, nil, a.conflict("the stream's retention time has changed")
 		}
 		if floor, err = a.moveFloor(r); err != nil {
@@ -189,6 +189,14 @@ func (e *eval) truncate(
 		return nil, nil, err
 	}
 	return &vipkvpb.TruncateResponse{FloorSeq: floor}, resume, nil
+}
+
+// KeptByDefault is Request.KeptMs of a Truncate by the tenant's default retention.
+const KeptByDefault = -1
+
+// stillKeeps reports whether the stream has the retention on which a Truncate relies (Request.KeptMs).
+func (h *headRow) stillKeeps(keptMs int64) bool {
+	return keptMs == 0 || keptMs == h.keepMs || keptMs == KeptByDefault && h.keepIssuedMs == 0
 }
 
 // moveFloor raises the floor to r.BeforeSeq and returns it. If this truncates open records, moveFloor saves their ids

@@ -192,6 +192,7 @@ type Tenant struct {
 	Credentials   uint32                 `protobuf:"varint,5,opt,name=credentials,proto3" json:"credentials,omitempty"`
 	Deletion      *Deletion              `protobuf:"bytes,6,opt,name=deletion,proto3" json:"deletion,omitempty"`                                 // only in the phase DELETING
 	StoredBytes   *uint64                `protobuf:"varint,7,opt,name=stored_bytes,json=storedBytes,proto3,oneof" json:"stored_bytes,omitempty"` // only from GetTenant; absent while a range is not counted
+	KeepMs        int64                  `protobuf:"varint,8,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"`                      // the default retention of its streams; 0: forever
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -275,6 +276,101 @@ func (x *Tenant) GetStoredBytes() uint64 {
 	return 0
 }
 
+func (x *Tenant) GetKeepMs() int64 {
+	if x != nil {
+		return x.KeepMs
+	}
+	return 0
+}
+
+type SetTenantRetentionRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Tenant        string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	KeepMs        int64                  `protobuf:"varint,2,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"` // a minute to 100 years; 0: forever
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetTenantRetentionRequest) Reset() {
+	*x = SetTenantRetentionRequest{}
+	mi := &file_vipkv_v1_admin_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetTenantRetentionRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetTenantRetentionRequest) ProtoMessage() {}
+
+func (x *SetTenantRetentionRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_admin_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetTenantRetentionRequest.ProtoReflect.Descriptor instead.
+func (*SetTenantRetentionRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *SetTenantRetentionRequest) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *SetTenantRetentionRequest) GetKeepMs() int64 {
+	if x != nil {
+		return x.KeepMs
+	}
+	return 0
+}
+
+type SetTenantRetentionResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetTenantRetentionResponse) Reset() {
+	*x = SetTenantRetentionResponse{}
+	mi := &file_vipkv_v1_admin_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetTenantRetentionResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetTenantRetentionResponse) ProtoMessage() {}
+
+func (x *SetTenantRetentionResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_admin_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetTenantRetentionResponse.ProtoReflect.Descriptor instead.
+func (*SetTenantRetentionResponse) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{2}
+}
+
 // Deletion shows the progress of deleting a tenant.
 type Deletion struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -287,7 +383,7 @@ type Deletion struct {
 
 func (x *Deletion) Reset() {
 	*x = Deletion{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[1]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -299,7 +395,7 @@ func (x *Deletion) String() string {
 func (*Deletion) ProtoMessage() {}
 
 func (x *Deletion) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[1]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -312,7 +408,7 @@ func (x *Deletion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deletion.ProtoReflect.Descriptor instead.
 func (*Deletion) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{1}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Deletion) GetKeysDestroyed() bool {
@@ -345,7 +441,7 @@ type CreateTenantRequest struct {
 
 func (x *CreateTenantRequest) Reset() {
 	*x = CreateTenantRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[2]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -357,7 +453,7 @@ func (x *CreateTenantRequest) String() string {
 func (*CreateTenantRequest) ProtoMessage() {}
 
 func (x *CreateTenantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[2]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -370,7 +466,7 @@ func (x *CreateTenantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTenantRequest.ProtoReflect.Descriptor instead.
 func (*CreateTenantRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{2}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *CreateTenantRequest) GetName() string {
@@ -390,7 +486,7 @@ type CreateTenantResponse struct {
 
 func (x *CreateTenantResponse) Reset() {
 	*x = CreateTenantResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[3]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -402,7 +498,7 @@ func (x *CreateTenantResponse) String() string {
 func (*CreateTenantResponse) ProtoMessage() {}
 
 func (x *CreateTenantResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[3]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -415,7 +511,7 @@ func (x *CreateTenantResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateTenantResponse.ProtoReflect.Descriptor instead.
 func (*CreateTenantResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{3}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *CreateTenantResponse) GetTenant() *Tenant {
@@ -441,7 +537,7 @@ type GetTenantRequest struct {
 
 func (x *GetTenantRequest) Reset() {
 	*x = GetTenantRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[4]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -453,7 +549,7 @@ func (x *GetTenantRequest) String() string {
 func (*GetTenantRequest) ProtoMessage() {}
 
 func (x *GetTenantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[4]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -466,7 +562,7 @@ func (x *GetTenantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTenantRequest.ProtoReflect.Descriptor instead.
 func (*GetTenantRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{4}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *GetTenantRequest) GetName() string {
@@ -486,7 +582,7 @@ type ListTenantsRequest struct {
 
 func (x *ListTenantsRequest) Reset() {
 	*x = ListTenantsRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[5]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -498,7 +594,7 @@ func (x *ListTenantsRequest) String() string {
 func (*ListTenantsRequest) ProtoMessage() {}
 
 func (x *ListTenantsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[5]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -511,7 +607,7 @@ func (x *ListTenantsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTenantsRequest.ProtoReflect.Descriptor instead.
 func (*ListTenantsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{5}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ListTenantsRequest) GetLimit() uint32 {
@@ -538,7 +634,7 @@ type ListTenantsResponse struct {
 
 func (x *ListTenantsResponse) Reset() {
 	*x = ListTenantsResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[6]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -550,7 +646,7 @@ func (x *ListTenantsResponse) String() string {
 func (*ListTenantsResponse) ProtoMessage() {}
 
 func (x *ListTenantsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[6]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -563,7 +659,7 @@ func (x *ListTenantsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListTenantsResponse.ProtoReflect.Descriptor instead.
 func (*ListTenantsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{6}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ListTenantsResponse) GetTenants() []*Tenant {
@@ -594,7 +690,7 @@ type Credential struct {
 
 func (x *Credential) Reset() {
 	*x = Credential{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[7]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -606,7 +702,7 @@ func (x *Credential) String() string {
 func (*Credential) ProtoMessage() {}
 
 func (x *Credential) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[7]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -619,7 +715,7 @@ func (x *Credential) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Credential.ProtoReflect.Descriptor instead.
 func (*Credential) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{7}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Credential) GetId() string {
@@ -668,7 +764,7 @@ type CreateCredentialRequest struct {
 
 func (x *CreateCredentialRequest) Reset() {
 	*x = CreateCredentialRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[8]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -680,7 +776,7 @@ func (x *CreateCredentialRequest) String() string {
 func (*CreateCredentialRequest) ProtoMessage() {}
 
 func (x *CreateCredentialRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[8]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -693,7 +789,7 @@ func (x *CreateCredentialRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateCredentialRequest.ProtoReflect.Descriptor instead.
 func (*CreateCredentialRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{8}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *CreateCredentialRequest) GetTenant() string {
@@ -727,7 +823,7 @@ type CreateCredentialResponse struct {
 
 func (x *CreateCredentialResponse) Reset() {
 	*x = CreateCredentialResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[9]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -739,7 +835,7 @@ func (x *CreateCredentialResponse) String() string {
 func (*CreateCredentialResponse) ProtoMessage() {}
 
 func (x *CreateCredentialResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[9]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -752,7 +848,7 @@ func (x *CreateCredentialResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateCredentialResponse.ProtoReflect.Descriptor instead.
 func (*CreateCredentialResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{9}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CreateCredentialResponse) GetCredential() string {
@@ -781,7 +877,7 @@ type ListCredentialsRequest struct {
 
 func (x *ListCredentialsRequest) Reset() {
 	*x = ListCredentialsRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[10]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -793,7 +889,7 @@ func (x *ListCredentialsRequest) String() string {
 func (*ListCredentialsRequest) ProtoMessage() {}
 
 func (x *ListCredentialsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[10]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -806,7 +902,7 @@ func (x *ListCredentialsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCredentialsRequest.ProtoReflect.Descriptor instead.
 func (*ListCredentialsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{10}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ListCredentialsRequest) GetTenant() string {
@@ -847,7 +943,7 @@ type ListCredentialsResponse struct {
 
 func (x *ListCredentialsResponse) Reset() {
 	*x = ListCredentialsResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[11]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -859,7 +955,7 @@ func (x *ListCredentialsResponse) String() string {
 func (*ListCredentialsResponse) ProtoMessage() {}
 
 func (x *ListCredentialsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[11]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -872,7 +968,7 @@ func (x *ListCredentialsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCredentialsResponse.ProtoReflect.Descriptor instead.
 func (*ListCredentialsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{11}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListCredentialsResponse) GetCredentials() []*Credential {
@@ -900,7 +996,7 @@ type RevokeCredentialRequest struct {
 
 func (x *RevokeCredentialRequest) Reset() {
 	*x = RevokeCredentialRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[12]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -912,7 +1008,7 @@ func (x *RevokeCredentialRequest) String() string {
 func (*RevokeCredentialRequest) ProtoMessage() {}
 
 func (x *RevokeCredentialRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[12]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -925,7 +1021,7 @@ func (x *RevokeCredentialRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCredentialRequest.ProtoReflect.Descriptor instead.
 func (*RevokeCredentialRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *RevokeCredentialRequest) GetTenant() string {
@@ -957,7 +1053,7 @@ type RevokeCredentialResponse struct {
 
 func (x *RevokeCredentialResponse) Reset() {
 	*x = RevokeCredentialResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[13]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -969,7 +1065,7 @@ func (x *RevokeCredentialResponse) String() string {
 func (*RevokeCredentialResponse) ProtoMessage() {}
 
 func (x *RevokeCredentialResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[13]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -982,7 +1078,7 @@ func (x *RevokeCredentialResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeCredentialResponse.ProtoReflect.Descriptor instead.
 func (*RevokeCredentialResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 type SuspendTenantRequest struct {
@@ -994,7 +1090,7 @@ type SuspendTenantRequest struct {
 
 func (x *SuspendTenantRequest) Reset() {
 	*x = SuspendTenantRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[14]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1006,7 +1102,7 @@ func (x *SuspendTenantRequest) String() string {
 func (*SuspendTenantRequest) ProtoMessage() {}
 
 func (x *SuspendTenantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[14]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1019,7 +1115,7 @@ func (x *SuspendTenantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SuspendTenantRequest.ProtoReflect.Descriptor instead.
 func (*SuspendTenantRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SuspendTenantRequest) GetName() string {
@@ -1038,7 +1134,7 @@ type ResumeTenantRequest struct {
 
 func (x *ResumeTenantRequest) Reset() {
 	*x = ResumeTenantRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[15]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1050,7 +1146,7 @@ func (x *ResumeTenantRequest) String() string {
 func (*ResumeTenantRequest) ProtoMessage() {}
 
 func (x *ResumeTenantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[15]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1063,7 +1159,7 @@ func (x *ResumeTenantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeTenantRequest.ProtoReflect.Descriptor instead.
 func (*ResumeTenantRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ResumeTenantRequest) GetName() string {
@@ -1082,7 +1178,7 @@ type DeleteTenantRequest struct {
 
 func (x *DeleteTenantRequest) Reset() {
 	*x = DeleteTenantRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[16]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1094,7 +1190,7 @@ func (x *DeleteTenantRequest) String() string {
 func (*DeleteTenantRequest) ProtoMessage() {}
 
 func (x *DeleteTenantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[16]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1107,7 +1203,7 @@ func (x *DeleteTenantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteTenantRequest.ProtoReflect.Descriptor instead.
 func (*DeleteTenantRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *DeleteTenantRequest) GetName() string {
@@ -1128,7 +1224,7 @@ type Authority struct {
 
 func (x *Authority) Reset() {
 	*x = Authority{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[17]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1140,7 +1236,7 @@ func (x *Authority) String() string {
 func (*Authority) ProtoMessage() {}
 
 func (x *Authority) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[17]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1153,7 +1249,7 @@ func (x *Authority) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Authority.ProtoReflect.Descriptor instead.
 func (*Authority) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Authority) GetFingerprint() string {
@@ -1185,7 +1281,7 @@ type GetAuthorityRequest struct {
 
 func (x *GetAuthorityRequest) Reset() {
 	*x = GetAuthorityRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[18]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1197,7 +1293,7 @@ func (x *GetAuthorityRequest) String() string {
 func (*GetAuthorityRequest) ProtoMessage() {}
 
 func (x *GetAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[18]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1210,7 +1306,7 @@ func (x *GetAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*GetAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{20}
 }
 
 type ReplaceAuthorityRequest struct {
@@ -1221,7 +1317,7 @@ type ReplaceAuthorityRequest struct {
 
 func (x *ReplaceAuthorityRequest) Reset() {
 	*x = ReplaceAuthorityRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[19]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1233,7 +1329,7 @@ func (x *ReplaceAuthorityRequest) String() string {
 func (*ReplaceAuthorityRequest) ProtoMessage() {}
 
 func (x *ReplaceAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[19]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1246,7 +1342,7 @@ func (x *ReplaceAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{21}
 }
 
 type EndAuthorityRequest struct {
@@ -1257,7 +1353,7 @@ type EndAuthorityRequest struct {
 
 func (x *EndAuthorityRequest) Reset() {
 	*x = EndAuthorityRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[20]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1269,7 +1365,7 @@ func (x *EndAuthorityRequest) String() string {
 func (*EndAuthorityRequest) ProtoMessage() {}
 
 func (x *EndAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[20]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1282,7 +1378,7 @@ func (x *EndAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*EndAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{20}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
 type RootKeyInfo struct {
@@ -1297,7 +1393,7 @@ type RootKeyInfo struct {
 
 func (x *RootKeyInfo) Reset() {
 	*x = RootKeyInfo{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[21]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1309,7 +1405,7 @@ func (x *RootKeyInfo) String() string {
 func (*RootKeyInfo) ProtoMessage() {}
 
 func (x *RootKeyInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[21]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1322,7 +1418,7 @@ func (x *RootKeyInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RootKeyInfo.ProtoReflect.Descriptor instead.
 func (*RootKeyInfo) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{21}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *RootKeyInfo) GetId() string {
@@ -1361,7 +1457,7 @@ type ListRootKeysRequest struct {
 
 func (x *ListRootKeysRequest) Reset() {
 	*x = ListRootKeysRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[22]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1373,7 +1469,7 @@ func (x *ListRootKeysRequest) String() string {
 func (*ListRootKeysRequest) ProtoMessage() {}
 
 func (x *ListRootKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[22]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1386,7 +1482,7 @@ func (x *ListRootKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRootKeysRequest.ProtoReflect.Descriptor instead.
 func (*ListRootKeysRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{22}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{24}
 }
 
 type ListRootKeysResponse struct {
@@ -1398,7 +1494,7 @@ type ListRootKeysResponse struct {
 
 func (x *ListRootKeysResponse) Reset() {
 	*x = ListRootKeysResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[23]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1410,7 +1506,7 @@ func (x *ListRootKeysResponse) String() string {
 func (*ListRootKeysResponse) ProtoMessage() {}
 
 func (x *ListRootKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[23]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1423,7 +1519,7 @@ func (x *ListRootKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRootKeysResponse.ProtoReflect.Descriptor instead.
 func (*ListRootKeysResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{23}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ListRootKeysResponse) GetKeys() []*RootKeyInfo {
@@ -1442,7 +1538,7 @@ type ActivateRootKeyRequest struct {
 
 func (x *ActivateRootKeyRequest) Reset() {
 	*x = ActivateRootKeyRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[24]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1454,7 +1550,7 @@ func (x *ActivateRootKeyRequest) String() string {
 func (*ActivateRootKeyRequest) ProtoMessage() {}
 
 func (x *ActivateRootKeyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[24]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1467,7 +1563,7 @@ func (x *ActivateRootKeyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateRootKeyRequest.ProtoReflect.Descriptor instead.
 func (*ActivateRootKeyRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{24}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ActivateRootKeyRequest) GetId() string {
@@ -1485,7 +1581,7 @@ type ActivateRootKeyResponse struct {
 
 func (x *ActivateRootKeyResponse) Reset() {
 	*x = ActivateRootKeyResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[25]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1497,7 +1593,7 @@ func (x *ActivateRootKeyResponse) String() string {
 func (*ActivateRootKeyResponse) ProtoMessage() {}
 
 func (x *ActivateRootKeyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[25]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1510,7 +1606,7 @@ func (x *ActivateRootKeyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ActivateRootKeyResponse.ProtoReflect.Descriptor instead.
 func (*ActivateRootKeyResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{25}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{27}
 }
 
 type Node struct {
@@ -1539,7 +1635,7 @@ type Node struct {
 
 func (x *Node) Reset() {
 	*x = Node{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[26]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1551,7 +1647,7 @@ func (x *Node) String() string {
 func (*Node) ProtoMessage() {}
 
 func (x *Node) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[26]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1564,7 +1660,7 @@ func (x *Node) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Node.ProtoReflect.Descriptor instead.
 func (*Node) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{26}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Node) GetId() uint64 {
@@ -1701,7 +1797,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[27]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1713,7 +1809,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[27]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1726,7 +1822,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{27}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{29}
 }
 
 type ListNodesResponse struct {
@@ -1738,7 +1834,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[28]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1750,7 +1846,7 @@ func (x *ListNodesResponse) String() string {
 func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[28]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1763,7 +1859,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{28}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ListNodesResponse) GetNodes() []*Node {
@@ -1786,7 +1882,7 @@ type ReplicaInfo struct {
 
 func (x *ReplicaInfo) Reset() {
 	*x = ReplicaInfo{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[29]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1798,7 +1894,7 @@ func (x *ReplicaInfo) String() string {
 func (*ReplicaInfo) ProtoMessage() {}
 
 func (x *ReplicaInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[29]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1811,7 +1907,7 @@ func (x *ReplicaInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaInfo.ProtoReflect.Descriptor instead.
 func (*ReplicaInfo) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{29}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ReplicaInfo) GetStoreId() uint64 {
@@ -1868,7 +1964,7 @@ type RangeInfo struct {
 
 func (x *RangeInfo) Reset() {
 	*x = RangeInfo{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[30]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1880,7 +1976,7 @@ func (x *RangeInfo) String() string {
 func (*RangeInfo) ProtoMessage() {}
 
 func (x *RangeInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[30]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1893,7 +1989,7 @@ func (x *RangeInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeInfo.ProtoReflect.Descriptor instead.
 func (*RangeInfo) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{30}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RangeInfo) GetId() uint64 {
@@ -1982,7 +2078,7 @@ type GetRangeRequest struct {
 
 func (x *GetRangeRequest) Reset() {
 	*x = GetRangeRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[31]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1994,7 +2090,7 @@ func (x *GetRangeRequest) String() string {
 func (*GetRangeRequest) ProtoMessage() {}
 
 func (x *GetRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[31]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2007,7 +2103,7 @@ func (x *GetRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetRangeRequest.ProtoReflect.Descriptor instead.
 func (*GetRangeRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{31}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *GetRangeRequest) GetRangeId() uint64 {
@@ -2027,7 +2123,7 @@ type ListRangesRequest struct {
 
 func (x *ListRangesRequest) Reset() {
 	*x = ListRangesRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[32]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2039,7 +2135,7 @@ func (x *ListRangesRequest) String() string {
 func (*ListRangesRequest) ProtoMessage() {}
 
 func (x *ListRangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[32]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2052,7 +2148,7 @@ func (x *ListRangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRangesRequest.ProtoReflect.Descriptor instead.
 func (*ListRangesRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{32}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ListRangesRequest) GetLimit() uint32 {
@@ -2079,7 +2175,7 @@ type ListRangesResponse struct {
 
 func (x *ListRangesResponse) Reset() {
 	*x = ListRangesResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[33]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2091,7 +2187,7 @@ func (x *ListRangesResponse) String() string {
 func (*ListRangesResponse) ProtoMessage() {}
 
 func (x *ListRangesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[33]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2104,7 +2200,7 @@ func (x *ListRangesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRangesResponse.ProtoReflect.Descriptor instead.
 func (*ListRangesResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{33}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ListRangesResponse) GetRanges() []*RangeInfo {
@@ -2129,7 +2225,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[34]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2141,7 +2237,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[34]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2154,7 +2250,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{34}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{36}
 }
 
 type StatusResponse struct {
@@ -2180,7 +2276,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[35]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2192,7 +2288,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[35]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2205,7 +2301,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{35}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *StatusResponse) GetClusterId() string {
@@ -2309,7 +2405,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[36]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2321,7 +2417,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[36]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2334,7 +2430,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{36}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *TransferLeaderRequest) GetRangeId() uint64 {
@@ -2359,7 +2455,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[37]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2371,7 +2467,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[37]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2384,7 +2480,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{37}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{39}
 }
 
 type SplitRangeRequest struct {
@@ -2396,7 +2492,7 @@ type SplitRangeRequest struct {
 
 func (x *SplitRangeRequest) Reset() {
 	*x = SplitRangeRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[38]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2408,7 +2504,7 @@ func (x *SplitRangeRequest) String() string {
 func (*SplitRangeRequest) ProtoMessage() {}
 
 func (x *SplitRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[38]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2421,7 +2517,7 @@ func (x *SplitRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitRangeRequest.ProtoReflect.Descriptor instead.
 func (*SplitRangeRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{38}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *SplitRangeRequest) GetKey() []byte {
@@ -2441,7 +2537,7 @@ type SplitRangeResponse struct {
 
 func (x *SplitRangeResponse) Reset() {
 	*x = SplitRangeResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[39]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2453,7 +2549,7 @@ func (x *SplitRangeResponse) String() string {
 func (*SplitRangeResponse) ProtoMessage() {}
 
 func (x *SplitRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[39]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2466,7 +2562,7 @@ func (x *SplitRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitRangeResponse.ProtoReflect.Descriptor instead.
 func (*SplitRangeResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{39}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *SplitRangeResponse) GetRangeId() uint64 {
@@ -2493,7 +2589,7 @@ type MergeRangeRequest struct {
 
 func (x *MergeRangeRequest) Reset() {
 	*x = MergeRangeRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[40]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2505,7 +2601,7 @@ func (x *MergeRangeRequest) String() string {
 func (*MergeRangeRequest) ProtoMessage() {}
 
 func (x *MergeRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[40]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2518,7 +2614,7 @@ func (x *MergeRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeRangeRequest.ProtoReflect.Descriptor instead.
 func (*MergeRangeRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{40}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *MergeRangeRequest) GetRangeId() uint64 {
@@ -2546,7 +2642,7 @@ type MergeRangeResponse struct {
 
 func (x *MergeRangeResponse) Reset() {
 	*x = MergeRangeResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[41]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2558,7 +2654,7 @@ func (x *MergeRangeResponse) String() string {
 func (*MergeRangeResponse) ProtoMessage() {}
 
 func (x *MergeRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[41]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2571,7 +2667,7 @@ func (x *MergeRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeRangeResponse.ProtoReflect.Descriptor instead.
 func (*MergeRangeResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{41}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *MergeRangeResponse) GetRightRangeId() uint64 {
@@ -2607,7 +2703,7 @@ type CreateJoinTokenRequest struct {
 
 func (x *CreateJoinTokenRequest) Reset() {
 	*x = CreateJoinTokenRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[42]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2619,7 +2715,7 @@ func (x *CreateJoinTokenRequest) String() string {
 func (*CreateJoinTokenRequest) ProtoMessage() {}
 
 func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[42]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2632,7 +2728,7 @@ func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{42}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *CreateJoinTokenRequest) GetValidMs() int64 {
@@ -2660,7 +2756,7 @@ type CreateJoinTokenResponse struct {
 
 func (x *CreateJoinTokenResponse) Reset() {
 	*x = CreateJoinTokenResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[43]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2672,7 +2768,7 @@ func (x *CreateJoinTokenResponse) String() string {
 func (*CreateJoinTokenResponse) ProtoMessage() {}
 
 func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[43]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2685,7 +2781,7 @@ func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{43}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *CreateJoinTokenResponse) GetToken() string {
@@ -2717,7 +2813,7 @@ type CorrectClockRequest struct {
 
 func (x *CorrectClockRequest) Reset() {
 	*x = CorrectClockRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[44]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2729,7 +2825,7 @@ func (x *CorrectClockRequest) String() string {
 func (*CorrectClockRequest) ProtoMessage() {}
 
 func (x *CorrectClockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[44]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2742,7 +2838,7 @@ func (x *CorrectClockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CorrectClockRequest.ProtoReflect.Descriptor instead.
 func (*CorrectClockRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{44}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{46}
 }
 
 type CorrectClockResponse struct {
@@ -2757,7 +2853,7 @@ type CorrectClockResponse struct {
 
 func (x *CorrectClockResponse) Reset() {
 	*x = CorrectClockResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[45]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2769,7 +2865,7 @@ func (x *CorrectClockResponse) String() string {
 func (*CorrectClockResponse) ProtoMessage() {}
 
 func (x *CorrectClockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[45]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2782,7 +2878,7 @@ func (x *CorrectClockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CorrectClockResponse.ProtoReflect.Descriptor instead.
 func (*CorrectClockResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{45}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *CorrectClockResponse) GetFromMs() int64 {
@@ -2822,7 +2918,7 @@ type RemoveNodeRequest struct {
 
 func (x *RemoveNodeRequest) Reset() {
 	*x = RemoveNodeRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[46]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2834,7 +2930,7 @@ func (x *RemoveNodeRequest) String() string {
 func (*RemoveNodeRequest) ProtoMessage() {}
 
 func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[46]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2847,7 +2943,7 @@ func (x *RemoveNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeRequest.ProtoReflect.Descriptor instead.
 func (*RemoveNodeRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{46}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RemoveNodeRequest) GetNodeId() uint64 {
@@ -2866,7 +2962,7 @@ type RemoveNodeResponse struct {
 
 func (x *RemoveNodeResponse) Reset() {
 	*x = RemoveNodeResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[47]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2878,7 +2974,7 @@ func (x *RemoveNodeResponse) String() string {
 func (*RemoveNodeResponse) ProtoMessage() {}
 
 func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[47]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2891,7 +2987,7 @@ func (x *RemoveNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveNodeResponse.ProtoReflect.Descriptor instead.
 func (*RemoveNodeResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{47}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RemoveNodeResponse) GetPeerAddress() string {
@@ -2914,7 +3010,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[48]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2926,7 +3022,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[48]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2939,7 +3035,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{48}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *DrainNodeRequest) GetNodeId() uint64 {
@@ -2971,7 +3067,7 @@ type DrainNodeResponse struct {
 
 func (x *DrainNodeResponse) Reset() {
 	*x = DrainNodeResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[49]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2983,7 +3079,7 @@ func (x *DrainNodeResponse) String() string {
 func (*DrainNodeResponse) ProtoMessage() {}
 
 func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[49]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2996,7 +3092,7 @@ func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*DrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{49}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{51}
 }
 
 type ProfileRequest struct {
@@ -3009,7 +3105,7 @@ type ProfileRequest struct {
 
 func (x *ProfileRequest) Reset() {
 	*x = ProfileRequest{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[50]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3021,7 +3117,7 @@ func (x *ProfileRequest) String() string {
 func (*ProfileRequest) ProtoMessage() {}
 
 func (x *ProfileRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[50]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3034,7 +3130,7 @@ func (x *ProfileRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProfileRequest.ProtoReflect.Descriptor instead.
 func (*ProfileRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{50}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ProfileRequest) GetKind() string {
@@ -3060,7 +3156,7 @@ type ProfileResponse struct {
 
 func (x *ProfileResponse) Reset() {
 	*x = ProfileResponse{}
-	mi := &file_vipkv_v1_admin_proto_msgTypes[51]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3072,7 +3168,7 @@ func (x *ProfileResponse) String() string {
 func (*ProfileResponse) ProtoMessage() {}
 
 func (x *ProfileResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_admin_proto_msgTypes[51]
+	mi := &file_vipkv_v1_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3085,7 +3181,7 @@ func (x *ProfileResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProfileResponse.ProtoReflect.Descriptor instead.
 func (*ProfileResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{51}
+	return file_vipkv_v1_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ProfileResponse) GetProfile() []byte {
@@ -3099,7 +3195,7 @@ var File_vipkv_v1_admin_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x14vipkv/v1/admin.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\x1a\x15vipkv/v1/events.proto\x1a\x13vipkv/v1/load.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x15vipkv/v1/quotas.proto\x1a\x18vipkv/v1/placement.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/upgrade.proto\x1a\x15vipkv/v1/verify.proto\"\x83\x02\n" +
+	"\x14vipkv/v1/admin.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\x1a\x15vipkv/v1/events.proto\x1a\x13vipkv/v1/load.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x15vipkv/v1/quotas.proto\x1a\x18vipkv/v1/placement.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/upgrade.proto\x1a\x15vipkv/v1/verify.proto\"\x9c\x02\n" +
 	"\x06Tenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12+\n" +
@@ -3108,8 +3204,13 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"created_ms\x18\x04 \x01(\x03R\tcreatedMs\x12 \n" +
 	"\vcredentials\x18\x05 \x01(\rR\vcredentials\x12.\n" +
 	"\bdeletion\x18\x06 \x01(\v2\x12.vipkv.v1.DeletionR\bdeletion\x12&\n" +
-	"\fstored_bytes\x18\a \x01(\x04H\x00R\vstoredBytes\x88\x01\x01B\x0f\n" +
-	"\r_stored_bytes\"w\n" +
+	"\fstored_bytes\x18\a \x01(\x04H\x00R\vstoredBytes\x88\x01\x01\x12\x17\n" +
+	"\akeep_ms\x18\b \x01(\x03R\x06keepMsB\x0f\n" +
+	"\r_stored_bytes\"L\n" +
+	"\x19SetTenantRetentionRequest\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x17\n" +
+	"\akeep_ms\x18\x02 \x01(\x03R\x06keepMs\"\x1c\n" +
+	"\x1aSetTenantRetentionResponse\"w\n" +
 	"\bDeletion\x12%\n" +
 	"\x0ekeys_destroyed\x18\x01 \x01(\bR\rkeysDestroyed\x12#\n" +
 	"\rbytes_deleted\x18\x02 \x01(\x04R\fbytesDeleted\x12\x1f\n" +
@@ -3321,7 +3422,7 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\x12REPLICA_ROLE_VOTER\x10\x01\x12\x18\n" +
 	"\x14REPLICA_ROLE_LEARNER\x10\x02\x12\x19\n" +
 	"\x15REPLICA_ROLE_INCOMING\x10\x03\x12\x19\n" +
-	"\x15REPLICA_ROLE_OUTGOING\x10\x042\xa3!\n" +
+	"\x15REPLICA_ROLE_OUTGOING\x10\x042\x84\"\n" +
 	"\x05Admin\x12M\n" +
 	"\fCreateTenant\x12\x1d.vipkv.v1.CreateTenantRequest\x1a\x1e.vipkv.v1.CreateTenantResponse\x12>\n" +
 	"\tGetTenant\x12\x1a.vipkv.v1.GetTenantRequest\x1a\x10.vipkv.v1.Tenant\"\x03\x90\x02\x01\x12O\n" +
@@ -3337,7 +3438,8 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"DeleteRole\x12\x1b.vipkv.v1.DeleteRoleRequest\x1a\x1c.vipkv.v1.DeleteRoleResponse\x12J\n" +
 	"\vAddTokenKey\x12\x1c.vipkv.v1.AddTokenKeyRequest\x1a\x1d.vipkv.v1.AddTokenKeyResponse\x12U\n" +
 	"\rListTokenKeys\x12\x1e.vipkv.v1.ListTokenKeysRequest\x1a\x1f.vipkv.v1.ListTokenKeysResponse\"\x03\x90\x02\x01\x12S\n" +
-	"\x0eRevokeTokenKey\x12\x1f.vipkv.v1.RevokeTokenKeyRequest\x1a .vipkv.v1.RevokeTokenKeyResponse\x126\n" +
+	"\x0eRevokeTokenKey\x12\x1f.vipkv.v1.RevokeTokenKeyRequest\x1a .vipkv.v1.RevokeTokenKeyResponse\x12_\n" +
+	"\x12SetTenantRetention\x12#.vipkv.v1.SetTenantRetentionRequest\x1a$.vipkv.v1.SetTenantRetentionResponse\x126\n" +
 	"\bSetQuota\x12\x19.vipkv.v1.SetQuotaRequest\x1a\x0f.vipkv.v1.Quota\x12?\n" +
 	"\bGetQuota\x12\x19.vipkv.v1.GetQuotaRequest\x1a\x13.vipkv.v1.TenantUse\"\x03\x90\x02\x01\x12L\n" +
 	"\n" +
@@ -3400,250 +3502,254 @@ func file_vipkv_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_vipkv_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 54)
+var file_vipkv_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 56)
 var file_vipkv_v1_admin_proto_goTypes = []any{
 	(RootKeyState)(0),                      // 0: vipkv.v1.RootKeyState
 	(NodeState)(0),                         // 1: vipkv.v1.NodeState
 	(ReplicaRole)(0),                       // 2: vipkv.v1.ReplicaRole
 	(*Tenant)(nil),                         // 3: vipkv.v1.Tenant
-	(*Deletion)(nil),                       // 4: vipkv.v1.Deletion
-	(*CreateTenantRequest)(nil),            // 5: vipkv.v1.CreateTenantRequest
-	(*CreateTenantResponse)(nil),           // 6: vipkv.v1.CreateTenantResponse
-	(*GetTenantRequest)(nil),               // 7: vipkv.v1.GetTenantRequest
-	(*ListTenantsRequest)(nil),             // 8: vipkv.v1.ListTenantsRequest
-	(*ListTenantsResponse)(nil),            // 9: vipkv.v1.ListTenantsResponse
-	(*Credential)(nil),                     // 10: vipkv.v1.Credential
-	(*CreateCredentialRequest)(nil),        // 11: vipkv.v1.CreateCredentialRequest
-	(*CreateCredentialResponse)(nil),       // 12: vipkv.v1.CreateCredentialResponse
-	(*ListCredentialsRequest)(nil),         // 13: vipkv.v1.ListCredentialsRequest
-	(*ListCredentialsResponse)(nil),        // 14: vipkv.v1.ListCredentialsResponse
-	(*RevokeCredentialRequest)(nil),        // 15: vipkv.v1.RevokeCredentialRequest
-	(*RevokeCredentialResponse)(nil),       // 16: vipkv.v1.RevokeCredentialResponse
-	(*SuspendTenantRequest)(nil),           // 17: vipkv.v1.SuspendTenantRequest
-	(*ResumeTenantRequest)(nil),            // 18: vipkv.v1.ResumeTenantRequest
-	(*DeleteTenantRequest)(nil),            // 19: vipkv.v1.DeleteTenantRequest
-	(*Authority)(nil),                      // 20: vipkv.v1.Authority
-	(*GetAuthorityRequest)(nil),            // 21: vipkv.v1.GetAuthorityRequest
-	(*ReplaceAuthorityRequest)(nil),        // 22: vipkv.v1.ReplaceAuthorityRequest
-	(*EndAuthorityRequest)(nil),            // 23: vipkv.v1.EndAuthorityRequest
-	(*RootKeyInfo)(nil),                    // 24: vipkv.v1.RootKeyInfo
-	(*ListRootKeysRequest)(nil),            // 25: vipkv.v1.ListRootKeysRequest
-	(*ListRootKeysResponse)(nil),           // 26: vipkv.v1.ListRootKeysResponse
-	(*ActivateRootKeyRequest)(nil),         // 27: vipkv.v1.ActivateRootKeyRequest
-	(*ActivateRootKeyResponse)(nil),        // 28: vipkv.v1.ActivateRootKeyResponse
-	(*Node)(nil),                           // 29: vipkv.v1.Node
-	(*ListNodesRequest)(nil),               // 30: vipkv.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),              // 31: vipkv.v1.ListNodesResponse
-	(*ReplicaInfo)(nil),                    // 32: vipkv.v1.ReplicaInfo
-	(*RangeInfo)(nil),                      // 33: vipkv.v1.RangeInfo
-	(*GetRangeRequest)(nil),                // 34: vipkv.v1.GetRangeRequest
-	(*ListRangesRequest)(nil),              // 35: vipkv.v1.ListRangesRequest
-	(*ListRangesResponse)(nil),             // 36: vipkv.v1.ListRangesResponse
-	(*StatusRequest)(nil),                  // 37: vipkv.v1.StatusRequest
-	(*StatusResponse)(nil),                 // 38: vipkv.v1.StatusResponse
-	(*TransferLeaderRequest)(nil),          // 39: vipkv.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),         // 40: vipkv.v1.TransferLeaderResponse
-	(*SplitRangeRequest)(nil),              // 41: vipkv.v1.SplitRangeRequest
-	(*SplitRangeResponse)(nil),             // 42: vipkv.v1.SplitRangeResponse
-	(*MergeRangeRequest)(nil),              // 43: vipkv.v1.MergeRangeRequest
-	(*MergeRangeResponse)(nil),             // 44: vipkv.v1.MergeRangeResponse
-	(*CreateJoinTokenRequest)(nil),         // 45: vipkv.v1.CreateJoinTokenRequest
-	(*CreateJoinTokenResponse)(nil),        // 46: vipkv.v1.CreateJoinTokenResponse
-	(*CorrectClockRequest)(nil),            // 47: vipkv.v1.CorrectClockRequest
-	(*CorrectClockResponse)(nil),           // 48: vipkv.v1.CorrectClockResponse
-	(*RemoveNodeRequest)(nil),              // 49: vipkv.v1.RemoveNodeRequest
-	(*RemoveNodeResponse)(nil),             // 50: vipkv.v1.RemoveNodeResponse
-	(*DrainNodeRequest)(nil),               // 51: vipkv.v1.DrainNodeRequest
-	(*DrainNodeResponse)(nil),              // 52: vipkv.v1.DrainNodeResponse
-	(*ProfileRequest)(nil),                 // 53: vipkv.v1.ProfileRequest
-	(*ProfileResponse)(nil),                // 54: vipkv.v1.ProfileResponse
-	nil,                                    // 55: vipkv.v1.Node.LocalityEntry
-	nil,                                    // 56: vipkv.v1.Node.PinsEntry
-	(TenantPhase)(0),                       // 57: vipkv.v1.TenantPhase
-	(*CreateLimitedCredentialRequest)(nil), // 58: vipkv.v1.CreateLimitedCredentialRequest
-	(*SetRoleRequest)(nil),                 // 59: vipkv.v1.SetRoleRequest
-	(*GetRoleRequest)(nil),                 // 60: vipkv.v1.GetRoleRequest
-	(*ListRolesRequest)(nil),               // 61: vipkv.v1.ListRolesRequest
-	(*DeleteRoleRequest)(nil),              // 62: vipkv.v1.DeleteRoleRequest
-	(*AddTokenKeyRequest)(nil),             // 63: vipkv.v1.AddTokenKeyRequest
-	(*ListTokenKeysRequest)(nil),           // 64: vipkv.v1.ListTokenKeysRequest
-	(*RevokeTokenKeyRequest)(nil),          // 65: vipkv.v1.RevokeTokenKeyRequest
-	(*SetQuotaRequest)(nil),                // 66: vipkv.v1.SetQuotaRequest
-	(*GetQuotaRequest)(nil),                // 67: vipkv.v1.GetQuotaRequest
-	(*TopTenantsRequest)(nil),              // 68: vipkv.v1.TopTenantsRequest
-	(*ListUsageRequest)(nil),               // 69: vipkv.v1.ListUsageRequest
-	(*TopRangesRequest)(nil),               // 70: vipkv.v1.TopRangesRequest
-	(*CapacityRequest)(nil),                // 71: vipkv.v1.CapacityRequest
-	(*VerifyRangeRequest)(nil),             // 72: vipkv.v1.VerifyRangeRequest
-	(*ListEventsRequest)(nil),              // 73: vipkv.v1.ListEventsRequest
-	(*ConfirmRecoveryRequest)(nil),         // 74: vipkv.v1.ConfirmRecoveryRequest
-	(*DecommissionNodeRequest)(nil),        // 75: vipkv.v1.DecommissionNodeRequest
-	(*GetDecommissionRequest)(nil),         // 76: vipkv.v1.GetDecommissionRequest
-	(*MarkNodeDeadRequest)(nil),            // 77: vipkv.v1.MarkNodeDeadRequest
-	(*PlaceTenantRequest)(nil),             // 78: vipkv.v1.PlaceTenantRequest
-	(*TenantPlacementRequest)(nil),         // 79: vipkv.v1.TenantPlacementRequest
-	(*MoveReplicaRequest)(nil),             // 80: vipkv.v1.MoveReplicaRequest
-	(*ListOperatorsRequest)(nil),           // 81: vipkv.v1.ListOperatorsRequest
-	(*CancelOperatorRequest)(nil),          // 82: vipkv.v1.CancelOperatorRequest
-	(*UpgradeStatusRequest)(nil),           // 83: vipkv.v1.UpgradeStatusRequest
-	(*FinishUpgradeRequest)(nil),           // 84: vipkv.v1.FinishUpgradeRequest
-	(*ListSettingsRequest)(nil),            // 85: vipkv.v1.ListSettingsRequest
-	(*ChangeSettingsRequest)(nil),          // 86: vipkv.v1.ChangeSettingsRequest
-	(*Role)(nil),                           // 87: vipkv.v1.Role
-	(*ListRolesResponse)(nil),              // 88: vipkv.v1.ListRolesResponse
-	(*DeleteRoleResponse)(nil),             // 89: vipkv.v1.DeleteRoleResponse
-	(*AddTokenKeyResponse)(nil),            // 90: vipkv.v1.AddTokenKeyResponse
-	(*ListTokenKeysResponse)(nil),          // 91: vipkv.v1.ListTokenKeysResponse
-	(*RevokeTokenKeyResponse)(nil),         // 92: vipkv.v1.RevokeTokenKeyResponse
-	(*Quota)(nil),                          // 93: vipkv.v1.Quota
-	(*TenantUse)(nil),                      // 94: vipkv.v1.TenantUse
-	(*TopTenantsResponse)(nil),             // 95: vipkv.v1.TopTenantsResponse
-	(*ListUsageResponse)(nil),              // 96: vipkv.v1.ListUsageResponse
-	(*TopRangesResponse)(nil),              // 97: vipkv.v1.TopRangesResponse
-	(*CapacityResponse)(nil),               // 98: vipkv.v1.CapacityResponse
-	(*Verification)(nil),                   // 99: vipkv.v1.Verification
-	(*ListEventsResponse)(nil),             // 100: vipkv.v1.ListEventsResponse
-	(*ConfirmRecoveryResponse)(nil),        // 101: vipkv.v1.ConfirmRecoveryResponse
-	(*Decommission)(nil),                   // 102: vipkv.v1.Decommission
-	(*MarkNodeDeadResponse)(nil),           // 103: vipkv.v1.MarkNodeDeadResponse
-	(*TenantPlacement)(nil),                // 104: vipkv.v1.TenantPlacement
-	(*MoveReplicaResponse)(nil),            // 105: vipkv.v1.MoveReplicaResponse
-	(*ListOperatorsResponse)(nil),          // 106: vipkv.v1.ListOperatorsResponse
-	(*Operator)(nil),                       // 107: vipkv.v1.Operator
-	(*Upgrade)(nil),                        // 108: vipkv.v1.Upgrade
-	(*Settings)(nil),                       // 109: vipkv.v1.Settings
+	(*SetTenantRetentionRequest)(nil),      // 4: vipkv.v1.SetTenantRetentionRequest
+	(*SetTenantRetentionResponse)(nil),     // 5: vipkv.v1.SetTenantRetentionResponse
+	(*Deletion)(nil),                       // 6: vipkv.v1.Deletion
+	(*CreateTenantRequest)(nil),            // 7: vipkv.v1.CreateTenantRequest
+	(*CreateTenantResponse)(nil),           // 8: vipkv.v1.CreateTenantResponse
+	(*GetTenantRequest)(nil),               // 9: vipkv.v1.GetTenantRequest
+	(*ListTenantsRequest)(nil),             // 10: vipkv.v1.ListTenantsRequest
+	(*ListTenantsResponse)(nil),            // 11: vipkv.v1.ListTenantsResponse
+	(*Credential)(nil),                     // 12: vipkv.v1.Credential
+	(*CreateCredentialRequest)(nil),        // 13: vipkv.v1.CreateCredentialRequest
+	(*CreateCredentialResponse)(nil),       // 14: vipkv.v1.CreateCredentialResponse
+	(*ListCredentialsRequest)(nil),         // 15: vipkv.v1.ListCredentialsRequest
+	(*ListCredentialsResponse)(nil),        // 16: vipkv.v1.ListCredentialsResponse
+	(*RevokeCredentialRequest)(nil),        // 17: vipkv.v1.RevokeCredentialRequest
+	(*RevokeCredentialResponse)(nil),       // 18: vipkv.v1.RevokeCredentialResponse
+	(*SuspendTenantRequest)(nil),           // 19: vipkv.v1.SuspendTenantRequest
+	(*ResumeTenantRequest)(nil),            // 20: vipkv.v1.ResumeTenantRequest
+	(*DeleteTenantRequest)(nil),            // 21: vipkv.v1.DeleteTenantRequest
+	(*Authority)(nil),                      // 22: vipkv.v1.Authority
+	(*GetAuthorityRequest)(nil),            // 23: vipkv.v1.GetAuthorityRequest
+	(*ReplaceAuthorityRequest)(nil),        // 24: vipkv.v1.ReplaceAuthorityRequest
+	(*EndAuthorityRequest)(nil),            // 25: vipkv.v1.EndAuthorityRequest
+	(*RootKeyInfo)(nil),                    // 26: vipkv.v1.RootKeyInfo
+	(*ListRootKeysRequest)(nil),            // 27: vipkv.v1.ListRootKeysRequest
+	(*ListRootKeysResponse)(nil),           // 28: vipkv.v1.ListRootKeysResponse
+	(*ActivateRootKeyRequest)(nil),         // 29: vipkv.v1.ActivateRootKeyRequest
+	(*ActivateRootKeyResponse)(nil),        // 30: vipkv.v1.ActivateRootKeyResponse
+	(*Node)(nil),                           // 31: vipkv.v1.Node
+	(*ListNodesRequest)(nil),               // 32: vipkv.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),              // 33: vipkv.v1.ListNodesResponse
+	(*ReplicaInfo)(nil),                    // 34: vipkv.v1.ReplicaInfo
+	(*RangeInfo)(nil),                      // 35: vipkv.v1.RangeInfo
+	(*GetRangeRequest)(nil),                // 36: vipkv.v1.GetRangeRequest
+	(*ListRangesRequest)(nil),              // 37: vipkv.v1.ListRangesRequest
+	(*ListRangesResponse)(nil),             // 38: vipkv.v1.ListRangesResponse
+	(*StatusRequest)(nil),                  // 39: vipkv.v1.StatusRequest
+	(*StatusResponse)(nil),                 // 40: vipkv.v1.StatusResponse
+	(*TransferLeaderRequest)(nil),          // 41: vipkv.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),         // 42: vipkv.v1.TransferLeaderResponse
+	(*SplitRangeRequest)(nil),              // 43: vipkv.v1.SplitRangeRequest
+	(*SplitRangeResponse)(nil),             // 44: vipkv.v1.SplitRangeResponse
+	(*MergeRangeRequest)(nil),              // 45: vipkv.v1.MergeRangeRequest
+	(*MergeRangeResponse)(nil),             // 46: vipkv.v1.MergeRangeResponse
+	(*CreateJoinTokenRequest)(nil),         // 47: vipkv.v1.CreateJoinTokenRequest
+	(*CreateJoinTokenResponse)(nil),        // 48: vipkv.v1.CreateJoinTokenResponse
+	(*CorrectClockRequest)(nil),            // 49: vipkv.v1.CorrectClockRequest
+	(*CorrectClockResponse)(nil),           // 50: vipkv.v1.CorrectClockResponse
+	(*RemoveNodeRequest)(nil),              // 51: vipkv.v1.RemoveNodeRequest
+	(*RemoveNodeResponse)(nil),             // 52: vipkv.v1.RemoveNodeResponse
+	(*DrainNodeRequest)(nil),               // 53: vipkv.v1.DrainNodeRequest
+	(*DrainNodeResponse)(nil),              // 54: vipkv.v1.DrainNodeResponse
+	(*ProfileRequest)(nil),                 // 55: vipkv.v1.ProfileRequest
+	(*ProfileResponse)(nil),                // 56: vipkv.v1.ProfileResponse
+	nil,                                    // 57: vipkv.v1.Node.LocalityEntry
+	nil,                                    // 58: vipkv.v1.Node.PinsEntry
+	(TenantPhase)(0),                       // 59: vipkv.v1.TenantPhase
+	(*CreateLimitedCredentialRequest)(nil), // 60: vipkv.v1.CreateLimitedCredentialRequest
+	(*SetRoleRequest)(nil),                 // 61: vipkv.v1.SetRoleRequest
+	(*GetRoleRequest)(nil),                 // 62: vipkv.v1.GetRoleRequest
+	(*ListRolesRequest)(nil),               // 63: vipkv.v1.ListRolesRequest
+	(*DeleteRoleRequest)(nil),              // 64: vipkv.v1.DeleteRoleRequest
+	(*AddTokenKeyRequest)(nil),             // 65: vipkv.v1.AddTokenKeyRequest
+	(*ListTokenKeysRequest)(nil),           // 66: vipkv.v1.ListTokenKeysRequest
+	(*RevokeTokenKeyRequest)(nil),          // 67: vipkv.v1.RevokeTokenKeyRequest
+	(*SetQuotaRequest)(nil),                // 68: vipkv.v1.SetQuotaRequest
+	(*GetQuotaRequest)(nil),                // 69: vipkv.v1.GetQuotaRequest
+	(*TopTenantsRequest)(nil),              // 70: vipkv.v1.TopTenantsRequest
+	(*ListUsageRequest)(nil),               // 71: vipkv.v1.ListUsageRequest
+	(*TopRangesRequest)(nil),               // 72: vipkv.v1.TopRangesRequest
+	(*CapacityRequest)(nil),                // 73: vipkv.v1.CapacityRequest
+	(*VerifyRangeRequest)(nil),             // 74: vipkv.v1.VerifyRangeRequest
+	(*ListEventsRequest)(nil),              // 75: vipkv.v1.ListEventsRequest
+	(*ConfirmRecoveryRequest)(nil),         // 76: vipkv.v1.ConfirmRecoveryRequest
+	(*DecommissionNodeRequest)(nil),        // 77: vipkv.v1.DecommissionNodeRequest
+	(*GetDecommissionRequest)(nil),         // 78: vipkv.v1.GetDecommissionRequest
+	(*MarkNodeDeadRequest)(nil),            // 79: vipkv.v1.MarkNodeDeadRequest
+	(*PlaceTenantRequest)(nil),             // 80: vipkv.v1.PlaceTenantRequest
+	(*TenantPlacementRequest)(nil),         // 81: vipkv.v1.TenantPlacementRequest
+	(*MoveReplicaRequest)(nil),             // 82: vipkv.v1.MoveReplicaRequest
+	(*ListOperatorsRequest)(nil),           // 83: vipkv.v1.ListOperatorsRequest
+	(*CancelOperatorRequest)(nil),          // 84: vipkv.v1.CancelOperatorRequest
+	(*UpgradeStatusRequest)(nil),           // 85: vipkv.v1.UpgradeStatusRequest
+	(*FinishUpgradeRequest)(nil),           // 86: vipkv.v1.FinishUpgradeRequest
+	(*ListSettingsRequest)(nil),            // 87: vipkv.v1.ListSettingsRequest
+	(*ChangeSettingsRequest)(nil),          // 88: vipkv.v1.ChangeSettingsRequest
+	(*Role)(nil),                           // 89: vipkv.v1.Role
+	(*ListRolesResponse)(nil),              // 90: vipkv.v1.ListRolesResponse
+	(*DeleteRoleResponse)(nil),             // 91: vipkv.v1.DeleteRoleResponse
+	(*AddTokenKeyResponse)(nil),            // 92: vipkv.v1.AddTokenKeyResponse
+	(*ListTokenKeysResponse)(nil),          // 93: vipkv.v1.ListTokenKeysResponse
+	(*RevokeTokenKeyResponse)(nil),         // 94: vipkv.v1.RevokeTokenKeyResponse
+	(*Quota)(nil),                          // 95: vipkv.v1.Quota
+	(*TenantUse)(nil),                      // 96: vipkv.v1.TenantUse
+	(*TopTenantsResponse)(nil),             // 97: vipkv.v1.TopTenantsResponse
+	(*ListUsageResponse)(nil),              // 98: vipkv.v1.ListUsageResponse
+	(*TopRangesResponse)(nil),              // 99: vipkv.v1.TopRangesResponse
+	(*CapacityResponse)(nil),               // 100: vipkv.v1.CapacityResponse
+	(*Verification)(nil),                   // 101: vipkv.v1.Verification
+	(*ListEventsResponse)(nil),             // 102: vipkv.v1.ListEventsResponse
+	(*ConfirmRecoveryResponse)(nil),        // 103: vipkv.v1.ConfirmRecoveryResponse
+	(*Decommission)(nil),                   // 104: vipkv.v1.Decommission
+	(*MarkNodeDeadResponse)(nil),           // 105: vipkv.v1.MarkNodeDeadResponse
+	(*TenantPlacement)(nil),                // 106: vipkv.v1.TenantPlacement
+	(*MoveReplicaResponse)(nil),            // 107: vipkv.v1.MoveReplicaResponse
+	(*ListOperatorsResponse)(nil),          // 108: vipkv.v1.ListOperatorsResponse
+	(*Operator)(nil),                       // 109: vipkv.v1.Operator
+	(*Upgrade)(nil),                        // 110: vipkv.v1.Upgrade
+	(*Settings)(nil),                       // 111: vipkv.v1.Settings
 }
 var file_vipkv_v1_admin_proto_depIdxs = []int32{
-	57,  // 0: vipkv.v1.Tenant.phase:type_name -> vipkv.v1.TenantPhase
-	4,   // 1: vipkv.v1.Tenant.deletion:type_name -> vipkv.v1.Deletion
+	59,  // 0: vipkv.v1.Tenant.phase:type_name -> vipkv.v1.TenantPhase
+	6,   // 1: vipkv.v1.Tenant.deletion:type_name -> vipkv.v1.Deletion
 	3,   // 2: vipkv.v1.CreateTenantResponse.tenant:type_name -> vipkv.v1.Tenant
 	3,   // 3: vipkv.v1.ListTenantsResponse.tenants:type_name -> vipkv.v1.Tenant
-	10,  // 4: vipkv.v1.CreateCredentialResponse.info:type_name -> vipkv.v1.Credential
-	10,  // 5: vipkv.v1.ListCredentialsResponse.credentials:type_name -> vipkv.v1.Credential
+	12,  // 4: vipkv.v1.CreateCredentialResponse.info:type_name -> vipkv.v1.Credential
+	12,  // 5: vipkv.v1.ListCredentialsResponse.credentials:type_name -> vipkv.v1.Credential
 	0,   // 6: vipkv.v1.RootKeyInfo.state:type_name -> vipkv.v1.RootKeyState
-	24,  // 7: vipkv.v1.ListRootKeysResponse.keys:type_name -> vipkv.v1.RootKeyInfo
-	55,  // 8: vipkv.v1.Node.locality:type_name -> vipkv.v1.Node.LocalityEntry
+	26,  // 7: vipkv.v1.ListRootKeysResponse.keys:type_name -> vipkv.v1.RootKeyInfo
+	57,  // 8: vipkv.v1.Node.locality:type_name -> vipkv.v1.Node.LocalityEntry
 	1,   // 9: vipkv.v1.Node.state:type_name -> vipkv.v1.NodeState
-	56,  // 10: vipkv.v1.Node.pins:type_name -> vipkv.v1.Node.PinsEntry
-	29,  // 11: vipkv.v1.ListNodesResponse.nodes:type_name -> vipkv.v1.Node
+	58,  // 10: vipkv.v1.Node.pins:type_name -> vipkv.v1.Node.PinsEntry
+	31,  // 11: vipkv.v1.ListNodesResponse.nodes:type_name -> vipkv.v1.Node
 	2,   // 12: vipkv.v1.ReplicaInfo.role:type_name -> vipkv.v1.ReplicaRole
-	32,  // 13: vipkv.v1.RangeInfo.replicas:type_name -> vipkv.v1.ReplicaInfo
-	33,  // 14: vipkv.v1.ListRangesResponse.ranges:type_name -> vipkv.v1.RangeInfo
-	29,  // 15: vipkv.v1.StatusResponse.nodes:type_name -> vipkv.v1.Node
-	5,   // 16: vipkv.v1.Admin.CreateTenant:input_type -> vipkv.v1.CreateTenantRequest
-	7,   // 17: vipkv.v1.Admin.GetTenant:input_type -> vipkv.v1.GetTenantRequest
-	8,   // 18: vipkv.v1.Admin.ListTenants:input_type -> vipkv.v1.ListTenantsRequest
-	11,  // 19: vipkv.v1.Admin.CreateCredential:input_type -> vipkv.v1.CreateCredentialRequest
-	13,  // 20: vipkv.v1.Admin.ListCredentials:input_type -> vipkv.v1.ListCredentialsRequest
-	15,  // 21: vipkv.v1.Admin.RevokeCredential:input_type -> vipkv.v1.RevokeCredentialRequest
-	58,  // 22: vipkv.v1.Admin.CreateLimitedCredential:input_type -> vipkv.v1.CreateLimitedCredentialRequest
-	59,  // 23: vipkv.v1.Admin.SetRole:input_type -> vipkv.v1.SetRoleRequest
-	60,  // 24: vipkv.v1.Admin.GetRole:input_type -> vipkv.v1.GetRoleRequest
-	61,  // 25: vipkv.v1.Admin.ListRoles:input_type -> vipkv.v1.ListRolesRequest
-	62,  // 26: vipkv.v1.Admin.DeleteRole:input_type -> vipkv.v1.DeleteRoleRequest
-	63,  // 27: vipkv.v1.Admin.AddTokenKey:input_type -> vipkv.v1.AddTokenKeyRequest
-	64,  // 28: vipkv.v1.Admin.ListTokenKeys:input_type -> vipkv.v1.ListTokenKeysRequest
-	65,  // 29: vipkv.v1.Admin.RevokeTokenKey:input_type -> vipkv.v1.RevokeTokenKeyRequest
-	66,  // 30: vipkv.v1.Admin.SetQuota:input_type -> vipkv.v1.SetQuotaRequest
-	67,  // 31: vipkv.v1.Admin.GetQuota:input_type -> vipkv.v1.GetQuotaRequest
-	68,  // 32: vipkv.v1.Admin.TopTenants:input_type -> vipkv.v1.TopTenantsRequest
-	69,  // 33: vipkv.v1.Admin.ListUsage:input_type -> vipkv.v1.ListUsageRequest
-	17,  // 34: vipkv.v1.Admin.SuspendTenant:input_type -> vipkv.v1.SuspendTenantRequest
-	18,  // 35: vipkv.v1.Admin.ResumeTenant:input_type -> vipkv.v1.ResumeTenantRequest
-	19,  // 36: vipkv.v1.Admin.DeleteTenant:input_type -> vipkv.v1.DeleteTenantRequest
-	25,  // 37: vipkv.v1.Admin.ListRootKeys:input_type -> vipkv.v1.ListRootKeysRequest
-	27,  // 38: vipkv.v1.Admin.ActivateRootKey:input_type -> vipkv.v1.ActivateRootKeyRequest
-	21,  // 39: vipkv.v1.Admin.GetAuthority:input_type -> vipkv.v1.GetAuthorityRequest
-	22,  // 40: vipkv.v1.Admin.ReplaceAuthority:input_type -> vipkv.v1.ReplaceAuthorityRequest
-	23,  // 41: vipkv.v1.Admin.EndAuthority:input_type -> vipkv.v1.EndAuthorityRequest
-	30,  // 42: vipkv.v1.Admin.ListNodes:input_type -> vipkv.v1.ListNodesRequest
-	35,  // 43: vipkv.v1.Admin.ListRanges:input_type -> vipkv.v1.ListRangesRequest
-	70,  // 44: vipkv.v1.Admin.TopRanges:input_type -> vipkv.v1.TopRangesRequest
-	71,  // 45: vipkv.v1.Admin.Capacity:input_type -> vipkv.v1.CapacityRequest
-	37,  // 46: vipkv.v1.Admin.Status:input_type -> vipkv.v1.StatusRequest
-	39,  // 47: vipkv.v1.Admin.TransferLeader:input_type -> vipkv.v1.TransferLeaderRequest
-	41,  // 48: vipkv.v1.Admin.SplitRange:input_type -> vipkv.v1.SplitRangeRequest
-	43,  // 49: vipkv.v1.Admin.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
-	72,  // 50: vipkv.v1.Admin.VerifyRange:input_type -> vipkv.v1.VerifyRangeRequest
-	73,  // 51: vipkv.v1.Admin.ListEvents:input_type -> vipkv.v1.ListEventsRequest
-	74,  // 52: vipkv.v1.Admin.ConfirmRecovery:input_type -> vipkv.v1.ConfirmRecoveryRequest
-	45,  // 53: vipkv.v1.Admin.CreateJoinToken:input_type -> vipkv.v1.CreateJoinTokenRequest
-	47,  // 54: vipkv.v1.Admin.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
-	49,  // 55: vipkv.v1.Admin.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
-	51,  // 56: vipkv.v1.Admin.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
-	75,  // 57: vipkv.v1.Admin.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
-	76,  // 58: vipkv.v1.Admin.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
-	77,  // 59: vipkv.v1.Admin.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
-	78,  // 60: vipkv.v1.Admin.PlaceTenant:input_type -> vipkv.v1.PlaceTenantRequest
-	79,  // 61: vipkv.v1.Admin.GetTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
-	79,  // 62: vipkv.v1.Admin.ConfirmTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
-	34,  // 63: vipkv.v1.Admin.GetRange:input_type -> vipkv.v1.GetRangeRequest
-	80,  // 64: vipkv.v1.Admin.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
-	81,  // 65: vipkv.v1.Admin.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
-	82,  // 66: vipkv.v1.Admin.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
-	83,  // 67: vipkv.v1.Admin.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
-	84,  // 68: vipkv.v1.Admin.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
-	85,  // 69: vipkv.v1.Admin.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
-	86,  // 70: vipkv.v1.Admin.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
-	53,  // 71: vipkv.v1.Admin.Profile:input_type -> vipkv.v1.ProfileRequest
-	6,   // 72: vipkv.v1.Admin.CreateTenant:output_type -> vipkv.v1.CreateTenantResponse
-	3,   // 73: vipkv.v1.Admin.GetTenant:output_type -> vipkv.v1.Tenant
-	9,   // 74: vipkv.v1.Admin.ListTenants:output_type -> vipkv.v1.ListTenantsResponse
-	12,  // 75: vipkv.v1.Admin.CreateCredential:output_type -> vipkv.v1.CreateCredentialResponse
-	14,  // 76: vipkv.v1.Admin.ListCredentials:output_type -> vipkv.v1.ListCredentialsResponse
-	16,  // 77: vipkv.v1.Admin.RevokeCredential:output_type -> vipkv.v1.RevokeCredentialResponse
-	12,  // 78: vipkv.v1.Admin.CreateLimitedCredential:output_type -> vipkv.v1.CreateCredentialResponse
-	87,  // 79: vipkv.v1.Admin.SetRole:output_type -> vipkv.v1.Role
-	87,  // 80: vipkv.v1.Admin.GetRole:output_type -> vipkv.v1.Role
-	88,  // 81: vipkv.v1.Admin.ListRoles:output_type -> vipkv.v1.ListRolesResponse
-	89,  // 82: vipkv.v1.Admin.DeleteRole:output_type -> vipkv.v1.DeleteRoleResponse
-	90,  // 83: vipkv.v1.Admin.AddTokenKey:output_type -> vipkv.v1.AddTokenKeyResponse
-	91,  // 84: vipkv.v1.Admin.ListTokenKeys:output_type -> vipkv.v1.ListTokenKeysResponse
-	92,  // 85: vipkv.v1.Admin.RevokeTokenKey:output_type -> vipkv.v1.RevokeTokenKeyResponse
-	93,  // 86: vipkv.v1.Admin.SetQuota:output_type -> vipkv.v1.Quota
-	94,  // 87: vipkv.v1.Admin.GetQuota:output_type -> vipkv.v1.TenantUse
-	95,  // 88: vipkv.v1.Admin.TopTenants:output_type -> vipkv.v1.TopTenantsResponse
-	96,  // 89: vipkv.v1.Admin.ListUsage:output_type -> vipkv.v1.ListUsageResponse
-	3,   // 90: vipkv.v1.Admin.SuspendTenant:output_type -> vipkv.v1.Tenant
-	3,   // 91: vipkv.v1.Admin.ResumeTenant:output_type -> vipkv.v1.Tenant
-	3,   // 92: vipkv.v1.Admin.DeleteTenant:output_type -> vipkv.v1.Tenant
-	26,  // 93: vipkv.v1.Admin.ListRootKeys:output_type -> vipkv.v1.ListRootKeysResponse
-	28,  // 94: vipkv.v1.Admin.ActivateRootKey:output_type -> vipkv.v1.ActivateRootKeyResponse
-	20,  // 95: vipkv.v1.Admin.GetAuthority:output_type -> vipkv.v1.Authority
-	20,  // 96: vipkv.v1.Admin.ReplaceAuthority:output_type -> vipkv.v1.Authority
-	20,  // 97: vipkv.v1.Admin.EndAuthority:output_type -> vipkv.v1.Authority
-	31,  // 98: vipkv.v1.Admin.ListNodes:output_type -> vipkv.v1.ListNodesResponse
-	36,  // 99: vipkv.v1.Admin.ListRanges:output_type -> vipkv.v1.ListRangesResponse
-	97,  // 100: vipkv.v1.Admin.TopRanges:output_type -> vipkv.v1.TopRangesResponse
-	98,  // 101: vipkv.v1.Admin.Capacity:output_type -> vipkv.v1.CapacityResponse
-	38,  // 102: vipkv.v1.Admin.Status:output_type -> vipkv.v1.StatusResponse
-	40,  // 103: vipkv.v1.Admin.TransferLeader:output_type -> vipkv.v1.TransferLeaderResponse
-	42,  // 104: vipkv.v1.Admin.SplitRange:output_type -> vipkv.v1.SplitRangeResponse
-	44,  // 105: vipkv.v1.Admin.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
-	99,  // 106: vipkv.v1.Admin.VerifyRange:output_type -> vipkv.v1.Verification
-	100, // 107: vipkv.v1.Admin.ListEvents:output_type -> vipkv.v1.ListEventsResponse
-	101, // 108: vipkv.v1.Admin.ConfirmRecovery:output_type -> vipkv.v1.ConfirmRecoveryResponse
-	46,  // 109: vipkv.v1.Admin.CreateJoinToken:output_type -> vipkv.v1.CreateJoinTokenResponse
-	48,  // 110: vipkv.v1.Admin.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	50,  // 111: vipkv.v1.Admin.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	52,  // 112: vipkv.v1.Admin.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	102, // 113: vipkv.v1.Admin.DecommissionNode:output_type -> vipkv.v1.Decommission
-	102, // 114: vipkv.v1.Admin.GetDecommission:output_type -> vipkv.v1.Decommission
-	103, // 115: vipkv.v1.Admin.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
-	104, // 116: vipkv.v1.Admin.PlaceTenant:output_type -> vipkv.v1.TenantPlacement
-	104, // 117: vipkv.v1.Admin.GetTenantPlacement:output_type -> vipkv.v1.TenantPlacement
-	104, // 118: vipkv.v1.Admin.ConfirmTenantPlacement:output_type -> vipkv.v1.TenantPlacement
-	33,  // 119: vipkv.v1.Admin.GetRange:output_type -> vipkv.v1.RangeInfo
-	105, // 120: vipkv.v1.Admin.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
-	106, // 121: vipkv.v1.Admin.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
-	107, // 122: vipkv.v1.Admin.CancelOperator:output_type -> vipkv.v1.Operator
-	108, // 123: vipkv.v1.Admin.UpgradeStatus:output_type -> vipkv.v1.Upgrade
-	108, // 124: vipkv.v1.Admin.FinishUpgrade:output_type -> vipkv.v1.Upgrade
-	109, // 125: vipkv.v1.Admin.ListSettings:output_type -> vipkv.v1.Settings
-	109, // 126: vipkv.v1.Admin.ChangeSettings:output_type -> vipkv.v1.Settings
-	54,  // 127: vipkv.v1.Admin.Profile:output_type -> vipkv.v1.ProfileResponse
-	72,  // [72:128] is the sub-list for method output_type
-	16,  // [16:72] is the sub-list for method input_type
+	34,  // 13: vipkv.v1.RangeInfo.replicas:type_name -> vipkv.v1.ReplicaInfo
+	35,  // 14: vipkv.v1.ListRangesResponse.ranges:type_name -> vipkv.v1.RangeInfo
+	31,  // 15: vipkv.v1.StatusResponse.nodes:type_name -> vipkv.v1.Node
+	7,   // 16: vipkv.v1.Admin.CreateTenant:input_type -> vipkv.v1.CreateTenantRequest
+	9,   // 17: vipkv.v1.Admin.GetTenant:input_type -> vipkv.v1.GetTenantRequest
+	10,  // 18: vipkv.v1.Admin.ListTenants:input_type -> vipkv.v1.ListTenantsRequest
+	13,  // 19: vipkv.v1.Admin.CreateCredential:input_type -> vipkv.v1.CreateCredentialRequest
+	15,  // 20: vipkv.v1.Admin.ListCredentials:input_type -> vipkv.v1.ListCredentialsRequest
+	17,  // 21: vipkv.v1.Admin.RevokeCredential:input_type -> vipkv.v1.RevokeCredentialRequest
+	60,  // 22: vipkv.v1.Admin.CreateLimitedCredential:input_type -> vipkv.v1.CreateLimitedCredentialRequest
+	61,  // 23: vipkv.v1.Admin.SetRole:input_type -> vipkv.v1.SetRoleRequest
+	62,  // 24: vipkv.v1.Admin.GetRole:input_type -> vipkv.v1.GetRoleRequest
+	63,  // 25: vipkv.v1.Admin.ListRoles:input_type -> vipkv.v1.ListRolesRequest
+	64,  // 26: vipkv.v1.Admin.DeleteRole:input_type -> vipkv.v1.DeleteRoleRequest
+	65,  // 27: vipkv.v1.Admin.AddTokenKey:input_type -> vipkv.v1.AddTokenKeyRequest
+	66,  // 28: vipkv.v1.Admin.ListTokenKeys:input_type -> vipkv.v1.ListTokenKeysRequest
+	67,  // 29: vipkv.v1.Admin.RevokeTokenKey:input_type -> vipkv.v1.RevokeTokenKeyRequest
+	4,   // 30: vipkv.v1.Admin.SetTenantRetention:input_type -> vipkv.v1.SetTenantRetentionRequest
+	68,  // 31: vipkv.v1.Admin.SetQuota:input_type -> vipkv.v1.SetQuotaRequest
+	69,  // 32: vipkv.v1.Admin.GetQuota:input_type -> vipkv.v1.GetQuotaRequest
+	70,  // 33: vipkv.v1.Admin.TopTenants:input_type -> vipkv.v1.TopTenantsRequest
+	71,  // 34: vipkv.v1.Admin.ListUsage:input_type -> vipkv.v1.ListUsageRequest
+	19,  // 35: vipkv.v1.Admin.SuspendTenant:input_type -> vipkv.v1.SuspendTenantRequest
+	20,  // 36: vipkv.v1.Admin.ResumeTenant:input_type -> vipkv.v1.ResumeTenantRequest
+	21,  // 37: vipkv.v1.Admin.DeleteTenant:input_type -> vipkv.v1.DeleteTenantRequest
+	27,  // 38: vipkv.v1.Admin.ListRootKeys:input_type -> vipkv.v1.ListRootKeysRequest
+	29,  // 39: vipkv.v1.Admin.ActivateRootKey:input_type -> vipkv.v1.ActivateRootKeyRequest
+	23,  // 40: vipkv.v1.Admin.GetAuthority:input_type -> vipkv.v1.GetAuthorityRequest
+	24,  // 41: vipkv.v1.Admin.ReplaceAuthority:input_type -> vipkv.v1.ReplaceAuthorityRequest
+	25,  // 42: vipkv.v1.Admin.EndAuthority:input_type -> vipkv.v1.EndAuthorityRequest
+	32,  // 43: vipkv.v1.Admin.ListNodes:input_type -> vipkv.v1.ListNodesRequest
+	37,  // 44: vipkv.v1.Admin.ListRanges:input_type -> vipkv.v1.ListRangesRequest
+	72,  // 45: vipkv.v1.Admin.TopRanges:input_type -> vipkv.v1.TopRangesRequest
+	73,  // 46: vipkv.v1.Admin.Capacity:input_type -> vipkv.v1.CapacityRequest
+	39,  // 47: vipkv.v1.Admin.Status:input_type -> vipkv.v1.StatusRequest
+	41,  // 48: vipkv.v1.Admin.TransferLeader:input_type -> vipkv.v1.TransferLeaderRequest
+	43,  // 49: vipkv.v1.Admin.SplitRange:input_type -> vipkv.v1.SplitRangeRequest
+	45,  // 50: vipkv.v1.Admin.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
+	74,  // 51: vipkv.v1.Admin.VerifyRange:input_type -> vipkv.v1.VerifyRangeRequest
+	75,  // 52: vipkv.v1.Admin.ListEvents:input_type -> vipkv.v1.ListEventsRequest
+	76,  // 53: vipkv.v1.Admin.ConfirmRecovery:input_type -> vipkv.v1.ConfirmRecoveryRequest
+	47,  // 54: vipkv.v1.Admin.CreateJoinToken:input_type -> vipkv.v1.CreateJoinTokenRequest
+	49,  // 55: vipkv.v1.Admin.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
+	51,  // 56: vipkv.v1.Admin.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
+	53,  // 57: vipkv.v1.Admin.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
+	77,  // 58: vipkv.v1.Admin.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
+	78,  // 59: vipkv.v1.Admin.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
+	79,  // 60: vipkv.v1.Admin.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
+	80,  // 61: vipkv.v1.Admin.PlaceTenant:input_type -> vipkv.v1.PlaceTenantRequest
+	81,  // 62: vipkv.v1.Admin.GetTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
+	81,  // 63: vipkv.v1.Admin.ConfirmTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
+	36,  // 64: vipkv.v1.Admin.GetRange:input_type -> vipkv.v1.GetRangeRequest
+	82,  // 65: vipkv.v1.Admin.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
+	83,  // 66: vipkv.v1.Admin.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
+	84,  // 67: vipkv.v1.Admin.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
+	85,  // 68: vipkv.v1.Admin.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
+	86,  // 69: vipkv.v1.Admin.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
+	87,  // 70: vipkv.v1.Admin.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
+	88,  // 71: vipkv.v1.Admin.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
+	55,  // 72: vipkv.v1.Admin.Profile:input_type -> vipkv.v1.ProfileRequest
+	8,   // 73: vipkv.v1.Admin.CreateTenant:output_type -> vipkv.v1.CreateTenantResponse
+	3,   // 74: vipkv.v1.Admin.GetTenant:output_type -> vipkv.v1.Tenant
+	11,  // 75: vipkv.v1.Admin.ListTenants:output_type -> vipkv.v1.ListTenantsResponse
+	14,  // 76: vipkv.v1.Admin.CreateCredential:output_type -> vipkv.v1.CreateCredentialResponse
+	16,  // 77: vipkv.v1.Admin.ListCredentials:output_type -> vipkv.v1.ListCredentialsResponse
+	18,  // 78: vipkv.v1.Admin.RevokeCredential:output_type -> vipkv.v1.RevokeCredentialResponse
+	14,  // 79: vipkv.v1.Admin.CreateLimitedCredential:output_type -> vipkv.v1.CreateCredentialResponse
+	89,  // 80: vipkv.v1.Admin.SetRole:output_type -> vipkv.v1.Role
+	89,  // 81: vipkv.v1.Admin.GetRole:output_type -> vipkv.v1.Role
+	90,  // 82: vipkv.v1.Admin.ListRoles:output_type -> vipkv.v1.ListRolesResponse
+	91,  // 83: vipkv.v1.Admin.DeleteRole:output_type -> vipkv.v1.DeleteRoleResponse
+	92,  // 84: vipkv.v1.Admin.AddTokenKey:output_type -> vipkv.v1.AddTokenKeyResponse
+	93,  // 85: vipkv.v1.Admin.ListTokenKeys:output_type -> vipkv.v1.ListTokenKeysResponse
+	94,  // 86: vipkv.v1.Admin.RevokeTokenKey:output_type -> vipkv.v1.RevokeTokenKeyResponse
+	5,   // 87: vipkv.v1.Admin.SetTenantRetention:output_type -> vipkv.v1.SetTenantRetentionResponse
+	95,  // 88: vipkv.v1.Admin.SetQuota:output_type -> vipkv.v1.Quota
+	96,  // 89: vipkv.v1.Admin.GetQuota:output_type -> vipkv.v1.TenantUse
+	97,  // 90: vipkv.v1.Admin.TopTenants:output_type -> vipkv.v1.TopTenantsResponse
+	98,  // 91: vipkv.v1.Admin.ListUsage:output_type -> vipkv.v1.ListUsageResponse
+	3,   // 92: vipkv.v1.Admin.SuspendTenant:output_type -> vipkv.v1.Tenant
+	3,   // 93: vipkv.v1.Admin.ResumeTenant:output_type -> vipkv.v1.Tenant
+	3,   // 94: vipkv.v1.Admin.DeleteTenant:output_type -> vipkv.v1.Tenant
+	28,  // 95: vipkv.v1.Admin.ListRootKeys:output_type -> vipkv.v1.ListRootKeysResponse
+	30,  // 96: vipkv.v1.Admin.ActivateRootKey:output_type -> vipkv.v1.ActivateRootKeyResponse
+	22,  // 97: vipkv.v1.Admin.GetAuthority:output_type -> vipkv.v1.Authority
+	22,  // 98: vipkv.v1.Admin.ReplaceAuthority:output_type -> vipkv.v1.Authority
+	22,  // 99: vipkv.v1.Admin.EndAuthority:output_type -> vipkv.v1.Authority
+	33,  // 100: vipkv.v1.Admin.ListNodes:output_type -> vipkv.v1.ListNodesResponse
+	38,  // 101: vipkv.v1.Admin.ListRanges:output_type -> vipkv.v1.ListRangesResponse
+	99,  // 102: vipkv.v1.Admin.TopRanges:output_type -> vipkv.v1.TopRangesResponse
+	100, // 103: vipkv.v1.Admin.Capacity:output_type -> vipkv.v1.CapacityResponse
+	40,  // 104: vipkv.v1.Admin.Status:output_type -> vipkv.v1.StatusResponse
+	42,  // 105: vipkv.v1.Admin.TransferLeader:output_type -> vipkv.v1.TransferLeaderResponse
+	44,  // 106: vipkv.v1.Admin.SplitRange:output_type -> vipkv.v1.SplitRangeResponse
+	46,  // 107: vipkv.v1.Admin.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
+	101, // 108: vipkv.v1.Admin.VerifyRange:output_type -> vipkv.v1.Verification
+	102, // 109: vipkv.v1.Admin.ListEvents:output_type -> vipkv.v1.ListEventsResponse
+	103, // 110: vipkv.v1.Admin.ConfirmRecovery:output_type -> vipkv.v1.ConfirmRecoveryResponse
+	48,  // 111: vipkv.v1.Admin.CreateJoinToken:output_type -> vipkv.v1.CreateJoinTokenResponse
+	50,  // 112: vipkv.v1.Admin.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	52,  // 113: vipkv.v1.Admin.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	54,  // 114: vipkv.v1.Admin.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	104, // 115: vipkv.v1.Admin.DecommissionNode:output_type -> vipkv.v1.Decommission
+	104, // 116: vipkv.v1.Admin.GetDecommission:output_type -> vipkv.v1.Decommission
+	105, // 117: vipkv.v1.Admin.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
+	106, // 118: vipkv.v1.Admin.PlaceTenant:output_type -> vipkv.v1.TenantPlacement
+	106, // 119: vipkv.v1.Admin.GetTenantPlacement:output_type -> vipkv.v1.TenantPlacement
+	106, // 120: vipkv.v1.Admin.ConfirmTenantPlacement:output_type -> vipkv.v1.TenantPlacement
+	35,  // 121: vipkv.v1.Admin.GetRange:output_type -> vipkv.v1.RangeInfo
+	107, // 122: vipkv.v1.Admin.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
+	108, // 123: vipkv.v1.Admin.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
+	109, // 124: vipkv.v1.Admin.CancelOperator:output_type -> vipkv.v1.Operator
+	110, // 125: vipkv.v1.Admin.UpgradeStatus:output_type -> vipkv.v1.Upgrade
+	110, // 126: vipkv.v1.Admin.FinishUpgrade:output_type -> vipkv.v1.Upgrade
+	111, // 127: vipkv.v1.Admin.ListSettings:output_type -> vipkv.v1.Settings
+	111, // 128: vipkv.v1.Admin.ChangeSettings:output_type -> vipkv.v1.Settings
+	56,  // 129: vipkv.v1.Admin.Profile:output_type -> vipkv.v1.ProfileResponse
+	73,  // [73:130] is the sub-list for method output_type
+	16,  // [16:73] is the sub-list for method input_type
 	16,  // [16:16] is the sub-list for extension type_name
 	16,  // [16:16] is the sub-list for extension extendee
 	0,   // [0:16] is the sub-list for field type_name
@@ -3670,7 +3776,7 @@ func file_vipkv_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_admin_proto_rawDesc), len(file_vipkv_v1_admin_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   54,
+			NumMessages:   56,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -33,6 +33,7 @@ const (
 	Admin_AddTokenKey_FullMethodName             = "/vipkv.v1.Admin/AddTokenKey"
 	Admin_ListTokenKeys_FullMethodName           = "/vipkv.v1.Admin/ListTokenKeys"
 	Admin_RevokeTokenKey_FullMethodName          = "/vipkv.v1.Admin/RevokeTokenKey"
+	Admin_SetTenantRetention_FullMethodName      = "/vipkv.v1.Admin/SetTenantRetention"
 	Admin_SetQuota_FullMethodName                = "/vipkv.v1.Admin/SetQuota"
 	Admin_GetQuota_FullMethodName                = "/vipkv.v1.Admin/GetQuota"
 	Admin_TopTenants_FullMethodName              = "/vipkv.v1.Admin/TopTenants"
@@ -106,6 +107,9 @@ type AdminClient interface {
 	ListTokenKeys(ctx context.Context, in *ListTokenKeysRequest, opts ...grpc.CallOption) (*ListTokenKeysResponse, error)
 	// RevokeTokenKey ends a token key and all its tokens. It takes effect as quickly as RevokeCredential.
 	RevokeTokenKey(ctx context.Context, in *RevokeTokenKeyRequest, opts ...grpc.CallOption) (*RevokeTokenKeyResponse, error)
+	// SetTenantRetention sets how long those streams of a tenant keep their records for which Streams.Retain was never
+	// called. Older records are truncated within an hour.
+	SetTenantRetention(ctx context.Context, in *SetTenantRetentionRequest, opts ...grpc.CallOption) (*SetTenantRetentionResponse, error)
 	// SetQuota changes a tenant's quota, or that of new tenants, and returns the whole quota. Nodes follow within 5
 	// seconds. Making a change again changes nothing.
 	SetQuota(ctx context.Context, in *SetQuotaRequest, opts ...grpc.CallOption) (*Quota, error)
@@ -348,6 +352,16 @@ func (c *adminClient) RevokeTokenKey(ctx context.Context, in *RevokeTokenKeyRequ
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(RevokeTokenKeyResponse)
 	err := c.cc.Invoke(ctx, Admin_RevokeTokenKey_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) SetTenantRetention(ctx context.Context, in *SetTenantRetentionRequest, opts ...grpc.CallOption) (*SetTenantRetentionResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetTenantRetentionResponse)
+	err := c.cc.Invoke(ctx, Admin_SetTenantRetention_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -803,6 +817,9 @@ type AdminServer interface {
 	ListTokenKeys(context.Context, *ListTokenKeysRequest) (*ListTokenKeysResponse, error)
 	// RevokeTokenKey ends a token key and all its tokens. It takes effect as quickly as RevokeCredential.
 	RevokeTokenKey(context.Context, *RevokeTokenKeyRequest) (*RevokeTokenKeyResponse, error)
+	// SetTenantRetention sets how long those streams of a tenant keep their records for which Streams.Retain was never
+	// called. Older records are truncated within an hour.
+	SetTenantRetention(context.Context, *SetTenantRetentionRequest) (*SetTenantRetentionResponse, error)
 	// SetQuota changes a tenant's quota, or that of new tenants, and returns the whole quota. Nodes follow within 5
 	// seconds. Making a change again changes nothing.
 	SetQuota(context.Context, *SetQuotaRequest) (*Quota, error)
@@ -952,6 +969,9 @@ func (UnimplementedAdminServer) ListTokenKeys(context.Context, *ListTokenKeysReq
 }
 func (UnimplementedAdminServer) RevokeTokenKey(context.Context, *RevokeTokenKeyRequest) (*RevokeTokenKeyResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method RevokeTokenKey not implemented")
+}
+func (UnimplementedAdminServer) SetTenantRetention(context.Context, *SetTenantRetentionRequest) (*SetTenantRetentionResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetTenantRetention not implemented")
 }
 func (UnimplementedAdminServer) SetQuota(context.Context, *SetQuotaRequest) (*Quota, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetQuota not implemented")
@@ -1348,6 +1368,24 @@ func _Admin_RevokeTokenKey_Handler(srv interface{}, ctx context.Context, dec fun
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AdminServer).RevokeTokenKey(ctx, req.(*RevokeTokenKeyRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_SetTenantRetention_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetTenantRetentionRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).SetTenantRetention(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_SetTenantRetention_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).SetTenantRetention(ctx, req.(*SetTenantRetentionRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -2170,6 +2208,10 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RevokeTokenKey",
 			Handler:    _Admin_RevokeTokenKey_Handler,
+		},
+		{
+			MethodName: "SetTenantRetention",
+			Handler:    _Admin_SetTenantRetention_Handler,
 		},
 		{
 			MethodName: "SetQuota",

@@ -1177,6 +1177,82 @@ func (x *AddRequest) GetRequestId() *RequestId {
 	return nil
 }
 
+type AddExpiringRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	By            int64                  `protobuf:"zigzag64,2,opt,name=by,proto3" json:"by,omitempty"`
+	RequestId     *RequestId             `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	TtlMs         int64                  `protobuf:"varint,4,opt,name=ttl_ms,json=ttlMs,proto3" json:"ttl_ms,omitempty"` // 1 ms to 100 years
+	Renew         bool                   `protobuf:"varint,5,opt,name=renew,proto3" json:"renew,omitempty"`              // also replace the time to live that the key has
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AddExpiringRequest) Reset() {
+	*x = AddExpiringRequest{}
+	mi := &file_vipkv_v1_kv_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AddExpiringRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AddExpiringRequest) ProtoMessage() {}
+
+func (x *AddExpiringRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_kv_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AddExpiringRequest.ProtoReflect.Descriptor instead.
+func (*AddExpiringRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *AddExpiringRequest) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *AddExpiringRequest) GetBy() int64 {
+	if x != nil {
+		return x.By
+	}
+	return 0
+}
+
+func (x *AddExpiringRequest) GetRequestId() *RequestId {
+	if x != nil {
+		return x.RequestId
+	}
+	return nil
+}
+
+func (x *AddExpiringRequest) GetTtlMs() int64 {
+	if x != nil {
+		return x.TtlMs
+	}
+	return 0
+}
+
+func (x *AddExpiringRequest) GetRenew() bool {
+	if x != nil {
+		return x.Renew
+	}
+	return false
+}
+
 type SetMaxRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -1188,7 +1264,7 @@ type SetMaxRequest struct {
 
 func (x *SetMaxRequest) Reset() {
 	*x = SetMaxRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[19]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1200,7 +1276,7 @@ func (x *SetMaxRequest) String() string {
 func (*SetMaxRequest) ProtoMessage() {}
 
 func (x *SetMaxRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[19]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1213,7 +1289,7 @@ func (x *SetMaxRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMaxRequest.ProtoReflect.Descriptor instead.
 func (*SetMaxRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{19}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *SetMaxRequest) GetKey() []byte {
@@ -1248,7 +1324,7 @@ type NumberResponse struct {
 
 func (x *NumberResponse) Reset() {
 	*x = NumberResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[20]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1260,7 +1336,7 @@ func (x *NumberResponse) String() string {
 func (*NumberResponse) ProtoMessage() {}
 
 func (x *NumberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[20]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1273,7 +1349,7 @@ func (x *NumberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NumberResponse.ProtoReflect.Descriptor instead.
 func (*NumberResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{20}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *NumberResponse) GetValue() int64 {
@@ -1307,7 +1383,7 @@ type Condition struct {
 
 func (x *Condition) Reset() {
 	*x = Condition{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[21]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1319,7 +1395,7 @@ func (x *Condition) String() string {
 func (*Condition) ProtoMessage() {}
 
 func (x *Condition) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[21]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1332,7 +1408,7 @@ func (x *Condition) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Condition.ProtoReflect.Descriptor instead.
 func (*Condition) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{21}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Condition) GetKey() []byte {
@@ -1362,7 +1438,7 @@ type Unchanged struct {
 
 func (x *Unchanged) Reset() {
 	*x = Unchanged{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[22]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1374,7 +1450,7 @@ func (x *Unchanged) String() string {
 func (*Unchanged) ProtoMessage() {}
 
 func (x *Unchanged) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[22]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1387,7 +1463,7 @@ func (x *Unchanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Unchanged.ProtoReflect.Descriptor instead.
 func (*Unchanged) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{22}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Unchanged) GetStart() []byte {
@@ -1431,7 +1507,7 @@ type Mutation struct {
 
 func (x *Mutation) Reset() {
 	*x = Mutation{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[23]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1443,7 +1519,7 @@ func (x *Mutation) String() string {
 func (*Mutation) ProtoMessage() {}
 
 func (x *Mutation) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[23]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1456,7 +1532,7 @@ func (x *Mutation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mutation.ProtoReflect.Descriptor instead.
 func (*Mutation) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{23}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Mutation) GetKey() []byte {
@@ -1547,7 +1623,7 @@ type CommitRequest struct {
 
 func (x *CommitRequest) Reset() {
 	*x = CommitRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[24]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1559,7 +1635,7 @@ func (x *CommitRequest) String() string {
 func (*CommitRequest) ProtoMessage() {}
 
 func (x *CommitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[24]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1572,7 +1648,7 @@ func (x *CommitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitRequest.ProtoReflect.Descriptor instead.
 func (*CommitRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{24}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *CommitRequest) GetConditions() []*Condition {
@@ -1621,7 +1697,7 @@ type CommitResponse struct {
 
 func (x *CommitResponse) Reset() {
 	*x = CommitResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[25]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1633,7 +1709,7 @@ func (x *CommitResponse) String() string {
 func (*CommitResponse) ProtoMessage() {}
 
 func (x *CommitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[25]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1646,7 +1722,7 @@ func (x *CommitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitResponse.ProtoReflect.Descriptor instead.
 func (*CommitResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{25}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *CommitResponse) GetVersion() uint64 {
@@ -1679,7 +1755,7 @@ type ProgressRequest struct {
 
 func (x *ProgressRequest) Reset() {
 	*x = ProgressRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[26]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1691,7 +1767,7 @@ func (x *ProgressRequest) String() string {
 func (*ProgressRequest) ProtoMessage() {}
 
 func (x *ProgressRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[26]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1704,7 +1780,7 @@ func (x *ProgressRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressRequest.ProtoReflect.Descriptor instead.
 func (*ProgressRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{26}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ProgressRequest) GetRequestId() *RequestId {
@@ -1726,7 +1802,7 @@ type ProgressResponse struct {
 
 func (x *ProgressResponse) Reset() {
 	*x = ProgressResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[27]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1738,7 +1814,7 @@ func (x *ProgressResponse) String() string {
 func (*ProgressResponse) ProtoMessage() {}
 
 func (x *ProgressResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[27]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1751,7 +1827,7 @@ func (x *ProgressResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgressResponse.ProtoReflect.Descriptor instead.
 func (*ProgressResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{27}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ProgressResponse) GetTotal() uint32 {
@@ -1787,7 +1863,7 @@ type Barrier struct {
 
 func (x *Barrier) Reset() {
 	*x = Barrier{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[28]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1799,7 +1875,7 @@ func (x *Barrier) String() string {
 func (*Barrier) ProtoMessage() {}
 
 func (x *Barrier) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[28]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1812,7 +1888,7 @@ func (x *Barrier) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Barrier.ProtoReflect.Descriptor instead.
 func (*Barrier) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{28}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Barrier) GetOwner() string {
@@ -1847,7 +1923,7 @@ type SetBarrierRequest struct {
 
 func (x *SetBarrierRequest) Reset() {
 	*x = SetBarrierRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[29]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1859,7 +1935,7 @@ func (x *SetBarrierRequest) String() string {
 func (*SetBarrierRequest) ProtoMessage() {}
 
 func (x *SetBarrierRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[29]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1872,7 +1948,7 @@ func (x *SetBarrierRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetBarrierRequest.ProtoReflect.Descriptor instead.
 func (*SetBarrierRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{29}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *SetBarrierRequest) GetOwner() string {
@@ -1906,7 +1982,7 @@ type ReleaseBarrierRequest struct {
 
 func (x *ReleaseBarrierRequest) Reset() {
 	*x = ReleaseBarrierRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[30]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1918,7 +1994,7 @@ func (x *ReleaseBarrierRequest) String() string {
 func (*ReleaseBarrierRequest) ProtoMessage() {}
 
 func (x *ReleaseBarrierRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[30]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1931,7 +2007,7 @@ func (x *ReleaseBarrierRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseBarrierRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseBarrierRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{30}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ReleaseBarrierRequest) GetOwner() string {
@@ -1956,7 +2032,7 @@ type BarriersRequest struct {
 
 func (x *BarriersRequest) Reset() {
 	*x = BarriersRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[31]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1968,7 +2044,7 @@ func (x *BarriersRequest) String() string {
 func (*BarriersRequest) ProtoMessage() {}
 
 func (x *BarriersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[31]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1981,7 +2057,7 @@ func (x *BarriersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarriersRequest.ProtoReflect.Descriptor instead.
 func (*BarriersRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{31}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{32}
 }
 
 // BarriersResponse is the state after the call.
@@ -1995,7 +2071,7 @@ type BarriersResponse struct {
 
 func (x *BarriersResponse) Reset() {
 	*x = BarriersResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[32]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2007,7 +2083,7 @@ func (x *BarriersResponse) String() string {
 func (*BarriersResponse) ProtoMessage() {}
 
 func (x *BarriersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[32]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2020,7 +2096,7 @@ func (x *BarriersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BarriersResponse.ProtoReflect.Descriptor instead.
 func (*BarriersResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{32}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *BarriersResponse) GetSafePoint() uint64 {
@@ -2047,7 +2123,7 @@ type VersionsRequest struct {
 
 func (x *VersionsRequest) Reset() {
 	*x = VersionsRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[33]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2059,7 +2135,7 @@ func (x *VersionsRequest) String() string {
 func (*VersionsRequest) ProtoMessage() {}
 
 func (x *VersionsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[33]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2072,7 +2148,7 @@ func (x *VersionsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionsRequest.ProtoReflect.Descriptor instead.
 func (*VersionsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{33}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *VersionsRequest) GetKey() []byte {
@@ -2100,7 +2176,7 @@ type VersionsResponse struct {
 
 func (x *VersionsResponse) Reset() {
 	*x = VersionsResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[34]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2112,7 +2188,7 @@ func (x *VersionsResponse) String() string {
 func (*VersionsResponse) ProtoMessage() {}
 
 func (x *VersionsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[34]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2125,7 +2201,7 @@ func (x *VersionsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionsResponse.ProtoReflect.Descriptor instead.
 func (*VersionsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{34}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *VersionsResponse) GetLock() *Lock {
@@ -2163,7 +2239,7 @@ type StoredVersion struct {
 
 func (x *StoredVersion) Reset() {
 	*x = StoredVersion{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[35]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2175,7 +2251,7 @@ func (x *StoredVersion) String() string {
 func (*StoredVersion) ProtoMessage() {}
 
 func (x *StoredVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[35]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2188,7 +2264,7 @@ func (x *StoredVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredVersion.ProtoReflect.Descriptor instead.
 func (*StoredVersion) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{35}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *StoredVersion) GetVersion() uint64 {
@@ -2247,7 +2323,7 @@ type Lock struct {
 
 func (x *Lock) Reset() {
 	*x = Lock{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[36]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2259,7 +2335,7 @@ func (x *Lock) String() string {
 func (*Lock) ProtoMessage() {}
 
 func (x *Lock) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[36]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2272,7 +2348,7 @@ func (x *Lock) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lock.ProtoReflect.Descriptor instead.
 func (*Lock) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{36}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Lock) GetOn() *Lockable {
@@ -2314,7 +2390,7 @@ type Lockable struct {
 
 func (x *Lockable) Reset() {
 	*x = Lockable{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[37]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2326,7 +2402,7 @@ func (x *Lockable) String() string {
 func (*Lockable) ProtoMessage() {}
 
 func (x *Lockable) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[37]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2339,7 +2415,7 @@ func (x *Lockable) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lockable.ProtoReflect.Descriptor instead.
 func (*Lockable) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{37}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Lockable) GetName() []byte {
@@ -2365,7 +2441,7 @@ type LocksRequest struct {
 
 func (x *LocksRequest) Reset() {
 	*x = LocksRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[38]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2377,7 +2453,7 @@ func (x *LocksRequest) String() string {
 func (*LocksRequest) ProtoMessage() {}
 
 func (x *LocksRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[38]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2390,7 +2466,7 @@ func (x *LocksRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocksRequest.ProtoReflect.Descriptor instead.
 func (*LocksRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{38}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *LocksRequest) GetResumeToken() []byte {
@@ -2410,7 +2486,7 @@ type LocksResponse struct {
 
 func (x *LocksResponse) Reset() {
 	*x = LocksResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[39]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2422,7 +2498,7 @@ func (x *LocksResponse) String() string {
 func (*LocksResponse) ProtoMessage() {}
 
 func (x *LocksResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[39]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2435,7 +2511,7 @@ func (x *LocksResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocksResponse.ProtoReflect.Descriptor instead.
 func (*LocksResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{39}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *LocksResponse) GetLocks() []*Lock {
@@ -2463,7 +2539,7 @@ type LocateRequest struct {
 
 func (x *LocateRequest) Reset() {
 	*x = LocateRequest{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[40]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2475,7 +2551,7 @@ func (x *LocateRequest) String() string {
 func (*LocateRequest) ProtoMessage() {}
 
 func (x *LocateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[40]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2488,7 +2564,7 @@ func (x *LocateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateRequest.ProtoReflect.Descriptor instead.
 func (*LocateRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{40}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *LocateRequest) GetStart() []byte {
@@ -2522,7 +2598,7 @@ type LocateResponse struct {
 
 func (x *LocateResponse) Reset() {
 	*x = LocateResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[41]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2534,7 +2610,7 @@ func (x *LocateResponse) String() string {
 func (*LocateResponse) ProtoMessage() {}
 
 func (x *LocateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[41]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2547,7 +2623,7 @@ func (x *LocateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateResponse.ProtoReflect.Descriptor instead.
 func (*LocateResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{41}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *LocateResponse) GetRanges() []*RangeRoute {
@@ -2656,7 +2732,14 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x0e\n" +
 	"\x02by\x18\x02 \x01(\x12R\x02by\x122\n" +
 	"\n" +
-	"request_id\x18\x03 \x01(\v2\x13.vipkv.v1.RequestIdR\trequestId\"k\n" +
+	"request_id\x18\x03 \x01(\v2\x13.vipkv.v1.RequestIdR\trequestId\"\x97\x01\n" +
+	"\x12AddExpiringRequest\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12\x0e\n" +
+	"\x02by\x18\x02 \x01(\x12R\x02by\x122\n" +
+	"\n" +
+	"request_id\x18\x03 \x01(\v2\x13.vipkv.v1.RequestIdR\trequestId\x12\x15\n" +
+	"\x06ttl_ms\x18\x04 \x01(\x03R\x05ttlMs\x12\x14\n" +
+	"\x05renew\x18\x05 \x01(\bR\x05renew\"k\n" +
 	"\rSetMaxRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x12R\x05value\x122\n" +
@@ -2753,7 +2836,7 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\x05limit\x18\x03 \x01(\rR\x05limit\"U\n" +
 	"\x0eLocateResponse\x12,\n" +
 	"\x06ranges\x18\x01 \x03(\v2\x14.vipkv.v1.RangeRouteR\x06ranges\x12\x15\n" +
-	"\x06now_ms\x18\x02 \x01(\x03R\x05nowMs2\x94\t\n" +
+	"\x06now_ms\x18\x02 \x01(\x03R\x05nowMs2\xdb\t\n" +
 	"\x02KV\x127\n" +
 	"\x03Get\x12\x14.vipkv.v1.GetRequest\x1a\x15.vipkv.v1.GetResponse\"\x03\x90\x02\x01\x12F\n" +
 	"\bBatchGet\x12\x19.vipkv.v1.BatchGetRequest\x1a\x1a.vipkv.v1.BatchGetResponse\"\x03\x90\x02\x01\x12:\n" +
@@ -2761,7 +2844,8 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\x03Put\x12\x14.vipkv.v1.PutRequest\x1a\x15.vipkv.v1.PutResponse\x12;\n" +
 	"\x06Delete\x12\x17.vipkv.v1.DeleteRequest\x1a\x18.vipkv.v1.DeleteResponse\x12J\n" +
 	"\vDeleteRange\x12\x1c.vipkv.v1.DeleteRangeRequest\x1a\x1d.vipkv.v1.DeleteRangeResponse\x125\n" +
-	"\x03Add\x12\x14.vipkv.v1.AddRequest\x1a\x18.vipkv.v1.NumberResponse\x12;\n" +
+	"\x03Add\x12\x14.vipkv.v1.AddRequest\x1a\x18.vipkv.v1.NumberResponse\x12E\n" +
+	"\vAddExpiring\x12\x1c.vipkv.v1.AddExpiringRequest\x1a\x18.vipkv.v1.NumberResponse\x12;\n" +
 	"\x06SetMax\x12\x17.vipkv.v1.SetMaxRequest\x1a\x18.vipkv.v1.NumberResponse\x12=\n" +
 	"\x05Begin\x12\x16.vipkv.v1.BeginRequest\x1a\x17.vipkv.v1.BeginResponse\"\x03\x90\x02\x01\x125\n" +
 	"\x04Lock\x12\x15.vipkv.v1.LockRequest\x1a\x16.vipkv.v1.LockResponse\x12;\n" +
@@ -2787,7 +2871,7 @@ func file_vipkv_v1_kv_proto_rawDescGZIP() []byte {
 	return file_vipkv_v1_kv_proto_rawDescData
 }
 
-var file_vipkv_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
+var file_vipkv_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
 var file_vipkv_v1_kv_proto_goTypes = []any{
 	(*FollowerRead)(nil),          // 0: vipkv.v1.FollowerRead
 	(*GetRequest)(nil),            // 1: vipkv.v1.GetRequest
@@ -2808,33 +2892,34 @@ var file_vipkv_v1_kv_proto_goTypes = []any{
 	(*LockRequest)(nil),           // 16: vipkv.v1.LockRequest
 	(*LockResponse)(nil),          // 17: vipkv.v1.LockResponse
 	(*AddRequest)(nil),            // 18: vipkv.v1.AddRequest
-	(*SetMaxRequest)(nil),         // 19: vipkv.v1.SetMaxRequest
-	(*NumberResponse)(nil),        // 20: vipkv.v1.NumberResponse
-	(*Condition)(nil),             // 21: vipkv.v1.Condition
-	(*Unchanged)(nil),             // 22: vipkv.v1.Unchanged
-	(*Mutation)(nil),              // 23: vipkv.v1.Mutation
-	(*CommitRequest)(nil),         // 24: vipkv.v1.CommitRequest
-	(*CommitResponse)(nil),        // 25: vipkv.v1.CommitResponse
-	(*ProgressRequest)(nil),       // 26: vipkv.v1.ProgressRequest
-	(*ProgressResponse)(nil),      // 27: vipkv.v1.ProgressResponse
-	(*Barrier)(nil),               // 28: vipkv.v1.Barrier
-	(*SetBarrierRequest)(nil),     // 29: vipkv.v1.SetBarrierRequest
-	(*ReleaseBarrierRequest)(nil), // 30: vipkv.v1.ReleaseBarrierRequest
-	(*BarriersRequest)(nil),       // 31: vipkv.v1.BarriersRequest
-	(*BarriersResponse)(nil),      // 32: vipkv.v1.BarriersResponse
-	(*VersionsRequest)(nil),       // 33: vipkv.v1.VersionsRequest
-	(*VersionsResponse)(nil),      // 34: vipkv.v1.VersionsResponse
-	(*StoredVersion)(nil),         // 35: vipkv.v1.StoredVersion
-	(*Lock)(nil),                  // 36: vipkv.v1.Lock
-	(*Lockable)(nil),              // 37: vipkv.v1.Lockable
-	(*LocksRequest)(nil),          // 38: vipkv.v1.LocksRequest
-	(*LocksResponse)(nil),         // 39: vipkv.v1.LocksResponse
-	(*LocateRequest)(nil),         // 40: vipkv.v1.LocateRequest
-	(*LocateResponse)(nil),        // 41: vipkv.v1.LocateResponse
-	(*RequestId)(nil),             // 42: vipkv.v1.RequestId
-	(*AppendRequest)(nil),         // 43: vipkv.v1.AppendRequest
-	(*AppendResponse)(nil),        // 44: vipkv.v1.AppendResponse
-	(*RangeRoute)(nil),            // 45: vipkv.v1.RangeRoute
+	(*AddExpiringRequest)(nil),    // 19: vipkv.v1.AddExpiringRequest
+	(*SetMaxRequest)(nil),         // 20: vipkv.v1.SetMaxRequest
+	(*NumberResponse)(nil),        // 21: vipkv.v1.NumberResponse
+	(*Condition)(nil),             // 22: vipkv.v1.Condition
+	(*Unchanged)(nil),             // 23: vipkv.v1.Unchanged
+	(*Mutation)(nil),              // 24: vipkv.v1.Mutation
+	(*CommitRequest)(nil),         // 25: vipkv.v1.CommitRequest
+	(*CommitResponse)(nil),        // 26: vipkv.v1.CommitResponse
+	(*ProgressRequest)(nil),       // 27: vipkv.v1.ProgressRequest
+	(*ProgressResponse)(nil),      // 28: vipkv.v1.ProgressResponse
+	(*Barrier)(nil),               // 29: vipkv.v1.Barrier
+	(*SetBarrierRequest)(nil),     // 30: vipkv.v1.SetBarrierRequest
+	(*ReleaseBarrierRequest)(nil), // 31: vipkv.v1.ReleaseBarrierRequest
+	(*BarriersRequest)(nil),       // 32: vipkv.v1.BarriersRequest
+	(*BarriersResponse)(nil),      // 33: vipkv.v1.BarriersResponse
+	(*VersionsRequest)(nil),       // 34: vipkv.v1.VersionsRequest
+	(*VersionsResponse)(nil),      // 35: vipkv.v1.VersionsResponse
+	(*StoredVersion)(nil),         // 36: vipkv.v1.StoredVersion
+	(*Lock)(nil),                  // 37: vipkv.v1.Lock
+	(*Lockable)(nil),              // 38: vipkv.v1.Lockable
+	(*LocksRequest)(nil),          // 39: vipkv.v1.LocksRequest
+	(*LocksResponse)(nil),         // 40: vipkv.v1.LocksResponse
+	(*LocateRequest)(nil),         // 41: vipkv.v1.LocateRequest
+	(*LocateResponse)(nil),        // 42: vipkv.v1.LocateResponse
+	(*RequestId)(nil),             // 43: vipkv.v1.RequestId
+	(*AppendRequest)(nil),         // 44: vipkv.v1.AppendRequest
+	(*AppendResponse)(nil),        // 45: vipkv.v1.AppendResponse
+	(*RangeRoute)(nil),            // 46: vipkv.v1.RangeRoute
 }
 var file_vipkv_v1_kv_proto_depIdxs = []int32{
 	0,  // 0: vipkv.v1.GetRequest.follower:type_name -> vipkv.v1.FollowerRead
@@ -2842,66 +2927,69 @@ var file_vipkv_v1_kv_proto_depIdxs = []int32{
 	4,  // 2: vipkv.v1.BatchGetResponse.items:type_name -> vipkv.v1.Item
 	0,  // 3: vipkv.v1.ScanRequest.follower:type_name -> vipkv.v1.FollowerRead
 	4,  // 4: vipkv.v1.ScanResponse.items:type_name -> vipkv.v1.Item
-	42, // 5: vipkv.v1.PutRequest.request_id:type_name -> vipkv.v1.RequestId
-	42, // 6: vipkv.v1.DeleteRequest.request_id:type_name -> vipkv.v1.RequestId
-	42, // 7: vipkv.v1.LockRequest.owner:type_name -> vipkv.v1.RequestId
-	42, // 8: vipkv.v1.AddRequest.request_id:type_name -> vipkv.v1.RequestId
-	42, // 9: vipkv.v1.SetMaxRequest.request_id:type_name -> vipkv.v1.RequestId
-	21, // 10: vipkv.v1.CommitRequest.conditions:type_name -> vipkv.v1.Condition
-	23, // 11: vipkv.v1.CommitRequest.mutations:type_name -> vipkv.v1.Mutation
-	42, // 12: vipkv.v1.CommitRequest.request_id:type_name -> vipkv.v1.RequestId
-	22, // 13: vipkv.v1.CommitRequest.unchanged:type_name -> vipkv.v1.Unchanged
-	43, // 14: vipkv.v1.CommitRequest.appends:type_name -> vipkv.v1.AppendRequest
-	44, // 15: vipkv.v1.CommitResponse.appended:type_name -> vipkv.v1.AppendResponse
-	42, // 16: vipkv.v1.ProgressRequest.request_id:type_name -> vipkv.v1.RequestId
-	28, // 17: vipkv.v1.BarriersResponse.barriers:type_name -> vipkv.v1.Barrier
-	36, // 18: vipkv.v1.VersionsResponse.lock:type_name -> vipkv.v1.Lock
-	35, // 19: vipkv.v1.VersionsResponse.versions:type_name -> vipkv.v1.StoredVersion
-	37, // 20: vipkv.v1.Lock.on:type_name -> vipkv.v1.Lockable
-	37, // 21: vipkv.v1.Lock.primary:type_name -> vipkv.v1.Lockable
-	36, // 22: vipkv.v1.LocksResponse.locks:type_name -> vipkv.v1.Lock
-	45, // 23: vipkv.v1.LocateResponse.ranges:type_name -> vipkv.v1.RangeRoute
-	1,  // 24: vipkv.v1.KV.Get:input_type -> vipkv.v1.GetRequest
-	3,  // 25: vipkv.v1.KV.BatchGet:input_type -> vipkv.v1.BatchGetRequest
-	6,  // 26: vipkv.v1.KV.Scan:input_type -> vipkv.v1.ScanRequest
-	8,  // 27: vipkv.v1.KV.Put:input_type -> vipkv.v1.PutRequest
-	10, // 28: vipkv.v1.KV.Delete:input_type -> vipkv.v1.DeleteRequest
-	12, // 29: vipkv.v1.KV.DeleteRange:input_type -> vipkv.v1.DeleteRangeRequest
-	18, // 30: vipkv.v1.KV.Add:input_type -> vipkv.v1.AddRequest
-	19, // 31: vipkv.v1.KV.SetMax:input_type -> vipkv.v1.SetMaxRequest
-	14, // 32: vipkv.v1.KV.Begin:input_type -> vipkv.v1.BeginRequest
-	16, // 33: vipkv.v1.KV.Lock:input_type -> vipkv.v1.LockRequest
-	24, // 34: vipkv.v1.KV.Commit:input_type -> vipkv.v1.CommitRequest
-	26, // 35: vipkv.v1.KV.Progress:input_type -> vipkv.v1.ProgressRequest
-	29, // 36: vipkv.v1.KV.SetBarrier:input_type -> vipkv.v1.SetBarrierRequest
-	30, // 37: vipkv.v1.KV.ReleaseBarrier:input_type -> vipkv.v1.ReleaseBarrierRequest
-	31, // 38: vipkv.v1.KV.Barriers:input_type -> vipkv.v1.BarriersRequest
-	33, // 39: vipkv.v1.KV.Versions:input_type -> vipkv.v1.VersionsRequest
-	38, // 40: vipkv.v1.KV.Locks:input_type -> vipkv.v1.LocksRequest
-	40, // 41: vipkv.v1.KV.Locate:input_type -> vipkv.v1.LocateRequest
-	2,  // 42: vipkv.v1.KV.Get:output_type -> vipkv.v1.GetResponse
-	5,  // 43: vipkv.v1.KV.BatchGet:output_type -> vipkv.v1.BatchGetResponse
-	7,  // 44: vipkv.v1.KV.Scan:output_type -> vipkv.v1.ScanResponse
-	9,  // 45: vipkv.v1.KV.Put:output_type -> vipkv.v1.PutResponse
-	11, // 46: vipkv.v1.KV.Delete:output_type -> vipkv.v1.DeleteResponse
-	13, // 47: vipkv.v1.KV.DeleteRange:output_type -> vipkv.v1.DeleteRangeResponse
-	20, // 48: vipkv.v1.KV.Add:output_type -> vipkv.v1.NumberResponse
-	20, // 49: vipkv.v1.KV.SetMax:output_type -> vipkv.v1.NumberResponse
-	15, // 50: vipkv.v1.KV.Begin:output_type -> vipkv.v1.BeginResponse
-	17, // 51: vipkv.v1.KV.Lock:output_type -> vipkv.v1.LockResponse
-	25, // 52: vipkv.v1.KV.Commit:output_type -> vipkv.v1.CommitResponse
-	27, // 53: vipkv.v1.KV.Progress:output_type -> vipkv.v1.ProgressResponse
-	32, // 54: vipkv.v1.KV.SetBarrier:output_type -> vipkv.v1.BarriersResponse
-	32, // 55: vipkv.v1.KV.ReleaseBarrier:output_type -> vipkv.v1.BarriersResponse
-	32, // 56: vipkv.v1.KV.Barriers:output_type -> vipkv.v1.BarriersResponse
-	34, // 57: vipkv.v1.KV.Versions:output_type -> vipkv.v1.VersionsResponse
-	39, // 58: vipkv.v1.KV.Locks:output_type -> vipkv.v1.LocksResponse
-	41, // 59: vipkv.v1.KV.Locate:output_type -> vipkv.v1.LocateResponse
-	42, // [42:60] is the sub-list for method output_type
-	24, // [24:42] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	43, // 5: vipkv.v1.PutRequest.request_id:type_name -> vipkv.v1.RequestId
+	43, // 6: vipkv.v1.DeleteRequest.request_id:type_name -> vipkv.v1.RequestId
+	43, // 7: vipkv.v1.LockRequest.owner:type_name -> vipkv.v1.RequestId
+	43, // 8: vipkv.v1.AddRequest.request_id:type_name -> vipkv.v1.RequestId
+	43, // 9: vipkv.v1.AddExpiringRequest.request_id:type_name -> vipkv.v1.RequestId
+	43, // 10: vipkv.v1.SetMaxRequest.request_id:type_name -> vipkv.v1.RequestId
+	22, // 11: vipkv.v1.CommitRequest.conditions:type_name -> vipkv.v1.Condition
+	24, // 12: vipkv.v1.CommitRequest.mutations:type_name -> vipkv.v1.Mutation
+	43, // 13: vipkv.v1.CommitRequest.request_id:type_name -> vipkv.v1.RequestId
+	23, // 14: vipkv.v1.CommitRequest.unchanged:type_name -> vipkv.v1.Unchanged
+	44, // 15: vipkv.v1.CommitRequest.appends:type_name -> vipkv.v1.AppendRequest
+	45, // 16: vipkv.v1.CommitResponse.appended:type_name -> vipkv.v1.AppendResponse
+	43, // 17: vipkv.v1.ProgressRequest.request_id:type_name -> vipkv.v1.RequestId
+	29, // 18: vipkv.v1.BarriersResponse.barriers:type_name -> vipkv.v1.Barrier
+	37, // 19: vipkv.v1.VersionsResponse.lock:type_name -> vipkv.v1.Lock
+	36, // 20: vipkv.v1.VersionsResponse.versions:type_name -> vipkv.v1.StoredVersion
+	38, // 21: vipkv.v1.Lock.on:type_name -> vipkv.v1.Lockable
+	38, // 22: vipkv.v1.Lock.primary:type_name -> vipkv.v1.Lockable
+	37, // 23: vipkv.v1.LocksResponse.locks:type_name -> vipkv.v1.Lock
+	46, // 24: vipkv.v1.LocateResponse.ranges:type_name -> vipkv.v1.RangeRoute
+	1,  // 25: vipkv.v1.KV.Get:input_type -> vipkv.v1.GetRequest
+	3,  // 26: vipkv.v1.KV.BatchGet:input_type -> vipkv.v1.BatchGetRequest
+	6,  // 27: vipkv.v1.KV.Scan:input_type -> vipkv.v1.ScanRequest
+	8,  // 28: vipkv.v1.KV.Put:input_type -> vipkv.v1.PutRequest
+	10, // 29: vipkv.v1.KV.Delete:input_type -> vipkv.v1.DeleteRequest
+	12, // 30: vipkv.v1.KV.DeleteRange:input_type -> vipkv.v1.DeleteRangeRequest
+	18, // 31: vipkv.v1.KV.Add:input_type -> vipkv.v1.AddRequest
+	19, // 32: vipkv.v1.KV.AddExpiring:input_type -> vipkv.v1.AddExpiringRequest
+	20, // 33: vipkv.v1.KV.SetMax:input_type -> vipkv.v1.SetMaxRequest
+	14, // 34: vipkv.v1.KV.Begin:input_type -> vipkv.v1.BeginRequest
+	16, // 35: vipkv.v1.KV.Lock:input_type -> vipkv.v1.LockRequest
+	25, // 36: vipkv.v1.KV.Commit:input_type -> vipkv.v1.CommitRequest
+	27, // 37: vipkv.v1.KV.Progress:input_type -> vipkv.v1.ProgressRequest
+	30, // 38: vipkv.v1.KV.SetBarrier:input_type -> vipkv.v1.SetBarrierRequest
+	31, // 39: vipkv.v1.KV.ReleaseBarrier:input_type -> vipkv.v1.ReleaseBarrierRequest
+	32, // 40: vipkv.v1.KV.Barriers:input_type -> vipkv.v1.BarriersRequest
+	34, // 41: vipkv.v1.KV.Versions:input_type -> vipkv.v1.VersionsRequest
+	39, // 42: vipkv.v1.KV.Locks:input_type -> vipkv.v1.LocksRequest
+	41, // 43: vipkv.v1.KV.Locate:input_type -> vipkv.v1.LocateRequest
+	2,  // 44: vipkv.v1.KV.Get:output_type -> vipkv.v1.GetResponse
+	5,  // 45: vipkv.v1.KV.BatchGet:output_type -> vipkv.v1.BatchGetResponse
+	7,  // 46: vipkv.v1.KV.Scan:output_type -> vipkv.v1.ScanResponse
+	9,  // 47: vipkv.v1.KV.Put:output_type -> vipkv.v1.PutResponse
+	11, // 48: vipkv.v1.KV.Delete:output_type -> vipkv.v1.DeleteResponse
+	13, // 49: vipkv.v1.KV.DeleteRange:output_type -> vipkv.v1.DeleteRangeResponse
+	21, // 50: vipkv.v1.KV.Add:output_type -> vipkv.v1.NumberResponse
+	21, // 51: vipkv.v1.KV.AddExpiring:output_type -> vipkv.v1.NumberResponse
+	21, // 52: vipkv.v1.KV.SetMax:output_type -> vipkv.v1.NumberResponse
+	15, // 53: vipkv.v1.KV.Begin:output_type -> vipkv.v1.BeginResponse
+	17, // 54: vipkv.v1.KV.Lock:output_type -> vipkv.v1.LockResponse
+	26, // 55: vipkv.v1.KV.Commit:output_type -> vipkv.v1.CommitResponse
+	28, // 56: vipkv.v1.KV.Progress:output_type -> vipkv.v1.ProgressResponse
+	33, // 57: vipkv.v1.KV.SetBarrier:output_type -> vipkv.v1.BarriersResponse
+	33, // 58: vipkv.v1.KV.ReleaseBarrier:output_type -> vipkv.v1.BarriersResponse
+	33, // 59: vipkv.v1.KV.Barriers:output_type -> vipkv.v1.BarriersResponse
+	35, // 60: vipkv.v1.KV.Versions:output_type -> vipkv.v1.VersionsResponse
+	40, // 61: vipkv.v1.KV.Locks:output_type -> vipkv.v1.LocksResponse
+	42, // 62: vipkv.v1.KV.Locate:output_type -> vipkv.v1.LocateResponse
+	44, // [44:63] is the sub-list for method output_type
+	25, // [25:44] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_kv_proto_init() }
@@ -2912,7 +3000,7 @@ func file_vipkv_v1_kv_proto_init() {
 	file_vipkv_v1_errors_proto_init()
 	file_vipkv_v1_request_proto_init()
 	file_vipkv_v1_streams_proto_init()
-	file_vipkv_v1_kv_proto_msgTypes[23].OneofWrappers = []any{
+	file_vipkv_v1_kv_proto_msgTypes[24].OneofWrappers = []any{
 		(*Mutation_Add)(nil),
 		(*Mutation_SetMax)(nil),
 	}
@@ -2922,7 +3010,7 @@ func file_vipkv_v1_kv_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_kv_proto_rawDesc), len(file_vipkv_v1_kv_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   42,
+			NumMessages:   43,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -26,6 +26,7 @@ const (
 	KV_Delete_FullMethodName         = "/vipkv.v1.KV/Delete"
 	KV_DeleteRange_FullMethodName    = "/vipkv.v1.KV/DeleteRange"
 	KV_Add_FullMethodName            = "/vipkv.v1.KV/Add"
+	KV_AddExpiring_FullMethodName    = "/vipkv.v1.KV/AddExpiring"
 	KV_SetMax_FullMethodName         = "/vipkv.v1.KV/SetMax"
 	KV_Begin_FullMethodName          = "/vipkv.v1.KV/Begin"
 	KV_Lock_FullMethodName           = "/vipkv.v1.KV/Lock"
@@ -58,6 +59,8 @@ type KVClient interface {
 	// Add adds to a value that is a whole number in decimal digits. A key that does not exist counts as 0. The key keeps
 	// its time to live. Add fails with NotNumber if the value is not a number, or the result does not fit into 64 bits.
 	Add(ctx context.Context, in *AddRequest, opts ...grpc.CallOption) (*NumberResponse, error)
+	// AddExpiring is an Add that gives the key a time to live, unless it has one. It writes the key even if it adds 0.
+	AddExpiring(ctx context.Context, in *AddExpiringRequest, opts ...grpc.CallOption) (*NumberResponse, error)
 	// SetMax sets a key to the greater of its value and the given number. Values have the same format as for Add.
 	// With a request id, the key gets a new version even if the number stays the same.
 	SetMax(ctx context.Context, in *SetMaxRequest, opts ...grpc.CallOption) (*NumberResponse, error)
@@ -166,6 +169,16 @@ func (c *kVClient) Add(ctx context.Context, in *AddRequest, opts ...grpc.CallOpt
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(NumberResponse)
 	err := c.cc.Invoke(ctx, KV_Add_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *kVClient) AddExpiring(ctx context.Context, in *AddExpiringRequest, opts ...grpc.CallOption) (*NumberResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(NumberResponse)
+	err := c.cc.Invoke(ctx, KV_AddExpiring_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -301,6 +314,8 @@ type KVServer interface {
 	// Add adds to a value that is a whole number in decimal digits. A key that does not exist counts as 0. The key keeps
 	// its time to live. Add fails with NotNumber if the value is not a number, or the result does not fit into 64 bits.
 	Add(context.Context, *AddRequest) (*NumberResponse, error)
+	// AddExpiring is an Add that gives the key a time to live, unless it has one. It writes the key even if it adds 0.
+	AddExpiring(context.Context, *AddExpiringRequest) (*NumberResponse, error)
 	// SetMax sets a key to the greater of its value and the given number. Values have the same format as for Add.
 	// With a request id, the key gets a new version even if the number stays the same.
 	SetMax(context.Context, *SetMaxRequest) (*NumberResponse, error)
@@ -365,6 +380,9 @@ func (UnimplementedKVServer) DeleteRange(context.Context, *DeleteRangeRequest) (
 }
 func (UnimplementedKVServer) Add(context.Context, *AddRequest) (*NumberResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Add not implemented")
+}
+func (UnimplementedKVServer) AddExpiring(context.Context, *AddExpiringRequest) (*NumberResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AddExpiring not implemented")
 }
 func (UnimplementedKVServer) SetMax(context.Context, *SetMaxRequest) (*NumberResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetMax not implemented")
@@ -542,6 +560,24 @@ func _KV_Add_Handler(srv interface{}, ctx context.Context, dec func(interface{})
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(KVServer).Add(ctx, req.(*AddRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _KV_AddExpiring_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AddExpiringRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KVServer).AddExpiring(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: KV_AddExpiring_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KVServer).AddExpiring(ctx, req.(*AddExpiringRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -778,6 +814,10 @@ var KV_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Add",
 			Handler:    _KV_Add_Handler,
+		},
+		{
+			MethodName: "AddExpiring",
+			Handler:    _KV_AddExpiring_Handler,
 		},
 		{
 			MethodName: "SetMax",

@@ -1090,7 +1090,8 @@ type HeadResponse struct {
 	FloorSeq      uint64                 `protobuf:"varint,3,opt,name=floor_seq,json=floorSeq,proto3" json:"floor_seq,omitempty"` // the first sequence number that can be read; 1 if nothing was truncated
 	Epoch         []byte                 `protobuf:"bytes,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	LastVersion   uint64                 `protobuf:"varint,5,opt,name=last_version,json=lastVersion,proto3" json:"last_version,omitempty"`
-	KeepMs        int64                  `protobuf:"varint,6,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"` // how long records are kept (Retain); 0: forever
+	KeepMs        int64                  `protobuf:"varint,6,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"`    // how long records are kept (Retain); 0: forever
+	KeepSet       bool                   `protobuf:"varint,7,opt,name=keep_set,json=keepSet,proto3" json:"keep_set,omitempty"` // Retain was called; otherwise the tenant's default applies in place of keep_ms
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1165,6 +1166,13 @@ func (x *HeadResponse) GetKeepMs() int64 {
 		return x.KeepMs
 	}
 	return 0
+}
+
+func (x *HeadResponse) GetKeepSet() bool {
+	if x != nil {
+		return x.KeepSet
+	}
+	return false
 }
 
 type BatchHeadRequest struct {
@@ -1419,6 +1427,311 @@ func (x *NamedHead) GetHead() *HeadResponse {
 	return nil
 }
 
+type AppendRememberedRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Each record needs a client id. A client_id_ms is accepted for remember_ms.
+	Append        *AppendRequest `protobuf:"bytes,1,opt,name=append,proto3" json:"append,omitempty"`
+	RememberMs    int64          `protobuf:"varint,2,opt,name=remember_ms,json=rememberMs,proto3" json:"remember_ms,omitempty"` // 10 minutes to 7 days; the same in every attempt
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AppendRememberedRequest) Reset() {
+	*x = AppendRememberedRequest{}
+	mi := &file_vipkv_v1_streams_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AppendRememberedRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AppendRememberedRequest) ProtoMessage() {}
+
+func (x *AppendRememberedRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_streams_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AppendRememberedRequest.ProtoReflect.Descriptor instead.
+func (*AppendRememberedRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *AppendRememberedRequest) GetAppend() *AppendRequest {
+	if x != nil {
+		return x.Append
+	}
+	return nil
+}
+
+func (x *AppendRememberedRequest) GetRememberMs() int64 {
+	if x != nil {
+		return x.RememberMs
+	}
+	return 0
+}
+
+type SeekRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Stream        []byte                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
+	TimeMs        int64                  `protobuf:"varint,2,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"` // milliseconds since 1970, by the cluster's time
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SeekRequest) Reset() {
+	*x = SeekRequest{}
+	mi := &file_vipkv_v1_streams_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SeekRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SeekRequest) ProtoMessage() {}
+
+func (x *SeekRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_streams_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SeekRequest.ProtoReflect.Descriptor instead.
+func (*SeekRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *SeekRequest) GetStream() []byte {
+	if x != nil {
+		return x.Stream
+	}
+	return nil
+}
+
+func (x *SeekRequest) GetTimeMs() int64 {
+	if x != nil {
+		return x.TimeMs
+	}
+	return 0
+}
+
+type SeekResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Seq           uint64                 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"` // at least head.floor_seq; head.last_seq + 1 if all records are older
+	Head          *HeadResponse          `protobuf:"bytes,2,opt,name=head,proto3" json:"head,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SeekResponse) Reset() {
+	*x = SeekResponse{}
+	mi := &file_vipkv_v1_streams_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SeekResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SeekResponse) ProtoMessage() {}
+
+func (x *SeekResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_streams_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SeekResponse.ProtoReflect.Descriptor instead.
+func (*SeekResponse) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *SeekResponse) GetSeq() uint64 {
+	if x != nil {
+		return x.Seq
+	}
+	return 0
+}
+
+func (x *SeekResponse) GetHead() *HeadResponse {
+	if x != nil {
+		return x.Head
+	}
+	return nil
+}
+
+type BatchLastRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Streams       [][]byte               `protobuf:"bytes,1,rep,name=streams,proto3" json:"streams,omitempty"`                    // at most 1,000
+	MaxBytes      uint32                 `protobuf:"varint,2,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"` // 0: 4 MiB, which is also the maximum; at least one stream is answered
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BatchLastRequest) Reset() {
+	*x = BatchLastRequest{}
+	mi := &file_vipkv_v1_streams_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BatchLastRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BatchLastRequest) ProtoMessage() {}
+
+func (x *BatchLastRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_streams_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BatchLastRequest.ProtoReflect.Descriptor instead.
+func (*BatchLastRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *BatchLastRequest) GetStreams() [][]byte {
+	if x != nil {
+		return x.Streams
+	}
+	return nil
+}
+
+func (x *BatchLastRequest) GetMaxBytes() uint32 {
+	if x != nil {
+		return x.MaxBytes
+	}
+	return 0
+}
+
+type BatchLastResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Streams       []*LastRecord          `protobuf:"bytes,1,rep,name=streams,proto3" json:"streams,omitempty"` // one for each stream of the request, in its order
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BatchLastResponse) Reset() {
+	*x = BatchLastResponse{}
+	mi := &file_vipkv_v1_streams_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BatchLastResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BatchLastResponse) ProtoMessage() {}
+
+func (x *BatchLastResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_streams_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BatchLastResponse.ProtoReflect.Descriptor instead.
+func (*BatchLastResponse) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *BatchLastResponse) GetStreams() []*LastRecord {
+	if x != nil {
+		return x.Streams
+	}
+	return nil
+}
+
+type LastRecord struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Head          *HeadResponse          `protobuf:"bytes,1,opt,name=head,proto3" json:"head,omitempty"`     // absent: the stream did not fit into max_bytes, so ask for it again
+	Record        *Record                `protobuf:"bytes,2,opt,name=record,proto3" json:"record,omitempty"` // absent if the stream has no readable record
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LastRecord) Reset() {
+	*x = LastRecord{}
+	mi := &file_vipkv_v1_streams_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LastRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LastRecord) ProtoMessage() {}
+
+func (x *LastRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_streams_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LastRecord.ProtoReflect.Descriptor instead.
+func (*LastRecord) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *LastRecord) GetHead() *HeadResponse {
+	if x != nil {
+		return x.Head
+	}
+	return nil
+}
+
+func (x *LastRecord) GetRecord() *Record {
+	if x != nil {
+		return x.Record
+	}
+	return nil
+}
+
 var File_vipkv_v1_streams_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_streams_proto_rawDesc = "" +
@@ -1500,14 +1813,15 @@ const file_vipkv_v1_streams_proto_rawDesc = "" +
 	"request_id\x18\x03 \x01(\v2\x13.vipkv.v1.RequestIdR\trequestId\"\x10\n" +
 	"\x0eRetainResponse\"%\n" +
 	"\vHeadRequest\x12\x16\n" +
-	"\x06stream\x18\x01 \x01(\fR\x06stream\"\xb0\x01\n" +
+	"\x06stream\x18\x01 \x01(\fR\x06stream\"\xcb\x01\n" +
 	"\fHeadResponse\x12\x16\n" +
 	"\x06exists\x18\x01 \x01(\bR\x06exists\x12\x19\n" +
 	"\blast_seq\x18\x02 \x01(\x04R\alastSeq\x12\x1b\n" +
 	"\tfloor_seq\x18\x03 \x01(\x04R\bfloorSeq\x12\x14\n" +
 	"\x05epoch\x18\x04 \x01(\fR\x05epoch\x12!\n" +
 	"\flast_version\x18\x05 \x01(\x04R\vlastVersion\x12\x17\n" +
-	"\akeep_ms\x18\x06 \x01(\x03R\x06keepMs\",\n" +
+	"\akeep_ms\x18\x06 \x01(\x03R\x06keepMs\x12\x19\n" +
+	"\bkeep_set\x18\a \x01(\bR\akeepSet\",\n" +
 	"\x10BatchHeadRequest\x12\x18\n" +
 	"\astreams\x18\x01 \x03(\fR\astreams\"A\n" +
 	"\x11BatchHeadResponse\x12,\n" +
@@ -1521,15 +1835,37 @@ const file_vipkv_v1_streams_proto_rawDesc = "" +
 	"\x04more\x18\x02 \x01(\bR\x04more\"O\n" +
 	"\tNamedHead\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12*\n" +
-	"\x04head\x18\x02 \x01(\v2\x16.vipkv.v1.HeadResponseR\x04head*L\n" +
+	"\x04head\x18\x02 \x01(\v2\x16.vipkv.v1.HeadResponseR\x04head\"k\n" +
+	"\x17AppendRememberedRequest\x12/\n" +
+	"\x06append\x18\x01 \x01(\v2\x17.vipkv.v1.AppendRequestR\x06append\x12\x1f\n" +
+	"\vremember_ms\x18\x02 \x01(\x03R\n" +
+	"rememberMs\">\n" +
+	"\vSeekRequest\x12\x16\n" +
+	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x17\n" +
+	"\atime_ms\x18\x02 \x01(\x03R\x06timeMs\"L\n" +
+	"\fSeekResponse\x12\x10\n" +
+	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12*\n" +
+	"\x04head\x18\x02 \x01(\v2\x16.vipkv.v1.HeadResponseR\x04head\"I\n" +
+	"\x10BatchLastRequest\x12\x18\n" +
+	"\astreams\x18\x01 \x03(\fR\astreams\x12\x1b\n" +
+	"\tmax_bytes\x18\x02 \x01(\rR\bmaxBytes\"C\n" +
+	"\x11BatchLastResponse\x12.\n" +
+	"\astreams\x18\x01 \x03(\v2\x14.vipkv.v1.LastRecordR\astreams\"b\n" +
+	"\n" +
+	"LastRecord\x12*\n" +
+	"\x04head\x18\x01 \x01(\v2\x16.vipkv.v1.HeadResponseR\x04head\x12(\n" +
+	"\x06record\x18\x02 \x01(\v2\x10.vipkv.v1.RecordR\x06record*L\n" +
 	"\vRecordState\x12\x13\n" +
 	"\x0fRECORD_APPENDED\x10\x00\x12\x13\n" +
 	"\x0fRECORD_REPLACED\x10\x01\x12\x13\n" +
-	"\x0fRECORD_REDACTED\x10\x022\x8e\x05\n" +
+	"\x0fRECORD_REDACTED\x10\x022\xe6\x06\n" +
 	"\aStreams\x12;\n" +
-	"\x06Append\x12\x17.vipkv.v1.AppendRequest\x1a\x18.vipkv.v1.AppendResponse\x12J\n" +
+	"\x06Append\x12\x17.vipkv.v1.AppendRequest\x1a\x18.vipkv.v1.AppendResponse\x12O\n" +
+	"\x10AppendRemembered\x12!.vipkv.v1.AppendRememberedRequest\x1a\x18.vipkv.v1.AppendResponse\x12J\n" +
 	"\vBatchAppend\x12\x1c.vipkv.v1.BatchAppendRequest\x1a\x1d.vipkv.v1.BatchAppendResponse\x12:\n" +
-	"\x04Read\x12\x15.vipkv.v1.ReadRequest\x1a\x16.vipkv.v1.ReadResponse\"\x03\x90\x02\x01\x12>\n" +
+	"\x04Read\x12\x15.vipkv.v1.ReadRequest\x1a\x16.vipkv.v1.ReadResponse\"\x03\x90\x02\x01\x12:\n" +
+	"\x04Seek\x12\x15.vipkv.v1.SeekRequest\x1a\x16.vipkv.v1.SeekResponse\"\x03\x90\x02\x01\x12I\n" +
+	"\tBatchLast\x12\x1a.vipkv.v1.BatchLastRequest\x1a\x1b.vipkv.v1.BatchLastResponse\"\x03\x90\x02\x01\x12>\n" +
 	"\aReplace\x12\x18.vipkv.v1.ReplaceRequest\x1a\x19.vipkv.v1.ReplaceResponse\x12;\n" +
 	"\x06Redact\x12\x17.vipkv.v1.RedactRequest\x1a\x18.vipkv.v1.RedactResponse\x12A\n" +
 	"\bTruncate\x12\x19.vipkv.v1.TruncateRequest\x1a\x1a.vipkv.v1.TruncateResponse\x12;\n" +
@@ -1551,76 +1887,93 @@ func file_vipkv_v1_streams_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_v1_streams_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_vipkv_v1_streams_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_vipkv_v1_streams_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
 var file_vipkv_v1_streams_proto_goTypes = []any{
-	(RecordState)(0),            // 0: vipkv.v1.RecordState
-	(*Record)(nil),              // 1: vipkv.v1.Record
-	(*AppendRequest)(nil),       // 2: vipkv.v1.AppendRequest
-	(*AppendResponse)(nil),      // 3: vipkv.v1.AppendResponse
-	(*BatchAppendRequest)(nil),  // 4: vipkv.v1.BatchAppendRequest
-	(*BatchAppendResponse)(nil), // 5: vipkv.v1.BatchAppendResponse
-	(*AppendOutcome)(nil),       // 6: vipkv.v1.AppendOutcome
-	(*ReadRequest)(nil),         // 7: vipkv.v1.ReadRequest
-	(*ReadResponse)(nil),        // 8: vipkv.v1.ReadResponse
-	(*ReplaceRequest)(nil),      // 9: vipkv.v1.ReplaceRequest
-	(*ReplaceResponse)(nil),     // 10: vipkv.v1.ReplaceResponse
-	(*RedactRequest)(nil),       // 11: vipkv.v1.RedactRequest
-	(*RedactResponse)(nil),      // 12: vipkv.v1.RedactResponse
-	(*TruncateRequest)(nil),     // 13: vipkv.v1.TruncateRequest
-	(*TruncateResponse)(nil),    // 14: vipkv.v1.TruncateResponse
-	(*RetainRequest)(nil),       // 15: vipkv.v1.RetainRequest
-	(*RetainResponse)(nil),      // 16: vipkv.v1.RetainResponse
-	(*HeadRequest)(nil),         // 17: vipkv.v1.HeadRequest
-	(*HeadResponse)(nil),        // 18: vipkv.v1.HeadResponse
-	(*BatchHeadRequest)(nil),    // 19: vipkv.v1.BatchHeadRequest
-	(*BatchHeadResponse)(nil),   // 20: vipkv.v1.BatchHeadResponse
-	(*ListRequest)(nil),         // 21: vipkv.v1.ListRequest
-	(*ListResponse)(nil),        // 22: vipkv.v1.ListResponse
-	(*NamedHead)(nil),           // 23: vipkv.v1.NamedHead
-	(*RequestId)(nil),           // 24: vipkv.v1.RequestId
-	(*ErrorDetail)(nil),         // 25: vipkv.v1.ErrorDetail
+	(RecordState)(0),                // 0: vipkv.v1.RecordState
+	(*Record)(nil),                  // 1: vipkv.v1.Record
+	(*AppendRequest)(nil),           // 2: vipkv.v1.AppendRequest
+	(*AppendResponse)(nil),          // 3: vipkv.v1.AppendResponse
+	(*BatchAppendRequest)(nil),      // 4: vipkv.v1.BatchAppendRequest
+	(*BatchAppendResponse)(nil),     // 5: vipkv.v1.BatchAppendResponse
+	(*AppendOutcome)(nil),           // 6: vipkv.v1.AppendOutcome
+	(*ReadRequest)(nil),             // 7: vipkv.v1.ReadRequest
+	(*ReadResponse)(nil),            // 8: vipkv.v1.ReadResponse
+	(*ReplaceRequest)(nil),          // 9: vipkv.v1.ReplaceRequest
+	(*ReplaceResponse)(nil),         // 10: vipkv.v1.ReplaceResponse
+	(*RedactRequest)(nil),           // 11: vipkv.v1.RedactRequest
+	(*RedactResponse)(nil),          // 12: vipkv.v1.RedactResponse
+	(*TruncateRequest)(nil),         // 13: vipkv.v1.TruncateRequest
+	(*TruncateResponse)(nil),        // 14: vipkv.v1.TruncateResponse
+	(*RetainRequest)(nil),           // 15: vipkv.v1.RetainRequest
+	(*RetainResponse)(nil),          // 16: vipkv.v1.RetainResponse
+	(*HeadRequest)(nil),             // 17: vipkv.v1.HeadRequest
+	(*HeadResponse)(nil),            // 18: vipkv.v1.HeadResponse
+	(*BatchHeadRequest)(nil),        // 19: vipkv.v1.BatchHeadRequest
+	(*BatchHeadResponse)(nil),       // 20: vipkv.v1.BatchHeadResponse
+	(*ListRequest)(nil),             // 21: vipkv.v1.ListRequest
+	(*ListResponse)(nil),            // 22: vipkv.v1.ListResponse
+	(*NamedHead)(nil),               // 23: vipkv.v1.NamedHead
+	(*AppendRememberedRequest)(nil), // 24: vipkv.v1.AppendRememberedRequest
+	(*SeekRequest)(nil),             // 25: vipkv.v1.SeekRequest
+	(*SeekResponse)(nil),            // 26: vipkv.v1.SeekResponse
+	(*BatchLastRequest)(nil),        // 27: vipkv.v1.BatchLastRequest
+	(*BatchLastResponse)(nil),       // 28: vipkv.v1.BatchLastResponse
+	(*LastRecord)(nil),              // 29: vipkv.v1.LastRecord
+	(*RequestId)(nil),               // 30: vipkv.v1.RequestId
+	(*ErrorDetail)(nil),             // 31: vipkv.v1.ErrorDetail
 }
 var file_vipkv_v1_streams_proto_depIdxs = []int32{
 	0,  // 0: vipkv.v1.Record.state:type_name -> vipkv.v1.RecordState
 	1,  // 1: vipkv.v1.AppendRequest.records:type_name -> vipkv.v1.Record
-	24, // 2: vipkv.v1.AppendRequest.request_id:type_name -> vipkv.v1.RequestId
+	30, // 2: vipkv.v1.AppendRequest.request_id:type_name -> vipkv.v1.RequestId
 	2,  // 3: vipkv.v1.BatchAppendRequest.appends:type_name -> vipkv.v1.AppendRequest
-	24, // 4: vipkv.v1.BatchAppendRequest.request_id:type_name -> vipkv.v1.RequestId
+	30, // 4: vipkv.v1.BatchAppendRequest.request_id:type_name -> vipkv.v1.RequestId
 	6,  // 5: vipkv.v1.BatchAppendResponse.outcomes:type_name -> vipkv.v1.AppendOutcome
 	3,  // 6: vipkv.v1.AppendOutcome.appended:type_name -> vipkv.v1.AppendResponse
-	25, // 7: vipkv.v1.AppendOutcome.error:type_name -> vipkv.v1.ErrorDetail
+	31, // 7: vipkv.v1.AppendOutcome.error:type_name -> vipkv.v1.ErrorDetail
 	1,  // 8: vipkv.v1.ReadResponse.records:type_name -> vipkv.v1.Record
 	18, // 9: vipkv.v1.ReadResponse.head:type_name -> vipkv.v1.HeadResponse
-	24, // 10: vipkv.v1.ReplaceRequest.request_id:type_name -> vipkv.v1.RequestId
-	24, // 11: vipkv.v1.RetainRequest.request_id:type_name -> vipkv.v1.RequestId
+	30, // 10: vipkv.v1.ReplaceRequest.request_id:type_name -> vipkv.v1.RequestId
+	30, // 11: vipkv.v1.RetainRequest.request_id:type_name -> vipkv.v1.RequestId
 	18, // 12: vipkv.v1.BatchHeadResponse.heads:type_name -> vipkv.v1.HeadResponse
 	23, // 13: vipkv.v1.ListResponse.streams:type_name -> vipkv.v1.NamedHead
 	18, // 14: vipkv.v1.NamedHead.head:type_name -> vipkv.v1.HeadResponse
-	2,  // 15: vipkv.v1.Streams.Append:input_type -> vipkv.v1.AppendRequest
-	4,  // 16: vipkv.v1.Streams.BatchAppend:input_type -> vipkv.v1.BatchAppendRequest
-	7,  // 17: vipkv.v1.Streams.Read:input_type -> vipkv.v1.ReadRequest
-	9,  // 18: vipkv.v1.Streams.Replace:input_type -> vipkv.v1.ReplaceRequest
-	11, // 19: vipkv.v1.Streams.Redact:input_type -> vipkv.v1.RedactRequest
-	13, // 20: vipkv.v1.Streams.Truncate:input_type -> vipkv.v1.TruncateRequest
-	15, // 21: vipkv.v1.Streams.Retain:input_type -> vipkv.v1.RetainRequest
-	17, // 22: vipkv.v1.Streams.Head:input_type -> vipkv.v1.HeadRequest
-	19, // 23: vipkv.v1.Streams.BatchHead:input_type -> vipkv.v1.BatchHeadRequest
-	21, // 24: vipkv.v1.Streams.List:input_type -> vipkv.v1.ListRequest
-	3,  // 25: vipkv.v1.Streams.Append:output_type -> vipkv.v1.AppendResponse
-	5,  // 26: vipkv.v1.Streams.BatchAppend:output_type -> vipkv.v1.BatchAppendResponse
-	8,  // 27: vipkv.v1.Streams.Read:output_type -> vipkv.v1.ReadResponse
-	10, // 28: vipkv.v1.Streams.Replace:output_type -> vipkv.v1.ReplaceResponse
-	12, // 29: vipkv.v1.Streams.Redact:output_type -> vipkv.v1.RedactResponse
-	14, // 30: vipkv.v1.Streams.Truncate:output_type -> vipkv.v1.TruncateResponse
-	16, // 31: vipkv.v1.Streams.Retain:output_type -> vipkv.v1.RetainResponse
-	18, // 32: vipkv.v1.Streams.Head:output_type -> vipkv.v1.HeadResponse
-	20, // 33: vipkv.v1.Streams.BatchHead:output_type -> vipkv.v1.BatchHeadResponse
-	22, // 34: vipkv.v1.Streams.List:output_type -> vipkv.v1.ListResponse
-	25, // [25:35] is the sub-list for method output_type
-	15, // [15:25] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	2,  // 15: vipkv.v1.AppendRememberedRequest.append:type_name -> vipkv.v1.AppendRequest
+	18, // 16: vipkv.v1.SeekResponse.head:type_name -> vipkv.v1.HeadResponse
+	29, // 17: vipkv.v1.BatchLastResponse.streams:type_name -> vipkv.v1.LastRecord
+	18, // 18: vipkv.v1.LastRecord.head:type_name -> vipkv.v1.HeadResponse
+	1,  // 19: vipkv.v1.LastRecord.record:type_name -> vipkv.v1.Record
+	2,  // 20: vipkv.v1.Streams.Append:input_type -> vipkv.v1.AppendRequest
+	24, // 21: vipkv.v1.Streams.AppendRemembered:input_type -> vipkv.v1.AppendRememberedRequest
+	4,  // 22: vipkv.v1.Streams.BatchAppend:input_type -> vipkv.v1.BatchAppendRequest
+	7,  // 23: vipkv.v1.Streams.Read:input_type -> vipkv.v1.ReadRequest
+	25, // 24: vipkv.v1.Streams.Seek:input_type -> vipkv.v1.SeekRequest
+	27, // 25: vipkv.v1.Streams.BatchLast:input_type -> vipkv.v1.BatchLastRequest
+	9,  // 26: vipkv.v1.Streams.Replace:input_type -> vipkv.v1.ReplaceRequest
+	11, // 27: vipkv.v1.Streams.Redact:input_type -> vipkv.v1.RedactRequest
+	13, // 28: vipkv.v1.Streams.Truncate:input_type -> vipkv.v1.TruncateRequest
+	15, // 29: vipkv.v1.Streams.Retain:input_type -> vipkv.v1.RetainRequest
+	17, // 30: vipkv.v1.Streams.Head:input_type -> vipkv.v1.HeadRequest
+	19, // 31: vipkv.v1.Streams.BatchHead:input_type -> vipkv.v1.BatchHeadRequest
+	21, // 32: vipkv.v1.Streams.List:input_type -> vipkv.v1.ListRequest
+	3,  // 33: vipkv.v1.Streams.Append:output_type -> vipkv.v1.AppendResponse
+	3,  // 34: vipkv.v1.Streams.AppendRemembered:output_type -> vipkv.v1.AppendResponse
+	5,  // 35: vipkv.v1.Streams.BatchAppend:output_type -> vipkv.v1.BatchAppendResponse
+	8,  // 36: vipkv.v1.Streams.Read:output_type -> vipkv.v1.ReadResponse
+	26, // 37: vipkv.v1.Streams.Seek:output_type -> vipkv.v1.SeekResponse
+	28, // 38: vipkv.v1.Streams.BatchLast:output_type -> vipkv.v1.BatchLastResponse
+	10, // 39: vipkv.v1.Streams.Replace:output_type -> vipkv.v1.ReplaceResponse
+	12, // 40: vipkv.v1.Streams.Redact:output_type -> vipkv.v1.RedactResponse
+	14, // 41: vipkv.v1.Streams.Truncate:output_type -> vipkv.v1.TruncateResponse
+	16, // 42: vipkv.v1.Streams.Retain:output_type -> vipkv.v1.RetainResponse
+	18, // 43: vipkv.v1.Streams.Head:output_type -> vipkv.v1.HeadResponse
+	20, // 44: vipkv.v1.Streams.BatchHead:output_type -> vipkv.v1.BatchHeadResponse
+	22, // 45: vipkv.v1.Streams.List:output_type -> vipkv.v1.ListResponse
+	33, // [33:46] is the sub-list for method output_type
+	20, // [20:33] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_streams_proto_init() }
@@ -1637,7 +1990,7 @@ func file_vipkv_v1_streams_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_streams_proto_rawDesc), len(file_vipkv_v1_streams_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   23,
+			NumMessages:   29,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

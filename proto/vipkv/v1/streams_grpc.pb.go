@@ -19,16 +19,19 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Streams_Append_FullMethodName      = "/vipkv.v1.Streams/Append"
-	Streams_BatchAppend_FullMethodName = "/vipkv.v1.Streams/BatchAppend"
-	Streams_Read_FullMethodName        = "/vipkv.v1.Streams/Read"
-	Streams_Replace_FullMethodName     = "/vipkv.v1.Streams/Replace"
-	Streams_Redact_FullMethodName      = "/vipkv.v1.Streams/Redact"
-	Streams_Truncate_FullMethodName    = "/vipkv.v1.Streams/Truncate"
-	Streams_Retain_FullMethodName      = "/vipkv.v1.Streams/Retain"
-	Streams_Head_FullMethodName        = "/vipkv.v1.Streams/Head"
-	Streams_BatchHead_FullMethodName   = "/vipkv.v1.Streams/BatchHead"
-	Streams_List_FullMethodName        = "/vipkv.v1.Streams/List"
+	Streams_Append_FullMethodName           = "/vipkv.v1.Streams/Append"
+	Streams_AppendRemembered_FullMethodName = "/vipkv.v1.Streams/AppendRemembered"
+	Streams_BatchAppend_FullMethodName      = "/vipkv.v1.Streams/BatchAppend"
+	Streams_Read_FullMethodName             = "/vipkv.v1.Streams/Read"
+	Streams_Seek_FullMethodName             = "/vipkv.v1.Streams/Seek"
+	Streams_BatchLast_FullMethodName        = "/vipkv.v1.Streams/BatchLast"
+	Streams_Replace_FullMethodName          = "/vipkv.v1.Streams/Replace"
+	Streams_Redact_FullMethodName           = "/vipkv.v1.Streams/Redact"
+	Streams_Truncate_FullMethodName         = "/vipkv.v1.Streams/Truncate"
+	Streams_Retain_FullMethodName           = "/vipkv.v1.Streams/Retain"
+	Streams_Head_FullMethodName             = "/vipkv.v1.Streams/Head"
+	Streams_BatchHead_FullMethodName        = "/vipkv.v1.Streams/BatchHead"
+	Streams_List_FullMethodName             = "/vipkv.v1.Streams/List"
 )
 
 // StreamsClient is the client API for Streams service.
@@ -41,11 +44,18 @@ type StreamsClient interface {
 	// numbers and appends nothing. A record is recognised for at least 10 minutes, by its client id or, without one, by
 	// the request id.
 	Append(ctx context.Context, in *AppendRequest, opts ...grpc.CallOption) (*AppendResponse, error)
+	// AppendRemembered is an Append whose client ids the stream recognises for up to 7 days, also after their records
+	// were truncated. Only an AppendRemembered looks for ids that are older than 10 minutes.
+	AppendRemembered(ctx context.Context, in *AppendRememberedRequest, opts ...grpc.CallOption) (*AppendResponse, error)
 	// BatchAppend appends to many streams. Each append succeeds or fails by itself, as an Append with the batch's request
 	// id would. So any of them may be sent again with that id, in any batch. To append to all streams or none, use
 	// KV.Commit.
 	BatchAppend(ctx context.Context, in *BatchAppendRequest, opts ...grpc.CallOption) (*BatchAppendResponse, error)
 	Read(ctx context.Context, in *ReadRequest, opts ...grpc.CallOption) (*ReadResponse, error)
+	// Seek finds the first record that was appended at or after a time.
+	Seek(ctx context.Context, in *SeekRequest, opts ...grpc.CallOption) (*SeekResponse, error)
+	// BatchLast returns the head and the newest record of several streams. Each is current at some moment of the call.
+	BatchLast(ctx context.Context, in *BatchLastRequest, opts ...grpc.CallOption) (*BatchLastResponse, error)
 	// Replace replaces a record's body. The record keeps its number and its client id.
 	Replace(ctx context.Context, in *ReplaceRequest, opts ...grpc.CallOption) (*ReplaceResponse, error)
 	// Redact deletes a record's body forever. The record keeps its number and its client id.
@@ -80,6 +90,16 @@ func (c *streamsClient) Append(ctx context.Context, in *AppendRequest, opts ...g
 	return out, nil
 }
 
+func (c *streamsClient) AppendRemembered(ctx context.Context, in *AppendRememberedRequest, opts ...grpc.CallOption) (*AppendResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AppendResponse)
+	err := c.cc.Invoke(ctx, Streams_AppendRemembered_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *streamsClient) BatchAppend(ctx context.Context, in *BatchAppendRequest, opts ...grpc.CallOption) (*BatchAppendResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(BatchAppendResponse)
@@ -94,6 +114,26 @@ func (c *streamsClient) Read(ctx context.Context, in *ReadRequest, opts ...grpc.
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ReadResponse)
 	err := c.cc.Invoke(ctx, Streams_Read_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *streamsClient) Seek(ctx context.Context, in *SeekRequest, opts ...grpc.CallOption) (*SeekResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SeekResponse)
+	err := c.cc.Invoke(ctx, Streams_Seek_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *streamsClient) BatchLast(ctx context.Context, in *BatchLastRequest, opts ...grpc.CallOption) (*BatchLastResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(BatchLastResponse)
+	err := c.cc.Invoke(ctx, Streams_BatchLast_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -180,11 +220,18 @@ type StreamsServer interface {
 	// numbers and appends nothing. A record is recognised for at least 10 minutes, by its client id or, without one, by
 	// the request id.
 	Append(context.Context, *AppendRequest) (*AppendResponse, error)
+	// AppendRemembered is an Append whose client ids the stream recognises for up to 7 days, also after their records
+	// were truncated. Only an AppendRemembered looks for ids that are older than 10 minutes.
+	AppendRemembered(context.Context, *AppendRememberedRequest) (*AppendResponse, error)
 	// BatchAppend appends to many streams. Each append succeeds or fails by itself, as an Append with the batch's request
 	// id would. So any of them may be sent again with that id, in any batch. To append to all streams or none, use
 	// KV.Commit.
 	BatchAppend(context.Context, *BatchAppendRequest) (*BatchAppendResponse, error)
 	Read(context.Context, *ReadRequest) (*ReadResponse, error)
+	// Seek finds the first record that was appended at or after a time.
+	Seek(context.Context, *SeekRequest) (*SeekResponse, error)
+	// BatchLast returns the head and the newest record of several streams. Each is current at some moment of the call.
+	BatchLast(context.Context, *BatchLastRequest) (*BatchLastResponse, error)
 	// Replace replaces a record's body. The record keeps its number and its client id.
 	Replace(context.Context, *ReplaceRequest) (*ReplaceResponse, error)
 	// Redact deletes a record's body forever. The record keeps its number and its client id.
@@ -212,11 +259,20 @@ type UnimplementedStreamsServer struct{}
 func (UnimplementedStreamsServer) Append(context.Context, *AppendRequest) (*AppendResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Append not implemented")
 }
+func (UnimplementedStreamsServer) AppendRemembered(context.Context, *AppendRememberedRequest) (*AppendResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method AppendRemembered not implemented")
+}
 func (UnimplementedStreamsServer) BatchAppend(context.Context, *BatchAppendRequest) (*BatchAppendResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method BatchAppend not implemented")
 }
 func (UnimplementedStreamsServer) Read(context.Context, *ReadRequest) (*ReadResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Read not implemented")
+}
+func (UnimplementedStreamsServer) Seek(context.Context, *SeekRequest) (*SeekResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Seek not implemented")
+}
+func (UnimplementedStreamsServer) BatchLast(context.Context, *BatchLastRequest) (*BatchLastResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method BatchLast not implemented")
 }
 func (UnimplementedStreamsServer) Replace(context.Context, *ReplaceRequest) (*ReplaceResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Replace not implemented")
@@ -278,6 +334,24 @@ func _Streams_Append_Handler(srv interface{}, ctx context.Context, dec func(inte
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Streams_AppendRemembered_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(AppendRememberedRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(StreamsServer).AppendRemembered(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Streams_AppendRemembered_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(StreamsServer).AppendRemembered(ctx, req.(*AppendRememberedRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Streams_BatchAppend_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(BatchAppendRequest)
 	if err := dec(in); err != nil {
@@ -310,6 +384,42 @@ func _Streams_Read_Handler(srv interface{}, ctx context.Context, dec func(interf
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(StreamsServer).Read(ctx, req.(*ReadRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Streams_Seek_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SeekRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(StreamsServer).Seek(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Streams_Seek_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(StreamsServer).Seek(ctx, req.(*SeekRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Streams_BatchLast_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(BatchLastRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(StreamsServer).BatchLast(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Streams_BatchLast_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(StreamsServer).BatchLast(ctx, req.(*BatchLastRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -452,12 +562,24 @@ var Streams_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Streams_Append_Handler,
 		},
 		{
+			MethodName: "AppendRemembered",
+			Handler:    _Streams_AppendRemembered_Handler,
+		},
+		{
 			MethodName: "BatchAppend",
 			Handler:    _Streams_BatchAppend_Handler,
 		},
 		{
 			MethodName: "Read",
 			Handler:    _Streams_Read_Handler,
+		},
+		{
+			MethodName: "Seek",
+			Handler:    _Streams_Seek_Handler,
+		},
+		{
+			MethodName: "BatchLast",
+			Handler:    _Streams_BatchLast_Handler,
 		},
 		{
 			MethodName: "Replace",

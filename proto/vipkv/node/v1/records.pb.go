@@ -29,8 +29,9 @@ type TenantRecord struct {
 	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Phase         v1.TenantPhase         `protobuf:"varint,3,opt,name=phase,proto3,enum=vipkv.v1.TenantPhase" json:"phase,omitempty"`
 	CreatedMs     int64                  `protobuf:"varint,4,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
-	Keys          *TenantKeys            `protobuf:"bytes,5,opt,name=keys,proto3" json:"keys,omitempty"`   // not set in the phase DELETING
-	Quota         *v1.Quota              `protobuf:"bytes,6,opt,name=quota,proto3" json:"quota,omitempty"` // absent: no limits, and the weight 1
+	Keys          *TenantKeys            `protobuf:"bytes,5,opt,name=keys,proto3" json:"keys,omitempty"`                    // not set in the phase DELETING
+	Quota         *v1.Quota              `protobuf:"bytes,6,opt,name=quota,proto3" json:"quota,omitempty"`                  // absent: no limits, and the weight 1
+	KeepMs        int64                  `protobuf:"varint,8,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"` // the default retention of its streams; 0: forever
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -105,6 +106,13 @@ func (x *TenantRecord) GetQuota() *v1.Quota {
 		return x.Quota
 	}
 	return nil
+}
+
+func (x *TenantRecord) GetKeepMs() int64 {
+	if x != nil {
+		return x.KeepMs
+	}
+	return 0
 }
 
 // DeletionRecord exists while a tenant is being deleted.
@@ -1279,7 +1287,7 @@ var File_vipkv_node_v1_records_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_records_proto_rawDesc = "" +
 	"\n" +
-	"\x1bvipkv/node/v1/records.proto\x12\rvipkv.node.v1\x1a\x1dvipkv/node/v1/raftstore.proto\x1a\x18vipkv/node/v1/node.proto\x1a\x15vipkv/v1/errors.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x15vipkv/v1/quotas.proto\"\xd4\x01\n" +
+	"\x1bvipkv/node/v1/records.proto\x12\rvipkv.node.v1\x1a\x1dvipkv/node/v1/raftstore.proto\x1a\x18vipkv/node/v1/node.proto\x1a\x15vipkv/v1/errors.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x15vipkv/v1/quotas.proto\"\xed\x01\n" +
 	"\fTenantRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12+\n" +
@@ -1287,7 +1295,8 @@ const file_vipkv_node_v1_records_proto_rawDesc = "" +
 	"\n" +
 	"created_ms\x18\x04 \x01(\x03R\tcreatedMs\x12-\n" +
 	"\x04keys\x18\x05 \x01(\v2\x19.vipkv.node.v1.TenantKeysR\x04keys\x12%\n" +
-	"\x05quota\x18\x06 \x01(\v2\x0f.vipkv.v1.QuotaR\x05quota\"\x84\x01\n" +
+	"\x05quota\x18\x06 \x01(\v2\x0f.vipkv.v1.QuotaR\x05quota\x12\x17\n" +
+	"\akeep_ms\x18\b \x01(\x03R\x06keepMs\"\x84\x01\n" +
 	"\x0eDeletionRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12%\n" +
 	"\x0ekeys_destroyed\x18\x02 \x01(\bR\rkeysDestroyed\x12\x12\n" +

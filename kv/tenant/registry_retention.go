@@ -1,0 +1,54 @@
+package tenant
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/version"
+)
+
+// Retention returns the default retention of a tenant's streams in milliseconds; 0: forever.
+func (r *Registry) Retention(ctx context.Context, id proto.TenantID) (keepMs int64, err error) {
+	if !r.cfg.ClusterVersion.Open(version.Conversations) {
+		return 0, nil
+	}
+	record, err := r.ByID(ctx, id)
+	return record.GetKeepMs(), err
+}
+
+// SetRetention sets the default retention of a tenant's streams. Errors: *NotFoundError, *DeletingError,
+// *version.ClosedError.
+func (r *Registry) SetRetention(ctx context.Context, name string, keepMs int64) error {
+	if err := r.cfg.ClusterVersion.Require(version.Conversations, "a default retention"); err != nil {
+		return err
+	}
+	var ambiguous error // from an earlier attempt, which may have taken effect
+	for range changeAttempts {
+		err := r.trySetRetention(ctx, name, keepMs)
+		switch _, raced := failedCondition(err); {
+		case err == nil:
+			return nil
+		case isAmbiguous(err):
+			ambiguous = err
+		case !raced:
+			return cmp.Or(ambiguous, err)
+		}
+	}
+	return cmp.Or(ambiguous, rpcerr.Throttled("too many calls change the tenant at the same time", time.Second))
+}
+
+func (r *Registry) trySetRetention(ctx context.Context, name string, keepMs int64) error {
+	record, unchanged, err := r.forChange(ctx, name)
+	if err != nil {
+		return err
+	}
+	record.KeepMs = keepMs
+	m, err := putRecord(unchanged.Key, record)
+	if err != nil {
+		return err
+	}
+	return r.cfg.KV.Commit(ctx, []Condition{unchanged}, []Mutation{m})
+}

@@ -1,0 +1,180 @@
+package mvcc
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"slices"
+
+	gproto "google.golang.org/protobuf/proto"
+
+	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/reqid"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// An AppendRemembered writes a row into the tail block for each client id, in the batch that appends the records. The
+// rows are looked up one by one, so they take no memory. They stay with the head in a split, and a truncation does not
+// touch them. They expire like plain keys, and only garbage collection deletes them. A tail block cannot be split, so
+// one more row, the ledger, bounds their size.
+
+const (
+	rowLedger     = 'b' // the bytes of the rows of rowRemembered, by the time at which they expire
+	rowRemembered = 'c' // a client id; its hash follows
+
+	rememberedHashBytes = 16
+	rememberMillisMax   = 7 * 24 * 3600 * 1000
+	// RememberedBytesMax limits the unexpired rows of one stream's remembered ids, counting engine keys and values.
+	RememberedBytesMax = 16 << 20
+	// ledgerStepMillis is the unit to which the ledger rounds expiry times up. So it has at most 15 entries.
+	ledgerStepMillis = 12 * 3600 * 1000
+)
+
+func (c *Command) appendRemembered(r *vipkvpb.AppendRememberedRequest) error {
+	if r.RememberMs < RequestWindowMillis || r.RememberMs > rememberMillisMax {
+		return rpcerr.Invalid("remember_ms", "must be between 10 minutes and 7 days")
+	}
+	if err := c.append(r.Append); err != nil {
+		return err
+	}
+	for _, rec := range r.Append.Records {
+		if rec.GetClientId() == "" {
+			return rpcerr.Invalid("records.client_id", "must not be empty if it is to be remembered")
+		}
+	}
+	c.Price += (len(c.Window) + versionOverhead) * (len(r.Append.Records) + 1)
+	c.run = func(e *eval) (gproto.Message, error) { return e.appendRemembered(r.Append, r.RememberMs) }
+	return nil
+}
+
+func (e *eval) appendRemembered(r *vipkvpb.AppendRequest, rememberMs int64) (*vipkvpb.AppendResponse, error) {
+	a, err := e.newAppender(r.Stream)
+	if err != nil {
+		return nil, err
+	}
+	if err := a.checkRememberedTimes(r, rememberMs); err != nil {
+		return nil, err
+	}
+	if dup, err := a.rememberedDuplicate(r); err != nil || dup != nil {
+		return dup, err
+	}
+	if err := a.loadWindow(); err != nil {
+		return nil, err
+	}
+	resp, err := a.duplicate(r) // if a plain Append was first, its ids are remembered from now on
+	if err == nil && resp == nil {
+		err = a.checkExpected(r)
+	}
+	if err != nil {
+		return nil, err
+	}
+	// A client id is accepted up to and including its time plus rememberMs, and that time may be ahead.
+	h := header{kind: kindRow, start: a.Now, expiry: a.Now.Physical() + rememberMs + RequestAheadMillis + 1}
+	row := func(clientID string, seq uint64) (key, value []byte) {
+		return keys.Version(a.rememberedKey(clientID), a.Now), binary.BigEndian.AppendUint64(h.append(nil), seq)
+	}
+	key, value := row("", 0) // all rows have this size
+	if err := a.charge(int64((len(key)+len(value))*len(r.Records)), h.expiry); err != nil {
+		return nil, err
+	}
+	if resp == nil {
+		if resp, err = a.write(r); err != nil {
+			return nil, err
+		}
+	}
+	for i, rec := range r.Records {
+		a.set(row(rec.ClientId, resp.FirstSeq+uint64(i)))
+	}
+	return resp, nil
+}
+
+// checkRememberedTimes is checkTimes for client ids that are accepted for rememberMs.
+func (a *appender) checkRememberedTimes(r *vipkvpb.AppendRequest, rememberMs int64) error {
+	if err := a.checkIssued(r.RequestId); err != nil {
+		return err
+	}
+	// Garbage collection may have passed a command that has waited since it took its timestamp.
+	now := max(a.Now, a.SafePoint).Physical()
+	accepted := reqid.Window{AgeMillis: rememberMs, AheadMillis: RequestAheadMillis}
+	for _, rec := range r.Records {
+		if rec.ClientIdMs == 0 {
+			continue
+		}
+		if outside, ok := errors.AsType[*rpcerr.RequestOutsideWindowError](accepted.Check(rec.ClientIdMs, now)); ok {
+			outside.ClientId = true
+			return outside
+		}
+	}
+	return nil
+}
+
+// rememberedKey returns the key of a client id's row. It depends on the epoch, so a new stream knows no old ids.
+func (a *appender) rememberedKey(clientID string) []byte {
+	sum := sha256.Sum256(slices.Concat(a.h.epoch[:], []byte(clientID)))
+	return a.keys.row(rowRemembered, sum[:rememberedHashBytes]...)
+}
+
+// rememberedDuplicate is duplicate for the remembered ids. It puts those of the request into a window of their own.
+func (a *appender) rememberedDuplicate(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse, error) {
+	found := &Window{seqs: make(map[idHash]uint64)}
+	for i, rec := range r.Records {
+		f, err := a.lookup(a.rememberedKey(rec.ClientId), 0)
+		if err != nil {
+			return nil, err
+		}
+		if f.ts == 0 || f.expiry <= a.Now.Physical() {
+			continue
+		}
+		if f.kind != kindRow || len(f.rest) != seqBytes {
+			return nil, errMalformed("remembered id", f.rest)
+		}
+		found.add(binary.BigEndian.Uint64(f.rest), windowID{idOf(r, i).hash(a.h.epoch), a.Now.Physical()})
+	}
+	search := *a
+	search.window = found
+	return search.duplicate(r)
+}
+
+// charge adds rows that expire at the given time to the ledger. It fails with TailFull if they do not fit. The ledger
+// is a list of pairs: an expiry (8 bytes), and the size of the rows that have expired by then (8 bytes).
+func (a *appender) charge(size, expiry int64) error {
+	const entryBytes = 16
+	if size > RememberedBytesMax {
+		return rpcerr.TooLarge("stored size of the client ids", int(size), RememberedBytesMax)
+	}
+	key, now := a.keys.row(rowLedger), a.Now.Physical()
+	stored, ts, _, err := a.row(key)
+	switch {
+	case err != nil:
+		return err
+	case ts >= a.Now:
+		return errTimestampOrder(a.Now, ts)
+	case len(stored)%entryBytes != 0:
+		return errMalformed("ledger of remembered ids", stored)
+	}
+	be := binary.BigEndian
+	expiry += ledgerStepMillis - expiry%ledgerStepMillis
+	h := header{kind: kindRow, start: a.Now, expiry: expiry}
+	var ledger []byte
+	used, atExpiry, soonest := int64(0), size, expiry
+	for entry := range slices.Chunk(stored, entryBytes) {
+		until, bytes := int64(be.Uint64(entry)), int64(be.Uint64(entry[8:]))
+		if until <= now {
+			continue
+		}
+		used, soonest, h.expiry = used+bytes, min(soonest, until), max(h.expiry, until)
+		if until == expiry {
+			atExpiry += bytes
+		} else {
+			ledger = append(ledger, entry...)
+		}
+	}
+	if used+size > RememberedBytesMax {
+		return &rpcerr.TailFullError{TailFull: &vipkvpb.TailFull{
+			Bytes: uint64(used), Limit: RememberedBytesMax, RetryAfterMs: soonest - now}}
+	}
+	ledger = be.AppendUint64(be.AppendUint64(ledger, uint64(expiry)), uint64(atExpiry))
+	a.set(keys.Version(key, a.Now), append(h.append(nil), ledger...))
+	return nil
+}

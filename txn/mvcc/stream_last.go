@@ -1,0 +1,60 @@
+package mvcc
+
+import (
+	"cmp"
+
+	gproto "google.golang.org/protobuf/proto"
+
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// LastRecordBytes returns what one stream counts against the byte limit of a BatchLast.
+func LastRecordBytes(l *vipkvpb.LastRecord) int {
+	const overhead = 128 // at least the head and the record's other fields, encoded
+	return overhead + len(l.GetRecord().GetClientId()) + len(l.GetRecord().GetBody())
+}
+
+func (c *Command) batchLast(r *vipkvpb.BatchLastRequest) error {
+	if r.MaxBytes > MaxPageBytes {
+		return rpcerr.TooLarge("max_bytes", int(r.MaxBytes), MaxPageBytes)
+	}
+	if err := c.batchHead(&vipkvpb.BatchHeadRequest{Streams: r.Streams}); err != nil {
+		return err
+	}
+	c.run = func(e *eval) (gproto.Message, error) { return e.batchLast(r) }
+	return nil
+}
+
+// batchLast answers the first streams of the request, until their size reaches its limit.
+func (e *eval) batchLast(r *vipkvpb.BatchLastRequest) (*vipkvpb.BatchLastResponse, error) {
+	resp, bytesLeft := &vipkvpb.BatchLastResponse{}, cmp.Or(int(r.MaxBytes), MaxPageBytes)
+	for _, name := range r.Streams {
+		last, err := e.lastRecord(name)
+		if err != nil {
+			return nil, err
+		}
+		if bytesLeft -= LastRecordBytes(last); bytesLeft < 0 && len(resp.Streams) > 0 {
+			break
+		}
+		resp.Streams = append(resp.Streams, last)
+	}
+	return resp, nil
+}
+
+// lastRecord reads a stream's head and its newest record. They lie in one range, because a stream is split only at an
+// existing record (SplitPoint).
+func (e *eval) lastRecord(name []byte) (*vipkvpb.LastRecord, error) {
+	head, err := e.head(&vipkvpb.HeadRequest{Stream: name})
+	if err != nil || head.FloorSeq > head.LastSeq {
+		return &vipkvpb.LastRecord{Head: head}, err
+	}
+	page, _, err := e.read(&vipkvpb.ReadRequest{Stream: name, AfterSeq: head.LastSeq - 1}, false)
+	if err != nil {
+		return nil, err
+	}
+	if len(page.Records) != 1 {
+		return nil, errMissingRecord(head.LastSeq)
+	}
+	return &vipkvpb.LastRecord{Head: head, Record: page.Records[0]}, nil
+}
