@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -25,6 +26,7 @@ import (
 	"github.com/vipkv/vipkv/chaos/workload/load"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 // The flags are written once, before the first test.
@@ -216,7 +218,7 @@ func (d *day) loseNode() {
 	fault := history.Fault{Name: "kill", Target: fmt.Sprint("node ", victim), Nodes: []uint64{victim},
 		Start: d.phase("a node dies"), Effective: held > 0, Evidence: fmt.Sprintf("it had %d replicas", held)}
 	must(d.t, d.c.Kill(victim))
-	d.sleep(5 * time.Second) // the operator notices
+	d.awaitDown(victim)
 	for _, command := range []string{"dead", "decommission", "remove"} {
 		d.vipkv("node", command, strconv.Itoa(victim))
 	}
@@ -254,9 +256,23 @@ func (d *day) retire(nodes ...int) {
 		d.vipkv("node", "decommission", strconv.Itoa(n))
 	}
 	must(d.t, d.c.Stop(nodes...))
+	d.awaitDown(nodes...)
 	for _, n := range nodes {
 		d.vipkv("node", "remove", strconv.Itoa(n))
 	}
+}
+
+// awaitDown waits until the cluster counts none of the nodes as live.
+func (d *day) awaitDown(nodes ...int) {
+	must(d.t, d.c.WaitStatus(d.t.Context(), patience, "wait for nodes to be down", func(s *vipkvpb.StatusResponse) string {
+		for _, n := range s.Nodes {
+			down := n.State == vipkvpb.NodeState_NODE_STATE_UNREACHABLE || n.State == vipkvpb.NodeState_NODE_STATE_LOST
+			if slices.Contains(nodes, int(n.Id)) && !down {
+				return fmt.Sprintf("node %d is %s", n.Id, proto.Word(n.State))
+			}
+		}
+		return ""
+	}))
 }
 
 // judge stops both tenants, reads everything back, and runs the checkers.
