@@ -50,6 +50,7 @@ func focused(t *testing.T, seed uint64, focus string) Options {
 	}
 	u := &o.Upper
 	o.Duration, o.Faults, o.FaultGap, o.ProbeReads = 2*sec, nil, min(o.FaultGap, 600*ms), false
+	u.BusyFrom = 0
 	u.Workloads, u.Script, u.Clients, u.SplitEarly = nil, "", 4, true
 	u.FinishAfterNS, u.MergeGapNS = 0, 0
 	for word := range strings.FieldsSeq(focus) {
@@ -72,6 +73,8 @@ func focused(t *testing.T, seed uint64, focus string) Options {
 			u.AttemptNS, o.LatencyHi, o.SlowDisks = 30*ms, ms, false
 		case word == "merges":
 			u.MergeGapNS, o.Duration = 400*ms, 15*sec
+		case word == "load":
+			u.BusyFrom, o.Duration = 10, 15*sec
 		case word == "unsplit":
 			u.SplitEarly = false
 		default:

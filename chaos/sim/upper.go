@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/chaos/workload"
-	"github.com/vipkv/vipkv/kv/member"
 	"github.com/vipkv/vipkv/placement"
 	"github.com/vipkv/vipkv/placement/tso"
 	"github.com/vipkv/vipkv/proto/settings"
@@ -24,6 +23,8 @@ type UpperOptions struct {
 	SplitBytes  uint64 // see raftstore.CallsConfig
 	AttemptNS   int64  // how long clients and routers wait for one node's answer
 	HistoryNS   int64  // see txn.Config.History
+	// BusyFrom, unless it is 0, is the load of a store from which ranges split and move by load.
+	BusyFrom float64
 	// SplitEarly splits ranges soon after the start, so that the workloads' transactions span several ranges
 	// (operator.splitWorkloadKeys).
 	SplitEarly bool
@@ -42,6 +43,7 @@ func drawUpper(seed uint64) UpperOptions {
 	r.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
 	names = names[:min(len(names), 3+r.IntN(2))]
 	return UpperOptions{
+		BusyFrom:  drawBusyFrom(seed),
 		Workloads: names, Clients: 12 / len(names), KeyOps: 60 + r.IntN(120),
 		HeartbeatNS:   oneOf[int64](r, 200, 500) * ms,
 		WindowMs:      oneOf[int64](r, 200, 1000, tso.DefaultWindowMs),
@@ -74,12 +76,4 @@ func (u *UpperOptions) placement() placement.Config {
 		c.Merges = placement.Merges{Switch: settings.On, After: 2 * time.Second, SplitBytes: u.SplitBytes}
 	}
 	return c
-}
-
-// load returns how nodes report their load. The driver merges only ranges that it knows to be cold.
-func (u *UpperOptions) load() member.LoadConfig {
-	if u.MergeGapNS == 0 {
-		return member.LoadConfig{}
-	}
-	return member.LoadConfig{Interval: time.Second, Capacity: 10_000}
 }
