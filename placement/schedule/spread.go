@@ -23,6 +23,8 @@ const (
 	pieceMax, splitMin = 0.15, 0.08
 	// hotFrom is the load from which a range is placed by its load, and no longer by numbers and bytes.
 	hotFrom = 0.001
+	// warmFrom is the load from which a range is not cold, whatever the capacity. Merges would otherwise undo splits.
+	warmFrom = 0.02
 )
 
 const (
@@ -104,6 +106,9 @@ func (s *spreading) engage() bool {
 func (s *spreading) add(t *rangeTraffic) {
 	if t.ofLeader() < hotFrom*s.mean {
 		return
+	}
+	if t.ofLeader() >= warmFrom*s.mean {
+		t.r.coldSince = 0
 	}
 	split := t.version != t.r.Desc.GetEpoch().GetVersion()
 	t.version, t.r.Hot = t.r.Desc.GetEpoch().GetVersion(), true

@@ -285,3 +285,18 @@ func TestColdTicks(t *testing.T) {
 		t.Errorf("without reports, cold for %d ticks", got)
 	}
 }
+
+func TestPiecesOfASplitAreNotCold(t *testing.T) {
+	s := newLoadSim(t, 1, 6, 4)
+	s.burst(2, modelCapacity/9, 0, spreadShape)
+	s.run(90 * second)
+	last := s.find(proto.RangeID(len(s.ranges)))
+	if load := s.demand[last.ID()].load; load >= coldShare*modelCapacity {
+		s.fail("the last piece has a load of %.0f, which is never cold", load)
+	}
+	for range 4 * loadInterval {
+		if s.run(1); s.planner.ColdTicks(last) > 0 {
+			s.fail("a piece is cold while the load lasts")
+		}
+	}
+}
