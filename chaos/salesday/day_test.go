@@ -155,7 +155,7 @@ func open(t *testing.T) *day {
 // awaitBalance waits until so many nodes have carried at least the given load evenly for two intervals, in which no
 // range changed.
 func (d *day) awaitBalance(what string, from int64, nodes int, loadMin float64) {
-	d.report.AddProblem(observe.WaitFor(d.t.Context(), patience, "balance "+what, func() (string, error) {
+	d.report.AddProblem(observe.WaitFor(d.t.Context(), 25**interval, "balance "+what, func() (string, error) {
 		var even, still *sample // the first of the last samples that are all even, and that are also unchanged
 		why := "no sample yet"
 		for _, s := range d.watcher.since(from) {

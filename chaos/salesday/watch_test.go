@@ -34,6 +34,9 @@ func (s sample) busiest() (ratio, total float64) {
 	for _, load := range s.load {
 		ratio, total = max(ratio, load), total+load
 	}
+	if total == 0 { // a new driver knows no load yet
+		return 0, 0
+	}
 	return ratio * float64(len(s.load)) / total, total
 }
 
