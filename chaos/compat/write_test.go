@@ -59,6 +59,13 @@ func TestWriteSample(t *testing.T) {
 		fillers, sample.Tenants = append(fillers, f), append(sample.Tenants, f.tenant)
 	}
 	fillers[0].append("long", "tables", 300) // has blocks of ids
+	if format >= version.Conversations {
+		records := []client.Record{{ClientID: "offline", Body: []byte("sent from a train")}}
+		done, err := fillers[1].c.Append(ctx, "remembered", records, client.AppendOptions{Remember: 7 * 24 * time.Hour})
+		must(t, err)
+		fillers[1].appended("remembered", records, done)
+		must(t, admin.SetTenantRetention(ctx, "chat", 20*year))
+	}
 	if sample.Metered = format >= version.Quotas; sample.Metered {
 		addQuotas(t, admin)
 	}
