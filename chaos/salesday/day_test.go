@@ -323,7 +323,7 @@ func (d *day) vipkv(args ...string) {
 	d.t.Helper()
 	ctx, cancel := context.WithTimeout(d.t.Context(), patience)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, d.binary, args...)
+	cmd := exec.CommandContext(ctx, d.binary, append([]string{"--timeout", "1m"}, args...)...)
 	cmd.Env = append(os.Environ(), "VIPKV_ENDPOINTS="+d.c.Endpoint(1), "VIPKV_CREDENTIAL="+d.credential,
 		"VIPKV_CONTEXT_FILE="+filepath.Join(filepath.Dir(d.binary), "contexts"))
 	if output, err := cmd.CombinedOutput(); err != nil {
