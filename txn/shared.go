@@ -18,8 +18,9 @@ import (
 // and their order in the entry does not matter. All get the outcome of the entry.
 
 const (
-	// sharedEntriesMax is groupsMax, so that a tenant alone never waits.
-	sharedEntriesMax = groupsMax
+	// sharedEntriesMax applies once a range has small groups of several tenants in flight. A tenant alone has at most
+	// groupsMax, and never waits.
+	sharedEntriesMax = 2
 	// A group is small up to these limits. A larger one is worth an entry of its own.
 	smallGroupWrites = 8
 	smallGroupBytes  = 32 << 10
@@ -35,6 +36,8 @@ type sharedEntries struct {
 
 type rangeEntries struct {
 	inFlight int            // entries that were proposed and have no outcome yet
+	tenant   uint32         // of the first entry
+	mixed    bool           // another tenant has followed
 	gathered []*sharedEntry // entries that wait for one of those to end, the oldest first
 }
 
@@ -77,22 +80,19 @@ func (e *Executor) propose(ctx context.Context, id proto.RangeID, g *group, cmd 
 // join adds a command to a gathered entry. first is true if the entry is new. The entry is nil if the command may be
 // proposed at once.
 func (s *sharedEntries) join(id proto.RangeID, cmd *internalpb.Command) (entry *sharedEntry, first bool) {
-	inFlightMax := sharedEntriesMax
-	if fault.Buggify("share-entries-early") {
-		inFlightMax = 1
-	}
+	w, early := cmd.GetWrite(), fault.Buggify("share-entries-early")
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r := s.byRange[id]
 	if r == nil {
-		r = &rangeEntries{}
+		r = &rangeEntries{tenant: w.Tenant}
 		s.byRange[id] = r
 	}
-	if r.inFlight < inFlightMax {
+	r.mixed = r.mixed || r.tenant != w.Tenant
+	if r.inFlight == 0 || !early && (!r.mixed || r.inFlight < sharedEntriesMax) {
 		r.inFlight++
 		return nil, false
 	}
-	w := cmd.GetWrite()
 	if n := len(r.gathered); n > 0 {
 		entry = r.gathered[n-1]
 	}

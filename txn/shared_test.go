@@ -49,7 +49,7 @@ func putForTenants(t *testing.T, v version.Version, split bool) (b *bench, entri
 }
 
 func TestTenantsShareAnEntryBehindItsGate(t *testing.T) {
-	for v, want := range map[version.Version]int{version.SharedEntries - 1: 40, version.SharedEntries: 5} {
+	for v, want := range map[version.Version]int{version.SharedEntries - 1: 40, version.SharedEntries: 3} {
 		synctest.Test(t, func(t *testing.T) {
 			b, entries, errs := putForTenants(t, v, false)
 			if err := errors.Join(errs...); err != nil || entries != want {

@@ -37,6 +37,7 @@ const neighbourWarmUp = 2 * time.Second
 type neighbour struct {
 	name    string
 	callers int
+	units   float64 // the price of one attack; 0: it is not measured under a quota
 	attack  func(ctx context.Context, n *attacker) error
 }
 
@@ -79,16 +80,16 @@ func (a *attacker) commit(ctx context.Context, keys int) error {
 }
 
 func smallPuts(callers int) neighbour {
-	return neighbour{fmt.Sprint(callers, " callers of small puts"), callers,
+	return neighbour{fmt.Sprint(callers, " callers of small puts"), callers, 1,
 		func(ctx context.Context, a *attacker) error { return a.put(ctx, 100_000, 256) }}
 }
 
 func neighbours() []neighbour {
 	return []neighbour{
 		smallPuts(512),
-		{"values of 256 KiB", 32, func(ctx context.Context, a *attacker) error { return a.put(ctx, 1000, 256<<10) }},
-		{"commits of 20,000 keys", 4, func(ctx context.Context, a *attacker) error { return a.commit(ctx, 20_000) }},
-		{"scans of 20,000 keys", 32, func(ctx context.Context, a *attacker) error {
+		{"values of 256 KiB", 32, 256, func(ctx context.Context, a *attacker) error { return a.put(ctx, 1000, 256<<10) }},
+		{"commits of 20,000 keys", 4, 20_000, func(ctx context.Context, a *attacker) error { return a.commit(ctx, 20_000) }},
+		{"scans of 20,000 keys", 32, 350, func(ctx context.Context, a *attacker) error {
 			for _, err := range a.cl.Scan(ctx, client.ScanOptions{Start: []byte("k"), Limit: 20_000}) {
 				if err != nil {
 					return err
@@ -96,18 +97,18 @@ func neighbours() []neighbour {
 			}
 			return nil
 		}},
-		{"a hot key", 32, func(ctx context.Context, a *attacker) error { return a.put(ctx, 1, 1000) }},
-		{"one value of 1 MiB", 32, func(ctx context.Context, a *attacker) error { return a.put(ctx, 1, 1<<20) }},
-		{"many small records under a long name", 32, func(ctx context.Context, a *attacker) error {
+		{"a hot key", 32, 0, func(ctx context.Context, a *attacker) error { return a.put(ctx, 1, 1000) }},
+		{"one value of 1 MiB", 32, 0, func(ctx context.Context, a *attacker) error { return a.put(ctx, 1, 1<<20) }},
+		{"many small records under a long name", 32, 0, func(ctx context.Context, a *attacker) error {
 			records := slices.Repeat([]client.Record{{Body: a.large[:40]}}, 1000)
 			_, err := a.cl.Append(ctx, fmt.Sprintf("%01000d", mrand.IntN(1000)), records, client.AppendOptions{})
 			return err
 		}},
-		{"truncations and a Commit of 50,000 keys", 32, func(ctx context.Context, a *attacker) error {
+		{"truncations and a Commit of 50,000 keys", 32, 0, func(ctx context.Context, a *attacker) error {
 			go func() { _, _ = a.cl.Truncate(ctx, "s", 1) }()
 			return a.commit(ctx, 50_000)
 		}},
-		{"pages that are not read", 32, func(ctx context.Context, a *attacker) error {
+		{"pages that are not read", 32, 0, func(ctx context.Context, a *attacker) error {
 			defer time.Sleep(20 * time.Millisecond)
 			s, err := a.conn.NewStream(a.ctx(ctx), &grpc.StreamDesc{ServerStreams: true}, vipkvpb.KV_Scan_FullMethodName)
 			if err != nil {
@@ -185,8 +186,8 @@ func TestNeighbour(t *testing.T) {
 	if *neighbourWindows == 0 {
 		t.Skip("needs -windows=1 or more: make neighbour")
 	}
-	rows := []string{fmt.Sprintf("%-42s %10s %10s %6s %12s %12s", "beside a tenant with",
-		"p99 alone", "p99 beside", "ratio", "its rate", "paced")}
+	rows := []string{fmt.Sprintf("%-42s %10s %10s %6s %12s %12s  %s", "beside a tenant with",
+		"p99 alone", "p99 beside", "ratio", "its rate", "paced", "with a quota of a quarter of its rate")}
 	for _, n := range neighbours() {
 		inNeighbourhood(t, n.name, func(t *testing.T, h neighbourhood) { rows = append(rows, h.measure(t, n)) })
 	}
@@ -208,8 +209,31 @@ func (h neighbourhood) measure(t *testing.T, n neighbour) (row string) {
 		stop()
 	}
 	x, y := middle(alone), middle(beside)
-	return fmt.Sprintf("%-42s %10s %10s %6.1f %10.1f/s %10.1f/s", n.name, x.Round(10*time.Microsecond),
+	row = fmt.Sprintf("%-42s %10s %10s %6.1f %10.1f/s %10.1f/s", n.name, x.Round(10*time.Microsecond),
 		y.Round(10*time.Microsecond), float64(y)/float64(x), middle(free), middle(paced))
+	if n.units > 0 {
+		p99, rate := h.besideQuota(t, n, uint64(middle(free)*n.units/4))
+		row += fmt.Sprintf("  %s, ratio %.1f, %.1f/s", p99.Round(10*time.Microsecond), float64(p99)/float64(x), rate)
+	}
+	return row
+}
+
+// besideQuota returns the quiet tenant's p99 and the neighbour's rate, while the neighbour's callers exceed a quota.
+func (h neighbourhood) besideQuota(t *testing.T, n neighbour, units uint64) (p99 time.Duration, perSecond float64) {
+	admin, err := h.Admin(t.Context())
+	must(t, err)
+	_, err = admin.SetQuota(t.Context(), "greedy", client.QuotaChange{UnitsPerSecond: &units})
+	must(t, err)
+	rate, stop := n.start(t, h.greedy)
+	defer stop()
+	time.Sleep(2 * neighbourWarmUp) // for the quota to reach the nodes
+	var beside []time.Duration
+	perSecond = rate(func() {
+		for range *neighbourWindows {
+			beside = append(beside, putsFor(t, h.Cluster, h.quiet, *neighbourWindow))
+		}
+	})
+	return middle(beside), perSecond
 }
 
 // shares measures two equal tenants with very different numbers of callers.
