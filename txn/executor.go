@@ -105,7 +105,7 @@ type Config struct {
 	Pacer *fair.Pacer
 	// Meter, if set, counts the commands of each range.
 	Meter *traffic.Meter
-	// ClusterVersion says whether tenants may share log entries.
+	// ClusterVersion says whether tenants may share log entries, and whether streams keep their past.
 	ClusterVersion version.Source
 	// Wait schedules the waits for latches and outcomes. If it is nil, wait.Real is used.
 	Wait wait.Scheduler
@@ -207,10 +207,18 @@ func (e *Executor) Execute(ctx context.Context, cmd *mvcc.Command) (*mvcc.Respon
 
 // run makes the attempts at the command.
 func (c *command) run(ctx context.Context) (*mvcc.Response, error) {
-	e, cmd := c.e, c.Command
 	if c.Local {
 		return c.paced(ctx, (*command).readLocal)
 	}
+	if c.Round != nil {
+		return c.executeRound(ctx)
+	}
+	return c.executeOrWait(ctx)
+}
+
+// executeOrWait executes the command, and waits for the intents that it meets.
+func (c *command) executeOrWait(ctx context.Context) (*mvcc.Response, error) {
+	e, cmd := c.e, c.Command
 	resp, err := c.execute(ctx)
 	var locked *mvcc.LockedError
 	if errors.As(err, &locked) {
@@ -335,6 +343,9 @@ type command struct {
 	// reads only one key, so it sets intentCutoff only when it needs a timestamp for Config.Push.
 	intentCutoff proto.Timestamp
 	pushed       []proto.Timestamp // transactions whose intents the read ignores (mvcc.Env.Pushed)
+	// For a round: the list of its lane, if any, and the keys that the current attempt visits.
+	recent     *recentWrites
+	recentKeys mvcc.RecentWrites
 
 	// For the pacer: whether an earlier attempt was admitted, how long a read of many keys held views, and whether a
 	// write went through the log.
@@ -420,14 +431,14 @@ func (c *command) evaluate(r storage.Reader, now proto.Timestamp) (*mvcc.Result,
 	env := &mvcc.Env{
 		Reader: r, Sealer: c.sealer, Tenant: c.Tenant, Draw: c.e.cfg.Draw, Now: now,
 		Range: c.Range, Start: c.state.Descriptor.GetStart(), End: c.state.Descriptor.GetEnd(),
-		Newest: c.cachedVersion, IntentCutoff: c.intentCutoff, Pushed: c.pushed,
+		Newest: c.cachedVersion, IntentCutoff: c.intentCutoff, Pushed: c.pushed, Recent: c.recentKeys,
 		SafePoint:     c.state.SafePoint,
 		RequestWindow: c.e.requestWindow,
 		Applied:       c.state.Applied,
 		HistoryMillis: int64(c.e.cfg.History / time.Millisecond),
 	}
 	if c.Kind == mvcc.KindWrite {
-		env.Queues = &c.e.intentQueues
+		env.Queues, env.StreamPast = &c.e.intentQueues, c.e.cfg.ClusterVersion.Open(version.Watches)
 		env.Window = c.e.windows.take(string(c.Window))
 		if len(c.Streams) > 0 {
 			env.Streams = c.e.windows.takeAll(c.Streams)

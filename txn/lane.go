@@ -40,6 +40,7 @@ type write struct {
 	// The outcome, set before done is closed.
 	resp       *mvcc.Response
 	err        error
+	removes    bool // mvcc.Result.Removes
 	replicated bool // its group was proposed
 	panicked   any  // describes a panic during evaluation; lane.outcome raises it again
 }
@@ -74,6 +75,7 @@ type lane struct {
 	evaluating atomic.Bool
 
 	attempts attempts
+	recent   atomic.Pointer[recentWrites] // nil unless the lane is watched
 }
 
 func newLane(id laneID, waitersMax int, w wait.Scheduler) *lane {

@@ -3,8 +3,10 @@ package txn
 import (
 	"bytes"
 	"context"
+	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/google/btree"
@@ -61,6 +63,7 @@ type guard struct {
 	held            bool          // the guard holds its latches
 	abandoned       bool          // Abandon was called while the guard waited
 	holderIndex     int           // index in latches.mu.holders
+	timestamp       atomic.Uint64 // the write's fresh timestamp, once it has one
 	released        chan struct{} // closed on release; nil until a caller of Wait needs it
 }
 
@@ -170,8 +173,13 @@ func (l *latches) joinLocked(group []*guard, add func(*write) bool) []*guard {
 // Wait blocks until the writers that currently hold latches in the spans have released them. It ignores writers that
 // are still queued for their latches. It fails with the context's error or *rpcerr.ThrottledError.
 func (l *latches) Wait(ctx context.Context, spans []mvcc.Span) error {
+	return l.WaitUpTo(ctx, spans, math.MaxUint64)
+}
+
+// WaitUpTo is like Wait, but also ignores, for a multi-key span, the writers whose timestamp is known to be above at.
+func (l *latches) WaitUpTo(ctx context.Context, spans []mvcc.Span, at uint64) error {
 	l.mu.Lock()
-	releases := l.releasesLocked(spans)
+	releases := l.releasesLocked(spans, at)
 	if len(releases) == 0 {
 		l.mu.Unlock()
 		return nil
@@ -206,7 +214,7 @@ func errTooManyWaiters() error {
 // releasesLocked returns a channel for each writer that holds a latch in the spans. The channel is closed when the
 // writer is released. For a multi-key span, it binary-searches the spans of each holder instead of visiting every
 // latched key, because a single Commit may latch 100,000 keys.
-func (l *latches) releasesLocked(spans []mvcc.Span) (releases []chan struct{}) {
+func (l *latches) releasesLocked(spans []mvcc.Span, at uint64) (releases []chan struct{}) {
 	add := func(writer *guard) {
 		if writer.released == nil {
 			writer.released = make(chan struct{})
@@ -218,7 +226,7 @@ func (l *latches) releasesLocked(spans []mvcc.Span) (releases []chan struct{}) {
 	for _, s := range spans {
 		if !isPoint(s) {
 			for _, writer := range l.mu.holders {
-				if writer.writesIn(s) {
+				if writer.timestamp.Load() <= at && writer.writesIn(s) {
 					add(writer)
 				}
 			}

@@ -41,6 +41,9 @@ func (c *command) awaitWriters(ctx context.Context) error {
 	}
 	l := c.e.lane(laneID{c.Range, c.Tenant})
 	defer c.e.releaseLane(l, 1)
+	if c.Round != nil {
+		return l.WaitUpTo(ctx, c.Spans, uint64(c.readTS))
+	}
 	return l.Wait(ctx, c.Spans)
 }
 
@@ -62,6 +65,9 @@ func (c *command) readAt(ctx context.Context) (*mvcc.Response, error) {
 	}
 	if err := c.confirm(ctx); err != nil {
 		return nil, err
+	}
+	if c.Round != nil {
+		c.findRecent()
 	}
 	return c.read(ctx, c.readTS)
 }

@@ -107,6 +107,7 @@ func (e *Executor) runGroup(ctx context.Context, l *lane, g *group) {
 		endChange := e.newest.beginChange(cmd.GetWrite().GetBatch())
 		err = e.propose(ctx, l.id.rangeID, g, cmd)
 		endChange()
+		l.noteWrites(cmd, err)
 		for _, w := range g.writes {
 			w.replicated = true
 		}
@@ -145,21 +146,28 @@ func (g *group) evaluate(ctx context.Context) (*internalpb.Command, error) {
 		if firstTS, err = c.timestamps(ctx, len(g.writes)); err != nil {
 			return nil, err
 		}
+		for i, w := range g.writes {
+			if needsTimestamp(w) {
+				w.guard.timestamp.Store(uint64(firstTS) + uint64(i))
+			}
+		}
 	}
 	var batch *storage.Batch
 	writeCmd := &internalpb.WriteCommand{Tenant: uint32(c.Tenant)}
 	err = c.withView(ctx, func(view storage.View) error {
+		if batch, writeCmd.DeltaBytes, err = g.evaluateOn(view, c.state, firstTS); err != nil {
+			return err
+		}
 		// Give an erasure the next removal number, so that a replica refuses it if another command has removed versions
 		// since this view (see mvcc.Walk). An erasure is always the only write of its group.
-		if c.Erases {
+		if c.Erases || g.writes[0].removes {
 			state, err := c.e.cfg.Engine.StateIn(view, c.Range)
 			if err != nil {
 				return err
 			}
 			writeCmd.Removal = state.Past.GetRemovals() + 1
 		}
-		batch, writeCmd.DeltaBytes, err = g.evaluateOn(view, c.state, firstTS)
-		return err
+		return nil
 	})
 	if err != nil {
 		return nil, err
@@ -226,7 +234,7 @@ func (w *write) evaluate(r storage.Reader, ts proto.Timestamp) (res *mvcc.Result
 	if res, w.err = w.c.evaluate(r, ts); w.err != nil {
 		return nil
 	}
-	w.resp = res.Response
+	w.resp, w.removes = res.Response, res.Removes
 	return res
 }
 

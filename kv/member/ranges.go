@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -185,6 +186,10 @@ func (r *rangeClient) Lookup(
 	return found, err
 }
 
+// pipedWaitMillisMax is the longest wait of a round on the pipe to another node. Idle watches would otherwise take all
+// its calls, which also carry timestamps.
+const pipedWaitMillisMax = 100
+
 // Execute implements route.Ranges.
 func (r *rangeClient) Execute(
 	ctx context.Context, store proto.StoreID, cmd *mvcc.Command,
@@ -204,7 +209,11 @@ func (r *rangeClient) Execute(
 	if err != nil {
 		return nil, err
 	}
-	resp, err := internalpb.NewRangesClient(conn).Execute(ctx, req)
+	var opts []grpc.CallOption
+	if cmd.Round.GetWaitMs() > pipedWaitMillisMax {
+		opts = append(opts, grpc.EmptyCallOption{}) // a pipe carries no calls with options
+	}
+	resp, err := internalpb.NewRangesClient(conn).Execute(ctx, req, opts...)
 	if err != nil {
 		return nil, rpcerr.Decode(err)
 	}

@@ -39,7 +39,7 @@ func (c *collector) safePoints(ctx context.Context, now proto.Timestamp) (safePo
 		if err := gproto.Unmarshal(item.Value, record); err != nil {
 			return s, fmt.Errorf("decode %s: %w", item.Key, err)
 		}
-		if safe := mvcc.SafePoint(now, history, record.Barriers); safe < s.usual {
+		if safe := mvcc.TenantSafePoint(now, history, record); safe < s.usual {
 			s.held = append(s.held, heldTenant{proto.TenantID(record.Tenant), safe})
 		}
 	}

@@ -37,7 +37,7 @@ func encodeCommand(cmd *mvcc.Command) (*internalpb.ExecuteRequest, error) {
 	return &internalpb.ExecuteRequest{
 		Type: name, Message: message,
 		Tenant: uint32(cmd.Tenant), RangeId: uint64(cmd.Range), EpochVersion: cmd.Epoch,
-		Continued: cmd.Continued, NoWait: cmd.NoWait, KeptMs: cmd.KeptMs,
+		Continued: cmd.Continued, NoWait: cmd.NoWait, KeptMs: cmd.KeptMs, PurgeAt: uint64(cmd.PurgeAt),
 	}, nil
 }
 
@@ -52,7 +52,7 @@ func decodeCommand(req *internalpb.ExecuteRequest) (*mvcc.Command, error) {
 	return mvcc.Parse(mvcc.Request{
 		Message: message,
 		Tenant:  proto.TenantID(req.Tenant), Range: proto.RangeID(req.RangeId), Epoch: req.EpochVersion,
-		Continued: req.Continued, NoWait: req.NoWait, KeptMs: req.KeptMs,
+		Continued: req.Continued, NoWait: req.NoWait, KeptMs: req.KeptMs, PurgeAt: proto.Timestamp(req.PurgeAt),
 	})
 }
 

@@ -154,6 +154,7 @@ func (r *Router) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, e
 			return nil, mvcc.ErrMultiRange
 		}
 		limit := r.cfg.AttemptTimeout * time.Duration(max(timeouts, 1))
+		limit += time.Duration(cmd.Round.GetWaitMs()) * time.Millisecond
 		resp, timedOut, err := r.attempt(ctx, limit, store, loc.desc, cmd)
 		if err == nil {
 			r.confirmLeader(loc, store)

@@ -66,6 +66,8 @@ type (
 	// BelowSafePointError: versions that the read needs may have been removed. The safe point is the oldest timestamp
 	// at which reads are allowed. Read at a newer timestamp.
 	BelowSafePointError struct{ *vipkvpb.BelowSafePoint }
+	// GapError: changes after the token of a watch are no longer stored. Start again from the initial state.
+	GapError struct{ *vipkvpb.Gap }
 	// TailFullError: a stream detects duplicates by keeping the ids of its recent records in its tail (the idempotency
 	// window), and the tail is full. Nothing was written.
 	TailFullError struct{ *vipkvpb.TailFull }
@@ -170,6 +172,8 @@ func (e *BelowSafePointError) Error() string {
 	return fmt.Sprintf("timestamp %d lies too far in the past; the keys can be read from %d on",
 		e.At, e.SafePoint)
 }
+
+func (e *GapError) Error() string { return "the watch cannot continue without a gap: " + e.Reason }
 
 func (e *TailFullError) Error() string {
 	return fmt.Sprintf("the stream's idempotency window is full (%d of %d bytes); try again in %d ms",

@@ -52,6 +52,9 @@ func (e *BelowFloorError) Code() codes.Code { return codes.OutOfRange }
 func (e *BelowSafePointError) Code() codes.Code { return codes.OutOfRange }
 
 // Code implements Error.
+func (e *GapError) Code() codes.Code { return codes.OutOfRange }
+
+// Code implements Error.
 func (e *TailFullError) Code() codes.Code { return codes.ResourceExhausted }
 
 // Code implements Error.
@@ -140,6 +143,11 @@ func (e *BelowSafePointError) Detail() *vipkvpb.ErrorDetail {
 }
 
 // Detail implements Error.
+func (e *GapError) Detail() *vipkvpb.ErrorDetail {
+	return &vipkvpb.ErrorDetail{Kind: &vipkvpb.ErrorDetail_Gap{Gap: e.Gap}}
+}
+
+// Detail implements Error.
 func (e *TailFullError) Detail() *vipkvpb.ErrorDetail {
 	return &vipkvpb.ErrorDetail{Kind: &vipkvpb.ErrorDetail_TailFull{TailFull: e.TailFull}}
 }
@@ -192,6 +200,8 @@ func FromDetail(d *vipkvpb.ErrorDetail) Error {
 		return &BelowFloorError{k.BelowFloor}
 	case *vipkvpb.ErrorDetail_BelowSafePoint:
 		return &BelowSafePointError{k.BelowSafePoint}
+	case *vipkvpb.ErrorDetail_Gap:
+		return &GapError{k.Gap}
 	case *vipkvpb.ErrorDetail_TailFull:
 		return &TailFullError{k.TailFull}
 	case *vipkvpb.ErrorDetail_TenantState:

@@ -28,6 +28,7 @@ const (
 	Placement                         // tenants' policies, pools, and nodes that are decommissioned or declared dead
 	Merges                            // merges of ranges, and the reasons for splits
 	Conversations                     // remembered client ids, a default retention for each tenant, AddExpiring and BatchLast
+	Watches                           // rounds, the past of streams, deleted streams, and a history for each tenant
 	end
 )
 

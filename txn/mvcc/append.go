@@ -31,9 +31,9 @@ func (e *eval) newAppender(name []byte) (*appender, error) {
 
 // conflict returns a StreamConflictError that describes the stream's current head.
 func (a *appender) conflict(reason string) *rpcerr.StreamConflictError {
-	c := &vipkvpb.StreamConflict{LastSeq: a.h.last, Reason: reason, Stream: streamName(a.keys.prefix)}
-	if a.h.version != 0 {
-		c.Epoch = append(c.Epoch, a.h.epoch[:]...)
+	c := &vipkvpb.StreamConflict{Reason: reason, Stream: streamName(a.keys.prefix)}
+	if a.h.exists() {
+		c.LastSeq, c.Epoch = a.h.last, append(c.Epoch, a.h.epoch[:]...)
 	}
 	return &rpcerr.StreamConflictError{StreamConflict: c}
 }
@@ -82,10 +82,14 @@ func (a *appender) checkTimes(r *vipkvpb.AppendRequest) error {
 
 // checkExpected checks the request's expect_last_seq and expect_epoch against the head.
 func (a *appender) checkExpected(r *vipkvpb.AppendRequest) error {
-	if r.ExpectLastSeq != nil && *r.ExpectLastSeq != a.h.last {
+	last := a.h.last
+	if a.h.deleted {
+		last = 0
+	}
+	if r.ExpectLastSeq != nil && *r.ExpectLastSeq != last {
 		return a.conflict("expect_last_seq is not the stream's last sequence number")
 	}
-	if len(r.ExpectEpoch) != 0 && (a.h.version == 0 || string(r.ExpectEpoch) != string(a.h.epoch[:])) {
+	if len(r.ExpectEpoch) != 0 && (!a.h.exists() || string(r.ExpectEpoch) != string(a.h.epoch[:])) {
 		return a.conflict("expect_epoch is not the stream's epoch")
 	}
 	return nil
@@ -143,6 +147,9 @@ func (a *appender) mismatchError(r *vipkvpb.AppendRequest) error {
 // seqOf looks up id in the window, by its hash alone, and returns the record's sequence number. ok is false if the id
 // is unknown or has expired.
 func (a *appender) seqOf(id recordID) (seq uint64, ok bool) {
+	if a.h.deleted && id.source == idClient {
+		return 0, false // a new stream may get the same messages again
+	}
 	return a.window.find(id.hash(a.h.epoch), a.Now)
 }
 
@@ -199,7 +206,7 @@ func (a *appender) write(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse, err
 func (a *appender) prepare(
 	r *vipkvpb.AppendRequest, start proto.Timestamp,
 ) (p pendingAppend, err error) {
-	if a.h.version == 0 {
+	if !a.h.exists() {
 		a.Draw(a.h.epoch[:])
 	}
 	p = pendingAppend{first: a.h.last + 1, epoch: a.h.epoch, records: make([][]byte, len(r.Records))}
@@ -219,8 +226,8 @@ func (a *appender) prepare(
 
 // publish writes prepared records with a commit timestamp, and replaces the head.
 func (a *appender) publish(p *pendingAppend, commit proto.Timestamp) error {
-	if a.h.version == 0 {
-		a.h.floor, a.h.epoch = 1, p.epoch
+	if !a.h.exists() {
+		a.h.floor, a.h.epoch, a.h.deleted = p.first, p.epoch, false
 	}
 	added := make([]windowID, len(p.records))
 	for i, stored := range p.records {
@@ -339,7 +346,7 @@ func (e *eval) retain(r *vipkvpb.RetainRequest) (*vipkvpb.RetainResponse, error)
 	if err != nil {
 		return nil, err
 	}
-	if a.h.version == 0 {
+	if !a.h.exists() {
 		return nil, a.conflict("the stream does not exist")
 	}
 	if err := a.checkIssued(r.RequestId); err != nil {
@@ -355,7 +362,11 @@ func (e *eval) retain(r *vipkvpb.RetainRequest) (*vipkvpb.RetainResponse, error)
 		}
 		return &vipkvpb.RetainResponse{}, nil
 	}
+	before := a.h
 	a.h.keepMs, a.h.keepIssuedMs = r.KeepMs, issued
+	if before.keepMs != r.KeepMs {
+		a.writeEvent(eventRetain, &before, nil)
+	}
 	return &vipkvpb.RetainResponse{}, a.replaceHead()
 }
 

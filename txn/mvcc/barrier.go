@@ -42,10 +42,21 @@ func SafePoint(
 	return safe
 }
 
+// TenantSafePoint is SafePoint for a tenant's record, whose history acts as a moving barrier.
+func TenantSafePoint(now proto.Timestamp, historyMillis int64, r *internalpb.BarriersRecord) proto.Timestamp {
+	safe := SafePoint(now, historyMillis, r.Barriers)
+	if r.HistoryMs == 0 {
+		return safe
+	}
+	return min(safe, max(SafePoint(now, min(r.HistoryMs, now.Physical()), nil), proto.Timestamp(r.HistoryFrom)))
+}
+
 func (c *Command) barriers(r *internalpb.TenantBarriersRequest) error {
 	switch s := r.Set; {
 	case c.Tenant != proto.SystemTenant:
 		return rpcerr.Invalid("barriers", "can be accessed only as the system tenant")
+	case r.GetHistoryMs() < 0 || r.GetHistoryMs() > maxBarrierMillis:
+		return rpcerr.Invalid("history_ms", "must be between 0 and 7 days")
 	case s == nil:
 	case s.Owner == "" || len(s.Owner) > maxOwnerBytes:
 		return rpcerr.Invalid("owner", "must have 1 to 64 bytes")
@@ -91,12 +102,14 @@ func (e *eval) barriers(
 		err = e.setBarrier(record, r.Set)
 	} else if r.Release != nil {
 		releaseBarrier(record, r.Release)
+	} else if r.HistoryMs != nil && *r.HistoryMs != record.HistoryMs {
+		record.HistoryMs, record.HistoryFrom = *r.HistoryMs, uint64(TenantSafePoint(e.Now, e.HistoryMillis, record))
 	}
 	if err == nil && !gproto.Equal(record, before) {
 		err = e.writeBarriers(key, &last, record)
 	}
-	return &vipkvpb.BarriersResponse{Barriers: record.Barriers,
-		SafePoint: uint64(SafePoint(e.Now, e.HistoryMillis, record.Barriers))}, err
+	return &vipkvpb.BarriersResponse{Barriers: record.Barriers, HistoryMs: record.HistoryMs,
+		SafePoint: uint64(TenantSafePoint(e.Now, e.HistoryMillis, record))}, err
 }
 
 // isBarrier returns a predicate that matches the barrier with the given owner and timestamp.
@@ -124,7 +137,7 @@ func releaseBarrier(record *internalpb.BarriersRecord, r *vipkvpb.ReleaseBarrier
 // setBarrier adds a barrier to the record, or renews it. It refuses a barrier below the tenant's safe point (I10).
 func (e *eval) setBarrier(record *internalpb.BarriersRecord, r *vipkvpb.SetBarrierRequest) error {
 	at, now := proto.Timestamp(r.At), e.Now.Physical()
-	safe := SafePoint(e.Now, e.HistoryMillis, record.Barriers)
+	safe := TenantSafePoint(e.Now, e.HistoryMillis, record)
 	switch i := slices.IndexFunc(record.Barriers, isBarrier(r.Owner, r.At)); {
 	case at < safe:
 		return belowSafePoint(at, safe)
@@ -158,6 +171,9 @@ func (e *eval) writeBarriers(
 	h := header{kind: kindPut, start: e.Now, expiry: e.Now.Physical() + e.HistoryMillis + 1}
 	for _, b := range record.Barriers {
 		h.expiry = max(h.expiry, b.ExpiresMs)
+	}
+	if record.HistoryMs != 0 {
+		h.expiry = 0 // the deletion of the tenant resets its history
 	}
 	value, err := gproto.MarshalOptions{Deterministic: true}.Marshal(record)
 	if err != nil {

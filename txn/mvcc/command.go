@@ -8,6 +8,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -29,6 +30,8 @@ type Request struct {
 	// KeptMs, if not 0, is the retention time in milliseconds that the sender of a Truncate used to decide which
 	// records have expired. The Truncate fails if the retention time has changed since.
 	KeptMs int64
+	// PurgeAt, if not 0, marks a Truncate by garbage collection at this safe point.
+	PurgeAt proto.Timestamp
 }
 
 // Response is a range's answer to a command.
@@ -108,6 +111,8 @@ type Command struct {
 	// Streams are the prefixes of the streams that a transaction or a batch appends to. The evaluation uses the Window
 	// of each of these streams.
 	Streams []string
+	// Round is Message if the command reads a page of a round, else nil.
+	Round *internalpb.RoundRequest
 	// Written is the client's message if the command writes for a client, else nil.
 	Written gproto.Message
 	// RequestID points to the request id field of Message. It is nil if this type of message has no such field.

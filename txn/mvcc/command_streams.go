@@ -34,6 +34,8 @@ func (c *Command) parseStreams() error {
 		return c.replace(r)
 	case *vipkvpb.RedactRequest:
 		return c.redact(r)
+	case *vipkvpb.DeleteStreamRequest:
+		return c.deleteStream(r)
 	}
 	return c.parseTxn()
 }
@@ -79,7 +81,7 @@ func (c *Command) truncate(r *vipkvpb.TruncateRequest) error {
 		c.Window = keys.StreamPrefix(c.Tenant, r.Stream)
 	}
 	c.run = func(e *eval) (a gproto.Message, err error) {
-		a, e.resume, err = e.truncate(r, c.Continued, c.KeptMs)
+		a, e.resume, err = e.truncate(r, &c.Request)
 		return a, err
 	}
 	return nil
@@ -146,6 +148,7 @@ func (c *Command) redact(r *vipkvpb.RedactRequest) error {
 		return err
 	}
 	c.initWrite(r, nil, c.headKey(r.Stream))
+	c.OwnEntry = true
 	c.Route.Key = keys.StreamRecord(c.Tenant, r.Stream, r.Seq)
 	c.run = func(e *eval) (gproto.Message, error) { return e.redact(r) }
 	return nil

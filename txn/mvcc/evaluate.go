@@ -83,6 +83,10 @@ type Env struct {
 	// Newest is the newest version of Command.NewestKey if the caller has it cached. In that case Reader is not used
 	// and may be nil.
 	Newest Version
+	// StreamPast is true if writes keep the past of streams (gate version.Watches; see stream_past.go).
+	StreamPast bool
+	// Recent narrows the keys that a round visits.
+	Recent RecentWrites
 }
 
 // Version is a version of a key as it is stored, with a sealed value.
@@ -101,6 +105,9 @@ type Result struct {
 	Batch *storage.Batch
 	// DeltaBytes is the change that Batch makes to the total length of stored engine keys and values.
 	DeltaBytes int64
+	// Removes is true if Batch removes versions that a Walk may remove too. The command has its own log entry, which
+	// needs a removal number (see Walk).
+	Removes bool
 }
 
 // Evaluate carries out one command against Env.Reader. It writes nothing itself: the caller applies the batch in the
@@ -123,7 +130,7 @@ func Evaluate(env *Env, c *Command) (*Result, error) {
 		return nil, err
 	}
 	resp := &Response{Message: answer, ResumeKey: e.resume, LimitReached: e.limitReached}
-	return &Result{Response: resp, Newest: e.Newest, Batch: &e.batch, DeltaBytes: e.delta}, nil
+	return &Result{Response: resp, Newest: e.Newest, Batch: &e.batch, DeltaBytes: e.delta, Removes: e.removes}, nil
 }
 
 // eval is the state of one evaluation.
@@ -140,6 +147,7 @@ type eval struct {
 	it            storage.Iter        // over the range's span, made on first use
 	resume        []byte              // Response.ResumeKey
 	limitReached  bool                // Response.LimitReached
+	removes       bool                // Result.Removes
 	getsNewest    bool                // the command is a Get of the newest version
 
 	noIntent []byte // an engine key (keys.Data) that is known to have no intent; see lookup

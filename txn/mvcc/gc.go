@@ -193,8 +193,10 @@ func (s *sweep) run() (done bool, err error) {
 			s.next = key // the next step visits this key again
 			return false, nil
 		}
+		prefix, row, _ := splitStreamKey(key)
+		history.dead = history.dead || isRow(row, rowEvents)
 		s.remove(&history)
-		if prefix, _, ok := splitStreamKey(key); ok {
+		if isRow(row, rowHead) {
 			if err := s.stream(streamKeys{prefix}); err != nil {
 				return false, err
 			}
@@ -207,9 +209,12 @@ func (s *sweep) run() (done bool, err error) {
 }
 
 // candidate returns the next key to examine, starting at s.next, or nil if there is none. Candidates are the plain keys
-// and stream heads that may have been written since the previous walk. A head never has old versions, but it may have
-// an intent and marks.
+// and stream heads that may have been written since the previous walk, and those of streamCandidate. A head never has
+// old versions, but it may have an intent and marks.
 func (s *sweep) candidate() ([]byte, error) {
+	if prefix, row, _ := splitStreamKey(s.next); len(row) == 3 && isRow(row[:2], rowEvents) {
+		return streamKeys{prefix}.row(rowHead), nil // it may be newer than the safe point, unlike an event
+	}
 	for s.fresh.SeekGE(keys.Data(s.next)) {
 		k, _ := s.fresh.Item()
 		key, _, err := keys.ParseData(k)
@@ -221,7 +226,7 @@ func (s *sweep) candidate() ([]byte, error) {
 		}
 		if prefix, _, ok := splitStreamKey(key); ok {
 			if head := (streamKeys{prefix}).row(rowHead); bytes.Compare(key, head) <= 0 {
-				return head, nil
+				return s.streamCandidate(streamKeys{bytes.Clone(prefix)}), nil
 			}
 			s.next = streamEnd(prefix)
 			continue

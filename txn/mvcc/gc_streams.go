@@ -17,8 +17,8 @@ func (w *Walk) Truncations() []*TruncatePlan { return w.streams }
 func (w *Walk) DiscardProgress() { w.cleanUpTo = min(w.cleanUpTo, w.since) }
 
 // stream plans a truncation if a stream has changed since the previous walk and has garbage. There are two kinds of
-// garbage: expired id blocks, which would otherwise remain until the next append, and records that an interrupted
-// Truncate has left below the floor.
+// garbage: expired id blocks, which would otherwise remain until the next append, and records that were
+// truncated at or below the safe point.
 func (s *sweep) stream(k streamKeys) error {
 	key := k.row(rowHead)
 	if !s.all.SeekGE(keys.Version(key, keys.NewestVersion)) {
@@ -36,8 +36,16 @@ func (s *sweep) stream(k streamKeys) error {
 	if err := h.parse(f.rest); err != nil {
 		return err
 	}
-	if h.idsExpired(s.safe) || s.mayHaveRecordsBelow(k, h.floor) {
-		s.streams = append(s.streams, &TruncatePlan{tenant: keys.TenantOf(key),
+	floor, changed, err := floorAt(s.all, k, &h, s.safe)
+	if err != nil {
+		return err
+	}
+	removable := h.deleted && !changed && bytes.Compare(k.record(1), s.start) >= 0
+	if removable {
+		s.cleanUpTo = min(s.cleanUpTo, f.ts-1) // with many records, the head goes only in the next walk
+	}
+	if removable || h.idsExpired(s.safe) || s.mayHaveRecordsBelow(k, floor) {
+		s.streams = append(s.streams, &TruncatePlan{tenant: keys.TenantOf(key), purgeAt: s.safe,
 			req: &vipkvpb.TruncateRequest{Stream: streamName(k.prefix), BeforeSeq: 1}})
 		s.mustRecord = true
 	}
@@ -79,6 +87,14 @@ func (a *appender) dropExpiredIDs() error {
 	if !a.h.idsExpired(a.Now) {
 		return nil
 	}
+	if err := a.dropIDs(); err != nil {
+		return err
+	}
+	return a.writeHead(a.keys, &a.h)
+}
+
+// dropIDs deletes all id blocks.
+func (a *appender) dropIDs() error {
 	lower, upper := keys.DataSpan(a.keys.row(rowIDs), a.keys.row(rowIDs+1))
 	drop := func(k, v []byte) error { a.drop(k, len(v)); return nil }
 	if a.h.blockBytes >= rangeDeleteIDBytes {
@@ -88,5 +104,31 @@ func (a *appender) dropExpiredIDs() error {
 		return err
 	}
 	a.h.blockBytes = 0
-	return a.writeHead(a.keys, &a.h)
+	return nil
+}
+
+// recordsPerVisit is the number of plain records that a step passes for the price of one key.
+const recordsPerVisit = 32
+
+// streamCandidate returns the next key of a stream that may have garbage: an amended record, the events, or the head.
+// s.fresh stands on a key of the stream, at or before its head.
+func (s *sweep) streamCandidate(k streamKeys) []byte {
+	events, head := k.row(rowEvents), k.row(rowHead)
+	for passed := 1; ; passed++ {
+		item, v := s.fresh.Item()
+		key, _, _ := keys.ParseData(item)
+		if bytes.Compare(key, events) > 0 {
+			return head
+		}
+		if passed%recordsPerVisit == 0 {
+			s.keyCount++
+		}
+		h, rest, err := parseVersion(v)
+		if err != nil || h.kind != kindRecord || len(rest) == 0 || rest[0] != recordAppended || s.limitReached() {
+			return bytes.Clone(key)
+		}
+		if !s.fresh.Next() {
+			return head
+		}
+	}
 }

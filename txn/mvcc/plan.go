@@ -362,11 +362,12 @@ type TruncatePlan struct {
 	// stream's retention time has changed since, the Truncate fails with a conflict.
 	KeptMs int64
 
-	tenant proto.TenantID
-	req    *vipkvpb.TruncateRequest
-	below  uint64 // the records below this sequence number remain to be deleted
-	done   bool
-	resp   *vipkvpb.TruncateResponse
+	tenant  proto.TenantID
+	req     *vipkvpb.TruncateRequest
+	purgeAt proto.Timestamp // Request.PurgeAt
+	below   uint64          // the records below this sequence number remain to be deleted
+	done    bool
+	resp    *vipkvpb.TruncateResponse
 }
 
 // NewTruncatePlan validates the request and returns a plan for it.
@@ -383,11 +384,11 @@ func (p *TruncatePlan) Next() (step Step, ok bool) {
 		return Step{}, false
 	}
 	if p.resp == nil {
-		step.Request = Request{Tenant: p.tenant, Message: p.req, KeptMs: p.KeptMs}
+		step.Request = Request{Tenant: p.tenant, Message: p.req, KeptMs: p.KeptMs, PurgeAt: p.purgeAt}
 		step.Route.Key = keys.StreamTail(p.tenant, p.req.Stream)
 		return step, true
 	}
-	step.Request = Request{Tenant: p.tenant, Continued: true,
+	step.Request = Request{Tenant: p.tenant, Continued: true, PurgeAt: p.purgeAt,
 		Message: &vipkvpb.TruncateRequest{Stream: p.req.Stream, BeforeSeq: p.below}}
 	step.Route = Route{Key: keys.StreamRecord(p.tenant, p.req.Stream, p.below), Before: true}
 	return step, true

@@ -8,7 +8,6 @@ import (
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/rpcerr"
-	"github.com/vipkv/vipkv/proto/storage"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -90,28 +89,33 @@ func errMissingRecord(seq uint64) error {
 	return rpcerr.Integrity(fmt.Sprintf("record %d of a stream is missing", seq))
 }
 
-// record decrypts the record under the iterator.
-func (e *eval) record(s streamKeys, it storage.Iter) (*vipkvpb.Record, error) {
-	k, v := it.Item()
+// record decrypts the record in an engine key and value.
+func (e *eval) record(s streamKeys, k, v []byte) (*vipkvpb.Record, error) {
 	f, err := parseItem(k, v)
 	if err != nil {
 		return nil, err
 	}
-	stored, err := recordOf(&f)
+	seq, err := recordSeq(s, k)
 	if err != nil {
 		return nil, err
 	}
-	rec := &vipkvpb.Record{Version: uint64(f.ts), State: vipkvpb.RecordState(stored.state)}
-	if rec.Seq, err = recordSeq(s, k); err != nil {
+	return e.recordAt(s, seq, &f, false)
+}
+
+// recordAt converts a version of record seq.
+func (e *eval) recordAt(s streamKeys, seq uint64, f *foundVersion, withoutBody bool) (*vipkvpb.Record, error) {
+	stored, err := recordOf(f)
+	if err != nil {
 		return nil, err
 	}
+	rec := &vipkvpb.Record{Seq: seq, Version: uint64(f.ts), State: vipkvpb.RecordState(stored.state)}
 	if stored.id.source == idClient {
 		rec.ClientId = string(stored.id.id)
 	}
 	if stored.state != recordAppended {
 		rec.AppendedVersion = uint64(stored.appended)
 	}
-	if stored.state == recordRedacted {
+	if stored.state == recordRedacted || withoutBody {
 		return rec, nil
 	}
 	_, rec.Body, err = e.open(&f.header, s.record(rec.Seq), stored.envelope)
@@ -126,8 +130,8 @@ type amendment func(
 ) (h *header, envelope []byte, err error)
 
 // amend replaces a record's version by the result of change. It returns the timestamp of the new version, or of the
-// stored one if the record stays as it is.
-func (e *eval) amend(stream []byte, seq uint64, change amendment) (proto.Timestamp, error) {
+// stored one if the record stays as it is. A redaction also reaches a truncated record that is still stored.
+func (e *eval) amend(stream []byte, seq uint64, redacts bool, change amendment) (proto.Timestamp, error) {
 	s := streamKeys{keys.StreamPrefix(e.Tenant, stream)}
 	key := s.record(seq)
 	if err := e.checkInRange(key); err != nil {
@@ -138,7 +142,7 @@ func (e *eval) amend(stream []byte, seq uint64, change amendment) (proto.Timesta
 		if err != nil {
 			return 0, err
 		}
-		if seq < h.floor && h.version != 0 {
+		if seq < h.floor && h.version != 0 && !(redacts && e.StreamPast) {
 			return 0, errBelowFloor(h.floor)
 		}
 	}
@@ -146,7 +150,7 @@ func (e *eval) amend(stream []byte, seq uint64, change amendment) (proto.Timesta
 	if err != nil {
 		return 0, err
 	}
-	if f.ts == 0 {
+	if f.ts == 0 || f.kind == kindTombstone {
 		return 0, errBelowFloor(seq + 1) // the record was truncated after the sender checked the floor
 	}
 	if f.ts >= e.Now {
@@ -160,9 +164,14 @@ func (e *eval) amend(stream []byte, seq uint64, change amendment) (proto.Timesta
 	if err != nil || h == nil {
 		return f.ts, err
 	}
-	e.drop(keys.Version(key, f.ts), f.size)
-	e.set(keys.Version(key, e.Now), append(rec.append(h.append(nil)), envelope...))
-	return e.Now, nil
+	stored := append(rec.append(h.append(nil)), envelope...)
+	if redacts {
+		err = e.scrub(key, stored)
+	} else if !e.StreamPast {
+		e.drop(keys.Version(key, f.ts), f.size)
+	}
+	e.set(keys.Version(key, e.Now), stored)
+	return e.Now, err
 }
 
 func errBelowFloor(floor uint64) error {
@@ -179,7 +188,7 @@ func (e *eval) replace(r *vipkvpb.ReplaceRequest) (*vipkvpb.ReplaceResponse, err
 	d := newDigester('e')
 	d.bytes(r.Body)
 	d.number(r.IfVersion)
-	ts, err := e.amend(r.Stream, r.Seq, func(
+	ts, err := e.amend(r.Stream, r.Seq, false, func(
 		key []byte, f *foundVersion, rec *storedRecord,
 	) (*header, []byte, error) {
 		if f.hasID && r.RequestId != nil && bytes.Equal(f.id[:], r.RequestId.Id) &&
@@ -217,7 +226,7 @@ func (e *eval) replace(r *vipkvpb.ReplaceRequest) (*vipkvpb.ReplaceResponse, err
 
 // redact removes a record's body.
 func (e *eval) redact(r *vipkvpb.RedactRequest) (*vipkvpb.RedactResponse, error) {
-	ts, err := e.amend(r.Stream, r.Seq, func(
+	ts, err := e.amend(r.Stream, r.Seq, true, func(
 		_ []byte, _ *foundVersion, rec *storedRecord,
 	) (*header, []byte, error) {
 		if rec.state == recordRedacted {

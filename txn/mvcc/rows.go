@@ -16,8 +16,9 @@ const (
 	epochBytes = 16
 
 	// The kinds of rows in a tail block. In a row's key, this byte follows keys.PartTail ('z').
-	rowHead = keys.RowHead
-	rowIDs  = 'w' // an id block; the sequence number of its first record follows
+	rowHead   = keys.RowHead
+	rowEvents = 'e' // its versions are the stream's events (streamEvent)
+	rowIDs    = 'w' // an id block; the sequence number of its first record follows
 )
 
 // streamKeys makes the replicated keys of one stream.
@@ -28,6 +29,11 @@ func (s streamKeys) row(kind byte, id ...byte) []byte {
 	k = append(k, s.prefix...)
 	k = append(k, keys.PartTail, kind)
 	return append(k, id...)
+}
+
+// isRow reports whether a key of a stream, without the stream's prefix, is the tail's row of the given kind.
+func isRow(row []byte, kind byte) bool {
+	return len(row) == 2 && row[0] == keys.PartTail && row[1] == kind
 }
 
 func (s streamKeys) record(seq uint64) []byte {
@@ -53,20 +59,27 @@ type headRow struct {
 	blockBytes   int64 // bytes of all id blocks, engine keys and values
 	keepMs       int64 // milliseconds for which records are kept; 0: for ever
 	keepIssuedMs int64 // when the request that set keepMs was issued, in milliseconds since 1970
+	// deleted is true after DeleteStream. The row then only keeps the numbers of the stream's past from being reused.
+	deleted bool
 
-	version proto.Timestamp // version of the row; 0 if the stream does not exist
+	version proto.Timestamp // version of the row; 0 if there is none
 	size    int             // of the stored row
 }
 
 const (
-	// headStateNormal is the state of every head. Other values are reserved.
-	headStateNormal = 0
+	// The states of a head. Other values are reserved.
+	headStateNormal  = 0
+	headStateDeleted = 0x80
 
 	headPayloadBytes = 1 + 8 + 8 + epochBytes + 8 + 8 + 8 + 8 + 8 + 8
 )
 
+func (h *headRow) exists() bool { return h.version != 0 && !h.deleted }
+
 func (h *headRow) append(b []byte) []byte {
-	b = append(b, headStateNormal)
+	if b = append(b, headStateNormal); h.deleted {
+		b[len(b)-1] = headStateDeleted
+	}
 	b = binary.BigEndian.AppendUint64(b, h.last)
 	b = binary.BigEndian.AppendUint64(b, h.floor)
 	b = append(b, h.epoch[:]...)
@@ -79,9 +92,10 @@ func (h *headRow) append(b []byte) []byte {
 }
 
 func (h *headRow) parse(b []byte) error {
-	if len(b) != headPayloadBytes || b[0] != headStateNormal {
+	if len(b) != headPayloadBytes || b[0] != headStateNormal && b[0] != headStateDeleted {
 		return errMalformed("head", b)
 	}
+	h.deleted = b[0] == headStateDeleted
 	b = b[1:]
 	h.last, h.floor = binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:])
 	copy(h.epoch[:], b[16:])
@@ -95,7 +109,7 @@ func (h *headRow) parse(b []byte) error {
 }
 
 func (h *headRow) response() *vipkvpb.HeadResponse {
-	if h.version == 0 {
+	if !h.exists() {
 		return &vipkvpb.HeadResponse{FloorSeq: 1}
 	}
 	return &vipkvpb.HeadResponse{
@@ -283,10 +297,10 @@ func (e *eval) listPage(
 			if err != nil {
 				return false, err
 			}
-			if h.version != 0 && len(resp.Streams) == limit {
+			if h.exists() && len(resp.Streams) == limit {
 				return true, nil
 			}
-			if h.version != 0 {
+			if h.exists() {
 				resp.Streams = append(resp.Streams, &vipkvpb.NamedHead{Stream: streamName(prefix),
 					Head: h.response()})
 			}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/storage"
@@ -38,6 +39,8 @@ func (e *eval) seqsInRange(s streamKeys) seqSpan {
 	return own
 }
 
+func decodeSeq(b []byte) uint64 { return binary.BigEndian.Uint64(b) }
+
 func encodeSeq(seq uint64) []byte { return binary.BigEndian.AppendUint64(nil, seq) }
 
 // read returns the head and the records that the range has. A continued read (Request.Continued) returns no head. The
@@ -63,7 +66,7 @@ func (e *eval) read(r *vipkvpb.ReadRequest, continued bool) (*vipkvpb.ReadRespon
 		if !r.Reverse && r.AfterSeq > 0 && want.lo < floor {
 			return nil, nil, errBelowFloor(floor)
 		}
-		want.lo, want.hi = max(want.lo, floor), min(want.hi, h.last+1)
+		want.lo, want.hi = max(want.lo, floor), min(want.hi, resp.Head.LastSeq+1)
 	}
 	if want.empty() {
 		return resp, nil, nil
@@ -131,9 +134,18 @@ func (e *eval) records(s streamKeys, r *vipkvpb.ReadRequest, here seqSpan, resp 
 	} else {
 		ok = it.SeekGE(lower)
 	}
+	var k, v []byte
 	for ok && err == nil {
+		if r.Reverse {
+			k, v, ok = takeNewest(it, k, v)
+		} else {
+			k, v = it.Item()
+		}
+		if len(v) > 0 && valueKind(v[0]) == kindTombstone {
+			break // a concurrent purge; the caller notices the gap
+		}
 		var rec *vipkvpb.Record
-		if rec, err = e.record(s, it); err != nil {
+		if rec, err = e.record(s, k, v); err != nil {
 			break
 		}
 		bytesLeft -= recordBytes(rec)
@@ -142,9 +154,7 @@ func (e *eval) records(s streamKeys, r *vipkvpb.ReadRequest, here seqSpan, resp 
 			break
 		}
 		resp.Records = append(resp.Records, rec)
-		if r.Reverse {
-			ok = it.Prev()
-		} else {
+		if !r.Reverse {
 			ok = it.NextPrefix()
 		}
 	}
@@ -154,18 +164,31 @@ func (e *eval) records(s streamKeys, r *vipkvpb.ReadRequest, here seqSpan, resp 
 	return err
 }
 
+// takeNewest copies the newest version of a record into k and v. It moves the iterator from the record's oldest version
+// to that of the record before. ok is false if there is none.
+func takeNewest(it storage.Iter, k, v []byte) (key, value []byte, ok bool) {
+	key, value = it.Item()
+	k, v = append(k[:0], key...), append(v[:0], value...)
+	prefix := k[:keys.Split(k)]
+	if ok = it.Prev(); !ok || !isVersionOf(it, prefix) || !it.SeekGE(prefix) {
+		return k, v, ok
+	}
+	key, value = it.Item()
+	k, v = append(k[:0], key...), append(v[:0], value...)
+	return k, v, it.SeekLT(prefix)
+}
+
 // truncate moves the floor, unless the command is a continuation, and deletes this range's records below the floor. The
 // second result, if not empty, is the exclusive upper end of the sequence numbers still to be deleted, here or in other
 // ranges.
 //
-// keptMs, if not 0, is the retention time that the caller used to decide which records have expired. The command fails
-// if the stream's retention time has changed since.
+// If streams keep their past, only garbage collection deletes records (Request.PurgeAt).
 func (e *eval) truncate(
-	r *vipkvpb.TruncateRequest, continued bool, keptMs int64,
+	r *vipkvpb.TruncateRequest, c *Request,
 ) (*vipkvpb.TruncateResponse, []byte, error) {
 	s := streamKeys{keys.StreamPrefix(e.Tenant, r.Stream)}
 	floor := r.BeforeSeq
-	if continued {
+	if c.Continued {
 		if own := e.seqsInRange(s); floor <= own.lo || floor-1 >= own.hi {
 			return nil, nil, errStale()
 		}
@@ -174,17 +197,21 @@ func (e *eval) truncate(
 		if err != nil {
 			return nil, nil, err
 		}
-		if a.h.version == 0 && r.BeforeSeq == 1 {
+		if c.PurgeAt != 0 {
+			floor, resume, err := a.purge(c.PurgeAt)
+			return &vipkvpb.TruncateResponse{FloorSeq: floor}, resume, err
+		}
+		if !a.h.exists() && r.BeforeSeq == 1 {
 			return &vipkvpb.TruncateResponse{FloorSeq: 1}, nil, nil
 		}
-		if !a.h.stillKeeps(keptMs) {
+		if !a.h.stillKeeps(c.KeptMs) {
 			return nil, nil, a.conflict("the stream's retention time has changed")
 		}
-		if floor, err = a.moveFloor(r); err != nil {
-			return nil, nil, err
+		if floor, err = a.moveFloor(r); err != nil || e.StreamPast {
+			return &vipkvpb.TruncateResponse{FloorSeq: floor}, nil, err
 		}
 	}
-	resume, err := e.deleteBelow(s, floor)
+	resume, err := e.deleteBelow(s, floor, c.PurgeAt)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -203,13 +230,15 @@ func (h *headRow) stillKeeps(keptMs int64) bool {
 // in an id block, because a client may still retry their Append. If the floor is already at or above r.BeforeSeq,
 // moveFloor only deletes expired ids, and returns the current floor.
 func (a *appender) moveFloor(r *vipkvpb.TruncateRequest) (uint64, error) {
-	if r.BeforeSeq > a.h.last+1 {
+	if r.BeforeSeq > a.h.last+1 || a.h.deleted {
 		return 0, a.conflict("before_seq is above the stream's next sequence number")
 	}
 	if r.BeforeSeq <= a.h.floor {
 		return a.h.floor, a.dropExpiredIDs()
 	}
+	before := a.h
 	a.h.floor = r.BeforeSeq
+	a.writeEvent(eventTruncate, &before, nil)
 	if a.h.floor > a.h.savedSeq+1 {
 		if err := a.loadWindow(); err != nil {
 			return 0, err
@@ -220,8 +249,8 @@ func (a *appender) moveFloor(r *vipkvpb.TruncateRequest) (uint64, error) {
 }
 
 // deleteBelow deletes up to maxTruncateRecords records below a floor, newest first. It returns the resume key (see
-// truncateResume).
-func (e *eval) deleteBelow(s streamKeys, below uint64) ([]byte, error) {
+// truncateResume). safe is Request.PurgeAt.
+func (e *eval) deleteBelow(s streamKeys, below uint64, safe proto.Timestamp) ([]byte, error) {
 	own := e.seqsInRange(s)
 	here := seqSpan{own.lo, min(below, own.hi)}
 	if here.empty() {
@@ -238,8 +267,14 @@ func (e *eval) deleteBelow(s streamKeys, below uint64) ([]byte, error) {
 	}
 	var list []recordRef
 	ok := it.SeekLT(upper)
-	for ; ok && len(list) < maxTruncateRecords; ok = it.Prev() {
+	for ; ok; ok = it.Prev() {
 		k, v := it.Item()
+		n := len(list)
+		sameRecord := n > 0 && isVersionOf(it, list[n-1].key[:keys.Split(list[n-1].key)])
+		if n >= maxTruncateRecords && !sameRecord {
+			break
+		}
+		e.removes = e.removes || sameRecord || len(v) > 0 && valueKind(v[0]) == kindTombstone
 		list = append(list, recordRef{bytes.Clone(k), len(v)})
 	}
 	if err := it.Close(); err != nil {
@@ -254,6 +289,8 @@ func (e *eval) deleteBelow(s streamKeys, below uint64) ([]byte, error) {
 			return nil, err
 		}
 		lower = keys.Data(s.record(first))
+		last, _, _ := keys.ParseData(list[0].key)
+		defer e.markPurged(last, safe) // after the deletions
 		if ok {
 			next = first
 		}

@@ -186,6 +186,9 @@ func (a *appender) readOpen(w *Window) error {
 	lower, upper := keys.DataSpan(a.keys.record(a.h.savedSeq+1), a.keys.record(a.h.last+1))
 	seq := a.h.savedSeq
 	err := a.each(lower, upper, func(k, v []byte) error {
+		if n, err := recordSeq(a.keys, k); err != nil || n == seq {
+			return err // an older version
+		}
 		rec, err := parseRecord(a.keys, k, v)
 		if err != nil {
 			return err

@@ -3195,7 +3195,7 @@ var File_vipkv_v1_admin_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x14vipkv/v1/admin.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\x1a\x15vipkv/v1/events.proto\x1a\x13vipkv/v1/load.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x15vipkv/v1/quotas.proto\x1a\x18vipkv/v1/placement.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/upgrade.proto\x1a\x15vipkv/v1/verify.proto\"\x9c\x02\n" +
+	"\x14vipkv/v1/admin.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\x1a\x15vipkv/v1/events.proto\x1a\x13vipkv/v1/load.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x15vipkv/v1/quotas.proto\x1a\x18vipkv/v1/placement.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/upgrade.proto\x1a\x15vipkv/v1/verify.proto\x1a\x14vipkv/v1/watch.proto\"\x9c\x02\n" +
 	"\x06Tenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12+\n" +
@@ -3422,7 +3422,7 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\x12REPLICA_ROLE_VOTER\x10\x01\x12\x18\n" +
 	"\x14REPLICA_ROLE_LEARNER\x10\x02\x12\x19\n" +
 	"\x15REPLICA_ROLE_INCOMING\x10\x03\x12\x19\n" +
-	"\x15REPLICA_ROLE_OUTGOING\x10\x042\x84\"\n" +
+	"\x15REPLICA_ROLE_OUTGOING\x10\x042\x9f#\n" +
 	"\x05Admin\x12M\n" +
 	"\fCreateTenant\x12\x1d.vipkv.v1.CreateTenantRequest\x1a\x1e.vipkv.v1.CreateTenantResponse\x12>\n" +
 	"\tGetTenant\x12\x1a.vipkv.v1.GetTenantRequest\x1a\x10.vipkv.v1.Tenant\"\x03\x90\x02\x01\x12O\n" +
@@ -3447,7 +3447,9 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\tListUsage\x12\x1a.vipkv.v1.ListUsageRequest\x1a\x1b.vipkv.v1.ListUsageResponse\"\x03\x90\x02\x01\x12A\n" +
 	"\rSuspendTenant\x12\x1e.vipkv.v1.SuspendTenantRequest\x1a\x10.vipkv.v1.Tenant\x12?\n" +
 	"\fResumeTenant\x12\x1d.vipkv.v1.ResumeTenantRequest\x1a\x10.vipkv.v1.Tenant\x12?\n" +
-	"\fDeleteTenant\x12\x1d.vipkv.v1.DeleteTenantRequest\x1a\x10.vipkv.v1.Tenant\x12R\n" +
+	"\fDeleteTenant\x12\x1d.vipkv.v1.DeleteTenantRequest\x1a\x10.vipkv.v1.Tenant\x12D\n" +
+	"\x10SetTenantHistory\x12\x17.vipkv.v1.TenantHistory\x1a\x17.vipkv.v1.TenantHistory\x12S\n" +
+	"\x10GetTenantHistory\x12!.vipkv.v1.GetTenantHistoryRequest\x1a\x17.vipkv.v1.TenantHistory\"\x03\x90\x02\x01\x12R\n" +
 	"\fListRootKeys\x12\x1d.vipkv.v1.ListRootKeysRequest\x1a\x1e.vipkv.v1.ListRootKeysResponse\"\x03\x90\x02\x01\x12V\n" +
 	"\x0fActivateRootKey\x12 .vipkv.v1.ActivateRootKeyRequest\x1a!.vipkv.v1.ActivateRootKeyResponse\x12G\n" +
 	"\fGetAuthority\x12\x1d.vipkv.v1.GetAuthorityRequest\x1a\x13.vipkv.v1.Authority\"\x03\x90\x02\x01\x12J\n" +
@@ -3576,46 +3578,48 @@ var file_vipkv_v1_admin_proto_goTypes = []any{
 	(*GetQuotaRequest)(nil),                // 69: vipkv.v1.GetQuotaRequest
 	(*TopTenantsRequest)(nil),              // 70: vipkv.v1.TopTenantsRequest
 	(*ListUsageRequest)(nil),               // 71: vipkv.v1.ListUsageRequest
-	(*TopRangesRequest)(nil),               // 72: vipkv.v1.TopRangesRequest
-	(*CapacityRequest)(nil),                // 73: vipkv.v1.CapacityRequest
-	(*VerifyRangeRequest)(nil),             // 74: vipkv.v1.VerifyRangeRequest
-	(*ListEventsRequest)(nil),              // 75: vipkv.v1.ListEventsRequest
-	(*ConfirmRecoveryRequest)(nil),         // 76: vipkv.v1.ConfirmRecoveryRequest
-	(*DecommissionNodeRequest)(nil),        // 77: vipkv.v1.DecommissionNodeRequest
-	(*GetDecommissionRequest)(nil),         // 78: vipkv.v1.GetDecommissionRequest
-	(*MarkNodeDeadRequest)(nil),            // 79: vipkv.v1.MarkNodeDeadRequest
-	(*PlaceTenantRequest)(nil),             // 80: vipkv.v1.PlaceTenantRequest
-	(*TenantPlacementRequest)(nil),         // 81: vipkv.v1.TenantPlacementRequest
-	(*MoveReplicaRequest)(nil),             // 82: vipkv.v1.MoveReplicaRequest
-	(*ListOperatorsRequest)(nil),           // 83: vipkv.v1.ListOperatorsRequest
-	(*CancelOperatorRequest)(nil),          // 84: vipkv.v1.CancelOperatorRequest
-	(*UpgradeStatusRequest)(nil),           // 85: vipkv.v1.UpgradeStatusRequest
-	(*FinishUpgradeRequest)(nil),           // 86: vipkv.v1.FinishUpgradeRequest
-	(*ListSettingsRequest)(nil),            // 87: vipkv.v1.ListSettingsRequest
-	(*ChangeSettingsRequest)(nil),          // 88: vipkv.v1.ChangeSettingsRequest
-	(*Role)(nil),                           // 89: vipkv.v1.Role
-	(*ListRolesResponse)(nil),              // 90: vipkv.v1.ListRolesResponse
-	(*DeleteRoleResponse)(nil),             // 91: vipkv.v1.DeleteRoleResponse
-	(*AddTokenKeyResponse)(nil),            // 92: vipkv.v1.AddTokenKeyResponse
-	(*ListTokenKeysResponse)(nil),          // 93: vipkv.v1.ListTokenKeysResponse
-	(*RevokeTokenKeyResponse)(nil),         // 94: vipkv.v1.RevokeTokenKeyResponse
-	(*Quota)(nil),                          // 95: vipkv.v1.Quota
-	(*TenantUse)(nil),                      // 96: vipkv.v1.TenantUse
-	(*TopTenantsResponse)(nil),             // 97: vipkv.v1.TopTenantsResponse
-	(*ListUsageResponse)(nil),              // 98: vipkv.v1.ListUsageResponse
-	(*TopRangesResponse)(nil),              // 99: vipkv.v1.TopRangesResponse
-	(*CapacityResponse)(nil),               // 100: vipkv.v1.CapacityResponse
-	(*Verification)(nil),                   // 101: vipkv.v1.Verification
-	(*ListEventsResponse)(nil),             // 102: vipkv.v1.ListEventsResponse
-	(*ConfirmRecoveryResponse)(nil),        // 103: vipkv.v1.ConfirmRecoveryResponse
-	(*Decommission)(nil),                   // 104: vipkv.v1.Decommission
-	(*MarkNodeDeadResponse)(nil),           // 105: vipkv.v1.MarkNodeDeadResponse
-	(*TenantPlacement)(nil),                // 106: vipkv.v1.TenantPlacement
-	(*MoveReplicaResponse)(nil),            // 107: vipkv.v1.MoveReplicaResponse
-	(*ListOperatorsResponse)(nil),          // 108: vipkv.v1.ListOperatorsResponse
-	(*Operator)(nil),                       // 109: vipkv.v1.Operator
-	(*Upgrade)(nil),                        // 110: vipkv.v1.Upgrade
-	(*Settings)(nil),                       // 111: vipkv.v1.Settings
+	(*TenantHistory)(nil),                  // 72: vipkv.v1.TenantHistory
+	(*GetTenantHistoryRequest)(nil),        // 73: vipkv.v1.GetTenantHistoryRequest
+	(*TopRangesRequest)(nil),               // 74: vipkv.v1.TopRangesRequest
+	(*CapacityRequest)(nil),                // 75: vipkv.v1.CapacityRequest
+	(*VerifyRangeRequest)(nil),             // 76: vipkv.v1.VerifyRangeRequest
+	(*ListEventsRequest)(nil),              // 77: vipkv.v1.ListEventsRequest
+	(*ConfirmRecoveryRequest)(nil),         // 78: vipkv.v1.ConfirmRecoveryRequest
+	(*DecommissionNodeRequest)(nil),        // 79: vipkv.v1.DecommissionNodeRequest
+	(*GetDecommissionRequest)(nil),         // 80: vipkv.v1.GetDecommissionRequest
+	(*MarkNodeDeadRequest)(nil),            // 81: vipkv.v1.MarkNodeDeadRequest
+	(*PlaceTenantRequest)(nil),             // 82: vipkv.v1.PlaceTenantRequest
+	(*TenantPlacementRequest)(nil),         // 83: vipkv.v1.TenantPlacementRequest
+	(*MoveReplicaRequest)(nil),             // 84: vipkv.v1.MoveReplicaRequest
+	(*ListOperatorsRequest)(nil),           // 85: vipkv.v1.ListOperatorsRequest
+	(*CancelOperatorRequest)(nil),          // 86: vipkv.v1.CancelOperatorRequest
+	(*UpgradeStatusRequest)(nil),           // 87: vipkv.v1.UpgradeStatusRequest
+	(*FinishUpgradeRequest)(nil),           // 88: vipkv.v1.FinishUpgradeRequest
+	(*ListSettingsRequest)(nil),            // 89: vipkv.v1.ListSettingsRequest
+	(*ChangeSettingsRequest)(nil),          // 90: vipkv.v1.ChangeSettingsRequest
+	(*Role)(nil),                           // 91: vipkv.v1.Role
+	(*ListRolesResponse)(nil),              // 92: vipkv.v1.ListRolesResponse
+	(*DeleteRoleResponse)(nil),             // 93: vipkv.v1.DeleteRoleResponse
+	(*AddTokenKeyResponse)(nil),            // 94: vipkv.v1.AddTokenKeyResponse
+	(*ListTokenKeysResponse)(nil),          // 95: vipkv.v1.ListTokenKeysResponse
+	(*RevokeTokenKeyResponse)(nil),         // 96: vipkv.v1.RevokeTokenKeyResponse
+	(*Quota)(nil),                          // 97: vipkv.v1.Quota
+	(*TenantUse)(nil),                      // 98: vipkv.v1.TenantUse
+	(*TopTenantsResponse)(nil),             // 99: vipkv.v1.TopTenantsResponse
+	(*ListUsageResponse)(nil),              // 100: vipkv.v1.ListUsageResponse
+	(*TopRangesResponse)(nil),              // 101: vipkv.v1.TopRangesResponse
+	(*CapacityResponse)(nil),               // 102: vipkv.v1.CapacityResponse
+	(*Verification)(nil),                   // 103: vipkv.v1.Verification
+	(*ListEventsResponse)(nil),             // 104: vipkv.v1.ListEventsResponse
+	(*ConfirmRecoveryResponse)(nil),        // 105: vipkv.v1.ConfirmRecoveryResponse
+	(*Decommission)(nil),                   // 106: vipkv.v1.Decommission
+	(*MarkNodeDeadResponse)(nil),           // 107: vipkv.v1.MarkNodeDeadResponse
+	(*TenantPlacement)(nil),                // 108: vipkv.v1.TenantPlacement
+	(*MoveReplicaResponse)(nil),            // 109: vipkv.v1.MoveReplicaResponse
+	(*ListOperatorsResponse)(nil),          // 110: vipkv.v1.ListOperatorsResponse
+	(*Operator)(nil),                       // 111: vipkv.v1.Operator
+	(*Upgrade)(nil),                        // 112: vipkv.v1.Upgrade
+	(*Settings)(nil),                       // 113: vipkv.v1.Settings
 }
 var file_vipkv_v1_admin_proto_depIdxs = []int32{
 	59,  // 0: vipkv.v1.Tenant.phase:type_name -> vipkv.v1.TenantPhase
@@ -3656,100 +3660,104 @@ var file_vipkv_v1_admin_proto_depIdxs = []int32{
 	19,  // 35: vipkv.v1.Admin.SuspendTenant:input_type -> vipkv.v1.SuspendTenantRequest
 	20,  // 36: vipkv.v1.Admin.ResumeTenant:input_type -> vipkv.v1.ResumeTenantRequest
 	21,  // 37: vipkv.v1.Admin.DeleteTenant:input_type -> vipkv.v1.DeleteTenantRequest
-	27,  // 38: vipkv.v1.Admin.ListRootKeys:input_type -> vipkv.v1.ListRootKeysRequest
-	29,  // 39: vipkv.v1.Admin.ActivateRootKey:input_type -> vipkv.v1.ActivateRootKeyRequest
-	23,  // 40: vipkv.v1.Admin.GetAuthority:input_type -> vipkv.v1.GetAuthorityRequest
-	24,  // 41: vipkv.v1.Admin.ReplaceAuthority:input_type -> vipkv.v1.ReplaceAuthorityRequest
-	25,  // 42: vipkv.v1.Admin.EndAuthority:input_type -> vipkv.v1.EndAuthorityRequest
-	32,  // 43: vipkv.v1.Admin.ListNodes:input_type -> vipkv.v1.ListNodesRequest
-	37,  // 44: vipkv.v1.Admin.ListRanges:input_type -> vipkv.v1.ListRangesRequest
-	72,  // 45: vipkv.v1.Admin.TopRanges:input_type -> vipkv.v1.TopRangesRequest
-	73,  // 46: vipkv.v1.Admin.Capacity:input_type -> vipkv.v1.CapacityRequest
-	39,  // 47: vipkv.v1.Admin.Status:input_type -> vipkv.v1.StatusRequest
-	41,  // 48: vipkv.v1.Admin.TransferLeader:input_type -> vipkv.v1.TransferLeaderRequest
-	43,  // 49: vipkv.v1.Admin.SplitRange:input_type -> vipkv.v1.SplitRangeRequest
-	45,  // 50: vipkv.v1.Admin.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
-	74,  // 51: vipkv.v1.Admin.VerifyRange:input_type -> vipkv.v1.VerifyRangeRequest
-	75,  // 52: vipkv.v1.Admin.ListEvents:input_type -> vipkv.v1.ListEventsRequest
-	76,  // 53: vipkv.v1.Admin.ConfirmRecovery:input_type -> vipkv.v1.ConfirmRecoveryRequest
-	47,  // 54: vipkv.v1.Admin.CreateJoinToken:input_type -> vipkv.v1.CreateJoinTokenRequest
-	49,  // 55: vipkv.v1.Admin.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
-	51,  // 56: vipkv.v1.Admin.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
-	53,  // 57: vipkv.v1.Admin.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
-	77,  // 58: vipkv.v1.Admin.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
-	78,  // 59: vipkv.v1.Admin.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
-	79,  // 60: vipkv.v1.Admin.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
-	80,  // 61: vipkv.v1.Admin.PlaceTenant:input_type -> vipkv.v1.PlaceTenantRequest
-	81,  // 62: vipkv.v1.Admin.GetTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
-	81,  // 63: vipkv.v1.Admin.ConfirmTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
-	36,  // 64: vipkv.v1.Admin.GetRange:input_type -> vipkv.v1.GetRangeRequest
-	82,  // 65: vipkv.v1.Admin.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
-	83,  // 66: vipkv.v1.Admin.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
-	84,  // 67: vipkv.v1.Admin.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
-	85,  // 68: vipkv.v1.Admin.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
-	86,  // 69: vipkv.v1.Admin.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
-	87,  // 70: vipkv.v1.Admin.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
-	88,  // 71: vipkv.v1.Admin.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
-	55,  // 72: vipkv.v1.Admin.Profile:input_type -> vipkv.v1.ProfileRequest
-	8,   // 73: vipkv.v1.Admin.CreateTenant:output_type -> vipkv.v1.CreateTenantResponse
-	3,   // 74: vipkv.v1.Admin.GetTenant:output_type -> vipkv.v1.Tenant
-	11,  // 75: vipkv.v1.Admin.ListTenants:output_type -> vipkv.v1.ListTenantsResponse
-	14,  // 76: vipkv.v1.Admin.CreateCredential:output_type -> vipkv.v1.CreateCredentialResponse
-	16,  // 77: vipkv.v1.Admin.ListCredentials:output_type -> vipkv.v1.ListCredentialsResponse
-	18,  // 78: vipkv.v1.Admin.RevokeCredential:output_type -> vipkv.v1.RevokeCredentialResponse
-	14,  // 79: vipkv.v1.Admin.CreateLimitedCredential:output_type -> vipkv.v1.CreateCredentialResponse
-	89,  // 80: vipkv.v1.Admin.SetRole:output_type -> vipkv.v1.Role
-	89,  // 81: vipkv.v1.Admin.GetRole:output_type -> vipkv.v1.Role
-	90,  // 82: vipkv.v1.Admin.ListRoles:output_type -> vipkv.v1.ListRolesResponse
-	91,  // 83: vipkv.v1.Admin.DeleteRole:output_type -> vipkv.v1.DeleteRoleResponse
-	92,  // 84: vipkv.v1.Admin.AddTokenKey:output_type -> vipkv.v1.AddTokenKeyResponse
-	93,  // 85: vipkv.v1.Admin.ListTokenKeys:output_type -> vipkv.v1.ListTokenKeysResponse
-	94,  // 86: vipkv.v1.Admin.RevokeTokenKey:output_type -> vipkv.v1.RevokeTokenKeyResponse
-	5,   // 87: vipkv.v1.Admin.SetTenantRetention:output_type -> vipkv.v1.SetTenantRetentionResponse
-	95,  // 88: vipkv.v1.Admin.SetQuota:output_type -> vipkv.v1.Quota
-	96,  // 89: vipkv.v1.Admin.GetQuota:output_type -> vipkv.v1.TenantUse
-	97,  // 90: vipkv.v1.Admin.TopTenants:output_type -> vipkv.v1.TopTenantsResponse
-	98,  // 91: vipkv.v1.Admin.ListUsage:output_type -> vipkv.v1.ListUsageResponse
-	3,   // 92: vipkv.v1.Admin.SuspendTenant:output_type -> vipkv.v1.Tenant
-	3,   // 93: vipkv.v1.Admin.ResumeTenant:output_type -> vipkv.v1.Tenant
-	3,   // 94: vipkv.v1.Admin.DeleteTenant:output_type -> vipkv.v1.Tenant
-	28,  // 95: vipkv.v1.Admin.ListRootKeys:output_type -> vipkv.v1.ListRootKeysResponse
-	30,  // 96: vipkv.v1.Admin.ActivateRootKey:output_type -> vipkv.v1.ActivateRootKeyResponse
-	22,  // 97: vipkv.v1.Admin.GetAuthority:output_type -> vipkv.v1.Authority
-	22,  // 98: vipkv.v1.Admin.ReplaceAuthority:output_type -> vipkv.v1.Authority
-	22,  // 99: vipkv.v1.Admin.EndAuthority:output_type -> vipkv.v1.Authority
-	33,  // 100: vipkv.v1.Admin.ListNodes:output_type -> vipkv.v1.ListNodesResponse
-	38,  // 101: vipkv.v1.Admin.ListRanges:output_type -> vipkv.v1.ListRangesResponse
-	99,  // 102: vipkv.v1.Admin.TopRanges:output_type -> vipkv.v1.TopRangesResponse
-	100, // 103: vipkv.v1.Admin.Capacity:output_type -> vipkv.v1.CapacityResponse
-	40,  // 104: vipkv.v1.Admin.Status:output_type -> vipkv.v1.StatusResponse
-	42,  // 105: vipkv.v1.Admin.TransferLeader:output_type -> vipkv.v1.TransferLeaderResponse
-	44,  // 106: vipkv.v1.Admin.SplitRange:output_type -> vipkv.v1.SplitRangeResponse
-	46,  // 107: vipkv.v1.Admin.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
-	101, // 108: vipkv.v1.Admin.VerifyRange:output_type -> vipkv.v1.Verification
-	102, // 109: vipkv.v1.Admin.ListEvents:output_type -> vipkv.v1.ListEventsResponse
-	103, // 110: vipkv.v1.Admin.ConfirmRecovery:output_type -> vipkv.v1.ConfirmRecoveryResponse
-	48,  // 111: vipkv.v1.Admin.CreateJoinToken:output_type -> vipkv.v1.CreateJoinTokenResponse
-	50,  // 112: vipkv.v1.Admin.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	52,  // 113: vipkv.v1.Admin.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	54,  // 114: vipkv.v1.Admin.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	104, // 115: vipkv.v1.Admin.DecommissionNode:output_type -> vipkv.v1.Decommission
-	104, // 116: vipkv.v1.Admin.GetDecommission:output_type -> vipkv.v1.Decommission
-	105, // 117: vipkv.v1.Admin.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
-	106, // 118: vipkv.v1.Admin.PlaceTenant:output_type -> vipkv.v1.TenantPlacement
-	106, // 119: vipkv.v1.Admin.GetTenantPlacement:output_type -> vipkv.v1.TenantPlacement
-	106, // 120: vipkv.v1.Admin.ConfirmTenantPlacement:output_type -> vipkv.v1.TenantPlacement
-	35,  // 121: vipkv.v1.Admin.GetRange:output_type -> vipkv.v1.RangeInfo
-	107, // 122: vipkv.v1.Admin.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
-	108, // 123: vipkv.v1.Admin.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
-	109, // 124: vipkv.v1.Admin.CancelOperator:output_type -> vipkv.v1.Operator
-	110, // 125: vipkv.v1.Admin.UpgradeStatus:output_type -> vipkv.v1.Upgrade
-	110, // 126: vipkv.v1.Admin.FinishUpgrade:output_type -> vipkv.v1.Upgrade
-	111, // 127: vipkv.v1.Admin.ListSettings:output_type -> vipkv.v1.Settings
-	111, // 128: vipkv.v1.Admin.ChangeSettings:output_type -> vipkv.v1.Settings
-	56,  // 129: vipkv.v1.Admin.Profile:output_type -> vipkv.v1.ProfileResponse
-	73,  // [73:130] is the sub-list for method output_type
-	16,  // [16:73] is the sub-list for method input_type
+	72,  // 38: vipkv.v1.Admin.SetTenantHistory:input_type -> vipkv.v1.TenantHistory
+	73,  // 39: vipkv.v1.Admin.GetTenantHistory:input_type -> vipkv.v1.GetTenantHistoryRequest
+	27,  // 40: vipkv.v1.Admin.ListRootKeys:input_type -> vipkv.v1.ListRootKeysRequest
+	29,  // 41: vipkv.v1.Admin.ActivateRootKey:input_type -> vipkv.v1.ActivateRootKeyRequest
+	23,  // 42: vipkv.v1.Admin.GetAuthority:input_type -> vipkv.v1.GetAuthorityRequest
+	24,  // 43: vipkv.v1.Admin.ReplaceAuthority:input_type -> vipkv.v1.ReplaceAuthorityRequest
+	25,  // 44: vipkv.v1.Admin.EndAuthority:input_type -> vipkv.v1.EndAuthorityRequest
+	32,  // 45: vipkv.v1.Admin.ListNodes:input_type -> vipkv.v1.ListNodesRequest
+	37,  // 46: vipkv.v1.Admin.ListRanges:input_type -> vipkv.v1.ListRangesRequest
+	74,  // 47: vipkv.v1.Admin.TopRanges:input_type -> vipkv.v1.TopRangesRequest
+	75,  // 48: vipkv.v1.Admin.Capacity:input_type -> vipkv.v1.CapacityRequest
+	39,  // 49: vipkv.v1.Admin.Status:input_type -> vipkv.v1.StatusRequest
+	41,  // 50: vipkv.v1.Admin.TransferLeader:input_type -> vipkv.v1.TransferLeaderRequest
+	43,  // 51: vipkv.v1.Admin.SplitRange:input_type -> vipkv.v1.SplitRangeRequest
+	45,  // 52: vipkv.v1.Admin.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
+	76,  // 53: vipkv.v1.Admin.VerifyRange:input_type -> vipkv.v1.VerifyRangeRequest
+	77,  // 54: vipkv.v1.Admin.ListEvents:input_type -> vipkv.v1.ListEventsRequest
+	78,  // 55: vipkv.v1.Admin.ConfirmRecovery:input_type -> vipkv.v1.ConfirmRecoveryRequest
+	47,  // 56: vipkv.v1.Admin.CreateJoinToken:input_type -> vipkv.v1.CreateJoinTokenRequest
+	49,  // 57: vipkv.v1.Admin.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
+	51,  // 58: vipkv.v1.Admin.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
+	53,  // 59: vipkv.v1.Admin.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
+	79,  // 60: vipkv.v1.Admin.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
+	80,  // 61: vipkv.v1.Admin.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
+	81,  // 62: vipkv.v1.Admin.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
+	82,  // 63: vipkv.v1.Admin.PlaceTenant:input_type -> vipkv.v1.PlaceTenantRequest
+	83,  // 64: vipkv.v1.Admin.GetTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
+	83,  // 65: vipkv.v1.Admin.ConfirmTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
+	36,  // 66: vipkv.v1.Admin.GetRange:input_type -> vipkv.v1.GetRangeRequest
+	84,  // 67: vipkv.v1.Admin.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
+	85,  // 68: vipkv.v1.Admin.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
+	86,  // 69: vipkv.v1.Admin.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
+	87,  // 70: vipkv.v1.Admin.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
+	88,  // 71: vipkv.v1.Admin.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
+	89,  // 72: vipkv.v1.Admin.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
+	90,  // 73: vipkv.v1.Admin.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
+	55,  // 74: vipkv.v1.Admin.Profile:input_type -> vipkv.v1.ProfileRequest
+	8,   // 75: vipkv.v1.Admin.CreateTenant:output_type -> vipkv.v1.CreateTenantResponse
+	3,   // 76: vipkv.v1.Admin.GetTenant:output_type -> vipkv.v1.Tenant
+	11,  // 77: vipkv.v1.Admin.ListTenants:output_type -> vipkv.v1.ListTenantsResponse
+	14,  // 78: vipkv.v1.Admin.CreateCredential:output_type -> vipkv.v1.CreateCredentialResponse
+	16,  // 79: vipkv.v1.Admin.ListCredentials:output_type -> vipkv.v1.ListCredentialsResponse
+	18,  // 80: vipkv.v1.Admin.RevokeCredential:output_type -> vipkv.v1.RevokeCredentialResponse
+	14,  // 81: vipkv.v1.Admin.CreateLimitedCredential:output_type -> vipkv.v1.CreateCredentialResponse
+	91,  // 82: vipkv.v1.Admin.SetRole:output_type -> vipkv.v1.Role
+	91,  // 83: vipkv.v1.Admin.GetRole:output_type -> vipkv.v1.Role
+	92,  // 84: vipkv.v1.Admin.ListRoles:output_type -> vipkv.v1.ListRolesResponse
+	93,  // 85: vipkv.v1.Admin.DeleteRole:output_type -> vipkv.v1.DeleteRoleResponse
+	94,  // 86: vipkv.v1.Admin.AddTokenKey:output_type -> vipkv.v1.AddTokenKeyResponse
+	95,  // 87: vipkv.v1.Admin.ListTokenKeys:output_type -> vipkv.v1.ListTokenKeysResponse
+	96,  // 88: vipkv.v1.Admin.RevokeTokenKey:output_type -> vipkv.v1.RevokeTokenKeyResponse
+	5,   // 89: vipkv.v1.Admin.SetTenantRetention:output_type -> vipkv.v1.SetTenantRetentionResponse
+	97,  // 90: vipkv.v1.Admin.SetQuota:output_type -> vipkv.v1.Quota
+	98,  // 91: vipkv.v1.Admin.GetQuota:output_type -> vipkv.v1.TenantUse
+	99,  // 92: vipkv.v1.Admin.TopTenants:output_type -> vipkv.v1.TopTenantsResponse
+	100, // 93: vipkv.v1.Admin.ListUsage:output_type -> vipkv.v1.ListUsageResponse
+	3,   // 94: vipkv.v1.Admin.SuspendTenant:output_type -> vipkv.v1.Tenant
+	3,   // 95: vipkv.v1.Admin.ResumeTenant:output_type -> vipkv.v1.Tenant
+	3,   // 96: vipkv.v1.Admin.DeleteTenant:output_type -> vipkv.v1.Tenant
+	72,  // 97: vipkv.v1.Admin.SetTenantHistory:output_type -> vipkv.v1.TenantHistory
+	72,  // 98: vipkv.v1.Admin.GetTenantHistory:output_type -> vipkv.v1.TenantHistory
+	28,  // 99: vipkv.v1.Admin.ListRootKeys:output_type -> vipkv.v1.ListRootKeysResponse
+	30,  // 100: vipkv.v1.Admin.ActivateRootKey:output_type -> vipkv.v1.ActivateRootKeyResponse
+	22,  // 101: vipkv.v1.Admin.GetAuthority:output_type -> vipkv.v1.Authority
+	22,  // 102: vipkv.v1.Admin.ReplaceAuthority:output_type -> vipkv.v1.Authority
+	22,  // 103: vipkv.v1.Admin.EndAuthority:output_type -> vipkv.v1.Authority
+	33,  // 104: vipkv.v1.Admin.ListNodes:output_type -> vipkv.v1.ListNodesResponse
+	38,  // 105: vipkv.v1.Admin.ListRanges:output_type -> vipkv.v1.ListRangesResponse
+	101, // 106: vipkv.v1.Admin.TopRanges:output_type -> vipkv.v1.TopRangesResponse
+	102, // 107: vipkv.v1.Admin.Capacity:output_type -> vipkv.v1.CapacityResponse
+	40,  // 108: vipkv.v1.Admin.Status:output_type -> vipkv.v1.StatusResponse
+	42,  // 109: vipkv.v1.Admin.TransferLeader:output_type -> vipkv.v1.TransferLeaderResponse
+	44,  // 110: vipkv.v1.Admin.SplitRange:output_type -> vipkv.v1.SplitRangeResponse
+	46,  // 111: vipkv.v1.Admin.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
+	103, // 112: vipkv.v1.Admin.VerifyRange:output_type -> vipkv.v1.Verification
+	104, // 113: vipkv.v1.Admin.ListEvents:output_type -> vipkv.v1.ListEventsResponse
+	105, // 114: vipkv.v1.Admin.ConfirmRecovery:output_type -> vipkv.v1.ConfirmRecoveryResponse
+	48,  // 115: vipkv.v1.Admin.CreateJoinToken:output_type -> vipkv.v1.CreateJoinTokenResponse
+	50,  // 116: vipkv.v1.Admin.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	52,  // 117: vipkv.v1.Admin.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	54,  // 118: vipkv.v1.Admin.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	106, // 119: vipkv.v1.Admin.DecommissionNode:output_type -> vipkv.v1.Decommission
+	106, // 120: vipkv.v1.Admin.GetDecommission:output_type -> vipkv.v1.Decommission
+	107, // 121: vipkv.v1.Admin.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
+	108, // 122: vipkv.v1.Admin.PlaceTenant:output_type -> vipkv.v1.TenantPlacement
+	108, // 123: vipkv.v1.Admin.GetTenantPlacement:output_type -> vipkv.v1.TenantPlacement
+	108, // 124: vipkv.v1.Admin.ConfirmTenantPlacement:output_type -> vipkv.v1.TenantPlacement
+	35,  // 125: vipkv.v1.Admin.GetRange:output_type -> vipkv.v1.RangeInfo
+	109, // 126: vipkv.v1.Admin.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
+	110, // 127: vipkv.v1.Admin.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
+	111, // 128: vipkv.v1.Admin.CancelOperator:output_type -> vipkv.v1.Operator
+	112, // 129: vipkv.v1.Admin.UpgradeStatus:output_type -> vipkv.v1.Upgrade
+	112, // 130: vipkv.v1.Admin.FinishUpgrade:output_type -> vipkv.v1.Upgrade
+	113, // 131: vipkv.v1.Admin.ListSettings:output_type -> vipkv.v1.Settings
+	113, // 132: vipkv.v1.Admin.ChangeSettings:output_type -> vipkv.v1.Settings
+	56,  // 133: vipkv.v1.Admin.Profile:output_type -> vipkv.v1.ProfileResponse
+	75,  // [75:134] is the sub-list for method output_type
+	16,  // [16:75] is the sub-list for method input_type
 	16,  // [16:16] is the sub-list for extension type_name
 	16,  // [16:16] is the sub-list for extension extendee
 	0,   // [0:16] is the sub-list for field type_name
@@ -3769,6 +3777,7 @@ func file_vipkv_v1_admin_proto_init() {
 	file_vipkv_v1_settings_proto_init()
 	file_vipkv_v1_upgrade_proto_init()
 	file_vipkv_v1_verify_proto_init()
+	file_vipkv_v1_watch_proto_init()
 	file_vipkv_v1_admin_proto_msgTypes[0].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

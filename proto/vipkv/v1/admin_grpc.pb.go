@@ -41,6 +41,8 @@ const (
 	Admin_SuspendTenant_FullMethodName           = "/vipkv.v1.Admin/SuspendTenant"
 	Admin_ResumeTenant_FullMethodName            = "/vipkv.v1.Admin/ResumeTenant"
 	Admin_DeleteTenant_FullMethodName            = "/vipkv.v1.Admin/DeleteTenant"
+	Admin_SetTenantHistory_FullMethodName        = "/vipkv.v1.Admin/SetTenantHistory"
+	Admin_GetTenantHistory_FullMethodName        = "/vipkv.v1.Admin/GetTenantHistory"
 	Admin_ListRootKeys_FullMethodName            = "/vipkv.v1.Admin/ListRootKeys"
 	Admin_ActivateRootKey_FullMethodName         = "/vipkv.v1.Admin/ActivateRootKey"
 	Admin_GetAuthority_FullMethodName            = "/vipkv.v1.Admin/GetAuthority"
@@ -125,6 +127,9 @@ type AdminClient interface {
 	// DeleteTenant destroys the tenant's keys and then its data, forever. GetTenant shows the progress. When it returns
 	// NOT_FOUND, the deletion is complete and the name can be used again.
 	DeleteTenant(ctx context.Context, in *DeleteTenantRequest, opts ...grpc.CallOption) (*Tenant, error)
+	// SetTenantHistory sets how long a tenant's old versions are kept, for watches and for reads in the past.
+	SetTenantHistory(ctx context.Context, in *TenantHistory, opts ...grpc.CallOption) (*TenantHistory, error)
+	GetTenantHistory(ctx context.Context, in *GetTenantHistoryRequest, opts ...grpc.CallOption) (*TenantHistory, error)
 	// ListRootKeys returns the root keys in the nodes' keyfiles, and which of them are needed.
 	ListRootKeys(ctx context.Context, in *ListRootKeysRequest, opts ...grpc.CallOption) (*ListRootKeysResponse, error)
 	// ActivateRootKey makes a root key the active one: it wraps tenants' keys and seals the system's records. Existing
@@ -432,6 +437,26 @@ func (c *adminClient) DeleteTenant(ctx context.Context, in *DeleteTenantRequest,
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(Tenant)
 	err := c.cc.Invoke(ctx, Admin_DeleteTenant_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) SetTenantHistory(ctx context.Context, in *TenantHistory, opts ...grpc.CallOption) (*TenantHistory, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TenantHistory)
+	err := c.cc.Invoke(ctx, Admin_SetTenantHistory_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) GetTenantHistory(ctx context.Context, in *GetTenantHistoryRequest, opts ...grpc.CallOption) (*TenantHistory, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TenantHistory)
+	err := c.cc.Invoke(ctx, Admin_GetTenantHistory_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -835,6 +860,9 @@ type AdminServer interface {
 	// DeleteTenant destroys the tenant's keys and then its data, forever. GetTenant shows the progress. When it returns
 	// NOT_FOUND, the deletion is complete and the name can be used again.
 	DeleteTenant(context.Context, *DeleteTenantRequest) (*Tenant, error)
+	// SetTenantHistory sets how long a tenant's old versions are kept, for watches and for reads in the past.
+	SetTenantHistory(context.Context, *TenantHistory) (*TenantHistory, error)
+	GetTenantHistory(context.Context, *GetTenantHistoryRequest) (*TenantHistory, error)
 	// ListRootKeys returns the root keys in the nodes' keyfiles, and which of them are needed.
 	ListRootKeys(context.Context, *ListRootKeysRequest) (*ListRootKeysResponse, error)
 	// ActivateRootKey makes a root key the active one: it wraps tenants' keys and seals the system's records. Existing
@@ -993,6 +1021,12 @@ func (UnimplementedAdminServer) ResumeTenant(context.Context, *ResumeTenantReque
 }
 func (UnimplementedAdminServer) DeleteTenant(context.Context, *DeleteTenantRequest) (*Tenant, error) {
 	return nil, status.Error(codes.Unimplemented, "method DeleteTenant not implemented")
+}
+func (UnimplementedAdminServer) SetTenantHistory(context.Context, *TenantHistory) (*TenantHistory, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetTenantHistory not implemented")
+}
+func (UnimplementedAdminServer) GetTenantHistory(context.Context, *GetTenantHistoryRequest) (*TenantHistory, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetTenantHistory not implemented")
 }
 func (UnimplementedAdminServer) ListRootKeys(context.Context, *ListRootKeysRequest) (*ListRootKeysResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListRootKeys not implemented")
@@ -1512,6 +1546,42 @@ func _Admin_DeleteTenant_Handler(srv interface{}, ctx context.Context, dec func(
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AdminServer).DeleteTenant(ctx, req.(*DeleteTenantRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_SetTenantHistory_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TenantHistory)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).SetTenantHistory(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_SetTenantHistory_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).SetTenantHistory(ctx, req.(*TenantHistory))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_GetTenantHistory_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetTenantHistoryRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).GetTenantHistory(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_GetTenantHistory_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).GetTenantHistory(ctx, req.(*GetTenantHistoryRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -2240,6 +2310,14 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "DeleteTenant",
 			Handler:    _Admin_DeleteTenant_Handler,
+		},
+		{
+			MethodName: "SetTenantHistory",
+			Handler:    _Admin_SetTenantHistory_Handler,
+		},
+		{
+			MethodName: "GetTenantHistory",
+			Handler:    _Admin_GetTenantHistory_Handler,
 		},
 		{
 			MethodName: "ListRootKeys",

@@ -100,6 +100,7 @@ type ErrorDetail struct {
 	//	*ErrorDetail_BelowSafePoint
 	//	*ErrorDetail_NotNumber
 	//	*ErrorDetail_Deadlock
+	//	*ErrorDetail_Gap
 	Kind          isErrorDetail_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -313,6 +314,15 @@ func (x *ErrorDetail) GetDeadlock() *Deadlock {
 	return nil
 }
 
+func (x *ErrorDetail) GetGap() *Gap {
+	if x != nil {
+		if x, ok := x.Kind.(*ErrorDetail_Gap); ok {
+			return x.Gap
+		}
+	}
+	return nil
+}
+
 type isErrorDetail_Kind interface {
 	isErrorDetail_Kind()
 }
@@ -393,6 +403,10 @@ type ErrorDetail_Deadlock struct {
 	Deadlock *Deadlock `protobuf:"bytes,20,opt,name=deadlock,proto3,oneof"`
 }
 
+type ErrorDetail_Gap struct {
+	Gap *Gap `protobuf:"bytes,21,opt,name=gap,proto3,oneof"`
+}
+
 func (*ErrorDetail_NotLeader) isErrorDetail_Kind() {}
 
 func (*ErrorDetail_StaleEpoch) isErrorDetail_Kind() {}
@@ -430,6 +444,8 @@ func (*ErrorDetail_BelowSafePoint) isErrorDetail_Kind() {}
 func (*ErrorDetail_NotNumber) isErrorDetail_Kind() {}
 
 func (*ErrorDetail_Deadlock) isErrorDetail_Kind() {}
+
+func (*ErrorDetail_Gap) isErrorDetail_Kind() {}
 
 // NotLeader: the node does not lead the range. Retry at the leader if it is known, or ask for the routes again.
 type NotLeader struct {
@@ -1373,6 +1389,51 @@ func (x *BelowSafePoint) GetSafePoint() uint64 {
 	return 0
 }
 
+// Gap: changes after a watch's token are no longer stored. Start again without the token, from the initial state.
+type Gap struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Reason        string                 `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Gap) Reset() {
+	*x = Gap{}
+	mi := &file_vipkv_v1_errors_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Gap) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Gap) ProtoMessage() {}
+
+func (x *Gap) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_errors_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Gap.ProtoReflect.Descriptor instead.
+func (*Gap) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *Gap) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
 // TailFull: the stream's window of idempotency records is full. It empties with time.
 type TailFull struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1385,7 +1446,7 @@ type TailFull struct {
 
 func (x *TailFull) Reset() {
 	*x = TailFull{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[18]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1397,7 +1458,7 @@ func (x *TailFull) String() string {
 func (*TailFull) ProtoMessage() {}
 
 func (x *TailFull) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[18]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1410,7 +1471,7 @@ func (x *TailFull) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailFull.ProtoReflect.Descriptor instead.
 func (*TailFull) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{18}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *TailFull) GetBytes() uint64 {
@@ -1443,7 +1504,7 @@ type TenantState struct {
 
 func (x *TenantState) Reset() {
 	*x = TenantState{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[19]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1455,7 +1516,7 @@ func (x *TenantState) String() string {
 func (*TenantState) ProtoMessage() {}
 
 func (x *TenantState) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[19]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1468,7 +1529,7 @@ func (x *TenantState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantState.ProtoReflect.Descriptor instead.
 func (*TenantState) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{19}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *TenantState) GetPhase() TenantPhase {
@@ -1489,7 +1550,7 @@ type DiskFull struct {
 
 func (x *DiskFull) Reset() {
 	*x = DiskFull{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[20]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1501,7 +1562,7 @@ func (x *DiskFull) String() string {
 func (*DiskFull) ProtoMessage() {}
 
 func (x *DiskFull) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[20]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1514,7 +1575,7 @@ func (x *DiskFull) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskFull.ProtoReflect.Descriptor instead.
 func (*DiskFull) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{20}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *DiskFull) GetStoreIds() []uint64 {
@@ -1534,7 +1595,7 @@ type InvalidArgument struct {
 
 func (x *InvalidArgument) Reset() {
 	*x = InvalidArgument{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[21]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1546,7 +1607,7 @@ func (x *InvalidArgument) String() string {
 func (*InvalidArgument) ProtoMessage() {}
 
 func (x *InvalidArgument) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[21]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1559,7 +1620,7 @@ func (x *InvalidArgument) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InvalidArgument.ProtoReflect.Descriptor instead.
 func (*InvalidArgument) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{21}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *InvalidArgument) GetField() string {
@@ -1580,7 +1641,7 @@ var File_vipkv_v1_errors_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_errors_proto_rawDesc = "" +
 	"\n" +
-	"\x15vipkv/v1/errors.proto\x12\bvipkv.v1\"\xa6\t\n" +
+	"\x15vipkv/v1/errors.proto\x12\bvipkv.v1\"\xc9\t\n" +
 	"\vErrorDetail\x124\n" +
 	"\n" +
 	"not_leader\x18\x01 \x01(\v2\x13.vipkv.v1.NotLeaderH\x00R\tnotLeader\x127\n" +
@@ -1605,7 +1666,8 @@ const file_vipkv_v1_errors_proto_rawDesc = "" +
 	"\x10below_safe_point\x18\x12 \x01(\v2\x18.vipkv.v1.BelowSafePointH\x00R\x0ebelowSafePoint\x124\n" +
 	"\n" +
 	"not_number\x18\x13 \x01(\v2\x13.vipkv.v1.NotNumberH\x00R\tnotNumber\x120\n" +
-	"\bdeadlock\x18\x14 \x01(\v2\x12.vipkv.v1.DeadlockH\x00R\bdeadlockB\x06\n" +
+	"\bdeadlock\x18\x14 \x01(\v2\x12.vipkv.v1.DeadlockH\x00R\bdeadlock\x12!\n" +
+	"\x03gap\x18\x15 \x01(\v2\r.vipkv.v1.GapH\x00R\x03gapB\x06\n" +
 	"\x04kindJ\x04\b\x0e\x10\x0fR\vmulti_range\"r\n" +
 	"\tNotLeader\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12'\n" +
@@ -1667,7 +1729,9 @@ const file_vipkv_v1_errors_proto_rawDesc = "" +
 	"\x0eBelowSafePoint\x12\x0e\n" +
 	"\x02at\x18\x01 \x01(\x04R\x02at\x12\x1d\n" +
 	"\n" +
-	"safe_point\x18\x02 \x01(\x04R\tsafePoint\"\\\n" +
+	"safe_point\x18\x02 \x01(\x04R\tsafePoint\"\x1d\n" +
+	"\x03Gap\x12\x16\n" +
+	"\x06reason\x18\x01 \x01(\tR\x06reason\"\\\n" +
 	"\bTailFull\x12\x14\n" +
 	"\x05bytes\x18\x01 \x01(\x04R\x05bytes\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\x04R\x05limit\x12$\n" +
@@ -1699,7 +1763,7 @@ func file_vipkv_v1_errors_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_v1_errors_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_vipkv_v1_errors_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
+var file_vipkv_v1_errors_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
 var file_vipkv_v1_errors_proto_goTypes = []any{
 	(TenantPhase)(0),             // 0: vipkv.v1.TenantPhase
 	(*ErrorDetail)(nil),          // 1: vipkv.v1.ErrorDetail
@@ -1720,10 +1784,11 @@ var file_vipkv_v1_errors_proto_goTypes = []any{
 	(*KeyUnavailable)(nil),       // 16: vipkv.v1.KeyUnavailable
 	(*BelowFloor)(nil),           // 17: vipkv.v1.BelowFloor
 	(*BelowSafePoint)(nil),       // 18: vipkv.v1.BelowSafePoint
-	(*TailFull)(nil),             // 19: vipkv.v1.TailFull
-	(*TenantState)(nil),          // 20: vipkv.v1.TenantState
-	(*DiskFull)(nil),             // 21: vipkv.v1.DiskFull
-	(*InvalidArgument)(nil),      // 22: vipkv.v1.InvalidArgument
+	(*Gap)(nil),                  // 19: vipkv.v1.Gap
+	(*TailFull)(nil),             // 20: vipkv.v1.TailFull
+	(*TenantState)(nil),          // 21: vipkv.v1.TenantState
+	(*DiskFull)(nil),             // 22: vipkv.v1.DiskFull
+	(*InvalidArgument)(nil),      // 23: vipkv.v1.InvalidArgument
 }
 var file_vipkv_v1_errors_proto_depIdxs = []int32{
 	2,  // 0: vipkv.v1.ErrorDetail.not_leader:type_name -> vipkv.v1.NotLeader
@@ -1738,21 +1803,22 @@ var file_vipkv_v1_errors_proto_depIdxs = []int32{
 	15, // 9: vipkv.v1.ErrorDetail.request_reused:type_name -> vipkv.v1.RequestReused
 	16, // 10: vipkv.v1.ErrorDetail.key_unavailable:type_name -> vipkv.v1.KeyUnavailable
 	17, // 11: vipkv.v1.ErrorDetail.below_floor:type_name -> vipkv.v1.BelowFloor
-	19, // 12: vipkv.v1.ErrorDetail.tail_full:type_name -> vipkv.v1.TailFull
-	20, // 13: vipkv.v1.ErrorDetail.tenant_state:type_name -> vipkv.v1.TenantState
-	21, // 14: vipkv.v1.ErrorDetail.disk_full:type_name -> vipkv.v1.DiskFull
-	22, // 15: vipkv.v1.ErrorDetail.invalid_argument:type_name -> vipkv.v1.InvalidArgument
+	20, // 12: vipkv.v1.ErrorDetail.tail_full:type_name -> vipkv.v1.TailFull
+	21, // 13: vipkv.v1.ErrorDetail.tenant_state:type_name -> vipkv.v1.TenantState
+	22, // 14: vipkv.v1.ErrorDetail.disk_full:type_name -> vipkv.v1.DiskFull
+	23, // 15: vipkv.v1.ErrorDetail.invalid_argument:type_name -> vipkv.v1.InvalidArgument
 	18, // 16: vipkv.v1.ErrorDetail.below_safe_point:type_name -> vipkv.v1.BelowSafePoint
 	8,  // 17: vipkv.v1.ErrorDetail.not_number:type_name -> vipkv.v1.NotNumber
 	9,  // 18: vipkv.v1.ErrorDetail.deadlock:type_name -> vipkv.v1.Deadlock
-	4,  // 19: vipkv.v1.StaleEpoch.ranges:type_name -> vipkv.v1.RangeRoute
-	10, // 20: vipkv.v1.Deadlock.cycle:type_name -> vipkv.v1.LockWait
-	0,  // 21: vipkv.v1.TenantState.phase:type_name -> vipkv.v1.TenantPhase
-	22, // [22:22] is the sub-list for method output_type
-	22, // [22:22] is the sub-list for method input_type
-	22, // [22:22] is the sub-list for extension type_name
-	22, // [22:22] is the sub-list for extension extendee
-	0,  // [0:22] is the sub-list for field type_name
+	19, // 19: vipkv.v1.ErrorDetail.gap:type_name -> vipkv.v1.Gap
+	4,  // 20: vipkv.v1.StaleEpoch.ranges:type_name -> vipkv.v1.RangeRoute
+	10, // 21: vipkv.v1.Deadlock.cycle:type_name -> vipkv.v1.LockWait
+	0,  // 22: vipkv.v1.TenantState.phase:type_name -> vipkv.v1.TenantPhase
+	23, // [23:23] is the sub-list for method output_type
+	23, // [23:23] is the sub-list for method input_type
+	23, // [23:23] is the sub-list for extension type_name
+	23, // [23:23] is the sub-list for extension extendee
+	0,  // [0:23] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_errors_proto_init() }
@@ -1780,6 +1846,7 @@ func file_vipkv_v1_errors_proto_init() {
 		(*ErrorDetail_BelowSafePoint)(nil),
 		(*ErrorDetail_NotNumber)(nil),
 		(*ErrorDetail_Deadlock)(nil),
+		(*ErrorDetail_Gap)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -1787,7 +1854,7 @@ func file_vipkv_v1_errors_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_errors_proto_rawDesc), len(file_vipkv_v1_errors_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   22,
+			NumMessages:   23,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -2065,6 +2065,7 @@ type BarriersResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	SafePoint     uint64                 `protobuf:"varint,1,opt,name=safe_point,json=safePoint,proto3" json:"safe_point,omitempty"` // reads below it may fail with BelowSafePoint
 	Barriers      []*Barrier             `protobuf:"bytes,2,rep,name=barriers,proto3" json:"barriers,omitempty"`                     // those that have not expired, in the order of their creation
+	HistoryMs     int64                  `protobuf:"varint,3,opt,name=history_ms,json=historyMs,proto3" json:"history_ms,omitempty"` // the tenant's own history; 0: it has that of the cluster
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2111,6 +2112,13 @@ func (x *BarriersResponse) GetBarriers() []*Barrier {
 		return x.Barriers
 	}
 	return nil
+}
+
+func (x *BarriersResponse) GetHistoryMs() int64 {
+	if x != nil {
+		return x.HistoryMs
+	}
+	return 0
 }
 
 type VersionsRequest struct {
@@ -2796,11 +2804,13 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\x15ReleaseBarrierRequest\x12\x14\n" +
 	"\x05owner\x18\x01 \x01(\tR\x05owner\x12\x0e\n" +
 	"\x02at\x18\x02 \x01(\x04R\x02at\"\x11\n" +
-	"\x0fBarriersRequest\"`\n" +
+	"\x0fBarriersRequest\"\x7f\n" +
 	"\x10BarriersResponse\x12\x1d\n" +
 	"\n" +
 	"safe_point\x18\x01 \x01(\x04R\tsafePoint\x12-\n" +
-	"\bbarriers\x18\x02 \x03(\v2\x11.vipkv.v1.BarrierR\bbarriers\";\n" +
+	"\bbarriers\x18\x02 \x03(\v2\x11.vipkv.v1.BarrierR\bbarriers\x12\x1d\n" +
+	"\n" +
+	"history_ms\x18\x03 \x01(\x03R\thistoryMs\";\n" +
 	"\x0fVersionsRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x16\n" +
 	"\x06before\x18\x02 \x01(\x04R\x06before\"\x7f\n" +

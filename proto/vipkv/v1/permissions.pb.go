@@ -28,9 +28,10 @@ const (
 	Action_ACTION_UNSPECIFIED Action = 0
 	Action_ACTION_READ        Action = 1 // keys and streams; also needed for conditions, Add, SetMax, DeleteRange and Replace
 	Action_ACTION_WRITE       Action = 2 // keys: Put, Add, SetMax
-	Action_ACTION_DELETE      Action = 3 // keys: Delete, DeleteRange; streams: Truncate, Retain
+	Action_ACTION_DELETE      Action = 3 // keys: Delete, DeleteRange; streams: Truncate, Retain, DeleteStream
 	Action_ACTION_APPEND      Action = 4 // streams
 	Action_ACTION_AMEND       Action = 5 // streams: Replace, Redact
+	Action_ACTION_WATCH       Action = 6 // keys and streams; a watch needs ACTION_READ too
 )
 
 // Enum value maps for Action.
@@ -42,6 +43,7 @@ var (
 		3: "ACTION_DELETE",
 		4: "ACTION_APPEND",
 		5: "ACTION_AMEND",
+		6: "ACTION_WATCH",
 	}
 	Action_value = map[string]int32{
 		"ACTION_UNSPECIFIED": 0,
@@ -50,6 +52,7 @@ var (
 		"ACTION_DELETE":      3,
 		"ACTION_APPEND":      4,
 		"ACTION_AMEND":       5,
+		"ACTION_WATCH":       6,
 	}
 )
 
@@ -981,14 +984,15 @@ const file_vipkv_v1_permissions_proto_rawDesc = "" +
 	"\x15RevokeTokenKeyRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\"\x18\n" +
-	"\x16RevokeTokenKeyResponse*{\n" +
+	"\x16RevokeTokenKeyResponse*\x8d\x01\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vACTION_READ\x10\x01\x12\x10\n" +
 	"\fACTION_WRITE\x10\x02\x12\x11\n" +
 	"\rACTION_DELETE\x10\x03\x12\x11\n" +
 	"\rACTION_APPEND\x10\x04\x12\x10\n" +
-	"\fACTION_AMEND\x10\x05B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\fACTION_AMEND\x10\x05\x12\x10\n" +
+	"\fACTION_WATCH\x10\x06B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_permissions_proto_rawDescOnce sync.Once

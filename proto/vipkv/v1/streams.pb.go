@@ -1039,6 +1039,110 @@ func (*RetainResponse) Descriptor() ([]byte, []int) {
 	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{15}
 }
 
+type DeleteStreamRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Stream        []byte                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
+	ExpectEpoch   []byte                 `protobuf:"bytes,2,opt,name=expect_epoch,json=expectEpoch,proto3" json:"expect_epoch,omitempty"` // empty: no condition
+	RequestId     *RequestId             `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteStreamRequest) Reset() {
+	*x = DeleteStreamRequest{}
+	mi := &file_vipkv_v1_streams_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteStreamRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteStreamRequest) ProtoMessage() {}
+
+func (x *DeleteStreamRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_streams_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteStreamRequest.ProtoReflect.Descriptor instead.
+func (*DeleteStreamRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *DeleteStreamRequest) GetStream() []byte {
+	if x != nil {
+		return x.Stream
+	}
+	return nil
+}
+
+func (x *DeleteStreamRequest) GetExpectEpoch() []byte {
+	if x != nil {
+		return x.ExpectEpoch
+	}
+	return nil
+}
+
+func (x *DeleteStreamRequest) GetRequestId() *RequestId {
+	if x != nil {
+		return x.RequestId
+	}
+	return nil
+}
+
+type DeleteStreamResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // the commit timestamp; 0: the stream did not exist
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteStreamResponse) Reset() {
+	*x = DeleteStreamResponse{}
+	mi := &file_vipkv_v1_streams_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteStreamResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteStreamResponse) ProtoMessage() {}
+
+func (x *DeleteStreamResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_streams_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteStreamResponse.ProtoReflect.Descriptor instead.
+func (*DeleteStreamResponse) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *DeleteStreamResponse) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
 type HeadRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Stream        []byte                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
@@ -1048,7 +1152,7 @@ type HeadRequest struct {
 
 func (x *HeadRequest) Reset() {
 	*x = HeadRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[16]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1060,7 +1164,7 @@ func (x *HeadRequest) String() string {
 func (*HeadRequest) ProtoMessage() {}
 
 func (x *HeadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[16]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1073,7 +1177,7 @@ func (x *HeadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeadRequest.ProtoReflect.Descriptor instead.
 func (*HeadRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{16}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *HeadRequest) GetStream() []byte {
@@ -1098,7 +1202,7 @@ type HeadResponse struct {
 
 func (x *HeadResponse) Reset() {
 	*x = HeadResponse{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[17]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1110,7 +1214,7 @@ func (x *HeadResponse) String() string {
 func (*HeadResponse) ProtoMessage() {}
 
 func (x *HeadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[17]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1123,7 +1227,7 @@ func (x *HeadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeadResponse.ProtoReflect.Descriptor instead.
 func (*HeadResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{17}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *HeadResponse) GetExists() bool {
@@ -1184,7 +1288,7 @@ type BatchHeadRequest struct {
 
 func (x *BatchHeadRequest) Reset() {
 	*x = BatchHeadRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[18]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1196,7 +1300,7 @@ func (x *BatchHeadRequest) String() string {
 func (*BatchHeadRequest) ProtoMessage() {}
 
 func (x *BatchHeadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[18]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1209,7 +1313,7 @@ func (x *BatchHeadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchHeadRequest.ProtoReflect.Descriptor instead.
 func (*BatchHeadRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{18}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *BatchHeadRequest) GetStreams() [][]byte {
@@ -1228,7 +1332,7 @@ type BatchHeadResponse struct {
 
 func (x *BatchHeadResponse) Reset() {
 	*x = BatchHeadResponse{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[19]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1240,7 +1344,7 @@ func (x *BatchHeadResponse) String() string {
 func (*BatchHeadResponse) ProtoMessage() {}
 
 func (x *BatchHeadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[19]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1253,7 +1357,7 @@ func (x *BatchHeadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchHeadResponse.ProtoReflect.Descriptor instead.
 func (*BatchHeadResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{19}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *BatchHeadResponse) GetHeads() []*HeadResponse {
@@ -1274,7 +1378,7 @@ type ListRequest struct {
 
 func (x *ListRequest) Reset() {
 	*x = ListRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[20]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1286,7 +1390,7 @@ func (x *ListRequest) String() string {
 func (*ListRequest) ProtoMessage() {}
 
 func (x *ListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[20]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1299,7 +1403,7 @@ func (x *ListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequest.ProtoReflect.Descriptor instead.
 func (*ListRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{20}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ListRequest) GetPrefix() []byte {
@@ -1333,7 +1437,7 @@ type ListResponse struct {
 
 func (x *ListResponse) Reset() {
 	*x = ListResponse{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[21]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1345,7 +1449,7 @@ func (x *ListResponse) String() string {
 func (*ListResponse) ProtoMessage() {}
 
 func (x *ListResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[21]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1358,7 +1462,7 @@ func (x *ListResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListResponse.ProtoReflect.Descriptor instead.
 func (*ListResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{21}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ListResponse) GetStreams() []*NamedHead {
@@ -1385,7 +1489,7 @@ type NamedHead struct {
 
 func (x *NamedHead) Reset() {
 	*x = NamedHead{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[22]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1397,7 +1501,7 @@ func (x *NamedHead) String() string {
 func (*NamedHead) ProtoMessage() {}
 
 func (x *NamedHead) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[22]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1410,7 +1514,7 @@ func (x *NamedHead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamedHead.ProtoReflect.Descriptor instead.
 func (*NamedHead) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{22}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *NamedHead) GetStream() []byte {
@@ -1438,7 +1542,7 @@ type AppendRememberedRequest struct {
 
 func (x *AppendRememberedRequest) Reset() {
 	*x = AppendRememberedRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[23]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1450,7 +1554,7 @@ func (x *AppendRememberedRequest) String() string {
 func (*AppendRememberedRequest) ProtoMessage() {}
 
 func (x *AppendRememberedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[23]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1463,7 +1567,7 @@ func (x *AppendRememberedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AppendRememberedRequest.ProtoReflect.Descriptor instead.
 func (*AppendRememberedRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{23}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *AppendRememberedRequest) GetAppend() *AppendRequest {
@@ -1490,7 +1594,7 @@ type SeekRequest struct {
 
 func (x *SeekRequest) Reset() {
 	*x = SeekRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[24]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1502,7 +1606,7 @@ func (x *SeekRequest) String() string {
 func (*SeekRequest) ProtoMessage() {}
 
 func (x *SeekRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[24]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1515,7 +1619,7 @@ func (x *SeekRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeekRequest.ProtoReflect.Descriptor instead.
 func (*SeekRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{24}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SeekRequest) GetStream() []byte {
@@ -1542,7 +1646,7 @@ type SeekResponse struct {
 
 func (x *SeekResponse) Reset() {
 	*x = SeekResponse{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[25]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1554,7 +1658,7 @@ func (x *SeekResponse) String() string {
 func (*SeekResponse) ProtoMessage() {}
 
 func (x *SeekResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[25]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1567,7 +1671,7 @@ func (x *SeekResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SeekResponse.ProtoReflect.Descriptor instead.
 func (*SeekResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{25}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *SeekResponse) GetSeq() uint64 {
@@ -1594,7 +1698,7 @@ type BatchLastRequest struct {
 
 func (x *BatchLastRequest) Reset() {
 	*x = BatchLastRequest{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[26]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1606,7 +1710,7 @@ func (x *BatchLastRequest) String() string {
 func (*BatchLastRequest) ProtoMessage() {}
 
 func (x *BatchLastRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[26]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1619,7 +1723,7 @@ func (x *BatchLastRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchLastRequest.ProtoReflect.Descriptor instead.
 func (*BatchLastRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{26}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *BatchLastRequest) GetStreams() [][]byte {
@@ -1645,7 +1749,7 @@ type BatchLastResponse struct {
 
 func (x *BatchLastResponse) Reset() {
 	*x = BatchLastResponse{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[27]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1657,7 +1761,7 @@ func (x *BatchLastResponse) String() string {
 func (*BatchLastResponse) ProtoMessage() {}
 
 func (x *BatchLastResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[27]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1670,7 +1774,7 @@ func (x *BatchLastResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchLastResponse.ProtoReflect.Descriptor instead.
 func (*BatchLastResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{27}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *BatchLastResponse) GetStreams() []*LastRecord {
@@ -1690,7 +1794,7 @@ type LastRecord struct {
 
 func (x *LastRecord) Reset() {
 	*x = LastRecord{}
-	mi := &file_vipkv_v1_streams_proto_msgTypes[28]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1702,7 +1806,7 @@ func (x *LastRecord) String() string {
 func (*LastRecord) ProtoMessage() {}
 
 func (x *LastRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_streams_proto_msgTypes[28]
+	mi := &file_vipkv_v1_streams_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1715,7 +1819,7 @@ func (x *LastRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LastRecord.ProtoReflect.Descriptor instead.
 func (*LastRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{28}
+	return file_vipkv_v1_streams_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *LastRecord) GetHead() *HeadResponse {
@@ -1811,7 +1915,14 @@ const file_vipkv_v1_streams_proto_rawDesc = "" +
 	"\akeep_ms\x18\x02 \x01(\x03R\x06keepMs\x122\n" +
 	"\n" +
 	"request_id\x18\x03 \x01(\v2\x13.vipkv.v1.RequestIdR\trequestId\"\x10\n" +
-	"\x0eRetainResponse\"%\n" +
+	"\x0eRetainResponse\"\x84\x01\n" +
+	"\x13DeleteStreamRequest\x12\x16\n" +
+	"\x06stream\x18\x01 \x01(\fR\x06stream\x12!\n" +
+	"\fexpect_epoch\x18\x02 \x01(\fR\vexpectEpoch\x122\n" +
+	"\n" +
+	"request_id\x18\x03 \x01(\v2\x13.vipkv.v1.RequestIdR\trequestId\"0\n" +
+	"\x14DeleteStreamResponse\x12\x18\n" +
+	"\aversion\x18\x01 \x01(\x04R\aversion\"%\n" +
 	"\vHeadRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\"\xcb\x01\n" +
 	"\fHeadResponse\x12\x16\n" +
@@ -1858,7 +1969,7 @@ const file_vipkv_v1_streams_proto_rawDesc = "" +
 	"\vRecordState\x12\x13\n" +
 	"\x0fRECORD_APPENDED\x10\x00\x12\x13\n" +
 	"\x0fRECORD_REPLACED\x10\x01\x12\x13\n" +
-	"\x0fRECORD_REDACTED\x10\x022\xe6\x06\n" +
+	"\x0fRECORD_REDACTED\x10\x022\xb5\a\n" +
 	"\aStreams\x12;\n" +
 	"\x06Append\x12\x17.vipkv.v1.AppendRequest\x1a\x18.vipkv.v1.AppendResponse\x12O\n" +
 	"\x10AppendRemembered\x12!.vipkv.v1.AppendRememberedRequest\x1a\x18.vipkv.v1.AppendResponse\x12J\n" +
@@ -1869,7 +1980,8 @@ const file_vipkv_v1_streams_proto_rawDesc = "" +
 	"\aReplace\x12\x18.vipkv.v1.ReplaceRequest\x1a\x19.vipkv.v1.ReplaceResponse\x12;\n" +
 	"\x06Redact\x12\x17.vipkv.v1.RedactRequest\x1a\x18.vipkv.v1.RedactResponse\x12A\n" +
 	"\bTruncate\x12\x19.vipkv.v1.TruncateRequest\x1a\x1a.vipkv.v1.TruncateResponse\x12;\n" +
-	"\x06Retain\x12\x17.vipkv.v1.RetainRequest\x1a\x18.vipkv.v1.RetainResponse\x12:\n" +
+	"\x06Retain\x12\x17.vipkv.v1.RetainRequest\x1a\x18.vipkv.v1.RetainResponse\x12M\n" +
+	"\fDeleteStream\x12\x1d.vipkv.v1.DeleteStreamRequest\x1a\x1e.vipkv.v1.DeleteStreamResponse\x12:\n" +
 	"\x04Head\x12\x15.vipkv.v1.HeadRequest\x1a\x16.vipkv.v1.HeadResponse\"\x03\x90\x02\x01\x12I\n" +
 	"\tBatchHead\x12\x1a.vipkv.v1.BatchHeadRequest\x1a\x1b.vipkv.v1.BatchHeadResponse\"\x03\x90\x02\x01\x12:\n" +
 	"\x04List\x12\x15.vipkv.v1.ListRequest\x1a\x16.vipkv.v1.ListResponse\"\x03\x90\x02\x01B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
@@ -1887,7 +1999,7 @@ func file_vipkv_v1_streams_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_v1_streams_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_vipkv_v1_streams_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
+var file_vipkv_v1_streams_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_vipkv_v1_streams_proto_goTypes = []any{
 	(RecordState)(0),                // 0: vipkv.v1.RecordState
 	(*Record)(nil),                  // 1: vipkv.v1.Record
@@ -1906,74 +2018,79 @@ var file_vipkv_v1_streams_proto_goTypes = []any{
 	(*TruncateResponse)(nil),        // 14: vipkv.v1.TruncateResponse
 	(*RetainRequest)(nil),           // 15: vipkv.v1.RetainRequest
 	(*RetainResponse)(nil),          // 16: vipkv.v1.RetainResponse
-	(*HeadRequest)(nil),             // 17: vipkv.v1.HeadRequest
-	(*HeadResponse)(nil),            // 18: vipkv.v1.HeadResponse
-	(*BatchHeadRequest)(nil),        // 19: vipkv.v1.BatchHeadRequest
-	(*BatchHeadResponse)(nil),       // 20: vipkv.v1.BatchHeadResponse
-	(*ListRequest)(nil),             // 21: vipkv.v1.ListRequest
-	(*ListResponse)(nil),            // 22: vipkv.v1.ListResponse
-	(*NamedHead)(nil),               // 23: vipkv.v1.NamedHead
-	(*AppendRememberedRequest)(nil), // 24: vipkv.v1.AppendRememberedRequest
-	(*SeekRequest)(nil),             // 25: vipkv.v1.SeekRequest
-	(*SeekResponse)(nil),            // 26: vipkv.v1.SeekResponse
-	(*BatchLastRequest)(nil),        // 27: vipkv.v1.BatchLastRequest
-	(*BatchLastResponse)(nil),       // 28: vipkv.v1.BatchLastResponse
-	(*LastRecord)(nil),              // 29: vipkv.v1.LastRecord
-	(*RequestId)(nil),               // 30: vipkv.v1.RequestId
-	(*ErrorDetail)(nil),             // 31: vipkv.v1.ErrorDetail
+	(*DeleteStreamRequest)(nil),     // 17: vipkv.v1.DeleteStreamRequest
+	(*DeleteStreamResponse)(nil),    // 18: vipkv.v1.DeleteStreamResponse
+	(*HeadRequest)(nil),             // 19: vipkv.v1.HeadRequest
+	(*HeadResponse)(nil),            // 20: vipkv.v1.HeadResponse
+	(*BatchHeadRequest)(nil),        // 21: vipkv.v1.BatchHeadRequest
+	(*BatchHeadResponse)(nil),       // 22: vipkv.v1.BatchHeadResponse
+	(*ListRequest)(nil),             // 23: vipkv.v1.ListRequest
+	(*ListResponse)(nil),            // 24: vipkv.v1.ListResponse
+	(*NamedHead)(nil),               // 25: vipkv.v1.NamedHead
+	(*AppendRememberedRequest)(nil), // 26: vipkv.v1.AppendRememberedRequest
+	(*SeekRequest)(nil),             // 27: vipkv.v1.SeekRequest
+	(*SeekResponse)(nil),            // 28: vipkv.v1.SeekResponse
+	(*BatchLastRequest)(nil),        // 29: vipkv.v1.BatchLastRequest
+	(*BatchLastResponse)(nil),       // 30: vipkv.v1.BatchLastResponse
+	(*LastRecord)(nil),              // 31: vipkv.v1.LastRecord
+	(*RequestId)(nil),               // 32: vipkv.v1.RequestId
+	(*ErrorDetail)(nil),             // 33: vipkv.v1.ErrorDetail
 }
 var file_vipkv_v1_streams_proto_depIdxs = []int32{
 	0,  // 0: vipkv.v1.Record.state:type_name -> vipkv.v1.RecordState
 	1,  // 1: vipkv.v1.AppendRequest.records:type_name -> vipkv.v1.Record
-	30, // 2: vipkv.v1.AppendRequest.request_id:type_name -> vipkv.v1.RequestId
+	32, // 2: vipkv.v1.AppendRequest.request_id:type_name -> vipkv.v1.RequestId
 	2,  // 3: vipkv.v1.BatchAppendRequest.appends:type_name -> vipkv.v1.AppendRequest
-	30, // 4: vipkv.v1.BatchAppendRequest.request_id:type_name -> vipkv.v1.RequestId
+	32, // 4: vipkv.v1.BatchAppendRequest.request_id:type_name -> vipkv.v1.RequestId
 	6,  // 5: vipkv.v1.BatchAppendResponse.outcomes:type_name -> vipkv.v1.AppendOutcome
 	3,  // 6: vipkv.v1.AppendOutcome.appended:type_name -> vipkv.v1.AppendResponse
-	31, // 7: vipkv.v1.AppendOutcome.error:type_name -> vipkv.v1.ErrorDetail
+	33, // 7: vipkv.v1.AppendOutcome.error:type_name -> vipkv.v1.ErrorDetail
 	1,  // 8: vipkv.v1.ReadResponse.records:type_name -> vipkv.v1.Record
-	18, // 9: vipkv.v1.ReadResponse.head:type_name -> vipkv.v1.HeadResponse
-	30, // 10: vipkv.v1.ReplaceRequest.request_id:type_name -> vipkv.v1.RequestId
-	30, // 11: vipkv.v1.RetainRequest.request_id:type_name -> vipkv.v1.RequestId
-	18, // 12: vipkv.v1.BatchHeadResponse.heads:type_name -> vipkv.v1.HeadResponse
-	23, // 13: vipkv.v1.ListResponse.streams:type_name -> vipkv.v1.NamedHead
-	18, // 14: vipkv.v1.NamedHead.head:type_name -> vipkv.v1.HeadResponse
-	2,  // 15: vipkv.v1.AppendRememberedRequest.append:type_name -> vipkv.v1.AppendRequest
-	18, // 16: vipkv.v1.SeekResponse.head:type_name -> vipkv.v1.HeadResponse
-	29, // 17: vipkv.v1.BatchLastResponse.streams:type_name -> vipkv.v1.LastRecord
-	18, // 18: vipkv.v1.LastRecord.head:type_name -> vipkv.v1.HeadResponse
-	1,  // 19: vipkv.v1.LastRecord.record:type_name -> vipkv.v1.Record
-	2,  // 20: vipkv.v1.Streams.Append:input_type -> vipkv.v1.AppendRequest
-	24, // 21: vipkv.v1.Streams.AppendRemembered:input_type -> vipkv.v1.AppendRememberedRequest
-	4,  // 22: vipkv.v1.Streams.BatchAppend:input_type -> vipkv.v1.BatchAppendRequest
-	7,  // 23: vipkv.v1.Streams.Read:input_type -> vipkv.v1.ReadRequest
-	25, // 24: vipkv.v1.Streams.Seek:input_type -> vipkv.v1.SeekRequest
-	27, // 25: vipkv.v1.Streams.BatchLast:input_type -> vipkv.v1.BatchLastRequest
-	9,  // 26: vipkv.v1.Streams.Replace:input_type -> vipkv.v1.ReplaceRequest
-	11, // 27: vipkv.v1.Streams.Redact:input_type -> vipkv.v1.RedactRequest
-	13, // 28: vipkv.v1.Streams.Truncate:input_type -> vipkv.v1.TruncateRequest
-	15, // 29: vipkv.v1.Streams.Retain:input_type -> vipkv.v1.RetainRequest
-	17, // 30: vipkv.v1.Streams.Head:input_type -> vipkv.v1.HeadRequest
-	19, // 31: vipkv.v1.Streams.BatchHead:input_type -> vipkv.v1.BatchHeadRequest
-	21, // 32: vipkv.v1.Streams.List:input_type -> vipkv.v1.ListRequest
-	3,  // 33: vipkv.v1.Streams.Append:output_type -> vipkv.v1.AppendResponse
-	3,  // 34: vipkv.v1.Streams.AppendRemembered:output_type -> vipkv.v1.AppendResponse
-	5,  // 35: vipkv.v1.Streams.BatchAppend:output_type -> vipkv.v1.BatchAppendResponse
-	8,  // 36: vipkv.v1.Streams.Read:output_type -> vipkv.v1.ReadResponse
-	26, // 37: vipkv.v1.Streams.Seek:output_type -> vipkv.v1.SeekResponse
-	28, // 38: vipkv.v1.Streams.BatchLast:output_type -> vipkv.v1.BatchLastResponse
-	10, // 39: vipkv.v1.Streams.Replace:output_type -> vipkv.v1.ReplaceResponse
-	12, // 40: vipkv.v1.Streams.Redact:output_type -> vipkv.v1.RedactResponse
-	14, // 41: vipkv.v1.Streams.Truncate:output_type -> vipkv.v1.TruncateResponse
-	16, // 42: vipkv.v1.Streams.Retain:output_type -> vipkv.v1.RetainResponse
-	18, // 43: vipkv.v1.Streams.Head:output_type -> vipkv.v1.HeadResponse
-	20, // 44: vipkv.v1.Streams.BatchHead:output_type -> vipkv.v1.BatchHeadResponse
-	22, // 45: vipkv.v1.Streams.List:output_type -> vipkv.v1.ListResponse
-	33, // [33:46] is the sub-list for method output_type
-	20, // [20:33] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	20, // 9: vipkv.v1.ReadResponse.head:type_name -> vipkv.v1.HeadResponse
+	32, // 10: vipkv.v1.ReplaceRequest.request_id:type_name -> vipkv.v1.RequestId
+	32, // 11: vipkv.v1.RetainRequest.request_id:type_name -> vipkv.v1.RequestId
+	32, // 12: vipkv.v1.DeleteStreamRequest.request_id:type_name -> vipkv.v1.RequestId
+	20, // 13: vipkv.v1.BatchHeadResponse.heads:type_name -> vipkv.v1.HeadResponse
+	25, // 14: vipkv.v1.ListResponse.streams:type_name -> vipkv.v1.NamedHead
+	20, // 15: vipkv.v1.NamedHead.head:type_name -> vipkv.v1.HeadResponse
+	2,  // 16: vipkv.v1.AppendRememberedRequest.append:type_name -> vipkv.v1.AppendRequest
+	20, // 17: vipkv.v1.SeekResponse.head:type_name -> vipkv.v1.HeadResponse
+	31, // 18: vipkv.v1.BatchLastResponse.streams:type_name -> vipkv.v1.LastRecord
+	20, // 19: vipkv.v1.LastRecord.head:type_name -> vipkv.v1.HeadResponse
+	1,  // 20: vipkv.v1.LastRecord.record:type_name -> vipkv.v1.Record
+	2,  // 21: vipkv.v1.Streams.Append:input_type -> vipkv.v1.AppendRequest
+	26, // 22: vipkv.v1.Streams.AppendRemembered:input_type -> vipkv.v1.AppendRememberedRequest
+	4,  // 23: vipkv.v1.Streams.BatchAppend:input_type -> vipkv.v1.BatchAppendRequest
+	7,  // 24: vipkv.v1.Streams.Read:input_type -> vipkv.v1.ReadRequest
+	27, // 25: vipkv.v1.Streams.Seek:input_type -> vipkv.v1.SeekRequest
+	29, // 26: vipkv.v1.Streams.BatchLast:input_type -> vipkv.v1.BatchLastRequest
+	9,  // 27: vipkv.v1.Streams.Replace:input_type -> vipkv.v1.ReplaceRequest
+	11, // 28: vipkv.v1.Streams.Redact:input_type -> vipkv.v1.RedactRequest
+	13, // 29: vipkv.v1.Streams.Truncate:input_type -> vipkv.v1.TruncateRequest
+	15, // 30: vipkv.v1.Streams.Retain:input_type -> vipkv.v1.RetainRequest
+	17, // 31: vipkv.v1.Streams.DeleteStream:input_type -> vipkv.v1.DeleteStreamRequest
+	19, // 32: vipkv.v1.Streams.Head:input_type -> vipkv.v1.HeadRequest
+	21, // 33: vipkv.v1.Streams.BatchHead:input_type -> vipkv.v1.BatchHeadRequest
+	23, // 34: vipkv.v1.Streams.List:input_type -> vipkv.v1.ListRequest
+	3,  // 35: vipkv.v1.Streams.Append:output_type -> vipkv.v1.AppendResponse
+	3,  // 36: vipkv.v1.Streams.AppendRemembered:output_type -> vipkv.v1.AppendResponse
+	5,  // 37: vipkv.v1.Streams.BatchAppend:output_type -> vipkv.v1.BatchAppendResponse
+	8,  // 38: vipkv.v1.Streams.Read:output_type -> vipkv.v1.ReadResponse
+	28, // 39: vipkv.v1.Streams.Seek:output_type -> vipkv.v1.SeekResponse
+	30, // 40: vipkv.v1.Streams.BatchLast:output_type -> vipkv.v1.BatchLastResponse
+	10, // 41: vipkv.v1.Streams.Replace:output_type -> vipkv.v1.ReplaceResponse
+	12, // 42: vipkv.v1.Streams.Redact:output_type -> vipkv.v1.RedactResponse
+	14, // 43: vipkv.v1.Streams.Truncate:output_type -> vipkv.v1.TruncateResponse
+	16, // 44: vipkv.v1.Streams.Retain:output_type -> vipkv.v1.RetainResponse
+	18, // 45: vipkv.v1.Streams.DeleteStream:output_type -> vipkv.v1.DeleteStreamResponse
+	20, // 46: vipkv.v1.Streams.Head:output_type -> vipkv.v1.HeadResponse
+	22, // 47: vipkv.v1.Streams.BatchHead:output_type -> vipkv.v1.BatchHeadResponse
+	24, // 48: vipkv.v1.Streams.List:output_type -> vipkv.v1.ListResponse
+	35, // [35:49] is the sub-list for method output_type
+	21, // [21:35] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_streams_proto_init() }
@@ -1990,7 +2107,7 @@ func file_vipkv_v1_streams_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_streams_proto_rawDesc), len(file_vipkv_v1_streams_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   29,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

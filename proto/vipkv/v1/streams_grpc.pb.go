@@ -29,6 +29,7 @@ const (
 	Streams_Redact_FullMethodName           = "/vipkv.v1.Streams/Redact"
 	Streams_Truncate_FullMethodName         = "/vipkv.v1.Streams/Truncate"
 	Streams_Retain_FullMethodName           = "/vipkv.v1.Streams/Retain"
+	Streams_DeleteStream_FullMethodName     = "/vipkv.v1.Streams/DeleteStream"
 	Streams_Head_FullMethodName             = "/vipkv.v1.Streams/Head"
 	Streams_BatchHead_FullMethodName        = "/vipkv.v1.Streams/BatchHead"
 	Streams_List_FullMethodName             = "/vipkv.v1.Streams/List"
@@ -64,6 +65,9 @@ type StreamsClient interface {
 	Truncate(ctx context.Context, in *TruncateRequest, opts ...grpc.CallOption) (*TruncateResponse, error)
 	// Retain sets how long a stream keeps its records. Older ones are truncated within an hour.
 	Retain(ctx context.Context, in *RetainRequest, opts ...grpc.CallOption) (*RetainResponse, error)
+	// DeleteStream deletes a stream with its records and its name. An append makes it again, with a new epoch. While the
+	// history of the deleted stream is kept, the numbers of the new one continue after the old ones.
+	DeleteStream(ctx context.Context, in *DeleteStreamRequest, opts ...grpc.CallOption) (*DeleteStreamResponse, error)
 	Head(ctx context.Context, in *HeadRequest, opts ...grpc.CallOption) (*HeadResponse, error)
 	// BatchHead returns the heads of several streams. Each is current at some moment of the call, not all at the same
 	// one.
@@ -180,6 +184,16 @@ func (c *streamsClient) Retain(ctx context.Context, in *RetainRequest, opts ...g
 	return out, nil
 }
 
+func (c *streamsClient) DeleteStream(ctx context.Context, in *DeleteStreamRequest, opts ...grpc.CallOption) (*DeleteStreamResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(DeleteStreamResponse)
+	err := c.cc.Invoke(ctx, Streams_DeleteStream_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *streamsClient) Head(ctx context.Context, in *HeadRequest, opts ...grpc.CallOption) (*HeadResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(HeadResponse)
@@ -240,6 +254,9 @@ type StreamsServer interface {
 	Truncate(context.Context, *TruncateRequest) (*TruncateResponse, error)
 	// Retain sets how long a stream keeps its records. Older ones are truncated within an hour.
 	Retain(context.Context, *RetainRequest) (*RetainResponse, error)
+	// DeleteStream deletes a stream with its records and its name. An append makes it again, with a new epoch. While the
+	// history of the deleted stream is kept, the numbers of the new one continue after the old ones.
+	DeleteStream(context.Context, *DeleteStreamRequest) (*DeleteStreamResponse, error)
 	Head(context.Context, *HeadRequest) (*HeadResponse, error)
 	// BatchHead returns the heads of several streams. Each is current at some moment of the call, not all at the same
 	// one.
@@ -285,6 +302,9 @@ func (UnimplementedStreamsServer) Truncate(context.Context, *TruncateRequest) (*
 }
 func (UnimplementedStreamsServer) Retain(context.Context, *RetainRequest) (*RetainResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Retain not implemented")
+}
+func (UnimplementedStreamsServer) DeleteStream(context.Context, *DeleteStreamRequest) (*DeleteStreamResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method DeleteStream not implemented")
 }
 func (UnimplementedStreamsServer) Head(context.Context, *HeadRequest) (*HeadResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Head not implemented")
@@ -496,6 +516,24 @@ func _Streams_Retain_Handler(srv interface{}, ctx context.Context, dec func(inte
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Streams_DeleteStream_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(DeleteStreamRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(StreamsServer).DeleteStream(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Streams_DeleteStream_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(StreamsServer).DeleteStream(ctx, req.(*DeleteStreamRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Streams_Head_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(HeadRequest)
 	if err := dec(in); err != nil {
@@ -596,6 +634,10 @@ var Streams_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Retain",
 			Handler:    _Streams_Retain_Handler,
+		},
+		{
+			MethodName: "DeleteStream",
+			Handler:    _Streams_DeleteStream_Handler,
 		},
 		{
 			MethodName: "Head",

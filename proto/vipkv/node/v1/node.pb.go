@@ -124,6 +124,7 @@ type ExecuteRequest struct {
 	Continued     bool                   `protobuf:"varint,6,opt,name=continued,proto3" json:"continued,omitempty"`
 	NoWait        bool                   `protobuf:"varint,7,opt,name=no_wait,json=noWait,proto3" json:"no_wait,omitempty"`
 	KeptMs        int64                  `protobuf:"varint,8,opt,name=kept_ms,json=keptMs,proto3" json:"kept_ms,omitempty"`
+	PurgeAt       uint64                 `protobuf:"varint,9,opt,name=purge_at,json=purgeAt,proto3" json:"purge_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -210,6 +211,13 @@ func (x *ExecuteRequest) GetNoWait() bool {
 func (x *ExecuteRequest) GetKeptMs() int64 {
 	if x != nil {
 		return x.KeptMs
+	}
+	return 0
+}
+
+func (x *ExecuteRequest) GetPurgeAt() uint64 {
+	if x != nil {
+		return x.PurgeAt
 	}
 	return 0
 }
@@ -3991,7 +3999,7 @@ var File_vipkv_node_v1_node_proto protoreflect.FileDescriptor
 const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\n" +
 	"\x18vipkv/node/v1/node.proto\x12\rvipkv.node.v1\x1a\x18vipkv/node/v1/load.proto\x1a\x1avipkv/node/v1/quotas.proto\x1a\x1dvipkv/node/v1/placement.proto\x1a\x1dvipkv/node/v1/raftstore.proto\x1a\x1bvipkv/node/v1/version.proto\x1a\x14vipkv/v1/admin.proto\x1a\x15vipkv/v1/errors.proto\x1a\x11vipkv/v1/kv.proto\x1a\x13vipkv/v1/load.proto\x1a\x18vipkv/v1/placement.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/streams.proto\x1a\x16vipkv/v1/upgrade.proto\"\a\n" +
-	"\x05Empty\"\xe6\x01\n" +
+	"\x05Empty\"\x81\x02\n" +
 	"\x0eExecuteRequest\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\fR\amessage\x12\x16\n" +
@@ -4000,7 +4008,8 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\repoch_version\x18\x05 \x01(\x04R\fepochVersion\x12\x1c\n" +
 	"\tcontinued\x18\x06 \x01(\bR\tcontinued\x12\x17\n" +
 	"\ano_wait\x18\a \x01(\bR\x06noWait\x12\x17\n" +
-	"\akept_ms\x18\b \x01(\x03R\x06keptMs\"\x83\x01\n" +
+	"\akept_ms\x18\b \x01(\x03R\x06keptMs\x12\x19\n" +
+	"\bpurge_at\x18\t \x01(\x04R\apurgeAt\"\x83\x01\n" +
 	"\x0fExecuteResponse\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\fR\amessage\x12\x1d\n" +

@@ -143,6 +143,7 @@ type TenantBarriersRequest struct {
 	Tenant        uint32                    `protobuf:"varint,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	Set           *v1.SetBarrierRequest     `protobuf:"bytes,2,opt,name=set,proto3" json:"set,omitempty"`
 	Release       *v1.ReleaseBarrierRequest `protobuf:"bytes,3,opt,name=release,proto3" json:"release,omitempty"`
+	HistoryMs     *int64                    `protobuf:"varint,4,opt,name=history_ms,json=historyMs,proto3,oneof" json:"history_ms,omitempty"` // sets BarriersRecord.history_ms
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -198,13 +199,23 @@ func (x *TenantBarriersRequest) GetRelease() *v1.ReleaseBarrierRequest {
 	return nil
 }
 
+func (x *TenantBarriersRequest) GetHistoryMs() int64 {
+	if x != nil && x.HistoryMs != nil {
+		return *x.HistoryMs
+	}
+	return 0
+}
+
 // BarriersRecord has the barriers of a tenant, in the system range. It expires with the last of them, but not
 // before the safe point has passed the released ones.
 type BarriersRecord struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Tenant        uint32                 `protobuf:"varint,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	Barriers      []*v1.Barrier          `protobuf:"bytes,2,rep,name=barriers,proto3" json:"barriers,omitempty"`
-	Released      []uint64               `protobuf:"fixed64,3,rep,packed,name=released,proto3" json:"released,omitempty"` // hashes of the last 256 released barriers, the oldest first
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Tenant   uint32                 `protobuf:"varint,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	Barriers []*v1.Barrier          `protobuf:"bytes,2,rep,name=barriers,proto3" json:"barriers,omitempty"`
+	Released []uint64               `protobuf:"fixed64,3,rep,packed,name=released,proto3" json:"released,omitempty"` // hashes of the last 256 released barriers, the oldest first
+	// If not 0, the tenant's old versions are kept for at least this long, and the record does not expire.
+	HistoryMs     int64  `protobuf:"varint,4,opt,name=history_ms,json=historyMs,proto3" json:"history_ms,omitempty"`
+	HistoryFrom   uint64 `protobuf:"varint,5,opt,name=history_from,json=historyFrom,proto3" json:"history_from,omitempty"` // the tenant's safe point when history_ms was set; older versions may be gone
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -260,6 +271,20 @@ func (x *BarriersRecord) GetReleased() []uint64 {
 	return nil
 }
 
+func (x *BarriersRecord) GetHistoryMs() int64 {
+	if x != nil {
+		return x.HistoryMs
+	}
+	return 0
+}
+
+func (x *BarriersRecord) GetHistoryFrom() uint64 {
+	if x != nil {
+		return x.HistoryFrom
+	}
+	return 0
+}
+
 var File_vipkv_node_v1_past_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_past_proto_rawDesc = "" +
@@ -271,15 +296,21 @@ const file_vipkv_node_v1_past_proto_rawDesc = "" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x14\n" +
 	"\x05start\x18\x03 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x04 \x01(\fR\x03end\x12\x19\n" +
-	"\brange_id\x18\x05 \x01(\x04R\arangeId\"\x99\x01\n" +
+	"\brange_id\x18\x05 \x01(\x04R\arangeId\"\xcc\x01\n" +
 	"\x15TenantBarriersRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12-\n" +
 	"\x03set\x18\x02 \x01(\v2\x1b.vipkv.v1.SetBarrierRequestR\x03set\x129\n" +
-	"\arelease\x18\x03 \x01(\v2\x1f.vipkv.v1.ReleaseBarrierRequestR\arelease\"s\n" +
+	"\arelease\x18\x03 \x01(\v2\x1f.vipkv.v1.ReleaseBarrierRequestR\arelease\x12\"\n" +
+	"\n" +
+	"history_ms\x18\x04 \x01(\x03H\x00R\thistoryMs\x88\x01\x01B\r\n" +
+	"\v_history_ms\"\xb5\x01\n" +
 	"\x0eBarriersRecord\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12-\n" +
 	"\bbarriers\x18\x02 \x03(\v2\x11.vipkv.v1.BarrierR\bbarriers\x12\x1a\n" +
-	"\breleased\x18\x03 \x03(\x06R\breleasedB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
+	"\breleased\x18\x03 \x03(\x06R\breleased\x12\x1d\n" +
+	"\n" +
+	"history_ms\x18\x04 \x01(\x03R\thistoryMs\x12!\n" +
+	"\fhistory_from\x18\x05 \x01(\x04R\vhistoryFromB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
 
 var (
 	file_vipkv_node_v1_past_proto_rawDescOnce sync.Once
@@ -319,6 +350,7 @@ func file_vipkv_node_v1_past_proto_init() {
 	if File_vipkv_node_v1_past_proto != nil {
 		return
 	}
+	file_vipkv_node_v1_past_proto_msgTypes[2].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
