@@ -172,6 +172,9 @@ func explainTyped(err error) (code int, hint string, ok bool) {
 		return exitUsage, "", true
 	case *rpcerr.BelowFloorError:
 		return exitNotFound, fmt.Sprintf("start reading at record %d", e.FloorSeq), true
+	case *rpcerr.GapError:
+		return exitNotFound, "start again with --initial-state and without the token or the cursor's key; " +
+			"`vipkv tenant set NAME --history` keeps changes for longer", true
 	case *rpcerr.BelowSafePointError:
 		return exitNotFound, "read at a newer timestamp, or start the scan again", true
 	case *rpcerr.TenantStateError:

@@ -13,7 +13,7 @@ import (
 func newStream(a *app) *cobra.Command {
 	return newGroup("stream", "Read and write streams of numbered records",
 		newAppend(a), newRead(a), newHead(a), newStreamLast(a), newStreamList(a), newReplace(a), newRedact(a),
-		newTruncate(a), newRetain(a), newFanOut(a))
+		newTruncate(a), newRetain(a), newStreamDelete(a), newFanOut(a))
 }
 
 func newHead(a *app) *cobra.Command {

@@ -10,6 +10,7 @@ import (
 
 func newRead(a *app) *cobra.Command {
 	var last, limit int
+	var follow bool
 	var o client.ReadOptions
 	var times bool
 	c := &cobra.Command{
@@ -28,11 +29,17 @@ func newRead(a *app) *cobra.Command {
 			if last < 0 || limit < 0 || (f.Changed("last") && last == 0) {
 				return usagef("", "--last must be positive, and --limit must not be negative")
 			}
+			if follow && (f.Changed("before") || f.Changed("until") || f.Changed("reverse") || f.Changed("limit")) {
+				return usagef("", "--follow cannot be combined with --before, --until, --reverse or --limit")
+			}
 			cl, err := a.open(c.Context())
 			if err != nil {
 				return err
 			}
 			defer cl.Close()
+			if follow {
+				return a.follow(c.Context(), cl, args[0], o, last)
+			}
 			var records []client.Record
 			more := false
 			if last > 0 {
@@ -59,6 +66,7 @@ func newRead(a *app) *cobra.Command {
 	f.Uint64Var(&o.After, "after", 0, "print records with a greater number")
 	f.Uint64Var(&o.Before, "before", 0, "print records with a smaller number; 0: no limit")
 	f.BoolVar(&o.Reverse, "reverse", false, "print the newest record first")
+	f.BoolVarP(&follow, "follow", "f", false, "then print new records and edits as they come, one to a line, until interrupted")
 	f.IntVar(&limit, "limit", 100, "maximum number of records; 0: no limit")
 	f.Var(pastTime{&o.Since}, "since", "print records appended at or after this time, such as 2026-03-01T09:00Z, or 2h for two hours ago")
 	f.Var(pastTime{&o.Until}, "until", "print records appended before this time")

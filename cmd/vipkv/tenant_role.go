@@ -34,6 +34,7 @@ empty PREFIX means all. ACTIONS is "all", or some of these with commas between t
   delete  delete keys; truncate streams, and set how long they keep records
   append  append to streams
   amend   replace and redact records of streams
+  watch   watch keys and streams, together with read
 
 A role permits what an --allow grants and no --deny names. A scan is refused unless the role may
 read all of its span.`
@@ -99,7 +100,7 @@ func credentialsOfDeletedRole(ctx context.Context, admin *client.Admin, tenant, 
 // parseGrants parses the values of a flag. Each has the form ACTIONS:PREFIX, and yields one grant for each action.
 func parseGrants(flag string, values []string, names codec) (grants []*vipkvpb.Grant, err error) {
 	const hint = "a grant is ACTIONS:PREFIX, such as read,write:user/ or read: for all keys and streams; " +
-		"the actions are read, write, delete, append, amend and all"
+		"the actions are read, write, delete, append, amend, watch and all"
 	for _, value := range values {
 		actions, text, ok := strings.Cut(value, ":")
 		if !ok {

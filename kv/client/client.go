@@ -86,7 +86,8 @@ type Client struct {
 	// never finish.
 	lockGate   *gate
 	lockWaits  *wait.KeyWaiters // keys that this client's transactions are waiting to lock
-	sharesPool bool             // created by WithCredential; the original Client owns the pool
+	watches    *watchStreams
+	sharesPool bool // created by WithCredential; the original Client owns the pool
 	// follower, if set, makes all reads follower reads. It is set only in a FollowerReader's copy of the Client.
 	follower *vipkvpb.FollowerRead
 	// credentialErr, if set, is returned by every call. WithCredential sets it if the credential is malformed or
@@ -122,7 +123,7 @@ func Open(ctx context.Context, o Options) (*Client, error) {
 	clock := &clusterClock{localNow: o.World.Clock}
 	return &Client{
 		opts: o, pool: p, routes: newRouteCache(), sharedRoutes: newSharedRoutes(), gate: newGate(o.World.Wait), clock: clock,
-		lockGate: newGate(o.World.Wait), lockWaits: new(wait.KeyWaiters)}, nil
+		lockGate: newGate(o.World.Wait), lockWaits: new(wait.KeyWaiters), watches: new(watchStreams)}, nil
 }
 
 // WithCredential returns a client for another credential of the same cluster. The new client shares c's connections,
@@ -139,7 +140,7 @@ func (c *Client) WithCredential(credential string) *Client {
 	return &Client{
 		opts: o, pool: c.pool, routes: c.sharedRoutes.of(credential), sharedRoutes: c.sharedRoutes,
 		gate: newGate(o.World.Wait), clock: c.clock,
-		lockGate: newGate(o.World.Wait), lockWaits: new(wait.KeyWaiters),
+		lockGate: newGate(o.World.Wait), lockWaits: new(wait.KeyWaiters), watches: new(watchStreams),
 		sharesPool: true, credentialErr: c.pool.trust.checkCredential(credential)}
 }
 

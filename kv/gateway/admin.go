@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/vipkv/vipkv/kv/route"
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/version"
@@ -37,6 +38,7 @@ type Cluster interface {
 type Admin struct {
 	vipkvpb.UnimplementedAdminServer
 	Registry *tenant.Registry
+	Router   *route.Router
 	Cluster  Cluster
 	Steps    RangeSteps
 	Merges   Merges

@@ -8,6 +8,7 @@ import (
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -148,6 +149,9 @@ func (a *Admin) DeleteTenant(
 	ctx context.Context, req *vipkvpb.DeleteTenantRequest,
 ) (*vipkvpb.Tenant, error) {
 	rec, err := a.Registry.Delete(ctx, req.Name)
+	if err == nil && a.ClusterVersion.Open(version.Watches) {
+		_, err = a.history(ctx, rec.Id, new(int64(0))) // lets the record of its barriers expire
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -24,6 +24,11 @@ func chargeExpected(s *admission.Share, request any) error {
 		return chargePage(s, &r.MaxBytes)
 	case *vipkvpb.BatchLastRequest:
 		return chargePage(s, &r.MaxBytes)
+	case *vipkvpb.ChangesRequest:
+		if err := chargePage(s, &r.MaxBytes); err != nil || r.WaitMs == 0 {
+			return err
+		}
+		return s.WaitForChanges()
 	case *vipkvpb.BatchAppendRequest: // the handler refuses more than MaxAppendRecords appends
 		return s.Expect(outcomeBytes * min(len(r.Appends), mvcc.MaxAppendRecords))
 	case *vipkvpb.LockRequest:

@@ -94,6 +94,7 @@ func (r *Registrar) unary(method string, handle grpc.MethodHandler) grpc.StreamH
 func (r *Registrar) stream(method string, desc grpc.StreamDesc) grpc.StreamHandler {
 	return func(server any, ss grpc.ServerStream) error {
 		return r.admit(ss, method, true, func(_ context.Context, w *wire) error {
+			w.ctx = context.WithValue(w.ctx, shareKey{}, w.share)
 			if !desc.ClientStreams {
 				return desc.Handler(server, singleRequest{w})
 			}

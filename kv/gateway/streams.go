@@ -10,6 +10,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/version"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/txn/coordinator"
 	"github.com/vipkv/vipkv/txn/mvcc"
@@ -63,6 +64,16 @@ func (g *Gateway) Retain(
 	return resp, err
 }
 
+// DeleteStream implements vipkvpb.StreamsServer.
+func (g *Gateway) DeleteStream(
+	ctx context.Context, req *vipkvpb.DeleteStreamRequest,
+) (*vipkvpb.DeleteStreamResponse, error) {
+	if err := g.cfg.ClusterVersion.Require(version.Watches, "deleting a stream"); err != nil {
+		return nil, err
+	}
+	return execute[*vipkvpb.DeleteStreamResponse](ctx, g, req)
+}
+
 // Replace implements vipkvpb.StreamsServer.
 func (g *Gateway) Replace(
 	ctx context.Context, req *vipkvpb.ReplaceRequest,
@@ -96,6 +107,14 @@ func amend[Answer gproto.Message](
 	h, err := g.Head(ctx, &vipkvpb.HeadRequest{Stream: req.GetStream()})
 	if err != nil {
 		return none, err
+	}
+	_, redacts := req.(*vipkvpb.RedactRequest)
+	if redacts && req.GetSeq() < h.FloorSeq && g.cfg.ClusterVersion.Open(version.Watches) {
+		// The stream's past may still have the body. For the caller, the record is gone either way.
+		var gone *rpcerr.BelowFloorError
+		if _, err := execute[Answer](ctx, g, req); err != nil && !errors.As(err, &gone) {
+			return none, err
+		}
 	}
 	if seq := req.GetSeq(); seq > h.LastSeq {
 		return none, status.Errorf(codes.NotFound, "there is no record %d", seq)

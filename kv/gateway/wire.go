@@ -180,6 +180,13 @@ func (w *wire) endAfter(d time.Duration, why string) *time.Timer {
 	})
 }
 
+// endStream ends a streaming call with an error before its handler has returned, which unblocks a pending read.
+func endStream(ctx context.Context, err error) {
+	if t, ok := grpc.ServerTransportStreamFromContext(ctx).(transport); ok {
+		_ = t.WriteStatus(status.Convert(fitTrailers(err))) // fails when the call has ended
+	}
+}
+
 // notReceived returns the error for a message that did not arrive.
 func notReceived(err error) error {
 	if s, ok := status.FromError(err); ok {

@@ -9,7 +9,7 @@ import (
 
 // administration returns the service for administrators.
 func (n *Node) administration() *gateway.Admin {
-	return &gateway.Admin{Registry: n.registry, Steps: n.member.Steps(), Merges: n.member.Merges(),
+	return &gateway.Admin{Registry: n.registry, Router: n.member.Router(), Steps: n.member.Steps(), Merges: n.member.Merges(),
 		Cluster: n.member.Cluster(), Planner: n.member.Planner(),
 		Events: events.Reader{Stream: n.internal},
 		Use:    gateway.Use{View: n.member.ViewUse, History: n.internal},

@@ -94,6 +94,7 @@ type Node struct {
 	events    *events.Log
 	verifier  *verify.Verifier
 	gateway   *gateway.Gateway
+	watches   *gateway.Watches
 	services  *gateway.Registrar // the client port's services; set by servers
 	peerPipes *pipe.Server       // the peer port's pipes; set by servers
 	admission *admission.Control
@@ -391,6 +392,7 @@ func (n *Node) openGateway(router *route.Router) (err error) {
 	n.admission = admission.New(ac)
 	n.gateway = gateway.New(gateway.Config{Router: router, Commits: n.member.Commits(),
 		NowMs: n.member.ClusterMs, ClusterVersion: n.member.Version})
+	n.watches = n.newWatches()
 	n.admin = n.administration()
 	return nil
 }
@@ -457,6 +459,7 @@ func (n *Node) serve(stopCtx context.Context) error {
 		n.stopServing(ctx, func() {
 			n.retire(ctx)
 			n.services.Drain()
+			n.watches.Hub.Close()
 			stopServer(clientServer)
 		})
 		n.handOver(ctx) // this node may have become a leader again meanwhile

@@ -64,10 +64,11 @@ func (n *Node) servers() (clientServer, peerServer *grpc.Server, healthServer *h
 	clientServer = grpc.NewServer(options...)
 	n.services = gateway.NewRegistrar(n.admission, clientServer)
 	n.gateway.Register(n.services)
+	vipkvpb.RegisterWatchServer(n.services, n.watches)
 	vipkvpb.RegisterAdminServer(n.services, n.admin)
 	healthServer = health.NewServer()
 	for _, service := range []string{"", vipkvpb.KV_ServiceDesc.ServiceName, vipkvpb.Streams_ServiceDesc.ServiceName,
-		vipkvpb.Admin_ServiceDesc.ServiceName} {
+		vipkvpb.Watch_ServiceDesc.ServiceName, vipkvpb.Admin_ServiceDesc.ServiceName} {
 		healthServer.SetServingStatus(service, healthpb.HealthCheckResponse_SERVING)
 	}
 	healthpb.RegisterHealthServer(n.services, readinessServer{healthServer, n})

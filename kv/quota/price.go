@@ -21,7 +21,8 @@ const (
 // isFree reports whether a method costs nothing and is never refused. Clients call these methods by themselves.
 func isFree(method string) bool {
 	return method == vipkvpb.KV_Locate_FullMethodName || method == vipkvpb.KV_Progress_FullMethodName ||
-		strings.HasPrefix(method, "/grpc.")
+		strings.HasPrefix(method, "/grpc.") ||
+		method == vipkvpb.Watch_Subscribe_FullMethodName // its starts and messages are billed one by one
 }
 
 // answerKind groups the calls whose answers tend to cost the same.
@@ -99,7 +100,7 @@ func priceOf(request any) (p price) {
 		p.units, p.answer = int64(len(r.Streams)), pageAnswer
 	case *vipkvpb.BatchHeadRequest:
 		p.units = int64(len(r.Streams))
-	case *vipkvpb.ScanRequest, *vipkvpb.ReadRequest, *vipkvpb.ListRequest:
+	case *vipkvpb.ScanRequest, *vipkvpb.ReadRequest, *vipkvpb.ListRequest, *vipkvpb.ChangesRequest:
 		p.answer = pageAnswer
 	}
 	p.units = max(p.units, 1)
@@ -135,6 +136,12 @@ func surchargeOf(request, answer any) (units int64) {
 		for _, record := range a.GetRecords() {
 			pageBytes += itemBytes + len(record.Body)
 		}
+	case *vipkvpb.ChangesResponse:
+		pageBytes = changeBytes(a.GetChanges())
+	case *vipkvpb.SubscribeResponse:
+		for _, event := range a.GetEvents() {
+			pageBytes += len(event.Ids) * changeBytes(event.Changes)
+		}
 	case *vipkvpb.ListResponse:
 		for _, stream := range a.GetStreams() {
 			pageBytes += itemBytes + len(stream.Stream)
@@ -153,6 +160,13 @@ func unitsOfAppends(request, answer any, matches func(outcome codes.Code) bool) 
 		}
 	}
 	return units
+}
+
+func changeBytes(changes []*vipkvpb.Change) (n int) {
+	for _, c := range changes {
+		n += itemBytes + len(c.Key) + len(c.Value) + len(c.Record.GetBody())
+	}
+	return n
 }
 
 // costsFullPrice reports whether a call with this outcome was evaluated against the tenant's data, like one whose

@@ -23,10 +23,11 @@ const (
 	remove   = vipkvpb.Action_ACTION_DELETE
 	appendTo = vipkvpb.Action_ACTION_APPEND
 	amend    = vipkvpb.Action_ACTION_AMEND
+	watch    = vipkvpb.Action_ACTION_WATCH
 )
 
 // Actions returns all actions that a grant can name.
-func Actions() []vipkvpb.Action { return []vipkvpb.Action{read, write, remove, appendTo, amend} }
+func Actions() []vipkvpb.Action { return []vipkvpb.Action{read, write, remove, appendTo, amend, watch} }
 
 // ActionName returns the name under which users know an action, such as "read".
 func ActionName(a vipkvpb.Action) string {
@@ -38,7 +39,7 @@ func ActionName(a vipkvpb.Action) string {
 type Policy struct {
 	role      string
 	missing   bool // the tenant has no such role
-	permitted [amend + 1]intervals
+	permitted [watch + 1]intervals
 }
 
 // Compile returns the policy of a role. Errors: *rpcerr.InvalidArgumentError, *rpcerr.TooLargeError.

@@ -122,8 +122,34 @@ func (c *checker) streamRequest(request any) {
 		c.stream(remove, r.Stream)
 	case *vipkvpb.RetainRequest:
 		c.stream(remove, r.Stream)
+	case *vipkvpb.DeleteStreamRequest:
+		c.stream(remove, r.Stream)
+		if len(r.ExpectEpoch) > 0 {
+			c.stream(read, r.Stream)
+		}
+	case *vipkvpb.ChangesRequest:
+		c.watch(r.Target)
+	case *vipkvpb.WatchStart:
+		c.watch(r.Target)
+	case *vipkvpb.SubscribeRequest: // each WatchStart is checked apart, so that a refusal ends no other watch
 	default:
 		c.refuse("make this call, which needs a credential without a role")
+	}
+}
+
+// watch checks a target. A token can only narrow it. A watch reveals data, so what a role may not read it may not watch.
+func (c *checker) watch(t *vipkvpb.WatchTarget) {
+	for _, a := range []vipkvpb.Action{watch, read} {
+		switch k := t.GetKind().(type) {
+		case *vipkvpb.WatchTarget_Stream:
+			c.stream(a, k.Stream)
+		case *vipkvpb.WatchTarget_StreamPrefix:
+			c.span(a, "streams", k.StreamPrefix, prefixEnd(k.StreamPrefix))
+		case *vipkvpb.WatchTarget_KeyPrefix:
+			c.span(a, "keys", k.KeyPrefix, prefixEnd(k.KeyPrefix))
+		default:
+			c.span(a, "keys", t.GetKeys().GetStart(), t.GetKeys().GetEnd())
+		}
 	}
 }
 

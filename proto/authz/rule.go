@@ -21,7 +21,7 @@ type Rule struct {
 }
 
 // Rules returns the rules of all methods that a node offers to clients, keyed by full method name, such as
-// "/vipkv.v1.KV/Get". Tenants may call the KV and Streams services, and administrators may call the Admin service. Both
+// "/vipkv.v1.KV/Get". Tenants may call the KV, Streams and Watch services, and administrators may call the Admin service. Both
 // may open pipes. A method counts as a write unless its .proto file gives it the option NO_SIDE_EFFECTS. Looking up an
 // unknown method yields the zero Rule, which denies the call (I1).
 func Rules() map[string]Rule {
@@ -49,6 +49,7 @@ func Rules() map[string]Rule {
 	}
 	add(vipkvpb.File_vipkv_v1_kv_proto, RoleTenant)
 	add(vipkvpb.File_vipkv_v1_streams_proto, RoleTenant)
+	add(vipkvpb.File_vipkv_v1_watch_proto, RoleTenant)
 	add(vipkvpb.File_vipkv_v1_admin_proto, RoleAdmin)
 	return rules
 }

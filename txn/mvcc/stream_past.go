@@ -115,7 +115,7 @@ func (e *eval) deleteStream(r *vipkvpb.DeleteStreamRequest) (proto.Timestamp, er
 		return 0, err
 	}
 	before := a.h
-	a.h.deleted, a.h.floor, a.h.keepMs = true, a.h.last+1, 0
+	a.h.deleted, a.h.floor, a.h.keepMs, a.h.keepIssuedMs = true, a.h.last+1, 0, 0
 	a.writeEvent(eventDelete, &before, r.RequestId)
 	tombstone := header{kind: kindTombstone, start: a.Now}
 	a.set(keys.Version(a.keys.record(a.h.floor), a.Now), tombstone.append(nil))

@@ -49,7 +49,7 @@ func importRules() []importRule {
 		{"kv/member", []string{"proto", "encryption", "raftstore", "txn", "placement", "kv/gateway", "kv/route",
 			"kv/tenant", "kv/peering"}, nil, "the simulator runs it, so it must not depend on kv/node"},
 		{"kv/route", []string{"proto", "txn/mvcc"}, nil, "it reaches ranges through an interface that it declares"},
-		{"kv/gateway", []string{"proto", "txn", "encryption", "kv/tenant", "kv/route", "kv/quota", "kv/usage"}, nil,
+		{"kv/gateway", []string{"proto", "txn", "encryption", "kv/tenant", "kv/route", "kv/quota", "kv/usage", "kv/watch"}, nil,
 			"it reaches ranges through interfaces that it declares"},
 	}
 }

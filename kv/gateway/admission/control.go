@@ -151,6 +151,7 @@ func New(cfg Config) *Control {
 		tenants: newPool(amounts{slots: int64(cfg.RequestsMax), received: cfg.ReceivedBytesMax,
 			unsent: cfg.UnsentBytesMax, connections: int64(cfg.ConnectionsMax),
 			firstLocks: int64(cfg.RequestsMax), furtherLocks: int64(cfg.RequestsMax),
+			watchCalls: watchCallsMax, watchBytes: watchBytesMax,
 			pipes: int64(min(cfg.ConnectionsMax, pipesMax))}),
 		operators: newPool(amounts{slots: 512, received: 16 << 20, unsent: 64 << 20,
 			connections: 1024, pipes: 1024}),
@@ -261,6 +262,8 @@ func (c *Control) throttled(r resource) error {
 		return rpcerr.Throttled("too many requests are in progress", 50*time.Millisecond)
 	case firstLocks, furtherLocks:
 		return rpcerr.Throttled("too many calls are waiting for locks", 50*time.Millisecond)
+	case watchCalls, watchBytes:
+		return rpcerr.Throttled("the tenant has too many watches on this node", time.Second)
 	case received:
 		return rpcerr.Throttled("too many bytes of requests are in progress", 200*time.Millisecond)
 	case unsent:

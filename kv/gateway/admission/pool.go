@@ -25,6 +25,8 @@ const (
 	pipes                        // streams that carry other calls
 	firstLocks                   // calls that wait for an advisory lock while they hold no locks
 	furtherLocks                 // calls that wait for an advisory lock while they hold other locks
+	watchCalls                   // calls that wait for changes
+	watchBytes                   // memory of watches and of their queued changes
 	overdraft                    // bytes of pipes' answers beyond the quota of unsent; unlimited
 	resourceCount
 )
@@ -42,6 +44,10 @@ func (r resource) String() string {
 		return "pipes"
 	case firstLocks, furtherLocks:
 		return "lock_waits"
+	case watchCalls:
+		return "watch_calls"
+	case watchBytes:
+		return "watch_bytes"
 	}
 	return "connections"
 }

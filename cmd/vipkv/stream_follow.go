@@ -1,0 +1,75 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/vipkv/vipkv/kv/client"
+)
+
+// follow prints the records that o or last select, and then the stream's changes. The watch begins before the records
+// are read, so that nothing falls between the two.
+func (a *app) follow(ctx context.Context, cl *client.Client, name string, o client.ReadOptions, last int) error {
+	begun := false
+	for b, err := range cl.Watch(ctx, client.Stream(name), client.WatchOptions{}) {
+		if err == nil && !begun {
+			begun = true
+			o.After, err = a.printBacklog(ctx, cl, name, o, last)
+		}
+		if err == nil {
+			err = a.printChanges(slices.DeleteFunc(slices.Clone(b.Changes), func(c client.Change) bool {
+				if c.Kind == client.ChangeDeleteStream && c.FloorSeq > o.After {
+					o.After = 0 // the numbers of a new stream may begin at 1
+				}
+				return c.Kind == client.ChangeAppend && c.Record.Seq <= o.After
+			}))
+		}
+		if err != nil {
+			return unlessInterrupted(ctx, streamError(name, err))
+		}
+	}
+	return nil
+}
+
+// printBacklog prints existing records as appends, and returns the number of the last one.
+func (a *app) printBacklog(ctx context.Context, cl *client.Client, name string, o client.ReadOptions, last int) (uint64, error) {
+	if last > 0 {
+		h, err := cl.Head(ctx, name)
+		if err != nil {
+			return 0, err
+		}
+		o.After = max(h.FloorSeq-1, h.LastSeq-min(h.LastSeq, uint64(last)))
+	}
+	o.Limit = 1000
+	for r, err := range cl.Records(ctx, name, o) {
+		if err == nil {
+			err = a.printChanges([]client.Change{{Kind: client.ChangeAppend, Stream: name, Version: r.Version, Record: r}})
+		}
+		if err != nil {
+			return 0, err
+		}
+		o.After = r.Seq
+	}
+	return o.After, nil
+}
+
+func newStreamDelete(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "delete NAME", Short: "Delete a stream with its records", Args: argsBetween(1, 1),
+		Long: "Deletes a stream with its records and its name. An append makes it again, with a new epoch.\n" +
+			"While the tenant's history still has the old records, the new numbers continue after theirs.",
+		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+			version, err := cl.DeleteStream(c.Context(), args[0], nil)
+			if errors.Is(err, client.ErrNotFound) {
+				return failf(exitNotFound, "\"stream list\" shows the streams", "stream %s does not exist", quote([]byte(args[0])))
+			}
+			if err != nil {
+				return streamError(args[0], err)
+			}
+			return a.result(object{"version": version}.withText("version"), "ok, stream %s is deleted\n", quote([]byte(args[0])))
+		}),
+	}
+}

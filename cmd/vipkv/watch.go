@@ -1,0 +1,203 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/base64"
+	"fmt"
+	"os/exec"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/vipkv/vipkv/kv/client"
+)
+
+// watchFlags are the flags of `vipkv watch`.
+type watchFlags struct {
+	client.WatchOptions
+	enc                    codec
+	streams, exact, tokens bool
+	token, cursor, command string
+	batch                  int
+}
+
+func newWatch(a *app) *cobra.Command {
+	var w watchFlags
+	c := &cobra.Command{
+		Use: "watch [PREFIX]", Short: "Print the changes of keys or streams as they happen", Args: argsBetween(0, 1),
+		Long: "Prints the changes of the keys that begin with PREFIX, one to a line, until it is interrupted.\n" +
+			"It reconnects by itself. With --json, each line is one JSON object.\n\n" +
+			"With --cursor, the position is kept in that key, and the next run continues there. With --exec,\n" +
+			"each batch of changes goes to the standard input of a shell command, as lines of JSON. The cursor\n" +
+			"advances when the command succeeds, so each change arrives at least once. A command that fails\n" +
+			"is run again with the same changes, after a pause of up to 30 s.",
+		Example: "  vipkv watch users/\n  vipkv watch --streams rooms/ --initial-state --json\n" +
+			"  vipkv watch --streams rooms/ --cursor cursors/hook --exec 'curl -fsS --data-binary @- \"$HOOK\"'",
+		RunE: func(c *cobra.Command, args []string) error {
+			target, err := w.parse(c, strings.Join(args, ""))
+			if err != nil {
+				return err
+			}
+			cl, err := a.open(c.Context())
+			if err != nil {
+				return err
+			}
+			defer cl.Close()
+			if w.cursor != "" {
+				return unlessInterrupted(c.Context(), a.consume(c.Context(), cl, target, &w))
+			}
+			return unlessInterrupted(c.Context(), a.watch(c.Context(), cl, target, &w))
+		},
+	}
+	f := c.Flags()
+	f.BoolVar(&w.streams, "streams", false, "watch streams instead of keys")
+	f.BoolVar(&w.exact, "exact", false, "watch only the key or stream with this name")
+	f.BoolVar(&w.enc.hex, "hex", false, "PREFIX is hexadecimal")
+	f.BoolVar(&w.InitialState, "initial-state", false, "first print the keys or records that exist")
+	f.BoolVar(&w.KeysOnly, "keys-only", false, "leave out values and bodies")
+	f.BoolVar(&w.tokens, "tokens", false, "after each batch, print a line of kind \"resolved\" with a token")
+	f.StringVar(&w.token, "token", "", "continue after a token that --tokens has printed")
+	f.StringVar(&w.cursor, "cursor", "", "keep the position in this key")
+	f.StringVar(&w.command, "exec", "", "shell command that gets the changes on its standard input; needs --cursor")
+	f.IntVar(&w.batch, "batch", 100, "with --cursor: maximum number of changes in a batch")
+	return c
+}
+
+func (w *watchFlags) parse(c *cobra.Command, prefix string) (t client.Target, err error) {
+	f := c.Flags()
+	switch {
+	case f.Changed("cursor") && w.cursor == "", f.Changed("exec") && w.command == "", f.Changed("token") && w.token == "":
+		return t, usagef("", "--cursor, --exec and --token must not be empty")
+	case w.cursor == "" && (w.command != "" || f.Changed("batch")):
+		return t, usagef("for example --cursor cursors/mine", "--exec and --batch need --cursor")
+	case w.cursor != "" && (w.token != "" || w.tokens || w.KeysOnly):
+		return t, usagef("", "--cursor cannot be combined with --token, --tokens or --keys-only")
+	case w.token != "" && w.InitialState:
+		return t, usagef("", "--token cannot be combined with --initial-state")
+	case w.batch < 1 || w.batch > 10_000:
+		return t, usagef("", "--batch must be between 1 and 10000")
+	case w.exact && prefix == "":
+		return t, usagef("", "--exact needs a name")
+	}
+	if w.Token, err = base64.RawURLEncoding.DecodeString(w.token); err != nil {
+		return t, usagef("--tokens prints tokens", "--token is not a token of a watch")
+	}
+	name, err := w.enc.decode("prefix", prefix)
+	switch {
+	case w.streams && w.exact:
+		return client.Stream(string(name)), err
+	case w.streams:
+		return client.StreamPrefix(string(name)), err
+	case w.exact:
+		return client.KeySpan(name, append(bytes.Clone(name), 0)), err
+	}
+	return client.KeyPrefix(name), err
+}
+
+// unlessInterrupted returns err, or nil after a signal, which is the usual end of a watch.
+func unlessInterrupted(ctx context.Context, err error) error {
+	if ctx.Err() != nil {
+		return nil
+	}
+	return err
+}
+
+func (a *app) watch(ctx context.Context, cl *client.Client, t client.Target, w *watchFlags) error {
+	for b, err := range cl.Watch(ctx, t, w.WatchOptions) {
+		if err == nil {
+			err = a.printChanges(b.Changes)
+		}
+		if err == nil && w.tokens {
+			token := base64.RawURLEncoding.EncodeToString(b.Token)
+			err = a.result(object{"kind": "resolved", "resolved": b.Resolved, "token": token}.withText("resolved"),
+				"resolved %d %s\n", b.Resolved, token)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (a *app) consume(ctx context.Context, cl *client.Client, t client.Target, w *watchFlags) error {
+	o := client.ConsumeOptions{Cursor: []byte(w.cursor), InitialState: w.InitialState, Limit: w.batch}
+	return cl.Consume(ctx, t, o, func(_ *client.Tx, changes []client.Change) error {
+		if w.command == "" {
+			return a.printChanges(changes)
+		}
+		return a.feedCommand(ctx, w.command, changes)
+	})
+}
+
+// feedCommand runs a shell command with the changes on its standard input, until it succeeds.
+func (a *app) feedCommand(ctx context.Context, command string, changes []client.Change) error {
+	const pauseMax, cannotRun, notFound = 30 * time.Second, 126, 127 // the shell's exit codes
+	var input bytes.Buffer
+	if err := (&app{out: &input, json: true}).printChanges(changes); err != nil {
+		return err
+	}
+	for pause := time.Second; ; pause = min(2*pause, pauseMax) {
+		c := exec.CommandContext(ctx, "sh", "-c", command)
+		c.Stdin, c.Stdout, c.Stderr, c.WaitDelay = bytes.NewReader(input.Bytes()), a.out, a.err, time.Second
+		err := c.Run()
+		switch code := c.ProcessState.ExitCode(); {
+		case code == 0:
+			return nil
+		case c.ProcessState == nil || code == cannotRun || code == notFound:
+			return usagef("the cursor has not moved", "--exec: the command cannot be run: %v", err)
+		case ctx.Err() == nil:
+			a.note(fmt.Sprintf("--exec: %v; the same changes are sent again in %s", err, pause))
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(pause):
+		}
+	}
+}
+
+// printChanges prints one line for each change, in one write.
+func (a *app) printChanges(changes []client.Change) error {
+	var lines bytes.Buffer
+	to := &app{out: &lines, json: a.json}
+	for _, c := range changes {
+		document, text := describeChange(c)
+		if err := to.result(document, "%s %s\n", c.Kind, text); err != nil {
+			return err
+		}
+	}
+	_, err := lines.WriteTo(a.out)
+	return err
+}
+
+// describeChange returns a change as JSON, and as the text that follows its kind.
+func describeChange(c client.Change) (object, string) {
+	o := object{"kind": c.Kind.String(), "version": c.Version}.withText("version")
+	switch c.Kind {
+	case client.ChangePut:
+		return o.bytes("key", c.Key).bytes("value", c.Value).expires(c.Expires), quote(c.Key) + " " + quote(c.Value)
+	case client.ChangeDelete:
+		return o.bytes("key", c.Key), quote(c.Key)
+	}
+	o, name := o.bytes("stream", []byte(c.Stream)), quote([]byte(c.Stream))
+	switch c.Kind {
+	case client.ChangeTruncate:
+		o["floor_seq"] = c.FloorSeq
+		return o, name + " before " + u64(c.FloorSeq)
+	case client.ChangeDeleteStream:
+		o["floor_seq"] = c.FloorSeq
+		return o, name
+	case client.ChangeRetain:
+		o["keep_ms"] = c.Keep.Milliseconds()
+		return o, name + " " + c.Keep.String()
+	}
+	r, body := c.Record, bodyText(c.Record)
+	o["appended_ms"] = r.AppendTime.UnixMilli()
+	o["seq"], o["client_id"], o["state"], o["truncated"] = r.Seq, r.ClientID, r.State.String(), c.Truncated
+	if c.Truncated {
+		body = "(truncated)"
+	}
+	return o.bytes("body", r.Body), name + " " + u64(r.Seq) + " " + body
+}

@@ -1,0 +1,247 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"slices"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	gproto "google.golang.org/protobuf/proto"
+
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/proto/wait"
+)
+
+const (
+	streamWatchesMax = 10_000 // the server's limit for one call of Subscribe
+	// watchWindowBytes is how much a server may send ahead of a watch's caller. It bounds the watch's queue, so the
+	// client can always read its streams.
+	watchWindowBytes = 1 << 20
+	// watchSilenceMax is the time without a message after which a stream is given up.
+	watchSilenceMax = 15 * time.Second
+	// startsMax bounds the starts in one message, each of which may have 16 KiB.
+	startsMax = 200
+)
+
+// watchStreams has a client's calls of Watch.Subscribe. Watches that go to the same node share one.
+type watchStreams struct {
+	mu     sync.Mutex // guards all streams and watches
+	byConn map[connection][]*watchStream
+	lastID uint64
+}
+
+// watchStream is one call of Subscribe. It has two goroutines, which end with its last watch or its failure.
+type watchStream struct {
+	all     *watchStreams
+	conn    connection
+	cancel  context.CancelCauseFunc
+	wake    chan struct{} // signalled when unsent has something
+	unsent  *vipkvpb.SubscribeRequest
+	watches map[uint64]*activeWatch
+}
+
+// activeWatch is a watch on one stream.
+type activeWatch struct {
+	stream *watchStream
+	id     uint64
+	ready  chan struct{} // signalled when queue or err is set
+	queue  []queuedBatch
+	err    error
+}
+
+type queuedBatch struct {
+	Batch
+	bytes uint32
+}
+
+// startWatch starts a watch on some node, preferably the leader of the target, and waits for its first event.
+func (c *Client) startWatch(ctx context.Context, t Target, o WatchOptions) (w *activeWatch, err error) {
+	if n := len(o.Token) + gproto.Size(t.message); n > 20<<10 { // it would end the stream of other watches
+		return nil, rpcerr.TooLarge("target and token", n, 20<<10)
+	}
+	err = c.do(ctx, call{name: "watch", key: t.routingKey,
+		invoke: func(ctx context.Context, conn connection, _ ...grpc.CallOption) error {
+			w = c.watches.start(ctx, conn, &vipkvpb.WatchStart{Target: t.message, Token: o.Token,
+				InitialState: o.InitialState, KeysOnly: o.KeysOnly, WindowBytes: watchWindowBytes})
+			err := w.awaitFirst(ctx)
+			if err != nil {
+				w.stop()
+			}
+			return err
+		}})
+	return w, err
+}
+
+// start adds a watch to a stream on conn. A new stream gets the credential in ctx.
+func (all *watchStreams) start(ctx context.Context, conn connection, start *vipkvpb.WatchStart) *activeWatch {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	i := slices.IndexFunc(all.byConn[conn], func(s *watchStream) bool { return len(s.watches) < streamWatchesMax })
+	if i < 0 {
+		s := &watchStream{all: all, conn: conn, wake: make(chan struct{}, 1), unsent: &vipkvpb.SubscribeRequest{},
+			watches: map[uint64]*activeWatch{}}
+		ctx, s.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
+		if all.byConn == nil {
+			all.byConn = map[connection][]*watchStream{}
+		}
+		i, all.byConn[conn] = len(all.byConn[conn]), append(all.byConn[conn], s)
+		go s.run(ctx)
+	}
+	s := all.byConn[conn][i]
+	all.lastID++
+	w := &activeWatch{stream: s, id: all.lastID, ready: make(chan struct{}, 1)}
+	s.watches[w.id], start.Id = w, w.id
+	s.unsent.Start = append(s.unsent.Start, start)
+	wait.Signal(s.wake)
+	return w
+}
+
+func (s *watchStream) run(ctx context.Context) {
+	silence := time.AfterFunc(watchSilenceMax, func() {
+		s.cancel(status.Error(codes.Unavailable, "the node has been silent for too long"))
+	})
+	defer silence.Stop()
+	stream, err := vipkvpb.NewWatchClient(s.conn).Subscribe(ctx)
+	if err == nil {
+		go s.send(ctx, stream)
+	}
+	for err == nil {
+		var resp *vipkvpb.SubscribeResponse
+		if resp, err = stream.Recv(); err == nil {
+			silence.Reset(watchSilenceMax)
+			s.dispatch(resp.Events)
+		}
+	}
+	if errors.Is(err, io.EOF) {
+		err = status.Error(codes.Unavailable, "the node has ended the watch")
+	}
+	s.cancel(rpcerr.Decode(err))
+	s.all.mu.Lock()
+	defer s.all.mu.Unlock()
+	s.forgetLocked()
+	for _, w := range s.watches {
+		w.err = context.Cause(ctx)
+		wait.Signal(w.ready)
+	}
+}
+
+func (s *watchStream) forgetLocked() {
+	byConn := s.all.byConn
+	if byConn[s.conn] = slices.DeleteFunc(byConn[s.conn], func(o *watchStream) bool { return o == s }); len(byConn[s.conn]) == 0 {
+		delete(byConn, s.conn)
+	}
+}
+
+func (s *watchStream) send(ctx context.Context, stream vipkvpb.Watch_SubscribeClient) {
+	for (wait.Real{}).Await(ctx, s.wake) == nil {
+		s.all.mu.Lock()
+		req := s.unsent
+		if s.unsent = (&vipkvpb.SubscribeRequest{}); len(req.Start) > startsMax {
+			req.Start, s.unsent.Start = req.Start[:startsMax], req.Start[startsMax:]
+			wait.Signal(s.wake)
+		}
+		s.all.mu.Unlock()
+		if stream.Send(req) != nil {
+			return // Recv reports the reason
+		}
+	}
+}
+
+func (s *watchStream) dispatch(events []*vipkvpb.WatchEvent) {
+	for _, e := range events {
+		b := queuedBatch{Batch{Changes: changesOf(e.Changes), Token: e.Token, Resolved: e.Resolved}, e.Bytes}
+		s.all.mu.Lock()
+		for _, id := range e.Ids {
+			w := s.watches[id]
+			switch {
+			case w == nil:
+				continue
+			case e.Error != nil:
+				w.err = watchError(e.Error)
+			case len(b.Changes) == 0 && len(w.queue) > 1: // only progress, which takes nothing from the window
+				last := &w.queue[len(w.queue)-1]
+				last.Token, last.Resolved = b.Token, b.Resolved
+			default:
+				w.queue = append(w.queue, b)
+			}
+			wait.Signal(w.ready)
+		}
+		s.all.mu.Unlock()
+	}
+}
+
+func watchError(e *vipkvpb.WatchError) error {
+	if typed := rpcerr.FromDetail(e.Detail); typed != nil {
+		return typed
+	}
+	return status.Error(max(codes.Code(e.Code), codes.Canceled), e.Message)
+}
+
+// awaitFirst waits until the server has confirmed or refused the watch.
+func (w *activeWatch) awaitFirst(ctx context.Context) error {
+	if err := (wait.Real{}).Await(ctx, w.ready); err != nil {
+		return status.FromContextError(err).Err()
+	}
+	w.stream.all.mu.Lock()
+	defer w.stream.all.mu.Unlock()
+	if len(w.queue) == 0 {
+		return w.err
+	}
+	wait.Signal(w.ready)
+	return nil
+}
+
+// deliver passes the batches to yield, and then stops the watch. It returns nil if yield has returned false.
+func (w *activeWatch) deliver(ctx context.Context, yield func(Batch) bool) error {
+	defer w.stop()
+	s, owed := w.stream, uint32(0)
+	var queue []queuedBatch
+	for {
+		if err := cmp.Or((wait.Real{}).Await(ctx, w.ready), ctx.Err()); err != nil {
+			return err
+		}
+		s.all.mu.Lock()
+		queue, w.queue = w.queue, queue[:0]
+		err := w.err
+		s.all.mu.Unlock()
+		for i, b := range queue {
+			if queue[i] = (queuedBatch{}); !yield(b.Batch) {
+				return nil
+			}
+			if owed += b.bytes; owed >= watchWindowBytes/4 {
+				s.all.mu.Lock()
+				s.unsent.Credit, owed = append(s.unsent.Credit, &vipkvpb.WatchCredit{Id: w.id, Bytes: owed}), 0
+				s.all.mu.Unlock()
+				wait.Signal(s.wake)
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// stop ends the watch, and its stream if that has no other.
+func (w *activeWatch) stop() {
+	s := w.stream
+	s.all.mu.Lock()
+	defer s.all.mu.Unlock()
+	if delete(s.watches, w.id); len(s.watches) == 0 {
+		s.forgetLocked()
+		s.cancel(nil)
+		return
+	}
+	if i := slices.IndexFunc(s.unsent.Start, func(start *vipkvpb.WatchStart) bool { return start.Id == w.id }); i >= 0 {
+		s.unsent.Start = slices.Delete(s.unsent.Start, i, i+1)
+		return
+	}
+	s.unsent.Cancel = append(s.unsent.Cancel, w.id)
+	wait.Signal(s.wake)
+}

@@ -1,0 +1,30 @@
+package node
+
+import (
+	"context"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/vipkv/vipkv/kv/gateway"
+	"github.com/vipkv/vipkv/kv/watch"
+	"github.com/vipkv/vipkv/proto"
+)
+
+// newWatches returns the Watch service. n.admission must be set.
+func (n *Node) newWatches() *gateway.Watches {
+	hub := watch.NewHub(watch.Config{Send: n.member.Router().Send, Now: n.member.Commits().Begin,
+		ClusterID: n.id.Member.Cluster[:], DomainOf: n.domainOf,
+		ClusterVersion: n.member.Version, InUseSince: n.member.InUseSince})
+	n.metrics.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "vipkv_watches", Help: "Watches that this node serves, including calls that wait for a change.",
+	}, func() float64 { return float64(hub.Watches()) }))
+	return &gateway.Watches{Hub: hub, Control: n.admission}
+}
+
+func (n *Node) domainOf(ctx context.Context, t proto.TenantID) (uint64, error) {
+	d, err := n.keyring.Domain(ctx, t)
+	if err != nil {
+		return 0, err
+	}
+	return d.ID(), nil
+}

@@ -1,0 +1,298 @@
+package watch
+
+import (
+	"context"
+	"slices"
+	"sort"
+	"sync"
+	"time"
+
+	"github.com/vipkv/vipkv/proto"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/txn/mvcc"
+)
+
+const (
+	// A loop's round waits for busyWait after changes, which keeps it on the pipe between nodes, and else for idleWait.
+	busyWait = 100 * time.Millisecond
+	idleWait = 3 * time.Second
+	// A loop pauses for idlePause after a round that no watch wanted. After one with gatherChanges or more it pauses for
+	// gatherPause. Rounds then grow with the load, and leave the processors to the writes.
+	idlePause     = 10 * time.Millisecond
+	gatherPause   = 2 * time.Millisecond
+	gatherChanges = 16
+	// pageBytes is the size of the pages that loops and parts read.
+	pageBytes = 256 << 10
+)
+
+// tenantFeeds has the watches of one tenant on this node.
+type tenantFeeds struct {
+	hub    *Hub
+	tenant proto.TenantID
+	users  int // subscriptions; guarded by Hub.mu
+
+	mu            sync.Mutex
+	keys, streams feed
+}
+
+// feed has a tenant's watches on keys, or those on streams.
+type feed struct {
+	*tenantFeeds
+	ofStreams bool
+	watchers  index
+	loops     []*loop // sorted, without overlaps; each has a part
+}
+
+// loop reads the changes of a span round after round, and passes them to its parts.
+type loop struct {
+	feed     *feed
+	bounds   span // the names for which it is responsible; as far as is known, in one range
+	reads    span // covers the parts; within bounds
+	parts    []*part
+	cursor   cursor
+	previous cursor // before the newest page
+	// tail, if set, is where the last range of the loop's only stream begins. Rounds wait there, where records are
+	// appended, so an edit of an older record may take idleWait to arrive.
+	tail string
+	// interrupt cancels the round in flight, and makes the loop discard its result.
+	interrupt context.CancelFunc
+}
+
+// overlapping returns the indexes [first, end) of the loops that overlap a span.
+func (f *feed) overlapping(s span) (first, end int) {
+	first = sort.Search(len(f.loops), func(i int) bool { return f.loops[i].bounds.endsAfter(s.lo) })
+	return first, sort.Search(len(f.loops), func(i int) bool { return !s.endsAfter(f.loops[i].bounds.lo) })
+}
+
+// horizon returns the earliest timestamp, from now on, after which the loops of a span have all changes before them.
+func (f *feed) horizon(s span, now proto.Timestamp) proto.Timestamp {
+	first, end := f.overlapping(s)
+	for _, l := range f.loops[first:end] {
+		now = max(now, l.cursor.horizon())
+	}
+	return now
+}
+
+// attach divides a part among the loops of its span, and starts loops where there are none. The part's cursor must be
+// between rounds. now is a timestamp that was taken after the watch had begun (I3).
+func (f *feed) attach(p *part, now proto.Timestamp) {
+	joined := max(f.horizon(p.span, now), p.cursor.from)
+	for p != nil {
+		l, rest := f.loopAt(p.lo, now), (*part)(nil)
+		if !l.bounds.covers(p.span) {
+			rest = p.divide(l.bounds.hi)
+		}
+		if p.joined = joined; p.cursor.from < joined {
+			p.cursor.to = joined
+			p.lag()
+		}
+		l.add(p)
+		p = rest
+	}
+}
+
+// loopAt returns the loop of a name. A new loop fills the whole gap between its neighbours.
+func (f *feed) loopAt(name string, now proto.Timestamp) *loop {
+	i, _ := f.overlapping(span{lo: name})
+	if i < len(f.loops) && f.loops[i].bounds.contains(name) {
+		return f.loops[i]
+	}
+	l := &loop{cursor: cursor{from: now}}
+	if i > 0 {
+		l.bounds.lo = f.loops[i-1].bounds.hi
+	}
+	if i < len(f.loops) {
+		l.bounds.hi = f.loops[i].bounds.lo
+	}
+	f.insert(l)
+	return l
+}
+
+func (f *feed) insert(l *loop) {
+	l.feed = f
+	i, _ := f.overlapping(l.bounds)
+	f.loops = slices.Insert(f.loops, i, l)
+	f.hub.spawn(l.run)
+}
+
+// add gives the loop a part. If the loop has to read more for it, it widens to a whole prefix, so that many similar
+// watches interrupt it only a few times.
+func (l *loop) add(p *part) {
+	if len(l.parts) == 0 {
+		l.reads = p.span
+	} else if !l.reads.covers(p.span) {
+		l.reads = prefixSpan(l.reads.hull(p.span).prefix()).clip(l.bounds)
+		l.discardRound()
+	}
+	p.loop, p.loopSlot = l, len(l.parts)
+	l.parts = append(l.parts, p)
+}
+
+// remove takes a part from the loop. The loop ends with its last part.
+func (l *loop) remove(p *part) {
+	p.loop, l.parts = nil, removeSlot(l.parts, p, func(p *part) *int { return &p.loopSlot })
+	l.endIfUnused()
+}
+
+func (l *loop) endIfUnused() {
+	if len(l.parts) == 0 {
+		i, _ := l.feed.overlapping(l.bounds)
+		l.feed.loops = slices.Delete(l.feed.loops, i, i+1)
+		l.discardRound()
+	}
+}
+
+func (l *loop) discardRound() {
+	if l.interrupt != nil {
+		l.interrupt()
+	}
+}
+
+// run reads rounds while the loop has parts.
+func (l *loop) run(ctx context.Context) {
+	f, h := l.feed, l.feed.hub
+	q := query{tenant: f.tenant, limit: changesMax, maxBytes: pageBytes, wait: idleWait}
+	for {
+		f.mu.Lock()
+		if len(l.parts) == 0 {
+			f.mu.Unlock()
+			return
+		}
+		round, cancel := h.cfg.Wait.WithTimeout(ctx, 2*roundTimeout+idleWait)
+		discarded := false // guarded by f.mu
+		l.interrupt = func() { discarded = true; cancel() }
+		q.target = target{f.ofStreams, l.reads}
+		at, tail := l.cursor, l.tail
+		f.mu.Unlock()
+
+		p, err := l.read(round, q, at, tail)
+		cancel()
+		pause := time.Duration(0)
+		f.mu.Lock()
+		switch {
+		case discarded:
+		case err != nil: // alone, each part either gets past the error or reports it
+			for len(l.parts) > 0 {
+				l.parts[0].detach(l.cursor)
+			}
+		default:
+			pause = l.advance(p)
+		}
+		f.mu.Unlock()
+		if q.wait = idleWait; len(p.changes) > 0 {
+			q.wait = busyWait
+		}
+		if pause > 0 {
+			_ = h.cfg.Wait.Sleep(ctx, pause) // after the end of ctx, the next round fails
+		}
+	}
+}
+
+// read reads the loop's next page.
+func (l *loop) read(ctx context.Context, q query, at cursor, tail string) (page, error) {
+	if at.to == 0 && tail != "" {
+		probe := q
+		probe.keysOnly, probe.limit = true, 1
+		p, err := l.feed.hub.fetch(ctx, probe, cursor{from: at.from, key: tail})
+		if err != nil || p.next.horizon() == at.from {
+			return page{next: at}, err
+		}
+		at.to = p.next.horizon()
+	}
+	if at.to != 0 {
+		q.wait = 0
+	}
+	return l.feed.hub.fetch(ctx, q, at)
+}
+
+// advance publishes a page, follows a split, and returns how long the loop should pause.
+func (l *loop) advance(p page) (pause time.Duration) {
+	if l.cursor.to == 0 {
+		l.tail = ""
+	}
+	wanted := l.publish(p)
+	if p.rangeEnded && p.next.key != "" && len(l.parts) > 0 {
+		border, inside := mvcc.NameAt([]byte(p.next.key))
+		if inside {
+			l.tail = p.next.key
+			l.cut(string(border) + "\x00") // (I2)
+		}
+		l.cut(string(border))
+	}
+	switch {
+	case p.next.to != 0:
+	case len(p.changes) > 0 && !wanted:
+		return idlePause
+	case len(p.changes) == 0 || len(p.changes) >= gatherChanges:
+		return gatherPause
+	}
+	return 0
+}
+
+// publish passes the changes of a page to the parts that want them, and reports whether there are any.
+func (l *loop) publish(pg page) bool {
+	var touched []*part
+	for _, c := range pg.changes {
+		var bare *vipkvpb.Change
+		l.feed.watchers.each(c.Key, func(w *watcher) {
+			p := w.partAt(c.Key)
+			if p.loop != l || proto.Timestamp(c.Version) <= p.joined {
+				return
+			}
+			if len(p.matched) == 0 {
+				touched = append(touched, p)
+			}
+			if !w.keysOnly {
+				p.matched = append(p.matched, c)
+				return
+			}
+			if bare == nil {
+				bare = withoutValue(c)
+			}
+			p.matched = append(p.matched, bare)
+		})
+	}
+	l.previous, l.cursor = l.cursor, pg.next
+	for _, p := range touched {
+		changes := p.matched
+		if p.matched = nil; !p.offer(changes) {
+			p.detach(l.previous)
+		}
+	}
+	return len(touched) > 0
+}
+
+func withoutValue(c *vipkvpb.Change) *vipkvpb.Change {
+	bare := &vipkvpb.Change{Kind: c.Kind, Key: c.Key, Version: c.Version, ExpiresMs: c.ExpiresMs,
+		Truncated: c.Truncated, FloorSeq: c.FloorSeq, KeepMs: c.KeepMs}
+	if r := c.Record; r != nil {
+		bare.Record = &vipkvpb.Record{Seq: r.Seq, ClientId: r.ClientId, Version: r.Version, State: r.State,
+			AppendedVersion: r.AppendedVersion}
+	}
+	return bare
+}
+
+// cut gives the names from border on to a new loop, which continues at the same cursor.
+func (l *loop) cut(border string) {
+	if len(l.parts) == 0 || border <= l.bounds.lo || !l.bounds.endsAfter(border) {
+		return
+	}
+	right := &loop{bounds: span{border, l.bounds.hi}, cursor: l.cursor}
+	parts := l.parts
+	l.bounds.hi, l.parts = border, nil
+	for _, p := range parts {
+		switch {
+		case p.lo >= border:
+			right.add(p)
+		case p.endsAfter(border):
+			right.add(p.divide(border))
+			l.add(p)
+		default:
+			l.add(p)
+		}
+	}
+	l.endIfUnused()
+	if len(right.parts) > 0 {
+		l.feed.insert(right)
+	}
+}
