@@ -65,7 +65,8 @@ func (w *Watches) Subscribe(stream vipkvpb.Watch_SubscribeServer) error {
 	if err := share.WaitForChanges(); err != nil {
 		return err
 	}
-	s := &subscriber{control: w.Control, share: share, stream: stream, principal: share.Principal, checkedAt: time.Now()}
+	s := &subscriber{control: w.Control, share: share, stream: stream, principal: share.Principal,
+		checkedAt: time.Now(), sentAt: time.Now()}
 	s.Subscription = w.Hub.Subscribe(share.Principal.Tenant(), share.WatchBudget(), s.describe)
 	defer s.Close()
 	received := make(chan struct{})

@@ -55,7 +55,9 @@ func (m rpc) opensPipe() bool {
 }
 
 // ofTenants reports whether the method is for tenants. Except for the pipe, all others must be for operators only.
-func (m rpc) ofTenants() bool { return m.Parent().Name() == "KV" || m.Parent().Name() == "Streams" }
+func (m rpc) ofTenants() bool {
+	return slices.Contains([]protoreflect.Name{"KV", "Streams", "Watch"}, m.Parent().Name())
+}
 
 func (m rpc) readOnly() bool {
 	options, _ := m.Options().(*descriptorpb.MethodOptions)
@@ -88,6 +90,8 @@ func fillNames(m protoreflect.Message, name string) (named bool) {
 		switch {
 		case f.Message() != nil && f.IsList():
 			named = fillNames(m.Mutable(f).List().AppendMutable().Message(), name) || named
+		case f.Name() == "target":
+			named = fillNames(m.Mutable(f).Message(), name) || named
 		case f.Kind() != protoreflect.BytesKind:
 		case f.Name() == "end":
 			m.Set(f, protoreflect.ValueOfBytes([]byte(name+"z")))
@@ -123,7 +127,11 @@ func callByGRPC(ctx context.Context, conn *grpc.ClientConn, m rpc, request []byt
 	if err := stream.RecvMsg(out); err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	}
-	return out.ProtoReflect().GetUnknown(), nil
+	var watches vipkvpb.SubscribeResponse // reports the refusal of a watch in an event
+	if m.Name() == "Subscribe" && gproto.Unmarshal(out.ProtoReflect().GetUnknown(), &watches) == nil && len(watches.Events) > 0 {
+		err = status.Error(codes.Code(watches.Events[0].Error.GetCode()), watches.Events[0].Error.GetMessage())
+	}
+	return out.ProtoReflect().GetUnknown(), err
 }
 
 // openPipe returns when the node has accepted or refused a pipe.
@@ -241,7 +249,9 @@ func TestEveryRPCWithEveryCredential(t *testing.T) {
 	tenant := only(func(m rpc, _ bool) bool { return m.ofTenants() })
 	inside := only(func(m rpc, named bool) bool { return m.ofTenants() && named || revealsNothing(m) })
 	outside := only(func(m rpc, _ bool) bool { return revealsNothing(m) })
-	reader := only(func(m rpc, _ bool) bool { return m.ofTenants() && m.readOnly() && m.Name() != "Progress" })
+	reader := only(func(m rpc, _ bool) bool {
+		return m.ofTenants() && m.readOnly() && m.Name() != "Progress" && m.Parent().Name() != "Watch"
+	})
 	viewer := only(func(m rpc, _ bool) bool { return !m.ofTenants() && m.readOnly() })
 	nothing := only(func(rpc, bool) bool { return false })
 

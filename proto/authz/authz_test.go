@@ -58,17 +58,18 @@ func TestRules(t *testing.T) {
 	}
 	writes := map[string]string{
 		"KV":      "Put Delete DeleteRange Add AddExpiring SetMax Lock Commit SetBarrier ReleaseBarrier",
-		"Streams": "Append AppendRemembered BatchAppend Replace Redact Truncate Retain",
+		"Streams": "Append AppendRemembered BatchAppend Replace Redact Truncate Retain DeleteStream",
 		"Admin": "DecommissionNode MarkNodeDead PlaceTenant ConfirmTenantPlacement MoveReplica CancelOperator " +
 			"CreateLimitedCredential SetRole DeleteRole AddTokenKey RevokeTokenKey " +
 			"MergeRange VerifyRange ConfirmRecovery " +
 			"CreateTenant CreateCredential RevokeCredential SuspendTenant ResumeTenant DeleteTenant " +
 			"ActivateRootKey ReplaceAuthority EndAuthority TransferLeader SplitRange CreateJoinToken CorrectClock " +
-			"SetQuota SetTenantRetention " +
+			"SetQuota SetTenantRetention SetTenantHistory " +
 			"RemoveNode DrainNode FinishUpgrade ChangeSettings",
 	}
+	reads["Watch"], reads["Admin"] = "Changes Subscribe", reads["Admin"]+" GetTenantHistory"
 	want := map[string]Rule{}
-	for _, service := range []string{"KV", "Streams", "Admin"} {
+	for _, service := range []string{"KV", "Streams", "Watch", "Admin"} {
 		admin, role := service == "Admin", RoleTenant
 		if admin {
 			role = RoleAdmin
