@@ -147,8 +147,8 @@ func TestWatchKeysThroughSplitsAndRestarts(t *testing.T) {
 		t.Fatalf("pages %q, want %q", got, want)
 	}
 	for i := range 3 {
-		c.stop(i)
-		c.start(i)
+		c.stop(i + 1)
+		c.start(i + 1)
 		c.set(acme, "u/z", fmt.Sprint("after ", i))
 		for want := fmt.Sprint("put u/z after ", i); !slices.Contains(f.take(1), want); {
 		}
