@@ -88,7 +88,7 @@ func TestRememberedIDsOutliveSplitsAndTruncation(t *testing.T) {
 	want(withIDs("s", "a", "b"), 204, false)
 }
 
-func TestRememberedIDsAreBounded(t *testing.T) {
+func TestRememberedIDsAreBoundedAndCollected(t *testing.T) {
 	c, name := newCluster(), strings.Repeat("n", 1000)
 	batch := func(n int) *vipkvpb.AppendRequest {
 		r := withIDs(name)
@@ -114,8 +114,12 @@ func TestRememberedIDsAreBounded(t *testing.T) {
 	if got, err := c.remember(batch(0), hourMillis); err != nil || !got.Duplicate {
 		t.Fatalf("a retry in a full stream: %v, %v", got, err)
 	}
+	before := c.bytes[0]
 	c.tick(full.RetryAfterMs + 24*hourMillis)
 	c.collectAllNow(t)
+	if freed := before - c.bytes[0]; freed < int64(full.Bytes) {
+		t.Errorf("%d bytes were freed, but the ids took %d", freed, full.Bytes)
+	}
 	if _, err := c.remember(batch(n), hourMillis); err != nil {
 		t.Error(err)
 	}
@@ -161,4 +165,26 @@ func TestAddExpiring(t *testing.T) {
 		t.Errorf("a retry has made the key again, until %d", got)
 	}
 	add(&vipkvpb.AddExpiringRequest{By: 5}, 5)
+}
+
+// A stream that is made again follows the tenant's default retention, and knows no ids of the deleted one.
+func TestNewStreamInheritsNothing(t *testing.T) {
+	c := newCluster()
+	for round := range uint64(2) {
+		if got, err := c.remember(withIDs("s", "a"), weekMillis); err != nil || got.Duplicate || got.FirstSeq != round+1 {
+			t.Fatalf("round %d: %v, %v", round, got, err)
+		}
+		if got, err := c.remember(withIDs("s", "a"), weekMillis); err != nil || !got.Duplicate {
+			t.Fatalf("round %d, sent again: %v, %v", round, got, err)
+		}
+		if h, err := c.head("s"); err != nil || h.KeepSet {
+			t.Fatalf("round %d: %v, %v", round, h, err)
+		}
+		for _, r := range []*mvcc.Request{{Message: &vipkvpb.RetainRequest{Stream: []byte("s")}},
+			{Message: &vipkvpb.DeleteStreamRequest{Stream: []byte("s")}}} {
+			if _, err := c.do(r); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
 }
