@@ -60,13 +60,13 @@ type roundWaiter struct {
 	wake chan struct{}
 }
 
-// noteWrites records the writes of a proposal whose outcome is err.
-func (l *lane) noteWrites(cmd *internalpb.Command, err error) {
+// noteWrites records the batch of a proposal whose outcome is err.
+func (l *lane) noteWrites(cmd *internalpb.Command, encoded []byte, err error) {
 	r := l.recent.Load()
 	if r == nil {
 		return
 	}
-	batch, decodeErr := storage.Decode(cmd.GetWrite().GetBatch())
+	batch, decodeErr := storage.Decode(encoded)
 	if err != nil || decodeErr != nil || cmd.EvalTerm != r.term || cmd.EpochVersion != r.epoch || !r.note(&batch) {
 		r.end()
 		l.recent.CompareAndSwap(r, nil)

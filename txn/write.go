@@ -104,10 +104,11 @@ func (e *Executor) runGroup(ctx context.Context, l *lane, g *group) {
 		e.startGroups(ctx, l)
 	}
 	if err == nil && cmd != nil {
-		endChange := e.newest.beginChange(cmd.GetWrite().GetBatch())
+		batch := cmd.GetWrite().GetBatch() // propose may turn cmd into an entry of several groups
+		endChange := e.newest.beginChange(batch)
 		err = e.propose(ctx, l.id.rangeID, g, cmd)
 		endChange()
-		l.noteWrites(cmd, err)
+		l.noteWrites(cmd, batch, err)
 		for _, w := range g.writes {
 			w.replicated = true
 		}
