@@ -155,6 +155,10 @@ accept: ## the long acceptance run with real processes and kills (MESSAGES=FILE:
 
 bench: build build-bench ## compare with etcd, in 15 minutes (BENCH=-help shows the flags)
 	bin/bench $(BENCH)
+	$(if $(BENCH),,$(MAKE) bench-watch)
+
+bench-watch: build build-bench ## compare watches with those of etcd (three minutes)
+	bin/bench -watches -keys 10000 $(BENCH)
 
 bench-all: build build-bench ## compare with etcd, with more measurements (half an hour)
 	bin/bench -all $(BENCH)
@@ -231,7 +235,7 @@ clean: ## remove bin/ and cached test results (the data in DATA stays)
 	rm -rf bin
 	go clean -testcache
 
-.PHONY: help build dist run test test-quick test-all unit long race sim mutants mutants-full nullcipher no-faults processes machines chaos chaos-short chaos-hour \
+.PHONY: help bench-watch build dist run test test-quick test-all unit long race sim mutants mutants-full nullcipher no-faults processes machines chaos chaos-short chaos-hour \
 	failover neighbour way costs cpu chaos-smoke bubble bubble-day soak soak-short sales-day accept bench bench-all bench-contention bench-growth bench-saturated \
 	bench-others bench-large bench-restart build-bench load fuzz-short lint proto proto-check govulncheck clean \
 	upgrade api-check sample density

@@ -28,7 +28,7 @@ type Edit struct {
 
 // All lists all mutants.
 func All() []Mutant {
-	return slices.Concat(kvMutants(), evaluationMutants(), transactionMutants(), pastReadMutants(),
+	return slices.Concat(kvMutants(), evaluationMutants(), transactionMutants(), pastReadMutants(), watchMutants(),
 		placementMutants(), replicaMutants(), leaseMutants(), engineMutants(), mergeMutants())
 }
 
@@ -49,6 +49,7 @@ const (
 	equality     = "replica-equality"
 	evalTerm     = "eval-term"
 	fatal        = "fatal"
+	feeds        = "feeds"
 	finalRead    = "final-read"
 	history      = "history"
 	invariant    = "invariant"

@@ -36,6 +36,10 @@ var (
 )
 
 func TestMain(m *testing.M) {
+	if arguments := os.Getenv(botVariable); arguments != "" {
+		fmt.Fprintln(os.Stderr, "bot:", runBot(strings.Fields(arguments)))
+		os.Exit(1)
+	}
 	set = settings{
 		data:   flag.String("data", "", "file of messages to import, as vipkv import wants it; empty: made up"),
 		rounds: flag.Int("rounds", 3, "how often all nodes are killed at once"),

@@ -29,6 +29,7 @@ const (
 	Panic           = "panic"               // the code does not panic
 	Past            = "past"                // garbage collection changes no readable data
 	Script          = "script"              // a script gets the answers that it expects
+	Feeds           = "feeds"               // watches deliver exactly the commits, and none at or below a resolved timestamp
 	Versions        = "versions"            // the cluster's version never passes the format of a store
 	Residency       = "residency"           // a store that confirms that a tenant has left has none of its rows
 	Invariant       = "invariant"           // any other condition

@@ -35,6 +35,7 @@ type cluster struct {
 	nemesis        *nemesis
 	upgrade        *upgrade
 	policies       *policies
+	feeds          *feeds // nil unless the run has watches
 	history        []history.Op
 	counts         Counts
 	codec          *encryption.Codec

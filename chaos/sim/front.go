@@ -22,10 +22,12 @@ import (
 	"github.com/vipkv/vipkv/kv/gateway"
 	"github.com/vipkv/vipkv/kv/gateway/admission"
 	"github.com/vipkv/vipkv/kv/member"
+	"github.com/vipkv/vipkv/kv/watch"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/authz"
 	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/raftstore"
 	"github.com/vipkv/vipkv/raftstore/engine"
 	"github.com/vipkv/vipkv/raftstore/replica"
@@ -40,6 +42,7 @@ type front struct {
 	proc     *process
 	calls    *raftstore.Calls
 	member   *member.Member
+	hub      *watch.Hub
 	services services
 	joined   bool            // the store is a member, and its services run
 	answered map[uint64]bool // ids of the proposals and reads that were answered
@@ -158,7 +161,10 @@ func (f *front) assemble(id engine.Identity) {
 	g := gateway.New(gateway.Config{Router: f.member.Router(), ClusterVersion: f.member.Version,
 		Commits: f.member.Commits(), NowMs: f.member.ClusterMs, Wait: f.proc})
 	f.member.Register(registrar{f.services, nil})
-	g.Register(registrar{f.services, gateway.Unary(admission.New(admit))})
+	control := admission.New(admit)
+	g.Register(registrar{f.services, gateway.Unary(control)})
+	f.hub = f.newHub()
+	vipkvpb.RegisterWatchServer(registrar{f.services, gateway.Unary(control)}, &gateway.Watches{Hub: f.hub, Control: control})
 	f.proc.Go(func() { f.calls.RunSplits(context.Background()) })
 	for _, loop := range f.member.Loops() {
 		f.proc.Go(func() { mustSucceed(loop(context.Background())) })

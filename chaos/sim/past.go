@@ -28,6 +28,7 @@ func (s *store) commit(b *storage.Batch, sync bool) error {
 	if err := s.engine.Commit(b, sync); err != nil {
 		return err
 	}
+	s.c.feeds.applied(b)
 	for i, state := range states {
 		s.c.count("collections of garbage")
 		after := s.visibleVersions(state)

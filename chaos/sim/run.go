@@ -53,6 +53,7 @@ func Run(o Options, log func(format string, args ...any)) (res Result) {
 	c.formed = true
 	c.startClients()
 	c.startScript()
+	c.startFeeds()
 	c.upgrade.start()
 	if o.Upper.SplitEarly {
 		for at := 200 * ms; at < o.Duration; at += min(at, 3*sec) {
@@ -98,6 +99,9 @@ func (c *cluster) awaitConvergence() {
 		}
 		if why == "" {
 			why = c.upgrade.whyNotEnded()
+		}
+		if why == "" {
+			why = c.feeds.whyNotComplete()
 		}
 		if why == "" && c.inFlight > 0 {
 			why = "operations of clients have not ended"

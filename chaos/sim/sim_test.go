@@ -53,6 +53,7 @@ func focused(t *testing.T, seed uint64, focus string) Options {
 	u.BusyFrom = 0
 	u.Workloads, u.Script, u.Clients, u.SplitEarly = nil, "", 4, true
 	u.FinishAfterNS, u.MergeGapNS = 0, 0
+	u.Feeds = false
 	for word := range strings.FieldsSeq(focus) {
 		switch {
 		case slices.Contains(workload.Names(), word):
@@ -65,6 +66,8 @@ func focused(t *testing.T, seed uint64, focus string) Options {
 			o.Quirks, o.Duration = append(o.Quirks, fault.Quirk(word)), 15*sec
 		case word == "short-history":
 			u.HistoryNS, o.Duration = 6*sec, 15*sec
+		case word == "feeds":
+			u.Feeds = true
 		case word == "probe-reads":
 			o.ProbeReads = true
 		case word == "fast":

@@ -31,6 +31,7 @@ type UpperOptions struct {
 	// FinishAfterNS, unless it is 0, starts the cluster at version 1, and finishes its upgrade this long after the
 	// clients have started.
 	FinishAfterNS int64
+	Feeds         bool // watches follow the tenant's keys and streams
 	// MergeGapNS, unless it is 0, is the mean time between two steps of the merger. The driver then merges by itself too.
 	MergeGapNS int64
 }
@@ -56,6 +57,7 @@ func drawUpper(seed uint64) UpperOptions {
 		Script:        oneOf(r, scriptNames()...),
 		FinishAfterNS: oneOf(r, 0, between(r, 1, 15000)*ms),
 		MergeGapNS:    oneOf[int64](r, 0, 300, 1000) * ms,
+		Feeds:         seed%2 == 0,
 	}
 }
 

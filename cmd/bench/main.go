@@ -51,6 +51,7 @@ type options struct {
 	keys, restartGiB        int
 	windows, ranges         int
 	saturateFor             time.Duration
+	watches                 bool
 }
 
 func parseFlags() (o options, err error) {
@@ -66,6 +67,7 @@ func parseFlags() (o options, err error) {
 	flag.StringVar(&o.peerName, "peer", "etcd", "the `system` to compare with: etcd, nats or redis")
 	flag.IntVar(&o.keys, "keys", defaultKeys, "number of keys; targets apply only to the default")
 	flag.IntVar(&o.restartGiB, "restart", 0, "measure the restart of a node with `GiB` of data")
+	flag.BoolVar(&o.watches, "watches", false, "measure watches instead of the other cells")
 	all := flag.Bool("all", false, "also measure cells without a target")
 	only := flag.String("only", "",
 		"measure only the cells whose \"workload, callers\" matches, such as '^(put|get), 64$'")
@@ -84,6 +86,8 @@ func parseFlags() (o options, err error) {
 		return o, fmt.Errorf("-keys must be above %d", scanKeys)
 	case (o.ranges > 0 || o.restartGiB > 0) && !o.targetsApply():
 		return o, errors.New("-ranges and -restart cannot be combined with -peer or -keys")
+	case o.watches && o.peerName != "etcd":
+		return o, errors.New("-watches cannot be combined with -peer")
 	case o.windows < 1 || o.window < 100*time.Millisecond:
 		return o, errors.New("-windows must be at least 1, and -window at least 100ms")
 	}
@@ -133,6 +137,9 @@ func run(ctx context.Context) (err error) {
 	}
 	if err := b.start(ctx, dir); err != nil {
 		return err
+	}
+	if o.watches {
+		return b.compareWatches(ctx)
 	}
 	r.Peer = b.baseline.name
 	r.printHead(os.Stdout)
