@@ -18,6 +18,7 @@ type contents struct {
 	Metrics []string // each as its name, its type and the names of its labels
 	Tenants []*tenant
 
+	Watched  []byte            `json:",omitempty"` // a token of the first tenant, from before the past of its stream "gone"
 	Metered  bool              `json:",omitempty"` // the tenant shop has a quota and usage, and new tenants have a quota
 	Settings map[string]string `json:",omitempty"` // those that were set for the cluster
 }

@@ -66,6 +66,9 @@ func TestWriteSample(t *testing.T) {
 		fillers[1].appended("remembered", records, done)
 		must(t, admin.SetTenantRetention(ctx, "chat", 20*year))
 	}
+	if format >= version.Watches {
+		sample.Watched = fillers[0].addPast()
+	}
 	if sample.Metered = format >= version.Quotas; sample.Metered {
 		addQuotas(t, admin)
 	}
