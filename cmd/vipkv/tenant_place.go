@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -18,8 +19,11 @@ const tenantPlaceHelp = `Says where a tenant's data belongs, or shows that if no
 are those of vipkv start --locality. A node with the label pool holds only the tenants that
 require its pool.
 
-Each call replaces the whole policy. A policy that the cluster cannot meet is kept and never
-weakened: vipkv status says what is missing, and the data stays where it is meanwhile.
+Each call replaces the whole policy. It is refused if it would drop the required labels or
+two of five replicas because their flag is left out; --require none and --replicas 3 drop them.
+
+A policy that the cluster cannot meet is kept and never weakened: vipkv status says what is
+missing, and the data stays where it is meanwhile.
 
 With --wait, the command returns when all ranges have moved, and the nodes that the policy
 excludes have deleted and compacted their copies. It exits with 4 if the policy cannot be met.
@@ -45,6 +49,9 @@ func newTenantPlace(a *app) *cobra.Command {
 			if policy.Replicas != 3 && policy.Replicas != 5 {
 				return usagef("", "--replicas must be 3 or 5")
 			}
+			if slices.Equal(require, []string{"none"}) {
+				require = nil
+			}
 			if policy.Require, err = parseLabels("require", require); err != nil {
 				return err
 			}
@@ -59,6 +66,12 @@ func newTenantPlace(a *app) *cobra.Command {
 			var p *vipkvpb.TenantPlacement
 			switch {
 			case set:
+				if p, err = cl.Admin().TenantPlacement(c.Context(), name); err != nil {
+					break
+				}
+				if err := refuseOmissions(name, p.Policy, changed); err != nil {
+					return err
+				}
 				p, err = cl.Admin().PlaceTenant(c.Context(), name, policy)
 			case reset:
 				p, err = cl.Admin().PlaceTenant(c.Context(), name, nil)
@@ -77,13 +90,27 @@ func newTenantPlace(a *app) *cobra.Command {
 		},
 	}
 	f := c.Flags()
-	f.StringArrayVar(&require, "require", nil, "labels that the node of each replica must have: KEY=VALUE,...")
+	f.StringArrayVar(&require, "require", nil, "labels that the node of each replica must have: KEY=VALUE,... or none")
 	f.StringArrayVar(&leaders, "leaders", nil, "labels of the nodes that should lead: KEY=VALUE,...")
 	f.Uint32Var(&policy.Replicas, "replicas", 3, "number of replicas: 3 or 5")
 	f.BoolVar(&reset, "reset", false, "remove the policy")
 	f.BoolVar(&wait, "wait", false, "return when the data has moved, and the old copies are gone")
 	f.DurationVar(&waitMax, "wait-max", 0, "like --wait, but give up after this time")
 	return c
+}
+
+// refuseOmissions fails if the tenant's policy, which may be nil, would become weaker because a flag was left out. The
+// data would begin to leave its pool or region at once.
+func refuseOmissions(name string, old *vipkvpb.PlacementPolicy, given func(flag string) bool) error {
+	switch labels := schedule.Labels(old.GetRequire()).String(); {
+	case labels != "" && !given("require"):
+		return failf(exitConflict, "add --require "+shellQuote(labels)+" to keep that, or --require none",
+			"tenant %s requires %s, and this call would replace its whole policy", name, labels)
+	case old.GetReplicas() == 5 && !given("replicas"):
+		return failf(exitConflict, "add --replicas 5 to keep them, or --replicas 3",
+			"tenant %s asks for 5 replicas, and this call would replace its whole policy", name)
+	}
+	return nil
 }
 
 // parseLabels reads the values of a flag that may be repeated, each of the form KEY=VALUE,KEY=VALUE.

@@ -254,7 +254,7 @@ func (p *Planner) repairOne(r *Range) {
 		return
 	}
 	if until, backingOff := p.backoff[o.rangeID]; backingOff {
-		p.note(r, fmt.Sprintf("%s: the last attempt timed out; the next begins in %d ticks",
+		p.note(r, fmt.Sprintf("%s: the last attempt timed out or was cancelled; the next begins in %d ticks",
 			o.kind, until-p.tick))
 		return
 	}
