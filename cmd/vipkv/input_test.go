@@ -35,9 +35,12 @@ func TestEveryFlagReadsDaysAndDecimalNumbers(t *testing.T) {
 	visit = func(c *cobra.Command) {
 		c.LocalFlags().VisitAll(func(f *pflag.Flag) {
 			text, want := "010", "10"
+			_, past := f.Value.(pastTime)
 			switch kind := f.Value.Type(); {
 			case kind == "duration":
 				text, want = "7d", "168h0m0s 7d"
+			case past:
+				text, want = "1970-01-02T00:00:00Z", "1970-01-02T00:00:00.000Z"
 			case kind == "intSlice":
 				want = "[10]"
 			case kind == "size":

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"testing"
+	"time"
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/raftstore"
@@ -16,7 +17,8 @@ func TestCloseDoesNotPanicAfterAFailedAssemble(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := m.Assemble(&raftstore.Calls{}, StoreInfo{}, nil); err == nil {
+	calls := raftstore.NewCalls(raftstore.CallsConfig{Clock: func() time.Duration { return 0 }})
+	if err := m.Assemble(calls, StoreInfo{}, nil); err == nil {
 		t.Fatal("Assemble accepted an empty configuration of the oracle: the test proves nothing")
 	}
 	m.Close()
