@@ -15,6 +15,7 @@ import (
 	"github.com/vipkv/vipkv/proto/storage"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/proto/wait"
+	"github.com/vipkv/vipkv/raftstore/engine"
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
 
@@ -31,15 +32,15 @@ const (
 func (v *Verifier) Quarantine(ctx context.Context, req *internalpb.QuarantineRequest) (*internalpb.Empty, error) {
 	defer wait.Signal(v.wakeEvictions)
 	for {
-		suspects, err := v.suspects(req)
+		suspects, err := findSuspects(v.cfg.Engine, req)
 		if err != nil {
 			return nil, plain(err)
 		}
 		if len(suspects) == 0 {
 			return &internalpb.Empty{}, rpcerr.Encode(v.cfg.Engine.Commit(&storage.Batch{}, true))
 		}
-		for _, st := range suspects {
-			if err := v.cfg.Store.Quarantine(ctx, st.Range, st.Replica); err != nil {
+		for _, s := range suspects {
+			if err := v.cfg.Store.Quarantine(ctx, proto.RangeID(s.RangeId), proto.ReplicaID(s.ReplicaId)); err != nil {
 				return nil, plain(err)
 			}
 		}
@@ -49,24 +50,27 @@ func (v *Verifier) Quarantine(ctx context.Context, req *internalpb.QuarantineReq
 	}
 }
 
-// suspects returns the replicas in the request's span whose quarantine is not in the engine yet.
-func (v *Verifier) suspects(req *internalpb.QuarantineRequest) (suspects []*replica.Status, err error) {
+// findSuspects returns the replicas in the request's span whose quarantine is not in the engine yet. It reads one view
+// of the engine, because the right-hand side of a split has no status for a while after its creation.
+func findSuspects(e engine.Engine, req *internalpb.QuarantineRequest) (suspects []*internalpb.ReplicaRef, err error) {
+	view := e.NewView()
+	defer func() { err = errors.Join(err, view.Close()) }()
+	ids, err := replica.Ranges(view)
+	if err != nil {
+		return nil, err
+	}
 	before := func(key, end []byte) bool { return len(end) == 0 || bytes.Compare(key, end) < 0 }
-	v.cfg.Store.Statuses(func(st *replica.Status) bool {
-		d := st.Descriptor
-		replaced := uint64(st.Range) == req.Replica.GetRangeId() && uint64(st.Replica) != req.Replica.GetReplicaId()
-		if d == nil || replaced || !before(d.Start, req.End) || !before(req.Start, d.End) {
-			return true
+	for _, id := range ids {
+		s, err := replica.ReadState(view, id)
+		if err != nil {
+			return nil, err
 		}
-		state, readErr := replica.ReadState(v.cfg.Engine, st.Range)
-		if readErr == nil && !state.Quarantined {
-			suspects = append(suspects, st)
-		} else if !errors.Is(readErr, storage.ErrNotFound) {
-			err = readErr
+		replaced := uint64(id) == req.Replica.GetRangeId() && s.ReplicaId != req.Replica.GetReplicaId()
+		if !s.Quarantined && !replaced && before(s.Desc.Start, req.End) && before(req.Start, s.Desc.End) {
+			suspects = append(suspects, &internalpb.ReplicaRef{RangeId: uint64(id), ReplicaId: s.ReplicaId})
 		}
-		return err == nil
-	})
-	return suspects, err
+	}
+	return suspects, nil
 }
 
 // runUpkeep asks for the eviction of this store's quarantined replicas, frees old pins and counts the alarms.

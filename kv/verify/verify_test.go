@@ -116,3 +116,26 @@ func TestDigestsShareOneRate(t *testing.T) {
 		t.Errorf("pauses of %v, %v and %v", a, b, later)
 	}
 }
+
+// Range 2 was compared as [b,y). It has split just before its quarantine, and range 3 has not started yet.
+func TestTheRightHandSideOfAFreshSplitIsASuspect(t *testing.T) {
+	e, err := engine.OpenMem(engine.NewMemDisk(), engine.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer e.Close()
+	var b storage.Batch
+	for id, span := range map[proto.RangeID]string{2: "bm", 3: "my", 4: "yz", 5: "ab"} {
+		encoded, _ := gproto.Marshal(&internalpb.RangeState{ReplicaId: 7, Quarantined: id == 2,
+			Desc: &internalpb.Descriptor{RangeId: uint64(id), Start: []byte(span[:1]), End: []byte(span[1:])}})
+		b.Set(keys.Local(id, keys.KindApplied), encoded)
+	}
+	if err := e.Commit(&b, false); err != nil {
+		t.Fatal(err)
+	}
+	got, err := findSuspects(e, &internalpb.QuarantineRequest{Start: []byte("b"), End: []byte("y"),
+		Replica: &internalpb.ReplicaRef{RangeId: 2, ReplicaId: 7}})
+	if err != nil || len(got) != 1 || got[0].RangeId != 3 || got[0].ReplicaId != 7 {
+		t.Fatalf("suspects: %v, %v; want replica 7 of range 3", got, err)
+	}
+}
