@@ -10,8 +10,8 @@ import (
 )
 
 // Replay calls replica.Replay on the engine of a stopped store. It syncs nothing.
-func Replay(e engine.Engine, store proto.StoreID, whole map[proto.RangeID]bool) error {
+func Replay(e engine.Engine, store proto.StoreID, survivors []storage.Reader, whole map[proto.RangeID]bool) error {
 	cfg := replica.DefaultConfig()
 	cfg.Store, cfg.Reader, cfg.Logger = store, e, raftLogger{slog.New(slog.DiscardHandler)}
-	return replica.Replay(cfg, whole, func(b *storage.Batch) error { return e.Commit(b, false) })
+	return replica.Replay(cfg, survivors, whole, func(b *storage.Batch) error { return e.Commit(b, false) })
 }

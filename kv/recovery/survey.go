@@ -97,12 +97,16 @@ func last(a, b bool) int {
 func replayAll(ctx context.Context, stores []*store, current bool) ([]*held, error) {
 	best, whole := map[proto.RangeID]*store{}, map[proto.RangeID]bool{}
 	forced := map[*store]map[proto.RangeID]bool{}
+	var survivors []storage.Reader
+	for _, st := range stores {
+		survivors = append(survivors, st.e)
+	}
 	for round := 0; ; round++ {
 		tombstones := map[proto.StoreID]map[proto.RangeID]*internalpb.Tombstone{}
 		for _, st := range stores {
 			err := ctx.Err()
 			if err == nil && (round == 0 || forced[st] != nil) {
-				err = raftstore.Replay(st.e, st.id.StoreID, forced[st])
+				err = raftstore.Replay(st.e, st.id.StoreID, survivors, forced[st])
 			}
 			if err == nil {
 				tombstones[st.id.StoreID], err = replica.Tombstones(st.e)
@@ -141,6 +145,9 @@ func replayAll(ctx context.Context, stores []*store, current bool) ([]*held, err
 		if len(forced) == 0 {
 			for _, h := range all {
 				h.whole = whole[h.id()] && best[h.id()] == h.store && h.state.AppliedIndex == h.lastIndex
+				if f := h.state.Freeze; f != nil { // after a merge, the left-hand range has taken the writes to these keys
+					h.whole = h.whole && whole[proto.RangeID(f.LeftRangeId)]
+				}
 			}
 			return all, nil
 		}

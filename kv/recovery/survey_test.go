@@ -174,3 +174,48 @@ func TestAMergeAtTheEndOfTheLog(t *testing.T) {
 	frozen.tail = []*internalpb.Command{step(internalpb.MergeCommand_THAW), put(4, "y")}
 	expect(t, "2:@1 behind a, 3:m@1 behind y", storeWith(t, 1, system(), left, frozen))
 }
+
+// merging returns ranges 2 and 3 during an attempt to merge, and a function that makes its entries.
+func merging() (left, right crafted, step func(internalpb.MergeCommand_Step) *internalpb.Command) {
+	attempt := &internalpb.Merge{Attempt: 9, Phase: internalpb.Merge_PREPARING, Right: desc(3, 2, "m", "")}
+	left, right = of(desc(2, 2, "<", "m"), 6), of(desc(3, 3, "m", ""), 6)
+	left.state.Merge, right.state.Freeze = attempt, &internalpb.Freeze{LeftRangeId: 2, Attempt: 9}
+	return left, right, func(s internalpb.MergeCommand_Step) *internalpb.Command {
+		return &internalpb.Command{Kind: &internalpb.Command_Merge{
+			Merge: &internalpb.MergeCommand{Step: s, Merge: attempt, LeftRangeId: 2}}}
+	}
+}
+
+// A leader repeats COMMIT until it has applied the attempt's decision. The writes after such an entry count.
+func TestWritesAfterACommitWithoutEffectAreKept(t *testing.T) {
+	left, right, step := merging()
+	commit := step(internalpb.MergeCommand_COMMIT)
+	merged := of(desc(2, 4, "<", ""), 6, commit, put(4, "x"))
+	merged.state.Merge = &internalpb.Merge{Attempt: 9, Phase: internalpb.Merge_MERGED, Right: left.state.Merge.Right}
+	expect(t, "2:@1 behind x", storeWith(t, 1, system(), merged))
+
+	left.tail = []*internalpb.Command{step(internalpb.MergeCommand_ABORT), commit, put(2, "a")}
+	right.tail = []*internalpb.Command{step(internalpb.MergeCommand_THAW), put(4, "y")}
+	expect(t, "2:@1 behind a, 3:m@1 behind y", storeWith(t, 1, system(), left, right))
+}
+
+// Once a range has merged, the writes to its keys are in the log of the left-hand range.
+func TestAFrozenRangeIsWholeOnlyIfItsNeighbourIs(t *testing.T) {
+	left, right, step := merging()
+	expect(t, "2:@1 whole, 3:m@1 whole", storeWith(t, 1, system(), left, right), storeWith(t, 2, left, right))
+	bad, _, _ := merging()
+	bad.state.Quarantined, bad.tail = true, []*internalpb.Command{step(internalpb.MergeCommand_COMMIT), put(4, "x")}
+	expect(t, "2:@1 behind, 3:m@1 behind", storeWith(t, 1, system(), left, right), storeWith(t, 2, bad, right))
+}
+
+// Only another survivor knows that the attempt was aborted. The merge must not replace its newer data.
+func TestAThawOnAnotherSurvivorPreventsTheMerge(t *testing.T) {
+	left, frozen, step := merging()
+	left.state.Desc.Epoch.Version = 8
+	left.tail = []*internalpb.Command{put(8, "a"), step(internalpb.MergeCommand_COMMIT)}
+	thawing := crafted{frozen.state, 7, []*internalpb.Command{step(internalpb.MergeCommand_THAW), put(4, "y")}}
+	for _, right := range []crafted{thawing, of(desc(3, 4, "m", ""), 7, put(4, "y"))} {
+		expect(t, "2:@1 behind a, 3:m@2 whole y",
+			storeWith(t, 1, system(), left, frozen), storeWith(t, 2, right).withoutQuorum(t, 2))
+	}
+}

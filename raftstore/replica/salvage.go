@@ -57,8 +57,10 @@ func CopyWithoutData(b *storage.Batch, r storage.Reader, id proto.RangeID) error
 
 // Replay applies the committed entries of all replicas in an engine. For the ranges in whole, all entries count as
 // committed, as they would under a new leader with this log. No replica applies its own removal, so each keeps its data.
-// cfg.Reader reads the engine, and commit writes to it.
-func Replay(cfg Config, whole map[proto.RangeID]bool, commit func(*storage.Batch) error) error {
+// cfg.Reader reads the engine, and commit writes to it. survivors read all stores that are left, including this one.
+func Replay(
+	cfg Config, survivors []storage.Reader, whole map[proto.RangeID]bool, commit func(*storage.Batch) error,
+) error {
 	ids, err := Ranges(cfg.Reader)
 	if err != nil {
 		return err
@@ -67,7 +69,7 @@ func Replay(cfg Config, whole map[proto.RangeID]bool, commit func(*storage.Batch
 	c := NewCore(cfg)
 	for _, id := range ids {
 		var b storage.Batch
-		member, err := setCommit(&b, cfg.Reader, id, whole[id])
+		member, err := setCommit(&b, cfg.Reader, survivors, id, whole[id])
 		if err == nil && member {
 			if err = commit(&b); err == nil {
 				err = c.Load(id)
@@ -104,7 +106,9 @@ func Replay(cfg Config, whole map[proto.RangeID]bool, commit func(*storage.Batch
 
 // setCommit writes the commit index up to which Replay applies a replica's log. member is false for a replica that has
 // applied its removal.
-func setCommit(b *storage.Batch, r storage.Reader, id proto.RangeID, whole bool) (member bool, err error) {
+func setCommit(
+	b *storage.Batch, r storage.Reader, survivors []storage.Reader, id proto.RangeID, whole bool,
+) (member bool, err error) {
 	s, err := ReadState(r, id)
 	if err != nil || replicaByID(s.Desc, s.ReplicaId) == nil {
 		return false, err
@@ -116,16 +120,24 @@ func setCommit(b *storage.Batch, r storage.Reader, id proto.RangeID, whole bool)
 	if hard.ReplicaId != s.ReplicaId {
 		hard = &internalpb.HardState{ReplicaId: s.ReplicaId}
 	}
-	last := s.AppliedIndex
+	last, decided := s.AppliedIndex, s.AppliedIndex // no attempt to merge that has begun up to the index decided is open
+	if s.Merge.GetPhase() == preparing {
+		decided = s.Merge.Attempt - 1
+	}
 	err = visitUnapplied(r, s, func(index uint64, cmd *internalpb.Command) (bool, error) {
 		after := cmd.GetChangeReplicas().GetAfter()
 		if !whole && index > hard.Commit || after != nil && replicaByID(after, s.ReplicaId) == nil {
 			return false, nil
 		}
-		if m := cmd.GetMerge(); m.GetStep() == internalpb.MergeCommand_COMMIT && index > hard.Commit {
-			if frozen, err := staysFrozen(r, id, m.Merge); err != nil || !frozen {
+		switch m := cmd.GetMerge(); {
+		case m.GetMerge().GetAttempt() <= decided: // no step of a merge, or one that decides nothing
+		case m.Step == internalpb.MergeCommand_COMMIT && index > hard.Commit:
+			if frozen, err := staysFrozen(r, survivors, id, m.Merge); err != nil || !frozen {
 				return false, err
 			}
+			decided = m.Merge.Attempt
+		case m.Step == internalpb.MergeCommand_COMMIT, m.Step == internalpb.MergeCommand_ABORT:
+			decided = m.Merge.Attempt
 		}
 		last = index
 		return true, nil
@@ -134,21 +146,31 @@ func setCommit(b *storage.Batch, r storage.Reader, id proto.RangeID, whole bool)
 	return true, errors.Join(err, setProto(b, keys.Local(id, keys.KindHardState), hard))
 }
 
-// staysFrozen reports whether this store has the right-hand range of a merge, frozen and with no thaw in its log. If
-// not, the attempt was aborted, and an entry that commits it is from a deposed leader.
-func staysFrozen(r storage.Reader, left proto.RangeID, m *internalpb.Merge) (frozen bool, err error) {
-	right := &internalpb.RangeState{}
-	_, err = getProto(r, keys.Local(proto.RangeID(m.GetRight().GetRangeId()), keys.KindApplied), right)
-	if err != nil || !isFrozenFor(right, uint64(left), m.GetAttempt()) {
+// staysFrozen reports whether the store r has the right-hand range of a merge frozen, and no survivor knows of its thaw.
+// If not, the attempt was aborted, and an entry that commits it is from a deposed leader.
+func staysFrozen(r storage.Reader, survivors []storage.Reader, left proto.RangeID, m *internalpb.Merge) (bool, error) {
+	key := keys.Local(proto.RangeID(m.GetRight().GetRangeId()), keys.KindApplied)
+	own := &internalpb.RangeState{}
+	if _, err := getProto(r, key, own); err != nil || !isFrozenFor(own, uint64(left), m.GetAttempt()) {
 		return false, err
 	}
-	frozen = true
-	err = visitUnapplied(r, right, func(_ uint64, cmd *internalpb.Command) (bool, error) {
-		step := cmd.GetMerge()
-		frozen = step.GetStep() != internalpb.MergeCommand_THAW || step.Merge.GetAttempt() != m.Attempt
-		return frozen, nil
-	})
-	return frozen, err
+	for _, survivor := range survivors {
+		right := &internalpb.RangeState{}
+		found, err := getProto(survivor, key, right)
+		thawed := right.Desc.GetEpoch().GetVersion() > own.Desc.Epoch.Version
+		if err == nil && found && !thawed {
+			err = visitUnapplied(survivor, right, func(_ uint64, cmd *internalpb.Command) (bool, error) {
+				step := cmd.GetMerge()
+				thawed = step.GetStep() == internalpb.MergeCommand_THAW && step.LeftRangeId == uint64(left) &&
+					step.Merge.GetAttempt() == m.Attempt
+				return !thawed, nil
+			})
+		}
+		if err != nil || thawed {
+			return false, err
+		}
+	}
+	return true, nil
 }
 
 // visitUnapplied calls f for the entries that a replica has not applied, until f returns false or an error.
