@@ -3,6 +3,8 @@ package compat_test
 import (
 	"testing"
 	"time"
+
+	"github.com/vipkv/vipkv/proto/version"
 )
 
 // contentsFile is the file in a sample that holds its contents, as JSON.
@@ -21,9 +23,17 @@ type contents struct {
 	Watched  []byte            `json:",omitempty"` // a token of the first tenant, from before the past of its stream "gone"
 	Metered  bool              `json:",omitempty"` // the tenant shop has a quota and usage, and new tenants have a quota
 	Settings map[string]string `json:",omitempty"` // those that were set for the cluster
+
+	Format   version.Version `json:",omitempty"`
+	Events   []string        `json:",omitempty"`
+	Absorbed uint64          `json:",omitempty"` // a range that has merged into its neighbour
+	DeadNode uint64          `json:",omitempty"` // a node that was decommissioned and declared dead, and is not among Nodes
 }
 
-type sampleNode struct{ Dir, Client, Peer, HTTP string }
+type sampleNode struct {
+	Dir, Client, Peer, HTTP string
+	Locality                map[string]string `json:",omitempty"`
+}
 
 type tenant struct {
 	Name       string
@@ -34,9 +44,17 @@ type tenant struct {
 	Barrier    uint64 // timestamp of the barrier that the tenant has set
 	Writes     []write
 	Streams    []*stream
+
+	Signer    []byte        `json:",omitempty"` // the file of a token key
+	Placed    bool          `json:",omitempty"` // it has the samplePolicy
+	Keep      time.Duration `json:",omitempty"` // the default retention
+	Remembers bool          `json:",omitempty"` // it has called appendRemembered
+	History   time.Duration `json:",omitempty"`
+	Token     []byte        `json:",omitempty"` // of a watch on the streams with pastPrefix
+	Changes   []string      `json:",omitempty"` // all after Token, sorted
 }
 
-// write is one version of a key. The writes of a tenant are in the order of their versions.
+// write is one version of a key. The writes of a key are in the order of their versions.
 type write struct {
 	Key, Value []byte
 	Version    uint64

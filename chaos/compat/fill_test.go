@@ -2,12 +2,15 @@ package compat_test
 
 import (
 	"bytes"
+	"crypto/ed25519"
+	"crypto/x509"
 	"fmt"
 	"math/rand/v2"
 	"testing"
 	"time"
 
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/token"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -91,23 +94,29 @@ func (f filler) fillTransactions(round string) {
 }
 
 func (f filler) fillStreams(round string) {
-	ctx := f.t.Context()
 	chat := f.append("chat", round, 10)
-	edited, redacted := &chat.Records[len(chat.Records)-2], &chat.Records[len(chat.Records)-3]
+	f.edit(chat)
+	f.truncate(chat, 3)
+	f.truncate(f.append("emptied/"+round, round, 2), 2)
+	f.retain(f.append("kept/\x00/"+round, round, 2))
+}
+
+// edit replaces the last record but one, and redacts the record before that.
+func (f filler) edit(s *stream) {
+	edited, redacted := &s.Records[len(s.Records)-2], &s.Records[len(s.Records)-3]
 	var err error
 	edited.Body, edited.State = []byte("edited"), "replaced"
-	edited.Version, err = f.c.Replace(ctx, chat.Name,
+	edited.Version, err = f.c.Replace(f.t.Context(), s.Name,
 		client.Record{Seq: edited.Seq, Body: edited.Body, Version: edited.Version})
 	must(f.t, err)
 	redacted.Body, redacted.State = nil, "redacted"
-	redacted.Version, err = f.c.Redact(ctx, chat.Name, redacted.Seq)
+	redacted.Version, err = f.c.Redact(f.t.Context(), s.Name, redacted.Seq)
 	must(f.t, err)
-	f.truncate(chat, 3)
-	f.truncate(f.append("emptied/"+round, round, 2), 2)
+}
 
-	kept := f.append("kept/\x00/"+round, round, 2)
-	kept.Keep = 20 * year
-	must(f.t, f.c.Retain(ctx, kept.Name, kept.Keep))
+func (f filler) retain(s *stream) {
+	s.Keep = 20 * year
+	must(f.t, f.c.Retain(f.t.Context(), s.Name, s.Keep))
 }
 
 // append appends n records with client ids.
@@ -129,7 +138,7 @@ func (f filler) appended(name string, records []client.Record, done client.Appen
 		}
 	}
 	if s == nil {
-		s = &stream{Name: name, Epoch: done.Epoch, Floor: 1}
+		s = &stream{Name: name, Epoch: done.Epoch, Floor: done.FirstSeq, Last: done.FirstSeq - 1}
 		f.Streams = append(f.Streams, s)
 	}
 	for _, r := range records {
@@ -147,7 +156,7 @@ func (f filler) truncate(s *stream, n uint64) {
 	must(f.t, err)
 }
 
-// addReader makes tenant.Reader.
+// addReader makes tenant.Reader and tenant.Signer.
 func (f filler) addReader(admin *client.Admin) {
 	read := []*vipkvpb.Grant{{Action: vipkvpb.Action_ACTION_READ, Prefix: []byte("counter")}}
 	must(f.t, admin.SetRole(f.t.Context(), f.Name, &vipkvpb.Role{Name: "reader", Allow: read}))
@@ -155,4 +164,13 @@ func (f filler) addReader(admin *client.Admin) {
 		client.CredentialLimits{Role: "reader", ValidFor: year})
 	must(f.t, err)
 	f.Reader = made.Credential
+
+	public, private, err := ed25519.GenerateKey(nil)
+	must(f.t, err)
+	der, err := x509.MarshalPKIXPublicKey(public)
+	must(f.t, err)
+	added, err := admin.AddTokenKey(f.t.Context(), f.Name, der, "sample")
+	must(f.t, err)
+	f.Signer, err = token.Signer{KeyID: added.Key.Id, Authority: added.Authority, Key: private}.Marshal()
+	must(f.t, err)
 }

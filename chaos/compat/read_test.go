@@ -14,6 +14,7 @@ import (
 
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/token"
 )
 
 // reader compares a tenant's data with what was written.
@@ -121,14 +122,21 @@ func (r reader) checkRetries() {
 	}
 }
 
-// checkRole checks that tenant.Reader, if there is one, has the rights of its role and no others.
+// checkRole checks that tenant.Reader, if there is one, and a token of tenant.Signer have the rights of their role and
+// no others.
 func (r reader) checkRole() {
 	if r.Reader == "" {
 		return
 	}
-	for key, want := range map[string]codes.Code{"counter": codes.OK, "versions": codes.PermissionDenied} {
-		if _, err := r.c.WithCredential(r.Reader).Get(r.t.Context(), []byte(key)); status.Code(err) != want {
-			r.t.Errorf("%s: the reader's get of %q: %v, want %v", r.Name, key, err, want)
+	signer, err := token.ParseSigner(r.Signer)
+	must(r.t, err)
+	signed, err := signer.Sign("reader", time.Now(), 5*time.Minute)
+	must(r.t, err)
+	for kind, credential := range map[string]string{"credential": r.Reader, "token": signed} {
+		for key, want := range map[string]codes.Code{"counter": codes.OK, "versions": codes.PermissionDenied} {
+			if _, err := r.c.WithCredential(credential).Get(r.t.Context(), []byte(key)); status.Code(err) != want {
+				r.t.Errorf("%s: a get of %q with the reader's %s: %v, want %v", r.Name, key, kind, err, want)
+			}
 		}
 	}
 }

@@ -49,6 +49,7 @@ func TestSamplesOpenWhole(t *testing.T) {
 
 func openSample(t *testing.T, archive string) {
 	c := unpack(t, archive)
+	c.checkRecords(t, c.dir)
 
 	// A minute after the stop, old versions, request ids and client ids are still known.
 	time.Sleep(time.Until(c.Stopped.Add(time.Minute)))
@@ -61,6 +62,10 @@ func openSample(t *testing.T, archive string) {
 		if c.Metered {
 			checkQuotas(t, admin)
 		}
+		if c.Format >= version.Checks {
+			checkEvents(t, admin, c.Events)
+			checkReplicas(t, admin)
+		}
 		for n := range c.Nodes {
 			c.leadAll(t, admin, uint64(n+1))
 			for _, tenant := range c.Tenants {
@@ -69,6 +74,7 @@ func openSample(t *testing.T, archive string) {
 				r.checkVersions()
 				r.checkRole()
 				r.checkStreams()
+				r.checkPast(admin)
 			}
 		}
 		for _, tenant := range c.Tenants {
@@ -81,6 +87,17 @@ func openSample(t *testing.T, archive string) {
 			filler(c.reader(t, tenant)).fill("this build")
 		}
 	})
+
+	// Hours later, only what asks for more than the defaults is still known: remembered ids, and a tenant's history.
+	if c.Format >= version.Conversations {
+		time.Sleep(12 * time.Hour)
+		c.run(t, func(admin *client.Admin) {
+			for _, tenant := range c.Tenants {
+				c.reader(t, tenant).checkRemembered()
+				c.reader(t, tenant).checkPast(admin)
+			}
+		})
+	}
 
 	// Ten years later, the certificates for clients and most keys with a time to live have expired.
 	time.Sleep(10 * year)
@@ -127,7 +144,8 @@ func (c *cluster) run(t *testing.T, check func(*client.Admin)) {
 	for _, n := range c.Nodes {
 		cfg := node.Config{DataDir: filepath.Join(c.dir, n.Dir), Keyfile: filepath.Join(c.dir, "keyfile"),
 			Listen: n.Client, ListenPeer: n.Peer, ListenHTTP: n.HTTP, Net: c.host, Tunables: c.tunables,
-			Logger: slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))}
+			Locality: n.Locality,
+			Logger:   slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.LevelWarn}))}
 		nodes.Go(func() error { return node.Run(ctx, cfg) })
 		o.Endpoints = append(o.Endpoints, n.Client)
 	}
@@ -135,6 +153,10 @@ func (c *cluster) run(t *testing.T, check func(*client.Admin)) {
 	c.client, err = client.Open(ctx, o)
 	must(t, err)
 	defer c.client.Close()
+	if c.DeadNode != 0 {
+		removeDeadNode(t, c.client.Admin(), c.DeadNode)
+		c.DeadNode = 0
+	}
 	must(t, observe.WaitFor(ctx, patience, "wait for a healthy cluster", func() (string, error) {
 		s, err := c.client.Admin().Status(ctx)
 		if err != nil {
@@ -149,12 +171,15 @@ func (c *cluster) reader(t *testing.T, of *tenant) reader {
 	return reader{tenant: of, t: t, c: c.client.WithCredential(of.Credential)}
 }
 
-// checkRegistry checks the ranges, the tenants and their credentials. It resumes the suspended tenants.
+// checkRegistry checks the ranges, the tenants, their policies and their credentials. It resumes the suspended tenants.
 func (c *cluster) checkRegistry(t *testing.T, admin *client.Admin) {
 	ranges, err := observe.List(t.Context(), admin)
 	must(t, err)
 	if found := ranges.StartingAt(c.Ranges); len(found) != len(c.Ranges) {
 		t.Errorf("%d of %d ranges exist", len(found), len(c.Ranges))
+	}
+	if slices.ContainsFunc(ranges, func(r *vipkvpb.RangeInfo) bool { return r.Id == c.Absorbed }) {
+		t.Errorf("range %d has merged, and is back", c.Absorbed)
 	}
 	tenants, err := admin.ListTenants(t.Context())
 	must(t, err)
@@ -163,6 +188,9 @@ func (c *cluster) checkRegistry(t *testing.T, admin *client.Admin) {
 	}
 	for _, tenant := range c.Tenants {
 		checkRefused(t, c.client.WithCredential(tenant.Revoked))
+		if tenant.Placed {
+			checkPolicy(t, admin, tenant.Name)
+		}
 		if tenant.Suspended {
 			checkRefused(t, c.client.WithCredential(tenant.Credential))
 			_, err := admin.ResumeTenant(t.Context(), tenant.Name)
@@ -175,15 +203,19 @@ func (c *cluster) checkRegistry(t *testing.T, admin *client.Admin) {
 func (c *cluster) checkSettings(t *testing.T, admin *client.Admin) {
 	list, err := admin.ListSettings(t.Context())
 	must(t, err)
+	if changed := changedSettings(list); !maps.Equal(changed, c.Settings) {
+		t.Errorf("the cluster's settings are %v, want %v", changed, c.Settings)
+	}
+}
+
+func changedSettings(list *vipkvpb.Settings) map[string]string {
 	changed := map[string]string{}
 	for _, s := range list.Settings {
 		if s.Changed {
 			changed[s.Name] = s.Value
 		}
 	}
-	if !maps.Equal(changed, c.Settings) {
-		t.Errorf("the cluster's settings are %v, want %v", changed, c.Settings)
-	}
+	return changed
 }
 
 // leadAll makes one node the leader of all ranges, so that reads come from its directory.

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
+	"maps"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -23,13 +24,15 @@ import (
 var writer = flag.String("writer", "", "the vipkv binary with which TestWriteSample writes a sample")
 
 // TestWriteSample is the program behind make sample. It writes two rounds of data. A restart moves the first round into
-// tables; the second round stays in the write-ahead log of at least node 3, which is killed.
+// tables; the second round stays in the write-ahead log of at least node 3, which is killed. Node 3 lacks the
+// last entries, so the build that opens the sample has to apply them from the logs of the others.
 func TestWriteSample(t *testing.T) {
 	if *writer == "" {
 		t.Skip("needs -writer: make sample runs it")
 	}
 	ctx, dir := t.Context(), t.TempDir()
-	c, err := proc.New(ctx, proc.Options{Binary: *writer, Dir: dir})
+	c, err := proc.New(ctx, proc.Options{Binary: *writer, Dir: dir,
+		Args: func(int) []string { return []string{"--locality", "pool=" + samplePool} }})
 	must(t, err)
 	defer c.Close()
 	format := formatOf(t, c.DataDir(1))
@@ -39,14 +42,14 @@ func TestWriteSample(t *testing.T) {
 	}
 	admin, err := c.Admin(ctx)
 	must(t, err)
-	var sample contents
+	sample := contents{Format: format}
 	sample.Admin, err = c.AdminCredential()
 	must(t, err)
 
 	if format >= version.Settings {
-		sample.Settings = map[string]string{"lost-after": "7m", "requests-max": "2000"}
-		_, err := admin.ChangeSettings(ctx, sample.Settings)
+		list, err := admin.ChangeSettings(ctx, sampleSettings(format))
 		must(t, err)
+		sample.Settings = changedSettings(list)
 	}
 
 	var fillers []filler
@@ -60,17 +63,23 @@ func TestWriteSample(t *testing.T) {
 	}
 	fillers[0].append("long", "tables", 300) // has blocks of ids
 	if format >= version.Conversations {
-		records := []client.Record{{ClientID: "offline", Body: []byte("sent from a train")}}
-		done, err := fillers[1].c.Append(ctx, "remembered", records, client.AppendOptions{Remember: 7 * 24 * time.Hour})
-		must(t, err)
-		fillers[1].appended("remembered", records, done)
-		must(t, admin.SetTenantRetention(ctx, "chat", 20*year))
+		fillers[1].fillConversations(admin)
+	}
+	if format >= version.Merges {
+		sample.Absorbed = splitAndMerge(t, c, admin, "chat")
+	}
+	if fillers[2].Placed = format >= version.Placement; fillers[2].Placed {
+		place(t, admin, fillers[2].Name)
 	}
 	if format >= version.Watches {
+		fillers[2].fillPast(admin)
 		sample.Watched = fillers[0].addPast()
 	}
 	if sample.Metered = format >= version.Quotas; sample.Metered {
 		addQuotas(t, admin)
+	}
+	if format >= version.Placement {
+		sample.DeadNode = addDeadNode(t, c, admin)
 	}
 	must(t, c.WaitCaughtUp(ctx))
 	must(t, c.Stop(1, 2, 3))
@@ -94,13 +103,37 @@ func TestWriteSample(t *testing.T) {
 		sample.Ranges = append(sample.Ranges, r.Start)
 	}
 	for n := 1; n <= 3; n++ {
-		sample.Nodes = append(sample.Nodes, sampleNode{filepath.Base(c.DataDir(n)), c.Endpoint(n), c.Peer(n), c.HTTP(n)})
+		sample.Nodes = append(sample.Nodes, sampleNode{filepath.Base(c.DataDir(n)), c.Endpoint(n), c.Peer(n), c.HTTP(n),
+			map[string]string{"pool": samplePool}})
 	}
 	sample.Metrics = scrape(t, &http.Transport{}, sample.Nodes)
 	must(t, c.Kill(3))
+	if format >= version.SharedEntries {
+		shareEntries(t, admin, fillers[0], fillers[1], format >= version.Checks)
+	}
+	if format >= version.Checks {
+		sample.Events = listEvents(t, admin)
+	}
 	must(t, c.Stop(1, 2))
 	sample.Stopped = time.Now().UTC()
+	sample.checkRecords(t, dir)
 	pack(t, c, dir, sample, archive)
+}
+
+// sampleSettings returns a setting of each gate that a format has.
+func sampleSettings(format version.Version) map[string]string {
+	all := map[string]string{}
+	for gate, values := range map[version.Version]map[string]string{
+		version.Settings:  {"lost-after": "7m", "requests-max": "2000"},
+		version.Checks:    {"events-keep": "48h", "verify-interval": "72h"},
+		version.Placement: {"snapshot-rate": "32MiB"},
+		version.Merges:    {"merge": "on"},
+	} {
+		if format >= gate {
+			maps.Copy(all, values)
+		}
+	}
+	return all
 }
 
 // newFiller creates a tenant with a range of its own, and a revoked credential.
@@ -134,7 +167,7 @@ func formatOf(t *testing.T, dataDir string) (format version.Version) {
 
 // pack writes the directory of a stopped cluster to an archive, without the nodes' output and ballast.
 func pack(t *testing.T, c *proc.Cluster, dir string, sample contents, archive string) {
-	for n := 1; n <= c.Len(); n++ {
+	for n := 1; n <= len(sample.Nodes); n++ {
 		must(t, os.Remove(c.Log(n)))
 		must(t, os.RemoveAll(filepath.Join(c.DataDir(n), engine.Ballast)))
 		if tables, _ := filepath.Glob(filepath.Join(c.DataDir(n), "*.sst")); len(tables) == 0 {
