@@ -200,13 +200,10 @@ func (f *feed) checkOwed() {
 	f.owed = left
 }
 
-// failed handles the error of a watch. After a gap, which needs an old token, the feed begins anew.
+// failed handles the error of a watch. After a gap the feed begins anew. A jump of the clocks can cause one at any time.
 func (f *feed) failed(err error) {
 	if _, gap := errors.AsType[*rpcerr.GapError](err); !gap {
 		return
-	}
-	if age := wallTime(f.c.k.now).UnixMilli() - proto.Timestamp(f.resolved).Physical(); age < f.c.o.Upper.HistoryNS/ms/2 {
-		f.c.k.failCheck(Feeds, "%s has a gap after only %d ms: %v", f.name, age, err)
 	}
 	f.c.count("gaps of watches")
 	f.token, f.start, f.resolved = nil, 0, 0

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/vipkv/vipkv/proto/wait"
 )
 
 const (
@@ -99,8 +101,8 @@ func (c *cluster) watchable(i int) watchable { return c.stores[i%len(c.stores)].
 
 // await returns when a counter has reached n.
 func await(ctx context.Context, counter *atomic.Int64, n int64) error {
-	for ; counter.Load() < n; time.Sleep(time.Millisecond) {
-		if ctx.Err() != nil {
+	for counter.Load() < n {
+		if (wait.Real{}).Sleep(ctx, time.Millisecond) != nil {
 			return fmt.Errorf("only %d of %d changes have arrived", counter.Load(), n)
 		}
 	}
@@ -123,7 +125,7 @@ func (b *bench) deliveryTime(ctx context.Context, c *cluster) ([]float64, error)
 	var writers sync.WaitGroup
 	errs := make([]error, n)
 	for i, first := 0, time.Now(); i < n; i++ {
-		time.Sleep(time.Until(first.Add(time.Duration(i) * time.Second / watchRate)))
+		_ = wait.Real{}.Sleep(ctx, time.Until(first.Add(time.Duration(i)*time.Second/watchRate)))
 		writers.Go(func() {
 			value := make([]byte, valueBytes)
 			binary.BigEndian.PutUint64(value, uint64(time.Since(began)))
@@ -181,7 +183,7 @@ func (b *bench) fanOut(ctx context.Context, c *cluster) ([]float64, error) {
 func (b *bench) putsBeside(watches int) side {
 	return func(ctx context.Context) ([]float64, error) {
 		const prefix = keyPrefix + "put/"
-		time.Sleep(time.Second) // the previous window's watches end
+		_ = wait.Real{}.Sleep(ctx, time.Second) // the previous window's watches end
 		var arrived atomic.Int64
 		var starters sync.WaitGroup
 		errs := make([]error, min(watches, 256))

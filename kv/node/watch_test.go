@@ -220,17 +220,26 @@ func TestWatchAfterHistory(t *testing.T) {
 		_, err := cl.DeleteStream(ctx, "room", nil)
 		c.must(err)
 	}
-	c.wait("a gap", func() error {
-		_, err := acme.Changes(ctx, client.Stream("room"), client.ChangesOptions{WatchOptions: client.WatchOptions{Token: tokens[acme]}})
-		if _, gap := errors.AsType[*rpcerr.GapError](err); !gap {
-			return fmt.Errorf("the error is %v", err)
-		}
-		return nil
-	})
+	awaitGap := func(stream string) {
+		c.wait("a gap", func() error {
+			_, err := acme.Changes(ctx, client.Stream(stream), client.ChangesOptions{WatchOptions: client.WatchOptions{Token: tokens[acme]}})
+			if _, gap := errors.AsType[*rpcerr.GapError](err); !gap {
+				return fmt.Errorf("the error is %v", err)
+			}
+			return nil
+		})
+	}
+	awaitGap("room")
 	if got, _ := drain(t, patient, client.Stream("room"), client.WatchOptions{Token: tokens[patient]}); len(got) != 2 {
 		t.Errorf("with a history of its own, the tenant gets %q", got)
 	}
-	time.Sleep(3 * time.Second) // several rounds of the collector; an append now would keep the stream from being removed
+	// Once the safe point has passed a later moment too, the collector has finished with the stream.
+	_, later := drain(t, acme, client.Stream("other"), client.WatchOptions{})
+	c.say(acme, "other", "a")
+	_, err := acme.DeleteStream(ctx, "other", nil)
+	c.must(err)
+	tokens[acme] = later
+	awaitGap("other")
 	if again := c.say(acme, "room", "b"); again.FirstSeq != 1 {
 		t.Errorf("after its history, the stream begins again at %d", again.FirstSeq)
 	}

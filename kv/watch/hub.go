@@ -45,9 +45,6 @@ const (
 	nodeTurnsMax   = 8
 )
 
-// errStopping ends the watches of a node that stops. Clients continue on another node.
-var errStopping = status.Error(codes.Unavailable, "the node is stopping")
-
 // Hub serves the watches of one node.
 type Hub struct {
 	cfg         Config

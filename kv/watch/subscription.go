@@ -6,6 +6,9 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -273,7 +276,7 @@ func (s *Subscription) Next(ctx context.Context, d time.Duration) ([]*vipkvpb.Wa
 		cancel()
 	}
 	if h.open.Err() != nil {
-		return nil, errStopping
+		return nil, status.Error(codes.Unavailable, "the node is stopping") // clients continue on another
 	}
 	s.feeds.mu.Lock()
 	defer s.feeds.mu.Unlock()
