@@ -90,7 +90,7 @@ func evaluationMutants() []Mutant {
 			Killers: []string{history, finalRead},
 			Focus:   "canary",
 			Edits: []Edit{
-				{"txn.command.run", "resp, err := c.execute(ctx)", `
+				{"txn.command.executeOrWait", "resp, err := c.execute(ctx)", `
 	if _, get := c.Message.(*vipkvpb.GetRequest); MUTANT && get && c.Tenant > 1 {
 		c.Tenant--
 	}
@@ -149,8 +149,8 @@ func evaluationMutants() []Mutant {
 			Focus:   "register loss client-cut",
 			Edits: []Edit{
 				{"txn/mvcc.eval.commit", "if c.id != nil", "if !MUTANT && c.id != nil"},
-				{"txn/mvcc.appender.seqOf", "return ",
-					"if MUTANT && id.source == idRequest { return 0, false }; return "},
+				{"txn/mvcc.appender.seqOf", "return a.window",
+					"if MUTANT && id.source == idRequest { return 0, false }; return a.window"},
 			},
 		},
 		{
