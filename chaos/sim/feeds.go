@@ -296,7 +296,8 @@ func (fs *feeds) whyNotComplete() string {
 		return ""
 	}
 	for _, f := range fs.all {
-		if f.checkOwed(); f.start == 0 || len(f.owed) > 0 {
+		// A lost store can hold up the upgrade for ever, and watches need its gate.
+		if f.checkOwed(); f.start == 0 && fs.c.o.Upper.FinishAfterNS == 0 || len(f.owed) > 0 {
 			return fmt.Sprintf("%s has not begun, or lacks %d changes", f.name, len(f.owed))
 		}
 	}
