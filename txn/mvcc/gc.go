@@ -140,7 +140,7 @@ func (w *Walk) begin(state *internalpb.RangeState) {
 // command returns the step's deletions and the new Past as a command, or nil if there is nothing to record.
 func (s *sweep) command(past *internalpb.Past, done bool) *internalpb.CollectCommand {
 	recordProgress := done && (s.mustRecord || s.versionsSeen >= progressVersionsMin)
-	if s.batch.SizeBytes() == 0 && !recordProgress {
+	if s.batch.SizeBytes() == 0 && !recordProgress && !s.removesStream {
 		return nil
 	}
 	s.mustRecord = true
@@ -163,6 +163,8 @@ type sweep struct {
 
 	batch storage.Batch
 	delta int64
+	// removesStream is true if a truncation is to remove a deleted stream, for which the range must have the safe point.
+	removesStream bool
 	// The work of this step: keys visited, versions visited, and the bytes of these versions.
 	keyCount, versionCount, readBytes int
 }

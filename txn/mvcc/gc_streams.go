@@ -42,6 +42,7 @@ func (s *sweep) stream(k streamKeys) error {
 	}
 	removable := h.deleted && !changed && bytes.Compare(k.record(1), s.start) >= 0
 	if removable {
+		s.removesStream = true
 		s.cleanUpTo = min(s.cleanUpTo, f.ts-1) // with many records, the head goes only in the next walk
 	}
 	if removable || h.idsExpired(s.safe) || s.mayHaveRecordsBelow(k, floor) {

@@ -192,6 +192,12 @@ func (e *eval) truncate(
 		if own := e.seqsInRange(s); floor <= own.lo || floor-1 >= own.hi {
 			return nil, nil, errStale()
 		}
+		if c.PurgeAt != 0 && e.checkTailInRange(s) == nil {
+			h, err := e.readHead(s)
+			if err != nil || h.floor < floor { // the command is late: the stream was removed, and its numbers begin again
+				return &vipkvpb.TruncateResponse{FloorSeq: floor}, nil, err
+			}
+		}
 	} else {
 		a, err := e.newAppender(r.Stream)
 		if err != nil {
