@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"slices"
@@ -66,19 +67,24 @@ func (c *Client) Consume(ctx context.Context, t Target, o ConsumeOptions, f func
 func (c *Client) ConsumeRecords(ctx context.Context, stream string, o ConsumeOptions, f func(tx *Tx, records []Record) error) error {
 	var token []byte // from before the last read
 	return c.consume(ctx, o, func(cur *cursor) error {
-		after, epoch, err := parseRecordCursor(cur.position)
+		after, epoch, start, err := parseRecordCursor(cur.position)
 		if err != nil {
 			return err
 		}
 		page, err := c.Read(ctx, stream, ReadOptions{After: after, Limit: cmp.Or(o.Limit, consumeLimitDefault)})
+		if err == nil && start != nil && page.Head.FloorSeq > 1 {
+			err = c.checkFirstRecord(ctx, stream, start, page.Head.FloorSeq)
+		}
 		position := func(seq uint64) []byte { return fmt.Appendf(nil, "%d/%x", seq, page.Head.Epoch) }
 		switch {
 		case err != nil:
 			return err
 		case epoch != "" && epoch != fmt.Sprintf("%x", page.Head.Epoch):
 			return &rpcerr.GapError{Gap: &vipkvpb.Gap{Reason: "the stream was deleted"}}
-		case cur.version == 0 && !o.InitialState:
+		case cur.version == 0 && !o.InitialState && page.Head.Exists:
 			return cur.commit(ctx, position(page.Head.LastSeq), nil)
+		case cur.version == 0 && !o.InitialState && token != nil:
+			return cur.commit(ctx, fmt.Appendf(nil, "0/@%x", token), nil)
 		case len(page.Records) > 0:
 			return cur.commit(ctx, position(page.Records[len(page.Records)-1].Seq), func(tx *Tx) error { return f(tx, page.Records) })
 		}
@@ -97,15 +103,35 @@ func (c *Client) ConsumeRecords(ctx context.Context, stream string, o ConsumeOpt
 	})
 }
 
-func parseRecordCursor(position []byte) (seq uint64, epoch string, err error) {
+// checkFirstRecord fails if the first record since the token has been truncated, or if that is no longer known. The floor
+// alone does not tell, because the numbers of a new stream may continue after those of a deleted one.
+func (c *Client) checkFirstRecord(ctx context.Context, stream string, token []byte, floor uint64) error {
+	for {
+		b, err := c.Changes(ctx, Stream(stream), ChangesOptions{WatchOptions: WatchOptions{Token: token, KeysOnly: true}, Limit: 1})
+		if _, old := errors.AsType[*rpcerr.GapError](err); old || len(b.Changes) > 0 && b.Changes[0].Truncated {
+			return &rpcerr.BelowFloorError{BelowFloor: &vipkvpb.BelowFloor{FloorSeq: floor}}
+		}
+		if token = b.Token; err != nil || len(b.Changes) > 0 || !b.More {
+			return err
+		}
+	}
+}
+
+// parseRecordCursor parses "SEQ/EPOCH", or "0/@TOKEN" with a token from a time at which the stream did not exist.
+func parseRecordCursor(position []byte) (seq uint64, epoch string, start []byte, err error) {
 	if position == nil {
-		return 0, "", nil
+		return 0, "", nil, nil
 	}
 	number, epoch, found := strings.Cut(string(position), "/")
-	if seq, err = strconv.ParseUint(number, 10, 64); err != nil || !found {
-		return 0, "", rpcerr.Invalid("cursor", "does not hold a position of ConsumeRecords")
+	seq, err = strconv.ParseUint(number, 10, 64)
+	if token, ok := strings.CutPrefix(epoch, "@"); ok && err == nil {
+		epoch = ""
+		start, err = hex.DecodeString(token)
 	}
-	return seq, epoch, nil
+	if err != nil || !found {
+		return 0, "", nil, rpcerr.Invalid("cursor", "does not hold a position of ConsumeRecords")
+	}
+	return seq, epoch, start, nil
 }
 
 // cursor is a consumer's position.

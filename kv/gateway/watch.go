@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	gproto "google.golang.org/protobuf/proto"
 
@@ -179,6 +180,7 @@ func (s *subscriber) check(ctx context.Context) error {
 	if time.Since(s.checkedAt) < watch.CheckInterval {
 		return nil
 	}
+	late := time.Since(s.checkedAt) > 2*watch.CheckInterval // the reader has held up a message
 	limited, cancel := context.WithTimeout(ctx, silenceMax)
 	defer cancel()
 	p, err := s.control.Recheck(limited, ctx.Value(callerKey{}).(*caller).Call)
@@ -189,6 +191,10 @@ func (s *subscriber) check(ctx context.Context) error {
 	changed := p != s.principal
 	s.principal = p
 	s.mu.Unlock()
+	if changed && late {
+		// The queued events may be from long after the change, also those of watches that were cancelled since.
+		return status.Error(codes.Unavailable, "the role has changed while the reader was behind; continue from the last token")
+	}
 	if changed {
 		s.Review(s.permit)
 	}
