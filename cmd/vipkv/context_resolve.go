@@ -29,7 +29,7 @@ func roleOf(c *cobra.Command) role {
 	switch c.Name() {
 	case "demo", "start":
 		return roleNone
-	case "kv", "txn", "stream", "bench", "debug":
+	case "kv", "txn", "stream", "watch", "bench", "debug":
 		return roleTenant
 	}
 	return roleAdmin

@@ -53,6 +53,8 @@ func TestContextCommands(t *testing.T) {
 	s.want(exitOK, "", "context set a --admin-credential "+cluster.AdminCredential())
 	s.want(exitOK, "NAME", "tenant list")
 	s.want(exitOK, "v\n", "kv get k")
+	s.want(exitOK, "", "kv put empty", "")
+	s.want(exitUsage, "cursor: holds an empty value", "watch --cursor empty")
 	secret := strings.Split(key, "_")[2]
 	for _, line := range []string{"context show", "context show a --json", "context list", "context list --json"} {
 		if out := s.want(exitOK, endpoint, line); strings.Contains(out, secret) {

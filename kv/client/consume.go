@@ -46,6 +46,9 @@ func (c *Client) Consume(ctx context.Context, t Target, o ConsumeOptions, f func
 	return c.consume(ctx, o, func(cur *cursor) error {
 		b, err := c.Changes(ctx, t, ChangesOptions{Limit: cmp.Or(o.Limit, consumeLimitDefault), Wait: cur.wait(),
 			WatchOptions: WatchOptions{Token: cur.position, InitialState: o.InitialState}})
+		if bad, ok := errors.AsType[*rpcerr.InvalidArgumentError](err); ok && bad.Field == "token" {
+			return rpcerr.Invalid("cursor", bad.Reason+"; give each consumer a key of its own")
+		}
 		if err != nil {
 			return err
 		}

@@ -109,11 +109,15 @@ func amend[Answer gproto.Message](
 		return none, err
 	}
 	_, redacts := req.(*vipkvpb.RedactRequest)
-	if redacts && req.GetSeq() < h.FloorSeq && g.cfg.ClusterVersion.Open(version.Watches) {
+	if redacts && (req.GetSeq() < h.FloorSeq || !h.Exists) && g.cfg.ClusterVersion.Open(version.Watches) {
 		// The stream's past may still have the body. For the caller, the record is gone either way.
 		var gone *rpcerr.BelowFloorError
-		if _, err := execute[Answer](ctx, g, req); err != nil && !errors.As(err, &gone) {
+		answer, err := execute[Answer](ctx, g, req)
+		if err != nil && !errors.As(err, &gone) {
 			return none, err
+		}
+		if err == nil && !h.Exists { // the record is of a deleted stream, or of one that was made just now
+			return answer, nil
 		}
 	}
 	if seq := req.GetSeq(); seq > h.LastSeq {

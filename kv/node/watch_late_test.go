@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -43,7 +44,9 @@ func TestWatchOfStoppedReaderEndsWithItsRole(t *testing.T) {
 	if err := bot.failure(); status.Code(err) != codes.PermissionDenied {
 		t.Fatalf("a reader that reads: %v", err)
 	}
-	time.Sleep(2500 * time.Millisecond) // longer than a role may lag
+	for until := time.Now().UnixMilli() + 2500; proto.Timestamp(reading.last.Resolved).Physical() < until; { // longer than a role may lag
+		reading.batch()
+	}
 	c.set(acme, "mine/secret", "x")
 	reading.expect("put mine/secret x")
 	for {
@@ -92,5 +95,33 @@ func TestConsumeRecordsFromBeforeTheStream(t *testing.T) {
 	err = consume(t.Context(), "cut")
 	if _, ok := errors.AsType[*rpcerr.BelowFloorError](err); !ok {
 		t.Errorf("a stream whose first record was truncated: %v", err)
+	}
+}
+
+func TestRedactReachesADeletedStream(t *testing.T) {
+	c := newCluster(t, 1)
+	acme, ctx := c.tenant("acme"), t.Context()
+	_, start := drain(t, acme, client.Stream("room"), client.WatchOptions{})
+	c.say(acme, "room", "a")
+	_, err := acme.DeleteStream(ctx, "room", nil)
+	c.must(err)
+	_, err = acme.Redact(ctx, "room", 1)
+	c.must(err)
+	if _, err := acme.Redact(ctx, "room", 2); status.Code(err) != codes.NotFound && !errors.Is(err, client.ErrNotFound) {
+		t.Errorf("a record that never existed: %v", err)
+	}
+	want := []string{"append room 1", "redact room 1", "delete_stream room 2"}
+	if got, _ := drain(t, acme, client.Stream("room"), client.WatchOptions{Token: start}); !slices.Equal(got, want) {
+		t.Errorf("changes %q, want %q", got, want)
+	}
+}
+
+func TestConsumeNamesAWrongCursor(t *testing.T) {
+	c := newCluster(t, 1)
+	acme := c.tenant("acme")
+	c.set(acme, "balance", "100")
+	err := acme.Consume(t.Context(), client.Stream("room"), client.ConsumeOptions{Cursor: []byte("balance")}, nil)
+	if bad, ok := errors.AsType[*rpcerr.InvalidArgumentError](err); !ok || bad.Field != "cursor" {
+		t.Errorf("a cursor that holds other data: %v", err)
 	}
 }
