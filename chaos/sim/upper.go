@@ -57,7 +57,7 @@ func drawUpper(seed uint64) UpperOptions {
 		Script:        oneOf(r, scriptNames()...),
 		FinishAfterNS: oneOf(r, 0, between(r, 1, 15000)*ms),
 		MergeGapNS:    oneOf[int64](r, 0, 300, 1000) * ms,
-		Feeds:         seed%2 == 0,
+		Feeds:         seed%8 != 1,
 	}
 }
 
