@@ -21,8 +21,8 @@ import (
 // feedTenant is the tenant of most workloads, and of the scripts.
 const feedTenant = simTenant + 1
 
-// commitID identifies a change. seq is 0 for a plain key and for an event of a stream.
-type commitID struct {
+// changeID identifies a change. seq is 0 for a plain key and for an event of a stream.
+type changeID struct {
 	stream  bool
 	name    string
 	seq, at uint64
@@ -33,10 +33,10 @@ type commitID struct {
 type feeds struct {
 	c       *cluster
 	r       *rand.Rand
-	commits map[commitID]bool
-	history []commitID // in the order in which they were first applied
+	commits map[changeID]bool
+	history []changeID // in the order in which they were first applied
 	// A redaction removes the edits of its record, so a watch may miss them. redacted has ids without a timestamp.
-	edits, redacted map[commitID]bool
+	edits, redacted map[changeID]bool
 	all             []*feed
 }
 
@@ -47,10 +47,10 @@ type feed struct {
 	streams         bool
 	token           []byte
 	start, resolved uint64
-	delivered       map[commitID]bool
-	owed            []commitID // a superset of the commits that it has not delivered
+	delivered       map[changeID]bool
+	owed            []changeID // a superset of the commits that it has not delivered
 	// newest has the last version of each key, and appended that of the appends to each stream, on this connection.
-	newest   map[commitID]uint64
+	newest   map[changeID]uint64
 	appended map[string]uint64
 	server   *front // of a subscription; nil while it has none
 }
@@ -66,7 +66,7 @@ func (c *cluster) startFeeds() {
 	if !c.o.Upper.Feeds {
 		return
 	}
-	fs := &feeds{c: c, r: c.k.rng("feeds", 0), commits: map[commitID]bool{}, edits: map[commitID]bool{}, redacted: map[commitID]bool{}}
+	fs := &feeds{c: c, r: c.k.rng("feeds", 0), commits: map[changeID]bool{}, edits: map[changeID]bool{}, redacted: map[changeID]bool{}}
 	c.feeds = fs
 	cl := newClient(c, nil, -1)
 	c.clients = append(c.clients, cl)
@@ -122,7 +122,7 @@ func (fs *feeds) applied(b *storage.Batch) {
 			continue
 		}
 		name, _ := mvcc.NameAt(keys.Routing(key))
-		id := commitID{stream: !isPlainKey(key), name: string(name), at: uint64(ts)}
+		id := changeID{stream: !isPlainKey(key), name: string(name), at: uint64(ts)}
 		if id.stream {
 			switch row, v := key[len(keys.StreamPrefix(feedTenant, name)):], op.Value; {
 			case row[0] == keys.PartRecords && (v[0] == record || v[0] == tombstone && len(v) == headerBytes):
@@ -130,7 +130,7 @@ func (fs *feeds) applied(b *storage.Batch) {
 				if state := byte(0); v[0] == record {
 					state = v[headerBytes+16*int(v[1]>>1&1)] // after the request id, if there is one
 					fs.edits[id] = fs.edits[id] || state == 1
-					fs.redacted[commitID{true, id.name, id.seq, 0}] = fs.redacted[commitID{true, id.name, id.seq, 0}] || state == 2
+					fs.redacted[changeID{true, id.name, id.seq, 0}] = fs.redacted[changeID{true, id.name, id.seq, 0}] || state == 2
 				}
 			case string(row) != "ze" || v[len(v)-33] == eventDelete:
 				continue
@@ -148,12 +148,12 @@ func (fs *feeds) applied(b *storage.Batch) {
 	}
 }
 
-func (f *feed) connect() { f.newest, f.appended = map[commitID]uint64{}, map[string]uint64{} }
+func (f *feed) connect() { f.newest, f.appended = map[changeID]uint64{}, map[string]uint64{} }
 
 // receive checks one batch of a watch.
 func (f *feed) receive(changes []*vipkvpb.Change, token []byte, resolved uint64) {
 	if f.start == 0 {
-		f.start, f.delivered, f.owed = resolved, map[commitID]bool{}, nil
+		f.start, f.delivered, f.owed = resolved, map[changeID]bool{}, nil
 		for _, id := range f.history {
 			if id.stream == f.streams && id.at > f.start {
 				f.owed = append(f.owed, id)
@@ -161,11 +161,11 @@ func (f *feed) receive(changes []*vipkvpb.Change, token []byte, resolved uint64)
 		}
 	}
 	for _, c := range changes {
-		id := commitID{f.streams, string(c.Key), c.Record.GetSeq(), c.Version}
+		id := changeID{f.streams, string(c.Key), c.Record.GetSeq(), c.Version}
 		if c.Kind == vipkvpb.ChangeKind_CHANGE_KIND_DELETE_STREAM {
 			id.seq = c.FloorSeq
 		}
-		key, isAppend := commitID{name: id.name, seq: id.seq}, c.Kind == vipkvpb.ChangeKind_CHANGE_KIND_APPEND
+		key, isAppend := changeID{name: id.name, seq: id.seq}, c.Kind == vipkvpb.ChangeKind_CHANGE_KIND_APPEND
 		switch {
 		case !f.commits[id]:
 			f.c.k.failCheck(Feeds, "%s delivers %+v, which was not committed", f.name, id)
@@ -190,7 +190,7 @@ func (f *feed) receive(changes []*vipkvpb.Change, token []byte, resolved uint64)
 func (f *feed) checkOwed() {
 	left := f.owed[:0]
 	for _, id := range f.owed {
-		if f.delivered[id] || f.edits[id] && f.redacted[commitID{true, id.name, id.seq, 0}] {
+		if f.delivered[id] || f.edits[id] && f.redacted[changeID{true, id.name, id.seq, 0}] {
 			continue
 		}
 		if left = append(left, id); id.at <= f.resolved {
