@@ -17,10 +17,12 @@ LOAD ?= bin/vipkv bench put --callers 1,64,256
 PROTOS := $(wildcard proto/vipkv/v1/*.proto proto/vipkv/node/v1/*.proto)
 STAGE := ./tools/stage.sh
 TOOL := go tool -modfile=tools/go.mod
-# Where goroutines meet. The PURE packages have none: the race detector would only make them slow.
-# kv/node takes longest, so it starts first.
-RACE := ./kv/node ./raftstore ./raftstore/engine/... ./raftstore/transport ./txn ./placement ./placement/tso \
-	./encryption ./kv/... ./proto/authz ./proto/pipe ./chaos/workload/load
+# These packages take minutes with the race detector. make test runs them without it, and the tests in RACE_SAMPLE with it.
+HEAVY := ./kv/node ./raftstore ./raftstore/engine/...
+RACE_SAMPLE := ^Test(ThreeNodes|SnapshotIsolation|WatchKeysThroughSplitsAndRestarts|OneClientForManyTenants|SplitUnderFire|LossyNetwork)$$
+# The other packages in which goroutines meet. The PURE packages have none: the race detector would only make them slow.
+RACE = $(shell go list ./kv/... ./raftstore/transport ./txn ./txn/fair ./txn/traffic ./placement ./placement/tso ./encryption \
+	./proto/authz ./proto/dial ./proto/pipe ./chaos/workload/load | grep -v '/kv/node$$')
 # These have a target of their own.
 APART := /chaos/(proc|bubble|live|netns|disk|limits|sandbox|upgrade)$$
 # These tests of kv/node and kv/gateway move much data, which is slow with the race detector. make test-all runs them.
@@ -48,11 +50,11 @@ dist: ## build archives, .deb packages and checksums into bin/dist (PLATFORMS=li
 run: build ## start a three-node cluster on this machine (DATA=./.vipkv, NODES=3); Ctrl-C stops it
 	bin/vipkv demo --nodes $(NODES) --data $(DATA)
 
-test: ## lint, unit tests, race tests, 50 seeds, and a cluster of processes whose nodes are killed (ten minutes on two cores)
+test: ## lint, unit tests, race tests, 20 seeds, and a cluster of processes whose nodes are killed (ten minutes on two cores)
 	@$(STAGE) lint $(MAKE) lint
 	@$(STAGE) unit $(MAKE) unit
 	@$(STAGE) race $(MAKE) race
-	@$(STAGE) "smoke, sim" ./tools/beside.sh "$(MAKE) sim SEEDS=50" "$(SMOKE)"
+	@$(STAGE) "smoke, sim" ./tools/beside.sh "$(MAKE) sim SEEDS=20" "$(SMOKE)"
 	@echo "make test-all runs what is left: large data, mutants, more seeds, faults of processes and machines, a short soak"
 
 test-quick: ## the quick stages of test-all, which CI runs too
@@ -63,6 +65,7 @@ test-quick: ## the quick stages of test-all, which CI runs too
 test-all: test-quick ## the tests that make test leaves out (40 minutes; some need root)
 	@$(STAGE) "tests of the bench" ./tools/lint-bench.sh
 	@$(STAGE) long $(MAKE) long
+	@$(STAGE) race-heavy $(MAKE) race-heavy
 	@$(STAGE) "large data" env $(RACED) -short -vet=off -run '$(LARGE)' ./kv/node ./kv/gateway
 	@$(STAGE) "random steps" go test -tags assertions ./raftstore/replica -run 'TestRandomSteps$$' -from=121 -seeds=600
 	@$(STAGE) "processes, sim, mutants" ./tools/beside.sh "$(MAKE) sim mutants" "$(MAKE) processes"
@@ -72,7 +75,8 @@ test-all: test-quick ## the tests that make test leaves out (40 minutes; some ne
 	@$(STAGE) soak-short $(MAKE) soak-short
 
 unit: ## the tests of all packages that have no other target
-	go test -tags assertions -short -vet=off -timeout $(TEST_TIMEOUT) $$(go list ./... | grep -vxF "$$(go list $(RACE))" | grep -vE '$(APART)')
+	go test -tags assertions -short -skip '$(LARGE)' -p 3 -vet=off -timeout $(TEST_TIMEOUT) $(HEAVY) \
+		$(filter-out $(RACE),$(shell go list ./... | grep -vE '$(APART)'))
 
 long: ## the packages whose tests -short skips or shortens, in full
 	go test -tags assertions -vet=off -timeout $(TEST_TIMEOUT) \
@@ -80,6 +84,10 @@ long: ## the packages whose tests -short skips or shortens, in full
 
 race: ## the tests of packages with goroutines, with the race detector
 	$(RACED) -short -skip '$(LARGE)' -p 3 -vet=off -timeout $(TEST_TIMEOUT) $(RACE)
+	$(RACED) -short -run '$(RACE_SAMPLE)' -vet=off -timeout $(TEST_TIMEOUT) ./kv/node ./raftstore
+
+race-heavy: ## all tests of nodes, the raftstore and the engine, with the race detector
+	$(RACED) -short -skip '$(LARGE)' -p 3 -vet=off -timeout $(TEST_TIMEOUT) $(HEAVY)
 
 sim: ## simulate a cluster with SEEDS=200 different seeds
 	./tools/sim.sh $(SEEDS)
@@ -235,7 +243,7 @@ clean: ## remove bin/ and cached test results (the data in DATA stays)
 	rm -rf bin
 	go clean -testcache
 
-.PHONY: help bench-watch build dist run test test-quick test-all unit long race sim mutants mutants-full nullcipher no-faults processes machines chaos chaos-short chaos-hour \
+.PHONY: help bench-watch build dist run test test-quick test-all unit long race race-heavy sim mutants mutants-full nullcipher no-faults processes machines chaos chaos-short chaos-hour \
 	failover neighbour way costs cpu chaos-smoke bubble bubble-day soak soak-short sales-day accept bench bench-all bench-contention bench-growth bench-saturated \
 	bench-others bench-large bench-restart build-bench load fuzz-short lint proto proto-check govulncheck clean \
 	upgrade api-check sample density

@@ -258,6 +258,7 @@ func (c *command) attempt(ctx context.Context) (*mvcc.Response, error) {
 	if err != nil {
 		return nil, err
 	}
+	c.ledHere = true
 	if len(c.state.FullDisks) > 0 && c.AddsData {
 		return nil, rpcerr.DiskFull(c.state.FullDisks)
 	}
@@ -346,6 +347,10 @@ type command struct {
 	// For a round: the list of its lane, if any, and the keys that the current attempt visits.
 	recent     *recentWrites
 	recentKeys mvcc.RecentWrites
+
+	// ledHere is true once an attempt has found this store leading the range in the command's epoch. Unlike state, it
+	// may be read after the caller has left a write that its group still evaluates.
+	ledHere bool
 
 	// For the pacer: whether an earlier attempt was admitted, how long a read of many keys held views, and whether a
 	// write went through the log.

@@ -16,7 +16,7 @@ const wideReadWork = 0.5
 // the store, and the figure has to hold wherever the range moves.
 func (c *command) measure(resp *mvcc.Response) {
 	meter := c.e.cfg.Meter
-	if meter == nil || !c.Local && (c.state.Descriptor == nil || c.state.Descriptor.GetEpoch().GetVersion() != c.Epoch) {
+	if meter == nil || !c.Local && !c.ledHere {
 		return
 	}
 	counted := traffic.Command{Range: c.Range, Epoch: c.Epoch, Key: c.Route.Key, Work: pointReadWork}

@@ -95,7 +95,7 @@ func TestAdministratorChangesRanges(t *testing.T) {
 // A split at a key inside a stream may be moved to the stream's end. Repeating such a split, as the SDK does after a
 // lost answer, gives the same result and makes no further range.
 func TestRepeatedSplitFails(t *testing.T) {
-	c := newCluster(t, 1)
+	c := newFirstCluster(t) // in which a truncation removes records at once
 	acme, ctx := c.tenant("acme"), t.Context()
 	id, room := proto.TenantID(c.tenantID("acme")), fillRoom(t, acme)
 	split := func(seq uint64, want []byte) {
