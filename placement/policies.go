@@ -339,7 +339,11 @@ func (a *activation) policyProblems(cfg *Config) (problems []string) {
 		if !s.Leaving {
 			continue
 		}
-		if text := a.planner.Stranded(c, s.ID); text != "" {
+		switch text := a.planner.Stranded(c, s.ID); {
+		case text == "":
+		case len(a.rangesOn(s.ID)) == 0:
+			problems = append(problems, fmt.Sprintf("node %d is decommissioned, but %s", a.member(s.ID).node(), text))
+		default:
 			problems = append(problems, fmt.Sprintf("node %d cannot be emptied now: %s", a.member(s.ID).node(), text))
 		}
 	}

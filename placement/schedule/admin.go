@@ -110,7 +110,8 @@ func (p *Policy) nodesText(stores []Store) string {
 	return p.storesText()
 }
 
-// Stranded says why some replicas of a store could not move to other stores now. It returns "" if all could.
+// Stranded says why some replicas of a store could not move to other stores now. It returns "" if all could. The
+// replicas that ranges still lack count too, if the store could take them.
 func (p *Planner) Stranded(c *Cluster, store proto.StoreID) string {
 	type room struct {
 		places  map[proto.StoreID]bool // the other stores that the policy admits; true if one takes new replicas
@@ -118,11 +119,16 @@ func (p *Planner) Stranded(c *Cluster, store proto.StoreID) string {
 		spare   int64 // bytes; negative once the replicas do not fit
 	}
 	rooms := map[*class]*room{}
+	var staying Store // the store as it would be without a decommission
+	if i := slices.IndexFunc(c.Stores, func(s Store) bool { return s.ID == store && s.State != Lost }); i >= 0 {
+		staying = c.Stores[i]
+		staying.Leaving = false
+	}
 	for _, r := range c.Ranges {
-		if r.replicaOn(store) == nil {
+		class := p.view.summary(r).class
+		if r.replicaOn(store) == nil && (staying.ID != store || !class.Admits(&staying)) {
 			continue
 		}
-		class := p.view.summary(r).class
 		in := rooms[class]
 		if in == nil {
 			in = &room{places: map[proto.StoreID]bool{}}
@@ -146,7 +152,7 @@ func (p *Planner) Stranded(c *Cluster, store proto.StoreID) string {
 			}
 		}
 		if held >= class.Replicas {
-			continue // its replacement is there already
+			continue // it has all its replicas elsewhere
 		}
 		if places < class.Replicas {
 			return fmt.Sprintf("range %d needs %d other nodes%s that are live, not drained and not low on space, "+

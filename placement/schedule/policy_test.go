@@ -225,3 +225,28 @@ func TestAdministratorMovesAndCancels(t *testing.T) {
 		t.Errorf("the move was not made, or was undone: %v", r.Desc)
 	}
 }
+
+// A store that holds nothing yet cannot leave either, if a range needs it for a replica that it lacks.
+func TestStrandedCountsMissingReplicas(t *testing.T) {
+	for _, c := range []struct {
+		name     string
+		stores   int
+		amend    func(*Cluster)
+		stranded bool
+	}{
+		{"it is the third store", 3, func(*Cluster) {}, true},
+		{"it is leaving already", 3, func(c *Cluster) { c.Stores[2].Leaving = true }, true},
+		{"the spare store is leaving", 4, func(c *Cluster) { c.Stores[3].Leaving = true }, true},
+		{"there is a spare store", 4, func(*Cluster) {}, false},
+		{"it is lost", 3, func(c *Cluster) { c.Stores[2].State = Lost }, false},
+		{"it is in a pool", 3, func(c *Cluster) { c.Stores[2].Pool = "vip" }, false},
+	} {
+		s := newSim(1, c.stores, 1) // the range has one replica, on store 1
+		s.amend = c.amend
+		cluster := s.cluster()
+		s.planner.Tick(cluster)
+		if why := s.planner.Stranded(cluster, 3); (why != "") != c.stranded {
+			t.Errorf("%s: %q", c.name, why)
+		}
+	}
+}
