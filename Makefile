@@ -50,11 +50,11 @@ dist: ## build archives, .deb packages and checksums into bin/dist (PLATFORMS=li
 run: build ## start a three-node cluster on this machine (DATA=./.vipkv, NODES=3); Ctrl-C stops it
 	bin/vipkv demo --nodes $(NODES) --data $(DATA)
 
-test: ## lint, unit tests, race tests, 20 seeds, and a cluster of processes whose nodes are killed (ten minutes on two cores)
+test: ## lint, unit tests, race tests, 50 seeds, and a cluster of processes whose nodes are killed (ten minutes on two cores)
 	@$(STAGE) lint $(MAKE) lint
 	@$(STAGE) unit $(MAKE) unit
 	@$(STAGE) race $(MAKE) race
-	@$(STAGE) "smoke, sim" ./tools/beside.sh "$(MAKE) sim SEEDS=20" "$(SMOKE)"
+	@$(STAGE) "smoke, sim" ./tools/beside.sh "$(MAKE) sim SEEDS=50" "$(SMOKE)"
 	@echo "make test-all runs what is left: large data, mutants, more seeds, faults of processes and machines, a short soak"
 
 test-quick: ## the quick stages of test-all, which CI runs too

@@ -143,6 +143,10 @@ func Faults() []Fault {
 			Text: "A range is split while one of its replicas receives nothing."},
 		{Name: "move", Needs: Admin, Targets: []Kind{Range},
 			Text: "A replica is moved to another store."},
+		{Name: "place", Needs: Admin, Targets: []Kind{Range},
+			Text: "A tenant gets another policy of placement."},
+		{Name: "decommission", Needs: Admin, Targets: nodeKinds(),
+			Text: "A running node is emptied of its replicas."},
 
 		{Name: "disconnect", Needs: Client, Targets: []Kind{Harness},
 			Text: "All clients lose their connections and their calls in flight, and reconnect."},

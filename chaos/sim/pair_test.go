@@ -19,6 +19,7 @@ func TestWritesGoOnWhileTwoStoresHaveLostEachOther(t *testing.T) {
 		o.WrongClocks, o.Loss, o.Duplicate, o.Reorder, o.DelayedProposals = 0, 0, 0, 0, 0
 		o.LatencyHi, o.ClockSpread, o.Core.QueueCountMax, o.Think = ms, 0, 1000, 100*ms
 		o.Upper.Workloads, o.Upper.Clients, o.Upper.SplitBytes = []string{"register", "set"}, 3, 0
+		o.Upper.MergeGapNS = 0 // the merger injects faults of its own
 		o.Planned, o.Plan = true, nil
 		for at := 5 * sec; at < 30*sec; at += 12 * sec {
 			o.Plan = append(o.Plan, Entry{At: at, Class: "cut-pair", Seed: seed + uint64(at)})

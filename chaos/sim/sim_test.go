@@ -25,7 +25,7 @@ import (
 )
 
 var (
-	seeds   = flag.Int("seeds", 20, "how many seeds TestSeeds runs")
+	seeds   = flag.Int("seeds", 4, "how many seeds TestSeeds runs")
 	from    = flag.Uint64("from", 1, "the first seed of TestSeeds")
 	oneSeed = flag.Uint64("seed", 0, "run only this seed, and log its events")
 	onePlan = flag.String("plan", "", "run only the plan in this file, and log its events")
