@@ -112,7 +112,9 @@ func TestFollowerAsksOnlyWhenItMust(t *testing.T) {
 
 func TestClosingWaitsForWritesInFlight(t *testing.T) {
 	followerTest(t, func(t *testing.T, f *follower) {
-		go f.put("1")
+		var writer sync.WaitGroup
+		defer writer.Wait()
+		writer.Go(func() { f.put("1") })
 		synctest.Wait() // the write has its timestamp
 		f.expect(0, 0, "1", 1)
 	})
