@@ -89,7 +89,7 @@ func refusals() []refusal {
 		{"no data directory", true, flag1("data", ""), 2, []string{"--data is missing"}},
 		{"no keyfile named", true, flag1("keyfile", ""), 2, []string{"--keyfile is missing", "vipkv keyfile create"}},
 		{"unknown tunable", true, flag1("set", "colour=blue"), 2, []string{`unknown setting "colour"`, "split-bytes"}},
-		{"tunable out of range", true, flag1("set", "split-bytes=1"), 2, []string{"split-bytes", "at least 65536"}},
+		{"tunable out of range", true, flag1("set", "split-bytes=1"), 2, []string{"split-bytes", "at least 64KiB"}},
 		{"plaintext on all interfaces", true, func(t *testing.T, p *place) map[string]string {
 			return map[string]string{"listen": "0.0.0.0:7400", "config": p.file(t, "b.yaml", "plaintext: true\n", 0o600)}
 		}, 2, []string{"not a loopback address", "leave --plaintext out"}},
