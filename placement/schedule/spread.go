@@ -15,6 +15,9 @@ import (
 const (
 	// A pool is uneven from when a store is outside [unevenBelow, unevenAbove], until nothing more can be done.
 	unevenBelow, unevenAbove = 0.7, 1.2
+	// settledAbove replaces unevenAbove for a pool that has been balanced. That may have left a store just below
+	// unevenAbove, where the noise of the reports would begin further moves.
+	settledAbove = 1.23
 	// gapMin is the least difference between two stores that is worth a move.
 	gapMin = 0.15
 	// comfortable is the load up to which a store takes leaders before any replica moves, and sheds only to idle stores.
@@ -43,6 +46,7 @@ const (
 type poolTraffic struct {
 	leastBusy   float64 // the least load of the whole pool at which a store was busy
 	unevenSince uint64  // a tick; 0: the pool is even
+	balanced    bool    // it has been uneven
 }
 
 // spreading is the balancing of one pool by load, during one tick.
@@ -138,9 +142,13 @@ func (s *spreading) run(c *Cluster, pool *poolTraffic) {
 		return
 	}
 	s.sort()
-	uneven := s.of(s.stores[0]) > unevenAbove*s.mean || s.of(s.stores[len(s.stores)-1]) < unevenBelow*s.mean
+	above := unevenAbove
+	if pool.balanced && pool.unevenSince == 0 {
+		above = settledAbove
+	}
+	uneven := s.of(s.stores[0]) > above*s.mean || s.of(s.stores[len(s.stores)-1]) < unevenBelow*s.mean
 	if uneven {
-		pool.unevenSince = cmp.Or(pool.unevenSince, p.tick)
+		pool.unevenSince, pool.balanced = cmp.Or(pool.unevenSince, p.tick), true
 	}
 	lasted := func(intervals uint64) bool {
 		return pool.unevenSince != 0 && p.tick-pool.unevenSince >= intervals*s.interval
