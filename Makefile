@@ -50,8 +50,7 @@ dist: ## build archives, .deb packages and checksums into bin/dist (PLATFORMS=li
 run: build ## start a three-node cluster on this machine (DATA=./.vipkv, NODES=3); Ctrl-C stops it
 	bin/vipkv demo --nodes $(NODES) --data $(DATA)
 
-test: ## lint, unit tests, race tests, 50 seeds, and a cluster of processes whose nodes are killed (ten minutes on two cores)
-	@$(STAGE) lint $(MAKE) lint
+test: ## unit tests, race tests, 50 seeds, and a cluster of processes whose nodes are killed (ten minutes on two cores)
 	@$(STAGE) unit $(MAKE) unit
 	@$(STAGE) race $(MAKE) race
 	@$(STAGE) "smoke, sim" ./tools/beside.sh "$(MAKE) sim SEEDS=50" "$(SMOKE)"
@@ -62,7 +61,7 @@ test-quick: ## the quick stages of test-all, which CI runs too
 	@$(STAGE) no-faults $(MAKE) no-faults
 	@$(STAGE) costs $(MAKE) costs
 
-test-all: test-quick ## the tests that make test leaves out (40 minutes; some need root)
+test-all: lint test-quick ## the tests that make test leaves out (about an hour; some need root)
 	@$(STAGE) "tests of the bench" ./tools/lint-bench.sh
 	@$(STAGE) long $(MAKE) long
 	@$(STAGE) race-heavy $(MAKE) race-heavy

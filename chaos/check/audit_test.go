@@ -43,6 +43,9 @@ func TestAuditOfCorrectStores(t *testing.T) {
 
 // TestAuditRefuses: each difference between the final state and the acknowledged writes is found, and has its name.
 func TestAuditRefuses(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: make long runs it")
+	}
 	key := func(d *check.Dump, r *rand.Rand, least int) *check.DumpKey {
 		i := r.IntN(len(d.Keys))
 		if k := &d.Keys[i]; len(k.Versions) >= least {

@@ -82,6 +82,9 @@ func TestAllWorkloadsPass(t *testing.T) {
 
 // TestWrongStoresFail: the errors of a faulty store are found in the history of all workloads together.
 func TestWrongStoresFail(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: make long runs it")
+	}
 	for name, f := range map[string]workloadtest.Faults{
 		"lost": {AckedButLost: 0.01}, "denied": {AppliedButFailed: 0.02}, "twice": {Twice: 0.02}, "stale": {Stale: 0.02}, "torn": {Torn: 0.05},
 		"unchecked": {Unchecked: 0.05}, "foreign": {Foreign: 0.02}, "swapped": {Swapped: 0.05},

@@ -11,6 +11,9 @@ import (
 // stayed the leader. No operation may take longer than noticing the cut and sending again, and none may have an
 // unknown outcome.
 func TestWritesGoOnWhileTwoStoresHaveLostEachOther(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: make long runs it")
+	}
 	const slowest = 2500 * ms
 	relayed := 0
 	for seed := uint64(1); seed <= 3; seed++ {

@@ -136,6 +136,9 @@ func claims() map[string]map[string][]string {
 }
 
 func TestWrongStoreIsRejected(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: make long runs it")
+	}
 	all := claims()
 	for _, name := range workload.Names() {
 		if len(all[name]) == 0 {

@@ -178,6 +178,9 @@ func TestCorrectStore(t *testing.T) {
 
 // TestBrokenStore: each bug of the store is found under a fitting name, and a weaker level that allows it passes.
 func TestBrokenStore(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: make long runs it")
+	}
 	for _, c := range []struct {
 		bug     string
 		level   cycle.Level // the weakest level that forbids it
