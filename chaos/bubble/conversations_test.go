@@ -15,7 +15,6 @@ func TestOfflinePhoneAndDefaultRetention(t *testing.T) {
 	}
 	inBubble(t, func(t *testing.T) {
 		w, acme, _ := quiet(t, 3)
-		defer w.sleep(time.Minute) // a load of keys may outlive its node, until its timeout
 		defer func() { must(t, w.Close()) }()
 		ctx := t.Context()
 		admin, err := w.Admin(ctx)

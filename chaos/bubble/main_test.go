@@ -39,6 +39,7 @@ func inBubble(t *testing.T, scenario func(t *testing.T)) {
 				}
 			}()
 			scenario(t)
+			time.Sleep(time.Minute) // a load of keys may outlive its node, until its timeout
 		})
 		return
 	}

@@ -105,8 +105,11 @@ func (m *metered) offer(done *atomic.Int64, nodes ...int) (stop func()) {
 		for i := range 2 * n { // unequal demands
 			callers.Go(func() {
 				for ctx.Err() == nil {
+					began := time.Now()
 					_, err := m.through[n].Put(ctx, fmt.Appendf(nil, "%d/%d", n, i), make([]byte, 4<<10), client.PutOptions{})
-					if _, throttled := errors.AsType[*rpcerr.ThrottledError](err); throttled && ctx.Err() == nil {
+					// A caller may lose to the others until a further wait would outlast its timeout of ten seconds.
+					_, throttled := errors.AsType[*rpcerr.ThrottledError](err)
+					if throttled && ctx.Err() == nil && time.Since(began) < 9*time.Second {
 						m.t.Errorf("the SDK did not wait: %v", err)
 					} else if err == nil {
 						done.Add(4)
