@@ -3,9 +3,12 @@ package main
 import (
 	"context"
 	"fmt"
+	"strconv"
+	"strings"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/metadata"
 
 	"github.com/vipkv/vipkv/kv/client"
 )
@@ -30,6 +33,13 @@ func (s *vipkv) Follow(ctx context.Context, prefix string, f func(value []byte))
 func (s *etcd) Follow(ctx context.Context, prefix string, f func(value []byte)) error {
 	changes := s.Watch(ctx, prefix, clientv3.WithPrefix(), clientv3.WithCreatedNotify())
 	created := <-changes
+	// A stream of watches keeps the token with which it was opened, which etcd may refuse. Other metadata selects
+	// another stream.
+	for try := 1; try <= 5 && created.Err() != nil && strings.Contains(created.Err().Error(), "invalid auth token"); try++ {
+		changes = s.Watch(metadata.AppendToOutgoingContext(ctx, "stream", strconv.Itoa(try)), prefix,
+			clientv3.WithPrefix(), clientv3.WithCreatedNotify())
+		created = <-changes
+	}
 	go func() {
 		for r := range changes {
 			for _, e := range r.Events {
