@@ -15,6 +15,8 @@ type Rule struct {
 	Public     bool // needs no credential
 	Writes     bool // may change a tenant's data or the cluster's state
 	Manages    bool // is a method of the Admin service that writes; such calls are logged
+	Bulk       bool // a job calls it many times, so the audit counts its calls; see bulkMethods
+	Mends      bool // runs even if its audit record cannot be written; see mendingMethods
 	OpensPipe  bool // opens a pipe: a stream of other calls, each checked against its own rule
 	SharesPipe bool // the pipe that it opens carries the calls of any credentials
 	roles      Role // bit set of the roles that may call the method
@@ -51,6 +53,7 @@ func Rules() map[string]Rule {
 	add(vipkvpb.File_vipkv_v1_streams_proto, RoleTenant)
 	add(vipkvpb.File_vipkv_v1_watch_proto, RoleTenant)
 	add(vipkvpb.File_vipkv_v1_admin_proto, RoleAdmin)
+	markForAudit(rules)
 	return rules
 }
 
