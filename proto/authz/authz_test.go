@@ -81,6 +81,9 @@ func TestRules(t *testing.T) {
 			want["/vipkv.v1."+service+"/"+m] = Rule{Writes: true, Manages: admin, roles: role}
 		}
 	}
+	for _, m := range strings.Fields("GetFigures ListTenantFigures ListSlowCalls") {
+		want["/vipkv.v1.Monitor/"+m] = Rule{roles: RoleAdmin}
+	}
 	want["/vipkv.v1.Pipe/Connect"] = Rule{Writes: true, OpensPipe: true, roles: RoleTenant | RoleAdmin}
 	want["/vipkv.v1.Pipe/Share"] = Rule{Writes: true, OpensPipe: true, SharesPipe: true, roles: RoleTenant | RoleAdmin}
 	for _, m := range methods("grpc.health.v1") {

@@ -125,6 +125,7 @@ type ExecuteRequest struct {
 	NoWait        bool                   `protobuf:"varint,7,opt,name=no_wait,json=noWait,proto3" json:"no_wait,omitempty"`
 	KeptMs        int64                  `protobuf:"varint,8,opt,name=kept_ms,json=keptMs,proto3" json:"kept_ms,omitempty"`
 	PurgeAt       uint64                 `protobuf:"varint,9,opt,name=purge_at,json=purgeAt,proto3" json:"purge_at,omitempty"`
+	Timed         bool                   `protobuf:"varint,15,opt,name=timed,proto3" json:"timed,omitempty"` // return phase_ns; an older node ignores this
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -222,6 +223,13 @@ func (x *ExecuteRequest) GetPurgeAt() uint64 {
 	return 0
 }
 
+func (x *ExecuteRequest) GetTimed() bool {
+	if x != nil {
+		return x.Timed
+	}
+	return false
+}
+
 // ExecuteResponse is the answer to a command. txn/mvcc.Response says what its fields mean.
 type ExecuteResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -229,6 +237,7 @@ type ExecuteResponse struct {
 	Message       []byte                 `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
 	ResumeKey     []byte                 `protobuf:"bytes,3,opt,name=resume_key,json=resumeKey,proto3" json:"resume_key,omitempty"`
 	LimitReached  bool                   `protobuf:"varint,4,opt,name=limit_reached,json=limitReached,proto3" json:"limit_reached,omitempty"`
+	PhaseNs       []int64                `protobuf:"varint,15,rep,packed,name=phase_ns,json=phaseNs,proto3" json:"phase_ns,omitempty"` // by phase.Phase
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -289,6 +298,13 @@ func (x *ExecuteResponse) GetLimitReached() bool {
 		return x.LimitReached
 	}
 	return false
+}
+
+func (x *ExecuteResponse) GetPhaseNs() []int64 {
+	if x != nil {
+		return x.PhaseNs
+	}
+	return nil
 }
 
 // Locked is the answer to a command with no_wait that met the intent of another transaction. The command had no effect.
@@ -3999,7 +4015,7 @@ var File_vipkv_node_v1_node_proto protoreflect.FileDescriptor
 const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\n" +
 	"\x18vipkv/node/v1/node.proto\x12\rvipkv.node.v1\x1a\x18vipkv/node/v1/load.proto\x1a\x1avipkv/node/v1/quotas.proto\x1a\x1dvipkv/node/v1/placement.proto\x1a\x1dvipkv/node/v1/raftstore.proto\x1a\x1bvipkv/node/v1/version.proto\x1a\x14vipkv/v1/admin.proto\x1a\x15vipkv/v1/errors.proto\x1a\x11vipkv/v1/kv.proto\x1a\x13vipkv/v1/load.proto\x1a\x18vipkv/v1/placement.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/streams.proto\x1a\x16vipkv/v1/upgrade.proto\"\a\n" +
-	"\x05Empty\"\x81\x02\n" +
+	"\x05Empty\"\x97\x02\n" +
 	"\x0eExecuteRequest\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\fR\amessage\x12\x16\n" +
@@ -4009,13 +4025,15 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\tcontinued\x18\x06 \x01(\bR\tcontinued\x12\x17\n" +
 	"\ano_wait\x18\a \x01(\bR\x06noWait\x12\x17\n" +
 	"\akept_ms\x18\b \x01(\x03R\x06keptMs\x12\x19\n" +
-	"\bpurge_at\x18\t \x01(\x04R\apurgeAt\"\x83\x01\n" +
+	"\bpurge_at\x18\t \x01(\x04R\apurgeAt\x12\x14\n" +
+	"\x05timed\x18\x0f \x01(\bR\x05timed\"\x9e\x01\n" +
 	"\x0fExecuteResponse\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\fR\amessage\x12\x1d\n" +
 	"\n" +
 	"resume_key\x18\x03 \x01(\fR\tresumeKey\x12#\n" +
-	"\rlimit_reached\x18\x04 \x01(\bR\flimitReached\"\b\n" +
+	"\rlimit_reached\x18\x04 \x01(\bR\flimitReached\x12\x19\n" +
+	"\bphase_ns\x18\x0f \x03(\x03R\aphaseNs\"\b\n" +
 	"\x06Locked\"\xce\x02\n" +
 	"\x0fPrewriteRequest\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\x04R\x05start\x12\x18\n" +
