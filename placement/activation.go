@@ -13,6 +13,7 @@ import (
 
 	"github.com/vipkv/vipkv/placement/schedule"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/problem"
 	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -94,6 +95,8 @@ type activation struct {
 
 	pools     *vipkvpb.CapacityResponse // for heartbeats, as of the tick poolsTick; never changed in place
 	poolsTick uint64
+
+	problemAges problem.Ages
 
 	policies policies
 	merges   merges

@@ -2,11 +2,10 @@ package placement
 
 import (
 	"context"
-	"fmt"
-	"time"
 
 	"github.com/vipkv/vipkv/placement/schedule"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/problem"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -16,7 +15,7 @@ import (
 // The list of problems does not cover connectivity between nodes: the gateway finds such problems itself, from
 // StoreStatus.Unreached and from the observations of its own node.
 func (d *Driver) ClusterView(
-	_ context.Context, _ *internalpb.ClusterViewRequest,
+	_ context.Context, req *internalpb.ClusterViewRequest,
 ) (*internalpb.ClusterViewResponse, error) {
 	clocks := d.clocks()
 	d.mu.Lock()
@@ -28,6 +27,10 @@ func (d *Driver) ClusterView(
 	now := d.cfg.NowMs()
 	resp := &internalpb.ClusterViewResponse{
 		ClusterId: d.cfg.ClusterID, DriverNode: uint64(d.cfg.NodeID),
+	}
+	if req.GetRangesLimit() > 0 {
+		resp.Ranges = a.rangeStatuses(a.ranges.page(req.RangesFrom, int(req.RangesLimit)))
+		return resp, nil
 	}
 	dependentRanges := a.planner.QuorumDependents(a.ranges.ordered)
 	for _, m := range a.members {
@@ -43,28 +46,26 @@ func (d *Driver) ClusterView(
 			s.Leaders = 0
 		}
 		resp.Stores = append(resp.Stores, s)
-		for _, p := range []string{m.problem(now), clocks.problemOf(m.node())} {
-			if p != "" {
-				resp.Problems = append(resp.Problems,
-					fmt.Sprintf("node %d (%s) %s", m.node(), m.rec.GetNode().GetPeerAddress(), p))
-			}
-		}
 	}
-	if p := clocks.problem(); p != "" {
-		resp.Problems = append(resp.Problems, p)
+	if !req.GetWithoutRanges() {
+		resp.Ranges = a.rangeStatuses(a.ranges.ordered)
 	}
-	for _, r := range a.ranges.ordered {
-		resp.Ranges = append(resp.Ranges, &internalpb.RangeStatus{
+	var counts schedule.Health
+	resp.ProblemDetails = a.problems(&d.cfg, now, &clocks, a.ranges.ordered, &counts)
+	resp.Health, resp.Problems = a.healthOf(counts), problem.Texts(resp.ProblemDetails)
+	return resp, nil
+}
+
+func (a *activation) rangeStatuses(ranges []*schedule.Range) (statuses []*internalpb.RangeStatus) {
+	for _, r := range ranges {
+		statuses = append(statuses, &internalpb.RangeStatus{
 			Range: &internalpb.RangeHeartbeat{
 				Desc: r.Desc, Term: r.Term, Applied: r.Applied, Bytes: r.Bytes, Progress: r.Progress,
 			},
 			LeaderStore: uint64(r.Leader), Note: a.planner.Explain(r),
 		})
 	}
-	resp.Problems = append(resp.Problems, a.policyProblems(&d.cfg)...)
-	health, problems := a.assess()
-	resp.Health, resp.Problems = health, append(resp.Problems, problems...)
-	return resp, nil
+	return statuses
 }
 
 // replicasOn returns the number of ranges whose descriptor lists a replica on the store.
@@ -90,62 +91,6 @@ func (m *member) status(now int64, clocks *clocks) *internalpb.StoreStatus {
 		CapacityBytes: m.capacity, ReserveBytes: m.reserve, LowDisk: m.lowDisk,
 		Leaving: m.rec.GetLeaving(), Unreached: m.unreached, Drained: m.rec.GetDrained(), DownForMs: m.rec.GetDownForMs(),
 	}
-}
-
-// problem describes a member's problem as the rest of a sentence that begins with the node's name. It returns "" if the
-// member has no problem.
-func (m *member) problem(now int64) string {
-	silentSeconds := max(0, now-m.lastHeartbeatMs) / 1000
-	switch {
-	case m.state == schedule.Live && m.slowDisk:
-		return "leads no ranges for now: writes to its disk hung"
-	case m.state == schedule.Live && m.lowDisk:
-		return fmt.Sprintf("takes no new data: %d MiB of its disk are free, "+
-			"%d MiB are needed", m.available>>20, m.reserve>>20)
-	case m.state == schedule.Live && m.wantsDrain:
-		return "is stopping"
-	case m.state == schedule.Live && m.rec.GetDrained():
-		return fmt.Sprintf("is drained: it leads no ranges until vipkv node undrain %d", m.node())
-	case m.state == schedule.Live:
-		return ""
-	case m.awaited:
-		return "has not reported to the placement driver yet"
-	}
-	text := fmt.Sprintf("is %s: no heartbeat for %d s", m.state, silentSeconds)
-	if m.rec.GetLeaving() {
-		return text + fmt.Sprintf("; it is decommissioned, so run vipkv node remove %d", m.node())
-	}
-	if ms := m.rec.GetDownForMs(); ms > 0 && m.state != schedule.Lost {
-		text += fmt.Sprintf("; its replicas are not replaced before %v",
-			time.Duration(ms)*time.Millisecond)
-	}
-	return text
-}
-
-// assess returns the health of the cluster, and the problems of its ranges. Ranges with the same problem are summarised
-// in one text. The texts are ordered by the smallest range id that has each problem.
-func (a *activation) assess() (health *internalpb.ClusterHealth, problems []string) {
-	var counts schedule.Health
-	var order []string
-	count, first := map[string]int{}, map[string]proto.RangeID{}
-	for _, r := range a.ranges.ordered {
-		text := a.planner.Assess(r, &counts)
-		if text == "" {
-			continue
-		}
-		if count[text] == 0 {
-			order, first[text] = append(order, text), r.ID()
-		}
-		count[text]++
-	}
-	for _, text := range order {
-		problem := fmt.Sprintf("range %d: %s", first[text], text)
-		if n := count[text]; n > 1 {
-			problem = fmt.Sprintf("%d ranges (first: %d): %s", n, first[text], text)
-		}
-		problems = append(problems, problem)
-	}
-	return a.healthOf(counts), problems
 }
 
 // healthOf adds the numbers of nodes to the planner's counts.

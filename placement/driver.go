@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/vipkv/vipkv/placement/schedule"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -157,11 +158,28 @@ func (d *Driver) flushLoop(ctx context.Context) {
 
 // Tick updates the states of the stores and runs the planner. Run calls it.
 func (d *Driver) Tick() {
+	if d.tick() {
+		d.ageProblems()
+	}
+}
+
+// ageProblems notes the present problems, so that their ages are known when somebody asks.
+func (d *Driver) ageProblems() {
+	clocks := d.clocks()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if a := d.mu.act; a != nil {
+		a.problems(&d.cfg, d.cfg.NowMs(), &clocks, a.planner.Troubled(), &schedule.Health{})
+	}
+}
+
+// tick reports whether this was one of the ticks at which the planner always runs.
+func (d *Driver) tick() (periodic bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	a := d.mu.act
 	if a == nil {
-		return
+		return false
 	}
 	now := d.nowLocked()
 	d.mu.lastTickMs = now
@@ -172,13 +190,14 @@ func (d *Driver) Tick() {
 	a.ticks++
 	if !a.needsPlan && a.planner.BusyRanges() == 0 && a.ticks%planEveryTicks != 0 {
 		a.planner.Skip()
-		return
+		return false
 	}
 	a.needsPlan = false
 	for _, e := range a.plan(&d.cfg) {
 		d.cfg.Logger.Info("operator", "range", e.Range, "kind", string(e.Kind), "what", e.Text)
 		d.emitOperator(e)
 	}
+	return a.ticks%planEveryTicks == 0
 }
 
 // nowLocked returns the time by which an active driver judges the silence of members. If the driver was paused,

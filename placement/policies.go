@@ -18,6 +18,7 @@ import (
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/event"
 	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/problem"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -323,28 +324,31 @@ func placed(r *schedule.Range, p *schedule.Policy, admitted map[uint64]*schedule
 }
 
 // policyProblems says which policies the cluster cannot meet, and which nodes cannot be emptied.
-func (a *activation) policyProblems(cfg *Config) (problems []string) {
+func (a *activation) policyProblems(cfg *Config) (problems []*vipkvpb.Problem) {
+	add := func(kind problem.Kind, node proto.NodeID, format string, args ...any) {
+		problems = append(problems, problem.New(kind, uint64(node), fmt.Sprintf(format, args...)))
+	}
 	c := a.plannerInput(nil)
 	if slices.ContainsFunc(c.Stores, func(s schedule.Store) bool { return s.Pool != "" }) {
 		for _, text := range (&schedule.Policy{Replicas: cfg.Schedule.Replicas}).Shortages(c.Stores) {
-			problems = append(problems, "the data without a policy "+text)
+			add(problem.Policy, 0, "the data without a policy %s", text)
 		}
 	}
 	for _, p := range c.Policies {
 		for _, text := range p.Shortages(c.Stores) {
-			problems = append(problems, fmt.Sprintf("tenant %s %s", a.policies.records[p.Tenant].Name, text))
+			add(problem.Policy, 0, "tenant %s %s", a.policies.records[p.Tenant].Name, text)
 		}
 	}
 	for _, s := range c.Stores {
 		if !s.Leaving {
 			continue
 		}
-		switch text := a.planner.Stranded(c, s.ID); {
+		switch node, text := a.member(s.ID).node(), a.planner.Stranded(c, s.ID); {
 		case text == "":
 		case len(a.rangesOn(s.ID)) == 0:
-			problems = append(problems, fmt.Sprintf("node %d is decommissioned, but %s", a.member(s.ID).node(), text))
+			add(problem.NodeStranded, node, "node %d is decommissioned, but %s", node, text)
 		default:
-			problems = append(problems, fmt.Sprintf("node %d cannot be emptied now: %s", a.member(s.ID).node(), text))
+			add(problem.NodeStranded, node, "node %d cannot be emptied now: %s", node, text)
 		}
 	}
 	return problems

@@ -183,6 +183,18 @@ func (m *rangeMap) lookup(start []byte, limit int) []*schedule.Range {
 	return out
 }
 
+// page returns up to limit ranges that start at or after from, and then all displaced ranges.
+func (m *rangeMap) page(from []byte, limit int) (out []*schedule.Range) {
+	m.byStart.AscendGreaterOrEqual(&schedule.Range{Desc: &internalpb.Descriptor{Start: from}}, func(r *schedule.Range) bool {
+		out = append(out, r)
+		return len(out) < limit
+	})
+	for _, id := range smallestKeys(m.displaced, len(m.displaced)) {
+		out = append(out, m.displaced[id])
+	}
+	return out
+}
+
 // allReported reports whether the leaders of all ranges have reported to this activation, and these ranges together
 // cover all keys.
 func (m *rangeMap) allReported() bool {

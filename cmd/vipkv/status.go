@@ -23,7 +23,8 @@ within --timeout, the command asks each endpoint directly, for at most 3 s more.
 which endpoints answer, which nodes they miss, and what to do; the exit code is 12. Give all
 nodes in --endpoints to see the most. If no endpoint answers, the exit code is 6.
 
-With --json, the same result is in the fields "healthy", "problems" and "advice".
+With --json, the same result is in the fields "healthy", "problems" and "advice". The field
+"problem_details" adds each problem's age, its reason and the command that mends it.
 
 Warnings, such as a tenant at 80 % of a quota, do not change the exit code. They are in the
 field "warnings".`
@@ -82,6 +83,12 @@ func statusJSON(s *vipkvpb.StatusResponse) object {
 		"healthy": len(problems) == 0, "problems": problems, "cluster_version": max(s.ClusterVersion, 1),
 	}
 	o["warnings"] = append([]string{}, s.Warnings...)
+	details := []object{}
+	for _, p := range s.ProblemDetails {
+		details = append(details, object{"kind": p.Kind, "text": p.Text, "reason": p.Reason, "remedy": p.Remedy,
+			"command": p.Command, "age_ms": p.AgeMs, "outage": p.Outage, "node": p.NodeId})
+	}
+	o["problem_details"] = details
 	if advice := adviceFor(s); advice != "" {
 		o["advice"] = advice
 	}

@@ -19,6 +19,8 @@ import (
 type Cluster interface {
 	// View returns the placement driver's view of all stores and ranges.
 	View(ctx context.Context) (*internalpb.ClusterViewResponse, error)
+	// ViewPart returns at least the part of that view that the request names.
+	ViewPart(ctx context.Context, req *internalpb.ClusterViewRequest) (*internalpb.ClusterViewResponse, error)
 	// PingAll pings all nodes and returns their statuses, ordered by node id. Each state is either live or unreachable.
 	// It works without the placement driver.
 	PingAll(ctx context.Context) []*internalpb.StoreStatus
@@ -60,6 +62,10 @@ type Admin struct {
 	Authorities Authorities
 	// ClusterVersion says which gates are open. Default: none.
 	ClusterVersion version.Source
+	// ReadKeyMap serves KeyMap.
+	ReadKeyMap func(context.Context, *vipkvpb.KeyMapRequest) (*vipkvpb.KeyMapResponse, error)
+
+	ages problemAges
 }
 
 func nodesOf(v *internalpb.ClusterViewResponse) (out []*vipkvpb.Node) {
@@ -69,7 +75,8 @@ func nodesOf(v *internalpb.ClusterViewResponse) (out []*vipkvpb.Node) {
 			State: s.State, LastHeartbeatMsAgo: s.LastHeartbeatMsAgo, Replicas: s.Replicas, Leaders: s.Leaders,
 			Version: s.Node.GetVersion(), StoreId: s.Store.GetStoreId(),
 			NewestVersion: uint32(version.Of(s.Node.GetNewestVersion())), Pins: s.Node.GetPins(),
-			ClockOffsetMs: s.ClockOffsetMs, Decommissioning: s.Leaving, Drained: s.Drained, DownForMs: s.DownForMs, Needed: s.Needed})
+			ClockOffsetMs: s.ClockOffsetMs, Decommissioning: s.Leaving, Drained: s.Drained, DownForMs: s.DownForMs, Needed: s.Needed,
+			UsedBytes: s.UsedBytes, DiskFreeBytes: s.AvailableBytes, DiskBytes: s.CapacityBytes})
 	}
 	return out
 }
@@ -78,7 +85,7 @@ func nodesOf(v *internalpb.ClusterViewResponse) (out []*vipkvpb.Node) {
 func (a *Admin) ListNodes(
 	ctx context.Context, _ *vipkvpb.ListNodesRequest,
 ) (*vipkvpb.ListNodesResponse, error) {
-	v, err := a.Cluster.View(ctx)
+	v, err := a.Cluster.ViewPart(ctx, &internalpb.ClusterViewRequest{WithoutRanges: true})
 	if err != nil {
 		return nil, fmt.Errorf("list nodes: %w", err)
 	}
@@ -95,13 +102,14 @@ const (
 func (a *Admin) ListRanges(
 	ctx context.Context, req *vipkvpb.ListRangesRequest,
 ) (*vipkvpb.ListRangesResponse, error) {
-	v, err := a.Cluster.View(ctx)
-	if err != nil {
-		return nil, fmt.Errorf("list ranges: %w", err)
-	}
 	limit := listRangesDefault
 	if req.Limit > 0 {
 		limit = min(int(req.Limit), listRangesMax)
+	}
+	// The range that starts at After is skipped, and one after the page shows that there are more.
+	v, err := a.Cluster.ViewPart(ctx, &internalpb.ClusterViewRequest{RangesFrom: req.After, RangesLimit: uint32(limit + 2)})
+	if err != nil {
+		return nil, fmt.Errorf("list ranges: %w", err)
 	}
 	slices.SortFunc(v.Ranges, func(a, b *internalpb.RangeStatus) int {
 		return bytes.Compare(a.Range.GetDesc().GetStart(), b.Range.GetDesc().GetStart())

@@ -190,7 +190,7 @@ func TestTransferToADeadNodeIsRefused(t *testing.T) {
 // splitTwice is a cluster in which the order of the ranges' ids differs from that of their keys.
 type splitTwice struct{ Cluster }
 
-func (splitTwice) View(context.Context) (*internalpb.ClusterViewResponse, error) {
+func (splitTwice) ViewPart(context.Context, *internalpb.ClusterViewRequest) (*internalpb.ClusterViewResponse, error) {
 	v := &internalpb.ClusterViewResponse{}
 	for i, start := range []string{"", "a", "t", "m"} {
 		d := &internalpb.Descriptor{RangeId: uint64(i + 1), Start: []byte(start), Epoch: &internalpb.Epoch{}}
@@ -212,4 +212,8 @@ func TestPagesOfRangesMissNone(t *testing.T) {
 	if !slices.Equal(ids, []uint64{1, 2, 4, 3}) {
 		t.Errorf("got the ranges %v", ids)
 	}
+}
+
+func (s *steps) ViewPart(ctx context.Context, _ *internalpb.ClusterViewRequest) (*internalpb.ClusterViewResponse, error) {
+	return s.View(ctx)
 }

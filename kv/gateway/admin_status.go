@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
+	"github.com/vipkv/vipkv/proto/problem"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
@@ -32,14 +34,16 @@ func (a *Admin) Status(
 	var view *internalpb.ClusterViewResponse
 	var pings []*internalpb.StoreStatus
 	var viewErr, tenantsErr error
-	var alarms []string
+	var alarms []*vipkvpb.Problem
 	limited, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	wait.All(wait.Real{},
 		func() { pings = a.Cluster.PingAll(limited) },
 		func() { out.Warnings = a.viewUse(limited).GetWarnings() },
 		func() { alarms = a.Safeguards.alarms(limited) },
-		func() { view, viewErr = a.Cluster.View(limited) },
+		func() {
+			view, viewErr = a.Cluster.ViewPart(limited, &internalpb.ClusterViewRequest{WithoutRanges: true})
+		},
 		func() {
 			var tenants int
 			tenants, tenantsErr = a.Registry.Count(limited)
@@ -48,20 +52,40 @@ func (a *Admin) Status(
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("status: %w", err)
 	}
+	var own []*vipkvpb.Problem // the problems that the driver does not know
 	if viewErr != nil {
-		view = &internalpb.ClusterViewResponse{Stores: pings, Problems: []string{fmt.Sprintf(
-			"the placement driver does not answer node %d: writes wait until it does", a.Node)}}
+		view = &internalpb.ClusterViewResponse{Stores: pings}
+		own = append(own, problem.New(problem.NoDriver, 0, fmt.Sprintf(
+			"the placement driver does not answer node %d: writes wait until it does", a.Node)))
 	} else if tenantsErr != nil {
-		view.Problems = append(view.Problems, "the records of tenants cannot be read")
+		own = append(own, problem.New(problem.Unreadable, 0, "the records of tenants cannot be read"))
 	} else {
-		view.Problems = append(view.Problems, alarms...)
+		own = alarms
+	}
+	own = append(own, reachabilityProblems(a.Node, view, pings)...)
+	a.ages.stamp(own)
+	for _, text := range view.Problems[len(view.ProblemDetails):] { // from an older driver
+		view.ProblemDetails = append(view.ProblemDetails, problem.New(problem.Other, 0, text))
 	}
 	h := view.Health
 	out.PlacementLeaderNode, out.Nodes = view.DriverNode, nodesOf(view)
 	out.Ranges, out.UnderReplicated = h.GetRanges(), h.GetUnderReplicated()
 	out.WithoutLeader, out.WithoutQuorum = h.GetWithoutLeader(), h.GetWithoutQuorum()
-	out.Problems = append(view.Problems, reachabilityProblems(a.Node, view, pings)...)
+	out.ProblemDetails = append(view.ProblemDetails, own...)
+	out.Problems = problem.Texts(out.ProblemDetails)
 	return out, nil
+}
+
+// problemAges is problem.Ages for concurrent calls of Status.
+type problemAges struct {
+	mu   sync.Mutex
+	ages problem.Ages
+}
+
+func (p *problemAges) stamp(problems []*vipkvpb.Problem) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.ages.Stamp(time.Now().UnixMilli(), problems)
 }
 
 // reachabilityProblems returns one problem description for each node that some other node cannot reach. It skips nodes
@@ -69,7 +93,7 @@ func (a *Admin) Status(
 // that this node has just sent. The other nodes' ping results come from their last heartbeats, in view.
 func reachabilityProblems(
 	self uint64, view *internalpb.ClusterViewResponse, pings []*internalpb.StoreStatus,
-) (problems []string) {
+) (problems []*vipkvpb.Problem) {
 	unreachedBy := map[uint64][]string{} // for each node, the nodes that cannot reach it
 	for _, s := range view.Stores {
 		for _, id := range s.Unreached {
@@ -88,8 +112,8 @@ func reachabilityProblems(
 		reportedDown := s.State != stateLive && s.State != stateUnknown && view.DriverNode != 0
 		if by := unreachedBy[id]; len(by) > 0 && !reportedDown {
 			slices.Sort(by)
-			problems = append(problems, fmt.Sprintf("node %d (%s) does not answer %s", id,
-				s.Node.GetPeerAddress(), strings.Join(by, ", ")))
+			problems = append(problems, problem.New(problem.NodeCutOff, id, fmt.Sprintf("node %d (%s) does not answer %s", id,
+				s.Node.GetPeerAddress(), strings.Join(by, ", "))))
 		}
 	}
 	return problems

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/vipkv/vipkv/proto/problem"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -16,7 +17,7 @@ func TestStatusNamesADeadNodeOfUnknownState(t *testing.T) {
 	view := &internalpb.ClusterViewResponse{DriverNode: 1,
 		Stores: []*internalpb.StoreStatus{node(1, stateUnknown), node(2, stateUnknown)}}
 	pings := []*internalpb.StoreStatus{node(1, stateLive), node(2, vipkvpb.NodeState_NODE_STATE_UNREACHABLE)}
-	if got := reachabilityProblems(1, view, pings); !slices.Equal(got, []string{"node 2 (a) does not answer node 1"}) {
+	if got := problem.Texts(reachabilityProblems(1, view, pings)); !slices.Equal(got, []string{"node 2 (a) does not answer node 1"}) {
 		t.Errorf("problems: %q", got)
 	}
 }

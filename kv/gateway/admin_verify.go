@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/vipkv/vipkv/proto/event"
+	"github.com/vipkv/vipkv/proto/problem"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -12,17 +13,17 @@ type Safeguards struct {
 	// Verify compares the replicas of the range that holds a replicated key.
 	Verify func(ctx context.Context, key []byte) (*vipkvpb.Verification, error)
 	// Alarms, if set, returns further problems for Status.
-	Alarms func(context.Context) ([]string, error)
+	Alarms func(context.Context) ([]*vipkvpb.Problem, error)
 	Events event.Sink
 }
 
-func (s Safeguards) alarms(ctx context.Context) []string {
+func (s Safeguards) alarms(ctx context.Context) []*vipkvpb.Problem {
 	if s.Alarms == nil {
 		return nil
 	}
 	problems, err := s.Alarms(ctx)
 	if err != nil {
-		problems = append(problems, "the alarms cannot be read")
+		problems = append(problems, problem.New(problem.Unreadable, 0, "the alarms cannot be read"))
 	}
 	return problems
 }

@@ -14,7 +14,7 @@ import (
 // longBounds is a cluster of 1,000 ranges whose bounds are the longest keys.
 type longBounds struct{ Cluster }
 
-func (longBounds) View(context.Context) (*internalpb.ClusterViewResponse, error) {
+func (longBounds) ViewPart(context.Context, *internalpb.ClusterViewRequest) (*internalpb.ClusterViewResponse, error) {
 	v := &internalpb.ClusterViewResponse{}
 	for i := range 1000 {
 		v.Ranges = append(v.Ranges, &internalpb.RangeStatus{Range: &internalpb.RangeHeartbeat{

@@ -46,11 +46,29 @@ func (r *reporter) loadReport(changesOnly bool) *internalpb.LoadReport {
 		l.lastMs, l.last = now, &internalpb.LoadReport{Capacity: cfg.Capacity, BusyFrom: cfg.BusyFrom,
 			IntervalMs: (cfg.Interval + r.interval).Milliseconds()} // a report waits for the next heartbeat
 		l.last.Ranges, l.last.OtherLoad = l.meter.Collect(r.leadsAt)
+		l.last.Keys = r.keyLoads(l.last.Ranges)
 	} else if changesOnly {
 		return nil
 	}
 	return l.last
 }
+
+// keyLoadsMax is about the most entries that a report has for the key map.
+const keyLoadsMax = 512
+
+// keyLoads divides the load of ranges, of which the busiest come first, among their keys.
+func (r *reporter) keyLoads(ranges []*vipkvpb.RangeLoad) (loads []*vipkvpb.KeyLoad) {
+	for _, l := range ranges {
+		if st, ok := r.store.Status(proto.RangeID(l.RangeId)); ok && len(loads) < keyLoadsMax {
+			loads = append(loads, r.load.meter.KeyLoads(l, st.Descriptor.GetStart())...)
+		}
+	}
+	return loads
+}
+
+// ObserveLoad makes the member pass on the reports of load that its placement driver accepts. Call it after Assemble,
+// and before the member runs.
+func (m *Member) ObserveLoad(f func(node uint64, report *internalpb.LoadReport)) { m.server.onLoad = f }
 
 // leadsAt reports whether this store leads a range at a version of its epoch.
 func (r *reporter) leadsAt(id proto.RangeID, version uint64) bool {

@@ -206,8 +206,14 @@ func (c *placementClient) DrainNode(
 
 // View implements gateway.Cluster.
 func (c *placementClient) View(ctx context.Context) (*internalpb.ClusterViewResponse, error) {
-	return ask(ctx, c, internalpb.PlacementClient.ClusterView,
-		internalpb.PlacementServer.ClusterView, &internalpb.ClusterViewRequest{})
+	return c.ViewPart(ctx, &internalpb.ClusterViewRequest{})
+}
+
+// ViewPart implements gateway.Cluster.
+func (c *placementClient) ViewPart(
+	ctx context.Context, req *internalpb.ClusterViewRequest,
+) (*internalpb.ClusterViewResponse, error) {
+	return ask(ctx, c, internalpb.PlacementClient.ClusterView, internalpb.PlacementServer.ClusterView, req)
 }
 
 // PingAll implements gateway.Cluster.

@@ -47,6 +47,8 @@ type placementServer struct {
 	version    version.Source
 	challenges challenges
 	use        UseDriver // see Member.SetUseDriver
+	// onLoad may be nil; see Member.ObserveLoad.
+	onLoad func(node uint64, report *internalpb.LoadReport)
 	// pauses holds a cancel function for each task that sleeps between leadership checks. wakeTasks calls them.
 	pauses wait.Attempts[struct{}]
 }
@@ -255,6 +257,9 @@ func (s *placementServer) Heartbeat(
 	s.oracle.AddReading(tso.Reading{Node: proto.NodeID(req.GetStore().GetNodeId()),
 		WallMs: req.ClockMs, ClusterMs: req.ClusterMs})
 	resp, err := s.driver.Heartbeat(ctx, req)
+	if err == nil && req.Load != nil && s.onLoad != nil {
+		s.onLoad(req.GetStore().GetNodeId(), req.Load)
+	}
 	if now, certain, ok := s.oracle.Time(); ok && err == nil {
 		resp.ClusterMs, resp.ClusterMsProvisional = now, !certain
 	}

@@ -15,6 +15,7 @@ func (n *Node) administration() *gateway.Admin {
 		Use:    gateway.Use{View: n.member.ViewUse, History: n.internal},
 		ID:     hex.EncodeToString(n.id.Member.Cluster[:]), Node: uint64(n.id.Member.Node),
 		Version: n.cfg.Version, JoinToken: n.joinToken, Authorities: n.authority,
+		ReadKeyMap:     n.keyMap.KeyMap,
 		Load:           n.member.Load(),
 		Safeguards:     gateway.Safeguards{Verify: n.verifier.Verify, Alarms: n.alarms, Events: n.events.Record},
 		ClusterVersion: n.member.Version, Upgrades: n.member.Upgrades(), Settings: n.member.Settings()}

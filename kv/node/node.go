@@ -22,6 +22,7 @@ import (
 	"github.com/vipkv/vipkv/kv/gateway/admission"
 	"github.com/vipkv/vipkv/kv/identity"
 	"github.com/vipkv/vipkv/kv/internaltenant"
+	"github.com/vipkv/vipkv/kv/keymap"
 	"github.com/vipkv/vipkv/kv/member"
 	"github.com/vipkv/vipkv/kv/peering"
 	"github.com/vipkv/vipkv/kv/route"
@@ -91,6 +92,7 @@ type Node struct {
 	keyring   *encryption.Keyring
 	registry  *tenant.Registry
 	internal  *internaltenant.Store
+	keyMap    *keymap.Recorder
 	events    *events.Log
 	verifier  *verify.Verifier
 	gateway   *gateway.Gateway
@@ -327,6 +329,7 @@ func (n *Node) assemble() (err error) {
 	}
 	n.authority.registry = n.registry
 	n.internal = n.newInternalTenant()
+	n.keyMap = n.newKeyMap()
 	n.openQuotas()
 	n.verifier = n.newVerifier()
 	if n.keyring, err = encryption.NewKeyring(encryption.KeyringConfig{
@@ -435,6 +438,7 @@ func (n *Node) serve(stopCtx context.Context) error {
 	}
 	run(n.enforceRetention)
 	run(n.registry.KeepCount)
+	run(n.keyMap.Run)
 	run(n.enforceInternalRetention)
 	run(n.newEraser().Run)
 	run(n.newResealer().Run)

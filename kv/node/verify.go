@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/vipkv/vipkv/kv/verify"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 func (n *Node) newVerifier() *verify.Verifier {
@@ -15,8 +16,8 @@ func (n *Node) newVerifier() *verify.Verifier {
 }
 
 // alarms returns the problems that are recorded in the system range.
-func (n *Node) alarms(ctx context.Context) ([]string, error) {
+func (n *Node) alarms(ctx context.Context) ([]*vipkvpb.Problem, error) {
 	differing, err := n.verifier.Problems(ctx)
-	held, heldErr := n.registry.RecoveryProblems(ctx)
+	held, heldErr := n.registry.RecoveryProblems(ctx, n.member.ClusterMs())
 	return append(differing, held...), errors.Join(err, heldErr)
 }

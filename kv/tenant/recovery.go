@@ -8,7 +8,9 @@ import (
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/problem"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 // A cluster that has lost writes of its system range may have lost revocations. So a recovery suspends all tenants,
@@ -69,14 +71,17 @@ func Names(ctx context.Context, kv SystemKV) (map[proto.TenantID]string, error) 
 	return names, err
 }
 
-// RecoveryProblems tells the cluster's status whether a recovery waits for its confirmation.
-func (r *Registry) RecoveryProblems(ctx context.Context) ([]string, error) {
+// RecoveryProblems tells the cluster's status whether a recovery waits for its confirmation. nowMs is the cluster's
+// time.
+func (r *Registry) RecoveryProblems(ctx context.Context, nowMs int64) ([]*vipkvpb.Problem, error) {
 	marks, err := r.cfg.KV.Scan(ctx, heldPrefix)
 	if len(marks) == 0 {
 		return nil, err
 	}
-	return []string{fmt.Sprintf("the recovery from a lost majority has suspended %d tenants, because revoked "+
-		"credentials may be valid again: revoke those again, then run vipkv cluster recover confirm", len(marks))}, nil
+	p := problem.New(problem.Recovery, 0, fmt.Sprintf("the recovery from a lost majority has suspended %d tenants, because revoked "+
+		"credentials may be valid again: revoke those again, then run vipkv cluster recover confirm", len(marks)))
+	p.AgeMs = max(0, nowMs-proto.Timestamp(marks[0].Version).Physical())
+	return []*vipkvpb.Problem{p}, nil
 }
 
 // ConfirmRecovery resumes the tenants that Hold has suspended. A suspended tenant whose record has changed since stays

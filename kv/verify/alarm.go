@@ -11,6 +11,7 @@ import (
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/event"
+	"github.com/vipkv/vipkv/proto/problem"
 	"github.com/vipkv/vipkv/proto/version"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -72,7 +73,13 @@ func (v *Verifier) endAlarm(ctx context.Context, id proto.RangeID, reason string
 	return err
 }
 
-func (v *Verifier) alarms(ctx context.Context) ([]*vipkvpb.Verification, error) {
+// storedAlarm is an alarm with the time at which it was last raised.
+type storedAlarm struct {
+	*vipkvpb.Verification
+	raisedMs int64
+}
+
+func (v *Verifier) alarms(ctx context.Context) ([]storedAlarm, error) {
 	if !v.cfg.ClusterVersion.Open(version.Checks) {
 		return nil, nil
 	}
@@ -80,10 +87,10 @@ func (v *Verifier) alarms(ctx context.Context) ([]*vipkvpb.Verification, error) 
 	if err != nil {
 		return nil, fmt.Errorf("read the alarms: %w", err)
 	}
-	all := make([]*vipkvpb.Verification, len(items))
+	all := make([]storedAlarm, len(items))
 	for i, item := range items {
-		all[i] = &vipkvpb.Verification{}
-		if err := gproto.Unmarshal(item.Value, all[i]); err != nil {
+		all[i] = storedAlarm{&vipkvpb.Verification{}, proto.Timestamp(item.Version).Physical()}
+		if err := gproto.Unmarshal(item.Value, all[i].Verification); err != nil {
 			return nil, fmt.Errorf("read %s: %w", item.Key, err)
 		}
 	}
@@ -91,15 +98,17 @@ func (v *Verifier) alarms(ctx context.Context) ([]*vipkvpb.Verification, error) 
 }
 
 // Problems describes the alarms for the cluster's status.
-func (v *Verifier) Problems(ctx context.Context) (problems []string, err error) {
+func (v *Verifier) Problems(ctx context.Context) (problems []*vipkvpb.Problem, err error) {
 	all, err := v.alarms(ctx)
 	for i, a := range all {
 		if i == alarmsShown {
-			return append(problems, fmt.Sprintf("alarm: the replicas of %d more ranges have differed: "+
-				"see vipkv events --kind alarm", len(all)-i)), nil
+			return append(problems, problem.New(problem.MoreAlarms, 0, fmt.Sprintf("alarm: the replicas of %d more ranges have differed: "+
+				"see vipkv events --kind alarm", len(all)-i))), nil
 		}
-		problems = append(problems, fmt.Sprintf("alarm: range %d: %s; vipkv range verify %d ends the alarm "+
-			"once the replicas are equal", a.RangeId, describe(a), a.RangeId))
+		p := problem.New(problem.Alarm, a.RangeId, fmt.Sprintf("alarm: range %d: %s; vipkv range verify %d ends the alarm "+
+			"once the replicas are equal", a.RangeId, describe(a.Verification), a.RangeId))
+		p.AgeMs = max(0, v.cfg.NowMs()-a.raisedMs)
+		problems = append(problems, p)
 	}
 	return problems, err
 }

@@ -1,6 +1,7 @@
 package schedule
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -27,9 +28,10 @@ type Health struct {
 func (p *Planner) Assess(r *Range, h *Health) (problem string) {
 	v := p.view
 	hasLeader, upToDateVoters := p.assess(r, h)
-	switch note := p.Explain(r); {
-	case hasLeader && upToDateVoters >= v.wanted(r):
+	if hasLeader && upToDateVoters >= v.wanted(r) {
 		return ""
+	}
+	switch note := p.Explain(r); {
 	case note != "":
 		return note
 	case !hasLeader:
@@ -62,6 +64,13 @@ func (p *Planner) Health(ranges int) (h Health) {
 	}
 	h.Ranges = uint32(ranges)
 	return h
+}
+
+// Troubled returns the ranges that were unhealthy or had a lagging replica at the last Tick, sorted by id.
+func (p *Planner) Troubled() []*Range {
+	ranges := slices.Concat(p.view.unhealthy, p.view.lagging)
+	slices.SortFunc(ranges, func(a, b *Range) int { return cmp.Compare(a.ID(), b.ID()) })
+	return ranges
 }
 
 // Explain is Note for administrators. The planner treats an awaited store as unreachable, and its notes say so. But such

@@ -52,7 +52,7 @@ func TestRules(t *testing.T) {
 		"Admin": "GetDecommission GetTenantPlacement GetRange ListOperators " +
 			"ListEvents GetRole ListRoles ListTokenKeys " +
 			"GetTenant ListTenants ListCredentials ListRootKeys GetAuthority ListNodes ListRanges Status Profile " +
-			"TopRanges Capacity " +
+			"TopRanges Capacity KeyMap ListTenantUse " +
 			"GetQuota TopTenants ListUsage " +
 			"UpgradeStatus ListSettings",
 	}

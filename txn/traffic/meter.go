@@ -60,6 +60,8 @@ type counter struct {
 	// Owned by Collect.
 	since  time.Duration // when the tallies were last zero
 	listed bool          // the last report listed the range with a load of at least listedFrom
+	// prefixes is from the last interval that had enough samples.
+	prefixes []prefixShare
 
 	mu      sync.Mutex
 	samples [][]byte // in the order of their commands
@@ -183,6 +185,7 @@ func (c *counter) collect(id proto.RangeID, now time.Duration) *vipkvpb.RangeLoa
 	c.sorted = nil
 	if len(c.samples) >= samplesMin {
 		l.Shape, l.HotSpot = judge(c.samples)
+		c.prefixes = prefixShares(c.samples)
 		if l.Shape == vipkvpb.LoadShape_LOAD_SHAPE_SPREAD {
 			c.sorted = c.samples
 		}

@@ -1629,6 +1629,9 @@ type Node struct {
 	Decommissioning    bool                   `protobuf:"varint,23,opt,name=decommissioning,proto3" json:"decommissioning,omitempty"`                                                    // it is being emptied, or is kept empty; see DecommissionNode
 	NewestVersion      uint32                 `protobuf:"varint,40,opt,name=newest_version,json=newestVersion,proto3" json:"newest_version,omitempty"`                                   // the newest cluster version that its binary knows; 0 stands for 1
 	Pins               map[string]string      `protobuf:"bytes,41,rep,name=pins,proto3" json:"pins,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // the settings with which it was started; see SettingPin
+	UsedBytes          uint64                 `protobuf:"varint,50,opt,name=used_bytes,json=usedBytes,proto3" json:"used_bytes,omitempty"`                                               // the size of its store's files
+	DiskFreeBytes      uint64                 `protobuf:"varint,51,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"`
+	DiskBytes          uint64                 `protobuf:"varint,52,opt,name=disk_bytes,json=diskBytes,proto3" json:"disk_bytes,omitempty"` // 0: unknown
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -1787,6 +1790,27 @@ func (x *Node) GetPins() map[string]string {
 		return x.Pins
 	}
 	return nil
+}
+
+func (x *Node) GetUsedBytes() uint64 {
+	if x != nil {
+		return x.UsedBytes
+	}
+	return 0
+}
+
+func (x *Node) GetDiskFreeBytes() uint64 {
+	if x != nil {
+		return x.DiskFreeBytes
+	}
+	return 0
+}
+
+func (x *Node) GetDiskBytes() uint64 {
+	if x != nil {
+		return x.DiskBytes
+	}
+	return 0
 }
 
 type ListNodesRequest struct {
@@ -2260,16 +2284,17 @@ type StatusResponse struct {
 	AnsweringNode uint64                 `protobuf:"varint,3,opt,name=answering_node,json=answeringNode,proto3" json:"answering_node,omitempty"`
 	// placement_leader_node is 0 when the placement driver does not answer. Then the answering node reports states of
 	// nodes and problems from its own view, and all counts are 0.
-	PlacementLeaderNode uint64   `protobuf:"varint,4,opt,name=placement_leader_node,json=placementLeaderNode,proto3" json:"placement_leader_node,omitempty"`
-	Nodes               []*Node  `protobuf:"bytes,5,rep,name=nodes,proto3" json:"nodes,omitempty"`
-	Ranges              uint32   `protobuf:"varint,6,opt,name=ranges,proto3" json:"ranges,omitempty"`
-	UnderReplicated     uint32   `protobuf:"varint,7,opt,name=under_replicated,json=underReplicated,proto3" json:"under_replicated,omitempty"` // ranges with fewer live voters than the number of nodes allows
-	WithoutLeader       uint32   `protobuf:"varint,8,opt,name=without_leader,json=withoutLeader,proto3" json:"without_leader,omitempty"`       // ranges with keys that can be neither read nor written
-	Tenants             uint32   `protobuf:"varint,9,opt,name=tenants,proto3" json:"tenants,omitempty"`
-	Problems            []string `protobuf:"bytes,10,rep,name=problems,proto3" json:"problems,omitempty"`                                    // in words; empty: the cluster is healthy
-	WithoutQuorum       uint32   `protobuf:"varint,11,opt,name=without_quorum,json=withoutQuorum,proto3" json:"without_quorum,omitempty"`    // a part of without_leader: too few voters are live to elect one
-	Warnings            []string `protobuf:"bytes,12,rep,name=warnings,proto3" json:"warnings,omitempty"`                                    // in words: what needs attention although the cluster is healthy
-	ClusterVersion      uint32   `protobuf:"varint,40,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"` // as the answering node knows it; 0 stands for 1
+	PlacementLeaderNode uint64     `protobuf:"varint,4,opt,name=placement_leader_node,json=placementLeaderNode,proto3" json:"placement_leader_node,omitempty"`
+	Nodes               []*Node    `protobuf:"bytes,5,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	Ranges              uint32     `protobuf:"varint,6,opt,name=ranges,proto3" json:"ranges,omitempty"`
+	UnderReplicated     uint32     `protobuf:"varint,7,opt,name=under_replicated,json=underReplicated,proto3" json:"under_replicated,omitempty"` // ranges with fewer live voters than the number of nodes allows
+	WithoutLeader       uint32     `protobuf:"varint,8,opt,name=without_leader,json=withoutLeader,proto3" json:"without_leader,omitempty"`       // ranges with keys that can be neither read nor written
+	Tenants             uint32     `protobuf:"varint,9,opt,name=tenants,proto3" json:"tenants,omitempty"`
+	Problems            []string   `protobuf:"bytes,10,rep,name=problems,proto3" json:"problems,omitempty"`                                    // in words; empty: the cluster is healthy
+	WithoutQuorum       uint32     `protobuf:"varint,11,opt,name=without_quorum,json=withoutQuorum,proto3" json:"without_quorum,omitempty"`    // a part of without_leader: too few voters are live to elect one
+	Warnings            []string   `protobuf:"bytes,12,rep,name=warnings,proto3" json:"warnings,omitempty"`                                    // in words: what needs attention although the cluster is healthy
+	ProblemDetails      []*Problem `protobuf:"bytes,50,rep,name=problem_details,json=problemDetails,proto3" json:"problem_details,omitempty"`  // one for each of problems, in the same order
+	ClusterVersion      uint32     `protobuf:"varint,40,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"` // as the answering node knows it; 0 stands for 1
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
 }
@@ -2384,6 +2409,13 @@ func (x *StatusResponse) GetWithoutQuorum() uint32 {
 func (x *StatusResponse) GetWarnings() []string {
 	if x != nil {
 		return x.Warnings
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetProblemDetails() []*Problem {
+	if x != nil {
+		return x.ProblemDetails
 	}
 	return nil
 }
@@ -3195,7 +3227,7 @@ var File_vipkv_v1_admin_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x14vipkv/v1/admin.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\x1a\x15vipkv/v1/events.proto\x1a\x13vipkv/v1/load.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x15vipkv/v1/quotas.proto\x1a\x18vipkv/v1/placement.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/upgrade.proto\x1a\x15vipkv/v1/verify.proto\x1a\x14vipkv/v1/watch.proto\"\x9c\x02\n" +
+	"\x14vipkv/v1/admin.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\x1a\x15vipkv/v1/events.proto\x1a\x13vipkv/v1/load.proto\x1a\x17vipkv/v1/overview.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x15vipkv/v1/quotas.proto\x1a\x18vipkv/v1/placement.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/upgrade.proto\x1a\x15vipkv/v1/verify.proto\x1a\x14vipkv/v1/watch.proto\"\x9c\x02\n" +
 	"\x06Tenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12+\n" +
@@ -3286,7 +3318,7 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\x04keys\x18\x01 \x03(\v2\x15.vipkv.v1.RootKeyInfoR\x04keys\"(\n" +
 	"\x16ActivateRootKeyRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\x19\n" +
-	"\x17ActivateRootKeyResponse\"\xf5\x05\n" +
+	"\x17ActivateRootKeyResponse\"\xdb\x06\n" +
 	"\x04Node\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12%\n" +
 	"\x0eclient_address\x18\x02 \x01(\tR\rclientAddress\x12!\n" +
@@ -3306,7 +3338,12 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\x06needed\x18\x16 \x01(\rR\x06needed\x12(\n" +
 	"\x0fdecommissioning\x18\x17 \x01(\bR\x0fdecommissioning\x12%\n" +
 	"\x0enewest_version\x18( \x01(\rR\rnewestVersion\x12,\n" +
-	"\x04pins\x18) \x03(\v2\x18.vipkv.v1.Node.PinsEntryR\x04pins\x1a;\n" +
+	"\x04pins\x18) \x03(\v2\x18.vipkv.v1.Node.PinsEntryR\x04pins\x12\x1d\n" +
+	"\n" +
+	"used_bytes\x182 \x01(\x04R\tusedBytes\x12&\n" +
+	"\x0fdisk_free_bytes\x183 \x01(\x04R\rdiskFreeBytes\x12\x1d\n" +
+	"\n" +
+	"disk_bytes\x184 \x01(\x04R\tdiskBytes\x1a;\n" +
 	"\rLocalityEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a7\n" +
@@ -3345,7 +3382,7 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\x12ListRangesResponse\x12+\n" +
 	"\x06ranges\x18\x01 \x03(\v2\x13.vipkv.v1.RangeInfoR\x06ranges\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\fR\x04next\"\x0f\n" +
-	"\rStatusRequest\"\xd6\x03\n" +
+	"\rStatusRequest\"\x92\x04\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x18\n" +
@@ -3360,7 +3397,8 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\bproblems\x18\n" +
 	" \x03(\tR\bproblems\x12%\n" +
 	"\x0ewithout_quorum\x18\v \x01(\rR\rwithoutQuorum\x12\x1a\n" +
-	"\bwarnings\x18\f \x03(\tR\bwarnings\x12'\n" +
+	"\bwarnings\x18\f \x03(\tR\bwarnings\x12:\n" +
+	"\x0fproblem_details\x182 \x03(\v2\x11.vipkv.v1.ProblemR\x0eproblemDetails\x12'\n" +
 	"\x0fcluster_version\x18( \x01(\rR\x0eclusterVersion\"M\n" +
 	"\x15TransferLeaderRequest\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x19\n" +
@@ -3422,7 +3460,7 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\x12REPLICA_ROLE_VOTER\x10\x01\x12\x18\n" +
 	"\x14REPLICA_ROLE_LEARNER\x10\x02\x12\x19\n" +
 	"\x15REPLICA_ROLE_INCOMING\x10\x03\x12\x19\n" +
-	"\x15REPLICA_ROLE_OUTGOING\x10\x042\x9f#\n" +
+	"\x15REPLICA_ROLE_OUTGOING\x10\x042\xb8$\n" +
 	"\x05Admin\x12M\n" +
 	"\fCreateTenant\x12\x1d.vipkv.v1.CreateTenantRequest\x1a\x1e.vipkv.v1.CreateTenantResponse\x12>\n" +
 	"\tGetTenant\x12\x1a.vipkv.v1.GetTenantRequest\x1a\x10.vipkv.v1.Tenant\"\x03\x90\x02\x01\x12O\n" +
@@ -3443,7 +3481,8 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\bSetQuota\x12\x19.vipkv.v1.SetQuotaRequest\x1a\x0f.vipkv.v1.Quota\x12?\n" +
 	"\bGetQuota\x12\x19.vipkv.v1.GetQuotaRequest\x1a\x13.vipkv.v1.TenantUse\"\x03\x90\x02\x01\x12L\n" +
 	"\n" +
-	"TopTenants\x12\x1b.vipkv.v1.TopTenantsRequest\x1a\x1c.vipkv.v1.TopTenantsResponse\"\x03\x90\x02\x01\x12I\n" +
+	"TopTenants\x12\x1b.vipkv.v1.TopTenantsRequest\x1a\x1c.vipkv.v1.TopTenantsResponse\"\x03\x90\x02\x01\x12U\n" +
+	"\rListTenantUse\x12\x1e.vipkv.v1.ListTenantUseRequest\x1a\x1f.vipkv.v1.ListTenantUseResponse\"\x03\x90\x02\x01\x12I\n" +
 	"\tListUsage\x12\x1a.vipkv.v1.ListUsageRequest\x1a\x1b.vipkv.v1.ListUsageResponse\"\x03\x90\x02\x01\x12A\n" +
 	"\rSuspendTenant\x12\x1e.vipkv.v1.SuspendTenantRequest\x1a\x10.vipkv.v1.Tenant\x12?\n" +
 	"\fResumeTenant\x12\x1d.vipkv.v1.ResumeTenantRequest\x1a\x10.vipkv.v1.Tenant\x12?\n" +
@@ -3458,7 +3497,8 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\tListNodes\x12\x1a.vipkv.v1.ListNodesRequest\x1a\x1b.vipkv.v1.ListNodesResponse\"\x03\x90\x02\x01\x12L\n" +
 	"\n" +
 	"ListRanges\x12\x1b.vipkv.v1.ListRangesRequest\x1a\x1c.vipkv.v1.ListRangesResponse\"\x03\x90\x02\x01\x12I\n" +
-	"\tTopRanges\x12\x1a.vipkv.v1.TopRangesRequest\x1a\x1b.vipkv.v1.TopRangesResponse\"\x03\x90\x02\x01\x12F\n" +
+	"\tTopRanges\x12\x1a.vipkv.v1.TopRangesRequest\x1a\x1b.vipkv.v1.TopRangesResponse\"\x03\x90\x02\x01\x12@\n" +
+	"\x06KeyMap\x12\x17.vipkv.v1.KeyMapRequest\x1a\x18.vipkv.v1.KeyMapResponse\"\x03\x90\x02\x01\x12F\n" +
 	"\bCapacity\x12\x19.vipkv.v1.CapacityRequest\x1a\x1a.vipkv.v1.CapacityResponse\"\x03\x90\x02\x01\x12@\n" +
 	"\x06Status\x12\x17.vipkv.v1.StatusRequest\x1a\x18.vipkv.v1.StatusResponse\"\x03\x90\x02\x01\x12S\n" +
 	"\x0eTransferLeader\x12\x1f.vipkv.v1.TransferLeaderRequest\x1a .vipkv.v1.TransferLeaderResponse\x12G\n" +
@@ -3566,60 +3606,65 @@ var file_vipkv_v1_admin_proto_goTypes = []any{
 	nil,                                    // 57: vipkv.v1.Node.LocalityEntry
 	nil,                                    // 58: vipkv.v1.Node.PinsEntry
 	(TenantPhase)(0),                       // 59: vipkv.v1.TenantPhase
-	(*CreateLimitedCredentialRequest)(nil), // 60: vipkv.v1.CreateLimitedCredentialRequest
-	(*SetRoleRequest)(nil),                 // 61: vipkv.v1.SetRoleRequest
-	(*GetRoleRequest)(nil),                 // 62: vipkv.v1.GetRoleRequest
-	(*ListRolesRequest)(nil),               // 63: vipkv.v1.ListRolesRequest
-	(*DeleteRoleRequest)(nil),              // 64: vipkv.v1.DeleteRoleRequest
-	(*AddTokenKeyRequest)(nil),             // 65: vipkv.v1.AddTokenKeyRequest
-	(*ListTokenKeysRequest)(nil),           // 66: vipkv.v1.ListTokenKeysRequest
-	(*RevokeTokenKeyRequest)(nil),          // 67: vipkv.v1.RevokeTokenKeyRequest
-	(*SetQuotaRequest)(nil),                // 68: vipkv.v1.SetQuotaRequest
-	(*GetQuotaRequest)(nil),                // 69: vipkv.v1.GetQuotaRequest
-	(*TopTenantsRequest)(nil),              // 70: vipkv.v1.TopTenantsRequest
-	(*ListUsageRequest)(nil),               // 71: vipkv.v1.ListUsageRequest
-	(*TenantHistory)(nil),                  // 72: vipkv.v1.TenantHistory
-	(*GetTenantHistoryRequest)(nil),        // 73: vipkv.v1.GetTenantHistoryRequest
-	(*TopRangesRequest)(nil),               // 74: vipkv.v1.TopRangesRequest
-	(*CapacityRequest)(nil),                // 75: vipkv.v1.CapacityRequest
-	(*VerifyRangeRequest)(nil),             // 76: vipkv.v1.VerifyRangeRequest
-	(*ListEventsRequest)(nil),              // 77: vipkv.v1.ListEventsRequest
-	(*ConfirmRecoveryRequest)(nil),         // 78: vipkv.v1.ConfirmRecoveryRequest
-	(*DecommissionNodeRequest)(nil),        // 79: vipkv.v1.DecommissionNodeRequest
-	(*GetDecommissionRequest)(nil),         // 80: vipkv.v1.GetDecommissionRequest
-	(*MarkNodeDeadRequest)(nil),            // 81: vipkv.v1.MarkNodeDeadRequest
-	(*PlaceTenantRequest)(nil),             // 82: vipkv.v1.PlaceTenantRequest
-	(*TenantPlacementRequest)(nil),         // 83: vipkv.v1.TenantPlacementRequest
-	(*MoveReplicaRequest)(nil),             // 84: vipkv.v1.MoveReplicaRequest
-	(*ListOperatorsRequest)(nil),           // 85: vipkv.v1.ListOperatorsRequest
-	(*CancelOperatorRequest)(nil),          // 86: vipkv.v1.CancelOperatorRequest
-	(*UpgradeStatusRequest)(nil),           // 87: vipkv.v1.UpgradeStatusRequest
-	(*FinishUpgradeRequest)(nil),           // 88: vipkv.v1.FinishUpgradeRequest
-	(*ListSettingsRequest)(nil),            // 89: vipkv.v1.ListSettingsRequest
-	(*ChangeSettingsRequest)(nil),          // 90: vipkv.v1.ChangeSettingsRequest
-	(*Role)(nil),                           // 91: vipkv.v1.Role
-	(*ListRolesResponse)(nil),              // 92: vipkv.v1.ListRolesResponse
-	(*DeleteRoleResponse)(nil),             // 93: vipkv.v1.DeleteRoleResponse
-	(*AddTokenKeyResponse)(nil),            // 94: vipkv.v1.AddTokenKeyResponse
-	(*ListTokenKeysResponse)(nil),          // 95: vipkv.v1.ListTokenKeysResponse
-	(*RevokeTokenKeyResponse)(nil),         // 96: vipkv.v1.RevokeTokenKeyResponse
-	(*Quota)(nil),                          // 97: vipkv.v1.Quota
-	(*TenantUse)(nil),                      // 98: vipkv.v1.TenantUse
-	(*TopTenantsResponse)(nil),             // 99: vipkv.v1.TopTenantsResponse
-	(*ListUsageResponse)(nil),              // 100: vipkv.v1.ListUsageResponse
-	(*TopRangesResponse)(nil),              // 101: vipkv.v1.TopRangesResponse
-	(*CapacityResponse)(nil),               // 102: vipkv.v1.CapacityResponse
-	(*Verification)(nil),                   // 103: vipkv.v1.Verification
-	(*ListEventsResponse)(nil),             // 104: vipkv.v1.ListEventsResponse
-	(*ConfirmRecoveryResponse)(nil),        // 105: vipkv.v1.ConfirmRecoveryResponse
-	(*Decommission)(nil),                   // 106: vipkv.v1.Decommission
-	(*MarkNodeDeadResponse)(nil),           // 107: vipkv.v1.MarkNodeDeadResponse
-	(*TenantPlacement)(nil),                // 108: vipkv.v1.TenantPlacement
-	(*MoveReplicaResponse)(nil),            // 109: vipkv.v1.MoveReplicaResponse
-	(*ListOperatorsResponse)(nil),          // 110: vipkv.v1.ListOperatorsResponse
-	(*Operator)(nil),                       // 111: vipkv.v1.Operator
-	(*Upgrade)(nil),                        // 112: vipkv.v1.Upgrade
-	(*Settings)(nil),                       // 113: vipkv.v1.Settings
+	(*Problem)(nil),                        // 60: vipkv.v1.Problem
+	(*CreateLimitedCredentialRequest)(nil), // 61: vipkv.v1.CreateLimitedCredentialRequest
+	(*SetRoleRequest)(nil),                 // 62: vipkv.v1.SetRoleRequest
+	(*GetRoleRequest)(nil),                 // 63: vipkv.v1.GetRoleRequest
+	(*ListRolesRequest)(nil),               // 64: vipkv.v1.ListRolesRequest
+	(*DeleteRoleRequest)(nil),              // 65: vipkv.v1.DeleteRoleRequest
+	(*AddTokenKeyRequest)(nil),             // 66: vipkv.v1.AddTokenKeyRequest
+	(*ListTokenKeysRequest)(nil),           // 67: vipkv.v1.ListTokenKeysRequest
+	(*RevokeTokenKeyRequest)(nil),          // 68: vipkv.v1.RevokeTokenKeyRequest
+	(*SetQuotaRequest)(nil),                // 69: vipkv.v1.SetQuotaRequest
+	(*GetQuotaRequest)(nil),                // 70: vipkv.v1.GetQuotaRequest
+	(*TopTenantsRequest)(nil),              // 71: vipkv.v1.TopTenantsRequest
+	(*ListTenantUseRequest)(nil),           // 72: vipkv.v1.ListTenantUseRequest
+	(*ListUsageRequest)(nil),               // 73: vipkv.v1.ListUsageRequest
+	(*TenantHistory)(nil),                  // 74: vipkv.v1.TenantHistory
+	(*GetTenantHistoryRequest)(nil),        // 75: vipkv.v1.GetTenantHistoryRequest
+	(*TopRangesRequest)(nil),               // 76: vipkv.v1.TopRangesRequest
+	(*KeyMapRequest)(nil),                  // 77: vipkv.v1.KeyMapRequest
+	(*CapacityRequest)(nil),                // 78: vipkv.v1.CapacityRequest
+	(*VerifyRangeRequest)(nil),             // 79: vipkv.v1.VerifyRangeRequest
+	(*ListEventsRequest)(nil),              // 80: vipkv.v1.ListEventsRequest
+	(*ConfirmRecoveryRequest)(nil),         // 81: vipkv.v1.ConfirmRecoveryRequest
+	(*DecommissionNodeRequest)(nil),        // 82: vipkv.v1.DecommissionNodeRequest
+	(*GetDecommissionRequest)(nil),         // 83: vipkv.v1.GetDecommissionRequest
+	(*MarkNodeDeadRequest)(nil),            // 84: vipkv.v1.MarkNodeDeadRequest
+	(*PlaceTenantRequest)(nil),             // 85: vipkv.v1.PlaceTenantRequest
+	(*TenantPlacementRequest)(nil),         // 86: vipkv.v1.TenantPlacementRequest
+	(*MoveReplicaRequest)(nil),             // 87: vipkv.v1.MoveReplicaRequest
+	(*ListOperatorsRequest)(nil),           // 88: vipkv.v1.ListOperatorsRequest
+	(*CancelOperatorRequest)(nil),          // 89: vipkv.v1.CancelOperatorRequest
+	(*UpgradeStatusRequest)(nil),           // 90: vipkv.v1.UpgradeStatusRequest
+	(*FinishUpgradeRequest)(nil),           // 91: vipkv.v1.FinishUpgradeRequest
+	(*ListSettingsRequest)(nil),            // 92: vipkv.v1.ListSettingsRequest
+	(*ChangeSettingsRequest)(nil),          // 93: vipkv.v1.ChangeSettingsRequest
+	(*Role)(nil),                           // 94: vipkv.v1.Role
+	(*ListRolesResponse)(nil),              // 95: vipkv.v1.ListRolesResponse
+	(*DeleteRoleResponse)(nil),             // 96: vipkv.v1.DeleteRoleResponse
+	(*AddTokenKeyResponse)(nil),            // 97: vipkv.v1.AddTokenKeyResponse
+	(*ListTokenKeysResponse)(nil),          // 98: vipkv.v1.ListTokenKeysResponse
+	(*RevokeTokenKeyResponse)(nil),         // 99: vipkv.v1.RevokeTokenKeyResponse
+	(*Quota)(nil),                          // 100: vipkv.v1.Quota
+	(*TenantUse)(nil),                      // 101: vipkv.v1.TenantUse
+	(*TopTenantsResponse)(nil),             // 102: vipkv.v1.TopTenantsResponse
+	(*ListTenantUseResponse)(nil),          // 103: vipkv.v1.ListTenantUseResponse
+	(*ListUsageResponse)(nil),              // 104: vipkv.v1.ListUsageResponse
+	(*TopRangesResponse)(nil),              // 105: vipkv.v1.TopRangesResponse
+	(*KeyMapResponse)(nil),                 // 106: vipkv.v1.KeyMapResponse
+	(*CapacityResponse)(nil),               // 107: vipkv.v1.CapacityResponse
+	(*Verification)(nil),                   // 108: vipkv.v1.Verification
+	(*ListEventsResponse)(nil),             // 109: vipkv.v1.ListEventsResponse
+	(*ConfirmRecoveryResponse)(nil),        // 110: vipkv.v1.ConfirmRecoveryResponse
+	(*Decommission)(nil),                   // 111: vipkv.v1.Decommission
+	(*MarkNodeDeadResponse)(nil),           // 112: vipkv.v1.MarkNodeDeadResponse
+	(*TenantPlacement)(nil),                // 113: vipkv.v1.TenantPlacement
+	(*MoveReplicaResponse)(nil),            // 114: vipkv.v1.MoveReplicaResponse
+	(*ListOperatorsResponse)(nil),          // 115: vipkv.v1.ListOperatorsResponse
+	(*Operator)(nil),                       // 116: vipkv.v1.Operator
+	(*Upgrade)(nil),                        // 117: vipkv.v1.Upgrade
+	(*Settings)(nil),                       // 118: vipkv.v1.Settings
 }
 var file_vipkv_v1_admin_proto_depIdxs = []int32{
 	59,  // 0: vipkv.v1.Tenant.phase:type_name -> vipkv.v1.TenantPhase
@@ -3638,129 +3683,134 @@ var file_vipkv_v1_admin_proto_depIdxs = []int32{
 	34,  // 13: vipkv.v1.RangeInfo.replicas:type_name -> vipkv.v1.ReplicaInfo
 	35,  // 14: vipkv.v1.ListRangesResponse.ranges:type_name -> vipkv.v1.RangeInfo
 	31,  // 15: vipkv.v1.StatusResponse.nodes:type_name -> vipkv.v1.Node
-	7,   // 16: vipkv.v1.Admin.CreateTenant:input_type -> vipkv.v1.CreateTenantRequest
-	9,   // 17: vipkv.v1.Admin.GetTenant:input_type -> vipkv.v1.GetTenantRequest
-	10,  // 18: vipkv.v1.Admin.ListTenants:input_type -> vipkv.v1.ListTenantsRequest
-	13,  // 19: vipkv.v1.Admin.CreateCredential:input_type -> vipkv.v1.CreateCredentialRequest
-	15,  // 20: vipkv.v1.Admin.ListCredentials:input_type -> vipkv.v1.ListCredentialsRequest
-	17,  // 21: vipkv.v1.Admin.RevokeCredential:input_type -> vipkv.v1.RevokeCredentialRequest
-	60,  // 22: vipkv.v1.Admin.CreateLimitedCredential:input_type -> vipkv.v1.CreateLimitedCredentialRequest
-	61,  // 23: vipkv.v1.Admin.SetRole:input_type -> vipkv.v1.SetRoleRequest
-	62,  // 24: vipkv.v1.Admin.GetRole:input_type -> vipkv.v1.GetRoleRequest
-	63,  // 25: vipkv.v1.Admin.ListRoles:input_type -> vipkv.v1.ListRolesRequest
-	64,  // 26: vipkv.v1.Admin.DeleteRole:input_type -> vipkv.v1.DeleteRoleRequest
-	65,  // 27: vipkv.v1.Admin.AddTokenKey:input_type -> vipkv.v1.AddTokenKeyRequest
-	66,  // 28: vipkv.v1.Admin.ListTokenKeys:input_type -> vipkv.v1.ListTokenKeysRequest
-	67,  // 29: vipkv.v1.Admin.RevokeTokenKey:input_type -> vipkv.v1.RevokeTokenKeyRequest
-	4,   // 30: vipkv.v1.Admin.SetTenantRetention:input_type -> vipkv.v1.SetTenantRetentionRequest
-	68,  // 31: vipkv.v1.Admin.SetQuota:input_type -> vipkv.v1.SetQuotaRequest
-	69,  // 32: vipkv.v1.Admin.GetQuota:input_type -> vipkv.v1.GetQuotaRequest
-	70,  // 33: vipkv.v1.Admin.TopTenants:input_type -> vipkv.v1.TopTenantsRequest
-	71,  // 34: vipkv.v1.Admin.ListUsage:input_type -> vipkv.v1.ListUsageRequest
-	19,  // 35: vipkv.v1.Admin.SuspendTenant:input_type -> vipkv.v1.SuspendTenantRequest
-	20,  // 36: vipkv.v1.Admin.ResumeTenant:input_type -> vipkv.v1.ResumeTenantRequest
-	21,  // 37: vipkv.v1.Admin.DeleteTenant:input_type -> vipkv.v1.DeleteTenantRequest
-	72,  // 38: vipkv.v1.Admin.SetTenantHistory:input_type -> vipkv.v1.TenantHistory
-	73,  // 39: vipkv.v1.Admin.GetTenantHistory:input_type -> vipkv.v1.GetTenantHistoryRequest
-	27,  // 40: vipkv.v1.Admin.ListRootKeys:input_type -> vipkv.v1.ListRootKeysRequest
-	29,  // 41: vipkv.v1.Admin.ActivateRootKey:input_type -> vipkv.v1.ActivateRootKeyRequest
-	23,  // 42: vipkv.v1.Admin.GetAuthority:input_type -> vipkv.v1.GetAuthorityRequest
-	24,  // 43: vipkv.v1.Admin.ReplaceAuthority:input_type -> vipkv.v1.ReplaceAuthorityRequest
-	25,  // 44: vipkv.v1.Admin.EndAuthority:input_type -> vipkv.v1.EndAuthorityRequest
-	32,  // 45: vipkv.v1.Admin.ListNodes:input_type -> vipkv.v1.ListNodesRequest
-	37,  // 46: vipkv.v1.Admin.ListRanges:input_type -> vipkv.v1.ListRangesRequest
-	74,  // 47: vipkv.v1.Admin.TopRanges:input_type -> vipkv.v1.TopRangesRequest
-	75,  // 48: vipkv.v1.Admin.Capacity:input_type -> vipkv.v1.CapacityRequest
-	39,  // 49: vipkv.v1.Admin.Status:input_type -> vipkv.v1.StatusRequest
-	41,  // 50: vipkv.v1.Admin.TransferLeader:input_type -> vipkv.v1.TransferLeaderRequest
-	43,  // 51: vipkv.v1.Admin.SplitRange:input_type -> vipkv.v1.SplitRangeRequest
-	45,  // 52: vipkv.v1.Admin.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
-	76,  // 53: vipkv.v1.Admin.VerifyRange:input_type -> vipkv.v1.VerifyRangeRequest
-	77,  // 54: vipkv.v1.Admin.ListEvents:input_type -> vipkv.v1.ListEventsRequest
-	78,  // 55: vipkv.v1.Admin.ConfirmRecovery:input_type -> vipkv.v1.ConfirmRecoveryRequest
-	47,  // 56: vipkv.v1.Admin.CreateJoinToken:input_type -> vipkv.v1.CreateJoinTokenRequest
-	49,  // 57: vipkv.v1.Admin.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
-	51,  // 58: vipkv.v1.Admin.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
-	53,  // 59: vipkv.v1.Admin.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
-	79,  // 60: vipkv.v1.Admin.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
-	80,  // 61: vipkv.v1.Admin.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
-	81,  // 62: vipkv.v1.Admin.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
-	82,  // 63: vipkv.v1.Admin.PlaceTenant:input_type -> vipkv.v1.PlaceTenantRequest
-	83,  // 64: vipkv.v1.Admin.GetTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
-	83,  // 65: vipkv.v1.Admin.ConfirmTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
-	36,  // 66: vipkv.v1.Admin.GetRange:input_type -> vipkv.v1.GetRangeRequest
-	84,  // 67: vipkv.v1.Admin.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
-	85,  // 68: vipkv.v1.Admin.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
-	86,  // 69: vipkv.v1.Admin.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
-	87,  // 70: vipkv.v1.Admin.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
-	88,  // 71: vipkv.v1.Admin.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
-	89,  // 72: vipkv.v1.Admin.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
-	90,  // 73: vipkv.v1.Admin.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
-	55,  // 74: vipkv.v1.Admin.Profile:input_type -> vipkv.v1.ProfileRequest
-	8,   // 75: vipkv.v1.Admin.CreateTenant:output_type -> vipkv.v1.CreateTenantResponse
-	3,   // 76: vipkv.v1.Admin.GetTenant:output_type -> vipkv.v1.Tenant
-	11,  // 77: vipkv.v1.Admin.ListTenants:output_type -> vipkv.v1.ListTenantsResponse
-	14,  // 78: vipkv.v1.Admin.CreateCredential:output_type -> vipkv.v1.CreateCredentialResponse
-	16,  // 79: vipkv.v1.Admin.ListCredentials:output_type -> vipkv.v1.ListCredentialsResponse
-	18,  // 80: vipkv.v1.Admin.RevokeCredential:output_type -> vipkv.v1.RevokeCredentialResponse
-	14,  // 81: vipkv.v1.Admin.CreateLimitedCredential:output_type -> vipkv.v1.CreateCredentialResponse
-	91,  // 82: vipkv.v1.Admin.SetRole:output_type -> vipkv.v1.Role
-	91,  // 83: vipkv.v1.Admin.GetRole:output_type -> vipkv.v1.Role
-	92,  // 84: vipkv.v1.Admin.ListRoles:output_type -> vipkv.v1.ListRolesResponse
-	93,  // 85: vipkv.v1.Admin.DeleteRole:output_type -> vipkv.v1.DeleteRoleResponse
-	94,  // 86: vipkv.v1.Admin.AddTokenKey:output_type -> vipkv.v1.AddTokenKeyResponse
-	95,  // 87: vipkv.v1.Admin.ListTokenKeys:output_type -> vipkv.v1.ListTokenKeysResponse
-	96,  // 88: vipkv.v1.Admin.RevokeTokenKey:output_type -> vipkv.v1.RevokeTokenKeyResponse
-	5,   // 89: vipkv.v1.Admin.SetTenantRetention:output_type -> vipkv.v1.SetTenantRetentionResponse
-	97,  // 90: vipkv.v1.Admin.SetQuota:output_type -> vipkv.v1.Quota
-	98,  // 91: vipkv.v1.Admin.GetQuota:output_type -> vipkv.v1.TenantUse
-	99,  // 92: vipkv.v1.Admin.TopTenants:output_type -> vipkv.v1.TopTenantsResponse
-	100, // 93: vipkv.v1.Admin.ListUsage:output_type -> vipkv.v1.ListUsageResponse
-	3,   // 94: vipkv.v1.Admin.SuspendTenant:output_type -> vipkv.v1.Tenant
-	3,   // 95: vipkv.v1.Admin.ResumeTenant:output_type -> vipkv.v1.Tenant
-	3,   // 96: vipkv.v1.Admin.DeleteTenant:output_type -> vipkv.v1.Tenant
-	72,  // 97: vipkv.v1.Admin.SetTenantHistory:output_type -> vipkv.v1.TenantHistory
-	72,  // 98: vipkv.v1.Admin.GetTenantHistory:output_type -> vipkv.v1.TenantHistory
-	28,  // 99: vipkv.v1.Admin.ListRootKeys:output_type -> vipkv.v1.ListRootKeysResponse
-	30,  // 100: vipkv.v1.Admin.ActivateRootKey:output_type -> vipkv.v1.ActivateRootKeyResponse
-	22,  // 101: vipkv.v1.Admin.GetAuthority:output_type -> vipkv.v1.Authority
-	22,  // 102: vipkv.v1.Admin.ReplaceAuthority:output_type -> vipkv.v1.Authority
-	22,  // 103: vipkv.v1.Admin.EndAuthority:output_type -> vipkv.v1.Authority
-	33,  // 104: vipkv.v1.Admin.ListNodes:output_type -> vipkv.v1.ListNodesResponse
-	38,  // 105: vipkv.v1.Admin.ListRanges:output_type -> vipkv.v1.ListRangesResponse
-	101, // 106: vipkv.v1.Admin.TopRanges:output_type -> vipkv.v1.TopRangesResponse
-	102, // 107: vipkv.v1.Admin.Capacity:output_type -> vipkv.v1.CapacityResponse
-	40,  // 108: vipkv.v1.Admin.Status:output_type -> vipkv.v1.StatusResponse
-	42,  // 109: vipkv.v1.Admin.TransferLeader:output_type -> vipkv.v1.TransferLeaderResponse
-	44,  // 110: vipkv.v1.Admin.SplitRange:output_type -> vipkv.v1.SplitRangeResponse
-	46,  // 111: vipkv.v1.Admin.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
-	103, // 112: vipkv.v1.Admin.VerifyRange:output_type -> vipkv.v1.Verification
-	104, // 113: vipkv.v1.Admin.ListEvents:output_type -> vipkv.v1.ListEventsResponse
-	105, // 114: vipkv.v1.Admin.ConfirmRecovery:output_type -> vipkv.v1.ConfirmRecoveryResponse
-	48,  // 115: vipkv.v1.Admin.CreateJoinToken:output_type -> vipkv.v1.CreateJoinTokenResponse
-	50,  // 116: vipkv.v1.Admin.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	52,  // 117: vipkv.v1.Admin.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	54,  // 118: vipkv.v1.Admin.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	106, // 119: vipkv.v1.Admin.DecommissionNode:output_type -> vipkv.v1.Decommission
-	106, // 120: vipkv.v1.Admin.GetDecommission:output_type -> vipkv.v1.Decommission
-	107, // 121: vipkv.v1.Admin.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
-	108, // 122: vipkv.v1.Admin.PlaceTenant:output_type -> vipkv.v1.TenantPlacement
-	108, // 123: vipkv.v1.Admin.GetTenantPlacement:output_type -> vipkv.v1.TenantPlacement
-	108, // 124: vipkv.v1.Admin.ConfirmTenantPlacement:output_type -> vipkv.v1.TenantPlacement
-	35,  // 125: vipkv.v1.Admin.GetRange:output_type -> vipkv.v1.RangeInfo
-	109, // 126: vipkv.v1.Admin.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
-	110, // 127: vipkv.v1.Admin.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
-	111, // 128: vipkv.v1.Admin.CancelOperator:output_type -> vipkv.v1.Operator
-	112, // 129: vipkv.v1.Admin.UpgradeStatus:output_type -> vipkv.v1.Upgrade
-	112, // 130: vipkv.v1.Admin.FinishUpgrade:output_type -> vipkv.v1.Upgrade
-	113, // 131: vipkv.v1.Admin.ListSettings:output_type -> vipkv.v1.Settings
-	113, // 132: vipkv.v1.Admin.ChangeSettings:output_type -> vipkv.v1.Settings
-	56,  // 133: vipkv.v1.Admin.Profile:output_type -> vipkv.v1.ProfileResponse
-	75,  // [75:134] is the sub-list for method output_type
-	16,  // [16:75] is the sub-list for method input_type
-	16,  // [16:16] is the sub-list for extension type_name
-	16,  // [16:16] is the sub-list for extension extendee
-	0,   // [0:16] is the sub-list for field type_name
+	60,  // 16: vipkv.v1.StatusResponse.problem_details:type_name -> vipkv.v1.Problem
+	7,   // 17: vipkv.v1.Admin.CreateTenant:input_type -> vipkv.v1.CreateTenantRequest
+	9,   // 18: vipkv.v1.Admin.GetTenant:input_type -> vipkv.v1.GetTenantRequest
+	10,  // 19: vipkv.v1.Admin.ListTenants:input_type -> vipkv.v1.ListTenantsRequest
+	13,  // 20: vipkv.v1.Admin.CreateCredential:input_type -> vipkv.v1.CreateCredentialRequest
+	15,  // 21: vipkv.v1.Admin.ListCredentials:input_type -> vipkv.v1.ListCredentialsRequest
+	17,  // 22: vipkv.v1.Admin.RevokeCredential:input_type -> vipkv.v1.RevokeCredentialRequest
+	61,  // 23: vipkv.v1.Admin.CreateLimitedCredential:input_type -> vipkv.v1.CreateLimitedCredentialRequest
+	62,  // 24: vipkv.v1.Admin.SetRole:input_type -> vipkv.v1.SetRoleRequest
+	63,  // 25: vipkv.v1.Admin.GetRole:input_type -> vipkv.v1.GetRoleRequest
+	64,  // 26: vipkv.v1.Admin.ListRoles:input_type -> vipkv.v1.ListRolesRequest
+	65,  // 27: vipkv.v1.Admin.DeleteRole:input_type -> vipkv.v1.DeleteRoleRequest
+	66,  // 28: vipkv.v1.Admin.AddTokenKey:input_type -> vipkv.v1.AddTokenKeyRequest
+	67,  // 29: vipkv.v1.Admin.ListTokenKeys:input_type -> vipkv.v1.ListTokenKeysRequest
+	68,  // 30: vipkv.v1.Admin.RevokeTokenKey:input_type -> vipkv.v1.RevokeTokenKeyRequest
+	4,   // 31: vipkv.v1.Admin.SetTenantRetention:input_type -> vipkv.v1.SetTenantRetentionRequest
+	69,  // 32: vipkv.v1.Admin.SetQuota:input_type -> vipkv.v1.SetQuotaRequest
+	70,  // 33: vipkv.v1.Admin.GetQuota:input_type -> vipkv.v1.GetQuotaRequest
+	71,  // 34: vipkv.v1.Admin.TopTenants:input_type -> vipkv.v1.TopTenantsRequest
+	72,  // 35: vipkv.v1.Admin.ListTenantUse:input_type -> vipkv.v1.ListTenantUseRequest
+	73,  // 36: vipkv.v1.Admin.ListUsage:input_type -> vipkv.v1.ListUsageRequest
+	19,  // 37: vipkv.v1.Admin.SuspendTenant:input_type -> vipkv.v1.SuspendTenantRequest
+	20,  // 38: vipkv.v1.Admin.ResumeTenant:input_type -> vipkv.v1.ResumeTenantRequest
+	21,  // 39: vipkv.v1.Admin.DeleteTenant:input_type -> vipkv.v1.DeleteTenantRequest
+	74,  // 40: vipkv.v1.Admin.SetTenantHistory:input_type -> vipkv.v1.TenantHistory
+	75,  // 41: vipkv.v1.Admin.GetTenantHistory:input_type -> vipkv.v1.GetTenantHistoryRequest
+	27,  // 42: vipkv.v1.Admin.ListRootKeys:input_type -> vipkv.v1.ListRootKeysRequest
+	29,  // 43: vipkv.v1.Admin.ActivateRootKey:input_type -> vipkv.v1.ActivateRootKeyRequest
+	23,  // 44: vipkv.v1.Admin.GetAuthority:input_type -> vipkv.v1.GetAuthorityRequest
+	24,  // 45: vipkv.v1.Admin.ReplaceAuthority:input_type -> vipkv.v1.ReplaceAuthorityRequest
+	25,  // 46: vipkv.v1.Admin.EndAuthority:input_type -> vipkv.v1.EndAuthorityRequest
+	32,  // 47: vipkv.v1.Admin.ListNodes:input_type -> vipkv.v1.ListNodesRequest
+	37,  // 48: vipkv.v1.Admin.ListRanges:input_type -> vipkv.v1.ListRangesRequest
+	76,  // 49: vipkv.v1.Admin.TopRanges:input_type -> vipkv.v1.TopRangesRequest
+	77,  // 50: vipkv.v1.Admin.KeyMap:input_type -> vipkv.v1.KeyMapRequest
+	78,  // 51: vipkv.v1.Admin.Capacity:input_type -> vipkv.v1.CapacityRequest
+	39,  // 52: vipkv.v1.Admin.Status:input_type -> vipkv.v1.StatusRequest
+	41,  // 53: vipkv.v1.Admin.TransferLeader:input_type -> vipkv.v1.TransferLeaderRequest
+	43,  // 54: vipkv.v1.Admin.SplitRange:input_type -> vipkv.v1.SplitRangeRequest
+	45,  // 55: vipkv.v1.Admin.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
+	79,  // 56: vipkv.v1.Admin.VerifyRange:input_type -> vipkv.v1.VerifyRangeRequest
+	80,  // 57: vipkv.v1.Admin.ListEvents:input_type -> vipkv.v1.ListEventsRequest
+	81,  // 58: vipkv.v1.Admin.ConfirmRecovery:input_type -> vipkv.v1.ConfirmRecoveryRequest
+	47,  // 59: vipkv.v1.Admin.CreateJoinToken:input_type -> vipkv.v1.CreateJoinTokenRequest
+	49,  // 60: vipkv.v1.Admin.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
+	51,  // 61: vipkv.v1.Admin.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
+	53,  // 62: vipkv.v1.Admin.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
+	82,  // 63: vipkv.v1.Admin.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
+	83,  // 64: vipkv.v1.Admin.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
+	84,  // 65: vipkv.v1.Admin.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
+	85,  // 66: vipkv.v1.Admin.PlaceTenant:input_type -> vipkv.v1.PlaceTenantRequest
+	86,  // 67: vipkv.v1.Admin.GetTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
+	86,  // 68: vipkv.v1.Admin.ConfirmTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
+	36,  // 69: vipkv.v1.Admin.GetRange:input_type -> vipkv.v1.GetRangeRequest
+	87,  // 70: vipkv.v1.Admin.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
+	88,  // 71: vipkv.v1.Admin.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
+	89,  // 72: vipkv.v1.Admin.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
+	90,  // 73: vipkv.v1.Admin.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
+	91,  // 74: vipkv.v1.Admin.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
+	92,  // 75: vipkv.v1.Admin.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
+	93,  // 76: vipkv.v1.Admin.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
+	55,  // 77: vipkv.v1.Admin.Profile:input_type -> vipkv.v1.ProfileRequest
+	8,   // 78: vipkv.v1.Admin.CreateTenant:output_type -> vipkv.v1.CreateTenantResponse
+	3,   // 79: vipkv.v1.Admin.GetTenant:output_type -> vipkv.v1.Tenant
+	11,  // 80: vipkv.v1.Admin.ListTenants:output_type -> vipkv.v1.ListTenantsResponse
+	14,  // 81: vipkv.v1.Admin.CreateCredential:output_type -> vipkv.v1.CreateCredentialResponse
+	16,  // 82: vipkv.v1.Admin.ListCredentials:output_type -> vipkv.v1.ListCredentialsResponse
+	18,  // 83: vipkv.v1.Admin.RevokeCredential:output_type -> vipkv.v1.RevokeCredentialResponse
+	14,  // 84: vipkv.v1.Admin.CreateLimitedCredential:output_type -> vipkv.v1.CreateCredentialResponse
+	94,  // 85: vipkv.v1.Admin.SetRole:output_type -> vipkv.v1.Role
+	94,  // 86: vipkv.v1.Admin.GetRole:output_type -> vipkv.v1.Role
+	95,  // 87: vipkv.v1.Admin.ListRoles:output_type -> vipkv.v1.ListRolesResponse
+	96,  // 88: vipkv.v1.Admin.DeleteRole:output_type -> vipkv.v1.DeleteRoleResponse
+	97,  // 89: vipkv.v1.Admin.AddTokenKey:output_type -> vipkv.v1.AddTokenKeyResponse
+	98,  // 90: vipkv.v1.Admin.ListTokenKeys:output_type -> vipkv.v1.ListTokenKeysResponse
+	99,  // 91: vipkv.v1.Admin.RevokeTokenKey:output_type -> vipkv.v1.RevokeTokenKeyResponse
+	5,   // 92: vipkv.v1.Admin.SetTenantRetention:output_type -> vipkv.v1.SetTenantRetentionResponse
+	100, // 93: vipkv.v1.Admin.SetQuota:output_type -> vipkv.v1.Quota
+	101, // 94: vipkv.v1.Admin.GetQuota:output_type -> vipkv.v1.TenantUse
+	102, // 95: vipkv.v1.Admin.TopTenants:output_type -> vipkv.v1.TopTenantsResponse
+	103, // 96: vipkv.v1.Admin.ListTenantUse:output_type -> vipkv.v1.ListTenantUseResponse
+	104, // 97: vipkv.v1.Admin.ListUsage:output_type -> vipkv.v1.ListUsageResponse
+	3,   // 98: vipkv.v1.Admin.SuspendTenant:output_type -> vipkv.v1.Tenant
+	3,   // 99: vipkv.v1.Admin.ResumeTenant:output_type -> vipkv.v1.Tenant
+	3,   // 100: vipkv.v1.Admin.DeleteTenant:output_type -> vipkv.v1.Tenant
+	74,  // 101: vipkv.v1.Admin.SetTenantHistory:output_type -> vipkv.v1.TenantHistory
+	74,  // 102: vipkv.v1.Admin.GetTenantHistory:output_type -> vipkv.v1.TenantHistory
+	28,  // 103: vipkv.v1.Admin.ListRootKeys:output_type -> vipkv.v1.ListRootKeysResponse
+	30,  // 104: vipkv.v1.Admin.ActivateRootKey:output_type -> vipkv.v1.ActivateRootKeyResponse
+	22,  // 105: vipkv.v1.Admin.GetAuthority:output_type -> vipkv.v1.Authority
+	22,  // 106: vipkv.v1.Admin.ReplaceAuthority:output_type -> vipkv.v1.Authority
+	22,  // 107: vipkv.v1.Admin.EndAuthority:output_type -> vipkv.v1.Authority
+	33,  // 108: vipkv.v1.Admin.ListNodes:output_type -> vipkv.v1.ListNodesResponse
+	38,  // 109: vipkv.v1.Admin.ListRanges:output_type -> vipkv.v1.ListRangesResponse
+	105, // 110: vipkv.v1.Admin.TopRanges:output_type -> vipkv.v1.TopRangesResponse
+	106, // 111: vipkv.v1.Admin.KeyMap:output_type -> vipkv.v1.KeyMapResponse
+	107, // 112: vipkv.v1.Admin.Capacity:output_type -> vipkv.v1.CapacityResponse
+	40,  // 113: vipkv.v1.Admin.Status:output_type -> vipkv.v1.StatusResponse
+	42,  // 114: vipkv.v1.Admin.TransferLeader:output_type -> vipkv.v1.TransferLeaderResponse
+	44,  // 115: vipkv.v1.Admin.SplitRange:output_type -> vipkv.v1.SplitRangeResponse
+	46,  // 116: vipkv.v1.Admin.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
+	108, // 117: vipkv.v1.Admin.VerifyRange:output_type -> vipkv.v1.Verification
+	109, // 118: vipkv.v1.Admin.ListEvents:output_type -> vipkv.v1.ListEventsResponse
+	110, // 119: vipkv.v1.Admin.ConfirmRecovery:output_type -> vipkv.v1.ConfirmRecoveryResponse
+	48,  // 120: vipkv.v1.Admin.CreateJoinToken:output_type -> vipkv.v1.CreateJoinTokenResponse
+	50,  // 121: vipkv.v1.Admin.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	52,  // 122: vipkv.v1.Admin.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	54,  // 123: vipkv.v1.Admin.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	111, // 124: vipkv.v1.Admin.DecommissionNode:output_type -> vipkv.v1.Decommission
+	111, // 125: vipkv.v1.Admin.GetDecommission:output_type -> vipkv.v1.Decommission
+	112, // 126: vipkv.v1.Admin.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
+	113, // 127: vipkv.v1.Admin.PlaceTenant:output_type -> vipkv.v1.TenantPlacement
+	113, // 128: vipkv.v1.Admin.GetTenantPlacement:output_type -> vipkv.v1.TenantPlacement
+	113, // 129: vipkv.v1.Admin.ConfirmTenantPlacement:output_type -> vipkv.v1.TenantPlacement
+	35,  // 130: vipkv.v1.Admin.GetRange:output_type -> vipkv.v1.RangeInfo
+	114, // 131: vipkv.v1.Admin.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
+	115, // 132: vipkv.v1.Admin.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
+	116, // 133: vipkv.v1.Admin.CancelOperator:output_type -> vipkv.v1.Operator
+	117, // 134: vipkv.v1.Admin.UpgradeStatus:output_type -> vipkv.v1.Upgrade
+	117, // 135: vipkv.v1.Admin.FinishUpgrade:output_type -> vipkv.v1.Upgrade
+	118, // 136: vipkv.v1.Admin.ListSettings:output_type -> vipkv.v1.Settings
+	118, // 137: vipkv.v1.Admin.ChangeSettings:output_type -> vipkv.v1.Settings
+	56,  // 138: vipkv.v1.Admin.Profile:output_type -> vipkv.v1.ProfileResponse
+	78,  // [78:139] is the sub-list for method output_type
+	17,  // [17:78] is the sub-list for method input_type
+	17,  // [17:17] is the sub-list for extension type_name
+	17,  // [17:17] is the sub-list for extension extendee
+	0,   // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_admin_proto_init() }
@@ -3771,6 +3821,7 @@ func file_vipkv_v1_admin_proto_init() {
 	file_vipkv_v1_errors_proto_init()
 	file_vipkv_v1_events_proto_init()
 	file_vipkv_v1_load_proto_init()
+	file_vipkv_v1_overview_proto_init()
 	file_vipkv_v1_permissions_proto_init()
 	file_vipkv_v1_quotas_proto_init()
 	file_vipkv_v1_placement_proto_init()

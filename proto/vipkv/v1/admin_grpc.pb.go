@@ -37,6 +37,7 @@ const (
 	Admin_SetQuota_FullMethodName                = "/vipkv.v1.Admin/SetQuota"
 	Admin_GetQuota_FullMethodName                = "/vipkv.v1.Admin/GetQuota"
 	Admin_TopTenants_FullMethodName              = "/vipkv.v1.Admin/TopTenants"
+	Admin_ListTenantUse_FullMethodName           = "/vipkv.v1.Admin/ListTenantUse"
 	Admin_ListUsage_FullMethodName               = "/vipkv.v1.Admin/ListUsage"
 	Admin_SuspendTenant_FullMethodName           = "/vipkv.v1.Admin/SuspendTenant"
 	Admin_ResumeTenant_FullMethodName            = "/vipkv.v1.Admin/ResumeTenant"
@@ -51,6 +52,7 @@ const (
 	Admin_ListNodes_FullMethodName               = "/vipkv.v1.Admin/ListNodes"
 	Admin_ListRanges_FullMethodName              = "/vipkv.v1.Admin/ListRanges"
 	Admin_TopRanges_FullMethodName               = "/vipkv.v1.Admin/TopRanges"
+	Admin_KeyMap_FullMethodName                  = "/vipkv.v1.Admin/KeyMap"
 	Admin_Capacity_FullMethodName                = "/vipkv.v1.Admin/Capacity"
 	Admin_Status_FullMethodName                  = "/vipkv.v1.Admin/Status"
 	Admin_TransferLeader_FullMethodName          = "/vipkv.v1.Admin/TransferLeader"
@@ -118,6 +120,8 @@ type AdminClient interface {
 	GetQuota(ctx context.Context, in *GetQuotaRequest, opts ...grpc.CallOption) (*TenantUse, error)
 	// TopTenants returns the tenants that use the most request units now.
 	TopTenants(ctx context.Context, in *TopTenantsRequest, opts ...grpc.CallOption) (*TopTenantsResponse, error)
+	// ListTenantUse is GetQuota for a page of tenants.
+	ListTenantUse(ctx context.Context, in *ListTenantUseRequest, opts ...grpc.CallOption) (*ListTenantUseResponse, error)
 	// ListUsage returns a page of what tenants have used, by hour. Calls appear within about a minute.
 	ListUsage(ctx context.Context, in *ListUsageRequest, opts ...grpc.CallOption) (*ListUsageResponse, error)
 	// SuspendTenant makes all nodes refuse the tenant's calls until ResumeTenant. It takes effect as quickly as
@@ -149,6 +153,8 @@ type AdminClient interface {
 	ListRanges(ctx context.Context, in *ListRangesRequest, opts ...grpc.CallOption) (*ListRangesResponse, error)
 	// TopRanges returns the busiest ranges with their hot keys, and the load of each node.
 	TopRanges(ctx context.Context, in *TopRangesRequest, opts ...grpc.CallOption) (*TopRangesResponse, error)
+	// KeyMap returns how the load has lain on the keys over time.
+	KeyMap(ctx context.Context, in *KeyMapRequest, opts ...grpc.CallOption) (*KeyMapResponse, error)
 	// Capacity returns for each pool how many nodes it has, and how many its load and its data need.
 	Capacity(ctx context.Context, in *CapacityRequest, opts ...grpc.CallOption) (*CapacityResponse, error)
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusResponse, error)
@@ -403,6 +409,16 @@ func (c *adminClient) TopTenants(ctx context.Context, in *TopTenantsRequest, opt
 	return out, nil
 }
 
+func (c *adminClient) ListTenantUse(ctx context.Context, in *ListTenantUseRequest, opts ...grpc.CallOption) (*ListTenantUseResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListTenantUseResponse)
+	err := c.cc.Invoke(ctx, Admin_ListTenantUse_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminClient) ListUsage(ctx context.Context, in *ListUsageRequest, opts ...grpc.CallOption) (*ListUsageResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ListUsageResponse)
@@ -537,6 +553,16 @@ func (c *adminClient) TopRanges(ctx context.Context, in *TopRangesRequest, opts 
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(TopRangesResponse)
 	err := c.cc.Invoke(ctx, Admin_TopRanges_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) KeyMap(ctx context.Context, in *KeyMapRequest, opts ...grpc.CallOption) (*KeyMapResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(KeyMapResponse)
+	err := c.cc.Invoke(ctx, Admin_KeyMap_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -851,6 +877,8 @@ type AdminServer interface {
 	GetQuota(context.Context, *GetQuotaRequest) (*TenantUse, error)
 	// TopTenants returns the tenants that use the most request units now.
 	TopTenants(context.Context, *TopTenantsRequest) (*TopTenantsResponse, error)
+	// ListTenantUse is GetQuota for a page of tenants.
+	ListTenantUse(context.Context, *ListTenantUseRequest) (*ListTenantUseResponse, error)
 	// ListUsage returns a page of what tenants have used, by hour. Calls appear within about a minute.
 	ListUsage(context.Context, *ListUsageRequest) (*ListUsageResponse, error)
 	// SuspendTenant makes all nodes refuse the tenant's calls until ResumeTenant. It takes effect as quickly as
@@ -882,6 +910,8 @@ type AdminServer interface {
 	ListRanges(context.Context, *ListRangesRequest) (*ListRangesResponse, error)
 	// TopRanges returns the busiest ranges with their hot keys, and the load of each node.
 	TopRanges(context.Context, *TopRangesRequest) (*TopRangesResponse, error)
+	// KeyMap returns how the load has lain on the keys over time.
+	KeyMap(context.Context, *KeyMapRequest) (*KeyMapResponse, error)
 	// Capacity returns for each pool how many nodes it has, and how many its load and its data need.
 	Capacity(context.Context, *CapacityRequest) (*CapacityResponse, error)
 	Status(context.Context, *StatusRequest) (*StatusResponse, error)
@@ -1010,6 +1040,9 @@ func (UnimplementedAdminServer) GetQuota(context.Context, *GetQuotaRequest) (*Te
 func (UnimplementedAdminServer) TopTenants(context.Context, *TopTenantsRequest) (*TopTenantsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method TopTenants not implemented")
 }
+func (UnimplementedAdminServer) ListTenantUse(context.Context, *ListTenantUseRequest) (*ListTenantUseResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListTenantUse not implemented")
+}
 func (UnimplementedAdminServer) ListUsage(context.Context, *ListUsageRequest) (*ListUsageResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListUsage not implemented")
 }
@@ -1051,6 +1084,9 @@ func (UnimplementedAdminServer) ListRanges(context.Context, *ListRangesRequest) 
 }
 func (UnimplementedAdminServer) TopRanges(context.Context, *TopRangesRequest) (*TopRangesResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method TopRanges not implemented")
+}
+func (UnimplementedAdminServer) KeyMap(context.Context, *KeyMapRequest) (*KeyMapResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method KeyMap not implemented")
 }
 func (UnimplementedAdminServer) Capacity(context.Context, *CapacityRequest) (*CapacityResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Capacity not implemented")
@@ -1478,6 +1514,24 @@ func _Admin_TopTenants_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_ListTenantUse_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListTenantUseRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).ListTenantUse(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_ListTenantUse_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).ListTenantUse(ctx, req.(*ListTenantUseRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Admin_ListUsage_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(ListUsageRequest)
 	if err := dec(in); err != nil {
@@ -1726,6 +1780,24 @@ func _Admin_TopRanges_Handler(srv interface{}, ctx context.Context, dec func(int
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AdminServer).TopRanges(ctx, req.(*TopRangesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_KeyMap_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(KeyMapRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).KeyMap(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_KeyMap_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).KeyMap(ctx, req.(*KeyMapRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -2296,6 +2368,10 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 			Handler:    _Admin_TopTenants_Handler,
 		},
 		{
+			MethodName: "ListTenantUse",
+			Handler:    _Admin_ListTenantUse_Handler,
+		},
+		{
 			MethodName: "ListUsage",
 			Handler:    _Admin_ListUsage_Handler,
 		},
@@ -2350,6 +2426,10 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "TopRanges",
 			Handler:    _Admin_TopRanges_Handler,
+		},
+		{
+			MethodName: "KeyMap",
+			Handler:    _Admin_KeyMap_Handler,
 		},
 		{
 			MethodName: "Capacity",

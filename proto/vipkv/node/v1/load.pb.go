@@ -31,6 +31,7 @@ type LoadReport struct {
 	Capacity      float64         `protobuf:"fixed64,3,opt,name=capacity,proto3" json:"capacity,omitempty"`                      // the load that the node can carry
 	BusyFrom      float64         `protobuf:"fixed64,4,opt,name=busy_from,json=busyFrom,proto3" json:"busy_from,omitempty"`      // the load from which the store's ranges split and move; 0: never
 	IntervalMs    int64           `protobuf:"varint,5,opt,name=interval_ms,json=intervalMs,proto3" json:"interval_ms,omitempty"` // the time until the next report
+	Keys          []*v1.KeyLoad   `protobuf:"bytes,6,rep,name=keys,proto3" json:"keys,omitempty"`                                // the load of ranges, divided by keys; for the key map
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -100,11 +101,18 @@ func (x *LoadReport) GetIntervalMs() int64 {
 	return 0
 }
 
+func (x *LoadReport) GetKeys() []*v1.KeyLoad {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
 var File_vipkv_node_v1_load_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_load_proto_rawDesc = "" +
 	"\n" +
-	"\x18vipkv/node/v1/load.proto\x12\rvipkv.node.v1\x1a\x13vipkv/v1/load.proto\"\xb2\x01\n" +
+	"\x18vipkv/node/v1/load.proto\x12\rvipkv.node.v1\x1a\x13vipkv/v1/load.proto\x1a\x17vipkv/v1/overview.proto\"\xd9\x01\n" +
 	"\n" +
 	"LoadReport\x12+\n" +
 	"\x06ranges\x18\x01 \x03(\v2\x13.vipkv.v1.RangeLoadR\x06ranges\x12\x1d\n" +
@@ -113,7 +121,8 @@ const file_vipkv_node_v1_load_proto_rawDesc = "" +
 	"\bcapacity\x18\x03 \x01(\x01R\bcapacity\x12\x1b\n" +
 	"\tbusy_from\x18\x04 \x01(\x01R\bbusyFrom\x12\x1f\n" +
 	"\vinterval_ms\x18\x05 \x01(\x03R\n" +
-	"intervalMsB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
+	"intervalMs\x12%\n" +
+	"\x04keys\x18\x06 \x03(\v2\x11.vipkv.v1.KeyLoadR\x04keysB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
 
 var (
 	file_vipkv_node_v1_load_proto_rawDescOnce sync.Once
@@ -131,14 +140,16 @@ var file_vipkv_node_v1_load_proto_msgTypes = make([]protoimpl.MessageInfo, 1)
 var file_vipkv_node_v1_load_proto_goTypes = []any{
 	(*LoadReport)(nil),   // 0: vipkv.node.v1.LoadReport
 	(*v1.RangeLoad)(nil), // 1: vipkv.v1.RangeLoad
+	(*v1.KeyLoad)(nil),   // 2: vipkv.v1.KeyLoad
 }
 var file_vipkv_node_v1_load_proto_depIdxs = []int32{
 	1, // 0: vipkv.node.v1.LoadReport.ranges:type_name -> vipkv.v1.RangeLoad
-	1, // [1:1] is the sub-list for method output_type
-	1, // [1:1] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	2, // 1: vipkv.node.v1.LoadReport.keys:type_name -> vipkv.v1.KeyLoad
+	2, // [2:2] is the sub-list for method output_type
+	2, // [2:2] is the sub-list for method input_type
+	2, // [2:2] is the sub-list for extension type_name
+	2, // [2:2] is the sub-list for extension extendee
+	0, // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_load_proto_init() }

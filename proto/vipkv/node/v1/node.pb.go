@@ -3510,8 +3510,14 @@ func (x *AllocateIdsResponse) GetFirst() uint64 {
 	return 0
 }
 
+// ClusterViewRequest asks for all of the view, unless a field says otherwise. A driver that does not know the fields
+// returns all, so the caller selects again.
 type ClusterViewRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	WithoutRanges bool                   `protobuf:"varint,1,opt,name=without_ranges,json=withoutRanges,proto3" json:"without_ranges,omitempty"`
+	// If ranges_limit is not 0, only ranges are needed: at least that many of those that start at or after ranges_from.
+	RangesLimit   uint32 `protobuf:"varint,2,opt,name=ranges_limit,json=rangesLimit,proto3" json:"ranges_limit,omitempty"`
+	RangesFrom    []byte `protobuf:"bytes,3,opt,name=ranges_from,json=rangesFrom,proto3" json:"ranges_from,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3544,6 +3550,27 @@ func (x *ClusterViewRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use ClusterViewRequest.ProtoReflect.Descriptor instead.
 func (*ClusterViewRequest) Descriptor() ([]byte, []int) {
 	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{50}
+}
+
+func (x *ClusterViewRequest) GetWithoutRanges() bool {
+	if x != nil {
+		return x.WithoutRanges
+	}
+	return false
+}
+
+func (x *ClusterViewRequest) GetRangesLimit() uint32 {
+	if x != nil {
+		return x.RangesLimit
+	}
+	return 0
+}
+
+func (x *ClusterViewRequest) GetRangesFrom() []byte {
+	if x != nil {
+		return x.RangesFrom
+	}
+	return nil
 }
 
 type StoreStatus struct {
@@ -3779,15 +3806,16 @@ func (x *RangeStatus) GetNote() string {
 }
 
 type ClusterViewResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ClusterId     []byte                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	DriverNode    uint64                 `protobuf:"varint,2,opt,name=driver_node,json=driverNode,proto3" json:"driver_node,omitempty"`
-	Stores        []*StoreStatus         `protobuf:"bytes,3,rep,name=stores,proto3" json:"stores,omitempty"`
-	Ranges        []*RangeStatus         `protobuf:"bytes,4,rep,name=ranges,proto3" json:"ranges,omitempty"`
-	Problems      []string               `protobuf:"bytes,5,rep,name=problems,proto3" json:"problems,omitempty"`
-	Health        *ClusterHealth         `protobuf:"bytes,20,opt,name=health,proto3" json:"health,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId      []byte                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	DriverNode     uint64                 `protobuf:"varint,2,opt,name=driver_node,json=driverNode,proto3" json:"driver_node,omitempty"`
+	Stores         []*StoreStatus         `protobuf:"bytes,3,rep,name=stores,proto3" json:"stores,omitempty"`
+	Ranges         []*RangeStatus         `protobuf:"bytes,4,rep,name=ranges,proto3" json:"ranges,omitempty"`
+	Problems       []string               `protobuf:"bytes,5,rep,name=problems,proto3" json:"problems,omitempty"`
+	ProblemDetails []*v1.Problem          `protobuf:"bytes,6,rep,name=problem_details,json=problemDetails,proto3" json:"problem_details,omitempty"` // as in vipkv.v1.StatusResponse; an older driver sends none
+	Health         *ClusterHealth         `protobuf:"bytes,20,opt,name=health,proto3" json:"health,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ClusterViewResponse) Reset() {
@@ -3851,6 +3879,13 @@ func (x *ClusterViewResponse) GetRanges() []*RangeStatus {
 func (x *ClusterViewResponse) GetProblems() []string {
 	if x != nil {
 		return x.Problems
+	}
+	return nil
+}
+
+func (x *ClusterViewResponse) GetProblemDetails() []*v1.Problem {
+	if x != nil {
+		return x.ProblemDetails
 	}
 	return nil
 }
@@ -4014,7 +4049,7 @@ var File_vipkv_node_v1_node_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\n" +
-	"\x18vipkv/node/v1/node.proto\x12\rvipkv.node.v1\x1a\x18vipkv/node/v1/load.proto\x1a\x1avipkv/node/v1/quotas.proto\x1a\x1dvipkv/node/v1/placement.proto\x1a\x1dvipkv/node/v1/raftstore.proto\x1a\x1bvipkv/node/v1/version.proto\x1a\x14vipkv/v1/admin.proto\x1a\x15vipkv/v1/errors.proto\x1a\x11vipkv/v1/kv.proto\x1a\x13vipkv/v1/load.proto\x1a\x18vipkv/v1/placement.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/streams.proto\x1a\x16vipkv/v1/upgrade.proto\"\a\n" +
+	"\x18vipkv/node/v1/node.proto\x12\rvipkv.node.v1\x1a\x18vipkv/node/v1/load.proto\x1a\x1avipkv/node/v1/quotas.proto\x1a\x1dvipkv/node/v1/placement.proto\x1a\x1dvipkv/node/v1/raftstore.proto\x1a\x1bvipkv/node/v1/version.proto\x1a\x14vipkv/v1/admin.proto\x1a\x15vipkv/v1/errors.proto\x1a\x11vipkv/v1/kv.proto\x1a\x13vipkv/v1/load.proto\x1a\x17vipkv/v1/overview.proto\x1a\x18vipkv/v1/placement.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/streams.proto\x1a\x16vipkv/v1/upgrade.proto\"\a\n" +
 	"\x05Empty\"\x97\x02\n" +
 	"\x0eExecuteRequest\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x18\n" +
@@ -4309,8 +4344,12 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\x12AllocateIdsRequest\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\rR\x05count\"+\n" +
 	"\x13AllocateIdsResponse\x12\x14\n" +
-	"\x05first\x18\x01 \x01(\x04R\x05first\"\x14\n" +
-	"\x12ClusterViewRequest\"\xdf\x04\n" +
+	"\x05first\x18\x01 \x01(\x04R\x05first\"\x7f\n" +
+	"\x12ClusterViewRequest\x12%\n" +
+	"\x0ewithout_ranges\x18\x01 \x01(\bR\rwithoutRanges\x12!\n" +
+	"\franges_limit\x18\x02 \x01(\rR\vrangesLimit\x12\x1f\n" +
+	"\vranges_from\x18\x03 \x01(\fR\n" +
+	"rangesFrom\"\xdf\x04\n" +
 	"\vStoreStatus\x12.\n" +
 	"\x05store\x18\x01 \x01(\v2\x18.vipkv.node.v1.StoreInfoR\x05store\x12+\n" +
 	"\x04node\x18\x02 \x01(\v2\x17.vipkv.node.v1.NodeInfoR\x04node\x12)\n" +
@@ -4334,7 +4373,7 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\vRangeStatus\x123\n" +
 	"\x05range\x18\x01 \x01(\v2\x1d.vipkv.node.v1.RangeHeartbeatR\x05range\x12!\n" +
 	"\fleader_store\x18\x02 \x01(\x04R\vleaderStore\x12\x12\n" +
-	"\x04note\x18\x03 \x01(\tR\x04note\"\x8f\x02\n" +
+	"\x04note\x18\x03 \x01(\tR\x04note\"\xcb\x02\n" +
 	"\x13ClusterViewResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\fR\tclusterId\x12\x1f\n" +
@@ -4342,7 +4381,8 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"driverNode\x122\n" +
 	"\x06stores\x18\x03 \x03(\v2\x1a.vipkv.node.v1.StoreStatusR\x06stores\x122\n" +
 	"\x06ranges\x18\x04 \x03(\v2\x1a.vipkv.node.v1.RangeStatusR\x06ranges\x12\x1a\n" +
-	"\bproblems\x18\x05 \x03(\tR\bproblems\x124\n" +
+	"\bproblems\x18\x05 \x03(\tR\bproblems\x12:\n" +
+	"\x0fproblem_details\x18\x06 \x03(\v2\x11.vipkv.v1.ProblemR\x0eproblemDetails\x124\n" +
 	"\x06health\x18\x14 \x01(\v2\x1c.vipkv.node.v1.ClusterHealthR\x06health\"O\n" +
 	"\x18ServerCertificateRequest\x12\x1d\n" +
 	"\n" +
@@ -4482,46 +4522,47 @@ var file_vipkv_node_v1_node_proto_goTypes = []any{
 	(*VersionReport)(nil),              // 73: vipkv.node.v1.VersionReport
 	(*v1.CapacityResponse)(nil),        // 74: vipkv.v1.CapacityResponse
 	(v1.NodeState)(0),                  // 75: vipkv.v1.NodeState
-	(*RaftBatch)(nil),                  // 76: vipkv.node.v1.RaftBatch
-	(*SnapshotChunk)(nil),              // 77: vipkv.node.v1.SnapshotChunk
-	(*VacateRequest)(nil),              // 78: vipkv.node.v1.VacateRequest
-	(*v1.CorrectClockRequest)(nil),     // 79: vipkv.v1.CorrectClockRequest
-	(*v1.RemoveNodeRequest)(nil),       // 80: vipkv.v1.RemoveNodeRequest
-	(*v1.MergeRangeRequest)(nil),       // 81: vipkv.v1.MergeRangeRequest
-	(*v1.DrainNodeRequest)(nil),        // 82: vipkv.v1.DrainNodeRequest
-	(*v1.TopRangesRequest)(nil),        // 83: vipkv.v1.TopRangesRequest
-	(*v1.CapacityRequest)(nil),         // 84: vipkv.v1.CapacityRequest
-	(*PolicyRecord)(nil),               // 85: vipkv.node.v1.PolicyRecord
-	(*PlacementOfRequest)(nil),         // 86: vipkv.node.v1.PlacementOfRequest
-	(*v1.DecommissionNodeRequest)(nil), // 87: vipkv.v1.DecommissionNodeRequest
-	(*v1.GetDecommissionRequest)(nil),  // 88: vipkv.v1.GetDecommissionRequest
-	(*v1.MarkNodeDeadRequest)(nil),     // 89: vipkv.v1.MarkNodeDeadRequest
-	(*v1.ListOperatorsRequest)(nil),    // 90: vipkv.v1.ListOperatorsRequest
-	(*v1.CancelOperatorRequest)(nil),   // 91: vipkv.v1.CancelOperatorRequest
-	(*v1.MoveReplicaRequest)(nil),      // 92: vipkv.v1.MoveReplicaRequest
-	(*v1.UpgradeStatusRequest)(nil),    // 93: vipkv.v1.UpgradeStatusRequest
-	(*v1.FinishUpgradeRequest)(nil),    // 94: vipkv.v1.FinishUpgradeRequest
-	(*UseReport)(nil),                  // 95: vipkv.node.v1.UseReport
-	(*UseViewRequest)(nil),             // 96: vipkv.node.v1.UseViewRequest
-	(*v1.ListSettingsRequest)(nil),     // 97: vipkv.v1.ListSettingsRequest
-	(*v1.ChangeSettingsRequest)(nil),   // 98: vipkv.v1.ChangeSettingsRequest
-	(*SnapshotResponse)(nil),           // 99: vipkv.node.v1.SnapshotResponse
-	(*VacateResponse)(nil),             // 100: vipkv.node.v1.VacateResponse
-	(*v1.CorrectClockResponse)(nil),    // 101: vipkv.v1.CorrectClockResponse
-	(*v1.RemoveNodeResponse)(nil),      // 102: vipkv.v1.RemoveNodeResponse
-	(*v1.MergeRangeResponse)(nil),      // 103: vipkv.v1.MergeRangeResponse
-	(*v1.DrainNodeResponse)(nil),       // 104: vipkv.v1.DrainNodeResponse
-	(*v1.TopRangesResponse)(nil),       // 105: vipkv.v1.TopRangesResponse
-	(*PlacementOfResponse)(nil),        // 106: vipkv.node.v1.PlacementOfResponse
-	(*v1.Decommission)(nil),            // 107: vipkv.v1.Decommission
-	(*v1.MarkNodeDeadResponse)(nil),    // 108: vipkv.v1.MarkNodeDeadResponse
-	(*v1.ListOperatorsResponse)(nil),   // 109: vipkv.v1.ListOperatorsResponse
-	(*v1.Operator)(nil),                // 110: vipkv.v1.Operator
-	(*v1.MoveReplicaResponse)(nil),     // 111: vipkv.v1.MoveReplicaResponse
-	(*v1.Upgrade)(nil),                 // 112: vipkv.v1.Upgrade
-	(*UseAnswer)(nil),                  // 113: vipkv.node.v1.UseAnswer
-	(*UseView)(nil),                    // 114: vipkv.node.v1.UseView
-	(*v1.Settings)(nil),                // 115: vipkv.v1.Settings
+	(*v1.Problem)(nil),                 // 76: vipkv.v1.Problem
+	(*RaftBatch)(nil),                  // 77: vipkv.node.v1.RaftBatch
+	(*SnapshotChunk)(nil),              // 78: vipkv.node.v1.SnapshotChunk
+	(*VacateRequest)(nil),              // 79: vipkv.node.v1.VacateRequest
+	(*v1.CorrectClockRequest)(nil),     // 80: vipkv.v1.CorrectClockRequest
+	(*v1.RemoveNodeRequest)(nil),       // 81: vipkv.v1.RemoveNodeRequest
+	(*v1.MergeRangeRequest)(nil),       // 82: vipkv.v1.MergeRangeRequest
+	(*v1.DrainNodeRequest)(nil),        // 83: vipkv.v1.DrainNodeRequest
+	(*v1.TopRangesRequest)(nil),        // 84: vipkv.v1.TopRangesRequest
+	(*v1.CapacityRequest)(nil),         // 85: vipkv.v1.CapacityRequest
+	(*PolicyRecord)(nil),               // 86: vipkv.node.v1.PolicyRecord
+	(*PlacementOfRequest)(nil),         // 87: vipkv.node.v1.PlacementOfRequest
+	(*v1.DecommissionNodeRequest)(nil), // 88: vipkv.v1.DecommissionNodeRequest
+	(*v1.GetDecommissionRequest)(nil),  // 89: vipkv.v1.GetDecommissionRequest
+	(*v1.MarkNodeDeadRequest)(nil),     // 90: vipkv.v1.MarkNodeDeadRequest
+	(*v1.ListOperatorsRequest)(nil),    // 91: vipkv.v1.ListOperatorsRequest
+	(*v1.CancelOperatorRequest)(nil),   // 92: vipkv.v1.CancelOperatorRequest
+	(*v1.MoveReplicaRequest)(nil),      // 93: vipkv.v1.MoveReplicaRequest
+	(*v1.UpgradeStatusRequest)(nil),    // 94: vipkv.v1.UpgradeStatusRequest
+	(*v1.FinishUpgradeRequest)(nil),    // 95: vipkv.v1.FinishUpgradeRequest
+	(*UseReport)(nil),                  // 96: vipkv.node.v1.UseReport
+	(*UseViewRequest)(nil),             // 97: vipkv.node.v1.UseViewRequest
+	(*v1.ListSettingsRequest)(nil),     // 98: vipkv.v1.ListSettingsRequest
+	(*v1.ChangeSettingsRequest)(nil),   // 99: vipkv.v1.ChangeSettingsRequest
+	(*SnapshotResponse)(nil),           // 100: vipkv.node.v1.SnapshotResponse
+	(*VacateResponse)(nil),             // 101: vipkv.node.v1.VacateResponse
+	(*v1.CorrectClockResponse)(nil),    // 102: vipkv.v1.CorrectClockResponse
+	(*v1.RemoveNodeResponse)(nil),      // 103: vipkv.v1.RemoveNodeResponse
+	(*v1.MergeRangeResponse)(nil),      // 104: vipkv.v1.MergeRangeResponse
+	(*v1.DrainNodeResponse)(nil),       // 105: vipkv.v1.DrainNodeResponse
+	(*v1.TopRangesResponse)(nil),       // 106: vipkv.v1.TopRangesResponse
+	(*PlacementOfResponse)(nil),        // 107: vipkv.node.v1.PlacementOfResponse
+	(*v1.Decommission)(nil),            // 108: vipkv.v1.Decommission
+	(*v1.MarkNodeDeadResponse)(nil),    // 109: vipkv.v1.MarkNodeDeadResponse
+	(*v1.ListOperatorsResponse)(nil),   // 110: vipkv.v1.ListOperatorsResponse
+	(*v1.Operator)(nil),                // 111: vipkv.v1.Operator
+	(*v1.MoveReplicaResponse)(nil),     // 112: vipkv.v1.MoveReplicaResponse
+	(*v1.Upgrade)(nil),                 // 113: vipkv.v1.Upgrade
+	(*UseAnswer)(nil),                  // 114: vipkv.node.v1.UseAnswer
+	(*UseView)(nil),                    // 115: vipkv.node.v1.UseView
+	(*v1.Settings)(nil),                // 116: vipkv.v1.Settings
 }
 var file_vipkv_node_v1_node_proto_depIdxs = []int32{
 	61,  // 0: vipkv.node.v1.PrewriteRequest.part:type_name -> vipkv.v1.CommitRequest
@@ -4576,78 +4617,79 @@ var file_vipkv_node_v1_node_proto_depIdxs = []int32{
 	37,  // 49: vipkv.node.v1.RangeStatus.range:type_name -> vipkv.node.v1.RangeHeartbeat
 	52,  // 50: vipkv.node.v1.ClusterViewResponse.stores:type_name -> vipkv.node.v1.StoreStatus
 	53,  // 51: vipkv.node.v1.ClusterViewResponse.ranges:type_name -> vipkv.node.v1.RangeStatus
-	42,  // 52: vipkv.node.v1.ClusterViewResponse.health:type_name -> vipkv.node.v1.ClusterHealth
-	76,  // 53: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
-	77,  // 54: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
-	2,   // 55: vipkv.node.v1.Ranges.Execute:input_type -> vipkv.node.v1.ExecuteRequest
-	23,  // 56: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
-	78,  // 57: vipkv.node.v1.Ranges.Vacate:input_type -> vipkv.node.v1.VacateRequest
-	33,  // 58: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
-	39,  // 59: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
-	34,  // 60: vipkv.node.v1.Placement.Signed:input_type -> vipkv.node.v1.SignedRequest
-	44,  // 61: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
-	46,  // 62: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
-	49,  // 63: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
-	51,  // 64: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
-	55,  // 65: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
-	79,  // 66: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
-	80,  // 67: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
-	81,  // 68: vipkv.node.v1.Placement.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
-	82,  // 69: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
-	83,  // 70: vipkv.node.v1.Placement.TopRanges:input_type -> vipkv.v1.TopRangesRequest
-	84,  // 71: vipkv.node.v1.Placement.Capacity:input_type -> vipkv.v1.CapacityRequest
-	85,  // 72: vipkv.node.v1.Placement.PlaceTenant:input_type -> vipkv.node.v1.PolicyRecord
-	86,  // 73: vipkv.node.v1.Placement.PlacementOf:input_type -> vipkv.node.v1.PlacementOfRequest
-	87,  // 74: vipkv.node.v1.Placement.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
-	88,  // 75: vipkv.node.v1.Placement.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
-	89,  // 76: vipkv.node.v1.Placement.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
-	90,  // 77: vipkv.node.v1.Placement.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
-	91,  // 78: vipkv.node.v1.Placement.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
-	92,  // 79: vipkv.node.v1.Placement.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
-	93,  // 80: vipkv.node.v1.Placement.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
-	94,  // 81: vipkv.node.v1.Placement.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
-	95,  // 82: vipkv.node.v1.Placement.ReportUse:input_type -> vipkv.node.v1.UseReport
-	96,  // 83: vipkv.node.v1.Placement.ViewUse:input_type -> vipkv.node.v1.UseViewRequest
-	97,  // 84: vipkv.node.v1.Placement.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
-	98,  // 85: vipkv.node.v1.Placement.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
-	1,   // 86: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
-	99,  // 87: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
-	3,   // 88: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
-	29,  // 89: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
-	100, // 90: vipkv.node.v1.Ranges.Vacate:output_type -> vipkv.node.v1.VacateResponse
-	36,  // 91: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
-	41,  // 92: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
-	35,  // 93: vipkv.node.v1.Placement.Signed:output_type -> vipkv.node.v1.SignedResponse
-	45,  // 94: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
-	48,  // 95: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
-	50,  // 96: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
-	54,  // 97: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
-	56,  // 98: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
-	101, // 99: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	102, // 100: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	103, // 101: vipkv.node.v1.Placement.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
-	104, // 102: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	105, // 103: vipkv.node.v1.Placement.TopRanges:output_type -> vipkv.v1.TopRangesResponse
-	74,  // 104: vipkv.node.v1.Placement.Capacity:output_type -> vipkv.v1.CapacityResponse
-	106, // 105: vipkv.node.v1.Placement.PlaceTenant:output_type -> vipkv.node.v1.PlacementOfResponse
-	106, // 106: vipkv.node.v1.Placement.PlacementOf:output_type -> vipkv.node.v1.PlacementOfResponse
-	107, // 107: vipkv.node.v1.Placement.DecommissionNode:output_type -> vipkv.v1.Decommission
-	107, // 108: vipkv.node.v1.Placement.GetDecommission:output_type -> vipkv.v1.Decommission
-	108, // 109: vipkv.node.v1.Placement.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
-	109, // 110: vipkv.node.v1.Placement.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
-	110, // 111: vipkv.node.v1.Placement.CancelOperator:output_type -> vipkv.v1.Operator
-	111, // 112: vipkv.node.v1.Placement.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
-	112, // 113: vipkv.node.v1.Placement.UpgradeStatus:output_type -> vipkv.v1.Upgrade
-	112, // 114: vipkv.node.v1.Placement.FinishUpgrade:output_type -> vipkv.v1.Upgrade
-	113, // 115: vipkv.node.v1.Placement.ReportUse:output_type -> vipkv.node.v1.UseAnswer
-	114, // 116: vipkv.node.v1.Placement.ViewUse:output_type -> vipkv.node.v1.UseView
-	115, // 117: vipkv.node.v1.Placement.ListSettings:output_type -> vipkv.v1.Settings
-	115, // 118: vipkv.node.v1.Placement.ChangeSettings:output_type -> vipkv.v1.Settings
-	86,  // [86:119] is the sub-list for method output_type
-	53,  // [53:86] is the sub-list for method input_type
-	53,  // [53:53] is the sub-list for extension type_name
-	53,  // [53:53] is the sub-list for extension extendee
-	0,   // [0:53] is the sub-list for field type_name
+	76,  // 52: vipkv.node.v1.ClusterViewResponse.problem_details:type_name -> vipkv.v1.Problem
+	42,  // 53: vipkv.node.v1.ClusterViewResponse.health:type_name -> vipkv.node.v1.ClusterHealth
+	77,  // 54: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
+	78,  // 55: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
+	2,   // 56: vipkv.node.v1.Ranges.Execute:input_type -> vipkv.node.v1.ExecuteRequest
+	23,  // 57: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
+	79,  // 58: vipkv.node.v1.Ranges.Vacate:input_type -> vipkv.node.v1.VacateRequest
+	33,  // 59: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
+	39,  // 60: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
+	34,  // 61: vipkv.node.v1.Placement.Signed:input_type -> vipkv.node.v1.SignedRequest
+	44,  // 62: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
+	46,  // 63: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
+	49,  // 64: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
+	51,  // 65: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
+	55,  // 66: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
+	80,  // 67: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
+	81,  // 68: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
+	82,  // 69: vipkv.node.v1.Placement.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
+	83,  // 70: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
+	84,  // 71: vipkv.node.v1.Placement.TopRanges:input_type -> vipkv.v1.TopRangesRequest
+	85,  // 72: vipkv.node.v1.Placement.Capacity:input_type -> vipkv.v1.CapacityRequest
+	86,  // 73: vipkv.node.v1.Placement.PlaceTenant:input_type -> vipkv.node.v1.PolicyRecord
+	87,  // 74: vipkv.node.v1.Placement.PlacementOf:input_type -> vipkv.node.v1.PlacementOfRequest
+	88,  // 75: vipkv.node.v1.Placement.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
+	89,  // 76: vipkv.node.v1.Placement.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
+	90,  // 77: vipkv.node.v1.Placement.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
+	91,  // 78: vipkv.node.v1.Placement.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
+	92,  // 79: vipkv.node.v1.Placement.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
+	93,  // 80: vipkv.node.v1.Placement.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
+	94,  // 81: vipkv.node.v1.Placement.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
+	95,  // 82: vipkv.node.v1.Placement.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
+	96,  // 83: vipkv.node.v1.Placement.ReportUse:input_type -> vipkv.node.v1.UseReport
+	97,  // 84: vipkv.node.v1.Placement.ViewUse:input_type -> vipkv.node.v1.UseViewRequest
+	98,  // 85: vipkv.node.v1.Placement.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
+	99,  // 86: vipkv.node.v1.Placement.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
+	1,   // 87: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
+	100, // 88: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
+	3,   // 89: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
+	29,  // 90: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
+	101, // 91: vipkv.node.v1.Ranges.Vacate:output_type -> vipkv.node.v1.VacateResponse
+	36,  // 92: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
+	41,  // 93: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
+	35,  // 94: vipkv.node.v1.Placement.Signed:output_type -> vipkv.node.v1.SignedResponse
+	45,  // 95: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
+	48,  // 96: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
+	50,  // 97: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
+	54,  // 98: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
+	56,  // 99: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
+	102, // 100: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	103, // 101: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	104, // 102: vipkv.node.v1.Placement.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
+	105, // 103: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	106, // 104: vipkv.node.v1.Placement.TopRanges:output_type -> vipkv.v1.TopRangesResponse
+	74,  // 105: vipkv.node.v1.Placement.Capacity:output_type -> vipkv.v1.CapacityResponse
+	107, // 106: vipkv.node.v1.Placement.PlaceTenant:output_type -> vipkv.node.v1.PlacementOfResponse
+	107, // 107: vipkv.node.v1.Placement.PlacementOf:output_type -> vipkv.node.v1.PlacementOfResponse
+	108, // 108: vipkv.node.v1.Placement.DecommissionNode:output_type -> vipkv.v1.Decommission
+	108, // 109: vipkv.node.v1.Placement.GetDecommission:output_type -> vipkv.v1.Decommission
+	109, // 110: vipkv.node.v1.Placement.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
+	110, // 111: vipkv.node.v1.Placement.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
+	111, // 112: vipkv.node.v1.Placement.CancelOperator:output_type -> vipkv.v1.Operator
+	112, // 113: vipkv.node.v1.Placement.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
+	113, // 114: vipkv.node.v1.Placement.UpgradeStatus:output_type -> vipkv.v1.Upgrade
+	113, // 115: vipkv.node.v1.Placement.FinishUpgrade:output_type -> vipkv.v1.Upgrade
+	114, // 116: vipkv.node.v1.Placement.ReportUse:output_type -> vipkv.node.v1.UseAnswer
+	115, // 117: vipkv.node.v1.Placement.ViewUse:output_type -> vipkv.node.v1.UseView
+	116, // 118: vipkv.node.v1.Placement.ListSettings:output_type -> vipkv.v1.Settings
+	116, // 119: vipkv.node.v1.Placement.ChangeSettings:output_type -> vipkv.v1.Settings
+	87,  // [87:120] is the sub-list for method output_type
+	54,  // [54:87] is the sub-list for method input_type
+	54,  // [54:54] is the sub-list for extension type_name
+	54,  // [54:54] is the sub-list for extension extendee
+	0,   // [0:54] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_node_proto_init() }
