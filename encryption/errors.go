@@ -26,12 +26,11 @@ var (
 )
 
 // IntegrityError means that an envelope was changed, or was sealed for another domain or with another Meta. It matches
-// ErrIntegrity and *rpcerr.IntegrityError. Callers must report it and must not retry, unless UnknownDEK is true.
+// ErrIntegrity and *rpcerr.IntegrityError. Callers must report it and must not retry.
 type IntegrityError struct {
 	Domain uint64
 	DEK    uint32 // the DEK id in the header; 0 if the header is invalid
-	// UnknownDEK means that the domain has no DEK with that id. Another node may have created the DEK after this node
-	// loaded the keys. The caller should call Keyring.Reload once, and then try again.
+	// UnknownDEK means that the domain has no DEK with that id.
 	UnknownDEK bool
 	Reason     string // constant text; never contains bytes of the value
 }

@@ -39,35 +39,47 @@ func NewTenantKeys(
 	if tenant == proto.SystemTenant {
 		return nil, errors.New("cannot make keys for tenant 0: its keys are derived from the keyfile")
 	}
-	var random [8]byte
-	rand.Read(random[:])
-	tk := &internalpb.TenantKeys{DomainId: binary.BigEndian.Uint64(random[:]) | 1<<63}
-	kek := make([]byte, KeyLength)
-	rand.Read(kek)
-	defer clear(kek)
-	blob, version, err := ks.Wrap(ctx, root, kek, kekContext(tk.DomainId, 1))
-	if err != nil {
+	tk := &internalpb.TenantKeys{DomainId: newDomainID()}
+	if err := addKeys(ctx, ks, root, tk, now); err != nil {
 		return nil, fmt.Errorf("make keys of tenant %d: %w", tenant, err)
 	}
-	tk.Keks = []*internalpb.WrappedKek{{
-		Id: 1, Service: ks.Name(), RootVersion: version, Wrapped: blob,
-	}}
-	dek, err := newDEK(tk.DomainId, 1, tk.Keks[0], kek, now)
-	if err != nil {
-		return nil, fmt.Errorf("make keys of tenant %d: %w", tenant, err)
-	}
-	tk.Deks = []*internalpb.WrappedDek{dek}
 	return tk, nil
 }
 
-// Rewrap returns a copy of tk in which all KEKs are wrapped by the given root key. If that root key already wraps all
-// KEKs, Rewrap returns tk itself.
+func newDomainID() uint64 {
+	var random [8]byte
+	rand.Read(random[:])
+	return binary.BigEndian.Uint64(random[:]) | 1<<63
+}
+
+// addKeys appends a new KEK and a new, active DEK to tk. The key ref of ks wraps the KEK.
+func addKeys(ctx context.Context, ks KeyService, ref string, tk *internalpb.TenantKeys, now time.Time) (err error) {
+	kek := make([]byte, KeyLength)
+	rand.Read(kek)
+	defer clear(kek)
+	w := &internalpb.WrappedKek{Id: newestKEK(tk).GetId() + 1, Service: ks.Name()}
+	if w.Service != KeyfileService {
+		w.KeyName = ref
+	}
+	if w.Wrapped, w.RootVersion, err = ks.Wrap(ctx, ref, kek, kekContext(tk.DomainId, w.Id)); err != nil {
+		return err
+	}
+	dek, err := newDEK(tk.DomainId, NewestDEK(tk)+1, w, kek, now)
+	if err != nil {
+		return err
+	}
+	tk.Keks, tk.Deks = append(tk.Keks, w), append(tk.Deks, dek)
+	return nil
+}
+
+// Rewrap returns a copy of tk in which the given root key wraps all KEKs that no external service wraps. If that is
+// already so, Rewrap returns tk itself.
 func Rewrap(
 	ctx context.Context, ks KeyService, root string, tk *internalpb.TenantKeys,
 ) (*internalpb.TenantKeys, error) {
 	out := tk
 	for i, w := range tk.Keks {
-		if w.RootVersion == root {
+		if w.RootVersion == root || w.Service != KeyfileService {
 			continue
 		}
 		if out == tk {
@@ -84,36 +96,6 @@ func Rewrap(
 		}
 		out.Keks[i].RootVersion, out.Keks[i].Wrapped = version, blob
 	}
-	return out, nil
-}
-
-// RotateDEK returns a copy of tk with a new DEK, which is the active one. From then on, the older DEKs are used only to
-// open existing values. The caller must store the copy before it seals with the new DEK, because other nodes get the
-// DEK only by loading the stored keys.
-func RotateDEK(
-	ctx context.Context, ks KeyService, tk *internalpb.TenantKeys, now time.Time,
-) (*internalpb.TenantKeys, error) {
-	if len(tk.Keks) == 0 || len(tk.Deks) == 0 {
-		return nil, fmt.Errorf("rotate the data key of domain %016x: %w: no keys",
-			tk.DomainId, ErrBadBlob)
-	}
-	out := pb.CloneOf(tk)
-	last := uint32(0)
-	for _, dek := range out.Deks {
-		last = max(last, dek.Id)
-		dek.State = stateDecryptOnly
-	}
-	wrapped := out.Keks[len(out.Keks)-1]
-	kek, err := unwrapKEK(ctx, ks, tk.DomainId, wrapped)
-	if err != nil {
-		return nil, fmt.Errorf("rotate the data key of domain %016x: %w", tk.DomainId, err)
-	}
-	defer clear(kek)
-	dek, err := newDEK(tk.DomainId, last+1, wrapped, kek, now)
-	if err != nil {
-		return nil, fmt.Errorf("rotate the data key of domain %016x: %w", tk.DomainId, err)
-	}
-	out.Deks = append(out.Deks, dek)
 	return out, nil
 }
 
@@ -195,12 +177,12 @@ func ensureKEK(
 func unwrapKEK(
 	ctx context.Context, ks KeyService, domain uint64, w *internalpb.WrappedKek,
 ) ([]byte, error) {
-	if w.Service != ks.Name() {
-		return nil, fmt.Errorf("%w: key-encryption key %d needs the key service %q; this node has %q",
-			ErrBadBlob, w.Id, w.Service, ks.Name())
+	ks, err := serviceNamed(ks, w.Service)
+	if err != nil {
+		return nil, fmt.Errorf("%w: key-encryption key %d: %w", ErrBadBlob, w.Id, err)
 	}
 	wrapped := Wrapped{Version: w.RootVersion, Blob: w.Wrapped}
-	kek, err := ks.Unwrap(ctx, "", wrapped, kekContext(domain, w.Id))
+	kek, err := ks.Unwrap(ctx, w.KeyName, wrapped, kekContext(domain, w.Id))
 	if err != nil {
 		return nil, fmt.Errorf("key-encryption key %d: %w", w.Id, err)
 	}

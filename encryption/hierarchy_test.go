@@ -71,13 +71,22 @@ func TestRootRotation(t *testing.T) {
 	}
 }
 
+// rotate returns tk with new keys that seal.
+func rotate(t *testing.T, ks KeyService, tk *internalpb.TenantKeys) (*internalpb.TenantKeys, error) {
+	staged, err := StageKeys(t.Context(), ks, KeyfileService, "", tk, time.UnixMilli(9))
+	if err != nil {
+		return nil, err
+	}
+	return ActivateNewest(staged), nil
+}
+
 func TestRotateDEK(t *testing.T) {
 	ks := loadKeyfile(t, keyfileOf("k1", 1))
 	tk := newTestTenantKeys(t, ks)
 	m := Meta{Key: []byte("k")}
 	old := mustSeal(t, mustUnlock(t, ks, tk), m, []byte("old"))
 	for id := uint32(2); id < 5; id++ {
-		rotated, err := RotateDEK(t.Context(), ks, tk, time.UnixMilli(9))
+		rotated, err := rotate(t, ks, tk)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -102,7 +111,7 @@ func TestRotateDEK(t *testing.T) {
 func TestUnlockRefuses(t *testing.T) {
 	ks := loadKeyfile(t, keyfileOf("k1", 1))
 	tk, other := newTestTenantKeys(t, ks), newTestTenantKeys(t, ks)
-	two, err := RotateDEK(t.Context(), ks, tk, time.Time{})
+	two, err := rotate(t, ks, tk)
 	if err != nil {
 		t.Fatal(err)
 	}

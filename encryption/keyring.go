@@ -4,12 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"strconv"
 	"sync"
 	"time"
+	"weak"
 
 	"golang.org/x/sync/singleflight"
-	pb "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/rpcerr"
@@ -39,7 +40,8 @@ type KeyringConfig struct {
 	// RefreshAge, SoftTTL and HardTTL are age limits for cached keys. Keys older than RefreshAge are reloaded in the
 	// background. Once they are older than SoftTTL, the next caller reloads them and waits for the result, while other
 	// callers still use the cached keys. If the reload fails, the waiting caller uses the cached keys too. Keys older
-	// than HardTTL are dropped. Defaults: 10 minutes, 1 hour, 24 hours.
+	// than HardTTL are dropped. Defaults: 10 minutes, 1 hour, 24 hours. For the keys of an external service, the limits
+	// follow from External.Lifetimes.
 	RefreshAge, SoftTTL, HardTTL time.Duration
 	// RetryDelay is the pause between a failed load and the next attempt. During the pause, callers get the error of
 	// the failed load. If usable keys are still cached, callers get the keys instead, and the pause is ten times as
@@ -94,21 +96,27 @@ type Keyring struct {
 
 	mu struct { // never held across Load or the key service (I6)
 		sync.Mutex
-		closed      bool
-		entries     map[proto.TenantID]*keyringEntry
-		tick        uint64 // counts uses, to find the least recently used entry
-		forgetCount uint64 // counts calls of Forget; fetch caches no keys if this changes meanwhile
+		closed  bool
+		entries map[proto.TenantID]*keyringEntry
+		tick    uint64 // counts uses, to find the least recently used entry
+		// loading has the tick at which each load in flight began. Forget removes it, and fetch then caches no keys.
+		loading map[proto.TenantID]uint64
+		// evicted has the evicted domains that callers may still hold. A load reuses them, so a tenant has only one
+		// domain that seals, and Sync reaches it.
+		evicted map[proto.TenantID]weak.Pointer[Domain]
 	}
 }
 
 // keyringEntry holds one tenant's keys. It is guarded by Keyring.mu.
 type keyringEntry struct {
-	domain   *Domain                // nil if no load has succeeded or the keys were dropped
-	keys     *internalpb.TenantKeys // the wrapped keys from which the domain was made
-	loadedAt time.Time              // when the last successful load began
-	err      error                  // the error of the last load; nil if it succeeded
-	queued   bool                   // the tenant is queued in Keyring.refresh, or Run is loading it
-	lastUsed uint64                 // Keyring.mu.tick at the last use
+	domain                       *Domain       // nil if no load has succeeded or the keys were dropped
+	generation                   uint64        // of the wrapped keys that the domain has adopted last
+	external                     bool          // an external service wraps the keys
+	refreshAge, softTTL, hardTTL time.Duration // see KeyringConfig
+	loadedAt                     time.Time     // when the last successful load began
+	err                          error         // the error of the last load; nil if it succeeded
+	queued                       bool          // the tenant is queued in Keyring.refresh, or Run is loading it
+	lastUsed                     uint64        // Keyring.mu.tick at the last use
 	// retryAt is the time until which callers use the cached domain or error without starting a load. It is set after
 	// a failed load, and when one caller begins to reload keys that are older than SoftTTL.
 	retryAt time.Time
@@ -122,6 +130,8 @@ func NewKeyring(cfg KeyringConfig) (*Keyring, error) {
 	}
 	k := &Keyring{cfg: cfg, refresh: make(chan proto.TenantID, cfg.RefreshQueue)}
 	k.mu.entries = make(map[proto.TenantID]*keyringEntry)
+	k.mu.loading = make(map[proto.TenantID]uint64)
+	k.mu.evicted = make(map[proto.TenantID]weak.Pointer[Domain])
 	return k, nil
 }
 
@@ -156,20 +166,23 @@ func (k *Keyring) Domain(ctx context.Context, tenant proto.TenantID) (*Domain, e
 	return loaded, err
 }
 
-// Reload loads the tenant's keys regardless of the age of the cached ones. Call it when another node may have made a
-// new DEK (IntegrityError.UnknownDEK). To limit the rate of loads, Reload behaves like Domain in two cases: within
-// KeyringConfig.RetryDelay of a successful load, and during the pause after a failed load.
-func (k *Keyring) Reload(ctx context.Context, tenant proto.TenantID) (*Domain, error) {
-	now := k.cfg.Domain.Now()
-	k.mu.Lock()
-	e := k.mu.entries[tenant]
-	recent := e != nil && e.domain != nil && now.Sub(e.loadedAt) < k.cfg.RetryDelay
-	pausing := e != nil && e.err != nil && now.Before(e.retryAt)
-	k.mu.Unlock()
-	if recent || pausing || tenant == proto.SystemTenant {
-		return k.Domain(ctx, tenant)
+// Sync returns nil once this process seals and opens a tenant's values with keys of at least the given generation, also
+// in commands that are in flight, or has no keys of the tenant because they are refused to it.
+func (k *Keyring) Sync(ctx context.Context, tenant proto.TenantID, generation uint64) error {
+	for range 2 { // the first may join a load that has read an older record
+		_, err := k.load(ctx, tenant)
+		if _, inactive := errors.AsType[*rpcerr.TenantStateError](err); err != nil && !inactive {
+			return err
+		}
+		k.mu.Lock()
+		e := k.mu.entries[tenant]
+		current := e != nil && (e.domain == nil && err != nil || e.domain != nil && e.generation >= generation)
+		k.mu.Unlock()
+		if current {
+			return nil
+		}
 	}
-	return k.load(ctx, tenant)
+	return fmt.Errorf("the keys of tenant %d have not reached generation %d", tenant, generation)
 }
 
 // Forget zeroes the tenant's cached keys and removes them from the cache. The next call of Domain tries to load them
@@ -177,7 +190,10 @@ func (k *Keyring) Reload(ctx context.Context, tenant proto.TenantID) (*Domain, e
 func (k *Keyring) Forget(tenant proto.TenantID) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.mu.forgetCount++
+	delete(k.mu.loading, tenant)
+	if d := k.mu.evicted[tenant].Value(); d != nil {
+		d.Close()
+	}
 	k.flight.Forget(flightKey(tenant)) // later callers must not join a load in flight
 	if e := k.mu.entries[tenant]; e != nil && e.domain != nil {
 		e.domain.Close()
@@ -214,19 +230,20 @@ func (k *Keyring) cached(tenant proto.TenantID) (d *Domain, mustLoad bool, err e
 	}
 	k.mu.tick++
 	e.lastUsed = k.mu.tick
-	if e.domain != nil && now.Sub(e.loadedAt) >= k.cfg.HardTTL {
+	if e.domain != nil && now.Sub(e.loadedAt) >= e.hardTTL {
 		e.domain.Close()
-		e.domain, e.keys = nil, nil
+		e.domain = nil
 	}
 	switch backingOff := now.Before(e.retryAt); {
 	case e.domain == nil:
 		// Load the keys, except during the pause after a failed load. If e.retryAt is in the future but e.err is nil,
 		// no load has failed: another caller has started one (see the next case), and this caller joins it.
 		return nil, !backingOff || e.err == nil, e.err
-	case now.Sub(e.loadedAt) >= k.cfg.SoftTTL && !backingOff:
+	case now.Sub(e.loadedAt) >= e.softTTL && !backingOff && (!e.external || e.err == nil):
+		// While an external service is known to fail, no caller waits for it: the next case tries in the background.
 		e.retryAt = now.Add(k.cfg.LoadTimeout) // this caller waits; the others use the old keys
 		return e.domain, true, nil
-	case now.Sub(e.loadedAt) >= k.cfg.RefreshAge && !backingOff && !e.queued:
+	case now.Sub(e.loadedAt) >= e.refreshAge && !backingOff && !e.queued:
 		select {
 		case k.refresh <- tenant:
 			e.queued = true
@@ -261,8 +278,17 @@ func flightKey(tenant proto.TenantID) string { return strconv.FormatUint(uint64(
 func (k *Keyring) fetch(ctx context.Context, tenant proto.TenantID) (*Domain, error) {
 	began := k.cfg.Domain.Now()
 	k.mu.Lock()
-	forgetCount := k.mu.forgetCount
+	k.mu.tick++
+	tick := k.mu.tick
+	k.mu.loading[tenant] = tick
 	k.mu.Unlock()
+	defer func() {
+		k.mu.Lock()
+		defer k.mu.Unlock()
+		if k.mu.loading[tenant] == tick {
+			delete(k.mu.loading, tenant)
+		}
+	}()
 	keys, err := k.cfg.Load(ctx, tenant)
 	if err != nil {
 		return nil, k.recordFailure(tenant, loadError(err))
@@ -277,20 +303,26 @@ func (k *Keyring) fetch(ctx context.Context, tenant proto.TenantID) (*Domain, er
 		d.Close()
 		return nil, closedError()
 	}
-	if k.mu.forgetCount != forgetCount {
+	if k.mu.loading[tenant] != tick {
 		if e := k.mu.entries[tenant]; e != nil {
 			e.queued = false
 		}
 		return d, nil // not cached: the keys may have been read before Forget was called
 	}
 	e := k.entryLocked(tenant)
-	if e.domain != nil && pb.Equal(e.keys, keys) {
-		d.Close()
-		d = e.domain // the keys are unchanged, so keep the domain and its cached subkeys
+	held := e.domain
+	if held == nil {
+		held = k.mu.evicted[tenant].Value()
 	}
-	// A replaced domain is not closed, because callers may be using it. Its keys are zeroed when it is garbage
-	// collected.
-	*e = keyringEntry{domain: d, keys: keys, loadedAt: began, lastUsed: e.lastUsed}
+	if held != nil && held.id == d.id && held.adopt(d) {
+		d.Close()
+		d = held
+	}
+	*e = keyringEntry{domain: d, generation: keys.Generation, loadedAt: began, lastUsed: e.lastUsed,
+		refreshAge: k.cfg.RefreshAge, softTTL: k.cfg.SoftTTL, hardTTL: k.cfg.HardTTL}
+	if checkEvery, grace := lifetimesOf(k.cfg.Service, keys); checkEvery != 0 {
+		e.external, e.refreshAge, e.softTTL, e.hardTTL = true, checkEvery, 2*checkEvery, grace
+	}
 	return d, nil
 }
 
@@ -302,13 +334,18 @@ func (k *Keyring) recordFailure(tenant proto.TenantID, err error) error {
 		return closedError()
 	}
 	e := k.entryLocked(tenant)
+	if d := k.mu.evicted[tenant].Value(); d != nil && isRevoked(err) {
+		d.Close()
+	}
 	if e.domain != nil && isRevoked(err) { // I7
 		e.domain.Close()
-		e.domain, e.keys = nil, nil
+		e.domain = nil
 	}
 	pause := k.cfg.RetryDelay
 	if e.domain != nil {
-		pause *= cachedRetryFactor
+		if pause *= cachedRetryFactor; e.external {
+			pause = min(pause, e.refreshAge)
+		}
 	}
 	e.err, e.retryAt, e.queued = err, k.cfg.Domain.Now().Add(pause), false
 	return err
@@ -340,7 +377,20 @@ func (k *Keyring) evictLocked() {
 			break
 		}
 	}
+	if d := k.mu.entries[oldest].domain; d != nil && k.mu.evicted[oldest].Value() != d {
+		k.mu.evicted[oldest] = weak.Make(d)
+		runtime.AddCleanup(d, k.collected, oldest)
+	}
 	delete(k.mu.entries, oldest)
+}
+
+// collected is called when no caller holds an evicted domain any more.
+func (k *Keyring) collected(tenant proto.TenantID) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.mu.evicted[tenant].Value() == nil {
+		delete(k.mu.evicted, tenant)
+	}
 }
 
 // isRevoked reports whether err means that the tenant's cached keys must no longer be used.

@@ -148,7 +148,7 @@ func TestKeyringDeniedClears(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.set(time.Second*3, ErrDenied, nil)
-	if _, err := w.ring.Reload(t.Context(), 1); err == nil {
+	if _, err := w.ring.Domain(t.Context(), 1); err == nil {
 		t.Fatal("a denied key was given out")
 	}
 	if _, err := d.Seal(nil, Meta{}, nil); !errors.Is(err, ErrClosed) {
@@ -196,38 +196,37 @@ func TestKeyringRetry(t *testing.T) {
 	}
 }
 
-// Reload finds another node's new data key. It replaces the domain without closing the one in use.
-func TestKeyringReload(t *testing.T) {
-	w := newWorld(t, 1, nil)
-	before, err := w.ring.Domain(t.Context(), 1)
+// A domain that a command holds follows a rotation, even if it was evicted meanwhile.
+func TestSyncReachesADomainInUse(t *testing.T) {
+	w := newWorld(t, 2, func(c *KeyringConfig) { c.TenantsMax = 1 })
+	held, err := w.ring.Domain(t.Context(), 1)
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.set(time.Minute, nil, nil)
-	if same, err := w.ring.Reload(t.Context(), 1); err != nil || same != before {
-		t.Fatalf("unchanged keys made a new domain: %v", err)
-	}
-	rotated, err := RotateDEK(t.Context(), w.Keyfile, w.records[1], time.Time{})
-	if err != nil {
+	old := mustSeal(t, held, Meta{}, make([]byte, 4096))
+	if _, err := w.ring.Domain(t.Context(), 2); err != nil {
 		t.Fatal(err)
 	}
-	w.records[1] = rotated
-	envelope := mustSeal(t, mustUnlock(t, w.Keyfile, rotated), Meta{}, []byte("v"))
-	wantIntegrity(t, before, Meta{}, envelope, "new data key")
-	loads := w.loads.Load()
-	if _, err := w.ring.Reload(t.Context(), 1); err != nil || w.loads.Load() != loads {
-		t.Fatalf("loaded again at once: %v", err)
+	if err := w.ring.Sync(t.Context(), 1, 1); err == nil {
+		t.Fatal("synced with a generation that does not exist")
 	}
-	w.set(3*time.Second, nil, nil)
-	after, err := w.ring.Reload(t.Context(), 1)
-	if err != nil {
+	if w.records[1], err = rotate(t, w.Keyfile, w.records[1]); err != nil {
 		t.Fatal(err)
 	}
-	if got, err := after.Open(nil, Meta{}, envelope); err != nil || string(got) != "v" {
-		t.Fatalf("%q, %v", got, err)
+	if err := w.ring.Sync(t.Context(), 1, w.records[1].Generation); err != nil {
+		t.Fatal(err)
 	}
-	if _, err := before.Seal(nil, Meta{}, nil); err != nil {
-		t.Fatalf("the old domain: %v", err)
+	resealed, err := held.Reseal(nil, Meta{}, old)
+	if err != nil || DEKOf(resealed) != 2 || len(resealed) != len(old) {
+		t.Fatalf("resealed with data key %d: %v", DEKOf(resealed), err)
+	}
+	retired := RetireOlder(w.records[1], time.Time{})
+	if got, err := mustUnlock(t, w.Keyfile, retired).Open(nil, Meta{}, resealed); err != nil || len(got) != 4096 {
+		t.Fatalf("%d bytes, %v", len(got), err)
+	}
+	wantIntegrity(t, mustUnlock(t, w.Keyfile, retired), Meta{}, old, "retired data key")
+	if _, err := mustUnlock(t, w.Keyfile, MergeKeys(w.records[1], retired)).Open(nil, Meta{}, old); err != nil {
+		t.Fatalf("with merged keys: %v", err)
 	}
 }
 
@@ -421,12 +420,12 @@ func TestReloadBacksOff(t *testing.T) {
 	w := newWorld(t, 1, nil)
 	w.set(0, ErrUnreachable, nil)
 	for range 2 {
-		if _, err := w.ring.Reload(t.Context(), 1); err == nil || w.loads.Load() != 1 {
+		if _, err := w.ring.Domain(t.Context(), 1); err == nil || w.loads.Load() != 1 {
 			t.Fatalf("%d loads, %v", w.loads.Load(), err)
 		}
 	}
 	w.set(3*time.Second, nil, nil)
-	if _, err := w.ring.Reload(t.Context(), 1); err != nil {
+	if _, err := w.ring.Domain(t.Context(), 1); err != nil {
 		t.Errorf("after the pause: %v", err)
 	}
 }

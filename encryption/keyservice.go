@@ -50,7 +50,7 @@ type Wrapped struct {
 const wrapInfo = "vipkv/keyfile/wrap/v1"
 
 // Name implements KeyService.
-func (k *Keyfile) Name() string { return "keyfile" }
+func (k *Keyfile) Name() string { return KeyfileService }
 
 // Status implements KeyService. ref is the id of a root key; empty means the active one.
 func (k *Keyfile) Status(_ context.Context, ref string) (KeyState, string, error) {

@@ -14,8 +14,9 @@ import (
 
 // nodeConfig is the configuration of a node. Flags override the file, and the file overrides the defaults.
 type nodeConfig struct {
-	Data    string `yaml:"data"`    // the data directory
-	Keyfile string `yaml:"keyfile"` // file with the root keys; must be outside of Data
+	Data        string `yaml:"data"`         // the data directory
+	Keyfile     string `yaml:"keyfile"`      // file with the root keys; must be outside of Data
+	KeyServices string `yaml:"key-services"` // file that describes the Vaults
 	// Identity is the directory for the node's private key and its record of cluster membership. Default: Data with the
 	// suffix .identity.
 	Identity string `yaml:"identity"`
@@ -111,6 +112,7 @@ func newStart(a *app) *cobra.Command {
 	f.StringVar(&flags.Data, "data", "", "directory for the node's data")
 	f.StringVar(&flags.Keyfile, "keyfile", "",
 		"file with the cluster's root keys, outside of --data (see vipkv keyfile)")
+	f.StringVar(&flags.KeyServices, "key-services", "", keyServicesUsage)
 	f.StringVar(&flags.Listen, "listen", "", "address for clients (default "+defaultListen+")")
 	f.StringVar(&flags.ListenPeer, "listen-peer", "",
 		"address for other nodes (default "+defaultListenPeer+")")
@@ -153,7 +155,8 @@ func defaultNodeConfig() nodeConfig {
 func overrideConfig(cfg, flags *nodeConfig, isSet func(string) bool) {
 	for name, dstSrc := range map[string][2]*string{
 		"data": {&cfg.Data, &flags.Data}, "keyfile": {&cfg.Keyfile, &flags.Keyfile},
-		"identity": {&cfg.Identity, &flags.Identity}, "join-token": {&cfg.JoinToken, &flags.JoinToken},
+		"key-services": {&cfg.KeyServices, &flags.KeyServices},
+		"identity":     {&cfg.Identity, &flags.Identity}, "join-token": {&cfg.JoinToken, &flags.JoinToken},
 		"listen": {&cfg.Listen, &flags.Listen}, "listen-peer": {&cfg.ListenPeer, &flags.ListenPeer},
 		"listen-http": {&cfg.ListenHTTP, &flags.ListenHTTP}, "advertise": {&cfg.Advertise, &flags.Advertise},
 		"advertise-peer":       {&cfg.AdvertisePeer, &flags.AdvertisePeer},

@@ -50,6 +50,7 @@ func (c *nodeConfig) origin(key string) string {
 func (c *nodeConfig) expandPaths() error {
 	paths := map[string]*string{
 		"data": &c.Data, "keyfile": &c.Keyfile, "identity": &c.Identity, "admin-credential-out": &c.AdminCredentialOut,
+		"key-services": &c.KeyServices,
 	}
 	for _, key := range slices.Sorted(maps.Keys(paths)) {
 		path, err := expandPath(*paths[key])

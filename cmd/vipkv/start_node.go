@@ -26,8 +26,12 @@ func runNode(ctx context.Context, c nodeConfig) error {
 	if err != nil {
 		return err
 	}
+	vaults, err := readKeyServices(c.KeyServices)
+	if err != nil {
+		return err
+	}
 	cfg := node.Config{
-		DataDir: c.Data, Keyfile: c.Keyfile,
+		DataDir: c.Data, Keyfile: c.Keyfile, Vaults: vaults,
 		Listen: c.Listen, ListenPeer: c.ListenPeer, ListenHTTP: c.ListenHTTP,
 		Advertise: c.Advertise, AdvertisePeer: c.AdvertisePeer, AdvertiseHTTP: c.AdvertiseHTTP,
 		Identity: c.Identity, Init: c.Init, Join: c.Join, JoinToken: token, Locality: c.Locality,

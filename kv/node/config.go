@@ -9,6 +9,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/vipkv/vipkv/encryption/vault"
 	"github.com/vipkv/vipkv/proto/settings"
 	"github.com/vipkv/vipkv/proto/version"
 	"github.com/vipkv/vipkv/raftstore/engine"
@@ -20,6 +21,8 @@ type Config struct {
 	// DataDir.
 	DataDir string
 	Keyfile string
+	// Vaults are the external key services. All nodes need the same names.
+	Vaults []vault.Config
 	// Listen is the address for clients, ListenPeer for other nodes, ListenHTTP for metrics and health. Port 0 takes
 	// a free port.
 	Listen, ListenPeer, ListenHTTP string

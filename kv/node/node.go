@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/vipkv/vipkv/encryption"
+	"github.com/vipkv/vipkv/encryption/vault"
 	"github.com/vipkv/vipkv/kv/events"
 	"github.com/vipkv/vipkv/kv/gateway"
 	"github.com/vipkv/vipkv/kv/gateway/admission"
@@ -68,6 +69,8 @@ type Node struct {
 
 	clientPort, peerPort *portListener // wrap clientListener and peerListener
 	keyfile              *encryption.Keyfile
+	keyServices          *encryption.Services // the keyfile and the Vaults; unwraps tenants' keys
+	vaults               []*vault.Service
 	system               *encryption.Domain // seals the system tenant's records
 	engine               engine.Engine      // see openEngine
 	fatal                chan error         // capacity 1: the first error that ends the node
@@ -171,6 +174,9 @@ func (n *Node) open() (err error) {
 		return err
 	}
 	if n.keyfile, err = encryption.LoadKeyfile(n.cfg.Keyfile); err != nil {
+		return err
+	}
+	if n.keyServices, n.vaults, err = vault.OpenAll(n.keyfile, n.cfg.Vaults); err != nil {
 		return err
 	}
 	if n.system, err = encryption.SystemDomain(n.keyfile, encryption.Options{}); err != nil {
@@ -322,7 +328,7 @@ func (n *Node) assemble() (err error) {
 	n.member.RegisterMetrics(n.metrics)
 	router := n.member.Router()
 	if n.registry, err = tenant.NewRegistry(tenant.RegistryConfig{
-		KV: n.member.SystemKV(), Service: n.keyfile, Pepper: n.keyfile.Pepper(),
+		KV: n.member.SystemKV(), Service: n.keyServices, Pepper: n.keyfile.Pepper(),
 		RootKey: n.keyfile.Active(), ClusterVersion: n.member.Version, ClusterTime: n.clusterTime,
 		Fingerprint: n.authority.fingerprint}); err != nil {
 		return err
@@ -333,7 +339,7 @@ func (n *Node) assemble() (err error) {
 	n.openQuotas()
 	n.verifier = n.newVerifier()
 	if n.keyring, err = encryption.NewKeyring(encryption.KeyringConfig{
-		Load: n.registry.KeysOf, Service: n.keyfile, System: n.system}); err != nil {
+		Load: n.registry.KeysOf, Service: n.keyServices, System: n.system}); err != nil {
 		return err
 	}
 	return n.openGateway(router)
@@ -425,6 +431,9 @@ func (n *Node) serve(stopCtx context.Context) error {
 	run(n.transport.Run)
 	run(n.store.Run)
 	run(n.keyring.Run)
+	for _, v := range n.vaults {
+		run(func(ctx context.Context) error { return v.KeepToken(ctx, n.log) })
+	}
 	run(n.auth.Run)
 	run(n.admission.Run)
 	run(n.certificate.run)

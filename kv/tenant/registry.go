@@ -46,6 +46,8 @@ type RegistryConfig struct {
 	ClusterTime func() time.Time
 	// ClusterVersion says which gates are open. Default: none.
 	ClusterVersion version.Source
+	// TryKeys, if set, fails if a node cannot unwrap new keys of an external key service. They are then not stored.
+	TryKeys func(ctx context.Context, keys *internalpb.TenantKeys) error
 }
 
 // Registry manages tenants and credentials. Safe for concurrent use.

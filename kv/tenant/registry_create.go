@@ -34,6 +34,7 @@ type creationQueue struct {
 // creation is one call of Create. The queue's goroutine sets the results, and then closes done.
 type creation struct {
 	name       string
+	keys       *internalpb.TenantKeys // from externalKeys; nil: the keyfile wraps new keys
 	record     *internalpb.TenantRecord
 	credential Credential
 	err        error
@@ -45,6 +46,11 @@ type creation struct {
 // those of the key service. After an AmbiguousError, Get shows whether the tenant exists. If the tenant does exist, its
 // first credential is lost; CreateCredential makes another.
 func (r *Registry) Create(ctx context.Context, name string) (*internalpb.TenantRecord, Credential, error) {
+	return r.CreateUnder(ctx, name, encryption.KeyfileService)
+}
+
+// CreateUnder is Create for a tenant whose keys the named key service wraps.
+func (r *Registry) CreateUnder(ctx context.Context, name, service string) (*internalpb.TenantRecord, Credential, error) {
 	if err := CheckName(name); err != nil {
 		return nil, Credential{}, err
 	}
@@ -54,7 +60,11 @@ func (r *Registry) Create(ctx context.Context, name string) (*internalpb.TenantR
 	} else if taken {
 		return nil, Credential{}, &AlreadyExistsError{Name: name}
 	}
-	c := &creation{name: name, done: make(chan struct{})}
+	wrapped, err := r.externalKeys(ctx, service)
+	if err != nil {
+		return nil, Credential{}, err
+	}
+	c := &creation{name: name, keys: wrapped, done: make(chan struct{})}
 	if start := r.creations.add(c); start {
 		go r.createWaiting()
 	}
@@ -197,9 +207,12 @@ func (r *Registry) tryCreate(ctx context.Context, batch []*creation) error {
 func (r *Registry) prepare(
 	ctx context.Context, c *creation, id proto.TenantID, rootKeyID, authority string, quota *vipkvpb.Quota,
 ) ([]Mutation, error) {
-	wrapped, err := encryption.NewTenantKeys(ctx, r.cfg.Service, rootKeyID, id, r.cfg.Now())
-	if err != nil {
-		return nil, err
+	wrapped := c.keys
+	if wrapped == nil {
+		var err error
+		if wrapped, err = encryption.NewTenantKeys(ctx, r.cfg.Service, rootKeyID, id, r.cfg.Now()); err != nil {
+			return nil, err
+		}
 	}
 	c.record = &internalpb.TenantRecord{
 		Id: uint32(id), Name: c.name, Phase: active, CreatedMs: r.cfg.Now().UnixMilli(), Keys: wrapped, Quota: quota,

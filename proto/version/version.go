@@ -29,6 +29,7 @@ const (
 	Merges                            // merges of ranges, and the reasons for splits
 	Conversations                     // remembered client ids, a default retention for each tenant, AddExpiring and BatchLast
 	Watches                           // rounds, the past of streams, deleted streams, and a history for each tenant
+	Custody                           // keys in external services, the rotation of data keys, and shredding
 	end
 )
 

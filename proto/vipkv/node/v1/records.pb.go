@@ -189,7 +189,9 @@ type TenantKeys struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	DomainId      uint64                 `protobuf:"varint,1,opt,name=domain_id,json=domainId,proto3" json:"domain_id,omitempty"` // random; envelopes are bound to it and not to the tenant's id
 	Keks          []*WrappedKek          `protobuf:"bytes,2,rep,name=keks,proto3" json:"keks,omitempty"`
-	Deks          []*WrappedDek          `protobuf:"bytes,3,rep,name=deks,proto3" json:"deks,omitempty"` // the last active one seals
+	Deks          []*WrappedDek          `protobuf:"bytes,3,rep,name=deks,proto3" json:"deks,omitempty"`              // the last active one seals
+	Generation    uint64                 `protobuf:"varint,4,opt,name=generation,proto3" json:"generation,omitempty"` // raised by each step of a rotation
+	Former        []*FormerHolder        `protobuf:"bytes,5,rep,name=former,proto3" json:"former,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -245,19 +247,95 @@ func (x *TenantKeys) GetDeks() []*WrappedDek {
 	return nil
 }
 
+func (x *TenantKeys) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
+func (x *TenantKeys) GetFormer() []*FormerHolder {
+	if x != nil {
+		return x.Former
+	}
+	return nil
+}
+
+// FormerHolder is a key of a key service that wrapped an earlier KEK. Old copies of that KEK can be opened with it.
+type FormerHolder struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Service       string                 `protobuf:"bytes,1,opt,name=service,proto3" json:"service,omitempty"`
+	KeyName       string                 `protobuf:"bytes,2,opt,name=key_name,json=keyName,proto3" json:"key_name,omitempty"`
+	UntilMs       int64                  `protobuf:"varint,3,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"` // when the last such KEK was removed
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FormerHolder) Reset() {
+	*x = FormerHolder{}
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FormerHolder) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FormerHolder) ProtoMessage() {}
+
+func (x *FormerHolder) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FormerHolder.ProtoReflect.Descriptor instead.
+func (*FormerHolder) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *FormerHolder) GetService() string {
+	if x != nil {
+		return x.Service
+	}
+	return ""
+}
+
+func (x *FormerHolder) GetKeyName() string {
+	if x != nil {
+		return x.KeyName
+	}
+	return ""
+}
+
+func (x *FormerHolder) GetUntilMs() int64 {
+	if x != nil {
+		return x.UntilMs
+	}
+	return 0
+}
+
 type WrappedKek struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint32                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	Service       string                 `protobuf:"bytes,2,opt,name=service,proto3" json:"service,omitempty"`                            // "keyfile"
-	RootVersion   string                 `protobuf:"bytes,3,opt,name=root_version,json=rootVersion,proto3" json:"root_version,omitempty"` // id of the root key that wrapped it
+	Service       string                 `protobuf:"bytes,2,opt,name=service,proto3" json:"service,omitempty"`                            // "keyfile", or the name of an external key service
+	RootVersion   string                 `protobuf:"bytes,3,opt,name=root_version,json=rootVersion,proto3" json:"root_version,omitempty"` // id of the root key that wrapped it, or the version of the key in the external service
 	Wrapped       []byte                 `protobuf:"bytes,4,opt,name=wrapped,proto3" json:"wrapped,omitempty"`
+	KeyName       string                 `protobuf:"bytes,5,opt,name=key_name,json=keyName,proto3" json:"key_name,omitempty"` // the tenant's key in an external service
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WrappedKek) Reset() {
 	*x = WrappedKek{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[3]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -269,7 +347,7 @@ func (x *WrappedKek) String() string {
 func (*WrappedKek) ProtoMessage() {}
 
 func (x *WrappedKek) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[3]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -282,7 +360,7 @@ func (x *WrappedKek) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WrappedKek.ProtoReflect.Descriptor instead.
 func (*WrappedKek) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{3}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *WrappedKek) GetId() uint32 {
@@ -313,6 +391,13 @@ func (x *WrappedKek) GetWrapped() []byte {
 	return nil
 }
 
+func (x *WrappedKek) GetKeyName() string {
+	if x != nil {
+		return x.KeyName
+	}
+	return ""
+}
+
 type WrappedDek struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint32                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"` // 0 is invalid
@@ -328,7 +413,7 @@ type WrappedDek struct {
 
 func (x *WrappedDek) Reset() {
 	*x = WrappedDek{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[4]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -340,7 +425,7 @@ func (x *WrappedDek) String() string {
 func (*WrappedDek) ProtoMessage() {}
 
 func (x *WrappedDek) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[4]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -353,7 +438,7 @@ func (x *WrappedDek) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WrappedDek.ProtoReflect.Descriptor instead.
 func (*WrappedDek) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{4}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *WrappedDek) GetId() uint32 {
@@ -421,7 +506,7 @@ type ApiKeyRecord struct {
 
 func (x *ApiKeyRecord) Reset() {
 	*x = ApiKeyRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[5]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -433,7 +518,7 @@ func (x *ApiKeyRecord) String() string {
 func (*ApiKeyRecord) ProtoMessage() {}
 
 func (x *ApiKeyRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[5]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -446,7 +531,7 @@ func (x *ApiKeyRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApiKeyRecord.ProtoReflect.Descriptor instead.
 func (*ApiKeyRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{5}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ApiKeyRecord) GetKeyId() string {
@@ -502,7 +587,7 @@ type TokenKeyRecord struct {
 
 func (x *TokenKeyRecord) Reset() {
 	*x = TokenKeyRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[6]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -514,7 +599,7 @@ func (x *TokenKeyRecord) String() string {
 func (*TokenKeyRecord) ProtoMessage() {}
 
 func (x *TokenKeyRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[6]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -527,7 +612,7 @@ func (x *TokenKeyRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenKeyRecord.ProtoReflect.Descriptor instead.
 func (*TokenKeyRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{6}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *TokenKeyRecord) GetTenant() uint32 {
@@ -554,7 +639,7 @@ type RevisionRecord struct {
 
 func (x *RevisionRecord) Reset() {
 	*x = RevisionRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[7]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -566,7 +651,7 @@ func (x *RevisionRecord) String() string {
 func (*RevisionRecord) ProtoMessage() {}
 
 func (x *RevisionRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[7]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -579,7 +664,7 @@ func (x *RevisionRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevisionRecord.ProtoReflect.Descriptor instead.
 func (*RevisionRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{7}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *RevisionRecord) GetChanges() []*RevisionRecord_Change {
@@ -603,7 +688,7 @@ type CredentialRecord struct {
 
 func (x *CredentialRecord) Reset() {
 	*x = CredentialRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[8]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -615,7 +700,7 @@ func (x *CredentialRecord) String() string {
 func (*CredentialRecord) ProtoMessage() {}
 
 func (x *CredentialRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[8]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -628,7 +713,7 @@ func (x *CredentialRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CredentialRecord.ProtoReflect.Descriptor instead.
 func (*CredentialRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{8}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *CredentialRecord) GetLabel() string {
@@ -679,7 +764,7 @@ type RootKeyRecord struct {
 
 func (x *RootKeyRecord) Reset() {
 	*x = RootKeyRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[9]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -691,7 +776,7 @@ func (x *RootKeyRecord) String() string {
 func (*RootKeyRecord) ProtoMessage() {}
 
 func (x *RootKeyRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[9]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -704,7 +789,7 @@ func (x *RootKeyRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RootKeyRecord.ProtoReflect.Descriptor instead.
 func (*RootKeyRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{9}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *RootKeyRecord) GetId() string {
@@ -746,7 +831,7 @@ type AuthorityRecord struct {
 
 func (x *AuthorityRecord) Reset() {
 	*x = AuthorityRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[10]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -758,7 +843,7 @@ func (x *AuthorityRecord) String() string {
 func (*AuthorityRecord) ProtoMessage() {}
 
 func (x *AuthorityRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[10]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -771,7 +856,7 @@ func (x *AuthorityRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthorityRecord.ProtoReflect.Descriptor instead.
 func (*AuthorityRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{10}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *AuthorityRecord) GetCertificate() []byte {
@@ -804,7 +889,7 @@ type ClientAuthorityRecord struct {
 
 func (x *ClientAuthorityRecord) Reset() {
 	*x = ClientAuthorityRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[11]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -816,7 +901,7 @@ func (x *ClientAuthorityRecord) String() string {
 func (*ClientAuthorityRecord) ProtoMessage() {}
 
 func (x *ClientAuthorityRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[11]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -829,7 +914,7 @@ func (x *ClientAuthorityRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientAuthorityRecord.ProtoReflect.Descriptor instead.
 func (*ClientAuthorityRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{11}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ClientAuthorityRecord) GetCertificate() []byte {
@@ -871,7 +956,7 @@ type ServerCertificateRecord struct {
 
 func (x *ServerCertificateRecord) Reset() {
 	*x = ServerCertificateRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[12]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -883,7 +968,7 @@ func (x *ServerCertificateRecord) String() string {
 func (*ServerCertificateRecord) ProtoMessage() {}
 
 func (x *ServerCertificateRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[12]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -896,7 +981,7 @@ func (x *ServerCertificateRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerCertificateRecord.ProtoReflect.Descriptor instead.
 func (*ServerCertificateRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{12}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ServerCertificateRecord) GetChain() [][]byte {
@@ -931,7 +1016,7 @@ type NodeRecord struct {
 
 func (x *NodeRecord) Reset() {
 	*x = NodeRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[13]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -943,7 +1028,7 @@ func (x *NodeRecord) String() string {
 func (*NodeRecord) ProtoMessage() {}
 
 func (x *NodeRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[13]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -956,7 +1041,7 @@ func (x *NodeRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeRecord.ProtoReflect.Descriptor instead.
 func (*NodeRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{13}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *NodeRecord) GetNode() *NodeInfo {
@@ -1038,7 +1123,7 @@ type RangeRecord struct {
 
 func (x *RangeRecord) Reset() {
 	*x = RangeRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[14]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1050,7 +1135,7 @@ func (x *RangeRecord) String() string {
 func (*RangeRecord) ProtoMessage() {}
 
 func (x *RangeRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[14]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1063,7 +1148,7 @@ func (x *RangeRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeRecord.ProtoReflect.Descriptor instead.
 func (*RangeRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{14}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *RangeRecord) GetDesc() *Descriptor {
@@ -1083,7 +1168,7 @@ type OracleRecord struct {
 
 func (x *OracleRecord) Reset() {
 	*x = OracleRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[15]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1095,7 +1180,7 @@ func (x *OracleRecord) String() string {
 func (*OracleRecord) ProtoMessage() {}
 
 func (x *OracleRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[15]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1108,7 +1193,7 @@ func (x *OracleRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OracleRecord.ProtoReflect.Descriptor instead.
 func (*OracleRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{15}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *OracleRecord) GetUpperBoundMs() uint64 {
@@ -1134,7 +1219,7 @@ type AllocatorRecord struct {
 
 func (x *AllocatorRecord) Reset() {
 	*x = AllocatorRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[16]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1146,7 +1231,7 @@ func (x *AllocatorRecord) String() string {
 func (*AllocatorRecord) ProtoMessage() {}
 
 func (x *AllocatorRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[16]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1159,7 +1244,7 @@ func (x *AllocatorRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocatorRecord.ProtoReflect.Descriptor instead.
 func (*AllocatorRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{16}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *AllocatorRecord) GetNext() uint64 {
@@ -1182,7 +1267,7 @@ type AddressBook struct {
 
 func (x *AddressBook) Reset() {
 	*x = AddressBook{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[17]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1194,7 +1279,7 @@ func (x *AddressBook) String() string {
 func (*AddressBook) ProtoMessage() {}
 
 func (x *AddressBook) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[17]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1207,7 +1292,7 @@ func (x *AddressBook) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddressBook.ProtoReflect.Descriptor instead.
 func (*AddressBook) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{17}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *AddressBook) GetNodes() []*NodeInfo {
@@ -1241,7 +1326,7 @@ type RevisionRecord_Change struct {
 
 func (x *RevisionRecord_Change) Reset() {
 	*x = RevisionRecord_Change{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[18]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1253,7 +1338,7 @@ func (x *RevisionRecord_Change) String() string {
 func (*RevisionRecord_Change) ProtoMessage() {}
 
 func (x *RevisionRecord_Change) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[18]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1266,7 +1351,7 @@ func (x *RevisionRecord_Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevisionRecord_Change.ProtoReflect.Descriptor instead.
 func (*RevisionRecord_Change) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{7, 0}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{8, 0}
 }
 
 func (x *RevisionRecord_Change) GetTenant() uint32 {
@@ -1301,18 +1386,27 @@ const file_vipkv_node_v1_records_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12%\n" +
 	"\x0ekeys_destroyed\x18\x02 \x01(\bR\rkeysDestroyed\x12\x12\n" +
 	"\x04next\x18\x03 \x01(\fR\x04next\x12#\n" +
-	"\rbytes_deleted\x18\x04 \x01(\x04R\fbytesDeleted\"\x87\x01\n" +
+	"\rbytes_deleted\x18\x04 \x01(\x04R\fbytesDeleted\"\xdc\x01\n" +
 	"\n" +
 	"TenantKeys\x12\x1b\n" +
 	"\tdomain_id\x18\x01 \x01(\x04R\bdomainId\x12-\n" +
 	"\x04keks\x18\x02 \x03(\v2\x19.vipkv.node.v1.WrappedKekR\x04keks\x12-\n" +
-	"\x04deks\x18\x03 \x03(\v2\x19.vipkv.node.v1.WrappedDekR\x04deks\"s\n" +
+	"\x04deks\x18\x03 \x03(\v2\x19.vipkv.node.v1.WrappedDekR\x04deks\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x04 \x01(\x04R\n" +
+	"generation\x123\n" +
+	"\x06former\x18\x05 \x03(\v2\x1b.vipkv.node.v1.FormerHolderR\x06former\"^\n" +
+	"\fFormerHolder\x12\x18\n" +
+	"\aservice\x18\x01 \x01(\tR\aservice\x12\x19\n" +
+	"\bkey_name\x18\x02 \x01(\tR\akeyName\x12\x19\n" +
+	"\buntil_ms\x18\x03 \x01(\x03R\auntilMs\"\x8e\x01\n" +
 	"\n" +
 	"WrappedKek\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x18\n" +
 	"\aservice\x18\x02 \x01(\tR\aservice\x12!\n" +
 	"\froot_version\x18\x03 \x01(\tR\vrootVersion\x12\x18\n" +
-	"\awrapped\x18\x04 \x01(\fR\awrapped\"\xae\x01\n" +
+	"\awrapped\x18\x04 \x01(\fR\awrapped\x12\x19\n" +
+	"\bkey_name\x18\x05 \x01(\tR\akeyName\"\xae\x01\n" +
 	"\n" +
 	"WrappedDek\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x14\n" +
@@ -1402,51 +1496,53 @@ func file_vipkv_node_v1_records_proto_rawDescGZIP() []byte {
 	return file_vipkv_node_v1_records_proto_rawDescData
 }
 
-var file_vipkv_node_v1_records_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_vipkv_node_v1_records_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_vipkv_node_v1_records_proto_goTypes = []any{
 	(*TenantRecord)(nil),            // 0: vipkv.node.v1.TenantRecord
 	(*DeletionRecord)(nil),          // 1: vipkv.node.v1.DeletionRecord
 	(*TenantKeys)(nil),              // 2: vipkv.node.v1.TenantKeys
-	(*WrappedKek)(nil),              // 3: vipkv.node.v1.WrappedKek
-	(*WrappedDek)(nil),              // 4: vipkv.node.v1.WrappedDek
-	(*ApiKeyRecord)(nil),            // 5: vipkv.node.v1.ApiKeyRecord
-	(*TokenKeyRecord)(nil),          // 6: vipkv.node.v1.TokenKeyRecord
-	(*RevisionRecord)(nil),          // 7: vipkv.node.v1.RevisionRecord
-	(*CredentialRecord)(nil),        // 8: vipkv.node.v1.CredentialRecord
-	(*RootKeyRecord)(nil),           // 9: vipkv.node.v1.RootKeyRecord
-	(*AuthorityRecord)(nil),         // 10: vipkv.node.v1.AuthorityRecord
-	(*ClientAuthorityRecord)(nil),   // 11: vipkv.node.v1.ClientAuthorityRecord
-	(*ServerCertificateRecord)(nil), // 12: vipkv.node.v1.ServerCertificateRecord
-	(*NodeRecord)(nil),              // 13: vipkv.node.v1.NodeRecord
-	(*RangeRecord)(nil),             // 14: vipkv.node.v1.RangeRecord
-	(*OracleRecord)(nil),            // 15: vipkv.node.v1.OracleRecord
-	(*AllocatorRecord)(nil),         // 16: vipkv.node.v1.AllocatorRecord
-	(*AddressBook)(nil),             // 17: vipkv.node.v1.AddressBook
-	(*RevisionRecord_Change)(nil),   // 18: vipkv.node.v1.RevisionRecord.Change
-	(v1.TenantPhase)(0),             // 19: vipkv.v1.TenantPhase
-	(*v1.Quota)(nil),                // 20: vipkv.v1.Quota
-	(*v1.TokenKey)(nil),             // 21: vipkv.v1.TokenKey
-	(*NodeInfo)(nil),                // 22: vipkv.node.v1.NodeInfo
-	(*Descriptor)(nil),              // 23: vipkv.node.v1.Descriptor
-	(*MemberState)(nil),             // 24: vipkv.node.v1.MemberState
+	(*FormerHolder)(nil),            // 3: vipkv.node.v1.FormerHolder
+	(*WrappedKek)(nil),              // 4: vipkv.node.v1.WrappedKek
+	(*WrappedDek)(nil),              // 5: vipkv.node.v1.WrappedDek
+	(*ApiKeyRecord)(nil),            // 6: vipkv.node.v1.ApiKeyRecord
+	(*TokenKeyRecord)(nil),          // 7: vipkv.node.v1.TokenKeyRecord
+	(*RevisionRecord)(nil),          // 8: vipkv.node.v1.RevisionRecord
+	(*CredentialRecord)(nil),        // 9: vipkv.node.v1.CredentialRecord
+	(*RootKeyRecord)(nil),           // 10: vipkv.node.v1.RootKeyRecord
+	(*AuthorityRecord)(nil),         // 11: vipkv.node.v1.AuthorityRecord
+	(*ClientAuthorityRecord)(nil),   // 12: vipkv.node.v1.ClientAuthorityRecord
+	(*ServerCertificateRecord)(nil), // 13: vipkv.node.v1.ServerCertificateRecord
+	(*NodeRecord)(nil),              // 14: vipkv.node.v1.NodeRecord
+	(*RangeRecord)(nil),             // 15: vipkv.node.v1.RangeRecord
+	(*OracleRecord)(nil),            // 16: vipkv.node.v1.OracleRecord
+	(*AllocatorRecord)(nil),         // 17: vipkv.node.v1.AllocatorRecord
+	(*AddressBook)(nil),             // 18: vipkv.node.v1.AddressBook
+	(*RevisionRecord_Change)(nil),   // 19: vipkv.node.v1.RevisionRecord.Change
+	(v1.TenantPhase)(0),             // 20: vipkv.v1.TenantPhase
+	(*v1.Quota)(nil),                // 21: vipkv.v1.Quota
+	(*v1.TokenKey)(nil),             // 22: vipkv.v1.TokenKey
+	(*NodeInfo)(nil),                // 23: vipkv.node.v1.NodeInfo
+	(*Descriptor)(nil),              // 24: vipkv.node.v1.Descriptor
+	(*MemberState)(nil),             // 25: vipkv.node.v1.MemberState
 }
 var file_vipkv_node_v1_records_proto_depIdxs = []int32{
-	19, // 0: vipkv.node.v1.TenantRecord.phase:type_name -> vipkv.v1.TenantPhase
+	20, // 0: vipkv.node.v1.TenantRecord.phase:type_name -> vipkv.v1.TenantPhase
 	2,  // 1: vipkv.node.v1.TenantRecord.keys:type_name -> vipkv.node.v1.TenantKeys
-	20, // 2: vipkv.node.v1.TenantRecord.quota:type_name -> vipkv.v1.Quota
-	3,  // 3: vipkv.node.v1.TenantKeys.keks:type_name -> vipkv.node.v1.WrappedKek
-	4,  // 4: vipkv.node.v1.TenantKeys.deks:type_name -> vipkv.node.v1.WrappedDek
-	21, // 5: vipkv.node.v1.TokenKeyRecord.key:type_name -> vipkv.v1.TokenKey
-	18, // 6: vipkv.node.v1.RevisionRecord.changes:type_name -> vipkv.node.v1.RevisionRecord.Change
-	22, // 7: vipkv.node.v1.NodeRecord.node:type_name -> vipkv.node.v1.NodeInfo
-	23, // 8: vipkv.node.v1.RangeRecord.desc:type_name -> vipkv.node.v1.Descriptor
-	22, // 9: vipkv.node.v1.AddressBook.nodes:type_name -> vipkv.node.v1.NodeInfo
-	24, // 10: vipkv.node.v1.AddressBook.members:type_name -> vipkv.node.v1.MemberState
-	11, // [11:11] is the sub-list for method output_type
-	11, // [11:11] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	21, // 2: vipkv.node.v1.TenantRecord.quota:type_name -> vipkv.v1.Quota
+	4,  // 3: vipkv.node.v1.TenantKeys.keks:type_name -> vipkv.node.v1.WrappedKek
+	5,  // 4: vipkv.node.v1.TenantKeys.deks:type_name -> vipkv.node.v1.WrappedDek
+	3,  // 5: vipkv.node.v1.TenantKeys.former:type_name -> vipkv.node.v1.FormerHolder
+	22, // 6: vipkv.node.v1.TokenKeyRecord.key:type_name -> vipkv.v1.TokenKey
+	19, // 7: vipkv.node.v1.RevisionRecord.changes:type_name -> vipkv.node.v1.RevisionRecord.Change
+	23, // 8: vipkv.node.v1.NodeRecord.node:type_name -> vipkv.node.v1.NodeInfo
+	24, // 9: vipkv.node.v1.RangeRecord.desc:type_name -> vipkv.node.v1.Descriptor
+	23, // 10: vipkv.node.v1.AddressBook.nodes:type_name -> vipkv.node.v1.NodeInfo
+	25, // 11: vipkv.node.v1.AddressBook.members:type_name -> vipkv.node.v1.MemberState
+	12, // [12:12] is the sub-list for method output_type
+	12, // [12:12] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_records_proto_init() }
@@ -1462,7 +1558,7 @@ func file_vipkv_node_v1_records_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_records_proto_rawDesc), len(file_vipkv_node_v1_records_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   19,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,97 @@
+package main
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/vipkv/vipkv/encryption"
+	"github.com/vipkv/vipkv/encryption/vault"
+	"github.com/vipkv/vipkv/proto/input"
+)
+
+const keyServicesUsage = "YAML file that describes the Vaults that hold tenants' keys (see docs/vault.md)"
+
+// keyServiceEntry is one service in the file of --key-services, which maps names to entries. See vault.Config.
+type keyServiceEntry struct {
+	Address    string `yaml:"address"`
+	TokenFile  string `yaml:"token-file"`
+	CAFile     string `yaml:"ca-file"`
+	Mount      string `yaml:"mount"`
+	Namespace  string `yaml:"namespace"`
+	CheckEvery string `yaml:"check-every"`
+	Grace      string `yaml:"grace"`
+}
+
+// readKeyServices reads and checks the file of --key-services. An empty path means that there is none.
+func readKeyServices(path string) ([]vault.Config, error) {
+	if path == "" {
+		return nil, nil
+	}
+	b, err := os.ReadFile(path)
+	if err != nil {
+		return nil, fmt.Errorf("read the key services: %w", err)
+	}
+	const hint = "under each service's name, give address and token-file; see docs/vault.md"
+	var entries map[string]keyServiceEntry
+	if err := strictYAML(b, &entries); err != nil {
+		return nil, usagef(hint, "key services %s: %w", path, err)
+	}
+	if len(entries) == 0 {
+		return nil, usagef(hint, "key services %s: the file names no service", path)
+	}
+	var configs []vault.Config
+	for _, name := range slices.Sorted(maps.Keys(entries)) {
+		cfg, err := entries[name].config(name, filepath.Dir(path))
+		if err == nil {
+			_, err = vault.Open(cfg)
+		}
+		if err != nil {
+			return nil, usagef(hint, "%s: %w", path, err)
+		}
+		configs = append(configs, cfg)
+	}
+	return configs, nil
+}
+
+// config converts an entry. Relative paths start at dir.
+func (e keyServiceEntry) config(name, dir string) (cfg vault.Config, err error) {
+	cfg = vault.Config{Name: name, Address: e.Address, TokenFile: e.TokenFile, CAFile: e.CAFile,
+		Mount: e.Mount, Namespace: e.Namespace}
+	for _, path := range []*string{&cfg.TokenFile, &cfg.CAFile} {
+		if *path, err = expandPath(*path); err != nil {
+			return cfg, fmt.Errorf("key service %q: %w", name, err)
+		}
+		if *path != "" && !filepath.IsAbs(*path) {
+			*path = filepath.Join(dir, *path)
+		}
+	}
+	for _, d := range []struct {
+		key, text string
+		value     *time.Duration
+	}{{"check-every", e.CheckEvery, &cfg.CheckEvery}, {"grace", e.Grace, &cfg.Grace}} {
+		if d.text == "" {
+			continue
+		}
+		if *d.value, err = input.ParseDuration(d.text); err != nil {
+			return cfg, fmt.Errorf("key service %q: %s: %w", name, d.key, err)
+		}
+		if *d.value <= 0 {
+			return cfg, fmt.Errorf("key service %q: %s must be above 0", name, d.key)
+		}
+	}
+	return cfg, nil
+}
+
+// openKeyServices joins a keyfile with the services in the file of --key-services, whose path may be empty.
+func openKeyServices(keyfile *encryption.Keyfile, path string) (*encryption.Services, error) {
+	configs, err := readKeyServices(path)
+	if err != nil {
+		return nil, err
+	}
+	services, _, err := vault.OpenAll(keyfile, configs)
+	return services, err
+}
