@@ -223,6 +223,11 @@ proto: ## generate Go code from proto/**/*.proto (needs protoc, in Debian's prot
 	go build -modfile=tools/go.mod -o bin/ google.golang.org/protobuf/cmd/protoc-gen-go google.golang.org/grpc/cmd/protoc-gen-go-grpc
 	PATH=$(CURDIR)/bin:$$PATH protoc -I proto --go_out=. --go_opt=module=github.com/vipkv/vipkv --go-grpc_out=. --go-grpc_opt=module=github.com/vipkv/vipkv $(PROTOS)
 
+.PHONY: openapi
+openapi: ## generate docs/openapi.json from proto/vipkv/v1/*.proto (needs protoc)
+	@mkdir -p bin
+	./tools/openapi.sh >bin/openapi.json && mv bin/openapi.json docs/openapi.json
+
 proto-check: ## check that the generated code matches the .proto files
 	./tools/proto-check.sh
 

@@ -23,5 +23,6 @@ done < <(cd "$out" && find proto -name '*.pb.go' | sort)
 while IFS= read -r file; do
 	[ -f "$out/$file" ] || { echo "proto-check: $file has no .proto file" >&2; status=1; }
 done < <(find proto -name '*.pb.go' | sort)
+./tools/openapi.sh | diff -u docs/openapi.json - || { echo "proto-check: run make openapi and commit the result" >&2; exit 1; }
 [ "$status" = 0 ] || { echo "proto-check: run make proto and commit the result" >&2; exit 1; }
 echo "proto-check: the generated code is up to date"

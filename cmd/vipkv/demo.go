@@ -39,7 +39,7 @@ a tenant "demo". Ctrl-C stops all nodes. A node that ends is started again after
 --no-restart is given.
 
 The directory --data holds the keyfile, the credentials, the certificate for clients in other
-languages (ca.crt), the nodes' addresses (demo.json), their logs (nodeN.log) and their data
+languages (ca.crt), the nodes' addresses (demo.json, api.json), their logs (nodeN.log) and their data
 (node1, node2, ...). A second run with the same directory starts the same cluster again. While it
 runs, vipkv demo add, stop and start change its nodes.
 
@@ -168,7 +168,12 @@ func (d *demo) run(ctx context.Context) error {
 	}
 	g, groupCtx := errgroup.WithContext(ctx)
 	start := func(node int) {
-		args := d.plan.startArgs(d.dir, node, d.set)
+		apis, err := d.dir.apiAddresses(d.plan)
+		if err != nil {
+			g.Go(func() error { return err })
+			return
+		}
+		args := append(d.plan.startArgs(d.dir, node, d.set), "--listen-api", apis[node-1])
 		if d.plaintext {
 			args = append(args, "--plaintext")
 		}
@@ -271,6 +276,9 @@ func (d *demo) bringUp(ctx context.Context, start func(node int)) error {
 	}
 	ready := demoReady{
 		Endpoints: endpoints, HTTP: http, Tenant: demoTenant, Credential: credential, AdminCredential: admin,
+	}
+	if err := d.addAPI(&ready); err != nil {
+		return err
 	}
 	if !d.plaintext {
 		ready.CA = d.dir.authority()

@@ -17,6 +17,8 @@ import (
 type demoReady struct {
 	Endpoints       []string `json:"endpoints"`
 	HTTP            []string `json:"http"`
+	API             string   `json:"api"`  // URL of the HTTP API of the first node that runs
+	APIs            []string `json:"apis"` // of each node
 	Tenant          string   `json:"tenant"`
 	Credential      string   `json:"credential"`
 	AdminCredential string   `json:"admin_credential"`
@@ -54,10 +56,11 @@ tenant            %s
 credential        %s
 admin credential  %s
 certificate       %s
+HTTP/JSON         %s
 
 %s%s
 Ctrl-C stops the cluster.
-`, r.Tenant, r.Credential, r.AdminCredential, cmp.Or(r.CA, "none: --plaintext"), d.firstSteps(r), d.upgradeNotice(r))
+`, r.Tenant, r.Credential, r.AdminCredential, cmp.Or(r.CA, "none: --plaintext"), r.API, d.firstSteps(r), d.upgradeNotice(r))
 }
 
 // firstSteps returns commands that the user can paste. Scripts evaluate the line that begins with "export".

@@ -24,6 +24,7 @@ type nodeConfig struct {
 	Listen     string `yaml:"listen"`      // for clients; port 0: any free port
 	ListenPeer string `yaml:"listen-peer"` // for nodes
 	ListenHTTP string `yaml:"listen-http"` // /metrics, /healthz, /readyz
+	ListenAPI  string `yaml:"listen-api"`  // for clients that use HTTP/JSON; empty: off
 
 	// Addresses at which others reach the node. Default: the listen addresses. For a listener on all interfaces, the
 	// machine's host name is used.
@@ -118,6 +119,8 @@ func newStart(a *app) *cobra.Command {
 		"address for other nodes (default "+defaultListenPeer+")")
 	f.StringVar(&flags.ListenHTTP, "listen-http", "",
 		"address for /metrics, /healthz and /readyz (default "+defaultListenHTTP+")")
+	f.StringVar(&flags.ListenAPI, "listen-api", "",
+		"address for clients that use HTTP/JSON, with the TLS of --listen (default: none)")
 	f.StringVar(&flags.Advertise, "advertise", "",
 		"address at which clients reach the node (default --listen)")
 	f.StringVar(&flags.AdvertisePeer, "advertise-peer", "",
@@ -159,6 +162,7 @@ func overrideConfig(cfg, flags *nodeConfig, isSet func(string) bool) {
 		"identity":     {&cfg.Identity, &flags.Identity}, "join-token": {&cfg.JoinToken, &flags.JoinToken},
 		"listen": {&cfg.Listen, &flags.Listen}, "listen-peer": {&cfg.ListenPeer, &flags.ListenPeer},
 		"listen-http": {&cfg.ListenHTTP, &flags.ListenHTTP}, "advertise": {&cfg.Advertise, &flags.Advertise},
+		"listen-api":           {&cfg.ListenAPI, &flags.ListenAPI},
 		"advertise-peer":       {&cfg.AdvertisePeer, &flags.AdvertisePeer},
 		"advertise-http":       {&cfg.AdvertiseHTTP, &flags.AdvertiseHTTP},
 		"admin-credential-out": {&cfg.AdminCredentialOut, &flags.AdminCredentialOut},
@@ -221,7 +225,7 @@ func (c *nodeConfig) validate() error {
 				"%s: %q is neither an IP address nor a DNS name", c.origin("names"), n)
 		}
 	}
-	for _, addr := range []string{c.Listen, c.Advertise} {
+	for _, addr := range []string{c.Listen, c.ListenAPI, c.Advertise} {
 		if c.Plaintext && addr != "" && !node.Loopback(addr) {
 			return usagef("leave --plaintext out: TLS needs no configuration",
 				"%s is not a loopback address: --plaintext is for clients on this machine only", addr)
@@ -239,6 +243,7 @@ func (c *nodeConfig) addresses() []flagAddress {
 	}
 	for _, a := range []flagAddress{
 		{"advertise", c.Advertise}, {"advertise-peer", c.AdvertisePeer}, {"advertise-http", c.AdvertiseHTTP},
+		{"listen-api", c.ListenAPI},
 	} {
 		if a.value != "" {
 			out = append(out, a)

@@ -32,7 +32,7 @@ func runNode(ctx context.Context, c nodeConfig) error {
 	}
 	cfg := node.Config{
 		DataDir: c.Data, Keyfile: c.Keyfile, Vaults: vaults,
-		Listen: c.Listen, ListenPeer: c.ListenPeer, ListenHTTP: c.ListenHTTP,
+		Listen: c.Listen, ListenPeer: c.ListenPeer, ListenHTTP: c.ListenHTTP, ListenAPI: c.ListenAPI,
 		Advertise: c.Advertise, AdvertisePeer: c.AdvertisePeer, AdvertiseHTTP: c.AdvertiseHTTP,
 		Identity: c.Identity, Init: c.Init, Join: c.Join, JoinToken: token, Locality: c.Locality,
 		Names: c.Names, Plaintext: c.Plaintext,

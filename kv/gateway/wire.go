@@ -163,6 +163,11 @@ func decode(
 	if err := options.Unmarshal(encoded, message); err != nil {
 		return status.Error(codes.InvalidArgument, "the request cannot be decoded for this method")
 	}
+	return accept(s, message)
+}
+
+// accept authorises a decoded request of any protocol.
+func accept(s *admission.Share, message gproto.Message) error {
 	// Keep the request only if the audit log needs it. Keeping every request would hold a pipe's
 	// last message in memory after its charge is released.
 	if s.Rule.Manages {

@@ -26,6 +26,8 @@ type Config struct {
 	// Listen is the address for clients, ListenPeer for other nodes, ListenHTTP for metrics and health. Port 0 takes
 	// a free port.
 	Listen, ListenPeer, ListenHTTP string
+	// ListenAPI is the address for clients that use HTTP/JSON. Default: none.
+	ListenAPI string
 	// Advertise, AdvertisePeer and AdvertiseHTTP are the corresponding addresses that the node announces to others.
 	// Default: those of its listeners.
 	Advertise, AdvertisePeer, AdvertiseHTTP string
@@ -124,7 +126,7 @@ func (c *Config) Validate() error {
 			return errors.New("listen addresses for clients, peers and HTTP are needed")
 		}
 	}
-	for _, a := range []string{c.Listen, c.Advertise} {
+	for _, a := range []string{c.Listen, c.ListenAPI, c.Advertise} {
 		if c.Plaintext && a != "" && !Loopback(a) {
 			return fmt.Errorf("%s is not a loopback address: "+
 				"plaintext is for clients on this machine only", a)

@@ -68,6 +68,7 @@ type Node struct {
 	clientListener, peerListener, httpListener net.Listener
 
 	clientPort, peerPort *portListener // wrap clientListener and peerListener
+	apiPort              *portListener // for HTTP/JSON; nil if that is off
 	keyfile              *encryption.Keyfile
 	keyServices          *encryption.Services // the keyfile and the Vaults; unwraps tenants' keys
 	vaults               []*vault.Service
@@ -161,6 +162,11 @@ func (n *Node) open() (err error) {
 	}
 	n.clientListener, n.peerListener = listen(n.cfg.Listen), listen(n.cfg.ListenPeer)
 	n.httpListener = listen(n.cfg.ListenHTTP)
+	if n.cfg.ListenAPI != "" {
+		if l := listen(n.cfg.ListenAPI); err == nil {
+			n.apiPort = newPortListener(l, connectionsMax()/2) // the other ports may take half of the descriptors
+		}
+	}
 	if err != nil {
 		return err
 	}
@@ -456,6 +462,7 @@ func (n *Node) serve(stopCtx context.Context) error {
 	run(n.verifier.Run)
 	g.Go(func() error { return clientServer.Serve(n.admission.Listen(n.clientPort)) })
 	g.Go(func() error { return peerServer.Serve(n.peerPort) })
+	stopAPI := n.serveAPI(g)
 	n.clientPort.open()
 	n.peerPort.open()
 	n.serving.Store(true)
@@ -471,6 +478,8 @@ func (n *Node) serve(stopCtx context.Context) error {
 		healthServer.Shutdown()
 		n.stopServing(ctx, func() {
 			n.retire(ctx)
+			awaitAPI := stopAPI()
+			defer awaitAPI()
 			n.services.Drain()
 			n.watches.Hub.Close()
 			stopServer(clientServer)
@@ -530,7 +539,7 @@ func (n *Node) close() {
 			_ = l.Close() // fails if its server has closed it
 		}
 	}
-	for _, port := range []*portListener{n.clientPort, n.peerPort} {
+	for _, port := range []*portListener{n.clientPort, n.peerPort, n.apiPort} {
 		if port != nil {
 			_ = port.Close()
 		}

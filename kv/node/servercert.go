@@ -68,6 +68,9 @@ type serverCertificate struct {
 // openCertificate reads the node's certificate and prepares its renewal.
 func (n *Node) openCertificate() error {
 	addresses := []string{n.cfg.Listen, n.clientListener.Addr().String(), n.self().ClientAddress}
+	if n.apiPort != nil {
+		addresses = append(addresses, n.cfg.ListenAPI, n.apiPort.Addr().String())
+	}
 	n.certificate = &serverCertificate{engine: n.engine, system: n.system,
 		sign: n.member.ServerCertificate, signers: n.authority.signers,
 		now: n.clusterTime, log: n.log,

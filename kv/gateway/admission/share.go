@@ -178,13 +178,7 @@ func (s *Share) end() {
 // Receive, or at the end of the call.
 func (s *Share) Receive(n int) error {
 	s.ReleaseRequest()
-	limit := RequestBytesMax
-	if s.Principal == (authz.Principal{}) {
-		limit = publicBytesMax
-	} else if s.call.Method == vipkvpb.KV_Commit_FullMethodName {
-		limit = commitBytesMax
-	}
-	if n > limit {
+	if limit := s.requestBytesMax(); n > limit {
 		return rpcerr.TooLarge("request", n, limit)
 	}
 	if !s.pool.take(s.party, received, int64(n)) {
@@ -193,6 +187,16 @@ func (s *Share) Receive(n int) error {
 	s.requestCharge = int64(n)
 	s.receivedBytes += n
 	return nil
+}
+
+// requestBytesMax returns the size of the largest request of this call.
+func (s *Share) requestBytesMax() int {
+	if s.Principal == (authz.Principal{}) {
+		return publicBytesMax
+	} else if s.call.Method == vipkvpb.KV_Commit_FullMethodName {
+		return commitBytesMax
+	}
+	return RequestBytesMax
 }
 
 // ReceiveCalls is like Receive, but for a message on a pipe. Refusing such a message would end the whole pipe, so if

@@ -1,0 +1,53 @@
+package gateway
+
+import (
+	"context"
+
+	gproto "google.golang.org/protobuf/proto"
+
+	"github.com/vipkv/vipkv/kv/gateway/admission"
+)
+
+// Exchange is one unary call in a protocol other than gRPC.
+type Exchange interface {
+	// Decode reads the request into an empty message. It must charge the bytes before it reads them
+	// (Share.ReceiveText), and their objects before it decodes them (Share.ChargeDecoding).
+	Decode(ctx context.Context, s *admission.Share, into gproto.Message) error
+	// Encode encodes the answer and charges it (Share.Answer).
+	Encode(s *admission.Share, answer gproto.Message) error
+}
+
+// Has reports whether a unary method with this full name is registered.
+func (r *Registrar) Has(method string) bool {
+	_, err := r.methods.Find(method)
+	return err == nil
+}
+
+// Call admits and carries out a unary method, like a call of gRPC. It returns the error for the caller.
+func (r *Registrar) Call(ctx context.Context, call admission.Call, x Exchange) error {
+	method, err := r.methods.Find(call.Method)
+	if err != nil {
+		return err
+	}
+	return r.control.Do(ctx, call, func(ctx context.Context, s *admission.Share) error {
+		ctx = context.WithValue(ctx, callerKey{}, &caller{call, s.Principal})
+		answer, err := method.Handle(method.Service, ctx, func(into any) error {
+			request := into.(gproto.Message)
+			if err := x.Decode(ctx, s, request); err != nil {
+				return err
+			}
+			if err := s.CheckDecoded(gproto.Size(request)); err != nil {
+				return err
+			}
+			if err := accept(s, request); err != nil {
+				return err
+			}
+			return chargeExpected(s, request)
+		}, nil)
+		if err != nil {
+			return err
+		}
+		s.Answered(answer)
+		return x.Encode(s, answer.(gproto.Message))
+	})
+}

@@ -1,0 +1,209 @@
+package httpapi
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"io"
+	"math"
+	"net/http"
+	"os"
+	"slices"
+	"strconv"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/vipkv/vipkv/kv/gateway/admission"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/txn/mvcc"
+)
+
+const (
+	jsonType  = "application/json"
+	bytesType = "application/octet-stream"
+	// partBytes is the size of the parts in which an answer is written. Each shows that the client is still reading.
+	partBytes = 64 << 10
+	// skipBytesMax is the size of the largest unread body that is skipped to keep its connection open.
+	skipBytesMax = 16 << 10
+)
+
+// route translates between HTTP and one method of gRPC.
+type route struct {
+	method  string // the full name
+	watches bool   // the method is called again and again; see Server.watch
+	decode  func(ctx context.Context, x *exchange, into proto.Message) error
+	encode  func(x *exchange, answer proto.Message) ([]byte, error)
+}
+
+// newRoute returns a route whose functions get the messages of the method with their own types.
+func newRoute[Request, Answer proto.Message](
+	method string, decode func(*exchange, Request) error, encode func(*exchange, Answer) ([]byte, error),
+) route {
+	return route{method: method,
+		decode: func(ctx context.Context, x *exchange, into proto.Message) error {
+			if err := decode(x, into.(Request)); err != nil {
+				return err
+			}
+			return x.share.ChargeDecoding(ctx, func() (int, error) { return 0, nil }) // a large value waits for its turn
+		},
+		encode: func(x *exchange, answer proto.Message) ([]byte, error) { return encode(x, answer.(Answer)) }}
+}
+
+// exchange is one request with its answer. It implements gateway.Exchange.
+type exchange struct {
+	w     http.ResponseWriter
+	r     *http.Request
+	route route
+	name  string // the key or the stream in the path
+
+	share    *admission.Share // of the call in progress
+	options  options
+	bodyRead bool
+	token    []byte // of a watch: the position after the last event
+	begun    bool   // of a watch: the headers are sent
+
+	status      int
+	contentType string
+	version     uint64 // for ETag; 0: none
+	body        []byte
+	charge      *admission.Answer // for body
+}
+
+// Decode implements gateway.Exchange.
+func (x *exchange) Decode(ctx context.Context, s *admission.Share, into proto.Message) error {
+	x.share, x.options = s, newOptions(x.r)
+	if err := x.route.decode(ctx, x, into); err != nil {
+		return err
+	}
+	if !x.bodyRead && x.r.ContentLength != 0 {
+		return rpcerr.Invalid("body", "this route takes none")
+	}
+	return x.options.finish(s.Rule.Writes)
+}
+
+// Encode implements gateway.Exchange.
+func (x *exchange) Encode(s *admission.Share, answer proto.Message) (err error) {
+	if x.body, err = x.route.encode(x, answer); err != nil {
+		return err
+	}
+	x.charge, err = s.Answer(len(x.body))
+	return err
+}
+
+// readValue reads a body that is a value or a record.
+func (x *exchange) readValue() ([]byte, error) {
+	return x.readBody(func(n int) error {
+		if n > mvcc.MaxValueBytes {
+			return rpcerr.TooLarge("value", n, mvcc.MaxValueBytes)
+		}
+		return x.share.ReceiveText(n)
+	})
+}
+
+// readBody reads the whole body. It first passes its size to charge. If the size is unknown, it passes the size so far
+// after each part.
+func (x *exchange) readBody(charge func(n int) error) (body []byte, err error) {
+	if encoding := x.r.Header.Get("Content-Encoding"); encoding != "" && encoding != "identity" {
+		return nil, rpcerr.Invalid("Content-Encoding", "compressed requests are not supported")
+	}
+	if n := int(min(x.r.ContentLength, math.MaxInt)); n >= 0 {
+		if err := charge(n); err != nil {
+			return nil, err
+		}
+		body = make([]byte, n)
+		if _, err := io.ReadFull(x.r.Body, body); err != nil {
+			return nil, notReceived(err)
+		}
+		x.bodyRead = true
+		return body, nil
+	}
+	for !x.bodyRead {
+		body = slices.Grow(body, 4<<10)
+		n, err := x.r.Body.Read(body[len(body):cap(body)])
+		if x.bodyRead = errors.Is(err, io.EOF); err != nil && !x.bodyRead {
+			return nil, notReceived(err)
+		}
+		body = body[:len(body)+n]
+		if err := charge(len(body)); err != nil {
+			return nil, err
+		}
+	}
+	return body, nil
+}
+
+func notReceived(err error) error {
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		return rpcerr.Invalid("body", "did not arrive within "+admission.ReceiveTimeout.String())
+	}
+	return rpcerr.Invalid("body", "ended before it was complete")
+}
+
+// send writes the headers and the body of the answer.
+func (x *exchange) send() {
+	header := x.w.Header()
+	header["Content-Type"] = []string{x.contentType}
+	header["Content-Length"] = []string{strconv.Itoa(len(x.body))}
+	if x.version != 0 {
+		header["Etag"] = []string{entityTag(x.version)}
+	}
+	x.w.WriteHeader(x.status)
+	_ = x.writeBody() // fails only if the client is gone
+}
+
+// writeBody writes the body, and releases its charge.
+func (x *exchange) writeBody() error {
+	defer x.release()
+	for part := range slices.Chunk(x.body, partBytes) {
+		if _, err := x.w.Write(part); err != nil {
+			return err
+		}
+		if x.charge != nil && len(part) == partBytes {
+			x.charge.PartSent()
+		}
+	}
+	return nil
+}
+
+func (x *exchange) release() {
+	if x.charge != nil {
+		x.charge.Release()
+	}
+	x.body, x.charge = nil, nil
+}
+
+// fail answers with an error.
+func (x *exchange) fail(err error) { x.failWith(rpcerr.HTTPStatus(err), err) }
+
+func (x *exchange) failWith(httpStatus int, err error) {
+	header := x.w.Header()
+	if pause := rpcerr.PauseOf(rpcerr.Decode(err)); pause > 0 || httpStatus == http.StatusTooManyRequests {
+		header.Set("Retry-After", strconv.Itoa(max(1, int((pause+time.Second-1)/time.Second))))
+	}
+	if status.Code(err) == codes.Unauthenticated {
+		header.Set("WWW-Authenticate", "Bearer")
+	}
+	// net/http would read the rest of the body before it answers, and admission reads slowly from unknown callers.
+	if !x.bodyRead && (x.r.ContentLength < 0 || x.r.ContentLength > skipBytesMax) {
+		header.Set("Connection", "close")
+	}
+	x.status, x.contentType, x.version, x.body = httpStatus, jsonType, 0, encodeError(err)
+	x.send()
+}
+
+// encodeError returns an error as one line of JSON.
+func encodeError(err error) []byte {
+	s := status.Convert(rpcerr.Encode(err))
+	out := struct {
+		Code    string          `json:"code"`
+		Message string          `json:"message"`
+		Detail  json.RawMessage `json:"detail,omitempty"`
+	}{Code: s.Code().String(), Message: s.Message()}
+	if typed, ok := rpcerr.Decode(s.Err()).(rpcerr.Error); ok {
+		out.Detail, _ = marshalMessage(typed.Detail()) // cannot fail: it was decoded from protobuf
+	}
+	line, _ := marshalLine(out) // strings and valid JSON cannot fail
+	return line
+}

@@ -1,0 +1,152 @@
+package httpapi
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"maps"
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/vipkv/vipkv/kv/gateway"
+	"github.com/vipkv/vipkv/kv/gateway/admission"
+)
+
+const (
+	// headerBytesMax has room for the longest key in percent-encoding, a credential, and the token of a watch.
+	headerBytesMax = 32 << 10
+	headerTimeout  = 10 * time.Second // also bounds the TLS handshake
+	idleTimeout    = 5 * time.Minute
+)
+
+// Server is the HTTP server of the API.
+type Server struct {
+	services *gateway.Registrar
+	paths    []path
+	http     *http.Server
+	conns    sync.WaitGroup
+	stopping context.Context // ends when Stop is called
+}
+
+// path is the routes of one path, by HTTP method.
+type path struct {
+	pattern string // if it ends with a slash, the rest of the path is the name of a key or a stream
+	routes  map[string]route
+}
+
+// New returns a server for the unary methods of the services. All services must be registered before Serve is called.
+func New(services *gateway.Registrar, log *slog.Logger) *Server {
+	stopping, stop := context.WithCancel(context.Background())
+	s := &Server{services: services, stopping: stopping, paths: slices.Concat(keyPaths(), streamPaths(), watchPaths())}
+	s.http = &http.Server{
+		Handler: http.HandlerFunc(s.serve), MaxHeaderBytes: headerBytesMax, ReadHeaderTimeout: headerTimeout,
+		ReadTimeout: admission.ReceiveTimeout, IdleTimeout: idleTimeout,
+		ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug), // anybody can cause a failed handshake
+		ConnContext: func(ctx context.Context, c net.Conn) context.Context {
+			from, _ := admission.ConnectionOf(c.RemoteAddr())
+			return context.WithValue(ctx, connectionKey{}, from)
+		},
+		ConnState: func(_ net.Conn, state http.ConnState) {
+			switch state {
+			case http.StateNew:
+				s.conns.Add(1)
+			case http.StateClosed:
+				s.conns.Done()
+			}
+		},
+	}
+	s.http.RegisterOnShutdown(stop)
+	return s
+}
+
+// connectionKey finds the *admission.Connection in the context of a request.
+type connectionKey struct{}
+
+// Serve serves until Stop is called, and returns when all connections have ended. l must come from
+// admission.Control.Listen, and may be wrapped in TLS.
+func (s *Server) Serve(l net.Listener) error {
+	if err := s.http.Serve(l); !errors.Is(err, http.ErrServerClosed) {
+		return err
+	}
+	s.conns.Wait()
+	return nil
+}
+
+// Stop ends all watches, waits at most limit for the other requests, and closes the connections.
+func (s *Server) Stop(limit time.Duration) {
+	ctx, cancel := context.WithTimeout(context.Background(), limit)
+	defer cancel()
+	if s.http.Shutdown(ctx) != nil {
+		_ = s.http.Close() // fails only for the listener, which is closed already
+	}
+}
+
+func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
+	header := w.Header()
+	header["X-Content-Type-Options"] = []string{"nosniff"} // I3
+	header["Cache-Control"] = []string{"no-store"}
+	x := &exchange{w: w, r: r, status: http.StatusOK, contentType: jsonType}
+	routes := s.find(x)
+	method := r.Method
+	if method == http.MethodHead && !routes[http.MethodGet].watches {
+		method = http.MethodGet
+	}
+	var found bool
+	switch x.route, found = routes[method]; {
+	case routes == nil:
+		x.failWith(http.StatusNotFound, status.Error(codes.Unimplemented, "there is no such route; "+
+			"the routes are /v1/keys, /v1/streams, /v1/watch, and unary methods such as /vipkv.v1.KV/Get"))
+	case !found:
+		allowed := strings.Join(slices.Sorted(maps.Keys(routes)), ", ")
+		header.Set("Allow", allowed)
+		x.failWith(http.StatusMethodNotAllowed, status.Error(codes.Unimplemented, "this path takes only "+allowed))
+	case x.route.watches:
+		s.watch(x)
+	default:
+		if err := s.call(r.Context(), x); err != nil {
+			x.fail(err)
+			return
+		}
+		x.send()
+	}
+}
+
+// find returns the routes of the request's path, or nil, and sets x.name. It does not clean the path as a ServeMux
+// would, because a//b and a/b are different keys.
+func (s *Server) find(x *exchange) map[string]route {
+	decoded := x.r.URL.Path
+	sent := cmp.Or(x.r.URL.RawPath, decoded)
+	for _, p := range s.paths {
+		if sent == p.pattern || strings.HasSuffix(p.pattern, "/") && strings.HasPrefix(sent, p.pattern) {
+			x.name = decoded[len(p.pattern):]
+			return p.routes
+		}
+	}
+	if s.services.Has(sent) {
+		return map[string]route{http.MethodPost: methodRoute(sent)}
+	}
+	return nil
+}
+
+// call carries out the method of x's route. If it succeeds, x holds a charged answer, which must be written.
+func (s *Server) call(ctx context.Context, x *exchange) error {
+	call := admission.Call{Method: x.route.method, From: ctx.Value(connectionKey{}).(*admission.Connection)}
+	if v := x.r.Header["Authorization"]; len(v) == 1 {
+		if scheme, credential, _ := strings.Cut(v[0], " "); strings.EqualFold(scheme, "Bearer") {
+			call.Credential = strings.TrimSpace(credential)
+		}
+	}
+	err := s.services.Call(ctx, call, x)
+	if err != nil {
+		x.release()
+	}
+	return err
+}

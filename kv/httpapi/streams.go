@@ -1,0 +1,108 @@
+package httpapi
+
+import (
+	"net/http"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+func streamPaths() []path {
+	return []path{
+		{"/v1/streams/", map[string]route{
+			http.MethodGet:  newRoute(vipkvpb.Streams_Read_FullMethodName, decodeRead, encodeRead),
+			http.MethodPost: newRoute(vipkvpb.Streams_Append_FullMethodName, decodeAppend, encodeAppend),
+		}},
+		{"/v1/streams", map[string]route{http.MethodGet: newRoute(vipkvpb.Streams_List_FullMethodName, decodeList, encodeList)}},
+	}
+}
+
+func decodeAppend(x *exchange, r *vipkvpb.AppendRequest) error {
+	o := &x.options
+	clientID, _ := o.text("clientId")
+	if !utf8.ValidString(clientID) {
+		return rpcerr.Invalid("clientId", "is not UTF-8")
+	}
+	if last := o.number("expectLastSeq", 64); o.query.Has("expectLastSeq") {
+		r.ExpectLastSeq = &last
+	}
+	body, err := x.readValue()
+	r.Stream, r.RequestId, r.Records = []byte(x.name), o.requestID(), []*vipkvpb.Record{{ClientId: clientID, Body: body}}
+	return err
+}
+
+func encodeAppend(_ *exchange, r *vipkvpb.AppendResponse) ([]byte, error) {
+	return marshalLine(struct {
+		Seq       uint64 `json:"seq,string"`
+		Version   uint64 `json:"version,string"`
+		Duplicate bool   `json:"duplicate"`
+	}{r.FirstSeq, r.Version, r.Duplicate})
+}
+
+func decodeRead(x *exchange, r *vipkvpb.ReadRequest) error {
+	o := &x.options
+	r.Stream, r.AfterSeq, r.BeforeSeq = []byte(x.name), o.number("after", 64), o.number("before", 64)
+	r.Limit, r.Reverse = uint32(o.number("limit", 32)), o.flag("reverse")
+	return nil
+}
+
+// record is a record of a stream; see item for its body.
+type record struct {
+	Seq        uint64  `json:"seq,string"`
+	ClientID   string  `json:"clientId,omitempty"`
+	Body       *string `json:"body,omitempty"`
+	BodyBase64 []byte  `json:"bodyBase64,omitempty"`
+	Version    uint64  `json:"version,string"`
+	State      string  `json:"state"`
+}
+
+func recordOf(r *vipkvpb.Record, withBody bool) *record {
+	out := &record{Seq: r.Seq, ClientID: r.ClientId, Version: r.Version,
+		State: strings.ToLower(strings.TrimPrefix(r.State.String(), "RECORD_"))}
+	if withBody && r.State != vipkvpb.RecordState_RECORD_REDACTED {
+		out.Body, out.BodyBase64 = textOrBytes(r.Body)
+	}
+	return out
+}
+
+func encodeRead(_ *exchange, r *vipkvpb.ReadResponse) ([]byte, error) {
+	records := make([]*record, len(r.Records))
+	for i, in := range r.Records {
+		records[i] = recordOf(in, true)
+	}
+	return marshalLine(struct {
+		Records  []*record `json:"records"`
+		LastSeq  uint64    `json:"lastSeq,string"`
+		FloorSeq uint64    `json:"floorSeq,string"`
+		More     bool      `json:"more"`
+	}{records, r.Head.GetLastSeq(), r.Head.GetFloorSeq(), r.More})
+}
+
+func decodeList(x *exchange, r *vipkvpb.ListRequest) error {
+	o := &x.options
+	r.Prefix, r.After, r.Limit = o.bytes("prefix"), o.token("resumeToken"), uint32(o.number("limit", 32))
+	return nil
+}
+
+func encodeList(_ *exchange, r *vipkvpb.ListResponse) ([]byte, error) {
+	type stream struct {
+		Stream       *string `json:"stream,omitempty"`
+		StreamBase64 []byte  `json:"streamBase64,omitempty"`
+		LastSeq      uint64  `json:"lastSeq,string"`
+		FloorSeq     uint64  `json:"floorSeq,string"`
+	}
+	out := struct {
+		Streams     []stream `json:"streams"`
+		ResumeToken string   `json:"resumeToken,omitempty"`
+	}{Streams: make([]stream, len(r.Streams))}
+	for i, in := range r.Streams {
+		text, bytes := textOrBytes(in.Stream)
+		out.Streams[i] = stream{text, bytes, in.Head.GetLastSeq(), in.Head.GetFloorSeq()}
+	}
+	if r.More && len(r.Streams) > 0 {
+		out.ResumeToken = encodeToken(r.Streams[len(r.Streams)-1].Stream)
+	}
+	return marshalLine(out)
+}

@@ -1,0 +1,148 @@
+package httpapi
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/proto/wait"
+)
+
+const (
+	// watchWait is the time after which an idle watch gets a new token. That also keeps proxies from closing it.
+	watchWait = 10 * time.Second
+	// eventBytesMax bounds the changes of an event, unless it has only one.
+	eventBytesMax = 256 << 10
+	// A watch pauses for at least watchPause after a transient error. It ends after watchPatience of such errors, so
+	// that its client can try another node.
+	watchPause    = 200 * time.Millisecond
+	watchPatience = 30 * time.Second
+)
+
+func watchPaths() []path {
+	r := newRoute(vipkvpb.Watch_Changes_FullMethodName, decodeWatch, encodeEvent)
+	r.watches = true
+	return []path{{"/v1/watch", map[string]route{http.MethodGet: r}}}
+}
+
+// watch sends server-sent events until the client leaves, the server stops, or a call fails for good. It calls
+// Watch.Changes and not Watch.Subscribe, because only the tokens of Changes resume without repeating a change.
+func (s *Server) watch(x *exchange) {
+	ctx, cancel := context.WithCancel(x.r.Context())
+	defer cancel()
+	defer context.AfterFunc(s.stopping, cancel)()
+	if err := s.call(ctx, x); err != nil {
+		x.fail(err)
+		return
+	}
+	x.w.Header().Set("Content-Type", "text/event-stream")
+	x.w.Header().Set("X-Accel-Buffering", "no") // or nginx holds the events back
+	x.begun = true
+	for flusher := http.NewResponseController(x.w); x.writeBody() == nil && flusher.Flush() == nil; {
+		if err := s.nextEvent(ctx, x); err != nil {
+			if ctx.Err() == nil {
+				// Not "error": EventSource has an event of its own with that name.
+				_, _ = fmt.Fprintf(x.w, "event: failure\ndata: %s\n", encodeError(err)) // the watch ends either way
+			}
+			return
+		}
+	}
+}
+
+// nextEvent calls Watch.Changes, and tries again after transient errors.
+func (s *Server) nextEvent(ctx context.Context, x *exchange) error {
+	for began, token := time.Now(), x.token; ; x.token = token { // a refused answer has advanced x.token
+		err := rpcerr.Decode(s.call(ctx, x))
+		if err == nil || rpcerr.RetryOf(err) == rpcerr.Final || time.Since(began) > watchPatience {
+			return err
+		}
+		if err := (wait.Real{}).Sleep(ctx, min(max(rpcerr.PauseOf(err), watchPause), watchWait)); err != nil {
+			return err
+		}
+	}
+}
+
+func decodeWatch(x *exchange, r *vipkvpb.ChangesRequest) error {
+	o, targets := &x.options, 0
+	r.Target = &vipkvpb.WatchTarget{}
+	if key, ok := o.text("key"); ok {
+		targets++
+		r.Target.Kind = &vipkvpb.WatchTarget_Keys{Keys: &vipkvpb.KeySpan{Start: []byte(key), End: []byte(key + "\x00")}}
+	}
+	if prefix, ok := o.text("prefix"); ok {
+		targets++
+		r.Target.Kind = &vipkvpb.WatchTarget_KeyPrefix{KeyPrefix: []byte(prefix)}
+	}
+	if name, ok := o.text("stream"); ok {
+		targets++
+		r.Target.Kind = &vipkvpb.WatchTarget_Stream{Stream: []byte(name)}
+	}
+	if prefix, ok := o.text("streamPrefix"); ok {
+		targets++
+		r.Target.Kind = &vipkvpb.WatchTarget_StreamPrefix{StreamPrefix: []byte(prefix)}
+	}
+	if targets != 1 {
+		o.refuse("query", "needs exactly one of key, prefix, stream and streamPrefix")
+	}
+	r.InitialState, r.KeysOnly, r.Token, r.MaxBytes = o.flag("initialState"), o.flag("keysOnly"), o.token("token"), eventBytesMax
+	if id := x.r.Header.Get("Last-Event-ID"); id != "" { // a client that reconnects repeats its first URL
+		r.Token = o.decodeToken("Last-Event-ID", id)
+	}
+	if x.begun {
+		r.Token, r.WaitMs = x.token, uint32(watchWait.Milliseconds())
+	}
+	return nil
+}
+
+// change is a vipkvpb.Change; see item for its bytes.
+type change struct {
+	Kind string `json:"kind"`
+	item
+	Stream       *string `json:"stream,omitempty"`
+	StreamBase64 []byte  `json:"streamBase64,omitempty"`
+	Record       *record `json:"record,omitempty"`
+	Truncated    bool    `json:"truncated,omitempty"`
+	FloorSeq     uint64  `json:"floorSeq,string,omitempty"`
+	KeepMs       int64   `json:"keepMs,string,omitempty"`
+}
+
+func changeOf(in *vipkvpb.Change, keysOnly bool) change {
+	out := change{Kind: strings.ToLower(strings.TrimPrefix(in.Kind.String(), "CHANGE_KIND_")),
+		item: item{Version: in.Version, ExpiresMs: in.ExpiresMs}, Truncated: in.Truncated, FloorSeq: in.FloorSeq, KeepMs: in.KeepMs}
+	isPut := in.Kind == vipkvpb.ChangeKind_CHANGE_KIND_PUT
+	if isPut || in.Kind == vipkvpb.ChangeKind_CHANGE_KIND_DELETE {
+		out.Key, out.KeyBase64 = textOrBytes(in.Key)
+	} else {
+		out.Stream, out.StreamBase64 = textOrBytes(in.Key)
+	}
+	if isPut && !keysOnly {
+		out.Value, out.ValueBase64 = textOrBytes(in.Value)
+	}
+	if in.Record != nil {
+		out.Record = recordOf(in.Record, !keysOnly && !in.Truncated)
+	}
+	return out
+}
+
+// encodeEvent makes one event of all changes of an answer, because only the whole answer has a token. An answer without
+// changes becomes an id without data, which a client notes but does not deliver.
+func encodeEvent(x *exchange, r *vipkvpb.ChangesResponse) ([]byte, error) {
+	x.token = r.Token
+	if len(r.Changes) == 0 {
+		return fmt.Appendf(nil, "id: %s\n\n", encodeToken(r.Token)), nil
+	}
+	changes, keysOnly := make([]change, len(r.Changes)), x.options.flag("keysOnly")
+	for i, in := range r.Changes {
+		changes[i] = changeOf(in, keysOnly)
+	}
+	line, err := marshalLine(struct {
+		Changes  []change `json:"changes"`
+		Resolved uint64   `json:"resolved,string"`
+	}{changes, r.Resolved})
+	// The id comes last, so that a client which notes it at once has the data.
+	return fmt.Appendf(nil, "data: %sid: %s\n\n", line, encodeToken(r.Token)), err
+}
