@@ -120,6 +120,10 @@ func TestEachMethodAnswersAsGRPCDoes(t *testing.T) {
 		"suspended": other, "tenant's": n.secret, "admin's": n.adminSecret}
 	rules, exact := authz.Rules(), 0
 	for path, m := range unaryMethods() {
+		if n.byGRPC(path, m, sample(m.Input()), "").code == codes.Unimplemented.String() { // not served on this port
+			n.expect(404, "Unimplemented", "POST", path, "{}")
+			continue
+		}
 		for whose, secret := range secrets {
 			request := sample(m.Input())
 			// The admin's writes could delete the tenant or replace the authority, so they get requests that must fail.
@@ -145,9 +149,6 @@ func TestEachMethodAnswersAsGRPCDoes(t *testing.T) {
 			}
 			if mayPass := whose == "tenant's" || whose == "admin's"; !mayPass && got.status != 401 && got.status != 403 {
 				t.Errorf("%s with %s credential: %v", path, whose, got)
-			}
-			if got.code == codes.Unimplemented.String() {
-				t.Errorf("%s: %v", path, got)
 			}
 		}
 	}
