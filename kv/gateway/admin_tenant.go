@@ -15,7 +15,7 @@ import (
 
 func tenantOf(r *internalpb.TenantRecord, credentials int) *vipkvpb.Tenant {
 	return &vipkvpb.Tenant{Id: r.Id, Name: r.Name, Phase: r.Phase, CreatedMs: r.CreatedMs, KeepMs: r.KeepMs,
-		Credentials: uint32(credentials)}
+		Credentials: uint32(credentials), Origin: r.Origin}
 }
 
 // CreateTenant implements vipkvpb.AdminServer.

@@ -124,13 +124,17 @@ func (g *Gateway) commitAcrossRanges(
 	return &mvcc.Response{Message: answer}, refusal
 }
 
-// checkOwnership returns nil if all keys of the command belong to the caller's tenant (I1).
+// checkOwnership returns nil if all keys of the command belong to the caller's tenant (I1), and the command reads
+// nothing from before the tenant's history.
 func checkOwnership(ctx context.Context, cmd *mvcc.Command) error {
 	p := principal(ctx)
 	for _, s := range cmd.Spans {
 		if !p.Owns(s.Start, s.End) {
 			return status.Error(codes.PermissionDenied, "the command touches keys of another tenant")
 		}
+	}
+	if from := p.HistoryFrom(); from != 0 {
+		return checkHistory(cmd, from)
 	}
 	return nil
 }

@@ -38,6 +38,9 @@ func (w *Watches) Changes(ctx context.Context, req *vipkvpb.ChangesRequest) (*vi
 		if err != nil {
 			return err
 		}
+		if p.Tenant() != from.principal.Tenant() {
+			return errReplaced()
+		}
 		return w.Control.Permits(p, vipkvpb.Watch_Changes_FullMethodName, req)
 	})
 }
@@ -186,6 +189,9 @@ func (s *subscriber) check(ctx context.Context) error {
 	p, err := s.control.Recheck(limited, ctx.Value(callerKey{}).(*caller).Call)
 	if err != nil {
 		return err
+	}
+	if p.Tenant() != s.share.Principal.Tenant() {
+		return errReplaced()
 	}
 	s.mu.Lock()
 	changed := p != s.principal

@@ -23,6 +23,9 @@ func (n *Node) enforceRetention(ctx context.Context) error {
 			continue
 		}
 		for _, t := range tenants {
+			if n.registry.IsRestoring(ctx, t) {
+				continue // its streams may still lack records
+			}
 			truncated, err := r.Sweep(ctx, t)
 			if err != nil && ctx.Err() == nil {
 				n.log.Warn("some streams still have expired records", "tenant", uint32(t), "error", err)

@@ -66,6 +66,7 @@ func (n *Node) servers() (clientServer, peerServer *grpc.Server, healthServer *h
 	n.gateway.Register(n.services)
 	vipkvpb.RegisterWatchServer(n.services, n.watches)
 	vipkvpb.RegisterAdminServer(n.services, n.admin)
+	vipkvpb.RegisterRestoreServer(n.services, &gateway.Restores{Admin: n.admin, Now: n.member.Commits().Begin})
 	healthServer = health.NewServer()
 	for _, service := range []string{"", vipkvpb.KV_ServiceDesc.ServiceName, vipkvpb.Streams_ServiceDesc.ServiceName,
 		vipkvpb.Watch_ServiceDesc.ServiceName, vipkvpb.Admin_ServiceDesc.ServiceName} {

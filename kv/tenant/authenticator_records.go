@@ -22,7 +22,7 @@ func (a *Authenticator) readRecords(ctx context.Context, id string) (*lookupResu
 	}
 	err := read(ctx, id, found)
 	if err == nil && found.principal.Role() == authz.RoleTenant {
-		found.refusal, err = a.checkTenant(ctx, found.principal.Tenant())
+		found.refusal, err = a.checkTenant(ctx, &found.principal)
 	}
 	if err != nil {
 		return nil, err
@@ -66,10 +66,10 @@ func (a *Authenticator) readCredential(ctx context.Context, keyID string, found 
 	return nil
 }
 
-// checkTenant reads the tenant's record. If the tenant is not active, refusal is the error for the client. err is set
-// if the read failed.
-func (a *Authenticator) checkTenant(ctx context.Context, id proto.TenantID) (refusal, err error) {
-	record, err := byID(ctx, a.cfg.KV, id)
+// checkTenant reads the record of p's tenant, and adds the beginning of its history to p. If the tenant is not active,
+// refusal is the error for the client. err is set if the read failed.
+func (a *Authenticator) checkTenant(ctx context.Context, p *authz.Principal) (refusal, err error) {
+	record, err := byID(ctx, a.cfg.KV, p.Tenant())
 	var gone *NotFoundError
 	switch {
 	case errors.As(err, &gone):
@@ -77,5 +77,6 @@ func (a *Authenticator) checkTenant(ctx context.Context, id proto.TenantID) (ref
 	case err != nil:
 		return nil, err
 	}
+	*p = p.WithHistoryFrom(record.HistoryFrom)
 	return checkActive(record), nil
 }

@@ -21,6 +21,7 @@ const (
 	active    = vipkvpb.TenantPhase_TENANT_PHASE_ACTIVE
 	suspended = vipkvpb.TenantPhase_TENANT_PHASE_SUSPENDED
 	deleting  = vipkvpb.TenantPhase_TENANT_PHASE_DELETING
+	restoring = vipkvpb.TenantPhase_TENANT_PHASE_RESTORING
 	deleted   = vipkvpb.TenantPhase_TENANT_PHASE_DELETED
 )
 
@@ -118,8 +119,8 @@ func byID(ctx context.Context, kv SystemKV, id proto.TenantID) (*internalpb.Tena
 	return record, nil
 }
 
-// KeysOf returns a tenant's wrapped keys. An encryption.Keyring calls it to load them. For a tenant that is not active
-// or was deleted it returns *rpcerr.TenantStateError.
+// KeysOf returns a tenant's wrapped keys. An encryption.Keyring calls it to load them. For a tenant that is suspended
+// or deleted it returns *rpcerr.TenantStateError.
 func (r *Registry) KeysOf(ctx context.Context, id proto.TenantID) (*internalpb.TenantKeys, error) {
 	record, err := r.ByID(ctx, id)
 	var gone *NotFoundError
@@ -129,7 +130,7 @@ func (r *Registry) KeysOf(ctx context.Context, id proto.TenantID) (*internalpb.T
 	if err != nil {
 		return nil, err
 	}
-	if err := checkActive(record); err != nil {
+	if err := checkActive(record); err != nil && record.Phase != restoring {
 		return nil, err
 	}
 	return record.Keys, nil

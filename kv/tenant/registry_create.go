@@ -35,6 +35,7 @@ type creationQueue struct {
 type creation struct {
 	name       string
 	keys       *internalpb.TenantKeys // from externalKeys; nil: the keyfile wraps new keys
+	origin     *vipkvpb.TenantOrigin  // if set, the tenant is restoring, and gets no credential
 	record     *internalpb.TenantRecord
 	credential Credential
 	err        error
@@ -51,6 +52,13 @@ func (r *Registry) Create(ctx context.Context, name string) (*internalpb.TenantR
 
 // CreateUnder is Create for a tenant whose keys the named key service wraps.
 func (r *Registry) CreateUnder(ctx context.Context, name, service string) (*internalpb.TenantRecord, Credential, error) {
+	return r.create(ctx, name, service, nil)
+}
+
+// create queues a creation, and waits for its results. For origin, see creation.
+func (r *Registry) create(
+	ctx context.Context, name, service string, origin *vipkvpb.TenantOrigin,
+) (*internalpb.TenantRecord, Credential, error) {
 	if err := CheckName(name); err != nil {
 		return nil, Credential{}, err
 	}
@@ -64,7 +72,7 @@ func (r *Registry) CreateUnder(ctx context.Context, name, service string) (*inte
 	if err != nil {
 		return nil, Credential{}, err
 	}
-	c := &creation{name: name, keys: wrapped, done: make(chan struct{})}
+	c := &creation{name: name, keys: wrapped, origin: origin, done: make(chan struct{})}
 	if start := r.creations.add(c); start {
 		go r.createWaiting()
 	}
@@ -203,7 +211,7 @@ func (r *Registry) tryCreate(ctx context.Context, batch []*creation) error {
 	return r.resolveAmbiguous(ctx, batch[0].record, r.cfg.KV.Commit(ctx, conditions, mutations))
 }
 
-// prepare makes the record and the credential of a creation, and returns their writes. The first is the ApiKeyRecord.
+// prepare makes the record and the credential of a creation, and returns their writes. The first has a new key.
 func (r *Registry) prepare(
 	ctx context.Context, c *creation, id proto.TenantID, rootKeyID, authority string, quota *vipkvpb.Quota,
 ) ([]Mutation, error) {
@@ -220,6 +228,9 @@ func (r *Registry) prepare(
 	var info CredentialInfo
 	c.credential, info = r.issueUnder(authority, "")
 	mutations, err1 := r.credentialMutations(c.credential, id, info)
+	if c.origin != nil {
+		c.record.Phase, c.record.Origin, mutations = restoring, c.origin, nil
+	}
 	underID, err2 := putRecord(idKey(id), c.record)
 	underName, err3 := putRecord(nameKey(c.name), &internalpb.TenantRecord{Id: uint32(id), Name: c.name})
 	return append(mutations, underID, underName), errors.Join(err1, err2, err3)

@@ -72,6 +72,8 @@ func (r *Registry) tryChangePhase(
 		return record, nil
 	case record.Phase == deleting:
 		return nil, &DeletingError{Name: name}
+	case record.Phase == restoring && phase != deleting:
+		return nil, errRestoring(name)
 	}
 	record.Phase = phase
 	mutations, err := phaseMutations(record)

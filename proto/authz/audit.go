@@ -6,6 +6,7 @@ import vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 func bulkMethods() []string {
 	return []string{
 		vipkvpb.Admin_VerifyRange_FullMethodName,
+		vipkvpb.Restore_Load_FullMethodName,
 	}
 }
 

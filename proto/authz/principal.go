@@ -53,6 +53,8 @@ type Principal struct {
 	tenant proto.TenantID
 	role   Role
 	policy *Policy // only with RoleTenant; nil: all rights within the tenant
+
+	historyFrom uint64
 }
 
 // NewPrincipal returns the principal of a caller. Call it only after checking the caller's credential. RoleTenant needs
@@ -82,6 +84,15 @@ func (p Principal) Restrict(policy *Policy) Principal {
 	p.policy = policy
 	return p
 }
+
+// WithHistoryFrom returns p for a tenant whose history begins at a timestamp, as that of a restored tenant does.
+func (p Principal) WithHistoryFrom(ts uint64) Principal {
+	p.historyFrom = ts
+	return p
+}
+
+// HistoryFrom returns the timestamp before which the principal may not read; 0: there is none.
+func (p Principal) HistoryFrom() uint64 { return p.historyFrom }
 
 // Policy returns the policy that restricts the principal within its tenant, or nil if there is none.
 func (p Principal) Policy() *Policy { return p.policy }

@@ -30,6 +30,7 @@ const (
 	Conversations                     // remembered client ids, a default retention for each tenant, AddExpiring and BatchLast
 	Watches                           // rounds, the past of streams, deleted streams, and a history for each tenant
 	Custody                           // keys in external services, the rotation of data keys, and shredding
+	Restores                          // the phase RESTORING, Load, and tenants that replace others
 	end
 )
 

@@ -23,7 +23,7 @@ const (
 // because both bounds of a deleted span must have the prefix of the command's tenant.
 func tenantLimit(tenant proto.TenantID) []byte { return append(keys.TenantPrefix(tenant), 0xFF) }
 
-// parseErasure parses an internal request that deletes data.
+// parseErasure parses an internal request that deletes data. It passes other requests to parseLoad.
 func (c *Command) parseErasure() error {
 	switch r := c.Message.(type) {
 	case *internalpb.EraseTenantRequest:
@@ -31,7 +31,7 @@ func (c *Command) parseErasure() error {
 	case *internalpb.EraseHistoryRequest:
 		return c.eraseHistory(r)
 	}
-	return rpcerr.Invalid("request", fmt.Sprintf("%T is not a command", c.Message))
+	return c.parseLoad()
 }
 
 func (c *Command) eraseTenant(r *internalpb.EraseTenantRequest) error {

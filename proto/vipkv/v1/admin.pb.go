@@ -193,6 +193,7 @@ type Tenant struct {
 	Deletion      *Deletion              `protobuf:"bytes,6,opt,name=deletion,proto3" json:"deletion,omitempty"`                                 // only in the phase DELETING
 	StoredBytes   *uint64                `protobuf:"varint,7,opt,name=stored_bytes,json=storedBytes,proto3,oneof" json:"stored_bytes,omitempty"` // only from GetTenant; absent while a range is not counted
 	KeepMs        int64                  `protobuf:"varint,8,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"`                      // the default retention of its streams; 0: forever
+	Origin        *TenantOrigin          `protobuf:"bytes,20,opt,name=origin,proto3" json:"origin,omitempty"`                                    // absent unless the tenant was restored, cloned or imported
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -281,6 +282,13 @@ func (x *Tenant) GetKeepMs() int64 {
 		return x.KeepMs
 	}
 	return 0
+}
+
+func (x *Tenant) GetOrigin() *TenantOrigin {
+	if x != nil {
+		return x.Origin
+	}
+	return nil
 }
 
 type SetTenantRetentionRequest struct {
@@ -3227,7 +3235,7 @@ var File_vipkv_v1_admin_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x14vipkv/v1/admin.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\x1a\x15vipkv/v1/events.proto\x1a\x13vipkv/v1/load.proto\x1a\x17vipkv/v1/overview.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x15vipkv/v1/quotas.proto\x1a\x18vipkv/v1/placement.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/upgrade.proto\x1a\x15vipkv/v1/verify.proto\x1a\x14vipkv/v1/watch.proto\"\x9c\x02\n" +
+	"\x14vipkv/v1/admin.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\x1a\x15vipkv/v1/events.proto\x1a\x13vipkv/v1/load.proto\x1a\x17vipkv/v1/overview.proto\x1a\x15vipkv/v1/origin.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x15vipkv/v1/quotas.proto\x1a\x18vipkv/v1/placement.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/upgrade.proto\x1a\x15vipkv/v1/verify.proto\x1a\x14vipkv/v1/watch.proto\"\xcc\x02\n" +
 	"\x06Tenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12+\n" +
@@ -3237,7 +3245,8 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\vcredentials\x18\x05 \x01(\rR\vcredentials\x12.\n" +
 	"\bdeletion\x18\x06 \x01(\v2\x12.vipkv.v1.DeletionR\bdeletion\x12&\n" +
 	"\fstored_bytes\x18\a \x01(\x04H\x00R\vstoredBytes\x88\x01\x01\x12\x17\n" +
-	"\akeep_ms\x18\b \x01(\x03R\x06keepMsB\x0f\n" +
+	"\akeep_ms\x18\b \x01(\x03R\x06keepMs\x12.\n" +
+	"\x06origin\x18\x14 \x01(\v2\x16.vipkv.v1.TenantOriginR\x06originB\x0f\n" +
 	"\r_stored_bytes\"L\n" +
 	"\x19SetTenantRetentionRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x17\n" +
@@ -3606,211 +3615,213 @@ var file_vipkv_v1_admin_proto_goTypes = []any{
 	nil,                                    // 57: vipkv.v1.Node.LocalityEntry
 	nil,                                    // 58: vipkv.v1.Node.PinsEntry
 	(TenantPhase)(0),                       // 59: vipkv.v1.TenantPhase
-	(*Problem)(nil),                        // 60: vipkv.v1.Problem
-	(*CreateLimitedCredentialRequest)(nil), // 61: vipkv.v1.CreateLimitedCredentialRequest
-	(*SetRoleRequest)(nil),                 // 62: vipkv.v1.SetRoleRequest
-	(*GetRoleRequest)(nil),                 // 63: vipkv.v1.GetRoleRequest
-	(*ListRolesRequest)(nil),               // 64: vipkv.v1.ListRolesRequest
-	(*DeleteRoleRequest)(nil),              // 65: vipkv.v1.DeleteRoleRequest
-	(*AddTokenKeyRequest)(nil),             // 66: vipkv.v1.AddTokenKeyRequest
-	(*ListTokenKeysRequest)(nil),           // 67: vipkv.v1.ListTokenKeysRequest
-	(*RevokeTokenKeyRequest)(nil),          // 68: vipkv.v1.RevokeTokenKeyRequest
-	(*SetQuotaRequest)(nil),                // 69: vipkv.v1.SetQuotaRequest
-	(*GetQuotaRequest)(nil),                // 70: vipkv.v1.GetQuotaRequest
-	(*TopTenantsRequest)(nil),              // 71: vipkv.v1.TopTenantsRequest
-	(*ListTenantUseRequest)(nil),           // 72: vipkv.v1.ListTenantUseRequest
-	(*ListUsageRequest)(nil),               // 73: vipkv.v1.ListUsageRequest
-	(*TenantHistory)(nil),                  // 74: vipkv.v1.TenantHistory
-	(*GetTenantHistoryRequest)(nil),        // 75: vipkv.v1.GetTenantHistoryRequest
-	(*TopRangesRequest)(nil),               // 76: vipkv.v1.TopRangesRequest
-	(*KeyMapRequest)(nil),                  // 77: vipkv.v1.KeyMapRequest
-	(*CapacityRequest)(nil),                // 78: vipkv.v1.CapacityRequest
-	(*VerifyRangeRequest)(nil),             // 79: vipkv.v1.VerifyRangeRequest
-	(*ListEventsRequest)(nil),              // 80: vipkv.v1.ListEventsRequest
-	(*ConfirmRecoveryRequest)(nil),         // 81: vipkv.v1.ConfirmRecoveryRequest
-	(*DecommissionNodeRequest)(nil),        // 82: vipkv.v1.DecommissionNodeRequest
-	(*GetDecommissionRequest)(nil),         // 83: vipkv.v1.GetDecommissionRequest
-	(*MarkNodeDeadRequest)(nil),            // 84: vipkv.v1.MarkNodeDeadRequest
-	(*PlaceTenantRequest)(nil),             // 85: vipkv.v1.PlaceTenantRequest
-	(*TenantPlacementRequest)(nil),         // 86: vipkv.v1.TenantPlacementRequest
-	(*MoveReplicaRequest)(nil),             // 87: vipkv.v1.MoveReplicaRequest
-	(*ListOperatorsRequest)(nil),           // 88: vipkv.v1.ListOperatorsRequest
-	(*CancelOperatorRequest)(nil),          // 89: vipkv.v1.CancelOperatorRequest
-	(*UpgradeStatusRequest)(nil),           // 90: vipkv.v1.UpgradeStatusRequest
-	(*FinishUpgradeRequest)(nil),           // 91: vipkv.v1.FinishUpgradeRequest
-	(*ListSettingsRequest)(nil),            // 92: vipkv.v1.ListSettingsRequest
-	(*ChangeSettingsRequest)(nil),          // 93: vipkv.v1.ChangeSettingsRequest
-	(*Role)(nil),                           // 94: vipkv.v1.Role
-	(*ListRolesResponse)(nil),              // 95: vipkv.v1.ListRolesResponse
-	(*DeleteRoleResponse)(nil),             // 96: vipkv.v1.DeleteRoleResponse
-	(*AddTokenKeyResponse)(nil),            // 97: vipkv.v1.AddTokenKeyResponse
-	(*ListTokenKeysResponse)(nil),          // 98: vipkv.v1.ListTokenKeysResponse
-	(*RevokeTokenKeyResponse)(nil),         // 99: vipkv.v1.RevokeTokenKeyResponse
-	(*Quota)(nil),                          // 100: vipkv.v1.Quota
-	(*TenantUse)(nil),                      // 101: vipkv.v1.TenantUse
-	(*TopTenantsResponse)(nil),             // 102: vipkv.v1.TopTenantsResponse
-	(*ListTenantUseResponse)(nil),          // 103: vipkv.v1.ListTenantUseResponse
-	(*ListUsageResponse)(nil),              // 104: vipkv.v1.ListUsageResponse
-	(*TopRangesResponse)(nil),              // 105: vipkv.v1.TopRangesResponse
-	(*KeyMapResponse)(nil),                 // 106: vipkv.v1.KeyMapResponse
-	(*CapacityResponse)(nil),               // 107: vipkv.v1.CapacityResponse
-	(*Verification)(nil),                   // 108: vipkv.v1.Verification
-	(*ListEventsResponse)(nil),             // 109: vipkv.v1.ListEventsResponse
-	(*ConfirmRecoveryResponse)(nil),        // 110: vipkv.v1.ConfirmRecoveryResponse
-	(*Decommission)(nil),                   // 111: vipkv.v1.Decommission
-	(*MarkNodeDeadResponse)(nil),           // 112: vipkv.v1.MarkNodeDeadResponse
-	(*TenantPlacement)(nil),                // 113: vipkv.v1.TenantPlacement
-	(*MoveReplicaResponse)(nil),            // 114: vipkv.v1.MoveReplicaResponse
-	(*ListOperatorsResponse)(nil),          // 115: vipkv.v1.ListOperatorsResponse
-	(*Operator)(nil),                       // 116: vipkv.v1.Operator
-	(*Upgrade)(nil),                        // 117: vipkv.v1.Upgrade
-	(*Settings)(nil),                       // 118: vipkv.v1.Settings
+	(*TenantOrigin)(nil),                   // 60: vipkv.v1.TenantOrigin
+	(*Problem)(nil),                        // 61: vipkv.v1.Problem
+	(*CreateLimitedCredentialRequest)(nil), // 62: vipkv.v1.CreateLimitedCredentialRequest
+	(*SetRoleRequest)(nil),                 // 63: vipkv.v1.SetRoleRequest
+	(*GetRoleRequest)(nil),                 // 64: vipkv.v1.GetRoleRequest
+	(*ListRolesRequest)(nil),               // 65: vipkv.v1.ListRolesRequest
+	(*DeleteRoleRequest)(nil),              // 66: vipkv.v1.DeleteRoleRequest
+	(*AddTokenKeyRequest)(nil),             // 67: vipkv.v1.AddTokenKeyRequest
+	(*ListTokenKeysRequest)(nil),           // 68: vipkv.v1.ListTokenKeysRequest
+	(*RevokeTokenKeyRequest)(nil),          // 69: vipkv.v1.RevokeTokenKeyRequest
+	(*SetQuotaRequest)(nil),                // 70: vipkv.v1.SetQuotaRequest
+	(*GetQuotaRequest)(nil),                // 71: vipkv.v1.GetQuotaRequest
+	(*TopTenantsRequest)(nil),              // 72: vipkv.v1.TopTenantsRequest
+	(*ListTenantUseRequest)(nil),           // 73: vipkv.v1.ListTenantUseRequest
+	(*ListUsageRequest)(nil),               // 74: vipkv.v1.ListUsageRequest
+	(*TenantHistory)(nil),                  // 75: vipkv.v1.TenantHistory
+	(*GetTenantHistoryRequest)(nil),        // 76: vipkv.v1.GetTenantHistoryRequest
+	(*TopRangesRequest)(nil),               // 77: vipkv.v1.TopRangesRequest
+	(*KeyMapRequest)(nil),                  // 78: vipkv.v1.KeyMapRequest
+	(*CapacityRequest)(nil),                // 79: vipkv.v1.CapacityRequest
+	(*VerifyRangeRequest)(nil),             // 80: vipkv.v1.VerifyRangeRequest
+	(*ListEventsRequest)(nil),              // 81: vipkv.v1.ListEventsRequest
+	(*ConfirmRecoveryRequest)(nil),         // 82: vipkv.v1.ConfirmRecoveryRequest
+	(*DecommissionNodeRequest)(nil),        // 83: vipkv.v1.DecommissionNodeRequest
+	(*GetDecommissionRequest)(nil),         // 84: vipkv.v1.GetDecommissionRequest
+	(*MarkNodeDeadRequest)(nil),            // 85: vipkv.v1.MarkNodeDeadRequest
+	(*PlaceTenantRequest)(nil),             // 86: vipkv.v1.PlaceTenantRequest
+	(*TenantPlacementRequest)(nil),         // 87: vipkv.v1.TenantPlacementRequest
+	(*MoveReplicaRequest)(nil),             // 88: vipkv.v1.MoveReplicaRequest
+	(*ListOperatorsRequest)(nil),           // 89: vipkv.v1.ListOperatorsRequest
+	(*CancelOperatorRequest)(nil),          // 90: vipkv.v1.CancelOperatorRequest
+	(*UpgradeStatusRequest)(nil),           // 91: vipkv.v1.UpgradeStatusRequest
+	(*FinishUpgradeRequest)(nil),           // 92: vipkv.v1.FinishUpgradeRequest
+	(*ListSettingsRequest)(nil),            // 93: vipkv.v1.ListSettingsRequest
+	(*ChangeSettingsRequest)(nil),          // 94: vipkv.v1.ChangeSettingsRequest
+	(*Role)(nil),                           // 95: vipkv.v1.Role
+	(*ListRolesResponse)(nil),              // 96: vipkv.v1.ListRolesResponse
+	(*DeleteRoleResponse)(nil),             // 97: vipkv.v1.DeleteRoleResponse
+	(*AddTokenKeyResponse)(nil),            // 98: vipkv.v1.AddTokenKeyResponse
+	(*ListTokenKeysResponse)(nil),          // 99: vipkv.v1.ListTokenKeysResponse
+	(*RevokeTokenKeyResponse)(nil),         // 100: vipkv.v1.RevokeTokenKeyResponse
+	(*Quota)(nil),                          // 101: vipkv.v1.Quota
+	(*TenantUse)(nil),                      // 102: vipkv.v1.TenantUse
+	(*TopTenantsResponse)(nil),             // 103: vipkv.v1.TopTenantsResponse
+	(*ListTenantUseResponse)(nil),          // 104: vipkv.v1.ListTenantUseResponse
+	(*ListUsageResponse)(nil),              // 105: vipkv.v1.ListUsageResponse
+	(*TopRangesResponse)(nil),              // 106: vipkv.v1.TopRangesResponse
+	(*KeyMapResponse)(nil),                 // 107: vipkv.v1.KeyMapResponse
+	(*CapacityResponse)(nil),               // 108: vipkv.v1.CapacityResponse
+	(*Verification)(nil),                   // 109: vipkv.v1.Verification
+	(*ListEventsResponse)(nil),             // 110: vipkv.v1.ListEventsResponse
+	(*ConfirmRecoveryResponse)(nil),        // 111: vipkv.v1.ConfirmRecoveryResponse
+	(*Decommission)(nil),                   // 112: vipkv.v1.Decommission
+	(*MarkNodeDeadResponse)(nil),           // 113: vipkv.v1.MarkNodeDeadResponse
+	(*TenantPlacement)(nil),                // 114: vipkv.v1.TenantPlacement
+	(*MoveReplicaResponse)(nil),            // 115: vipkv.v1.MoveReplicaResponse
+	(*ListOperatorsResponse)(nil),          // 116: vipkv.v1.ListOperatorsResponse
+	(*Operator)(nil),                       // 117: vipkv.v1.Operator
+	(*Upgrade)(nil),                        // 118: vipkv.v1.Upgrade
+	(*Settings)(nil),                       // 119: vipkv.v1.Settings
 }
 var file_vipkv_v1_admin_proto_depIdxs = []int32{
 	59,  // 0: vipkv.v1.Tenant.phase:type_name -> vipkv.v1.TenantPhase
 	6,   // 1: vipkv.v1.Tenant.deletion:type_name -> vipkv.v1.Deletion
-	3,   // 2: vipkv.v1.CreateTenantResponse.tenant:type_name -> vipkv.v1.Tenant
-	3,   // 3: vipkv.v1.ListTenantsResponse.tenants:type_name -> vipkv.v1.Tenant
-	12,  // 4: vipkv.v1.CreateCredentialResponse.info:type_name -> vipkv.v1.Credential
-	12,  // 5: vipkv.v1.ListCredentialsResponse.credentials:type_name -> vipkv.v1.Credential
-	0,   // 6: vipkv.v1.RootKeyInfo.state:type_name -> vipkv.v1.RootKeyState
-	26,  // 7: vipkv.v1.ListRootKeysResponse.keys:type_name -> vipkv.v1.RootKeyInfo
-	57,  // 8: vipkv.v1.Node.locality:type_name -> vipkv.v1.Node.LocalityEntry
-	1,   // 9: vipkv.v1.Node.state:type_name -> vipkv.v1.NodeState
-	58,  // 10: vipkv.v1.Node.pins:type_name -> vipkv.v1.Node.PinsEntry
-	31,  // 11: vipkv.v1.ListNodesResponse.nodes:type_name -> vipkv.v1.Node
-	2,   // 12: vipkv.v1.ReplicaInfo.role:type_name -> vipkv.v1.ReplicaRole
-	34,  // 13: vipkv.v1.RangeInfo.replicas:type_name -> vipkv.v1.ReplicaInfo
-	35,  // 14: vipkv.v1.ListRangesResponse.ranges:type_name -> vipkv.v1.RangeInfo
-	31,  // 15: vipkv.v1.StatusResponse.nodes:type_name -> vipkv.v1.Node
-	60,  // 16: vipkv.v1.StatusResponse.problem_details:type_name -> vipkv.v1.Problem
-	7,   // 17: vipkv.v1.Admin.CreateTenant:input_type -> vipkv.v1.CreateTenantRequest
-	9,   // 18: vipkv.v1.Admin.GetTenant:input_type -> vipkv.v1.GetTenantRequest
-	10,  // 19: vipkv.v1.Admin.ListTenants:input_type -> vipkv.v1.ListTenantsRequest
-	13,  // 20: vipkv.v1.Admin.CreateCredential:input_type -> vipkv.v1.CreateCredentialRequest
-	15,  // 21: vipkv.v1.Admin.ListCredentials:input_type -> vipkv.v1.ListCredentialsRequest
-	17,  // 22: vipkv.v1.Admin.RevokeCredential:input_type -> vipkv.v1.RevokeCredentialRequest
-	61,  // 23: vipkv.v1.Admin.CreateLimitedCredential:input_type -> vipkv.v1.CreateLimitedCredentialRequest
-	62,  // 24: vipkv.v1.Admin.SetRole:input_type -> vipkv.v1.SetRoleRequest
-	63,  // 25: vipkv.v1.Admin.GetRole:input_type -> vipkv.v1.GetRoleRequest
-	64,  // 26: vipkv.v1.Admin.ListRoles:input_type -> vipkv.v1.ListRolesRequest
-	65,  // 27: vipkv.v1.Admin.DeleteRole:input_type -> vipkv.v1.DeleteRoleRequest
-	66,  // 28: vipkv.v1.Admin.AddTokenKey:input_type -> vipkv.v1.AddTokenKeyRequest
-	67,  // 29: vipkv.v1.Admin.ListTokenKeys:input_type -> vipkv.v1.ListTokenKeysRequest
-	68,  // 30: vipkv.v1.Admin.RevokeTokenKey:input_type -> vipkv.v1.RevokeTokenKeyRequest
-	4,   // 31: vipkv.v1.Admin.SetTenantRetention:input_type -> vipkv.v1.SetTenantRetentionRequest
-	69,  // 32: vipkv.v1.Admin.SetQuota:input_type -> vipkv.v1.SetQuotaRequest
-	70,  // 33: vipkv.v1.Admin.GetQuota:input_type -> vipkv.v1.GetQuotaRequest
-	71,  // 34: vipkv.v1.Admin.TopTenants:input_type -> vipkv.v1.TopTenantsRequest
-	72,  // 35: vipkv.v1.Admin.ListTenantUse:input_type -> vipkv.v1.ListTenantUseRequest
-	73,  // 36: vipkv.v1.Admin.ListUsage:input_type -> vipkv.v1.ListUsageRequest
-	19,  // 37: vipkv.v1.Admin.SuspendTenant:input_type -> vipkv.v1.SuspendTenantRequest
-	20,  // 38: vipkv.v1.Admin.ResumeTenant:input_type -> vipkv.v1.ResumeTenantRequest
-	21,  // 39: vipkv.v1.Admin.DeleteTenant:input_type -> vipkv.v1.DeleteTenantRequest
-	74,  // 40: vipkv.v1.Admin.SetTenantHistory:input_type -> vipkv.v1.TenantHistory
-	75,  // 41: vipkv.v1.Admin.GetTenantHistory:input_type -> vipkv.v1.GetTenantHistoryRequest
-	27,  // 42: vipkv.v1.Admin.ListRootKeys:input_type -> vipkv.v1.ListRootKeysRequest
-	29,  // 43: vipkv.v1.Admin.ActivateRootKey:input_type -> vipkv.v1.ActivateRootKeyRequest
-	23,  // 44: vipkv.v1.Admin.GetAuthority:input_type -> vipkv.v1.GetAuthorityRequest
-	24,  // 45: vipkv.v1.Admin.ReplaceAuthority:input_type -> vipkv.v1.ReplaceAuthorityRequest
-	25,  // 46: vipkv.v1.Admin.EndAuthority:input_type -> vipkv.v1.EndAuthorityRequest
-	32,  // 47: vipkv.v1.Admin.ListNodes:input_type -> vipkv.v1.ListNodesRequest
-	37,  // 48: vipkv.v1.Admin.ListRanges:input_type -> vipkv.v1.ListRangesRequest
-	76,  // 49: vipkv.v1.Admin.TopRanges:input_type -> vipkv.v1.TopRangesRequest
-	77,  // 50: vipkv.v1.Admin.KeyMap:input_type -> vipkv.v1.KeyMapRequest
-	78,  // 51: vipkv.v1.Admin.Capacity:input_type -> vipkv.v1.CapacityRequest
-	39,  // 52: vipkv.v1.Admin.Status:input_type -> vipkv.v1.StatusRequest
-	41,  // 53: vipkv.v1.Admin.TransferLeader:input_type -> vipkv.v1.TransferLeaderRequest
-	43,  // 54: vipkv.v1.Admin.SplitRange:input_type -> vipkv.v1.SplitRangeRequest
-	45,  // 55: vipkv.v1.Admin.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
-	79,  // 56: vipkv.v1.Admin.VerifyRange:input_type -> vipkv.v1.VerifyRangeRequest
-	80,  // 57: vipkv.v1.Admin.ListEvents:input_type -> vipkv.v1.ListEventsRequest
-	81,  // 58: vipkv.v1.Admin.ConfirmRecovery:input_type -> vipkv.v1.ConfirmRecoveryRequest
-	47,  // 59: vipkv.v1.Admin.CreateJoinToken:input_type -> vipkv.v1.CreateJoinTokenRequest
-	49,  // 60: vipkv.v1.Admin.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
-	51,  // 61: vipkv.v1.Admin.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
-	53,  // 62: vipkv.v1.Admin.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
-	82,  // 63: vipkv.v1.Admin.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
-	83,  // 64: vipkv.v1.Admin.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
-	84,  // 65: vipkv.v1.Admin.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
-	85,  // 66: vipkv.v1.Admin.PlaceTenant:input_type -> vipkv.v1.PlaceTenantRequest
-	86,  // 67: vipkv.v1.Admin.GetTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
-	86,  // 68: vipkv.v1.Admin.ConfirmTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
-	36,  // 69: vipkv.v1.Admin.GetRange:input_type -> vipkv.v1.GetRangeRequest
-	87,  // 70: vipkv.v1.Admin.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
-	88,  // 71: vipkv.v1.Admin.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
-	89,  // 72: vipkv.v1.Admin.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
-	90,  // 73: vipkv.v1.Admin.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
-	91,  // 74: vipkv.v1.Admin.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
-	92,  // 75: vipkv.v1.Admin.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
-	93,  // 76: vipkv.v1.Admin.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
-	55,  // 77: vipkv.v1.Admin.Profile:input_type -> vipkv.v1.ProfileRequest
-	8,   // 78: vipkv.v1.Admin.CreateTenant:output_type -> vipkv.v1.CreateTenantResponse
-	3,   // 79: vipkv.v1.Admin.GetTenant:output_type -> vipkv.v1.Tenant
-	11,  // 80: vipkv.v1.Admin.ListTenants:output_type -> vipkv.v1.ListTenantsResponse
-	14,  // 81: vipkv.v1.Admin.CreateCredential:output_type -> vipkv.v1.CreateCredentialResponse
-	16,  // 82: vipkv.v1.Admin.ListCredentials:output_type -> vipkv.v1.ListCredentialsResponse
-	18,  // 83: vipkv.v1.Admin.RevokeCredential:output_type -> vipkv.v1.RevokeCredentialResponse
-	14,  // 84: vipkv.v1.Admin.CreateLimitedCredential:output_type -> vipkv.v1.CreateCredentialResponse
-	94,  // 85: vipkv.v1.Admin.SetRole:output_type -> vipkv.v1.Role
-	94,  // 86: vipkv.v1.Admin.GetRole:output_type -> vipkv.v1.Role
-	95,  // 87: vipkv.v1.Admin.ListRoles:output_type -> vipkv.v1.ListRolesResponse
-	96,  // 88: vipkv.v1.Admin.DeleteRole:output_type -> vipkv.v1.DeleteRoleResponse
-	97,  // 89: vipkv.v1.Admin.AddTokenKey:output_type -> vipkv.v1.AddTokenKeyResponse
-	98,  // 90: vipkv.v1.Admin.ListTokenKeys:output_type -> vipkv.v1.ListTokenKeysResponse
-	99,  // 91: vipkv.v1.Admin.RevokeTokenKey:output_type -> vipkv.v1.RevokeTokenKeyResponse
-	5,   // 92: vipkv.v1.Admin.SetTenantRetention:output_type -> vipkv.v1.SetTenantRetentionResponse
-	100, // 93: vipkv.v1.Admin.SetQuota:output_type -> vipkv.v1.Quota
-	101, // 94: vipkv.v1.Admin.GetQuota:output_type -> vipkv.v1.TenantUse
-	102, // 95: vipkv.v1.Admin.TopTenants:output_type -> vipkv.v1.TopTenantsResponse
-	103, // 96: vipkv.v1.Admin.ListTenantUse:output_type -> vipkv.v1.ListTenantUseResponse
-	104, // 97: vipkv.v1.Admin.ListUsage:output_type -> vipkv.v1.ListUsageResponse
-	3,   // 98: vipkv.v1.Admin.SuspendTenant:output_type -> vipkv.v1.Tenant
-	3,   // 99: vipkv.v1.Admin.ResumeTenant:output_type -> vipkv.v1.Tenant
-	3,   // 100: vipkv.v1.Admin.DeleteTenant:output_type -> vipkv.v1.Tenant
-	74,  // 101: vipkv.v1.Admin.SetTenantHistory:output_type -> vipkv.v1.TenantHistory
-	74,  // 102: vipkv.v1.Admin.GetTenantHistory:output_type -> vipkv.v1.TenantHistory
-	28,  // 103: vipkv.v1.Admin.ListRootKeys:output_type -> vipkv.v1.ListRootKeysResponse
-	30,  // 104: vipkv.v1.Admin.ActivateRootKey:output_type -> vipkv.v1.ActivateRootKeyResponse
-	22,  // 105: vipkv.v1.Admin.GetAuthority:output_type -> vipkv.v1.Authority
-	22,  // 106: vipkv.v1.Admin.ReplaceAuthority:output_type -> vipkv.v1.Authority
-	22,  // 107: vipkv.v1.Admin.EndAuthority:output_type -> vipkv.v1.Authority
-	33,  // 108: vipkv.v1.Admin.ListNodes:output_type -> vipkv.v1.ListNodesResponse
-	38,  // 109: vipkv.v1.Admin.ListRanges:output_type -> vipkv.v1.ListRangesResponse
-	105, // 110: vipkv.v1.Admin.TopRanges:output_type -> vipkv.v1.TopRangesResponse
-	106, // 111: vipkv.v1.Admin.KeyMap:output_type -> vipkv.v1.KeyMapResponse
-	107, // 112: vipkv.v1.Admin.Capacity:output_type -> vipkv.v1.CapacityResponse
-	40,  // 113: vipkv.v1.Admin.Status:output_type -> vipkv.v1.StatusResponse
-	42,  // 114: vipkv.v1.Admin.TransferLeader:output_type -> vipkv.v1.TransferLeaderResponse
-	44,  // 115: vipkv.v1.Admin.SplitRange:output_type -> vipkv.v1.SplitRangeResponse
-	46,  // 116: vipkv.v1.Admin.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
-	108, // 117: vipkv.v1.Admin.VerifyRange:output_type -> vipkv.v1.Verification
-	109, // 118: vipkv.v1.Admin.ListEvents:output_type -> vipkv.v1.ListEventsResponse
-	110, // 119: vipkv.v1.Admin.ConfirmRecovery:output_type -> vipkv.v1.ConfirmRecoveryResponse
-	48,  // 120: vipkv.v1.Admin.CreateJoinToken:output_type -> vipkv.v1.CreateJoinTokenResponse
-	50,  // 121: vipkv.v1.Admin.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	52,  // 122: vipkv.v1.Admin.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	54,  // 123: vipkv.v1.Admin.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	111, // 124: vipkv.v1.Admin.DecommissionNode:output_type -> vipkv.v1.Decommission
-	111, // 125: vipkv.v1.Admin.GetDecommission:output_type -> vipkv.v1.Decommission
-	112, // 126: vipkv.v1.Admin.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
-	113, // 127: vipkv.v1.Admin.PlaceTenant:output_type -> vipkv.v1.TenantPlacement
-	113, // 128: vipkv.v1.Admin.GetTenantPlacement:output_type -> vipkv.v1.TenantPlacement
-	113, // 129: vipkv.v1.Admin.ConfirmTenantPlacement:output_type -> vipkv.v1.TenantPlacement
-	35,  // 130: vipkv.v1.Admin.GetRange:output_type -> vipkv.v1.RangeInfo
-	114, // 131: vipkv.v1.Admin.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
-	115, // 132: vipkv.v1.Admin.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
-	116, // 133: vipkv.v1.Admin.CancelOperator:output_type -> vipkv.v1.Operator
-	117, // 134: vipkv.v1.Admin.UpgradeStatus:output_type -> vipkv.v1.Upgrade
-	117, // 135: vipkv.v1.Admin.FinishUpgrade:output_type -> vipkv.v1.Upgrade
-	118, // 136: vipkv.v1.Admin.ListSettings:output_type -> vipkv.v1.Settings
-	118, // 137: vipkv.v1.Admin.ChangeSettings:output_type -> vipkv.v1.Settings
-	56,  // 138: vipkv.v1.Admin.Profile:output_type -> vipkv.v1.ProfileResponse
-	78,  // [78:139] is the sub-list for method output_type
-	17,  // [17:78] is the sub-list for method input_type
-	17,  // [17:17] is the sub-list for extension type_name
-	17,  // [17:17] is the sub-list for extension extendee
-	0,   // [0:17] is the sub-list for field type_name
+	60,  // 2: vipkv.v1.Tenant.origin:type_name -> vipkv.v1.TenantOrigin
+	3,   // 3: vipkv.v1.CreateTenantResponse.tenant:type_name -> vipkv.v1.Tenant
+	3,   // 4: vipkv.v1.ListTenantsResponse.tenants:type_name -> vipkv.v1.Tenant
+	12,  // 5: vipkv.v1.CreateCredentialResponse.info:type_name -> vipkv.v1.Credential
+	12,  // 6: vipkv.v1.ListCredentialsResponse.credentials:type_name -> vipkv.v1.Credential
+	0,   // 7: vipkv.v1.RootKeyInfo.state:type_name -> vipkv.v1.RootKeyState
+	26,  // 8: vipkv.v1.ListRootKeysResponse.keys:type_name -> vipkv.v1.RootKeyInfo
+	57,  // 9: vipkv.v1.Node.locality:type_name -> vipkv.v1.Node.LocalityEntry
+	1,   // 10: vipkv.v1.Node.state:type_name -> vipkv.v1.NodeState
+	58,  // 11: vipkv.v1.Node.pins:type_name -> vipkv.v1.Node.PinsEntry
+	31,  // 12: vipkv.v1.ListNodesResponse.nodes:type_name -> vipkv.v1.Node
+	2,   // 13: vipkv.v1.ReplicaInfo.role:type_name -> vipkv.v1.ReplicaRole
+	34,  // 14: vipkv.v1.RangeInfo.replicas:type_name -> vipkv.v1.ReplicaInfo
+	35,  // 15: vipkv.v1.ListRangesResponse.ranges:type_name -> vipkv.v1.RangeInfo
+	31,  // 16: vipkv.v1.StatusResponse.nodes:type_name -> vipkv.v1.Node
+	61,  // 17: vipkv.v1.StatusResponse.problem_details:type_name -> vipkv.v1.Problem
+	7,   // 18: vipkv.v1.Admin.CreateTenant:input_type -> vipkv.v1.CreateTenantRequest
+	9,   // 19: vipkv.v1.Admin.GetTenant:input_type -> vipkv.v1.GetTenantRequest
+	10,  // 20: vipkv.v1.Admin.ListTenants:input_type -> vipkv.v1.ListTenantsRequest
+	13,  // 21: vipkv.v1.Admin.CreateCredential:input_type -> vipkv.v1.CreateCredentialRequest
+	15,  // 22: vipkv.v1.Admin.ListCredentials:input_type -> vipkv.v1.ListCredentialsRequest
+	17,  // 23: vipkv.v1.Admin.RevokeCredential:input_type -> vipkv.v1.RevokeCredentialRequest
+	62,  // 24: vipkv.v1.Admin.CreateLimitedCredential:input_type -> vipkv.v1.CreateLimitedCredentialRequest
+	63,  // 25: vipkv.v1.Admin.SetRole:input_type -> vipkv.v1.SetRoleRequest
+	64,  // 26: vipkv.v1.Admin.GetRole:input_type -> vipkv.v1.GetRoleRequest
+	65,  // 27: vipkv.v1.Admin.ListRoles:input_type -> vipkv.v1.ListRolesRequest
+	66,  // 28: vipkv.v1.Admin.DeleteRole:input_type -> vipkv.v1.DeleteRoleRequest
+	67,  // 29: vipkv.v1.Admin.AddTokenKey:input_type -> vipkv.v1.AddTokenKeyRequest
+	68,  // 30: vipkv.v1.Admin.ListTokenKeys:input_type -> vipkv.v1.ListTokenKeysRequest
+	69,  // 31: vipkv.v1.Admin.RevokeTokenKey:input_type -> vipkv.v1.RevokeTokenKeyRequest
+	4,   // 32: vipkv.v1.Admin.SetTenantRetention:input_type -> vipkv.v1.SetTenantRetentionRequest
+	70,  // 33: vipkv.v1.Admin.SetQuota:input_type -> vipkv.v1.SetQuotaRequest
+	71,  // 34: vipkv.v1.Admin.GetQuota:input_type -> vipkv.v1.GetQuotaRequest
+	72,  // 35: vipkv.v1.Admin.TopTenants:input_type -> vipkv.v1.TopTenantsRequest
+	73,  // 36: vipkv.v1.Admin.ListTenantUse:input_type -> vipkv.v1.ListTenantUseRequest
+	74,  // 37: vipkv.v1.Admin.ListUsage:input_type -> vipkv.v1.ListUsageRequest
+	19,  // 38: vipkv.v1.Admin.SuspendTenant:input_type -> vipkv.v1.SuspendTenantRequest
+	20,  // 39: vipkv.v1.Admin.ResumeTenant:input_type -> vipkv.v1.ResumeTenantRequest
+	21,  // 40: vipkv.v1.Admin.DeleteTenant:input_type -> vipkv.v1.DeleteTenantRequest
+	75,  // 41: vipkv.v1.Admin.SetTenantHistory:input_type -> vipkv.v1.TenantHistory
+	76,  // 42: vipkv.v1.Admin.GetTenantHistory:input_type -> vipkv.v1.GetTenantHistoryRequest
+	27,  // 43: vipkv.v1.Admin.ListRootKeys:input_type -> vipkv.v1.ListRootKeysRequest
+	29,  // 44: vipkv.v1.Admin.ActivateRootKey:input_type -> vipkv.v1.ActivateRootKeyRequest
+	23,  // 45: vipkv.v1.Admin.GetAuthority:input_type -> vipkv.v1.GetAuthorityRequest
+	24,  // 46: vipkv.v1.Admin.ReplaceAuthority:input_type -> vipkv.v1.ReplaceAuthorityRequest
+	25,  // 47: vipkv.v1.Admin.EndAuthority:input_type -> vipkv.v1.EndAuthorityRequest
+	32,  // 48: vipkv.v1.Admin.ListNodes:input_type -> vipkv.v1.ListNodesRequest
+	37,  // 49: vipkv.v1.Admin.ListRanges:input_type -> vipkv.v1.ListRangesRequest
+	77,  // 50: vipkv.v1.Admin.TopRanges:input_type -> vipkv.v1.TopRangesRequest
+	78,  // 51: vipkv.v1.Admin.KeyMap:input_type -> vipkv.v1.KeyMapRequest
+	79,  // 52: vipkv.v1.Admin.Capacity:input_type -> vipkv.v1.CapacityRequest
+	39,  // 53: vipkv.v1.Admin.Status:input_type -> vipkv.v1.StatusRequest
+	41,  // 54: vipkv.v1.Admin.TransferLeader:input_type -> vipkv.v1.TransferLeaderRequest
+	43,  // 55: vipkv.v1.Admin.SplitRange:input_type -> vipkv.v1.SplitRangeRequest
+	45,  // 56: vipkv.v1.Admin.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
+	80,  // 57: vipkv.v1.Admin.VerifyRange:input_type -> vipkv.v1.VerifyRangeRequest
+	81,  // 58: vipkv.v1.Admin.ListEvents:input_type -> vipkv.v1.ListEventsRequest
+	82,  // 59: vipkv.v1.Admin.ConfirmRecovery:input_type -> vipkv.v1.ConfirmRecoveryRequest
+	47,  // 60: vipkv.v1.Admin.CreateJoinToken:input_type -> vipkv.v1.CreateJoinTokenRequest
+	49,  // 61: vipkv.v1.Admin.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
+	51,  // 62: vipkv.v1.Admin.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
+	53,  // 63: vipkv.v1.Admin.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
+	83,  // 64: vipkv.v1.Admin.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
+	84,  // 65: vipkv.v1.Admin.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
+	85,  // 66: vipkv.v1.Admin.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
+	86,  // 67: vipkv.v1.Admin.PlaceTenant:input_type -> vipkv.v1.PlaceTenantRequest
+	87,  // 68: vipkv.v1.Admin.GetTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
+	87,  // 69: vipkv.v1.Admin.ConfirmTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
+	36,  // 70: vipkv.v1.Admin.GetRange:input_type -> vipkv.v1.GetRangeRequest
+	88,  // 71: vipkv.v1.Admin.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
+	89,  // 72: vipkv.v1.Admin.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
+	90,  // 73: vipkv.v1.Admin.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
+	91,  // 74: vipkv.v1.Admin.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
+	92,  // 75: vipkv.v1.Admin.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
+	93,  // 76: vipkv.v1.Admin.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
+	94,  // 77: vipkv.v1.Admin.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
+	55,  // 78: vipkv.v1.Admin.Profile:input_type -> vipkv.v1.ProfileRequest
+	8,   // 79: vipkv.v1.Admin.CreateTenant:output_type -> vipkv.v1.CreateTenantResponse
+	3,   // 80: vipkv.v1.Admin.GetTenant:output_type -> vipkv.v1.Tenant
+	11,  // 81: vipkv.v1.Admin.ListTenants:output_type -> vipkv.v1.ListTenantsResponse
+	14,  // 82: vipkv.v1.Admin.CreateCredential:output_type -> vipkv.v1.CreateCredentialResponse
+	16,  // 83: vipkv.v1.Admin.ListCredentials:output_type -> vipkv.v1.ListCredentialsResponse
+	18,  // 84: vipkv.v1.Admin.RevokeCredential:output_type -> vipkv.v1.RevokeCredentialResponse
+	14,  // 85: vipkv.v1.Admin.CreateLimitedCredential:output_type -> vipkv.v1.CreateCredentialResponse
+	95,  // 86: vipkv.v1.Admin.SetRole:output_type -> vipkv.v1.Role
+	95,  // 87: vipkv.v1.Admin.GetRole:output_type -> vipkv.v1.Role
+	96,  // 88: vipkv.v1.Admin.ListRoles:output_type -> vipkv.v1.ListRolesResponse
+	97,  // 89: vipkv.v1.Admin.DeleteRole:output_type -> vipkv.v1.DeleteRoleResponse
+	98,  // 90: vipkv.v1.Admin.AddTokenKey:output_type -> vipkv.v1.AddTokenKeyResponse
+	99,  // 91: vipkv.v1.Admin.ListTokenKeys:output_type -> vipkv.v1.ListTokenKeysResponse
+	100, // 92: vipkv.v1.Admin.RevokeTokenKey:output_type -> vipkv.v1.RevokeTokenKeyResponse
+	5,   // 93: vipkv.v1.Admin.SetTenantRetention:output_type -> vipkv.v1.SetTenantRetentionResponse
+	101, // 94: vipkv.v1.Admin.SetQuota:output_type -> vipkv.v1.Quota
+	102, // 95: vipkv.v1.Admin.GetQuota:output_type -> vipkv.v1.TenantUse
+	103, // 96: vipkv.v1.Admin.TopTenants:output_type -> vipkv.v1.TopTenantsResponse
+	104, // 97: vipkv.v1.Admin.ListTenantUse:output_type -> vipkv.v1.ListTenantUseResponse
+	105, // 98: vipkv.v1.Admin.ListUsage:output_type -> vipkv.v1.ListUsageResponse
+	3,   // 99: vipkv.v1.Admin.SuspendTenant:output_type -> vipkv.v1.Tenant
+	3,   // 100: vipkv.v1.Admin.ResumeTenant:output_type -> vipkv.v1.Tenant
+	3,   // 101: vipkv.v1.Admin.DeleteTenant:output_type -> vipkv.v1.Tenant
+	75,  // 102: vipkv.v1.Admin.SetTenantHistory:output_type -> vipkv.v1.TenantHistory
+	75,  // 103: vipkv.v1.Admin.GetTenantHistory:output_type -> vipkv.v1.TenantHistory
+	28,  // 104: vipkv.v1.Admin.ListRootKeys:output_type -> vipkv.v1.ListRootKeysResponse
+	30,  // 105: vipkv.v1.Admin.ActivateRootKey:output_type -> vipkv.v1.ActivateRootKeyResponse
+	22,  // 106: vipkv.v1.Admin.GetAuthority:output_type -> vipkv.v1.Authority
+	22,  // 107: vipkv.v1.Admin.ReplaceAuthority:output_type -> vipkv.v1.Authority
+	22,  // 108: vipkv.v1.Admin.EndAuthority:output_type -> vipkv.v1.Authority
+	33,  // 109: vipkv.v1.Admin.ListNodes:output_type -> vipkv.v1.ListNodesResponse
+	38,  // 110: vipkv.v1.Admin.ListRanges:output_type -> vipkv.v1.ListRangesResponse
+	106, // 111: vipkv.v1.Admin.TopRanges:output_type -> vipkv.v1.TopRangesResponse
+	107, // 112: vipkv.v1.Admin.KeyMap:output_type -> vipkv.v1.KeyMapResponse
+	108, // 113: vipkv.v1.Admin.Capacity:output_type -> vipkv.v1.CapacityResponse
+	40,  // 114: vipkv.v1.Admin.Status:output_type -> vipkv.v1.StatusResponse
+	42,  // 115: vipkv.v1.Admin.TransferLeader:output_type -> vipkv.v1.TransferLeaderResponse
+	44,  // 116: vipkv.v1.Admin.SplitRange:output_type -> vipkv.v1.SplitRangeResponse
+	46,  // 117: vipkv.v1.Admin.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
+	109, // 118: vipkv.v1.Admin.VerifyRange:output_type -> vipkv.v1.Verification
+	110, // 119: vipkv.v1.Admin.ListEvents:output_type -> vipkv.v1.ListEventsResponse
+	111, // 120: vipkv.v1.Admin.ConfirmRecovery:output_type -> vipkv.v1.ConfirmRecoveryResponse
+	48,  // 121: vipkv.v1.Admin.CreateJoinToken:output_type -> vipkv.v1.CreateJoinTokenResponse
+	50,  // 122: vipkv.v1.Admin.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	52,  // 123: vipkv.v1.Admin.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	54,  // 124: vipkv.v1.Admin.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	112, // 125: vipkv.v1.Admin.DecommissionNode:output_type -> vipkv.v1.Decommission
+	112, // 126: vipkv.v1.Admin.GetDecommission:output_type -> vipkv.v1.Decommission
+	113, // 127: vipkv.v1.Admin.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
+	114, // 128: vipkv.v1.Admin.PlaceTenant:output_type -> vipkv.v1.TenantPlacement
+	114, // 129: vipkv.v1.Admin.GetTenantPlacement:output_type -> vipkv.v1.TenantPlacement
+	114, // 130: vipkv.v1.Admin.ConfirmTenantPlacement:output_type -> vipkv.v1.TenantPlacement
+	35,  // 131: vipkv.v1.Admin.GetRange:output_type -> vipkv.v1.RangeInfo
+	115, // 132: vipkv.v1.Admin.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
+	116, // 133: vipkv.v1.Admin.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
+	117, // 134: vipkv.v1.Admin.CancelOperator:output_type -> vipkv.v1.Operator
+	118, // 135: vipkv.v1.Admin.UpgradeStatus:output_type -> vipkv.v1.Upgrade
+	118, // 136: vipkv.v1.Admin.FinishUpgrade:output_type -> vipkv.v1.Upgrade
+	119, // 137: vipkv.v1.Admin.ListSettings:output_type -> vipkv.v1.Settings
+	119, // 138: vipkv.v1.Admin.ChangeSettings:output_type -> vipkv.v1.Settings
+	56,  // 139: vipkv.v1.Admin.Profile:output_type -> vipkv.v1.ProfileResponse
+	79,  // [79:140] is the sub-list for method output_type
+	18,  // [18:79] is the sub-list for method input_type
+	18,  // [18:18] is the sub-list for extension type_name
+	18,  // [18:18] is the sub-list for extension extendee
+	0,   // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_admin_proto_init() }
@@ -3822,6 +3833,7 @@ func file_vipkv_v1_admin_proto_init() {
 	file_vipkv_v1_events_proto_init()
 	file_vipkv_v1_load_proto_init()
 	file_vipkv_v1_overview_proto_init()
+	file_vipkv_v1_origin_proto_init()
 	file_vipkv_v1_permissions_proto_init()
 	file_vipkv_v1_quotas_proto_init()
 	file_vipkv_v1_placement_proto_init()

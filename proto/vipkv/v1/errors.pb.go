@@ -29,6 +29,7 @@ const (
 	TenantPhase_TENANT_PHASE_SUSPENDED   TenantPhase = 2 // all calls are refused; the data stays
 	TenantPhase_TENANT_PHASE_DELETING    TenantPhase = 3 // final: the keys are deleted, the data is being deleted
 	TenantPhase_TENANT_PHASE_DELETED     TenantPhase = 4 // only in errors: the tenant has no record any more
+	TenantPhase_TENANT_PHASE_RESTORING   TenantPhase = 5 // data is being loaded; all calls are refused
 )
 
 // Enum value maps for TenantPhase.
@@ -39,6 +40,7 @@ var (
 		2: "TENANT_PHASE_SUSPENDED",
 		3: "TENANT_PHASE_DELETING",
 		4: "TENANT_PHASE_DELETED",
+		5: "TENANT_PHASE_RESTORING",
 	}
 	TenantPhase_value = map[string]int32{
 		"TENANT_PHASE_UNSPECIFIED": 0,
@@ -46,6 +48,7 @@ var (
 		"TENANT_PHASE_SUSPENDED":   2,
 		"TENANT_PHASE_DELETING":    3,
 		"TENANT_PHASE_DELETED":     4,
+		"TENANT_PHASE_RESTORING":   5,
 	}
 )
 
@@ -1742,13 +1745,14 @@ const file_vipkv_v1_errors_proto_rawDesc = "" +
 	"\tstore_ids\x18\x01 \x03(\x04R\bstoreIds\"?\n" +
 	"\x0fInvalidArgument\x12\x14\n" +
 	"\x05field\x18\x01 \x01(\tR\x05field\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason*\x95\x01\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason*\xb1\x01\n" +
 	"\vTenantPhase\x12\x1c\n" +
 	"\x18TENANT_PHASE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13TENANT_PHASE_ACTIVE\x10\x01\x12\x1a\n" +
 	"\x16TENANT_PHASE_SUSPENDED\x10\x02\x12\x19\n" +
 	"\x15TENANT_PHASE_DELETING\x10\x03\x12\x18\n" +
-	"\x14TENANT_PHASE_DELETED\x10\x04B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\x14TENANT_PHASE_DELETED\x10\x04\x12\x1a\n" +
+	"\x16TENANT_PHASE_RESTORING\x10\x05B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_errors_proto_rawDescOnce sync.Once

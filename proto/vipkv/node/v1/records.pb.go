@@ -29,9 +29,11 @@ type TenantRecord struct {
 	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Phase         v1.TenantPhase         `protobuf:"varint,3,opt,name=phase,proto3,enum=vipkv.v1.TenantPhase" json:"phase,omitempty"`
 	CreatedMs     int64                  `protobuf:"varint,4,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
-	Keys          *TenantKeys            `protobuf:"bytes,5,opt,name=keys,proto3" json:"keys,omitempty"`                    // not set in the phase DELETING
-	Quota         *v1.Quota              `protobuf:"bytes,6,opt,name=quota,proto3" json:"quota,omitempty"`                  // absent: no limits, and the weight 1
-	KeepMs        int64                  `protobuf:"varint,8,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"` // the default retention of its streams; 0: forever
+	Keys          *TenantKeys            `protobuf:"bytes,5,opt,name=keys,proto3" json:"keys,omitempty"`                                    // not set in the phase DELETING
+	Quota         *v1.Quota              `protobuf:"bytes,6,opt,name=quota,proto3" json:"quota,omitempty"`                                  // absent: no limits, and the weight 1
+	KeepMs        int64                  `protobuf:"varint,8,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"`                 // the default retention of its streams; 0: forever
+	Origin        *v1.TenantOrigin       `protobuf:"bytes,20,opt,name=origin,proto3" json:"origin,omitempty"`                               // absent unless the tenant was restored, cloned or imported
+	HistoryFrom   uint64                 `protobuf:"varint,21,opt,name=history_from,json=historyFrom,proto3" json:"history_from,omitempty"` // when its restore ended, or it replaced another tenant; earlier reads are refused
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -111,6 +113,20 @@ func (x *TenantRecord) GetQuota() *v1.Quota {
 func (x *TenantRecord) GetKeepMs() int64 {
 	if x != nil {
 		return x.KeepMs
+	}
+	return 0
+}
+
+func (x *TenantRecord) GetOrigin() *v1.TenantOrigin {
+	if x != nil {
+		return x.Origin
+	}
+	return nil
+}
+
+func (x *TenantRecord) GetHistoryFrom() uint64 {
+	if x != nil {
+		return x.HistoryFrom
 	}
 	return 0
 }
@@ -1372,7 +1388,7 @@ var File_vipkv_node_v1_records_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_records_proto_rawDesc = "" +
 	"\n" +
-	"\x1bvipkv/node/v1/records.proto\x12\rvipkv.node.v1\x1a\x1dvipkv/node/v1/raftstore.proto\x1a\x18vipkv/node/v1/node.proto\x1a\x15vipkv/v1/errors.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x15vipkv/v1/quotas.proto\"\xed\x01\n" +
+	"\x1bvipkv/node/v1/records.proto\x12\rvipkv.node.v1\x1a\x1dvipkv/node/v1/raftstore.proto\x1a\x18vipkv/node/v1/node.proto\x1a\x15vipkv/v1/errors.proto\x1a\x15vipkv/v1/origin.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x15vipkv/v1/quotas.proto\"\xc0\x02\n" +
 	"\fTenantRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12+\n" +
@@ -1381,7 +1397,9 @@ const file_vipkv_node_v1_records_proto_rawDesc = "" +
 	"created_ms\x18\x04 \x01(\x03R\tcreatedMs\x12-\n" +
 	"\x04keys\x18\x05 \x01(\v2\x19.vipkv.node.v1.TenantKeysR\x04keys\x12%\n" +
 	"\x05quota\x18\x06 \x01(\v2\x0f.vipkv.v1.QuotaR\x05quota\x12\x17\n" +
-	"\akeep_ms\x18\b \x01(\x03R\x06keepMs\"\x84\x01\n" +
+	"\akeep_ms\x18\b \x01(\x03R\x06keepMs\x12.\n" +
+	"\x06origin\x18\x14 \x01(\v2\x16.vipkv.v1.TenantOriginR\x06origin\x12!\n" +
+	"\fhistory_from\x18\x15 \x01(\x04R\vhistoryFrom\"\x84\x01\n" +
 	"\x0eDeletionRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12%\n" +
 	"\x0ekeys_destroyed\x18\x02 \x01(\bR\rkeysDestroyed\x12\x12\n" +
@@ -1520,29 +1538,31 @@ var file_vipkv_node_v1_records_proto_goTypes = []any{
 	(*RevisionRecord_Change)(nil),   // 19: vipkv.node.v1.RevisionRecord.Change
 	(v1.TenantPhase)(0),             // 20: vipkv.v1.TenantPhase
 	(*v1.Quota)(nil),                // 21: vipkv.v1.Quota
-	(*v1.TokenKey)(nil),             // 22: vipkv.v1.TokenKey
-	(*NodeInfo)(nil),                // 23: vipkv.node.v1.NodeInfo
-	(*Descriptor)(nil),              // 24: vipkv.node.v1.Descriptor
-	(*MemberState)(nil),             // 25: vipkv.node.v1.MemberState
+	(*v1.TenantOrigin)(nil),         // 22: vipkv.v1.TenantOrigin
+	(*v1.TokenKey)(nil),             // 23: vipkv.v1.TokenKey
+	(*NodeInfo)(nil),                // 24: vipkv.node.v1.NodeInfo
+	(*Descriptor)(nil),              // 25: vipkv.node.v1.Descriptor
+	(*MemberState)(nil),             // 26: vipkv.node.v1.MemberState
 }
 var file_vipkv_node_v1_records_proto_depIdxs = []int32{
 	20, // 0: vipkv.node.v1.TenantRecord.phase:type_name -> vipkv.v1.TenantPhase
 	2,  // 1: vipkv.node.v1.TenantRecord.keys:type_name -> vipkv.node.v1.TenantKeys
 	21, // 2: vipkv.node.v1.TenantRecord.quota:type_name -> vipkv.v1.Quota
-	4,  // 3: vipkv.node.v1.TenantKeys.keks:type_name -> vipkv.node.v1.WrappedKek
-	5,  // 4: vipkv.node.v1.TenantKeys.deks:type_name -> vipkv.node.v1.WrappedDek
-	3,  // 5: vipkv.node.v1.TenantKeys.former:type_name -> vipkv.node.v1.FormerHolder
-	22, // 6: vipkv.node.v1.TokenKeyRecord.key:type_name -> vipkv.v1.TokenKey
-	19, // 7: vipkv.node.v1.RevisionRecord.changes:type_name -> vipkv.node.v1.RevisionRecord.Change
-	23, // 8: vipkv.node.v1.NodeRecord.node:type_name -> vipkv.node.v1.NodeInfo
-	24, // 9: vipkv.node.v1.RangeRecord.desc:type_name -> vipkv.node.v1.Descriptor
-	23, // 10: vipkv.node.v1.AddressBook.nodes:type_name -> vipkv.node.v1.NodeInfo
-	25, // 11: vipkv.node.v1.AddressBook.members:type_name -> vipkv.node.v1.MemberState
-	12, // [12:12] is the sub-list for method output_type
-	12, // [12:12] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	22, // 3: vipkv.node.v1.TenantRecord.origin:type_name -> vipkv.v1.TenantOrigin
+	4,  // 4: vipkv.node.v1.TenantKeys.keks:type_name -> vipkv.node.v1.WrappedKek
+	5,  // 5: vipkv.node.v1.TenantKeys.deks:type_name -> vipkv.node.v1.WrappedDek
+	3,  // 6: vipkv.node.v1.TenantKeys.former:type_name -> vipkv.node.v1.FormerHolder
+	23, // 7: vipkv.node.v1.TokenKeyRecord.key:type_name -> vipkv.v1.TokenKey
+	19, // 8: vipkv.node.v1.RevisionRecord.changes:type_name -> vipkv.node.v1.RevisionRecord.Change
+	24, // 9: vipkv.node.v1.NodeRecord.node:type_name -> vipkv.node.v1.NodeInfo
+	25, // 10: vipkv.node.v1.RangeRecord.desc:type_name -> vipkv.node.v1.Descriptor
+	24, // 11: vipkv.node.v1.AddressBook.nodes:type_name -> vipkv.node.v1.NodeInfo
+	26, // 12: vipkv.node.v1.AddressBook.members:type_name -> vipkv.node.v1.MemberState
+	13, // [13:13] is the sub-list for method output_type
+	13, // [13:13] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_records_proto_init() }

@@ -1,0 +1,60 @@
+package client
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/grpc"
+
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// callRestore is callAdmin for the service Restore. All its methods can be repeated.
+func callRestore[Request, Answer any](
+	ctx context.Context, a *Admin,
+	method func(vipkvpb.RestoreClient, context.Context, Request, ...grpc.CallOption) (Answer, error),
+	req Request, op call,
+) (res Answer, err error) {
+	op.writes = true
+	op.invoke = func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
+		res, err = method(vipkvpb.NewRestoreClient(conn), ctx, req, opts...)
+		return err
+	}
+	err = a.c.do(ctx, op)
+	return res, err
+}
+
+// BeginRestore makes a tenant that takes rows from Load, and serves nobody until FinishRestore. If the name belongs to
+// a tenant with the same origin, it returns that tenant.
+func (a *Admin) BeginRestore(ctx context.Context, req *vipkvpb.BeginRestoreRequest) (*vipkvpb.Tenant, error) {
+	return callRestore(ctx, a, vipkvpb.RestoreClient.BeginRestore, req, call{name: "begin a restore"})
+}
+
+// Load writes rows into a tenant from BeginRestore, and returns how many of them were new.
+func (a *Admin) Load(ctx context.Context, req *vipkvpb.LoadRequest) (written int, err error) {
+	res, err := callRestore(ctx, a, vipkvpb.RestoreClient.Load, req, call{name: "load rows", extraTime: 20 * time.Second})
+	return int(res.GetWritten()), err
+}
+
+// FinishRestore makes a tenant from BeginRestore active. It has no credential until CreateCredential makes one.
+func (a *Admin) FinishRestore(ctx context.Context, t *vipkvpb.Tenant) (*vipkvpb.Tenant, error) {
+	return callRestore(ctx, a, vipkvpb.RestoreClient.FinishRestore,
+		&vipkvpb.FinishRestoreRequest{Name: t.GetName(), Id: t.GetId()}, call{name: "finish a restore"})
+}
+
+// ReplaceTenant gives the name, credentials, token keys, roles and quota of a tenant to the tenant by, and the reverse.
+// The replaced tenant stays suspended. Its calls are refused for 5 seconds before the swap, or for 30 if a node is
+// silent.
+func (a *Admin) ReplaceTenant(ctx context.Context, name, by string) (*vipkvpb.ReplaceTenantResponse, error) {
+	old, err := a.GetTenant(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	successor, err := a.GetTenant(ctx, by)
+	if err != nil {
+		return nil, err
+	}
+	return callRestore(ctx, a, vipkvpb.RestoreClient.ReplaceTenant,
+		&vipkvpb.ReplaceTenantRequest{Name: name, Id: old.Id, By: by, ById: successor.Id},
+		call{name: "replace a tenant", extraTime: 40 * time.Second})
+}

@@ -1,0 +1,213 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/vipkv/vipkv/kv/tenant"
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/proto/wait"
+	"github.com/vipkv/vipkv/txn/mvcc"
+)
+
+// Restores serves vipkv.v1.Restore.
+type Restores struct {
+	vipkvpb.UnimplementedRestoreServer
+	Admin *Admin
+	// Now returns a fresh timestamp.
+	Now func(context.Context) (proto.Timestamp, error)
+}
+
+func (r *Restores) now(ctx context.Context) (proto.Timestamp, error) {
+	now, err := r.Now(ctx)
+	if err != nil {
+		return 0, status.Errorf(codes.Unavailable, "take a timestamp: %v", err)
+	}
+	return now, nil
+}
+
+// BeginRestore implements vipkvpb.RestoreServer.
+func (r *Restores) BeginRestore(ctx context.Context, req *vipkvpb.BeginRestoreRequest) (*vipkvpb.Tenant, error) {
+	now, err := r.now(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if at := proto.Timestamp(req.Origin.GetAt()); at > now {
+		return nil, status.Errorf(codes.FailedPrecondition, "the moment lies ahead of this cluster's time: "+
+			"check the clocks, or wait %d s", (at.Physical()-now.Physical())/1000+1)
+	}
+	record, err := r.Admin.Registry.BeginRestore(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	return r.Admin.describe(ctx, record)
+}
+
+// Load implements vipkvpb.RestoreServer.
+func (r *Restores) Load(ctx context.Context, req *vipkvpb.LoadRequest) (*vipkvpb.LoadResponse, error) {
+	t, total := proto.TenantID(req.TenantId), &vipkvpb.LoadResponse{}
+	if err := r.Admin.Registry.CheckRestoring(ctx, t); err != nil {
+		return nil, err
+	}
+	for parts := []*vipkvpb.LoadRequest{req}; len(parts) > 0; {
+		cmd, err := mvcc.Parse(mvcc.Request{Tenant: t, Message: parts[0]})
+		if err != nil {
+			return nil, err
+		}
+		resp, err := r.Admin.Router.Send(ctx, cmd)
+		if err == nil {
+			total.Written, parts = total.Written+mvcc.AnswerOf[*vipkvpb.LoadResponse](resp).GetWritten(), parts[1:]
+			continue
+		}
+		if !errors.Is(err, mvcc.ErrMultiRange) {
+			return nil, err
+		}
+		first, err := r.Admin.Router.Range(ctx, cmd.Route.Key)
+		if err != nil {
+			return nil, status.Errorf(codes.Unavailable, "find the range of a row: %v", err)
+		}
+		if before, rest := mvcc.CutLoad(t, parts[0], first.End); before != nil && rest != nil { // else they have merged
+			parts = slices.Replace(parts, 0, 1, before, rest)
+		}
+	}
+	return total, nil
+}
+
+// FinishRestore implements vipkvpb.RestoreServer.
+func (r *Restores) FinishRestore(ctx context.Context, req *vipkvpb.FinishRestoreRequest) (*vipkvpb.Tenant, error) {
+	now, err := r.now(ctx)
+	if err != nil {
+		return nil, err
+	}
+	record, err := r.Admin.Registry.FinishRestore(ctx, req.Name, proto.TenantID(req.Id), now)
+	if err != nil {
+		return nil, err
+	}
+	return r.Admin.describe(ctx, record)
+}
+
+// ReplaceTenant implements vipkvpb.RestoreServer.
+func (r *Restores) ReplaceTenant(ctx context.Context, req *vipkvpb.ReplaceTenantRequest) (*vipkvpb.ReplaceTenantResponse, error) {
+	p, err := r.Admin.Registry.CheckReplacement(ctx, req)
+	if err == nil && !p.Done {
+		p, err = r.replace(ctx, req, p)
+	}
+	if err != nil {
+		return nil, err
+	}
+	current, err := r.renamed(ctx, p.By)
+	if err != nil {
+		return nil, err
+	}
+	replaced, err := r.renamed(ctx, p.Old)
+	return &vipkvpb.ReplaceTenantResponse{Current: current, Replaced: replaced}, err
+}
+
+func (r *Restores) replace(ctx context.Context, req *vipkvpb.ReplaceTenantRequest, p *tenant.Replacement) (*tenant.Replacement, error) {
+	if err := r.checkResidency(ctx, p); err != nil {
+		return nil, err
+	}
+	history, err := r.Admin.history(ctx, p.Old.Id, nil)
+	if err == nil && history != 0 {
+		_, err = r.Admin.history(ctx, p.By.Id, &history)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("copy the length of the history: %w", err)
+	}
+	if err := r.Admin.Registry.SuspendForSwap(ctx, req); err != nil {
+		return nil, err
+	}
+	if err := r.awaitRefusal(ctx); err != nil {
+		return nil, err
+	}
+	now, err := r.now(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return r.Admin.Registry.Swap(ctx, req, now)
+}
+
+// checkResidency refuses a replacement that would take a tenant's data out of the nodes that its policy requires.
+func (r *Restores) checkResidency(ctx context.Context, p *tenant.Replacement) error {
+	_, old, err := r.Admin.placementOf(ctx, p.Old.Name)
+	if err != nil {
+		return err
+	}
+	_, by, err := r.Admin.placementOf(ctx, p.By.Name)
+	if err != nil {
+		return err
+	}
+	for label, value := range old.GetPlacement().GetPolicy().GetRequire() {
+		if by.GetPlacement().GetPolicy().GetRequire()[label] != value {
+			return status.Errorf(codes.FailedPrecondition, "tenant %q requires nodes with %s=%s, and %q does not; "+
+				"give both the same policy with `vipkv tenant place`", p.Old.Name, label, value, p.By.Name)
+		}
+	}
+	return nil
+}
+
+const (
+	// refusalDelay is how long a node that reaches the system range may still admit the calls of a suspended tenant.
+	refusalDelay = 5 * time.Second
+	// recentHeartbeatMs is the age up to which a heartbeat shows that a node reaches the system range.
+	recentHeartbeatMs = 2500
+)
+
+// awaitRefusal waits until no node admits the calls of a tenant that has just been suspended. Calls in progress may
+// still end on the old tenant. They began before the replacement, and count as ordered before it.
+func (r *Restores) awaitRefusal(ctx context.Context) error {
+	if err := (wait.Real{}).Sleep(ctx, refusalDelay); err != nil {
+		return err
+	}
+	view, err := r.Admin.Cluster.View(ctx)
+	silent := func(s *internalpb.StoreStatus) bool {
+		return s.State != vipkvpb.NodeState_NODE_STATE_LIVE || s.LastHeartbeatMsAgo > recentHeartbeatMs
+	}
+	if err == nil && !slices.ContainsFunc(view.Stores, silent) {
+		return nil
+	}
+	return wait.Real{}.Sleep(ctx, tenant.DefaultGrace-refusalDelay)
+}
+
+// renamed describes a tenant whose name has changed, and passes the name on to its placement policy.
+func (r *Restores) renamed(ctx context.Context, record *internalpb.TenantRecord) (*vipkvpb.Tenant, error) {
+	placed, err := r.Admin.Planner.PlacementOf(ctx, &internalpb.PlacementOfRequest{Tenant: record.Id})
+	if policy := placed.GetPlacement().GetPolicy(); err == nil && policy != nil {
+		_, err = r.Admin.Planner.PlaceTenant(ctx, &internalpb.PolicyRecord{Tenant: record.Id, Name: record.Name, Policy: policy})
+	}
+	if err != nil {
+		return nil, fmt.Errorf("the tenants are swapped, but the placement policy of %s has its former name: %w", record.Name, err)
+	}
+	return r.Admin.describe(ctx, record)
+}
+
+// checkHistory refuses a command that reads the caller's tenant as it was before its history began. A restored tenant
+// has only the newest version of each key from that time, and a tenant that has replaced another was not the caller's.
+func checkHistory(cmd *mvcc.Command, from uint64) error {
+	at := cmd.ReadAt
+	if commit, ok := cmd.Message.(*vipkvpb.CommitRequest); ok {
+		for _, u := range commit.Unchanged {
+			if u.Since < from {
+				at = u.Since
+			}
+		}
+	}
+	if at == 0 || at >= from {
+		return nil
+	}
+	return &rpcerr.BelowSafePointError{BelowSafePoint: &vipkvpb.BelowSafePoint{At: at, SafePoint: from}}
+}
+
+// errReplaced ends a watch whose credential has passed to another tenant.
+func errReplaced() error {
+	return &rpcerr.GapError{Gap: &vipkvpb.Gap{Reason: "the tenant was replaced; start again without a token"}}
+}

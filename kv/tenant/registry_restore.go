@@ -1,0 +1,117 @@
+package tenant
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	pb "google.golang.org/protobuf/proto"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/version"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+const originBytesMax = 4 << 10
+
+func errRestoring(name string) error {
+	return status.Errorf(codes.FailedPrecondition, "tenant %q is not completely restored; "+
+		"run the same restore again to finish it, or delete the tenant", name)
+}
+
+// BeginRestore makes a tenant in the phase restoring, without a credential. If the name belongs to a tenant with the
+// same origin, BeginRestore returns that tenant. Errors: *version.ClosedError, and those of Create.
+func (r *Registry) BeginRestore(ctx context.Context, req *vipkvpb.BeginRestoreRequest) (*internalpb.TenantRecord, error) {
+	if req.Origin.GetKind() == "" || pb.Size(req.Origin) > originBytesMax {
+		return nil, rpcerr.Invalid("origin", fmt.Sprintf("needs a kind, and may have %d bytes", originBytesMax))
+	}
+	if err := r.cfg.ClusterVersion.Require(version.Restores, "loading data into a new tenant"); err != nil {
+		return nil, err
+	}
+	record, _, err := r.create(ctx, req.Name, req.KeyService, req.Origin)
+	if _, taken := errors.AsType[*AlreadyExistsError](err); !taken {
+		return record, err
+	}
+	record, getErr := r.Get(ctx, req.Name)
+	switch {
+	case getErr != nil:
+		return nil, getErr
+	case record.Phase == deleting:
+		return nil, &DeletingError{Name: req.Name}
+	case pb.Equal(record.Origin, req.Origin):
+		return record, nil
+	case record.Phase == restoring:
+		return nil, status.Errorf(codes.AlreadyExists, "tenant %q is being filled from another source or moment "+
+			"(%s of %q at %d); finish that, delete the tenant, or choose another name",
+			req.Name, record.Origin.GetKind(), record.Origin.GetTenant(), record.Origin.GetAt())
+	}
+	return nil, err
+}
+
+// CheckRestoring returns nil if rows may be loaded into the tenant.
+func (r *Registry) CheckRestoring(ctx context.Context, id proto.TenantID) error {
+	record, err := r.ByID(ctx, id)
+	if err != nil || record.Phase == restoring {
+		return err
+	}
+	return status.Errorf(codes.FailedPrecondition, "tenant %q is %s; rows can be loaded only while a tenant is restoring",
+		record.Name, proto.Word(record.Phase))
+}
+
+// IsRestoring reports whether the tenant is in the phase restoring, or that cannot be ruled out now.
+func (r *Registry) IsRestoring(ctx context.Context, id proto.TenantID) bool {
+	if !r.cfg.ClusterVersion.Open(version.Restores) {
+		return false
+	}
+	record, err := r.ByID(ctx, id)
+	return err != nil || record.Phase == restoring
+}
+
+// FinishRestore makes a restoring tenant active. Its history begins at now, which must be a timestamp from after the
+// last load. For a tenant whose restore has ended, FinishRestore changes nothing.
+func (r *Registry) FinishRestore(
+	ctx context.Context, name string, id proto.TenantID, now proto.Timestamp,
+) (record *internalpb.TenantRecord, err error) {
+	err = retryChange(func() (err error) {
+		var unchanged Condition
+		if record, unchanged, err = r.forChange(ctx, name); err != nil {
+			return err
+		}
+		if proto.TenantID(record.Id) != id {
+			return &NotFoundError{What: fmt.Sprintf("tenant %q with the id %d", name, id)}
+		}
+		if record.Phase != restoring {
+			return nil
+		}
+		record.Phase, record.HistoryFrom = active, uint64(now)
+		m, err := putRecord(unchanged.Key, record)
+		if err != nil {
+			return err
+		}
+		return r.cfg.KV.Commit(ctx, []Condition{unchanged}, []Mutation{m})
+	})
+	return record, err
+}
+
+// retryChange repeats an idempotent change while it loses races, or its outcome is unknown.
+func retryChange(try func() error) error {
+	var ambiguous error // from an earlier attempt, which may have taken effect
+	for range changeAttempts {
+		err := try()
+		switch _, raced := failedCondition(err); {
+		case err == nil:
+			return nil
+		case isAmbiguous(err):
+			ambiguous = err
+		case !raced:
+			return cmp.Or(ambiguous, err)
+		}
+	}
+	return cmp.Or(ambiguous, rpcerr.Throttled("too many calls change the tenant at the same time", time.Second))
+}
