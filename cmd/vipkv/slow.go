@@ -1,0 +1,107 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+const slowHelp = `Shows the tenants' calls that took 200 ms or longer, newest first, with the phases that took
+the most time. Each node keeps its last 1,000 until it restarts. A key is shown as a hash,
+which is the same for all its calls. It needs the admin or a viewer's credential.
+
+  vipkv slow
+  vipkv slow --tenant acme --since 10m
+  vipkv slow --node 2 --at-least 1s --json
+
+To see the phases of a call of your own, add --trace to its command.`
+
+func newSlow(a *app) *cobra.Command {
+	req := &vipkvpb.ListSlowCallsRequest{}
+	var tenant string
+	var limit int
+	var since, atLeast time.Duration
+	c := &cobra.Command{
+		Use: "slow", Short: "Show the last slow calls, and where their time went", Long: slowHelp,
+		Args: argsBetween(0, 0),
+		RunE: func(c *cobra.Command, _ []string) error {
+			if limit < 1 || limit > 1000 {
+				return usagef("50 is the default", "--limit must be between 1 and 1000")
+			}
+			if since < 0 || atLeast < 0 {
+				return usagef("0 means no bound", "--since or --at-least is negative")
+			}
+			req.Limit, req.AtLeastUs = uint32(limit), uint64(atLeast.Microseconds())
+			if since > 0 {
+				req.SinceMs = time.Now().Add(-since).UnixMilli()
+			}
+			cl, err := a.open(c.Context())
+			if err != nil {
+				return err
+			}
+			defer cl.Close()
+			if tenant != "" {
+				t, err := cl.Admin().GetTenant(c.Context(), tenant)
+				if err != nil {
+					return err
+				}
+				req.TenantId = t.Id
+			}
+			resp, err := cl.Admin().SlowCalls(c.Context(), req)
+			if err != nil {
+				return err
+			}
+			return a.printSlow(resp)
+		},
+	}
+	c.Flags().IntVar(&limit, "limit", 50, "how many calls to show, at most 1000")
+	c.Flags().StringVar(&tenant, "tenant", "", "only calls of this tenant")
+	c.Flags().Uint64Var(&req.NodeId, "node", 0, "only calls to this node")
+	c.Flags().DurationVar(&since, "since", 0, "only calls that are at most this old")
+	c.Flags().DurationVar(&atLeast, "at-least", 0, "only calls that took at least this long")
+	return c
+}
+
+func (a *app) printSlow(resp *vipkvpb.ListSlowCallsResponse) error {
+	calls, silent := []object{}, []object{}
+	rows := [][]string{{"TIME", "NODE", "TENANT ID", "OPERATION", "CODE", "TOOK", "RANGE", "KEY HASH", "MOSTLY"}}
+	for _, call := range resp.Calls {
+		calls = append(calls, timedCallJSON(call))
+		rangeID := "-"
+		if call.RangeId != 0 {
+			rangeID = u64(call.RangeId)
+		}
+		rows = append(rows, []string{time.UnixMilli(call.TimeMs).UTC().Format("2006-01-02T15:04:05.000Z"),
+			u64(call.NodeId), u64(uint64(call.TenantId)), call.Operation, call.Code, microsText(call.TotalUs), rangeID,
+			cmp.Or(call.KeyHash, "-"), longestPhases(call)})
+	}
+	for _, n := range resp.Silent {
+		silent = append(silent, object{"node": n.NodeId, "reason": n.Reason})
+		if !a.json {
+			a.note(fmt.Sprintf("the calls of node %d are missing: %s", n.NodeId, n.Reason))
+		}
+	}
+	if len(calls) == 0 && !a.json {
+		a.note(fmt.Sprintf("no call of %d ms or longer matches", resp.ThresholdUs/1000))
+		return nil
+	}
+	return a.resultTable(object{"calls": calls, "silent": silent, "threshold_us": resp.ThresholdUs}, rows)
+}
+
+// longestPhases names the phases that took at least a tenth of the call's time, the longest first.
+func longestPhases(call *vipkvpb.TimedCall) string {
+	var texts []string
+	longestFirst := func(a, b *vipkvpb.CallPhase) int { return cmp.Compare(b.Us, a.Us) }
+	for _, p := range slices.SortedStableFunc(slices.Values(call.Phases), longestFirst) {
+		if p.Us >= call.TotalUs/10 {
+			texts = append(texts, p.Name+" "+microsText(p.Us))
+		}
+	}
+	return cmp.Or(strings.Join(texts, ", "), "not timed")
+}

@@ -1,0 +1,50 @@
+package node
+
+import (
+	"context"
+	"runtime"
+	"strconv"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/grpc"
+
+	"github.com/vipkv/vipkv/kv/monitor"
+	"github.com/vipkv/vipkv/kv/monitor/otlp"
+	"github.com/vipkv/vipkv/proto"
+)
+
+// monitoring holds the node's figures and the exporter of its traces.
+type monitoring struct {
+	server *monitor.Server
+	loops  []func(context.Context) error
+}
+
+// openMonitor sets n.monitor. It starts nothing.
+func (n *Node) openMonitor() error {
+	n.metrics.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "vipkv_build_info",
+		Help: "Always 1. The labels name the node and its build.",
+		ConstLabels: prometheus.Labels{"node": strconv.FormatUint(uint64(n.id.Member.Node), 10),
+			"version": n.cfg.Version, "go": runtime.Version()},
+	}, func() float64 { return 1 }))
+	cfg := monitor.Config{Node: n.id.Member.Node, NowMs: n.member.ClusterMs, Store: n.engine.Metrics,
+		HashSecret: n.keyfile.Pepper(), Registerer: n.metrics}
+	if n.cfg.OTLPEndpoint != "" {
+		exporter, err := otlp.New(otlp.Config{Endpoint: n.cfg.OTLPEndpoint, Node: uint64(cfg.Node),
+			Version: n.cfg.Version, Logger: n.log, Registerer: n.metrics})
+		if err != nil {
+			return err
+		}
+		cfg.Export, n.monitor.loops = exporter.Export, append(n.monitor.loops, exporter.Run)
+	}
+	n.monitor.server = &monitor.Server{Local: monitor.New(cfg), Others: n.otherMembers}
+	n.monitor.loops = append(n.monitor.loops, n.monitor.server.Local.Run)
+	return nil
+}
+
+func (n *Node) otherMembers() map[proto.NodeID]func() (grpc.ClientConnInterface, error) {
+	others := map[proto.NodeID]func() (grpc.ClientConnInterface, error){}
+	for _, to := range n.member.Peers().Others(n.id.Member.Node) {
+		others[to.Node] = func() (grpc.ClientConnInterface, error) { return n.conns.dial(to) }
+	}
+	return others
+}
