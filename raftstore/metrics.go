@@ -11,7 +11,7 @@ type metrics struct {
 	logWrites, logSteps, applyWrites, splits, queueFull, messagesDropped prometheus.Counter
 	slowDisk, entriesDropped                                             prometheus.Counter
 	snapshotsSent, snapshotsFailed, snapshotsInstalled, snapshotBytes    prometheus.Counter
-	logSync                                                              prometheus.Histogram
+	logSync, apply                                                       prometheus.Histogram
 }
 
 func newMetrics(r prometheus.Registerer) *metrics {
@@ -24,9 +24,14 @@ func newMetrics(r prometheus.Registerer) *metrics {
 		Name:    "vipkv_raftstore_log_sync_seconds",
 		Help:    "Time to write and sync one batch of the Raft log. Every write waits for this.",
 		Buckets: prometheus.ExponentialBuckets(0.0001, 2, 17)})
-	r.MustRegister(logSync)
+	apply := prometheus.NewHistogram(prometheus.HistogramOpts{
+		Name:    "vipkv_raftstore_apply_seconds",
+		Help:    "Time to write one batch that needs no sync. Most such batches apply committed entries.",
+		Buckets: prometheus.ExponentialBuckets(0.00001, 2, 20)})
+	r.MustRegister(logSync, apply)
 	return &metrics{
 		logSync:            logSync,
+		apply:              apply,
 		logWrites:          counter("log_writes", "Batches written to the log, at most one sync each."),
 		logSteps:           counter("log_steps", "Log steps that were combined into log writes."),
 		applyWrites:        counter("apply_writes", "Batches written to apply committed entries."),

@@ -67,6 +67,8 @@ func (s *Store) commit(b *storage.Batch, sync bool) error {
 	err := s.cfg.Engine.Commit(b, sync)
 	if sync && err == nil {
 		s.metrics.logSync.Observe(time.Since(began).Seconds())
+	} else if err == nil {
+		s.metrics.apply.Observe(time.Since(began).Seconds())
 	}
 	return err
 }

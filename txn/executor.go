@@ -11,6 +11,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/phase"
 	"github.com/vipkv/vipkv/proto/reqid"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/storage"
@@ -199,7 +200,7 @@ func (e *Executor) Drain() { e.runners.Wait() }
 
 // Execute carries out one command. Its errors are those of rpcerr's table and the context's.
 func (e *Executor) Execute(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, error) {
-	c := &command{Command: cmd, e: e}
+	c := &command{Command: cmd, e: e, times: phase.From(ctx)}
 	resp, err := c.run(ctx)
 	c.measure(resp)
 	return resp, err
@@ -243,11 +244,13 @@ func (c *command) executeOrWait(ctx context.Context) (*mvcc.Response, error) {
 // execute makes one attempt at the command. If the attempt meets an intent, it has no effect and fails with a
 // *mvcc.LockedError.
 func (c *command) execute(ctx context.Context) (*mvcc.Response, error) {
+	c.pacedAt = c.times.Start()
 	return c.paced(ctx, (*command).attempt)
 }
 
 // attempt is execute after the wait for the tenant's share.
 func (c *command) attempt(ctx context.Context) (*mvcc.Response, error) {
+	c.times.Stop(phase.Queue, c.pacedAt)
 	if c.NewestKey != nil {
 		c.cacheCounters = c.e.newest.counters(c.NewestKey) // must precede c.begin; see newestCache
 	}
@@ -281,6 +284,12 @@ func (c *command) attempt(ctx context.Context) (*mvcc.Response, error) {
 // timestamps takes count consecutive timestamps. If this node is stopping, it returns a NotLeaderError, so that the
 // caller sends the command to another node. That is safe because the command has had no effect yet.
 func (c *command) timestamps(ctx context.Context, count int) (first proto.Timestamp, err error) {
+	defer c.times.Stop(phase.Timestamp, c.times.Start())
+	return c.groupTimestamps(ctx, count)
+}
+
+// groupTimestamps is timestamps for a group, which does its own timing.
+func (c *command) groupTimestamps(ctx context.Context, count int) (first proto.Timestamp, err error) {
 	first, err = c.e.cfg.Oracle.Timestamps(ctx, count)
 	if errors.Is(err, wait.ErrStopping) {
 		return 0, c.notLeader()
@@ -351,6 +360,9 @@ type command struct {
 	// ledHere is true once an attempt has found this store leading the range in the command's epoch. Unlike state, it
 	// may be read after the caller has left a write that its group still evaluates.
 	ledHere bool
+
+	times   *phase.Times // nil unless the call is timed
+	pacedAt phase.Mark   // when the current attempt began to wait for the pacer
 
 	// For the pacer: whether an earlier attempt was admitted, how long a read of many keys held views, and whether a
 	// write went through the log.

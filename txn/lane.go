@@ -6,6 +6,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/invariant"
+	"github.com/vipkv/vipkv/proto/phase"
 	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
@@ -33,6 +34,7 @@ type write struct {
 	// awaitsWave is true while the write waits for a wave (wave.go). Such a write does not start a group, but may join
 	// a group that another write starts. Guarded by latches.mu.
 	awaitsWave bool
+	queuedAt   phase.Mark // when a timed write entered its lane
 
 	callers  int  // number of callers that wait for the outcome; guarded by lane.attempts
 	answered bool // done is closed; guarded by lane.attempts
@@ -92,6 +94,9 @@ type group struct {
 	overlaps bool     // some writes depend on earlier writes of the group
 	users    int      // initial len(writes); subtracted from lane.users at the end
 	bytes    int      // total write.bytes
+
+	times *phase.Times // nil unless one of the writes is timed; see phases.go
+	lapAt phase.Mark
 }
 
 // nextGroup forms the next group from the ready writes and any writes that are blocked only by members of the group. A

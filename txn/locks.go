@@ -11,6 +11,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/fault"
+	"github.com/vipkv/vipkv/proto/phase"
 	"github.com/vipkv/vipkv/proto/reqid"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/proto/wait"
@@ -235,6 +236,7 @@ func (c *command) push(ctx context.Context, w *waiter, locked *mvcc.LockedError)
 // awaitIntent waits in the queue for a key until it is the command's turn, or until a timeout (see intentWaitMin).
 func (c *command) awaitIntent(ctx context.Context, w *waiter, locked *mvcc.LockedError) error {
 	fault.Reached("intent-waited-for")
+	defer c.times.Stop(phase.Latch, c.times.Start())
 	timeout := intentWaitMax
 	if c.e.intentQueues.enter(w, string(locked.Key)) {
 		timeout = min(intentWaitMin<<c.waitTimeouts, timeout)

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/phase"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/storage"
 	"github.com/vipkv/vipkv/txn/mvcc"
@@ -39,6 +40,7 @@ func (c *command) awaitWriters(ctx context.Context) error {
 	if c.e.groupsInFlight.Load() == 0 { // only groups in flight have timestamps
 		return nil
 	}
+	defer c.times.Stop(phase.Latch, c.times.Start())
 	l := c.e.lane(laneID{c.Range, c.Tenant})
 	defer c.e.releaseLane(l, 1)
 	if c.Round != nil {
@@ -49,6 +51,7 @@ func (c *command) awaitWriters(ctx context.Context) error {
 
 // confirm returns nil if this store has applied all entries that were committed before the call.
 func (c *command) confirm(ctx context.Context) error {
+	defer c.times.Stop(phase.Confirm, c.times.Start())
 	return c.e.cfg.Engine.Confirm(ctx, c.Range, c.state.Term)
 }
 
@@ -93,6 +96,7 @@ func (c *command) readTimestamp(ctx context.Context) (proto.Timestamp, error) {
 
 // read evaluates a read on a fresh view, or on the cached version of its key. now becomes mvcc.Env.Now.
 func (c *command) read(ctx context.Context, now proto.Timestamp) (*mvcc.Response, error) {
+	defer c.times.Stop(phase.Evaluate, c.times.Start())
 	var res *mvcc.Result
 	evaluate := func(view storage.View) (err error) {
 		if err = c.checkEpoch(); err == nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/fault"
+	"github.com/vipkv/vipkv/proto/phase"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/storage"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -31,6 +32,7 @@ func (c *command) write(ctx context.Context) (*mvcc.Response, error) {
 	w := &write{c: c, term: c.state.Term, bytes: c.Price, done: make(chan struct{}),
 		ownEntry: c.At != 0 || c.Term != 0 || c.OwnEntry || c.Tenant == proto.SystemTenant}
 	w.awaitsWave = c.TxnStep && c.e.busyFor(c.Tenant)
+	w.queuedAt = c.times.Start()
 	if c.RequestID != nil {
 		w.id = string((*c.RequestID).GetId())
 	}
@@ -98,6 +100,7 @@ func (e *Executor) startGroups(ctx context.Context, l *lane) {
 // the proposal is known (I5). The next group is evaluated while this one is replicated.
 func (e *Executor) runGroup(ctx context.Context, l *lane, g *group) {
 	e.groupsInFlight.Add(1)
+	g.beginTiming()
 	cmd, err := g.evaluate(ctx)
 	if !g.ownEntry {
 		l.evaluating.Store(false)
@@ -107,6 +110,7 @@ func (e *Executor) runGroup(ctx context.Context, l *lane, g *group) {
 		batch := cmd.GetWrite().GetBatch() // propose may turn cmd into an entry of several groups
 		endChange := e.newest.beginChange(batch)
 		err = e.propose(ctx, l.id.rangeID, g, cmd)
+		g.lap(phase.Replicate)
 		endChange()
 		l.noteWrites(cmd, batch, err)
 		for _, w := range g.writes {
@@ -114,6 +118,7 @@ func (e *Executor) runGroup(ctx context.Context, l *lane, g *group) {
 		}
 	}
 	e.groupsInFlight.Add(-1)
+	g.endTiming()
 	l.finish(g)
 	l.answer(err, g.writes...)
 	e.startGroups(ctx, l)
@@ -144,7 +149,9 @@ func (g *group) evaluate(ctx context.Context) (*internalpb.Command, error) {
 	firstTS := c.At
 	needsTimestamp := func(w *write) bool { return !w.c.HasTimestamp }
 	if firstTS == 0 && slices.ContainsFunc(g.writes, needsTimestamp) {
-		if firstTS, err = c.timestamps(ctx, len(g.writes)); err != nil {
+		firstTS, err = c.groupTimestamps(ctx, len(g.writes))
+		g.lap(phase.Timestamp)
+		if err != nil {
 			return nil, err
 		}
 		for i, w := range g.writes {
@@ -170,6 +177,7 @@ func (g *group) evaluate(ctx context.Context) (*internalpb.Command, error) {
 		}
 		return nil
 	})
+	g.lap(phase.Evaluate)
 	if err != nil {
 		return nil, err
 	}

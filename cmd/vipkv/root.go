@@ -33,6 +33,7 @@ type app struct {
 	json       bool
 	timeout    time.Duration
 	plaintext  bool
+	trace      bool
 
 	target target
 }
@@ -87,6 +88,7 @@ func newRoot(a *app) *cobra.Command {
 	f.StringVar(&a.credential, "credential", "",
 		"credential of a tenant or administrator, or @FILE that contains it (env VIPKV_CREDENTIAL)")
 	f.BoolVar(&a.json, "json", false, "print results and errors as JSON")
+	f.BoolVar(&a.trace, "trace", false, "print where the time of each of a tenant's calls went, to standard error")
 	f.DurationVar(&a.timeout, "timeout", 10*time.Second,
 		"maximum duration of a call, with its retries")
 	f.BoolVar(&a.plaintext, "plaintext", false,
@@ -97,6 +99,7 @@ func newRoot(a *app) *cobra.Command {
 		newDemo(a), newChaos(a), newDebug(a), newCapacity(a), newUpgrade(a), newConfig(a),
 		newToken(a), newExitCodes(),
 	)
+	root.AddCommand(newSlow(a))
 	addContexts(a, root)
 	useInputParsers(root)
 	return root
@@ -176,6 +179,6 @@ func (a *app) openWith(ctx context.Context, endpoints []string, credential strin
 		return nil, err
 	}
 	return client.Open(ctx, client.Options{
-		Endpoints: endpoints, Credential: credential, Plaintext: plaintext, Timeout: timeout,
+		Endpoints: endpoints, Credential: credential, Plaintext: plaintext, Timeout: timeout, OnTrace: a.tracePrinter(),
 	})
 }

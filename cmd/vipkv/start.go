@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/vipkv/vipkv/kv/monitor/otlp"
 	"github.com/vipkv/vipkv/kv/node"
 	"github.com/vipkv/vipkv/proto/input"
 )
@@ -25,6 +26,8 @@ type nodeConfig struct {
 	ListenPeer string `yaml:"listen-peer"` // for nodes
 	ListenHTTP string `yaml:"listen-http"` // /metrics, /healthz, /readyz
 	ListenAPI  string `yaml:"listen-api"`  // for clients that use HTTP/JSON; empty: off
+
+	OTLPEndpoint string `yaml:"otlp-endpoint"` // the OpenTelemetry collector; empty: none
 
 	// Addresses at which others reach the node. Default: the listen addresses. For a listener on all interfaces, the
 	// machine's host name is used.
@@ -117,6 +120,8 @@ func newStart(a *app) *cobra.Command {
 	f.StringVar(&flags.Listen, "listen", "", "address for clients (default "+defaultListen+")")
 	f.StringVar(&flags.ListenPeer, "listen-peer", "",
 		"address for other nodes (default "+defaultListenPeer+")")
+	f.StringVar(&flags.OTLPEndpoint, "otlp-endpoint", "",
+		"URL of an OpenTelemetry collector (OTLP/HTTP) for the traces of sampled calls (default: none)")
 	f.StringVar(&flags.ListenHTTP, "listen-http", "",
 		"address for /metrics, /healthz and /readyz (default "+defaultListenHTTP+")")
 	f.StringVar(&flags.ListenAPI, "listen-api", "",
@@ -163,6 +168,7 @@ func overrideConfig(cfg, flags *nodeConfig, isSet func(string) bool) {
 		"listen": {&cfg.Listen, &flags.Listen}, "listen-peer": {&cfg.ListenPeer, &flags.ListenPeer},
 		"listen-http": {&cfg.ListenHTTP, &flags.ListenHTTP}, "advertise": {&cfg.Advertise, &flags.Advertise},
 		"listen-api":           {&cfg.ListenAPI, &flags.ListenAPI},
+		"otlp-endpoint":        {&cfg.OTLPEndpoint, &flags.OTLPEndpoint},
 		"advertise-peer":       {&cfg.AdvertisePeer, &flags.AdvertisePeer},
 		"advertise-http":       {&cfg.AdvertiseHTTP, &flags.AdvertiseHTTP},
 		"admin-credential-out": {&cfg.AdminCredentialOut, &flags.AdminCredentialOut},
@@ -215,6 +221,9 @@ func (c *nodeConfig) validate() error {
 		if _, _, err := net.SplitHostPort(j); err != nil {
 			return usagef("host:port of a node's --listen-peer", "%s: %q is not an address", c.origin("join"), j)
 		}
+	}
+	if _, err := otlp.ParseEndpoint(c.OTLPEndpoint); c.OTLPEndpoint != "" && err != nil {
+		return usagef("leave it out to export nothing", "%s %v", c.origin("otlp-endpoint"), err)
 	}
 	if c.Init && c.JoinToken != "" {
 		return usagef("", "--init makes a new cluster and --join-token joins one: give one of them")

@@ -35,7 +35,7 @@ func runNode(ctx context.Context, c nodeConfig) error {
 		Listen: c.Listen, ListenPeer: c.ListenPeer, ListenHTTP: c.ListenHTTP, ListenAPI: c.ListenAPI,
 		Advertise: c.Advertise, AdvertisePeer: c.AdvertisePeer, AdvertiseHTTP: c.AdvertiseHTTP,
 		Identity: c.Identity, Init: c.Init, Join: c.Join, JoinToken: token, Locality: c.Locality,
-		Names: c.Names, Plaintext: c.Plaintext,
+		Names: c.Names, Plaintext: c.Plaintext, OTLPEndpoint: c.OTLPEndpoint,
 		AdminCredentialOut: c.AdminCredentialOut, Version: version(), Logger: c.logger,
 		Tunables: node.DefaultTunables(),
 	}

@@ -124,7 +124,11 @@ func (c *Client) attempt(
 	}
 	// gRPC sets server.Addr only if the attempt got a connection. If it stays nil, nothing was sent.
 	var server peer.Peer
-	err = op.invoke(ctx, conn, grpc.Peer(&server))
+	if c.opts.OnTrace == nil {
+		err = op.invoke(ctx, conn, grpc.Peer(&server))
+	} else {
+		err = c.invokeTraced(ctx, op, conn, grpc.Peer(&server))
+	}
 	if err == nil {
 		c.pool.setResponsive(addr, true)
 		return addr, true, nil

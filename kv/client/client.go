@@ -41,6 +41,9 @@ type Options struct {
 	// this. The timeout doubles each time all endpoints have timed out. Calls that must not be sent twice, such as
 	// CreateTenant, get at least half of Timeout for an attempt. Default: 1 s.
 	AttemptTimeout time.Duration
+	// OnTrace, if set, gets the phases of each attempt at a tenant's unary call, possibly from several goroutines at
+	// once. Such calls do not use a pipe, so they cost more. Nodes of the first release report nothing.
+	OnTrace func(*vipkvpb.TimedCall)
 	// Dial makes the connections, for instance through a tunnel or, in tests, over an in-memory network. It must
 	// return when its context ends. Default: TCP, through the proxy in the variable HTTPS_PROXY if that is set, and the
 	// address is neither on loopback nor excluded by NO_PROXY.

@@ -124,6 +124,10 @@ func (r *Registrar) admit(
 		return err
 	}
 	call.Stream = stream
+	var inTrailer bool
+	if !stream {
+		call.Trace, inTrailer = traceOf(ctx)
+	}
 	err = r.control.Do(ctx, call, func(ctx context.Context, s *admission.Share) error {
 		ctx = context.WithValue(ctx, callerKey{}, &caller{call, s.Principal})
 		w, err := newWire(ctx, ss, s, r.shapes)
@@ -132,6 +136,9 @@ func (r *Registrar) admit(
 		}
 		return work(ctx, w)
 	})
+	if inTrailer {
+		sendTrace(ss, call.Trace)
+	}
 	return fitTrailers(err)
 }
 

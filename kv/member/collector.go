@@ -49,6 +49,8 @@ type collector struct {
 	monotonicMs func() int64 // a monotonic clock, in milliseconds
 	log         *slog.Logger
 
+	oldestSafeMs atomic.Int64 // the time of the oldest safe point of any tenant, in the last round
+
 	peaks        map[proto.RangeID]peak // each replica's peak size; see shrunkReplicas
 	delay        reclaimDelay
 	removedBytes atomic.Int64 // total bytes of removed keys and values
@@ -106,6 +108,11 @@ func (c *collector) round(ctx context.Context) {
 		c.warn(ctx, "garbage collection cannot read the barriers", proto.SystemRange, err)
 		return
 	}
+	oldest := points.usual
+	for _, t := range points.held {
+		oldest = min(oldest, t.safe)
+	}
+	c.oldestSafeMs.Store(oldest.Physical())
 	for _, st := range c.ledRanges() {
 		// The safe point stays valid if the range splits, because the range then holds a subset of the same tenants.
 		// A merge ends the walk.

@@ -1,6 +1,8 @@
 package member
 
 import (
+	"slices"
+
 	"github.com/prometheus/client_golang/prometheus"
 
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -23,11 +25,13 @@ type gauges[T any] struct {
 	// get returns false while no T is known. Collect then leaves the metrics out.
 	get func() (T, bool)
 	all []gauge[T]
+	// counters are exported with the type counter.
+	counters []gauge[T]
 }
 
 // Describe implements prometheus.Collector.
 func (g *gauges[T]) Describe(out chan<- *prometheus.Desc) {
-	for _, m := range g.all {
+	for _, m := range slices.Concat(g.all, g.counters) {
 		out <- m.desc
 	}
 }
@@ -38,6 +42,11 @@ func (g *gauges[T]) Collect(out chan<- prometheus.Metric) {
 	for _, m := range g.all {
 		if ok {
 			out <- prometheus.MustNewConstMetric(m.desc, prometheus.GaugeValue, m.read(v))
+		}
+	}
+	for _, m := range g.counters {
+		if ok {
+			out <- prometheus.MustNewConstMetric(m.desc, prometheus.CounterValue, m.read(v))
 		}
 	}
 }
@@ -52,6 +61,17 @@ func (m *Member) RegisterMetrics(r prometheus.Registerer) {
 	m.registerFairness(r)
 	r.MustRegister(newPoolMetrics(&m.load))
 	m.registerFollowers(r)
+	r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "vipkv_cluster_version", Help: "The cluster's version, as this node knows it.",
+	}, func() float64 { return float64(m.Version()) }), prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "vipkv_gc_safe_point_age_seconds",
+		Help: "Age of the oldest safe point in this node's last round of garbage collection; 0 before the first.",
+	}, func() float64 {
+		if ms := m.garbage.oldestSafeMs.Load(); ms > 0 {
+			return float64(m.ClusterMs()-ms) / 1000
+		}
+		return 0
+	}))
 	type health = *internalpb.ClusterHealth
 	count := func(name, help string, read func(health) uint32) gauge[health] {
 		return newGauge("cluster_"+name, help, func(h health) float64 { return float64(read(h)) })
@@ -86,6 +106,22 @@ func (m *Member) RegisterMetrics(r prometheus.Registerer) {
 				func(e engine.Metrics) uint64 { return e.DiskFreeBytes }),
 			size("disk_bytes", "Size of the store's file system.",
 				func(e engine.Metrics) uint64 { return e.DiskTotalBytes }),
+			size("compaction_debt_bytes", "Estimate of what compactions have yet to write.",
+				func(e engine.Metrics) uint64 { return e.CompactionDebtBytes }),
+			size("read_amplification", "Sorted runs that a read may have to consult.",
+				func(e engine.Metrics) uint64 { return e.ReadAmplification }),
+			size("cache_bytes", "Memory used by the cache of blocks.",
+				func(e engine.Metrics) uint64 { return e.CacheBytes }),
+		},
+		counters: []gauge[engine.Metrics]{
+			size("compacted_bytes_total", "Bytes written by compactions.",
+				func(e engine.Metrics) uint64 { return e.CompactedBytes }),
+			size("write_stalls_total", "Times that writes were stopped to let flushes or compactions catch up.",
+				func(e engine.Metrics) uint64 { return e.WriteStalls }),
+			size("cache_hits_total", "Blocks that were found in the cache.",
+				func(e engine.Metrics) uint64 { return e.CacheHits }),
+			size("cache_misses_total", "Blocks that were read from files.",
+				func(e engine.Metrics) uint64 { return e.CacheMisses }),
 		}})
 }
 

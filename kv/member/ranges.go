@@ -12,6 +12,7 @@ import (
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/fault"
 	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/phase"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -44,6 +45,11 @@ func (s *rangesServer) Execute(
 	if err != nil {
 		return nil, rpcerr.Encode(err)
 	}
+	var times *phase.Times
+	if req.Timed {
+		times = phase.NewNow()
+		ctx = phase.With(ctx, times)
+	}
 	resp, err := s.executor.Execute(ctx, cmd)
 	if fault.Built && err == nil {
 		hitAnswerPoint(cmd)
@@ -51,7 +57,12 @@ func (s *rangesServer) Execute(
 	if err != nil {
 		return nil, rpcerr.Encode(err)
 	}
-	return encodeResponse(resp)
+	out, err := encodeResponse(resp)
+	if err == nil && times != nil {
+		ns := times.Nanos()
+		out.PhaseNs = ns[:]
+	}
+	return out, err
 }
 
 func (s *rangesServer) AdminRange(
@@ -213,7 +224,11 @@ func (r *rangeClient) Execute(
 	if cmd.Round.GetWaitMs() > pipedWaitMillisMax {
 		opts = append(opts, grpc.EmptyCallOption{}) // a pipe carries no calls with options
 	}
+	times := phase.From(ctx)
+	req.Timed = times != nil
+	sent := times.Start()
 	resp, err := internalpb.NewRangesClient(conn).Execute(ctx, req, opts...)
+	times.Stop(phase.Forward, sent+times.Add(resp.GetPhaseNs())) // what the leader has not accounted for
 	if err != nil {
 		return nil, rpcerr.Decode(err)
 	}

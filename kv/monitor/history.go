@@ -28,7 +28,7 @@ type sums struct {
 	values              []float64       // each value's mean, times measuredMs
 	latencies           tallies[uint32] // by index in history.latencies
 	tenants             tallies[uint32]
-	partial bool // some tenants were not counted
+	partial             bool // some tenants were not counted
 }
 
 func newSums(startMs int64, values int) *sums {

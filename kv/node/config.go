@@ -23,6 +23,8 @@ type Config struct {
 	Keyfile string
 	// Vaults are the external key services. All nodes need the same names.
 	Vaults []vault.Config
+	// OTLPEndpoint is the URL of the OpenTelemetry collector that gets traces. Default: nothing is exported.
+	OTLPEndpoint string
 	// Listen is the address for clients, ListenPeer for other nodes, ListenHTTP for metrics and health. Port 0 takes
 	// a free port.
 	Listen, ListenPeer, ListenHTTP string

@@ -105,6 +105,7 @@ type Node struct {
 	peerPipes *pipe.Server       // the peer port's pipes; set by servers
 	admission *admission.Control
 	quotas    quotas
+	monitor   monitoring
 	auth      *tenant.Authenticator
 	// certificate is presented to clients.
 	certificate *serverCertificate
@@ -398,7 +399,11 @@ func (n *Node) openGateway(router *route.Router) (err error) {
 	if err != nil {
 		return err
 	}
+	if err := n.openMonitor(); err != nil {
+		return err
+	}
 	ac := admission.DefaultConfig()
+	ac.Monitor = n.monitor.server.Local
 	ac.Authenticator, ac.Active = n.auth, n.checkTenant
 	ac.Logger, ac.Registerer = n.log, n.metrics
 	ac.RequestsMax, ac.DeadlineMax = n.cfg.RequestsMax, requestTimeMax
@@ -449,6 +454,9 @@ func (n *Node) serve(stopCtx context.Context) error {
 	run(n.writeAdminCredential)
 	run(n.raiseGenerationLoop)
 	for _, loop := range n.quotas.loops() {
+		run(loop)
+	}
+	for _, loop := range n.monitor.loops {
 		run(loop)
 	}
 	run(n.enforceRetention)

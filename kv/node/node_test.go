@@ -185,7 +185,10 @@ func (c *cluster) open(credential string) *client.Client {
 }
 
 // dial connects to the first node like a client in another language, with the authority's certificate as root.
-func (c *cluster) dial() *grpc.ClientConn {
+func (c *cluster) dial() *grpc.ClientConn { return c.dialNode(0) }
+
+// dialNode is dial for node i+1.
+func (c *cluster) dialNode(i int) *grpc.ClientConn {
 	c.t.Helper()
 	root, err := c.admin.Authority(c.t.Context())
 	if err != nil {
@@ -193,7 +196,7 @@ func (c *cluster) dial() *grpc.ClientConn {
 	}
 	roots := x509.NewCertPool()
 	roots.AddCert(root)
-	conn, err := grpc.NewClient(c.endpoints()[0],
+	conn, err := grpc.NewClient(c.endpoints()[i],
 		grpc.WithTransportCredentials(credentials.NewTLS(&tls.Config{RootCAs: roots})))
 	if err != nil {
 		c.t.Fatal(err)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/phase"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/proto/wait"
@@ -127,15 +128,19 @@ func (r *Router) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, e
 	maybeWritten := false // an attempt at a write may have been executed
 	timeouts := 0
 	pause := r.cfg.BackoffMin
+	times := phase.From(ctx)
 	for attempt := 0; ; attempt++ {
+		began := times.Start()
 		if attempt > 0 {
 			d := max(pause/2+r.cfg.Jitter(pause/2+1), rpcerr.PauseOf(lastErr))
 			if r.cfg.Wait.Sleep(ctx, d) != nil {
+				times.Stop(phase.Route, began)
 				return nil, r.deadlineError(ctx, lastErr, maybeWritten)
 			}
 			pause = min(pause*2, r.cfg.BackoffMax)
 		}
 		loc, store, err := r.locate(ctx, cmd.Route)
+		times.Stop(phase.Route, began)
 		if err != nil {
 			if ctx.Err() != nil {
 				return nil, r.deadlineError(ctx, errors.Join(lastErr, err), maybeWritten)
@@ -155,6 +160,7 @@ func (r *Router) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, e
 		}
 		limit := r.cfg.AttemptTimeout * time.Duration(max(timeouts, 1))
 		limit += time.Duration(cmd.Round.GetWaitMs()) * time.Millisecond
+		times.SentTo(loc.desc.RangeId, uint64(store))
 		resp, timedOut, err := r.attempt(ctx, limit, store, loc.desc, cmd)
 		if err == nil {
 			r.confirmLeader(loc, store)

@@ -66,4 +66,11 @@ type Metrics struct {
 	DiskTotalBytes uint64 // size of the file system; 0: not reported
 	TableBytes     uint64 // the tables of the current state, without obsolete ones
 	Ingests        uint64 // the number of ingests
+
+	CompactionDebtBytes    uint64 // an estimate of what compactions have yet to write
+	CompactedBytes         uint64 // written by compactions since the engine was opened
+	ReadAmplification      uint64 // the sorted runs that a read may have to consult
+	WriteStalls            uint64 // times that writes were stopped to let flushes or compactions catch up
+	CacheBytes             uint64 // of the block cache
+	CacheHits, CacheMisses uint64
 }

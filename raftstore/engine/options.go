@@ -167,8 +167,9 @@ func (e *pebbleEngine) pebbleOptions() *pebble.Options {
 			e.pacer.flushed(i)
 			fs.jobEnded()
 		},
-		CompactionEnd: func(pebble.CompactionInfo) { fs.jobEnded() },
-		TableIngested: func(pebble.TableIngestInfo) { fs.jobEnded() },
+		CompactionEnd:   func(pebble.CompactionInfo) { fs.jobEnded() },
+		TableIngested:   func(pebble.TableIngestInfo) { fs.jobEnded() },
+		WriteStallBegin: func(pebble.WriteStallBeginInfo) { e.writeStalls.Add(1) },
 		DataCorruption: func(i pebble.DataCorruptionInfo) {
 			e.fail.set(fmt.Errorf("%w: file %s: %w", ErrCorrupt, i.Path, i.Details))
 		},

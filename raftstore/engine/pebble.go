@@ -32,8 +32,10 @@ const (
 type pebbleEngine struct {
 	dir  string
 	opts Options
-	lock *pebble.Lock
-	db   *pebble.DB
+
+	writeStalls atomic.Uint64
+	lock        *pebble.Lock
+	db          *pebble.DB
 
 	ballast       *ballast       // immutable after open
 	synced        syncRecorder   // keeps the file Synced
@@ -401,6 +403,14 @@ func (e *pebbleEngine) Metrics() Metrics {
 		DiskBytes:  p.DiskSpaceUsage(),
 		TableBytes: uint64(total.TablesSize),
 		Ingests:    p.Ingest.Count,
+
+		CompactionDebtBytes: p.Compact.EstimatedDebt,
+		CompactedBytes:      total.TableBytesCompacted + total.BlobBytesCompacted,
+		ReadAmplification:   uint64(p.ReadAmp()),
+		WriteStalls:         e.writeStalls.Load(),
+		CacheBytes:          uint64(p.BlockCache.Size),
+		CacheHits:           uint64(p.BlockCache.Hits),
+		CacheMisses:         uint64(p.BlockCache.Misses),
 	}
 	if u, err := e.opts.FS.GetDiskUsage(e.dir); err == nil { // not reported by in-memory file systems
 		m.DiskFreeBytes, m.DiskTotalBytes = u.AvailBytes, u.TotalBytes

@@ -89,14 +89,16 @@ type Authenticator interface {
 	Authenticate(ctx context.Context, credential string) (authz.Principal, error)
 }
 
-// Config configures a Control. All fields are required, except Quotas and Wait.
+// Config configures a Control. All fields are required, except Quotas, Monitor and Wait.
 type Config struct {
 	Authenticator Authenticator
 	// Active returns nil if the tenant may be served, and else the error for the caller.
 	Active func(ctx context.Context, t proto.TenantID) error
 	// Quotas charges the calls of tenants. Default: all calls are free.
 	Quotas *quota.Limiter
-	Logger *slog.Logger
+	// Monitor keeps figures of the calls of tenants. Default: none are kept, and no call is timed.
+	Monitor Monitor
+	Logger  *slog.Logger
 	// Registerer receives the metrics.
 	Registerer prometheus.Registerer
 	// RequestsMax, ReceivedBytesMax, UnsentBytesMax and ConnectionsMax bound the resources of all tenants together:
@@ -207,6 +209,8 @@ type Call struct {
 	Stream bool
 	// Arrived is set for a call on a shared pipe. Do then charges the request, so Work must not call Share.Receive.
 	Arrived Arrived
+	// Trace is set if the caller asks for the phases of a unary call.
+	Trace *Trace
 }
 
 // Work executes an admitted call. It charges the memory of its messages to the share, and passes each decoded
@@ -228,14 +232,18 @@ func (c *Control) Do(ctx context.Context, call Call, work Work) (err error) {
 		s.end()
 		code := status.Code(err)
 		s.bill.End(code, s.receivedBytes, s.sentBytes)
-		c.latency.WithLabelValues(call.Method, code.String()).Observe(time.Since(began).Seconds())
+		took := time.Since(began)
+		c.latency.WithLabelValues(call.Method, code.String()).Observe(took.Seconds())
+		s.record(code, took)
 	}()
 	if !call.Stream {
 		limited, cancel := wait.EnsureTimeout(ctx, c.cfg.Wait, c.cfg.DeadlineMax)
 		defer cancel()
 		ctx = limited
 	}
-	if err := s.enter(ctx); err != nil {
+	err = s.enter(ctx)
+	ctx = s.beginTiming(ctx, began)
+	if err != nil {
 		err = c.errorForCaller(s, err)
 		if s.Rule.Manages && s.Principal.Role().IsOperator() { // such as a viewer that tries a change
 			c.audit(s, err)
@@ -249,7 +257,7 @@ func (c *Control) Do(ctx context.Context, call Call, work Work) (err error) {
 		c.audit(s, err)
 	}
 	if s.pool == c.tenants && !s.Rule.OpensPipe {
-		c.usage.add(time.Now(), s.party.tenant, s.receivedBytes, s.sentBytes)
+		c.usage.add(s.recentTime(began), s.party.tenant, s.receivedBytes, s.sentBytes)
 	}
 	return err
 }

@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"context"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -34,22 +35,33 @@ type Ended struct {
 	Code           codes.Code
 	Took           time.Duration
 	Stream         bool
-	Request        any // nil if it was not read
-	Received, Sent int // bytes
+	Request        any          // nil if it was not read
+	Received, Sent int          // bytes
 	Times          *phase.Times // nil if the call was not timed
 	Weight         int          // the result of Monitor.Sample
 	Trace          *Trace       // Call.Trace
 }
 
-// beginTiming decides whether the call is timed.
-func (s *Share) beginTiming(began time.Time) {
+// beginTiming decides, after enter, whether the call is timed. It returns the context for the call.
+func (s *Share) beginTiming(ctx context.Context, began time.Time) context.Context {
 	m := s.control.cfg.Monitor
-	if m == nil || s.call.Stream {
-		return
+	if m == nil || s.call.Stream || s.Principal.Role() != authz.RoleTenant {
+		return ctx
 	}
-	if s.weight = m.Sample(); s.weight > 0 || s.call.Trace != nil {
-		s.times = phase.New(began)
+	if s.weight = m.Sample(); s.weight == 0 && s.call.Trace == nil {
+		return ctx
 	}
+	s.times = phase.New(began)
+	s.times.Stop(phase.Admit, 0)
+	return phase.With(ctx, s.times)
+}
+
+// recentTime returns a time that is good enough for counting by the minute. For a unary call, it reads no clock.
+func (s *Share) recentTime(began time.Time) time.Time {
+	if s.call.Stream {
+		return time.Now()
+	}
+	return began
 }
 
 // record passes a tenant's call to the monitor.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/vipkv/vipkv/kv/quota"
 	"github.com/vipkv/vipkv/proto/authz"
+	"github.com/vipkv/vipkv/proto/phase"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -38,6 +39,11 @@ type Share struct {
 	receivedBytes, sentBytes int // bytes of all messages of the call, for the metrics
 
 	bill quota.Call
+
+	// For Config.Monitor; see Ended.
+	authorized any
+	times      *phase.Times
+	weight     int
 
 	// lookup receives the result of the credential lookup that recheckCredential started. It is nil
 	// if no lookup is pending.
@@ -97,6 +103,9 @@ func (s *Share) enter(ctx context.Context) error {
 func (s *Share) Authorize(request any) error {
 	if err := s.Rule.CheckRequest(s.Principal, s.call.Method, request); err != nil {
 		return err
+	}
+	if !s.call.Stream { // a stream would keep its message in memory after the charge has ended
+		s.authorized = request
 	}
 	return s.bill.Charge(request)
 }
