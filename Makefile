@@ -193,6 +193,10 @@ REPAIR_MIB ?= 2048
 bench-repair: ## measure the repair of REPAIR_MIB=2048 against a plain copy, and the clients' p99 meanwhile
 	go test ./chaos/proc -run TestRepairRate -count=1 -v -timeout=1h -repair-mib $(REPAIR_MIB)
 
+.PHONY: bench-monitor
+bench-monitor: ## measure what figures and phases add to a call, and what a poll of the figures costs
+	go test ./kv/monitor -run - -bench . -cpu 1
+
 bench-restart: build build-bench ## check that a node with 8 GiB is ready in 3 s (needs 20 GiB of disk)
 	bin/bench -restart 8 $(BENCH)
 

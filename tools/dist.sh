@@ -32,6 +32,7 @@ build "$work/host"
 "$work/host" completion fish >"$work/files/completions/vipkv.fish"
 cp -R LICENSE README.md docs "$work/files"
 cp deploy/vipkv.service deploy/vipkv.yaml "$work/files/deploy"
+cp -R deploy/prometheus deploy/grafana "$work/files/deploy"
 chmod -R u=rwX,go=rX "$work/files"
 
 for platform; do

@@ -144,6 +144,9 @@ func (s *Server) call(ctx context.Context, x *exchange) error {
 			call.Credential = strings.TrimSpace(credential)
 		}
 	}
+	if v := x.r.Header["Traceparent"]; len(v) == 1 {
+		call.Trace = &admission.Trace{Parent: v[0]}
+	}
 	err := s.services.Call(ctx, call, x)
 	if err != nil {
 		x.release()

@@ -1,0 +1,122 @@
+# Alert rules for VIPKV. docs/runbooks.md says what to do about each.
+# They expect one job for each cluster, and VIPKVNodeDown expects the name vipkv; see prometheus.yml.
+groups:
+  - name: vipkv
+    rules:
+      - alert: VIPKVNodeDown
+        expr: up{job="vipkv"} == 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} does not answer Prometheus."
+          runbook: docs/runbooks.md#vipkvnodedown
+      - alert: VIPKVMemberMissing
+        expr: max by (job) (vipkv_cluster_nodes - vipkv_cluster_live_nodes) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} nodes do not report to the placement driver."
+          runbook: docs/runbooks.md#vipkvmembermissing
+      - alert: VIPKVRangesUnavailable
+        expr: max by (job) (vipkv_cluster_ranges_without_leader) > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} ranges can be neither read nor written."
+          runbook: docs/runbooks.md#vipkvrangesunavailable
+      - alert: VIPKVDriverUnreachable
+        expr: vipkv_cluster_report_age_seconds > 10
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} does not reach the placement driver, so its writes wait."
+          runbook: docs/runbooks.md#vipkvdriverunreachable
+      - alert: VIPKVRangesUnderReplicated
+        expr: max by (job) (vipkv_cluster_ranges_under_replicated) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} ranges lack replicas."
+          runbook: docs/runbooks.md#vipkvrangesunderreplicated
+      - alert: VIPKVReplicasDiffer
+        expr: max by (job) (vipkv_verify_alarms) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The replicas of a range differed."
+          runbook: docs/runbooks.md#vipkvreplicasdiffer
+      - alert: VIPKVCallsFail
+        expr: |
+          sum by (job) (rate(vipkv_gateway_request_seconds_count{method=~"/vipkv.v1.(KV|Streams)/.*", method!="/vipkv.v1.KV/Lock",
+            code=~"Unknown|Unavailable|DeadlineExceeded|Internal|DataLoss"}[5m]))
+          / sum by (job) (rate(vipkv_gateway_request_seconds_count{method=~"/vipkv.v1.(KV|Streams)/.*"}[5m])) > 0.01
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the tenants' calls fail."
+          runbook: docs/runbooks.md#vipkvcallsfail
+      - alert: VIPKVCallsSlow
+        expr: |
+          sum by (job) (rate(vipkv_slow_calls_total[5m]))
+          / sum by (job) (rate(vipkv_gateway_request_seconds_count{method=~"/vipkv.v1.(KV|Streams)/.*"}[5m])) > 0.01
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the tenants' calls take 200 ms or longer."
+          runbook: docs/runbooks.md#vipkvcallsslow
+      - alert: VIPKVDiskFilling
+        expr: vipkv_store_disk_free_bytes / vipkv_store_disk_bytes < 0.15
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} has {{ $value | humanizePercentage }} free."
+          runbook: docs/runbooks.md#vipkvdiskfilling
+      - alert: VIPKVDiskSlow
+        expr: histogram_quantile(0.99, rate(vipkv_raftstore_log_sync_seconds_bucket[5m])) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "One log sync in 100 takes {{ $value | humanizeDuration }} on {{ $labels.instance }}."
+          runbook: docs/runbooks.md#vipkvdiskslow
+      - alert: VIPKVWritesStall
+        expr: increase(vipkv_store_write_stalls_total[10m]) > 3
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The store of {{ $labels.instance }} stops writes to catch up."
+          runbook: docs/runbooks.md#vipkvwritesstall
+      - alert: VIPKVHeartbeatsMissed
+        expr: increase(vipkv_raftstore_support_withdrawals_total[10m]) > 3
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} often misses the heartbeats of other nodes."
+          runbook: docs/runbooks.md#vipkvheartbeatsmissed
+      - alert: VIPKVClockWrong
+        expr: abs(vipkv_node_clock_offset_seconds) > 5
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of {{ $labels.instance }} is {{ $value | humanizeDuration }} off."
+          runbook: docs/runbooks.md#vipkvclockwrong
+      - alert: VIPKVCertificateExpiring
+        expr: vipkv_client_certificate_end_seconds - time() < 5 * 86400 and vipkv_client_certificate_end_seconds > 0
+        for: 1h
+        labels: {severity: critical}
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} ends within five days."
+          runbook: docs/runbooks.md#vipkvcertificateexpiring
+      - alert: VIPKVPoolNeedsNodes
+        expr: max by (job, pool) (vipkv_pool_nodes_needed - vipkv_pool_nodes) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The pool {{ $labels.pool }} needs {{ $value }} more nodes."
+          runbook: docs/runbooks.md#vipkvpoolneedsnodes
+      - alert: VIPKVQuotaNearlyUsed
+        expr: sum by (job, resource) (vipkv_quota_warnings) > 0
+        for: 10m
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $value }} tenants use 80 % of their quota of {{ $labels.resource }}."
+          runbook: docs/runbooks.md#vipkvquotanearlyused
