@@ -32,6 +32,8 @@ type KeyringConfig struct {
 	Load func(ctx context.Context, tenant proto.TenantID) (*internalpb.TenantKeys, error)
 	// Service unwraps the keys that Load returns. Required.
 	Service KeyService
+	// OnLoad, if set, is called with the result of each load.
+	OnLoad func(tenant proto.TenantID, err error)
 	// System is the domain of tenant 0. Required.
 	System *Domain
 	// Domain holds the options of all domains. If Codec is not set, the domains share a new Codec.
@@ -259,7 +261,11 @@ func (k *Keyring) load(ctx context.Context, tenant proto.TenantID) (*Domain, err
 	answer := k.flight.DoChan(flightKey(tenant), func() (any, error) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), k.cfg.LoadTimeout)
 		defer cancel()
-		return k.fetch(ctx, tenant)
+		d, err := k.fetch(ctx, tenant)
+		if k.cfg.OnLoad != nil {
+			k.cfg.OnLoad(tenant, err)
+		}
+		return d, err
 	})
 	select {
 	case <-ctx.Done():

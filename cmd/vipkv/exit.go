@@ -57,7 +57,7 @@ func exitCodes() []exitCodeInfo {
 		exitCorrupt:     {"corrupt", "stored data is damaged"},
 		exitDiskFull:    {"disk-full", "there is no space on the disk"},
 		exitVerdict:     {"verdict", "a chaos run found a violation, or did too little to prove anything"},
-		exitProblems:    {"problems", "vipkv status or vipkv range verify reached the cluster, and found problems"},
+		exitProblems:    {"problems", "status, doctor, range verify or audit verify found problems"},
 	}
 }
 

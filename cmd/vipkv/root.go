@@ -100,6 +100,7 @@ func newRoot(a *app) *cobra.Command {
 		newToken(a), newExitCodes(),
 	)
 	root.AddCommand(newSlow(a))
+	root.AddCommand(newAudit(a))
 	addContexts(a, root)
 	useInputParsers(root)
 	return root

@@ -18,6 +18,7 @@ import (
 
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/encryption/vault"
+	"github.com/vipkv/vipkv/kv/audit"
 	"github.com/vipkv/vipkv/kv/events"
 	"github.com/vipkv/vipkv/kv/gateway"
 	"github.com/vipkv/vipkv/kv/gateway/admission"
@@ -32,6 +33,8 @@ import (
 	"github.com/vipkv/vipkv/placement"
 	"github.com/vipkv/vipkv/placement/tso"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/act"
+	"github.com/vipkv/vipkv/proto/credential"
 	"github.com/vipkv/vipkv/proto/pipe"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/proto/wait"
@@ -98,6 +101,7 @@ type Node struct {
 	internal  *internaltenant.Store
 	keyMap    *keymap.Recorder
 	events    *events.Log
+	audit     *audit.Log
 	verifier  *verify.Verifier
 	gateway   *gateway.Gateway
 	watches   *gateway.Watches
@@ -287,6 +291,9 @@ func (n *Node) identify(ctx context.Context) (err error) {
 	if n.bootCount, err = incrementBootCount(n.engine); err != nil {
 		return err
 	}
+	if err := n.openAudit(); err != nil {
+		return err
+	}
 	n.events = n.newEvents()
 	n.conns = newConnections(n.cfg.Net)
 	if n.member, err = member.Open(n.memberConfig()); err != nil {
@@ -345,7 +352,7 @@ func (n *Node) assemble() (err error) {
 	n.keyMap = n.newKeyMap()
 	n.openQuotas()
 	n.verifier = n.newVerifier()
-	if n.keyring, err = encryption.NewKeyring(encryption.KeyringConfig{
+	if n.keyring, err = encryption.NewKeyring(encryption.KeyringConfig{OnLoad: n.recordKeyLoad,
 		Load: n.registry.KeysOf, Service: n.keyServices, System: n.system}); err != nil {
 		return err
 	}
@@ -409,6 +416,7 @@ func (n *Node) openGateway(router *route.Router) (err error) {
 	ac.RequestsMax, ac.DeadlineMax = n.cfg.RequestsMax, requestTimeMax
 	ac.ConnectionsMax = min(ac.ConnectionsMax, connectionsMax()) // the listener's own limit
 	ac.Quotas = n.quotas.limiter
+	ac.Audit = n.audit
 	n.admission = admission.New(ac)
 	n.gateway = gateway.New(gateway.Config{Router: router, Commits: n.member.Commits(),
 		NowMs: n.member.ClusterMs, ClusterVersion: n.member.Version})
@@ -467,6 +475,8 @@ func (n *Node) serve(stopCtx context.Context) error {
 	run(n.newResealer().Run)
 	run(n.watchRootKey)
 	run(n.storeEvents)
+	run(n.audit.Run)
+	run(n.copyAudit)
 	run(n.verifier.Run)
 	g.Go(func() error { return clientServer.Serve(n.admission.Listen(n.clientPort)) })
 	g.Go(func() error { return peerServer.Serve(n.peerPort) })
@@ -526,6 +536,8 @@ func (n *Node) writeAdminCredential(ctx context.Context) error {
 	for {
 		c, err := n.registry.BootstrapAdmin(ctx)
 		if err == nil {
+			id, _ := credential.KeyIDOf(c.Reveal())
+			n.recordAct(act.Act{Kind: act.Admin, Name: "WriteAdminCredential", Outcome: act.OK, Details: map[string]string{"id": id}})
 			if err := encryption.WritePrivate(path, []byte(c.Reveal()+"\n")); err != nil {
 				return fmt.Errorf("write the admin credential: %w", err)
 			}

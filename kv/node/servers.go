@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/reflection"
 
+	"github.com/vipkv/vipkv/kv/audit"
 	"github.com/vipkv/vipkv/kv/gateway"
 	"github.com/vipkv/vipkv/proto/pipe"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -68,6 +69,7 @@ func (n *Node) servers() (clientServer, peerServer *grpc.Server, healthServer *h
 	vipkvpb.RegisterMonitorServer(n.services, n.monitor.server)
 	vipkvpb.RegisterAdminServer(n.services, n.admin)
 	vipkvpb.RegisterRestoreServer(n.services, &gateway.Restores{Admin: n.admin, Now: n.member.Commits().Begin})
+	vipkvpb.RegisterAuditServer(n.services, &audit.Service{Log: n.audit, Streams: n.internal})
 	healthServer = health.NewServer()
 	for _, service := range []string{"", vipkvpb.KV_ServiceDesc.ServiceName, vipkvpb.Streams_ServiceDesc.ServiceName,
 		vipkvpb.Watch_ServiceDesc.ServiceName, vipkvpb.Admin_ServiceDesc.ServiceName} {

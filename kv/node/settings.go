@@ -34,6 +34,7 @@ func (n *Node) applySettings(cluster map[string]string) {
 	n.member.Driver().SetTimeouts(t.unreachableAfter(placement.DefaultConfig().UnreachableAfter), t.LostAfter)
 	n.verifier.SetPace(t.VerifyInterval, t.VerifyRateBytes)
 	n.events.SetKeep(t.EventsKeep)
+	n.audit.SetKeep(t.AuditKeep)
 	n.member.SetLoadConfig(t.loadConfig())
 	n.member.Driver().SetMerges(t.merges())
 	n.store.SetSplitBytes(t.SplitBytes)

@@ -84,6 +84,10 @@ func TestRules(t *testing.T) {
 	for _, m := range strings.Fields("GetFigures ListTenantFigures ListSlowCalls") {
 		want["/vipkv.v1.Monitor/"+m] = Rule{roles: RoleAdmin}
 	}
+	for _, m := range strings.Fields("GetAuditManifest ReadAudit ReadAuditFile CheckAudit") {
+		want["/vipkv.v1.Audit/"+m] = Rule{roles: RoleAdmin}
+	}
+	markForAudit(want)
 	want["/vipkv.v1.Pipe/Connect"] = Rule{Writes: true, OpensPipe: true, roles: RoleTenant | RoleAdmin}
 	want["/vipkv.v1.Pipe/Share"] = Rule{Writes: true, OpensPipe: true, SharesPipe: true, roles: RoleTenant | RoleAdmin}
 	for _, m := range methods("grpc.health.v1") {

@@ -28,6 +28,8 @@ type Values struct {
 	CacheBytes int64
 	// DiskReserveBytes is the free disk space below which the store refuses new data. 0: see raftstore.DiskReserve.
 	DiskReserveBytes uint64
+	// AuditKeep is how long the cluster keeps its copy of the audit record.
+	AuditKeep time.Duration
 	// EventsKeep is how long the cluster's events are kept.
 	EventsKeep time.Duration
 	// VerifyInterval is the time between two comparisons of a range's replicas.
@@ -62,6 +64,7 @@ func Defaults() Values {
 	return Values{
 		SnapshotRate:      128 << 20,
 		SplitBytes:        128 << 20,
+		AuditKeep:         400 * 24 * time.Hour,
 		EventsKeep:        30 * 24 * time.Hour,
 		VerifyInterval:    24 * time.Hour,
 		VerifyRateBytes:   32 << 20,
@@ -98,6 +101,9 @@ type Setting struct {
 func Table() []Setting {
 	const day = 24 * time.Hour
 	return []Setting{
+		// The minimum keeps an administrator from erasing the record of recent acts.
+		{"audit-keep", Live, version.Audit, "how long the cluster keeps its audit records",
+			duration(func(v *Values) *time.Duration { return &v.AuditKeep }, 30*day, 3660*day)},
 		{"cache-bytes", Own, version.Settings, "size of the engine's block cache",
 			size(func(v *Values) *int64 { return &v.CacheBytes }, 1<<20, 0)},
 		{"disk-reserve-bytes", Live, version.Settings, "free disk space below which a node takes no new data",

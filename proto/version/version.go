@@ -31,6 +31,7 @@ const (
 	Watches                           // rounds, the past of streams, deleted streams, and a history for each tenant
 	Custody                           // keys in external services, the rotation of data keys, and shredding
 	Restores                          // the phase RESTORING, Load, and tenants that replace others
+	Audit                             // the setting audit-keep
 	end
 )
 

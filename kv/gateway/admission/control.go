@@ -89,7 +89,7 @@ type Authenticator interface {
 	Authenticate(ctx context.Context, credential string) (authz.Principal, error)
 }
 
-// Config configures a Control. All fields are required, except Quotas, Monitor and Wait.
+// Config configures a Control. All fields are required, except Quotas, Monitor, Audit and Wait.
 type Config struct {
 	Authenticator Authenticator
 	// Active returns nil if the tenant may be served, and else the error for the caller.
@@ -98,7 +98,9 @@ type Config struct {
 	Quotas *quota.Limiter
 	// Monitor keeps figures of the calls of tenants. Default: none are kept, and no call is timed.
 	Monitor Monitor
-	Logger  *slog.Logger
+	// Audit records administration and denials. Default: they are only logged.
+	Audit  Auditor
+	Logger *slog.Logger
 	// Registerer receives the metrics.
 	Registerer prometheus.Registerer
 	// RequestsMax, ReceivedBytesMax, UnsentBytesMax and ConnectionsMax bound the resources of all tenants together:
@@ -231,6 +233,9 @@ func (c *Control) Do(ctx context.Context, call Call, work Work) (err error) {
 		}
 		s.end()
 		code := status.Code(err)
+		if err != nil || s.act != nil {
+			s.endRecord(code)
+		}
 		s.bill.End(code, s.receivedBytes, s.sentBytes)
 		took := time.Since(began)
 		c.latency.WithLabelValues(call.Method, code.String()).Observe(took.Seconds())
@@ -253,7 +258,7 @@ func (c *Control) Do(ctx context.Context, call Call, work Work) (err error) {
 	if err = work(ctx, s); err != nil {
 		err = c.errorForCaller(s, err)
 	}
-	if s.Rule.Manages {
+	if s.Rule.Manages && !s.Rule.Bulk {
 		c.audit(s, err)
 	}
 	if s.pool == c.tenants && !s.Rule.OpensPipe {

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/vipkv/vipkv/kv/quota"
+	"github.com/vipkv/vipkv/proto/act"
 	"github.com/vipkv/vipkv/proto/authz"
 	"github.com/vipkv/vipkv/proto/phase"
 	"github.com/vipkv/vipkv/proto/rpcerr"
@@ -39,6 +40,7 @@ type Share struct {
 	receivedBytes, sentBytes int // bytes of all messages of the call, for the metrics
 
 	bill quota.Call
+	act  *act.Act // the audit record of an administrative call; see beginRecord
 
 	// For Config.Monitor; see Ended.
 	authorized any
@@ -107,11 +109,21 @@ func (s *Share) Authorize(request any) error {
 	if !s.call.Stream { // a stream would keep its message in memory after the charge has ended
 		s.authorized = request
 	}
+	if s.Rule.Manages || s.Rule.Bulk {
+		if err := s.beginRecord(request); err != nil {
+			return err
+		}
+	}
 	return s.bill.Charge(request)
 }
 
 // Answered adds the answer of a unary call to its price. Every protocol must call it before it encodes the answer.
-func (s *Share) Answered(answer any) { s.bill.Answered(answer) }
+func (s *Share) Answered(answer any) {
+	if s.act != nil {
+		s.noteAnswer(answer)
+	}
+	s.bill.Answered(answer)
+}
 
 // anonymousOwner returns the owner that pays for an anonymous call. The party is the caller's address, which is empty
 // for a caller in this process.

@@ -1,0 +1,269 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/vipkv/vipkv/encryption"
+	"github.com/vipkv/vipkv/kv/audit"
+	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/act"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/raftstore/engine"
+)
+
+const auditListHelp = `Shows who did what, oldest first. With --json, each record is a line of its own.
+
+  vipkv audit list
+  vipkv audit list --tenant acme --since 24h
+  vipkv audit list --kind denial --limit 0`
+
+const auditVerifyHelp = `Names each record that was changed, removed or reordered, and an end that was cut off.
+Without PATH it checks the cluster's copy and each node's files. PATH is an export, or a
+node's data directory. With --keyfile, no cluster is needed. Findings give exit code 12.
+
+  vipkv audit verify
+  vipkv audit verify audit.jsonl
+  vipkv audit verify ./node1 --keyfile ./keyfile`
+
+func newAudit(a *app) *cobra.Command {
+	return newGroup("audit", "List, verify and export the record of administration, denials and key use",
+		newAuditList(a), newAuditVerify(a), &cobra.Command{
+			Use: "export FILE", Short: "Write all records to a new file that can be verified later", Args: argsBetween(1, 1),
+			RunE: a.withClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+				var records int
+				err := writeNewFile(args[0], func(f *os.File) (err error) {
+					records, err = audit.Export(c.Context(), cl.Admin(), f)
+					return err
+				})
+				if err != nil {
+					return err
+				}
+				return a.result(object{"file": args[0], "records": records}, "wrote %d records to %s\n", records, args[0])
+			}),
+		})
+}
+
+// writeNewFile creates a private file, and removes it again if write fails.
+func writeNewFile(path string, write func(*os.File) error) error {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if errors.Is(err, os.ErrExist) {
+		return failf(exitConflict, "choose another name", "%s exists, and was not changed", path)
+	}
+	if err != nil {
+		return err
+	}
+	if err := cmp.Or(write(f), f.Sync(), f.Close()); err != nil {
+		return errors.Join(err, os.Remove(path))
+	}
+	return nil
+}
+
+func newAuditList(a *app) *cobra.Command {
+	var f audit.Filter
+	var since time.Duration
+	c := &cobra.Command{
+		Use: "list", Short: "Show who did what", Long: auditListHelp, Args: argsBetween(0, 0),
+		RunE: func(c *cobra.Command, _ []string) error {
+			if f.Limit < 0 || since < 0 {
+				return usagef("0 means no limit", "--limit or --since is negative")
+			}
+			for _, kind := range f.Kinds {
+				if !slices.Contains(act.Kinds(), act.Kind(kind)) {
+					return usagef("", "--kind: %q is not one of %v", kind, act.Kinds())
+				}
+			}
+			if since > 0 {
+				f.Since = time.Now().Add(-since)
+			}
+			cl, err := a.open(c.Context())
+			if err != nil {
+				return err
+			}
+			defer cl.Close()
+			if f.Tenant != "" {
+				t, err := cl.Admin().GetTenant(c.Context(), f.Tenant)
+				if err != nil && status.Code(err) != codes.NotFound { // a deleted tenant still has records
+					return err
+				}
+				f.TenantID = t.GetId()
+			}
+			records, err := audit.List(c.Context(), cl.Admin(), f)
+			if err != nil {
+				return err
+			}
+			return a.printAudit(records)
+		},
+	}
+	c.Flags().IntVar(&f.Limit, "limit", 100, "how many of the newest records to show; 0: all")
+	c.Flags().DurationVar(&since, "since", 0, "only records that are at most this old")
+	c.Flags().StringSliceVar(&f.Kinds, "kind", nil, "only records of these kinds: admin, bulk, denial, key, node")
+	c.Flags().StringVar(&f.Tenant, "tenant", "", "only records about this tenant")
+	c.Flags().StringVar(&f.Credential, "by", "", "only calls with the credential that has this id")
+	c.Flags().Uint64Var(&f.Node, "node", 0, "only records of this node")
+	return c
+}
+
+func (a *app) printAudit(records []audit.Record) error {
+	rows := [][]string{{"TIME", "NODE", "KIND", "ACT", "OUTCOME", "TENANT", "BY", "DETAILS"}}
+	for _, r := range records {
+		if a.json {
+			if err := a.printJSON(r); err != nil {
+				return err
+			}
+			continue
+		}
+		if r.Tenant == "" && r.TenantID != 0 {
+			r.Tenant = fmt.Sprint("#", r.TenantID)
+		}
+		var details []string
+		for _, name := range slices.Sorted(maps.Keys(r.Details)) {
+			details = append(details, name+"="+r.Details[name])
+		}
+		if r.Repeats > 0 {
+			details = append(details, fmt.Sprintf("(%d more)", r.Repeats))
+		}
+		row := []string{r.Time.Format("2006-01-02T15:04:05Z"), u64(r.Node), string(r.Kind), r.Act, r.Outcome, r.Tenant,
+			strings.Join(strings.Fields(r.Role+" "+r.Credential+" "+r.From), " "), strings.Join(details, " ")}
+		for i, cell := range row {
+			row[i] = quote([]byte(cmp.Or(cell, "-")))
+		}
+		rows = append(rows, row)
+	}
+	if len(rows) > 1 {
+		return a.table(rows)
+	}
+	if !a.json {
+		a.note("no record matches")
+	}
+	return nil
+}
+
+func newAuditVerify(a *app) *cobra.Command {
+	var keyfile string
+	c := &cobra.Command{
+		Use: "verify [PATH]", Short: "Check that no record was changed, removed or reordered", Long: auditVerifyHelp,
+		Args: argsBetween(0, 1),
+		RunE: func(c *cobra.Command, args []string) (err error) {
+			var report *audit.Report
+			switch {
+			case len(args) == 1:
+				report, err = a.verifyAuditPath(c.Context(), args[0], keyfile)
+			case keyfile != "":
+				err = usagef("", "--keyfile needs the PATH of an export or a data directory")
+			default:
+				report, err = a.verifyClusterAudit(c.Context())
+			}
+			if err != nil {
+				return err
+			}
+			var text strings.Builder
+			for _, f := range report.Findings {
+				fmt.Fprintf(&text, "%-9s  %s: %s\n", f.Kind, f.Where, f.Text)
+			}
+			report.Findings = append([]audit.Finding{}, report.Findings...)
+			err = a.result(report, "%s%d authentic records, %d findings\n", &text, report.Records, len(report.Findings))
+			if err != nil || len(report.Findings) == 0 {
+				return err
+			}
+			hint := "keep a copy of the files as evidence; docs/audit.md explains each finding"
+			if report.Records == 0 {
+				hint = "no record is authentic: check the path, and that the keyfile or cluster is the one that wrote them"
+			}
+			return failf(exitProblems, hint, "the audit record could not be verified")
+		},
+	}
+	c.Flags().StringVar(&keyfile, "keyfile", "", "check PATH with the cluster's keyfile, without asking the cluster")
+	return c
+}
+
+func (a *app) verifyClusterAudit(ctx context.Context) (*audit.Report, error) {
+	cl, err := a.open(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer cl.Close()
+	nodes, err := cl.Admin().ListNodes(ctx)
+	if err != nil {
+		return nil, err
+	}
+	files := map[uint64]audit.Files{}
+	for _, n := range nodes {
+		files[n.Id] = func(after string) (page *vipkvpb.AuditPage, err error) {
+			err = a.askNode(ctx, n, func(admin *client.Admin) (err error) {
+				page, err = admin.ReadAuditFile(ctx, &vipkvpb.ReadAuditFileRequest{NodeId: n.Id, After: after})
+				return err
+			})
+			return page, err
+		}
+	}
+	return audit.VerifyCluster(ctx, cl.Admin(), files)
+}
+
+// askNode calls f with a client whose only endpoint is the node.
+func (a *app) askNode(ctx context.Context, n *vipkvpb.Node, f func(*client.Admin) error) error {
+	credential, err := a.resolveCredential()
+	if err != nil {
+		return err
+	}
+	cl, err := a.openWith(ctx, []string{n.ClientAddress}, credential, a.timeout)
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	return f(cl.Admin())
+}
+
+func (a *app) verifyAuditPath(ctx context.Context, path, keyfile string) (*audit.Report, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return nil, err
+	}
+	if keyfile == "" {
+		if info.IsDir() {
+			return nil, usagef("without PATH, the cluster checks its nodes' files", "a data directory needs --keyfile")
+		}
+		cl, err := a.open(ctx)
+		if err != nil {
+			return nil, err
+		}
+		defer cl.Close()
+		return audit.VerifyExport(f, path, func(lines [][]byte) (*vipkvpb.AuditPage, error) {
+			return cl.Admin().CheckAudit(ctx, lines)
+		})
+	}
+	k, err := encryption.LoadKeyfile(keyfile)
+	if err != nil {
+		return nil, err
+	}
+	key := audit.NewKey(k.Pepper())
+	if !info.IsDir() {
+		return audit.VerifyExport(f, path, func(lines [][]byte) (*vipkvpb.AuditPage, error) { return key.Check(lines), nil })
+	}
+	for _, path := range []string{filepath.Join(path, "audit"), path} {
+		dir := audit.Dir{FS: engine.DefaultFS(), Path: path}
+		if names, _, err := dir.Names(); err != nil {
+			return nil, err
+		} else if len(names) > 0 {
+			return audit.VerifyFiles(func(after string) (*vipkvpb.AuditPage, error) { return dir.Page(key, after) })
+		}
+	}
+	return nil, failf(exitNotFound, "name a node's data directory", "%s has no audit files", path)
+}
