@@ -53,6 +53,10 @@
 //   - I7. If the key service refuses to unwrap a tenant's KEK, the tenant's cached keys are dropped at once. If the
 //     service is unreachable, the first request after KeyringConfig.HardTTL drops them. Requests of tenants whose keys
 //     are still cached are not affected.
+//   - I8. A process has at most one open Domain for a live tenant, which adopts new DEKs in place. So once Keyring.Sync
+//     has returned, no command seals with an older DEK. Package kv/custody builds the rotation on that.
+//
+// An External service may wrap a tenant's KEK in place of the root key. Each stored KEK names its service (Services).
 //
 // The keyfile is a file on each node that holds the root keys by id. The cluster records which root key is active. The
 // active root key wraps new KEKs, and the system domain seals new values with a DEK that is derived from the active
@@ -66,7 +70,7 @@
 // load of a tenant's keys runs in its own goroutine, which ends within KeyringConfig.LoadTimeout. Keyring.Run refreshes
 // cached keys in the background.
 //
-// Domain.Close overwrites the keys with zeros. A Domain that is evicted or replaced may still be in use, so it is not
+// Domain.Close overwrites the keys with zeros. A Domain that is evicted may still be in use, so it is not
 // closed; its keys are zeroed when it is garbage collected. The AES key schedules inside cipher objects cannot be
 // zeroed.
 //

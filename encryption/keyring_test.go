@@ -148,7 +148,7 @@ func TestKeyringDeniedClears(t *testing.T) {
 		t.Fatal(err)
 	}
 	w.set(time.Second*3, ErrDenied, nil)
-	if _, err := w.ring.Domain(t.Context(), 1); err == nil {
+	if err := w.ring.Sync(t.Context(), 1, 0); err == nil {
 		t.Fatal("a denied key was given out")
 	}
 	if _, err := d.Seal(nil, Meta{}, nil); !errors.Is(err, ErrClosed) {
@@ -411,12 +411,13 @@ func TestForgetKeepsTheRefreshesOfOthers(t *testing.T) {
 	if err := <-loaded; err != nil {
 		t.Fatal(err)
 	}
+	w.set(11*time.Minute, nil, nil)
 	if _, err := w.ring.Domain(t.Context(), 1); err != nil || len(w.ring.refresh) != 1 {
 		t.Errorf("%d refreshes wait, %v", len(w.ring.refresh), err)
 	}
 }
 
-func TestReloadBacksOff(t *testing.T) {
+func TestFailedLoadBacksOff(t *testing.T) {
 	w := newWorld(t, 1, nil)
 	w.set(0, ErrUnreachable, nil)
 	for range 2 {

@@ -77,6 +77,9 @@ func NewestDEK(tk *internalpb.TenantKeys) (id uint32) {
 	return id
 }
 
+// IsActive reports whether a stored DEK seals new values.
+func IsActive(dek *internalpb.WrappedDek) bool { return dek.State == stateActive }
+
 // newestKEK returns the KEK with the highest id, or nil.
 func newestKEK(tk *internalpb.TenantKeys) (newest *internalpb.WrappedKek) {
 	for _, w := range tk.GetKeks() {

@@ -81,6 +81,9 @@ func openSample(t *testing.T, archive string) {
 			c.reader(t, tenant).checkRetries()
 		}
 		checkMetrics(t, c.Metrics, c.scrape(t))
+		if c.Format >= version.Custody {
+			checkRotatedKeys(t, admin)
+		}
 		finishUpgrade(t, admin)
 		for _, tenant := range c.Tenants {
 			c.reader(t, tenant).checkVersions()

@@ -50,6 +50,9 @@ func explainYAML(b []byte, t reflect.Type, err error) error {
 	for _, message := range typed.Errors {
 		if m := unknown.FindStringSubmatch(message); m != nil {
 			message = m[1]
+			if t.Kind() == reflect.Map { // the fields are those of its entries
+				t = t.Elem()
+			}
 			if key := input.Closest(m[2], yamlKeys(t)); key != "" && m[3] == t.String() {
 				message += "; did you mean " + key + "?"
 			}

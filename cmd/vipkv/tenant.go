@@ -17,14 +17,19 @@ func newTenant(a *app) *cobra.Command {
 		newTenantCreate(a), newTenantList(a), newTenantShow(a), newTenantSet(a), newCredentials(a, false),
 		newTenantPlace(a), newTenantRole(a), newTenantTokenKey(a),
 		newTenantQuota(a), newTenantUsage(a), newTenantTop(a), newTenantRetain(a),
+		newTenantKey(a), newTenantShred(a), newTenantVerifyShred(a),
 		newTenantSuspend(a), newTenantResume(a), newTenantDelete(a))
 }
 
 func newTenantCreate(a *app) *cobra.Command {
-	return &cobra.Command{
+	var service string
+	create := &cobra.Command{
 		Use: "create NAME", Short: "Create a tenant, and print its first credential", Args: argsBetween(1, 1),
 		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			t, credential, err := cl.Admin().CreateTenant(c.Context(), args[0])
+			if err := checkKeyServiceFlag(c, service); err != nil {
+				return err
+			}
+			t, credential, err := createTenant(c.Context(), cl.Admin(), args[0], service)
 			if err != nil {
 				return fmt.Errorf("tenant %q: %w", args[0], err)
 			}
@@ -36,6 +41,8 @@ func newTenantCreate(a *app) *cobra.Command {
 			return a.printf("tenant %s created, id %d\ncredential, which cannot be shown again: %s\n", t.Name, t.Id, credential)
 		}),
 	}
+	create.Flags().StringVar(&service, "key-service", "", "keep the tenant's key in this service of the nodes' --key-services (default: keyfile)")
+	return create
 }
 
 func newTenantList(a *app) *cobra.Command {

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/vault/api"
+	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/vipkv/vipkv/encryption"
 )
@@ -31,11 +32,13 @@ var errNoKey = errors.New("the key does not exist")
 type Service struct {
 	cfg    Config
 	client *api.Client
+	// unwraps counts the calls of Unwrap by outcome.
+	unwraps *prometheus.CounterVec
 }
 
 // Open checks a configuration and reads its files. It does not call Vault, so a node starts without it.
 func Open(cfg Config) (*Service, error) {
-	s := &Service{cfg: cfg.withDefaults()}
+	s := &Service{cfg: cfg.withDefaults(), unwraps: newUnwraps(cfg.Name)}
 	if err := s.open(); err != nil {
 		return nil, fmt.Errorf("key service %q: %w", cfg.Name, err)
 	}
@@ -172,6 +175,12 @@ func (s *Service) Wrap(ctx context.Context, ref string, plain []byte, ec map[str
 
 // Unwrap implements encryption.KeyService.
 func (s *Service) Unwrap(ctx context.Context, ref string, w encryption.Wrapped, ec map[string]string) ([]byte, error) {
+	plain, err := s.decrypt(ctx, ref, w, ec)
+	s.unwraps.WithLabelValues(outcomeOf(err)).Inc()
+	return plain, err
+}
+
+func (s *Service) decrypt(ctx context.Context, ref string, w encryption.Wrapped, ec map[string]string) ([]byte, error) {
 	data, err := s.call(ctx, http.MethodPut, "decrypt/%s", ref,
 		map[string]any{"ciphertext": string(w.Blob), "associated_data": associatedData(ec)})
 	if err != nil {
@@ -228,6 +237,6 @@ func (s *Service) DestroyKey(ctx context.Context, ref string) error {
 // isGone reports whether the transit engine refuses to decrypt because it has no such key. A read of the key would not
 // prove that, because a wrong mount gives the same 404.
 func (s *Service) isGone(ctx context.Context, ref string) bool {
-	_, err := s.Unwrap(ctx, ref, encryption.Wrapped{Blob: []byte("vault:v1:")}, nil)
+	_, err := s.decrypt(ctx, ref, encryption.Wrapped{Blob: []byte("vault:v1:")}, nil)
 	return errors.Is(err, errNoKey)
 }

@@ -40,6 +40,7 @@ type Cluster interface {
 type Admin struct {
 	vipkvpb.UnimplementedAdminServer
 	Registry *tenant.Registry
+	Custody  Custody
 	Router   *route.Router
 	Cluster  Cluster
 	Steps    RangeSteps

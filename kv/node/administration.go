@@ -11,9 +11,10 @@ import (
 func (n *Node) administration() *gateway.Admin {
 	return &gateway.Admin{Registry: n.registry, Router: n.member.Router(), Steps: n.member.Steps(), Merges: n.member.Merges(),
 		Cluster: n.member.Cluster(), Planner: n.member.Planner(),
-		Events: events.Reader{Stream: n.internal},
-		Use:    gateway.Use{View: n.member.ViewUse, History: n.internal},
-		ID:     hex.EncodeToString(n.id.Member.Cluster[:]), Node: uint64(n.id.Member.Node),
+		Custody: n.custody,
+		Events:  events.Reader{Stream: n.internal},
+		Use:     gateway.Use{View: n.member.ViewUse, History: n.internal},
+		ID:      hex.EncodeToString(n.id.Member.Cluster[:]), Node: uint64(n.id.Member.Node),
 		Version: n.cfg.Version, JoinToken: n.joinToken, Authorities: n.authority,
 		ReadKeyMap:     n.keyMap.KeyMap,
 		Load:           n.member.Load(),

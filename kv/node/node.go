@@ -19,6 +19,7 @@ import (
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/encryption/vault"
 	"github.com/vipkv/vipkv/kv/audit"
+	"github.com/vipkv/vipkv/kv/custody"
 	"github.com/vipkv/vipkv/kv/events"
 	"github.com/vipkv/vipkv/kv/gateway"
 	"github.com/vipkv/vipkv/kv/gateway/admission"
@@ -98,6 +99,7 @@ type Node struct {
 	member    *member.Member
 	keyring   *encryption.Keyring
 	registry  *tenant.Registry
+	custody   *custody.Keeper
 	internal  *internaltenant.Store
 	keyMap    *keymap.Recorder
 	events    *events.Log
@@ -344,7 +346,7 @@ func (n *Node) assemble() (err error) {
 	if n.registry, err = tenant.NewRegistry(tenant.RegistryConfig{
 		KV: n.member.SystemKV(), Service: n.keyServices, Pepper: n.keyfile.Pepper(),
 		RootKey: n.keyfile.Active(), ClusterVersion: n.member.Version, ClusterTime: n.clusterTime,
-		Fingerprint: n.authority.fingerprint}); err != nil {
+		Fingerprint: n.authority.fingerprint, TryKeys: n.tryKeys}); err != nil {
 		return err
 	}
 	n.authority.registry = n.registry
@@ -356,6 +358,7 @@ func (n *Node) assemble() (err error) {
 		Load: n.registry.KeysOf, Service: n.keyServices, System: n.system}); err != nil {
 		return err
 	}
+	n.custody = n.newCustody()
 	return n.openGateway(router)
 }
 
@@ -474,6 +477,7 @@ func (n *Node) serve(stopCtx context.Context) error {
 	run(n.newEraser().Run)
 	run(n.newResealer().Run)
 	run(n.watchRootKey)
+	run(n.custody.Run)
 	run(n.storeEvents)
 	run(n.audit.Run)
 	run(n.copyAudit)

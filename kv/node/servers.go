@@ -88,6 +88,7 @@ func (n *Node) servers() (clientServer, peerServer *grpc.Server, healthServer *h
 	internalpb.RegisterRaftServer(peerServer, &raftServer{store: n.store})
 	n.member.Register(peerServer)
 	internalpb.RegisterFiguresServer(peerServer, n.monitor.server.Local)
+	internalpb.RegisterKeyholderServer(peerServer, n.custody)
 	internalpb.RegisterVerifierServer(peerServer, n.verifier)
 	methods := new(pipe.Methods)
 	n.member.Register(methods)

@@ -1,12 +1,9 @@
 package tenant
 
 import (
-	"cmp"
 	"context"
-	"time"
 
 	"github.com/vipkv/vipkv/proto"
-	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/version"
 )
 
@@ -25,19 +22,7 @@ func (r *Registry) SetRetention(ctx context.Context, name string, keepMs int64) 
 	if err := r.cfg.ClusterVersion.Require(version.Conversations, "a default retention"); err != nil {
 		return err
 	}
-	var ambiguous error // from an earlier attempt, which may have taken effect
-	for range changeAttempts {
-		err := r.trySetRetention(ctx, name, keepMs)
-		switch _, raced := failedCondition(err); {
-		case err == nil:
-			return nil
-		case isAmbiguous(err):
-			ambiguous = err
-		case !raced:
-			return cmp.Or(ambiguous, err)
-		}
-	}
-	return cmp.Or(ambiguous, rpcerr.Throttled("too many calls change the tenant at the same time", time.Second))
+	return retryRaces(func() error { return r.trySetRetention(ctx, name, keepMs) })
 }
 
 func (r *Registry) trySetRetention(ctx context.Context, name string, keepMs int64) error {

@@ -76,10 +76,15 @@ func (r *Registry) tryChangePhase(
 		return nil, errRestoring(name)
 	}
 	record.Phase = phase
+	holders, err := r.deletedKeysMutations(record) // before phaseMutations removes the keys
+	if err != nil {
+		return nil, err
+	}
 	mutations, err := phaseMutations(record)
 	if err != nil {
 		return nil, err
 	}
+	mutations = append(mutations, holders...)
 	if err := r.cfg.KV.Commit(ctx, []Condition{{idKey(id), version}}, mutations); err != nil {
 		return nil, fmt.Errorf("change the phase of tenant %s: %w", name, err)
 	}

@@ -54,6 +54,7 @@ func TestRules(t *testing.T) {
 			"GetTenant ListTenants ListCredentials ListRootKeys GetAuthority ListNodes ListRanges Status Profile " +
 			"TopRanges Capacity KeyMap ListTenantUse " +
 			"GetQuota TopTenants ListUsage " +
+			"GetTenantKeys " +
 			"UpgradeStatus ListSettings",
 	}
 	writes := map[string]string{
@@ -65,6 +66,7 @@ func TestRules(t *testing.T) {
 			"CreateTenant CreateCredential RevokeCredential SuspendTenant ResumeTenant DeleteTenant " +
 			"ActivateRootKey ReplaceAuthority EndAuthority TransferLeader SplitRange CreateJoinToken CorrectClock " +
 			"SetQuota SetTenantRetention SetTenantHistory " +
+			"CreateTenantUnder RotateTenantKeys ShredTenant " +
 			"RemoveNode DrainNode FinishUpgrade ChangeSettings",
 	}
 	reads["Watch"], reads["Admin"] = "Changes Subscribe", reads["Admin"]+" GetTenantHistory"

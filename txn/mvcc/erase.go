@@ -23,13 +23,15 @@ const (
 // because both bounds of a deleted span must have the prefix of the command's tenant.
 func tenantLimit(tenant proto.TenantID) []byte { return append(keys.TenantPrefix(tenant), 0xFF) }
 
-// parseErasure parses an internal request that deletes data. It passes other requests to parseLoad.
+// parseErasure parses an internal request that deletes or overwrites stored versions. It passes other requests to parseLoad.
 func (c *Command) parseErasure() error {
 	switch r := c.Message.(type) {
 	case *internalpb.EraseTenantRequest:
 		return c.eraseTenant(r)
 	case *internalpb.EraseHistoryRequest:
 		return c.eraseHistory(r)
+	case *internalpb.ResealRequest:
+		return c.reseal(r)
 	}
 	return c.parseLoad()
 }

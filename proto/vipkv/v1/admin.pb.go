@@ -3235,7 +3235,7 @@ var File_vipkv_v1_admin_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x14vipkv/v1/admin.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\x1a\x15vipkv/v1/events.proto\x1a\x13vipkv/v1/load.proto\x1a\x17vipkv/v1/overview.proto\x1a\x15vipkv/v1/origin.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x15vipkv/v1/quotas.proto\x1a\x18vipkv/v1/placement.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/upgrade.proto\x1a\x15vipkv/v1/verify.proto\x1a\x14vipkv/v1/watch.proto\"\xcc\x02\n" +
+	"\x14vipkv/v1/admin.proto\x12\bvipkv.v1\x1a\x16vipkv/v1/custody.proto\x1a\x15vipkv/v1/errors.proto\x1a\x15vipkv/v1/events.proto\x1a\x13vipkv/v1/load.proto\x1a\x17vipkv/v1/overview.proto\x1a\x15vipkv/v1/origin.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x15vipkv/v1/quotas.proto\x1a\x18vipkv/v1/placement.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/upgrade.proto\x1a\x15vipkv/v1/verify.proto\x1a\x14vipkv/v1/watch.proto\"\xcc\x02\n" +
 	"\x06Tenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12+\n" +
@@ -3469,9 +3469,13 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\x12REPLICA_ROLE_VOTER\x10\x01\x12\x18\n" +
 	"\x14REPLICA_ROLE_LEARNER\x10\x02\x12\x19\n" +
 	"\x15REPLICA_ROLE_INCOMING\x10\x03\x12\x19\n" +
-	"\x15REPLICA_ROLE_OUTGOING\x10\x042\xb8$\n" +
+	"\x15REPLICA_ROLE_OUTGOING\x10\x042\xfe&\n" +
 	"\x05Admin\x12M\n" +
-	"\fCreateTenant\x12\x1d.vipkv.v1.CreateTenantRequest\x1a\x1e.vipkv.v1.CreateTenantResponse\x12>\n" +
+	"\fCreateTenant\x12\x1d.vipkv.v1.CreateTenantRequest\x1a\x1e.vipkv.v1.CreateTenantResponse\x12W\n" +
+	"\x11CreateTenantUnder\x12\".vipkv.v1.CreateTenantUnderRequest\x1a\x1e.vipkv.v1.CreateTenantResponse\x12N\n" +
+	"\rGetTenantKeys\x12\x1e.vipkv.v1.GetTenantKeysRequest\x1a\x18.vipkv.v1.TenantKeysInfo\"\x03\x90\x02\x01\x12O\n" +
+	"\x10RotateTenantKeys\x12!.vipkv.v1.RotateTenantKeysRequest\x1a\x18.vipkv.v1.TenantKeysInfo\x12J\n" +
+	"\vShredTenant\x12\x1c.vipkv.v1.ShredTenantRequest\x1a\x1d.vipkv.v1.ShredTenantResponse\x12>\n" +
 	"\tGetTenant\x12\x1a.vipkv.v1.GetTenantRequest\x1a\x10.vipkv.v1.Tenant\"\x03\x90\x02\x01\x12O\n" +
 	"\vListTenants\x12\x1c.vipkv.v1.ListTenantsRequest\x1a\x1d.vipkv.v1.ListTenantsResponse\"\x03\x90\x02\x01\x12Y\n" +
 	"\x10CreateCredential\x12!.vipkv.v1.CreateCredentialRequest\x1a\".vipkv.v1.CreateCredentialResponse\x12[\n" +
@@ -3617,64 +3621,70 @@ var file_vipkv_v1_admin_proto_goTypes = []any{
 	(TenantPhase)(0),                       // 59: vipkv.v1.TenantPhase
 	(*TenantOrigin)(nil),                   // 60: vipkv.v1.TenantOrigin
 	(*Problem)(nil),                        // 61: vipkv.v1.Problem
-	(*CreateLimitedCredentialRequest)(nil), // 62: vipkv.v1.CreateLimitedCredentialRequest
-	(*SetRoleRequest)(nil),                 // 63: vipkv.v1.SetRoleRequest
-	(*GetRoleRequest)(nil),                 // 64: vipkv.v1.GetRoleRequest
-	(*ListRolesRequest)(nil),               // 65: vipkv.v1.ListRolesRequest
-	(*DeleteRoleRequest)(nil),              // 66: vipkv.v1.DeleteRoleRequest
-	(*AddTokenKeyRequest)(nil),             // 67: vipkv.v1.AddTokenKeyRequest
-	(*ListTokenKeysRequest)(nil),           // 68: vipkv.v1.ListTokenKeysRequest
-	(*RevokeTokenKeyRequest)(nil),          // 69: vipkv.v1.RevokeTokenKeyRequest
-	(*SetQuotaRequest)(nil),                // 70: vipkv.v1.SetQuotaRequest
-	(*GetQuotaRequest)(nil),                // 71: vipkv.v1.GetQuotaRequest
-	(*TopTenantsRequest)(nil),              // 72: vipkv.v1.TopTenantsRequest
-	(*ListTenantUseRequest)(nil),           // 73: vipkv.v1.ListTenantUseRequest
-	(*ListUsageRequest)(nil),               // 74: vipkv.v1.ListUsageRequest
-	(*TenantHistory)(nil),                  // 75: vipkv.v1.TenantHistory
-	(*GetTenantHistoryRequest)(nil),        // 76: vipkv.v1.GetTenantHistoryRequest
-	(*TopRangesRequest)(nil),               // 77: vipkv.v1.TopRangesRequest
-	(*KeyMapRequest)(nil),                  // 78: vipkv.v1.KeyMapRequest
-	(*CapacityRequest)(nil),                // 79: vipkv.v1.CapacityRequest
-	(*VerifyRangeRequest)(nil),             // 80: vipkv.v1.VerifyRangeRequest
-	(*ListEventsRequest)(nil),              // 81: vipkv.v1.ListEventsRequest
-	(*ConfirmRecoveryRequest)(nil),         // 82: vipkv.v1.ConfirmRecoveryRequest
-	(*DecommissionNodeRequest)(nil),        // 83: vipkv.v1.DecommissionNodeRequest
-	(*GetDecommissionRequest)(nil),         // 84: vipkv.v1.GetDecommissionRequest
-	(*MarkNodeDeadRequest)(nil),            // 85: vipkv.v1.MarkNodeDeadRequest
-	(*PlaceTenantRequest)(nil),             // 86: vipkv.v1.PlaceTenantRequest
-	(*TenantPlacementRequest)(nil),         // 87: vipkv.v1.TenantPlacementRequest
-	(*MoveReplicaRequest)(nil),             // 88: vipkv.v1.MoveReplicaRequest
-	(*ListOperatorsRequest)(nil),           // 89: vipkv.v1.ListOperatorsRequest
-	(*CancelOperatorRequest)(nil),          // 90: vipkv.v1.CancelOperatorRequest
-	(*UpgradeStatusRequest)(nil),           // 91: vipkv.v1.UpgradeStatusRequest
-	(*FinishUpgradeRequest)(nil),           // 92: vipkv.v1.FinishUpgradeRequest
-	(*ListSettingsRequest)(nil),            // 93: vipkv.v1.ListSettingsRequest
-	(*ChangeSettingsRequest)(nil),          // 94: vipkv.v1.ChangeSettingsRequest
-	(*Role)(nil),                           // 95: vipkv.v1.Role
-	(*ListRolesResponse)(nil),              // 96: vipkv.v1.ListRolesResponse
-	(*DeleteRoleResponse)(nil),             // 97: vipkv.v1.DeleteRoleResponse
-	(*AddTokenKeyResponse)(nil),            // 98: vipkv.v1.AddTokenKeyResponse
-	(*ListTokenKeysResponse)(nil),          // 99: vipkv.v1.ListTokenKeysResponse
-	(*RevokeTokenKeyResponse)(nil),         // 100: vipkv.v1.RevokeTokenKeyResponse
-	(*Quota)(nil),                          // 101: vipkv.v1.Quota
-	(*TenantUse)(nil),                      // 102: vipkv.v1.TenantUse
-	(*TopTenantsResponse)(nil),             // 103: vipkv.v1.TopTenantsResponse
-	(*ListTenantUseResponse)(nil),          // 104: vipkv.v1.ListTenantUseResponse
-	(*ListUsageResponse)(nil),              // 105: vipkv.v1.ListUsageResponse
-	(*TopRangesResponse)(nil),              // 106: vipkv.v1.TopRangesResponse
-	(*KeyMapResponse)(nil),                 // 107: vipkv.v1.KeyMapResponse
-	(*CapacityResponse)(nil),               // 108: vipkv.v1.CapacityResponse
-	(*Verification)(nil),                   // 109: vipkv.v1.Verification
-	(*ListEventsResponse)(nil),             // 110: vipkv.v1.ListEventsResponse
-	(*ConfirmRecoveryResponse)(nil),        // 111: vipkv.v1.ConfirmRecoveryResponse
-	(*Decommission)(nil),                   // 112: vipkv.v1.Decommission
-	(*MarkNodeDeadResponse)(nil),           // 113: vipkv.v1.MarkNodeDeadResponse
-	(*TenantPlacement)(nil),                // 114: vipkv.v1.TenantPlacement
-	(*MoveReplicaResponse)(nil),            // 115: vipkv.v1.MoveReplicaResponse
-	(*ListOperatorsResponse)(nil),          // 116: vipkv.v1.ListOperatorsResponse
-	(*Operator)(nil),                       // 117: vipkv.v1.Operator
-	(*Upgrade)(nil),                        // 118: vipkv.v1.Upgrade
-	(*Settings)(nil),                       // 119: vipkv.v1.Settings
+	(*CreateTenantUnderRequest)(nil),       // 62: vipkv.v1.CreateTenantUnderRequest
+	(*GetTenantKeysRequest)(nil),           // 63: vipkv.v1.GetTenantKeysRequest
+	(*RotateTenantKeysRequest)(nil),        // 64: vipkv.v1.RotateTenantKeysRequest
+	(*ShredTenantRequest)(nil),             // 65: vipkv.v1.ShredTenantRequest
+	(*CreateLimitedCredentialRequest)(nil), // 66: vipkv.v1.CreateLimitedCredentialRequest
+	(*SetRoleRequest)(nil),                 // 67: vipkv.v1.SetRoleRequest
+	(*GetRoleRequest)(nil),                 // 68: vipkv.v1.GetRoleRequest
+	(*ListRolesRequest)(nil),               // 69: vipkv.v1.ListRolesRequest
+	(*DeleteRoleRequest)(nil),              // 70: vipkv.v1.DeleteRoleRequest
+	(*AddTokenKeyRequest)(nil),             // 71: vipkv.v1.AddTokenKeyRequest
+	(*ListTokenKeysRequest)(nil),           // 72: vipkv.v1.ListTokenKeysRequest
+	(*RevokeTokenKeyRequest)(nil),          // 73: vipkv.v1.RevokeTokenKeyRequest
+	(*SetQuotaRequest)(nil),                // 74: vipkv.v1.SetQuotaRequest
+	(*GetQuotaRequest)(nil),                // 75: vipkv.v1.GetQuotaRequest
+	(*TopTenantsRequest)(nil),              // 76: vipkv.v1.TopTenantsRequest
+	(*ListTenantUseRequest)(nil),           // 77: vipkv.v1.ListTenantUseRequest
+	(*ListUsageRequest)(nil),               // 78: vipkv.v1.ListUsageRequest
+	(*TenantHistory)(nil),                  // 79: vipkv.v1.TenantHistory
+	(*GetTenantHistoryRequest)(nil),        // 80: vipkv.v1.GetTenantHistoryRequest
+	(*TopRangesRequest)(nil),               // 81: vipkv.v1.TopRangesRequest
+	(*KeyMapRequest)(nil),                  // 82: vipkv.v1.KeyMapRequest
+	(*CapacityRequest)(nil),                // 83: vipkv.v1.CapacityRequest
+	(*VerifyRangeRequest)(nil),             // 84: vipkv.v1.VerifyRangeRequest
+	(*ListEventsRequest)(nil),              // 85: vipkv.v1.ListEventsRequest
+	(*ConfirmRecoveryRequest)(nil),         // 86: vipkv.v1.ConfirmRecoveryRequest
+	(*DecommissionNodeRequest)(nil),        // 87: vipkv.v1.DecommissionNodeRequest
+	(*GetDecommissionRequest)(nil),         // 88: vipkv.v1.GetDecommissionRequest
+	(*MarkNodeDeadRequest)(nil),            // 89: vipkv.v1.MarkNodeDeadRequest
+	(*PlaceTenantRequest)(nil),             // 90: vipkv.v1.PlaceTenantRequest
+	(*TenantPlacementRequest)(nil),         // 91: vipkv.v1.TenantPlacementRequest
+	(*MoveReplicaRequest)(nil),             // 92: vipkv.v1.MoveReplicaRequest
+	(*ListOperatorsRequest)(nil),           // 93: vipkv.v1.ListOperatorsRequest
+	(*CancelOperatorRequest)(nil),          // 94: vipkv.v1.CancelOperatorRequest
+	(*UpgradeStatusRequest)(nil),           // 95: vipkv.v1.UpgradeStatusRequest
+	(*FinishUpgradeRequest)(nil),           // 96: vipkv.v1.FinishUpgradeRequest
+	(*ListSettingsRequest)(nil),            // 97: vipkv.v1.ListSettingsRequest
+	(*ChangeSettingsRequest)(nil),          // 98: vipkv.v1.ChangeSettingsRequest
+	(*TenantKeysInfo)(nil),                 // 99: vipkv.v1.TenantKeysInfo
+	(*ShredTenantResponse)(nil),            // 100: vipkv.v1.ShredTenantResponse
+	(*Role)(nil),                           // 101: vipkv.v1.Role
+	(*ListRolesResponse)(nil),              // 102: vipkv.v1.ListRolesResponse
+	(*DeleteRoleResponse)(nil),             // 103: vipkv.v1.DeleteRoleResponse
+	(*AddTokenKeyResponse)(nil),            // 104: vipkv.v1.AddTokenKeyResponse
+	(*ListTokenKeysResponse)(nil),          // 105: vipkv.v1.ListTokenKeysResponse
+	(*RevokeTokenKeyResponse)(nil),         // 106: vipkv.v1.RevokeTokenKeyResponse
+	(*Quota)(nil),                          // 107: vipkv.v1.Quota
+	(*TenantUse)(nil),                      // 108: vipkv.v1.TenantUse
+	(*TopTenantsResponse)(nil),             // 109: vipkv.v1.TopTenantsResponse
+	(*ListTenantUseResponse)(nil),          // 110: vipkv.v1.ListTenantUseResponse
+	(*ListUsageResponse)(nil),              // 111: vipkv.v1.ListUsageResponse
+	(*TopRangesResponse)(nil),              // 112: vipkv.v1.TopRangesResponse
+	(*KeyMapResponse)(nil),                 // 113: vipkv.v1.KeyMapResponse
+	(*CapacityResponse)(nil),               // 114: vipkv.v1.CapacityResponse
+	(*Verification)(nil),                   // 115: vipkv.v1.Verification
+	(*ListEventsResponse)(nil),             // 116: vipkv.v1.ListEventsResponse
+	(*ConfirmRecoveryResponse)(nil),        // 117: vipkv.v1.ConfirmRecoveryResponse
+	(*Decommission)(nil),                   // 118: vipkv.v1.Decommission
+	(*MarkNodeDeadResponse)(nil),           // 119: vipkv.v1.MarkNodeDeadResponse
+	(*TenantPlacement)(nil),                // 120: vipkv.v1.TenantPlacement
+	(*MoveReplicaResponse)(nil),            // 121: vipkv.v1.MoveReplicaResponse
+	(*ListOperatorsResponse)(nil),          // 122: vipkv.v1.ListOperatorsResponse
+	(*Operator)(nil),                       // 123: vipkv.v1.Operator
+	(*Upgrade)(nil),                        // 124: vipkv.v1.Upgrade
+	(*Settings)(nil),                       // 125: vipkv.v1.Settings
 }
 var file_vipkv_v1_admin_proto_depIdxs = []int32{
 	59,  // 0: vipkv.v1.Tenant.phase:type_name -> vipkv.v1.TenantPhase
@@ -3696,129 +3706,137 @@ var file_vipkv_v1_admin_proto_depIdxs = []int32{
 	31,  // 16: vipkv.v1.StatusResponse.nodes:type_name -> vipkv.v1.Node
 	61,  // 17: vipkv.v1.StatusResponse.problem_details:type_name -> vipkv.v1.Problem
 	7,   // 18: vipkv.v1.Admin.CreateTenant:input_type -> vipkv.v1.CreateTenantRequest
-	9,   // 19: vipkv.v1.Admin.GetTenant:input_type -> vipkv.v1.GetTenantRequest
-	10,  // 20: vipkv.v1.Admin.ListTenants:input_type -> vipkv.v1.ListTenantsRequest
-	13,  // 21: vipkv.v1.Admin.CreateCredential:input_type -> vipkv.v1.CreateCredentialRequest
-	15,  // 22: vipkv.v1.Admin.ListCredentials:input_type -> vipkv.v1.ListCredentialsRequest
-	17,  // 23: vipkv.v1.Admin.RevokeCredential:input_type -> vipkv.v1.RevokeCredentialRequest
-	62,  // 24: vipkv.v1.Admin.CreateLimitedCredential:input_type -> vipkv.v1.CreateLimitedCredentialRequest
-	63,  // 25: vipkv.v1.Admin.SetRole:input_type -> vipkv.v1.SetRoleRequest
-	64,  // 26: vipkv.v1.Admin.GetRole:input_type -> vipkv.v1.GetRoleRequest
-	65,  // 27: vipkv.v1.Admin.ListRoles:input_type -> vipkv.v1.ListRolesRequest
-	66,  // 28: vipkv.v1.Admin.DeleteRole:input_type -> vipkv.v1.DeleteRoleRequest
-	67,  // 29: vipkv.v1.Admin.AddTokenKey:input_type -> vipkv.v1.AddTokenKeyRequest
-	68,  // 30: vipkv.v1.Admin.ListTokenKeys:input_type -> vipkv.v1.ListTokenKeysRequest
-	69,  // 31: vipkv.v1.Admin.RevokeTokenKey:input_type -> vipkv.v1.RevokeTokenKeyRequest
-	4,   // 32: vipkv.v1.Admin.SetTenantRetention:input_type -> vipkv.v1.SetTenantRetentionRequest
-	70,  // 33: vipkv.v1.Admin.SetQuota:input_type -> vipkv.v1.SetQuotaRequest
-	71,  // 34: vipkv.v1.Admin.GetQuota:input_type -> vipkv.v1.GetQuotaRequest
-	72,  // 35: vipkv.v1.Admin.TopTenants:input_type -> vipkv.v1.TopTenantsRequest
-	73,  // 36: vipkv.v1.Admin.ListTenantUse:input_type -> vipkv.v1.ListTenantUseRequest
-	74,  // 37: vipkv.v1.Admin.ListUsage:input_type -> vipkv.v1.ListUsageRequest
-	19,  // 38: vipkv.v1.Admin.SuspendTenant:input_type -> vipkv.v1.SuspendTenantRequest
-	20,  // 39: vipkv.v1.Admin.ResumeTenant:input_type -> vipkv.v1.ResumeTenantRequest
-	21,  // 40: vipkv.v1.Admin.DeleteTenant:input_type -> vipkv.v1.DeleteTenantRequest
-	75,  // 41: vipkv.v1.Admin.SetTenantHistory:input_type -> vipkv.v1.TenantHistory
-	76,  // 42: vipkv.v1.Admin.GetTenantHistory:input_type -> vipkv.v1.GetTenantHistoryRequest
-	27,  // 43: vipkv.v1.Admin.ListRootKeys:input_type -> vipkv.v1.ListRootKeysRequest
-	29,  // 44: vipkv.v1.Admin.ActivateRootKey:input_type -> vipkv.v1.ActivateRootKeyRequest
-	23,  // 45: vipkv.v1.Admin.GetAuthority:input_type -> vipkv.v1.GetAuthorityRequest
-	24,  // 46: vipkv.v1.Admin.ReplaceAuthority:input_type -> vipkv.v1.ReplaceAuthorityRequest
-	25,  // 47: vipkv.v1.Admin.EndAuthority:input_type -> vipkv.v1.EndAuthorityRequest
-	32,  // 48: vipkv.v1.Admin.ListNodes:input_type -> vipkv.v1.ListNodesRequest
-	37,  // 49: vipkv.v1.Admin.ListRanges:input_type -> vipkv.v1.ListRangesRequest
-	77,  // 50: vipkv.v1.Admin.TopRanges:input_type -> vipkv.v1.TopRangesRequest
-	78,  // 51: vipkv.v1.Admin.KeyMap:input_type -> vipkv.v1.KeyMapRequest
-	79,  // 52: vipkv.v1.Admin.Capacity:input_type -> vipkv.v1.CapacityRequest
-	39,  // 53: vipkv.v1.Admin.Status:input_type -> vipkv.v1.StatusRequest
-	41,  // 54: vipkv.v1.Admin.TransferLeader:input_type -> vipkv.v1.TransferLeaderRequest
-	43,  // 55: vipkv.v1.Admin.SplitRange:input_type -> vipkv.v1.SplitRangeRequest
-	45,  // 56: vipkv.v1.Admin.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
-	80,  // 57: vipkv.v1.Admin.VerifyRange:input_type -> vipkv.v1.VerifyRangeRequest
-	81,  // 58: vipkv.v1.Admin.ListEvents:input_type -> vipkv.v1.ListEventsRequest
-	82,  // 59: vipkv.v1.Admin.ConfirmRecovery:input_type -> vipkv.v1.ConfirmRecoveryRequest
-	47,  // 60: vipkv.v1.Admin.CreateJoinToken:input_type -> vipkv.v1.CreateJoinTokenRequest
-	49,  // 61: vipkv.v1.Admin.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
-	51,  // 62: vipkv.v1.Admin.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
-	53,  // 63: vipkv.v1.Admin.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
-	83,  // 64: vipkv.v1.Admin.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
-	84,  // 65: vipkv.v1.Admin.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
-	85,  // 66: vipkv.v1.Admin.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
-	86,  // 67: vipkv.v1.Admin.PlaceTenant:input_type -> vipkv.v1.PlaceTenantRequest
-	87,  // 68: vipkv.v1.Admin.GetTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
-	87,  // 69: vipkv.v1.Admin.ConfirmTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
-	36,  // 70: vipkv.v1.Admin.GetRange:input_type -> vipkv.v1.GetRangeRequest
-	88,  // 71: vipkv.v1.Admin.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
-	89,  // 72: vipkv.v1.Admin.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
-	90,  // 73: vipkv.v1.Admin.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
-	91,  // 74: vipkv.v1.Admin.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
-	92,  // 75: vipkv.v1.Admin.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
-	93,  // 76: vipkv.v1.Admin.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
-	94,  // 77: vipkv.v1.Admin.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
-	55,  // 78: vipkv.v1.Admin.Profile:input_type -> vipkv.v1.ProfileRequest
-	8,   // 79: vipkv.v1.Admin.CreateTenant:output_type -> vipkv.v1.CreateTenantResponse
-	3,   // 80: vipkv.v1.Admin.GetTenant:output_type -> vipkv.v1.Tenant
-	11,  // 81: vipkv.v1.Admin.ListTenants:output_type -> vipkv.v1.ListTenantsResponse
-	14,  // 82: vipkv.v1.Admin.CreateCredential:output_type -> vipkv.v1.CreateCredentialResponse
-	16,  // 83: vipkv.v1.Admin.ListCredentials:output_type -> vipkv.v1.ListCredentialsResponse
-	18,  // 84: vipkv.v1.Admin.RevokeCredential:output_type -> vipkv.v1.RevokeCredentialResponse
-	14,  // 85: vipkv.v1.Admin.CreateLimitedCredential:output_type -> vipkv.v1.CreateCredentialResponse
-	95,  // 86: vipkv.v1.Admin.SetRole:output_type -> vipkv.v1.Role
-	95,  // 87: vipkv.v1.Admin.GetRole:output_type -> vipkv.v1.Role
-	96,  // 88: vipkv.v1.Admin.ListRoles:output_type -> vipkv.v1.ListRolesResponse
-	97,  // 89: vipkv.v1.Admin.DeleteRole:output_type -> vipkv.v1.DeleteRoleResponse
-	98,  // 90: vipkv.v1.Admin.AddTokenKey:output_type -> vipkv.v1.AddTokenKeyResponse
-	99,  // 91: vipkv.v1.Admin.ListTokenKeys:output_type -> vipkv.v1.ListTokenKeysResponse
-	100, // 92: vipkv.v1.Admin.RevokeTokenKey:output_type -> vipkv.v1.RevokeTokenKeyResponse
-	5,   // 93: vipkv.v1.Admin.SetTenantRetention:output_type -> vipkv.v1.SetTenantRetentionResponse
-	101, // 94: vipkv.v1.Admin.SetQuota:output_type -> vipkv.v1.Quota
-	102, // 95: vipkv.v1.Admin.GetQuota:output_type -> vipkv.v1.TenantUse
-	103, // 96: vipkv.v1.Admin.TopTenants:output_type -> vipkv.v1.TopTenantsResponse
-	104, // 97: vipkv.v1.Admin.ListTenantUse:output_type -> vipkv.v1.ListTenantUseResponse
-	105, // 98: vipkv.v1.Admin.ListUsage:output_type -> vipkv.v1.ListUsageResponse
-	3,   // 99: vipkv.v1.Admin.SuspendTenant:output_type -> vipkv.v1.Tenant
-	3,   // 100: vipkv.v1.Admin.ResumeTenant:output_type -> vipkv.v1.Tenant
-	3,   // 101: vipkv.v1.Admin.DeleteTenant:output_type -> vipkv.v1.Tenant
-	75,  // 102: vipkv.v1.Admin.SetTenantHistory:output_type -> vipkv.v1.TenantHistory
-	75,  // 103: vipkv.v1.Admin.GetTenantHistory:output_type -> vipkv.v1.TenantHistory
-	28,  // 104: vipkv.v1.Admin.ListRootKeys:output_type -> vipkv.v1.ListRootKeysResponse
-	30,  // 105: vipkv.v1.Admin.ActivateRootKey:output_type -> vipkv.v1.ActivateRootKeyResponse
-	22,  // 106: vipkv.v1.Admin.GetAuthority:output_type -> vipkv.v1.Authority
-	22,  // 107: vipkv.v1.Admin.ReplaceAuthority:output_type -> vipkv.v1.Authority
-	22,  // 108: vipkv.v1.Admin.EndAuthority:output_type -> vipkv.v1.Authority
-	33,  // 109: vipkv.v1.Admin.ListNodes:output_type -> vipkv.v1.ListNodesResponse
-	38,  // 110: vipkv.v1.Admin.ListRanges:output_type -> vipkv.v1.ListRangesResponse
-	106, // 111: vipkv.v1.Admin.TopRanges:output_type -> vipkv.v1.TopRangesResponse
-	107, // 112: vipkv.v1.Admin.KeyMap:output_type -> vipkv.v1.KeyMapResponse
-	108, // 113: vipkv.v1.Admin.Capacity:output_type -> vipkv.v1.CapacityResponse
-	40,  // 114: vipkv.v1.Admin.Status:output_type -> vipkv.v1.StatusResponse
-	42,  // 115: vipkv.v1.Admin.TransferLeader:output_type -> vipkv.v1.TransferLeaderResponse
-	44,  // 116: vipkv.v1.Admin.SplitRange:output_type -> vipkv.v1.SplitRangeResponse
-	46,  // 117: vipkv.v1.Admin.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
-	109, // 118: vipkv.v1.Admin.VerifyRange:output_type -> vipkv.v1.Verification
-	110, // 119: vipkv.v1.Admin.ListEvents:output_type -> vipkv.v1.ListEventsResponse
-	111, // 120: vipkv.v1.Admin.ConfirmRecovery:output_type -> vipkv.v1.ConfirmRecoveryResponse
-	48,  // 121: vipkv.v1.Admin.CreateJoinToken:output_type -> vipkv.v1.CreateJoinTokenResponse
-	50,  // 122: vipkv.v1.Admin.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	52,  // 123: vipkv.v1.Admin.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	54,  // 124: vipkv.v1.Admin.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	112, // 125: vipkv.v1.Admin.DecommissionNode:output_type -> vipkv.v1.Decommission
-	112, // 126: vipkv.v1.Admin.GetDecommission:output_type -> vipkv.v1.Decommission
-	113, // 127: vipkv.v1.Admin.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
-	114, // 128: vipkv.v1.Admin.PlaceTenant:output_type -> vipkv.v1.TenantPlacement
-	114, // 129: vipkv.v1.Admin.GetTenantPlacement:output_type -> vipkv.v1.TenantPlacement
-	114, // 130: vipkv.v1.Admin.ConfirmTenantPlacement:output_type -> vipkv.v1.TenantPlacement
-	35,  // 131: vipkv.v1.Admin.GetRange:output_type -> vipkv.v1.RangeInfo
-	115, // 132: vipkv.v1.Admin.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
-	116, // 133: vipkv.v1.Admin.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
-	117, // 134: vipkv.v1.Admin.CancelOperator:output_type -> vipkv.v1.Operator
-	118, // 135: vipkv.v1.Admin.UpgradeStatus:output_type -> vipkv.v1.Upgrade
-	118, // 136: vipkv.v1.Admin.FinishUpgrade:output_type -> vipkv.v1.Upgrade
-	119, // 137: vipkv.v1.Admin.ListSettings:output_type -> vipkv.v1.Settings
-	119, // 138: vipkv.v1.Admin.ChangeSettings:output_type -> vipkv.v1.Settings
-	56,  // 139: vipkv.v1.Admin.Profile:output_type -> vipkv.v1.ProfileResponse
-	79,  // [79:140] is the sub-list for method output_type
-	18,  // [18:79] is the sub-list for method input_type
+	62,  // 19: vipkv.v1.Admin.CreateTenantUnder:input_type -> vipkv.v1.CreateTenantUnderRequest
+	63,  // 20: vipkv.v1.Admin.GetTenantKeys:input_type -> vipkv.v1.GetTenantKeysRequest
+	64,  // 21: vipkv.v1.Admin.RotateTenantKeys:input_type -> vipkv.v1.RotateTenantKeysRequest
+	65,  // 22: vipkv.v1.Admin.ShredTenant:input_type -> vipkv.v1.ShredTenantRequest
+	9,   // 23: vipkv.v1.Admin.GetTenant:input_type -> vipkv.v1.GetTenantRequest
+	10,  // 24: vipkv.v1.Admin.ListTenants:input_type -> vipkv.v1.ListTenantsRequest
+	13,  // 25: vipkv.v1.Admin.CreateCredential:input_type -> vipkv.v1.CreateCredentialRequest
+	15,  // 26: vipkv.v1.Admin.ListCredentials:input_type -> vipkv.v1.ListCredentialsRequest
+	17,  // 27: vipkv.v1.Admin.RevokeCredential:input_type -> vipkv.v1.RevokeCredentialRequest
+	66,  // 28: vipkv.v1.Admin.CreateLimitedCredential:input_type -> vipkv.v1.CreateLimitedCredentialRequest
+	67,  // 29: vipkv.v1.Admin.SetRole:input_type -> vipkv.v1.SetRoleRequest
+	68,  // 30: vipkv.v1.Admin.GetRole:input_type -> vipkv.v1.GetRoleRequest
+	69,  // 31: vipkv.v1.Admin.ListRoles:input_type -> vipkv.v1.ListRolesRequest
+	70,  // 32: vipkv.v1.Admin.DeleteRole:input_type -> vipkv.v1.DeleteRoleRequest
+	71,  // 33: vipkv.v1.Admin.AddTokenKey:input_type -> vipkv.v1.AddTokenKeyRequest
+	72,  // 34: vipkv.v1.Admin.ListTokenKeys:input_type -> vipkv.v1.ListTokenKeysRequest
+	73,  // 35: vipkv.v1.Admin.RevokeTokenKey:input_type -> vipkv.v1.RevokeTokenKeyRequest
+	4,   // 36: vipkv.v1.Admin.SetTenantRetention:input_type -> vipkv.v1.SetTenantRetentionRequest
+	74,  // 37: vipkv.v1.Admin.SetQuota:input_type -> vipkv.v1.SetQuotaRequest
+	75,  // 38: vipkv.v1.Admin.GetQuota:input_type -> vipkv.v1.GetQuotaRequest
+	76,  // 39: vipkv.v1.Admin.TopTenants:input_type -> vipkv.v1.TopTenantsRequest
+	77,  // 40: vipkv.v1.Admin.ListTenantUse:input_type -> vipkv.v1.ListTenantUseRequest
+	78,  // 41: vipkv.v1.Admin.ListUsage:input_type -> vipkv.v1.ListUsageRequest
+	19,  // 42: vipkv.v1.Admin.SuspendTenant:input_type -> vipkv.v1.SuspendTenantRequest
+	20,  // 43: vipkv.v1.Admin.ResumeTenant:input_type -> vipkv.v1.ResumeTenantRequest
+	21,  // 44: vipkv.v1.Admin.DeleteTenant:input_type -> vipkv.v1.DeleteTenantRequest
+	79,  // 45: vipkv.v1.Admin.SetTenantHistory:input_type -> vipkv.v1.TenantHistory
+	80,  // 46: vipkv.v1.Admin.GetTenantHistory:input_type -> vipkv.v1.GetTenantHistoryRequest
+	27,  // 47: vipkv.v1.Admin.ListRootKeys:input_type -> vipkv.v1.ListRootKeysRequest
+	29,  // 48: vipkv.v1.Admin.ActivateRootKey:input_type -> vipkv.v1.ActivateRootKeyRequest
+	23,  // 49: vipkv.v1.Admin.GetAuthority:input_type -> vipkv.v1.GetAuthorityRequest
+	24,  // 50: vipkv.v1.Admin.ReplaceAuthority:input_type -> vipkv.v1.ReplaceAuthorityRequest
+	25,  // 51: vipkv.v1.Admin.EndAuthority:input_type -> vipkv.v1.EndAuthorityRequest
+	32,  // 52: vipkv.v1.Admin.ListNodes:input_type -> vipkv.v1.ListNodesRequest
+	37,  // 53: vipkv.v1.Admin.ListRanges:input_type -> vipkv.v1.ListRangesRequest
+	81,  // 54: vipkv.v1.Admin.TopRanges:input_type -> vipkv.v1.TopRangesRequest
+	82,  // 55: vipkv.v1.Admin.KeyMap:input_type -> vipkv.v1.KeyMapRequest
+	83,  // 56: vipkv.v1.Admin.Capacity:input_type -> vipkv.v1.CapacityRequest
+	39,  // 57: vipkv.v1.Admin.Status:input_type -> vipkv.v1.StatusRequest
+	41,  // 58: vipkv.v1.Admin.TransferLeader:input_type -> vipkv.v1.TransferLeaderRequest
+	43,  // 59: vipkv.v1.Admin.SplitRange:input_type -> vipkv.v1.SplitRangeRequest
+	45,  // 60: vipkv.v1.Admin.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
+	84,  // 61: vipkv.v1.Admin.VerifyRange:input_type -> vipkv.v1.VerifyRangeRequest
+	85,  // 62: vipkv.v1.Admin.ListEvents:input_type -> vipkv.v1.ListEventsRequest
+	86,  // 63: vipkv.v1.Admin.ConfirmRecovery:input_type -> vipkv.v1.ConfirmRecoveryRequest
+	47,  // 64: vipkv.v1.Admin.CreateJoinToken:input_type -> vipkv.v1.CreateJoinTokenRequest
+	49,  // 65: vipkv.v1.Admin.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
+	51,  // 66: vipkv.v1.Admin.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
+	53,  // 67: vipkv.v1.Admin.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
+	87,  // 68: vipkv.v1.Admin.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
+	88,  // 69: vipkv.v1.Admin.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
+	89,  // 70: vipkv.v1.Admin.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
+	90,  // 71: vipkv.v1.Admin.PlaceTenant:input_type -> vipkv.v1.PlaceTenantRequest
+	91,  // 72: vipkv.v1.Admin.GetTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
+	91,  // 73: vipkv.v1.Admin.ConfirmTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
+	36,  // 74: vipkv.v1.Admin.GetRange:input_type -> vipkv.v1.GetRangeRequest
+	92,  // 75: vipkv.v1.Admin.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
+	93,  // 76: vipkv.v1.Admin.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
+	94,  // 77: vipkv.v1.Admin.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
+	95,  // 78: vipkv.v1.Admin.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
+	96,  // 79: vipkv.v1.Admin.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
+	97,  // 80: vipkv.v1.Admin.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
+	98,  // 81: vipkv.v1.Admin.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
+	55,  // 82: vipkv.v1.Admin.Profile:input_type -> vipkv.v1.ProfileRequest
+	8,   // 83: vipkv.v1.Admin.CreateTenant:output_type -> vipkv.v1.CreateTenantResponse
+	8,   // 84: vipkv.v1.Admin.CreateTenantUnder:output_type -> vipkv.v1.CreateTenantResponse
+	99,  // 85: vipkv.v1.Admin.GetTenantKeys:output_type -> vipkv.v1.TenantKeysInfo
+	99,  // 86: vipkv.v1.Admin.RotateTenantKeys:output_type -> vipkv.v1.TenantKeysInfo
+	100, // 87: vipkv.v1.Admin.ShredTenant:output_type -> vipkv.v1.ShredTenantResponse
+	3,   // 88: vipkv.v1.Admin.GetTenant:output_type -> vipkv.v1.Tenant
+	11,  // 89: vipkv.v1.Admin.ListTenants:output_type -> vipkv.v1.ListTenantsResponse
+	14,  // 90: vipkv.v1.Admin.CreateCredential:output_type -> vipkv.v1.CreateCredentialResponse
+	16,  // 91: vipkv.v1.Admin.ListCredentials:output_type -> vipkv.v1.ListCredentialsResponse
+	18,  // 92: vipkv.v1.Admin.RevokeCredential:output_type -> vipkv.v1.RevokeCredentialResponse
+	14,  // 93: vipkv.v1.Admin.CreateLimitedCredential:output_type -> vipkv.v1.CreateCredentialResponse
+	101, // 94: vipkv.v1.Admin.SetRole:output_type -> vipkv.v1.Role
+	101, // 95: vipkv.v1.Admin.GetRole:output_type -> vipkv.v1.Role
+	102, // 96: vipkv.v1.Admin.ListRoles:output_type -> vipkv.v1.ListRolesResponse
+	103, // 97: vipkv.v1.Admin.DeleteRole:output_type -> vipkv.v1.DeleteRoleResponse
+	104, // 98: vipkv.v1.Admin.AddTokenKey:output_type -> vipkv.v1.AddTokenKeyResponse
+	105, // 99: vipkv.v1.Admin.ListTokenKeys:output_type -> vipkv.v1.ListTokenKeysResponse
+	106, // 100: vipkv.v1.Admin.RevokeTokenKey:output_type -> vipkv.v1.RevokeTokenKeyResponse
+	5,   // 101: vipkv.v1.Admin.SetTenantRetention:output_type -> vipkv.v1.SetTenantRetentionResponse
+	107, // 102: vipkv.v1.Admin.SetQuota:output_type -> vipkv.v1.Quota
+	108, // 103: vipkv.v1.Admin.GetQuota:output_type -> vipkv.v1.TenantUse
+	109, // 104: vipkv.v1.Admin.TopTenants:output_type -> vipkv.v1.TopTenantsResponse
+	110, // 105: vipkv.v1.Admin.ListTenantUse:output_type -> vipkv.v1.ListTenantUseResponse
+	111, // 106: vipkv.v1.Admin.ListUsage:output_type -> vipkv.v1.ListUsageResponse
+	3,   // 107: vipkv.v1.Admin.SuspendTenant:output_type -> vipkv.v1.Tenant
+	3,   // 108: vipkv.v1.Admin.ResumeTenant:output_type -> vipkv.v1.Tenant
+	3,   // 109: vipkv.v1.Admin.DeleteTenant:output_type -> vipkv.v1.Tenant
+	79,  // 110: vipkv.v1.Admin.SetTenantHistory:output_type -> vipkv.v1.TenantHistory
+	79,  // 111: vipkv.v1.Admin.GetTenantHistory:output_type -> vipkv.v1.TenantHistory
+	28,  // 112: vipkv.v1.Admin.ListRootKeys:output_type -> vipkv.v1.ListRootKeysResponse
+	30,  // 113: vipkv.v1.Admin.ActivateRootKey:output_type -> vipkv.v1.ActivateRootKeyResponse
+	22,  // 114: vipkv.v1.Admin.GetAuthority:output_type -> vipkv.v1.Authority
+	22,  // 115: vipkv.v1.Admin.ReplaceAuthority:output_type -> vipkv.v1.Authority
+	22,  // 116: vipkv.v1.Admin.EndAuthority:output_type -> vipkv.v1.Authority
+	33,  // 117: vipkv.v1.Admin.ListNodes:output_type -> vipkv.v1.ListNodesResponse
+	38,  // 118: vipkv.v1.Admin.ListRanges:output_type -> vipkv.v1.ListRangesResponse
+	112, // 119: vipkv.v1.Admin.TopRanges:output_type -> vipkv.v1.TopRangesResponse
+	113, // 120: vipkv.v1.Admin.KeyMap:output_type -> vipkv.v1.KeyMapResponse
+	114, // 121: vipkv.v1.Admin.Capacity:output_type -> vipkv.v1.CapacityResponse
+	40,  // 122: vipkv.v1.Admin.Status:output_type -> vipkv.v1.StatusResponse
+	42,  // 123: vipkv.v1.Admin.TransferLeader:output_type -> vipkv.v1.TransferLeaderResponse
+	44,  // 124: vipkv.v1.Admin.SplitRange:output_type -> vipkv.v1.SplitRangeResponse
+	46,  // 125: vipkv.v1.Admin.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
+	115, // 126: vipkv.v1.Admin.VerifyRange:output_type -> vipkv.v1.Verification
+	116, // 127: vipkv.v1.Admin.ListEvents:output_type -> vipkv.v1.ListEventsResponse
+	117, // 128: vipkv.v1.Admin.ConfirmRecovery:output_type -> vipkv.v1.ConfirmRecoveryResponse
+	48,  // 129: vipkv.v1.Admin.CreateJoinToken:output_type -> vipkv.v1.CreateJoinTokenResponse
+	50,  // 130: vipkv.v1.Admin.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	52,  // 131: vipkv.v1.Admin.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	54,  // 132: vipkv.v1.Admin.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	118, // 133: vipkv.v1.Admin.DecommissionNode:output_type -> vipkv.v1.Decommission
+	118, // 134: vipkv.v1.Admin.GetDecommission:output_type -> vipkv.v1.Decommission
+	119, // 135: vipkv.v1.Admin.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
+	120, // 136: vipkv.v1.Admin.PlaceTenant:output_type -> vipkv.v1.TenantPlacement
+	120, // 137: vipkv.v1.Admin.GetTenantPlacement:output_type -> vipkv.v1.TenantPlacement
+	120, // 138: vipkv.v1.Admin.ConfirmTenantPlacement:output_type -> vipkv.v1.TenantPlacement
+	35,  // 139: vipkv.v1.Admin.GetRange:output_type -> vipkv.v1.RangeInfo
+	121, // 140: vipkv.v1.Admin.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
+	122, // 141: vipkv.v1.Admin.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
+	123, // 142: vipkv.v1.Admin.CancelOperator:output_type -> vipkv.v1.Operator
+	124, // 143: vipkv.v1.Admin.UpgradeStatus:output_type -> vipkv.v1.Upgrade
+	124, // 144: vipkv.v1.Admin.FinishUpgrade:output_type -> vipkv.v1.Upgrade
+	125, // 145: vipkv.v1.Admin.ListSettings:output_type -> vipkv.v1.Settings
+	125, // 146: vipkv.v1.Admin.ChangeSettings:output_type -> vipkv.v1.Settings
+	56,  // 147: vipkv.v1.Admin.Profile:output_type -> vipkv.v1.ProfileResponse
+	83,  // [83:148] is the sub-list for method output_type
+	18,  // [18:83] is the sub-list for method input_type
 	18,  // [18:18] is the sub-list for extension type_name
 	18,  // [18:18] is the sub-list for extension extendee
 	0,   // [0:18] is the sub-list for field type_name
@@ -3829,6 +3847,7 @@ func file_vipkv_v1_admin_proto_init() {
 	if File_vipkv_v1_admin_proto != nil {
 		return
 	}
+	file_vipkv_v1_custody_proto_init()
 	file_vipkv_v1_errors_proto_init()
 	file_vipkv_v1_events_proto_init()
 	file_vipkv_v1_load_proto_init()

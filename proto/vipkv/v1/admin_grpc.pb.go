@@ -20,6 +20,10 @@ const _ = grpc.SupportPackageIsVersion9
 
 const (
 	Admin_CreateTenant_FullMethodName            = "/vipkv.v1.Admin/CreateTenant"
+	Admin_CreateTenantUnder_FullMethodName       = "/vipkv.v1.Admin/CreateTenantUnder"
+	Admin_GetTenantKeys_FullMethodName           = "/vipkv.v1.Admin/GetTenantKeys"
+	Admin_RotateTenantKeys_FullMethodName        = "/vipkv.v1.Admin/RotateTenantKeys"
+	Admin_ShredTenant_FullMethodName             = "/vipkv.v1.Admin/ShredTenant"
 	Admin_GetTenant_FullMethodName               = "/vipkv.v1.Admin/GetTenant"
 	Admin_ListTenants_FullMethodName             = "/vipkv.v1.Admin/ListTenants"
 	Admin_CreateCredential_FullMethodName        = "/vipkv.v1.Admin/CreateCredential"
@@ -89,6 +93,13 @@ const (
 // Admin needs the cluster's admin credential. The roles viewer and backup may call the methods with NO_SIDE_EFFECTS.
 type AdminClient interface {
 	CreateTenant(ctx context.Context, in *CreateTenantRequest, opts ...grpc.CallOption) (*CreateTenantResponse, error)
+	// CreateTenantUnder is CreateTenant for a tenant whose key lies in a given key service.
+	CreateTenantUnder(ctx context.Context, in *CreateTenantUnderRequest, opts ...grpc.CallOption) (*CreateTenantResponse, error)
+	GetTenantKeys(ctx context.Context, in *GetTenantKeysRequest, opts ...grpc.CallOption) (*TenantKeysInfo, error)
+	// RotateTenantKeys begins to encrypt a tenant's data with new keys, unless that is in progress.
+	RotateTenantKeys(ctx context.Context, in *RotateTenantKeysRequest, opts ...grpc.CallOption) (*TenantKeysInfo, error)
+	// ShredTenant deletes a tenant, destroys its keys, and returns a signed report. It can be repeated.
+	ShredTenant(ctx context.Context, in *ShredTenantRequest, opts ...grpc.CallOption) (*ShredTenantResponse, error)
 	GetTenant(ctx context.Context, in *GetTenantRequest, opts ...grpc.CallOption) (*Tenant, error)
 	ListTenants(ctx context.Context, in *ListTenantsRequest, opts ...grpc.CallOption) (*ListTenantsResponse, error)
 	// CreateCredential makes another credential for a tenant or an administrator. Its secret is returned only here.
@@ -233,6 +244,46 @@ func (c *adminClient) CreateTenant(ctx context.Context, in *CreateTenantRequest,
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(CreateTenantResponse)
 	err := c.cc.Invoke(ctx, Admin_CreateTenant_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) CreateTenantUnder(ctx context.Context, in *CreateTenantUnderRequest, opts ...grpc.CallOption) (*CreateTenantResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CreateTenantResponse)
+	err := c.cc.Invoke(ctx, Admin_CreateTenantUnder_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) GetTenantKeys(ctx context.Context, in *GetTenantKeysRequest, opts ...grpc.CallOption) (*TenantKeysInfo, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TenantKeysInfo)
+	err := c.cc.Invoke(ctx, Admin_GetTenantKeys_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) RotateTenantKeys(ctx context.Context, in *RotateTenantKeysRequest, opts ...grpc.CallOption) (*TenantKeysInfo, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TenantKeysInfo)
+	err := c.cc.Invoke(ctx, Admin_RotateTenantKeys_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) ShredTenant(ctx context.Context, in *ShredTenantRequest, opts ...grpc.CallOption) (*ShredTenantResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ShredTenantResponse)
+	err := c.cc.Invoke(ctx, Admin_ShredTenant_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -846,6 +897,13 @@ func (c *adminClient) Profile(ctx context.Context, in *ProfileRequest, opts ...g
 // Admin needs the cluster's admin credential. The roles viewer and backup may call the methods with NO_SIDE_EFFECTS.
 type AdminServer interface {
 	CreateTenant(context.Context, *CreateTenantRequest) (*CreateTenantResponse, error)
+	// CreateTenantUnder is CreateTenant for a tenant whose key lies in a given key service.
+	CreateTenantUnder(context.Context, *CreateTenantUnderRequest) (*CreateTenantResponse, error)
+	GetTenantKeys(context.Context, *GetTenantKeysRequest) (*TenantKeysInfo, error)
+	// RotateTenantKeys begins to encrypt a tenant's data with new keys, unless that is in progress.
+	RotateTenantKeys(context.Context, *RotateTenantKeysRequest) (*TenantKeysInfo, error)
+	// ShredTenant deletes a tenant, destroys its keys, and returns a signed report. It can be repeated.
+	ShredTenant(context.Context, *ShredTenantRequest) (*ShredTenantResponse, error)
 	GetTenant(context.Context, *GetTenantRequest) (*Tenant, error)
 	ListTenants(context.Context, *ListTenantsRequest) (*ListTenantsResponse, error)
 	// CreateCredential makes another credential for a tenant or an administrator. Its secret is returned only here.
@@ -988,6 +1046,18 @@ type UnimplementedAdminServer struct{}
 
 func (UnimplementedAdminServer) CreateTenant(context.Context, *CreateTenantRequest) (*CreateTenantResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method CreateTenant not implemented")
+}
+func (UnimplementedAdminServer) CreateTenantUnder(context.Context, *CreateTenantUnderRequest) (*CreateTenantResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method CreateTenantUnder not implemented")
+}
+func (UnimplementedAdminServer) GetTenantKeys(context.Context, *GetTenantKeysRequest) (*TenantKeysInfo, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetTenantKeys not implemented")
+}
+func (UnimplementedAdminServer) RotateTenantKeys(context.Context, *RotateTenantKeysRequest) (*TenantKeysInfo, error) {
+	return nil, status.Error(codes.Unimplemented, "method RotateTenantKeys not implemented")
+}
+func (UnimplementedAdminServer) ShredTenant(context.Context, *ShredTenantRequest) (*ShredTenantResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ShredTenant not implemented")
 }
 func (UnimplementedAdminServer) GetTenant(context.Context, *GetTenantRequest) (*Tenant, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetTenant not implemented")
@@ -1204,6 +1274,78 @@ func _Admin_CreateTenant_Handler(srv interface{}, ctx context.Context, dec func(
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AdminServer).CreateTenant(ctx, req.(*CreateTenantRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_CreateTenantUnder_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CreateTenantUnderRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).CreateTenantUnder(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_CreateTenantUnder_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).CreateTenantUnder(ctx, req.(*CreateTenantUnderRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_GetTenantKeys_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetTenantKeysRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).GetTenantKeys(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_GetTenantKeys_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).GetTenantKeys(ctx, req.(*GetTenantKeysRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_RotateTenantKeys_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RotateTenantKeysRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).RotateTenantKeys(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_RotateTenantKeys_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).RotateTenantKeys(ctx, req.(*RotateTenantKeysRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_ShredTenant_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ShredTenantRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).ShredTenant(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_ShredTenant_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).ShredTenant(ctx, req.(*ShredTenantRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -2298,6 +2440,22 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "CreateTenant",
 			Handler:    _Admin_CreateTenant_Handler,
+		},
+		{
+			MethodName: "CreateTenantUnder",
+			Handler:    _Admin_CreateTenantUnder_Handler,
+		},
+		{
+			MethodName: "GetTenantKeys",
+			Handler:    _Admin_GetTenantKeys_Handler,
+		},
+		{
+			MethodName: "RotateTenantKeys",
+			Handler:    _Admin_RotateTenantKeys_Handler,
+		},
+		{
+			MethodName: "ShredTenant",
+			Handler:    _Admin_ShredTenant_Handler,
 		},
 		{
 			MethodName: "GetTenant",

@@ -1,0 +1,58 @@
+package gateway
+
+import (
+	"context"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/version"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// Custody describes and destroys tenants' keys. Package kv/custody implements it.
+type Custody interface {
+	Describe(ctx context.Context, tenant string) (*vipkvpb.TenantKeysInfo, error)
+	// Shred returns the signed report.
+	Shred(ctx context.Context, tenant string, id proto.TenantID) ([]byte, error)
+}
+
+// CreateTenantUnder implements vipkvpb.AdminServer.
+func (a *Admin) CreateTenantUnder(
+	ctx context.Context, req *vipkvpb.CreateTenantUnderRequest,
+) (*vipkvpb.CreateTenantResponse, error) {
+	rec, cred, err := a.Registry.CreateUnder(ctx, req.Name, req.KeyService)
+	if err != nil {
+		return nil, err
+	}
+	return &vipkvpb.CreateTenantResponse{Tenant: tenantOf(rec, 1), Credential: cred.Reveal()}, nil
+}
+
+// GetTenantKeys implements vipkvpb.AdminServer.
+func (a *Admin) GetTenantKeys(ctx context.Context, req *vipkvpb.GetTenantKeysRequest) (*vipkvpb.TenantKeysInfo, error) {
+	return a.Custody.Describe(ctx, req.Tenant)
+}
+
+// RotateTenantKeys implements vipkvpb.AdminServer.
+func (a *Admin) RotateTenantKeys(ctx context.Context, req *vipkvpb.RotateTenantKeysRequest) (*vipkvpb.TenantKeysInfo, error) {
+	if err := a.Registry.BeginRotation(ctx, req.Tenant, req.KeyService); err != nil {
+		return nil, err
+	}
+	return a.Custody.Describe(ctx, req.Tenant)
+}
+
+// ShredTenant implements vipkvpb.AdminServer.
+func (a *Admin) ShredTenant(ctx context.Context, req *vipkvpb.ShredTenantRequest) (*vipkvpb.ShredTenantResponse, error) {
+	if err := a.ClusterVersion.Require(version.Custody, "shredding a tenant"); err != nil {
+		return nil, err
+	}
+	// Shred finds out whether an error matters: the tenant may be gone already.
+	if rec, err := a.Registry.Get(ctx, req.Tenant); err == nil && (req.TenantId == 0 || req.TenantId == rec.Id) {
+		if _, err := a.DeleteTenant(ctx, &vipkvpb.DeleteTenantRequest{Name: req.Tenant}); err != nil {
+			return nil, err
+		}
+	}
+	report, err := a.Custody.Shred(ctx, req.Tenant, proto.TenantID(req.TenantId))
+	if err != nil {
+		return nil, err
+	}
+	return &vipkvpb.ShredTenantResponse{Report: report}, nil
+}

@@ -1,0 +1,30 @@
+package node
+
+import (
+	"context"
+	"encoding/hex"
+
+	"github.com/vipkv/vipkv/encryption/authority"
+	"github.com/vipkv/vipkv/kv/custody"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+)
+
+func (n *Node) newCustody() *custody.Keeper {
+	for _, v := range n.vaults {
+		v.RegisterMetrics(n.metrics)
+	}
+	return custody.New(custody.Config{Cluster: hex.EncodeToString(n.id.Member.Cluster[:]), Self: n.id.Member.Node,
+		Registry: n.registry, Keyring: n.keyring, Services: n.keyServices,
+		View: n.member.Cluster().View, Dial: n.member.Dial, Send: n.member.Router().Send,
+		EraseHistory: n.member.SystemKV().EraseHistory, IsLeader: n.member.LeadsSystemRange,
+		ClusterVersion: n.member.Version, Audit: n.recordAct, Logger: n.log,
+		Signer: func(ctx context.Context) (*authority.Authority, error) {
+			ca, err := n.authority.load(ctx)
+			return ca.Authority, err
+		}})
+}
+
+// tryKeys lets the registry, which is made first, call the keeper.
+func (n *Node) tryKeys(ctx context.Context, keys *internalpb.TenantKeys) error {
+	return n.custody.TryEverywhere(ctx, keys)
+}

@@ -1,0 +1,109 @@
+package tenant
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	pb "google.golang.org/protobuf/proto"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/version"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+)
+
+const deletedKeysPrefix = "tenant/deletedkeys/"
+
+func deletedKeysKey(name string, id uint32) string {
+	return fmt.Sprintf("%s%s/%010d", deletedKeysPrefix, name, id)
+}
+
+// deletedKeysMutations returns the write of a DeletedKeysRecord for a tenant whose deletion begins, so that it can be
+// shredded at any later time. There is none before the gate opens.
+func (r *Registry) deletedKeysMutations(record *internalpb.TenantRecord) ([]Mutation, error) {
+	if record.Phase != deleting || !r.cfg.ClusterVersion.Open(version.Custody) {
+		return nil, nil
+	}
+	names := pb.CloneOf(record.Keys)
+	for _, kek := range names.GetKeks() {
+		kek.Wrapped = nil
+	}
+	for _, dek := range names.GetDeks() {
+		dek.Wrapped, dek.Check = nil, nil
+	}
+	m, err := putRecord(deletedKeysKey(record.Name, record.Id), &internalpb.DeletedKeysRecord{
+		Tenant: record.Id, Name: record.Name, CreatedMs: record.CreatedMs, DeletedMs: r.cfg.Now().UnixMilli(),
+		Keys: names, SourceDomainIds: record.GetOrigin().GetDomainIds()})
+	return []Mutation{m}, err
+}
+
+// DeleteForShred deletes a tenant unless that has happened, and returns what held its keys. If id is not 0, only the
+// tenant with that name and id is meant. Otherwise it is the newest tenant with the name. Errors: *NotFoundError,
+// *version.ClosedError.
+func (r *Registry) DeleteForShred(ctx context.Context, name string, id proto.TenantID) (*internalpb.DeletedKeysRecord, error) {
+	if err := r.cfg.ClusterVersion.Require(version.Custody, "shredding a tenant"); err != nil {
+		return nil, err
+	}
+	live, err := r.Get(ctx, name)
+	if _, gone := errors.AsType[*NotFoundError](err); err != nil && !gone {
+		return nil, err
+	}
+	if live != nil && (id == 0 || id == proto.TenantID(live.Id)) {
+		if live, err = r.Delete(ctx, name); err != nil {
+			return nil, err
+		}
+		id = proto.TenantID(live.Id)
+	}
+	list, err := r.deletedKeys(ctx, deletedKeysPrefix+name+"/")
+	if err != nil {
+		return nil, err
+	}
+	for _, record := range slices.Backward(list) {
+		if id == 0 || id == proto.TenantID(record.Tenant) {
+			return record, nil
+		}
+	}
+	if id != 0 {
+		return nil, &NotFoundError{What: fmt.Sprintf("tenant %q with the id %d", name, id)}
+	}
+	return nil, &NotFoundError{What: fmt.Sprintf("tenant %q", name)}
+}
+
+// DeletedKeys returns the records of all tenants that were deleted since the gate version.Custody opened.
+func (r *Registry) DeletedKeys(ctx context.Context) ([]*internalpb.DeletedKeysRecord, error) {
+	return r.deletedKeys(ctx, deletedKeysPrefix)
+}
+
+func (r *Registry) deletedKeys(ctx context.Context, prefix string) ([]*internalpb.DeletedKeysRecord, error) {
+	items, err := r.cfg.KV.Scan(ctx, prefix)
+	if err != nil {
+		return nil, fmt.Errorf("list deleted tenants: %w", err)
+	}
+	list := make([]*internalpb.DeletedKeysRecord, len(items))
+	for i, item := range items {
+		list[i] = new(internalpb.DeletedKeysRecord)
+		if err := unmarshal(item, list[i]); err != nil {
+			return nil, err
+		}
+	}
+	return list, nil
+}
+
+// NoteExportable records that a service allows copies of a deleted tenant's key. Once the key is destroyed, the service
+// can no longer tell. NoteExportable also updates deleted.
+func (r *Registry) NoteExportable(ctx context.Context, deleted *internalpb.DeletedKeysRecord, service string) error {
+	key := deletedKeysKey(deleted.Name, deleted.Tenant)
+	return retryRaces(func() error {
+		recordVersion, err := getRecord(ctx, r.cfg.KV, key, deleted)
+		if err != nil || slices.Contains(deleted.ExportableIn, service) {
+			return err
+		}
+		deleted.ExportableIn = append(deleted.ExportableIn, service)
+		m, err := putRecord(key, deleted)
+		if err != nil {
+			return err
+		}
+		return r.cfg.KV.Commit(ctx, []Condition{{key, recordVersion}}, []Mutation{m})
+	})
+}
