@@ -61,6 +61,13 @@ func serviceNamed(ks KeyService, name string) (KeyService, error) {
 // ServiceOf returns the name of a tenant's key service. During a move, it is the new one.
 func ServiceOf(tk *internalpb.TenantKeys) string { return newestKEK(tk).GetService() }
 
+// EverExternal reports whether an external service wraps, or has wrapped, any of a tenant's keys.
+func EverExternal(tk *internalpb.TenantKeys) bool {
+	// A tenant has a former holder only after a move, which is to or from an external service.
+	return len(tk.GetFormer()) > 0 ||
+		slices.ContainsFunc(tk.GetKeks(), func(w *internalpb.WrappedKek) bool { return w.Service != KeyfileService })
+}
+
 // NewExternalKeys is NewTenantKeys for an external service, in which it creates the tenant's key.
 func NewExternalKeys(ctx context.Context, service External, now time.Time) (*internalpb.TenantKeys, error) {
 	tk := &internalpb.TenantKeys{DomainId: newDomainID()}

@@ -25,7 +25,8 @@ nodes drop its keys from their memory. This cannot be undone, not even from a ba
 
 The command writes a report that the cluster's authority has signed. It says which copies can
 still be opened, and names the tenant's clones. If Vault or a node fails, the report says so and
-the command fails; repeat it with --id. A tenant that was deleted earlier can be shredded too.`
+the command fails; repeat it with --id. A tenant with a key in Vault can also be shredded after
+its deletion.`
 
 func newTenantShred(a *app) *cobra.Command {
 	var yes bool

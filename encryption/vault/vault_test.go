@@ -78,3 +78,11 @@ func TestAnswersAreClassified(t *testing.T) {
 		server.Close()
 	}
 }
+
+// Stored keys are bound to these bytes, so they must never change.
+func TestAssociatedDataIsStable(t *testing.T) {
+	got := associatedData(map[string]string{"purpose": "tenant-kek", "domain": "8000000000000001", "kek": "1"})
+	if want := `{"domain":"8000000000000001","kek":"1","purpose":"tenant-kek"}`; string(got) != want {
+		t.Errorf("got %s", got)
+	}
+}

@@ -25,14 +25,19 @@ type shred struct {
 
 // Shred deletes a tenant (see tenant.Registry.DeleteForShred), destroys its keys in external services and in the nodes'
 // memory, and returns a signed report. A service or node that fails is named in the report. Shred can be repeated.
-func (k *Keeper) Shred(ctx context.Context, name string, id proto.TenantID) ([]byte, error) {
+func (k *Keeper) Shred(ctx context.Context, name string, id proto.TenantID) ([]byte, proto.TenantID, error) {
 	deleted, err := k.cfg.Registry.DeleteForShred(ctx, name, id)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
-	id = proto.TenantID(deleted.Tenant)
+	signed, err := k.shredDeleted(ctx, deleted)
+	return signed, proto.TenantID(deleted.Tenant), err
+}
+
+func (k *Keeper) shredDeleted(ctx context.Context, deleted *internalpb.DeletedKeysRecord) ([]byte, error) {
+	id := proto.TenantID(deleted.Tenant)
 	s := &shred{Keeper: k, deleted: deleted, report: &shredreport.Report{
-		Cluster: k.cfg.Cluster, Tenant: name, TenantID: deleted.Tenant, Domain: fmt.Sprintf("%016x", deleted.Keys.GetDomainId()),
+		Cluster: k.cfg.Cluster, Tenant: deleted.Name, TenantID: deleted.Tenant, Domain: fmt.Sprintf("%016x", deleted.Keys.GetDomainId()),
 		Created: timeOf(deleted.CreatedMs), Deleted: timeOf(deleted.DeletedMs), Complete: true,
 		Copies: []shredreport.Copy{}, Remaining: []string{},
 		NotCovered: []string{
@@ -148,6 +153,10 @@ func (s *shred) dropEverywhere(ctx context.Context) error {
 
 // findCopies reports the tenants that share data with the shredded one through a clone or a restore.
 func (s *shred) findCopies(ctx context.Context) error {
+	unseen := slices.Clone(s.deleted.SourceDomainIds)
+	see := func(keys *internalpb.TenantKeys) {
+		unseen = slices.DeleteFunc(unseen, func(domain uint64) bool { return domain == keys.GetDomainId() })
+	}
 	for after := proto.TenantID(0); ; {
 		page, err := s.cfg.Registry.ListAfter(ctx, after, listPage)
 		if err != nil {
@@ -155,6 +164,7 @@ func (s *shred) findCopies(ctx context.Context) error {
 		}
 		for _, t := range page {
 			after = proto.TenantID(t.Id)
+			see(t.Keys)
 			if relation := s.relation(t.Keys, t.GetOrigin().GetDomainIds()); relation != "" {
 				s.report.Copies = append(s.report.Copies, shredreport.Copy{Tenant: t.Name, TenantID: t.Id, Relation: relation})
 				s.remains("The values that the tenant %s (id %d) shares with it: that is a %s, with keys of its own.",
@@ -167,6 +177,7 @@ func (s *shred) findCopies(ctx context.Context) error {
 	}
 	gone, err := s.cfg.Registry.DeletedKeys(ctx)
 	for _, t := range gone {
+		see(t.Keys)
 		if relation := s.relation(t.Keys, t.SourceDomainIds); relation != "" && t.Tenant != s.deleted.Tenant {
 			s.report.Copies = append(s.report.Copies,
 				shredreport.Copy{Tenant: t.Name, TenantID: t.Tenant, Relation: relation, Deleted: true})
@@ -176,6 +187,10 @@ func (s *shred) findCopies(ctx context.Context) error {
 			}
 		}
 	}
+	for _, domain := range unseen {
+		s.remains("The values that it took from its source with the domain id %016x, which was deleted without a shred "+
+			"or is in another cluster.", domain)
+	}
 	return err
 }
 
@@ -183,7 +198,7 @@ func (s *shred) findCopies(ctx context.Context) error {
 func (s *shred) relation(keys *internalpb.TenantKeys, sources []uint64) string {
 	isOurSource := func(domain uint64) bool { return slices.Contains(s.deleted.SourceDomainIds, domain) }
 	switch {
-	case keys == nil: // being deleted, so it has a DeletedKeysRecord
+	case keys == nil: // being deleted; a copy then has a DeletedKeysRecord
 		return ""
 	case slices.Contains(sources, s.deleted.Keys.GetDomainId()):
 		return "copy"

@@ -4,15 +4,14 @@ import (
 	"context"
 
 	"github.com/vipkv/vipkv/proto"
-	"github.com/vipkv/vipkv/proto/version"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 // Custody describes and destroys tenants' keys. Package kv/custody implements it.
 type Custody interface {
 	Describe(ctx context.Context, tenant string) (*vipkvpb.TenantKeysInfo, error)
-	// Shred returns the signed report.
-	Shred(ctx context.Context, tenant string, id proto.TenantID) ([]byte, error)
+	// Shred returns the signed report, and the id of the tenant.
+	Shred(ctx context.Context, tenant string, id proto.TenantID) ([]byte, proto.TenantID, error)
 }
 
 // CreateTenantUnder implements vipkvpb.AdminServer.
@@ -41,16 +40,10 @@ func (a *Admin) RotateTenantKeys(ctx context.Context, req *vipkvpb.RotateTenantK
 
 // ShredTenant implements vipkvpb.AdminServer.
 func (a *Admin) ShredTenant(ctx context.Context, req *vipkvpb.ShredTenantRequest) (*vipkvpb.ShredTenantResponse, error) {
-	if err := a.ClusterVersion.Require(version.Custody, "shredding a tenant"); err != nil {
-		return nil, err
+	report, id, err := a.Custody.Shred(ctx, req.Tenant, proto.TenantID(req.TenantId))
+	if err == nil {
+		_, err = a.history(ctx, uint32(id), new(int64(0))) // as in DeleteTenant
 	}
-	// Shred finds out whether an error matters: the tenant may be gone already.
-	if rec, err := a.Registry.Get(ctx, req.Tenant); err == nil && (req.TenantId == 0 || req.TenantId == rec.Id) {
-		if _, err := a.DeleteTenant(ctx, &vipkvpb.DeleteTenantRequest{Name: req.Tenant}); err != nil {
-			return nil, err
-		}
-	}
-	report, err := a.Custody.Shred(ctx, req.Tenant, proto.TenantID(req.TenantId))
 	if err != nil {
 		return nil, err
 	}

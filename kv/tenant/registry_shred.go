@@ -8,6 +8,7 @@ import (
 
 	pb "google.golang.org/protobuf/proto"
 
+	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -19,10 +20,11 @@ func deletedKeysKey(name string, id uint32) string {
 	return fmt.Sprintf("%s%s/%010d", deletedKeysPrefix, name, id)
 }
 
-// deletedKeysMutations returns the write of a DeletedKeysRecord for a tenant whose deletion begins, so that it can be
-// shredded at any later time. There is none before the gate opens.
-func (r *Registry) deletedKeysMutations(record *internalpb.TenantRecord) ([]Mutation, error) {
-	if record.Phase != deleting || !r.cfg.ClusterVersion.Open(version.Custody) {
+// deletedKeysMutations returns the write of a DeletedKeysRecord for a tenant whose deletion begins. Without a shred,
+// a tenant leaves one only if a later shred needs it: to destroy its external key, or to name it as a copy.
+func (r *Registry) deletedKeysMutations(record *internalpb.TenantRecord, shred bool) ([]Mutation, error) {
+	needed := shred || encryption.EverExternal(record.Keys) || len(record.GetOrigin().GetDomainIds()) > 0
+	if record.Phase != deleting || !needed || !r.cfg.ClusterVersion.Open(version.Custody) {
 		return nil, nil
 	}
 	names := pb.CloneOf(record.Keys)
@@ -40,7 +42,7 @@ func (r *Registry) deletedKeysMutations(record *internalpb.TenantRecord) ([]Muta
 
 // DeleteForShred deletes a tenant unless that has happened, and returns what held its keys. If id is not 0, only the
 // tenant with that name and id is meant. Otherwise it is the newest tenant with the name. Errors: *NotFoundError,
-// *version.ClosedError.
+// *DeletingError, *version.ClosedError.
 func (r *Registry) DeleteForShred(ctx context.Context, name string, id proto.TenantID) (*internalpb.DeletedKeysRecord, error) {
 	if err := r.cfg.ClusterVersion.Require(version.Custody, "shredding a tenant"); err != nil {
 		return nil, err
@@ -50,10 +52,10 @@ func (r *Registry) DeleteForShred(ctx context.Context, name string, id proto.Ten
 		return nil, err
 	}
 	if live != nil && (id == 0 || id == proto.TenantID(live.Id)) {
-		if live, err = r.Delete(ctx, name); err != nil {
+		id = proto.TenantID(live.Id)
+		if err := retryRaces(func() error { return r.tryDeleteForShred(ctx, id) }); err != nil {
 			return nil, err
 		}
-		id = proto.TenantID(live.Id)
 	}
 	list, err := r.deletedKeys(ctx, deletedKeysPrefix+name+"/")
 	if err != nil {
@@ -64,13 +66,34 @@ func (r *Registry) DeleteForShred(ctx context.Context, name string, id proto.Ten
 			return record, nil
 		}
 	}
+	if live != nil && id == proto.TenantID(live.Id) {
+		return nil, &DeletingError{Name: name} // a plain deletion, which has left nothing to destroy
+	}
 	if id != 0 {
 		return nil, &NotFoundError{What: fmt.Sprintf("tenant %q with the id %d", name, id)}
 	}
 	return nil, &NotFoundError{What: fmt.Sprintf("tenant %q", name)}
 }
 
-// DeletedKeys returns the records of all tenants that were deleted since the gate version.Custody opened.
+func (r *Registry) tryDeleteForShred(ctx context.Context, id proto.TenantID) error {
+	record := new(internalpb.TenantRecord)
+	recordVersion, err := getRecord(ctx, r.cfg.KV, idKey(id), record)
+	if err != nil || recordVersion == 0 || record.Phase == deleting {
+		return err
+	}
+	record.Phase = deleting
+	holders, err := r.deletedKeysMutations(record, true)
+	if err != nil {
+		return err
+	}
+	mutations, err := phaseMutations(record)
+	if err != nil {
+		return err
+	}
+	return r.cfg.KV.Commit(ctx, []Condition{{idKey(id), recordVersion}}, append(mutations, holders...))
+}
+
+// DeletedKeys returns all DeletedKeysRecords.
 func (r *Registry) DeletedKeys(ctx context.Context) ([]*internalpb.DeletedKeysRecord, error) {
 	return r.deletedKeys(ctx, deletedKeysPrefix)
 }

@@ -76,7 +76,7 @@ func (r *Registry) tryChangePhase(
 		return nil, errRestoring(name)
 	}
 	record.Phase = phase
-	holders, err := r.deletedKeysMutations(record) // before phaseMutations removes the keys
+	holders, err := r.deletedKeysMutations(record, false) // before phaseMutations removes the keys
 	if err != nil {
 		return nil, err
 	}
