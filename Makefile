@@ -222,6 +222,14 @@ lint: ## go vet, staticcheck, and the rules of this repository (cmd/internal/tid
 	$(TOOL) staticcheck ./...
 	go test ./cmd/internal/tidy ./chaos/mutants -count=1
 
+lint-web: ## lint the scripts of the web pages, and check their JSDoc types (needs Node.js and npm)
+	./tools/lint-web.sh
+
+bench-console: ## measure the console's first page and its cost to the nodes, with 20,000 ranges and 10,000 tenants
+	go test -tags integration ./chaos/console -run TestCost -count=1 -v -timeout=1h -ranges=20000 $(BENCH)
+
+.PHONY: lint-web bench-console
+
 proto: ## generate Go code from proto/**/*.proto (needs protoc, in Debian's protobuf-compiler)
 	@mkdir -p bin
 	go build -modfile=tools/go.mod -o bin/ google.golang.org/protobuf/cmd/protoc-gen-go google.golang.org/grpc/cmd/protoc-gen-go-grpc

@@ -295,6 +295,9 @@ func (d *demo) bringUp(ctx context.Context, start func(node int)) error {
 	} else {
 		ready.UpgradeWaits = upgradeWaits(upgrade)
 	}
+	if ready.Console, err = d.startConsole(ctx, endpoints, admin); err != nil {
+		return err
+	}
 	d.saveContext(&ready)
 	d.ready = ready
 	return d.announce(ready)

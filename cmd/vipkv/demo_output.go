@@ -24,6 +24,7 @@ type demoReady struct {
 	AdminCredential string   `json:"admin_credential"`
 	CA              string   `json:"ca,omitempty"` // certificate's path; empty with --plaintext
 	PIDs            []int    `json:"pids"`
+	Console         string   `json:"console"` // link of the web console
 	Data            []string `json:"data"`
 	Context         string   `json:"context,omitempty"` // name of the saved context; empty if none was saved
 	ContextSelected bool     `json:"context_selected"`
@@ -57,10 +58,12 @@ credential        %s
 admin credential  %s
 certificate       %s
 HTTP/JSON         %s
+console           %s
 
 %s%s
 Ctrl-C stops the cluster.
-`, r.Tenant, r.Credential, r.AdminCredential, cmp.Or(r.CA, "none: --plaintext"), r.API, d.firstSteps(r), d.upgradeNotice(r))
+`, r.Tenant, r.Credential, r.AdminCredential, cmp.Or(r.CA, "none: --plaintext"), r.API, r.Console,
+		d.firstSteps(r), d.upgradeNotice(r))
 }
 
 // firstSteps returns commands that the user can paste. Scripts evaluate the line that begins with "export".

@@ -195,6 +195,7 @@ func TestDemo(t *testing.T) {
 		return out
 	}
 	vipkvOK("kv", "put", "a", "1")
+	checkConsole(t, d.ready.Console)
 	// The demo's context makes flags unnecessary.
 	shell := &contextShell{t: t, env: map[string]string{"VIPKV_CONTEXT_FILE": filepath.Join(dir, "contexts.json")}}
 	if d.ready.Context != "demo" || !d.ready.ContextSelected || d.ready.UpgradeWaits {

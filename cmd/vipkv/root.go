@@ -101,6 +101,7 @@ func newRoot(a *app) *cobra.Command {
 	)
 	root.AddCommand(newSlow(a))
 	root.AddCommand(newAudit(a))
+	root.AddCommand(newConsole(a))
 	addContexts(a, root)
 	useInputParsers(root)
 	return root

@@ -1,5 +1,10 @@
 package problem
 
+import (
+	"maps"
+	"slices"
+)
+
 // Kind is a kind of problem. Kinds that concern one node begin with "node-".
 type Kind string
 
@@ -40,21 +45,21 @@ type advice struct {
 	reason, remedy, command string
 }
 
-func adviceFor(kind Kind) advice {
-	const (
-		start    = StartCommand
-		majority = "Start the nodes that are down, on their machines, or repair the network between the peer ports. " +
-			"If their disks are lost, see vipkv cluster recover --help."
-	)
+// Kinds returns all kinds.
+func Kinds() []Kind { return slices.Sorted(maps.Keys(adviceByKind())) }
+
+func adviceByKind() map[Kind]advice {
+	const majority = "Start the nodes that are down, on their machines, or repair the network between the peer ports. " +
+		"If their disks are lost, see `vipkv cluster recover --help`."
 	return map[Kind]advice{
 		NodeDown: {false, "Its process has ended or hangs, or the network to it is cut. Its ranges have one replica less.",
-			"If it will not return, vipkv node dead {id} replaces its replicas at once. Otherwise start it on its machine.", start},
+			"If it will not return, `vipkv node dead {id}` replaces its replicas at once. Otherwise start it on its machine.", StartCommand},
 		NodeGone: {false, "It was decommissioned and has stopped, but it is still a member.",
 			"End its membership.", "vipkv node remove {id}"},
 		NodeAwaited: {false, "The placement driver has just moved, and waits for each node's first heartbeat.",
 			"This ends by itself within seconds. If it does not, look at the node.", "vipkv node list"},
 		NodeStopping: {false, "It was told to stop, and hands over its leaders first.",
-			"Start it again on its machine when it has stopped.", start},
+			"Start it again on its machine when it has stopped.", StartCommand},
 		NodeDrained: {false, "An administrator has drained it, so the other nodes carry its load.",
 			"When the maintenance is done, use the node again.", "vipkv node undrain {id}"},
 		NodeSlowDisk: {false, "Its disk was much slower than those of the other replicas.",
@@ -65,7 +70,7 @@ func adviceFor(kind Kind) advice {
 		NodeClock: {false, "Its clock differs from those of most nodes. Data is safe, but its logs have wrong times.",
 			"Synchronise the clock on its machine.", "timedatectl set-ntp true"},
 		NodeCutOff: {false, "Pings to its peer port fail: it has just ended, or a part of the network is cut.",
-			"Check the network between the peer ports. If it has ended, start it on its machine.", start},
+			"Check the network between the peer ports. If it has ended, start it on its machine.", StartCommand},
 		NodeStranded: {false, "No other node can take some of its replicas.",
 			"Add a node that can, or cancel the decommission.", "vipkv node decommission {id} --cancel"},
 		TimeBehind: {false, "The cluster's time never jumps by itself. Keys expire late meanwhile.",
@@ -73,15 +78,15 @@ func adviceFor(kind Kind) advice {
 		TimeUnsure: {false, "The cluster's time and the nodes' clocks do not agree.",
 			"This ends by itself when the clocks are right. Compare them.", "vipkv node list"},
 		Policy: {false, "Too few nodes have the labels that the data needs. A policy is never weakened.",
-			"Let nodes with these labels join, or change the policy with vipkv tenant place.", "vipkv node join-token create"},
-		NoQuorum: {true, "Most replicas are down, so these keys can be neither read nor written.", majority, start},
+			"Let nodes with these labels join, or change the policy with `vipkv tenant place`.", "vipkv node join-token create"},
+		NoQuorum: {true, "Most replicas are down, so these keys can be neither read nor written.", majority, StartCommand},
 		NoLeader: {true, "The leader is gone, and calls for these keys wait for an election.",
 			"This ends by itself within seconds. If it does not, look at the range.", "vipkv range show {id}"},
 		Replicas: {false, "These ranges serve, but another failure could stop them.",
 			"They recover when their nodes return, or when another node can take a replica. See what they wait for.",
 			"vipkv range show {id}"},
 		NoDriver: {true, "The system range has no leader that this node can reach. Writes need its timestamps.",
-			"An election takes about a second. If this lasts: " + majority, start},
+			"An election takes about a second. If this lasts: " + majority, StartCommand},
 		Unreadable: {false, "The system range has not answered in time: it is electing a leader, or its node is overloaded.",
 			"If this lasts, look at the range.", "vipkv range show 1"},
 		Alarm: {false, "A comparison has found different data in the replicas of a range.",
@@ -91,11 +96,11 @@ func adviceFor(kind Kind) advice {
 		Recovery: {true, "Revocations may have been lost with the majority, so the tenants' calls are refused.",
 			"Revoke those credentials again, then resume the tenants.", "vipkv cluster recover confirm"},
 		NoAnswer: {true, "No node gives the cluster's status: most nodes are down, or cannot be reached from here.",
-			majority, start},
+			majority, StartCommand},
 		Refused: {false, "The credential has expired, was revoked, or is not an administrator's or a viewer's.",
 			"Make another one with the admin credential, and start again with it.",
-			"vipkv tenant credential create --admin --role viewer"},
+			"vipkv cluster credential create --role viewer"},
 		Other: {false, "The node that reports this has an older binary, which gives no details.",
 			"Finish replacing the binaries.", "vipkv upgrade status"},
-	}[kind]
+	}
 }

@@ -11,7 +11,7 @@ import (
 
 // New returns a problem. id is the node or the range that the kind's command names, or 0.
 func New(kind Kind, id uint64, text string) *vipkvpb.Problem {
-	a := adviceFor(kind)
+	a := adviceByKind()[kind]
 	fill := strings.NewReplacer("{id}", strconv.FormatUint(id, 10)).Replace
 	p := &vipkvpb.Problem{Kind: string(kind), Text: text, Reason: a.reason, Remedy: fill(a.remedy),
 		Command: fill(a.command), Outage: a.outage}

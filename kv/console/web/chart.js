@@ -1,0 +1,108 @@
+/** @import {Chart, View} from "./types.js" */
+import { colour, el, fill } from "./dom.js";
+import { formatMinute, formatTime, formatValue } from "./format.js";
+
+const height = 170;
+
+/**
+ * chartView draws lines over time. The legend shows the newest values, or those under the pointer.
+ * @param {HTMLElement} root
+ * @returns {View}
+ */
+export function chartView(root) {
+  const area = el("div", "plot");
+  const legend = el("div", "legend");
+  root.append(area, legend);
+  /** @type {uPlot|undefined} */
+  let plot;
+  /** @type {Chart} */
+  let chart;
+  let shape = "";
+  const resizing = new ResizeObserver(() => plot?.setSize({ width: area.clientWidth, height }));
+  resizing.observe(area);
+
+  /** @param {number} i */
+  const colourOf = (i) => colour(chart.lines[i].tone ?? `line${i % 10}`);
+
+  function drawLegend() {
+    const at = plot?.cursor.idx ?? undefined;
+    const items = chart.lines.map((line, i) => {
+      const mark = el("i");
+      mark.style.background = colourOf(i);
+      const value = at === undefined ? line.values.slice(-3).findLast((v) => v !== null) : line.values[at];
+      return el("span", "", mark, line.name, el("b", "", formatValue(value, chart.unit)));
+    });
+    if (at !== undefined) items.push(el("span", "when", formatTime(chart.startMs + at * chart.stepMs)));
+    fill(legend, items);
+  }
+
+  /** @returns {uPlot.Options} */
+  function options() {
+    const axis = { stroke: colour("muted"), font: `11px ${colour("font")}`, ticks: { show: false } };
+    const minutes = [1, 2, 5, 10, 15, 30, 60, 120, 180].map((m) => m * 60_000);
+    const binary = Array.from({ length: 56 }, (_, i) => 2 ** i);
+    return {
+      width: area.clientWidth,
+      height,
+      ms: 1,
+      padding: [10, 14, 0, 0],
+      legend: { show: false },
+      cursor: { y: false, drag: { x: false }, sync: { key: "page" } },
+      scales: { y: { range: (_u, _min, max) => [0, max > 0 ? max * 1.15 : 1] } },
+      axes: [
+        { ...axis, size: 26, space: 56, incrs: minutes, grid: { show: false }, values: (_, times) => times.map(formatMinute) },
+        {
+          ...axis,
+          size: chart.unit === "bytes/s" ? 74 : 60,
+          grid: { stroke: colour("border"), width: 1 },
+          values: (_, values) => values.map((v) => formatValue(v, chart.unit)),
+          ...(chart.unit.startsWith("bytes") && { incrs: binary }),
+        },
+      ],
+      series: [
+        {},
+        ...chart.lines.map((_, i) => ({
+          stroke: colourOf(i),
+          width: 1.75,
+          fill: chart.lines.length <= 4 ? `${colourOf(i)}14` : undefined,
+          points: { show: false, size: 4, fill: colourOf(i), filter: lonePoints },
+        })),
+      ],
+      hooks: { setCursor: [drawLegend] },
+    };
+  }
+
+  return {
+    update(widget) {
+      chart = /** @type {Chart} */ (widget.chart);
+      if (!chart.lines.some((line) => line.values.some((v) => v !== null))) return false;
+      const times = chart.lines[0].values.map((_, i) => chart.startMs + i * chart.stepMs);
+      /** @type {uPlot.AlignedData} */
+      const data = [times, ...chart.lines.map((line) => line.values)];
+      const next = [colour("border"), ...chart.lines.map((line) => line.name)].join();
+      if (next !== shape) {
+        plot?.destroy();
+        plot = new uPlot(options(), data, area);
+        shape = next;
+      } else {
+        plot?.setData(data);
+      }
+      drawLegend();
+      return true;
+    },
+    close() {
+      resizing.disconnect();
+      plot?.destroy();
+    },
+  };
+}
+
+/**
+ * lonePoints returns the points between two gaps, which no line would show.
+ * @param {uPlot} plot
+ * @param {number} series
+ */
+function lonePoints(plot, series) {
+  const values = Array.from(plot.data[series], (v) => v ?? null);
+  return values.flatMap((v, i) => (v !== null && (values[i - 1] ?? values[i + 1] ?? null) === null ? [i] : []));
+}
