@@ -1,0 +1,39 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+)
+
+// Reading the file makes no call, so its address is never contacted.
+func TestKeyServicesFile(t *testing.T) {
+	dir := t.TempDir()
+	path := filepath.Join(dir, "services.yaml")
+	write := func(path, text string) {
+		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write(filepath.Join(dir, "token"), "hvs.token\n")
+	const good = "bank:\n  address: https://vault.invalid\n  token-file: token\n"
+	write(path, good+"  grace: 1d\n")
+	if configs, err := readKeyServices(path); err != nil || len(configs) != 1 || configs[0].Grace != 24*time.Hour {
+		t.Fatalf("%v, %v", configs, err)
+	}
+	for text, want := range map[string]string{
+		"":                               "names no service",
+		"bank:\n  token-file: token\n":   "there is no default",
+		"address: https://vault.invalid": "line 1",
+		good + "  tokenfile: x\n":        "did you mean token-file?",
+		good + "  grace: 0s\n":           "above 0",
+		good + good:                      "already",
+	} {
+		write(path, text)
+		if _, err := readKeyServices(path); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: want %q, got %v", text, want, err)
+		}
+	}
+}
