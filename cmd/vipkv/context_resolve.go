@@ -23,6 +23,9 @@ const (
 )
 
 func roleOf(c *cobra.Command) role {
+	if c.CommandPath() == "vipkv debug bundle" {
+		return roleAdmin
+	}
 	for c.HasParent() && c.Parent().HasParent() {
 		c = c.Parent()
 	}

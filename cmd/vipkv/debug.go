@@ -31,8 +31,8 @@ The step "lock" of vipkv txn takes a different kind of lock, which blocks no rea
 command does not show locks of that kind.`
 
 func newDebug(a *app) *cobra.Command {
-	return newGroup("debug", "Show versions of keys and locks of transactions",
-		newDebugMVCC(a), newDebugLocks(a))
+	return newGroup("debug", "Show versions of keys and locks of transactions, or collect a bundle for support",
+		newDebugMVCC(a), newDebugLocks(a), newDebugBundle(a))
 }
 
 func newDebugMVCC(a *app) *cobra.Command {

@@ -94,14 +94,14 @@ func newRoot(a *app) *cobra.Command {
 	f.BoolVar(&a.plaintext, "plaintext", false,
 		"disable TLS, on loopback only; both nodes and clients need this flag (clients: env VIPKV_PLAINTEXT)")
 	root.AddCommand(
-		newKV(a), newTxn(a), newStream(a), newWatch(a), newTenant(a), newNode(a), newRange(a), newOperator(a), newStatus(a),
+		newKV(a), newTxn(a), newStream(a), newWatch(a), newTenant(a), newNode(a), newRange(a), newOperator(a), withWatch(a, newStatus(a)),
 		newEvents(a), newImport(a), newBench(a), newKeyfile(a), newVersion(a), newStart(a), newCluster(a),
 		newDemo(a), newChaos(a), newDebug(a), newCapacity(a), newUpgrade(a), newConfig(a),
 		newToken(a), newExitCodes(),
 	)
 	root.AddCommand(newSlow(a))
-	root.AddCommand(newAudit(a))
 	root.AddCommand(newConsole(a))
+	root.AddCommand(newAudit(a), newDoctor(a))
 	addContexts(a, root)
 	useInputParsers(root)
 	return root

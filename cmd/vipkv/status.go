@@ -27,7 +27,10 @@ With --json, the same result is in the fields "healthy", "problems" and "advice"
 "problem_details" adds each problem's age, its reason and the command that mends it.
 
 Warnings, such as a tenant at 80 % of a quota, do not change the exit code. They are in the
-field "warnings".`
+field "warnings".
+
+With --watch, the status is shown every 2 s until you interrupt it, also while no node answers.
+With --json, each view is a line of its own.`
 
 func newStatus(a *app) *cobra.Command {
 	return &cobra.Command{

@@ -1,0 +1,59 @@
+package main
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/vipkv/vipkv/kv/bundle"
+	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/kv/doctor"
+)
+
+const debugBundleHelp = `Writes the state of the cluster to a zip file, for a bug report or for support. It needs
+the admin or a viewer's credential, and collects what it can if nodes are down.
+
+The file holds no secret, and none of the tenants' keys, names of streams or values: the bounds of
+ranges are hashed. It does hold the names of tenants and the addresses of nodes.
+
+  vipkv debug bundle
+  vipkv debug bundle incident.zip`
+
+func newDebugBundle(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "bundle [FILE]", Short: "Write the state of the cluster to a zip file, without keys, values or secrets",
+		Long: debugBundleHelp, Args: argsBetween(0, 1),
+		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+			file := time.Now().UTC().Format("vipkv-bundle-20060102-150405.zip")
+			if len(args) == 1 {
+				file = args[0]
+			}
+			var contents *bundle.Contents
+			err := writeNewFile(file, func(f *os.File) (err error) {
+				defer a.showProgress("")
+				report := doctor.NewReport()
+				if err := a.checkCluster(c.Context(), report, doctor.Member{}); err != nil {
+					return err
+				}
+				contents, err = bundle.Write(c.Context(), f, bundle.Config{Admin: cl.Admin(), OnNode: a.askNode,
+					Doctor: report, Version: version(),
+					Progress: func(done, total int) { a.showProgress(fmt.Sprintf("%d of %d files", done, total)) }})
+				return err
+			})
+			if err != nil {
+				return err
+			}
+			for _, name := range slices.Sorted(maps.Keys(contents.Missing)) {
+				if !a.json {
+					a.note(name + " is missing: " + contents.Missing[name])
+				}
+			}
+			return a.result(object{"file": file, "files": contents.Files, "missing": contents.Missing},
+				"wrote %s: %d files, %d missing\n", file, len(contents.Files), len(contents.Missing))
+		}),
+	}
+}

@@ -1,0 +1,143 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/kv/doctor"
+	"github.com/vipkv/vipkv/proto/input"
+	"github.com/vipkv/vipkv/raftstore/engine"
+)
+
+const doctorHelp = `Looks for faults, and gives a remedy for each. It changes nothing. Findings give exit code 12.
+
+With the admin or a viewer's credential, it checks the cluster: health, clocks, space, whether this
+machine reaches each node, certificates, versions, settings and root keys.
+
+With --config, or --data and --keyfile, it checks a node on this machine, also before its first
+start: keyfile, identity, directory, space, the time of a sync, limits and ports. Run it as the
+node's user. The cluster is then checked only if there is a credential.
+
+  vipkv doctor
+  vipkv doctor --config /etc/vipkv/node.yaml
+  vipkv doctor --data ./node1 --keyfile ./keyfile`
+
+func newDoctor(a *app) *cobra.Command {
+	var file string
+	var flags nodeConfig
+	c := &cobra.Command{
+		Use: "doctor", Short: "Look for faults of the cluster or of this machine, and say how to mend them",
+		Long: doctorHelp, Args: argsBetween(0, 0),
+		RunE: func(c *cobra.Command, _ []string) error {
+			report, local := doctor.NewReport(), doctor.Member{}
+			onMachine := slices.ContainsFunc([]string{"config", "data", "keyfile", "identity", "listen", "listen-peer",
+				"listen-http"}, c.Flags().Changed)
+			if onMachine {
+				m, err := machineOf(file, &flags, c.Flags().Changed)
+				if err != nil {
+					return err
+				}
+				local = report.CheckMachine(c.Context(), m)
+			}
+			if credential, err := a.resolveCredential(); onMachine && err == nil && credential == "" {
+				report.Note("the cluster was not checked, because there is no credential")
+			} else if err := a.checkCluster(c.Context(), report, local); err != nil && onMachine {
+				report.Note("the cluster was not checked: %v", err)
+			} else if err != nil {
+				return err
+			}
+			return a.printDoctor(report)
+		},
+	}
+	f := c.Flags()
+	f.StringVar(&file, "config", "", "configuration file of the node to check, as for vipkv start")
+	f.StringVar(&flags.Data, "data", "", "the node's data directory")
+	f.StringVar(&flags.Keyfile, "keyfile", "", "the node's keyfile")
+	f.StringVar(&flags.Identity, "identity", "", "the node's identity directory (default: DATA.identity)")
+	f.StringVar(&flags.Listen, "listen", defaultListen, "the node's address for clients")
+	f.StringVar(&flags.ListenPeer, "listen-peer", defaultListenPeer, "the node's address for other nodes")
+	f.StringVar(&flags.ListenHTTP, "listen-http", defaultListenHTTP, "the node's address for metrics")
+	return c
+}
+
+// machineOf reads a node's configuration as vipkv start does.
+func machineOf(file string, flags *nodeConfig, isSet func(string) bool) (m doctor.Machine, err error) {
+	cfg := defaultNodeConfig()
+	if file != "" {
+		if err := readConfig(file, &cfg); err != nil {
+			return m, err
+		}
+	}
+	overrideConfig(&cfg, flags, func(name string) bool { return name != "plaintext" && isSet(name) })
+	if err := cfg.validate(); err != nil {
+		return m, err
+	}
+	if err := cfg.expandPaths(); err != nil {
+		return m, err
+	}
+	m = doctor.Machine{FS: engine.DefaultFS(), DataDir: cfg.Data, Keyfile: cfg.Keyfile, Identity: cfg.identityDir(),
+		Join: cfg.Join, Listen: map[string]string{}}
+	m.DiskReserveBytes, _ = input.ParseSize(cfg.Set["disk-reserve-bytes"]) // 0 unless it is a size
+	for _, address := range cfg.addresses() {
+		if strings.HasPrefix(address.flag, "listen") {
+			m.Listen[address.flag] = address.value
+		}
+	}
+	return m, nil
+}
+
+func (a *app) checkCluster(ctx context.Context, report *doctor.Report, local doctor.Member) error {
+	cl, err := a.open(ctx)
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	connection, err := a.connection()
+	if err != nil {
+		return err
+	}
+	cluster := doctor.Cluster{Admin: cl.Admin(), Endpoints: connection.Endpoints,
+		Probe: func(ctx context.Context, address string) client.EndpointState {
+			one, err := a.openWith(ctx, []string{address}, connection.Credential, probeTimeout)
+			if err != nil {
+				return client.EndpointState{Err: err}
+			}
+			defer one.Close()
+			return one.Probe(ctx)[0]
+		}}
+	if !connection.Plaintext {
+		cluster.CertificateEnd = doctor.CertificateEnd
+	}
+	return report.CheckCluster(ctx, cluster, local)
+}
+
+func (a *app) printDoctor(report *doctor.Report) error {
+	var text strings.Builder
+	for _, check := range report.Checked {
+		ok := true
+		for _, f := range report.Findings {
+			if f.Check == check {
+				ok = false
+				fmt.Fprintf(&text, "FAULT  %s: %s\n       %s\n", check, f.Text, f.Remedy)
+			}
+		}
+		if ok {
+			fmt.Fprintf(&text, "ok     %s\n", check)
+		}
+	}
+	for _, note := range report.Notes {
+		fmt.Fprintf(&text, "note   %s\n", note)
+	}
+	if len(report.Findings) == 0 {
+		text.WriteString("no faults\n")
+	}
+	if err := a.result(report, "%s", &text); err != nil || len(report.Findings) == 0 {
+		return err
+	}
+	return failf(exitProblems, "", "faults found: %d", len(report.Findings))
+}
