@@ -2,12 +2,15 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -54,6 +57,9 @@ func newSlow(a *app) *cobra.Command {
 				req.TenantId = t.Id
 			}
 			resp, err := cl.Admin().SlowCalls(c.Context(), req)
+			if status.Code(err) == codes.Unimplemented {
+				return errors.New("the node runs an older build, which keeps no slow calls; upgrade it, or give another with --endpoints")
+			}
 			if err != nil {
 				return err
 			}

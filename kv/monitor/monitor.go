@@ -49,7 +49,6 @@ type Monitor struct {
 	internalpb.UnimplementedFiguresServer
 	cfg     Config
 	rules   map[string]authz.Rule
-	timeAll atomic.Bool // the node is not busy, or had a slow call in this or the previous step
 	shards  [shardCount]shard
 	history history
 	slow    slowCalls
@@ -58,12 +57,15 @@ type Monitor struct {
 
 // shard holds the tallies of the step in progress.
 type shard struct {
+	timeAll atomic.Bool // the node is not busy, or the shard had a slow call in this or the previous step
+
 	sync.Mutex
 	methods        tallies[string]
 	tenants        tallies[uint32]
 	phases         [phase.Count]tally
 	received, sent uint64
 	full           bool // a tenant has found no room
+	slow           bool // a call was slow
 }
 
 // New returns a monitor without figures.
@@ -71,19 +73,19 @@ func New(cfg Config) *Monitor {
 	m := &Monitor{cfg: cfg, rules: authz.Rules()}
 	for i := range m.shards {
 		m.shards[i].methods, m.shards[i].tenants = tallies[string]{}, tallies[uint32]{}
+		m.shards[i].timeAll.Store(true)
 	}
 	for _, f := range figures() {
 		m.history.values = append(m.history.values, f.name)
 	}
-	m.timeAll.Store(true)
 	m.metrics = newMetrics(m)
 	return m
 }
 
 // Sample implements admission.Monitor.
-func (m *Monitor) Sample() int {
+func (m *Monitor) Sample(t proto.TenantID) int {
 	switch {
-	case m.timeAll.Load():
+	case m.shards[t%shardCount].timeAll.Load():
 		return 1
 	case rand.Uint32()%sampleEvery == 0:
 		return sampleEvery
@@ -122,8 +124,10 @@ func (t *tally) addCall(e *admission.Ended, timed bool) {
 // Record implements admission.Monitor.
 func (m *Monitor) Record(e admission.Ended) {
 	timed := !waits(&e)
+	slow := timed && e.Took >= slowThreshold
 	s := &m.shards[e.Tenant%shardCount]
 	s.Lock()
+	s.slow = s.slow || slow
 	s.received += uint64(e.Received)
 	s.sent += uint64(e.Sent)
 	s.methods.of(e.Method).addCall(&e, timed)
@@ -141,8 +145,8 @@ func (m *Monitor) Record(e admission.Ended) {
 		}
 	}
 	s.Unlock()
-	if timed && e.Took >= slowThreshold {
-		m.timeAll.Store(true)
+	if slow {
+		s.timeAll.Store(true)
 		call := m.describe(&e)
 		call.KeyHash = m.hashKey(e.Tenant, e.Request)
 		m.slow.add(call)
@@ -219,8 +223,20 @@ func (m *Monitor) endStep(previous reading) reading {
 		}
 	}
 	tookMs := max(now.at.Sub(previous.at).Milliseconds(), 1)
-	m.timeAll.Store(now.slow > previous.slow || int64(now.all.calls)*1000 <= busyCallsPerSecond*tookMs)
+	m.chooseTiming(int64(now.all.calls)*1000 > busyCallsPerSecond*tookMs)
 	middle := m.cfg.NowMs() - min(tookMs, stepMs)/2
 	m.history.add(middle-middle%stepMs, tookMs, means(&previous, &now, tookMs), latencies, tenants, partial)
 	return now
+}
+
+// chooseTiming decides which calls the next step times. Slow calls change that only for their shard, so that a tenant
+// whose calls are always slow does not make those of all others dearer.
+func (m *Monitor) chooseTiming(busy bool) {
+	for i := range m.shards {
+		s := &m.shards[i]
+		s.Lock()
+		s.timeAll.Store(!busy || s.slow)
+		s.slow = false
+		s.Unlock()
+	}
 }

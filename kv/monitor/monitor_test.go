@@ -179,14 +179,14 @@ func TestBusyNodeTimesASampleUntilACallIsSlow(t *testing.T) {
 	n.step()
 	timed, weights := 0, 0
 	for range 32_000 {
-		w := n.Sample()
+		w := n.Sample(1)
 		timed, weights = timed+min(w, 1), weights+w
 	}
 	if !near(float64(timed), 1000, 0.3) || !near(float64(weights), 32_000, 0.3) {
 		t.Errorf("%d calls were timed, which stand for %d", timed, weights)
 	}
-	if n.Record(get(1, time.Second)); n.Sample() != 1 {
-		t.Error("the call after a slow one is not timed")
+	if n.Record(get(1, time.Second)); n.Sample(1) != 1 || n.Sample(2) == 1 {
+		t.Error("after a slow call, all calls of its tenant must be timed, but not those of other shards")
 	}
 }
 
@@ -204,11 +204,11 @@ func BenchmarkCall(b *testing.B) {
 	for name, timeAll := range map[string]bool{"busy": false, "timed": true} {
 		b.Run(name, func(b *testing.B) {
 			n, began := newNode(1), time.Now()
-			n.timeAll.Store(timeAll)
+			n.chooseTiming(!timeAll)
 			b.ReportAllocs()
 			for i := 0; b.Loop(); i++ {
 				ctx, e := b.Context(), get(proto.TenantID(i%100), time.Duration(20+i%64)*time.Microsecond)
-				if e.Weight = n.Sample(); e.Weight > 0 {
+				if e.Weight = n.Sample(e.Tenant); e.Weight > 0 {
 					e.Times = phase.New(began)
 					e.Times.Stop(phase.Admit, e.Times.Start())
 					ctx = phase.With(ctx, e.Times)

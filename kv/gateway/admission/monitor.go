@@ -14,8 +14,8 @@ import (
 
 // Monitor keeps figures of the calls of tenants.
 type Monitor interface {
-	// Sample returns 0 if the next call need not be timed. Otherwise it returns how many calls that one stands for.
-	Sample() (weight int)
+	// Sample returns 0 if the tenant's next call need not be timed. Otherwise it returns how many calls that one stands for.
+	Sample(proto.TenantID) (weight int)
 	// Record counts a call that has ended.
 	Record(Ended)
 }
@@ -48,7 +48,7 @@ func (s *Share) beginTiming(ctx context.Context, began time.Time) context.Contex
 	if m == nil || s.call.Stream || s.Principal.Role() != authz.RoleTenant {
 		return ctx
 	}
-	if s.weight = m.Sample(); s.weight == 0 && s.call.Trace == nil {
+	if s.weight = m.Sample(s.Principal.Tenant()); s.weight == 0 && s.call.Trace == nil {
 		return ctx
 	}
 	s.times = phase.New(began)
