@@ -80,6 +80,9 @@ func alertInputs() map[string][]input {
 		"CertificateExpiring": {{"vipkv_client_certificate_end_seconds{", "300000+0", "900000+0"}},
 		"PoolNeedsNodes": {{`vipkv_pool_nodes{pool="a",`, "3+0", "3+0"},
 			{`vipkv_pool_nodes_needed{pool="a",`, "4+0", "3+0"}},
+		"KeyServiceFails": {{`vipkv_key_service_unwraps_total{service="v",outcome="ok",`, "0+0", "0+9"},
+			{`vipkv_key_service_unwraps_total{service="v",outcome="unreachable",`, "0+2", "3+0"}},
+		"AuditUnwritten":  {{"vipkv_audit_unwritten_records{", "2+0", "0+0"}},
 		"QuotaNearlyUsed": {{`vipkv_quota_warnings{resource="storage",`, "2+0", "0+0"}},
 	}
 }

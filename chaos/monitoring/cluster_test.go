@@ -118,6 +118,14 @@ func TestIntegrationDashboardAndAlertsHaveData(t *testing.T) {
 	}
 	// An alert on a misspelt metric would be silent for ever.
 	metrics := regexp.MustCompile(`vipkv_\w+`).FindAllString(read(t, alertsFile), -1)
+	// This cluster lacks what some metrics need. Their names are looked up in the code that exports them.
+	for metric, file := range map[string]string{
+		"vipkv_key_service_unwraps_total": "../../encryption/vault/metrics.go",
+	} {
+		if strings.Contains(read(t, file), `"`+metric+`"`) {
+			metrics = slices.DeleteFunc(metrics, func(m string) bool { return m == metric })
+		}
+	}
 	await(slices.Concat(dashboardQueries(t), metrics)...)
 	await(`absent(ALERTS{alertname!="VIPKVDiskFilling",alertname!="VIPKVDiskSlow",alertstate="firing"})`) // any disk will do
 

@@ -36,7 +36,7 @@ func TestTraceAndSlow(t *testing.T) {
 		{admin, "slow --node 9", exitNotFound, "", "node 9 is not a member"},
 		{admin, "slow --limit 0", exitUsage, "", "--limit"},
 		{tenant, "slow", exitDenied, "", "admin credential"},
-		{[]string{"-e", older.Endpoints()[0], "--credential", older.AdminCredential()}, "slow", exitError, "", "older build"},
+		{[]string{"-e", older.Endpoints()[0], "--credential", older.AdminCredential()}, "slow", exitOther, "", "older build"},
 		{nil, "start --data d --keyfile k --otlp-endpoint collector:4318", exitUsage, "", "otlp-endpoint must be the URL"},
 	} {
 		code, out, errs := vipkv(t, "", slices.Concat(c.as, strings.Fields(c.command))...)

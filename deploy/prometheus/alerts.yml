@@ -120,3 +120,17 @@ groups:
         annotations:
           summary: "{{ $value }} tenants use 80 % of their quota of {{ $labels.resource }}."
           runbook: docs/runbooks.md#vipkvquotanearlyused
+      - alert: VIPKVKeyServiceFails
+        expr: sum by (job, service, outcome) (increase(vipkv_key_service_unwraps_total{outcome!="ok"}[5m])) > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Tenants' keys cannot be unwrapped by {{ $labels.service }}: {{ $labels.outcome }}."
+          runbook: docs/runbooks.md#vipkvkeyservicefails
+      - alert: VIPKVAuditUnwritten
+        expr: vipkv_audit_unwritten_records > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write its audit file."
+          runbook: docs/runbooks.md#vipkvauditunwritten
