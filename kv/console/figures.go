@@ -77,7 +77,8 @@ func (f figures) byNode(title, note, unit, name string) widget {
 	var lines []line
 	for _, s := range f.GetSeries() {
 		if s.Name == name && s.NodeId != 0 {
-			lines = append(lines, line{Name: fmt.Sprint("node ", s.NodeId), Values: s.Values})
+			lines = append(lines, line{Name: fmt.Sprint("node ", s.NodeId), Values: s.Values,
+				Colour: fmt.Sprint("line", (s.NodeId-1)%10)})
 		}
 	}
 	return f.chart(title, note, unit, 4, lines...)
@@ -91,5 +92,5 @@ func (f figures) percentiles(title, name string, width int) widget {
 
 // failures returns the lines of the calls that failed or were refused.
 func (f figures) failures() []line {
-	return []line{{"errors", f.series("errors", 0), bad}, {"throttled", f.series("throttled", 0), warn}}
+	return []line{{"errors", f.series("errors", 0), string(bad)}, {"throttled", f.series("throttled", 0), string(warn)}}
 }

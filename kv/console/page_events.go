@@ -8,7 +8,7 @@ import (
 )
 
 func eventTable(events []*vipkvpb.ClusterEvent) *table {
-	tones := map[string]tone{"alarm": bad, "node": warn, "cluster": info, "upgrade": info, "setting": info}
+	tones := map[string]tone{"alarm": bad, "node": info, "cluster": info, "upgrade": info, "setting": info}
 	t := newTable("Time", "Kind", "About", "Event")
 	for _, e := range events {
 		about := "cluster"

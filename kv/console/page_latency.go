@@ -40,7 +40,7 @@ func (s *source) latencyPart(ctx context.Context, q query) []widget {
 	byPhase := &table{Columns: []string{"Phase", "Meaning", ">Share of the time", ">Mean", ">p50", ">p99", ">p99.9"}, Brief: true}
 	var lines []line
 	for _, l := range phases {
-		lines = append(lines, line{Name: l.Name, Values: l.P99Ms})
+		lines = append(lines, line{Name: l.Name, Values: l.P99Ms, Colour: "phase-" + l.Name})
 		byPhase.add(append([]cell{text(l.Name), prose(phaseMeaning(l.Name)), bar(spent(l)/total, 1, percent)},
 			summaryCells(l.Window)...)...)
 	}

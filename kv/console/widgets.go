@@ -65,7 +65,7 @@ type chart struct {
 type line struct {
 	Name   string `json:"name"`
 	Values points `json:"values"`
-	Tone   tone   `json:"tone,omitempty"`
+	Colour string `json:"colour,omitempty"` // a variable of web/console.css; default: by its position
 }
 
 // points are values over time. NaN is a gap.

@@ -1,4 +1,4 @@
-/** @import {Chart, View} from "./types.js" */
+/** @import {Chart, Line, View} from "./types.js" */
 import { colour, el, fill } from "./dom.js";
 import { formatMinute, formatTime, formatValue } from "./format.js";
 
@@ -22,7 +22,7 @@ export function chartView(root) {
   resizing.observe(area);
 
   /** @param {number} i */
-  const colourOf = (i) => colour(chart.lines[i].tone ?? `line${i % 10}`);
+  const colourOf = (i) => colour(chart.lines[i].colour ?? "") || colour(`line${i % 10}`);
 
   function drawLegend() {
     const at = plot?.cursor.idx ?? undefined;
@@ -39,6 +39,7 @@ export function chartView(root) {
   /** @returns {uPlot.Options} */
   function options() {
     const axis = { stroke: colour("muted"), font: `11px ${colour("font")}`, ticks: { show: false } };
+    const logarithmic = chart.unit === "ms"; // or one spike would flatten the rest
     const minutes = [1, 2, 5, 10, 15, 30, 60, 120, 180].map((m) => m * 60_000);
     const binary = Array.from({ length: 56 }, (_, i) => 2 ** i);
     return {
@@ -48,7 +49,7 @@ export function chartView(root) {
       padding: [10, 14, 0, 0],
       legend: { show: false },
       cursor: { y: false, drag: { x: false }, sync: { key: "page" } },
-      scales: { y: { range: (_u, _min, max) => [0, max > 0 ? max * 1.15 : 1] } },
+      scales: { y: logarithmic ? { distr: 3, range: decades } : { range: (_u, _min, max) => [0, max > 0 ? max * 1.15 : 1] } },
       axes: [
         { ...axis, size: 26, space: 56, incrs: minutes, grid: { show: false }, values: (_, times) => times.map(formatMinute) },
         {
@@ -57,6 +58,7 @@ export function chartView(root) {
           grid: { stroke: colour("border"), width: 1 },
           values: (_, values) => values.map((v) => formatValue(v, chart.unit)),
           ...(chart.unit.startsWith("bytes") && { incrs: binary }),
+          ...(logarithmic && { splits: (_u, _axis, min, max) => powersOfTen(min, max), filter: (_, splits) => splits }),
         },
       ],
       series: [
@@ -64,7 +66,7 @@ export function chartView(root) {
         ...chart.lines.map((_, i) => ({
           stroke: colourOf(i),
           width: 1.75,
-          fill: chart.lines.length <= 4 ? `${colourOf(i)}14` : undefined,
+          fill: logarithmic || chart.lines.length > 4 ? undefined : `${colourOf(i)}0d`,
           points: { show: false, size: 4, fill: colourOf(i), filter: lonePoints },
         })),
       ],
@@ -78,7 +80,7 @@ export function chartView(root) {
       if (!chart.lines.some((line) => line.values.some((v) => v !== null))) return false;
       const times = chart.lines[0].values.map((_, i) => chart.startMs + i * chart.stepMs);
       /** @type {uPlot.AlignedData} */
-      const data = [times, ...chart.lines.map((line) => line.values)];
+      const data = [times, ...chart.lines.map((line) => drawn(line, chart.unit))];
       const next = [colour("border"), ...chart.lines.map((line) => line.name)].join();
       if (next !== shape) {
         plot?.destroy();
@@ -95,6 +97,31 @@ export function chartView(root) {
       plot?.destroy();
     },
   };
+}
+
+/**
+ * drawn returns the values to draw. A line of failures that is all zero appears only in the legend, and a logarithmic
+ * scale has no zero.
+ * @param {Line} line
+ * @param {string} unit
+ */
+function drawn(line, unit) {
+  const quiet = (line.colour === "bad" || line.colour === "warn") && !line.values.some(Boolean);
+  return quiet || unit === "ms" ? line.values.map((v) => v || null) : line.values;
+}
+
+/** @type {uPlot.Range.Function} */
+function decades(_plot, min, max) {
+  return [10 ** Math.floor(Math.log10(min || 1)), 10 ** (Math.floor(Math.log10(max || 1)) + 1)];
+}
+
+/**
+ * @param {number} min
+ * @param {number} max
+ */
+function powersOfTen(min, max) {
+  const [low, high] = [min, max].map((v) => Math.round(Math.log10(v)));
+  return Array.from({ length: high - low + 1 }, (_, i) => 10 ** (low + i));
 }
 
 /**

@@ -10,6 +10,7 @@ const day = new Intl.DateTimeFormat("en-GB", { month: "short", day: "numeric" })
 export function formatValue(v, unit) {
   if (v === null || v === undefined) return "–";
   if (v === 0) return "0";
+  if (unit === "ms" && v < 1) return `${digits.format(v * 1000)} µs`;
   if (unit === "ms") return v < 1000 ? `${digits.format(v)} ms` : `${digits.format(v / 1000)} s`;
   if (!unit.startsWith("bytes")) return compact.format(v);
   const power = Math.max(0, Math.min(5, Math.floor(Math.log2(v) / 10)));

@@ -31,7 +31,11 @@ export function drawCell(cell) {
   const parts = [cell.link ? link(cell.link, "", text) : el("span", `${cell.style ?? ""} ${text === "–" ? "none" : tone}`, text)];
   if (cell.style === "bar") parts.push(el("div", "track", segment(tone, cell.share ?? 0)));
   if (cell.phases) {
-    const segments = cell.phases.map((p) => Object.assign(segment(`phase-${p.name}`, p.share), { title: p.text }));
+    const segments = cell.phases.map((p) => {
+      const part = Object.assign(segment("", p.share), { title: p.text });
+      part.style.background = `var(--phase-${p.name}, var(--muted))`;
+      return part;
+    });
     parts.push(el("div", "track phases", ...segments));
   }
   if (cell.sub) parts.push(el("small", "", cell.sub));

@@ -9,7 +9,7 @@
  * @typedef {{tone: string, text: string, age?: string, reason: string, remedy: string, command: string}} Problem
  * @typedef {{label: string, value: string, sub: string, tone?: string, link: string}} Tile
  * @typedef {{unit: string, startMs: number, stepMs: number, lines: Line[]}} Chart
- * @typedef {{name: string, values: (number|null)[], tone?: string}} Line
+ * @typedef {{name: string, values: (number|null)[], colour?: string}} Line
  * @typedef {{columns: string[], rows?: Cell[][], brief?: boolean}} Table
  * @typedef {{text?: string, value?: number, style?: string, tone?: string, share?: number, sub?: string, link?: string,
  *   phases?: {name: string, text: string, share: number}[]}} Cell
