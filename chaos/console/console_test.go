@@ -120,6 +120,7 @@ func TestIntegrationConsole(t *testing.T) {
 	}})
 	c.load()
 	c.admin("tenant", "create", "hooli")
+	c.admin("tenant", "suspend", "hooli")
 	c.admin("tenant", "quota", "set", "acme", "--units", "2000", "--storage", "1GiB")
 	c.admin("config", "set", "lost-after", "20m")
 	_, err := c.Split(t.Context(), "acme", []byte("cart/"), []byte("user/"))
@@ -166,6 +167,7 @@ func TestIntegrationConsole(t *testing.T) {
 	says(slow, "tbody tr:first-child", "acme cart/*")
 
 	show("tenants")
+	says(slow, "td", "suspended")
 	b.Do(chromedp.Click("th:first-child button"), chromedp.Click("th:first-child button"))
 	if got := firstColumn(); !slices.Equal(got, []string{"initech", "hooli", "globex", "acme"}) {
 		t.Errorf("sorted backwards: %q", got)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/kv/keymap"
+	"github.com/vipkv/vipkv/proto"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -129,10 +130,8 @@ func (s *source) tenants(ctx context.Context) (tenantList, error) {
 			for _, t := range page.Tenants {
 				list.all, list.names[t.TenantId], req.AfterId = append(list.all, t), t.Tenant, t.TenantId
 			}
-			for state, ids := range map[string][]uint32{"suspended": page.Suspended, "deleting": page.Deleting} {
-				for _, id := range ids {
-					list.states[id] = state
-				}
+			for id, phase := range page.Phases {
+				list.states[id] = proto.Word(phase)
 			}
 			if !page.More {
 				return list, pollInterval + time.Duration(len(list.all))*listPerTenant, nil

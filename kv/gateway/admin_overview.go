@@ -28,7 +28,7 @@ func (a *Admin) ListTenantUse(
 	if err != nil {
 		return nil, err
 	}
-	out := &vipkvpb.ListTenantUseResponse{More: len(records) == limit}
+	out := &vipkvpb.ListTenantUseResponse{More: len(records) == limit, Phases: map[uint32]vipkvpb.TenantPhase{}}
 	var ids []uint32
 	for _, r := range records {
 		ids, out.Tenants = append(ids, r.Id), append(out.Tenants, &vipkvpb.TenantUse{TenantId: r.Id})
@@ -42,11 +42,8 @@ func (a *Admin) ListTenantUse(
 	}
 	for i, r := range records {
 		out.Tenants[i].Tenant, out.Tenants[i].Quota = r.Name, completeQuota(r.Quota)
-		switch r.Phase {
-		case vipkvpb.TenantPhase_TENANT_PHASE_SUSPENDED:
-			out.Suspended = append(out.Suspended, r.Id)
-		case vipkvpb.TenantPhase_TENANT_PHASE_DELETING:
-			out.Deleting = append(out.Deleting, r.Id)
+		if r.Phase != vipkvpb.TenantPhase_TENANT_PHASE_ACTIVE {
+			out.Phases[r.Id] = r.Phase
 		}
 	}
 	return out, nil

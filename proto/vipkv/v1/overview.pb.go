@@ -176,10 +176,9 @@ func (x *ListTenantUseRequest) GetAfterId() uint32 {
 
 type ListTenantUseResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Tenants       []*TenantUse           `protobuf:"bytes,1,rep,name=tenants,proto3" json:"tenants,omitempty"`             // ordered by id
-	More          bool                   `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`                  // further tenants may follow: ask again, with the last id as after_id
-	Suspended     []uint32               `protobuf:"varint,3,rep,packed,name=suspended,proto3" json:"suspended,omitempty"` // the ids of those that are suspended
-	Deleting      []uint32               `protobuf:"varint,4,rep,packed,name=deleting,proto3" json:"deleting,omitempty"`   // the ids of those that are being deleted
+	Tenants       []*TenantUse           `protobuf:"bytes,1,rep,name=tenants,proto3" json:"tenants,omitempty"`                                                                                                     // ordered by id
+	More          bool                   `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`                                                                                                          // further tenants may follow: ask again, with the last id as after_id
+	Phases        map[uint32]TenantPhase `protobuf:"bytes,3,rep,name=phases,proto3" json:"phases,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value,enum=vipkv.v1.TenantPhase"` // of those that are not active, by id
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -228,16 +227,9 @@ func (x *ListTenantUseResponse) GetMore() bool {
 	return false
 }
 
-func (x *ListTenantUseResponse) GetSuspended() []uint32 {
+func (x *ListTenantUseResponse) GetPhases() map[uint32]TenantPhase {
 	if x != nil {
-		return x.Suspended
-	}
-	return nil
-}
-
-func (x *ListTenantUseResponse) GetDeleting() []uint32 {
-	if x != nil {
-		return x.Deleting
+		return x.Phases
 	}
 	return nil
 }
@@ -472,7 +464,7 @@ var File_vipkv_v1_overview_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_overview_proto_rawDesc = "" +
 	"\n" +
-	"\x17vipkv/v1/overview.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/quotas.proto\"\xc3\x01\n" +
+	"\x17vipkv/v1/overview.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\x1a\x15vipkv/v1/quotas.proto\"\xc3\x01\n" +
 	"\aProblem\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x16\n" +
@@ -484,12 +476,14 @@ const file_vipkv_v1_overview_proto_rawDesc = "" +
 	"\anode_id\x18\b \x01(\x04R\x06nodeId\"G\n" +
 	"\x14ListTenantUseRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\rR\x05limit\x12\x19\n" +
-	"\bafter_id\x18\x02 \x01(\rR\aafterId\"\x94\x01\n" +
+	"\bafter_id\x18\x02 \x01(\rR\aafterId\"\xf1\x01\n" +
 	"\x15ListTenantUseResponse\x12-\n" +
 	"\atenants\x18\x01 \x03(\v2\x13.vipkv.v1.TenantUseR\atenants\x12\x12\n" +
-	"\x04more\x18\x02 \x01(\bR\x04more\x12\x1c\n" +
-	"\tsuspended\x18\x03 \x03(\rR\tsuspended\x12\x1a\n" +
-	"\bdeleting\x18\x04 \x03(\rR\bdeleting\"l\n" +
+	"\x04more\x18\x02 \x01(\bR\x04more\x12C\n" +
+	"\x06phases\x18\x03 \x03(\v2+.vipkv.v1.ListTenantUseResponse.PhasesEntryR\x06phases\x1aP\n" +
+	"\vPhasesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\rR\x03key\x12+\n" +
+	"\x05value\x18\x02 \x01(\x0e2\x15.vipkv.v1.TenantPhaseR\x05value:\x028\x01\"l\n" +
 	"\aKeyLoad\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\fR\x05first\x12#\n" +
 	"\rprefix_length\x18\x02 \x01(\rR\fprefixLength\x12\x12\n" +
@@ -517,7 +511,7 @@ func file_vipkv_v1_overview_proto_rawDescGZIP() []byte {
 	return file_vipkv_v1_overview_proto_rawDescData
 }
 
-var file_vipkv_v1_overview_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_vipkv_v1_overview_proto_msgTypes = make([]protoimpl.MessageInfo, 8)
 var file_vipkv_v1_overview_proto_goTypes = []any{
 	(*Problem)(nil),               // 0: vipkv.v1.Problem
 	(*ListTenantUseRequest)(nil),  // 1: vipkv.v1.ListTenantUseRequest
@@ -526,17 +520,21 @@ var file_vipkv_v1_overview_proto_goTypes = []any{
 	(*KeyMapColumn)(nil),          // 4: vipkv.v1.KeyMapColumn
 	(*KeyMapRequest)(nil),         // 5: vipkv.v1.KeyMapRequest
 	(*KeyMapResponse)(nil),        // 6: vipkv.v1.KeyMapResponse
-	(*TenantUse)(nil),             // 7: vipkv.v1.TenantUse
+	nil,                           // 7: vipkv.v1.ListTenantUseResponse.PhasesEntry
+	(*TenantUse)(nil),             // 8: vipkv.v1.TenantUse
+	(TenantPhase)(0),              // 9: vipkv.v1.TenantPhase
 }
 var file_vipkv_v1_overview_proto_depIdxs = []int32{
-	7, // 0: vipkv.v1.ListTenantUseResponse.tenants:type_name -> vipkv.v1.TenantUse
-	3, // 1: vipkv.v1.KeyMapColumn.keys:type_name -> vipkv.v1.KeyLoad
-	4, // 2: vipkv.v1.KeyMapResponse.columns:type_name -> vipkv.v1.KeyMapColumn
-	3, // [3:3] is the sub-list for method output_type
-	3, // [3:3] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	8, // 0: vipkv.v1.ListTenantUseResponse.tenants:type_name -> vipkv.v1.TenantUse
+	7, // 1: vipkv.v1.ListTenantUseResponse.phases:type_name -> vipkv.v1.ListTenantUseResponse.PhasesEntry
+	3, // 2: vipkv.v1.KeyMapColumn.keys:type_name -> vipkv.v1.KeyLoad
+	4, // 3: vipkv.v1.KeyMapResponse.columns:type_name -> vipkv.v1.KeyMapColumn
+	9, // 4: vipkv.v1.ListTenantUseResponse.PhasesEntry.value:type_name -> vipkv.v1.TenantPhase
+	5, // [5:5] is the sub-list for method output_type
+	5, // [5:5] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_overview_proto_init() }
@@ -544,6 +542,7 @@ func file_vipkv_v1_overview_proto_init() {
 	if File_vipkv_v1_overview_proto != nil {
 		return
 	}
+	file_vipkv_v1_errors_proto_init()
 	file_vipkv_v1_quotas_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -551,7 +550,7 @@ func file_vipkv_v1_overview_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_overview_proto_rawDesc), len(file_vipkv_v1_overview_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   8,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
