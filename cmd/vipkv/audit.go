@@ -180,7 +180,7 @@ func newAuditVerify(a *app) *cobra.Command {
 			}
 			hint := "keep a copy of the files as evidence; docs/audit.md explains each finding"
 			if report.Records == 0 {
-				hint = "no record is authentic: check the path, and that the keyfile or cluster is the one that wrote them"
+				hint = "no record is authentic: they are from a cluster with another keyfile, or a program has reformatted them"
 			}
 			return failf(exitProblems, hint, "the audit record could not be verified")
 		},

@@ -93,6 +93,7 @@ func TestDoctorBundleAuditAndWatchOnADemo(t *testing.T) {
 
 	export := filepath.Join(out, "audit.jsonl")
 	eventually(exitOK, "SplitRange", "audit", "list", "--kind", "admin")
+	eventually(exitOK, "peer_address=", "audit", "list")
 	shell.want(exitOK, " 0 findings", "audit verify")
 	shell.want(exitOK, "wrote", "audit export", export)
 	shell.want(exitOK, " 0 findings", "audit verify", export)

@@ -15,6 +15,7 @@ import (
 	"github.com/vipkv/vipkv/kv/member"
 	"github.com/vipkv/vipkv/kv/peering"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/act"
 	"github.com/vipkv/vipkv/proto/credential"
 	"github.com/vipkv/vipkv/proto/dial"
 	"github.com/vipkv/vipkv/proto/version"
@@ -385,9 +386,15 @@ func (n *Node) handleJoin(
 ) (*internalpb.JoinResponse, error) {
 	req.Token = token
 	if err := n.checkJoin(req); err != nil {
+		n.recordAct(act.Act{Kind: act.Denial, Name: "Join", Outcome: "Unauthenticated"})
 		return nil, err
 	}
-	return n.member.Join(ctx, req)
+	resp, err := n.member.Join(ctx, req)
+	if err == nil {
+		n.recordAct(act.Act{Kind: act.Admin, Name: "Join", Outcome: act.OK,
+			Details: map[string]string{"peer_address": fmt.Sprintf("%.255s", req.GetNode().GetPeerAddress())}})
+	}
+	return resp, err
 }
 
 // checkJoin fails unless a request to join has a public key, and a valid token for the node that it names.

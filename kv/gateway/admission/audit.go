@@ -14,7 +14,7 @@ import (
 // administrative call. Keys, values and secrets are not among them.
 func auditedFields() []protoreflect.Name {
 	return []protoreflect.Name{"name", "tenant", "node_id", "store_id", "range_id",
-		"id", "key_service", "admin", "undo", "down_for_ms", "role", "valid_ms",
+		"id", "by", "key_service", "admin", "undo", "down_for_ms", "role", "valid_ms",
 		"for_new_tenants", "units_per_second", "storage_bytes", "weight", "history_ms"}
 }
 
