@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sort"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/vipkv/vipkv/proto/keys"
@@ -20,6 +21,9 @@ const (
 	// refreshInterval is the minimum time between two Locate calls that refresh routes older than routeTTL. Without it,
 	// a client of thousands of ranges would fetch routes all the time.
 	refreshInterval = 250 * time.Millisecond
+	// refreshAfterCalls is the number of calls after which a busy client refreshes a route, however young. A forwarded
+	// call costs about twice as much, so that saves far more than the Locate costs.
+	refreshAfterCalls = 4096
 )
 
 // routingKey returns the routing key of a key. A routing key is a key or a stream name with a one-byte prefix that
@@ -55,6 +59,7 @@ func (r *route) overlaps(o *route) bool {
 // routeCache holds the known routes to the tenant's ranges.
 type routeCache struct {
 	locating chan struct{} // holds one token while a Locate is in progress
+	calls    atomic.Int32  // since the last refresh
 
 	mu struct { // never held across I/O
 		sync.Mutex
@@ -151,13 +156,13 @@ func (c *routeCache) setLeaderWhere(matches func(*route) bool, leader string) {
 }
 
 // needsLocate reports whether a call with the route r should first send a Locate. The result is true if r is nil or
-// names no leader. If r names a leader but is older than routeTTL, needsLocate returns true at most once in each
-// refreshInterval.
+// names no leader. If r names a leader but is older than routeTTL, or after refreshAfterCalls, needsLocate returns true
+// at most once in each refreshInterval.
 func (c *routeCache) needsLocate(r *route, now time.Time) bool {
 	switch {
 	case r == nil || r.leader == "":
 		return true
-	case r.fresh(now):
+	case r.fresh(now) && c.calls.Add(1) < refreshAfterCalls:
 		return false
 	}
 	c.mu.Lock()
@@ -166,6 +171,7 @@ func (c *routeCache) needsLocate(r *route, now time.Time) bool {
 		return false
 	}
 	c.mu.nextRefresh = now.Add(refreshInterval)
+	c.calls.Store(0)
 	return true
 }
 

@@ -27,7 +27,7 @@ func TestStreamRoutes(t *testing.T) {
 func TestOldRoutesAreNotRefreshedAllTheTime(t *testing.T) {
 	c, learned := newRouteCache(), time.Unix(1, 0)
 	old, refreshes := &route{leader: "a", learnedAt: learned}, 0
-	for after := time.Duration(0); after < routeTTL+time.Second; after += time.Millisecond {
+	for after := time.Duration(0); after < routeTTL+time.Second; after += 5 * time.Millisecond {
 		now := learned.Add(after)
 		if c.needsLocate(old, now) {
 			refreshes++
@@ -82,4 +82,24 @@ func TestRouteCacheHoldsNoOverlaps(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestBusyClientRefreshesYoungRoutes(t *testing.T) {
+	c, now := newRouteCache(), time.Unix(1000, 0)
+	r := &route{leader: "a", learnedAt: now}
+	refreshes := func(calls int) (n int) {
+		for range calls {
+			if c.needsLocate(r, now) {
+				n++
+			}
+		}
+		return n
+	}
+	if few, many := refreshes(refreshAfterCalls-1), refreshes(3*refreshAfterCalls); few != 0 || many != 1 {
+		t.Errorf("%d refreshes after few calls and %d after many at one moment, want 0 and 1", few, many)
+	}
+	now = now.Add(refreshInterval)
+	if n := refreshes(1); n != 1 {
+		t.Errorf("%d refreshes after the interval, want 1", n)
+	}
 }
