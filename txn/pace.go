@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/txn/fair"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
@@ -22,12 +23,13 @@ const (
 )
 
 // paced runs one attempt at the command when its tenant's share of the store allows. The command holds no latch while it
-// waits. The system tenant is exempt, because all others depend on it.
+// waits. The system tenant is exempt, because all others depend on it. So is the internal tenant, for whose few writes
+// nobody should be paced.
 func (c *command) paced(
 	ctx context.Context, attempt func(*command, context.Context) (*mvcc.Response, error),
 ) (*mvcc.Response, error) {
 	pacer := c.e.cfg.Pacer
-	if pacer == nil || c.Tenant == proto.SystemTenant || c.Kind == mvcc.KindInMemory {
+	if pacer == nil || c.Tenant == proto.SystemTenant || c.Tenant == keys.InternalTenant || c.Kind == mvcc.KindInMemory {
 		return attempt(c, ctx)
 	}
 	// The later steps of a transaction are urgent, because its intents keep other commands waiting. So is a

@@ -11,13 +11,15 @@ const (
 	levelMin = 500
 	// keptShare is the part of its throughput that a store keeps, however much a tenant suffers (I2).
 	keptShare = 0.4
+	// A strained tenant with rivalShare of the store's throughput is no quiet one. It may claim an equal share.
+	rivalShare = 0.1
 	// lighterShare is how far below the busiest tenant another one must be for its strain to count.
 	lighterShare = 0.9
 	// Each tick multiplies the limit by one of these factors. Their ratio lets about one tick in ten be strained.
 	// raiseFast applies after calmTicks ticks without strain.
 	lower, raise, raiseFast = 0.8, 1.025, 1.1
 	calmTicks               = 20
-	// Pacing stops after a period. If it has to begin again within periodMin, the next period is twice as long.
+	// Pacing stops after a period. If it has to begin again within periodMin, the next period is four times as long.
 	periodMin, periodMax = 4 * time.Second, time.Minute
 )
 
@@ -42,6 +44,7 @@ type controller struct {
 	limit    float64 // 0: the store does not pace
 	capacity float64 // the recent peak of load.total; frozen while the store paces
 	period   time.Duration
+	left     float64       // the limit at the end of the last period
 	until    time.Duration // the end of the current or the last period
 	calm     int           // ticks since the last strain
 }
@@ -53,14 +56,16 @@ func (c *controller) step(now time.Duration, l load, strains []Strain) {
 	case c.limit == 0:
 		c.capacity = max(l.total, 0.9*c.capacity)
 		if strained && victim.Congested {
-			c.begin(now, max(levelMin, victim.Level, lower*l.topLevel))
+			c.begin(now, max(levelMin, victim.Level), l)
 		}
 	case now >= c.until || l.pacedWeight == 0 && c.limit > 2*l.topLevel:
-		c.limit, c.until = 0, now
+		c.left, c.limit, c.until = c.limit, 0, now
 	case strained:
 		c.calm = 0
 		floor := max(levelMin, victim.Level)
-		if l.pacedWeight > 0 {
+		if victim.Level >= rivalShare*c.capacity {
+			c.until = max(c.until, now+periodMin) // each pause in the pacing would cost the rival its share
+		} else if l.pacedWeight > 0 {
 			floor = max(floor, (keptShare*c.capacity-l.unpaced)/l.pacedWeight)
 		}
 		c.limit = max(floor, lower*c.limit)
@@ -72,13 +77,15 @@ func (c *controller) step(now time.Duration, l load, strains []Strain) {
 	}
 }
 
-func (c *controller) begin(now time.Duration, limit float64) {
+// begin begins a period. One that follows another closely goes on with its limit, and need not search for it again.
+func (c *controller) begin(now time.Duration, floor float64, l load) {
+	limit := lower * l.topLevel
 	if c.period == 0 || now-c.until > periodMin {
 		c.period = periodMin
 	} else {
-		c.period = min(2*c.period, periodMax)
+		c.period, limit = min(4*c.period, periodMax), min(limit, c.left)
 	}
-	c.limit, c.until, c.calm = limit, now+c.period, 0
+	c.limit, c.until, c.calm = max(floor, limit), now+c.period, 0
 }
 
 // victim returns the lightest strained tenant that pacing the busiest tenant could help (I3). The result is Congested

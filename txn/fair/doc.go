@@ -26,7 +26,8 @@
 // Invariants:
 //
 //	I1. The limit is never lowered below the level of the tenant for whose sake it is lowered, nor below levelMin.
-//	I2. The limit leaves the store keptShare of the work per second that it did before it began to pace.
+//	I2. The limit leaves the store keptShare of the work per second that it did before it began to pace, unless
+//	    the strained tenant's level is rivalShare of that or more.
 //	I3. A tenant is never paced for its own sake.
 //	I4. Waiting changes nothing but the moment at which a command begins. A refused command has no effect.
 //
