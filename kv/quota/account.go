@@ -20,6 +20,8 @@ const (
 	// lost while all callers wait.
 	spreadMax     = 500 * time.Millisecond
 	callsPerRetry = 4 // see bucket.pause
+	// Refused callers return in groups, at multiples of retryStep, so that their writes share log entries.
+	retryStep = 20 * time.Millisecond
 	// quietPart is the part of an even share below which a tenant is not reported (I2).
 	quietPart = 0.02
 	// In each round, the demand falls by demandDecay of its excess over the round's own, and the rates that operators
@@ -111,7 +113,8 @@ func (b *bucket) pause(now time.Time, units int64) time.Duration {
 	gap := min(callsPerRetry*float64(units)/max(b.share, b.even), spreadMax.Seconds())
 	spread := min(max(b.retryAt.Sub(now), 0)+time.Duration(gap*float64(time.Second)), spreadMax)
 	b.retryAt = now.Add(spread)
-	return max(time.Duration(-b.tokens/b.rate*float64(time.Second)), spread).Truncate(time.Millisecond) + time.Millisecond
+	back := now.Add(max(time.Duration(-b.tokens/b.rate*float64(time.Second)), spread)).Truncate(retryStep).Add(retryStep)
+	return back.Sub(now).Truncate(time.Millisecond) + time.Millisecond
 }
 
 // take refuses a call if the bucket is in debt. Otherwise it takes the units, and the estimate for the answer, and
