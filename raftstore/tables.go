@@ -135,7 +135,7 @@ func (x *exporter) flush() error {
 	_, _ = x.sum.Write(x.buf) // a digest never fails
 	x.tableSize += uint64(len(x.buf))
 	x.total += uint64(len(x.buf))
-	packed := x.enc.EncodeAll(x.buf, nil) // a new slice, because the stream keeps it
+	packed := x.enc.EncodeAll(x.buf, make([]byte, 0, x.enc.MaxEncodedSize(len(x.buf)))) // the stream keeps it
 	x.buf = x.buf[:0]
 	return x.send(&internalpb.SnapshotChunk{Kind: &internalpb.SnapshotChunk_Data{Data: packed}}, x.total)
 }
@@ -198,7 +198,7 @@ func (t *Importer) write(p []byte) error {
 		if err != nil {
 			return fmt.Errorf("create a table: %w", err)
 		}
-		t.file, t.sum, t.size = f, xxhash.New(), 0
+		t.file, t.sum, t.size = engine.SyncGradually(f), xxhash.New(), 0
 		t.tables = append(t.tables, path)
 	}
 	_, _ = t.sum.Write(p) // a digest never fails

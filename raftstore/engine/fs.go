@@ -46,6 +46,12 @@ func CreateFile(fs FS, path string) (File, error) {
 	return fs.Create(path, vfs.WriteCategoryUnspecified)
 }
 
+// SyncGradually makes a large file's bytes go to the disk as they are written, because one sync of many megabytes would
+// stall those of the log.
+func SyncGradually(f File) File {
+	return vfs.NewSyncingFile(f, vfs.SyncingFileOptions{BytesPerSync: 512 << 10})
+}
+
 // CrashableFS is a file system in memory that knows which of its bytes have been synced.
 type CrashableFS struct {
 	*vfs.MemFS
