@@ -26,6 +26,9 @@ type location struct {
 	// candidateIndex, modulo the number of replicas, selects the replica to try while no leader is known.
 	candidateIndex  int
 	candidateFailed bool // an attempt on the current candidate has failed; see tryElsewhere
+	// lookedUpFor is the tenant whose Locate brought the location, at lookedUpMs; 0: none did. Neither changes.
+	lookedUpFor proto.TenantID
+	lookedUpMs  int64
 }
 
 // candidate returns the store to try while no leader is known, or 0 if the range has no replicas.
@@ -167,9 +170,12 @@ func (r *Router) cached(route mvcc.Route) (*location, proto.StoreID) {
 // insert caches a location that a lookup returned, and removes the cached locations that overlap it. If one of those
 // has a newer descriptor, insert changes nothing (I3).
 func (r *Router) insert(found *internalpb.RangeLocation) {
+	r.insertLocation(&location{desc: found.Desc, leader: proto.StoreID(found.LeaderStore)})
+}
+
+func (r *Router) insertLocation(added *location) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	added := &location{desc: found.Desc, leader: proto.StoreID(found.LeaderStore)}
 	var overlaps []*location
 	// visit adds l to overlaps if it overlaps the new range. It returns false if l lies beyond the new range.
 	visit := func(l *location) bool {
@@ -282,6 +288,31 @@ const (
 	routesMax     = 1000
 )
 
+// sharedLookupMs is how long the lookup of one tenant also answers for the others in its range.
+const sharedLookupMs = 100
+
+// lookUpFor returns the ranges from a tenant's key on. It asks the driver, unless another tenant has just done so and
+// got a range that holds all of this one. So a back end that calls for thousands of tenants causes few lookups.
+func (r *Router) lookUpFor(
+	ctx context.Context, t proto.TenantID, first []byte, limit int,
+) ([]*internalpb.RangeLocation, error) {
+	now := r.cfg.MonotonicMs()
+	if loc, _ := r.cached(mvcc.Route{Key: first}); loc != nil && loc.lookedUpFor != t && loc.lookedUpMs != 0 &&
+		now-loc.lookedUpMs < sharedLookupMs && (len(loc.desc.End) == 0 || keys.TenantOf(loc.desc.End) > t) {
+		r.mu.Lock()
+		leader := loc.leader
+		r.mu.Unlock()
+		if leader != 0 {
+			return []*internalpb.RangeLocation{{Desc: loc.desc, LeaderStore: uint64(leader)}}, nil
+		}
+	}
+	found, err := r.cfg.Ranges.Lookup(ctx, first, limit)
+	for _, f := range found {
+		r.insertLocation(&location{desc: f.Desc, leader: proto.StoreID(f.LeaderStore), lookedUpFor: t, lookedUpMs: now})
+	}
+	return found, err
+}
+
 // Routes answers a client's Locate request. It returns the ranges of the requested span, clipped to the keys of the
 // caller's tenant (I4).
 func (r *Router) Routes(
@@ -292,13 +323,12 @@ func (r *Router) Routes(
 	}
 	first := append(keys.TenantPrefix(p.Tenant()), req.Start...)
 	limit := min(int(cmp.Or(req.Limit, routesDefault)), routesMax)
-	found, err := r.cfg.Ranges.Lookup(ctx, first, limit)
+	found, err := r.lookUpFor(ctx, p.Tenant(), first, limit)
 	if err != nil {
 		return nil, fmt.Errorf("look up ranges: %w", err)
 	}
 	var out []*vipkvpb.RangeRoute
 	for _, f := range found {
-		r.insert(f)
 		start, end, ok := p.Clip(f.Desc.Start, f.Desc.End)
 		if !ok || len(req.End) > 0 && bytes.Compare(start, req.End) >= 0 {
 			continue
