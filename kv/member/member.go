@@ -14,6 +14,7 @@ import (
 	"github.com/vipkv/vipkv/kv/gateway"
 	"github.com/vipkv/vipkv/kv/peering"
 	"github.com/vipkv/vipkv/kv/route"
+	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/placement"
 	"github.com/vipkv/vipkv/placement/tso"
 	"github.com/vipkv/vipkv/proto"
@@ -306,7 +307,8 @@ func (m *Member) openPlacement(calls *raftstore.Calls, id engine.Identity) (err 
 	// The driver only measures durations, so its NowMs is the monotonic clock.
 	driverCfg.NowMs, driverCfg.ClockOffsets = m.cfg.MonotonicMs, m.server.oracle.Offsets
 	driverCfg.Timestamp = func(ctx context.Context) (proto.Timestamp, error) { return m.stamps.Timestamps(ctx, 1) }
-	driverCfg.Tenants = m.tenantsForMerges
+	var deletions tenant.Deletions
+	driverCfg.Tenants = func(ctx context.Context) (*placement.Tenants, error) { return m.tenantsForMerges(ctx, &deletions) }
 	if m.server.driver, err = placement.New(driverCfg, driverState{system}); err != nil {
 		return err
 	}

@@ -63,7 +63,7 @@ func (m *Member) currentSafePoints(ctx context.Context) (safePoints, error) {
 }
 
 // tenantsForMerges implements placement.Config.Tenants.
-func (m *Member) tenantsForMerges(ctx context.Context) (*placement.Tenants, error) {
+func (m *Member) tenantsForMerges(ctx context.Context, deletions *tenant.Deletions) (*placement.Tenants, error) {
 	points, err := m.currentSafePoints(ctx)
 	if err != nil {
 		return nil, err
@@ -72,7 +72,7 @@ func (m *Member) tenantsForMerges(ctx context.Context) (*placement.Tenants, erro
 	for _, held := range points.held {
 		t.Held = append(t.Held, held.id)
 	}
-	t.Deleted, err = tenant.Deleted(ctx, m.SystemKV())
+	t.Deleted, err = deletions.Read(ctx, m.SystemKV())
 	return t, err
 }
 
