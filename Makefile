@@ -27,6 +27,7 @@ RACE = $(shell go list ./kv/... ./raftstore/transport ./txn ./txn/fair ./txn/tra
 APART := /chaos/(proc|bubble|live|netns|disk|limits|sandbox|upgrade)$$
 # These tests of kv/node and kv/gateway move much data, which is slow with the race detector. make test-all runs them.
 LARGE := TestLargestTransaction|TestFanOut|TestUnreadPipesDoNotLock|TestTinyFrames|TestIdlePipesHoldNo|TestUnreadAnswersHoldNo
+INTEGRATION = $(shell grep -rlE --include='*.go' '^//go:build.*integration' . | xargs -n1 dirname | sort -u)
 FUZZ_TIME ?= 10s
 
 # As in the release, nothing needs a C compiler but the race detector. Pebble would bring half a minute of C with it.
@@ -72,6 +73,9 @@ test-all: lint test-quick ## the tests that make test leaves out (about an hour;
 	@$(STAGE) bubble $(MAKE) bubble
 	@$(STAGE) chaos-short $(MAKE) chaos-short
 	@$(STAGE) soak-short $(MAKE) soak-short
+
+test-integration: ## tests with real MinIO, Vault, Chromium and Prometheus, which must be on PATH (docs/testing.md)
+	go test -tags integration -run '^TestIntegration' -count=1 -p 1 -vet=off -timeout=15m $(INTEGRATION)
 
 unit: ## the tests of all packages that have no other target
 	go test -tags assertions -short -skip '$(LARGE)' -p 3 -vet=off -timeout $(TEST_TIMEOUT) $(HEAVY) \
@@ -219,7 +223,8 @@ lint: ## go vet, staticcheck, and the rules of this repository (cmd/internal/tid
 	go vet ./...
 	overlay=$$(go run ./chaos/mutants/overlay) && go vet -tags chaos -overlay "$$overlay" \
 		$$(grep -rlE --include='*.go' '^//go:build.*chaos' . | xargs -n1 dirname | sort -u)
-	$(TOOL) staticcheck ./...
+	go vet -tags integration $(INTEGRATION)
+	$(TOOL) staticcheck -tags integration ./...
 	go test ./cmd/internal/tidy ./chaos/mutants -count=1
 
 lint-web: ## lint the scripts of the web pages, and check their JSDoc types (needs Node.js and npm)
@@ -259,7 +264,7 @@ clean: ## remove bin/ and cached test results (the data in DATA stays)
 	rm -rf bin
 	go clean -testcache
 
-.PHONY: help bench-watch build dist run test test-quick test-all unit long race race-heavy sim mutants mutants-full nullcipher no-faults processes machines chaos chaos-short chaos-hour \
+.PHONY: help bench-watch build dist run test test-quick test-all test-integration unit long race race-heavy sim mutants mutants-full nullcipher no-faults processes machines chaos chaos-short chaos-hour \
 	failover neighbour way costs cpu chaos-smoke bubble bubble-day soak soak-short sales-day accept bench bench-all bench-contention bench-growth bench-saturated \
 	bench-others bench-large bench-restart build-bench load fuzz-short lint proto proto-check govulncheck clean \
 	upgrade api-check sample density
