@@ -59,6 +59,9 @@ func openSample(t *testing.T, archive string) {
 		if c.Watched != nil {
 			checkPast(t, c.reader(t, c.Tenants[0]).c, c.Watched)
 		}
+		if c.Format >= version.Restores {
+			checkLoaded(t, admin, c.client)
+		}
 		if c.Metered {
 			checkQuotas(t, admin)
 		}
@@ -186,6 +189,7 @@ func (c *cluster) checkRegistry(t *testing.T, admin *client.Admin) {
 	}
 	tenants, err := admin.ListTenants(t.Context())
 	must(t, err)
+	tenants = slices.DeleteFunc(tenants, func(t *vipkvpb.Tenant) bool { return t.Origin != nil }) // see checkLoaded
 	if len(tenants) != len(c.Tenants) {
 		t.Errorf("the tenants are %v", tenants)
 	}

@@ -78,6 +78,9 @@ func TestWriteSample(t *testing.T) {
 	if format >= version.Custody {
 		rotateKeys(t, admin)
 	}
+	if format >= version.Restores {
+		addLoaded(t, admin)
+	}
 	if sample.Metered = format >= version.Quotas; sample.Metered {
 		addQuotas(t, admin)
 	}
@@ -131,7 +134,6 @@ func sampleSettings(format version.Version) map[string]string {
 		version.Checks:    {"events-keep": "48h", "verify-interval": "72h"},
 		version.Placement: {"snapshot-rate": "32MiB"},
 		version.Merges:    {"merge": "on"},
-		version.Audit:     {"audit-keep": "90d"},
 	} {
 		if format >= gate {
 			maps.Copy(all, values)
