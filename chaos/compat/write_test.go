@@ -134,6 +134,7 @@ func sampleSettings(format version.Version) map[string]string {
 		version.Checks:    {"events-keep": "48h", "verify-interval": "72h"},
 		version.Placement: {"snapshot-rate": "32MiB"},
 		version.Merges:    {"merge": "on"},
+		version.Audit:     {"audit-keep": "90d"},
 	} {
 		if format >= gate {
 			maps.Copy(all, values)
