@@ -75,6 +75,8 @@ type Config struct {
 	Oracle Oracle
 	// SealerFor returns the sealer with the tenant's keys. The executor returns its errors unchanged.
 	SealerFor func(ctx context.Context, tenant proto.TenantID) (mvcc.Sealer, error)
+	// BackupSealerFor, if not nil, replaces SealerFor in the rounds of backups, which also read suspended tenants.
+	BackupSealerFor func(ctx context.Context, tenant proto.TenantID) (mvcc.Sealer, error)
 	// Recover is called when a command has met an intent. If the time limit of the intent's transaction has expired,
 	// Recover starts to commit or abort the transaction. It does not wait for the outcome.
 	Recover func(ctx context.Context, tenant proto.TenantID, locked *mvcc.LockedError)
@@ -266,7 +268,11 @@ func (c *command) attempt(ctx context.Context) (*mvcc.Response, error) {
 		return nil, rpcerr.DiskFull(c.state.FullDisks)
 	}
 	if !c.NeedsNoSealer {
-		if c.sealer, err = c.e.cfg.SealerFor(ctx, c.Tenant); err != nil {
+		sealerFor := c.e.cfg.SealerFor
+		if c.ForBackup() && c.e.cfg.BackupSealerFor != nil {
+			sealerFor = c.e.cfg.BackupSealerFor
+		}
+		if c.sealer, err = sealerFor(ctx, c.Tenant); err != nil {
 			return nil, err
 		}
 	}

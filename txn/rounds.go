@@ -222,7 +222,7 @@ func (c *command) executeRound(ctx context.Context) (*mvcc.Response, error) {
 	if err := c.checkRange(ctx); err != nil {
 		return nil, err
 	}
-	if c.Round.From != 0 {
+	if c.Round.From != 0 && !c.ForBackup() { // a list of recent writes would cost each write, and save a backup little
 		if err := c.useRecent(ctx, l); err != nil {
 			return nil, err
 		}

@@ -58,6 +58,8 @@ type Config struct {
 	FillRandom func(b []byte)
 	// SealerFor returns the sealer that encrypts and decrypts a tenant's values.
 	SealerFor func(ctx context.Context, t proto.TenantID) (mvcc.Sealer, error)
+	// BackupSealerFor is txn.Config.BackupSealerFor.
+	BackupSealerFor func(ctx context.Context, t proto.TenantID) (mvcc.Sealer, error)
 	// TenantWeight, if set, returns a tenant's weight in the sharing of this store; see fair.Config.
 	TenantWeight func(proto.TenantID) float64
 	// OnStored, if set, is called with the change of size of each write that this store has applied as the leader.
@@ -212,6 +214,7 @@ func (m *Member) Assemble(
 	}
 	execCfg := txn.DefaultConfig()
 	execCfg.Engine, execCfg.Oracle = countedReplication{replication{calls}, m.cfg.OnStored}, &m.stamps
+	execCfg.BackupSealerFor = m.cfg.BackupSealerFor
 	execCfg.SealerFor, execCfg.Draw, execCfg.Wait = m.cfg.SealerFor, m.cfg.FillRandom, m.cfg.Wait
 	execCfg.Send, execCfg.Clock = m.send, calls.Clock
 	m.pacer = fair.New(fair.Config{Clock: calls.Clock, Weight: m.cfg.TenantWeight, Wait: m.cfg.Wait})

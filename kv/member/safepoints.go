@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 
 	gproto "google.golang.org/protobuf/proto"
 
@@ -17,6 +19,8 @@ import (
 type safePoints struct {
 	usual proto.Timestamp // the safe point of all tenants that are not in held
 	held  []heldTenant    // in the order of the tenants' ids
+	// holds are the backups' holds that have not expired. Unlike barriers, they split no range.
+	holds []*internalpb.HoldRecord
 }
 
 // heldTenant is a tenant with a barrier below the usual safe point.
@@ -35,6 +39,16 @@ func (c *collector) safePoints(ctx context.Context, now proto.Timestamp) (safePo
 		return s, err
 	}
 	for _, item := range items {
+		if strings.HasPrefix(item.Key, mvcc.HoldsPrefix) {
+			hold := &internalpb.HoldRecord{}
+			if err := gproto.Unmarshal(item.Value, hold); err != nil {
+				return s, fmt.Errorf("decode %s: %w", item.Key, err)
+			}
+			if hold.ExpiresMs > now.Physical() {
+				s.holds = append(s.holds, hold)
+			}
+			continue
+		}
 		record := &internalpb.BarriersRecord{}
 		if err := gproto.Unmarshal(item.Value, record); err != nil {
 			return s, fmt.Errorf("decode %s: %w", item.Key, err)
@@ -51,6 +65,11 @@ func (c *collector) safePoints(ctx context.Context, now proto.Timestamp) (safePo
 // split the range at splitKey, which is the start or end of a held tenant's keys. Otherwise splitKey is nil.
 func (s safePoints) forRange(d *internalpb.Descriptor) (safe proto.Timestamp, splitKey []byte) {
 	safe = s.usual
+	for _, hold := range s.holds {
+		if holdsRange(hold, d) {
+			safe = min(safe, proto.Timestamp(hold.At))
+		}
+	}
 	var borders [][]byte
 	for _, t := range s.held {
 		if _, _, ok := keys.Clip(t.id, d.Start, d.End); !ok {
@@ -68,4 +87,16 @@ func (s safePoints) forRange(d *internalpb.Descriptor) (safe proto.Timestamp, sp
 		return safe, nil
 	}
 	return safe, borders[len(borders)/2]
+}
+
+// holdsRange reports whether a range has keys that a hold protects. A hold for all tenants spares the system range.
+func holdsRange(hold *internalpb.HoldRecord, d *internalpb.Descriptor) bool {
+	inRange := func(t uint32) bool {
+		_, _, ok := keys.Clip(proto.TenantID(t), d.Start, d.End)
+		return ok
+	}
+	if len(hold.Tenants) == 0 {
+		return !inRange(uint32(proto.SystemTenant))
+	}
+	return slices.ContainsFunc(hold.Tenants, inRange)
 }

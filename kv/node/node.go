@@ -19,6 +19,7 @@ import (
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/encryption/vault"
 	"github.com/vipkv/vipkv/kv/audit"
+	"github.com/vipkv/vipkv/kv/backup/source"
 	"github.com/vipkv/vipkv/kv/custody"
 	"github.com/vipkv/vipkv/kv/events"
 	"github.com/vipkv/vipkv/kv/gateway"
@@ -113,6 +114,10 @@ type Node struct {
 	quotas    quotas
 	monitor   monitoring
 	auth      *tenant.Authenticator
+
+	backups     *source.Service
+	backupCodec *encryption.Codec // see backupDomain
+
 	// certificate is presented to clients.
 	certificate *serverCertificate
 	authority   *clientAuthority
@@ -359,6 +364,9 @@ func (n *Node) assemble() (err error) {
 		return err
 	}
 	n.custody = n.newCustody()
+	if err := n.openBackups(); err != nil {
+		return err
+	}
 	return n.openGateway(router)
 }
 
@@ -380,6 +388,7 @@ func (n *Node) memberConfig() member.Config {
 		HeartbeatInterval: n.cfg.HeartbeatInterval, OrphanTicks: orphanTicks, Logger: n.log,
 		OnElected: n.onElected, SignServer: signServer, OnSettings: n.applySettings}
 	c.Load = n.cfg.loadConfig()
+	c.BackupSealerFor = n.backupSealerFor
 	c.TenantWeight, c.OnStored = n.quotas.weight, n.quotas.onStored
 	c.Placement.LostAfter, c.Placement.TenantKey = n.cfg.LostAfter, tenant.RecordKey
 	c.Placement.Merges = n.cfg.merges()
@@ -482,6 +491,7 @@ func (n *Node) serve(stopCtx context.Context) error {
 	run(n.audit.Run)
 	run(n.copyAudit)
 	run(n.verifier.Run)
+	run(n.backups.Run)
 	g.Go(func() error { return clientServer.Serve(n.admission.Listen(n.clientPort)) })
 	g.Go(func() error { return peerServer.Serve(n.peerPort) })
 	stopAPI := n.serveAPI(g)

@@ -65,6 +65,7 @@ func (n *Node) servers() (clientServer, peerServer *grpc.Server, healthServer *h
 	clientServer = grpc.NewServer(options...)
 	n.services = gateway.NewRegistrar(n.admission, clientServer)
 	n.gateway.Register(n.services)
+	vipkvpb.RegisterBackupServer(n.services, n.backups)
 	vipkvpb.RegisterWatchServer(n.services, n.watches)
 	vipkvpb.RegisterMonitorServer(n.services, n.monitor.server)
 	vipkvpb.RegisterAdminServer(n.services, n.admin)

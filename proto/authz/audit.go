@@ -6,6 +6,8 @@ import vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 func bulkMethods() []string {
 	return []string{
 		vipkvpb.Admin_VerifyRange_FullMethodName,
+		vipkvpb.Backup_ReadBackup_FullMethodName,
+		vipkvpb.Backup_RenewBackup_FullMethodName,
 		vipkvpb.Restore_Load_FullMethodName,
 	}
 }
@@ -32,6 +34,7 @@ func mendingMethods() []string {
 		vipkvpb.Admin_SetTenantRetention_FullMethodName,
 		vipkvpb.Admin_SuspendTenant_FullMethodName,
 		vipkvpb.Admin_TransferLeader_FullMethodName,
+		vipkvpb.Backup_ReleaseBackup_FullMethodName,
 	}
 }
 

@@ -18,7 +18,7 @@ const (
 	RoleTenant Role = 1 << iota // access to the data of its tenant
 	RoleAdmin                   // manages the cluster, without access to tenants' data
 	RoleViewer                  // may call those methods of RoleAdmin that change nothing
-	RoleBackup                  // for backup jobs; has the rights of RoleViewer
+	RoleBackup                  // for backup jobs; has the rights of RoleViewer, and reads sealed frames
 )
 
 // IsOperator reports whether r is a role of those who run the cluster. They belong to the system tenant.

@@ -19,6 +19,7 @@ type Rule struct {
 	Mends      bool // runs even if its audit record cannot be written; see mendingMethods
 	OpensPipe  bool // opens a pipe: a stream of other calls, each checked against its own rule
 	SharesPipe bool // the pipe that it opens carries the calls of any credentials
+	notViewers bool // refuses viewers, even if it does not write
 	roles      Role // bit set of the roles that may call the method
 }
 
@@ -56,8 +57,21 @@ func Rules() map[string]Rule {
 	add(vipkvpb.File_vipkv_v1_audit_proto, RoleAdmin)
 	add(vipkvpb.File_vipkv_v1_monitor_proto, RoleAdmin)
 	add(vipkvpb.File_vipkv_v1_restore_proto, RoleAdmin)
+	add(vipkvpb.File_vipkv_v1_backup_proto, RoleAdmin)
+	for _, name := range backupJobMethods() {
+		r := rules[name]
+		r.roles, r.notViewers = RoleAdmin|RoleBackup, true
+		rules[name] = r
+	}
 	markForAudit(rules)
 	return rules
+}
+
+// backupJobMethods lists the methods that the role backup may call besides those of a viewer.
+func backupJobMethods() []string {
+	return []string{vipkvpb.Backup_BeginBackup_FullMethodName, vipkvpb.Backup_RenewBackup_FullMethodName,
+		vipkvpb.Backup_FinishBackup_FullMethodName, vipkvpb.Backup_ReleaseBackup_FullMethodName,
+		vipkvpb.Backup_ListBackupTenants_FullMethodName, vipkvpb.Backup_ReadBackup_FullMethodName}
 }
 
 // Check returns a *DeniedError unless the principal may call the method that r describes. The parameter method is used
@@ -71,6 +85,8 @@ func (r Rule) Check(p Principal, method string) error {
 		reason = fmt.Sprintf("the tenant has no role %q; `vipkv tenant role set` makes it", p.policy.role)
 	case p.role&r.roles != 0:
 		return nil
+	case p.role.IsOperator() && r.notViewers:
+		reason = "this needs a credential with the role backup, or the admin credential"
 	case p.role.IsOperator() && r.roles&RoleAdmin != 0:
 		if !r.Writes || r.OpensPipe {
 			return nil

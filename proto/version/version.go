@@ -32,6 +32,7 @@ const (
 	Custody                           // keys in external services, the rotation of data keys, and shredding
 	Restores                          // the phase RESTORING, Load, and tenants that replace others
 	Audit                             // the setting audit-keep
+	Backups                           // holds, and the rounds of backups
 	end
 )
 

@@ -364,7 +364,7 @@ func (e *eval) retain(r *vipkvpb.RetainRequest) (*vipkvpb.RetainResponse, error)
 	}
 	before := a.h
 	a.h.keepMs, a.h.keepIssuedMs = r.KeepMs, issued
-	if before.keepMs != r.KeepMs {
+	if before.eventKeepMs() != a.h.eventKeepMs() {
 		a.writeEvent(eventRetain, &before, nil)
 	}
 	return &vipkvpb.RetainResponse{}, a.replaceHead()

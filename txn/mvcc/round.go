@@ -187,6 +187,11 @@ func (r *roundReader) visit(prefix []byte) (ok bool, err error) {
 		}
 	}
 	r.work++
+	if r.req.Backup == vipkvpb.BackupSection_BACKUP_SECTION_HEADS {
+		if ok, handled, err := r.visitHeads(key); handled {
+			return ok, err
+		}
+	}
 	f, ok, err := r.newestVersion(prefix)
 	switch {
 	case err != nil:
@@ -302,6 +307,9 @@ func (r *roundReader) enterStream(key []byte) error {
 		r.resp.UncheckedStream = r.name
 		return nil
 	}
+	if r.req.Backup == vipkvpb.BackupSection_BACKUP_SECTION_HEADS {
+		return nil
+	}
 	head := r.stream.row(rowHead)
 	f, err := r.lookup(head, r.Now)
 	if err == nil && f.ts == 0 {
@@ -312,7 +320,12 @@ func (r *roundReader) enterStream(key []byte) error {
 	}
 	var h headRow
 	err = h.parse(f.rest)
-	r.floor = h.floor
+	switch {
+	case err != nil || r.req.Backup == 0:
+		r.floor = h.floor
+	case r.req.From == 0 && h.floor > 1:
+		r.floor, _, err = floorAt(r.it, r.stream, &h, r.Now)
+	}
 	return err
 }
 
@@ -343,19 +356,22 @@ func (r *roundReader) change(key []byte, f *foundVersion) (*vipkvpb.Change, erro
 // streamChange is change for a key of the current stream. row is the key without the stream's prefix.
 func (r *roundReader) streamChange(row []byte, f *foundVersion) (*vipkvpb.Change, error) {
 	c := &vipkvpb.Change{Key: r.name, Version: uint64(f.ts)}
-	if isRow(row, rowEvents) {
+	if isRow(row, rowEvents) && r.req.Backup != vipkvpb.BackupSection_BACKUP_SECTION_RECORDS {
 		event, err := parseEvent(f)
 		switch event.kind {
 		case eventTruncate:
 			c.Kind, c.FloorSeq = vipkvpb.ChangeKind_CHANGE_KIND_TRUNCATE, event.floor
 		case eventRetain:
 			c.Kind, c.KeepMs = vipkvpb.ChangeKind_CHANGE_KIND_RETAIN, event.keepMs
-		default: // the tombstone stands for a deletion
-			c = nil
+		default:
+			if c.Kind, c.FloorSeq = vipkvpb.ChangeKind_CHANGE_KIND_DELETE_STREAM, event.floor; r.req.Backup == 0 {
+				c = nil // for watches, the tombstone stands for a deletion
+			}
 		}
 		return c, err
 	}
-	if len(row) != 1+seqBytes || row[0] != keys.PartRecords || f.purgedAt() != 0 {
+	if len(row) != 1+seqBytes || row[0] != keys.PartRecords || f.purgedAt() != 0 ||
+		f.kind == kindTombstone && r.req.Backup != 0 {
 		return nil, nil
 	}
 	seq := decodeSeq(row[1:])

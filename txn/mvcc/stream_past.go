@@ -55,7 +55,7 @@ func (a *appender) writeEvent(kind byte, before *headRow, id *vipkvpb.RequestId)
 	h := header{kind: kindRow, start: a.Now, hasID: id != nil}
 	copy(h.id[:], id.GetId())
 	b := append(h.append(nil), kind)
-	for _, n := range []uint64{before.floor, a.h.floor, uint64(before.keepMs), uint64(a.h.keepMs)} {
+	for _, n := range []uint64{before.floor, a.h.floor, uint64(before.eventKeepMs()), uint64(a.h.keepMs)} {
 		b = binary.BigEndian.AppendUint64(b, n)
 	}
 	a.set(keys.Version(a.keys.row(rowEvents), a.Now), b)

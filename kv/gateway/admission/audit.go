@@ -13,7 +13,7 @@ import (
 // auditedFields returns the names of the request fields that the log may show. They identify the target of an
 // administrative call. Keys, values and secrets are not among them.
 func auditedFields() []protoreflect.Name {
-	return []protoreflect.Name{"name", "tenant", "node_id", "store_id", "range_id",
+	return []protoreflect.Name{"name", "tenant", "job", "node_id", "store_id", "range_id",
 		"id", "by", "key_service", "admin", "undo", "down_for_ms", "role", "valid_ms",
 		"for_new_tenants", "units_per_second", "storage_bytes", "weight", "history_ms"}
 }

@@ -39,7 +39,9 @@ type RoundRequest struct {
 	MaxBytes      uint32 `protobuf:"varint,10,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
 	// If to is 0 and the range holds the whole span, the leader may wait this long for a change. With it, to may lie
 	// before writes that were acknowledged.
-	WaitMs        uint32 `protobuf:"varint,11,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
+	WaitMs uint32 `protobuf:"varint,11,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
+	// If set, the round returns the rows of this section of a backup (gate version.Backups). It then hides no body.
+	Backup        v1.BackupSection `protobuf:"varint,12,opt,name=backup,proto3,enum=vipkv.v1.BackupSection" json:"backup,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -151,6 +153,13 @@ func (x *RoundRequest) GetWaitMs() uint32 {
 	return 0
 }
 
+func (x *RoundRequest) GetBackup() v1.BackupSection {
+	if x != nil {
+		return x.Backup
+	}
+	return v1.BackupSection(0)
+}
+
 type RoundResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Changes       []*v1.Change           `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
@@ -240,7 +249,7 @@ var File_vipkv_node_v1_round_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_round_proto_rawDesc = "" +
 	"\n" +
-	"\x19vipkv/node/v1/round.proto\x12\rvipkv.node.v1\x1a\x14vipkv/v1/watch.proto\"\xa3\x02\n" +
+	"\x19vipkv/node/v1/round.proto\x12\rvipkv.node.v1\x1a\x15vipkv/v1/backup.proto\x1a\x14vipkv/v1/watch.proto\"\xd4\x02\n" +
 	"\fRoundRequest\x12\x18\n" +
 	"\astreams\x18\x01 \x01(\bR\astreams\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\fR\x05start\x12\x10\n" +
@@ -254,7 +263,8 @@ const file_vipkv_node_v1_round_proto_rawDesc = "" +
 	"\x05limit\x18\t \x01(\rR\x05limit\x12\x1b\n" +
 	"\tmax_bytes\x18\n" +
 	" \x01(\rR\bmaxBytes\x12\x17\n" +
-	"\await_ms\x18\v \x01(\rR\x06waitMs\"\xdd\x01\n" +
+	"\await_ms\x18\v \x01(\rR\x06waitMs\x12/\n" +
+	"\x06backup\x18\f \x01(\x0e2\x17.vipkv.v1.BackupSectionR\x06backup\"\xdd\x01\n" +
 	"\rRoundResponse\x12*\n" +
 	"\achanges\x18\x01 \x03(\v2\x10.vipkv.v1.ChangeR\achanges\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\x04R\x02to\x12\x1d\n" +
@@ -281,15 +291,17 @@ var file_vipkv_node_v1_round_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
 var file_vipkv_node_v1_round_proto_goTypes = []any{
 	(*RoundRequest)(nil),  // 0: vipkv.node.v1.RoundRequest
 	(*RoundResponse)(nil), // 1: vipkv.node.v1.RoundResponse
-	(*v1.Change)(nil),     // 2: vipkv.v1.Change
+	(v1.BackupSection)(0), // 2: vipkv.v1.BackupSection
+	(*v1.Change)(nil),     // 3: vipkv.v1.Change
 }
 var file_vipkv_node_v1_round_proto_depIdxs = []int32{
-	2, // 0: vipkv.node.v1.RoundResponse.changes:type_name -> vipkv.v1.Change
-	1, // [1:1] is the sub-list for method output_type
-	1, // [1:1] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	2, // 0: vipkv.node.v1.RoundRequest.backup:type_name -> vipkv.v1.BackupSection
+	3, // 1: vipkv.node.v1.RoundResponse.changes:type_name -> vipkv.v1.Change
+	2, // [2:2] is the sub-list for method output_type
+	2, // [2:2] is the sub-list for method input_type
+	2, // [2:2] is the sub-list for extension type_name
+	2, // [2:2] is the sub-list for extension extendee
+	0, // [0:2] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_round_proto_init() }

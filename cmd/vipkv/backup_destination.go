@@ -1,0 +1,61 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/vipkv/vipkv/kv/backup/archive"
+	"github.com/vipkv/vipkv/kv/backup/store"
+)
+
+// destinationFlags are the flags that name the place of backups.
+type destinationFlags struct {
+	flag        string // "to" or "from"
+	destination string
+	s3          store.Options
+	env         func(string) string // nil: os.Getenv
+}
+
+// add registers the flags. flag is the name of the one that takes the destination.
+func (d *destinationFlags) add(c *cobra.Command, flag string) {
+	d.flag = flag
+	f := c.Flags()
+	f.StringVar(&d.destination, flag, "", "the place of the backups: dir:PATH or s3://BUCKET/PREFIX")
+	f.StringVar(&d.s3.Endpoint, "s3-endpoint", "", "URL of the S3 server (env AWS_ENDPOINT_URL)")
+	f.StringVar(&d.s3.Region, "s3-region", "", "region of the bucket (env AWS_REGION; default: ask the server)")
+	f.BoolVar(&d.s3.InstanceCredentials, "s3-instance-credentials", false,
+		"ask the cloud's metadata service for credentials, instead of AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
+}
+
+// open returns the archive. It makes no request.
+func (d *destinationFlags) open(ctx context.Context) (*archive.Archive, error) {
+	hint := "for example --" + d.flag + " dir:/var/backups/vipkv or --" + d.flag + " s3://bucket/vipkv"
+	destination := d.destination
+	if destination == "" {
+		return nil, usagef(hint, "--%s is missing", d.flag)
+	}
+	if path, ok := strings.CutPrefix(destination, "dir:"); ok && strings.HasPrefix(path, "~") {
+		path, err := expandPath(path)
+		if err != nil {
+			return nil, err
+		}
+		destination = "dir:" + path
+	}
+	env, o := d.env, d.s3
+	if env == nil {
+		env = os.Getenv
+	}
+	o.Endpoint = cmp.Or(o.Endpoint, env("AWS_ENDPOINT_URL_S3"), env("AWS_ENDPOINT_URL"))
+	o.Region = cmp.Or(o.Region, env("AWS_REGION"), env("AWS_DEFAULT_REGION"))
+	o.AccessKey, o.SecretKey = strings.TrimSpace(env("AWS_ACCESS_KEY_ID")), strings.TrimSpace(env("AWS_SECRET_ACCESS_KEY"))
+	o.SessionToken = strings.TrimSpace(env("AWS_SESSION_TOKEN"))
+	s, err := store.Open(ctx, destination, o)
+	if err != nil {
+		return nil, usagef(hint, "%s", err)
+	}
+	return archive.New(s), nil
+}

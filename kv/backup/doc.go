@@ -1,0 +1,23 @@
+// Package backup copies the tenants of a running cluster to an archive. It is a client of the cluster, and never sees a
+// key or a value in clear. It does not restore; package restore does.
+//
+// The life of a run (Job.Run):
+//
+//  1. BeginBackup sets the job's hold, and returns the run's timestamp T. KeepHold renews the hold meanwhile.
+//  2. Archive.Tips finds the timestamp F at which each tenant's newest intact chain ends.
+//  3. For each tenant, ReadBackup returns the versions in (F, T] as sealed frames, or the state at T if there is no
+//     usable F. An archive.Writer packs the frames into objects, and stores the tenant's wrapped keys.
+//  4. Writer.Commit stores the manifest.
+//  5. FinishBackup moves the hold to T.
+//
+// Invariants:
+//
+//	I1. A run exists only once its manifest is stored, and all its objects and keys were stored before.
+//	I2. The hold moves only after the manifest is stored. After a crash, the next run continues from the archive's state.
+//	I3. A round fails if versions are missing. So a lost hold costs a full run, and never leaves a gap in a chain.
+//	I4. A tenant fails alone, and keeps its F. A failure of the destination ends the run.
+//
+// Job.Run owns its goroutines: one renews the hold, and Config.Parallel others read tenants.
+//
+// To test: go test ./kv/backup/... and go test ./cmd/vipkv -run Backup; with MinIO, make test-integration.
+package backup

@@ -1,0 +1,52 @@
+package source
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/vipkv/vipkv/proto/version"
+	"github.com/vipkv/vipkv/proto/wait"
+)
+
+// refreshEvery is how often a node reads the jobs for its metrics.
+const refreshEvery = 15 * time.Second
+
+// Run keeps the metrics current until ctx ends.
+func (s *Service) Run(ctx context.Context) error {
+	for (wait.Real{}).Sleep(ctx, refreshEvery) == nil {
+		if s.cfg.ClusterVersion.Open(version.Backups) {
+			s.refresh(ctx)
+		}
+	}
+	return nil
+}
+
+func (s *Service) refresh(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, refreshEvery)
+	defer cancel()
+	_, _ = s.ListBackups(ctx, nil) // after a failure the ages keep growing, which is what an alert needs
+}
+
+func ageDesc() *prometheus.Desc {
+	return prometheus.NewDesc("vipkv_backup_age_seconds",
+		"Age of the newest moment to which all tenants of a backup job can be restored. Before its first complete run, the age of the job.",
+		[]string{"job_name"}, nil)
+}
+
+// Describe implements prometheus.Collector.
+func (s *Service) Describe(out chan<- *prometheus.Desc) { out <- ageDesc() }
+
+// Collect implements prometheus.Collector.
+func (s *Service) Collect(out chan<- prometheus.Metric) {
+	jobs := s.seen.Load()
+	if jobs == nil {
+		return
+	}
+	for _, job := range *jobs {
+		ageMs := max(s.cfg.NowMs()-cmp.Or(job.RestorableMs, job.CreatedMs), 0)
+		out <- prometheus.MustNewConstMetric(ageDesc(), prometheus.GaugeValue, float64(ageMs)/1000, job.Name)
+	}
+}

@@ -1,0 +1,64 @@
+// Package source is a node's side of backups: it reads a tenant's rows at a timestamp, seals them into frames, and keeps
+// the holds of backup jobs. Nodes know no destination; package backup stores the frames. Admission authorises the calls.
+package source
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/vipkv/vipkv/kv/backup/frame"
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/txn/mvcc"
+)
+
+// The limits of a page. A single row may exceed pageBytes.
+const (
+	pageBytes = 1 << 20
+	pageRows  = 10_000
+)
+
+// Reader reads the rows of tenants, in clear. The gate version.Backups must be open.
+type Reader struct {
+	// Send executes a command on the leader of its range, as route.Router.Send does.
+	Send func(context.Context, *mvcc.Command) (*mvcc.Response, error)
+}
+
+// Query selects the versions in (From, To] of one section, or its state at To if From is 0.
+type Query struct {
+	Tenant   proto.TenantID
+	Section  vipkvpb.BackupSection
+	From, To proto.Timestamp
+}
+
+// Cursor is a position in the rows of a query. The zero value is the start.
+type Cursor struct {
+	Key     []byte
+	Version uint64
+	Done    bool
+}
+
+// Page returns the next rows from one range. It may return none before next.Done. If the versions are no longer stored,
+// it fails with *rpcerr.BelowSafePointError.
+func (r Reader) Page(ctx context.Context, q Query, at Cursor) (rows []*vipkvpb.Change, next Cursor, err error) {
+	if q.To == 0 || q.Section < frame.Keys || q.Section > frame.Records {
+		return nil, at, rpcerr.Invalid("backup", "needs a timestamp and a section with rows")
+	}
+	cmd, err := mvcc.Parse(mvcc.Request{Tenant: q.Tenant, Message: &internalpb.RoundRequest{
+		Backup: q.Section, Streams: q.Section != frame.Keys, From: uint64(q.From), To: uint64(q.To),
+		ResumeKey: at.Key, ResumeVersion: at.Version, Limit: pageRows, MaxBytes: pageBytes}})
+	if err != nil {
+		return nil, at, err
+	}
+	resp, err := r.Send(ctx, cmd)
+	if err != nil {
+		return nil, at, err
+	}
+	page := mvcc.AnswerOf[*internalpb.RoundResponse](resp)
+	if page == nil {
+		return nil, at, fmt.Errorf("a range has answered a round with a %T", resp.Message)
+	}
+	return page.Changes, Cursor{Key: page.ResumeKey, Version: page.ResumeVersion, Done: len(page.ResumeKey) == 0}, nil
+}

@@ -1,0 +1,257 @@
+package source
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+
+	gproto "google.golang.org/protobuf/proto"
+
+	"github.com/vipkv/vipkv/encryption"
+	"github.com/vipkv/vipkv/kv/backup/frame"
+	"github.com/vipkv/vipkv/kv/tenant"
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/version"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/proto/wait"
+	"github.com/vipkv/vipkv/txn/mvcc"
+)
+
+const (
+	tenantsMax = 1000 // in a request, and in a page of tenants
+	// An answer of ReadBackup ends when it has answerBytes of rows, or has taken commandsMax commands.
+	answerBytes = pageBytes / 2
+	commandsMax = 16
+	// readsMax bounds the calls of ReadBackup that a node works on at a time.
+	readsMax = 4
+	// policyPrefix begins the keys under which package placement stores the tenants' policies.
+	policyPrefix = "policy/"
+)
+
+// Config has the dependencies of a Service. All are required.
+type Config struct {
+	Reader
+	KV       tenant.SystemKV
+	Registry *tenant.Registry
+	// Domain returns a tenant's keys, also if the tenant is suspended.
+	Domain func(context.Context, proto.TenantID) (*encryption.Domain, error)
+	// Now returns a fresh timestamp, and NowMs the cluster's time as the node knows it.
+	Now   func(context.Context) (proto.Timestamp, error)
+	NowMs func() int64
+	// Yield waits while the node's clients need its time.
+	Yield          func(context.Context) error
+	ClusterID      string
+	ClusterVersion version.Source
+}
+
+// Service implements vipkvpb.BackupServer, and prometheus.Collector for the jobs.
+type Service struct {
+	vipkvpb.UnimplementedBackupServer
+	cfg   Config
+	turns *wait.Turns[struct{}]
+	seen  atomic.Pointer[[]*vipkvpb.BackupJob] // the result of the latest ListBackups, for the metrics
+}
+
+// New returns a Service.
+func New(cfg Config) *Service {
+	return &Service{cfg: cfg, turns: wait.NewTurns[struct{}](readsMax, wait.Real{})}
+}
+
+// CheckPhase returns a *rpcerr.TenantStateError unless a backup may read the tenant.
+func CheckPhase(t *internalpb.TenantRecord) error {
+	if t.Phase == vipkvpb.TenantPhase_TENANT_PHASE_ACTIVE || t.Phase == vipkvpb.TenantPhase_TENANT_PHASE_SUSPENDED {
+		return nil
+	}
+	return &rpcerr.TenantStateError{TenantState: &vipkvpb.TenantState{Phase: t.Phase}}
+}
+
+// named returns the tenants with the given names.
+func (s *Service) named(ctx context.Context, names []string) (records []*internalpb.TenantRecord, err error) {
+	if len(names) > tenantsMax {
+		return nil, rpcerr.TooLarge("list of tenants", len(names), tenantsMax)
+	}
+	for _, name := range names {
+		t, err := s.cfg.Registry.Get(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		records = append(records, t)
+	}
+	return records, nil
+}
+
+// ListBackupTenants implements vipkvpb.BackupServer.
+func (s *Service) ListBackupTenants(
+	ctx context.Context, req *vipkvpb.ListBackupTenantsRequest,
+) (*vipkvpb.ListBackupTenantsResponse, error) {
+	resp := &vipkvpb.ListBackupTenantsResponse{}
+	records, err := s.named(ctx, req.Names)
+	if len(req.Names) == 0 {
+		if records, err = s.cfg.Registry.ListAfter(ctx, proto.TenantID(req.AfterId), tenantsMax); len(records) == tenantsMax {
+			resp.NextAfterId = records[tenantsMax-1].Id
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	policies, err := s.policies(ctx, policyPrefix)
+	if err != nil {
+		return nil, err
+	}
+	for _, t := range records {
+		if err := CheckPhase(t); err == nil {
+			resp.Tenants = append(resp.Tenants, &vipkvpb.BackupTenant{Id: t.Id, Name: t.Name, Domain: t.Keys.GetDomainId(),
+				Phase: t.Phase, CreatedMs: t.CreatedMs, Region: policies[t.Id].GetRequire()["region"], HistoryFrom: t.HistoryFrom})
+		} else if len(req.Names) > 0 {
+			return nil, err
+		}
+	}
+	return resp, nil
+}
+
+// policies returns the policies whose keys have a prefix, by tenant.
+func (s *Service) policies(ctx context.Context, prefix string) (map[uint32]*vipkvpb.PlacementPolicy, error) {
+	items, err := s.cfg.KV.Scan(ctx, prefix)
+	if err != nil {
+		return nil, err
+	}
+	policies := map[uint32]*vipkvpb.PlacementPolicy{}
+	for _, item := range items {
+		record := new(internalpb.PolicyRecord)
+		if err := gproto.Unmarshal(item.Value, record); err != nil {
+			return nil, fmt.Errorf("decode %s: %w", item.Key, err)
+		}
+		policies[record.Tenant] = record.Policy
+	}
+	return policies, nil
+}
+
+// reading is the state of one call of ReadBackup.
+type reading struct {
+	Query
+	record *internalpb.TenantRecord
+	domain *encryption.Domain
+	cursor *internalpb.BackupCursor
+	resp   *vipkvpb.ReadBackupResponse
+}
+
+// ReadBackup implements vipkvpb.BackupServer.
+func (s *Service) ReadBackup(ctx context.Context, req *vipkvpb.ReadBackupRequest) (*vipkvpb.ReadBackupResponse, error) {
+	r, err := s.startReading(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.turns.Acquire(ctx, struct{}{}); err != nil {
+		return nil, err
+	}
+	defer s.turns.Release(struct{}{})
+	for range commandsMax {
+		if r.Section = r.cursor.Section; r.Section == frame.Description {
+			return r.resp, s.addDescription(ctx, r)
+		}
+		if err := s.addRows(ctx, r); err != nil {
+			return nil, err
+		}
+		if req.Section != 0 && r.cursor.Section != req.Section {
+			return r.resp, nil
+		}
+		if r.resp.RowBytes >= answerBytes {
+			if err := s.cfg.Yield(ctx); err != nil {
+				return nil, err
+			}
+			break
+		}
+	}
+	r.resp.Cursor, err = gproto.Marshal(r.cursor)
+	return r.resp, err
+}
+
+func (s *Service) startReading(ctx context.Context, req *vipkvpb.ReadBackupRequest) (r *reading, err error) {
+	if err := s.cfg.ClusterVersion.Require(version.Backups, "a backup"); err != nil {
+		return nil, err
+	}
+	r = &reading{Query: Query{Tenant: proto.TenantID(req.Tenant), From: proto.Timestamp(req.From), To: proto.Timestamp(req.To)},
+		cursor: &internalpb.BackupCursor{Section: max(req.Section, frame.Keys), Frames: make([]uint32, frame.Records)},
+		resp:   &vipkvpb.ReadBackupResponse{}}
+	if len(req.Cursor) > 0 && gproto.Unmarshal(req.Cursor, r.cursor) != nil || len(r.cursor.Frames) != int(frame.Records) {
+		return nil, rpcerr.Invalid("cursor", "does not come from ReadBackup")
+	}
+	if r.To <= r.From {
+		return nil, rpcerr.Invalid("to", "must be after from")
+	}
+	if r.record, err = s.cfg.Registry.ByID(ctx, r.Tenant); err != nil {
+		return nil, err
+	}
+	if tenant.CheckName(r.record.Name) != nil { // the internal tenant has no name
+		return nil, &tenant.NotFoundError{What: fmt.Sprintf("tenant %d", r.Tenant)}
+	}
+	if err := CheckPhase(r.record); err != nil {
+		return nil, err
+	}
+	if req.To < r.record.HistoryFrom {
+		return nil, &rpcerr.BelowSafePointError{BelowSafePoint: &vipkvpb.BelowSafePoint{At: req.To, SafePoint: r.record.HistoryFrom}}
+	}
+	if r.domain, err = s.cfg.Domain(ctx, r.Tenant); err != nil {
+		return nil, err
+	}
+	r.resp.Keys, err = gproto.Marshal(r.record.Keys)
+	return r, err
+}
+
+// addRows adds a frame with the next page, unless that is empty, and advances the cursor.
+func (s *Service) addRows(ctx context.Context, r *reading) error {
+	c := r.cursor
+	rows, next, err := s.cfg.Page(ctx, r.Query, Cursor{Key: c.ResumeKey, Version: c.ResumeVersion})
+	if err != nil {
+		return err
+	}
+	if c.ResumeKey, c.ResumeVersion = next.Key, next.Version; next.Done {
+		c.Section++
+	}
+	if len(rows) == 0 {
+		return nil
+	}
+	count := &c.Frames[r.Section-frame.Keys]
+	sealed, err := frame.SealRows(r.domain, frame.Position{From: r.From, To: r.To, Section: r.Section, Index: *count}, rows)
+	r.resp.Frames = append(r.resp.Frames, &vipkvpb.BackupFrame{Section: r.Section, Index: *count, Sealed: sealed})
+	*count++
+	r.resp.Rows += uint64(len(rows))
+	for _, row := range rows {
+		r.resp.RowBytes += uint64(mvcc.ChangeBytes(row))
+	}
+	return err
+}
+
+func (s *Service) addDescription(ctx context.Context, r *reading) (err error) {
+	d := &internalpb.TenantDescription{Record: gproto.CloneOf(r.record), Frames: r.cursor.Frames}
+	for _, kek := range d.Record.Keys.GetKeks() {
+		kek.Wrapped = nil
+	}
+	for _, dek := range d.Record.Keys.GetDeks() {
+		dek.Wrapped = nil
+	}
+	if d.Roles, err = s.cfg.Registry.Roles(ctx, r.Tenant); err != nil {
+		return err
+	}
+	if d.TokenKeys, err = s.cfg.Registry.TokenKeys(ctx, r.Tenant); err != nil {
+		return err
+	}
+	policies, err := s.policies(ctx, fmt.Sprintf("%s%010d", policyPrefix, r.Tenant))
+	if err != nil {
+		return err
+	}
+	value, _, _, err := s.cfg.KV.Get(ctx, fmt.Sprintf("%s%010d", mvcc.BarriersPrefix, r.Tenant))
+	if err != nil {
+		return err
+	}
+	barriers := new(internalpb.BarriersRecord)
+	if err := gproto.Unmarshal(value, barriers); err != nil {
+		return fmt.Errorf("decode the barriers of tenant %d: %w", r.Tenant, err)
+	}
+	d.Policy, d.HistoryMs = policies[r.record.Id], barriers.HistoryMs
+	sealed, err := frame.SealDescription(r.domain, r.From, r.To, d)
+	r.resp.Frames = append(r.resp.Frames, &vipkvpb.BackupFrame{Section: frame.Description, Sealed: sealed})
+	return err
+}

@@ -1,0 +1,50 @@
+package node
+
+import (
+	"context"
+	"encoding/hex"
+	"errors"
+
+	"github.com/vipkv/vipkv/encryption"
+	"github.com/vipkv/vipkv/kv/backup/source"
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/txn/mvcc"
+)
+
+// openBackups makes the Backup service.
+func (n *Node) openBackups() (err error) {
+	if n.backupCodec, err = encryption.NewCodec(); err != nil {
+		return err
+	}
+	n.backups = source.New(source.Config{Reader: source.Reader{Send: n.member.Router().Send},
+		KV: n.member.SystemKV(), Registry: n.registry, Domain: n.backupDomain,
+		Now: n.member.Commits().Begin, NowMs: n.member.ClusterMs, Yield: n.member.Yield,
+		ClusterID: hex.EncodeToString(n.id.Member.Cluster[:]), ClusterVersion: n.member.Version})
+	return n.metrics.Register(n.backups)
+}
+
+// backupDomain returns a tenant's keys for a backup. The keyring refuses those of a suspended tenant, so they are
+// unwrapped for each call, and never cached.
+func (n *Node) backupDomain(ctx context.Context, t proto.TenantID) (*encryption.Domain, error) {
+	d, err := n.keyring.Domain(ctx, t)
+	if _, inactive := errors.AsType[*rpcerr.TenantStateError](err); !inactive {
+		return d, err
+	}
+	record, err := n.registry.ByID(ctx, t)
+	if err != nil {
+		return nil, err
+	}
+	if err := source.CheckPhase(record); err != nil {
+		return nil, err
+	}
+	return encryption.Unlock(ctx, n.keyServices, record.Keys, encryption.Options{Codec: n.backupCodec})
+}
+
+func (n *Node) backupSealerFor(ctx context.Context, t proto.TenantID) (mvcc.Sealer, error) {
+	d, err := n.backupDomain(ctx, t)
+	if err != nil {
+		return nil, err
+	}
+	return d, nil
+}
