@@ -185,9 +185,12 @@ func TestIntegrationConsole(t *testing.T) {
 	if b.Do(chromedp.Click("#theme")); browsertest.Eval[string](b, background) == light {
 		t.Error("the theme has not changed")
 	}
-	must(t, c.Kill(1))
-	says(10*time.Second, ".verdict", "Node 1 does not answer")
-	says(slow, ".problem", "vipkv node dead 1")
+	status, err := c.Status(t.Context())
+	must(t, err)
+	driver := int(status.PlacementLeaderNode)
+	must(t, c.Kill(driver))
+	says(10*time.Second, ".verdict", fmt.Sprintf("Node %d does not answer", driver))
+	says(slow, ".problem", fmt.Sprint("vipkv node dead ", driver))
 	says(slow, ".problem code", "systemctl start vipkv")
 	show("slow")
 	says(slow, "td", "KV/Put") // the writes have waited for an election
@@ -195,7 +198,7 @@ func TestIntegrationConsole(t *testing.T) {
 		show(p.name)
 		b.Picture(p.name + "-trouble")
 	}
-	must(t, c.Kill(2))
+	must(t, c.Kill(driver%3+1))
 	b.Wait(slow, `document.querySelector(".verdict.bad") && document.querySelector(".notice:not([hidden])")`)
 	b.Picture("overview-outage")
 
