@@ -31,7 +31,7 @@ func TestUpgradeAndPinsAreNoProblems(t *testing.T) {
 	var out bytes.Buffer
 	a := &app{out: &out}
 	err := a.showStatus(&vipkvpb.StatusResponse{ClusterVersion: 1, PlacementLeaderNode: 1, Nodes: []*vipkvpb.Node{
-		{Id: 1, NewestVersion: 2, Pins: map[string]string{"lost-after": "5m", "cache-bytes": "1GiB"}}, {Id: 2}}})
+		{Id: 1, NewestVersion: 2, Pins: map[string]string{"lost-after": "5m", "cache-bytes": "1GiB"}}, {Id: 2}}}, nil)
 	want := "cluster version: 1; an upgrade is not finished: see vipkv upgrade status\n" +
 		"setting lost-after: pinned to 5m on node 1\nplacement"
 	if err != nil || !strings.Contains(out.String(), want) {

@@ -42,18 +42,22 @@ func newStatus(a *app) *cobra.Command {
 			if err != nil {
 				return a.diagnose(c.Context(), cl, err)
 			}
-			return a.showStatus(s)
+			return a.showStatus(s, backupStatus(c.Context(), cl, s))
 		}),
 	}
 }
 
 // showStatus prints the status. If the cluster has problems, showStatus also returns an error, so that the command
 // exits with exitProblems.
-func (a *app) showStatus(s *vipkvpb.StatusResponse) (err error) {
+func (a *app) showStatus(s *vipkvpb.StatusResponse, backups *vipkvpb.ListBackupsResponse) (err error) {
 	if a.json {
-		err = a.printJSON(statusJSON(s))
+		o := statusJSON(s)
+		if backups != nil {
+			o["backups"] = backupsJSON(backups)
+		}
+		err = a.printJSON(o)
 	} else {
-		err = a.printStatus(s)
+		err = a.printStatus(s, backups)
 	}
 	if err != nil || len(s.Problems) == 0 {
 		return err
@@ -102,7 +106,7 @@ func statusJSON(s *vipkvpb.StatusResponse) object {
 	return o
 }
 
-func (a *app) printStatus(s *vipkvpb.StatusResponse) error {
+func (a *app) printStatus(s *vipkvpb.StatusResponse, backups *vipkvpb.ListBackupsResponse) error {
 	err := a.printf("cluster %s, version %s, answered by node %d\n%s",
 		s.ClusterId, s.Version, s.AnsweringNode, versionAndPins(s))
 	if err != nil {
@@ -114,8 +118,8 @@ func (a *app) printStatus(s *vipkvpb.StatusResponse) error {
 		nodes = basicNodeRows(s.Nodes)
 	} else {
 		err = a.printf("placement driver: node %d\n"+
-			"ranges: %d, under-replicated %d, without a leader %d, without a quorum %d\ntenants: %d\n\n",
-			s.PlacementLeaderNode, s.Ranges, s.UnderReplicated, s.WithoutLeader, s.WithoutQuorum, s.Tenants)
+			"ranges: %d, under-replicated %d, without a leader %d, without a quorum %d\ntenants: %d\n%s\n",
+			s.PlacementLeaderNode, s.Ranges, s.UnderReplicated, s.WithoutLeader, s.WithoutQuorum, s.Tenants, backupLines(backups))
 	}
 	if err != nil {
 		return err

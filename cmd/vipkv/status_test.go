@@ -36,7 +36,7 @@ func TestStatusExitsAsItSays(t *testing.T) {
 			code, _ := explain(err)
 			return code
 		}
-		if got := code(a.showStatus(c.status)); got != c.code || !strings.HasSuffix(out.String(), c.text) {
+		if got := code(a.showStatus(c.status, nil)); got != c.code || !strings.HasSuffix(out.String(), c.text) {
 			t.Errorf("exit %d, want %d:\n%s", got, c.code, out.String())
 		}
 		if unknown := c.status.PlacementLeaderNode == 0; unknown == strings.Contains(out.String(), "ranges: ") {
@@ -44,7 +44,7 @@ func TestStatusExitsAsItSays(t *testing.T) {
 		}
 		out.Reset()
 		a.json = true
-		got := code(a.showStatus(c.status))
+		got := code(a.showStatus(c.status, nil))
 		var v struct {
 			Healthy  bool
 			Problems []string

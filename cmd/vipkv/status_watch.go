@@ -56,7 +56,7 @@ func (a *app) watchStatus(ctx context.Context, cl *client.Client, interval time.
 		if err != nil {
 			err = buffered.diagnose(ctx, cl, err)
 		} else {
-			err = buffered.showStatus(s)
+			err = buffered.showStatus(s, backupStatus(ctx, cl, s))
 		}
 		if ctx.Err() != nil {
 			return nil

@@ -1,0 +1,174 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/vipkv/vipkv/kv/backup"
+	"github.com/vipkv/vipkv/kv/backup/archive"
+	"github.com/vipkv/vipkv/kv/backup/store"
+	"github.com/vipkv/vipkv/proto/input"
+	"github.com/vipkv/vipkv/proto/wait"
+)
+
+const backupRunHelp = `Backs up a running cluster (needs a credential with the role backup, or the admin credential).
+
+A tenant's first run stores its state. Later runs store only the changes, and each moment
+between the runs can be restored. All data stays encrypted with the tenants' keys: keep a copy
+of the keyfile apart from the backups.
+
+Between runs, the cluster keeps old versions for --hold. If no run follows, free them with
+"vipkv backup release".`
+
+func newBackup(a *app) *cobra.Command {
+	return newGroup("backup", "Back up a running cluster, and manage the backups",
+		newBackupRun(a), newBackupList(a), newBackupVerify(a), newBackupPrune(a), newBackupForget(a), newBackupRelease(a))
+}
+
+func newBackupRun(a *app) *cobra.Command {
+	to, cfg := destinationFlags{env: a.env}, backup.Config{BytesPerSecond: 32 << 20}
+	var every time.Duration
+	var full bool
+	c := &cobra.Command{
+		Use: "run --to DESTINATION", Short: "Back up all tenants or some, once or repeatedly", Long: backupRunHelp,
+		Example: "  vipkv backup run --to dir:/var/backups/vipkv\n" +
+			"  vipkv backup run --to s3://backups/vipkv --s3-endpoint https://s3.example.com --every 1m",
+		Args: argsBetween(0, 0),
+		RunE: func(c *cobra.Command, _ []string) (err error) {
+			switch {
+			case cfg.Hold < 0 || cfg.Hold > 7*24*time.Hour:
+				return usagef("", "--hold must be between 0 and 7d")
+			case every < 0 || every > 0 && every >= cfg.Hold:
+				return usagef("", "--every must be positive, and shorter than --hold")
+			case cfg.Parallel < 1 || cfg.Parallel > 16 || cfg.FullAfter < 0:
+				return usagef("", "--parallel must be between 1 and 16, and --full-after must not be negative")
+			case c.Flags().Changed("tenant") && len(cfg.Tenants) == 0:
+				return usagef("without --tenant, all tenants are backed up", "--tenant is empty")
+			}
+			if cfg.Archive, err = to.open(c.Context()); err != nil {
+				return err
+			}
+			cl, err := a.open(c.Context())
+			if err != nil {
+				return err
+			}
+			defer cl.Close()
+			cfg.Admin = cl.Admin()
+			cfg.OnWait = func(error) { a.note("another process has this job; waiting up to 20 s for it to end") }
+			return a.runBackups(c.Context(), backup.NewJob(cfg), full, every)
+		},
+	}
+	to.add(c, "to")
+	f := c.Flags()
+	f.StringSliceVar(&cfg.Tenants, "tenant", nil, "back up only these tenants (default: all)")
+	f.DurationVar(&every, "every", 0, "repeat at this interval until interrupted, such as 1m")
+	f.BoolVar(&full, "full", false, "begin new chains, and do not continue the existing ones")
+	f.IntVar(&cfg.FullAfter, "full-after", 100, "the number of incremental runs after which a full one follows")
+	f.DurationVar(&cfg.Hold, "hold", 25*time.Hour, "how long the cluster keeps old versions for the next run")
+	f.StringVar(&cfg.Name, "job", "", "the job's name in status and metrics (default: from destination and tenants)")
+	f.StringVar(&cfg.Region, "region", "", "the region of the destination; needed for tenants whose placement requires one")
+	f.Var(input.SizeFlag(&cfg.BytesPerSecond), "rate", "bytes of rows to read a second, before compression; 0: no limit")
+	f.IntVar(&cfg.Parallel, "parallel", 4, "the number of tenants that are read at a time")
+	return c
+}
+
+// runBackups makes one run, or one at each interval. A repeating job outlasts failures, except those that no later run
+// can mend.
+func (a *app) runBackups(ctx context.Context, job *backup.Job, full bool, every time.Duration) error {
+	for {
+		began := time.Now()
+		err := explainBackup(a.runBackup(ctx, job, full))
+		if every == 0 {
+			return err
+		}
+		if ctx.Err() != nil {
+			return nil
+		}
+		if err == nil {
+			full = false
+		} else if code, _ := explain(err); code == exitUsage || code == exitDenied {
+			return err
+		} else {
+			report(a.err, err, a.json)
+		}
+		if (wait.Real{}).Sleep(ctx, max(every-time.Since(began), 0)) != nil {
+			return nil
+		}
+	}
+}
+
+func (a *app) runBackup(ctx context.Context, job *backup.Job, full bool) error {
+	began, p := time.Now(), &job.Progress
+	stop := a.showEvery(func() string {
+		return fmt.Sprintf("%s %d of %d tenants  %d rows  %s", bar(p.TenantsDone.Load(), p.Tenants.Load()),
+			p.TenantsDone.Load(), p.Tenants.Load(), p.Rows.Load(), size(uint64(p.Bytes.Load())))
+	})
+	result, err := job.Run(ctx, full)
+	stop()
+	failed := []string{}
+	for i, failure := range result.Failed {
+		if failed = append(failed, failure.Error()); i > 0 && !a.json { // err has the first
+			a.note(failure.Error())
+		}
+	}
+	if result.Manifest == nil {
+		if err != nil {
+			return err
+		}
+		return a.result(object{"job": job.Name(), "full": 0, "incremental": 0}, "there is no tenant to back up\n")
+	}
+	var fulls, rows, bytes uint64
+	for _, part := range result.Manifest.Parts {
+		if rows, bytes = rows+part.Rows, bytes+uint64(part.Bytes()); part.From == 0 {
+			fulls++
+		}
+	}
+	incrementals, took := uint64(len(result.Manifest.Parts))-fulls, time.Since(began)
+	return errors.Join(err, a.result(object{"job": job.Name(), "run": result.Manifest.ID(), "to": uint64(result.To),
+		"time": archive.Clock(result.To), "full": fulls, "incremental": incrementals, "rows": rows, "bytes": bytes,
+		"took_ms": took.Milliseconds(), "failed": failed}.withText("to"),
+		"backed up to %s: tenants %d full, %d incremental; %d rows, %s, %s\n",
+		archive.Clock(result.To), fulls, incrementals, rows, size(bytes), took.Round(time.Millisecond)))
+}
+
+// explainBackup gives the errors of archives their exit codes.
+func explainBackup(err error) error {
+	_, notFound := errors.AsType[*archive.NotFoundError](err)
+	switch {
+	case notFound:
+		return &cliError{code: exitNotFound, err: err}
+	case errors.Is(err, store.ErrFull):
+		return &cliError{code: exitDiskFull, err: err, hint: "free space there, for example with vipkv backup prune, and repeat the command"}
+	case errors.Is(err, archive.ErrDamaged):
+		return &cliError{code: exitCorrupt, err: err, hint: "vipkv backup verify lists all damage"}
+	}
+	return err
+}
+
+// showEvery shows a line of progress until stop is called.
+func (a *app) showEvery(line func() string) (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		for (wait.Real{}).Sleep(ctx, 200*time.Millisecond) == nil {
+			a.showProgress(line())
+		}
+		a.showProgress("")
+	})
+	return func() {
+		cancel()
+		wg.Wait()
+	}
+}
+
+// bar draws a share as a progress bar.
+func bar(done, total int64) string {
+	const width = 30
+	return fmt.Sprintf("[%-*s]", width, strings.Repeat("=", int(min(done, total)*width/max(total, 1))))
+}

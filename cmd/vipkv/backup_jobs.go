@@ -1,0 +1,95 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/input"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+func newBackupRelease(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "release JOB", Short: "End a backup job, so that the cluster frees the old versions that it holds",
+		Long: "Ends a backup job's hold, and removes the job from the status and the metrics. The stored\n" +
+			"backups stay. A later run of the job is a full one. \"vipkv status\" shows the jobs' names.",
+		Args: argsBetween(1, 1),
+		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+			list, err := cl.Admin().ListBackups(c.Context())
+			if err != nil {
+				return err
+			}
+			if !slices.ContainsFunc(list.Jobs, func(j *vipkvpb.BackupJob) bool { return j.Name == args[0] }) {
+				return failf(exitNotFound, "vipkv status shows the jobs", "there is no backup job %q", args[0])
+			}
+			if err := cl.Admin().ReleaseBackup(c.Context(), &vipkvpb.ReleaseBackupRequest{Job: args[0]}); err != nil {
+				return err
+			}
+			return a.result(object{"job": args[0], "released": true}, "released\n")
+		}),
+	}
+}
+
+// backupStatus returns the backup jobs for a status, and adds their warnings to it. It returns nil if they are not known.
+func backupStatus(ctx context.Context, cl *client.Client, s *vipkvpb.StatusResponse) *vipkvpb.ListBackupsResponse {
+	if s.PlacementLeaderNode == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+	defer cancel()
+	list, err := cl.Admin().ListBackups(ctx)
+	if err != nil && status.Code(err) != codes.Unimplemented { // an older node has no backups
+		s.Warnings = append(s.Warnings, "the backup jobs are not known: "+err.Error())
+	}
+	for _, j := range list.GetJobs() {
+		if j.Error != "" {
+			s.Warnings = append(s.Warnings, fmt.Sprintf("the last run of backup %s failed: %s", j.Name, quote([]byte(j.Error))))
+		}
+		if j.HoldMs == 0 {
+			s.Warnings = append(s.Warnings, fmt.Sprintf("backup %s has not run within its --hold, so its next run is a full one; "+
+				"if it has ended: vipkv backup release %[1]s", j.Name))
+		}
+	}
+	return list
+}
+
+// backupLines describes each job in a line.
+func backupLines(list *vipkvpb.ListBackupsResponse) (text string) {
+	age := func(ms int64) string {
+		return input.FormatDuration((time.Duration(max(list.NowMs-ms, 0)) * time.Millisecond).Round(time.Second))
+	}
+	for _, j := range list.GetJobs() {
+		state := "no complete run yet"
+		if j.RestorableMs != 0 {
+			state = "newest restorable moment " + age(j.RestorableMs) + " ago"
+		}
+		if j.HoldMs != 0 {
+			state += ", holds " + age(j.HoldMs) + " of old versions"
+		}
+		if j.Running != "" {
+			state += ", running"
+		}
+		text += fmt.Sprintf("backup %s to %s: %s\n", j.Name, quote([]byte(j.Destination)), state)
+	}
+	return text
+}
+
+func backupsJSON(list *vipkvpb.ListBackupsResponse) []object {
+	jobs := []object{}
+	for _, j := range list.GetJobs() {
+		o := object{"job": j.Name, "destination": j.Destination, "tenants": append([]string{}, j.Tenants...),
+			"hold_ms": j.HoldMs, "hold_expires_ms": j.HoldExpiresMs, "running": j.Running, "error": j.Error}
+		if j.RestorableMs != 0 {
+			o["restorable_ms"], o["age_ms"] = j.RestorableMs, max(list.NowMs-j.RestorableMs, 0)
+		}
+		jobs = append(jobs, o)
+	}
+	return jobs
+}
