@@ -134,3 +134,10 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot write its audit file."
           runbook: docs/runbooks.md#vipkvauditunwritten
+      - alert: VIPKVBackupOld
+        expr: min by (job, job_name) (vipkv_backup_age_seconds) > 26 * 3600
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "The newest complete backup of {{ $labels.job_name }} is {{ $value | humanizeDuration }} old."
+          runbook: docs/runbooks.md#vipkvbackupold
