@@ -51,6 +51,11 @@ dist: ## build archives, .deb packages and checksums into bin/dist (PLATFORMS=li
 run: build ## start a three-node cluster on this machine (DATA=./.vipkv, NODES=3); Ctrl-C stops it
 	bin/vipkv demo --nodes $(NODES) --data $(DATA)
 
+.PHONY: chat
+chat: build ## start a cluster and a chat application on it (ASSISTANT='COMMAND' answers to @assistant)
+	go build -o bin/chat ./cmd/chat
+	@./tools/chat.sh $(DATA)/chat
+
 test: ## unit tests, race tests, 50 seeds, and a cluster of processes whose nodes are killed (ten minutes on two cores)
 	@$(STAGE) unit $(MAKE) unit
 	@$(STAGE) race $(MAKE) race
@@ -170,6 +175,10 @@ bench: build build-bench ## compare with etcd, in 15 minutes (BENCH=-help shows 
 
 bench-watch: build build-bench ## compare watches with those of etcd (three minutes)
 	bin/bench -watches -keys 10000 $(BENCH)
+
+.PHONY: bench-http
+bench-http: build build-bench ## compare gets and puts over HTTP with etcd's JSON gateway (three minutes)
+	bin/bench -http -only '^(put|get), 64$$' $(BENCH)
 
 bench-all: build build-bench ## compare with etcd, with more measurements (half an hour)
 	bin/bench -all $(BENCH)

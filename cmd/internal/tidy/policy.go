@@ -36,6 +36,7 @@ func importRules() []importRule {
 	return []importRule{
 		{"kv/client", []string{"proto", "kv/client"}, []string{"google.golang.org/", "golang.org/x/"},
 			"user programs import it, so it depends on proto and grpc only"},
+		{"cmd/chat", []string{"kv/client", "proto/rpcerr"}, nil, "users copy it, so it uses only the public SDK"},
 		{"raftstore/replica", []string{"proto", "raftstore/support"}, nil,
 			"the pure core depends on no engine, transport or other I/O"},
 		{"raftstore/support", proto, nil, "it watches pairs of stores and does not know ranges"},
