@@ -51,7 +51,7 @@ type options struct {
 	keys, restartGiB        int
 	windows, ranges         int
 	saturateFor             time.Duration
-	watches                 bool
+	watches, http           bool
 }
 
 func parseFlags() (o options, err error) {
@@ -68,6 +68,7 @@ func parseFlags() (o options, err error) {
 	flag.IntVar(&o.keys, "keys", defaultKeys, "number of keys; targets apply only to the default")
 	flag.IntVar(&o.restartGiB, "restart", 0, "measure the restart of a node with `GiB` of data")
 	flag.BoolVar(&o.watches, "watches", false, "measure watches instead of the other cells")
+	flag.BoolVar(&o.http, "http", false, "measure gets and puts over HTTP, beside etcd's JSON gateway")
 	all := flag.Bool("all", false, "also measure cells without a target")
 	only := flag.String("only", "",
 		"measure only the cells whose \"workload, callers\" matches, such as '^(put|get), 64$'")
@@ -86,8 +87,8 @@ func parseFlags() (o options, err error) {
 		return o, fmt.Errorf("-keys must be above %d", scanKeys)
 	case (o.ranges > 0 || o.restartGiB > 0) && !o.targetsApply():
 		return o, errors.New("-ranges and -restart cannot be combined with -peer or -keys")
-	case o.watches && o.peerName != "etcd":
-		return o, errors.New("-watches cannot be combined with -peer")
+	case (o.watches || o.http) && o.peerName != "etcd":
+		return o, errors.New("-watches and -http cannot be combined with -peer")
 	case o.windows < 1 || o.window < 100*time.Millisecond:
 		return o, errors.New("-windows must be at least 1, and -window at least 100ms")
 	}
@@ -141,6 +142,9 @@ func run(ctx context.Context) (err error) {
 	if o.watches {
 		return b.compareWatches(ctx)
 	}
+	if o.http {
+		return b.compareHTTP(ctx)
+	}
 	r.Peer = b.baseline.name
 	r.printHead(os.Stdout)
 	for _, c := range b.cells {
@@ -173,7 +177,7 @@ func (b *bench) start(ctx context.Context, dir string) (err error) {
 	if b.baseline, err = b.startBaseline(ctx, filepath.Join(dir, "peer")); err != nil {
 		return fmt.Errorf("start %s: %w", b.peerName, err)
 	}
-	b.vipkv, b.nodes, err = startVIPKV(ctx, b.vipkvBinary, filepath.Join(dir, "vipkv"), 3)
+	b.vipkv, b.nodes, err = startVIPKVWithAPI(ctx, b.vipkvBinary, filepath.Join(dir, "vipkv"), 3, b.http)
 	if err != nil {
 		return fmt.Errorf("start VIPKV: %w", err)
 	}

@@ -48,6 +48,8 @@ type cluster struct {
 	metrics    []string // URLs of the nodes' metrics
 	syncMetric string   // name of the histogram that records the syncs of a node's log
 	data       []string // the nodes' data directories
+	apis       []string // addresses of VIPKV's HTTP API, with -http
+	credential string   // of VIPKV's tenant
 	pids       []int
 	keys       int // the number of keys that fill has written
 	// open returns a new client with credentials, if the system uses any.

@@ -17,7 +17,20 @@ const tenant = "bench"
 
 // startVIPKV starts n nodes with default settings in dir, which must exist.
 func startVIPKV(ctx context.Context, binary, dir string, n int) (*cluster, *proc.Cluster, error) {
-	nodes, err := proc.New(ctx, proc.Options{Binary: binary, Dir: dir, Nodes: n})
+	return startVIPKVWithAPI(ctx, binary, dir, n, false)
+}
+
+// startVIPKVWithAPI is like startVIPKV. If api is true, the nodes also serve HTTP/JSON.
+func startVIPKVWithAPI(ctx context.Context, binary, dir string, n int, api bool) (_ *cluster, _ *proc.Cluster, err error) {
+	o := proc.Options{Binary: binary, Dir: dir, Nodes: n}
+	var apis []string
+	if api {
+		if apis, err = proc.FreeAddresses(n); err != nil {
+			return nil, nil, err
+		}
+		o.Args = func(node int) []string { return []string{"--listen-api", apis[node-1]} }
+	}
+	nodes, err := proc.New(ctx, o)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -36,6 +49,7 @@ func startVIPKV(ctx context.Context, binary, dir string, n int) (*cluster, *proc
 	if err != nil {
 		return nil, nil, errors.Join(err, nodes.Close())
 	}
+	c.apis, c.credential = apis, credential
 	open := func(ctx context.Context, o client.Options) (store, error) {
 		o.Endpoints = c.clients
 		cl, err := client.Open(ctx, o)
