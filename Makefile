@@ -244,7 +244,7 @@ bench-console: ## measure the console's first page and its cost to the nodes, wi
 
 .PHONY: lint-web bench-console
 
-proto: ## generate Go code from proto/**/*.proto (needs protoc, in Debian's protobuf-compiler)
+proto: openapi ## generate Go code from proto/**/*.proto (needs protoc, in Debian's protobuf-compiler)
 	@mkdir -p bin
 	go build -modfile=tools/go.mod -o bin/ google.golang.org/protobuf/cmd/protoc-gen-go google.golang.org/grpc/cmd/protoc-gen-go-grpc
 	PATH=$(CURDIR)/bin:$$PATH protoc -I proto --go_out=. --go_opt=module=github.com/vipkv/vipkv --go-grpc_out=. --go-grpc_opt=module=github.com/vipkv/vipkv $(PROTOS)

@@ -266,7 +266,7 @@ func TestBadRequestsWriteNothing(t *testing.T) {
 func TestRolesAndQuotasHold(t *testing.T) {
 	n := start(t)
 	admin := []string{"Authorization", "Bearer " + n.adminSecret}
-	n.expect(200, "", "POST", "/vipkv.v1.Admin/SetRole", 
+	n.expect(200, "", "POST", "/vipkv.v1.Admin/SetRole",
 		`{"tenant":"acme","role":{"name":"reader","allow":[{"action":"ACTION_READ","prefix":"cmVhZHk="}]}}`, admin...)
 	var created struct{ Credential string }
 	a := n.expect(200, "", "POST", "/vipkv.v1.Admin/CreateLimitedCredential", `{"tenant":"acme","role":"reader"}`, admin...)
