@@ -202,6 +202,11 @@ bench-large: build build-bench ## compare with etcd at 10 million keys (needs 24
 bench-planner: ## simulate the planner with 1,000 stores and 1,000,000 ranges (five minutes, 2 GiB of memory)
 	go test ./placement/schedule -run TestLargeCluster -count=1 -v -timeout=1h -stores 1002 -ranges 1000000
 
+.PHONY: bench-restore
+RESTORE_MESSAGES ?= 1000000
+bench-restore: ## compare a restore of RESTORE_MESSAGES=1000000 with their import, and show the command's memory
+	go test ./chaos/proc -run TestRestoreRate -count=1 -v -timeout=1h -restore-messages $(RESTORE_MESSAGES)
+
 REPAIR_MIB ?= 2048
 bench-repair: ## measure the repair of REPAIR_MIB=2048 against a plain copy, and the clients' p99 meanwhile
 	go test ./chaos/proc -run TestRepairRate -count=1 -v -timeout=1h -repair-mib $(REPAIR_MIB)

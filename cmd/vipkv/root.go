@@ -98,6 +98,7 @@ func newRoot(a *app) *cobra.Command {
 		newEvents(a), newImport(a), newBackup(a), newBench(a), newKeyfile(a), newVersion(a), newStart(a), newCluster(a),
 		newDemo(a), newChaos(a), newDebug(a), newCapacity(a), newUpgrade(a), newConfig(a),
 		newToken(a), newExitCodes(),
+		newRestore(a),
 	)
 	root.AddCommand(newSlow(a))
 	root.AddCommand(newConsole(a))

@@ -18,6 +18,7 @@ func newTenant(a *app) *cobra.Command {
 		newTenantPlace(a), newTenantRole(a), newTenantTokenKey(a),
 		newTenantQuota(a), newTenantUsage(a), newTenantTop(a), newTenantRetain(a),
 		newTenantKey(a), newTenantShred(a), newTenantVerifyShred(a),
+		newTenantClone(a), newTenantReplace(a), newTenantDigest(a),
 		newTenantSuspend(a), newTenantResume(a), newTenantDelete(a))
 }
 
@@ -77,6 +78,9 @@ func tenantJSON(t *vipkvpb.Tenant) object {
 	}
 	if t.KeepMs != 0 {
 		o["keep_ms"] = t.KeepMs
+	}
+	if from := t.Origin; from != nil {
+		o["origin"] = object{"kind": from.Kind, "tenant": from.Tenant, "at": from.At}.withText("at")
 	}
 	if t.StoredBytes != nil {
 		o["stored_bytes"] = *t.StoredBytes

@@ -58,3 +58,8 @@ func (a *Admin) ReplaceTenant(ctx context.Context, name, by string) (*vipkvpb.Re
 		&vipkvpb.ReplaceTenantRequest{Name: name, Id: old.Id, By: by, ById: successor.Id},
 		call{name: "replace a tenant", extraTime: 40 * time.Second})
 }
+
+// OpenFrame has the cluster decrypt a frame of a backup.
+func (a *Admin) OpenFrame(ctx context.Context, req *vipkvpb.OpenFrameRequest) (*vipkvpb.OpenFrameResponse, error) {
+	return callRestore(ctx, a, vipkvpb.RestoreClient.OpenFrame, req, call{name: "open a frame", extraTime: 20 * time.Second})
+}

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/rpcerr"
@@ -23,6 +24,8 @@ import (
 type Restores struct {
 	vipkvpb.UnimplementedRestoreServer
 	Admin *Admin
+	// Keys unwraps the keys of backups.
+	Keys encryption.KeyService
 	// Now returns a fresh timestamp.
 	Now func(context.Context) (proto.Timestamp, error)
 }

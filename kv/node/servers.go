@@ -69,8 +69,8 @@ func (n *Node) servers() (clientServer, peerServer *grpc.Server, healthServer *h
 	vipkvpb.RegisterWatchServer(n.services, n.watches)
 	vipkvpb.RegisterMonitorServer(n.services, n.monitor.server)
 	vipkvpb.RegisterAdminServer(n.services, n.admin)
-	vipkvpb.RegisterRestoreServer(n.services, &gateway.Restores{Admin: n.admin, Now: n.member.Commits().Begin})
 	vipkvpb.RegisterAuditServer(n.services, &audit.Service{Log: n.audit, Streams: n.internal})
+	vipkvpb.RegisterRestoreServer(n.services, &gateway.Restores{Admin: n.admin, Keys: n.keyServices, Now: n.member.Commits().Begin})
 	healthServer = health.NewServer()
 	for _, service := range []string{"", vipkvpb.KV_ServiceDesc.ServiceName, vipkvpb.Streams_ServiceDesc.ServiceName,
 		vipkvpb.Watch_ServiceDesc.ServiceName, vipkvpb.Admin_ServiceDesc.ServiceName} {

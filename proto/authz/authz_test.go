@@ -83,7 +83,7 @@ func TestRules(t *testing.T) {
 			want["/vipkv.v1."+service+"/"+m] = Rule{Writes: true, Manages: admin, roles: role}
 		}
 	}
-	for _, m := range strings.Fields("BeginRestore Load FinishRestore ReplaceTenant") {
+	for _, m := range strings.Fields("BeginRestore Load FinishRestore ReplaceTenant OpenFrame") {
 		want["/vipkv.v1.Restore/"+m] = Rule{Writes: true, Manages: true, roles: RoleAdmin}
 	}
 	for _, m := range strings.Fields("GetFigures ListTenantFigures ListSlowCalls") {

@@ -25,6 +25,8 @@ type Settings struct {
 	Quota  *vipkvpb.Quota
 	Policy *vipkvpb.PlacementPolicy
 	KeepMs int64 // the default retention of streams
+	// HistoryMs is how long old versions are kept, if that is longer than in the cluster's setting.
+	HistoryMs int64
 }
 
 func (s Settings) apply(ctx context.Context, admin *client.Admin, name string) error {
@@ -41,6 +43,11 @@ func (s Settings) apply(ctx context.Context, admin *client.Admin, name string) e
 	}
 	if err := admin.SetTenantRetention(ctx, name, time.Duration(s.KeepMs)*time.Millisecond); err != nil {
 		return err
+	}
+	if s.HistoryMs != 0 {
+		if err := admin.SetTenantHistory(ctx, name, time.Duration(s.HistoryMs)*time.Millisecond); err != nil {
+			return err
+		}
 	}
 	if s.Policy == nil {
 		return nil

@@ -419,11 +419,131 @@ func (x *ReplaceTenantResponse) GetReplaced() *Tenant {
 	return nil
 }
 
+type OpenFrameRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Keys          []byte                 `protobuf:"bytes,1,opt,name=keys,proto3" json:"keys,omitempty"`  // the tenant's wrapped keys, as in ReadBackupResponse
+	From          uint64                 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"` // of the run, as in ReadBackupRequest
+	To            uint64                 `protobuf:"varint,3,opt,name=to,proto3" json:"to,omitempty"`
+	Frame         *BackupFrame           `protobuf:"bytes,4,opt,name=frame,proto3" json:"frame,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OpenFrameRequest) Reset() {
+	*x = OpenFrameRequest{}
+	mi := &file_vipkv_v1_restore_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OpenFrameRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OpenFrameRequest) ProtoMessage() {}
+
+func (x *OpenFrameRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_restore_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OpenFrameRequest.ProtoReflect.Descriptor instead.
+func (*OpenFrameRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *OpenFrameRequest) GetKeys() []byte {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+func (x *OpenFrameRequest) GetFrom() uint64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *OpenFrameRequest) GetTo() uint64 {
+	if x != nil {
+		return x.To
+	}
+	return 0
+}
+
+func (x *OpenFrameRequest) GetFrame() *BackupFrame {
+	if x != nil {
+		return x.Frame
+	}
+	return nil
+}
+
+type OpenFrameResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Rows          []*Change              `protobuf:"bytes,1,rep,name=rows,proto3" json:"rows,omitempty"`
+	Description   []byte                 `protobuf:"bytes,2,opt,name=description,proto3" json:"description,omitempty"` // for the section DESCRIPTION
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OpenFrameResponse) Reset() {
+	*x = OpenFrameResponse{}
+	mi := &file_vipkv_v1_restore_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OpenFrameResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OpenFrameResponse) ProtoMessage() {}
+
+func (x *OpenFrameResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_restore_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OpenFrameResponse.ProtoReflect.Descriptor instead.
+func (*OpenFrameResponse) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *OpenFrameResponse) GetRows() []*Change {
+	if x != nil {
+		return x.Rows
+	}
+	return nil
+}
+
+func (x *OpenFrameResponse) GetDescription() []byte {
+	if x != nil {
+		return x.Description
+	}
+	return nil
+}
+
 var File_vipkv_v1_restore_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_restore_proto_rawDesc = "" +
 	"\n" +
-	"\x16vipkv/v1/restore.proto\x12\bvipkv.v1\x1a\x14vipkv/v1/admin.proto\x1a\x11vipkv/v1/kv.proto\x1a\x15vipkv/v1/origin.proto\x1a\x16vipkv/v1/streams.proto\"z\n" +
+	"\x16vipkv/v1/restore.proto\x12\bvipkv.v1\x1a\x14vipkv/v1/admin.proto\x1a\x15vipkv/v1/backup.proto\x1a\x11vipkv/v1/kv.proto\x1a\x15vipkv/v1/origin.proto\x1a\x16vipkv/v1/streams.proto\x1a\x14vipkv/v1/watch.proto\"z\n" +
 	"\x13BeginRestoreRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
 	"\x06origin\x18\x02 \x01(\v2\x16.vipkv.v1.TenantOriginR\x06origin\x12\x1f\n" +
@@ -449,12 +569,21 @@ const file_vipkv_v1_restore_proto_rawDesc = "" +
 	"\x05by_id\x18\x04 \x01(\rR\x04byId\"q\n" +
 	"\x15ReplaceTenantResponse\x12*\n" +
 	"\acurrent\x18\x01 \x01(\v2\x10.vipkv.v1.TenantR\acurrent\x12,\n" +
-	"\breplaced\x18\x02 \x01(\v2\x10.vipkv.v1.TenantR\breplaced2\x96\x02\n" +
+	"\breplaced\x18\x02 \x01(\v2\x10.vipkv.v1.TenantR\breplaced\"w\n" +
+	"\x10OpenFrameRequest\x12\x12\n" +
+	"\x04keys\x18\x01 \x01(\fR\x04keys\x12\x12\n" +
+	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
+	"\x02to\x18\x03 \x01(\x04R\x02to\x12+\n" +
+	"\x05frame\x18\x04 \x01(\v2\x15.vipkv.v1.BackupFrameR\x05frame\"[\n" +
+	"\x11OpenFrameResponse\x12$\n" +
+	"\x04rows\x18\x01 \x03(\v2\x10.vipkv.v1.ChangeR\x04rows\x12 \n" +
+	"\vdescription\x18\x02 \x01(\fR\vdescription2\xdc\x02\n" +
 	"\aRestore\x12?\n" +
 	"\fBeginRestore\x12\x1d.vipkv.v1.BeginRestoreRequest\x1a\x10.vipkv.v1.Tenant\x125\n" +
 	"\x04Load\x12\x15.vipkv.v1.LoadRequest\x1a\x16.vipkv.v1.LoadResponse\x12A\n" +
 	"\rFinishRestore\x12\x1e.vipkv.v1.FinishRestoreRequest\x1a\x10.vipkv.v1.Tenant\x12P\n" +
-	"\rReplaceTenant\x12\x1e.vipkv.v1.ReplaceTenantRequest\x1a\x1f.vipkv.v1.ReplaceTenantResponseB/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\rReplaceTenant\x12\x1e.vipkv.v1.ReplaceTenantRequest\x1a\x1f.vipkv.v1.ReplaceTenantResponse\x12D\n" +
+	"\tOpenFrame\x12\x1a.vipkv.v1.OpenFrameRequest\x1a\x1b.vipkv.v1.OpenFrameResponseB/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_restore_proto_rawDescOnce sync.Once
@@ -468,7 +597,7 @@ func file_vipkv_v1_restore_proto_rawDescGZIP() []byte {
 	return file_vipkv_v1_restore_proto_rawDescData
 }
 
-var file_vipkv_v1_restore_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
+var file_vipkv_v1_restore_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_vipkv_v1_restore_proto_goTypes = []any{
 	(*BeginRestoreRequest)(nil),   // 0: vipkv.v1.BeginRestoreRequest
 	(*LoadRequest)(nil),           // 1: vipkv.v1.LoadRequest
@@ -477,33 +606,41 @@ var file_vipkv_v1_restore_proto_goTypes = []any{
 	(*FinishRestoreRequest)(nil),  // 4: vipkv.v1.FinishRestoreRequest
 	(*ReplaceTenantRequest)(nil),  // 5: vipkv.v1.ReplaceTenantRequest
 	(*ReplaceTenantResponse)(nil), // 6: vipkv.v1.ReplaceTenantResponse
-	(*TenantOrigin)(nil),          // 7: vipkv.v1.TenantOrigin
-	(*Item)(nil),                  // 8: vipkv.v1.Item
-	(*Record)(nil),                // 9: vipkv.v1.Record
-	(*HeadResponse)(nil),          // 10: vipkv.v1.HeadResponse
-	(*Tenant)(nil),                // 11: vipkv.v1.Tenant
+	(*OpenFrameRequest)(nil),      // 7: vipkv.v1.OpenFrameRequest
+	(*OpenFrameResponse)(nil),     // 8: vipkv.v1.OpenFrameResponse
+	(*TenantOrigin)(nil),          // 9: vipkv.v1.TenantOrigin
+	(*Item)(nil),                  // 10: vipkv.v1.Item
+	(*Record)(nil),                // 11: vipkv.v1.Record
+	(*HeadResponse)(nil),          // 12: vipkv.v1.HeadResponse
+	(*Tenant)(nil),                // 13: vipkv.v1.Tenant
+	(*BackupFrame)(nil),           // 14: vipkv.v1.BackupFrame
+	(*Change)(nil),                // 15: vipkv.v1.Change
 }
 var file_vipkv_v1_restore_proto_depIdxs = []int32{
-	7,  // 0: vipkv.v1.BeginRestoreRequest.origin:type_name -> vipkv.v1.TenantOrigin
-	8,  // 1: vipkv.v1.LoadRequest.items:type_name -> vipkv.v1.Item
+	9,  // 0: vipkv.v1.BeginRestoreRequest.origin:type_name -> vipkv.v1.TenantOrigin
+	10, // 1: vipkv.v1.LoadRequest.items:type_name -> vipkv.v1.Item
 	2,  // 2: vipkv.v1.LoadRequest.streams:type_name -> vipkv.v1.LoadedStream
-	9,  // 3: vipkv.v1.LoadedStream.records:type_name -> vipkv.v1.Record
-	10, // 4: vipkv.v1.LoadedStream.head:type_name -> vipkv.v1.HeadResponse
-	11, // 5: vipkv.v1.ReplaceTenantResponse.current:type_name -> vipkv.v1.Tenant
-	11, // 6: vipkv.v1.ReplaceTenantResponse.replaced:type_name -> vipkv.v1.Tenant
-	0,  // 7: vipkv.v1.Restore.BeginRestore:input_type -> vipkv.v1.BeginRestoreRequest
-	1,  // 8: vipkv.v1.Restore.Load:input_type -> vipkv.v1.LoadRequest
-	4,  // 9: vipkv.v1.Restore.FinishRestore:input_type -> vipkv.v1.FinishRestoreRequest
-	5,  // 10: vipkv.v1.Restore.ReplaceTenant:input_type -> vipkv.v1.ReplaceTenantRequest
-	11, // 11: vipkv.v1.Restore.BeginRestore:output_type -> vipkv.v1.Tenant
-	3,  // 12: vipkv.v1.Restore.Load:output_type -> vipkv.v1.LoadResponse
-	11, // 13: vipkv.v1.Restore.FinishRestore:output_type -> vipkv.v1.Tenant
-	6,  // 14: vipkv.v1.Restore.ReplaceTenant:output_type -> vipkv.v1.ReplaceTenantResponse
-	11, // [11:15] is the sub-list for method output_type
-	7,  // [7:11] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	11, // 3: vipkv.v1.LoadedStream.records:type_name -> vipkv.v1.Record
+	12, // 4: vipkv.v1.LoadedStream.head:type_name -> vipkv.v1.HeadResponse
+	13, // 5: vipkv.v1.ReplaceTenantResponse.current:type_name -> vipkv.v1.Tenant
+	13, // 6: vipkv.v1.ReplaceTenantResponse.replaced:type_name -> vipkv.v1.Tenant
+	14, // 7: vipkv.v1.OpenFrameRequest.frame:type_name -> vipkv.v1.BackupFrame
+	15, // 8: vipkv.v1.OpenFrameResponse.rows:type_name -> vipkv.v1.Change
+	0,  // 9: vipkv.v1.Restore.BeginRestore:input_type -> vipkv.v1.BeginRestoreRequest
+	1,  // 10: vipkv.v1.Restore.Load:input_type -> vipkv.v1.LoadRequest
+	4,  // 11: vipkv.v1.Restore.FinishRestore:input_type -> vipkv.v1.FinishRestoreRequest
+	5,  // 12: vipkv.v1.Restore.ReplaceTenant:input_type -> vipkv.v1.ReplaceTenantRequest
+	7,  // 13: vipkv.v1.Restore.OpenFrame:input_type -> vipkv.v1.OpenFrameRequest
+	13, // 14: vipkv.v1.Restore.BeginRestore:output_type -> vipkv.v1.Tenant
+	3,  // 15: vipkv.v1.Restore.Load:output_type -> vipkv.v1.LoadResponse
+	13, // 16: vipkv.v1.Restore.FinishRestore:output_type -> vipkv.v1.Tenant
+	6,  // 17: vipkv.v1.Restore.ReplaceTenant:output_type -> vipkv.v1.ReplaceTenantResponse
+	8,  // 18: vipkv.v1.Restore.OpenFrame:output_type -> vipkv.v1.OpenFrameResponse
+	14, // [14:19] is the sub-list for method output_type
+	9,  // [9:14] is the sub-list for method input_type
+	9,  // [9:9] is the sub-list for extension type_name
+	9,  // [9:9] is the sub-list for extension extendee
+	0,  // [0:9] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_restore_proto_init() }
@@ -512,16 +649,18 @@ func file_vipkv_v1_restore_proto_init() {
 		return
 	}
 	file_vipkv_v1_admin_proto_init()
+	file_vipkv_v1_backup_proto_init()
 	file_vipkv_v1_kv_proto_init()
 	file_vipkv_v1_origin_proto_init()
 	file_vipkv_v1_streams_proto_init()
+	file_vipkv_v1_watch_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_restore_proto_rawDesc), len(file_vipkv_v1_restore_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   7,
+			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -23,6 +23,7 @@ const (
 	Restore_Load_FullMethodName          = "/vipkv.v1.Restore/Load"
 	Restore_FinishRestore_FullMethodName = "/vipkv.v1.Restore/FinishRestore"
 	Restore_ReplaceTenant_FullMethodName = "/vipkv.v1.Restore/ReplaceTenant"
+	Restore_OpenFrame_FullMethodName     = "/vipkv.v1.Restore/OpenFrame"
 )
 
 // RestoreClient is the client API for Restore service.
@@ -42,6 +43,9 @@ type RestoreClient interface {
 	// ReplaceTenant suspends a tenant, and waits until all nodes refuse its calls. In one commit, it then swaps the names,
 	// credentials, token keys, roles and quotas of the two tenants. It takes 5 s, or 30 s if a node is silent.
 	ReplaceTenant(ctx context.Context, in *ReplaceTenantRequest, opts ...grpc.CallOption) (*ReplaceTenantResponse, error)
+	// OpenFrame decrypts a frame of a backup. It changes nothing, but counts as a write, so that viewers and backup jobs
+	// cannot call it.
+	OpenFrame(ctx context.Context, in *OpenFrameRequest, opts ...grpc.CallOption) (*OpenFrameResponse, error)
 }
 
 type restoreClient struct {
@@ -92,6 +96,16 @@ func (c *restoreClient) ReplaceTenant(ctx context.Context, in *ReplaceTenantRequ
 	return out, nil
 }
 
+func (c *restoreClient) OpenFrame(ctx context.Context, in *OpenFrameRequest, opts ...grpc.CallOption) (*OpenFrameResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(OpenFrameResponse)
+	err := c.cc.Invoke(ctx, Restore_OpenFrame_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // RestoreServer is the server API for Restore service.
 // All implementations must embed UnimplementedRestoreServer
 // for forward compatibility.
@@ -109,6 +123,9 @@ type RestoreServer interface {
 	// ReplaceTenant suspends a tenant, and waits until all nodes refuse its calls. In one commit, it then swaps the names,
 	// credentials, token keys, roles and quotas of the two tenants. It takes 5 s, or 30 s if a node is silent.
 	ReplaceTenant(context.Context, *ReplaceTenantRequest) (*ReplaceTenantResponse, error)
+	// OpenFrame decrypts a frame of a backup. It changes nothing, but counts as a write, so that viewers and backup jobs
+	// cannot call it.
+	OpenFrame(context.Context, *OpenFrameRequest) (*OpenFrameResponse, error)
 	mustEmbedUnimplementedRestoreServer()
 }
 
@@ -130,6 +147,9 @@ func (UnimplementedRestoreServer) FinishRestore(context.Context, *FinishRestoreR
 }
 func (UnimplementedRestoreServer) ReplaceTenant(context.Context, *ReplaceTenantRequest) (*ReplaceTenantResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReplaceTenant not implemented")
+}
+func (UnimplementedRestoreServer) OpenFrame(context.Context, *OpenFrameRequest) (*OpenFrameResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method OpenFrame not implemented")
 }
 func (UnimplementedRestoreServer) mustEmbedUnimplementedRestoreServer() {}
 func (UnimplementedRestoreServer) testEmbeddedByValue()                 {}
@@ -224,6 +244,24 @@ func _Restore_ReplaceTenant_Handler(srv interface{}, ctx context.Context, dec fu
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Restore_OpenFrame_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(OpenFrameRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RestoreServer).OpenFrame(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Restore_OpenFrame_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RestoreServer).OpenFrame(ctx, req.(*OpenFrameRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Restore_ServiceDesc is the grpc.ServiceDesc for Restore service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -246,6 +284,10 @@ var Restore_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ReplaceTenant",
 			Handler:    _Restore_ReplaceTenant_Handler,
+		},
+		{
+			MethodName: "OpenFrame",
+			Handler:    _Restore_OpenFrame_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

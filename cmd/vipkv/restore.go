@@ -1,0 +1,238 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"runtime/debug"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/vipkv/vipkv/encryption"
+	"github.com/vipkv/vipkv/kv/backup/archive"
+	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/kv/restore"
+	"github.com/vipkv/vipkv/kv/tenant"
+	"github.com/vipkv/vipkv/proto"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/proto/wait"
+)
+
+const restoreHelp = `Makes a new tenant with the data that a tenant had at a moment of its backup, and prints a
+credential for it. It never changes an existing tenant: vipkv tenant replace then puts the new
+tenant in the place of the old one.
+
+The new tenant gets the roles, quota, placement policy and key service of the old one. It serves
+nobody until it is complete. If the command is interrupted, run it again.
+
+With --all, it fills an empty cluster with all tenants of the backup, under their own names.`
+
+const restoreExample = `  vipkv restore --from dir:/backups --tenant acme --at 2026-12-27T09:30:00Z --as acme-restored
+  vipkv tenant replace acme --by acme-restored
+
+  # after the loss of a cluster
+  vipkv restore --from s3://backups/prod --all --source-keyfile old-keyfile --credentials-out tenants.json`
+
+// restoreMemoryBytes is the soft limit of the command's memory, unless GOMEMLIMIT sets another.
+const restoreMemoryBytes = 192 << 20
+
+type restoreFlags struct {
+	from                             destinationFlags
+	tenant                           string
+	to                               restore.Target
+	at                               readTime
+	all, skipLater                   bool
+	keyfile, keyServices, credential string
+}
+
+func newRestore(a *app) *cobra.Command {
+	var f restoreFlags
+	c := &cobra.Command{
+		Use:   "restore --from DEST (--tenant NAME --as NAME | --all)",
+		Short: "Make a new tenant from a moment of a backup (needs the admin credential)",
+		Long:  restoreHelp, Example: restoreExample, Args: argsBetween(0, 0),
+		RunE: func(c *cobra.Command, _ []string) error { return a.restore(c.Context(), &f) },
+	}
+	f.from.add(c, "from")
+	flags := c.Flags()
+	flags.StringVar(&f.tenant, "tenant", "", "the tenant in the backup")
+	flags.StringVar(&f.to.Name, "as", "", "the name of the new tenant")
+	flags.Var(&f.at, "at", "the moment: a time such as 2026-12-27T09:30:00Z, or a version (default: the newest)")
+	flags.BoolVar(&f.all, "all", false, "restore all tenants under their own names")
+	flags.StringVar(&f.credential, "credentials-out", "", "with --all: the JSON `FILE` that gets a credential for each tenant")
+	flags.StringVar(&f.keyfile, "source-keyfile", "", "the keyfile of the cluster that was backed up, if this cluster has another `FILE`")
+	flags.StringVar(&f.keyServices, "key-services", "", "with --source-keyfile: the `FILE` that names the key services, as for vipkv start")
+	flags.BoolVar(&f.to.NoRetention, "no-retention", false, "remove the retention of streams, which would soon truncate old records again")
+	flags.BoolVar(&f.skipLater, "skip-later-runs", false, "do not read the runs after the moment; records that were redacted in them come back")
+	return c
+}
+
+func (f *restoreFlags) check() error {
+	const hint = "vipkv restore --help has examples"
+	switch {
+	case f.keyServices != "" && f.keyfile == "":
+		return usagef(hint, "--key-services needs --source-keyfile")
+	case f.all && (f.tenant != "" || f.to.Name != ""):
+		return usagef(hint, "--all cannot be combined with --tenant or --as")
+	case f.all != (f.credential != ""):
+		return usagef(hint, "--all and --credentials-out FILE need each other")
+	case f.all:
+		return nil
+	case f.tenant == "" || f.to.Name == "":
+		return usagef(hint, "give --tenant and the new tenant's name with --as, or --all")
+	}
+	return checkNewName(f.to.Name)
+}
+
+func checkNewName(name string) error {
+	if err := tenant.CheckName(name); err != nil {
+		return usagef("", "--as %q: %s", name, err)
+	}
+	return nil
+}
+
+func (a *app) restore(ctx context.Context, f *restoreFlags) (err error) {
+	if err := f.check(); err != nil {
+		return err
+	}
+	if a.env("GOMEMLIMIT") == "" {
+		defer debug.SetMemoryLimit(debug.SetMemoryLimit(restoreMemoryBytes))
+	}
+	b := restore.Backup{SkipLaterRuns: f.skipLater}
+	if f.keyfile != "" {
+		keyfile, err := encryption.LoadKeyfile(f.keyfile)
+		if err != nil {
+			return err
+		}
+		if b.Keys, err = openKeyServices(keyfile, f.keyServices); err != nil {
+			return err
+		}
+	}
+	if b.Archive, err = f.from.open(ctx); err != nil {
+		return err
+	}
+	catalog, err := b.Archive.Catalog(ctx)
+	if err != nil {
+		return err
+	}
+	for _, damage := range catalog.Damaged {
+		a.note("warning: the redactions of one run are unknown: " + damage.Error())
+	}
+	cl, err := a.open(ctx)
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	if b.Admin = cl.Admin(); f.all {
+		return a.restoreAll(ctx, b, catalog, f)
+	}
+	at, err := momentFor(ctx, b.Admin, f.to.Name, restore.KindRestore, f.at.timestamp, false)
+	if err != nil {
+		return err
+	}
+	source, err := findSource(ctx, b, catalog, f.tenant, at)
+	if err != nil {
+		return err
+	}
+	defer source.Close()
+	return a.makeTenant(ctx, b.Admin, source, f.to)
+}
+
+func findSource(ctx context.Context, b restore.Backup, catalog *archive.Catalog, name string, at uint64) (*restore.Source, error) {
+	t, chain, err := catalog.Find(name, proto.Timestamp(at))
+	if err != nil {
+		return nil, err
+	}
+	return restore.FromBackup(ctx, b, t, chain, proto.Timestamp(at))
+}
+
+// momentFor returns the moment with which to fill the named tenant. If the user gave none, it is that of an interrupted
+// command for this name, or of any earlier one if alsoComplete is true. Otherwise it is 0.
+func momentFor(ctx context.Context, admin *client.Admin, name, kind string, given uint64, alsoComplete bool) (uint64, error) {
+	if given != 0 {
+		return given, nil
+	}
+	t, err := admin.GetTenant(ctx, name)
+	if status.Code(err) == codes.NotFound {
+		return 0, nil
+	}
+	if err != nil || t.Origin.GetKind() != kind || !alsoComplete && !interrupted(t) {
+		return 0, err
+	}
+	return t.Origin.At, nil
+}
+
+// interrupted reports whether the command that filled a tenant has ended before it made the credential.
+func interrupted(t *vipkvpb.Tenant) bool {
+	return t.Phase == vipkvpb.TenantPhase_TENANT_PHASE_RESTORING || t.Credentials == 0
+}
+
+// makeTenant fills a new tenant, and prints its credential.
+func (a *app) makeTenant(ctx context.Context, admin *client.Admin, source *restore.Source, to restore.Target) error {
+	r, err := a.fill(ctx, admin, source, to)
+	if err != nil {
+		return err
+	}
+	if r.Earlier && !interrupted(r.Tenant) {
+		return failf(exitConflict, "vipkv tenant credential create makes a credential for it",
+			"there is a tenant %q already, which was made from the same moment", to.Name)
+	}
+	made, err := admin.CreateCredential(ctx, client.Owner{Tenant: to.Name}, "")
+	if err != nil {
+		return fmt.Errorf("tenant %s is complete, but has no credential; run the command again: %w", to.Name, err)
+	}
+	r.Tenant.Credentials++
+	o, counts := restoredJSON(r), ""
+	if o["credential"] = made.Credential; !r.Earlier {
+		counts = fmt.Sprintf(": %d keys, %d streams with %d records, %s", r.Keys, r.Streams, r.Records, size(r.Bytes))
+	}
+	return a.result(o, "tenant %s has the data of %s at %s%s\ncredential, which cannot be shown again: %s\n",
+		to.Name, source.Origin.Tenant, restore.TimeText(source.Origin.At), counts, made.Credential)
+}
+
+func restoredJSON(r restore.Result) object {
+	o := tenantJSON(r.Tenant)
+	if !r.Earlier {
+		o["keys"], o["streams"], o["records"], o["bytes"] = r.Keys, r.Streams, r.Records, r.Bytes
+	}
+	return o
+}
+
+// fill calls source.Into. If that leaves an incomplete tenant, the error says so.
+func (a *app) fill(ctx context.Context, admin *client.Admin, source *restore.Source, to restore.Target) (restore.Result, error) {
+	stop := a.showFrames(ctx, source, to.Name)
+	r, err := source.Into(ctx, admin, to)
+	stop()
+	if err == nil {
+		return r, nil
+	}
+	code, hint := explain(err)
+	t, getErr := admin.GetTenant(ctx, to.Name)
+	if getErr == nil && t.Phase == vipkvpb.TenantPhase_TENANT_PHASE_RESTORING && status.Code(err) != codes.AlreadyExists {
+		err = fmt.Errorf("%w; tenant %s is incomplete and serves nobody: run the command again, or delete the tenant", err, to.Name)
+	}
+	return r, failf(code, hint, "%w", err)
+}
+
+// showFrames shows how much of a source is read, until stop is called.
+func (a *app) showFrames(ctx context.Context, source *restore.Source, label string) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var shower sync.WaitGroup
+	shower.Go(func() {
+		defer a.showProgress("")
+		for began := time.Now(); (wait.Real{}).Sleep(ctx, awaitPoll) == nil; {
+			read, bar := source.FramesRead.Load(), ""
+			if source.Frames > 0 {
+				bar = progressBar(read, source.Frames)
+			}
+			a.showProgress(fmt.Sprintf("%s%s: %d frames, %v", bar, label, read, time.Since(began).Round(time.Second)))
+		}
+	})
+	return func() {
+		cancel()
+		shower.Wait()
+	}
+}

@@ -1,0 +1,117 @@
+package main
+
+import (
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/kv/restore"
+)
+
+const liveMomentHelp = "the moment: a time within the tenant's history, or a version (default: now)"
+
+const tenantCloneHelp = `Makes a new tenant with a copy of a tenant's data, and prints a credential for it. The source
+keeps serving. The clone has new keys, and the roles, quota, placement policy and key service of
+the source. It serves nobody until it is complete. If the command is interrupted, run it again.`
+
+func newTenantClone(a *app) *cobra.Command {
+	var at readTime
+	var to restore.Target
+	c := &cobra.Command{
+		Use: "clone NAME --as NAME", Short: "Copy a tenant as it is, or as it was a short time ago",
+		Long: tenantCloneHelp, Args: argsBetween(1, 1),
+		Example: "  vipkv tenant clone acme --as acme-staging\n  vipkv tenant clone acme --at 2026-12-27T09:30:00Z --as acme-before",
+		RunE: func(c *cobra.Command, args []string) error {
+			if to.Name == "" {
+				return usagef("usage: "+c.UseLine(), "give the clone's name with --as")
+			}
+			if err := checkNewName(to.Name); err != nil {
+				return err
+			}
+			return a.withClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+				moment, err := momentFor(c.Context(), cl.Admin(), to.Name, restore.KindClone, at.timestamp, false)
+				if err != nil {
+					return err
+				}
+				source, err := restore.FromCluster(c.Context(), cl.Admin(), args[0], moment)
+				if err != nil {
+					return fmt.Errorf("tenant %q: %w", args[0], err)
+				}
+				defer source.Close()
+				return a.makeTenant(c.Context(), cl.Admin(), source, to)
+			})(c, args)
+		},
+	}
+	c.Flags().StringVar(&to.Name, "as", "", "the name of the new tenant")
+	c.Flags().Var(&at, "at", liveMomentHelp)
+	c.Flags().BoolVar(&to.NoRetention, "no-retention", false, "remove the retention of streams in the clone")
+	return c
+}
+
+const tenantDigestHelp = `Reads a whole tenant at one moment, and prints a SHA-256 of its keys, values, records, versions
+and expiry times. A restored or cloned tenant has the digest that its source had at the moment,
+unless a record was redacted or a key has expired since.`
+
+func newTenantDigest(a *app) *cobra.Command {
+	var at readTime
+	d := restore.NewDigest()
+	c := &cobra.Command{
+		Use: "digest NAME", Short: "Print a hash of a tenant's data, to compare two tenants",
+		Long: tenantDigestHelp, Args: argsBetween(1, 1),
+		Example: "  vipkv tenant digest acme --at 2026-12-27T09:30:00Z\n  vipkv tenant digest acme-restored",
+		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+			source, err := restore.FromCluster(c.Context(), cl.Admin(), args[0], at.timestamp)
+			if err != nil {
+				return fmt.Errorf("tenant %q: %w", args[0], err)
+			}
+			defer source.Close()
+			stop := a.showFrames(c.Context(), source, args[0])
+			err = source.Copy(c.Context(), d)
+			if stop(); err != nil {
+				return fmt.Errorf("tenant %q: %w", args[0], err)
+			}
+			return a.result(object{"name": args[0], "at": source.Origin.At, "digest": d.Sum(),
+				"keys": d.Keys, "streams": d.Streams, "records": d.Records, "bytes": d.Bytes}.withText("at"),
+				"%s  %s at %s: %d keys, %d streams with %d records, %s\n",
+				d.Sum(), args[0], restore.TimeText(source.Origin.At), d.Keys, d.Streams, d.Records, size(d.Bytes))
+		}),
+	}
+	c.Flags().Var(&at, "at", liveMomentHelp)
+	c.Flags().BoolVar(&d.SkipExpiring, "skip-expiring", false, "leave out the keys that have a time to live")
+	return c
+}
+
+const tenantReplaceHelp = `Puts another tenant, such as a restored one, in the place of a tenant. Applications keep their
+credentials and tokens, and then see the other tenant's data.
+
+The two tenants swap their names, credentials, token keys, roles and quotas in one commit. Before
+that, the tenant's calls are refused for 5 seconds, or for 30 if a node is silent. Nothing is
+deleted: the replaced data stays, suspended, under the other name.
+
+To undo it, run vipkv tenant resume OTHER, and then this command again.`
+
+func newTenantReplace(a *app) *cobra.Command {
+	var by string
+	c := &cobra.Command{
+		Use: "replace NAME --by OTHER", Short: "Put a restored or cloned tenant in the place of a tenant",
+		Long: tenantReplaceHelp, Args: argsBetween(1, 1), Example: "  vipkv tenant replace acme --by acme-restored",
+		RunE: func(c *cobra.Command, args []string) error {
+			if by == "" {
+				return usagef("usage: "+c.UseLine(), "name the other tenant with --by")
+			}
+			return a.withClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+				a.showProgress("waiting until all nodes refuse the calls of " + args[0])
+				r, err := cl.Admin().ReplaceTenant(c.Context(), args[0], by)
+				if a.showProgress(""); err != nil {
+					return err
+				}
+				return a.result(object{"current": tenantJSON(r.Current), "replaced": tenantJSON(r.Replaced)},
+					"tenant %s now has the data of %s, and keeps its credentials and roles\n"+
+						"its former data is in the suspended tenant %[2]s, until vipkv tenant delete %[2]s\n", args[0], by)
+			})(c, args)
+		},
+	}
+	c.Flags().StringVar(&by, "by", "", "the tenant that takes its place")
+	return c
+}

@@ -1,0 +1,96 @@
+package restore
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"io"
+	"strings"
+	"sync"
+
+	"github.com/vipkv/vipkv/kv/backup"
+	"github.com/vipkv/vipkv/kv/backup/frame"
+	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// clusterReader reads one tenant of the running cluster at a timestamp.
+type clusterReader struct {
+	admin  *client.Admin
+	tenant uint32
+	at     proto.Timestamp
+	source *Source
+}
+
+// FromCluster returns a tenant of the running cluster at a moment within its history, or now if at is 0. A temporary
+// hold keeps that state until Close, or until ctx ends.
+func FromCluster(ctx context.Context, admin *client.Admin, name string, at uint64) (*Source, error) {
+	t, err := admin.GetTenant(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	owner := strings.ToLower(rand.Text())
+	job := "read-" + owner
+	held, err := admin.BeginBackup(ctx, &vipkvpb.BeginBackupRequest{Job: job, Owner: owner, Tenants: []string{name},
+		At: at, Temporary: true})
+	if err != nil {
+		return nil, err
+	}
+	holding, stop := context.WithCancel(ctx)
+	var renewer sync.WaitGroup
+	renewer.Go(func() { _ = backup.KeepHold(holding, admin, job, owner) }) // without the hold, reads fail
+	s := &Source{release: func() {
+		stop()
+		renewer.Wait()
+		_ = admin.ReleaseBackup(ctx, &vipkvpb.ReleaseBackupRequest{Job: job}) // it also ends by itself
+	}}
+	r := &clusterReader{admin: admin, tenant: t.Id, at: proto.Timestamp(held.To), source: s}
+	if s.then, err = r.describe(ctx); err != nil {
+		s.Close()
+		return nil, err
+	}
+	s.newest, s.Origin = s.then, originOf(KindClone, s.then.Record, held.To)
+	s.Origin.ClusterId = held.ClusterId
+	s.state = func(ctx context.Context) (state, error) {
+		return state{at: held.To, runs: func(s vipkvpb.BackupSection) []pages { return []pages{r.pages(ctx, s)} }}, nil
+	}
+	return s, nil
+}
+
+func (r *clusterReader) describe(ctx context.Context) (*internalpb.TenantDescription, error) {
+	p := frame.Position{To: r.at, Section: vipkvpb.BackupSection_BACKUP_SECTION_DESCRIPTION}
+	resp, err := r.admin.ReadBackup(ctx, &vipkvpb.ReadBackupRequest{Tenant: r.tenant, To: uint64(r.at), Section: p.Section})
+	if err != nil {
+		return nil, err
+	}
+	if len(resp.Frames) != 1 {
+		return nil, fmt.Errorf("the cluster has sent %d descriptions of the tenant", len(resp.Frames))
+	}
+	d, err := clusterOpener{r.admin, resp.Keys}.description(ctx, p, resp.Frames[0].Sealed)
+	if from := d.GetRecord().GetHistoryFrom(); uint64(r.at) < from {
+		return nil, fmt.Errorf("the tenant's history begins at %s, when it was restored or replaced another", TimeText(from))
+	}
+	return d, err
+}
+
+func (r *clusterReader) pages(ctx context.Context, s vipkvpb.BackupSection) pages {
+	var resp *vipkvpb.ReadBackupResponse // the last answer, with the frames that are not yet returned
+	return func() (_ []*vipkvpb.Change, err error) {
+		for len(resp.GetFrames()) == 0 {
+			if resp != nil && len(resp.Cursor) == 0 {
+				return nil, io.EOF
+			}
+			resp, err = r.admin.ReadBackup(ctx, &vipkvpb.ReadBackupRequest{Tenant: r.tenant, To: uint64(r.at), Section: s,
+				Cursor: resp.GetCursor()})
+			if err != nil {
+				return nil, err
+			}
+		}
+		f := resp.Frames[0]
+		resp.Frames = resp.Frames[1:]
+		r.source.FramesRead.Add(1)
+		return clusterOpener{r.admin, resp.Keys}.rows(ctx, frame.Position{To: r.at, Section: s, Index: f.Index}, f.Sealed)
+	}
+}
