@@ -150,10 +150,12 @@ func TestIntegrationConsole(t *testing.T) {
 		{"latency", "td", "replicate"},
 		{"events", "td", "lost-after"},
 		{"settings", "td", "20m"},
+		{"backups", "td", "nightly"},
 		{"slow", "header", "Calls that took at least"},
 		{"keymap", ".labels span", "acme cart/*"},
 		{"overview", ".verdict", "All is well"},
 	}
+	c.admin("backup", "run", "--job", "nightly", "--to", "dir:"+t.TempDir())
 	if n := browsertest.Eval[int](b, `document.querySelectorAll("nav a").length`); n != len(pages) {
 		t.Fatalf("the console has %d pages, and the test %d", n, len(pages))
 	}

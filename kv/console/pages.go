@@ -56,6 +56,7 @@ func layouts() map[string]layout {
 		"latency":  {"Latency", "How long calls take inside the cluster, and in which phase.", figures, []part{s.latencyPart}},
 		"slow":     {"Slow operations", "The newest slow calls of all nodes.", nil, []part{s.slowPart}},
 		"events":   {"Events", "What has moved in the cluster, when and why.", nil, []part{s.eventsPart}},
+		"backups":  {"Backups", "To which moment each job can restore its tenants.", nil, []part{s.backupsPart}},
 		"settings": {"Settings", "The cluster's settings, and their last changes.", nil, []part{s.settingsPart}},
 	}
 }

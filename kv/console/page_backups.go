@@ -1,0 +1,32 @@
+package console
+
+import (
+	"cmp"
+	"context"
+	"strings"
+)
+
+func (s *source) backupsPart(ctx context.Context, _ query) []widget {
+	backups, err := fetch(ctx, &s.cache, "backups", every(figuresInterval, s.admin.ListBackups))
+	t := newTable("Job", "State", "Destination", "Tenants", "Restorable to", ">Age", "Last error")
+	for _, j := range backups.GetJobs() {
+		state, since := badge("idle", good), cell{}
+		switch {
+		case j.Error != "":
+			state = badge("failed", bad)
+		case j.Running != "":
+			state = badge("running", info)
+		case j.RestorableMs == 0:
+			state = badge("no run yet", warn)
+		case j.HoldMs == 0:
+			state = cell{Text: "hold expired", Style: "badge", Tone: warn, Sub: "the next run is a full one"}
+		}
+		if ms := max(0, backups.NowMs-j.RestorableMs); j.RestorableMs != 0 {
+			since = cell{Text: age(ms), Value: new(float64(ms))}
+		}
+		t.add(text(j.Name), state, keyCell(j.Destination), prose(cmp.Or(strings.Join(j.Tenants, ", "), "all")),
+			timeCell(j.RestorableMs), since, prose(j.Error))
+	}
+	return []widget{{Title: "Jobs", Note: "The age is how much a restore would lose now.", Error: failure(err), Table: t,
+		Empty: "This cluster has no backup. vipkv backup --help says how to make one."}}
+}
