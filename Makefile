@@ -212,6 +212,10 @@ bench-repair: ## measure the repair of REPAIR_MIB=2048 against a plain copy, and
 	go test ./chaos/proc -run TestRepairRate -count=1 -v -timeout=1h -repair-mib $(REPAIR_MIB)
 
 .PHONY: bench-monitor
+.PHONY: bench-backup
+bench-backup: ## measure puts during a backup, an incremental run, and 2 GiB against 200 MiB (ten minutes, 12 GiB of disk)
+	go test ./chaos/backups -run TestCost -count=1 -v -timeout=2h -small-mib=200 -large-mib=2048 $(BENCH)
+
 bench-monitor: ## measure what figures and phases add to a call, and what a poll of the figures costs
 	go test ./kv/monitor -run - -bench . -cpu 1
 

@@ -68,7 +68,7 @@ func newBackupRun(a *app) *cobra.Command {
 	f := c.Flags()
 	f.StringSliceVar(&cfg.Tenants, "tenant", nil, "back up only these tenants (default: all)")
 	f.DurationVar(&every, "every", 0, "repeat at this interval until interrupted, such as 1m")
-	f.BoolVar(&full, "full", false, "begin new chains, and do not continue the existing ones")
+	f.BoolVar(&full, "full", false, "store each tenant's whole state, which begins a new chain")
 	f.IntVar(&cfg.FullAfter, "full-after", 100, "the number of incremental runs after which a full one follows")
 	f.DurationVar(&cfg.Hold, "hold", 25*time.Hour, "how long the cluster keeps old versions for the next run")
 	f.StringVar(&cfg.Name, "job", "", "the job's name in status and metrics (default: from destination and tenants)")
@@ -124,12 +124,14 @@ func (a *app) runBackup(ctx context.Context, job *backup.Job, full bool) error {
 		return a.result(object{"job": job.Name(), "full": 0, "incremental": 0}, "there is no tenant to back up\n")
 	}
 	var fulls, rows, bytes uint64
+	tenants := map[uint64]bool{}
 	for _, part := range result.Manifest.Parts {
+		tenants[part.Domain] = true
 		if rows, bytes = rows+part.Rows, bytes+uint64(part.Bytes()); part.From == 0 {
 			fulls++
 		}
 	}
-	incrementals, took := uint64(len(result.Manifest.Parts))-fulls, time.Since(began)
+	incrementals, took := uint64(len(tenants))-fulls, time.Since(began)
 	return errors.Join(err, a.result(object{"job": job.Name(), "run": result.Manifest.ID(), "to": uint64(result.To),
 		"time": archive.Clock(result.To), "full": fulls, "incremental": incrementals, "rows": rows, "bytes": bytes,
 		"took_ms": took.Milliseconds(), "failed": failed}.withText("to"),

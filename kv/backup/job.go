@@ -83,7 +83,7 @@ type Result struct {
 	Failed   []error           // one for each tenant that was left out
 }
 
-// Run makes one run. With full, it continues no chain. If only some tenants fail, it stores the others, and returns both
+// Run makes one run. With full, it begins new chains. If only some tenants fail, it stores the others, and returns both
 // a manifest and an error.
 func (j *Job) Run(ctx context.Context, full bool) (Result, error) {
 	begun, err := j.begin(ctx)
@@ -170,7 +170,7 @@ func (r *run) store(ctx context.Context) error {
 	if err := g.Wait(); err != nil || len(r.parts) == 0 {
 		return err
 	}
-	slices.SortFunc(r.parts, func(a, b *archive.Part) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortStableFunc(r.parts, func(a, b *archive.Part) int { return cmp.Compare(a.ID, b.ID) })
 	m, committing, err := r.writer.Commit(ctx, r.parts)
 	if r.committing = committing; err == nil {
 		r.result.Manifest = m
@@ -192,9 +192,9 @@ func (r *run) tenants(ctx context.Context) (all []*vipkvpb.BackupTenant, err err
 	}
 }
 
-// backUp reads one tenant, and records its part or its failure. It returns only errors that end the run (I4).
+// backUp reads one tenant, and records its parts or its failure. It returns only errors that end the run (I4).
 func (r *run) backUp(ctx context.Context, t *vipkvpb.BackupTenant, tip archive.Tip) error {
-	part, err := r.copyTenant(ctx, t, tip)
+	parts, err := r.copyTenant(ctx, t, tip)
 	if _, ends := errors.AsType[destinationError](err); ends || ctx.Err() != nil {
 		return cmp.Or(err, ctx.Err())
 	}
@@ -202,7 +202,7 @@ func (r *run) backUp(ctx context.Context, t *vipkvpb.BackupTenant, tip archive.T
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err == nil {
-		r.parts = append(r.parts, part)
+		r.parts = append(r.parts, parts...)
 		return nil
 	}
 	r.result.Failed = append(r.result.Failed, fmt.Errorf("tenant %q: %w", t.Name, err))

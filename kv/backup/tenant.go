@@ -29,21 +29,28 @@ type destinationError struct{ error }
 
 func (e destinationError) Unwrap() error { return e.error }
 
-// copyTenant stores a tenant's frames and keys. It continues the tenant's chain if it can.
-func (r *run) copyTenant(ctx context.Context, t *vipkvpb.BackupTenant, tip archive.Tip) (*archive.Part, error) {
+// copyTenant stores a tenant's frames and keys. It continues the tenant's chain if it can. It does so also before it
+// begins a new chain, so that no moment lies between the two.
+func (r *run) copyTenant(ctx context.Context, t *vipkvpb.BackupTenant, tip archive.Tip) (parts []*archive.Part, err error) {
 	switch {
 	case t.Region != "" && t.Region != r.cfg.Region:
 		return nil, fmt.Errorf("its placement requires the region %s; if the destination lies there, give --region %[1]s", t.Region)
 	case tip.Forgotten:
 		return nil, fmt.Errorf("it was forgotten here; to store its keys again, delete the object forgotten/%016x", t.Domain)
 	}
-	if tip.Part != nil && !r.full && tip.Incrementals < r.cfg.FullAfter && tip.Part.To < r.result.To {
+	if tip.Part != nil && tip.Part.To < r.result.To {
 		part, err := r.copyPart(ctx, t, tip.Part)
-		if _, gone := errors.AsType[*rpcerr.BelowSafePointError](err); !gone { // I3
-			return part, err
+		if err == nil {
+			parts = append(parts, part)
+		} else if _, gone := errors.AsType[*rpcerr.BelowSafePointError](err); !gone { // I3
+			return nil, err
 		}
 	}
-	return r.copyPart(ctx, t, nil)
+	if len(parts) > 0 && !r.full && tip.Incrementals < r.cfg.FullAfter {
+		return parts, nil
+	}
+	part, err := r.copyPart(ctx, t, nil)
+	return append(parts, part), err
 }
 
 // copyPart stores the versions since the previous part, or the state if that is nil.

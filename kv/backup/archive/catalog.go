@@ -100,7 +100,7 @@ func (c *Catalog) link() {
 	tenants := map[uint64]*Tenant{}
 	for _, m := range c.Runs {
 		for _, p := range m.Parts {
-			if p.To < c.pruned[p.Domain] {
+			if p.before(c.pruned[p.Domain]) {
 				continue
 			}
 			t := tenants[p.Domain]

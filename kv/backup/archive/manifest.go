@@ -24,7 +24,7 @@ type Manifest struct {
 	Cluster string          `json:"cluster"`
 	To      proto.Timestamp `json:"to,string"`
 	Objects []int64         `json:"objects"` // the size of each data object
-	Parts   []*Part         `json:"tenants"`
+	Parts   []*Part         `json:"tenants"` // a tenant may have two: the end of a chain, and then the start of the next
 }
 
 // Part is one tenant's share of a run: the versions in (From, To], or the state at To if From is 0.
@@ -58,6 +58,11 @@ func (p *Part) Section(s vipkvpb.BackupSection) (refs []FrameRef) {
 		}
 	}
 	return refs
+}
+
+// before reports whether the part precedes the chains that begin at or after a timestamp.
+func (p *Part) before(first proto.Timestamp) bool {
+	return p.To < first || p.To == first && p.From != 0
 }
 
 // Bytes returns the size of the part's frames.

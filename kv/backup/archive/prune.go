@@ -33,7 +33,7 @@ type Pruned struct {
 }
 
 // Prune deletes the runs that no tenant needs. A tenant needs its newest chain that begins before the window and passes
-// verification, and all chains that end in the window or begin later. A tenant without such a chain needs all it has.
+// verification, and all chains that begin or end later. A tenant without such a chain needs all it has.
 func (a *Archive) Prune(ctx context.Context, o PruneOptions) (result Pruned, err error) {
 	c, err := a.Catalog(ctx)
 	if err != nil {
@@ -51,7 +51,7 @@ func (a *Archive) Prune(ctx context.Context, o PruneOptions) (result Pruned, err
 			floors[t.Domain] = max(floor, floors[t.Domain])
 		}
 	}
-	needed := func(p *Part) bool { return p.To >= floors[p.Domain] && !c.listing.has(forgottenName(p.Domain)) }
+	needed := func(p *Part) bool { return !p.before(floors[p.Domain]) && !c.listing.has(forgottenName(p.Domain)) }
 	for _, m := range c.Runs {
 		if !slices.ContainsFunc(m.Parts, needed) {
 			result.Runs = append(result.Runs, m.ID())
@@ -89,8 +89,10 @@ func neededFrom(ctx context.Context, v *Verifier, t *Tenant, cutoff proto.Timest
 			problems = append(problems, fmt.Errorf("tenant %q: %w", t.Name, found[0]))
 			continue
 		}
-		end := min(cutoff, t.Chains[i].Last())
-		return t.Chains[slices.IndexFunc(t.Chains, func(c Chain) bool { return c.Last() >= end })].First(), problems, nil
+		if longer := slices.IndexFunc(t.Chains[:i], func(c Chain) bool { return c.Last() > t.Chains[i].Last() }); longer >= 0 {
+			i = longer
+		}
+		return t.Chains[i].First(), problems, nil
 	}
 	return 0, problems, nil
 }

@@ -76,7 +76,7 @@ func (a *Archive) Tips(ctx context.Context, cluster string, domains []uint64, ol
 
 // follow takes each wanted chain one step back, if the run has its part.
 func follow(m *Manifest, wanted map[uint64]proto.Timestamp, tips map[uint64]Tip) {
-	for _, p := range m.Parts {
+	for _, p := range slices.Backward(m.Parts) {
 		to, ok := wanted[p.Domain]
 		if !ok || to != 0 && to != p.To {
 			continue

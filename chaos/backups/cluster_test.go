@@ -1,0 +1,107 @@
+package backups_test
+
+import (
+	"bytes"
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/vipkv/vipkv/chaos/proc"
+	"github.com/vipkv/vipkv/kv/client"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// second drops a call's first result.
+func second[T any](_ T, err error) error { return err }
+
+// cluster has the tenant acme, and runs commands with a credential of the role backup.
+type cluster struct {
+	*proc.Cluster
+	t      *testing.T
+	binary string
+	env    []string
+	admin  *client.Admin
+	acme   *client.Client
+}
+
+func newCluster(t *testing.T, nodes int, set ...string) *cluster {
+	c := &cluster{t: t, binary: filepath.Join(t.TempDir(), "vipkv")}
+	must(t, proc.Build(c.binary))
+	var err error
+	c.Cluster, err = proc.New(t.Context(), proc.Options{Binary: c.binary, Dir: t.TempDir(), Nodes: nodes, Set: set})
+	must(t, err)
+	t.Cleanup(func() { must(t, c.Close()) })
+	c.admin, err = c.Admin(t.Context())
+	must(t, err)
+	c.acme, err = c.Tenant(t.Context(), "acme")
+	must(t, err)
+	c.env = []string{"HOME=" + t.TempDir(), "VIPKV_ENDPOINTS=" + strings.Join(c.Endpoints(), ","), "VIPKV_CREDENTIAL=" + c.operator("backup")}
+	return c
+}
+
+func (c *cluster) operator(role string) string {
+	made, err := c.admin.CreateLimitedCredential(c.t.Context(), client.Owner{Admin: true}, "", client.CredentialLimits{Role: role})
+	must(c.t, err)
+	return made.Credential
+}
+
+func (c *cluster) command(args ...string) (*exec.Cmd, *bytes.Buffer) {
+	cmd, out := exec.CommandContext(c.t.Context(), c.binary, args...), new(bytes.Buffer)
+	cmd.Env, cmd.Stdout, cmd.Stderr = c.env, out, out
+	return cmd, out
+}
+
+// expect runs a command, which must end with the code and print the text.
+func (c *cluster) expect(code int, text string, args ...string) (output string, state *os.ProcessState) {
+	c.t.Helper()
+	cmd, out := c.command(args...)
+	err := cmd.Run()
+	if cmd.ProcessState.ExitCode() != code || !strings.Contains(out.String(), text) {
+		c.t.Fatalf("vipkv %v: %v, want code %d and %q:\n%s", args, err, code, text, out)
+	}
+	return out.String(), cmd.ProcessState
+}
+
+// summary is the result of a run.
+type summary struct {
+	Job, Run          string
+	Full, Incremental int
+	Rows, Bytes       int64
+	TookMs            int64 `json:"took_ms"`
+	state             *os.ProcessState
+}
+
+func (c *cluster) backUp(to string, args ...string) (s summary) {
+	c.t.Helper()
+	out, state := c.expect(0, "{", append([]string{"backup", "run", "--json", "--to", to}, args...)...)
+	must(c.t, json.Unmarshal([]byte(out[strings.Index(out, "{"):]), &s))
+	s.state = state
+	return s
+}
+
+// fill writes random values to every step-th of the keys from first up to end.
+func (c *cluster) fill(first, end, step, valueBytes int) {
+	var g errgroup.Group
+	g.SetLimit(min(128, 1+4<<20/valueBytes))
+	for i := first; i < end; i += step {
+		g.Go(func() error {
+			value := make([]byte, valueBytes)
+			_, _ = rand.Read(value) // never fails
+			return second(c.acme.Put(c.t.Context(), fmt.Appendf(nil, "fill/%09d", i), value, client.PutOptions{}))
+		})
+	}
+	must(c.t, g.Wait())
+}
