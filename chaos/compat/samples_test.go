@@ -62,6 +62,9 @@ func openSample(t *testing.T, archive string) {
 		if c.Format >= version.Restores {
 			checkLoaded(t, admin, c.client)
 		}
+		if c.Format >= version.Backups {
+			checkBackupJob(t, admin)
+		}
 		if c.Metered {
 			checkQuotas(t, admin)
 		}

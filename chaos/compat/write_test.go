@@ -81,6 +81,9 @@ func TestWriteSample(t *testing.T) {
 	if format >= version.Restores {
 		addLoaded(t, admin)
 	}
+	if format >= version.Backups {
+		addBackupJob(t, admin)
+	}
 	if sample.Metered = format >= version.Quotas; sample.Metered {
 		addQuotas(t, admin)
 	}
