@@ -10,7 +10,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/rpcerr"
@@ -20,12 +19,16 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
+// Frames decrypts the frames of backups.
+type Frames interface {
+	OpenFrame(ctx context.Context, req *vipkvpb.OpenFrameRequest) (*vipkvpb.OpenFrameResponse, error)
+}
+
 // Restores serves vipkv.v1.Restore.
 type Restores struct {
 	vipkvpb.UnimplementedRestoreServer
-	Admin *Admin
-	// Keys unwraps the keys of backups.
-	Keys encryption.KeyService
+	Admin  *Admin
+	Frames Frames
 	// Now returns a fresh timestamp.
 	Now func(context.Context) (proto.Timestamp, error)
 }
@@ -83,6 +86,11 @@ func (r *Restores) Load(ctx context.Context, req *vipkvpb.LoadRequest) (*vipkvpb
 		}
 	}
 	return total, nil
+}
+
+// OpenFrame implements vipkvpb.RestoreServer.
+func (r *Restores) OpenFrame(ctx context.Context, req *vipkvpb.OpenFrameRequest) (*vipkvpb.OpenFrameResponse, error) {
+	return r.Frames.OpenFrame(ctx, req)
 }
 
 // FinishRestore implements vipkvpb.RestoreServer.

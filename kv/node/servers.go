@@ -14,6 +14,7 @@ import (
 
 	"github.com/vipkv/vipkv/kv/audit"
 	"github.com/vipkv/vipkv/kv/gateway"
+	"github.com/vipkv/vipkv/kv/restore/unseal"
 	"github.com/vipkv/vipkv/proto/pipe"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -70,7 +71,8 @@ func (n *Node) servers() (clientServer, peerServer *grpc.Server, healthServer *h
 	vipkvpb.RegisterMonitorServer(n.services, n.monitor.server)
 	vipkvpb.RegisterAdminServer(n.services, n.admin)
 	vipkvpb.RegisterAuditServer(n.services, &audit.Service{Log: n.audit, Streams: n.internal})
-	vipkvpb.RegisterRestoreServer(n.services, &gateway.Restores{Admin: n.admin, Keys: n.keyServices, Now: n.member.Commits().Begin})
+	vipkvpb.RegisterRestoreServer(n.services, &gateway.Restores{Admin: n.admin, Frames: unseal.Opener{Keys: n.keyServices},
+		Now: n.member.Commits().Begin})
 	healthServer = health.NewServer()
 	for _, service := range []string{"", vipkvpb.KV_ServiceDesc.ServiceName, vipkvpb.Streams_ServiceDesc.ServiceName,
 		vipkvpb.Watch_ServiceDesc.ServiceName, vipkvpb.Admin_ServiceDesc.ServiceName} {

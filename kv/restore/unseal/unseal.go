@@ -1,4 +1,5 @@
-package gateway
+// Package unseal opens the frames of backups on a node, for restores and clones that have no keyfile.
+package unseal
 
 import (
 	"context"
@@ -19,13 +20,16 @@ import (
 // wrappedKeysBytesMax bounds OpenFrameRequest.keys.
 const wrappedKeysBytesMax = 256 << 10
 
-// OpenFrame implements vipkvpb.RestoreServer. It unwraps the keys in each call, so that a shred ends the access.
-func (r *Restores) OpenFrame(ctx context.Context, req *vipkvpb.OpenFrameRequest) (*vipkvpb.OpenFrameResponse, error) {
+// Opener opens frames with a node's key services.
+type Opener struct{ Keys encryption.KeyService }
+
+// OpenFrame carries out Restore.OpenFrame. It unwraps the keys in each call, so that a shred ends the access.
+func (o Opener) OpenFrame(ctx context.Context, req *vipkvpb.OpenFrameRequest) (*vipkvpb.OpenFrameResponse, error) {
 	keys := new(internalpb.TenantKeys)
 	if len(req.Keys) > wrappedKeysBytesMax || gproto.Unmarshal(req.Keys, keys) != nil || len(keys.Deks) == 0 || req.Frame == nil {
 		return nil, rpcerr.Invalid("keys", "a frame and its tenant's wrapped keys are required")
 	}
-	d, err := encryption.Unlock(ctx, r.Keys, keys, encryption.Options{})
+	d, err := encryption.Unlock(ctx, o.Keys, keys, encryption.Options{})
 	if err != nil {
 		return nil, unlockError(keys, err)
 	}
