@@ -92,6 +92,13 @@ func TestRules(t *testing.T) {
 	for _, m := range strings.Fields("GetAuditManifest ReadAudit ReadAuditFile CheckAudit") {
 		want["/vipkv.v1.Audit/"+m] = Rule{roles: RoleAdmin}
 	}
+	want["/vipkv.v1.Backup/ListBackups"] = Rule{roles: RoleAdmin}
+	for _, m := range strings.Fields("ListBackupTenants ReadBackup") {
+		want["/vipkv.v1.Backup/"+m] = Rule{notViewers: true, roles: RoleAdmin | RoleBackup}
+	}
+	for _, m := range strings.Fields("BeginBackup RenewBackup FinishBackup ReleaseBackup") {
+		want["/vipkv.v1.Backup/"+m] = Rule{Writes: true, Manages: true, notViewers: true, roles: RoleAdmin | RoleBackup}
+	}
 	markForAudit(want)
 	want["/vipkv.v1.Pipe/Connect"] = Rule{Writes: true, OpensPipe: true, roles: RoleTenant | RoleAdmin}
 	want["/vipkv.v1.Pipe/Share"] = Rule{Writes: true, OpensPipe: true, SharesPipe: true, roles: RoleTenant | RoleAdmin}

@@ -195,6 +195,9 @@ func TestReadOnlyOperators(t *testing.T) {
 		}
 		for method, rule := range Rules() {
 			want := rule.Check(admin, method) == nil && !rule.Manages
+			if rule.notViewers {
+				want = role == RoleBackup
+			}
 			if err := rule.Check(principal(t, 0, role), method); (err == nil) != want {
 				t.Errorf("%s calls %s: %v", role, method, err)
 			}

@@ -76,6 +76,7 @@ func backupJobMethods() []string {
 
 // Check returns a *DeniedError unless the principal may call the method that r describes. The parameter method is used
 // only in the error. Viewers and backup jobs may call the methods of administrators that do not write, and open pipes.
+// Backup jobs, but not viewers, may also call backupJobMethods.
 func (r Rule) Check(p Principal, method string) error {
 	reason := ""
 	switch {
