@@ -89,3 +89,10 @@ func TestARowOfTheMapMeansTheSameKeysAtAllTimes(t *testing.T) {
 		t.Errorf("map: %+v", h)
 	}
 }
+
+func TestTheFirstPageWarnsOfBackups(t *testing.T) {
+	views := backupWarnings([]*vipkvpb.BackupJob{{Name: "fine", HoldMs: 1}, {Name: "a", HoldMs: 1, Error: "disk full"}, {Name: "b"}})
+	if len(views) != 2 || views[0].Reason != "disk full" || !strings.Contains(views[1].Text, "backup b has not run") {
+		t.Errorf("warnings: %+v", views)
+	}
+}

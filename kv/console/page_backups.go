@@ -3,11 +3,30 @@ package console
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"strings"
+
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
+// backupWarnings returns the jobs that need attention, for the first page.
+func backupWarnings(jobs []*vipkvpb.BackupJob) (views []problemView) {
+	for _, j := range jobs {
+		switch {
+		case j.Error != "":
+			views = append(views, problemView{Tone: info, Text: fmt.Sprintf("the last run of backup %s has failed", j.Name),
+				Reason: j.Error, Remedy: "Mend the cause, and run the job again.", Command: "vipkv backup run --help"})
+		case j.HoldMs == 0:
+			views = append(views, problemView{Tone: info, Text: fmt.Sprintf("backup %s has not run within its hold", j.Name),
+				Reason: "The cluster no longer keeps old versions for it, so its next run is a full one.",
+				Remedy: "Run the job again. If it has ended, release it.", Command: "vipkv backup release --help"})
+		}
+	}
+	return views
+}
+
 func (s *source) backupsPart(ctx context.Context, _ query) []widget {
-	backups, err := fetch(ctx, &s.cache, "backups", every(figuresInterval, s.admin.ListBackups))
+	backups, err := s.backups(ctx)
 	t := newTable("Job", "State", "Destination", "Tenants", "Restorable to", ">Age", "Last error")
 	for _, j := range backups.GetJobs() {
 		state, since := badge("idle", good), cell{}

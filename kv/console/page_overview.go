@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
@@ -11,8 +12,12 @@ import (
 const briefRows = 6
 
 func (s *source) verdictPart(ctx context.Context, _ query) []widget {
-	h := s.health(ctx)
-	return []widget{{Title: "Health", Verdict: new(h.verdict()), Problems: s.problemViews(h)}}
+	var h health
+	var backups *vipkvpb.ListBackupsResponse
+	wait.All(wait.Real{}, func() { h = s.health(ctx) },
+		func() { backups, _ = s.backups(ctx) }) // the page of the backups shows the error
+	return []widget{{Title: "Health", Verdict: new(h.verdict()),
+		Problems: append(s.problemViews(h), backupWarnings(backups.GetJobs())...)}}
 }
 
 func (s *source) tilesPart(ctx context.Context, q query) []widget {
@@ -47,7 +52,7 @@ func (s *source) tilesPart(ctx context.Context, q query) []widget {
 		}
 		stored.Value, stored.Sub = size(float64(used)), size(float64(free))+" free"
 	}
-	if f.err == nil {
+	if f.err == nil && h.err == nil {
 		failing := f.series("errors", 0).latest()
 		if calls.Value, calls.Sub = amount(f.series("calls", 0).latest()), "no errors"; failing > 0 {
 			calls.Sub, calls.Tone = amount(failing)+" fail", bad

@@ -71,6 +71,10 @@ func (s *source) pools(ctx context.Context) ([]*vipkvpb.PoolCapacity, error) {
 	return fetch(ctx, &s.cache, "pools", every(figuresInterval, s.admin.Capacity))
 }
 
+func (s *source) backups(ctx context.Context) (*vipkvpb.ListBackupsResponse, error) {
+	return fetch(ctx, &s.cache, "backups", every(figuresInterval, s.admin.ListBackups))
+}
+
 func (s *source) settings(ctx context.Context) (*vipkvpb.Settings, error) {
 	return fetch(ctx, &s.cache, "settings", every(figuresInterval, s.admin.ListSettings))
 }
