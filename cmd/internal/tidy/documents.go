@@ -78,7 +78,7 @@ func (t *Tree) exists(name string) bool {
 			return true
 		}
 	}
-	return false
+	return slices.Contains(t.binaries, name)
 }
 
 // directDeps returns the modules that a go.mod requires directly.

@@ -43,6 +43,7 @@ type Tree struct {
 	fset        *token.FileSet
 	sources     []*source
 	texts       map[string][]byte // the content of all text files, by path
+	binaries    []string          // the paths of all other files
 	parseErrors []Offence         // files that do not parse
 }
 
@@ -89,6 +90,8 @@ func (t *Tree) add(name string, text []byte) {
 	// Like git, treat a file as binary if its first 8000 bytes contain a zero byte.
 	if !bytes.Contains(text[:min(len(text), 8000)], []byte{0}) {
 		t.texts[name] = text
+	} else {
+		t.binaries = append(t.binaries, name)
 	}
 	if !strings.HasSuffix(name, ".go") {
 		return
