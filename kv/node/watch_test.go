@@ -155,23 +155,6 @@ func TestWatchKeysThroughSplitsAndRestarts(t *testing.T) {
 	}
 }
 
-// A loop that has seen only unwatched changes reads names alone. The next watched change must still have its value.
-func TestWatchAmongUnwatchedChanges(t *testing.T) {
-	c := newCluster(t, 1)
-	acme := c.tenant("acme")
-	first := startFeed(t, acme, client.KeyPrefix([]byte("u/a")), client.WatchOptions{})
-	last := startFeed(t, acme, client.KeyPrefix([]byte("u/z")), client.WatchOptions{})
-	for round := range 2 {
-		for end := time.Now().Add(200 * time.Millisecond); time.Now().Before(end); {
-			c.set(acme, "u/m", "x")
-		}
-		c.set(acme, "u/a", fmt.Sprint("a", round))
-		c.set(acme, "u/z", fmt.Sprint("z", round))
-		first.expect(fmt.Sprint("put u/a a", round))
-		last.expect(fmt.Sprint("put u/z z", round))
-	}
-}
-
 func TestWatchStreams(t *testing.T) {
 	c := newCluster(t, 1)
 	acme, ctx, room := c.tenant("acme"), t.Context(), client.Stream("room")

@@ -21,8 +21,6 @@ const (
 	idlePause     = 10 * time.Millisecond
 	gatherPause   = 2 * time.Millisecond
 	gatherChanges = 16
-	// After peekAfter rounds in a row that no watch wanted, a loop reads only names, until one is wanted.
-	peekAfter = 4
 	// pageBytes is the size of the pages that loops and parts read.
 	pageBytes = 256 << 10
 )
@@ -53,7 +51,6 @@ type loop struct {
 	parts    []*part
 	cursor   cursor
 	previous cursor // before the newest page
-	unwanted int    // pages in a row with changes of which no part wanted one
 	// tail, if set, is where the last range of the loop's only stream begins. Rounds wait there, where records are
 	// appended, so an edit of an older record may take idleWait to arrive.
 	tail string
@@ -164,7 +161,7 @@ func (l *loop) run(ctx context.Context) {
 		round, cancel := h.cfg.Wait.WithTimeout(ctx, 2*roundTimeout+idleWait)
 		discarded := false // guarded by f.mu
 		l.interrupt = func() { discarded = true; cancel() }
-		q.target, q.keysOnly = target{f.ofStreams, l.reads}, l.unwanted >= peekAfter
+		q.target = target{f.ofStreams, l.reads}
 		at, tail := l.cursor, l.tail
 		f.mu.Unlock()
 
@@ -178,8 +175,6 @@ func (l *loop) run(ctx context.Context) {
 			for len(l.parts) > 0 {
 				l.parts[0].detach(l.cursor)
 			}
-		case q.keysOnly && l.watches(p.changes): // the page is read again, with its values
-			l.unwanted = 0
 		default:
 			pause = l.advance(p)
 		}
@@ -216,11 +211,6 @@ func (l *loop) advance(p page) (pause time.Duration) {
 		l.tail = ""
 	}
 	wanted := l.publish(p)
-	if wanted {
-		l.unwanted = 0
-	} else if len(p.changes) > 0 {
-		l.unwanted++
-	}
 	if p.rangeEnded && p.next.key != "" && len(l.parts) > 0 {
 		border, inside := mvcc.NameAt([]byte(p.next.key))
 		if inside {
@@ -237,14 +227,6 @@ func (l *loop) advance(p page) (pause time.Duration) {
 		return gatherPause
 	}
 	return 0
-}
-
-// watches reports whether the name of any of the changes is watched.
-func (l *loop) watches(changes []*vipkvpb.Change) (found bool) {
-	for i := 0; i < len(changes) && !found; i++ {
-		l.feed.watchers.each(changes[i].Key, func(*watcher) { found = true })
-	}
-	return found
 }
 
 // publish passes the changes of a page to the parts that want them, and reports whether there are any.
