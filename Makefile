@@ -48,6 +48,9 @@ build: ## build bin/vipkv
 dist: ## build archives, .deb packages and checksums into bin/dist (PLATFORMS=linux/amd64: only this one)
 	./tools/dist.sh $(PLATFORMS)
 
+image: ## build the container image vipkv:latest with podman or docker (IMAGE=NAME:TAG)
+	./tools/image.sh $(IMAGE)
+
 run: build ## start a three-node cluster on this machine (DATA=./.vipkv, NODES=3); Ctrl-C stops it
 	bin/vipkv demo --nodes $(NODES) --data $(DATA)
 
@@ -269,6 +272,9 @@ proto-check: ## check that the generated code matches the .proto files
 upgrade: ## upgrade three nodes of the first release to this build, under load (needs the git history)
 	go test ./chaos/upgrade -count=1 -v -timeout=20m
 
+test-deploy: ## check the image, compose file, manifests and units in deploy/ (docs/deploy.md lists the programs that it needs)
+	go test -tags deploy ./cmd/internal/deploy -count=1 -v -timeout=20m
+
 api-check: ## check that Go programs written for the first release still compile (needs the git history)
 	./tools/api-check.sh
 
@@ -285,4 +291,4 @@ clean: ## remove bin/ and cached test results (the data in DATA stays)
 .PHONY: help bench-watch build dist run test test-quick test-all test-integration unit long race race-heavy sim mutants mutants-full nullcipher no-faults processes machines chaos chaos-short chaos-hour \
 	failover neighbour way costs cpu chaos-smoke bubble bubble-day soak soak-short sales-day accept bench bench-all bench-contention bench-growth bench-saturated \
 	bench-others bench-large bench-restart build-bench load fuzz-short lint proto proto-check govulncheck clean \
-	upgrade api-check sample density
+	image test-deploy upgrade api-check sample density

@@ -32,7 +32,7 @@ build "$work/host"
 "$work/host" completion fish >"$work/files/completions/vipkv.fish"
 cp -R LICENSE README.md docs "$work/files"
 cp deploy/vipkv.service deploy/vipkv.yaml "$work/files/deploy"
-cp -R deploy/prometheus deploy/grafana "$work/files/deploy"
+cp -R deploy/prometheus deploy/grafana deploy/kubernetes deploy/vipkv-backup.* "$work/files/deploy"
 chmod -R u=rwX,go=rX "$work/files"
 
 for platform; do
@@ -49,7 +49,7 @@ for platform; do
 	cp -R deploy/deb "$work/$name"
 	(
 		cd "$work/$name"
-		sed 's#/usr/local/#/usr/#g' deploy/vipkv.service >deb/vipkv.service
+		for unit in vipkv.service vipkv-backup.service; do sed 's#/usr/local/#/usr/#g' "deploy/$unit" >"deb/$unit"; done
 		find . -exec touch -d "@$SOURCE_DATE_EPOCH" {} +
 		VERSION=$version ARCH=$arch MAINTAINER=${MAINTAINER:-The VIPKV authors} \
 			"$work/nfpm" package --config deb/nfpm.yaml --target "$work/out/vipkv_${version}_$arch.deb" >/dev/null

@@ -14,7 +14,7 @@ import (
 
 func newCluster(a *app) *cobra.Command {
 	return newGroup("cluster", "Create a cluster, and manage its clock, keys and credentials",
-		newClusterInit(a), newClusterCA(a), newClusterRestore(a), newClusterRecover(a),
+		newClusterInit(a), newClusterForm(a), newClusterCA(a), newClusterRestore(a), newClusterRecover(a),
 		newCorrectClock(a), newCredentials(a, true),
 		newRootKey(a), newAuthority(a))
 }

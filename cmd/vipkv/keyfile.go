@@ -15,13 +15,20 @@ func newKeyfile(a *app) *cobra.Command {
 }
 
 func newKeyfileCreate(a *app) *cobra.Command {
-	return &cobra.Command{
+	var ifMissing bool
+	c := &cobra.Command{
 		Use: "create FILE", Short: "Create a keyfile with a new root key", Args: argsBetween(1, 1),
 		Long: "Creates a file (mode 0600) with a new root key. Each node of a cluster needs a copy of\n" +
 			"the same file, outside of its data directory. Keep another copy in a safe place: without\n" +
 			"the keyfile, the stored data cannot be read.",
 		RunE: func(_ *cobra.Command, args []string) error {
 			err := encryption.CreateKeyfile(args[0])
+			if errors.Is(err, os.ErrExist) && ifMissing {
+				if _, err := encryption.LoadKeyfile(args[0]); err != nil {
+					return err
+				}
+				return a.result(object{"keyfile": args[0]}, "%s exists, and is unchanged\n", args[0])
+			}
 			if errors.Is(err, os.ErrExist) {
 				return &cliError{exitConflict, "choose another name; a keyfile is never replaced", err}
 			}
@@ -31,6 +38,8 @@ func newKeyfileCreate(a *app) *cobra.Command {
 			return a.result(object{"keyfile": args[0]}, "made %s; keep a copy in a safe place\n", args[0])
 		},
 	}
+	c.Flags().BoolVar(&ifMissing, "if-missing", false, "succeed without a change if FILE is a keyfile already")
+	return c
 }
 
 func newKeyfileShow(a *app) *cobra.Command {

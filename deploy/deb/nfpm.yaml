@@ -20,6 +20,8 @@ scripts:
 contents:
   - {src: vipkv, dst: /usr/bin/vipkv, file_info: {mode: 0755}}
   - {src: deb/vipkv.service, dst: /usr/lib/systemd/system/vipkv.service}
+  - {src: deb/vipkv-backup.service, dst: /usr/lib/systemd/system/vipkv-backup.service}
+  - {src: deploy/vipkv-backup.timer, dst: /usr/lib/systemd/system/vipkv-backup.timer}
   - {src: deploy/vipkv.yaml, dst: /etc/vipkv/vipkv.yaml, type: config|noreplace}
   - {src: completions/vipkv.bash, dst: /usr/share/bash-completion/completions/vipkv}
   - {src: completions/_vipkv, dst: /usr/share/zsh/vendor-completions/_vipkv}
