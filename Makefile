@@ -78,6 +78,7 @@ test-all: lint test-quick ## the tests that make test leaves out (about an hour;
 	@$(STAGE) "random steps" go test -tags assertions ./raftstore/replica -run 'TestRandomSteps$$' -from=121 -seeds=600
 	@$(STAGE) "processes, sim, mutants" ./tools/beside.sh "$(MAKE) sim mutants" "$(MAKE) processes"
 	@$(STAGE) machines $(MAKE) machines
+	@$(STAGE) migration $(MAKE) migration
 	@$(STAGE) bubble $(MAKE) bubble
 	@$(STAGE) chaos-short $(MAKE) chaos-short
 	@$(STAGE) soak-short $(MAKE) soak-short
@@ -275,6 +276,9 @@ upgrade: ## upgrade three nodes of the first release to this build, under load (
 test-deploy: ## check the image, compose file, manifests and units in deploy/ (docs/deploy.md lists the programs that it needs)
 	go test -tags deploy ./cmd/internal/deploy -count=1 -v -timeout=20m
 
+migration: ## migrate three nodes of commit bea3461 to this build (needs the git history)
+	go test ./chaos/upgrade -run TestMigration -count=1 -v -timeout=20m -migration
+
 api-check: ## check that Go programs written for the first release still compile (needs the git history)
 	./tools/api-check.sh
 
@@ -291,4 +295,4 @@ clean: ## remove bin/ and cached test results (the data in DATA stays)
 .PHONY: help bench-watch build dist run test test-quick test-all test-integration unit long race race-heavy sim mutants mutants-full nullcipher no-faults processes machines chaos chaos-short chaos-hour \
 	failover neighbour way costs cpu chaos-smoke bubble bubble-day soak soak-short sales-day accept bench bench-all bench-contention bench-growth bench-saturated \
 	bench-others bench-large bench-restart build-bench load fuzz-short lint proto proto-check govulncheck clean \
-	image test-deploy upgrade api-check sample density
+	image test-deploy migration upgrade api-check sample density

@@ -170,7 +170,7 @@ func TestADirectoryFromBeforeTheReleaseIsRefusedUnchanged(t *testing.T) {
 		cmd.Dir, cmd.Env = dir, append(os.Environ(), beVipkv+"=1")
 		out, _ := cmd.CombinedOutput() // the exit code is checked
 		if code := cmd.ProcessState.ExitCode(); code != exitDirectory ||
-			!strings.Contains(string(out), "from before the first release") {
+			!strings.Contains(string(out), "from before the first release") || !strings.Contains(string(out), "vipkv migrate") {
 			t.Errorf("%v: exit %d, %s", args, code, out)
 		}
 		if after := checksums(t, dir); !maps.Equal(before, after) {

@@ -207,8 +207,8 @@ func explainLocal(err error) (code int, hint string, ok bool) {
 	case errors.Is(err, node.ErrOldCopy):
 		return exitDirectory, "vipkv cluster restore makes a new cluster from copies", true
 	case errors.Is(err, node.ErrPrerelease):
-		return exitDirectory, "the directory is unchanged: run the version that wrote it, " +
-			"and copy the data to a new cluster", true
+		return exitDirectory, "the directory is unchanged: create a new cluster, " +
+			"and load the data into it with vipkv migrate", true
 	case errors.Is(err, engine.ErrNewerFormat):
 		return exitDirectory, "use the version of vipkv that wrote the directory, or a newer one", true
 	case errors.Is(err, engine.ErrCorrupt), errors.As(err, &integrity):

@@ -30,10 +30,13 @@ tenant.
 
 If the import was interrupted, run it again. Message n of a conversation is record n of its
 stream: the command compares the messages that the stream has, and appends the rest. For a file
-that continues the conversations, such as the next day's export, give --continue.`
+that continues the conversations, such as the next day's export, give --continue.
+
+With --format export, the file is one that vipkv export has written. It is loaded into the new
+tenant that --as names, which serves only once it is complete.`
 
 // importFlags are the flags of vipkv import that are not fields of importer.Config.
-type importFlags struct{ file, credentials, extra, zone string }
+type importFlags struct{ file, credentials, extra, zone, format, as string }
 
 func newImport(a *app) *cobra.Command {
 	var flags importFlags
@@ -48,6 +51,9 @@ func newImport(a *app) *cobra.Command {
 			if !c.Flags().Changed("timeout") {
 				a.timeout = time.Minute // a bulk load must survive an election or the restart of a node
 			}
+			if flags.format == "export" {
+				return a.importExport(c, flags, cfg.DryRun)
+			}
 			return a.runImport(c.Context(), flags, cfg)
 		},
 	}
@@ -55,6 +61,8 @@ func newImport(a *app) *cobra.Command {
 	f.StringVar(&flags.file, "file", "", "the file to import, or - for standard input")
 	f.StringVar(&flags.credentials, "credentials", "",
 		"file for the tenants' credentials (JSON, created with mode 0600)")
+	f.StringVar(&flags.format, "format", "messages", "what the file has: messages, or an export")
+	f.StringVar(&flags.as, "as", "", "with --format export: the name of the new tenant")
 	f.BoolVar(&cfg.DryRun, "dry-run", false, "check the file and say what an import would do, without writing")
 	f.BoolVar(&cfg.Continue, "continue", false, "append the messages whose client ids the streams do not have")
 	f.BoolVar(&cfg.AssumeImported, "assume-imported", false,
@@ -72,6 +80,12 @@ func newImport(a *app) *cobra.Command {
 func (f importFlags) apply(cfg *importer.Config) (err error) {
 	if f.file == "" {
 		return usagef("vipkv import --help describes the file", "--file is missing")
+	}
+	if f.format != "messages" && f.format != "export" {
+		return usagef("messages or export; JSON and CSV are told apart by the content", "--format: unknown choice %q", f.format)
+	}
+	if f.as != "" && f.format != "export" {
+		return usagef("", "--as needs --format export")
 	}
 	if cfg.Batch < 1 || cfg.Batch > 10_000 || cfg.Parallel < 1 || cfg.Parallel > 1024 {
 		return usagef("", "--batch must be 1 to 10000, --parallel 1 to 1024")

@@ -95,7 +95,8 @@ func newRoot(a *app) *cobra.Command {
 		"disable TLS, on loopback only; both nodes and clients need this flag (clients: env VIPKV_PLAINTEXT)")
 	root.AddCommand(
 		newKV(a), newTxn(a), newStream(a), newWatch(a), newTenant(a), newNode(a), newRange(a), newOperator(a), withWatch(a, newStatus(a)),
-		newEvents(a), newImport(a), newBackup(a), newBench(a), newKeyfile(a), newVersion(a), newStart(a), newCluster(a),
+		newEvents(a), newImport(a), newExport(a), newMigrate(a),
+		newBackup(a), newBench(a), newKeyfile(a), newVersion(a), newStart(a), newCluster(a),
 		newDemo(a), newChaos(a), newDebug(a), newCapacity(a), newUpgrade(a), newConfig(a),
 		newToken(a), newExitCodes(),
 		newRestore(a),

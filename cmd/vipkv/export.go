@@ -1,0 +1,161 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/kv/export"
+	"github.com/vipkv/vipkv/kv/importer"
+)
+
+const exportHelp = `Writes all keys and streams of the credential's tenant as lines of JSON,
+unencrypted. The keys are those of one moment. Each stream is written as it is when the export
+comes to it. vipkv import --format export loads the file into a new tenant.`
+
+func newExport(a *app) *cobra.Command {
+	var file string
+	c := &cobra.Command{
+		Use: "export [--file F]", Short: "Write a tenant's keys and streams as lines of JSON", Long: exportHelp,
+		Example: "  vipkv export --file acme.ndjson\n  vipkv export | gzip >acme.ndjson.gz", Args: argsBetween(0, 0),
+		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
+			if file == "-" {
+				_, err := export.Tenant(c.Context(), cl, a.out)
+				return err
+			}
+			counts, err := a.exportToFile(c.Context(), cl, file)
+			if err != nil {
+				return err
+			}
+			return a.result(counts, "wrote %s: %s\n", file, countsText(counts))
+		}),
+	}
+	c.Flags().StringVar(&file, "file", "-", "a new file (mode 0600), or - for standard output")
+	return c
+}
+
+// exportToFile gives the file its name only when it is complete.
+func (a *app) exportToFile(ctx context.Context, cl *client.Client, file string) (counts export.Counts, err error) {
+	if _, err := os.Lstat(file); err == nil {
+		return counts, failf(exitConflict, "choose another name, or remove it", "%s exists", file)
+	}
+	f, err := os.CreateTemp(filepath.Dir(file), filepath.Base(file)+".*.partial")
+	if err != nil {
+		return counts, err
+	}
+	defer os.Remove(f.Name())
+	defer a.showProgress("")
+	if counts, err = export.Tenant(ctx, cl, io.MultiWriter(f, &byteProgress{a: a})); err == nil {
+		err = f.Sync()
+	}
+	if err = errors.Join(err, f.Close()); err != nil {
+		return counts, err
+	}
+	return counts, os.Rename(f.Name(), file)
+}
+
+// byteProgress shows how many bytes were written to it.
+type byteProgress struct {
+	a     *app
+	bytes uint64
+	shown time.Time
+}
+
+func (p *byteProgress) Write(b []byte) (int, error) {
+	if p.bytes += uint64(len(b)); time.Since(p.shown) > 200*time.Millisecond {
+		p.shown = time.Now()
+		p.a.showProgress(size(p.bytes))
+	}
+	return len(b), nil
+}
+
+func countsText(c export.Counts) string {
+	return fmt.Sprintf("keys: %d, streams: %d, records: %d", c.Keys, c.Streams, c.Records)
+}
+
+// importExport runs vipkv import --format export.
+func (a *app) importExport(c *cobra.Command, flags importFlags, dryRun bool) error {
+	for _, name := range []string{"continue", "assume-imported", "extra", "time-zone", "batch", "parallel"} {
+		if c.Flags().Changed(name) {
+			return usagef("", "--%s does not apply to --format export", name)
+		}
+	}
+	if flags.as == "" && !dryRun {
+		return usagef("--as NAME names the new tenant", "--as is missing")
+	}
+	in := a.in
+	if flags.file != "-" {
+		f, err := os.Open(flags.file)
+		if err != nil {
+			return err
+		}
+		defer f.Close()
+		in = f
+	}
+	r, err := export.NewReader(io.TeeReader(in, &byteProgress{a: a}))
+	if err == nil && !dryRun {
+		return a.loadExport(c.Context(), r, flags)
+	}
+	var counts export.Counts
+	if err == nil {
+		counts, err = r.Copy(nil)
+	}
+	if a.showProgress(""); err != nil {
+		return fmt.Errorf("%s: %w", inputName(flags.file), err)
+	}
+	return a.result(counts, "dry run: nothing was written\n%s\n", countsText(counts))
+}
+
+func (a *app) loadExport(ctx context.Context, r *export.Reader, flags importFlags) error {
+	creds, err := loadCredentials(flags.credentials)
+	if err != nil {
+		return err
+	}
+	cl, err := a.open(ctx)
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	counts, before, err := r.Import(ctx, cl.Admin(), flags.as)
+	if a.showProgress(""); errors.Is(err, export.ErrMalformed) {
+		return failf(exitOther, "import the complete file to finish the tenant, or remove it: vipkv tenant delete "+flags.as,
+			"%s: %w", inputName(flags.file), err)
+	}
+	if err != nil {
+		return fmt.Errorf("import %s as tenant %s: %w", inputName(flags.file), flags.as, err)
+	}
+	if flags.credentials == "" && !a.json {
+		a.note("vipkv tenant credential create " + flags.as + " makes a credential for it")
+	}
+	if flags.credentials != "" {
+		if err := saveCredential(ctx, cl, creds, flags.as, before); err != nil {
+			return err
+		}
+	}
+	verb := "imported"
+	if before {
+		verb = "was imported before"
+	}
+	return a.result(object{"tenant": flags.as, "keys": counts.Keys, "streams": counts.Streams, "records": counts.Records,
+		"imported_before": before}, "tenant %s %s; %s\n", flags.as, verb, countsText(counts))
+}
+
+// saveCredential saves a new credential of a loaded tenant. If the tenant was complete before, a saved one stays.
+func saveCredential(ctx context.Context, cl *client.Client, creds *credentials, tenant string, before bool) error {
+	saved := ""
+	if before {
+		saved = creds.byTenant[tenant]
+	}
+	credential, _, err := importer.EnsureTenant(ctx, cl.Admin(), tenant, saved)
+	if err != nil {
+		return err
+	}
+	return creds.set(tenant, credential)
+}

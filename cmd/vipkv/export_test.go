@@ -1,0 +1,36 @@
+package main
+
+import (
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+func TestAnImportedExportIsExportedAgain(t *testing.T) {
+	dir := t.TempDir()
+	d := startDemo(t, dir, "--nodes", "1", "--set", "tick-interval=20ms")
+	shell := &contextShell{t: t, env: map[string]string{"VIPKV_CONTEXT_FILE": filepath.Join(dir, "contexts.json"),
+		"VIPKV_ENDPOINTS": d.ready.Endpoints[0]}}
+	want := func(code int, text, line string, more ...string) string {
+		t.Helper()
+		return shell.want(code, text, "--timeout 5m "+line, more...)
+	}
+	sample := readPage(t, "kv/export/testdata/v1.ndjson")
+	whole, cut := writeFile(t, "whole", sample), writeFile(t, "cut", sample[:strings.Index(sample, `{"type":"end"`)])
+	want(exitOther, "cut off", "import --format export --as copy --file", cut)
+	want(exitOK, "imported; keys: 3, streams: 2, records: 3", "import --format export --as copy --file", whole)
+	want(exitOK, "imported before", "import --format export --as copy --file", whole)
+	want(exitConflict, "", "import --format export --as demo --file", whole)
+
+	credential := "--credential=" + strings.TrimSpace(want(exitOK, "", "tenant credential create copy"))
+	// The header is new, and so is the version of a key that expires.
+	changing := regexp.MustCompile(`^.*\n|"version":"\d+","expires`)
+	if got := want(exitOK, "", "export", credential); changing.ReplaceAllString(got, "") != changing.ReplaceAllString(sample, "") {
+		t.Errorf("exported\n%s", got)
+	}
+	file := filepath.Join(dir, "again")
+	want(exitOK, "keys: 3", "export --file", file, credential)
+	want(exitConflict, "exists", "export --file", file, credential)
+	want(exitOK, "records: 3", "import --format export --dry-run --file", file)
+}

@@ -1,0 +1,80 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/vipkv/vipkv/kv/migrate"
+	"github.com/vipkv/vipkv/raftstore/engine"
+)
+
+const migrateHelp = `Loads all tenants of a stopped cluster of commit bea3461 into a current
+cluster: keys with their expiry, and streams with their numbers. Give the data directories of all
+old nodes. They stay unchanged: the old program runs on copies, which need as much space.
+
+The command needs the admin credential of the current cluster. It saves a new credential for each
+tenant in the file of --credentials. If it was interrupted, run it again.`
+
+func newMigrate(a *app) *cobra.Command {
+	cfg := migrate.Config{Attributes: childAttributes(), Progress: a.showProgress}
+	var credentialsFile string
+	c := &cobra.Command{
+		Use: "migrate DIR...", Short: "Load the data directories of commit bea3461 into this cluster", Long: migrateHelp,
+		Example: "  vipkv migrate old/node1 old/node2 old/node3 --old-binary ./vipkv-old --old-keyfile old/keyfile \\\n" +
+			"    --old-credential @old/admin.credential --credentials tenants.json",
+		Args: argsBetween(1, -1),
+		RunE: func(c *cobra.Command, args []string) (err error) {
+			for _, name := range []string{"old-binary", "old-keyfile", "old-credential", "credentials"} {
+				if c.Flag(name).Value.String() == "" {
+					return usagef("vipkv migrate --help has an example", "--%s is missing", name)
+				}
+			}
+			if cfg.OldCredential, err = secretArgument(cfg.OldCredential); err != nil {
+				return err
+			}
+			creds, err := loadCredentials(credentialsFile)
+			if err != nil {
+				return err
+			}
+			if !c.Flags().Changed("timeout") {
+				a.timeout = time.Minute // a bulk load must survive an election or the restart of a node
+			}
+			cl, err := a.open(c.Context())
+			if err != nil {
+				return err
+			}
+			defer cl.Close()
+			if _, err := cl.Admin().ListNodes(c.Context()); err != nil { // before the copying, which takes long
+				return fmt.Errorf("the current cluster: %w", err)
+			}
+			tenants, rows := []migrate.Tenant{}, [][]string{{"TENANT", "KEYS", "STREAMS", "RECORDS"}}
+			cfg.Dirs, cfg.Target = args, cl.Admin()
+			cfg.Done = func(t migrate.Tenant) error {
+				row := []string{t.Name, u64(t.Keys), u64(t.Streams), u64(t.Records)}
+				if t.Before {
+					row = []string{t.Name, "migrated before"}
+				}
+				tenants, rows = append(tenants, t), append(rows, row)
+				return saveCredential(c.Context(), cl, creds, t.Name, t.Before)
+			}
+			err = migrate.Run(c.Context(), cfg)
+			if a.showProgress(""); errors.Is(err, engine.ErrLocked) {
+				return &cliError{exitDirectory, "stop all nodes of the old cluster first", err}
+			}
+			if err != nil {
+				return err
+			}
+			return a.resultTable(object{"tenants": tenants}, rows)
+		},
+	}
+	f := c.Flags()
+	f.StringVar(&cfg.Binary, "old-binary", "", "the program vipkv of commit bea3461")
+	f.StringVar(&cfg.Keyfile, "old-keyfile", "", "the keyfile of the old cluster")
+	f.StringVar(&cfg.OldCredential, "old-credential", "", "the admin credential of the old cluster, or @FILE")
+	f.StringVar(&credentialsFile, "credentials", "", "file for the tenants' new credentials (JSON, mode 0600)")
+	f.StringVar(&cfg.WorkDir, "work-dir", "", "directory for the copies (default: the temporary directory)")
+	return c
+}

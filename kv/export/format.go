@@ -1,0 +1,147 @@
+// Package export writes a tenant's keys and streams as lines of JSON, and reads such a file. docs/export.md describes
+// the format.
+//
+// Tenant reads a running cluster with a tenant's credential, and Reader reads a file. Both pass their rows to a Sink,
+// which is a Writer or the loader of package load.
+package export
+
+import (
+	"bufio"
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+	"io"
+	"unicode/utf8"
+
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+const (
+	formatName    = "vipkv-export"
+	formatVersion = 1
+)
+
+// Sink receives rows: the keys in order, then the streams in order, each with its records before its head. It may keep
+// the arguments.
+type Sink interface {
+	Key(item *vipkvpb.Item) error
+	Record(stream []byte, rec *vipkvpb.Record) error
+	Head(stream []byte, head *vipkvpb.HeadResponse) error
+}
+
+// Counts says how many rows a file has.
+type Counts struct {
+	Keys    uint64 `json:"keys"`
+	Streams uint64 `json:"streams"`
+	Records uint64 `json:"records"`
+}
+
+// Header is the first line of a file.
+type Header struct {
+	Format  string `json:"format"`
+	Version int    `json:"version"`
+	ID      string `json:"id"`        // random; tells a repeated import from that of another file
+	At      uint64 `json:"at,string"` // the timestamp of the keys
+}
+
+// row is a line after the header. Timestamps are strings, because jq and JavaScript round large numbers.
+type row struct {
+	Type string `json:"type"` // key, record, stream or end
+
+	Key          *string `json:"key,omitempty"`
+	KeyBase64    []byte  `json:"key_base64,omitempty"`
+	Stream       *string `json:"stream,omitempty"`
+	StreamBase64 []byte  `json:"stream_base64,omitempty"`
+	Seq          uint64  `json:"seq,omitempty"`
+	ClientID     string  `json:"client_id,omitempty"`
+	State        string  `json:"state,omitempty"`
+	Value        *string `json:"value,omitempty"` // of a key, or the body of a record
+	ValueBase64  []byte  `json:"value_base64,omitempty"`
+
+	Version         uint64 `json:"version,omitempty,string"`
+	AppendedVersion uint64 `json:"appended_version,omitempty,string"`
+	ExpiresMs       int64  `json:"expires_ms,omitempty"`
+	FloorSeq        uint64 `json:"floor_seq,omitempty"`
+	LastSeq         uint64 `json:"last_seq,omitempty"`
+	KeepMs          *int64 `json:"keep_ms,omitempty"`
+
+	Counts *Counts `json:"counts,omitempty"`
+}
+
+// stateNames returns the names of the records' states, by their numbers.
+func stateNames() []string { return []string{"", "replaced", "redacted"} }
+
+// encode returns b as text if it is UTF-8, and otherwise as the bytes for a field in base64.
+func encode(b []byte) (text *string, binary []byte) {
+	if !utf8.Valid(b) {
+		return nil, b
+	}
+	return new(string(b)), nil
+}
+
+// decode is the inverse of encode.
+func decode(field string, text *string, binary []byte) ([]byte, error) {
+	if (text == nil) == (binary == nil) {
+		return nil, fmt.Errorf("needs either %q or %q", field, field+"_base64")
+	}
+	if text != nil {
+		return []byte(*text), nil
+	}
+	return binary, nil
+}
+
+// Writer is a Sink that writes a file. The file is complete only after End.
+type Writer struct {
+	out     *bufio.Writer
+	encoder *json.Encoder
+	counts  Counts
+}
+
+// NewWriter begins a file whose keys were read at the timestamp at.
+func NewWriter(w io.Writer, at uint64) (*Writer, error) {
+	out := bufio.NewWriterSize(w, 256<<10)
+	encoder := json.NewEncoder(out)
+	encoder.SetEscapeHTML(false)
+	return &Writer{out: out, encoder: encoder}, encoder.Encode(Header{formatName, formatVersion, rand.Text(), at})
+}
+
+// Key implements Sink.
+func (w *Writer) Key(item *vipkvpb.Item) error {
+	r := row{Type: "key", Version: item.Version, ExpiresMs: item.ExpiresMs}
+	r.Key, r.KeyBase64 = encode(item.Key)
+	r.Value, r.ValueBase64 = encode(item.Value)
+	w.counts.Keys++
+	return w.encoder.Encode(&r)
+}
+
+// Record implements Sink.
+func (w *Writer) Record(stream []byte, rec *vipkvpb.Record) error {
+	if int(rec.State) >= len(stateNames()) {
+		return fmt.Errorf("stream %q: record %d has the unknown state %d: use a newer vipkv", stream, rec.Seq, rec.State)
+	}
+	r := row{Type: "record", Seq: rec.Seq, ClientID: rec.ClientId, State: stateNames()[rec.State],
+		Version: rec.Version, AppendedVersion: rec.AppendedVersion}
+	r.Stream, r.StreamBase64 = encode(stream)
+	r.Value, r.ValueBase64 = encode(rec.Body)
+	w.counts.Records++
+	return w.encoder.Encode(&r)
+}
+
+// Head implements Sink.
+func (w *Writer) Head(stream []byte, head *vipkvpb.HeadResponse) error {
+	r := row{Type: "stream", FloorSeq: head.FloorSeq, LastSeq: head.LastSeq, Version: head.LastVersion}
+	r.Stream, r.StreamBase64 = encode(stream)
+	if head.KeepSet {
+		r.KeepMs = &head.KeepMs
+	}
+	w.counts.Streams++
+	return w.encoder.Encode(&r)
+}
+
+// End writes the last line, and returns the counts in it.
+func (w *Writer) End() (Counts, error) {
+	if err := w.encoder.Encode(row{Type: "end", Counts: &w.counts}); err != nil {
+		return w.counts, err
+	}
+	return w.counts, w.out.Flush()
+}

@@ -1,0 +1,28 @@
+package export
+
+import (
+	"context"
+
+	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/kv/restore/load"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// Import loads the rows into a new tenant, which serves only once the whole file is loaded. A repeated call with the
+// same file completes the tenant. before is true if it was complete already.
+func (r *Reader) Import(ctx context.Context, admin *client.Admin, tenant string) (counts Counts, before bool, err error) {
+	origin := &vipkvpb.TenantOrigin{Kind: "import", At: r.Header.At, Input: r.Header.ID}
+	l, err := load.Begin(ctx, admin, &vipkvpb.BeginRestoreRequest{Name: tenant, Origin: origin}, load.Settings{})
+	if err != nil {
+		return Counts{}, false, err
+	}
+	defer l.Close()
+	if l.Finished() {
+		counts, err = r.Copy(nil)
+		return counts, true, err
+	}
+	if counts, err = r.Copy(l); err == nil {
+		_, err = l.Finish(ctx)
+	}
+	return counts, false, err
+}

@@ -1,0 +1,211 @@
+package export
+
+import (
+	"bufio"
+	"bytes"
+	"cmp"
+	"compress/gzip"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"unicode/utf8"
+
+	"github.com/vipkv/vipkv/proto/input"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// lineBytesMax holds a value of 1 MiB in which each byte is escaped.
+const lineBytesMax = 8 << 20
+
+// ErrMalformed means that a file is not a complete export.
+var ErrMalformed = errors.New("not a valid export")
+
+// Reader reads a file, which may be compressed with gzip.
+type Reader struct {
+	Header Header
+
+	lines  *bufio.Scanner
+	line   int
+	counts Counts
+	// The newest key and ended stream, and the stream that has records but has not ended, with their numbers.
+	key, ended, open []byte
+	first, last      uint64
+}
+
+// NewReader reads the header of a file.
+func NewReader(file io.Reader) (*Reader, error) {
+	buffered := bufio.NewReader(file)
+	file = buffered
+	if magic, _ := buffered.Peek(2); string(magic) == "\x1f\x8b" { // a failed read fails again below
+		var err error
+		if file, err = gzip.NewReader(buffered); err != nil {
+			return nil, fmt.Errorf("%w: %w", ErrMalformed, err)
+		}
+	}
+	text, err := input.NewReader(file)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrMalformed, err)
+	}
+	r := &Reader{lines: bufio.NewScanner(text)}
+	r.lines.Buffer(nil, lineBytesMax)
+	line, err := r.next()
+	if err != nil && err != io.EOF {
+		return nil, err
+	}
+	switch h := &r.Header; {
+	case json.Unmarshal(line, h) != nil || h.Format != formatName || h.ID == "":
+		return nil, r.malformed(errors.New("the first line is not the header that vipkv export writes"))
+	case h.Version != formatVersion:
+		return nil, r.malformed(fmt.Errorf("the format has version %d, and this vipkv reads version %d", h.Version, formatVersion))
+	}
+	return r, nil
+}
+
+func (r *Reader) malformed(err error) error {
+	return fmt.Errorf("%w: line %d: %w", ErrMalformed, max(r.line, 1), err)
+}
+
+// next returns the next line that is not empty, or io.EOF.
+func (r *Reader) next() ([]byte, error) {
+	for r.lines.Scan() {
+		r.line++
+		if line := bytes.TrimSpace(r.lines.Bytes()); len(line) > 0 {
+			return line, nil
+		}
+	}
+	if err := r.lines.Err(); err != nil {
+		r.line++
+		return nil, r.malformed(err)
+	}
+	return nil, io.EOF
+}
+
+// Copy passes all rows to sink, or only checks them if sink is nil. It fails unless the file is complete.
+func (r *Reader) Copy(sink Sink) (Counts, error) {
+	for {
+		line, err := r.next()
+		if err == io.EOF {
+			err = r.malformed(errors.New(`the file is cut off: it has no line of type "end"`))
+		}
+		if err != nil {
+			return r.counts, err
+		}
+		row, err := parseRow(line)
+		if err != nil {
+			return r.counts, r.malformed(err)
+		}
+		if row.Type == "end" {
+			return r.counts, r.end(row)
+		}
+		pass, err := r.accept(row)
+		if err != nil {
+			return r.counts, r.malformed(err)
+		}
+		if sink != nil {
+			if err := pass(sink); err != nil {
+				return r.counts, err
+			}
+		}
+	}
+}
+
+func parseRow(line []byte) (*row, error) {
+	if !utf8.Valid(line) || input.LoneSurrogate(line) >= 0 { // the decoder would replace the bytes silently
+		return nil, errors.New("the text is not valid UTF-8; other bytes belong in a field that ends in _base64")
+	}
+	d, r := json.NewDecoder(bytes.NewReader(line)), &row{}
+	d.DisallowUnknownFields()
+	if err := d.Decode(r); err != nil {
+		return nil, fmt.Errorf("want one row as a JSON object: %w", err)
+	}
+	if d.InputOffset() != int64(len(line)) {
+		return nil, errors.New("text follows the object")
+	}
+	return r, nil
+}
+
+func (r *Reader) end(row *row) error {
+	switch {
+	case r.open != nil:
+		return r.malformed(fmt.Errorf(`stream %q has no line of type "stream"`, r.open))
+	case row.Counts == nil || *row.Counts != r.counts:
+		return r.malformed(fmt.Errorf("the file has %d keys, %d streams and %d records, but its last line has other counts",
+			r.counts.Keys, r.counts.Streams, r.counts.Records))
+	}
+	if _, err := r.next(); err != io.EOF {
+		return cmp.Or(err, r.malformed(errors.New(`text follows the line of type "end"`)))
+	}
+	return nil
+}
+
+// accept checks a row and its position, counts it, and returns the call that passes it to a sink.
+func (r *Reader) accept(row *row) (func(Sink) error, error) {
+	switch row.Type {
+	case "key":
+		return r.acceptKey(row)
+	case "record", "stream":
+	default:
+		return nil, fmt.Errorf("unknown type %q", row.Type)
+	}
+	name, err := decode("stream", row.Stream, row.StreamBase64)
+	switch {
+	case err != nil:
+		return nil, err
+	case r.open != nil && !bytes.Equal(r.open, name):
+		return nil, fmt.Errorf(`stream %q has no line of type "stream"`, r.open)
+	case bytes.Compare(name, r.ended) <= 0:
+		return nil, fmt.Errorf("the name of stream %q is empty, repeated or out of order", name)
+	case row.Type == "record":
+		return r.acceptRecord(name, row)
+	case row.LastSeq == 0,
+		r.open == nil && row.FloorSeq != row.LastSeq+1,
+		r.open != nil && (row.FloorSeq != r.first || row.LastSeq != r.last):
+		return nil, fmt.Errorf("stream %q must have exactly the records %d to %d", name, row.FloorSeq, row.LastSeq)
+	}
+	head := &vipkvpb.HeadResponse{Exists: true, FloorSeq: row.FloorSeq, LastSeq: row.LastSeq, LastVersion: row.Version}
+	if row.KeepMs != nil {
+		head.KeepMs, head.KeepSet = *row.KeepMs, true
+	}
+	r.open, r.ended = nil, name
+	r.counts.Streams++
+	return func(s Sink) error { return s.Head(name, head) }, nil
+}
+
+func (r *Reader) acceptKey(row *row) (func(Sink) error, error) {
+	key, keyErr := decode("key", row.Key, row.KeyBase64)
+	value, valueErr := decode("value", row.Value, row.ValueBase64)
+	if err := cmp.Or(keyErr, valueErr); err != nil {
+		return nil, err
+	}
+	if bytes.Compare(key, r.key) <= 0 || r.open != nil || r.ended != nil {
+		return nil, fmt.Errorf("key %q is empty, repeated or out of order", key)
+	}
+	r.key = key
+	r.counts.Keys++
+	item := &vipkvpb.Item{Key: key, Value: value, Version: row.Version, ExpiresMs: row.ExpiresMs}
+	return func(s Sink) error { return s.Key(item) }, nil
+}
+
+func (r *Reader) acceptRecord(stream []byte, row *row) (func(Sink) error, error) {
+	body, err := decode("value", row.Value, row.ValueBase64)
+	state := vipkvpb.RecordState(slices.Index(stateNames(), row.State))
+	switch {
+	case err != nil:
+		return nil, err
+	case state < 0:
+		return nil, fmt.Errorf("unknown state %q", row.State)
+	case state == vipkvpb.RecordState_RECORD_REDACTED && len(body) > 0:
+		return nil, errors.New("a redacted record has a value")
+	case row.Seq == 0 || r.open != nil && row.Seq != r.last+1:
+		return nil, fmt.Errorf("stream %q: record %d is not the next one", stream, row.Seq)
+	case r.open == nil:
+		r.open, r.first = stream, row.Seq
+	}
+	r.last = row.Seq
+	r.counts.Records++
+	rec := &vipkvpb.Record{Seq: row.Seq, ClientId: row.ClientID, Body: body, State: state,
+		Version: row.Version, AppendedVersion: row.AppendedVersion}
+	return func(s Sink) error { return s.Record(stream, rec) }, nil
+}

@@ -1,0 +1,124 @@
+package export
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/proto/wait"
+)
+
+const (
+	barrierTTL = 5 * time.Minute // how long the barrier of a killed export stays
+	pageItems  = 10_000
+)
+
+// Tenant writes the tenant of cl to out. The keys are those of one moment, which a barrier holds. Each stream is read
+// up to the record that was its last when the export came to it.
+func Tenant(ctx context.Context, cl *client.Client, out io.Writer) (Counts, error) {
+	at, err := cl.Begin(ctx)
+	if err != nil {
+		return Counts{}, err
+	}
+	w, err := NewWriter(out, at)
+	if err != nil {
+		return Counts{}, err
+	}
+	if err := withBarrier(ctx, cl, at, func(ctx context.Context) error { return copyKeys(ctx, cl, at, w) }); err != nil {
+		return Counts{}, err
+	}
+	for s, err := range cl.Streams(ctx, "") {
+		if err != nil {
+			return Counts{}, fmt.Errorf("list the streams: %w", err)
+		}
+		if err := copyStream(ctx, cl, s.Name, s.Head, w); err != nil {
+			return Counts{}, fmt.Errorf("stream %q: %w", s.Name, err)
+		}
+	}
+	return w.End()
+}
+
+// withBarrier runs f, and renews a barrier meanwhile.
+func withBarrier(ctx context.Context, cl *client.Client, at uint64, f func(context.Context) error) error {
+	owner := "export-" + rand.Text()[:8]
+	if err := cl.SetBarrier(ctx, owner, at, barrierTTL); err != nil {
+		return fmt.Errorf("set a barrier: %w", err)
+	}
+	defer func() { _ = cl.ReleaseBarrier(context.WithoutCancel(ctx), owner, at) }() // or else it expires
+	renewing, stop := context.WithCancel(ctx)
+	var g errgroup.Group
+	g.Go(func() error {
+		for (wait.Real{}).Sleep(renewing, barrierTTL/5) == nil {
+			_ = cl.SetBarrier(renewing, owner, at, barrierTTL) // if the barrier ends too soon, the reads fail
+		}
+		return nil
+	})
+	g.Go(func() error {
+		defer stop()
+		return f(ctx)
+	})
+	return g.Wait()
+}
+
+func copyKeys(ctx context.Context, cl *client.Client, at uint64, sink Sink) error {
+	for item, err := range cl.Scan(ctx, client.ScanOptions{At: at, PageItems: pageItems}) {
+		if err != nil {
+			return fmt.Errorf("read the keys: %w", err)
+		}
+		row := &vipkvpb.Item{Key: item.Key, Value: item.Value, Version: item.Version}
+		if !item.Expires.IsZero() {
+			row.ExpiresMs = item.Expires.UnixMilli()
+		}
+		if err := sink.Key(row); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// copyStream copies a stream's records and head. If the stream is truncated or deleted before a record was copied, it
+// begins again with the new head.
+func copyStream(ctx context.Context, cl *client.Client, name string, head client.Head, sink Sink) error {
+	for next := head.FloorSeq; head.Exists && next <= head.LastSeq; {
+		page, err := cl.Read(ctx, name, client.ReadOptions{After: next - 1, Before: head.LastSeq + 1, Limit: pageItems})
+		if _, truncated := errors.AsType[*rpcerr.BelowFloorError](err); err != nil && !truncated {
+			return err
+		}
+		if len(page.Records) == 0 || page.Records[0].Seq != next || !bytes.Equal(page.Head.Epoch, head.Epoch) {
+			before := head
+			if head, err = cl.Head(ctx, name); err != nil {
+				return err
+			}
+			if next > before.FloorSeq || head.FloorSeq == before.FloorSeq && bytes.Equal(head.Epoch, before.Epoch) {
+				return fmt.Errorf("record %d was truncated or deleted while the stream was read: export again", next)
+			}
+			next = head.FloorSeq
+			continue
+		}
+		for _, r := range page.Records {
+			rec := &vipkvpb.Record{Seq: r.Seq, ClientId: r.ClientID, Body: r.Body, Version: r.Version, State: vipkvpb.RecordState(r.State)}
+			if r.State != client.RecordAppended {
+				rec.AppendedVersion = uint64(proto.MakeTimestamp(r.AppendTime.UnixMilli(), 0))
+			}
+			if err := sink.Record([]byte(name), rec); err != nil {
+				return err
+			}
+			next++
+		}
+	}
+	if !head.Exists {
+		return nil
+	}
+	return sink.Head([]byte(name), &vipkvpb.HeadResponse{FloorSeq: head.FloorSeq, LastSeq: head.LastSeq,
+		LastVersion: head.LastVersion, KeepMs: head.Keep.Milliseconds(), KeepSet: head.KeepSet})
+}
