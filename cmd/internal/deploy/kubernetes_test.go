@@ -85,6 +85,13 @@ func TestKubernetes(t *testing.T) {
 	}
 	m.await(pods[0], `"healthy":true`, first, admin, "status", "--json")
 	m.await(pods[0], "", first, admin, "node", "ok-to-stop", "1")
+
+	var backup podSpec
+	must(t, json.Unmarshal([]byte(k("get", "cronjob/vipkv-backup", "-o", "jsonpath={.spec.jobTemplate.spec.template.spec}")), &backup))
+	m.run(pods[0], first, admin, "tenant", "create", "shop")
+	job := container{mounts: map[string]string{"/backups": "backups"}, env: map[string]string{
+		"VIPKV_CREDENTIAL": m.run(pods[0], first, admin, "cluster", "credential", "create", "--role=backup")}}
+	m.run(job, expand(backup.Containers[0].Args, "$(DESTINATION)", "dir:/backups", "vipkv:7400", pods[1].host+":7400")...)
 }
 
 func expand(args []string, oldNew ...string) (out []string) {
