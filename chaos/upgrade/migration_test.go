@@ -107,8 +107,8 @@ func TestMigration(t *testing.T) {
 	for _, name := range []string{"orders", "orders/2", "empty"} {
 		shop.expect(0, "", "stream", "append", name, "one", "two", "three")
 	}
-	shop.expect(0, "", "stream", "truncate", "orders", "3")
-	shop.expect(0, "", "stream", "truncate", "empty", "4")
+	shop.expect(0, "", "stream", "truncate", "orders", "--before", "3")
+	shop.expect(0, "", "stream", "truncate", "empty", "--before", "4")
 
 	target := cli{t: t, binary: newBinary}
 	target.expect(0, "", "keyfile", "create", dir+"/keyfile")

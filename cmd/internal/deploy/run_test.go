@@ -16,7 +16,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/vipkv/vipkv/chaos/proc"
 	"github.com/vipkv/vipkv/proto/porttest"
 )
 
@@ -89,7 +88,7 @@ func serve(t *testing.T, env []string, args ...string) (stop func()) {
 
 func build(t *testing.T) string {
 	binary := filepath.Join(t.TempDir(), "vipkv")
-	must(t, proc.Build(binary))
+	run(t, nil, "go", "build", "-o", binary, root+"/cmd/vipkv")
 	return binary
 }
 
