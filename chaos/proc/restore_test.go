@@ -235,6 +235,7 @@ func TestCloneReplacesATenant(t *testing.T) {
 	setReader("k")
 	cloned := o.run("tenant", "clone", "acme", "--at", fmt.Sprint(before), "--as", "fixed")
 	o.refuse("already", "tenant", "clone", "acme", "--as", "fixed")
+	o.refuse("lies before its history", "tenant", "digest", "fixed", "--at", fmt.Sprint(before))
 	o.refuse("already", "tenant", "clone", "fixed", "--as", "acme")
 	if origin := ok(o.admin.GetTenant(ctx, "fixed"))(t).Origin; origin.Tenant != "acme" || len(origin.DomainIds) != 1 {
 		t.Errorf("the clone's origin is %v", origin)

@@ -1,15 +1,27 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
 
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/kv/restore"
+	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
 const liveMomentHelp = "the moment: a time within the tenant's history, or a version (default: now)"
+
+// liveError explains why a tenant of the running cluster could not be read.
+func liveError(name string, err error) error {
+	if old, ok := errors.AsType[*rpcerr.BelowSafePointError](err); ok {
+		code, _ := explain(err)
+		return failf(code, "vipkv restore reaches earlier moments from a backup", "tenant %q: %s lies before its history, "+
+			"which begins at %s", name, restore.TimeText(old.At), restore.TimeText(old.SafePoint))
+	}
+	return fmt.Errorf("tenant %q: %w", name, err)
+}
 
 const tenantCloneHelp = `Makes a new tenant with a copy of a tenant's data, and prints a credential for it. The source
 keeps serving. The clone has new keys, and the roles, quota, placement policy and key service of
@@ -36,7 +48,7 @@ func newTenantClone(a *app) *cobra.Command {
 				}
 				source, err := restore.FromCluster(c.Context(), cl.Admin(), args[0], moment)
 				if err != nil {
-					return fmt.Errorf("tenant %q: %w", args[0], err)
+					return liveError(args[0], err)
 				}
 				defer source.Close()
 				return a.makeTenant(c.Context(), cl.Admin(), source, to)
@@ -63,13 +75,13 @@ func newTenantDigest(a *app) *cobra.Command {
 		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			source, err := restore.FromCluster(c.Context(), cl.Admin(), args[0], at.timestamp)
 			if err != nil {
-				return fmt.Errorf("tenant %q: %w", args[0], err)
+				return liveError(args[0], err)
 			}
 			defer source.Close()
 			stop := a.showFrames(c.Context(), source, args[0])
 			err = source.Copy(c.Context(), d)
 			if stop(); err != nil {
-				return fmt.Errorf("tenant %q: %w", args[0], err)
+				return liveError(args[0], err)
 			}
 			return a.result(object{"name": args[0], "at": source.Origin.At, "digest": d.Sum(),
 				"keys": d.Keys, "streams": d.Streams, "records": d.Records, "bytes": d.Bytes}.withText("at"),

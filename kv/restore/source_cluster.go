@@ -68,11 +68,7 @@ func (r *clusterReader) describe(ctx context.Context) (*internalpb.TenantDescrip
 	if len(resp.Frames) != 1 {
 		return nil, fmt.Errorf("the cluster has sent %d descriptions of the tenant", len(resp.Frames))
 	}
-	d, err := clusterOpener{r.admin, resp.Keys}.description(ctx, p, resp.Frames[0].Sealed)
-	if from := d.GetRecord().GetHistoryFrom(); uint64(r.at) < from {
-		return nil, fmt.Errorf("the tenant's history begins at %s, when it was restored or replaced another", TimeText(from))
-	}
-	return d, err
+	return clusterOpener{r.admin, resp.Keys}.description(ctx, p, resp.Frames[0].Sealed)
 }
 
 func (r *clusterReader) pages(ctx context.Context, s vipkvpb.BackupSection) pages {
