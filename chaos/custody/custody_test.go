@@ -18,6 +18,7 @@ func TestIntegrationVault(t *testing.T) {
 	binary := filepath.Join(t.TempDir(), "vipkv")
 	must(t, proc.Build(binary))
 	t.Run("shred", func(t *testing.T) { t.Parallel(); testShred(t, newWorld(t, binary, 1)) })
+	t.Run("backup", func(t *testing.T) { t.Parallel(); testBackup(t, newWorld(t, binary, 1)) })
 	t.Run("outage", func(t *testing.T) { t.Parallel(); testOutage(t, newWorld(t, binary, 1)) })
 	t.Run("move", func(t *testing.T) { t.Parallel(); testMove(t, newWorld(t, binary, 3)) })
 }
