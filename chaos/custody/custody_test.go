@@ -152,17 +152,31 @@ func testMove(t *testing.T, w *world) {
 		must(t, w.WaitHealthy(t.Context(), 3))
 	}
 	restart("--key-services", "")
-	w.fails("is not configured", "tenant", "key", "rotate", "acme", "--key-service", "bank")
-	w.fails("is not configured", "tenant", "create", "new", "--key-service", "bank")
+	await(t, "node 3 is asked", func() error {
+		_, err := w.try("tenant", "key", "rotate", "acme", "--key-service", "bank", "--no-wait")
+		if err == nil {
+			t.Fatal("the move has begun, although node 3 lacks the service")
+		}
+		if strings.Contains(err.Error(), "is not configured") {
+			return nil
+		}
+		return err
+	})
+	w.fails("node 3", "tenant", "create", "new", "--key-service", "bank")
 	must(t, w.Stop(3))
+	w.fails("node 3 does not answer", "tenant", "key", "rotate", "acme", "--key-service", "bank")
 	w.vault.issueToken(tokenPeriod)
 	issued := time.Now()
 	must(t, w.Start(3))
 	must(t, w.WaitHealthy(t.Context(), 3))
 
-	if out := w.run("tenant", "key", "rotate", "acme", "--key-service", "bank"); strings.Contains(out, "keyfile") {
-		t.Errorf("after the move:\n%s", out)
-	}
+	await(t, "the move", func() error {
+		out, err := w.try("tenant", "key", "rotate", "acme", "--key-service", "bank")
+		if strings.Contains(out, "keyfile") {
+			t.Errorf("after the move:\n%s", out)
+		}
+		return err
+	})
 	key := strings.Fields(strings.Split(w.run("tenant", "key", "show", "acme"), "\n")[1])[5]
 	_, err := w.vault.Logical().Write("transit/keys/"+key+"/rotate", nil)
 	must(t, err)

@@ -4,6 +4,7 @@ package custody
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -133,7 +134,9 @@ func newWorld(t *testing.T, binary string, nodes int) *world {
 
 // try runs a command as the administrator. The error includes what the command has printed.
 func (w *world) try(args ...string) (stdout string, err error) {
-	cmd := exec.CommandContext(w.t.Context(), w.binary, args...)
+	ctx, cancel := context.WithTimeout(w.t.Context(), patience)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, w.binary, args...)
 	cmd.Dir, cmd.Env = w.dir, []string{"HOME=" + w.dir, "VIPKV_ENDPOINTS=" + strings.Join(w.Endpoints(), ","),
 		"VIPKV_CREDENTIAL=@" + w.AdminFile}
 	var problems bytes.Buffer

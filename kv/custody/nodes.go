@@ -13,6 +13,7 @@ import (
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/proto"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 const (
@@ -25,6 +26,7 @@ const (
 // answer is the outcome of a call to a node.
 type answer struct {
 	node uint64
+	live bool // the placement driver hears from it
 	err  error
 }
 
@@ -45,6 +47,7 @@ func askAll[R any](
 			ctx, cancel := context.WithTimeout(ctx, askTimeout)
 			defer cancel()
 			a := &answers[i]
+			a.live = s.State == vipkvpb.NodeState_NODE_STATE_LIVE
 			if a.node = s.Store.GetNodeId(); a.node == uint64(k.cfg.Self) {
 				_, a.err = local(ctx, req)
 			} else if conn, err := k.cfg.Dial(proto.StoreID(s.Store.GetStoreId())); err != nil {
@@ -58,12 +61,18 @@ func askAll[R any](
 	return answers, g.Wait()
 }
 
-// TryEverywhere fails if a node says that it cannot unwrap keys. Nodes that do not answer are ignored.
+// TryEverywhere fails if a node says that it cannot unwrap keys. A silent node may lack a key service, and would then
+// refuse the tenant. So a move needs the answers of all nodes, and other external keys those of the live ones.
 func (k *Keeper) TryEverywhere(ctx context.Context, keys *internalpb.TenantKeys) error {
 	answers, err := askAll(ctx, k, keys, k.Try, internalpb.KeyholderClient.Try)
+	service := encryption.ServiceOf(keys)
+	moves := keys.Keks[0].Service != service
 	for _, a := range answers {
 		if s := status.Convert(a.err); s.Code() == codes.FailedPrecondition {
 			return fmt.Errorf("node %d cannot use the key: %s", a.node, s.Message())
+		}
+		if a.err != nil && (moves || a.live && service != encryption.KeyfileService) {
+			return fmt.Errorf("node %d does not answer, and may lack the key service: try again when it runs", a.node)
 		}
 	}
 	return err
