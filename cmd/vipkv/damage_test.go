@@ -112,9 +112,11 @@ func (n *loneNode) kv(stdin string, args ...string) (out string, ok bool) {
 func (n *loneNode) files() map[string][]byte {
 	paths, err := filepath.Glob(filepath.Join(n.dir, "*", "*"))
 	n.must(err)
+	audit, err := filepath.Glob(filepath.Join(n.dir, "*", "audit", "*"))
+	n.must(err)
 	files := map[string][]byte{}
-	for _, p := range paths {
-		if name := filepath.Base(p); name != "BALLAST" && name != "snapshots" {
+	for _, p := range append(paths, audit...) {
+		if name := filepath.Base(p); name != "BALLAST" && name != "snapshots" && name != "audit" {
 			files[p], err = os.ReadFile(p)
 			n.must(err)
 		}

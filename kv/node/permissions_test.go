@@ -252,7 +252,11 @@ func TestEveryRPCWithEveryCredential(t *testing.T) {
 	reader := only(func(m rpc, _ bool) bool {
 		return m.ofTenants() && m.readOnly() && m.Name() != "Progress" && m.Parent().Name() != "Watch"
 	})
-	viewer := only(func(m rpc, _ bool) bool { return !m.ofTenants() && m.readOnly() })
+	views := func(m rpc) bool {
+		return !m.ofTenants() && m.readOnly() && m.Name() != "ReadBackup" && m.Name() != "ListBackupTenants"
+	}
+	viewer := only(func(m rpc, _ bool) bool { return views(m) })
+	backup := only(func(m rpc, _ bool) bool { return views(m) || m.Parent().Name() == "Backup" })
 	nothing := only(func(rpc, bool) bool { return false })
 
 	revoked, revokedToken := c.limited(acme, "", 0), c.sign(revokedSigner, "all", 0)
@@ -279,7 +283,7 @@ func TestEveryRPCWithEveryCredential(t *testing.T) {
 		{"role with all rights", c.limited(acme, "all", 0), "open/a", tenant},
 		{"full", c.limited(acme, "", 0), "open/a", tenant},
 		{"viewer", c.limited(operator, "viewer", 0), "secret/a", viewer},
-		{"backup", c.limited(operator, "backup", time.Hour), "secret/a", viewer},
+		{"backup", c.limited(operator, "backup", time.Hour), "secret/a", backup},
 		{"admin", c.limited(operator, "admin", 0), "secret/a", only(func(m rpc, _ bool) bool { return !m.ofTenants() })},
 	}
 
