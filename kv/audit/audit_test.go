@@ -202,6 +202,7 @@ func TestVerifyNamesEachTampering(t *testing.T) {
 		want(t, "export without its manifest", report, "removed: manifest")
 
 		n.stop()
+		stream.bodies = original // the record of the stop may or may not have been copied
 		setFile(original[:5])
 		want(t, "cut off while stopped", start(t, dir, stream).verify(), "cut-off: /7 of node 1 are missing; the cluster's copy")
 	})
