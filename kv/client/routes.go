@@ -23,7 +23,7 @@ const (
 	refreshInterval = 250 * time.Millisecond
 	// refreshAfterCalls is the number of calls after which a busy client refreshes a route, however young. A forwarded
 	// call costs about twice as much, so that saves far more than the Locate costs.
-	refreshAfterCalls = 4096
+	refreshAfterCalls = 16_384
 )
 
 // routingKey returns the routing key of a key. A routing key is a key or a stream name with a one-byte prefix that

@@ -27,7 +27,7 @@ func TestStreamRoutes(t *testing.T) {
 func TestOldRoutesAreNotRefreshedAllTheTime(t *testing.T) {
 	c, learned := newRouteCache(), time.Unix(1, 0)
 	old, refreshes := &route{leader: "a", learnedAt: learned}, 0
-	for after := time.Duration(0); after < routeTTL+time.Second; after += 5 * time.Millisecond {
+	for after := time.Duration(0); after < routeTTL+time.Second; after += time.Millisecond {
 		now := learned.Add(after)
 		if c.needsLocate(old, now) {
 			refreshes++
