@@ -77,7 +77,7 @@ type Config struct {
 	// SnapshotBytesPerSecond bounds the rate of all range snapshots that the store sends, and that of all it receives,
 	// before compression. Default 128 MiB/s.
 	SnapshotBytesPerSecond int
-	// Yield, if set, is called after each chunk of a range snapshot. It pauses while clients suffer from congestion.
+	// Yield, if set, is called after each 2 MiB of a range snapshot. It pauses while clients suffer from congestion.
 	Yield func(context.Context) error
 	// SnapshotTableBytes is the size of one table of a range snapshot. Default 16 MiB.
 	SnapshotTableBytes int64

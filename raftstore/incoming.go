@@ -178,6 +178,7 @@ func (s *Store) receiveTables(stream snapshotStream, dl *download) error {
 		return err
 	}
 	defer func() { dl.tables = in.Close() }()
+	pace := snapshotPace{rate: &s.receiveRate, yield: s.cfg.Yield}
 	for {
 		chunk, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
@@ -190,7 +191,7 @@ func (s *Store) receiveTables(stream snapshotStream, dl *download) error {
 			return err
 		}
 		if chunk.GetData() != nil {
-			if err := s.paceSnapshot(stream.Context(), &s.receiveRate, uint64(len(in.buf))); err != nil {
+			if err := pace.after(stream.Context(), uint64(len(in.buf))); err != nil {
 				return err
 			}
 		}

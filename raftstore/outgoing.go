@@ -113,6 +113,7 @@ func (s *Store) sendSnapshot(ctx context.Context, snap replica.SendSnapshot) (si
 		return 0, fmt.Errorf("%w: %s", errRefused, answer.Reason)
 	}
 	var paid uint64
+	pace := snapshotPace{rate: &s.sendRate, yield: s.cfg.Yield}
 	size, err = Export(view, header.State, s.cfg.SnapshotTableBytes,
 		func(c *internalpb.SnapshotChunk, total uint64) error {
 			if err := send(c); err != nil {
@@ -120,7 +121,7 @@ func (s *Store) sendSnapshot(ctx context.Context, snap replica.SendSnapshot) (si
 			}
 			bytes := total - paid
 			paid = total
-			return s.paceSnapshot(ctx, &s.sendRate, bytes)
+			return pace.after(ctx, bytes)
 		})
 	if err != nil {
 		return size, err

@@ -11,6 +11,10 @@ import (
 // rateCredit is for how long a rate that was not used may be made up for. It absorbs the inaccuracy of sleeping.
 const rateCredit = 50 * time.Millisecond
 
+// yieldBytes is how much of a range snapshot is transferred between two calls of Config.Yield. It keeps a repair going
+// under lasting congestion.
+const yieldBytes = 2 << 20
+
 // snapshotRate limits the bytes of all range snapshots that a store sends, or of all that it receives.
 type snapshotRate struct {
 	mu             sync.Mutex
@@ -41,13 +45,21 @@ func (s *Store) SetSnapshotRate(bytesPerSecond uint64) {
 	s.receiveRate.set(bytesPerSecond)
 }
 
-// paceSnapshot is called after each chunk of a range snapshot. It pauses for the rate, and while clients suffer.
-func (s *Store) paceSnapshot(ctx context.Context, rate *snapshotRate, bytes uint64) error {
-	if pause := rate.charge(bytes, time.Now()); pause > 0 {
+// snapshotPace paces one end of one range snapshot.
+type snapshotPace struct {
+	rate      *snapshotRate
+	yield     func(context.Context) error // may be nil
+	unyielded uint64                      // bytes since the last call of yield
+}
+
+// after is called after each chunk. It pauses for the rate, and while clients suffer.
+func (p *snapshotPace) after(ctx context.Context, bytes uint64) error {
+	if pause := p.rate.charge(bytes, time.Now()); pause > 0 {
 		_ = wait.Real{}.Sleep(ctx, pause) // its error is that of ctx
 	}
-	if s.cfg.Yield != nil && bytes > 0 {
-		_ = s.cfg.Yield(ctx)
+	if p.unyielded += bytes; p.yield != nil && p.unyielded >= yieldBytes {
+		p.unyielded = 0
+		_ = p.yield(ctx)
 	}
 	return ctx.Err()
 }

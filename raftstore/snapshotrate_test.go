@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"context"
 	"testing"
 	"time"
 )
@@ -21,4 +22,17 @@ func TestSnapshotsShareOneRate(t *testing.T) {
 	want(1000, 2500*time.Millisecond)
 	now = now.Add(time.Hour) // an idle store saves nothing up
 	want(2000, time.Second)
+}
+
+func TestSnapshotYieldsByBytes(t *testing.T) {
+	yields := 0
+	p := snapshotPace{rate: &snapshotRate{bytesPerSecond: 1 << 40}, yield: func(context.Context) error { yields++; return nil }}
+	for range 3*yieldBytes/snapshotChunkBytes + 1 {
+		if err := p.after(t.Context(), snapshotChunkBytes); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if yields != 3 {
+		t.Errorf("%d yields, want 3", yields)
+	}
 }
