@@ -2,8 +2,6 @@ package engine
 
 import (
 	"context"
-	"fmt"
-	"slices"
 	"sync"
 	"time"
 
@@ -23,9 +21,6 @@ const (
 	// If more than busyMemTables memtables of data are flushed within pacingTimeMax, the store is busy. Its compactions
 	// must not fall behind, so they are not paced.
 	busyMemTables = 2
-	// skipBelowBytes is the size below which a paced Compact skips a span. Compacting such a span would rewrite whole
-	// tables, which mostly hold other keys, and gain almost nothing.
-	skipBelowBytes = 1 << 20
 )
 
 // Compact implements Engine. It starts or stops the pacing of all compactions (I10).
@@ -37,33 +32,13 @@ func (e *pebbleEngine) Compact(
 	}
 	defer e.leave()
 	if paced {
-		e.pacer.start(time.Now()) // even for a skipped span: earlier removals may still run
-		if e.holdsLittle(s) || e.fail.get() != nil {
-			return 0, e.result(nil)
-		}
+		e.pacer.start(time.Now())
 	} else {
 		e.pacer.stop()
 	}
 	before := e.pacer.totalPause()
 	err = e.db.Compact(ctx, s.Start, s.End, false)
 	return e.pacer.totalPause() - before, e.result(err)
-}
-
-// holdsLittle reports whether a span is estimated to have less than skipBelowBytes on the disk. All unflushed data
-// counts, because it may lie in the span. That size is read first, so data that is flushed meanwhile is not missed.
-// It returns false if the estimate fails. If the cause is corruption, it also fails the engine.
-func (e *pebbleEngine) holdsLittle(s Span) bool {
-	size := e.db.Metrics().WAL.Size
-	levels, err := e.db.SSTables(pebble.WithKeyRangeFilter(s.Start, s.End),
-		pebble.WithProperties(), pebble.WithApproximateSpanBytes())
-	if pebble.IsCorruptionError(err) { // I5; Pebble does not call DataCorruption for these reads
-		e.fail.set(fmt.Errorf("estimate the size of a span: %w", err))
-	}
-	for _, table := range slices.Concat(levels...) {
-		// Old versions lie in value blocks. Pebble assumes that they are spread evenly, but all may be in the span.
-		size += table.ApproximateSpanBytes + table.Properties.ValueBlocksSize
-	}
-	return err == nil && size < skipBelowBytes
 }
 
 // pacer slows compactions down by pausing their reads. Pacing their writes would not be enough, because a compaction of

@@ -12,7 +12,6 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/storage"
 )
@@ -67,57 +66,26 @@ func flushTable(e *pebbleEngine) {
 	must(0, e.db.Flush())
 }
 
-// A paced Compact skips a span with little data. It must not overlook unflushed data, which may be on its way into a
-// table without the deletions that follow it. A Compact that is not paced never skips.
-func TestCompactRewritesTablesForLittleGain(t *testing.T) {
-	for _, tc := range []struct {
-		end             string
-		unflushed       int
-		paced, wantSkip bool
-	}{
-		{"key04", 0, true, true},
-		{"key04", 0, false, false},
-		{"key40", 0, true, false},
-		{"key04", skipBelowBytes, true, false},
-	} {
+// Compact frees the space of a deleted span, however small it is.
+func TestCompactFreesSmallSpans(t *testing.T) {
+	for _, paced := range []bool{true, false} {
 		e := must(OpenPebble("/store", Options{FS: MemFS()})).(*pebbleEngine)
 		defer e.Close()
 		flushTable(e)
-		lower, upper := keys.DataSpan([]byte("key00"), []byte(tc.end))
+		lower, upper := keys.DataSpan([]byte("key00"), []byte("key04"))
 		var b storage.Batch
-		b.Set(keys.Data([]byte("key01")), make([]byte, tc.unflushed))
 		b.DeleteRange(lower, upper)
 		must(0, e.Commit(&b, false))
 		before := must(e.db.EstimateDiskUsage(lower, upper))
-		must(e.Compact(t.Context(), Span{Start: lower, End: upper}, tc.paced))
-		after := must(e.db.EstimateDiskUsage(lower, upper))
-		if skipped := after == before; skipped != tc.wantSkip {
-			t.Errorf("%+v: the span had %d bytes, and has %d", tc, before, after)
+		must(e.Compact(t.Context(), Span{Start: lower, End: upper}, paced))
+		if after := must(e.db.EstimateDiskUsage(lower, upper)); after >= before {
+			t.Errorf("paced %v: the span had %d bytes, and has %d", paced, before, after)
 		}
 	}
 }
 
-// One key of a table has 2 MiB of old versions. Pebble's estimate attributes most of them to the other keys.
-func TestCompactSkipsOldVersions(t *testing.T) {
-	e := must(OpenPebble("/store", Options{FS: MemFS()})).(*pebbleEngine)
-	defer e.Close()
-	hot := keys.Plain(1, []byte("hot"))
-	var b storage.Batch
-	for i := range 64 {
-		value := make([]byte, 32<<10)
-		must(rand.Read(value))
-		b.Set(keys.Version(hot, proto.Timestamp(i+1)), value)
-	}
-	must(0, e.Commit(&b, false))
-	flushTable(e)
-	lower, upper := keys.DataSpan(hot, keys.Plain(1, []byte("hou")))
-	if e.holdsLittle(Span{Start: lower, End: upper}) {
-		t.Error("the span would be skipped")
-	}
-}
-
-// The index of a table is damaged, so the size of a part of it is unknown. That fails the engine (I5).
-func TestCompactSkipsUnreadableTable(t *testing.T) {
+// A compaction of a table whose index is damaged fails the engine (I5).
+func TestCompactOfUnreadableTable(t *testing.T) {
 	dir := t.TempDir()
 	e := must(OpenPebble(dir, Options{})).(*pebbleEngine)
 	defer e.Close()
@@ -127,6 +95,9 @@ func TestCompactSkipsUnreadableTable(t *testing.T) {
 	defer file.Close()
 	must(file.WriteAt(make([]byte, p.FilterSize+64), int64(p.DataSize))) // the index follows the filter
 	lower, upper := keys.DataSpan([]byte("key01"), []byte("key60"))
+	var b storage.Batch
+	b.DeleteRange(lower, upper) // so that the table is rewritten, not moved
+	must(0, e.Commit(&b, false))
 	_, err := e.Compact(t.Context(), Span{Start: lower, End: upper}, true)
 	if !errors.Is(err, ErrCorrupt) || !errors.Is(err, ErrFailed) {
 		t.Errorf("Compact: %v", err)

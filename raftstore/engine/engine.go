@@ -31,7 +31,7 @@ type Engine interface {
 	//
 	// If paced is set, all compactions make many short pauses for the next minute, so that other calls stay fast. They
 	// make none while much data is committed. If paced is not set, any earlier pacing ends. paused is the sum of
-	// the pauses during the call. A paced call may skip a span that is estimated at less than 1 MiB.
+	// the pauses during the call.
 	Compact(ctx context.Context, s Span, paced bool) (paused time.Duration, err error)
 	// Metrics returns the engine's current statistics.
 	Metrics() Metrics
