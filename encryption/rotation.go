@@ -111,6 +111,18 @@ func MergeKeys(stored, current *internalpb.TenantKeys) *internalpb.TenantKeys {
 	return out
 }
 
+// OnlyDEK returns keys with which Unlock unwraps just one DEK of tk, and needs no other KEK or service. They have no DEK
+// if tk lacks that one.
+func OnlyDEK(tk *internalpb.TenantKeys, id uint32) *internalpb.TenantKeys {
+	out := pb.CloneOf(tk)
+	out.Deks = slices.DeleteFunc(out.Deks, func(d *internalpb.WrappedDek) bool { return d.Id != id })
+	for _, dek := range out.Deks {
+		dek.State = stateActive
+		out.Keks = slices.DeleteFunc(out.Keks, func(w *internalpb.WrappedKek) bool { return w.Id != dek.KekId })
+	}
+	return out
+}
+
 // DEKOf returns the id of the DEK that an envelope names, or 0 if its header is invalid.
 func DEKOf(envelope []byte) uint32 {
 	h, _ := parseHeader(envelope)

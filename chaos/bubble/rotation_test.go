@@ -9,6 +9,8 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/keys"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -81,6 +83,46 @@ func TestKeyRotationFailsNoRequest(t *testing.T) {
 			}
 		}
 		w.finish(100)
+	})
+}
+
+// A replica that has missed the resealing may be the one from which a lost majority is recovered.
+func TestKeyRotationKeepsTheOldKeyForAReplicaThatIsBehind(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		w, ctx := newWorld(t, 3, options(t)), t.Context()
+		admin, err := w.Admin(ctx)
+		must(t, err)
+		acme, err := w.Tenant(ctx, "acme")
+		must(t, err)
+		_, err = acme.Append(ctx, "talk", []client.Record{{Body: []byte("old")}}, client.AppendOptions{})
+		must(t, err)
+		tenant, err := admin.GetTenant(ctx, "acme")
+		must(t, err)
+		_, err = admin.SplitRange(ctx, keys.StreamPrefix(proto.TenantID(tenant.Id), []byte("talk")))
+		must(t, err)
+
+		// Hold the rotation up until the tenant is suspended, which holds up the resealing until node 3 is down.
+		must(t, w.Stop(3))
+		_, err = admin.RotateTenantKeys(ctx, "acme", "")
+		must(t, err)
+		_, err = admin.SuspendTenant(ctx, "acme")
+		must(t, err)
+		w.mend()
+		w.awaitKeys("acme", func(k *vipkvpb.TenantKeysInfo) bool {
+			return k.Rotation.GetPhase() == vipkvpb.KeyRotationPhase_KEY_ROTATION_PHASE_RESEALING
+		})
+		must(t, w.Stop(3))
+		_, err = admin.ResumeTenant(ctx, "acme")
+		must(t, err)
+		w.awaitKeys("acme", func(k *vipkvpb.TenantKeysInfo) bool {
+			if len(k.DataKeys) == 1 {
+				t.Fatal("the old key is erased, although node 3 has values under it")
+			}
+			return strings.Contains(k.Rotation.GetProblem(), "on node 3 is behind")
+		})
+		w.mend()
+		w.awaitKeys("acme", onlyKey(2))
+		w.finish(10)
 	})
 }
 

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/kv/backup/archive"
+	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -30,7 +32,8 @@ type destinationError struct{ error }
 func (e destinationError) Unwrap() error { return e.error }
 
 // copyTenant stores a tenant's frames and keys. It continues the tenant's chain if it can. It does so also before it
-// begins a new chain, so that no moment lies between the two.
+// begins a new chain, so that no moment lies between the two. A new chain also begins after a rotation, so that the
+// newest moments need no key that the cluster has retired.
 func (r *run) copyTenant(ctx context.Context, t *vipkvpb.BackupTenant, tip archive.Tip) (parts []*archive.Part, err error) {
 	switch {
 	case t.Region != "" && t.Region != r.cfg.Region:
@@ -46,7 +49,7 @@ func (r *run) copyTenant(ctx context.Context, t *vipkvpb.BackupTenant, tip archi
 			return nil, err
 		}
 	}
-	if len(parts) > 0 && !r.full && tip.Incrementals < r.cfg.FullAfter {
+	if len(parts) > 0 && !r.full && tip.Incrementals < r.cfg.FullAfter && parts[0].OldestKey <= max(tip.Part.OldestKey, 1) {
 		return parts, nil
 	}
 	part, err := r.copyPart(ctx, t, nil)
@@ -55,7 +58,7 @@ func (r *run) copyTenant(ctx context.Context, t *vipkvpb.BackupTenant, tip archi
 
 // copyPart stores the versions since the previous part, or the state if that is nil.
 func (r *run) copyPart(ctx context.Context, t *vipkvpb.BackupTenant, previous *archive.Part) (*archive.Part, error) {
-	part := &archive.Part{Name: t.Name, ID: t.Id, Domain: t.Domain}
+	part := &archive.Part{Name: t.Name, ID: t.Id, Domain: t.Domain, Since: proto.Timestamp(t.HistoryFrom)}
 	if previous != nil {
 		part.From, part.KeysSum = previous.To, previous.KeysSum
 	}
@@ -97,8 +100,11 @@ func (r *run) storeAnswer(ctx context.Context, part *archive.Part, resp *vipkvpb
 	if err := gproto.Unmarshal(resp.Keys, keys); err != nil || keys.DomainId != part.Domain {
 		return errors.New("the cluster has not sent the tenant's keys")
 	}
+	for _, dek := range keys.Deks {
+		part.OldestKey = min(cmp.Or(part.OldestKey, dek.Id), dek.Id)
+	}
 	if sum := sha256.Sum256(resp.Keys); !bytes.Equal(sum[:], part.KeysSum) {
-		if err := r.writer.StoreKeys(ctx, keys); errors.Is(err, archive.ErrDamaged) {
+		if err := r.writer.StoreKeys(ctx, keys); errors.Is(err, archive.ErrDamaged) || errors.Is(err, archive.ErrKeysRefused) {
 			return err
 		} else if err != nil {
 			return destinationError{err}

@@ -4,9 +4,11 @@
 // The life of a rotation, which the leader of the system range carries out (Keeper.Run):
 //
 //  1. tenant.Registry.BeginRotation stores a new KEK and DEK. The old DEK still seals.
-//  2. When every node has confirmed that it can open values of the new DEK, that DEK becomes active.
+//  2. When every node has confirmed that it can open values of the new DEK, and every replica of the system range has
+//     it, that DEK becomes active.
 //  3. When every node has confirmed that it seals with it, passes over the tenant's data reseal older values in place.
-//  4. When a pass other than the first has found nothing to reseal, the old keys and the record's past are erased.
+//  4. When a pass other than the first has found nothing to reseal, and every replica has the resealed values, the old
+//     keys and the record's past are erased.
 //
 // Each step is stored together with its change of the keys, so any node can continue after a crash. A node that does
 // not answer holds up steps 2 and 3, because it may be cut off and still have the old keys. A node that starts or joins
@@ -39,7 +41,7 @@ type Config struct {
 	Registry *tenant.Registry
 	Keyring  *encryption.Keyring
 	Services *encryption.Services
-	// View lists the members, and Dial connects to one.
+	// View lists the members and ranges, and Dial connects to one.
 	View func(context.Context) (*internalpb.ClusterViewResponse, error)
 	Dial func(proto.StoreID) (grpc.ClientConnInterface, error)
 	// Send executes a command on the leader of its range.

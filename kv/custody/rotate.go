@@ -90,6 +90,9 @@ func (k *Keeper) advance(ctx context.Context, rot *tenant.Rotation) error {
 		if err := k.syncEverywhere(ctx, record); err != nil {
 			return err
 		}
+		if err := k.awaitReplicas(ctx, proto.SystemTenant); err != nil {
+			return err
+		}
 		progress.Phase = switching
 		return registry.SaveRotation(ctx, rot, encryption.ActivateNewest)
 	case switching:
@@ -123,6 +126,11 @@ func (k *Keeper) advance(ctx context.Context, rot *tenant.Rotation) error {
 func (k *Keeper) continuePass(ctx context.Context, rot *tenant.Rotation) error {
 	progress := rot.Progress
 	if len(rot.Next) == 0 {
+		if progress.Phase == checking { // a recovery may continue this pass on any replica, and would not go back
+			if err := k.awaitReplicas(ctx, rot.Tenant); err != nil {
+				return err
+			}
+		}
 		rot.Next, rot.PassResealed, progress.PassBytes = keys.Data(keys.TenantPrefix(rot.Tenant)), false, 0
 	}
 	req := &internalpb.ResealRequest{Dek: progress.DataKey, From: rot.Next}
@@ -151,6 +159,10 @@ func (k *Keeper) endPass(ctx context.Context, rot *tenant.Rotation) error {
 	if rot.Progress.Phase == resealing || rot.PassResealed {
 		rot.Progress.Phase, rot.Progress.PassBytes = checking, 0
 		return k.cfg.Registry.SaveRotation(ctx, rot, nil)
+	}
+	// A turn of this pass may have resealed values, and then failed before it saved that.
+	if err := k.awaitReplicas(ctx, rot.Tenant); err != nil {
+		return err
 	}
 	rot.Progress.Phase = retiring
 	return k.cfg.Registry.SaveRotation(ctx, rot, func(tk *internalpb.TenantKeys) *internalpb.TenantKeys {

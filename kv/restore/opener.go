@@ -4,9 +4,11 @@ import (
 	"context"
 	"fmt"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	pb "google.golang.org/protobuf/proto"
 
-	"github.com/vipkv/vipkv/encryption"
+	"github.com/vipkv/vipkv/kv/backup/archive"
 	"github.com/vipkv/vipkv/kv/backup/frame"
 	"github.com/vipkv/vipkv/kv/client"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -19,15 +21,37 @@ type opener interface {
 	description(ctx context.Context, p frame.Position, sealed []byte) (*internalpb.TenantDescription, error)
 }
 
-// localOpener has the tenant's keys in this process.
-type localOpener struct{ domain *encryption.Domain }
-
-func (o localOpener) rows(_ context.Context, p frame.Position, sealed []byte) ([]*vipkvpb.Change, error) {
-	return frame.OpenRows(o.domain, p, sealed)
+// localOpener has the tenant's keys in this process. After changes of the root key, no one keyfile may unwrap all of
+// them. The cluster then opens the frames of the others, if it can.
+type localOpener struct {
+	keys    *archive.Unlocked
+	cluster clusterOpener
 }
 
-func (o localOpener) description(_ context.Context, p frame.Position, sealed []byte) (*internalpb.TenantDescription, error) {
-	return frame.OpenDescription(o.domain, p.From, p.To, sealed)
+func (o localOpener) rows(ctx context.Context, p frame.Position, sealed []byte) ([]*vipkvpb.Change, error) {
+	d, locked := o.keys.For(sealed)
+	if locked == nil {
+		return frame.OpenRows(d, p, sealed)
+	}
+	rows, err := o.cluster.rows(ctx, p, sealed)
+	return rows, preferLocked(locked, err)
+}
+
+func (o localOpener) description(ctx context.Context, p frame.Position, sealed []byte) (*internalpb.TenantDescription, error) {
+	d, locked := o.keys.For(sealed)
+	if locked == nil {
+		return frame.OpenDescription(d, p.From, p.To, sealed)
+	}
+	description, err := o.cluster.description(ctx, p, sealed)
+	return description, preferLocked(locked, err)
+}
+
+// preferLocked returns the cluster's error, unless that only says that the cluster lacks the key too.
+func preferLocked(locked, ofCluster error) error {
+	if status.Code(ofCluster) == codes.FailedPrecondition {
+		return locked
+	}
+	return ofCluster
 }
 
 // clusterOpener lets the cluster unwrap the keys.

@@ -21,10 +21,11 @@ import (
 // Backup says how to read a backup.
 type Backup struct {
 	Archive *archive.Archive
-	// Keys, if set, unwraps the tenants' keys in this process. Otherwise the cluster of Admin opens the frames.
+	// Keys, if set, unwraps the tenants' keys in this process. The cluster of Admin opens all other frames.
 	Keys  encryption.KeyService
 	Admin *client.Admin
-	// SkipLaterRuns leaves the runs after the moment unread. Their redactions are then lost.
+	// SkipLaterRuns leaves the rows of the runs after the moment unread, so their redactions are lost. The key service
+	// and the placement policy are those of the newest run that can be read.
 	SkipLaterRuns bool
 }
 
@@ -64,6 +65,14 @@ func FromBackup(ctx context.Context, b Backup, t *archive.Tenant, chain archive.
 			err = &LaterRunError{err}
 		}
 	}
+	if err == nil && b.SkipLaterRuns { // the key service and the placement policy must still be the newest ones known (I3)
+		for _, part := range slices.Backward(laterParts(t, last, last.To, false)) {
+			if d, unreadable := r.describe(ctx, part); unreadable == nil {
+				s.newest = d
+				break
+			}
+		}
+	}
 	if err != nil {
 		s.Close()
 		return nil, err
@@ -95,17 +104,17 @@ func (r *backupReader) unlock(ctx context.Context, b Backup, t *archive.Tenant) 
 	if err != nil {
 		return err
 	}
-	if b.Keys == nil {
-		encoded, err := pb.Marshal(keys)
-		r.opener = clusterOpener{b.Admin, encoded}
+	encoded, err := pb.Marshal(keys)
+	cluster := clusterOpener{b.Admin, encoded}
+	if r.opener = cluster; err != nil || b.Keys == nil {
 		return err
 	}
-	domain, err := encryption.Unlock(ctx, b.Keys, keys, encryption.Options{})
+	unlocked, err := archive.Unlock(ctx, b.Keys, keys)
 	if err != nil {
 		return fmt.Errorf("the given keyfile or key service does not unwrap the keys of tenant %s; "+
 			"use the keyfile that the cluster had at its last backup: %w", t.Name, err)
 	}
-	r.opener, r.source.release = localOpener{domain}, domain.Close
+	r.opener, r.source.release = localOpener{unlocked, cluster}, unlocked.Close
 	return nil
 }
 

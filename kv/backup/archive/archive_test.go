@@ -2,6 +2,7 @@ package archive
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"flag"
 	"os"
@@ -41,6 +42,7 @@ type fixture struct {
 	dir     string
 	keyfile *encryption.Keyfile
 	keys    map[string]*internalpb.TenantKeys
+	adjust  func(*Part) // if not nil, changes each part of a run
 }
 
 func openFixture(t *testing.T, dir string) *fixture {
@@ -52,7 +54,7 @@ func openFixture(t *testing.T, dir string) *fixture {
 	must(t, err)
 	s, err := store.Open(t.Context(), "dir:"+dir, store.Options{})
 	must(t, err)
-	return &fixture{New(s), t, dir, keyfile, map[string]*internalpb.TenantKeys{}}
+	return &fixture{New(s), t, dir, keyfile, map[string]*internalpb.TenantKeys{}, nil}
 }
 
 // run stores a run on a day. from has the day that each tenant continues.
@@ -74,7 +76,9 @@ func (f *fixture) run(to int64, from map[string]int64) {
 		last, err := frame.SealDescription(d, p.From, day(to), &internalpb.TenantDescription{Frames: []uint32{1, 0, 0}})
 		must(t, errors.Join(err, w.StoreKeys(ctx, f.keys[name]), w.Add(ctx, p, &vipkvpb.BackupFrame{Section: frame.Keys, Sealed: rows}),
 			w.Add(ctx, p, &vipkvpb.BackupFrame{Section: frame.Description, Sealed: last})))
-		parts = append(parts, p)
+		if parts = append(parts, p); f.adjust != nil {
+			f.adjust(p)
+		}
 	}
 	_, _, err := w.Commit(ctx, parts)
 	must(t, err)
@@ -138,6 +142,91 @@ func TestAMissingRunEndsItsChain(t *testing.T) {
 	}
 	if tips, err := f.Tips(t.Context(), "cluster", []uint64{domain}, 0); err != nil || tips[domain].Part != nil || f.problems(nil) == nil {
 		t.Fatal(tips, err)
+	}
+}
+
+// On day 3, the tenant "copy" replaces "acme", and the two swap their names.
+func TestAReplacedTenantNeverStandsInForItsSuccessor(t *testing.T) {
+	const former, successor, none = "acme", "copy", ""
+	for _, c := range []struct {
+		name string
+		runs [3]map[string]int64 // on the days 2, 5 and 6
+		want map[int64]string    // by the day to which "acme" is restored; 0: the newest
+	}{
+		{"the successor is new to the backup", [3]map[string]int64{{former: 0}, {former: 2, successor: 0}, {former: 5, successor: 5}},
+			map[int64]string{2: former, 3: none, 4: none, 5: successor, 0: successor}},
+		{"the successor was backed up before", [3]map[string]int64{{former: 0, successor: 0}, {former: 2, successor: 2}, {former: 5, successor: 5}},
+			map[int64]string{2: former, 3: successor, 4: successor, 0: successor}},
+		{"the successor fails in the last run", [3]map[string]int64{{former: 0}, {former: 2, successor: 0}, {former: 5}},
+			map[int64]string{5: successor, 6: none, 0: successor}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			f := openFixture(t, t.TempDir())
+			f.run(2, c.runs[0])
+			f.adjust = func(p *Part) {
+				if p.Name == former {
+					p.Name = successor
+				} else {
+					p.Name, p.Since = former, day(3)
+				}
+			}
+			f.run(5, c.runs[1])
+			f.run(6, c.runs[2])
+			check := func(at proto.Timestamp, want string) {
+				found, _, err := f.catalog().Find("acme", at)
+				if (err != nil) != (want == none) || err == nil && found.Domain != f.keys[want].DomainId {
+					t.Errorf("at day %d: got %+v, %v; want the data that began as %q", at/day(1), found, err, want)
+				}
+			}
+			for at, want := range c.want {
+				check(day(at), want)
+			}
+			check(day(3)-1, former)
+		})
+	}
+}
+
+// rotated returns the keys that a rotation leaves.
+func (f *fixture) rotated(keys *internalpb.TenantKeys) *internalpb.TenantKeys {
+	staged, err := encryption.StageKeys(f.t.Context(), f.keyfile, encryption.KeyfileService, "", keys, time.Now())
+	must(f.t, err)
+	return encryption.RetireOlder(encryption.ActivateNewest(staged), time.Now())
+}
+
+// A cluster and its recovery or copy have the same tenants, and each may rotate their keys.
+func TestACopyOfTheClusterOverwritesNoDataKey(t *testing.T) {
+	f := openFixture(t, t.TempDir())
+	f.run(1, map[string]int64{"a": 0})
+	ofCopy := f.rotated(f.keys["a"])
+	f.keys["a"] = f.rotated(f.keys["a"])
+	f.run(2, map[string]int64{"a": 1})
+	if err := f.NewWriter("copy", day(3)).StoreKeys(t.Context(), ofCopy); !errors.Is(err, ErrKeysRefused) {
+		t.Errorf("storing another data key 2: %v", err)
+	}
+	must(t, f.problems(f.keyfile))
+}
+
+// hookedStore calls beforePut before each Put.
+type hookedStore struct {
+	store.Store
+	beforePut func()
+}
+
+func (s hookedStore) Put(ctx context.Context, name string, data []byte) error {
+	s.beforePut()
+	return s.Store.Put(ctx, name, data)
+}
+
+func TestARunInProgressDoesNotBringForgottenKeysBack(t *testing.T) {
+	f, ctx := openFixture(t, t.TempDir()), t.Context()
+	f.run(1, map[string]int64{"early": 0, "late": 0})
+	must(t, f.Forget(ctx, f.keys["early"].DomainId))
+	racing := New(hookedStore{f.store, func() { must(t, f.Forget(ctx, f.keys["late"].DomainId)) }})
+	for name, a := range map[string]*Archive{"early": f.Archive, "late": racing} {
+		err := a.NewWriter("cluster", day(2)).StoreKeys(ctx, f.rotated(f.keys[name]))
+		if _, stored := f.Keys(ctx, f.keys[name].DomainId); !errors.Is(err, ErrKeysRefused) || !errors.Is(stored, store.ErrMissing) {
+			t.Errorf("%s: storing the keys: %v; reading them: %v", name, err, stored)
+		}
 	}
 }
 

@@ -160,11 +160,16 @@ type NotFoundError struct{ Text string }
 
 func (e *NotFoundError) Error() string { return e.Text }
 
+// answersTo reports whether name is the tenant's newest name, or the id of its domain.
+func (t *Tenant) answersTo(name string) bool {
+	return t.Name == name || fmt.Sprintf("%016x", t.Domain) == name
+}
+
 // Named returns the tenants that have or had a name, or whose domain has this id in hexadecimal digits.
 func (c *Catalog) Named(name string) (found []*Tenant, err error) {
 	hadName := func(c Chain) bool { return slices.ContainsFunc(c, func(p *Part) bool { return p.Name == name }) }
 	for _, t := range c.Tenants {
-		if t.Name == name || fmt.Sprintf("%016x", t.Domain) == name || slices.ContainsFunc(t.Chains, hadName) {
+		if t.answersTo(name) || slices.ContainsFunc(t.Chains, hadName) {
 			found = append(found, t)
 		}
 	}
@@ -202,12 +207,16 @@ func (c *Catalog) Find(name string, at proto.Timestamp) (*Tenant, Chain, error) 
 			continue
 		}
 		for _, chain := range t.Chains {
-			if rank := chain.rank(name, at); slices.Compare(rank, bestRank) > 0 {
+			if rank := c.rank(t, chain, name, at); slices.Compare(rank, bestRank) > 0 {
 				best, owner, bestRank = chain, t, rank
 			}
 		}
 		for _, w := range t.Windows() {
-			reasons = append(reasons, "the backup covers "+w.String())
+			reason := "the backup covers " + w.String()
+			if !t.answersTo(name) {
+				reason += fmt.Sprintf(" of the tenant that has lost this name and is now %q", t.Name)
+			}
+			reasons = append(reasons, reason)
 		}
 		if len(t.Orphans) > 0 {
 			reasons = append(reasons, "the object "+manifestName(runID(t.Orphans[0].From))+" is missing or damaged")
@@ -233,19 +242,39 @@ func (c *Catalog) hidesNewer(t *Tenant, chain Chain) bool {
 		slices.ContainsFunc(c.listing.runs, func(run string) bool { return later(run) && !readable(run) })
 }
 
-// rank orders the chains for Find; higher is better. It is nil if the chain lacks the moment. Names are known only at the
-// time of runs, so the name in the last run until the moment counts most.
-func (c Chain) rank(name string, at proto.Timestamp) []uint64 {
-	if at = cmp.Or(at, c.Last()); at < c.First() || at > c.Last() {
+// rank orders the chains for Find; higher is better. It is nil if the chain lacks the moment, or if the name does not
+// mean the chain's tenant. A replaced tenant thus never stands in for its successor.
+func (c *Catalog) rank(t *Tenant, chain Chain, name string, at proto.Timestamp) []uint64 {
+	moment := cmp.Or(at, chain.Last())
+	if moment < chain.First() || moment > chain.Last() {
 		return nil
 	}
-	parts := c.UpTo(at)
-	if parts.Last() > at {
-		parts = parts[:len(parts)-1]
-	}
 	named := uint64(0)
-	if parts[len(parts)-1].Name == name {
+	if c.nameAt(chain, moment) == name {
 		named = 1
 	}
-	return []uint64{uint64(at), named, uint64(c.First())}
+	if !t.answersTo(name) && (named == 0 || at == 0) {
+		return nil
+	}
+	return []uint64{uint64(moment), named, uint64(chain.First())}
+}
+
+// nameAt returns the name that a chain's tenant had at a moment of the chain. A replacement swaps the names of two
+// tenants between two runs, and only the successor's parts say when. Without them, the earlier name counts.
+func (c *Catalog) nameAt(chain Chain, at proto.Timestamp) string {
+	parts := chain.UpTo(at)
+	next := parts[len(parts)-1]
+	if next.To == at || parts[len(parts)-2].Name == next.Name {
+		return next.Name
+	}
+	previous := parts[len(parts)-2]
+	for _, m := range c.Runs {
+		for _, p := range m.Parts {
+			successor := p == next || p.Domain != next.Domain && p.Name == previous.Name
+			if successor && m.Cluster == next.Run.Cluster && previous.To < p.Since && p.Since <= at {
+				return next.Name
+			}
+		}
+	}
+	return previous.Name
 }

@@ -36,6 +36,10 @@ type Part struct {
 	From   proto.Timestamp `json:"from,string"`
 	To     proto.Timestamp `json:"-"`
 	Rows   uint64          `json:"rows"`
+	// Since is when the tenant's history began: at the end of its restore, or when it took another's place and name.
+	Since proto.Timestamp `json:"since,string,omitempty"`
+	// OldestKey is the id of the oldest data key that the tenant had while the part was read; 0: unknown.
+	OldestKey uint32 `json:"oldest_key,omitempty"`
 	// KeysSum is the SHA-256 sum of the tenant's wrapped keys in the cluster. While it stays the same, so does keys/DOMAIN.
 	KeysSum []byte     `json:"keys_sha256"`
 	Frames  []FrameRef `json:"frames"` // ordered by section and index

@@ -2,6 +2,7 @@ package archive
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -59,12 +60,12 @@ func (v *Verifier) check(ctx context.Context, domain uint64, parts []*Part) (pro
 	for _, dek := range keys.Deks {
 		deks[dek.Id] = true
 	}
-	var d *encryption.Domain
+	var unlocked *Unlocked
 	if v.Keys != nil {
-		if d, err = encryption.Unlock(ctx, v.Keys, keys, encryption.Options{}); err != nil {
+		if unlocked, err = Unlock(ctx, v.Keys, keys); err != nil {
 			return []error{fmt.Errorf("the keyfile or key service does not open its keys: %w", err)}, ctx.Err()
 		}
-		defer d.Close()
+		defer unlocked.Close()
 	}
 	if v.checked == nil {
 		v.checked = map[*Part]error{}
@@ -72,21 +73,22 @@ func (v *Verifier) check(ctx context.Context, domain uint64, parts []*Part) (pro
 	for _, p := range parts {
 		problem, known := v.checked[p]
 		if !known {
-			if problem = v.part(ctx, p, deks, d); problem != nil && !unusable(problem) {
+			if problem = v.part(ctx, p, deks, unlocked); problem != nil && !unusable(problem) && !errors.Is(problem, ErrLocked) {
 				return nil, problem
 			}
 			v.checked[p] = problem
 		}
-		if problem != nil {
+		if problem != nil && !slices.Contains(problems, problem) { // a locked key is named once
 			problems = append(problems, problem)
 		}
 	}
 	return problems, nil
 }
 
-// part reads the frames of a part, and opens them unless d is nil.
-func (v *Verifier) part(ctx context.Context, p *Part, deks map[uint32]bool, d *encryption.Domain) error {
+// part reads the frames of a part, and opens them unless keys is nil.
+func (v *Verifier) part(ctx context.Context, p *Part, deks map[uint32]bool, keys *Unlocked) error {
 	counts := make([]uint32, frame.Records)
+	var locked error // the sums of the remaining frames are still checked
 	for _, section := range []vipkvpb.BackupSection{frame.Keys, frame.Heads, frame.Records, frame.Description} {
 		for i, ref := range p.Section(section) {
 			sealed, err := v.Archive.Frame(ctx, p, ref)
@@ -96,8 +98,11 @@ func (v *Verifier) part(ctx context.Context, p *Part, deks map[uint32]bool, d *e
 			if dek := encryption.DEKOf(sealed); !deks[dek] {
 				return v.Archive.wrap(keysName(p.Domain), fmt.Errorf("%w: it lacks data key %d", ErrDamaged, dek))
 			}
-			if d != nil {
-				err = openFrame(d, frame.Position{From: p.From, To: p.To, Section: section, Index: uint32(i)}, sealed, counts)
+			if keys != nil && locked == nil {
+				var d *encryption.Domain
+				if d, locked = keys.For(sealed); locked == nil {
+					err = openFrame(d, frame.Position{From: p.From, To: p.To, Section: section, Index: uint32(i)}, sealed, counts)
+				}
 			}
 			if err != nil {
 				return v.Archive.wrap(objectName(p.Run.ID(), ref.Object), fmt.Errorf("%w: %w", ErrDamaged, err))
@@ -107,7 +112,7 @@ func (v *Verifier) part(ctx context.Context, p *Part, deks map[uint32]bool, d *e
 			}
 		}
 	}
-	return nil
+	return locked
 }
 
 // openFrame opens a frame, and counts it. It compares the description with the counts.

@@ -9,12 +9,8 @@ import (
 	"slices"
 	"sync"
 
-	gproto "google.golang.org/protobuf/proto"
-
 	"github.com/vipkv/vipkv/encryption"
-	"github.com/vipkv/vipkv/kv/backup/store"
 	"github.com/vipkv/vipkv/proto"
-	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -147,23 +143,6 @@ func (w *Writer) flush(ctx context.Context, bytesMin int) error {
 		w.failed = errors.Join(w.failed, err)
 	}
 	return w.failed
-}
-
-// StoreKeys adds a tenant's wrapped keys to those that the archive has.
-func (w *Writer) StoreKeys(ctx context.Context, keys *internalpb.TenantKeys) error {
-	stored, err := w.archive.Keys(ctx, keys.DomainId)
-	if err != nil && !errors.Is(err, store.ErrMissing) { // a damaged object may hold the only copy of an old key
-		return err
-	}
-	merged := encryption.MergeKeys(stored, keys)
-	if gproto.Equal(merged, stored) {
-		return nil
-	}
-	body, err := gproto.Marshal(merged)
-	if err != nil {
-		return err
-	}
-	return w.archive.store.Put(ctx, keysName(keys.DomainId), withHeader(body))
 }
 
 // Commit stores the last object, and then the manifest with the given parts. From then on the run exists. If committing

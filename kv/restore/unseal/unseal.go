@@ -29,6 +29,10 @@ func (o Opener) OpenFrame(ctx context.Context, req *vipkvpb.OpenFrameRequest) (*
 	if len(req.Keys) > wrappedKeysBytesMax || gproto.Unmarshal(req.Keys, keys) != nil || len(keys.Deks) == 0 || req.Frame == nil {
 		return nil, rpcerr.Invalid("keys", "a frame and its tenant's wrapped keys are required")
 	}
+	dek := encryption.DEKOf(req.Frame.Sealed)
+	if keys = encryption.OnlyDEK(keys, dek); len(keys.Deks) == 0 { // a retired key may need a root key that is gone
+		return nil, status.Errorf(codes.DataLoss, "a frame is damaged, or its tenant's keys lack data key %d", dek)
+	}
 	d, err := encryption.Unlock(ctx, o.Keys, keys, encryption.Options{})
 	if err != nil {
 		return nil, unlockError(keys, err)
