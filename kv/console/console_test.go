@@ -96,3 +96,13 @@ func TestTheFirstPageWarnsOfBackups(t *testing.T) {
 		t.Errorf("warnings: %+v", views)
 	}
 }
+
+func TestCachedColumnsLoseTheKeysOfADeletedTenant(t *testing.T) {
+	cached := &vipkvpb.KeyMapResponse{NowMs: 1_000_001, Columns: []*vipkvpb.KeyMapColumn{{StartMs: 990_000, Keys: []*vipkvpb.KeyLoad{
+		{First: keys.Plain(1, []byte("kept")), Load: 1}, {First: keys.Plain(2, []byte("secret")), Load: 1}}}}}
+	tenants := names{1: "acme"}
+	h := newHeat(withoutDeleted(cached, tenants), keymap.Scales()[0], tenants)
+	if len(h.Rows) != 2 || !strings.Contains(h.Rows[0].Label, "kept") || strings.Contains(h.Rows[1].Label, "secret") {
+		t.Errorf("map: %+v", h)
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/vipkv/vipkv/kv/keymap"
+	"github.com/vipkv/vipkv/proto"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
 )
@@ -23,7 +24,7 @@ func (s *source) keyMapPart(ctx context.Context, q query) []widget {
 	var err error
 	var tenants names
 	wait.All(wait.Real{}, func() { resp, err = s.keyMap(ctx, scale) }, func() { tenants = s.names(ctx) })
-	h := newHeat(resp, scale, tenants)
+	h := newHeat(withoutDeleted(resp, tenants), scale, tenants)
 
 	sums, total := make([]float64, len(h.Rows)), 0.0
 	for i, row := range h.Rows {
@@ -43,6 +44,15 @@ func (s *source) keyMapPart(ctx context.Context, q query) []widget {
 			Error: failure(err), Empty: idle, Heat: h},
 		{Title: "Hottest keys", Empty: idle, Table: t},
 	}
+}
+
+// withoutDeleted hides the keys of tenants that were deleted after the console had read their columns.
+func withoutDeleted(resp *vipkvpb.KeyMapResponse, tenants names) *vipkvpb.KeyMapResponse {
+	out := &vipkvpb.KeyMapResponse{NowMs: resp.GetNowMs()}
+	for _, c := range resp.GetColumns() {
+		out.Columns = append(out.Columns, keymap.HideDeleted(c, func(t proto.TenantID) bool { return tenants[uint32(t)] != "" }))
+	}
+	return out
 }
 
 // newHeat chooses rows for all columns together, so that a row means the same keys at all times.

@@ -16,6 +16,7 @@ import (
 
 	gproto "google.golang.org/protobuf/proto"
 
+	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -51,6 +52,8 @@ type Config struct {
 	NowMs  func() int64 // the cluster's time
 	Leads  func() bool  // whether this node leads the system range
 	Logger *slog.Logger
+	// Tenants returns the tenants that are not deleted. Only their keys are shown.
+	Tenants func(context.Context) (map[proto.TenantID]bool, error)
 }
 
 // Recorder writes and reads the map. It is safe for concurrent use, and needs Run.
@@ -60,7 +63,9 @@ type Recorder struct {
 
 	mu struct {
 		sync.Mutex
-		reports map[uint64]report // by node
+		reports   map[uint64]report       // by node
+		tenants   map[proto.TenantID]bool // the last result of Config.Tenants
+		tenantsMs int64                   // when it was asked for
 	}
 }
 
@@ -171,6 +176,10 @@ func (r *Recorder) KeyMap(ctx context.Context, req *vipkvpb.KeyMapRequest) (*vip
 
 func (r *Recorder) read(ctx context.Context, scale Scale, fromMs int64) (*vipkvpb.KeyMapResponse, error) {
 	resp := &vipkvpb.KeyMapResponse{NowMs: r.cfg.NowMs()}
+	tenants, err := r.tenants(ctx, resp.NowMs)
+	if err != nil {
+		return nil, err
+	}
 	scan := &vipkvpb.ScanRequest{Start: scale.key(max(fromMs, resp.NowMs-scale.Keep.Milliseconds(), 0)),
 		End: scale.key(math.MaxInt64)}
 	for {
@@ -183,7 +192,7 @@ func (r *Recorder) read(ctx context.Context, scale Scale, fromMs int64) (*vipkvp
 			if err := gproto.Unmarshal(item.Value, column); err != nil {
 				return nil, fmt.Errorf("read %s: %w", item.Key, err)
 			}
-			resp.Columns = append(resp.Columns, column)
+			resp.Columns = append(resp.Columns, HideDeleted(column, func(t proto.TenantID) bool { return tenants[t] }))
 		}
 		if scan.ResumeToken = page.ResumeToken; len(page.ResumeToken) == 0 {
 			return resp, nil

@@ -6,10 +6,12 @@ import (
 	"maps"
 	"math"
 	"slices"
+	"strings"
 	"testing"
 
 	"pgregory.net/rapid"
 
+	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -57,7 +59,8 @@ func (m memory) Scan(_ context.Context, req *vipkvpb.ScanRequest) (*vipkvpb.Scan
 // Two nodes report for half a minute, and then fall silent.
 func TestColumnsAreMeansOfTheNodesSum(t *testing.T) {
 	var now int64
-	r := New(Config{Store: memory{}, NowMs: func() int64 { return now }})
+	r := New(Config{Store: memory{}, NowMs: func() int64 { return now },
+		Tenants: func(context.Context) (map[proto.TenantID]bool, error) { return map[proto.TenantID]bool{1: true}, nil }})
 	for now = 5000; now < 120_000; now += 10_000 {
 		for node := uint64(1); node <= 2 && now < 30_000; node++ {
 			r.Report(node, &internalpb.LoadReport{IntervalMs: 1000, Keys: []*vipkvpb.KeyLoad{
@@ -81,5 +84,33 @@ func TestColumnsAreMeansOfTheNodesSum(t *testing.T) {
 	}
 	if _, err := r.KeyMap(t.Context(), &vipkvpb.KeyMapRequest{StepMs: 7}); err == nil {
 		t.Error("a step of 7 ms was accepted")
+	}
+}
+
+func TestDeletedTenantsKeysAreNotShown(t *testing.T) {
+	now, tenants := int64(5000), map[proto.TenantID]bool{1: true, 2: true}
+	r := New(Config{Store: memory{}, NowMs: func() int64 { return now },
+		Tenants: func(context.Context) (map[proto.TenantID]bool, error) { return maps.Clone(tenants), nil }})
+	r.Report(1, &internalpb.LoadReport{IntervalMs: 1000, Keys: []*vipkvpb.KeyLoad{
+		{First: keys.Plain(1, []byte("kept")), Last: keys.Plain(2, []byte("secret-a")), Load: 1},
+		{First: keys.Plain(2, []byte("secret-b")), Load: 2},
+		{First: keys.Plain(2, []byte("secret-c")), Last: keys.Plain(2, []byte("secret-d")), Load: 4}}})
+	if err := r.record(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	for _, secrets := range []int{4, 0} {
+		resp, err := r.KeyMap(t.Context(), &vipkvpb.KeyMapRequest{StepMs: 10_000})
+		if err != nil {
+			t.Fatal(err)
+		}
+		names, load := "", 0.0
+		for _, k := range resp.Columns[0].Keys {
+			names, load = names+string(k.First)+string(k.Last), load+k.Load
+		}
+		if strings.Count(names, "secret") != secrets || !strings.Contains(names, "kept") || load != 7 {
+			t.Errorf("want %d keys of tenant 2, and all load: %v", secrets, resp)
+		}
+		delete(tenants, 2)
+		now += tenantsKeepMs
 	}
 }
