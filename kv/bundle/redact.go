@@ -47,6 +47,10 @@ func (r redactor) value(f protoreflect.FieldDescriptor, v protoreflect.Value) an
 		return r.message(v.Message())
 	case protoreflect.BytesKind:
 		return r.hash(v.Bytes(), f.Name() == "start" || f.Name() == "end")
+	case protoreflect.StringKind:
+		if f.Name() == "key_hash" { // its secret is in the keyfile, and so is not thrown away
+			return r.hash([]byte(v.String()), false)
+		}
 	case protoreflect.EnumKind:
 		if named := f.Enum().Values().ByNumber(v.Enum()); named != nil {
 			return named.Name()
