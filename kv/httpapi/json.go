@@ -36,7 +36,11 @@ func decodeMessage(ctx context.Context, x *exchange, into proto.Message) error {
 	}
 	if body = bytes.TrimPrefix(body, []byte("\ufeff")); len(body) > 0 {
 		if err := protojson.Unmarshal(body, into); err != nil { // it refuses unknown and repeated fields (I2)
-			return rpcerr.Invalid("body", shorten(strings.TrimSpace(strings.TrimPrefix(err.Error(), "proto:"))))
+			reason := shorten(strings.TrimSpace(strings.TrimPrefix(err.Error(), "proto:")))
+			if strings.Contains(reason, "for bytes field") {
+				reason += "; bytes must be in base64"
+			}
+			return rpcerr.Invalid("body", reason)
 		}
 	}
 	if x.r.Header[idempotencyKey] == nil {

@@ -72,6 +72,10 @@ func TestConditionsAndOptions(t *testing.T) {
 	n.expect(404, "NotFound", "GET", k, "")
 }
 
+func TestTextForBytesIsToldOfBase64(t *testing.T) {
+	start(t).expect(400, "base64", "POST", "/vipkv.v1.KV/Get", `{"key":"a:b"}`)
+}
+
 func TestListsAndStreams(t *testing.T) {
 	n := start(t)
 	n.expect(200, "", "PUT", "/v1/keys/p/a", "<é>")
@@ -177,6 +181,7 @@ func TestWatchResumesByLastEventID(t *testing.T) {
 	key.expect("put k v", "delete k ")
 
 	n.expect(400, "exactly one", "GET", "/v1/watch", "")
+	n.expect(400, "must not be empty", "GET", "/v1/watch?key=", "")
 	n.expect(400, "token", "GET", "/v1/watch?key=k", "", "Last-Event-ID", first.id)
 	n.expect(401, "", "GET", "/v1/watch?key=k", "", "Authorization", "")
 	n.stop()

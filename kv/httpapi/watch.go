@@ -71,6 +71,9 @@ func decodeWatch(x *exchange, r *vipkvpb.ChangesRequest) error {
 	r.Target = &vipkvpb.WatchTarget{}
 	if key, ok := o.text("key"); ok {
 		targets++
+		if key == "" {
+			o.refuse("key", "must not be empty; prefix= watches all keys")
+		}
 		r.Target.Kind = &vipkvpb.WatchTarget_Keys{Keys: &vipkvpb.KeySpan{Start: []byte(key), End: []byte(key + "\x00")}}
 	}
 	if prefix, ok := o.text("prefix"); ok {
