@@ -60,17 +60,22 @@ func (r *Report) CheckCluster(ctx context.Context, c Cluster, local Member) erro
 	}
 	r.check("health")
 	r.check("clocks")
-	for i, text := range s.Problems {
-		if i < len(s.ProblemDetails) {
-			r.addProblem(s.ProblemDetails[i])
-		} else {
-			r.addProblem(problem.New(problem.Other, 0, text))
-		}
-	}
-	r.Notes = append(r.Notes, s.Warnings...)
 	live := slices.DeleteFunc(slices.Clone(s.Nodes), func(n *vipkvpb.Node) bool {
 		return n.State != vipkvpb.NodeState_NODE_STATE_LIVE
 	})
+	// A cluster of one or two nodes is sound if its ranges have all replicas that it can give them.
+	small := len(s.Nodes) < 3 && len(live) == len(s.Nodes) && s.UnderReplicated == 0
+	for i, text := range s.Problems {
+		switch {
+		case i >= len(s.ProblemDetails):
+			r.addProblem(problem.New(problem.Other, 0, text))
+		case small && s.ProblemDetails[i].Kind == string(problem.Replicas):
+			r.Note("%s. With fewer than three nodes, the cluster does not survive the loss of one", text)
+		default:
+			r.addProblem(s.ProblemDetails[i])
+		}
+	}
+	r.Notes = append(r.Notes, s.Warnings...)
 	r.checkNodes(ctx, c, live)
 	if s.PlacementLeaderNode == 0 {
 		r.Note("space, versions, settings and keys were not checked, because the placement driver does not answer")

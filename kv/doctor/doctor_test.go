@@ -115,7 +115,14 @@ func (a *answers) ListRootKeys(context.Context) ([]*vipkvpb.RootKeyInfo, error) 
 
 func TestEachFaultOfAClusterIsNamed(t *testing.T) {
 	for fault, plant := range map[string]func(*answers, *vipkvpb.Node){
-		"": func(*answers, *vipkvpb.Node) {},
+		"": func(a *answers, _ *vipkvpb.Node) { // having only two nodes is no fault
+			a.status.Problems = []string{"needs 3 replicas"}
+			a.status.ProblemDetails = []*vipkvpb.Problem{problem.New(problem.Replicas, 1, "needs 3 replicas")}
+		},
+		"health: 1 of 2 voters": func(a *answers, _ *vipkvpb.Node) {
+			a.status.Problems, a.status.UnderReplicated = []string{"1 of 2 voters"}, 1
+			a.status.ProblemDetails = []*vipkvpb.Problem{problem.New(problem.Replicas, 1, "1 of 2 voters")}
+		},
 		"clocks: ahead": func(a *answers, _ *vipkvpb.Node) {
 			a.status.Problems = []string{"ahead"}
 			a.status.ProblemDetails = []*vipkvpb.Problem{problem.New(problem.NodeClock, 2, "ahead")}
