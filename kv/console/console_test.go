@@ -99,10 +99,11 @@ func TestTheFirstPageWarnsOfBackups(t *testing.T) {
 
 func TestCachedColumnsLoseTheKeysOfADeletedTenant(t *testing.T) {
 	cached := &vipkvpb.KeyMapResponse{NowMs: 1_000_001, Columns: []*vipkvpb.KeyMapColumn{{StartMs: 990_000, Keys: []*vipkvpb.KeyLoad{
-		{First: keys.Plain(1, []byte("kept")), Load: 1}, {First: keys.Plain(2, []byte("secret")), Load: 1}}}}}
-	tenants := names{1: "acme"}
-	h := newHeat(withoutDeleted(cached, tenants), keymap.Scales()[0], tenants)
-	if len(h.Rows) != 2 || !strings.Contains(h.Rows[0].Label, "kept") || strings.Contains(h.Rows[1].Label, "secret") {
+		{First: keys.Plain(1, []byte("kept")), Load: 1}, {First: keys.Plain(2, []byte("secret")), Load: 1},
+		{First: keys.Plain(3, []byte("secret")), Load: 1}}}}}
+	tenants := tenantList{names: names{1: "acme", 2: "globex"}, states: map[uint32]string{2: "deleting"}}
+	h := newHeat(withoutDeleted(cached, tenants), keymap.Scales()[0], tenants.names)
+	if len(h.Rows) != 3 || !strings.Contains(h.Rows[0].Label, "kept") || strings.Contains(h.Rows[1].Label+h.Rows[2].Label, "secret") {
 		t.Errorf("map: %+v", h)
 	}
 }

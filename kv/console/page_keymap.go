@@ -22,9 +22,9 @@ func (s *source) keyMapPart(ctx context.Context, q query) []widget {
 	scale := scales[max(0, slices.IndexFunc(scales, func(s keymap.Scale) bool { return s.Keep == q.window }))]
 	var resp *vipkvpb.KeyMapResponse
 	var err error
-	var tenants names
-	wait.All(wait.Real{}, func() { resp, err = s.keyMap(ctx, scale) }, func() { tenants = s.names(ctx) })
-	h := newHeat(withoutDeleted(resp, tenants), scale, tenants)
+	var tenants tenantList // if it cannot be read, the map shows ids and no keys
+	wait.All(wait.Real{}, func() { resp, err = s.keyMap(ctx, scale) }, func() { tenants, _ = s.tenants(ctx) })
+	h := newHeat(withoutDeleted(resp, tenants), scale, tenants.names)
 
 	sums, total := make([]float64, len(h.Rows)), 0.0
 	for i, row := range h.Rows {
@@ -47,10 +47,14 @@ func (s *source) keyMapPart(ctx context.Context, q query) []widget {
 }
 
 // withoutDeleted hides the keys of tenants that were deleted after the console had read their columns.
-func withoutDeleted(resp *vipkvpb.KeyMapResponse, tenants names) *vipkvpb.KeyMapResponse {
+func withoutDeleted(resp *vipkvpb.KeyMapResponse, tenants tenantList) *vipkvpb.KeyMapResponse {
+	deleting := proto.Word(vipkvpb.TenantPhase_TENANT_PHASE_DELETING)
+	exists := func(t proto.TenantID) bool {
+		return tenants.names[uint32(t)] != "" && tenants.states[uint32(t)] != deleting
+	}
 	out := &vipkvpb.KeyMapResponse{NowMs: resp.GetNowMs()}
 	for _, c := range resp.GetColumns() {
-		out.Columns = append(out.Columns, keymap.HideDeleted(c, func(t proto.TenantID) bool { return tenants[uint32(t)] != "" }))
+		out.Columns = append(out.Columns, keymap.HideDeleted(c, exists))
 	}
 	return out
 }
