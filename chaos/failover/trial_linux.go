@@ -34,6 +34,8 @@ type Mode struct {
 	Duration time.Duration
 	fault    string // name of the fault in package machine
 	aim      aim    // the nodes that the fault hits
+	// probe starts the load. If it is nil, the load is that of load.StartProbe.
+	probe func(c *client.Client, keys [][]byte) *load.Probe
 }
 
 // aim selects the nodes that a fault hits. Here, the leader is the node that leads the most ranges under load. The
@@ -76,6 +78,14 @@ func Modes() []Mode {
 		{Name: "disk-stall", Text: "the leader's disk takes no writes", fault: "disk-stall"},
 		{Name: "disk-slow", Text: "the leader's disk takes 5 writes a second", fault: "disk-slow"},
 		{Name: "stop", Text: "the leader's process is stopped by SIGTERM", fault: "stop"},
+		{Name: "txn-kill", Text: "transactions: the leader's process is killed", fault: "kill", probe: load.StartTxnProbe},
+		{Name: "txn-oracle", fault: "kill", aim: atOracle, probe: load.StartTxnProbe,
+			Text: "transactions: the process that leads the system range is killed"},
+		{Name: "txn-isolate", fault: "isolate", probe: load.StartTxnProbe,
+			Text: "transactions: the leader's network is gone"},
+		{Name: "watch-kill", Text: "watches: the leader's process is killed", fault: "kill", probe: load.StartWatchProbe},
+		{Name: "watch-isolate", fault: "isolate", probe: load.StartWatchProbe,
+			Text: "watches: the leader's network is gone"},
 	}
 }
 
@@ -147,7 +157,12 @@ func (b *Bench) Trial(ctx context.Context, m Mode) (t Trial, err error) {
 	if err != nil {
 		return t, err
 	}
-	probe := load.StartProbe(b.client, b.keys)
+	var probe *load.Probe
+	if m.probe != nil {
+		probe = m.probe(b.client, b.keys)
+	} else {
+		probe = load.StartProbe(b.client, b.keys)
+	}
 	defer probe.Stop()
 	time.Sleep(warmUp + time.Duration(b.rand.Int64N(1e9))) // vary the timing relative to heartbeats
 	nodes, err := b.victims(ctx, m)

@@ -262,6 +262,7 @@ func (m *Member) Assemble(
 	commitCfg := coordinator.DefaultConfig()
 	commitCfg.Ranges, commitCfg.Oracle = m.router, execCfg.Oracle
 	commitCfg.Wait, commitCfg.Jitter = m.cfg.Wait, m.cfg.Jitter
+	commitCfg.MonotonicMs = m.cfg.MonotonicMs
 	m.commits = coordinator.New(commitCfg)
 	m.reporter = &reporter{store: calls, engine: m.cfg.Engine, ranges: m.ranges, client: m.client,
 		peers: m.peers, links: m.links, self: self, load: &m.load,

@@ -17,9 +17,6 @@ import (
 )
 
 const (
-	// timeLimitMillis is a transaction's time limit: its coordinator must commit or send a heartbeat within this time.
-	// Afterwards, any node may commit or abort the transaction.
-	timeLimitMillis = 3000
 	// oneRoundKeys and oneRoundBytes limit the number and total size of the keys of a transaction that commits in one
 	// round. Recovery must check every key of such a transaction.
 	oneRoundKeys  = 256
@@ -52,6 +49,8 @@ type Config struct {
 	BackoffMin, BackoffMax time.Duration
 	// Wait provides goroutines and pauses. Default wait.Real.
 	Wait wait.Scheduler
+	// MonotonicMs returns the time of a monotonic clock in milliseconds. Default: the real monotonic clock.
+	MonotonicMs func() int64
 	// Jitter returns a duration in [0, d). Default: a random one.
 	Jitter func(d time.Duration) time.Duration
 }
@@ -76,6 +75,7 @@ type Coordinator struct {
 	contended wait.KeyWaiters
 
 	recentReads recentReads
+	limits      timeLimits
 
 	mu struct {
 		sync.Mutex
@@ -93,6 +93,10 @@ type Coordinator struct {
 // New returns a coordinator.
 func New(cfg Config) *Coordinator {
 	cfg.Wait = wait.OrReal(cfg.Wait)
+	if cfg.MonotonicMs == nil {
+		began := time.Now()
+		cfg.MonotonicMs = func() int64 { return time.Since(began).Milliseconds() }
+	}
 	if cfg.Jitter == nil {
 		cfg.Jitter = func(d time.Duration) time.Duration { return rand.N(d) }
 	}
@@ -101,6 +105,7 @@ func New(cfg Config) *Coordinator {
 	c.lifetime, c.cancel = context.WithCancel(context.Background())
 	c.mu.recovering, c.mu.slots = map[transactionID]bool{}, map[proto.TenantID]int{}
 	c.mu.large = map[requestKey]*progress{}
+	c.limits.raised = map[proto.TenantID]raisedLimit{}
 	return c
 }
 
@@ -150,9 +155,13 @@ func (c *Coordinator) Commit(
 			return nil, fmt.Errorf("take a timestamp: %w", err)
 		}
 		t := newTransaction(c, tenant, req, start, deferChecks)
+		began, late := c.cfg.MonotonicMs(), attempt > 1 && start.Physical() > firstLimitMs
+		if !late && !t.large() {
+			t.ttlMillis = min(t.ttlMillis, c.limits.of(tenant, began))
+		}
 		if attempt == 1 {
 			firstLimitMs = start.Physical() + t.ttlMillis
-		} else if t.oneRound && start.Physical() > firstLimitMs {
+		} else if t.oneRound && late {
 			fault.Reached("two-rounds-after-all")
 			t.oneRound = false // the request needs more time than one round allows
 		}
@@ -161,6 +170,9 @@ func (c *Coordinator) Commit(
 			t.lockReads()
 		}
 		resp, err := t.commit(ctx, inOrder)
+		if !t.large() {
+			c.limits.note(tenant, began, c.cfg.MonotonicMs())
+		}
 		var retry *retryError
 		if !errors.As(err, &retry) {
 			return resp, err

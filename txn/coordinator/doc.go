@@ -45,10 +45,11 @@
 // two rounds, and is settled before Commit returns, unless a range stalls (transaction.commitLarge). Until its primary
 // key has an intent, reads can ignore its other intents (Coordinator.Push).
 //
-// A command that meets an intent waits (package txn). After the transaction's time limit (timeLimitMillis), the
+// A command that meets an intent waits (package txn). After the transaction's time limit (limit.go), the
 // command's node commits or aborts the transaction in place of the coordinator (Coordinator.Recover). A two-round
 // transaction extends its limit by sending heartbeats. A one-round transaction cannot extend its limit. So if a request
-// is still being retried after the time limit of its first attempt, further attempts use two rounds.
+// is still being retried after the time limit of its first attempt, further attempts use two rounds, and get the
+// longest limit.
 //
 // Invariants:
 //
@@ -84,5 +85,5 @@
 //
 // To test: go test ./txn/coordinator; the simulator's workloads bank, list-append and streams (chaos/sim).
 //
-// Decided in ADR 0027 (transactions).
+// Decided in ADR 0027 (transactions) and 0061 (time limits).
 package coordinator

@@ -71,7 +71,7 @@ func TestWaitingTransactionsCommitInOrder(t *testing.T) {
 				versions[i] = w.commit(r).Version
 			})
 		}
-		time.Sleep(time.Second)
+		time.Sleep(700 * time.Millisecond) // within the time limits
 		close(release)
 		began := time.Now()
 		all.Wait()
@@ -124,8 +124,8 @@ func TestBusyKeyOfAFailedTransactionIsRecovered(t *testing.T) {
 			writers.Go(func() { _, _ = w.whole.Commit(t.Context(), tenant, write(id, "ca", "2")) })
 			time.Sleep(40 * time.Millisecond)
 		}
-		if d := <-waited; d > 4*time.Second {
-			t.Errorf("a read has waited %v for an intent with a time limit of 3 s", d)
+		if d := <-waited; d > time.Second {
+			t.Errorf("a read has waited %v for an intent with a time limit of 0.8 s", d)
 		}
 		writers.Wait()
 		w.readAll()

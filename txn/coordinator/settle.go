@@ -125,8 +125,8 @@ type transactionID struct {
 }
 
 // Recover is called when a command has met an intent. It commits or aborts the intent's transaction if that
-// transaction's time limit has passed. The recovery runs in the background, because the command may give up before it
-// is done. The Coordinator runs at most one recovery of a transaction at a time.
+// transaction's time limit has passed, or as soon as it does if it is near. The recovery runs in the background, because
+// the command may give up before it is done. The Coordinator runs at most one recovery of a transaction at a time.
 func (c *Coordinator) Recover(
 	ctx context.Context, tenant proto.TenantID, locked *mvcc.LockedError,
 ) {
@@ -154,7 +154,7 @@ func (c *Coordinator) Recover(
 func (c *Coordinator) recoverIfExpired(
 	ctx context.Context, tenant proto.TenantID, locked *mvcc.LockedError,
 ) error {
-	now, err := c.cfg.Oracle.Timestamps(ctx, 1)
+	now, err := c.awaitLimit(ctx, locked.UntilMillis)
 	if err != nil {
 		return fmt.Errorf("take a timestamp: %w", err)
 	}
