@@ -173,9 +173,21 @@ sales-day: ## play a sales day on real processes; the report is in bin/sales-day
 accept: ## the long acceptance run with real processes and kills (MESSAGES=FILE: a file to import)
 	$(ACCEPT)
 
-bench: build build-bench ## compare with etcd, in 15 minutes (BENCH=-help shows the flags)
+bench: build build-bench ## run the chat workload and compare with etcd, in an hour (BENCH=-help shows the flags)
+	$(if $(BENCH),,$(MAKE) bench-chat bench-plain)
 	bin/bench $(BENCH)
 	$(if $(BENCH),,$(MAKE) bench-watch)
+
+.PHONY: bench-chat bench-plain bench-single
+bench-chat: build build-bench ## compare a chat workload with etcd, NATS and PostgreSQL (half an hour; MESSAGES=FILE: its texts)
+	bin/bench -chat -messages '$(MESSAGES)' $(BENCH)
+
+bench-plain: build build-bench ## compare with an etcd without TLS and authentication (six minutes)
+	bin/bench -peer etcd-plain -only '^(put|get|scan|transfer), (64|256)$$' $(BENCH)
+
+CASE ?= ranges
+bench-single: build build-bench ## measure VIPKV alone: CASE=ranges (64 against one), keys (2,000,000 against 20,000) or idle
+	bin/bench -single $(CASE) $(BENCH)
 
 bench-watch: build build-bench ## compare watches with those of etcd (three minutes)
 	bin/bench -watches -keys 10000 $(BENCH)
@@ -196,7 +208,7 @@ bench-growth: build build-bench ## compare 10,000 ranges with one, and measure 2
 bench-saturated: build build-bench ## check that 1,000 ranges on busy processors cause no elections (half an hour)
 	bin/bench -ranges 1000 -saturate 30m -all -only '^50/50, 256$$' $(BENCH)
 
-bench-others: build build-bench ## compare with NATS and Redis (needs nats-server and redis-server on PATH)
+bench-others: build build-bench ## compare with NATS and Redis (needs redis-server on PATH)
 	bin/bench -peer nats $(BENCH)
 	bin/bench -peer redis $(BENCH)
 
@@ -226,10 +238,11 @@ bench-monitor: ## measure what figures and phases add to a call, and what a poll
 bench-restart: build build-bench ## check that a node with 8 GiB is ready in 3 s (needs 20 GiB of disk)
 	bin/bench -restart 8 $(BENCH)
 
-# The bench and etcd have modules of their own, which the product and its tests do not need.
+# The bench, etcd and NATS have modules of their own, which the product and its tests do not need.
 build-bench:
 	cd cmd/bench && go build -o ../../bin/bench .
 	cd cmd/bench && go build -modfile=etcd.mod -o ../../bin/etcd go.etcd.io/etcd/server/v3
+	cd cmd/bench && go build -modfile=nats.mod -o ../../bin/nats-server github.com/nats-io/nats-server/v2
 
 load: build ## measure a running cluster (LOAD="bin/vipkv bench ...": another command)
 	$(LOAD)

@@ -171,7 +171,11 @@ func (c *cluster) sumMetric(ctx context.Context, metric string) (sum int, err er
 		if !found {
 			return 0, fmt.Errorf("%s has no metric %s", url, metric)
 		}
-		sum += int(leadingNumber(rest))
+		var n float64 // a large value has an exponent
+		if _, err := fmt.Sscan(rest, &n); err != nil {
+			return 0, fmt.Errorf("metric %s of %s: %w", metric, url, err)
+		}
+		sum += int(n)
 	}
 	return sum, nil
 }

@@ -33,7 +33,7 @@ func startEtcd(ctx context.Context, binary, dir string) (*cluster, error) {
 	err = c.startNodes(binary, dir, func(i int, data string) []string {
 		metrics := "http://" + addrs[6+i]
 		c.metrics = append(c.metrics, metrics+"/metrics")
-		return c.etcdArgs(i, data, metrics)
+		return append(c.etcdArgs("https://", i, data), "--auto-tls", "--peer-auto-tls", "--listen-metrics-urls", metrics)
 	})
 	if err != nil {
 		return c, err
@@ -50,18 +50,48 @@ func startEtcd(ctx context.Context, binary, dir string) (*cluster, error) {
 	return c, c.enableAuth(ctx)
 }
 
-func (c *cluster) etcdArgs(i int, data, metrics string) []string {
-	client, peer := "https://"+c.clients[i], "https://"+c.peers[i]
+// startPlainEtcd is like startEtcd, without TLS and authentication. It gives the nodes further arguments.
+func startPlainEtcd(ctx context.Context, binary, dir string, args ...string) (*cluster, error) {
+	addrs, err := proc.FreeAddresses(6)
+	if err != nil {
+		return nil, err
+	}
+	c := &cluster{name: "etcd", clients: addrs[:3], peers: addrs[3:], caveat: "etcd runs without TLS and credentials."}
+	c.open = func(ctx context.Context) (store, error) { return dialPlainEtcd(ctx, c.clients) }
+	err = c.startNodes(binary, dir, func(i int, data string) []string {
+		return append(c.etcdArgs("http://", i, data), args...)
+	})
+	if err != nil {
+		return c, err
+	}
+	s, err := c.open(ctx)
+	if err != nil {
+		return c, err
+	}
+	defer s.Close()
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	_, err = s.Get(ctx, checkKey) // waits for a leader
+	return c, err
+}
+
+func dialPlainEtcd(ctx context.Context, addrs []string) (*etcd, error) {
+	cl, err := clientv3.New(clientv3.Config{Context: ctx, Endpoints: addrs, DialTimeout: startTimeout, Logger: zap.NewNop()})
+	return &etcd{cl}, err
+}
+
+func (c *cluster) etcdArgs(scheme string, i int, data string) []string {
+	client, peer := scheme+c.clients[i], scheme+c.peers[i]
 	name := func(i int) string { return fmt.Sprintf("node%d", i+1) }
 	var members []string
 	for i, p := range c.peers {
-		members = append(members, name(i)+"=https://"+p)
+		members = append(members, name(i)+"="+scheme+p)
 	}
 	return []string{
 		"--name", name(i), "--data-dir", data, "--log-level", "warn",
-		"--listen-client-urls", client, "--advertise-client-urls", client, "--auto-tls",
-		"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--peer-auto-tls",
-		"--listen-metrics-urls", metrics, "--initial-cluster", strings.Join(members, ","),
+		"--listen-client-urls", client, "--advertise-client-urls", client,
+		"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
+		"--initial-cluster", strings.Join(members, ","),
 		"--quota-backend-bytes", fmt.Sprint(int64(etcdQuotaBytes)),
 	}
 }

@@ -32,26 +32,26 @@ const (
 )
 
 // startFilled starts a cluster of VIPKV in a new subdirectory of dir, stores it in *into, and fills it.
-func (b *bench) startFilled(ctx context.Context, dir string, into **cluster) (err error) {
+func (b *bench) startFilled(ctx context.Context, dir string, into **cluster, keys int, settings ...string) (err error) {
 	if dir, err = os.MkdirTemp(dir, "vipkv-"); err != nil {
 		return err
 	}
-	if *into, b.nodes, err = startVIPKV(ctx, b.vipkvBinary, dir, 3); err != nil {
+	if *into, b.nodes, err = startVIPKV(ctx, b.vipkvBinary, dir, 3, settings...); err != nil {
 		return err
 	}
 	if err := (*into).connect(ctx); err != nil {
 		return err
 	}
-	return (*into).fill(ctx, defaultKeys)
+	return (*into).fill(ctx, keys)
 }
 
 // compareRangeCounts compares a VIPKV cluster that has many ranges with a VIPKV cluster that has one. It then measures
 // the processor time and memory that the idle ranges use, and the recovery after a node is killed.
 func (b *bench) compareRangeCounts(ctx context.Context, dir string) error {
-	if err := b.startFilled(ctx, dir, &b.baseline); err != nil {
+	if err := b.startFilled(ctx, dir, &b.baseline, defaultKeys); err != nil {
 		return err
 	}
-	if err := b.startFilled(ctx, dir, &b.vipkv); err != nil {
+	if err := b.startFilled(ctx, dir, &b.vipkv, defaultKeys); err != nil {
 		return err
 	}
 	for _, step := range []struct {
@@ -163,7 +163,7 @@ func (b *bench) awaitSleep(ctx context.Context) error {
 // saturate runs the first cell over many ranges for a long time. It fails if the load makes one store suspect another
 // (see withdrawalsMetric), unless the whole machine stalled in the same window.
 func (b *bench) saturate(ctx context.Context, dir string) error {
-	if err := b.startFilled(ctx, dir, &b.vipkv); err != nil {
+	if err := b.startFilled(ctx, dir, &b.vipkv, defaultKeys); err != nil {
 		return err
 	}
 	if err := b.split(ctx, b.ranges, keyName); err != nil {

@@ -1,6 +1,7 @@
 // Command bench compares VIPKV with etcd. It runs three nodes of each on this machine and measures them alternately, so
 // that a change of the machine's speed affects both. With -peer, NATS or Redis takes the place of etcd. To measure a
-// cluster that is already running, use `vipkv bench` instead.
+// cluster that is already running, use `vipkv bench` instead. With -chat, it measures the workload of package chat on
+// VIPKV, etcd, NATS and PostgreSQL, one after the other.
 //
 // Terms:
 //
@@ -26,6 +27,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -52,57 +54,80 @@ type options struct {
 	windows, ranges         int
 	saturateFor             time.Duration
 	watches, http           bool
+	natsBinary, postgresDir string
+	single                  string
+	chat                    chatOptions
 }
 
-func parseFlags() (o options, err error) {
-	flag.StringVar(&o.vipkvBinary, "vipkv", "bin/vipkv", "`path` of the vipkv binary")
-	flag.StringVar(&o.etcdBinary, "etcd", "bin/etcd", "`path` of the etcd binary")
-	flag.StringVar(&o.dir, "dir", "bin", "`directory` for temporary files, on the disk to measure")
-	flag.StringVar(&o.json, "json", "", "write the figures of all windows to `file`")
-	flag.DurationVar(&o.window, "window", 3*time.Second, "duration of a window (one measurement)")
-	flag.IntVar(&o.windows, "windows", 5, "number of windows for each system and cell")
-	flag.IntVar(&o.ranges, "ranges", 0, "compare VIPKV with `N` ranges against VIPKV with one range")
-	flag.DurationVar(&o.saturateFor, "saturate", 0,
+func parseFlags(flags *flag.FlagSet, args []string) (o options, err error) {
+	o.chat.define(flags)
+	flags.StringVar(&o.single, "single", "",
+		"measure VIPKV alone in one `case`: ranges (64 against one), keys (2,000,000 against 20,000) or idle")
+	flags.StringVar(&o.natsBinary, "nats", "bin/nats-server", "`path` of the nats-server binary")
+	flags.StringVar(&o.postgresDir, "postgres", "", "`directory` of PostgreSQL's initdb (default: Debian's, or that on PATH)")
+	flags.StringVar(&o.vipkvBinary, "vipkv", "bin/vipkv", "`path` of the vipkv binary")
+	flags.StringVar(&o.etcdBinary, "etcd", "bin/etcd", "`path` of the etcd binary")
+	flags.StringVar(&o.dir, "dir", "bin", "`directory` for temporary files, on the disk to measure")
+	flags.StringVar(&o.json, "json", "", "write the figures of all windows to `file`")
+	flags.DurationVar(&o.window, "window", 3*time.Second, "duration of a window (one measurement); longer with -chat and -single")
+	flags.IntVar(&o.windows, "windows", 5, "number of windows for each system and cell")
+	flags.IntVar(&o.ranges, "ranges", 0, "compare VIPKV with `N` ranges against VIPKV with one range; with -chat: use N ranges, not 64")
+	flags.DurationVar(&o.saturateFor, "saturate", 0,
 		"with -ranges: apply load for this long, and count how often a store is wrongly suspected")
-	flag.StringVar(&o.peerName, "peer", "etcd", "the `system` to compare with: etcd, nats or redis")
-	flag.IntVar(&o.keys, "keys", defaultKeys, "number of keys; targets apply only to the default")
-	flag.IntVar(&o.restartGiB, "restart", 0, "measure the restart of a node with `GiB` of data")
-	flag.BoolVar(&o.watches, "watches", false, "measure watches instead of the other cells")
-	flag.BoolVar(&o.http, "http", false, "measure gets and puts over HTTP, beside etcd's JSON gateway")
-	all := flag.Bool("all", false, "also measure cells without a target")
-	only := flag.String("only", "",
+	flags.StringVar(&o.peerName, "peer", "etcd", "the `system` to compare with: etcd, etcd-plain (without TLS and authentication), nats or redis")
+	flags.IntVar(&o.keys, "keys", defaultKeys, "number of keys; targets apply only to the default")
+	flags.IntVar(&o.restartGiB, "restart", 0, "measure the restart of a node with `GiB` of data")
+	flags.BoolVar(&o.watches, "watches", false, "measure watches instead of the other cells")
+	flags.BoolVar(&o.http, "http", false, "measure gets and puts over HTTP, beside etcd's JSON gateway")
+	all := flags.Bool("all", false, "also measure cells without a target")
+	only := flags.String("only", "",
 		"measure only the cells whose \"workload, callers\" matches, such as '^(put|get), 64$'")
-	flag.Parse()
+	if err := flags.Parse(args); err != nil {
+		return o, err
+	}
+	var given []string
+	flags.Visit(func(f *flag.Flag) { given = append(given, f.Name) })
+	chatFlag := slices.IndexFunc(given, func(name string) bool { return strings.HasPrefix(flags.Lookup(name).Usage, "with -chat:") })
 	pattern, err := regexp.Compile(*only)
 	switch {
 	case err != nil:
 		return o, fmt.Errorf("-only: %w", err)
-	case flag.NArg() > 0:
-		return o, fmt.Errorf("unknown argument %q", flag.Arg(0))
+	case flags.NArg() > 0:
+		return o, fmt.Errorf("unknown argument %q", flags.Arg(0))
+	case chatFlag >= 0 && !o.chat.on:
+		return o, fmt.Errorf("-%s needs -chat", given[chatFlag])
 	case o.saturateFor > 0 && o.ranges == 0:
 		return o, errors.New("-saturate needs -ranges")
 	case o.ranges < 0 || o.ranges > defaultKeys:
 		return o, fmt.Errorf("-ranges must be from 1 to %d", defaultKeys)
 	case o.keys <= scanKeys:
 		return o, fmt.Errorf("-keys must be above %d", scanKeys)
-	case (o.ranges > 0 || o.restartGiB > 0) && !o.targetsApply():
+	case (o.ranges > 0 || o.restartGiB > 0) && o.single == "" && !o.targetsApply():
 		return o, errors.New("-ranges and -restart cannot be combined with -peer or -keys")
 	case (o.watches || o.http) && o.peerName != "etcd":
 		return o, errors.New("-watches and -http cannot be combined with -peer")
 	case o.windows < 1 || o.window < 100*time.Millisecond:
 		return o, errors.New("-windows must be at least 1, and -window at least 100ms")
+	case o.chat.on:
+		err := o.checkChat(given, pattern)
+		return o, err
 	}
 	o.cells = slices.DeleteFunc(cells(*all), func(c cell) bool {
-		return !pattern.MatchString(c.String()) || c.needsDatabase() && o.peerName != "etcd"
+		return !pattern.MatchString(c.String()) || c.needsDatabase() && !strings.HasPrefix(o.peerName, "etcd")
 	})
 	if len(o.cells) == 0 {
 		return o, errors.New("-only matches no cell; cells without a target need -all")
 	}
-	return o, nil
+	if o.single != "" {
+		err = o.checkSingle(given)
+	}
+	return o, err
 }
 
 // targetsApply reports whether the run is the comparison for which the targets were set.
-func (o options) targetsApply() bool { return o.peerName == "etcd" && o.keys == defaultKeys }
+func (o options) targetsApply() bool {
+	return o.peerName == "etcd" && o.keys == defaultKeys && o.single == ""
+}
 
 // bench holds the state of one run of the command.
 type bench struct {
@@ -115,8 +140,11 @@ type bench struct {
 }
 
 func run(ctx context.Context) (err error) {
-	o, err := parseFlags()
+	o, err := parseFlags(flag.CommandLine, os.Args[1:])
 	if err != nil {
+		return err
+	}
+	if o.dir, err = filepath.Abs(o.dir); err != nil {
 		return err
 	}
 	dir, err := os.MkdirTemp(o.dir, "bench-")
@@ -129,6 +157,10 @@ func run(ctx context.Context) (err error) {
 	b := bench{options: o}
 	defer func() { err = errors.Join(err, b.close()) }()
 	switch {
+	case o.chat.on:
+		return b.compareChat(ctx, dir)
+	case o.single != "":
+		return b.measureSingle(ctx, dir, r)
 	case o.restartGiB > 0:
 		return b.restart(ctx, dir)
 	case o.saturateFor > 0:
@@ -146,18 +178,23 @@ func run(ctx context.Context) (err error) {
 		return b.compareHTTP(ctx)
 	}
 	r.Peer = b.baseline.name
+	return b.compareCells(ctx, r)
+}
+
+// compareCells measures the cells on both systems, and prints and writes the report.
+func (b *bench) compareCells(ctx context.Context, r *report) error {
 	r.printHead(os.Stdout)
 	for _, c := range b.cells {
 		cellResult, err := b.compare(ctx, c)
 		if err != nil {
 			return err
 		}
-		cellResult.printVerdicts(os.Stdout, o.targetsApply())
+		cellResult.printVerdicts(os.Stdout, b.targetsApply())
 		r.Cells = append(r.Cells, cellResult)
 	}
 	r.printFigures(os.Stdout)
-	if o.json != "" {
-		if err := r.write(o.json); err != nil {
+	if b.json != "" {
+		if err := writeJSON(b.json, r); err != nil {
 			return err
 		}
 	}
@@ -207,12 +244,18 @@ func (b *bench) startBaseline(ctx context.Context, dir string) (*cluster, error)
 	switch b.peerName {
 	case "etcd":
 		return startEtcd(ctx, b.etcdBinary, dir)
+	case "etcd-plain":
+		return startPlainEtcd(ctx, b.etcdBinary, dir)
 	case "nats":
-		return startNATS(ctx, dir)
+		binary, err := findBuilt("nats", b.natsBinary)
+		if err != nil {
+			return nil, err
+		}
+		return startNATS(ctx, binary, dir)
 	case "redis":
 		return startRedis(ctx, dir)
 	}
-	return nil, errors.New("-peer must be etcd, nats or redis")
+	return nil, errors.New("-peer must be etcd, etcd-plain, nats or redis")
 }
 
 // check verifies the guarantees of both systems. For a system with weaker guarantees than VIPKV, it only prints the

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -35,31 +36,72 @@ type meter struct {
 	servers []int  // process ids of the measured system's nodes
 	all     []int  // process ids of both systems' nodes
 	dir     string // a directory on the block device
+	forks   bool   // the children of the nodes count too
+	syncs   bool   // each reading first syncs the file system, so that bytes count when they are written to the page cache
 }
 
 func (m meter) read() usage {
-	u := usage{client: processorTime(os.Getpid()), machine: machineTime()}
-	for _, pid := range m.servers {
-		u.servers += processorTime(pid)
-		u.memory += memoryOf(pid)
+	if m.syncs {
+		syncFileSystem(m.dir)
 	}
-	for _, pid := range m.all {
-		u.all += processorTime(pid)
+	var u usage
+	servers, all, resident := m.servers, m.all, memoryOf
+	if m.forks {
+		servers, all, resident = withChildren(servers), withChildren(all), memoryShareOf
+	}
+	for _, pid := range servers {
+		u.memory += resident(pid)
+	}
+	// The counters come after the slow steps, so that they show the same moment.
+	u.client, u.machine = processorTime(os.Getpid()), machineTime()
+	for _, pid := range servers {
+		u.servers += processorTime(pid) + endedChildrenTime(pid)
+	}
+	for _, pid := range all {
+		u.all += processorTime(pid) + endedChildrenTime(pid)
 	}
 	u.written, _ = deviceWrites(m.dir)
 	return u
+}
+
+// syncFileSystem writes the dirty pages of dir's file system to its device, as far as possible.
+func syncFileSystem(dir string) {
+	if f, err := os.Open(dir); err == nil {
+		_, _ = unix.Syncfs(int(f.Fd())), f.Close()
+	}
+}
+
+// withChildren returns the processes and their children.
+func withChildren(pids []int) []int {
+	all := slices.Clone(pids)
+	entries, _ := os.ReadDir("/proc")
+	for _, e := range entries {
+		if pid := int(leadingNumber(e.Name())); pid > 0 && slices.Contains(pids, int(leadingNumber(statusOf(pid)[1]))) {
+			all = append(all, pid)
+		}
+	}
+	return all
+}
+
+// statusOf returns the first fields of /proc/PID/stat after the command's name. They are empty if the process has ended.
+func statusOf(pid int) (fields [15]string) {
+	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	copy(fields[:], strings.Fields(string(text[strings.LastIndexByte(string(text), ')')+1:])))
+	return fields
 }
 
 const kernelTick = 10 * time.Millisecond // the unit of times in /proc
 
 // processorTime returns the user time plus the system time of a process.
 func processorTime(pid int) time.Duration {
-	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	fields := strings.Fields(string(text[strings.LastIndexByte(string(text), ')')+1:]))
-	if len(fields) < 13 {
-		return 0
-	}
-	return sumTicks(fields[11:13]) // utime and stime, counted from the end of the command's name
+	fields := statusOf(pid)
+	return sumTicks(fields[11:13]) // utime and stime
+}
+
+// endedChildrenTime returns the processor time of the children of a process that have ended.
+func endedChildrenTime(pid int) time.Duration {
+	fields := statusOf(pid)
+	return sumTicks(fields[13:15]) // cutime and cstime
 }
 
 // machineTime returns the busy time of all processors, added up.
@@ -85,6 +127,16 @@ func memoryOf(pid int) int64 {
 	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	_, rest, _ := strings.Cut(string(text), "RssAnon:")
 	return leadingNumber(rest) << 10 // the file gives KiB
+}
+
+// memoryShareOf is like memoryOf, but divides the memory that processes share among them.
+func memoryShareOf(pid int) (bytes int64) {
+	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/smaps_rollup", pid))
+	for _, name := range []string{"Pss_Anon:", "Pss_Shmem:"} {
+		_, rest, _ := strings.Cut(string(text), name)
+		bytes += leadingNumber(rest) << 10
+	}
+	return bytes
 }
 
 // deviceWrites returns the bytes written to dir's block device and the number of its flushes.

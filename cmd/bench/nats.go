@@ -18,12 +18,8 @@ import (
 const natsBucket = "bench"
 
 // startNATS starts three nodes of NATS JetStream in dir, and creates a key-value bucket with three replicas.
-func startNATS(ctx context.Context, dir string) (*cluster, error) {
-	const install = "install 2.10 or later: go install github.com/nats-io/nats-server/v2@latest"
-	binary, err := exec.LookPath("nats-server")
-	if err != nil {
-		return nil, fmt.Errorf("%w; %s", err, install)
-	}
+func startNATS(ctx context.Context, binary, dir string) (*cluster, error) {
+	const install = "`make build-bench` builds a version that fits"
 	addrs, err := proc.FreeAddresses(6)
 	if err != nil {
 		return nil, err

@@ -34,9 +34,9 @@ func loadAverage() string {
 	return strings.Join(fields[:3], " ")
 }
 
-// write writes the report as JSON.
-func (r *report) write(file string) error {
-	text, err := json.MarshalIndent(r, "", "  ")
+// writeJSON writes a report to a file.
+func writeJSON(file string, report any) error {
+	text, err := json.MarshalIndent(report, "", "  ")
 	if err != nil {
 		return err
 	}

@@ -51,7 +51,8 @@ type cluster struct {
 	apis       []string // addresses of VIPKV's HTTP API, with -http
 	credential string   // of VIPKV's tenant
 	pids       []int
-	keys       int // the number of keys that fill has written
+	forks      bool // the nodes do their work in child processes
+	keys       int  // the number of keys that fill has written
 	// open returns a new client with credentials, if the system uses any.
 	open func(context.Context) (store, error)
 	// openAt returns a client that sends all calls to the node at addr. Only VIPKV and etcd have it.

@@ -15,14 +15,16 @@ import (
 
 const tenant = "bench"
 
-// startVIPKV starts n nodes with default settings in dir, which must exist.
-func startVIPKV(ctx context.Context, binary, dir string, n int) (*cluster, *proc.Cluster, error) {
-	return startVIPKVWithAPI(ctx, binary, dir, n, false)
+// startVIPKV starts n nodes in dir, which must exist. Apart from settings, as KEY=VALUE, they have their defaults.
+func startVIPKV(ctx context.Context, binary, dir string, n int, settings ...string) (*cluster, *proc.Cluster, error) {
+	return startVIPKVWithAPI(ctx, binary, dir, n, false, settings...)
 }
 
 // startVIPKVWithAPI is like startVIPKV. If api is true, the nodes also serve HTTP/JSON.
-func startVIPKVWithAPI(ctx context.Context, binary, dir string, n int, api bool) (_ *cluster, _ *proc.Cluster, err error) {
-	o := proc.Options{Binary: binary, Dir: dir, Nodes: n}
+func startVIPKVWithAPI(
+	ctx context.Context, binary, dir string, n int, api bool, settings ...string,
+) (_ *cluster, _ *proc.Cluster, err error) {
+	o := proc.Options{Binary: binary, Dir: dir, Nodes: n, Set: settings}
 	var apis []string
 	if api {
 		if apis, err = proc.FreeAddresses(n); err != nil {

@@ -36,9 +36,9 @@ func (c *cluster) newCaller() *caller {
 	var seed [32]byte
 	binary.LittleEndian.PutUint64(seed[:], uint64(c.nextSeed))
 	source := rand.NewChaCha8(seed)
-	w := &caller{
-		store: c.stores[c.nextSeed%len(c.stores)], keys: c.keys,
-		rand: rand.New(source), source: source,
+	w := &caller{keys: c.keys, rand: rand.New(source), source: source}
+	if len(c.stores) > 0 { // the chat workload has its own clients
+		w.store = c.stores[c.nextSeed%len(c.stores)]
 	}
 	c.nextSeed++
 	return w

@@ -1,0 +1,223 @@
+package chat
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// The operations of Mix, in percent. The rest are unread counts.
+const (
+	mixSends = 40
+	mixPages = 40
+)
+
+// Run applies operations to a loaded store, and checks the answers. An operation returns the store's error. A wrong
+// answer is not the operation's error: Wrong returns it. The operations may be called concurrently.
+type Run struct {
+	store  Store
+	data   *Data
+	states []state // by the ID of the conversation
+	nextID atomic.Uint64
+	stale  atomic.Int64
+	wrong  atomic.Pointer[error] // the first wrong answer
+	feed   *feed                 // nil unless Follow is running; changes only between operations
+}
+
+// state is what has been written to a conversation. A read lies between what was acknowledged before it began, and what
+// was attempted before it ended.
+type state struct {
+	mu        sync.Mutex
+	ids       []uint64 // of the messages after the history, by number; 0 until the message was acknowledged or read
+	acked     written
+	attempted written
+	delivered uint64 // the number of the last message that the feed has delivered
+}
+
+// written holds the number of a conversation's last message, and the cursors of its members.
+type written struct {
+	last    uint64
+	cursors [members]uint64
+}
+
+// NewRun returns a run on a store into which d was loaded.
+func NewRun(s Store, d *Data) *Run {
+	r := &Run{store: s, data: d, states: make([]state, len(d.Conversations))}
+	r.nextID.Store(d.Messages)
+	for i, c := range d.Conversations {
+		w := written{last: c.History}
+		for member := range members {
+			w.cursors[member] = c.cursor(member)
+		}
+		r.states[i].acked, r.states[i].attempted = w, w
+	}
+	return r
+}
+
+// Wrong returns the first wrong answer, or nil.
+func (r *Run) Wrong() error {
+	if err := r.wrong.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// TakeStale returns how many answers were out of date since the last call. For a linearizable store, such an answer is
+// wrong instead.
+func (r *Run) TakeStale() int { return int(r.stale.Swap(0)) }
+
+func (r *Run) reject(format string, args ...any) {
+	r.wrong.CompareAndSwap(nil, new(fmt.Errorf(format, args...)))
+}
+
+func (r *Run) bounds(c *Conversation) (acked, attempted written) {
+	s := &r.states[c.ID]
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.acked, s.attempted
+}
+
+// checkBetween checks a number that was read.
+func (r *Run) checkBetween(c *Conversation, what string, have, acked, attempted uint64) {
+	switch {
+	case have < acked && !r.store.Linearizable():
+		r.stale.Add(1)
+	case have < acked || have > attempted:
+		r.reject("conversation %d: %s is %d, expected %d to %d", c.ID, what, have, acked, attempted)
+	}
+}
+
+// checkMessage checks a message's body, and that its number has never stood for another message.
+func (r *Run) checkMessage(c *Conversation, m Message) (id uint64, ok bool) {
+	if len(m.Body) >= headerBytes {
+		var conversation int
+		conversation, id = parseHeader(m.Body)
+		ok = conversation == c.ID && bytes.Equal(m.Body[headerBytes:], r.data.text(id)) && r.assign(c, m.Number, id)
+	}
+	if !ok {
+		r.reject("conversation %d: number %d has the wrong message %.40q", c.ID, m.Number, m.Body)
+	}
+	return id, ok
+}
+
+// assign records that a number of c stands for the message id, and reports whether that is possible.
+func (r *Run) assign(c *Conversation, number, id uint64) bool {
+	if number <= c.History {
+		return number > 0 && id == c.firstID+number-1
+	}
+	s := &r.states[c.ID]
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if number > s.attempted.last || id <= r.data.Messages {
+		return false
+	}
+	known := &s.ids[number-c.History-1]
+	if *known == 0 {
+		*known = id
+	}
+	return *known == id
+}
+
+// Send sends a message, and raises the sender's cursor to the message before it.
+func (r *Run) Send(ctx context.Context, random *rand.Rand) error {
+	_, err := r.send(ctx, random)
+	return err
+}
+
+// send is Send. While a feed runs, the channel is closed when the message has been delivered.
+func (r *Run) send(ctx context.Context, random *rand.Rand) (delivered <-chan struct{}, err error) {
+	c, member := r.data.draw(random)
+	id, s := r.nextID.Add(1), &r.states[c.ID]
+	s.mu.Lock()
+	seen := s.acked.last
+	s.ids, s.attempted.last, s.attempted.cursors[member] = append(s.ids, 0), s.attempted.last+1, seen
+	s.mu.Unlock()
+	m := Outgoing{
+		To: c, From: c.Members[member], Seen: seen, Body: r.data.body(c, c.Members[member], id),
+		ClientID: fmt.Sprintf("%016x", id*0x9e3779b97f4a7c15), // an odd factor keeps ids unique, and scatters them
+	}
+	if r.feed != nil {
+		delivered = r.feed.expect(id, time.Now())
+	}
+	number, err := r.store.Send(ctx, m)
+	if err != nil {
+		if r.feed != nil {
+			r.feed.forget(id)
+		}
+		return nil, err
+	}
+	if number <= seen || !r.assign(c, number, id) {
+		r.reject("conversation %d: a message after number %d got the number %d, which is not free", c.ID, seen, number)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.acked.last, s.acked.cursors[member] = max(s.acked.last, number), max(s.acked.cursors[member], seen)
+	return delivered, nil
+}
+
+// Latest reads the newest messages of a conversation.
+func (r *Run) Latest(ctx context.Context, random *rand.Rand) error {
+	c, _ := r.data.draw(random)
+	acked, _ := r.bounds(c)
+	page, err := r.store.Latest(ctx, c, acked.last)
+	if err != nil {
+		return err
+	}
+	var last uint64
+	for i, m := range page {
+		if i > 0 && m.Number != last+1 {
+			r.reject("conversation %d: number %d follows %d", c.ID, m.Number, last)
+		}
+		r.checkMessage(c, m)
+		last = m.Number
+	}
+	_, attempted := r.bounds(c)
+	r.checkBetween(c, "the last number of a page", last, acked.last, attempted.last)
+	// A copy that lags may lack the end of the page that the reader asks for.
+	if uint64(len(page)) != min(last, PageMessages) && (last >= acked.last || len(page) == 0) {
+		r.reject("conversation %d: the page up to number %d has %d messages", c.ID, last, len(page))
+	}
+	return nil
+}
+
+// Unread reads the unread counts of all conversations of a user.
+func (r *Run) Unread(ctx context.Context, random *rand.Rand) error {
+	c, member := r.data.draw(random)
+	u := c.Members[member]
+	acked := make([]written, len(u.Conversations))
+	for i, c := range u.Conversations {
+		acked[i], _ = r.bounds(c)
+	}
+	positions, err := r.store.Unread(ctx, u)
+	if err != nil {
+		return err
+	}
+	slices.SortFunc(positions, func(a, b Position) int { return a.Conversation - b.Conversation })
+	if !slices.EqualFunc(positions, u.Conversations, func(p Position, c *Conversation) bool { return p.Conversation == c.ID }) {
+		r.reject("user %d of tenant %d has %d conversations, but the positions %v", u.ID, u.Tenant.ID, len(acked), positions)
+		return nil
+	}
+	for i, c := range u.Conversations {
+		_, attempted := r.bounds(c)
+		member := slices.Index(c.Members[:], u)
+		r.checkBetween(c, "the last number", positions[i].Last, acked[i].last, attempted.last)
+		r.checkBetween(c, "a cursor", positions[i].Cursor, acked[i].cursors[member], attempted.cursors[member])
+	}
+	return nil
+}
+
+// Mix is one of Send, Latest and Unread, at random.
+func (r *Run) Mix(ctx context.Context, random *rand.Rand) error {
+	switch n := random.IntN(100); {
+	case n < mixSends:
+		return r.Send(ctx, random)
+	case n < mixSends+mixPages:
+		return r.Latest(ctx, random)
+	}
+	return r.Unread(ctx, random)
+}

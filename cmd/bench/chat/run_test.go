@@ -1,0 +1,126 @@
+package chat
+
+import (
+	"bytes"
+	"context"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"golang.org/x/sync/errgroup"
+)
+
+// memory is a Store for one caller. It has the defect that its field names, if any.
+type memory struct {
+	Store
+	defect   string
+	messages map[*Conversation][]Message
+	cursors  map[[2]any]uint64
+	deliver  func(Message)
+}
+
+func newMemory(d *Data, defect string) *memory {
+	s := &memory{defect: defect, messages: map[*Conversation][]Message{}, cursors: map[[2]any]uint64{}}
+	for _, c := range d.Conversations {
+		for n := range c.History {
+			s.messages[c] = append(s.messages[c], Message{n + 1, d.history(c, n+1)})
+		}
+		for i, u := range c.Members {
+			s.cursors[[2]any{u, c}] = c.cursor(i)
+		}
+	}
+	return s
+}
+
+func (s *memory) Linearizable() bool { return true }
+
+func (s *memory) Send(_ context.Context, m Outgoing) (uint64, error) {
+	stored := Message{uint64(len(s.messages[m.To])) + 1, m.Body}
+	if s.defect != "lost message" {
+		s.messages[m.To] = append(s.messages[m.To], stored)
+	}
+	if s.defect != "lost cursor" {
+		s.cursors[[2]any{m.From, m.To}] = m.Seen
+	}
+	if s.defect != "no delivery" {
+		s.deliver(stored)
+	}
+	return stored.Number, nil
+}
+
+func (s *memory) Latest(_ context.Context, c *Conversation, _ uint64) ([]Message, error) {
+	page := slices.Clone(lastPage(s.messages[c]))
+	switch s.defect {
+	case "short page":
+		page = page[1:]
+	case "changed text":
+		page[0].Body = append(bytes.Clone(page[0].Body), '!')
+	}
+	return page, nil
+}
+
+func (s *memory) Unread(_ context.Context, u *User) (positions []Position, _ error) {
+	for _, c := range u.Conversations {
+		positions = append(positions, Position{c.ID, uint64(len(s.messages[c])), s.cursors[[2]any{u, c}]})
+	}
+	if s.defect == "missing conversation" {
+		positions = positions[1:]
+	}
+	return positions, nil
+}
+
+func (s *memory) Follow(_ context.Context, _ *errgroup.Group, deliver func(Message)) error {
+	s.deliver = deliver
+	return nil
+}
+
+func TestDefectsOfAStoreAreFound(t *testing.T) {
+	d := NewData(Size{Tenants: 3, Conversations: 40, History: 20}, GenerateTexts())
+	for _, defect := range []string{"", "lost message", "lost cursor", "no delivery", "short page", "changed text", "missing conversation"} {
+		synctest.Test(t, func(t *testing.T) {
+			run, random := NewRun(newMemory(d, defect), d), rand.New(rand.NewPCG(1, 2))
+			_, err := run.Follow(t.Context(), func(ctx context.Context) (err error) {
+				for i := 0; i < 1000 && err == nil; i++ {
+					err = run.Mix(ctx, random)
+				}
+				return err
+			})
+			if found := err != nil || run.Wrong() != nil; found != (defect != "") {
+				t.Errorf("defect %q: error %v, wrong answer %v", defect, err, run.Wrong())
+			}
+		})
+	}
+}
+
+func TestFullSize(t *testing.T) {
+	d := NewData(Size{Tenants: 200, Conversations: 100_000, History: 20}, GenerateTexts())
+	largest, textBytes := 100*d.Tenants[0].Messages/d.Messages, d.Bytes/int64(d.Messages)-headerBytes
+	if len(d.Conversations) != 100_000 || d.Messages != 2_000_000 || largest < 16 || largest > 17 || textBytes/10 != 13 {
+		t.Errorf("%d conversations, %d messages of %d bytes, %d %% in one tenant", len(d.Conversations), d.Messages, textBytes, largest)
+	}
+}
+
+func TestNATSPageBeginsAfterTheOldestMark(t *testing.T) {
+	var h natsHead
+	for range 200 {
+		h = h.next()
+		h.sequence = h.number
+		if n := h.number - h.marks[0]; n < min(h.number, PageMessages) || n > PageMessages+natsMarkEvery {
+			t.Fatalf("the page up to %d has %d messages", h.number, n)
+		}
+	}
+}
+
+func FuzzReadTexts(f *testing.F) {
+	for _, seed := range []string{"", `{"text":"a"}` + "\n" + `{"text":""}`, `{}`, "\x1f\x8b", `{"text":"` + strings.Repeat("x", 9000) + `"}`} {
+		f.Add([]byte(seed))
+	}
+	f.Fuzz(func(t *testing.T, file []byte) {
+		texts, err := ReadTexts(bytes.NewReader(file))
+		if (err == nil) != (len(texts) > 0) || slices.ContainsFunc(texts, func(b []byte) bool { return len(b) > textBytesMax }) {
+			t.Errorf("%d texts, %v", len(texts), err)
+		}
+	})
+}

@@ -1,0 +1,203 @@
+package chat
+
+import (
+	"context"
+	"fmt"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/keys"
+)
+
+const (
+	vipkvRooms = "room/"
+	vipkvBatch = 500 // records or cursors in a batch of the load
+)
+
+// VIPKV is a Store with a tenant of VIPKV for each tenant, and the schema of the SDK's chat example:
+//
+//	stream room/CONVERSATION        the messages
+//	key cursor/USER/CONVERSATION    the cursor
+type VIPKV struct {
+	data         *Data
+	pool, loader *client.Client   // loader differs from pool in its longer timeouts
+	tenants      []*client.Client // on the connections of pool
+	credentials  []string
+	ids          []proto.TenantID
+}
+
+// OpenVIPKV creates the tenants.
+func OpenVIPKV(ctx context.Context, d *Data, endpoints []string, adminCredential string) (_ *VIPKV, err error) {
+	s, o := &VIPKV{data: d}, client.Options{Endpoints: endpoints, Credential: adminCredential}
+	if s.pool, err = client.Open(ctx, o); err != nil {
+		return nil, err
+	}
+	o.Timeout, o.AttemptTimeout = loadTimeout, loadTimeout/3
+	if s.loader, err = client.Open(ctx, o); err != nil {
+		_ = s.pool.Close() // err matters more
+		return nil, err
+	}
+	for _, t := range d.Tenants {
+		created, credential, err := s.loader.Admin().CreateTenant(ctx, fmt.Sprint("chat-", t.ID))
+		if err != nil {
+			s.Close()
+			return nil, err
+		}
+		s.tenants, s.credentials = append(s.tenants, s.pool.WithCredential(credential)), append(s.credentials, credential)
+		s.ids = append(s.ids, proto.TenantID(created.Id))
+	}
+	return s, nil
+}
+
+func vipkvRoom(c *Conversation) string { return fmt.Sprintf(vipkvRooms+"%08d", c.ID) }
+func vipkvCursors(u *User) []byte      { return fmt.Appendf(nil, "cursor/%08d/", u.ID) }
+
+func vipkvCursor(u *User, c *Conversation, n uint64) client.NumberChange {
+	return client.NumberChange{Key: fmt.Appendf(vipkvCursors(u), "%08d", c.ID), N: int64(n), SetMax: true}
+}
+
+// Split cuts the data into n ranges with about equally many messages. A tenant that fits into one range stays whole. A
+// larger one is cut between conversations, so its cursors are in another range than most of its messages. Split returns
+// the share of the sends that write to two ranges for this reason.
+func (s *VIPKV) Split(ctx context.Context, n int) (twoRanges float64, err error) {
+	share, isCut := s.data.Messages/uint64(n), map[*Tenant]bool{}
+	for i := range uint64(n) {
+		c := s.data.holder(i * s.data.Messages / uint64(n))
+		t := c.Tenant
+		at := keys.TenantPrefix(s.ids[t.ID])
+		if t.Messages > share && c != t.Conversations[0] {
+			at = keys.StreamPrefix(s.ids[t.ID], []byte(vipkvRoom(c)))
+			if !isCut[t] {
+				isCut[t] = true
+				twoRanges += float64(t.Conversations[0].firstID+t.Messages-c.firstID) / float64(s.data.Messages)
+			}
+		}
+		if _, err := s.loader.Admin().SplitRange(ctx, at); err != nil {
+			return 0, err
+		}
+	}
+	return twoRanges, nil
+}
+
+// Load implements Store.
+func (s *VIPKV) Load(ctx context.Context, t *Tenant, done func(int)) error {
+	cl := s.loader.WithCredential(s.credentials[t.ID])
+	type row struct {
+		stream string
+		body   []byte
+	}
+	messages := batcher[row]{size: vipkvBatch, write: func(rows []row) error {
+		var appends []client.Append
+		for i, r := range rows {
+			if i == 0 || r.stream != rows[i-1].stream {
+				appends = append(appends, client.Append{Stream: r.stream})
+			}
+			a := &appends[len(appends)-1]
+			a.Records = append(a.Records, client.Record{Body: r.body})
+		}
+		_, err := cl.BatchAppend(ctx, appends, client.BatchAppendOptions{})
+		done(len(rows))
+		return err
+	}}
+	cursors := batcher[client.NumberChange]{size: vipkvBatch, write: func(changes []client.NumberChange) error {
+		_, err := cl.Commit(ctx, client.Transaction{Numbers: changes})
+		return err
+	}}
+	for _, c := range t.Conversations {
+		room := vipkvRoom(c)
+		for n := range c.History {
+			messages.add(row{room, s.data.history(c, n+1)})
+		}
+		for i, u := range c.Members {
+			cursors.add(vipkvCursor(u, c, c.cursor(i)))
+		}
+	}
+	if err := messages.flush(); err != nil {
+		return err
+	}
+	return cursors.flush()
+}
+
+// Loaded implements Store.
+func (s *VIPKV) Loaded(context.Context) error { return nil }
+
+// Send implements Store with one commit.
+func (s *VIPKV) Send(ctx context.Context, m Outgoing) (uint64, error) {
+	w, err := s.tenants[m.To.Tenant.ID].Commit(ctx, client.Transaction{
+		Numbers: []client.NumberChange{vipkvCursor(m.From, m.To, m.Seen)},
+		Appends: []client.Append{{Stream: vipkvRoom(m.To), Records: []client.Record{{ClientID: m.ClientID, Body: m.Body}}}},
+	})
+	if err != nil {
+		return 0, err
+	}
+	return w.Appended[0].FirstSeq, nil
+}
+
+// Latest implements Store with one read.
+func (s *VIPKV) Latest(ctx context.Context, c *Conversation, _ uint64) ([]Message, error) {
+	records, err := s.tenants[c.Tenant.ID].Latest(ctx, vipkvRoom(c), PageMessages)
+	page := make([]Message, len(records))
+	for i, r := range records {
+		page[i] = Message{r.Seq, r.Body}
+	}
+	return page, err
+}
+
+// Unread implements Store with a scan of the cursors and a batch of heads.
+func (s *VIPKV) Unread(ctx context.Context, u *User) (positions []Position, err error) {
+	cl, prefix := s.tenants[u.Tenant.ID], vipkvCursors(u)
+	var rooms []string
+	for item, err := range cl.Scan(ctx, client.ScanOptions{Start: prefix, End: client.PrefixEnd(prefix)}) {
+		if err != nil {
+			return nil, err
+		}
+		name := string(item.Key[len(prefix):])
+		p, err := parsePosition(name, item.Value)
+		if err != nil {
+			return nil, err
+		}
+		positions, rooms = append(positions, p), append(rooms, vipkvRooms+name)
+	}
+	heads, err := cl.Heads(ctx, rooms)
+	for i, h := range heads {
+		positions[i].Last = h.LastSeq
+	}
+	return positions, err
+}
+
+// Follow implements Store with a watch for each tenant.
+func (s *VIPKV) Follow(ctx context.Context, g *errgroup.Group, deliver func(Message)) error {
+	for _, cl := range s.tenants {
+		begun := make(chan struct{})
+		g.Go(func() error {
+			first := true
+			for batch, err := range cl.Watch(ctx, client.StreamPrefix(vipkvRooms), client.WatchOptions{}) {
+				if err != nil {
+					return err
+				}
+				if first {
+					first = false
+					close(begun)
+				}
+				for i := range batch.Changes {
+					deliver(Message{batch.Changes[i].Record.Seq, batch.Changes[i].Record.Body})
+				}
+			}
+			return nil
+		})
+		select {
+		case <-begun:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return nil
+}
+
+// Linearizable implements Store.
+func (s *VIPKV) Linearizable() bool { return true }
+
+// Close implements Store.
+func (s *VIPKV) Close() { _, _ = s.pool.Close(), s.loader.Close() }

@@ -1,0 +1,159 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/vipkv/vipkv/chaos/proc"
+	"github.com/vipkv/vipkv/cmd/bench/chat"
+	"github.com/vipkv/vipkv/kv/client"
+)
+
+// chatSystem is a system on which the chat workload can run.
+type chatSystem struct {
+	flag, name string // its names in -systems, and in the report
+	// find returns the path of the server's program, or an error that says how to install it.
+	find func() (string, error)
+	// start starts the servers in dir and creates the schema. It sets the fields of s as far as it gets.
+	start func(ctx context.Context, s *chatServers, binary, dir string) error
+}
+
+// chatServers is a running system.
+type chatServers struct {
+	*cluster
+	data       *chat.Data
+	cacheBytes int64
+	store      chat.Store
+	vipkv      *proc.Cluster // nil for the other systems
+	note       string        // about the configuration, for the report
+}
+
+func (o *options) chatSystems() []chatSystem {
+	built := func(name, path string) func() (string, error) {
+		return func() (string, error) { return findBuilt(name, path) }
+	}
+	return []chatSystem{
+		{"vipkv", "VIPKV", built("vipkv", o.vipkvBinary), o.startChatVIPKV},
+		{"etcd", "etcd", built("etcd", o.etcdBinary), startChatEtcd},
+		{"nats", "NATS", built("nats", o.natsBinary), o.startChatNATS},
+		{"postgres", "PostgreSQL", func() (string, error) { return findPostgres(o.postgresDir) }, startChatPostgres},
+	}
+}
+
+// findBuilt looks for a program that the Makefile builds. name is its flag.
+func findBuilt(name, path string) (string, error) {
+	found, err := exec.LookPath(path)
+	if err != nil {
+		return "", fmt.Errorf("%s is not installed (no %s): run `make build build-bench`, or give its path with -%s", name, path, name)
+	}
+	return found, nil
+}
+
+func (o *options) startChatVIPKV(ctx context.Context, s *chatServers, binary, dir string) (err error) {
+	s.cluster, s.vipkv, err = startVIPKV(ctx, binary, dir, 3, fmt.Sprint("cache-bytes=", s.cacheBytes))
+	if err != nil {
+		return err
+	}
+	credential, err := s.vipkv.AdminCredential()
+	if err != nil {
+		return err
+	}
+	store, err := chat.OpenVIPKV(ctx, s.data, s.clients, credential)
+	if err != nil {
+		return err
+	}
+	s.store = store
+	twoRanges, err := store.Split(ctx, o.chat.ranges)
+	if err != nil {
+		return fmt.Errorf("split: %w", err)
+	}
+	s.note = fmt.Sprintf("TLS, credentials and encryption; at first, %.0f %% of the sends write to two ranges", 100*twoRanges)
+	return s.vipkv.WaitHealthy(ctx, s.vipkv.Len())
+}
+
+func startChatEtcd(ctx context.Context, s *chatServers, binary, dir string) (err error) {
+	if s.cluster, err = startPlainEtcd(ctx, binary, dir, "--auto-compaction-retention", "1m"); err != nil {
+		return err
+	}
+	cl, err := dialPlainEtcd(ctx, s.clients)
+	if err != nil {
+		return err
+	}
+	s.store, s.note = chat.NewEtcd(s.data, cl.Client), "no TLS, credentials or encryption"
+	return nil
+}
+
+func (o *options) startChatNATS(ctx context.Context, s *chatServers, binary, dir string) (err error) {
+	if s.cluster, err = startNATS(ctx, binary, dir); err != nil {
+		return err
+	}
+	store, err := chat.OpenNATS(ctx, s.data, s.clients, o.chat.natsStreams)
+	if err != nil {
+		return err
+	}
+	s.store = store
+	s.note = fmt.Sprintf("no TLS, credentials or encryption; reads may be stale, and a send is not atomic; streams: %d",
+		min(o.chat.natsStreams, len(s.data.Tenants)))
+	return nil
+}
+
+func startChatPostgres(ctx context.Context, s *chatServers, bin, dir string) (err error) {
+	if s.cluster, err = startPostgres(ctx, bin, dir, s.cacheBytes); err != nil {
+		return err
+	}
+	store, err := chat.OpenPostgres(ctx, s.data, postgresURL(s.clients[0]))
+	if err != nil {
+		return err
+	}
+	s.store, s.note = store, "no TLS, credentials, encryption or failover"
+	return nil
+}
+
+// stop closes what start has opened.
+func (s *chatServers) stop() error {
+	if s.store != nil {
+		s.store.Close()
+	}
+	if s.cluster == nil || s.close == nil {
+		return nil
+	}
+	return s.close()
+}
+
+// profile writes a processor profile of each node of VIPKV to the file PREFIX-nodeN.pprof. The profiles cover d, but from
+// 1 to 30 seconds.
+func (s *chatServers) profile(ctx context.Context, prefix string, d time.Duration) error {
+	credential, err := s.vipkv.AdminCredential()
+	if err := errors.Join(err, os.MkdirAll(filepath.Dir(prefix), 0o755)); err != nil {
+		return err
+	}
+	var g errgroup.Group
+	for i, addr := range s.clients {
+		g.Go(func() error {
+			cl, err := client.Open(ctx, client.Options{
+				Endpoints: []string{addr}, Credential: credential, Timeout: 2 * time.Minute, AttemptTimeout: time.Minute,
+				Dial: func(ctx context.Context, _ string) (net.Conn, error) {
+					return new(net.Dialer).DialContext(ctx, "tcp", addr)
+				},
+			})
+			if err != nil {
+				return err
+			}
+			defer cl.Close()
+			profile, err := cl.Admin().Profile(ctx, "cpu", min(max(int(d.Seconds()), 1), 30))
+			if err != nil {
+				return fmt.Errorf("profile node %d: %w", i+1, err)
+			}
+			return os.WriteFile(fmt.Sprintf("%s-node%d.pprof", prefix, i+1), profile, 0o644)
+		})
+	}
+	return g.Wait()
+}
