@@ -139,6 +139,13 @@ func testOutage(t *testing.T, w *world) {
 	must(t, w.Start(1))
 	await(t, "a node starts without Vault", func() error { return plain.read(t) })
 	acme.awaitRefusal(t, "cannot be reached")
+
+	dest, began := "dir:"+filepath.Join(w.dir, "backup"), time.Now()
+	w.fails("cannot be reached", "backup", "run", "--to", dest)
+	if took := time.Since(began); took > 20*time.Second {
+		t.Errorf("a tenant without its key has delayed the others' backup for %v", took)
+	}
+	w.run("backup", "list", "--from", dest, "--tenant", "plain")
 }
 
 // A tenant moves to Vault under load, for longer than the token would live without renewals.

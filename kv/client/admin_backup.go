@@ -62,5 +62,7 @@ func (a *Admin) ListBackupTenants(
 
 // ReadBackup returns the next frames of a tenant. It fails with *rpcerr.BelowSafePointError if the versions are gone.
 func (a *Admin) ReadBackup(ctx context.Context, req *vipkvpb.ReadBackupRequest) (*vipkvpb.ReadBackupResponse, error) {
-	return callBackup(ctx, a, vipkvpb.BackupClient.ReadBackup, req, call{name: "read a backup", extraTime: 20 * time.Second})
+	// A run must not wait for one tenant's key service, because it stores no tenant until it has tried all.
+	op := call{name: "read a backup", extraTime: 20 * time.Second, impatient: true}
+	return callBackup(ctx, a, vipkvpb.BackupClient.ReadBackup, req, op)
 }

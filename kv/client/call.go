@@ -32,6 +32,7 @@ type call struct {
 	key        []byte        // routing key, which selects the range (see routingKey); nil: any node
 	writes     bool          // the operation may change data (I2)
 	atMostOnce bool          // must not be retried once it may have been executed
+	impatient  bool          // a KeyUnavailableError counts towards recurringErrsMax
 	resumed    bool          // an earlier call sent the same request, with an unknown outcome
 	request    requestWithID // the request, if it has an id field; attempt sets the id if empty
 	withoutID  any           // the request, if it has no id field and its refusals may be temporary
@@ -56,6 +57,7 @@ type callState struct {
 	maybeDone     bool           // an attempt may have been executed (I2)
 	generatedID   bool           // the client made the request id, not the caller
 	lastErr       error          // error of the newest attempt
+	keyErr        error          // a KeyUnavailableError, if only timeouts have followed it
 	backoffs      int            // pauses so far; each one doubles the backoff
 	reroutes      int            // immediate retries since the last pause
 	recurringErrs int            // errors with verdict.likelyToRecur so far
@@ -243,6 +245,11 @@ func (c *Client) handleError(
 	if v.timeout {
 		state.timeouts++
 	}
+	if _, noKey := errors.AsType[*rpcerr.KeyUnavailableError](err); noKey {
+		state.keyErr, v.likelyToRecur = err, op.impatient
+	} else if !v.timeout && ctx.Err() == nil {
+		state.keyErr = nil
+	}
 	if v.likelyToRecur {
 		state.recurringErrs++
 	}
@@ -304,6 +311,9 @@ func (c *Client) finalError(ctx context.Context, op call, state *callState, noEf
 		default:
 			err = fmt.Errorf("%w: %w", e, err)
 		}
+	}
+	if _, typed := errors.AsType[rpcerr.Error](err); !typed && state.keyErr != nil {
+		err = fmt.Errorf("%w: %w", err, state.keyErr) // the deadline has cut the last attempt short
 	}
 	if !state.maybeDone || noEffect || isAmbiguous(err) {
 		return fmt.Errorf("%s: %w", op.name, err)
