@@ -165,6 +165,12 @@ func TestIntegrationBackupsToS3(t *testing.T) {
 		}
 	}
 
+	admin := "--credential=@" + c.AdminFile
+	c.expect(0, "81 keys, 1 streams with 1 records", "restore", admin, "--from", to, "--tenant", "acme", "--as", "restored")
+	want, _ := c.expect(0, "81 keys", "tenant", "digest", admin, "acme")
+	c.expect(0, strings.Fields(want)[0]+"  restored", "tenant", "digest", admin, "restored")
+	c.expect(0, "deleting", "tenant", "delete", admin, "restored", "--yes")
+
 	c.backUp(to, "--full", "--rate", "0")
 	c.expect(0, "deleted 2 runs", "backup", "prune", "--from", to, "--keep", "0")
 	c.expect(0, "ok", "backup", "verify", "--from", to)
