@@ -27,7 +27,11 @@ func testBackup(t *testing.T, w *world) {
 	inCommand := []string{"--source-keyfile", w.Keyfile(), "--key-services", w.services}
 	w.run(restore("acme", "restored", inCommand...)...)
 	w.run("tenant", "clone", "restored", "--as", "cloned")
-	for _, name := range []string{"restored", "cloned"} {
+	w.run("export", "--file", "acme.ndjson", "--credential", acme.credential)
+	load := []string{"import", "--format", "export", "--file", "acme.ndjson", "--as", "imported", "--key-service"}
+	w.run(append(load, "bank")...)
+	w.fails("already", append(load, "keyfile")...)
+	for _, name := range []string{"restored", "cloned", "imported"} {
 		if out := w.run("tenant", "key", "show", name); !strings.Contains(out, "bank") {
 			t.Errorf("the keys of %s have left Vault:\n%s", name, out)
 		}
@@ -41,6 +45,7 @@ func testBackup(t *testing.T, w *world) {
 	w.fails("denies", restore("acme", "by-cluster")...)
 	w.fails("denies", restore("acme", "by-command", inCommand...)...)
 	w.fails("not configured", restore("acme", "by-keyfile", inCommand[:2]...)...)
+	w.fails("backup forget", "backup", "verify", "--from", dest, "--keyfile", w.Keyfile(), "--key-services", w.services)
 	w.run(restore("other", "other-restored")...)
 
 	w.run("tenant", "delete", "restored", "--yes")

@@ -153,7 +153,12 @@ func (a *app) verifyBackups(ctx context.Context, v *archive.Verifier, name strin
 	if err != nil || len(problems) == 0 {
 		return err
 	}
-	return failf(exitCorrupt, "vipkv backup run --full begins new chains", "the backups have problems: %d", len(problems))
+	hint := "vipkv backup run --full begins new chains"
+	if v.Keys != nil {
+		hint = "if keys do not open, check --keyfile, --key-services and Vault, and remove shredded tenants with " +
+			"vipkv backup forget; after damage, " + hint
+	}
+	return failf(exitCorrupt, hint, "the backups have problems: %d", len(problems))
 }
 
 func newBackupPrune(a *app) *cobra.Command {

@@ -90,6 +90,9 @@ func (a *app) importExport(c *cobra.Command, flags importFlags, dryRun bool) err
 	if flags.as == "" && !dryRun {
 		return usagef("--as NAME names the new tenant", "--as is missing")
 	}
+	if err := checkKeyServiceFlag(c, flags.keyService); err != nil {
+		return err
+	}
 	in := a.in
 	if flags.file != "-" {
 		f, err := os.Open(flags.file)
@@ -123,7 +126,7 @@ func (a *app) loadExport(ctx context.Context, r *export.Reader, flags importFlag
 		return err
 	}
 	defer cl.Close()
-	counts, before, err := r.Import(ctx, cl.Admin(), flags.as)
+	counts, before, err := r.Import(ctx, cl.Admin(), flags.as, flags.keyService)
 	if a.showProgress(""); errors.Is(err, export.ErrMalformed) {
 		return failf(exitOther, "import the complete file to finish the tenant, or remove it: vipkv tenant delete "+flags.as,
 			"%s: %w", inputName(flags.file), err)

@@ -36,7 +36,7 @@ With --format export, the file is one that vipkv export has written. It is loade
 tenant that --as names, which serves only once it is complete.`
 
 // importFlags are the flags of vipkv import that are not fields of importer.Config.
-type importFlags struct{ file, credentials, extra, zone, format, as string }
+type importFlags struct{ file, credentials, extra, zone, format, as, keyService string }
 
 func newImport(a *app) *cobra.Command {
 	var flags importFlags
@@ -63,6 +63,7 @@ func newImport(a *app) *cobra.Command {
 		"file for the tenants' credentials (JSON, created with mode 0600)")
 	f.StringVar(&flags.format, "format", "messages", "what the file has: messages, or an export")
 	f.StringVar(&flags.as, "as", "", "with --format export: the name of the new tenant")
+	f.StringVar(&flags.keyService, "key-service", "", "with --format export: the service for the new tenant's keys (default: keyfile)")
 	f.BoolVar(&cfg.DryRun, "dry-run", false, "check the file and say what an import would do, without writing")
 	f.BoolVar(&cfg.Continue, "continue", false, "append the messages whose client ids the streams do not have")
 	f.BoolVar(&cfg.AssumeImported, "assume-imported", false,
@@ -83,6 +84,9 @@ func (f importFlags) apply(cfg *importer.Config) (err error) {
 	}
 	if f.format != "messages" && f.format != "export" {
 		return usagef("messages or export; JSON and CSV are told apart by the content", "--format: unknown choice %q", f.format)
+	}
+	if f.keyService != "" && f.format != "export" {
+		return usagef("create the tenants first, with vipkv tenant create --key-service", "--key-service needs --format export")
 	}
 	if f.as != "" && f.format != "export" {
 		return usagef("", "--as needs --format export")
