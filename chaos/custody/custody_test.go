@@ -169,7 +169,9 @@ func testMove(t *testing.T, w *world) {
 		}
 		return err
 	})
-	w.fails("node 3", "tenant", "create", "new", "--key-service", "bank")
+	for _, asked := range []int{1, 3} {
+		w.fails("node 3", "tenant", "create", "new", "--key-service", "bank", "--endpoints", w.Endpoint(asked))
+	}
 	must(t, w.Stop(3))
 	w.fails("node 3 does not answer", "tenant", "key", "rotate", "acme", "--key-service", "bank")
 	w.vault.issueToken(tokenPeriod)

@@ -2,7 +2,10 @@ package gateway
 
 import (
 	"context"
+	"errors"
+	"fmt"
 
+	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -20,9 +23,17 @@ func (a *Admin) CreateTenantUnder(
 ) (*vipkvpb.CreateTenantResponse, error) {
 	rec, cred, err := a.Registry.CreateUnder(ctx, req.Name, req.KeyService)
 	if err != nil {
-		return nil, err
+		return nil, a.withNode(err)
 	}
 	return &vipkvpb.CreateTenantResponse{Tenant: tenantOf(rec, 1), Credential: cred.Reveal()}, nil
+}
+
+// withNode names this node in an error of a key service, because each node has its own configuration of them.
+func (a *Admin) withNode(err error) error {
+	if _, ok := errors.AsType[*tenant.KeyServiceError](err); ok {
+		return fmt.Errorf("%w (answered by node %d)", err, a.Node)
+	}
+	return err
 }
 
 // GetTenantKeys implements vipkvpb.AdminServer.
@@ -33,7 +44,7 @@ func (a *Admin) GetTenantKeys(ctx context.Context, req *vipkvpb.GetTenantKeysReq
 // RotateTenantKeys implements vipkvpb.AdminServer.
 func (a *Admin) RotateTenantKeys(ctx context.Context, req *vipkvpb.RotateTenantKeysRequest) (*vipkvpb.TenantKeysInfo, error) {
 	if err := a.Registry.BeginRotation(ctx, req.Tenant, req.KeyService); err != nil {
-		return nil, err
+		return nil, a.withNode(err)
 	}
 	return a.Custody.Describe(ctx, req.Tenant)
 }
