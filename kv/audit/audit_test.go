@@ -2,6 +2,7 @@ package audit
 
 import (
 	"bytes"
+	"compress/gzip"
 	"context"
 	"errors"
 	"fmt"
@@ -328,7 +329,12 @@ func sample(t testing.TB) []byte {
 
 func TestTheSampleVerifies(t *testing.T) {
 	windows := append([]byte("\ufeff"), bytes.ReplaceAll(sample(t), []byte("\n"), []byte("\r\n\r\n"))...)
-	for _, content := range [][]byte{sample(t), windows, bytes.TrimSpace(sample(t))} {
+	var compressed bytes.Buffer
+	zw := gzip.NewWriter(&compressed)
+	if _, err := zw.Write(windows); err != nil || zw.Close() != nil {
+		t.Fatal(err)
+	}
+	for _, content := range [][]byte{sample(t), windows, compressed.Bytes(), bytes.TrimSpace(sample(t))} {
 		if report, err := verifyExport(content, testKey()); err != nil || report.Records != 7 || report.Findings != nil {
 			t.Errorf("%+v, %v", report, err)
 		}

@@ -38,7 +38,8 @@ func TestSampleAndItsDamage(t *testing.T) {
 	}
 	lines := strings.SplitAfter(strings.TrimSpace(file), "\n")
 	damaged := []string{file + file, strings.Replace(file, `"version":1,`, `"version":2,`, 1),
-		strings.Replace(file, "expires_ms", "expire_ms", 1), strings.Replace(file, "ü", "\xfc", 1)}
+		strings.Replace(file, "expires_ms", "expire_ms", 1), strings.Replace(file, "ü", "\xfc", 1),
+		strings.Replace(file, `"value":`, `"value":"lost \",\"","V\u0061lue":`, 1)}
 	for i, line := range lines {
 		damaged = append(damaged, strings.Join(lines[:i], ""), strings.Replace(file, line, "", 1), strings.Replace(file, line, line+line, 1))
 	}

@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"bytes"
 	"cmp"
-	"compress/gzip"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -36,14 +35,6 @@ type Reader struct {
 
 // NewReader reads the header of a file.
 func NewReader(file io.Reader) (*Reader, error) {
-	buffered := bufio.NewReader(file)
-	file = buffered
-	if magic, _ := buffered.Peek(2); string(magic) == "\x1f\x8b" { // a failed read fails again below
-		var err error
-		if file, err = gzip.NewReader(buffered); err != nil {
-			return nil, fmt.Errorf("%w: %w", ErrMalformed, err)
-		}
-	}
 	text, err := input.NewReader(file)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrMalformed, err)
@@ -122,6 +113,12 @@ func parseRow(line []byte) (*row, error) {
 	}
 	if d.InputOffset() != int64(len(line)) {
 		return nil, errors.New("text follows the object")
+	}
+	if line[0] != '{' {
+		return nil, errors.New("want one row as a JSON object")
+	}
+	if name := input.RepeatedField(line); name != nil { // the decoder keeps only the last value
+		return nil, fmt.Errorf("field %.80q appears twice", name)
 	}
 	return r, nil
 }

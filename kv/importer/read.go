@@ -3,7 +3,6 @@ package importer
 import (
 	"bufio"
 	"bytes"
-	"compress/gzip"
 	"errors"
 	"fmt"
 	"io"
@@ -38,15 +37,10 @@ func (r *reader) read(file io.Reader) error {
 	if err != nil && err != io.EOF {
 		return err
 	}
-	switch file = in; {
-	case bytes.HasPrefix(magic, []byte{0x1f, 0x8b}):
-		if file, err = gzip.NewReader(in); err != nil { // reading to the end verifies the checksum
-			return err
-		}
-	case string(magic) == "PK\x03\x04":
+	if string(magic) == "PK\x03\x04" {
 		return &Error{Malformed, "this is a ZIP archive or a spreadsheet", "unpack it, or save it as CSV in UTF-8"}
 	}
-	r.in, err = input.NewReader(file)
+	r.in, err = input.NewReader(in)
 	if errors.Is(err, input.ErrUTF16) || errors.Is(err, input.ErrUTF32) {
 		return &Error{Malformed, err.Error(), "nothing was imported"}
 	}

@@ -8,6 +8,7 @@ import (
 	"io"
 	"reflect"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf16"
@@ -170,6 +171,48 @@ func lineOfField(b []byte, name string) (line int) {
 		return line != 0
 	})
 	return line
+}
+
+// RepeatedField returns a name that the valid JSON object b has twice, in any case, or nil. It does not look into nested
+// objects. Its time grows with the square of the number of fields.
+func RepeatedField(b []byte) []byte {
+	var names [][]byte
+	for i, depth, isName := 0, 0, true; i < len(b); i++ {
+		switch b[i] {
+		case '{', '[':
+			depth++
+		case '}', ']':
+			depth--
+		case ',':
+			isName = depth == 1
+		case '"':
+			start := i
+			for i++; b[i] != '"'; i++ {
+				if b[i] == '\\' {
+					i++
+				}
+			}
+			if !isName {
+				continue
+			}
+			name := unquote(b[start : i+1])
+			if slices.ContainsFunc(names, func(earlier []byte) bool { return bytes.EqualFold(earlier, name) }) {
+				return name
+			}
+			names, isName = append(names, name), false
+		}
+	}
+	return nil
+}
+
+// unquote returns the text of a valid JSON string.
+func unquote(quoted []byte) []byte {
+	if bytes.IndexByte(quoted, '\\') < 0 {
+		return quoted[1 : len(quoted)-1]
+	}
+	var text string
+	_ = json.Unmarshal(quoted, &text) // cannot fail
+	return []byte(text)
 }
 
 // LoneSurrogate returns the offset in the valid JSON text b of the first escape, such as \ud83d, that is half of a

@@ -64,6 +64,12 @@ func FuzzJSON(f *testing.F) {
 			if i := LoneSurrogate(b); i >= 0 && !strings.HasPrefix(s[i:], `\u`) {
 				t.Errorf("no escape at %d", i)
 			}
+			if strings.HasPrefix(s, "{") {
+				RepeatedField(b) // must not panic
+			}
+			if name := RepeatedField([]byte(`{"a":` + s + `,"b":` + s + `,"A":1}`)); string(name) != "A" {
+				t.Errorf("the repeated field is %q", name)
+			}
 		}
 		if secret, err := Secret([]byte(s)); err == nil && len(secret) > len(s) {
 			t.Errorf("secret %q", secret)

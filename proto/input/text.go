@@ -3,6 +3,7 @@ package input
 import (
 	"bufio"
 	"bytes"
+	"compress/gzip"
 	"errors"
 	"fmt"
 	"io"
@@ -55,9 +56,22 @@ func ReadFile(path string) ([]byte, error) {
 	return b, nil
 }
 
-// NewReader is like Text for input of any length, but leaves the ends of lines as they are.
+// NewReader is like Text for input of any length, but leaves the ends of lines as they are. The input may be compressed
+// with gzip.
 func NewReader(r io.Reader) (*bufio.Reader, error) {
-	in := bufio.NewReaderSize(r, 64<<10)
+	const bufferBytes = 64 << 10
+	in := bufio.NewReaderSize(r, bufferBytes)
+	magic, err := in.Peek(2)
+	if err != nil && err != io.EOF {
+		return nil, err
+	}
+	if string(magic) == "\x1f\x8b" {
+		inflated, err := gzip.NewReader(in) // reading to the end verifies the checksum
+		if err != nil {
+			return nil, fmt.Errorf("the file is compressed with gzip, and damaged: %w", err)
+		}
+		in = bufio.NewReaderSize(inflated, bufferBytes)
+	}
 	start, err := in.Peek(4)
 	if err != nil && err != io.EOF {
 		return nil, err
