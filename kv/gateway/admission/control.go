@@ -2,6 +2,7 @@ package admission
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"runtime/debug"
 	"sync"
@@ -224,7 +225,7 @@ type Work func(context.Context, *Share) error
 // call is never read.
 func (c *Control) Do(ctx context.Context, call Call, work Work) (err error) {
 	began := time.Now()
-	s := &Share{control: c, call: call, Rule: c.rules[call.Method]}
+	s, caller := &Share{control: c, call: call, Rule: c.rules[call.Method]}, ctx
 	defer func() {
 		if p := recover(); p != nil {
 			c.cfg.Logger.Error("a request panicked", "method", call.Method, "panic", p,
@@ -237,6 +238,9 @@ func (c *Control) Do(ctx context.Context, call Call, work Work) (err error) {
 			s.endRecord(code)
 		}
 		s.bill.End(code, s.receivedBytes, s.sentBytes)
+		if err != nil && call.endsByHangingUp() && errors.Is(caller.Err(), context.Canceled) {
+			code = codes.Canceled // whatever the interrupted work has reported
+		}
 		took := time.Since(began)
 		c.latency.WithLabelValues(call.Method, code.String()).Observe(took.Seconds())
 		s.record(code, took)

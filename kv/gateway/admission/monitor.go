@@ -42,6 +42,11 @@ type Ended struct {
 	Trace          *Trace       // Call.Trace
 }
 
+// endsByHangingUp reports whether it is normal for a caller to leave the call before its answer.
+func (c Call) endsByHangingUp() bool {
+	return c.Stream || c.Method == vipkvpb.Watch_Changes_FullMethodName
+}
+
 // beginTiming decides, after enter, whether the call is timed. It returns the context for the call.
 func (s *Share) beginTiming(ctx context.Context, began time.Time) context.Context {
 	m := s.control.cfg.Monitor
