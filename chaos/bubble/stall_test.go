@@ -64,6 +64,11 @@ func TestTransactionsGoOnSoonAfterPowerLoss(t *testing.T) {
 	checkStalls(t, losePower, 1500*time.Millisecond)
 }
 
+// The node that has lost all others still answers clients, who must not take it for a busy one.
+func TestTransactionsGoOnSoonAfterIsolation(t *testing.T) {
+	checkStalls(t, func(c *bubble.Cluster, n int) { c.Isolate(n, true) }, 1500*time.Millisecond)
+}
+
 // A coordinator whose messages to one node are lost is alive, and its transactions commit.
 func TestTransactionsGoOnSoonAfterOneWayCut(t *testing.T) {
 	checkStalls(t, loseOneWay, 1500*time.Millisecond)

@@ -26,6 +26,10 @@ const (
 	locateRanges     = 100 // the number of routes that one Locate RPC asks for
 )
 
+// A node at which an attempt times out is busy if it has answered within Options.AttemptTimeout / busyDivisor. A node that
+// has lost all others still answers reads while its leases last, which is four fifths of the default timeout.
+const busyDivisor = 6
+
 // call describes one operation. It stays the same in all attempts, except for the request id.
 type call struct {
 	name       string        // prefix of error messages
@@ -211,7 +215,8 @@ func (c *Client) locate(ctx context.Context, key []byte) {
 		}
 		return
 	}
-	c.pool.setResponsive(addr, true)
+	// The answer does not mark the node as responsive: a node that has lost all others may still know routes, and
+	// calls that time out there would then be repeated there (see handleError).
 	c.clock.observe(res.NowMs)
 	c.routes.update(res.Ranges, c.opts.World.Now())
 	if c.sharesPool {
@@ -234,7 +239,7 @@ func (c *Client) handleError(
 	if request := cmp.Or[any](op.request, op.withoutID); request != nil && errors.As(err, &typed) {
 		v.noEffect = rpcerr.ProvesNoEffect(err, request)
 	}
-	if v.timeout && c.pool.answeredWithin(addr, c.opts.AttemptTimeout/2) {
+	if v.timeout && c.pool.answeredWithin(addr, c.opts.AttemptTimeout/busyDivisor) {
 		// The node answers other calls, so it is busy rather than down. Retry it with twice the timeout.
 		retrySameNode = true
 		state.timeouts += len(c.opts.Endpoints)
