@@ -114,6 +114,9 @@
 //	    for writers as in I3. So its result is consistent with transactions and with reads at a timestamp, which are
 //	    ordered by their timestamps. If the read takes a timestamp to check whether a value has expired, it waits for
 //	    writers again, and so sees all writes below that timestamp.
+//	I13. A gap (gaps.go) is used only in the term and epoch in which it was found. Each write takes its keys out of the
+//	    gaps, and out of what the scans in progress will find, before it is proposed. A scan registers before it waits
+//	    for the writers, so a write that has not seen the scan is in the scan's view.
 //
 // Each group runs on its own goroutine, which exits once the group's outcome is known. A tenant has one more goroutine
 // while it has waves. Executor.Drain waits for all of them. No mutex is held while waiting. Executor.mu guards the map

@@ -362,6 +362,8 @@ type command struct {
 	// For a round: the list of its lane, if any, and the keys that the current attempt visits.
 	recent     *recentWrites
 	recentKeys mvcc.RecentWrites
+	// For a scan on the leader: the gaps that the current attempt may skip, and those that it has found.
+	knownGaps, foundGaps []mvcc.Gap
 
 	// ledHere is true once an attempt has found this store leading the range in the command's epoch. Unlike state, it
 	// may be read after the caller has left a write that its group still evaluates.
@@ -455,6 +457,7 @@ func (c *command) evaluate(r storage.Reader, now proto.Timestamp) (*mvcc.Result,
 		Reader: r, Sealer: c.sealer, Tenant: c.Tenant, Draw: c.e.cfg.Draw, Now: now,
 		Range: c.Range, Start: c.state.Descriptor.GetStart(), End: c.state.Descriptor.GetEnd(),
 		Newest: c.cachedVersion, IntentCutoff: c.intentCutoff, Pushed: c.pushed, Recent: c.recentKeys,
+		Gaps:          c.knownGaps,
 		SafePoint:     c.state.SafePoint,
 		RequestWindow: c.e.requestWindow,
 		Applied:       c.state.Applied,

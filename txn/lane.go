@@ -78,6 +78,7 @@ type lane struct {
 
 	attempts attempts
 	recent   atomic.Pointer[recentWrites] // nil unless the lane is watched
+	gaps     atomic.Pointer[gaps]         // nil unless a scan has met many deleted keys
 }
 
 func newLane(id laneID, waitersMax int, w wait.Scheduler) *lane {

@@ -34,9 +34,10 @@ func (l *lateViews) NewView() storage.View {
 // newestBench has two executors on the same ranges, for two leaders of different terms.
 type newestBench struct {
 	*bench
-	t     *testing.T
-	views *lateViews
-	other *txn.Executor
+	t      *testing.T
+	views  *lateViews
+	other  *txn.Executor
+	config txn.Config
 }
 
 func newNewestBench(t *testing.T, change ...func(*txn.Config)) *newestBench {
@@ -44,7 +45,7 @@ func newNewestBench(t *testing.T, change ...func(*txn.Config)) *newestBench {
 	n.bench = newBench(nil, append(change, func(c *txn.Config) {
 		n.views.Engine = c.Engine.(*txntest.Engine)
 		c.Engine = n.views
-		n.other = txn.NewExecutor(*c)
+		n.other, n.config = txn.NewExecutor(*c), *c
 	})...)
 	return n
 }

@@ -63,9 +63,17 @@ func (c *command) readAt(ctx context.Context) (*mvcc.Response, error) {
 			return nil, err
 		}
 	}
+	var search *gapSearch
+	if c.UsesGaps {
+		l := c.e.lane(laneID{c.Range, c.Tenant})
+		defer c.e.releaseLane(l, 1)
+		search = c.beginSearch(l)
+		defer c.endSearch(l, search)
+	}
 	if err := c.awaitWriters(ctx); err != nil {
 		return nil, err
 	}
+	c.knownGaps = search.known()
 	if err := c.confirm(ctx); err != nil {
 		return nil, err
 	}
@@ -113,6 +121,7 @@ func (c *command) read(ctx context.Context, now proto.Timestamp) (*mvcc.Response
 	if err != nil {
 		return nil, err
 	}
+	c.foundGaps = res.Gaps
 	// A read with intentCutoff set may have skipped an intent, so its result is not cached.
 	if c.cachedVersion.At == 0 && res.Newest.At != 0 && c.intentCutoff == 0 {
 		c.e.newest.put(c, res.Newest)

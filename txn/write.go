@@ -109,6 +109,7 @@ func (e *Executor) runGroup(ctx context.Context, l *lane, g *group) {
 	if err == nil && cmd != nil {
 		batch := cmd.GetWrite().GetBatch() // propose may turn cmd into an entry of several groups
 		endChange := e.newest.beginChange(batch)
+		l.fillGaps(batch)
 		err = e.propose(ctx, l.id.rangeID, g, cmd)
 		g.lap(phase.Replicate)
 		endChange()

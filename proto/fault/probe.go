@@ -81,6 +81,7 @@ func Probes() []ProbeRow {
 		{"record-known-by-hash", "an append's duplicate record was truncated or is in another range"},
 		{"tenants-share-an-entry", "groups of writes that were evaluated apart share a log entry"},
 		{"writes-in-a-chain", "writes to the same key share a log entry"},
+		{"gap-skipped", "a scan skips a span that is known to have only deleted keys"},
 		{"intent-waited-for", "a command waits for the end of a transaction"},
 		{"prewrite-queued", "a prewrite yields to commands that are already waiting for its key"},
 		{"stream-locked", "a transaction over several ranges locks the head of a stream"},

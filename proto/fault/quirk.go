@@ -20,6 +20,7 @@ func Quirks() []QuirkRow {
 		{"append-apart", "the log writes of two ranges are not batched together", 0.25},
 		{"sync-anyway", "a log write is synced although it need not be", 0.25},
 		{"delay-commit", "a leader delays sending its commit index as if the range were busy", 0.25},
+		{"short-gap", "a scan reports a few deleted keys as a span that later scans may skip", 0.9},
 		{"drop-cache", "an applied entry is evicted from the entry cache at once", 0.25},
 		{"truncate-eagerly", "a leader truncates the log as far as it may", 0.25},
 		{"refuse-reservation", "a range snapshot is refused", 0.25},

@@ -111,6 +111,8 @@ type Command struct {
 	// Streams are the prefixes of the streams that a transaction or a batch appends to. The evaluation uses the Window
 	// of each of these streams.
 	Streams []string
+	// UsesGaps is true for a forward scan: see Gap.
+	UsesGaps bool
 	// Round is Message if the command reads a page of a round, else nil.
 	Round *internalpb.RoundRequest
 	// Written is the client's message if the command writes for a client, else nil.

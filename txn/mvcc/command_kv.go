@@ -73,7 +73,7 @@ func (c *Command) scan(r *vipkvpb.ScanRequest) error {
 	}
 	start, end := plainSpan(c.Tenant, r.Start, r.End)
 	c.Kind, c.ReadAt, c.Spans = KindSnapshot, r.At, []Span{{Start: start, End: end}}
-	c.Follower = r.Follower
+	c.Follower, c.UsesGaps = r.Follower, !r.Reverse
 	c.run = func(e *eval) (gproto.Message, error) { return e.scan(r) }
 	return nil
 }

@@ -87,6 +87,8 @@ type Env struct {
 	StreamPast bool
 	// Recent narrows the keys that a round visits.
 	Recent RecentWrites
+	// Gaps are those that a forward scan may skip, sorted and without overlaps.
+	Gaps []Gap
 }
 
 // Version is a version of a key as it is stored, with a sealed value.
@@ -108,6 +110,8 @@ type Result struct {
 	// Removes is true if Batch removes versions that a Walk may remove too. The command has its own log entry, which
 	// needs a removal number (see Walk).
 	Removes bool
+	// Gaps are those that a forward scan has found in Env.Reader, in order.
+	Gaps []Gap
 }
 
 // Evaluate carries out one command against Env.Reader. It writes nothing itself: the caller applies the batch in the
@@ -130,7 +134,8 @@ func Evaluate(env *Env, c *Command) (*Result, error) {
 		return nil, err
 	}
 	resp := &Response{Message: answer, ResumeKey: e.resume, LimitReached: e.limitReached}
-	return &Result{Response: resp, Newest: e.Newest, Batch: &e.batch, DeltaBytes: e.delta, Removes: e.removes}, nil
+	return &Result{Response: resp, Newest: e.Newest, Batch: &e.batch, DeltaBytes: e.delta, Removes: e.removes,
+		Gaps: e.foundGaps}, nil
 }
 
 // eval is the state of one evaluation.
@@ -148,6 +153,7 @@ type eval struct {
 	resume        []byte              // Response.ResumeKey
 	limitReached  bool                // Response.LimitReached
 	removes       bool                // Result.Removes
+	foundGaps     []Gap               // Result.Gaps
 	getsNewest    bool                // the command is a Get of the newest version
 
 	noIntent []byte // an engine key (keys.Data) that is known to have no intent; see lookup

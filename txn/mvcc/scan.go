@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"bytes"
+	"slices"
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
@@ -40,6 +41,10 @@ type scanner struct {
 	key          []byte // replicated key visited last
 	reseek       bool   // reverse scans only: advance must seek to the next smaller key
 	buf          []byte // reverse scans only: a copy of foundVersion.rest
+
+	// Forward scans only:
+	gaps  gapFinder
+	newer bool // the key visited last has an intent, or a version above at
 }
 
 // next finds the next visible version. done is true at the end of the span. If done is false and f.ts is 0, the command
@@ -47,6 +52,7 @@ type scanner struct {
 func (s *scanner) next() (f foundVersion, done bool, err error) {
 	for ; s.ok; s.visits++ {
 		if s.limitReached = s.visits >= maxScanVisits || s.readBytes >= maxScanBytes; s.limitReached {
+			s.gaps.endRun(append(slices.Clip(s.key), 0))
 			return foundVersion{}, false, nil
 		}
 		k, v := s.it.Item()
@@ -58,8 +64,13 @@ func (s *scanner) next() (f foundVersion, done bool, err error) {
 		s.key = append(s.key[:0], key...)
 		if s.reverse {
 			f, err = s.visitReverse()
+		} else if end := s.gaps.skip(key, s.at); end != nil {
+			s.ok = s.it.SeekGE(keys.Data(end))
+			continue
+		} else if f, err = s.visitForward(); s.newer {
+			s.gaps.visited(s.key, nil, s.at)
 		} else {
-			f, err = s.visitForward()
+			s.gaps.visited(s.key, &f, s.at)
 		}
 		if err != nil {
 			return foundVersion{}, false, err
@@ -99,6 +110,7 @@ func (s *scanner) skipKey() {
 // visitForward finds the visible version of the current key and leaves the iterator on it. The iterator begins on the
 // key's newest version.
 func (s *scanner) visitForward() (foundVersion, error) {
+	s.newer = false
 	for steps := 0; s.ok; {
 		k, v := s.it.Item()
 		key, ts, err := keys.ParseData(k)
@@ -112,7 +124,7 @@ func (s *scanner) visitForward() (foundVersion, error) {
 			if err := s.e.checkIntent(key, v, s.at); err != nil {
 				return foundVersion{}, err
 			}
-			s.ok = s.it.Next()
+			s.ok, s.newer = s.it.Next(), true
 			continue
 		}
 		f, err := parseItem(k, v)
@@ -122,6 +134,7 @@ func (s *scanner) visitForward() (foundVersion, error) {
 		if ts <= s.at {
 			return f, nil
 		}
+		s.newer = s.newer || ts <= keys.NewestVersion || steps == stepsBeforeSeek // a seek may pass versions
 		if steps++; steps > stepsBeforeSeek {
 			s.ok = s.it.SeekGE(keys.Version(s.key, s.at))
 		} else {
@@ -215,9 +228,17 @@ func (e *eval) scan(r *vipkvpb.ScanRequest) (*vipkvpb.ScanResponse, error) {
 	if r.Reverse {
 		s.ok = it.SeekLT(upper)
 	} else {
+		s.gaps = gapFinder{known: e.Gaps, run: Gap{Span: Span{Start: part.lo}}}
+		if end := s.gaps.skip(part.lo, e.Now); end != nil {
+			lower = keys.Data(end)
+		}
 		s.ok = it.SeekGE(lower)
 	}
 	done, err := s.page(r, resp)
+	if done {
+		s.gaps.endRun(part.hi)
+	}
+	e.foundGaps = s.gaps.found
 	if closeErr := it.Close(); err == nil {
 		err = closeErr
 	}
