@@ -13,6 +13,10 @@ const (
 	keptShare = 0.4
 	// A strained tenant with rivalShare of the store's throughput is no quiet one. It may claim an equal share.
 	rivalShare = 0.1
+	// A tenant with heavyShare of the highest level is heavy. Pacing begins only if such tenants have done dominantShare
+	// of the store's work for dominantTicks (I5).
+	heavyShare, dominantShare = 0.5, 0.6
+	dominantTicks             = 4
 	// lighterShare is how far below the busiest tenant another one must be for its strain to count.
 	lighterShare = 0.9
 	// Each tick multiplies the limit by one of these factors. Their ratio lets about one tick in ten be strained.
@@ -37,6 +41,7 @@ type load struct {
 	pacedWeight float64 // total weight of the tenants that wait
 	top         proto.TenantID
 	topLevel    float64 // the highest level, which is that of top
+	heavy       float64 // work per second of the tenants with heavyShare of topLevel or more
 }
 
 // controller chooses the limit.
@@ -47,15 +52,20 @@ type controller struct {
 	left     float64       // the limit at the end of the last period
 	until    time.Duration // the end of the current or the last period
 	calm     int           // ticks since the last strain
+	// dominated counts the ticks in a row in which the heavy tenants had dominantShare.
+	dominated int
 }
 
 // step adjusts the limit after a tick. strains are those of this store and of others.
 func (c *controller) step(now time.Duration, l load, strains []Strain) {
 	victim, strained := l.victim(strains)
+	if c.dominated++; l.heavy < dominantShare*l.total {
+		c.dominated = 0
+	}
 	switch {
 	case c.limit == 0:
 		c.capacity = max(l.total, 0.9*c.capacity)
-		if strained && victim.Congested {
+		if strained && victim.Congested && c.dominated >= dominantTicks {
 			c.begin(now, max(levelMin, victim.Level), l)
 		}
 	case now >= c.until || l.pacedWeight == 0 && c.limit > 2*l.topLevel:

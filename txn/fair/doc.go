@@ -30,6 +30,8 @@
 //	    the strained tenant's level is rivalShare of that or more.
 //	I3. A tenant is never paced for its own sake.
 //	I4. Waiting changes nothing but the moment at which a command begins. A refused command has no effect.
+//	I5. Pacing does not begin on a store that many tenants of all sizes fill together. The busiest ones would wait, and
+//	    the others would gain little.
 //
 // The package starts no goroutines: the first command in a tenant's queue sleeps, and admits those behind it. Pacer.mu
 // is taken before account.mu, and neither is held while waiting.

@@ -201,6 +201,40 @@ func TestBusyTenantKeepsAShareAndGetsAllBack(t *testing.T) {
 	})
 }
 
+func TestCrowdOfAllSizesIsNotPaced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newModel()
+		p := m.pacer()
+		var crowd []callers
+		for rank := 1; rank <= 100; rank++ {
+			m.weight[proto.TenantID(rank)] = 1
+			crowd = append(crowd, callers{p, proto.TenantID(rank), 100 / rank, 1, 0})
+		}
+		m.run(t, 0, crowd[99])
+		m.run(t, measured, crowd...)
+		if delayed, _ := p.Counts(); delayed > 0 {
+			t.Errorf("%d commands waited", delayed)
+		}
+	})
+}
+
+func TestSeveralBusyTenantsArePaced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newModel()
+		p := m.pacer()
+		loads := []callers{{p, quiet, 1, 1, 10 * time.Millisecond}}
+		m.run(t, 0, loads...)
+		for n := range proto.TenantID(5) {
+			m.weight[busy+n] = 1
+			loads = append(loads, callers{p, busy + n, 100, 1, 0})
+		}
+		m.run(t, measured, loads...)
+		if median := m.quantile(quiet, 0.5); median > 10*time.Millisecond { // 50 ms without pacing
+			t.Errorf("the quiet tenant's median is %v", median)
+		}
+	})
+}
+
 func TestQueueIsBoundedAndSurvivesCallersThatLeave(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newModel()

@@ -87,6 +87,11 @@ func (p *Pacer) tick(now time.Duration) {
 		a.listed = len(a.queue) > 0 || a.rate > levelMin/10 || now-a.lastUse <= tickInterval
 		return !a.listed
 	})
+	for _, a := range p.mu.inUse { // only ticks change rate and weight
+		if a.rate >= heavyShare*s.topLevel*a.weight {
+			s.heavy += a.rate
+		}
+	}
 	p.fastestWrite.Store(int64(p.mu.writes.add(now, s.fastestWrite, storeFastestLife)))
 	congested := p.mu.congestion.add(s.timed, s.congested)
 	p.forgetOldStrainsLocked(now)
