@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
+	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -110,7 +111,7 @@ func tableOptions(fs FS) *pebble.Options {
 		BlockPropertyCollectors: []func() pebble.BlockPropertyCollector{newTimeCollector},
 	}
 	for i := range o.Levels {
-		o.Levels[i].BlockSize = 32 << 10
+		o.Levels[i].BlockSize = 8 << 10 // a point read that misses the cache loads a whole block
 		o.Levels[i].IndexBlockSize = 256 << 10
 		o.Levels[i].FilterPolicy = bloom.FilterPolicy(10) // bits per key prefix: 1 % false positives
 	}
@@ -136,6 +137,12 @@ func (e *pebbleEngine) pebbleOptions() *pebble.Options {
 	e.synced.FS = &fence{FS: pacedFS{FS: fs, pacer: &e.pacer, closing: e.closing},
 		fail: &e.fail, ballast: e.ballast, closing: e.closing}
 	p := tableOptions(&e.synced)
+	// Values are ciphertext, so compression saves only on keys and headers. That pays in the last level, which has most of
+	// the data and is rewritten least.
+	for i := range len(p.Levels) - 1 {
+		p.Levels[i].Compression = func() *sstable.CompressionProfile { return sstable.NoCompression }
+	}
+	p.Levels[len(p.Levels)-1].Compression = func() *sstable.CompressionProfile { return sstable.SnappyCompression }
 	p.Local.ReadaheadConfig = readaheadConfig()
 	// Pebble subtracts its memtables from the cache. There are usually two: the current one, and one kept for reuse.
 	p.CacheSize = e.opts.CacheBytes + 2*int64(e.opts.MemTableBytes)
