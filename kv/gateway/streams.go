@@ -3,6 +3,7 @@ package gateway
 import (
 	"context"
 	"errors"
+	"sync"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -144,9 +145,12 @@ func (g *Gateway) BatchHead(
 	}
 	found := map[string]*vipkvpb.HeadResponse{}
 	key := func(s []byte) []byte { return keys.StreamTail(principal(ctx).Tenant(), s) }
-	err := coordinator.PerRange(ctx, g.cfg.Router, req.Streams, key, func(batch [][]byte) error {
+	var mu sync.Mutex
+	err := coordinator.PerRangeParallel(ctx, g.cfg.Commits, req.Streams, key, func(batch [][]byte) error {
 		resp, err := execute[*vipkvpb.BatchHeadResponse](ctx, g,
 			&vipkvpb.BatchHeadRequest{Streams: batch})
+		mu.Lock()
+		defer mu.Unlock()
 		for i, h := range resp.GetHeads() {
 			found[string(batch[i])] = h
 		}

@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// A loop's round waits for busyWait after changes, which keeps it on the pipe between nodes, and else for idleWait.
+	// A loop's round waits for busyWait while changes come that often, which keeps it on the pipe between nodes.
+	// Otherwise it waits for idleWait.
 	busyWait = 100 * time.Millisecond
 	idleWait = 3 * time.Second
 	// A loop pauses for idlePause after a round that no watch wanted. After one with gatherChanges or more it pauses for
@@ -152,6 +153,7 @@ func (l *loop) discardRound() {
 func (l *loop) run(ctx context.Context) {
 	f, h := l.feed, l.feed.hub
 	q := query{tenant: f.tenant, limit: changesMax, maxBytes: pageBytes, wait: idleWait}
+	var changedMs int64 // the end of the last round with changes
 	for {
 		f.mu.Lock()
 		if len(l.parts) == 0 {
@@ -180,7 +182,10 @@ func (l *loop) run(ctx context.Context) {
 		}
 		f.mu.Unlock()
 		if q.wait = idleWait; len(p.changes) > 0 {
-			q.wait = busyWait
+			before := changedMs
+			if changedMs = p.next.horizon().Physical(); changedMs-before < busyWait.Milliseconds() {
+				q.wait = busyWait
+			}
 		}
 		if pause > 0 {
 			_ = h.cfg.Wait.Sleep(ctx, pause) // after the end of ctx, the next round fails
