@@ -227,6 +227,12 @@ func (s *Calls) NotifyRemoved(id proto.RangeID, rep proto.ReplicaID) {
 	})
 }
 
+// AnnounceCommit lets the range's followers apply what this leader has applied, without waiting for its next tick. It
+// is best effort.
+func (s *Calls) AnnounceCommit(id proto.RangeID) {
+	s.cfg.Offer(id, func(c *replica.Core) { c.AnnounceCommit(id) })
+}
+
 // Campaign makes this store's replica of the range start an election at once.
 func (s *Calls) Campaign(id proto.RangeID) {
 	s.cfg.Offer(id, func(c *replica.Core) { c.Campaign(id) })

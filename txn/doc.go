@@ -52,8 +52,8 @@
 //
 // While a group is replicated, the next one is evaluated. groupsMax and groupBytesMax limit the groups in flight.
 // Writes that arrive meanwhile accumulate, so groups grow with the load. On an idle lane, a write starts at once. A
-// write that cannot share a log entry (write.ownEntry) is a group by itself. On a busy store, the writes of multi-range
-// transactions start in waves, so that they form larger groups (wave.go).
+// write that cannot share a log entry (write.ownEntry) is a group by itself. On a busy store, a tenant's writes to
+// many ranges start in waves, so that they form larger groups (wave.go).
 //
 // A read of the newest state (Get, Head, Read; command.readLatest) calls Begin, and waits for the writers that hold
 // latches in its spans (latches.Wait). Then it calls Confirm, takes a view, calls Begin again, and is evaluated. For a

@@ -89,6 +89,8 @@ type Config struct {
 	// its range. Clock measures the age of closed timestamps. It must be monotonic, and at most 20% slow.
 	Send  func(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, error)
 	Clock func() time.Duration
+	// Closed, if set, is called on the leader when it has closed a timestamp. A follower is then waiting to apply the log.
+	Closed func(proto.RangeID)
 	// History is how long old versions are kept for reads in the past. Request ids are accepted for a shorter time (see
 	// reqid.WindowWithin). Default 15 min; must be the same on all nodes.
 	History time.Duration
@@ -188,6 +190,7 @@ func NewExecutor(cfg Config) *Executor {
 	e.evalSlots = wait.NewTurns[slotPoolID](cfg.EvaluationsMax, cfg.Wait)
 	e.mu.lanes = make(map[laneID]*lane)
 	e.waves.byTenant = make(map[proto.TenantID]*tenantWaves)
+	e.waves.groups = make(map[proto.TenantID]int)
 	e.shared.byRange = make(map[proto.RangeID]*rangeEntries)
 	e.intentQueues.byKey = make(map[string]queue)
 	e.heartbeats.deadlines = make(map[uint64]int64)
@@ -223,6 +226,9 @@ func (c *command) run(ctx context.Context) (*mvcc.Response, error) {
 func (c *command) executeOrWait(ctx context.Context) (*mvcc.Response, error) {
 	e, cmd := c.e, c.Command
 	resp, err := c.execute(ctx)
+	if _, closes := c.Message.(*internalpb.CloseTimestampRequest); closes && err == nil && e.cfg.Closed != nil {
+		e.cfg.Closed(c.Range)
+	}
 	var locked *mvcc.LockedError
 	if errors.As(err, &locked) {
 		if c.NoWait {

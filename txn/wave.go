@@ -9,15 +9,15 @@ import (
 	"github.com/vipkv/vipkv/proto/fault"
 )
 
-// The steps of multi-range transactions (mvcc.Command.TxnStep) are small writes that are spread over many ranges. If
-// every step started immediately, most steps would need a log entry, a disk sync and several messages of their own. So
-// on a busy store they start in waves: while one wave is replicated, the tenant's next steps gather, and then start
-// together in all lanes. They share log entries within a range, and syncs and messages across ranges.
+// If small writes to many ranges all started immediately, most would need a log entry, a disk sync and several messages
+// of their own. So on a busy store they start in waves: while one wave is replicated, the tenant's next writes gather, and
+// then start together in all lanes. They share log entries within a range, and syncs and messages across ranges.
 
 const (
-	// busyGroups is the number of groups in flight at which a store counts as busy.
+	// busyGroups is the number of groups in flight at which the steps of transactions (mvcc.Command.TxnStep) begin to wait.
+	// Other writes wait only if their own tenant has more groups in flight than one lane can have.
 	busyGroups = 4
-	// waveTimeMax bounds the wait for a wave, so that a stalled range does not stop the steps in other ranges.
+	// waveTimeMax bounds the wait for a wave, so that a stalled range does not stop the writes to other ranges.
 	waveTimeMax = 100 * time.Millisecond
 )
 
@@ -25,6 +25,7 @@ const (
 type waves struct {
 	mu       sync.Mutex
 	byTenant map[proto.TenantID]*tenantWaves
+	groups   map[proto.TenantID]int // in flight; has no zeros
 }
 
 type tenantWaves struct {
@@ -32,16 +33,25 @@ type tenantWaves struct {
 	next []*lane // the lanes that wait for the next wave
 }
 
-// busyFor reports whether the store is so busy that the tenant's steps must wait for its next wave.
-func (e *Executor) busyFor(tenant proto.TenantID) bool {
-	if e.groupsInFlight.Load() >= busyGroups || fault.Buggify("wait-for-wave") {
+// busyFor reports whether a tenant's write must wait for its next wave. step is true for a step of a transaction.
+func (e *Executor) busyFor(tenant proto.TenantID, step bool) bool {
+	if step && e.groupsInFlight.Load() >= busyGroups || fault.Buggify("wait-for-wave") {
 		return true
 	}
 	// A large wave in flight also counts as busy, even if most of its groups have ended.
 	e.waves.mu.Lock()
 	defer e.waves.mu.Unlock()
 	t := e.waves.byTenant[tenant]
-	return t != nil && t.size >= busyGroups
+	return t != nil && t.size >= busyGroups || e.waves.groups[tenant] > groupsMax
+}
+
+// countGroups adds n to the number of the tenant's groups in flight.
+func (w *waves) countGroups(tenant proto.TenantID, n int) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.groups[tenant] += n; w.groups[tenant] == 0 {
+		delete(w.groups, tenant)
+	}
 }
 
 // joinWave adds a lane to its tenant's next wave. If no wave is in flight, the next one starts at once.
@@ -91,8 +101,8 @@ func (e *Executor) runWave(ctx context.Context, lanes []*lane) {
 	for _, l := range lanes {
 		if first := l.endWaveWait(); first != nil {
 			started = append(started, first)
-			e.startGroups(ctx, l)
 		}
+		e.startGroups(ctx, l)
 	}
 	ctx, cancel := e.cfg.Wait.WithTimeout(ctx, waveTimeMax)
 	defer cancel()
@@ -102,7 +112,7 @@ func (e *Executor) runWave(ctx context.Context, lanes []*lane) {
 }
 
 // endWaveWait allows all ready writes to start, and returns the first of them. It returns nil if they have
-// already joined a group that another write started.
+// already joined a group that another write started, or if the lane is full: its range may have stalled.
 func (l *lane) endWaveWait() (first *write) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -112,6 +122,9 @@ func (l *lane) endWaveWait() (first *write) {
 	}
 	for _, w := range l.ready {
 		w.awaitsWave = false
+	}
+	if l.groups >= groupsMax {
+		return nil
 	}
 	return l.ready[0]
 }

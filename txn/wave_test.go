@@ -72,3 +72,36 @@ func TestWaveDoesNotWaitForADroppedStep(t *testing.T) {
 		}
 	})
 }
+
+// A tenant's puts wait for waves only once it is busy in several ranges. A range that has stalled then holds up nobody.
+func TestPutsToManyRangesStartInWaves(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGated()
+		right := g.engine.Split(proto.FirstUserRange, keys.Plain(tenant, []byte("r")))
+		var wg sync.WaitGroup
+		put := func(id proto.RangeID, key string, entries int) {
+			t.Helper()
+			r := putRequest(key, "v")
+			r.Range, r.Epoch = id, 2
+			g.start(t, &wg, r)
+			if synctest.Wait(); g.count() != entries {
+				t.Errorf("after %s: %d log entries, expected %d", key, g.count(), entries)
+			}
+		}
+		for i := range 4 {
+			put(proto.FirstUserRange, fmt.Sprint("l", i), i+1)
+		}
+		put(right, "r0", 5)
+		put(proto.FirstUserRange, "l4", 5) // its lane is full, so its wave ends at once
+		put(right, "r1", 6)
+		put(right, "r2", 6)
+		put(right, "r3", 6)
+		time.Sleep(100 * time.Millisecond)
+		if synctest.Wait(); g.count() != 7 {
+			t.Errorf("after the next wave: %d log entries, expected 7", g.count())
+		}
+		close(g.gate)
+		wg.Wait()
+		g.exec.Drain()
+	})
+}

@@ -31,7 +31,7 @@ func (c *command) write(ctx context.Context) (*mvcc.Response, error) {
 	// or term is not grouped either, because a group takes both from its first write.
 	w := &write{c: c, term: c.state.Term, bytes: c.Price, done: make(chan struct{}),
 		ownEntry: c.At != 0 || c.Term != 0 || c.OwnEntry || c.Tenant == proto.SystemTenant}
-	w.awaitsWave = c.TxnStep && c.e.busyFor(c.Tenant)
+	w.awaitsWave = (c.TxnStep || !w.ownEntry) && c.e.busyFor(c.Tenant, c.TxnStep)
 	w.queuedAt = c.times.Start()
 	if c.RequestID != nil {
 		w.id = string((*c.RequestID).GetId())
@@ -100,6 +100,7 @@ func (e *Executor) startGroups(ctx context.Context, l *lane) {
 // the proposal is known (I5). The next group is evaluated while this one is replicated.
 func (e *Executor) runGroup(ctx context.Context, l *lane, g *group) {
 	e.groupsInFlight.Add(1)
+	e.waves.countGroups(l.id.tenant, 1)
 	g.beginTiming()
 	cmd, err := g.evaluate(ctx)
 	if !g.ownEntry {
@@ -119,6 +120,7 @@ func (e *Executor) runGroup(ctx context.Context, l *lane, g *group) {
 		}
 	}
 	e.groupsInFlight.Add(-1)
+	e.waves.countGroups(l.id.tenant, -1)
 	g.endTiming()
 	l.finish(g)
 	l.answer(err, g.writes...)

@@ -228,6 +228,7 @@ func (m *Member) Assemble(
 	if m.cfg.EvaluationsMax > 0 {
 		execCfg.EvaluationsMax = m.cfg.EvaluationsMax
 	}
+	execCfg.Closed = calls.AnnounceCommit
 	if m.cfg.NewestBytes > 0 {
 		execCfg.NewestBytes = m.cfg.NewestBytes
 	}

@@ -56,6 +56,9 @@ type Core struct {
 	ticks int
 	// campaigns counts the elections started during the current tick.
 	campaigns int
+	// appendsSent counts the messages with entries that leaders have sent during the current tick, and appendsBefore those
+	// of the tick before.
+	appendsSent, appendsBefore int
 	// support is the newest state of the support between this store and the others. SetSupport sets it.
 	support *support.View
 	// eff collects the effects that the next Ready returns.

@@ -67,8 +67,6 @@ type replica struct {
 	// heartbeatDue is set on a leader when a follower asks whether it still leads (answerInquiry), and cleared by the
 	// next heartbeat.
 	heartbeatDue bool
-	// appendsSent counts the messages with entries that this leader has sent since its last tick.
-	appendsSent int
 	// delayedCommits holds the messages that delayCommit has held back since the last tick, at most one per follower.
 	delayedCommits []*raftpb.Message
 	// statusDirty is true when a new Status has to be published.

@@ -21,6 +21,7 @@ func (c *Core) Tick() {
 	c.guard(func() {
 		c.ticks++
 		c.campaigns = 0
+		c.appendsBefore, c.appendsSent = c.appendsSent, 0
 		c.cache.tick()
 		if invariant.Costly {
 			c.checkCounts()
@@ -130,20 +131,19 @@ func (r *replica) tickFollower() {
 	}
 }
 
-// busyAppends is the threshold for a busy range: a leader that has sent this many messages with entries since its last
-// tick expects more entries soon.
+// busyAppends is the threshold for a busy core: its leaders send this many messages with entries in a tick.
 const busyAppends = 12
 
 // delayCommit holds back a MsgApp that only announces a new commit index, and reports whether it did. It does so only
-// on a busy range, where the next entries will soon carry that index. If none follow, the next tick sends the message.
+// on a busy core. The range's next entries carry that index; if none follow, the next tick sends the message.
 func (r *replica) delayCommit(m *raftpb.Message) bool {
 	r.delayedCommits = slices.DeleteFunc(r.delayedCommits,
 		func(old *raftpb.Message) bool { return old.GetTo() == m.GetTo() })
 	if len(m.GetEntries()) > 0 {
-		r.appendsSent++
+		r.c.appendsSent++
 		return false
 	}
-	busy := r.appendsSent >= busyAppends || fault.Buggify("delay-commit")
+	busy := max(r.c.appendsSent, r.c.appendsBefore) >= busyAppends || fault.Buggify("delay-commit")
 	if !busy || !r.leads() || r.changeID != 0 || m.GetIndex() != r.log.last {
 		return false
 	}
@@ -151,13 +151,26 @@ func (r *replica) delayCommit(m *raftpb.Message) bool {
 	return true
 }
 
-// tickLeader ticks raft while the range has work. When the range has been idle for HeartbeatTicks, the leader sends a
-// Rest message to each follower that has promised. The message allows the follower to sleep.
-func (r *replica) tickLeader() {
+func (r *replica) sendDelayedCommits() {
 	for _, m := range r.delayedCommits {
 		r.send(m)
 	}
-	r.delayedCommits, r.appendsSent = nil, 0
+	r.delayedCommits = nil
+}
+
+// AnnounceCommit makes a leader tell its followers the commit index now, if it has held that back.
+func (c *Core) AnnounceCommit(id proto.RangeID) {
+	c.guard(func() {
+		if r := c.replicas[id]; r != nil {
+			r.sendDelayedCommits()
+		}
+	})
+}
+
+// tickLeader ticks raft while the range has work. When the range has been idle for HeartbeatTicks, the leader sends a
+// Rest message to each follower that has promised. The message allows the follower to sleep.
+func (r *replica) tickLeader() {
+	r.sendDelayedCommits()
 	r.watchSupport()
 	r.retryTransfer()
 	r.leaveIfQuarantined()
