@@ -22,9 +22,8 @@ const (
 	gapMin = 0.15
 	// comfortable is the load up to which a store takes leaders before any replica moves, and sheds only to idle stores.
 	comfortable = 1.1
-	// pieceMax is the load that a split aims for: smaller pieces balance better, but share fewer log entries.
-	// Ranges below splitMin are not split.
-	pieceMax, splitMin = 0.35, 0.08
+	// pieceMax is the load that a split aims for, and ranges below splitMin are not split.
+	pieceMax, splitMin = 0.15, 0.08
 	// hotFrom is the load from which a range is placed by its load, and no longer by numbers and bytes.
 	hotFrom = 0.001
 	// warmFrom is the load from which a range is not cold, whatever the capacity. Merges would otherwise undo splits.
