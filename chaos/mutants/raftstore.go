@@ -56,7 +56,7 @@ func replicaMutants() []Mutant {
 			Breaks:  "followers of a busy range learn the commit index within a tick",
 			Killers: []string{ownTest},
 			Edits: []Edit{
-				{"raftstore/replica.replica.tickLeader", "r.send(m)",
+				{"raftstore/replica.replica.sendDelayedCommits", "r.send(m)",
 					"if !MUTANT { r.send(m) }"},
 			},
 		},
