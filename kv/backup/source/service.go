@@ -24,6 +24,9 @@ const (
 	// An answer of ReadBackup ends when it has answerBytes of rows, or has taken commandsMax commands.
 	answerBytes = pageBytes / 2
 	commandsMax = 16
+	// yieldsPerAnswer is how often a full answer yields to clients. It costs several times as much as a step of other
+	// background work.
+	yieldsPerAnswer = 3
 	// readsMax bounds the calls of ReadBackup that a node works on at a time.
 	readsMax = 4
 	// policyPrefix begins the keys under which package placement stores the tenants' policies.
@@ -158,8 +161,10 @@ func (s *Service) ReadBackup(ctx context.Context, req *vipkvpb.ReadBackupRequest
 			return r.resp, nil
 		}
 		if r.resp.RowBytes >= answerBytes {
-			if err := s.cfg.Yield(ctx); err != nil {
-				return nil, err
+			for range yieldsPerAnswer {
+				if err := s.cfg.Yield(ctx); err != nil {
+					return nil, err
+				}
 			}
 			break
 		}
