@@ -22,8 +22,11 @@ const (
 	gapMin = 0.15
 	// comfortable is the load up to which a store takes leaders before any replica moves, and sheds only to idle stores.
 	comfortable = 1.1
-	// pieceMax is the load that a split aims for, and ranges below splitMin are not split.
-	pieceMax, splitMin = 0.15, 0.08
+	// A split aims for pieces whose move shifts readPiece if the load is reads, and writePiece if it is writes. Writes
+	// get fewer pieces, because only those of one range share log entries.
+	readPiece, writePiece = 0.15, 0.33
+	// splitMin is the load below which a range is not split.
+	splitMin = 0.08
 	// hotFrom is the load from which a range is placed by its load, and no longer by numbers and bytes.
 	hotFrom = 0.001
 	// warmFrom is the load from which a range is not cold, whatever the capacity. Merges would otherwise undo splits.
@@ -216,15 +219,9 @@ func (s *spreading) options(t *rangeTraffic, from *load) (out []option) {
 	return out
 }
 
-// helps reports whether the gap between two stores exceeds twice the load that moves. For a range that cannot be split,
-// less is enough, or two hot keys of equal load would stay together.
-func (s *spreading) helps(o option, from *load) bool {
-	factor := 2.0
-	if o.t.last.Shape == vipkvpb.LoadShape_LOAD_SHAPE_SINGLE || o.t.last.Shape == vipkvpb.LoadShape_LOAD_SHAPE_SEQUENTIAL {
-		factor = 1.5
-	}
-	return s.of(from)-s.of(o.to) > factor*o.shift
-}
+// helps reports whether the gap between two stores is clearly more than the load that moves. A factor of 2 would be too
+// much: two ranges of equal load would stay together.
+func (s *spreading) helps(o option, from *load) bool { return s.of(from)-s.of(o.to) > 1.5*o.shift }
 
 // rank orders options, the best first: a transfer that leaves its target comfortable, a move of a replica, any other
 // transfer. Among equals, it prefers the greater shift, and then the idler target.
@@ -297,9 +294,19 @@ func (s *spreading) split(c *Cluster, from *load) {
 	if best == nil {
 		return
 	}
-	gap := s.of(from) - s.of(s.stores[len(s.stores)-1])
-	pieces := min(max(2, math.Ceil(best.ofLeader()/min(pieceMax*s.mean, gap/3))), piecesMax)
 	reason := fmt.Sprintf("the range has a load of %.0f, store %d has %.0f, and the mean is %.0f",
 		best.ofLeader(), from.ID, s.of(from), s.mean)
-	p.begin(newOperator(best.r, SplitRange, reason, step{action: split, pieces: uint32(pieces)}), best.r)
+	p.begin(newOperator(best.r, SplitRange, reason, step{action: split, pieces: s.pieces(best, from)}), best.r)
+}
+
+// pieces returns into how many pieces a range is split. If there are more than stores, each store can get equally many.
+func (s *spreading) pieces(t *rangeTraffic, from *load) uint32 {
+	shift := slices.MaxFunc(s.options(t, from), func(a, b option) int { return cmp.Compare(a.shift, b.shift) }).shift
+	size := (readPiece*t.reads + writePiece*t.writes) / t.ofLeader() * s.mean
+	gap := s.of(from) - s.of(s.stores[len(s.stores)-1])
+	n := max(2, math.Ceil(shift/min(size, gap/3)))
+	if stores := float64(len(s.stores)); n > stores {
+		n = stores * math.Round(n/stores)
+	}
+	return uint32(min(n, piecesMax))
 }

@@ -188,6 +188,16 @@ func TestBurstIsBalancedAndThenNothingMoves(t *testing.T) {
 	}
 }
 
+func TestWritesAreSplitIntoFewPieces(t *testing.T) {
+	s := newLoadSim(t, 1, 3, 8)
+	before := len(s.ranges)
+	s.burst(2, 8000, 1, spreadShape)
+	s.settles()
+	if pieces := len(s.ranges) - before + 1; pieces != 3 {
+		s.fail("%d pieces for three stores", pieces)
+	}
+}
+
 func TestNewStoresTakeTheirShareOfTheLoad(t *testing.T) {
 	for seed := range uint64(2) {
 		s := newLoadSim(t, seed, 3, 4)
