@@ -18,6 +18,9 @@ const (
 	// settledAbove replaces unevenAbove for a pool that has been balanced. That may have left a store just below
 	// unevenAbove, where the noise of the reports would begin further moves.
 	settledAbove = 1.23
+	// Within [mildBelow, mildAbove], such a pool also waits longer (mildAfter). Its stores report at different moments, so
+	// any change of the whole load makes it look uneven for a while.
+	mildBelow, mildAbove = 0.5, 1.5
 	// gapMin is the least difference between two stores that is worth a move.
 	gapMin = 0.15
 	// comfortable is the load up to which a store takes leaders before any replica moves, and sheds only to idle stores.
@@ -37,6 +40,7 @@ const (
 	// Moves begin when a pool has been uneven for moveAfter intervals of its reports, and splits after splitAfter. The
 	// first report covers one more. A range that has moved stays for restFor intervals.
 	moveAfter, splitAfter, restFor = 1, 2, 2
+	mildAfter                      = 3
 	// piecesMax bounds the pieces of one split.
 	piecesMax = 32
 	// For each pool, a tick looks at up to sourcesMax of the busiest stores and targetsMax of the idlest, and begins
@@ -50,6 +54,7 @@ type poolTraffic struct {
 	leastBusy   float64 // the least load of the whole pool at which a store was busy
 	unevenSince uint64  // a tick; 0: the pool is even
 	balanced    bool    // it has been uneven
+	mildSince   uint64  // the tick since which a balanced pool has been mildly uneven; 0: it is not
 }
 
 // spreading is the balancing of one pool by load, during one tick.
@@ -145,11 +150,7 @@ func (s *spreading) run(c *Cluster, pool *poolTraffic) {
 		return
 	}
 	s.sort()
-	above := unevenAbove
-	if pool.balanced && pool.unevenSince == 0 {
-		above = settledAbove
-	}
-	uneven := s.of(s.stores[0]) > above*s.mean || s.of(s.stores[len(s.stores)-1]) < unevenBelow*s.mean
+	uneven := s.uneven(pool)
 	if uneven {
 		pool.unevenSince, pool.balanced = cmp.Or(pool.unevenSince, p.tick), true
 	}
@@ -182,6 +183,22 @@ func (s *spreading) run(c *Cluster, pool *poolTraffic) {
 	if !uneven && !active {
 		pool.unevenSince = 0
 	}
+}
+
+// uneven reports whether the loads of the sorted stores call for moves.
+func (s *spreading) uneven(pool *poolTraffic) bool {
+	most, least := s.of(s.stores[0]), s.of(s.stores[len(s.stores)-1])
+	outside := func(below, above float64) bool { return least < below*s.mean || most > above*s.mean }
+	if !pool.balanced || pool.unevenSince != 0 {
+		pool.mildSince = 0
+		return outside(unevenBelow, unevenAbove)
+	}
+	if !outside(unevenBelow, settledAbove) {
+		pool.mildSince = 0
+		return false
+	}
+	pool.mildSince = cmp.Or(pool.mildSince, s.p.tick)
+	return outside(mildBelow, mildAbove) || s.p.tick-pool.mildSince >= (mildAfter-moveAfter)*s.interval
 }
 
 func (s *spreading) of(l *load) float64 { return s.sums[l.index] }

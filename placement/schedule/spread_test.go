@@ -198,6 +198,27 @@ func TestWritesAreSplitIntoFewPieces(t *testing.T) {
 	}
 }
 
+func TestBalancedPoolWaitsOutAMildUnevenness(t *testing.T) {
+	s := newLoadSim(t, 1, 3, 8)
+	s.burst(2, 8000, 0, spreadShape)
+	s.settles()
+	scale := func(factor float64) {
+		for id, d := range s.demand {
+			if s.find(id).Leader == 1 {
+				d.load *= factor
+			}
+		}
+	}
+	scale(1.6)
+	s.run(2 * loadInterval)
+	scale(1 / 1.6)
+	if s.run(4 * loadInterval); s.begun > 0 {
+		s.fail("%d operators began after two uneven intervals", s.begun)
+	}
+	scale(1.6)
+	s.settles()
+}
+
 func TestNewStoresTakeTheirShareOfTheLoad(t *testing.T) {
 	for seed := range uint64(2) {
 		s := newLoadSim(t, seed, 3, 4)
