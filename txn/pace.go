@@ -48,7 +48,7 @@ func (c *command) paced(
 	}
 	c.admitted, c.readTime = true, 0
 	resp, err := attempt(c, ctx)
-	var outcome fair.Outcome
+	outcome := fair.Outcome{Failed: err != nil}
 	switch {
 	case cost.OpenEnded:
 		outcome.ExtraWork = float64(c.readTime) / float64(timePerWork)

@@ -36,7 +36,10 @@ type Strain struct {
 
 // load sums up one tick of a store.
 type load struct {
-	total       float64 // work per second of all tenants
+	total float64 // work per second of all tenants
+	// throughput is like total, but counts commands when they end. Unlike total, it does not leap when many callers begin
+	// large commands at once.
+	throughput  float64
 	unpaced     float64 // work per second of the tenants that do not wait
 	pacedWeight float64 // total weight of the tenants that wait
 	top         proto.TenantID
@@ -47,7 +50,7 @@ type load struct {
 // controller chooses the limit.
 type controller struct {
 	limit    float64 // 0: the store does not pace
-	capacity float64 // the recent peak of load.total; frozen while the store paces
+	capacity float64 // the recent peak of load.throughput; it does not fall while the store paces
 	period   time.Duration
 	left     float64       // the limit at the end of the last period
 	until    time.Duration // the end of the current or the last period
@@ -62,9 +65,12 @@ func (c *controller) step(now time.Duration, l load, strains []Strain) {
 	if c.dominated++; l.heavy < dominantShare*l.total {
 		c.dominated = 0
 	}
+	if c.limit == 0 {
+		c.capacity *= 0.9
+	}
+	c.capacity = max(c.capacity, l.throughput)
 	switch {
 	case c.limit == 0:
-		c.capacity = max(l.total, 0.9*c.capacity)
 		if strained && victim.Congested && c.dominated >= dominantTicks {
 			c.begin(now, max(levelMin, victim.Level), l)
 		}

@@ -35,6 +35,7 @@ type Pacer struct {
 	strainedAt       atomic.Int64
 	fastestWrite     atomic.Int64 // the result of mu.writes
 	delayed, refused atomic.Uint64
+	finished         atomic.Uint64 // work of the commands that have succeeded since the last tick, times finishedUnit
 
 	mu struct {
 		sync.Mutex
@@ -44,6 +45,7 @@ type Pacer struct {
 		heardFrom  time.Duration
 		congestion congestion
 		writes     recentMin // of all tenants
+		throughput float64   // moving average of the work per second of the commands that end
 		lastTick   time.Duration
 		nextSweep  time.Duration
 	}
@@ -76,6 +78,7 @@ type Command struct {
 type Ticket struct {
 	pacer     *Pacer
 	account   *account
+	work      float64
 	openEnded bool
 	surcharge float64 // charged in advance for an open-ended command
 	timed     bool
@@ -88,7 +91,7 @@ func (p *Pacer) Admit(ctx context.Context, c Command) (Ticket, error) {
 	now := p.cfg.Clock()
 	p.tickIfDue(now)
 	a := p.lockAccount(c.Tenant, now)
-	t := Ticket{pacer: p, account: a, openEnded: c.OpenEnded, timed: a.timed < timedMax, began: now}
+	t := Ticket{pacer: p, account: a, work: c.Work, openEnded: c.OpenEnded, timed: a.timed < timedMax, began: now}
 	a.timed++
 	if c.OpenEnded {
 		t.surcharge = a.surcharge
@@ -181,10 +184,18 @@ type Outcome struct {
 	ExtraWork float64
 	// SmallRead or SmallWrite is true for a successful command that should take about as long as others of its kind.
 	SmallRead, SmallWrite bool
+	// Failed is true if the command ended with an error. Its work says nothing about what the store can do.
+	Failed bool
 }
 
 // Done ends a command.
 func (t Ticket) Done(o Outcome) {
+	if t.pacer == nil {
+		return
+	}
+	if !o.Failed {
+		t.pacer.finished.Add(uint64((t.work + o.ExtraWork) * finishedUnit))
+	}
 	timed := t.timed && (o.SmallRead || o.SmallWrite)
 	if !timed && !t.openEnded {
 		return

@@ -201,6 +201,29 @@ func TestBusyTenantKeepsAShareAndGetsAllBack(t *testing.T) {
 	})
 }
 
+func TestFailedCommandsDoNotCountAsCapacity(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newModel()
+		p := m.pacer()
+		small := callers{p, quiet, 1, 1, time.Millisecond}
+		m.run(t, 0, small)
+		for range 100 {
+			ticket, err := p.Admit(t.Context(), fair.Command{Tenant: busy, Work: 2000})
+			if err != nil {
+				t.Fatal(err)
+			}
+			ticket.Done(fair.Outcome{Failed: true})
+			time.Sleep(5 * time.Millisecond)
+		}
+		time.AfterFunc(3500*time.Millisecond, func() {
+			if limit := p.Limit(); limit == 0 || limit > 0.7*capacity {
+				t.Errorf("the limit is %.0f", limit)
+			}
+		})
+		m.run(t, 0, callers{p, busy, 2, 500, 0}, small)
+	})
+}
+
 func TestCrowdOfAllSizesIsNotPaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newModel()

@@ -20,6 +20,8 @@ const (
 	dominantAfter = 30 * time.Second
 	// heardMax bounds the strains from other stores in one tick.
 	heardMax = 16
+	// finishedUnit is the work of a small put in Pacer.finished, which is an integer.
+	finishedUnit = 1 << 10
 )
 
 // datedStrain is the strain that a tick has found.
@@ -75,9 +77,11 @@ func (p *Pacer) tickIfDue(now time.Duration) {
 func (p *Pacer) tick(now time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	elapsed := min(now-p.mu.lastTick, pacedLife)
+	span := now - p.mu.lastTick
+	elapsed := min(span, pacedLife)
 	p.mu.lastTick = now
-	var s summary
+	p.mu.throughput = smooth(p.mu.throughput, float64(p.finished.Swap(0))/finishedUnit, span)
+	s := summary{load: load{throughput: p.mu.throughput}}
 	p.mu.inUse = slices.DeleteFunc(p.mu.inUse, func(a *account) bool {
 		weight := p.cfg.Weight(a.tenant)
 		a.mu.Lock()
@@ -115,6 +119,11 @@ func (p *Pacer) tick(now time.Duration) {
 	}
 }
 
+// smooth adds the work of a span of time to a moving average of work per second.
+func smooth(rate, work float64, span time.Duration) float64 {
+	return max(0, (rate*rateTime.Seconds()+work)/(rateTime+span).Seconds())
+}
+
 // summary is what a tick learns from the accounts.
 type summary struct {
 	load
@@ -127,9 +136,7 @@ type summary struct {
 // addLocked adds an account to the summary, and begins the account's next tick.
 func (s *summary) addLocked(a *account, now, elapsed time.Duration) {
 	if span := now - a.ratedAt; span > 0 {
-		share := float64(span) / float64(span+rateTime)
-		a.rate = max(0, a.rate+share*(a.used/span.Seconds()-a.rate))
-		a.used, a.ratedAt = 0, now
+		a.rate, a.used, a.ratedAt = smooth(a.rate, a.used, span), 0, now
 	}
 	level := a.rate / a.weight
 	s.total += a.rate
