@@ -13,7 +13,9 @@ import (
 const MaxInflated = 1<<20 + 64<<10
 
 const (
-	compressBytesMin = 96 // shorter values stay uncompressed, because zstd would save too little
+	// Shorter values stay uncompressed. Compressing them would save about 5 % of the space of chat messages, but each
+	// read would have to rebuild the value's entropy tables, which takes longer than its decryption.
+	compressBytesMin = 512
 	aadCapacity      = 64 // bytes first reserved for associated data
 )
 
