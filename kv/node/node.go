@@ -399,6 +399,9 @@ func (n *Node) memberConfig() member.Config {
 
 func (n *Node) openStore() (err error) {
 	sc := raftstore.DefaultConfig()
+	if runtime.GOMAXPROCS(0) <= 2 {
+		sc.Workers = 1 // a second would rarely find a free processor, and would halve the batches
+	}
 	sc.Store, sc.Engine, sc.FS, sc.Transport = n.id.Member.Store, n.engine, n.cfg.FS, n.transport
 	sc.SnapshotDir = n.cfg.FS.PathJoin(n.cfg.DataDir, "snapshots")
 	sc.AllocateRange, sc.SplitPoint = n.member.AllocateRange, mvcc.SplitPoint
