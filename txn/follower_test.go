@@ -21,11 +21,12 @@ import (
 // follower is a second store beside a bench. It shows the bench's data, unless it is held at an earlier view.
 type follower struct {
 	*txntest.Engine
-	t      *testing.T
-	leader *bench
-	exec   *txn.Executor
-	held   storage.View
-	asked  atomic.Int32 // requests to the leader
+	t         *testing.T
+	leader    *bench
+	exec      *txn.Executor
+	held      storage.View
+	asked     atomic.Int32 // requests to the leader
+	announced atomic.Int32 // calls of the leader's Config.Closed
 	// answering, if not 0, replaces the id of the range that has closed a timestamp.
 	answering uint64
 }
@@ -44,11 +45,12 @@ func (f *follower) NewView() storage.View {
 // followerTest runs a test in virtual time. A proposal takes 50 ms, and a request to the leader 1 ms.
 func followerTest(t *testing.T, test func(t *testing.T, f *follower)) {
 	synctest.Test(t, func(t *testing.T) {
+		f, began := &follower{t: t}, time.Now()
 		b := newBench(func(proto.RangeID, *internalpb.Command) txntest.Fault {
 			time.Sleep(50 * time.Millisecond)
 			return txntest.None
-		})
-		f, began := &follower{Engine: b.engine, t: t, leader: b}, time.Now()
+		}, func(c *txn.Config) { c.Closed = func(proto.RangeID) { f.announced.Add(1) } })
+		f.Engine, f.leader = b.engine, b
 		f.exec = newBench(nil, func(c *txn.Config) {
 			c.Engine, c.Clock = f, func() time.Duration { return time.Since(began) }
 			c.Send = func(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, error) {
@@ -107,6 +109,17 @@ func TestFollowerAsksOnlyWhenItMust(t *testing.T) {
 		f.expect(first, 0, "1", 3)
 		f.expect(0, 0, "4", 4)
 		f.expect(1<<62, 0, "refused", 5)
+	})
+}
+
+func TestClosingAnnouncesTheCommitIndex(t *testing.T) {
+	followerTest(t, func(t *testing.T, f *follower) {
+		f.put("1")
+		f.expect(0, 0, "1", 1)
+		f.expect(0, 0, "1", 1)
+		if n := f.announced.Load(); n != 1 {
+			t.Errorf("%d announcements for one closed timestamp", n)
+		}
 	})
 }
 

@@ -59,7 +59,7 @@ func (c story) commands() map[string]func() {
 		"step": c.step, "lose": c.lose, "damage": c.damage, "newer": c.newer, "hand-over": c.handOver,
 		"low-disk": c.lowDisk, "mute": c.mute, "leaders": c.leaders, "traffic": c.traffic,
 		"collect": c.collect, "past": c.past, "pending": c.pending,
-		"merge": c.merge, "merges": c.merges, "power-loss": c.powerLoss,
+		"merge": c.merge, "merges": c.merges, "power-loss": c.powerLoss, "announce": c.announce,
 	}
 }
 
@@ -159,6 +159,11 @@ func (c story) boot(s *testStore) {
 
 func (c story) campaign() {
 	c.store().core(c.rangeID()).Campaign(c.rangeID())
+	c.w.stabilize()
+}
+
+func (c story) announce() {
+	c.store().core(c.rangeID()).AnnounceCommit(c.rangeID())
 	c.w.stabilize()
 }
 
