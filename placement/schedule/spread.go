@@ -25,9 +25,9 @@ const (
 	gapMin = 0.15
 	// comfortable is the load up to which a store takes leaders before any replica moves, and sheds only to idle stores.
 	comfortable = 1.1
-	// A split aims for pieces whose move shifts readPiece if the load is reads, and writePiece if it is writes. Writes
-	// get fewer pieces, because only those of one range share log entries.
-	readPiece, writePiece = 0.15, 0.33
+	// A split aims for pieces whose move shifts largePiece. Pieces should be few, because only the writes of one range share
+	// log entries. But to spread reads over more stores than the range has replicas takes smallPiece.
+	smallPiece, largePiece = 0.15, 0.33
 	// splitMin is the load below which a range is not split.
 	splitMin = 0.08
 	// hotFrom is the load from which a range is placed by its load, and no longer by numbers and bytes.
@@ -318,10 +318,13 @@ func (s *spreading) split(c *Cluster, from *load) {
 
 // pieces returns into how many pieces a range is split. If there are more than stores, each store can get equally many.
 func (s *spreading) pieces(t *rangeTraffic, from *load) uint32 {
-	shift := slices.MaxFunc(s.options(t, from), func(a, b option) int { return cmp.Compare(a.shift, b.shift) }).shift
-	size := (readPiece*t.reads + writePiece*t.writes) / t.ofLeader() * s.mean
+	largest := slices.MaxFunc(s.options(t, from), func(a, b option) int { return cmp.Compare(a.shift, b.shift) })
+	size := largePiece * s.mean
+	if len(s.stores) > len(t.r.Desc.GetReplicas()) {
+		size = (smallPiece*t.reads + largePiece*t.writes) / t.ofLeader() * s.mean
+	}
 	gap := s.of(from) - s.of(s.stores[len(s.stores)-1])
-	n := max(2, math.Ceil(shift/min(size, gap/3)))
+	n := max(2, math.Ceil(largest.shift/min(size, gap/3)))
 	if stores := float64(len(s.stores)); n > stores {
 		n = stores * math.Round(n/stores)
 	}
