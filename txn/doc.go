@@ -119,9 +119,9 @@
 //	    for the writers, so a write that has not seen the scan is in the scan's view.
 //
 // Each group runs on its own goroutine, which exits once the group's outcome is known. A tenant has one more goroutine
-// while it has waves. Executor.Drain waits for all of them. No mutex is held while waiting. Executor.mu guards the map
-// of lanes, and latches.mu guards one lane's latches and ready writes. The other mutexes are described where they are
-// declared.
+// while it has waves, and one for each lane of the wave in flight. Executor.Drain waits for all of them. No mutex is held
+// while waiting. Executor.mu guards the map of lanes, and latches.mu guards one lane's latches and ready writes. The other
+// mutexes are described where they are declared.
 //
 // To test: go test ./txn/... checks the latches against a model (latch_test.go), tests grouping (group_test.go), and
 // runs executors on an engine that loses proposals and responses (executor_test.go). txntest.RunEngine is the

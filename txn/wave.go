@@ -94,8 +94,8 @@ func (w *waves) take(tenant proto.TenantID) (lanes []*lane) {
 	return lanes
 }
 
-// runWave starts the writes that wait for a wave in the lanes. It returns when each lane's first group has ended, or
-// after waveTimeMax.
+// runWave starts the writes that wait for a wave in the lanes. It returns when the first groups of half the lanes have
+// ended, or after waveTimeMax. To wait for all would let the slowest range set the pace of the others.
 func (e *Executor) runWave(ctx context.Context, lanes []*lane) {
 	var started []*write
 	for _, l := range lanes {
@@ -106,8 +106,17 @@ func (e *Executor) runWave(ctx context.Context, lanes []*lane) {
 	}
 	ctx, cancel := e.cfg.Wait.WithTimeout(ctx, waveTimeMax)
 	defer cancel()
+	ended := make(chan struct{}, len(started))
 	for _, w := range started {
-		_ = e.cfg.Wait.Await(ctx, w.done)
+		e.runners.Add(1)
+		e.cfg.Wait.Go(func() {
+			defer e.runners.Done()
+			_ = e.cfg.Wait.Await(ctx, w.done)
+			ended <- struct{}{}
+		})
+	}
+	for range (len(started) + 1) / 2 {
+		_ = e.cfg.Wait.Await(ctx, ended)
 	}
 }
 

@@ -3,6 +3,7 @@ package txn_test
 import (
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/vipkv/vipkv/proto/keys"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/txn/mvcc"
+	"github.com/vipkv/vipkv/txn/txntest"
 )
 
 // stepRequest returns a step of a transaction that writes an abort mark.
@@ -103,5 +105,45 @@ func TestPutsToManyRangesStartInWaves(t *testing.T) {
 		close(g.gate)
 		wg.Wait()
 		g.exec.Drain()
+	})
+}
+
+// Seven ranges replicate in 2 ms and have four writers each. The eighth is slow, and its one writer never fills its lane.
+func TestSlowRangeDoesNotSlowOtherRanges(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBench(func(id proto.RangeID, _ *internalpb.Command) txntest.Fault {
+			if time.Sleep(2 * time.Millisecond); id == proto.FirstUserRange {
+				time.Sleep(50 * time.Millisecond)
+			}
+			return txntest.None
+		})
+		var writers sync.WaitGroup
+		var puts atomic.Int32
+		end := time.Now().Add(300 * time.Millisecond)
+		write := func(id proto.RangeID, key string) {
+			state, _ := b.engine.Begin(t.Context(), id)
+			for time.Now().Before(end) {
+				r := putRequest(key, "v")
+				r.Range, r.Epoch = id, state.Descriptor.GetEpoch().GetVersion()
+				if _, err := execute(t.Context(), b.exec, r); err != nil {
+					t.Error(err)
+					return
+				}
+				puts.Add(1)
+			}
+		}
+		ids := []proto.RangeID{proto.FirstUserRange}
+		for i := range 7 {
+			ids = append(ids, b.engine.Split(ids[i], keys.Plain(tenant, []byte{byte('b' + i)})))
+		}
+		writers.Go(func() { write(ids[0], "a") })
+		for i := range 7 * 4 {
+			writers.Go(func() { write(ids[1+i/4], fmt.Sprintf("%c%d", 'b'+i/4, i)) })
+		}
+		writers.Wait()
+		b.exec.Drain()
+		if n := puts.Load(); n < 28*300/6 {
+			t.Errorf("%d puts: a put to a fast range takes over 6 ms on average", n)
+		}
 	})
 }
