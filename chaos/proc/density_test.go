@@ -125,7 +125,7 @@ func compareGroups(
 	for range *densityRounds {
 		for i, g := range groups {
 			call := func(ctx context.Context, key int) error { return op(g, ctx, key) }
-			forEach(t, densityKeys, call) // fills the caches, also on nodes to which ranges have moved
+			forEach(t, densityKeys, g.get) // fills the caches, also on nodes to which ranges have moved
 			profiled := profileNodes(t, c, fmt.Sprint(name, "-", len(g.credentials)))
 			cpu, began := cpuSeconds(t, c), time.Now()
 			calls := callFor(t, densityWindow, call)

@@ -15,12 +15,9 @@ import (
 const (
 	// usageShown is the maximum number of tenants in the metrics. It bounds the series that a node exports.
 	usageShown = 20
-	// usageMax is the maximum number of tenants that have counters. At this limit, a new tenant replaces one with
-	// little traffic.
+	// usageMax is the maximum number of tenants that have counters. At this limit, the half with less traffic
+	// makes room.
 	usageMax = 1024
-	// usageSample is the number of tenants that an eviction compares. The one with the lowest weight (see below) is
-	// evicted.
-	usageSample = 16
 	// Tenants are ranked by weight: the bytes of their requests and answers, plus usageRequestBytes for each request.
 	usageRequestBytes = 1 << 10
 	minuteMs          = 60_000
@@ -89,19 +86,23 @@ func (o *tenantUsage) roll(minute int64) uint64 {
 	return o.prevWeight + o.weight
 }
 
-// evictLocked evicts the tenant with the lowest weight among usageSample arbitrary tenants.
+// evictLocked evicts the half of the tenants with the lowest weights.
 func (u *usage) evictLocked(minute int64) {
-	var smallest *tenantUsage
-	seen := 0
+	weights := make([]uint64, 0, len(u.tenants))
 	for _, counters := range u.tenants {
-		if smallest == nil || counters.roll(minute) < smallest.roll(minute) {
-			smallest = counters
-		}
-		if seen++; seen == usageSample {
-			break
+		weights = append(weights, counters.roll(minute))
+	}
+	slices.Sort(weights)
+	median, evicted := weights[len(weights)/2], 0
+	equal := len(weights)/2 - slices.Index(weights, median) // of those with the median, so many are in the lower half
+	for t, counters := range u.tenants {
+		if weight := counters.roll(minute); weight < median {
+			delete(u.tenants, t)
+		} else if weight == median && evicted < equal {
+			delete(u.tenants, t)
+			evicted++
 		}
 	}
-	delete(u.tenants, smallest.tenant)
 }
 
 // busiest returns copies of the counters of the usageShown tenants with the highest weight.
