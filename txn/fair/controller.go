@@ -50,7 +50,7 @@ type load struct {
 // controller chooses the limit.
 type controller struct {
 	limit    float64 // 0: the store does not pace
-	capacity float64 // the recent peak of load.throughput; it does not fall while the store paces
+	capacity float64 // the recent peak of load.throughput; it does not fall while a tenant is paced
 	period   time.Duration
 	left     float64       // the limit at the end of the last period
 	until    time.Duration // the end of the current or the last period
@@ -65,7 +65,7 @@ func (c *controller) step(now time.Duration, l load, strains []Strain) {
 	if c.dominated++; l.heavy < dominantShare*l.total {
 		c.dominated = 0
 	}
-	if c.limit == 0 {
+	if l.pacedWeight == 0 { // a pause between two periods is too short to show the capacity
 		c.capacity *= 0.9
 	}
 	c.capacity = max(c.capacity, l.throughput)

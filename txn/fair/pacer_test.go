@@ -201,6 +201,28 @@ func TestBusyTenantKeepsAShareAndGetsAllBack(t *testing.T) {
 	})
 }
 
+// The quiet tenant suffers on another store, whatever this one does.
+func TestKeptShareDoesNotShrinkFromPeriodToPeriod(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newModel()
+		p := m.pacer()
+		ctx, cancel := context.WithCancel(t.Context())
+		defer time.Sleep(time.Second)
+		defer cancel()
+		go func() {
+			for time.Sleep(2 * time.Second); ctx.Err() == nil; time.Sleep(50 * time.Millisecond) {
+				p.Hear(fair.Strain{Tenant: quiet, Level: 10, Congested: true})
+			}
+		}()
+		load := callers{p, busy, 4, 50, 0}
+		m.run(t, 5*time.Minute, load)
+		m.run(t, measured, load)
+		if share := m.rate(busy) / capacity; share < 0.35 {
+			t.Errorf("the busy tenant gets %.2f of the store", share)
+		}
+	})
+}
+
 func TestFailedCommandsDoNotCountAsCapacity(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newModel()
