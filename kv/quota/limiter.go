@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -83,7 +82,6 @@ type Limiter struct {
 	mu struct {
 		sync.Mutex
 		fresh []*account // their records were never read
-		all   []*account // the values of accounts, which is slow to visit; its elements never change
 	}
 	hasFresh chan struct{} // capacity 1
 }
@@ -103,7 +101,7 @@ func (l *Limiter) account(t proto.TenantID) *account {
 	a, loaded := l.accounts.LoadOrStore(t, &account{tenant: t, tried: make(chan struct{})})
 	if !loaded {
 		l.mu.Lock()
-		l.mu.fresh, l.mu.all = append(l.mu.fresh, a.(*account)), append(l.mu.all, a.(*account))
+		l.mu.fresh = append(l.mu.fresh, a.(*account))
 		l.mu.Unlock()
 		select {
 		case l.hasFresh <- struct{}{}:
@@ -115,17 +113,7 @@ func (l *Limiter) account(t proto.TenantID) *account {
 
 // each yields all accounts.
 func (l *Limiter) each(yield func(*account) bool) {
-	l.mu.Lock()
-	all := l.mu.all
-	l.mu.Unlock()
-	slices.Values(all)(yield)
-}
-
-// unlist takes dropped accounts out of l.mu.all.
-func (l *Limiter) unlist(dropped map[*account]bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.mu.all = slices.DeleteFunc(slices.Clone(l.mu.all), func(a *account) bool { return dropped[a] })
+	l.accounts.Range(func(_, a any) bool { return yield(a.(*account)) })
 }
 
 // Weight returns the weight of a tenant, also of one whose calls arrive at other nodes. It does not block, and returns

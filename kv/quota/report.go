@@ -77,14 +77,14 @@ func (l *Limiter) endRound(now time.Time, seconds float64) (demands []*internalp
 		}
 	}
 	var units uint64
-	nodes, dropped := l.cfg.Nodes(), map[*account]bool{}
+	nodes := l.cfg.Nodes()
 	for a := range l.each {
 		a.mu.Lock()
 		units += a.round.Units
 		report := a.endRoundLocked(now, seconds, nodes)
 		load := a.units + a.refusals
 		if a.idleRounds > idleRoundsMax && a.unbilled == (Counts{}) && !report { // a debt is reported (I3)
-			a.dropped, dropped[a] = true, true
+			a.dropped = true
 			l.accounts.Delete(a.tenant)
 		}
 		a.mu.Unlock()
@@ -95,9 +95,6 @@ func (l *Limiter) endRound(now time.Time, seconds float64) (demands []*internalp
 				keepBusiest()
 			}
 		}
-	}
-	if len(dropped) > 0 {
-		l.unlist(dropped)
 	}
 	l.metrics.units.Add(float64(units))
 	keepBusiest()
