@@ -2,6 +2,7 @@ package admission
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strconv"
 	"sync"
@@ -88,20 +89,11 @@ func (o *tenantUsage) roll(minute int64) uint64 {
 
 // evictLocked evicts the half of the tenants with the lowest weights.
 func (u *usage) evictLocked(minute int64) {
-	weights := make([]uint64, 0, len(u.tenants))
-	for _, counters := range u.tenants {
-		weights = append(weights, counters.roll(minute))
-	}
-	slices.Sort(weights)
-	median, evicted := weights[len(weights)/2], 0
-	equal := len(weights)/2 - slices.Index(weights, median) // of those with the median, so many are in the lower half
-	for t, counters := range u.tenants {
-		if weight := counters.roll(minute); weight < median {
-			delete(u.tenants, t)
-		} else if weight == median && evicted < equal {
-			delete(u.tenants, t)
-			evicted++
-		}
+	lightestFirst := slices.SortedFunc(maps.Values(u.tenants), func(a, b *tenantUsage) int {
+		return cmp.Compare(a.roll(minute), b.roll(minute))
+	})
+	for _, counters := range lightestFirst[:len(lightestFirst)/2] {
+		delete(u.tenants, counters.tenant)
 	}
 }
 

@@ -23,6 +23,9 @@ func TestUsageNamesTheLargestTenants(t *testing.T) {
 	for range 100 {
 		u.add(now, hot, 1000, 50)
 	}
+	for id := range proto.TenantID(3 * usageMax) { // evictions spare the hot tenant
+		u.add(now, 3*usageMax+id+1, 10, 10)
+	}
 	if len(u.tenants) > usageMax {
 		t.Errorf("%d tenants are counted", len(u.tenants))
 	}
