@@ -40,7 +40,8 @@ const (
 	// Moves begin when a pool has been uneven for moveAfter intervals of its reports, and splits after splitAfter. The
 	// first report covers one more. A range that has moved stays for restFor intervals.
 	moveAfter, splitAfter, restFor = 1, 2, 2
-	mildAfter                      = 3
+	// mildAfter replaces moveAfter in a balanced pool that is only mildly uneven.
+	mildAfter = 3
 	// piecesMax bounds the pieces of one split.
 	piecesMax = 32
 	// For each pool, a tick looks at up to sourcesMax of the busiest stores and targetsMax of the idlest, and begins
