@@ -9,6 +9,7 @@ import (
 	"github.com/vipkv/vipkv/chaos/history"
 	"github.com/vipkv/vipkv/chaos/workload"
 	"github.com/vipkv/vipkv/encryption"
+	"github.com/vipkv/vipkv/encryption/authority"
 	"github.com/vipkv/vipkv/kv/member"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/raftstore/engine"
@@ -39,11 +40,12 @@ type cluster struct {
 	history        []history.Op
 	counts         Counts
 	codec          *encryption.Codec
-	lastJoined     proto.StoreID // stores up to this id have joined the cluster
-	lastClientID   int           // highest client number assigned
-	inFlight       int           // operations and scripts in progress
-	formed         bool          // all initial stores have joined
-	stopped        bool          // clients begin no new operations
+	authority      *authority.Authority // made on first use
+	lastJoined     proto.StoreID        // stores up to this id have joined the cluster
+	lastClientID   int                  // highest client number assigned
+	inFlight       int                  // operations and scripts in progress
+	formed         bool                 // all initial stores have joined
+	stopped        bool                 // clients begin no new operations
 }
 
 func newCluster(o *Options, log func(string, ...any)) *cluster {

@@ -2,8 +2,6 @@ package sim
 
 import (
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -18,7 +16,6 @@ import (
 	grpcstatus "google.golang.org/grpc/status"
 
 	"github.com/vipkv/vipkv/encryption"
-	"github.com/vipkv/vipkv/encryption/authority"
 	"github.com/vipkv/vipkv/kv/gateway"
 	"github.com/vipkv/vipkv/kv/gateway/admission"
 	"github.com/vipkv/vipkv/kv/member"
@@ -89,7 +86,7 @@ func (f *front) memberConfig() member.Config {
 		Seeds: s.c.addresses(), NowMs: s.wallMs, AttemptTimeout: time.Duration(o.AttemptNS),
 		MonotonicMs: func() int64 { return s.c.k.now / ms },
 		Jitter:      func(d time.Duration) time.Duration { return time.Duration(s.r.Int64N(int64(d))) },
-		FillRandom:  f.fillRandom, SealerFor: f.sealer,
+		FillRandom:  f.fillRandom, SealerFor: f.sealer, Identity: s.c.identity(s.id),
 		CheckJoin:         func(*internalpb.JoinRequest) error { return nil }, // the simulated stores have no tokens
 		HeartbeatInterval: time.Duration(o.HeartbeatNS), OrphanTicks: 20,
 		Logger: f.log, WrapFetch: s.c.clusterChecker.checkedFetch, History: time.Duration(o.HistoryNS),
@@ -108,12 +105,6 @@ func nodeInfo(id proto.StoreID) *internalpb.NodeInfo {
 	return &internalpb.NodeInfo{
 		NodeId: uint64(id), ClientAddress: address(id), PeerAddress: address(id), Locality: labelsOf(id),
 		NewestVersion: uint32(version.Newest)}
-}
-
-// publicKey returns a fixed key for a store. The cluster uses the key to recognise a repeated join request.
-func publicKey(id proto.StoreID) []byte {
-	scalar := binary.BigEndian.AppendUint64(make([]byte, 24), uint64(id))
-	return must(authority.PublicKey(must(ecdsa.ParseRawPrivateKey(elliptic.P256(), scalar))))
 }
 
 // join makes the store a member of the cluster. The initial stores join in the order of their numbers, so that the

@@ -15,6 +15,8 @@ type Options struct {
 	Stores    int
 	TickNS    int64 // tick interval of the replica cores
 	SlowDisks bool  // the upper bound of the disks' latency is ten times as high
+	// PromptHandoffs turns off the fault that delays one handoff between cores in twenty by up to 2 s.
+	PromptHandoffs bool
 	// ClockSpread is the largest error of a store's clock at the start, in ns, in either direction.
 	ClockSpread int64
 

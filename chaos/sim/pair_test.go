@@ -1,6 +1,8 @@
 package sim
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/vipkv/vipkv/chaos/history"
@@ -20,6 +22,7 @@ func TestWritesGoOnWhileTwoStoresHaveLostEachOther(t *testing.T) {
 		o := DrawOptions(seed)
 		o.Stores, o.Duration, o.Quirks, o.SlowDisks = 3, 40*sec, nil, false
 		o.WrongClocks, o.Loss, o.Duplicate, o.Reorder, o.DelayedProposals = 0, 0, 0, 0, 0
+		o.PromptHandoffs = true
 		o.LatencyHi, o.ClockSpread, o.Core.QueueCountMax, o.Think = ms, 0, 1000, 100*ms
 		o.Upper.Workloads, o.Upper.Clients, o.Upper.SplitBytes = []string{"register", "set"}, 3, 0
 		o.Upper.MergeGapNS = 0 // the merger injects faults of its own
@@ -27,7 +30,11 @@ func TestWritesGoOnWhileTwoStoresHaveLostEachOther(t *testing.T) {
 		for at := 5 * sec; at < 30*sec; at += 12 * sec {
 			o.Plan = append(o.Plan, Entry{At: at, Class: "cut-pair", Seed: seed + uint64(at)})
 		}
-		r := runOptions(t, o, nil)
+		r := runOptions(t, o, func(format string, args ...any) {
+			if line := fmt.Sprintf(format, args...); strings.Contains(line, "PermissionDenied") {
+				t.Errorf("seed %d: a relayed call was refused: %s", seed, line)
+			}
+		})
 		if r.Err != nil {
 			t.Errorf("seed %d: %v", seed, r.Err)
 		}

@@ -275,7 +275,7 @@ func (s *store) dispatch(c *core, e *replica.Effects) {
 func (s *store) handoff(h replica.Handoff) {
 	s.c.nemesis.crashPoint(s, "handoff")
 	d := between(s.r, 0, 300*us)
-	if s.r.IntN(20) == 0 { // the other core is busy
+	if s.r.IntN(20) == 0 && !s.c.o.PromptHandoffs { // the other core is busy
 		d = between(s.r, 0, 2*sec)
 	}
 	s.after(d, "handoff", func() { s.withCore(h.To, func(c *replica.Core) { c.Handoff(h) }) })

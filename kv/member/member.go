@@ -40,7 +40,7 @@ type Config struct {
 	// Connect returns a connection to another node, without waiting for it to be established.
 	Connect func(to Target) (grpc.ClientConnInterface, error)
 	// Identity signs this node's relayed calls, and verifies those of others. CheckJoin checks the token in a request to
-	// join. Both may be nil if connections have no certificates, as in a simulation.
+	// join. Both may be nil if connections have no certificates.
 	Identity  *peering.Identity
 	CheckJoin func(*internalpb.JoinRequest) error
 	// OnRemoved, if set, is called when the membership of another node has ended. It must not call Peers.

@@ -61,7 +61,8 @@ func (c *conn) Invoke(
 	if err != nil {
 		return err
 	}
-	request, err := gproto.Marshal(args.(gproto.Message))
+	// The order of map entries decides a signature and its length, and a simulated run must repeat exactly.
+	request, err := gproto.MarshalOptions{Deterministic: true}.Marshal(args.(gproto.Message))
 	if err != nil {
 		return fmt.Errorf("encode a call of %s: %w", method, err)
 	}
