@@ -68,10 +68,6 @@ func (b *bench) compareChat(ctx context.Context, dir string) (err error) {
 		Callers: b.chat.callers, WindowSeconds: b.window.Seconds(),
 	}
 	fmt.Println(r.subtitle())
-	// Find out now, and not at the end, whether the files can be written.
-	if err := r.save(b.json, b.chat.svg); err != nil {
-		return err
-	}
 	for i, system := range b.chat.systems {
 		servers := &chatServers{data: data, cacheBytes: r.CacheBytes}
 		result := &chatResult{System: system.name, Cells: map[string]figures{}}

@@ -67,6 +67,9 @@ func (o *options) checkChat(given []string, only *regexp.Regexp) error {
 		}
 		c.systems = append(c.systems, o.chatSystems()[i])
 	}
+	if c.profileDir != "" && !slices.ContainsFunc(c.systems, func(s chatSystem) bool { return s.flag == "vipkv" }) {
+		return errors.New("-profile needs vipkv in -systems")
+	}
 	c.cells = slices.DeleteFunc(chatCells(), func(cell chatCell) bool {
 		return !only.MatchString(cell.name) && !only.MatchString(fmt.Sprint(cell.name, ", ", c.callers))
 	})

@@ -48,8 +48,12 @@ func (r *chatReport) subtitle() string {
 		r.Tenants, r.Conversations, float64(r.DataBytes)/1e6, float64(r.CacheBytes)/1e6, r.Callers, r.WindowSeconds)
 }
 
-// save writes the report as JSON and as a chart. It skips a file whose name is empty.
+// save writes the report as JSON and as a chart. It skips a file whose name is empty. A report without results is not
+// written, so that it does not replace an earlier one.
 func (r *chatReport) save(jsonFile, svgFile string) (err error) {
+	if len(r.cells()) == 0 {
+		return nil
+	}
 	if jsonFile != "" {
 		err = writeJSON(jsonFile, r)
 	}

@@ -35,8 +35,11 @@ import (
 )
 
 func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	err := run(ctx)
+	if err != nil && ctx.Err() != nil {
+		err = fmt.Errorf("interrupted: %w", err)
+	}
 	stop()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "bench:", err)
@@ -70,7 +73,7 @@ func parseFlags(flags *flag.FlagSet, args []string) (o options, err error) {
 	flags.StringVar(&o.dir, "dir", "bin", "`directory` for temporary files, on the disk to measure")
 	flags.StringVar(&o.json, "json", "", "write the figures of all windows to `file`")
 	flags.DurationVar(&o.window, "window", 3*time.Second, "duration of a window (one measurement); longer with -chat and -single")
-	flags.IntVar(&o.windows, "windows", 5, "number of windows for each system and cell")
+	flags.IntVar(&o.windows, "windows", 5, "number of windows for each system and cell; 3 with -single")
 	flags.IntVar(&o.ranges, "ranges", 0, "compare VIPKV with `N` ranges against VIPKV with one range; with -chat: use N ranges, not 64")
 	flags.DurationVar(&o.saturateFor, "saturate", 0,
 		"with -ranges: apply load for this long, and count how often a store is wrongly suspected")
@@ -81,7 +84,7 @@ func parseFlags(flags *flag.FlagSet, args []string) (o options, err error) {
 	flags.BoolVar(&o.http, "http", false, "measure gets and puts over HTTP, beside etcd's JSON gateway")
 	all := flags.Bool("all", false, "also measure cells without a target")
 	only := flags.String("only", "",
-		"measure only the cells whose \"workload, callers\" matches, such as '^(put|get), 64$'")
+		"measure only the cells whose \"workload, callers\" matches, such as '^(put|get), 64$'; with -chat: 'send|mix'")
 	if err := flags.Parse(args); err != nil {
 		return o, err
 	}
@@ -144,6 +147,9 @@ func run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	if err := o.checkOutputs(); err != nil {
+		return err
+	}
 	if o.dir, err = filepath.Abs(o.dir); err != nil {
 		return err
 	}
@@ -152,7 +158,7 @@ func run(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	r := &report{Date: time.Now(), Load: loadAverage(), Keys: o.keys}
+	r := &report{subject: "VIPKV", Date: time.Now(), Load: loadAverage(), Keys: o.keys}
 	fmt.Printf("Load of the machine before: %s\n", r.Load)
 	b := bench{options: o}
 	defer func() { err = errors.Join(err, b.close()) }()

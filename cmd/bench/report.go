@@ -18,6 +18,8 @@ type report struct {
 	Peer  string    `json:"peer"` // the name of the baseline
 	Keys  int       `json:"keys"`
 	Cells []result  `json:"cells"`
+
+	subject string // the name of what is compared with the baseline
 }
 
 // result holds the windows of one cell. Windows with the same index were measured one right after the other.
@@ -47,7 +49,7 @@ const verdictRow = "| %-13s | %-12s | %9s | %9s | %5s | %6s | %-7s |\n"
 
 func (r *report) printHead(w io.Writer) {
 	fmt.Fprintln(w)
-	fmt.Fprintf(w, verdictRow, "cell", "figure", "VIPKV", r.Peer, "ratio", "target", "verdict")
+	fmt.Fprintf(w, verdictRow, "cell", "figure", r.subject, r.Peer, "ratio", "target", "verdict")
 	fmt.Fprintln(w, "|---|---|---|---|---|---|---|")
 }
 
@@ -95,11 +97,12 @@ func (r *report) printFigures(w io.Writer) {
 	names := []string{
 		rate, p50, p90, p99, p999, serverCPU, clientCPU, memory, deviceIO, otherCores, failures,
 	}
-	fmt.Fprintf(w, "\n| %-13s | system | %s |\n", "cell", strings.Join(names, " | "))
+	width := max(len("system"), len(r.subject), len(r.Peer))
+	fmt.Fprintf(w, "\n| %-13s | %-*s | %s |\n", "cell", width, "system", strings.Join(names, " | "))
 	fmt.Fprintln(w, strings.Repeat("|---", len(names)+2)+"|")
 	for _, c := range r.Cells {
 		for i, windows := range [][]figures{c.VIPKV, c.Peer} {
-			fmt.Fprintf(w, "| %-13s | %-6s |", c.Cell, [...]string{"VIPKV", r.Peer}[i])
+			fmt.Fprintf(w, "| %-13s | %-*s |", c.Cell, width, [...]string{r.subject, r.Peer}[i])
 			for _, name := range names {
 				fmt.Fprintf(w, " %*s |", len(name), threeDigits(median(windows, name)))
 			}

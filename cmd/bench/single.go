@@ -61,8 +61,10 @@ func (b *bench) measureSingle(ctx context.Context, dir string, r *report) error 
 	}
 	var settings []string
 	baselineKeys := b.keys
-	if r.Peer = "one range"; b.single == "keys" {
-		r.Peer, baselineKeys, settings = fmt.Sprint(fewKeys, " keys"), fewKeys, []string{smallCache}
+	r.subject, r.Peer = fmt.Sprint(b.ranges, " ranges"), "one range"
+	if b.single == "keys" {
+		r.subject, r.Peer = fmt.Sprint(b.keys, " keys"), fmt.Sprint(fewKeys, " keys")
+		baselineKeys, settings = fewKeys, []string{smallCache}
 	}
 	fmt.Printf("Filling two clusters with %d and %d keys.\n", baselineKeys, b.keys)
 	if err := b.startFilled(ctx, dir, &b.baseline, baselineKeys, settings...); err != nil {
@@ -89,7 +91,7 @@ func (b *bench) measureSingle(ctx context.Context, dir string, r *report) error 
 		return err
 	}
 	theirs, err := baselineNodes.Ranges(ctx)
-	fmt.Printf("Ranges at the end, with those of the system: %d, and %d in the column %q\n", len(ours), len(theirs), r.Peer)
+	fmt.Printf("Ranges at the end, with the system's own: %d in %q, %d in %q.\n", len(ours), r.subject, len(theirs), r.Peer)
 	return err
 }
 
