@@ -1,6 +1,8 @@
 package txn
 
 import (
+	"bytes"
+
 	gproto "google.golang.org/protobuf/proto"
 
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -23,6 +25,9 @@ func (c *command) measure(resp *mvcc.Response) {
 	switch {
 	case c.Kind == mvcc.KindWrite:
 		counted.Write, counted.Bytes, counted.Work = true, c.Price, 1
+		if _, commit := c.Message.(*vipkvpb.CommitRequest); commit && len(c.Spans) > 1 {
+			counted.Low, counted.High = outerKeys(c.Spans)
+		}
 	case resp == nil:
 	case c.PointRead:
 		got, _ := resp.Message.(*vipkvpb.GetResponse)
@@ -36,4 +41,17 @@ func (c *command) measure(resp *mvcc.Response) {
 	} else {
 		meter.Count(&counted)
 	}
+}
+
+// outerKeys returns the least and the greatest start of spans.
+func outerKeys(spans []mvcc.Span) (low, high []byte) {
+	low, high = spans[0].Start, spans[0].Start
+	for _, s := range spans[1:] {
+		if bytes.Compare(s.Start, low) < 0 {
+			low = s.Start
+		} else if bytes.Compare(s.Start, high) > 0 {
+			high = s.Start
+		}
+	}
+	return low, high
 }

@@ -106,6 +106,8 @@ func loadNote(l *vipkvpb.RangeLoad, names map[proto.TenantID]string) string {
 	switch {
 	case l.Shape == vipkvpb.LoadShape_LOAD_SHAPE_SEQUENTIAL:
 		return "the keys are used in their order: a split cannot help"
+	case l.Shape == vipkvpb.LoadShape_LOAD_SHAPE_JOINED:
+		return "transactions join distant keys: a split would slow them"
 	case h == nil:
 		return ""
 	}

@@ -19,7 +19,7 @@ func TestTopSaysWhenASplitCannotHelp(t *testing.T) {
 		Ranges: []*vipkvpb.BusyRange{
 			busy(vipkvpb.LoadShape_LOAD_SHAPE_SINGLE, &vipkvpb.HotSpot{TenantId: 1, Name: []byte("a\x1b"), Stream: true, Share: 0.9}),
 			busy(vipkvpb.LoadShape_LOAD_SHAPE_SPREAD, &vipkvpb.HotSpot{TenantId: 2, Name: []byte{0xff}, Share: 0.3}),
-			busy(vipkvpb.LoadShape_LOAD_SHAPE_SEQUENTIAL, nil)},
+			busy(vipkvpb.LoadShape_LOAD_SHAPE_SEQUENTIAL, nil), busy(vipkvpb.LoadShape_LOAD_SHAPE_JOINED, nil)},
 		Nodes: []*vipkvpb.NodeLoad{{NodeId: 1, Load: 120, Capacity: 1000}, {NodeId: 2, Pool: "vip"}},
 	}
 	var out bytes.Buffer
@@ -33,7 +33,7 @@ func TestTopSaysWhenASplitCannotHelp(t *testing.T) {
 	for _, want := range []string{
 		`stream "a\x1b" of acme is 90 % of the load: a split cannot help`,
 		`key "\xff" of tenant 2 is 30 % of the load` + "\n", "in their order: a split cannot help",
-		"(shared)  120   12 %", "not reported yet",
+		"(shared)  120   12 %", "not reported yet", "a split would slow them", `"shape":"joined"`,
 		`"hot_spot":{"name":"/w==","name_encoding":"base64","share":0.3`, `"load":120`, `"shape":"sequential"`,
 	} {
 		if !strings.Contains(out.String(), want) {

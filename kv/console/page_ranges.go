@@ -35,6 +35,8 @@ func hotSpot(l *vipkvpb.RangeLoad, tenants names) cell {
 	switch {
 	case l.Shape == vipkvpb.LoadShape_LOAD_SHAPE_SEQUENTIAL:
 		return cell{Text: "keys in their order", Sub: "a split cannot help"}
+	case l.Shape == vipkvpb.LoadShape_LOAD_SHAPE_JOINED:
+		return cell{Text: "transactions join distant keys", Sub: "a split would slow them"}
 	case h == nil:
 		return cell{}
 	}

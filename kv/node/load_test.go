@@ -72,3 +72,24 @@ func TestBusyRangeSplitsAndItsLeadersSpread(t *testing.T) {
 		return nil
 	})
 }
+
+func TestTransactionsBetweenAnyKeysJoinARange(t *testing.T) {
+	c := newCluster(t, 1)
+	cl, ctx := c.tenant("acme"), t.Context()
+	c.changeSettings(map[string]string{"load-interval": "1s"})
+	c.wait("the shape of the load", func() error {
+		for range 50 {
+			from := rand.IntN(1000)
+			to := (from + 1 + rand.IntN(999)) % 1000
+			both := []client.Mutation{{Key: fmt.Append(nil, from), Value: []byte("1")}, {Key: fmt.Append(nil, to), Value: []byte("1")}}
+			if _, err := cl.Commit(ctx, client.Transaction{Mutations: both}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		top, err := c.admin.Admin().TopRanges(ctx, 1)
+		if err != nil || len(top.Ranges) != 1 || top.Ranges[0].Load.Shape != vipkvpb.LoadShape_LOAD_SHAPE_JOINED {
+			return fmt.Errorf("%v, %w", top, err)
+		}
+		return nil
+	})
+}

@@ -303,7 +303,7 @@ func (s *spreading) split(c *Cluster, from *load) {
 	p := s.p
 	var best *rangeTraffic
 	for _, t := range s.held[from.index] {
-		if t.r.Leader == from.ID && t.last.Shape == vipkvpb.LoadShape_LOAD_SHAPE_SPREAD &&
+		if t.r.Leader == from.ID && s.divisible(t) &&
 			t.ofLeader() >= splitMin*s.mean && (best == nil || t.ofLeader() > best.ofLeader()) &&
 			p.view.healthy(t.r) && p.movable(t.r) && c.rangeByID(t.r.ID()) == t.r && len(s.options(t, from)) > 0 {
 			best = t
@@ -315,6 +315,13 @@ func (s *spreading) split(c *Cluster, from *load) {
 	reason := fmt.Sprintf("the range has a load of %.0f, store %d has %.0f, and the mean is %.0f",
 		best.ofLeader(), from.ID, s.of(from), s.mean)
 	p.begin(newOperator(best.r, SplitRange, reason, step{action: split, pieces: s.pieces(best, from)}), best.r)
+}
+
+// divisible reports whether a split would relieve a range's leader. It makes joined load about three times as costly,
+// which only a pool of twice as many stores as replicas makes up for.
+func (s *spreading) divisible(t *rangeTraffic) bool {
+	return t.last.Shape == vipkvpb.LoadShape_LOAD_SHAPE_SPREAD ||
+		t.last.Shape == vipkvpb.LoadShape_LOAD_SHAPE_JOINED && len(s.stores) >= 2*len(t.r.Desc.GetReplicas())
 }
 
 // pieces returns into how many pieces a range is split. If there are more than stores, each store can get equally many.

@@ -75,7 +75,7 @@ func (s *loadSim) report(store proto.StoreID) {
 
 func (s *loadSim) splitByLoad(r *simRange, pieces int) {
 	d, weights, total := s.demand[r.ID()], make([]float64, pieces), 0.0
-	if d.shape != vipkvpb.LoadShape_LOAD_SHAPE_SPREAD {
+	if d.shape != vipkvpb.LoadShape_LOAD_SHAPE_SPREAD && d.shape != vipkvpb.LoadShape_LOAD_SHAPE_JOINED {
 		s.t.Fatalf("range %d with the shape %v is split", r.ID(), d.shape)
 	}
 	for i := range weights {
@@ -283,6 +283,17 @@ func TestLoadThatNeedsNoChange(t *testing.T) {
 		play(s)
 		if s.run(120 * second); len(s.byLoad()) > 0 {
 			s.fail("%s: something changed", name)
+		}
+	}
+}
+
+func TestJoinedLoadIsSplitOnlyInALargePool(t *testing.T) {
+	for stores, want := range map[int]bool{3: false, 5: false, 6: true} {
+		s := newLoadSim(t, 1, stores, 6)
+		before := len(s.ranges)
+		s.burst(2, 8000, 1, vipkvpb.LoadShape_LOAD_SHAPE_JOINED)
+		if s.run(120 * second); len(s.ranges) > before != want {
+			s.fail("%d stores: %d ranges have become %d", stores, before, len(s.ranges))
 		}
 	}
 }

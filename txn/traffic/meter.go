@@ -34,9 +34,12 @@ type Command struct {
 	Range proto.RangeID
 	Epoch uint64 // the version of the range's epoch
 	Key   []byte // a replicated key; Count keeps no reference to it
-	Write bool
-	Bytes int
-	Work  float64 // in small puts
+	// Low and High are the least and greatest key of a transaction with several keys, and otherwise nil. Count keeps no
+	// reference to them.
+	Low, High []byte
+	Write     bool
+	Bytes     int
+	Work      float64 // in small puts
 }
 
 // Meter counts commands by range. It is safe for concurrent use, but only one goroutine may call Collect.
@@ -65,7 +68,8 @@ type counter struct {
 
 	mu      sync.Mutex
 	samples [][]byte // in the order of their commands
-	sorted  [][]byte // the samples of the last interval, if their shape was LOAD_SHAPE_SPREAD
+	extents []extent // one for each sample
+	sorted  [][]byte // the samples of the last interval, if their shape allows a split
 }
 
 type tally struct {
@@ -101,7 +105,7 @@ func (m *Meter) Count(cmd *Command) {
 	// A command is sampled with a chance in proportion to its work. Taking every nth would fall into step with clients
 	// that visit their keys in turn.
 	if scramble(t.commands.Add(1))*c.stride.Load()>>24 < work {
-		c.sample(cmd.Key)
+		c.sample(cmd)
 	}
 }
 
@@ -116,17 +120,19 @@ func scramble(n uint64) uint64 {
 }
 
 // sample keeps a key. When the samples are full, it drops every second one, and halves the chance of later ones.
-func (c *counter) sample(key []byte) {
+func (c *counter) sample(cmd *Command) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.samples = append(c.samples, bytes.Clone(subject(key)))
+	c.samples = append(c.samples, bytes.Clone(subject(cmd.Key)))
+	c.extents = append(c.extents, extent{bytes.Clone(cmd.Low), bytes.Clone(cmd.High)})
 	if len(c.samples) < samplesMax {
 		return
 	}
 	for i := range samplesMax / 2 {
-		c.samples[i] = c.samples[2*i]
+		c.samples[i], c.extents[i] = c.samples[2*i], c.extents[2*i]
 	}
 	c.samples = slices.Delete(c.samples, samplesMax/2, samplesMax)
+	c.extents = slices.Delete(c.extents, samplesMax/2, samplesMax)
 	c.stride.Store(2 * c.stride.Load())
 }
 
@@ -188,14 +194,18 @@ func (c *counter) collect(id proto.RangeID, now time.Duration) *vipkvpb.RangeLoa
 		c.prefixes = prefixShares(c.samples)
 		if l.Shape == vipkvpb.LoadShape_LOAD_SHAPE_SPREAD {
 			c.sorted = c.samples
+			if joined(c.sorted, c.extents) {
+				l.Shape = vipkvpb.LoadShape_LOAD_SHAPE_JOINED
+			}
 		}
-		c.samples = nil
+		c.samples, c.extents = nil, nil
 	}
 	return l
 }
 
 // SplitKeys returns, in descending order, the keys that cut a range into up to the given number of pieces with equal
-// load. No key lies inside a stream. It returns nil unless the last Collect found the load of this version spread.
+// load. No key lies inside a stream. It returns nil unless the last Collect found the load of this version spread
+// or joined.
 func (m *Meter) SplitKeys(id proto.RangeID, epoch uint64, pieces int) [][]byte {
 	found, _ := m.ranges.Load(id)
 	c, _ := found.(*counter)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"math"
+	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
@@ -113,6 +114,35 @@ func TestShapes(t *testing.T) {
 			}
 			if cuts := m.SplitKeys(2, 1, 4); (len(cuts) > 0) != (c.shape == vipkvpb.LoadShape_LOAD_SHAPE_SPREAD) {
 				t.Errorf("%s: split at %q", c.name, cuts)
+			}
+		}
+	}
+}
+
+func TestTransactionsJoinTheHalvesOfARange(t *testing.T) {
+	for _, c := range []struct {
+		name            string
+		distance, every int // each nth command is a transaction, whose keys are at most so far apart
+		shape           vipkvpb.LoadShape
+	}{
+		{"between any keys", 1000, 1, vipkvpb.LoadShape_LOAD_SHAPE_JOINED},
+		{"between neighbours", 5, 1, vipkvpb.LoadShape_LOAD_SHAPE_SPREAD},
+		{"rare", 1000, 10, vipkvpb.LoadShape_LOAD_SHAPE_SPREAD},
+	} {
+		m, r := newTestMeter(), rand.New(rand.NewPCG(1, 2))
+		for range 3 {
+			for i := range 20_000 {
+				from := r.IntN(1000)
+				to := (from + r.IntN(c.distance)) % 1000
+				cmd := Command{Range: 2, Epoch: 1, Key: plain(from), Write: true, Work: 1}
+				if i%c.every == 0 {
+					cmd.Low, cmd.High = plain(min(from, to)), plain(max(from, to))
+				}
+				m.Count(&cmd)
+			}
+			m.now += 10 * time.Second
+			if ranges, _ := m.Collect(leadsAll); ranges[0].Shape != c.shape || len(m.SplitKeys(2, 1, 2)) != 1 {
+				t.Errorf("%s: %v, with the cuts %q", c.name, ranges[0], m.SplitKeys(2, 1, 2))
 			}
 		}
 	}

@@ -16,6 +16,9 @@ const (
 	// overlapMin is the share of the later samples that must lie on each side of the earlier samples' median. Below
 	// it, the load is moving through the keys, and would leave the pieces of a split behind.
 	overlapMin = 0.05
+	// joinedShare is the share of the samples from which transactions hold the halves of a range together. A transaction
+	// over two ranges costs several times as much as one in a single range.
+	joinedShare = 0.2
 )
 
 // streamEnd ends the name in the keys of a stream; see keys.AppendStream.
@@ -55,6 +58,20 @@ func judge(samples [][]byte) (vipkvpb.LoadShape, *vipkvpb.HotSpot) {
 		return vipkvpb.LoadShape_LOAD_SHAPE_SEQUENTIAL, hotSpot(key, share)
 	}
 	return vipkvpb.LoadShape_LOAD_SHAPE_SPREAD, hotSpot(key, share)
+}
+
+// extent is the least and greatest key of a transaction. It is empty for other commands.
+type extent struct{ low, high []byte }
+
+// joined reports whether a cut in the middle of sorted samples would divide many of the transactions.
+func joined(sorted [][]byte, extents []extent) bool {
+	middle, divided := sorted[len(sorted)/2], 0
+	for _, e := range extents {
+		if bytes.Compare(e.low, middle) < 0 && bytes.Compare(e.high, middle) >= 0 {
+			divided++
+		}
+	}
+	return float64(divided) >= joinedShare*float64(len(extents))
 }
 
 // commonest returns the key that occurs most often in sorted samples.

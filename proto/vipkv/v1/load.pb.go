@@ -21,7 +21,8 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// LoadShape says how the load of a range lies on its keys. Only a range with LOAD_SHAPE_SPREAD is split by load.
+// LoadShape says how the load of a range lies on its keys. A range with LOAD_SHAPE_SPREAD is split by load, and one
+// with LOAD_SHAPE_JOINED only in a pool with at least twice as many nodes as the range has replicas.
 type LoadShape int32
 
 const (
@@ -29,6 +30,7 @@ const (
 	LoadShape_LOAD_SHAPE_SPREAD     LoadShape = 1
 	LoadShape_LOAD_SHAPE_SINGLE     LoadShape = 2 // one key or stream has at least three quarters
 	LoadShape_LOAD_SHAPE_SEQUENTIAL LoadShape = 3 // the load moves through the keys in their order
+	LoadShape_LOAD_SHAPE_JOINED     LoadShape = 4 // at least a fifth of the load is transactions that a split in the middle would divide
 )
 
 // Enum value maps for LoadShape.
@@ -38,12 +40,14 @@ var (
 		1: "LOAD_SHAPE_SPREAD",
 		2: "LOAD_SHAPE_SINGLE",
 		3: "LOAD_SHAPE_SEQUENTIAL",
+		4: "LOAD_SHAPE_JOINED",
 	}
 	LoadShape_value = map[string]int32{
 		"LOAD_SHAPE_UNKNOWN":    0,
 		"LOAD_SHAPE_SPREAD":     1,
 		"LOAD_SHAPE_SINGLE":     2,
 		"LOAD_SHAPE_SEQUENTIAL": 3,
+		"LOAD_SHAPE_JOINED":     4,
 	}
 )
 
@@ -755,12 +759,13 @@ const file_vipkv_v1_load_proto_rawDesc = "" +
 	"\n" +
 	"data_bytes\x18\n" +
 	" \x01(\x04R\tdataBytes\x12(\n" +
-	"\x10node_space_bytes\x18\v \x01(\x04R\x0enodeSpaceBytes*l\n" +
+	"\x10node_space_bytes\x18\v \x01(\x04R\x0enodeSpaceBytes*\x83\x01\n" +
 	"\tLoadShape\x12\x16\n" +
 	"\x12LOAD_SHAPE_UNKNOWN\x10\x00\x12\x15\n" +
 	"\x11LOAD_SHAPE_SPREAD\x10\x01\x12\x15\n" +
 	"\x11LOAD_SHAPE_SINGLE\x10\x02\x12\x19\n" +
-	"\x15LOAD_SHAPE_SEQUENTIAL\x10\x03B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\x15LOAD_SHAPE_SEQUENTIAL\x10\x03\x12\x15\n" +
+	"\x11LOAD_SHAPE_JOINED\x10\x04B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_load_proto_rawDescOnce sync.Once
