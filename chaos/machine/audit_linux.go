@@ -17,8 +17,9 @@ const auditStopsMax = 4
 // Audit stops all nodes gracefully, compares their replicas, and searches their disks and logs for secret, which must
 // not be stored in clear text. Then it starts the nodes again. It returns a summary of the comparison.
 //
-// A stopping node hands over its leadership, and each new leader appends an entry. So the nodes may end at different
-// applied indexes, where they cannot be compared. Audit then stops them again. A difference fails the audit at once.
+// Replicas at different applied indexes cannot be compared, and a stopping node's successors would each append an
+// entry. So the network is cut while the nodes stop. If too many ranges were still writing at the cut, Audit stops the
+// nodes again. A difference fails the audit at once.
 func (c *Cluster) Audit(ctx context.Context, secret []byte) (summary string, err error) {
 	for range auditStopsMax {
 		if summary, err = c.auditOnce(ctx, secret); !errors.Is(err, errTooFewCompared) {
@@ -33,7 +34,10 @@ func (c *Cluster) auditOnce(ctx context.Context, secret []byte) (summary string,
 		return "", err
 	}
 	nodes := c.Nodes()
-	if err := c.Stop(nodes...); err != nil { // all at once, so that there are few elections in between
+	c.Net.SetAll(netns.Link{Cut: true})
+	err = c.Stop(nodes...)
+	c.Net.HealAll()
+	if err != nil {
 		return "", err
 	}
 	var dirs []string
