@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/chaos/proc"
 )
 
@@ -41,11 +42,29 @@ type cli struct {
 	binary, endpoints, credential string
 }
 
+func (c cli) command(args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(c.t.Context(), c.binary, append([]string{"--timeout", patience.String()}, args...)...)
+	cmd.Env = []string{"VIPKV_ENDPOINTS=" + c.endpoints, "VIPKV_CREDENTIAL=" + c.credential, "HOME=" + c.t.TempDir()}
+	return cmd
+}
+
+// awaitHealthy waits until status finds no problem. The first release counts a transfer of leadership as one.
+func (c cli) awaitHealthy() {
+	c.t.Helper()
+	must(c.t, observe.WaitFor(c.t.Context(), patience, "a status without problems", func() (string, error) {
+		cmd := c.command("status")
+		out, err := cmd.CombinedOutput()
+		if cmd.ProcessState.ExitCode() == exitProblems {
+			return string(out), nil
+		}
+		return "", err
+	}))
+}
+
 // expect runs a command, requires an exit code and a part of the output, and returns the standard output.
 func (c cli) expect(code int, says string, args ...string) string {
 	c.t.Helper()
-	cmd := exec.CommandContext(c.t.Context(), c.binary, append([]string{"--timeout", patience.String()}, args...)...)
-	cmd.Env = []string{"VIPKV_ENDPOINTS=" + c.endpoints, "VIPKV_CREDENTIAL=" + c.credential, "HOME=" + c.t.TempDir()}
+	cmd := c.command(args...)
 	var out, errs strings.Builder
 	cmd.Stdout, cmd.Stderr = &out, &errs
 	err := cmd.Run()

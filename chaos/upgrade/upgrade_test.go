@@ -27,7 +27,7 @@ const (
 )
 
 // The exit codes of vipkv that the test expects.
-const exitNotFound, exitConflict, exitDirectory = 3, 4, 8
+const exitNotFound, exitConflict, exitDirectory, exitProblems = 3, 4, 8, 12
 
 // scenario is a cluster under load, and the tools of its operator and of a tenant.
 type scenario struct {
@@ -51,7 +51,7 @@ func TestRollingUpgrade(t *testing.T) {
 	s := start(t, bin)
 	stopProgram := startProgram(t, s.bin.program, s.oldUser, "during")
 	s.work()
-	s.oldOperator.expect(0, "", "status")
+	s.oldOperator.awaitHealthy()
 
 	s.replace(2, s.bin.new)
 	s.driveFrom(2)
