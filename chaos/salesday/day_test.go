@@ -81,7 +81,9 @@ func TestSalesDay(t *testing.T) {
 	d.visitPool()
 	d.loseNode()
 	d.phase("the load ends")
-	d.load.SetRate(d.peak / 200)
+	// Only cold ranges merge: those under 0.5 % of load-capacity, which is 1/600 of the peak. A merge adds
+	// up the loads of both ranges.
+	d.load.SetRate(d.peak / 1000)
 	d.awaitMerges()
 	d.phase("shrink")
 	d.retire(6, 5)
