@@ -225,7 +225,7 @@ bench-restore: ## compare a restore of RESTORE_MESSAGES=1000000 with their impor
 
 REPAIR_MIB ?= 2048
 bench-repair: ## measure the repair of REPAIR_MIB=2048 against a plain copy, and the clients' p99 meanwhile
-	go test ./chaos/proc -run TestRepairRate -count=1 -v -timeout=1h -repair-mib $(REPAIR_MIB)
+	go test ./chaos/proc -run TestRepairRate -count=1 -v -timeout=1h -repair-mib $(REPAIR_MIB) $(BENCH)
 
 .PHONY: bench-monitor
 .PHONY: bench-backup

@@ -20,7 +20,10 @@ import (
 	"github.com/vipkv/vipkv/kv/client"
 )
 
-var repairMiB = flag.Int("repair-mib", 0, "the data that TestRepairRate repairs; 0: skip it")
+var (
+	repairMiB    = flag.Int("repair-mib", 0, "the data that TestRepairRate repairs; 0: skip it")
+	snapshotRate = flag.String("snapshot-rate", "", "the setting snapshot-rate in TestRepairRate; empty: its default")
+)
 
 // TestRepairRate kills one of three nodes, and measures how fast a fourth gets its replicas. It prints that beside a
 // plain copy of as many bytes, and the p99 of a client before and during the repair. It judges no time.
@@ -46,6 +49,10 @@ func TestRepairRate(t *testing.T) {
 	must(t, c.Stop(3))
 	admin, err := c.Admin(ctx)
 	must(t, err)
+	if *snapshotRate != "" {
+		_, err = admin.ChangeSettings(ctx, map[string]string{"snapshot-rate": *snapshotRate})
+		must(t, err)
+	}
 	_, err = c.AddNode(ctx)
 	must(t, err)
 	before, _ := latencies(t, cl, func() { time.Sleep(10 * time.Second) })
