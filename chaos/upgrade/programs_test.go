@@ -55,7 +55,7 @@ func (c cli) awaitHealthy() {
 		cmd := c.command("status")
 		out, err := cmd.CombinedOutput()
 		if cmd.ProcessState.ExitCode() == exitProblems {
-			return string(out), nil
+			return "status reports problems: " + string(out), nil
 		}
 		return "", err
 	}))
