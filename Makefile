@@ -8,7 +8,7 @@ TEST_TIMEOUT ?= 30m
 MESSAGES ?=
 ACCEPT ?= go test ./chaos/proc -run Accept -count=1 -v -timeout=60m -rounds=10 -trials=9 -data=$(MESSAGES)
 CHAOS ?= go test ./chaos/machine -run 'TestChaos|TestPowerLoss' -count=1 -v -timeout=60m
-FAILOVER ?= go test ./chaos/failover -run TestFailover -count=1 -v -timeout=120m
+FAILOVER ?= go test ./chaos/suite/failover -run TestFailover -count=1 -v -timeout=120m
 TRIALS ?= 9
 SMOKE ?= go test ./chaos/proc -run Smoke -count=1 -v -timeout=10m
 BENCH ?=
@@ -123,7 +123,7 @@ processes: ## tests with real processes: faults, bad input, a short acceptance r
 	go test ./chaos/live -count=1 -timeout=10m
 
 machines: ## tests of the network namespaces and disks that make chaos uses (as root; CHAOS_REQUIRE=1: skip none)
-	go test ./chaos/sandbox ./chaos/netns ./chaos/disk ./chaos/limits -count=1 -timeout=10m
+	go test ./chaos/host/sandbox ./chaos/host/netns ./chaos/host/disk ./chaos/host/limits -count=1 -timeout=10m
 
 chaos-short: ## each fault of networks and disks once, on real processes, as root (7 min)
 	$(CHAOS) -rounds=1 -hold=6s
@@ -162,13 +162,13 @@ bubble-day: ## an idle cluster for a day of virtual time
 	VIPKV_BUBBLE_IDLE=24h go test ./chaos/bubble -run TestIdle -count=1 -v -timeout=30m
 
 soak-short: ## make soak for two minutes
-	go test ./chaos/soak -count=1 -timeout=10m -hours=0.034
+	go test ./chaos/suite/soak -count=1 -timeout=10m -hours=0.034
 
 soak: ## load and faults for HOURS=1: the memory of the nodes must not grow
-	go test ./chaos/soak -count=1 -v -timeout=0 -hours=$(HOURS)
+	go test ./chaos/suite/soak -count=1 -v -timeout=0 -hours=$(HOURS)
 
 sales-day: ## play a sales day on real processes; the report is in bin/sales-day (DAY=-peak=500: flags, see docs/load.md)
-	go test ./chaos/salesday -count=1 -v -timeout=30m -out=$(CURDIR)/bin/sales-day $(DAY)
+	go test ./chaos/suite/salesday -count=1 -v -timeout=30m -out=$(CURDIR)/bin/sales-day $(DAY)
 
 accept: ## the long acceptance run with real processes and kills (MESSAGES=FILE: a file to import)
 	$(ACCEPT)
@@ -230,10 +230,10 @@ bench-repair: ## measure the repair of REPAIR_MIB=2048 against a plain copy, and
 .PHONY: bench-monitor
 .PHONY: bench-backup
 bench-backup: ## measure puts during a backup, an incremental run, and 2 GiB against 200 MiB (ten minutes, 12 GiB of disk)
-	go test ./chaos/backups -run TestCost -count=1 -v -timeout=2h -small-mib=200 -large-mib=2048 $(BENCH)
+	go test ./chaos/suite/backups -run TestCost -count=1 -v -timeout=2h -small-mib=200 -large-mib=2048 $(BENCH)
 
 bench-monitor: ## measure what figures and phases add to a call, and what a poll of the figures costs
-	go test ./kv/monitor -run - -bench . -cpu 1
+	go test ./kv/activity/monitor -run - -bench . -cpu 1
 
 bench-restart: build build-bench ## check that a node with 8 GiB is ready in 3 s (needs 20 GiB of disk)
 	bin/bench -restart 8 $(BENCH)
@@ -266,7 +266,7 @@ lint-web: ## lint the scripts of the web pages, and check their JSDoc types (nee
 	./tools/lint-web.sh
 
 bench-console: ## measure the console's first page and its cost to the nodes, with 20,000 ranges and 10,000 tenants
-	go test -tags integration ./chaos/console -run TestCost -count=1 -v -timeout=1h -ranges=20000 $(BENCH)
+	go test -tags integration ./chaos/suite/console -run TestCost -count=1 -v -timeout=1h -ranges=20000 $(BENCH)
 
 .PHONY: lint-web bench-console
 
@@ -284,13 +284,13 @@ proto-check: ## check that the generated code matches the .proto files
 	./tools/proto-check.sh
 
 upgrade: ## upgrade three nodes of the first release to this build, under load (needs the git history)
-	go test ./chaos/upgrade -count=1 -v -timeout=20m
+	go test ./chaos/suite/upgrade -count=1 -v -timeout=20m
 
 test-deploy: ## check the image, compose file, manifests and units in deploy/ (docs/deploy.md lists the programs that it needs)
 	go test -tags deploy ./cmd/internal/deploy -count=1 -v -timeout=20m
 
 migration: ## migrate three nodes of commit bea3461 to this build (needs the git history)
-	go test ./chaos/upgrade -run TestMigration -count=1 -v -timeout=20m -migration
+	go test ./chaos/suite/upgrade -run TestMigration -count=1 -v -timeout=20m -migration
 
 api-check: ## check that Go programs written for the first release still compile (needs the git history)
 	./tools/api-check.sh

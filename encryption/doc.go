@@ -54,7 +54,7 @@
 //     service is unreachable, the first request after KeyringConfig.HardTTL drops them. Requests of tenants whose keys
 //     are still cached are not affected.
 //   - I8. A process has at most one open Domain for a live tenant, which adopts new DEKs in place. So once Keyring.Sync
-//     has returned, no command seals with an older DEK. Package kv/custody builds the rotation on that.
+//     has returned, no command seals with an older DEK. Package kv/tenant/custody builds the rotation on that.
 //
 // An External service may wrap a tenant's KEK in place of the root key. Each stored KEK names its service (Services).
 //

@@ -125,7 +125,7 @@ func (d *Driver) Active() (term uint64, ok bool) {
 	return d.mu.act.term, true
 }
 
-// notLeader is the error of a driver that is not active. Package kv/member adds the address of the active driver to it.
+// notLeader is the error of a driver that is not active. Package kv/node/member adds the address of the active driver to it.
 func notLeader() error {
 	return &rpcerr.NotLeaderError{NotLeader: &vipkvpb.NotLeader{RangeId: uint64(proto.SystemRange)}}
 }

@@ -11,9 +11,9 @@ if ! cmp -s tools/web/package-lock.json bin/web/installed; then
 fi
 modules=bin/web/node_modules
 for file in uPlot.iife.min.js uPlot.min.css; do
-	cmp "$modules/uplot/dist/$file" "kv/console/web/lib/$file"
+	cmp "$modules/uplot/dist/$file" "kv/operate/console/web/lib/$file"
 done
-for site in kv/console cmd/chat; do
+for site in kv/operate/console cmd/chat; do
 	[ -d "$site" ] || continue
 	mapfile -t scripts < <(find "$site" -name '*.js' ! -name '*.min.js' | sort)
 	[ ${#scripts[@]} -gt 0 ] || { echo "$site has no scripts" >&2; exit 1; }

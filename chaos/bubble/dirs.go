@@ -14,8 +14,8 @@ import (
 	"path/filepath"
 
 	"github.com/vipkv/vipkv/chaos/proc"
-	"github.com/vipkv/vipkv/kv/identity"
 	"github.com/vipkv/vipkv/kv/node"
+	"github.com/vipkv/vipkv/kv/node/identity"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/storage"

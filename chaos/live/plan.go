@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/vipkv/vipkv/chaos/nemesis"
+	"github.com/vipkv/vipkv/chaos/live/nemesis"
 	"github.com/vipkv/vipkv/chaos/workload"
 )
 

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/vipkv/vipkv/chaos/nemesis"
+	"github.com/vipkv/vipkv/chaos/live/nemesis"
 	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/chaos/report"
 	"github.com/vipkv/vipkv/chaos/workload/load"

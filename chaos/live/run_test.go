@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/vipkv/vipkv/chaos/nemesis"
+	"github.com/vipkv/vipkv/chaos/live/nemesis"
 )
 
 // If no undo had succeeded and the fault phase ended during a recovery, the report showed a recovery of 292 years.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/vipkv/vipkv/chaos/nemesis"
+	"github.com/vipkv/vipkv/chaos/live/nemesis"
 )
 
 // planned is one fault of the schedule.

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"os"
 
-	"github.com/vipkv/vipkv/chaos/netns"
+	"github.com/vipkv/vipkv/chaos/host/netns"
 )
 
 // auditStopsMax is how often Audit stops the nodes before it gives up.

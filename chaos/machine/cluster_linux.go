@@ -8,9 +8,9 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/vipkv/vipkv/chaos/disk"
-	"github.com/vipkv/vipkv/chaos/limits"
-	"github.com/vipkv/vipkv/chaos/netns"
+	"github.com/vipkv/vipkv/chaos/host/disk"
+	"github.com/vipkv/vipkv/chaos/host/limits"
+	"github.com/vipkv/vipkv/chaos/host/netns"
 	"github.com/vipkv/vipkv/chaos/proc"
 )
 

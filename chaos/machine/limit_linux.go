@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/vipkv/vipkv/chaos/limits"
+	"github.com/vipkv/vipkv/chaos/host/limits"
 )
 
 const (

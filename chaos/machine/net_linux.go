@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/vipkv/vipkv/chaos/netns"
+	"github.com/vipkv/vipkv/chaos/host/netns"
 	"github.com/vipkv/vipkv/chaos/observe"
 )
 

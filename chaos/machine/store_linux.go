@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/vipkv/vipkv/chaos/sandbox"
+	"github.com/vipkv/vipkv/chaos/host/sandbox"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )

@@ -14,11 +14,11 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/chaos/check"
+	"github.com/vipkv/vipkv/chaos/host/sandbox"
+	"github.com/vipkv/vipkv/chaos/host/sandbox/sandboxtest"
 	"github.com/vipkv/vipkv/chaos/machine"
 	"github.com/vipkv/vipkv/chaos/proc"
 	"github.com/vipkv/vipkv/chaos/report"
-	"github.com/vipkv/vipkv/chaos/sandbox"
-	"github.com/vipkv/vipkv/chaos/sandbox/sandboxtest"
 )
 
 // settings are the flags of the suite.

@@ -6,7 +6,7 @@ func kvMutants() []Mutant {
 		{
 			Name:    "unconfirmed-timestamps",
 			Does:    "hands out timestamps before a quorum has confirmed the leadership",
-			Breaks:  "kv/member I2: a timestamp is confirmed by a quorum",
+			Breaks:  "kv/node/member I2: a timestamp is confirmed by a quorum",
 			Killers: []string{timestamps, history, invariant},
 			Focus:   "fork strand",
 			Edits: []Edit{

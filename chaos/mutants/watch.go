@@ -26,7 +26,7 @@ func watchMutants() []Mutant {
 			Breaks:  resolved,
 			Killers: []string{feeds},
 			Focus:   "feeds bank",
-			Edits:   []Edit{{"kv/watch.watcher.position", "at = cursor{", "if MUTANT { break }; at = cursor{"}},
+			Edits:   []Edit{{"kv/gateway/watch.watcher.position", "at = cursor{", "if MUTANT { break }; at = cursor{"}},
 		},
 		{
 			Name:    "lose-round-at-split",
@@ -34,7 +34,7 @@ func watchMutants() []Mutant {
 			Breaks:  "watch I1: a part has sent exactly the changes before its position",
 			Killers: []string{feeds},
 			Focus:   "feeds bank",
-			Edits: []Edit{{"kv/watch.loop.cut", "parts := l.parts",
+			Edits: []Edit{{"kv/gateway/watch.loop.cut", "parts := l.parts",
 				"if MUTANT { right.cursor = cursor{from: l.cursor.horizon()} }; parts := l.parts"}},
 		},
 	}

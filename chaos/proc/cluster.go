@@ -18,9 +18,9 @@ import (
 
 	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/kv/client"
-	"github.com/vipkv/vipkv/kv/identity"
 	vnode "github.com/vipkv/vipkv/kv/node"
-	"github.com/vipkv/vipkv/kv/peering"
+	"github.com/vipkv/vipkv/kv/node/identity"
+	"github.com/vipkv/vipkv/kv/node/peering"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 

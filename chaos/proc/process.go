@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/vipkv/vipkv/chaos/sandbox"
+	"github.com/vipkv/vipkv/chaos/host/sandbox"
 )
 
 // killTimeout is how long a process may take to end after SIGKILL.

@@ -11,7 +11,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/vipkv/vipkv/kv/identity"
+	"github.com/vipkv/vipkv/kv/node/identity"
 )
 
 // readyzTimeout is the timeout of NotReadyReason.

@@ -10,7 +10,7 @@ import (
 	"github.com/vipkv/vipkv/chaos/workload"
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/encryption/authority"
-	"github.com/vipkv/vipkv/kv/member"
+	"github.com/vipkv/vipkv/kv/node/member"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/raftstore/engine"
 	"github.com/vipkv/vipkv/raftstore/replica"

@@ -9,7 +9,7 @@
 // messages and answers (replica.Write, Calls.Dispatch), the export and import of range snapshots (raftstore.Export,
 // Importer), the interface for calling the cores (raftstore.Calls), the executor with its latches and mvcc (txn), the
 // encryption of values (encryption), the timestamp oracle and its batcher (placement/tso), the placement driver with
-// its planner (placement), gateway and router (kv/gateway), the code that wires them up (kv/member), and the client
+// its planner (placement), gateway and router (kv/gateway), the code that wires them up (kv/node/member), and the client
 // (kv/client). All messages are encoded and decoded. The production code starts goroutines, sleeps and blocks only
 // through a wait.Scheduler. In the simulator, the type process implements that interface. It runs each goroutine of the
 // production code as a coroutine, called a fiber.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/kv/client"
-	"github.com/vipkv/vipkv/kv/watch"
+	"github.com/vipkv/vipkv/kv/gateway/watch"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/rpcerr"

@@ -7,7 +7,7 @@ import (
 	"encoding/binary"
 
 	"github.com/vipkv/vipkv/encryption/authority"
-	"github.com/vipkv/vipkv/kv/peering"
+	"github.com/vipkv/vipkv/kv/node/peering"
 	"github.com/vipkv/vipkv/proto"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/vipkv/vipkv/kv/member"
+	"github.com/vipkv/vipkv/kv/node/member"
 	"github.com/vipkv/vipkv/placement/schedule"
 	clusterevent "github.com/vipkv/vipkv/proto/event"
 )

@@ -19,7 +19,7 @@ import (
 	"go/token"
 
 	"github.com/vipkv/vipkv/chaos/history"
-	vocabulary "github.com/vipkv/vipkv/chaos/nemesis"
+	vocabulary "github.com/vipkv/vipkv/chaos/live/nemesis"
 	"github.com/vipkv/vipkv/chaos/workload"
 	"github.com/vipkv/vipkv/proto/fault"
 )
@@ -294,9 +294,9 @@ func TestSeedReplays(t *testing.T) {
 // TestSameCore: the simulator and the product import the same packages.
 func TestSameCore(t *testing.T) {
 	for _, same := range []struct{ what, in string }{
-		{"raftstore/replica", "raftstore"}, {"raftstore", "kv/member"}, {"kv/member", "kv/node"},
-		{"placement", "kv/member"}, {"placement/tso", "kv/member"}, {"kv/gateway", "kv/member"},
-		{"txn/mvcc", "kv/member"}, {"encryption", "kv/member"}, {"kv/client", "cmd/vipkv"},
+		{"raftstore/replica", "raftstore"}, {"raftstore", "kv/node/member"}, {"kv/node/member", "kv/node"},
+		{"placement", "kv/node/member"}, {"placement/tso", "kv/node/member"}, {"kv/gateway", "kv/node/member"},
+		{"txn/mvcc", "kv/node/member"}, {"encryption", "kv/node/member"}, {"kv/client", "cmd/vipkv"},
 	} {
 		for _, dir := range []string{".", "../../" + same.in} {
 			if !importsIn(t, dir, "github.com/vipkv/vipkv/"+same.what) {

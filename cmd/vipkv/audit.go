@@ -17,7 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/vipkv/vipkv/encryption"
-	"github.com/vipkv/vipkv/kv/audit"
+	"github.com/vipkv/vipkv/kv/activity/audit"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto/act"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"

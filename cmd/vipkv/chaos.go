@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/vipkv/vipkv/chaos/live"
-	"github.com/vipkv/vipkv/chaos/nemesis"
+	"github.com/vipkv/vipkv/chaos/live/nemesis"
 )
 
 // defaultJournal is the default for --journal. The journal is the file in which a chaos run lists the faults that it

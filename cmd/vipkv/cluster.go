@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/vipkv/vipkv/kv/identity"
+	"github.com/vipkv/vipkv/kv/node/identity"
 	"github.com/vipkv/vipkv/proto/wait"
 )
 

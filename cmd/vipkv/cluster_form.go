@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/vipkv/vipkv/kv/identity"
+	"github.com/vipkv/vipkv/kv/node/identity"
 )
 
 const clusterFormHelp = `Makes one cluster of the nodes whose data directories are given. It suits

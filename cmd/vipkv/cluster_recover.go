@@ -14,7 +14,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/vipkv/vipkv/kv/node"
-	"github.com/vipkv/vipkv/kv/recovery"
+	"github.com/vipkv/vipkv/kv/operate/recovery"
 	"github.com/vipkv/vipkv/raftstore/engine"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/vipkv/vipkv/kv/recovery"
+	"github.com/vipkv/vipkv/kv/operate/recovery"
 	"github.com/vipkv/vipkv/proto"
 )
 

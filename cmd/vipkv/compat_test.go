@@ -15,7 +15,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/vipkv/vipkv/chaos/compat"
+	"github.com/vipkv/vipkv/chaos/suite/compat"
 	"github.com/vipkv/vipkv/kv/client/clienttest"
 	"github.com/vipkv/vipkv/kv/node"
 )

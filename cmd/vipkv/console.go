@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/vipkv/vipkv/kv/client"
-	"github.com/vipkv/vipkv/kv/console"
+	"github.com/vipkv/vipkv/kv/operate/console"
 )
 
 const consoleHelp = `Serves the web console of a cluster on this machine until Ctrl-C, and opens it in

@@ -9,9 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/vipkv/vipkv/kv/bundle"
 	"github.com/vipkv/vipkv/kv/client"
-	"github.com/vipkv/vipkv/kv/doctor"
+	"github.com/vipkv/vipkv/kv/operate/bundle"
+	"github.com/vipkv/vipkv/kv/operate/doctor"
 )
 
 const debugBundleHelp = `Writes the state of the cluster to a zip file, for a bug report or for support. It needs

@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/vipkv/vipkv/kv/identity"
 	"github.com/vipkv/vipkv/kv/node"
+	"github.com/vipkv/vipkv/kv/node/identity"
 	"github.com/vipkv/vipkv/proto/input"
 )
 

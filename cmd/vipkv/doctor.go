@@ -9,7 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/vipkv/vipkv/kv/client"
-	"github.com/vipkv/vipkv/kv/doctor"
+	"github.com/vipkv/vipkv/kv/operate/doctor"
 	"github.com/vipkv/vipkv/proto/input"
 	"github.com/vipkv/vipkv/raftstore/engine"
 )

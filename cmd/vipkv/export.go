@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/vipkv/vipkv/kv/client"
-	"github.com/vipkv/vipkv/kv/export"
-	"github.com/vipkv/vipkv/kv/importer"
+	"github.com/vipkv/vipkv/kv/operate/export"
+	"github.com/vipkv/vipkv/kv/operate/importer"
 )
 
 const exportHelp = `Writes all keys and streams of the credential's tenant as lines of JSON,

@@ -16,7 +16,7 @@ func TestAnImportedExportIsExportedAgain(t *testing.T) {
 		t.Helper()
 		return shell.want(code, text, "--timeout 5m "+line, more...)
 	}
-	sample := readPage(t, "kv/export/testdata/v1.ndjson")
+	sample := readPage(t, "kv/operate/export/testdata/v1.ndjson")
 	whole, cut := writeFile(t, "whole", sample), writeFile(t, "cut", sample[:strings.Index(sample, `{"type":"end"`)])
 	want(exitOther, "cut off", "import --format export --as copy --file", cut)
 	want(exitOK, "imported; keys: 3, streams: 2, records: 3", "import --format export --as copy --file", whole)

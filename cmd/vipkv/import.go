@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/vipkv/vipkv/kv/importer"
+	"github.com/vipkv/vipkv/kv/operate/importer"
 )
 
 const importHelp = `Imports messages from a file. Each conversation becomes a stream, with its

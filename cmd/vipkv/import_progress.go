@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/vipkv/vipkv/kv/importer"
+	"github.com/vipkv/vipkv/kv/operate/importer"
 )
 
 // importWithProgress runs the import. If standard error is a terminal, it shows a progress bar. bytes is the length of

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/vipkv/vipkv/kv/client/clienttest"
-	"github.com/vipkv/vipkv/kv/importer"
+	"github.com/vipkv/vipkv/kv/operate/importer"
 )
 
 // sample makes n messages of 2 tenants and 7 conversations, interleaved.

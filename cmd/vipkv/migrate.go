@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/vipkv/vipkv/kv/migrate"
+	"github.com/vipkv/vipkv/kv/operate/migrate"
 	"github.com/vipkv/vipkv/raftstore/engine"
 )
 

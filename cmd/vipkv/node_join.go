@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/vipkv/vipkv/kv/client"
-	"github.com/vipkv/vipkv/kv/identity"
-	"github.com/vipkv/vipkv/kv/peering"
+	"github.com/vipkv/vipkv/kv/node/identity"
+	"github.com/vipkv/vipkv/kv/node/peering"
 	"github.com/vipkv/vipkv/proto/input"
 )
 

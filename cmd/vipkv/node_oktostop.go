@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/vipkv/vipkv/kv/stopcheck"
+	"github.com/vipkv/vipkv/kv/operate/stopcheck"
 	"github.com/vipkv/vipkv/proto/wait"
 )
 

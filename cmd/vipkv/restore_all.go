@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/vipkv/vipkv/kv/backup/archive"
+	"github.com/vipkv/vipkv/kv/backup/restore"
 	"github.com/vipkv/vipkv/kv/client"
-	"github.com/vipkv/vipkv/kv/restore"
 )
 
 // restoreAll restores each tenant of a backup under its name. One that fails does not stop the others.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/vipkv/vipkv/kv/monitor/otlp"
+	"github.com/vipkv/vipkv/kv/activity/monitor/otlp"
 	"github.com/vipkv/vipkv/kv/node"
 	"github.com/vipkv/vipkv/proto/input"
 )

@@ -10,8 +10,8 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/vipkv/vipkv/kv/identity"
 	"github.com/vipkv/vipkv/kv/node"
+	"github.com/vipkv/vipkv/kv/node/identity"
 )
 
 // readConfig reads a node's configuration file into cfg. Fields that the file does not set keep their values.

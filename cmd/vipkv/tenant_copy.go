@@ -6,8 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/vipkv/vipkv/kv/backup/restore"
 	"github.com/vipkv/vipkv/kv/client"
-	"github.com/vipkv/vipkv/kv/restore"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 

@@ -15,7 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/vipkv/vipkv/kv/custody/shredreport"
+	"github.com/vipkv/vipkv/kv/tenant/custody/shredreport"
 	"github.com/vipkv/vipkv/proto/credential"
 	"github.com/vipkv/vipkv/proto/input"
 )

@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/vipkv/vipkv/kv/client"
-	"github.com/vipkv/vipkv/kv/usage"
+	"github.com/vipkv/vipkv/kv/tenant/usage"
 	"github.com/vipkv/vipkv/proto/input"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )

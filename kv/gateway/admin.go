@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/vipkv/vipkv/kv/route"
+	"github.com/vipkv/vipkv/kv/gateway/route"
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/version"

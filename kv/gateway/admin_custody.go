@@ -10,7 +10,7 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// Custody describes and destroys tenants' keys. Package kv/custody implements it.
+// Custody describes and destroys tenants' keys. Package kv/tenant/custody implements it.
 type Custody interface {
 	Describe(ctx context.Context, tenant string) (*vipkvpb.TenantKeysInfo, error)
 	// Shred returns the signed report, and the id of the tenant.

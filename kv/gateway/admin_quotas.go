@@ -5,8 +5,8 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/vipkv/vipkv/kv/quota"
-	"github.com/vipkv/vipkv/kv/usage"
+	"github.com/vipkv/vipkv/kv/tenant/quota"
+	"github.com/vipkv/vipkv/kv/tenant/usage"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"

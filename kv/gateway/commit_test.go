@@ -5,7 +5,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/vipkv/vipkv/kv/route/routetest"
+	"github.com/vipkv/vipkv/kv/gateway/route/routetest"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/authz"
 	"github.com/vipkv/vipkv/proto/reqid"

@@ -17,8 +17,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/vipkv/vipkv/kv/gateway/admission"
-	"github.com/vipkv/vipkv/kv/route"
-	"github.com/vipkv/vipkv/kv/route/routetest"
+	"github.com/vipkv/vipkv/kv/gateway/route"
+	"github.com/vipkv/vipkv/kv/gateway/route/routetest"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/authz"
 	"github.com/vipkv/vipkv/proto/credential"

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"sync"
 
-	"github.com/vipkv/vipkv/kv/route"
+	"github.com/vipkv/vipkv/kv/gateway/route"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"

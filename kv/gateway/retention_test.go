@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/vipkv/vipkv/kv/route"
-	"github.com/vipkv/vipkv/kv/route/routetest"
+	"github.com/vipkv/vipkv/kv/gateway/route"
+	"github.com/vipkv/vipkv/kv/gateway/route/routetest"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/reqid"
 	"github.com/vipkv/vipkv/proto/rpcerr"

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"context"
 
-	"github.com/vipkv/vipkv/kv/route"
+	"github.com/vipkv/vipkv/kv/gateway/route"
 	"github.com/vipkv/vipkv/proto"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/txn/mvcc"

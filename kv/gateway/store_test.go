@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/vipkv/vipkv/kv/route"
-	"github.com/vipkv/vipkv/kv/route/routetest"
+	"github.com/vipkv/vipkv/kv/gateway/route"
+	"github.com/vipkv/vipkv/kv/gateway/route/routetest"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/authz"
 	"github.com/vipkv/vipkv/proto/keys"

@@ -3,7 +3,7 @@ package node
 import (
 	"encoding/hex"
 
-	"github.com/vipkv/vipkv/kv/events"
+	"github.com/vipkv/vipkv/kv/activity/events"
 	"github.com/vipkv/vipkv/kv/gateway"
 )
 

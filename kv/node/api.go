@@ -5,7 +5,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/vipkv/vipkv/kv/httpapi"
+	"github.com/vipkv/vipkv/kv/gateway/httpapi"
 )
 
 // serveAPI serves the client port's methods over HTTP in g, if the node has a port for that. The returned function stops

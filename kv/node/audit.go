@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/grpc/status"
 
-	"github.com/vipkv/vipkv/kv/audit"
+	"github.com/vipkv/vipkv/kv/activity/audit"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/act"
 	"github.com/vipkv/vipkv/proto/keys"

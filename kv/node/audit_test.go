@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/vipkv/vipkv/kv/audit"
+	"github.com/vipkv/vipkv/kv/activity/audit"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto/keys"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"

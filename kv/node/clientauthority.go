@@ -11,7 +11,7 @@ import (
 	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/encryption/authority"
-	"github.com/vipkv/vipkv/kv/member"
+	"github.com/vipkv/vipkv/kv/node/member"
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/placement"
 	"github.com/vipkv/vipkv/proto/credential"

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/vipkv/vipkv/kv/member"
-	"github.com/vipkv/vipkv/kv/peering"
+	"github.com/vipkv/vipkv/kv/node/member"
+	"github.com/vipkv/vipkv/kv/node/peering"
 	"github.com/vipkv/vipkv/raftstore"
 	"github.com/vipkv/vipkv/raftstore/transport"
 )

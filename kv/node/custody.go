@@ -5,7 +5,7 @@ import (
 	"encoding/hex"
 
 	"github.com/vipkv/vipkv/encryption/authority"
-	"github.com/vipkv/vipkv/kv/custody"
+	"github.com/vipkv/vipkv/kv/tenant/custody"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 

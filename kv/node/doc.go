@@ -1,4 +1,4 @@
-// Package node runs a member of a cluster (kv/member) as a process: it listens on the ports, opens the store, gives the
+// Package node runs a member of a cluster (kv/node/member) as a process: it listens on the ports, opens the store, gives the
 // node its identity, serves clients, other nodes and HTTP, and stops cleanly.
 //
 // Package member does the node's work in the cluster, such as executing commands and sending heartbeats. The simulator

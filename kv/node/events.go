@@ -3,7 +3,7 @@ package node
 import (
 	"context"
 
-	"github.com/vipkv/vipkv/kv/events"
+	"github.com/vipkv/vipkv/kv/activity/events"
 )
 
 // newEvents returns the buffer of this node's events. It is made before the member, which records into it.

@@ -11,8 +11,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/vipkv/vipkv/encryption/authority"
-	"github.com/vipkv/vipkv/kv/member"
-	"github.com/vipkv/vipkv/kv/peering"
+	"github.com/vipkv/vipkv/kv/node/member"
+	"github.com/vipkv/vipkv/kv/node/peering"
 	"github.com/vipkv/vipkv/proto"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )

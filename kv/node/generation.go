@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/vipkv/vipkv/kv/member"
-	"github.com/vipkv/vipkv/kv/peering"
+	"github.com/vipkv/vipkv/kv/node/member"
+	"github.com/vipkv/vipkv/kv/node/peering"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/storage"
 	"github.com/vipkv/vipkv/proto/wait"

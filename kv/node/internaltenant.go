@@ -3,8 +3,8 @@ package node
 import (
 	"context"
 
+	"github.com/vipkv/vipkv/kv/activity/internaltenant"
 	"github.com/vipkv/vipkv/kv/gateway"
-	"github.com/vipkv/vipkv/kv/internaltenant"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/wait"
 )

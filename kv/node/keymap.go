@@ -3,7 +3,7 @@ package node
 import (
 	"context"
 
-	"github.com/vipkv/vipkv/kv/keymap"
+	"github.com/vipkv/vipkv/kv/activity/keymap"
 	"github.com/vipkv/vipkv/proto"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"runtime"
 
-	"github.com/vipkv/vipkv/kv/member"
+	"github.com/vipkv/vipkv/kv/node/member"
 )
 
 // loadPerProcessor is the default capacity for each processor. It is about half of what one busy range reaches, because

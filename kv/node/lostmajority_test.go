@@ -15,7 +15,7 @@ import (
 
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/kv/node"
-	"github.com/vipkv/vipkv/kv/recovery"
+	"github.com/vipkv/vipkv/kv/operate/recovery"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/porttest"

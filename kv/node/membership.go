@@ -11,9 +11,9 @@ import (
 
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/encryption/authority"
-	"github.com/vipkv/vipkv/kv/identity"
-	"github.com/vipkv/vipkv/kv/member"
-	"github.com/vipkv/vipkv/kv/peering"
+	"github.com/vipkv/vipkv/kv/node/identity"
+	"github.com/vipkv/vipkv/kv/node/member"
+	"github.com/vipkv/vipkv/kv/node/peering"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/act"
 	"github.com/vipkv/vipkv/proto/credential"

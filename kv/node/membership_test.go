@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/encryption/authority"
-	"github.com/vipkv/vipkv/kv/identity"
-	"github.com/vipkv/vipkv/kv/peering"
+	"github.com/vipkv/vipkv/kv/node/identity"
+	"github.com/vipkv/vipkv/kv/node/peering"
 	"github.com/vipkv/vipkv/proto/credential"
 	"github.com/vipkv/vipkv/raftstore/engine"
 )

@@ -8,8 +8,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/grpc"
 
-	"github.com/vipkv/vipkv/kv/monitor"
-	"github.com/vipkv/vipkv/kv/monitor/otlp"
+	"github.com/vipkv/vipkv/kv/activity/monitor"
+	"github.com/vipkv/vipkv/kv/activity/monitor/otlp"
 	"github.com/vipkv/vipkv/proto"
 )
 

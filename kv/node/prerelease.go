@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/vipkv/vipkv/kv/identity"
+	"github.com/vipkv/vipkv/kv/node/identity"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/raftstore/engine"
 )

@@ -6,9 +6,9 @@ import (
 	"errors"
 	"time"
 
-	"github.com/vipkv/vipkv/kv/quota"
-	"github.com/vipkv/vipkv/kv/quota/census"
-	"github.com/vipkv/vipkv/kv/usage"
+	"github.com/vipkv/vipkv/kv/tenant/quota"
+	"github.com/vipkv/vipkv/kv/tenant/quota/census"
+	"github.com/vipkv/vipkv/kv/tenant/usage"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/storage"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"

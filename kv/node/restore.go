@@ -10,8 +10,8 @@ import (
 
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/encryption/authority"
-	"github.com/vipkv/vipkv/kv/identity"
-	"github.com/vipkv/vipkv/kv/member"
+	"github.com/vipkv/vipkv/kv/node/identity"
+	"github.com/vipkv/vipkv/kv/node/member"
 	"github.com/vipkv/vipkv/placement"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"

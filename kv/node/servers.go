@@ -12,9 +12,9 @@ import (
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/reflection"
 
-	"github.com/vipkv/vipkv/kv/audit"
+	"github.com/vipkv/vipkv/kv/activity/audit"
+	"github.com/vipkv/vipkv/kv/backup/restore/unseal"
 	"github.com/vipkv/vipkv/kv/gateway"
-	"github.com/vipkv/vipkv/kv/restore/unseal"
 	"github.com/vipkv/vipkv/proto/pipe"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"

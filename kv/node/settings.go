@@ -3,7 +3,7 @@ package node
 import (
 	"fmt"
 
-	"github.com/vipkv/vipkv/kv/member"
+	"github.com/vipkv/vipkv/kv/node/member"
 	"github.com/vipkv/vipkv/placement"
 	"github.com/vipkv/vipkv/proto/settings"
 )

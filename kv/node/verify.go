@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/vipkv/vipkv/kv/verify"
+	"github.com/vipkv/vipkv/kv/node/verify"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 

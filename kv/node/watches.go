@@ -6,7 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/vipkv/vipkv/kv/gateway"
-	"github.com/vipkv/vipkv/kv/watch"
+	"github.com/vipkv/vipkv/kv/gateway/watch"
 	"github.com/vipkv/vipkv/proto"
 )
 

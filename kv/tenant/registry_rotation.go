@@ -19,7 +19,7 @@ const rotationPrefix = "tenant/rotation/"
 
 func rotationKey(t proto.TenantID) string { return fmt.Sprintf("%s%010d", rotationPrefix, t) }
 
-// Rotation is a RotationRecord as it was read. Package kv/custody carries rotations out.
+// Rotation is a RotationRecord as it was read. Package kv/tenant/custody carries rotations out.
 type Rotation struct {
 	*internalpb.RotationRecord
 	Tenant  proto.TenantID

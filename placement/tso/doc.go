@@ -4,7 +4,7 @@
 //
 // The oracle runs on the node that leads the system range, which holds the cluster's metadata. It saves one record, the
 // bound, which is an upper limit on all timestamps handed out. It saves the bound through a Saver, which refuses writes
-// of a node that no longer leads. Package kv/member implements the Saver with the system range. The oracle never reads
+// of a node that no longer leads. Package kv/node/member implements the Saver with the system range. The oracle never reads
 // a wall clock: the nodes report their wall clocks to it.
 //
 // A timestamp consists of a physical part, in milliseconds since 1970, and a logical counter. An incarnation is one run

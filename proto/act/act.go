@@ -1,4 +1,4 @@
-// Package act lets any layer report something for the audit record, which package kv/audit keeps.
+// Package act lets any layer report something for the audit record, which package kv/activity/audit keeps.
 //
 // Calls of clients need no report: admission records administration and denials by the rules of package authz.
 package act

@@ -1,4 +1,4 @@
-// Package event lets any layer say what has happened to the cluster, and why. Package kv/events stores the events, and
+// Package event lets any layer say what has happened to the cluster, and why. Package kv/activity/events stores the events, and
 // `vipkv events` shows them.
 package event
 

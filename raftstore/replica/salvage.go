@@ -13,7 +13,7 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// This file works on the replicas of a stopped store, for the recovery from a lost majority (package kv/recovery). A
+// This file works on the replicas of a stopped store, for the recovery from a lost majority (package kv/operate/recovery). A
 // store that it has changed must never meet its old cluster again.
 
 // HasQuorum reports whether the replicas that ok selects are a quorum of the range.

@@ -8,7 +8,7 @@ import (
 	"github.com/vipkv/vipkv/proto"
 )
 
-// This file has the core's part in the comparison of replicas (package kv/verify): checkpoints, at which all replicas
+// This file has the core's part in the comparison of replicas (package kv/node/verify): checkpoints, at which all replicas
 // show the same state, and the quarantine of a replica that differs.
 
 // Checkpoint reports that the engine holds a range's state as of a checkpoint entry. No later entry of the range is

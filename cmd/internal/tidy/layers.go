@@ -84,7 +84,7 @@ func checkLayer(s *source, folder string) []string {
 	case from.level > to.level:
 		return nil
 	case from.level == to.level:
-		const instead = "declare an interface instead, and let kv/member supply the implementation"
+		const instead = "declare an interface instead, and let kv/node/member supply the implementation"
 		return []string{fmt.Sprintf("imports its sibling %s: %s", folder, instead)}
 	}
 	return []string{fmt.Sprintf("imports %s from a higher layer", folder)}

@@ -47,10 +47,10 @@ func importRules() []importRule {
 		{"placement/tso", proto, nil, "the oracle does not depend on the placement driver's state"},
 		{"encryption", []string{"proto", "encryption"}, nil, "it does not depend on how data is stored"},
 		{"kv/tenant", []string{"proto", "encryption", "kv/tenant"}, nil, "the registry of tenants does not depend on servers"},
-		{"kv/member", []string{"proto", "encryption", "raftstore", "txn", "placement", "kv/gateway", "kv/route",
-			"kv/tenant", "kv/peering"}, nil, "the simulator runs it, so it must not depend on kv/node"},
-		{"kv/route", []string{"proto", "txn/mvcc"}, nil, "it reaches ranges through an interface that it declares"},
-		{"kv/gateway", []string{"proto", "txn", "encryption", "kv/tenant", "kv/route", "kv/quota", "kv/usage", "kv/watch"}, nil,
+		{"kv/node/member", []string{"proto", "encryption", "raftstore", "txn", "placement", "kv/gateway", "kv/gateway/route",
+			"kv/tenant", "kv/node/peering"}, nil, "the simulator runs it, so it must not depend on kv/node"},
+		{"kv/gateway/route", []string{"proto", "txn/mvcc"}, nil, "it reaches ranges through an interface that it declares"},
+		{"kv/gateway", []string{"proto", "txn", "encryption", "kv/tenant", "kv/gateway/route", "kv/tenant/quota", "kv/tenant/usage", "kv/gateway/watch"}, nil,
 			"it reaches ranges through interfaces that it declares"},
 	}
 }
@@ -93,7 +93,7 @@ func impureImports() []string {
 }
 
 // corePackages lists the packages that both the product and the simulator must run.
-func corePackages() []string { return []string{"raftstore/replica", "kv/member"} }
+func corePackages() []string { return []string{"raftstore/replica", "kv/node/member"} }
 
 // bannedCall is a call, or a whole package, that code outside tests must not use.
 type bannedCall struct {

@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/vipkv/vipkv/kv/quota"
+	"github.com/vipkv/vipkv/kv/tenant/quota"
 	"github.com/vipkv/vipkv/proto/act"
 	"github.com/vipkv/vipkv/proto/authz"
 	"github.com/vipkv/vipkv/proto/phase"

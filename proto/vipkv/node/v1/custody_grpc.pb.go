@@ -28,7 +28,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Keyholder acts on the tenants' keys in one node's memory (package kv/custody). It is behind the gate version.Custody.
+// Keyholder acts on the tenants' keys in one node's memory (package kv/tenant/custody). It is behind the gate version.Custody.
 type KeyholderClient interface {
 	// Try unwraps keys, and discards them. It fails with FailedPrecondition if the node cannot.
 	Try(ctx context.Context, in *TenantKeys, opts ...grpc.CallOption) (*Empty, error)
@@ -80,7 +80,7 @@ func (c *keyholderClient) Drop(ctx context.Context, in *HeldKeys, opts ...grpc.C
 // All implementations must embed UnimplementedKeyholderServer
 // for forward compatibility.
 //
-// Keyholder acts on the tenants' keys in one node's memory (package kv/custody). It is behind the gate version.Custody.
+// Keyholder acts on the tenants' keys in one node's memory (package kv/tenant/custody). It is behind the gate version.Custody.
 type KeyholderServer interface {
 	// Try unwraps keys, and discards them. It fails with FailedPrecondition if the node cannot.
 	Try(context.Context, *TenantKeys) (*Empty, error)

@@ -179,7 +179,7 @@ type FigureStep struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	MeasuredMs    int64                  `protobuf:"varint,1,opt,name=measured_ms,json=measuredMs,proto3" json:"measured_ms,omitempty"` // how much of the step the node has measured; 0: nothing
 	Values        []float32              `protobuf:"fixed32,2,rep,packed,name=values,proto3" json:"values,omitempty"`                   // the means over that time
-	Tallies       []byte                 `protobuf:"bytes,3,opt,name=tallies,proto3" json:"tallies,omitempty"`                          // the histograms of the node or of its tenants; see kv/monitor/tally.go
+	Tallies       []byte                 `protobuf:"bytes,3,opt,name=tallies,proto3" json:"tallies,omitempty"`                          // the histograms of the node or of its tenants; see kv/activity/monitor/tally.go
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

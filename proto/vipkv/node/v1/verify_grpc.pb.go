@@ -31,7 +31,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Verifier compares the replicas of ranges (package kv/verify). It is behind the gate version.Checks.
+// Verifier compares the replicas of ranges (package kv/node/verify). It is behind the gate version.Checks.
 type VerifierClient interface {
 	// Check compares the replicas of a range that the called store leads. Only range_id is set.
 	Check(ctx context.Context, in *ReplicaRef, opts ...grpc.CallOption) (*v1.Verification, error)
@@ -107,7 +107,7 @@ func (c *verifierClient) Evict(ctx context.Context, in *ReplicaRef, opts ...grpc
 // All implementations must embed UnimplementedVerifierServer
 // for forward compatibility.
 //
-// Verifier compares the replicas of ranges (package kv/verify). It is behind the gate version.Checks.
+// Verifier compares the replicas of ranges (package kv/node/verify). It is behind the gate version.Checks.
 type VerifierServer interface {
 	// Check compares the replicas of a range that the called store leads. Only range_id is set.
 	Check(context.Context, *ReplicaRef) (*v1.Verification, error)

@@ -1,0 +1,9 @@
+// Package compat checks that this build keeps what earlier releases have promised: their data directories open, and
+// their messages, calls and metrics exist. Package upgrade runs an earlier release beside this build.
+//
+// Each file testdata/format-N.tar.gz is a sample: the directories of a small cluster, as a build of format N has left
+// them, and a list of all that was written to it. `make sample` adds the sample of the working tree's format. The keys
+// and credentials in a sample protect nothing else.
+//
+// How to test it: go test ./chaos/suite/compat.
+package compat

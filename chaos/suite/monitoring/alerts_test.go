@@ -1,0 +1,119 @@
+//go:build integration
+
+package monitoring
+
+import (
+	"encoding/json"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+type object = map[string]any
+
+const alertsFile = "../../../deploy/prometheus/alerts.yml"
+
+func read(t *testing.T, path string) string {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+// writeYAML writes a document as JSON, which is also YAML, and returns its path.
+func writeYAML(t *testing.T, document any) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "file.yml")
+	encoded, err := json.Marshal(document)
+	if err == nil {
+		err = os.WriteFile(path, encoded, 0o600)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+func absolute(t *testing.T, path string) string {
+	t.Helper()
+	abs, err := filepath.Abs(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return abs
+}
+
+func promtool(t *testing.T, args ...string) {
+	t.Helper()
+	if out, err := exec.CommandContext(t.Context(), "promtool", args...).CombinedOutput(); err != nil {
+		t.Errorf("promtool %s: %v\n%s", args, err, out)
+	}
+}
+
+// input is a series, with its first value and its growth in a minute: once in trouble, and once in good health.
+type input struct{ series, firing, silent string }
+
+func alertInputs() map[string][]input {
+	const put = `vipkv_gateway_request_seconds_count{method="/vipkv.v1.KV/Put",`
+	return map[string][]input{
+		"NodeDown":              {{"up{", "0+0", "1+0"}},
+		"MemberMissing":         {{"vipkv_cluster_nodes{", "3+0", "3+0"}, {"vipkv_cluster_live_nodes{", "2+0", "3+0"}},
+		"RangesUnavailable":     {{"vipkv_cluster_ranges_without_leader{", "1+0", "0+0"}},
+		"DriverUnreachable":     {{"vipkv_cluster_report_age_seconds{", "0+60", "0.5+0"}},
+		"RangesUnderReplicated": {{"vipkv_cluster_ranges_under_replicated{", "4+0", "0+0"}},
+		"ReplicasDiffer":        {{"vipkv_verify_alarms{", "1+0", "0+0"}},
+		"CallsFail": {{put + `code="OK",`, "0+1000", "0+1000"}, {put + `code="Unavailable",`, "0+50", "0+5"},
+			{put + `code="FailedPrecondition",`, "0+500", "0+500"}},
+		"CallsSlow":   {{put + `code="OK",`, "0+1000", "0+1000"}, {"vipkv_slow_calls_total{", "0+50", "0+5"}},
+		"DiskFilling": {{"vipkv_store_disk_bytes{", "100+0", "100+0"}, {"vipkv_store_disk_free_bytes{", "14+0", "16+0"}},
+		"DiskSlow": {{`vipkv_raftstore_log_sync_seconds_bucket{le="0.0512",`, "0+90", "0+100"},
+			{`vipkv_raftstore_log_sync_seconds_bucket{le="0.4096",`, "0+100", "0+100"},
+			{`vipkv_raftstore_log_sync_seconds_bucket{le="+Inf",`, "0+100", "0+100"}},
+		"WritesStall":         {{"vipkv_store_write_stalls_total{", "0+1", "9+0"}},
+		"HeartbeatsMissed":    {{"vipkv_raftstore_support_withdrawals_total{", "0+1", "9+0"}},
+		"ClockWrong":          {{"vipkv_node_clock_offset_seconds{", "-6+0", "-1+0"}},
+		"CertificateExpiring": {{"vipkv_client_certificate_end_seconds{", "300000+0", "900000+0"}},
+		"PoolNeedsNodes": {{`vipkv_pool_nodes{pool="a",`, "3+0", "3+0"},
+			{`vipkv_pool_nodes_needed{pool="a",`, "4+0", "3+0"}},
+		"KeyServiceFails": {{`vipkv_key_service_unwraps_total{service="v",outcome="ok",`, "0+0", "0+9"},
+			{`vipkv_key_service_unwraps_total{service="v",outcome="unreachable",`, "0+2", "3+0"}},
+		"AuditUnwritten":  {{"vipkv_audit_unwritten_records{", "2+0", "0+0"}},
+		"BackupOld":       {{`vipkv_backup_age_seconds{job_name="daily",`, "90000+60", "80000+60"}},
+		"QuotaNearlyUsed": {{`vipkv_quota_warnings{resource="storage",`, "2+0", "0+0"}},
+	}
+}
+
+func TestIntegrationEachAlertFiresAndIsSilent(t *testing.T) {
+	promtool(t, "check", "config", "../../../deploy/prometheus/prometheus.yml")
+	rules, runbooks := read(t, alertsFile), read(t, "../../../docs/runbooks.md")
+	alerts := regexp.MustCompile(`- alert: VIPKV(\w+)`).FindAllStringSubmatch(rules, -1)
+	if len(alerts) != len(alertInputs()) {
+		t.Errorf("there are %d alerts, and inputs for %d", len(alerts), len(alertInputs()))
+	}
+	var tests []object
+	for _, match := range alerts {
+		name := "VIPKV" + match[1]
+		if !strings.Contains(runbooks, "\n## "+name+"\n") ||
+			!strings.Contains(rules, "runbook: docs/runbooks.md#"+strings.ToLower(name)+"\n") {
+			t.Errorf("%s has no runbook", name)
+		}
+		var firing, silent []object
+		for _, in := range alertInputs()[match[1]] {
+			series := in.series + `job="vipkv",instance="node1"}`
+			firing = append(firing, object{"series": series, "values": in.firing + "x90"})
+			silent = append(silent, object{"series": series, "values": in.silent + "x90"})
+		}
+		test := func(series []object, expr string, want ...object) object {
+			return object{"name": name, "interval": "1m", "input_series": series,
+				"promql_expr_test": []object{{"expr": expr, "eval_time": "90m", "exp_samples": want}}}
+		}
+		tests = append(tests, test(silent, "ALERTS"), test(firing, `count by (alertname) (ALERTS{alertstate="firing"})`,
+			object{"labels": `{alertname="` + name + `"}`, "value": 1}))
+	}
+	promtool(t, "test", "rules", writeYAML(t, object{"rule_files": []string{absolute(t, alertsFile)}, "tests": tests}))
+}

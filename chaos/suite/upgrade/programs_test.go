@@ -1,0 +1,104 @@
+package upgrade_test
+
+import (
+	"bytes"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/vipkv/vipkv/chaos/observe"
+	"github.com/vipkv/vipkv/chaos/proc"
+)
+
+// binaries are the programs under test.
+type binaries struct {
+	old, new string // vipkv of the first release, and of this build
+	program  string // testdata/program, built with the SDK of the first release
+}
+
+func build(t *testing.T) binaries {
+	dir := t.TempDir()
+	source := filepath.Join(dir, "source")
+	b := binaries{filepath.Join(dir, "vipkv-old"), filepath.Join(dir, "vipkv-new"), filepath.Join(dir, "program")}
+	run := func(name string, args ...string) {
+		if out, err := exec.CommandContext(t.Context(), name, args...).CombinedOutput(); err != nil {
+			t.Fatalf("build the first release: %v\n%s", err, out)
+		}
+	}
+	run("../../../tools/checkout.sh", source)
+	must(t, os.CopyFS(filepath.Join(source, "program"), os.DirFS("testdata/program")))
+	run("go", "build", "-C", source, "-trimpath", "-buildvcs=false", "-o", b.old, "./cmd/vipkv")
+	run("go", "build", "-C", source, "-trimpath", "-buildvcs=false", "-o", b.program, "./program")
+	must(t, proc.Build(b.new, "-trimpath"))
+	return b
+}
+
+// cli runs commands of one binary with one credential.
+type cli struct {
+	t                             *testing.T
+	binary, endpoints, credential string
+}
+
+func (c cli) command(args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(c.t.Context(), c.binary, append([]string{"--timeout", patience.String()}, args...)...)
+	cmd.Env = []string{"VIPKV_ENDPOINTS=" + c.endpoints, "VIPKV_CREDENTIAL=" + c.credential, "HOME=" + c.t.TempDir()}
+	return cmd
+}
+
+// awaitHealthy waits until status finds no problem. The first release counts a transfer of leadership as one.
+func (c cli) awaitHealthy() {
+	c.t.Helper()
+	must(c.t, observe.WaitFor(c.t.Context(), patience, "a status without problems", func() (string, error) {
+		cmd := c.command("status")
+		out, err := cmd.CombinedOutput()
+		if cmd.ProcessState.ExitCode() == exitProblems {
+			return "status reports problems: " + string(out), nil
+		}
+		return "", err
+	}))
+}
+
+// expect runs a command, requires an exit code and a part of the output, and returns the standard output.
+func (c cli) expect(code int, says string, args ...string) string {
+	c.t.Helper()
+	cmd := c.command(args...)
+	var out, errs strings.Builder
+	cmd.Stdout, cmd.Stderr = &out, &errs
+	err := cmd.Run()
+	if cmd.ProcessState.ExitCode() != code || !strings.Contains(out.String()+errs.String(), says) {
+		c.t.Fatalf("%s %v: %v; want exit code %d and %q\n%s%s", filepath.Base(c.binary), args, err, code, says, &out, &errs)
+	}
+	return out.String()
+}
+
+// startProgram starts the program with the release's SDK. stop ends it, requires that all its calls have succeeded,
+// and returns the number of its rounds.
+func startProgram(t *testing.T, binary string, as cli, prefix string) (stop func() int) {
+	cmd := exec.CommandContext(t.Context(), binary, as.endpoints, as.credential, prefix)
+	var out bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &out, &out
+	stdin, err := cmd.StdinPipe()
+	must(t, err)
+	must(t, cmd.Start())
+	return func() int {
+		t.Helper()
+		must(t, stdin.Close())
+		if err := cmd.Wait(); err != nil {
+			t.Fatalf("the program with the release's SDK: %v\n%s", err, &out)
+		}
+		rounds, err := strconv.Atoi(strings.TrimSpace(out.String()))
+		must(t, err)
+		return rounds
+	}
+}
+
+// must ends the test on an error.
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}

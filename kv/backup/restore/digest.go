@@ -1,0 +1,71 @@
+package restore
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
+	"hash"
+
+	"github.com/vipkv/vipkv/kv/backup/restore/load"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// Digest is a Sink that hashes a tenant's state. It leaves out what a restore changes: the epochs of streams, the
+// versions of keys that expire, and the times of redactions. Users compare digests across releases, so the input of the
+// hash must not change.
+type Digest struct {
+	load.Counts
+	// SkipExpiring leaves out the keys that have an expiry.
+	SkipExpiring bool
+
+	hash    hash.Hash
+	scratch []byte
+}
+
+// NewDigest returns the digest of an empty tenant.
+func NewDigest() *Digest { return &Digest{hash: sha256.New()} }
+
+// Sum returns the SHA-256 in hexadecimal.
+func (d *Digest) Sum() string { return hex.EncodeToString(d.hash.Sum(nil)) }
+
+func (d *Digest) add(kind byte, texts [][]byte, numbers ...uint64) error {
+	b := append(d.scratch[:0], kind)
+	for _, text := range texts {
+		b = append(binary.BigEndian.AppendUint64(b, uint64(len(text))), text...)
+	}
+	for _, n := range numbers {
+		b = binary.BigEndian.AppendUint64(b, n)
+	}
+	d.scratch = b
+	_, err := d.hash.Write(b)
+	return err
+}
+
+// Key implements Sink.
+func (d *Digest) Key(item *vipkvpb.Item) error {
+	if d.SkipExpiring && item.ExpiresMs != 0 {
+		return nil
+	}
+	d.Keys, d.Bytes = d.Keys+1, d.Bytes+uint64(len(item.Key)+len(item.Value))
+	version := item.Version
+	if item.ExpiresMs != 0 {
+		version = 0
+	}
+	return d.add('k', [][]byte{item.Key, item.Value}, version, uint64(item.ExpiresMs))
+}
+
+// Record implements Sink. The stream's name is hashed with its head.
+func (d *Digest) Record(_ []byte, rec *vipkvpb.Record) error {
+	d.Records, d.Bytes = d.Records+1, d.Bytes+uint64(len(rec.ClientId)+len(rec.Body))
+	version := rec.Version
+	if rec.State == vipkvpb.RecordState_RECORD_REDACTED {
+		version = 0
+	}
+	return d.add('r', [][]byte{[]byte(rec.ClientId), rec.Body}, rec.Seq, uint64(rec.State), appendedAt(rec), version)
+}
+
+// Head implements Sink.
+func (d *Digest) Head(stream []byte, head *vipkvpb.HeadResponse) error {
+	d.Streams++
+	return d.add('h', [][]byte{stream}, head.FloorSeq, head.LastSeq, uint64(head.KeepMs))
+}

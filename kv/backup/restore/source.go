@@ -1,0 +1,114 @@
+package restore
+
+import (
+	"context"
+	"sync/atomic"
+
+	"github.com/vipkv/vipkv/encryption"
+	"github.com/vipkv/vipkv/kv/backup/archive"
+	"github.com/vipkv/vipkv/kv/backup/restore/load"
+	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// The values of TenantOrigin.kind.
+const (
+	KindRestore = "restore"
+	KindClone   = "clone"
+)
+
+// ancestorsMax bounds TenantOrigin.domain_ids.
+const ancestorsMax = 256
+
+// Source is a tenant at one moment. The caller must call Close.
+type Source struct {
+	// Origin names the tenant and the moment.
+	Origin *vipkvpb.TenantOrigin
+	// Frames is the number of frames that Copy reads; 0: unknown.
+	Frames uint64
+	// FramesRead may be read during Copy.
+	FramesRead atomic.Uint64
+
+	// then describes the tenant at the moment, and newest as it was last seen.
+	then, newest *internalpb.TenantDescription
+	state        func(context.Context) (state, error)
+	release      func()
+}
+
+func originOf(kind string, record *internalpb.TenantRecord, at uint64) *vipkvpb.TenantOrigin {
+	domains := append([]uint64{record.GetKeys().GetDomainId()}, record.GetOrigin().GetDomainIds()...)
+	return &vipkvpb.TenantOrigin{Kind: kind, TenantId: record.GetId(), Tenant: record.GetName(), At: at,
+		DomainIds: domains[:min(len(domains), ancestorsMax)]}
+}
+
+// Suspended reports whether the tenant was suspended at the moment.
+func (s *Source) Suspended() bool {
+	return s.then.GetRecord().GetPhase() == vipkvpb.TenantPhase_TENANT_PHASE_SUSPENDED
+}
+
+// Copy passes the tenant's state to a sink.
+func (s *Source) Copy(ctx context.Context, sink Sink) error {
+	st, err := s.state(ctx)
+	if err != nil {
+		return err
+	}
+	return st.copyTo(sink)
+}
+
+// Close frees the keys or the hold of the source.
+func (s *Source) Close() { s.release() }
+
+// Target says which tenant Into makes.
+type Target struct {
+	Name string
+	// NoRetention removes the retention of all streams, which would soon truncate old records again.
+	NoRetention bool
+}
+
+// Result describes the tenant that Into has made.
+type Result struct {
+	Tenant *vipkvpb.Tenant
+	load.Counts
+	// Earlier is true if an earlier call had completed the tenant. The counts are then 0.
+	Earlier bool
+}
+
+// Into makes a new, active tenant with the source's state and without a credential. After an error, the tenant may
+// exist in the phase RESTORING, and another call for the same source and moment completes it.
+func (s *Source) Into(ctx context.Context, admin *client.Admin, to Target) (Result, error) {
+	settings := load.Settings{Roles: s.then.Roles, Quota: s.then.Record.GetQuota(), Policy: s.newest.Policy,
+		KeepMs: s.then.Record.GetKeepMs(), HistoryMs: s.then.HistoryMs}
+	if to.NoRetention {
+		settings.KeepMs, s.Origin.Input = 0, "without retention"
+	}
+	l, err := load.Begin(ctx, admin, &vipkvpb.BeginRestoreRequest{Name: to.Name, Origin: s.Origin,
+		KeyService: encryption.ServiceOf(s.newest.Record.GetKeys())}, settings)
+	if err != nil {
+		return Result{}, err
+	}
+	defer l.Close()
+	if l.Finished() {
+		return Result{Tenant: l.Tenant(), Earlier: true}, nil
+	}
+	sink := Sink(l)
+	if to.NoRetention {
+		sink = withoutRetention{l}
+	}
+	if err := s.Copy(ctx, sink); err != nil {
+		return Result{}, err
+	}
+	t, err := l.Finish(ctx)
+	return Result{Tenant: t, Counts: l.Counts()}, err
+}
+
+type withoutRetention struct{ Sink }
+
+func (w withoutRetention) Head(stream []byte, head *vipkvpb.HeadResponse) error {
+	head.KeepMs, head.KeepSet = 0, false
+	return w.Sink.Head(stream, head)
+}
+
+// TimeText returns the time of a timestamp, as lists of backups show it.
+func TimeText(ts uint64) string { return archive.Clock(proto.Timestamp(ts)) }

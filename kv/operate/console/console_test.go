@@ -1,0 +1,109 @@
+package console
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/vipkv/vipkv/kv/activity/keymap"
+	"github.com/vipkv/vipkv/proto/keys"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+func TestOnlyTheLinkOpensTheConsole(t *testing.T) {
+	c := &Console{secret: "secret", ticket: "ticket"}
+	for _, r := range []struct {
+		method, url string
+		want        int
+	}{
+		{"GET", "http://127.0.0.1:1/secret/", http.StatusOK},
+		{"GET", "http://localhost/secret/main.js", http.StatusOK},
+		{"GET", "http://[::1]:1/secret", http.StatusSeeOther},
+		{"GET", "http://127.0.0.1:1/secret/pages/none", http.StatusNotFound},
+		{"GET", "http://127.0.0.1:1/", http.StatusForbidden},
+		{"GET", "http://127.0.0.1:1/secre/pages/overview", http.StatusForbidden},
+		{"GET", "http://console.example/secret/", http.StatusMisdirectedRequest},
+		{"POST", "http://127.0.0.1:1/secret/", http.StatusMethodNotAllowed},
+		{"GET", "http://127.0.0.1:1/ticket/", http.StatusSeeOther},
+		{"GET", "http://127.0.0.1:1/ticket/", http.StatusForbidden},
+	} {
+		w := httptest.NewRecorder()
+		c.serve(w, httptest.NewRequest(r.method, r.url, nil))
+		if w.Code != r.want || !strings.HasPrefix(w.Header().Get("Content-Security-Policy"), "default-src 'self'") {
+			t.Errorf("%s %s: %d %v, want %d", r.method, r.url, w.Code, w.Header(), r.want)
+		}
+	}
+	for address, want := range map[string]bool{":0": false, "0.0.0.0:0": false, "192.0.2.1:0": false, "127.0.0.1:0": true} {
+		if isLoopback(address) != want {
+			t.Errorf("isLoopback(%q) is not %v", address, want)
+		}
+	}
+}
+
+func TestTabsShareCallsAndKeepTheLastAnswer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, calls := &cache{entries: map[string]*entry{}}, 0
+		get := func() (int, error) {
+			return fetch(t.Context(), c, "key", every(time.Second, func(ctx context.Context) (int, error) {
+				if calls++; calls > 1 {
+					<-ctx.Done()
+				}
+				return calls, ctx.Err()
+			}))
+		}
+		var tabs sync.WaitGroup
+		for range 5 {
+			tabs.Go(func() { _, _ = get() })
+		}
+		tabs.Wait()
+		time.Sleep(time.Second)
+		began := time.Now()
+		if v, err := get(); v != 1 || err != nil || time.Since(began) != patience {
+			t.Errorf("while the cluster hangs: %d, %v after %v", v, err, time.Since(began))
+		}
+		time.Sleep(callTimeout)
+		if v, err := get(); v != 1 || !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("after the timeout: %d, %v", v, err)
+		}
+		time.Sleep(callTimeout)
+	})
+}
+
+func TestARowOfTheMapMeansTheSameKeysAtAllTimes(t *testing.T) {
+	prefix := func(p string, load float64) *vipkvpb.KeyLoad {
+		key := keys.Plain(1, []byte(p))
+		return &vipkvpb.KeyLoad{First: key, PrefixLength: uint32(len(key)), Load: load}
+	}
+	h := newHeat(&vipkvpb.KeyMapResponse{NowMs: 1_000_001, Columns: []*vipkvpb.KeyMapColumn{
+		{StartMs: 980_000, Keys: []*vipkvpb.KeyLoad{prefix("b/", 5)}},
+		{StartMs: 990_000, Keys: []*vipkvpb.KeyLoad{prefix("a\xff\u202e/", 1), prefix("b/", 7)}},
+	}}, keymap.Scales()[0], names{1: "acme"})
+	if len(h.Rows) != 2 || h.Rows[0].Label != `acme a\xff\xe2\x80\xae/*` || h.Rows[1].Label != "acme b/*" ||
+		h.Rows[0].Values[28] != 0 || h.Rows[0].Values[29] != 1 || h.Rows[1].Values[28] != 5 || h.Rows[1].Values[29] != 7 {
+		t.Errorf("map: %+v", h)
+	}
+}
+
+func TestTheFirstPageWarnsOfBackups(t *testing.T) {
+	views := backupWarnings([]*vipkvpb.BackupJob{{Name: "fine", HoldMs: 1}, {Name: "a", HoldMs: 1, Error: "disk full"}, {Name: "b"}})
+	if len(views) != 2 || views[0].Reason != "disk full" || !strings.Contains(views[1].Text, "backup b has not run") {
+		t.Errorf("warnings: %+v", views)
+	}
+}
+
+func TestCachedColumnsLoseTheKeysOfADeletedTenant(t *testing.T) {
+	cached := &vipkvpb.KeyMapResponse{NowMs: 1_000_001, Columns: []*vipkvpb.KeyMapColumn{{StartMs: 990_000, Keys: []*vipkvpb.KeyLoad{
+		{First: keys.Plain(1, []byte("kept")), Load: 1}, {First: keys.Plain(2, []byte("secret")), Load: 1},
+		{First: keys.Plain(3, []byte("secret")), Load: 1}}}}}
+	tenants := tenantList{names: names{1: "acme", 2: "globex"}, states: map[uint32]string{2: "deleting"}}
+	h := newHeat(withoutDeleted(cached, tenants), keymap.Scales()[0], tenants.names)
+	if len(h.Rows) != 3 || !strings.Contains(h.Rows[0].Label, "kept") || strings.Contains(h.Rows[1].Label+h.Rows[2].Label, "secret") {
+		t.Errorf("map: %+v", h)
+	}
+}

@@ -1,0 +1,31 @@
+package export
+
+import (
+	"context"
+
+	"github.com/vipkv/vipkv/kv/backup/restore/load"
+	"github.com/vipkv/vipkv/kv/client"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// Import loads the rows into a new tenant, which serves only once the whole file is loaded. A repeated call with the
+// same file completes the tenant. before is true if it was complete already. An empty keyService means the keyfile.
+func (r *Reader) Import(ctx context.Context, admin *client.Admin, tenant, keyService string) (counts Counts, before bool, err error) {
+	origin := &vipkvpb.TenantOrigin{Kind: "import", At: r.Header.At, Input: r.Header.ID}
+	if keyService != "" { // a tenant that was begun under another service must not be continued
+		origin.Input += " in " + keyService
+	}
+	l, err := load.Begin(ctx, admin, &vipkvpb.BeginRestoreRequest{Name: tenant, Origin: origin, KeyService: keyService}, load.Settings{})
+	if err != nil {
+		return Counts{}, false, err
+	}
+	defer l.Close()
+	if l.Finished() {
+		counts, err = r.Copy(nil)
+		return counts, true, err
+	}
+	if counts, err = r.Copy(l); err == nil {
+		_, err = l.Finish(ctx)
+	}
+	return counts, false, err
+}
