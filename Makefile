@@ -83,7 +83,7 @@ test-all: lint test-quick ## the tests that make test leaves out (about an hour;
 	@$(STAGE) chaos-short $(MAKE) chaos-short
 	@$(STAGE) soak-short $(MAKE) soak-short
 
-test-integration: ## tests with real MinIO, Vault, Chromium and Prometheus, which must be on PATH (docs/testing.md)
+test-integration: ## tests with real MinIO, Vault, Chromium and Prometheus, which must be on PATH (docs/internals/testing.md)
 	go test -tags integration -run '^TestIntegration' -count=1 -p 1 -vet=off -timeout=15m $(INTEGRATION)
 
 unit: ## the tests of all packages that have no other target
@@ -107,7 +107,7 @@ sim: ## simulate a cluster with SEEDS=200 different seeds
 mutants: ## check that the simulator finds deliberate bugs
 	./tools/mutants-once.sh
 
-mutants-full: ## the same with 20 runs for each bug (MUTANTS=A,B: only these); writes docs/mutants.md (15 min)
+mutants-full: ## the same with 20 runs for each bug (MUTANTS=A,B: only these); writes docs/internals/mutants.md (15 min)
 	./tools/mutants.sh 20 300 $(MUTANTS)
 
 nullcipher: ## check that the search for plaintext finds it in a build that does not encrypt
@@ -134,8 +134,8 @@ chaos: ## faults of networks and disks for 20 minutes, on real processes, as roo
 chaos-hour: ## kills, pauses, network cuts and moves of leaders for an hour, on real processes, as root
 	$(CHAOS) -timeout=2h -rounds=15 -hold=30s -faults=kill,pause,isolate,cut-send,cut-pair,move-leaders
 
-failover: ## measure how long writes wait after each fault, as root (TRIALS=9; WRITE=1 updates docs/recovery.md)
-	$(FAILOVER) -trials=$(TRIALS) $(if $(WRITE),-doc=$(CURDIR)/docs/recovery.md -figures=$(CURDIR)/docs/recovery.json)
+failover: ## measure how long writes wait after each fault, as root (TRIALS=9; WRITE=1 updates docs/reference/failover.md)
+	$(FAILOVER) -trials=$(TRIALS) $(if $(WRITE),-doc=$(CURDIR)/docs/reference/failover.md -figures=$(CURDIR)/docs/internals/failover.json)
 
 density: ## measure 100,000 idle tenants, and 200 and 20,000 active ones against one (three minutes)
 	go test ./chaos/proc -run TestDensity -count=1 -timeout=20m -v -tenants=100000
@@ -167,7 +167,7 @@ soak-short: ## make soak for two minutes
 soak: ## load and faults for HOURS=1: the memory of the nodes must not grow
 	go test ./chaos/suite/soak -count=1 -v -timeout=0 -hours=$(HOURS)
 
-sales-day: ## play a sales day on real processes; the report is in bin/sales-day (DAY=-peak=500: flags, see docs/load.md)
+sales-day: ## play a sales day on real processes; the report is in bin/sales-day (DAY=-peak=500: flags, see docs/operate/load.md)
 	go test ./chaos/suite/salesday -count=1 -v -timeout=30m -out=$(CURDIR)/bin/sales-day $(DAY)
 
 accept: ## the long acceptance run with real processes and kills (MESSAGES=FILE: a file to import)
@@ -286,7 +286,7 @@ proto-check: ## check that the generated code matches the .proto files
 upgrade: ## upgrade three nodes of the first release to this build, under load (needs the git history)
 	go test ./chaos/suite/upgrade -count=1 -v -timeout=20m
 
-test-deploy: ## check the image, compose file, manifests and units in deploy/ (docs/deploy.md lists the programs that it needs)
+test-deploy: ## check the image, compose file, manifests and units in deploy/ (docs/deploy/containers.md lists the programs that it needs)
 	go test -tags deploy ./cmd/internal/deploy -count=1 -v -timeout=20m
 
 migration: ## migrate three nodes of commit bea3461 to this build (needs the git history)

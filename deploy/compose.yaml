@@ -1,5 +1,5 @@
 # Three nodes on one machine. `make image`, then `docker compose -f deploy/compose.yaml up -d` forms the cluster.
-# The volume "secrets" holds the keyfile and the admin credential. See docs/deploy.md.
+# The volume "secrets" holds the keyfile and the admin credential. See docs/deploy/containers.md.
 name: vipkv
 
 x-vipkv: &vipkv

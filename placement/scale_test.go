@@ -15,7 +15,7 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// The benchmarks of this file measure the costs in "A thousand nodes" of docs/architecture.md.
+// The benchmarks of this file measure the costs in "A thousand nodes" of docs/internals/architecture.md.
 
 func check(b *testing.B, err error) {
 	b.Helper()

@@ -196,7 +196,7 @@ func TestUsageEqualsAnIndependentCount(t *testing.T) {
 			must(t, err)
 			units, requests = units+price, requests+1
 		}
-		// The prices are those of docs/quotas.md, worked out by hand.
+		// The prices are those of docs/tenants/quotas.md, worked out by hand.
 		work := func(cl *client.Client, stream string) {
 			for size, price := range map[int]uint64{0: 1, 1024: 1, 1025: 2, 10_000: 10} {
 				w, err := cl.Put(ctx, fmt.Appendf(nil, "k%05d", size), make([]byte, size), client.PutOptions{})

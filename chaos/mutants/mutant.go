@@ -13,7 +13,7 @@ type Mutant struct {
 	// count as found. For a bug that is too rare for the simulator, Killers is just ownTest.
 	Killers []string
 	// Focus names the workloads, script, faults, quirks and settings of chaos/sim that expose the bug, separated by
-	// spaces. The search for the bug uses short runs with only these features (docs/mutants.md). If Focus is empty, the
+	// spaces. The search for the bug uses short runs with only these features (docs/internals/mutants.md). If Focus is empty, the
 	// search uses ordinary runs.
 	Focus string
 	Edits []Edit // the changes to the source that introduce the bug

@@ -110,7 +110,7 @@ func (fs *feeds) changeStream(cl *client.Client) {
 	}
 }
 
-// applied adds the versions that a replica writes to the history. It reads the formats of docs/formats.md.
+// applied adds the versions that a replica writes to the history. It reads the formats of docs/internals/formats.md.
 func (fs *feeds) applied(b *storage.Batch) {
 	if fs == nil {
 		return

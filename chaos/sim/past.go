@@ -119,7 +119,7 @@ func (s *store) visibleVersions(state *internalpb.RangeState) map[string]proto.T
 	return found
 }
 
-// isLive tells whether a stored version is readable at atMs. It reads the header that docs/formats.md describes:
+// isLive tells whether a stored version is readable at atMs. It reads the header that docs/internals/formats.md describes:
 // byte 0 is 2 in a tombstone, and if the lowest bit of byte 1 is set, bytes 10 to 17 hold the expiry time in ms.
 func isLive(version []byte, atMs int64) bool {
 	expired := version[1]&1 != 0 && int64(binary.BigEndian.Uint64(version[10:])) <= atMs

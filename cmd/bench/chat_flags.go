@@ -29,7 +29,7 @@ type chatOptions struct {
 }
 
 func (c *chatOptions) define(f *flag.FlagSet) {
-	f.BoolVar(&c.on, "chat", false, "measure the chat workload (docs/chat-benchmark.md) instead of the other cells")
+	f.BoolVar(&c.on, "chat", false, "measure the chat workload (docs/internals/chat-benchmark.md) instead of the other cells")
 	f.StringVar(&c.systemList, "systems", "vipkv,etcd,nats,postgres", "with -chat: the `list` of systems to measure")
 	f.IntVar(&c.size.Tenants, "tenants", 200, "with -chat: number of tenants")
 	f.IntVar(&c.size.Conversations, "conversations", 100_000, "with -chat: number of conversations")

@@ -8,7 +8,7 @@
 //
 // It has no sign-in: users are who they say they are. So it listens on loopback only.
 //
-// How to run it: make chat. docs/chat.md has more.
+// How to run it: make chat. docs/develop/chat.md has more.
 package main
 
 import (

@@ -178,7 +178,7 @@ func newAuditVerify(a *app) *cobra.Command {
 			if err != nil || len(report.Findings) == 0 {
 				return err
 			}
-			hint := "keep a copy of the files as evidence; docs/audit.md explains each finding"
+			hint := "keep a copy of the files as evidence; docs/secure/audit.md explains each finding"
 			if report.Records == 0 {
 				hint = "no record is authentic: they are from a cluster with another keyfile, or a program has reformatted them"
 			}

@@ -24,7 +24,7 @@ func readPage(t *testing.T, name string) string {
 
 // The guide's Go code is that of an example, which runs as a test.
 func TestGuideToTransactionsQuotesItsExample(t *testing.T) {
-	_, block, found := strings.Cut(readPage(t, "docs/transactions.md"), "```go\n")
+	_, block, found := strings.Cut(readPage(t, "docs/develop/transactions.md"), "```go\n")
 	block, _, _ = strings.Cut(block, "```")
 	example := readPage(t, "kv/client/example_test.go")
 	if !found || !strings.Contains(strings.ReplaceAll(example, "\t", ""), strings.ReplaceAll(block, "\t", "")) {
@@ -38,7 +38,7 @@ func guideScript(t *testing.T) string {
 	t.Helper()
 	text := readPage(t, "README.md")
 	_, table, _ := strings.Cut(text, "\n## Pages\n")
-	guide := regexp.MustCompile(`docs/(keys|streams|transactions|clients|cluster|tenants|permissions|monitoring|maintenance)\.md`)
+	guide := regexp.MustCompile(`docs/[a-z]+/(keys|streams|transactions|clients|cluster|tenants|permissions|monitoring|maintenance)\.md`)
 	pages := guide.FindAllString(table, -1)
 	if len(pages) != 9 {
 		t.Fatalf("the README's table lists only these guides: %v", pages)

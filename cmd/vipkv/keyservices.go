@@ -13,7 +13,7 @@ import (
 	"github.com/vipkv/vipkv/proto/input"
 )
 
-const keyServicesUsage = "YAML file that describes the Vaults that hold tenants' keys (see docs/vault.md)"
+const keyServicesUsage = "YAML file that describes the Vaults that hold tenants' keys (see docs/secure/vault.md)"
 
 // keyServiceEntry is one service in the file of --key-services, which maps names to entries. See vault.Config.
 type keyServiceEntry struct {
@@ -35,7 +35,7 @@ func readKeyServices(path string) ([]vault.Config, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the key services: %w", err)
 	}
-	const hint = "under each service's name, give address and token-file; see docs/vault.md"
+	const hint = "under each service's name, give address and token-file; see docs/secure/vault.md"
 	var entries map[string]keyServiceEntry
 	if err := strictYAML(b, &entries); err != nil {
 		return nil, usagef(hint, "key services %s: %w", path, err)

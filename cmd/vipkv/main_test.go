@@ -203,7 +203,7 @@ func TestJSONUsageErrorAndHelp(t *testing.T) {
 		}
 	}
 	code, out, _ := vipkv(t, "", "help", "exit-codes")
-	page, err := os.ReadFile("../../docs/cli.md")
+	page, err := os.ReadFile("../../docs/reference/cli.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -212,7 +212,7 @@ func TestJSONUsageErrorAndHelp(t *testing.T) {
 			t.Errorf("help exit-codes does not explain %s", n.name)
 		}
 		if !strings.Contains(string(page), fmt.Sprintf("\n| %d | %s |", i, n.name)) {
-			t.Errorf("docs/cli.md does not list %d, %s", i, n.name)
+			t.Errorf("docs/reference/cli.md does not list %d, %s", i, n.name)
 		}
 	}
 }

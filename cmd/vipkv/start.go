@@ -147,7 +147,7 @@ func newStart(a *app) *cobra.Command {
 		"file for the admin credential, if this node creates a cluster")
 	f.StringVar(&flags.LogLevel, "log-level", "", "debug, info, warn or error (default info)")
 	f.StringArrayVar(&set, "set", nil,
-		"a setting, KEY=VALUE; can be repeated (overrides vipkv config set on this node; docs/settings.md lists all)")
+		"a setting, KEY=VALUE; can be repeated (overrides vipkv config set on this node; docs/reference/settings.md lists all)")
 	return c
 }
 

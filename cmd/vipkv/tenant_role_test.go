@@ -53,7 +53,7 @@ func FuzzParseGrants(f *testing.F) {
 	})
 }
 
-// The commands of docs/permissions.md work on a real node.
+// The commands of docs/tenants/permissions.md work on a real node.
 func TestPermissionCommands(t *testing.T) {
 	dir := t.TempDir()
 	d := startDemo(t, dir, "--nodes", "1", "--set", "tick-interval=20ms")

@@ -1,4 +1,4 @@
-# Three nodes, for any namespace. Set the image, and create the secret vipkv-keyfile first. See docs/deploy.md.
+# Three nodes, for any namespace. Set the image, and create the secret vipkv-keyfile first. See docs/deploy/containers.md.
 apiVersion: v1
 kind: Service
 metadata:

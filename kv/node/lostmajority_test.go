@@ -56,7 +56,7 @@ func (c endsAfter) Err() error {
 // leaveIntent gives a key an intent whose primary key, "b", has none. The intent gets the stored value of the key like.
 func (c *cluster) leaveIntent(i int, like, key []byte, start uint64) {
 	c.withEngine(i-1, func(e engine.Engine) {
-		intent := []byte{0x12, 0} // see docs/formats.md
+		intent := []byte{0x12, 0} // see docs/internals/formats.md
 		for _, n := range []uint64{start + 1, start + 2, uint64(proto.Timestamp(start).Physical())} {
 			intent = binary.BigEndian.AppendUint64(intent, n)
 		}

@@ -1,6 +1,6 @@
 // Package keys defines the layout and the order of keys in a store's engine. It is PURE: it uses no I/O, clocks or
 // goroutines. Packages engine, replica and mvcc must agree on this layout without importing each other, so it lives in
-// the lowest layer. docs/formats.md describes the formats byte by byte, and TestFormat fails if they change.
+// the lowest layer. docs/internals/formats.md describes the formats byte by byte, and TestFormat fails if they change.
 //
 // A user's key becomes an engine key in three steps:
 //  1. The routing form is the user's key preceded by a byte for its Space: the kind of data, such as plain keys or

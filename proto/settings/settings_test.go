@@ -12,7 +12,7 @@ import (
 )
 
 func TestTableIsSortedAndDocumented(t *testing.T) {
-	page, err := os.ReadFile("../../docs/settings.md")
+	page, err := os.ReadFile("../../docs/reference/settings.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -22,7 +22,7 @@ func TestTableIsSortedAndDocumented(t *testing.T) {
 	}
 	for _, s := range table {
 		if row := "| `" + s.Name + "` | " + s.Default() + " |"; !strings.Contains(string(page), row) {
-			t.Errorf("docs/settings.md lacks a row that begins with %s", row)
+			t.Errorf("docs/reference/settings.md lacks a row that begins with %s", row)
 		}
 	}
 }

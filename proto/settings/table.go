@@ -4,7 +4,7 @@
 // A node uses the last of three values: the default, the cluster's (`vipkv config set`), and its own pin (`vipkv start
 // --set`). Package placement keeps the cluster's values, and package kv/node applies them.
 //
-// To add a setting, add a field to Values, its default to Defaults, a row to Table and a row to docs/settings.md. Give
+// To add a setting, add a field to Values, its default to Defaults, a row to Table and a row to docs/reference/settings.md. Give
 // the row the gate of its feature. If it is Live, pass the value on in Node.applySettings.
 package settings
 

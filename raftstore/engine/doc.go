@@ -61,7 +61,7 @@
 //
 // Undetected damage: after a crash, damage to what the log and the manifest received in the last Options.RecordInterval
 // may look like a write torn by the crash, so the batches after it are dropped. The same holds for all that was written
-// by a release that does not keep the file Synced. docs/damage.md has the details.
+// by a release that does not keep the file Synced. docs/troubleshoot/damage.md has the details.
 //
 // Ownership: an Engine is safe for concurrent use. Pebble's own goroutines and those of spaceLoop, scrubLoop and
 // syncRecorder.run live from OpenPebble to Close. The lock pebbleEngine.closeMu is held for reading by every call, and

@@ -14,7 +14,7 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// The heads of many streams fill several frames, and a stream lies in two ranges. Then the steps of docs/backup.md
+// The heads of many streams fill several frames, and a stream lies in two ranges. Then the steps of docs/operate/backup.md
 // follow.
 func TestLongSectionsAndASplitStream(t *testing.T) {
 	if testing.Short() {

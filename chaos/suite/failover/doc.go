@@ -1,4 +1,4 @@
-// Package failover measures how long writes stall after each kind of machine failure, for docs/recovery.md.
+// Package failover measures how long writes stall after each kind of machine failure, for docs/reference/failover.md.
 //
 // In one trial, clients write 20 times a second to one key in each of several ranges, with the SDK's default settings.
 // At a random time a fault is injected (package machine). The fault lasts until writes succeed steadily, but at most

@@ -55,7 +55,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// Measures the write gap for each mode and prints a table. There is no limit here: docs/recovery.md has the figures.
+// Measures the write gap for each mode and prints a table. There is no limit here: docs/reference/failover.md has the figures.
 func TestFailover(t *testing.T) {
 	if *set.trials == 0 {
 		t.Skip("needs -trials=1 or more, and half a minute for each: make failover")

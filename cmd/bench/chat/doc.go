@@ -5,5 +5,5 @@
 //  2. Load writes the history into a Store.
 //  3. A Run draws operations, sends them to the Store, and checks each answer against what has been written.
 //
-// docs/chat-benchmark.md describes the method and the schemas. How to test it: `go test ./chat` in cmd/bench.
+// docs/internals/chat-benchmark.md describes the method and the schemas. How to test it: `go test ./chat` in cmd/bench.
 package chat

@@ -59,7 +59,7 @@ func TestKubernetes(t *testing.T) {
 	var node podSpec
 	must(t, json.Unmarshal([]byte(k("get", "statefulset/vipkv", "-o", "jsonpath={.spec.template.spec}")), &node))
 
-	// The rest follows docs/deploy.md, with processes in place of pods.
+	// The rest follows docs/deploy/containers.md, with processes in place of pods.
 	m := newMachine(t)
 	keyfile := filepath.Join(m.volume("keyfile"), "keyfile")
 	run(t, nil, m.binary, "keyfile", "create", keyfile)

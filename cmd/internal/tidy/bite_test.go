@@ -80,11 +80,11 @@ func TestDocumentsBite(t *testing.T) {
 	tree.add("docs/b.md", []byte("[up](../README.md)\n"))
 	tree.add("go.mod", []byte("require (\n\ta.b/c v1.0.0\n\ta.b/d v1.0.0\n\ta.b/e v1.0.0 // indirect\n)\n"))
 	tree.add(dependenciesADR, []byte("| a.b/c | because |\n"))
-	tree.add("docs/adr/0002-x.md", nil)
+	tree.add("docs/internals/adr/0002-x.md", nil)
 	tree.add(readmeExample, []byte("package x\n\nfunc f() {\n\tx := 1\n}\n"))
 	want := []string{
 		"README.md: links to docs/a.md, which is not there",
-		"docs/adr/0002-x.md: has the number of " + dependenciesADR,
+		"docs/internals/adr/0002-x.md: has the number of " + dependenciesADR,
 		dependenciesADR + ": gives no reason for a.b/d",
 		`README.md: "y := 2" is not in ` + readmeExample,
 	}

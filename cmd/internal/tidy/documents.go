@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	dependenciesADR = "docs/adr/0002-dependencies.md" // gives the reason for each dependency
+	dependenciesADR = "docs/internals/adr/0002-dependencies.md" // gives the reason for each dependency
 	readmeExample   = "kv/client/example_test.go"     // runs the README's Go code as a test
 )
 

@@ -1,4 +1,4 @@
-// Package archive is the layout of backups in a store. docs/formats.md describes its objects.
+// Package archive is the layout of backups in a store. docs/internals/formats.md describes its objects.
 //
 // A run has one timestamp, and a Part for each of its tenants. A Chain is a tenant's full part with the incremental parts
 // that continue it; each moment of a chain can be restored. Tenants are told apart by the id of their encryption domain,

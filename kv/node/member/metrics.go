@@ -52,7 +52,7 @@ func (g *gauges[T]) Collect(out chan<- prometheus.Metric) {
 }
 
 // RegisterMetrics registers the metrics of this node's clock, store, garbage collection and reads. It also
-// registers the metrics of the cluster's health, as last reported by the placement driver. docs/monitoring.md says
+// registers the metrics of the cluster's health, as last reported by the placement driver. docs/operate/monitoring.md says
 // which metrics to alert on.
 func (m *Member) RegisterMetrics(r prometheus.Registerer) {
 	m.registerClock(r)

@@ -9,7 +9,7 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// The prices, which docs/quotas.md publishes. They depend only on what the caller sends and receives, so a caller can
+// The prices, which docs/tenants/quotas.md publishes. They depend only on what the caller sends and receives, so a caller can
 // check its bill.
 const (
 	writeUnitBytes = 1 << 10

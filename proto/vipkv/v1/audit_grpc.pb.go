@@ -30,7 +30,7 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
 // Audit reads the record of administration, denials and key use. It needs an operator's credential. A record is one
-// line of JSON; docs/audit.md describes it.
+// line of JSON; docs/secure/audit.md describes it.
 type AuditClient interface {
 	// GetAuditManifest says which records the cluster has, and how far the called node has got.
 	GetAuditManifest(ctx context.Context, in *GetAuditManifestRequest, opts ...grpc.CallOption) (*AuditManifest, error)
@@ -95,7 +95,7 @@ func (c *auditClient) CheckAudit(ctx context.Context, in *CheckAuditRequest, opt
 // for forward compatibility.
 //
 // Audit reads the record of administration, denials and key use. It needs an operator's credential. A record is one
-// line of JSON; docs/audit.md describes it.
+// line of JSON; docs/secure/audit.md describes it.
 type AuditServer interface {
 	// GetAuditManifest says which records the cluster has, and how far the called node has got.
 	GetAuditManifest(context.Context, *GetAuditManifestRequest) (*AuditManifest, error)

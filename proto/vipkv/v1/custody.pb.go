@@ -525,7 +525,7 @@ func (x *ShredTenantRequest) GetTenantId() uint32 {
 
 type ShredTenantResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Report        []byte                 `protobuf:"bytes,1,opt,name=report,proto3" json:"report,omitempty"` // signed JSON; see docs/shredding.md
+	Report        []byte                 `protobuf:"bytes,1,opt,name=report,proto3" json:"report,omitempty"` // signed JSON; see docs/secure/shredding.md
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -238,7 +238,7 @@ func (x *GetFiguresResponse) GetSilent() []*SilentNode {
 	return nil
 }
 
-// FigureSeries is one figure over time. docs/monitoring.md lists the names; more may be added.
+// FigureSeries is one figure over time. docs/operate/monitoring.md lists the names; more may be added.
 type FigureSeries struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`

@@ -24,7 +24,7 @@ const (
 // Problem is one of StatusResponse.problems, with what an operator needs to mend it.
 type Problem struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`                    // such as node-down or no-quorum; see docs/console.md. More may be added
+	Kind          string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`                    // such as node-down or no-quorum; see docs/operate/console.md. More may be added
 	Text          string                 `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`                    // as in StatusResponse.problems
 	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`                // in words: why it happens, and what follows from it
 	Remedy        string                 `protobuf:"bytes,4,opt,name=remedy,proto3" json:"remedy,omitempty"`                // in words: what to do
