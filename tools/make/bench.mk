@@ -1,0 +1,84 @@
+# Benchmarks. Run them with nothing else on the machine.
+BENCH ?=
+BASE ?= HEAD~1
+LOAD ?= bin/vipkv bench put --callers 1,64,256
+
+bench-chat: build build-bench ## compare a chat workload with etcd, NATS and PostgreSQL (half an hour; MESSAGES=FILE: its texts)
+	bin/bench -chat -messages '$(MESSAGES)' $(BENCH)
+
+bench-plain: build build-bench ## compare with an etcd without TLS and authentication (six minutes)
+	bin/bench -peer etcd-plain -only '^(put|get|scan|transfer), (64|256)$$' $(BENCH)
+
+CASE ?= ranges
+bench-single: build build-bench ## measure VIPKV alone: CASE=ranges (64 against one), keys (2,000,000 against 20,000) or idle
+	bin/bench -single $(CASE) $(BENCH)
+
+bench-watch: build build-bench ## compare watches with those of etcd (three minutes)
+	bin/bench -watches -keys 10000 $(BENCH)
+
+bench-http: build build-bench ## compare gets and puts over HTTP with etcd's JSON gateway (three minutes)
+	bin/bench -http -only '^(put|get), 64$$' $(BENCH)
+
+bench-all: build build-bench ## compare with etcd, with more measurements (half an hour)
+	bin/bench -all $(BENCH)
+
+bench-contention: build ## measure 256 callers on one key, and on ten accounts (two minutes)
+	./tools/contention.sh $(BENCH)
+
+bench-growth: build build-bench ## compare 10,000 ranges with one, and measure 20,000 idle ranges (ten minutes)
+	bin/bench -ranges 10000 -only '^(put|get), 64$$' $(BENCH)
+
+bench-saturated: build build-bench ## check that 1,000 ranges on busy processors cause no elections (half an hour)
+	bin/bench -ranges 1000 -saturate 30m -all -only '^50/50, 256$$' $(BENCH)
+
+bench-others: build build-bench ## compare with NATS and Redis (needs redis-server on PATH)
+	bin/bench -peer nats $(BENCH)
+	bin/bench -peer redis $(BENCH)
+
+bench-large: build build-bench ## compare with etcd at 10 million keys (needs 24 GiB of memory, 30 GiB of disk)
+	GOMEMLIMIT=3GiB bin/bench -keys 10000000 -only '^(put|get|scan), 64$$' $(BENCH)
+
+bench-planner: ## simulate the planner with 1,000 stores and 1,000,000 ranges (five minutes, 2 GiB of memory)
+	go test ./placement/schedule -run TestLargeCluster -count=1 -v -timeout=1h -stores 1002 -ranges 1000000
+
+RESTORE_MESSAGES ?= 1000000
+bench-restore: ## compare a restore of RESTORE_MESSAGES=1000000 with their import, and show the command's memory
+	go test ./chaos/proc -run TestRestoreRate -count=1 -v -timeout=1h -restore-messages $(RESTORE_MESSAGES)
+
+REPAIR_MIB ?= 2048
+bench-repair: ## measure the repair of REPAIR_MIB=2048 against a plain copy, and the clients' p99 meanwhile
+	go test ./chaos/proc -run TestRepairRate -count=1 -v -timeout=1h -repair-mib $(REPAIR_MIB) $(BENCH)
+
+bench-backup: ## measure puts during a backup, an incremental run, and 2 GiB against 200 MiB (ten minutes, 12 GiB of disk)
+	go test ./chaos/suite/backups -run TestCost -count=1 -v -timeout=2h -small-mib=200 -large-mib=2048 $(BENCH)
+
+bench-monitor: ## measure what figures and phases add to a call, and what a poll of the figures costs
+	go test ./kv/activity/monitor -run - -bench . -cpu 1
+
+bench-restart: build build-bench ## check that a node with 8 GiB is ready in 3 s (needs 20 GiB of disk)
+	bin/bench -restart 8 $(BENCH)
+
+bench-console: ## measure the console's first page and its cost to the nodes, with 20,000 ranges and 10,000 tenants
+	go test -tags integration ./chaos/suite/console -run TestCost -count=1 -v -timeout=1h -ranges=20000 $(BENCH)
+
+# The bench, etcd and NATS have modules of their own, which the product and its tests do not need.
+build-bench:
+	cd cmd/bench && go build -o ../../bin/bench .
+	cd cmd/bench && go build -modfile=etcd.mod -o ../../bin/etcd go.etcd.io/etcd/server/v3
+	cd cmd/bench && go build -modfile=nats.mod -o ../../bin/nats-server github.com/nats-io/nats-server/v2
+
+density: ## measure 100,000 idle tenants, and 200 and 20,000 active ones against one (three minutes)
+	go test ./chaos/proc -run TestDensity -count=1 -timeout=20m -v -tenants=100000
+
+neighbour: ## measure a tenant's writes while another tenant overloads the cluster (LOADS=REGEXP: only these loads)
+	go test ./chaos/proc -run TestNeighbour -count=1 -timeout=30m -v -windows=5 -loads='$(LOADS)'
+
+cpu: ## compare the processor time of a put and a get with that of an earlier commit (BASE=HEAD~1), in two minutes
+	./tools/cpu.sh $(BASE)
+
+load: build ## measure a running cluster (LOAD="bin/vipkv bench ...": another command)
+	$(LOAD)
+
+.PHONY: bench-chat bench-plain bench-single bench-watch bench-http bench-all bench-contention bench-growth bench-saturated \
+	bench-others bench-large bench-planner bench-restore bench-repair bench-backup bench-monitor bench-restart \
+	bench-console build-bench density neighbour cpu load

@@ -1,0 +1,60 @@
+# Runs of the chaos harness: the simulator, real nodes in virtual time, and real processes under faults.
+SEEDS ?= 200
+HOURS ?= 1
+ACCEPT ?= go test ./chaos/proc -run Accept -count=1 -v -timeout=60m -rounds=10 -trials=9 -data=$(MESSAGES)
+CHAOS ?= go test ./chaos/machine -run 'TestChaos|TestPowerLoss' -count=1 -v -timeout=60m
+FAILOVER ?= go test ./chaos/suite/failover -run TestFailover -count=1 -v -timeout=120m
+TRIALS ?= 9
+SMOKE ?= go test ./chaos/proc -run Smoke -count=1 -v -timeout=10m
+
+sim: ## simulate a cluster with SEEDS=200 different seeds
+	./tools/sim.sh $(SEEDS)
+
+mutants: ## check that the simulator finds deliberate bugs
+	./tools/mutants-once.sh
+
+mutants-full: ## the same with 20 runs for each bug (MUTANTS=A,B: only these); writes docs/internals/mutants.md (15 min)
+	./tools/mutants.sh 20 300 $(MUTANTS)
+
+processes: ## tests with real processes: faults, bad input, a short acceptance run, vipkv chaos run
+	go test ./chaos/proc -count=1 -timeout=30m
+	go test ./chaos/live -count=1 -timeout=10m
+
+machines: ## tests of the network namespaces and disks that make chaos uses (as root; CHAOS_REQUIRE=1: skip none)
+	go test ./chaos/host/sandbox ./chaos/host/netns ./chaos/host/disk ./chaos/host/limits -count=1 -timeout=10m
+
+chaos-smoke: ## kill and pause real processes for a minute
+	$(SMOKE)
+
+chaos-short: ## each fault of networks and disks once, on real processes, as root (7 min)
+	$(CHAOS) -rounds=1 -hold=6s
+
+chaos: ## faults of networks and disks for 20 minutes, on real processes, as root
+	$(CHAOS) -rounds=2 -hold=15s
+
+chaos-hour: ## kills, pauses, network cuts and moves of leaders for an hour, on real processes, as root
+	$(CHAOS) -timeout=2h -rounds=15 -hold=30s -faults=kill,pause,isolate,cut-send,cut-pair,move-leaders
+
+bubble: ## real nodes in virtual time, with the race detector: power losses, network cuts, wrong clocks, copied directories
+	$(RACED) ./chaos/bubble -count=1 -timeout=30m
+
+bubble-day: ## an idle cluster for a day of virtual time
+	VIPKV_BUBBLE_IDLE=24h go test ./chaos/bubble -run TestIdle -count=1 -v -timeout=30m
+
+soak-short: ## make soak for two minutes
+	go test ./chaos/suite/soak -count=1 -timeout=10m -hours=0.034
+
+soak: ## load and faults for HOURS=1: the memory of the nodes must not grow
+	go test ./chaos/suite/soak -count=1 -v -timeout=0 -hours=$(HOURS)
+
+accept: ## the long acceptance run with real processes and kills (MESSAGES=FILE: a file to import)
+	$(ACCEPT)
+
+failover: ## measure how long writes wait after each fault, as root (TRIALS=9; WRITE=1 updates docs/reference/failover.md)
+	$(FAILOVER) -trials=$(TRIALS) $(if $(WRITE),-doc=$(CURDIR)/docs/reference/failover.md -figures=$(CURDIR)/docs/internals/failover.json)
+
+sales-day: ## play a sales day on real processes; the report is in bin/sales-day (DAY=-peak=500: flags, see docs/operate/load.md)
+	go test ./chaos/suite/salesday -count=1 -v -timeout=30m -out=$(CURDIR)/bin/sales-day $(DAY)
+
+.PHONY: sim mutants mutants-full processes machines chaos-smoke chaos-short chaos chaos-hour bubble bubble-day soak-short \
+	soak accept failover sales-day
