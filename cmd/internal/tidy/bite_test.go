@@ -36,6 +36,12 @@ func TestChecksBite(t *testing.T) {
 		{Layers, "raftstore/x.go", layers("testing"), "only tests"},
 		{Layers, "raftstore/enginetest/x.go", layers("testing"), ""},
 		{Layers, "stray/x.go", "package x\n", "no layer"},
+		{Layers, "kv/stray/x.go", "package x\n", "none of the folders of kv"},
+		{Layers, "kv/node/x.go", own("kv/operate/doctor"), "is not below"},
+		{Layers, "kv/backup/x.go", own("kv/gateway"), "is not below"},
+		{Layers, "kv/node/x_test.go", own("kv/operate/doctor"), ""},
+		{Layers, "kv/tenant/x.go", own("txn/mvcc"), "registry of tenants"},
+		{Layers, "kv/tenant/custody/x.go", own("txn/mvcc"), ""},
 
 		{Calls, "kv/x.go", "package x\nimport \"fmt\"\nfunc f() { fmt.Println() }\n", "fmt.Println"},
 		{Calls, "cmd/vipkv/x.go", "package x\nimport \"fmt\"\nfunc f() { fmt.Println() }\n", ""},

@@ -23,13 +23,19 @@ func Layers(t *Tree) []Offence {
 		if s.folder != "." && layerOf(s.folder) == nil && !within(s.folder, "tools") {
 			out = append(out, Offence{s.path, "has no layer: add its folder to layers in policy.go"})
 		}
+		if within(s.folder, "kv") && layerIn(kvFolders(), s.folder) == nil {
+			out = append(out, Offence{s.path, "is in none of the folders of kv: see kvFolders in policy.go"})
+		}
 	}
 	return out
 }
 
 // layerOf returns the layer of a folder, or nil.
-func layerOf(folder string) *layer {
-	for _, f := range layers() {
+func layerOf(folder string) *layer { return layerIn(layers(), folder) }
+
+// layerIn returns the element of a table that contains a folder, or nil.
+func layerIn(table []layer, folder string) *layer {
+	for _, f := range table {
 		if within(folder, f.path) {
 			return &f
 		}
@@ -56,10 +62,10 @@ func checkImport(s *source, target string) []string {
 	if inModule {
 		out = append(out, checkLayer(s, folder)...)
 	}
-	for _, r := range importRules() {
-		if !within(s.folder, r.from) || s.test {
-			continue
-		}
+	if inModule && !s.test {
+		out = append(out, checkKVFolder(s, folder)...)
+	}
+	if r, ok := importRuleOf(s.folder); ok && !s.test {
 		if inModule && r.only != nil && !withinAny(folder, r.only) && !within(folder, r.from) {
 			out = append(out, fmt.Sprintf("imports %s: %s", folder, r.why))
 		}
@@ -71,6 +77,25 @@ func checkImport(s *source, target string) []string {
 		}
 	}
 	return out
+}
+
+// importRuleOf returns the most specific rule that covers a folder.
+func importRuleOf(folder string) (rule importRule, ok bool) {
+	for _, r := range importRules() {
+		if within(folder, r.from) && len(r.from) > len(rule.from) {
+			rule, ok = r, true
+		}
+	}
+	return rule, ok
+}
+
+// checkKVFolder returns a message if the order of kvFolders forbids the file s to import the given folder.
+func checkKVFolder(s *source, folder string) []string {
+	from, to := layerIn(kvFolders(), s.folder), layerIn(kvFolders(), folder)
+	if from == nil || to == nil || from.path == to.path || from.level > to.level {
+		return nil
+	}
+	return []string{fmt.Sprintf("imports %s, but %s is not below %s: declare an interface", folder, to.path, from.path)}
 }
 
 // checkLayer returns a message if the layers forbid the file s to import the given folder of this module.

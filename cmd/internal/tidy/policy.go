@@ -23,7 +23,19 @@ func layers() []layer {
 	}
 }
 
-// importRule restricts the imports of a folder and its subfolders.
+// kvFolders orders the folders of kv. Outside tests, a package imports only those of its own folder and of lower levels.
+func kvFolders() []layer {
+	return []layer{
+		{"kv/operate", 4},
+		{"kv/node", 3},
+		{"kv/activity", 2},
+		{"kv/gateway", 1}, {"kv/backup", 1},
+		{"kv/tenant", 0}, {"kv/client", 0},
+	}
+}
+
+// importRule restricts the imports of a folder and its subfolders. If several rules cover a package, the rule with the
+// longest folder decides.
 type importRule struct {
 	from     string   // the folder that the rule applies to
 	only     []string // folders of this module that it may import; nil: no restriction
@@ -47,6 +59,11 @@ func importRules() []importRule {
 		{"placement/tso", proto, nil, "the oracle does not depend on the placement driver's state"},
 		{"encryption", []string{"proto", "encryption"}, nil, "it does not depend on how data is stored"},
 		{"kv/tenant", []string{"proto", "encryption", "kv/tenant"}, nil, "the registry of tenants does not depend on servers"},
+		{"kv/tenant/quota", []string{"proto", "txn/mvcc", "kv/tenant"}, nil, "it prices calls and does not depend on servers"},
+		{"kv/tenant/custody", []string{"proto", "encryption", "txn/mvcc", "kv/tenant"}, nil,
+			"it reaches ranges through an interface that it declares"},
+		{"kv/gateway/httpapi", []string{"proto", "txn/mvcc", "kv/gateway", "kv/client"}, nil,
+			"it translates HTTP to the calls of the gRPC services"},
 		{"kv/node/member", []string{"proto", "encryption", "raftstore", "txn", "placement", "kv/gateway", "kv/gateway/route",
 			"kv/tenant", "kv/node/peering"}, nil, "the simulator runs it, so it must not depend on kv/node"},
 		{"kv/gateway/route", []string{"proto", "txn/mvcc"}, nil, "it reaches ranges through an interface that it declares"},
