@@ -33,6 +33,7 @@ const (
 	Restores                          // the phase RESTORING, Load, and tenants that replace others
 	Audit                             // the setting audit-keep
 	Backups                           // holds, and the rounds of backups
+	Lifecycle                         // lineages of tenants, suspension as a fence, holds for each tenant, and those of consumers
 	end
 )
 
