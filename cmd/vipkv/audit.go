@@ -10,7 +10,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/codes"
@@ -73,20 +72,16 @@ func writeNewFile(path string, write func(*os.File) error) error {
 
 func newAuditList(a *app) *cobra.Command {
 	var f audit.Filter
-	var since time.Duration
 	c := &cobra.Command{
 		Use: "list", Short: "Show who did what", Long: auditListHelp, Args: argsBetween(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			if f.Limit < 0 || since < 0 {
-				return usagef("0 means no limit", "--limit or --since is negative")
+			if f.Limit < 0 {
+				return usagef("0 means no limit", "--limit is negative")
 			}
 			for _, kind := range f.Kinds {
 				if !slices.Contains(act.Kinds(), act.Kind(kind)) {
 					return usagef("", "--kind: %q is not one of %v", kind, act.Kinds())
 				}
-			}
-			if since > 0 {
-				f.Since = time.Now().Add(-since)
 			}
 			cl, err := a.open(c.Context())
 			if err != nil {
@@ -108,7 +103,7 @@ func newAuditList(a *app) *cobra.Command {
 		},
 	}
 	c.Flags().IntVar(&f.Limit, "limit", 100, "how many of the newest records to show; 0: all")
-	c.Flags().DurationVar(&since, "since", 0, "only records that are at most this old")
+	c.Flags().Var(sinceFlag(&f.Since), "since", "only records since this time, such as 2026-12-27T09:00Z or -24h")
 	c.Flags().StringSliceVar(&f.Kinds, "kind", nil, "only records of these kinds: admin, bulk, denial, key, node")
 	c.Flags().StringVar(&f.Tenant, "tenant", "", "only records about this tenant")
 	c.Flags().StringVar(&f.Credential, "by", "", "only calls with the credential that has this id")

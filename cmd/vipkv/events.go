@@ -26,16 +26,16 @@ func newEvents(a *app) *cobra.Command {
 	req := &vipkvpb.ListEventsRequest{}
 	var follow bool
 	var limit int
-	var since time.Duration
+	var since time.Time
 	c := &cobra.Command{
 		Use: "events", Short: "Show what has moved in the cluster, when and why", Long: eventsHelp,
 		Args: argsBetween(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			if limit < 0 || since < 0 {
-				return usagef("0 means no limit", "--limit or --since is negative")
+			if limit < 0 {
+				return usagef("0 means no limit", "--limit is negative")
 			}
-			if since > 0 {
-				req.SinceMs = time.Now().Add(-since).UnixMilli()
+			if !since.IsZero() {
+				req.SinceMs = since.UnixMilli()
 			}
 			cl, err := a.open(c.Context())
 			if err != nil {
@@ -63,7 +63,7 @@ func newEvents(a *app) *cobra.Command {
 	}
 	c.Flags().BoolVar(&follow, "follow", false, "keep printing new events until interrupted")
 	c.Flags().IntVar(&limit, "limit", 100, "how many of the newest events to show; 0: all")
-	c.Flags().DurationVar(&since, "since", 0, "only events that are at most this old")
+	c.Flags().Var(sinceFlag(&since), "since", "only events since this time, such as 2026-12-27T09:00Z or -24h")
 	c.Flags().StringSliceVar(&req.Kinds, "kind", nil, "only events of these kinds")
 	c.Flags().Uint64Var(&req.RangeId, "range", 0, "only events about this range")
 	c.Flags().Uint64Var(&req.NodeId, "node", 0, "only events about this node")

@@ -106,6 +106,20 @@ func (p pastTime) String() string {
 
 func (p pastTime) Type() string { return "time" }
 
+// sinceTime is the value of --since in lists of what has happened. It is like pastTime, but a duration of 0 sets no
+// bound.
+type sinceTime struct{ pastTime }
+
+func sinceFlag(at *time.Time) sinceTime { return sinceTime{pastTime{at}} }
+
+func (s sinceTime) Set(text string) error {
+	if d, err := input.ParseDuration(text); err == nil && d == 0 {
+		*s.at = time.Time{}
+		return nil
+	}
+	return s.pastTime.Set(text)
+}
+
 // noteReadTime says which instant a time stands for: a read at a whole second does not see that second's writes.
 func (a *app) noteReadTime(r readTime) {
 	if r.converted && !a.json {

@@ -17,7 +17,7 @@ type readFlags struct {
 
 func (r *readFlags) register(c *cobra.Command) {
 	f := c.Flags()
-	f.Var(&r.at, "at", "read at this version, or at a time such as 2026-12-27T09:29:34Z (default: now)")
+	f.Var(&r.at, "at", "read at this version, or at a time such as 2026-12-27T09:29:34Z or -5m (default: now)")
 	f.DurationVar(&r.MaxStaleness, "stale", 0,
 		"read from a follower, whose data may be out of date by up to this long, such as 5s")
 	f.Var(input.TimestampFlag(&r.MinAt), "min-at",

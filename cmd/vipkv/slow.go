@@ -29,7 +29,8 @@ func newSlow(a *app) *cobra.Command {
 	req := &vipkvpb.ListSlowCallsRequest{}
 	var tenant string
 	var limit int
-	var since, atLeast time.Duration
+	var since time.Time
+	var atLeast time.Duration
 	c := &cobra.Command{
 		Use: "slow", Short: "Show the last slow calls, and where their time went", Long: slowHelp,
 		Args: argsBetween(0, 0),
@@ -37,12 +38,12 @@ func newSlow(a *app) *cobra.Command {
 			if limit < 1 || limit > 1000 {
 				return usagef("50 is the default", "--limit must be between 1 and 1000")
 			}
-			if since < 0 || atLeast < 0 {
-				return usagef("0 means no bound", "--since or --at-least is negative")
+			if atLeast < 0 {
+				return usagef("0 means no bound", "--at-least is negative")
 			}
 			req.Limit, req.AtLeastUs = uint32(limit), uint64(atLeast.Microseconds())
-			if since > 0 {
-				req.SinceMs = time.Now().Add(-since).UnixMilli()
+			if !since.IsZero() {
+				req.SinceMs = since.UnixMilli()
 			}
 			cl, err := a.open(c.Context())
 			if err != nil {
@@ -69,7 +70,7 @@ func newSlow(a *app) *cobra.Command {
 	c.Flags().IntVar(&limit, "limit", 50, "how many calls to show, at most 1000")
 	c.Flags().StringVar(&tenant, "tenant", "", "only calls of this tenant")
 	c.Flags().Uint64Var(&req.NodeId, "node", 0, "only calls to this node")
-	c.Flags().DurationVar(&since, "since", 0, "only calls that are at most this old")
+	c.Flags().Var(sinceFlag(&since), "since", "only calls since this time, such as 2026-12-27T09:00Z or -10m")
 	c.Flags().DurationVar(&atLeast, "at-least", 0, "only calls that took at least this long")
 	return c
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/input"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -106,7 +107,7 @@ func (a *app) printTenants(tenants []*vipkvpb.Tenant) error {
 	for _, t := range tenants {
 		rows = append(rows, []string{
 			strconv.Itoa(int(t.Id)), t.Name, proto.Word(t.Phase), strconv.Itoa(int(t.Credentials)),
-			time.UnixMilli(t.CreatedMs).UTC().Format(time.DateTime),
+			input.FormatTime(time.UnixMilli(t.CreatedMs)),
 		})
 	}
 	return a.table(rows)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto/credential"
+	"github.com/vipkv/vipkv/proto/input"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -158,7 +159,7 @@ func (c credentialCommands) print(list []*vipkvpb.Credential) error {
 	}
 	rows := [][]string{{"ID", "CREATED", "LABEL"}}
 	for _, cred := range list {
-		created := time.UnixMilli(cred.CreatedMs).UTC().Format(time.DateTime)
+		created := input.FormatTime(time.UnixMilli(cred.CreatedMs))
 		rows = append(rows, []string{cred.Id, created, cred.Label})
 	}
 	return c.table(addLimitsColumns(rows, list))

@@ -75,7 +75,7 @@ func addLimitsColumns(rows [][]string, list []*vipkvpb.Credential) [][]string {
 		}
 		if c.ExpiresMs != 0 {
 			at := time.UnixMilli(c.ExpiresMs)
-			if expires = at.UTC().Format(time.DateTime); at.Before(time.Now()) {
+			if expires = input.FormatTime(at); at.Before(time.Now()) {
 				expires += " (expired)"
 			}
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/input"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
 )
@@ -117,7 +118,7 @@ func (a *app) printTenantKeys(info *vipkvpb.TenantKeysInfo) error {
 		if k.Active {
 			use = "seals"
 		}
-		rows = append(rows, []string{fmt.Sprint(k.Id), use, time.UnixMilli(k.CreatedMs).UTC().Format(time.DateTime),
+		rows = append(rows, []string{fmt.Sprint(k.Id), use, input.FormatTime(time.UnixMilli(k.CreatedMs)),
 			k.KeyService, strings.TrimSpace(k.KeyName + " " + k.KeyVersion)})
 	}
 	r := info.Rotation

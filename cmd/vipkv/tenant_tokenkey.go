@@ -143,7 +143,7 @@ func newTokenKeyList(a *app) *cobra.Command {
 			list, rows := []object{}, [][]string{{"ID", "CREATED", "ALGORITHM", "LABEL"}}
 			for _, k := range keys {
 				list = append(list, tokenKeyJSON(k))
-				created := time.UnixMilli(k.CreatedMs).UTC().Format(time.DateTime)
+				created := input.FormatTime(time.UnixMilli(k.CreatedMs))
 				rows = append(rows, []string{k.Id, created, k.Algorithm, k.Label})
 			}
 			return a.resultTable(object{"token_keys": list}, rows)

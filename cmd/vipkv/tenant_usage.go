@@ -37,6 +37,9 @@ func (f usageFlags) period(now time.Time) (from, to time.Time, err error) {
 		if err == nil {
 			return t, nil
 		}
+		if t, ok := input.Relative(text, now); ok {
+			return t, nil
+		}
 		if ago, err := input.ParseDuration(text); err == nil && ago >= 0 {
 			return now.Add(-ago), nil
 		}
@@ -144,9 +147,9 @@ func (a *app) printUsageCSV(rows iter.Seq2[*vipkvpb.Usage, error]) error {
 
 func (a *app) printUsage(rows iter.Seq2[*vipkvpb.Usage, error], total bool) error {
 	list := []object{}
-	table := [][]string{{"HOUR (UTC)", "TENANT", "UNITS", "REQUESTS", "REFUSED", "RECEIVED", "SENT", "STORED"}}
+	table := [][]string{{"HOUR", "TENANT", "UNITS", "REQUESTS", "REFUSED", "RECEIVED", "SENT", "STORED"}}
 	if total {
-		table[0][0] = "SINCE (UTC)"
+		table[0][0] = "SINCE"
 	}
 	for u, err := range rows {
 		if err != nil {
@@ -159,7 +162,7 @@ func (a *app) printUsage(rows iter.Seq2[*vipkvpb.Usage, error], total bool) erro
 				"received_bytes": u.ReceivedBytes, "sent_bytes": u.SentBytes, "stored_bytes": u.StoredBytes})
 			continue
 		}
-		table = append(table, []string{hour.Format("2006-01-02 15:04"), u.Tenant, u64(u.Units), u64(u.Requests),
+		table = append(table, []string{input.FormatTime(hour), u.Tenant, u64(u.Units), u64(u.Requests),
 			u64(u.Refusals), size(u.ReceivedBytes), size(u.SentBytes), storedText(u.StoredBytes)})
 	}
 	return a.resultTable(object{"usage": list}, table)

@@ -94,6 +94,31 @@ func TestParseTime(t *testing.T) {
 	})
 }
 
+func TestRelativeAndPrintedTimes(t *testing.T) {
+	now := time.Unix(1700000000, 0)
+	for text, want := range map[string]string{
+		"-5m": "2023-11-14T22:08:20Z", " 1d 1h ago": "2023-11-13T21:13:20Z", "Now": "2023-11-14T22:13:20Z",
+		"5m": "", "--5m": "", "-5m ago": "", "-5": "", "-": "", "ago": "", "": "",
+	} {
+		if got, ok := Relative(text, now); ok != (want != "") || (ok && FormatTime(got) != want) {
+			t.Errorf("%q: have %v, %v; want %q", text, got, ok, want)
+		}
+	}
+	for _, text := range []string{FormatTime(now), "20231114T221320Z", "2023-11-14 22:13:20.000 UTC"} {
+		if got, err := ParseTime(text); err != nil || !got.Equal(now) {
+			t.Errorf("%q: have %v, %v", text, got, err)
+		}
+	}
+	earliest := time.Now().Add(-time.Hour).UnixMilli()
+	ts, err := ParseTimestamp("-1h")
+	if ms := int64(ts >> 18); err != nil || ms < earliest || ms > time.Now().Add(-time.Hour).UnixMilli() {
+		t.Errorf("-1h: have %d, %v", ts, err)
+	}
+	if _, err := ParseTimeIn("-1h", time.UTC); err == nil {
+		t.Error("a file's time may be relative")
+	}
+}
+
 func TestFlags(t *testing.T) {
 	ttl, size := time.Hour, int32(0)
 	d, s := DurationFlag(&ttl), SizeFlag(&size)

@@ -13,11 +13,37 @@ import (
 // ErrNoZone is the cause of the error for a time that does not say which zone it is in.
 var ErrNoZone = errors.New("has no time zone")
 
-// ParseTime reads a point in time. It accepts RFC 3339 (2026-12-27T09:29:34Z), also with a space for the T, without
-// seconds, or with a zone such as +01, +0100 or UTC. It also accepts the time since 1970, as UnixTime does.
-func ParseTime(text string) (time.Time, error) { return ParseTimeIn(text, nil) }
+// FormatTime writes a time in UTC, to the second, in a form that every parser of this package reads.
+func FormatTime(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
-// ParseTimeIn is like ParseTime, but takes a date or a time without a zone to be in zone, unless zone is nil.
+// ParseTime reads a point in time that a user has typed: one that ParseTimeIn accepts and that names its zone, or one
+// that Relative accepts. A relative time counts from this machine's clock.
+func ParseTime(text string) (time.Time, error) {
+	if t, ok := Relative(text, time.Now()); ok {
+		return t, nil
+	}
+	return ParseTimeIn(text, nil)
+}
+
+// Relative reads a time that is relative to now: "now", or a duration before it, written as "-5m" or "5m ago".
+func Relative(text string, now time.Time) (t time.Time, ok bool) {
+	s := strings.TrimSpace(text)
+	if strings.EqualFold(s, "now") {
+		return now, true
+	}
+	if s, ok = strings.CutPrefix(s, "-"); !ok {
+		s, ok = strings.CutSuffix(s, " ago")
+	}
+	ago, err := ParseDuration(s)
+	if !ok || err != nil || ago < 0 {
+		return time.Time{}, false
+	}
+	return now.Add(-ago), true
+}
+
+// ParseTimeIn reads an absolute time. It accepts RFC 3339 (2026-12-27T09:29:34Z), also with a space for the T, without
+// seconds, without separators (20261227T092934Z), or with a zone such as +01, +0100 or UTC. It also accepts the time
+// since 1970, as UnixTime does. A date or a time without a zone is in zone, or is refused if zone is nil.
 func ParseTimeIn(text string, zone *time.Location) (time.Time, error) {
 	s := strings.ToUpper(strings.TrimSpace(text))
 	whole, fraction, _ := strings.Cut(s, ".")
@@ -34,7 +60,7 @@ func ParseTimeIn(text string, zone *time.Location) (time.Time, error) {
 		s = strings.TrimSpace(rest) + "Z"
 	}
 	const seconds, minutes = "2006-01-02T15:04:05", "2006-01-02T15:04"
-	for _, layout := range []string{seconds, minutes} {
+	for _, layout := range []string{seconds, minutes, "20060102T150405"} {
 		for _, offset := range []string{"Z07:00", "Z0700", "Z07", " Z07:00", " Z0700"} {
 			if t, err := time.Parse(layout+offset, s); err == nil {
 				return t, nil
@@ -80,7 +106,7 @@ func ParseTimestamp(text string) (uint64, error) {
 	case errors.Is(err, ErrNoZone):
 		return 0, err
 	case err != nil:
-		return 0, fmt.Errorf("%q is neither a version (18 digits) nor a time such as 2026-12-27T09:29:34Z", text)
+		return 0, fmt.Errorf("%q is neither a version (18 digits) nor a time such as 2026-12-27T09:29:34Z or -5m", text)
 	case t.UnixMilli() <= 0 || t.Year() > 3000:
 		return 0, fmt.Errorf("%q is not in the years 1970 to 3000", text)
 	}
