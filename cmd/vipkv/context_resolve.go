@@ -55,7 +55,7 @@ type target struct {
 	skipped    string // name of the selected context, if it is for another cluster
 }
 
-// addContexts adds --context to the root command, and the commands that manage contexts.
+// addContexts adds --context to the root command.
 func addContexts(a *app, root *cobra.Command) {
 	root.PersistentFlags().StringVar(&a.target.contextFlag, "context", "",
 		"saved endpoints and credentials to use (env VIPKV_CONTEXT; default: see vipkv context)")
@@ -69,7 +69,6 @@ func addContexts(a *app, root *cobra.Command) {
 		}
 		return nil
 	}
-	root.AddCommand(newContext(a))
 }
 
 func (a *app) resolveCredential() (string, error) {

@@ -11,7 +11,7 @@ import (
 	"github.com/vipkv/vipkv/raftstore/engine"
 )
 
-const migrateHelp = `Loads all tenants of a stopped cluster of commit bea3461 into a current
+const migrateHelp = `Loads all tenants of a stopped cluster of release 0.1.0 into a current
 cluster: keys with their expiry, and streams with their numbers. Give the data directories of all
 old nodes. They stay unchanged: the old program runs on copies, which need as much space.
 
@@ -22,7 +22,7 @@ func newMigrate(a *app) *cobra.Command {
 	cfg := migrate.Config{Attributes: childAttributes(), Progress: a.showProgress}
 	var credentialsFile string
 	c := &cobra.Command{
-		Use: "migrate DIR...", Short: "Load the data directories of commit bea3461 into this cluster", Long: migrateHelp,
+		Use: "migrate DIR...", Short: "Load the data directories of release 0.1.0 into this cluster", Long: migrateHelp,
 		Example: "  vipkv migrate old/node1 old/node2 old/node3 --old-binary ./vipkv-old --old-keyfile old/keyfile \\\n" +
 			"    --old-credential @old/admin.credential --credentials tenants.json",
 		Args: argsBetween(1, -1),
@@ -71,7 +71,7 @@ func newMigrate(a *app) *cobra.Command {
 		},
 	}
 	f := c.Flags()
-	f.StringVar(&cfg.Binary, "old-binary", "", "the program vipkv of commit bea3461")
+	f.StringVar(&cfg.Binary, "old-binary", "", "the program vipkv of release 0.1.0")
 	f.StringVar(&cfg.Keyfile, "old-keyfile", "", "the keyfile of the old cluster")
 	f.StringVar(&cfg.OldCredential, "old-credential", "", "the admin credential of the old cluster, or @FILE")
 	f.StringVar(&credentialsFile, "credentials", "", "file for the tenants' new credentials (JSON, mode 0600)")

@@ -93,20 +93,31 @@ func newRoot(a *app) *cobra.Command {
 		"maximum duration of a call, with its retries")
 	f.BoolVar(&a.plaintext, "plaintext", false,
 		"disable TLS, on loopback only; both nodes and clients need this flag (clients: env VIPKV_PLAINTEXT)")
-	root.AddCommand(
-		newKV(a), newTxn(a), newStream(a), newWatch(a), newTenant(a), newNode(a), newRange(a), newOperator(a), withWatch(a, newStatus(a)),
-		newEvents(a), newImport(a), newExport(a), newMigrate(a),
-		newBackup(a), newBench(a), newKeyfile(a), newVersion(a), newStart(a), newCluster(a),
-		newDemo(a), newChaos(a), newDebug(a), newCapacity(a), newUpgrade(a), newConfig(a),
-		newToken(a), newExitCodes(),
-		newRestore(a),
-	)
-	root.AddCommand(newSlow(a))
-	root.AddCommand(newConsole(a))
-	root.AddCommand(newAudit(a), newDoctor(a))
+	addCommands(a, root)
 	addContexts(a, root)
 	useInputParsers(root)
 	return root
+}
+
+// addCommands adds the top-level commands, under the headings of `vipkv --help`.
+func addCommands(a *app, root *cobra.Command) {
+	section := func(title string, commands ...*cobra.Command) {
+		root.AddGroup(&cobra.Group{ID: title, Title: title + ":"})
+		for _, c := range commands {
+			c.GroupID = title
+		}
+		root.AddCommand(commands...)
+	}
+	section("Get started", newDemo(a), newContext(a), newConsole(a))
+	section("Read and write data", newKV(a), newStream(a), newTxn(a), newWatch(a))
+	section("Manage tenants", newTenant(a), newToken(a), newImport(a), newExport(a))
+	section("Back up and restore", newBackup(a), newRestore(a))
+	section("Run a cluster", newStart(a), newKeyfile(a), newCluster(a), newNode(a), newRange(a), newOperator(a),
+		newConfig(a), newCapacity(a), newUpgrade(a), newMigrate(a))
+	section("Monitor and troubleshoot", withWatch(a, newStatus(a)), newDoctor(a), newEvents(a), newSlow(a), newAudit(a),
+		newDebug(a))
+	section("Test a cluster", newBench(a), newChaos(a))
+	root.AddCommand(newVersion(a), newExitCodes())
 }
 
 // runGroup runs when a command that only has subcommands is called without a known one. It prints the help, or returns
