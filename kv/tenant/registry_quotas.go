@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/rpcerr"
@@ -46,19 +45,12 @@ func (r *Registry) SetQuota(ctx context.Context, change *vipkvpb.SetQuotaRequest
 	if err := r.cfg.ClusterVersion.Require(version.Quotas, "a quota"); err != nil {
 		return nil, err
 	}
-	var ambiguous error // from an earlier attempt, which may have taken effect
-	for range changeAttempts {
-		quota, err := r.trySetQuota(ctx, change)
-		switch _, raced := failedCondition(err); {
-		case err == nil:
-			return quota, nil
-		case isAmbiguous(err):
-			ambiguous = err
-		case !raced:
-			return nil, cmp.Or(ambiguous, err)
-		}
-	}
-	return nil, cmp.Or(ambiguous, rpcerr.Throttled("too many calls change quotas at the same time", time.Second))
+	var quota *vipkvpb.Quota
+	err := retryChange(func() (err error) {
+		quota, err = r.trySetQuota(ctx, change)
+		return err
+	})
+	return quota, err
 }
 
 // trySetQuota makes one attempt to change a quota.

@@ -1,11 +1,9 @@
 package tenant
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -97,21 +95,4 @@ func (r *Registry) FinishRestore(
 		return r.cfg.KV.Commit(ctx, []Condition{unchanged}, []Mutation{m})
 	})
 	return record, err
-}
-
-// retryChange repeats an idempotent change while it loses races, or its outcome is unknown.
-func retryChange(try func() error) error {
-	var ambiguous error // from an earlier attempt, which may have taken effect
-	for range changeAttempts {
-		err := try()
-		switch _, raced := failedCondition(err); {
-		case err == nil:
-			return nil
-		case isAmbiguous(err):
-			ambiguous = err
-		case !raced:
-			return cmp.Or(ambiguous, err)
-		}
-	}
-	return cmp.Or(ambiguous, rpcerr.Throttled("too many calls change the tenant at the same time", time.Second))
 }

@@ -22,7 +22,7 @@ func (r *Registry) SetRetention(ctx context.Context, name string, keepMs int64) 
 	if err := r.cfg.ClusterVersion.Require(version.Conversations, "a default retention"); err != nil {
 		return err
 	}
-	return retryRaces(func() error { return r.trySetRetention(ctx, name, keepMs) })
+	return retryChange(func() error { return r.trySetRetention(ctx, name, keepMs) })
 }
 
 func (r *Registry) trySetRetention(ctx context.Context, name string, keepMs int64) error {

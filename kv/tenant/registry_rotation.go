@@ -5,11 +5,9 @@ import (
 	"context"
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/proto"
-	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -26,23 +24,6 @@ type Rotation struct {
 	version uint64
 }
 
-// retryRaces repeats an idempotent change while it loses races or its outcome is unknown.
-func retryRaces(change func() error) error {
-	var ambiguous error // from an earlier attempt, which may have taken effect
-	for range changeAttempts {
-		err := change()
-		switch _, raced := failedCondition(err); {
-		case err == nil:
-			return nil
-		case isAmbiguous(err):
-			ambiguous = err
-		case !raced:
-			return cmp.Or(ambiguous, err)
-		}
-	}
-	return cmp.Or(ambiguous, rpcerr.Throttled("too many calls change the tenant at the same time", time.Second))
-}
-
 // BeginRotation stores new keys for a tenant, which do not seal yet, together with a RotationRecord. service wraps them;
 // empty means the tenant's present service. If such a rotation is in progress, BeginRotation changes nothing. Errors:
 // *NotFoundError, *DeletingError, *KeyServiceError, *version.ClosedError.
@@ -50,7 +31,7 @@ func (r *Registry) BeginRotation(ctx context.Context, name, service string) erro
 	if err := r.cfg.ClusterVersion.Require(version.Custody, "rotating a tenant's keys"); err != nil {
 		return err
 	}
-	return retryRaces(func() error { return r.tryBeginRotation(ctx, name, service) })
+	return retryChange(func() error { return r.tryBeginRotation(ctx, name, service) })
 }
 
 func (r *Registry) tryBeginRotation(ctx context.Context, name, service string) error {

@@ -53,7 +53,7 @@ func (r *Registry) DeleteForShred(ctx context.Context, name string, id proto.Ten
 	}
 	if live != nil && (id == 0 || id == proto.TenantID(live.Id)) {
 		id = proto.TenantID(live.Id)
-		if err := retryRaces(func() error { return r.tryDeleteForShred(ctx, id) }); err != nil {
+		if err := retryChange(func() error { return r.tryDeleteForShred(ctx, id) }); err != nil {
 			return nil, err
 		}
 	}
@@ -117,7 +117,7 @@ func (r *Registry) deletedKeys(ctx context.Context, prefix string) ([]*internalp
 // can no longer tell. NoteExportable also updates deleted.
 func (r *Registry) NoteExportable(ctx context.Context, deleted *internalpb.DeletedKeysRecord, service string) error {
 	key := deletedKeysKey(deleted.Name, deleted.Tenant)
-	return retryRaces(func() error {
+	return retryChange(func() error {
 		recordVersion, err := getRecord(ctx, r.cfg.KV, key, deleted)
 		if err != nil || slices.Contains(deleted.ExportableIn, service) {
 			return err

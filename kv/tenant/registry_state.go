@@ -1,13 +1,10 @@
 package tenant
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/vipkv/vipkv/proto"
-	"github.com/vipkv/vipkv/proto/rpcerr"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -36,20 +33,12 @@ func (r *Registry) Delete(ctx context.Context, name string) (*internalpb.TenantR
 func (r *Registry) changePhase(
 	ctx context.Context, name string, phase vipkvpb.TenantPhase,
 ) (*internalpb.TenantRecord, error) {
-	var ambiguous error // from an earlier attempt, which may have taken effect
-	for range changeAttempts {
-		record, err := r.tryChangePhase(ctx, name, phase)
-		switch _, raced := failedCondition(err); {
-		case err == nil:
-			return record, nil
-		case isAmbiguous(err):
-			ambiguous = err
-		case !raced:
-			return nil, cmp.Or(ambiguous, err)
-		}
-	}
-	return nil, cmp.Or[error](ambiguous,
-		rpcerr.Throttled("too many calls change the tenant at the same time", time.Second))
+	var record *internalpb.TenantRecord
+	err := retryChange(func() (err error) {
+		record, err = r.tryChangePhase(ctx, name, phase)
+		return err
+	})
+	return record, err
 }
 
 // tryChangePhase makes one attempt to write the tenant's new phase.

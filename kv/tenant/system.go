@@ -1,11 +1,13 @@
 package tenant
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 
 	pb "google.golang.org/protobuf/proto"
 
@@ -175,4 +177,21 @@ func failedCondition(err error) (index int, ok bool) {
 		return 0, false
 	}
 	return int(failed.Index), true
+}
+
+// retryChange repeats an idempotent change while it loses races, or its outcome is unknown.
+func retryChange(try func() error) error {
+	var ambiguous error // from an earlier attempt, which may have taken effect
+	for range changeAttempts {
+		err := try()
+		switch _, raced := failedCondition(err); {
+		case err == nil:
+			return nil
+		case isAmbiguous(err):
+			ambiguous = err
+		case !raced:
+			return cmp.Or(ambiguous, err)
+		}
+	}
+	return cmp.Or(ambiguous, rpcerr.Throttled("too many calls change the tenant at the same time", time.Second))
 }
