@@ -149,8 +149,7 @@ func TestLeadershipTransfer(t *testing.T) {
 			s, d := c.WaitLeader(userRange)
 			to := d.Replicas[i%3]
 			if err := s.TransferLeader(context.Background(), userRange, proto.ReplicaID(to.ReplicaId)); err != nil {
-				t.Logf("transfer: %v", err)
-				continue
+				t.Fatalf("transfer %d: %v", i, err)
 			}
 			c.Wait("the range is led elsewhere", func() bool { return c.LeaderStore(userRange) == proto.StoreID(to.StoreId) })
 			waitWrites(c, 5, ws...)
