@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"strings"
 	"time"
@@ -72,12 +71,4 @@ func (a *app) terminalWidth() int {
 		return width
 	}
 	return 80
-}
-
-func progressBar(part, whole uint64) string {
-	const width = 20
-	if whole == 0 {
-		return ""
-	}
-	return fmt.Sprintf("[%-*s] %3d%%  ", width, strings.Repeat("=", int(min(part, whole)*width/whole)), min(part, whole)*100/whole)
 }

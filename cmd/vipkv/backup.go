@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -106,7 +104,7 @@ func (a *app) runBackups(ctx context.Context, job *backup.Job, full bool, every 
 func (a *app) runBackup(ctx context.Context, job *backup.Job, full bool) error {
 	began, p := time.Now(), &job.Progress
 	stop := a.showEvery(func() string {
-		return fmt.Sprintf("%s %d of %d tenants  %d rows  %s", bar(p.TenantsDone.Load(), p.Tenants.Load()),
+		return fmt.Sprintf("%s%d of %d tenants  %d rows  %s", progressBar(uint64(p.TenantsDone.Load()), uint64(p.Tenants.Load())),
 			p.TenantsDone.Load(), p.Tenants.Load(), p.Rows.Load(), size(uint64(p.Bytes.Load())))
 	})
 	result, err := job.Run(ctx, full)
@@ -151,26 +149,4 @@ func explainBackup(err error) error {
 		return &cliError{code: exitCorrupt, err: err, hint: "vipkv backup verify lists all damage"}
 	}
 	return err
-}
-
-// showEvery shows a line of progress until stop is called.
-func (a *app) showEvery(line func() string) (stop func()) {
-	ctx, cancel := context.WithCancel(context.Background())
-	var wg sync.WaitGroup
-	wg.Go(func() {
-		for (wait.Real{}).Sleep(ctx, 200*time.Millisecond) == nil {
-			a.showProgress(line())
-		}
-		a.showProgress("")
-	})
-	return func() {
-		cancel()
-		wg.Wait()
-	}
-}
-
-// bar draws a share as a progress bar.
-func bar(done, total int64) string {
-	const width = 30
-	return fmt.Sprintf("[%-*s]", width, strings.Repeat("=", int(min(done, total)*width/max(total, 1))))
 }

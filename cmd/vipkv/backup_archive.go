@@ -131,7 +131,9 @@ func (a *app) verifyBackups(ctx context.Context, v *archive.Verifier, name strin
 		total += storedBytes(t)
 	}
 	v.Progress = func(n int64) { read.Add(n) }
-	stop := a.showEvery(func() string { return bar(read.Load(), total) + " " + size(uint64(read.Load())) })
+	stop := a.showEvery(func() string {
+		return progressBar(uint64(read.Load()), uint64(total)) + size(uint64(read.Load()))
+	})
 	for _, t := range tenants {
 		var found []error
 		if found, err = v.Tenant(ctx, t); err != nil {

@@ -1,7 +1,7 @@
 package main
 
 import (
-	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -57,8 +57,7 @@ func newClusterRecover(a *app) *cobra.Command {
 // recoveryConfig parses arguments of the form DIR=ADDRESS. Unless needsAddress is set, DIR alone will do.
 func (a *app) recoveryConfig(keyfile string, args []string, needsAddress bool) (recovery.Config, error) {
 	cfg := recovery.Config{Keyfile: keyfile, Progress: func(step string, done, total int64) {
-		const width = 30
-		a.showProgress(fmt.Sprintf("[%-*s] %s", width, strings.Repeat("=", int(done*width/max(total, 1))), step))
+		a.showProgress(progressBar(uint64(done), uint64(total)) + step)
 	}}
 	if keyfile == "" {
 		return cfg, usagef("give the cluster's keyfile", "--keyfile is missing")
@@ -162,21 +161,10 @@ func (a *app) agreeToPlan(ctx context.Context, plan *recovery.Plan, yes bool) er
 	if f, isFile := a.in.(*os.File); a.json || !isFile || !term.IsTerminal(int(f.Fd())) {
 		return usagef("read vipkv cluster recover plan, then give --yes", "nothing was recovered: that needs consent")
 	}
-	fmt.Fprint(a.err, "\nRecover, and accept these losses? [y/N] ")
-	answer := make(chan string, 1)
-	go func() { // ends with the line or the process
-		line, _ := bufio.NewReader(a.in).ReadString('\n') // the end of the input means no
-		answer <- strings.ToLower(strings.TrimSpace(line))
-	}()
-	select {
-	case line := <-answer:
-		if line == "y" || line == "yes" {
-			return nil
-		}
-		return failf(exitOther, "", "nothing was recovered")
-	case <-ctx.Done():
-		return ctx.Err()
+	if a.confirm(ctx, "\nRecover, and accept these losses?") {
+		return nil
 	}
+	return cmp.Or(ctx.Err(), failf(exitOther, "", "nothing was recovered"))
 }
 
 func newRecoverConfirm(a *app) *cobra.Command {

@@ -7,7 +7,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -51,29 +50,15 @@ func (a *app) exportToFile(ctx context.Context, cl *client.Client, file string) 
 		return counts, err
 	}
 	defer os.Remove(f.Name())
-	defer a.showProgress("")
-	if counts, err = export.Tenant(ctx, cl, io.MultiWriter(f, &byteProgress{a: a})); err == nil {
+	shown, stop := a.showBytes()
+	defer stop()
+	if counts, err = export.Tenant(ctx, cl, io.MultiWriter(f, shown)); err == nil {
 		err = f.Sync()
 	}
 	if err = errors.Join(err, f.Close()); err != nil {
 		return counts, err
 	}
 	return counts, os.Rename(f.Name(), file)
-}
-
-// byteProgress shows how many bytes were written to it.
-type byteProgress struct {
-	a     *app
-	bytes uint64
-	shown time.Time
-}
-
-func (p *byteProgress) Write(b []byte) (int, error) {
-	if p.bytes += uint64(len(b)); time.Since(p.shown) > 200*time.Millisecond {
-		p.shown = time.Now()
-		p.a.showProgress(size(p.bytes))
-	}
-	return len(b), nil
 }
 
 func countsText(c export.Counts) string {
@@ -102,21 +87,23 @@ func (a *app) importExport(c *cobra.Command, flags importFlags, dryRun bool) err
 		defer f.Close()
 		in = f
 	}
-	r, err := export.NewReader(io.TeeReader(in, &byteProgress{a: a}))
+	shown, stop := a.showBytes()
+	defer stop()
+	r, err := export.NewReader(io.TeeReader(in, shown))
 	if err == nil && !dryRun {
-		return a.loadExport(c.Context(), r, flags)
+		return a.loadExport(c.Context(), r, flags, stop)
 	}
 	var counts export.Counts
 	if err == nil {
 		counts, err = r.Copy(nil)
 	}
-	if a.showProgress(""); err != nil {
+	if stop(); err != nil {
 		return fmt.Errorf("%s: %w", inputName(flags.file), err)
 	}
 	return a.result(counts, "dry run: nothing was written\n%s\n", countsText(counts))
 }
 
-func (a *app) loadExport(ctx context.Context, r *export.Reader, flags importFlags) error {
+func (a *app) loadExport(ctx context.Context, r *export.Reader, flags importFlags, stopProgress func()) error {
 	creds, err := loadCredentials(flags.credentials)
 	if err != nil {
 		return err
@@ -127,7 +114,7 @@ func (a *app) loadExport(ctx context.Context, r *export.Reader, flags importFlag
 	}
 	defer cl.Close()
 	counts, before, err := r.Import(ctx, cl.Admin(), flags.as, flags.keyService)
-	if a.showProgress(""); errors.Is(err, export.ErrMalformed) {
+	if stopProgress(); errors.Is(err, export.ErrMalformed) {
 		return failf(exitOther, "import the complete file to finish the tenant, or remove it: vipkv tenant delete "+flags.as,
 			"%s: %w", inputName(flags.file), err)
 	}

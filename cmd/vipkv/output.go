@@ -6,14 +6,11 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"os"
 	"strconv"
 	"strings"
 	"time"
 	"unicode"
 	"unicode/utf8"
-
-	"golang.org/x/term"
 )
 
 // printJSON prints one document on one line.
@@ -123,13 +120,6 @@ func (a *app) table(rows [][]string) error {
 
 // note prints a line to standard error, so that it is not part of the output.
 func (a *app) note(text string) { fmt.Fprintln(a.err, text) }
-
-// showProgress replaces the current line of standard error with text, if standard error is a terminal.
-func (a *app) showProgress(text string) {
-	if f, ok := a.err.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
-		fmt.Fprint(f, "\r\x1b[K", text)
-	}
-}
 
 // noteMore prints a note that a list was cut off at --limit. itemName is the plural name of the list's items, such as
 // "keys".

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -82,9 +81,8 @@ func (a *app) verifyRanges(ctx context.Context, admin *client.Admin, ids []uint6
 		queue = append(queue, start)
 	}
 	for ; len(queue) > 0; queue = queue[1:] {
-		const width = 30
 		done := min(len(results), total)
-		a.showProgress(fmt.Sprintf("[%-*s] %d of %d ranges", width, strings.Repeat("=", done*width/max(total, 1)), done, total))
+		a.showProgress(fmt.Sprintf("%s%d of %d ranges", progressBar(uint64(done), uint64(total)), done, total))
 		result, err := admin.VerifyRange(ctx, queue[0])
 		if err != nil {
 			return results, err

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"runtime/debug"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -18,7 +17,6 @@ import (
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
-	"github.com/vipkv/vipkv/proto/wait"
 )
 
 const restoreHelp = `Makes a new tenant with the data that a tenant had at a moment of its backup, and prints a
@@ -203,7 +201,7 @@ func restoredJSON(r restore.Result) object {
 
 // fill calls source.Into. If that leaves an incomplete tenant, the error says so.
 func (a *app) fill(ctx context.Context, admin *client.Admin, source *restore.Source, to restore.Target) (restore.Result, error) {
-	stop := a.showFrames(ctx, source, to.Name)
+	stop := a.showFrames(source, to.Name)
 	r, err := source.Into(ctx, admin, to)
 	stop()
 	if err == nil {
@@ -218,21 +216,10 @@ func (a *app) fill(ctx context.Context, admin *client.Admin, source *restore.Sou
 }
 
 // showFrames shows how much of a source is read, until stop is called.
-func (a *app) showFrames(ctx context.Context, source *restore.Source, label string) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	var shower sync.WaitGroup
-	shower.Go(func() {
-		defer a.showProgress("")
-		for began := time.Now(); (wait.Real{}).Sleep(ctx, awaitPoll) == nil; {
-			read, bar := source.FramesRead.Load(), ""
-			if source.Frames > 0 {
-				bar = progressBar(read, source.Frames)
-			}
-			a.showProgress(fmt.Sprintf("%s%s: %d frames, %v", bar, label, read, time.Since(began).Round(time.Second)))
-		}
+func (a *app) showFrames(source *restore.Source, label string) (stop func()) {
+	began := time.Now()
+	return a.showEvery(func() string {
+		read := source.FramesRead.Load()
+		return fmt.Sprintf("%s%s: %d frames, %v", progressBar(read, source.Frames), label, read, time.Since(began).Round(time.Second))
 	})
-	return func() {
-		cancel()
-		shower.Wait()
-	}
 }

@@ -78,7 +78,7 @@ func newTenantDigest(a *app) *cobra.Command {
 				return liveError(args[0], err)
 			}
 			defer source.Close()
-			stop := a.showFrames(c.Context(), source, args[0])
+			stop := a.showFrames(source, args[0])
 			err = source.Copy(c.Context(), d)
 			if stop(); err != nil {
 				return liveError(args[0], err)

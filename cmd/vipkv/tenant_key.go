@@ -94,10 +94,8 @@ func (a *app) followRotation(ctx context.Context, admin *client.Admin, info *vip
 			_, _ = fmt.Fprintf(a.err, "waiting: %s\n", r.Problem) // a hint only
 			problem = r.Problem
 		}
-		const width = 30
 		total := max(t.GetStoredBytes(), r.PassBytes, 1)
-		a.showProgress(fmt.Sprintf("[%-*s] %3d%%  %s, %d values", width, strings.Repeat("=", int(r.PassBytes*width/total)),
-			r.PassBytes*100/total, proto.Word(r.Phase), r.Resealed))
+		a.showProgress(fmt.Sprintf("%s%s, %d values", progressBar(r.PassBytes, total), proto.Word(r.Phase), r.Resealed))
 		if err := (wait.Real{}).Sleep(ctx, 300*time.Millisecond); err != nil {
 			return nil, fmt.Errorf("the rotation continues in the cluster: %w", err)
 		}

@@ -37,7 +37,7 @@ func newTenantShred(a *app) *cobra.Command {
 		Long: tenantShredHelp, Example: "  vipkv tenant shred acme --report acme-shred.json", Args: argsBetween(1, 1),
 		RunE: func(c *cobra.Command, args []string) error {
 			if !yes {
-				if err := a.confirmDeletion(args[0]); err != nil {
+				if err := a.confirmDeletion(c.Context(), args[0]); err != nil {
 					return err
 				}
 			}

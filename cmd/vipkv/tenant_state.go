@@ -1,12 +1,8 @@
 package main
 
 import (
-	"bufio"
 	"context"
-	"errors"
 	"fmt"
-	"io"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -59,7 +55,7 @@ func newTenantDelete(a *app) *cobra.Command {
 		Long: tenantDeleteHelp, Args: argsBetween(1, 1),
 		RunE: func(c *cobra.Command, args []string) error {
 			if !yes {
-				if err := a.confirmDeletion(args[0]); err != nil {
+				if err := a.confirmDeletion(c.Context(), args[0]); err != nil {
 					return err
 				}
 			}
@@ -71,16 +67,9 @@ func newTenantDelete(a *app) *cobra.Command {
 }
 
 // confirmDeletion asks the user to type the tenant's name on standard input.
-func (a *app) confirmDeletion(name string) error {
-	if _, err := fmt.Fprintf(a.err, "This deletes tenant %s and all of its data permanently.\n"+
-		"Type its name to confirm: ", name); err != nil {
-		return err
-	}
-	line, err := bufio.NewReader(a.in).ReadString('\n')
-	if err != nil && !errors.Is(err, io.EOF) {
-		return fmt.Errorf("read the confirmation: %w", err)
-	}
-	if strings.TrimSpace(line) != name {
+func (a *app) confirmDeletion(ctx context.Context, name string) error {
+	question := fmt.Sprintf("This deletes tenant %s and all of its data permanently.\nType its name to confirm: ", name)
+	if answer := a.ask(ctx, question); answer == "" || answer != name {
 		return usagef("type the name exactly, or give --yes",
 			"tenant %s was not deleted: its name was not confirmed", name)
 	}

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"fmt"
 	"os"
@@ -156,19 +155,8 @@ func (a *app) confirmUpgrade(ctx context.Context, u *vipkvpb.Upgrade, yes bool) 
 	if !asks {
 		return usagef("give --yes to finish it", "the upgrade was not finished: it cannot be undone, and needs consent")
 	}
-	fmt.Fprint(a.err, "Finish the upgrade? [y/N] ")
-	answer := make(chan string, 1)
-	go func() { // ends with the line or the process
-		line, _ := bufio.NewReader(a.in).ReadString('\n') // the end of the input means no
-		answer <- strings.ToLower(strings.TrimSpace(line))
-	}()
-	select {
-	case line := <-answer:
-		if line == "y" || line == "yes" {
-			return nil
-		}
-	case <-ctx.Done():
-		fmt.Fprintln(a.err) // ends the line of the question
+	if a.confirm(ctx, "Finish the upgrade?") {
+		return nil
 	}
 	return failf(exitOther, "", "the upgrade was not finished; nothing was changed")
 }
