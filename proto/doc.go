@@ -1,16 +1,26 @@
 // Package proto holds the small types that all layers share: ids, timestamps and epochs. It forms the lowest layer,
 // together with its subpackages:
+//   - act: how any layer reports an act to the audit log
 //   - authz: permissions for methods and keys
+//   - byterate: limits on the bytes per second of background work
 //   - credential: the text format of API keys
+//   - dial: connections through slow name servers, slow links and proxies
+//   - event: how any layer reports an event
 //   - fault: hooks for the simulator and for crash tests
 //   - input: text files, numbers and times as people write them
 //   - invariant: assertions
 //   - keys: the layout of keys in the storage engine
+//   - phase: the times of the phases of a call
 //   - pipe: many calls on one gRPC stream
 //   - porttest: port reservations for tests
+//   - problem: the kinds of problems that status reports, with their remedies
+//   - readiness: what a node tells callers without a credential
 //   - reqid: request ids
 //   - rpcerr: the typed errors of the API
+//   - settings: the table of settings
 //   - storage: write batches and readers
+//   - token: signs and verifies JWTs
+//   - version: the gates of cluster versions
 //   - vipkv/v1: the public API
 //   - vipkv/node/v1: messages between nodes, and stored records
 //   - wait: pauses and timeouts that the simulator can control

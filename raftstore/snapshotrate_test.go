@@ -3,30 +3,34 @@ package raftstore
 import (
 	"context"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/vipkv/vipkv/proto/byterate"
 )
 
 func TestSnapshotsShareOneRate(t *testing.T) {
-	var r snapshotRate
-	r.set(1000)
-	now := time.Unix(1000, 0)
-	want := func(bytes uint64, pause time.Duration) {
-		t.Helper()
-		if got := r.charge(bytes, now); got != pause-rateCredit {
-			t.Errorf("%d bytes: a pause of %v, want %v", bytes, got, pause-rateCredit)
+	synctest.Test(t, func(t *testing.T) {
+		var s Store
+		s.SetSnapshotRate(1000)
+		want := func(bytes uint64, pause time.Duration) {
+			t.Helper()
+			if got := s.sendRate.Charge(bytes); got != pause {
+				t.Errorf("%d bytes: a pause of %v, want %v", bytes, got, pause)
+			}
 		}
-	}
-	want(1000, time.Second)
-	want(1000, 2*time.Second) // of another snapshot
-	r.set(2000)
-	want(1000, 2500*time.Millisecond)
-	now = now.Add(time.Hour) // an idle store saves nothing up
-	want(2000, time.Second)
+		want(1000, time.Second-byterate.Credit)
+		want(1000, 2*time.Second-byterate.Credit) // of another snapshot
+		s.SetSnapshotRate(2000)
+		want(50, time.Second)
+		<-time.After(time.Hour) // an idle store saves nothing up
+		want(2000, time.Second-byterate.Credit)
+	})
 }
 
 func TestSnapshotYieldsByBytes(t *testing.T) {
 	yields := 0
-	p := snapshotPace{rate: &snapshotRate{bytesPerSecond: 1 << 40}, yield: func(context.Context) error { yields++; return nil }}
+	p := snapshotPace{rate: new(byterate.Limiter), yield: func(context.Context) error { yields++; return nil }}
 	for range 3*yieldBytes/snapshotChunkBytes + 1 {
 		if err := p.after(t.Context(), snapshotChunkBytes); err != nil {
 			t.Fatal(err)

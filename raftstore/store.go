@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/byterate"
 	"github.com/vipkv/vipkv/raftstore/engine"
 	"github.com/vipkv/vipkv/raftstore/replica"
 	"github.com/vipkv/vipkv/raftstore/support"
@@ -35,7 +36,7 @@ type Store struct {
 	sends     *sendQueue
 	heldSizes heldSizes
 
-	sendRate, receiveRate snapshotRate
+	sendRate, receiveRate byterate.Limiter
 
 	stopped  chan struct{} // closed once, when the store fails or the context of Run ends
 	stopOnce sync.Once

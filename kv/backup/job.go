@@ -21,6 +21,7 @@ import (
 	"github.com/vipkv/vipkv/kv/backup/archive"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/byterate"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
 )
@@ -90,7 +91,8 @@ func (j *Job) Run(ctx context.Context, full bool) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	r := &run{Job: j, cluster: begun.ClusterId, full: full, began: time.Now(), result: Result{To: proto.Timestamp(begun.To)}}
+	r := &run{Job: j, cluster: begun.ClusterId, full: full, result: Result{To: proto.Timestamp(begun.To)}}
+	r.rate.Set(uint64(j.cfg.BytesPerSecond))
 	r.writer, r.holdAt = j.cfg.Archive.NewWriter(r.cluster, r.result.To), r.result.To
 	g, working := errgroup.WithContext(ctx)
 	holding, stop := context.WithCancel(working)
@@ -131,9 +133,8 @@ type run struct {
 	*Job
 	cluster    string
 	full       bool
-	began      time.Time
 	writer     *archive.Writer
-	rowBytes   atomic.Int64
+	rate       byterate.Limiter
 	committing bool // the manifest may have been stored
 
 	mu     sync.Mutex

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -20,7 +19,6 @@ import (
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
-	"github.com/vipkv/vipkv/proto/wait"
 )
 
 // readAttempts bounds the calls for one answer. The client retries within each of them.
@@ -73,7 +71,7 @@ func (r *run) copyPart(ctx context.Context, t *vipkvpb.BackupTenant, previous *a
 		}
 		part.Rows += resp.Rows
 		r.Progress.Rows.Add(int64(resp.Rows))
-		if err := r.pace(ctx, int64(resp.RowBytes)); err != nil {
+		if err := r.rate.Wait(ctx, uint64(resp.RowBytes)); err != nil {
 			return nil, err
 		}
 		if req.Cursor = resp.Cursor; len(req.Cursor) == 0 {
@@ -122,13 +120,4 @@ func (r *run) storeAnswer(ctx context.Context, part *archive.Part, resp *vipkvpb
 		r.Progress.Bytes.Add(int64(len(f.Sealed)))
 	}
 	return nil
-}
-
-// pace counts the bytes of rows, and waits until the run's average is within Config.BytesPerSecond.
-func (r *run) pace(ctx context.Context, rowBytes int64) error {
-	if r.cfg.BytesPerSecond == 0 {
-		return nil
-	}
-	due := time.Duration(float64(r.rowBytes.Add(rowBytes)) / float64(r.cfg.BytesPerSecond) * float64(time.Second))
-	return wait.Real{}.Sleep(ctx, max(due-time.Since(r.began), 0))
 }

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	gproto "google.golang.org/protobuf/proto"
@@ -191,7 +190,7 @@ func (v *Verifier) Digest(ctx context.Context, req *internalpb.DigestRequest) (*
 	}
 	resp, err := digest(p.view, p.replica, func(bytes int) error {
 		v.metrics.bytes.Add(float64(bytes))
-		timer := time.NewTimer(v.pace.reserve(bytes, time.Now()))
+		timer := time.NewTimer(v.pace.Charge(uint64(bytes)))
 		defer timer.Stop()
 		select {
 		case <-timer.C:
@@ -253,23 +252,4 @@ func digest(
 	}
 	return &internalpb.DigestResponse{Index: state.AppliedIndex, Start: state.Desc.Start, End: state.Desc.End,
 		Digest: h.Sum(nil), Bytes: uint64(total)}, nil
-}
-
-// pace limits the rate of all digests of a store together.
-type pace struct {
-	rateBytes atomic.Uint64
-
-	mu        sync.Mutex
-	busyUntil time.Time
-}
-
-// reserve returns how long to pause after the given bytes were read.
-func (p *pace) reserve(bytes int, now time.Time) time.Duration {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.busyUntil.Before(now) {
-		p.busyUntil = now
-	}
-	p.busyUntil = p.busyUntil.Add(time.Duration(float64(bytes) / float64(p.rateBytes.Load()) * float64(time.Second)))
-	return p.busyUntil.Sub(now)
 }

@@ -37,6 +37,7 @@ import (
 
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/byterate"
 	"github.com/vipkv/vipkv/proto/event"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/version"
@@ -74,8 +75,8 @@ type Verifier struct {
 	internalpb.UnimplementedVerifierServer
 	cfg      Config
 	clock    wait.Real
-	interval atomic.Int64 // Config.Interval, or what SetPace has set
-	pace     pace
+	interval atomic.Int64     // Config.Interval, or what SetPace has set
+	pace     byterate.Limiter // of all digests together
 	pins     pins
 	schedule schedule
 	metrics  metrics
@@ -95,7 +96,7 @@ func New(cfg Config) *Verifier {
 
 // SetPace changes Config.Interval and Config.RateBytes.
 func (v *Verifier) SetPace(interval time.Duration, rateBytes uint64) {
-	v.pace.rateBytes.Store(rateBytes)
+	v.pace.Set(rateBytes)
 	if v.interval.Swap(int64(interval)) != int64(interval) {
 		wait.Signal(v.wakeChecks)
 	}

@@ -4,11 +4,13 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/byterate"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/storage"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -108,13 +110,15 @@ func TestEachRangeIsDueOnceADayAndTheyAreSpread(t *testing.T) {
 }
 
 func TestDigestsShareOneRate(t *testing.T) {
-	var p pace
-	p.rateBytes.Store(1 << 20)
-	now := time.Now()
-	if a, b, later := p.reserve(1<<20, now), p.reserve(1<<20, now), p.reserve(1<<19, now.Add(time.Hour)); a != time.Second ||
-		b != 2*time.Second || later != time.Second/2 {
-		t.Errorf("pauses of %v, %v and %v", a, b, later)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		var v Verifier
+		v.SetPace(0, 1_000_000)
+		a, b := v.pace.Charge(1_000_000), v.pace.Charge(1_000_000)
+		<-time.After(time.Hour)
+		if later := v.pace.Charge(500_000); a+byterate.Credit != time.Second || b-a != time.Second || a-later != time.Second/2 {
+			t.Errorf("pauses of %v, %v and %v", a, b, later)
+		}
+	})
 }
 
 // Range 2 was compared as [b,y). It has split just before its quarantine, and range 3 has not started yet.
