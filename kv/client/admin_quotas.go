@@ -54,8 +54,18 @@ func (a *Admin) TopTenants(ctx context.Context, limit uint32) ([]*vipkvpb.Tenant
 // contains from, and ends with the last one that begins before to. A zero time is no bound. The sequence ends after an
 // error.
 func (a *Admin) Usage(ctx context.Context, tenant string, from, to time.Time) iter.Seq2[*vipkvpb.Usage, error] {
+	return usageRows(from, to, func(req *vipkvpb.ListUsageRequest) (*vipkvpb.ListUsageResponse, error) {
+		req.Tenant = tenant
+		return callAdmin(ctx, a, vipkvpb.AdminClient.ListUsage, req, call{name: "list usage"})
+	})
+}
+
+// usageRows yields the rows of a period from the pages that list returns.
+func usageRows(
+	from, to time.Time, list func(*vipkvpb.ListUsageRequest) (*vipkvpb.ListUsageResponse, error),
+) iter.Seq2[*vipkvpb.Usage, error] {
 	return func(yield func(*vipkvpb.Usage, error) bool) {
-		req := &vipkvpb.ListUsageRequest{Tenant: tenant}
+		req := &vipkvpb.ListUsageRequest{}
 		if !from.IsZero() {
 			req.FromMs = max(from.UnixMilli(), 0)
 		}
@@ -63,7 +73,7 @@ func (a *Admin) Usage(ctx context.Context, tenant string, from, to time.Time) it
 			req.ToMs = max(to.UnixMilli(), 1)
 		}
 		for {
-			page, err := callAdmin(ctx, a, vipkvpb.AdminClient.ListUsage, req, call{name: "list usage"})
+			page, err := list(req)
 			if err != nil {
 				yield(nil, err)
 				return

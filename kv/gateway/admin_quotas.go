@@ -39,6 +39,11 @@ func (a *Admin) GetQuota(ctx context.Context, req *vipkvpb.GetQuotaRequest) (*vi
 	if err != nil {
 		return nil, err
 	}
+	return a.useOf(ctx, record)
+}
+
+// useOf returns a tenant's quota, and what the tenant uses now.
+func (a *Admin) useOf(ctx context.Context, record *internalpb.TenantRecord) (*vipkvpb.TenantUse, error) {
 	use := &vipkvpb.TenantUse{TenantId: record.Id}
 	if a.ClusterVersion.Open(version.Quotas) {
 		view, err := a.Use.View(ctx, &internalpb.UseViewRequest{Tenants: []uint32{record.Id}})

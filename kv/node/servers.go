@@ -70,6 +70,7 @@ func (n *Node) servers() (clientServer, peerServer *grpc.Server, healthServer *h
 	vipkvpb.RegisterWatchServer(n.services, n.watches)
 	vipkvpb.RegisterMonitorServer(n.services, n.monitor.server)
 	vipkvpb.RegisterAdminServer(n.services, n.admin)
+	vipkvpb.RegisterAccountServer(n.services, &gateway.Account{Admin: n.admin})
 	vipkvpb.RegisterAuditServer(n.services, &audit.Service{Log: n.audit, Streams: n.internal})
 	vipkvpb.RegisterRestoreServer(n.services, &gateway.Restores{Admin: n.admin, Frames: unseal.Opener{Keys: n.keyServices},
 		Now: n.member.Commits().Begin})

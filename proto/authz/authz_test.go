@@ -86,6 +86,9 @@ func TestRules(t *testing.T) {
 	for _, m := range strings.Fields("BeginRestore Load FinishRestore ReplaceTenant OpenFrame") {
 		want["/vipkv.v1.Restore/"+m] = Rule{Writes: true, Manages: true, roles: RoleAdmin}
 	}
+	for _, m := range strings.Fields("GetOwnQuota ListOwnUsage") {
+		want["/vipkv.v1.Account/"+m] = Rule{roles: RoleTenant}
+	}
 	for _, m := range strings.Fields("GetFigures ListTenantFigures ListSlowCalls") {
 		want["/vipkv.v1.Monitor/"+m] = Rule{roles: RoleAdmin}
 	}

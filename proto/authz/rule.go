@@ -50,6 +50,7 @@ func Rules() map[string]Rule {
 			rules[name] = Rule{Writes: writes, Manages: writes && role == RoleAdmin, roles: role}
 		}
 	}
+	add(vipkvpb.File_vipkv_v1_account_proto, RoleTenant)
 	add(vipkvpb.File_vipkv_v1_kv_proto, RoleTenant)
 	add(vipkvpb.File_vipkv_v1_streams_proto, RoleTenant)
 	add(vipkvpb.File_vipkv_v1_watch_proto, RoleTenant)

@@ -1,0 +1,42 @@
+package gateway
+
+import (
+	"context"
+	"slices"
+
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// ownUsageRows is the size of a page of ListOwnUsage. Each row takes two scans, and a call costs the tenant one unit.
+const ownUsageRows = 48
+
+// Account serves vipkv.v1.Account: the answers of Admin about quota and usage, for the caller's own tenant.
+type Account struct {
+	vipkvpb.UnimplementedAccountServer
+	Admin *Admin
+}
+
+// GetOwnQuota implements vipkvpb.AccountServer.
+func (a *Account) GetOwnQuota(ctx context.Context, _ *vipkvpb.GetOwnQuotaRequest) (*vipkvpb.TenantUse, error) {
+	record, err := a.Admin.Registry.ByID(ctx, principal(ctx).Tenant())
+	if err != nil {
+		return nil, err
+	}
+	return a.Admin.useOf(ctx, record)
+}
+
+// ListOwnUsage implements vipkvpb.AccountServer.
+func (a *Account) ListOwnUsage(ctx context.Context, req *vipkvpb.ListOwnUsageRequest) (*vipkvpb.ListUsageResponse, error) {
+	record, err := a.Admin.Registry.ByID(ctx, principal(ctx).Tenant())
+	if err != nil {
+		return nil, err
+	}
+	page, err := a.Admin.ListUsage(ctx, &vipkvpb.ListUsageRequest{
+		Tenant: record.Name, FromMs: req.FromMs, ToMs: req.ToMs, PageToken: req.PageToken, Limit: ownUsageRows})
+	if err != nil {
+		return nil, err
+	}
+	// Usage is stored by name, and a deleted tenant of another customer may have had this name.
+	page.Rows = slices.DeleteFunc(page.Rows, func(row *vipkvpb.Usage) bool { return row.TenantId != record.Id })
+	return page, nil
+}
