@@ -194,6 +194,9 @@ type Tenant struct {
 	StoredBytes   *uint64                `protobuf:"varint,7,opt,name=stored_bytes,json=storedBytes,proto3,oneof" json:"stored_bytes,omitempty"` // only from GetTenant; absent while a range is not counted
 	KeepMs        int64                  `protobuf:"varint,8,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"`                      // the default retention of its streams; 0: forever
 	Origin        *TenantOrigin          `protobuf:"bytes,20,opt,name=origin,proto3" json:"origin,omitempty"`                                    // absent unless the tenant was restored, cloned or imported
+	Successions   []*Succession          `protobuf:"bytes,21,rep,name=successions,proto3" json:"successions,omitempty"`                          // those of the tenant and of its predecessors, the oldest first
+	DomainId      uint64                 `protobuf:"fixed64,22,opt,name=domain_id,json=domainId,proto3" json:"domain_id,omitempty"`              // identifies the tenant's keys, also across clusters; 0 in the phase DELETING
+	Fenced        bool                   `protobuf:"varint,23,opt,name=fenced,proto3" json:"fenced,omitempty"`                                   // only from SuspendTenant: no write can take effect any more
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -289,6 +292,27 @@ func (x *Tenant) GetOrigin() *TenantOrigin {
 		return x.Origin
 	}
 	return nil
+}
+
+func (x *Tenant) GetSuccessions() []*Succession {
+	if x != nil {
+		return x.Successions
+	}
+	return nil
+}
+
+func (x *Tenant) GetDomainId() uint64 {
+	if x != nil {
+		return x.DomainId
+	}
+	return 0
+}
+
+func (x *Tenant) GetFenced() bool {
+	if x != nil {
+		return x.Fenced
+	}
+	return false
 }
 
 type SetTenantRetentionRequest struct {
@@ -3235,7 +3259,7 @@ var File_vipkv_v1_admin_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\n" +
-	"\x14vipkv/v1/admin.proto\x12\bvipkv.v1\x1a\x16vipkv/v1/custody.proto\x1a\x15vipkv/v1/errors.proto\x1a\x15vipkv/v1/events.proto\x1a\x13vipkv/v1/load.proto\x1a\x17vipkv/v1/overview.proto\x1a\x15vipkv/v1/origin.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x15vipkv/v1/quotas.proto\x1a\x18vipkv/v1/placement.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/upgrade.proto\x1a\x15vipkv/v1/verify.proto\x1a\x14vipkv/v1/watch.proto\"\xcc\x02\n" +
+	"\x14vipkv/v1/admin.proto\x12\bvipkv.v1\x1a\x16vipkv/v1/custody.proto\x1a\x15vipkv/v1/errors.proto\x1a\x15vipkv/v1/events.proto\x1a\x13vipkv/v1/load.proto\x1a\x17vipkv/v1/overview.proto\x1a\x15vipkv/v1/origin.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x15vipkv/v1/quotas.proto\x1a\x18vipkv/v1/placement.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/upgrade.proto\x1a\x15vipkv/v1/verify.proto\x1a\x14vipkv/v1/watch.proto\"\xb9\x03\n" +
 	"\x06Tenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12+\n" +
@@ -3246,7 +3270,10 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\bdeletion\x18\x06 \x01(\v2\x12.vipkv.v1.DeletionR\bdeletion\x12&\n" +
 	"\fstored_bytes\x18\a \x01(\x04H\x00R\vstoredBytes\x88\x01\x01\x12\x17\n" +
 	"\akeep_ms\x18\b \x01(\x03R\x06keepMs\x12.\n" +
-	"\x06origin\x18\x14 \x01(\v2\x16.vipkv.v1.TenantOriginR\x06originB\x0f\n" +
+	"\x06origin\x18\x14 \x01(\v2\x16.vipkv.v1.TenantOriginR\x06origin\x126\n" +
+	"\vsuccessions\x18\x15 \x03(\v2\x14.vipkv.v1.SuccessionR\vsuccessions\x12\x1b\n" +
+	"\tdomain_id\x18\x16 \x01(\x06R\bdomainId\x12\x16\n" +
+	"\x06fenced\x18\x17 \x01(\bR\x06fencedB\x0f\n" +
 	"\r_stored_bytes\"L\n" +
 	"\x19SetTenantRetentionRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x17\n" +
@@ -3620,226 +3647,228 @@ var file_vipkv_v1_admin_proto_goTypes = []any{
 	nil,                                    // 58: vipkv.v1.Node.PinsEntry
 	(TenantPhase)(0),                       // 59: vipkv.v1.TenantPhase
 	(*TenantOrigin)(nil),                   // 60: vipkv.v1.TenantOrigin
-	(*Problem)(nil),                        // 61: vipkv.v1.Problem
-	(*CreateTenantUnderRequest)(nil),       // 62: vipkv.v1.CreateTenantUnderRequest
-	(*GetTenantKeysRequest)(nil),           // 63: vipkv.v1.GetTenantKeysRequest
-	(*RotateTenantKeysRequest)(nil),        // 64: vipkv.v1.RotateTenantKeysRequest
-	(*ShredTenantRequest)(nil),             // 65: vipkv.v1.ShredTenantRequest
-	(*CreateLimitedCredentialRequest)(nil), // 66: vipkv.v1.CreateLimitedCredentialRequest
-	(*SetRoleRequest)(nil),                 // 67: vipkv.v1.SetRoleRequest
-	(*GetRoleRequest)(nil),                 // 68: vipkv.v1.GetRoleRequest
-	(*ListRolesRequest)(nil),               // 69: vipkv.v1.ListRolesRequest
-	(*DeleteRoleRequest)(nil),              // 70: vipkv.v1.DeleteRoleRequest
-	(*AddTokenKeyRequest)(nil),             // 71: vipkv.v1.AddTokenKeyRequest
-	(*ListTokenKeysRequest)(nil),           // 72: vipkv.v1.ListTokenKeysRequest
-	(*RevokeTokenKeyRequest)(nil),          // 73: vipkv.v1.RevokeTokenKeyRequest
-	(*SetQuotaRequest)(nil),                // 74: vipkv.v1.SetQuotaRequest
-	(*GetQuotaRequest)(nil),                // 75: vipkv.v1.GetQuotaRequest
-	(*TopTenantsRequest)(nil),              // 76: vipkv.v1.TopTenantsRequest
-	(*ListTenantUseRequest)(nil),           // 77: vipkv.v1.ListTenantUseRequest
-	(*ListUsageRequest)(nil),               // 78: vipkv.v1.ListUsageRequest
-	(*TenantHistory)(nil),                  // 79: vipkv.v1.TenantHistory
-	(*GetTenantHistoryRequest)(nil),        // 80: vipkv.v1.GetTenantHistoryRequest
-	(*TopRangesRequest)(nil),               // 81: vipkv.v1.TopRangesRequest
-	(*KeyMapRequest)(nil),                  // 82: vipkv.v1.KeyMapRequest
-	(*CapacityRequest)(nil),                // 83: vipkv.v1.CapacityRequest
-	(*VerifyRangeRequest)(nil),             // 84: vipkv.v1.VerifyRangeRequest
-	(*ListEventsRequest)(nil),              // 85: vipkv.v1.ListEventsRequest
-	(*ConfirmRecoveryRequest)(nil),         // 86: vipkv.v1.ConfirmRecoveryRequest
-	(*DecommissionNodeRequest)(nil),        // 87: vipkv.v1.DecommissionNodeRequest
-	(*GetDecommissionRequest)(nil),         // 88: vipkv.v1.GetDecommissionRequest
-	(*MarkNodeDeadRequest)(nil),            // 89: vipkv.v1.MarkNodeDeadRequest
-	(*PlaceTenantRequest)(nil),             // 90: vipkv.v1.PlaceTenantRequest
-	(*TenantPlacementRequest)(nil),         // 91: vipkv.v1.TenantPlacementRequest
-	(*MoveReplicaRequest)(nil),             // 92: vipkv.v1.MoveReplicaRequest
-	(*ListOperatorsRequest)(nil),           // 93: vipkv.v1.ListOperatorsRequest
-	(*CancelOperatorRequest)(nil),          // 94: vipkv.v1.CancelOperatorRequest
-	(*UpgradeStatusRequest)(nil),           // 95: vipkv.v1.UpgradeStatusRequest
-	(*FinishUpgradeRequest)(nil),           // 96: vipkv.v1.FinishUpgradeRequest
-	(*ListSettingsRequest)(nil),            // 97: vipkv.v1.ListSettingsRequest
-	(*ChangeSettingsRequest)(nil),          // 98: vipkv.v1.ChangeSettingsRequest
-	(*TenantKeysInfo)(nil),                 // 99: vipkv.v1.TenantKeysInfo
-	(*ShredTenantResponse)(nil),            // 100: vipkv.v1.ShredTenantResponse
-	(*Role)(nil),                           // 101: vipkv.v1.Role
-	(*ListRolesResponse)(nil),              // 102: vipkv.v1.ListRolesResponse
-	(*DeleteRoleResponse)(nil),             // 103: vipkv.v1.DeleteRoleResponse
-	(*AddTokenKeyResponse)(nil),            // 104: vipkv.v1.AddTokenKeyResponse
-	(*ListTokenKeysResponse)(nil),          // 105: vipkv.v1.ListTokenKeysResponse
-	(*RevokeTokenKeyResponse)(nil),         // 106: vipkv.v1.RevokeTokenKeyResponse
-	(*Quota)(nil),                          // 107: vipkv.v1.Quota
-	(*TenantUse)(nil),                      // 108: vipkv.v1.TenantUse
-	(*TopTenantsResponse)(nil),             // 109: vipkv.v1.TopTenantsResponse
-	(*ListTenantUseResponse)(nil),          // 110: vipkv.v1.ListTenantUseResponse
-	(*ListUsageResponse)(nil),              // 111: vipkv.v1.ListUsageResponse
-	(*TopRangesResponse)(nil),              // 112: vipkv.v1.TopRangesResponse
-	(*KeyMapResponse)(nil),                 // 113: vipkv.v1.KeyMapResponse
-	(*CapacityResponse)(nil),               // 114: vipkv.v1.CapacityResponse
-	(*Verification)(nil),                   // 115: vipkv.v1.Verification
-	(*ListEventsResponse)(nil),             // 116: vipkv.v1.ListEventsResponse
-	(*ConfirmRecoveryResponse)(nil),        // 117: vipkv.v1.ConfirmRecoveryResponse
-	(*Decommission)(nil),                   // 118: vipkv.v1.Decommission
-	(*MarkNodeDeadResponse)(nil),           // 119: vipkv.v1.MarkNodeDeadResponse
-	(*TenantPlacement)(nil),                // 120: vipkv.v1.TenantPlacement
-	(*MoveReplicaResponse)(nil),            // 121: vipkv.v1.MoveReplicaResponse
-	(*ListOperatorsResponse)(nil),          // 122: vipkv.v1.ListOperatorsResponse
-	(*Operator)(nil),                       // 123: vipkv.v1.Operator
-	(*Upgrade)(nil),                        // 124: vipkv.v1.Upgrade
-	(*Settings)(nil),                       // 125: vipkv.v1.Settings
+	(*Succession)(nil),                     // 61: vipkv.v1.Succession
+	(*Problem)(nil),                        // 62: vipkv.v1.Problem
+	(*CreateTenantUnderRequest)(nil),       // 63: vipkv.v1.CreateTenantUnderRequest
+	(*GetTenantKeysRequest)(nil),           // 64: vipkv.v1.GetTenantKeysRequest
+	(*RotateTenantKeysRequest)(nil),        // 65: vipkv.v1.RotateTenantKeysRequest
+	(*ShredTenantRequest)(nil),             // 66: vipkv.v1.ShredTenantRequest
+	(*CreateLimitedCredentialRequest)(nil), // 67: vipkv.v1.CreateLimitedCredentialRequest
+	(*SetRoleRequest)(nil),                 // 68: vipkv.v1.SetRoleRequest
+	(*GetRoleRequest)(nil),                 // 69: vipkv.v1.GetRoleRequest
+	(*ListRolesRequest)(nil),               // 70: vipkv.v1.ListRolesRequest
+	(*DeleteRoleRequest)(nil),              // 71: vipkv.v1.DeleteRoleRequest
+	(*AddTokenKeyRequest)(nil),             // 72: vipkv.v1.AddTokenKeyRequest
+	(*ListTokenKeysRequest)(nil),           // 73: vipkv.v1.ListTokenKeysRequest
+	(*RevokeTokenKeyRequest)(nil),          // 74: vipkv.v1.RevokeTokenKeyRequest
+	(*SetQuotaRequest)(nil),                // 75: vipkv.v1.SetQuotaRequest
+	(*GetQuotaRequest)(nil),                // 76: vipkv.v1.GetQuotaRequest
+	(*TopTenantsRequest)(nil),              // 77: vipkv.v1.TopTenantsRequest
+	(*ListTenantUseRequest)(nil),           // 78: vipkv.v1.ListTenantUseRequest
+	(*ListUsageRequest)(nil),               // 79: vipkv.v1.ListUsageRequest
+	(*TenantHistory)(nil),                  // 80: vipkv.v1.TenantHistory
+	(*GetTenantHistoryRequest)(nil),        // 81: vipkv.v1.GetTenantHistoryRequest
+	(*TopRangesRequest)(nil),               // 82: vipkv.v1.TopRangesRequest
+	(*KeyMapRequest)(nil),                  // 83: vipkv.v1.KeyMapRequest
+	(*CapacityRequest)(nil),                // 84: vipkv.v1.CapacityRequest
+	(*VerifyRangeRequest)(nil),             // 85: vipkv.v1.VerifyRangeRequest
+	(*ListEventsRequest)(nil),              // 86: vipkv.v1.ListEventsRequest
+	(*ConfirmRecoveryRequest)(nil),         // 87: vipkv.v1.ConfirmRecoveryRequest
+	(*DecommissionNodeRequest)(nil),        // 88: vipkv.v1.DecommissionNodeRequest
+	(*GetDecommissionRequest)(nil),         // 89: vipkv.v1.GetDecommissionRequest
+	(*MarkNodeDeadRequest)(nil),            // 90: vipkv.v1.MarkNodeDeadRequest
+	(*PlaceTenantRequest)(nil),             // 91: vipkv.v1.PlaceTenantRequest
+	(*TenantPlacementRequest)(nil),         // 92: vipkv.v1.TenantPlacementRequest
+	(*MoveReplicaRequest)(nil),             // 93: vipkv.v1.MoveReplicaRequest
+	(*ListOperatorsRequest)(nil),           // 94: vipkv.v1.ListOperatorsRequest
+	(*CancelOperatorRequest)(nil),          // 95: vipkv.v1.CancelOperatorRequest
+	(*UpgradeStatusRequest)(nil),           // 96: vipkv.v1.UpgradeStatusRequest
+	(*FinishUpgradeRequest)(nil),           // 97: vipkv.v1.FinishUpgradeRequest
+	(*ListSettingsRequest)(nil),            // 98: vipkv.v1.ListSettingsRequest
+	(*ChangeSettingsRequest)(nil),          // 99: vipkv.v1.ChangeSettingsRequest
+	(*TenantKeysInfo)(nil),                 // 100: vipkv.v1.TenantKeysInfo
+	(*ShredTenantResponse)(nil),            // 101: vipkv.v1.ShredTenantResponse
+	(*Role)(nil),                           // 102: vipkv.v1.Role
+	(*ListRolesResponse)(nil),              // 103: vipkv.v1.ListRolesResponse
+	(*DeleteRoleResponse)(nil),             // 104: vipkv.v1.DeleteRoleResponse
+	(*AddTokenKeyResponse)(nil),            // 105: vipkv.v1.AddTokenKeyResponse
+	(*ListTokenKeysResponse)(nil),          // 106: vipkv.v1.ListTokenKeysResponse
+	(*RevokeTokenKeyResponse)(nil),         // 107: vipkv.v1.RevokeTokenKeyResponse
+	(*Quota)(nil),                          // 108: vipkv.v1.Quota
+	(*TenantUse)(nil),                      // 109: vipkv.v1.TenantUse
+	(*TopTenantsResponse)(nil),             // 110: vipkv.v1.TopTenantsResponse
+	(*ListTenantUseResponse)(nil),          // 111: vipkv.v1.ListTenantUseResponse
+	(*ListUsageResponse)(nil),              // 112: vipkv.v1.ListUsageResponse
+	(*TopRangesResponse)(nil),              // 113: vipkv.v1.TopRangesResponse
+	(*KeyMapResponse)(nil),                 // 114: vipkv.v1.KeyMapResponse
+	(*CapacityResponse)(nil),               // 115: vipkv.v1.CapacityResponse
+	(*Verification)(nil),                   // 116: vipkv.v1.Verification
+	(*ListEventsResponse)(nil),             // 117: vipkv.v1.ListEventsResponse
+	(*ConfirmRecoveryResponse)(nil),        // 118: vipkv.v1.ConfirmRecoveryResponse
+	(*Decommission)(nil),                   // 119: vipkv.v1.Decommission
+	(*MarkNodeDeadResponse)(nil),           // 120: vipkv.v1.MarkNodeDeadResponse
+	(*TenantPlacement)(nil),                // 121: vipkv.v1.TenantPlacement
+	(*MoveReplicaResponse)(nil),            // 122: vipkv.v1.MoveReplicaResponse
+	(*ListOperatorsResponse)(nil),          // 123: vipkv.v1.ListOperatorsResponse
+	(*Operator)(nil),                       // 124: vipkv.v1.Operator
+	(*Upgrade)(nil),                        // 125: vipkv.v1.Upgrade
+	(*Settings)(nil),                       // 126: vipkv.v1.Settings
 }
 var file_vipkv_v1_admin_proto_depIdxs = []int32{
 	59,  // 0: vipkv.v1.Tenant.phase:type_name -> vipkv.v1.TenantPhase
 	6,   // 1: vipkv.v1.Tenant.deletion:type_name -> vipkv.v1.Deletion
 	60,  // 2: vipkv.v1.Tenant.origin:type_name -> vipkv.v1.TenantOrigin
-	3,   // 3: vipkv.v1.CreateTenantResponse.tenant:type_name -> vipkv.v1.Tenant
-	3,   // 4: vipkv.v1.ListTenantsResponse.tenants:type_name -> vipkv.v1.Tenant
-	12,  // 5: vipkv.v1.CreateCredentialResponse.info:type_name -> vipkv.v1.Credential
-	12,  // 6: vipkv.v1.ListCredentialsResponse.credentials:type_name -> vipkv.v1.Credential
-	0,   // 7: vipkv.v1.RootKeyInfo.state:type_name -> vipkv.v1.RootKeyState
-	26,  // 8: vipkv.v1.ListRootKeysResponse.keys:type_name -> vipkv.v1.RootKeyInfo
-	57,  // 9: vipkv.v1.Node.locality:type_name -> vipkv.v1.Node.LocalityEntry
-	1,   // 10: vipkv.v1.Node.state:type_name -> vipkv.v1.NodeState
-	58,  // 11: vipkv.v1.Node.pins:type_name -> vipkv.v1.Node.PinsEntry
-	31,  // 12: vipkv.v1.ListNodesResponse.nodes:type_name -> vipkv.v1.Node
-	2,   // 13: vipkv.v1.ReplicaInfo.role:type_name -> vipkv.v1.ReplicaRole
-	34,  // 14: vipkv.v1.RangeInfo.replicas:type_name -> vipkv.v1.ReplicaInfo
-	35,  // 15: vipkv.v1.ListRangesResponse.ranges:type_name -> vipkv.v1.RangeInfo
-	31,  // 16: vipkv.v1.StatusResponse.nodes:type_name -> vipkv.v1.Node
-	61,  // 17: vipkv.v1.StatusResponse.problem_details:type_name -> vipkv.v1.Problem
-	7,   // 18: vipkv.v1.Admin.CreateTenant:input_type -> vipkv.v1.CreateTenantRequest
-	62,  // 19: vipkv.v1.Admin.CreateTenantUnder:input_type -> vipkv.v1.CreateTenantUnderRequest
-	63,  // 20: vipkv.v1.Admin.GetTenantKeys:input_type -> vipkv.v1.GetTenantKeysRequest
-	64,  // 21: vipkv.v1.Admin.RotateTenantKeys:input_type -> vipkv.v1.RotateTenantKeysRequest
-	65,  // 22: vipkv.v1.Admin.ShredTenant:input_type -> vipkv.v1.ShredTenantRequest
-	9,   // 23: vipkv.v1.Admin.GetTenant:input_type -> vipkv.v1.GetTenantRequest
-	10,  // 24: vipkv.v1.Admin.ListTenants:input_type -> vipkv.v1.ListTenantsRequest
-	13,  // 25: vipkv.v1.Admin.CreateCredential:input_type -> vipkv.v1.CreateCredentialRequest
-	15,  // 26: vipkv.v1.Admin.ListCredentials:input_type -> vipkv.v1.ListCredentialsRequest
-	17,  // 27: vipkv.v1.Admin.RevokeCredential:input_type -> vipkv.v1.RevokeCredentialRequest
-	66,  // 28: vipkv.v1.Admin.CreateLimitedCredential:input_type -> vipkv.v1.CreateLimitedCredentialRequest
-	67,  // 29: vipkv.v1.Admin.SetRole:input_type -> vipkv.v1.SetRoleRequest
-	68,  // 30: vipkv.v1.Admin.GetRole:input_type -> vipkv.v1.GetRoleRequest
-	69,  // 31: vipkv.v1.Admin.ListRoles:input_type -> vipkv.v1.ListRolesRequest
-	70,  // 32: vipkv.v1.Admin.DeleteRole:input_type -> vipkv.v1.DeleteRoleRequest
-	71,  // 33: vipkv.v1.Admin.AddTokenKey:input_type -> vipkv.v1.AddTokenKeyRequest
-	72,  // 34: vipkv.v1.Admin.ListTokenKeys:input_type -> vipkv.v1.ListTokenKeysRequest
-	73,  // 35: vipkv.v1.Admin.RevokeTokenKey:input_type -> vipkv.v1.RevokeTokenKeyRequest
-	4,   // 36: vipkv.v1.Admin.SetTenantRetention:input_type -> vipkv.v1.SetTenantRetentionRequest
-	74,  // 37: vipkv.v1.Admin.SetQuota:input_type -> vipkv.v1.SetQuotaRequest
-	75,  // 38: vipkv.v1.Admin.GetQuota:input_type -> vipkv.v1.GetQuotaRequest
-	76,  // 39: vipkv.v1.Admin.TopTenants:input_type -> vipkv.v1.TopTenantsRequest
-	77,  // 40: vipkv.v1.Admin.ListTenantUse:input_type -> vipkv.v1.ListTenantUseRequest
-	78,  // 41: vipkv.v1.Admin.ListUsage:input_type -> vipkv.v1.ListUsageRequest
-	19,  // 42: vipkv.v1.Admin.SuspendTenant:input_type -> vipkv.v1.SuspendTenantRequest
-	20,  // 43: vipkv.v1.Admin.ResumeTenant:input_type -> vipkv.v1.ResumeTenantRequest
-	21,  // 44: vipkv.v1.Admin.DeleteTenant:input_type -> vipkv.v1.DeleteTenantRequest
-	79,  // 45: vipkv.v1.Admin.SetTenantHistory:input_type -> vipkv.v1.TenantHistory
-	80,  // 46: vipkv.v1.Admin.GetTenantHistory:input_type -> vipkv.v1.GetTenantHistoryRequest
-	27,  // 47: vipkv.v1.Admin.ListRootKeys:input_type -> vipkv.v1.ListRootKeysRequest
-	29,  // 48: vipkv.v1.Admin.ActivateRootKey:input_type -> vipkv.v1.ActivateRootKeyRequest
-	23,  // 49: vipkv.v1.Admin.GetAuthority:input_type -> vipkv.v1.GetAuthorityRequest
-	24,  // 50: vipkv.v1.Admin.ReplaceAuthority:input_type -> vipkv.v1.ReplaceAuthorityRequest
-	25,  // 51: vipkv.v1.Admin.EndAuthority:input_type -> vipkv.v1.EndAuthorityRequest
-	32,  // 52: vipkv.v1.Admin.ListNodes:input_type -> vipkv.v1.ListNodesRequest
-	37,  // 53: vipkv.v1.Admin.ListRanges:input_type -> vipkv.v1.ListRangesRequest
-	81,  // 54: vipkv.v1.Admin.TopRanges:input_type -> vipkv.v1.TopRangesRequest
-	82,  // 55: vipkv.v1.Admin.KeyMap:input_type -> vipkv.v1.KeyMapRequest
-	83,  // 56: vipkv.v1.Admin.Capacity:input_type -> vipkv.v1.CapacityRequest
-	39,  // 57: vipkv.v1.Admin.Status:input_type -> vipkv.v1.StatusRequest
-	41,  // 58: vipkv.v1.Admin.TransferLeader:input_type -> vipkv.v1.TransferLeaderRequest
-	43,  // 59: vipkv.v1.Admin.SplitRange:input_type -> vipkv.v1.SplitRangeRequest
-	45,  // 60: vipkv.v1.Admin.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
-	84,  // 61: vipkv.v1.Admin.VerifyRange:input_type -> vipkv.v1.VerifyRangeRequest
-	85,  // 62: vipkv.v1.Admin.ListEvents:input_type -> vipkv.v1.ListEventsRequest
-	86,  // 63: vipkv.v1.Admin.ConfirmRecovery:input_type -> vipkv.v1.ConfirmRecoveryRequest
-	47,  // 64: vipkv.v1.Admin.CreateJoinToken:input_type -> vipkv.v1.CreateJoinTokenRequest
-	49,  // 65: vipkv.v1.Admin.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
-	51,  // 66: vipkv.v1.Admin.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
-	53,  // 67: vipkv.v1.Admin.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
-	87,  // 68: vipkv.v1.Admin.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
-	88,  // 69: vipkv.v1.Admin.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
-	89,  // 70: vipkv.v1.Admin.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
-	90,  // 71: vipkv.v1.Admin.PlaceTenant:input_type -> vipkv.v1.PlaceTenantRequest
-	91,  // 72: vipkv.v1.Admin.GetTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
-	91,  // 73: vipkv.v1.Admin.ConfirmTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
-	36,  // 74: vipkv.v1.Admin.GetRange:input_type -> vipkv.v1.GetRangeRequest
-	92,  // 75: vipkv.v1.Admin.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
-	93,  // 76: vipkv.v1.Admin.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
-	94,  // 77: vipkv.v1.Admin.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
-	95,  // 78: vipkv.v1.Admin.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
-	96,  // 79: vipkv.v1.Admin.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
-	97,  // 80: vipkv.v1.Admin.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
-	98,  // 81: vipkv.v1.Admin.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
-	55,  // 82: vipkv.v1.Admin.Profile:input_type -> vipkv.v1.ProfileRequest
-	8,   // 83: vipkv.v1.Admin.CreateTenant:output_type -> vipkv.v1.CreateTenantResponse
-	8,   // 84: vipkv.v1.Admin.CreateTenantUnder:output_type -> vipkv.v1.CreateTenantResponse
-	99,  // 85: vipkv.v1.Admin.GetTenantKeys:output_type -> vipkv.v1.TenantKeysInfo
-	99,  // 86: vipkv.v1.Admin.RotateTenantKeys:output_type -> vipkv.v1.TenantKeysInfo
-	100, // 87: vipkv.v1.Admin.ShredTenant:output_type -> vipkv.v1.ShredTenantResponse
-	3,   // 88: vipkv.v1.Admin.GetTenant:output_type -> vipkv.v1.Tenant
-	11,  // 89: vipkv.v1.Admin.ListTenants:output_type -> vipkv.v1.ListTenantsResponse
-	14,  // 90: vipkv.v1.Admin.CreateCredential:output_type -> vipkv.v1.CreateCredentialResponse
-	16,  // 91: vipkv.v1.Admin.ListCredentials:output_type -> vipkv.v1.ListCredentialsResponse
-	18,  // 92: vipkv.v1.Admin.RevokeCredential:output_type -> vipkv.v1.RevokeCredentialResponse
-	14,  // 93: vipkv.v1.Admin.CreateLimitedCredential:output_type -> vipkv.v1.CreateCredentialResponse
-	101, // 94: vipkv.v1.Admin.SetRole:output_type -> vipkv.v1.Role
-	101, // 95: vipkv.v1.Admin.GetRole:output_type -> vipkv.v1.Role
-	102, // 96: vipkv.v1.Admin.ListRoles:output_type -> vipkv.v1.ListRolesResponse
-	103, // 97: vipkv.v1.Admin.DeleteRole:output_type -> vipkv.v1.DeleteRoleResponse
-	104, // 98: vipkv.v1.Admin.AddTokenKey:output_type -> vipkv.v1.AddTokenKeyResponse
-	105, // 99: vipkv.v1.Admin.ListTokenKeys:output_type -> vipkv.v1.ListTokenKeysResponse
-	106, // 100: vipkv.v1.Admin.RevokeTokenKey:output_type -> vipkv.v1.RevokeTokenKeyResponse
-	5,   // 101: vipkv.v1.Admin.SetTenantRetention:output_type -> vipkv.v1.SetTenantRetentionResponse
-	107, // 102: vipkv.v1.Admin.SetQuota:output_type -> vipkv.v1.Quota
-	108, // 103: vipkv.v1.Admin.GetQuota:output_type -> vipkv.v1.TenantUse
-	109, // 104: vipkv.v1.Admin.TopTenants:output_type -> vipkv.v1.TopTenantsResponse
-	110, // 105: vipkv.v1.Admin.ListTenantUse:output_type -> vipkv.v1.ListTenantUseResponse
-	111, // 106: vipkv.v1.Admin.ListUsage:output_type -> vipkv.v1.ListUsageResponse
-	3,   // 107: vipkv.v1.Admin.SuspendTenant:output_type -> vipkv.v1.Tenant
-	3,   // 108: vipkv.v1.Admin.ResumeTenant:output_type -> vipkv.v1.Tenant
-	3,   // 109: vipkv.v1.Admin.DeleteTenant:output_type -> vipkv.v1.Tenant
-	79,  // 110: vipkv.v1.Admin.SetTenantHistory:output_type -> vipkv.v1.TenantHistory
-	79,  // 111: vipkv.v1.Admin.GetTenantHistory:output_type -> vipkv.v1.TenantHistory
-	28,  // 112: vipkv.v1.Admin.ListRootKeys:output_type -> vipkv.v1.ListRootKeysResponse
-	30,  // 113: vipkv.v1.Admin.ActivateRootKey:output_type -> vipkv.v1.ActivateRootKeyResponse
-	22,  // 114: vipkv.v1.Admin.GetAuthority:output_type -> vipkv.v1.Authority
-	22,  // 115: vipkv.v1.Admin.ReplaceAuthority:output_type -> vipkv.v1.Authority
-	22,  // 116: vipkv.v1.Admin.EndAuthority:output_type -> vipkv.v1.Authority
-	33,  // 117: vipkv.v1.Admin.ListNodes:output_type -> vipkv.v1.ListNodesResponse
-	38,  // 118: vipkv.v1.Admin.ListRanges:output_type -> vipkv.v1.ListRangesResponse
-	112, // 119: vipkv.v1.Admin.TopRanges:output_type -> vipkv.v1.TopRangesResponse
-	113, // 120: vipkv.v1.Admin.KeyMap:output_type -> vipkv.v1.KeyMapResponse
-	114, // 121: vipkv.v1.Admin.Capacity:output_type -> vipkv.v1.CapacityResponse
-	40,  // 122: vipkv.v1.Admin.Status:output_type -> vipkv.v1.StatusResponse
-	42,  // 123: vipkv.v1.Admin.TransferLeader:output_type -> vipkv.v1.TransferLeaderResponse
-	44,  // 124: vipkv.v1.Admin.SplitRange:output_type -> vipkv.v1.SplitRangeResponse
-	46,  // 125: vipkv.v1.Admin.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
-	115, // 126: vipkv.v1.Admin.VerifyRange:output_type -> vipkv.v1.Verification
-	116, // 127: vipkv.v1.Admin.ListEvents:output_type -> vipkv.v1.ListEventsResponse
-	117, // 128: vipkv.v1.Admin.ConfirmRecovery:output_type -> vipkv.v1.ConfirmRecoveryResponse
-	48,  // 129: vipkv.v1.Admin.CreateJoinToken:output_type -> vipkv.v1.CreateJoinTokenResponse
-	50,  // 130: vipkv.v1.Admin.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	52,  // 131: vipkv.v1.Admin.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	54,  // 132: vipkv.v1.Admin.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	118, // 133: vipkv.v1.Admin.DecommissionNode:output_type -> vipkv.v1.Decommission
-	118, // 134: vipkv.v1.Admin.GetDecommission:output_type -> vipkv.v1.Decommission
-	119, // 135: vipkv.v1.Admin.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
-	120, // 136: vipkv.v1.Admin.PlaceTenant:output_type -> vipkv.v1.TenantPlacement
-	120, // 137: vipkv.v1.Admin.GetTenantPlacement:output_type -> vipkv.v1.TenantPlacement
-	120, // 138: vipkv.v1.Admin.ConfirmTenantPlacement:output_type -> vipkv.v1.TenantPlacement
-	35,  // 139: vipkv.v1.Admin.GetRange:output_type -> vipkv.v1.RangeInfo
-	121, // 140: vipkv.v1.Admin.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
-	122, // 141: vipkv.v1.Admin.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
-	123, // 142: vipkv.v1.Admin.CancelOperator:output_type -> vipkv.v1.Operator
-	124, // 143: vipkv.v1.Admin.UpgradeStatus:output_type -> vipkv.v1.Upgrade
-	124, // 144: vipkv.v1.Admin.FinishUpgrade:output_type -> vipkv.v1.Upgrade
-	125, // 145: vipkv.v1.Admin.ListSettings:output_type -> vipkv.v1.Settings
-	125, // 146: vipkv.v1.Admin.ChangeSettings:output_type -> vipkv.v1.Settings
-	56,  // 147: vipkv.v1.Admin.Profile:output_type -> vipkv.v1.ProfileResponse
-	83,  // [83:148] is the sub-list for method output_type
-	18,  // [18:83] is the sub-list for method input_type
-	18,  // [18:18] is the sub-list for extension type_name
-	18,  // [18:18] is the sub-list for extension extendee
-	0,   // [0:18] is the sub-list for field type_name
+	61,  // 3: vipkv.v1.Tenant.successions:type_name -> vipkv.v1.Succession
+	3,   // 4: vipkv.v1.CreateTenantResponse.tenant:type_name -> vipkv.v1.Tenant
+	3,   // 5: vipkv.v1.ListTenantsResponse.tenants:type_name -> vipkv.v1.Tenant
+	12,  // 6: vipkv.v1.CreateCredentialResponse.info:type_name -> vipkv.v1.Credential
+	12,  // 7: vipkv.v1.ListCredentialsResponse.credentials:type_name -> vipkv.v1.Credential
+	0,   // 8: vipkv.v1.RootKeyInfo.state:type_name -> vipkv.v1.RootKeyState
+	26,  // 9: vipkv.v1.ListRootKeysResponse.keys:type_name -> vipkv.v1.RootKeyInfo
+	57,  // 10: vipkv.v1.Node.locality:type_name -> vipkv.v1.Node.LocalityEntry
+	1,   // 11: vipkv.v1.Node.state:type_name -> vipkv.v1.NodeState
+	58,  // 12: vipkv.v1.Node.pins:type_name -> vipkv.v1.Node.PinsEntry
+	31,  // 13: vipkv.v1.ListNodesResponse.nodes:type_name -> vipkv.v1.Node
+	2,   // 14: vipkv.v1.ReplicaInfo.role:type_name -> vipkv.v1.ReplicaRole
+	34,  // 15: vipkv.v1.RangeInfo.replicas:type_name -> vipkv.v1.ReplicaInfo
+	35,  // 16: vipkv.v1.ListRangesResponse.ranges:type_name -> vipkv.v1.RangeInfo
+	31,  // 17: vipkv.v1.StatusResponse.nodes:type_name -> vipkv.v1.Node
+	62,  // 18: vipkv.v1.StatusResponse.problem_details:type_name -> vipkv.v1.Problem
+	7,   // 19: vipkv.v1.Admin.CreateTenant:input_type -> vipkv.v1.CreateTenantRequest
+	63,  // 20: vipkv.v1.Admin.CreateTenantUnder:input_type -> vipkv.v1.CreateTenantUnderRequest
+	64,  // 21: vipkv.v1.Admin.GetTenantKeys:input_type -> vipkv.v1.GetTenantKeysRequest
+	65,  // 22: vipkv.v1.Admin.RotateTenantKeys:input_type -> vipkv.v1.RotateTenantKeysRequest
+	66,  // 23: vipkv.v1.Admin.ShredTenant:input_type -> vipkv.v1.ShredTenantRequest
+	9,   // 24: vipkv.v1.Admin.GetTenant:input_type -> vipkv.v1.GetTenantRequest
+	10,  // 25: vipkv.v1.Admin.ListTenants:input_type -> vipkv.v1.ListTenantsRequest
+	13,  // 26: vipkv.v1.Admin.CreateCredential:input_type -> vipkv.v1.CreateCredentialRequest
+	15,  // 27: vipkv.v1.Admin.ListCredentials:input_type -> vipkv.v1.ListCredentialsRequest
+	17,  // 28: vipkv.v1.Admin.RevokeCredential:input_type -> vipkv.v1.RevokeCredentialRequest
+	67,  // 29: vipkv.v1.Admin.CreateLimitedCredential:input_type -> vipkv.v1.CreateLimitedCredentialRequest
+	68,  // 30: vipkv.v1.Admin.SetRole:input_type -> vipkv.v1.SetRoleRequest
+	69,  // 31: vipkv.v1.Admin.GetRole:input_type -> vipkv.v1.GetRoleRequest
+	70,  // 32: vipkv.v1.Admin.ListRoles:input_type -> vipkv.v1.ListRolesRequest
+	71,  // 33: vipkv.v1.Admin.DeleteRole:input_type -> vipkv.v1.DeleteRoleRequest
+	72,  // 34: vipkv.v1.Admin.AddTokenKey:input_type -> vipkv.v1.AddTokenKeyRequest
+	73,  // 35: vipkv.v1.Admin.ListTokenKeys:input_type -> vipkv.v1.ListTokenKeysRequest
+	74,  // 36: vipkv.v1.Admin.RevokeTokenKey:input_type -> vipkv.v1.RevokeTokenKeyRequest
+	4,   // 37: vipkv.v1.Admin.SetTenantRetention:input_type -> vipkv.v1.SetTenantRetentionRequest
+	75,  // 38: vipkv.v1.Admin.SetQuota:input_type -> vipkv.v1.SetQuotaRequest
+	76,  // 39: vipkv.v1.Admin.GetQuota:input_type -> vipkv.v1.GetQuotaRequest
+	77,  // 40: vipkv.v1.Admin.TopTenants:input_type -> vipkv.v1.TopTenantsRequest
+	78,  // 41: vipkv.v1.Admin.ListTenantUse:input_type -> vipkv.v1.ListTenantUseRequest
+	79,  // 42: vipkv.v1.Admin.ListUsage:input_type -> vipkv.v1.ListUsageRequest
+	19,  // 43: vipkv.v1.Admin.SuspendTenant:input_type -> vipkv.v1.SuspendTenantRequest
+	20,  // 44: vipkv.v1.Admin.ResumeTenant:input_type -> vipkv.v1.ResumeTenantRequest
+	21,  // 45: vipkv.v1.Admin.DeleteTenant:input_type -> vipkv.v1.DeleteTenantRequest
+	80,  // 46: vipkv.v1.Admin.SetTenantHistory:input_type -> vipkv.v1.TenantHistory
+	81,  // 47: vipkv.v1.Admin.GetTenantHistory:input_type -> vipkv.v1.GetTenantHistoryRequest
+	27,  // 48: vipkv.v1.Admin.ListRootKeys:input_type -> vipkv.v1.ListRootKeysRequest
+	29,  // 49: vipkv.v1.Admin.ActivateRootKey:input_type -> vipkv.v1.ActivateRootKeyRequest
+	23,  // 50: vipkv.v1.Admin.GetAuthority:input_type -> vipkv.v1.GetAuthorityRequest
+	24,  // 51: vipkv.v1.Admin.ReplaceAuthority:input_type -> vipkv.v1.ReplaceAuthorityRequest
+	25,  // 52: vipkv.v1.Admin.EndAuthority:input_type -> vipkv.v1.EndAuthorityRequest
+	32,  // 53: vipkv.v1.Admin.ListNodes:input_type -> vipkv.v1.ListNodesRequest
+	37,  // 54: vipkv.v1.Admin.ListRanges:input_type -> vipkv.v1.ListRangesRequest
+	82,  // 55: vipkv.v1.Admin.TopRanges:input_type -> vipkv.v1.TopRangesRequest
+	83,  // 56: vipkv.v1.Admin.KeyMap:input_type -> vipkv.v1.KeyMapRequest
+	84,  // 57: vipkv.v1.Admin.Capacity:input_type -> vipkv.v1.CapacityRequest
+	39,  // 58: vipkv.v1.Admin.Status:input_type -> vipkv.v1.StatusRequest
+	41,  // 59: vipkv.v1.Admin.TransferLeader:input_type -> vipkv.v1.TransferLeaderRequest
+	43,  // 60: vipkv.v1.Admin.SplitRange:input_type -> vipkv.v1.SplitRangeRequest
+	45,  // 61: vipkv.v1.Admin.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
+	85,  // 62: vipkv.v1.Admin.VerifyRange:input_type -> vipkv.v1.VerifyRangeRequest
+	86,  // 63: vipkv.v1.Admin.ListEvents:input_type -> vipkv.v1.ListEventsRequest
+	87,  // 64: vipkv.v1.Admin.ConfirmRecovery:input_type -> vipkv.v1.ConfirmRecoveryRequest
+	47,  // 65: vipkv.v1.Admin.CreateJoinToken:input_type -> vipkv.v1.CreateJoinTokenRequest
+	49,  // 66: vipkv.v1.Admin.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
+	51,  // 67: vipkv.v1.Admin.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
+	53,  // 68: vipkv.v1.Admin.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
+	88,  // 69: vipkv.v1.Admin.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
+	89,  // 70: vipkv.v1.Admin.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
+	90,  // 71: vipkv.v1.Admin.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
+	91,  // 72: vipkv.v1.Admin.PlaceTenant:input_type -> vipkv.v1.PlaceTenantRequest
+	92,  // 73: vipkv.v1.Admin.GetTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
+	92,  // 74: vipkv.v1.Admin.ConfirmTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
+	36,  // 75: vipkv.v1.Admin.GetRange:input_type -> vipkv.v1.GetRangeRequest
+	93,  // 76: vipkv.v1.Admin.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
+	94,  // 77: vipkv.v1.Admin.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
+	95,  // 78: vipkv.v1.Admin.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
+	96,  // 79: vipkv.v1.Admin.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
+	97,  // 80: vipkv.v1.Admin.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
+	98,  // 81: vipkv.v1.Admin.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
+	99,  // 82: vipkv.v1.Admin.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
+	55,  // 83: vipkv.v1.Admin.Profile:input_type -> vipkv.v1.ProfileRequest
+	8,   // 84: vipkv.v1.Admin.CreateTenant:output_type -> vipkv.v1.CreateTenantResponse
+	8,   // 85: vipkv.v1.Admin.CreateTenantUnder:output_type -> vipkv.v1.CreateTenantResponse
+	100, // 86: vipkv.v1.Admin.GetTenantKeys:output_type -> vipkv.v1.TenantKeysInfo
+	100, // 87: vipkv.v1.Admin.RotateTenantKeys:output_type -> vipkv.v1.TenantKeysInfo
+	101, // 88: vipkv.v1.Admin.ShredTenant:output_type -> vipkv.v1.ShredTenantResponse
+	3,   // 89: vipkv.v1.Admin.GetTenant:output_type -> vipkv.v1.Tenant
+	11,  // 90: vipkv.v1.Admin.ListTenants:output_type -> vipkv.v1.ListTenantsResponse
+	14,  // 91: vipkv.v1.Admin.CreateCredential:output_type -> vipkv.v1.CreateCredentialResponse
+	16,  // 92: vipkv.v1.Admin.ListCredentials:output_type -> vipkv.v1.ListCredentialsResponse
+	18,  // 93: vipkv.v1.Admin.RevokeCredential:output_type -> vipkv.v1.RevokeCredentialResponse
+	14,  // 94: vipkv.v1.Admin.CreateLimitedCredential:output_type -> vipkv.v1.CreateCredentialResponse
+	102, // 95: vipkv.v1.Admin.SetRole:output_type -> vipkv.v1.Role
+	102, // 96: vipkv.v1.Admin.GetRole:output_type -> vipkv.v1.Role
+	103, // 97: vipkv.v1.Admin.ListRoles:output_type -> vipkv.v1.ListRolesResponse
+	104, // 98: vipkv.v1.Admin.DeleteRole:output_type -> vipkv.v1.DeleteRoleResponse
+	105, // 99: vipkv.v1.Admin.AddTokenKey:output_type -> vipkv.v1.AddTokenKeyResponse
+	106, // 100: vipkv.v1.Admin.ListTokenKeys:output_type -> vipkv.v1.ListTokenKeysResponse
+	107, // 101: vipkv.v1.Admin.RevokeTokenKey:output_type -> vipkv.v1.RevokeTokenKeyResponse
+	5,   // 102: vipkv.v1.Admin.SetTenantRetention:output_type -> vipkv.v1.SetTenantRetentionResponse
+	108, // 103: vipkv.v1.Admin.SetQuota:output_type -> vipkv.v1.Quota
+	109, // 104: vipkv.v1.Admin.GetQuota:output_type -> vipkv.v1.TenantUse
+	110, // 105: vipkv.v1.Admin.TopTenants:output_type -> vipkv.v1.TopTenantsResponse
+	111, // 106: vipkv.v1.Admin.ListTenantUse:output_type -> vipkv.v1.ListTenantUseResponse
+	112, // 107: vipkv.v1.Admin.ListUsage:output_type -> vipkv.v1.ListUsageResponse
+	3,   // 108: vipkv.v1.Admin.SuspendTenant:output_type -> vipkv.v1.Tenant
+	3,   // 109: vipkv.v1.Admin.ResumeTenant:output_type -> vipkv.v1.Tenant
+	3,   // 110: vipkv.v1.Admin.DeleteTenant:output_type -> vipkv.v1.Tenant
+	80,  // 111: vipkv.v1.Admin.SetTenantHistory:output_type -> vipkv.v1.TenantHistory
+	80,  // 112: vipkv.v1.Admin.GetTenantHistory:output_type -> vipkv.v1.TenantHistory
+	28,  // 113: vipkv.v1.Admin.ListRootKeys:output_type -> vipkv.v1.ListRootKeysResponse
+	30,  // 114: vipkv.v1.Admin.ActivateRootKey:output_type -> vipkv.v1.ActivateRootKeyResponse
+	22,  // 115: vipkv.v1.Admin.GetAuthority:output_type -> vipkv.v1.Authority
+	22,  // 116: vipkv.v1.Admin.ReplaceAuthority:output_type -> vipkv.v1.Authority
+	22,  // 117: vipkv.v1.Admin.EndAuthority:output_type -> vipkv.v1.Authority
+	33,  // 118: vipkv.v1.Admin.ListNodes:output_type -> vipkv.v1.ListNodesResponse
+	38,  // 119: vipkv.v1.Admin.ListRanges:output_type -> vipkv.v1.ListRangesResponse
+	113, // 120: vipkv.v1.Admin.TopRanges:output_type -> vipkv.v1.TopRangesResponse
+	114, // 121: vipkv.v1.Admin.KeyMap:output_type -> vipkv.v1.KeyMapResponse
+	115, // 122: vipkv.v1.Admin.Capacity:output_type -> vipkv.v1.CapacityResponse
+	40,  // 123: vipkv.v1.Admin.Status:output_type -> vipkv.v1.StatusResponse
+	42,  // 124: vipkv.v1.Admin.TransferLeader:output_type -> vipkv.v1.TransferLeaderResponse
+	44,  // 125: vipkv.v1.Admin.SplitRange:output_type -> vipkv.v1.SplitRangeResponse
+	46,  // 126: vipkv.v1.Admin.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
+	116, // 127: vipkv.v1.Admin.VerifyRange:output_type -> vipkv.v1.Verification
+	117, // 128: vipkv.v1.Admin.ListEvents:output_type -> vipkv.v1.ListEventsResponse
+	118, // 129: vipkv.v1.Admin.ConfirmRecovery:output_type -> vipkv.v1.ConfirmRecoveryResponse
+	48,  // 130: vipkv.v1.Admin.CreateJoinToken:output_type -> vipkv.v1.CreateJoinTokenResponse
+	50,  // 131: vipkv.v1.Admin.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	52,  // 132: vipkv.v1.Admin.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	54,  // 133: vipkv.v1.Admin.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	119, // 134: vipkv.v1.Admin.DecommissionNode:output_type -> vipkv.v1.Decommission
+	119, // 135: vipkv.v1.Admin.GetDecommission:output_type -> vipkv.v1.Decommission
+	120, // 136: vipkv.v1.Admin.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
+	121, // 137: vipkv.v1.Admin.PlaceTenant:output_type -> vipkv.v1.TenantPlacement
+	121, // 138: vipkv.v1.Admin.GetTenantPlacement:output_type -> vipkv.v1.TenantPlacement
+	121, // 139: vipkv.v1.Admin.ConfirmTenantPlacement:output_type -> vipkv.v1.TenantPlacement
+	35,  // 140: vipkv.v1.Admin.GetRange:output_type -> vipkv.v1.RangeInfo
+	122, // 141: vipkv.v1.Admin.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
+	123, // 142: vipkv.v1.Admin.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
+	124, // 143: vipkv.v1.Admin.CancelOperator:output_type -> vipkv.v1.Operator
+	125, // 144: vipkv.v1.Admin.UpgradeStatus:output_type -> vipkv.v1.Upgrade
+	125, // 145: vipkv.v1.Admin.FinishUpgrade:output_type -> vipkv.v1.Upgrade
+	126, // 146: vipkv.v1.Admin.ListSettings:output_type -> vipkv.v1.Settings
+	126, // 147: vipkv.v1.Admin.ChangeSettings:output_type -> vipkv.v1.Settings
+	56,  // 148: vipkv.v1.Admin.Profile:output_type -> vipkv.v1.ProfileResponse
+	84,  // [84:149] is the sub-list for method output_type
+	19,  // [19:84] is the sub-list for method input_type
+	19,  // [19:19] is the sub-list for extension type_name
+	19,  // [19:19] is the sub-list for extension extendee
+	0,   // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_admin_proto_init() }

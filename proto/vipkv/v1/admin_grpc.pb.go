@@ -135,8 +135,8 @@ type AdminClient interface {
 	ListTenantUse(ctx context.Context, in *ListTenantUseRequest, opts ...grpc.CallOption) (*ListTenantUseResponse, error)
 	// ListUsage returns a page of what tenants have used, by hour. Calls appear within about a minute.
 	ListUsage(ctx context.Context, in *ListUsageRequest, opts ...grpc.CallOption) (*ListUsageResponse, error)
-	// SuspendTenant makes all nodes refuse the tenant's calls until ResumeTenant. It takes effect as quickly as
-	// RevokeCredential. The data stays.
+	// SuspendTenant makes all nodes refuse the tenant's calls until ResumeTenant. The data stays. If the answer is fenced,
+	// a backup that begins afterwards has every acknowledged write. Reads end as quickly as after RevokeCredential.
 	SuspendTenant(ctx context.Context, in *SuspendTenantRequest, opts ...grpc.CallOption) (*Tenant, error)
 	ResumeTenant(ctx context.Context, in *ResumeTenantRequest, opts ...grpc.CallOption) (*Tenant, error)
 	// DeleteTenant destroys the tenant's keys and then its data, forever. GetTenant shows the progress. When it returns
@@ -939,8 +939,8 @@ type AdminServer interface {
 	ListTenantUse(context.Context, *ListTenantUseRequest) (*ListTenantUseResponse, error)
 	// ListUsage returns a page of what tenants have used, by hour. Calls appear within about a minute.
 	ListUsage(context.Context, *ListUsageRequest) (*ListUsageResponse, error)
-	// SuspendTenant makes all nodes refuse the tenant's calls until ResumeTenant. It takes effect as quickly as
-	// RevokeCredential. The data stays.
+	// SuspendTenant makes all nodes refuse the tenant's calls until ResumeTenant. The data stays. If the answer is fenced,
+	// a backup that begins afterwards has every acknowledged write. Reads end as quickly as after RevokeCredential.
 	SuspendTenant(context.Context, *SuspendTenantRequest) (*Tenant, error)
 	ResumeTenant(context.Context, *ResumeTenantRequest) (*Tenant, error)
 	// DeleteTenant destroys the tenant's keys and then its data, forever. GetTenant shows the progress. When it returns

@@ -874,6 +874,7 @@ type BackupTenant struct {
 	CreatedMs     int64                  `protobuf:"varint,5,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
 	Region        string                 `protobuf:"bytes,6,opt,name=region,proto3" json:"region,omitempty"`                               // the region that its placement requires; empty: none
 	HistoryFrom   uint64                 `protobuf:"varint,7,opt,name=history_from,json=historyFrom,proto3" json:"history_from,omitempty"` // it was restored at this timestamp, and cannot be read at earlier ones
+	Successions   []*Succession          `protobuf:"bytes,20,rep,name=successions,proto3" json:"successions,omitempty"`                    // those of the tenant and of its predecessors, the oldest first
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -955,6 +956,13 @@ func (x *BackupTenant) GetHistoryFrom() uint64 {
 		return x.HistoryFrom
 	}
 	return 0
+}
+
+func (x *BackupTenant) GetSuccessions() []*Succession {
+	if x != nil {
+		return x.Successions
+	}
+	return nil
 }
 
 type ReadBackupRequest struct {
@@ -1113,7 +1121,7 @@ var File_vipkv_v1_backup_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\n" +
-	"\x15vipkv/v1/backup.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\"n\n" +
+	"\x15vipkv/v1/backup.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\x1a\x15vipkv/v1/origin.proto\"n\n" +
 	"\vBackupFrame\x121\n" +
 	"\asection\x18\x01 \x01(\x0e2\x17.vipkv.v1.BackupSectionR\asection\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x16\n" +
@@ -1166,7 +1174,7 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\bafter_id\x18\x02 \x01(\rR\aafterId\"q\n" +
 	"\x19ListBackupTenantsResponse\x120\n" +
 	"\atenants\x18\x01 \x03(\v2\x16.vipkv.v1.BackupTenantR\atenants\x12\"\n" +
-	"\rnext_after_id\x18\x02 \x01(\rR\vnextAfterId\"\xd1\x01\n" +
+	"\rnext_after_id\x18\x02 \x01(\rR\vnextAfterId\"\x89\x02\n" +
 	"\fBackupTenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -1175,7 +1183,8 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\n" +
 	"created_ms\x18\x05 \x01(\x03R\tcreatedMs\x12\x16\n" +
 	"\x06region\x18\x06 \x01(\tR\x06region\x12!\n" +
-	"\fhistory_from\x18\a \x01(\x04R\vhistoryFrom\"\x9a\x01\n" +
+	"\fhistory_from\x18\a \x01(\x04R\vhistoryFrom\x126\n" +
+	"\vsuccessions\x18\x14 \x03(\v2\x14.vipkv.v1.SuccessionR\vsuccessions\"\x9a\x01\n" +
 	"\x11ReadBackupRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
@@ -1238,33 +1247,35 @@ var file_vipkv_v1_backup_proto_goTypes = []any{
 	(*ReadBackupRequest)(nil),         // 16: vipkv.v1.ReadBackupRequest
 	(*ReadBackupResponse)(nil),        // 17: vipkv.v1.ReadBackupResponse
 	(TenantPhase)(0),                  // 18: vipkv.v1.TenantPhase
+	(*Succession)(nil),                // 19: vipkv.v1.Succession
 }
 var file_vipkv_v1_backup_proto_depIdxs = []int32{
 	0,  // 0: vipkv.v1.BackupFrame.section:type_name -> vipkv.v1.BackupSection
 	12, // 1: vipkv.v1.ListBackupsResponse.jobs:type_name -> vipkv.v1.BackupJob
 	15, // 2: vipkv.v1.ListBackupTenantsResponse.tenants:type_name -> vipkv.v1.BackupTenant
 	18, // 3: vipkv.v1.BackupTenant.phase:type_name -> vipkv.v1.TenantPhase
-	0,  // 4: vipkv.v1.ReadBackupRequest.section:type_name -> vipkv.v1.BackupSection
-	1,  // 5: vipkv.v1.ReadBackupResponse.frames:type_name -> vipkv.v1.BackupFrame
-	2,  // 6: vipkv.v1.Backup.BeginBackup:input_type -> vipkv.v1.BeginBackupRequest
-	4,  // 7: vipkv.v1.Backup.RenewBackup:input_type -> vipkv.v1.RenewBackupRequest
-	6,  // 8: vipkv.v1.Backup.FinishBackup:input_type -> vipkv.v1.FinishBackupRequest
-	8,  // 9: vipkv.v1.Backup.ReleaseBackup:input_type -> vipkv.v1.ReleaseBackupRequest
-	10, // 10: vipkv.v1.Backup.ListBackups:input_type -> vipkv.v1.ListBackupsRequest
-	13, // 11: vipkv.v1.Backup.ListBackupTenants:input_type -> vipkv.v1.ListBackupTenantsRequest
-	16, // 12: vipkv.v1.Backup.ReadBackup:input_type -> vipkv.v1.ReadBackupRequest
-	3,  // 13: vipkv.v1.Backup.BeginBackup:output_type -> vipkv.v1.BeginBackupResponse
-	5,  // 14: vipkv.v1.Backup.RenewBackup:output_type -> vipkv.v1.RenewBackupResponse
-	7,  // 15: vipkv.v1.Backup.FinishBackup:output_type -> vipkv.v1.FinishBackupResponse
-	9,  // 16: vipkv.v1.Backup.ReleaseBackup:output_type -> vipkv.v1.ReleaseBackupResponse
-	11, // 17: vipkv.v1.Backup.ListBackups:output_type -> vipkv.v1.ListBackupsResponse
-	14, // 18: vipkv.v1.Backup.ListBackupTenants:output_type -> vipkv.v1.ListBackupTenantsResponse
-	17, // 19: vipkv.v1.Backup.ReadBackup:output_type -> vipkv.v1.ReadBackupResponse
-	13, // [13:20] is the sub-list for method output_type
-	6,  // [6:13] is the sub-list for method input_type
-	6,  // [6:6] is the sub-list for extension type_name
-	6,  // [6:6] is the sub-list for extension extendee
-	0,  // [0:6] is the sub-list for field type_name
+	19, // 4: vipkv.v1.BackupTenant.successions:type_name -> vipkv.v1.Succession
+	0,  // 5: vipkv.v1.ReadBackupRequest.section:type_name -> vipkv.v1.BackupSection
+	1,  // 6: vipkv.v1.ReadBackupResponse.frames:type_name -> vipkv.v1.BackupFrame
+	2,  // 7: vipkv.v1.Backup.BeginBackup:input_type -> vipkv.v1.BeginBackupRequest
+	4,  // 8: vipkv.v1.Backup.RenewBackup:input_type -> vipkv.v1.RenewBackupRequest
+	6,  // 9: vipkv.v1.Backup.FinishBackup:input_type -> vipkv.v1.FinishBackupRequest
+	8,  // 10: vipkv.v1.Backup.ReleaseBackup:input_type -> vipkv.v1.ReleaseBackupRequest
+	10, // 11: vipkv.v1.Backup.ListBackups:input_type -> vipkv.v1.ListBackupsRequest
+	13, // 12: vipkv.v1.Backup.ListBackupTenants:input_type -> vipkv.v1.ListBackupTenantsRequest
+	16, // 13: vipkv.v1.Backup.ReadBackup:input_type -> vipkv.v1.ReadBackupRequest
+	3,  // 14: vipkv.v1.Backup.BeginBackup:output_type -> vipkv.v1.BeginBackupResponse
+	5,  // 15: vipkv.v1.Backup.RenewBackup:output_type -> vipkv.v1.RenewBackupResponse
+	7,  // 16: vipkv.v1.Backup.FinishBackup:output_type -> vipkv.v1.FinishBackupResponse
+	9,  // 17: vipkv.v1.Backup.ReleaseBackup:output_type -> vipkv.v1.ReleaseBackupResponse
+	11, // 18: vipkv.v1.Backup.ListBackups:output_type -> vipkv.v1.ListBackupsResponse
+	14, // 19: vipkv.v1.Backup.ListBackupTenants:output_type -> vipkv.v1.ListBackupTenantsResponse
+	17, // 20: vipkv.v1.Backup.ReadBackup:output_type -> vipkv.v1.ReadBackupResponse
+	14, // [14:21] is the sub-list for method output_type
+	7,  // [7:14] is the sub-list for method input_type
+	7,  // [7:7] is the sub-list for extension type_name
+	7,  // [7:7] is the sub-list for extension extendee
+	0,  // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_backup_proto_init() }
@@ -1273,6 +1284,7 @@ func file_vipkv_v1_backup_proto_init() {
 		return
 	}
 	file_vipkv_v1_errors_proto_init()
+	file_vipkv_v1_origin_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{

@@ -309,8 +309,9 @@ type DataKeyInfo struct {
 	Active        bool                   `protobuf:"varint,2,opt,name=active,proto3" json:"active,omitempty"` // it seals new values
 	CreatedMs     int64                  `protobuf:"varint,3,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
 	KeyService    string                 `protobuf:"bytes,4,opt,name=key_service,json=keyService,proto3" json:"key_service,omitempty"`
-	KeyName       string                 `protobuf:"bytes,5,opt,name=key_name,json=keyName,proto3" json:"key_name,omitempty"`          // of the tenant's key in an external service
-	KeyVersion    string                 `protobuf:"bytes,6,opt,name=key_version,json=keyVersion,proto3" json:"key_version,omitempty"` // its version, or the id of the root key
+	KeyName       string                 `protobuf:"bytes,5,opt,name=key_name,json=keyName,proto3" json:"key_name,omitempty"`                   // of the tenant's key in an external service
+	KeyVersion    string                 `protobuf:"bytes,6,opt,name=key_version,json=keyVersion,proto3" json:"key_version,omitempty"`          // its version, or the id of the root key
+	InheritedFrom string                 `protobuf:"bytes,7,opt,name=inherited_from,json=inheritedFrom,proto3" json:"inherited_from,omitempty"` // the other cluster that has made the key in the external service, or "unknown"; else empty
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -383,6 +384,13 @@ func (x *DataKeyInfo) GetKeyName() string {
 func (x *DataKeyInfo) GetKeyVersion() string {
 	if x != nil {
 		return x.KeyVersion
+	}
+	return ""
+}
+
+func (x *DataKeyInfo) GetInheritedFrom() string {
+	if x != nil {
+		return x.InheritedFrom
 	}
 	return ""
 }
@@ -472,9 +480,12 @@ func (x *KeyRotation) GetProblem() string {
 }
 
 type ShredTenantRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Tenant        string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	TenantId      uint32                 `protobuf:"varint,2,opt,name=tenant_id,json=tenantId,proto3" json:"tenant_id,omitempty"` // if not 0, only the tenant with this id is meant, which may be deleted already
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Tenant   string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	TenantId uint32                 `protobuf:"varint,2,opt,name=tenant_id,json=tenantId,proto3" json:"tenant_id,omitempty"` // if not 0, only the tenant with this id is meant, which may be deleted already
+	// The ids of other clusters. A key that one of them has made in a key service is destroyed too, although that cluster
+	// may still need it. "unknown" stands for the maker of a key that has no record of it.
+	DestroyKeysOf []string `protobuf:"bytes,3,rep,name=destroy_keys_of,json=destroyKeysOf,proto3" json:"destroy_keys_of,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -521,6 +532,13 @@ func (x *ShredTenantRequest) GetTenantId() uint32 {
 		return x.TenantId
 	}
 	return 0
+}
+
+func (x *ShredTenantRequest) GetDestroyKeysOf() []string {
+	if x != nil {
+		return x.DestroyKeysOf
+	}
+	return nil
 }
 
 type ShredTenantResponse struct {
@@ -588,7 +606,7 @@ const file_vipkv_v1_custody_proto_rawDesc = "" +
 	"\vkey_service\x18\x03 \x01(\tR\n" +
 	"keyService\x122\n" +
 	"\tdata_keys\x18\x04 \x03(\v2\x15.vipkv.v1.DataKeyInfoR\bdataKeys\x121\n" +
-	"\brotation\x18\x05 \x01(\v2\x15.vipkv.v1.KeyRotationR\brotation\"\xb1\x01\n" +
+	"\brotation\x18\x05 \x01(\v2\x15.vipkv.v1.KeyRotationR\brotation\"\xd8\x01\n" +
 	"\vDataKeyInfo\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x16\n" +
 	"\x06active\x18\x02 \x01(\bR\x06active\x12\x1d\n" +
@@ -598,7 +616,8 @@ const file_vipkv_v1_custody_proto_rawDesc = "" +
 	"keyService\x12\x19\n" +
 	"\bkey_name\x18\x05 \x01(\tR\akeyName\x12\x1f\n" +
 	"\vkey_version\x18\x06 \x01(\tR\n" +
-	"keyVersion\"\xce\x01\n" +
+	"keyVersion\x12%\n" +
+	"\x0einherited_from\x18\a \x01(\tR\rinheritedFrom\"\xce\x01\n" +
 	"\vKeyRotation\x12\x19\n" +
 	"\bdata_key\x18\x01 \x01(\rR\adataKey\x120\n" +
 	"\x05phase\x18\x02 \x01(\x0e2\x1a.vipkv.v1.KeyRotationPhaseR\x05phase\x12\x1d\n" +
@@ -607,10 +626,11 @@ const file_vipkv_v1_custody_proto_rawDesc = "" +
 	"\bresealed\x18\x04 \x01(\x04R\bresealed\x12\x1d\n" +
 	"\n" +
 	"pass_bytes\x18\x05 \x01(\x04R\tpassBytes\x12\x18\n" +
-	"\aproblem\x18\x06 \x01(\tR\aproblem\"I\n" +
+	"\aproblem\x18\x06 \x01(\tR\aproblem\"q\n" +
 	"\x12ShredTenantRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x1b\n" +
-	"\ttenant_id\x18\x02 \x01(\rR\btenantId\"-\n" +
+	"\ttenant_id\x18\x02 \x01(\rR\btenantId\x12&\n" +
+	"\x0fdestroy_keys_of\x18\x03 \x03(\tR\rdestroyKeysOf\"-\n" +
 	"\x13ShredTenantResponse\x12\x16\n" +
 	"\x06report\x18\x01 \x01(\fR\x06report*\xe1\x01\n" +
 	"\x10KeyRotationPhase\x12\"\n" +

@@ -116,6 +116,99 @@ func (x *TenantOrigin) GetInput() string {
 	return ""
 }
 
+// Succession is one replacement: the successor took the predecessor's name, credentials and customer.
+type Succession struct {
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	PredecessorId     uint32                 `protobuf:"varint,1,opt,name=predecessor_id,json=predecessorId,proto3" json:"predecessor_id,omitempty"`
+	PredecessorDomain uint64                 `protobuf:"fixed64,2,opt,name=predecessor_domain,json=predecessorDomain,proto3" json:"predecessor_domain,omitempty"`
+	SuccessorId       uint32                 `protobuf:"varint,3,opt,name=successor_id,json=successorId,proto3" json:"successor_id,omitempty"`
+	SuccessorDomain   uint64                 `protobuf:"fixed64,4,opt,name=successor_domain,json=successorDomain,proto3" json:"successor_domain,omitempty"`
+	At                uint64                 `protobuf:"varint,5,opt,name=at,proto3" json:"at,omitempty"`                               // the timestamp of the replacement
+	Name              string                 `protobuf:"bytes,6,opt,name=name,proto3" json:"name,omitempty"`                            // passed from the predecessor to the successor
+	OtherName         string                 `protobuf:"bytes,7,opt,name=other_name,json=otherName,proto3" json:"other_name,omitempty"` // passed from the successor to the predecessor
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *Succession) Reset() {
+	*x = Succession{}
+	mi := &file_vipkv_v1_origin_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Succession) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Succession) ProtoMessage() {}
+
+func (x *Succession) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_origin_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Succession.ProtoReflect.Descriptor instead.
+func (*Succession) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_origin_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Succession) GetPredecessorId() uint32 {
+	if x != nil {
+		return x.PredecessorId
+	}
+	return 0
+}
+
+func (x *Succession) GetPredecessorDomain() uint64 {
+	if x != nil {
+		return x.PredecessorDomain
+	}
+	return 0
+}
+
+func (x *Succession) GetSuccessorId() uint32 {
+	if x != nil {
+		return x.SuccessorId
+	}
+	return 0
+}
+
+func (x *Succession) GetSuccessorDomain() uint64 {
+	if x != nil {
+		return x.SuccessorDomain
+	}
+	return 0
+}
+
+func (x *Succession) GetAt() uint64 {
+	if x != nil {
+		return x.At
+	}
+	return 0
+}
+
+func (x *Succession) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Succession) GetOtherName() string {
+	if x != nil {
+		return x.OtherName
+	}
+	return ""
+}
+
 var File_vipkv_v1_origin_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_origin_proto_rawDesc = "" +
@@ -130,7 +223,17 @@ const file_vipkv_v1_origin_proto_rawDesc = "" +
 	"\x02at\x18\x05 \x01(\x04R\x02at\x12\x1d\n" +
 	"\n" +
 	"domain_ids\x18\x06 \x03(\x06R\tdomainIds\x12\x14\n" +
-	"\x05input\x18\a \x01(\tR\x05inputB/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\x05input\x18\a \x01(\tR\x05input\"\xf3\x01\n" +
+	"\n" +
+	"Succession\x12%\n" +
+	"\x0epredecessor_id\x18\x01 \x01(\rR\rpredecessorId\x12-\n" +
+	"\x12predecessor_domain\x18\x02 \x01(\x06R\x11predecessorDomain\x12!\n" +
+	"\fsuccessor_id\x18\x03 \x01(\rR\vsuccessorId\x12)\n" +
+	"\x10successor_domain\x18\x04 \x01(\x06R\x0fsuccessorDomain\x12\x0e\n" +
+	"\x02at\x18\x05 \x01(\x04R\x02at\x12\x12\n" +
+	"\x04name\x18\x06 \x01(\tR\x04name\x12\x1d\n" +
+	"\n" +
+	"other_name\x18\a \x01(\tR\totherNameB/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_origin_proto_rawDescOnce sync.Once
@@ -144,9 +247,10 @@ func file_vipkv_v1_origin_proto_rawDescGZIP() []byte {
 	return file_vipkv_v1_origin_proto_rawDescData
 }
 
-var file_vipkv_v1_origin_proto_msgTypes = make([]protoimpl.MessageInfo, 1)
+var file_vipkv_v1_origin_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
 var file_vipkv_v1_origin_proto_goTypes = []any{
 	(*TenantOrigin)(nil), // 0: vipkv.v1.TenantOrigin
+	(*Succession)(nil),   // 1: vipkv.v1.Succession
 }
 var file_vipkv_v1_origin_proto_depIdxs = []int32{
 	0, // [0:0] is the sub-list for method output_type
@@ -167,7 +271,7 @@ func file_vipkv_v1_origin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_origin_proto_rawDesc), len(file_vipkv_v1_origin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   1,
+			NumMessages:   2,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -524,6 +524,7 @@ type Usage struct {
 	ReceivedBytes uint64                 `protobuf:"varint,7,opt,name=received_bytes,json=receivedBytes,proto3" json:"received_bytes,omitempty"` // of the requests that cost units
 	SentBytes     uint64                 `protobuf:"varint,8,opt,name=sent_bytes,json=sentBytes,proto3" json:"sent_bytes,omitempty"`             // of their answers
 	StoredBytes   *uint64                `protobuf:"varint,9,opt,name=stored_bytes,json=storedBytes,proto3,oneof" json:"stored_bytes,omitempty"` // the hour's last measurement; it holds until the tenant's next row
+	CustomerId    uint32                 `protobuf:"varint,20,opt,name=customer_id,json=customerId,proto3" json:"customer_id,omitempty"`         // stays the same when the tenant is replaced: the id of the customer's first tenant
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -621,6 +622,13 @@ func (x *Usage) GetStoredBytes() uint64 {
 	return 0
 }
 
+func (x *Usage) GetCustomerId() uint32 {
+	if x != nil {
+		return x.CustomerId
+	}
+	return 0
+}
+
 var File_vipkv_v1_quotas_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_quotas_proto_rawDesc = "" +
@@ -663,7 +671,7 @@ const file_vipkv_v1_quotas_proto_rawDesc = "" +
 	"page_token\x18\x05 \x01(\fR\tpageToken\"`\n" +
 	"\x11ListUsageResponse\x12#\n" +
 	"\x04rows\x18\x01 \x03(\v2\x0f.vipkv.v1.UsageR\x04rows\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\fR\rnextPageToken\"\xa2\x02\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\fR\rnextPageToken\"\xc3\x02\n" +
 	"\x05Usage\x12\x17\n" +
 	"\ahour_ms\x18\x01 \x01(\x03R\x06hourMs\x12\x16\n" +
 	"\x06tenant\x18\x02 \x01(\tR\x06tenant\x12\x1b\n" +
@@ -674,7 +682,9 @@ const file_vipkv_v1_quotas_proto_rawDesc = "" +
 	"\x0ereceived_bytes\x18\a \x01(\x04R\rreceivedBytes\x12\x1d\n" +
 	"\n" +
 	"sent_bytes\x18\b \x01(\x04R\tsentBytes\x12&\n" +
-	"\fstored_bytes\x18\t \x01(\x04H\x00R\vstoredBytes\x88\x01\x01B\x0f\n" +
+	"\fstored_bytes\x18\t \x01(\x04H\x00R\vstoredBytes\x88\x01\x01\x12\x1f\n" +
+	"\vcustomer_id\x18\x14 \x01(\rR\n" +
+	"customerIdB\x0f\n" +
 	"\r_stored_bytesB/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (

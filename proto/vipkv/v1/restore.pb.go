@@ -21,6 +21,56 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// ReplaceRetention says which default retention holds after a replacement.
+type ReplaceRetention int32
+
+const (
+	ReplaceRetention_REPLACE_RETENTION_UNSPECIFIED ReplaceRetention = 0 // the call fails if the two tenants' retentions differ
+	ReplaceRetention_REPLACE_RETENTION_CURRENT     ReplaceRetention = 1 // that of the tenant to replace
+	ReplaceRetention_REPLACE_RETENTION_OTHER       ReplaceRetention = 2 // that of the tenant that takes its place
+)
+
+// Enum value maps for ReplaceRetention.
+var (
+	ReplaceRetention_name = map[int32]string{
+		0: "REPLACE_RETENTION_UNSPECIFIED",
+		1: "REPLACE_RETENTION_CURRENT",
+		2: "REPLACE_RETENTION_OTHER",
+	}
+	ReplaceRetention_value = map[string]int32{
+		"REPLACE_RETENTION_UNSPECIFIED": 0,
+		"REPLACE_RETENTION_CURRENT":     1,
+		"REPLACE_RETENTION_OTHER":       2,
+	}
+)
+
+func (x ReplaceRetention) Enum() *ReplaceRetention {
+	p := new(ReplaceRetention)
+	*p = x
+	return p
+}
+
+func (x ReplaceRetention) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ReplaceRetention) Descriptor() protoreflect.EnumDescriptor {
+	return file_vipkv_v1_restore_proto_enumTypes[0].Descriptor()
+}
+
+func (ReplaceRetention) Type() protoreflect.EnumType {
+	return &file_vipkv_v1_restore_proto_enumTypes[0]
+}
+
+func (x ReplaceRetention) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ReplaceRetention.Descriptor instead.
+func (ReplaceRetention) EnumDescriptor() ([]byte, []int) {
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{0}
+}
+
 type BeginRestoreRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -305,6 +355,7 @@ type ReplaceTenantRequest struct {
 	Id            uint32                 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`    // that it has before the call
 	By            string                 `protobuf:"bytes,3,opt,name=by,proto3" json:"by,omitempty"`     // the name of an active tenant
 	ById          uint32                 `protobuf:"varint,4,opt,name=by_id,json=byId,proto3" json:"by_id,omitempty"`
+	Retention     ReplaceRetention       `protobuf:"varint,5,opt,name=retention,proto3,enum=vipkv.v1.ReplaceRetention" json:"retention,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -365,6 +416,13 @@ func (x *ReplaceTenantRequest) GetById() uint32 {
 		return x.ById
 	}
 	return 0
+}
+
+func (x *ReplaceTenantRequest) GetRetention() ReplaceRetention {
+	if x != nil {
+		return x.Retention
+	}
+	return ReplaceRetention_REPLACE_RETENTION_UNSPECIFIED
 }
 
 type ReplaceTenantResponse struct {
@@ -561,12 +619,13 @@ const file_vipkv_v1_restore_proto_rawDesc = "" +
 	"\awritten\x18\x01 \x01(\rR\awritten\":\n" +
 	"\x14FinishRestoreRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\rR\x02id\"_\n" +
+	"\x02id\x18\x02 \x01(\rR\x02id\"\x99\x01\n" +
 	"\x14ReplaceTenantRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\rR\x02id\x12\x0e\n" +
 	"\x02by\x18\x03 \x01(\tR\x02by\x12\x13\n" +
-	"\x05by_id\x18\x04 \x01(\rR\x04byId\"q\n" +
+	"\x05by_id\x18\x04 \x01(\rR\x04byId\x128\n" +
+	"\tretention\x18\x05 \x01(\x0e2\x1a.vipkv.v1.ReplaceRetentionR\tretention\"q\n" +
 	"\x15ReplaceTenantResponse\x12*\n" +
 	"\acurrent\x18\x01 \x01(\v2\x10.vipkv.v1.TenantR\acurrent\x12,\n" +
 	"\breplaced\x18\x02 \x01(\v2\x10.vipkv.v1.TenantR\breplaced\"w\n" +
@@ -577,7 +636,11 @@ const file_vipkv_v1_restore_proto_rawDesc = "" +
 	"\x05frame\x18\x04 \x01(\v2\x15.vipkv.v1.BackupFrameR\x05frame\"[\n" +
 	"\x11OpenFrameResponse\x12$\n" +
 	"\x04rows\x18\x01 \x03(\v2\x10.vipkv.v1.ChangeR\x04rows\x12 \n" +
-	"\vdescription\x18\x02 \x01(\fR\vdescription2\xdc\x02\n" +
+	"\vdescription\x18\x02 \x01(\fR\vdescription*q\n" +
+	"\x10ReplaceRetention\x12!\n" +
+	"\x1dREPLACE_RETENTION_UNSPECIFIED\x10\x00\x12\x1d\n" +
+	"\x19REPLACE_RETENTION_CURRENT\x10\x01\x12\x1b\n" +
+	"\x17REPLACE_RETENTION_OTHER\x10\x022\xdc\x02\n" +
 	"\aRestore\x12?\n" +
 	"\fBeginRestore\x12\x1d.vipkv.v1.BeginRestoreRequest\x1a\x10.vipkv.v1.Tenant\x125\n" +
 	"\x04Load\x12\x15.vipkv.v1.LoadRequest\x1a\x16.vipkv.v1.LoadResponse\x12A\n" +
@@ -597,50 +660,53 @@ func file_vipkv_v1_restore_proto_rawDescGZIP() []byte {
 	return file_vipkv_v1_restore_proto_rawDescData
 }
 
+var file_vipkv_v1_restore_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
 var file_vipkv_v1_restore_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
 var file_vipkv_v1_restore_proto_goTypes = []any{
-	(*BeginRestoreRequest)(nil),   // 0: vipkv.v1.BeginRestoreRequest
-	(*LoadRequest)(nil),           // 1: vipkv.v1.LoadRequest
-	(*LoadedStream)(nil),          // 2: vipkv.v1.LoadedStream
-	(*LoadResponse)(nil),          // 3: vipkv.v1.LoadResponse
-	(*FinishRestoreRequest)(nil),  // 4: vipkv.v1.FinishRestoreRequest
-	(*ReplaceTenantRequest)(nil),  // 5: vipkv.v1.ReplaceTenantRequest
-	(*ReplaceTenantResponse)(nil), // 6: vipkv.v1.ReplaceTenantResponse
-	(*OpenFrameRequest)(nil),      // 7: vipkv.v1.OpenFrameRequest
-	(*OpenFrameResponse)(nil),     // 8: vipkv.v1.OpenFrameResponse
-	(*TenantOrigin)(nil),          // 9: vipkv.v1.TenantOrigin
-	(*Item)(nil),                  // 10: vipkv.v1.Item
-	(*Record)(nil),                // 11: vipkv.v1.Record
-	(*HeadResponse)(nil),          // 12: vipkv.v1.HeadResponse
-	(*Tenant)(nil),                // 13: vipkv.v1.Tenant
-	(*BackupFrame)(nil),           // 14: vipkv.v1.BackupFrame
-	(*Change)(nil),                // 15: vipkv.v1.Change
+	(ReplaceRetention)(0),         // 0: vipkv.v1.ReplaceRetention
+	(*BeginRestoreRequest)(nil),   // 1: vipkv.v1.BeginRestoreRequest
+	(*LoadRequest)(nil),           // 2: vipkv.v1.LoadRequest
+	(*LoadedStream)(nil),          // 3: vipkv.v1.LoadedStream
+	(*LoadResponse)(nil),          // 4: vipkv.v1.LoadResponse
+	(*FinishRestoreRequest)(nil),  // 5: vipkv.v1.FinishRestoreRequest
+	(*ReplaceTenantRequest)(nil),  // 6: vipkv.v1.ReplaceTenantRequest
+	(*ReplaceTenantResponse)(nil), // 7: vipkv.v1.ReplaceTenantResponse
+	(*OpenFrameRequest)(nil),      // 8: vipkv.v1.OpenFrameRequest
+	(*OpenFrameResponse)(nil),     // 9: vipkv.v1.OpenFrameResponse
+	(*TenantOrigin)(nil),          // 10: vipkv.v1.TenantOrigin
+	(*Item)(nil),                  // 11: vipkv.v1.Item
+	(*Record)(nil),                // 12: vipkv.v1.Record
+	(*HeadResponse)(nil),          // 13: vipkv.v1.HeadResponse
+	(*Tenant)(nil),                // 14: vipkv.v1.Tenant
+	(*BackupFrame)(nil),           // 15: vipkv.v1.BackupFrame
+	(*Change)(nil),                // 16: vipkv.v1.Change
 }
 var file_vipkv_v1_restore_proto_depIdxs = []int32{
-	9,  // 0: vipkv.v1.BeginRestoreRequest.origin:type_name -> vipkv.v1.TenantOrigin
-	10, // 1: vipkv.v1.LoadRequest.items:type_name -> vipkv.v1.Item
-	2,  // 2: vipkv.v1.LoadRequest.streams:type_name -> vipkv.v1.LoadedStream
-	11, // 3: vipkv.v1.LoadedStream.records:type_name -> vipkv.v1.Record
-	12, // 4: vipkv.v1.LoadedStream.head:type_name -> vipkv.v1.HeadResponse
-	13, // 5: vipkv.v1.ReplaceTenantResponse.current:type_name -> vipkv.v1.Tenant
-	13, // 6: vipkv.v1.ReplaceTenantResponse.replaced:type_name -> vipkv.v1.Tenant
-	14, // 7: vipkv.v1.OpenFrameRequest.frame:type_name -> vipkv.v1.BackupFrame
-	15, // 8: vipkv.v1.OpenFrameResponse.rows:type_name -> vipkv.v1.Change
-	0,  // 9: vipkv.v1.Restore.BeginRestore:input_type -> vipkv.v1.BeginRestoreRequest
-	1,  // 10: vipkv.v1.Restore.Load:input_type -> vipkv.v1.LoadRequest
-	4,  // 11: vipkv.v1.Restore.FinishRestore:input_type -> vipkv.v1.FinishRestoreRequest
-	5,  // 12: vipkv.v1.Restore.ReplaceTenant:input_type -> vipkv.v1.ReplaceTenantRequest
-	7,  // 13: vipkv.v1.Restore.OpenFrame:input_type -> vipkv.v1.OpenFrameRequest
-	13, // 14: vipkv.v1.Restore.BeginRestore:output_type -> vipkv.v1.Tenant
-	3,  // 15: vipkv.v1.Restore.Load:output_type -> vipkv.v1.LoadResponse
-	13, // 16: vipkv.v1.Restore.FinishRestore:output_type -> vipkv.v1.Tenant
-	6,  // 17: vipkv.v1.Restore.ReplaceTenant:output_type -> vipkv.v1.ReplaceTenantResponse
-	8,  // 18: vipkv.v1.Restore.OpenFrame:output_type -> vipkv.v1.OpenFrameResponse
-	14, // [14:19] is the sub-list for method output_type
-	9,  // [9:14] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	10, // 0: vipkv.v1.BeginRestoreRequest.origin:type_name -> vipkv.v1.TenantOrigin
+	11, // 1: vipkv.v1.LoadRequest.items:type_name -> vipkv.v1.Item
+	3,  // 2: vipkv.v1.LoadRequest.streams:type_name -> vipkv.v1.LoadedStream
+	12, // 3: vipkv.v1.LoadedStream.records:type_name -> vipkv.v1.Record
+	13, // 4: vipkv.v1.LoadedStream.head:type_name -> vipkv.v1.HeadResponse
+	0,  // 5: vipkv.v1.ReplaceTenantRequest.retention:type_name -> vipkv.v1.ReplaceRetention
+	14, // 6: vipkv.v1.ReplaceTenantResponse.current:type_name -> vipkv.v1.Tenant
+	14, // 7: vipkv.v1.ReplaceTenantResponse.replaced:type_name -> vipkv.v1.Tenant
+	15, // 8: vipkv.v1.OpenFrameRequest.frame:type_name -> vipkv.v1.BackupFrame
+	16, // 9: vipkv.v1.OpenFrameResponse.rows:type_name -> vipkv.v1.Change
+	1,  // 10: vipkv.v1.Restore.BeginRestore:input_type -> vipkv.v1.BeginRestoreRequest
+	2,  // 11: vipkv.v1.Restore.Load:input_type -> vipkv.v1.LoadRequest
+	5,  // 12: vipkv.v1.Restore.FinishRestore:input_type -> vipkv.v1.FinishRestoreRequest
+	6,  // 13: vipkv.v1.Restore.ReplaceTenant:input_type -> vipkv.v1.ReplaceTenantRequest
+	8,  // 14: vipkv.v1.Restore.OpenFrame:input_type -> vipkv.v1.OpenFrameRequest
+	14, // 15: vipkv.v1.Restore.BeginRestore:output_type -> vipkv.v1.Tenant
+	4,  // 16: vipkv.v1.Restore.Load:output_type -> vipkv.v1.LoadResponse
+	14, // 17: vipkv.v1.Restore.FinishRestore:output_type -> vipkv.v1.Tenant
+	7,  // 18: vipkv.v1.Restore.ReplaceTenant:output_type -> vipkv.v1.ReplaceTenantResponse
+	9,  // 19: vipkv.v1.Restore.OpenFrame:output_type -> vipkv.v1.OpenFrameResponse
+	15, // [15:20] is the sub-list for method output_type
+	10, // [10:15] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_restore_proto_init() }
@@ -659,13 +725,14 @@ func file_vipkv_v1_restore_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_restore_proto_rawDesc), len(file_vipkv_v1_restore_proto_rawDesc)),
-			NumEnums:      0,
+			NumEnums:      1,
 			NumMessages:   9,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
 		GoTypes:           file_vipkv_v1_restore_proto_goTypes,
 		DependencyIndexes: file_vipkv_v1_restore_proto_depIdxs,
+		EnumInfos:         file_vipkv_v1_restore_proto_enumTypes,
 		MessageInfos:      file_vipkv_v1_restore_proto_msgTypes,
 	}.Build()
 	File_vipkv_v1_restore_proto = out.File

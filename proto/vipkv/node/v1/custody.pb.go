@@ -145,6 +145,8 @@ type DeletedKeysRecord struct {
 	Keys            *TenantKeys            `protobuf:"bytes,5,opt,name=keys,proto3" json:"keys,omitempty"`                                                         // without the wrapped keys and their check values
 	SourceDomainIds []uint64               `protobuf:"fixed64,6,rep,packed,name=source_domain_ids,json=sourceDomainIds,proto3" json:"source_domain_ids,omitempty"` // of the tenants from which it was copied
 	ExportableIn    []string               `protobuf:"bytes,7,rep,name=exportable_in,json=exportableIn,proto3" json:"exportable_in,omitempty"`                     // the services that allowed copies of its key when that was destroyed
+	Successions     []*v1.Succession       `protobuf:"bytes,8,rep,name=successions,proto3" json:"successions,omitempty"`                                           // TenantRecord.successions
+	Seen            []*FormerHolder        `protobuf:"bytes,9,rep,name=seen,proto3" json:"seen,omitempty"`                                                         // the keys that a shred has found before it destroyed them, with their addresses
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -224,6 +226,20 @@ func (x *DeletedKeysRecord) GetSourceDomainIds() []uint64 {
 func (x *DeletedKeysRecord) GetExportableIn() []string {
 	if x != nil {
 		return x.ExportableIn
+	}
+	return nil
+}
+
+func (x *DeletedKeysRecord) GetSuccessions() []*v1.Succession {
+	if x != nil {
+		return x.Successions
+	}
+	return nil
+}
+
+func (x *DeletedKeysRecord) GetSeen() []*FormerHolder {
+	if x != nil {
+		return x.Seen
 	}
 	return nil
 }
@@ -361,7 +377,7 @@ var File_vipkv_node_v1_custody_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_custody_proto_rawDesc = "" +
 	"\n" +
-	"\x1bvipkv/node/v1/custody.proto\x12\rvipkv.node.v1\x1a\x18vipkv/node/v1/node.proto\x1a\x1bvipkv/node/v1/records.proto\x1a\x16vipkv/v1/custody.proto\"B\n" +
+	"\x1bvipkv/node/v1/custody.proto\x12\rvipkv.node.v1\x1a\x18vipkv/node/v1/node.proto\x1a\x1bvipkv/node/v1/records.proto\x1a\x16vipkv/v1/custody.proto\x1a\x15vipkv/v1/origin.proto\"B\n" +
 	"\bHeldKeys\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x1e\n" +
 	"\n" +
@@ -370,7 +386,7 @@ const file_vipkv_node_v1_custody_proto_rawDesc = "" +
 	"\x0eRotationRecord\x121\n" +
 	"\bprogress\x18\x01 \x01(\v2\x15.vipkv.v1.KeyRotationR\bprogress\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\fR\x04next\x12#\n" +
-	"\rpass_resealed\x18\x03 \x01(\bR\fpassResealed\"\xfd\x01\n" +
+	"\rpass_resealed\x18\x03 \x01(\bR\fpassResealed\"\xe6\x02\n" +
 	"\x11DeletedKeysRecord\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1d\n" +
@@ -380,7 +396,9 @@ const file_vipkv_node_v1_custody_proto_rawDesc = "" +
 	"deleted_ms\x18\x04 \x01(\x03R\tdeletedMs\x12-\n" +
 	"\x04keys\x18\x05 \x01(\v2\x19.vipkv.node.v1.TenantKeysR\x04keys\x12*\n" +
 	"\x11source_domain_ids\x18\x06 \x03(\x06R\x0fsourceDomainIds\x12#\n" +
-	"\rexportable_in\x18\a \x03(\tR\fexportableIn\"I\n" +
+	"\rexportable_in\x18\a \x03(\tR\fexportableIn\x126\n" +
+	"\vsuccessions\x18\b \x03(\v2\x14.vipkv.v1.SuccessionR\vsuccessions\x12/\n" +
+	"\x04seen\x18\t \x03(\v2\x1b.vipkv.node.v1.FormerHolderR\x04seen\"I\n" +
 	"\rResealRequest\x12\x10\n" +
 	"\x03dek\x18\x01 \x01(\rR\x03dek\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\fR\x04from\x12\x12\n" +
@@ -416,22 +434,26 @@ var file_vipkv_node_v1_custody_proto_goTypes = []any{
 	(*ResealResponse)(nil),    // 4: vipkv.node.v1.ResealResponse
 	(*v1.KeyRotation)(nil),    // 5: vipkv.v1.KeyRotation
 	(*TenantKeys)(nil),        // 6: vipkv.node.v1.TenantKeys
-	(*Empty)(nil),             // 7: vipkv.node.v1.Empty
+	(*v1.Succession)(nil),     // 7: vipkv.v1.Succession
+	(*FormerHolder)(nil),      // 8: vipkv.node.v1.FormerHolder
+	(*Empty)(nil),             // 9: vipkv.node.v1.Empty
 }
 var file_vipkv_node_v1_custody_proto_depIdxs = []int32{
 	5, // 0: vipkv.node.v1.RotationRecord.progress:type_name -> vipkv.v1.KeyRotation
 	6, // 1: vipkv.node.v1.DeletedKeysRecord.keys:type_name -> vipkv.node.v1.TenantKeys
-	6, // 2: vipkv.node.v1.Keyholder.Try:input_type -> vipkv.node.v1.TenantKeys
-	0, // 3: vipkv.node.v1.Keyholder.Sync:input_type -> vipkv.node.v1.HeldKeys
-	0, // 4: vipkv.node.v1.Keyholder.Drop:input_type -> vipkv.node.v1.HeldKeys
-	7, // 5: vipkv.node.v1.Keyholder.Try:output_type -> vipkv.node.v1.Empty
-	7, // 6: vipkv.node.v1.Keyholder.Sync:output_type -> vipkv.node.v1.Empty
-	7, // 7: vipkv.node.v1.Keyholder.Drop:output_type -> vipkv.node.v1.Empty
-	5, // [5:8] is the sub-list for method output_type
-	2, // [2:5] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	7, // 2: vipkv.node.v1.DeletedKeysRecord.successions:type_name -> vipkv.v1.Succession
+	8, // 3: vipkv.node.v1.DeletedKeysRecord.seen:type_name -> vipkv.node.v1.FormerHolder
+	6, // 4: vipkv.node.v1.Keyholder.Try:input_type -> vipkv.node.v1.TenantKeys
+	0, // 5: vipkv.node.v1.Keyholder.Sync:input_type -> vipkv.node.v1.HeldKeys
+	0, // 6: vipkv.node.v1.Keyholder.Drop:input_type -> vipkv.node.v1.HeldKeys
+	9, // 7: vipkv.node.v1.Keyholder.Try:output_type -> vipkv.node.v1.Empty
+	9, // 8: vipkv.node.v1.Keyholder.Sync:output_type -> vipkv.node.v1.Empty
+	9, // 9: vipkv.node.v1.Keyholder.Drop:output_type -> vipkv.node.v1.Empty
+	7, // [7:10] is the sub-list for method output_type
+	4, // [4:7] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_custody_proto_init() }

@@ -25,6 +25,7 @@ const (
 // CloseTimestampRequest asks the leader of a range to close a fresh timestamp for the plain keys of a tenant.
 type CloseTimestampRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
+	Fence         bool                   `protobuf:"varint,1,opt,name=fence,proto3" json:"fence,omitempty"` // the leader first learns which tenants are fenced (see txn.Fences); behind the gate version.Lifecycle
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -57,6 +58,13 @@ func (x *CloseTimestampRequest) ProtoReflect() protoreflect.Message {
 // Deprecated: Use CloseTimestampRequest.ProtoReflect.Descriptor instead.
 func (*CloseTimestampRequest) Descriptor() ([]byte, []int) {
 	return file_vipkv_node_v1_past_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *CloseTimestampRequest) GetFence() bool {
+	if x != nil {
+		return x.Fence
+	}
+	return false
 }
 
 // ClosedTimestamp pairs a timestamp with a log index. Up to that index, the range's log has a version or an intent for
@@ -289,8 +297,9 @@ var File_vipkv_node_v1_past_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_past_proto_rawDesc = "" +
 	"\n" +
-	"\x18vipkv/node/v1/past.proto\x12\rvipkv.node.v1\x1a\x11vipkv/v1/kv.proto\"\x17\n" +
-	"\x15CloseTimestampRequest\"z\n" +
+	"\x18vipkv/node/v1/past.proto\x12\rvipkv.node.v1\x1a\x11vipkv/v1/kv.proto\"-\n" +
+	"\x15CloseTimestampRequest\x12\x14\n" +
+	"\x05fence\x18\x01 \x01(\bR\x05fence\"z\n" +
 	"\x0fClosedTimestamp\x12\x0e\n" +
 	"\x02at\x18\x01 \x01(\x04R\x02at\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x14\n" +

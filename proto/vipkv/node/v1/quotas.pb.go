@@ -85,6 +85,7 @@ type UsageRecord struct {
 	SentBytes     uint64                 `protobuf:"varint,5,opt,name=sent_bytes,json=sentBytes,proto3" json:"sent_bytes,omitempty"`
 	StoredBytes   uint64                 `protobuf:"varint,6,opt,name=stored_bytes,json=storedBytes,proto3" json:"stored_bytes,omitempty"`
 	StoredAtMs    int64                  `protobuf:"varint,7,opt,name=stored_at_ms,json=storedAtMs,proto3" json:"stored_at_ms,omitempty"` // when stored_bytes was measured; 0: never
+	Customer      uint32                 `protobuf:"varint,20,opt,name=customer,proto3" json:"customer,omitempty"`                        // TenantRecord.customer
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -164,6 +165,13 @@ func (x *UsageRecord) GetStoredBytes() uint64 {
 func (x *UsageRecord) GetStoredAtMs() int64 {
 	if x != nil {
 		return x.StoredAtMs
+	}
+	return 0
+}
+
+func (x *UsageRecord) GetCustomer() uint32 {
+	if x != nil {
+		return x.Customer
 	}
 	return 0
 }
@@ -672,7 +680,7 @@ const file_vipkv_node_v1_quotas_proto_rawDesc = "" +
 	"\fQuotasRecord\x127\n" +
 	"\x0ffor_new_tenants\x18\x01 \x01(\v2\x0f.vipkv.v1.QuotaR\rforNewTenants\x12\x1f\n" +
 	"\vstorage_min\x18\x02 \x01(\x04R\n" +
-	"storageMin\"\xe6\x01\n" +
+	"storageMin\"\x82\x02\n" +
 	"\vUsageRecord\x12\x14\n" +
 	"\x05units\x18\x01 \x01(\x04R\x05units\x12\x1a\n" +
 	"\brequests\x18\x02 \x01(\x04R\brequests\x12\x1a\n" +
@@ -682,7 +690,8 @@ const file_vipkv_node_v1_quotas_proto_rawDesc = "" +
 	"sent_bytes\x18\x05 \x01(\x04R\tsentBytes\x12!\n" +
 	"\fstored_bytes\x18\x06 \x01(\x04R\vstoredBytes\x12 \n" +
 	"\fstored_at_ms\x18\a \x01(\x03R\n" +
-	"storedAtMs\"\xc1\x01\n" +
+	"storedAtMs\x12\x1a\n" +
+	"\bcustomer\x18\x14 \x01(\rR\bcustomer\"\xc1\x01\n" +
 	"\tUseReport\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12/\n" +
 	"\ademands\x18\x02 \x03(\v2\x15.vipkv.node.v1.DemandR\ademands\x121\n" +

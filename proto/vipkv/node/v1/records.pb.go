@@ -24,18 +24,23 @@ const (
 
 // TenantRecord is a tenant and its keys.
 type TenantRecord struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            uint32                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Phase         v1.TenantPhase         `protobuf:"varint,3,opt,name=phase,proto3,enum=vipkv.v1.TenantPhase" json:"phase,omitempty"`
-	CreatedMs     int64                  `protobuf:"varint,4,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
-	Keys          *TenantKeys            `protobuf:"bytes,5,opt,name=keys,proto3" json:"keys,omitempty"`                                    // not set in the phase DELETING
-	Quota         *v1.Quota              `protobuf:"bytes,6,opt,name=quota,proto3" json:"quota,omitempty"`                                  // absent: no limits, and the weight 1
-	KeepMs        int64                  `protobuf:"varint,8,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"`                 // the default retention of its streams; 0: forever
-	Origin        *v1.TenantOrigin       `protobuf:"bytes,20,opt,name=origin,proto3" json:"origin,omitempty"`                               // absent unless the tenant was restored, cloned or imported
-	HistoryFrom   uint64                 `protobuf:"varint,21,opt,name=history_from,json=historyFrom,proto3" json:"history_from,omitempty"` // when its restore ended, or it replaced another tenant; earlier reads are refused
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Id          uint32                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Name        string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Phase       v1.TenantPhase         `protobuf:"varint,3,opt,name=phase,proto3,enum=vipkv.v1.TenantPhase" json:"phase,omitempty"`
+	CreatedMs   int64                  `protobuf:"varint,4,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
+	Keys        *TenantKeys            `protobuf:"bytes,5,opt,name=keys,proto3" json:"keys,omitempty"`                                    // not set in the phase DELETING
+	Quota       *v1.Quota              `protobuf:"bytes,6,opt,name=quota,proto3" json:"quota,omitempty"`                                  // absent: no limits, and the weight 1
+	KeepMs      int64                  `protobuf:"varint,8,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"`                 // the default retention of its streams; 0: forever
+	Origin      *v1.TenantOrigin       `protobuf:"bytes,20,opt,name=origin,proto3" json:"origin,omitempty"`                               // absent unless the tenant was restored, cloned or imported
+	HistoryFrom uint64                 `protobuf:"varint,21,opt,name=history_from,json=historyFrom,proto3" json:"history_from,omitempty"` // when its restore ended, or it replaced another tenant; earlier reads are refused
+	// These fields are behind the gate version.Lifecycle.
+	Successions      []*v1.Succession `protobuf:"bytes,22,rep,name=successions,proto3" json:"successions,omitempty"`                                      // those of the tenant and of its predecessors, the oldest first
+	Customer         uint32           `protobuf:"varint,23,opt,name=customer,proto3" json:"customer,omitempty"`                                           // the id of the customer's first tenant; 0: this tenant's id
+	SuspendedForSwap bool             `protobuf:"varint,24,opt,name=suspended_for_swap,json=suspendedForSwap,proto3" json:"suspended_for_swap,omitempty"` // a replacement has suspended the tenant, and no operator
+	Past             []*PastSettings  `protobuf:"bytes,25,rep,name=past,proto3" json:"past,omitempty"`                                                    // the latest changes of phase and keep_ms, the oldest first
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *TenantRecord) Reset() {
@@ -131,6 +136,95 @@ func (x *TenantRecord) GetHistoryFrom() uint64 {
 	return 0
 }
 
+func (x *TenantRecord) GetSuccessions() []*v1.Succession {
+	if x != nil {
+		return x.Successions
+	}
+	return nil
+}
+
+func (x *TenantRecord) GetCustomer() uint32 {
+	if x != nil {
+		return x.Customer
+	}
+	return 0
+}
+
+func (x *TenantRecord) GetSuspendedForSwap() bool {
+	if x != nil {
+		return x.SuspendedForSwap
+	}
+	return false
+}
+
+func (x *TenantRecord) GetPast() []*PastSettings {
+	if x != nil {
+		return x.Past
+	}
+	return nil
+}
+
+// PastSettings is what a tenant's record said until a change.
+type PastSettings struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Until         uint64                 `protobuf:"varint,1,opt,name=until,proto3" json:"until,omitempty"` // a timestamp from the call that made the change
+	Phase         v1.TenantPhase         `protobuf:"varint,2,opt,name=phase,proto3,enum=vipkv.v1.TenantPhase" json:"phase,omitempty"`
+	KeepMs        int64                  `protobuf:"varint,3,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PastSettings) Reset() {
+	*x = PastSettings{}
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PastSettings) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PastSettings) ProtoMessage() {}
+
+func (x *PastSettings) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PastSettings.ProtoReflect.Descriptor instead.
+func (*PastSettings) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *PastSettings) GetUntil() uint64 {
+	if x != nil {
+		return x.Until
+	}
+	return 0
+}
+
+func (x *PastSettings) GetPhase() v1.TenantPhase {
+	if x != nil {
+		return x.Phase
+	}
+	return v1.TenantPhase(0)
+}
+
+func (x *PastSettings) GetKeepMs() int64 {
+	if x != nil {
+		return x.KeepMs
+	}
+	return 0
+}
+
 // DeletionRecord exists while a tenant is being deleted.
 type DeletionRecord struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -144,7 +238,7 @@ type DeletionRecord struct {
 
 func (x *DeletionRecord) Reset() {
 	*x = DeletionRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[1]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -156,7 +250,7 @@ func (x *DeletionRecord) String() string {
 func (*DeletionRecord) ProtoMessage() {}
 
 func (x *DeletionRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[1]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -169,7 +263,7 @@ func (x *DeletionRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletionRecord.ProtoReflect.Descriptor instead.
 func (*DeletionRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{1}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *DeletionRecord) GetName() string {
@@ -214,7 +308,7 @@ type TenantKeys struct {
 
 func (x *TenantKeys) Reset() {
 	*x = TenantKeys{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[2]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -226,7 +320,7 @@ func (x *TenantKeys) String() string {
 func (*TenantKeys) ProtoMessage() {}
 
 func (x *TenantKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[2]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -239,7 +333,7 @@ func (x *TenantKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantKeys.ProtoReflect.Descriptor instead.
 func (*TenantKeys) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{2}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *TenantKeys) GetDomainId() uint64 {
@@ -283,13 +377,15 @@ type FormerHolder struct {
 	Service       string                 `protobuf:"bytes,1,opt,name=service,proto3" json:"service,omitempty"`
 	KeyName       string                 `protobuf:"bytes,2,opt,name=key_name,json=keyName,proto3" json:"key_name,omitempty"`
 	UntilMs       int64                  `protobuf:"varint,3,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"` // when the last such KEK was removed
+	MadeBy        string                 `protobuf:"bytes,4,opt,name=made_by,json=madeBy,proto3" json:"made_by,omitempty"`     // as in WrappedKek
+	Address       string                 `protobuf:"bytes,5,opt,name=address,proto3" json:"address,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FormerHolder) Reset() {
 	*x = FormerHolder{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[3]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -301,7 +397,7 @@ func (x *FormerHolder) String() string {
 func (*FormerHolder) ProtoMessage() {}
 
 func (x *FormerHolder) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[3]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -314,7 +410,7 @@ func (x *FormerHolder) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormerHolder.ProtoReflect.Descriptor instead.
 func (*FormerHolder) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{3}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *FormerHolder) GetService() string {
@@ -338,6 +434,20 @@ func (x *FormerHolder) GetUntilMs() int64 {
 	return 0
 }
 
+func (x *FormerHolder) GetMadeBy() string {
+	if x != nil {
+		return x.MadeBy
+	}
+	return ""
+}
+
+func (x *FormerHolder) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
 type WrappedKek struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint32                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -345,13 +455,15 @@ type WrappedKek struct {
 	RootVersion   string                 `protobuf:"bytes,3,opt,name=root_version,json=rootVersion,proto3" json:"root_version,omitempty"` // id of the root key that wrapped it, or the version of the key in the external service
 	Wrapped       []byte                 `protobuf:"bytes,4,opt,name=wrapped,proto3" json:"wrapped,omitempty"`
 	KeyName       string                 `protobuf:"bytes,5,opt,name=key_name,json=keyName,proto3" json:"key_name,omitempty"` // the tenant's key in an external service
+	MadeBy        string                 `protobuf:"bytes,6,opt,name=made_by,json=madeBy,proto3" json:"made_by,omitempty"`    // the id of the cluster that made that key, in hexadecimal; empty: not recorded
+	Address       string                 `protobuf:"bytes,7,opt,name=address,proto3" json:"address,omitempty"`                // of the service, when it wrapped this KEK; empty: not recorded
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WrappedKek) Reset() {
 	*x = WrappedKek{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[4]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -363,7 +475,7 @@ func (x *WrappedKek) String() string {
 func (*WrappedKek) ProtoMessage() {}
 
 func (x *WrappedKek) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[4]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -376,7 +488,7 @@ func (x *WrappedKek) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WrappedKek.ProtoReflect.Descriptor instead.
 func (*WrappedKek) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{4}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *WrappedKek) GetId() uint32 {
@@ -414,6 +526,20 @@ func (x *WrappedKek) GetKeyName() string {
 	return ""
 }
 
+func (x *WrappedKek) GetMadeBy() string {
+	if x != nil {
+		return x.MadeBy
+	}
+	return ""
+}
+
+func (x *WrappedKek) GetAddress() string {
+	if x != nil {
+		return x.Address
+	}
+	return ""
+}
+
 type WrappedDek struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            uint32                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"` // 0 is invalid
@@ -429,7 +555,7 @@ type WrappedDek struct {
 
 func (x *WrappedDek) Reset() {
 	*x = WrappedDek{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[5]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -441,7 +567,7 @@ func (x *WrappedDek) String() string {
 func (*WrappedDek) ProtoMessage() {}
 
 func (x *WrappedDek) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[5]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -454,7 +580,7 @@ func (x *WrappedDek) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WrappedDek.ProtoReflect.Descriptor instead.
 func (*WrappedDek) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{5}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *WrappedDek) GetId() uint32 {
@@ -522,7 +648,7 @@ type ApiKeyRecord struct {
 
 func (x *ApiKeyRecord) Reset() {
 	*x = ApiKeyRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[6]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -534,7 +660,7 @@ func (x *ApiKeyRecord) String() string {
 func (*ApiKeyRecord) ProtoMessage() {}
 
 func (x *ApiKeyRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[6]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -547,7 +673,7 @@ func (x *ApiKeyRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ApiKeyRecord.ProtoReflect.Descriptor instead.
 func (*ApiKeyRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{6}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ApiKeyRecord) GetKeyId() string {
@@ -603,7 +729,7 @@ type TokenKeyRecord struct {
 
 func (x *TokenKeyRecord) Reset() {
 	*x = TokenKeyRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[7]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -615,7 +741,7 @@ func (x *TokenKeyRecord) String() string {
 func (*TokenKeyRecord) ProtoMessage() {}
 
 func (x *TokenKeyRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[7]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -628,7 +754,7 @@ func (x *TokenKeyRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenKeyRecord.ProtoReflect.Descriptor instead.
 func (*TokenKeyRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{7}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *TokenKeyRecord) GetTenant() uint32 {
@@ -655,7 +781,7 @@ type RevisionRecord struct {
 
 func (x *RevisionRecord) Reset() {
 	*x = RevisionRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[8]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -667,7 +793,7 @@ func (x *RevisionRecord) String() string {
 func (*RevisionRecord) ProtoMessage() {}
 
 func (x *RevisionRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[8]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -680,7 +806,7 @@ func (x *RevisionRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevisionRecord.ProtoReflect.Descriptor instead.
 func (*RevisionRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{8}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *RevisionRecord) GetChanges() []*RevisionRecord_Change {
@@ -704,7 +830,7 @@ type CredentialRecord struct {
 
 func (x *CredentialRecord) Reset() {
 	*x = CredentialRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[9]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -716,7 +842,7 @@ func (x *CredentialRecord) String() string {
 func (*CredentialRecord) ProtoMessage() {}
 
 func (x *CredentialRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[9]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -729,7 +855,7 @@ func (x *CredentialRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CredentialRecord.ProtoReflect.Descriptor instead.
 func (*CredentialRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{9}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *CredentialRecord) GetLabel() string {
@@ -780,7 +906,7 @@ type RootKeyRecord struct {
 
 func (x *RootKeyRecord) Reset() {
 	*x = RootKeyRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[10]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -792,7 +918,7 @@ func (x *RootKeyRecord) String() string {
 func (*RootKeyRecord) ProtoMessage() {}
 
 func (x *RootKeyRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[10]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -805,7 +931,7 @@ func (x *RootKeyRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RootKeyRecord.ProtoReflect.Descriptor instead.
 func (*RootKeyRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{10}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *RootKeyRecord) GetId() string {
@@ -847,7 +973,7 @@ type AuthorityRecord struct {
 
 func (x *AuthorityRecord) Reset() {
 	*x = AuthorityRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[11]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -859,7 +985,7 @@ func (x *AuthorityRecord) String() string {
 func (*AuthorityRecord) ProtoMessage() {}
 
 func (x *AuthorityRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[11]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -872,7 +998,7 @@ func (x *AuthorityRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AuthorityRecord.ProtoReflect.Descriptor instead.
 func (*AuthorityRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{11}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *AuthorityRecord) GetCertificate() []byte {
@@ -905,7 +1031,7 @@ type ClientAuthorityRecord struct {
 
 func (x *ClientAuthorityRecord) Reset() {
 	*x = ClientAuthorityRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[12]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -917,7 +1043,7 @@ func (x *ClientAuthorityRecord) String() string {
 func (*ClientAuthorityRecord) ProtoMessage() {}
 
 func (x *ClientAuthorityRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[12]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -930,7 +1056,7 @@ func (x *ClientAuthorityRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClientAuthorityRecord.ProtoReflect.Descriptor instead.
 func (*ClientAuthorityRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{12}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ClientAuthorityRecord) GetCertificate() []byte {
@@ -972,7 +1098,7 @@ type ServerCertificateRecord struct {
 
 func (x *ServerCertificateRecord) Reset() {
 	*x = ServerCertificateRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[13]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -984,7 +1110,7 @@ func (x *ServerCertificateRecord) String() string {
 func (*ServerCertificateRecord) ProtoMessage() {}
 
 func (x *ServerCertificateRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[13]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -997,7 +1123,7 @@ func (x *ServerCertificateRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerCertificateRecord.ProtoReflect.Descriptor instead.
 func (*ServerCertificateRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{13}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ServerCertificateRecord) GetChain() [][]byte {
@@ -1032,7 +1158,7 @@ type NodeRecord struct {
 
 func (x *NodeRecord) Reset() {
 	*x = NodeRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[14]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1044,7 +1170,7 @@ func (x *NodeRecord) String() string {
 func (*NodeRecord) ProtoMessage() {}
 
 func (x *NodeRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[14]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1057,7 +1183,7 @@ func (x *NodeRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeRecord.ProtoReflect.Descriptor instead.
 func (*NodeRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{14}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *NodeRecord) GetNode() *NodeInfo {
@@ -1139,7 +1265,7 @@ type RangeRecord struct {
 
 func (x *RangeRecord) Reset() {
 	*x = RangeRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[15]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1151,7 +1277,7 @@ func (x *RangeRecord) String() string {
 func (*RangeRecord) ProtoMessage() {}
 
 func (x *RangeRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[15]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1164,7 +1290,7 @@ func (x *RangeRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeRecord.ProtoReflect.Descriptor instead.
 func (*RangeRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{15}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RangeRecord) GetDesc() *Descriptor {
@@ -1184,7 +1310,7 @@ type OracleRecord struct {
 
 func (x *OracleRecord) Reset() {
 	*x = OracleRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[16]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1196,7 +1322,7 @@ func (x *OracleRecord) String() string {
 func (*OracleRecord) ProtoMessage() {}
 
 func (x *OracleRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[16]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1209,7 +1335,7 @@ func (x *OracleRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OracleRecord.ProtoReflect.Descriptor instead.
 func (*OracleRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{16}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *OracleRecord) GetUpperBoundMs() uint64 {
@@ -1235,7 +1361,7 @@ type AllocatorRecord struct {
 
 func (x *AllocatorRecord) Reset() {
 	*x = AllocatorRecord{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[17]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1247,7 +1373,7 @@ func (x *AllocatorRecord) String() string {
 func (*AllocatorRecord) ProtoMessage() {}
 
 func (x *AllocatorRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[17]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1260,7 +1386,7 @@ func (x *AllocatorRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocatorRecord.ProtoReflect.Descriptor instead.
 func (*AllocatorRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{17}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *AllocatorRecord) GetNext() uint64 {
@@ -1283,7 +1409,7 @@ type AddressBook struct {
 
 func (x *AddressBook) Reset() {
 	*x = AddressBook{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[18]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1295,7 +1421,7 @@ func (x *AddressBook) String() string {
 func (*AddressBook) ProtoMessage() {}
 
 func (x *AddressBook) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[18]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1308,7 +1434,7 @@ func (x *AddressBook) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddressBook.ProtoReflect.Descriptor instead.
 func (*AddressBook) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{18}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *AddressBook) GetNodes() []*NodeInfo {
@@ -1342,7 +1468,7 @@ type RevisionRecord_Change struct {
 
 func (x *RevisionRecord_Change) Reset() {
 	*x = RevisionRecord_Change{}
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[19]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1354,7 +1480,7 @@ func (x *RevisionRecord_Change) String() string {
 func (*RevisionRecord_Change) ProtoMessage() {}
 
 func (x *RevisionRecord_Change) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_records_proto_msgTypes[19]
+	mi := &file_vipkv_node_v1_records_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1367,7 +1493,7 @@ func (x *RevisionRecord_Change) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevisionRecord_Change.ProtoReflect.Descriptor instead.
 func (*RevisionRecord_Change) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{8, 0}
+	return file_vipkv_node_v1_records_proto_rawDescGZIP(), []int{9, 0}
 }
 
 func (x *RevisionRecord_Change) GetTenant() uint32 {
@@ -1388,7 +1514,7 @@ var File_vipkv_node_v1_records_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_records_proto_rawDesc = "" +
 	"\n" +
-	"\x1bvipkv/node/v1/records.proto\x12\rvipkv.node.v1\x1a\x1dvipkv/node/v1/raftstore.proto\x1a\x18vipkv/node/v1/node.proto\x1a\x15vipkv/v1/errors.proto\x1a\x15vipkv/v1/origin.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x15vipkv/v1/quotas.proto\"\xc0\x02\n" +
+	"\x1bvipkv/node/v1/records.proto\x12\rvipkv.node.v1\x1a\x1dvipkv/node/v1/raftstore.proto\x1a\x18vipkv/node/v1/node.proto\x1a\x15vipkv/v1/errors.proto\x1a\x15vipkv/v1/origin.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x15vipkv/v1/quotas.proto\"\xf3\x03\n" +
 	"\fTenantRecord\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12+\n" +
@@ -1399,7 +1525,15 @@ const file_vipkv_node_v1_records_proto_rawDesc = "" +
 	"\x05quota\x18\x06 \x01(\v2\x0f.vipkv.v1.QuotaR\x05quota\x12\x17\n" +
 	"\akeep_ms\x18\b \x01(\x03R\x06keepMs\x12.\n" +
 	"\x06origin\x18\x14 \x01(\v2\x16.vipkv.v1.TenantOriginR\x06origin\x12!\n" +
-	"\fhistory_from\x18\x15 \x01(\x04R\vhistoryFrom\"\x84\x01\n" +
+	"\fhistory_from\x18\x15 \x01(\x04R\vhistoryFrom\x126\n" +
+	"\vsuccessions\x18\x16 \x03(\v2\x14.vipkv.v1.SuccessionR\vsuccessions\x12\x1a\n" +
+	"\bcustomer\x18\x17 \x01(\rR\bcustomer\x12,\n" +
+	"\x12suspended_for_swap\x18\x18 \x01(\bR\x10suspendedForSwap\x12/\n" +
+	"\x04past\x18\x19 \x03(\v2\x1b.vipkv.node.v1.PastSettingsR\x04past\"j\n" +
+	"\fPastSettings\x12\x14\n" +
+	"\x05until\x18\x01 \x01(\x04R\x05until\x12+\n" +
+	"\x05phase\x18\x02 \x01(\x0e2\x15.vipkv.v1.TenantPhaseR\x05phase\x12\x17\n" +
+	"\akeep_ms\x18\x03 \x01(\x03R\x06keepMs\"\x84\x01\n" +
 	"\x0eDeletionRecord\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12%\n" +
 	"\x0ekeys_destroyed\x18\x02 \x01(\bR\rkeysDestroyed\x12\x12\n" +
@@ -1413,18 +1547,22 @@ const file_vipkv_node_v1_records_proto_rawDesc = "" +
 	"\n" +
 	"generation\x18\x04 \x01(\x04R\n" +
 	"generation\x123\n" +
-	"\x06former\x18\x05 \x03(\v2\x1b.vipkv.node.v1.FormerHolderR\x06former\"^\n" +
+	"\x06former\x18\x05 \x03(\v2\x1b.vipkv.node.v1.FormerHolderR\x06former\"\x91\x01\n" +
 	"\fFormerHolder\x12\x18\n" +
 	"\aservice\x18\x01 \x01(\tR\aservice\x12\x19\n" +
 	"\bkey_name\x18\x02 \x01(\tR\akeyName\x12\x19\n" +
-	"\buntil_ms\x18\x03 \x01(\x03R\auntilMs\"\x8e\x01\n" +
+	"\buntil_ms\x18\x03 \x01(\x03R\auntilMs\x12\x17\n" +
+	"\amade_by\x18\x04 \x01(\tR\x06madeBy\x12\x18\n" +
+	"\aaddress\x18\x05 \x01(\tR\aaddress\"\xc1\x01\n" +
 	"\n" +
 	"WrappedKek\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x18\n" +
 	"\aservice\x18\x02 \x01(\tR\aservice\x12!\n" +
 	"\froot_version\x18\x03 \x01(\tR\vrootVersion\x12\x18\n" +
 	"\awrapped\x18\x04 \x01(\fR\awrapped\x12\x19\n" +
-	"\bkey_name\x18\x05 \x01(\tR\akeyName\"\xae\x01\n" +
+	"\bkey_name\x18\x05 \x01(\tR\akeyName\x12\x17\n" +
+	"\amade_by\x18\x06 \x01(\tR\x06madeBy\x12\x18\n" +
+	"\aaddress\x18\a \x01(\tR\aaddress\"\xae\x01\n" +
 	"\n" +
 	"WrappedDek\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x14\n" +
@@ -1514,55 +1652,60 @@ func file_vipkv_node_v1_records_proto_rawDescGZIP() []byte {
 	return file_vipkv_node_v1_records_proto_rawDescData
 }
 
-var file_vipkv_node_v1_records_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
+var file_vipkv_node_v1_records_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_vipkv_node_v1_records_proto_goTypes = []any{
 	(*TenantRecord)(nil),            // 0: vipkv.node.v1.TenantRecord
-	(*DeletionRecord)(nil),          // 1: vipkv.node.v1.DeletionRecord
-	(*TenantKeys)(nil),              // 2: vipkv.node.v1.TenantKeys
-	(*FormerHolder)(nil),            // 3: vipkv.node.v1.FormerHolder
-	(*WrappedKek)(nil),              // 4: vipkv.node.v1.WrappedKek
-	(*WrappedDek)(nil),              // 5: vipkv.node.v1.WrappedDek
-	(*ApiKeyRecord)(nil),            // 6: vipkv.node.v1.ApiKeyRecord
-	(*TokenKeyRecord)(nil),          // 7: vipkv.node.v1.TokenKeyRecord
-	(*RevisionRecord)(nil),          // 8: vipkv.node.v1.RevisionRecord
-	(*CredentialRecord)(nil),        // 9: vipkv.node.v1.CredentialRecord
-	(*RootKeyRecord)(nil),           // 10: vipkv.node.v1.RootKeyRecord
-	(*AuthorityRecord)(nil),         // 11: vipkv.node.v1.AuthorityRecord
-	(*ClientAuthorityRecord)(nil),   // 12: vipkv.node.v1.ClientAuthorityRecord
-	(*ServerCertificateRecord)(nil), // 13: vipkv.node.v1.ServerCertificateRecord
-	(*NodeRecord)(nil),              // 14: vipkv.node.v1.NodeRecord
-	(*RangeRecord)(nil),             // 15: vipkv.node.v1.RangeRecord
-	(*OracleRecord)(nil),            // 16: vipkv.node.v1.OracleRecord
-	(*AllocatorRecord)(nil),         // 17: vipkv.node.v1.AllocatorRecord
-	(*AddressBook)(nil),             // 18: vipkv.node.v1.AddressBook
-	(*RevisionRecord_Change)(nil),   // 19: vipkv.node.v1.RevisionRecord.Change
-	(v1.TenantPhase)(0),             // 20: vipkv.v1.TenantPhase
-	(*v1.Quota)(nil),                // 21: vipkv.v1.Quota
-	(*v1.TenantOrigin)(nil),         // 22: vipkv.v1.TenantOrigin
-	(*v1.TokenKey)(nil),             // 23: vipkv.v1.TokenKey
-	(*NodeInfo)(nil),                // 24: vipkv.node.v1.NodeInfo
-	(*Descriptor)(nil),              // 25: vipkv.node.v1.Descriptor
-	(*MemberState)(nil),             // 26: vipkv.node.v1.MemberState
+	(*PastSettings)(nil),            // 1: vipkv.node.v1.PastSettings
+	(*DeletionRecord)(nil),          // 2: vipkv.node.v1.DeletionRecord
+	(*TenantKeys)(nil),              // 3: vipkv.node.v1.TenantKeys
+	(*FormerHolder)(nil),            // 4: vipkv.node.v1.FormerHolder
+	(*WrappedKek)(nil),              // 5: vipkv.node.v1.WrappedKek
+	(*WrappedDek)(nil),              // 6: vipkv.node.v1.WrappedDek
+	(*ApiKeyRecord)(nil),            // 7: vipkv.node.v1.ApiKeyRecord
+	(*TokenKeyRecord)(nil),          // 8: vipkv.node.v1.TokenKeyRecord
+	(*RevisionRecord)(nil),          // 9: vipkv.node.v1.RevisionRecord
+	(*CredentialRecord)(nil),        // 10: vipkv.node.v1.CredentialRecord
+	(*RootKeyRecord)(nil),           // 11: vipkv.node.v1.RootKeyRecord
+	(*AuthorityRecord)(nil),         // 12: vipkv.node.v1.AuthorityRecord
+	(*ClientAuthorityRecord)(nil),   // 13: vipkv.node.v1.ClientAuthorityRecord
+	(*ServerCertificateRecord)(nil), // 14: vipkv.node.v1.ServerCertificateRecord
+	(*NodeRecord)(nil),              // 15: vipkv.node.v1.NodeRecord
+	(*RangeRecord)(nil),             // 16: vipkv.node.v1.RangeRecord
+	(*OracleRecord)(nil),            // 17: vipkv.node.v1.OracleRecord
+	(*AllocatorRecord)(nil),         // 18: vipkv.node.v1.AllocatorRecord
+	(*AddressBook)(nil),             // 19: vipkv.node.v1.AddressBook
+	(*RevisionRecord_Change)(nil),   // 20: vipkv.node.v1.RevisionRecord.Change
+	(v1.TenantPhase)(0),             // 21: vipkv.v1.TenantPhase
+	(*v1.Quota)(nil),                // 22: vipkv.v1.Quota
+	(*v1.TenantOrigin)(nil),         // 23: vipkv.v1.TenantOrigin
+	(*v1.Succession)(nil),           // 24: vipkv.v1.Succession
+	(*v1.TokenKey)(nil),             // 25: vipkv.v1.TokenKey
+	(*NodeInfo)(nil),                // 26: vipkv.node.v1.NodeInfo
+	(*Descriptor)(nil),              // 27: vipkv.node.v1.Descriptor
+	(*MemberState)(nil),             // 28: vipkv.node.v1.MemberState
 }
 var file_vipkv_node_v1_records_proto_depIdxs = []int32{
-	20, // 0: vipkv.node.v1.TenantRecord.phase:type_name -> vipkv.v1.TenantPhase
-	2,  // 1: vipkv.node.v1.TenantRecord.keys:type_name -> vipkv.node.v1.TenantKeys
-	21, // 2: vipkv.node.v1.TenantRecord.quota:type_name -> vipkv.v1.Quota
-	22, // 3: vipkv.node.v1.TenantRecord.origin:type_name -> vipkv.v1.TenantOrigin
-	4,  // 4: vipkv.node.v1.TenantKeys.keks:type_name -> vipkv.node.v1.WrappedKek
-	5,  // 5: vipkv.node.v1.TenantKeys.deks:type_name -> vipkv.node.v1.WrappedDek
-	3,  // 6: vipkv.node.v1.TenantKeys.former:type_name -> vipkv.node.v1.FormerHolder
-	23, // 7: vipkv.node.v1.TokenKeyRecord.key:type_name -> vipkv.v1.TokenKey
-	19, // 8: vipkv.node.v1.RevisionRecord.changes:type_name -> vipkv.node.v1.RevisionRecord.Change
-	24, // 9: vipkv.node.v1.NodeRecord.node:type_name -> vipkv.node.v1.NodeInfo
-	25, // 10: vipkv.node.v1.RangeRecord.desc:type_name -> vipkv.node.v1.Descriptor
-	24, // 11: vipkv.node.v1.AddressBook.nodes:type_name -> vipkv.node.v1.NodeInfo
-	26, // 12: vipkv.node.v1.AddressBook.members:type_name -> vipkv.node.v1.MemberState
-	13, // [13:13] is the sub-list for method output_type
-	13, // [13:13] is the sub-list for method input_type
-	13, // [13:13] is the sub-list for extension type_name
-	13, // [13:13] is the sub-list for extension extendee
-	0,  // [0:13] is the sub-list for field type_name
+	21, // 0: vipkv.node.v1.TenantRecord.phase:type_name -> vipkv.v1.TenantPhase
+	3,  // 1: vipkv.node.v1.TenantRecord.keys:type_name -> vipkv.node.v1.TenantKeys
+	22, // 2: vipkv.node.v1.TenantRecord.quota:type_name -> vipkv.v1.Quota
+	23, // 3: vipkv.node.v1.TenantRecord.origin:type_name -> vipkv.v1.TenantOrigin
+	24, // 4: vipkv.node.v1.TenantRecord.successions:type_name -> vipkv.v1.Succession
+	1,  // 5: vipkv.node.v1.TenantRecord.past:type_name -> vipkv.node.v1.PastSettings
+	21, // 6: vipkv.node.v1.PastSettings.phase:type_name -> vipkv.v1.TenantPhase
+	5,  // 7: vipkv.node.v1.TenantKeys.keks:type_name -> vipkv.node.v1.WrappedKek
+	6,  // 8: vipkv.node.v1.TenantKeys.deks:type_name -> vipkv.node.v1.WrappedDek
+	4,  // 9: vipkv.node.v1.TenantKeys.former:type_name -> vipkv.node.v1.FormerHolder
+	25, // 10: vipkv.node.v1.TokenKeyRecord.key:type_name -> vipkv.v1.TokenKey
+	20, // 11: vipkv.node.v1.RevisionRecord.changes:type_name -> vipkv.node.v1.RevisionRecord.Change
+	26, // 12: vipkv.node.v1.NodeRecord.node:type_name -> vipkv.node.v1.NodeInfo
+	27, // 13: vipkv.node.v1.RangeRecord.desc:type_name -> vipkv.node.v1.Descriptor
+	26, // 14: vipkv.node.v1.AddressBook.nodes:type_name -> vipkv.node.v1.NodeInfo
+	28, // 15: vipkv.node.v1.AddressBook.members:type_name -> vipkv.node.v1.MemberState
+	16, // [16:16] is the sub-list for method output_type
+	16, // [16:16] is the sub-list for method input_type
+	16, // [16:16] is the sub-list for extension type_name
+	16, // [16:16] is the sub-list for extension extendee
+	0,  // [0:16] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_records_proto_init() }
@@ -1578,7 +1721,7 @@ func file_vipkv_node_v1_records_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_records_proto_rawDesc), len(file_vipkv_node_v1_records_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   20,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
