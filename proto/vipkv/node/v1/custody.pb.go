@@ -22,6 +22,50 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type KeyServiceFaults struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Reasons       map[string]string      `protobuf:"bytes,1,rep,name=reasons,proto3" json:"reasons,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // by the name of the service
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeyServiceFaults) Reset() {
+	*x = KeyServiceFaults{}
+	mi := &file_vipkv_node_v1_custody_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyServiceFaults) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyServiceFaults) ProtoMessage() {}
+
+func (x *KeyServiceFaults) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_custody_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyServiceFaults.ProtoReflect.Descriptor instead.
+func (*KeyServiceFaults) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_custody_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *KeyServiceFaults) GetReasons() map[string]string {
+	if x != nil {
+		return x.Reasons
+	}
+	return nil
+}
+
 type HeldKeys struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Tenant        uint32                 `protobuf:"varint,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
@@ -32,7 +76,7 @@ type HeldKeys struct {
 
 func (x *HeldKeys) Reset() {
 	*x = HeldKeys{}
-	mi := &file_vipkv_node_v1_custody_proto_msgTypes[0]
+	mi := &file_vipkv_node_v1_custody_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -44,7 +88,7 @@ func (x *HeldKeys) String() string {
 func (*HeldKeys) ProtoMessage() {}
 
 func (x *HeldKeys) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_custody_proto_msgTypes[0]
+	mi := &file_vipkv_node_v1_custody_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -57,7 +101,7 @@ func (x *HeldKeys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldKeys.ProtoReflect.Descriptor instead.
 func (*HeldKeys) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_custody_proto_rawDescGZIP(), []int{0}
+	return file_vipkv_node_v1_custody_proto_rawDescGZIP(), []int{1}
 }
 
 func (x *HeldKeys) GetTenant() uint32 {
@@ -86,7 +130,7 @@ type RotationRecord struct {
 
 func (x *RotationRecord) Reset() {
 	*x = RotationRecord{}
-	mi := &file_vipkv_node_v1_custody_proto_msgTypes[1]
+	mi := &file_vipkv_node_v1_custody_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -98,7 +142,7 @@ func (x *RotationRecord) String() string {
 func (*RotationRecord) ProtoMessage() {}
 
 func (x *RotationRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_custody_proto_msgTypes[1]
+	mi := &file_vipkv_node_v1_custody_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -111,7 +155,7 @@ func (x *RotationRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotationRecord.ProtoReflect.Descriptor instead.
 func (*RotationRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_custody_proto_rawDescGZIP(), []int{1}
+	return file_vipkv_node_v1_custody_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *RotationRecord) GetProgress() *v1.KeyRotation {
@@ -153,7 +197,7 @@ type DeletedKeysRecord struct {
 
 func (x *DeletedKeysRecord) Reset() {
 	*x = DeletedKeysRecord{}
-	mi := &file_vipkv_node_v1_custody_proto_msgTypes[2]
+	mi := &file_vipkv_node_v1_custody_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -165,7 +209,7 @@ func (x *DeletedKeysRecord) String() string {
 func (*DeletedKeysRecord) ProtoMessage() {}
 
 func (x *DeletedKeysRecord) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_custody_proto_msgTypes[2]
+	mi := &file_vipkv_node_v1_custody_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -178,7 +222,7 @@ func (x *DeletedKeysRecord) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeletedKeysRecord.ProtoReflect.Descriptor instead.
 func (*DeletedKeysRecord) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_custody_proto_rawDescGZIP(), []int{2}
+	return file_vipkv_node_v1_custody_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *DeletedKeysRecord) GetTenant() uint32 {
@@ -256,7 +300,7 @@ type ResealRequest struct {
 
 func (x *ResealRequest) Reset() {
 	*x = ResealRequest{}
-	mi := &file_vipkv_node_v1_custody_proto_msgTypes[3]
+	mi := &file_vipkv_node_v1_custody_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -268,7 +312,7 @@ func (x *ResealRequest) String() string {
 func (*ResealRequest) ProtoMessage() {}
 
 func (x *ResealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_custody_proto_msgTypes[3]
+	mi := &file_vipkv_node_v1_custody_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -281,7 +325,7 @@ func (x *ResealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResealRequest.ProtoReflect.Descriptor instead.
 func (*ResealRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_custody_proto_rawDescGZIP(), []int{3}
+	return file_vipkv_node_v1_custody_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ResealRequest) GetDek() uint32 {
@@ -317,7 +361,7 @@ type ResealResponse struct {
 
 func (x *ResealResponse) Reset() {
 	*x = ResealResponse{}
-	mi := &file_vipkv_node_v1_custody_proto_msgTypes[4]
+	mi := &file_vipkv_node_v1_custody_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -329,7 +373,7 @@ func (x *ResealResponse) String() string {
 func (*ResealResponse) ProtoMessage() {}
 
 func (x *ResealResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_custody_proto_msgTypes[4]
+	mi := &file_vipkv_node_v1_custody_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -342,7 +386,7 @@ func (x *ResealResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResealResponse.ProtoReflect.Descriptor instead.
 func (*ResealResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_custody_proto_rawDescGZIP(), []int{4}
+	return file_vipkv_node_v1_custody_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ResealResponse) GetNext() []byte {
@@ -377,7 +421,12 @@ var File_vipkv_node_v1_custody_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_custody_proto_rawDesc = "" +
 	"\n" +
-	"\x1bvipkv/node/v1/custody.proto\x12\rvipkv.node.v1\x1a\x18vipkv/node/v1/node.proto\x1a\x1bvipkv/node/v1/records.proto\x1a\x16vipkv/v1/custody.proto\x1a\x15vipkv/v1/origin.proto\"B\n" +
+	"\x1bvipkv/node/v1/custody.proto\x12\rvipkv.node.v1\x1a\x18vipkv/node/v1/node.proto\x1a\x1bvipkv/node/v1/records.proto\x1a\x16vipkv/v1/custody.proto\x1a\x15vipkv/v1/origin.proto\"\x96\x01\n" +
+	"\x10KeyServiceFaults\x12F\n" +
+	"\areasons\x18\x01 \x03(\v2,.vipkv.node.v1.KeyServiceFaults.ReasonsEntryR\areasons\x1a:\n" +
+	"\fReasonsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"B\n" +
 	"\bHeldKeys\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x1e\n" +
 	"\n" +
@@ -407,11 +456,13 @@ const file_vipkv_node_v1_custody_proto_rawDesc = "" +
 	"\x04next\x18\x01 \x01(\fR\x04next\x12\x12\n" +
 	"\x04last\x18\x02 \x01(\fR\x04last\x12\x14\n" +
 	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\x12\x1a\n" +
-	"\bresealed\x18\x04 \x01(\x04R\bresealed2\xb1\x01\n" +
+	"\bresealed\x18\x04 \x01(\x04R\bresealed2\xf6\x01\n" +
 	"\tKeyholder\x126\n" +
 	"\x03Try\x12\x19.vipkv.node.v1.TenantKeys\x1a\x14.vipkv.node.v1.Empty\x125\n" +
 	"\x04Sync\x12\x17.vipkv.node.v1.HeldKeys\x1a\x14.vipkv.node.v1.Empty\x125\n" +
-	"\x04Drop\x12\x17.vipkv.node.v1.HeldKeys\x1a\x14.vipkv.node.v1.EmptyB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
+	"\x04Drop\x12\x17.vipkv.node.v1.HeldKeys\x1a\x14.vipkv.node.v1.Empty\x12C\n" +
+	"\n" +
+	"ListFaults\x12\x14.vipkv.node.v1.Empty\x1a\x1f.vipkv.node.v1.KeyServiceFaultsB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
 
 var (
 	file_vipkv_node_v1_custody_proto_rawDescOnce sync.Once
@@ -425,35 +476,40 @@ func file_vipkv_node_v1_custody_proto_rawDescGZIP() []byte {
 	return file_vipkv_node_v1_custody_proto_rawDescData
 }
 
-var file_vipkv_node_v1_custody_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_vipkv_node_v1_custody_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_vipkv_node_v1_custody_proto_goTypes = []any{
-	(*HeldKeys)(nil),          // 0: vipkv.node.v1.HeldKeys
-	(*RotationRecord)(nil),    // 1: vipkv.node.v1.RotationRecord
-	(*DeletedKeysRecord)(nil), // 2: vipkv.node.v1.DeletedKeysRecord
-	(*ResealRequest)(nil),     // 3: vipkv.node.v1.ResealRequest
-	(*ResealResponse)(nil),    // 4: vipkv.node.v1.ResealResponse
-	(*v1.KeyRotation)(nil),    // 5: vipkv.v1.KeyRotation
-	(*TenantKeys)(nil),        // 6: vipkv.node.v1.TenantKeys
-	(*v1.Succession)(nil),     // 7: vipkv.v1.Succession
-	(*FormerHolder)(nil),      // 8: vipkv.node.v1.FormerHolder
-	(*Empty)(nil),             // 9: vipkv.node.v1.Empty
+	(*KeyServiceFaults)(nil),  // 0: vipkv.node.v1.KeyServiceFaults
+	(*HeldKeys)(nil),          // 1: vipkv.node.v1.HeldKeys
+	(*RotationRecord)(nil),    // 2: vipkv.node.v1.RotationRecord
+	(*DeletedKeysRecord)(nil), // 3: vipkv.node.v1.DeletedKeysRecord
+	(*ResealRequest)(nil),     // 4: vipkv.node.v1.ResealRequest
+	(*ResealResponse)(nil),    // 5: vipkv.node.v1.ResealResponse
+	nil,                       // 6: vipkv.node.v1.KeyServiceFaults.ReasonsEntry
+	(*v1.KeyRotation)(nil),    // 7: vipkv.v1.KeyRotation
+	(*TenantKeys)(nil),        // 8: vipkv.node.v1.TenantKeys
+	(*v1.Succession)(nil),     // 9: vipkv.v1.Succession
+	(*FormerHolder)(nil),      // 10: vipkv.node.v1.FormerHolder
+	(*Empty)(nil),             // 11: vipkv.node.v1.Empty
 }
 var file_vipkv_node_v1_custody_proto_depIdxs = []int32{
-	5, // 0: vipkv.node.v1.RotationRecord.progress:type_name -> vipkv.v1.KeyRotation
-	6, // 1: vipkv.node.v1.DeletedKeysRecord.keys:type_name -> vipkv.node.v1.TenantKeys
-	7, // 2: vipkv.node.v1.DeletedKeysRecord.successions:type_name -> vipkv.v1.Succession
-	8, // 3: vipkv.node.v1.DeletedKeysRecord.seen:type_name -> vipkv.node.v1.FormerHolder
-	6, // 4: vipkv.node.v1.Keyholder.Try:input_type -> vipkv.node.v1.TenantKeys
-	0, // 5: vipkv.node.v1.Keyholder.Sync:input_type -> vipkv.node.v1.HeldKeys
-	0, // 6: vipkv.node.v1.Keyholder.Drop:input_type -> vipkv.node.v1.HeldKeys
-	9, // 7: vipkv.node.v1.Keyholder.Try:output_type -> vipkv.node.v1.Empty
-	9, // 8: vipkv.node.v1.Keyholder.Sync:output_type -> vipkv.node.v1.Empty
-	9, // 9: vipkv.node.v1.Keyholder.Drop:output_type -> vipkv.node.v1.Empty
-	7, // [7:10] is the sub-list for method output_type
-	4, // [4:7] is the sub-list for method input_type
-	4, // [4:4] is the sub-list for extension type_name
-	4, // [4:4] is the sub-list for extension extendee
-	0, // [0:4] is the sub-list for field type_name
+	6,  // 0: vipkv.node.v1.KeyServiceFaults.reasons:type_name -> vipkv.node.v1.KeyServiceFaults.ReasonsEntry
+	7,  // 1: vipkv.node.v1.RotationRecord.progress:type_name -> vipkv.v1.KeyRotation
+	8,  // 2: vipkv.node.v1.DeletedKeysRecord.keys:type_name -> vipkv.node.v1.TenantKeys
+	9,  // 3: vipkv.node.v1.DeletedKeysRecord.successions:type_name -> vipkv.v1.Succession
+	10, // 4: vipkv.node.v1.DeletedKeysRecord.seen:type_name -> vipkv.node.v1.FormerHolder
+	8,  // 5: vipkv.node.v1.Keyholder.Try:input_type -> vipkv.node.v1.TenantKeys
+	1,  // 6: vipkv.node.v1.Keyholder.Sync:input_type -> vipkv.node.v1.HeldKeys
+	1,  // 7: vipkv.node.v1.Keyholder.Drop:input_type -> vipkv.node.v1.HeldKeys
+	11, // 8: vipkv.node.v1.Keyholder.ListFaults:input_type -> vipkv.node.v1.Empty
+	11, // 9: vipkv.node.v1.Keyholder.Try:output_type -> vipkv.node.v1.Empty
+	11, // 10: vipkv.node.v1.Keyholder.Sync:output_type -> vipkv.node.v1.Empty
+	11, // 11: vipkv.node.v1.Keyholder.Drop:output_type -> vipkv.node.v1.Empty
+	0,  // 12: vipkv.node.v1.Keyholder.ListFaults:output_type -> vipkv.node.v1.KeyServiceFaults
+	9,  // [9:13] is the sub-list for method output_type
+	5,  // [5:9] is the sub-list for method input_type
+	5,  // [5:5] is the sub-list for extension type_name
+	5,  // [5:5] is the sub-list for extension extendee
+	0,  // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_custody_proto_init() }
@@ -469,7 +525,7 @@ func file_vipkv_node_v1_custody_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_custody_proto_rawDesc), len(file_vipkv_node_v1_custody_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

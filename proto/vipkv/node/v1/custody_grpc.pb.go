@@ -19,9 +19,10 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Keyholder_Try_FullMethodName  = "/vipkv.node.v1.Keyholder/Try"
-	Keyholder_Sync_FullMethodName = "/vipkv.node.v1.Keyholder/Sync"
-	Keyholder_Drop_FullMethodName = "/vipkv.node.v1.Keyholder/Drop"
+	Keyholder_Try_FullMethodName        = "/vipkv.node.v1.Keyholder/Try"
+	Keyholder_Sync_FullMethodName       = "/vipkv.node.v1.Keyholder/Sync"
+	Keyholder_Drop_FullMethodName       = "/vipkv.node.v1.Keyholder/Drop"
+	Keyholder_ListFaults_FullMethodName = "/vipkv.node.v1.Keyholder/ListFaults"
 )
 
 // KeyholderClient is the client API for Keyholder service.
@@ -36,6 +37,9 @@ type KeyholderClient interface {
 	Sync(ctx context.Context, in *HeldKeys, opts ...grpc.CallOption) (*Empty, error)
 	// Drop zeroes the keys of a deleted tenant.
 	Drop(ctx context.Context, in *HeldKeys, opts ...grpc.CallOption) (*Empty, error)
+	// ListFaults returns the external key services that the node cannot use. It calls none of them. An older node answers
+	// Unimplemented.
+	ListFaults(ctx context.Context, in *Empty, opts ...grpc.CallOption) (*KeyServiceFaults, error)
 }
 
 type keyholderClient struct {
@@ -76,6 +80,16 @@ func (c *keyholderClient) Drop(ctx context.Context, in *HeldKeys, opts ...grpc.C
 	return out, nil
 }
 
+func (c *keyholderClient) ListFaults(ctx context.Context, in *Empty, opts ...grpc.CallOption) (*KeyServiceFaults, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(KeyServiceFaults)
+	err := c.cc.Invoke(ctx, Keyholder_ListFaults_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // KeyholderServer is the server API for Keyholder service.
 // All implementations must embed UnimplementedKeyholderServer
 // for forward compatibility.
@@ -88,6 +102,9 @@ type KeyholderServer interface {
 	Sync(context.Context, *HeldKeys) (*Empty, error)
 	// Drop zeroes the keys of a deleted tenant.
 	Drop(context.Context, *HeldKeys) (*Empty, error)
+	// ListFaults returns the external key services that the node cannot use. It calls none of them. An older node answers
+	// Unimplemented.
+	ListFaults(context.Context, *Empty) (*KeyServiceFaults, error)
 	mustEmbedUnimplementedKeyholderServer()
 }
 
@@ -106,6 +123,9 @@ func (UnimplementedKeyholderServer) Sync(context.Context, *HeldKeys) (*Empty, er
 }
 func (UnimplementedKeyholderServer) Drop(context.Context, *HeldKeys) (*Empty, error) {
 	return nil, status.Error(codes.Unimplemented, "method Drop not implemented")
+}
+func (UnimplementedKeyholderServer) ListFaults(context.Context, *Empty) (*KeyServiceFaults, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListFaults not implemented")
 }
 func (UnimplementedKeyholderServer) mustEmbedUnimplementedKeyholderServer() {}
 func (UnimplementedKeyholderServer) testEmbeddedByValue()                   {}
@@ -182,6 +202,24 @@ func _Keyholder_Drop_Handler(srv interface{}, ctx context.Context, dec func(inte
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Keyholder_ListFaults_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(Empty)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(KeyholderServer).ListFaults(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Keyholder_ListFaults_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(KeyholderServer).ListFaults(ctx, req.(*Empty))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Keyholder_ServiceDesc is the grpc.ServiceDesc for Keyholder service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -200,6 +238,10 @@ var Keyholder_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Drop",
 			Handler:    _Keyholder_Drop_Handler,
+		},
+		{
+			MethodName: "ListFaults",
+			Handler:    _Keyholder_ListFaults_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},
