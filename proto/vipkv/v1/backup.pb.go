@@ -140,14 +140,18 @@ func (x *BackupFrame) GetSealed() []byte {
 }
 
 type BeginBackupRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`                      // 1 to 63 of a-z 0-9 . _ -, first a letter or digit
-	Owner         string                 `protobuf:"bytes,2,opt,name=owner,proto3" json:"owner,omitempty"`                  // identifies the process; 1 to 128 bytes
-	Tenants       []string               `protobuf:"bytes,3,rep,name=tenants,proto3" json:"tenants,omitempty"`              // at most 1,000; empty: all
-	Destination   string                 `protobuf:"bytes,4,opt,name=destination,proto3" json:"destination,omitempty"`      // for lists; at most 1,024 bytes
-	HoldMs        int64                  `protobuf:"varint,5,opt,name=hold_ms,json=holdMs,proto3" json:"hold_ms,omitempty"` // how long the hold outlasts the run; at most 7 days
-	Temporary     bool                   `protobuf:"varint,6,opt,name=temporary,proto3" json:"temporary,omitempty"`         // the hold ends with the run, and the job is no backup
-	At            uint64                 `protobuf:"varint,7,opt,name=at,proto3" json:"at,omitempty"`                       // with temporary: the timestamp to read at; 0: now
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Job         string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`                      // 1 to 63 of a-z 0-9 . _ -, first a letter or digit
+	Owner       string                 `protobuf:"bytes,2,opt,name=owner,proto3" json:"owner,omitempty"`                  // identifies the process; 1 to 128 bytes
+	Tenants     []string               `protobuf:"bytes,3,rep,name=tenants,proto3" json:"tenants,omitempty"`              // at most 1,000; empty: all
+	Destination string                 `protobuf:"bytes,4,opt,name=destination,proto3" json:"destination,omitempty"`      // for lists; at most 1,024 bytes
+	HoldMs      int64                  `protobuf:"varint,5,opt,name=hold_ms,json=holdMs,proto3" json:"hold_ms,omitempty"` // how long the hold outlasts the run; at most 7 days
+	Temporary   bool                   `protobuf:"varint,6,opt,name=temporary,proto3" json:"temporary,omitempty"`         // the hold ends with the run, and the job is no backup
+	At          uint64                 `protobuf:"varint,7,opt,name=at,proto3" json:"at,omitempty"`                       // with temporary: the timestamp to read at; 0: now
+	// The name that the job had before. A job that does not exist yet starts with that job's hold.
+	FormerJob string `protobuf:"bytes,8,opt,name=former_job,json=formerJob,proto3" json:"former_job,omitempty"`
+	// Names in tenants that cannot be backed up are passed over, unless all are. A job that exists always does that.
+	Partial       bool `protobuf:"varint,9,opt,name=partial,proto3" json:"partial,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -231,12 +235,28 @@ func (x *BeginBackupRequest) GetAt() uint64 {
 	return 0
 }
 
+func (x *BeginBackupRequest) GetFormerJob() string {
+	if x != nil {
+		return x.FormerJob
+	}
+	return ""
+}
+
+func (x *BeginBackupRequest) GetPartial() bool {
+	if x != nil {
+		return x.Partial
+	}
+	return false
+}
+
 type BeginBackupResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	To            uint64                 `protobuf:"varint,1,opt,name=to,proto3" json:"to,omitempty"`
-	ClusterId     string                 `protobuf:"bytes,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	To              uint64                 `protobuf:"varint,1,opt,name=to,proto3" json:"to,omitempty"`
+	ClusterId       string                 `protobuf:"bytes,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	LastRun         uint64                 `protobuf:"varint,3,opt,name=last_run,json=lastRun,proto3" json:"last_run,omitempty"`                        // the timestamp of the job's newest stored run; 0: none is known
+	LastDestination string                 `protobuf:"bytes,4,opt,name=last_destination,json=lastDestination,proto3" json:"last_destination,omitempty"` // the destination of the job before this call
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *BeginBackupResponse) Reset() {
@@ -279,6 +299,20 @@ func (x *BeginBackupResponse) GetTo() uint64 {
 func (x *BeginBackupResponse) GetClusterId() string {
 	if x != nil {
 		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *BeginBackupResponse) GetLastRun() uint64 {
+	if x != nil {
+		return x.LastRun
+	}
+	return 0
+}
+
+func (x *BeginBackupResponse) GetLastDestination() string {
+	if x != nil {
+		return x.LastDestination
 	}
 	return ""
 }
@@ -376,9 +410,14 @@ type FinishBackupRequest struct {
 	Job   string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
 	Owner string                 `protobuf:"bytes,2,opt,name=owner,proto3" json:"owner,omitempty"`
 	// The newest timestamp up to which all of the job's tenants are stored; 0: the run has not advanced it.
-	Restorable    uint64 `protobuf:"varint,3,opt,name=restorable,proto3" json:"restorable,omitempty"`
-	HoldAt        uint64 `protobuf:"varint,4,opt,name=hold_at,json=holdAt,proto3" json:"hold_at,omitempty"` // the oldest timestamp from which the next run continues; 0: the hold stays where it is
-	Error         string `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`                  // empty: the run was complete; at most 1,024 bytes
+	Restorable uint64 `protobuf:"varint,3,opt,name=restorable,proto3" json:"restorable,omitempty"`
+	HoldAt     uint64 `protobuf:"varint,4,opt,name=hold_at,json=holdAt,proto3" json:"hold_at,omitempty"` // the oldest timestamp from which the next run continues; 0: the hold stays where it is
+	Error      string `protobuf:"bytes,5,opt,name=error,proto3" json:"error,omitempty"`                  // empty: the run was complete; at most 1,024 bytes
+	Stored     uint64 `protobuf:"varint,6,opt,name=stored,proto3" json:"stored,omitempty"`               // the run's timestamp, if its manifest is stored, even though some tenants have failed
+	// With stored: the tenants that the run has left out; at most 1,000. If the list is complete, each of them keeps a
+	// hold of its own, and the hold of all others moves to stored. Otherwise hold_at applies to all tenants.
+	Failed        []*BackupFailure `protobuf:"bytes,7,rep,name=failed,proto3" json:"failed,omitempty"`
+	MoreFailed    bool             `protobuf:"varint,8,opt,name=more_failed,json=moreFailed,proto3" json:"more_failed,omitempty"` // failed is not complete
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -448,6 +487,96 @@ func (x *FinishBackupRequest) GetError() string {
 	return ""
 }
 
+func (x *FinishBackupRequest) GetStored() uint64 {
+	if x != nil {
+		return x.Stored
+	}
+	return 0
+}
+
+func (x *FinishBackupRequest) GetFailed() []*BackupFailure {
+	if x != nil {
+		return x.Failed
+	}
+	return nil
+}
+
+func (x *FinishBackupRequest) GetMoreFailed() bool {
+	if x != nil {
+		return x.MoreFailed
+	}
+	return false
+}
+
+// BackupFailure is a tenant that a run has left out.
+type BackupFailure struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            uint32                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"` // 0: no tenant has the name
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Error         string                 `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`                  // the cluster keeps the first 256 bytes
+	HoldAt        uint64                 `protobuf:"varint,4,opt,name=hold_at,json=holdAt,proto3" json:"hold_at,omitempty"` // the timestamp from which the tenant's next run continues; 0: it needs no old versions
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BackupFailure) Reset() {
+	*x = BackupFailure{}
+	mi := &file_vipkv_v1_backup_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BackupFailure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BackupFailure) ProtoMessage() {}
+
+func (x *BackupFailure) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_backup_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BackupFailure.ProtoReflect.Descriptor instead.
+func (*BackupFailure) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *BackupFailure) GetId() uint32 {
+	if x != nil {
+		return x.Id
+	}
+	return 0
+}
+
+func (x *BackupFailure) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *BackupFailure) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+func (x *BackupFailure) GetHoldAt() uint64 {
+	if x != nil {
+		return x.HoldAt
+	}
+	return 0
+}
+
 type FinishBackupResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -456,7 +585,7 @@ type FinishBackupResponse struct {
 
 func (x *FinishBackupResponse) Reset() {
 	*x = FinishBackupResponse{}
-	mi := &file_vipkv_v1_backup_proto_msgTypes[6]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -468,7 +597,7 @@ func (x *FinishBackupResponse) String() string {
 func (*FinishBackupResponse) ProtoMessage() {}
 
 func (x *FinishBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_backup_proto_msgTypes[6]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -481,7 +610,7 @@ func (x *FinishBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishBackupResponse.ProtoReflect.Descriptor instead.
 func (*FinishBackupResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{6}
+	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{7}
 }
 
 type ReleaseBackupRequest struct {
@@ -493,7 +622,7 @@ type ReleaseBackupRequest struct {
 
 func (x *ReleaseBackupRequest) Reset() {
 	*x = ReleaseBackupRequest{}
-	mi := &file_vipkv_v1_backup_proto_msgTypes[7]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -505,7 +634,7 @@ func (x *ReleaseBackupRequest) String() string {
 func (*ReleaseBackupRequest) ProtoMessage() {}
 
 func (x *ReleaseBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_backup_proto_msgTypes[7]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -518,7 +647,7 @@ func (x *ReleaseBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseBackupRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseBackupRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{7}
+	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ReleaseBackupRequest) GetJob() string {
@@ -536,7 +665,7 @@ type ReleaseBackupResponse struct {
 
 func (x *ReleaseBackupResponse) Reset() {
 	*x = ReleaseBackupResponse{}
-	mi := &file_vipkv_v1_backup_proto_msgTypes[8]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -548,7 +677,7 @@ func (x *ReleaseBackupResponse) String() string {
 func (*ReleaseBackupResponse) ProtoMessage() {}
 
 func (x *ReleaseBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_backup_proto_msgTypes[8]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -561,7 +690,7 @@ func (x *ReleaseBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseBackupResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseBackupResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{8}
+	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{9}
 }
 
 type ListBackupsRequest struct {
@@ -572,7 +701,7 @@ type ListBackupsRequest struct {
 
 func (x *ListBackupsRequest) Reset() {
 	*x = ListBackupsRequest{}
-	mi := &file_vipkv_v1_backup_proto_msgTypes[9]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -584,7 +713,7 @@ func (x *ListBackupsRequest) String() string {
 func (*ListBackupsRequest) ProtoMessage() {}
 
 func (x *ListBackupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_backup_proto_msgTypes[9]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -597,20 +726,22 @@ func (x *ListBackupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBackupsRequest.ProtoReflect.Descriptor instead.
 func (*ListBackupsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{9}
+	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{10}
 }
 
 type ListBackupsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Jobs          []*BackupJob           `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"`                 // ordered by name
-	NowMs         int64                  `protobuf:"varint,2,opt,name=now_ms,json=nowMs,proto3" json:"now_ms,omitempty"` // the cluster's time. All times are in milliseconds since 1970.
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Jobs           []*BackupJob           `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"`                                            // ordered by name
+	NowMs          int64                  `protobuf:"varint,2,opt,name=now_ms,json=nowMs,proto3" json:"now_ms,omitempty"`                            // the cluster's time. All times are in milliseconds since 1970.
+	Uncovered      []string               `protobuf:"bytes,3,rep,name=uncovered,proto3" json:"uncovered,omitempty"`                                  // names of the first 20 tenants that no job includes; only if there is a job
+	UncoveredCount uint32                 `protobuf:"varint,4,opt,name=uncovered_count,json=uncoveredCount,proto3" json:"uncovered_count,omitempty"` // the number of all such tenants
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ListBackupsResponse) Reset() {
 	*x = ListBackupsResponse{}
-	mi := &file_vipkv_v1_backup_proto_msgTypes[10]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -622,7 +753,7 @@ func (x *ListBackupsResponse) String() string {
 func (*ListBackupsResponse) ProtoMessage() {}
 
 func (x *ListBackupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_backup_proto_msgTypes[10]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -635,7 +766,7 @@ func (x *ListBackupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBackupsResponse.ProtoReflect.Descriptor instead.
 func (*ListBackupsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{10}
+	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ListBackupsResponse) GetJobs() []*BackupJob {
@@ -652,6 +783,20 @@ func (x *ListBackupsResponse) GetNowMs() int64 {
 	return 0
 }
 
+func (x *ListBackupsResponse) GetUncovered() []string {
+	if x != nil {
+		return x.Uncovered
+	}
+	return nil
+}
+
+func (x *ListBackupsResponse) GetUncoveredCount() uint32 {
+	if x != nil {
+		return x.UncoveredCount
+	}
+	return 0
+}
+
 // BackupJob is what the cluster knows of the runs to one destination.
 type BackupJob struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -662,15 +807,18 @@ type BackupJob struct {
 	RestorableMs  int64                  `protobuf:"varint,5,opt,name=restorable_ms,json=restorableMs,proto3" json:"restorable_ms,omitempty"` // the newest moment to which all its tenants can be restored; 0: none yet
 	HoldMs        int64                  `protobuf:"varint,6,opt,name=hold_ms,json=holdMs,proto3" json:"hold_ms,omitempty"`                   // the cluster keeps all versions since this moment; 0: the hold has expired
 	HoldExpiresMs int64                  `protobuf:"varint,7,opt,name=hold_expires_ms,json=holdExpiresMs,proto3" json:"hold_expires_ms,omitempty"`
-	Running       string                 `protobuf:"bytes,8,opt,name=running,proto3" json:"running,omitempty"` // the process that runs the job now; empty: none
-	Error         string                 `protobuf:"bytes,9,opt,name=error,proto3" json:"error,omitempty"`     // of the last run
+	Running       string                 `protobuf:"bytes,8,opt,name=running,proto3" json:"running,omitempty"`                          // the process that runs the job now; empty: none
+	Error         string                 `protobuf:"bytes,9,opt,name=error,proto3" json:"error,omitempty"`                              // of the last run
+	LastRunMs     int64                  `protobuf:"varint,10,opt,name=last_run_ms,json=lastRunMs,proto3" json:"last_run_ms,omitempty"` // the moment of its newest stored run, which may lack some tenants; 0: none is known
+	Failed        []*BackupFailure       `protobuf:"bytes,11,rep,name=failed,proto3" json:"failed,omitempty"`                           // the first 20 tenants that this run has left out
+	FailedCount   uint32                 `protobuf:"varint,12,opt,name=failed_count,json=failedCount,proto3" json:"failed_count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BackupJob) Reset() {
 	*x = BackupJob{}
-	mi := &file_vipkv_v1_backup_proto_msgTypes[11]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -682,7 +830,7 @@ func (x *BackupJob) String() string {
 func (*BackupJob) ProtoMessage() {}
 
 func (x *BackupJob) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_backup_proto_msgTypes[11]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -695,7 +843,7 @@ func (x *BackupJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupJob.ProtoReflect.Descriptor instead.
 func (*BackupJob) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{11}
+	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *BackupJob) GetName() string {
@@ -761,17 +909,39 @@ func (x *BackupJob) GetError() string {
 	return ""
 }
 
+func (x *BackupJob) GetLastRunMs() int64 {
+	if x != nil {
+		return x.LastRunMs
+	}
+	return 0
+}
+
+func (x *BackupJob) GetFailed() []*BackupFailure {
+	if x != nil {
+		return x.Failed
+	}
+	return nil
+}
+
+func (x *BackupJob) GetFailedCount() uint32 {
+	if x != nil {
+		return x.FailedCount
+	}
+	return 0
+}
+
 type ListBackupTenantsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Names         []string               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"` // at most 1,000; empty: all tenants, a page at a time
 	AfterId       uint32                 `protobuf:"varint,2,opt,name=after_id,json=afterId,proto3" json:"after_id,omitempty"`
+	Partial       bool                   `protobuf:"varint,3,opt,name=partial,proto3" json:"partial,omitempty"` // names that cannot be backed up are returned in failed, and do not fail the call
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListBackupTenantsRequest) Reset() {
 	*x = ListBackupTenantsRequest{}
-	mi := &file_vipkv_v1_backup_proto_msgTypes[12]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -783,7 +953,7 @@ func (x *ListBackupTenantsRequest) String() string {
 func (*ListBackupTenantsRequest) ProtoMessage() {}
 
 func (x *ListBackupTenantsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_backup_proto_msgTypes[12]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -796,7 +966,7 @@ func (x *ListBackupTenantsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBackupTenantsRequest.ProtoReflect.Descriptor instead.
 func (*ListBackupTenantsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{12}
+	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ListBackupTenantsRequest) GetNames() []string {
@@ -813,17 +983,25 @@ func (x *ListBackupTenantsRequest) GetAfterId() uint32 {
 	return 0
 }
 
+func (x *ListBackupTenantsRequest) GetPartial() bool {
+	if x != nil {
+		return x.Partial
+	}
+	return false
+}
+
 type ListBackupTenantsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Tenants       []*BackupTenant        `protobuf:"bytes,1,rep,name=tenants,proto3" json:"tenants,omitempty"`
 	NextAfterId   uint32                 `protobuf:"varint,2,opt,name=next_after_id,json=nextAfterId,proto3" json:"next_after_id,omitempty"` // 0: this is the last page
+	Failed        []*BackupFailure       `protobuf:"bytes,3,rep,name=failed,proto3" json:"failed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ListBackupTenantsResponse) Reset() {
 	*x = ListBackupTenantsResponse{}
-	mi := &file_vipkv_v1_backup_proto_msgTypes[13]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -835,7 +1013,7 @@ func (x *ListBackupTenantsResponse) String() string {
 func (*ListBackupTenantsResponse) ProtoMessage() {}
 
 func (x *ListBackupTenantsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_backup_proto_msgTypes[13]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -848,7 +1026,7 @@ func (x *ListBackupTenantsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListBackupTenantsResponse.ProtoReflect.Descriptor instead.
 func (*ListBackupTenantsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{13}
+	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListBackupTenantsResponse) GetTenants() []*BackupTenant {
@@ -863,6 +1041,13 @@ func (x *ListBackupTenantsResponse) GetNextAfterId() uint32 {
 		return x.NextAfterId
 	}
 	return 0
+}
+
+func (x *ListBackupTenantsResponse) GetFailed() []*BackupFailure {
+	if x != nil {
+		return x.Failed
+	}
+	return nil
 }
 
 type BackupTenant struct {
@@ -881,7 +1066,7 @@ type BackupTenant struct {
 
 func (x *BackupTenant) Reset() {
 	*x = BackupTenant{}
-	mi := &file_vipkv_v1_backup_proto_msgTypes[14]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -893,7 +1078,7 @@ func (x *BackupTenant) String() string {
 func (*BackupTenant) ProtoMessage() {}
 
 func (x *BackupTenant) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_backup_proto_msgTypes[14]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -906,7 +1091,7 @@ func (x *BackupTenant) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupTenant.ProtoReflect.Descriptor instead.
 func (*BackupTenant) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{14}
+	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *BackupTenant) GetId() uint32 {
@@ -978,7 +1163,7 @@ type ReadBackupRequest struct {
 
 func (x *ReadBackupRequest) Reset() {
 	*x = ReadBackupRequest{}
-	mi := &file_vipkv_v1_backup_proto_msgTypes[15]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -990,7 +1175,7 @@ func (x *ReadBackupRequest) String() string {
 func (*ReadBackupRequest) ProtoMessage() {}
 
 func (x *ReadBackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_backup_proto_msgTypes[15]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1003,7 +1188,7 @@ func (x *ReadBackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadBackupRequest.ProtoReflect.Descriptor instead.
 func (*ReadBackupRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{15}
+	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ReadBackupRequest) GetTenant() uint32 {
@@ -1054,7 +1239,7 @@ type ReadBackupResponse struct {
 
 func (x *ReadBackupResponse) Reset() {
 	*x = ReadBackupResponse{}
-	mi := &file_vipkv_v1_backup_proto_msgTypes[16]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1066,7 +1251,7 @@ func (x *ReadBackupResponse) String() string {
 func (*ReadBackupResponse) ProtoMessage() {}
 
 func (x *ReadBackupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_backup_proto_msgTypes[16]
+	mi := &file_vipkv_v1_backup_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1079,7 +1264,7 @@ func (x *ReadBackupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadBackupResponse.ProtoReflect.Descriptor instead.
 func (*ReadBackupResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{16}
+	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ReadBackupResponse) GetFrames() []*BackupFrame {
@@ -1125,7 +1310,7 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\vBackupFrame\x121\n" +
 	"\asection\x18\x01 \x01(\x0e2\x17.vipkv.v1.BackupSectionR\asection\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\rR\x05index\x12\x16\n" +
-	"\x06sealed\x18\x03 \x01(\fR\x06sealed\"\xbf\x01\n" +
+	"\x06sealed\x18\x03 \x01(\fR\x06sealed\"\xf8\x01\n" +
 	"\x12BeginBackupRequest\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x14\n" +
 	"\x05owner\x18\x02 \x01(\tR\x05owner\x12\x18\n" +
@@ -1133,15 +1318,20 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\vdestination\x18\x04 \x01(\tR\vdestination\x12\x17\n" +
 	"\ahold_ms\x18\x05 \x01(\x03R\x06holdMs\x12\x1c\n" +
 	"\ttemporary\x18\x06 \x01(\bR\ttemporary\x12\x0e\n" +
-	"\x02at\x18\a \x01(\x04R\x02at\"D\n" +
+	"\x02at\x18\a \x01(\x04R\x02at\x12\x1d\n" +
+	"\n" +
+	"former_job\x18\b \x01(\tR\tformerJob\x12\x18\n" +
+	"\apartial\x18\t \x01(\bR\apartial\"\x8a\x01\n" +
 	"\x13BeginBackupResponse\x12\x0e\n" +
 	"\x02to\x18\x01 \x01(\x04R\x02to\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\x02 \x01(\tR\tclusterId\"<\n" +
+	"cluster_id\x18\x02 \x01(\tR\tclusterId\x12\x19\n" +
+	"\blast_run\x18\x03 \x01(\x04R\alastRun\x12)\n" +
+	"\x10last_destination\x18\x04 \x01(\tR\x0flastDestination\"<\n" +
 	"\x12RenewBackupRequest\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x14\n" +
 	"\x05owner\x18\x02 \x01(\tR\x05owner\"\x15\n" +
-	"\x13RenewBackupResponse\"\x8c\x01\n" +
+	"\x13RenewBackupResponse\"\xf6\x01\n" +
 	"\x13FinishBackupRequest\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x14\n" +
 	"\x05owner\x18\x02 \x01(\tR\x05owner\x12\x1e\n" +
@@ -1149,15 +1339,26 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"restorable\x18\x03 \x01(\x04R\n" +
 	"restorable\x12\x17\n" +
 	"\ahold_at\x18\x04 \x01(\x04R\x06holdAt\x12\x14\n" +
-	"\x05error\x18\x05 \x01(\tR\x05error\"\x16\n" +
+	"\x05error\x18\x05 \x01(\tR\x05error\x12\x16\n" +
+	"\x06stored\x18\x06 \x01(\x04R\x06stored\x12/\n" +
+	"\x06failed\x18\a \x03(\v2\x17.vipkv.v1.BackupFailureR\x06failed\x12\x1f\n" +
+	"\vmore_failed\x18\b \x01(\bR\n" +
+	"moreFailed\"b\n" +
+	"\rBackupFailure\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +
+	"\x05error\x18\x03 \x01(\tR\x05error\x12\x17\n" +
+	"\ahold_at\x18\x04 \x01(\x04R\x06holdAt\"\x16\n" +
 	"\x14FinishBackupResponse\"(\n" +
 	"\x14ReleaseBackupRequest\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\"\x17\n" +
 	"\x15ReleaseBackupResponse\"\x14\n" +
-	"\x12ListBackupsRequest\"U\n" +
+	"\x12ListBackupsRequest\"\x9c\x01\n" +
 	"\x13ListBackupsResponse\x12'\n" +
 	"\x04jobs\x18\x01 \x03(\v2\x13.vipkv.v1.BackupJobR\x04jobs\x12\x15\n" +
-	"\x06now_ms\x18\x02 \x01(\x03R\x05nowMs\"\x90\x02\n" +
+	"\x06now_ms\x18\x02 \x01(\x03R\x05nowMs\x12\x1c\n" +
+	"\tuncovered\x18\x03 \x03(\tR\tuncovered\x12'\n" +
+	"\x0funcovered_count\x18\x04 \x01(\rR\x0euncoveredCount\"\x84\x03\n" +
 	"\tBackupJob\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vdestination\x18\x02 \x01(\tR\vdestination\x12\x18\n" +
@@ -1168,13 +1369,19 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\ahold_ms\x18\x06 \x01(\x03R\x06holdMs\x12&\n" +
 	"\x0fhold_expires_ms\x18\a \x01(\x03R\rholdExpiresMs\x12\x18\n" +
 	"\arunning\x18\b \x01(\tR\arunning\x12\x14\n" +
-	"\x05error\x18\t \x01(\tR\x05error\"K\n" +
+	"\x05error\x18\t \x01(\tR\x05error\x12\x1e\n" +
+	"\vlast_run_ms\x18\n" +
+	" \x01(\x03R\tlastRunMs\x12/\n" +
+	"\x06failed\x18\v \x03(\v2\x17.vipkv.v1.BackupFailureR\x06failed\x12!\n" +
+	"\ffailed_count\x18\f \x01(\rR\vfailedCount\"e\n" +
 	"\x18ListBackupTenantsRequest\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\x12\x19\n" +
-	"\bafter_id\x18\x02 \x01(\rR\aafterId\"q\n" +
+	"\bafter_id\x18\x02 \x01(\rR\aafterId\x12\x18\n" +
+	"\apartial\x18\x03 \x01(\bR\apartial\"\xa2\x01\n" +
 	"\x19ListBackupTenantsResponse\x120\n" +
 	"\atenants\x18\x01 \x03(\v2\x16.vipkv.v1.BackupTenantR\atenants\x12\"\n" +
-	"\rnext_after_id\x18\x02 \x01(\rR\vnextAfterId\"\x89\x02\n" +
+	"\rnext_after_id\x18\x02 \x01(\rR\vnextAfterId\x12/\n" +
+	"\x06failed\x18\x03 \x03(\v2\x17.vipkv.v1.BackupFailureR\x06failed\"\x89\x02\n" +
 	"\fBackupTenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -1226,7 +1433,7 @@ func file_vipkv_v1_backup_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_v1_backup_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_vipkv_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_vipkv_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_vipkv_v1_backup_proto_goTypes = []any{
 	(BackupSection)(0),                // 0: vipkv.v1.BackupSection
 	(*BackupFrame)(nil),               // 1: vipkv.v1.BackupFrame
@@ -1235,47 +1442,51 @@ var file_vipkv_v1_backup_proto_goTypes = []any{
 	(*RenewBackupRequest)(nil),        // 4: vipkv.v1.RenewBackupRequest
 	(*RenewBackupResponse)(nil),       // 5: vipkv.v1.RenewBackupResponse
 	(*FinishBackupRequest)(nil),       // 6: vipkv.v1.FinishBackupRequest
-	(*FinishBackupResponse)(nil),      // 7: vipkv.v1.FinishBackupResponse
-	(*ReleaseBackupRequest)(nil),      // 8: vipkv.v1.ReleaseBackupRequest
-	(*ReleaseBackupResponse)(nil),     // 9: vipkv.v1.ReleaseBackupResponse
-	(*ListBackupsRequest)(nil),        // 10: vipkv.v1.ListBackupsRequest
-	(*ListBackupsResponse)(nil),       // 11: vipkv.v1.ListBackupsResponse
-	(*BackupJob)(nil),                 // 12: vipkv.v1.BackupJob
-	(*ListBackupTenantsRequest)(nil),  // 13: vipkv.v1.ListBackupTenantsRequest
-	(*ListBackupTenantsResponse)(nil), // 14: vipkv.v1.ListBackupTenantsResponse
-	(*BackupTenant)(nil),              // 15: vipkv.v1.BackupTenant
-	(*ReadBackupRequest)(nil),         // 16: vipkv.v1.ReadBackupRequest
-	(*ReadBackupResponse)(nil),        // 17: vipkv.v1.ReadBackupResponse
-	(TenantPhase)(0),                  // 18: vipkv.v1.TenantPhase
-	(*Succession)(nil),                // 19: vipkv.v1.Succession
+	(*BackupFailure)(nil),             // 7: vipkv.v1.BackupFailure
+	(*FinishBackupResponse)(nil),      // 8: vipkv.v1.FinishBackupResponse
+	(*ReleaseBackupRequest)(nil),      // 9: vipkv.v1.ReleaseBackupRequest
+	(*ReleaseBackupResponse)(nil),     // 10: vipkv.v1.ReleaseBackupResponse
+	(*ListBackupsRequest)(nil),        // 11: vipkv.v1.ListBackupsRequest
+	(*ListBackupsResponse)(nil),       // 12: vipkv.v1.ListBackupsResponse
+	(*BackupJob)(nil),                 // 13: vipkv.v1.BackupJob
+	(*ListBackupTenantsRequest)(nil),  // 14: vipkv.v1.ListBackupTenantsRequest
+	(*ListBackupTenantsResponse)(nil), // 15: vipkv.v1.ListBackupTenantsResponse
+	(*BackupTenant)(nil),              // 16: vipkv.v1.BackupTenant
+	(*ReadBackupRequest)(nil),         // 17: vipkv.v1.ReadBackupRequest
+	(*ReadBackupResponse)(nil),        // 18: vipkv.v1.ReadBackupResponse
+	(TenantPhase)(0),                  // 19: vipkv.v1.TenantPhase
+	(*Succession)(nil),                // 20: vipkv.v1.Succession
 }
 var file_vipkv_v1_backup_proto_depIdxs = []int32{
 	0,  // 0: vipkv.v1.BackupFrame.section:type_name -> vipkv.v1.BackupSection
-	12, // 1: vipkv.v1.ListBackupsResponse.jobs:type_name -> vipkv.v1.BackupJob
-	15, // 2: vipkv.v1.ListBackupTenantsResponse.tenants:type_name -> vipkv.v1.BackupTenant
-	18, // 3: vipkv.v1.BackupTenant.phase:type_name -> vipkv.v1.TenantPhase
-	19, // 4: vipkv.v1.BackupTenant.successions:type_name -> vipkv.v1.Succession
-	0,  // 5: vipkv.v1.ReadBackupRequest.section:type_name -> vipkv.v1.BackupSection
-	1,  // 6: vipkv.v1.ReadBackupResponse.frames:type_name -> vipkv.v1.BackupFrame
-	2,  // 7: vipkv.v1.Backup.BeginBackup:input_type -> vipkv.v1.BeginBackupRequest
-	4,  // 8: vipkv.v1.Backup.RenewBackup:input_type -> vipkv.v1.RenewBackupRequest
-	6,  // 9: vipkv.v1.Backup.FinishBackup:input_type -> vipkv.v1.FinishBackupRequest
-	8,  // 10: vipkv.v1.Backup.ReleaseBackup:input_type -> vipkv.v1.ReleaseBackupRequest
-	10, // 11: vipkv.v1.Backup.ListBackups:input_type -> vipkv.v1.ListBackupsRequest
-	13, // 12: vipkv.v1.Backup.ListBackupTenants:input_type -> vipkv.v1.ListBackupTenantsRequest
-	16, // 13: vipkv.v1.Backup.ReadBackup:input_type -> vipkv.v1.ReadBackupRequest
-	3,  // 14: vipkv.v1.Backup.BeginBackup:output_type -> vipkv.v1.BeginBackupResponse
-	5,  // 15: vipkv.v1.Backup.RenewBackup:output_type -> vipkv.v1.RenewBackupResponse
-	7,  // 16: vipkv.v1.Backup.FinishBackup:output_type -> vipkv.v1.FinishBackupResponse
-	9,  // 17: vipkv.v1.Backup.ReleaseBackup:output_type -> vipkv.v1.ReleaseBackupResponse
-	11, // 18: vipkv.v1.Backup.ListBackups:output_type -> vipkv.v1.ListBackupsResponse
-	14, // 19: vipkv.v1.Backup.ListBackupTenants:output_type -> vipkv.v1.ListBackupTenantsResponse
-	17, // 20: vipkv.v1.Backup.ReadBackup:output_type -> vipkv.v1.ReadBackupResponse
-	14, // [14:21] is the sub-list for method output_type
-	7,  // [7:14] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	7,  // 1: vipkv.v1.FinishBackupRequest.failed:type_name -> vipkv.v1.BackupFailure
+	13, // 2: vipkv.v1.ListBackupsResponse.jobs:type_name -> vipkv.v1.BackupJob
+	7,  // 3: vipkv.v1.BackupJob.failed:type_name -> vipkv.v1.BackupFailure
+	16, // 4: vipkv.v1.ListBackupTenantsResponse.tenants:type_name -> vipkv.v1.BackupTenant
+	7,  // 5: vipkv.v1.ListBackupTenantsResponse.failed:type_name -> vipkv.v1.BackupFailure
+	19, // 6: vipkv.v1.BackupTenant.phase:type_name -> vipkv.v1.TenantPhase
+	20, // 7: vipkv.v1.BackupTenant.successions:type_name -> vipkv.v1.Succession
+	0,  // 8: vipkv.v1.ReadBackupRequest.section:type_name -> vipkv.v1.BackupSection
+	1,  // 9: vipkv.v1.ReadBackupResponse.frames:type_name -> vipkv.v1.BackupFrame
+	2,  // 10: vipkv.v1.Backup.BeginBackup:input_type -> vipkv.v1.BeginBackupRequest
+	4,  // 11: vipkv.v1.Backup.RenewBackup:input_type -> vipkv.v1.RenewBackupRequest
+	6,  // 12: vipkv.v1.Backup.FinishBackup:input_type -> vipkv.v1.FinishBackupRequest
+	9,  // 13: vipkv.v1.Backup.ReleaseBackup:input_type -> vipkv.v1.ReleaseBackupRequest
+	11, // 14: vipkv.v1.Backup.ListBackups:input_type -> vipkv.v1.ListBackupsRequest
+	14, // 15: vipkv.v1.Backup.ListBackupTenants:input_type -> vipkv.v1.ListBackupTenantsRequest
+	17, // 16: vipkv.v1.Backup.ReadBackup:input_type -> vipkv.v1.ReadBackupRequest
+	3,  // 17: vipkv.v1.Backup.BeginBackup:output_type -> vipkv.v1.BeginBackupResponse
+	5,  // 18: vipkv.v1.Backup.RenewBackup:output_type -> vipkv.v1.RenewBackupResponse
+	8,  // 19: vipkv.v1.Backup.FinishBackup:output_type -> vipkv.v1.FinishBackupResponse
+	10, // 20: vipkv.v1.Backup.ReleaseBackup:output_type -> vipkv.v1.ReleaseBackupResponse
+	12, // 21: vipkv.v1.Backup.ListBackups:output_type -> vipkv.v1.ListBackupsResponse
+	15, // 22: vipkv.v1.Backup.ListBackupTenants:output_type -> vipkv.v1.ListBackupTenantsResponse
+	18, // 23: vipkv.v1.Backup.ReadBackup:output_type -> vipkv.v1.ReadBackupResponse
+	17, // [17:24] is the sub-list for method output_type
+	10, // [10:17] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_backup_proto_init() }
@@ -1291,7 +1502,7 @@ func file_vipkv_v1_backup_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_backup_proto_rawDesc), len(file_vipkv_v1_backup_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   17,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

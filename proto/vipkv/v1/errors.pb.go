@@ -104,6 +104,7 @@ type ErrorDetail struct {
 	//	*ErrorDetail_NotNumber
 	//	*ErrorDetail_Deadlock
 	//	*ErrorDetail_Gap
+	//	*ErrorDetail_QuotaFull
 	Kind          isErrorDetail_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -326,6 +327,15 @@ func (x *ErrorDetail) GetGap() *Gap {
 	return nil
 }
 
+func (x *ErrorDetail) GetQuotaFull() *QuotaFull {
+	if x != nil {
+		if x, ok := x.Kind.(*ErrorDetail_QuotaFull); ok {
+			return x.QuotaFull
+		}
+	}
+	return nil
+}
+
 type isErrorDetail_Kind interface {
 	isErrorDetail_Kind()
 }
@@ -410,6 +420,10 @@ type ErrorDetail_Gap struct {
 	Gap *Gap `protobuf:"bytes,21,opt,name=gap,proto3,oneof"`
 }
 
+type ErrorDetail_QuotaFull struct {
+	QuotaFull *QuotaFull `protobuf:"bytes,22,opt,name=quota_full,json=quotaFull,proto3,oneof"`
+}
+
 func (*ErrorDetail_NotLeader) isErrorDetail_Kind() {}
 
 func (*ErrorDetail_StaleEpoch) isErrorDetail_Kind() {}
@@ -449,6 +463,8 @@ func (*ErrorDetail_NotNumber) isErrorDetail_Kind() {}
 func (*ErrorDetail_Deadlock) isErrorDetail_Kind() {}
 
 func (*ErrorDetail_Gap) isErrorDetail_Kind() {}
+
+func (*ErrorDetail_QuotaFull) isErrorDetail_Kind() {}
 
 // NotLeader: the node does not lead the range. Retry at the leader if it is known, or ask for the routes again.
 type NotLeader struct {
@@ -1588,6 +1604,59 @@ func (x *DiskFull) GetStoreIds() []uint64 {
 	return nil
 }
 
+// QuotaFull: the tenant has reached its storage quota. Nothing was written. Reads and deletions still work.
+type QuotaFull struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	StoredBytes   uint64                 `protobuf:"varint,1,opt,name=stored_bytes,json=storedBytes,proto3" json:"stored_bytes,omitempty"`
+	LimitBytes    uint64                 `protobuf:"varint,2,opt,name=limit_bytes,json=limitBytes,proto3" json:"limit_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QuotaFull) Reset() {
+	*x = QuotaFull{}
+	mi := &file_vipkv_v1_errors_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QuotaFull) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QuotaFull) ProtoMessage() {}
+
+func (x *QuotaFull) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_errors_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QuotaFull.ProtoReflect.Descriptor instead.
+func (*QuotaFull) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *QuotaFull) GetStoredBytes() uint64 {
+	if x != nil {
+		return x.StoredBytes
+	}
+	return 0
+}
+
+func (x *QuotaFull) GetLimitBytes() uint64 {
+	if x != nil {
+		return x.LimitBytes
+	}
+	return 0
+}
+
 type InvalidArgument struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Field         string                 `protobuf:"bytes,1,opt,name=field,proto3" json:"field,omitempty"`
@@ -1598,7 +1667,7 @@ type InvalidArgument struct {
 
 func (x *InvalidArgument) Reset() {
 	*x = InvalidArgument{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[22]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1610,7 +1679,7 @@ func (x *InvalidArgument) String() string {
 func (*InvalidArgument) ProtoMessage() {}
 
 func (x *InvalidArgument) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[22]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1623,7 +1692,7 @@ func (x *InvalidArgument) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InvalidArgument.ProtoReflect.Descriptor instead.
 func (*InvalidArgument) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{22}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *InvalidArgument) GetField() string {
@@ -1644,7 +1713,7 @@ var File_vipkv_v1_errors_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_errors_proto_rawDesc = "" +
 	"\n" +
-	"\x15vipkv/v1/errors.proto\x12\bvipkv.v1\"\xc9\t\n" +
+	"\x15vipkv/v1/errors.proto\x12\bvipkv.v1\"\xff\t\n" +
 	"\vErrorDetail\x124\n" +
 	"\n" +
 	"not_leader\x18\x01 \x01(\v2\x13.vipkv.v1.NotLeaderH\x00R\tnotLeader\x127\n" +
@@ -1670,7 +1739,9 @@ const file_vipkv_v1_errors_proto_rawDesc = "" +
 	"\n" +
 	"not_number\x18\x13 \x01(\v2\x13.vipkv.v1.NotNumberH\x00R\tnotNumber\x120\n" +
 	"\bdeadlock\x18\x14 \x01(\v2\x12.vipkv.v1.DeadlockH\x00R\bdeadlock\x12!\n" +
-	"\x03gap\x18\x15 \x01(\v2\r.vipkv.v1.GapH\x00R\x03gapB\x06\n" +
+	"\x03gap\x18\x15 \x01(\v2\r.vipkv.v1.GapH\x00R\x03gap\x124\n" +
+	"\n" +
+	"quota_full\x18\x16 \x01(\v2\x13.vipkv.v1.QuotaFullH\x00R\tquotaFullB\x06\n" +
 	"\x04kindJ\x04\b\x0e\x10\x0fR\vmulti_range\"r\n" +
 	"\tNotLeader\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12'\n" +
@@ -1742,7 +1813,11 @@ const file_vipkv_v1_errors_proto_rawDesc = "" +
 	"\vTenantState\x12+\n" +
 	"\x05phase\x18\x01 \x01(\x0e2\x15.vipkv.v1.TenantPhaseR\x05phase\"'\n" +
 	"\bDiskFull\x12\x1b\n" +
-	"\tstore_ids\x18\x01 \x03(\x04R\bstoreIds\"?\n" +
+	"\tstore_ids\x18\x01 \x03(\x04R\bstoreIds\"O\n" +
+	"\tQuotaFull\x12!\n" +
+	"\fstored_bytes\x18\x01 \x01(\x04R\vstoredBytes\x12\x1f\n" +
+	"\vlimit_bytes\x18\x02 \x01(\x04R\n" +
+	"limitBytes\"?\n" +
 	"\x0fInvalidArgument\x12\x14\n" +
 	"\x05field\x18\x01 \x01(\tR\x05field\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason*\xb1\x01\n" +
@@ -1767,7 +1842,7 @@ func file_vipkv_v1_errors_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_v1_errors_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_vipkv_v1_errors_proto_msgTypes = make([]protoimpl.MessageInfo, 23)
+var file_vipkv_v1_errors_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_vipkv_v1_errors_proto_goTypes = []any{
 	(TenantPhase)(0),             // 0: vipkv.v1.TenantPhase
 	(*ErrorDetail)(nil),          // 1: vipkv.v1.ErrorDetail
@@ -1792,7 +1867,8 @@ var file_vipkv_v1_errors_proto_goTypes = []any{
 	(*TailFull)(nil),             // 20: vipkv.v1.TailFull
 	(*TenantState)(nil),          // 21: vipkv.v1.TenantState
 	(*DiskFull)(nil),             // 22: vipkv.v1.DiskFull
-	(*InvalidArgument)(nil),      // 23: vipkv.v1.InvalidArgument
+	(*QuotaFull)(nil),            // 23: vipkv.v1.QuotaFull
+	(*InvalidArgument)(nil),      // 24: vipkv.v1.InvalidArgument
 }
 var file_vipkv_v1_errors_proto_depIdxs = []int32{
 	2,  // 0: vipkv.v1.ErrorDetail.not_leader:type_name -> vipkv.v1.NotLeader
@@ -1810,19 +1886,20 @@ var file_vipkv_v1_errors_proto_depIdxs = []int32{
 	20, // 12: vipkv.v1.ErrorDetail.tail_full:type_name -> vipkv.v1.TailFull
 	21, // 13: vipkv.v1.ErrorDetail.tenant_state:type_name -> vipkv.v1.TenantState
 	22, // 14: vipkv.v1.ErrorDetail.disk_full:type_name -> vipkv.v1.DiskFull
-	23, // 15: vipkv.v1.ErrorDetail.invalid_argument:type_name -> vipkv.v1.InvalidArgument
+	24, // 15: vipkv.v1.ErrorDetail.invalid_argument:type_name -> vipkv.v1.InvalidArgument
 	18, // 16: vipkv.v1.ErrorDetail.below_safe_point:type_name -> vipkv.v1.BelowSafePoint
 	8,  // 17: vipkv.v1.ErrorDetail.not_number:type_name -> vipkv.v1.NotNumber
 	9,  // 18: vipkv.v1.ErrorDetail.deadlock:type_name -> vipkv.v1.Deadlock
 	19, // 19: vipkv.v1.ErrorDetail.gap:type_name -> vipkv.v1.Gap
-	4,  // 20: vipkv.v1.StaleEpoch.ranges:type_name -> vipkv.v1.RangeRoute
-	10, // 21: vipkv.v1.Deadlock.cycle:type_name -> vipkv.v1.LockWait
-	0,  // 22: vipkv.v1.TenantState.phase:type_name -> vipkv.v1.TenantPhase
-	23, // [23:23] is the sub-list for method output_type
-	23, // [23:23] is the sub-list for method input_type
-	23, // [23:23] is the sub-list for extension type_name
-	23, // [23:23] is the sub-list for extension extendee
-	0,  // [0:23] is the sub-list for field type_name
+	23, // 20: vipkv.v1.ErrorDetail.quota_full:type_name -> vipkv.v1.QuotaFull
+	4,  // 21: vipkv.v1.StaleEpoch.ranges:type_name -> vipkv.v1.RangeRoute
+	10, // 22: vipkv.v1.Deadlock.cycle:type_name -> vipkv.v1.LockWait
+	0,  // 23: vipkv.v1.TenantState.phase:type_name -> vipkv.v1.TenantPhase
+	24, // [24:24] is the sub-list for method output_type
+	24, // [24:24] is the sub-list for method input_type
+	24, // [24:24] is the sub-list for extension type_name
+	24, // [24:24] is the sub-list for extension extendee
+	0,  // [0:24] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_errors_proto_init() }
@@ -1851,6 +1928,7 @@ func file_vipkv_v1_errors_proto_init() {
 		(*ErrorDetail_NotNumber)(nil),
 		(*ErrorDetail_Deadlock)(nil),
 		(*ErrorDetail_Gap)(nil),
+		(*ErrorDetail_QuotaFull)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -1858,7 +1936,7 @@ func file_vipkv_v1_errors_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_errors_proto_rawDesc), len(file_vipkv_v1_errors_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   23,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -213,6 +213,9 @@ type TenantUse struct {
 	RequestsPerSecond float64                `protobuf:"fixed64,5,opt,name=requests_per_second,json=requestsPerSecond,proto3" json:"requests_per_second,omitempty"`
 	RefusalsPerSecond float64                `protobuf:"fixed64,6,opt,name=refusals_per_second,json=refusalsPerSecond,proto3" json:"refusals_per_second,omitempty"` // calls that a quota refused
 	StoredBytes       *uint64                `protobuf:"varint,7,opt,name=stored_bytes,json=storedBytes,proto3,oneof" json:"stored_bytes,omitempty"`                // absent while a range is not counted
+	// Old versions that only the holds of backup jobs keep. They are not part of stored_bytes, and count against no quota.
+	BackupHeldBytes   uint64 `protobuf:"varint,8,opt,name=backup_held_bytes,json=backupHeldBytes,proto3" json:"backup_held_bytes,omitempty"`
+	ConsumerHeldBytes uint64 `protobuf:"varint,9,opt,name=consumer_held_bytes,json=consumerHeldBytes,proto3" json:"consumer_held_bytes,omitempty"` // the part of stored_bytes that only the holds of the tenant's consumers keep
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -292,6 +295,20 @@ func (x *TenantUse) GetRefusalsPerSecond() float64 {
 func (x *TenantUse) GetStoredBytes() uint64 {
 	if x != nil && x.StoredBytes != nil {
 		return *x.StoredBytes
+	}
+	return 0
+}
+
+func (x *TenantUse) GetBackupHeldBytes() uint64 {
+	if x != nil {
+		return x.BackupHeldBytes
+	}
+	return 0
+}
+
+func (x *TenantUse) GetConsumerHeldBytes() uint64 {
+	if x != nil {
+		return x.ConsumerHeldBytes
 	}
 	return 0
 }
@@ -648,7 +665,7 @@ const file_vipkv_v1_quotas_proto_rawDesc = "" +
 	"\x0e_storage_bytesB\t\n" +
 	"\a_weight\")\n" +
 	"\x0fGetQuotaRequest\x12\x16\n" +
-	"\x06tenant\x18\x01 \x01(\tR\x06tenant\"\xaa\x02\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\"\x86\x03\n" +
 	"\tTenantUse\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x1b\n" +
 	"\ttenant_id\x18\x02 \x01(\rR\btenantId\x12%\n" +
@@ -656,7 +673,9 @@ const file_vipkv_v1_quotas_proto_rawDesc = "" +
 	"\x10units_per_second\x18\x04 \x01(\x01R\x0eunitsPerSecond\x12.\n" +
 	"\x13requests_per_second\x18\x05 \x01(\x01R\x11requestsPerSecond\x12.\n" +
 	"\x13refusals_per_second\x18\x06 \x01(\x01R\x11refusalsPerSecond\x12&\n" +
-	"\fstored_bytes\x18\a \x01(\x04H\x00R\vstoredBytes\x88\x01\x01B\x0f\n" +
+	"\fstored_bytes\x18\a \x01(\x04H\x00R\vstoredBytes\x88\x01\x01\x12*\n" +
+	"\x11backup_held_bytes\x18\b \x01(\x04R\x0fbackupHeldBytes\x12.\n" +
+	"\x13consumer_held_bytes\x18\t \x01(\x04R\x11consumerHeldBytesB\x0f\n" +
 	"\r_stored_bytes\")\n" +
 	"\x11TopTenantsRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\rR\x05limit\"C\n" +

@@ -152,7 +152,7 @@ func (x *TenantDescription) GetFrames() []uint32 {
 	return nil
 }
 
-// BackupCursor is ReadBackupRequest.cursor.
+// BackupCursor is the content of ReadBackupRequest.cursor, which is sealed with the tenant's key.
 type BackupCursor struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Section       v1.BackupSection       `protobuf:"varint,1,opt,name=section,proto3,enum=vipkv.v1.BackupSection" json:"section,omitempty"`
@@ -237,6 +237,10 @@ type HoldRecord struct {
 	CreatedMs     int64                  `protobuf:"varint,11,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
 	Restorable    uint64                 `protobuf:"varint,12,opt,name=restorable,proto3" json:"restorable,omitempty"`
 	Error         string                 `protobuf:"bytes,13,opt,name=error,proto3" json:"error,omitempty"`
+	RunAt         uint64                 `protobuf:"varint,14,opt,name=run_at,json=runAt,proto3" json:"run_at,omitempty"`       // while a run has not finished: a timestamp at or below its own, from which all tenants are held
+	Failed        []*v1.BackupFailure    `protobuf:"bytes,15,rep,name=failed,proto3" json:"failed,omitempty"`                   // of the last run that stored something; for them, hold_at replaces at
+	LastRun       uint64                 `protobuf:"varint,16,opt,name=last_run,json=lastRun,proto3" json:"last_run,omitempty"` // see BeginBackupResponse
+	Superseded    bool                   `protobuf:"varint,17,opt,name=superseded,proto3" json:"superseded,omitempty"`          // a job with another name continues this one; it is not listed, and goes when its hold expires
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -362,6 +366,34 @@ func (x *HoldRecord) GetError() string {
 	return ""
 }
 
+func (x *HoldRecord) GetRunAt() uint64 {
+	if x != nil {
+		return x.RunAt
+	}
+	return 0
+}
+
+func (x *HoldRecord) GetFailed() []*v1.BackupFailure {
+	if x != nil {
+		return x.Failed
+	}
+	return nil
+}
+
+func (x *HoldRecord) GetLastRun() uint64 {
+	if x != nil {
+		return x.LastRun
+	}
+	return 0
+}
+
+func (x *HoldRecord) GetSuperseded() bool {
+	if x != nil {
+		return x.Superseded
+	}
+	return false
+}
+
 var File_vipkv_node_v1_backup_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_backup_proto_rawDesc = "" +
@@ -384,7 +416,7 @@ const file_vipkv_node_v1_backup_proto_rawDesc = "" +
 	"\n" +
 	"resume_key\x18\x02 \x01(\fR\tresumeKey\x12%\n" +
 	"\x0eresume_version\x18\x03 \x01(\x04R\rresumeVersion\x12\x16\n" +
-	"\x06frames\x18\x04 \x03(\rR\x06frames\"\xf4\x02\n" +
+	"\x06frames\x18\x04 \x03(\rR\x06frames\"\xf7\x03\n" +
 	"\n" +
 	"HoldRecord\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x18\n" +
@@ -404,7 +436,13 @@ const file_vipkv_node_v1_backup_proto_rawDesc = "" +
 	"\n" +
 	"restorable\x18\f \x01(\x04R\n" +
 	"restorable\x12\x14\n" +
-	"\x05error\x18\r \x01(\tR\x05errorB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
+	"\x05error\x18\r \x01(\tR\x05error\x12\x15\n" +
+	"\x06run_at\x18\x0e \x01(\x04R\x05runAt\x12/\n" +
+	"\x06failed\x18\x0f \x03(\v2\x17.vipkv.v1.BackupFailureR\x06failed\x12\x19\n" +
+	"\blast_run\x18\x10 \x01(\x04R\alastRun\x12\x1e\n" +
+	"\n" +
+	"superseded\x18\x11 \x01(\bR\n" +
+	"supersededB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
 
 var (
 	file_vipkv_node_v1_backup_proto_rawDescOnce sync.Once
@@ -430,19 +468,21 @@ var file_vipkv_node_v1_backup_proto_goTypes = []any{
 	(*v1.TokenKey)(nil),        // 7: vipkv.v1.TokenKey
 	(*v1.PlacementPolicy)(nil), // 8: vipkv.v1.PlacementPolicy
 	(v1.BackupSection)(0),      // 9: vipkv.v1.BackupSection
+	(*v1.BackupFailure)(nil),   // 10: vipkv.v1.BackupFailure
 }
 var file_vipkv_node_v1_backup_proto_depIdxs = []int32{
-	4, // 0: vipkv.node.v1.BackupRows.rows:type_name -> vipkv.v1.Change
-	5, // 1: vipkv.node.v1.TenantDescription.record:type_name -> vipkv.node.v1.TenantRecord
-	6, // 2: vipkv.node.v1.TenantDescription.roles:type_name -> vipkv.v1.Role
-	7, // 3: vipkv.node.v1.TenantDescription.token_keys:type_name -> vipkv.v1.TokenKey
-	8, // 4: vipkv.node.v1.TenantDescription.policy:type_name -> vipkv.v1.PlacementPolicy
-	9, // 5: vipkv.node.v1.BackupCursor.section:type_name -> vipkv.v1.BackupSection
-	6, // [6:6] is the sub-list for method output_type
-	6, // [6:6] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	4,  // 0: vipkv.node.v1.BackupRows.rows:type_name -> vipkv.v1.Change
+	5,  // 1: vipkv.node.v1.TenantDescription.record:type_name -> vipkv.node.v1.TenantRecord
+	6,  // 2: vipkv.node.v1.TenantDescription.roles:type_name -> vipkv.v1.Role
+	7,  // 3: vipkv.node.v1.TenantDescription.token_keys:type_name -> vipkv.v1.TokenKey
+	8,  // 4: vipkv.node.v1.TenantDescription.policy:type_name -> vipkv.v1.PlacementPolicy
+	9,  // 5: vipkv.node.v1.BackupCursor.section:type_name -> vipkv.v1.BackupSection
+	10, // 6: vipkv.node.v1.HoldRecord.failed:type_name -> vipkv.v1.BackupFailure
+	7,  // [7:7] is the sub-list for method output_type
+	7,  // [7:7] is the sub-list for method input_type
+	7,  // [7:7] is the sub-list for extension type_name
+	7,  // [7:7] is the sub-list for extension extendee
+	0,  // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_backup_proto_init() }

@@ -222,10 +222,14 @@ type BarriersRecord struct {
 	Barriers []*v1.Barrier          `protobuf:"bytes,2,rep,name=barriers,proto3" json:"barriers,omitempty"`
 	Released []uint64               `protobuf:"fixed64,3,rep,packed,name=released,proto3" json:"released,omitempty"` // hashes of the last 256 released barriers, the oldest first
 	// If not 0, the tenant's old versions are kept for at least this long, and the record does not expire.
-	HistoryMs     int64  `protobuf:"varint,4,opt,name=history_ms,json=historyMs,proto3" json:"history_ms,omitempty"`
-	HistoryFrom   uint64 `protobuf:"varint,5,opt,name=history_from,json=historyFrom,proto3" json:"history_from,omitempty"` // the tenant's safe point when history_ms was set; older versions may be gone
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	HistoryMs   int64           `protobuf:"varint,4,opt,name=history_ms,json=historyMs,proto3" json:"history_ms,omitempty"`
+	HistoryFrom uint64          `protobuf:"varint,5,opt,name=history_from,json=historyFrom,proto3" json:"history_from,omitempty"` // the tenant's safe point when history_ms was set; older versions may be gone
+	Consumers   []*ConsumerHold `protobuf:"bytes,6,rep,name=consumers,proto3" json:"consumers,omitempty"`                         // ordered by name
+	// A backup job's hold at or below this timestamp keeps nothing for the tenant, because it has kept too much.
+	BackupsYielded   uint64 `protobuf:"varint,7,opt,name=backups_yielded,json=backupsYielded,proto3" json:"backups_yielded,omitempty"`
+	BackupsYieldedMs int64  `protobuf:"varint,8,opt,name=backups_yielded_ms,json=backupsYieldedMs,proto3" json:"backups_yielded_ms,omitempty"` // when that happened
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *BarriersRecord) Reset() {
@@ -293,6 +297,259 @@ func (x *BarriersRecord) GetHistoryFrom() uint64 {
 	return 0
 }
 
+func (x *BarriersRecord) GetConsumers() []*ConsumerHold {
+	if x != nil {
+		return x.Consumers
+	}
+	return nil
+}
+
+func (x *BarriersRecord) GetBackupsYielded() uint64 {
+	if x != nil {
+		return x.BackupsYielded
+	}
+	return 0
+}
+
+func (x *BarriersRecord) GetBackupsYieldedMs() int64 {
+	if x != nil {
+		return x.BackupsYieldedMs
+	}
+	return 0
+}
+
+// ConsumerHold keeps a tenant's versions for one of its consumers.
+type ConsumerHold struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Name   []byte                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`                    // the consumer's cursor key; 1 to 1,024 bytes
+	At     uint64                 `protobuf:"varint,2,opt,name=at,proto3" json:"at,omitempty"`                       // the consumer's position: it reads at this timestamp, or the changes after it
+	KeepMs int64                  `protobuf:"varint,3,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"` // the hold ends when at is this old; at most 7 days
+	Info   []byte                 `protobuf:"bytes,4,opt,name=info,proto3" json:"info,omitempty"`                    // for the caller; at most 512 bytes
+	// The remaining fields are set by the range.
+	HeldFrom      uint64 `protobuf:"varint,5,opt,name=held_from,json=heldFrom,proto3" json:"held_from,omitempty"` // at, or the tenant's safe point when the hold was set if that was later
+	SetMs         int64  `protobuf:"varint,6,opt,name=set_ms,json=setMs,proto3" json:"set_ms,omitempty"`          // when the hold was last set
+	Yielded       bool   `protobuf:"varint,7,opt,name=yielded,proto3" json:"yielded,omitempty"`                   // the hold has ended early, because the tenant has reached its storage quota
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConsumerHold) Reset() {
+	*x = ConsumerHold{}
+	mi := &file_vipkv_node_v1_past_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConsumerHold) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConsumerHold) ProtoMessage() {}
+
+func (x *ConsumerHold) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_past_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConsumerHold.ProtoReflect.Descriptor instead.
+func (*ConsumerHold) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_past_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *ConsumerHold) GetName() []byte {
+	if x != nil {
+		return x.Name
+	}
+	return nil
+}
+
+func (x *ConsumerHold) GetAt() uint64 {
+	if x != nil {
+		return x.At
+	}
+	return 0
+}
+
+func (x *ConsumerHold) GetKeepMs() int64 {
+	if x != nil {
+		return x.KeepMs
+	}
+	return 0
+}
+
+func (x *ConsumerHold) GetInfo() []byte {
+	if x != nil {
+		return x.Info
+	}
+	return nil
+}
+
+func (x *ConsumerHold) GetHeldFrom() uint64 {
+	if x != nil {
+		return x.HeldFrom
+	}
+	return 0
+}
+
+func (x *ConsumerHold) GetSetMs() int64 {
+	if x != nil {
+		return x.SetMs
+	}
+	return 0
+}
+
+func (x *ConsumerHold) GetYielded() bool {
+	if x != nil {
+		return x.Yielded
+	}
+	return false
+}
+
+// TenantHoldsRequest is a command for the system range. It makes its changes in the order of the fields, and returns
+// the tenant's holds.
+type TenantHoldsRequest struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Tenant         uint32                 `protobuf:"varint,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	Release        [][]byte               `protobuf:"bytes,2,rep,name=release,proto3" json:"release,omitempty"`                                      // the names of consumers
+	Set            []*ConsumerHold        `protobuf:"bytes,3,rep,name=set,proto3" json:"set,omitempty"`                                              // each replaces the hold of the same name
+	YieldConsumers uint64                 `protobuf:"varint,4,opt,name=yield_consumers,json=yieldConsumers,proto3" json:"yield_consumers,omitempty"` // ends the consumers' holds with held_from at or below this timestamp
+	YieldBackups   uint64                 `protobuf:"varint,5,opt,name=yield_backups,json=yieldBackups,proto3" json:"yield_backups,omitempty"`       // raises BarriersRecord.backups_yielded
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *TenantHoldsRequest) Reset() {
+	*x = TenantHoldsRequest{}
+	mi := &file_vipkv_node_v1_past_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TenantHoldsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TenantHoldsRequest) ProtoMessage() {}
+
+func (x *TenantHoldsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_past_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TenantHoldsRequest.ProtoReflect.Descriptor instead.
+func (*TenantHoldsRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_past_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *TenantHoldsRequest) GetTenant() uint32 {
+	if x != nil {
+		return x.Tenant
+	}
+	return 0
+}
+
+func (x *TenantHoldsRequest) GetRelease() [][]byte {
+	if x != nil {
+		return x.Release
+	}
+	return nil
+}
+
+func (x *TenantHoldsRequest) GetSet() []*ConsumerHold {
+	if x != nil {
+		return x.Set
+	}
+	return nil
+}
+
+func (x *TenantHoldsRequest) GetYieldConsumers() uint64 {
+	if x != nil {
+		return x.YieldConsumers
+	}
+	return 0
+}
+
+func (x *TenantHoldsRequest) GetYieldBackups() uint64 {
+	if x != nil {
+		return x.YieldBackups
+	}
+	return 0
+}
+
+type TenantHoldsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Consumers     []*ConsumerHold        `protobuf:"bytes,1,rep,name=consumers,proto3" json:"consumers,omitempty"`
+	SafePoint     uint64                 `protobuf:"varint,2,opt,name=safe_point,json=safePoint,proto3" json:"safe_point,omitempty"` // of the tenant, without the holds of backup jobs
+	NowMs         int64                  `protobuf:"varint,3,opt,name=now_ms,json=nowMs,proto3" json:"now_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TenantHoldsResponse) Reset() {
+	*x = TenantHoldsResponse{}
+	mi := &file_vipkv_node_v1_past_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TenantHoldsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TenantHoldsResponse) ProtoMessage() {}
+
+func (x *TenantHoldsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_past_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TenantHoldsResponse.ProtoReflect.Descriptor instead.
+func (*TenantHoldsResponse) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_past_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *TenantHoldsResponse) GetConsumers() []*ConsumerHold {
+	if x != nil {
+		return x.Consumers
+	}
+	return nil
+}
+
+func (x *TenantHoldsResponse) GetSafePoint() uint64 {
+	if x != nil {
+		return x.SafePoint
+	}
+	return 0
+}
+
+func (x *TenantHoldsResponse) GetNowMs() int64 {
+	if x != nil {
+		return x.NowMs
+	}
+	return 0
+}
+
 var File_vipkv_node_v1_past_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_past_proto_rawDesc = "" +
@@ -312,14 +569,36 @@ const file_vipkv_node_v1_past_proto_rawDesc = "" +
 	"\arelease\x18\x03 \x01(\v2\x1f.vipkv.v1.ReleaseBarrierRequestR\arelease\x12\"\n" +
 	"\n" +
 	"history_ms\x18\x04 \x01(\x03H\x00R\thistoryMs\x88\x01\x01B\r\n" +
-	"\v_history_ms\"\xb5\x01\n" +
+	"\v_history_ms\"\xc7\x02\n" +
 	"\x0eBarriersRecord\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12-\n" +
 	"\bbarriers\x18\x02 \x03(\v2\x11.vipkv.v1.BarrierR\bbarriers\x12\x1a\n" +
 	"\breleased\x18\x03 \x03(\x06R\breleased\x12\x1d\n" +
 	"\n" +
 	"history_ms\x18\x04 \x01(\x03R\thistoryMs\x12!\n" +
-	"\fhistory_from\x18\x05 \x01(\x04R\vhistoryFromB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
+	"\fhistory_from\x18\x05 \x01(\x04R\vhistoryFrom\x129\n" +
+	"\tconsumers\x18\x06 \x03(\v2\x1b.vipkv.node.v1.ConsumerHoldR\tconsumers\x12'\n" +
+	"\x0fbackups_yielded\x18\a \x01(\x04R\x0ebackupsYielded\x12,\n" +
+	"\x12backups_yielded_ms\x18\b \x01(\x03R\x10backupsYieldedMs\"\xad\x01\n" +
+	"\fConsumerHold\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\fR\x04name\x12\x0e\n" +
+	"\x02at\x18\x02 \x01(\x04R\x02at\x12\x17\n" +
+	"\akeep_ms\x18\x03 \x01(\x03R\x06keepMs\x12\x12\n" +
+	"\x04info\x18\x04 \x01(\fR\x04info\x12\x1b\n" +
+	"\theld_from\x18\x05 \x01(\x04R\bheldFrom\x12\x15\n" +
+	"\x06set_ms\x18\x06 \x01(\x03R\x05setMs\x12\x18\n" +
+	"\ayielded\x18\a \x01(\bR\ayielded\"\xc3\x01\n" +
+	"\x12TenantHoldsRequest\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x18\n" +
+	"\arelease\x18\x02 \x03(\fR\arelease\x12-\n" +
+	"\x03set\x18\x03 \x03(\v2\x1b.vipkv.node.v1.ConsumerHoldR\x03set\x12'\n" +
+	"\x0fyield_consumers\x18\x04 \x01(\x04R\x0eyieldConsumers\x12#\n" +
+	"\ryield_backups\x18\x05 \x01(\x04R\fyieldBackups\"\x86\x01\n" +
+	"\x13TenantHoldsResponse\x129\n" +
+	"\tconsumers\x18\x01 \x03(\v2\x1b.vipkv.node.v1.ConsumerHoldR\tconsumers\x12\x1d\n" +
+	"\n" +
+	"safe_point\x18\x02 \x01(\x04R\tsafePoint\x12\x15\n" +
+	"\x06now_ms\x18\x03 \x01(\x03R\x05nowMsB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
 
 var (
 	file_vipkv_node_v1_past_proto_rawDescOnce sync.Once
@@ -333,25 +612,31 @@ func file_vipkv_node_v1_past_proto_rawDescGZIP() []byte {
 	return file_vipkv_node_v1_past_proto_rawDescData
 }
 
-var file_vipkv_node_v1_past_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_vipkv_node_v1_past_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_vipkv_node_v1_past_proto_goTypes = []any{
 	(*CloseTimestampRequest)(nil),    // 0: vipkv.node.v1.CloseTimestampRequest
 	(*ClosedTimestamp)(nil),          // 1: vipkv.node.v1.ClosedTimestamp
 	(*TenantBarriersRequest)(nil),    // 2: vipkv.node.v1.TenantBarriersRequest
 	(*BarriersRecord)(nil),           // 3: vipkv.node.v1.BarriersRecord
-	(*v1.SetBarrierRequest)(nil),     // 4: vipkv.v1.SetBarrierRequest
-	(*v1.ReleaseBarrierRequest)(nil), // 5: vipkv.v1.ReleaseBarrierRequest
-	(*v1.Barrier)(nil),               // 6: vipkv.v1.Barrier
+	(*ConsumerHold)(nil),             // 4: vipkv.node.v1.ConsumerHold
+	(*TenantHoldsRequest)(nil),       // 5: vipkv.node.v1.TenantHoldsRequest
+	(*TenantHoldsResponse)(nil),      // 6: vipkv.node.v1.TenantHoldsResponse
+	(*v1.SetBarrierRequest)(nil),     // 7: vipkv.v1.SetBarrierRequest
+	(*v1.ReleaseBarrierRequest)(nil), // 8: vipkv.v1.ReleaseBarrierRequest
+	(*v1.Barrier)(nil),               // 9: vipkv.v1.Barrier
 }
 var file_vipkv_node_v1_past_proto_depIdxs = []int32{
-	4, // 0: vipkv.node.v1.TenantBarriersRequest.set:type_name -> vipkv.v1.SetBarrierRequest
-	5, // 1: vipkv.node.v1.TenantBarriersRequest.release:type_name -> vipkv.v1.ReleaseBarrierRequest
-	6, // 2: vipkv.node.v1.BarriersRecord.barriers:type_name -> vipkv.v1.Barrier
-	3, // [3:3] is the sub-list for method output_type
-	3, // [3:3] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	7, // 0: vipkv.node.v1.TenantBarriersRequest.set:type_name -> vipkv.v1.SetBarrierRequest
+	8, // 1: vipkv.node.v1.TenantBarriersRequest.release:type_name -> vipkv.v1.ReleaseBarrierRequest
+	9, // 2: vipkv.node.v1.BarriersRecord.barriers:type_name -> vipkv.v1.Barrier
+	4, // 3: vipkv.node.v1.BarriersRecord.consumers:type_name -> vipkv.node.v1.ConsumerHold
+	4, // 4: vipkv.node.v1.TenantHoldsRequest.set:type_name -> vipkv.node.v1.ConsumerHold
+	4, // 5: vipkv.node.v1.TenantHoldsResponse.consumers:type_name -> vipkv.node.v1.ConsumerHold
+	6, // [6:6] is the sub-list for method output_type
+	6, // [6:6] is the sub-list for method input_type
+	6, // [6:6] is the sub-list for extension type_name
+	6, // [6:6] is the sub-list for extension extendee
+	0, // [0:6] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_past_proto_init() }
@@ -366,7 +651,7 @@ func file_vipkv_node_v1_past_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_past_proto_rawDesc), len(file_vipkv_node_v1_past_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -361,9 +361,10 @@ type RangeBytes struct {
 	EpochVersion  uint64                 `protobuf:"varint,2,opt,name=epoch_version,json=epochVersion,proto3" json:"epoch_version,omitempty"`
 	Start         []byte                 `protobuf:"bytes,3,opt,name=start,proto3" json:"start,omitempty"`
 	End           []byte                 `protobuf:"bytes,4,opt,name=end,proto3" json:"end,omitempty"`
-	Applied       uint64                 `protobuf:"varint,5,opt,name=applied,proto3" json:"applied,omitempty"` // orders the reports about one range
-	Whole         bool                   `protobuf:"varint,6,opt,name=whole,proto3" json:"whole,omitempty"`     // false: tenants names only those that changed since the last report
-	Tenants       map[uint32]uint64      `protobuf:"bytes,7,rep,name=tenants,proto3" json:"tenants,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	Applied       uint64                 `protobuf:"varint,5,opt,name=applied,proto3" json:"applied,omitempty"`                                                                            // orders the reports about one range
+	Whole         bool                   `protobuf:"varint,6,opt,name=whole,proto3" json:"whole,omitempty"`                                                                                // false: tenants names only those that changed since the last report
+	Tenants       map[uint32]uint64      `protobuf:"bytes,7,rep,name=tenants,proto3" json:"tenants,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // without the bytes that only backup jobs hold
+	Held          map[uint32]*HeldBytes  `protobuf:"bytes,8,rep,name=held,proto3" json:"held,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`        // for the same tenants; absent: none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -447,6 +448,90 @@ func (x *RangeBytes) GetTenants() map[uint32]uint64 {
 	return nil
 }
 
+func (x *RangeBytes) GetHeld() map[uint32]*HeldBytes {
+	if x != nil {
+		return x.Held
+	}
+	return nil
+}
+
+// HeldBytes counts the old versions of a tenant that only holds keep.
+type HeldBytes struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Consumers     uint64                 `protobuf:"varint,1,opt,name=consumers,proto3" json:"consumers,omitempty"`                              // kept for the tenant's consumers; part of its stored bytes
+	ConsumersFrom uint64                 `protobuf:"varint,2,opt,name=consumers_from,json=consumersFrom,proto3" json:"consumers_from,omitempty"` // the timestamp of their oldest hold
+	Backups       uint64                 `protobuf:"varint,3,opt,name=backups,proto3" json:"backups,omitempty"`                                  // kept only for backup jobs; not part of its stored bytes
+	BackupsFrom   uint64                 `protobuf:"varint,4,opt,name=backups_from,json=backupsFrom,proto3" json:"backups_from,omitempty"`       // the timestamp of their oldest hold; 0: it has moved, and the bytes await collection
+	BackupsChurn  uint64                 `protobuf:"varint,5,opt,name=backups_churn,json=backupsChurn,proto3" json:"backups_churn,omitempty"`    // the part of backups that was also written after backups_from
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HeldBytes) Reset() {
+	*x = HeldBytes{}
+	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HeldBytes) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HeldBytes) ProtoMessage() {}
+
+func (x *HeldBytes) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HeldBytes.ProtoReflect.Descriptor instead.
+func (*HeldBytes) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_quotas_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *HeldBytes) GetConsumers() uint64 {
+	if x != nil {
+		return x.Consumers
+	}
+	return 0
+}
+
+func (x *HeldBytes) GetConsumersFrom() uint64 {
+	if x != nil {
+		return x.ConsumersFrom
+	}
+	return 0
+}
+
+func (x *HeldBytes) GetBackups() uint64 {
+	if x != nil {
+		return x.Backups
+	}
+	return 0
+}
+
+func (x *HeldBytes) GetBackupsFrom() uint64 {
+	if x != nil {
+		return x.BackupsFrom
+	}
+	return 0
+}
+
+func (x *HeldBytes) GetBackupsChurn() uint64 {
+	if x != nil {
+		return x.BackupsChurn
+	}
+	return 0
+}
+
 type UseAnswer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Term          uint64                 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`                                                                                 // of the driver; after a change, the node reports all its ranges whole
@@ -459,7 +544,7 @@ type UseAnswer struct {
 
 func (x *UseAnswer) Reset() {
 	*x = UseAnswer{}
-	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[5]
+	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -471,7 +556,7 @@ func (x *UseAnswer) String() string {
 func (*UseAnswer) ProtoMessage() {}
 
 func (x *UseAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[5]
+	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -484,7 +569,7 @@ func (x *UseAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseAnswer.ProtoReflect.Descriptor instead.
 func (*UseAnswer) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_quotas_proto_rawDescGZIP(), []int{5}
+	return file_vipkv_node_v1_quotas_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *UseAnswer) GetTerm() uint64 {
@@ -526,7 +611,7 @@ type FullTenants struct {
 
 func (x *FullTenants) Reset() {
 	*x = FullTenants{}
-	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[6]
+	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -538,7 +623,7 @@ func (x *FullTenants) String() string {
 func (*FullTenants) ProtoMessage() {}
 
 func (x *FullTenants) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[6]
+	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -551,7 +636,7 @@ func (x *FullTenants) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FullTenants.ProtoReflect.Descriptor instead.
 func (*FullTenants) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_quotas_proto_rawDescGZIP(), []int{6}
+	return file_vipkv_node_v1_quotas_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *FullTenants) GetStored() map[uint32]uint64 {
@@ -578,7 +663,7 @@ type UseViewRequest struct {
 
 func (x *UseViewRequest) Reset() {
 	*x = UseViewRequest{}
-	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[7]
+	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -590,7 +675,7 @@ func (x *UseViewRequest) String() string {
 func (*UseViewRequest) ProtoMessage() {}
 
 func (x *UseViewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[7]
+	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -603,7 +688,7 @@ func (x *UseViewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseViewRequest.ProtoReflect.Descriptor instead.
 func (*UseViewRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_quotas_proto_rawDescGZIP(), []int{7}
+	return file_vipkv_node_v1_quotas_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *UseViewRequest) GetTenants() []uint32 {
@@ -630,7 +715,7 @@ type UseView struct {
 
 func (x *UseView) Reset() {
 	*x = UseView{}
-	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[8]
+	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -642,7 +727,7 @@ func (x *UseView) String() string {
 func (*UseView) ProtoMessage() {}
 
 func (x *UseView) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[8]
+	mi := &file_vipkv_node_v1_quotas_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -655,7 +740,7 @@ func (x *UseView) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UseView.ProtoReflect.Descriptor instead.
 func (*UseView) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_quotas_proto_rawDescGZIP(), []int{8}
+	return file_vipkv_node_v1_quotas_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *UseView) GetTenants() []*v1.TenantUse {
@@ -706,7 +791,7 @@ const file_vipkv_node_v1_quotas_proto_rawDesc = "" +
 	"\x04held\x18\x05 \x01(\x01R\x04held\x12\x14\n" +
 	"\x05units\x18\x06 \x01(\x01R\x05units\x12\x1a\n" +
 	"\brequests\x18\a \x01(\x01R\brequests\x12\x1a\n" +
-	"\brefusals\x18\b \x01(\x01R\brefusals\"\xa2\x02\n" +
+	"\brefusals\x18\b \x01(\x01R\brefusals\"\xae\x03\n" +
 	"\n" +
 	"RangeBytes\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12#\n" +
@@ -715,10 +800,20 @@ const file_vipkv_node_v1_quotas_proto_rawDesc = "" +
 	"\x03end\x18\x04 \x01(\fR\x03end\x12\x18\n" +
 	"\aapplied\x18\x05 \x01(\x04R\aapplied\x12\x14\n" +
 	"\x05whole\x18\x06 \x01(\bR\x05whole\x12@\n" +
-	"\atenants\x18\a \x03(\v2&.vipkv.node.v1.RangeBytes.TenantsEntryR\atenants\x1a:\n" +
+	"\atenants\x18\a \x03(\v2&.vipkv.node.v1.RangeBytes.TenantsEntryR\atenants\x127\n" +
+	"\x04held\x18\b \x03(\v2#.vipkv.node.v1.RangeBytes.HeldEntryR\x04held\x1a:\n" +
 	"\fTenantsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xef\x01\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1aQ\n" +
+	"\tHeldEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\rR\x03key\x12.\n" +
+	"\x05value\x18\x02 \x01(\v2\x18.vipkv.node.v1.HeldBytesR\x05value:\x028\x01\"\xb2\x01\n" +
+	"\tHeldBytes\x12\x1c\n" +
+	"\tconsumers\x18\x01 \x01(\x04R\tconsumers\x12%\n" +
+	"\x0econsumers_from\x18\x02 \x01(\x04R\rconsumersFrom\x12\x18\n" +
+	"\abackups\x18\x03 \x01(\x04R\abackups\x12!\n" +
+	"\fbackups_from\x18\x04 \x01(\x04R\vbackupsFrom\x12#\n" +
+	"\rbackups_churn\x18\x05 \x01(\x04R\fbackupsChurn\"\xef\x01\n" +
 	"\tUseAnswer\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12<\n" +
 	"\x06shares\x18\x02 \x03(\v2$.vipkv.node.v1.UseAnswer.SharesEntryR\x06shares\x12%\n" +
@@ -752,38 +847,42 @@ func file_vipkv_node_v1_quotas_proto_rawDescGZIP() []byte {
 	return file_vipkv_node_v1_quotas_proto_rawDescData
 }
 
-var file_vipkv_node_v1_quotas_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_vipkv_node_v1_quotas_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_vipkv_node_v1_quotas_proto_goTypes = []any{
 	(*QuotasRecord)(nil),   // 0: vipkv.node.v1.QuotasRecord
 	(*UsageRecord)(nil),    // 1: vipkv.node.v1.UsageRecord
 	(*UseReport)(nil),      // 2: vipkv.node.v1.UseReport
 	(*Demand)(nil),         // 3: vipkv.node.v1.Demand
 	(*RangeBytes)(nil),     // 4: vipkv.node.v1.RangeBytes
-	(*UseAnswer)(nil),      // 5: vipkv.node.v1.UseAnswer
-	(*FullTenants)(nil),    // 6: vipkv.node.v1.FullTenants
-	(*UseViewRequest)(nil), // 7: vipkv.node.v1.UseViewRequest
-	(*UseView)(nil),        // 8: vipkv.node.v1.UseView
-	nil,                    // 9: vipkv.node.v1.RangeBytes.TenantsEntry
-	nil,                    // 10: vipkv.node.v1.UseAnswer.SharesEntry
-	nil,                    // 11: vipkv.node.v1.FullTenants.StoredEntry
-	(*v1.Quota)(nil),       // 12: vipkv.v1.Quota
-	(*v1.TenantUse)(nil),   // 13: vipkv.v1.TenantUse
+	(*HeldBytes)(nil),      // 5: vipkv.node.v1.HeldBytes
+	(*UseAnswer)(nil),      // 6: vipkv.node.v1.UseAnswer
+	(*FullTenants)(nil),    // 7: vipkv.node.v1.FullTenants
+	(*UseViewRequest)(nil), // 8: vipkv.node.v1.UseViewRequest
+	(*UseView)(nil),        // 9: vipkv.node.v1.UseView
+	nil,                    // 10: vipkv.node.v1.RangeBytes.TenantsEntry
+	nil,                    // 11: vipkv.node.v1.RangeBytes.HeldEntry
+	nil,                    // 12: vipkv.node.v1.UseAnswer.SharesEntry
+	nil,                    // 13: vipkv.node.v1.FullTenants.StoredEntry
+	(*v1.Quota)(nil),       // 14: vipkv.v1.Quota
+	(*v1.TenantUse)(nil),   // 15: vipkv.v1.TenantUse
 }
 var file_vipkv_node_v1_quotas_proto_depIdxs = []int32{
-	12, // 0: vipkv.node.v1.QuotasRecord.for_new_tenants:type_name -> vipkv.v1.Quota
+	14, // 0: vipkv.node.v1.QuotasRecord.for_new_tenants:type_name -> vipkv.v1.Quota
 	3,  // 1: vipkv.node.v1.UseReport.demands:type_name -> vipkv.node.v1.Demand
 	4,  // 2: vipkv.node.v1.UseReport.ranges:type_name -> vipkv.node.v1.RangeBytes
-	12, // 3: vipkv.node.v1.Demand.quota:type_name -> vipkv.v1.Quota
-	9,  // 4: vipkv.node.v1.RangeBytes.tenants:type_name -> vipkv.node.v1.RangeBytes.TenantsEntry
-	10, // 5: vipkv.node.v1.UseAnswer.shares:type_name -> vipkv.node.v1.UseAnswer.SharesEntry
-	6,  // 6: vipkv.node.v1.UseAnswer.full:type_name -> vipkv.node.v1.FullTenants
-	11, // 7: vipkv.node.v1.FullTenants.stored:type_name -> vipkv.node.v1.FullTenants.StoredEntry
-	13, // 8: vipkv.node.v1.UseView.tenants:type_name -> vipkv.v1.TenantUse
-	9,  // [9:9] is the sub-list for method output_type
-	9,  // [9:9] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	14, // 3: vipkv.node.v1.Demand.quota:type_name -> vipkv.v1.Quota
+	10, // 4: vipkv.node.v1.RangeBytes.tenants:type_name -> vipkv.node.v1.RangeBytes.TenantsEntry
+	11, // 5: vipkv.node.v1.RangeBytes.held:type_name -> vipkv.node.v1.RangeBytes.HeldEntry
+	12, // 6: vipkv.node.v1.UseAnswer.shares:type_name -> vipkv.node.v1.UseAnswer.SharesEntry
+	7,  // 7: vipkv.node.v1.UseAnswer.full:type_name -> vipkv.node.v1.FullTenants
+	13, // 8: vipkv.node.v1.FullTenants.stored:type_name -> vipkv.node.v1.FullTenants.StoredEntry
+	15, // 9: vipkv.node.v1.UseView.tenants:type_name -> vipkv.v1.TenantUse
+	5,  // 10: vipkv.node.v1.RangeBytes.HeldEntry.value:type_name -> vipkv.node.v1.HeldBytes
+	11, // [11:11] is the sub-list for method output_type
+	11, // [11:11] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_quotas_proto_init() }
@@ -797,7 +896,7 @@ func file_vipkv_node_v1_quotas_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_quotas_proto_rawDesc), len(file_vipkv_node_v1_quotas_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   12,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -236,7 +236,7 @@ func (x MergeCommand_Step) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MergeCommand_Step.Descriptor instead.
 func (MergeCommand_Step) EnumDescriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{18, 0}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{19, 0}
 }
 
 type Replica struct {
@@ -673,11 +673,13 @@ func (x *RangeState) GetMergedVersion() uint64 {
 
 // Merge is an attempt to merge a range with its right-hand neighbour.
 type Merge struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Attempt       uint64                 `protobuf:"varint,1,opt,name=attempt,proto3" json:"attempt,omitempty"` // the index of the entry that has begun it, in the left-hand range's log
-	Phase         Merge_Phase            `protobuf:"varint,2,opt,name=phase,proto3,enum=vipkv.node.v1.Merge_Phase" json:"phase,omitempty"`
-	Right         *Descriptor            `protobuf:"bytes,3,opt,name=right,proto3" json:"right,omitempty"`                                      // before the freeze
-	SafePointMax  uint64                 `protobuf:"varint,4,opt,name=safe_point_max,json=safePointMax,proto3" json:"safe_point_max,omitempty"` // the merge raises neither side's safe point above it
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Attempt      uint64                 `protobuf:"varint,1,opt,name=attempt,proto3" json:"attempt,omitempty"` // the index of the entry that has begun it, in the left-hand range's log
+	Phase        Merge_Phase            `protobuf:"varint,2,opt,name=phase,proto3,enum=vipkv.node.v1.Merge_Phase" json:"phase,omitempty"`
+	Right        *Descriptor            `protobuf:"bytes,3,opt,name=right,proto3" json:"right,omitempty"`                                      // before the freeze
+	SafePointMax uint64                 `protobuf:"varint,4,opt,name=safe_point_max,json=safePointMax,proto3" json:"safe_point_max,omitempty"` // the merge raises neither side's safe point above it
+	// Each tenant keeps its own safe point, and safe_point_max applies only to the tenant that has keys on both sides.
+	ByTenant      bool `protobuf:"varint,5,opt,name=by_tenant,json=byTenant,proto3" json:"by_tenant,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -738,6 +740,13 @@ func (x *Merge) GetSafePointMax() uint64 {
 		return x.SafePointMax
 	}
 	return 0
+}
+
+func (x *Merge) GetByTenant() bool {
+	if x != nil {
+		return x.ByTenant
+	}
+	return false
 }
 
 // Freeze names the attempt for which a range has stopped serving.
@@ -909,11 +918,14 @@ func (x *LastSplit) GetRightRangeId() uint64 {
 
 // Past describes which older versions of a range still exist. Timestamps are the oracle's.
 type Past struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	SafePoint     uint64                 `protobuf:"varint,1,opt,name=safe_point,json=safePoint,proto3" json:"safe_point,omitempty"` // reads at older timestamps are refused: versions that they need may be removed
-	Collected     uint64                 `protobuf:"varint,2,opt,name=collected,proto3" json:"collected,omitempty"`                  // the last complete garbage collection has left no garbage that is older
-	Expiring      []*Expiring            `protobuf:"bytes,3,rep,name=expiring,proto3" json:"expiring,omitempty"`                     // values that had not expired at that collection, by the time of their expiry
-	Removals      uint64                 `protobuf:"varint,4,opt,name=removals,proto3" json:"removals,omitempty"`                    // number of commands that removed versions; each carries its own number
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	SafePoint uint64                 `protobuf:"varint,1,opt,name=safe_point,json=safePoint,proto3" json:"safe_point,omitempty"` // reads at older timestamps are refused: versions that they need may be removed
+	Collected uint64                 `protobuf:"varint,2,opt,name=collected,proto3" json:"collected,omitempty"`                  // the last complete garbage collection has left no garbage that is older
+	Expiring  []*Expiring            `protobuf:"bytes,3,rep,name=expiring,proto3" json:"expiring,omitempty"`                     // values that had not expired at that collection, by the time of their expiry
+	Removals  uint64                 `protobuf:"varint,4,opt,name=removals,proto3" json:"removals,omitempty"`                    // number of commands that removed versions; each carries its own number
+	// If the range's tenants differ, these are their pasts, in the order of their ids. safe_point is then the highest of
+	// them, collected the lowest, and expiring is empty. See package past.
+	Tenants       []*TenantsPast `protobuf:"bytes,5,rep,name=tenants,proto3" json:"tenants,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -976,6 +988,82 @@ func (x *Past) GetRemovals() uint64 {
 	return 0
 }
 
+func (x *Past) GetTenants() []*TenantsPast {
+	if x != nil {
+		return x.Tenants
+	}
+	return nil
+}
+
+// TenantsPast is the past of the tenants from first up to the first of the next element. Its fields are those of Past.
+type TenantsPast struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	First         uint32                 `protobuf:"varint,1,opt,name=first,proto3" json:"first,omitempty"`
+	SafePoint     uint64                 `protobuf:"varint,2,opt,name=safe_point,json=safePoint,proto3" json:"safe_point,omitempty"`
+	Collected     uint64                 `protobuf:"varint,3,opt,name=collected,proto3" json:"collected,omitempty"`
+	Expiring      []*Expiring            `protobuf:"bytes,4,rep,name=expiring,proto3" json:"expiring,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TenantsPast) Reset() {
+	*x = TenantsPast{}
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[10]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TenantsPast) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TenantsPast) ProtoMessage() {}
+
+func (x *TenantsPast) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[10]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TenantsPast.ProtoReflect.Descriptor instead.
+func (*TenantsPast) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{10}
+}
+
+func (x *TenantsPast) GetFirst() uint32 {
+	if x != nil {
+		return x.First
+	}
+	return 0
+}
+
+func (x *TenantsPast) GetSafePoint() uint64 {
+	if x != nil {
+		return x.SafePoint
+	}
+	return 0
+}
+
+func (x *TenantsPast) GetCollected() uint64 {
+	if x != nil {
+		return x.Collected
+	}
+	return 0
+}
+
+func (x *TenantsPast) GetExpiring() []*Expiring {
+	if x != nil {
+		return x.Expiring
+	}
+	return nil
+}
+
 // Expiring counts the bytes of newest versions that expire no later than until_ms, in milliseconds since 1970.
 type Expiring struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -987,7 +1075,7 @@ type Expiring struct {
 
 func (x *Expiring) Reset() {
 	*x = Expiring{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[10]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -999,7 +1087,7 @@ func (x *Expiring) String() string {
 func (*Expiring) ProtoMessage() {}
 
 func (x *Expiring) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[10]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1012,7 +1100,7 @@ func (x *Expiring) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Expiring.ProtoReflect.Descriptor instead.
 func (*Expiring) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{10}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Expiring) GetUntilMs() uint64 {
@@ -1039,7 +1127,7 @@ type TruncatedState struct {
 
 func (x *TruncatedState) Reset() {
 	*x = TruncatedState{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[11]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1051,7 +1139,7 @@ func (x *TruncatedState) String() string {
 func (*TruncatedState) ProtoMessage() {}
 
 func (x *TruncatedState) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[11]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1064,7 +1152,7 @@ func (x *TruncatedState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TruncatedState.ProtoReflect.Descriptor instead.
 func (*TruncatedState) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{11}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *TruncatedState) GetIndex() uint64 {
@@ -1093,7 +1181,7 @@ type Tombstone struct {
 
 func (x *Tombstone) Reset() {
 	*x = Tombstone{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[12]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1105,7 +1193,7 @@ func (x *Tombstone) String() string {
 func (*Tombstone) ProtoMessage() {}
 
 func (x *Tombstone) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[12]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1118,7 +1206,7 @@ func (x *Tombstone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Tombstone.ProtoReflect.Descriptor instead.
 func (*Tombstone) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{12}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Tombstone) GetNextReplicaId() uint64 {
@@ -1166,7 +1254,7 @@ type Command struct {
 
 func (x *Command) Reset() {
 	*x = Command{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[13]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1178,7 +1266,7 @@ func (x *Command) String() string {
 func (*Command) ProtoMessage() {}
 
 func (x *Command) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[13]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1191,7 +1279,7 @@ func (x *Command) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Command.ProtoReflect.Descriptor instead.
 func (*Command) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{13}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Command) GetProposalId() uint64 {
@@ -1366,7 +1454,7 @@ type WriteCommand struct {
 
 func (x *WriteCommand) Reset() {
 	*x = WriteCommand{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[14]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1378,7 +1466,7 @@ func (x *WriteCommand) String() string {
 func (*WriteCommand) ProtoMessage() {}
 
 func (x *WriteCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[14]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1391,7 +1479,7 @@ func (x *WriteCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WriteCommand.ProtoReflect.Descriptor instead.
 func (*WriteCommand) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{14}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *WriteCommand) GetTenant() uint32 {
@@ -1432,7 +1520,7 @@ type WritesCommand struct {
 
 func (x *WritesCommand) Reset() {
 	*x = WritesCommand{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[15]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1444,7 +1532,7 @@ func (x *WritesCommand) String() string {
 func (*WritesCommand) ProtoMessage() {}
 
 func (x *WritesCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[15]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1457,7 +1545,7 @@ func (x *WritesCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WritesCommand.ProtoReflect.Descriptor instead.
 func (*WritesCommand) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{15}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *WritesCommand) GetWrites() []*WriteCommand {
@@ -1479,7 +1567,7 @@ type CollectCommand struct {
 
 func (x *CollectCommand) Reset() {
 	*x = CollectCommand{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[16]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1491,7 +1579,7 @@ func (x *CollectCommand) String() string {
 func (*CollectCommand) ProtoMessage() {}
 
 func (x *CollectCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[16]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1504,7 +1592,7 @@ func (x *CollectCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CollectCommand.ProtoReflect.Descriptor instead.
 func (*CollectCommand) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{16}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *CollectCommand) GetBatch() []byte {
@@ -1540,7 +1628,7 @@ type SplitCommand struct {
 
 func (x *SplitCommand) Reset() {
 	*x = SplitCommand{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[17]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1552,7 +1640,7 @@ func (x *SplitCommand) String() string {
 func (*SplitCommand) ProtoMessage() {}
 
 func (x *SplitCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[17]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1565,7 +1653,7 @@ func (x *SplitCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitCommand.ProtoReflect.Descriptor instead.
 func (*SplitCommand) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{17}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SplitCommand) GetLeft() *Descriptor {
@@ -1612,7 +1700,7 @@ type MergeCommand struct {
 
 func (x *MergeCommand) Reset() {
 	*x = MergeCommand{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[18]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1624,7 +1712,7 @@ func (x *MergeCommand) String() string {
 func (*MergeCommand) ProtoMessage() {}
 
 func (x *MergeCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[18]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1637,7 +1725,7 @@ func (x *MergeCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeCommand.ProtoReflect.Descriptor instead.
 func (*MergeCommand) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{18}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *MergeCommand) GetStep() MergeCommand_Step {
@@ -1705,7 +1793,7 @@ type MergeSignal struct {
 
 func (x *MergeSignal) Reset() {
 	*x = MergeSignal{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[19]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1717,7 +1805,7 @@ func (x *MergeSignal) String() string {
 func (*MergeSignal) ProtoMessage() {}
 
 func (x *MergeSignal) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[19]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1730,7 +1818,7 @@ func (x *MergeSignal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeSignal.ProtoReflect.Descriptor instead.
 func (*MergeSignal) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{19}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *MergeSignal) GetLeftRangeId() uint64 {
@@ -1784,7 +1872,7 @@ type TruncateCommand struct {
 
 func (x *TruncateCommand) Reset() {
 	*x = TruncateCommand{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[20]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1796,7 +1884,7 @@ func (x *TruncateCommand) String() string {
 func (*TruncateCommand) ProtoMessage() {}
 
 func (x *TruncateCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[20]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1809,7 +1897,7 @@ func (x *TruncateCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TruncateCommand.ProtoReflect.Descriptor instead.
 func (*TruncateCommand) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{20}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TruncateCommand) GetIndex() uint64 {
@@ -1829,7 +1917,7 @@ type ChangeReplicasCommand struct {
 
 func (x *ChangeReplicasCommand) Reset() {
 	*x = ChangeReplicasCommand{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[21]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1841,7 +1929,7 @@ func (x *ChangeReplicasCommand) String() string {
 func (*ChangeReplicasCommand) ProtoMessage() {}
 
 func (x *ChangeReplicasCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[21]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1854,7 +1942,7 @@ func (x *ChangeReplicasCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicasCommand.ProtoReflect.Descriptor instead.
 func (*ChangeReplicasCommand) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{21}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ChangeReplicasCommand) GetAfter() *Descriptor {
@@ -1916,7 +2004,7 @@ type RaftMessage struct {
 
 func (x *RaftMessage) Reset() {
 	*x = RaftMessage{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[22]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1928,7 +2016,7 @@ func (x *RaftMessage) String() string {
 func (*RaftMessage) ProtoMessage() {}
 
 func (x *RaftMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[22]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1941,7 +2029,7 @@ func (x *RaftMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftMessage.ProtoReflect.Descriptor instead.
 func (*RaftMessage) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{22}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *RaftMessage) GetRangeId() uint64 {
@@ -2138,7 +2226,7 @@ type Strain struct {
 
 func (x *Strain) Reset() {
 	*x = Strain{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[23]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2150,7 +2238,7 @@ func (x *Strain) String() string {
 func (*Strain) ProtoMessage() {}
 
 func (x *Strain) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[23]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2163,7 +2251,7 @@ func (x *Strain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Strain.ProtoReflect.Descriptor instead.
 func (*Strain) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{23}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Strain) GetTenant() uint32 {
@@ -2200,7 +2288,7 @@ type Support struct {
 
 func (x *Support) Reset() {
 	*x = Support{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[24]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2212,7 +2300,7 @@ func (x *Support) String() string {
 func (*Support) ProtoMessage() {}
 
 func (x *Support) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[24]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2225,7 +2313,7 @@ func (x *Support) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Support.ProtoReflect.Descriptor instead.
 func (*Support) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{24}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Support) GetBoot() uint64 {
@@ -2266,7 +2354,7 @@ type SupportAnswer struct {
 
 func (x *SupportAnswer) Reset() {
 	*x = SupportAnswer{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[25]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2278,7 +2366,7 @@ func (x *SupportAnswer) String() string {
 func (*SupportAnswer) ProtoMessage() {}
 
 func (x *SupportAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[25]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2291,7 +2379,7 @@ func (x *SupportAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SupportAnswer.ProtoReflect.Descriptor instead.
 func (*SupportAnswer) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{25}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SupportAnswer) GetEpoch() uint64 {
@@ -2320,7 +2408,7 @@ type LastApplied struct {
 
 func (x *LastApplied) Reset() {
 	*x = LastApplied{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[26]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2332,7 +2420,7 @@ func (x *LastApplied) String() string {
 func (*LastApplied) ProtoMessage() {}
 
 func (x *LastApplied) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[26]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2345,7 +2433,7 @@ func (x *LastApplied) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LastApplied.ProtoReflect.Descriptor instead.
 func (*LastApplied) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{26}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *LastApplied) GetTerm() uint64 {
@@ -2380,7 +2468,7 @@ type Rest struct {
 
 func (x *Rest) Reset() {
 	*x = Rest{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[27]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2392,7 +2480,7 @@ func (x *Rest) String() string {
 func (*Rest) ProtoMessage() {}
 
 func (x *Rest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[27]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2405,7 +2493,7 @@ func (x *Rest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rest.ProtoReflect.Descriptor instead.
 func (*Rest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{27}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Rest) GetTerm() uint64 {
@@ -2433,7 +2521,7 @@ type Promise struct {
 
 func (x *Promise) Reset() {
 	*x = Promise{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[28]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2445,7 +2533,7 @@ func (x *Promise) String() string {
 func (*Promise) ProtoMessage() {}
 
 func (x *Promise) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[28]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2458,7 +2546,7 @@ func (x *Promise) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Promise.ProtoReflect.Descriptor instead.
 func (*Promise) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{28}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Promise) GetTerm() uint64 {
@@ -2485,7 +2573,7 @@ type Gone struct {
 
 func (x *Gone) Reset() {
 	*x = Gone{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[29]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2497,7 +2585,7 @@ func (x *Gone) String() string {
 func (*Gone) ProtoMessage() {}
 
 func (x *Gone) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[29]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2510,7 +2598,7 @@ func (x *Gone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gone.ProtoReflect.Descriptor instead.
 func (*Gone) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{29}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Gone) GetNextReplicaId() uint64 {
@@ -2529,7 +2617,7 @@ type RaftBatch struct {
 
 func (x *RaftBatch) Reset() {
 	*x = RaftBatch{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[30]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2541,7 +2629,7 @@ func (x *RaftBatch) String() string {
 func (*RaftBatch) ProtoMessage() {}
 
 func (x *RaftBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[30]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2554,7 +2642,7 @@ func (x *RaftBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftBatch.ProtoReflect.Descriptor instead.
 func (*RaftBatch) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{30}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RaftBatch) GetMessages() []*RaftMessage {
@@ -2577,7 +2665,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[31]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2589,7 +2677,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[31]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2602,7 +2690,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{31}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *SnapshotHeader) GetMessage() *RaftMessage {
@@ -2648,7 +2736,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[32]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2660,7 +2748,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[32]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2673,7 +2761,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{32}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *SnapshotChunk) GetKind() isSnapshotChunk_Kind {
@@ -2757,7 +2845,7 @@ type TableEnd struct {
 
 func (x *TableEnd) Reset() {
 	*x = TableEnd{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[33]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2769,7 +2857,7 @@ func (x *TableEnd) String() string {
 func (*TableEnd) ProtoMessage() {}
 
 func (x *TableEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[33]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2782,7 +2870,7 @@ func (x *TableEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableEnd.ProtoReflect.Descriptor instead.
 func (*TableEnd) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{33}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *TableEnd) GetBytes() uint64 {
@@ -2808,7 +2896,7 @@ type SnapshotEnd struct {
 
 func (x *SnapshotEnd) Reset() {
 	*x = SnapshotEnd{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[34]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2820,7 +2908,7 @@ func (x *SnapshotEnd) String() string {
 func (*SnapshotEnd) ProtoMessage() {}
 
 func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[34]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2833,7 +2921,7 @@ func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotEnd.ProtoReflect.Descriptor instead.
 func (*SnapshotEnd) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{34}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *SnapshotEnd) GetTables() uint32 {
@@ -2855,7 +2943,7 @@ type SnapshotResponse struct {
 
 func (x *SnapshotResponse) Reset() {
 	*x = SnapshotResponse{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[35]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2867,7 +2955,7 @@ func (x *SnapshotResponse) String() string {
 func (*SnapshotResponse) ProtoMessage() {}
 
 func (x *SnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[35]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2880,7 +2968,7 @@ func (x *SnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{35}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SnapshotResponse) GetAccepted() bool {
@@ -2957,12 +3045,13 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	" \x01(\v2\x15.vipkv.node.v1.OriginR\x06origin\x12*\n" +
 	"\x05merge\x18\x14 \x01(\v2\x14.vipkv.node.v1.MergeR\x05merge\x12-\n" +
 	"\x06freeze\x18\x15 \x01(\v2\x15.vipkv.node.v1.FreezeR\x06freeze\x12%\n" +
-	"\x0emerged_version\x18\x16 \x01(\x04R\rmergedVersion\"\xf2\x01\n" +
+	"\x0emerged_version\x18\x16 \x01(\x04R\rmergedVersion\"\x8f\x02\n" +
 	"\x05Merge\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\x04R\aattempt\x120\n" +
 	"\x05phase\x18\x02 \x01(\x0e2\x1a.vipkv.node.v1.Merge.PhaseR\x05phase\x12/\n" +
 	"\x05right\x18\x03 \x01(\v2\x19.vipkv.node.v1.DescriptorR\x05right\x12$\n" +
-	"\x0esafe_point_max\x18\x04 \x01(\x04R\fsafePointMax\"F\n" +
+	"\x0esafe_point_max\x18\x04 \x01(\x04R\fsafePointMax\x12\x1b\n" +
+	"\tby_tenant\x18\x05 \x01(\bR\bbyTenant\"F\n" +
 	"\x05Phase\x12\x15\n" +
 	"\x11PHASE_UNSPECIFIED\x10\x00\x12\r\n" +
 	"\tPREPARING\x10\x01\x12\n" +
@@ -2978,13 +3067,20 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\tLastSplit\x12\x12\n" +
 	"\x04term\x18\x01 \x01(\x04R\x04term\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12$\n" +
-	"\x0eright_range_id\x18\x03 \x01(\x04R\frightRangeId\"\x94\x01\n" +
+	"\x0eright_range_id\x18\x03 \x01(\x04R\frightRangeId\"\xca\x01\n" +
 	"\x04Past\x12\x1d\n" +
 	"\n" +
 	"safe_point\x18\x01 \x01(\x04R\tsafePoint\x12\x1c\n" +
 	"\tcollected\x18\x02 \x01(\x04R\tcollected\x123\n" +
 	"\bexpiring\x18\x03 \x03(\v2\x17.vipkv.node.v1.ExpiringR\bexpiring\x12\x1a\n" +
-	"\bremovals\x18\x04 \x01(\x04R\bremovals\";\n" +
+	"\bremovals\x18\x04 \x01(\x04R\bremovals\x124\n" +
+	"\atenants\x18\x05 \x03(\v2\x1a.vipkv.node.v1.TenantsPastR\atenants\"\x95\x01\n" +
+	"\vTenantsPast\x12\x14\n" +
+	"\x05first\x18\x01 \x01(\rR\x05first\x12\x1d\n" +
+	"\n" +
+	"safe_point\x18\x02 \x01(\x04R\tsafePoint\x12\x1c\n" +
+	"\tcollected\x18\x03 \x01(\x04R\tcollected\x123\n" +
+	"\bexpiring\x18\x04 \x03(\v2\x17.vipkv.node.v1.ExpiringR\bexpiring\";\n" +
 	"\bExpiring\x12\x19\n" +
 	"\buntil_ms\x18\x01 \x01(\x04R\auntilMs\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\":\n" +
@@ -3174,7 +3270,7 @@ func file_vipkv_node_v1_raftstore_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_node_v1_raftstore_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_vipkv_node_v1_raftstore_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
+var file_vipkv_node_v1_raftstore_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_vipkv_node_v1_raftstore_proto_goTypes = []any{
 	(ReplicaRole)(0),              // 0: vipkv.node.v1.ReplicaRole
 	(Border)(0),                   // 1: vipkv.node.v1.Border
@@ -3190,32 +3286,33 @@ var file_vipkv_node_v1_raftstore_proto_goTypes = []any{
 	(*Origin)(nil),                // 11: vipkv.node.v1.Origin
 	(*LastSplit)(nil),             // 12: vipkv.node.v1.LastSplit
 	(*Past)(nil),                  // 13: vipkv.node.v1.Past
-	(*Expiring)(nil),              // 14: vipkv.node.v1.Expiring
-	(*TruncatedState)(nil),        // 15: vipkv.node.v1.TruncatedState
-	(*Tombstone)(nil),             // 16: vipkv.node.v1.Tombstone
-	(*Command)(nil),               // 17: vipkv.node.v1.Command
-	(*WriteCommand)(nil),          // 18: vipkv.node.v1.WriteCommand
-	(*WritesCommand)(nil),         // 19: vipkv.node.v1.WritesCommand
-	(*CollectCommand)(nil),        // 20: vipkv.node.v1.CollectCommand
-	(*SplitCommand)(nil),          // 21: vipkv.node.v1.SplitCommand
-	(*MergeCommand)(nil),          // 22: vipkv.node.v1.MergeCommand
-	(*MergeSignal)(nil),           // 23: vipkv.node.v1.MergeSignal
-	(*TruncateCommand)(nil),       // 24: vipkv.node.v1.TruncateCommand
-	(*ChangeReplicasCommand)(nil), // 25: vipkv.node.v1.ChangeReplicasCommand
-	(*RaftMessage)(nil),           // 26: vipkv.node.v1.RaftMessage
-	(*Strain)(nil),                // 27: vipkv.node.v1.Strain
-	(*Support)(nil),               // 28: vipkv.node.v1.Support
-	(*SupportAnswer)(nil),         // 29: vipkv.node.v1.SupportAnswer
-	(*LastApplied)(nil),           // 30: vipkv.node.v1.LastApplied
-	(*Rest)(nil),                  // 31: vipkv.node.v1.Rest
-	(*Promise)(nil),               // 32: vipkv.node.v1.Promise
-	(*Gone)(nil),                  // 33: vipkv.node.v1.Gone
-	(*RaftBatch)(nil),             // 34: vipkv.node.v1.RaftBatch
-	(*SnapshotHeader)(nil),        // 35: vipkv.node.v1.SnapshotHeader
-	(*SnapshotChunk)(nil),         // 36: vipkv.node.v1.SnapshotChunk
-	(*TableEnd)(nil),              // 37: vipkv.node.v1.TableEnd
-	(*SnapshotEnd)(nil),           // 38: vipkv.node.v1.SnapshotEnd
-	(*SnapshotResponse)(nil),      // 39: vipkv.node.v1.SnapshotResponse
+	(*TenantsPast)(nil),           // 14: vipkv.node.v1.TenantsPast
+	(*Expiring)(nil),              // 15: vipkv.node.v1.Expiring
+	(*TruncatedState)(nil),        // 16: vipkv.node.v1.TruncatedState
+	(*Tombstone)(nil),             // 17: vipkv.node.v1.Tombstone
+	(*Command)(nil),               // 18: vipkv.node.v1.Command
+	(*WriteCommand)(nil),          // 19: vipkv.node.v1.WriteCommand
+	(*WritesCommand)(nil),         // 20: vipkv.node.v1.WritesCommand
+	(*CollectCommand)(nil),        // 21: vipkv.node.v1.CollectCommand
+	(*SplitCommand)(nil),          // 22: vipkv.node.v1.SplitCommand
+	(*MergeCommand)(nil),          // 23: vipkv.node.v1.MergeCommand
+	(*MergeSignal)(nil),           // 24: vipkv.node.v1.MergeSignal
+	(*TruncateCommand)(nil),       // 25: vipkv.node.v1.TruncateCommand
+	(*ChangeReplicasCommand)(nil), // 26: vipkv.node.v1.ChangeReplicasCommand
+	(*RaftMessage)(nil),           // 27: vipkv.node.v1.RaftMessage
+	(*Strain)(nil),                // 28: vipkv.node.v1.Strain
+	(*Support)(nil),               // 29: vipkv.node.v1.Support
+	(*SupportAnswer)(nil),         // 30: vipkv.node.v1.SupportAnswer
+	(*LastApplied)(nil),           // 31: vipkv.node.v1.LastApplied
+	(*Rest)(nil),                  // 32: vipkv.node.v1.Rest
+	(*Promise)(nil),               // 33: vipkv.node.v1.Promise
+	(*Gone)(nil),                  // 34: vipkv.node.v1.Gone
+	(*RaftBatch)(nil),             // 35: vipkv.node.v1.RaftBatch
+	(*SnapshotHeader)(nil),        // 36: vipkv.node.v1.SnapshotHeader
+	(*SnapshotChunk)(nil),         // 37: vipkv.node.v1.SnapshotChunk
+	(*TableEnd)(nil),              // 38: vipkv.node.v1.TableEnd
+	(*SnapshotEnd)(nil),           // 39: vipkv.node.v1.SnapshotEnd
+	(*SnapshotResponse)(nil),      // 40: vipkv.node.v1.SnapshotResponse
 }
 var file_vipkv_node_v1_raftstore_proto_depIdxs = []int32{
 	0,  // 0: vipkv.node.v1.Replica.role:type_name -> vipkv.node.v1.ReplicaRole
@@ -3230,47 +3327,49 @@ var file_vipkv_node_v1_raftstore_proto_depIdxs = []int32{
 	10, // 9: vipkv.node.v1.RangeState.freeze:type_name -> vipkv.node.v1.Freeze
 	2,  // 10: vipkv.node.v1.Merge.phase:type_name -> vipkv.node.v1.Merge.Phase
 	6,  // 11: vipkv.node.v1.Merge.right:type_name -> vipkv.node.v1.Descriptor
-	30, // 12: vipkv.node.v1.Origin.split:type_name -> vipkv.node.v1.LastApplied
-	14, // 13: vipkv.node.v1.Past.expiring:type_name -> vipkv.node.v1.Expiring
-	18, // 14: vipkv.node.v1.Command.write:type_name -> vipkv.node.v1.WriteCommand
-	21, // 15: vipkv.node.v1.Command.split:type_name -> vipkv.node.v1.SplitCommand
-	24, // 16: vipkv.node.v1.Command.truncate:type_name -> vipkv.node.v1.TruncateCommand
-	25, // 17: vipkv.node.v1.Command.change_replicas:type_name -> vipkv.node.v1.ChangeReplicasCommand
-	20, // 18: vipkv.node.v1.Command.collect:type_name -> vipkv.node.v1.CollectCommand
-	19, // 19: vipkv.node.v1.Command.writes:type_name -> vipkv.node.v1.WritesCommand
-	22, // 20: vipkv.node.v1.Command.merge:type_name -> vipkv.node.v1.MergeCommand
-	18, // 21: vipkv.node.v1.WritesCommand.writes:type_name -> vipkv.node.v1.WriteCommand
-	13, // 22: vipkv.node.v1.CollectCommand.past:type_name -> vipkv.node.v1.Past
-	6,  // 23: vipkv.node.v1.SplitCommand.left:type_name -> vipkv.node.v1.Descriptor
-	6,  // 24: vipkv.node.v1.SplitCommand.right:type_name -> vipkv.node.v1.Descriptor
-	3,  // 25: vipkv.node.v1.MergeCommand.step:type_name -> vipkv.node.v1.MergeCommand.Step
-	9,  // 26: vipkv.node.v1.MergeCommand.merge:type_name -> vipkv.node.v1.Merge
-	13, // 27: vipkv.node.v1.MergeCommand.right_past:type_name -> vipkv.node.v1.Past
-	1,  // 28: vipkv.node.v1.MergeCommand.border:type_name -> vipkv.node.v1.Border
-	9,  // 29: vipkv.node.v1.MergeSignal.merge:type_name -> vipkv.node.v1.Merge
-	13, // 30: vipkv.node.v1.MergeSignal.past:type_name -> vipkv.node.v1.Past
-	6,  // 31: vipkv.node.v1.ChangeReplicasCommand.after:type_name -> vipkv.node.v1.Descriptor
-	33, // 32: vipkv.node.v1.RaftMessage.gone:type_name -> vipkv.node.v1.Gone
-	30, // 33: vipkv.node.v1.RaftMessage.last_applied:type_name -> vipkv.node.v1.LastApplied
-	27, // 34: vipkv.node.v1.RaftMessage.strain:type_name -> vipkv.node.v1.Strain
-	28, // 35: vipkv.node.v1.RaftMessage.support:type_name -> vipkv.node.v1.Support
-	31, // 36: vipkv.node.v1.RaftMessage.rest:type_name -> vipkv.node.v1.Rest
-	32, // 37: vipkv.node.v1.RaftMessage.inquiry:type_name -> vipkv.node.v1.Promise
-	32, // 38: vipkv.node.v1.RaftMessage.release:type_name -> vipkv.node.v1.Promise
-	23, // 39: vipkv.node.v1.RaftMessage.merge:type_name -> vipkv.node.v1.MergeSignal
-	29, // 40: vipkv.node.v1.Support.answer:type_name -> vipkv.node.v1.SupportAnswer
-	26, // 41: vipkv.node.v1.RaftBatch.messages:type_name -> vipkv.node.v1.RaftMessage
-	26, // 42: vipkv.node.v1.SnapshotHeader.message:type_name -> vipkv.node.v1.RaftMessage
-	8,  // 43: vipkv.node.v1.SnapshotHeader.state:type_name -> vipkv.node.v1.RangeState
-	15, // 44: vipkv.node.v1.SnapshotHeader.truncated:type_name -> vipkv.node.v1.TruncatedState
-	35, // 45: vipkv.node.v1.SnapshotChunk.header:type_name -> vipkv.node.v1.SnapshotHeader
-	37, // 46: vipkv.node.v1.SnapshotChunk.table_end:type_name -> vipkv.node.v1.TableEnd
-	38, // 47: vipkv.node.v1.SnapshotChunk.end:type_name -> vipkv.node.v1.SnapshotEnd
-	48, // [48:48] is the sub-list for method output_type
-	48, // [48:48] is the sub-list for method input_type
-	48, // [48:48] is the sub-list for extension type_name
-	48, // [48:48] is the sub-list for extension extendee
-	0,  // [0:48] is the sub-list for field type_name
+	31, // 12: vipkv.node.v1.Origin.split:type_name -> vipkv.node.v1.LastApplied
+	15, // 13: vipkv.node.v1.Past.expiring:type_name -> vipkv.node.v1.Expiring
+	14, // 14: vipkv.node.v1.Past.tenants:type_name -> vipkv.node.v1.TenantsPast
+	15, // 15: vipkv.node.v1.TenantsPast.expiring:type_name -> vipkv.node.v1.Expiring
+	19, // 16: vipkv.node.v1.Command.write:type_name -> vipkv.node.v1.WriteCommand
+	22, // 17: vipkv.node.v1.Command.split:type_name -> vipkv.node.v1.SplitCommand
+	25, // 18: vipkv.node.v1.Command.truncate:type_name -> vipkv.node.v1.TruncateCommand
+	26, // 19: vipkv.node.v1.Command.change_replicas:type_name -> vipkv.node.v1.ChangeReplicasCommand
+	21, // 20: vipkv.node.v1.Command.collect:type_name -> vipkv.node.v1.CollectCommand
+	20, // 21: vipkv.node.v1.Command.writes:type_name -> vipkv.node.v1.WritesCommand
+	23, // 22: vipkv.node.v1.Command.merge:type_name -> vipkv.node.v1.MergeCommand
+	19, // 23: vipkv.node.v1.WritesCommand.writes:type_name -> vipkv.node.v1.WriteCommand
+	13, // 24: vipkv.node.v1.CollectCommand.past:type_name -> vipkv.node.v1.Past
+	6,  // 25: vipkv.node.v1.SplitCommand.left:type_name -> vipkv.node.v1.Descriptor
+	6,  // 26: vipkv.node.v1.SplitCommand.right:type_name -> vipkv.node.v1.Descriptor
+	3,  // 27: vipkv.node.v1.MergeCommand.step:type_name -> vipkv.node.v1.MergeCommand.Step
+	9,  // 28: vipkv.node.v1.MergeCommand.merge:type_name -> vipkv.node.v1.Merge
+	13, // 29: vipkv.node.v1.MergeCommand.right_past:type_name -> vipkv.node.v1.Past
+	1,  // 30: vipkv.node.v1.MergeCommand.border:type_name -> vipkv.node.v1.Border
+	9,  // 31: vipkv.node.v1.MergeSignal.merge:type_name -> vipkv.node.v1.Merge
+	13, // 32: vipkv.node.v1.MergeSignal.past:type_name -> vipkv.node.v1.Past
+	6,  // 33: vipkv.node.v1.ChangeReplicasCommand.after:type_name -> vipkv.node.v1.Descriptor
+	34, // 34: vipkv.node.v1.RaftMessage.gone:type_name -> vipkv.node.v1.Gone
+	31, // 35: vipkv.node.v1.RaftMessage.last_applied:type_name -> vipkv.node.v1.LastApplied
+	28, // 36: vipkv.node.v1.RaftMessage.strain:type_name -> vipkv.node.v1.Strain
+	29, // 37: vipkv.node.v1.RaftMessage.support:type_name -> vipkv.node.v1.Support
+	32, // 38: vipkv.node.v1.RaftMessage.rest:type_name -> vipkv.node.v1.Rest
+	33, // 39: vipkv.node.v1.RaftMessage.inquiry:type_name -> vipkv.node.v1.Promise
+	33, // 40: vipkv.node.v1.RaftMessage.release:type_name -> vipkv.node.v1.Promise
+	24, // 41: vipkv.node.v1.RaftMessage.merge:type_name -> vipkv.node.v1.MergeSignal
+	30, // 42: vipkv.node.v1.Support.answer:type_name -> vipkv.node.v1.SupportAnswer
+	27, // 43: vipkv.node.v1.RaftBatch.messages:type_name -> vipkv.node.v1.RaftMessage
+	27, // 44: vipkv.node.v1.SnapshotHeader.message:type_name -> vipkv.node.v1.RaftMessage
+	8,  // 45: vipkv.node.v1.SnapshotHeader.state:type_name -> vipkv.node.v1.RangeState
+	16, // 46: vipkv.node.v1.SnapshotHeader.truncated:type_name -> vipkv.node.v1.TruncatedState
+	36, // 47: vipkv.node.v1.SnapshotChunk.header:type_name -> vipkv.node.v1.SnapshotHeader
+	38, // 48: vipkv.node.v1.SnapshotChunk.table_end:type_name -> vipkv.node.v1.TableEnd
+	39, // 49: vipkv.node.v1.SnapshotChunk.end:type_name -> vipkv.node.v1.SnapshotEnd
+	50, // [50:50] is the sub-list for method output_type
+	50, // [50:50] is the sub-list for method input_type
+	50, // [50:50] is the sub-list for extension type_name
+	50, // [50:50] is the sub-list for extension extendee
+	0,  // [0:50] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_raftstore_proto_init() }
@@ -3278,7 +3377,7 @@ func file_vipkv_node_v1_raftstore_proto_init() {
 	if File_vipkv_node_v1_raftstore_proto != nil {
 		return
 	}
-	file_vipkv_node_v1_raftstore_proto_msgTypes[13].OneofWrappers = []any{
+	file_vipkv_node_v1_raftstore_proto_msgTypes[14].OneofWrappers = []any{
 		(*Command_Write)(nil),
 		(*Command_Split)(nil),
 		(*Command_Truncate)(nil),
@@ -3288,7 +3387,7 @@ func file_vipkv_node_v1_raftstore_proto_init() {
 		(*Command_Writes)(nil),
 		(*Command_Merge)(nil),
 	}
-	file_vipkv_node_v1_raftstore_proto_msgTypes[32].OneofWrappers = []any{
+	file_vipkv_node_v1_raftstore_proto_msgTypes[33].OneofWrappers = []any{
 		(*SnapshotChunk_Header)(nil),
 		(*SnapshotChunk_Data)(nil),
 		(*SnapshotChunk_TableEnd)(nil),
@@ -3300,7 +3399,7 @@ func file_vipkv_node_v1_raftstore_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_raftstore_proto_rawDesc), len(file_vipkv_node_v1_raftstore_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   36,
+			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
