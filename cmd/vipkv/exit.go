@@ -166,7 +166,7 @@ func explainTyped(err error) (code int, hint string, ok bool) {
 		return exitConflict, "vipkv kv get --json shows the key's version; use version_text, because jq and JavaScript round the number", true
 	case *rpcerr.StreamConflictError:
 		return exitConflict, "vipkv stream head shows the stream's last record", true
-	case *rpcerr.RequestReusedError:
+	case *rpcerr.RequestReusedError, *rpcerr.QuotaFullError:
 		return exitConflict, "", true
 	case *rpcerr.InvalidArgumentError, *rpcerr.TooLargeError:
 		return exitUsage, "", true

@@ -141,3 +141,15 @@ func FormatSize(n uint64) string {
 	}
 	return strconv.FormatUint(n, 10) + unit
 }
+
+// RoughSize formats a measured size with one decimal, such as "1.5MiB".
+func RoughSize(n uint64) string {
+	value, unit := float64(n), 0
+	for ; value >= 1<<10; unit++ {
+		value /= 1 << 10
+	}
+	if unit == 0 {
+		return fmt.Sprintf("%dB", n)
+	}
+	return fmt.Sprintf("%.1f%ciB", value, " KMGTPE"[unit])
+}

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/input"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -76,6 +77,8 @@ type (
 	// DiskFullError: too few replicas of the range have disk space for new data. Nothing was written. Reads and
 	// deletions still work.
 	DiskFullError struct{ *vipkvpb.DiskFull }
+	// QuotaFullError: the tenant has reached its storage quota. Nothing was written. Reads and deletions still work.
+	QuotaFullError struct{ *vipkvpb.QuotaFull }
 	// InvalidArgumentError: the request is malformed.
 	InvalidArgumentError struct{ *vipkvpb.InvalidArgument }
 )
@@ -190,6 +193,12 @@ func (e *TenantStateError) Error() string {
 func (e *DiskFullError) Error() string {
 	return fmt.Sprintf("no disk space for new data: the disks of stores %v are nearly full; "+
 		"reads and deletions still work", e.StoreIds)
+}
+
+func (e *QuotaFullError) Error() string {
+	return fmt.Sprintf("the tenant stores %s, and its storage quota is %s: delete data, or have the quota raised with "+
+		"`vipkv tenant quota set`; deleted data stops counting when its history has expired",
+		input.RoughSize(e.StoredBytes), input.FormatSize(e.LimitBytes))
 }
 
 func (e *InvalidArgumentError) Error() string { return e.Field + ": " + e.Reason }

@@ -64,6 +64,9 @@ func (e *TenantStateError) Code() codes.Code { return codes.PermissionDenied }
 func (e *DiskFullError) Code() codes.Code { return codes.ResourceExhausted }
 
 // Code implements Error.
+func (e *QuotaFullError) Code() codes.Code { return codes.FailedPrecondition }
+
+// Code implements Error.
 func (e *InvalidArgumentError) Code() codes.Code { return codes.InvalidArgument }
 
 // Detail implements Error.
@@ -163,6 +166,11 @@ func (e *DiskFullError) Detail() *vipkvpb.ErrorDetail {
 }
 
 // Detail implements Error.
+func (e *QuotaFullError) Detail() *vipkvpb.ErrorDetail {
+	return &vipkvpb.ErrorDetail{Kind: &vipkvpb.ErrorDetail_QuotaFull{QuotaFull: e.QuotaFull}}
+}
+
+// Detail implements Error.
 func (e *InvalidArgumentError) Detail() *vipkvpb.ErrorDetail {
 	return &vipkvpb.ErrorDetail{Kind: &vipkvpb.ErrorDetail_InvalidArgument{InvalidArgument: e.InvalidArgument}}
 }
@@ -208,6 +216,8 @@ func FromDetail(d *vipkvpb.ErrorDetail) Error {
 		return &TenantStateError{k.TenantState}
 	case *vipkvpb.ErrorDetail_DiskFull:
 		return &DiskFullError{k.DiskFull}
+	case *vipkvpb.ErrorDetail_QuotaFull:
+		return &QuotaFullError{k.QuotaFull}
 	case *vipkvpb.ErrorDetail_InvalidArgument:
 		return &InvalidArgumentError{k.InvalidArgument}
 	}

@@ -2,13 +2,11 @@ package quota
 
 import (
 	"context"
-	"fmt"
 
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/vipkv/vipkv/proto"
-	"github.com/vipkv/vipkv/proto/input"
+	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/version"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -66,7 +64,7 @@ func (c *Call) take(units int64, answer answerKind) error {
 }
 
 // Charge charges a decoded request. If it returns an error, no part of the request may be carried out. The error is a
-// *rpcerr.ThrottledError if waiting helps, and otherwise has the code FailedPrecondition.
+// *rpcerr.ThrottledError if waiting helps, and otherwise a *rpcerr.QuotaFullError.
 func (c *Call) Charge(request any) error {
 	if c.account == nil {
 		return nil
@@ -98,9 +96,7 @@ func (c *Call) checkStorage(request any, p price) error {
 	case stored < limit:
 		return nil
 	case p.addsData:
-		return status.Errorf(codes.FailedPrecondition, "the tenant stores %s, and its storage quota is %s: "+
-			"delete data, or have the quota raised with `vipkv tenant quota set`; deleted data stops counting "+
-			"when its history has expired", roughSize(stored), input.FormatSize(limit))
+		return &rpcerr.QuotaFullError{QuotaFull: &vipkvpb.QuotaFull{StoredBytes: stored, LimitBytes: limit}}
 	default:
 		return c.limiter.allowances.take(c.account.tenant, stored, markerBytes(request))
 	}
@@ -152,16 +148,4 @@ func (c *Call) End(outcome codes.Code, receivedBytes, sentBytes int) {
 		}
 	}
 	a.mu.Unlock()
-}
-
-// roughSize formats a measured size.
-func roughSize(n uint64) string {
-	value, unit := float64(n), 0
-	for ; value >= 1<<10; unit++ {
-		value /= 1 << 10
-	}
-	if unit == 0 {
-		return fmt.Sprintf("%dB", n)
-	}
-	return fmt.Sprintf("%.1f%ciB", value, " KMGTPE"[unit])
 }
