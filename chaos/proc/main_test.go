@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/chaos/proc"
+	"github.com/vipkv/vipkv/chaos/proc/proctest"
 )
 
 // settings are the flags of this package's tests.
@@ -74,22 +75,7 @@ func newCluster(t *testing.T, o proc.Options) *proc.Cluster {
 	if o.Binary == "" {
 		o.Binary = bin.release
 	}
-	o.Dir = t.TempDir()
-	t.Cleanup(func() {
-		if t.Failed() {
-			t.Log(proc.Logs(o.Dir))
-		}
-	})
-	c, err := proc.New(t.Context(), o)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := c.Close(); err != nil {
-			t.Error(err)
-		}
-	})
-	return c
+	return proctest.NewCluster(t, o)
 }
 
 // must ends the test on an error.
@@ -118,21 +104,7 @@ func within(t *testing.T, d time.Duration) context.Context {
 // vipkv runs a client command and returns its exit code and output.
 func vipkv(t *testing.T, c *proc.Cluster, credential string, args ...string) (code int, stdout, stderr string) {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), bin.release, args...)
-	cmd.Env = append(os.Environ(), "VIPKV_CREDENTIAL="+credential, "VIPKV_ENDPOINTS="+strings.Join(c.Endpoints(), ","),
-		"VIPKV_CONTEXT_FILE="+filepath.Join(bin.dir, "contexts.json"))
-	return runCommand(t, cmd)
-}
-
-func runCommand(t *testing.T, cmd *exec.Cmd) (code int, stdout, stderr string) {
-	t.Helper()
-	var out, errs strings.Builder
-	cmd.Stdout, cmd.Stderr = &out, &errs
-	if err := cmd.Run(); err != nil && cmd.ProcessState == nil {
-		t.Error(err)
-		return -1, "", err.Error()
-	}
-	return cmd.ProcessState.ExitCode(), out.String(), errs.String()
+	return proctest.CLI{T: t, Binary: bin.release, Endpoints: c.Endpoints(), Credential: credential}.Run(args...)
 }
 
 // symbols lists the symbols of a binary.

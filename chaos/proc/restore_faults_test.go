@@ -16,6 +16,7 @@ import (
 
 	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/chaos/proc"
+	"github.com/vipkv/vipkv/chaos/proc/proctest"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -179,7 +180,7 @@ func TestRestoreRate(t *testing.T) {
 	must(t, file.Close())
 	measure := func(label string, args ...string) float64 {
 		cmd, began := o.command(args...), time.Now()
-		if code, _, errs := runCommand(t, cmd); code != 0 {
+		if code, _, errs := proctest.Run(t, cmd); code != 0 {
 			t.Fatalf("%s: %s", label, errs)
 		}
 		rate := float64(*restoreMessages) / time.Since(began).Seconds()

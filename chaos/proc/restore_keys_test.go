@@ -11,6 +11,7 @@ import (
 
 	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/chaos/proc"
+	"github.com/vipkv/vipkv/chaos/proc/proctest"
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/kv/client"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -74,7 +75,7 @@ func TestRestoreAfterTheKeysWereReplaced(t *testing.T) {
 	if policy := ok(o.admin.TenantPlacement(ctx, "hasty"))(t).Policy; policy.GetReplicas() != 5 {
 		t.Errorf("--skip-later-runs has dropped the newest placement policy: %v", policy)
 	}
-	if _, out, errs := runCommand(t, o.command("backup", "verify", "--from", dest, "--keyfile", o.Keyfile())); strings.Count(out, "data key 1;") != 1 {
+	if _, out, errs := proctest.Run(t, o.command("backup", "verify", "--from", dest, "--keyfile", o.Keyfile())); strings.Count(out, "data key 1;") != 1 {
 		t.Errorf("verify must name the retired key once: %s%s", out, errs)
 	}
 }

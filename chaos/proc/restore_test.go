@@ -5,9 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"os/exec"
-	"path/filepath"
 	"reflect"
 	"slices"
 	"strconv"
@@ -17,6 +15,7 @@ import (
 
 	"github.com/vipkv/vipkv/chaos/live"
 	"github.com/vipkv/vipkv/chaos/proc"
+	"github.com/vipkv/vipkv/chaos/proc/proctest"
 	"github.com/vipkv/vipkv/chaos/workload"
 	"github.com/vipkv/vipkv/chaos/workload/load"
 	"github.com/vipkv/vipkv/kv/client"
@@ -45,10 +44,8 @@ func newOperator(t *testing.T, o proc.Options) *operator {
 
 // command returns a command that is not yet started.
 func (o *operator) command(args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(o.t.Context(), bin.release, append(args, "--json", "--timeout=1m")...)
-	cmd.Env = append(os.Environ(), "VIPKV_CREDENTIAL="+o.credential, "VIPKV_ENDPOINTS="+strings.Join(o.Endpoints(), ","),
-		"VIPKV_CONTEXT_FILE="+filepath.Join(bin.dir, "contexts.json"))
-	return cmd
+	cli := proctest.CLI{T: o.t, Binary: bin.release, Endpoints: o.Endpoints(), Credential: o.credential}
+	return cli.Command(append(args, "--json", "--timeout=1m")...)
 }
 
 // printed has the fields of the commands' results that the tests need.
@@ -59,7 +56,7 @@ type printed struct {
 
 func (o *operator) run(args ...string) (p printed) {
 	o.t.Helper()
-	code, out, errs := runCommand(o.t, o.command(args...))
+	code, out, errs := proctest.Run(o.t, o.command(args...))
 	if code != 0 {
 		o.t.Fatalf("%v: exit code %d: %s", args, code, errs)
 	}
@@ -72,7 +69,7 @@ func (o *operator) run(args ...string) (p printed) {
 // refuse runs a command that must fail with a text.
 func (o *operator) refuse(want string, args ...string) {
 	o.t.Helper()
-	if code, _, errs := runCommand(o.t, o.command(args...)); code == 0 || !strings.Contains(errs, want) {
+	if code, _, errs := proctest.Run(o.t, o.command(args...)); code == 0 || !strings.Contains(errs, want) {
 		o.t.Errorf("%v: exit code %d, want an error with %q: %s", args, code, want, errs)
 	}
 }

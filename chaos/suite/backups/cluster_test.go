@@ -7,13 +7,13 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/vipkv/vipkv/chaos/proc"
+	"github.com/vipkv/vipkv/chaos/proc/proctest"
 	"github.com/vipkv/vipkv/kv/client"
 )
 
@@ -30,25 +30,23 @@ func second[T any](_ T, err error) error { return err }
 // cluster has the tenant acme, and runs commands with a credential of the role backup.
 type cluster struct {
 	*proc.Cluster
-	t      *testing.T
-	binary string
-	env    []string
-	admin  *client.Admin
-	acme   *client.Client
+	t          *testing.T
+	binary     string
+	credential string
+	env        []string // further variables
+	admin      *client.Admin
+	acme       *client.Client
 }
 
 func newCluster(t *testing.T, nodes int, set ...string) *cluster {
-	c := &cluster{t: t, binary: filepath.Join(t.TempDir(), "vipkv")}
-	must(t, proc.Build(c.binary))
+	c := &cluster{t: t, binary: proctest.Build(t)}
+	c.Cluster = proctest.NewCluster(t, proc.Options{Binary: c.binary, Nodes: nodes, Set: set})
 	var err error
-	c.Cluster, err = proc.New(t.Context(), proc.Options{Binary: c.binary, Dir: t.TempDir(), Nodes: nodes, Set: set})
-	must(t, err)
-	t.Cleanup(func() { must(t, c.Close()) })
 	c.admin, err = c.Admin(t.Context())
 	must(t, err)
 	c.acme, err = c.Tenant(t.Context(), "acme")
 	must(t, err)
-	c.env = []string{"HOME=" + t.TempDir(), "VIPKV_ENDPOINTS=" + strings.Join(c.Endpoints(), ","), "VIPKV_CREDENTIAL=" + c.operator("backup")}
+	c.credential = c.operator("backup")
 	return c
 }
 
@@ -59,8 +57,9 @@ func (c *cluster) operator(role string) string {
 }
 
 func (c *cluster) command(args ...string) (*exec.Cmd, *bytes.Buffer) {
-	cmd, out := exec.CommandContext(c.t.Context(), c.binary, args...), new(bytes.Buffer)
-	cmd.Env, cmd.Stdout, cmd.Stderr = c.env, out, out
+	cli := proctest.CLI{T: c.t, Binary: c.binary, Endpoints: c.Endpoints(), Credential: c.credential, Env: c.env}
+	cmd, out := cli.Command(args...), new(bytes.Buffer)
+	cmd.Stdout, cmd.Stderr = out, out
 	return cmd, out
 }
 

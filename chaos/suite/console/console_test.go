@@ -11,9 +11,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -21,6 +19,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/vipkv/vipkv/chaos/proc"
+	"github.com/vipkv/vipkv/chaos/proc/proctest"
 	"github.com/vipkv/vipkv/chaos/suite/browsertest"
 	"github.com/vipkv/vipkv/kv/client"
 )
@@ -47,17 +46,13 @@ type cluster struct {
 }
 
 func newCluster(t *testing.T, o proc.Options) *cluster {
-	o.Dir, o.Binary = t.TempDir(), filepath.Join(t.TempDir(), "vipkv")
-	must(t, proc.Build(o.Binary))
-	c, err := proc.New(t.Context(), o)
-	must(t, err)
-	t.Cleanup(func() { _ = c.Close() })
-	return &cluster{c, t, o.Binary}
+	o.Binary = proctest.Build(t)
+	return &cluster{proctest.NewCluster(t, o), t, o.Binary}
 }
 
 func (c *cluster) command(credential string, args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(c.t.Context(), c.binary, append(args, "--json", "-e", strings.Join(c.Endpoints(), ","))...)
-	cmd.Env, cmd.Stderr = []string{"VIPKV_CREDENTIAL=" + credential}, os.Stderr
+	cmd := proctest.CLI{T: c.t, Binary: c.binary, Endpoints: c.Endpoints(), Credential: credential}.Command(append(args, "--json")...)
+	cmd.Stderr = os.Stderr
 	return cmd
 }
 

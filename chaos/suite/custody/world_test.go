@@ -3,8 +3,6 @@
 package custody
 
 import (
-	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -18,6 +16,7 @@ import (
 
 	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/chaos/proc"
+	"github.com/vipkv/vipkv/chaos/proc/proctest"
 	"github.com/vipkv/vipkv/kv/client"
 )
 
@@ -120,32 +119,19 @@ func newWorld(t *testing.T, binary string, nodes int) *world {
 	w.services = filepath.Join(w.vault.dir, "key-services.yaml")
 	must(t, os.WriteFile(w.services, fmt.Appendf(nil, "bank:\n  address: %s\n  token-file: token\n  check-every: %v\n  grace: %v\n",
 		w.vault.Address(), checkEvery, grace), 0o600))
-	var err error
-	w.Cluster, err = proc.New(t.Context(), proc.Options{Binary: binary, Dir: w.dir, Nodes: nodes,
+	w.Cluster = proctest.NewCluster(t, proc.Options{Binary: binary, Dir: w.dir, Nodes: nodes,
 		Args: func(int) []string { return []string{"--key-services", w.services} }})
-	must(t, err)
-	t.Cleanup(func() {
-		if must(t, w.Close()); t.Failed() {
-			t.Log(proc.Logs(w.dir))
-		}
-	})
 	return w
 }
 
 // try runs a command as the administrator. The error includes what the command has printed.
 func (w *world) try(args ...string) (stdout string, err error) {
-	ctx, cancel := context.WithTimeout(w.t.Context(), patience)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, w.binary, args...)
-	cmd.Dir, cmd.Env = w.dir, []string{"HOME=" + w.dir, "VIPKV_ENDPOINTS=" + strings.Join(w.Endpoints(), ","),
-		"VIPKV_CREDENTIAL=@" + w.AdminFile}
-	var problems bytes.Buffer
-	cmd.Stderr = &problems
-	out, err := cmd.Output()
-	if err != nil {
-		err = fmt.Errorf("vipkv %s: %w\n%s%s", strings.Join(args, " "), err, out, &problems)
+	cli := proctest.CLI{T: w.t, Binary: w.binary, Endpoints: w.Endpoints(), Credential: "@" + w.AdminFile, Dir: w.dir, Timeout: patience}
+	code, stdout, stderr := cli.Run(args...)
+	if code != 0 {
+		err = fmt.Errorf("vipkv %s: exit status %d\n%s%s", strings.Join(args, " "), code, stdout, stderr)
 	}
-	return string(out), err
+	return stdout, err
 }
 
 func (w *world) run(args ...string) string {

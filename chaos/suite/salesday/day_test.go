@@ -1,12 +1,10 @@
 package salesday_test
 
 import (
-	"bytes"
 	"context"
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"runtime"
 	"slices"
@@ -21,6 +19,7 @@ import (
 	"github.com/vipkv/vipkv/chaos/live"
 	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/chaos/proc"
+	"github.com/vipkv/vipkv/chaos/proc/proctest"
 	"github.com/vipkv/vipkv/chaos/report"
 	"github.com/vipkv/vipkv/chaos/workload"
 	"github.com/vipkv/vipkv/chaos/workload/load"
@@ -323,14 +322,8 @@ func (d *day) writeReport() {
 // vipkv runs a command as the operator.
 func (d *day) vipkv(args ...string) {
 	d.t.Helper()
-	ctx, cancel := context.WithTimeout(d.t.Context(), patience)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, d.binary, append([]string{"--timeout", "1m"}, args...)...)
-	cmd.Env = append(os.Environ(), "VIPKV_ENDPOINTS="+d.c.Endpoint(1), "VIPKV_CREDENTIAL="+d.credential,
-		"VIPKV_CONTEXT_FILE="+filepath.Join(filepath.Dir(d.binary), "contexts"))
-	if output, err := cmd.CombinedOutput(); err != nil {
-		d.t.Fatalf("vipkv %s: %v\n%s", strings.Join(args, " "), err, bytes.TrimSpace(output))
-	}
+	cli := proctest.CLI{T: d.t, Binary: d.binary, Endpoints: []string{d.c.Endpoint(1)}, Credential: d.credential, Timeout: patience}
+	cli.Expect(0, "", append([]string{"--timeout", "1m"}, args...)...)
 	if d.load != nil {
 		d.report.Events = append(d.report.Events, report.Event{At: d.load.Now(), Text: "done: vipkv " + strings.Join(args, " ")})
 	}

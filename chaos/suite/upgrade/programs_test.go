@@ -11,6 +11,7 @@ import (
 
 	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/chaos/proc"
+	"github.com/vipkv/vipkv/chaos/proc/proctest"
 )
 
 // binaries are the programs under test.
@@ -42,17 +43,19 @@ type cli struct {
 	binary, endpoints, credential string
 }
 
-func (c cli) command(args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(c.t.Context(), c.binary, append([]string{"--timeout", patience.String()}, args...)...)
-	cmd.Env = []string{"VIPKV_ENDPOINTS=" + c.endpoints, "VIPKV_CREDENTIAL=" + c.credential, "HOME=" + c.t.TempDir()}
-	return cmd
+func (c cli) runner() proctest.CLI {
+	return proctest.CLI{T: c.t, Binary: c.binary, Endpoints: strings.Split(c.endpoints, ","), Credential: c.credential}
+}
+
+func patient(args ...string) []string {
+	return append([]string{"--timeout", patience.String()}, args...)
 }
 
 // awaitHealthy waits until status finds no problem. The first release counts a transfer of leadership as one.
 func (c cli) awaitHealthy() {
 	c.t.Helper()
 	must(c.t, observe.WaitFor(c.t.Context(), patience, "a status without problems", func() (string, error) {
-		cmd := c.command("status")
+		cmd := c.runner().Command(patient("status")...)
 		out, err := cmd.CombinedOutput()
 		if cmd.ProcessState.ExitCode() == exitProblems {
 			return "status reports problems: " + string(out), nil
@@ -64,14 +67,7 @@ func (c cli) awaitHealthy() {
 // expect runs a command, requires an exit code and a part of the output, and returns the standard output.
 func (c cli) expect(code int, says string, args ...string) string {
 	c.t.Helper()
-	cmd := c.command(args...)
-	var out, errs strings.Builder
-	cmd.Stdout, cmd.Stderr = &out, &errs
-	err := cmd.Run()
-	if cmd.ProcessState.ExitCode() != code || !strings.Contains(out.String()+errs.String(), says) {
-		c.t.Fatalf("%s %v: %v; want exit code %d and %q\n%s%s", filepath.Base(c.binary), args, err, code, says, &out, &errs)
-	}
-	return out.String()
+	return c.runner().Expect(code, says, patient(args...)...)
 }
 
 // startProgram starts the program with the release's SDK. stop ends it, requires that all its calls have succeeded,

@@ -14,6 +14,7 @@ import (
 	"github.com/vipkv/vipkv/chaos/live"
 	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/chaos/proc"
+	"github.com/vipkv/vipkv/chaos/proc/proctest"
 	"github.com/vipkv/vipkv/chaos/workload"
 	"github.com/vipkv/vipkv/chaos/workload/load"
 	"github.com/vipkv/vipkv/proto"
@@ -84,16 +85,9 @@ func TestRollingUpgrade(t *testing.T) {
 
 // start starts a cluster of the first release, and the workloads.
 func start(t *testing.T, bin binaries) *scenario {
-	ctx, dir := t.Context(), t.TempDir()
-	t.Cleanup(func() {
-		if t.Failed() {
-			t.Log(proc.Logs(dir))
-		}
-	})
+	ctx := t.Context()
 	// Small ranges make both binaries split ranges.
-	c, err := proc.New(ctx, proc.Options{Binary: bin.old, Dir: dir, Set: []string{"split-bytes=65536"}})
-	must(t, err)
-	t.Cleanup(func() { must(t, c.Close()) })
+	c := proctest.NewCluster(t, proc.Options{Binary: bin.old, Set: []string{"split-bytes=65536"}})
 	s := &scenario{t: t, bin: bin, c: c}
 	admin, err := c.AdminCredential()
 	must(t, err)

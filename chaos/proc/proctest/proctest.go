@@ -1,0 +1,102 @@
+// Package proctest starts clusters of processes for tests, and runs the vipkv command against them.
+package proctest
+
+import (
+	"cmp"
+	"context"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/vipkv/vipkv/chaos/proc"
+)
+
+// Build builds the release binary of this checkout, and returns its path.
+func Build(t testing.TB) string {
+	t.Helper()
+	binary := filepath.Join(t.TempDir(), "vipkv")
+	if err := proc.Build(binary); err != nil {
+		t.Fatal(err)
+	}
+	return binary
+}
+
+// NewCluster starts a cluster that ends with the test. If the test fails, it prints the nodes' logs. An empty o.Dir
+// means a temporary directory.
+func NewCluster(t testing.TB, o proc.Options) *proc.Cluster {
+	t.Helper()
+	if o.Dir == "" {
+		o.Dir = t.TempDir()
+	}
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Log(proc.Logs(o.Dir))
+		}
+	})
+	c, err := proc.New(t.Context(), o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := c.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return c
+}
+
+// CLI runs commands of one binary with one credential. They see nothing of the test's environment or of the user's
+// contexts.
+type CLI struct {
+	T          testing.TB
+	Binary     string
+	Endpoints  []string
+	Credential string        // or @FILE
+	Dir        string        // the working directory; empty: that of the test
+	Env        []string      // further variables
+	Timeout    time.Duration // after which Run kills the command; 0: one hour
+}
+
+// Command returns a command that is not yet started, and that ends with the test.
+func (c CLI) Command(args ...string) *exec.Cmd { return c.command(c.T.Context(), args) }
+
+func (c CLI) command(ctx context.Context, args []string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, c.Binary, args...)
+	cmd.Dir, cmd.Env = c.Dir, append([]string{"HOME=" + c.T.TempDir(), "VIPKV_ENDPOINTS=" + strings.Join(c.Endpoints, ",")}, c.Env...)
+	if c.Credential != "" {
+		cmd.Env = append(cmd.Env, "VIPKV_CREDENTIAL="+c.Credential)
+	}
+	return cmd
+}
+
+// Run runs a command, and returns its exit code and output.
+func (c CLI) Run(args ...string) (code int, stdout, stderr string) {
+	c.T.Helper()
+	ctx, cancel := context.WithTimeout(c.T.Context(), cmp.Or(c.Timeout, time.Hour))
+	defer cancel()
+	return Run(c.T, c.command(ctx, args))
+}
+
+// Expect runs a command, requires an exit code and a text in either output, and returns the standard output.
+func (c CLI) Expect(code int, text string, args ...string) string {
+	c.T.Helper()
+	got, stdout, stderr := c.Run(args...)
+	if got != code || !strings.Contains(stdout+stderr, text) {
+		c.T.Fatalf("%s %v: exit code %d, want %d and %q:\n%s%s", filepath.Base(c.Binary), args, got, code, text, stdout, stderr)
+	}
+	return stdout
+}
+
+// Run runs any command, and returns its exit code and output. If the command cannot start, the test fails.
+func Run(t testing.TB, cmd *exec.Cmd) (code int, stdout, stderr string) {
+	t.Helper()
+	var out, errs strings.Builder
+	cmd.Stdout, cmd.Stderr = &out, &errs
+	if err := cmd.Run(); err != nil && cmd.ProcessState == nil {
+		t.Error(err)
+		return -1, "", err.Error()
+	}
+	return cmd.ProcessState.ExitCode(), out.String(), errs.String()
+}
