@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # sample.sh [COMMIT] lets the working tree's vipkv (or that of COMMIT) write a small cluster, and saves its directories
-# as chaos/suite/compat/testdata/format-N.tar.gz, where N is their format. It never replaces a sample: the sample of a
-# released format stays for ever.
+# as chaos/suite/compat/testdata/format-N.tar.gz, where N is their format. Its backups, export and cursors go to
+# files-N.tar.gz. It never replaces a sample: the sample of a released format stays for ever.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 work=$(mktemp -d)
@@ -12,5 +12,5 @@ if [ $# -gt 0 ]; then
 	tools/checkout.sh "$source" "$1"
 fi
 go build -C "$source" -o "$work/vipkv" ./cmd/vipkv
-go test ./chaos/suite/compat -count=1 -v -run '^TestWriteSample$' -writer="$work/vipkv"
+go test ./chaos/suite/compat -count=1 -v -run '^TestWrite(Sample|UserFiles)$' -writer="$work/vipkv"
 go test ./chaos/suite/compat -count=1

@@ -28,6 +28,8 @@ type contents struct {
 	Events   []string        `json:",omitempty"`
 	Absorbed uint64          `json:",omitempty"` // a range that has merged into its neighbour
 	DeadNode uint64          `json:",omitempty"` // a node that was decommissioned and declared dead, and is not among Nodes
+
+	Files *userFiles `json:",omitempty"` // only in testdata/files-N.tar.gz
 }
 
 type sampleNode struct {

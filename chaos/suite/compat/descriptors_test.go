@@ -13,7 +13,7 @@ import (
 	"google.golang.org/protobuf/types/descriptorpb"
 )
 
-// releaseDescriptors returns the messages and services of the first release: its API, what its nodes send to each
+// releaseDescriptors returns the messages and services of the latest release: its API, what its nodes send to each
 // other, and what they store. In the directory that tools/checkout.sh writes, this command makes the file:
 //
 //	protoc -I proto --include_imports -o release.binpb proto/vipkv/v1/*.proto proto/vipkv/node/v1/*.proto

@@ -5,5 +5,8 @@
 // them, and a list of all that was written to it. `make sample` adds the sample of the working tree's format. The keys
 // and credentials in a sample protect nothing else.
 //
+// Each file testdata/files-N.tar.gz has what such a build has written for its users to keep: backups, an export, and the
+// cursors of consumers in a cluster of one node.
+//
 // How to test it: go test ./chaos/suite/compat.
 package compat
