@@ -55,6 +55,7 @@ test-all: lint test-quick ## the tests that make test leaves out (about an hour;
 	@$(STAGE) "random steps" go test -tags assertions ./raftstore/replica -run 'TestRandomSteps$$' -from=121 -seeds=600
 	@$(STAGE) "processes, sim, mutants" ./tools/beside.sh "$(MAKE) sim mutants" "$(MAKE) processes"
 	@$(STAGE) machines $(MAKE) machines
+	@$(STAGE) upgrade-oldest $(MAKE) upgrade-oldest
 	@$(STAGE) migration $(MAKE) migration
 	@$(STAGE) bubble $(MAKE) bubble
 	@$(STAGE) chaos-short $(MAKE) chaos-short

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# api-check.sh [COMMIT] fails if a Go program that was written for the first release (or for COMMIT) may no longer
+# api-check.sh [COMMIT] fails if a Go program that was written for the latest release (or for COMMIT) may no longer
 # compile. apidiff compares the exported names and types of the stable packages.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -14,7 +14,7 @@ go build -modfile=tools/go.mod -o "$work/apidiff" golang.org/x/exp/cmd/apidiff
 new_rpc='^- [A-Za-z]+(Client|Server)\.[A-Za-z0-9]+: added$'
 
 status=0
-for package in kv/client kv/client/clienttest proto/rpcerr proto/vipkv/v1; do
+for package in kv/client kv/client/clienttest proto/rpcerr proto/token proto/wait proto/vipkv/v1; do
 	(cd "$work/old" && "$work/apidiff" -w "$work/api" "$module/$package")
 	changes=$("$work/apidiff" -incompatible "$work/api" "$module/$package")
 	if [ "$package" = proto/vipkv/v1 ]; then

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # checkout.sh DIR [COMMIT] writes the source of a commit from this repository's history to DIR. The default is the
-# first release, with which every later build must be compatible.
+# latest release, with which every later build must be compatible.
 set -euo pipefail
 dir=${1:?usage: checkout.sh DIR [COMMIT]}
-commit=${2:-837f4fab}
+commit=${2:-596c6ec5}
 repository=$(dirname "$0")/..
 if ! git -C "$repository" cat-file -e "$commit^{commit}" 2>/dev/null; then
 	case $(git -C "$repository" rev-parse --is-shallow-repository 2>/dev/null) in

@@ -7,13 +7,16 @@ openapi: ## generate docs/openapi.json from proto/vipkv/v1/*.proto (needs protoc
 	@mkdir -p bin
 	./tools/openapi.sh >bin/openapi.json && mv bin/openapi.json docs/openapi.json
 
-upgrade: ## upgrade three nodes of the first release to this build, under load (needs the git history)
+upgrade: ## upgrade three nodes of the latest release to this build, under load (needs the git history)
 	go test ./chaos/suite/upgrade -count=1 -v -timeout=20m
 
-migration: ## migrate three nodes of commit bea3461 to this build (needs the git history)
+upgrade-oldest: ## the same from 0.2.0, the oldest release that can be upgraded
+	go test ./chaos/suite/upgrade -run TestRollingUpgrade -count=1 -v -timeout=20m -release=837f4fab
+
+migration: ## migrate three nodes of 0.1.0 to this build (needs the git history)
 	go test ./chaos/suite/upgrade -run TestMigration -count=1 -v -timeout=20m -migration
 
-api-check: ## check that Go programs written for the first release still compile (needs the git history)
+api-check: ## check that Go programs written for the latest release still compile (needs the git history)
 	./tools/api-check.sh
 
 sample: ## save a small cluster in this build's format, which make test opens from then on (COMMIT=C: in that commit's)
@@ -22,4 +25,4 @@ sample: ## save a small cluster in this build's format, which make test opens fr
 govulncheck: ## look for known vulnerabilities in dependencies (needs vuln.go.dev)
 	go run golang.org/x/vuln/cmd/govulncheck@latest ./...
 
-.PHONY: image openapi upgrade migration api-check sample govulncheck
+.PHONY: image openapi upgrade upgrade-oldest migration api-check sample govulncheck

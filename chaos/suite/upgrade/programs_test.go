@@ -2,6 +2,7 @@ package upgrade_test
 
 import (
 	"bytes"
+	"flag"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,10 +15,12 @@ import (
 	"github.com/vipkv/vipkv/chaos/proc/proctest"
 )
 
+var release = flag.String("release", "", "the commit from which to upgrade; empty: the latest release")
+
 // binaries are the programs under test.
 type binaries struct {
-	old, new string // vipkv of the first release, and of this build
-	program  string // testdata/program, built with the SDK of the first release
+	old, new string // vipkv of the release, and of this build
+	program  string // testdata/program, built with the SDK of the release
 }
 
 func build(t *testing.T) binaries {
@@ -26,10 +29,10 @@ func build(t *testing.T) binaries {
 	b := binaries{filepath.Join(dir, "vipkv-old"), filepath.Join(dir, "vipkv-new"), filepath.Join(dir, "program")}
 	run := func(name string, args ...string) {
 		if out, err := exec.CommandContext(t.Context(), name, args...).CombinedOutput(); err != nil {
-			t.Fatalf("build the first release: %v\n%s", err, out)
+			t.Fatalf("build the release: %v\n%s", err, out)
 		}
 	}
-	run("../../../tools/checkout.sh", source)
+	run("../../../tools/checkout.sh", source, *release)
 	must(t, os.CopyFS(filepath.Join(source, "program"), os.DirFS("testdata/program")))
 	run("go", "build", "-C", source, "-trimpath", "-buildvcs=false", "-o", b.old, "./cmd/vipkv")
 	run("go", "build", "-C", source, "-trimpath", "-buildvcs=false", "-o", b.program, "./program")
@@ -51,7 +54,7 @@ func patient(args ...string) []string {
 	return append([]string{"--timeout", patience.String()}, args...)
 }
 
-// awaitHealthy waits until status finds no problem. The first release counts a transfer of leadership as one.
+// awaitHealthy waits until status finds no problem. 0.2.0 counts a transfer of leadership as one.
 func (c cli) awaitHealthy() {
 	c.t.Helper()
 	must(c.t, observe.WaitFor(c.t.Context(), patience, "a status without problems", func() (string, error) {

@@ -1,6 +1,7 @@
 package upgrade_test
 
 import (
+	"encoding/json"
 	"fmt"
 	"path/filepath"
 	"regexp"
@@ -18,6 +19,7 @@ import (
 	"github.com/vipkv/vipkv/chaos/workload"
 	"github.com/vipkv/vipkv/chaos/workload/load"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/version"
 )
 
 const (
@@ -41,11 +43,11 @@ type scenario struct {
 	visits                         int // calls of useOldCommands
 }
 
-// Three nodes of the first release become this build, one at a time. Node 2 goes back once. The placement driver runs
+// Three nodes of a release become this build, one at a time. Node 2 goes back once. The placement driver runs
 // on both binaries while they are mixed.
 func TestRollingUpgrade(t *testing.T) {
 	if testing.Short() {
-		t.Skip("needs time: builds the first release, and restarts its nodes under load")
+		t.Skip("needs time: builds a release, and restarts its nodes under load")
 	}
 	bin := build(t)
 	began := time.Now()
@@ -67,7 +69,9 @@ func TestRollingUpgrade(t *testing.T) {
 	s.useOldCommands()
 
 	s.operator.expect(0, `"step":"ready"`, "--json", "upgrade", "status")
-	s.operator.expect(exitConflict, "vipkv upgrade finish", "config", "set", "lost-after", "2m")
+	if s.clusterVersion() < version.Settings {
+		s.operator.expect(exitConflict, "vipkv upgrade finish", "config", "set", "lost-after", "2m")
+	}
 	s.operator.expect(0, "", "upgrade", "finish", "--yes")
 	s.operator.expect(0, "", "config", "set", "lost-after", "2m")
 	s.operator.expect(0, `"step":"none"`, "--json", "upgrade", "status")
@@ -83,7 +87,7 @@ func TestRollingUpgrade(t *testing.T) {
 	t.Logf("%v without the builds", time.Since(began).Round(time.Second))
 }
 
-// start starts a cluster of the first release, and the workloads.
+// start starts a cluster of a release, and the workloads.
 func start(t *testing.T, bin binaries) *scenario {
 	ctx := t.Context()
 	// Small ranges make both binaries split ranges.
@@ -108,6 +112,13 @@ func start(t *testing.T, bin binaries) *scenario {
 	must(t, err)
 	t.Cleanup(s.run.Stop)
 	return s
+}
+
+func (s *scenario) clusterVersion() version.Version {
+	s.t.Helper()
+	var status struct{ Version version.Version }
+	must(s.t, json.Unmarshal([]byte(s.operator.expect(0, "", "--json", "upgrade", "status")), &status))
+	return status.Version
 }
 
 // work waits until the cluster has done enough work in its present state.

@@ -1,4 +1,4 @@
-// This program stands for a user's program that was built with the SDK of the first release. It makes rounds of calls
+// This program stands for a user's program that was built with the SDK of an earlier release. It makes rounds of calls
 // until its standard input is closed, and then prints their number. It panics at the first wrong answer.
 //
 // Its arguments are the endpoints, a tenant's credential, and a prefix for its keys.
