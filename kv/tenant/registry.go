@@ -141,5 +141,6 @@ func checkActive(record *internalpb.TenantRecord) error {
 	if record.Phase == active {
 		return nil
 	}
-	return &rpcerr.TenantStateError{TenantState: &vipkvpb.TenantState{Phase: record.Phase}}
+	return &rpcerr.TenantStateError{TenantState: &vipkvpb.TenantState{Phase: record.Phase,
+		Replacing: record.Phase == suspended && record.SuspendedForSwap}}
 }

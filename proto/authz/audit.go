@@ -27,6 +27,7 @@ func mendingMethods() []string {
 		vipkvpb.Admin_DrainNode_FullMethodName,
 		vipkvpb.Admin_MarkNodeDead_FullMethodName,
 		vipkvpb.Admin_MoveReplica_FullMethodName,
+		vipkvpb.Admin_ReleaseConsumer_FullMethodName,
 		vipkvpb.Admin_RemoveNode_FullMethodName,
 		vipkvpb.Admin_RevokeCredential_FullMethodName,
 		vipkvpb.Admin_RevokeTokenKey_FullMethodName,

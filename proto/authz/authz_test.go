@@ -69,7 +69,8 @@ func TestRules(t *testing.T) {
 			"CreateTenantUnder RotateTenantKeys ShredTenant " +
 			"RemoveNode DrainNode FinishUpgrade ChangeSettings",
 	}
-	reads["Watch"], reads["Admin"] = "Changes Subscribe", reads["Admin"]+" GetTenantHistory"
+	reads["Watch"], reads["Admin"] = "Changes Subscribe ListConsumers", reads["Admin"]+" GetTenantHistory ListTenantConsumers"
+	writes["Watch"], writes["Admin"] = "RegisterConsumer", writes["Admin"]+" ReleaseConsumer"
 	want := map[string]Rule{}
 	for _, service := range []string{"KV", "Streams", "Watch", "Admin"} {
 		admin, role := service == "Admin", RoleTenant

@@ -2,6 +2,7 @@ package authz
 
 import (
 	"bytes"
+	"slices"
 
 	"github.com/vipkv/vipkv/proto/keys"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -28,6 +29,22 @@ func (p *Policy) HideWaits(cycle []*vipkvpb.LockWait) []*vipkvpb.LockWait {
 		}
 	}
 	return out
+}
+
+// HideConsumers returns the consumers whose cursors the policy permits to read, without the targets that it does not
+// permit to watch (I6). It modifies the list. A nil policy hides nothing.
+func (p *Policy) HideConsumers(list []*vipkvpb.Consumer) []*vipkvpb.Consumer {
+	if p == nil {
+		return list
+	}
+	list = slices.DeleteFunc(list, func(c *vipkvpb.Consumer) bool { return !p.permitted[read].contains(c.Cursor) })
+	for _, consumer := range list {
+		c := checker{policy: p}
+		if c.watch(consumer.Target); c.refused != "" {
+			consumer.Target = nil
+		}
+	}
+	return list
 }
 
 // HideBounds answers a Locate with the help of locate, without revealing names that the policy does not permit to read

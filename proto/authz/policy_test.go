@@ -129,7 +129,10 @@ func TestRequestsAgainstNaiveCheck(t *testing.T) {
 				&vipkvpb.SeekRequest{Stream: a}:                   n.may(a, read),
 				&vipkvpb.BatchLastRequest{Streams: both}:          n.may(a, read) && n.may(b, read),
 				&vipkvpb.AppendRememberedRequest{Append: appendA}: n.may(a, appendTo),
-				"a request of a later version":                    false,
+				&vipkvpb.ListConsumersRequest{}:                   true,
+				&vipkvpb.RegisterConsumerRequest{Cursor: a, Target: &vipkvpb.WatchTarget{
+					Kind: &vipkvpb.WatchTarget_Stream{Stream: b}}}: n.may(a, read, write) && n.may(b, read, watch),
+				"a request of a later version": false,
 			} {
 				if err := rule.CheckRequest(p, "m", request); (err == nil) != want {
 					t.Fatalf("%T %v: %v, want permitted: %v", request, request, err, want)

@@ -131,6 +131,11 @@ func (c *checker) streamRequest(request any) {
 		c.watch(r.Target)
 	case *vipkvpb.WatchStart:
 		c.watch(r.Target)
+	case *vipkvpb.RegisterConsumerRequest: // what the consumer needs anyway
+		c.watch(r.Target)
+		c.key(read, r.Cursor)
+		c.key(write, r.Cursor)
+	case *vipkvpb.ListConsumersRequest: // see Policy.HideConsumers
 	case *vipkvpb.SubscribeRequest: // each WatchStart is checked apart, so that a refusal ends no other watch
 	default:
 		c.refuse("make this call, which needs a credential without a role")

@@ -187,6 +187,9 @@ func (e *TenantStateError) Error() string {
 	if e.Phase == vipkvpb.TenantPhase_TENANT_PHASE_DELETING {
 		return "the tenant is being deleted"
 	}
+	if e.Replacing {
+		return "the tenant is suspended while it is being replaced"
+	}
 	return "the tenant is " + proto.Word(e.Phase)
 }
 

@@ -52,6 +52,8 @@ type Values struct {
 	// same on all nodes. History also limits how long a write can be retried with its request id. That limit is 2/3 of
 	// History, but at most 10 minutes.
 	History time.Duration
+	// ConsumerHold is how far a consumer may fall behind and keep its place, unless it asks for another time.
+	ConsumerHold time.Duration
 	// RequestsMax bounds the client requests in progress on a node. More are refused.
 	RequestsMax int
 	// Merge says whether small ranges merge, and MergeAfter how long they must have been cold (see placement.Merges).
@@ -72,6 +74,7 @@ func Defaults() Values {
 		HeartbeatInterval: 500 * time.Millisecond,
 		TickInterval:      100 * time.Millisecond,
 		History:           15 * time.Minute,
+		ConsumerHold:      24 * time.Hour,
 		MergeAfter:        10 * time.Minute,
 		RequestsMax:       4096,
 
@@ -106,6 +109,8 @@ func Table() []Setting {
 			duration(func(v *Values) *time.Duration { return &v.AuditKeep }, 30*day, 3660*day)},
 		{"cache-bytes", Own, version.Settings, "size of the engine's block cache",
 			size(func(v *Values) *int64 { return &v.CacheBytes }, 1<<20, 0)},
+		{"consumer-hold", Live, version.Lifecycle, "how far a consumer may fall behind and keep its place, by default",
+			duration(func(v *Values) *time.Duration { return &v.ConsumerHold }, time.Second, 7*day)},
 		{"disk-reserve-bytes", Live, version.Settings, "free disk space below which a node takes no new data",
 			size(func(v *Values) *uint64 { return &v.DiskReserveBytes }, 1, 0)},
 		{"events-keep", Live, version.Checks, "how long the cluster's events are kept",

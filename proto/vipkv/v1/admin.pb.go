@@ -3496,7 +3496,7 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\x12REPLICA_ROLE_VOTER\x10\x01\x12\x18\n" +
 	"\x14REPLICA_ROLE_LEARNER\x10\x02\x12\x19\n" +
 	"\x15REPLICA_ROLE_INCOMING\x10\x03\x12\x19\n" +
-	"\x15REPLICA_ROLE_OUTGOING\x10\x042\xfe&\n" +
+	"\x15REPLICA_ROLE_OUTGOING\x10\x042\xb9(\n" +
 	"\x05Admin\x12M\n" +
 	"\fCreateTenant\x12\x1d.vipkv.v1.CreateTenantRequest\x1a\x1e.vipkv.v1.CreateTenantResponse\x12W\n" +
 	"\x11CreateTenantUnder\x12\".vipkv.v1.CreateTenantUnderRequest\x1a\x1e.vipkv.v1.CreateTenantResponse\x12N\n" +
@@ -3528,7 +3528,9 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\fResumeTenant\x12\x1d.vipkv.v1.ResumeTenantRequest\x1a\x10.vipkv.v1.Tenant\x12?\n" +
 	"\fDeleteTenant\x12\x1d.vipkv.v1.DeleteTenantRequest\x1a\x10.vipkv.v1.Tenant\x12D\n" +
 	"\x10SetTenantHistory\x12\x17.vipkv.v1.TenantHistory\x1a\x17.vipkv.v1.TenantHistory\x12S\n" +
-	"\x10GetTenantHistory\x12!.vipkv.v1.GetTenantHistoryRequest\x1a\x17.vipkv.v1.TenantHistory\"\x03\x90\x02\x01\x12R\n" +
+	"\x10GetTenantHistory\x12!.vipkv.v1.GetTenantHistoryRequest\x1a\x17.vipkv.v1.TenantHistory\"\x03\x90\x02\x01\x12a\n" +
+	"\x13ListTenantConsumers\x12$.vipkv.v1.ListTenantConsumersRequest\x1a\x1f.vipkv.v1.ListConsumersResponse\"\x03\x90\x02\x01\x12V\n" +
+	"\x0fReleaseConsumer\x12 .vipkv.v1.ReleaseConsumerRequest\x1a!.vipkv.v1.ReleaseConsumerResponse\x12R\n" +
 	"\fListRootKeys\x12\x1d.vipkv.v1.ListRootKeysRequest\x1a\x1e.vipkv.v1.ListRootKeysResponse\"\x03\x90\x02\x01\x12V\n" +
 	"\x0fActivateRootKey\x12 .vipkv.v1.ActivateRootKeyRequest\x1a!.vipkv.v1.ActivateRootKeyResponse\x12G\n" +
 	"\fGetAuthority\x12\x1d.vipkv.v1.GetAuthorityRequest\x1a\x13.vipkv.v1.Authority\"\x03\x90\x02\x01\x12J\n" +
@@ -3668,51 +3670,55 @@ var file_vipkv_v1_admin_proto_goTypes = []any{
 	(*ListUsageRequest)(nil),               // 79: vipkv.v1.ListUsageRequest
 	(*TenantHistory)(nil),                  // 80: vipkv.v1.TenantHistory
 	(*GetTenantHistoryRequest)(nil),        // 81: vipkv.v1.GetTenantHistoryRequest
-	(*TopRangesRequest)(nil),               // 82: vipkv.v1.TopRangesRequest
-	(*KeyMapRequest)(nil),                  // 83: vipkv.v1.KeyMapRequest
-	(*CapacityRequest)(nil),                // 84: vipkv.v1.CapacityRequest
-	(*VerifyRangeRequest)(nil),             // 85: vipkv.v1.VerifyRangeRequest
-	(*ListEventsRequest)(nil),              // 86: vipkv.v1.ListEventsRequest
-	(*ConfirmRecoveryRequest)(nil),         // 87: vipkv.v1.ConfirmRecoveryRequest
-	(*DecommissionNodeRequest)(nil),        // 88: vipkv.v1.DecommissionNodeRequest
-	(*GetDecommissionRequest)(nil),         // 89: vipkv.v1.GetDecommissionRequest
-	(*MarkNodeDeadRequest)(nil),            // 90: vipkv.v1.MarkNodeDeadRequest
-	(*PlaceTenantRequest)(nil),             // 91: vipkv.v1.PlaceTenantRequest
-	(*TenantPlacementRequest)(nil),         // 92: vipkv.v1.TenantPlacementRequest
-	(*MoveReplicaRequest)(nil),             // 93: vipkv.v1.MoveReplicaRequest
-	(*ListOperatorsRequest)(nil),           // 94: vipkv.v1.ListOperatorsRequest
-	(*CancelOperatorRequest)(nil),          // 95: vipkv.v1.CancelOperatorRequest
-	(*UpgradeStatusRequest)(nil),           // 96: vipkv.v1.UpgradeStatusRequest
-	(*FinishUpgradeRequest)(nil),           // 97: vipkv.v1.FinishUpgradeRequest
-	(*ListSettingsRequest)(nil),            // 98: vipkv.v1.ListSettingsRequest
-	(*ChangeSettingsRequest)(nil),          // 99: vipkv.v1.ChangeSettingsRequest
-	(*TenantKeysInfo)(nil),                 // 100: vipkv.v1.TenantKeysInfo
-	(*ShredTenantResponse)(nil),            // 101: vipkv.v1.ShredTenantResponse
-	(*Role)(nil),                           // 102: vipkv.v1.Role
-	(*ListRolesResponse)(nil),              // 103: vipkv.v1.ListRolesResponse
-	(*DeleteRoleResponse)(nil),             // 104: vipkv.v1.DeleteRoleResponse
-	(*AddTokenKeyResponse)(nil),            // 105: vipkv.v1.AddTokenKeyResponse
-	(*ListTokenKeysResponse)(nil),          // 106: vipkv.v1.ListTokenKeysResponse
-	(*RevokeTokenKeyResponse)(nil),         // 107: vipkv.v1.RevokeTokenKeyResponse
-	(*Quota)(nil),                          // 108: vipkv.v1.Quota
-	(*TenantUse)(nil),                      // 109: vipkv.v1.TenantUse
-	(*TopTenantsResponse)(nil),             // 110: vipkv.v1.TopTenantsResponse
-	(*ListTenantUseResponse)(nil),          // 111: vipkv.v1.ListTenantUseResponse
-	(*ListUsageResponse)(nil),              // 112: vipkv.v1.ListUsageResponse
-	(*TopRangesResponse)(nil),              // 113: vipkv.v1.TopRangesResponse
-	(*KeyMapResponse)(nil),                 // 114: vipkv.v1.KeyMapResponse
-	(*CapacityResponse)(nil),               // 115: vipkv.v1.CapacityResponse
-	(*Verification)(nil),                   // 116: vipkv.v1.Verification
-	(*ListEventsResponse)(nil),             // 117: vipkv.v1.ListEventsResponse
-	(*ConfirmRecoveryResponse)(nil),        // 118: vipkv.v1.ConfirmRecoveryResponse
-	(*Decommission)(nil),                   // 119: vipkv.v1.Decommission
-	(*MarkNodeDeadResponse)(nil),           // 120: vipkv.v1.MarkNodeDeadResponse
-	(*TenantPlacement)(nil),                // 121: vipkv.v1.TenantPlacement
-	(*MoveReplicaResponse)(nil),            // 122: vipkv.v1.MoveReplicaResponse
-	(*ListOperatorsResponse)(nil),          // 123: vipkv.v1.ListOperatorsResponse
-	(*Operator)(nil),                       // 124: vipkv.v1.Operator
-	(*Upgrade)(nil),                        // 125: vipkv.v1.Upgrade
-	(*Settings)(nil),                       // 126: vipkv.v1.Settings
+	(*ListTenantConsumersRequest)(nil),     // 82: vipkv.v1.ListTenantConsumersRequest
+	(*ReleaseConsumerRequest)(nil),         // 83: vipkv.v1.ReleaseConsumerRequest
+	(*TopRangesRequest)(nil),               // 84: vipkv.v1.TopRangesRequest
+	(*KeyMapRequest)(nil),                  // 85: vipkv.v1.KeyMapRequest
+	(*CapacityRequest)(nil),                // 86: vipkv.v1.CapacityRequest
+	(*VerifyRangeRequest)(nil),             // 87: vipkv.v1.VerifyRangeRequest
+	(*ListEventsRequest)(nil),              // 88: vipkv.v1.ListEventsRequest
+	(*ConfirmRecoveryRequest)(nil),         // 89: vipkv.v1.ConfirmRecoveryRequest
+	(*DecommissionNodeRequest)(nil),        // 90: vipkv.v1.DecommissionNodeRequest
+	(*GetDecommissionRequest)(nil),         // 91: vipkv.v1.GetDecommissionRequest
+	(*MarkNodeDeadRequest)(nil),            // 92: vipkv.v1.MarkNodeDeadRequest
+	(*PlaceTenantRequest)(nil),             // 93: vipkv.v1.PlaceTenantRequest
+	(*TenantPlacementRequest)(nil),         // 94: vipkv.v1.TenantPlacementRequest
+	(*MoveReplicaRequest)(nil),             // 95: vipkv.v1.MoveReplicaRequest
+	(*ListOperatorsRequest)(nil),           // 96: vipkv.v1.ListOperatorsRequest
+	(*CancelOperatorRequest)(nil),          // 97: vipkv.v1.CancelOperatorRequest
+	(*UpgradeStatusRequest)(nil),           // 98: vipkv.v1.UpgradeStatusRequest
+	(*FinishUpgradeRequest)(nil),           // 99: vipkv.v1.FinishUpgradeRequest
+	(*ListSettingsRequest)(nil),            // 100: vipkv.v1.ListSettingsRequest
+	(*ChangeSettingsRequest)(nil),          // 101: vipkv.v1.ChangeSettingsRequest
+	(*TenantKeysInfo)(nil),                 // 102: vipkv.v1.TenantKeysInfo
+	(*ShredTenantResponse)(nil),            // 103: vipkv.v1.ShredTenantResponse
+	(*Role)(nil),                           // 104: vipkv.v1.Role
+	(*ListRolesResponse)(nil),              // 105: vipkv.v1.ListRolesResponse
+	(*DeleteRoleResponse)(nil),             // 106: vipkv.v1.DeleteRoleResponse
+	(*AddTokenKeyResponse)(nil),            // 107: vipkv.v1.AddTokenKeyResponse
+	(*ListTokenKeysResponse)(nil),          // 108: vipkv.v1.ListTokenKeysResponse
+	(*RevokeTokenKeyResponse)(nil),         // 109: vipkv.v1.RevokeTokenKeyResponse
+	(*Quota)(nil),                          // 110: vipkv.v1.Quota
+	(*TenantUse)(nil),                      // 111: vipkv.v1.TenantUse
+	(*TopTenantsResponse)(nil),             // 112: vipkv.v1.TopTenantsResponse
+	(*ListTenantUseResponse)(nil),          // 113: vipkv.v1.ListTenantUseResponse
+	(*ListUsageResponse)(nil),              // 114: vipkv.v1.ListUsageResponse
+	(*ListConsumersResponse)(nil),          // 115: vipkv.v1.ListConsumersResponse
+	(*ReleaseConsumerResponse)(nil),        // 116: vipkv.v1.ReleaseConsumerResponse
+	(*TopRangesResponse)(nil),              // 117: vipkv.v1.TopRangesResponse
+	(*KeyMapResponse)(nil),                 // 118: vipkv.v1.KeyMapResponse
+	(*CapacityResponse)(nil),               // 119: vipkv.v1.CapacityResponse
+	(*Verification)(nil),                   // 120: vipkv.v1.Verification
+	(*ListEventsResponse)(nil),             // 121: vipkv.v1.ListEventsResponse
+	(*ConfirmRecoveryResponse)(nil),        // 122: vipkv.v1.ConfirmRecoveryResponse
+	(*Decommission)(nil),                   // 123: vipkv.v1.Decommission
+	(*MarkNodeDeadResponse)(nil),           // 124: vipkv.v1.MarkNodeDeadResponse
+	(*TenantPlacement)(nil),                // 125: vipkv.v1.TenantPlacement
+	(*MoveReplicaResponse)(nil),            // 126: vipkv.v1.MoveReplicaResponse
+	(*ListOperatorsResponse)(nil),          // 127: vipkv.v1.ListOperatorsResponse
+	(*Operator)(nil),                       // 128: vipkv.v1.Operator
+	(*Upgrade)(nil),                        // 129: vipkv.v1.Upgrade
+	(*Settings)(nil),                       // 130: vipkv.v1.Settings
 }
 var file_vipkv_v1_admin_proto_depIdxs = []int32{
 	59,  // 0: vipkv.v1.Tenant.phase:type_name -> vipkv.v1.TenantPhase
@@ -3763,109 +3769,113 @@ var file_vipkv_v1_admin_proto_depIdxs = []int32{
 	21,  // 45: vipkv.v1.Admin.DeleteTenant:input_type -> vipkv.v1.DeleteTenantRequest
 	80,  // 46: vipkv.v1.Admin.SetTenantHistory:input_type -> vipkv.v1.TenantHistory
 	81,  // 47: vipkv.v1.Admin.GetTenantHistory:input_type -> vipkv.v1.GetTenantHistoryRequest
-	27,  // 48: vipkv.v1.Admin.ListRootKeys:input_type -> vipkv.v1.ListRootKeysRequest
-	29,  // 49: vipkv.v1.Admin.ActivateRootKey:input_type -> vipkv.v1.ActivateRootKeyRequest
-	23,  // 50: vipkv.v1.Admin.GetAuthority:input_type -> vipkv.v1.GetAuthorityRequest
-	24,  // 51: vipkv.v1.Admin.ReplaceAuthority:input_type -> vipkv.v1.ReplaceAuthorityRequest
-	25,  // 52: vipkv.v1.Admin.EndAuthority:input_type -> vipkv.v1.EndAuthorityRequest
-	32,  // 53: vipkv.v1.Admin.ListNodes:input_type -> vipkv.v1.ListNodesRequest
-	37,  // 54: vipkv.v1.Admin.ListRanges:input_type -> vipkv.v1.ListRangesRequest
-	82,  // 55: vipkv.v1.Admin.TopRanges:input_type -> vipkv.v1.TopRangesRequest
-	83,  // 56: vipkv.v1.Admin.KeyMap:input_type -> vipkv.v1.KeyMapRequest
-	84,  // 57: vipkv.v1.Admin.Capacity:input_type -> vipkv.v1.CapacityRequest
-	39,  // 58: vipkv.v1.Admin.Status:input_type -> vipkv.v1.StatusRequest
-	41,  // 59: vipkv.v1.Admin.TransferLeader:input_type -> vipkv.v1.TransferLeaderRequest
-	43,  // 60: vipkv.v1.Admin.SplitRange:input_type -> vipkv.v1.SplitRangeRequest
-	45,  // 61: vipkv.v1.Admin.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
-	85,  // 62: vipkv.v1.Admin.VerifyRange:input_type -> vipkv.v1.VerifyRangeRequest
-	86,  // 63: vipkv.v1.Admin.ListEvents:input_type -> vipkv.v1.ListEventsRequest
-	87,  // 64: vipkv.v1.Admin.ConfirmRecovery:input_type -> vipkv.v1.ConfirmRecoveryRequest
-	47,  // 65: vipkv.v1.Admin.CreateJoinToken:input_type -> vipkv.v1.CreateJoinTokenRequest
-	49,  // 66: vipkv.v1.Admin.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
-	51,  // 67: vipkv.v1.Admin.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
-	53,  // 68: vipkv.v1.Admin.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
-	88,  // 69: vipkv.v1.Admin.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
-	89,  // 70: vipkv.v1.Admin.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
-	90,  // 71: vipkv.v1.Admin.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
-	91,  // 72: vipkv.v1.Admin.PlaceTenant:input_type -> vipkv.v1.PlaceTenantRequest
-	92,  // 73: vipkv.v1.Admin.GetTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
-	92,  // 74: vipkv.v1.Admin.ConfirmTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
-	36,  // 75: vipkv.v1.Admin.GetRange:input_type -> vipkv.v1.GetRangeRequest
-	93,  // 76: vipkv.v1.Admin.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
-	94,  // 77: vipkv.v1.Admin.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
-	95,  // 78: vipkv.v1.Admin.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
-	96,  // 79: vipkv.v1.Admin.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
-	97,  // 80: vipkv.v1.Admin.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
-	98,  // 81: vipkv.v1.Admin.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
-	99,  // 82: vipkv.v1.Admin.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
-	55,  // 83: vipkv.v1.Admin.Profile:input_type -> vipkv.v1.ProfileRequest
-	8,   // 84: vipkv.v1.Admin.CreateTenant:output_type -> vipkv.v1.CreateTenantResponse
-	8,   // 85: vipkv.v1.Admin.CreateTenantUnder:output_type -> vipkv.v1.CreateTenantResponse
-	100, // 86: vipkv.v1.Admin.GetTenantKeys:output_type -> vipkv.v1.TenantKeysInfo
-	100, // 87: vipkv.v1.Admin.RotateTenantKeys:output_type -> vipkv.v1.TenantKeysInfo
-	101, // 88: vipkv.v1.Admin.ShredTenant:output_type -> vipkv.v1.ShredTenantResponse
-	3,   // 89: vipkv.v1.Admin.GetTenant:output_type -> vipkv.v1.Tenant
-	11,  // 90: vipkv.v1.Admin.ListTenants:output_type -> vipkv.v1.ListTenantsResponse
-	14,  // 91: vipkv.v1.Admin.CreateCredential:output_type -> vipkv.v1.CreateCredentialResponse
-	16,  // 92: vipkv.v1.Admin.ListCredentials:output_type -> vipkv.v1.ListCredentialsResponse
-	18,  // 93: vipkv.v1.Admin.RevokeCredential:output_type -> vipkv.v1.RevokeCredentialResponse
-	14,  // 94: vipkv.v1.Admin.CreateLimitedCredential:output_type -> vipkv.v1.CreateCredentialResponse
-	102, // 95: vipkv.v1.Admin.SetRole:output_type -> vipkv.v1.Role
-	102, // 96: vipkv.v1.Admin.GetRole:output_type -> vipkv.v1.Role
-	103, // 97: vipkv.v1.Admin.ListRoles:output_type -> vipkv.v1.ListRolesResponse
-	104, // 98: vipkv.v1.Admin.DeleteRole:output_type -> vipkv.v1.DeleteRoleResponse
-	105, // 99: vipkv.v1.Admin.AddTokenKey:output_type -> vipkv.v1.AddTokenKeyResponse
-	106, // 100: vipkv.v1.Admin.ListTokenKeys:output_type -> vipkv.v1.ListTokenKeysResponse
-	107, // 101: vipkv.v1.Admin.RevokeTokenKey:output_type -> vipkv.v1.RevokeTokenKeyResponse
-	5,   // 102: vipkv.v1.Admin.SetTenantRetention:output_type -> vipkv.v1.SetTenantRetentionResponse
-	108, // 103: vipkv.v1.Admin.SetQuota:output_type -> vipkv.v1.Quota
-	109, // 104: vipkv.v1.Admin.GetQuota:output_type -> vipkv.v1.TenantUse
-	110, // 105: vipkv.v1.Admin.TopTenants:output_type -> vipkv.v1.TopTenantsResponse
-	111, // 106: vipkv.v1.Admin.ListTenantUse:output_type -> vipkv.v1.ListTenantUseResponse
-	112, // 107: vipkv.v1.Admin.ListUsage:output_type -> vipkv.v1.ListUsageResponse
-	3,   // 108: vipkv.v1.Admin.SuspendTenant:output_type -> vipkv.v1.Tenant
-	3,   // 109: vipkv.v1.Admin.ResumeTenant:output_type -> vipkv.v1.Tenant
-	3,   // 110: vipkv.v1.Admin.DeleteTenant:output_type -> vipkv.v1.Tenant
-	80,  // 111: vipkv.v1.Admin.SetTenantHistory:output_type -> vipkv.v1.TenantHistory
-	80,  // 112: vipkv.v1.Admin.GetTenantHistory:output_type -> vipkv.v1.TenantHistory
-	28,  // 113: vipkv.v1.Admin.ListRootKeys:output_type -> vipkv.v1.ListRootKeysResponse
-	30,  // 114: vipkv.v1.Admin.ActivateRootKey:output_type -> vipkv.v1.ActivateRootKeyResponse
-	22,  // 115: vipkv.v1.Admin.GetAuthority:output_type -> vipkv.v1.Authority
-	22,  // 116: vipkv.v1.Admin.ReplaceAuthority:output_type -> vipkv.v1.Authority
-	22,  // 117: vipkv.v1.Admin.EndAuthority:output_type -> vipkv.v1.Authority
-	33,  // 118: vipkv.v1.Admin.ListNodes:output_type -> vipkv.v1.ListNodesResponse
-	38,  // 119: vipkv.v1.Admin.ListRanges:output_type -> vipkv.v1.ListRangesResponse
-	113, // 120: vipkv.v1.Admin.TopRanges:output_type -> vipkv.v1.TopRangesResponse
-	114, // 121: vipkv.v1.Admin.KeyMap:output_type -> vipkv.v1.KeyMapResponse
-	115, // 122: vipkv.v1.Admin.Capacity:output_type -> vipkv.v1.CapacityResponse
-	40,  // 123: vipkv.v1.Admin.Status:output_type -> vipkv.v1.StatusResponse
-	42,  // 124: vipkv.v1.Admin.TransferLeader:output_type -> vipkv.v1.TransferLeaderResponse
-	44,  // 125: vipkv.v1.Admin.SplitRange:output_type -> vipkv.v1.SplitRangeResponse
-	46,  // 126: vipkv.v1.Admin.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
-	116, // 127: vipkv.v1.Admin.VerifyRange:output_type -> vipkv.v1.Verification
-	117, // 128: vipkv.v1.Admin.ListEvents:output_type -> vipkv.v1.ListEventsResponse
-	118, // 129: vipkv.v1.Admin.ConfirmRecovery:output_type -> vipkv.v1.ConfirmRecoveryResponse
-	48,  // 130: vipkv.v1.Admin.CreateJoinToken:output_type -> vipkv.v1.CreateJoinTokenResponse
-	50,  // 131: vipkv.v1.Admin.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	52,  // 132: vipkv.v1.Admin.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	54,  // 133: vipkv.v1.Admin.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	119, // 134: vipkv.v1.Admin.DecommissionNode:output_type -> vipkv.v1.Decommission
-	119, // 135: vipkv.v1.Admin.GetDecommission:output_type -> vipkv.v1.Decommission
-	120, // 136: vipkv.v1.Admin.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
-	121, // 137: vipkv.v1.Admin.PlaceTenant:output_type -> vipkv.v1.TenantPlacement
-	121, // 138: vipkv.v1.Admin.GetTenantPlacement:output_type -> vipkv.v1.TenantPlacement
-	121, // 139: vipkv.v1.Admin.ConfirmTenantPlacement:output_type -> vipkv.v1.TenantPlacement
-	35,  // 140: vipkv.v1.Admin.GetRange:output_type -> vipkv.v1.RangeInfo
-	122, // 141: vipkv.v1.Admin.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
-	123, // 142: vipkv.v1.Admin.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
-	124, // 143: vipkv.v1.Admin.CancelOperator:output_type -> vipkv.v1.Operator
-	125, // 144: vipkv.v1.Admin.UpgradeStatus:output_type -> vipkv.v1.Upgrade
-	125, // 145: vipkv.v1.Admin.FinishUpgrade:output_type -> vipkv.v1.Upgrade
-	126, // 146: vipkv.v1.Admin.ListSettings:output_type -> vipkv.v1.Settings
-	126, // 147: vipkv.v1.Admin.ChangeSettings:output_type -> vipkv.v1.Settings
-	56,  // 148: vipkv.v1.Admin.Profile:output_type -> vipkv.v1.ProfileResponse
-	84,  // [84:149] is the sub-list for method output_type
-	19,  // [19:84] is the sub-list for method input_type
+	82,  // 48: vipkv.v1.Admin.ListTenantConsumers:input_type -> vipkv.v1.ListTenantConsumersRequest
+	83,  // 49: vipkv.v1.Admin.ReleaseConsumer:input_type -> vipkv.v1.ReleaseConsumerRequest
+	27,  // 50: vipkv.v1.Admin.ListRootKeys:input_type -> vipkv.v1.ListRootKeysRequest
+	29,  // 51: vipkv.v1.Admin.ActivateRootKey:input_type -> vipkv.v1.ActivateRootKeyRequest
+	23,  // 52: vipkv.v1.Admin.GetAuthority:input_type -> vipkv.v1.GetAuthorityRequest
+	24,  // 53: vipkv.v1.Admin.ReplaceAuthority:input_type -> vipkv.v1.ReplaceAuthorityRequest
+	25,  // 54: vipkv.v1.Admin.EndAuthority:input_type -> vipkv.v1.EndAuthorityRequest
+	32,  // 55: vipkv.v1.Admin.ListNodes:input_type -> vipkv.v1.ListNodesRequest
+	37,  // 56: vipkv.v1.Admin.ListRanges:input_type -> vipkv.v1.ListRangesRequest
+	84,  // 57: vipkv.v1.Admin.TopRanges:input_type -> vipkv.v1.TopRangesRequest
+	85,  // 58: vipkv.v1.Admin.KeyMap:input_type -> vipkv.v1.KeyMapRequest
+	86,  // 59: vipkv.v1.Admin.Capacity:input_type -> vipkv.v1.CapacityRequest
+	39,  // 60: vipkv.v1.Admin.Status:input_type -> vipkv.v1.StatusRequest
+	41,  // 61: vipkv.v1.Admin.TransferLeader:input_type -> vipkv.v1.TransferLeaderRequest
+	43,  // 62: vipkv.v1.Admin.SplitRange:input_type -> vipkv.v1.SplitRangeRequest
+	45,  // 63: vipkv.v1.Admin.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
+	87,  // 64: vipkv.v1.Admin.VerifyRange:input_type -> vipkv.v1.VerifyRangeRequest
+	88,  // 65: vipkv.v1.Admin.ListEvents:input_type -> vipkv.v1.ListEventsRequest
+	89,  // 66: vipkv.v1.Admin.ConfirmRecovery:input_type -> vipkv.v1.ConfirmRecoveryRequest
+	47,  // 67: vipkv.v1.Admin.CreateJoinToken:input_type -> vipkv.v1.CreateJoinTokenRequest
+	49,  // 68: vipkv.v1.Admin.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
+	51,  // 69: vipkv.v1.Admin.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
+	53,  // 70: vipkv.v1.Admin.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
+	90,  // 71: vipkv.v1.Admin.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
+	91,  // 72: vipkv.v1.Admin.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
+	92,  // 73: vipkv.v1.Admin.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
+	93,  // 74: vipkv.v1.Admin.PlaceTenant:input_type -> vipkv.v1.PlaceTenantRequest
+	94,  // 75: vipkv.v1.Admin.GetTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
+	94,  // 76: vipkv.v1.Admin.ConfirmTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
+	36,  // 77: vipkv.v1.Admin.GetRange:input_type -> vipkv.v1.GetRangeRequest
+	95,  // 78: vipkv.v1.Admin.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
+	96,  // 79: vipkv.v1.Admin.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
+	97,  // 80: vipkv.v1.Admin.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
+	98,  // 81: vipkv.v1.Admin.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
+	99,  // 82: vipkv.v1.Admin.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
+	100, // 83: vipkv.v1.Admin.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
+	101, // 84: vipkv.v1.Admin.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
+	55,  // 85: vipkv.v1.Admin.Profile:input_type -> vipkv.v1.ProfileRequest
+	8,   // 86: vipkv.v1.Admin.CreateTenant:output_type -> vipkv.v1.CreateTenantResponse
+	8,   // 87: vipkv.v1.Admin.CreateTenantUnder:output_type -> vipkv.v1.CreateTenantResponse
+	102, // 88: vipkv.v1.Admin.GetTenantKeys:output_type -> vipkv.v1.TenantKeysInfo
+	102, // 89: vipkv.v1.Admin.RotateTenantKeys:output_type -> vipkv.v1.TenantKeysInfo
+	103, // 90: vipkv.v1.Admin.ShredTenant:output_type -> vipkv.v1.ShredTenantResponse
+	3,   // 91: vipkv.v1.Admin.GetTenant:output_type -> vipkv.v1.Tenant
+	11,  // 92: vipkv.v1.Admin.ListTenants:output_type -> vipkv.v1.ListTenantsResponse
+	14,  // 93: vipkv.v1.Admin.CreateCredential:output_type -> vipkv.v1.CreateCredentialResponse
+	16,  // 94: vipkv.v1.Admin.ListCredentials:output_type -> vipkv.v1.ListCredentialsResponse
+	18,  // 95: vipkv.v1.Admin.RevokeCredential:output_type -> vipkv.v1.RevokeCredentialResponse
+	14,  // 96: vipkv.v1.Admin.CreateLimitedCredential:output_type -> vipkv.v1.CreateCredentialResponse
+	104, // 97: vipkv.v1.Admin.SetRole:output_type -> vipkv.v1.Role
+	104, // 98: vipkv.v1.Admin.GetRole:output_type -> vipkv.v1.Role
+	105, // 99: vipkv.v1.Admin.ListRoles:output_type -> vipkv.v1.ListRolesResponse
+	106, // 100: vipkv.v1.Admin.DeleteRole:output_type -> vipkv.v1.DeleteRoleResponse
+	107, // 101: vipkv.v1.Admin.AddTokenKey:output_type -> vipkv.v1.AddTokenKeyResponse
+	108, // 102: vipkv.v1.Admin.ListTokenKeys:output_type -> vipkv.v1.ListTokenKeysResponse
+	109, // 103: vipkv.v1.Admin.RevokeTokenKey:output_type -> vipkv.v1.RevokeTokenKeyResponse
+	5,   // 104: vipkv.v1.Admin.SetTenantRetention:output_type -> vipkv.v1.SetTenantRetentionResponse
+	110, // 105: vipkv.v1.Admin.SetQuota:output_type -> vipkv.v1.Quota
+	111, // 106: vipkv.v1.Admin.GetQuota:output_type -> vipkv.v1.TenantUse
+	112, // 107: vipkv.v1.Admin.TopTenants:output_type -> vipkv.v1.TopTenantsResponse
+	113, // 108: vipkv.v1.Admin.ListTenantUse:output_type -> vipkv.v1.ListTenantUseResponse
+	114, // 109: vipkv.v1.Admin.ListUsage:output_type -> vipkv.v1.ListUsageResponse
+	3,   // 110: vipkv.v1.Admin.SuspendTenant:output_type -> vipkv.v1.Tenant
+	3,   // 111: vipkv.v1.Admin.ResumeTenant:output_type -> vipkv.v1.Tenant
+	3,   // 112: vipkv.v1.Admin.DeleteTenant:output_type -> vipkv.v1.Tenant
+	80,  // 113: vipkv.v1.Admin.SetTenantHistory:output_type -> vipkv.v1.TenantHistory
+	80,  // 114: vipkv.v1.Admin.GetTenantHistory:output_type -> vipkv.v1.TenantHistory
+	115, // 115: vipkv.v1.Admin.ListTenantConsumers:output_type -> vipkv.v1.ListConsumersResponse
+	116, // 116: vipkv.v1.Admin.ReleaseConsumer:output_type -> vipkv.v1.ReleaseConsumerResponse
+	28,  // 117: vipkv.v1.Admin.ListRootKeys:output_type -> vipkv.v1.ListRootKeysResponse
+	30,  // 118: vipkv.v1.Admin.ActivateRootKey:output_type -> vipkv.v1.ActivateRootKeyResponse
+	22,  // 119: vipkv.v1.Admin.GetAuthority:output_type -> vipkv.v1.Authority
+	22,  // 120: vipkv.v1.Admin.ReplaceAuthority:output_type -> vipkv.v1.Authority
+	22,  // 121: vipkv.v1.Admin.EndAuthority:output_type -> vipkv.v1.Authority
+	33,  // 122: vipkv.v1.Admin.ListNodes:output_type -> vipkv.v1.ListNodesResponse
+	38,  // 123: vipkv.v1.Admin.ListRanges:output_type -> vipkv.v1.ListRangesResponse
+	117, // 124: vipkv.v1.Admin.TopRanges:output_type -> vipkv.v1.TopRangesResponse
+	118, // 125: vipkv.v1.Admin.KeyMap:output_type -> vipkv.v1.KeyMapResponse
+	119, // 126: vipkv.v1.Admin.Capacity:output_type -> vipkv.v1.CapacityResponse
+	40,  // 127: vipkv.v1.Admin.Status:output_type -> vipkv.v1.StatusResponse
+	42,  // 128: vipkv.v1.Admin.TransferLeader:output_type -> vipkv.v1.TransferLeaderResponse
+	44,  // 129: vipkv.v1.Admin.SplitRange:output_type -> vipkv.v1.SplitRangeResponse
+	46,  // 130: vipkv.v1.Admin.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
+	120, // 131: vipkv.v1.Admin.VerifyRange:output_type -> vipkv.v1.Verification
+	121, // 132: vipkv.v1.Admin.ListEvents:output_type -> vipkv.v1.ListEventsResponse
+	122, // 133: vipkv.v1.Admin.ConfirmRecovery:output_type -> vipkv.v1.ConfirmRecoveryResponse
+	48,  // 134: vipkv.v1.Admin.CreateJoinToken:output_type -> vipkv.v1.CreateJoinTokenResponse
+	50,  // 135: vipkv.v1.Admin.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	52,  // 136: vipkv.v1.Admin.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	54,  // 137: vipkv.v1.Admin.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	123, // 138: vipkv.v1.Admin.DecommissionNode:output_type -> vipkv.v1.Decommission
+	123, // 139: vipkv.v1.Admin.GetDecommission:output_type -> vipkv.v1.Decommission
+	124, // 140: vipkv.v1.Admin.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
+	125, // 141: vipkv.v1.Admin.PlaceTenant:output_type -> vipkv.v1.TenantPlacement
+	125, // 142: vipkv.v1.Admin.GetTenantPlacement:output_type -> vipkv.v1.TenantPlacement
+	125, // 143: vipkv.v1.Admin.ConfirmTenantPlacement:output_type -> vipkv.v1.TenantPlacement
+	35,  // 144: vipkv.v1.Admin.GetRange:output_type -> vipkv.v1.RangeInfo
+	126, // 145: vipkv.v1.Admin.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
+	127, // 146: vipkv.v1.Admin.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
+	128, // 147: vipkv.v1.Admin.CancelOperator:output_type -> vipkv.v1.Operator
+	129, // 148: vipkv.v1.Admin.UpgradeStatus:output_type -> vipkv.v1.Upgrade
+	129, // 149: vipkv.v1.Admin.FinishUpgrade:output_type -> vipkv.v1.Upgrade
+	130, // 150: vipkv.v1.Admin.ListSettings:output_type -> vipkv.v1.Settings
+	130, // 151: vipkv.v1.Admin.ChangeSettings:output_type -> vipkv.v1.Settings
+	56,  // 152: vipkv.v1.Admin.Profile:output_type -> vipkv.v1.ProfileResponse
+	86,  // [86:153] is the sub-list for method output_type
+	19,  // [19:86] is the sub-list for method input_type
 	19,  // [19:19] is the sub-list for extension type_name
 	19,  // [19:19] is the sub-list for extension extendee
 	0,   // [0:19] is the sub-list for field type_name

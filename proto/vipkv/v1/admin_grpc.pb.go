@@ -48,6 +48,8 @@ const (
 	Admin_DeleteTenant_FullMethodName            = "/vipkv.v1.Admin/DeleteTenant"
 	Admin_SetTenantHistory_FullMethodName        = "/vipkv.v1.Admin/SetTenantHistory"
 	Admin_GetTenantHistory_FullMethodName        = "/vipkv.v1.Admin/GetTenantHistory"
+	Admin_ListTenantConsumers_FullMethodName     = "/vipkv.v1.Admin/ListTenantConsumers"
+	Admin_ReleaseConsumer_FullMethodName         = "/vipkv.v1.Admin/ReleaseConsumer"
 	Admin_ListRootKeys_FullMethodName            = "/vipkv.v1.Admin/ListRootKeys"
 	Admin_ActivateRootKey_FullMethodName         = "/vipkv.v1.Admin/ActivateRootKey"
 	Admin_GetAuthority_FullMethodName            = "/vipkv.v1.Admin/GetAuthority"
@@ -145,6 +147,10 @@ type AdminClient interface {
 	// SetTenantHistory sets how long a tenant's old versions are kept, for watches and for reads in the past.
 	SetTenantHistory(ctx context.Context, in *TenantHistory, opts ...grpc.CallOption) (*TenantHistory, error)
 	GetTenantHistory(ctx context.Context, in *GetTenantHistoryRequest, opts ...grpc.CallOption) (*TenantHistory, error)
+	// ListTenantConsumers is Watch.ListConsumers for an operator.
+	ListTenantConsumers(ctx context.Context, in *ListTenantConsumersRequest, opts ...grpc.CallOption) (*ListConsumersResponse, error)
+	// ReleaseConsumer ends a consumer's hold, and takes it off the list until it registers again. Its cursor stays.
+	ReleaseConsumer(ctx context.Context, in *ReleaseConsumerRequest, opts ...grpc.CallOption) (*ReleaseConsumerResponse, error)
 	// ListRootKeys returns the root keys in the nodes' keyfiles, and which of them are needed.
 	ListRootKeys(ctx context.Context, in *ListRootKeysRequest, opts ...grpc.CallOption) (*ListRootKeysResponse, error)
 	// ActivateRootKey makes a root key the active one: it wraps tenants' keys and seals the system's records. Existing
@@ -524,6 +530,26 @@ func (c *adminClient) GetTenantHistory(ctx context.Context, in *GetTenantHistory
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(TenantHistory)
 	err := c.cc.Invoke(ctx, Admin_GetTenantHistory_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) ListTenantConsumers(ctx context.Context, in *ListTenantConsumersRequest, opts ...grpc.CallOption) (*ListConsumersResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListConsumersResponse)
+	err := c.cc.Invoke(ctx, Admin_ListTenantConsumers_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) ReleaseConsumer(ctx context.Context, in *ReleaseConsumerRequest, opts ...grpc.CallOption) (*ReleaseConsumerResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReleaseConsumerResponse)
+	err := c.cc.Invoke(ctx, Admin_ReleaseConsumer_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -949,6 +975,10 @@ type AdminServer interface {
 	// SetTenantHistory sets how long a tenant's old versions are kept, for watches and for reads in the past.
 	SetTenantHistory(context.Context, *TenantHistory) (*TenantHistory, error)
 	GetTenantHistory(context.Context, *GetTenantHistoryRequest) (*TenantHistory, error)
+	// ListTenantConsumers is Watch.ListConsumers for an operator.
+	ListTenantConsumers(context.Context, *ListTenantConsumersRequest) (*ListConsumersResponse, error)
+	// ReleaseConsumer ends a consumer's hold, and takes it off the list until it registers again. Its cursor stays.
+	ReleaseConsumer(context.Context, *ReleaseConsumerRequest) (*ReleaseConsumerResponse, error)
 	// ListRootKeys returns the root keys in the nodes' keyfiles, and which of them are needed.
 	ListRootKeys(context.Context, *ListRootKeysRequest) (*ListRootKeysResponse, error)
 	// ActivateRootKey makes a root key the active one: it wraps tenants' keys and seals the system's records. Existing
@@ -1130,6 +1160,12 @@ func (UnimplementedAdminServer) SetTenantHistory(context.Context, *TenantHistory
 }
 func (UnimplementedAdminServer) GetTenantHistory(context.Context, *GetTenantHistoryRequest) (*TenantHistory, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetTenantHistory not implemented")
+}
+func (UnimplementedAdminServer) ListTenantConsumers(context.Context, *ListTenantConsumersRequest) (*ListConsumersResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListTenantConsumers not implemented")
+}
+func (UnimplementedAdminServer) ReleaseConsumer(context.Context, *ReleaseConsumerRequest) (*ReleaseConsumerResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReleaseConsumer not implemented")
 }
 func (UnimplementedAdminServer) ListRootKeys(context.Context, *ListRootKeysRequest) (*ListRootKeysResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ListRootKeys not implemented")
@@ -1778,6 +1814,42 @@ func _Admin_GetTenantHistory_Handler(srv interface{}, ctx context.Context, dec f
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(AdminServer).GetTenantHistory(ctx, req.(*GetTenantHistoryRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_ListTenantConsumers_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListTenantConsumersRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).ListTenantConsumers(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_ListTenantConsumers_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).ListTenantConsumers(ctx, req.(*ListTenantConsumersRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_ReleaseConsumer_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReleaseConsumerRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).ReleaseConsumer(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_ReleaseConsumer_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).ReleaseConsumer(ctx, req.(*ReleaseConsumerRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -2552,6 +2624,14 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "GetTenantHistory",
 			Handler:    _Admin_GetTenantHistory_Handler,
+		},
+		{
+			MethodName: "ListTenantConsumers",
+			Handler:    _Admin_ListTenantConsumers_Handler,
+		},
+		{
+			MethodName: "ReleaseConsumer",
+			Handler:    _Admin_ReleaseConsumer_Handler,
 		},
 		{
 			MethodName: "ListRootKeys",

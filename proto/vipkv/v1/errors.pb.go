@@ -1517,6 +1517,7 @@ func (x *TailFull) GetRetryAfterMs() int64 {
 type TenantState struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Phase         TenantPhase            `protobuf:"varint,1,opt,name=phase,proto3,enum=vipkv.v1.TenantPhase" json:"phase,omitempty"`
+	Replacing     bool                   `protobuf:"varint,2,opt,name=replacing,proto3" json:"replacing,omitempty"` // the tenant is suspended while another takes its place, which takes seconds
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1556,6 +1557,13 @@ func (x *TenantState) GetPhase() TenantPhase {
 		return x.Phase
 	}
 	return TenantPhase_TENANT_PHASE_UNSPECIFIED
+}
+
+func (x *TenantState) GetReplacing() bool {
+	if x != nil {
+		return x.Replacing
+	}
+	return false
 }
 
 // DiskFull: too few replicas of the range have disk space for new data. Nothing was written. Reads and deletions still
@@ -1809,9 +1817,10 @@ const file_vipkv_v1_errors_proto_rawDesc = "" +
 	"\bTailFull\x12\x14\n" +
 	"\x05bytes\x18\x01 \x01(\x04R\x05bytes\x12\x14\n" +
 	"\x05limit\x18\x02 \x01(\x04R\x05limit\x12$\n" +
-	"\x0eretry_after_ms\x18\x03 \x01(\x03R\fretryAfterMs\":\n" +
+	"\x0eretry_after_ms\x18\x03 \x01(\x03R\fretryAfterMs\"X\n" +
 	"\vTenantState\x12+\n" +
-	"\x05phase\x18\x01 \x01(\x0e2\x15.vipkv.v1.TenantPhaseR\x05phase\"'\n" +
+	"\x05phase\x18\x01 \x01(\x0e2\x15.vipkv.v1.TenantPhaseR\x05phase\x12\x1c\n" +
+	"\treplacing\x18\x02 \x01(\bR\treplacing\"'\n" +
 	"\bDiskFull\x12\x1b\n" +
 	"\tstore_ids\x18\x01 \x03(\x04R\bstoreIds\"O\n" +
 	"\tQuotaFull\x12!\n" +

@@ -1616,7 +1616,10 @@ type CommitRequest struct {
 	// If a stream has the client ids of its append already, the Commit writes nothing. It succeeds as a duplicate if an
 	// earlier attempt with its request id was carried out, or if it has no mutations and all its streams have their records.
 	// Otherwise it fails with StreamConflict. So a client id also keeps the mutations from being made twice.
-	Appends       []*AppendRequest `protobuf:"bytes,5,rep,name=appends,proto3" json:"appends,omitempty"`
+	Appends []*AppendRequest `protobuf:"bytes,5,rep,name=appends,proto3" json:"appends,omitempty"`
+	// The key of the mutation that saves a consumer's position (see Watch.RegisterConsumer). At a full storage quota, a
+	// Commit that otherwise only deletes is carried out.
+	Cursor        []byte `protobuf:"bytes,6,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1682,6 +1685,13 @@ func (x *CommitRequest) GetUnchanged() []*Unchanged {
 func (x *CommitRequest) GetAppends() []*AppendRequest {
 	if x != nil {
 		return x.Appends
+	}
+	return nil
+}
+
+func (x *CommitRequest) GetCursor() []byte {
+	if x != nil {
+		return x.Cursor
 	}
 	return nil
 }
@@ -2771,7 +2781,7 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\x06delete\x18\x04 \x01(\bR\x06delete\x12\x12\n" +
 	"\x03add\x18\x05 \x01(\x12H\x00R\x03add\x12\x19\n" +
 	"\aset_max\x18\x06 \x01(\x12H\x00R\x06setMaxB\b\n" +
-	"\x06number\"\x90\x02\n" +
+	"\x06number\"\xa8\x02\n" +
 	"\rCommitRequest\x123\n" +
 	"\n" +
 	"conditions\x18\x01 \x03(\v2\x13.vipkv.v1.ConditionR\n" +
@@ -2780,7 +2790,8 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\n" +
 	"request_id\x18\x03 \x01(\v2\x13.vipkv.v1.RequestIdR\trequestId\x121\n" +
 	"\tunchanged\x18\x04 \x03(\v2\x13.vipkv.v1.UnchangedR\tunchanged\x121\n" +
-	"\aappends\x18\x05 \x03(\v2\x17.vipkv.v1.AppendRequestR\aappends\"~\n" +
+	"\aappends\x18\x05 \x03(\v2\x17.vipkv.v1.AppendRequestR\aappends\x12\x16\n" +
+	"\x06cursor\x18\x06 \x01(\fR\x06cursor\"~\n" +
 	"\x0eCommitResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x1c\n" +
 	"\tduplicate\x18\x02 \x01(\bR\tduplicate\x124\n" +

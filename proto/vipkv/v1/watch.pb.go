@@ -88,6 +88,61 @@ func (ChangeKind) EnumDescriptor() ([]byte, []int) {
 	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{0}
 }
 
+type ConsumerState int32
+
+const (
+	ConsumerState_CONSUMER_STATE_UNSPECIFIED ConsumerState = 0
+	ConsumerState_CONSUMER_STATE_ACTIVE      ConsumerState = 1 // the changes after its cursor are kept, whether it runs or not
+	ConsumerState_CONSUMER_STATE_EXPIRED     ConsumerState = 2 // it is more than hold_ms behind, so its hold has ended
+	ConsumerState_CONSUMER_STATE_YIELDED     ConsumerState = 3 // its hold has ended early, because the tenant has reached its storage quota
+	ConsumerState_CONSUMER_STATE_LOST        ConsumerState = 4 // its cursor is not a position in the tenant's data
+)
+
+// Enum value maps for ConsumerState.
+var (
+	ConsumerState_name = map[int32]string{
+		0: "CONSUMER_STATE_UNSPECIFIED",
+		1: "CONSUMER_STATE_ACTIVE",
+		2: "CONSUMER_STATE_EXPIRED",
+		3: "CONSUMER_STATE_YIELDED",
+		4: "CONSUMER_STATE_LOST",
+	}
+	ConsumerState_value = map[string]int32{
+		"CONSUMER_STATE_UNSPECIFIED": 0,
+		"CONSUMER_STATE_ACTIVE":      1,
+		"CONSUMER_STATE_EXPIRED":     2,
+		"CONSUMER_STATE_YIELDED":     3,
+		"CONSUMER_STATE_LOST":        4,
+	}
+)
+
+func (x ConsumerState) Enum() *ConsumerState {
+	p := new(ConsumerState)
+	*p = x
+	return p
+}
+
+func (x ConsumerState) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (ConsumerState) Descriptor() protoreflect.EnumDescriptor {
+	return file_vipkv_v1_watch_proto_enumTypes[1].Descriptor()
+}
+
+func (ConsumerState) Type() protoreflect.EnumType {
+	return &file_vipkv_v1_watch_proto_enumTypes[1]
+}
+
+func (x ConsumerState) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use ConsumerState.Descriptor instead.
+func (ConsumerState) EnumDescriptor() ([]byte, []int) {
+	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{1}
+}
+
 type WatchTarget struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Kind:
@@ -368,11 +423,16 @@ type ChangesRequest struct {
 	Target *WatchTarget           `protobuf:"bytes,1,opt,name=target,proto3" json:"target,omitempty"`
 	Token  []byte                 `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"` // where to continue; empty: start now
 	// Without a token: first return each key as a PUT, or each record as an APPEND, as they are now.
-	InitialState  bool   `protobuf:"varint,3,opt,name=initial_state,json=initialState,proto3" json:"initial_state,omitempty"`
-	KeysOnly      bool   `protobuf:"varint,4,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"` // leave out values and bodies
-	Limit         uint32 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`                       // 0: 1,000; at most 10,000
-	MaxBytes      uint32 `protobuf:"varint,6,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"` // 0: 4 MiB, which is also the maximum
-	WaitMs        uint32 `protobuf:"varint,7,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`       // if there is no change, wait this long for one; at most 30,000
+	InitialState bool   `protobuf:"varint,3,opt,name=initial_state,json=initialState,proto3" json:"initial_state,omitempty"`
+	KeysOnly     bool   `protobuf:"varint,4,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"` // leave out values and bodies
+	Limit        uint32 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`                       // 0: 1,000; at most 10,000
+	MaxBytes     uint32 `protobuf:"varint,6,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"` // 0: 4 MiB, which is also the maximum
+	WaitMs       uint32 `protobuf:"varint,7,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`       // if there is no change, wait this long for one; at most 30,000
+	// If the token would get the error Gap, return no changes but a new token. The pages after it have each key and record
+	// that exists and was written after the old token, as in an initial state. Deletions and overwritten versions are
+	// missing. A restore gives new versions to keys that expire, so these come again. Subscribe refuses such a token until
+	// resolved is not 0.
+	Resync        bool `protobuf:"varint,8,opt,name=resync,proto3" json:"resync,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -456,13 +516,21 @@ func (x *ChangesRequest) GetWaitMs() uint32 {
 	return 0
 }
 
+func (x *ChangesRequest) GetResync() bool {
+	if x != nil {
+		return x.Resync
+	}
+	return false
+}
+
 type ChangesResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Changes []*Change              `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
 	Token   []byte                 `protobuf:"bytes,2,opt,name=token,proto3" json:"token,omitempty"`
 	// All changes at or below this timestamp have been returned. 0 until the initial state is complete.
 	Resolved      uint64 `protobuf:"varint,3,opt,name=resolved,proto3" json:"resolved,omitempty"`
-	More          bool   `protobuf:"varint,4,opt,name=more,proto3" json:"more,omitempty"` // the page ended before the present; it may be empty nevertheless
+	More          bool   `protobuf:"varint,4,opt,name=more,proto3" json:"more,omitempty"`        // the page ended before the present; it may be empty nevertheless
+	Resynced      *Gap   `protobuf:"bytes,5,opt,name=resynced,proto3" json:"resynced,omitempty"` // the error that ChangesRequest.resync has avoided
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -523,6 +591,13 @@ func (x *ChangesResponse) GetMore() bool {
 		return x.More
 	}
 	return false
+}
+
+func (x *ChangesResponse) GetResynced() *Gap {
+	if x != nil {
+		return x.Resynced
+	}
+	return nil
 }
 
 type SubscribeRequest struct {
@@ -913,6 +988,498 @@ func (x *WatchError) GetDetail() *ErrorDetail {
 	return nil
 }
 
+type RegisterConsumerRequest struct {
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Cursor       []byte                 `protobuf:"bytes,1,opt,name=cursor,proto3" json:"cursor,omitempty"` // the key; at most 1,024 bytes
+	Target       *WatchTarget           `protobuf:"bytes,2,opt,name=target,proto3" json:"target,omitempty"`
+	Position     []byte                 `protobuf:"bytes,3,opt,name=position,proto3" json:"position,omitempty"`                              // the key's value; empty if the key does not exist yet
+	InitialState bool                   `protobuf:"varint,4,opt,name=initial_state,json=initialState,proto3" json:"initial_state,omitempty"` // for RegisterConsumerResponse.start
+	HoldMs       int64                  `protobuf:"varint,5,opt,name=hold_ms,json=holdMs,proto3" json:"hold_ms,omitempty"`                   // at most 7 days; 0: the cluster's setting consumer-hold
+	// The consumer calls Streams.Read on target.stream, and its cursor begins with the number of the last record that it
+	// has processed and a slash. It needs no history, so nothing is held.
+	Records       bool `protobuf:"varint,6,opt,name=records,proto3" json:"records,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RegisterConsumerRequest) Reset() {
+	*x = RegisterConsumerRequest{}
+	mi := &file_vipkv_v1_watch_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RegisterConsumerRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RegisterConsumerRequest) ProtoMessage() {}
+
+func (x *RegisterConsumerRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_watch_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RegisterConsumerRequest.ProtoReflect.Descriptor instead.
+func (*RegisterConsumerRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *RegisterConsumerRequest) GetCursor() []byte {
+	if x != nil {
+		return x.Cursor
+	}
+	return nil
+}
+
+func (x *RegisterConsumerRequest) GetTarget() *WatchTarget {
+	if x != nil {
+		return x.Target
+	}
+	return nil
+}
+
+func (x *RegisterConsumerRequest) GetPosition() []byte {
+	if x != nil {
+		return x.Position
+	}
+	return nil
+}
+
+func (x *RegisterConsumerRequest) GetInitialState() bool {
+	if x != nil {
+		return x.InitialState
+	}
+	return false
+}
+
+func (x *RegisterConsumerRequest) GetHoldMs() int64 {
+	if x != nil {
+		return x.HoldMs
+	}
+	return 0
+}
+
+func (x *RegisterConsumerRequest) GetRecords() bool {
+	if x != nil {
+		return x.Records
+	}
+	return false
+}
+
+type RegisterConsumerResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Start         []byte                 `protobuf:"bytes,1,opt,name=start,proto3" json:"start,omitempty"`                     // if position is empty: the token to store in the key, before any change is read
+	HoldMs        int64                  `protobuf:"varint,2,opt,name=hold_ms,json=holdMs,proto3" json:"hold_ms,omitempty"`    // in force
+	RenewMs       int64                  `protobuf:"varint,3,opt,name=renew_ms,json=renewMs,proto3" json:"renew_ms,omitempty"` // a consumer that runs should save its token and register again this often
+	Yielded       bool                   `protobuf:"varint,4,opt,name=yielded,proto3" json:"yielded,omitempty"`                // see CONSUMER_STATE_YIELDED
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RegisterConsumerResponse) Reset() {
+	*x = RegisterConsumerResponse{}
+	mi := &file_vipkv_v1_watch_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RegisterConsumerResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RegisterConsumerResponse) ProtoMessage() {}
+
+func (x *RegisterConsumerResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_watch_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RegisterConsumerResponse.ProtoReflect.Descriptor instead.
+func (*RegisterConsumerResponse) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *RegisterConsumerResponse) GetStart() []byte {
+	if x != nil {
+		return x.Start
+	}
+	return nil
+}
+
+func (x *RegisterConsumerResponse) GetHoldMs() int64 {
+	if x != nil {
+		return x.HoldMs
+	}
+	return 0
+}
+
+func (x *RegisterConsumerResponse) GetRenewMs() int64 {
+	if x != nil {
+		return x.RenewMs
+	}
+	return 0
+}
+
+func (x *RegisterConsumerResponse) GetYielded() bool {
+	if x != nil {
+		return x.Yielded
+	}
+	return false
+}
+
+type Consumer struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Cursor  []byte                 `protobuf:"bytes,1,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	Target  *WatchTarget           `protobuf:"bytes,2,opt,name=target,proto3" json:"target,omitempty"`    // absent if its bounds have more than about 500 bytes
+	Records bool                   `protobuf:"varint,3,opt,name=records,proto3" json:"records,omitempty"` // see RegisterConsumerRequest
+	State   ConsumerState          `protobuf:"varint,4,opt,name=state,proto3,enum=vipkv.v1.ConsumerState" json:"state,omitempty"`
+	// The time up to which it has processed all changes, or of the initial state that it loads. For a consumer of records:
+	// when the first record that it has not processed was appended, or 0.
+	PositionMs     int64  `protobuf:"varint,5,opt,name=position_ms,json=positionMs,proto3" json:"position_ms,omitempty"`
+	LagMs          int64  `protobuf:"varint,6,opt,name=lag_ms,json=lagMs,proto3" json:"lag_ms,omitempty"` // the age of position_ms
+	HoldMs         int64  `protobuf:"varint,7,opt,name=hold_ms,json=holdMs,proto3" json:"hold_ms,omitempty"`
+	SavedMs        int64  `protobuf:"varint,8,opt,name=saved_ms,json=savedMs,proto3" json:"saved_ms,omitempty"`                       // when the cursor was last written
+	Loading        bool   `protobuf:"varint,9,opt,name=loading,proto3" json:"loading,omitempty"`                                      // it has not finished the initial state, or a resync
+	PendingRecords uint64 `protobuf:"varint,10,opt,name=pending_records,json=pendingRecords,proto3" json:"pending_records,omitempty"` // for a consumer of records
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *Consumer) Reset() {
+	*x = Consumer{}
+	mi := &file_vipkv_v1_watch_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Consumer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Consumer) ProtoMessage() {}
+
+func (x *Consumer) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_watch_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Consumer.ProtoReflect.Descriptor instead.
+func (*Consumer) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *Consumer) GetCursor() []byte {
+	if x != nil {
+		return x.Cursor
+	}
+	return nil
+}
+
+func (x *Consumer) GetTarget() *WatchTarget {
+	if x != nil {
+		return x.Target
+	}
+	return nil
+}
+
+func (x *Consumer) GetRecords() bool {
+	if x != nil {
+		return x.Records
+	}
+	return false
+}
+
+func (x *Consumer) GetState() ConsumerState {
+	if x != nil {
+		return x.State
+	}
+	return ConsumerState_CONSUMER_STATE_UNSPECIFIED
+}
+
+func (x *Consumer) GetPositionMs() int64 {
+	if x != nil {
+		return x.PositionMs
+	}
+	return 0
+}
+
+func (x *Consumer) GetLagMs() int64 {
+	if x != nil {
+		return x.LagMs
+	}
+	return 0
+}
+
+func (x *Consumer) GetHoldMs() int64 {
+	if x != nil {
+		return x.HoldMs
+	}
+	return 0
+}
+
+func (x *Consumer) GetSavedMs() int64 {
+	if x != nil {
+		return x.SavedMs
+	}
+	return 0
+}
+
+func (x *Consumer) GetLoading() bool {
+	if x != nil {
+		return x.Loading
+	}
+	return false
+}
+
+func (x *Consumer) GetPendingRecords() uint64 {
+	if x != nil {
+		return x.PendingRecords
+	}
+	return 0
+}
+
+type ListConsumersRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListConsumersRequest) Reset() {
+	*x = ListConsumersRequest{}
+	mi := &file_vipkv_v1_watch_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListConsumersRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListConsumersRequest) ProtoMessage() {}
+
+func (x *ListConsumersRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_watch_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListConsumersRequest.ProtoReflect.Descriptor instead.
+func (*ListConsumersRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{14}
+}
+
+type ListConsumersResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Consumers     []*Consumer            `protobuf:"bytes,1,rep,name=consumers,proto3" json:"consumers,omitempty"` // ordered by cursor
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListConsumersResponse) Reset() {
+	*x = ListConsumersResponse{}
+	mi := &file_vipkv_v1_watch_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListConsumersResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListConsumersResponse) ProtoMessage() {}
+
+func (x *ListConsumersResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_watch_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListConsumersResponse.ProtoReflect.Descriptor instead.
+func (*ListConsumersResponse) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *ListConsumersResponse) GetConsumers() []*Consumer {
+	if x != nil {
+		return x.Consumers
+	}
+	return nil
+}
+
+type ListTenantConsumersRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Tenant        string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListTenantConsumersRequest) Reset() {
+	*x = ListTenantConsumersRequest{}
+	mi := &file_vipkv_v1_watch_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListTenantConsumersRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListTenantConsumersRequest) ProtoMessage() {}
+
+func (x *ListTenantConsumersRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_watch_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListTenantConsumersRequest.ProtoReflect.Descriptor instead.
+func (*ListTenantConsumersRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *ListTenantConsumersRequest) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+type ReleaseConsumerRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Tenant        string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	Cursor        []byte                 `protobuf:"bytes,2,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReleaseConsumerRequest) Reset() {
+	*x = ReleaseConsumerRequest{}
+	mi := &file_vipkv_v1_watch_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReleaseConsumerRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReleaseConsumerRequest) ProtoMessage() {}
+
+func (x *ReleaseConsumerRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_watch_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReleaseConsumerRequest.ProtoReflect.Descriptor instead.
+func (*ReleaseConsumerRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *ReleaseConsumerRequest) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *ReleaseConsumerRequest) GetCursor() []byte {
+	if x != nil {
+		return x.Cursor
+	}
+	return nil
+}
+
+type ReleaseConsumerResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Found         bool                   `protobuf:"varint,1,opt,name=found,proto3" json:"found,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReleaseConsumerResponse) Reset() {
+	*x = ReleaseConsumerResponse{}
+	mi := &file_vipkv_v1_watch_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReleaseConsumerResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReleaseConsumerResponse) ProtoMessage() {}
+
+func (x *ReleaseConsumerResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_watch_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReleaseConsumerResponse.ProtoReflect.Descriptor instead.
+func (*ReleaseConsumerResponse) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *ReleaseConsumerResponse) GetFound() bool {
+	if x != nil {
+		return x.Found
+	}
+	return false
+}
+
 // TenantHistory says how long a tenant's old versions are kept.
 type TenantHistory struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -924,7 +1491,7 @@ type TenantHistory struct {
 
 func (x *TenantHistory) Reset() {
 	*x = TenantHistory{}
-	mi := &file_vipkv_v1_watch_proto_msgTypes[11]
+	mi := &file_vipkv_v1_watch_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -936,7 +1503,7 @@ func (x *TenantHistory) String() string {
 func (*TenantHistory) ProtoMessage() {}
 
 func (x *TenantHistory) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_watch_proto_msgTypes[11]
+	mi := &file_vipkv_v1_watch_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -949,7 +1516,7 @@ func (x *TenantHistory) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantHistory.ProtoReflect.Descriptor instead.
 func (*TenantHistory) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{11}
+	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *TenantHistory) GetName() string {
@@ -975,7 +1542,7 @@ type GetTenantHistoryRequest struct {
 
 func (x *GetTenantHistoryRequest) Reset() {
 	*x = GetTenantHistoryRequest{}
-	mi := &file_vipkv_v1_watch_proto_msgTypes[12]
+	mi := &file_vipkv_v1_watch_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -987,7 +1554,7 @@ func (x *GetTenantHistoryRequest) String() string {
 func (*GetTenantHistoryRequest) ProtoMessage() {}
 
 func (x *GetTenantHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_watch_proto_msgTypes[12]
+	mi := &file_vipkv_v1_watch_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1000,7 +1567,7 @@ func (x *GetTenantHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetTenantHistoryRequest.ProtoReflect.Descriptor instead.
 func (*GetTenantHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{12}
+	return file_vipkv_v1_watch_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *GetTenantHistoryRequest) GetName() string {
@@ -1035,7 +1602,7 @@ const file_vipkv_v1_watch_proto_rawDesc = "" +
 	"\x06record\x18\x06 \x01(\v2\x10.vipkv.v1.RecordR\x06record\x12\x1c\n" +
 	"\ttruncated\x18\a \x01(\bR\ttruncated\x12\x1b\n" +
 	"\tfloor_seq\x18\b \x01(\x04R\bfloorSeq\x12\x17\n" +
-	"\akeep_ms\x18\t \x01(\x03R\x06keepMs\"\xe3\x01\n" +
+	"\akeep_ms\x18\t \x01(\x03R\x06keepMs\"\xfb\x01\n" +
 	"\x0eChangesRequest\x12-\n" +
 	"\x06target\x18\x01 \x01(\v2\x15.vipkv.v1.WatchTargetR\x06target\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\fR\x05token\x12#\n" +
@@ -1043,12 +1610,14 @@ const file_vipkv_v1_watch_proto_rawDesc = "" +
 	"\tkeys_only\x18\x04 \x01(\bR\bkeysOnly\x12\x14\n" +
 	"\x05limit\x18\x05 \x01(\rR\x05limit\x12\x1b\n" +
 	"\tmax_bytes\x18\x06 \x01(\rR\bmaxBytes\x12\x17\n" +
-	"\await_ms\x18\a \x01(\rR\x06waitMs\"\x83\x01\n" +
+	"\await_ms\x18\a \x01(\rR\x06waitMs\x12\x16\n" +
+	"\x06resync\x18\b \x01(\bR\x06resync\"\xae\x01\n" +
 	"\x0fChangesResponse\x12*\n" +
 	"\achanges\x18\x01 \x03(\v2\x10.vipkv.v1.ChangeR\achanges\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\fR\x05token\x12\x1a\n" +
 	"\bresolved\x18\x03 \x01(\x04R\bresolved\x12\x12\n" +
-	"\x04more\x18\x04 \x01(\bR\x04more\"\x85\x01\n" +
+	"\x04more\x18\x04 \x01(\bR\x04more\x12)\n" +
+	"\bresynced\x18\x05 \x01(\v2\r.vipkv.v1.GapR\bresynced\"\x85\x01\n" +
 	"\x10SubscribeRequest\x12*\n" +
 	"\x05start\x18\x01 \x03(\v2\x14.vipkv.v1.WatchStartR\x05start\x12-\n" +
 	"\x06credit\x18\x02 \x03(\v2\x15.vipkv.v1.WatchCreditR\x06credit\x12\x16\n" +
@@ -1078,7 +1647,42 @@ const file_vipkv_v1_watch_proto_rawDesc = "" +
 	"WatchError\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\rR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12-\n" +
-	"\x06detail\x18\x03 \x01(\v2\x15.vipkv.v1.ErrorDetailR\x06detail\"B\n" +
+	"\x06detail\x18\x03 \x01(\v2\x15.vipkv.v1.ErrorDetailR\x06detail\"\xd4\x01\n" +
+	"\x17RegisterConsumerRequest\x12\x16\n" +
+	"\x06cursor\x18\x01 \x01(\fR\x06cursor\x12-\n" +
+	"\x06target\x18\x02 \x01(\v2\x15.vipkv.v1.WatchTargetR\x06target\x12\x1a\n" +
+	"\bposition\x18\x03 \x01(\fR\bposition\x12#\n" +
+	"\rinitial_state\x18\x04 \x01(\bR\finitialState\x12\x17\n" +
+	"\ahold_ms\x18\x05 \x01(\x03R\x06holdMs\x12\x18\n" +
+	"\arecords\x18\x06 \x01(\bR\arecords\"~\n" +
+	"\x18RegisterConsumerResponse\x12\x14\n" +
+	"\x05start\x18\x01 \x01(\fR\x05start\x12\x17\n" +
+	"\ahold_ms\x18\x02 \x01(\x03R\x06holdMs\x12\x19\n" +
+	"\brenew_ms\x18\x03 \x01(\x03R\arenewMs\x12\x18\n" +
+	"\ayielded\x18\x04 \x01(\bR\ayielded\"\xc9\x02\n" +
+	"\bConsumer\x12\x16\n" +
+	"\x06cursor\x18\x01 \x01(\fR\x06cursor\x12-\n" +
+	"\x06target\x18\x02 \x01(\v2\x15.vipkv.v1.WatchTargetR\x06target\x12\x18\n" +
+	"\arecords\x18\x03 \x01(\bR\arecords\x12-\n" +
+	"\x05state\x18\x04 \x01(\x0e2\x17.vipkv.v1.ConsumerStateR\x05state\x12\x1f\n" +
+	"\vposition_ms\x18\x05 \x01(\x03R\n" +
+	"positionMs\x12\x15\n" +
+	"\x06lag_ms\x18\x06 \x01(\x03R\x05lagMs\x12\x17\n" +
+	"\ahold_ms\x18\a \x01(\x03R\x06holdMs\x12\x19\n" +
+	"\bsaved_ms\x18\b \x01(\x03R\asavedMs\x12\x18\n" +
+	"\aloading\x18\t \x01(\bR\aloading\x12'\n" +
+	"\x0fpending_records\x18\n" +
+	" \x01(\x04R\x0ependingRecords\"\x16\n" +
+	"\x14ListConsumersRequest\"I\n" +
+	"\x15ListConsumersResponse\x120\n" +
+	"\tconsumers\x18\x01 \x03(\v2\x12.vipkv.v1.ConsumerR\tconsumers\"4\n" +
+	"\x1aListTenantConsumersRequest\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\"H\n" +
+	"\x16ReleaseConsumerRequest\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x16\n" +
+	"\x06cursor\x18\x02 \x01(\fR\x06cursor\"/\n" +
+	"\x17ReleaseConsumerResponse\x12\x14\n" +
+	"\x05found\x18\x01 \x01(\bR\x05found\"B\n" +
 	"\rTenantHistory\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
@@ -1095,10 +1699,18 @@ const file_vipkv_v1_watch_proto_rawDesc = "" +
 	"\x12CHANGE_KIND_REDACT\x10\x05\x12\x18\n" +
 	"\x14CHANGE_KIND_TRUNCATE\x10\x06\x12\x16\n" +
 	"\x12CHANGE_KIND_RETAIN\x10\a\x12\x1d\n" +
-	"\x19CHANGE_KIND_DELETE_STREAM\x10\b2\x9b\x01\n" +
+	"\x19CHANGE_KIND_DELETE_STREAM\x10\b*\x9b\x01\n" +
+	"\rConsumerState\x12\x1e\n" +
+	"\x1aCONSUMER_STATE_UNSPECIFIED\x10\x00\x12\x19\n" +
+	"\x15CONSUMER_STATE_ACTIVE\x10\x01\x12\x1a\n" +
+	"\x16CONSUMER_STATE_EXPIRED\x10\x02\x12\x1a\n" +
+	"\x16CONSUMER_STATE_YIELDED\x10\x03\x12\x17\n" +
+	"\x13CONSUMER_STATE_LOST\x10\x042\xcd\x02\n" +
 	"\x05Watch\x12C\n" +
 	"\aChanges\x12\x18.vipkv.v1.ChangesRequest\x1a\x19.vipkv.v1.ChangesResponse\"\x03\x90\x02\x01\x12M\n" +
-	"\tSubscribe\x12\x1a.vipkv.v1.SubscribeRequest\x1a\x1b.vipkv.v1.SubscribeResponse\"\x03\x90\x02\x01(\x010\x01B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\tSubscribe\x12\x1a.vipkv.v1.SubscribeRequest\x1a\x1b.vipkv.v1.SubscribeResponse\"\x03\x90\x02\x01(\x010\x01\x12Y\n" +
+	"\x10RegisterConsumer\x12!.vipkv.v1.RegisterConsumerRequest\x1a\".vipkv.v1.RegisterConsumerResponse\x12U\n" +
+	"\rListConsumers\x12\x1e.vipkv.v1.ListConsumersRequest\x1a\x1f.vipkv.v1.ListConsumersResponse\"\x03\x90\x02\x01B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_watch_proto_rawDescOnce sync.Once
@@ -1112,48 +1724,67 @@ func file_vipkv_v1_watch_proto_rawDescGZIP() []byte {
 	return file_vipkv_v1_watch_proto_rawDescData
 }
 
-var file_vipkv_v1_watch_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_vipkv_v1_watch_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_vipkv_v1_watch_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_vipkv_v1_watch_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_vipkv_v1_watch_proto_goTypes = []any{
-	(ChangeKind)(0),                 // 0: vipkv.v1.ChangeKind
-	(*WatchTarget)(nil),             // 1: vipkv.v1.WatchTarget
-	(*KeySpan)(nil),                 // 2: vipkv.v1.KeySpan
-	(*Change)(nil),                  // 3: vipkv.v1.Change
-	(*ChangesRequest)(nil),          // 4: vipkv.v1.ChangesRequest
-	(*ChangesResponse)(nil),         // 5: vipkv.v1.ChangesResponse
-	(*SubscribeRequest)(nil),        // 6: vipkv.v1.SubscribeRequest
-	(*WatchStart)(nil),              // 7: vipkv.v1.WatchStart
-	(*WatchCredit)(nil),             // 8: vipkv.v1.WatchCredit
-	(*SubscribeResponse)(nil),       // 9: vipkv.v1.SubscribeResponse
-	(*WatchEvent)(nil),              // 10: vipkv.v1.WatchEvent
-	(*WatchError)(nil),              // 11: vipkv.v1.WatchError
-	(*TenantHistory)(nil),           // 12: vipkv.v1.TenantHistory
-	(*GetTenantHistoryRequest)(nil), // 13: vipkv.v1.GetTenantHistoryRequest
-	(*Record)(nil),                  // 14: vipkv.v1.Record
-	(*ErrorDetail)(nil),             // 15: vipkv.v1.ErrorDetail
+	(ChangeKind)(0),                    // 0: vipkv.v1.ChangeKind
+	(ConsumerState)(0),                 // 1: vipkv.v1.ConsumerState
+	(*WatchTarget)(nil),                // 2: vipkv.v1.WatchTarget
+	(*KeySpan)(nil),                    // 3: vipkv.v1.KeySpan
+	(*Change)(nil),                     // 4: vipkv.v1.Change
+	(*ChangesRequest)(nil),             // 5: vipkv.v1.ChangesRequest
+	(*ChangesResponse)(nil),            // 6: vipkv.v1.ChangesResponse
+	(*SubscribeRequest)(nil),           // 7: vipkv.v1.SubscribeRequest
+	(*WatchStart)(nil),                 // 8: vipkv.v1.WatchStart
+	(*WatchCredit)(nil),                // 9: vipkv.v1.WatchCredit
+	(*SubscribeResponse)(nil),          // 10: vipkv.v1.SubscribeResponse
+	(*WatchEvent)(nil),                 // 11: vipkv.v1.WatchEvent
+	(*WatchError)(nil),                 // 12: vipkv.v1.WatchError
+	(*RegisterConsumerRequest)(nil),    // 13: vipkv.v1.RegisterConsumerRequest
+	(*RegisterConsumerResponse)(nil),   // 14: vipkv.v1.RegisterConsumerResponse
+	(*Consumer)(nil),                   // 15: vipkv.v1.Consumer
+	(*ListConsumersRequest)(nil),       // 16: vipkv.v1.ListConsumersRequest
+	(*ListConsumersResponse)(nil),      // 17: vipkv.v1.ListConsumersResponse
+	(*ListTenantConsumersRequest)(nil), // 18: vipkv.v1.ListTenantConsumersRequest
+	(*ReleaseConsumerRequest)(nil),     // 19: vipkv.v1.ReleaseConsumerRequest
+	(*ReleaseConsumerResponse)(nil),    // 20: vipkv.v1.ReleaseConsumerResponse
+	(*TenantHistory)(nil),              // 21: vipkv.v1.TenantHistory
+	(*GetTenantHistoryRequest)(nil),    // 22: vipkv.v1.GetTenantHistoryRequest
+	(*Record)(nil),                     // 23: vipkv.v1.Record
+	(*Gap)(nil),                        // 24: vipkv.v1.Gap
+	(*ErrorDetail)(nil),                // 25: vipkv.v1.ErrorDetail
 }
 var file_vipkv_v1_watch_proto_depIdxs = []int32{
-	2,  // 0: vipkv.v1.WatchTarget.keys:type_name -> vipkv.v1.KeySpan
+	3,  // 0: vipkv.v1.WatchTarget.keys:type_name -> vipkv.v1.KeySpan
 	0,  // 1: vipkv.v1.Change.kind:type_name -> vipkv.v1.ChangeKind
-	14, // 2: vipkv.v1.Change.record:type_name -> vipkv.v1.Record
-	1,  // 3: vipkv.v1.ChangesRequest.target:type_name -> vipkv.v1.WatchTarget
-	3,  // 4: vipkv.v1.ChangesResponse.changes:type_name -> vipkv.v1.Change
-	7,  // 5: vipkv.v1.SubscribeRequest.start:type_name -> vipkv.v1.WatchStart
-	8,  // 6: vipkv.v1.SubscribeRequest.credit:type_name -> vipkv.v1.WatchCredit
-	1,  // 7: vipkv.v1.WatchStart.target:type_name -> vipkv.v1.WatchTarget
-	10, // 8: vipkv.v1.SubscribeResponse.events:type_name -> vipkv.v1.WatchEvent
-	3,  // 9: vipkv.v1.WatchEvent.changes:type_name -> vipkv.v1.Change
-	11, // 10: vipkv.v1.WatchEvent.error:type_name -> vipkv.v1.WatchError
-	15, // 11: vipkv.v1.WatchError.detail:type_name -> vipkv.v1.ErrorDetail
-	4,  // 12: vipkv.v1.Watch.Changes:input_type -> vipkv.v1.ChangesRequest
-	6,  // 13: vipkv.v1.Watch.Subscribe:input_type -> vipkv.v1.SubscribeRequest
-	5,  // 14: vipkv.v1.Watch.Changes:output_type -> vipkv.v1.ChangesResponse
-	9,  // 15: vipkv.v1.Watch.Subscribe:output_type -> vipkv.v1.SubscribeResponse
-	14, // [14:16] is the sub-list for method output_type
-	12, // [12:14] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	23, // 2: vipkv.v1.Change.record:type_name -> vipkv.v1.Record
+	2,  // 3: vipkv.v1.ChangesRequest.target:type_name -> vipkv.v1.WatchTarget
+	4,  // 4: vipkv.v1.ChangesResponse.changes:type_name -> vipkv.v1.Change
+	24, // 5: vipkv.v1.ChangesResponse.resynced:type_name -> vipkv.v1.Gap
+	8,  // 6: vipkv.v1.SubscribeRequest.start:type_name -> vipkv.v1.WatchStart
+	9,  // 7: vipkv.v1.SubscribeRequest.credit:type_name -> vipkv.v1.WatchCredit
+	2,  // 8: vipkv.v1.WatchStart.target:type_name -> vipkv.v1.WatchTarget
+	11, // 9: vipkv.v1.SubscribeResponse.events:type_name -> vipkv.v1.WatchEvent
+	4,  // 10: vipkv.v1.WatchEvent.changes:type_name -> vipkv.v1.Change
+	12, // 11: vipkv.v1.WatchEvent.error:type_name -> vipkv.v1.WatchError
+	25, // 12: vipkv.v1.WatchError.detail:type_name -> vipkv.v1.ErrorDetail
+	2,  // 13: vipkv.v1.RegisterConsumerRequest.target:type_name -> vipkv.v1.WatchTarget
+	2,  // 14: vipkv.v1.Consumer.target:type_name -> vipkv.v1.WatchTarget
+	1,  // 15: vipkv.v1.Consumer.state:type_name -> vipkv.v1.ConsumerState
+	15, // 16: vipkv.v1.ListConsumersResponse.consumers:type_name -> vipkv.v1.Consumer
+	5,  // 17: vipkv.v1.Watch.Changes:input_type -> vipkv.v1.ChangesRequest
+	7,  // 18: vipkv.v1.Watch.Subscribe:input_type -> vipkv.v1.SubscribeRequest
+	13, // 19: vipkv.v1.Watch.RegisterConsumer:input_type -> vipkv.v1.RegisterConsumerRequest
+	16, // 20: vipkv.v1.Watch.ListConsumers:input_type -> vipkv.v1.ListConsumersRequest
+	6,  // 21: vipkv.v1.Watch.Changes:output_type -> vipkv.v1.ChangesResponse
+	10, // 22: vipkv.v1.Watch.Subscribe:output_type -> vipkv.v1.SubscribeResponse
+	14, // 23: vipkv.v1.Watch.RegisterConsumer:output_type -> vipkv.v1.RegisterConsumerResponse
+	17, // 24: vipkv.v1.Watch.ListConsumers:output_type -> vipkv.v1.ListConsumersResponse
+	21, // [21:25] is the sub-list for method output_type
+	17, // [17:21] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_watch_proto_init() }
@@ -1174,8 +1805,8 @@ func file_vipkv_v1_watch_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_watch_proto_rawDesc), len(file_vipkv_v1_watch_proto_rawDesc)),
-			NumEnums:      1,
-			NumMessages:   13,
+			NumEnums:      2,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -19,8 +19,10 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Watch_Changes_FullMethodName   = "/vipkv.v1.Watch/Changes"
-	Watch_Subscribe_FullMethodName = "/vipkv.v1.Watch/Subscribe"
+	Watch_Changes_FullMethodName          = "/vipkv.v1.Watch/Changes"
+	Watch_Subscribe_FullMethodName        = "/vipkv.v1.Watch/Subscribe"
+	Watch_RegisterConsumer_FullMethodName = "/vipkv.v1.Watch/RegisterConsumer"
+	Watch_ListConsumers_FullMethodName    = "/vipkv.v1.Watch/ListConsumers"
 )
 
 // WatchClient is the client API for Watch service.
@@ -36,6 +38,13 @@ type WatchClient interface {
 	// reading, or it loses its connection after 20 seconds; see WatchStart.window_bytes. A watch that is started again
 	// from a token may repeat changes if it covers several ranges.
 	Subscribe(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[SubscribeRequest, SubscribeResponse], error)
+	// RegisterConsumer declares that a key is the cursor of a consumer: its value is the token after the last change that
+	// the consumer has processed. The cluster then keeps the changes after that token, until the token is hold_ms old or
+	// the key is deleted. Call it at each start, and again after renew_ms. It needs the rights to watch the target, and to
+	// read and write the cursor. A tenant may have 256 consumers, of which 128 may read records.
+	RegisterConsumer(ctx context.Context, in *RegisterConsumerRequest, opts ...grpc.CallOption) (*RegisterConsumerResponse, error)
+	// ListConsumers returns the registered consumers whose cursors the caller may read.
+	ListConsumers(ctx context.Context, in *ListConsumersRequest, opts ...grpc.CallOption) (*ListConsumersResponse, error)
 }
 
 type watchClient struct {
@@ -69,6 +78,26 @@ func (c *watchClient) Subscribe(ctx context.Context, opts ...grpc.CallOption) (g
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Watch_SubscribeClient = grpc.BidiStreamingClient[SubscribeRequest, SubscribeResponse]
 
+func (c *watchClient) RegisterConsumer(ctx context.Context, in *RegisterConsumerRequest, opts ...grpc.CallOption) (*RegisterConsumerResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(RegisterConsumerResponse)
+	err := c.cc.Invoke(ctx, Watch_RegisterConsumer_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *watchClient) ListConsumers(ctx context.Context, in *ListConsumersRequest, opts ...grpc.CallOption) (*ListConsumersResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ListConsumersResponse)
+	err := c.cc.Invoke(ctx, Watch_ListConsumers_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // WatchServer is the server API for Watch service.
 // All implementations must embed UnimplementedWatchServer
 // for forward compatibility.
@@ -82,6 +111,13 @@ type WatchServer interface {
 	// reading, or it loses its connection after 20 seconds; see WatchStart.window_bytes. A watch that is started again
 	// from a token may repeat changes if it covers several ranges.
 	Subscribe(grpc.BidiStreamingServer[SubscribeRequest, SubscribeResponse]) error
+	// RegisterConsumer declares that a key is the cursor of a consumer: its value is the token after the last change that
+	// the consumer has processed. The cluster then keeps the changes after that token, until the token is hold_ms old or
+	// the key is deleted. Call it at each start, and again after renew_ms. It needs the rights to watch the target, and to
+	// read and write the cursor. A tenant may have 256 consumers, of which 128 may read records.
+	RegisterConsumer(context.Context, *RegisterConsumerRequest) (*RegisterConsumerResponse, error)
+	// ListConsumers returns the registered consumers whose cursors the caller may read.
+	ListConsumers(context.Context, *ListConsumersRequest) (*ListConsumersResponse, error)
 	mustEmbedUnimplementedWatchServer()
 }
 
@@ -97,6 +133,12 @@ func (UnimplementedWatchServer) Changes(context.Context, *ChangesRequest) (*Chan
 }
 func (UnimplementedWatchServer) Subscribe(grpc.BidiStreamingServer[SubscribeRequest, SubscribeResponse]) error {
 	return status.Error(codes.Unimplemented, "method Subscribe not implemented")
+}
+func (UnimplementedWatchServer) RegisterConsumer(context.Context, *RegisterConsumerRequest) (*RegisterConsumerResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method RegisterConsumer not implemented")
+}
+func (UnimplementedWatchServer) ListConsumers(context.Context, *ListConsumersRequest) (*ListConsumersResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ListConsumers not implemented")
 }
 func (UnimplementedWatchServer) mustEmbedUnimplementedWatchServer() {}
 func (UnimplementedWatchServer) testEmbeddedByValue()               {}
@@ -144,6 +186,42 @@ func _Watch_Subscribe_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Watch_SubscribeServer = grpc.BidiStreamingServer[SubscribeRequest, SubscribeResponse]
 
+func _Watch_RegisterConsumer_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RegisterConsumerRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(WatchServer).RegisterConsumer(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Watch_RegisterConsumer_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(WatchServer).RegisterConsumer(ctx, req.(*RegisterConsumerRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Watch_ListConsumers_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ListConsumersRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(WatchServer).ListConsumers(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Watch_ListConsumers_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(WatchServer).ListConsumers(ctx, req.(*ListConsumersRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Watch_ServiceDesc is the grpc.ServiceDesc for Watch service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -154,6 +232,14 @@ var Watch_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Changes",
 			Handler:    _Watch_Changes_Handler,
+		},
+		{
+			MethodName: "RegisterConsumer",
+			Handler:    _Watch_RegisterConsumer_Handler,
+		},
+		{
+			MethodName: "ListConsumers",
+			Handler:    _Watch_ListConsumers_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{
