@@ -44,7 +44,7 @@ func (d *demo) announce(r demoReady) error {
 	if d.a.json {
 		return d.a.printJSON(r)
 	}
-	rows := [][]string{{"NODE", "PID", "CLIENTS", "HTTP", "DATA"}}
+	rows := [][]string{{"NODE", "PID", "CLIENTS", "METRICS", "DATA"}}
 	for i := range r.Endpoints {
 		rows = append(rows, []string{
 			fmt.Sprint(i + 1), fmt.Sprint(r.PIDs[i]), r.Endpoints[i], r.HTTP[i], r.Data[i]})

@@ -21,6 +21,10 @@ func httpServer(r *prometheus.Registry, ready func() error) *http.Server {
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
 		writeHealth(w, ready())
 	})
+	mux.HandleFunc("/v1/", func(w http.ResponseWriter, _ *http.Request) {
+		http.Error(w, "this port serves only /metrics, /healthz and /readyz; the HTTP/JSON API is on the port of --listen-api",
+			http.StatusNotFound)
+	})
 	s := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second, MaxHeaderBytes: 16 << 10}
 	// Keep-alives are off. At its limit the listener evicts the oldest connections first, so a long-lived connection
 	// could be closed during a request.

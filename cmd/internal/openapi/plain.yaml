@@ -76,6 +76,8 @@ paths:
       parameters:
         - {name: after, in: query, schema: *u64, description: Only records with greater numbers.}
         - {name: before, in: query, schema: *u64, description: Only records with smaller numbers.}
+        - {name: since, in: query, schema: *text, description: "Only records appended at or after this time, such as 2026-12-27T09:30:00Z or -5m."}
+        - {name: until, in: query, schema: *text, description: Only records appended before this time.}
         - *limit
         - *reverse
       responses:
@@ -103,6 +105,15 @@ paths:
         "200":
           description: Appended.
           content: {application/json: {schema: {type: object, properties: {seq: *u64, version: *u64, duplicate: *bool}}}}
+        default: *error
+    delete:
+      operationId: deleteStream
+      tags: [plain]
+      parameters: [*once]
+      responses:
+        "200":
+          description: Deleted, or it did not exist.
+          content: {application/json: {schema: {type: object, properties: {existed: *bool, version: *u64}}}}
         default: *error
   /v1/streams:
     get:
@@ -172,6 +183,7 @@ components:
         bodyBase64: *bytes
         version: *u64
         state: {type: string, enum: [appended, replaced, redacted]}
+        appendedMs: *u64
     PlainEvent:
       type: object
       properties:

@@ -19,7 +19,7 @@ func layers() []layer {
 		{"kv", 3},
 		{"raftstore", 2}, {"txn", 2}, {"placement", 2},
 		{"encryption", 1},
-		{"proto", 0},
+		{"proto", 0}, {"docs", 0},
 	}
 }
 
@@ -62,7 +62,7 @@ func importRules() []importRule {
 		{"kv/tenant/quota", []string{"proto", "txn/mvcc", "kv/tenant"}, nil, "it prices calls and does not depend on servers"},
 		{"kv/tenant/custody", []string{"proto", "encryption", "txn/mvcc", "kv/tenant"}, nil,
 			"it reaches ranges through an interface that it declares"},
-		{"kv/gateway/httpapi", []string{"proto", "txn/mvcc", "kv/gateway", "kv/client"}, nil,
+		{"kv/gateway/httpapi", []string{"docs", "proto", "txn/mvcc", "kv/gateway", "kv/client"}, nil,
 			"it translates HTTP to the calls of the gRPC services"},
 		{"kv/node/member", []string{"proto", "encryption", "raftstore", "txn", "placement", "kv/gateway", "kv/gateway/route",
 			"kv/tenant", "kv/node/peering"}, nil, "the simulator runs it, so it must not depend on kv/node"},

@@ -34,6 +34,8 @@ const (
 type route struct {
 	method  string // the full name
 	watches bool   // the method is called again and again; see Server.watch
+	// prepare, if set, makes the calls that must precede the method.
+	prepare func(s *Server, ctx context.Context, x *exchange) error
 	decode  func(ctx context.Context, x *exchange, into proto.Message) error
 	encode  func(x *exchange, answer proto.Message) ([]byte, error)
 }
@@ -62,8 +64,9 @@ type exchange struct {
 	share    *admission.Share // of the call in progress
 	options  options
 	bodyRead bool
-	token    []byte // of a watch: the position after the last event
-	begun    bool   // of a watch: the headers are sent
+	bounds   seqBounds // of a read of a stream: what its times stand for
+	token    []byte    // of a watch: the position after the last event
+	begun    bool      // of a watch: the headers are sent
 
 	status      int
 	contentType string

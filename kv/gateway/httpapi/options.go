@@ -139,6 +139,19 @@ func (o *options) millis(name string) int64 {
 	return d.Milliseconds()
 }
 
+// time returns a parameter that is a point in time, or the zero time if it is absent.
+func (o *options) time(name string) time.Time {
+	text, ok := o.text(name)
+	if !ok {
+		return time.Time{}
+	}
+	at, err := input.ParseTime(text)
+	if err != nil {
+		o.refuse(name, fmt.Sprintf("%.64q is not a time such as 2026-12-27T09:30:00Z or -5m", text))
+	}
+	return at
+}
+
 // encodeToken returns a token as text that needs no escaping in a URL.
 func encodeToken(token []byte) string { return base64.RawURLEncoding.EncodeToString(token) }
 

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/vipkv/vipkv/docs"
 	"github.com/vipkv/vipkv/kv/gateway"
 	"github.com/vipkv/vipkv/kv/gateway/admission"
 )
@@ -101,9 +102,12 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 	}
 	var found bool
 	switch x.route, found = routes[method]; {
+	case r.URL.Path == "/openapi.json" && (r.Method == http.MethodGet || r.Method == http.MethodHead):
+		header.Set("Content-Type", jsonType)
+		http.ServeContent(w, r, "", time.Time{}, strings.NewReader(docs.OpenAPI))
 	case routes == nil:
 		x.failWith(http.StatusNotFound, status.Error(codes.Unimplemented, "there is no such route; "+
-			"the routes are /v1/keys, /v1/streams, /v1/watch, and unary methods such as /vipkv.v1.KV/Get"))
+			"the routes are /v1/keys, /v1/streams, /v1/watch, and unary methods such as /vipkv.v1.KV/Get; see /openapi.json"))
 	case !found:
 		allowed := strings.Join(slices.Sorted(maps.Keys(routes)), ", ")
 		header.Set("Allow", allowed)
@@ -146,6 +150,11 @@ func (s *Server) call(ctx context.Context, x *exchange) error {
 	}
 	if v := x.r.Header["Traceparent"]; len(v) == 1 {
 		call.Trace = &admission.Trace{Parent: v[0]}
+	}
+	if x.route.prepare != nil {
+		if err := x.route.prepare(s, ctx, x); err != nil {
+			return err
+		}
 	}
 	err := s.services.Call(ctx, call, x)
 	if err != nil {

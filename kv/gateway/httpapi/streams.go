@@ -1,19 +1,24 @@
 package httpapi
 
 import (
+	"cmp"
 	"net/http"
 	"strings"
 	"unicode/utf8"
 
+	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 func streamPaths() []path {
+	read := newRoute(vipkvpb.Streams_Read_FullMethodName, decodeRead, encodeRead)
+	read.prepare = (*Server).seekTimes
 	return []path{
 		{"/v1/streams/", map[string]route{
-			http.MethodGet:  newRoute(vipkvpb.Streams_Read_FullMethodName, decodeRead, encodeRead),
-			http.MethodPost: newRoute(vipkvpb.Streams_Append_FullMethodName, decodeAppend, encodeAppend),
+			http.MethodGet:    read,
+			http.MethodDelete: newRoute(vipkvpb.Streams_DeleteStream_FullMethodName, decodeDeleteStream, encodeDeleteStream),
+			http.MethodPost:   newRoute(vipkvpb.Streams_Append_FullMethodName, decodeAppend, encodeAppend),
 		}},
 		{"/v1/streams", map[string]route{http.MethodGet: newRoute(vipkvpb.Streams_List_FullMethodName, decodeList, encodeList)}},
 	}
@@ -41,10 +46,28 @@ func encodeAppend(_ *exchange, r *vipkvpb.AppendResponse) ([]byte, error) {
 	}{r.FirstSeq, r.Version, r.Duplicate})
 }
 
+func decodeDeleteStream(x *exchange, r *vipkvpb.DeleteStreamRequest) error {
+	r.Stream, r.RequestId = []byte(x.name), x.options.requestID()
+	return nil
+}
+
+func encodeDeleteStream(_ *exchange, r *vipkvpb.DeleteStreamResponse) ([]byte, error) {
+	return marshalLine(struct {
+		Existed bool   `json:"existed"`
+		Version uint64 `json:"version,string"`
+	}{r.Version != 0, r.Version})
+}
+
 func decodeRead(x *exchange, r *vipkvpb.ReadRequest) error {
 	o := &x.options
 	r.Stream, r.AfterSeq, r.BeforeSeq = []byte(x.name), o.number("after", 64), o.number("before", 64)
 	r.Limit, r.Reverse = uint32(o.number("limit", 32)), o.flag("reverse")
+	o.text("since") // seekTimes has turned both into x.bounds
+	o.text("until")
+	if r.BeforeSeq != 0 {
+		x.bounds.endAt(r.BeforeSeq)
+	}
+	r.AfterSeq, r.BeforeSeq = max(r.AfterSeq, x.bounds.after), x.bounds.before
 	return nil
 }
 
@@ -56,11 +79,13 @@ type record struct {
 	BodyBase64 []byte  `json:"bodyBase64,omitempty"`
 	Version    uint64  `json:"version,string"`
 	State      string  `json:"state"`
+	AppendedMs int64   `json:"appendedMs,string"`
 }
 
 func recordOf(r *vipkvpb.Record, withBody bool) *record {
 	out := &record{Seq: r.Seq, ClientID: r.ClientId, Version: r.Version,
-		State: strings.ToLower(strings.TrimPrefix(r.State.String(), "RECORD_"))}
+		AppendedMs: proto.Timestamp(cmp.Or(r.AppendedVersion, r.Version)).Physical(),
+		State:      strings.ToLower(strings.TrimPrefix(r.State.String(), "RECORD_"))}
 	if withBody && r.State != vipkvpb.RecordState_RECORD_REDACTED {
 		out.Body, out.BodyBase64 = textOrBytes(r.Body)
 	}
