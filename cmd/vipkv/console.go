@@ -75,6 +75,15 @@ func (a *app) openBrowser(link string) {
 	go func() { _ = cmd.Wait() }() // it may run for as long as the browser
 }
 
+// demoStartCommand returns the command that starts a node of the demo in dir. node is 0 if it is not known.
+func demoStartCommand(dir string, node uint64) string {
+	number := "NODE"
+	if node != 0 {
+		number = u64(node)
+	}
+	return fmt.Sprintf("vipkv demo start %s --data %s", number, shellQuote(dir))
+}
+
 // startConsole serves the demo's console until ctx ends, and returns its link.
 func (d *demo) startConsole(ctx context.Context, endpoints []string, admin string) (string, error) {
 	cl, err := d.a.openWith(ctx, endpoints, admin, d.a.timeout)
@@ -87,11 +96,7 @@ func (d *demo) startConsole(ctx context.Context, endpoints []string, admin strin
 		} else {
 			remedy += " Otherwise start the demo again."
 		}
-		number := "NODE"
-		if node != 0 {
-			number = u64(node)
-		}
-		return remedy, fmt.Sprintf("vipkv demo start %s --data %s", number, shellQuote(string(d.absolute)))
+		return remedy, demoStartCommand(string(d.absolute), node)
 	}})
 	if err != nil {
 		return "", errors.Join(fmt.Errorf("start the console: %w", err), cl.Close())

@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -51,6 +50,7 @@ type target struct {
 	connection contexts.Connection
 	err        error
 	used       string // name of the context that applies, if any
+	demo       string // directory of the demo that this context belongs to, if any
 	stale      string // directory of the demo that the context in use belongs to, if the demo is not running
 	skipped    string // name of the selected context, if it is for another cluster
 }
@@ -169,33 +169,14 @@ func (a *app) applyContext(given contexts.Connection, force bool) (contexts.Conn
 		t.skipped = name
 		return given, nil
 	}
-	if t.used = name; c.Stale() {
+	if t.used, t.demo = name, c.Demo; c.Stale() {
 		t.stale = c.Demo
+	}
+	if !force && given.Credential == "" && completed.Credential != "" {
+		a.warnOfEmptyVariable(name)
 	}
 	return completed, nil
 }
 
 // namedContext returns the context that the flag or the environment names, or "".
 func (a *app) namedContext() string { return cmp.Or(a.target.contextFlag, a.env("VIPKV_CONTEXT")) }
-
-// explain adds to the hint of a failed connection where its endpoints and credential came from.
-func (t *target) explain(err error) error {
-	code, hint := explain(err)
-	if !slices.Contains([]int{exitDenied, exitUnavailable}, code) {
-		return err
-	}
-	var origin string
-	switch {
-	case t.stale != "":
-		return failf(code, fmt.Sprintf("context %s belongs to a demo that is not running; start it: vipkv demo --data %s",
-			t.used, shellQuote(t.stale)), "%w", err)
-	case t.used != "":
-		origin = fmt.Sprintf("this command used context %s: vipkv context show %[1]s", t.used)
-	case t.skipped != "":
-		origin = fmt.Sprintf("this command used %s, because the credential is not for the cluster of context %s",
-			defaultListen, t.skipped)
-	default:
-		return err
-	}
-	return failf(code, strings.TrimPrefix(hint+"; "+origin, "; "), "%w", err)
-}

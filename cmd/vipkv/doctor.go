@@ -24,14 +24,14 @@ start: keyfile, identity, directory, space, the time of a sync, limits and ports
 node's user. The cluster is then checked only if there is a credential.
 
   vipkv doctor
-  vipkv doctor --config /etc/vipkv/node.yaml
+  vipkv doctor --config /etc/vipkv/vipkv.yaml
   vipkv doctor --data ./node1 --keyfile ./keyfile`
 
 func newDoctor(a *app) *cobra.Command {
 	var file string
 	var flags nodeConfig
 	c := &cobra.Command{
-		Use: "doctor", Short: "Look for faults of the cluster or of this machine, and say how to mend them",
+		Use: "doctor", Short: "Look for faults of the cluster or of this machine, and say how to fix them",
 		Long: doctorHelp, Args: argsBetween(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
 			report, local := doctor.NewReport(), doctor.Member{}
@@ -110,6 +110,9 @@ func (a *app) checkCluster(ctx context.Context, report *doctor.Report, local doc
 			defer one.Close()
 			return one.Probe(ctx)[0]
 		}}
+	if dir := a.target.demo; dir != "" {
+		cluster.StartCommand = func(node uint64) string { return demoStartCommand(dir, node) }
+	}
 	if !connection.Plaintext {
 		cluster.CertificateEnd = doctor.CertificateEnd
 	}

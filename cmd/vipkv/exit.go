@@ -130,10 +130,12 @@ func explain(err error) (code int, hint string) {
 	case codes.AlreadyExists, codes.FailedPrecondition:
 		return exitConflict, ""
 	case codes.Unauthenticated:
-		return exitDenied, "check --credential or VIPKV_CREDENTIAL: the credential must belong to this cluster"
+		return exitDenied, "the credential must belong to this cluster, and be neither expired nor revoked"
 	case codes.PermissionDenied:
-		return exitDenied, "use a tenant's credential for its data, and the admin credential for administration; " +
-			"vipkv tenant role show lists what a role permits"
+		if strings.Contains(err.Error(), ` role "`) { // only the roles of tenants are quoted
+			return exitDenied, "vipkv tenant role show lists what a role permits"
+		}
+		return exitDenied, "use a tenant's credential for its data, and the admin credential for administration"
 	case codes.InvalidArgument:
 		return exitUsage, ""
 	case codes.DataLoss:

@@ -21,7 +21,8 @@ func main() {
 	configureBufferPool()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // a second signal ends the process at once
-	code := run(ctx, &app{in: os.Stdin, out: os.Stdout, err: os.Stderr, env: os.Getenv}, os.Args[1:])
+	isSet := func(name string) bool { _, ok := os.LookupEnv(name); return ok }
+	code := run(ctx, &app{in: os.Stdin, out: os.Stdout, err: os.Stderr, env: os.Getenv, isSet: isSet}, os.Args[1:])
 	stop()
 	os.Exit(code)
 }

@@ -27,6 +27,8 @@ type app struct {
 	out io.Writer
 	err io.Writer
 	env func(string) string // os.Getenv, except in tests
+	// isSet reports whether a variable exists, even if it is empty. It may be nil.
+	isSet func(string) bool
 
 	endpoints  []string
 	credential string
@@ -51,7 +53,7 @@ func run(ctx context.Context, a *app, args []string) int {
 	}
 	// After an error in the flags, a.json may not have been set yet.
 	json := a.json || slices.Contains(args[:optionsEnd(args)], "--json")
-	return report(a.err, a.target.explain(err), json)
+	return report(a.err, a.explainTarget(err), json)
 }
 
 // optionsEnd returns the index of the argument "--", which ends the flags, or len(args) if there is none.

@@ -53,7 +53,8 @@ func adviceByKind() map[Kind]advice {
 		"If their disks are lost, see `vipkv cluster recover --help`."
 	return map[Kind]advice{
 		NodeDown: {false, "Its process has ended or hangs, or the network to it is cut. Its ranges have one replica less.",
-			"If it will not return, `vipkv node dead {id}` replaces its replicas at once. Otherwise start it on its machine.", StartCommand},
+			"If it will not return, `vipkv node dead {id}` replaces its replicas as soon as another node can take them. " +
+				"Otherwise start it on its machine.", StartCommand},
 		NodeGone: {false, "It was decommissioned and has stopped, but it is still a member.",
 			"End its membership.", "vipkv node remove {id}"},
 		NodeAwaited: {false, "The placement driver has just moved, and waits for each node's first heartbeat.",

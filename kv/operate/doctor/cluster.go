@@ -33,6 +33,7 @@ type Admin interface {
 	ListSettings(context.Context) (*vipkvpb.Settings, error)
 	ListRootKeys(context.Context) ([]*vipkvpb.RootKeyInfo, error)
 	Authority(context.Context) (*vipkvpb.Authority, error)
+	ListBackups(context.Context) (*vipkvpb.ListBackupsResponse, error)
 }
 
 // Cluster says how to reach a cluster.
@@ -44,6 +45,8 @@ type Cluster struct {
 	Probe func(ctx context.Context, address string) client.EndpointState
 	// CertificateEnd returns the expiry of the certificate at an address. It is nil for a cluster without TLS.
 	CertificateEnd func(ctx context.Context, address string) (time.Time, error)
+	// StartCommand, if set, returns the command that starts a node, in place of that for systemd. node may be 0.
+	StartCommand func(node uint64) string
 }
 
 // CheckCluster checks a running cluster. local is the node on this machine, or the zero value. It returns an error only
@@ -54,7 +57,7 @@ func (r *Report) CheckCluster(ctx context.Context, c Cluster, local Member) erro
 		return err
 	}
 	if err != nil {
-		r.addProblem(problem.New(problem.NoAnswer, 0, "no node gives the cluster's status: "+status.Convert(err).Message()))
+		r.addProblem(c.adapt(problem.New(problem.NoAnswer, 0, "no node gives the cluster's status: "+status.Convert(err).Message()), 0))
 		r.checkEndpoints(ctx, c)
 		return nil
 	}
@@ -72,7 +75,7 @@ func (r *Report) CheckCluster(ctx context.Context, c Cluster, local Member) erro
 		case small && s.ProblemDetails[i].Kind == string(problem.Replicas):
 			r.Note("%s. With fewer than three nodes, the cluster does not survive the loss of one", text)
 		default:
-			r.addProblem(s.ProblemDetails[i])
+			r.addProblem(c.adapt(s.ProblemDetails[i], len(live)))
 		}
 	}
 	r.Notes = append(r.Notes, s.Warnings...)
@@ -87,6 +90,7 @@ func (r *Report) CheckCluster(ctx context.Context, c Cluster, local Member) erro
 	}
 	for _, err := range []error{
 		r.checkVersions(ctx, c.Admin, live), r.checkSettings(ctx, c.Admin, live), r.checkKeys(ctx, c.Admin, local),
+		r.checkBackups(ctx, c.Admin),
 	} {
 		if err != nil {
 			r.check("health")("Run the command again, with a longer --timeout.", "a check did not finish: %v", err)
