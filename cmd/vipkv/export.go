@@ -1,12 +1,14 @@
 package main
 
 import (
+	"compress/gzip"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -33,10 +35,18 @@ func newExport(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.result(counts, "wrote %s: %s\n", file, countsText(counts))
+			result := struct {
+				export.Counts
+				Tenant string `json:"tenant,omitempty"`
+			}{Counts: counts}
+			source := ""
+			if use, err := cl.Quota(c.Context()); err == nil { // an older cluster does not tell a tenant its name
+				result.Tenant, source = use.Tenant, " from tenant "+use.Tenant
+			}
+			return a.result(result, "wrote %s%s: %s\n", file, source, countsText(counts))
 		}),
 	}
-	c.Flags().StringVar(&file, "file", "-", "a new file (mode 0600), or - for standard output")
+	c.Flags().StringVar(&file, "file", "-", "a new file (mode 0600; compressed if it ends in .gz), or - for standard output")
 	return c
 }
 
@@ -52,8 +62,13 @@ func (a *app) exportToFile(ctx context.Context, cl *client.Client, file string) 
 	defer os.Remove(f.Name())
 	shown, stop := a.showBytes()
 	defer stop()
-	if counts, err = export.Tenant(ctx, cl, io.MultiWriter(f, shown)); err == nil {
-		err = f.Sync()
+	out, finish := io.Writer(f), func() error { return nil }
+	if strings.HasSuffix(file, ".gz") {
+		compressor := gzip.NewWriter(f)
+		out, finish = compressor, compressor.Close
+	}
+	if counts, err = export.Tenant(ctx, cl, io.MultiWriter(out, shown)); err == nil {
+		err = errors.Join(finish(), f.Sync())
 	}
 	if err = errors.Join(err, f.Close()); err != nil {
 		return counts, err

@@ -11,7 +11,7 @@ import (
 func newDel(a *app, enc *codec) *cobra.Command {
 	var o client.DeleteOptions
 	c := &cobra.Command{
-		Use: "del KEY", Short: "Delete a key", Args: argsBetween(1, 1), PreRunE: refuseVersionZero,
+		Use: "del KEY", Aliases: []string{"delete"}, Short: "Delete a key", Args: argsBetween(1, 1), PreRunE: refuseVersionZero,
 		RunE: func(c *cobra.Command, args []string) error {
 			key, err := enc.decode("key", args[0])
 			if err != nil {

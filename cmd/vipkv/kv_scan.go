@@ -15,7 +15,7 @@ func newScan(a *app, enc *codec) *cobra.Command {
 	var o client.ScanOptions
 	var read readFlags
 	c := &cobra.Command{
-		Use: "scan", Short: "List keys and values in key order", Args: argsBetween(0, 0),
+		Use: "scan [PREFIX]", Aliases: []string{"list"}, Short: "List keys and values in key order", Args: prefixArgument(&prefix),
 		RunE: func(c *cobra.Command, _ []string) error {
 			if err := scanBounds(&o, enc, prefix, start, end); err != nil {
 				return err
@@ -48,7 +48,7 @@ func newScan(a *app, enc *codec) *cobra.Command {
 					}
 					rows = rows[:1]
 				}
-				rows = append(rows, []string{quote(item.Key), u64(item.Version), quote(item.Value)})
+				rows = append(rows, []string{quote(item.Key), u64(item.Version), valueCell(item.Value)})
 			}
 			return a.table(rows)
 		},
@@ -62,6 +62,20 @@ func newScan(a *app, enc *codec) *cobra.Command {
 	f.BoolVar(&o.Reverse, "reverse", false, "list the last key first")
 	f.BoolVar(&o.KeysOnly, "keys-only", false, "list keys without values")
 	return c
+}
+
+// prefixArgument returns a validator for a command whose optional argument means the same as its flag --prefix.
+func prefixArgument(prefix *string) cobra.PositionalArgs {
+	return func(c *cobra.Command, args []string) error {
+		if len(args) != 1 {
+			return argsBetween(0, 1)(c, args)
+		}
+		if c.Flags().Changed("prefix") {
+			return usagef("usage: "+c.UseLine(), "give the prefix either as an argument or with --prefix")
+		}
+		*prefix = args[0]
+		return nil
+	}
 }
 
 // scanBounds sets o.Start and o.End from the flags --prefix, --start and --end. It also validates o.Limit.

@@ -121,7 +121,7 @@ func newStreamList(a *app) *cobra.Command {
 	var prefix string
 	var limit int
 	c := &cobra.Command{
-		Use: "list", Short: "List streams", Args: argsBetween(0, 0),
+		Use: "list [PREFIX]", Short: "List streams", Args: prefixArgument(&prefix),
 		RunE: func(c *cobra.Command, _ []string) error {
 			if limit < 0 {
 				return usagef("", "--limit is negative")

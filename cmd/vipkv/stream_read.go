@@ -123,5 +123,5 @@ func bodyText(r client.Record) string {
 	if r.State == client.RecordRedacted {
 		return "(redacted)"
 	}
-	return quote(r.Body)
+	return quoteValue(r.Body)
 }

@@ -60,19 +60,6 @@ func newTenantList(a *app) *cobra.Command {
 	}
 }
 
-func newTenantShow(a *app) *cobra.Command {
-	return &cobra.Command{
-		Use: "show NAME", Short: "Show one tenant", Args: argsBetween(1, 1),
-		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-			t, err := cl.Admin().GetTenant(c.Context(), args[0])
-			if err != nil {
-				return fmt.Errorf("tenant %q: %w", args[0], err)
-			}
-			return a.printTenant(t)
-		}),
-	}
-}
-
 func tenantJSON(t *vipkvpb.Tenant) object {
 	o := object{
 		"id": t.Id, "name": t.Name, "state": proto.Word(t.Phase), "created_ms": t.CreatedMs, "credentials": t.Credentials,

@@ -69,8 +69,7 @@ func newQuotaSet(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.result(quotaJSON(name, q), "quota of %s: units a second %s, storage %s, weight %d\n",
-				owner, limitText(q.UnitsPerSecond, u64), limitText(q.StorageBytes, size), q.Weight)
+			return a.result(quotaJSON(name, q), "quota of %s: %s\n", owner, quotaText(q))
 		}),
 	}
 	c.Flags().Uint64Var(&units, "units", 0, "request units a second; 0: no limit")
@@ -78,6 +77,11 @@ func newQuotaSet(a *app) *cobra.Command {
 	c.Flags().Uint32Var(&weight, "weight", 0, "share of busy nodes, relative to other tenants: 1 to 1000")
 	c.Flags().BoolVar(&forNew, "default", false, "change the quota of new tenants")
 	return c
+}
+
+func quotaText(q *vipkvpb.Quota) string {
+	return fmt.Sprintf("units a second %s, storage %s, weight %d",
+		limitText(q.GetUnitsPerSecond(), u64), limitText(q.GetStorageBytes(), size), q.GetWeight())
 }
 
 // ifGiven returns the value of a flag, or nil if the command line does not have the flag.
@@ -92,13 +96,19 @@ func newQuotaShow(a *app) *cobra.Command {
 	var forNew bool
 	var name string
 	c := &cobra.Command{
-		Use: "show {NAME | --default}", Short: "Show a tenant's quota and how much of it is used", Args: argsBetween(0, 1),
+		Use: "show [NAME | --default]", Short: "Show a tenant's quota and how much of it is used", Args: argsBetween(0, 1),
+		Long: "Shows a tenant's quota and how much of it is used. Without NAME, it needs a tenant's\n" +
+			"credential, and shows that tenant's own quota.",
 		PreRunE: func(c *cobra.Command, args []string) (err error) {
+			if !forNew && len(args) == 0 {
+				a.target.role = roleTenant
+				return nil
+			}
 			name, err = quotaTarget(c, args, forNew)
 			return err
 		},
 		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
-			u, err := cl.Admin().GetQuota(c.Context(), name)
+			u, err := quotaOf(c.Context(), cl, name, forNew)
 			if err != nil {
 				return err
 			}

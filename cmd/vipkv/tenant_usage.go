@@ -14,6 +14,7 @@ import (
 
 const usageHelp = `Lists what one tenant or all tenants have used, by hour. NAME may be that of
 a deleted tenant. Calls appear after some seconds, and within about a minute.
+With a tenant's credential, it lists that tenant's own usage.
 
 --from and --to take a date or a time, in UTC unless it names a zone, or a duration such
 as 24h for that long ago. The list has the hours that overlap this period, and --to is
@@ -84,19 +85,7 @@ func newTenantUsage(a *app) *cobra.Command {
 			if len(args) == 1 {
 				name = args[0]
 			}
-			rows := func(yield func(*vipkvpb.Usage, error) bool) {
-				empty := true
-				for row, err := range cl.Admin().Usage(c.Context(), name, from, to) {
-					if empty = false; !yield(row, err) {
-						return
-					}
-				}
-				if empty && name != "" { // a misspelled name must not look like a bill of nothing
-					if _, err := cl.Admin().GetTenant(c.Context(), name); err != nil {
-						yield(nil, err)
-					}
-				}
-			}
+			rows := permittedUsage(c.Context(), cl, name, from, to)
 			if f.total {
 				rows = summed(rows)
 			}

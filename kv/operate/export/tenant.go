@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto"
@@ -48,10 +50,13 @@ func Tenant(ctx context.Context, cl *client.Client, out io.Writer) (Counts, erro
 	return w.End()
 }
 
-// withBarrier runs f, and renews a barrier meanwhile.
+// withBarrier runs f, and renews a barrier meanwhile. A read-only role may set no barrier. f then runs without one, and
+// its reads fail if they outlast the tenant's history.
 func withBarrier(ctx context.Context, cl *client.Client, at uint64, f func(context.Context) error) error {
 	owner := "export-" + rand.Text()[:8]
-	if err := cl.SetBarrier(ctx, owner, at, barrierTTL); err != nil {
+	if err := cl.SetBarrier(ctx, owner, at, barrierTTL); status.Code(err) == codes.PermissionDenied {
+		return f(ctx)
+	} else if err != nil {
 		return fmt.Errorf("set a barrier: %w", err)
 	}
 	defer func() { _ = cl.ReleaseBarrier(context.WithoutCancel(ctx), owner, at) }() // or else it expires
