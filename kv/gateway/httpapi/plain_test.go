@@ -115,8 +115,17 @@ func (n *testNode) watch(query string, headers ...string) *events {
 	return &events{t: n.t, lines: bufio.NewReader(resp.Body)}
 }
 
-// next returns the next event with data. Both results are empty at the end of the stream.
+// next is like read, but skips the events named progress.
 func (e *events) next() (name, data string) {
+	for {
+		if name, data = e.read(); name != "progress" {
+			return name, data
+		}
+	}
+}
+
+// read returns the next event with data. Both results are empty at the end of the stream.
+func (e *events) read() (name, data string) {
 	for {
 		line, err := e.lines.ReadString('\n')
 		if err == io.EOF {

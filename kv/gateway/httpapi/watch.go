@@ -21,6 +21,8 @@ const (
 	// that its client can try another node.
 	watchPause    = 200 * time.Millisecond
 	watchPatience = 30 * time.Second
+
+	eventStreamType = "text/event-stream"
 )
 
 func watchPaths() []path {
@@ -36,21 +38,44 @@ func (s *Server) watch(x *exchange) {
 	defer cancel()
 	defer context.AfterFunc(s.stopping, cancel)()
 	if err := s.call(ctx, x); err != nil {
-		x.fail(err)
+		x.refuseWatch(err)
 		return
 	}
-	x.w.Header().Set("Content-Type", "text/event-stream")
+	x.w.Header().Set("Content-Type", eventStreamType)
 	x.w.Header().Set("X-Accel-Buffering", "no") // or nginx holds the events back
 	x.begun = true
 	for flusher := http.NewResponseController(x.w); x.writeBody() == nil && flusher.Flush() == nil; {
 		if err := s.nextEvent(ctx, x); err != nil {
 			if ctx.Err() == nil {
-				// Not "error": EventSource has an event of its own with that name.
-				_, _ = fmt.Fprintf(x.w, "event: failure\ndata: %s\n", encodeError(err)) // the watch ends either way
+				_, _ = x.w.Write(failureEvent(err)) // the watch ends either way
 			}
 			return
 		}
 	}
+}
+
+// refuseWatch answers a watch whose first call has failed. An EventSource gives up for good at any status but 200. So
+// if one reconnects and the error is transient, it gets the error as an event, and the pause before its next attempt.
+func (x *exchange) refuseWatch(err error) {
+	id := x.r.Header.Get("Last-Event-ID")
+	reconnects := id != "" && strings.Contains(x.r.Header.Get("Accept"), eventStreamType)
+	decoded := rpcerr.Decode(err)
+	transient := rpcerr.RetryOf(decoded) != rpcerr.Final || rpcerr.HTTPStatus(err) == http.StatusTooManyRequests
+	if !reconnects || !transient {
+		x.fail(err)
+		return
+	}
+	pause := min(max(rpcerr.PauseOf(decoded), time.Second), watchWait)
+	// The id is repeated, because by the standard an event on a new connection replaces the client's id, also by none.
+	// net/http refuses a header with a line break.
+	x.contentType, x.body = eventStreamType, fmt.Appendf(nil, "retry: %d\nid: %s\n%s", pause.Milliseconds(), id, failureEvent(err))
+	x.send()
+}
+
+// failureEvent returns the last event of a connection. Its name is not "error", because EventSource has an event of its
+// own with that name.
+func failureEvent(err error) []byte {
+	return fmt.Appendf(nil, "event: failure\ndata: %s\n", encodeError(err))
 }
 
 // nextEvent calls Watch.Changes, and tries again after transient errors.
@@ -132,11 +157,13 @@ func changeOf(in *vipkvpb.Change, keysOnly bool) change {
 }
 
 // encodeEvent makes one event of all changes of an answer, because only the whole answer has a token. An answer without
-// changes becomes an id without data, which a client notes but does not deliver.
+// changes becomes an event named progress, which EventSource does not pass to onmessage. It has data, because some
+// clients ignore the id of an event without data.
 func encodeEvent(x *exchange, r *vipkvpb.ChangesResponse) ([]byte, error) {
 	x.token = r.Token
+	name := ""
 	if len(r.Changes) == 0 {
-		return fmt.Appendf(nil, "id: %s\n\n", encodeToken(r.Token)), nil
+		name = "event: progress\n"
 	}
 	changes, keysOnly := make([]change, len(r.Changes)), x.options.flag("keysOnly")
 	for i, in := range r.Changes {
@@ -147,5 +174,5 @@ func encodeEvent(x *exchange, r *vipkvpb.ChangesResponse) ([]byte, error) {
 		Resolved uint64   `json:"resolved,string"`
 	}{changes, r.Resolved})
 	// The id comes last, so that a client which notes it at once has the data.
-	return fmt.Appendf(nil, "data: %sid: %s\n\n", line, encodeToken(r.Token)), err
+	return fmt.Appendf(nil, "%sdata: %sid: %s\n\n", name, line, encodeToken(r.Token)), err
 }
