@@ -52,7 +52,7 @@ func (s Signer) Sign(role string, now time.Time, valid time.Duration) (string, e
 		IssuedAt: jwt.NewNumericDate(now), Expiry: jwt.NewNumericDate(now.Add(valid))}).Serialize()
 }
 
-// The lines before the PEM block of a signer's file. Other readers of PEM skip such text.
+// The lines before the PEM block of a signer's file. OpenSSL and Node.js's createPrivateKey skip such text.
 const (
 	keyIDLine     = "key-id: "
 	authorityLine = "authority: "

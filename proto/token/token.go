@@ -1,8 +1,8 @@
 // Package token signs and verifies tokens. A token is a short-lived JWT that grants one role of a tenant. A back end
 // signs it without a call to the cluster, and a client uses it in place of a credential.
 //
-// The header has "alg" (EdDSA, ES256 or RS256) and "kid", the id that the cluster gave to the public key. The key
-// determines the tenant and the algorithm. The claims are:
+// The header has "alg" (EdDSA or Ed25519, ES256, RS256) and "kid", the id that the cluster gave to the public key. The
+// key determines the tenant and the algorithm. The claims are:
 //
 //	role       a role of the tenant; required
 //	iat, exp   required, and at most 15 minutes apart
@@ -38,6 +38,8 @@ const (
 	skewMax = time.Minute
 	// roleBytesMax is the length of the longest name of a role.
 	roleBytesMax = 63
+	// algorithmEd25519 is the newer name of EdDSA with an Ed25519 key. go-jose does not know it.
+	algorithmEd25519 jose.SignatureAlgorithm = "Ed25519"
 )
 
 // payload has the claims of a token.
@@ -71,6 +73,27 @@ func ParsePublicKey(der []byte) (*PublicKey, error) {
 // Algorithm returns the header "alg" of the key's tokens.
 func (k *PublicKey) Algorithm() string { return string(k.algorithm) }
 
+// verifier returns the value with which go-jose checks a signature, or nil if the algorithm is not that of the key.
+func (k *PublicKey) verifier(algorithm string) any {
+	if public, ok := k.key.(ed25519.PublicKey); ok && algorithm == string(algorithmEd25519) {
+		return ed25519Verifier(public)
+	}
+	if algorithm == k.Algorithm() {
+		return k.key
+	}
+	return nil
+}
+
+// ed25519Verifier implements jose.OpaqueVerifier for algorithmEd25519.
+type ed25519Verifier ed25519.PublicKey
+
+func (v ed25519Verifier) VerifyPayload(payload, signature []byte, _ jose.SignatureAlgorithm) error {
+	if !ed25519.Verify(ed25519.PublicKey(v), payload, signature) {
+		return ErrSignature
+	}
+	return nil
+}
+
 func algorithmOf(key crypto.PublicKey) (jose.SignatureAlgorithm, error) {
 	switch k := key.(type) {
 	case ed25519.PublicKey:
@@ -95,9 +118,9 @@ func Parse(text string) (Unverified, error) {
 	if len(text) > credential.TokenBytesMax {
 		return Unverified{}, fmt.Errorf("the token has %d bytes, and the limit is %d", len(text), credential.TokenBytesMax)
 	}
-	parsed, err := jwt.ParseSigned(text, []jose.SignatureAlgorithm{jose.EdDSA, jose.ES256, jose.RS256})
+	parsed, err := jwt.ParseSigned(text, []jose.SignatureAlgorithm{jose.EdDSA, algorithmEd25519, jose.ES256, jose.RS256})
 	if err != nil {
-		return Unverified{}, errors.New("the token is not a well-formed JWT with the algorithm EdDSA, ES256 or RS256")
+		return Unverified{}, errors.New("the token is not a well-formed JWT with the algorithm EdDSA, Ed25519, ES256 or RS256")
 	}
 	return Unverified{parsed}, nil
 }
@@ -110,7 +133,7 @@ var ErrSignature = errors.New("the token's signature does not match")
 
 // Verify checks the signature and the form of the claims. It does not look at the time: call Claims.Check for each use.
 func (u Unverified) Verify(key *PublicKey) (Claims, error) {
-	if u.jwt.Headers[0].Algorithm != key.Algorithm() || u.jwt.Claims(key.key) != nil {
+	if verifier := key.verifier(u.jwt.Headers[0].Algorithm); verifier == nil || u.jwt.Claims(verifier) != nil {
 		return Claims{}, ErrSignature
 	}
 	var p payload

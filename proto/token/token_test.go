@@ -79,6 +79,35 @@ func TestEachKindOfKey(t *testing.T) {
 	}
 }
 
+// signAs signs a token with the key of testSigner, whatever algorithm its header names.
+func signAs(algorithm, role string) string {
+	encode := base64.RawURLEncoding.EncodeToString
+	signed := encode([]byte(`{"alg":"`+algorithm+`"}`)) + "." +
+		encode([]byte(`{"role":"`+role+`","iat":1000000000,"exp":1000000060}`))
+	return signed + "." + encode(ed25519.Sign(testSigner().Key.(ed25519.PrivateKey), []byte(signed)))
+}
+
+func TestEd25519IsAnotherNameOfEdDSA(t *testing.T) {
+	now, key, good := time.Unix(1e9, 0), must(publicKey(testSigner().Key)), signAs("Ed25519", "web")
+	if c, err := verify(good, key, now); err != nil || c.Role != "web" {
+		t.Errorf("%v, %v", c, err)
+	}
+	root := signAs("Ed25519", "root")
+	for what, c := range map[string]struct {
+		text string
+		key  crypto.Signer
+	}{
+		"changed claims":    {root[:strings.LastIndex(root, ".")] + good[strings.LastIndex(good, "."):], testSigner().Key},
+		"another algorithm": {signAs("ES256", "web"), testSigner().Key},
+		"another key":       {good, ed25519.NewKeyFromSeed([]byte(authority))},
+		"a key on P-256":    {good, must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader))},
+	} {
+		if _, err := verify(c.text, must(publicKey(c.key)), now); !errors.Is(err, ErrSignature) {
+			t.Errorf("%s: %v", what, err)
+		}
+	}
+}
+
 func TestClaims(t *testing.T) {
 	const now = 1_000_000_000
 	s := testSigner()
@@ -115,6 +144,7 @@ func FuzzVerify(f *testing.F) {
 	good := must(s.Sign("web", now, time.Minute))
 	parts := strings.Split(good, ".")
 	f.Add(good)
+	f.Add(signAs("Ed25519", "web"))
 	f.Add(encode([]byte(`{"alg":"none"}`)) + "." + parts[1] + ".")
 	f.Add(parts[0] + "." + encode([]byte(`{"role":"root","iat":1000000000,"exp":1000000060}`)) + "." + parts[2])
 	symmetric := jose.SigningKey{Algorithm: jose.HS256, Key: []byte(s.Key.Public().(ed25519.PublicKey))}
