@@ -47,7 +47,8 @@ type Merges struct {
 
 // Tenants has the facts about tenants that decide whether a border between two ranges must stay.
 type Tenants struct {
-	Held    []proto.TenantID          // those whose barriers hold garbage collection back, sorted
+	// HeldIn returns a tenant whose barriers or holds keep a span from becoming one range, or 0.
+	HeldIn  func(start, end []byte) proto.TenantID
 	Deleted func(proto.TenantID) bool // see tenant.Deleted
 }
 
@@ -134,18 +135,12 @@ func (a *activation) coldTicksToMerge(left, right *schedule.Range, cfg *Config) 
 	return 0
 }
 
-// heldIn returns a held tenant that has a border inside a span, or 0. t may be nil.
+// heldIn is HeldIn, but t may be nil.
 func (t *Tenants) heldIn(start, end []byte) proto.TenantID {
 	if t == nil {
 		return 0
 	}
-	inside := func(key []byte) bool { return keys.Within(key, start, end) && !bytes.Equal(key, start) }
-	if i, _ := slices.BinarySearch(t.Held, keys.TenantOf(start)); i < len(t.Held) {
-		if lower, upper := keys.TenantSpan(t.Held[i]); inside(lower) || inside(upper) {
-			return t.Held[i]
-		}
-	}
-	return 0
+	return t.HeldIn(start, end)
 }
 
 // tenantsLoop keeps merges.tenants fresh while merges need them, until ctx ends.
@@ -238,7 +233,7 @@ func (a *activation) whyApart(left, right *schedule.Range, want proto.RangeID, c
 	case !onePolicy:
 		return "a tenant with a placement of its own begins or ends between them"
 	case held != 0:
-		return fmt.Sprintf("tenant %d has a barrier, and needs ranges of its own until it is released", held)
+		return fmt.Sprintf("tenant %d has a barrier or hold, and needs ranges of its own until it is released", held)
 	case !known && len(a.merges.requests) >= mergeRequestsMax:
 		return "too many other merges were asked for"
 	}

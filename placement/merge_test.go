@@ -8,6 +8,7 @@ import (
 	"github.com/vipkv/vipkv/placement/schedule"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/safepoint"
 	"github.com/vipkv/vipkv/proto/settings"
 	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -51,7 +52,13 @@ func TestWhichBordersStay(t *testing.T) {
 	cfg := DefaultConfig()
 	cfg.Merges = Merges{After: time.Minute, SplitBytes: 100}
 	a := &activation{}
-	a.merges.tenants = &Tenants{Held: []proto.TenantID{held}, Deleted: func(t proto.TenantID) bool { return t == deleted }}
+	heldIn := func(start, end []byte) proto.TenantID {
+		if len(safepoint.Uniform(2).Append(held, 1).Append(held+1, 2).In(start, end)) > 1 {
+			return held
+		}
+		return 0
+	}
+	a.merges.tenants = &Tenants{HeldIn: heldIn, Deleted: func(t proto.TenantID) bool { return t == deleted }}
 	in := func(t proto.TenantID, key string) []byte { return keys.Plain(t, []byte(key)) }
 	for _, c := range []struct {
 		start, at, end []byte

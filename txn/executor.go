@@ -14,6 +14,7 @@ import (
 	"github.com/vipkv/vipkv/proto/phase"
 	"github.com/vipkv/vipkv/proto/reqid"
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/safepoint"
 	"github.com/vipkv/vipkv/proto/storage"
 	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -30,9 +31,9 @@ type LeaderState struct {
 	Term       uint64
 	// FullDisks lists the range's stores whose disks are full. If there are any, the range refuses new data.
 	FullDisks []proto.StoreID
-	// SafePoint is a committed safe point of the range. It is at least as high as the safe point in any view that was
-	// taken before Begin was called (I7).
-	SafePoint proto.Timestamp
+	// Past has committed safe points of the range, and may be nil. They are at least as high as those in any view that
+	// was taken before Begin was called (I7).
+	Past *internalpb.Past
 	// Applied is the index of the last log entry that this store has applied. The log up to this index has every
 	// proposal that succeeded before Begin was called, and every entry that was committed in an earlier term.
 	Applied uint64
@@ -464,7 +465,7 @@ func (c *command) evaluate(r storage.Reader, now proto.Timestamp) (*mvcc.Result,
 		Range: c.Range, Start: c.state.Descriptor.GetStart(), End: c.state.Descriptor.GetEnd(),
 		Newest: c.cachedVersion, IntentCutoff: c.intentCutoff, Pushed: c.pushed, Recent: c.recentKeys,
 		Gaps:          c.knownGaps,
-		SafePoint:     c.state.SafePoint,
+		SafePoint:     safepoint.Of(c.state.Past, c.Tenant),
 		RequestWindow: c.e.requestWindow,
 		Applied:       c.state.Applied,
 		HistoryMillis: int64(c.e.cfg.History / time.Millisecond),

@@ -197,8 +197,7 @@ func (c *command) whenApplied(ctx context.Context, cl closedTS, f func(storage.V
 			if err != nil {
 				return err
 			}
-			c.state = LeaderState{Descriptor: state.Desc,
-				SafePoint: proto.Timestamp(state.Past.GetSafePoint())}
+			c.state = LeaderState{Descriptor: state.Desc, Past: state.Past}
 			if err := c.checkEpoch(); err != nil {
 				return err
 			}

@@ -54,8 +54,7 @@ func pastReadMutants() []Mutant {
 			Killers: []string{script},
 			Focus:   "barrier short-history",
 			Edits: []Edit{
-				{"kv/node/member.safePoints.forRange", "safe = min(safe, t.safe)",
-					"if !MUTANT { safe = min(safe, t.safe) }"},
+				{"kv/tenant/hold.At", "if r != nil", "if r != nil && !MUTANT"},
 			},
 		},
 		{

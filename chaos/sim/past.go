@@ -9,6 +9,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/safepoint"
 	"github.com/vipkv/vipkv/proto/storage"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/raftstore/engine"
@@ -35,7 +36,7 @@ func (s *store) commit(b *storage.Batch, sync bool) error {
 		all := maps.Clone(before[i])
 		maps.Copy(all, after)
 		for _, key := range slices.Sorted(maps.Keys(all)) {
-			prev, next, safe := before[i][key], after[key], proto.Timestamp(state.Past.GetSafePoint())
+			prev, next, safe := before[i][key], after[key], safepoint.Of(state.Past, keys.TenantOf([]byte(key)))
 			if prev != next && !writesChange(b, key, prev, next, safe) {
 				s.c.k.failCheck(Past,
 					"store %d: range %d: garbage collection changed %q from version %d to %d",
@@ -102,13 +103,14 @@ func isPlainKey(key []byte) bool {
 	return err == nil && space == keys.SpacePlain
 }
 
-// visibleVersions returns the plain keys that exist at the range's safe point, with their versions. It omits the
+// visibleVersions returns the plain keys that exist at their tenants' safe points, with their versions. It omits the
 // timestamp oracle's record, because even a new version of that record may have a timestamp below the safe point.
 func (s *store) visibleVersions(state *internalpb.RangeState) map[string]proto.Timestamp {
 	found := map[string]proto.Timestamp{}
-	safe, last := proto.Timestamp(state.Past.GetSafePoint()), ""
+	last := ""
 	for row, value := range s.rows(keys.DataSpan(state.Desc.Start, state.Desc.End)) {
-		if key, ts := parseData(row); ts != 0 && ts <= safe && isPlainKey(key) && string(key) != last {
+		key, ts := parseData(row)
+		if safe := safepoint.Of(state.Past, keys.TenantOf(key)); ts != 0 && ts <= safe && isPlainKey(key) && string(key) != last {
 			last = string(key) // the newest version up to the safe point comes first
 			if isLive(value, safe.Physical()) {
 				found[last] = ts

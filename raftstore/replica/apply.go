@@ -11,6 +11,7 @@ import (
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/fault"
 	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/safepoint"
 	"github.com/vipkv/vipkv/proto/storage"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
@@ -178,7 +179,7 @@ func (r *replica) applyWrite(e *raftpb.Entry, cmd *internalpb.Command, w *intern
 	if w.Removal != 0 {
 		past := r.state.Past
 		r.state.Past = &internalpb.Past{SafePoint: past.GetSafePoint(),
-			Collected: past.GetCollected(), Expiring: past.GetExpiring(), Removals: w.Removal}
+			Collected: past.GetCollected(), Expiring: past.GetExpiring(), Tenants: past.GetTenants(), Removals: w.Removal}
 	}
 	return Applied, ""
 }
@@ -231,7 +232,7 @@ func (r *replica) applyCollect(
 	if !r.isNextVersionRemoval(g.Past.GetRemovals()) {
 		return QueueFull, reasonVersionsRemoved
 	}
-	if g.Past.GetSafePoint() < r.state.Past.GetSafePoint() {
+	if safepoint.Recedes(r.state.Past, g.Past, r.state.Desc) {
 		return Refused, "the safe point would go back"
 	}
 	if len(r.state.HeldEnd) > 0 {

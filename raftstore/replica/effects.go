@@ -200,9 +200,9 @@ type Status struct {
 	// FullDisks is set on a leader when the range refuses new data because too many voters are low on disk space. It
 	// lists the stores of those voters. Otherwise it is nil.
 	FullDisks []proto.StoreID
-	// SafePoint is the range's committed safe point. Unlike the other fields it may be ahead of the engine: it is
+	// Past has the range's committed safe points. Unlike the other fields it may be ahead of the engine: it is
 	// published before the batch that removes versions is written (I14).
-	SafePoint proto.Timestamp
+	Past *internalpb.Past
 	// Merge is the attempt to merge in which the range is the left-hand side, or nil. Frozen is true if the range is the
 	// right-hand side of one, and must serve nothing.
 	Merge  *internalpb.Merge

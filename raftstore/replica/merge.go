@@ -2,7 +2,6 @@ package replica
 
 import (
 	"bytes"
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -11,6 +10,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/fault"
+	"github.com/vipkv/vipkv/proto/safepoint"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
@@ -36,6 +36,9 @@ type Merge struct {
 	// SafePointMax is the highest safe point that all keys of both ranges allow. The merged range has the greater of the
 	// two safe points, so the attempt aborts if that would raise one of them above SafePointMax.
 	SafePointMax proto.Timestamp
+	// ByTenant lets each tenant keep its safe point. SafePointMax then concerns only a tenant with keys in both ranges.
+	// It needs the gate version.Lifecycle.
+	ByTenant bool
 }
 
 // ProposeMerge proposes to begin an attempt to merge. The answer is an Outcome, as for Propose. Applied means that the
@@ -55,7 +58,7 @@ func (c *Core) ProposeMerge(id proto.RangeID, proposal uint64, m Merge) {
 			return
 		}
 		r.proposeMergeChange(proposal, &internalpb.MergeCommand{Step: internalpb.MergeCommand_BEGIN,
-			Merge: &internalpb.Merge{Right: m.Right, SafePointMax: uint64(m.SafePointMax)}})
+			Merge: &internalpb.Merge{Right: m.Right, SafePointMax: uint64(m.SafePointMax), ByTenant: m.ByTenant}})
 	})
 }
 
@@ -167,8 +170,8 @@ func (r *replica) applyMergeChange(e *raftpb.Entry, cmd *internalpb.Command, m *
 		r.state.Desc.Border = m.Border
 		return Applied
 	}
-	r.state.Merge = &internalpb.Merge{
-		Attempt: e.GetIndex(), Phase: preparing, Right: m.Merge.Right, SafePointMax: m.Merge.SafePointMax}
+	r.state.Merge = &internalpb.Merge{Attempt: e.GetIndex(), Phase: preparing, Right: m.Merge.Right,
+		SafePointMax: m.Merge.SafePointMax, ByTenant: m.Merge.ByTenant}
 	return Applied
 }
 
@@ -187,8 +190,8 @@ func (r *replica) enterPhase(phase internalpb.Merge_Phase) {
 // applyCommit widens the range, and removes the right-hand replica in the same batch (I3). Its result is as for
 // applyMerge.
 func (r *replica) applyCommit(m *internalpb.MergeCommand, ack *applyAck) bool {
-	own, other := r.state.Past.GetSafePoint(), m.RightPast.GetSafePoint()
-	if own != other && max(own, other) > r.state.Merge.SafePointMax {
+	past, ok := safepoint.Merge(r.state, r.state.Merge, m.RightPast)
+	if !ok {
 		r.enterPhase(aborted)
 		return true
 	}
@@ -203,34 +206,8 @@ func (r *replica) applyCommit(m *internalpb.MergeCommand, ack *applyAck) bool {
 	d.End, d.Epoch.Version = right.End, max(d.Epoch.Version, frozenVersion)+1
 	r.state.Desc, r.state.MergedVersion = d, d.Epoch.Version
 	r.state.Bytes += m.RightBytes
-	r.state.Past = mergePasts(r.state.Past, m.RightPast)
+	r.state.Past = past
 	r.state.LastSplit = nil // the leader has found the right-hand side established (I19)
 	r.enterPhase(merged)
 	return true
-}
-
-// expiringMax bounds Past.Expiring after a merge. The last element stands for all later ones.
-const expiringMax = 16
-
-// mergePasts returns the Past of a merged range. Reads need the versions of both sides, so the safe point is the
-// greater one. The next garbage collection must see the garbage of both sides, so it starts from the smaller timestamp.
-func mergePasts(a, b *internalpb.Past) *internalpb.Past {
-	if a == nil && b == nil {
-		return nil
-	}
-	past := &internalpb.Past{
-		SafePoint: max(a.GetSafePoint(), b.GetSafePoint()),
-		Collected: min(a.GetCollected(), b.GetCollected()),
-		Removals:  max(a.GetRemovals(), b.GetRemovals()),
-	}
-	all := slices.Concat(a.GetExpiring(), b.GetExpiring())
-	slices.SortFunc(all, func(x, y *internalpb.Expiring) int { return cmp.Compare(x.UntilMs, y.UntilMs) })
-	for _, e := range all {
-		if n := len(past.Expiring); n == 0 || n < expiringMax && past.Expiring[n-1].UntilMs != e.UntilMs {
-			past.Expiring = append(past.Expiring, &internalpb.Expiring{})
-		}
-		last := past.Expiring[len(past.Expiring)-1]
-		last.UntilMs, last.Bytes = e.UntilMs, last.Bytes+e.Bytes
-	}
-	return past
 }

@@ -24,7 +24,7 @@ const (
 //
 // An entry passes through three stages. First raft commits it. Then its effects are added to a batch for the driver,
 // and replica.state advances. Finally the driver writes that batch to the engine, and replica.stored advances. All
-// answers and statuses, except Status.SafePoint, are based on replica.stored.
+// answers and statuses, except Status.Past, are based on replica.stored.
 type replica struct {
 	c         *Core
 	id        proto.RangeID
@@ -530,7 +530,7 @@ func (r *replica) publish() {
 		FirstIndex: first, LastIndex: last, Bytes: uint64(max(0, r.stored.Bytes)),
 		LeaderlessTicks: r.leaderlessTicks, FullDisks: r.space.fullDisks, LogBytes: r.log.bytes,
 		Merge: r.stored.Merge, Frozen: r.stored.Freeze != nil, Start: start, Version: version,
-		SafePoint: proto.Timestamp(r.state.Past.GetSafePoint()),
-		mayLease:  mayLease, promises: r.promises,
+		Past:     r.state.Past,
+		mayLease: mayLease, promises: r.promises,
 	})
 }

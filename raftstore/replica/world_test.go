@@ -14,6 +14,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/safepoint"
 	"github.com/vipkv/vipkv/proto/storage"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/raftstore/engine"
@@ -220,7 +221,7 @@ func (s *testStore) checkSafePoints(b *storage.Batch) {
 			}
 			state := &internalpb.RangeState{}
 			s.must(gproto.Unmarshal(op.Value, state))
-			if safe := state.Past.GetSafePoint(); safe > uint64(st.SafePoint) {
+			if safe := state.Past.GetSafePoint(); safepoint.Recedes(state.Past, st.Past, st.Descriptor) {
 				s.w.printf("store %d: range %d: safe point %d is not published", s.id, id, safe)
 			}
 		}

@@ -42,8 +42,19 @@ func SafePoint(
 	return safe
 }
 
-// TenantSafePoint is SafePoint for a tenant's record, whose history acts as a moving barrier.
+// TenantSafePoint is PlainSafePoint, lowered by the holds of the tenant's consumers.
 func TenantSafePoint(now proto.Timestamp, historyMillis int64, r *internalpb.BarriersRecord) proto.Timestamp {
+	safe := PlainSafePoint(now, historyMillis, r)
+	for _, h := range r.Consumers {
+		if Holding(h, now.Physical()) {
+			safe = min(safe, proto.Timestamp(h.HeldFrom))
+		}
+	}
+	return safe
+}
+
+// PlainSafePoint is SafePoint for a tenant's record, whose history acts as a moving barrier.
+func PlainSafePoint(now proto.Timestamp, historyMillis int64, r *internalpb.BarriersRecord) proto.Timestamp {
 	safe := SafePoint(now, historyMillis, r.Barriers)
 	if r.HistoryMs == 0 {
 		return safe
@@ -65,7 +76,7 @@ func (c *Command) barriers(r *internalpb.TenantBarriersRequest) error {
 	case s.TtlMs <= 0:
 		return rpcerr.Invalid("ttl_ms", "must be positive")
 	}
-	key := keys.Plain(c.Tenant, fmt.Appendf(nil, "%s%010d", BarriersPrefix, r.Tenant))
+	key := barriersKey(r.Tenant)
 	c.initWrite(nil, nil, key)
 	if r.Set != nil {
 		c.Written = r.Set
@@ -81,22 +92,10 @@ func (c *Command) barriers(r *internalpb.TenantBarriersRequest) error {
 func (e *eval) barriers(
 	key []byte, r *internalpb.TenantBarriersRequest,
 ) (*vipkvpb.BarriersResponse, error) {
-	last, err := e.lookup(key, 0)
+	before, last, err := e.readBarriers(key, r.Tenant)
 	if err != nil {
 		return nil, err
 	}
-	now, before := e.Now.Physical(), &internalpb.BarriersRecord{Tenant: r.Tenant}
-	if last.exists(now) {
-		_, value, err := e.open(&last.header, key, last.rest)
-		if err != nil {
-			return nil, err
-		}
-		if err := gproto.Unmarshal(value, before); err != nil {
-			return nil, rpcerr.Integrity("a record of barriers is malformed")
-		}
-	}
-	before.Barriers = slices.DeleteFunc(before.Barriers,
-		func(b *vipkvpb.Barrier) bool { return b.ExpiresMs <= now })
 	record := gproto.CloneOf(before)
 	if r.Set != nil {
 		err = e.setBarrier(record, r.Set)
@@ -106,10 +105,37 @@ func (e *eval) barriers(
 		record.HistoryMs, record.HistoryFrom = *r.HistoryMs, uint64(TenantSafePoint(e.Now, e.HistoryMillis, record))
 	}
 	if err == nil && !gproto.Equal(record, before) {
-		err = e.writeBarriers(key, &last, record)
+		if err = e.throttleBarriers(&last); err == nil {
+			err = e.writeBarriers(key, &last, record)
+		}
 	}
 	return &vipkvpb.BarriersResponse{Barriers: record.Barriers, HistoryMs: record.HistoryMs,
 		SafePoint: uint64(TenantSafePoint(e.Now, e.HistoryMillis, record))}, err
+}
+
+func barriersKey(tenant uint32) []byte {
+	return keys.Plain(proto.SystemTenant, fmt.Appendf(nil, "%s%010d", BarriersPrefix, tenant))
+}
+
+// readBarriers returns a tenant's record without what has expired, and the current version of its key.
+func (e *eval) readBarriers(key []byte, tenant uint32) (record *internalpb.BarriersRecord, last foundVersion, err error) {
+	if last, err = e.lookup(key, 0); err != nil {
+		return nil, last, err
+	}
+	now, record := e.Now.Physical(), &internalpb.BarriersRecord{Tenant: tenant}
+	if last.exists(now) {
+		_, value, err := e.open(&last.header, key, last.rest)
+		if err != nil {
+			return nil, last, err
+		}
+		if err := gproto.Unmarshal(value, record); err != nil {
+			return nil, last, rpcerr.Integrity("a record of barriers is malformed")
+		}
+	}
+	record.Barriers = slices.DeleteFunc(record.Barriers, func(b *vipkvpb.Barrier) bool { return b.ExpiresMs <= now })
+	record.Consumers = slices.DeleteFunc(record.Consumers,
+		func(h *internalpb.ConsumerHold) bool { return holdEndMillis(h)+endedHoldMillis <= now })
+	return record, last, nil
 }
 
 // isBarrier returns a predicate that matches the barrier with the given owner and timestamp.
@@ -158,20 +184,29 @@ func (e *eval) setBarrier(record *internalpb.BarriersRecord, r *vipkvpb.SetBarri
 	return nil
 }
 
+// throttleBarriers refuses a change of a record whose current version is too recent.
+func (e *eval) throttleBarriers(last *foundVersion) error {
+	if e.Now.Physical() < last.ts.Physical()+barrierGapMillis {
+		return rpcerr.Throttled("the tenant's barriers have just been changed", barrierRetryNanos)
+	}
+	return nil
+}
+
 // writeBarriers stores record as the new version of key; last is the current version. The record has an expiry, so a
 // deleted tenant leaves nothing behind.
 func (e *eval) writeBarriers(
 	key []byte, last *foundVersion, record *internalpb.BarriersRecord,
 ) error {
-	if e.Now.Physical() < last.ts.Physical()+barrierGapMillis {
-		return rpcerr.Throttled("the tenant's barriers have just been changed", barrierRetryNanos)
-	}
 	// Keep the record until all its barriers have expired, and at least for HistoryMillis. By then the released
 	// barriers are below the safe point, so they cannot be set again and need not be remembered.
 	h := header{kind: kindPut, start: e.Now, expiry: e.Now.Physical() + e.HistoryMillis + 1}
 	for _, b := range record.Barriers {
 		h.expiry = max(h.expiry, b.ExpiresMs)
 	}
+	for _, c := range record.Consumers {
+		h.expiry = max(h.expiry, holdEndMillis(c)+endedHoldMillis)
+	}
+	h.expiry = max(h.expiry, record.BackupsYieldedMs+endedHoldMillis)
 	if record.HistoryMs != 0 {
 		h.expiry = 0 // the deletion of the tenant resets its history
 	}

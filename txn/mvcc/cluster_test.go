@@ -11,6 +11,7 @@ import (
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/reqid"
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/safepoint"
 	"github.com/vipkv/vipkv/proto/storage"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -124,7 +125,7 @@ func (c *cluster) eval(n int, ts proto.Timestamp, req *mvcc.Request) (*mvcc.Resp
 	view := c.store.NewView()
 	env := &mvcc.Env{
 		Reader: view, Sealer: countingSealer{opened: &c.opened}, Tenant: req.Tenant, Now: ts, Draw: c.draw,
-		Start: start, End: end, SafePoint: c.safePoint(n), RequestWindow: c.requests,
+		Start: start, End: end, SafePoint: safepoint.Of(c.past[string(start)], req.Tenant), RequestWindow: c.requests,
 	}
 	cmd, err := mvcc.Parse(*req)
 	if err != nil {

@@ -51,7 +51,7 @@ type Env struct {
 	// BatchGet it is the read timestamp. A Get of the latest version needs it only to check whether the value has
 	// expired. For such a Get, Now may be 0 until Evaluate returns ErrNeedTimestamp.
 	Now proto.Timestamp
-	// SafePoint is the range's safe point in Reader, or a later one. Versions that are visible only to reads below it
+	// SafePoint is the tenant's safe point in Reader, or a later one. Versions that are visible only to reads below it
 	// may have been removed.
 	SafePoint proto.Timestamp
 	// HistoryMillis is how long old versions are kept: without barriers, a tenant's safe point lies this far in the

@@ -10,6 +10,7 @@ import (
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/safepoint"
 	"github.com/vipkv/vipkv/proto/storage"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -49,31 +50,47 @@ func belowSafePoint(at, safe proto.Timestamp) error {
 // point (I8). Each Step returns one command. A walk normally visits only the keys that were written after the previous
 // walk. It visits all keys if it is the range's first walk, or if enough values have expired (see expiring).
 //
+// If the range's tenants have different safe points, the walk handles one part after the other (see package safepoint).
+//
 // A Walk takes no latches, because no other command's outcome depends on the versions that it removes. But two commands
 // could remove the same version, and both subtract its size from the range's size. To prevent that, commands that
 // remove versions are numbered (Past.removals). Two such commands that are evaluated on the same state get the same
 // number, and the second is refused when it is applied.
 type Walk struct {
-	safe      proto.Timestamp // the new safe point
-	version   uint64          // see ForVersion; 0: the version at the first step
-	stepLimit int             // limit of keys and versions in one step
+	wanted    safepoint.Points // the new safe points
+	version   uint64           // see ForVersion; 0: the version at the first step
+	stepLimit int              // limit of keys and versions in one step
 
-	begun        bool            // the first step has called begin
-	since        proto.Timestamp // the previous walk left no garbage up to this timestamp
-	next         []byte          // replicated key where the next step begins
-	expiring     expiring        // see Past.expiring
-	versionsSeen int             // versions visited, in all steps
-	removed      int64           // bytes removed, in all steps
-	mustRecord   bool            // the final step must update RangeState.Past even without garbage
-	unsettled    []*LockedError  // see UnsettledTxns
-	streams      []*TruncatePlan // see Truncations
+	parts        []safepoint.Part // with their new safe points; nil before the first step
+	part         int              // index of the current part; -1 before the first
+	inPart       bool             // the current part has keys left
+	versionsSeen int              // versions visited, in all steps
+	removed      int64            // bytes removed, in all steps
+	mustRecord   bool             // the final step must update RangeState.Past even without garbage
+	unsettled    []*LockedError   // see UnsettledTxns
+	streams      []*TruncatePlan  // see Truncations
+
+	// The remaining fields describe the current part.
+	safe     proto.Timestamp // its new safe point
+	since    proto.Timestamp // the previous walk left no garbage up to this timestamp
+	next     []byte          // replicated key where the next step begins
+	expiring expiring        // see Past.expiring
 	// cleanUpTo is the timestamp up to which the walk leaves no garbage: the safe point, or less if the walk has met an
 	// unfinished transaction, which may still write versions below the safe point.
 	cleanUpTo proto.Timestamp
 }
 
 // NewWalk returns a walk that removes garbage below a safe point from one range.
-func NewWalk(safe proto.Timestamp) *Walk { return &Walk{safe: safe, stepLimit: stepVersions} }
+func NewWalk(safe proto.Timestamp) *Walk {
+	return &Walk{wanted: safepoint.Uniform(safe), stepLimit: stepVersions, part: -1}
+}
+
+// Holding lowers the walk's safe point for the tenants that have a lower one in held. If they then differ within the
+// range, the gate version.Lifecycle must be open.
+func (w *Walk) Holding(held safepoint.Points) *Walk {
+	w.wanted = safepoint.Zip(w.wanted, held, func(a, b proto.Timestamp) proto.Timestamp { return min(a, b) })
+	return w
+}
 
 // ForVersion says that the safe point was chosen for the keys that the range had at this version of its epoch. Step
 // fails with *rpcerr.StaleEpochError after a later merge, because the new keys may need a lower safe point.
@@ -99,37 +116,41 @@ func (w *Walk) Step(
 	if w.version = cmp.Or(w.version, state.Desc.GetEpoch().GetVersion()); state.MergedVersion > w.version {
 		return nil, false, &rpcerr.StaleEpochError{StaleEpoch: &vipkvpb.StaleEpoch{}}
 	}
-	if !w.begun {
-		if uint64(w.safe) <= state.Past.GetSafePoint() {
-			return nil, true, nil
-		}
-		w.begin(state)
+	if w.parts == nil {
+		recorded := safepoint.Parts(state.Past, state.Desc)
+		w.parts = safepoint.Advance(recorded, w.wanted)
+		w.mustRecord = len(w.parts) < len(state.Past.GetTenants())
 	}
-	lower, upper := keys.DataSpan(state.Desc.Start, state.Desc.End)
+	if !w.inPart && w.nextPart() >= 0 {
+		w.enter(w.nextPart(), state)
+	}
 	s := &sweep{Walk: w, start: state.Desc.Start}
-	if s.all, err = r.NewIter(storage.IterOptions{Lower: lower, Upper: upper}); err != nil {
-		return nil, false, fmt.Errorf("look for garbage: %w", err)
-	}
-	s.fresh, err = r.NewIter(storage.IterOptions{
-		Lower: lower, Upper: upper, MinTS: uint64(w.since) + 1, MaxTS: uint64(w.safe),
-	})
-	if err == nil {
-		done, err = s.run()
-		err = errors.Join(err, s.fresh.Close())
-	}
-	if err = errors.Join(err, s.all.Close()); err != nil {
-		return nil, false, fmt.Errorf("look for garbage: %w", err)
+	if w.inPart {
+		if err := s.scan(r, state.Desc); err != nil {
+			return nil, false, fmt.Errorf("look for garbage: %w", err)
+		}
 	}
 	w.removed -= s.delta
-	done = done && len(w.streams) == 0 // the caller must run the Truncations before the final step
-	return s.command(state.Past, done), done, nil
+	done = !w.inPart && w.nextPart() < 0
+	return s.command(state, done), done, nil
 }
 
-// begin initialises the walk from the range's state, and decides whether to scan the whole range.
-func (w *Walk) begin(state *internalpb.RangeState) {
-	w.begun, w.next, w.cleanUpTo = true, state.Desc.Start, w.safe
-	w.since = proto.Timestamp(state.Past.GetCollected())
-	for _, e := range state.Past.GetExpiring() {
+// nextPart returns the index of the next part whose safe point has advanced, or -1.
+func (w *Walk) nextPart() int {
+	for i := w.part + 1; i < len(w.parts); i++ {
+		if w.parts[i].Advanced {
+			return i
+		}
+	}
+	return -1
+}
+
+// enter begins a part, and decides whether to scan all its keys.
+func (w *Walk) enter(part int, state *internalpb.RangeState) {
+	p := w.parts[part]
+	w.part, w.inPart, w.safe, w.since, w.cleanUpTo, w.expiring = part, true, p.SafePoint, p.Collected, p.SafePoint, nil
+	w.next, _, _ = p.Span(state.Desc)
+	for _, e := range p.Expiring {
 		w.expiring = append(w.expiring, &internalpb.Expiring{UntilMs: e.UntilMs, Bytes: e.Bytes})
 	}
 	if w.expiring.needsFullScan(w.safe.Physical(), uint64(max(0, state.Bytes))) {
@@ -137,20 +158,40 @@ func (w *Walk) begin(state *internalpb.RangeState) {
 	}
 }
 
+// scan continues in the current part. At its end, scan notes the progress in the part, and leaves it.
+func (s *sweep) scan(r storage.Reader, d *internalpb.Descriptor) (err error) {
+	part := &s.parts[s.part]
+	start, end, ok := part.Span(d)
+	if !ok { // a split has taken the part away
+		s.inPart = false
+		return nil
+	}
+	lower, upper := keys.DataSpan(start, end)
+	if s.all, err = r.NewIter(storage.IterOptions{Lower: lower, Upper: upper}); err != nil {
+		return err
+	}
+	done := false
+	s.fresh, err = r.NewIter(storage.IterOptions{
+		Lower: lower, Upper: upper, MinTS: uint64(s.since) + 1, MaxTS: uint64(s.safe),
+	})
+	if err == nil {
+		done, err = s.run()
+		err = errors.Join(err, s.fresh.Close())
+	}
+	if done && len(s.streams) == 0 { // the caller must run the Truncations before the part's final step
+		s.inPart, part.Collected, part.Expiring = false, s.cleanUpTo, s.expiring
+	}
+	return errors.Join(err, s.all.Close())
+}
+
 // command returns the step's deletions and the new Past as a command, or nil if there is nothing to record.
-func (s *sweep) command(past *internalpb.Past, done bool) *internalpb.CollectCommand {
+func (s *sweep) command(state *internalpb.RangeState, done bool) *internalpb.CollectCommand {
 	recordProgress := done && (s.mustRecord || s.versionsSeen >= progressVersionsMin)
 	if s.batch.SizeBytes() == 0 && !recordProgress && !s.removesStream {
 		return nil
 	}
 	s.mustRecord = true
-	after := &internalpb.Past{
-		SafePoint: uint64(s.safe), Collected: past.GetCollected(), Expiring: past.GetExpiring(),
-		Removals: past.GetRemovals() + 1,
-	}
-	if done {
-		after.Collected, after.Expiring = uint64(s.cleanUpTo), s.expiring
-	}
+	after := safepoint.Join(s.parts, state.Desc, state.Past.GetRemovals()+1)
 	return &internalpb.CollectCommand{Batch: s.batch.Bytes(), DeltaBytes: s.delta, Past: after}
 }
 

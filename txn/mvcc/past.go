@@ -6,12 +6,14 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
-// parseHistory parses an internal request for barriers, closed timestamps or rounds. It passes other requests to
+// parseHistory parses an internal request for barriers, holds, closed timestamps or rounds. It passes other requests to
 // parseErasure.
 func (c *Command) parseHistory() error {
 	switch r := c.Message.(type) {
 	case *internalpb.TenantBarriersRequest:
 		return c.barriers(r)
+	case *internalpb.TenantHoldsRequest:
+		return c.holds(r)
 	case *internalpb.CloseTimestampRequest:
 		return c.closeTimestamp()
 	case *internalpb.RoundRequest:

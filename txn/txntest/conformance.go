@@ -194,8 +194,8 @@ func removalRaisesSafePoint(t *testing.T, s *subject) {
 		t.Fatalf("want the version at safe point 0, then no version at 200; got safe points %d, %d",
 			safePoint(before), safePoint(after))
 	}
-	if got := s.begin(t).SafePoint; initial.SafePoint != 0 || got != 200 {
-		t.Fatalf("Begin returned the safe points %d and %d, want 0 and 200", initial.SafePoint, got)
+	if got := s.begin(t).Past.GetSafePoint(); initial.Past.GetSafePoint() != 0 || got != 200 {
+		t.Fatalf("Begin returned the safe points %d and %d, want 0 and 200", initial.Past.GetSafePoint(), got)
 	}
 	if _, err := s.Engine.StateIn(after, s.Range+1000); !isRefusal(err) {
 		t.Fatalf("StateIn of an unknown range returned %v, want a refusal", err)

@@ -164,8 +164,7 @@ func (e *Engine) Begin(ctx context.Context, id ids.RangeID) (txn.LeaderState, er
 	if err != nil {
 		return txn.LeaderState{}, err
 	}
-	return txn.LeaderState{Descriptor: r.desc, Term: r.term, Applied: r.index,
-		SafePoint: ids.Timestamp(r.past.GetSafePoint())}, nil
+	return txn.LeaderState{Descriptor: r.desc, Term: r.term, Applied: r.index, Past: r.past}, nil
 }
 
 // NewView implements txn.Engine.

@@ -59,6 +59,7 @@ func importRules() []importRule {
 		{"placement/tso", proto, nil, "the oracle does not depend on the placement driver's state"},
 		{"encryption", []string{"proto", "encryption"}, nil, "it does not depend on how data is stored"},
 		{"kv/tenant", []string{"proto", "encryption", "kv/tenant"}, nil, "the registry of tenants does not depend on servers"},
+		{"kv/tenant/hold", []string{"proto", "txn/mvcc", "kv/tenant"}, nil, "it computes safe points and does not depend on servers"},
 		{"kv/tenant/quota", []string{"proto", "txn/mvcc", "kv/tenant"}, nil, "it prices calls and does not depend on servers"},
 		{"kv/tenant/custody", []string{"proto", "encryption", "txn/mvcc", "kv/tenant"}, nil,
 			"it reaches ranges through an interface that it declares"},
@@ -96,7 +97,7 @@ func restrictions() []restrictedImport {
 // perform all disk and network operations for them.
 func purePackages() []string {
 	return []string{
-		"proto/authz", "proto/invariant", "proto/keys", "proto/reqid", "proto/storage", "proto/version",
+		"proto/authz", "proto/invariant", "proto/keys", "proto/reqid", "proto/safepoint", "proto/storage", "proto/version",
 		"raftstore/replica", "raftstore/support", "txn/mvcc", "placement/schedule",
 	}
 }

@@ -26,7 +26,7 @@ func (r replication) Begin(_ context.Context, id proto.RangeID) (txn.LeaderState
 		return txn.LeaderState{}, err
 	}
 	return txn.LeaderState{Descriptor: st.Descriptor, Term: st.Term, FullDisks: st.FullDisks,
-		SafePoint: st.SafePoint, Applied: st.Applied}, nil
+		Past: st.Past, Applied: st.Applied}, nil
 }
 
 // timestamps implements txn.Oracle. It asks this node's own oracle first. If that fails, it uses the batcher, which

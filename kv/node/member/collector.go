@@ -13,7 +13,10 @@ import (
 
 	"github.com/vipkv/vipkv/kv/gateway/route"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/safepoint"
+	"github.com/vipkv/vipkv/proto/version"
 	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/raftstore"
 	"github.com/vipkv/vipkv/raftstore/engine"
@@ -45,11 +48,12 @@ type collector struct {
 	engine      engine.Engine
 	oracle      txn.Oracle
 	history     time.Duration // how long old versions stay readable (txn.Config.History)
+	version     version.Source
 	wait        wait.Scheduler
 	monotonicMs func() int64 // a monotonic clock, in milliseconds
 	log         *slog.Logger
 
-	oldestSafeMs atomic.Int64 // the time of the oldest safe point of any tenant, in the last round
+	latest atomic.Pointer[safePoints] // the result of the last successful call of safePoints
 
 	peaks        map[proto.RangeID]peak // each replica's peak size; see shrunkReplicas
 	delay        reclaimDelay
@@ -58,7 +62,7 @@ type collector struct {
 
 // run collects the garbage of all ranges that this node leads, round after round, until ctx ends.
 func (c *collector) run(ctx context.Context) error {
-	for c.wait.Sleep(ctx, min(c.history/roundsInHistory, roundPauseMax)) == nil {
+	for c.wait.Sleep(ctx, c.pause()) == nil {
 		c.round(ctx)
 		if err := c.reclaim(ctx); err != nil && ctx.Err() == nil {
 			c.log.Warn("the space of deleted data was not freed", "error", err)
@@ -66,6 +70,9 @@ func (c *collector) run(ctx context.Context) error {
 	}
 	return nil
 }
+
+// pause returns the time between two rounds.
+func (c *collector) pause() time.Duration { return min(c.history/roundsInHistory, roundPauseMax) }
 
 // diskIsLow reports whether the free disk space is less than twice the reserve. The store stops accepting new data when
 // the free space falls below the reserve.
@@ -108,20 +115,16 @@ func (c *collector) round(ctx context.Context) {
 		c.warn(ctx, "garbage collection cannot read the barriers", proto.SystemRange, err)
 		return
 	}
-	oldest := points.usual
-	for _, t := range points.held {
-		oldest = min(oldest, t.safe)
-	}
-	c.oldestSafeMs.Store(oldest.Physical())
 	for _, st := range c.ledRanges() {
-		// The safe point stays valid if the range splits, because the range then holds a subset of the same tenants.
+		// The safe points stay valid if the range splits, because the range then holds a subset of the same tenants.
 		// A merge ends the walk.
-		safe, splitKey := points.forRange(st.Descriptor)
-		if splitKey != nil {
-			_, err := c.ranges.split(raftstore.WithSplitReason(ctx, "a barrier holds a tenant's history"), st.Range, splitKey)
-			c.warn(ctx, "cannot split off the keys of a tenant with a barrier", st.Range, err)
+		wanted, border := points.forSpan(st.Descriptor.Start, st.Descriptor.End, safepoint.PartsMax)
+		if border != 0 {
+			splitting := raftstore.WithSplitReason(ctx, "a barrier or hold keeps a tenant's history")
+			_, err := c.ranges.split(splitting, st.Range, keys.TenantPrefix(border))
+			c.warn(ctx, "cannot split off the keys of a tenant with a barrier or hold", st.Range, err)
 		}
-		progress := mvcc.NewWalk(safe).ForVersion(st.Descriptor.Epoch.Version)
+		progress := mvcc.NewWalk(points.Usual).Holding(wanted).ForVersion(st.Descriptor.Epoch.Version)
 		c.warn(ctx, "garbage collection failed", st.Range, c.walk(ctx, st.Range, progress))
 	}
 }

@@ -257,7 +257,7 @@ func (m *Member) Assemble(
 	}
 	m.router = route.New(routerCfg)
 	m.garbage = &collector{executor: m.executor, pacer: m.pacer, store: calls, engine: m.cfg.Engine,
-		oracle: execCfg.Oracle, ranges: m.ranges, system: m.SystemKV(), history: execCfg.History,
+		oracle: execCfg.Oracle, ranges: m.ranges, system: m.SystemKV(), history: execCfg.History, version: m.Version,
 		wait: m.cfg.Wait, monotonicMs: m.cfg.MonotonicMs, log: m.cfg.Logger}
 	calls.OnLeader(m.leaderChanged)
 	commitCfg := coordinator.DefaultConfig()

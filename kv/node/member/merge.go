@@ -3,7 +3,6 @@ package member
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -12,6 +11,7 @@ import (
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/placement"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -19,8 +19,8 @@ import (
 	"github.com/vipkv/vipkv/raftstore/replica"
 )
 
-// merge merges a range that this store leads with its right-hand neighbour, and returns the merged descriptor. The
-// merged range has one safe point, so it must not cross the border of a tenant whose barrier holds the safe point back.
+// merge merges a range that this store leads with its right-hand neighbour, and returns the merged descriptor. It
+// refuses if the tenants in the two ranges need more safe points than one range should have.
 func (s *rangesServer) merge(
 	ctx context.Context, id proto.RangeID, epoch *internalpb.Epoch, right *internalpb.Descriptor,
 ) (*internalpb.Descriptor, error) {
@@ -41,25 +41,12 @@ func (s *rangesServer) merge(
 	if err != nil {
 		return nil, fmt.Errorf("merge range %d: %w", id, err)
 	}
-	safe, border := points.forRange(&internalpb.Descriptor{Start: led.Descriptor.Start, End: right.End})
-	if border != nil {
-		return nil, status.Error(codes.FailedPrecondition, "a tenant in the ranges has a barrier")
+	wanted, border := points.forMerge(led.Descriptor.Start, right.End)
+	if border != 0 {
+		return nil, status.Error(codes.FailedPrecondition, "a tenant in the ranges has a barrier or hold")
 	}
-	return s.store.Merge(ctx, id, replica.Merge{Epoch: epoch, Right: right, SafePointMax: safe})
-}
-
-// safePointsTimeout bounds currentSafePoints.
-const safePointsTimeout = 5 * time.Second
-
-// currentSafePoints returns the safe points at a fresh timestamp.
-func (m *Member) currentSafePoints(ctx context.Context) (safePoints, error) {
-	ctx, cancel := m.cfg.Wait.WithTimeout(ctx, safePointsTimeout)
-	defer cancel()
-	now, err := m.stamps.Timestamps(ctx, 1)
-	if err != nil {
-		return safePoints{}, err
-	}
-	return m.garbage.safePoints(ctx, now)
+	return s.store.Merge(ctx, id, replica.Merge{Epoch: epoch, Right: right,
+		SafePointMax: wanted.Of(keys.TenantOf(right.Start)), ByTenant: len(wanted) > 1})
 }
 
 // tenantsForMerges implements placement.Config.Tenants.
@@ -68,10 +55,7 @@ func (m *Member) tenantsForMerges(ctx context.Context, deletions *tenant.Deletio
 	if err != nil {
 		return nil, err
 	}
-	t := &placement.Tenants{}
-	for _, held := range points.held {
-		t.Held = append(t.Held, held.id)
-	}
+	t := &placement.Tenants{HeldIn: points.heldIn}
 	t.Deleted, err = deletions.Read(ctx, m.SystemKV())
 	return t, err
 }

@@ -67,8 +67,8 @@ func (m *Member) RegisterMetrics(r prometheus.Registerer) {
 		Name: "vipkv_gc_safe_point_age_seconds",
 		Help: "Age of the oldest safe point in this node's last round of garbage collection; 0 before the first.",
 	}, func() float64 {
-		if ms := m.garbage.oldestSafeMs.Load(); ms > 0 {
-			return float64(m.ClusterMs()-ms) / 1000
+		if s := m.garbage.latest.Load(); s != nil {
+			return float64(m.ClusterMs()-s.Own.Min().Physical()) / 1000
 		}
 		return 0
 	}))

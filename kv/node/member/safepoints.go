@@ -1,102 +1,83 @@
 package member
 
 import (
-	"bytes"
 	"context"
-	"fmt"
-	"slices"
-	"strings"
+	"time"
 
-	gproto "google.golang.org/protobuf/proto"
-
+	"github.com/vipkv/vipkv/kv/tenant/hold"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
-	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
-	"github.com/vipkv/vipkv/txn/mvcc"
+	"github.com/vipkv/vipkv/proto/safepoint"
+	"github.com/vipkv/vipkv/proto/version"
 )
 
 // safePoints are the safe points of all tenants at one timestamp.
 type safePoints struct {
-	usual proto.Timestamp // the safe point of all tenants that are not in held
-	held  []heldTenant    // in the order of the tenants' ids
-	// holds are the backups' holds that have not expired. Unlike barriers, they split no range.
-	holds []*internalpb.HoldRecord
+	*hold.SafePoints
+	// byTenant is true if a range may have several safe points (version.Lifecycle).
+	byTenant bool
+	readMs   int64 // by collector.monotonicMs
 }
 
-// heldTenant is a tenant with a barrier below the usual safe point.
-type heldTenant struct {
-	id   proto.TenantID
-	safe proto.Timestamp
+// safePoints reads the safe points at the timestamp now, which must have been taken from the oracle before the call.
+func (c *collector) safePoints(ctx context.Context, now proto.Timestamp) (s safePoints, err error) {
+	s = safePoints{byTenant: c.version.Open(version.Lifecycle), readMs: c.monotonicMs()}
+	if s.SafePoints, err = hold.Read(ctx, c.system, now, c.history); err == nil {
+		c.latest.Store(&s)
+	}
+	return s, err
 }
 
-// safePoints reads the barriers of all tenants. It returns the safe points at the timestamp now, which must have been
-// taken from the oracle before the call (see mvcc.SafePoint).
-func (c *collector) safePoints(ctx context.Context, now proto.Timestamp) (safePoints, error) {
-	history := c.history.Milliseconds()
-	s := safePoints{usual: mvcc.SafePoint(now, history, nil)}
-	items, err := c.system.Scan(ctx, mvcc.BarriersPrefix)
+// forSpan returns the safe points for a range. If it cannot have them in at most partsMax parts, then some tenants delay
+// garbage collection for others, and the range should be split at the start of the tenant border. Otherwise border is 0.
+//
+// Without the gate, a range has the lowest safe point of its tenants. It is split for barriers, but not for backups.
+func (s safePoints) forSpan(start, end []byte, partsMax int) (wanted safepoint.Points, border proto.TenantID) {
+	wanted = s.All.In(start, end)
+	parts := wanted
+	if !s.byTenant {
+		wanted, parts, partsMax = safepoint.Uniform(wanted.Min()), s.Own.In(start, end), 1
+	}
+	if len(parts) > partsMax {
+		border = parts[len(parts)/2].First
+	}
+	return wanted, border
+}
+
+// forMerge is forSpan for the result of a merge. It leaves room, so that the range does not soon split again.
+func (s safePoints) forMerge(start, end []byte) (wanted safepoint.Points, border proto.TenantID) {
+	return s.forSpan(start, end, safepoint.PartsMax/2)
+}
+
+// heldIn implements placement.Tenants.HeldIn.
+func (s safePoints) heldIn(start, end []byte) proto.TenantID {
+	_, border := s.forMerge(start, end)
+	if border != 0 && (s.All.Of(border-1) < s.All.Of(border) || border > keys.MaxTenant) {
+		return border - 1
+	}
+	return border
+}
+
+// safePointsTimeout bounds currentSafePoints.
+const safePointsTimeout = 5 * time.Second
+
+// currentSafePoints returns the safe points at a fresh timestamp.
+func (m *Member) currentSafePoints(ctx context.Context) (safePoints, error) {
+	ctx, cancel := m.cfg.Wait.WithTimeout(ctx, safePointsTimeout)
+	defer cancel()
+	now, err := m.stamps.Timestamps(ctx, 1)
 	if err != nil {
-		return s, err
+		return safePoints{}, err
 	}
-	for _, item := range items {
-		if strings.HasPrefix(item.Key, mvcc.HoldsPrefix) {
-			hold := &internalpb.HoldRecord{}
-			if err := gproto.Unmarshal(item.Value, hold); err != nil {
-				return s, fmt.Errorf("decode %s: %w", item.Key, err)
-			}
-			if hold.ExpiresMs > now.Physical() {
-				s.holds = append(s.holds, hold)
-			}
-			continue
-		}
-		record := &internalpb.BarriersRecord{}
-		if err := gproto.Unmarshal(item.Value, record); err != nil {
-			return s, fmt.Errorf("decode %s: %w", item.Key, err)
-		}
-		if safe := mvcc.TenantSafePoint(now, history, record); safe < s.usual {
-			s.held = append(s.held, heldTenant{proto.TenantID(record.Tenant), safe})
-		}
-	}
-	return s, nil
+	return m.garbage.safePoints(ctx, now)
 }
 
-// forRange returns the safe point for a range, which is the lowest safe point of the tenants in its span. One tenant's
-// barrier therefore also delays garbage collection for the other tenants in the range. In that case the caller should
-// split the range at splitKey, which is the start or end of a held tenant's keys. Otherwise splitKey is nil.
-func (s safePoints) forRange(d *internalpb.Descriptor) (safe proto.Timestamp, splitKey []byte) {
-	safe = s.usual
-	for _, hold := range s.holds {
-		if holdsRange(hold, d) {
-			safe = min(safe, proto.Timestamp(hold.At))
-		}
+// SafePoints returns the safe points of the latest round of garbage collection, or newer ones if that round is overdue.
+func (m *Member) SafePoints(ctx context.Context) (*hold.SafePoints, error) {
+	c := m.garbage
+	if s := c.latest.Load(); s != nil && c.monotonicMs()-s.readMs < 2*c.pause().Milliseconds() {
+		return s.SafePoints, nil
 	}
-	var borders [][]byte
-	for _, t := range s.held {
-		if _, _, ok := keys.Clip(t.id, d.Start, d.End); !ok {
-			continue
-		}
-		safe = min(safe, t.safe)
-		start, end := keys.TenantSpan(t.id)
-		for _, key := range [][]byte{start, end} {
-			if keys.Within(key, d.Start, d.End) && !bytes.Equal(key, d.Start) {
-				borders = append(borders, key)
-			}
-		}
-	}
-	if len(borders) == 0 {
-		return safe, nil
-	}
-	return safe, borders[len(borders)/2]
-}
-
-// holdsRange reports whether a range has keys that a hold protects. A hold for all tenants spares the system range.
-func holdsRange(hold *internalpb.HoldRecord, d *internalpb.Descriptor) bool {
-	inRange := func(t uint32) bool {
-		_, _, ok := keys.Clip(proto.TenantID(t), d.Start, d.End)
-		return ok
-	}
-	if len(hold.Tenants) == 0 {
-		return !inRange(uint32(proto.SystemTenant))
-	}
-	return slices.ContainsFunc(hold.Tenants, inRange)
+	s, err := m.currentSafePoints(ctx)
+	return s.SafePoints, err
 }
