@@ -62,8 +62,8 @@ func seconds(ms int64) string { return fmt.Sprintf("%.2f s", float64(ms)/1000) }
 // Markdown returns the table in Markdown.
 func (t *Table) Markdown() string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s, %s, build %s; %d ranges, faults last up to %s by default.\n\n",
-		t.When, t.Host, t.Build, t.Ranges, seconds(t.Hold))
+	fmt.Fprintf(&b, "%s, %s; %d ranges, faults last up to %s by default.\n\n",
+		t.When, t.Host, t.Ranges, seconds(t.Hold))
 	b.WriteString("| fault | trials | gap, p50 | gap, max | no fault, max | after the fault, max " +
 		"| writes failed |\n|---|---|---|---|---|---|---|\n")
 	for _, r := range t.Rows {
