@@ -12,7 +12,7 @@ import (
 
 const (
 	dependenciesADR = "docs/internals/adr/0002-dependencies.md" // gives the reason for each dependency
-	readmeExample   = "kv/client/example_test.go"     // runs the README's Go code as a test
+	readmeExample   = "kv/client/example_test.go"               // runs the README's Go code as a test
 )
 
 // Documents checks these rules for the Markdown files:
@@ -53,7 +53,7 @@ func duplicateADRNumbers(t *Tree) []Offence {
 	return out
 }
 
-// brokenLinks reports the relative links in Markdown files whose target does not exist. It does not check anchors.
+// brokenLinks reports the relative links in Markdown files whose target does not exist. Manual checks anchors.
 func brokenLinks(t *Tree) []Offence {
 	var out []Offence
 	link := regexp.MustCompile(`\]\(([^)#:]+)(#[^)]*)?\)`)

@@ -35,7 +35,7 @@ func TestTree(t *testing.T) {
 		check func(*Tree) []Offence
 	}{
 		{"layers", Layers}, {"cores", SameCores}, {"calls", Calls}, {"state", State}, {"tests", Tests},
-		{"documents", Documents},
+		{"documents", Documents}, {"manual", Manual},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			for _, o := range c.check(tree) {
