@@ -117,6 +117,8 @@
 //	I13. A gap (gaps.go) is used only in the term and epoch in which it was found. Each write takes its keys out of the
 //	    gaps, and out of what the scans in progress will find, before it is proposed. A scan registers before it waits
 //	    for the writers, so a write that has not seen the scan is in the scan's view.
+//	I14. Once all ranges of a tenant have confirmed its fence (fence.go), every write of its clients that takes effect has
+//	    a timestamp below all that are handed out afterwards.
 //
 // Each group runs on its own goroutine, which exits once the group's outcome is known. A tenant has one more goroutine
 // while it has waves, and one for each lane of the wave in flight. Executor.Drain waits for all of them. No mutex is held

@@ -78,6 +78,8 @@ type Config struct {
 	SealerFor func(ctx context.Context, tenant proto.TenantID) (mvcc.Sealer, error)
 	// BackupSealerFor, if not nil, replaces SealerFor in the rounds of backups, which also read suspended tenants.
 	BackupSealerFor func(ctx context.Context, tenant proto.TenantID) (mvcc.Sealer, error)
+	// Fences, if set, names the tenants whose clients may not write.
+	Fences Fences
 	// Recover is called when a command has met an intent. If the time limit of the intent's transaction has expired,
 	// Recover starts to commit or abort the transaction. It does not wait for the outcome.
 	Recover func(ctx context.Context, tenant proto.TenantID, locked *mvcc.LockedError)
@@ -162,6 +164,7 @@ type Executor struct {
 	intentQueues   intentQueues
 	advisory       advisory
 	heartbeats     heartbeats
+	reigns         learnedReigns
 	// evalSlots is a semaphore that enforces cfg.EvaluationsMax, so that one tenant cannot occupy all processors.
 	evalSlots        *wait.Turns[slotPoolID]
 	closedTimestamps closedTSCache
@@ -273,6 +276,9 @@ func (c *command) attempt(ctx context.Context) (*mvcc.Response, error) {
 	c.ledHere = true
 	if len(c.state.FullDisks) > 0 && c.AddsData {
 		return nil, rpcerr.DiskFull(c.state.FullDisks)
+	}
+	if err := c.learnFences(ctx); err != nil {
+		return nil, err
 	}
 	if !c.NeedsNoSealer {
 		sealerFor := c.e.cfg.SealerFor

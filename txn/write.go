@@ -240,6 +240,9 @@ func (w *write) evaluate(r storage.Reader, ts proto.Timestamp) (res *mvcc.Result
 	if w.err = w.c.checkEpoch(); w.err == nil && w.c.state.Term != w.term {
 		w.err = w.c.notLeader() // (I8)
 	}
+	if w.err == nil {
+		w.err = w.c.checkFence() // after the timestamp (I14)
+	}
 	if w.err != nil {
 		return nil
 	}

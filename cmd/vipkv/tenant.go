@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/input"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -69,6 +70,15 @@ func tenantJSON(t *vipkvpb.Tenant) object {
 	}
 	if from := t.Origin; from != nil {
 		o["origin"] = object{"kind": from.Kind, "tenant": from.Tenant, "at": from.At}.withText("at")
+	}
+	var predecessors []object
+	for _, s := range tenant.Predecessors(t.Id, t.Successions) {
+		predecessors = append(predecessors,
+			object{"id": s.PredecessorId, "domain_id": fmt.Sprintf("%016x", s.PredecessorDomain), "replaced": s.At}.withText("replaced"))
+		o["predecessors"] = predecessors
+	}
+	if t.Fenced {
+		o["fenced"] = true
 	}
 	if t.StoredBytes != nil {
 		o["stored_bytes"] = *t.StoredBytes

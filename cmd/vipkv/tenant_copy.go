@@ -93,37 +93,3 @@ func newTenantDigest(a *app) *cobra.Command {
 	c.Flags().BoolVar(&d.SkipExpiring, "skip-expiring", false, "leave out the keys that have a time to live")
 	return c
 }
-
-const tenantReplaceHelp = `Puts another tenant, such as a restored one, in the place of a tenant. Applications keep their
-credentials and tokens, and then see the other tenant's data.
-
-The two tenants swap their names, credentials, token keys, roles and quotas in one commit. Before
-that, the tenant's calls are refused for 5 seconds, or for 30 if a node is silent. Nothing is
-deleted: the replaced data stays, suspended, under the other name.
-
-To undo it, run vipkv tenant resume OTHER, and then this command again.`
-
-func newTenantReplace(a *app) *cobra.Command {
-	var by string
-	c := &cobra.Command{
-		Use: "replace NAME --by OTHER", Short: "Put a restored or cloned tenant in the place of a tenant",
-		Long: tenantReplaceHelp, Args: argsBetween(1, 1), Example: "  vipkv tenant replace acme --by acme-restored",
-		RunE: func(c *cobra.Command, args []string) error {
-			if by == "" {
-				return usagef("usage: "+c.UseLine(), "name the other tenant with --by")
-			}
-			return a.withClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-				a.showProgress("waiting until all nodes refuse the calls of " + args[0])
-				r, err := cl.Admin().ReplaceTenant(c.Context(), args[0], by)
-				if a.showProgress(""); err != nil {
-					return err
-				}
-				return a.result(object{"current": tenantJSON(r.Current), "replaced": tenantJSON(r.Replaced)},
-					"tenant %s now has the data of %s, and keeps its credentials and roles\n"+
-						"its former data is in the suspended tenant %[2]s, until vipkv tenant delete %[2]s\n", args[0], by)
-			})(c, args)
-		},
-	}
-	c.Flags().StringVar(&by, "by", "", "the tenant that takes its place")
-	return c
-}

@@ -7,7 +7,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/vipkv/vipkv/kv/backup/restore"
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto/input"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -15,17 +17,50 @@ import (
 // tenantChange is a method of client.Admin that changes the state of a tenant.
 type tenantChange func(*client.Admin, context.Context, string) (*vipkvpb.Tenant, error)
 
+const tenantSuspendHelp = `Refuses all calls of a tenant until you run vipkv tenant resume. Data and credentials are not
+changed.
+
+When the command succeeds, no write of the tenant can take effect any more: a backup that starts
+afterwards has every acknowledged write. Reads end within 5 seconds, or within 30 seconds on a
+node that is cut off from the others.
+
+If one of the tenant's ranges is unavailable, the command fails and the tenant stays suspended.
+Run it again before you rely on a backup.`
+
+// stateTimeout bounds the look at a tenant whose suspension has failed.
+const stateTimeout = 3 * time.Second
+
 func newTenantSuspend(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "suspend NAME", Short: "Refuse all calls of a tenant until it is resumed",
-		Long: "Refuses all calls of a tenant until you run vipkv tenant resume. The suspension takes\n" +
-			"effect within 5 seconds, or within 30 seconds on a node that is cut off from the others.\n" +
-			"Data and credentials are not changed.",
-		Args: argsBetween(1, 1),
-		RunE: func(c *cobra.Command, args []string) error {
-			return a.changeTenant(c.Context(), args[0], (*client.Admin).SuspendTenant)
-		},
+		Long: tenantSuspendHelp, Args: argsBetween(1, 1),
+		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+			t, err := cl.Admin().SuspendTenant(c.Context(), args[0])
+			if err != nil {
+				return suspendError(c.Context(), cl.Admin(), args[0], err)
+			}
+			if !t.Fenced {
+				a.note("warning: until vipkv upgrade finish, nodes may accept writes for another 30 seconds; wait before a last backup")
+			}
+			return a.printTenant(t)
+		}),
 	}
+}
+
+// suspendError says in which state a failed suspension has left a tenant.
+func suspendError(ctx context.Context, admin *client.Admin, name string, err error) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), stateTimeout)
+	defer cancel()
+	code, _ := explain(err)
+	t, getErr := admin.GetTenant(ctx, name)
+	switch {
+	case t.GetPhase() == vipkvpb.TenantPhase_TENANT_PHASE_SUSPENDED:
+		return failf(code, "the tenant stays suspended; run this command again before you rely on a backup, or vipkv tenant resume",
+			"tenant %q: %w", name, err)
+	case getErr != nil && ctx.Err() != nil:
+		return failf(code, "the tenant may be suspended; run this command again", "tenant %q: %w", name, err)
+	}
+	return fmt.Errorf("tenant %q: %w", name, err)
 }
 
 func newTenantResume(a *app) *cobra.Command {
@@ -99,6 +134,11 @@ func (a *app) printTenant(t *vipkvpb.Tenant) error {
 	}
 	if keep := time.Duration(t.KeepMs) * time.Millisecond; keep != 0 {
 		if err := a.printf("streams keep their records for %s by default\n", input.DurationFlag(&keep)); err != nil {
+			return err
+		}
+	}
+	for _, s := range tenant.Predecessors(t.Id, t.Successions) {
+		if err := a.printf("predecessor: tenant id %d, replaced at %s\n", s.PredecessorId, restore.TimeText(s.At)); err != nil {
 			return err
 		}
 	}

@@ -44,7 +44,7 @@ func (a *Admin) FinishRestore(ctx context.Context, t *vipkvpb.Tenant) (*vipkvpb.
 
 // ReplaceTenant gives the name, credentials, token keys, roles and quota of a tenant to the tenant by, and the reverse.
 // The replaced tenant stays suspended. Its calls are refused for 5 seconds before the swap, or for 30 if a node is
-// silent.
+// silent. If the tenant was suspended, so is its successor. The call fails if their default retentions differ.
 func (a *Admin) ReplaceTenant(ctx context.Context, name, by string) (*vipkvpb.ReplaceTenantResponse, error) {
 	old, err := a.GetTenant(ctx, name)
 	if err != nil {
@@ -54,9 +54,12 @@ func (a *Admin) ReplaceTenant(ctx context.Context, name, by string) (*vipkvpb.Re
 	if err != nil {
 		return nil, err
 	}
-	return callRestore(ctx, a, vipkvpb.RestoreClient.ReplaceTenant,
-		&vipkvpb.ReplaceTenantRequest{Name: name, Id: old.Id, By: by, ById: successor.Id},
-		call{name: "replace a tenant", extraTime: 40 * time.Second})
+	return a.ReplaceTenantWith(ctx, &vipkvpb.ReplaceTenantRequest{Name: name, Id: old.Id, By: by, ById: successor.Id})
+}
+
+// ReplaceTenantWith is ReplaceTenant for a request, which also names the tenants' ids and may choose a retention.
+func (a *Admin) ReplaceTenantWith(ctx context.Context, req *vipkvpb.ReplaceTenantRequest) (*vipkvpb.ReplaceTenantResponse, error) {
+	return callRestore(ctx, a, vipkvpb.RestoreClient.ReplaceTenant, req, call{name: "replace a tenant", extraTime: 40 * time.Second})
 }
 
 // OpenFrame has the cluster decrypt a frame of a backup.

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"time"
 
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -34,13 +35,14 @@ func (a *Admin) RevokeCredential(ctx context.Context, owner Owner, id string) er
 	return err
 }
 
-// SuspendTenant makes all nodes refuse the tenant's calls with *rpcerr.TenantStateError, until ResumeTenant. It takes
-// effect within 5 seconds, or within 30 seconds on a node that is cut off from the others. Calling it again is
-// harmless.
+// SuspendTenant makes all nodes refuse the tenant's calls with *rpcerr.TenantStateError, until ResumeTenant. If the
+// result is Fenced, a backup that begins afterwards has every acknowledged write. Reads end within 5 seconds, or within
+// 30 on a node that is cut off from the others. After an error, the tenant may be suspended without a fence. Calling it
+// again is harmless.
 func (a *Admin) SuspendTenant(ctx context.Context, name string) (*vipkvpb.Tenant, error) {
 	req := &vipkvpb.SuspendTenantRequest{Name: name}
 	return callAdmin(ctx, a, vipkvpb.AdminClient.SuspendTenant, req,
-		call{name: "suspend tenant", writes: true})
+		call{name: "suspend tenant", writes: true, extraTime: 20 * time.Second})
 }
 
 // ResumeTenant reverses SuspendTenant. Calling it again is harmless.

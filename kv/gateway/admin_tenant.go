@@ -15,7 +15,7 @@ import (
 
 func tenantOf(r *internalpb.TenantRecord, credentials int) *vipkvpb.Tenant {
 	return &vipkvpb.Tenant{Id: r.Id, Name: r.Name, Phase: r.Phase, CreatedMs: r.CreatedMs, KeepMs: r.KeepMs,
-		Credentials: uint32(credentials), Origin: r.Origin}
+		Credentials: uint32(credentials), Origin: r.Origin, Successions: r.Successions, DomainId: r.Keys.GetDomainId()}
 }
 
 // CreateTenant implements vipkvpb.AdminServer.
@@ -120,28 +120,6 @@ func countRangesLeft(
 		}
 	}
 	return n
-}
-
-// SuspendTenant implements vipkvpb.AdminServer.
-func (a *Admin) SuspendTenant(
-	ctx context.Context, req *vipkvpb.SuspendTenantRequest,
-) (*vipkvpb.Tenant, error) {
-	rec, err := a.Registry.Suspend(ctx, req.Name)
-	if err != nil {
-		return nil, err
-	}
-	return a.describe(ctx, rec)
-}
-
-// ResumeTenant implements vipkvpb.AdminServer.
-func (a *Admin) ResumeTenant(
-	ctx context.Context, req *vipkvpb.ResumeTenantRequest,
-) (*vipkvpb.Tenant, error) {
-	rec, err := a.Registry.Resume(ctx, req.Name)
-	if err != nil {
-		return nil, err
-	}
-	return a.describe(ctx, rec)
 }
 
 // DeleteTenant implements vipkvpb.AdminServer.

@@ -13,6 +13,7 @@ import (
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
@@ -134,7 +135,12 @@ func (r *Restores) replace(ctx context.Context, req *vipkvpb.ReplaceTenantReques
 	if err != nil {
 		return nil, fmt.Errorf("copy the length of the history: %w", err)
 	}
-	if err := r.Admin.Registry.SuspendForSwap(ctx, req); err != nil {
+	fences := r.Admin.ClusterVersion.Open(version.Lifecycle)
+	err = r.Admin.Registry.SuspendForSwap(ctx, req)
+	if err == nil && fences {
+		err = r.Admin.awaitFence(ctx, p.Old)
+	}
+	if err != nil {
 		return nil, err
 	}
 	if err := r.awaitRefusal(ctx); err != nil {
@@ -144,7 +150,7 @@ func (r *Restores) replace(ctx context.Context, req *vipkvpb.ReplaceTenantReques
 	if err != nil {
 		return nil, err
 	}
-	return r.Admin.Registry.Swap(ctx, req, now)
+	return r.Admin.Registry.Swap(ctx, req, now, p.Old.Phase == vipkvpb.TenantPhase_TENANT_PHASE_ACTIVE)
 }
 
 // checkResidency refuses a replacement that would take a tenant's data out of the nodes that its policy requires.
@@ -173,8 +179,8 @@ const (
 	recentHeartbeatMs = 2500
 )
 
-// awaitRefusal waits until no node admits the calls of a tenant that has just been suspended. Calls in progress may
-// still end on the old tenant. They began before the replacement, and count as ordered before it.
+// awaitRefusal waits until no node admits the calls of a tenant that has just been suspended. The fence has ended its
+// writes, but reads must not see the old data after the swap. Reads in progress count as ordered before it.
 func (r *Restores) awaitRefusal(ctx context.Context) error {
 	if err := (wait.Real{}).Sleep(ctx, refusalDelay); err != nil {
 		return err

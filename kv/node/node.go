@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"encoding/hex"
 	"fmt"
 	"log/slog"
 	"net"
@@ -351,6 +352,7 @@ func (n *Node) assemble() (err error) {
 	if n.registry, err = tenant.NewRegistry(tenant.RegistryConfig{
 		KV: n.member.SystemKV(), Service: n.keyServices, Pepper: n.keyfile.Pepper(),
 		RootKey: n.keyfile.Active(), ClusterVersion: n.member.Version, ClusterTime: n.clusterTime,
+		Cluster: hex.EncodeToString(n.id.Member.Cluster[:]), Timestamp: n.member.Commits().Begin,
 		Fingerprint: n.authority.fingerprint, TryKeys: n.tryKeys}); err != nil {
 		return err
 	}
@@ -389,6 +391,7 @@ func (n *Node) memberConfig() member.Config {
 		OnElected: n.onElected, SignServer: signServer, OnSettings: n.applySettings}
 	c.Load = n.cfg.loadConfig()
 	c.BackupSealerFor = n.backupSealerFor
+	c.Fences = tenant.NewFences(func() tenant.SystemKV { return n.member.SystemKV() })
 	c.TenantWeight, c.OnStored = n.quotas.weight, n.quotas.onStored
 	c.Placement.LostAfter, c.Placement.TenantKey = n.cfg.LostAfter, tenant.RecordKey
 	c.Placement.Merges = n.cfg.merges()

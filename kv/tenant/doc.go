@@ -19,7 +19,9 @@
 //  1. Registry.Create reserves the name, allocates an id, and writes the tenant's record and first credential, all in
 //     one Commit. The record contains the tenant's wrapped keys.
 //  2. An encryption.Keyring loads these keys with Registry.KeysOf.
-//  3. Suspend and Resume change the phase (active, suspended or deleting) in the record.
+//  3. Suspend and Resume change the phase (active, suspended or deleting) in the record. A suspended tenant also has a
+//     fence, by which the leaders of its ranges refuse its writes (see Fences). Swap puts another tenant in its place;
+//     fieldOwners says what passes to that one.
 //  4. Delete removes the encryption keys from the record and writes a DeletionRecord.
 //  5. The Eraser on the leader of the system range finds the DeletionRecord. The Eraser deletes the older versions of
 //     the tenant's record, which still contain the encryption keys. Then it deletes the tenant's data, and finally the
@@ -49,6 +51,7 @@
 //	tenant/name/<name>               TenantRecord with id and name only
 //	tenant/cred/<10 digits>/<key id> CredentialRecord, used to list credentials; tenant 0 has the admin credentials
 //	tenant/deletion/<10 digits>      DeletionRecord: a tenant that is being deleted
+//	tenant/fence/<10 digits>         exists while the tenant is suspended; tenant/fences is written with each change
 //	tenant/role/<10 digits>/<name>   vipkvpb.Role
 //	tenant/tokenkey/<10 digits>/<id> TokenKeyRecord, used to list token keys
 //	tokenkey/<id>                    TokenKeyRecord, with which a token is checked

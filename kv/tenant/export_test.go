@@ -11,3 +11,6 @@ func (a *Authenticator) CachedForTest() int {
 
 // PollForTest reads the revision, as Run does.
 func (a *Authenticator) PollForTest(ctx context.Context) error { return a.poll(ctx) }
+
+// FieldOwnersForTest is fieldOwners.
+var FieldOwnersForTest = fieldOwners

@@ -33,10 +33,10 @@ func Hold(ctx context.Context, kv SystemKV, highest proto.TenantID) (names []str
 		if err := unmarshal(item, record); err != nil {
 			return nil, err
 		}
-		if record.Phase != active {
+		if record.Phase != active && !record.SuspendedForSwap { // a replacement would lift its own suspension
 			continue
 		}
-		record.Phase = suspended
+		record.Phase, record.SuspendedForSwap = suspended, false
 		m, err := putRecord(item.Key, record)
 		if err == nil {
 			mark := Mutation{Key: heldPrefix + strings.TrimPrefix(item.Key, idPrefix), Value: []byte(record.Name)}
@@ -97,16 +97,13 @@ func (r *Registry) ConfirmRecovery(ctx context.Context) (resumed, kept []string,
 		if err != nil {
 			return resumed, kept, err
 		}
-		mutations := []Mutation{{Key: mark.Key, Delete: true}}
+		unchanged, unmark := Condition{key, version}, []Mutation{{Key: mark.Key, Delete: true}}
 		if version == mark.Version {
-			record.Phase = active
-			m, err := putRecord(key, record)
-			if err != nil {
-				return resumed, kept, err
-			}
-			mutations = append(mutations, m)
+			err = r.commitPhase(ctx, record, unchanged, phaseChange{to: active, also: unmark})
+		} else {
+			err = r.cfg.KV.Commit(ctx, []Condition{unchanged}, unmark)
 		}
-		if err := r.cfg.KV.Commit(ctx, []Condition{{key, version}}, mutations); err != nil {
+		if err != nil {
 			return resumed, kept, fmt.Errorf("resume tenant %s: %w", mark.Value, err)
 		}
 		if version == mark.Version {

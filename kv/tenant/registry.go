@@ -32,7 +32,7 @@ const (
 	changeAttempts = 16 // limit on attempts when a change races with other changes of the record
 )
 
-// RegistryConfig configures a Registry. All fields except Now are required.
+// RegistryConfig configures a Registry. KV, Service, Pepper, RootKey and Fingerprint are required.
 type RegistryConfig struct {
 	KV      SystemKV
 	Service encryption.KeyService // wraps the tenants' encryption keys with a root key
@@ -45,6 +45,10 @@ type RegistryConfig struct {
 	Now         func() time.Time // default: time.Now
 	// ClusterTime returns the cluster's time, by which credentials expire. Default: Now.
 	ClusterTime func() time.Time
+	// Timestamp returns a fresh timestamp. Default: that of ClusterTime.
+	Timestamp func(context.Context) (proto.Timestamp, error)
+	// Cluster is the cluster's id in hexadecimal. It is stored with the keys that the cluster makes in key services.
+	Cluster string
 	// ClusterVersion says which gates are open. Default: none.
 	ClusterVersion version.Source
 	// TryKeys, if set, fails if a node cannot unwrap new keys of an external key service. They are then not stored.
@@ -70,6 +74,11 @@ func NewRegistry(cfg RegistryConfig) (*Registry, error) {
 	}
 	if cfg.ClusterTime == nil {
 		cfg.ClusterTime = cfg.Now
+	}
+	if cfg.Timestamp == nil {
+		cfg.Timestamp = func(context.Context) (proto.Timestamp, error) {
+			return proto.MakeTimestamp(cfg.ClusterTime().UnixMilli(), 0), nil
+		}
 	}
 	cfg.KV = revisionKV{cfg.KV, cfg.ClusterVersion}
 	return &Registry{cfg: cfg, census: census{turn: make(chan struct{}, 1)}}, nil

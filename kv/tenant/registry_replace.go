@@ -24,7 +24,8 @@ type Replacement struct {
 	Old, By *internalpb.TenantRecord
 	Done    bool // the two have swapped their names already
 
-	unchanged []Condition
+	unchanged []Condition // of Old, and of By
+	keepMs    int64       // the default retention that By gets
 }
 
 // CheckReplacement reads the tenants of a request, and returns an error unless one can replace the other.
@@ -59,13 +60,39 @@ func (r *Registry) CheckReplacement(ctx context.Context, req *vipkvpb.ReplaceTen
 		return nil, status.Errorf(codes.FailedPrecondition, "the keys of tenant %q lie in the key service %s, and those of %q "+
 			"do not; see `vipkv tenant key --help`", req.Name, service, req.By)
 	}
-	return &Replacement{Old: old, By: by, unchanged: []Condition{oldUnchanged, byUnchanged}}, nil
+	keepMs, err := retentionAfter(req, old, by)
+	if err != nil {
+		return nil, err
+	}
+	return &Replacement{Old: old, By: by, unchanged: []Condition{oldUnchanged, byUnchanged}, keepMs: keepMs}, nil
 }
 
-// Swap exchanges the names, credentials, token keys, roles and quotas of two tenants in one commit. The data, the
-// encryption keys and the default retention stay. The old tenant must be suspended, and the history of the other begins
-// at now. Repeating a Swap changes nothing.
-func (r *Registry) Swap(ctx context.Context, req *vipkvpb.ReplaceTenantRequest, now proto.Timestamp) (p *Replacement, err error) {
+// retentionAfter returns the default retention that holds after a replacement. Either tenant's may destroy records that
+// the operator wants to keep, so there is no default.
+func retentionAfter(req *vipkvpb.ReplaceTenantRequest, old, by *internalpb.TenantRecord) (keepMs int64, err error) {
+	switch req.Retention {
+	case vipkvpb.ReplaceRetention_REPLACE_RETENTION_CURRENT:
+		return old.KeepMs, nil
+	case vipkvpb.ReplaceRetention_REPLACE_RETENTION_OTHER:
+		return by.KeepMs, nil
+	case vipkvpb.ReplaceRetention_REPLACE_RETENTION_UNSPECIFIED:
+		if old.KeepMs == by.KeepMs {
+			return by.KeepMs, nil
+		}
+		return 0, status.Errorf(codes.FailedPrecondition, "tenant %q keeps records %s, and %q %s; say which retention holds, "+
+			"with --retention current or --retention other", old.Name, RetentionText(old.KeepMs), by.Name, RetentionText(by.KeepMs))
+	}
+	return 0, rpcerr.Invalid("retention", "is not a known value")
+}
+
+// Swap passes all that belongs to a customer from one tenant to another, and the reverse, in one commit (see
+// fieldOwners). The old tenant must be suspended, and the history of the other begins at now. Unless SuspendForSwap has
+// made that suspension, the successor is suspended too. Repeating a Swap changes nothing.
+//
+// wasActive says that the caller found the old tenant active. It counts only while no record can say who suspended it.
+func (r *Registry) Swap(
+	ctx context.Context, req *vipkvpb.ReplaceTenantRequest, now proto.Timestamp, wasActive bool,
+) (p *Replacement, err error) {
 	err = retryChange(func() (err error) {
 		if p, err = r.CheckReplacement(ctx, req); err != nil || p.Done {
 			return err
@@ -73,14 +100,19 @@ func (r *Registry) Swap(ctx context.Context, req *vipkvpb.ReplaceTenantRequest, 
 		if p.Old.Phase != suspended {
 			return status.Errorf(codes.FailedPrecondition, "tenant %q was resumed meanwhile, and is not replaced", req.Name)
 		}
-		p.Old.Name, p.By.Name = p.By.Name, p.Old.Name
-		p.Old.Quota, p.By.Quota = p.By.Quota, p.Old.Quota
-		p.By.HistoryFrom = uint64(now)
+		phase := suspended
+		if p.Old.SuspendedForSwap || wasActive && !r.cfg.ClusterVersion.Open(version.Lifecycle) {
+			phase = active
+		}
+		r.succeed(p.Old, p.By, now, phase, p.keepMs)
 		s := &swap{kv: r.cfg.KV, conditions: p.unchanged, writes: map[string]Mutation{}}
 		if err := errors.Join(s.give(ctx, p.Old, p.By), s.give(ctx, p.By, p.Old)); err != nil {
 			return err
 		}
-		var mutations []Mutation
+		mutations, err := r.fenceMutations(ctx, p.By)
+		if err != nil {
+			return err
+		}
 		for _, key := range slices.Sorted(maps.Keys(s.writes)) {
 			mutations = append(mutations, s.writes[key])
 		}
@@ -153,19 +185,15 @@ func (s *swap) moveList(ctx context.Context, from, to string, adjust func(id str
 	return nil
 }
 
-// SuspendForSwap suspends the tenant that a request replaces. Unlike Suspend, it cannot hit the successor if another
-// attempt of the request has swapped the names meanwhile.
+// SuspendForSwap suspends the tenant that a request replaces, and stores its fence. Unlike Suspend, it cannot hit the
+// successor if another attempt of the request has swapped the names meanwhile.
 func (r *Registry) SuspendForSwap(ctx context.Context, req *vipkvpb.ReplaceTenantRequest) error {
 	return retryChange(func() error {
 		p, err := r.CheckReplacement(ctx, req)
-		if err != nil || p.Done || p.Old.Phase == suspended {
+		if err != nil || p.Done {
 			return err
 		}
-		p.Old.Phase = suspended
-		mutations, err := phaseMutations(p.Old)
-		if err != nil {
-			return err
-		}
-		return r.cfg.KV.Commit(ctx, p.unchanged, mutations)
+		own := p.Old.SuspendedForSwap || p.Old.Phase == active && r.cfg.ClusterVersion.Open(version.Lifecycle)
+		return r.commitPhase(ctx, p.Old, p.unchanged[0], phaseChange{to: suspended, forSwap: own})
 	})
 }

@@ -2,8 +2,10 @@ package tenant
 
 import (
 	"context"
+	"time"
 
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/input"
 	"github.com/vipkv/vipkv/proto/version"
 )
 
@@ -30,10 +32,24 @@ func (r *Registry) trySetRetention(ctx context.Context, name string, keepMs int6
 	if err != nil {
 		return err
 	}
+	if record.KeepMs == keepMs {
+		return nil
+	}
+	if err := r.notePast(ctx, record); err != nil {
+		return err
+	}
 	record.KeepMs = keepMs
 	m, err := putRecord(unchanged.Key, record)
 	if err != nil {
 		return err
 	}
 	return r.cfg.KV.Commit(ctx, []Condition{unchanged}, []Mutation{m})
+}
+
+// RetentionText returns "forever", or a text such as "for 30d".
+func RetentionText(keepMs int64) string {
+	if keepMs == 0 {
+		return "forever"
+	}
+	return "for " + input.FormatDuration(time.Duration(keepMs)*time.Millisecond)
 }

@@ -21,9 +21,11 @@ func deletedKeysKey(name string, id uint32) string {
 }
 
 // deletedKeysMutations returns the write of a DeletedKeysRecord for a tenant whose deletion begins. Without a shred,
-// a tenant leaves one only if a later shred needs it: to destroy its external key, or to name it as a copy.
+// a tenant leaves one only if a later shred needs it: to destroy its external key, or to name it as a copy or
+// a predecessor.
 func (r *Registry) deletedKeysMutations(record *internalpb.TenantRecord, shred bool) ([]Mutation, error) {
-	needed := shred || encryption.EverExternal(record.Keys) || len(record.GetOrigin().GetDomainIds()) > 0
+	needed := shred || encryption.EverExternal(record.Keys) || len(record.GetOrigin().GetDomainIds()) > 0 ||
+		len(record.Successions) > 0
 	if record.Phase != deleting || !needed || !r.cfg.ClusterVersion.Open(version.Custody) {
 		return nil, nil
 	}
@@ -36,7 +38,7 @@ func (r *Registry) deletedKeysMutations(record *internalpb.TenantRecord, shred b
 	}
 	m, err := putRecord(deletedKeysKey(record.Name, record.Id), &internalpb.DeletedKeysRecord{
 		Tenant: record.Id, Name: record.Name, CreatedMs: record.CreatedMs, DeletedMs: r.cfg.Now().UnixMilli(),
-		Keys: names, SourceDomainIds: record.GetOrigin().GetDomainIds()})
+		Keys: names, SourceDomainIds: record.GetOrigin().GetDomainIds(), Successions: record.Successions})
 	return []Mutation{m}, err
 }
 
@@ -81,16 +83,7 @@ func (r *Registry) tryDeleteForShred(ctx context.Context, id proto.TenantID) err
 	if err != nil || recordVersion == 0 || record.Phase == deleting {
 		return err
 	}
-	record.Phase = deleting
-	holders, err := r.deletedKeysMutations(record, true)
-	if err != nil {
-		return err
-	}
-	mutations, err := phaseMutations(record)
-	if err != nil {
-		return err
-	}
-	return r.cfg.KV.Commit(ctx, []Condition{{idKey(id), recordVersion}}, append(mutations, holders...))
+	return r.commitPhase(ctx, record, Condition{idKey(id), recordVersion}, phaseChange{to: deleting, shred: true})
 }
 
 // DeletedKeys returns all DeletedKeysRecords.

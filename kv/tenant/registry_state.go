@@ -1,6 +1,7 @@
 package tenant
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -9,8 +10,8 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// Suspend makes every node refuse the tenant's calls with *rpcerr.TenantStateError within 5 seconds. The tenant keeps
-// its data. Errors: *NotFoundError, *DeletingError. Suspending a suspended tenant changes nothing.
+// Suspend makes every node refuse the tenant's calls with *rpcerr.TenantStateError within 5 seconds, and stores
+// its fence. The tenant keeps its data. Errors: *NotFoundError, *DeletingError. Suspend can be repeated.
 func (r *Registry) Suspend(ctx context.Context, name string) (*internalpb.TenantRecord, error) {
 	return r.changePhase(ctx, name, suspended)
 }
@@ -57,44 +58,53 @@ func (r *Registry) tryChangePhase(
 		return nil, err
 	case version == 0:
 		return nil, &NotFoundError{What: fmt.Sprintf("tenant %q", name)}
-	case record.Phase == phase:
-		return record, nil
-	case record.Phase == deleting:
+	case record.Phase == deleting && phase != deleting:
 		return nil, &DeletingError{Name: name}
 	case record.Phase == restoring && phase != deleting:
 		return nil, errRestoring(name)
 	}
-	record.Phase = phase
-	holders, err := r.deletedKeysMutations(record, false) // before phaseMutations removes the keys
-	if err != nil {
-		return nil, err
-	}
-	mutations, err := phaseMutations(record)
-	if err != nil {
-		return nil, err
-	}
-	mutations = append(mutations, holders...)
-	if err := r.cfg.KV.Commit(ctx, []Condition{{idKey(id), version}}, mutations); err != nil {
+	if err := r.commitPhase(ctx, record, Condition{idKey(id), version}, phaseChange{to: phase}); err != nil {
 		return nil, fmt.Errorf("change the phase of tenant %s: %w", name, err)
 	}
 	return record, nil
 }
 
-// phaseMutations returns the writes for a record in its new phase. For the phase deleting, it removes the encryption
-// keys from record, and adds a DeletionRecord so that an Eraser finds the tenant.
-func phaseMutations(record *internalpb.TenantRecord) ([]Mutation, error) {
-	var mutations []Mutation
-	if record.Phase == deleting {
-		record.Keys = nil
-		deletion, err := putRecord(deletionKey(proto.TenantID(record.Id)),
-			&internalpb.DeletionRecord{Name: record.Name})
-		if err != nil {
-			return nil, err
+// phaseChange is the argument of commitPhase.
+type phaseChange struct {
+	to      vipkvpb.TenantPhase
+	forSwap bool       // the new value of TenantRecord.suspended_for_swap
+	shred   bool       // the deletion is a shred
+	also    []Mutation // are committed with the change
+}
+
+// commitPhase changes the phase in record and stores it, unless the stored record has changed. It writes nothing if
+// the change has been made before. For the phase deleting, it removes the encryption keys from record, and adds a
+// DeletionRecord so that an Eraser finds the tenant.
+func (r *Registry) commitPhase(ctx context.Context, record *internalpb.TenantRecord, unchanged Condition, c phaseChange) error {
+	changes := record.Phase != c.to || record.SuspendedForSwap != c.forSwap
+	if record.Phase != c.to && c.to != deleting {
+		if err := r.notePast(ctx, record); err != nil {
+			return err
 		}
-		mutations = append(mutations, deletion)
 	}
-	changed, err := putRecord(idKey(proto.TenantID(record.Id)), record)
-	return append(mutations, changed), err
+	record.Phase, record.SuspendedForSwap = c.to, c.forSwap
+	mutations, err := r.fenceMutations(ctx, record)
+	if err != nil || !changes && len(mutations) == 0 {
+		return err
+	}
+	if c.to == deleting {
+		holders, err1 := r.deletedKeysMutations(record, c.shred)
+		deletion, err2 := putRecord(deletionKey(proto.TenantID(record.Id)), &internalpb.DeletionRecord{Name: record.Name})
+		if err := cmp.Or(err1, err2); err != nil {
+			return err
+		}
+		record.Keys, mutations = nil, append(append(mutations, holders...), deletion)
+	}
+	changed, err := putRecord(unchanged.Key, record)
+	if err != nil {
+		return err
+	}
+	return r.cfg.KV.Commit(ctx, []Condition{unchanged}, append(append(mutations, changed), c.also...))
 }
 
 // Deletions returns the progress of each deletion, by tenant.

@@ -114,6 +114,7 @@ func (n *adminServer) SuspendTenant(ctx context.Context, r *vipkvpb.SuspendTenan
 	err = n.withTenant(ctx, r.Name, func(_ *store, t *tenant) error {
 		t.pb.Phase = vipkvpb.TenantPhase_TENANT_PHASE_SUSPENDED
 		res = proto.CloneOf(t.pb)
+		res.Fenced = true
 		return nil
 	})
 	return res, err

@@ -60,6 +60,8 @@ type Config struct {
 	SealerFor func(ctx context.Context, t proto.TenantID) (mvcc.Sealer, error)
 	// BackupSealerFor is txn.Config.BackupSealerFor.
 	BackupSealerFor func(ctx context.Context, t proto.TenantID) (mvcc.Sealer, error)
+	// Fences, if set, is txn.Config.Fences.
+	Fences txn.Fences
 	// TenantWeight, if set, returns a tenant's weight in the sharing of this store; see fair.Config.
 	TenantWeight func(proto.TenantID) float64
 	// OnStored, if set, is called with the change of size of each write that this store has applied as the leader.
@@ -214,7 +216,7 @@ func (m *Member) Assemble(
 	}
 	execCfg := txn.DefaultConfig()
 	execCfg.Engine, execCfg.Oracle = countedReplication{replication{calls}, m.cfg.OnStored}, &m.stamps
-	execCfg.BackupSealerFor = m.cfg.BackupSealerFor
+	execCfg.BackupSealerFor, execCfg.Fences = m.cfg.BackupSealerFor, m.cfg.Fences
 	execCfg.SealerFor, execCfg.Draw, execCfg.Wait = m.cfg.SealerFor, m.cfg.FillRandom, m.cfg.Wait
 	execCfg.Send, execCfg.Clock = m.send, calls.Clock
 	m.pacer = fair.New(fair.Config{Clock: calls.Clock, Weight: m.cfg.TenantWeight, Wait: m.cfg.Wait})

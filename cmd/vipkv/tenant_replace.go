@@ -1,0 +1,97 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/kv/tenant"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+const tenantReplaceHelp = `Puts another tenant, such as a restored one, in the place of a tenant. Applications keep their
+credentials and tokens, and then see the other tenant's data.
+
+The two tenants swap their names, credentials, token keys, roles, quotas and bills in one commit.
+Before that, the tenant's calls are refused for 5 seconds, or for 30 if a node is silent. Nothing
+is deleted: the replaced data stays, suspended, under the other name. A tenant that was suspended
+stays suspended until vipkv tenant resume.
+
+If the two have different default retentions, --retention must say which one holds. If OTHER is
+no restore or clone of the tenant, the command asks at a terminal, and warns in a script.
+
+To undo it, run vipkv tenant resume OTHER, and then this command again.`
+
+func newTenantReplace(a *app) *cobra.Command {
+	var by, retention string
+	var yes bool
+	c := &cobra.Command{
+		Use: "replace NAME --by OTHER", Short: "Put a restored or cloned tenant in the place of a tenant",
+		Long: tenantReplaceHelp, Args: argsBetween(1, 1), Example: "  vipkv tenant replace acme --by acme-restored",
+		RunE: func(c *cobra.Command, args []string) error {
+			req := &vipkvpb.ReplaceTenantRequest{Name: args[0], By: by}
+			switch retention {
+			case "":
+			case "current":
+				req.Retention = vipkvpb.ReplaceRetention_REPLACE_RETENTION_CURRENT
+			case "other":
+				req.Retention = vipkvpb.ReplaceRetention_REPLACE_RETENTION_OTHER
+			default:
+				return usagef("give current for that of NAME, or other for that of OTHER", "--retention %q is not known", retention)
+			}
+			if by == "" {
+				return usagef("usage: "+c.UseLine(), "name the other tenant with --by")
+			}
+			return a.withClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
+				return a.replaceTenant(c.Context(), cl.Admin(), req, yes)
+			})(c, args)
+		},
+	}
+	c.Flags().StringVar(&by, "by", "", "the tenant that takes its place")
+	c.Flags().StringVar(&retention, "retention", "", "the default retention that holds afterwards: current (of NAME) or other (of OTHER)")
+	c.Flags().BoolVar(&yes, "yes", false, "do not ask if OTHER is no copy of the tenant")
+	return c
+}
+
+func (a *app) replaceTenant(ctx context.Context, admin *client.Admin, req *vipkvpb.ReplaceTenantRequest, yes bool) error {
+	old, err := admin.GetTenant(ctx, req.Name)
+	if err != nil {
+		return err
+	}
+	by, err := admin.GetTenant(ctx, req.By)
+	if err != nil {
+		return err
+	}
+	req.Id, req.ById = old.Id, by.Id
+	if old.DomainId == 0 || by.DomainId == 0 { // a node of 0.3.0 has answered, or a tenant is being deleted
+		if old.KeepMs != by.KeepMs {
+			a.note(fmt.Sprintf("warning: tenant %s keeps records %s, and %s %s; check the result with vipkv tenant show %[1]s",
+				old.Name, tenant.RetentionText(old.KeepMs), by.Name, tenant.RetentionText(by.KeepMs)))
+		}
+	} else if !tenant.Related(old, by) {
+		a.note(fmt.Sprintf("warning: tenant %s is no restore or clone of %s. The credentials of %[2]s will read and write "+
+			"the data of %[1]s, and those of %[1]s will be refused.", by.Name, old.Name))
+		if f, ok := a.in.(*os.File); ok && !yes && term.IsTerminal(int(f.Fd())) && !a.confirm(ctx, "Replace "+old.Name+"?") {
+			return usagef("answer yes, or give --yes", "tenant %s was not replaced", old.Name)
+		}
+	}
+	a.showProgress("waiting until all nodes refuse the calls of " + req.Name)
+	r, err := admin.ReplaceTenantWith(ctx, req)
+	if a.showProgress(""); err != nil {
+		return err
+	}
+	notes := ""
+	if r.Current.KeepMs != old.KeepMs {
+		notes += fmt.Sprintf("its streams now keep their records %s by default\n", tenant.RetentionText(r.Current.KeepMs))
+	}
+	if r.Current.Phase == vipkvpb.TenantPhase_TENANT_PHASE_SUSPENDED {
+		notes += fmt.Sprintf("it stays suspended until vipkv tenant resume %s\n", req.Name)
+	}
+	return a.result(object{"current": tenantJSON(r.Current), "replaced": tenantJSON(r.Replaced)},
+		"tenant %s now has the data of %s, and keeps its credentials and roles\n%s"+
+			"its former data is in the suspended tenant %[2]s, until vipkv tenant delete %[2]s\n", req.Name, req.By, notes)
+}
