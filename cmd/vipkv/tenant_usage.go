@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"iter"
 	"time"
 
@@ -20,7 +21,8 @@ With a tenant's credential, it lists that tenant's own usage.
 as 24h for that long ago. The list has the hours that overlap this period, and --to is
 not a part of it: --from 2026-11-01 --to 2026-12-01 is November.
 
-An hour has no row if the tenant made no call and its stored bytes did not change.`
+An hour has no row if the tenant made no call and its stored bytes did not change. After
+vipkv tenant replace, the successor's usage continues under the same name and total.`
 
 // usageFlags are the flags of `tenant usage`.
 type usageFlags struct {
@@ -147,7 +149,8 @@ func (a *app) printUsage(rows iter.Seq2[*vipkvpb.Usage, error], total bool) erro
 		hour := time.UnixMilli(u.HourMs).UTC()
 		if a.json {
 			list = append(list, object{"hour": hour.Format(time.RFC3339), "hour_ms": u.HourMs, "tenant": u.Tenant,
-				"tenant_id": u.TenantId, "units": u.Units, "requests": u.Requests, "refusals": u.Refusals,
+				"tenant_id": u.TenantId, "customer_id": cmp.Or(u.CustomerId, u.TenantId),
+				"units": u.Units, "requests": u.Requests, "refusals": u.Refusals,
 				"received_bytes": u.ReceivedBytes, "sent_bytes": u.SentBytes, "stored_bytes": u.StoredBytes})
 			continue
 		}

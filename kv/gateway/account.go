@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/vipkv/vipkv/kv/tenant"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -37,6 +38,6 @@ func (a *Account) ListOwnUsage(ctx context.Context, req *vipkvpb.ListOwnUsageReq
 		return nil, err
 	}
 	// Usage is stored by name, and a deleted tenant of another customer may have had this name.
-	page.Rows = slices.DeleteFunc(page.Rows, func(row *vipkvpb.Usage) bool { return row.TenantId != record.Id })
+	page.Rows = slices.DeleteFunc(page.Rows, func(row *vipkvpb.Usage) bool { return row.CustomerId != tenant.CustomerOf(record) })
 	return page, nil
 }

@@ -36,7 +36,7 @@ func (n *Node) openQuotas() {
 		Registerer: n.metrics})
 	n.member.SetUseDriver(q.driver)
 	q.recorder = usage.NewRecorder(usage.Config{Store: n.internal, Process: hex.EncodeToString(n.bootID[:8]),
-		Drain: q.limiter.Drain, Resized: q.driver.Resized, View: n.member.ViewUse, Tenant: n.registry.ByID,
+		Drain: q.limiter.Drain, Resized: q.driver.Resized, View: n.member.ViewUse, Records: n.registry,
 		NowMs: n.member.ClusterMs, Logger: n.log})
 }
 

@@ -13,19 +13,21 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// Sums adds up rows by tenant. The zero value is empty.
-type Sums struct{ byTenant map[uint32]*vipkvpb.Usage }
+// Sums adds up rows by customer, so a replaced tenant and its successor have one sum. The zero value is empty.
+type Sums struct{ byPayer map[payer]*vipkvpb.Usage }
 
-// Add adds a row. The rows of a tenant must come in the order of their hours.
+// Add adds a row. The rows of a customer must come in the order of their hours.
 func (s *Sums) Add(row *vipkvpb.Usage) {
-	if s.byTenant == nil {
-		s.byTenant = map[uint32]*vipkvpb.Usage{}
+	if s.byPayer == nil {
+		s.byPayer = map[payer]*vipkvpb.Usage{}
 	}
-	sum := s.byTenant[row.TenantId]
+	p := payer{row.Tenant, cmp.Or(row.CustomerId, row.TenantId)}
+	sum := s.byPayer[p]
 	if sum == nil {
-		sum = &vipkvpb.Usage{HourMs: row.HourMs, Tenant: row.Tenant, TenantId: row.TenantId}
-		s.byTenant[row.TenantId] = sum
+		sum = &vipkvpb.Usage{HourMs: row.HourMs, Tenant: p.name, CustomerId: p.customer}
+		s.byPayer[p] = sum
 	}
+	sum.TenantId = row.TenantId
 	sum.Units += row.Units
 	sum.Requests += row.Requests
 	sum.Refusals += row.Refusals
@@ -34,9 +36,9 @@ func (s *Sums) Add(row *vipkvpb.Usage) {
 	sum.StoredBytes = cmp.Or(row.StoredBytes, sum.StoredBytes)
 }
 
-// Rows returns one row for each tenant, ordered by name. It has the tenant's first hour and its last stored bytes.
+// Rows returns one row for each customer, ordered by name. It has the first hour, and the last tenant id and stored bytes.
 func (s *Sums) Rows() []*vipkvpb.Usage {
-	return slices.SortedFunc(maps.Values(s.byTenant), func(a, b *vipkvpb.Usage) int {
+	return slices.SortedFunc(maps.Values(s.byPayer), func(a, b *vipkvpb.Usage) int {
 		return cmp.Or(cmp.Compare(a.Tenant, b.Tenant), cmp.Compare(a.TenantId, b.TenantId))
 	})
 }

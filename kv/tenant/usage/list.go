@@ -31,20 +31,20 @@ const (
 // hourPrefix is the start of the keys of an hour, which have the form usage/HOUR/NAME/ID/PROCESS.
 func hourPrefix(hour int64) []byte { return fmt.Appendf(nil, "usage/%08d/", hour) }
 
-func keyOf(id rowID, name, process string) []byte {
-	return fmt.Appendf(hourPrefix(id.hour), "%s/%010d/%s", name, id.tenant, process)
+func keyOf(id rowID, process string) []byte {
+	return fmt.Appendf(hourPrefix(id.hour), "%s/%010d/%s", id.name, id.tenant, process)
 }
 
 // parseKey is the inverse of keyOf.
-func parseKey(key []byte) (id rowID, name string, err error) {
+func parseKey(key []byte) (rowID, error) {
 	if parts := strings.Split(string(key), "/"); len(parts) == 5 {
 		hour, hourErr := strconv.ParseUint(parts[1], 10, 32)
 		t, tenantErr := strconv.ParseUint(parts[3], 10, 32)
 		if hourErr == nil && tenantErr == nil {
-			return rowID{int64(hour), proto.TenantID(t)}, parts[2], nil
+			return rowID{int64(hour), proto.TenantID(t), parts[2]}, nil
 		}
 	}
-	return rowID{}, "", fmt.Errorf("%q is not a key of usage", key)
+	return rowID{}, fmt.Errorf("%q is not a key of usage", key)
 }
 
 // List returns a page of usage.
@@ -97,7 +97,7 @@ func (p *page) addTenant(ctx context.Context, name string, start, end []byte) er
 		if err != nil || first == nil {
 			return err
 		}
-		id, _, err := parseKey(first)
+		id, err := parseKey(first)
 		if err != nil {
 			return err
 		}
@@ -148,9 +148,10 @@ func (p *page) addSpan(ctx context.Context, start, end []byte) error {
 	return nil
 }
 
-// add adds the total of one process to its row. A page ends only between rows.
+// add adds the total of one process to its row. A page ends only between rows. In the hour of a replacement, one row has
+// the customer's usage with both tenants.
 func (p *page) add(item *vipkvpb.Item) error {
-	id, name, err := parseKey(item.Key)
+	id, err := parseKey(item.Key)
 	if err != nil {
 		return err
 	}
@@ -158,13 +159,15 @@ func (p *page) add(item *vipkvpb.Item) error {
 	if err := gproto.Unmarshal(item.Value, &record); err != nil {
 		return fmt.Errorf("read %s: %w", item.Key, err)
 	}
-	rows := p.out.Rows
-	if n := len(rows); n == 0 || rows[n-1].HourMs != id.hour*hourMs || rows[n-1].TenantId != uint32(id.tenant) {
+	rows, customer := p.out.Rows, cmp.Or(record.Customer, uint32(id.tenant))
+	if n := len(rows); n == 0 || rows[n-1].HourMs != id.hour*hourMs || rows[n-1].Tenant != id.name ||
+		rows[n-1].CustomerId != customer && rows[n-1].TenantId != uint32(id.tenant) {
 		if n == p.limit {
 			p.out.NextPageToken = item.Key
 			return nil
 		}
-		p.out.Rows = append(rows, &vipkvpb.Usage{HourMs: id.hour * hourMs, Tenant: name, TenantId: uint32(id.tenant)})
+		p.out.Rows = append(rows, &vipkvpb.Usage{HourMs: id.hour * hourMs, Tenant: id.name, TenantId: uint32(id.tenant),
+			CustomerId: customer})
 		p.storedAtMs = 0
 	}
 	row := p.out.Rows[len(p.out.Rows)-1]
@@ -174,7 +177,7 @@ func (p *page) add(item *vipkvpb.Item) error {
 	row.ReceivedBytes += record.ReceivedBytes
 	row.SentBytes += record.SentBytes
 	if record.StoredAtMs > p.storedAtMs {
-		row.StoredBytes, p.storedAtMs = new(record.StoredBytes), record.StoredAtMs
+		row.TenantId, row.StoredBytes, p.storedAtMs = uint32(id.tenant), new(record.StoredBytes), record.StoredAtMs
 	}
 	return nil
 }

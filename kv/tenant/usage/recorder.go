@@ -3,11 +3,12 @@
 // Each process adds up its own calls, and writes its totals of the hour to a key of its own in the internal tenant. So
 // writing a total twice does no harm, processes never conflict, and a crash loses only what was not written yet: about
 // a minute at most. List adds up the totals of all processes. The keys have the tenant's name, and outlive the tenant.
+// After a replacement, the successor's usage continues under the customer's name and id.
 package usage
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -45,6 +46,12 @@ type Store interface {
 	Scan(ctx context.Context, req *vipkvpb.ScanRequest) (*vipkvpb.ScanResponse, error)
 }
 
+// Records reads the records of tenants. *tenant.Registry implements it.
+type Records interface {
+	ByID(ctx context.Context, id proto.TenantID) (*internalpb.TenantRecord, error)
+	ChangesSince(ctx context.Context, revision uint64) (tenant.Changes, error)
+}
+
 // Config configures a Recorder. All fields are required.
 type Config struct {
 	Store Store
@@ -54,9 +61,8 @@ type Config struct {
 	Drain   func(func(t proto.TenantID, name string, used quota.Counts))
 	Resized func() []proto.TenantID
 	// View calls quota.Driver.View on the node that leads the system range.
-	View func(context.Context, *internalpb.UseViewRequest) (*internalpb.UseView, error)
-	// Tenant is tenant.Registry.ByID.
-	Tenant func(context.Context, proto.TenantID) (*internalpb.TenantRecord, error)
+	View    func(context.Context, *internalpb.UseViewRequest) (*internalpb.UseView, error)
+	Records Records
 	// NowMs returns the cluster's time, in milliseconds since 1970.
 	NowMs  func() int64
 	Logger *slog.Logger
@@ -67,26 +73,25 @@ type Recorder struct {
 	cfg  Config
 	turn chan struct{} // capacity 1; its holder owns the fields below
 
-	hour      int64            // of the step in progress; never falls, or a forgotten total could be overwritten
-	totals    map[rowID]*total // of this hour, and the unwritten ones of earlier hours
-	unwritten map[rowID]*total
+	hour      int64                             // of the step in progress; never falls, or a forgotten total could be overwritten
+	totals    map[rowID]*internalpb.UsageRecord // of this hour, and the unwritten ones of earlier hours
+	unwritten map[rowID]*internalpb.UsageRecord
 	writtenAt time.Time // when unwritten was last empty
+	payers    payers
+	unnamed   []proto.TenantID // resized, but their records could not be read yet
 }
 
 type rowID struct {
 	hour   int64 // since 1970
 	tenant proto.TenantID
-}
-
-type total struct {
-	name   string // empty: not known yet
-	record internalpb.UsageRecord
+	name   string
 }
 
 // NewRecorder returns a Recorder, which needs Run.
 func NewRecorder(cfg Config) *Recorder {
 	return &Recorder{cfg: cfg, turn: make(chan struct{}, 1), hour: cfg.NowMs() / hourMs,
-		totals: map[rowID]*total{}, unwritten: map[rowID]*total{}, writtenAt: time.Now()}
+		totals: map[rowID]*internalpb.UsageRecord{}, unwritten: map[rowID]*internalpb.UsageRecord{}, writtenAt: time.Now(),
+		payers: payers{records: cfg.Records, byTenant: map[proto.TenantID]*knownPayer{}}}
 }
 
 // Run collects and writes usage until ctx ends.
@@ -114,7 +119,7 @@ func (r *Recorder) step(ctx context.Context, flush bool) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	r.collect()
+	r.collect(ctx)
 	if !flush && len(r.unwritten) > fewRows && time.Since(r.writtenAt) < writeInterval-stepMs*time.Millisecond {
 		return nil
 	}
@@ -128,31 +133,40 @@ func (r *Recorder) step(ctx context.Context, flush bool) error {
 }
 
 // collect adds the counts of the step that ends now to the totals.
-func (r *Recorder) collect() {
-	touch := func(t proto.TenantID) *total {
-		id := rowID{r.hour, t}
-		if r.totals[id] == nil {
-			r.totals[id] = &total{}
-		}
-		r.unwritten[id] = r.totals[id]
-		return r.totals[id]
+func (r *Recorder) collect(ctx context.Context) {
+	counts, names := map[proto.TenantID]quota.Counts{}, map[proto.TenantID]string{}
+	for _, t := range append(r.unnamed, r.cfg.Resized()...) {
+		counts[t] = quota.Counts{}
 	}
-	r.cfg.Drain(func(t proto.TenantID, name string, used quota.Counts) {
-		row := touch(t)
-		if row.name == "" { // the key of a total must not change
-			row.name = name
+	r.unnamed = nil
+	r.cfg.Drain(func(t proto.TenantID, name string, used quota.Counts) { counts[t], names[t] = used, name })
+	hour := r.cfg.NowMs() / hourMs
+	payers := r.payers.of(ctx, slices.Collect(maps.Keys(counts)))
+	for t, used := range counts {
+		p, found := payers[t]
+		id := rowID{r.hour, t, cmp.Or(p.name, names[t])} // the limiter's name may be a second old
+		if id.name == "" && used == (quota.Counts{}) {
+			if !found { // else the deletion of a tenant has freed its bytes
+				r.unnamed = append(r.unnamed, t)
+			}
+			continue
 		}
-		row.record.Units += used.Units
-		row.record.Requests += used.Requests
-		row.record.Refusals += used.Refusals
-		row.record.ReceivedBytes += used.ReceivedBytes
-		row.record.SentBytes += used.SentBytes
-	})
-	for _, t := range r.cfg.Resized() {
-		touch(t)
+		id.name = cmp.Or(id.name, fmt.Sprintf("deleted-%d", t))
+		row := r.totals[id]
+		if row == nil {
+			row = &internalpb.UsageRecord{}
+		}
+		r.totals[id], r.unwritten[id] = row, row
+		row.Customer = cmp.Or(p.customer, row.Customer)
+		row.Units += used.Units
+		row.Requests += used.Requests
+		row.Refusals += used.Refusals
+		row.ReceivedBytes += used.ReceivedBytes
+		row.SentBytes += used.SentBytes
 	}
-	if hour := r.cfg.NowMs() / hourMs; hour > r.hour {
-		r.hour, r.totals = hour, map[rowID]*total{}
+	if hour > r.hour {
+		r.hour, r.totals = hour, map[rowID]*internalpb.UsageRecord{}
+		r.payers.forgetIdle()
 	}
 }
 
@@ -162,22 +176,11 @@ func (r *Recorder) write(ctx context.Context, ids []rowID) error {
 	var puts []*vipkvpb.Mutation
 	for _, id := range ids {
 		row := r.unwritten[id]
-		if row.name == "" {
-			record, err := r.cfg.Tenant(ctx, id.tenant)
-			if _, gone := errors.AsType[*tenant.NotFoundError](err); err != nil && !gone {
-				return err
-			}
-			if row.name = record.GetName(); row.name == "" && row.record.Units == 0 {
-				continue // the deletion of a tenant has freed its bytes
-			} else if row.name == "" {
-				row.name = fmt.Sprintf("deleted-%d", id.tenant)
-			}
-		}
-		value, err := gproto.Marshal(&row.record)
+		value, err := gproto.Marshal(row)
 		if err != nil {
 			return err
 		}
-		puts = append(puts, &vipkvpb.Mutation{Key: keyOf(id, row.name, r.cfg.Process), Value: value,
+		puts = append(puts, &vipkvpb.Mutation{Key: keyOf(id, r.cfg.Process), Value: value,
 			TtlMs: retention.Milliseconds()})
 	}
 	if err := r.cfg.Store.Write(ctx, puts...); err != nil {
@@ -203,7 +206,7 @@ func (r *Recorder) measure(ctx context.Context, ids []rowID) {
 		return
 	}
 	for i, u := range view.Tenants {
-		if record := &r.unwritten[ids[i]].record; u.StoredBytes != nil {
+		if record := r.unwritten[ids[i]]; u.StoredBytes != nil {
 			record.StoredBytes, record.StoredAtMs = *u.StoredBytes, r.cfg.NowMs()
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/kv/tenant/quota"
 	"github.com/vipkv/vipkv/kv/tenant/usage"
 	"github.com/vipkv/vipkv/proto"
@@ -58,7 +59,7 @@ func (s *store) Scan(_ context.Context, req *vipkvpb.ScanRequest) (*vipkvpb.Scan
 
 // record runs a process in which tenant i, from 1 on, uses i units in each step.
 func record(ctx context.Context, s *store, process string, names ...string) {
-	_ = usage.NewRecorder(usage.Config{Store: s, Process: process, Logger: slog.New(slog.DiscardHandler),
+	_ = usage.NewRecorder(usage.Config{Store: s, Process: process, Records: &records{}, Logger: slog.New(slog.DiscardHandler),
 		NowMs: func() int64 { return time.Now().UnixMilli() }, Resized: func() []proto.TenantID { return nil },
 		Drain: func(f func(proto.TenantID, string, quota.Counts)) {
 			for i, name := range names {
@@ -68,6 +69,72 @@ func record(ctx context.Context, s *store, process string, names ...string) {
 		View: func(context.Context, *internalpb.UseViewRequest) (*internalpb.UseView, error) {
 			return nil, errors.New("no driver")
 		}}).Run(ctx)
+}
+
+// records is a usage.Records. Tenants that it lacks cannot be read.
+type records struct {
+	byID     map[proto.TenantID]*internalpb.TenantRecord
+	revision uint64
+}
+
+func (r *records) ByID(_ context.Context, id proto.TenantID) (*internalpb.TenantRecord, error) {
+	if r.byID[id] == nil {
+		return nil, errors.New("no answer")
+	}
+	return r.byID[id], nil
+}
+
+func (r *records) ChangesSince(_ context.Context, revision uint64) (tenant.Changes, error) {
+	return tenant.Changes{Revision: r.revision, All: revision != r.revision}, nil
+}
+
+// The limiter may still have the names from before a replacement, or the new ones for calls from before it.
+func TestOneBillAcrossAReplacement(t *testing.T) {
+	s, ctx := &store{values: map[string][]byte{}}, t.Context()
+	known := &records{byID: map[proto.TenantID]*internalpb.TenantRecord{1: {Id: 1, Name: "app"}, 2: {Id: 2, Name: "copy"}}}
+	var nowMs int64
+	var names []string
+	r := usage.NewRecorder(usage.Config{Store: s, Process: "p", Records: known, NowMs: func() int64 { return nowMs },
+		Resized: func() []proto.TenantID { return []proto.TenantID{3} },
+		Drain: func(f func(proto.TenantID, string, quota.Counts)) {
+			for i, name := range names {
+				if name != "" {
+					f(proto.TenantID(i+1), name, quota.Counts{Units: uint64(1 + 99*i)})
+				}
+			}
+		},
+		View: func(context.Context, *internalpb.UseViewRequest) (*internalpb.UseView, error) {
+			return nil, errors.New("no driver")
+		}})
+	step := func(drained ...string) {
+		names = drained
+		if err := r.Flush(ctx); err != nil {
+			t.Fatal(err)
+		}
+	}
+	step("app", "copy")
+	known.revision, known.byID = 1, map[proto.TenantID]*internalpb.TenantRecord{2: {Id: 2, Name: "app", Customer: 1},
+		1: {Id: 1, Name: "copy", Customer: 2, Phase: vipkvpb.TenantPhase_TENANT_PHASE_SUSPENDED}}
+	step("copy", "copy")
+	nowMs = 3_600_000
+	step()
+	step("", "app")
+
+	page, err := usage.List(ctx, s, &vipkvpb.ListUsageRequest{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var got []string
+	var sums usage.Sums
+	for _, row := range page.Rows {
+		sums.Add(row)
+	}
+	for _, row := range append(page.Rows, sums.Rows()...) {
+		got = append(got, fmt.Sprint(row.Tenant, " ", row.Units))
+	}
+	if got, want := strings.Join(got, ", "), "app 102, copy 100, app 100, app 202, copy 100"; got != want {
+		t.Errorf("hours and sums: %s, want %s", got, want)
+	}
 }
 
 func TestHoursAndPages(t *testing.T) {
