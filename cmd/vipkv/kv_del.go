@@ -67,10 +67,13 @@ func newDelRange(a *app, enc *codec) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if d.Keys == 0 {
+				a.noteUnmatched(prefix)
+			}
 			return a.result(object{"deleted": d.Keys}, "ok, %d deleted\n", d.Keys)
 		},
 	}
-	c.Flags().StringVar(&prefix, "prefix", "", "delete keys with this prefix")
+	c.Flags().Var(prefixFlag(&prefix), "prefix", "delete keys with this prefix")
 	c.Flags().StringVar(&start, "start", "", "first key to delete")
 	c.Flags().StringVar(&end, "end", "", "delete only keys before this key")
 	c.Flags().BoolVar(&all, "all", false, "delete all keys of the tenant; its streams stay")

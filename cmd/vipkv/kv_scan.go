@@ -30,11 +30,12 @@ func newScan(a *app, enc *codec) *cobra.Command {
 			if !c.Flags().Changed("limit") {
 				o.Limit++ // one more key shows whether the default limit hides keys
 			}
+			items := a.notingUnmatched(prefix, read.scan(c, cl, o))
 			if a.json {
-				return a.scanJSON(read.scan(c, cl, o), limit)
+				return a.scanJSON(items, limit)
 			}
 			rows := [][]string{{"KEY", "VERSION", "VALUE"}}
-			for item, err := range read.scan(c, cl, o) {
+			for item, err := range items {
 				if err != nil {
 					return err
 				}
@@ -55,7 +56,7 @@ func newScan(a *app, enc *codec) *cobra.Command {
 	}
 	read.register(c)
 	f := c.Flags()
-	f.StringVar(&prefix, "prefix", "", "list keys with this prefix")
+	f.Var(prefixFlag(&prefix), "prefix", "list keys with this prefix")
 	f.StringVar(&start, "start", "", "first key to list")
 	f.StringVar(&end, "end", "", "list only keys before this key")
 	f.IntVar(&o.Limit, "limit", 100, "maximum number of keys; 0: no limit")

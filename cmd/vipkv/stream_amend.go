@@ -146,10 +146,13 @@ func newStreamList(a *app) *cobra.Command {
 				list = append(list, object{"head": headJSON(s.Head)}.bytes("stream", []byte(s.Name)))
 				rows = append(rows, []string{quote([]byte(s.Name)), u64(s.Head.FloorSeq), u64(s.Head.LastSeq)})
 			}
+			if len(list) == 0 {
+				a.noteUnmatched(prefix)
+			}
 			return a.resultTable(object{"streams": list}, rows)
 		},
 	}
-	c.Flags().StringVar(&prefix, "prefix", "", "list streams with this prefix")
+	c.Flags().Var(prefixFlag(&prefix), "prefix", "list streams with this prefix")
 	c.Flags().IntVar(&limit, "limit", 1000, "maximum number of streams; 0: no limit")
 	return c
 }

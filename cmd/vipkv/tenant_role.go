@@ -12,6 +12,7 @@ import (
 
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto/authz"
+	"github.com/vipkv/vipkv/proto/input"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -35,6 +36,9 @@ empty PREFIX means all. ACTIONS is "all", or some of these with commas between t
   append  append to streams
   amend   replace and redact records of streams
   watch   watch keys and streams, together with read
+
+Each grant has one prefix. A prefix with a comma, a * or a space at either end is refused, because
+it would be taken literally; give such prefixes with --hex.
 
 A role permits what an --allow grants and no --deny names. A scan is refused unless the role may
 read all of its span.`
@@ -106,10 +110,11 @@ func parseGrants(flag string, values []string, names codec) (grants []*vipkvpb.G
 		if !ok {
 			return nil, usagef(hint, "%s %q has no colon", flag, value)
 		}
-		// A deny that was meant as a pattern would silently deny nothing.
-		if strings.Contains(text, "*") {
-			return nil, usagef("leave the * out; for names that contain a *, give the prefixes with --hex",
-				"%s %q: a prefix has no wildcards", flag, value)
+		// A deny that was meant as a list or a pattern would silently deny nothing.
+		if doubt := input.PrefixDoubt(text); doubt != "" {
+			return nil, usagef(fmt.Sprintf("give one plain prefix, and repeat %s for each further one; "+
+				"if names do begin with these characters, give the prefixes with --hex: this one is %x", flag, text),
+				"%s %q: %s", flag, value, doubt)
 		}
 		prefix, err := names.decode("prefix", text)
 		if err != nil {

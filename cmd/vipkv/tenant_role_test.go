@@ -22,6 +22,12 @@ func TestPermissionUsageErrors(t *testing.T) {
 		"tenant role set acme r --allow reed:a":                   `unknown action "reed"`,
 		"tenant role set acme r --allow :a":                       `unknown action ""`,
 		"tenant role set acme r --allow all: --deny read:secret*": "no wildcards",
+		"tenant role set acme r --allow all: --deny read:a/,b/":   "a comma",
+		"tenant role set acme r --allow read:a/,write:b/":         "repeat --allow",
+		"tenant token-key create acme k --algorithm HS256":        "ES256",
+		"kv del-range --prefix a/ --prefix b/":                    "only once",
+		"kv scan --prefix a/ --prefix b/":                         "only once",
+		"stream list --prefix a/ --prefix b/":                     "only once",
 		"tenant role set acme r --hex --allow read:zz":            "not hexadecimal",
 		"tenant credential create acme --role=":                   "--role is empty",
 		"tenant credential create acme --expires 0s":              "must be positive",
@@ -89,6 +95,10 @@ func TestPermissionCommands(t *testing.T) {
 	}
 	want(exitOK, "EdDSA", "tenant token-key list demo")
 	want(exitUsage, "15 minutes", "token sign --role web --expires 16m", key)
+	for _, algorithm := range []string{"ES256", "RS256"} {
+		want(exitOK, algorithm, "tenant token-key create demo --json --algorithm", algorithm, key+algorithm)
+		want(exitOK, "ada", "kv get user/1 --credential", want(exitOK, "", "token sign --role web", key+algorithm))
+	}
 	for _, credential := range []string{created.Credential, want(exitOK, "", "token sign --role web --expires 15m", key)} {
 		alone := shell.app(new(bytes.Buffer))
 		alone.credential, alone.env = credential, func(name string) string {
@@ -101,6 +111,15 @@ func TestPermissionCommands(t *testing.T) {
 		want(exitOK, "", "stream append room/1 hello --credential", credential)
 		want(exitDenied, `may not write the key "user/1"`, "kv put user/1 eve --credential", credential)
 		want(exitDenied, "may not read all keys", "kv scan --prefix user/ --credential", credential)
+	}
+
+	want(exitOK, `"prefix":"a,b"`, "tenant role set demo literal --json --hex --allow read:612c62")
+	for _, command := range []string{"kv scan", "kv scan --json", "kv del-range", "stream list"} {
+		want(exitOK, "nothing begins with", command+" --prefix user/,room/")
+	}
+	want(exitOK, "", "kv put a,b v")
+	if out := want(exitOK, "a,b", "kv scan --prefix a,"); strings.Contains(out, "warning") {
+		t.Errorf("a prefix that finds a key: %s", out)
 	}
 
 	viewer := want(exitOK, "", "cluster credential create --role viewer")

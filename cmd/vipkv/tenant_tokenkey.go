@@ -1,12 +1,18 @@
 package main
 
 import (
+	"crypto"
+	"crypto/ecdsa"
 	"crypto/ed25519"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/rsa"
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -24,17 +30,24 @@ func newTenantTokenKey(a *app) *cobra.Command {
 
 const tokenKeyLabelUsage = "the purpose of the key, shown by list"
 
-const tokenKeyCreateHelp = `Makes an Ed25519 key pair on this machine, and uploads the public key. The private key
+const tokenKeyCreateHelp = `Makes a key pair on this machine, and uploads the public key. The private key
 goes into FILE, which must not exist. Whoever has FILE can sign tokens for every role of the tenant:
 
   vipkv tenant token-key create acme ./acme.key
-  vipkv token sign ./acme.key --role web`
+  vipkv token sign ./acme.key --role web
+
+The key is Ed25519. For a JWT library that lacks it, such as jsonwebtoken, use --algorithm ES256.`
 
 func newTokenKeyCreate(a *app) *cobra.Command {
-	var label string
+	var label, algorithm string
+	var private crypto.Signer
 	cmd := &cobra.Command{
-		Use: "create NAME FILE [--label TEXT]", Short: "Make a key pair, and save its private key",
+		Use: "create NAME FILE [--algorithm NAME] [--label TEXT]", Short: "Make a key pair, and save its private key",
 		Long: tokenKeyCreateHelp, Args: argsBetween(2, 2),
+		PreRunE: func(*cobra.Command, []string) (err error) {
+			private, err = generateTokenKey(algorithm)
+			return err
+		},
 		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, args []string) (err error) {
 			file := args[1]
 			// Reserving the name first shows that the file can be written, and protects an existing one.
@@ -49,7 +62,7 @@ func newTokenKeyCreate(a *app) *cobra.Command {
 				if err := reserved.Close(); err != nil {
 					return nil, err
 				}
-				return createTokenKey(c, cl, args[0], file, label)
+				return createTokenKey(c, cl, private, args[0], file, label)
 			}()
 			if err != nil {
 				return errors.Join(err, os.Remove(file))
@@ -60,16 +73,29 @@ func newTokenKeyCreate(a *app) *cobra.Command {
 		}),
 	}
 	cmd.Flags().StringVar(&label, "label", "", tokenKeyLabelUsage)
+	cmd.Flags().StringVar(&algorithm, "algorithm", "EdDSA", "the algorithm of the tokens: EdDSA, ES256 or RS256")
 	return cmd
 }
 
-// createTokenKey makes a key pair, uploads the public key, and writes the signer to a file.
-func createTokenKey(c *cobra.Command, cl *client.Client, tenant, file, label string) (*vipkvpb.AddTokenKeyResponse, error) {
-	public, private, err := ed25519.GenerateKey(nil)
-	if err != nil {
-		return nil, err
+// generateTokenKey makes a private key for a JWT algorithm.
+func generateTokenKey(algorithm string) (crypto.Signer, error) {
+	switch strings.ToUpper(algorithm) {
+	case "EDDSA", "ED25519":
+		_, private, err := ed25519.GenerateKey(nil)
+		return private, err
+	case "ES256":
+		return ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	case "RS256":
+		return rsa.GenerateKey(rand.Reader, 2048)
 	}
-	der, err := x509.MarshalPKIXPublicKey(public)
+	return nil, usagef("the algorithms are EdDSA, ES256 and RS256", "--algorithm %q is unknown", algorithm)
+}
+
+// createTokenKey uploads the public key of a private one, and writes the signer to a file.
+func createTokenKey(
+	c *cobra.Command, cl *client.Client, private crypto.Signer, tenant, file, label string,
+) (*vipkvpb.AddTokenKeyResponse, error) {
+	der, err := x509.MarshalPKIXPublicKey(private.Public())
 	if err != nil {
 		return nil, err
 	}
