@@ -50,9 +50,9 @@
 //     unwrapped with another domain or id.
 //   - I5. Open decompresses a value to at most MaxInflated bytes.
 //   - I6. No lock is held while calling KeyringConfig.Load or the key service.
-//   - I7. If the key service refuses to unwrap a tenant's KEK, the tenant's cached keys are dropped at once. If the
-//     service is unreachable, the first request after KeyringConfig.HardTTL drops them. Requests of tenants whose keys
-//     are still cached are not affected.
+//   - I7. If the key service refuses to unwrap a tenant's KEK, or an external service's key does not fit it, the
+//     tenant's cached keys are dropped at once. If the service is unreachable, they serve until KeyringConfig.HardTTL,
+//     and are dropped within a minute after that, also without a request.
 //   - I8. A process has at most one open Domain for a live tenant, which adopts new DEKs in place. So once Keyring.Sync
 //     has returned, no command seals with an older DEK. Package kv/tenant/custody builds the rotation on that.
 //
@@ -68,7 +68,7 @@
 //
 // Goroutines and locks. A Domain has one mutex, for its cache of subkeys. Keyring.mu guards the cache of domains. Each
 // load of a tenant's keys runs in its own goroutine, which ends within KeyringConfig.LoadTimeout. Keyring.Run refreshes
-// cached keys in the background.
+// cached keys in the background, and drops expired ones.
 //
 // Domain.Close overwrites the keys with zeros. A Domain that is evicted may still be in use, so it is not
 // closed; its keys are zeroed when it is garbage collected. The AES key schedules inside cipher objects cannot be

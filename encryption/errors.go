@@ -25,6 +25,10 @@ var (
 	ErrBadBlob = errors.New("the wrapped key cannot be unwrapped")
 )
 
+// errWrongKey is part of an ErrBadBlob if an external service has tried its key and failed. Then the key that wrapped the
+// KEK may be gone, so cached keys are dropped: a value that they sealed could never be opened after a restart.
+var errWrongKey = errors.New("the key service's key does not fit")
+
 // IntegrityError means that an envelope was changed, or was sealed for another domain or with another Meta. It matches
 // ErrIntegrity and *rpcerr.IntegrityError. Callers must report it and must not retry.
 type IntegrityError struct {

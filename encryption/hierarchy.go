@@ -183,6 +183,9 @@ func unwrapKEK(
 	}
 	wrapped := Wrapped{Version: w.RootVersion, Blob: w.Wrapped}
 	kek, err := ks.Unwrap(ctx, w.KeyName, wrapped, kekContext(domain, w.Id))
+	if errors.Is(err, ErrBadBlob) && w.Service != KeyfileService {
+		err = fmt.Errorf("%w: %w", errWrongKey, err)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("key-encryption key %d: %w", w.Id, err)
 	}

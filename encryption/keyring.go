@@ -4,17 +4,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"runtime"
 	"strconv"
 	"sync"
 	"time"
 	"weak"
 
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/singleflight"
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	"github.com/vipkv/vipkv/proto/wait"
 )
 
 const (
@@ -23,6 +26,11 @@ const (
 	cachedRetryFactor = 10
 	// evictionSample is the number of cache entries that are compared to choose one for eviction.
 	evictionSample = 16
+	// refreshesMax bounds the background loads in flight. With only one, a key service that hangs would delay the
+	// refreshes of all tenants until their callers have to wait.
+	refreshesMax = 16
+	// sweepInterval is the time between two searches for keys that are older than their HardTTL.
+	sweepInterval = time.Minute
 )
 
 // KeyringConfig configures a Keyring.
@@ -34,6 +42,8 @@ type KeyringConfig struct {
 	Service KeyService
 	// OnLoad, if set, is called with the result of each load.
 	OnLoad func(tenant proto.TenantID, err error)
+	// Logger is told once why a key service refuses a tenant's key. Default: no log.
+	Logger *slog.Logger
 	// System is the domain of tenant 0. Required.
 	System *Domain
 	// Domain holds the options of all domains. If Codec is not set, the domains share a new Codec.
@@ -43,7 +53,7 @@ type KeyringConfig struct {
 	// background. Once they are older than SoftTTL, the next caller reloads them and waits for the result, while other
 	// callers still use the cached keys. If the reload fails, the waiting caller uses the cached keys too. Keys older
 	// than HardTTL are dropped. Defaults: 10 minutes, 1 hour, 24 hours. For the keys of an external service, the limits
-	// follow from External.Lifetimes.
+	// follow from External.Lifetimes, and all callers wait at SoftTTL, because the service may have denied the keys.
 	RefreshAge, SoftTTL, HardTTL time.Duration
 	// RetryDelay is the pause between a failed load and the next attempt. During the pause, callers get the error of
 	// the failed load. If usable keys are still cached, callers get the keys instead, and the pause is ten times as
@@ -76,6 +86,9 @@ func (c KeyringConfig) withDefaults() (KeyringConfig, error) {
 	}
 	if c.RefreshAge > c.SoftTTL || c.SoftTTL > c.HardTTL {
 		return c, errors.New("keyring: RefreshAge <= SoftTTL <= HardTTL must hold")
+	}
+	if c.Logger == nil {
+		c.Logger = slog.New(slog.DiscardHandler)
 	}
 	if c.TenantsMax <= 0 {
 		c.TenantsMax = 1 << 17
@@ -117,11 +130,30 @@ type keyringEntry struct {
 	refreshAge, softTTL, hardTTL time.Duration // see KeyringConfig
 	loadedAt                     time.Time     // when the last successful load began
 	err                          error         // the error of the last load; nil if it succeeded
+	failedAt                     time.Time     // when the last load failed, if err is set
+	refusal                      string        // why the key service has refused the keys, as logged since the last successful load
 	queued                       bool          // the tenant is queued in Keyring.refresh, or Run is loading it
 	lastUsed                     uint64        // Keyring.mu.tick at the last use
 	// retryAt is the time until which callers use the cached domain or error without starting a load. It is set after
 	// a failed load, and when one caller begins to reload keys that are older than SoftTTL.
 	retryAt time.Time
+}
+
+// dropIfExpired zeroes keys that are older than their HardTTL.
+func (e *keyringEntry) dropIfExpired(now time.Time) {
+	if e.domain != nil && now.Sub(e.loadedAt) >= e.hardTTL {
+		e.domain.Close()
+		e.domain = nil
+	}
+}
+
+// unchecked reports whether an external service has not been asked about the keys for their SoftTTL. While the service
+// fails and calls keep coming, the refreshes count as asking, so that no caller waits for a service that is down.
+func (e *keyringEntry) unchecked(now time.Time) bool {
+	if e.err != nil {
+		return !e.queued && now.Sub(e.failedAt) >= e.softTTL
+	}
+	return now.Sub(e.loadedAt) >= e.softTTL
 }
 
 // NewKeyring returns an empty keyring.
@@ -137,17 +169,35 @@ func NewKeyring(cfg KeyringConfig) (*Keyring, error) {
 	return k, nil
 }
 
-// Run refreshes cached keys in the background until ctx ends. Without Run, keys are reloaded only when they reach
-// KeyringConfig.SoftTTL, and a caller has to wait for the load.
+// Run refreshes cached keys in the background, and drops the expired keys of idle tenants, until ctx ends. Without Run,
+// keys are reloaded only when they reach KeyringConfig.SoftTTL, and a caller has to wait for the load.
 func (k *Keyring) Run(ctx context.Context) error {
-	for {
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case tenant := <-k.refresh:
-			// The result is stored in the cache, where the tenant's next call finds it.
-			_, _ = k.load(ctx, tenant)
-		}
+	var g errgroup.Group
+	for range refreshesMax {
+		g.Go(func() error {
+			for {
+				select {
+				case <-ctx.Done():
+					return ctx.Err()
+				case tenant := <-k.refresh:
+					// The result is stored in the cache, where the tenant's next call finds it.
+					_, _ = k.load(ctx, tenant)
+				}
+			}
+		})
+	}
+	for (wait.Real{}).Sleep(ctx, sweepInterval) == nil {
+		k.sweep()
+	}
+	return g.Wait()
+}
+
+func (k *Keyring) sweep() {
+	now := k.cfg.Domain.Now()
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, e := range k.mu.entries {
+		e.dropIfExpired(now)
 	}
 }
 
@@ -232,17 +282,15 @@ func (k *Keyring) cached(tenant proto.TenantID) (d *Domain, mustLoad bool, err e
 	}
 	k.mu.tick++
 	e.lastUsed = k.mu.tick
-	if e.domain != nil && now.Sub(e.loadedAt) >= e.hardTTL {
-		e.domain.Close()
-		e.domain = nil
-	}
+	e.dropIfExpired(now)
 	switch backingOff := now.Before(e.retryAt); {
 	case e.domain == nil:
 		// Load the keys, except during the pause after a failed load. If e.retryAt is in the future but e.err is nil,
-		// no load has failed: another caller has started one (see the next case), and this caller joins it.
+		// no load has failed: another caller has started one (see the third case), and this caller joins it.
 		return nil, !backingOff || e.err == nil, e.err
-	case now.Sub(e.loadedAt) >= e.softTTL && !backingOff && (!e.external || e.err == nil):
-		// While an external service is known to fail, no caller waits for it: the next case tries in the background.
+	case e.external && e.unchecked(now):
+		return e.domain, true, nil // all callers wait for one load
+	case !e.external && now.Sub(e.loadedAt) >= e.softTTL && !backingOff:
 		e.retryAt = now.Add(k.cfg.LoadTimeout) // this caller waits; the others use the old keys
 		return e.domain, true, nil
 	case now.Sub(e.loadedAt) >= e.refreshAge && !backingOff && !e.queued:
@@ -301,7 +349,11 @@ func (k *Keyring) fetch(ctx context.Context, tenant proto.TenantID) (*Domain, er
 	}
 	d, err := Unlock(ctx, k.cfg.Service, keys, k.cfg.Domain)
 	if err != nil {
-		return nil, k.recordFailure(tenant, serviceError(err))
+		failure := k.recordFailure(tenant, serviceError(err))
+		if isRevoked(failure) && k.isNewRefusal(tenant, err.Error()) {
+			k.cfg.Logger.Warn("the key service refuses a tenant's key", "tenant", tenant, "error", err)
+		}
+		return nil, failure
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -353,8 +405,21 @@ func (k *Keyring) recordFailure(tenant proto.TenantID, err error) error {
 			pause = min(pause, e.refreshAge)
 		}
 	}
-	e.err, e.retryAt, e.queued = err, k.cfg.Domain.Now().Add(pause), false
+	e.err, e.failedAt, e.queued = err, k.cfg.Domain.Now(), false
+	e.retryAt = e.failedAt.Add(pause)
 	return err
+}
+
+// isNewRefusal records why the key service refuses a tenant's keys, and reports whether that reason is new.
+func (k *Keyring) isNewRefusal(tenant proto.TenantID, reason string) bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	e := k.mu.entries[tenant]
+	if e == nil || e.refusal == reason {
+		return false
+	}
+	e.refusal = reason
+	return true
 }
 
 // entryLocked returns the tenant's entry. If there is none, it makes one and evicts another when the cache is full.
@@ -423,6 +488,8 @@ func serviceError(err error) error {
 	switch {
 	case errors.Is(err, ErrDenied):
 		return fmt.Errorf("%w: %w", keyUnavailable("the key service denies its use", true), err)
+	case errors.Is(err, errWrongKey):
+		return fmt.Errorf("%w: %w", keyUnavailable("it cannot be unwrapped: the key service's key does not fit", true), err)
 	case errors.Is(err, ErrBadBlob):
 		return fmt.Errorf("%w: %w", keyUnavailable("it cannot be unwrapped", false), err)
 	default:

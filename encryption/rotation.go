@@ -13,18 +13,17 @@ import (
 )
 
 // StageKeys is the first step of a rotation. It returns a copy of tk with a new KEK, which the named service wraps, and
-// a new DEK that does not seal yet. root is the root key to use if the service is the keyfile.
+// a new DEK that does not seal yet. ref names the service's key. For the keyfile, it is the id of a root key. For an
+// external service, empty means the key that the tenant has there, or a new one that is named after its domain.
 func StageKeys(
-	ctx context.Context, ks KeyService, service, root string, tk *internalpb.TenantKeys, now time.Time,
+	ctx context.Context, ks KeyService, service, ref string, tk *internalpb.TenantKeys, now time.Time,
 ) (*internalpb.TenantKeys, error) {
 	out := nextGeneration(tk)
 	var err error
 	if service == KeyfileService {
-		err = addKeys(ctx, ks, root, out, now)
-	} else if external, unknown := ExternalNamed(ks, service); unknown != nil {
-		err = unknown
+		err = addKeys(ctx, ks, ref, out, now)
 	} else {
-		err = addExternalKeys(ctx, external, out, now)
+		err = stageExternalKeys(ctx, ks, service, ref, out, now)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("make new keys for domain %016x: %w", tk.DomainId, err)
@@ -46,17 +45,19 @@ func ActivateNewest(tk *internalpb.TenantKeys) *internalpb.TenantKeys {
 }
 
 // RetireOlder is the last step. It returns a copy of tk with only the newest KEK and DEK. No stored value may need the
-// others. If another holder wrapped them, it is added to tk.Former.
+// others. If another holder (a service and its key) wrapped them, it is added to tk.Former.
 func RetireOlder(tk *internalpb.TenantKeys, now time.Time) *internalpb.TenantKeys {
 	out, dek := nextGeneration(tk), NewestDEK(tk)
 	kek := newestKEK(out)
 	for _, old := range out.Keks {
-		if old.Service == kek.Service {
+		if old.Service == kek.Service && old.KeyName == kek.KeyName {
 			continue
 		}
-		out.Former = slices.DeleteFunc(out.Former, func(f *internalpb.FormerHolder) bool { return f.Service == old.Service })
-		out.Former = append(out.Former,
-			&internalpb.FormerHolder{Service: old.Service, KeyName: old.KeyName, UntilMs: now.UnixMilli()})
+		out.Former = slices.DeleteFunc(out.Former, func(f *internalpb.FormerHolder) bool {
+			return f.Service == old.Service && f.KeyName == old.KeyName
+		})
+		out.Former = append(out.Former, &internalpb.FormerHolder{Service: old.Service, KeyName: old.KeyName,
+			MadeBy: old.MadeBy, Address: old.Address, UntilMs: now.UnixMilli()})
 	}
 	out.Keks = []*internalpb.WrappedKek{kek}
 	out.Deks = slices.DeleteFunc(out.Deks, func(d *internalpb.WrappedDek) bool { return d.Id != dek })

@@ -38,6 +38,25 @@ type Services struct {
 	External map[string]External // by name
 }
 
+// Monitored is an External that checks in the background whether it can be used.
+type Monitored interface {
+	// Fault returns the error of the last check, or nil. It does not call the service.
+	Fault() error
+}
+
+// Faults says, by name, why external services cannot be used now.
+func (s *Services) Faults() map[string]string {
+	faults := map[string]string{}
+	for name, service := range s.External {
+		if monitored, ok := service.(Monitored); ok {
+			if err := monitored.Fault(); err != nil {
+				faults[name] = err.Error()
+			}
+		}
+	}
+	return faults
+}
+
 // ExternalNamed returns the external service of ks that has a name.
 func ExternalNamed(ks KeyService, name string) (External, error) {
 	names := []string{ks.Name()}
@@ -71,13 +90,49 @@ func EverExternal(tk *internalpb.TenantKeys) bool {
 // NewExternalKeys is NewTenantKeys for an external service, in which it creates the tenant's key.
 func NewExternalKeys(ctx context.Context, service External, now time.Time) (*internalpb.TenantKeys, error) {
 	tk := &internalpb.TenantKeys{DomainId: newDomainID()}
-	return tk, addExternalKeys(ctx, service, tk, now)
+	return tk, addExternalKeys(ctx, service, "", tk, now)
 }
 
-func addExternalKeys(ctx context.Context, service External, tk *internalpb.TenantKeys, now time.Time) error {
-	ref := fmt.Sprintf("vipkv-%016x", tk.DomainId)
-	if err := service.CreateKey(ctx, ref); err != nil {
+// stageExternalKeys adds keys that the named service wraps to a tenant's keys. It first checks that the present keys
+// can be unwrapped, because a service may answer a request to wrap by making a deleted key anew.
+func stageExternalKeys(
+	ctx context.Context, ks KeyService, name, ref string, tk *internalpb.TenantKeys, now time.Time,
+) error {
+	service, err := ExternalNamed(ks, name)
+	if err != nil {
 		return err
+	}
+	present, err := Unlock(ctx, ks, tk, Options{})
+	if err != nil {
+		return err
+	}
+	present.Close()
+	return addExternalKeys(ctx, service, ref, tk, now)
+}
+
+// addExternalKeys is addKeys for an external service; see StageKeys for ref. It creates the service's key only if that
+// has never wrapped a key of the tenant. A key that was deleted must stay so: a new one of that name would open nothing.
+func addExternalKeys(ctx context.Context, service External, ref string, tk *internalpb.TenantKeys, now time.Time) error {
+	var used []string // oldest first
+	for _, f := range tk.Former {
+		if f.Service == service.Name() {
+			used = append(used, f.KeyName)
+		}
+	}
+	for _, w := range tk.Keks {
+		if w.Service == service.Name() {
+			used = append(used, w.KeyName)
+		}
+	}
+	if ref == "" && len(used) > 0 {
+		ref = used[len(used)-1]
+	} else if ref == "" {
+		ref = fmt.Sprintf("vipkv-%016x", tk.DomainId)
+	}
+	if !slices.Contains(used, ref) {
+		if err := service.CreateKey(ctx, ref); err != nil {
+			return err
+		}
 	}
 	return addKeys(ctx, service, ref, tk, now)
 }

@@ -57,7 +57,11 @@ func (r *Registry) tryBeginRotation(ctx context.Context, name, service string) e
 	if err != nil {
 		return err
 	}
-	record.Keys, err = encryption.StageKeys(ctx, r.cfg.Service, service, root.Id, record.Keys, r.cfg.Now())
+	ref := ""
+	if service == encryption.KeyfileService {
+		ref = root.Id
+	}
+	record.Keys, err = encryption.StageKeys(ctx, r.cfg.Service, service, ref, record.Keys, r.cfg.Now())
 	if err == nil && r.cfg.TryKeys != nil {
 		err = r.cfg.TryKeys(ctx, record.Keys)
 	}
