@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/vipkv/vipkv/encryption"
@@ -43,6 +44,9 @@ func readKeyServices(path string) ([]vault.Config, error) {
 	if len(entries) == 0 {
 		return nil, usagef(hint, "key services %s: the file names no service", path)
 	}
+	if err := unsetVaultVariables(); err != nil {
+		return nil, err
+	}
 	var configs []vault.Config
 	for _, name := range slices.Sorted(maps.Keys(entries)) {
 		cfg, err := entries[name].config(name, filepath.Dir(path))
@@ -55,6 +59,19 @@ func readKeyServices(path string) ([]vault.Config, error) {
 		configs = append(configs, cfg)
 	}
 	return configs, nil
+}
+
+// unsetVaultVariables removes VAULT_* from the environment. The file of --key-services has all settings, but Vault's
+// library reads these variables anyway, and fails if one names a missing file or has a bad value.
+func unsetVaultVariables() error {
+	for _, variable := range os.Environ() {
+		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "VAULT_") {
+			if err := os.Unsetenv(name); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // config converts an entry. Relative paths start at dir.
@@ -86,12 +103,18 @@ func (e keyServiceEntry) config(name, dir string) (cfg vault.Config, err error) 
 	return cfg, nil
 }
 
-// openKeyServices joins a keyfile with the services in the file of --key-services, whose path may be empty.
+// openKeyServices joins a keyfile with the services in the file of --key-services, whose path may be empty. Unlike a
+// node, a command cannot wait for a token file to appear.
 func openKeyServices(keyfile *encryption.Keyfile, path string) (*encryption.Services, error) {
 	configs, err := readKeyServices(path)
 	if err != nil {
 		return nil, err
 	}
-	services, _, err := vault.OpenAll(keyfile, configs)
+	services, vaults, err := vault.OpenAll(keyfile, configs)
+	for _, v := range vaults {
+		if err := v.CheckFiles(); err != nil {
+			return nil, usagef("see docs/secure/vault.md", "%s: key service %q: %w", path, v.Name(), err)
+		}
+	}
 	return services, err
 }

@@ -37,3 +37,16 @@ func TestKeyServicesFile(t *testing.T) {
 		}
 	}
 }
+
+// A node accepts the file while its token is missing, whatever Vault's variables say. A command needs the token at once.
+func TestKeyServicesNeedNeitherTokenNorEnvironment(t *testing.T) {
+	t.Setenv("VAULT_CACERT", filepath.Join(t.TempDir(), "gone.pem"))
+	t.Setenv("VAULT_MAX_RETRIES", "many")
+	path := writeFile(t, "services.yaml", "bank:\n  address: https://vault.invalid\n  token-file: later\n  ca-file: later.pem\n")
+	if _, err := readKeyServices(path); err != nil {
+		t.Error(err)
+	}
+	if _, err := openKeyServices(nil, path); err == nil || !strings.Contains(err.Error(), "token-file") {
+		t.Errorf("for a command: %v", err)
+	}
+}

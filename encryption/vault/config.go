@@ -2,6 +2,7 @@ package vault
 
 import (
 	"cmp"
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -9,14 +10,22 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"os"
 	"strings"
 	"time"
 
 	"github.com/vipkv/vipkv/encryption"
+	"github.com/vipkv/vipkv/proto/input"
 )
 
-// Config describes one Vault. Nothing is taken from the environment.
+// HTTP/2 sends all calls over one connection. If that is silent for pingAfter, and then answers no ping within
+// pingTimeout, it is replaced.
+const pingAfter, pingTimeout = 3 * time.Second, 2 * time.Second
+
+// errNoCertificate means that CAFile has other content than certificates.
+var errNoCertificate = errors.New("holds no PEM certificate")
+
+// Config describes one Vault. Nothing is taken from the environment, but Vault's library makes Open fail if a
+// variable VAULT_* has a bad value. So a program should remove these variables first.
 type Config struct {
 	// Name is stored with each key that this Vault wraps: 1 to 63 of a-z 0-9 _ -. Required.
 	Name string
@@ -24,7 +33,8 @@ type Config struct {
 	Address string
 	// TokenFile holds the token. It is read for each call, so Vault Agent may replace it. Required.
 	TokenFile string
-	// CAFile holds the authorities of the server's certificate, as PEM. Default: the system's.
+	// CAFile holds the authorities of the server's certificate, as PEM. It is read for each connection.
+	// Default: the system's.
 	CAFile string
 	// Mount is the path of the transit engine. Default: "transit".
 	Mount string
@@ -67,21 +77,45 @@ func (c Config) validate() error {
 	return nil
 }
 
-// httpClient returns a client that uses no proxy. It leaves redirects to Vault's library, which refuses one to http.
-func (c Config) httpClient() (*http.Client, error) {
-	secure := &tls.Config{MinVersion: tls.VersionTLS12}
-	if c.CAFile != "" {
-		pem, err := os.ReadFile(c.CAFile)
-		if err != nil {
-			return nil, fmt.Errorf("ca-file: %w", err)
-		}
-		if secure.RootCAs = x509.NewCertPool(); !secure.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, fmt.Errorf("ca-file %s holds no PEM certificate", c.CAFile)
-		}
+// authorities reads CAFile. The pool is nil for the system's authorities.
+func (c Config) authorities() (*x509.CertPool, error) {
+	if c.CAFile == "" {
+		return nil, nil
 	}
+	pem, err := input.ReadFile(c.CAFile)
+	if err != nil {
+		return nil, fmt.Errorf("ca-file: %w", err)
+	}
+	pool := x509.NewCertPool()
+	if len(pem) == 0 {
+		return nil, fmt.Errorf("ca-file %s is empty", c.CAFile)
+	} else if !pool.AppendCertsFromPEM(pem) {
+		return nil, fmt.Errorf("ca-file %s %w", c.CAFile, errNoCertificate)
+	}
+	return pool, nil
+}
+
+// dialTLS connects with the authorities that CAFile has now.
+func (c Config) dialTLS(ctx context.Context, network, address string) (net.Conn, error) {
+	roots, err := c.authorities()
+	if err != nil {
+		return nil, err
+	}
+	dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: callTimeout},
+		Config: &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: roots, NextProtos: []string{"h2", "http/1.1"}}}
+	conn, err := dialer.DialContext(ctx, network, address)
+	if _, unknown := errors.AsType[x509.UnknownAuthorityError](err); unknown {
+		err = fmt.Errorf("%w; put the certificate of Vault's CA into ca-file", err)
+	}
+	return conn, err
+}
+
+// httpClient returns a client that uses no proxy. It leaves redirects to Vault's library, which refuses one to http.
+func (c Config) httpClient() *http.Client {
 	return &http.Client{
-		Transport: &http.Transport{TLSClientConfig: secure, ForceAttemptHTTP2: true, MaxConnsPerHost: 64,
-			MaxIdleConnsPerHost: 8, IdleConnTimeout: 90 * time.Second, TLSHandshakeTimeout: callTimeout},
+		Transport: &http.Transport{DialTLSContext: c.dialTLS, DialContext: (&net.Dialer{Timeout: callTimeout}).DialContext,
+			ForceAttemptHTTP2: true, HTTP2: &http.HTTP2Config{SendPingTimeout: pingAfter, PingTimeout: pingTimeout},
+			MaxConnsPerHost: 64, MaxIdleConnsPerHost: 8, IdleConnTimeout: 90 * time.Second},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}, nil
+	}
 }

@@ -2,23 +2,39 @@ package vault
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
-	"log/slog"
+	"net/http"
+	"slices"
 	"strings"
 	"time"
 
+	"github.com/hashicorp/vault/api"
+
 	"github.com/vipkv/vipkv/proto/input"
-	"github.com/vipkv/vipkv/proto/wait"
 )
 
 const (
-	// The bounds of the time between two looks at the token. A replaced token is renewed after at most renewPauseMax.
-	renewPauseMin, renewPauseMax = 200 * time.Millisecond, time.Minute
-	// renewRetry is the longest pause after a failed renewal.
-	renewRetry = 5 * time.Second
-	// expiryWarning is the remaining lifetime below which a token that can no longer be extended is reported.
-	expiryWarning = 10 * time.Minute
+	// beyondAnyLifetime is an extension that Vault cuts down to a token's maximum lifetime.
+	beyondAnyLifetime = 20 * 365 * 24 * time.Hour
+	// cappedWarning is part of Vault's warning when it does so.
+	cappedWarning = "TTL value is capped"
+	// endWarningMax is the longest time before its end at which a token is reported. The alert has the same rule.
+	endWarningMax = 7 * 24 * time.Hour
 )
+
+// token is what a node knows of its token.
+type token struct {
+	secret  string
+	created time.Time
+	expires time.Time // unless it is renewed; zero: never
+	end     time.Time // in spite of renewals; zero: never
+}
+
+// endsSoon reports whether the token is in the last tenth of its maximum lifetime, and within endWarningMax of its end.
+func (t token) endsSoon() bool {
+	return !t.end.IsZero() && time.Until(t.end) < min(t.end.Sub(t.created)/10, endWarningMax)
+}
 
 // readToken makes the client use the token in the file.
 func (s *Service) readToken() error {
@@ -26,63 +42,72 @@ func (s *Service) readToken() error {
 	if err != nil {
 		return fmt.Errorf("token-file: %w", err)
 	}
-	token := strings.TrimSpace(string(b))
-	if token == "" || strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r > '~' }) {
+	secret := strings.TrimSpace(string(b))
+	if secret == "" || strings.ContainsFunc(secret, func(r rune) bool { return r <= ' ' || r > '~' }) {
 		return fmt.Errorf("token-file %s must hold one token and nothing else", s.cfg.TokenFile)
 	}
-	s.client.SetToken(token)
+	s.client.SetToken(secret)
 	return nil
 }
 
-// KeepToken renews the token, if it is renewable, before half of its lifetime has passed. It logs when that begins to
-// fail, or no longer extends the lifetime. It returns nil when ctx ends.
-func (s *Service) KeepToken(ctx context.Context, log *slog.Logger) error {
-	warned := false
-	for pause := time.Duration(0); (wait.Real{}).Sleep(ctx, pause) == nil; {
-		left, ending, err := s.renew(ctx)
-		switch {
-		case err != nil:
-			if !warned && ctx.Err() == nil {
-				log.Warn("cannot renew the token of a key service", "service", s.cfg.Name, "error", err)
-			}
-			if warned = true; pause == 0 || pause > renewRetry {
-				pause = renewRetry
-			}
-			continue
-		case ending && !warned:
-			log.Warn("the token of a key service expires soon: replace it in its file", "service", s.cfg.Name, "left", left)
-		}
-		if warned, pause = ending, renewPauseMax; left >= 0 {
-			pause = min(max(left/4, renewPauseMin), renewPauseMax)
-		}
+// lookUpToken returns Vault's description of the token in use.
+func (s *Service) lookUpToken(ctx context.Context) (*api.Secret, error) {
+	self, err := s.send(ctx, http.MethodGet, "auth/token/lookup-self", nil)
+	if err == nil && (self == nil || self.Data["ttl"] == nil) {
+		return nil, s.notTransit()
 	}
-	return nil
+	return self, err
 }
 
-// renew returns the token's remaining lifetime, which is negative if it never expires. ending is true if the token
-// expires soon and cannot be extended.
-func (s *Service) renew(ctx context.Context) (left time.Duration, ending bool, err error) {
-	if err := s.readToken(); err != nil {
-		return 0, false, err
+// keepToken renews the token that self describes, once a tenth of its period has passed. known is the previous result,
+// which may be about another token. After an error, the result is still valid as known.
+func (s *Service) keepToken(ctx context.Context, self *api.Secret, known token) (token, error) {
+	seconds := func(field string) time.Duration {
+		number, _ := self.Data[field].(json.Number)
+		n, _ := number.Int64() // 0 if the field is absent
+		return time.Duration(n) * time.Second
 	}
-	self, err := s.client.Auth().Token().LookupSelfWithContext(ctx)
+	now, left, period := time.Now(), seconds("ttl"), seconds("creation_ttl")
+	t := token{secret: s.client.Token(), created: time.Unix(0, 0).Add(seconds("creation_time")), expires: now.Add(left)}
+	switch {
+	case self.Data["expire_time"] == nil:
+		return token{secret: t.secret}, nil
+	case self.Data["renewable"] != true:
+		t.end = t.expires
+		return t, nil
+	case t.secret == known.secret && t.created.Equal(known.created):
+		t.end = known.end
+		if atEnd := !t.end.IsZero() && t.end.Sub(t.expires) < 2*time.Second; atEnd || left > period-period/10 {
+			return t, nil
+		}
+	case seconds("period") == 0:
+		// Vault does not tell the maximum lifetime that a role, a mount or the server sets, except by cutting a renewal
+		// down to it. The renewal below shortens the token again.
+		if err := s.renew(ctx, &t, beyondAnyLifetime); err != nil {
+			return known, err
+		}
+	case seconds("explicit_max_ttl") > 0:
+		t.end = t.created.Add(seconds("explicit_max_ttl"))
+	}
+	if err := s.renew(ctx, &t, period); err != nil {
+		return known, err
+	}
+	return t, nil
+}
+
+// renew asks that the token expire after the given time, and records in t what Vault has granted.
+func (s *Service) renew(ctx context.Context, t *token, after time.Duration) error {
+	renewed, err := s.send(ctx, http.MethodPut, "auth/token/renew-self", map[string]any{"increment": int64(after.Seconds())})
 	if err != nil {
-		return 0, false, s.classify("auth/token/lookup-self", err)
+		return err
 	}
-	if self == nil || self.Data["expire_time"] == nil {
-		return -1, false, nil
+	if renewed == nil || renewed.Auth == nil {
+		return s.notTransit()
 	}
-	if left, err = self.TokenTTL(); err != nil {
-		return 0, false, err
+	t.expires = time.Now().Add(time.Duration(renewed.Auth.LeaseDuration) * time.Second)
+	capped := slices.ContainsFunc(renewed.Warnings, func(w string) bool { return strings.Contains(w, cappedWarning) })
+	if capped {
+		t.end = t.expires
 	}
-	if renewable, _ := self.TokenIsRenewable(); !renewable {
-		return left, left < expiryWarning, nil
-	}
-	renewed, err := s.client.Auth().Token().RenewSelfWithContext(ctx, 0)
-	if err != nil {
-		return 0, false, s.classify("auth/token/renew-self", err)
-	}
-	// Vault may grant less than was asked for. It warns when the token has reached its maximum lifetime.
-	left, err = renewed.TokenTTL()
-	return left, renewed != nil && len(renewed.Warnings) > 0 && left < expiryWarning, err
+	return nil
 }

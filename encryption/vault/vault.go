@@ -3,17 +3,25 @@
 //
 // Vault's client repeats a call twice after a broken connection, a rate limit (429), a stale standby (412) or a
 // server's error (5xx), and follows a standby's redirect. What still fails is encryption.ErrUnreachable, as is a sealed
-// Vault. A refused token, a missing key and a missing mount are encryption.ErrDenied.
+// Vault, an answer that is not Vault's, and a token or CA file that cannot be read. A refused token, a missing key and a
+// missing mount are encryption.ErrDenied.
+//
+// Service.Run renews the token, and notices an outage even while no tenant needs a key.
+//
+// To test: go test ./encryption/vault; with a real Vault, go test -tags integration ./chaos/suite/custody.
 package vault
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/vault/api"
@@ -22,38 +30,50 @@ import (
 	"github.com/vipkv/vipkv/encryption"
 )
 
-// callTimeout bounds a call with its retries. It is below the time that a keyring allows for a load.
-const callTimeout = 4 * time.Second
+const (
+	// callTimeout bounds a call with its retries. It is below the time that a keyring allows for a load.
+	callTimeout = 4 * time.Second
+	// answerBytesMax bounds an answer. The largest is a key's description, which has a line for each version.
+	answerBytesMax = 16 << 20
+)
 
 // errNoKey is part of an encryption.ErrDenied if the transit engine says that it has no such key.
 var errNoKey = errors.New("the key does not exist")
 
-// Service is one Vault. It implements encryption.External, and is safe for concurrent use.
+// errNotFound is part of an encryption.ErrDenied if Vault says that a valid path has no object.
+var errNotFound = errors.New("not found")
+
+// Service is one Vault. It implements encryption.External and encryption.Monitored, and is safe for concurrent use.
 type Service struct {
 	cfg    Config
+	http   *http.Client
 	client *api.Client
 	// unwraps counts the calls of Unwrap by outcome.
 	unwraps *prometheus.CounterVec
+	health  atomic.Pointer[health] // never nil; only Run replaces it
 }
 
-// Open checks a configuration and reads its files. It does not call Vault, so a node starts without it.
+// Open checks a configuration. It does not call Vault, and the token and CA files may appear later, so a node starts
+// without Vault and without Vault Agent.
 func Open(cfg Config) (*Service, error) {
 	s := &Service{cfg: cfg.withDefaults(), unwraps: newUnwraps(cfg.Name)}
+	s.health.Store(new(health))
 	if err := s.open(); err != nil {
 		return nil, fmt.Errorf("key service %q: %w", cfg.Name, err)
 	}
 	return s, nil
 }
 
-func (s *Service) open() error {
+func (s *Service) open() (err error) {
 	if err := s.cfg.validate(); err != nil {
 		return err
 	}
-	httpClient, err := s.cfg.httpClient()
-	if err != nil {
+	if _, err := s.cfg.authorities(); errors.Is(err, errNoCertificate) {
 		return err
 	}
-	s.client, err = api.NewClient(&api.Config{Address: s.cfg.Address, HttpClient: httpClient, Timeout: callTimeout,
+	s.http = s.cfg.httpClient()
+	// The client has no Timeout: it would end a raw call before the body is read. send has the limit.
+	s.client, err = api.NewClient(&api.Config{Address: s.cfg.Address, HttpClient: s.http,
 		MaxRetries: 2, MinRetryWait: 100 * time.Millisecond, MaxRetryWait: 400 * time.Millisecond})
 	if err != nil {
 		return err
@@ -61,10 +81,17 @@ func (s *Service) open() error {
 	// NewClient has read headers, a namespace and a token from the environment. These calls replace them.
 	s.client.SetHeaders(http.Header{api.RequestHeaderName: {"true"}})
 	s.client.SetWrappingLookupFunc(func(_, _ string) string { return "" })
+	s.client.ClearToken()
 	if s.cfg.Namespace != "" {
 		s.client.SetNamespace(s.cfg.Namespace)
 	}
-	return s.readToken()
+	return nil
+}
+
+// CheckFiles returns an error if the token file or the CA file cannot be used now.
+func (s *Service) CheckFiles() error {
+	_, err := s.cfg.authorities()
+	return cmp.Or(s.readToken(), err)
 }
 
 // OpenAll opens several Vaults, and joins them with the keyfile.
@@ -102,25 +129,47 @@ func (s *Service) call(ctx context.Context, method, route, ref string, body map[
 	if ref == "" || strings.Trim(ref, "abcdefghijklmnopqrstuvwxyz0123456789-") != "" {
 		return nil, fmt.Errorf("%w: %q is not the name of a transit key", encryption.ErrBadBlob, ref)
 	}
-	_ = s.readToken() // while the file is being replaced, the previous token is used
-	path := s.cfg.Mount + "/" + fmt.Sprintf(route, ref)
-	var secret *api.Secret
+	secret, err := s.send(ctx, method, s.cfg.Mount+"/"+fmt.Sprintf(route, ref), body)
+	if secret == nil {
+		return nil, err
+	}
+	return secret.Data, nil
+}
+
+// send sends a request to Vault. The answer is nil if it has no body. send uses the library's raw calls, because the
+// others take any 404, also that of a proxy, for Vault's word that an object does not exist.
+func (s *Service) send(ctx context.Context, method, path string, body map[string]any) (*api.Secret, error) {
+	// While the file is being replaced, the previous token is used.
+	if err := s.readToken(); err != nil && s.client.Token() == "" {
+		return nil, s.classify(path, err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	var resp *api.Response
 	var err error
 	switch method {
 	case http.MethodGet:
-		secret, err = s.client.Logical().ReadWithContext(ctx, path)
+		resp, err = s.client.Logical().ReadRawWithContext(ctx, path)
 	case http.MethodDelete:
-		secret, err = s.client.Logical().DeleteWithContext(ctx, path)
+		resp, err = s.client.Logical().DeleteRawWithContext(ctx, path)
 	default:
-		secret, err = s.client.Logical().WriteWithContext(ctx, path, body)
+		encoded, _ := json.Marshal(body) // never fails for strings, bytes and numbers
+		resp, err = s.client.Logical().WriteRawWithContext(ctx, path, encoded)
 	}
-	if err != nil {
-		return nil, s.classify(path, err)
+	if resp != nil {
+		defer resp.Body.Close()
 	}
-	if secret == nil {
-		return nil, nil
+	var secret *api.Secret
+	if err == nil {
+		secret, err = api.ParseSecret(io.LimitReader(resp.Body, answerBytesMax))
 	}
-	return secret.Data, nil
+	if err == nil {
+		return secret, nil
+	}
+	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		s.http.CloseIdleConnections() // they may be silent too, and HTTP/1.1 has no pings
+	}
+	return nil, s.classify(path, err)
 }
 
 // classify converts an error of Vault's client into one of encryption.KeyService.
@@ -132,8 +181,10 @@ func (s *Service) classify(path string, err error) error {
 	text := strings.Join(strings.Fields(strings.Join(answer.Errors, "; ")), " ")
 	class := encryption.ErrUnreachable
 	switch status := answer.StatusCode; {
-	case answer.RawError: // not Vault's JSON: a proxy has answered
-		text = http.StatusText(status)
+	case answer.RawError, answer.Errors == nil: // each error of Vault has the list "errors", even if that is empty
+		text = http.StatusText(status) + "; the answer is not Vault's, so check the proxies before it"
+	case status == http.StatusNotFound && text == "":
+		class, text = fmt.Errorf("%w: %w", encryption.ErrDenied, errNotFound), http.StatusText(status)
 	case status == http.StatusBadRequest && strings.Contains(text, "encryption key not found"):
 		class = fmt.Errorf("%w: %w", encryption.ErrDenied, errNoKey)
 	case status == http.StatusForbidden, status == http.StatusNotFound,
@@ -145,9 +196,21 @@ func (s *Service) classify(path string, err error) error {
 	return fmt.Errorf("%w: %s answers %d to %s: %s", class, s.cfg.Name, answer.StatusCode, path, text)
 }
 
+// readKey returns the description of a transit key, or nil if the transit engine has no such key.
+func (s *Service) readKey(ctx context.Context, ref string) (map[string]any, error) {
+	key, err := s.call(ctx, http.MethodGet, "keys/%s", ref, nil)
+	switch {
+	case errors.Is(err, errNotFound):
+		return nil, nil
+	case err == nil && key["latest_version"] == nil:
+		return nil, s.notTransit()
+	}
+	return key, err
+}
+
 // Status implements encryption.KeyService.
 func (s *Service) Status(ctx context.Context, ref string) (encryption.KeyState, string, error) {
-	key, err := s.call(ctx, http.MethodGet, "keys/%s", ref, nil)
+	key, err := s.readKey(ctx, ref)
 	switch {
 	case errors.Is(err, encryption.ErrDenied):
 		return encryption.KeyDisabled, "", nil
@@ -212,7 +275,7 @@ func (s *Service) CreateKey(ctx context.Context, ref string) error {
 
 // Exportable implements encryption.External.
 func (s *Service) Exportable(ctx context.Context, ref string) (bool, error) {
-	key, err := s.call(ctx, http.MethodGet, "keys/%s", ref, nil)
+	key, err := s.readKey(ctx, ref)
 	return key["exportable"] == true || key["allow_plaintext_backup"] == true, err
 }
 
@@ -235,7 +298,7 @@ func (s *Service) DestroyKey(ctx context.Context, ref string) error {
 }
 
 // isGone reports whether the transit engine refuses to decrypt because it has no such key. A read of the key would not
-// prove that, because a wrong mount gives the same 404.
+// prove that, because another kind of engine gives the same 404.
 func (s *Service) isGone(ctx context.Context, ref string) bool {
 	_, err := s.decrypt(ctx, ref, encryption.Wrapped{Blob: []byte("vault:v1:")}, nil)
 	return errors.Is(err, errNoKey)

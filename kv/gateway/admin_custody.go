@@ -7,6 +7,7 @@ import (
 
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -15,6 +16,8 @@ type Custody interface {
 	Describe(ctx context.Context, tenant string) (*vipkvpb.TenantKeysInfo, error)
 	// Shred returns the signed report, and the id of the tenant.
 	Shred(ctx context.Context, tenant string, id proto.TenantID) ([]byte, proto.TenantID, error)
+	// ServiceProblems returns a problem for each external key service that some live node cannot use.
+	ServiceProblems(ctx context.Context, members []*internalpb.StoreStatus) []*vipkvpb.Problem
 }
 
 // CreateTenantUnder implements vipkvpb.AdminServer.

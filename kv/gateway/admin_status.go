@@ -34,7 +34,7 @@ func (a *Admin) Status(
 	var view *internalpb.ClusterViewResponse
 	var pings []*internalpb.StoreStatus
 	var viewErr, tenantsErr error
-	var alarms []*vipkvpb.Problem
+	var alarms, keyServices []*vipkvpb.Problem
 	limited, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	wait.All(wait.Real{},
@@ -43,6 +43,7 @@ func (a *Admin) Status(
 		func() { alarms = a.Safeguards.alarms(limited) },
 		func() {
 			view, viewErr = a.Cluster.ViewPart(limited, &internalpb.ClusterViewRequest{WithoutRanges: true})
+			keyServices = a.Custody.ServiceProblems(limited, view.GetStores())
 		},
 		func() {
 			var tenants int
@@ -62,7 +63,7 @@ func (a *Admin) Status(
 	} else {
 		own = alarms
 	}
-	own = append(own, reachabilityProblems(a.Node, view, pings)...)
+	own = slices.Concat(own, reachabilityProblems(a.Node, view, pings), keyServices)
 	a.ages.stamp(own)
 	for _, text := range view.Problems[len(view.ProblemDetails):] { // from an older driver
 		view.ProblemDetails = append(view.ProblemDetails, problem.New(problem.Other, 0, text))

@@ -362,7 +362,7 @@ func (n *Node) assemble() (err error) {
 	n.openQuotas()
 	n.verifier = n.newVerifier()
 	if n.keyring, err = encryption.NewKeyring(encryption.KeyringConfig{OnLoad: n.recordKeyLoad,
-		Load: n.registry.KeysOf, Service: n.keyServices, System: n.system}); err != nil {
+		Load: n.registry.KeysOf, Service: n.keyServices, System: n.system, Logger: n.log}); err != nil {
 		return err
 	}
 	n.custody = n.newCustody()
@@ -469,7 +469,7 @@ func (n *Node) serve(stopCtx context.Context) error {
 	run(n.store.Run)
 	run(n.keyring.Run)
 	for _, v := range n.vaults {
-		run(func(ctx context.Context) error { return v.KeepToken(ctx, n.log) })
+		run(func(ctx context.Context) error { return v.Run(ctx, n.log) })
 	}
 	run(n.auth.Run)
 	run(n.admission.Run)

@@ -31,6 +31,7 @@ const (
 	Alarm        Kind = "alarm"
 	MoreAlarms   Kind = "more-alarms"
 	Recovery     Kind = "recovery"
+	KeyService   Kind = "key-service"
 	NoAnswer     Kind = "no-answer"
 	Refused      Kind = "refused"
 	Other        Kind = "other" // reported by a node that does not know kinds
@@ -96,6 +97,10 @@ func adviceByKind() map[Kind]advice {
 			"List the ranges, and verify each again.", "vipkv events --kind alarm"},
 		Recovery: {true, "Revocations may have been lost with the majority, so the tenants' calls are refused.",
 			"Revoke those credentials again, then resume the tenants.", "vipkv cluster recover confirm"},
+		KeyService: {true, "Tenants with keys in this Vault are served from memory until its grace ends, or refused " +
+			"at once if it refuses the token. Other tenants are not affected.",
+			"Start or unseal Vault, or repair the way to it. If the token is missing or refused, write a valid one to the " +
+				"token-file. The nodes need no restart.", "vault status"},
 		NoAnswer: {true, "No node gives the cluster's status: most nodes are down, or cannot be reached from here.",
 			majority, StartCommand},
 		Refused: {false, "The credential has expired, was revoked, or is not an administrator's or a viewer's.",
