@@ -17,11 +17,11 @@ import (
 const doctorHelp = `Looks for faults, and gives a remedy for each. It changes nothing. Findings give exit code 12.
 
 With the admin or a viewer's credential, it checks the cluster: health, clocks, space, whether this
-machine reaches each node, certificates, versions, settings and root keys.
+machine reaches each node, certificates, versions, settings, root keys, Vault, roles and backups.
 
 With --config, or --data and --keyfile, it checks a node on this machine, also before its first
-start: keyfile, identity, directory, space, the time of a sync, limits and ports. Run it as the
-node's user. The cluster is then checked only if there is a credential.
+start: keyfile, identity, directory, space, the time of a sync, Vault, limits and ports. Run it as
+the node's user. The cluster is then checked only if there is a credential.
 
   vipkv doctor
   vipkv doctor --config /etc/vipkv/vipkv.yaml
@@ -29,6 +29,7 @@ node's user. The cluster is then checked only if there is a credential.
 
 func newDoctor(a *app) *cobra.Command {
 	var file string
+	var ignored []string
 	var flags nodeConfig
 	c := &cobra.Command{
 		Use: "doctor", Short: "Look for faults of the cluster or of this machine, and say how to fix them",
@@ -51,11 +52,15 @@ func newDoctor(a *app) *cobra.Command {
 			} else if err != nil {
 				return err
 			}
+			for _, check := range input.List(ignored) {
+				report.Ignore(check)
+			}
 			return a.printDoctor(report)
 		},
 	}
 	f := c.Flags()
 	f.StringVar(&file, "config", "", "configuration file of the node to check, as for vipkv start")
+	f.StringSliceVar(&ignored, "ignore", nil, "show the faults of these checks as notes, such as roles")
 	f.StringVar(&flags.Data, "data", "", "the node's data directory")
 	f.StringVar(&flags.Keyfile, "keyfile", "", "the node's keyfile")
 	f.StringVar(&flags.Identity, "identity", "", "the node's identity directory (default: DATA.identity)")
@@ -83,6 +88,9 @@ func machineOf(file string, flags *nodeConfig, isSet func(string) bool) (m docto
 	m = doctor.Machine{FS: engine.DefaultFS(), DataDir: cfg.Data, Keyfile: cfg.Keyfile, Identity: cfg.identityDir(),
 		Join: cfg.Join, Listen: map[string]string{}}
 	m.DiskReserveBytes, _ = input.ParseSize(cfg.Set["disk-reserve-bytes"]) // 0 unless it is a size
+	if m.Vaults, err = readKeyServices(cfg.KeyServices); err != nil {
+		return m, err
+	}
 	for _, address := range cfg.addresses() {
 		if strings.HasPrefix(address.flag, "listen") {
 			m.Listen[address.flag] = address.value

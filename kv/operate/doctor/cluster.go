@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	nodesAtOnce = 32
+	callsAtOnce = 32
 	// certificateLeftMin is half of the lifetime that is left when a node renews its certificate.
 	certificateLeftMin = authority.ServerLifetime / 6
 )
@@ -34,6 +34,8 @@ type Admin interface {
 	ListRootKeys(context.Context) ([]*vipkvpb.RootKeyInfo, error)
 	Authority(context.Context) (*vipkvpb.Authority, error)
 	ListBackups(context.Context) (*vipkvpb.ListBackupsResponse, error)
+	ListTenants(context.Context) ([]*vipkvpb.Tenant, error)
+	ListRoles(ctx context.Context, tenant string) ([]*vipkvpb.Role, error)
 }
 
 // Cluster says how to reach a cluster.
@@ -81,7 +83,7 @@ func (r *Report) CheckCluster(ctx context.Context, c Cluster, local Member) erro
 	r.Notes = append(r.Notes, s.Warnings...)
 	r.checkNodes(ctx, c, live)
 	if s.PlacementLeaderNode == 0 {
-		r.Note("space, versions, settings and keys were not checked, because the placement driver does not answer")
+		r.Note("space, versions, settings, keys, roles and backups were not checked, because the placement driver does not answer")
 		return nil
 	}
 	if local.Cluster != "" && local.Cluster != s.ClusterId {
@@ -90,7 +92,7 @@ func (r *Report) CheckCluster(ctx context.Context, c Cluster, local Member) erro
 	}
 	for _, err := range []error{
 		r.checkVersions(ctx, c.Admin, live), r.checkSettings(ctx, c.Admin, live), r.checkKeys(ctx, c.Admin, local),
-		r.checkBackups(ctx, c.Admin),
+		r.checkRoles(ctx, c.Admin), r.checkBackups(ctx, c.Admin),
 	} {
 		if err != nil {
 			r.check("health")("Run the command again, with a longer --timeout.", "a check did not finish: %v", err)
@@ -106,6 +108,8 @@ func (r *Report) addProblem(p *vipkvpb.Problem) {
 		check = "clocks"
 	case problem.NodeFullDisk:
 		check = "space"
+	case problem.KeyService:
+		check = keyServicesCheck
 	default:
 	}
 	r.check(check)(p.Remedy+" Command: "+p.Command, "%s", p.Text)
@@ -129,7 +133,7 @@ func (r *Report) checkEndpoints(ctx context.Context, c Cluster) {
 func each[T, R any](items []T, f func(T) R) []R {
 	results := make([]R, len(items))
 	var g errgroup.Group
-	g.SetLimit(nodesAtOnce)
+	g.SetLimit(callsAtOnce)
 	for i, item := range items {
 		g.Go(func() error { results[i] = f(item); return nil })
 	}

@@ -45,3 +45,16 @@ func (r *Report) check(name string) found {
 func (r *Report) Note(format string, args ...any) {
 	r.Notes = append(r.Notes, fmt.Sprintf(format, args...))
 }
+
+// Ignore turns the findings of a check into notes.
+func (r *Report) Ignore(check string) {
+	if !slices.Contains(r.Checked, check) {
+		r.Note("no check named %q has run, so it was not ignored", check)
+	}
+	r.Findings = slices.DeleteFunc(r.Findings, func(f Finding) bool {
+		if f.Check == check {
+			r.Note("ignored: %s: %s", check, f.Text)
+		}
+		return f.Check == check
+	})
+}

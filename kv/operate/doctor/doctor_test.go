@@ -99,6 +99,7 @@ type answers struct {
 	authority *vipkvpb.Authority
 	second    client.EndpointState
 	end       time.Time
+	role      *vipkvpb.Role // of the tenant acme
 }
 
 func (a *answers) Status(context.Context) (*vipkvpb.StatusResponse, error) { return a.status, nil }
@@ -127,6 +128,13 @@ func TestEachFaultOfAClusterIsNamed(t *testing.T) {
 			a.status.Problems = []string{"ahead"}
 			a.status.ProblemDetails = []*vipkvpb.Problem{problem.New(problem.NodeClock, 2, "ahead")}
 		},
+		"key services: sealed": func(a *answers, _ *vipkvpb.Node) {
+			a.status.Problems = []string{"sealed"}
+			a.status.ProblemDetails = []*vipkvpb.Problem{problem.New(problem.KeyService, 0, "sealed")}
+		},
+		`roles: web of tenant acme denies only the names that begin with "a/,b/"`: func(a *answers, _ *vipkvpb.Node) {
+			a.role.Deny = grants("a/,b/", "a/,b/", "c/", "\x00,")
+		},
 		"health: of an older node":      func(a *answers, _ *vipkvpb.Node) { a.status.Problems = []string{"of an older node"} },
 		"reachability: node 2 is live":  func(a *answers, _ *vipkvpb.Node) { a.second.Err = errors.New("refused") },
 		"reachability: node 1 answers":  func(a *answers, _ *vipkvpb.Node) { a.second.Node = 1 },
@@ -145,7 +153,7 @@ func TestEachFaultOfAClusterIsNamed(t *testing.T) {
 		later := time.Now().Add(20 * 24 * time.Hour)
 		a := &answers{&vipkvpb.StatusResponse{PlacementLeaderNode: 1, Nodes: []*vipkvpb.Node{node(1, "a"), node(2, "b")}},
 			&vipkvpb.Upgrade{}, &vipkvpb.Setting{Name: "history", Value: "15m"}, &vipkvpb.RootKeyInfo{}, &vipkvpb.Authority{},
-			client.EndpointState{Node: 2}, later}
+			client.EndpointState{Node: 2}, later, &vipkvpb.Role{Name: "web"}}
 		plant(a, a.status.Nodes[1])
 		r := NewReport()
 		must(t, r.CheckCluster(t.Context(), Cluster{Admin: a,

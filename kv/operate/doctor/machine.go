@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/vipkv/vipkv/encryption"
+	"github.com/vipkv/vipkv/encryption/vault"
 	"github.com/vipkv/vipkv/kv/node/identity"
 	"github.com/vipkv/vipkv/proto/input"
 	"github.com/vipkv/vipkv/raftstore"
@@ -41,6 +42,8 @@ type Machine struct {
 	Join []string
 	// DiskReserveBytes is the node's pin of that setting, or 0.
 	DiskReserveBytes uint64
+	// Vaults are the node's key services.
+	Vaults []vault.Config
 }
 
 // Member is what CheckMachine has learnt for CheckCluster.
@@ -55,6 +58,7 @@ func (r *Report) CheckMachine(ctx context.Context, m Machine) (member Member) {
 	member.Cluster = r.checkIdentity(m)
 	running := r.checkDirectory(m, member.Cluster != "")
 	r.checkDisk(m)
+	r.checkVaults(ctx, m.Vaults)
 	var files unix.Rlimit
 	if found := r.check("limits"); unix.Getrlimit(unix.RLIMIT_NOFILE, &files) == nil && files.Max < openFilesMin {
 		found("Raise the limit to 65536: LimitNOFILE in the systemd unit, or ulimit -n in the shell that starts the node.",
