@@ -186,7 +186,7 @@ func testMove(t *testing.T, w *world) {
 		}
 		return err
 	})
-	key := strings.Fields(strings.Split(w.run("tenant", "key", "show", "acme"), "\n")[1])[5]
+	key := w.transitKey("acme")
 	_, err := w.vault.Logical().Write("transit/keys/"+key+"/rotate", nil)
 	must(t, err)
 	if out := w.run("tenant", "key", "rotate", "acme"); !strings.Contains(out, key+" v2") {
