@@ -925,7 +925,6 @@ func (x *DeleteRangeResponse) GetResumeKey() []byte {
 
 type BeginRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	WithTenant    bool                   `protobuf:"varint,1,opt,name=with_tenant,json=withTenant,proto3" json:"with_tenant,omitempty"` // also return the name of the caller's tenant
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -960,17 +959,9 @@ func (*BeginRequest) Descriptor() ([]byte, []int) {
 	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{14}
 }
 
-func (x *BeginRequest) GetWithTenant() bool {
-	if x != nil {
-		return x.WithTenant
-	}
-	return false
-}
-
 type BeginResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	At            uint64                 `protobuf:"varint,1,opt,name=at,proto3" json:"at,omitempty"`
-	Tenant        string                 `protobuf:"bytes,2,opt,name=tenant,proto3" json:"tenant,omitempty"` // only with with_tenant; nodes of release 0.3.0 and older leave it empty
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1010,13 +1001,6 @@ func (x *BeginResponse) GetAt() uint64 {
 		return x.At
 	}
 	return 0
-}
-
-func (x *BeginResponse) GetTenant() string {
-	if x != nil {
-		return x.Tenant
-	}
-	return ""
 }
 
 type LockRequest struct {
@@ -2750,13 +2734,10 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\x13DeleteRangeResponse\x12\x18\n" +
 	"\adeleted\x18\x01 \x01(\x04R\adeleted\x12\x1d\n" +
 	"\n" +
-	"resume_key\x18\x02 \x01(\fR\tresumeKey\"/\n" +
-	"\fBeginRequest\x12\x1f\n" +
-	"\vwith_tenant\x18\x01 \x01(\bR\n" +
-	"withTenant\"7\n" +
+	"resume_key\x18\x02 \x01(\fR\tresumeKey\"\x0e\n" +
+	"\fBeginRequest\"\x1f\n" +
 	"\rBeginResponse\x12\x0e\n" +
-	"\x02at\x18\x01 \x01(\x04R\x02at\x12\x16\n" +
-	"\x06tenant\x18\x02 \x01(\tR\x06tenant\"z\n" +
+	"\x02at\x18\x01 \x01(\x04R\x02at\"z\n" +
 	"\vLockRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12)\n" +
 	"\x05owner\x18\x02 \x01(\v2\x13.vipkv.v1.RequestIdR\x05owner\x12\x18\n" +
