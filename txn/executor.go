@@ -478,6 +478,7 @@ func (c *command) evaluate(r storage.Reader, now proto.Timestamp) (*mvcc.Result,
 	}
 	if c.Kind == mvcc.KindWrite {
 		env.Queues, env.StreamPast = &c.e.intentQueues, c.e.cfg.ClusterVersion.Open(version.Watches)
+		env.Lifecycle = env.StreamPast && c.e.cfg.ClusterVersion.Open(version.Lifecycle)
 		env.Window = c.e.windows.take(string(c.Window))
 		if len(c.Streams) > 0 {
 			env.Streams = c.e.windows.takeAll(c.Streams)

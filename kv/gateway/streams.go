@@ -121,12 +121,37 @@ func amend[Answer gproto.Message](
 			return answer, nil
 		}
 	}
+	if replace, ok := req.(*vipkvpb.ReplaceRequest); ok && (req.GetSeq() < h.FloorSeq || !h.Exists) {
+		if resp, err := g.replacedBefore(ctx, replace); err != nil || resp != nil {
+			return mvcc.AnswerOf[Answer](resp), err
+		}
+	}
 	if seq := req.GetSeq(); seq > h.LastSeq {
 		return none, status.Errorf(codes.NotFound, "there is no record %d", seq)
 	} else if seq < h.FloorSeq {
 		return none, &rpcerr.BelowFloorError{BelowFloor: &vipkvpb.BelowFloor{FloorSeq: h.FloorSeq}}
 	}
 	return execute[Answer](ctx, g, req)
+}
+
+// replacedBefore returns the answer to an earlier attempt of a Replace whose record is truncated or deleted by now, or
+// nil if there was none.
+func (g *Gateway) replacedBefore(ctx context.Context, req *vipkvpb.ReplaceRequest) (*mvcc.Response, error) {
+	if req.RequestId == nil || !g.cfg.ClusterVersion.Open(version.Lifecycle) { // an older node would change the record
+		return nil, nil
+	}
+	cmd, err := mvcc.Parse(mvcc.Request{Tenant: principal(ctx).Tenant(), Message: req, Continued: true})
+	if err == nil {
+		err = checkOwnership(ctx, cmd)
+	}
+	if err != nil {
+		return nil, err
+	}
+	resp, err := g.cfg.Router.Send(ctx, cmd)
+	if _, none := errors.AsType[*rpcerr.BelowFloorError](err); none {
+		return nil, nil
+	}
+	return resp, err
 }
 
 // Head implements vipkvpb.StreamsServer.

@@ -33,7 +33,7 @@ func ProvesNoEffect(err error, request any) bool {
 				// A Commit without mutations counts as a duplicate if its first stream already has the client ids. Any
 				// other stream that lacks its records then reports a conflict. Such a conflict is temporary if the
 				// first stream can forget those ids.
-				temporary := len(r.Mutations) == 0 && a.ExpectLastSeq == nil && hasUntimedID(r.Appends[0])
+				temporary := len(r.Mutations) == 0 && a.ExpectLastSeq == nil && mayForgetIDs(r.Appends[0])
 				return bytes.Equal(a.Stream, conflict.Stream) && !temporary && ProvesNoEffect(err, a)
 			})
 		}
@@ -52,10 +52,12 @@ func ProvesNoEffect(err error, request any) bool {
 	case *vipkvpb.AppendRequest:
 		var conflict *StreamConflictError
 		if errors.As(err, &conflict) {
-			if r.ExpectLastSeq != nil { // permanent if the stream has already grown past this number
-				return *r.ExpectLastSeq < conflict.LastSeq
+			if r.ExpectLastSeq != nil {
+				// Permanent if the stream has already grown past this number. The numbers of a deleted stream
+				// continue, but until its next append, it passes for one whose last number is 0.
+				return *r.ExpectLastSeq < conflict.LastSeq && (*r.ExpectLastSeq > 0 || len(r.ExpectEpoch) > 0)
 			}
-			return !hasUntimedID(r)
+			return !mayForgetIDs(r)
 		}
 	}
 	// For other writes, a failed condition does not prove that earlier attempts had no effect. For example, an earlier
@@ -64,12 +66,12 @@ func ProvesNoEffect(err error, request any) bool {
 	return isPermanentRefusal(err, nil)
 }
 
-// hasUntimedID reports whether a record of r has a client id without a time (ClientIdMs). A conflict over such an id is
-// not permanent: the stream may forget the id at any moment, and then accepts it again. An id with a time is refused
-// even after the stream has forgotten it.
-func hasUntimedID(r *vipkvpb.AppendRequest) bool {
+// mayForgetIDs reports whether a conflict over the client ids of r may end. The stream may forget an id without a time
+// (ClientIdMs) at any moment, and then accepts it again. An id with a time is refused even after it is forgotten, but a
+// deletion of the stream ends that too, unless r expects the stream's epoch.
+func mayForgetIDs(r *vipkvpb.AppendRequest) bool {
 	return slices.ContainsFunc(r.Records, func(rec *vipkvpb.Record) bool {
-		return rec.GetClientId() != "" && rec.GetClientIdMs() == 0
+		return rec.GetClientId() != "" && (rec.GetClientIdMs() == 0 || len(r.ExpectEpoch) == 0)
 	})
 }
 

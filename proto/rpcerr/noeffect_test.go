@@ -38,6 +38,22 @@ func TestProvesNoEffect(t *testing.T) {
 	}
 }
 
+// A deletion empties a stream and ends its client ids, so a delayed attempt may succeed after a conflict.
+func TestConflictThatADeletionEnds(t *testing.T) {
+	conflict := &rpcerr.StreamConflictError{StreamConflict: &vipkvpb.StreamConflict{LastSeq: 5}}
+	for _, r := range []*vipkvpb.AppendRequest{
+		{ExpectLastSeq: new(uint64(0))},
+		{Records: []*vipkvpb.Record{{ClientId: "a", ClientIdMs: 1}}},
+	} {
+		if rpcerr.ProvesNoEffect(conflict, r) {
+			t.Errorf("%v: the conflict counts as permanent", r)
+		}
+		if r.ExpectEpoch = []byte("epoch"); !rpcerr.ProvesNoEffect(conflict, r) {
+			t.Errorf("%v: the conflict counts as temporary", r)
+		}
+	}
+}
+
 // A write with a timestamp in the future was reported as refused, although a delayed attempt could still take effect.
 func TestFutureTimestampCountsAsPermanentRefusal(t *testing.T) {
 	err := rpcerr.Invalid("at", "lies in the future")

@@ -98,15 +98,20 @@ func (a *appender) checkExpected(r *vipkvpb.AppendRequest) error {
 // matchedRecord is a stored record that has the id of a record in the request.
 type matchedRecord struct {
 	seq     uint64
-	version proto.Timestamp // its append's timestamp; 0 if it is truncated or in another range
+	version proto.Timestamp // its append's timestamp; 0 if it is no longer stored, or in another range
 	same    bool            // its body equals the request's, or the original body is unavailable
 }
 
-// duplicate looks up the ids of the request's records. If the stream has all of them, with consecutive sequence numbers
-// and the same bodies, the request is a retry and duplicate returns its response. If the stream has none of them, the
-// request is new and duplicate returns nil. Anything else is a conflict. duplicate stops at the first difference, so
-// the amount that it decrypts is limited to the size of the request plus one record.
+// duplicate returns the response to an append that was carried out or answered before, and nil for a new one.
 func (a *appender) duplicate(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse, error) {
+	return a.answerRetry(r, a.matchIDs)
+}
+
+// matchIDs looks up the ids of the request's records. If the stream has all of them, with consecutive sequence numbers
+// and the same bodies, the request is a retry and matchIDs returns its response. If the stream has none of them, the
+// request is new and matchIDs returns nil. Anything else is a conflict. matchIDs stops at the first difference, so
+// the amount that it decrypts is limited to the size of the request plus one record.
+func (a *appender) matchIDs(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse, error) {
 	var first *matchedRecord
 	for i := range r.Records {
 		match, err := a.find(idOf(r, i), r.Records[i].GetBody())
@@ -124,11 +129,7 @@ func (a *appender) duplicate(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse,
 	if first == nil {
 		return nil, nil
 	}
-	fault.Reached("record-known")
-	return &vipkvpb.AppendResponse{
-		FirstSeq: first.seq, LastSeq: first.seq + uint64(len(r.Records)) - 1,
-		Epoch: bytes.Clone(a.h.epoch[:]), Version: uint64(first.version), Duplicate: true,
-	}, nil
+	return duplicateAnswer(first.seq, len(r.Records), a.h.epoch, first.version), nil
 }
 
 // mismatchError returns the error for a request that repeats some ids of the stream but differs from the request that
@@ -163,7 +164,8 @@ func (a *appender) find(id recordID, body []byte) (*matchedRecord, error) {
 	key := a.keys.record(seq)
 	if seq < a.h.floor || !keys.Within(key, a.Start, a.End) {
 		fault.Reached("record-known-by-hash")
-		return &matchedRecord{seq: seq, same: true}, nil
+		version, err := a.appendedAt(seq)
+		return &matchedRecord{seq: seq, version: version, same: true}, err
 	}
 	f, err := a.lookup(key, 0)
 	if err != nil {
@@ -216,6 +218,9 @@ func (a *appender) prepare(
 	h := header{kind: kindRecord, start: start}
 	for i := range r.Records {
 		key, rec := a.keys.record(p.first+uint64(i)), storedRecord{state: recordAppended, id: idOf(r, i)}
+		if i == 0 && a.Lifecycle {
+			rec.tag = tagOf(r)
+		}
 		p.records[i], err = a.seal(rec.append(h.append(nil)), &h, key, nil, r.Records[i].GetBody())
 		if err != nil {
 			return p, err
@@ -226,6 +231,9 @@ func (a *appender) prepare(
 
 // publish writes prepared records with a commit timestamp, and replaces the head.
 func (a *appender) publish(p *pendingAppend, commit proto.Timestamp) error {
+	if a.h.deleted && a.Lifecycle {
+		a.writeEventAt(commit, eventCreate, &a.h, nil)
+	}
 	if !a.h.exists() {
 		a.h.floor, a.h.epoch, a.h.deleted = p.first, p.epoch, false
 	}
@@ -237,7 +245,7 @@ func (a *appender) publish(p *pendingAppend, commit proto.Timestamp) error {
 			return err
 		}
 		a.h.openBytes += uint64(a.set(key, stored))
-		added[i] = windowID{rec.id.hash(a.h.epoch), commit.Physical()}
+		added[i] = windowID{rec.id.hash(a.h.epoch), commit.Physical(), rec.tag}
 	}
 	a.h.last, a.h.lastVersion = a.h.last+uint64(len(p.records)), commit
 	return a.finish(added, false)
@@ -346,9 +354,14 @@ func (e *eval) retain(r *vipkvpb.RetainRequest) (*vipkvpb.RetainResponse, error)
 	if err != nil {
 		return nil, err
 	}
+	receipt := a.receiptKey('r', r.RequestId, encodeSeq(uint64(r.KeepMs)))
+	if _, done, err := a.readReceipt(receipt); err != nil || done {
+		return &vipkvpb.RetainResponse{}, err
+	}
 	if !a.h.exists() {
 		return nil, a.conflict("the stream does not exist")
 	}
+	a.writeReceipt(receipt, nil) // an error below discards it
 	if err := a.checkIssued(r.RequestId); err != nil {
 		return nil, err
 	}

@@ -56,13 +56,21 @@ func (e *eval) appendRemembered(r *vipkvpb.AppendRequest, rememberMs int64) (*vi
 	if err := a.checkRememberedTimes(r, rememberMs); err != nil {
 		return nil, err
 	}
-	if dup, err := a.rememberedDuplicate(r); err != nil || dup != nil {
-		return dup, err
-	}
 	if err := a.loadWindow(); err != nil {
 		return nil, err
 	}
-	resp, err := a.duplicate(r) // if a plain Append was first, its ids are remembered from now on
+	plainWasFirst := false // if so, the ids of that Append are remembered from now on
+	resp, err := a.answerRetry(r, func(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse, error) {
+		dup, err := a.rememberedDuplicate(r)
+		if err == nil && dup == nil {
+			dup, err = a.matchIDs(r)
+			plainWasFirst = dup != nil
+		}
+		return dup, err
+	})
+	if resp != nil && !plainWasFirst {
+		return resp, err
+	}
 	if err == nil && resp == nil {
 		err = a.checkExpected(r)
 	}
@@ -115,7 +123,7 @@ func (a *appender) rememberedKey(clientID string) []byte {
 	return a.keys.row(rowRemembered, sum[:rememberedHashBytes]...)
 }
 
-// rememberedDuplicate is duplicate for the remembered ids. It puts those of the request into a window of their own.
+// rememberedDuplicate is matchIDs for the remembered ids. It puts those of the request into a window of their own.
 func (a *appender) rememberedDuplicate(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse, error) {
 	found := &Window{seqs: make(map[idHash]uint64)}
 	for i, rec := range r.Records {
@@ -129,11 +137,11 @@ func (a *appender) rememberedDuplicate(r *vipkvpb.AppendRequest) (*vipkvpb.Appen
 		if f.kind != kindRow || len(f.rest) != seqBytes {
 			return nil, errMalformed("remembered id", f.rest)
 		}
-		found.add(binary.BigEndian.Uint64(f.rest), windowID{idOf(r, i).hash(a.h.epoch), a.Now.Physical()})
+		found.add(binary.BigEndian.Uint64(f.rest), windowID{hash: idOf(r, i).hash(a.h.epoch), at: a.Now.Physical()})
 	}
 	search := *a
 	search.window = found
-	return search.duplicate(r)
+	return search.matchIDs(r)
 }
 
 // charge adds rows that expire at the given time to the ledger. It fails with TailFull if they do not fit. The ledger

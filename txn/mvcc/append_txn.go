@@ -74,6 +74,7 @@ func (e *eval) commitAppends(r *vipkvpb.CommitRequest) (*vipkvpb.CommitResponse,
 	var err error
 	if len(r.Mutations) == 0 {
 		resp.Duplicate, err = e.appendedBefore(appends[0])
+		e.undo() // findAppends writes the same receipt again
 	}
 	if err == nil && !resp.Duplicate {
 		ts, resp.Duplicate, err = e.commit(&c)
@@ -221,7 +222,7 @@ func (e *eval) reserve(r *vipkvpb.AppendRequest) ([]byte, error) {
 // Besides the new ids, that block can hold the ids of the open records, and the ids of a small previous block that
 // saveIDs merges into it. Expired blocks count as free space.
 func (a *appender) checkRoom(count int) error {
-	const idBytesMax = 8 + binary.MaxVarintLen64 // a hash and a time
+	const idBytesMax = 8 + binary.MaxVarintLen64 + 8 // a hash, a time and a tag
 	size := a.h.blockBytes +
 		int64(len(a.keys.prefix)+versionOverhead+(2*idBlockRecords+count)*idBytesMax)
 	for blocks := a.window.blocks; size > TailBytesMax; blocks = blocks[1:] {

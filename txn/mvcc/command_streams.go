@@ -139,7 +139,7 @@ func (c *Command) replace(r *vipkvpb.ReplaceRequest) error {
 	c.initWrite(r, &r.RequestId, c.headKey(r.Stream))
 	c.AddsData, c.Price = true, len(r.Stream)+len(r.Body)+versionOverhead
 	c.Route.Key = keys.StreamRecord(c.Tenant, r.Stream, r.Seq)
-	c.run = func(e *eval) (gproto.Message, error) { return e.replace(r) }
+	c.run = func(e *eval) (gproto.Message, error) { return e.replace(r, c.Continued) }
 	return nil
 }
 

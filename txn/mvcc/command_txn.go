@@ -168,8 +168,8 @@ func (c *Command) forget(r *internalpb.ForgetRequest) error {
 	return nil
 }
 
-// findAppends parses a request to look up earlier appends. The command changes nothing, but runs as a write because it
-// needs the streams' latches in order to use their windows.
+// findAppends parses a request to look up earlier appends. The command writes nothing but receipts. It needs the
+// streams' latches in order to use their windows.
 func (c *Command) findAppends(r *internalpb.FindAppendsRequest) error {
 	part := &vipkvpb.CommitRequest{Appends: r.Appends}
 	if err := validCommit(part); err != nil {

@@ -47,6 +47,8 @@
 //	P | 'z' | 'h'                                       head row
 //	P | 'z' | 'w' | seq (8, big endian)                 id block: the ids of the records from seq on
 //
+// RowKinds (kinds.go) lists all kinds of rows, with what rotation, backups, exports and digests must do with each.
+//
 // Each byte 0x00 in a stream's name is stored as 0x00 0xFF. The rows under P|'z', that is, the head row and the id
 // blocks, are together called the stream's tail block. The open records are the stream's newest records, whose ids have
 // not been saved in an id block yet. A range is never split between the first open record and the end of the tail block
@@ -70,8 +72,9 @@
 //
 //	size  field
 //	1     state: 0 appended, 1 replaced, 2 redacted
-//	1     source of the id: 0 none, 1 client id, 2 request id
+//	1     source of the id: 0 none, 1 client id, 2 request id; plus 0x80 if a tag follows the id
 //	...   length of the id as a uvarint, and the id
+//	8     tag: a hash of the request id; only in the first record of an append
 //	8     timestamp of the append; absent in state 0, in which the version has this timestamp
 //	...   envelope; absent in state 2
 //
@@ -96,7 +99,7 @@
 //	8     time of issue of the request that set this retention time
 //
 // The payload of an id block has two fields per record: the hash of the record's id (8 bytes; 0 if it has no id), and
-// the milliseconds since the previous record (a uvarint).
+// the milliseconds since the previous record (a uvarint). It also has the tags of the records (idBlock.append).
 //
 // Records and the rows of a tail block have only one version each: writing a new version deletes the old one. Nothing
 // in a tail block is sealed: stream names, ids, sequence numbers and times are metadata that the envelope does not
@@ -110,7 +113,7 @@
 // rebuilds it from the id blocks and the open records. The ids of the open records are saved in a new block when there
 // are enough of them (idBlockRecords, idBlockBytes), and before a Truncate removes the records. When a hash matches,
 // the Append compares the full id with the id in the stored record, unless the record was truncated or lies in another
-// range.
+// range. A deletion ends a stream's client ids, but a request that is sent again still gets its answer (receipt.go).
 //
 // For a plain key, each version stores the id of the request that wrote it. If the key is written often (a busy key), a
 // Window caches the ids of its newest versions (recent.go).
@@ -204,6 +207,9 @@
 //	I10. A tenant's safe point (SafePoint) never decreases. A new barrier is accepted only if it is at or above the safe
 //	    point at the time of the barrier's commit. So the barrier is also at or above every safe point that was
 //	    computed before it existed.
+//	I11. A write to a stream that has succeeded gets the same answer, and has no further effect, for as long as its
+//	    request id is accepted. That holds after every later change of the stream, also its deletion (Env.Lifecycle).
+//	    Only the version of an append may be missing, if its first record lies in another range by then.
 //
 // To test: go test ./txn/mvcc. The tests compare plain keys and streams with models, under random splits and garbage
 // collection, and recount the stored bytes after each command. testdata holds data-driven tests of garbage collection.

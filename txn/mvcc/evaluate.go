@@ -85,6 +85,9 @@ type Env struct {
 	Newest Version
 	// StreamPast is true if writes keep the past of streams (gate version.Watches; see stream_past.go).
 	StreamPast bool
+	// Lifecycle is true if writes to streams leave what a retry needs after a deletion (see receipt.go), and an event
+	// when a deleted stream is made again (gate version.Lifecycle). It implies StreamPast.
+	Lifecycle bool
 	// Recent narrows the keys that a round visits.
 	Recent RecentWrites
 	// Gaps are those that a forward scan may skip, sorted and without overlaps.

@@ -27,8 +27,8 @@ const (
 	maxStreamNameBytes = 1024
 	maxListItems       = 1000 // of a List, and of a BatchHead
 	// TailBytesMax limits the total size of one stream's id blocks, counting engine keys and values. That is enough for
-	// a stream that gets about 2,500 records a second.
-	TailBytesMax = 16 << 20
+	// a stream that gets about 2,500 appends of one record a second.
+	TailBytesMax = 32 << 20
 	// maxBatchBytes bounds the size of one command's storage.Batch, as priceMutations estimates it.
 	maxBatchBytes = 12 << 20
 	// settleBytes is the size of the write batch at which a SettleRequest stops. The coordinator sends the remaining

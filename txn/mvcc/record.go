@@ -18,10 +18,14 @@ const (
 	recordRedacted = 2
 )
 
+// tagFollows is set in the stored source of a record's id if a tag follows the id.
+const tagFollows = 0x80
+
 // storedRecord is the content of a record's version after the header.
 type storedRecord struct {
 	state    byte
 	id       recordID
+	tag      idHash          // of its request (tagOf); 0 unless it is the request's first record
 	appended proto.Timestamp // version of its append; replacing the record does not change it
 	envelope []byte          // of the body; a redacted record has none
 
@@ -31,8 +35,14 @@ type storedRecord struct {
 // append appends the stored record to b, without the envelope.
 func (r *storedRecord) append(b []byte) []byte {
 	b = append(b, r.state, r.id.source)
+	if r.tag != 0 {
+		b[len(b)-1] |= tagFollows
+	}
 	b = binary.AppendUvarint(b, uint64(len(r.id.id)))
 	b = append(b, r.id.id...)
+	if r.tag != 0 {
+		b = binary.BigEndian.AppendUint64(b, uint64(r.tag))
+	}
 	if r.state != recordAppended {
 		b = binary.BigEndian.AppendUint64(b, uint64(r.appended))
 	}
@@ -41,17 +51,22 @@ func (r *storedRecord) append(b []byte) []byte {
 
 // recordOf parses a record's version. The result aliases f.
 func recordOf(f *foundVersion) (storedRecord, error) {
-	if f.kind != kindRecord || len(f.rest) < 3 || f.rest[0] > recordRedacted || f.rest[1] > idRequest {
+	if f.kind != kindRecord || len(f.rest) < 3 || f.rest[0] > recordRedacted || f.rest[1]&^tagFollows > idRequest {
 		return storedRecord{}, errMalformed("record", f.rest)
 	}
 	r := storedRecord{state: f.rest[0], appended: f.ts}
-	r.id.source = f.rest[1]
+	r.id.source = f.rest[1] &^ tagFollows
 	b := f.rest[2:]
 	n, w := binary.Uvarint(b)
 	if w <= 0 || n > uint64(len(b)-w) || (n == 0) != (r.id.source == idNone) {
 		return storedRecord{}, errMalformed("record", f.rest)
 	}
 	r.id.id, b = b[w:w+int(n)], b[w+int(n):]
+	if f.rest[1]&tagFollows != 0 {
+		if r.tag, b = cutTag(b); r.tag == 0 {
+			return storedRecord{}, errMalformed("record", f.rest)
+		}
+	}
 	if r.state != recordAppended {
 		if len(b) < 8 {
 			return storedRecord{}, errMalformed("record", f.rest)
@@ -166,7 +181,7 @@ func (e *eval) amend(stream []byte, seq uint64, redacts bool, change amendment) 
 	}
 	stored := append(rec.append(h.append(nil)), envelope...)
 	if redacts {
-		err = e.scrub(key, stored)
+		err = e.scrub(key, &rec)
 	} else if !e.StreamPast {
 		e.drop(keys.Version(key, f.ts), f.size)
 	}
@@ -178,27 +193,26 @@ func errBelowFloor(floor uint64) error {
 	return &rpcerr.BelowFloorError{BelowFloor: &vipkvpb.BelowFloor{FloorSeq: floor}}
 }
 
-// replace changes a record's body. The new version holds the request id, so a retry is detected until the record is
-// replaced once more.
-func (e *eval) replace(r *vipkvpb.ReplaceRequest) (*vipkvpb.ReplaceResponse, error) {
+// replace changes a record's body. The new version holds the request id, which identifies a retry. If gone is true,
+// the record is below the floor, so only a retry succeeds.
+func (e *eval) replace(r *vipkvpb.ReplaceRequest, gone bool) (*vipkvpb.ReplaceResponse, error) {
 	if err := e.checkIssued(r.RequestId); err != nil {
 		return nil, err
 	}
-	resp := &vipkvpb.ReplaceResponse{}
 	d := newDigester('e')
 	d.bytes(r.Body)
 	d.number(r.IfVersion)
+	if ts, err := e.replacedBefore(r, d.sum()); err != nil || ts != 0 {
+		return &vipkvpb.ReplaceResponse{Version: uint64(ts), Duplicate: true}, err
+	}
+	if gone {
+		return nil, errBelowFloor(r.Seq + 1)
+	}
 	ts, err := e.amend(r.Stream, r.Seq, false, func(
 		key []byte, f *foundVersion, rec *storedRecord,
 	) (*header, []byte, error) {
-		if f.hasID && r.RequestId != nil && bytes.Equal(f.id[:], r.RequestId.Id) &&
-			rec.state == recordReplaced {
-			storedDigest, _, err := e.open(&f.header, key, rec.envelope)
-			if err == nil && !bytes.Equal(storedDigest, d.sum()) {
-				err = errReused()
-			}
-			resp.Duplicate = true
-			return nil, nil, err
+		if f.writtenBy(r.RequestId) {
+			return nil, nil, errReused()
 		}
 		if rec.state == recordRedacted {
 			return nil, nil, &rpcerr.StreamConflictError{
@@ -220,8 +234,39 @@ func (e *eval) replace(r *vipkvpb.ReplaceRequest) (*vipkvpb.ReplaceResponse, err
 		envelope, err := e.seal(nil, h, key, digest, r.Body)
 		return h, envelope, err
 	})
-	resp.Version = uint64(ts)
-	return resp, err
+	return &vipkvpb.ReplaceResponse{Version: uint64(ts)}, err
+}
+
+// writtenBy reports whether a version holds a request id. id may be nil.
+func (h *header) writtenBy(id *vipkvpb.RequestId) bool {
+	return h.hasID && bytes.Equal(h.id[:], id.GetId())
+}
+
+// replacedBefore returns the version that an earlier attempt of a Replace has written, or 0. That can only be the
+// version which follows r.IfVersion. It is stored for as long as the request is accepted, also if the record is replaced
+// again, redacted (see scrub), truncated or deleted.
+func (e *eval) replacedBefore(r *vipkvpb.ReplaceRequest, digest []byte) (proto.Timestamp, error) {
+	key := keys.StreamRecord(e.Tenant, r.Stream, r.Seq)
+	if err := e.checkInRange(key); err != nil || r.RequestId == nil || r.IfVersion >= uint64(e.Now) {
+		return 0, err
+	}
+	it, err := e.iter()
+	if err != nil || !it.SeekLT(keys.Version(key, proto.Timestamp(r.IfVersion))) || !isVersionOf(it, keys.Data(key)) {
+		return 0, err
+	}
+	f, err := parseItem(it.Item())
+	if err != nil || !f.writtenBy(r.RequestId) {
+		return 0, err
+	}
+	rec, err := recordOf(&f)
+	if err != nil || rec.state == recordRedacted {
+		return f.ts, err
+	}
+	storedDigest, _, err := e.open(&f.header, key, rec.envelope)
+	if err == nil && !bytes.Equal(storedDigest, digest) {
+		err = errReused()
+	}
+	return f.ts, err
 }
 
 // redact removes a record's body.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"slices"
 
 	gproto "google.golang.org/protobuf/proto"
 
@@ -132,7 +133,7 @@ func (s *resealStep) visit(k, v []byte) error {
 	var envelope []byte
 	switch {
 	case ts != 0:
-		h, envelope, err = s.staleEnvelope(v)
+		h, envelope, err = s.staleEnvelope(key, v)
 	case !s.writes(): // the read has checked the intents in the span of a write
 		err = s.checkIntentIsFresh(key, v)
 	}
@@ -160,51 +161,29 @@ func (s *resealStep) visit(k, v []byte) error {
 	return nil
 }
 
+func (s *resealStep) isStale(envelope []byte) bool { return s.sealer.SealedBy(envelope) < s.req.Dek }
+
 // staleEnvelope returns the envelope at the end of a stored version, or nil if there is none or it is not stale.
-func (s *resealStep) staleEnvelope(stored []byte) (h header, envelope []byte, err error) {
+func (s *resealStep) staleEnvelope(key, stored []byte) (h header, envelope []byte, err error) {
 	f, err := parseStored(0, stored)
-	if err != nil {
+	if err == nil {
+		envelope, err = envelopeOf(key, &f)
+	}
+	if err != nil || len(envelope) == 0 || !s.isStale(envelope) {
 		return h, nil, err
-	}
-	switch f.kind {
-	case kindPut, kindTombstone:
-		envelope = f.rest
-	case kindRecord:
-		record, err := recordOf(&f)
-		if err != nil {
-			return h, nil, err
-		}
-		envelope = record.envelope
-	case kindRow, kindMark:
-	}
-	if len(envelope) == 0 || s.sealer.SealedBy(envelope) >= s.req.Dek {
-		return h, nil, nil
 	}
 	return f.header, envelope, nil
 }
 
 // checkIntentIsFresh returns a *LockedError if an intent holds a stale version.
 func (s *resealStep) checkIntentIsFresh(key, stored []byte) error {
-	in, err := parseIntent(stored)
-	if err != nil || in.lockOnly {
+	envelopes, err := Envelopes(keys.Data(key), stored)
+	if err != nil || !slices.ContainsFunc(envelopes, s.isStale) {
 		return err
 	}
-	versions := [][]byte{in.version}
-	if _, _, isStream := splitStreamKey(key); isStream {
-		pending, err := parsePending(in.version)
-		if err != nil {
-			return err
-		}
-		versions = pending.records
+	in, err := parseIntent(stored)
+	if err != nil {
+		return err
 	}
-	for _, v := range versions {
-		_, envelope, err := s.staleEnvelope(v)
-		if err != nil {
-			return err
-		}
-		if envelope != nil {
-			return in.lockedError(key)
-		}
-	}
-	return nil
+	return in.lockedError(key)
 }

@@ -363,6 +363,8 @@ func (r *roundReader) streamChange(row []byte, f *foundVersion) (*vipkvpb.Change
 			c.Kind, c.FloorSeq = vipkvpb.ChangeKind_CHANGE_KIND_TRUNCATE, event.floor
 		case eventRetain:
 			c.Kind, c.KeepMs = vipkvpb.ChangeKind_CHANGE_KIND_RETAIN, event.keepMs
+		case eventCreate:
+			c = nil // the append stands for it
 		default:
 			if c.Kind, c.FloorSeq = vipkvpb.ChangeKind_CHANGE_KIND_DELETE_STREAM, event.floor; r.req.Backup == 0 {
 				c = nil // for watches, the tombstone stands for a deletion
@@ -385,6 +387,8 @@ func (r *roundReader) streamChange(row []byte, f *foundVersion) (*vipkvpb.Change
 	var err error
 	c.Record, err = r.recordAt(r.stream, seq, f, c.Truncated || r.req.KeysOnly)
 	switch appended := c.Record.GetAppendedVersion(); {
+	case f.hasID && c.Record.GetState() == vipkvpb.RecordState_RECORD_REDACTED && r.req.From != 0:
+		return nil, nil // what a redaction has left of a Replace
 	case appended == 0 || appended == c.Version || r.req.From == 0:
 		c.Kind = vipkvpb.ChangeKind_CHANGE_KIND_APPEND
 	case c.Record.State == vipkvpb.RecordState_RECORD_REPLACED:

@@ -71,7 +71,8 @@ func (r *roundReader) addHead() error {
 }
 
 // headThen returns the floor and the retention (see headRow.eventKeepMs) that the current stream had at the round's end.
-// deletedAt is not 0 if its last event until then was a deletion. Records that were appended later belong to a new stream.
+// deletedAt is not 0 if it was deleted then, or if its last event until then was a deletion.
+// Records that were appended after deletedAt belong to a new stream.
 func (r *roundReader) headThen() (then streamEvent, deletedAt proto.Timestamp, err error) {
 	it, err := r.eval.iter()
 	if err != nil {
@@ -102,11 +103,14 @@ func (r *roundReader) headThen() (then streamEvent, deletedAt proto.Timestamp, e
 		return last, lastAt, err
 	}
 	next, nextAt, err := event(it.SeekLT(keys.Version(key, r.Now)))
-	if nextAt != 0 || err != nil {
-		return streamEvent{floor: next.oldFloor, keepMs: next.oldKeepMs}, 0, err
-	}
-	if h.deleted { // its event has been collected
+	if next.kind == eventCreate { // the event of the deletion has been collected
 		deletedAt = r.Now
+	}
+	if nextAt != 0 || err != nil {
+		return streamEvent{floor: next.oldFloor, keepMs: next.oldKeepMs}, deletedAt, err
+	}
+	if h.deleted { // likewise; an intent on the head may still become records below the round's end
+		deletedAt = min(h.lastVersion, r.Now)
 	}
 	return streamEvent{floor: h.floor, keepMs: h.eventKeepMs()}, deletedAt, nil
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
@@ -136,13 +137,31 @@ type idBlock struct {
 
 func (b *idBlock) last() uint64 { return b.first + uint64(b.count) - 1 }
 
+// taggedBlock begins the payload of an id block that has tags. No other block begins so, because its first time is not 0.
+const taggedBlock = "\x00\x00\x00\x00\x00\x00\x00\x00\x00"
+
+func (b *idBlock) hasTags() bool {
+	return slices.ContainsFunc(b.ids, func(id windowID) bool { return id.tag != 0 })
+}
+
 // append appends the block's payload to out. For each record, it writes the hash of the id (0 if there is none) and the
-// milliseconds since the previous record. The first record's time is relative to 1970.
+// milliseconds since the previous record. The first record's time is relative to 1970. In a block with tags, the
+// milliseconds are doubled, and their lowest bit says that a tag follows.
 func (b *idBlock) append(out []byte) []byte {
-	prevMs := int64(0)
+	prevMs, tagged := int64(0), b.hasTags()
+	if tagged {
+		out = append(out, taggedBlock...)
+	}
 	for _, id := range b.ids {
 		out = binary.BigEndian.AppendUint64(out, uint64(id.hash))
-		out = binary.AppendUvarint(out, uint64(id.at-prevMs))
+		switch ms := uint64(id.at - prevMs); {
+		case !tagged:
+			out = binary.AppendUvarint(out, ms)
+		case id.tag == 0:
+			out = binary.AppendUvarint(out, ms<<1)
+		default:
+			out = binary.BigEndian.AppendUint64(binary.AppendUvarint(out, ms<<1|1), uint64(id.tag))
+		}
 		prevMs = id.at
 	}
 	return out
@@ -150,22 +169,43 @@ func (b *idBlock) append(out []byte) []byte {
 
 func (b *idBlock) parse(payload []byte) error {
 	b.ids, b.size = make([]windowID, 0, len(payload)/9), len(payload)
-	for rest := payload; len(rest) > 0; b.count++ {
+	rest, tagged := bytes.CutPrefix(payload, []byte(taggedBlock))
+	for ; len(rest) > 0; b.count++ {
 		if len(rest) < 9 { // a hash and at least one byte of time
 			return errMalformed("id block", payload)
 		}
+		id := windowID{hash: idHash(binary.BigEndian.Uint64(rest))}
 		ms, w := binary.Uvarint(rest[8:])
-		if w <= 0 || ms > maxMillis {
+		if w <= 0 {
+			return errMalformed("id block", payload)
+		}
+		if rest = rest[8+w:]; tagged && ms&1 != 0 {
+			if id.tag, rest = cutTag(rest); id.tag == 0 {
+				return errMalformed("id block", payload)
+			}
+		}
+		if tagged {
+			ms >>= 1
+		}
+		if ms > maxMillis {
 			return errMalformed("id block", payload)
 		}
 		b.newest += int64(ms)
-		b.ids = append(b.ids, windowID{idHash(binary.BigEndian.Uint64(rest)), b.newest})
-		rest = rest[8+w:]
+		id.at = b.newest
+		b.ids = append(b.ids, id)
 	}
-	if b.count == 0 {
+	if b.count == 0 || tagged != b.hasTags() {
 		return errMalformed("id block", payload)
 	}
 	return nil
+}
+
+// cutTag returns the tag at the beginning of b, and the rest. The tag is 0, which is invalid, if b is too short.
+func cutTag(b []byte) (tag idHash, rest []byte) {
+	if len(b) < 8 {
+		return 0, b
+	}
+	return idHash(binary.BigEndian.Uint64(b)), b[8:]
 }
 
 // maxMillis bounds the times in an id block. All valid timestamps are below it.

@@ -16,8 +16,10 @@ import (
 
 // This file has what gives streams a past (Env.StreamPast), so that rounds can read it:
 //
-//   - Replace keeps a record's earlier version. Redact leaves only two versions, without bodies.
-//   - Truncate, Retain and DeleteStream write an event: a version of one key of the tail.
+//   - Replace keeps a record's earlier version. Redact leaves only a few versions, without bodies.
+//   - Truncate, Retain and DeleteStream write an event: a version of one key of the tail. So does an append that makes
+//     a deleted stream again (Env.Lifecycle): the event of the deletion may be collected first, and a backup must still
+//     know until when there was no stream.
 //   - Truncated records stay until the event lies below the safe point. Then a purge deletes them.
 //   - DeleteStream also writes a tombstone on the key of the next record. A round thus meets the deletion after the old
 //     records, and before those of a new stream with the same name, whose numbers continue.
@@ -27,6 +29,7 @@ const (
 	eventTruncate = 1
 	eventRetain   = 2
 	eventDelete   = 3
+	eventCreate   = 4
 )
 
 // streamEvent is a change of a stream's floor or retention time, with the values before and after it.
@@ -40,7 +43,7 @@ const eventBytes = 1 + 4*8
 
 func parseEvent(f *foundVersion) (streamEvent, error) {
 	b := f.rest
-	if f.kind != kindRow || len(b) != eventBytes || b[0] < eventTruncate || b[0] > eventDelete {
+	if f.kind != kindRow || len(b) != eventBytes || b[0] < eventTruncate || b[0] > eventCreate {
 		return streamEvent{}, errMalformed("event of a stream", b)
 	}
 	be := binary.BigEndian
@@ -49,16 +52,20 @@ func parseEvent(f *foundVersion) (streamEvent, error) {
 
 // writeEvent records the change from the head before to a.h. id may be nil.
 func (a *appender) writeEvent(kind byte, before *headRow, id *vipkvpb.RequestId) {
-	if !a.StreamPast {
-		return
+	if a.StreamPast {
+		a.writeEventAt(a.Now, kind, before, id)
 	}
-	h := header{kind: kindRow, start: a.Now, hasID: id != nil}
+}
+
+// writeEventAt is writeEvent for a change that is committed at a given timestamp.
+func (a *appender) writeEventAt(at proto.Timestamp, kind byte, before *headRow, id *vipkvpb.RequestId) {
+	h := header{kind: kindRow, start: at, hasID: id != nil}
 	copy(h.id[:], id.GetId())
 	b := append(h.append(nil), kind)
 	for _, n := range []uint64{before.floor, a.h.floor, uint64(before.eventKeepMs()), uint64(a.h.keepMs)} {
 		b = binary.BigEndian.AppendUint64(b, n)
 	}
-	a.set(keys.Version(a.keys.row(rowEvents), a.Now), b)
+	a.set(keys.Version(a.keys.row(rowEvents), at), b)
 }
 
 // floorAt returns the floor that a stream had at a timestamp, which must not be below the safe point. changed is true
@@ -105,8 +112,16 @@ func (e *eval) deleteStream(r *vipkvpb.DeleteStreamRequest) (proto.Timestamp, er
 	if err != nil {
 		return 0, err
 	}
-	if earlier, err := a.eventOf(r.RequestId); err != nil || earlier != 0 || !a.h.exists() {
+	if earlier, err := a.eventOf(r.RequestId); err != nil || earlier != 0 {
 		return earlier, err
+	}
+	receipt := a.receiptKey('d', r.RequestId)
+	if _, foundNone, err := a.readReceipt(receipt); err != nil || foundNone {
+		return 0, err
+	}
+	if !a.h.exists() {
+		a.writeReceipt(receipt, nil)
+		return 0, nil
 	}
 	if err := a.checkExpected(&vipkvpb.AppendRequest{ExpectEpoch: r.ExpectEpoch}); err != nil {
 		return 0, err
@@ -114,6 +129,7 @@ func (e *eval) deleteStream(r *vipkvpb.DeleteStreamRequest) (proto.Timestamp, er
 	if err := a.loadWindow(); err != nil {
 		return 0, err
 	}
+	a.keepEpoch()
 	before := a.h
 	a.h.deleted, a.h.floor, a.h.keepMs, a.h.keepIssuedMs = true, a.h.last+1, 0, 0
 	a.writeEvent(eventDelete, &before, r.RequestId)
@@ -131,7 +147,7 @@ func (a *appender) eventOf(id *vipkvpb.RequestId) (ts proto.Timestamp, err error
 	oldest := proto.MakeTimestamp(max(0, a.Now.Physical()-rememberMillis), 0)
 	err = a.each(keys.Data(key), keys.Version(key, oldest), func(k, v []byte) error {
 		f, err := parseItem(k, v)
-		if f.hasID && bytes.Equal(f.id[:], id.Id) {
+		if f.writtenBy(id) {
 			ts = f.ts
 		}
 		return err
@@ -139,14 +155,25 @@ func (a *appender) eventOf(id *vipkvpb.RequestId) (ts proto.Timestamp, err error
 	return ts, err
 }
 
-// scrub removes all versions of a record. In place of the oldest it writes stub, so that rounds still see the append.
-// The tombstone of an earlier stream with the same name stays.
-func (e *eval) scrub(key, stub []byte) error {
+// scrubbedIDsMax is how many versions with request ids a redaction leaves of one record.
+const scrubbedIDsMax = 1000
+
+// scrub removes all versions of a record. In place of the oldest it writes the redacted record, so that rounds still see
+// the append. So it does for the versions of recent Replace requests, with their request ids, which a retry needs.
+// Rounds of changes pass over those. The tombstone of an earlier stream with the same name stays.
+func (e *eval) scrub(key []byte, redacted *storedRecord) error {
+	type stub struct{ key, value []byte }
 	var versions []versionRef
+	var stubs []stub
 	lower, upper := keys.DataSpan(key, append(bytes.Clone(key), 0))
 	err := e.each(lower, upper, func(k, v []byte) error {
-		if len(v) > 0 && valueKind(v[0]) == kindRecord {
-			versions = append(versions, versionRef{bytes.Clone(k), int64(len(v))})
+		f, err := parseItem(k, v)
+		if err != nil || f.kind != kindRecord {
+			return err
+		}
+		versions = append(versions, versionRef{bytes.Clone(k), int64(len(v))})
+		if e.Lifecycle && f.hasID && remembered(f.ts.Physical(), e.Now) && len(stubs) < scrubbedIDsMax {
+			stubs = append(stubs, stub{bytes.Clone(k), redacted.append(f.header.append(nil))})
 		}
 		return nil
 	})
@@ -163,8 +190,14 @@ func (e *eval) scrub(key, stub []byte) error {
 			e.batch.Delete(v.key)
 		}
 	}
+	for _, s := range stubs {
+		if !bytes.Equal(s.key, oldest.key) {
+			e.set(s.key, s.value)
+		}
+	}
 	if e.StreamPast {
-		e.set(oldest.key, stub)
+		h := header{kind: kindRecord, start: e.Now}
+		e.set(oldest.key, redacted.append(h.append(nil)))
 	} else if len(versions) >= rangeDeleteMin {
 		e.batch.Delete(oldest.key)
 	}

@@ -66,7 +66,8 @@ type Window struct {
 	version proto.Timestamp   // version of the head; 0: the window is not filled
 	first   uint64            // sequence number of the record of ids[0]
 	ids     []windowID        // of consecutive records, up to the newest
-	seqs    map[idHash]uint64 // sequence number for each hash in ids
+	seqs    map[idHash]uint64 // sequence number for each hash in ids, and for the tags below indexed
+	indexed uint64            // see findTag
 	blocks  []idBlock         // stored id blocks, oldest first, without their ids
 	// checkpoints are the versions of the head to which the window can be rolled back, oldest first. The list is
 	// cleared whenever an id block is written or deleted.
@@ -79,6 +80,7 @@ type Window struct {
 type windowID struct {
 	hash idHash
 	at   int64
+	tag  idHash // see storedRecord.tag
 }
 
 // checkpoint is a version of the head, with the sequence number of the stream's newest record in it.
@@ -89,7 +91,7 @@ type checkpoint struct {
 
 // Bytes estimates the memory that the window takes.
 func (w *Window) Bytes() int64 {
-	const perSeq, perID, perBlock, perCheckpoint, perRecent = 40, 16, 64, 16, 24
+	const perSeq, perID, perBlock, perCheckpoint, perRecent = 40, 24, 64, 16, 24
 	ids := perSeq*len(w.seqs) + perID*cap(w.ids) + perBlock*len(w.blocks)
 	return int64(ids + perCheckpoint*cap(w.checkpoints) + perRecent*cap(w.recent.versions))
 }
@@ -137,6 +139,7 @@ func (w *Window) rollBack(version proto.Timestamp) bool {
 			w.drop(n)
 		}
 		w.ids, w.checkpoints, w.version = w.ids[:min(keep, len(w.ids))], w.checkpoints[:i+1], version
+		w.indexed = min(w.indexed, w.first+uint64(len(w.ids)))
 		return true
 	}
 	return false
@@ -196,7 +199,7 @@ func (a *appender) readOpen(w *Window) error {
 		if seq++; rec.seq != seq {
 			return errMissingRecord(seq)
 		}
-		w.add(seq, windowID{rec.id.hash(a.h.epoch), rec.appended.Physical()})
+		w.add(seq, windowID{rec.id.hash(a.h.epoch), rec.appended.Physical(), rec.tag})
 		return nil
 	})
 	if err == nil && seq != a.h.last {
@@ -221,7 +224,7 @@ func (e *eval) each(lower, upper []byte, f func(k, v []byte) error) error {
 // between have expired. The ids in the window are older still, so add discards them.
 func (w *Window) add(seq uint64, id windowID) {
 	if seq != w.first+uint64(len(w.ids)) {
-		w.first, w.ids = seq, nil
+		w.first, w.ids, w.indexed = seq, nil, 0
 		clear(w.seqs)
 	}
 	w.ids = append(w.ids, id)
@@ -232,8 +235,10 @@ func (w *Window) add(seq uint64, id windowID) {
 
 // drop removes w.ids[index] from seqs, unless a later record has the same id.
 func (w *Window) drop(index int) {
-	if id := w.ids[index].hash; w.seqs[id] == w.first+uint64(index) {
-		delete(w.seqs, id)
+	for _, id := range [...]idHash{w.ids[index].hash, w.ids[index].tag} {
+		if w.seqs[id] == w.first+uint64(index) {
+			delete(w.seqs, id)
+		}
 	}
 }
 
@@ -253,6 +258,26 @@ func (w *Window) find(id idHash, now proto.Timestamp) (seq uint64, ok bool) {
 		return 0, false
 	}
 	return seq, remembered(w.ids[seq-w.first].at, now)
+}
+
+// findTag is find for the tag of a request whose first record is below the floor. It adds the tags of these records to
+// seqs as it needs them, so the tags of the readable records take no room there.
+func (w *Window) findTag(tag idHash, floor uint64, now proto.Timestamp) (seq uint64, ok bool) {
+	end := min(floor, w.first+uint64(len(w.ids)))
+	for w.indexed = max(w.indexed, w.first); w.indexed < end; w.indexed++ {
+		if t := w.tagAt(w.indexed); t != 0 {
+			w.seqs[t] = w.indexed
+		}
+	}
+	return w.find(tag, now)
+}
+
+// tagAt returns the tag of a record, or 0 if the record has none or is not in the window.
+func (w *Window) tagAt(seq uint64) idHash {
+	if seq < w.first || seq-w.first >= uint64(len(w.ids)) {
+		return 0
+	}
+	return w.ids[seq-w.first].tag
 }
 
 // from returns the ids of the records from seq on.

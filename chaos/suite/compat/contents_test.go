@@ -21,6 +21,7 @@ type contents struct {
 	Tenants []*tenant
 
 	Watched  []byte            `json:",omitempty"` // a token of the first tenant, from before the past of its stream "gone"
+	Retried  []retriedAppend   `json:",omitempty"` // of the first tenant
 	Metered  bool              `json:",omitempty"` // the tenant shop has a quota and usage, and new tenants have a quota
 	Settings map[string]string `json:",omitempty"` // those that were set for the cluster
 

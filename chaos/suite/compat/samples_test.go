@@ -59,6 +59,7 @@ func openSample(t *testing.T, archive string) {
 		if c.Watched != nil {
 			checkPast(t, c.reader(t, c.Tenants[0]).c, c.Watched)
 		}
+		checkRetried(t, c.reader(t, c.Tenants[0]).c, c.Retried)
 		if c.Format >= version.Restores {
 			checkLoaded(t, admin, c.client)
 		}

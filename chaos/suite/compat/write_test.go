@@ -75,6 +75,9 @@ func TestWriteSample(t *testing.T) {
 		fillers[2].fillPast(admin)
 		sample.Watched = fillers[0].addPast()
 	}
+	if format >= version.Lifecycle {
+		sample.Retried = fillers[0].addRetried()
+	}
 	if format >= version.Custody {
 		rotateKeys(t, admin)
 	}
