@@ -37,6 +37,9 @@ type cluster struct {
 
 	windows map[string]*mvcc.Window // by stream; a third of them is dropped before each use
 
+	lifecycle bool // the gates Watches and Lifecycle are open
+	keys      keyring
+
 	requests reqid.Window
 	past     map[string]*internalpb.Past // by the start of the range
 }
@@ -49,13 +52,13 @@ func newCluster() *cluster {
 
 // countingSealer counts the values that it opens.
 type countingSealer struct {
-	txntest.Sealer
+	*keyring
 	opened *int
 }
 
 func (s countingSealer) Open(dst []byte, m storage.Meta, envelope []byte) ([]byte, error) {
 	*s.opened++
-	return s.Sealer.Open(dst, m, envelope)
+	return s.keyring.Open(dst, m, envelope)
 }
 
 func (c *cluster) safePoint(n int) proto.Timestamp {
@@ -124,8 +127,9 @@ func (c *cluster) eval(n int, ts proto.Timestamp, req *mvcc.Request) (*mvcc.Resp
 	start, end := c.span(n)
 	view := c.store.NewView()
 	env := &mvcc.Env{
-		Reader: view, Sealer: countingSealer{opened: &c.opened}, Tenant: req.Tenant, Now: ts, Draw: c.draw,
+		Reader: view, Sealer: countingSealer{&c.keys, &c.opened}, Tenant: req.Tenant, Now: ts, Draw: c.draw,
 		Start: start, End: end, SafePoint: safepoint.Of(c.past[string(start)], req.Tenant), RequestWindow: c.requests,
+		StreamPast: c.lifecycle, Lifecycle: c.lifecycle,
 	}
 	cmd, err := mvcc.Parse(*req)
 	if err != nil {
@@ -151,6 +155,11 @@ func (c *cluster) apply(n int, res *mvcc.Result) error {
 		if keys.Compare(op.Key, lower) < 0 || keys.Compare(op.Key, upper) >= 0 ||
 			(op.Kind == storage.OpDeleteRange && keys.Compare(op.Value, upper) > 0) {
 			return fmt.Errorf("the batch writes %x outside of its range", op.Key)
+		}
+		if key, _, _ := keys.ParseData(op.Key); op.Kind == storage.OpSet {
+			if _, err := mvcc.KindOf(key); err != nil {
+				return fmt.Errorf("the batch writes %q, which is not in the table of kinds.go", key)
+			}
 		}
 		if op.Kind == storage.OpDeleteRange {
 			c.deleted = append(c.deleted, storage.Op{Key: bytes.Clone(op.Key), Value: bytes.Clone(op.Value)})

@@ -289,7 +289,7 @@ func TestPlainKeysAgainstModel(t *testing.T) {
 		p.c.requests = testWindow
 		t.Repeat(map[string]func(*rapid.T){
 			"commit": p.commit, "commit2": p.commit, "retry": p.retry, "get": p.get, "scan": p.scan,
-			"split": p.split, "batchGet": p.batchGet, "collect": p.collect,
+			"split": p.split, "batchGet": p.batchGet, "collect": p.collect, "rotate": p.c.rotateAndCheck,
 			"wait": func(t *rapid.T) { p.c.tick(int64(rapid.SampledFrom([]int{1, 19, 300, 900}).Draw(t, "millis"))) },
 		})
 	})

@@ -396,7 +396,7 @@ func TestStreamsAgainstModel(t *testing.T) {
 		}
 		t.Repeat(map[string]func(*rapid.T){
 			"append": s.append, "append2": s.append, "retry": s.retry, "truncate": s.truncate, "head": s.head,
-			"amend": s.amend, "list": s.list,
+			"amend": s.amend, "list": s.list, "rotate": s.c.rotateAndCheck,
 			"read": s.read, "read2": s.read, "readDuring": s.readDuring, "split": s.split,
 			"wait": func(t *rapid.T) {
 				s.c.tick(int64(rapid.SampledFrom([]int{1, 60_000, 300_000, 700_000}).Draw(t, "millis")))
