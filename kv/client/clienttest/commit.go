@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/binary"
 	"strconv"
 
 	"github.com/vipkv/vipkv/proto/rpcerr"
@@ -140,20 +141,25 @@ func (t *tenant) checkAppend(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse,
 	for i, rec := range r.Records {
 		known := st.find(rec.ClientId)
 		if (known == nil) != (first == nil) ||
-			known != nil && (known.Seq != first.Seq+uint64(i) || !bytes.Equal(known.Body, rec.Body)) {
+			known != nil && (known.Seq != first.Seq+uint64(i) || st.contradicts(known, rec.Body)) {
 			return nil, t.conflict(r, "the stream has some of the client ids already")
 		}
 	}
 	switch {
 	case first != nil:
 		return &vipkvpb.AppendResponse{FirstSeq: first.Seq, LastSeq: first.Seq + uint64(len(r.Records)) - 1,
-			Epoch: h.Epoch, Version: first.Version, Duplicate: true}, nil
+			Epoch: h.Epoch, Version: appendedAt(first), Duplicate: true}, nil
 	case r.ExpectLastSeq != nil && *r.ExpectLastSeq != h.LastSeq:
 		return nil, t.conflict(r, "the last sequence number is not the expected one")
 	case len(r.ExpectEpoch) > 0 && !bytes.Equal(r.ExpectEpoch, h.Epoch):
 		return nil, t.conflict(r, "the epoch is not the expected one")
 	}
 	return nil, nil
+}
+
+// contradicts reports whether a record was appended with another body. That is unknown once it is amended or truncated.
+func (s *stream) contradicts(rec *vipkvpb.Record, body []byte) bool {
+	return rec.State == vipkvpb.RecordState_RECORD_APPENDED && rec.Seq >= s.floor && !bytes.Equal(rec.Body, body)
 }
 
 // find returns the record with a client id, or nil. The stream may be nil.
@@ -168,7 +174,9 @@ func (s *stream) find(clientID string) *vipkvpb.Record {
 func (t *tenant) append(r *vipkvpb.AppendRequest, version uint64) *vipkvpb.AppendResponse {
 	st := t.streams[string(r.Stream)]
 	if st == nil {
-		st = &stream{epoch: bytes.Repeat([]byte{byte(len(t.streams) + 1)}, 16), floor: 1,
+		epoch := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, version), uint64(len(t.streams)))
+		before := t.deletedRecords[string(r.Stream)]
+		st = &stream{epoch: epoch, floor: uint64(before) + 1, records: make([]*vipkvpb.Record, before),
 			byID: map[string]*vipkvpb.Record{}}
 		t.streams[string(r.Stream)] = st
 	}

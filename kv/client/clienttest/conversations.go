@@ -30,7 +30,7 @@ func (n *streamsServer) Seek(ctx context.Context, r *vipkvpb.SeekRequest) (*vipk
 		st := t.streams[string(r.Stream)]
 		res.Head = st.head()
 		res.Seq = res.Head.FloorSeq
-		for res.Seq <= res.Head.LastSeq && vipkv.Timestamp(st.records[res.Seq-1].Version).Physical() < r.TimeMs {
+		for res.Seq <= res.Head.LastSeq && vipkv.Timestamp(appendedAt(st.records[res.Seq-1])).Physical() < r.TimeMs {
 			res.Seq++
 		}
 		return nil

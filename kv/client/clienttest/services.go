@@ -219,7 +219,7 @@ func (n *streamsServer) Read(ctx context.Context, r *vipkvpb.ReadRequest) (res *
 		}
 		var out []*vipkvpb.Record
 		for _, rec := range st.records {
-			if rec.Seq >= st.floor && rec.Seq > r.AfterSeq && (r.BeforeSeq == 0 || rec.Seq < r.BeforeSeq) {
+			if rec.GetSeq() >= st.floor && rec.Seq > r.AfterSeq && (r.BeforeSeq == 0 || rec.Seq < r.BeforeSeq) {
 				out = append(out, rec)
 			}
 		}

@@ -36,6 +36,8 @@ type tenant struct {
 	lockOwners  map[string]string // the owner of each advisory lock, by key
 	streams     map[string]*stream
 	requests    map[requestKey]recordedAnswer // answers to executed writes; see once
+
+	deletedRecords map[string]int // the last sequence number of each stream that was deleted
 }
 
 // issuedCredential holds a credential's secret text and its description.
@@ -47,8 +49,10 @@ type issuedCredential struct {
 type stream struct {
 	epoch   []byte
 	floor   uint64                     // the first readable sequence number
-	records []*vipkvpb.Record          // records[i] has number i+1
+	records []*vipkvpb.Record          // records[i] has number i+1; nil for those of a deleted stream
 	byID    map[string]*vipkvpb.Record // by client id
+	keepMs  int64
+	keepSet bool
 }
 
 // requestKey identifies a write. It includes the stream, because all appends of a batch share one request id.
@@ -88,6 +92,8 @@ func (s *store) createTenant(name string) (*tenant, string, error) {
 		lockOwners: make(map[string]string),
 		deleted:    make(map[string]uint64),
 		requests:   make(map[requestKey]recordedAnswer),
+
+		deletedRecords: make(map[string]int),
 	}
 	s.tenants[name] = t
 	return t, s.createCredential(t, "").text, nil
@@ -180,6 +186,7 @@ func (s *stream) head() *vipkvpb.HeadResponse {
 	}
 	n := uint64(len(s.records))
 	return &vipkvpb.HeadResponse{
-		Exists: true, LastSeq: n, FloorSeq: s.floor, Epoch: s.epoch, LastVersion: s.records[n-1].Version,
+		Exists: true, LastSeq: n, FloorSeq: s.floor, Epoch: s.epoch, LastVersion: appendedAt(s.records[n-1]),
+		KeepMs: s.keepMs, KeepSet: s.keepSet,
 	}
 }
