@@ -39,7 +39,8 @@ func planJSON(p *recovery.Plan) object {
 			"newest_write_ms": s.NewestMs}.bytes("start", s.Start).bytes("end", s.End))
 	}
 	return object{"cluster_id": fmt.Sprintf("%x", p.Cluster), "survivors": nodeIDs(p.Survivors), "lost": nodeIDs(p.Lost),
-		"needed": p.Needed(), "suspends_tenants": p.HoldsTenants(), "stale": p.Stale, "ranges": spans}
+		"needed": p.Needed(), "suspends_tenants": p.HoldsTenants(), "stale": p.Stale, "ranges": spans,
+		"broken_streams": brokenStreamsJSON(p), "unreadable": unreadableJSON(p)}
 }
 
 func (a *app) printPlan(p *recovery.Plan) error {
@@ -71,10 +72,13 @@ func (a *app) printPlan(p *recovery.Plan) error {
 	if err := a.table(rows); err != nil {
 		return err
 	}
-	if p.HoldsTenants() {
-		return a.printf("%s%s", planLosses, planHold)
+	if err := a.printf("%s", planLosses); err != nil {
+		return err
 	}
-	return a.printf("%s", planLosses)
+	if err := a.printDamage(p); err != nil || !p.HoldsTenants() {
+		return err
+	}
+	return a.printf("%s", planHold)
 }
 
 func (a *app) printRecovered(r *recovery.Result) error {

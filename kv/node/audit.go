@@ -14,10 +14,13 @@ import (
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
+// AuditDir is the directory of a node's audit files, within its data directory.
+const AuditDir = "audit"
+
 // openAudit begins this process's audit record.
 func (n *Node) openAudit() (err error) {
 	n.audit, err = audit.Open(audit.Config{Node: n.id.Member.Node, Key: audit.NewKey(n.keyfile.Pepper()),
-		Dir:   audit.Dir{FS: n.cfg.FS, Path: n.cfg.FS.PathJoin(n.cfg.DataDir, "audit")},
+		Dir:   audit.Dir{FS: n.cfg.FS, Path: n.cfg.FS.PathJoin(n.cfg.DataDir, AuditDir)},
 		Start: map[string]string{"version": n.cfg.Version, "cluster": hex.EncodeToString(n.id.Member.Cluster[:])},
 		Now:   time.Now, Keep: n.cfg.AuditKeep, Logger: n.log, Registerer: n.metrics})
 	return err

@@ -59,16 +59,23 @@ func Hold(ctx context.Context, kv SystemKV, highest proto.TenantID) (names []str
 	return names, kv.Commit(ctx, nil, []Mutation{m})
 }
 
-// Names returns the names of all tenants in kv, by id.
-func Names(ctx context.Context, kv SystemKV) (map[proto.TenantID]string, error) {
+// AllRecords returns the records of all tenants in kv by id, including that of the internal tenant.
+func AllRecords(ctx context.Context, kv SystemKV) (map[proto.TenantID]*internalpb.TenantRecord, error) {
+	records, internal := map[proto.TenantID]*internalpb.TenantRecord{}, new(internalpb.TenantRecord)
+	version, err := getRecord(ctx, kv, internalKey, internal)
+	if err != nil {
+		return nil, err
+	}
+	if version != 0 {
+		records[keys.InternalTenant] = internal
+	}
 	items, err := kv.Scan(ctx, idPrefix)
-	names := map[proto.TenantID]string{}
 	for _, item := range items {
 		record := new(internalpb.TenantRecord)
 		err = errors.Join(err, unmarshal(item, record))
-		names[proto.TenantID(record.Id)] = record.Name
+		records[proto.TenantID(record.Id)] = record
 	}
-	return names, err
+	return records, err
 }
 
 // RecoveryProblems tells the cluster's status whether a recovery waits for its confirmation. nowMs is the cluster's

@@ -56,7 +56,9 @@ func (s *memStream) Read(_ context.Context, req *vipkvpb.ReadRequest) (*vipkvpb.
 	var all []*vipkvpb.Record
 	for i, body := range s.bodies {
 		if seq := uint64(i + 1); seq > req.AfterSeq && (req.BeforeSeq == 0 || seq < req.BeforeSeq) {
-			all = append(all, &vipkvpb.Record{Seq: seq, Body: body})
+			if all = append(all, &vipkvpb.Record{Seq: seq, Body: body}); body == nil {
+				all[len(all)-1].State = vipkvpb.RecordState_RECORD_REDACTED
+			}
 		}
 	}
 	if req.Reverse {

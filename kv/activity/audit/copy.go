@@ -27,6 +27,32 @@ type Streams interface {
 
 func streamOf(node uint64) []byte { return fmt.Appendf(nil, "%s%d", streamPrefix, node) }
 
+// readCopies reads a page of a node's stream, without the redacted records that a recovery has put in the place of lost
+// ones. The page is empty only if no records follow. readCopies changes req.
+func readCopies(ctx context.Context, s Streams, req *vipkvpb.ReadRequest) (*vipkvpb.ReadResponse, error) {
+	for limit := int(req.Limit); ; req.Limit = batchMax {
+		page, err := s.Read(ctx, req)
+		if err != nil || len(page.Records) == 0 {
+			return page, err
+		}
+		end := page.Records[len(page.Records)-1].Seq
+		page.Records = slices.DeleteFunc(page.Records, func(r *vipkvpb.Record) bool {
+			return r.State == vipkvpb.RecordState_RECORD_REDACTED
+		})
+		if len(page.Records) > limit {
+			page.Records, page.More = page.Records[:limit], true
+		}
+		if len(page.Records) > 0 || !page.More {
+			return page, nil
+		}
+		if req.Reverse {
+			req.BeforeSeq = end
+		} else {
+			req.AfterSeq = end
+		}
+	}
+}
+
 // SetKeep changes Config.Keep. The stream gets the new retention with the next record.
 func (l *Log) SetKeep(d time.Duration) { l.keep.Store(int64(d)) }
 
@@ -60,7 +86,7 @@ func (l *Log) Copy(ctx context.Context, s Streams) error {
 // length, so a retry stores no record twice.
 func (l *Log) copyNew(ctx context.Context, s Streams) error {
 	stream := streamOf(uint64(l.cfg.Node))
-	page, err := s.Read(ctx, &vipkvpb.ReadRequest{Stream: stream, Reverse: true, Limit: 1})
+	page, err := readCopies(ctx, s, &vipkvpb.ReadRequest{Stream: stream, Reverse: true, Limit: 1})
 	if err != nil {
 		return err
 	}

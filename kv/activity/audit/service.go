@@ -58,11 +58,11 @@ func (s *Service) extent(ctx context.Context, stream []byte) (e Extent, err erro
 	if e.Node, err = strconv.ParseUint(strings.TrimPrefix(string(stream), streamPrefix), 10, 64); err != nil {
 		return e, fmt.Errorf("the name of stream %q: %w", stream, err)
 	}
-	last, err := s.Streams.Read(ctx, &vipkvpb.ReadRequest{Stream: stream, Reverse: true, Limit: 1})
+	last, err := readCopies(ctx, s.Streams, &vipkvpb.ReadRequest{Stream: stream, Reverse: true, Limit: 1})
 	if err != nil || len(last.Records) == 0 {
 		return e, err
 	}
-	first, err := s.Streams.Read(ctx, &vipkvpb.ReadRequest{Stream: stream, AfterSeq: last.Head.FloorSeq - 1, Limit: 1})
+	first, err := readCopies(ctx, s.Streams, &vipkvpb.ReadRequest{Stream: stream, AfterSeq: last.Head.FloorSeq - 1, Limit: 1})
 	if err != nil || len(first.Records) == 0 {
 		return e, err
 	}
@@ -73,7 +73,7 @@ func (s *Service) extent(ctx context.Context, stream []byte) (e Extent, err erro
 
 // ReadAudit implements vipkvpb.AuditServer.
 func (s *Service) ReadAudit(ctx context.Context, req *vipkvpb.ReadAuditRequest) (*vipkvpb.AuditPage, error) {
-	page, err := s.Streams.Read(ctx, &vipkvpb.ReadRequest{Stream: streamOf(req.NodeId), AfterSeq: req.After,
+	page, err := readCopies(ctx, s.Streams, &vipkvpb.ReadRequest{Stream: streamOf(req.NodeId), AfterSeq: req.After,
 		BeforeSeq: req.Before, Reverse: req.Reverse, Limit: batchMax, MaxBytes: fileBytes})
 	if err != nil {
 		return nil, err

@@ -49,6 +49,10 @@ func (r Reader) List(ctx context.Context, req *vipkvpb.ListEventsRequest) (*vipk
 			out.More = false // all earlier events were stored before this one
 			break
 		}
+		if record.State == vipkvpb.RecordState_RECORD_REDACTED { // a recovery has put it in the place of a lost event
+			out.Position = record.Seq
+			continue
+		}
 		e := &vipkvpb.ClusterEvent{}
 		if err := gproto.Unmarshal(record.Body, e); err != nil {
 			return nil, fmt.Errorf("decode event %d: %w", record.Seq, err)

@@ -151,13 +151,13 @@ func (s *site) build(ctx context.Context, partial, out string, result *Result) (
 		id := s.stores[i].id.NodeID
 		name := fmt.Sprint("node", id)
 		copies = append(copies, node.Copy{DataDir: filepath.Join(partial, name), PeerAddress: c.PeerAddress})
-		if err := s.copyStore(ctx, c.DataDir, copies[i].DataDir); err != nil {
+		if err := s.copyNode(ctx, c.DataDir, copies[i].DataDir); err != nil {
 			return fmt.Errorf("copy %s: %w", c.DataDir, err)
 		}
 		dir := filepath.Join(out, name)
 		result.Nodes = append(result.Nodes, Node{ID: id, Source: c, DataDir: dir, Identity: string(identity.DirFor(dir))})
 	}
-	if result.Suspended, err = s.rebuild(ctx, copies); err != nil {
+	if err := s.rebuild(ctx, copies, result); err != nil {
 		return err
 	}
 	restored, err := node.Restore(s.cfg.Keyfile, copies)
@@ -172,15 +172,31 @@ func (s *site) build(ctx context.Context, partial, out string, result *Result) (
 	return errors.Join(encryption.WritePrivate(filepath.Join(partial, resultFile), saved), syncDir(partial), ctx.Err())
 }
 
-// copyStore copies the files of a store. Links would not do, because the engine shortens a file before it deletes it.
+// copyNode copies a node's store and its audit log. The audit log has the calls that were made while the majority was
+// lost, and the node passes them on to the new cluster.
+func (s *site) copyNode(ctx context.Context, from, to string) error {
+	if err := s.copyFiles(ctx, from, to); err != nil {
+		return err
+	}
+	auditDir := filepath.Join(from, node.AuditDir)
+	if _, err := os.Stat(auditDir); errors.Is(err, fs.ErrNotExist) { // written by a release without an audit log
+		return nil
+	}
+	if err := s.copyFiles(ctx, auditDir, filepath.Join(to, node.AuditDir)); err != nil {
+		return err
+	}
+	return syncDir(to)
+}
+
+// copyFiles copies the files of a directory. Links would not do, because the engine shortens a file before it deletes it.
 // The record of what was synced is copied too, so that the copy is checked as strictly as the original.
-func (s *site) copyStore(ctx context.Context, from, to string) error {
+func (s *site) copyFiles(ctx context.Context, from, to string) error {
 	entries, err := os.ReadDir(from)
 	if err != nil {
 		return err
 	}
-	// Closing any descriptor of the lock file would end this process's lock. The directories hold only unfinished range
-	// snapshots.
+	// Closing any descriptor of the lock file would end this process's lock. Apart from the audit log, the directories
+	// hold only unfinished range snapshots.
 	entries = slices.DeleteFunc(entries, func(e fs.DirEntry) bool {
 		return e.IsDir() || e.Name() == "LOCK" || e.Name() == engine.Ballast
 	})

@@ -23,25 +23,36 @@ const (
 	writesMs = 1000
 )
 
-// rebuild turns copies of the survivors into the stores of a cluster in which each range has one voter. It returns the
-// names of the tenants that it has suspended.
-func (s *site) rebuild(ctx context.Context, copies []node.Copy) (suspended []string, err error) {
+// rebuild turns copies of the survivors into the stores of a cluster in which each range has one voter. It adds to
+// result what it has done to streams and tenants.
+func (s *site) rebuild(ctx context.Context, copies []node.Copy, result *Result) (err error) {
 	var stores []*store
 	for i, c := range copies {
 		e, openErr := engine.OpenPebble(c.DataDir, engine.Options{})
 		if openErr != nil {
-			return nil, openErr
+			return openErr
 		}
 		defer func() { err = errors.Join(err, e.Close()) }()
 		stores = append(stores, &store{id: s.stores[i].id, e: e})
 	}
 	pieces, err := s.survey(ctx, stores)
 	if err != nil {
-		return nil, err
+		return err
+	}
+	system := pieces[0].store.e
+	records := &systemRange{reader: system, writer: system, domain: s.system, now: newest(pieces) + 1}
+	all, err := tenant.AllRecords(ctx, records)
+	if err != nil {
+		return err
+	}
+	// Unlike Examine, this survey has seen what the ends of the logs delete.
+	result.Plan.Streams, result.Plan.Unreadable = s.inspected.brokenStreams(all), s.inspected.unreadable(all)
+	if err := mendStreams(result.Plan.Streams, all, pieces, records.now); err != nil {
+		return err
 	}
 	descs := descriptors(pieces)
-	if suspended, err = s.rewriteRecords(ctx, stores, pieces, descs); err != nil {
-		return nil, err
+	if result.Suspended, err = rewriteRecords(ctx, records, stores, pieces, descs); err != nil {
+		return err
 	}
 	for _, st := range stores {
 		var b storage.Batch
@@ -50,15 +61,15 @@ func (s *site) rebuild(ctx context.Context, copies []node.Copy) (suspended []str
 			if p.store != st {
 				b.DeleteRange(keys.DataSpan(p.Start, p.End))
 			} else if err := replica.Refound(&b, descs[i], p.Bytes, p.state.GetPast()); err != nil {
-				return nil, err
+				return err
 			}
 		}
 		// The address book would make node.Restore refuse an old copy, which the plan has accounted for.
 		if err := errors.Join(st.e.Commit(&b, true), member.WriteBook(st.e, &internalpb.AddressBook{}), ctx.Err()); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	return suspended, nil
+	return nil
 }
 
 // descriptors returns the new range of each piece.
@@ -79,11 +90,10 @@ func descriptors(pieces []*piece) (descs []*internalpb.Descriptor) {
 }
 
 // rewriteRecords makes the system range describe the new cluster.
-func (s *site) rewriteRecords(
-	ctx context.Context, stores []*store, pieces []*piece, descs []*internalpb.Descriptor,
+func rewriteRecords(
+	ctx context.Context, records *systemRange, stores []*store, pieces []*piece, descs []*internalpb.Descriptor,
 ) (suspended []string, err error) {
 	system := pieces[0]
-	records := &systemRange{reader: system.store.e, writer: system.store.e, domain: s.system, now: newest(pieces) + 1}
 	remains := placement.Remains{ClusterID: stores[0].id.ClusterID[:], Survivors: map[proto.NodeID]proto.StoreID{},
 		Ranges: descs, BoundMs: uint64(records.now.Physical() + writesMs)}
 	for _, st := range stores {

@@ -5,17 +5,20 @@
 //
 //  1. replayAll applies each range's whole log on the survivor with the longest one, as a new leader would. A write is
 //     acknowledged before followers learn that it is committed, so the end of a log may hold acknowledged writes.
-//     Examine does this in memory, without the data.
+//     Examine does this in memory, with only the system range's data.
 //  2. choose gives each key to the newest replica that holds it. Keys that nobody holds get an empty range.
-//  3. rebuild makes each chosen replica the only voter of a range with an empty log, and deletes all others. It rewrites
+//  3. An inspection of all rows finds what is wrong between ranges: streams that lack records or their head, and values
+//     whose data key the system range does not have. mendStreams makes these streams valid.
+//  4. rebuild makes each chosen replica the only voter of a range with an empty log, and deletes all others. It rewrites
 //     the driver's records. If the system range may have lost writes, it suspends the tenants (tenant.Hold).
-//  4. node.Restore gives the stores a new cluster id, which locks the lost nodes out.
+//  5. node.Restore gives the stores a new cluster id, which locks the lost nodes out.
 //
 // Invariants:
 //
 //	I1. The survivors' files are only read.
 //	I2. The result appears by one rename. So an interruption leaves nothing that a repetition relies on.
 //	I3. A span is called Whole only if the survivors are a quorum of each membership that its log leads to.
+//	I4. Each stream of the result is valid (mvcc I4 and I5), so it can be read, appended to, backed up and restored.
 //
 // Intents need no treatment. A transaction's primary key decides its outcome, and a primary key that has neither an
 // intent nor a mark aborts the transaction when a command meets one of its other intents.
@@ -37,6 +40,7 @@ import (
 	"github.com/vipkv/vipkv/proto/storage"
 	"github.com/vipkv/vipkv/raftstore/engine"
 	"github.com/vipkv/vipkv/raftstore/replica"
+	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
 // Fate says what is left of a span.
@@ -69,6 +73,10 @@ type Plan struct {
 	Tenants   map[proto.TenantID]string
 	// Stale is not empty if a directory is an old copy, and says why. No span is then Whole.
 	Stale string
+	// Streams are those that lack records or their head, in key order. Apply makes them valid.
+	Streams []*mvcc.BrokenStream
+	// Unreadable lists the tenants that have values whose data keys are lost.
+	Unreadable []Unreadable
 }
 
 // Needed reports whether any range lacks a quorum among the survivors.
@@ -101,7 +109,8 @@ func (c *Config) report(step string, done, total int64) {
 // store is a survivor's store.
 type store struct {
 	id engine.Identity
-	// e is a copy of the store. In Examine it is in memory, and has only the data that the replay writes.
+	// e is a copy of the store. In Examine it is in memory, and has only the system range's data and what the
+	// replay writes.
 	e engine.Engine
 	// original has the rest of the data in Examine. It is nil in Apply.
 	original storage.Reader
@@ -114,6 +123,8 @@ type site struct {
 	stores  []*store // in memory, in the order of Config.Survivors
 	stale   error    // see node.CheckSurvivors
 	closers []func() error
+
+	inspected *inspection // of the most recent survey
 }
 
 func (s *site) close() (err error) {
@@ -158,20 +169,27 @@ func (s *site) open() error {
 	return err
 }
 
-// copyWithoutData copies a store's own records, its tombstones, and what the replay of its replicas needs.
+// copyWithoutData copies a store's own records, its tombstones, what the replay of its replicas needs, and the system
+// range. It leaves out the tenants' data.
 func copyWithoutData(to engine.Engine, from storage.Reader) error {
 	var b storage.Batch
 	firstLocal, _ := keys.AllLocal()
-	it, err := from.NewIter(storage.IterOptions{Lower: keys.Store(""), Upper: firstLocal})
-	if err != nil {
-		return err
-	}
-	for ok := it.SeekGE(keys.Store("")); ok; ok = it.Next() {
-		b.Set(it.Item())
+	systemStart, systemEnd := keys.DataSpan(keys.TenantSpan(proto.SystemTenant))
+	for _, span := range []storage.IterOptions{{Lower: keys.Store(""), Upper: firstLocal}, {Lower: systemStart, Upper: systemEnd}} {
+		it, err := from.NewIter(span)
+		if err != nil {
+			return err
+		}
+		for ok := it.SeekGE(span.Lower); ok; ok = it.Next() {
+			b.Set(it.Item())
+		}
+		if err := it.Close(); err != nil {
+			return err
+		}
 	}
 	ids, err := replica.Ranges(from)
 	removed, removedErr := replica.Tombstones(from)
-	err = errors.Join(it.Close(), err, removedErr)
+	err = errors.Join(err, removedErr)
 	for _, id := range ids {
 		err = errors.Join(err, replica.CopyWithoutData(&b, from, id))
 	}
@@ -201,7 +219,7 @@ func (s *site) examine(ctx context.Context) (*Plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	plan := &Plan{Cluster: s.stores[0].id.ClusterID}
+	plan := &Plan{Cluster: s.stores[0].id.ClusterID, Tenants: map[proto.TenantID]string{}}
 	if s.stale != nil {
 		plan.Stale = s.stale.Error()
 	}
@@ -211,11 +229,17 @@ func (s *site) examine(ctx context.Context) (*Plan, error) {
 	for _, p := range pieces {
 		plan.Spans = append(plan.Spans, p.Span)
 	}
-	// These records are only shown, so it does not matter that they lack the end of the log.
-	records := &systemRange{reader: pieces[0].store.original, domain: s.system, now: newest(pieces) + 1}
-	if plan.Tenants, err = tenant.Names(ctx, records); err != nil {
+	records := &systemRange{reader: pieces[0].store.e, domain: s.system, now: newest(pieces) + 1}
+	all, err := tenant.AllRecords(ctx, records)
+	if err != nil {
 		return nil, err
 	}
+	for id, record := range all {
+		if id != keys.InternalTenant {
+			plan.Tenants[id] = record.Name
+		}
+	}
+	plan.Streams, plan.Unreadable = s.inspected.brokenStreams(all), s.inspected.unreadable(all)
 	nodes, err := placement.NodeRecords(ctx, records)
 	for _, id := range slices.Sorted(maps.Keys(nodes)) {
 		if !nodes[id].Removed && !slices.Contains(plan.Survivors, id) {

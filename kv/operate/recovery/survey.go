@@ -42,7 +42,7 @@ func newest(pieces []*piece) (ts proto.Timestamp) {
 	return ts
 }
 
-// survey replays the stores' logs, and divides all keys among their replicas.
+// survey replays the stores' logs, divides all keys among their replicas, and sets s.inspected.
 func (s *site) survey(ctx context.Context, stores []*store) ([]*piece, error) {
 	replicas, err := replayAll(ctx, stores, s.stale == nil)
 	if err != nil {
@@ -52,9 +52,10 @@ func (s *site) survey(ctx context.Context, stores []*store) ([]*piece, error) {
 	if pieces[0].Range != proto.SystemRange {
 		return nil, ErrNoSystemRange
 	}
+	s.inspected = newInspection()
 	for i, p := range pieces {
 		s.cfg.report("reading ranges", int64(i), int64(len(pieces)))
-		if err := p.measure(ctx); err != nil {
+		if err := p.measure(ctx, s.inspected); err != nil {
 			return nil, fmt.Errorf("read range %d on node %d: %w", p.Range, p.Node, err)
 		}
 	}
@@ -220,37 +221,70 @@ func choose(replicas []*held, spare *store) (pieces []*piece) {
 	return pieces
 }
 
-// measure reads the piece's data.
-func (p *piece) measure(ctx context.Context) error {
+// measure reads the piece's data, and passes it to in.
+func (p *piece) measure(ctx context.Context, in *inspection) error {
+	in.streams.BeginRange(p.Start)
 	if p.state == nil {
 		return ctx.Err()
 	}
-	lower, upper := keys.DataSpan(p.Start, p.End)
-	for _, r := range []storage.Reader{p.store.e, p.store.original} {
-		if r == nil {
-			continue
-		}
-		it, err := r.NewIter(storage.IterOptions{Lower: lower, Upper: upper})
+	err := p.store.each(p.Start, p.End, func(k, v []byte) error {
+		key, ts, err := keys.ParseData(k)
 		if err != nil {
 			return err
 		}
-		for ok := it.SeekGE(lower); ok && err == nil; ok = it.Next() {
-			k, v := it.Item()
-			var key []byte
-			var ts proto.Timestamp
-			key, ts, err = keys.ParseData(k)
-			p.Bytes, p.newest = p.Bytes+int64(len(k)+len(v)), max(p.newest, keys.TimeOf(ts))
-			if t := keys.TenantOf(key); t != keys.InternalTenant {
-				p.highestTenant = t
-			}
+		p.Bytes, p.newest = p.Bytes+int64(len(k)+len(v)), max(p.newest, keys.TimeOf(ts))
+		t := keys.TenantOf(key)
+		if t != keys.InternalTenant {
+			p.highestTenant = t
 		}
-		if err := errors.Join(err, it.Close(), ctx.Err()); err != nil {
-			return err
-		}
+		in.add(t, k, v)
+		return nil
+	})
+	if err := errors.Join(err, ctx.Err()); err != nil {
+		return err
 	}
 	p.NewestMs, p.newest = p.newest.Physical(), max(p.newest, proto.Timestamp(p.state.Past.GetSafePoint()))
 	if d := p.state.Desc; bytes.Equal(d.Start, p.Start) && bytes.Equal(d.End, p.End) {
 		p.Bytes = p.state.Bytes
+	}
+	return nil
+}
+
+// each calls f with the engine keys and values of a span of replicated keys, in order. In Examine, it merges what the
+// replay has written with the original, so it also returns items that the replay has deleted.
+func (s *store) each(start, end []byte, f func(k, v []byte) error) (err error) {
+	lower, upper := keys.DataSpan(start, end)
+	var open []storage.Iter // those that have an item; the replay's comes first
+	for _, r := range []storage.Reader{s.e, s.original} {
+		if r == nil {
+			continue
+		}
+		it, iterErr := r.NewIter(storage.IterOptions{Lower: lower, Upper: upper})
+		if iterErr != nil {
+			return iterErr
+		}
+		defer func() { err = errors.Join(err, it.Close()) }()
+		if it.SeekGE(lower) {
+			open = append(open, it)
+		}
+	}
+	for len(open) > 0 {
+		next, order := 0, -1
+		if len(open) == 2 {
+			written, _ := open[0].Item()
+			original, _ := open[1].Item()
+			if order = keys.Compare(written, original); order >= 0 {
+				next = 1
+			}
+		}
+		if order != 0 { // otherwise the replay has overwritten the original's item
+			if err := f(open[next].Item()); err != nil {
+				return err
+			}
+		}
+		if !open[next].Next() {
+			open = slices.Delete(open, next, next+1)
+		}
 	}
 	return nil
 }

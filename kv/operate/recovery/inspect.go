@@ -1,0 +1,114 @@
+package recovery
+
+import (
+	"crypto/rand"
+	"errors"
+	"maps"
+	"slices"
+	"sort"
+
+	"github.com/vipkv/vipkv/encryption"
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/storage"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/txn/mvcc"
+)
+
+// mendBatchBytes is the size at which a batch of repairs is written.
+const mendBatchBytes = 4 << 20
+
+// Unreadable describes the values of a tenant whose data keys are not in the system range. That happens if the keys were
+// rotated between the ages of the system range and of another range, or if the tenant's record is lost.
+type Unreadable struct {
+	Tenant   proto.TenantID
+	DataKeys []uint32 // the ids of the missing keys
+	Values   int64    // including old versions
+}
+
+// inspection checks what spans ranges: the streams, and the data keys that values need. It takes all rows in key order.
+type inspection struct {
+	streams mvcc.StreamSurvey
+	sealed  map[proto.TenantID]map[uint32]int64 // the number of envelopes, by the id of their data key
+}
+
+func newInspection() *inspection { return &inspection{sealed: map[proto.TenantID]map[uint32]int64{}} }
+
+// add takes a stored item of a tenant.
+func (in *inspection) add(t proto.TenantID, engineKey, value []byte) {
+	if t == proto.SystemTenant {
+		return // sealed by the keyfile
+	}
+	in.streams.Add(engineKey, value)
+	envelopes, _ := mvcc.Envelopes(engineKey, value) // a damaged row must not stop a recovery; reading it reports the damage
+	for _, envelope := range envelopes {
+		if in.sealed[t] == nil {
+			in.sealed[t] = map[uint32]int64{}
+		}
+		in.sealed[t][encryption.DEKOf(envelope)]++
+	}
+}
+
+// tenants holds the records of the system range.
+type tenants map[proto.TenantID]*internalpb.TenantRecord
+
+// brokenStreams returns the streams that need a repair. It leaves out tenants that are being loaded or erased, whose
+// streams are incomplete anyway, and those without a record.
+func (in *inspection) brokenStreams(all tenants) []*mvcc.BrokenStream {
+	return slices.DeleteFunc(slices.Clone(in.streams.Broken()), func(b *mvcc.BrokenStream) bool {
+		phase := all[b.Tenant].GetPhase()
+		return phase != vipkvpb.TenantPhase_TENANT_PHASE_ACTIVE && phase != vipkvpb.TenantPhase_TENANT_PHASE_SUSPENDED
+	})
+}
+
+// unreadable returns the tenants that have values without a key, except those that are being deleted.
+func (in *inspection) unreadable(all tenants) (list []Unreadable) {
+	for _, t := range slices.Sorted(maps.Keys(in.sealed)) {
+		u := Unreadable{Tenant: t}
+		for _, id := range slices.Sorted(maps.Keys(in.sealed[t])) {
+			if !slices.ContainsFunc(all[t].GetKeys().GetDeks(), func(d *internalpb.WrappedDek) bool { return d.Id == id }) {
+				u.DataKeys, u.Values = append(u.DataKeys, id), u.Values+in.sealed[t][id]
+			}
+		}
+		if u.Values > 0 && all[t].GetPhase() != vipkvpb.TenantPhase_TENANT_PHASE_DELETING {
+			list = append(list, u)
+		}
+	}
+	return list
+}
+
+// mendStreams repairs streams on the stores of their pieces, and updates the pieces' sizes. now is above all stored
+// timestamps.
+func mendStreams(broken []*mvcc.BrokenStream, all tenants, pieces []*piece, now proto.Timestamp) error {
+	batches := map[*store]*storage.Batch{}
+	write := func(engineKey, value []byte, deltaBytes int64) error {
+		p := pieces[sort.Search(len(pieces)-1, func(i int) bool { return keys.Compare(engineKey, keys.Data(pieces[i].End)) < 0 })]
+		if batches[p.store] == nil {
+			batches[p.store] = &storage.Batch{}
+		}
+		b := batches[p.store]
+		if p.Bytes += deltaBytes; value == nil {
+			b.Delete(engineKey)
+		} else {
+			b.Set(engineKey, value)
+		}
+		if b.SizeBytes() < mendBatchBytes {
+			return nil
+		}
+		delete(batches, p.store)
+		return p.store.e.Commit(b, false)
+	}
+	var err error
+	for _, b := range broken {
+		err = b.Mend(mvcc.Mending{Now: now, KeepForever: all[b.Tenant].KeepMs != 0, Write: write,
+			Draw: func(b []byte) { _, _ = rand.Read(b) }}) // Read never fails
+		if err != nil {
+			return err
+		}
+	}
+	for st, b := range batches {
+		err = errors.Join(err, st.e.Commit(b, false))
+	}
+	return err
+}
