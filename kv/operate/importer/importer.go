@@ -43,7 +43,8 @@ type Config struct {
 	Parallel int // number of workers, at least 1
 
 	// Continue finds messages in their stream by client id, and appends the others at its end. It costs a read of each
-	// whole stream, and memory for each record and message. Otherwise message n of a conversation is record n.
+	// whole stream, and memory for each record and message. Otherwise message n of a conversation is the
+	// stream's n-th record.
 	Continue bool
 	// AssumeImported takes a message as imported if its record was truncated, replaced or redacted. Otherwise that
 	// needs another message of the conversation that equals its record.

@@ -1,8 +1,10 @@
 package importer
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 
 	"github.com/vipkv/vipkv/kv/client"
@@ -55,24 +57,51 @@ func (s *stream) settle(ctx context.Context, ours bool) (err error) {
 	return nil
 }
 
-// missingByPosition compares each pending message with the record whose number is the message's position. It returns
-// the messages that lie beyond the end of the stream.
-func (s *stream) missingByPosition(ctx context.Context) ([]message, error) {
-	rest := s.pending
-	for ; len(rest) > 0 && rest[0].position < s.floorSeq; rest = rest[1:] {
-		s.cannotVerify(rest[0], rest[0].position, "truncated")
+// seqOf returns the number of the record that belongs to a message's position.
+func (s *stream) seqOf(m message) uint64 { return m.position + s.offset }
+
+// align looks for s.offset. A floor above 1 can mean that the first messages were truncated, that the stream follows a
+// deleted one, or both. The first readable record tells: it belongs to the message with its client id.
+func (s *stream) align(ctx context.Context) error {
+	if s.aligned || s.pending[0].position >= s.floorSeq || s.floorSeq > s.lastSeq {
+		return nil
 	}
-	if len(rest) == 0 || rest[0].position > s.lastSeq {
+	if s.floorID == nil {
+		page, err := s.cl.Read(ctx, s.name, client.ReadOptions{After: s.floorSeq - 1, Limit: 1})
+		if err != nil || len(page.Records) == 0 {
+			return s.wrapError(cmp.Or(err, errors.New("the stream was truncated during the import")))
+		}
+		s.floorID = &page.Records[0].ClientID
+	}
+	for _, m := range s.pending {
+		if m.clientID == *s.floorID && m.position <= s.floorSeq {
+			s.offset, s.aligned = s.floorSeq-m.position, true
+		}
+	}
+	return nil
+}
+
+// missingByPosition compares each pending message with the record at the message's position. It returns the messages
+// that lie beyond the end of the stream.
+func (s *stream) missingByPosition(ctx context.Context) ([]message, error) {
+	if err := s.align(ctx); err != nil {
+		return nil, err
+	}
+	rest := s.pending
+	for ; len(rest) > 0 && s.seqOf(rest[0]) < s.floorSeq; rest = rest[1:] {
+		s.cannotVerify(rest[0], s.seqOf(rest[0]), "truncated")
+	}
+	if len(rest) == 0 || s.seqOf(rest[0]) > s.lastSeq {
 		return rest, nil
 	}
-	last := min(rest[len(rest)-1].position, s.lastSeq)
-	page := client.ReadOptions{After: rest[0].position - 1, Before: last + 1, Limit: len(rest)}
+	last := min(s.seqOf(rest[len(rest)-1]), s.lastSeq)
+	page := client.ReadOptions{After: s.seqOf(rest[0]) - 1, Before: last + 1, Limit: len(rest)}
 	for r, err := range s.cl.Records(ctx, s.name, page) {
 		if err != nil {
 			return nil, s.wrapError(err)
 		}
 		m := rest[0]
-		if r.Seq != m.position {
+		if r.Seq != s.seqOf(m) {
 			break
 		}
 		if r.ClientID != m.clientID {
@@ -86,7 +115,7 @@ func (s *stream) missingByPosition(ctx context.Context) ([]message, error) {
 			return rest, nil
 		}
 	}
-	return nil, s.mismatch(rest[0], rest[0].position, "the record cannot be read", "")
+	return nil, s.mismatch(rest[0], s.seqOf(rest[0]), "the record cannot be read", "")
 }
 
 // missingByID compares each pending message with the newest record that has its client id. It returns the messages

@@ -3,6 +3,7 @@ package importer
 import (
 	"context"
 	"io"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -137,4 +138,64 @@ func TestDryRunFindsARepeatedID(t *testing.T) {
 	if kind, _ := explain(err); kind != Invalid || !strings.Contains(err.Error(), `"m0" was already used at line 1`) {
 		t.Error(err)
 	}
+}
+
+// The numbers of a deleted stream continue, so message n is not record n.
+func TestImportAfterTheStreamWasDeleted(t *testing.T) {
+	conversation := func(n int) (lines string) {
+		for i := range n {
+			lines += with(`"1"`, `"`+strconv.Itoa(i)+`"`) + "\n"
+		}
+		return lines
+	}
+	for _, continues := range []bool{false, true} {
+		c := newImportCase(t)
+		c.cfg.Continue = continues
+		file := conversation(50)
+		deleteStream := func() {
+			if _, err := c.client("acme").DeleteStream(t.Context(), "c", nil); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c.expect(file, 50, 0, 0)
+		deleteStream()
+		c.expect(conversation(20), 20, 0, 0)
+		c.expect(file, 30, 20, 0)
+		c.verify(file)
+
+		deleteStream()
+		var lost atomic.Bool
+		c.cluster.After(func(_ context.Context, call clienttest.Call) error {
+			if call.Method == "Append" && !lost.Swap(true) {
+				return rpcerr.Ambiguous("leader lost")
+			}
+			return nil
+		})
+		c.expect(file, 50, 0, 0)
+		c.verify(file)
+		if _, err := c.client("acme").Truncate(t.Context(), "c", 121); err != nil {
+			t.Fatal(err)
+		}
+		if !continues {
+			c.expect(conversation(150), 100, 50, 20)
+		}
+	}
+}
+
+func TestDeletionDuringAnImportStopsIt(t *testing.T) {
+	c := newImportCase(t)
+	c.cfg.Credentials["acme"], c.cfg.Batch = c.cluster.Tenant("acme"), 1
+	cl := c.client("acme")
+	var appends atomic.Int32
+	c.cluster.Before(func(_ context.Context, call clienttest.Call) error {
+		if call.Method != "Append" || appends.Add(1) != 2 {
+			return nil
+		}
+		_, err := cl.DeleteStream(t.Context(), "c", nil)
+		if err == nil {
+			_, err = cl.Append(t.Context(), "c", make([]client.Record, 5), client.AppendOptions{})
+		}
+		return err
+	})
+	c.expectMismatch(object+"\n"+with(`"1"`, `"2"`), "deleted during the import")
 }

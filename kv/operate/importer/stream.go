@@ -1,6 +1,7 @@
 package importer
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -30,6 +31,12 @@ type stream struct {
 	position uint64 // position of the last message passed to add
 	lastSeq  uint64 // number of the stream's last known record
 	floorSeq uint64 // number of its first readable record
+	epoch    []byte // empty while the stream does not exist
+	// offset is a record's number minus its message's position. It is not 0 if the stream was deleted before the import,
+	// because the numbers then continue. aligned is true once the offset is known; see align.
+	offset  uint64
+	aligned bool
+	floorID *string // the client id of the record at floorSeq, once it is read
 
 	pending      []message // messages that are not known to be in the stream
 	pendingBytes int       // total size of the bodies in pending
@@ -115,11 +122,14 @@ func (s *stream) flush(ctx context.Context) error {
 		switch {
 		case err == nil && reply.Duplicate && reply.LastSeq <= expectedSeq:
 			return s.repeatedIDError(s.pending[0], fmt.Sprintf("position %d", reply.FirstSeq))
-		case err == nil && reply.FirstSeq == expectedSeq+1:
-			s.lastSeq, s.indexed = reply.LastSeq, reply.LastSeq
+		case err == nil && (reply.FirstSeq == expectedSeq+1 || !reply.Duplicate):
+			if expectedSeq == 0 { // the append has made the stream, perhaps again
+				s.floorSeq, s.offset, s.aligned = reply.FirstSeq, reply.FirstSeq-1, true
+			}
+			s.lastSeq, s.indexed, s.epoch = reply.LastSeq, reply.LastSeq, reply.Epoch
 			s.appended += s.takePending()
 			return nil
-		case ambiguous && ctx.Err() == nil:
+		case ambiguous && ctx.Err() == nil, err == nil && expectedSeq == 0: // the latter may be the client's own retry
 			outcomeUnknown = true
 		case err != nil && !conflict:
 			return s.wrapError(err)
@@ -160,16 +170,20 @@ func (s *stream) takePending() uint64 {
 	return uint64(n)
 }
 
-// readHead sets s.lastSeq and s.floorSeq.
+// readHead sets s.lastSeq, s.floorSeq and s.epoch.
 func (s *stream) readHead(ctx context.Context) error {
 	h, err := s.cl.Head(ctx, s.name)
 	if err != nil {
 		return s.wrapError(err)
 	}
+	if len(s.epoch) > 0 && !bytes.Equal(h.Epoch, s.epoch) {
+		return &Error{Mismatch, s.wrapError(errors.New("the stream was deleted during the import")).Error(),
+			"import again to make it anew"}
+	}
 	if h.LastSeq < s.lastSeq {
 		return &Error{Mismatch, s.wrapError(fmt.Errorf("the stream ends at %d, but it was longer before", h.LastSeq)).Error(), ""}
 	}
-	s.lastSeq, s.floorSeq = h.LastSeq, max(h.FloorSeq, 1)
+	s.lastSeq, s.floorSeq, s.epoch, s.floorID = h.LastSeq, max(h.FloorSeq, 1), h.Epoch, nil
 	return nil
 }
 
