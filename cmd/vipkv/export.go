@@ -28,22 +28,17 @@ func newExport(a *app) *cobra.Command {
 		Example: "  vipkv export --file acme.ndjson\n  vipkv export | gzip >acme.ndjson.gz", Args: argsBetween(0, 0),
 		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 			if file == "-" {
-				_, err := export.Tenant(c.Context(), cl, a.out)
+				done, err := export.Tenant(c.Context(), cl, a.out)
+				if err == nil && !a.json {
+					a.note(fmt.Sprintf("exported%s: %s", fromTenant(done.Tenant), countsText(done.Counts)))
+				}
 				return err
 			}
-			counts, err := a.exportToFile(c.Context(), cl, file)
+			done, err := a.exportToFile(c.Context(), cl, file)
 			if err != nil {
 				return err
 			}
-			result := struct {
-				export.Counts
-				Tenant string `json:"tenant,omitempty"`
-			}{Counts: counts}
-			source := ""
-			if use, err := cl.Quota(c.Context()); err == nil { // an older cluster does not tell a tenant its name
-				result.Tenant, source = use.Tenant, " from tenant "+use.Tenant
-			}
-			return a.result(result, "wrote %s%s: %s\n", file, source, countsText(counts))
+			return a.result(done, "wrote %s%s: %s\n", file, fromTenant(done.Tenant), countsText(done.Counts))
 		}),
 	}
 	c.Flags().StringVar(&file, "file", "-", "a new file (mode 0600; compressed if it ends in .gz), or - for standard output")
@@ -51,13 +46,13 @@ func newExport(a *app) *cobra.Command {
 }
 
 // exportToFile gives the file its name only when it is complete.
-func (a *app) exportToFile(ctx context.Context, cl *client.Client, file string) (counts export.Counts, err error) {
+func (a *app) exportToFile(ctx context.Context, cl *client.Client, file string) (done export.Result, err error) {
 	if _, err := os.Lstat(file); err == nil {
-		return counts, failf(exitConflict, "choose another name, or remove it", "%s exists", file)
+		return done, failf(exitConflict, "choose another name, or remove it", "%s exists", file)
 	}
 	f, err := os.CreateTemp(filepath.Dir(file), filepath.Base(file)+".*.partial")
 	if err != nil {
-		return counts, err
+		return done, err
 	}
 	defer os.Remove(f.Name())
 	shown, stop := a.showBytes()
@@ -67,13 +62,21 @@ func (a *app) exportToFile(ctx context.Context, cl *client.Client, file string) 
 		compressor := gzip.NewWriter(f)
 		out, finish = compressor, compressor.Close
 	}
-	if counts, err = export.Tenant(ctx, cl, io.MultiWriter(out, shown)); err == nil {
+	if done, err = export.Tenant(ctx, cl, io.MultiWriter(out, shown)); err == nil {
 		err = errors.Join(finish(), f.Sync())
 	}
 	if err = errors.Join(err, f.Close()); err != nil {
-		return counts, err
+		return done, err
 	}
-	return counts, os.Rename(f.Name(), file)
+	return done, os.Rename(f.Name(), file)
+}
+
+// fromTenant names the source of an export. Older clusters and files do not say it.
+func fromTenant(name string) string {
+	if name == "" {
+		return ""
+	}
+	return " from tenant " + quote([]byte(name))
 }
 
 func countsText(c export.Counts) string {
@@ -115,7 +118,8 @@ func (a *app) importExport(c *cobra.Command, flags importFlags, dryRun bool) err
 	if stop(); err != nil {
 		return fmt.Errorf("%s: %w", inputName(flags.file), err)
 	}
-	return a.result(counts, "dry run: nothing was written\n%s\n", countsText(counts))
+	return a.result(export.Result{Tenant: r.Header.Tenant, Counts: counts}, "dry run: nothing was written\nan export%s: %s\n",
+		fromTenant(r.Header.Tenant), countsText(counts))
 }
 
 func (a *app) loadExport(ctx context.Context, r *export.Reader, flags importFlags, stopProgress func()) error {

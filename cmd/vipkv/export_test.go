@@ -33,4 +33,9 @@ func TestAnImportedExportIsExportedAgain(t *testing.T) {
 	want(exitOK, "keys: 3", "export --file", file, credential)
 	want(exitConflict, "exists", "export --file", file, credential)
 	want(exitOK, "records: 3", "import --format export --dry-run --file", file)
+
+	want(exitOK, "", "tenant role set copy reader --allow read:")
+	reader := "--credential=" + strings.TrimSpace(want(exitOK, "", "tenant credential create copy --role reader"))
+	want(exitOK, "from tenant copy: keys: 3", "export --file", file+".gz", reader)
+	want(exitOK, "from tenant copy: keys: 3", "import --format export --dry-run --file", file+".gz")
 }

@@ -42,6 +42,8 @@ type Header struct {
 	Version int    `json:"version"`
 	ID      string `json:"id"`        // random; tells a repeated import from that of another file
 	At      uint64 `json:"at,string"` // the timestamp of the keys
+	// Tenant is the name of the exported tenant. It is empty if the cluster or the program was release 0.3.0 or older.
+	Tenant string `json:"tenant,omitempty"`
 }
 
 // row is a line after the header. Timestamps are strings, because jq and JavaScript round large numbers.
@@ -97,12 +99,12 @@ type Writer struct {
 	counts  Counts
 }
 
-// NewWriter begins a file whose keys were read at the timestamp at.
-func NewWriter(w io.Writer, at uint64) (*Writer, error) {
+// NewWriter begins a file of a tenant whose keys were read at the timestamp at.
+func NewWriter(w io.Writer, tenant string, at uint64) (*Writer, error) {
 	out := bufio.NewWriterSize(w, 256<<10)
 	encoder := json.NewEncoder(out)
 	encoder.SetEscapeHTML(false)
-	return &Writer{out: out, encoder: encoder}, encoder.Encode(Header{formatName, formatVersion, rand.Text(), at})
+	return &Writer{out: out, encoder: encoder}, encoder.Encode(Header{formatName, formatVersion, rand.Text(), at, tenant})
 }
 
 // Key implements Sink.

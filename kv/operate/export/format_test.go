@@ -22,7 +22,7 @@ func rewrite(file string) (header, rows string, err error) {
 		return "", "", err
 	}
 	var out strings.Builder
-	w, _ := NewWriter(&out, r.Header.At) // a Builder does not fail
+	w, _ := NewWriter(&out, r.Header.Tenant, r.Header.At) // a Builder does not fail
 	if _, err = r.Copy(w); err == nil {
 		_, err = w.End()
 	}

@@ -25,29 +25,41 @@ const (
 	pageItems  = 10_000
 )
 
+// Result describes a complete export.
+type Result struct {
+	Tenant string `json:"tenant,omitempty"` // see Header.Tenant
+	Counts
+}
+
 // Tenant writes the tenant of cl to out. The keys are those of one moment, which a barrier holds. Each stream is read
 // up to the record that was its last when the export came to it.
-func Tenant(ctx context.Context, cl *client.Client, out io.Writer) (Counts, error) {
+func Tenant(ctx context.Context, cl *client.Client, out io.Writer) (Result, error) {
+	use, err := cl.Quota(ctx)
+	if err != nil && status.Code(err) != codes.Unimplemented { // an older cluster does not tell a tenant its name
+		return Result{}, fmt.Errorf("ask for the tenant's name: %w", err)
+	}
+	name := use.GetTenant()
 	at, err := cl.Begin(ctx)
 	if err != nil {
-		return Counts{}, err
+		return Result{}, err
 	}
-	w, err := NewWriter(out, at)
+	w, err := NewWriter(out, name, at)
 	if err != nil {
-		return Counts{}, err
+		return Result{}, err
 	}
 	if err := withBarrier(ctx, cl, at, func(ctx context.Context) error { return copyKeys(ctx, cl, at, w) }); err != nil {
-		return Counts{}, err
+		return Result{}, err
 	}
 	for s, err := range cl.Streams(ctx, "") {
 		if err != nil {
-			return Counts{}, fmt.Errorf("list the streams: %w", err)
+			return Result{}, fmt.Errorf("list the streams: %w", err)
 		}
 		if err := copyStream(ctx, cl, s.Name, s.Head, w); err != nil {
-			return Counts{}, fmt.Errorf("stream %q: %w", s.Name, err)
+			return Result{}, fmt.Errorf("stream %q: %w", s.Name, err)
 		}
 	}
-	return w.End()
+	counts, err := w.End()
+	return Result{name, counts}, err
 }
 
 // withBarrier runs f, and renews a barrier meanwhile. A read-only role may set no barrier. f then runs without one, and
@@ -55,7 +67,12 @@ func Tenant(ctx context.Context, cl *client.Client, out io.Writer) (Counts, erro
 func withBarrier(ctx context.Context, cl *client.Client, at uint64, f func(context.Context) error) error {
 	owner := "export-" + rand.Text()[:8]
 	if err := cl.SetBarrier(ctx, owner, at, barrierTTL); status.Code(err) == codes.PermissionDenied {
-		return f(ctx)
+		err := f(ctx)
+		if _, tooSlow := errors.AsType[*rpcerr.BelowSafePointError](err); tooSlow {
+			return fmt.Errorf("%w; this credential may not set a barrier, so give the tenant a longer history "+
+				"(vipkv tenant set --history), or use a credential that may write all keys", err)
+		}
+		return err
 	} else if err != nil {
 		return fmt.Errorf("set a barrier: %w", err)
 	}
