@@ -225,8 +225,8 @@ func TestSyncReachesADomainInUse(t *testing.T) {
 		t.Fatalf("%d bytes, %v", len(got), err)
 	}
 	wantIntegrity(t, mustUnlock(t, w.Keyfile, retired), Meta{}, old, "retired data key")
-	if _, err := mustUnlock(t, w.Keyfile, MergeKeys(w.records[1], retired)).Open(nil, Meta{}, old); err != nil {
-		t.Fatalf("with merged keys: %v", err)
+	if _, err := mustUnlock(t, w.Keyfile, OnlyDEK(w.records[1], DEKOf(old))).Open(nil, Meta{}, old); err != nil {
+		t.Fatalf("with the keys from before: %v", err)
 	}
 }
 

@@ -1,7 +1,6 @@
 package encryption
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -89,27 +88,6 @@ func newestKEK(tk *internalpb.TenantKeys) (newest *internalpb.WrappedKek) {
 		}
 	}
 	return newest
-}
-
-// MergeKeys returns a copy of current that also has those KEKs and DEKs of stored that a rotation has removed. Both
-// belong to one domain. stored may be nil.
-func MergeKeys(stored, current *internalpb.TenantKeys) *internalpb.TenantKeys {
-	out := pb.CloneOf(current)
-	for _, w := range stored.GetKeks() {
-		if !slices.ContainsFunc(out.Keks, func(o *internalpb.WrappedKek) bool { return o.Id == w.Id }) {
-			out.Keks = append(out.Keks, pb.CloneOf(w))
-		}
-	}
-	for _, w := range stored.GetDeks() {
-		if !slices.ContainsFunc(out.Deks, func(o *internalpb.WrappedDek) bool { return o.Id == w.Id }) {
-			w = pb.CloneOf(w)
-			w.State = stateDecryptOnly
-			out.Deks = append(out.Deks, w)
-		}
-	}
-	slices.SortFunc(out.Keks, func(a, b *internalpb.WrappedKek) int { return cmp.Compare(a.Id, b.Id) })
-	slices.SortFunc(out.Deks, func(a, b *internalpb.WrappedDek) int { return cmp.Compare(a.Id, b.Id) })
-	return out
 }
 
 // OnlyDEK returns keys with which Unlock unwraps just one DEK of tk, and needs no other KEK or service. They have no DEK

@@ -30,7 +30,7 @@ func newBackup(a *app) *cobra.Command {
 }
 
 func newBackupRun(a *app) *cobra.Command {
-	to, cfg := destinationFlags{env: a.env}, backup.Config{BytesPerSecond: 32 << 20}
+	to, cfg := a.destination(), backup.Config{BytesPerSecond: 32 << 20}
 	var every time.Duration
 	var full bool
 	c := &cobra.Command{
@@ -44,8 +44,10 @@ func newBackupRun(a *app) *cobra.Command {
 				return usagef("", "--hold must be between 0 and 7d")
 			case every < 0 || every > 0 && every >= cfg.Hold:
 				return usagef("", "--every must be positive, and shorter than --hold")
-			case cfg.Parallel < 1 || cfg.Parallel > 16 || cfg.FullAfter < 0:
-				return usagef("", "--parallel must be between 1 and 16, and --full-after must not be negative")
+			case cfg.Parallel < 1 || cfg.Parallel > 16:
+				return usagef("", "--parallel must be between 1 and 16")
+			case cfg.FullAfter < 0 || cfg.FullAfterAge < 0:
+				return usagef("", "--full-after and --full-after-age must not be negative")
 			case c.Flags().Changed("tenant") && len(cfg.Tenants) == 0:
 				return usagef("without --tenant, all tenants are backed up", "--tenant is empty")
 			}
@@ -68,6 +70,10 @@ func newBackupRun(a *app) *cobra.Command {
 	f.DurationVar(&every, "every", 0, "repeat at this interval until interrupted, such as 1m")
 	f.BoolVar(&full, "full", false, "store each tenant's whole state, which begins a new chain")
 	f.IntVar(&cfg.FullAfter, "full-after", 100, "the number of incremental runs after which a full one follows")
+	f.DurationVar(&cfg.FullAfterAge, "full-after-age", 0, "also begin a new chain when the last full run is this old, such as 1d")
+	f.Var(input.SizeFlag(&cfg.FullAfterBytes), "full-after-size",
+		"also begin a new chain when a tenant's incremental runs have stored this much, such as 10GiB")
+	f.BoolVar(&cfg.NewDestination, "new-destination", false, "go ahead although the destination lacks the job's last run")
 	f.DurationVar(&cfg.Hold, "hold", 25*time.Hour, "how long the cluster keeps old versions for the next run")
 	f.StringVar(&cfg.Name, "job", "", "the job's name in status and metrics (default: from destination and tenants)")
 	f.StringVar(&cfg.Region, "region", "", "the region of the destination; needed for tenants whose placement requires one")
@@ -121,6 +127,7 @@ func (a *app) runBackup(ctx context.Context, job *backup.Job, full bool) error {
 		}
 		return a.result(object{"job": job.Name(), "full": 0, "incremental": 0}, "there is no tenant to back up\n")
 	}
+	gaps := a.reportGaps(result)
 	var fulls, rows, bytes uint64
 	tenants := map[uint64]bool{}
 	for _, part := range result.Manifest.Parts {
@@ -132,15 +139,50 @@ func (a *app) runBackup(ctx context.Context, job *backup.Job, full bool) error {
 	incrementals, took := uint64(len(tenants))-fulls, time.Since(began)
 	return errors.Join(err, a.result(object{"job": job.Name(), "run": result.Manifest.ID(), "to": uint64(result.To),
 		"time": archive.Clock(result.To), "full": fulls, "incremental": incrementals, "rows": rows, "bytes": bytes,
-		"took_ms": took.Milliseconds(), "failed": failed}.withText("to"),
+		"took_ms": took.Milliseconds(), "failed": failed, "gaps": gaps, "damage": errorTexts(result.Damage)}.withText("to"),
 		"backed up to %s: tenants %d full, %d incremental; %d rows, %s, %s\n",
 		archive.Clock(result.To), fulls, incrementals, rows, size(bytes), took.Round(time.Millisecond)))
+}
+
+// reportGaps warns of the chains that a run has not continued, and returns the gaps for --json.
+func (a *app) reportGaps(result backup.Result) []object {
+	gaps, warnings := []object{}, []string{}
+	for _, gap := range result.Gaps {
+		gaps = append(gaps, object{"tenant": gap.Tenant, "after": uint64(gap.After), "after_time": archive.Clock(gap.After)}.withText("after"))
+		warnings = append(warnings, fmt.Sprintf("tenant %q cannot be restored to the moments between %s and this run: "+
+			"the cluster no longer held them, or its chain is damaged", gap.Tenant, archive.Clock(gap.After)))
+	}
+	for _, damage := range result.Damage {
+		warnings = append(warnings, damage.Error()+"; this run has stored its keys anew, and begun a new chain")
+	}
+	for _, warning := range firstLines(warnings) {
+		if !a.json {
+			a.note("warning: " + warning)
+		}
+	}
+	return gaps
+}
+
+// firstLines shortens a list that may have a line for each tenant or run.
+func firstLines(lines []string) []string {
+	const linesMax = 10
+	if len(lines) <= linesMax {
+		return lines
+	}
+	return append(lines[:linesMax:linesMax], fmt.Sprintf("and %d more; --json lists all", len(lines)-linesMax))
 }
 
 // explainBackup gives the errors of archives their exit codes.
 func explainBackup(err error) error {
 	_, notFound := errors.AsType[*archive.NotFoundError](err)
+	_, unsafeName := errors.AsType[*archive.UnsafeNameError](err)
+	_, lastRunMissing := errors.AsType[*backup.LastRunMissingError](err)
 	switch {
+	case unsafeName:
+		return &cliError{code: exitUsage, err: err, hint: "check vipkv backup list, and give the tenant's domain in place of its name"}
+	case lastRunMissing:
+		return &cliError{code: exitNotFound, err: err, hint: "mount the destination or check its path; the cluster keeps the changes " +
+			"for --hold. If the destination is new or was emptied on purpose, give --new-destination once"}
 	case notFound:
 		return &cliError{code: exitNotFound, err: err}
 	case errors.Is(err, store.ErrFull):

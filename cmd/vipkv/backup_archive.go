@@ -5,17 +5,17 @@ import (
 	"fmt"
 	"strings"
 	"sync/atomic"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/kv/backup/archive"
+	"github.com/vipkv/vipkv/kv/backup/restore"
 )
 
 // withArchive adds --from to a command that needs no cluster, and makes run its action.
 func (a *app) withArchive(c *cobra.Command, run func(ctx context.Context, ar *archive.Archive, args []string) error) *cobra.Command {
-	from := &destinationFlags{env: a.env}
+	from := a.destination()
 	from.add(c, "from")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		ar, err := from.open(c.Context())
@@ -28,27 +28,18 @@ func (a *app) withArchive(c *cobra.Command, run func(ctx context.Context, ar *ar
 }
 
 // catalogOf returns a catalog that is not empty, and its tenants with a name, or all if name is empty.
-func catalogOf(ctx context.Context, ar *archive.Archive, name string) (*archive.Catalog, []*archive.Tenant, error) {
+func catalogOf(ctx context.Context, ar *archive.Archive, name string) (*archive.Catalog, []*archive.Summary, error) {
 	c, err := ar.Catalog(ctx)
 	switch {
 	case err != nil:
 		return nil, nil, err
-	case len(c.Runs)+len(c.Damaged) == 0:
+	case c.CheckNotEmpty() != nil:
 		return nil, nil, failf(exitNotFound, "vipkv backup run makes one", "there is no backup in %s", ar)
 	case name == "":
 		return c, c.Tenants, nil
 	}
 	tenants, err := c.Named(name)
 	return c, tenants, err
-}
-
-func domainText(t *archive.Tenant) string { return fmt.Sprintf("%016x", t.Domain) }
-
-func storedBytes(t *archive.Tenant) (n int64) {
-	for _, p := range t.Parts() {
-		n += p.Bytes()
-	}
-	return n
 }
 
 func errorTexts(errs []error) []string {
@@ -79,13 +70,15 @@ func newBackupList(a *app) *cobra.Command {
 			}
 			if t.Forgotten {
 				windows, texts = []object{}, []string{"no: forgotten"}
-			} else if len(t.Orphans) > 0 {
+			} else if t.Forgetting {
+				texts = append(texts, "keys are left: repeat vipkv backup forget")
+			} else if t.Broken {
 				texts = append(texts, "a run is missing: see vipkv backup verify")
 			}
-			rows = append(rows, []string{quote([]byte(t.Name)), domainText(t), fmt.Sprint(len(t.Parts())),
-				size(uint64(storedBytes(t))), strings.Join(texts, ", ")})
-			list = append(list, object{"name": t.Name, "domain": domainText(t), "runs": len(t.Parts()), "chains": len(t.Chains),
-				"bytes": storedBytes(t), "windows": windows, "forgotten": t.Forgotten})
+			rows = append(rows, []string{quote([]byte(t.Name)), archive.DomainText(t.Domain), fmt.Sprint(t.PartCount),
+				size(uint64(t.Bytes)), strings.Join(texts, ", ")})
+			list = append(list, object{"name": t.Name, "domain": archive.DomainText(t.Domain), "runs": t.PartCount, "chains": t.ChainCount(),
+				"bytes": t.Bytes, "windows": windows, "forgotten": t.Forgotten, "forgetting": t.Forgetting, "gone": t.Gone})
 		}
 		for _, damage := range cat.Damaged {
 			a.note(damage.Error())
@@ -98,7 +91,8 @@ func newBackupVerify(a *app) *cobra.Command {
 	var name, keyfile, services string
 	c := &cobra.Command{Use: "verify --from DESTINATION", Short: "Check the objects, checksums and chains of backups",
 		Long: "Reads all objects of the backups, and checks their sums and that no run is missing. That needs\n" +
-			"no key. With --keyfile, it also decrypts each frame. If it finds damage, the exit code is 9.",
+			"no key. With --keyfile, it also decrypts each frame, and reads both ends of each chain as a\n" +
+			"restore would. If it finds damage, the exit code is 9.",
 		Example: "  vipkv backup verify --from dir:/var/backups/vipkv --keyfile ./keyfile", Args: argsBetween(0, 0)}
 	c.Flags().StringVar(&name, "tenant", "", "check only this tenant")
 	c.Flags().StringVar(&keyfile, "keyfile", "", "the keyfile of the cluster that was backed up")
@@ -110,9 +104,11 @@ func newBackupVerify(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if v.Keys, err = openKeyServices(keys, services); err != nil {
+			service, err := openKeyServices(keys, services)
+			if err != nil {
 				return err
 			}
+			v = restore.NewVerifier(ar, service)
 		} else if services != "" || c.Flags().Changed("keyfile") {
 			return usagef("", "decrypting needs a file in --keyfile")
 		}
@@ -126,26 +122,19 @@ func (a *app) verifyBackups(ctx context.Context, v *archive.Verifier, name strin
 		return err
 	}
 	var read atomic.Int64
-	total, problems := int64(0), errorTexts(cat.Damaged)
+	var total int64
 	for _, t := range tenants {
-		total += storedBytes(t)
+		total += t.Bytes
 	}
 	v.Progress = func(n int64) { read.Add(n) }
 	stop := a.showEvery(func() string {
 		return progressBar(uint64(read.Load()), uint64(total)) + size(uint64(read.Load()))
 	})
-	for _, t := range tenants {
-		var found []error
-		if found, err = v.Tenant(ctx, t); err != nil {
-			break
-		}
-		for _, p := range found {
-			problems = append(problems, fmt.Sprintf("tenant %q: %v", t.Name, p))
-		}
-	}
+	found, err := v.Tenants(ctx, cat, tenants)
 	if stop(); err != nil {
 		return err
 	}
+	problems := errorTexts(found)
 	text := strings.Join(problems, "\n")
 	if len(problems) == 0 {
 		text = fmt.Sprintf("ok: tenants %d, runs %d, %s", len(tenants), len(cat.Runs), size(uint64(read.Load())))
@@ -161,63 +150,4 @@ func (a *app) verifyBackups(ctx context.Context, v *archive.Verifier, name strin
 			"vipkv backup forget; after damage, " + hint
 	}
 	return failf(exitCorrupt, hint, "the backups have problems: %d", len(problems))
-}
-
-func newBackupPrune(a *app) *cobra.Command {
-	var o archive.PruneOptions
-	c := &cobra.Command{Use: "prune --from DESTINATION --keep TIME", Short: "Delete the backups that a window of time does not need",
-		Long: "Deletes old runs. Each moment within --keep stays restorable, and each tenant keeps its newest\n" +
-			"intact chain, however old. Before a chain replaces older ones, prune reads it and checks its sums.",
-		Example: "  vipkv backup prune --from dir:/var/backups/vipkv --keep 30d", Args: argsBetween(0, 0)}
-	c.Flags().DurationVar(&o.Keep, "keep", 0, "how far back each moment stays restorable, such as 30d")
-	c.Flags().BoolVar(&o.DryRun, "dry-run", false, "only show what would be deleted")
-	return a.withArchive(c, func(ctx context.Context, ar *archive.Archive, _ []string) error {
-		if !c.Flags().Changed("keep") || o.Keep < 0 {
-			return usagef("for example --keep 30d", "--keep is missing or negative")
-		}
-		var read atomic.Int64
-		o.Now, o.Progress = time.Now(), func(n int64) { read.Add(n) }
-		stop := a.showEvery(func() string { return "verified " + size(uint64(read.Load())) })
-		pruned, err := ar.Prune(ctx, o)
-		if stop(); err != nil {
-			return err
-		}
-		verb := "deleted"
-		if o.DryRun {
-			verb = "would delete"
-		}
-		err = a.result(object{"runs": append([]string{}, pruned.Runs...), "bytes": pruned.Bytes, "dry_run": o.DryRun,
-			"problems": errorTexts(pruned.Problems)}, "%s %d runs, %s\n", verb, len(pruned.Runs), size(uint64(pruned.Bytes)))
-		if err != nil || len(pruned.Problems) == 0 {
-			return err
-		}
-		return failf(exitCorrupt, "vipkv backup verify lists all damage", "more was kept, because of damage: %s", pruned.Problems[0])
-	})
-}
-
-func newBackupForget(a *app) *cobra.Command {
-	var yes bool
-	c := &cobra.Command{Use: "forget TENANT --from DESTINATION --yes", Short: "Make a deleted tenant's backups unreadable for good",
-		Long: "Deletes a tenant's wrapped keys from the destination, with all versions of that object. Its\n" +
-			"backups there can never be opened again, and prune deletes them. Copies of the destination are\n" +
-			"not affected. If several tenants had the name, give the domain from \"vipkv backup list\".",
-		Args: argsBetween(1, 1)}
-	c.Flags().BoolVar(&yes, "yes", false, "confirm that the backups become unreadable")
-	return a.withArchive(c, func(ctx context.Context, ar *archive.Archive, args []string) error {
-		_, tenants, err := catalogOf(ctx, ar, args[0])
-		switch {
-		case err != nil:
-			return err
-		case len(tenants) != 1 || args[0] == "":
-			return usagef("give the domain from vipkv backup list", "%q does not name exactly one tenant", args[0])
-		case !yes:
-			return usagef("give --yes", "this makes all backups of tenant %s in %s unreadable for good", tenants[0].Name, ar)
-		}
-		t := tenants[0]
-		if err := ar.Forget(ctx, t.Domain); err != nil {
-			return err
-		}
-		return a.result(object{"name": t.Name, "domain": domainText(t), "forgotten": true},
-			"the keys of tenant %s are deleted from %s\n", t.Name, ar)
-	})
 }

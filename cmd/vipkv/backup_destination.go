@@ -3,13 +3,17 @@ package main
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"os"
 	"strings"
+	"sync/atomic"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/vipkv/vipkv/kv/backup/archive"
 	"github.com/vipkv/vipkv/kv/backup/store"
+	"github.com/vipkv/vipkv/proto/input"
 )
 
 // destinationFlags are the flags that name the place of backups.
@@ -20,6 +24,18 @@ type destinationFlags struct {
 	env         func(string) string // nil: os.Getenv
 }
 
+// destination returns the flags of a destination that reports outages on standard error, at most once a minute.
+func (a *app) destination() *destinationFlags {
+	d := &destinationFlags{env: a.env}
+	var noted atomic.Int64
+	d.s3.OnRetry = func(cause error) {
+		if minute := time.Now().Unix() / 60; noted.Swap(minute) != minute && !a.json {
+			a.note(fmt.Sprintf("the S3 server fails; repeating the request for up to %s: %v", input.FormatDuration(d.s3.Retry), cause))
+		}
+	}
+	return d
+}
+
 // add registers the flags. flag is the name of the one that takes the destination.
 func (d *destinationFlags) add(c *cobra.Command, flag string) {
 	d.flag = flag
@@ -27,8 +43,12 @@ func (d *destinationFlags) add(c *cobra.Command, flag string) {
 	f.StringVar(&d.destination, flag, "", "the place of the backups: dir:PATH or s3://BUCKET/PREFIX")
 	f.StringVar(&d.s3.Endpoint, "s3-endpoint", "", "URL of the S3 server (env AWS_ENDPOINT_URL)")
 	f.StringVar(&d.s3.Region, "s3-region", "", "region of the bucket (env AWS_REGION; default: ask the server)")
+	f.StringVar(&d.s3.Addressing, "s3-addressing", store.AddressAuto,
+		"where requests name the bucket: path, virtual (in the host name), or auto (as the provider requires)")
+	f.StringVar(&d.s3.CAFile, "s3-ca-file", "", "a `FILE` with further certificate authorities, in PEM format (env AWS_CA_BUNDLE)")
+	f.DurationVar(&d.s3.Retry, "s3-retry", 10*time.Minute, "how long to repeat a request during an outage of the S3 server")
 	f.BoolVar(&d.s3.InstanceCredentials, "s3-instance-credentials", false,
-		"ask the cloud's metadata service for credentials, instead of AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
+		"use an instance role or web identity by Amazon's protocols, instead of AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
 }
 
 // open returns the archive. It makes no request.
@@ -53,6 +73,9 @@ func (d *destinationFlags) open(ctx context.Context) (*archive.Archive, error) {
 	o.Region = cmp.Or(o.Region, env("AWS_REGION"), env("AWS_DEFAULT_REGION"))
 	o.AccessKey, o.SecretKey = strings.TrimSpace(env("AWS_ACCESS_KEY_ID")), strings.TrimSpace(env("AWS_SECRET_ACCESS_KEY"))
 	o.SessionToken = strings.TrimSpace(env("AWS_SESSION_TOKEN"))
+	if o.CAFile = cmp.Or(o.CAFile, env("AWS_CA_BUNDLE")); o.Retry < 0 {
+		return nil, usagef("", "--s3-retry must not be negative")
+	}
 	s, err := store.Open(ctx, destination, o)
 	if err != nil {
 		return nil, usagef(hint, "%s", err)

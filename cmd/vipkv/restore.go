@@ -140,7 +140,7 @@ func (a *app) restore(ctx context.Context, f *restoreFlags) (err error) {
 }
 
 func findSource(ctx context.Context, b restore.Backup, catalog *archive.Catalog, name string, at uint64) (*restore.Source, error) {
-	t, chain, err := catalog.Find(name, proto.Timestamp(at))
+	t, chain, err := catalog.Find(ctx, name, proto.Timestamp(at))
 	if err != nil {
 		return nil, err
 	}

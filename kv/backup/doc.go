@@ -3,7 +3,8 @@
 //
 // The life of a run (Job.Run):
 //
-//  1. BeginBackup sets the job's hold, and returns the run's timestamp T. KeepHold renews the hold meanwhile.
+//  1. BeginBackup sets the job's hold, and returns the run's timestamp T. KeepHold renews the hold meanwhile. The run
+//     ends at once if the archive lacks the job's last run.
 //  2. Archive.Tips finds the timestamp F at which each tenant's newest intact chain ends.
 //  3. For each tenant, ReadBackup returns the versions in (F, T] as sealed frames, or the state at T if there is no
 //     usable F. An archive.Writer packs the frames into objects, and stores the tenant's wrapped keys.

@@ -1,17 +1,15 @@
 package backup
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/kv/backup/archive"
@@ -29,44 +27,76 @@ type destinationError struct{ error }
 
 func (e destinationError) Unwrap() error { return e.error }
 
-// copyTenant stores a tenant's frames and keys. It continues the tenant's chain if it can. It does so also before it
-// begins a new chain, so that no moment lies between the two. A new chain also begins after a rotation, so that the
-// newest moments need no key that the cluster has retired.
-func (r *run) copyTenant(ctx context.Context, t *vipkvpb.BackupTenant, tip archive.Tip) (parts []*archive.Part, err error) {
-	switch {
-	case t.Region != "" && t.Region != r.cfg.Region:
-		return nil, fmt.Errorf("its placement requires the region %s; if the destination lies there, give --region %[1]s", t.Region)
-	case tip.Forgotten:
-		return nil, fmt.Errorf("it was forgotten here; to store its keys again, delete the object forgotten/%016x", t.Domain)
-	}
-	if tip.Part != nil && tip.Part.To < r.result.To {
-		part, err := r.copyPart(ctx, t, tip.Part)
-		if err == nil {
-			parts = append(parts, part)
-		} else if _, gone := errors.AsType[*rpcerr.BelowSafePointError](err); !gone { // I3
-			return nil, err
-		}
-	}
-	if len(parts) > 0 && !r.full && tip.Incrementals < r.cfg.FullAfter && parts[0].OldestKey <= max(tip.Part.OldestKey, 1) {
-		return parts, nil
-	}
-	part, err := r.copyPart(ctx, t, nil)
-	return append(parts, part), err
+// tenantCopy is the state of one tenant in a run.
+type tenantCopy struct {
+	*run
+	tenant *vipkvpb.BackupTenant
+	tip    archive.Tip
+	keys   *archive.KeysWriter
+	parts  []*archive.Part
 }
 
-// copyPart stores the versions since the previous part, or the state if that is nil.
-func (r *run) copyPart(ctx context.Context, t *vipkvpb.BackupTenant, previous *archive.Part) (*archive.Part, error) {
-	part := &archive.Part{Name: t.Name, ID: t.Id, Domain: t.Domain, Since: proto.Timestamp(t.HistoryFrom)}
-	if previous != nil {
-		part.From, part.KeysSum = previous.To, previous.KeysSum
+// copy stores the tenant's frames and keys. It continues the tenant's chain if it can. It does so also before it begins a
+// new chain, so that no moment lies between the two.
+func (c *tenantCopy) copy(ctx context.Context) (err error) {
+	switch t := c.tenant; {
+	case t.Region != "" && t.Region != c.cfg.Region:
+		return fmt.Errorf("its placement requires the region %s; if the destination lies there, give --region %[1]s", t.Region)
+	case c.tip.Forgotten:
+		return fmt.Errorf("it was forgotten here; to store its keys again, delete the object forgotten/%016x", t.Domain)
 	}
+	if c.keys, err = c.writer.Keys(ctx, c.tip); err != nil {
+		return destinationError{err}
+	}
+	if previous := c.tip.Part; previous != nil && previous.To < c.result.To {
+		part, err := c.copyPart(ctx, previous.To)
+		if err == nil {
+			if c.parts = append(c.parts, part); !c.endsChain(part) {
+				return nil
+			}
+		} else if _, gone := errors.AsType[*rpcerr.BelowSafePointError](err); !gone { // I3
+			return err
+		}
+	}
+	part, err := c.copyPart(ctx, 0)
+	c.parts = append(c.parts, part)
+	return err
+}
+
+// endsChain reports whether a new chain begins after an incremental part. One begins after a rotation, so that the newest
+// moments need no key that the cluster has retired.
+func (c *tenantCopy) endsChain(part *archive.Part) bool {
+	age := time.Duration(c.result.To.Physical()-c.tip.First.Physical()) * time.Millisecond
+	return c.full || c.keys.Damage != nil || part.OldestKey > max(c.tip.Part.OldestKey, 1) ||
+		c.tip.Incrementals >= c.cfg.FullAfter ||
+		c.cfg.FullAfterAge > 0 && age >= c.cfg.FullAfterAge ||
+		c.cfg.FullAfterBytes > 0 && c.tip.Bytes+part.Bytes() >= c.cfg.FullAfterBytes
+}
+
+// newPart returns a part without frames. The tenant was listed after the run's timestamp, so later replacements are undone.
+func (c *tenantCopy) newPart(from proto.Timestamp) *archive.Part {
+	t := c.tenant
+	part := &archive.Part{Name: t.Name, ID: t.Id, Domain: t.Domain, From: from, Since: proto.Timestamp(t.HistoryFrom)}
+	for _, s := range t.Successions {
+		if s.At > uint64(c.result.To) && s.PredecessorDomain == t.Domain {
+			part.Name = s.Name
+		}
+		part.Successions = append(part.Successions, archive.Succession{Predecessor: s.PredecessorDomain,
+			Successor: s.SuccessorDomain, At: proto.Timestamp(s.At), Name: s.Name, OtherName: s.OtherName})
+	}
+	return part
+}
+
+// copyPart stores the versions since a timestamp, or the state if that is 0.
+func (c *tenantCopy) copyPart(ctx context.Context, from proto.Timestamp) (*archive.Part, error) {
+	r, t, part := c.run, c.tenant, c.newPart(from)
 	req := &vipkvpb.ReadBackupRequest{Tenant: t.Id, From: uint64(part.From), To: uint64(r.result.To)}
 	for {
 		resp, err := r.read(ctx, req)
 		if err != nil {
 			return nil, err
 		}
-		if err := r.storeAnswer(ctx, part, resp); err != nil {
+		if err := c.storeAnswer(ctx, part, resp); err != nil {
 			return nil, err
 		}
 		part.Rows += resp.Rows
@@ -92,32 +122,26 @@ func (r *run) read(ctx context.Context, req *vipkvpb.ReadBackupRequest) (*vipkvp
 	}
 }
 
-// storeAnswer stores the keys of an answer if they have changed, and then its frames.
-func (r *run) storeAnswer(ctx context.Context, part *archive.Part, resp *vipkvpb.ReadBackupResponse) error {
-	keys := new(internalpb.TenantKeys)
-	if err := gproto.Unmarshal(resp.Keys, keys); err != nil || keys.DomainId != part.Domain {
-		return errors.New("the cluster has not sent the tenant's keys")
+// storeAnswer stores the keys of an answer, and then its frames.
+func (c *tenantCopy) storeAnswer(ctx context.Context, part *archive.Part, resp *vipkvpb.ReadBackupResponse) error {
+	keys, err := c.keys.Store(ctx, part, resp.Keys)
+	if errors.Is(err, archive.ErrKeysRefused) {
+		return err
+	} else if err != nil {
+		return destinationError{err}
 	}
 	for _, dek := range keys.Deks {
 		part.OldestKey = min(cmp.Or(part.OldestKey, dek.Id), dek.Id)
-	}
-	if sum := sha256.Sum256(resp.Keys); !bytes.Equal(sum[:], part.KeysSum) {
-		if err := r.writer.StoreKeys(ctx, keys); errors.Is(err, archive.ErrDamaged) || errors.Is(err, archive.ErrKeysRefused) {
-			return err
-		} else if err != nil {
-			return destinationError{err}
-		}
-		part.KeysSum = sum[:]
 	}
 	for _, f := range resp.Frames {
 		dek := encryption.DEKOf(f.Sealed)
 		if !slices.ContainsFunc(keys.Deks, func(w *internalpb.WrappedDek) bool { return w.Id == dek }) {
 			return fmt.Errorf("its data key %d was rotated during a read; the next run continues", dek)
 		}
-		if err := r.writer.Add(ctx, part, f); err != nil {
+		if err := c.writer.Add(ctx, part, f); err != nil {
 			return destinationError{err}
 		}
-		r.Progress.Bytes.Add(int64(len(f.Sealed)))
+		c.Progress.Bytes.Add(int64(len(f.Sealed)))
 	}
 	return nil
 }

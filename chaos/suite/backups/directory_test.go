@@ -43,15 +43,19 @@ func (c *cluster) newestRows(destination string) (d *encryption.Domain, part *ar
 	a := archive.New(s)
 	catalog, err := a.Catalog(ctx)
 	must(t, err)
-	tenant, chain, err := catalog.Find("acme", 0)
+	tenant, chain, err := catalog.Find(ctx, "acme", 0)
 	must(t, err)
-	keys, err := a.Keys(ctx, tenant.Domain)
+	keys, err := a.Keys(ctx, tenant.Summary)
 	must(t, err)
 	keyfile, err := encryption.LoadKeyfile(c.Keyfile())
 	must(t, err)
-	d, err = encryption.Unlock(ctx, keyfile, keys, encryption.Options{})
-	must(t, err)
 	part = chain[len(chain)-1]
+	description, err := a.Frame(ctx, part, part.Section(frame.Description)[0])
+	must(t, err)
+	wrappings, err := keys.For(description)
+	must(t, err)
+	d, err = encryption.Unlock(ctx, keyfile, wrappings[0], encryption.Options{})
+	must(t, err)
 	for section := frame.Keys; section <= frame.Records; section++ {
 		for i, ref := range part.Section(section) {
 			sealed, err := a.Frame(ctx, part, ref)
@@ -159,8 +163,10 @@ func TestBackupsToADirectory(t *testing.T) {
 	if s := c.backUp(to); s.Full != 1 {
 		t.Errorf("a run has continued a broken chain: %+v", s)
 	}
-	c.expect(2, "--yes", "backup", "forget", "acme", "--from", to)
-	c.expect(0, "are deleted", "backup", "forget", "acme", "--from", to, "--yes")
+	domain := archive.DomainText(full.Domain)
+	c.expect(2, domain, "backup", "forget", "acme", "--from", to, "--yes")
+	c.expect(2, "--yes", "backup", "forget", domain, "--from", to)
+	c.expect(0, "are deleted", "backup", "forget", domain, "--from", to, "--yes")
 	c.expect(1, "forgotten", "backup", "run", "--to", to)
 	c.expect(0, "failed", "status")
 }

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -104,8 +105,10 @@ func TestIntegrationBackupsToS3(t *testing.T) {
 		cmd, out := c.command("backup", "run", "--json", "--to", to, "--rate", "8MiB")
 		must(t, cmd.Start())
 		await(t, "first object", func() bool {
-			objects, err := s.open(to).List(ctx)
-			return err == nil && len(objects) > 0
+			for _, err := range s.open(to).List(ctx, "keys/", nil) {
+				return err == nil
+			}
+			return false
 		})
 		disturb(cmd)
 		err := cmd.Wait()
@@ -146,21 +149,19 @@ func TestIntegrationBackupsToS3(t *testing.T) {
 	g.SetLimit(8)
 	st := s.open(to)
 	for i := range 1010 {
-		g.Go(func() error { return st.Put(ctx, fmt.Sprintf("other/%04d", i), []byte("-")) })
+		g.Go(func() error { return st.Put(ctx, fmt.Sprintf("runs/0ther/%04d", i), []byte("-")) })
 	}
 	must(t, g.Wait())
 	complete(to) // the command that was killed
 	if run := c.backUp(to); run.Incremental != 1 || run.Rows != 0 {
 		t.Errorf("the second run is %+v", run)
 	}
-	objects, err := st.List(ctx)
-	must(t, err)
-	for _, o := range objects {
-		if !strings.HasPrefix(o.Name, "other/") {
-			content, err := st.Get(ctx, o.Name)
+	for o := range s.client.ListObjectsIter(ctx, "backups", minio.ListObjectsOptions{Prefix: "prod/", Recursive: true}) {
+		if must(t, o.Err); !strings.Contains(o.Key, "0ther/") {
+			content, err := st.Get(ctx, strings.TrimPrefix(o.Key, "prod/"))
 			must(t, err)
 			if bytes.Contains(content, []byte("planted")) || bytes.Contains(content, []byte("fill/")) {
-				t.Errorf("%s has a key, name or value in clear", o.Name)
+				t.Errorf("%s has a key, name or value in clear", o.Key)
 			}
 		}
 	}
@@ -174,7 +175,8 @@ func TestIntegrationBackupsToS3(t *testing.T) {
 	c.backUp(to, "--full", "--rate", "0")
 	c.expect(0, "deleted 2 runs", "backup", "prune", "--from", to, "--keep", "0")
 	c.expect(0, "ok", "backup", "verify", "--from", to)
-	c.expect(0, "are deleted", "backup", "forget", "acme", "--from", to, "--yes")
+	list, _ := c.expect(0, "acme", "backup", "list", "--from", to)
+	c.expect(0, "are deleted", "backup", "forget", regexp.MustCompile(`[0-9a-f]{16}`).FindString(list), "--from", to, "--yes")
 	for o := range s.client.ListObjectsIter(ctx, "backups", minio.ListObjectsOptions{Prefix: "prod/keys/", WithVersions: true}) {
 		t.Errorf("a version of the keys is left: %s %v", o.Key, o.Err)
 	}

@@ -70,7 +70,7 @@ func TestSampleBackupsRestore(t *testing.T) {
 		catalog, err := b.Archive.Catalog(t.Context())
 		must(t, err)
 		for i, m := range c.Files.Moments {
-			found, chain, err := catalog.Find(filesTenant, proto.Timestamp(m.At))
+			found, chain, err := catalog.Find(t.Context(), filesTenant, proto.Timestamp(m.At))
 			must(t, err)
 			source, err := restore.FromBackup(t.Context(), b, found, chain, proto.Timestamp(m.At))
 			must(t, err)

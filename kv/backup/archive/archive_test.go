@@ -5,12 +5,17 @@ import (
 	"context"
 	"errors"
 	"flag"
+	"fmt"
+	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 	"time"
+
+	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/kv/backup/frame"
@@ -43,6 +48,7 @@ type fixture struct {
 	keyfile *encryption.Keyfile
 	keys    map[string]*internalpb.TenantKeys
 	adjust  func(*Part) // if not nil, changes each part of a run
+	omitted []Omission
 }
 
 func openFixture(t *testing.T, dir string) *fixture {
@@ -54,14 +60,15 @@ func openFixture(t *testing.T, dir string) *fixture {
 	must(t, err)
 	s, err := store.Open(t.Context(), "dir:"+dir, store.Options{})
 	must(t, err)
-	return &fixture{New(s), t, dir, keyfile, map[string]*internalpb.TenantKeys{}, nil}
+	return &fixture{Archive: New(s), t: t, dir: dir, keyfile: keyfile, keys: map[string]*internalpb.TenantKeys{}}
 }
 
-// run stores a run on a day. from has the day that each tenant continues.
+// run stores a run on a day. from has the day that each tenant continues; a name with a plus is a second part.
 func (f *fixture) run(to int64, from map[string]int64) {
 	ctx, t, w := f.t.Context(), f.t, f.NewWriter("cluster", day(to))
 	var parts []*Part
-	for name, since := range from {
+	for _, name := range slices.Backward(slices.Sorted(maps.Keys(from))) {
+		since, name := from[name], strings.TrimSuffix(name, "+")
 		var err error
 		if f.keys[name] == nil {
 			f.keys[name], err = encryption.NewTenantKeys(ctx, f.keyfile, "", 1, time.Now())
@@ -69,19 +76,49 @@ func (f *fixture) run(to int64, from map[string]int64) {
 		}
 		d, err := encryption.Unlock(ctx, f.keyfile, f.keys[name], encryption.Options{})
 		must(t, err)
-		p := &Part{Name: name, Domain: d.ID(), From: day(since)}
+		p := &Part{Name: name, ID: uint32(d.ID()), Domain: d.ID(), From: day(since)}
 		rows, err := frame.SealRows(d, frame.Position{From: p.From, To: day(to), Section: frame.Keys},
 			[]*vipkvpb.Change{{Kind: vipkvpb.ChangeKind_CHANGE_KIND_PUT, Key: []byte("k"), Value: []byte("v"), Version: uint64(day(to))}})
 		must(t, err)
 		last, err := frame.SealDescription(d, p.From, day(to), &internalpb.TenantDescription{Frames: []uint32{1, 0, 0}})
-		must(t, errors.Join(err, w.StoreKeys(ctx, f.keys[name]), w.Add(ctx, p, &vipkvpb.BackupFrame{Section: frame.Keys, Sealed: rows}),
+		must(t, errors.Join(err, f.storeKeys(w, p, f.keys[name]), w.Add(ctx, p, &vipkvpb.BackupFrame{Section: frame.Keys, Sealed: rows}),
 			w.Add(ctx, p, &vipkvpb.BackupFrame{Section: frame.Description, Sealed: last})))
 		if parts = append(parts, p); f.adjust != nil {
 			f.adjust(p)
 		}
 	}
-	_, _, err := w.Commit(ctx, parts)
+	_, _, err := w.Commit(ctx, parts, nil, f.omitted)
 	must(t, err)
+}
+
+func (f *fixture) tip(cluster string, domain uint64) Tip {
+	tips, err := f.Tips(f.t.Context(), cluster, map[uint64]proto.Timestamp{domain: 0})
+	must(f.t, err)
+	return tips[domain]
+}
+
+func (f *fixture) storeKeys(w *Writer, p *Part, keys *internalpb.TenantKeys) error {
+	p.Domain = keys.DomainId
+	k, err := w.Keys(f.t.Context(), f.tip(w.run.Cluster, p.Domain))
+	must(f.t, err)
+	encoded, err := gproto.Marshal(keys)
+	must(f.t, err)
+	_, err = k.Store(f.t.Context(), p, encoded)
+	return err
+}
+
+// files returns the content of the archive's files, by name.
+func (f *fixture) files() map[string]string {
+	files := map[string]string{}
+	must(f.t, fs.WalkDir(os.DirFS(f.dir), ".", func(name string, e fs.DirEntry, err error) error {
+		if err != nil || e.IsDir() || name == "keyfile" {
+			return err
+		}
+		content, err := os.ReadFile(filepath.Join(f.dir, name))
+		files[name] = string(content)
+		return err
+	}))
+	return files
 }
 
 func (f *fixture) catalog() *Catalog {
@@ -92,12 +129,8 @@ func (f *fixture) catalog() *Catalog {
 
 func (f *fixture) problems(keys encryption.KeyService) error {
 	c, v := f.catalog(), &Verifier{Archive: f.Archive, Keys: keys}
-	all := c.Damaged
-	for _, tenant := range c.Tenants {
-		found, err := v.Tenant(f.t.Context(), tenant)
-		all = append(append(all, found...), err)
-	}
-	return errors.Join(all...)
+	found, err := v.Tenants(f.t.Context(), c, c.Tenants)
+	return errors.Join(append(found, err)...)
 }
 
 func (f *fixture) flip(name string, offset int) {
@@ -111,8 +144,8 @@ func (f *fixture) flip(name string, offset int) {
 func TestVerifyNamesEachFlippedObject(t *testing.T) {
 	f := openFixture(t, t.TempDir())
 	f.run(1, map[string]int64{"a": 0})
-	for name, object := range f.catalog().listing.objects {
-		for offset := 0; name != "keyfile" && offset < int(object.Size); offset += 7 {
+	for name, content := range f.files() {
+		for offset := 0; len(content) > headerBytes && offset < len(content); offset += 7 { // the guard has no content
 			f.flip(name, offset)
 			if err := f.problems(nil); err == nil || !strings.Contains(err.Error(), name) {
 				t.Fatalf("byte %d of %s: %v", offset, name, err)
@@ -129,19 +162,19 @@ func TestAMissingRunEndsItsChain(t *testing.T) {
 		f.run(to+1, map[string]int64{"a": to})
 	}
 	domain := f.keys["a"].DomainId
-	if tips, err := f.Tips(t.Context(), "cluster", []uint64{domain}, 0); err != nil || tips[domain].Incrementals != 3 {
-		t.Fatal(tips, err)
+	if tip := f.tip("cluster", domain); tip.Incrementals != 3 || tip.First != day(1) {
+		t.Fatal(tip)
 	}
-	missing := manifestName(runID(day(3)))
+	missing := folder{to: day(3)}.manifest()
 	must(t, f.store.Delete(t.Context(), missing))
 	for _, at := range []proto.Timestamp{0, day(1) - 1, day(4)} {
-		_, _, err := f.catalog().Find("a", at)
+		_, _, err := f.catalog().Find(t.Context(), "a", at)
 		if err == nil || !strings.Contains(err.Error(), missing) || !strings.Contains(err.Error(), Window{day(1), day(2)}.String()) {
 			t.Errorf("at %d: %v", at, err)
 		}
 	}
-	if tips, err := f.Tips(t.Context(), "cluster", []uint64{domain}, 0); err != nil || tips[domain].Part != nil || f.problems(nil) == nil {
-		t.Fatal(tips, err)
+	if tip := f.tip("cluster", domain); tip.Part != nil || f.problems(nil) == nil {
+		t.Fatal(tip)
 	}
 }
 
@@ -173,7 +206,7 @@ func TestAReplacedTenantNeverStandsInForItsSuccessor(t *testing.T) {
 			f.run(5, c.runs[1])
 			f.run(6, c.runs[2])
 			check := func(at proto.Timestamp, want string) {
-				found, _, err := f.catalog().Find("acme", at)
+				found, _, err := f.catalog().Find(t.Context(), "acme", at)
 				if (err != nil) != (want == none) || err == nil && found.Domain != f.keys[want].DomainId {
 					t.Errorf("at day %d: got %+v, %v; want the data that began as %q", at/day(1), found, err, want)
 				}
@@ -184,6 +217,17 @@ func TestAReplacedTenantNeverStandsInForItsSuccessor(t *testing.T) {
 			check(day(3)-1, former)
 		})
 	}
+}
+
+// keysObjects returns the files with a tenant's keys, temporary ones included.
+func (f *fixture) keysObjects(name string) (found []string) {
+	for file, content := range f.files() {
+		if strings.HasPrefix(file, keysFolder) && strings.Contains(file, DomainText(f.keys[name].DomainId)) && len(content) > headerBytes {
+			found = append(found, file)
+		}
+	}
+	slices.Sort(found)
+	return found
 }
 
 // rotated returns the keys that a rotation leaves.
@@ -200,7 +244,7 @@ func TestACopyOfTheClusterOverwritesNoDataKey(t *testing.T) {
 	ofCopy := f.rotated(f.keys["a"])
 	f.keys["a"] = f.rotated(f.keys["a"])
 	f.run(2, map[string]int64{"a": 1})
-	if err := f.NewWriter("copy", day(3)).StoreKeys(t.Context(), ofCopy); !errors.Is(err, ErrKeysRefused) {
+	if err := f.storeKeys(f.NewWriter("copy", day(3)), &Part{}, ofCopy); !errors.Is(err, ErrKeysRefused) {
 		t.Errorf("storing another data key 2: %v", err)
 	}
 	must(t, f.problems(f.keyfile))
@@ -223,9 +267,9 @@ func TestARunInProgressDoesNotBringForgottenKeysBack(t *testing.T) {
 	must(t, f.Forget(ctx, f.keys["early"].DomainId))
 	racing := New(hookedStore{f.store, func() { must(t, f.Forget(ctx, f.keys["late"].DomainId)) }})
 	for name, a := range map[string]*Archive{"early": f.Archive, "late": racing} {
-		err := a.NewWriter("cluster", day(2)).StoreKeys(ctx, f.rotated(f.keys[name]))
-		if _, stored := f.Keys(ctx, f.keys[name].DomainId); !errors.Is(err, ErrKeysRefused) || !errors.Is(stored, store.ErrMissing) {
-			t.Errorf("%s: storing the keys: %v; reading them: %v", name, err, stored)
+		err := f.storeKeys(a.NewWriter("cluster", day(2)), &Part{}, f.rotated(f.keys[name]))
+		if stored := f.keysObjects(name); !errors.Is(err, ErrKeysRefused) || len(stored) > 0 {
+			t.Errorf("%s: storing the keys: %v; left: %v", name, err, stored)
 		}
 	}
 }
@@ -250,13 +294,12 @@ func TestPruneKeepsTheWindowAndAnIntactChain(t *testing.T) {
 				f.run(int64(i+1), from)
 			}
 			if c.damaged != 0 {
-				f.flip(objectName(runID(day(c.damaged)), 0), 40)
+				f.flip(folder{to: day(c.damaged)}.object(0), 40)
 			}
 			if c.forget {
 				must(t, f.Forget(t.Context(), f.keys["b"].DomainId))
 			}
-			pruned, err := f.Prune(t.Context(), PruneOptions{Now: time.UnixMilli(day(10).Physical()), Keep: time.Duration(c.keep) * 24 * time.Hour})
-			must(t, err)
+			pruned := f.prune(c.keep)
 			var left []int64
 			for _, m := range f.catalog().Runs {
 				left = append(left, int64(m.To/day(1)))
@@ -268,21 +311,62 @@ func TestPruneKeepsTheWindowAndAnIntactChain(t *testing.T) {
 	}
 }
 
-func TestSampleOfFormat1(t *testing.T) {
-	const sample = "testdata/format-1"
-	if flag.Lookup("sample").Value.String() == "true" {
-		must(t, os.MkdirAll(sample, 0o700))
-		f := openFixture(t, sample)
-		f.run(1, map[string]int64{"a": 0})
-		f.run(2, map[string]int64{"a": 1})
-	}
+// openSample returns a copy of a committed archive, in which the tenant "a" has a chain of two parts from day 1 on.
+func openSample(t *testing.T, sample string) *fixture {
 	dir := t.TempDir()
 	must(t, os.CopyFS(dir, os.DirFS(sample)))
 	f := openFixture(t, dir)
 	must(t, f.problems(f.keyfile))
-	if _, chain, err := f.catalog().Find("a", day(1)+1); err != nil || len(chain) != 2 {
+	if _, chain, err := f.catalog().Find(t.Context(), "a", day(1)+1); err != nil || len(chain) != 2 {
 		t.Fatal(chain, err)
 	}
+	return f
+}
+
+func TestSampleOfFormat1(t *testing.T) { openSample(t, "testdata/format-1") }
+
+// The sample has a repacked run, a replacement, a rotation, an omitted and a forgotten tenant.
+func TestSampleOfFormat2(t *testing.T) {
+	const sample = "testdata/format-2"
+	if flag.Lookup("sample").Value.String() == "true" {
+		must(t, os.MkdirAll(sample, 0o700))
+		f := openFixture(t, sample)
+		f.run(1, map[string]int64{"a": 0, "b": 0, "c": 0})
+		f.run(2, map[string]int64{"a": 1, "b": 1})
+		f.keys["b"], f.omitted = f.rotated(f.keys["b"]), []Omission{{Domain: 7}}
+		f.adjust = f.replaced("a", "b", day(2)+1)
+		f.run(3, map[string]int64{"b+": 2, "b": 0})
+		must(t, f.Forget(t.Context(), f.keys["c"].DomainId))
+		f.prune(0)
+	}
+	c := openSample(t, sample).catalog()
+	var got []string
+	for _, s := range c.Tenants {
+		got = append(got, fmt.Sprint(s.NameAt(day(1)), " ", s.Name, " ", s.Windows(), s.Gone, len(c.Successors(s, 0))))
+	}
+	want := []string{fmt.Sprint("a a ", []Window{{day(3), day(3)}}, false, 0), fmt.Sprint("a b ", []Window{{day(1), day(2)}}, true, 1)}
+	if !slices.Equal(got, want) || c.Runs[0].Edition == 0 || len(c.Runs[2].Omitted) != 1 {
+		t.Errorf("got %q, want %q; the runs are %v", got, want, c.Runs)
+	}
+}
+
+// replaced returns an adjustment for the runs after the tenant by has replaced the tenant name.
+func (f *fixture) replaced(name, by string, at proto.Timestamp) func(*Part) {
+	return func(p *Part) {
+		p.Successions = []Succession{{f.keys[name].DomainId, f.keys[by].DomainId, at, name, by}}
+		if p.Name == by {
+			p.Name, p.Since = name, at
+		} else {
+			p.Name = by
+		}
+	}
+}
+
+// prune keeps some days before day 10.
+func (f *fixture) prune(keep int64) Pruned {
+	pruned, err := f.Prune(f.t.Context(), PruneOptions{Now: time.UnixMilli(day(10).Physical()), Keep: time.Duration(keep) * 24 * time.Hour})
+	must(f.t, err)
+	return pruned
 }
 
 func FuzzManifest(f *testing.F) {
@@ -292,9 +376,12 @@ func FuzzManifest(f *testing.F) {
 			t.Fatal(err)
 		}
 		if m, err := parseManifest(body); err == nil {
-			c := &Catalog{Runs: []*Manifest{m}, listing: &listing{}}
-			c.link()
-			_, _, _ = c.Find("a", 0)
+			c := &Catalog{byDomain: map[uint64]*Summary{}}
+			c.add(m)
+			c.finish()
+			for _, s := range c.Tenants {
+				_, _ = s.Windows(), c.Successors(s, 0)
+			}
 		} else if !errors.Is(err, ErrDamaged) {
 			t.Fatal(err)
 		}

@@ -3,278 +3,213 @@ package archive
 import (
 	"cmp"
 	"context"
-	"encoding/json"
-	"errors"
-	"fmt"
+	"math/big"
 	"slices"
-	"strings"
 
-	"golang.org/x/sync/errgroup"
-
-	"github.com/vipkv/vipkv/kv/backup/store"
 	"github.com/vipkv/vipkv/proto"
 )
 
-// Chain is a full part, followed by the incremental parts that continue it without a gap.
-type Chain []*Part
-
-// First returns the earliest moment that the chain can restore.
-func (c Chain) First() proto.Timestamp { return c[0].To }
-
-// Last returns the latest moment that the chain can restore.
-func (c Chain) Last() proto.Timestamp { return c[len(c)-1].To }
-
-// UpTo returns the parts that a restore to a moment needs.
-func (c Chain) UpTo(at proto.Timestamp) Chain {
-	if i := slices.IndexFunc(c, func(p *Part) bool { return p.To >= at }); i >= 0 {
-		return c[: i+1 : i+1]
-	}
-	return c
-}
-
-// Tenant is all that an archive has of one tenant.
-type Tenant struct {
-	Domain    uint64
-	Name      string  // in its newest run
-	Chains    []Chain // ordered by their first moment
-	Orphans   []*Part // incremental parts whose predecessor is missing
-	Forgotten bool    // Forget was called for it
-}
-
-// Catalog is the content of an archive.
+// Catalog is the content of an archive at one time. Safe for concurrent use.
 type Catalog struct {
-	Tenants []*Tenant   // ordered by name, then by age
-	Runs    []*Manifest // the oldest first
-	// Damaged has an error for each manifest that cannot be read. Chains end before such a run.
+	Tenants []*Summary // ordered by name, then by age
+	Runs    []*Run     // the oldest first
+	// Damaged has an error for each object of the catalog that cannot be read. For a manifest, it is a *DamagedRunError.
 	Damaged []error
 
-	destination string
-	listing     *listing
-	pruned      map[uint64]proto.Timestamp // by domain: its parts before this timestamp do not count
+	archive  *Archive
+	listing  *listing
+	byDomain map[uint64]*Summary
+	byName   map[string][]*Summary // also by former names
+	pruned   pruneMarks
+
+	successions []Succession // of all tenants, also of those that are in no run; the oldest first
 }
 
-// unusable reports whether err is about the content of the archive, and not about the access to it.
-func unusable(err error) bool {
-	return errors.Is(err, ErrDamaged) || errors.Is(err, store.ErrMissing) || errors.Is(err, store.ErrShort)
+// DamagedRunError means that the manifest of a run cannot be read. Chains end before such a run.
+type DamagedRunError struct {
+	To  proto.Timestamp
+	Err error
 }
 
-// Catalog reads all manifests.
-func (a *Archive) Catalog(ctx context.Context) (*Catalog, error) {
-	l, err := a.list(ctx)
-	if err != nil {
-		return nil, err
-	}
-	c := &Catalog{destination: a.String(), listing: l, pruned: map[uint64]proto.Timestamp{}}
-	manifests, errs := make([]*Manifest, len(l.runs)), make([]error, len(l.runs))
-	g, reading := errgroup.WithContext(ctx)
-	g.SetLimit(requestsMax)
-	for i, run := range l.runs {
-		g.Go(func() error {
-			if manifests[i], errs[i] = a.manifest(reading, run); unusable(errs[i]) {
-				return nil
-			}
-			return errs[i]
-		})
-	}
-	if err := g.Wait(); err != nil {
-		return nil, err
-	}
-	if l.has(prunedName) {
-		body, err := a.get(ctx, prunedName)
-		if err == nil {
-			err = a.wrap(prunedName, json.Unmarshal(body, &c.pruned))
-		}
-		if err != nil && !unusable(err) {
-			return nil, err
-		}
-		errs = append(errs, err)
-	}
-	c.Damaged = slices.DeleteFunc(errs, func(err error) bool { return err == nil })
-	c.Runs = slices.DeleteFunc(manifests, func(m *Manifest) bool { return m == nil })
-	c.link()
-	return c, nil
+func (e *DamagedRunError) Error() string { return e.Err.Error() }
+func (e *DamagedRunError) Unwrap() error { return e.Err }
+
+// Summary is what a catalog keeps in memory about a tenant. Catalog.Load adds its parts.
+type Summary struct {
+	Domain uint64
+	Name   string // the newest one that the archive knows
+	// Successions has the replacements in which the tenant took part, the oldest first.
+	Successions []Succession
+	// Gone is true if a later run would have included the tenant, had it still existed.
+	Gone bool
+	// Forgotten is true if Forget has deleted its keys, and Forgetting if Forget has begun but some keys are left.
+	Forgotten, Forgetting bool
+	// Broken is true if a run is missing that a later one continues.
+	Broken bool
+
+	PartCount int   // in its chains
+	Bytes     int64 // of these parts
+
+	spans   []Window // of its chains, ordered by their first moment
+	present big.Int  // bit i is set if Catalog.Runs[i] has a part of it
+	linked  big.Int  // the same, for the parts of its chains
+	newest  *Run
+	ids     []uint32 // that it has had; a copy of the cluster may give it another
+	names   []naming // the oldest first
+	keys    []keysUse
 }
 
-// link makes the tenants and their chains from the runs.
-func (c *Catalog) link() {
-	tenants := map[uint64]*Tenant{}
-	for _, m := range c.Runs {
-		for _, p := range m.Parts {
-			if p.before(c.pruned[p.Domain]) {
-				continue
-			}
-			t := tenants[p.Domain]
-			if t == nil {
-				t = &Tenant{Domain: p.Domain, Forgotten: c.listing.has(forgottenName(p.Domain))}
-				tenants[p.Domain], c.Tenants = t, append(c.Tenants, t)
-			}
-			t.add(p)
-		}
-	}
-	slices.SortStableFunc(c.Tenants, func(a, b *Tenant) int { return cmp.Compare(a.Name, b.Name) })
-	for _, t := range c.Tenants {
-		slices.SortStableFunc(t.Chains, func(a, b Chain) int { return cmp.Compare(a.First(), b.First()) })
-	}
-}
-
-// add appends a part to the chain that it continues. Two jobs may have continued the same part; the chain then forks.
-func (t *Tenant) add(p *Part) {
-	if t.Name = p.Name; p.From == 0 {
-		t.Chains = append(t.Chains, Chain{p})
-		return
-	}
-	for i, chain := range slices.Backward(t.Chains) {
-		if chain.Last() == p.From {
-			t.Chains[i] = append(chain, p)
-			return
-		}
-	}
-	for _, chain := range t.Chains {
-		if before := chain.UpTo(p.From); before.Last() == p.From {
-			t.Chains = append(t.Chains, append(before, p))
-			return
-		}
-	}
-	t.Orphans = append(t.Orphans, p)
+// keysUse says which runs refer to an object with wrapped keys.
+type keysUse struct {
+	ref         KeysRef
+	first, last int32 // indexes in Catalog.Runs
 }
 
 // Window is an interval in which each moment can be restored.
 type Window struct{ First, Last proto.Timestamp }
 
+func (w Window) String() string { return Clock(w.First) + " to " + Clock(w.Last) }
+
 // Windows returns the moments of the tenant's chains, the oldest first.
-func (t *Tenant) Windows() (windows []Window) {
-	for _, c := range t.Chains {
-		if n := len(windows) - 1; n >= 0 && c.First() <= windows[n].Last {
-			windows[n].Last = max(windows[n].Last, c.Last())
+func (s *Summary) Windows() (windows []Window) {
+	for _, span := range s.spans {
+		if n := len(windows) - 1; n >= 0 && span.First <= windows[n].Last {
+			windows[n].Last = max(windows[n].Last, span.Last)
 		} else {
-			windows = append(windows, Window{c.First(), c.Last()})
+			windows = append(windows, span)
 		}
 	}
 	return windows
 }
 
-func (w Window) String() string { return Clock(w.First) + " to " + Clock(w.Last) }
+// ChainCount returns the number of the tenant's chains.
+func (s *Summary) ChainCount() int { return len(s.spans) }
 
-// NotFoundError means that the archive does not have a tenant, or not at the wanted moment.
-type NotFoundError struct{ Text string }
+// Newest returns the timestamp of the newest run that has the tenant.
+func (s *Summary) Newest() proto.Timestamp { return s.newest.To }
 
-func (e *NotFoundError) Error() string { return e.Text }
-
-// answersTo reports whether name is the tenant's newest name, or the id of its domain.
-func (t *Tenant) answersTo(name string) bool {
-	return t.Name == name || fmt.Sprintf("%016x", t.Domain) == name
-}
-
-// Named returns the tenants that have or had a name, or whose domain has this id in hexadecimal digits.
-func (c *Catalog) Named(name string) (found []*Tenant, err error) {
-	hadName := func(c Chain) bool { return slices.ContainsFunc(c, func(p *Part) bool { return p.Name == name }) }
-	for _, t := range c.Tenants {
-		if t.answersTo(name) || slices.ContainsFunc(t.Chains, hadName) {
-			found = append(found, t)
-		}
-	}
-	if len(found) > 0 {
-		return found, nil
-	}
-	if len(c.Runs) == 0 {
-		return nil, c.notFound("there is no backup in %s", c.destination)
-	}
-	return nil, c.notFound("%s has no tenant %q; `vipkv backup list` shows its tenants", c.destination, name)
-}
-
-func (c *Catalog) notFound(format string, args ...any) error {
-	text := fmt.Sprintf(format, args...)
-	if len(c.Damaged) > 0 {
-		text += "; " + c.Damaged[0].Error()
-	}
-	return &NotFoundError{text}
-}
-
-// Find returns the chain that can restore a tenant to a moment, or to its newest moment if at is 0. name is the tenant's
-// name at that moment, or else its newest name, or the id of its domain. Errors are *NotFoundError.
-func (c *Catalog) Find(name string, at proto.Timestamp) (*Tenant, Chain, error) {
-	candidates, err := c.Named(name)
+// Catalog reads all manifests, a few at a time.
+func (a *Archive) Catalog(ctx context.Context) (*Catalog, error) {
+	l, err := a.list(ctx)
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
-	var best Chain
-	var owner *Tenant
-	var bestRank []uint64
-	var reasons []string
-	for _, t := range candidates {
-		if t.Forgotten {
-			reasons = append(reasons, "its keys were deleted by `vipkv backup forget`")
+	c := &Catalog{archive: a, listing: l, byDomain: map[uint64]*Summary{}}
+	if c.pruned, c.Damaged, err = a.readPruneMarks(ctx); err != nil {
+		return nil, err
+	}
+	for r := range a.manifests(ctx, l, l.runs) {
+		if r.err == nil {
+			c.add(r.m)
+		} else if unusable(r.err) {
+			c.Damaged = append(c.Damaged, &DamagedRunError{r.to, r.err})
+		} else {
+			return nil, r.err
+		}
+	}
+	c.finish()
+	return c, c.markForgotten(ctx)
+}
+
+// add takes the next run into the summaries.
+func (c *Catalog) add(m *Manifest) {
+	run := len(c.Runs)
+	c.Runs = append(c.Runs, m.Run)
+	for _, p := range m.Parts {
+		s := c.byDomain[p.Domain]
+		if s == nil {
+			s = &Summary{Domain: p.Domain}
+			c.byDomain[p.Domain], c.Tenants = s, append(c.Tenants, s)
+		}
+		s.noteName(p)
+		s.newest = m.Run
+		s.present.SetBit(&s.present, run, 1)
+		if !slices.Contains(s.ids, p.ID) {
+			s.ids = append(s.ids, p.ID)
+		}
+		if c.link(s, p) {
+			s.linked.SetBit(&s.linked, run, 1)
+			s.PartCount, s.Bytes = s.PartCount+1, s.Bytes+p.Bytes()
+		} else if c.pruned.cover(p) {
 			continue
+		} else {
+			s.Broken = true
 		}
-		for _, chain := range t.Chains {
-			if rank := c.rank(t, chain, name, at); slices.Compare(rank, bestRank) > 0 {
-				best, owner, bestRank = chain, t, rank
-			}
-		}
-		for _, w := range t.Windows() {
-			reason := "the backup covers " + w.String()
-			if !t.answersTo(name) {
-				reason += fmt.Sprintf(" of the tenant that has lost this name and is now %q", t.Name)
-			}
-			reasons = append(reasons, reason)
-		}
-		if len(t.Orphans) > 0 {
-			reasons = append(reasons, "the object "+manifestName(runID(t.Orphans[0].From))+" is missing or damaged")
-		}
-	}
-	if best != nil && (at != 0 || len(c.Damaged)+len(owner.Orphans) == 0 || !c.hidesNewer(owner, best)) {
-		return owner, best, nil
-	}
-	moment := "its newest moment"
-	if at != 0 {
-		moment = Clock(at)
-	}
-	return nil, nil, c.notFound("tenant %q cannot be restored to %s: %s", name, moment, strings.Join(reasons, "; "))
-}
-
-// hidesNewer reports whether a run after the chain's end cannot be used. The chain's end is then not the newest moment.
-func (c *Catalog) hidesNewer(t *Tenant, chain Chain) bool {
-	later := func(run string) bool { return run > runID(chain.Last()) }
-	readable := func(run string) bool {
-		return slices.ContainsFunc(c.Runs, func(m *Manifest) bool { return m.ID() == run })
-	}
-	return slices.ContainsFunc(t.Orphans, func(p *Part) bool { return p.To > chain.Last() }) ||
-		slices.ContainsFunc(c.listing.runs, func(run string) bool { return later(run) && !readable(run) })
-}
-
-// rank orders the chains for Find; higher is better. It is nil if the chain lacks the moment, or if the name does not
-// mean the chain's tenant. A replaced tenant thus never stands in for its successor.
-func (c *Catalog) rank(t *Tenant, chain Chain, name string, at proto.Timestamp) []uint64 {
-	moment := cmp.Or(at, chain.Last())
-	if moment < chain.First() || moment > chain.Last() {
-		return nil
-	}
-	named := uint64(0)
-	if c.nameAt(chain, moment) == name {
-		named = 1
-	}
-	if !t.answersTo(name) && (named == 0 || at == 0) {
-		return nil
-	}
-	return []uint64{uint64(moment), named, uint64(chain.First())}
-}
-
-// nameAt returns the name that a chain's tenant had at a moment of the chain. A replacement swaps the names of two
-// tenants between two runs, and only the successor's parts say when. Without them, the earlier name counts.
-func (c *Catalog) nameAt(chain Chain, at proto.Timestamp) string {
-	parts := chain.UpTo(at)
-	next := parts[len(parts)-1]
-	if next.To == at || parts[len(parts)-2].Name == next.Name {
-		return next.Name
-	}
-	previous := parts[len(parts)-2]
-	for _, m := range c.Runs {
-		for _, p := range m.Parts {
-			successor := p == next || p.Domain != next.Domain && p.Name == previous.Name
-			if successor && m.Cluster == next.Run.Cluster && previous.To < p.Since && p.Since <= at {
-				return next.Name
+		for _, ref := range p.keysRefs() {
+			if i := slices.IndexFunc(s.keys, func(u keysUse) bool { return u.ref == ref }); i >= 0 {
+				s.keys[i].last = int32(run)
+			} else {
+				s.keys = append(s.keys, keysUse{ref, int32(run), int32(run)})
 			}
 		}
 	}
-	return previous.Name
+}
+
+// link adds a part to the span of its chain, as Tenant.add does. It returns false if the part's predecessor is missing.
+func (c *Catalog) link(s *Summary, p *Part) bool {
+	if p.From == 0 {
+		s.spans = append(s.spans, Window{p.To, p.To})
+		return true
+	}
+	for i, span := range slices.Backward(s.spans) {
+		if span.Last == p.From {
+			s.spans[i].Last = p.To
+			return true
+		}
+	}
+	if run, ok := c.indexOf(p.From); !ok || s.linked.Bit(run) == 0 {
+		return false
+	}
+	fork := Window{p.From, p.To} // it may continue any chain that covers From, so it counts from the oldest of them
+	for _, span := range s.spans {
+		if span.Last >= p.From {
+			fork.First = min(fork.First, span.First)
+		}
+	}
+	s.spans = append(s.spans, fork)
+	return true
+}
+
+// indexOf returns the index of the first run at or after a timestamp, and whether it has that timestamp.
+func (c *Catalog) indexOf(to proto.Timestamp) (int, bool) {
+	return slices.BinarySearchFunc(c.Runs, to, func(r *Run, to proto.Timestamp) int { return cmp.Compare(r.To, to) })
+}
+
+// finish derives what needs all runs.
+func (c *Catalog) finish() {
+	c.resolveNames()
+	for _, s := range c.Tenants {
+		slices.SortStableFunc(s.spans, func(a, b Window) int { return cmp.Compare(a.First, b.First) })
+		newest, _ := c.indexOf(s.Newest())
+		s.Gone = slices.ContainsFunc(c.Runs[newest+1:], s.wouldBeIn)
+	}
+	slices.SortStableFunc(c.Tenants, func(a, b *Summary) int { return cmp.Compare(a.Name, b.Name) })
+}
+
+// wouldBeIn reports whether a run would have a part of the tenant, if the tenant existed at that time.
+func (s *Summary) wouldBeIn(r *Run) bool {
+	return r.Cluster == s.newest.Cluster && (len(r.Only) == 0 || slices.Contains(r.Only, s.NameAt(r.To))) &&
+		!slices.ContainsFunc(r.Omitted, func(o Omission) bool { return o.Domain == s.Domain })
+}
+
+// markForgotten sets Forgotten and Forgetting.
+func (c *Catalog) markForgotten(ctx context.Context) error {
+	marked, err := c.archive.forgotten(ctx)
+	for domain := range marked {
+		if s := c.byDomain[domain]; s != nil {
+			s.Forgotten = true
+		}
+	}
+	if len(marked) == 0 {
+		return err
+	}
+	for o, err := range c.archive.store.List(ctx, keysFolder, nil) {
+		if err != nil {
+			return err
+		}
+		if domain, _, ok := parseKeysName(o.Name); ok && marked[domain] && c.byDomain[domain] != nil && !isGuard(o) {
+			c.byDomain[domain].Forgotten, c.byDomain[domain].Forgetting = false, true
+		}
+	}
+	return nil
 }

@@ -2,34 +2,49 @@ package archive
 
 import (
 	"bytes"
-	"crypto/sha256"
+	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"time"
+	"hash/crc32"
+	"iter"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/vipkv/vipkv/kv/backup/frame"
 	"github.com/vipkv/vipkv/proto"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// Format is the version of the archives that this binary writes, and the newest that it reads.
-const Format = 1
+// Run is what a manifest says about a run as a whole.
+type Run struct {
+	Cluster string          `json:"cluster"`
+	To      proto.Timestamp `json:"to,string"`
+	Edition uint64          `json:"edition,omitempty"` // not 0 if Prune has copied the run without some tenants
+	Objects []int64         `json:"objects"`           // the size of each data object
+	// Only has the names of the job's tenants; empty: all, or unknown in format 1.
+	Only []string `json:"only,omitempty"`
+	// Omitted has the job's tenants that have no part in the run, as after a failure.
+	Omitted []Omission `json:"omitted,omitempty"`
 
-// ErrDamaged marks an object whose content is not what was written.
-var ErrDamaged = errors.New("the object is damaged")
+	blocks []block // set when the manifest is read
+}
+
+// Omission is a tenant that a run has left out.
+type Omission struct {
+	Domain uint64          `json:"domain,string"`
+	Newest proto.Timestamp `json:"newest,string"` // the newest earlier run that has the tenant; 0: none was found
+}
 
 // Manifest describes a run. It holds no key, value or name of a stream.
 type Manifest struct {
-	Cluster string          `json:"cluster"`
-	To      proto.Timestamp `json:"to,string"`
-	Objects []int64         `json:"objects"` // the size of each data object
-	Parts   []*Part         `json:"tenants"` // a tenant may have two: the end of a chain, and then the start of the next
+	*Run
+	Parts []*Part `json:"tenants"` // a tenant may have two: the end of a chain, and then the start of the next
 }
 
 // Part is one tenant's share of a run: the versions in (From, To], or the state at To if From is 0.
 type Part struct {
-	Run    *Manifest       `json:"-"`
+	Run    *Run            `json:"-"`
 	Name   string          `json:"name"`
 	ID     uint32          `json:"id"`
 	Domain uint64          `json:"domain,string"`
@@ -38,17 +53,28 @@ type Part struct {
 	Rows   uint64          `json:"rows"`
 	// Since is when the tenant's history began: at the end of its restore, or when it took another's place and name.
 	Since proto.Timestamp `json:"since,string,omitempty"`
+	// Successions has the replacements of the tenant and of its predecessors, the oldest first.
+	Successions []Succession `json:"successions,omitempty"`
 	// OldestKey is the id of the oldest data key that the tenant had while the part was read; 0: unknown.
 	OldestKey uint32 `json:"oldest_key,omitempty"`
-	// KeysSum is the SHA-256 sum of the tenant's wrapped keys in the cluster. While it stays the same, so does keys/DOMAIN.
-	KeysSum []byte     `json:"keys_sha256"`
-	Frames  []FrameRef `json:"frames"` // ordered by section and index
+	// Keys names the wrapped keys that open the frames, the newest last. It is empty in format 1.
+	Keys   []KeysRef  `json:"keys,omitempty"`
+	Frames []FrameRef `json:"frames"` // ordered by section and index
+}
+
+// Succession is one replacement: two tenants swapped their names, and the successor took the predecessor's customer.
+type Succession struct {
+	Predecessor uint64          `json:"predecessor,string"` // a domain
+	Successor   uint64          `json:"successor,string"`
+	At          proto.Timestamp `json:"at,string"`
+	Name        string          `json:"name"`       // passed from the predecessor to the successor
+	OtherName   string          `json:"other_name"` // passed the other way; empty: unknown
 }
 
 // FrameRef says where a frame lies.
 type FrameRef struct {
 	Section vipkvpb.BackupSection `json:"section"`
-	Object  int                   `json:"object"` // index in Manifest.Objects
+	Object  int                   `json:"object"` // index in Run.Objects
 	Offset  int64                 `json:"offset"`
 	Length  int64                 `json:"length"`
 	Sum     []byte                `json:"sha256"`
@@ -78,52 +104,145 @@ func (p *Part) Bytes() (n int64) {
 }
 
 // ID returns the name of the run.
-func (m *Manifest) ID() string { return runID(m.To) }
+func (r *Run) ID() string { return runID(r.To) }
 
-// runID returns the name of the run with a timestamp. Names sort by time.
-func runID(to proto.Timestamp) string {
-	return fmt.Sprintf("%s-%016x", time.UnixMilli(to.Physical()).UTC().Format("20060102T150405Z"), uint64(to))
-}
+func (r *Run) folder() folder { return folder{r.To, r.Edition} }
 
-// Clock formats a timestamp as --at takes it.
-func Clock(ts proto.Timestamp) string {
-	return time.UnixMilli(ts.Physical()).UTC().Format("2006-01-02T15:04:05.000Z")
-}
+// blockParts is the number of parts in a block. More take less memory, and make Load read more.
+const blockParts = 16
 
-// withHeader puts a line with the format and the SHA-256 sum of body before body.
-func withHeader(body []byte) []byte {
-	return append(fmt.Appendf(nil, "vipkv-backup %d %x\n", Format, sha256.Sum256(body)), body...)
-}
-
-// checkHeader is the inverse of withHeader.
-func checkHeader(content []byte) (body []byte, err error) {
-	line, body, _ := bytes.Cut(content, []byte("\n"))
-	var format int
-	if _, err := fmt.Sscanf(string(line), "vipkv-backup %d ", &format); err == nil && format > Format {
-		return nil, fmt.Errorf("it has format %d, and this binary reads up to %d; use a newer vipkv", format, Format)
-	}
-	if !bytes.Equal(withHeader(body), content) {
-		return nil, fmt.Errorf("%w: its checksum does not match", ErrDamaged)
-	}
-	return body, nil
+// block is the place of some consecutive parts in the body of a manifest. A job orders the parts by the tenants' ids, so
+// the parts of one tenant lie in one or two blocks.
+type block struct {
+	idMin, idMax uint32
+	start, end   uint32
+	crc          uint32
 }
 
 func parseManifest(body []byte) (*Manifest, error) {
-	m := new(Manifest)
-	if err := json.Unmarshal(body, m); err != nil {
+	raw := struct {
+		*Run
+		Parts []json.RawMessage `json:"tenants"`
+	}{Run: new(Run)}
+	if err := json.Unmarshal(body, &raw); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
-	for _, p := range m.Parts {
-		if p == nil || p.From >= m.To || len(p.Section(frame.Description)) != 1 {
-			return nil, fmt.Errorf("%w: a tenant has no interval or no description", ErrDamaged)
+	m, end := &Manifest{Run: raw.Run}, 0
+	for parts := range slices.Chunk(raw.Parts, blockParts) {
+		var b block
+		for i, text := range parts {
+			p, err := m.parsePart(text)
+			if err != nil {
+				return nil, err
+			}
+			start := end + bytes.Index(body[end:], text)
+			if end = start + len(text); i == 0 {
+				b = block{idMin: p.ID, start: uint32(start)}
+			}
+			b.idMin, b.idMax, b.end, m.Parts = min(b.idMin, p.ID), max(b.idMax, p.ID), uint32(end), append(m.Parts, p)
 		}
-		p.Run, p.To = m, m.To
-		for _, f := range p.Frames {
-			if f.Object < 0 || f.Object >= len(m.Objects) || m.Objects[f.Object] > objectBytesMax || m.Objects[f.Object] < 0 ||
-				f.Offset < 0 || f.Length <= 0 || f.Length > m.Objects[f.Object]-f.Offset {
-				return nil, fmt.Errorf("%w: a frame of %q lies outside its object", ErrDamaged, p.Name)
+		b.crc = crc32.ChecksumIEEE(body[b.start:b.end])
+		m.blocks = append(m.blocks, b)
+	}
+	return m, nil
+}
+
+func (r *Run) parsePart(text []byte) (*Part, error) {
+	p := &Part{Run: r, To: r.To}
+	if err := json.Unmarshal(text, p); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrDamaged, err)
+	}
+	if p.From >= r.To || len(p.Section(frame.Description)) != 1 {
+		return nil, fmt.Errorf("%w: a tenant has no interval or no description", ErrDamaged)
+	}
+	for _, f := range p.Frames {
+		if f.Object < 0 || f.Object >= len(r.Objects) || r.Objects[f.Object] > objectBytesMax || r.Objects[f.Object] < 0 ||
+			f.Offset < 0 || f.Length <= 0 || f.Length > r.Objects[f.Object]-f.Offset {
+			return nil, fmt.Errorf("%w: a frame of %q lies outside its object", ErrDamaged, p.Name)
+		}
+	}
+	return p, nil
+}
+
+// manifest returns the manifest of the oldest edition of a run that is intact, because that has the most parts (I3). If
+// there is none, it returns the first error.
+func (a *Archive) manifest(ctx context.Context, editions ...folder) (m *Manifest, first error) {
+	for _, f := range editions {
+		body, err := a.get(ctx, f.manifest())
+		if err == nil {
+			if m, err = parseManifest(body); err == nil && m.folder() != f {
+				err = fmt.Errorf("%w: it belongs to the run %s", ErrDamaged, m.folder())
+			}
+			err = a.wrap(f.manifest(), err)
+		}
+		if !unusable(err) {
+			return m, err
+		} else if first == nil {
+			first = err
+		}
+	}
+	return nil, first
+}
+
+// readRun is the manifest of a run, or the reason why it cannot be read.
+type readRun struct {
+	to  proto.Timestamp
+	m   *Manifest
+	err error
+}
+
+// manifests yields the manifests of runs in the given order. It reads a few at a time, and fewer if they are large.
+func (a *Archive) manifests(ctx context.Context, l *listing, runs [][]folder) iter.Seq[readRun] {
+	const aheadBytes = 8 << 20
+	return func(yield func(readRun) bool) {
+		for len(runs) > 0 {
+			var g errgroup.Group
+			batch := make([]readRun, 0, requestsMax)
+			for size := int64(0); len(runs) > 0 && len(batch) < requestsMax && size < aheadBytes; runs = runs[1:] {
+				editions := runs[0]
+				o, _ := l.find(editions[0], editions[0].manifest())
+				size, batch = size+o.Size, append(batch, readRun{to: editions[0].to})
+				r := &batch[len(batch)-1]
+				g.Go(func() error {
+					r.m, r.err = a.manifest(ctx, editions...)
+					return nil
+				})
+			}
+			_ = g.Wait() // the errors are in batch
+			for _, r := range batch {
+				if !yield(r) {
+					return
+				}
 			}
 		}
 	}
-	return m, nil
+}
+
+// partsOf reads one tenant's parts of a run. ids has the ids that the tenant has had.
+func (a *Archive) partsOf(ctx context.Context, r *Run, domain uint64, ids []uint32) (parts []*Part, err error) {
+	name, digits := r.folder().manifest(), fmt.Append(nil, domain)
+	for _, b := range r.blocks {
+		if !slices.ContainsFunc(ids, func(id uint32) bool { return b.idMin <= id && id <= b.idMax }) {
+			continue
+		}
+		text, err := a.store.GetRange(ctx, name, int64(headerBytes)+int64(b.start), int64(b.end-b.start))
+		if err != nil {
+			return nil, err
+		}
+		var raw []json.RawMessage
+		if crc32.ChecksumIEEE(text) != b.crc || json.Unmarshal(slices.Concat([]byte("["), text, []byte("]")), &raw) != nil {
+			return nil, a.wrap(name, fmt.Errorf("%w: it has changed since it was first read", ErrDamaged))
+		}
+		for _, text := range raw {
+			if !bytes.Contains(text, digits) { // much faster than parsing
+				continue
+			}
+			if p, err := r.parsePart(text); err != nil {
+				return nil, a.wrap(name, err)
+			} else if p.Domain == domain {
+				parts = append(parts, p)
+			}
+		}
+	}
+	return parts, nil
 }

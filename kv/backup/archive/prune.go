@@ -2,19 +2,18 @@ package archive
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/vipkv/vipkv/kv/backup/store"
 	"github.com/vipkv/vipkv/proto"
 )
-
-// abandonedAfter is how long a run without a manifest must have stored nothing before Prune deletes it.
-const abandonedAfter = 24 * time.Hour
 
 // PruneOptions configures Prune.
 type PruneOptions struct {
@@ -24,114 +23,234 @@ type PruneOptions struct {
 	Progress func(bytes int64) // see Verifier
 }
 
-// Pruned is the result of Prune.
+// Pruned is the result of Prune. In a dry run, it says what would happen if nothing were locked.
 type Pruned struct {
-	Runs  []string // those that were deleted, or would be
-	Bytes int64
+	Runs     []string // those that were deleted
+	Repacked []string // those that were replaced by a copy with only the tenants that need them
+	Bytes    int64    // that were freed
+	// Ended has the tenants whose backups end before the window. They keep their last chain until they are forgotten.
+	Ended []*Summary
+	// Locked has an error, which wraps store.ErrRefused, for each run or other object that could not be deleted.
+	Locked []error
 	// Problems has the damage for which Prune has kept more than it otherwise would.
 	Problems []error
 }
 
-// Prune deletes the runs that no tenant needs. A tenant needs its newest chain that begins before the window and passes
-// verification, and all chains that begin or end later. A tenant without such a chain needs all it has.
-func (a *Archive) Prune(ctx context.Context, o PruneOptions) (result Pruned, err error) {
-	c, err := a.Catalog(ctx)
-	if err != nil {
-		return result, err
-	}
-	result.Problems = c.Damaged
-	cutoff := proto.MakeTimestamp(max(o.Now.Add(-o.Keep).UnixMilli(), 0), 0)
-	v, floors := &Verifier{Archive: a, Progress: o.Progress}, maps.Clone(c.pruned)
-	for _, t := range c.Tenants {
-		floor, problems, err := neededFrom(ctx, v, t, cutoff)
-		if err != nil {
-			return result, err
-		}
-		if result.Problems = append(result.Problems, problems...); floor != 0 {
-			floors[t.Domain] = max(floor, floors[t.Domain])
-		}
-	}
-	needed := func(p *Part) bool { return !p.before(floors[p.Domain]) && !c.listing.has(forgottenName(p.Domain)) }
-	for _, m := range c.Runs {
-		if !slices.ContainsFunc(m.Parts, needed) {
-			result.Runs = append(result.Runs, m.ID())
-		}
-	}
-	for run, objects := range c.listing.byRun {
-		recent := func(object store.Object) bool { return o.Now.Sub(object.Modified) < abandonedAfter }
-		if !c.listing.has(manifestName(run)) && !slices.ContainsFunc(objects, recent) {
-			result.Runs = append(result.Runs, run)
-		}
-	}
-	slices.Sort(result.Runs)
-	for _, run := range result.Runs {
-		for _, object := range c.listing.byRun[run] {
-			result.Bytes += object.Size
-		}
-	}
-	if o.DryRun || len(result.Runs) == 0 {
-		return result, nil
-	}
-	return result, a.deleteRuns(ctx, c.listing, result.Runs, floors)
+// pruning is the state of one call of Prune.
+type pruning struct {
+	*Catalog
+	PruneOptions
+	cutoff proto.Timestamp
+	floors map[uint64]proto.Timestamp // by domain: it needs no run before this timestamp
+	marked bool                       // the floors are stored
+	result Pruned
 }
 
-// neededFrom returns the timestamp before which a tenant needs no part, or 0 if it needs all.
-func neededFrom(ctx context.Context, v *Verifier, t *Tenant, cutoff proto.Timestamp) (floor proto.Timestamp, problems []error, err error) {
-	for i := len(t.Chains) - 1; i > 0 && !t.Forgotten; i-- {
-		if t.Chains[i].First() > cutoff {
+// Prune deletes what no tenant needs. A tenant needs its newest chain that begins before the window and passes
+// verification, and all chains that begin or end later. A tenant without such a chain needs all it has.
+//
+// Tenants share runs. A run that a tenant with newer backups needs stays whole, because that tenant's chain soon leaves
+// the window too. A run that only ended tenants need would stay for ever, so Prune copies their parts and deletes it.
+func (a *Archive) Prune(ctx context.Context, o PruneOptions) (Pruned, error) {
+	c, err := a.Catalog(ctx)
+	if err != nil {
+		return Pruned{}, err
+	}
+	if len(c.listing.folders)+len(c.pruned.objects) == 0 {
+		return Pruned{}, c.CheckNotEmpty()
+	}
+	p := &pruning{Catalog: c, PruneOptions: o, cutoff: proto.MakeTimestamp(max(o.Now.Add(-o.Keep).UnixMilli(), 0), 0),
+		floors: map[uint64]proto.Timestamp{}}
+	p.result.Problems = slices.Clone(c.Damaged)
+	if err := p.findFloors(ctx); err != nil {
+		return p.result, err
+	}
+	for i := range slices.Backward(c.Runs) { // the newest first, so that a locked run keeps the runs that it continues
+		if err := p.pruneRun(ctx, i); err != nil {
+			return p.result, err
+		}
+	}
+	explained := func(s *Summary) bool { return s.Broken && p.floors[s.Domain] != 0 } // as after an expiry by the server
+	if len(p.result.Runs)+len(p.result.Repacked) > 0 || slices.ContainsFunc(c.Tenants, explained) {
+		err = p.mark(ctx)
+	}
+	if err == nil {
+		err = p.sweep(ctx)
+	}
+	slices.Sort(p.result.Runs)
+	slices.Sort(p.result.Repacked)
+	return p.result, err
+}
+
+func (p *pruning) findFloors(ctx context.Context) error {
+	floors, problems := make([]proto.Timestamp, len(p.Tenants)), make([][]error, len(p.Tenants))
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(requestsMax)
+	for i, s := range p.Tenants {
+		g.Go(func() (err error) {
+			floors[i], problems[i], err = p.floorOf(ctx, s)
+			return err
+		})
+	}
+	err := g.Wait()
+	for i, s := range p.Tenants {
+		p.floors[s.Domain], p.result.Problems = floors[i], append(p.result.Problems, problems[i]...)
+		if !s.Forgotten && s.Gone && p.ended(s) {
+			p.result.Ended = append(p.result.Ended, s)
+		}
+	}
+	return err
+}
+
+func (p *pruning) ended(s *Summary) bool { return s.Newest() < p.cutoff }
+
+// floorOf returns the timestamp before which a tenant needs no run, or 0 if it needs all.
+func (p *pruning) floorOf(ctx context.Context, s *Summary) (floor proto.Timestamp, problems []error, err error) {
+	if s.Forgotten {
+		return math.MaxUint64, nil, nil
+	}
+	v := &Verifier{Archive: p.archive, Progress: p.Progress}
+	for i, span := range slices.Backward(s.spans) {
+		if span.First > p.cutoff {
 			continue
 		}
-		found, err := v.check(ctx, t.Domain, t.Chains[i])
+		if longer := slices.IndexFunc(s.spans[:i], func(w Window) bool { return w.Last > span.Last }); longer >= 0 {
+			i = longer
+		}
+		floor = s.spans[i].First
+		first, _ := p.indexOf(floor)
+		if hasOlder := s.present.TrailingZeroBits() < uint(first); !hasOlder && !s.Broken {
+			return 0, problems, nil
+		}
+		t, err := p.load(ctx, s, span)
 		if err != nil {
 			return 0, nil, err
 		}
-		if len(found) > 0 {
-			problems = append(problems, fmt.Errorf("tenant %q: %w", t.Name, found[0]))
+		chain := slices.IndexFunc(t.Chains, func(c Chain) bool { return c.Last() == span.Last })
+		if chain < 0 {
 			continue
 		}
-		if longer := slices.IndexFunc(t.Chains[:i], func(c Chain) bool { return c.Last() > t.Chains[i].Last() }); longer >= 0 {
-			i = longer
+		found, err := v.checkParts(ctx, s, t.Chains[chain])
+		if err != nil || len(found) == 0 {
+			return floor, problems, err
 		}
-		return t.Chains[i].First(), problems, nil
+		problems = append(problems, fmt.Errorf("tenant %q: %w", s.Name, found[0]))
 	}
 	return 0, problems, nil
 }
 
-// deleteRuns first stores the floors. Runs that stay for other tenants then do not look like broken chains.
-func (a *Archive) deleteRuns(ctx context.Context, l *listing, runs []string, floors map[uint64]proto.Timestamp) error {
-	body, err := json.Marshal(floors)
-	if err != nil {
-		return err
+// pruneRun deletes a run, repacks it, or leaves it.
+func (p *pruning) pruneRun(ctx context.Context, i int) (err error) {
+	r := p.Runs[i]
+	needs := func(s *Summary) bool { return r.To >= p.floors[s.Domain] }
+	var needed, unneeded, active bool
+	for _, s := range p.Tenants {
+		if s.present.Bit(i) == 1 {
+			needed, unneeded, active = needed || needs(s), unneeded || !needs(s), active || needs(s) && !p.ended(s)
+		}
 	}
-	// A full destination must not prevent the deletions that empty it.
-	stored := a.store.Put(ctx, prunedName, withHeader(body))
-	if stored != nil && !errors.Is(stored, store.ErrFull) {
-		return stored
+	if !unneeded || active {
+		return nil
 	}
-	for _, run := range slices.Backward(runs) {
-		if err := a.store.Delete(ctx, manifestName(run)); err != nil {
+	// A full destination must not prevent the deletions that empty it. Prune stores the marks again at its end.
+	if err := p.mark(ctx); err != nil && (needed || !errors.Is(err, store.ErrFull)) {
+		return p.note(r, err)
+	}
+	editions := p.listing.editions(r.To)
+	if needed {
+		if editions, err = p.repack(ctx, r, editions); err != nil {
+			return p.note(r, err)
+		}
+	}
+	for _, f := range editions {
+		if err := p.deleteFolder(ctx, f); errors.Is(err, store.ErrRefused) {
+			p.pin(i)
+			return p.note(r, err)
+		} else if err != nil {
 			return err
 		}
-		for _, object := range l.byRun[run] {
-			if err := a.store.Delete(ctx, object.Name); err != nil {
-				return err
-			}
+	}
+	for _, s := range p.Tenants {
+		if !needs(s) { // so that sweep sees which parts are left
+			s.present.SetBit(&s.present, i, 0)
 		}
 	}
-	if stored != nil {
-		return a.store.Put(ctx, prunedName, withHeader(body))
+	if needed {
+		p.result.Repacked = append(p.result.Repacked, r.ID())
+	} else {
+		p.result.Runs = append(p.result.Runs, r.ID())
 	}
 	return nil
 }
 
-// Forget deletes a tenant's wrapped keys with all their versions, so that its frames cannot be opened any more. It leaves
-// a mark, so that no run stores the keys again, and Prune drops the tenant's parts.
-func (a *Archive) Forget(ctx context.Context, domain uint64) error {
-	if err := a.store.Put(ctx, forgottenName(domain), withHeader(nil)); err != nil {
+// note records why a run stays, and returns the error if it must end the Prune.
+func (p *pruning) note(r *Run, err error) error {
+	switch err = fmt.Errorf("the run %s stays: %w", r.ID(), err); {
+	case errors.Is(err, store.ErrRefused):
+		p.result.Locked = append(p.result.Locked, err)
+	case unusable(err) || errors.Is(err, store.ErrFull):
+		p.result.Problems = append(p.result.Problems, err)
+	default:
 		return err
 	}
-	if err := a.store.Delete(ctx, keysName(domain)); err != nil {
-		return fmt.Errorf("the keys are still stored, perhaps under an object lock; repeat the command later: %w", err)
+	return nil
+}
+
+// pin keeps the runs without which the moment of a locked run could not be restored.
+func (p *pruning) pin(run int) {
+	to := p.Runs[run].To
+	for _, s := range p.Tenants {
+		for _, span := range slices.Backward(s.spans) {
+			if s.linked.Bit(run) == 1 && !s.Forgotten && span.First <= to && to <= span.Last {
+				p.floors[s.Domain] = min(p.floors[s.Domain], span.First)
+				break
+			}
+		}
 	}
+}
+
+// mark stores the floors, unless it has done so. That must precede the deletions, or the parts that stay for other
+// tenants would look like broken chains after a crash.
+func (p *pruning) mark(ctx context.Context) error {
+	if p.marked || p.DryRun {
+		return nil
+	}
+	marks := pruneMarks{floors: maps.Clone(p.pruned.floors), objects: p.pruned.objects}
+	maps.DeleteFunc(marks.floors, func(domain uint64, _ proto.Timestamp) bool { return p.byDomain[domain] == nil })
+	for _, s := range p.Tenants {
+		if floor := min(p.floors[s.Domain], s.Newest()+1); floor > marks.floors[s.Domain] {
+			marks.floors[s.Domain] = floor
+		}
+	}
+	err := p.archive.storePruneMarks(ctx, marks, p.Now)
+	p.marked = err == nil
+	return err
+}
+
+// deleteFolder deletes the objects of an edition, the manifest first.
+func (p *pruning) deleteFolder(ctx context.Context, f folder) error {
+	if manifest, ok := p.listing.find(f, f.manifest()); ok {
+		if err := p.delete(ctx, manifest); err != nil {
+			return err
+		}
+	}
+	for _, o := range p.listing.folders[f] {
+		if o.Name == f.manifest() {
+			continue
+		}
+		if err := p.delete(ctx, o); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (p *pruning) delete(ctx context.Context, o store.Object) error {
+	if !p.DryRun {
+		if err := p.archive.store.Delete(ctx, o.Name); err != nil {
+			return err
+		}
+	}
+	p.result.Bytes += o.Size
 	return nil
 }

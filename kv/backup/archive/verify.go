@@ -6,88 +6,120 @@ import (
 	"fmt"
 	"slices"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/kv/backup/frame"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// Verifier checks the parts of an archive. It reads each part at most once.
+// Verifier checks the parts of an archive. Its functions may be called concurrently.
 type Verifier struct {
 	Archive *Archive
 	// Keys, if not nil, unwraps the tenants' keys. The verifier then also opens each frame.
 	Keys encryption.KeyService
+	// TryRestore, if not nil, is called for each chain of a tenant without damage. It returns why a restore from the
+	// chain would fail.
+	TryRestore func(ctx context.Context, t *Tenant, chain Chain) error
 	// Progress, if not nil, is called with the size of each frame that was read.
 	Progress func(bytes int64)
-
-	checked map[*Part]error
 }
 
-// Parts returns the parts of the tenant's chains, each once.
-func (t *Tenant) Parts() (parts []*Part) {
-	seen := map[*Part]bool{}
-	for _, p := range slices.Concat(t.Chains...) {
-		if !seen[p] {
-			seen[p], parts = true, append(parts, p)
-		}
+// Tenants returns the damage of a catalog, and the problems of some of its tenants. err is a failure to reach the store.
+func (v *Verifier) Tenants(ctx context.Context, c *Catalog, tenants []*Summary) (problems []error, err error) {
+	found := make([][]error, len(tenants))
+	g, ctx := errgroup.WithContext(ctx)
+	if g.SetLimit(requestsMax); v.TryRestore != nil {
+		g.SetLimit(1) // a restore holds a frame of each run
 	}
-	return parts
+	for i, s := range tenants {
+		g.Go(func() (err error) {
+			found[i], err = v.tenant(ctx, c, s)
+			for j, problem := range found[i] {
+				found[i][j] = fmt.Errorf("tenant %q: %w", s.Name, problem)
+			}
+			return err
+		})
+	}
+	err = g.Wait()
+	return slices.Concat(c.Damaged, slices.Concat(found...)), err
 }
 
-// Tenant returns the problems of a tenant's backups. err is a failure to reach the store.
-func (v *Verifier) Tenant(ctx context.Context, t *Tenant) (problems []error, err error) {
-	if t.Forgotten {
+func (v *Verifier) tenant(ctx context.Context, c *Catalog, s *Summary) (problems []error, err error) {
+	if s.Forgotten {
 		return nil, nil
+	}
+	t, err := c.Load(ctx, s)
+	if err != nil {
+		return nil, err
 	}
 	for _, p := range t.Orphans {
 		if !slices.ContainsFunc(t.Orphans, func(o *Part) bool { return o.To == p.From }) {
 			problems = append(problems, fmt.Errorf("the run %s continues a run whose object %s is missing or damaged",
-				p.Run.ID(), manifestName(runID(p.From))))
+				p.Run.ID(), folder{to: p.From}.manifest()))
 		}
 	}
-	found, err := v.check(ctx, t.Domain, t.Parts())
-	return append(problems, found...), err
+	found, err := v.checkParts(ctx, s, t.Parts())
+	if problems = append(problems, found...); len(found) > 0 || err != nil || v.TryRestore == nil {
+		return problems, err
+	}
+	for _, chain := range t.Chains {
+		if problem := v.TryRestore(ctx, t, chain); problem != nil {
+			problems = append(problems, problem)
+		}
+	}
+	return problems, ctx.Err()
 }
 
-// check returns the problems of some parts of one tenant, and of its keys.
-func (v *Verifier) check(ctx context.Context, domain uint64, parts []*Part) (problems []error, err error) {
-	keys, err := v.Archive.Keys(ctx, domain)
-	if unusable(err) {
-		return []error{err}, nil
-	} else if err != nil {
-		return nil, err
+// checkParts returns the problems of some parts of one tenant, and of their keys. It names each problem once.
+func (v *Verifier) checkParts(ctx context.Context, s *Summary, parts []*Part) (problems []error, err error) {
+	report := func(problem error) error {
+		if !unusable(problem) && !errors.Is(problem, ErrLocked) {
+			return problem
+		}
+		if !slices.ContainsFunc(problems, func(p error) bool { return p.Error() == problem.Error() }) {
+			problems = append(problems, problem)
+		}
+		return nil
 	}
-	deks := map[uint32]bool{}
-	for _, dek := range keys.Deks {
-		deks[dek.Id] = true
+	deks := map[KeysRef][]uint32{} // nil for an object that cannot be read
+	for _, p := range parts {
+		for _, ref := range p.keysRefs() {
+			if _, read := deks[ref]; read {
+				continue
+			}
+			keys, err := v.Archive.readKeys(ctx, s.Domain, ref)
+			if deks[ref] = nil; report(err) != nil {
+				return nil, err
+			}
+			for _, dek := range keys.GetDeks() {
+				deks[ref] = append(deks[ref], dek.Id)
+			}
+		}
 	}
 	var unlocked *Unlocked
-	if v.Keys != nil {
-		if unlocked, err = Unlock(ctx, v.Keys, keys); err != nil {
-			return []error{fmt.Errorf("the keyfile or key service does not open its keys: %w", err)}, ctx.Err()
+	if v.Keys != nil && len(parts) > 0 {
+		keys, err := v.Archive.Keys(ctx, s)
+		if err != nil {
+			err = report(err)
+			return problems, err
+		}
+		if unlocked, err = keys.Unlock(ctx, v.Keys); err != nil {
+			return append(problems, fmt.Errorf("the keyfile or key service does not open its keys: %w", err)), ctx.Err()
 		}
 		defer unlocked.Close()
 	}
-	if v.checked == nil {
-		v.checked = map[*Part]error{}
-	}
 	for _, p := range parts {
-		problem, known := v.checked[p]
-		if !known {
-			if problem = v.part(ctx, p, deks, unlocked); problem != nil && !unusable(problem) && !errors.Is(problem, ErrLocked) {
-				return nil, problem
-			}
-			v.checked[p] = problem
-		}
-		if problem != nil && !slices.Contains(problems, problem) { // a locked key is named once
-			problems = append(problems, problem)
+		if err := report(v.part(ctx, p, deks, unlocked)); err != nil {
+			return nil, err
 		}
 	}
 	return problems, nil
 }
 
 // part reads the frames of a part, and opens them unless keys is nil.
-func (v *Verifier) part(ctx context.Context, p *Part, deks map[uint32]bool, keys *Unlocked) error {
-	counts := make([]uint32, frame.Records)
+func (v *Verifier) part(ctx context.Context, p *Part, deks map[KeysRef][]uint32, keys *Unlocked) error {
+	counts, refs := make([]uint32, frame.Records), p.keysRefs()
 	var locked error // the sums of the remaining frames are still checked
 	for _, section := range []vipkvpb.BackupSection{frame.Keys, frame.Heads, frame.Records, frame.Description} {
 		for i, ref := range p.Section(section) {
@@ -95,17 +127,21 @@ func (v *Verifier) part(ctx context.Context, p *Part, deks map[uint32]bool, keys
 			if err != nil {
 				return err
 			}
-			if dek := encryption.DEKOf(sealed); !deks[dek] {
-				return v.Archive.wrap(keysName(p.Domain), fmt.Errorf("%w: it lacks data key %d", ErrDamaged, dek))
+			dek := encryption.DEKOf(sealed)
+			if !slices.ContainsFunc(refs, func(r KeysRef) bool { return deks[r] == nil || slices.Contains(deks[r], dek) }) {
+				return v.Archive.wrap(refs[0].name(p.Domain), fmt.Errorf("%w: it lacks data key %d", ErrDamaged, dek))
 			}
 			if keys != nil && locked == nil {
-				var d *encryption.Domain
-				if d, locked = keys.For(sealed); locked == nil {
-					err = openFrame(d, frame.Position{From: p.From, To: p.To, Section: section, Index: uint32(i)}, sealed, counts)
+				at := frame.Position{From: p.From, To: p.To, Section: section, Index: uint32(i)}
+				err := keys.Open(sealed, func(d *encryption.Domain) error { return openFrame(d, at, sealed, counts) })
+				if errors.Is(err, ErrLocked) || unusable(err) {
+					locked = err
+				} else if err != nil {
+					return v.Archive.wrap(p.Run.folder().object(ref.Object), fmt.Errorf("%w: %w", ErrDamaged, err))
 				}
 			}
-			if err != nil {
-				return v.Archive.wrap(objectName(p.Run.ID(), ref.Object), fmt.Errorf("%w: %w", ErrDamaged, err))
+			if section != frame.Description {
+				counts[section-frame.Keys]++
 			}
 			if v.Progress != nil {
 				v.Progress(ref.Length)
@@ -115,10 +151,9 @@ func (v *Verifier) part(ctx context.Context, p *Part, deks map[uint32]bool, keys
 	return locked
 }
 
-// openFrame opens a frame, and counts it. It compares the description with the counts.
+// openFrame opens a frame. It compares the description with the number of frames in each section.
 func openFrame(d *encryption.Domain, at frame.Position, sealed []byte, counts []uint32) error {
 	if at.Section != frame.Description {
-		counts[at.Section-frame.Keys]++
 		_, err := frame.OpenRows(d, at, sealed)
 		return err
 	}

@@ -1,13 +1,16 @@
 package restore
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	pb "google.golang.org/protobuf/proto"
 
+	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/kv/backup/archive"
 	"github.com/vipkv/vipkv/kv/backup/frame"
 	"github.com/vipkv/vipkv/kv/client"
@@ -25,25 +28,31 @@ type opener interface {
 // them. The cluster then opens the frames of the others, if it can.
 type localOpener struct {
 	keys    *archive.Unlocked
-	cluster clusterOpener
+	cluster archiveOpener // without admin, it is not asked
 }
 
-func (o localOpener) rows(ctx context.Context, p frame.Position, sealed []byte) ([]*vipkvpb.Change, error) {
-	d, locked := o.keys.For(sealed)
-	if locked == nil {
-		return frame.OpenRows(d, p, sealed)
+func (o localOpener) rows(ctx context.Context, p frame.Position, sealed []byte) (rows []*vipkvpb.Change, err error) {
+	local := o.keys.Open(sealed, func(d *encryption.Domain) error {
+		rows, err = frame.OpenRows(d, p, sealed)
+		return err
+	})
+	if !errors.Is(local, archive.ErrLocked) || o.cluster.admin == nil {
+		return rows, local
 	}
-	rows, err := o.cluster.rows(ctx, p, sealed)
-	return rows, preferLocked(locked, err)
+	rows, err = o.cluster.rows(ctx, p, sealed)
+	return rows, preferLocked(local, err)
 }
 
-func (o localOpener) description(ctx context.Context, p frame.Position, sealed []byte) (*internalpb.TenantDescription, error) {
-	d, locked := o.keys.For(sealed)
-	if locked == nil {
-		return frame.OpenDescription(d, p.From, p.To, sealed)
+func (o localOpener) description(ctx context.Context, p frame.Position, sealed []byte) (t *internalpb.TenantDescription, err error) {
+	local := o.keys.Open(sealed, func(d *encryption.Domain) error {
+		t, err = frame.OpenDescription(d, p.From, p.To, sealed)
+		return err
+	})
+	if !errors.Is(local, archive.ErrLocked) || o.cluster.admin == nil {
+		return t, local
 	}
-	description, err := o.cluster.description(ctx, p, sealed)
-	return description, preferLocked(locked, err)
+	t, err = o.cluster.description(ctx, p, sealed)
+	return t, preferLocked(local, err)
 }
 
 // preferLocked returns the cluster's error, unless that only says that the cluster lacks the key too.
@@ -52,6 +61,37 @@ func preferLocked(locked, ofCluster error) error {
 		return locked
 	}
 	return ofCluster
+}
+
+// archiveOpener lets the cluster unwrap the keys of an archive, which may have a data key in several wrappings.
+type archiveOpener struct {
+	admin *client.Admin
+	keys  *archive.Keys
+}
+
+// withEachWrapping calls open until the cluster can use a wrapping of the frame's key. Otherwise it returns the first error.
+func withEachWrapping[T any](o archiveOpener, sealed []byte, open func(clusterOpener) (T, error)) (none T, first error) {
+	wrappings, first := o.keys.For(sealed)
+	for _, wrapping := range wrappings {
+		keys, err := pb.Marshal(wrapping)
+		if err != nil {
+			return none, err
+		}
+		content, err := open(clusterOpener{o.admin, keys})
+		if code := status.Code(err); code != codes.FailedPrecondition && code != codes.DataLoss {
+			return content, err
+		}
+		first = cmp.Or(first, err)
+	}
+	return none, first
+}
+
+func (o archiveOpener) rows(ctx context.Context, p frame.Position, sealed []byte) ([]*vipkvpb.Change, error) {
+	return withEachWrapping(o, sealed, func(c clusterOpener) ([]*vipkvpb.Change, error) { return c.rows(ctx, p, sealed) })
+}
+
+func (o archiveOpener) description(ctx context.Context, p frame.Position, sealed []byte) (*internalpb.TenantDescription, error) {
+	return withEachWrapping(o, sealed, func(c clusterOpener) (*internalpb.TenantDescription, error) { return c.description(ctx, p, sealed) })
 }
 
 // clusterOpener lets the cluster unwrap the keys.

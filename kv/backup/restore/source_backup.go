@@ -7,8 +7,6 @@ import (
 	"io"
 	"slices"
 
-	pb "google.golang.org/protobuf/proto"
-
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/kv/backup/archive"
 	"github.com/vipkv/vipkv/kv/backup/frame"
@@ -100,16 +98,15 @@ func laterParts(t *archive.Tenant, last *archive.Part, at proto.Timestamp, onlyL
 
 // unlock sets r.opener.
 func (r *backupReader) unlock(ctx context.Context, b Backup, t *archive.Tenant) error {
-	keys, err := b.Archive.Keys(ctx, t.Domain)
+	keys, err := b.Archive.Keys(ctx, t.Summary)
 	if err != nil {
 		return err
 	}
-	encoded, err := pb.Marshal(keys)
-	cluster := clusterOpener{b.Admin, encoded}
-	if r.opener = cluster; err != nil || b.Keys == nil {
-		return err
+	cluster := archiveOpener{b.Admin, keys}
+	if r.opener = cluster; b.Keys == nil {
+		return nil
 	}
-	unlocked, err := archive.Unlock(ctx, b.Keys, keys)
+	unlocked, err := keys.Unlock(ctx, b.Keys)
 	if err != nil {
 		return fmt.Errorf("the given keyfile or key service does not unwrap the keys of tenant %s; "+
 			"use the keyfile that the cluster had at its last backup: %w", t.Name, err)

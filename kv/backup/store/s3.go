@@ -6,28 +6,30 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"net/http"
 	"net/url"
+	"path"
 	"strings"
-	"time"
+	"sync/atomic"
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 )
 
-// requestTimeout bounds the transfer of one object, with the library's ten attempts.
-const requestTimeout = 5 * time.Minute
-
 // s3 is a Store in a bucket. Each object is one PUT, so a killed process leaves no parts of a multipart upload.
 type s3 struct {
 	client *minio.Client
 	bucket string
 	prefix string // empty, or ends with a slash
+	retrier
+
+	versioned atomic.Pointer[bool] // whether the bucket may have versions; nil until the first deletion
 }
 
-func openS3(path string, o Options) (Store, error) {
-	bucket, prefix, _ := strings.Cut(path, "/")
+func openS3(destination string, o Options) (Store, error) {
+	bucket, prefix, _ := strings.Cut(destination, "/")
 	if err := s3utils.CheckValidBucketName(bucket); err != nil {
 		return nil, fmt.Errorf("s3://BUCKET/PREFIX: %w", err)
 	}
@@ -43,38 +45,79 @@ func openS3(path string, o Options) (Store, error) {
 	if o.InstanceCredentials {
 		creds = credentials.NewIAM("")
 	} else if o.AccessKey == "" || o.SecretKey == "" {
-		return nil, errors.New("an S3 destination needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or --s3-instance-credentials")
+		return nil, errors.New("an S3 destination needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or --s3-instance-credentials; " +
+			"profiles and the files in ~/.aws are not read")
 	}
-	client, err := minio.New(u.Host, &minio.Options{Creds: creds, Secure: u.Scheme == "https", Region: o.Region})
+	lookup, err := bucketLookup(o.Addressing, u.Hostname(), bucket)
+	if err != nil {
+		return nil, err
+	}
+	transport, err := newTransport(u, o)
+	if err != nil {
+		return nil, err
+	}
+	// The library needs its second attempt to follow a bucket to its region.
+	client, err := minio.New(u.Host, &minio.Options{Creds: creds, Secure: u.Scheme == "https", Region: o.Region,
+		BucketLookup: lookup, Transport: transport, MaxRetries: 2})
 	if err != nil {
 		return nil, fmt.Errorf("S3 endpoint %s: %w", u.Host, err)
 	}
-	return &s3{client: client, bucket: bucket, prefix: prefix}, nil
+	return &s3{client: client, bucket: bucket, prefix: prefix, retrier: retrier{limit: o.Retry, onRetry: o.OnRetry}}, nil
+}
+
+// bucketLookup says where requests name the bucket. The library knows that Amazon, Google and Aliyun want it in the host.
+func bucketLookup(addressing, host, bucket string) (minio.BucketLookupType, error) {
+	switch host = strings.ToLower(host); {
+	case addressing == AddressPath:
+		return minio.BucketLookupPath, nil
+	case addressing == AddressVirtual:
+		return minio.BucketLookupDNS, nil
+	case addressing != AddressAuto && addressing != "":
+		return 0, fmt.Errorf("--s3-addressing is %q, but must be auto, path or virtual", addressing)
+	case !strings.HasSuffix(host, ".myqcloud.com") && !strings.HasSuffix(host, ".tencentcos.cn"):
+		return minio.BucketLookupAuto, nil
+	case strings.HasPrefix(host, bucket+".cos"):
+		return 0, fmt.Errorf("the S3 endpoint must not name the bucket; use the host %s", strings.TrimPrefix(host, bucket+"."))
+	}
+	return minio.BucketLookupDNS, nil // Tencent COS refuses paths
 }
 
 func (s *s3) String() string { return strings.TrimSuffix("s3://"+s.bucket+"/"+s.prefix, "/") }
 
+func (s *s3) Server() string {
+	u := s.client.EndpointURL()
+	return strings.TrimSuffix(strings.ToLower(u.Host), map[string]string{"http": ":80", "https": ":443"}[u.Scheme])
+}
+
 func (s *s3) wrap(action, name string, err error) error {
-	switch r := minio.ToErrorResponse(err); {
+	r, _ := errors.AsType[minio.ErrorResponse](err)
+	locked := r.StatusCode == http.StatusForbidden && (r.Code == minio.AccessDenied || r.Code == "RetentionPolicyNotMet") ||
+		r.Code == "ObjectLocked" || r.Code == "ObjectLockedByBucketPolicy" || r.Code == "FileImmutable" ||
+		strings.Contains(r.Message, "WORM")
+	switch {
 	case err == nil:
 		return nil
-	case r.Code == minio.NoSuchKey:
+	case r.Code == minio.NoSuchKey && action == "read":
 		err = ErrMissing
 	case r.StatusCode == http.StatusRequestedRangeNotSatisfiable:
 		err = ErrShort
 	case r.StatusCode == http.StatusInsufficientStorage || strings.HasSuffix(r.Code, "QuotaExceeded"):
 		err = fmt.Errorf("%w (%w)", ErrFull, err)
+	case locked && (action == "write" || action == "delete"):
+		err = fmt.Errorf("%w (%w)", ErrRefused, err)
+	case r.Code == "InvalidObjectState":
+		err = fmt.Errorf("%w; a lifecycle rule has moved it to an archive class, from which it must be brought back", err)
 	}
 	return fmt.Errorf("%s %s/%s: %w", action, s, name, err)
 }
 
 func (s *s3) Put(ctx context.Context, name string, data []byte) error {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	// A bucket with an object lock demands the MD5 sum.
-	_, err := s.client.PutObject(ctx, s.bucket, s.prefix+name, bytes.NewReader(data), int64(len(data)),
-		minio.PutObjectOptions{DisableMultipart: true, SendContentMd5: true})
-	return s.wrap("write", name, err)
+	return s.wrap("write", name, s.retry(ctx, func() error {
+		// A bucket with an object lock demands the MD5 sum.
+		_, err := s.client.PutObject(ctx, s.bucket, s.prefix+name, bytes.NewReader(data), int64(len(data)),
+			minio.PutObjectOptions{DisableMultipart: true, SendContentMd5: true})
+		return err
+	}))
 }
 
 func (s *s3) Get(ctx context.Context, name string) ([]byte, error) {
@@ -93,53 +136,59 @@ func (s *s3) GetRange(ctx context.Context, name string, offset, length int64) ([
 	return data, err
 }
 
-// get repeats a transfer that breaks off. The library retries only until the headers have arrived.
 func (s *s3) get(ctx context.Context, name string, o minio.GetObjectOptions) ([]byte, error) {
-	const attempts, reservedBytesMax = 3, 64 << 20
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	for attempt := 1; ; attempt++ {
+	const reservedBytesMax = 64 << 20
+	data := new(bytes.Buffer)
+	err := s.retry(ctx, func() error {
 		body, info, _, err := minio.Core{Client: s.client}.GetObject(ctx, s.bucket, s.prefix+name, o)
 		if err != nil {
-			return nil, s.wrap("read", name, err)
+			return err
 		}
-		data := bytes.NewBuffer(make([]byte, 0, min(max(info.Size, 0), reservedBytesMax)+bytes.MinRead))
+		data.Reset()
+		data.Grow(int(min(max(info.Size, 0), reservedBytesMax)) + bytes.MinRead)
 		_, err = io.Copy(data, body)
-		if err = errors.Join(err, body.Close()); err == nil || attempt == attempts {
-			return data.Bytes(), s.wrap("read", name, err)
-		}
-	}
+		return errors.Join(err, body.Close())
+	})
+	return data.Bytes(), s.wrap("read", name, err)
 }
 
-func (s *s3) List(ctx context.Context) (objects []Object, err error) {
-	for o := range s.client.ListObjectsIter(ctx, s.bucket, minio.ListObjectsOptions{Prefix: s.prefix, Recursive: true}) {
-		if o.Err != nil {
-			return nil, s.wrap("list", "", o.Err)
+// Has asks for a list, because the answer to a HEAD has no body that tells S3's 404 from a proxy's.
+func (s *s3) Has(ctx context.Context, name string) (bool, error) {
+	for o, err := range s.List(ctx, name, nil) {
+		if err != nil || o.Name == name {
+			return err == nil, err
 		}
-		objects = append(objects, Object{Name: strings.TrimPrefix(o.Key, s.prefix), Size: o.Size, Modified: o.LastModified})
 	}
-	return objects, ctx.Err() // a cancelled list ends without an error
+	return false, nil
 }
 
-func (s *s3) Delete(ctx context.Context, name string) error {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	key := s.prefix + name
-	var versions []string
-	for o := range s.client.ListObjectsIter(ctx, s.bucket, minio.ListObjectsOptions{Prefix: key, Recursive: true, WithVersions: true}) {
-		if minio.ToErrorResponse(o.Err).StatusCode == http.StatusNotImplemented { // the server knows no versions
-			versions = []string{""}
-			break
-		} else if o.Err != nil {
-			return s.wrap("list the versions of", name, o.Err)
-		} else if o.Key == key {
-			versions = append(versions, o.VersionID)
+func (s *s3) List(ctx context.Context, prefix string, enter func(string) bool) iter.Seq2[Object, error] {
+	folder, _ := path.Split(prefix)
+	return func(yield func(Object, error) bool) {
+		options := minio.ListObjectsOptions{Prefix: s.prefix + prefix, Recursive: enter != nil, FetchOwner: new(false)}
+		err := s.retry(ctx, func() error {
+			for o := range s.client.ListObjectsIter(ctx, s.bucket, options) {
+				if o.Err != nil {
+					return o.Err
+				}
+				s.answered.Store(true)
+				name := strings.TrimPrefix(o.Key, s.prefix)
+				if strings.HasSuffix(name, "/") { // a folder
+					continue
+				}
+				options.StartAfter = o.Key // where the next attempt continues
+				sub, rest, below := strings.Cut(strings.TrimPrefix(name, folder), "/")
+				if below && (enter == nil || strings.Contains(rest, "/") || !enter(sub)) {
+					continue
+				}
+				if !yield(Object{Name: name, Size: o.Size, Modified: o.LastModified}, nil) {
+					return nil
+				}
+			}
+			return ctx.Err() // a cancelled list ends without an error
+		})
+		if err != nil {
+			yield(Object{}, s.wrap("list", prefix, err))
 		}
 	}
-	errs := []error{ctx.Err()}
-	for _, version := range versions {
-		err := s.client.RemoveObject(ctx, s.bucket, key, minio.RemoveObjectOptions{VersionID: version})
-		errs = append(errs, s.wrap("delete version "+version+" of", name, err))
-	}
-	return errors.Join(errs...)
 }

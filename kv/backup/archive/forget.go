@@ -1,0 +1,70 @@
+package archive
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// UnsafeNameError means that a name may not stand for the tenant that the user has in mind.
+type UnsafeNameError struct{ Text string }
+
+func (e *UnsafeNameError) Error() string { return e.Text }
+
+// ToForget returns the tenant that a user means with a name or the id of a domain. A name counts only if it is the
+// newest name of exactly one tenant, and a later run shows that this tenant is gone. Until then, the tenant may have
+// replaced another and be serving under that one's name. Errors are *UnsafeNameError or *NotFoundError.
+func (c *Catalog) ToForget(name string) (*Summary, error) {
+	candidates, err := c.Named(name)
+	if err != nil {
+		return nil, err
+	}
+	found := slices.DeleteFunc(slices.Clone(candidates), func(s *Summary) bool { return !s.answersTo(name) })
+	refuse := func(reason string, tenants []*Summary) error {
+		var texts []string
+		for _, s := range tenants {
+			texts = append(texts, fmt.Sprintf("%s (%q, last backed up at %s)", DomainText(s.Domain), s.Name, Clock(s.Newest())))
+		}
+		return &UnsafeNameError{fmt.Sprintf("%q %s: %s", name, reason, strings.Join(texts, ", "))}
+	}
+	switch {
+	case len(found) == 0:
+		return nil, refuse("is only a former name of the domain", candidates)
+	case len(found) > 1:
+		return nil, refuse("does not name exactly one tenant, but the domains", found)
+	}
+	s := found[0]
+	if name != DomainText(s.Domain) && !s.Forgotten && !s.Forgetting && (!s.Gone || len(c.Damaged) > 0) {
+		return nil, refuse("may still be serving, also under another name, because no later run shows that it is gone; its domain is", found)
+	}
+	return s, nil
+}
+
+// Forget deletes a tenant's wrapped keys with all their versions and temporary files, so that its frames cannot be opened
+// any more. It leaves a mark, so that no run stores the keys again, and Prune drops the tenant's parts.
+func (a *Archive) Forget(ctx context.Context, domain uint64) error {
+	marked, err := a.store.Has(ctx, forgottenName(domain))
+	if err == nil && !marked {
+		err = a.store.Put(ctx, forgottenName(domain), withHeader(nil))
+	}
+	if err != nil {
+		return err
+	}
+	prefix, newest := KeysRef{}.name(domain), ""
+	for o, err := range a.store.List(ctx, prefix, nil) {
+		if err != nil {
+			return err
+		}
+		newest = max(newest, o.Name)
+	}
+	// The newest object is locked the longest. If it cannot be deleted, all chains keep their keys.
+	if err = a.store.Delete(ctx, cmp.Or(newest, prefix)); err == nil {
+		err = a.store.Purge(ctx, prefix)
+	}
+	if err != nil {
+		return fmt.Errorf("keys are still stored, so the backups can still be opened; repeat the command later: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,179 @@
+package archive
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/vipkv/vipkv/kv/backup/store"
+	"github.com/vipkv/vipkv/proto"
+)
+
+// Format is the version of the objects that this binary writes, and the newest that it reads. One archive may have
+// objects of several formats.
+const Format = 2
+
+// ErrDamaged marks an object whose content is not what was written.
+var ErrDamaged = errors.New("the object is damaged")
+
+// headerBytes is the length of the line that begins each object but the frames.
+const headerBytes = len("vipkv-backup 2 \n") + 2*sha256.Size
+
+// header returns a line with a format and the SHA-256 sum of body.
+func header(format int, body []byte) []byte {
+	return fmt.Appendf(nil, "vipkv-backup %d %x\n", format, sha256.Sum256(body))
+}
+
+func withHeader(body []byte) []byte { return append(header(Format, body), body...) }
+
+// checkHeader is the inverse of withHeader, for all formats so far.
+func checkHeader(content []byte) (body []byte, err error) {
+	line, body, _ := bytes.Cut(content, []byte("\n"))
+	var format int
+	if _, err := fmt.Sscanf(string(line), "vipkv-backup %d ", &format); err == nil && format > Format {
+		return nil, fmt.Errorf("it has format %d, and this binary reads up to %d; use a newer vipkv", format, Format)
+	}
+	if format < 1 || !bytes.HasPrefix(content, header(format, body)) {
+		return nil, fmt.Errorf("%w: its checksum does not match", ErrDamaged)
+	}
+	return body, nil
+}
+
+const (
+	runsFolder      = "runs/"
+	keysFolder      = "keys/"
+	forgottenFolder = "forgotten/"
+	prunedName      = "PRUNED"
+)
+
+// DomainText returns the id of a domain as commands print and take it.
+func DomainText(domain uint64) string { return fmt.Sprintf("%016x", domain) }
+
+func forgottenName(domain uint64) string { return forgottenFolder + DomainText(domain) }
+
+// parseHex parses exactly 16 hexadecimal digits.
+func parseHex(text string) (uint64, bool) {
+	n, err := strconv.ParseUint(text, 16, 64)
+	return n, err == nil && len(text) == 16 && text == strings.ToLower(text)
+}
+
+// runID returns the name of the run with a timestamp. Names sort by time.
+func runID(to proto.Timestamp) string {
+	return fmt.Sprintf("%s-%016x", time.UnixMilli(to.Physical()).UTC().Format("20060102T150405Z"), uint64(to))
+}
+
+// Clock formats a timestamp as --at takes it.
+func Clock(ts proto.Timestamp) string {
+	return time.UnixMilli(ts.Physical()).UTC().Format("2006-01-02T15:04:05.000Z")
+}
+
+// folder is the place of a run's objects. A job writes edition 0. Each later edition is a copy without some parts.
+type folder struct {
+	to      proto.Timestamp
+	edition uint64
+}
+
+func (f folder) String() string {
+	if f.edition == 0 {
+		return runID(f.to)
+	}
+	return fmt.Sprintf("%s.%d", runID(f.to), f.edition)
+}
+
+func (f folder) manifest() string    { return runsFolder + f.String() + "/MANIFEST" }
+func (f folder) object(i int) string { return fmt.Sprintf("%s%s/%06d.frames", runsFolder, f, i) }
+
+func (f folder) compare(g folder) int {
+	return cmp.Or(cmp.Compare(f.to, g.to), cmp.Compare(f.edition, g.edition))
+}
+
+// parseFolder is the inverse of folder.String.
+func parseFolder(name string) (f folder, ok bool) {
+	_, rest, _ := strings.Cut(name, "-")
+	digits, edition, _ := strings.Cut(rest, ".")
+	to, _ := parseHex(digits)
+	f.to = proto.Timestamp(to)
+	f.edition, _ = strconv.ParseUint(edition, 10, 64)
+	return f, f.String() == name
+}
+
+// listing is the runs in the store at one time.
+type listing struct {
+	folders map[folder][]store.Object // also those without a manifest; each is ordered by name
+	runs    [][]folder                // for each run, the oldest first: its editions with a manifest, the oldest first
+}
+
+func (a *Archive) list(ctx context.Context) (*listing, error) {
+	l := &listing{folders: map[folder][]store.Object{}}
+	isRun := func(name string) bool {
+		_, ok := parseFolder(name)
+		return ok
+	}
+	for o, err := range a.store.List(ctx, runsFolder, isRun) {
+		if err != nil {
+			return nil, err
+		}
+		if f, ok := parseFolder(path.Base(path.Dir(o.Name))); ok {
+			l.folders[f] = append(l.folders[f], o)
+		}
+	}
+	for _, f := range slices.SortedFunc(maps.Keys(l.folders), folder.compare) {
+		slices.SortFunc(l.folders[f], func(a, b store.Object) int { return cmp.Compare(a.Name, b.Name) })
+		if _, ok := l.find(f, f.manifest()); !ok {
+			continue
+		}
+		if n := len(l.runs) - 1; n >= 0 && l.runs[n][0].to == f.to {
+			l.runs[n] = append(l.runs[n], f)
+		} else {
+			l.runs = append(l.runs, []folder{f})
+		}
+	}
+	return l, nil
+}
+
+func (l *listing) find(f folder, name string) (store.Object, bool) {
+	i, ok := slices.BinarySearchFunc(l.folders[f], name, func(o store.Object, name string) int { return cmp.Compare(o.Name, name) })
+	if !ok {
+		return store.Object{}, false
+	}
+	return l.folders[f][i], true
+}
+
+// editions returns those of a run that is in l.runs.
+func (l *listing) editions(to proto.Timestamp) []folder {
+	i, _ := slices.BinarySearchFunc(l.runs, to, func(run []folder, to proto.Timestamp) int { return cmp.Compare(run[0].to, to) })
+	return l.runs[i]
+}
+
+// complete reports whether all data objects of a run exist with their sizes.
+func (l *listing) complete(r *Run) bool {
+	for i, size := range r.Objects {
+		if o, _ := l.find(r.folder(), r.folder().object(i)); o.Size != size {
+			return false
+		}
+	}
+	return true
+}
+
+// forgotten returns the domains that have the mark of Forget.
+func (a *Archive) forgotten(ctx context.Context) (map[uint64]bool, error) {
+	marked := map[uint64]bool{}
+	for o, err := range a.store.List(ctx, forgottenFolder, nil) {
+		if err != nil {
+			return nil, err
+		}
+		if domain, ok := parseHex(path.Base(o.Name)); ok {
+			marked[domain] = true
+		}
+	}
+	return marked, nil
+}

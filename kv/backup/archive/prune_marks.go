@@ -1,0 +1,71 @@
+package archive
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"regexp"
+	"time"
+
+	"github.com/vipkv/vipkv/kv/backup/store"
+	"github.com/vipkv/vipkv/proto"
+)
+
+var prunedPattern = regexp.MustCompile(`^` + prunedName + `(\.\d+)?$`)
+
+// pruneMarks says which parts Prune may have deleted. A part that has lost its predecessor in this way is no damage.
+type pruneMarks struct {
+	floors  map[uint64]proto.Timestamp // by domain: the start of the oldest chain that it needs
+	objects []string                   // that hold them
+}
+
+func (m pruneMarks) cover(p *Part) bool { return p.before(m.floors[p.Domain]) }
+
+func (a *Archive) readPruneMarks(ctx context.Context) (m pruneMarks, damaged []error, err error) {
+	m.floors = map[uint64]proto.Timestamp{}
+	for o, err := range a.store.List(ctx, prunedName, nil) {
+		if err != nil {
+			return m, nil, err
+		} else if prunedPattern.MatchString(o.Name) {
+			m.objects = append(m.objects, o.Name)
+		}
+	}
+	for _, name := range m.objects {
+		var floors map[uint64]proto.Timestamp
+		body, err := a.get(ctx, name)
+		if err == nil && json.Unmarshal(body, &floors) != nil {
+			err = a.wrap(name, ErrDamaged)
+		}
+		if errors.Is(err, ErrDamaged) {
+			damaged = append(damaged, err)
+		} else if err != nil && !errors.Is(err, store.ErrMissing) { // another Prune may have replaced it
+			return m, nil, err
+		}
+		for domain, floor := range floors {
+			m.floors[domain] = max(m.floors[domain], floor)
+		}
+	}
+	return m, damaged, nil
+}
+
+// storePruneMarks replaces the marks. Where a lock forbids replacing an object, it stores them under a new name.
+func (a *Archive) storePruneMarks(ctx context.Context, m pruneMarks, now time.Time) error {
+	body, err := json.Marshal(m.floors)
+	if err != nil {
+		return err
+	}
+	name := prunedName
+	if err = a.store.Put(ctx, name, withHeader(body)); errors.Is(err, store.ErrRefused) {
+		name = fmt.Sprintf("%s.%d", prunedName, now.UnixMilli())
+		err = a.store.Put(ctx, name, withHeader(body))
+	}
+	for _, old := range m.objects {
+		if err == nil && old != name && old != prunedName {
+			if err = a.store.Delete(ctx, old); errors.Is(err, store.ErrRefused) {
+				err = nil // a later Prune deletes it
+			}
+		}
+	}
+	return err
+}

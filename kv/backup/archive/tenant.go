@@ -1,0 +1,101 @@
+package archive
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/vipkv/vipkv/proto"
+)
+
+// Chain is a full part, followed by the incremental parts that continue it without a gap.
+type Chain []*Part
+
+// First returns the earliest moment that the chain can restore.
+func (c Chain) First() proto.Timestamp { return c[0].To }
+
+// Last returns the latest moment that the chain can restore.
+func (c Chain) Last() proto.Timestamp { return c[len(c)-1].To }
+
+// UpTo returns the parts that a restore to a moment needs.
+func (c Chain) UpTo(at proto.Timestamp) Chain {
+	if i := slices.IndexFunc(c, func(p *Part) bool { return p.To >= at }); i >= 0 {
+		return c[: i+1 : i+1]
+	}
+	return c
+}
+
+// Tenant is all that an archive has of one tenant.
+type Tenant struct {
+	*Summary
+	Chains  []Chain // ordered by their first moment
+	Orphans []*Part // incremental parts whose predecessor is missing, unless Prune has deleted it
+}
+
+// Load reads the parts of a tenant from the manifests.
+func (c *Catalog) Load(ctx context.Context, s *Summary) (*Tenant, error) {
+	return c.load(ctx, s, Window{0, math.MaxUint64})
+}
+
+// load is Load for the runs within an interval.
+func (c *Catalog) load(ctx context.Context, s *Summary, within Window) (*Tenant, error) {
+	first, _ := c.indexOf(within.First)
+	byRun := make([][]*Part, len(c.Runs)-first)
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(requestsMax)
+	for i, r := range c.Runs[first:] {
+		if r.To <= within.Last && s.present.Bit(first+i) == 1 {
+			g.Go(func() (err error) {
+				byRun[i], err = c.archive.partsOf(ctx, r, s.Domain, s.ids)
+				return err
+			})
+		}
+	}
+	if err := g.Wait(); err != nil {
+		return nil, err
+	}
+	t := &Tenant{Summary: s}
+	for _, p := range slices.Concat(byRun...) {
+		if !t.add(p) && !c.pruned.cover(p) {
+			t.Orphans = append(t.Orphans, p)
+		}
+	}
+	slices.SortStableFunc(t.Chains, func(a, b Chain) int { return cmp.Compare(a.First(), b.First()) })
+	return t, nil
+}
+
+// add appends a part to the chain that it continues, and returns false if there is none. Two jobs may have continued the
+// same part; the chain then forks.
+func (t *Tenant) add(p *Part) bool {
+	if p.From == 0 {
+		t.Chains = append(t.Chains, Chain{p})
+		return true
+	}
+	for i, chain := range slices.Backward(t.Chains) {
+		if chain.Last() == p.From {
+			t.Chains[i] = append(chain, p)
+			return true
+		}
+	}
+	for _, chain := range t.Chains {
+		if before := chain.UpTo(p.From); before.Last() == p.From {
+			t.Chains = append(t.Chains, append(before, p))
+			return true
+		}
+	}
+	return false
+}
+
+// Parts returns the parts of the tenant's chains, each once.
+func (t *Tenant) Parts() (parts []*Part) {
+	seen := map[*Part]bool{}
+	for _, p := range slices.Concat(t.Chains...) {
+		if !seen[p] {
+			seen[p], parts = true, append(parts, p)
+		}
+	}
+	return parts
+}

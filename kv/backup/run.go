@@ -1,0 +1,189 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/vipkv/vipkv/kv/backup/archive"
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/byterate"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+const (
+	// historyMax is the longest that a cluster keeps versions, so no older run can be continued.
+	historyMax = 8 * 24 * time.Hour
+	// skewMax is how far a tenant's time of creation, which is from a node's clock, may be ahead of the timestamps.
+	skewMax = time.Hour
+	// The limits of FinishBackupRequest.failed.
+	failuresMax     = 1000
+	failureBytesMax = 256
+)
+
+// run is the state of one call of Job.Run.
+type run struct {
+	*Job
+	cluster    string
+	full       bool
+	last       proto.Timestamp // the job's newest stored run, as the cluster knows it; 0: none
+	writer     *archive.Writer
+	rate       byterate.Limiter
+	committing bool // the manifest may have been stored
+
+	mu       sync.Mutex
+	parts    []*archive.Part
+	omitted  []archive.Omission
+	failures []*vipkvpb.BackupFailure
+	result   Result
+}
+
+// store reads all tenants, and commits the run.
+func (r *run) store(ctx context.Context) error {
+	if r.last != 0 && !r.cfg.NewDestination {
+		if found, err := r.cfg.Archive.HasRun(ctx, r.last); err != nil {
+			return err
+		} else if !found {
+			return &LastRunMissingError{Destination: r.cfg.Archive.Place(), Run: r.last}
+		}
+	}
+	tenants, err := r.tenants(ctx)
+	if err != nil {
+		return err
+	}
+	tips, err := r.tips(ctx, tenants)
+	if err != nil {
+		return err
+	}
+	p := &r.Progress
+	p.Tenants.Store(int64(len(tenants)))
+	p.TenantsDone.Store(0)
+	p.Rows.Store(0)
+	p.Bytes.Store(0)
+	g, reading := errgroup.WithContext(ctx)
+	g.SetLimit(max(r.cfg.Parallel, 1))
+	for _, t := range tenants {
+		g.Go(func() error { return r.backUp(reading, t, tips[t.Domain]) })
+	}
+	if err := g.Wait(); err != nil || len(r.parts) == 0 {
+		return err
+	}
+	m, committing, err := r.writer.Commit(ctx, r.parts, r.cfg.Tenants, r.omitted)
+	if r.committing = committing; err == nil {
+		r.result.Manifest = m
+		slices.SortFunc(r.result.Gaps, func(a, b Gap) int { return cmp.Compare(a.Tenant, b.Tenant) })
+	}
+	return err
+}
+
+// tenants lists the job's tenants. A name that cannot be backed up, as after a deletion, fails alone (I4).
+func (r *run) tenants(ctx context.Context) (all []*vipkvpb.BackupTenant, err error) {
+	for req := (&vipkvpb.ListBackupTenantsRequest{Names: r.cfg.Tenants, Partial: true}); ; {
+		page, err := r.cfg.Admin.ListBackupTenants(ctx, req)
+		if err != nil {
+			return nil, err
+		}
+		for _, f := range page.Failed {
+			r.fail(f, errors.New(f.Error))
+		}
+		all = append(all, page.Tenants...)
+		if req.AfterId = page.NextAfterId; req.AfterId == 0 {
+			return all, nil
+		}
+	}
+}
+
+// tips finds the ends of the tenants' chains. It looks as far back as the job's last run, even if that is too old to be
+// continued, so that the gap is reported.
+func (r *run) tips(ctx context.Context, tenants []*vipkvpb.BackupTenant) (map[uint64]archive.Tip, error) {
+	oldestMs := min(r.result.To.Physical()-historyMax.Milliseconds(), cmp.Or(r.last, r.result.To).Physical())
+	oldest := make(map[uint64]proto.Timestamp, len(tenants))
+	for _, t := range tenants {
+		oldest[t.Domain] = proto.MakeTimestamp(max(oldestMs, t.CreatedMs-skewMax.Milliseconds(), 0), 0)
+	}
+	return r.cfg.Archive.Tips(ctx, r.cluster, oldest)
+}
+
+// backUp reads one tenant, and records its parts or its failure. It returns only errors that end the run (I4). A tenant
+// whose restore or replacement has ended after the run's timestamp is left to the next run.
+func (r *run) backUp(ctx context.Context, t *vipkvpb.BackupTenant, tip archive.Tip) (err error) {
+	c := &tenantCopy{run: r, tenant: t, tip: tip}
+	if t.HistoryFrom <= uint64(r.result.To) {
+		err = c.copy(ctx)
+	}
+	if _, ends := errors.AsType[destinationError](err); ends || ctx.Err() != nil {
+		return cmp.Or(err, ctx.Err())
+	}
+	r.Progress.TenantsDone.Add(1)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if err != nil || len(c.parts) == 0 {
+		r.omit(t, tip, err)
+		return nil
+	}
+	r.parts = append(r.parts, c.parts...)
+	if newest := tip.Newest; newest != nil && newest.Run.Cluster == r.cluster && c.parts[0].From == 0 {
+		r.result.Gaps = append(r.result.Gaps, Gap{Tenant: t.Name, After: newest.To})
+	}
+	if c.keys.Damage != nil {
+		r.result.Damage = append(r.result.Damage, fmt.Errorf("tenant %q: %w", t.Name, c.keys.Damage))
+	}
+	return nil
+}
+
+// omit records a tenant that has no part in the run. failure may be nil.
+func (r *run) omit(t *vipkvpb.BackupTenant, tip archive.Tip, failure error) {
+	o := archive.Omission{Domain: t.Domain}
+	if tip.Newest != nil {
+		o.Newest = tip.Newest.To
+	}
+	if r.omitted = append(r.omitted, o); failure == nil {
+		return
+	}
+	f := &vipkvpb.BackupFailure{Id: t.Id, Name: t.Name}
+	if tip.Part != nil {
+		f.HoldAt = uint64(tip.Part.To)
+	}
+	r.fail(f, failure)
+}
+
+func (r *run) fail(f *vipkvpb.BackupFailure, err error) {
+	f.Error = shorten(err.Error(), failureBytesMax)
+	r.failures, r.result.Failed = append(r.failures, f), append(r.result.Failed, fmt.Errorf("tenant %q: %w", f.Name, err))
+}
+
+// finish reports the outcome to the cluster, and deletes the objects of a run that has failed.
+func (r *run) finish(ctx context.Context, failure error) error {
+	req := &vipkvpb.FinishBackupRequest{Job: r.cfg.Name, Owner: r.owner}
+	if failure == nil {
+		req.Restorable = uint64(r.result.To)
+	} else {
+		req.Error = shorten(failure.Error(), textBytesMax)
+	}
+	if r.result.Manifest != nil {
+		req.Stored = uint64(r.result.To)
+		req.Failed, req.MoreFailed = r.failures[:min(len(r.failures), failuresMax)], len(r.failures) > failuresMax
+	}
+	if failure == nil || r.result.Manifest != nil {
+		req.HoldAt = uint64(r.result.To)
+		for _, f := range r.failures {
+			req.HoldAt = min(req.HoldAt, cmp.Or(f.HoldAt, req.HoldAt))
+		}
+	}
+	err := r.cfg.Admin.FinishBackup(ctx, req)
+	if !r.committing {
+		ctx, cancel := context.WithTimeout(ctx, cleanUpTimeout)
+		defer cancel()
+		r.writer.Abort(ctx)
+	}
+	if err != nil {
+		return fmt.Errorf("the run is stored, but the cluster was not told: %w", err)
+	}
+	return nil
+}
