@@ -1,7 +1,6 @@
 package httpapi_test
 
 import (
-	"bufio"
 	"bytes"
 	"net/http"
 	"strings"
@@ -30,19 +29,17 @@ func TestAThrottledEventSourceIsToldToReconnect(t *testing.T) {
 
 	n.expect(200, "", "POST", "/vipkv.v1.Admin/SetQuota", `{"tenant":"acme","unitsPerSecond":"1"}`,
 		"Authorization", "Bearer "+n.adminSecret)
+	var again *events
 	eventually(t, "the quota", func() bool {
 		n.send("PUT", "/v1/keys/k", bytes.NewReader(make([]byte, 512<<10)))
-		resp := n.open("GET", target, nil, "Last-Event-ID", first.id)
-		check(t, resp.Body.Close())
-		return resp.StatusCode == http.StatusTooManyRequests
+		plain := n.open("GET", target, nil, "Last-Event-ID", first.id)
+		check(t, plain.Body.Close())
+		again = n.watch("key=ready", reconnect...) // fails unless the status is 200
+		begins, err := again.lines.Peek(len("retry: "))
+		check(t, err)
+		return plain.StatusCode == http.StatusTooManyRequests && string(begins) == "retry: "
 	})
-	a := n.send("GET", target, nil, reconnect...)
-	if a.StatusCode != http.StatusOK || a.Header.Get("Content-Type") != "text/event-stream" ||
-		!bytes.HasPrefix(a.body, []byte("retry: ")) {
-		t.Fatalf("%s %v: %s", a.Status, a.Header, a.body)
-	}
-	again := &events{t: t, lines: bufio.NewReader(bytes.NewReader(a.body))}
 	if name, data := again.next(); name != "failure" || !strings.Contains(data, "ResourceExhausted") || again.id != first.id {
-		t.Errorf("%s", a.body)
+		t.Errorf("%s with the id %q: %s", name, again.id, data)
 	}
 }
