@@ -3,6 +3,7 @@ package doctor
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -28,13 +29,13 @@ func (c Cluster) adapt(p *vipkvpb.Problem, live int) *vipkvpb.Problem {
 	return p
 }
 
-// checkBackups notes that a cluster has no backup job. The status has the warnings about existing jobs.
+// checkBackups notes that no backup of a cluster has ever been completed.
 func (r *Report) checkBackups(ctx context.Context, admin Admin) error {
 	backups, err := admin.ListBackups(ctx)
 	switch code := status.Code(err); {
 	case code == codes.FailedPrecondition, code == codes.Unimplemented: // checkVersions reports the unfinished upgrade
 		return nil
-	case err == nil && len(backups.Jobs) == 0:
+	case err == nil && !slices.ContainsFunc(backups.Jobs, func(j *vipkvpb.BackupJob) bool { return j.RestorableMs != 0 }):
 		r.Note("the cluster has no backup; see vipkv backup run --help")
 	}
 	return err

@@ -11,7 +11,7 @@ import (
 )
 
 func (a *answers) ListBackups(context.Context) (*vipkvpb.ListBackupsResponse, error) {
-	return &vipkvpb.ListBackupsResponse{}, nil
+	return &vipkvpb.ListBackupsResponse{Jobs: []*vipkvpb.BackupJob{{Name: "never-completed"}}}, nil
 }
 
 func TestAdviceForADownNodeFitsTheCluster(t *testing.T) {
