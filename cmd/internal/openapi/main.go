@@ -129,7 +129,9 @@ func (d description) value(f protoreflect.FieldDescriptor) object {
 	case protoreflect.BytesKind:
 		return object{"type": "string", "format": "byte"}
 	case protoreflect.FloatKind, protoreflect.DoubleKind:
-		return object{"type": "number"}
+		// JSON has no numbers for these three values, so protobuf writes them as strings.
+		return object{"oneOf": []any{object{"type": "number"},
+			object{"type": "string", "enum": []any{"NaN", "Infinity", "-Infinity"}}}}
 	case protoreflect.Int32Kind, protoreflect.Sint32Kind, protoreflect.Sfixed32Kind:
 		return object{"type": "integer", "format": "int32"}
 	case protoreflect.Uint32Kind, protoreflect.Fixed32Kind:

@@ -151,7 +151,9 @@ paths:
         - {name: Last-Event-ID, in: header, schema: *text, description: "Like token, which it overrides."}
       responses:
         "200":
-          description: Server-sent events whose data is a PlainEvent. An event named failure has a PlainError, and is the last.
+          description: >-
+            Server-sent events whose data is a PlainEvent. An event named progress has no changes, and only advances the id.
+            An event named failure has a PlainError, and is the last.
           content: {text/event-stream: {schema: *text}}
         default: *error
 components:
