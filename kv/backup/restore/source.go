@@ -2,6 +2,7 @@ package restore
 
 import (
 	"context"
+	"strings"
 	"sync/atomic"
 
 	"github.com/vipkv/vipkv/encryption"
@@ -30,6 +31,10 @@ type Source struct {
 	Frames uint64
 	// FramesRead may be read during Copy.
 	FramesRead atomic.Uint64
+	// SkipBrokenStreams makes Copy leave out the streams that lack records, and list them in BrokenStreams. It then reads
+	// the streams twice. Otherwise Copy fails with a *BrokenStreamError.
+	SkipBrokenStreams bool
+	BrokenStreams     []*BrokenStreamError
 
 	// then describes the tenant at the moment, and newest as it was last seen.
 	then, newest *internalpb.TenantDescription
@@ -43,14 +48,14 @@ func originOf(kind string, record *internalpb.TenantRecord, at uint64) *vipkvpb.
 		DomainIds: domains[:min(len(domains), ancestorsMax)]}
 }
 
-// Suspended reports whether the tenant was suspended at the moment.
-func (s *Source) Suspended() bool {
-	return s.then.GetRecord().GetPhase() == vipkvpb.TenantPhase_TENANT_PHASE_SUSPENDED
-}
-
 // Copy passes the tenant's state to a sink.
 func (s *Source) Copy(ctx context.Context, sink Sink) error {
 	st, err := s.state(ctx)
+	if err == nil && s.SkipBrokenStreams {
+		read := s.FramesRead.Load()
+		st, s.BrokenStreams, err = st.withoutBroken()
+		s.FramesRead.Store(read)
+	}
 	if err != nil {
 		return err
 	}
@@ -80,9 +85,14 @@ type Result struct {
 func (s *Source) Into(ctx context.Context, admin *client.Admin, to Target) (Result, error) {
 	settings := load.Settings{Roles: s.then.Roles, Quota: s.then.Record.GetQuota(), Policy: s.newest.Policy,
 		KeepMs: s.then.Record.GetKeepMs(), HistoryMs: s.then.HistoryMs}
+	var inputs []string
 	if to.NoRetention {
-		settings.KeepMs, s.Origin.Input = 0, "without retention"
+		settings.KeepMs, inputs = 0, append(inputs, "without retention")
 	}
+	if s.SkipBrokenStreams { // an earlier attempt without it has left the start of such a stream
+		inputs = append(inputs, "without broken streams")
+	}
+	s.Origin.Input = strings.Join(inputs, ", ")
 	l, err := load.Begin(ctx, admin, &vipkvpb.BeginRestoreRequest{Name: to.Name, Origin: s.Origin,
 		KeyService: encryption.ServiceOf(s.newest.Record.GetKeys())}, settings)
 	if err != nil {

@@ -47,11 +47,12 @@ func FromCluster(ctx context.Context, admin *client.Admin, name string, at uint6
 		_ = admin.ReleaseBackup(ctx, &vipkvpb.ReleaseBackupRequest{Job: job}) // it also ends by itself
 	}}
 	r := &clusterReader{admin: admin, tenant: t.Id, at: proto.Timestamp(held.To), source: s}
-	if s.then, err = r.describe(ctx); err != nil {
+	if s.newest, err = r.describe(ctx); err != nil {
 		s.Close()
 		return nil, err
 	}
-	s.newest, s.Origin = s.then, originOf(KindClone, s.then.Record, held.To)
+	s.then = describeAt(held.To, "", nil, s.newest)
+	s.Origin = originOf(KindClone, s.then.Record, held.To)
 	s.Origin.ClusterId = held.ClusterId
 	s.state = func(ctx context.Context) (state, error) {
 		return state{at: held.To, runs: func(s vipkvpb.BackupSection) []pages { return []pages{r.pages(ctx, s)} }}, nil

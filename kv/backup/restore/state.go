@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
+	"fmt"
 
 	"github.com/vipkv/vipkv/proto"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -24,6 +25,21 @@ type state struct {
 	// runs returns a section of each run, the oldest run first.
 	runs     func(vipkvpb.BackupSection) []pages
 	redacted redactions
+	// broken, if set, gets each stream that lacks records. Otherwise such a stream is an error.
+	broken func(*BrokenStreamError)
+	// skipped has the names of the streams that the sink does not get.
+	skipped map[string]bool
+}
+
+// BrokenStreamError means that a stream lacks records above its floor, as after a recovery by 0.3.0 that had lost one of
+// its ranges.
+type BrokenStreamError struct {
+	Stream      []byte
+	First, Last uint64 // the first gap
+}
+
+func (e *BrokenStreamError) Error() string {
+	return fmt.Sprintf("stream %q is broken: records %d to %d are missing", e.Stream, e.First, e.Last)
 }
 
 func (s state) copyTo(sink Sink) error {
@@ -40,6 +56,25 @@ func (s state) copyTo(sink Sink) error {
 	if keys.err != nil {
 		return keys.err
 	}
+	return s.copyStreams(sink)
+}
+
+// withoutBroken reads all streams once. It returns the broken ones, and a state that lacks them.
+func (s state) withoutBroken() (rest state, broken []*BrokenStreamError, err error) {
+	rest = s
+	rest.skipped = map[string]bool{}
+	s.broken = func(e *BrokenStreamError) { broken, rest.skipped[string(e.Stream)] = append(broken, e), true }
+	err = s.copyStreams(discard{})
+	return rest, broken, err
+}
+
+type discard struct{}
+
+func (discard) Key(*vipkvpb.Item) error                  { return nil }
+func (discard) Record([]byte, *vipkvpb.Record) error     { return nil }
+func (discard) Head([]byte, *vipkvpb.HeadResponse) error { return nil }
+
+func (s state) copyStreams(sink Sink) error {
 	heads := newMerge(s.runs(vipkvpb.BackupSection_BACKUP_SECTION_HEADS), s.at)
 	records := newMerge(s.runs(vipkvpb.BackupSection_BACKUP_SECTION_RECORDS), s.at)
 	for {
@@ -69,15 +104,24 @@ func (s state) copyStream(name []byte, heads, records *merge, sink Sink) error {
 			head, deletedAt = &vipkvpb.HeadResponse{}, row.Version
 		}
 	}
+	skip := s.skipped[string(name)]
 	for heads.err == nil && records.isAt(name) {
 		rec := records.newest().GetRecord()
-		if rec == nil || rec.Seq < head.FloorSeq || appendedAt(rec) <= deletedAt {
+		if skip || rec == nil || rec.Seq < head.FloorSeq || appendedAt(rec) <= deletedAt {
 			continue
 		}
 		if !head.Exists {
 			if head.Exists, head.FloorSeq = true, 1; deletedAt != 0 {
 				head.FloorSeq = rec.Seq // the numbers of a deleted stream may continue
 			}
+		}
+		if next := max(head.LastSeq+1, head.FloorSeq); rec.Seq != next {
+			gap := &BrokenStreamError{Stream: name, First: next, Last: rec.Seq - 1}
+			if skip = true; s.broken == nil {
+				return gap
+			}
+			s.broken(gap)
+			continue
 		}
 		head.LastSeq, head.LastVersion = rec.Seq, appendedAt(rec)
 		if s.redacted.has(name, rec) {
@@ -87,7 +131,7 @@ func (s state) copyStream(name []byte, heads, records *merge, sink Sink) error {
 			return err
 		}
 	}
-	if err := cmp.Or(heads.err, records.err); err != nil || !head.Exists {
+	if err := cmp.Or(heads.err, records.err); err != nil || skip || !head.Exists {
 		return err
 	}
 	return sink.Head(name, head)

@@ -2,12 +2,14 @@ package restore
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 
 	pb "google.golang.org/protobuf/proto"
@@ -140,5 +142,25 @@ func TestMergedRunsGiveTheStateAtEachMoment(t *testing.T) {
 		if err := (state{at: m.now, runs: m.runs(length, lost)}).copyTo(NewDigest()); !errors.Is(err, lost) {
 			t.Fatalf("seed %d: got %v, want the error of the frame", seed, err)
 		}
+	}
+}
+
+func TestBrokenStreamIsNamedOrLeftOut(t *testing.T) {
+	m := &model{log: map[vipkvpb.BackupSection][]*vipkvpb.Change{}}
+	for name, seqs := range map[string][]uint64{"gap": {1, 2, 5}, "whole": {1, 2}, "without its start": {3}} {
+		for _, seq := range seqs {
+			m.now++
+			m.log[recordsSection] = append(m.log[recordsSection],
+				&vipkvpb.Change{Key: []byte(name), Version: m.now, Record: &vipkvpb.Record{Seq: seq, Version: m.now}})
+		}
+	}
+	s := &Source{state: func(context.Context) (state, error) { return state{at: m.now, runs: m.runs(2, io.EOF)}, nil }}
+	if err := s.Copy(t.Context(), NewDigest()); !errors.As(err, new(*BrokenStreamError)) || !strings.Contains(err.Error(), `"gap"`) {
+		t.Errorf("a stream with a gap: %v", err)
+	}
+	d := NewDigest()
+	s.SkipBrokenStreams = true
+	if err := s.Copy(t.Context(), d); err != nil || d.Streams != 1 || d.Records != 2 || len(s.BrokenStreams) != 2 {
+		t.Errorf("without the broken streams: %+v, left out %v, error %v", d.Counts, s.BrokenStreams, err)
 	}
 }
