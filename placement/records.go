@@ -15,12 +15,14 @@ import (
 // Keys of the records in the system range. They belong to tenant 0, the system tenant. The values are messages defined
 // in records.proto.
 const (
-	nodePrefix   = "node/"
+	nodePrefix   = NodesPrefix
 	rangePrefix  = "range/"
 	allocatorKey = "alloc/ids"
 	versionKey   = "version"
 	settingsKey  = "settings"
 
+	// NodesPrefix begins the keys of the NodeRecords.
+	NodesPrefix = "node/"
 	// OracleKey is the key of the oracle's OracleRecord. The implementation of tso.Saver writes it.
 	OracleKey = "oracle"
 	// AuthorityKey is the key of the AuthorityRecord, which holds the cluster's certificate authority. The first node

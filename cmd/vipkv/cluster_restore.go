@@ -58,6 +58,8 @@ func newClusterRestore(a *app) *cobra.Command {
 
 func (a *app) printRestored(restored []node.Restored) error {
 	cluster := fmt.Sprintf("%x", restored[0].Member.Cluster)
+	a.note("note: tenants with keys in Vault share them with the original cluster. A shred there also ends them here; " +
+		"a shred here spares the keys. vipkv tenant key rotate gives a tenant a key of its own.")
 	if a.json {
 		nodes := make([]object, len(restored))
 		for i, r := range restored {

@@ -18,19 +18,25 @@ import (
 	"github.com/vipkv/vipkv/kv/tenant/custody/shredreport"
 	"github.com/vipkv/vipkv/proto/credential"
 	"github.com/vipkv/vipkv/proto/input"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 const tenantShredHelp = `Deletes a tenant as "tenant delete" does, destroys its key in Vault, and has all
-nodes drop its keys from their memory. This cannot be undone, not even from a backup.
+nodes drop its keys from their memory. This cannot be undone. Once the key in Vault is
+destroyed, no backup of the tenant can be opened. The backups of a tenant of the keyfile stay
+readable with that keyfile; vipkv backup forget deletes their keys.
 
 The command writes a report that the cluster's authority has signed. It says which copies can
-still be opened, and names the tenant's clones. If Vault or a node fails, the report says so and
-the command fails; repeat it with --id. A tenant with a key in Vault can also be shredded after
-its deletion.`
+still be opened, and names the tenant's clones and predecessors. If Vault or a node fails, the
+report says so and the command fails; repeat it with --id. A tenant with a key in Vault can also
+be shredded after its deletion.
+
+A cluster made by vipkv cluster restore or vipkv cluster recover shares its keys in Vault with the
+original. A shred there spares them, unless --destroy-keys-of names the original.`
 
 func newTenantShred(a *app) *cobra.Command {
 	var yes bool
-	var id uint32
+	req := &vipkvpb.ShredTenantRequest{}
 	var path string
 	c := &cobra.Command{
 		Use: "shred NAME", Short: "Delete a tenant, destroy its keys, and write a signed report",
@@ -42,7 +48,8 @@ func newTenantShred(a *app) *cobra.Command {
 				}
 			}
 			path = cmp.Or(path, fmt.Sprintf("shred-%s-%s.json", url.PathEscape(args[0]), time.Now().UTC().Format("20060102T150405Z")))
-			signed, err := a.shredInto(c.Context(), path, args[0], id)
+			req.Tenant = args[0]
+			signed, err := a.shredInto(c.Context(), path, req)
 			if err != nil {
 				return err
 			}
@@ -58,13 +65,15 @@ func newTenantShred(a *app) *cobra.Command {
 		},
 	}
 	c.Flags().BoolVar(&yes, "yes", false, "shred without confirmation")
-	c.Flags().Uint32Var(&id, "id", 0, "shred only the tenant with this id, which may be deleted already")
+	c.Flags().Uint32Var(&req.TenantId, "id", 0, "shred only the tenant with this id, which may be deleted already")
+	c.Flags().StringSliceVar(&req.DestroyKeysOf, "destroy-keys-of", nil,
+		"also destroy keys that the cluster with this `ID` has made; that cluster and its backups lose the tenant too")
 	c.Flags().StringVar(&path, "report", "", "new file for the report (default: shred-NAME-TIME.json)")
 	return c
 }
 
 // shredInto creates the report's file first, so that a bad path destroys nothing.
-func (a *app) shredInto(ctx context.Context, path, name string, id uint32) ([]byte, error) {
+func (a *app) shredInto(ctx context.Context, path string, req *vipkvpb.ShredTenantRequest) ([]byte, error) {
 	cl, err := a.open(ctx)
 	if err != nil {
 		return nil, err
@@ -74,9 +83,9 @@ func (a *app) shredInto(ctx context.Context, path, name string, id uint32) ([]by
 	if err != nil {
 		return nil, usagef("give --report the path of a new file", "nothing was shredded: %w", err)
 	}
-	signed, err := cl.Admin().ShredTenant(ctx, name, id)
+	signed, err := cl.Admin().ShredTenantWith(ctx, req)
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("tenant %q: %w", name, err), f.Close(), os.Remove(path))
+		return nil, errors.Join(fmt.Errorf("tenant %q: %w", req.Tenant, err), f.Close(), os.Remove(path))
 	}
 	_, err = f.Write(signed)
 	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {

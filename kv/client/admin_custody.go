@@ -32,7 +32,11 @@ func (a *Admin) RotateTenantKeys(ctx context.Context, tenant, keyService string)
 // ShredTenant deletes a tenant, destroys its keys, and returns a signed report as JSON. To repeat that for a deleted
 // tenant, give its id, so that a new tenant with the same name is safe. Otherwise id may be 0.
 func (a *Admin) ShredTenant(ctx context.Context, tenant string, id uint32) (report []byte, err error) {
-	req := &vipkvpb.ShredTenantRequest{Tenant: tenant, TenantId: id}
+	return a.ShredTenantWith(ctx, &vipkvpb.ShredTenantRequest{Tenant: tenant, TenantId: id})
+}
+
+// ShredTenantWith is ShredTenant for a request, which may also name other clusters whose keys are destroyed.
+func (a *Admin) ShredTenantWith(ctx context.Context, req *vipkvpb.ShredTenantRequest) (report []byte, err error) {
 	res, err := callAdmin(ctx, a, vipkvpb.AdminClient.ShredTenant, req, call{name: "shred tenant", writes: true})
 	return res.GetReport(), err
 }

@@ -15,7 +15,7 @@ import (
 type Custody interface {
 	Describe(ctx context.Context, tenant string) (*vipkvpb.TenantKeysInfo, error)
 	// Shred returns the signed report, and the id of the tenant.
-	Shred(ctx context.Context, tenant string, id proto.TenantID) ([]byte, proto.TenantID, error)
+	Shred(ctx context.Context, req *vipkvpb.ShredTenantRequest) ([]byte, proto.TenantID, error)
 	// ServiceProblems returns a problem for each external key service that some live node cannot use.
 	ServiceProblems(ctx context.Context, members []*internalpb.StoreStatus) []*vipkvpb.Problem
 }
@@ -54,7 +54,7 @@ func (a *Admin) RotateTenantKeys(ctx context.Context, req *vipkvpb.RotateTenantK
 
 // ShredTenant implements vipkvpb.AdminServer.
 func (a *Admin) ShredTenant(ctx context.Context, req *vipkvpb.ShredTenantRequest) (*vipkvpb.ShredTenantResponse, error) {
-	report, id, err := a.Custody.Shred(ctx, req.Tenant, proto.TenantID(req.TenantId))
+	report, id, err := a.Custody.Shred(ctx, req)
 	if err == nil {
 		_, err = a.history(ctx, uint32(id), new(int64(0))) // as in DeleteTenant
 	}

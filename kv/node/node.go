@@ -352,7 +352,7 @@ func (n *Node) assemble() (err error) {
 	if n.registry, err = tenant.NewRegistry(tenant.RegistryConfig{
 		KV: n.member.SystemKV(), Service: n.keyServices, Pepper: n.keyfile.Pepper(),
 		RootKey: n.keyfile.Active(), ClusterVersion: n.member.Version, ClusterTime: n.clusterTime,
-		Cluster: hex.EncodeToString(n.id.Member.Cluster[:]), Timestamp: n.member.Commits().Begin,
+		Cluster: hex.EncodeToString(n.id.Member.Cluster[:]), MayBeCopy: n.mayBeCopy, Timestamp: n.member.Commits().Begin,
 		Fingerprint: n.authority.fingerprint, TryKeys: n.tryKeys}); err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package tenant_test
 
 import (
+	"context"
 	"fmt"
 	"testing"
 	"time"
@@ -147,6 +148,22 @@ func TestRelatedTenants(t *testing.T) {
 	} {
 		if tenant.Related(c.a, c.b) != c.want || tenant.Related(c.b, c.a) != c.want {
 			t.Errorf("%s: related must be %v", name, c.want)
+		}
+	}
+}
+
+// A key from 0.3.0 has no record of its maker. It counts as the cluster's own only if the cluster cannot be a copy.
+func TestMakerOfAnExternalKey(t *testing.T) {
+	f := newFixture(t, nil)
+	for _, c := range []struct {
+		madeBy string
+		copied bool
+		want   string
+	}{{"self", true, ""}, {"other", false, "other"}, {"", false, ""}, {"", true, tenant.UnknownMaker}} {
+		r := must(tenant.NewRegistry(tenant.RegistryConfig{KV: f.kv, Service: f.keys, RootKey: f.keys.Active(), Pepper: f.keys.Pepper(),
+			Fingerprint: ownAuthority, Cluster: "self", MayBeCopy: func(context.Context) (bool, error) { return c.copied, nil }}))
+		if got := must(r.InheritedFrom(t.Context(), c.madeBy)); got != c.want {
+			t.Errorf("%+v: inherited from %q", c, got)
 		}
 	}
 }

@@ -49,6 +49,8 @@ type RegistryConfig struct {
 	Timestamp func(context.Context) (proto.Timestamp, error)
 	// Cluster is the cluster's id in hexadecimal. It is stored with the keys that the cluster makes in key services.
 	Cluster string
+	// MayBeCopy, if set, returns false if this cluster is known not to be a copy of another.
+	MayBeCopy func(context.Context) (bool, error)
 	// ClusterVersion says which gates are open. Default: none.
 	ClusterVersion version.Source
 	// TryKeys, if set, fails if a node cannot unwrap new keys of an external key service. They are then not stored.

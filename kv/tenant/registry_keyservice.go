@@ -42,6 +42,7 @@ func (r *Registry) externalKeys(ctx context.Context, name string) (*internalpb.T
 	if err != nil {
 		return nil, &KeyServiceError{err}
 	}
+	r.noteMaker(wrapped, r.cfg.Cluster)
 	if r.cfg.TryKeys != nil {
 		if err := r.cfg.TryKeys(ctx, wrapped); err != nil {
 			return nil, &KeyServiceError{errors.Join(err, service.DestroyKey(ctx, wrapped.Keks[0].KeyName))}

@@ -57,11 +57,15 @@ func (r *Registry) tryBeginRotation(ctx context.Context, name, service string) e
 	if err != nil {
 		return err
 	}
-	ref := ""
-	if service == encryption.KeyfileService {
-		ref = root.Id
+	ref, madeBy := root.Id, ""
+	if service != encryption.KeyfileService {
+		if ref, madeBy, err = r.nextExternalKey(ctx, record.Keys, service); err != nil {
+			return err
+		}
 	}
-	record.Keys, err = encryption.StageKeys(ctx, r.cfg.Service, service, ref, record.Keys, r.cfg.Now())
+	if record.Keys, err = encryption.StageKeys(ctx, r.cfg.Service, service, ref, record.Keys, r.cfg.Now()); err == nil {
+		r.noteMaker(record.Keys, madeBy)
+	}
 	if err == nil && r.cfg.TryKeys != nil {
 		err = r.cfg.TryKeys(ctx, record.Keys)
 	}

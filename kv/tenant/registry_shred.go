@@ -106,16 +106,25 @@ func (r *Registry) deletedKeys(ctx context.Context, prefix string) ([]*internalp
 	return list, nil
 }
 
-// NoteExportable records that a service allows copies of a deleted tenant's key. Once the key is destroyed, the service
-// can no longer tell. NoteExportable also updates deleted.
-func (r *Registry) NoteExportable(ctx context.Context, deleted *internalpb.DeletedKeysRecord, service string) error {
+// NoteSeen records that a service has a key of a deleted tenant, and whether it allows copies of it. Once the key is
+// destroyed, the service can tell neither. NoteSeen also updates deleted.
+func (r *Registry) NoteSeen(
+	ctx context.Context, deleted *internalpb.DeletedKeysRecord, service encryption.External, keyName string, exportable bool,
+) error {
 	key := deletedKeysKey(deleted.Name, deleted.Tenant)
+	seen := &internalpb.FormerHolder{Service: service.Name(), KeyName: keyName, Address: service.Address()}
 	return retryChange(func() error {
 		recordVersion, err := getRecord(ctx, r.cfg.KV, key, deleted)
-		if err != nil || slices.Contains(deleted.ExportableIn, service) {
+		if err != nil {
 			return err
 		}
-		deleted.ExportableIn = append(deleted.ExportableIn, service)
+		if exportable && !slices.Contains(deleted.ExportableIn, seen.Service) {
+			deleted.ExportableIn = append(deleted.ExportableIn, seen.Service)
+		}
+		same := func(h *internalpb.FormerHolder) bool { return pb.Equal(h, seen) }
+		if r.cfg.ClusterVersion.Open(version.Lifecycle) && !slices.ContainsFunc(deleted.Seen, same) {
+			deleted.Seen = append(deleted.Seen, seen)
+		}
 		m, err := putRecord(key, deleted)
 		if err != nil {
 			return err

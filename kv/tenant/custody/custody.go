@@ -89,11 +89,17 @@ func (k *Keeper) Describe(ctx context.Context, name string) (*vipkvpb.TenantKeys
 	}
 	for _, dek := range keys.Deks {
 		for _, kek := range keys.Keks {
-			if kek.Id == dek.KekId {
-				info.DataKeys = append(info.DataKeys, &vipkvpb.DataKeyInfo{
-					Id: dek.Id, Active: encryption.IsActive(dek), CreatedMs: dek.CreatedMs,
-					KeyService: kek.Service, KeyName: kek.KeyName, KeyVersion: kek.RootVersion})
+			if kek.Id != dek.KekId {
+				continue
 			}
+			key := &vipkvpb.DataKeyInfo{Id: dek.Id, Active: encryption.IsActive(dek), CreatedMs: dek.CreatedMs,
+				KeyService: kek.Service, KeyName: kek.KeyName, KeyVersion: kek.RootVersion}
+			if kek.Service != encryption.KeyfileService {
+				if key.InheritedFrom, err = k.cfg.Registry.InheritedFrom(ctx, kek.MadeBy); err != nil {
+					return nil, err
+				}
+			}
+			info.DataKeys = append(info.DataKeys, key)
 		}
 	}
 	return info, nil

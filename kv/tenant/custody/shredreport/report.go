@@ -44,6 +44,8 @@ type Holder struct {
 	Address   string `json:"address,omitempty"`
 	Key       string `json:"key,omitempty"`
 	Destroyed bool   `json:"destroyed"`
+	// InheritedFrom is the other cluster that has made the key, or "unknown". It is empty for a key of this cluster.
+	InheritedFrom string `json:"inherited_from,omitempty"`
 }
 
 // Node says whether a node has confirmed that it has no key of the tenant in its memory.
@@ -56,7 +58,7 @@ type Node struct {
 type Copy struct {
 	Tenant   string `json:"tenant"`
 	TenantID uint32 `json:"tenant_id"`
-	Relation string `json:"relation"` // copy, source, or copy of its source
+	Relation string `json:"relation"` // copy, source, predecessor, successor, or one such as "copy of its source"
 	Deleted  bool   `json:"deleted"`
 }
 
