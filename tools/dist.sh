@@ -22,7 +22,7 @@ export SOURCE_DATE_EPOCH
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
-mkdir -p "$work"/{out,files/completions,files/deploy}
+mkdir -p "$work"/{out,files/completions}
 build() { go build -trimpath -buildvcs=false -ldflags "-s -w -X main.buildVersion=v$version" -o "$1" ./cmd/vipkv; }
 
 # These files are the same on all platforms.
@@ -30,9 +30,7 @@ build "$work/host"
 "$work/host" completion bash >"$work/files/completions/vipkv.bash"
 "$work/host" completion zsh >"$work/files/completions/_vipkv"
 "$work/host" completion fish >"$work/files/completions/vipkv.fish"
-cp -R LICENSE README.md docs "$work/files"
-cp deploy/vipkv.service deploy/vipkv.yaml "$work/files/deploy"
-cp -R deploy/prometheus deploy/grafana deploy/kubernetes deploy/vipkv-backup.* "$work/files/deploy"
+./tools/dist-files.sh "$work/files"
 chmod -R u=rwX,go=rX "$work/files"
 
 for platform; do
@@ -47,6 +45,8 @@ for platform; do
 
 	[ -x "$work/nfpm" ] || go build -modfile=tools/nfpm.mod -o "$work/nfpm" github.com/goreleaser/nfpm/v2/cmd/nfpm
 	cp -R deploy/deb "$work/$name"
+	./tools/dist-files.sh "$work/$name/deb/doc"
+	chmod -R u=rwX,go=rX "$work/$name/deb/doc"
 	(
 		cd "$work/$name"
 		for unit in vipkv.service vipkv-backup.service; do sed 's#/usr/local/#/usr/#g' "deploy/$unit" >"deb/$unit"; done

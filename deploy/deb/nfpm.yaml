@@ -26,5 +26,5 @@ contents:
   - {src: completions/vipkv.bash, dst: /usr/share/bash-completion/completions/vipkv}
   - {src: completions/_vipkv, dst: /usr/share/zsh/vendor-completions/_vipkv}
   - {src: completions/vipkv.fish, dst: /usr/share/fish/vendor_completions.d/vipkv.fish}
-  - {src: docs, dst: /usr/share/doc/vipkv, type: tree}
+  - {src: deb/doc, dst: /usr/share/doc/vipkv, type: tree}
   - {src: LICENSE, dst: /usr/share/doc/vipkv/copyright}
