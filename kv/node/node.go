@@ -130,6 +130,10 @@ func Run(ctx context.Context, cfg Config) error {
 	if err := cfg.Validate(); err != nil {
 		return err
 	}
+	return newNode(cfg).run(ctx)
+}
+
+func newNode(cfg Config) *Node {
 	n := &Node{cfg: cfg, log: cfg.Logger, metrics: prometheus.NewRegistry(),
 		fatal: make(chan error, 1), identityDir: identity.Dir(cfg.Identity), pins: cfg.pins()}
 	if cfg.Identity == "" {
@@ -138,6 +142,10 @@ func Run(ctx context.Context, cfg Config) error {
 	_, _ = rand.Read(n.bootID[:]) // never fails
 	n.metrics.MustRegister(collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+	return n
+}
+
+func (n *Node) run(ctx context.Context) error {
 	defer n.close()
 	if err := n.open(); err != nil {
 		return err

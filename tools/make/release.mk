@@ -7,6 +7,12 @@ openapi: ## generate docs/openapi.json from proto/vipkv/v1/*.proto (needs protoc
 	@mkdir -p bin
 	./tools/openapi.sh >bin/openapi.json && mv bin/openapi.json docs/openapi.json
 
+reference: ## generate the manual's pages of commands, RPCs and metrics (needs protoc)
+	./tools/reference.sh
+
+reference-check: ## check that those pages match the code
+	./tools/reference.sh --check
+
 upgrade: ## upgrade three nodes of the latest release to this build, under load (needs the git history)
 	go test ./chaos/suite/upgrade -count=1 -v -timeout=20m
 
@@ -25,4 +31,4 @@ sample: ## save a small cluster in this build's format, which make test opens fr
 govulncheck: ## look for known vulnerabilities in dependencies (needs vuln.go.dev)
 	go run golang.org/x/vuln/cmd/govulncheck@latest ./...
 
-.PHONY: image openapi upgrade upgrade-oldest migration api-check sample govulncheck
+.PHONY: image openapi reference reference-check upgrade upgrade-oldest migration api-check sample govulncheck

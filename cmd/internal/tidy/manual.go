@@ -134,7 +134,7 @@ func namedCommits(t *Tree) []Offence {
 			continue
 		}
 		commits := slices.DeleteFunc(hash.FindAllString(string(t.texts[name]), -1), func(word string) bool {
-			return !strings.ContainsAny(word, "0123456789") || !strings.ContainsAny(word, "abcdef")
+			return !strings.ContainsAny(word, "0123456789") || !strings.ContainsAny(word, "abcdef") || word == "ed25519"
 		})
 		if name == benchmarkPage && len(commits) > 0 {
 			commits = commits[1:]

@@ -127,7 +127,7 @@ func bannedCalls() []bannedCall {
 		{"log", `.`, nil, "an injected *slog.Logger"},
 		{"log/slog", `^(Debug|Info|Warn|Error|Log|Default|SetDefault)(Context|Attrs)?$`, nil, "an injected *slog.Logger"},
 		{"os", `^Exit$`, []string{"cmd/vipkv/main.go", "cmd/bench/main.go", "chaos/mutants/overlay/main.go",
-			"cmd/internal/openapi/main.go", "cmd/chat/main.go"},
+			"cmd/internal/openapi/main.go", "cmd/internal/rpcpage/main.go", "cmd/chat/main.go"},
 			"a returned error, which main turns into an exit code"},
 		{"os", `^(Getenv|LookupEnv|Environ|ExpandEnv)$`, []string{"cmd", "chaos"}, "a field of Config"},
 		{"time", `^Sleep$`, []string{"chaos"}, "a timer in a select with ctx.Done()"},
