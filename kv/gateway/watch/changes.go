@@ -21,7 +21,7 @@ const (
 	// CheckInterval is how often the caller of a watch is checked again.
 	CheckInterval = time.Second
 	// envelopeBytes is the room for the token in an answer, which clients accept up to mvcc.MaxPageBytes.
-	envelopeBytes = 2 * tokenBytesMax
+	envelopeBytes = resyncTokenBytesMax + tokenBytesMax
 )
 
 // Changes carries out Watch.Changes. While it waits, and before it answers after a wait, it calls check, whose error
@@ -50,6 +50,12 @@ func (h *Hub) Changes(
 		resp.More = o.cursor.to != 0 // a round that began earlier ends before the present
 		resp.Changes, o.cursor, err = h.fill(ctx, q, o.cursor)
 	}
+	if len(o.seen) > 0 {
+		resp.Changes = unseen(resp.Changes, tenant, o.seen)
+	}
+	if o.cursor.from != 0 { // a resync ends with the initial state
+		o.seen = nil
+	}
 	if err == nil && req.WaitMs > 0 && len(resp.Changes) == 0 && o.cursor.to == 0 && !resp.More {
 		if err = h.await(ctx, tenant, o, time.Duration(req.WaitMs)*time.Millisecond, check); err == nil {
 			resp.Changes, o.cursor, err = h.fill(ctx, q, o.cursor)
@@ -59,7 +65,7 @@ func (h *Hub) Changes(
 	if err != nil {
 		return nil, err
 	}
-	resp.Token, resp.Resolved, resp.More = o.header.token(o.cursor), uint64(o.cursor.from), resp.More || o.cursor.to != 0
+	resp.Token, resp.Resolved, resp.More = o.header.token(o.cursor, o.seen...), uint64(o.cursor.from), resp.More || o.cursor.to != 0
 	return resp, nil
 }
 

@@ -14,6 +14,9 @@
 //     changes for it gather in part.pending. Then the part is live, and loop.publish sends it its changes.
 //  5. If the client does not keep up, the part leaves its loop with the loop's cursor, and returns to step 2.
 //
+// After a gap, Hub.Resync lets a caller of Changes go on with what exists. Package consumer holds the history of tokens
+// that are stored in cursors.
+//
 // Invariants:
 //
 //	I1. A part has sent exactly the changes before part.position. So nothing is lost or repeated in step 5, and the

@@ -110,7 +110,8 @@ func (h *Hub) now(ctx context.Context) (proto.Timestamp, error) {
 type opening struct {
 	target
 	header tokenHeader
-	cursor cursor // zero without a token
+	cursor cursor   // zero without a token
+	seen   []cursor // during a resync
 }
 
 // startRequest is a ChangesRequest or a WatchStart.
@@ -119,22 +120,29 @@ type startRequest interface {
 	GetToken() []byte
 }
 
+// locate returns the opening of a target, without a cursor.
+func (h *Hub) locate(ctx context.Context, tenant proto.TenantID, t *vipkvpb.WatchTarget) (o opening, err error) {
+	if o.target, err = parseTarget(t); err != nil {
+		return o, err
+	}
+	domain, err := h.cfg.DomainOf(ctx, tenant)
+	o.header = newTokenHeader(h.cfg.ClusterID, domain, o.target)
+	return o, err
+}
+
 func (h *Hub) parse(ctx context.Context, tenant proto.TenantID, r startRequest) (o opening, err error) {
 	if err := h.cfg.ClusterVersion.Require(version.Watches, "a watch"); err != nil {
 		return o, err
 	}
-	if o.target, err = parseTarget(r.GetTarget()); err != nil {
+	if o, err = h.locate(ctx, tenant, r.GetTarget()); err != nil {
 		return o, err
 	}
-	domain, err := h.cfg.DomainOf(ctx, tenant)
-	if err != nil {
-		return o, err
-	}
-	o.header = newTokenHeader(h.cfg.ClusterID, domain, o.target)
 	if len(r.GetToken()) > 0 {
-		if o.cursor, err = o.header.parse(r.GetToken()); err != nil {
+		d, err := o.header.parse(r.GetToken())
+		if err != nil {
 			return o, err
 		}
+		o.cursor, o.seen = d.cursor, d.seen
 	}
 	switch since, known := h.cfg.InUseSince(version.Watches); {
 	case o.streams && !known:

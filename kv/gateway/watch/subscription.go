@@ -137,6 +137,9 @@ func (s *Subscription) startLocked(start *vipkvpb.WatchStart, o opening, now pro
 	if o.cursor.horizon() > now {
 		return rpcerr.Invalid("token", "lies in the future")
 	}
+	if len(o.seen) > 0 {
+		return rpcerr.Invalid("token", "is from a resync that has not ended; continue with Changes")
+	}
 	w := &watcher{span: o.span, sub: s, feed: &s.feeds.keys, id: start.Id, target: start.Target, header: o.header,
 		keysOnly: start.KeysOnly, window: int(start.WindowBytes), subSlot: len(s.watchers)}
 	if err := s.budget.Take(w.size()); err != nil {

@@ -2,7 +2,10 @@ package watch
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
+	"hash/crc32"
+	"slices"
 	"testing"
 
 	"github.com/vipkv/vipkv/proto/rpcerr"
@@ -11,14 +14,22 @@ import (
 func FuzzToken(f *testing.F) {
 	h := newTokenHeader([]byte("cluster"), 7, target{span: prefixSpan("a/")})
 	for _, c := range []cursor{{from: 5}, {to: 9}, {from: 5, to: 9, key: "ka/1", version: 6}} {
-		if got, err := h.parse(h.token(c)); err != nil || got != c {
+		if got, err := h.parse(h.token(c)); err != nil || got.cursor != c || len(got.seen) > 0 {
 			f.Errorf("%+v comes back as %+v, %v", c, got, err)
 		}
 		f.Add(h.token(c))
+		resync := h.token(cursor{to: 20, key: "ka/0"}, c, c)
+		if got, err := h.parse(resync); err != nil || got.cursor.key != "ka/0" || !slices.Equal(got.seen, []cursor{c, c}) {
+			f.Errorf("a resync after %+v comes back as %+v, %v", c, got, err)
+		}
+		f.Add(resync)
 	}
 	f.Fuzz(func(t *testing.T, token []byte) {
-		if c, err := h.parse(token); err == nil && !bytes.Equal(h.token(c), token) {
-			t.Errorf("%x is accepted as %+v", token, c)
+		body := bytes.Clone(token[:max(0, len(token)-tokenSumBytes)])
+		for _, token := range [][]byte{token, binary.BigEndian.AppendUint32(body, crc32.ChecksumIEEE(body))} {
+			if d, err := h.parse(token); err == nil && !bytes.Equal(h.token(d.cursor, d.seen...), token) {
+				t.Errorf("%x is accepted as %+v", token, d)
+			}
 		}
 	})
 }
