@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/vipkv/vipkv/kv/gateway/consumer"
 	"github.com/vipkv/vipkv/kv/gateway/route"
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
@@ -54,6 +55,8 @@ type Admin struct {
 	ID       string // the cluster's id, in hexadecimal
 	Node     uint64 // this node's id
 	Version  string // this node's software version
+	// Consumers lists the consumers of tenants.
+	Consumers *consumer.Registry
 	// Safeguards compares replicas, and lists the alarms.
 	Safeguards Safeguards
 	// JoinToken makes a token for joining the cluster. If node is 0, any new node can use the token. Otherwise only the

@@ -36,6 +36,9 @@ type Config struct {
 	NowMs func() int64
 	// ClusterVersion says which gates are open. Default: none.
 	ClusterVersion version.Source
+	// CheckCursor, if set, may refuse a Commit that names a consumer's cursor. Admission lets such a Commit pass at a
+	// full quota, so a node with quotas must set it.
+	CheckCursor func(context.Context, *vipkvpb.CommitRequest) error
 	// Wait provides timeouts and goroutines. Default: wait.Real.
 	Wait wait.Scheduler
 }
@@ -253,6 +256,11 @@ func (g *Gateway) Begin(
 func (g *Gateway) Commit(
 	ctx context.Context, req *vipkvpb.CommitRequest,
 ) (*vipkvpb.CommitResponse, error) {
+	if len(req.Cursor) > 0 && g.cfg.CheckCursor != nil {
+		if err := g.cfg.CheckCursor(ctx, req); err != nil {
+			return nil, err
+		}
+	}
 	return execute[*vipkvpb.CommitResponse](ctx, g, req)
 }
 

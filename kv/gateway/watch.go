@@ -13,6 +13,7 @@ import (
 	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/kv/gateway/admission"
+	"github.com/vipkv/vipkv/kv/gateway/consumer"
 	"github.com/vipkv/vipkv/kv/gateway/watch"
 	"github.com/vipkv/vipkv/proto/authz"
 	"github.com/vipkv/vipkv/proto/rpcerr"
@@ -26,23 +27,30 @@ const silenceMax = 4 * time.Second
 // Watches is the Watch service. Like a Gateway, it must be registered so that its calls pass admission.
 type Watches struct {
 	vipkvpb.UnimplementedWatchServer
-	Hub     *watch.Hub
-	Control *admission.Control
+	Hub       *watch.Hub
+	Consumers *consumer.Registry
+	Control   *admission.Control
 }
 
 // Changes implements vipkvpb.WatchServer.
 func (w *Watches) Changes(ctx context.Context, req *vipkvpb.ChangesRequest) (*vipkvpb.ChangesResponse, error) {
 	from := ctx.Value(callerKey{}).(*caller)
-	return w.Hub.Changes(ctx, from.principal.Tenant(), req, func(ctx context.Context) error {
+	replaced := false
+	resp, err := w.Hub.Changes(ctx, from.principal.Tenant(), req, func(ctx context.Context) error {
 		p, err := w.Control.Recheck(ctx, from.Call)
 		if err != nil {
 			return err
 		}
-		if p.Tenant() != from.principal.Tenant() {
+		if replaced = p.Tenant() != from.principal.Tenant(); replaced {
 			return errReplaced()
 		}
 		return w.Control.Permits(p, vipkvpb.Watch_Changes_FullMethodName, req)
 	})
+	err = gapIfCopied(from.principal, err)
+	if gap, ok := errors.AsType[*rpcerr.GapError](err); ok && req.Resync && !replaced {
+		return w.Hub.Resync(ctx, from.principal.Tenant(), req, gap)
+	}
+	return resp, err
 }
 
 // shareKey finds the *admission.Share in the context of a streaming call.
@@ -89,7 +97,7 @@ func (w *Watches) Subscribe(stream vipkvpb.Watch_SubscribeServer) error {
 }
 
 func (s *subscriber) describe(err error) *vipkvpb.WatchError {
-	err = s.share.ErrorForCaller(err)
+	err = s.share.ErrorForCaller(gapIfCopied(s.share.Principal, err))
 	out := &vipkvpb.WatchError{Code: uint32(status.Code(err)), Message: status.Convert(err).Message()}
 	if typed, ok := rpcerr.Decode(err).(rpcerr.Error); ok {
 		out.Detail = typed.Detail()

@@ -16,6 +16,7 @@ func (n *Node) administration() *gateway.Admin {
 		Use:     gateway.Use{View: n.member.ViewUse, History: n.internal},
 		ID:      hex.EncodeToString(n.id.Member.Cluster[:]), Node: uint64(n.id.Member.Node),
 		Version: n.cfg.Version, JoinToken: n.joinToken, Authorities: n.authority,
+		Consumers:      n.watches.Consumers,
 		ReadKeyMap:     n.keyMap.KeyMap,
 		Load:           n.member.Load(),
 		Safeguards:     gateway.Safeguards{Verify: n.verifier.Verify, Alarms: n.alarms, Events: n.events.Record},

@@ -444,9 +444,9 @@ func (n *Node) openGateway(router *route.Router) (err error) {
 	ac.Quotas = n.quotas.limiter
 	ac.Audit = n.audit
 	n.admission = admission.New(ac)
-	n.gateway = gateway.New(gateway.Config{Router: router, Commits: n.member.Commits(),
-		NowMs: n.member.ClusterMs, ClusterVersion: n.member.Version})
 	n.watches = n.newWatches()
+	n.gateway = gateway.New(gateway.Config{Router: router, Commits: n.member.Commits(),
+		NowMs: n.member.ClusterMs, ClusterVersion: n.member.Version, CheckCursor: n.watches.CheckCursor})
 	n.admin = n.administration()
 	return nil
 }
@@ -494,6 +494,7 @@ func (n *Node) serve(stopCtx context.Context) error {
 		run(loop)
 	}
 	run(n.enforceRetention)
+	run(n.watches.Consumers.Run)
 	run(n.registry.KeepCount)
 	run(n.keyMap.Run)
 	run(n.enforceInternalRetention)

@@ -40,6 +40,7 @@ func (n *Node) applySettings(cluster map[string]string) {
 	n.store.SetSplitBytes(t.SplitBytes)
 	n.store.SetSnapshotRate(t.SnapshotRate)
 	n.store.SetDiskReserve(t.DiskReserveBytes)
+	n.watches.Consumers.SetDefaultHold(t.ConsumerHold)
 	n.admission.SetRequestsMax(t.RequestsMax)
 	n.log.Info("the cluster's settings changed", "values", cluster, "pins", n.pins)
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/vipkv/vipkv/kv/gateway"
+	"github.com/vipkv/vipkv/kv/gateway/consumer"
 	"github.com/vipkv/vipkv/kv/gateway/watch"
 	"github.com/vipkv/vipkv/proto"
 )
@@ -18,7 +19,12 @@ func (n *Node) newWatches() *gateway.Watches {
 	n.metrics.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "vipkv_watches", Help: "Watches that this node serves, including calls that wait for a change.",
 	}, func() float64 { return float64(hub.Watches()) }))
-	return &gateway.Watches{Hub: hub, Control: n.admission}
+	consumers := consumer.New(consumer.Config{Router: n.member.Router(), System: n.member.SystemKV(), Hub: hub,
+		Tenant: n.registry.ByID, CheckStorage: n.quotas.limiter.CheckStorage,
+		Now: n.member.Commits().Begin, NowMs: n.member.ClusterMs, LeadsSystemRange: n.member.LeadsSystemRange,
+		History: n.cfg.History, Hold: n.cfg.ConsumerHold, ClusterVersion: n.member.Version, Logger: n.log})
+	n.metrics.MustRegister(consumers)
+	return &gateway.Watches{Hub: hub, Consumers: consumers, Control: n.admission}
 }
 
 func (n *Node) domainOf(ctx context.Context, t proto.TenantID) (uint64, error) {

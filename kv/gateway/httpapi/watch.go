@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
@@ -60,7 +61,7 @@ func (x *exchange) refuseWatch(err error) {
 	id := x.r.Header.Get("Last-Event-ID")
 	reconnects := id != "" && strings.Contains(x.r.Header.Get("Accept"), eventStreamType)
 	decoded := rpcerr.Decode(err)
-	transient := rpcerr.RetryOf(decoded) != rpcerr.Final || rpcerr.HTTPStatus(err) == http.StatusTooManyRequests
+	transient := mayPass(decoded) || rpcerr.HTTPStatus(err) == http.StatusTooManyRequests
 	if !reconnects || !transient {
 		x.fail(err)
 		return
@@ -70,6 +71,13 @@ func (x *exchange) refuseWatch(err error) {
 	// net/http refuses a header with a line break.
 	x.contentType, x.body = eventStreamType, fmt.Appendf(nil, "retry: %d\nid: %s\n%s", pause.Milliseconds(), id, failureEvent(err))
 	x.send()
+}
+
+// mayPass reports whether a watch should try again after a decoded error. It waits for the replacement of its tenant,
+// and then gets a gap.
+func mayPass(err error) bool {
+	state, suspended := errors.AsType[*rpcerr.TenantStateError](err)
+	return rpcerr.RetryOf(err) != rpcerr.Final || suspended && state.GetReplacing()
 }
 
 // failureEvent returns the last event of a connection. Its name is not "error", because EventSource has an event of its
@@ -82,7 +90,7 @@ func failureEvent(err error) []byte {
 func (s *Server) nextEvent(ctx context.Context, x *exchange) error {
 	for began, token := time.Now(), x.token; ; x.token = token { // a refused answer has advanced x.token
 		err := rpcerr.Decode(s.call(ctx, x))
-		if err == nil || rpcerr.RetryOf(err) == rpcerr.Final || time.Since(began) > watchPatience {
+		if err == nil || !mayPass(err) || time.Since(began) > watchPatience {
 			return err
 		}
 		if err := (wait.Real{}).Sleep(ctx, min(max(rpcerr.PauseOf(err), watchPause), watchWait)); err != nil {

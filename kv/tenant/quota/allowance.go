@@ -29,6 +29,9 @@ func markerBytes(request any) (n int) {
 	case *vipkvpb.CommitRequest:
 		for _, m := range r.Mutations {
 			n += markerOverheadBytes + len(m.GetKey())
+			if savesCursor(r, m) {
+				n += len(m.Value)
+			}
 		}
 	case *vipkvpb.RedactRequest:
 		return markerOverheadBytes + len(r.Stream)

@@ -76,7 +76,7 @@ func priceOf(request any) (p price) {
 		p.units, p.addsData = int64(len(r.Conditions)+len(r.Unchanged)), len(r.Appends) > 0
 		for _, m := range r.Mutations {
 			p.units += writeUnits(m.GetKey(), m.GetValue())
-			p.addsData = p.addsData || !m.GetDelete()
+			p.addsData = p.addsData || !m.GetDelete() && !savesCursor(r, m)
 		}
 		for _, a := range r.Appends {
 			p.units += appendUnits(a)
