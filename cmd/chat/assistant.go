@@ -32,7 +32,8 @@ type assistant struct {
 // run answers until ctx ends. Consume commits an answer together with the assistant's position. So each question gets
 // one answer, even if the assistant is killed, or runs in several servers. The command may run more than once.
 func (a assistant) run(ctx context.Context) error {
-	options := client.ConsumeOptions{Cursor: []byte(assistantName), Limit: 1}
+	options := client.ConsumeOptions{Cursor: []byte(assistantName), Limit: 1,
+		Warn: func(err error) { a.log.Warn("the assistant may miss questions", "error", err) }}
 	for {
 		err := a.c.Consume(ctx, client.StreamPrefix(roomPrefix), options, func(tx *client.Tx, changes []client.Change) error {
 			for _, change := range changes {
@@ -51,7 +52,7 @@ func (a assistant) run(ctx context.Context) error {
 		if _, gap := errors.AsType[*rpcerr.GapError](err); !gap {
 			return err
 		}
-		a.log.Warn("the assistant was stopped for longer than the tenant's history; it skips the questions of that time")
+		a.log.Warn("the assistant has lost its place; it skips the questions since then", "error", err)
 		if _, err := a.c.Delete(ctx, options.Cursor, client.DeleteOptions{}); err != nil {
 			return err
 		}

@@ -4,12 +4,9 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"google.golang.org/grpc/status"
@@ -23,139 +20,235 @@ const (
 	consumeLimitDefault = 100
 	// cursorSaveInterval is how often an idle consumer saves its token, which would otherwise grow too old.
 	cursorSaveInterval = time.Minute
+	consumeHoldMax     = 7 * 24 * time.Hour
 )
 
 // ConsumeOptions holds the options for Consume and ConsumeRecords.
 type ConsumeOptions struct {
-	// Cursor is the key that holds the consumer's position. Required. Deleting the key resets the consumer.
+	// Cursor is the key that holds the consumer's position. Required. Deleting the key resets the consumer, and ends
+	// its hold.
 	Cursor []byte
 	// InitialState makes a new consumer begin with the keys or records that exist. Otherwise it begins now.
 	InitialState bool
 	// Limit is the largest number of changes in one transaction. Default: 100.
 	Limit int
+	// Hold is how far Consume may fall behind, running or not, and still get every change: at most 7 days. Default: the
+	// cluster's setting consumer-hold, which is 24 hours unless it was changed.
+	Hold time.Duration
+	// Resync makes the consumer go on after a gap, instead of failing. It then gets each key and record that exists and
+	// that it has not processed. It misses the deletions and the overwritten versions since its position. After a
+	// restore, it gets the keys that have an expiry once more. ConsumeRecords goes on with the stream's oldest record.
+	Resync bool
+	// OnFailure says what to do if the consumer's function fails. nil: return its error.
+	OnFailure *FailurePolicy
+	// Warn, if not nil, is called when the consumer goes on without its promise: with an error that wraps
+	// ErrNotRegistered, or with the error that Resync has passed over. Without Warn, a consumer that has asked for a Hold
+	// fails with ErrNotRegistered.
+	Warn func(error)
+}
+
+func (o *ConsumeOptions) check(t Target) error {
+	switch {
+	case o.Hold < 0 || o.Hold > consumeHoldMax:
+		return rpcerr.Invalid("hold", "must be between 0 and 7 days")
+	case o.OnFailure != nil:
+		return o.OnFailure.check(t)
+	}
+	return nil
 }
 
 // Consume calls f with the changes of a target, and commits what f writes to tx together with the new position. So
 // each change has exactly one effect in the store, even if the consumer crashes, or several run with the same cursor. f
-// may run more than once for a change, as in Txn, so its effects outside tx happen at least once.
+// may run more than once for a change, as in Txn, so its effects outside tx happen at least once. f never sees changes of
+// the cursor, but it does see its own other writes if they lie in the target.
 //
-// Consume runs until ctx ends, f returns an error, or a call fails for good. It fails with *rpcerr.GapError if it has
-// been stopped for longer than the tenant's history. f never sees changes of the cursor, but it does see its own other
-// writes if they lie in the target.
+// The cluster keeps the changes after the cursor for ConsumeOptions.Hold. Consume fails with *rpcerr.GapError if it is
+// further behind, if the kept changes have filled the tenant's storage quota, or if the tenant was restored or replaced;
+// see ConsumeOptions.Resync. Otherwise it runs until ctx ends, f returns an error, or a call fails for good.
 func (c *Client) Consume(ctx context.Context, t Target, o ConsumeOptions, f func(tx *Tx, changes []Change) error) error {
-	return c.consume(ctx, o, func(cur *cursor) error {
-		b, err := c.Changes(ctx, t, ChangesOptions{Limit: cmp.Or(o.Limit, consumeLimitDefault), Wait: cur.wait(),
-			WatchOptions: WatchOptions{Token: cur.position, InitialState: o.InitialState}})
-		if bad, ok := errors.AsType[*rpcerr.InvalidArgumentError](err); ok && bad.Field == "token" {
-			return rpcerr.Invalid("cursor", bad.Reason+"; give each consumer a key of its own")
-		}
-		if err != nil {
-			return err
-		}
-		changes := slices.DeleteFunc(b.Changes, func(ch Change) bool { return bytes.Equal(ch.Key, o.Cursor) })
-		if len(changes) > 0 {
-			return cur.commit(ctx, b.Token, func(tx *Tx) error { return f(tx, changes) })
-		}
-		if cur.version == 0 || c.opts.World.Now().Sub(cur.savedAt) >= cursorSaveInterval {
-			return cur.commit(ctx, b.Token, nil)
-		}
-		cur.position = b.Token
-		return nil
-	})
+	cs := &consumer{c: c, o: o, target: t}
+	return cs.run(ctx, &changeReader{consumer: cs, f: f})
 }
 
-// ConsumeRecords is like Consume for the records of one stream, without their later edits. Its cursor holds a record's
-// number, so it can be stopped for as long as the stream keeps its records. If records were truncated before it has seen
-// them, it fails with *rpcerr.BelowFloorError. It fails with *rpcerr.GapError if the stream was deleted.
-func (c *Client) ConsumeRecords(ctx context.Context, stream string, o ConsumeOptions, f func(tx *Tx, records []Record) error) error {
-	var token []byte // from before the last read
-	return c.consume(ctx, o, func(cur *cursor) error {
-		after, epoch, start, err := parseRecordCursor(cur.position)
-		if err != nil {
-			return err
-		}
-		page, err := c.Read(ctx, stream, ReadOptions{After: after, Limit: cmp.Or(o.Limit, consumeLimitDefault)})
-		if err == nil && start != nil && page.Head.FloorSeq > 1 {
-			err = c.checkFirstRecord(ctx, stream, start, page.Head.FloorSeq)
-		}
-		position := func(seq uint64) []byte { return fmt.Appendf(nil, "%d/%x", seq, page.Head.Epoch) }
-		switch {
-		case err != nil:
-			return err
-		case epoch != "" && epoch != fmt.Sprintf("%x", page.Head.Epoch):
-			return &rpcerr.GapError{Gap: &vipkvpb.Gap{Reason: "the stream was deleted"}}
-		case cur.version == 0 && !o.InitialState && page.Head.Exists:
-			return cur.commit(ctx, position(page.Head.LastSeq), nil)
-		case cur.version == 0 && !o.InitialState && token != nil:
-			return cur.commit(ctx, fmt.Appendf(nil, "0/@%x", token), nil)
-		case len(page.Records) > 0:
-			return cur.commit(ctx, position(page.Records[len(page.Records)-1].Seq), func(tx *Tx) error { return f(tx, page.Records) })
-		}
-		wait := ChangesOptions{WatchOptions: WatchOptions{Token: token, KeysOnly: true}, Limit: 1}
-		if token != nil {
-			wait.Wait = consumeWait
-		}
-		b, err := c.Changes(ctx, Stream(stream), wait)
-		if token = b.Token; len(b.Changes) > 0 {
-			token = nil // the reads catch up, and the next wait begins after them
-		}
-		if _, old := errors.AsType[*rpcerr.GapError](err); old {
-			return nil
-		}
+// changeReader is the part of Consume that differs from ConsumeRecords.
+type changeReader struct {
+	*consumer
+	f func(tx *Tx, changes []Change) error
+}
+
+func (r *changeReader) step(ctx context.Context) error {
+	if r.version == 0 && len(r.registered.GetStart()) > 0 { // saved first, so that the hold covers the first batch
+		return r.commit(ctx, r.registered.Start, nil)
+	}
+	o := ChangesOptions{WatchOptions: WatchOptions{Token: r.position, InitialState: r.o.InitialState},
+		Limit: r.limit(), Resync: r.mayResync()}
+	if r.version != 0 && !r.savedAt.IsZero() { // otherwise the position is saved at once
+		o.Wait = min(consumeWait, r.saveInterval())
+	}
+	b, err := r.c.Changes(ctx, r.target, o)
+	if err != nil {
+		return cursorError(err)
+	}
+	if b.Resynced != nil {
+		return r.resync(ctx, b.Token, b.Resynced)
+	}
+	changes := slices.DeleteFunc(b.Changes, func(ch Change) bool { return bytes.Equal(ch.Key, r.o.Cursor) })
+	switch {
+	case len(changes) > 0:
+		return r.deliver(ctx, changes, b.Token, func(tx *Tx) error { return r.f(tx, changes) })
+	case r.version == 0 || r.now().Sub(r.savedAt) >= r.saveInterval():
+		return r.commit(ctx, b.Token, nil)
+	}
+	r.position = b.Token
+	return nil
+}
+
+func (r *changeReader) checkPosition(ctx context.Context, position []byte) error {
+	_, err := r.c.Changes(ctx, r.target, ChangesOptions{WatchOptions: WatchOptions{Token: position, KeysOnly: true}, Limit: 1})
+	return cursorError(err)
+}
+
+// cursorError restates the refusal of a token for the cursor that holds it.
+func cursorError(err error) error {
+	bad, ok := errors.AsType[*rpcerr.InvalidArgumentError](err)
+	switch {
+	case !ok || bad.Field != "token":
 		return err
-	})
+	case bad.Reason == "belongs to another tenant": // so the cursor is a copy; nodes of 0.3.0 do not say that
+		return gapError("its position is from before the tenant was restored, cloned, imported or replaced")
+	}
+	return rpcerr.Invalid("cursor", bad.Reason+"; give each consumer a key of its own")
 }
 
-// checkFirstRecord fails if the first record since the token has been truncated, or if that is no longer known. The floor
-// alone does not tell, because the numbers of a new stream may continue after those of a deleted one.
-func (c *Client) checkFirstRecord(ctx context.Context, stream string, token []byte, floor uint64) error {
-	for {
-		b, err := c.Changes(ctx, Stream(stream), ChangesOptions{WatchOptions: WatchOptions{Token: token, KeysOnly: true}, Limit: 1})
-		if _, old := errors.AsType[*rpcerr.GapError](err); old || len(b.Changes) > 0 && b.Changes[0].Truncated {
-			return &rpcerr.BelowFloorError{BelowFloor: &vipkvpb.BelowFloor{FloorSeq: floor}}
+func gapError(reason string) error { return &rpcerr.GapError{Gap: &vipkvpb.Gap{Reason: reason}} }
+
+// isGap reports whether err says that the changes or records after a position are gone.
+func isGap(err error) bool {
+	_, gap := errors.AsType[*rpcerr.GapError](err)
+	_, truncated := errors.AsType[*rpcerr.BelowFloorError](err)
+	return gap || truncated
+}
+
+// reader reads for a consumer.
+type reader interface {
+	// step reads and processes one batch, or waits for one.
+	step(context.Context) error
+	// checkPosition fails with a gap if the consumer could not continue at a position.
+	checkPosition(ctx context.Context, position []byte) error
+}
+
+// consumer is the state of one call of Consume or ConsumeRecords.
+type consumer struct {
+	c       *Client
+	o       ConsumeOptions
+	target  Target
+	records bool // it belongs to ConsumeRecords
+
+	version  uint64    // of the cursor; 0: it does not exist
+	saved    []byte    // the cursor's value
+	position []byte    // saved, or a later position if no change lies between them
+	savedAt  time.Time // zero: the cursor was loaded, and has not been saved since
+	// gapAt is the version of the cursor at the last gap. The tenant may have been replaced by then, with another cursor.
+	// So a gap counts only if it recurs after the cursor was loaded again.
+	gapAt uint64
+
+	registration
+	narrowedTo int // the limit while the consumer looks for the change that fails; 0: it does not
+}
+
+func (cs *consumer) now() time.Time { return cs.c.opts.World.Now() }
+
+func (cs *consumer) warn(err error) {
+	if cs.o.Warn != nil {
+		cs.o.Warn(err)
+	}
+}
+
+// run loads the cursor and calls r.step until it fails. Then it starts again, if the error is transient. That is safe
+// after an unknown outcome too: of two commits from the same version of the cursor, only one can take effect.
+func (cs *consumer) run(ctx context.Context, r reader) error {
+	if err := cs.o.check(cs.target); err != nil {
+		return err
+	}
+	for begun := false; ; {
+		err := cs.load(ctx, r)
+		loaded := err == nil
+		for begun = begun || loaded; err == nil; {
+			if err = cs.renew(ctx); err == nil {
+				err = r.step(ctx)
+			}
 		}
-		if token = b.Token; err != nil || len(b.Changes) > 0 || !b.More {
+		if !errors.Is(err, errCursorMoved) { // the tenant may be another one by now
+			cs.renewAt = time.Time{}
+		}
+		own, isOwn := errors.AsType[consumerError](err)
+		switch {
+		case isOwn:
+			if !cs.isTransient(own.error) || !cs.c.pauseIfTransient(ctx, own.error) {
+				return own.error
+			}
+		case errors.Is(err, errCursorMoved), errors.Is(err, errStartOver):
+		case isGap(err) && loaded && !cs.isAtGap():
+			cs.gapAt = cs.version
+		case !begun || !cs.c.pauseIfTransient(ctx, err):
+			return cmp.Or(ctx.Err(), cs.explainGap(err))
+		}
+	}
+}
+
+// isTransient reports whether an error of the caller's function comes from the store, and is likely to pass.
+func (cs *consumer) isTransient(err error) bool {
+	_, ofStore := status.FromError(err)
+	_, givenUp := errors.AsType[*BatchError](err)
+	return ofStore && !givenUp && isTransient(err)
+}
+
+// load reads the cursor. If that has vanished, its deletion resets the consumer, but a restore of a time before the
+// consumer existed is a gap.
+func (cs *consumer) load(ctx context.Context, r reader) error {
+	item, err := cs.c.Get(ctx, cs.o.Cursor)
+	switch missing := errors.Is(err, ErrNotFound); {
+	case missing && cs.version != 0:
+		if err := r.checkPosition(ctx, cs.position); err != nil {
 			return err
 		}
+		cs.renewAt = time.Time{}
+	case missing:
+	case err != nil:
+		return err
+	case len(item.Value) == 0:
+		return rpcerr.Invalid("cursor", "holds an empty value")
 	}
+	cs.version, cs.saved, cs.position, cs.savedAt = item.Version, item.Value, item.Value, time.Time{}
+	return nil
 }
 
-// parseRecordCursor parses "SEQ/EPOCH", or "0/@TOKEN" with a token from a time at which the stream did not exist.
-func parseRecordCursor(position []byte) (seq uint64, epoch string, start []byte, err error) {
-	if position == nil {
-		return 0, "", nil, nil
-	}
-	number, epoch, found := strings.Cut(string(position), "/")
-	seq, err = strconv.ParseUint(number, 10, 64)
-	if token, ok := strings.CutPrefix(epoch, "@"); ok && err == nil {
-		epoch = ""
-		start, err = hex.DecodeString(token)
-	}
-	if err != nil || !found {
-		return 0, "", nil, rpcerr.Invalid("cursor", "does not hold a position of ConsumeRecords")
-	}
-	return seq, epoch, start, nil
+// isAtGap reports whether the consumer has met a gap, and has been at the saved position since it has loaded the cursor
+// again.
+func (cs *consumer) isAtGap() bool {
+	return cs.gapAt == cs.version && bytes.Equal(cs.position, cs.saved)
 }
 
-// cursor is a consumer's position.
-type cursor struct {
-	c        *Client
-	key      []byte
-	version  uint64 // of the key; 0: it does not exist
-	position []byte // the key's value, or a later position if no change lies between them
-	savedAt  time.Time
-}
+// mayResync reports whether the consumer should pass over a gap now.
+func (cs *consumer) mayResync() bool { return cs.o.Resync && cs.version != 0 && cs.isAtGap() }
 
-// wait returns how long to wait for changes. A new consumer does not wait, so that it saves its start at once.
-func (cur *cursor) wait() time.Duration {
-	if cur.version == 0 {
-		return 0
+// resync saves the position from which the consumer goes on after a gap.
+func (cs *consumer) resync(ctx context.Context, position []byte, gap error) error {
+	gap = cs.explainGap(gap)
+	if err := cs.commit(ctx, position, nil); err != nil {
+		return err
 	}
-	return consumeWait
+	cs.renewAt = time.Time{}
+	cs.warn(fmt.Errorf("the consumer %q goes on with what exists, after a gap: %w", cs.o.Cursor, gap))
+	return nil
 }
 
-// errCursorMoved means that another consumer, or an attempt of unknown outcome, has changed the cursor.
-var errCursorMoved = errors.New("the cursor has moved")
+var (
+	// errCursorMoved means that another consumer, or an attempt of unknown outcome, has changed the cursor.
+	errCursorMoved = errors.New("the cursor has moved")
+	// errStartOver means that the consumer must load its cursor again, because its tenant may have been replaced.
+	errStartOver = errors.New("the stream has changed")
+)
 
 // consumerError wraps an error of the caller's function.
 type consumerError struct{ error }
@@ -163,49 +256,31 @@ type consumerError struct{ error }
 func (e consumerError) Unwrap() error { return e.error }
 
 // commit saves a position together with the writes of f, if the cursor is unchanged. f may be nil.
-func (cur *cursor) commit(ctx context.Context, position []byte, f func(*Tx) error) error {
-	written, err := cur.c.Txn(ctx, func(tx *Tx) error {
-		item, err := tx.Get(ctx, cur.key)
+func (cs *consumer) commit(ctx context.Context, position []byte, f func(*Tx) error) error {
+	written, err := cs.c.Txn(ctx, func(tx *Tx) error {
+		item, err := tx.Get(ctx, cs.o.Cursor)
 		if err != nil && !errors.Is(err, ErrNotFound) {
 			return err
 		}
-		if item.Version != cur.version {
+		if item.Version != cs.version {
 			return errCursorMoved
 		}
 		if f != nil {
 			if err := f(tx); err != nil {
-				return consumerError{err}
+				return err
 			}
 		}
-		tx.Put(cur.key, position)
+		if tx.Put(cs.o.Cursor, position); cs.registered != nil {
+			tx.Cursor = cs.o.Cursor
+		}
 		return nil
 	})
-	if err == nil {
-		cur.version, cur.position, cur.savedAt = written.Version, position, cur.c.opts.World.Now()
+	if err != nil {
+		return err
 	}
-	return err
-}
-
-// consume reads the cursor and calls step until it fails. Then it starts again, if the error is transient. That is safe
-// after an unknown outcome too: of two commits from the same version of the cursor, only one can take effect.
-func (c *Client) consume(ctx context.Context, o ConsumeOptions, step func(*cursor) error) error {
-	for begun := false; ; {
-		item, err := c.Get(ctx, o.Cursor)
-		if errors.Is(err, ErrNotFound) {
-			err = nil
-		} else if err == nil && len(item.Value) == 0 {
-			err = rpcerr.Invalid("cursor", "holds an empty value")
-		}
-		cur := &cursor{c: c, key: o.Cursor, version: item.Version, position: item.Value}
-		for begun = begun || err == nil; err == nil; {
-			err = step(cur)
-		}
-		if own, ok := errors.AsType[consumerError](err); ok {
-			if _, ofStore := status.FromError(own.error); !ofStore || !c.pauseIfTransient(ctx, own.error) {
-				return own.error
-			}
-		} else if !errors.Is(err, errCursorMoved) && (!begun || !c.pauseIfTransient(ctx, err)) {
-			return cmp.Or(ctx.Err(), err)
-		}
+	if cs.version == 0 { // the cluster drops a registration whose cursor does not appear soon
+		cs.renewAt = time.Time{}
 	}
+	cs.version, cs.saved, cs.position, cs.savedAt = written.Version, position, position, cs.now()
+	return nil
 }

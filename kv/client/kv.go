@@ -88,6 +88,9 @@ type Transaction struct {
 	// Progress, if not nil, is called up to ten times a second while the cluster commits a large transaction in
 	// batches. The calls come from another goroutine. Commit returns only after the last call has returned.
 	Progress func(Progress)
+	// Cursor is the key of the mutation that saves the position of a registered consumer, which a full storage quota
+	// does not refuse. Consume and ConsumeRecords set it.
+	Cursor []byte
 }
 
 // Get returns the newest value of key, or ErrNotFound.
@@ -240,7 +243,7 @@ func (c *Client) updateNumber(
 //   - An earlier attempt with the same request id was executed.
 //   - t has no Mutations and no Numbers, and the records of all its appends are already stored.
 func (c *Client) Commit(ctx context.Context, t Transaction) (Written, error) {
-	req := &vipkvpb.CommitRequest{RequestId: requestID(t.RequestID)}
+	req := &vipkvpb.CommitRequest{RequestId: requestID(t.RequestID), Cursor: t.Cursor}
 	for _, x := range t.Conditions {
 		req.Conditions = append(req.Conditions, &vipkvpb.Condition{Key: x.Key, Version: x.Version})
 	}

@@ -92,6 +92,8 @@ type Batch struct {
 	Resolved uint64
 	// More is true if Client.Changes has stopped before the present.
 	More bool
+	// Resynced is the gap that ChangesOptions.Resync has passed over, or nil.
+	Resynced *rpcerr.GapError
 }
 
 // WatchOptions says where a watch begins. The zero value begins now.
@@ -109,6 +111,9 @@ type ChangesOptions struct {
 	Limit    int           // changes per batch; 0: 1,000; at most 10,000
 	MaxBytes int           // bytes per batch; 0: 4 MiB, which is also the maximum
 	Wait     time.Duration // if there is no change, wait this long for one; at most 30 s
+	// Resync returns an empty batch instead of a gap. The batches after its token have each key and record that exists and
+	// was written after the old token; see ConsumeOptions.Resync. Watch takes their tokens once Batch.Resolved is not 0.
+	Resync bool
 }
 
 // Changes returns one batch of changes. Calls that pass on its token return each change exactly once.
@@ -118,7 +123,7 @@ func (c *Client) Changes(ctx context.Context, t Target, o ChangesOptions) (Batch
 	}
 	clamp := func(n int64) uint32 { return uint32(min(n, math.MaxUint32)) }
 	req := &vipkvpb.ChangesRequest{Target: t.message, Token: o.Token, InitialState: o.InitialState, KeysOnly: o.KeysOnly,
-		Limit: clamp(int64(o.Limit)), MaxBytes: clamp(int64(o.MaxBytes))}
+		Limit: clamp(int64(o.Limit)), MaxBytes: clamp(int64(o.MaxBytes)), Resync: o.Resync}
 	if o.Wait > 0 && len(o.Token) == 0 && !o.InitialState {
 		// Fix the start first, or a retry would skip the changes since the first attempt.
 		start, err := c.Changes(ctx, t, ChangesOptions{})
@@ -143,7 +148,11 @@ func (c *Client) Changes(ctx context.Context, t Target, o ChangesOptions) (Batch
 	if err != nil {
 		return Batch{}, err
 	}
-	return Batch{Changes: changesOf(res.Changes), Token: res.Token, Resolved: res.Resolved, More: res.More}, nil
+	b := Batch{Changes: changesOf(res.Changes), Token: res.Token, Resolved: res.Resolved, More: res.More}
+	if res.Resynced != nil {
+		b.Resynced = &rpcerr.GapError{Gap: res.Resynced}
+	}
+	return b, nil
 }
 
 func changesOf(list []*vipkvpb.Change) []Change {
@@ -167,7 +176,8 @@ func changesOf(list []*vipkvpb.Change) []Change {
 // begun. While nothing changes, empty batches bring newer tokens. A caller that is slow loses nothing and delays nobody.
 //
 // Once it has begun, the watch reconnects by itself for as long as ctx lasts. A watch on several ranges may then repeat
-// changes above the last Batch.Resolved. The iteration ends after the first error, which is that of ctx if it ends.
+// changes above the last Batch.Resolved. If its tenant is replaced, it ends with *rpcerr.GapError. The iteration ends after
+// the first error, which is that of ctx if it ends.
 func (c *Client) Watch(ctx context.Context, t Target, o WatchOptions) iter.Seq2[Batch, error] {
 	return func(yield func(Batch, error) bool) {
 		o := o
@@ -192,12 +202,28 @@ func (c *Client) Watch(ctx context.Context, t Target, o WatchOptions) iter.Seq2[
 
 // pauseIfTransient waits a moment and returns true if a long-running reader should try again after err.
 func (c *Client) pauseIfTransient(ctx context.Context, err error) bool {
-	v := classify(err)
-	if !errors.Is(err, context.DeadlineExceeded) && (!v.retry || v.likelyToRecur) || errors.Is(err, errClosed) {
+	if !isTransient(err) {
 		return false
 	}
-	pause := max(v.wait, 5*backoffMin) + time.Duration(c.opts.World.Draw(int64(5*backoffMin)))
+	pause := max(classify(err).wait, 5*backoffMin) + time.Duration(c.opts.World.Draw(int64(5*backoffMin)))
+	if isReplacing(err) {
+		pause += replacingPause
+	}
 	return c.opts.World.Wait.Sleep(ctx, pause) == nil
+}
+
+// replacingPause is the pause of a long-running reader while its tenant is being replaced.
+const replacingPause = 500 * time.Millisecond
+
+// isTransient reports whether a long-running reader should try again after err.
+func isTransient(err error) bool {
+	v := classify(err)
+	return (errors.Is(err, context.DeadlineExceeded) || v.retry && !v.likelyToRecur || isReplacing(err)) && !errors.Is(err, errClosed)
+}
+
+func isReplacing(err error) bool {
+	state, ok := errors.AsType[*rpcerr.TenantStateError](err)
+	return ok && state.GetReplacing()
 }
 
 // DeleteStream deletes a stream with its records and its name, and returns the commit timestamp. It returns ErrNotFound

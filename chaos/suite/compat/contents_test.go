@@ -30,6 +30,8 @@ type contents struct {
 	Absorbed uint64          `json:",omitempty"` // a range that has merged into its neighbour
 	DeadNode uint64          `json:",omitempty"` // a node that was decommissioned and declared dead, and is not among Nodes
 
+	Consumers string `json:",omitempty"` // the credential of the tenant from addConsumers
+
 	Files *userFiles `json:",omitempty"` // only in testdata/files-N.tar.gz
 }
 

@@ -63,6 +63,9 @@ func openSample(t *testing.T, archive string) {
 		if c.Format >= version.Restores {
 			checkLoaded(t, admin, c.client)
 		}
+		if c.Consumers != "" {
+			checkConsumers(t, c.client.WithCredential(c.Consumers))
+		}
 		if c.Format >= version.Backups {
 			checkBackupJob(t, admin)
 		}

@@ -84,6 +84,9 @@ func TestWriteSample(t *testing.T) {
 	if format >= version.Restores {
 		addLoaded(t, admin)
 	}
+	if format >= version.Lifecycle {
+		sample.Consumers = addConsumers(t, admin, fillers[0].c)
+	}
 	if format >= version.Backups {
 		addBackupJob(t, admin)
 	}
