@@ -5,13 +5,12 @@ import (
 	"context"
 	"encoding/base64"
 	"fmt"
-	"os/exec"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/input"
 )
 
 // watchFlags are the flags of `vipkv watch`.
@@ -19,8 +18,8 @@ type watchFlags struct {
 	client.WatchOptions
 	enc                    codec
 	streams, exact, tokens bool
-	token, cursor, command string
-	batch                  int
+	prefix, token          string
+	consumeFlags
 }
 
 func newWatch(a *app) *cobra.Command {
@@ -29,14 +28,23 @@ func newWatch(a *app) *cobra.Command {
 		Use: "watch [PREFIX]", Short: "Print the changes of keys or streams as they happen", Args: argsBetween(0, 1),
 		Long: "Prints the changes of the keys that begin with PREFIX, one to a line, until it is interrupted.\n" +
 			"It reconnects by itself. With --json, each line is one JSON object.\n\n" +
-			"With --cursor, the position is kept in that key, and the next run continues there. With --exec,\n" +
-			"each batch of changes goes to the standard input of a shell command, as lines of JSON. The cursor\n" +
-			"advances when the command succeeds, so each change arrives at least once. A command that fails\n" +
-			"is run again with the same changes, after a pause of up to 30 s.",
+			"With --cursor, the watch is a durable consumer: its position is kept in that key, and the next run\n" +
+			"continues there. The cluster keeps its changes for 24 hours, or for --hold. `vipkv consumer list`\n" +
+			"shows its lag.\n\n" +
+			"With --exec, each batch of changes goes to the standard input of a shell command, as lines of JSON.\n" +
+			"The cursor advances when the command succeeds, so each change arrives at least once. A command that\n" +
+			"fails is run again with the same changes, after a pause of up to 30 s. After --attempts failures,\n" +
+			"the batch is halved until one change is left. If that fails as often, the watch ends, unless\n" +
+			"--skip-failed or --dead-letter is given.",
 		Example: "  vipkv watch users/\n  vipkv watch --streams rooms/ --initial-state --json\n" +
-			"  vipkv watch --streams rooms/ --cursor cursors/hook --exec 'curl -fsS --data-binary @- \"$HOOK\"'",
+			"  vipkv watch --streams rooms/ --cursor cursors/hook --exec 'curl -fsS --data-binary @- \"$HOOK\"'\n" +
+			"  vipkv watch --streams rooms/ --cursor cursors/hook --exec ./deliver --dead-letter dead/hook",
 		RunE: func(c *cobra.Command, args []string) error {
-			target, err := w.parse(c, strings.Join(args, ""))
+			if len(args) > 0 && c.Flags().Changed("prefix") {
+				return usagef("", "give the prefix either as an argument or with --prefix")
+			}
+			w.prefix += strings.Join(args, "")
+			target, err := w.parse(c)
 			if err != nil {
 				return err
 			}
@@ -45,6 +53,12 @@ func newWatch(a *app) *cobra.Command {
 				return err
 			}
 			defer cl.Close()
+			if !a.json {
+				a.note(w.describe())
+			}
+			if doubt := input.PrefixDoubt(w.prefix); doubt != "" && !w.exact {
+				a.note(fmt.Sprintf("warning: watching only the names that begin with %q: %s", w.prefix, doubt))
+			}
 			if w.cursor != "" {
 				return unlessInterrupted(c.Context(), a.consume(c.Context(), cl, target, &w))
 			}
@@ -59,14 +73,28 @@ func newWatch(a *app) *cobra.Command {
 	f.BoolVar(&w.KeysOnly, "keys-only", false, "leave out values and bodies")
 	f.BoolVar(&w.tokens, "tokens", false, "after each batch, print a line of kind \"resolved\" with a token")
 	f.StringVar(&w.token, "token", "", "continue after a token that --tokens has printed")
-	f.StringVar(&w.cursor, "cursor", "", "keep the position in this key")
-	f.StringVar(&w.command, "exec", "", "shell command that gets the changes on its standard input; needs --cursor")
-	f.IntVar(&w.batch, "batch", 100, "with --cursor: maximum number of changes in a batch")
+	f.StringVar(&w.prefix, "prefix", "", "the same as the argument PREFIX")
+	w.consumeFlags.register(f)
 	return c
 }
 
-func (w *watchFlags) parse(c *cobra.Command, prefix string) (t client.Target, err error) {
-	f := c.Flags()
+// describe says what is watched, because a watch of keys with the prefix of streams prints nothing.
+func (w *watchFlags) describe() string {
+	kind, hint := "key", "; add --streams to watch streams"
+	if w.streams {
+		kind, hint = "stream", ""
+	}
+	switch {
+	case w.exact:
+		return fmt.Sprintf("watching the %s %q%s", kind, w.prefix, hint)
+	case w.prefix == "":
+		return fmt.Sprintf("watching all %ss%s", kind, hint)
+	}
+	return fmt.Sprintf("watching %ss with the prefix %q%s", kind, w.prefix, hint)
+}
+
+func (w *watchFlags) parse(c *cobra.Command) (t client.Target, err error) {
+	f, prefix := c.Flags(), w.prefix
 	switch {
 	case f.Changed("cursor") && w.cursor == "", f.Changed("exec") && w.command == "", f.Changed("token") && w.token == "":
 		return t, usagef("", "--cursor, --exec and --token must not be empty")
@@ -80,6 +108,9 @@ func (w *watchFlags) parse(c *cobra.Command, prefix string) (t client.Target, er
 		return t, usagef("", "--batch must be between 1 and 10000")
 	case w.exact && prefix == "":
 		return t, usagef("", "--exact needs a name")
+	}
+	if err := w.consumeFlags.check(f); err != nil {
+		return t, err
 	}
 	if w.Token, err = base64.RawURLEncoding.DecodeString(w.token); err != nil {
 		return t, usagef("--tokens prints tokens", "--token is not a token of a watch")
@@ -119,43 +150,6 @@ func (a *app) watch(ctx context.Context, cl *client.Client, t client.Target, w *
 		}
 	}
 	return nil
-}
-
-func (a *app) consume(ctx context.Context, cl *client.Client, t client.Target, w *watchFlags) error {
-	o := client.ConsumeOptions{Cursor: []byte(w.cursor), InitialState: w.InitialState, Limit: w.batch}
-	return cl.Consume(ctx, t, o, func(_ *client.Tx, changes []client.Change) error {
-		if w.command == "" {
-			return a.printChanges(changes)
-		}
-		return a.feedCommand(ctx, w.command, changes)
-	})
-}
-
-// feedCommand runs a shell command with the changes on its standard input, until it succeeds.
-func (a *app) feedCommand(ctx context.Context, command string, changes []client.Change) error {
-	const pauseMax, cannotRun, notFound = 30 * time.Second, 126, 127 // the shell's exit codes
-	var input bytes.Buffer
-	if err := (&app{out: &input, json: true}).printChanges(changes); err != nil {
-		return err
-	}
-	for pause := time.Second; ; pause = min(2*pause, pauseMax) {
-		c := exec.CommandContext(ctx, "sh", "-c", command)
-		c.Stdin, c.Stdout, c.Stderr, c.WaitDelay = bytes.NewReader(input.Bytes()), a.out, a.err, time.Second
-		err := c.Run()
-		switch code := c.ProcessState.ExitCode(); {
-		case code == 0:
-			return nil
-		case c.ProcessState == nil || code == cannotRun || code == notFound:
-			return usagef("the cursor has not moved", "--exec: the command cannot be run: %v", err)
-		case ctx.Err() == nil:
-			a.note(fmt.Sprintf("--exec: %v; the same changes are sent again in %s", err, pause))
-		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(pause):
-		}
-	}
 }
 
 // printChanges prints one line for each change, in one write.

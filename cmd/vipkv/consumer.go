@@ -1,0 +1,259 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/input"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// consumerFlags are the flags of all commands of `vipkv consumer`.
+type consumerFlags struct {
+	tenant string
+	enc    codec
+}
+
+func newConsumer(a *app) *cobra.Command {
+	var f consumerFlags
+	c := newGroup("consumer", "Show and delete durable consumers",
+		newConsumerList(a, &f), newConsumerShow(a, &f), newConsumerDelete(a, &f))
+	c.Long = "A durable consumer is a watch that keeps its position in a key, its cursor: `vipkv watch --cursor`,\n" +
+		"or Consume in the Go SDK. These commands take a tenant's credential, or an operator's with --tenant."
+	for _, sub := range c.Commands() {
+		sub.Flags().StringVar(&f.tenant, "tenant", "", "as an operator: the tenant of the consumers")
+		if sub.Name() != "list" {
+			sub.Flags().BoolVar(&f.enc.hex, "hex", false, "CURSOR is hexadecimal")
+		}
+		sub.PreRunE = func(c *cobra.Command, _ []string) error {
+			if c.Flags().Changed("tenant") && f.tenant == "" {
+				return usagef("", "--tenant must not be empty")
+			}
+			return nil
+		}
+	}
+	return c
+}
+
+func (f *consumerFlags) list(ctx context.Context, cl *client.Client) ([]*vipkvpb.Consumer, error) {
+	if f.tenant != "" {
+		return cl.Admin().TenantConsumers(ctx, f.tenant)
+	}
+	return cl.Consumers(ctx)
+}
+
+// find returns the consumer whose cursor an argument names.
+func (f *consumerFlags) find(ctx context.Context, cl *client.Client, arg string) (*vipkvpb.Consumer, error) {
+	cursor, err := f.enc.decode("cursor", arg)
+	if err != nil {
+		return nil, err
+	}
+	list, err := f.list(ctx, cl)
+	if err != nil {
+		return nil, err
+	}
+	i := slices.IndexFunc(list, func(c *vipkvpb.Consumer) bool { return bytes.Equal(c.Cursor, cursor) })
+	if i < 0 {
+		return nil, noConsumer(cursor)
+	}
+	return list[i], nil
+}
+
+func noConsumer(cursor []byte) error {
+	return failf(exitNotFound, "vipkv consumer list shows the consumers; vipkv kv del deletes the cursor of one that is not registered",
+		"no consumer has the cursor %s", quote(cursor))
+}
+
+func newConsumerList(a *app, f *consumerFlags) *cobra.Command {
+	return &cobra.Command{
+		Use: "list", Short: "List the consumers with their lag", Args: argsBetween(0, 0),
+		Long: "Lists the tenant's consumers, running or not. LAG is the age of a consumer's saved position. An idle\n" +
+			"consumer saves it once a minute. STATE is one of:\n\n" +
+			"  active   its changes are kept\n" +
+			"  expired  its lag has exceeded its hold\n" +
+			"  yielded  its hold has ended early, because the tenant has reached its storage quota\n" +
+			"  lost     its cursor is not a position in this data, as after a restore",
+		Example: "  vipkv consumer list\n  vipkv consumer list --tenant acme --json",
+		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
+			list, err := f.list(c.Context(), cl)
+			if err != nil {
+				return err
+			}
+			rows, objects := [][]string{{"CURSOR", "TARGET", "STATE", "LAG", "HOLD"}}, []object{}
+			for _, each := range list {
+				objects = append(objects, consumerObject(each))
+				rows = append(rows, []string{quote(each.Cursor), targetText(each), consumerState(each), lagText(each), holdText(each)})
+			}
+			return a.resultTable(object{"consumers": objects}, rows)
+		}),
+	}
+}
+
+func newConsumerShow(a *app, f *consumerFlags) *cobra.Command {
+	return &cobra.Command{
+		Use: "show CURSOR", Short: "Show a consumer's position, lag and hold", Args: argsBetween(1, 1),
+		Example: "  vipkv consumer show cursors/hook",
+		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+			found, err := f.find(c.Context(), cl, args[0])
+			if err != nil {
+				return err
+			}
+			rows := [][]string{{"cursor", quote(found.Cursor)}, {"target", targetText(found)},
+				{"state", consumerState(found) + ": " + explainConsumerState(found)}, {"lag", lagText(found)}}
+			if found.Records {
+				rows = append(rows, []string{"pending records", u64(found.PendingRecords)})
+			} else {
+				rows = append(rows, []string{"position", positionText(found)}, []string{"hold", holdText(found)})
+			}
+			if end := holdEndMs(found); end != 0 {
+				rows = append(rows, []string{"held until", timeText(end)})
+			}
+			return a.resultTable(consumerObject(found), append(rows, []string{"saved", timeText(found.SavedMs)}))
+		}),
+	}
+}
+
+func newConsumerDelete(a *app, f *consumerFlags) *cobra.Command {
+	return &cobra.Command{
+		Use: "delete CURSOR", Short: "Delete a consumer, and end its hold", Args: argsBetween(1, 1),
+		Long: "Deletes a consumer's cursor. Its hold ends within a minute or two. Stop the consumer first: one that\n" +
+			"runs begins anew.\n\n" +
+			"With --tenant, an operator ends the hold and takes the consumer off the list. The cursor is the\n" +
+			"tenant's data and stays, so a consumer that runs or starts registers again.",
+		Example: "  vipkv consumer delete cursors/hook\n  vipkv consumer delete cursors/hook --tenant acme",
+		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, args []string) error {
+			if f.tenant != "" {
+				return a.releaseConsumer(c.Context(), cl, f, args[0])
+			}
+			found, err := f.find(c.Context(), cl, args[0])
+			if err != nil {
+				return err
+			}
+			if _, err := cl.Delete(c.Context(), found.Cursor, client.DeleteOptions{}); err != nil {
+				return err
+			}
+			return a.result(object{"cursor_deleted": true}.bytes("cursor", found.Cursor), "deleted the consumer %s\n", quote(found.Cursor))
+		}),
+	}
+}
+
+func (a *app) releaseConsumer(ctx context.Context, cl *client.Client, f *consumerFlags, arg string) error {
+	cursor, err := f.enc.decode("cursor", arg)
+	if err != nil {
+		return err
+	}
+	found, err := cl.Admin().ReleaseConsumer(ctx, f.tenant, cursor)
+	if err != nil {
+		return err
+	}
+	if !found {
+		return noConsumer(cursor)
+	}
+	return a.result(object{"cursor_deleted": false}.bytes("cursor", cursor),
+		"ended the hold of the consumer %s; its cursor stays\n", quote(cursor))
+}
+
+func consumerObject(c *vipkvpb.Consumer) object {
+	o := object{"state": consumerState(c), "lag_ms": c.LagMs, "position_ms": c.PositionMs, "saved_ms": c.SavedMs,
+		"hold_ms": c.HoldMs, "loading": c.Loading, "records": c.Records}.bytes("cursor", c.Cursor)
+	if end := holdEndMs(c); end != 0 {
+		o["held_until_ms"] = end
+	}
+	if c.Records {
+		o["pending_records"] = c.PendingRecords
+	}
+	switch k := c.Target.GetKind().(type) {
+	case *vipkvpb.WatchTarget_Keys:
+		o["target"] = object{}.bytes("start", k.Keys.GetStart()).bytes("end", k.Keys.GetEnd())
+	case *vipkvpb.WatchTarget_KeyPrefix:
+		o["target"] = object{}.bytes("key_prefix", k.KeyPrefix)
+	case *vipkvpb.WatchTarget_Stream:
+		o["target"] = object{}.bytes("stream", k.Stream)
+	case *vipkvpb.WatchTarget_StreamPrefix:
+		o["target"] = object{}.bytes("stream_prefix", k.StreamPrefix)
+	}
+	return o
+}
+
+func consumerState(c *vipkvpb.Consumer) string {
+	return strings.ToLower(strings.TrimPrefix(c.State.String(), "CONSUMER_STATE_"))
+}
+
+func explainConsumerState(c *vipkvpb.Consumer) string {
+	const remedy = "; start it with --resync, or delete it"
+	switch c.State {
+	case vipkvpb.ConsumerState_CONSUMER_STATE_EXPIRED:
+		return "its lag has exceeded its hold, so its changes may be gone" + remedy
+	case vipkvpb.ConsumerState_CONSUMER_STATE_YIELDED:
+		return "its changes had filled the tenant's storage quota, and may be gone" + remedy
+	case vipkvpb.ConsumerState_CONSUMER_STATE_LOST:
+		return "its cursor is not a position in this data, as after a restore" + remedy
+	}
+	if c.Records {
+		return "it can continue for as long as the stream keeps its records"
+	}
+	return "its changes are kept"
+}
+
+// holdEndMs returns when the hold ends if the consumer does not advance, or 0 if it has none.
+func holdEndMs(c *vipkvpb.Consumer) int64 {
+	if c.Records || c.State != vipkvpb.ConsumerState_CONSUMER_STATE_ACTIVE {
+		return 0
+	}
+	return c.PositionMs + c.HoldMs
+}
+
+func targetText(c *vipkvpb.Consumer) string {
+	prefixed := func(kind string, prefix []byte) string {
+		if len(prefix) == 0 {
+			return "all " + kind
+		}
+		return kind + " " + quote(prefix) + "*"
+	}
+	switch k := c.Target.GetKind().(type) {
+	case *vipkvpb.WatchTarget_Keys:
+		switch start, end := k.Keys.GetStart(), k.Keys.GetEnd(); {
+		case string(end) == string(start)+"\x00":
+			return "key " + quote(start)
+		case len(end) == 0:
+			return "keys from " + quote(start)
+		default:
+			return fmt.Sprintf("keys from %s to %s", quote(start), quote(end))
+		}
+	case *vipkvpb.WatchTarget_KeyPrefix:
+		return prefixed("keys", k.KeyPrefix)
+	case *vipkvpb.WatchTarget_Stream:
+		if c.Records {
+			return "records of " + quote(k.Stream)
+		}
+		return "stream " + quote(k.Stream)
+	case *vipkvpb.WatchTarget_StreamPrefix:
+		return prefixed("streams", k.StreamPrefix)
+	}
+	return "-"
+}
+
+func lagText(c *vipkvpb.Consumer) string {
+	return (time.Duration(c.LagMs) * time.Millisecond).Round(time.Second).String()
+}
+
+func holdText(c *vipkvpb.Consumer) string {
+	if c.HoldMs == 0 {
+		return "-"
+	}
+	return input.FormatDuration(time.Duration(c.HoldMs) * time.Millisecond)
+}
+
+func positionText(c *vipkvpb.Consumer) string {
+	if c.Loading {
+		return "within the state of " + timeText(c.PositionMs)
+	}
+	return timeText(c.PositionMs)
+}
