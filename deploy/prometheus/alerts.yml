@@ -134,6 +134,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot write its audit file."
           runbook: docs/runbooks.md#vipkvauditunwritten
+      - alert: VIPKVConsumerBehind
+        expr: max by (job, tenant) (vipkv_consumer_lag_seconds) > 3600
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A consumer of the tenant {{ $labels.tenant }} is {{ $value | humanizeDuration }} behind."
+          runbook: docs/runbooks.md#vipkvconsumerbehind
       - alert: VIPKVBackupOld
         expr: min by (job, job_name) (vipkv_backup_age_seconds) > 26 * 3600
         for: 10m

@@ -84,6 +84,7 @@ func alertInputs() map[string][]input {
 			{`vipkv_key_service_unwraps_total{service="v",outcome="unreachable",`, "0+2", "3+0"}},
 		"AuditUnwritten":  {{"vipkv_audit_unwritten_records{", "2+0", "0+0"}},
 		"BackupOld":       {{`vipkv_backup_age_seconds{job_name="daily",`, "90000+60", "80000+60"}},
+		"ConsumerBehind":  {{`vipkv_consumer_lag_seconds{tenant="acme",`, "0+60", "70+0"}},
 		"QuotaNearlyUsed": {{`vipkv_quota_warnings{resource="storage",`, "2+0", "0+0"}},
 	}
 }

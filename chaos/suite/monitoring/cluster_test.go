@@ -121,6 +121,7 @@ func TestIntegrationDashboardAndAlertsHaveData(t *testing.T) {
 	// This cluster lacks what some metrics need. Their names are looked up in the code that exports them.
 	for metric, file := range map[string]string{
 		"vipkv_key_service_unwraps_total": "../../../encryption/vault/metrics.go",
+		"vipkv_consumer_lag_seconds":      "../../../kv/gateway/consumer/metrics.go",
 		"vipkv_backup_age_seconds":        "../../../kv/backup/source/metrics.go",
 	} {
 		if strings.Contains(read(t, file), `"`+metric+`"`) {
