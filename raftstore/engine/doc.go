@@ -58,6 +58,8 @@
 //   - I11. If a file is changed, shortened or missing, the engine has all durable batches or reports ErrCorrupt.
 //     OpenPebble does so before it changes the store, except for a changed block of a table: there the read that needs
 //     the block fails, and so does the engine, at the latest in the next scrub (see checkStore, Synced and scrubLoop).
+//   - I12. A file that the disk fails to read twice is damaged like one that has changed (see rereadFS). The engine
+//     stores no mark of that, so a store opens again as soon as its files can be read.
 //
 // Undetected damage: after a crash, damage to what the log and the manifest received in the last Options.RecordInterval
 // may look like a write torn by the crash, so the batches after it are dropped. The same holds for all that was written

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/sstable/block"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/vipkv/vipkv/proto/keys"
@@ -55,4 +56,27 @@ func TornClone(c *CrashableFS, cfg vfs.CrashCloneCfg) FS {
 	c.cloneMu.Lock()
 	defer c.cloneMu.Unlock()
 	return c.MemFS.CrashClone(cfg)
+}
+
+// BlocksOf returns the offsets and lengths of a table's blocks, by their kind.
+func BlocksOf(file File) (map[string][]block.Handle, error) {
+	r, err := openTable(file)
+	if err != nil {
+		return nil, err
+	}
+	defer r.Close()
+	l, err := r.Layout()
+	if err != nil {
+		return nil, err
+	}
+	blocks := map[string][]block.Handle{"index": l.Index, "top index": {l.TopIndex}, "range deletions": {l.RangeDel},
+		"values": l.ValueBlock, "index of values": {l.ValueIndex}, "properties": {l.Properties}, "meta index": {l.MetaIndex},
+		"footer": {l.Footer}}
+	for _, h := range l.Data {
+		blocks["data"] = append(blocks["data"], h.Handle)
+	}
+	for _, h := range l.Filter {
+		blocks["filter"] = append(blocks["filter"], h.Handle)
+	}
+	return blocks, nil
 }

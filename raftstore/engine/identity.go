@@ -107,7 +107,7 @@ func ReadIdentity(r storage.Reader) (Identity, error) {
 // and for an empty or missing directory. Otherwise the error may match ErrForeignDir, a *NewerFormatError, ErrCorrupt
 // or ErrLocked.
 func CheckDir(fs FS, dir string) error {
-	if err := checkMarker(fs, dir); err != nil {
+	if err := checkMarker(rereadFS{FS: fs}, dir); err != nil {
 		return fmt.Errorf("check store %s: %w", dir, err)
 	}
 	if _, err := fs.Stat(fs.PathJoin(dir, lockName)); err != nil {

@@ -63,11 +63,12 @@ const (
 // good, and an older node cannot ingest newer tables. So a change needs a new FormatVersion and a version gate.
 const pebbleFormat = pebble.FormatValueSeparation
 
-// withDefaults returns o with defaults for the fields that are zero.
+// withDefaults returns o with defaults for the fields that are zero, and with its FS in a rereadFS.
 func (o Options) withDefaults() Options {
 	if o.FS == nil {
 		o.FS = vfs.Default
 	}
+	o.FS = rereadFS{FS: o.FS}
 	if o.CacheBytes == 0 {
 		o.CacheBytes = defaultCacheBytes
 	}
@@ -131,7 +132,7 @@ func (e *pebbleEngine) checkFiltersFit() {
 
 // pebbleOptions returns the options of a store.
 func (e *pebbleEngine) pebbleOptions() *pebble.Options {
-	fs := &gradualFS{FS: e.opts.FS, dir: e.dir, ballast: e.ballast, pacer: &e.pacer,
+	fs := &gradualFS{FS: e.failingFS(), dir: e.dir, ballast: e.ballast, pacer: &e.pacer,
 		closing: e.closing}
 	e.synced.dir = e.dir
 	e.synced.FS = &fence{FS: pacedFS{FS: fs, pacer: &e.pacer, closing: e.closing},

@@ -5,41 +5,46 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/sstable"
+	"github.com/cockroachdb/pebble/v2/sstable/block"
 )
 
 const (
 	// scrubInterval is the time from the end of one scrub to the start of the next.
 	scrubInterval = 7 * 24 * time.Hour
-	// A scrub pauses for scrubPause after every scrubStepBytes, so it reads at most 8 MiB a second.
-	scrubStepBytes = 256 << 10
-	scrubPause     = time.Second / 32
+	// scrubRetry replaces scrubInterval after a scrub that has left a table out, for instance for lack of descriptors.
+	scrubRetry = time.Hour
+	// A scrub pauses for scrubPause after every deviceReadBytes, so it reads at most 8 MiB a second.
+	scrubPause = time.Second / 32
 )
 
 // scrubLoop verifies the checksums of all tables, soon after the start and then at every scrubInterval, until the
 // engine closes. Damage fails the engine. Otherwise damage in data that nobody reads would stay hidden, perhaps until
 // the other replicas are gone.
 func (e *pebbleEngine) scrubLoop() {
-	for pause := e.opts.ScrubDelay; ; pause = scrubInterval {
+	for pause := e.opts.ScrubDelay; ; {
 		sleepUnlessClosing(pause, e.closing)
 		if e.closed.Load() || e.fail.get() != nil {
 			return
 		}
-		e.scrub()
+		if pause = scrubInterval; !e.scrub() {
+			pause = scrubRetry
+		}
 	}
 }
 
-// scrub verifies the tables that the store has now.
-func (e *pebbleEngine) scrub() {
+// scrub verifies the tables that the store has now. It returns false if it has left one out.
+func (e *pebbleEngine) scrub() (complete bool) {
 	levels, err := e.db.SSTables()
 	if err != nil {
 		e.opts.Logger.Warn("cannot list the tables to verify them", "error", err)
-		return
+		return false
 	}
 	seen := map[string]bool{} // after an excise, several tables share one file
-	file := &scrubbedFile{closing: e.closing}
+	complete = true
 	for _, level := range levels {
 		for _, table := range level {
 			name := tableKind().name(uint64(table.BackingSSTNum))
@@ -47,19 +52,21 @@ func (e *pebbleEngine) scrub() {
 				continue
 			}
 			seen[name] = true
-			err := asDamage(e.verifyTable(name, file))
+			err := asDamage(e.verifyTable(name))
 			switch {
 			case e.closed.Load():
-				return
+				return false
 			case err == nil || !e.isLive(name): // a compaction may have removed or truncated it meanwhile
 			case errors.Is(err, ErrCorrupt):
 				e.fail.set(fmt.Errorf("verify file %s: %w", name, err))
-				return
+				return false
 			default:
 				e.opts.Logger.Warn("cannot read a table to verify it", "file", name, "error", err)
+				complete = false
 			}
 		}
 	}
+	return complete
 }
 
 // isLive reports whether the store's current state needs the named table.
@@ -75,39 +82,61 @@ func (e *pebbleEngine) isLive(name string) bool {
 	return false
 }
 
-// verifyTable reads all blocks of a table through file, and bypasses the block cache.
-func (e *pebbleEngine) verifyTable(name string, file *scrubbedFile) (err error) {
-	if file.File, err = e.opts.FS.Open(e.opts.FS.PathJoin(e.dir, name)); err != nil {
+// verifyTable reads all blocks of a table from the disk. It bypasses both the block cache and the page cache.
+func (e *pebbleEngine) verifyTable(name string) error {
+	file, err := openOnDevice(e.opts.FS, e.opts.FS.PathJoin(e.dir, name))
+	if err != nil {
 		return err
 	}
+	file.beforeRead = func() error {
+		sleepUnlessClosing(scrubPause*time.Duration(min(file.size, deviceReadBytes))/deviceReadBytes, e.closing)
+		if e.closed.Load() {
+			return os.ErrClosed
+		}
+		return nil
+	}
+	r, err := openTable(file)
+	if err != nil {
+		return err
+	}
+	if err = r.ValidateBlockChecksums(); err == nil {
+		err = verifyValueBlocks(r, file)
+	}
+	return errors.Join(err, r.Close())
+}
+
+// openTable returns a reader without a cache, which owns the file.
+func openTable(file File) (*sstable.Reader, error) {
 	in, err := sstable.NewSimpleReadable(file)
 	if err != nil {
-		return errors.Join(err, file.Close())
+		return nil, errors.Join(err, file.Close())
 	}
-	o := tableOptions(e.opts.FS)
+	o := tableOptions(MemFS())
 	o.EnsureDefaults()
 	r, err := sstable.NewReader(context.Background(), in, o.MakeReaderOptions())
 	if err != nil {
-		return errors.Join(err, in.Close())
+		return nil, errors.Join(err, in.Close())
 	}
-	return errors.Join(r.ValidateBlockChecksums(), r.Close())
+	return r, nil
 }
 
-// scrubbedFile paces the reads of a scrub, and ends them when the engine closes.
-type scrubbedFile struct {
-	File
-	closing  <-chan struct{}
-	unpaused int // bytes read since the last pause
-}
-
-func (f *scrubbedFile) ReadAt(p []byte, off int64) (int, error) {
-	for f.unpaused += len(p); f.unpaused >= scrubStepBytes; f.unpaused -= scrubStepBytes {
-		sleepUnlessClosing(scrubPause, f.closing)
+// verifyValueBlocks checks the blocks in which Pebble keeps the values of older versions. ValidateBlockChecksums checks
+// their index, but not them.
+func verifyValueBlocks(r *sstable.Reader, file File) error {
+	layout, err := r.Layout()
+	if err != nil {
+		return err
 	}
-	select {
-	case <-f.closing:
-		return 0, os.ErrClosed
-	default:
-		return f.File.ReadAt(p, off)
+	var content []byte
+	for _, handle := range layout.ValueBlock {
+		length := int(handle.Length + block.TrailerLen)
+		content = slices.Grow(content[:0], length)[:length]
+		if _, err := file.ReadAt(content, int64(handle.Offset)); err != nil {
+			return err
+		}
+		if err := block.ValidateChecksum(r.BlockReader().ChecksumType(), content, handle); err != nil {
+			return err
+		}
 	}
+	return nil
 }

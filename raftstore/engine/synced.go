@@ -84,7 +84,8 @@ func (e *pebbleEngine) readSynced() (syncedState, error) {
 		return syncedState{}, nil
 	}
 	s, ok := decodeSynced(b)
-	if err == nil && !ok && len(b) > 0 {
+	if _, unreadable := errors.AsType[*UnreadableError](err); unreadable || err == nil && !ok && len(b) > 0 {
+		s, err = syncedState{}, nil
 		e.opts.Logger.Warn("a file without data is damaged and will be written anew; this start checks the store "+
 			"less strictly", "file", Synced)
 	}
