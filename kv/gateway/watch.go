@@ -98,6 +98,7 @@ func (w *Watches) Subscribe(stream vipkvpb.Watch_SubscribeServer) error {
 
 func (s *subscriber) describe(err error) *vipkvpb.WatchError {
 	err = s.share.ErrorForCaller(gapIfCopied(s.share.Principal, err))
+	s.share.RecordRefusal(err)
 	out := &vipkvpb.WatchError{Code: uint32(status.Code(err)), Message: status.Convert(err).Message()}
 	if typed, ok := rpcerr.Decode(err).(rpcerr.Error); ok {
 		out.Detail = typed.Detail()

@@ -265,9 +265,17 @@ func (a *Authenticator) verifyAndRemember(
 // principalOf returns the answer for a caller who has given the right secret.
 func (a *Authenticator) principalOf(result *lookupResult) (authz.Principal, error) {
 	if result.expiresMs != 0 && a.cfg.ClusterTime().UnixMilli() >= result.expiresMs {
-		return authz.Principal{}, expiredCredential(result.expiresMs)
+		return result.refuse(expiredCredential(result.expiresMs))
 	}
-	return result.principal, result.refusal
+	if result.refusal != nil {
+		return result.refuse(result.refusal)
+	}
+	return result.principal, nil
+}
+
+// refuse returns the answer for a caller who is refused although its secret or signature is right.
+func (r *lookupResult) refuse(err error) (authz.Principal, error) {
+	return authz.Principal{}, &authz.RefusedError{Holder: r.principal, Err: err}
 }
 
 // findCached returns a copy of the cached result for a key id, or nil if no usable result is cached. If skipLookup is

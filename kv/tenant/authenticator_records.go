@@ -27,9 +27,6 @@ func (a *Authenticator) readRecords(ctx context.Context, id string) (*lookupResu
 	if err != nil {
 		return nil, err
 	}
-	if found.refusal != nil {
-		found.principal = authz.Principal{}
-	}
 	return found, nil
 }
 

@@ -100,7 +100,7 @@ func (a *Authenticator) authenticateToken(ctx context.Context, text string) (aut
 		return authz.Principal{}, unknownToken() // I3
 	}
 	if err != nil {
-		return authz.Principal{}, &UnauthenticatedError{Reason: err.Error()}
+		return found.refuse(&UnauthenticatedError{Reason: err.Error()})
 	}
 	a.tokens.add(text, verifiedToken{entryID, claims}, a.cfg.ClusterTime(), a.cfg.EntriesMax)
 	return a.tokenPrincipal(found, claims)
@@ -112,10 +112,10 @@ func (a *Authenticator) tokenPrincipal(found *lookupResult, claims token.Claims)
 		return authz.Principal{}, unknownToken()
 	}
 	if err := claims.Check(a.cfg.ClusterTime()); err != nil {
-		return authz.Principal{}, &UnauthenticatedError{Reason: err.Error()}
+		return found.refuse(&UnauthenticatedError{Reason: err.Error()})
 	}
 	if found.refusal != nil {
-		return authz.Principal{}, found.refusal
+		return found.refuse(found.refusal)
 	}
 	policy := found.tokenKey.roles[claims.Role]
 	if policy == nil {

@@ -117,3 +117,14 @@ func (e *DeniedError) Error() string { return fmt.Sprintf("%s: %s", e.Method, e.
 func (e *DeniedError) GRPCStatus() *status.Status {
 	return status.New(codes.PermissionDenied, e.Error())
 }
+
+// RefusedError refuses a caller whose secret or signature is right, for instance because its credential has expired or
+// its tenant is suspended. The caller sees only Err. Holder is for the audit log, and grants nothing.
+type RefusedError struct {
+	Holder Principal
+	Err    error
+}
+
+func (e *RefusedError) Error() string { return e.Err.Error() }
+
+func (e *RefusedError) Unwrap() error { return e.Err }

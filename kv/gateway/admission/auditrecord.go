@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -9,12 +10,14 @@ import (
 	"strings"
 
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	gproto "google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/act"
 	"github.com/vipkv/vipkv/proto/credential"
+	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/token"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -78,27 +81,33 @@ func (s *Share) noteAnswer(answer any) {
 // endRecord records the outcome of an administrative call, or a denial. The text of an error may name a tenant's keys,
 // so a record has only the code.
 func (s *Share) endRecord(code codes.Code) {
-	var a act.Act
-	switch {
-	case s.control.cfg.Audit == nil:
-		return
-	case s.act != nil:
-		if a = *s.act; s.Rule.Bulk {
-			a.Kind = act.Bulk
-		}
-	case code == codes.Unauthenticated || code == codes.PermissionDenied:
-		a = s.describe(act.Denial)
-	default:
+	if s.act == nil {
+		s.recordDenial(code)
 		return
 	}
-	a.Outcome = code.String()
+	a := *s.act
+	if a.Outcome = code.String(); s.Rule.Bulk {
+		a.Kind = act.Bulk
+	}
 	s.control.cfg.Audit.Record(a)
+}
+
+// RecordRefusal records an error that ends only a part of a call, if it refuses access. It is safe for concurrent use.
+func (s *Share) RecordRefusal(err error) { s.recordDenial(status.Code(rpcerr.Encode(err))) }
+
+func (s *Share) recordDenial(code codes.Code) {
+	if s.control.cfg.Audit != nil && (code == codes.Unauthenticated || code == codes.PermissionDenied) {
+		a := s.describe(act.Denial)
+		a.Outcome = code.String()
+		s.control.cfg.Audit.Record(a)
+	}
 }
 
 // describe returns an act with the call's method and caller.
 func (s *Share) describe(kind act.Kind) act.Act {
-	a := act.Act{Kind: kind, Name: detail(path.Base(s.call.Method)), TenantID: s.Principal.Tenant()}
-	if role := s.Principal.Role(); role != 0 {
+	caller := cmp.Or(s.Principal, s.refused)
+	a := act.Act{Kind: kind, Name: detail(path.Base(s.call.Method)), TenantID: caller.Tenant()}
+	if role := caller.Role(); role != 0 {
 		a.Role = role.String()
 	}
 	if parts, err := credential.Parse(s.call.Credential); err == nil {

@@ -2,6 +2,7 @@ package admission
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -41,6 +42,8 @@ type Share struct {
 
 	bill quota.Call
 	act  *act.Act // the audit record of an administrative call; see beginRecord
+	// refused is whose credential or token enter has verified and refused, for the audit record.
+	refused authz.Principal
 
 	// For Config.Monitor; see Ended.
 	authorized any
@@ -68,6 +71,9 @@ func (s *Share) enter(ctx context.Context) error {
 		p, err = c.lookUp(ctx, s.call)
 	}
 	if err != nil {
+		if refused, ok := errors.AsType[*authz.RefusedError](err); ok {
+			s.refused, err = refused.Holder, refused.Err
+		}
 		return err
 	}
 	s.Principal = p
@@ -231,7 +237,7 @@ func (s *Share) ReceiveCalls(ctx context.Context, n int) error {
 	if n > RequestBytesMax {
 		return rpcerr.TooLarge("request", n, RequestBytesMax)
 	}
-	if err := s.recheckCredential(ctx); err != nil && !s.retire() {
+	if err := s.recheckCredential(ctx); err != nil && !s.retire(err) {
 		return err
 	}
 	if s.Retired() && time.Since(s.retiredAt) > retirementTimeout {

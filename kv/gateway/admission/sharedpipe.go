@@ -41,9 +41,10 @@ func (s *Share) holdArrived() error {
 }
 
 // retire records that the credential of a pipe is no longer valid. It returns false unless the pipe is shared.
-func (s *Share) retire() bool {
+func (s *Share) retire(reason error) bool {
 	if s.Rule.SharesPipe && !s.Retired() {
 		s.retiredAt = time.Now()
+		s.RecordRefusal(reason)
 	}
 	return s.Rule.SharesPipe
 }
