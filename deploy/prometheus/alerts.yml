@@ -17,6 +17,12 @@ groups:
         annotations:
           summary: "{{ $value }} nodes do not report to the placement driver."
           runbook: docs/runbooks.md#vipkvmembermissing
+      - alert: VIPKVNodeDamaged
+        expr: max by (job, node, address) (vipkv_cluster_node_damaged) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "Node {{ $labels.node }} ({{ $labels.address }}) has exited because its store is damaged. Replace it."
+          runbook: docs/runbooks.md#vipkvnodedamaged
       - alert: VIPKVRangesUnavailable
         expr: max by (job) (vipkv_cluster_ranges_without_leader) > 0
         for: 30s

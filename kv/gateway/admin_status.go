@@ -35,11 +35,13 @@ func (a *Admin) Status(
 	var pings []*internalpb.StoreStatus
 	var viewErr, tenantsErr error
 	var alarms, keyServices []*vipkvpb.Problem
+	var uncompared []string
 	limited, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	wait.All(wait.Real{},
 		func() { pings = a.Cluster.PingAll(limited) },
 		func() { out.Warnings = a.viewUse(limited).GetWarnings() },
+		func() { uncompared = a.Safeguards.warnings(limited) },
 		func() { alarms = a.Safeguards.alarms(limited) },
 		func() {
 			view, viewErr = a.Cluster.ViewPart(limited, &internalpb.ClusterViewRequest{WithoutRanges: true})
@@ -53,6 +55,7 @@ func (a *Admin) Status(
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("status: %w", err)
 	}
+	out.Warnings = slices.Concat(out.Warnings, uncompared)
 	var own []*vipkvpb.Problem // the problems that the driver does not know
 	if viewErr != nil {
 		view = &internalpb.ClusterViewResponse{Stores: pings}

@@ -14,7 +14,9 @@ type Safeguards struct {
 	Verify func(ctx context.Context, key []byte) (*vipkvpb.Verification, error)
 	// Alarms, if set, returns further problems for Status.
 	Alarms func(context.Context) ([]*vipkvpb.Problem, error)
-	Events event.Sink
+	// Warnings, if set, returns further warnings for Status.
+	Warnings func(context.Context) ([]string, error)
+	Events   event.Sink
 }
 
 func (s Safeguards) alarms(ctx context.Context) []*vipkvpb.Problem {
@@ -26,6 +28,13 @@ func (s Safeguards) alarms(ctx context.Context) []*vipkvpb.Problem {
 		problems = append(problems, problem.New(problem.Unreadable, 0, "the alarms cannot be read"))
 	}
 	return problems
+}
+
+func (s Safeguards) warnings(ctx context.Context) (warnings []string) {
+	if s.Warnings != nil {
+		warnings, _ = s.Warnings(ctx) // alarms reads the same range, and reports its failure
+	}
+	return warnings
 }
 
 // VerifyRange implements vipkvpb.AdminServer.

@@ -19,6 +19,6 @@ func (n *Node) administration() *gateway.Admin {
 		Consumers:      n.watches.Consumers,
 		ReadKeyMap:     n.keyMap.KeyMap,
 		Load:           n.member.Load(),
-		Safeguards:     gateway.Safeguards{Verify: n.verifier.Verify, Alarms: n.alarms, Events: n.events.Record},
+		Safeguards:     gateway.Safeguards{Verify: n.verifier.Verify, Alarms: n.alarms, Warnings: n.verifier.Warnings, Events: n.events.Record},
 		ClusterVersion: n.member.Version, Upgrades: n.member.Upgrades(), Settings: n.member.Settings()}
 }

@@ -3,6 +3,7 @@ package node_test
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"maps"
 	"net/http"
@@ -13,7 +14,6 @@ import (
 	"google.golang.org/genproto/googleapis/rpc/status"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/metadata"
 	grpcstatus "google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
@@ -56,15 +56,12 @@ func newRefusals(t *testing.T) *refusals {
 	cfg := r.config(1)
 	cfg.ListenAPI = r.api
 	r.startWith(1, cfg)
-	unverified := &tls.Config{InsecureSkipVerify: true} // the test has started this node
-	var err error
-	r.conn, err = grpc.NewClient(r.nodes[0].addrs.Client, grpc.WithTransportCredentials(credentials.NewTLS(unverified)))
+	root, err := r.admin.Authority(t.Context())
 	r.must(err)
-	r.http = &http.Client{Transport: &http.Transport{TLSClientConfig: unverified}}
-	t.Cleanup(func() {
-		r.http.CloseIdleConnections()
-		_ = r.conn.Close()
-	})
+	roots := x509.NewCertPool()
+	roots.AddCert(root)
+	r.conn, r.http = r.dial(), &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}}
+	t.Cleanup(r.http.CloseIdleConnections)
 	return r
 }
 

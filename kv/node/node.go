@@ -27,6 +27,7 @@ import (
 	"github.com/vipkv/vipkv/kv/gateway"
 	"github.com/vipkv/vipkv/kv/gateway/admission"
 	"github.com/vipkv/vipkv/kv/gateway/route"
+	"github.com/vipkv/vipkv/kv/node/damage"
 	"github.com/vipkv/vipkv/kv/node/identity"
 	"github.com/vipkv/vipkv/kv/node/member"
 	"github.com/vipkv/vipkv/kv/node/peering"
@@ -107,6 +108,7 @@ type Node struct {
 	events    *events.Log
 	audit     *audit.Log
 	verifier  *verify.Verifier
+	damage    *damage.Reports
 	gateway   *gateway.Gateway
 	watches   *gateway.Watches
 	services  *gateway.Registrar // the client port's services; set by servers
@@ -145,8 +147,9 @@ func newNode(cfg Config) *Node {
 	return n
 }
 
-func (n *Node) run(ctx context.Context) error {
+func (n *Node) run(ctx context.Context) (err error) {
 	defer n.close()
+	defer func() { err = n.explainExit(err) }()
 	if err := n.open(); err != nil {
 		return err
 	}
@@ -368,7 +371,7 @@ func (n *Node) assemble() (err error) {
 	n.internal = n.newInternalTenant()
 	n.keyMap = n.newKeyMap()
 	n.openQuotas()
-	n.verifier = n.newVerifier()
+	n.verifier, n.damage = n.newVerifier(), n.newDamageReports()
 	if n.keyring, err = encryption.NewKeyring(encryption.KeyringConfig{OnLoad: n.recordKeyLoad,
 		Load: n.registry.KeysOf, Service: n.keyServices, System: n.system, Logger: n.log}); err != nil {
 		return err
@@ -506,6 +509,7 @@ func (n *Node) serve(stopCtx context.Context) error {
 	run(n.audit.Run)
 	run(n.copyAudit)
 	run(n.verifier.Run)
+	run(n.damage.Run)
 	run(n.backups.Run)
 	g.Go(func() error { return clientServer.Serve(n.admission.Listen(n.clientPort)) })
 	g.Go(func() error { return peerServer.Serve(n.peerPort) })

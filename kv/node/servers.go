@@ -94,6 +94,7 @@ func (n *Node) servers() (clientServer, peerServer *grpc.Server, healthServer *h
 	internalpb.RegisterFiguresServer(peerServer, n.monitor.server.Local)
 	internalpb.RegisterKeyholderServer(peerServer, n.custody)
 	internalpb.RegisterVerifierServer(peerServer, n.verifier)
+	internalpb.RegisterDamageServer(peerServer, n.damage)
 	methods := new(pipe.Methods)
 	n.member.Register(methods)
 	n.peerPipes = pipe.NewPeerServer(methods.Handler(recoverCommands(n.log)))

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/vipkv/vipkv/kv/node/verify"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -19,5 +20,6 @@ func (n *Node) newVerifier() *verify.Verifier {
 func (n *Node) alarms(ctx context.Context) ([]*vipkvpb.Problem, error) {
 	differing, err := n.verifier.Problems(ctx)
 	held, heldErr := n.registry.RecoveryProblems(ctx, n.member.ClusterMs())
-	return append(differing, held...), errors.Join(err, heldErr)
+	damaged, damagedErr := n.damage.Problems(ctx)
+	return slices.Concat(damaged, differing, held), errors.Join(err, heldErr, damagedErr)
 }

@@ -11,6 +11,7 @@ type Kind string
 // The kinds.
 const (
 	NodeDown     Kind = "node-down"
+	NodeDamaged  Kind = "node-damaged"
 	NodeGone     Kind = "node-gone"
 	NodeAwaited  Kind = "node-awaited"
 	NodeStopping Kind = "node-stopping"
@@ -56,6 +57,9 @@ func adviceByKind() map[Kind]advice {
 		NodeDown: {false, "Its process has ended or hangs, or the network to it is cut. Its ranges have one replica less.",
 			"If it will not return, `vipkv node dead {id}` replaces its replicas as soon as another node can take them. " +
 				"Otherwise start it on its machine.", StartCommand},
+		NodeDamaged: {false, "It has found a wrong checksum or an unreadable file in its store. Its ranges have one replica less.",
+			"Replace its disk if that is failing. Move its data and identity directories away, let it join again with " +
+				"`vipkv node join`, and then end its old membership.", "vipkv node remove {id}"},
 		NodeGone: {false, "It was decommissioned and has stopped, but it is still a member.",
 			"End its membership.", "vipkv node remove {id}"},
 		NodeAwaited: {false, "The placement driver has just moved, and waits for each node's first heartbeat.",

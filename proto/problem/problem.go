@@ -3,6 +3,7 @@
 package problem
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 
@@ -27,6 +28,18 @@ func Texts(problems []*vipkvpb.Problem) (texts []string) {
 		texts = append(texts, p.Text)
 	}
 	return texts
+}
+
+// WithoutImplied removes the problems whose cause another one names: a damaged node is also down, but starting it is no
+// remedy.
+func WithoutImplied(problems []*vipkvpb.Problem) []*vipkvpb.Problem {
+	damaged := map[uint64]bool{}
+	for _, p := range problems {
+		damaged[p.NodeId] = damaged[p.NodeId] || Kind(p.Kind) == NodeDamaged
+	}
+	return slices.DeleteFunc(problems, func(p *vipkvpb.Problem) bool {
+		return damaged[p.NodeId] && slices.Contains([]Kind{NodeDown, NodeCutOff, NodeAwaited}, Kind(p.Kind))
+	})
 }
 
 // forgetAfterMs is the longest time between two calls of Ages.Stamp over which a problem is taken to have lasted.

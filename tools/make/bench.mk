@@ -55,6 +55,9 @@ bench-backup: ## measure puts during a backup, an incremental run, and 2 GiB aga
 bench-monitor: ## measure what figures and phases add to a call, and what a poll of the figures costs
 	go test ./kv/activity/monitor -run - -bench . -cpu 1
 
+bench-scrub: ## compare gets beside a scrub with gets after it (four minutes)
+	go test ./chaos/suite/scrub -count=1 -v -rounds=3
+
 bench-restart: build build-bench ## check that a node with 8 GiB is ready in 3 s (needs 20 GiB of disk)
 	bin/bench -restart 8 $(BENCH)
 
@@ -80,5 +83,5 @@ load: build ## measure a running cluster (LOAD="bin/vipkv bench ...": another co
 	$(LOAD)
 
 .PHONY: bench-chat bench-plain bench-single bench-watch bench-http bench-all bench-contention bench-growth bench-saturated \
-	bench-others bench-large bench-planner bench-restore bench-repair bench-backup bench-monitor bench-restart \
+	bench-others bench-large bench-planner bench-restore bench-repair bench-backup bench-monitor bench-scrub bench-restart \
 	bench-console build-bench density neighbour cpu load

@@ -204,6 +204,16 @@ func (p *Peers) State(node proto.NodeID) *internalpb.MemberState {
 	return p.states[uint64(node)]
 }
 
+// Info returns the newest description of a member, or nil if the node was removed or is not known.
+func (p *Peers) Info(node proto.NodeID) *internalpb.NodeInfo {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.states[uint64(node)].GetRemoved() {
+		return nil
+	}
+	return p.nodes[uint64(node)]
+}
+
 // nodeOf returns the node that has the given store, or nil if the store is unknown.
 func (p *Peers) nodeOf(store proto.StoreID) *internalpb.NodeInfo {
 	p.mu.Lock()

@@ -122,6 +122,7 @@ func (v *Verifier) countAlarms(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, upkeepEvery)
 	defer cancel()
+	v.forgetMerged(ctx)
 	all, err := v.alarms(ctx)
 	if err != nil {
 		return // the gauge keeps its value until the next round

@@ -91,7 +91,15 @@ func (v *Verifier) check(ctx context.Context, id proto.RangeID) (*vipkvpb.Verifi
 	}
 	outvoted := judge(result)
 	v.metrics.checks.WithLabelValues(proto.Word(result.Result)).Inc()
-	return result, v.act(ctx, result, outvoted)
+	if err := v.act(ctx, result, outvoted); err != nil {
+		return result, err
+	}
+	limited, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	if err := v.noteCompleteness(limited, result); err != nil { // the result holds without the system range
+		v.cfg.Logger.Warn("the warning of an incomplete comparison was not updated", "range", result.RangeId, "error", err)
+	}
+	return result, nil
 }
 
 // forEach calls f concurrently for the replicas that have neither failed nor a quarantine, and notes its errors.

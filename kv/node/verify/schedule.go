@@ -2,6 +2,7 @@ package verify
 
 import (
 	"context"
+	"maps"
 	"math"
 	"math/bits"
 	"slices"
@@ -16,7 +17,9 @@ import (
 const (
 	sweepEveryMax = time.Minute
 	retryAfterMs  = 60_000
-	checkTimeout  = 30 * time.Minute
+	// incompleteRetryMs is the time after which an incomplete check is repeated once. It outlasts the restart of a node.
+	incompleteRetryMs = 3_600_000
+	checkTimeout      = 30 * time.Minute
 )
 
 // schedule says which ranges are due. Each range has a fixed moment in each interval, which follows from its id. So the
@@ -27,6 +30,8 @@ type schedule struct {
 	// sinceMs is when each replica of this store was last compared, or first seen. retryMs is when a failed check is
 	// repeated.
 	sinceMs, retryMs map[proto.RangeID]int64
+	// incomplete has the ranges whose last check by this store was incomplete.
+	incomplete map[proto.RangeID]bool
 }
 
 // lastTurnMs returns the newest moment of a range that is not after nowMs.
@@ -58,6 +63,7 @@ func (s *schedule) due(present []proto.RangeID, nowMs, intervalMs int64) (due []
 		}
 	}
 	s.sinceMs, s.retryMs = since, retry
+	maps.DeleteFunc(s.incomplete, func(id proto.RangeID, _ bool) bool { _, present := since[id]; return !present })
 	slices.Sort(due)
 	return due
 }
@@ -77,6 +83,25 @@ func (s *schedule) retry(id proto.RangeID, nowMs int64) {
 	if s.retryMs != nil {
 		s.retryMs[id] = nowMs + retryAfterMs
 	}
+}
+
+// noteIncomplete notes whether a check was incomplete, and reports whether the one before was too.
+func (s *schedule) noteIncomplete(id proto.RangeID, incomplete bool, nowMs int64) (again bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case !incomplete:
+		delete(s.incomplete, id)
+		return false
+	case s.incomplete[id]:
+		return true
+	case s.incomplete == nil:
+		s.incomplete = map[proto.RangeID]bool{}
+	}
+	if s.incomplete[id] = true; s.retryMs != nil {
+		s.retryMs[id] = nowMs + incompleteRetryMs
+	}
+	return false
 }
 
 // runChecks checks the due ranges that this store leads, one at a time, until ctx ends.

@@ -110,15 +110,31 @@ func (r *Report) checkDirectory(m Machine, member bool) (running bool) {
 		return true
 	case errors.Is(err, engine.ErrNewerFormat):
 		found("Use the version of vipkv that wrote the directory, or a newer one.", "%v", err)
+	case errors.Is(err, engine.ErrCorrupt):
+		found(replaceDamaged, "%v", err)
 	case err != nil:
 		found("Name the node's own data directory or an empty one, and run this command as the node's user.", "%v", err)
 	case member:
 		if isStore, _ := engine.IsStore(m.FS, m.DataDir); !isStore {
 			found("Mount the data disk. If it is lost, move the identity directory away and let the node join as a new one.",
 				"%s holds no store, but %s belongs to a member of a cluster", m.DataDir, m.Identity)
+		} else if err := tryStore(m); errors.Is(err, engine.ErrCorrupt) {
+			found(replaceDamaged, "%v", err)
 		}
 	}
 	return false
+}
+
+const replaceDamaged = "If the disk has had an outage, start the node when it is back. Otherwise move the data and identity " +
+	"directories away, let the node join again with vipkv node join, and remove its old id with vipkv node remove."
+
+// tryStore makes the checks of a node's start, and changes nothing.
+func tryStore(m Machine) error {
+	store, err := engine.OpenReadOnly(m.FS, m.DataDir)
+	if err != nil {
+		return err
+	}
+	return store.Close()
 }
 
 // checkDisk checks the disk of the data directory, or of its nearest parent that exists.
