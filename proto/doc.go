@@ -13,6 +13,7 @@
 //   - phase: the times of the phases of a call
 //   - pipe: many calls on one gRPC stream
 //   - porttest: port reservations for tests
+//   - printable: escapes text for terminals and pages
 //   - problem: the kinds of problems that status reports, with their remedies
 //   - readiness: what a node tells callers without a credential
 //   - reqid: request ids

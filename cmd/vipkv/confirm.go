@@ -5,12 +5,14 @@ import (
 	"context"
 	"fmt"
 	"strings"
+
+	"github.com/vipkv/vipkv/proto/printable"
 )
 
 // ask prints a question to standard error, and returns the next line of standard input without surrounding space. The
 // answer is empty if the input ends, or if the user presses Ctrl-C.
 func (a *app) ask(ctx context.Context, question string) string {
-	fmt.Fprint(a.err, question)
+	fmt.Fprint(a.err, printable.Text(question))
 	answer := make(chan string, 1)
 	go func() { // ends with the line or the process
 		line, _ := bufio.NewReader(a.in).ReadString('\n') // a failed read confirms nothing

@@ -11,6 +11,7 @@ import (
 
 	"github.com/vipkv/vipkv/cmd/internal/contexts"
 	"github.com/vipkv/vipkv/proto/credential"
+	"github.com/vipkv/vipkv/proto/printable"
 )
 
 // demoReady is the line that --json prints when the cluster is ready. Arrays are in the order of the nodes.
@@ -164,5 +165,5 @@ func (d *demo) handleEvent(e demoEvent) {
 // logf prints to standard error.
 func (d *demo) logf(format string, args ...any) {
 	d.a.showProgress("")
-	fmt.Fprintf(d.a.err, "demo: "+format, args...)
+	fmt.Fprint(d.a.err, printable.Text(fmt.Sprintf("demo: "+format, args...)))
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/kv/operate/doctor"
 	"github.com/vipkv/vipkv/proto/input"
+	"github.com/vipkv/vipkv/proto/printable"
 	"github.com/vipkv/vipkv/raftstore/engine"
 )
 
@@ -134,7 +135,7 @@ func (a *app) printDoctor(report *doctor.Report) error {
 		for _, f := range report.Findings {
 			if f.Check == check {
 				ok = false
-				fmt.Fprintf(&text, "FAULT  %s: %s\n       %s\n", check, f.Text, f.Remedy)
+				fmt.Fprintf(&text, "FAULT  %s: %s\n       %s\n", check, printable.Line(f.Text), printable.Line(f.Remedy))
 			}
 		}
 		if ok {
@@ -142,7 +143,7 @@ func (a *app) printDoctor(report *doctor.Report) error {
 		}
 	}
 	for _, note := range report.Notes {
-		fmt.Fprintf(&text, "note   %s\n", note)
+		fmt.Fprintf(&text, "note   %s\n", printable.Line(note))
 	}
 	if len(report.Findings) == 0 {
 		text.WriteString("no faults\n")

@@ -18,6 +18,7 @@ import (
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/kv/node"
 	"github.com/vipkv/vipkv/kv/node/identity"
+	"github.com/vipkv/vipkv/proto/printable"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/raftstore/engine"
 )
@@ -105,9 +106,9 @@ func report(w io.Writer, err error, asJSON bool) int {
 			return code
 		}
 	}
-	fmt.Fprintf(w, "vipkv: %s\n", message)
+	fmt.Fprintf(w, "vipkv: %s\n", strings.ReplaceAll(printable.Text(message), "\n", "\n  "))
 	if hint != "" {
-		fmt.Fprintf(w, "hint: %s\n", hint)
+		fmt.Fprintf(w, "hint: %s\n", printable.Text(hint))
 	}
 	return code
 }
@@ -213,6 +214,8 @@ func explainLocal(err error) (code int, hint string, ok bool) {
 			"and load the data into it with vipkv migrate", true
 	case errors.Is(err, engine.ErrNewerFormat):
 		return exitDirectory, "use the version of vipkv that wrote the directory, or a newer one", true
+	case errors.Is(err, node.ErrDiskOutage):
+		return exitOther, "start the node again when the disk is back; if that does not happen, replace the node", true
 	case errors.Is(err, engine.ErrCorrupt), errors.As(err, &integrity):
 		return exitCorrupt, "replace this node: move its data and identity directories away, let it join again " +
 			"(vipkv node join), then remove its old id (vipkv node remove); if no other node has the data, " +

@@ -11,6 +11,8 @@ import (
 	"time"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/vipkv/vipkv/proto/printable"
 )
 
 // printJSON prints one document on one line.
@@ -99,7 +101,7 @@ func (a *app) table(rows [][]string) error {
 	var widths []int
 	for _, row := range rows {
 		for i, cell := range row {
-			if i == len(widths) {
+			if cell = printable.Line(cell); i == len(widths) {
 				widths = append(widths, 0)
 			}
 			widths[i] = max(widths[i], utf8.RuneCountInString(cell))
@@ -109,6 +111,7 @@ func (a *app) table(rows [][]string) error {
 	for _, row := range rows {
 		var line strings.Builder
 		for i, cell := range row {
+			cell = printable.Line(cell)
 			line.WriteString(cell)
 			line.WriteString(strings.Repeat(" ", widths[i]-utf8.RuneCountInString(cell)+2))
 		}
@@ -119,7 +122,7 @@ func (a *app) table(rows [][]string) error {
 }
 
 // note prints a line to standard error, so that it is not part of the output.
-func (a *app) note(text string) { fmt.Fprintln(a.err, text) }
+func (a *app) note(text string) { fmt.Fprintln(a.err, printable.Text(text)) }
 
 // noteMore prints a note that a list was cut off at --limit. itemName is the plural name of the list's items, such as
 // "keys".
@@ -127,10 +130,20 @@ func (a *app) noteMore(itemName string) {
 	a.note("more " + itemName + " follow: --limit N shows more, --limit 0 all")
 }
 
-// printf prints to standard output.
+// printf prints text to standard output. Like table, note and report, it escapes whatever a terminal would not show as
+// text. Only JSON and raw values bypass these functions.
 func (a *app) printf(format string, args ...any) error {
-	_, err := fmt.Fprintf(a.out, format, args...)
+	_, err := io.WriteString(a.out, printable.Text(fmt.Sprintf(format, args...)))
 	return err
+}
+
+// printList prints a heading, and below it one line for each item.
+func (a *app) printList(heading string, items []string) error {
+	text := "\n" + heading + ":\n"
+	for _, item := range items {
+		text += "  " + printable.Line(item) + "\n"
+	}
+	return a.printf("%s", text)
 }
 
 // size formats a number of bytes with a binary unit, such as "1.5 MiB".

@@ -12,13 +12,14 @@ import (
 
 	"golang.org/x/term"
 
+	"github.com/vipkv/vipkv/proto/printable"
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
 // showProgress replaces the current line of standard error with text, if standard error is a terminal.
 func (a *app) showProgress(text string) {
 	if f, ok := a.err.(*os.File); ok && term.IsTerminal(int(f.Fd())) {
-		fmt.Fprint(f, "\r\x1b[K", text)
+		fmt.Fprint(f, "\r\x1b[K", printable.Line(text))
 	}
 }
 

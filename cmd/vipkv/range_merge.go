@@ -3,7 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"strconv"
 	"time"
 
@@ -65,7 +64,7 @@ func (a *app) awaitMerge(ctx context.Context, admin *client.Admin, id uint64, li
 		}
 		if resp.Note != "" && resp.Note != shown {
 			if shown = resp.Note; !a.json {
-				fmt.Fprintln(a.err, shown)
+				a.note(shown)
 			}
 		}
 		if err := (wait.Real{}).Sleep(ctx, mergePoll); err != nil {

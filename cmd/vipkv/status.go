@@ -2,7 +2,6 @@ package main
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -128,7 +127,7 @@ func (a *app) printStatus(s *vipkvpb.StatusResponse, backups *vipkvpb.ListBackup
 		return err
 	}
 	if len(s.Warnings) > 0 {
-		if err := a.printf("\nwarnings:\n  %s\n", strings.Join(s.Warnings, "\n  ")); err != nil {
+		if err := a.printList("warnings", s.Warnings); err != nil {
 			return err
 		}
 	}
@@ -139,15 +138,7 @@ func (a *app) printProblems(problems []string) error {
 	if len(problems) == 0 {
 		return a.printf("\nno problems\n")
 	}
-	if err := a.printf("\nproblems:\n"); err != nil {
-		return err
-	}
-	for _, p := range problems {
-		if err := a.printf("  %s\n", p); err != nil {
-			return err
-		}
-	}
-	return nil
+	return a.printList("problems", problems)
 }
 
 // basicNodeRows lists the nodes with the information that is available without the placement driver.

@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"context"
+	"io"
 	"os"
 	"time"
 
@@ -79,7 +80,7 @@ func (a *app) watchStatus(ctx context.Context, cl *client.Client, interval time.
 		if !a.json {
 			heading = separator + time.Now().UTC().Format(time.RFC3339) + "\n"
 		}
-		if err := a.printf("%s%s", heading, &view); err != nil {
+		if _, err := io.WriteString(a.out, heading+view.String()); err != nil { // the view is escaped already
 			return err
 		}
 		if (wait.Real{}).Sleep(ctx, interval) != nil {

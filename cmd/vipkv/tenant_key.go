@@ -91,7 +91,7 @@ func (a *app) followRotation(ctx context.Context, admin *client.Admin, info *vip
 		r := info.Rotation
 		if r.Problem != "" && r.Problem != problem {
 			a.showProgress("")
-			_, _ = fmt.Fprintf(a.err, "waiting: %s\n", r.Problem) // a hint only
+			a.note("waiting: " + r.Problem)
 			problem = r.Problem
 		}
 		total := max(t.GetStoredBytes(), r.PassBytes, 1)

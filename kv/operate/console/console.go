@@ -138,5 +138,5 @@ func (c *Console) servePage(w http.ResponseWriter, r *http.Request, name string)
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
-	_, _ = w.Write(body) // fails only if the browser has left
+	_, _ = w.Write(escapeTexts(body)) // fails only if the browser has left
 }
