@@ -204,6 +204,9 @@ func (e *QuotaFullError) Error() string {
 		input.RoughSize(e.StoredBytes), input.FormatSize(e.LimitBytes))
 }
 
+// GRPCStatus lets status.Code find FailedPrecondition in the error, as it does for a node that sends no detail.
+func (e *QuotaFullError) GRPCStatus() *status.Status { return status.Convert(Encode(e)) }
+
 func (e *InvalidArgumentError) Error() string { return e.Field + ": " + e.Reason }
 
 // Throttled makes a ThrottledError that asks the caller to pause for retryAfter.
