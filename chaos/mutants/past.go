@@ -58,6 +58,26 @@ func pastReadMutants() []Mutant {
 			},
 		},
 		{
+			Name:    "neighbours-safe-point",
+			Does:    "refuses a tenant's reads below the highest safe point in its range",
+			Breaks:  "a read at a barrier is answered",
+			Killers: []string{script},
+			Focus:   "barrier short-history",
+			Edits: []Edit{
+				{"proto/safepoint.Of", "if len(parts) == 0", "if MUTANT || len(parts) == 0"},
+			},
+		},
+		{
+			Name:    "collect-held-tenant",
+			Does:    "collects a held tenant's versions at the safe point of its neighbours",
+			Breaks:  "txn/mvcc I8: garbage collection changes no read at or above the tenant's safe point",
+			Killers: []string{script, past},
+			Focus:   "barrier short-history",
+			Edits: []Edit{
+				{"txn/mvcc.Walk.enter", "w.next, _, _ =", "if MUTANT { w.safe = w.wanted.Max() }; w.next, _, _ ="},
+			},
+		},
+		{
 			Name:    "late-barrier",
 			Does:    "accepts a barrier below the safe point",
 			Breaks:  "txn/mvcc I10: a tenant's safe point never decreases",

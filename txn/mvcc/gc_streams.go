@@ -124,12 +124,17 @@ func (s *sweep) streamCandidate(k streamKeys) []byte {
 		if passed%recordsPerVisit == 0 {
 			s.keyCount++
 		}
-		h, rest, err := parseVersion(v)
-		if err != nil || h.kind != kindRecord || len(rest) == 0 || rest[0] != recordAppended || s.limitReached() {
+		if !isPlainRecord(v) || s.limitReached() {
 			return bytes.Clone(key)
 		}
 		if !s.fresh.Next() {
 			return head
 		}
 	}
+}
+
+// isPlainRecord reports whether a stored value is a record as it was appended. Such a version replaces no other.
+func isPlainRecord(v []byte) bool {
+	h, rest, err := parseVersion(v)
+	return err == nil && h.kind == kindRecord && len(rest) > 0 && rest[0] == recordAppended
 }
