@@ -117,6 +117,12 @@ func newQuotaShow(a *app) *cobra.Command {
 				{"units a second", limitText(q.GetUnitsPerSecond(), u64), rateText(u.UnitsPerSecond), unitsPercent(u)},
 				{"storage", limitText(q.GetStorageBytes(), size), storedText(u.StoredBytes), storagePercent(u)},
 				{"weight", u64(uint64(q.GetWeight())), "", ""}}
+			if u.ConsumerHeldBytes > 0 {
+				rows = append(rows, []string{"held for consumers (in storage)", "", size(u.ConsumerHeldBytes), ""})
+			}
+			if u.BackupHeldBytes > 0 {
+				rows = append(rows, []string{"held for backups (not in storage)", "", size(u.BackupHeldBytes), ""})
+			}
 			if !forNew {
 				return a.resultTable(useJSON(u), rows)
 			}
@@ -169,6 +175,7 @@ func useJSON(u *vipkvpb.TenantUse) object {
 	o := quotaJSON(u.Tenant, u.Quota)
 	o["tenant_id"], o["stored_bytes"], o["units_per_second"] = u.TenantId, u.StoredBytes, round(u.UnitsPerSecond)
 	o["requests_per_second"], o["refusals_per_second"] = round(u.RequestsPerSecond), round(u.RefusalsPerSecond)
+	o["backup_held_bytes"], o["consumer_held_bytes"] = u.BackupHeldBytes, u.ConsumerHeldBytes
 	return o
 }
 

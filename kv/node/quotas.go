@@ -4,15 +4,19 @@ import (
 	"context"
 	"encoding/hex"
 	"errors"
+	"sync/atomic"
 	"time"
 
+	"github.com/vipkv/vipkv/kv/tenant/hold"
 	"github.com/vipkv/vipkv/kv/tenant/quota"
 	"github.com/vipkv/vipkv/kv/tenant/quota/census"
 	"github.com/vipkv/vipkv/kv/tenant/usage"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/storage"
+	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/raftstore/replica"
+	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
 // usageFlushTimeout bounds how long a stopping node tries to write its usage.
@@ -24,15 +28,20 @@ type quotas struct {
 	limiter  *quota.Limiter
 	driver   *quota.Driver
 	recorder *usage.Recorder
+
+	backupHoldBytes atomic.Uint64 // the setting
 }
 
 func (n *Node) openQuotas() {
 	q, self := &n.quotas, n.id.Member.Node
 	nodes := func() int { return len(n.member.Peers().Others(self)) + 1 }
-	q.census = census.New(census.Config{Led: n.ledRanges, Open: n.viewRange, Logger: n.log})
+	q.census = census.New(census.Config{Led: n.ledRanges, Open: n.viewRange, SafePoints: n.safePoints,
+		Send: n.member.Router().Send, Logger: n.log})
 	q.limiter = quota.NewLimiter(quota.LimiterConfig{Node: self, Nodes: nodes, Records: n.registry, Census: q.census,
 		Report: n.member.ReportUse, ClusterVersion: n.member.Version, Logger: n.log, Registerer: n.metrics})
+	q.backupHoldBytes.Store(n.cfg.BackupHoldBytes)
 	q.driver = quota.NewDriver(quota.DriverConfig{Term: n.member.SystemTerm, Nodes: nodes, Records: n.registry,
+		BackupHoldBytes: q.backupHoldBytes.Load, Yield: n.yieldHolds, NowMs: n.member.ClusterMs, Logger: n.log,
 		Registerer: n.metrics})
 	n.member.SetUseDriver(q.driver)
 	q.recorder = usage.NewRecorder(usage.Config{Store: n.internal, Process: hex.EncodeToString(n.bootID[:8]),
@@ -72,7 +81,8 @@ func (n *Node) stopServing(ctx context.Context, stop func()) {
 func (n *Node) ledRanges(yield func(census.Range) bool) {
 	n.store.Statuses(func(st *replica.Status) bool {
 		return !st.Leads || st.Descriptor == nil || st.AppliedTerm != st.Term ||
-			yield(census.Range{Descriptor: st.Descriptor, Term: st.Term, Applied: st.Applied, Bytes: st.Bytes})
+			yield(census.Range{Descriptor: st.Descriptor, Term: st.Term, Applied: st.Applied, Bytes: st.Bytes,
+				Removals: st.Past.GetRemovals()})
 	})
 }
 
@@ -84,4 +94,21 @@ func (n *Node) viewRange(id proto.RangeID) (storage.View, *internalpb.RangeState
 		return nil, nil, errors.Join(err, view.Close())
 	}
 	return view, state, nil
+}
+
+// safePoints implements census.Config.SafePoints.
+func (n *Node) safePoints(ctx context.Context) (*hold.SafePoints, error) {
+	if n.member.Version() < version.Lifecycle { // an older driver would not bound what holds keep
+		return nil, nil
+	}
+	return n.member.SafePoints(ctx)
+}
+
+// yieldHolds implements quota.DriverConfig.Yield.
+func (n *Node) yieldHolds(ctx context.Context, req *internalpb.TenantHoldsRequest) error {
+	cmd, err := mvcc.Parse(mvcc.Request{Tenant: proto.SystemTenant, Message: req})
+	if err == nil {
+		_, err = n.member.Router().Send(ctx, cmd)
+	}
+	return err
 }

@@ -30,6 +30,9 @@ type Values struct {
 	DiskReserveBytes uint64
 	// AuditKeep is how long the cluster keeps its copy of the audit record.
 	AuditKeep time.Duration
+	// BackupHoldBytes bounds the versions that a tenant has written since its last backup, and that only the holds of
+	// backup jobs keep. A tenant that is larger than this may have as much again.
+	BackupHoldBytes uint64
 	// EventsKeep is how long the cluster's events are kept.
 	EventsKeep time.Duration
 	// VerifyInterval is the time between two comparisons of a range's replicas.
@@ -67,6 +70,7 @@ func Defaults() Values {
 		SnapshotRate:      128 << 20,
 		SplitBytes:        128 << 20,
 		AuditKeep:         400 * 24 * time.Hour,
+		BackupHoldBytes:   8 << 30,
 		EventsKeep:        30 * 24 * time.Hour,
 		VerifyInterval:    24 * time.Hour,
 		VerifyRateBytes:   32 << 20,
@@ -107,6 +111,8 @@ func Table() []Setting {
 		// The minimum keeps an administrator from erasing the record of recent acts.
 		{"audit-keep", Live, version.Audit, "how long the cluster keeps its audit records",
 			duration(func(v *Values) *time.Duration { return &v.AuditKeep }, 30*day, 3660*day)},
+		{"backup-hold-bytes", Live, version.Lifecycle, "overwritten and deleted data of one tenant that backup jobs may hold",
+			size(func(v *Values) *uint64 { return &v.BackupHoldBytes }, 1<<20, 0)},
 		{"cache-bytes", Own, version.Settings, "size of the engine's block cache",
 			size(func(v *Values) *int64 { return &v.CacheBytes }, 1<<20, 0)},
 		{"consumer-hold", Live, version.Lifecycle, "how far a consumer may fall behind and keep its place, by default",

@@ -14,6 +14,9 @@
 // has the demand of the busy tenants, and what package census has counted in this node's ranges. The Driver answers
 // with this node's share of each rate, and with the tenants whose storage is full.
 //
+// The Driver also bounds the old versions that holds keep (holds.go). Those of backup jobs count against no quota. Those
+// of consumers count, but their holds yield instead of making the tenant full.
+//
 // Invariants:
 //
 //	I1. The shares that one Driver has granted add up to at most the tenant's rate. A new Driver first learns the

@@ -3,6 +3,7 @@ package quota
 import (
 	"cmp"
 	"context"
+	"log/slog"
 	"slices"
 	"sync"
 	"time"
@@ -20,17 +21,25 @@ type DriverConfig struct {
 	// Term returns the term in which this node leads the system range, or 0.
 	Term func() uint64
 	// Nodes returns the number of the cluster's nodes.
-	Nodes      func() int
-	Records    Records
+	Nodes   func() int
+	Records Records
+	// BackupHoldBytes returns the setting backup-hold-bytes.
+	BackupHoldBytes func() uint64
+	// Yield executes a request in the system range.
+	Yield func(context.Context, *internalpb.TenantHoldsRequest) error
+	// NowMs returns the cluster's time.
+	NowMs      func() int64
+	Logger     *slog.Logger
 	Registerer prometheus.Registerer
 }
 
 // Driver divides the rates of tenants between the nodes, and adds up their stored bytes. Each node has one, but only
 // that of the leader of the system range is asked. It is safe for concurrent use, and needs Run.
 type Driver struct {
-	cfg   DriverConfig
-	mu    sync.Mutex
-	state *driverState // nil while the node does not lead
+	cfg    DriverConfig
+	yields *prometheus.CounterVec
+	mu     sync.Mutex
+	state  *driverState // nil while the node does not lead
 }
 
 // driverState is what a Driver has learned in one term.
@@ -45,6 +54,7 @@ type driverState struct {
 func NewDriver(cfg DriverConfig) *Driver {
 	d := &Driver{cfg: cfg}
 	cfg.Registerer.MustRegister(newWarningMetrics(d))
+	d.yields = registerHoldMetrics(d)
 	return d
 }
 
@@ -105,11 +115,14 @@ func (d *Driver) View(term uint64, req *internalpb.UseViewRequest) *internalpb.U
 			view.Tenants = append(view.Tenants, s.claims[proto.TenantID(t)].use(proto.TenantID(t)))
 		}
 	default:
-		view.Warnings = describe(s.warnings())
+		view.Warnings = append(describe(s.warnings()), s.storage.describeHolds(d.cfg.BackupHoldBytes())...)
 	}
 	if s.storage.ledger.complete() {
 		for _, u := range view.Tenants {
 			u.StoredBytes = new(s.storage.ledger.totals[proto.TenantID(u.TenantId)])
+			if h := s.storage.ledger.held[proto.TenantID(u.TenantId)]; h != nil {
+				u.BackupHeldBytes, u.ConsumerHeldBytes = h.backups, h.consumers
+			}
 		}
 	}
 	return view
@@ -126,11 +139,12 @@ func (d *Driver) Resized() []proto.TenantID {
 	return d.state.storage.takeResized()
 }
 
-// Run expires the claims of silent nodes, and reads the quotas of large tenants, until ctx ends.
+// Run expires the claims of silent nodes, reads the quotas of large tenants and bounds the holds, until ctx ends.
 func (d *Driver) Run(ctx context.Context) error {
 	for (wait.Real{}).Sleep(ctx, roundInterval) == nil {
 		if s := d.expire(d.cfg.Term()); s != nil {
 			_ = d.readQuotas(ctx, s.storage) // what is left is read in the next round
+			d.boundHolds(ctx, s.storage)
 		}
 	}
 	return nil

@@ -35,6 +35,7 @@ type cluster struct {
 	quota   atomic.Pointer[vipkvpb.Quota]
 	// term is that of the Driver; 0: the system range does not answer.
 	term, revision, reads, demands atomic.Uint64
+	yields                         chan *internalpb.TenantHoldsRequest
 }
 
 var errNoLeader = errors.New("the system range has no leader")
@@ -74,11 +75,13 @@ func (noRanges) Resend(...uint64)                  {}
 func (noRanges) ResendAll()                        {}
 
 func start(t testing.TB, q *vipkvpb.Quota) *cluster {
-	c := &cluster{ctx: t.Context(), metrics: prometheus.NewRegistry()}
+	c := &cluster{ctx: t.Context(), metrics: prometheus.NewRegistry(), yields: make(chan *internalpb.TenantHoldsRequest, 100)}
 	c.quota.Store(q)
 	c.term.Store(1)
 	nodes := func() int { return len(c.nodes) }
-	c.driver = quota.NewDriver(quota.DriverConfig{Term: c.term.Load, Nodes: nodes, Records: c, Registerer: c.metrics})
+	c.driver = quota.NewDriver(quota.DriverConfig{Term: c.term.Load, Nodes: nodes, Records: c, Registerer: c.metrics,
+		BackupHoldBytes: func() uint64 { return backupHoldBytes }, Yield: c.yield,
+		NowMs: func() int64 { return time.Now().UnixMilli() }, Logger: slog.New(slog.DiscardHandler)})
 	var loops sync.WaitGroup
 	t.Cleanup(loops.Wait)
 	loops.Go(func() { _ = c.driver.Run(c.ctx) })
@@ -287,7 +290,7 @@ func TestQuietTenantsCostLittle(t *testing.T) {
 			t.Errorf("warnings: %q", warnings)
 		}
 		families, err := c.metrics.Gather()
-		if err != nil || len(families) != 2 || families[0].Metric[0].GetGauge().GetValue() != 900.0/1024 {
+		if err != nil || len(families) != 4 || families[2].Metric[0].GetGauge().GetValue() != 900.0/1024 {
 			t.Errorf("metrics: %v, %v", families, err)
 		}
 		time.Sleep(3 * time.Minute)

@@ -14,11 +14,12 @@ const readsPerRound = 500
 // storage compares the stored bytes of tenants with their quotas. It is guarded by Driver.mu. To stay small with many
 // tenants, it reads the quota only of a tenant that is large enough for a warning under the smallest storage quota.
 type storage struct {
-	ledger   *ledger
-	revision uint64                      // of the records in terms; see Records.ChangesSince
-	terms    map[proto.TenantID]*terms   // of the large tenants
-	unread   map[proto.TenantID]struct{} // tenants that may be large, and whose terms are missing or stale
-	near     map[proto.TenantID]struct{} // tenants with a warning
+	ledger    *ledger
+	revision  uint64                      // of the records in terms; see Records.ChangesSince
+	terms     map[proto.TenantID]*terms   // of the large tenants
+	unread    map[proto.TenantID]struct{} // tenants that may be large, and whose terms are missing or stale
+	near      map[proto.TenantID]struct{} // tenants with a warning
+	holdNames map[proto.TenantID]string   // of the tenants in the warnings about holds
 	// settled is true if readQuotas has worked off unread while the ledger was complete.
 	settled bool
 	// fullRevision rises with each change of what full returns.
@@ -72,8 +73,8 @@ func (s *storage) setTerms(t proto.TenantID, known *terms) {
 func (s *storage) full() *internalpb.FullTenants {
 	full := &internalpb.FullTenants{Stored: map[uint32]uint64{}}
 	for t := range s.near {
-		if stored := s.ledger.totals[t]; stored >= s.terms[t].quota.GetStorageBytes() {
-			full.Stored[uint32(t)] = stored
+		if s.ledger.needed(t) >= s.terms[t].quota.GetStorageBytes() {
+			full.Stored[uint32(t)] = s.ledger.totals[t]
 		}
 	}
 	if s.settled && s.ledger.complete() {

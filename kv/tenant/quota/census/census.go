@@ -4,6 +4,9 @@
 // walk when this store becomes its leader, and each write adds its change of size afterwards. Garbage collection does
 // not say whose bytes it removes, so the range is walked again when the counts no longer add up to its size. A range
 // that does not change costs no work but a comparison.
+//
+// While holds keep old versions in a range (package hold), these are counted too, at most once in a round of garbage
+// collection. The versions that only backup jobs keep are left out of their tenant's bytes.
 package census
 
 import (
@@ -13,10 +16,12 @@ import (
 	"sync"
 	"time"
 
+	"github.com/vipkv/vipkv/kv/tenant/hold"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/storage"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
 const (
@@ -27,12 +32,16 @@ const (
 	// difference of at least driftBytes, or after driftTime.
 	driftBytes = 4 << 20
 	driftTime  = time.Minute
+	// pointsEvery is how often a Census asks for the safe points. floorTimeout bounds its commands to other ranges.
+	pointsEvery  = 500 * time.Millisecond
+	floorTimeout = time.Second
 )
 
 // Range is the state of a range that this store leads.
 type Range struct {
 	Descriptor           *internalpb.Descriptor
 	Term, Applied, Bytes uint64
+	Removals             uint64 // Past.removals
 }
 
 // Config configures a Census. All fields are required.
@@ -40,7 +49,12 @@ type Config struct {
 	// Led yields the ranges that this store leads.
 	Led func(yield func(Range) bool)
 	// Open returns a view of the store, and the state of a range in it.
-	Open   func(proto.RangeID) (storage.View, *internalpb.RangeState, error)
+	Open func(proto.RangeID) (storage.View, *internalpb.RangeState, error)
+	// SafePoints returns recent safe points, and the same pointer until there are newer ones. It is called often. It
+	// returns nil if the bytes of holds must not be counted yet (version.Lifecycle).
+	SafePoints func(context.Context) (*hold.SafePoints, error)
+	// Send executes a command on the leader of its range, as route.Router.Send does.
+	Send   func(context.Context, *mvcc.Command) (*mvcc.Response, error)
 	Logger *slog.Logger
 }
 
@@ -53,6 +67,9 @@ type Census struct {
 	ranges map[proto.RangeID]*count
 	queue  []*count // the ranges to walk
 	pass   uint64   // the number of calls of Changes
+	// points is the latest result of Config.SafePoints. Until there is one, known is false, and no range is reported.
+	points *hold.SafePoints
+	known  bool
 }
 
 type sizes map[proto.TenantID]int64
@@ -65,8 +82,14 @@ type count struct {
 
 	sizes    sizes // nil: not counted yet
 	expected int64 // the size of the range that sizes explains
+	sizesDue bool  // a shared range needs a walk
 	changed  map[proto.TenantID]struct{}
 	reported bool // false: the next report must be whole
+
+	held      *held            // nil: holds keep nothing
+	heldKnown bool             // held has been determined at least once
+	heldDue   bool             // held may be out of date
+	checked   *hold.SafePoints // the safe points for which heldDue was last decided
 
 	queued    bool  // from the decision to walk until the walk's end
 	sinceWalk sizes // the changes since the view of the walk in progress, or nil
@@ -103,6 +126,11 @@ func (r *count) set(t proto.TenantID, n int64) {
 	if r.sizes[t] = n; n == 0 {
 		delete(r.sizes, t)
 	}
+	r.touch(t)
+}
+
+// touch puts a tenant into the next report.
+func (r *count) touch(t proto.TenantID) {
 	if t != proto.SystemTenant && t != keys.InternalTenant {
 		if r.changed == nil {
 			r.changed = map[proto.TenantID]struct{}{}
@@ -123,7 +151,7 @@ func (c *Census) Changes() (reports []*internalpb.RangeBytes) {
 	defer c.mu.Unlock()
 	c.pass++
 	for _, state := range led {
-		if r := c.observeLocked(state, now); r.sizes != nil && (!r.reported || len(r.changed) > 0) {
+		if r := c.observeLocked(state, now); r.sizes != nil && r.heldKnown && (!r.reported || len(r.changed) > 0) {
 			reports = append(reports, r.report())
 		}
 	}
@@ -151,13 +179,17 @@ func (c *Census) observeLocked(state Range, now time.Time) *count {
 	}
 	quiet := r.Applied == state.Applied
 	r.Range, r.pass = state, c.pass
-	if !r.shared {
-		r.set(keys.TenantOf(d.Start), int64(state.Bytes))
+	if !c.known {
 		return r
 	}
-	drift := int64(state.Bytes) - r.expected
-	due := r.sizes == nil || drift != 0 && (quiet || max(drift, -drift) >= driftBytes || now.Sub(r.walkedAt) >= driftTime)
-	if due && !r.queued && !now.Before(r.restUntil) {
+	r.checkHeld(c.points)
+	if !r.shared {
+		r.set(keys.TenantOf(d.Start), int64(state.Bytes))
+	} else if drift := int64(state.Bytes) - r.expected; !r.queued {
+		r.sizesDue = r.sizes == nil ||
+			drift != 0 && (quiet || max(drift, -drift) >= driftBytes || now.Sub(r.walkedAt) >= driftTime)
+	}
+	if (r.sizesDue || r.heldDue) && !r.queued && !now.Before(r.restUntil) {
 		r.queued, c.queue = true, append(c.queue, r)
 		select {
 		case c.hasWork <- struct{}{}:
@@ -167,19 +199,36 @@ func (c *Census) observeLocked(state Range, now time.Time) *count {
 	return r
 }
 
+// checkHeld decides whether the bytes of holds must be counted at the safe points s.
+func (r *count) checkHeld(s *hold.SafePoints) {
+	switch h := r.held; {
+	case r.queued || r.heldDue:
+	case h != nil && len(h.bytes) > 0 && h.removals < r.Removals:
+		r.heldDue = true
+	case r.checked == s:
+	case h == nil:
+		r.checked, r.heldDue = s, needsCount(s, r.Descriptor)
+	default:
+		_, _, open := mvcc.OpenStream(r.Descriptor)
+		r.checked, r.heldDue = s, h.points != s && (open || h.outdated(s, r.Descriptor, r.Applied))
+	}
+	r.heldKnown = r.heldKnown || !r.heldDue && !r.queued
+}
+
 func (r *count) report() *internalpb.RangeBytes {
 	d := r.Descriptor
 	report := &internalpb.RangeBytes{RangeId: d.RangeId, EpochVersion: d.GetEpoch().GetVersion(), Start: d.Start,
-		End: d.End, Applied: r.Applied, Whole: !r.reported, Tenants: map[uint32]uint64{}}
-	for t := range r.changed {
-		report.Tenants[uint32(t)] = uint64(max(r.sizes[t], 0))
-	}
+		End: d.End, Applied: r.Applied, Whole: !r.reported, Tenants: map[uint32]uint64{}, Held: map[uint32]*internalpb.HeldBytes{}}
 	if report.Whole {
-		for t, n := range r.sizes {
-			report.Tenants[uint32(t)] = uint64(max(n, 0))
+		for t := range r.sizes {
+			r.touch(t)
 		}
-		delete(report.Tenants, uint32(proto.SystemTenant))
-		delete(report.Tenants, uint32(keys.InternalTenant))
+	}
+	for t := range r.changed {
+		held := r.held.of(t)
+		if report.Tenants[uint32(t)] = uint64(max(r.sizes[t]-int64(held.GetBackups()), 0)); held != nil {
+			report.Held[uint32(t)] = held
+		}
 	}
 	r.changed, r.reported = nil, true
 	return report
@@ -207,10 +256,14 @@ func (c *Census) ResendAll() {
 
 // Run walks the ranges that Changes has scheduled, one at a time, until ctx ends.
 func (c *Census) Run(ctx context.Context) error {
+	tick := time.NewTicker(pointsEvery)
+	defer tick.Stop()
 	for {
+		c.readPoints(ctx)
 		select {
 		case <-ctx.Done():
 			return nil
+		case <-tick.C:
 		case <-c.hasWork:
 		}
 		c.mu.Lock()
@@ -219,32 +272,49 @@ func (c *Census) Run(ctx context.Context) error {
 		c.mu.Unlock()
 		for _, r := range queue {
 			c.recount(ctx, r)
+			c.readPoints(ctx)
 		}
+	}
+}
+
+// readPoints updates c.points. After a failure they stay as they are; garbage collection logs it.
+func (c *Census) readPoints(ctx context.Context) {
+	if points, err := c.cfg.SafePoints(ctx); err == nil {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.points, c.known = points, true
 	}
 }
 
 // recount replaces the counts of a range by those of a walk.
 func (c *Census) recount(ctx context.Context, r *count) {
 	c.mu.Lock()
-	d := r.Descriptor
-	current := c.ranges[proto.RangeID(d.RangeId)] == r
+	job := walkJob{desc: r.Descriptor, shared: r.shared, sizesDue: r.sizesDue, points: c.points, held: r.held}
+	current := c.ranges[proto.RangeID(job.desc.RangeId)] == r
 	r.sinceWalk = sizes{}
 	c.mu.Unlock()
 	if !current || ctx.Err() != nil {
 		return
 	}
-	w, err := c.walk(ctx, d)
+	w, err := c.walk(ctx, job)
 	if err != nil && ctx.Err() == nil {
-		c.cfg.Logger.Warn("cannot count the bytes of tenants", "range", d.RangeId, "error", err)
+		c.cfg.Logger.Warn("cannot count the bytes of tenants", "range", job.desc.RangeId, "error", err)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	since := r.sinceWalk
-	r.queued, r.sinceWalk, r.walkedAt = false, nil, time.Now()
-	r.restUntil = r.walkedAt.Add(max(restMin, restFactor*w.busy))
-	if err != nil || w.sizes == nil {
+	since, now := r.sinceWalk, time.Now()
+	r.queued, r.sinceWalk, r.restUntil = false, nil, now.Add(max(restMin, restFactor*w.busy))
+	if err != nil || !w.valid {
 		return
 	}
+	r.held, r.heldKnown, r.heldDue, r.checked = w.held, true, false, job.points
+	for _, t := range w.heldChanged {
+		r.touch(t)
+	}
+	if w.sizes == nil {
+		return
+	}
+	r.walkedAt = now
 	r.expected = w.total
 	for t, delta := range since {
 		w.sizes[t] += delta

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/vipkv/vipkv/kv/tenant/hold"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/storage"
@@ -21,58 +22,95 @@ const (
 	largeBytes = 1 << 20
 )
 
-// walked is the result of a walk.
-type walked struct {
-	sizes sizes         // nil: the range has another span now
-	total int64         // the size of the range
-	busy  time.Duration // without pauses
+// pacer makes a walk pause, and measures its work.
+type pacer struct {
+	rows, bytes int           // of the current step
+	began       time.Time     // of the current step
+	busy        time.Duration // of the earlier steps
 }
 
-// walk counts the bytes of each tenant in one view of a range. It skips the rest of the first large tenant, whose size
-// is what the others leave of the range's. So a range with one large tenant is cheap to count.
-func (c *Census) walk(ctx context.Context, d *internalpb.Descriptor) (w walked, err error) {
-	view, state, err := c.cfg.Open(proto.RangeID(d.RangeId))
+// visited counts a row of n bytes, and pauses at the end of a step.
+func (p *pacer) visited(ctx context.Context, n int) error {
+	if p.rows, p.bytes = p.rows+1, p.bytes+n; p.rows < stepRows && p.bytes < stepBytes {
+		return nil
+	}
+	took := time.Since(p.began)
+	err := (wait.Real{}).Sleep(ctx, pauseFactor*took)
+	*p = pacer{began: time.Now(), busy: p.busy + took}
+	return err
+}
+
+// walkJob is what a walk needs of a range's count.
+type walkJob struct {
+	desc             *internalpb.Descriptor
+	shared, sizesDue bool
+	points           *hold.SafePoints
+	held             *held
+}
+
+// walked is the result of a walk.
+type walked struct {
+	valid       bool  // false: the range has another span now
+	sizes       sizes // nil: they were not counted
+	total       int64 // the size of the range
+	held        *held
+	heldChanged []proto.TenantID
+	busy        time.Duration // without pauses
+}
+
+// walk counts in one view of a range. If held bytes have been collected, it also counts the sizes, which included them.
+func (c *Census) walk(ctx context.Context, job walkJob) (w walked, err error) {
+	view, state, err := c.cfg.Open(proto.RangeID(job.desc.RangeId))
 	if err != nil {
 		return w, err
 	}
-	defer func() { err = errors.Join(err, view.Close()) }()
-	if state.GetDesc().GetEpoch().GetVersion() != d.GetEpoch().GetVersion() {
+	p := &pacer{began: time.Now()}
+	defer func() { w.busy, err = p.busy+time.Since(p.began), errors.Join(err, view.Close()) }()
+	if w.valid = state.GetDesc().GetEpoch().GetVersion() == job.desc.GetEpoch().GetVersion(); !w.valid {
 		return w, nil
 	}
-	lower, upper := keys.DataSpan(d.Start, d.End)
-	it, err := view.NewIter(storage.IterOptions{Lower: lower, Upper: upper})
-	if err != nil {
+	if w.held, err = c.countHeld(ctx, view, state, job.points, job.held, p); err != nil {
 		return w, err
 	}
+	var shrunk bool
+	if w.heldChanged, shrunk = compare(job.held, w.held); job.shared && (job.sizesDue || shrunk) {
+		w.total = int64(state.Bytes)
+		w.sizes, err = countSizes(ctx, view, state, p)
+	}
+	return w, err
+}
+
+// countSizes counts the bytes of each tenant. It skips the rest of the first large tenant, whose size is what the others
+// leave of the range's. So a range with one large tenant is cheap to count.
+func countSizes(ctx context.Context, view storage.Reader, state *internalpb.RangeState, p *pacer) (found sizes, err error) {
+	lower, upper := keys.DataSpan(state.Desc.Start, state.Desc.End)
+	it, err := view.NewIter(storage.IterOptions{Lower: lower, Upper: upper})
+	if err != nil {
+		return nil, err
+	}
 	defer func() { err = errors.Join(err, it.Close()) }()
-	w.sizes, w.total = sizes{}, int64(state.Bytes)
-	var counted, countedBefore int64
-	rows, began, skipped := 0, time.Now(), proto.SystemTenant
+	found, counted, skipped := sizes{}, int64(0), proto.SystemTenant
 	for ok := it.SeekGE(lower); ok; {
 		k, v := it.Item()
 		key, _, err := keys.ParseData(k)
 		if err != nil {
-			return w, err
+			return nil, err
 		}
-		t, n := keys.TenantOf(key), int64(len(k)+len(v))
-		w.sizes[t] += n
-		counted += n
-		if skipped == proto.SystemTenant && w.sizes[t] >= largeBytes {
+		t, n := keys.TenantOf(key), len(k)+len(v)
+		found[t] += int64(n)
+		counted += int64(n)
+		if skipped == proto.SystemTenant && found[t] >= largeBytes {
 			skipped = t
 			ok = it.SeekGE(keys.Data(keys.TenantPrefix(t + 1)))
 		} else {
 			ok = it.Next()
 		}
-		if rows++; rows%stepRows == 0 || counted-countedBefore >= stepBytes {
-			took := time.Since(began)
-			if err := (wait.Real{}).Sleep(ctx, pauseFactor*took); err != nil {
-				return w, err
-			}
-			w.busy, began, countedBefore = w.busy+took, time.Now(), counted
+		if err := p.visited(ctx, n); err != nil {
+			return nil, err
 		}
 	}
-	if w.busy += time.Since(began); skipped != proto.SystemTenant {
-		w.sizes[skipped] += max(w.total-counted, 0)
+	if skipped != proto.SystemTenant {
+		found[skipped] += max(state.Bytes-counted, 0)
 	}
-	return w, nil
+	return found, nil
 }
