@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -49,6 +50,13 @@ func backupStatus(ctx context.Context, cl *client.Client, s *vipkvpb.StatusRespo
 		s.Warnings = append(s.Warnings, "the backup jobs are not known: "+err.Error())
 	}
 	for _, j := range list.GetJobs() {
+		for _, f := range j.Failed {
+			s.Warnings = append(s.Warnings, fmt.Sprintf("backup %s has left out tenant %s: %s",
+				j.Name, quote([]byte(f.Name)), quote([]byte(f.Error))))
+		}
+		if more := int(j.FailedCount) - len(j.Failed); more > 0 {
+			s.Warnings = append(s.Warnings, fmt.Sprintf("backup %s has left out %d more tenants", j.Name, more))
+		}
 		if j.Error != "" {
 			s.Warnings = append(s.Warnings, fmt.Sprintf("the last run of backup %s failed: %s", j.Name, quote([]byte(j.Error))))
 		}
@@ -56,6 +64,13 @@ func backupStatus(ctx context.Context, cl *client.Client, s *vipkvpb.StatusRespo
 			s.Warnings = append(s.Warnings, fmt.Sprintf("backup %s has not run within its --hold, so its next run is a full one; "+
 				"if it has ended: vipkv backup release %[1]s", j.Name))
 		}
+	}
+	if names := list.GetUncovered(); len(names) > 0 {
+		text := strings.Join(names, ", ")
+		if more := int(list.UncoveredCount) - len(names); more > 0 {
+			text += fmt.Sprintf(" and %d more", more)
+		}
+		s.Warnings = append(s.Warnings, "no backup job covers these tenants: "+text+"; add them to a job's --tenant")
 	}
 	return list
 }
@@ -69,6 +84,9 @@ func backupLines(list *vipkvpb.ListBackupsResponse) (text string) {
 		state := "no complete run yet"
 		if j.RestorableMs != 0 {
 			state = "newest restorable moment " + age(j.RestorableMs) + " ago"
+		}
+		if j.LastRunMs > j.RestorableMs {
+			state += ", last incomplete run " + age(j.LastRunMs) + " ago"
 		}
 		if j.HoldMs != 0 {
 			state += ", holds " + age(j.HoldMs) + " of old versions"
@@ -89,6 +107,11 @@ func backupsJSON(list *vipkvpb.ListBackupsResponse) []object {
 		if j.RestorableMs != 0 {
 			o["restorable_ms"], o["age_ms"] = j.RestorableMs, max(list.NowMs-j.RestorableMs, 0)
 		}
+		failed := []object{}
+		for _, f := range j.Failed {
+			failed = append(failed, object{"tenant": f.Name, "error": f.Error})
+		}
+		o["last_run_ms"], o["failed"], o["failed_count"] = j.LastRunMs, failed, j.FailedCount
 		jobs = append(jobs, o)
 	}
 	return jobs

@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -20,12 +22,13 @@ import (
 )
 
 const (
-	jobsMax        = 256
-	ownerBytesMax  = 128
-	textBytesMax   = 1024
-	holdMillisMax  = 7 * 24 * 3600 * 1000
-	leaseMillis    = 15_000 // how long a silent process keeps its job
-	changeAttempts = 8
+	jobsMax         = 256
+	ownerBytesMax   = 128
+	textBytesMax    = 1024
+	failureBytesMax = 256 // of each text in a BackupFailure
+	holdMillisMax   = 7 * 24 * 3600 * 1000
+	leaseMillis     = 15_000 // how long a silent process keeps its job
+	changeAttempts  = 8
 )
 
 // change applies f to a job's record, which is empty if there is none, and stores the result. now is a fresh timestamp.
@@ -74,6 +77,8 @@ func checkBegin(req *vipkvpb.BeginBackupRequest) error {
 		return rpcerr.Invalid("hold_ms", "must be between 0 and 7 days")
 	case req.Temporary && req.HoldMs != 0 || !req.Temporary && req.At != 0:
 		return rpcerr.Invalid("temporary", "excludes hold_ms, and is required for at")
+	case req.FormerJob != "" && (req.Temporary || tenant.CheckName(req.FormerJob) != nil):
+		return rpcerr.Invalid("former_job", "must be the name of a job, and excludes temporary")
 	}
 	return checkJob(req.Job)
 }
@@ -85,36 +90,52 @@ func (s *Service) BeginBackup(ctx context.Context, req *vipkvpb.BeginBackupReque
 	if err := cmp.Or(s.cfg.ClusterVersion.Require(version.Backups, "a backup"), checkBegin(req)); err != nil {
 		return nil, err
 	}
-	tenants, err := s.named(ctx, req.Tenants)
+	tenants, failed, err := s.named(ctx, req.Tenants)
 	if err != nil {
 		return nil, err
+	}
+	if len(failed) > 0 && len(tenants) == 0 {
+		return nil, failed[0].err
 	}
 	others, err := s.dropAbandoned(ctx)
 	if err != nil {
 		return nil, err
 	}
+	var former *internalpb.HoldRecord
+	if i := slices.IndexFunc(others, func(h storedHold) bool { return h.Job == req.FormerJob }); i >= 0 && req.FormerJob != req.Job {
+		former = others[i].HoldRecord
+	}
+	resp, createdMs := &vipkvpb.BeginBackupResponse{ClusterId: s.cfg.ClusterID}, int64(0)
 	err = s.change(ctx, req.Job, func(h *internalpb.HoldRecord, now proto.Timestamp) error {
 		switch {
 		case req.At > uint64(now):
 			return rpcerr.Invalid("at", "lies in the future")
-		case h.Job == "" && others >= jobsMax:
-			return rpcerr.TooLarge("list of backup jobs", others+1, jobsMax)
+		case h.Job == "" && len(failed) > 0 && !req.Partial:
+			return failed[0].err
+		case h.Job == "" && len(others) >= jobsMax:
+			return rpcerr.TooLarge("list of backup jobs", len(others)+1, jobsMax)
 		case h.Job != "" && h.Temporary != req.Temporary:
 			return rpcerr.Invalid("job", "is the name of another kind of job")
 		case h.Owner != req.Owner && h.OwnerUntilMs > now.Physical():
 			return status.Errorf(codes.AlreadyExists, "the backup job %s is running in the process %s", h.Job, h.Owner)
 		}
-		if h.Job == "" || h.ExpiresMs <= now.Physical() || req.Temporary {
-			h.At = cmp.Or(req.At, uint64(now))
+		resp.LastRun, resp.LastDestination = max(h.LastRun, h.Restorable), h.Destination
+		placeHold(h, former, req, now)
+		if !req.Temporary && s.cfg.ClusterVersion.Open(version.Lifecycle) {
+			h.RunAt = uint64(now)
 		}
 		h.Job, h.Owner, h.Destination, h.Temporary, h.KeepMs = req.Job, req.Owner, req.Destination, req.Temporary, req.HoldMs
-		h.CreatedMs, h.TenantNames, h.Tenants = cmp.Or(h.CreatedMs, now.Physical()), req.Tenants, nil
+		h.CreatedMs, h.TenantNames, h.Tenants, h.Superseded = cmp.Or(h.CreatedMs, now.Physical()), req.Tenants, nil, false
 		for _, t := range tenants {
 			h.Tenants = append(h.Tenants, t.Id)
 		}
 		renew(h, now)
+		createdMs = h.CreatedMs
 		return nil
 	})
+	if err == nil && former != nil {
+		err = s.supersede(ctx, former, createdMs)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -122,7 +143,66 @@ func (s *Service) BeginBackup(ctx context.Context, req *vipkvpb.BeginBackupReque
 	if err != nil {
 		return nil, status.Errorf(codes.Unavailable, "take a timestamp: %v", err)
 	}
-	return &vipkvpb.BeginBackupResponse{To: cmp.Or(req.At, uint64(now)), ClusterId: s.cfg.ClusterID}, nil
+	resp.To = cmp.Or(req.At, uint64(now))
+	return resp, nil
+}
+
+// placeHold decides from when a job holds versions at the beginning of a run. former may be nil.
+func placeHold(h, former *internalpb.HoldRecord, req *vipkvpb.BeginBackupRequest, now proto.Timestamp) {
+	switch {
+	case req.Temporary:
+		h.At = cmp.Or(req.At, uint64(now))
+	case h.Job == "" && former.GetExpiresMs() > now.Physical():
+		h.At = former.At
+		for _, f := range former.Failed {
+			h.At = min(h.At, cmp.Or(f.HoldAt, h.At))
+		}
+	case h.ExpiresMs <= now.Physical():
+		limitHolds(h, now)
+	case h.OwnerUntilMs != 0 && h.OwnerUntilMs <= now.Physical(): // the last run has died, which counts as a failure
+		limitHolds(h, before(h.OwnerUntilMs, h.KeepMs))
+	}
+}
+
+// before returns the timestamp that lies ageMs before a time.
+func before(ms, ageMs int64) proto.Timestamp { return proto.MakeTimestamp(max(ms-ageMs, 0), 0) }
+
+// limitHolds makes a job keep nothing that is older than a timestamp, so that runs that keep failing do not hold garbage
+// for ever.
+func limitHolds(h *internalpb.HoldRecord, oldest proto.Timestamp) {
+	h.At = max(h.At, uint64(oldest))
+	limitFailed(h, oldest)
+}
+
+// limitFailed ends the holds of failed tenants that are older than a timestamp. Their next run is a full one.
+func limitFailed(h *internalpb.HoldRecord, oldest proto.Timestamp) {
+	for _, f := range h.Failed {
+		if f.HoldAt < uint64(oldest) {
+			f.HoldAt = 0
+		}
+	}
+}
+
+// supersede takes a job off the list, unless it has run since its successor was created at createdMs. Its hold stays until
+// it expires, because several jobs may have had that name, and each begins with this hold.
+func (s *Service) supersede(ctx context.Context, former *internalpb.HoldRecord, createdMs int64) error {
+	replaced := func(h *internalpb.HoldRecord) bool {
+		return h.Job != "" && !h.Temporary && !h.Superseded && h.ExpiresMs-h.KeepMs <= createdMs
+	}
+	if !replaced(former) || !s.cfg.ClusterVersion.Open(version.Lifecycle) {
+		return nil
+	}
+	unchanged := errors.New("the job stays as it is")
+	err := s.change(ctx, former.Job, func(h *internalpb.HoldRecord, _ proto.Timestamp) error {
+		if h.Superseded = replaced(h); !h.Superseded {
+			return unchanged
+		}
+		return nil
+	})
+	if errors.Is(err, unchanged) {
+		return nil
+	}
+	return err
 }
 
 func renew(h *internalpb.HoldRecord, now proto.Timestamp) {
@@ -151,14 +231,14 @@ func (s *Service) holds(ctx context.Context) ([]storedHold, error) {
 	return holds, nil
 }
 
-// dropAbandoned deletes the temporary holds that have expired, and returns the number of the other holds.
-func (s *Service) dropAbandoned(ctx context.Context) (left int, err error) {
+// dropAbandoned deletes the temporary and superseded holds that have expired, and returns the other holds.
+func (s *Service) dropAbandoned(ctx context.Context) (left []storedHold, err error) {
 	holds, err := s.holds(ctx)
 	for _, h := range holds {
 		key := mvcc.HoldsPrefix + h.Job
-		if !h.Temporary || h.ExpiresMs+leaseMillis > s.cfg.NowMs() || s.cfg.KV.Commit(ctx,
+		if !h.Temporary && !h.Superseded || h.ExpiresMs+leaseMillis > s.cfg.NowMs() || s.cfg.KV.Commit(ctx,
 			[]tenant.Condition{{Key: key, Version: h.version}}, []tenant.Mutation{{Key: key, Delete: true}}) != nil {
-			left++
+			left = append(left, h)
 		}
 	}
 	return left, err
@@ -192,26 +272,56 @@ func (s *Service) FinishBackup(ctx context.Context, req *vipkvpb.FinishBackupReq
 	if len(req.Error) > textBytesMax {
 		return nil, rpcerr.TooLarge("error", len(req.Error), textBytesMax)
 	}
+	if len(req.Failed) > tenantsMax {
+		return nil, rpcerr.TooLarge("list of failed tenants", len(req.Failed), tenantsMax)
+	}
 	if err := checkJob(req.Job); err != nil {
 		return nil, err
 	}
 	err := s.change(ctx, req.Job, func(h *internalpb.HoldRecord, now proto.Timestamp) error {
-		if max(req.Restorable, req.HoldAt) > uint64(now) {
+		if max(req.Restorable, req.HoldAt, req.Stored) > uint64(now) {
 			return rpcerr.Invalid("restorable", "lies in the future")
 		}
-		h.Restorable, h.Error, h.OwnerUntilMs = max(h.Restorable, req.Restorable), req.Error, 0
-		// Runs that keep failing must not hold garbage for ever.
-		oldest := proto.MakeTimestamp(max(now.Physical()-h.KeepMs, 0), 0)
-		if h.At = max(h.At, req.HoldAt); req.Error != "" {
-			h.At = max(h.At, uint64(oldest))
-		}
+		h.Restorable, h.Error, h.OwnerUntilMs, h.RunAt = max(h.Restorable, req.Restorable), req.Error, 0, 0
 		h.ExpiresMs = now.Physical() + h.KeepMs
+		moveHolds(h, req, now, s.cfg.ClusterVersion.Open(version.Lifecycle))
 		return checkOwner(h, req.Job, req.Owner)
 	})
 	if err == nil {
 		s.refresh(ctx)
 	}
 	return &vipkvpb.FinishBackupResponse{}, err
+}
+
+// moveHolds moves a job's holds at the end of a run. Without byTenant, the job has one hold for all its tenants.
+func moveHolds(h *internalpb.HoldRecord, req *vipkvpb.FinishBackupRequest, now proto.Timestamp, byTenant bool) {
+	byTenant = byTenant && req.Stored != 0
+	at, exact := req.HoldAt, byTenant && !req.MoreFailed
+	if exact {
+		at = req.Stored
+	}
+	if at != 0 {
+		if len(h.Failed) == 0 { // otherwise at may have to cover a tenant that has lagged behind h.At
+			at = max(at, h.At)
+		}
+		h.At, h.Failed = at, nil
+	}
+	if byTenant {
+		h.LastRun, h.Failed = max(h.LastRun, req.Stored), nil
+		for _, f := range req.Failed {
+			h.Failed = append(h.Failed, &vipkvpb.BackupFailure{
+				Id: f.GetId(), Name: shorten(f.GetName()), Error: shorten(f.GetError()), HoldAt: f.GetHoldAt()})
+		}
+	}
+	if exact {
+		limitFailed(h, before(proto.Timestamp(req.Stored).Physical(), h.KeepMs))
+	} else if req.Error != "" {
+		limitHolds(h, before(now.Physical(), h.KeepMs))
+	}
+}
+
+func shorten(text string) string {
+	return strings.ToValidUTF8(text[:min(len(text), failureBytesMax)], "")
 }
 
 // ReleaseBackup implements vipkvpb.BackupServer. It succeeds if there is no such job.
@@ -226,29 +336,4 @@ func (s *Service) ReleaseBackup(ctx context.Context, req *vipkvpb.ReleaseBackupR
 		s.refresh(ctx)
 	}
 	return &vipkvpb.ReleaseBackupResponse{}, err
-}
-
-// ListBackups implements vipkvpb.BackupServer.
-func (s *Service) ListBackups(ctx context.Context, _ *vipkvpb.ListBackupsRequest) (*vipkvpb.ListBackupsResponse, error) {
-	holds, err := s.holds(ctx)
-	if err != nil {
-		return nil, err
-	}
-	resp := &vipkvpb.ListBackupsResponse{NowMs: s.cfg.NowMs()}
-	for _, h := range holds {
-		if h.Temporary {
-			continue
-		}
-		job := &vipkvpb.BackupJob{Name: h.Job, Destination: h.Destination, Tenants: h.TenantNames, CreatedMs: h.CreatedMs,
-			RestorableMs: proto.Timestamp(h.Restorable).Physical(), HoldExpiresMs: h.ExpiresMs, Error: h.Error}
-		if h.ExpiresMs > resp.NowMs {
-			job.HoldMs = proto.Timestamp(h.At).Physical()
-		}
-		if h.OwnerUntilMs > resp.NowMs {
-			job.Running = h.Owner
-		}
-		resp.Jobs = append(resp.Jobs, job)
-	}
-	s.seen.Store(&resp.Jobs)
-	return resp, nil
 }

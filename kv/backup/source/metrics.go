@@ -27,7 +27,7 @@ func (s *Service) Run(ctx context.Context) error {
 func (s *Service) refresh(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, refreshEvery)
 	defer cancel()
-	_, _ = s.ListBackups(ctx, nil) // after a failure the ages keep growing, which is what an alert needs
+	_, _ = s.listJobs(ctx) // after a failure the ages keep growing, which is what an alert needs
 }
 
 func ageDesc() *prometheus.Desc {

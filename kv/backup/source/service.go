@@ -1,9 +1,12 @@
 package source
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	gproto "google.golang.org/protobuf/proto"
 
@@ -47,6 +50,8 @@ type Config struct {
 	Yield          func(context.Context) error
 	ClusterID      string
 	ClusterVersion version.Source
+	// InUseSince returns the timestamp from which all nodes have used a gate, if that is known.
+	InUseSince func(version.Version) (proto.Timestamp, bool)
 }
 
 // Service implements vipkvpb.BackupServer, and prometheus.Collector for the jobs.
@@ -70,19 +75,31 @@ func CheckPhase(t *internalpb.TenantRecord) error {
 	return &rpcerr.TenantStateError{TenantState: &vipkvpb.TenantState{Phase: t.Phase}}
 }
 
-// named returns the tenants with the given names.
-func (s *Service) named(ctx context.Context, names []string) (records []*internalpb.TenantRecord, err error) {
+// failure is a name that cannot be backed up.
+type failure struct {
+	id   uint32 // 0: no tenant has the name
+	name string
+	err  error
+}
+
+// named returns the tenants with the given names that can be backed up, and the other names.
+func (s *Service) named(ctx context.Context, names []string) (records []*internalpb.TenantRecord, failed []failure, err error) {
 	if len(names) > tenantsMax {
-		return nil, rpcerr.TooLarge("list of tenants", len(names), tenantsMax)
+		return nil, nil, rpcerr.TooLarge("list of tenants", len(names), tenantsMax)
 	}
 	for _, name := range names {
 		t, err := s.cfg.Registry.Get(ctx, name)
-		if err != nil {
-			return nil, err
+		if _, gone := errors.AsType[*tenant.NotFoundError](err); gone {
+			failed = append(failed, failure{0, name, err})
+		} else if err != nil {
+			return nil, nil, err
+		} else if err := CheckPhase(t); err != nil {
+			failed = append(failed, failure{t.Id, name, err})
+		} else {
+			records = append(records, t)
 		}
-		records = append(records, t)
 	}
-	return records, nil
+	return records, failed, nil
 }
 
 // ListBackupTenants implements vipkvpb.BackupServer.
@@ -90,7 +107,7 @@ func (s *Service) ListBackupTenants(
 	ctx context.Context, req *vipkvpb.ListBackupTenantsRequest,
 ) (*vipkvpb.ListBackupTenantsResponse, error) {
 	resp := &vipkvpb.ListBackupTenantsResponse{}
-	records, err := s.named(ctx, req.Names)
+	records, failed, err := s.named(ctx, req.Names)
 	if len(req.Names) == 0 {
 		if records, err = s.cfg.Registry.ListAfter(ctx, proto.TenantID(req.AfterId), tenantsMax); len(records) == tenantsMax {
 			resp.NextAfterId = records[tenantsMax-1].Id
@@ -99,16 +116,21 @@ func (s *Service) ListBackupTenants(
 	if err != nil {
 		return nil, err
 	}
+	for _, f := range failed {
+		if !req.Partial {
+			return nil, f.err
+		}
+		resp.Failed = append(resp.Failed, &vipkvpb.BackupFailure{Id: f.id, Name: f.name, Error: f.err.Error()})
+	}
 	policies, err := s.policies(ctx, policyPrefix)
 	if err != nil {
 		return nil, err
 	}
 	for _, t := range records {
-		if err := CheckPhase(t); err == nil {
+		if CheckPhase(t) == nil {
 			resp.Tenants = append(resp.Tenants, &vipkvpb.BackupTenant{Id: t.Id, Name: t.Name, Domain: t.Keys.GetDomainId(),
-				Phase: t.Phase, CreatedMs: t.CreatedMs, Region: policies[t.Id].GetRequire()["region"], HistoryFrom: t.HistoryFrom})
-		} else if len(req.Names) > 0 {
-			return nil, err
+				Phase: t.Phase, CreatedMs: t.CreatedMs, Region: policies[t.Id].GetRequire()["region"], HistoryFrom: t.HistoryFrom,
+				Successions: t.Successions})
 		}
 	}
 	return resp, nil
@@ -169,7 +191,7 @@ func (s *Service) ReadBackup(ctx context.Context, req *vipkvpb.ReadBackupRequest
 			break
 		}
 	}
-	r.resp.Cursor, err = gproto.Marshal(r.cursor)
+	r.resp.Cursor, err = s.encodeCursor(r)
 	return r.resp, err
 }
 
@@ -180,11 +202,11 @@ func (s *Service) startReading(ctx context.Context, req *vipkvpb.ReadBackupReque
 	r = &reading{Query: Query{Tenant: proto.TenantID(req.Tenant), From: proto.Timestamp(req.From), To: proto.Timestamp(req.To)},
 		cursor: &internalpb.BackupCursor{Section: max(req.Section, frame.Keys), Frames: make([]uint32, frame.Records)},
 		resp:   &vipkvpb.ReadBackupResponse{}}
-	if len(req.Cursor) > 0 && gproto.Unmarshal(req.Cursor, r.cursor) != nil || len(r.cursor.Frames) != int(frame.Records) {
-		return nil, rpcerr.Invalid("cursor", "does not come from ReadBackup")
-	}
 	if r.To <= r.From {
 		return nil, rpcerr.Invalid("to", "must be after from")
+	}
+	if err := s.checkUpgraded(cmp.Or(r.From, r.To)); err != nil {
+		return nil, err
 	}
 	if r.record, err = s.cfg.Registry.ByID(ctx, r.Tenant); err != nil {
 		return nil, err
@@ -201,8 +223,25 @@ func (s *Service) startReading(ctx context.Context, req *vipkvpb.ReadBackupReque
 	if r.domain, err = s.cfg.Domain(ctx, r.Tenant); err != nil {
 		return nil, err
 	}
+	if len(req.Cursor) > 0 {
+		if err := s.decodeCursor(r, req.Cursor); err != nil {
+			return nil, err
+		}
+	}
 	r.resp.Keys, err = gproto.Marshal(r.record.Keys)
 	return r, err
+}
+
+// checkUpgraded refuses a timestamp from before all nodes kept the past of streams. Until then, edits and truncations
+// removed records at once.
+func (s *Service) checkUpgraded(at proto.Timestamp) error {
+	switch since, known := s.cfg.InUseSince(version.Watches); {
+	case !known:
+		return rpcerr.Throttled("the cluster's upgrade has not ended yet", 200*time.Millisecond)
+	case at < since:
+		return &rpcerr.BelowSafePointError{BelowSafePoint: &vipkvpb.BelowSafePoint{At: uint64(at), SafePoint: uint64(since)}}
+	}
+	return nil
 }
 
 // addRows adds a frame with the next page, unless that is empty, and advances the cursor.

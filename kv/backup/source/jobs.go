@@ -1,0 +1,75 @@
+package source
+
+import (
+	"context"
+	"slices"
+
+	"github.com/vipkv/vipkv/proto"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// namesListed bounds the tenants that ListBackups names in each of its lists.
+const namesListed = 20
+
+// ListBackups implements vipkvpb.BackupServer.
+func (s *Service) ListBackups(ctx context.Context, _ *vipkvpb.ListBackupsRequest) (*vipkvpb.ListBackupsResponse, error) {
+	resp, err := s.listJobs(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return resp, s.addUncovered(ctx, resp)
+}
+
+// listJobs returns the jobs, and keeps them for the metrics.
+func (s *Service) listJobs(ctx context.Context) (*vipkvpb.ListBackupsResponse, error) {
+	holds, err := s.holds(ctx)
+	if err != nil {
+		return nil, err
+	}
+	resp := &vipkvpb.ListBackupsResponse{NowMs: s.cfg.NowMs()}
+	for _, h := range holds {
+		if h.Temporary || h.Superseded {
+			continue
+		}
+		job := &vipkvpb.BackupJob{Name: h.Job, Destination: h.Destination, Tenants: h.TenantNames, CreatedMs: h.CreatedMs,
+			RestorableMs: proto.Timestamp(h.Restorable).Physical(), HoldExpiresMs: h.ExpiresMs, Error: h.Error,
+			LastRunMs: proto.Timestamp(max(h.LastRun, h.Restorable)).Physical(),
+			Failed:    h.Failed[:min(len(h.Failed), namesListed)], FailedCount: uint32(len(h.Failed))}
+		if h.ExpiresMs > resp.NowMs {
+			job.HoldMs = proto.Timestamp(h.At).Physical()
+		}
+		if h.OwnerUntilMs > resp.NowMs {
+			job.Running = h.Owner
+		}
+		resp.Jobs = append(resp.Jobs, job)
+	}
+	s.seen.Store(&resp.Jobs)
+	return resp, nil
+}
+
+// addUncovered adds the tenants that none of the jobs includes. It goes by their names, as the jobs' next runs will.
+func (s *Service) addUncovered(ctx context.Context, resp *vipkvpb.ListBackupsResponse) error {
+	if len(resp.Jobs) == 0 || slices.ContainsFunc(resp.Jobs, func(j *vipkvpb.BackupJob) bool { return len(j.Tenants) == 0 }) {
+		return nil
+	}
+	covered := map[string]bool{}
+	for _, job := range resp.Jobs {
+		for _, name := range job.Tenants {
+			covered[name] = true
+		}
+	}
+	for after := proto.TenantID(0); ; {
+		records, err := s.cfg.Registry.ListAfter(ctx, after, tenantsMax)
+		for _, t := range records {
+			if after = proto.TenantID(t.Id); covered[t.Name] || CheckPhase(t) != nil {
+				continue
+			}
+			if resp.UncoveredCount++; len(resp.Uncovered) < namesListed {
+				resp.Uncovered = append(resp.Uncovered, t.Name)
+			}
+		}
+		if err != nil || len(records) < tenantsMax {
+			return err
+		}
+	}
+}
