@@ -38,6 +38,7 @@ const (
 	exitDiskFull    = 10
 	exitVerdict     = 11
 	exitProblems    = 12
+	exitQuotaFull   = 13
 )
 
 // exitCodeInfo is a row of the table that `vipkv help exit-codes` prints.
@@ -59,6 +60,7 @@ func exitCodes() []exitCodeInfo {
 		exitDiskFull:    {"disk-full", "there is no space on the disk"},
 		exitVerdict:     {"verdict", "a chaos run found a violation, or did too little to prove anything"},
 		exitProblems:    {"problems", "status, doctor, range verify or audit verify found problems"},
+		exitQuotaFull:   {"quota-full", "a conditional write was refused, because the tenant is at its storage quota"},
 	}
 }
 
@@ -90,6 +92,15 @@ func usagef(hint, format string, args ...any) error {
 // failf is like usagef, with the given exit code.
 func failf(code int, hint, format string, args ...any) error {
 	return &cliError{code: code, hint: hint, err: fmt.Errorf(format, args...)}
+}
+
+// writeError returns the error of a write. A full quota has the exit code of a conflict, but a script would take that for
+// a failed condition, and drop the write as already stored. So a conditional write gets another code.
+func writeError(err error, conditional bool) error {
+	if _, full := errors.AsType[*rpcerr.QuotaFullError](err); full && conditional {
+		return &cliError{code: exitQuotaFull, err: err}
+	}
+	return err
 }
 
 // report prints err and returns its exit code.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -62,7 +63,8 @@ func newCommit(a *app) *cobra.Command {
 			t.Progress = a.commitProgress()
 			w, err := cl.Commit(c.Context(), t)
 			if err != nil {
-				return err
+				expects := slices.ContainsFunc(t.Appends, func(a client.Append) bool { return a.ExpectLastSeq != nil })
+				return writeError(err, expects || len(t.Conditions) > 0)
 			}
 			return a.printCommit(w, t.Appends)
 		},

@@ -30,7 +30,7 @@ func newPut(a *app, enc *codec) *cobra.Command {
 			defer cl.Close()
 			w, err := cl.Put(c.Context(), key, value, o)
 			if err != nil {
-				return keyError(key, err)
+				return keyError(key, writeError(err, o.IfAbsent || o.IfVersion != 0))
 			}
 			return a.printWritten(w)
 		},

@@ -53,6 +53,7 @@ func (a *app) showStatus(s *vipkvpb.StatusResponse, backups *vipkvpb.ListBackups
 		o := statusJSON(s)
 		if backups != nil {
 			o["backups"] = backupsJSON(backups)
+			o["backup_uncovered"], o["backup_uncovered_count"] = append([]string{}, backups.Uncovered...), backups.UncoveredCount
 		}
 		err = a.printJSON(o)
 	} else {

@@ -46,7 +46,7 @@ func newReplace(a *app) *cobra.Command {
 			}
 			version, err = cl.Replace(c.Context(), args[0],
 				client.Record{Seq: seq, Body: body, Version: version})
-			return a.printAmended(args[0], "replaced", seq, version, err)
+			return a.printAmended(args[0], "replaced", seq, version, writeError(err, c.Flags().Changed("if-version")))
 		},
 	}
 	c.Flags().Uint64Var(&version, "if-version", 0,

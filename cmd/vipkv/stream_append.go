@@ -63,7 +63,7 @@ func newAppend(a *app) *cobra.Command {
 			defer cl.Close()
 			res, err := cl.Append(c.Context(), args[0], records, o)
 			if err != nil {
-				return streamError(args[0], err)
+				return streamError(args[0], writeError(err, o.ExpectLastSeq != nil))
 			}
 			return a.result(appendedJSON(res), "%s\n", appendedText(res))
 		},
