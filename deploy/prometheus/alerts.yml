@@ -147,6 +147,19 @@ groups:
         annotations:
           summary: "A consumer of the tenant {{ $labels.tenant }} is {{ $value | humanizeDuration }} behind."
           runbook: docs/runbooks.md#vipkvconsumerbehind
+      - alert: VIPKVBackupHoldNearLimit
+        expr: max by (job, tenant) (vipkv_backup_hold_used_ratio) >= 0.8
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Backups hold {{ $value | humanizePercentage }} of what they may for the tenant with the id {{ $labels.tenant }}."
+          runbook: docs/runbooks.md#vipkvbackupholdnearlimit
+      - alert: VIPKVBackupHoldEnded
+        expr: sum by (job) (increase(vipkv_hold_yields_total{holder="backup"}[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A backup's hold has ended for a tenant, which now has a gap in its point-in-time restore."
+          runbook: docs/runbooks.md#vipkvbackupholdended
       - alert: VIPKVBackupOld
         expr: min by (job, job_name) (vipkv_backup_age_seconds) > 26 * 3600
         for: 10m

@@ -35,6 +35,7 @@ func (n *Node) applySettings(cluster map[string]string) {
 	n.verifier.SetPace(t.VerifyInterval, t.VerifyRateBytes)
 	n.events.SetKeep(t.EventsKeep)
 	n.audit.SetKeep(t.AuditKeep)
+	n.quotas.backupHoldBytes.Store(t.BackupHoldBytes)
 	n.member.SetLoadConfig(t.loadConfig())
 	n.member.Driver().SetMerges(t.merges())
 	n.store.SetSplitBytes(t.SplitBytes)

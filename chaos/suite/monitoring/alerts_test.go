@@ -83,9 +83,12 @@ func alertInputs() map[string][]input {
 			{`vipkv_pool_nodes_needed{pool="a",`, "4+0", "3+0"}},
 		"KeyServiceFails": {{`vipkv_key_service_unwraps_total{service="v",outcome="ok",`, "0+0", "0+9"},
 			{`vipkv_key_service_unwraps_total{service="v",outcome="unreachable",`, "0+2", "3+0"}},
-		"AuditUnwritten":  {{"vipkv_audit_unwritten_records{", "2+0", "0+0"}},
-		"BackupOld":       {{`vipkv_backup_age_seconds{job_name="daily",`, "90000+60", "80000+60"}},
-		"ConsumerBehind":  {{`vipkv_consumer_lag_seconds{tenant="acme",`, "0+60", "70+0"}},
+		"AuditUnwritten":      {{"vipkv_audit_unwritten_records{", "2+0", "0+0"}},
+		"BackupOld":           {{`vipkv_backup_age_seconds{job_name="daily",`, "90000+60", "80000+60"}},
+		"ConsumerBehind":      {{`vipkv_consumer_lag_seconds{tenant="acme",`, "0+60", "70+0"}},
+		"BackupHoldNearLimit": {{`vipkv_backup_hold_used_ratio{tenant="7",`, "0.9+0", "0.5+0"}},
+		"BackupHoldEnded": {{`vipkv_hold_yields_total{holder="backup",`, "0+1", "3+0"},
+			{`vipkv_hold_yields_total{holder="consumer",`, "0+0", "0+1"}},
 		"QuotaNearlyUsed": {{`vipkv_quota_warnings{resource="storage",`, "2+0", "0+0"}},
 	}
 }

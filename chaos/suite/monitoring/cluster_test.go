@@ -123,6 +123,7 @@ func TestIntegrationDashboardAndAlertsHaveData(t *testing.T) {
 		"vipkv_key_service_unwraps_total": "../../../encryption/vault/metrics.go",
 		"vipkv_consumer_lag_seconds":      "../../../kv/gateway/consumer/metrics.go",
 		"vipkv_cluster_node_damaged":      "../../../kv/node/damage/damage.go",
+		"vipkv_backup_hold_used_ratio":    "../../../kv/tenant/quota/holds.go",
 		"vipkv_backup_age_seconds":        "../../../kv/backup/source/metrics.go",
 	} {
 		if strings.Contains(read(t, file), `"`+metric+`"`) {
