@@ -69,6 +69,9 @@ func openSample(t *testing.T, archive string) {
 		if c.Format >= version.Backups {
 			checkBackupJob(t, admin)
 		}
+		if c.Format >= version.Lifecycle {
+			checkFailedBackup(t, admin, c.Tenants[0].Name)
+		}
 		if c.Metered {
 			checkQuotas(t, admin)
 		}

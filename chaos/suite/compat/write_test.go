@@ -90,6 +90,9 @@ func TestWriteSample(t *testing.T) {
 	if format >= version.Backups {
 		addBackupJob(t, admin)
 	}
+	if format >= version.Lifecycle {
+		addFailedBackup(t, admin, sample.Tenants[0].Name)
+	}
 	if sample.Metered = format >= version.Quotas; sample.Metered {
 		addQuotas(t, admin)
 	}
