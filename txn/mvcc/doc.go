@@ -37,7 +37,7 @@
 // (erase.go). These methods add their writes to eval.batch, and the change in stored bytes to eval.delta.
 //
 // A Walk (gc.go) removes old versions. Clients do not start it: package txn runs it in the background and proposes the
-// commands that it returns.
+// commands that it returns. A Count (gc_count.go) measures what a Walk would remove, so the two must change together.
 //
 // # Replicated keys
 //
@@ -196,7 +196,7 @@
 //	I7. A request id or client id is remembered for as long as a request with that id is accepted. An id is forgotten
 //	    once RequestWindowMillis plus the allowed clock skew (RequestAheadMillis) have passed since the commit. By then,
 //	    requests with that id are refused as too old.
-//	I8. Garbage collection (Walk) does not change the result of any read at or above the range's safe point. For each
+//	I8. Garbage collection (Walk) does not change the result of any read at or above its tenant's safe point. For each
 //	    plain key, it keeps the newest version at or below the safe point. If that version is a tombstone or has
 //	    expired, it may be removed, but only together with all older versions. Reads below the safe point are refused.
 //	    A request is also refused if its id is so old that an earlier attempt could have committed below the safe
@@ -206,7 +206,7 @@
 //	    commit can always use the sequence numbers that the prewrite reserved.
 //	I10. A tenant's safe point (SafePoint) never decreases. A new barrier is accepted only if it is at or above the safe
 //	    point at the time of the barrier's commit. So the barrier is also at or above every safe point that was
-//	    computed before it existed.
+//	    computed before it existed. A consumer's hold is raised to the safe point instead of being refused.
 //	I11. A write to a stream that has succeeded gets the same answer, and has no further effect, for as long as its
 //	    request id is accepted. That holds after every later change of the stream, also its deletion (Env.Lifecycle).
 //	    Only the version of an append may be missing, if its first record lies in another range by then.
