@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"runtime/debug"
 	"time"
@@ -19,14 +20,16 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-const restoreHelp = `Makes a new tenant with the data that a tenant had at a moment of its backup, and prints a
-credential for it. It never changes an existing tenant: vipkv tenant replace then puts the new
-tenant in the place of the old one.
+const restoreHelp = `Makes a new tenant with the data that a tenant had at a point in time within its recovery
+window, and prints a credential for it. It never changes an existing tenant: vipkv tenant replace
+then puts the new tenant in the place of the old one.
 
-The new tenant gets the roles, quota, placement policy and key service of the old one. It serves
-nobody until it is complete. If the command is interrupted, run it again.
+The new tenant gets the roles, quota, retention, placement policy and key service of the old one.
+Records that were redacted later stay redacted. It serves nobody until it is complete. If the
+command is interrupted, run it again.
 
-With --all, it fills an empty cluster with all tenants of the backup, under their own names.`
+With --all, it fills an empty cluster with all tenants of the backup, under their own names. With
+--at, it skips those that did not exist at that time.`
 
 const restoreExample = `  vipkv restore --from dir:/backups --tenant acme --at 2026-12-27T09:30:00Z --as acme-restored
   vipkv tenant replace acme --by acme-restored
@@ -34,37 +37,40 @@ const restoreExample = `  vipkv restore --from dir:/backups --tenant acme --at 2
   # after the loss of a cluster
   vipkv restore --from s3://backups/prod --all --source-keyfile old-keyfile --credentials-out tenants.json`
 
+const skipBrokenHelp = "leave out the streams that lack records, and name them"
+
 // restoreMemoryBytes is the soft limit of the command's memory, unless GOMEMLIMIT sets another.
 const restoreMemoryBytes = 192 << 20
 
 type restoreFlags struct {
-	from                             destinationFlags
+	from                             *destinationFlags
 	tenant                           string
 	to                               restore.Target
 	at                               readTime
-	all, skipLater                   bool
+	all, skipLater, skipBroken       bool
 	keyfile, keyServices, credential string
 }
 
 func newRestore(a *app) *cobra.Command {
-	var f restoreFlags
+	f := restoreFlags{from: a.destination()}
 	c := &cobra.Command{
 		Use:   "restore --from DEST (--tenant NAME --as NAME | --all)",
-		Short: "Make a new tenant from a moment of a backup (needs the admin credential)",
+		Short: "Make a new tenant from a point in time of a backup (needs the admin credential)",
 		Long:  restoreHelp, Example: restoreExample, Args: argsBetween(0, 0),
-		RunE: func(c *cobra.Command, _ []string) error { return a.restore(c.Context(), &f) },
+		RunE: func(c *cobra.Command, _ []string) error { return explainBackup(a.restore(c.Context(), &f)) },
 	}
 	f.from.add(c, "from")
 	flags := c.Flags()
 	flags.StringVar(&f.tenant, "tenant", "", "the tenant in the backup")
 	flags.StringVar(&f.to.Name, "as", "", "the name of the new tenant")
-	flags.Var(&f.at, "at", "the moment: a time such as 2026-12-27T09:30:00Z, or a version (default: the newest)")
+	flags.Var(&f.at, "at", "the point in time, such as 2026-12-27T09:30:00Z or -5m, or a version (default: the newest)")
 	flags.BoolVar(&f.all, "all", false, "restore all tenants under their own names")
 	flags.StringVar(&f.credential, "credentials-out", "", "with --all: the JSON `FILE` that gets a credential for each tenant")
 	flags.StringVar(&f.keyfile, "source-keyfile", "", "the keyfile of the cluster that was backed up, if this cluster has another `FILE`")
 	flags.StringVar(&f.keyServices, "key-services", "", "with --source-keyfile: the `FILE` that names the key services, as for vipkv start")
 	flags.BoolVar(&f.to.NoRetention, "no-retention", false, "remove the retention of streams, which would soon truncate old records again")
-	flags.BoolVar(&f.skipLater, "skip-later-runs", false, "do not read the runs after the moment; records that were redacted in them come back")
+	flags.BoolVar(&f.skipLater, "skip-later-runs", false, "do not read the later backups; records that were redacted in them come back")
+	flags.BoolVar(&f.skipBroken, "skip-broken-streams", false, skipBrokenHelp)
 	return c
 }
 
@@ -117,7 +123,7 @@ func (a *app) restore(ctx context.Context, f *restoreFlags) (err error) {
 		return err
 	}
 	for _, damage := range catalog.Damaged {
-		a.note("warning: the redactions of one run are unknown: " + damage.Error())
+		a.note("warning: " + damage.Error())
 	}
 	cl, err := a.open(ctx)
 	if err != nil {
@@ -131,7 +137,7 @@ func (a *app) restore(ctx context.Context, f *restoreFlags) (err error) {
 	if err != nil {
 		return err
 	}
-	source, err := findSource(ctx, b, catalog, f.tenant, at)
+	source, err := f.findSource(ctx, b, catalog, f.tenant, at)
 	if err != nil {
 		return err
 	}
@@ -139,12 +145,16 @@ func (a *app) restore(ctx context.Context, f *restoreFlags) (err error) {
 	return a.makeTenant(ctx, b.Admin, source, f.to)
 }
 
-func findSource(ctx context.Context, b restore.Backup, catalog *archive.Catalog, name string, at uint64) (*restore.Source, error) {
+func (f *restoreFlags) findSource(ctx context.Context, b restore.Backup, catalog *archive.Catalog, name string, at uint64) (*restore.Source, error) {
 	t, chain, err := catalog.Find(ctx, name, proto.Timestamp(at))
 	if err != nil {
 		return nil, err
 	}
-	return restore.FromBackup(ctx, b, t, chain, proto.Timestamp(at))
+	source, err := restore.FromBackup(ctx, b, t, chain, proto.Timestamp(at))
+	if err == nil {
+		source.SkipBrokenStreams = f.skipBroken
+	}
+	return source, err
 }
 
 // momentFor returns the moment with which to fill the named tenant. If the user gave none, it is that of an interrupted
@@ -183,6 +193,10 @@ func (a *app) makeTenant(ctx context.Context, admin *client.Admin, source *resto
 		return fmt.Errorf("tenant %s is complete, but has no credential; run the command again: %w", to.Name, err)
 	}
 	r.Tenant.Credentials++
+	if serving, err := admin.GetTenant(ctx, source.Origin.Tenant); err == nil && serving.KeepMs != r.Tenant.KeepMs && !a.json {
+		a.note(fmt.Sprintf("note: tenant %s keeps records %s, but %s keeps them %s; vipkv tenant replace will need --retention",
+			to.Name, tenant.RetentionText(r.Tenant.KeepMs), serving.Name, tenant.RetentionText(serving.KeepMs)))
+	}
 	o, counts := restoredJSON(r), ""
 	if o["credential"] = made.Credential; !r.Earlier {
 		counts = fmt.Sprintf(": %d keys, %d streams with %d records, %s", r.Keys, r.Streams, r.Records, size(r.Bytes))
@@ -196,7 +210,24 @@ func restoredJSON(r restore.Result) object {
 	if !r.Earlier {
 		o["keys"], o["streams"], o["records"], o["bytes"] = r.Keys, r.Streams, r.Records, r.Bytes
 	}
+	return withBrokenStreams(o, r.BrokenStreams)
+}
+
+// withBrokenStreams adds the names of the streams that were left out, if any, to a result.
+func withBrokenStreams(o object, broken []*restore.BrokenStreamError) object {
+	var names []string
+	for _, s := range broken {
+		names = append(names, string(s.Stream))
+		o["skipped_streams"] = names
+	}
 	return o
+}
+
+// noteBrokenStreams warns of each stream that was left out of a tenant.
+func (a *app) noteBrokenStreams(name string, broken []*restore.BrokenStreamError) {
+	for _, s := range broken {
+		a.note(fmt.Sprintf("warning: left out of %s: %v", name, s))
+	}
 }
 
 // fill calls source.Into. If that leaves an incomplete tenant, the error says so.
@@ -205,11 +236,20 @@ func (a *app) fill(ctx context.Context, admin *client.Admin, source *restore.Sou
 	r, err := source.Into(ctx, admin, to)
 	stop()
 	if err == nil {
+		a.noteBrokenStreams(to.Name, r.BrokenStreams)
 		return r, nil
 	}
-	code, hint := explain(err)
+	code, hint := explain(explainBackup(err))
 	t, getErr := admin.GetTenant(ctx, to.Name)
-	if getErr == nil && t.Phase == vipkvpb.TenantPhase_TENANT_PHASE_RESTORING && status.Code(err) != codes.AlreadyExists {
+	restoring := t.GetPhase() == vipkvpb.TenantPhase_TENANT_PHASE_RESTORING
+	_, broken := errors.AsType[*restore.BrokenStreamError](err)
+	switch taken := status.Code(err) == codes.AlreadyExists; {
+	case taken && getErr == nil && !restoring:
+		return r, failf(code, "a restore or clone never changes a tenant; give another name with --as",
+			"this cluster has a tenant %q already", to.Name)
+	case broken:
+		return r, failf(exitCorrupt, "delete the incomplete tenant "+to.Name+", and run the command with --skip-broken-streams", "%w", err)
+	case restoring && !taken:
 		err = fmt.Errorf("%w; tenant %s is incomplete and serves nobody: run the command again, or delete the tenant", err, to.Name)
 	}
 	return r, failf(code, hint, "%w", err)

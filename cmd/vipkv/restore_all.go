@@ -3,11 +3,11 @@ package main
 import (
 	"cmp"
 	"context"
-	"slices"
 
 	"github.com/vipkv/vipkv/kv/backup/archive"
 	"github.com/vipkv/vipkv/kv/backup/restore"
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto"
 )
 
 // restoreAll restores each tenant of a backup under its name. One that fails does not stop the others.
@@ -19,14 +19,19 @@ func (a *app) restoreAll(ctx context.Context, b restore.Backup, catalog *archive
 	if err != nil {
 		return err
 	}
-	var names []string
-	for _, t := range catalog.Tenants {
-		if !t.Forgotten {
-			names = append(names, t.Name)
+	names, absent := restore.NamesAt(ctx, b, catalog, proto.Timestamp(f.at.timestamp))
+	skipped := []object{}
+	for _, s := range absent {
+		if skipped = append(skipped, object{"name": s.Name, "reason": s.Reason}); !a.json {
+			a.note("tenant " + s.Name + " is skipped: " + s.Reason)
 		}
 	}
-	if names = slices.Compact(names); len(names) == 0 {
-		return failf(exitNotFound, "vipkv backup list shows what a destination holds", "the backup has no tenants")
+	if len(names) == 0 {
+		text := "the backup has no tenants"
+		if len(absent) > 0 {
+			text += " at " + restore.TimeText(f.at.timestamp)
+		}
+		return failf(exitNotFound, "vipkv backup list shows what a destination holds", "%s", text)
 	}
 	done, failed := []object{}, []object{}
 	rows := [][]string{{"TENANT", "MOMENT", "KEYS", "STREAMS", "RECORDS"}}
@@ -49,13 +54,16 @@ func (a *app) restoreAll(ctx context.Context, b restore.Backup, catalog *archive
 		}
 		done = append(done, restoredJSON(r))
 	}
-	if err := a.resultTable(object{"tenants": done, "failed": failed, "credentials_file": f.credential}, rows); err != nil {
+	if err := a.resultTable(object{"tenants": done, "failed": failed, "skipped": skipped, "credentials_file": f.credential}, rows); err != nil {
 		return err
 	}
 	if firstErr != nil {
-		code, _ := explain(firstErr)
-		return failf(code, "mend the cause, and run the same command again", "%d of %d tenants were not restored; the first: %w",
-			len(failed), len(names), firstErr)
+		code, hint := explain(explainBackup(firstErr))
+		if code == exitNotFound || code == exitConflict { // a repetition would fail in the same way
+			hint = "restore such a tenant by itself, with --tenant, and --as for another name or --at for another moment"
+		}
+		return failf(code, cmp.Or(hint, "fix the cause, and run the same command again"),
+			"%d of %d tenants were not restored; the first: %w", len(failed), len(names), firstErr)
 	}
 	if a.json {
 		return nil
@@ -71,7 +79,7 @@ func (a *app) restoreNamed(
 	if err != nil {
 		return r, err
 	}
-	source, err := findSource(ctx, b, catalog, name, at)
+	source, err := f.findSource(ctx, b, catalog, name, at)
 	if err != nil {
 		return r, err
 	}

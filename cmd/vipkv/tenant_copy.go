@@ -11,7 +11,7 @@ import (
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
-const liveMomentHelp = "the moment: a time within the tenant's history, or a version (default: now)"
+const liveMomentHelp = "a point in time within the tenant's history, or a version (default: now)"
 
 // liveError explains why a tenant of the running cluster could not be read.
 func liveError(name string, err error) error {
@@ -19,6 +19,9 @@ func liveError(name string, err error) error {
 		code, _ := explain(err)
 		return failf(code, "vipkv restore reaches earlier moments from a backup", "tenant %q: %s lies before its history, "+
 			"which begins at %s", name, restore.TimeText(old.At), restore.TimeText(old.SafePoint))
+	}
+	if _, broken := errors.AsType[*restore.BrokenStreamError](err); broken {
+		return failf(exitCorrupt, "--skip-broken-streams leaves it out", "tenant %q: %w", name, err)
 	}
 	return fmt.Errorf("tenant %q: %w", name, err)
 }
@@ -30,6 +33,7 @@ the source. It serves nobody until it is complete. If the command is interrupted
 func newTenantClone(a *app) *cobra.Command {
 	var at readTime
 	var to restore.Target
+	var skipBroken bool
 	c := &cobra.Command{
 		Use: "clone NAME --as NAME", Short: "Copy a tenant as it is, or as it was a short time ago",
 		Long: tenantCloneHelp, Args: argsBetween(1, 1),
@@ -51,6 +55,7 @@ func newTenantClone(a *app) *cobra.Command {
 					return liveError(args[0], err)
 				}
 				defer source.Close()
+				source.SkipBrokenStreams = skipBroken
 				return a.makeTenant(c.Context(), cl.Admin(), source, to)
 			})(c, args)
 		},
@@ -58,15 +63,17 @@ func newTenantClone(a *app) *cobra.Command {
 	c.Flags().StringVar(&to.Name, "as", "", "the name of the new tenant")
 	c.Flags().Var(&at, "at", liveMomentHelp)
 	c.Flags().BoolVar(&to.NoRetention, "no-retention", false, "remove the retention of streams in the clone")
+	c.Flags().BoolVar(&skipBroken, "skip-broken-streams", false, skipBrokenHelp)
 	return c
 }
 
-const tenantDigestHelp = `Reads a whole tenant at one moment, and prints a SHA-256 of its keys, values, records, versions
-and expiry times. A restored or cloned tenant has the digest that its source had at the moment,
+const tenantDigestHelp = `Reads a whole tenant as of one time, and prints a SHA-256 of its keys, values, records, versions
+and expiry times. A restored or cloned tenant has the digest that its source had at that time,
 unless a record was redacted or a key has expired since.`
 
 func newTenantDigest(a *app) *cobra.Command {
 	var at readTime
+	var skipBroken bool
 	d := restore.NewDigest()
 	c := &cobra.Command{
 		Use: "digest NAME", Short: "Print a hash of a tenant's data, to compare two tenants",
@@ -78,18 +85,21 @@ func newTenantDigest(a *app) *cobra.Command {
 				return liveError(args[0], err)
 			}
 			defer source.Close()
+			source.SkipBrokenStreams = skipBroken
 			stop := a.showFrames(source, args[0])
 			err = source.Copy(c.Context(), d)
 			if stop(); err != nil {
 				return liveError(args[0], err)
 			}
-			return a.result(object{"name": args[0], "at": source.Origin.At, "digest": d.Sum(),
-				"keys": d.Keys, "streams": d.Streams, "records": d.Records, "bytes": d.Bytes}.withText("at"),
+			a.noteBrokenStreams("the digest", source.BrokenStreams)
+			return a.result(withBrokenStreams(object{"name": args[0], "at": source.Origin.At, "digest": d.Sum(),
+				"keys": d.Keys, "streams": d.Streams, "records": d.Records, "bytes": d.Bytes}.withText("at"), source.BrokenStreams),
 				"%s  %s at %s: %d keys, %d streams with %d records, %s\n",
 				d.Sum(), args[0], restore.TimeText(source.Origin.At), d.Keys, d.Streams, d.Records, size(d.Bytes))
 		}),
 	}
 	c.Flags().Var(&at, "at", liveMomentHelp)
 	c.Flags().BoolVar(&d.SkipExpiring, "skip-expiring", false, "leave out the keys that have a time to live")
+	c.Flags().BoolVar(&skipBroken, "skip-broken-streams", false, skipBrokenHelp)
 	return c
 }

@@ -31,8 +31,9 @@ func (c Chain) UpTo(at proto.Timestamp) Chain {
 // Tenant is all that an archive has of one tenant.
 type Tenant struct {
 	*Summary
-	Chains  []Chain // ordered by their first moment
-	Orphans []*Part // incremental parts whose predecessor is missing, unless Prune has deleted it
+	Catalog *Catalog // from which it was loaded
+	Chains  []Chain  // ordered by their first moment
+	Orphans []*Part  // incremental parts whose predecessor is missing, unless Prune has deleted it
 }
 
 // Load reads the parts of a tenant from the manifests.
@@ -57,7 +58,7 @@ func (c *Catalog) load(ctx context.Context, s *Summary, within Window) (*Tenant,
 	if err := g.Wait(); err != nil {
 		return nil, err
 	}
-	t := &Tenant{Summary: s}
+	t := &Tenant{Summary: s, Catalog: c}
 	for _, p := range slices.Concat(byRun...) {
 		if !t.add(p) && !c.pruned.cover(p) {
 			t.Orphans = append(t.Orphans, p)

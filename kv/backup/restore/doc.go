@@ -6,8 +6,10 @@
 //
 // Invariants:
 //   - I1. The new tenant serves only after all frames were opened, and all rows stored.
-//   - I2. A record that any run shows as redacted is loaded without its body.
-//   - I3. The new tenant has the key service and the placement policy of the source's newest run before it gets a row.
+//   - I2. A record that any run shows as redacted, in the tenant or in one that has replaced it, is loaded without its body.
+//   - I3. The new tenant has the key service and the placement policy of the newest run of the source or its successor
+//     before it gets a row.
+//   - I4. The new tenant has no default retention that was set after the moment, unless it is the longer one (describeAt).
 //
 // To test: go test ./kv/backup/restore/..., and go test ./chaos/proc -run 'Restore|Clone'
 package restore

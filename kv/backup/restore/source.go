@@ -39,7 +39,7 @@ type Source struct {
 	// then describes the tenant at the moment, and newest as it was last seen.
 	then, newest *internalpb.TenantDescription
 	state        func(context.Context) (state, error)
-	release      func()
+	releases     []func()
 }
 
 func originOf(kind string, record *internalpb.TenantRecord, at uint64) *vipkvpb.TenantOrigin {
@@ -63,7 +63,11 @@ func (s *Source) Copy(ctx context.Context, sink Sink) error {
 }
 
 // Close frees the keys or the hold of the source.
-func (s *Source) Close() { s.release() }
+func (s *Source) Close() {
+	for _, release := range s.releases {
+		release()
+	}
+}
 
 // Target says which tenant Into makes.
 type Target struct {
@@ -78,6 +82,8 @@ type Result struct {
 	load.Counts
 	// Earlier is true if an earlier call had completed the tenant. The counts are then 0.
 	Earlier bool
+	// BrokenStreams were left out; see Source.SkipBrokenStreams.
+	BrokenStreams []*BrokenStreamError
 }
 
 // Into makes a new, active tenant with the source's state and without a credential. After an error, the tenant may
@@ -110,7 +116,7 @@ func (s *Source) Into(ctx context.Context, admin *client.Admin, to Target) (Resu
 		return Result{}, err
 	}
 	t, err := l.Finish(ctx)
-	return Result{Tenant: t, Counts: l.Counts()}, err
+	return Result{Tenant: t, Counts: l.Counts(), BrokenStreams: s.BrokenStreams}, err
 }
 
 type withoutRetention struct{ Sink }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"slices"
 
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/kv/backup/archive"
@@ -30,6 +29,7 @@ type Backup struct {
 // backupReader reads the parts of one tenant.
 type backupReader struct {
 	archive *archive.Archive
+	tenant  *archive.Tenant
 	opener  opener
 	source  *Source
 }
@@ -37,81 +37,78 @@ type backupReader struct {
 // FromBackup returns a tenant at a moment of one of its chains, as archive.Catalog.Find selects them. at may be 0 for
 // the chain's last moment.
 func FromBackup(ctx context.Context, b Backup, t *archive.Tenant, chain archive.Chain, at proto.Timestamp) (*Source, error) {
-	if at == 0 {
-		at = chain.Last()
-	}
-	s := &Source{release: func() {}}
-	r := &backupReader{archive: b.Archive, source: s}
-	if err := r.unlock(ctx, b, t); err != nil {
-		return nil, err
-	}
-	needed := chain.UpTo(at)
-	last := needed[len(needed)-1]
-	later, newest := laterParts(t, last, at, b.SkipLaterRuns), last
-	for _, part := range later {
-		s.Frames, newest = s.Frames+uint64(len(part.Section(vipkvpb.BackupSection_BACKUP_SECTION_RECORDS))), part
-	}
-	var err error
-	for _, part := range needed {
-		if s.then, err = r.describe(ctx, part); err != nil {
-			break
-		}
-		s.Frames += uint64(len(part.Frames) - 1)
-	}
+	s := &Source{}
+	r, err := openReader(ctx, b, t, s)
 	if err == nil {
-		if s.newest, err = r.describe(ctx, newest); err != nil && newest != last {
-			err = &LaterRunError{err}
-		}
-	}
-	if err == nil && b.SkipLaterRuns { // the key service and the placement policy must still be the newest ones known (I3)
-		for _, part := range slices.Backward(laterParts(t, last, last.To, false)) {
-			if d, unreadable := r.describe(ctx, part); unreadable == nil {
-				s.newest = d
-				break
-			}
-		}
+		at = cmp.Or(at, chain.Last())
+		err = r.prepare(ctx, b, chain.UpTo(at), at)
 	}
 	if err != nil {
 		s.Close()
 		return nil, err
 	}
-	s.Origin = originOf(KindRestore, s.then.Record, uint64(at))
-	s.Origin.ClusterId = last.Run.Cluster
-	s.state = func(ctx context.Context) (state, error) { return r.state(ctx, needed, later, uint64(at)) }
 	return s, nil
 }
 
-// laterParts returns the parts that may have redactions after a moment, the oldest first. last holds the moment.
-func laterParts(t *archive.Tenant, last *archive.Part, at proto.Timestamp, onlyLast bool) []*archive.Part {
-	parts := []*archive.Part{last}
-	if !onlyLast {
-		parts = append(slices.Concat(t.Chains...), t.Orphans...)
-	}
-	seen := map[*archive.Part]bool{} // chains may share parts
-	parts = slices.DeleteFunc(parts, func(p *archive.Part) (drop bool) {
-		drop, seen[p] = p.To <= at || seen[p], true
-		return drop
-	})
-	slices.SortFunc(parts, func(a, b *archive.Part) int { return cmp.Compare(a.To, b.To) })
-	return parts
-}
-
-// unlock sets r.opener.
-func (r *backupReader) unlock(ctx context.Context, b Backup, t *archive.Tenant) error {
+// openReader returns a reader of a tenant. Its keys are freed with the source.
+func openReader(ctx context.Context, b Backup, t *archive.Tenant, s *Source) (*backupReader, error) {
 	keys, err := b.Archive.Keys(ctx, t.Summary)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	cluster := archiveOpener{b.Admin, keys}
-	if r.opener = cluster; b.Keys == nil {
-		return nil
+	r := &backupReader{archive: b.Archive, tenant: t, opener: cluster, source: s}
+	if b.Keys == nil {
+		return r, nil
 	}
 	unlocked, err := keys.Unlock(ctx, b.Keys)
 	if err != nil {
-		return fmt.Errorf("the given keyfile or key service does not unwrap the keys of tenant %s; "+
+		return nil, fmt.Errorf("the given keyfile or key service does not unwrap the keys of tenant %s; "+
 			"use the keyfile that the cluster had at its last backup: %w", t.Name, err)
 	}
-	r.opener, r.source.release = localOpener{unlocked, cluster}, unlocked.Close
+	r.opener, s.releases = localOpener{unlocked, cluster}, append(s.releases, unlocked.Close)
+	return r, nil
+}
+
+// prepare fills in r.source. needed are the parts that lead to the moment.
+func (r *backupReader) prepare(ctx context.Context, b Backup, needed archive.Chain, at proto.Timestamp) (err error) {
+	s, last := r.source, needed[len(needed)-1]
+	var before, after *internalpb.TenantDescription
+	for _, part := range needed {
+		before = after
+		if after, err = r.describe(ctx, part); err != nil {
+			return err
+		}
+		s.Frames += uint64(len(part.Frames) - 1)
+	}
+	if last.To == at {
+		before = nil
+	}
+	s.then = describeAt(uint64(at), r.tenant.NameAt(at), before, after)
+	s.Origin = originOf(KindRestore, s.then.Record, uint64(at))
+	s.Origin.ClusterId = last.Run.Cluster
+
+	future, err := openFuture(ctx, b, r, at)
+	if err != nil {
+		return err
+	}
+	if s.newest, err = future.newest(ctx, b.SkipLaterRuns); err != nil {
+		return err
+	}
+	s.newest = cmp.Or(s.newest, after)
+	later := future.toSearch(last, b.SkipLaterRuns)
+	for _, part := range later {
+		s.Frames += uint64(len(part.Section(vipkvpb.BackupSection_BACKUP_SECTION_RECORDS)))
+	}
+	s.state = func(ctx context.Context) (state, error) {
+		redacted, err := future.redactions(ctx, later, last)
+		return state{at: uint64(at), redacted: redacted, runs: func(s vipkvpb.BackupSection) (runs []pages) {
+			for _, part := range needed {
+				runs = append(runs, r.pages(ctx, part, s))
+			}
+			return runs
+		}}, err
+	}
 	return nil
 }
 
@@ -141,37 +138,6 @@ func (r *backupReader) describe(ctx context.Context, part *archive.Part) (*inter
 
 func partError(part *archive.Part, err error) error {
 	return fmt.Errorf("read the run of %s: %w", TimeText(uint64(part.To)), err)
-}
-
-// LaterRunError means that a run after the moment cannot be read. Backup.SkipLaterRuns avoids it.
-type LaterRunError struct{ Err error }
-
-func (e *LaterRunError) Error() string {
-	return "look for later redactions: " + e.Err.Error() +
-		"; --skip-later-runs restores without that run, but brings back the records that were redacted after the moment"
-}
-func (e *LaterRunError) Unwrap() error { return e.Err }
-
-func (r *backupReader) state(ctx context.Context, needed, later []*archive.Part, at uint64) (state, error) {
-	redacted := redactions{}
-	for _, part := range later {
-		_, err := r.describe(ctx, part)
-		if err == nil {
-			err = redacted.collect(r.pages(ctx, part, vipkvpb.BackupSection_BACKUP_SECTION_RECORDS), at)
-		}
-		if err != nil && part != needed[len(needed)-1] {
-			err = &LaterRunError{err}
-		}
-		if err != nil {
-			return state{}, err
-		}
-	}
-	return state{at: at, redacted: redacted, runs: func(s vipkvpb.BackupSection) (runs []pages) {
-		for _, part := range needed {
-			runs = append(runs, r.pages(ctx, part, s))
-		}
-		return runs
-	}}, nil
 }
 
 func (r *backupReader) pages(ctx context.Context, part *archive.Part, s vipkvpb.BackupSection) pages {

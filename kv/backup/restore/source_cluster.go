@@ -41,11 +41,11 @@ func FromCluster(ctx context.Context, admin *client.Admin, name string, at uint6
 	holding, stop := context.WithCancel(ctx)
 	var renewer sync.WaitGroup
 	renewer.Go(func() { _ = backup.KeepHold(holding, admin, job, owner) }) // without the hold, reads fail
-	s := &Source{release: func() {
+	s := &Source{releases: []func(){func() {
 		stop()
 		renewer.Wait()
 		_ = admin.ReleaseBackup(ctx, &vipkvpb.ReleaseBackupRequest{Job: job}) // it also ends by itself
-	}}
+	}}}
 	r := &clusterReader{admin: admin, tenant: t.Id, at: proto.Timestamp(held.To), source: s}
 	if s.newest, err = r.describe(ctx); err != nil {
 		s.Close()

@@ -1,0 +1,149 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/vipkv/vipkv/kv/backup/archive"
+	"github.com/vipkv/vipkv/proto"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// LaterRunError means that a run after the moment cannot be read. Backup.SkipLaterRuns avoids it.
+type LaterRunError struct{ Err error }
+
+func (e *LaterRunError) Error() string {
+	return "look for later redactions: " + e.Err.Error() +
+		"; --skip-later-runs restores without the later runs, but brings back the records that were redacted in them"
+}
+func (e *LaterRunError) Unwrap() error { return e.Err }
+
+// future is what an archive has after a moment, of a tenant and of those that have replaced it since. A restore takes
+// its redactions, key service and placement policy from there.
+type future struct {
+	at   proto.Timestamp
+	line []*backupReader // the tenant's, then those of its successors that can be read
+}
+
+// openFuture opens the successors of own's tenant. Unless b.SkipLaterRuns is set, it fails if any run is unusable.
+func openFuture(ctx context.Context, b Backup, own *backupReader, at proto.Timestamp) (*future, error) {
+	f, catalog := &future{at: at, line: []*backupReader{own}}, own.tenant.Catalog
+	for _, s := range catalog.Successors(own.tenant.Summary, at) {
+		t, err := catalog.Load(ctx, s)
+		var r *backupReader
+		if err == nil {
+			r, err = openReader(ctx, b, t, own.source)
+		}
+		if err == nil {
+			f.line = append(f.line, r)
+		} else if !b.SkipLaterRuns {
+			return nil, &LaterRunError{successorError(s, err)}
+		}
+	}
+	if err := f.checkWhole(catalog); err != nil && !b.SkipLaterRuns {
+		return nil, &LaterRunError{err}
+	}
+	return f, nil
+}
+
+func successorError(s *archive.Summary, err error) error {
+	return fmt.Errorf("tenant %s was replaced since, by the one with the domain id %s: %w", s.Name, archive.DomainText(s.Domain), err)
+}
+
+// parts returns a tenant's parts that end after the moment, the oldest first.
+func (f *future) parts(t *archive.Tenant) []*archive.Part {
+	parts := slices.DeleteFunc(append(t.Parts(), t.Orphans...), func(p *archive.Part) bool { return p.To <= f.at })
+	slices.SortStableFunc(parts, func(a, b *archive.Part) int { return cmp.Compare(a.To, b.To) })
+	return parts
+}
+
+// checkWhole fails if a run after the moment is missing or damaged, and no other run has its changes.
+func (f *future) checkWhole(catalog *archive.Catalog) error {
+	for _, r := range f.line {
+		parts := f.parts(r.tenant)
+		covered := func(run proto.Timestamp) bool {
+			return run <= f.at || slices.ContainsFunc(parts, func(p *archive.Part) bool { return p.From != 0 && p.From < run && run <= p.To })
+		}
+		gone := func(run proto.Timestamp) bool { // an earlier run already lacks the tenant
+			return r.tenant.Gone && slices.ContainsFunc(catalog.Runs, func(o *archive.Run) bool { return r.tenant.Newest() < o.To && o.To < run })
+		}
+		for _, err := range catalog.Damaged {
+			if run, ok := errors.AsType[*archive.DamagedRunError](err); ok && !covered(run.To) && !gone(run.To) {
+				return err
+			}
+		}
+		for _, p := range r.tenant.Orphans {
+			if !covered(p.From) && !slices.ContainsFunc(parts, func(o *archive.Part) bool { return o.To == p.From }) {
+				return fmt.Errorf("the manifest of the run of %s is missing", archive.Clock(p.From))
+			}
+		}
+	}
+	return nil
+}
+
+// newest returns the customer's newest description after the moment, or nil if there is none. If lenient is true, it
+// passes over those that cannot be read.
+func (f *future) newest(ctx context.Context, lenient bool) (*internalpb.TenantDescription, error) {
+	line, name := slices.Clone(f.line), f.line[0].tenant.NameAt(f.at)
+	if i := slices.IndexFunc(line, func(r *backupReader) bool { return r.tenant.Name == name }); i >= 0 {
+		line = append(slices.Delete(line, i, i+1), f.line[i]) // after an undone replacement, that is not the last successor
+	}
+	for _, r := range slices.Backward(line) {
+		for _, part := range slices.Backward(f.parts(r.tenant)) {
+			if d, err := r.describe(ctx, part); err == nil {
+				return d, nil
+			} else if !lenient {
+				return nil, f.wrap(r, err)
+			}
+		}
+	}
+	return nil, nil
+}
+
+func (f *future) wrap(r *backupReader, err error) error {
+	if r != f.line[0] {
+		err = successorError(r.tenant.Summary, err)
+	}
+	return &LaterRunError{err}
+}
+
+// laterPart is a part whose records a restore searches for redactions.
+type laterPart struct {
+	*archive.Part
+	reader *backupReader
+}
+
+// toSearch returns the parts that may have redactions after the moment. last is the part that holds the moment.
+func (f *future) toSearch(last *archive.Part, onlyLast bool) (parts []laterPart) {
+	for _, r := range f.line {
+		for _, p := range f.parts(r.tenant) {
+			if p == last || !onlyLast {
+				parts = append(parts, laterPart{p, r})
+			}
+		}
+	}
+	return parts
+}
+
+// redactions returns the records from up to the moment that the parts show as redacted. A successor that was restored or
+// cloned has the same records, with their numbers and times.
+func (f *future) redactions(ctx context.Context, parts []laterPart, last *archive.Part) (redactions, error) {
+	redacted := redactions{}
+	for _, p := range parts {
+		_, err := p.reader.describe(ctx, p.Part)
+		if err == nil {
+			err = redacted.collect(p.reader.pages(ctx, p.Part, vipkvpb.BackupSection_BACKUP_SECTION_RECORDS), uint64(f.at))
+		}
+		if err != nil && p.Part != last {
+			err = f.wrap(p.reader, err)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return redacted, nil
+}
