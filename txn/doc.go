@@ -129,5 +129,6 @@
 // runs executors on an engine that loses proposals and responses (executor_test.go). txntest.RunEngine is the
 // conformance suite for implementations of Engine.
 //
-// Decided in ADR 0018 (shared log entries), 0021 (garbage), 0027 (waves), 0029 (gets), 0034 (follower reads).
+// Decided in ADR 0018 (shared log entries), 0021 (garbage), 0027 (waves), 0029 (gets), 0034 (follower reads),
+// 0070 (fences).
 package txn
