@@ -18,6 +18,7 @@ import (
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/kv/activity/audit"
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto/act"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/raftstore/engine"
@@ -93,7 +94,12 @@ func newAuditList(a *app) *cobra.Command {
 				if err != nil && status.Code(err) != codes.NotFound { // a deleted tenant still has records
 					return err
 				}
-				f.TenantID = t.GetId()
+				if t != nil {
+					f.TenantIDs, f.Domains = []uint32{t.Id}, []string{act.Domain(t.DomainId)}
+				}
+				for _, s := range tenant.Predecessors(t.GetId(), t.GetSuccessions()) {
+					f.TenantIDs, f.Domains = append(f.TenantIDs, s.PredecessorId), append(f.Domains, act.Domain(s.PredecessorDomain))
+				}
 			}
 			records, err := audit.List(c.Context(), cl.Admin(), f)
 			if err != nil {

@@ -3,7 +3,11 @@
 // Calls of clients need no report: admission records administration and denials by the rules of package authz.
 package act
 
-import "github.com/vipkv/vipkv/proto"
+import (
+	"fmt"
+
+	"github.com/vipkv/vipkv/proto"
+)
 
 // Kind classifies an act. It also decides whether repeats are counted.
 type Kind string
@@ -45,6 +49,9 @@ type Act struct {
 	// Of is the number of the Started record whose outcome this is, or 0.
 	Of uint64
 }
+
+// Domain returns the value of Act.Tenant for a tenant of which only the key domain is known, such as one in a backup.
+func Domain(id uint64) string { return fmt.Sprintf("%016x", id) }
 
 // Sink receives acts. It never blocks, and is safe for concurrent use.
 type Sink func(Act)

@@ -76,10 +76,12 @@ type Filter struct {
 	Kinds      []string
 	Node       uint64
 	Credential string
-	// Tenant selects by name. Records that have only an id match if that is TenantID.
-	Tenant   string
-	TenantID uint32
-	Since    time.Time
+	// Tenant selects by name, also the restores and replacements that take a tenant's data. Records with one of TenantIDs,
+	// or with one of Domains in place of a name (see act.Domain), match too.
+	Tenant    string
+	TenantIDs []uint32
+	Domains   []string
+	Since     time.Time
 	// Limit is how many of the newest records are returned.
 	Limit int
 }
@@ -87,7 +89,12 @@ type Filter struct {
 func (f Filter) matches(r Record) bool {
 	return (len(f.Kinds) == 0 || slices.Contains(f.Kinds, string(r.Kind))) &&
 		(f.Credential == "" || f.Credential == r.Credential) &&
-		(f.Tenant == "" || f.Tenant == r.Tenant || f.TenantID != 0 && f.TenantID == r.TenantID)
+		(f.Tenant == "" || f.concerns(r))
+}
+
+func (f Filter) concerns(r Record) bool {
+	return f.Tenant == r.Tenant || f.Tenant == r.Details["origin.tenant"] || f.Tenant == r.Details["by"] ||
+		slices.Contains(f.TenantIDs, r.TenantID) || slices.Contains(f.Domains, r.Tenant)
 }
 
 // List returns the matching records of all nodes, oldest first. It omits a Started record whose outcome is known. It

@@ -12,6 +12,7 @@ import (
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/kv/backup/frame"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/act"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -21,7 +22,10 @@ import (
 const wrappedKeysBytesMax = 256 << 10
 
 // Opener opens frames with a node's key services.
-type Opener struct{ Keys encryption.KeyService }
+type Opener struct {
+	Keys  encryption.KeyService
+	Audit act.Sink // gets each attempt to unwrap keys
+}
 
 // OpenFrame carries out Restore.OpenFrame. It unwraps the keys in each call, so that a shred ends the access.
 func (o Opener) OpenFrame(ctx context.Context, req *vipkvpb.OpenFrameRequest) (*vipkvpb.OpenFrameResponse, error) {
@@ -35,7 +39,11 @@ func (o Opener) OpenFrame(ctx context.Context, req *vipkvpb.OpenFrameRequest) (*
 	}
 	d, err := encryption.Unlock(ctx, o.Keys, keys, encryption.Options{})
 	if err != nil {
-		return nil, unlockError(keys, err)
+		err = unlockError(keys, err)
+	}
+	o.Audit.Record(act.Act{Kind: act.Key, Name: "LoadBackupKeys", Tenant: act.Domain(keys.DomainId), Outcome: status.Code(err).String()})
+	if err != nil {
+		return nil, err
 	}
 	defer d.Close()
 	resp, from, to := &vipkvpb.OpenFrameResponse{}, proto.Timestamp(req.From), proto.Timestamp(req.To)
