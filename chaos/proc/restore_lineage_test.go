@@ -67,3 +67,25 @@ func TestRestoreFollowsAReplacement(t *testing.T) {
 	o.refuse("--skip-later-runs", restore...)
 	o.run(append(restore, "--skip-later-runs")...)
 }
+
+// The audit log lists the calls that read all data of a tenant under its name, also after a replacement.
+func TestAuditListsCopiesUnderTheirSource(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: a replacement")
+	}
+	o, ctx := newOperator(t, proc.Options{Nodes: 1}), t.Context()
+	appendBodies(t, ok(o.Tenant(ctx, "acme"))(t), "room", "hello")
+	o.run("tenant", "clone", "acme", "--as", "copy")
+	ok(o.Tenant(ctx, "stranger"))(t)
+	if code, _, errs := proctest.Run(t, o.command("tenant", "replace", "acme", "--by", "stranger")); code != 0 ||
+		!strings.Contains(errs, "no restore or clone") {
+		t.Errorf("a replacement by a stranger: exit code %d: %s", code, errs)
+	}
+	_, out, _ := proctest.Run(t, o.command("audit", "list", "--tenant", "acme"))
+	_, other, _ := proctest.Run(t, o.command("audit", "list", "--tenant", "copy"))
+	for _, act := range []string{"BeginBackup", "ReadBackup", "OpenFrame", "LoadBackupKeys"} {
+		if !strings.Contains(out, act) || strings.Contains(other, act) {
+			t.Errorf("%s must be listed under the source alone:\n%s\n%s", act, out, other)
+		}
+	}
+}

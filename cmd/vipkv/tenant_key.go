@@ -112,12 +112,16 @@ func (a *app) printTenantKeys(info *vipkvpb.TenantKeysInfo) error {
 	for _, k := range info.DataKeys {
 		list = append(list, object{"id": k.Id, "active": k.Active, "created_ms": k.CreatedMs,
 			"key_service": k.KeyService, "key_name": k.KeyName, "key_version": k.KeyVersion})
+		wrapper := strings.TrimSpace(k.KeyName + " " + k.KeyVersion)
+		if k.InheritedFrom != "" {
+			list[len(list)-1]["inherited_from"], wrapper = k.InheritedFrom, wrapper+" (made by cluster "+k.InheritedFrom+")"
+		}
 		use := "opens"
 		if k.Active {
 			use = "seals"
 		}
 		rows = append(rows, []string{fmt.Sprint(k.Id), use, input.FormatTime(time.UnixMilli(k.CreatedMs)),
-			k.KeyService, strings.TrimSpace(k.KeyName + " " + k.KeyVersion)})
+			k.KeyService, wrapper})
 	}
 	r := info.Rotation
 	if a.json {

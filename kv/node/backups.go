@@ -38,7 +38,9 @@ func (n *Node) backupDomain(ctx context.Context, t proto.TenantID) (*encryption.
 	if err := source.CheckPhase(record); err != nil {
 		return nil, err
 	}
-	return encryption.Unlock(ctx, n.keyServices, record.Keys, encryption.Options{Codec: n.backupCodec})
+	d, err = encryption.Unlock(ctx, n.keyServices, record.Keys, encryption.Options{Codec: n.backupCodec})
+	n.recordKeyLoad(t, err)
+	return d, err
 }
 
 func (n *Node) backupSealerFor(ctx context.Context, t proto.TenantID) (mvcc.Sealer, error) {

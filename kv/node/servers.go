@@ -72,8 +72,8 @@ func (n *Node) servers() (clientServer, peerServer *grpc.Server, healthServer *h
 	vipkvpb.RegisterAdminServer(n.services, n.admin)
 	vipkvpb.RegisterAccountServer(n.services, &gateway.Account{Admin: n.admin})
 	vipkvpb.RegisterAuditServer(n.services, &audit.Service{Log: n.audit, Streams: n.internal})
-	vipkvpb.RegisterRestoreServer(n.services, &gateway.Restores{Admin: n.admin, Frames: unseal.Opener{Keys: n.keyServices},
-		Now: n.member.Commits().Begin})
+	vipkvpb.RegisterRestoreServer(n.services, &gateway.Restores{Admin: n.admin, Now: n.member.Commits().Begin,
+		Frames: unseal.Opener{Keys: n.keyServices, Audit: n.recordAct}})
 	healthServer = health.NewServer()
 	for _, service := range []string{"", vipkvpb.KV_ServiceDesc.ServiceName, vipkvpb.Streams_ServiceDesc.ServiceName,
 		vipkvpb.Watch_ServiceDesc.ServiceName, vipkvpb.Admin_ServiceDesc.ServiceName} {

@@ -54,6 +54,7 @@ func (s *Share) beginRecord(request any) (err error) {
 	if named, ok := m.(interface{ GetTenantId() uint32 }); ok {
 		a.TenantID = proto.TenantID(named.GetTenantId())
 	}
+	noteSource(&a, m)
 	if s.act = &a; !s.Rule.Bulk {
 		// Begin has a timeout of its own.
 		started := a
