@@ -87,6 +87,9 @@ func TestWriteSample(t *testing.T) {
 	if format >= version.Lifecycle {
 		sample.Consumers = addConsumers(t, admin, fillers[0].c)
 	}
+	if format >= version.Lifecycle {
+		addLineage(t, admin)
+	}
 	if format >= version.Backups {
 		addBackupJob(t, admin)
 	}
