@@ -133,6 +133,22 @@ groups:
         annotations:
           summary: "Tenants' keys cannot be unwrapped by {{ $labels.service }}: {{ $labels.outcome }}."
           runbook: docs/runbooks.md#vipkvkeyservicefails
+      - alert: VIPKVKeyServiceDown
+        expr: vipkv_key_service_up == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use the Vault {{ $labels.service }}."
+          runbook: docs/runbooks.md#vipkvkeyservicedown
+      - alert: VIPKVKeyServiceTokenExpiring
+        expr: |
+          vipkv_key_service_token_left_seconds < 7 * 86400
+          and vipkv_key_service_token_left_seconds < vipkv_key_service_token_lifetime_seconds / 10
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The token of {{ $labels.instance }} for the Vault {{ $labels.service }} expires in {{ $value | humanizeDuration }}."
+          runbook: docs/runbooks.md#vipkvkeyservicetokenexpiring
       - alert: VIPKVAuditUnwritten
         expr: vipkv_audit_unwritten_records > 0
         for: 2m

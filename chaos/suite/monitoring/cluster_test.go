@@ -120,11 +120,14 @@ func TestIntegrationDashboardAndAlertsHaveData(t *testing.T) {
 	metrics := regexp.MustCompile(`vipkv_\w+`).FindAllString(read(t, alertsFile), -1)
 	// This cluster lacks what some metrics need. Their names are looked up in the code that exports them.
 	for metric, file := range map[string]string{
-		"vipkv_key_service_unwraps_total": "../../../encryption/vault/metrics.go",
-		"vipkv_consumer_lag_seconds":      "../../../kv/gateway/consumer/metrics.go",
-		"vipkv_cluster_node_damaged":      "../../../kv/node/damage/damage.go",
-		"vipkv_backup_hold_used_ratio":    "../../../kv/tenant/quota/holds.go",
-		"vipkv_backup_age_seconds":        "../../../kv/backup/source/metrics.go",
+		"vipkv_key_service_up":                     "../../../encryption/vault/metrics.go",
+		"vipkv_key_service_token_left_seconds":     "../../../encryption/vault/metrics.go",
+		"vipkv_key_service_token_lifetime_seconds": "../../../encryption/vault/metrics.go",
+		"vipkv_key_service_unwraps_total":          "../../../encryption/vault/metrics.go",
+		"vipkv_consumer_lag_seconds":               "../../../kv/gateway/consumer/metrics.go",
+		"vipkv_cluster_node_damaged":               "../../../kv/node/damage/damage.go",
+		"vipkv_backup_hold_used_ratio":             "../../../kv/tenant/quota/holds.go",
+		"vipkv_backup_age_seconds":                 "../../../kv/backup/source/metrics.go",
 	} {
 		if strings.Contains(read(t, file), `"`+metric+`"`) {
 			metrics = slices.DeleteFunc(metrics, func(m string) bool { return m == metric })
