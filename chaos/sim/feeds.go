@@ -115,7 +115,7 @@ func (fs *feeds) applied(b *storage.Batch) {
 	if fs == nil {
 		return
 	}
-	const tombstone, record, headerBytes, eventDelete = 2, 3, 10, 3
+	const tombstone, record, headerBytes, eventDelete, eventCreate = 2, 3, 10, 3, 4
 	for op := range b.Ops {
 		key, ts, err := keys.ParseData(op.Key)
 		if err != nil || op.Kind != storage.OpSet || ts == 0 || ts > keys.NewestVersion || keys.TenantOf(key) != feedTenant {
@@ -132,7 +132,7 @@ func (fs *feeds) applied(b *storage.Batch) {
 					fs.edits[id] = fs.edits[id] || state == 1
 					fs.redacted[changeID{true, id.name, id.seq, 0}] = fs.redacted[changeID{true, id.name, id.seq, 0}] || state == 2
 				}
-			case string(row) != "ze" || v[len(v)-33] == eventDelete:
+			case string(row) != "ze" || v[len(v)-33] == eventDelete || v[len(v)-33] == eventCreate: // records stand for these
 				continue
 			}
 		}
