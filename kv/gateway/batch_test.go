@@ -61,7 +61,11 @@ func TestBatchAppend(t *testing.T) {
 		},
 		"after a lost answer only permanent refusals count": func(s *oneStore) {
 			loseAnswer(s, func() {})
-			s.checkBatch(expecting(), "2 StreamConflict Ambiguous 2")
+			r := expecting()
+			r.Appends[1].ExpectEpoch = make([]byte, 16)
+			s.checkBatch(r, "2 StreamConflict Ambiguous 2")
+			loseAnswer(s, func() {})
+			s.checkBatch(expecting(), "3 Ambiguous Ambiguous 3") // b passes for empty if it is deleted
 		},
 		"a lost answer and a split double nothing": func(s *oneStore) {
 			loseAnswer(s, func() { s.split(beforeC) })
