@@ -354,6 +354,9 @@ func (e *eval) retain(r *vipkvpb.RetainRequest) (*vipkvpb.RetainResponse, error)
 	if err != nil {
 		return nil, err
 	}
+	if err := a.checkIssued(r.RequestId); err != nil {
+		return nil, err
+	}
 	receipt := a.receiptKey('r', r.RequestId, encodeSeq(uint64(r.KeepMs)))
 	if _, done, err := a.readReceipt(receipt); err != nil || done {
 		return &vipkvpb.RetainResponse{}, err
@@ -362,9 +365,6 @@ func (e *eval) retain(r *vipkvpb.RetainRequest) (*vipkvpb.RetainResponse, error)
 		return nil, a.conflict("the stream does not exist")
 	}
 	a.writeReceipt(receipt, nil) // an error below discards it
-	if err := a.checkIssued(r.RequestId); err != nil {
-		return nil, err
-	}
 	issued := a.Now.Physical()
 	if r.RequestId != nil {
 		issued = reqid.ID(r.RequestId.Id).Millis()

@@ -1,7 +1,6 @@
 package mvcc
 
 import (
-	"bytes"
 	"encoding/binary"
 	"slices"
 
@@ -85,15 +84,18 @@ func (a *appender) answerRetry(
 	}
 	key := a.appendReceiptKey(r)
 	recorded, err := a.readAppendReceipt(key, len(r.Records))
-	if err != nil || recorded != nil && (a.h.deleted || !bytes.Equal(recorded.Epoch, a.h.epoch[:])) {
-		return recorded, err
-	}
-	dup, err := match(r) // unlike a receipt, it compares the bodies
 	if err != nil {
 		return nil, err
 	}
-	if dup == nil {
-		return recorded, nil
+	if recorded != nil {
+		// A receipt cannot compare the bodies, so it answers only once the client id has left its record.
+		if seq, ok := a.seqOf(idOf(r, 0)); !ok || seq != recorded.FirstSeq {
+			return recorded, nil
+		}
+	}
+	dup, err := match(r)
+	if err != nil || dup == nil {
+		return nil, err
 	}
 	if recorded == nil && a.window.tagAt(dup.FirstSeq) != tagOf(r) {
 		a.writeReceipt(key, append(binary.BigEndian.AppendUint64(encodeSeq(dup.FirstSeq), dup.Version), dup.Epoch...))
