@@ -15,6 +15,10 @@ import (
 // each of its stored items. It passes over items that it cannot parse, because a recovery must not fail at them. The
 // zero value is ready to use.
 type StreamSurvey struct {
+	// MayDelete is true if the cluster knows deleted streams (gate version.Watches). Otherwise a stream of which nothing
+	// is left becomes an empty one.
+	MayDelete bool
+
 	current *streamRows // nil outside of a stream
 	broken  []*BrokenStream
 }
@@ -100,6 +104,7 @@ func (s *StreamSurvey) leave() {
 		return
 	}
 	if b := s.current.judge(); b != nil {
+		b.Deleted = b.Deleted && s.MayDelete
 		s.broken = append(s.broken, b)
 	}
 	s.current = nil

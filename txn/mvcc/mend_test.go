@@ -28,7 +28,7 @@ func (c *cluster) eachIn(view storage.Reader, n int, f func(k, v []byte)) {
 }
 
 func (c *cluster) brokenStreams() []*mvcc.BrokenStream {
-	var survey mvcc.StreamSurvey
+	survey := mvcc.StreamSurvey{MayDelete: c.lifecycle}
 	for n := range c.bytes {
 		start, _ := c.span(n)
 		survey.BeginRange(start)
@@ -139,6 +139,17 @@ func TestMendKeepsWhatIsLeft(t *testing.T) {
 				t.Fatalf("without the ranges %s: %v was %v", gone, rec, old)
 			}
 		}
+	}
+}
+
+// Nodes from before the gate Watches refuse the head of a deleted stream.
+func TestMendDeletesNoStreamOfAnOldCluster(t *testing.T) {
+	l := &life{c: newCluster()}
+	l.send(t, nil, records("s", 600))
+	l.c.split(keys.StreamRecord(testTenant, []byte("s"), 200))
+	l.c.recoverFrom(t, []storage.Reader{nil, nil})
+	if h := l.head(t); !h.Exists || len(l.checkUsable(t)) != 0 {
+		t.Errorf("the head is %v", h)
 	}
 }
 

@@ -8,9 +8,11 @@ import (
 	"sort"
 
 	"github.com/vipkv/vipkv/encryption"
+	"github.com/vipkv/vipkv/kv/node/member"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/storage"
+	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/txn/mvcc"
@@ -33,7 +35,18 @@ type inspection struct {
 	sealed  map[proto.TenantID]map[uint32]int64 // the number of envelopes, by the id of their data key
 }
 
-func newInspection() *inspection { return &inspection{sealed: map[proto.TenantID]map[uint32]int64{}} }
+// newInspection begins the inspection of a cluster's stores. The repairs will use only what its version allows.
+func newInspection(stores []*store) (*inspection, error) {
+	in := &inspection{sealed: map[proto.TenantID]map[uint32]int64{}}
+	for _, st := range stores {
+		saved, err := member.ReadVersion(st.e)
+		if err != nil {
+			return nil, err
+		}
+		in.streams.MayDelete = in.streams.MayDelete || version.Of(saved.Version) >= version.Watches
+	}
+	return in, nil
+}
 
 // add takes a stored item of a tenant.
 func (in *inspection) add(t proto.TenantID, engineKey, value []byte) {

@@ -52,7 +52,9 @@ func (s *site) survey(ctx context.Context, stores []*store) ([]*piece, error) {
 	if pieces[0].Range != proto.SystemRange {
 		return nil, ErrNoSystemRange
 	}
-	s.inspected = newInspection()
+	if s.inspected, err = newInspection(stores); err != nil {
+		return nil, err
+	}
 	for i, p := range pieces {
 		s.cfg.report("reading ranges", int64(i), int64(len(pieces)))
 		if err := p.measure(ctx, s.inspected); err != nil {
