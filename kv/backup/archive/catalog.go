@@ -59,10 +59,11 @@ type Summary struct {
 	keys    []keysUse
 }
 
-// keysUse says which runs refer to an object with wrapped keys.
+// keysUse is an object with wrapped keys, and the first run that refers to it. All later parts that refer to it continue
+// that run.
 type keysUse struct {
-	ref         KeysRef
-	first, last int32 // indexes in Catalog.Runs
+	ref   KeysRef
+	first int // index in Catalog.Runs
 }
 
 // Window is an interval in which each moment can be restored.
@@ -136,10 +137,8 @@ func (c *Catalog) add(m *Manifest) {
 			s.Broken = true
 		}
 		for _, ref := range p.keysRefs() {
-			if i := slices.IndexFunc(s.keys, func(u keysUse) bool { return u.ref == ref }); i >= 0 {
-				s.keys[i].last = int32(run)
-			} else {
-				s.keys = append(s.keys, keysUse{ref, int32(run), int32(run)})
+			if !slices.ContainsFunc(s.keys, func(u keysUse) bool { return u.ref == ref }) {
+				s.keys = append(s.keys, keysUse{ref, run})
 			}
 		}
 	}

@@ -64,12 +64,7 @@ func (p *pruning) unusedKeys(o store.Object, inProgress map[proto.Timestamp]bool
 	}
 	if s != nil {
 		if i := slices.IndexFunc(s.keys, func(u keysUse) bool { return u.ref == ref }); i >= 0 {
-			for run := s.keys[i].first; run <= s.keys[i].last; run++ {
-				if s.present.Bit(int(run)) == 1 {
-					return false
-				}
-			}
-			return true
+			return s.present.Bit(s.keys[i].first) == 0
 		}
 	}
 	return !inProgress[ref.run] && !p.recent(o)
