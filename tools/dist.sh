@@ -49,7 +49,7 @@ for platform; do
 	chmod -R u=rwX,go=rX "$work/$name/deb/doc"
 	(
 		cd "$work/$name"
-		for unit in vipkv.service vipkv-backup.service; do sed 's#/usr/local/#/usr/#g' "deploy/$unit" >"deb/$unit"; done
+		for unit in vipkv.service vipkv-backup.service vipkv-backup-prune.service; do sed 's#/usr/local/#/usr/#g' "deploy/$unit" >"deb/$unit"; done
 		find . -exec touch -d "@$SOURCE_DATE_EPOCH" {} +
 		VERSION=$version ARCH=$arch MAINTAINER=${MAINTAINER:-The VIPKV authors} \
 			"$work/nfpm" package --config deb/nfpm.yaml --target "$work/out/vipkv_${version}_$arch.deb" >/dev/null

@@ -22,6 +22,8 @@ contents:
   - {src: deb/vipkv.service, dst: /usr/lib/systemd/system/vipkv.service}
   - {src: deb/vipkv-backup.service, dst: /usr/lib/systemd/system/vipkv-backup.service}
   - {src: deploy/vipkv-backup.timer, dst: /usr/lib/systemd/system/vipkv-backup.timer}
+  - {src: deb/vipkv-backup-prune.service, dst: /usr/lib/systemd/system/vipkv-backup-prune.service}
+  - {src: deploy/vipkv-backup-prune.timer, dst: /usr/lib/systemd/system/vipkv-backup-prune.timer}
   - {src: deploy/vipkv.yaml, dst: /etc/vipkv/vipkv.yaml, type: config|noreplace}
   - {src: completions/vipkv.bash, dst: /usr/share/bash-completion/completions/vipkv}
   - {src: completions/_vipkv, dst: /usr/share/zsh/vendor-completions/_vipkv}

@@ -26,7 +26,7 @@ spec:
             - name: backup
               image: vipkv:latest
               imagePullPolicy: IfNotPresent
-              args: [backup, run, "--to=$(DESTINATION)", "--endpoints=vipkv:7400"]
+              args: [backup, run, "--to=$(DESTINATION)", "--endpoints=vipkv:7400", "--full-after=300", "--full-after-age=1d"]
               # DESTINATION, VIPKV_CREDENTIAL, and the variables of S3.
               envFrom:
                 - secretRef: {name: vipkv-backup}

@@ -92,6 +92,13 @@ func TestKubernetes(t *testing.T) {
 	job := container{mounts: map[string]string{"/backups": "backups"}, env: map[string]string{
 		"VIPKV_CREDENTIAL": m.run(pods[0], first, admin, "cluster", "credential", "create", "--role=backup")}}
 	m.run(job, expand(backup.Containers[0].Args, "$(DESTINATION)", "dir:/backups", "vipkv:7400", pods[1].host+":7400")...)
+
+	var prune podSpec
+	must(t, json.Unmarshal([]byte(k("get", "cronjob/vipkv-backup-prune", "-o", "jsonpath={.spec.jobTemplate.spec.template.spec}")), &prune))
+	if suspended := k("get", "cronjob/vipkv-backup-prune", "-o", "jsonpath={.spec.suspend}"); suspended != "true" {
+		t.Errorf("the shipped prune is not suspended: %q", suspended)
+	}
+	m.run(job, expand(prune.Containers[0].Args, "$(DESTINATION)", "dir:/backups", "$(KEEP)", "30d")...)
 }
 
 func expand(args []string, oldNew ...string) (out []string) {

@@ -13,7 +13,8 @@ import (
 func TestUnits(t *testing.T) {
 	dir, binary := t.TempDir(), build(t)
 	args := []string{"verify", "--man=no"}
-	for _, name := range []string{"vipkv.service", "vipkv-backup.service", "vipkv-backup.timer"} {
+	for _, name := range []string{"vipkv.service", "vipkv-backup.service", "vipkv-backup.timer",
+		"vipkv-backup-prune.service", "vipkv-backup-prune.timer"} {
 		unit, err := os.ReadFile(filepath.Join(root, "deploy", name))
 		must(t, err)
 		path := filepath.Join(dir, name)
