@@ -76,7 +76,7 @@ func (c *cluster) expect(code int, text string, args ...string) (output string, 
 
 // summary is the result of a run.
 type summary struct {
-	Job, Run          string
+	Job, Run, Time    string
 	Full, Incremental int
 	Rows, Bytes       int64
 	TookMs            int64 `json:"took_ms"`

@@ -57,7 +57,7 @@ func TestLongSectionsAndASplitStream(t *testing.T) {
 		t.Errorf("the incremental run is %+v", run)
 	}
 
-	c.env = append(c.env, "VIPKV_CREDENTIAL="+c.operator("admin"))
+	c.credential = c.operator("admin")
 	at := fmt.Sprint(written.Version)
 	c.expect(0, "", "restore", "--from", to, "--tenant", "acme", "--at", at, "--as", "restored")
 	out, _ := c.expect(0, "", "tenant", "digest", "acme", "--at", at)
