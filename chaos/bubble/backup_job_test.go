@@ -135,7 +135,8 @@ func TestBackupJobGoesOnWithoutADeletedTenant(t *testing.T) {
 		}
 		catalog, err := w.cfg.Archive.Catalog(ctx)
 		must(t, err)
-		_, err = catalog.ToForget("leaver")
-		must(t, err)
+		if _, err = catalog.ToForget("leaver"); err == nil || !catalog.Tenants[1].Gone {
+			t.Errorf("the job cannot tell a deletion from a change of name, but forgetting %+v gives %v", catalog.Tenants[1], err)
+		}
 	})
 }

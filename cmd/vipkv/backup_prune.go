@@ -27,7 +27,7 @@ const backupForgetHelp = `Deletes a tenant's wrapped keys from the destination, 
 can never be opened again, and prune deletes them. Copies of the destination are not affected.
 
 TENANT is the domain from "vipkv backup list", or the tenant's last name. A name is accepted only
-if one tenant has it, and a later backup shows that this tenant is gone.`
+if one tenant has it, and a later backup of all tenants shows that this tenant is gone.`
 
 func newBackupPrune(a *app) *cobra.Command {
 	var o archive.PruneOptions

@@ -14,7 +14,7 @@ type UnsafeNameError struct{ Text string }
 func (e *UnsafeNameError) Error() string { return e.Text }
 
 // ToForget returns the tenant that a user means with a name or the id of a domain. A name counts only if it is the
-// newest name of exactly one tenant, and a later run shows that this tenant is gone. Until then, the tenant may have
+// newest name of exactly one tenant, and a later run of all tenants lacks that one. Until then, the tenant may have
 // replaced another and be serving under that one's name. Errors are *UnsafeNameError or *NotFoundError.
 func (c *Catalog) ToForget(name string) (*Summary, error) {
 	candidates, err := c.Named(name)
@@ -36,8 +36,10 @@ func (c *Catalog) ToForget(name string) (*Summary, error) {
 		return nil, refuse("does not name exactly one tenant, but the domains", found)
 	}
 	s := found[0]
-	if name != DomainText(s.Domain) && !s.Forgotten && !s.Forgetting && (!s.Gone || len(c.Damaged) > 0) {
-		return nil, refuse("may still be serving, also under another name, because no later run shows that it is gone; its domain is", found)
+	// To a job with a list of names, a tenant that has taken another name looks gone.
+	showsGone := func(r *Run) bool { return r.To > s.Newest() && len(r.Only) == 0 && s.wouldBeIn(r) }
+	if name != DomainText(s.Domain) && !s.Forgotten && !s.Forgetting && (!slices.ContainsFunc(c.Runs, showsGone) || len(c.Damaged) > 0) {
+		return nil, refuse("may still be serving, also under another name, because no later backup of all tenants shows that it is gone; its domain is", found)
 	}
 	return s, nil
 }
