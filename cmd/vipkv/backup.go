@@ -17,11 +17,11 @@ import (
 
 const backupRunHelp = `Backs up a running cluster (needs a credential with the role backup, or the admin credential).
 
-A tenant's first run stores its state. Later runs store only the changes, and each moment
-between the runs can be restored. All data stays encrypted with the tenants' keys: keep a copy
-of the keyfile apart from the backups.
+A tenant's first backup is a full one. Later ones store only the changes, and each point in time
+between them can be restored. All data stays encrypted with the tenants' keys: keep a copy of
+the keyfile apart from the backups.
 
-Between runs, the cluster keeps old versions for --hold. If no run follows, free them with
+Between backups, the cluster keeps old versions for --hold. If none follows, free them with
 "vipkv backup release".`
 
 func newBackup(a *app) *cobra.Command {
@@ -69,12 +69,12 @@ func newBackupRun(a *app) *cobra.Command {
 	f.StringSliceVar(&cfg.Tenants, "tenant", nil, "back up only these tenants (default: all)")
 	f.DurationVar(&every, "every", 0, "repeat at this interval until interrupted, such as 1m")
 	f.BoolVar(&full, "full", false, "store each tenant's whole state, which begins a new chain")
-	f.IntVar(&cfg.FullAfter, "full-after", 100, "the number of incremental runs after which a full one follows")
-	f.DurationVar(&cfg.FullAfterAge, "full-after-age", 0, "also begin a new chain when the last full run is this old, such as 1d")
+	f.IntVar(&cfg.FullAfter, "full-after", 100, "the number of incremental backups after which a full one follows")
+	f.DurationVar(&cfg.FullAfterAge, "full-after-age", 0, "also begin a new chain when the last full backup is this old, such as 1d")
 	f.Var(input.SizeFlag(&cfg.FullAfterBytes), "full-after-size",
-		"also begin a new chain when a tenant's incremental runs have stored this much, such as 10GiB")
-	f.BoolVar(&cfg.NewDestination, "new-destination", false, "go ahead although the destination lacks the job's last run")
-	f.DurationVar(&cfg.Hold, "hold", 25*time.Hour, "how long the cluster keeps old versions for the next run")
+		"also begin a new chain when a tenant's incremental backups have stored this much, such as 10GiB")
+	f.BoolVar(&cfg.NewDestination, "new-destination", false, "go ahead although the destination lacks the job's last backup")
+	f.DurationVar(&cfg.Hold, "hold", 25*time.Hour, "how long the cluster keeps old versions for the next backup")
 	f.StringVar(&cfg.Name, "job", "", "the job's name in status and metrics (default: from destination and tenants)")
 	f.StringVar(&cfg.Region, "region", "", "the region of the destination; needed for tenants whose placement requires one")
 	f.Var(input.SizeFlag(&cfg.BytesPerSecond), "rate", "bytes of rows to read a second, before compression; 0: no limit")

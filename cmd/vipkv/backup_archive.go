@@ -52,7 +52,7 @@ func errorTexts(errs []error) []string {
 
 func newBackupList(a *app) *cobra.Command {
 	var name string
-	c := &cobra.Command{Use: "list --from DESTINATION", Short: "Show the moments to which each tenant can be restored",
+	c := &cobra.Command{Use: "list --from DESTINATION", Short: "Show each tenant's recovery window",
 		Example: "  vipkv backup list --from dir:/var/backups/vipkv", Args: argsBetween(0, 0)}
 	c.Flags().StringVar(&name, "tenant", "", "show only this tenant")
 	return a.withArchive(c, func(ctx context.Context, ar *archive.Archive, _ []string) error {
@@ -90,7 +90,7 @@ func newBackupList(a *app) *cobra.Command {
 func newBackupVerify(a *app) *cobra.Command {
 	var name, keyfile, services string
 	c := &cobra.Command{Use: "verify --from DESTINATION", Short: "Check the objects, checksums and chains of backups",
-		Long: "Reads all objects of the backups, and checks their sums and that no run is missing. That needs\n" +
+		Long: "Reads all objects of the backups, and checks their sums and that none is missing. That needs\n" +
 			"no key. With --keyfile, it also decrypts each frame, and reads both ends of each chain as a\n" +
 			"restore would. If it finds damage, the exit code is 9.",
 		Example: "  vipkv backup verify --from dir:/var/backups/vipkv --keyfile ./keyfile", Args: argsBetween(0, 0)}

@@ -14,13 +14,13 @@ import (
 	"github.com/vipkv/vipkv/kv/backup/store"
 )
 
-const backupPruneHelp = `Deletes old runs. Each moment within --keep stays restorable, and each tenant keeps its newest
-intact chain, however old. Before a chain replaces older ones, prune reads it and checks its sums.
+const backupPruneHelp = `Deletes old backups. Each point in time within --keep stays restorable, and each tenant keeps its
+newest intact chain, however old. Prune verifies a chain before it deletes older ones.
 
 A deleted tenant keeps its last chain until "vipkv backup forget". Prune copies that chain out of
-the runs that it shares with other tenants, and deletes those.
+the backups that it shares with other tenants, and deletes those.
 
-Runs that an object lock or a policy protects stay restorable. Prune names them, deletes the
+Backups that an object lock or a policy protects stay restorable. Prune names them, deletes the
 others, and exits with 1.`
 
 const backupForgetHelp = `Deletes a tenant's wrapped keys from the destination, with all their versions. Its backups there
@@ -31,9 +31,9 @@ if one tenant has it, and a later backup of all tenants shows that this tenant i
 
 func newBackupPrune(a *app) *cobra.Command {
 	var o archive.PruneOptions
-	c := &cobra.Command{Use: "prune --from DESTINATION --keep TIME", Short: "Delete the backups that a window of time does not need",
+	c := &cobra.Command{Use: "prune --from DESTINATION --keep TIME", Short: "Delete the backups that the recovery window does not need",
 		Long: backupPruneHelp, Example: "  vipkv backup prune --from dir:/var/backups/vipkv --keep 30d", Args: argsBetween(0, 0)}
-	c.Flags().DurationVar(&o.Keep, "keep", 0, "how far back each moment stays restorable, such as 30d")
+	c.Flags().DurationVar(&o.Keep, "keep", 0, "the recovery window to keep, such as 30d")
 	c.Flags().BoolVar(&o.DryRun, "dry-run", false, "only show what would be deleted")
 	return a.withArchive(c, func(ctx context.Context, ar *archive.Archive, _ []string) error {
 		if !c.Flags().Changed("keep") || o.Keep < 0 {
