@@ -2,11 +2,13 @@ package main
 
 import (
 	"context"
+	"io/fs"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -32,25 +34,51 @@ func TestGuideToTransactionsQuotesItsExample(t *testing.T) {
 	}
 }
 
-// guideScript returns the blocks marked "sh" of the README, and then those of the pages that its table lists, in the
-// order of the table. Blocks that a reader has to adapt are not marked.
-func guideScript(t *testing.T) string {
+// shellBlocks returns the blocks of a page that are marked "sh". Blocks that a reader has to adapt are not marked.
+func shellBlocks(page string) (script string) {
+	for _, block := range regexp.MustCompile("(?sm)^ *```(?:sh|bash|shell)\n(.*?)```").FindAllStringSubmatch(page, -1) {
+		script += block[1]
+	}
+	return script
+}
+
+// guides returns the README, and then the user's pages that its table lists, in the order of the table.
+func guides(t *testing.T) []string {
 	t.Helper()
-	text := readPage(t, "README.md")
-	_, table, _ := strings.Cut(text, "\n## Pages\n")
-	guide := regexp.MustCompile(`docs/[a-z]+/(keys|streams|transactions|clients|cluster|tenants|permissions|monitoring|maintenance)\.md`)
-	pages := guide.FindAllString(table, -1)
-	if len(pages) != 9 {
-		t.Fatalf("the README's table lists only these guides: %v", pages)
+	_, table, _ := strings.Cut(readPage(t, "README.md"), "\n## Pages\n")
+	pages := append([]string{"README.md"}, regexp.MustCompile(`docs/[\w/-]+\.md`).FindAllString(table, -1)...)
+	return slices.DeleteFunc(pages, func(page string) bool { return strings.HasPrefix(page, "docs/internals/") })
+}
+
+// No page has commands to paste that TestGuides does not run.
+func TestEveryGuideIsInTheReadmesTable(t *testing.T) {
+	listed, found := guides(t), 0
+	err := fs.WalkDir(os.DirFS("../.."), "docs", func(page string, _ fs.DirEntry, err error) error {
+		if page == "docs/internals" {
+			return fs.SkipDir
+		}
+		if err == nil && filepath.Ext(page) == ".md" && shellBlocks(readPage(t, page)) != "" {
+			if found++; !slices.Contains(listed, page) {
+				t.Errorf("%s has blocks marked sh, so the README's table must list it", page)
+			}
+		}
+		return err
+	})
+	if err != nil || found < 20 {
+		t.Errorf("found %d guides: %v", found, err)
 	}
-	for _, page := range pages {
-		text += readPage(t, page)
+}
+
+// guideScript returns the commands of all guides. After each guide, the shell must be fit for the next one.
+func guideScript(t *testing.T) (script string) {
+	t.Helper()
+	for _, page := range guides(t) {
+		if commands := shellBlocks(readPage(t, page)); commands != "" {
+			script += ": ======== " + page + "\n" + commands +
+				`test -z "${VIPKV_CREDENTIAL+set}${VIPKV_ENDPOINTS+set}${VIPKV_CONTEXT+set}"` + "\n"
+		}
 	}
-	var script strings.Builder
-	for _, block := range regexp.MustCompile("(?s)\n```sh\n(.*?)```").FindAllStringSubmatch(text, -1) {
-		script.WriteString(block[1])
-	}
-	return script.String()
+	return script
 }
 
 // withFreePorts replaces each loopback address in script with one that is free.
@@ -72,10 +100,16 @@ func withFreePorts(t *testing.T, script string) string {
 	return address.ReplaceAllStringFunc(script, func(fixed string) string { return free[fixed] })
 }
 
-// The guides work when they are pasted one after the other into one terminal, beside a running demo.
+// The guides work when they are pasted one after the other into one terminal, beside a running demo. Afterwards the demo
+// starts again as `make run` starts it.
 func TestGuides(t *testing.T) {
 	if testing.Short() {
-		t.Skip("needs time: starts two clusters of three processes")
+		t.Skip("needs time: starts two clusters, and moves a tenant between nodes")
+	}
+	for _, program := range []string{"jq", "curl"} {
+		if _, err := exec.LookPath(program); err != nil {
+			t.Skip("needs jq and curl")
+		}
 	}
 	dir := t.TempDir()
 	data, bin := filepath.Join(dir, ".vipkv"), filepath.Join(dir, "bin")
@@ -89,9 +123,9 @@ func TestGuides(t *testing.T) {
 	if err := os.Symlink(self, filepath.Join(bin, "vipkv")); err != nil {
 		t.Fatal(err)
 	}
-	startDemo(t, data)
+	demo := startDemo(t, data)
 
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Minute)
 	defer cancel()
 	shell := exec.CommandContext(ctx, "sh", "-exc", withFreePorts(t, guideScript(t)))
 	shell.Dir = dir
@@ -108,4 +142,9 @@ func TestGuides(t *testing.T) {
 	if err := shell.Wait(); err != nil {
 		t.Fatalf("the last command in the output above failed: %v", err)
 	}
+
+	demo.stop(t)
+	startDemo(t, data)
+	again := &contextShell{t: t, env: map[string]string{"VIPKV_CONTEXT_FILE": filepath.Join(data, "contexts.json")}}
+	again.want(exitOK, "blue", "kv get colour --timeout 5m")
 }
