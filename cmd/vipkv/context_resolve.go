@@ -25,6 +25,7 @@ func roleOf(c *cobra.Command) role {
 	if c.CommandPath() == "vipkv debug bundle" {
 		return roleAdmin
 	}
+	namesTenant := c.Flags().Changed("tenant")
 	for c.HasParent() && c.Parent().HasParent() {
 		c = c.Parent()
 	}
@@ -33,6 +34,10 @@ func roleOf(c *cobra.Command) role {
 		return roleNone
 	case "kv", "export", "txn", "stream", "watch", "bench", "debug":
 		return roleTenant
+	case "consumer": // only an administrator names the tenant
+		if !namesTenant {
+			return roleTenant
+		}
 	}
 	return roleAdmin
 }
