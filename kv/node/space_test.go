@@ -81,7 +81,7 @@ func foreground(t *testing.T, cl *client.Client) (stop func() (p99, slowest time
 }
 
 // Old versions and truncated records give back 90 % of their tables once the safe point has passed. A barrier holds it
-// until all is written. docs/reference/performance.md has the command for the full size.
+// until all is written. docs/internals/benchmarks.md has the command for the full size.
 func TestSpaceComesBack(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs time: make long runs it")

@@ -63,7 +63,7 @@ lint-web: ## lint the scripts of the web pages, and check their JSDoc types (nee
 proto-check: ## check that the generated code matches the .proto files
 	./tools/proto-check.sh
 
-test-deploy: ## check the image, compose file, manifests and units in deploy/ (docs/deploy/containers.md lists the programs that it needs)
+test-deploy: ## check the image, compose file, manifests and units in deploy/ (docs/internals/development.md lists the programs that it needs)
 	go test -tags deploy ./cmd/internal/deploy -count=1 -v -timeout=20m
 
 .PHONY: test-quick test-integration unit long race race-heavy nullcipher no-faults costs way fuzz-short lint-web \

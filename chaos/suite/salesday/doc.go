@@ -7,5 +7,5 @@
 //
 // The day passes if every request was answered, all checkers pass, no engine outside the pool has rows of the shop after
 // `tenant place --wait`, and the cluster has reached each state. Times and processor time are reported, and not judged.
-// docs/operate/load.md describes the flags and the report.
+// docs/internals/benchmarks.md describes the flags and the report.
 package salesday
