@@ -39,7 +39,7 @@ node's data directory. With --keyfile, no cluster is needed. Findings give exit 
   vipkv audit verify ./node1 --keyfile ./keyfile`
 
 func newAudit(a *app) *cobra.Command {
-	return newGroup("audit", "List, verify and export the record of administration, denials and key use",
+	return newGroup("audit", "List, verify and export the audit log of administration, denials and key use",
 		newAuditList(a), newAuditVerify(a), &cobra.Command{
 			Use: "export FILE", Short: "Write all records to a new file that can be verified later", Args: argsBetween(1, 1),
 			RunE: a.withClient(func(c *cobra.Command, cl *client.Client, args []string) error {

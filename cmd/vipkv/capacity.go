@@ -16,7 +16,7 @@ without a pool. NEEDED is the greatest of three numbers:
   FOR DATA      so that their files take 70 % of the space that they have
   FOR REPLICAS  so that each replica of a range has a node of its own
 
-While a node's load is unknown, NEEDED is not below NODES. Every node has the same figures as
+While a node's load is unknown, NEEDED is not below NODES. Every node has the same numbers as
 the metrics vipkv_pool_*, for an autoscaler.`
 
 func newCapacity(a *app) *cobra.Command {

@@ -36,12 +36,12 @@ func newAuthority(a *app) *cobra.Command {
 				return a.runAuthorityCall(c.Context(), call)
 			}}
 	}
-	return newGroup("authority", "Show and replace the certificate authority that clients trust",
-		command("show", "Show the authority, and count the credentials of the previous one",
+	return newGroup("authority", "Show and replace the certificate authority (CA) that clients trust",
+		command("show", "Show the CA, and count the credentials of the previous one",
 			(*client.Admin).Authority),
-		command("replace", "Create a new authority, and keep the old one for now",
+		command("replace", "Create a new CA, and keep the old one for now",
 			(*client.Admin).ReplaceAuthority),
-		command("end", "Remove the old authority; clients with old credentials can no longer connect",
+		command("end", "Remove the old CA; clients with old credentials can no longer connect",
 			(*client.Admin).EndAuthority))
 }
 

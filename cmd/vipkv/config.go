@@ -23,7 +23,8 @@ const configListHelp = `Lists the cluster's settings. The column EFFECT says whe
   restart  at each node's next start; NOTES names the nodes that still use an earlier value
   node     never: the setting is each node's own, given with vipkv start --set
 
-A value that a node was given with vipkv start --set, or in its configuration file, is a pin. On
+A value that a node was given with vipkv start --set, or in its configuration file, is a
+per-node override, or pin. On
 that node it overrides the cluster's value.`
 
 const configSetHelp = `Changes settings for all nodes, and waits until the live nodes have them.

@@ -11,7 +11,7 @@ import (
 )
 
 func newBarrier(a *app) *cobra.Command {
-	return newGroup("barrier", "Keep past versions readable",
+	return newGroup("barrier", "Keep past versions readable, with a protected timestamp",
 		newBarrierSet(a), newBarrierRelease(a), newBarrierList(a))
 }
 

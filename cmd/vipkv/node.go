@@ -54,7 +54,7 @@ func nodesJSON(nodes []*vipkvpb.Node) []object {
 }
 
 func nodeRows(nodes []*vipkvpb.Node) [][]string {
-	rows := [][]string{{"NODE", "STATE", "CLIENTS", "PEERS", "HTTP", "REPLICAS", "LEADERS",
+	rows := [][]string{{"NODE", "STATE", "CLIENTS", "PEERS", "METRICS", "REPLICAS", "LEADERS",
 		"HEARTBEAT", "CLOCK", "LOCALITY"}}
 	for _, n := range nodes {
 		var locality []string

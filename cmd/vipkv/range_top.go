@@ -12,7 +12,7 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-const rangeTopHelp = `Show the busiest ranges, and the load of each node. All figures are per second, and as old
+const rangeTopHelp = `Show the busiest ranges, and the load of each node. All numbers are per second, and as old
 as the setting load-interval (10 s).
 
 LOAD counts small puts: a get is a fifth of one, and large values and batches are more. A node

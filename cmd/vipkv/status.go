@@ -23,7 +23,7 @@ which endpoints answer, which nodes they miss, and what to do; the exit code is 
 nodes in --endpoints to see the most. If no endpoint answers, the exit code is 6.
 
 With --json, the same result is in the fields "healthy", "problems" and "advice". The field
-"problem_details" adds each problem's age, its reason and the command that mends it.
+"problem_details" adds each problem's age, its reason and the command that fixes it.
 
 Warnings, such as a tenant at 80 % of a quota, do not change the exit code. They are in the
 field "warnings".
@@ -144,7 +144,7 @@ func (a *app) printProblems(problems []string) error {
 
 // basicNodeRows lists the nodes with the information that is available without the placement driver.
 func basicNodeRows(nodes []*vipkvpb.Node) [][]string {
-	rows := [][]string{{"NODE", "STATE", "CLIENTS", "PEERS", "HTTP"}}
+	rows := [][]string{{"NODE", "STATE", "CLIENTS", "PEERS", "METRICS"}}
 	for _, n := range nodes {
 		rows = append(rows, []string{
 			u64(n.Id), proto.Word(n.State), n.ClientAddress, n.PeerAddress, n.HttpAddress,

@@ -15,7 +15,7 @@ import (
 )
 
 func newTenant(a *app) *cobra.Command {
-	return newGroup("tenant", "Create, list, suspend and delete tenants (needs the admin credential)",
+	return newGroup("tenant", "Manage tenants, with their API keys, roles and quotas (needs the admin credential)",
 		newTenantCreate(a), newTenantList(a), newTenantShow(a), newTenantSet(a), newCredentials(a, false),
 		newTenantPlace(a), newTenantRole(a), newTenantTokenKey(a),
 		newTenantQuota(a), newTenantUsage(a), newTenantTop(a), newTenantRetain(a),

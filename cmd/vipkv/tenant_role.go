@@ -17,7 +17,7 @@ import (
 )
 
 func newTenantRole(a *app) *cobra.Command {
-	return newGroup("role", "Set, list and delete the roles that limit a tenant's credentials and tokens",
+	return newGroup("role", "Set, list and delete the roles that limit a tenant's credentials and JWTs (RBAC)",
 		newRoleSet(a), newRoleList(a), newRoleShow(a), newRoleDelete(a))
 }
 

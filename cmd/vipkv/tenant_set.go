@@ -10,7 +10,7 @@ import (
 func newTenantSet(a *app) *cobra.Command {
 	var history time.Duration
 	c := &cobra.Command{
-		Use: "set NAME [--history TIME]", Short: "Change or show how long a tenant's old versions are kept", Args: argsBetween(1, 1),
+		Use: "set NAME [--history TIME]", Short: "Change or show how long a tenant's old versions are kept (MVCC retention)", Args: argsBetween(1, 1),
 		Long: "Sets how long a tenant's old versions are kept, and so how long its watches and consumers can be\n" +
 			"stopped. They count as stored data. Without a flag, it shows the current value.",
 		RunE: func(c *cobra.Command, args []string) error {

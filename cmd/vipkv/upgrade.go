@@ -29,7 +29,7 @@ waits for. The exit code is 0 in every step. With --json, the field "step" is on
 
 const upgradeFinishHelp = `Raises the cluster's version once all nodes run the new binary. That makes
 the new features available. It cannot be undone: older binaries refuse the data directories
-afterwards. Until this command runs, each node can go back to its old binary.
+afterwards. Until this command runs, each node can be rolled back to its old binary.
 
 The cluster keeps serving. The command asks before it begins, and waits until all nodes use the
 new version. If it is interrupted, the cluster continues by itself. A node that is down delays the

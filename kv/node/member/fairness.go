@@ -81,7 +81,7 @@ func (m *Member) splitOff(ctx context.Context, d fair.Dominance) error {
 func (m *Member) registerFairness(r prometheus.Registerer) {
 	r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "vipkv_fair_limit",
-		Help: "Work per second, in small puts, to which a tenant of weight 1 is paced on this node; 0: no pacing.",
+		Help: "Work per second, in small puts, to which admission control limits a tenant of weight 1 on this node; 0: no limit.",
 	}, m.pacer.Limit), prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Name: "vipkv_fair_delayed_commands_total",
 		Help: "Commands of busy tenants that waited for the sake of other tenants.",

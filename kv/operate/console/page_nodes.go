@@ -105,7 +105,7 @@ func (s *source) resourcesPart(ctx context.Context, q query) []widget {
 	f := newFigures(s.figures(ctx, q.window, 0))
 	return []widget{
 		f.byNode("Calls", "per second", "1/s", "calls"),
-		f.byNode("Processors", "cores in use", "cores", "cpu"),
+		f.byNode("CPU", "cores in use", "cores", "cpu"),
 		f.byNode("Memory", "", "bytes", "memory"),
 		f.byNode("Stored", "size of the files", "bytes", "store"),
 		f.byNode("Sent to clients", "", "bytes/s", "sent"),

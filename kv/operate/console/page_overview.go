@@ -74,7 +74,7 @@ func (s *source) trafficPart(ctx context.Context, q query) []widget {
 			{Name: "writes", Values: writes.GetPerSecond()}}, f.failures()...)...),
 		f.chart("Latency", "99th percentile", "ms", 4,
 			line{Name: "reads", Values: reads.GetP99Ms()}, line{Name: "writes", Values: writes.GetP99Ms()}),
-		f.byNode("Processors", "cores in use", "cores", "cpu"),
+		f.byNode("CPU", "cores in use", "cores", "cpu"),
 	}
 }
 

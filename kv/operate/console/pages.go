@@ -49,7 +49,7 @@ func layouts() map[string]layout {
 			[]part{s.nodesPart, s.poolsPart, s.resourcesPart}},
 		"tenants": {"Tenants", "What each tenant uses of its quota, and how long its calls take.", figures,
 			[]part{s.tenantChartsPart, s.tenantsPart}},
-		"keymap": {"Key map", "Where the load has been on the keys. A strong line is a hot prefix.",
+		"keymap": {"Key heat map", "Where the load has been on the keys. A strong line is a hot prefix.",
 			[]string{"15m", "2h", "24h"}, []part{s.keyMapPart}},
 		"ranges": {"Top ranges", "The busiest ranges, and the changes that the placement driver is making.", nil,
 			[]part{s.topRangesPart, s.operatorsPart}},

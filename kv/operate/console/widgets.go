@@ -202,5 +202,5 @@ func failure(err error, silent ...*vipkvpb.SilentNode) string {
 	if len(ids) == 0 {
 		return ""
 	}
-	return "No figures from " + nodeList(ids)
+	return "No metrics from " + nodeList(ids)
 }
