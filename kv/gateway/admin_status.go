@@ -75,7 +75,7 @@ func (a *Admin) Status(
 	out.PlacementLeaderNode, out.Nodes = view.DriverNode, nodesOf(view)
 	out.Ranges, out.UnderReplicated = h.GetRanges(), h.GetUnderReplicated()
 	out.WithoutLeader, out.WithoutQuorum = h.GetWithoutLeader(), h.GetWithoutQuorum()
-	out.ProblemDetails = append(view.ProblemDetails, own...)
+	out.ProblemDetails = problem.WithoutImplied(append(view.ProblemDetails, own...))
 	out.Problems = problem.Texts(out.ProblemDetails)
 	return out, nil
 }
