@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -36,6 +37,12 @@ func TestEveryFlagReadsDaysAndDecimalNumbers(t *testing.T) {
 		c.LocalFlags().VisitAll(func(f *pflag.Flag) {
 			text, want := "010", "10"
 			_, past := f.Value.(pastTime)
+			if since, ok := f.Value.(sinceTime); ok {
+				past = true
+				if err := errors.Join(since.Set("7d"), since.Set("-7d"), since.Set("0")); err != nil || !since.at.IsZero() {
+					t.Errorf("%s --%s: %v, %v", c.CommandPath(), f.Name, since.at, err)
+				}
+			}
 			switch kind := f.Value.Type(); {
 			case kind == "duration":
 				text, want = "7d", "168h0m0s 7d"
