@@ -108,12 +108,13 @@ func NewEmpty(o Options) (*Cluster, error) {
 	if o.Neighbor != nil {
 		return c, nil
 	}
-	return c, encryption.CreateKeyfile(c.keyfile())
+	return c, encryption.CreateKeyfile(c.Keyfile())
 }
 
-func (c *Cluster) keyfile() string {
+// Keyfile returns the path of the keyfile, which each node reads when it starts.
+func (c *Cluster) Keyfile() string {
 	if c.opts.Neighbor != nil {
-		return c.opts.Neighbor.keyfile()
+		return c.opts.Neighbor.Keyfile()
 	}
 	return filepath.Join(c.opts.Dir, "keyfile")
 }
@@ -180,7 +181,7 @@ func (c *Cluster) launch(n int, bootstrap bool) *process {
 func (c *Cluster) config(n int) node.Config {
 	m := c.members[n-1]
 	cfg := node.Config{
-		DataDir: dataDir, Keyfile: c.keyfile(), Version: "bubble", Net: m.host, FS: m.dirs.Disk,
+		DataDir: dataDir, Keyfile: c.Keyfile(), Version: "bubble", Net: m.host, FS: m.dirs.Disk,
 		Listen: c.hostPort(n, clientPort), ListenPeer: c.hostPort(n, peerPort),
 		ListenHTTP: c.hostPort(n, httpPort),
 		Logger:     slog.New(slog.NewTextHandler(c.opts.Log, nil)).With("node", n),
@@ -212,7 +213,7 @@ func (c *Cluster) invite(n int) error {
 			join = append(join, c.hostPort(other, peerPort))
 		}
 	}
-	return node.Invite(c.keyfile(), c.Dirs(1).Identity, c.Dirs(n).Identity, join)
+	return node.Invite(c.Keyfile(), c.Dirs(1).Identity, c.Dirs(n).Identity, join)
 }
 
 // Stop shuts a node down gracefully, as an operator does, and waits for its end.

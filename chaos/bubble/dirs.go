@@ -158,7 +158,7 @@ func (c *Cluster) RestoreStopped(copies []Dirs) (r *Cluster, err error) {
 	if err != nil {
 		return nil, err
 	}
-	restored, err := node.Restore(r.keyfile(), onDisk)
+	restored, err := node.Restore(r.Keyfile(), onDisk)
 	if err != nil {
 		return nil, err
 	}

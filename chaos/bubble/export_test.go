@@ -9,9 +9,6 @@ import (
 	"github.com/vipkv/vipkv/raftstore/engine"
 )
 
-// Keyfile is the path of the cluster's keyfile.
-func (c *Cluster) Keyfile() string { return c.keyfile() }
-
 // AgeHistory adds starts made-up entries to the start history in the data directory of a node that is not running.
 func AgeHistory(d Dirs, starts int) error {
 	e, err := engine.OpenPebble(dataDir, engine.Options{FS: d.Disk, CacheBytes: 8 << 20})
