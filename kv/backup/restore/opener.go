@@ -55,6 +55,23 @@ func (o localOpener) description(ctx context.Context, p frame.Position, sealed [
 	return t, preferLocked(local, err)
 }
 
+// lockedOpener leaves all frames to the cluster, because this process can unwrap none of the tenant's keys. That is so
+// with an old keyfile, if the tenant was made after the root key had changed.
+type lockedOpener struct {
+	locked  error
+	cluster archiveOpener
+}
+
+func (o lockedOpener) rows(ctx context.Context, p frame.Position, sealed []byte) ([]*vipkvpb.Change, error) {
+	rows, err := o.cluster.rows(ctx, p, sealed)
+	return rows, preferLocked(o.locked, err)
+}
+
+func (o lockedOpener) description(ctx context.Context, p frame.Position, sealed []byte) (*internalpb.TenantDescription, error) {
+	d, err := o.cluster.description(ctx, p, sealed)
+	return d, preferLocked(o.locked, err)
+}
+
 // preferLocked returns the cluster's error, unless that only says that the cluster lacks the key too.
 func preferLocked(locked, ofCluster error) error {
 	if status.Code(ofCluster) == codes.FailedPrecondition {

@@ -63,8 +63,13 @@ func openReader(ctx context.Context, b Backup, t *archive.Tenant, s *Source) (*b
 	}
 	unlocked, err := keys.Unlock(ctx, b.Keys)
 	if err != nil {
-		return nil, fmt.Errorf("the given keyfile or key service does not unwrap the keys of tenant %s; "+
+		err = fmt.Errorf("the given keyfile or key service does not unwrap the keys of tenant %s; "+
 			"use the keyfile that the cluster had at its last backup: %w", t.Name, err)
+		if b.Admin == nil {
+			return nil, err
+		}
+		r.opener = lockedOpener{err, cluster}
+		return r, nil
 	}
 	r.opener, s.releases = localOpener{unlocked, cluster}, append(s.releases, unlocked.Close)
 	return r, nil
