@@ -1,6 +1,7 @@
 # Runs of the chaos harness: the simulator, real nodes in virtual time, and real processes under faults.
 SEEDS ?= 200
 HOURS ?= 1
+MINUTES ?= 30
 ACCEPT ?= go test ./chaos/proc -run Accept -count=1 -v -timeout=60m -rounds=10 -trials=9 -data=$(MESSAGES)
 CHAOS ?= go test ./chaos/machine -run 'TestChaos|TestPowerLoss' -count=1 -v -timeout=60m
 FAILOVER ?= go test ./chaos/suite/failover -run TestFailover -count=1 -v -timeout=120m
@@ -41,6 +42,10 @@ bubble: ## real nodes in virtual time, with the race detector: power losses, net
 bubble-day: ## an idle cluster for a day of virtual time
 	VIPKV_BUBBLE_IDLE=24h go test ./chaos/bubble -run TestIdle -count=1 -v -timeout=30m
 
+lifecycle: ## judge random sequences of data calls and operator actions by a model, for MINUTES=30 (SEED=7: replay one)
+	go test ./chaos/suite/lifecycle -run TestSequences -count=1 -v -timeout=0 -logs=$(CURDIR)/bin/lifecycle \
+		$(if $(SEED),-seed=$(SEED),-minutes=$(MINUTES))
+
 soak-short: ## make soak for two minutes
 	go test ./chaos/suite/soak -count=1 -timeout=10m -hours=0.034
 
@@ -57,4 +62,4 @@ sales-day: ## play a sales day on real processes; the report is in bin/sales-day
 	go test ./chaos/suite/salesday -count=1 -v -timeout=30m -out=$(CURDIR)/bin/sales-day $(DAY)
 
 .PHONY: sim mutants mutants-full processes machines chaos-smoke chaos-short chaos chaos-hour bubble bubble-day soak-short \
-	soak accept failover sales-day
+	lifecycle soak accept failover sales-day

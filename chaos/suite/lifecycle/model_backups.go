@@ -1,0 +1,87 @@
+package lifecycle
+
+import (
+	"slices"
+
+	"github.com/vipkv/vipkv/kv/client"
+)
+
+// promises is what one destination of backups must be able to restore. It may hold more.
+type promises struct {
+	windows   map[*tenant][]window // the oldest first
+	held      map[*tenant]bool     // the tenant's next run continues its last window
+	forgotten map[*tenant]bool
+}
+
+// window is a recovery window: an interval in which each moment can be restored.
+type window struct{ first, last uint64 }
+
+func (w window) has(ts uint64) bool { return w.first <= ts && ts <= w.last }
+
+func newPromises() promises {
+	return promises{map[*tenant][]window{}, map[*tenant]bool{}, map[*tenant]bool{}}
+}
+
+// backedUp records a run. A tenant's window grows from run to run, unless its job has released the hold or has left
+// the tenant out, or the tenant has taken another's place.
+func (p promises) backedUp(tenants []*tenant, to uint64) {
+	for _, t := range tenants {
+		p.stored(t, to)
+	}
+	clear(p.held)
+	for _, t := range tenants {
+		p.held[t] = true
+	}
+}
+
+// stored records that a run has stored one tenant.
+func (p promises) stored(t *tenant, to uint64) {
+	if w := p.windows[t]; p.held[t] && t.since <= w[len(w)-1].last {
+		w[len(w)-1].last = to
+	} else {
+		p.windows[t] = append(w, window{to, to})
+	}
+}
+
+// pruned gives up the moments before a timestamp, except for each tenant's newest one.
+func (p promises) pruned(before uint64) {
+	for t, windows := range p.windows {
+		from := min(before, windows[len(windows)-1].last)
+		windows = slices.DeleteFunc(windows, func(w window) bool { return w.last < from })
+		windows[0].first = max(windows[0].first, from)
+		p.windows[t] = windows
+	}
+}
+
+func (p promises) forget(t *tenant) {
+	delete(p.windows, t)
+	delete(p.held, t)
+	p.forgotten[t] = true
+}
+
+// knowsRedacted reports whether the destination holds a record's redaction, in a tenant of the line.
+// A restore of an earlier moment must then leave the body out.
+func (p promises) knowsRedacted(line []*tenant, id recordID) bool {
+	return slices.ContainsFunc(line, func(u *tenant) bool {
+		return slices.ContainsFunc(p.windows[u], func(w window) bool {
+			redacted := func(st state) bool {
+				s, _ := st.stream(id.stream)
+				return slices.ContainsFunc(s.readable(), func(r record) bool {
+					return r.id(id.stream) == id && r.state == client.RecordRedacted
+				})
+			}
+			return redacted(u.at(w.first)) || w.has(u.redactions[id]) && redacted(u.at(u.redactions[id]))
+		})
+	})
+}
+
+// line returns the tenant, those that have replaced it after a timestamp, those that have replaced them later, and so on.
+func (t *tenant) line(after uint64) []*tenant {
+	line := []*tenant{t}
+	for _, next := range t.successors {
+		if next.at > after {
+			line = append(line, next.by.line(next.at)...)
+		}
+	}
+	return line
+}

@@ -1,0 +1,64 @@
+package lifecycle
+
+import "time"
+
+const (
+	// shortKeep is the shortest retention. A sweep truncates all records that have it.
+	shortKeep = time.Minute
+	// sweepInterval is how long after its start, and after each sweep, a node truncates expired records.
+	sweepInterval = 30 * time.Minute
+)
+
+func (s *sequence) drawKeep() time.Duration { return pick(s, 0, shortKeep, shortKeep, 24*time.Hour) }
+
+func (s *sequence) retainStream() bool {
+	t := s.drawActive()
+	name, keep := s.drawExisting(t), s.drawKeep()
+	s.logf("%v %s for %v", t, name, keep)
+	err := t.client.Retain(s.ctx, name, keep)
+	if _, exists := t.stream(name); !exists {
+		return s.expect(err, notFound)
+	}
+	s.must(err)
+	s.remember(t)
+	after := s.now()
+	t.retain(name, keep, after)
+	t.settle(after)
+	return true
+}
+
+func (s *sequence) retainTenant() bool {
+	t, keep := pick(s, s.inPhase(active, suspended)...), s.drawKeep()
+	s.logf("%v for %v", t, keep)
+	s.must(s.admin.SetTenantRetention(s.ctx, t.name, keep))
+	t.keep = keep
+	t.settle(s.now())
+	return true
+}
+
+// sweep lets the time pass in which each node enforces retention once. No sweep happens in any other step, because the
+// rest of a sequence is shorter than sweepInterval. Half an hour of idle nodes costs more than all other steps together,
+// so only some sequences with one node do it.
+func (s *sequence) sweep() (truncated bool) {
+	if s.cluster.Len() > 1 || s.cfg.Seed%2 == 0 || s.swept > 0 {
+		return false
+	}
+	for _, t := range s.inPhase(suspended) {
+		s.resumeTenant(t)
+	}
+	s.logf("wait %v", sweepInterval)
+	time.Sleep(sweepInterval)
+	s.swept = sweepInterval
+	after := s.now()
+	for _, t := range s.inPhase(active) {
+		for _, name := range t.streamNames() {
+			if st := t.streams[name]; t.retention(name) == shortKeep && st.floor <= st.last {
+				t.truncate(name, st.last+1, after)
+				truncated = true
+			}
+		}
+		t.settle(after)
+		s.compare(t)
+	}
+	return truncated
+}
