@@ -26,7 +26,9 @@ func TestAnImportedExportIsExportedAgain(t *testing.T) {
 	credential := "--credential=" + strings.TrimSpace(want(exitOK, "", "tenant credential create copy"))
 	// The header is new, and so is the version of a key that expires.
 	changing := regexp.MustCompile(`^.*\n|"version":"\d+","expires`)
-	if got := want(exitOK, "", "export", credential); changing.ReplaceAllString(got, "") != changing.ReplaceAllString(sample, "") {
+	const note = "exported from tenant copy: keys: 3, streams: 2, records: 3\n" // on standard error
+	got := strings.TrimSuffix(want(exitOK, note, "export", credential), note)
+	if changing.ReplaceAllString(got, "") != changing.ReplaceAllString(sample, "") {
 		t.Errorf("exported\n%s", got)
 	}
 	file := filepath.Join(dir, "again")
