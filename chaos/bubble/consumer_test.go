@@ -284,8 +284,8 @@ func TestConsumerYieldsToTheQuota(t *testing.T) {
 	withConsumers(t, func(t *testing.T, c *consumers) {
 		c.setStorageQuota(1 << 20)
 		c.expect(inbox(), cursor("bot"))
-		for range 100 { // the history has a third of the quota
-			must(t, c.putRandom("in/a", 20<<10))
+		for range 150 { // without the hold, the history and a minute's lag of the count stay below the quota
+			must(t, c.putRandom("in/a", 10<<10))
 			time.Sleep(time.Second)
 		}
 		c.expectList("bot YIELDED")
@@ -331,6 +331,22 @@ func TestConsumerSavesItsCursorAtAFullQuota(t *testing.T) {
 		}
 		time.Sleep(2 * consumersHistory)
 		c.put("writable")
+	})
+}
+
+// Long names count against the room for a tenant's consumers, whose list is one record in the system range.
+func TestConsumersWithLongNamesAreBounded(t *testing.T) {
+	withConsumers(t, func(t *testing.T, c *consumers) {
+		var warning error
+		registered := -1
+		for ; warning == nil && registered < 100; registered++ {
+			o := cursor(fmt.Sprintf("%01000d", registered))
+			o.Warn = func(err error) { warning = err }
+			c.expect(inbox(), o)
+		}
+		if registered != 32 || !errors.Is(warning, client.ErrNotRegistered) {
+			t.Errorf("%d consumers are registered, and then: %v", registered, warning)
+		}
 	})
 }
 

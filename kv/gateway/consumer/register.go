@@ -22,9 +22,11 @@ const (
 	consumersMax = 256 // of one tenant
 	// recordConsumersMax leaves room for the consumers that need a hold.
 	recordConsumersMax = consumersMax / 2
-	cursorBytesMax     = 1024
-	infoBytesMax       = 512
-	holdMax            = 7 * 24 * time.Hour
+	// listBytesMax bounds the cursors' keys and the targets of one tenant, because each change rewrites them all.
+	listBytesMax   = 32 << 10
+	cursorBytesMax = 1024
+	infoBytesMax   = 512
+	holdMax        = 7 * 24 * time.Hour
 	// recordsKeepMs is the time of the entry for a consumer of records, which holds nothing.
 	recordsKeepMs = 1
 	renewMax      = 5 * time.Minute
@@ -157,20 +159,19 @@ func (r *Registry) storeGroup(ctx context.Context, t proto.TenantID, group []*re
 	if err != nil {
 		return nil, err
 	}
-	planned := slices.Clone(holds)
+	planned := holds
 	for _, g := range group {
-		switch old := find(planned, g.hold.Name); {
-		case find(req.Set, g.hold.Name) != nil: // a second copy of the consumer
-			continue
-		case old == nil:
-			if g.err = checkRoom(planned, g.hold); g.err != nil {
-				continue
-			}
-			planned = append(planned, g.hold)
-		case !g.fresh && r.serves(old, g.hold):
-			continue
+		old := find(planned, g.hold.Name)
+		if find(req.Set, g.hold.Name) != nil || old != nil && !g.fresh && r.serves(old, g.hold) {
+			continue // the former is a second copy of the consumer
 		}
-		req.Set = append(req.Set, g.hold)
+		with := append(slices.DeleteFunc(slices.Clone(planned), func(h *internalpb.ConsumerHold) bool { return h == old }), g.hold)
+		if old == nil || !bytes.Equal(old.Info, g.hold.Info) {
+			g.err = checkLimits(with)
+		}
+		if g.err == nil {
+			planned, req.Set = with, append(req.Set, g.hold)
+		}
 	}
 	if len(req.Set) == 0 {
 		return holds, nil
@@ -187,17 +188,21 @@ func (r *Registry) serves(stored, wanted *internalpb.ConsumerHold) bool {
 	return readsRecords(wanted) || stored.At == wanted.At || stored.At < wanted.At && mvcc.Holding(stored, r.cfg.NowMs())
 }
 
-// checkRoom fails if a tenant with these holds may not have one more.
-func checkRoom(holds []*internalpb.ConsumerHold, more *internalpb.ConsumerHold) error {
-	if len(holds) >= consumersMax {
-		return rpcerr.TooLarge("list of consumers", len(holds)+1, consumersMax)
+// checkLimits fails if a tenant may not have these holds.
+func checkLimits(holds []*internalpb.ConsumerHold) error {
+	size, ofRecords := 0, 0
+	for _, h := range holds {
+		if size += len(h.Name) + len(h.Info); readsRecords(h) {
+			ofRecords++
+		}
 	}
-	if !readsRecords(more) {
-		return nil
-	}
-	others := slices.DeleteFunc(slices.Clone(holds), func(h *internalpb.ConsumerHold) bool { return !readsRecords(h) })
-	if len(others) >= recordConsumersMax {
-		return rpcerr.TooLarge("list of consumers of records", len(others)+1, recordConsumersMax)
+	switch {
+	case len(holds) > consumersMax:
+		return rpcerr.TooLarge("list of consumers", len(holds), consumersMax)
+	case ofRecords > recordConsumersMax:
+		return rpcerr.TooLarge("list of consumers of records", ofRecords, recordConsumersMax)
+	case size > listBytesMax:
+		return rpcerr.TooLarge("size of all consumers' cursor keys and targets", size, listBytesMax)
 	}
 	return nil
 }

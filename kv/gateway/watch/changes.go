@@ -43,6 +43,9 @@ func (h *Hub) Changes(
 	}
 	q := query{tenant: tenant, target: o.target, keysOnly: req.KeysOnly, limit: int(cmp.Or(req.Limit, changesDefault)),
 		maxBytes: int(min(cmp.Or(req.MaxBytes, mvcc.MaxPageBytes), mvcc.MaxPageBytes-envelopeBytes))}
+	if len(o.seen) > 0 { // what a resync leaves out is not billed
+		q.maxBytes = min(q.maxBytes, pageBytes)
+	}
 	resp := &vipkvpb.ChangesResponse{}
 	if len(req.Token) == 0 && !req.InitialState {
 		o.cursor.from, err = h.now(ctx)

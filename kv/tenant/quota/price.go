@@ -124,6 +124,8 @@ func surchargeOf(request, answer any) (units int64) {
 			units += started(len(last.GetRecord().GetBody()), readUnitBytes) - 1
 		}
 		return units
+	case *vipkvpb.ListConsumersResponse:
+		return int64(max(len(a.GetConsumers()), 1)) - 1
 	case *vipkvpb.DeleteRangeResponse:
 		return int64(max(a.GetDeleted(), 1)) - 1
 	case *vipkvpb.BatchAppendResponse:
