@@ -24,7 +24,8 @@ func TestConsumerCommands(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	user := proctest.CLI{T: t, Binary: binary, Endpoints: c.Endpoints(), Credential: secret, Dir: t.TempDir(), Timeout: time.Minute}
+	user := proctest.CLI{T: t, Binary: binary, Endpoints: c.Endpoints(), Credential: secret, Dir: t.TempDir(),
+		Env: []string{"PATH=" + os.Getenv("PATH")}, Timeout: time.Minute}
 	admin := user
 	if admin.Credential, err = c.AdminCredential(); err != nil {
 		t.Fatal(err)
@@ -45,6 +46,7 @@ func TestConsumerCommands(t *testing.T) {
 	user.Expect(1, `[append "rooms/a" record 2] has failed`, hook...)
 	user.Expect(0, "streams rooms/*", "consumer", "list")
 	user.Expect(0, "held until", "consumer", "show", "hook")
+	admin.Expect(5, "--tenant NAME", "consumer", "list")
 	admin.Expect(0, `"hold_ms":7200000`, "consumer", "show", "hook", "--tenant", "acme", "--json")
 	await("the metrics", func() bool {
 		resp, err := http.Get("http://" + c.HTTP(1) + "/metrics")

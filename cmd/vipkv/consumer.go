@@ -3,15 +3,19 @@ package main
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto/input"
+	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -44,9 +48,22 @@ func newConsumer(a *app) *cobra.Command {
 
 func (f *consumerFlags) list(ctx context.Context, cl *client.Client) ([]*vipkvpb.Consumer, error) {
 	if f.tenant != "" {
-		return cl.Admin().TenantConsumers(ctx, f.tenant)
+		list, err := cl.Admin().TenantConsumers(ctx, f.tenant)
+		return list, explainConsumerError(err)
 	}
-	return cl.Consumers(ctx)
+	list, err := cl.Consumers(ctx)
+	return list, explainConsumerError(err)
+}
+
+// explainConsumerError adds a hint to the errors that the commands of `vipkv consumer` have in common.
+func explainConsumerError(err error) error {
+	switch _, typed := errors.AsType[rpcerr.Error](err); {
+	case status.Code(err) == codes.Unimplemented:
+		return failf(exitOther, "upgrade the cluster; see vipkv upgrade --help", "the cluster runs a release that does not register consumers")
+	case status.Code(err) == codes.PermissionDenied && !typed:
+		return failf(exitDenied, "use a tenant's credential without --tenant, or an operator's with --tenant NAME", "%w", err)
+	}
+	return err
 }
 
 // find returns the consumer whose cursor an argument names.
@@ -151,7 +168,7 @@ func (a *app) releaseConsumer(ctx context.Context, cl *client.Client, f *consume
 	}
 	found, err := cl.Admin().ReleaseConsumer(ctx, f.tenant, cursor)
 	if err != nil {
-		return err
+		return explainConsumerError(err)
 	}
 	if !found {
 		return noConsumer(cursor)

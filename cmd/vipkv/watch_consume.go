@@ -83,11 +83,14 @@ func (a *app) consume(ctx context.Context, cl *client.Client, t client.Target, w
 	if _, failed := errors.AsType[*client.BatchError](err); failed {
 		return failf(exitOther, "the cursor stays before this change; --skip-failed or --dead-letter STREAM moves past it", "--exec: %w", err)
 	}
-	if _, gap := errors.AsType[*rpcerr.GapError](err); gap && !w.resync {
-		return failf(exitNotFound, "--resync goes on with the keys and records that exist and were not processed, but misses deletions; "+
-			"to start anew instead, run vipkv kv del "+quote(o.Cursor), "%w", err)
+	if _, gap := errors.AsType[*rpcerr.GapError](err); !gap {
+		return err
 	}
-	return err
+	hint := "--resync goes on with the keys and records that exist and were not processed, but misses deletions"
+	if w.resync {
+		hint = "--resync needs the cursor, and a cluster that has finished its upgrade from 0.3.0"
+	}
+	return failf(exitNotFound, hint+"; to start anew, run vipkv kv del "+quote(o.Cursor), "%w", err)
 }
 
 func (w *consumeFlags) describeAction(e *client.BatchError) string {
