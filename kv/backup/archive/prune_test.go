@@ -174,6 +174,9 @@ func TestALockedRunIsRepackedOnce(t *testing.T) {
 	locks := f.lock(2)
 	f.prune(5)
 	f.expectWindows("a 1-2, a 4-9, leaver 1-2")
+	if old, _, err := f.catalog().Find(t.Context(), "a", day(2)); err != nil || !old.PrunedAfter(day(2)) || old.PrunedAfter(day(4)) {
+		t.Errorf("the deletion of day 3 is not reported: %v", err)
+	}
 	folders := len(f.catalog().listing.folders)
 	if pruned := f.prune(5); len(pruned.Locked) != 1 || len(f.catalog().listing.folders) != folders {
 		t.Errorf("pruned %+v", pruned)

@@ -90,6 +90,13 @@ func (t *Tenant) add(p *Part) bool {
 	return false
 }
 
+// PrunedAfter reports whether Prune has deleted changes of the tenant after a moment. That can happen if an older chain
+// has stayed for other tenants, or if Prune was interrupted.
+func (t *Tenant) PrunedAfter(at proto.Timestamp) bool {
+	floor := t.Catalog.pruned.floors[t.Domain]
+	return at < floor && !slices.ContainsFunc(t.Windows(), func(w Window) bool { return w.First <= at && floor <= w.Last })
+}
+
 // Parts returns the parts of the tenant's chains, each once.
 func (t *Tenant) Parts() (parts []*Part) {
 	seen := map[*Part]bool{}

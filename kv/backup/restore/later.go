@@ -63,6 +63,9 @@ func (f *future) parts(t *archive.Tenant) []*archive.Part {
 
 // checkWhole fails if a run after the moment is missing or damaged, and no other run has its changes.
 func (f *future) checkWhole(catalog *archive.Catalog) error {
+	if f.line[0].tenant.PrunedAfter(f.at) {
+		return errors.New("`vipkv backup prune` has deleted later runs")
+	}
 	for _, r := range f.line {
 		parts := f.parts(r.tenant)
 		covered := func(run proto.Timestamp) bool {
