@@ -55,7 +55,7 @@ func (w *jobWorld) expectRun(what string, incremental, full bool) backup.Result 
 	result, err := w.run()
 	must(w.t, err)
 	has := func(full bool) bool {
-		return slices.ContainsFunc(result.Manifest.Parts, func(p *archive.Part) bool { return p.From == 0 == full })
+		return slices.ContainsFunc(result.Manifest.Parts, func(p *archive.Part) bool { return (p.From == 0) == full })
 	}
 	if has(false) != incremental || has(true) != full {
 		w.t.Fatalf("%s: incremental is %v, and full is %v", what, has(false), has(true))

@@ -78,7 +78,7 @@ func (a *app) printPruned(pruned archive.Pruned, dryRun bool) error {
 	ended, lines := []object{}, []string{}
 	for _, t := range pruned.Ended {
 		ended = append(ended, object{"name": t.Name, "domain": archive.DomainText(t.Domain), "last_time": archive.Clock(t.Newest())})
-		lines = append(lines, fmt.Sprintf("tenant %s is gone since %s, and keeps its last chain until: vipkv backup forget %s",
+		lines = append(lines, fmt.Sprintf("tenant %s is gone, and keeps its last chain, of %s, until: vipkv backup forget %s",
 			quote([]byte(t.Name)), archive.Clock(t.Newest()), archive.DomainText(t.Domain)))
 	}
 	for _, line := range slices.Concat(firstLines(lines), firstLines(errorTexts(pruned.Locked))) {

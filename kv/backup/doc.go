@@ -20,5 +20,5 @@
 //
 // Job.Run owns its goroutines: one renews the hold, and Config.Parallel others read tenants.
 //
-// To test: go test ./kv/backup/... and go test ./cmd/vipkv -run Backup; with MinIO, make test-integration.
+// To test: go test ./kv/backup/... and go test ./chaos/bubble -run BackupJob; with MinIO, make test-integration.
 package backup

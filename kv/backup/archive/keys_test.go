@@ -6,6 +6,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -44,7 +45,7 @@ func TestNoRunChangesAnObject(t *testing.T) {
 		f.run(to, map[string]int64{"a+": to - 1, "a": 0})
 		after := f.files()
 		if maps.DeleteFunc(before, func(name, content string) bool { return after[name] == content }); len(before) > 0 {
-			t.Fatalf("the run of day %d has changed %q", to, maps.Keys(before))
+			t.Fatalf("the run of day %d has changed %q", to, slices.Collect(maps.Keys(before)))
 		}
 	}
 	must(t, f.problems(f.keyfile))

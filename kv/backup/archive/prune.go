@@ -28,7 +28,7 @@ type Pruned struct {
 	Runs     []string // those that were deleted
 	Repacked []string // those that were replaced by a copy with only the tenants that need them
 	Bytes    int64    // that were freed
-	// Ended has the tenants whose backups end before the window. They keep their last chain until they are forgotten.
+	// Ended has the tenants that are gone, and whose backups end before the window. They keep their last chain.
 	Ended []*Summary
 	// Locked has an error, which wraps store.ErrRefused, for each run or other object that could not be deleted.
 	Locked []error
