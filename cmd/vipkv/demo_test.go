@@ -175,7 +175,7 @@ func (p *demoProcess) stop(t *testing.T) {
 		t.Errorf("the demo ended with %v", err)
 	}
 	for _, pid := range p.ready.PIDs {
-		if err := syscall.Kill(pid, 0); err == nil {
+		if pid != 0 && syscall.Kill(pid, 0) == nil { // 0: the node was not started
 			t.Errorf("process %d lives on", pid)
 		}
 	}

@@ -18,7 +18,7 @@ import (
 )
 
 const exportHelp = `Writes all keys and streams of the credential's tenant as lines of JSON,
-unencrypted. The keys are those of one moment. Each stream is written as it is when the export
+unencrypted. The keys are one snapshot. Each stream is written as it is when the export
 comes to it. vipkv import --format export loads the file into a new tenant.`
 
 func newExport(a *app) *cobra.Command {

@@ -60,7 +60,7 @@ func (a *app) restoreAll(ctx context.Context, b restore.Backup, catalog *archive
 	if firstErr != nil {
 		code, hint := explain(explainBackup(firstErr))
 		if code == exitNotFound || code == exitConflict { // a repetition would fail in the same way
-			hint = "restore such a tenant by itself, with --tenant, and --as for another name or --at for another moment"
+			hint = "restore such a tenant by itself, with --tenant, and --as for another name or --at for another time"
 		}
 		return failf(code, cmp.Or(hint, "fix the cause, and run the same command again"),
 			"%d of %d tenants were not restored; the first: %w", len(failed), len(names), firstErr)

@@ -17,7 +17,7 @@ const liveMomentHelp = "a point in time within the tenant's history, or a versio
 func liveError(name string, err error) error {
 	if old, ok := errors.AsType[*rpcerr.BelowSafePointError](err); ok {
 		code, _ := explain(err)
-		return failf(code, "vipkv restore reaches earlier moments from a backup", "tenant %q: %s lies before its history, "+
+		return failf(code, "vipkv restore reaches earlier times from a backup", "tenant %q: %s lies before its history, "+
 			"which begins at %s", name, restore.TimeText(old.At), restore.TimeText(old.SafePoint))
 	}
 	if _, broken := errors.AsType[*restore.BrokenStreamError](err); broken {
