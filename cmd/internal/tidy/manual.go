@@ -25,16 +25,23 @@ func searchTerms() map[string][]string {
 		"docs/develop/errors.md":            {"idempotency key"},
 		"docs/develop/keys.md":              {"compare-and-swap", "pagination", "MVCC retention", "protected timestamp"},
 		"docs/develop/streams.md":           {"deduplication"},
+		"docs/develop/watch.md":             {"change data capture", "CDC", "changefeed", "webhook", "exactly-once"},
 		"docs/operate/console.md":           {"heat map"},
 		"docs/operate/disaster-recovery.md": {"disaster", "RPO", "RTO"},
 		"docs/operate/load.md":              {"hotspot", "rebalancing"},
+		"docs/operate/restore.md":           {"point-in-time", "PITR", "recovery window"},
 		"docs/operate/upgrade.md":           {"downgrade", "rollback"},
+		"docs/secure/audit.md":              {"audit log"},
 		"docs/secure/rotation.md":           {"encryption at rest"},
+		"docs/secure/shredding.md":          {"crypto-shredding", "GDPR"},
+		"docs/secure/vault.md":              {"BYOK", "KMS"},
 		"docs/tenants/fairness.md":          {"noisy neighbour", "admission control"},
 		"docs/tenants/permissions.md":       {"RBAC"},
 		"docs/tenants/placement.md":         {"data residency", "replication factor"},
+		"docs/tenants/quotas.md":            {"rate limit", "billing"},
 		"docs/tenants/tenants.md":           {"API key", "multi-tenant"},
 		"docs/troubleshoot/clocks.md":       {"NTP", "clock skew"},
+		"docs/troubleshoot/damage.md":       {"corruption"},
 	}
 }
 
