@@ -284,8 +284,8 @@ func TestConsumerYieldsToTheQuota(t *testing.T) {
 	withConsumers(t, func(t *testing.T, c *consumers) {
 		c.setStorageQuota(1 << 20)
 		c.expect(inbox(), cursor("bot"))
-		for range 150 { // without the hold, the history and a minute's lag of the count stay below the quota
-			must(t, c.putRandom("in/a", 10<<10))
+		for range 150 { // the history has a third of the quota
+			must(t, c.putRandom("in/a", 20<<10))
 			time.Sleep(time.Second)
 		}
 		c.expectList("bot YIELDED")

@@ -28,8 +28,8 @@ const (
 	// After a walk that worked for the time t, a range is not walked for restFactor * t, and at least for restMin.
 	restFactor = 50
 	restMin    = time.Second
-	// While a range is written, its counts are always off by the writes in flight. It is then walked only for a
-	// difference of at least driftBytes, or after driftTime.
+	// While a range is written, its counts are always off by the writes in flight. It is then walked only after
+	// a garbage collection, for a difference of at least driftBytes, or after driftTime.
 	driftBytes = 4 << 20
 	driftTime  = time.Minute
 	// pointsEvery is how often a Census asks for the safe points. floorTimeout bounds its commands to other ranges.
@@ -95,6 +95,8 @@ type count struct {
 	sinceWalk sizes // the changes since the view of the walk in progress, or nil
 	walkedAt  time.Time
 	restUntil time.Time
+	// walkedRemovals is Past.removals in the view from which sizes was counted.
+	walkedRemovals uint64
 }
 
 // New returns a Census that has counted nothing.
@@ -186,7 +188,8 @@ func (c *Census) observeLocked(state Range, now time.Time) *count {
 	if !r.shared {
 		r.set(keys.TenantOf(d.Start), int64(state.Bytes))
 	} else if drift := int64(state.Bytes) - r.expected; !r.queued {
-		r.sizesDue = r.sizes == nil ||
+		collected := state.Removals > r.walkedRemovals && drift < 0
+		r.sizesDue = r.sizes == nil || collected ||
 			drift != 0 && (quiet || max(drift, -drift) >= driftBytes || now.Sub(r.walkedAt) >= driftTime)
 	}
 	if (r.sizesDue || r.heldDue) && !r.queued && !now.Before(r.restUntil) {
@@ -314,7 +317,7 @@ func (c *Census) recount(ctx context.Context, r *count) {
 	if w.sizes == nil {
 		return
 	}
-	r.walkedAt = now
+	r.walkedAt, r.walkedRemovals = now, w.removals
 	r.expected = w.total
 	for t, delta := range since {
 		w.sizes[t] += delta

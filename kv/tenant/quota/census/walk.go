@@ -50,9 +50,10 @@ type walkJob struct {
 
 // walked is the result of a walk.
 type walked struct {
-	valid       bool  // false: the range has another span now
-	sizes       sizes // nil: they were not counted
-	total       int64 // the size of the range
+	valid       bool   // false: the range has another span now
+	sizes       sizes  // nil: they were not counted
+	total       int64  // the size of the range
+	removals    uint64 // Past.removals
 	held        *held
 	heldChanged []proto.TenantID
 	busy        time.Duration // without pauses
@@ -74,7 +75,7 @@ func (c *Census) walk(ctx context.Context, job walkJob) (w walked, err error) {
 	}
 	var shrunk bool
 	if w.heldChanged, shrunk = compare(job.held, w.held); job.shared && (job.sizesDue || shrunk) {
-		w.total = int64(state.Bytes)
+		w.total, w.removals = int64(state.Bytes), state.Past.GetRemovals()
 		w.sizes, err = countSizes(ctx, view, state, p)
 	}
 	return w, err
