@@ -198,6 +198,36 @@ func TestDamagedNodeIsWholeOrEndsAsCorrupt(t *testing.T) {
 	}
 }
 
+// A node that meets a changed table while it starts cannot tell the cluster, so only doctor can name the file.
+func TestDoctorNamesAChangedTable(t *testing.T) {
+	n := newLoneNode(t)
+	n.create()
+	n.signal(syscall.SIGTERM)
+	n.start() // the log becomes a table
+	if _, ok := n.kv("", "put", "k", "v"); !ok {
+		t.Fatal(n.output.String())
+	}
+	n.signal(syscall.SIGTERM)
+	doctor := func() string {
+		_, out, _ := vipkv(t, "", "doctor", "--data", filepath.Join(n.dir, "data"), "--keyfile", n.keyfile,
+			"--listen", n.client, "--listen-peer", n.peer, "--listen-http", "127.0.0.1:0")
+		return out
+	}
+	if out := doctor(); !strings.Contains(out, "ok     directory") || strings.Contains(out, "store was not checked") {
+		t.Fatalf("a whole store:\n%s", out)
+	}
+	files := n.files()
+	for path, data := range files {
+		if filepath.Ext(path) == ".sst" {
+			data[10] ^= 1 // in the first data block, which opening the store does not read
+		}
+	}
+	n.setFiles(files)
+	if out := doctor(); !regexp.MustCompile(`FAULT  directory: .*\.sst`).MatchString(out) {
+		t.Errorf("changed tables:\n%s", out)
+	}
+}
+
 // A crash ends a node by a signal, so that a service manager restarts it, but dumps no core.
 func TestCrashDumpsNoCore(t *testing.T) {
 	var limit syscall.Rlimit

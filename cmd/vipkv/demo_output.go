@@ -155,6 +155,10 @@ func (d *demo) handleEvent(e demoEvent) {
 		_ = d.a.printJSON(e)
 		return
 	}
+	if e.Event == "exited" && e.Code > 0 {
+		d.logf("node %d exited with code %d, pid %d; its log: %s\n", e.Node, e.Code, e.PID, d.dir.log(e.Node))
+		return
+	}
 	if e.PID == 0 {
 		d.logf("node %d %s\n", e.Node, e.Event)
 		return

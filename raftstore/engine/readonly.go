@@ -1,9 +1,11 @@
 package engine
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -60,6 +62,25 @@ func (r *ReadOnly) NewIter(o storage.IterOptions) (storage.Iter, error) {
 		return nil, classify(err)
 	}
 	return &pebbleIter{it: it, lower: o.Lower, upper: o.Upper}, nil
+}
+
+// VerifyTables checks every block of every table, as a scrub does, but at the disk's full speed. Damage is ErrCorrupt.
+func (r *ReadOnly) VerifyTables(ctx context.Context) error {
+	levels, err := r.e.db.SSTables()
+	if err != nil {
+		return asDamage(err)
+	}
+	for _, table := range slices.Concat(levels...) {
+		name := tableKind().name(uint64(table.BackingSSTNum))
+		err := r.e.verifyBlocks(name, func(int64) error { return ctx.Err() })
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if err != nil {
+			return fmt.Errorf("verify file %s: %w", r.e.opts.FS.PathJoin(r.e.dir, name), asDamage(err))
+		}
+	}
+	return nil
 }
 
 // Close releases the store. All iterators must be closed.

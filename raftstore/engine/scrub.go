@@ -84,17 +84,22 @@ func (e *pebbleEngine) isLive(name string) bool {
 
 // verifyTable reads all blocks of a table from the disk. It bypasses both the block cache and the page cache.
 func (e *pebbleEngine) verifyTable(name string) error {
-	file, err := openOnDevice(e.opts.FS, e.opts.FS.PathJoin(e.dir, name))
-	if err != nil {
-		return err
-	}
-	file.beforeRead = func() error {
-		sleepUnlessClosing(scrubPause*time.Duration(min(file.size, deviceReadBytes))/deviceReadBytes, e.closing)
+	return e.verifyBlocks(name, func(bytes int64) error {
+		sleepUnlessClosing(scrubPause*time.Duration(bytes)/deviceReadBytes, e.closing)
 		if e.closed.Load() {
 			return os.ErrClosed
 		}
 		return nil
+	})
+}
+
+// verifyBlocks is verifyTable with the caller's pace. It calls beforeRead before each read, and ends with its error.
+func (e *pebbleEngine) verifyBlocks(name string, beforeRead func(bytes int64) error) error {
+	file, err := openOnDevice(e.opts.FS, e.opts.FS.PathJoin(e.dir, name))
+	if err != nil {
+		return err
 	}
+	file.beforeRead = func() error { return beforeRead(min(file.size, deviceReadBytes)) }
 	r, err := openTable(file)
 	if err != nil {
 		return err

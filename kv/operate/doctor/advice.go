@@ -38,5 +38,10 @@ func (r *Report) checkBackups(ctx context.Context, admin Admin) error {
 	case err == nil && !slices.ContainsFunc(backups.Jobs, func(j *vipkvpb.BackupJob) bool { return j.RestorableMs != 0 }):
 		r.Note("the cluster has no backup; see vipkv backup run --help")
 	}
+	for _, j := range backups.GetJobs() {
+		if j.Error != "" {
+			r.Note("the last run of backup %s failed: %s", j.Name, j.Error)
+		}
+	}
 	return err
 }

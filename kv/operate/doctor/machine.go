@@ -56,7 +56,7 @@ type Member struct {
 func (r *Report) CheckMachine(ctx context.Context, m Machine) (member Member) {
 	member.Keyfile = r.checkKeyfile(m)
 	member.Cluster = r.checkIdentity(m)
-	running := r.checkDirectory(m, member.Cluster != "")
+	running := r.checkDirectory(ctx, m, member.Cluster != "")
 	r.checkDisk(m)
 	r.checkVaults(ctx, m.Vaults)
 	var files unix.Rlimit
@@ -103,7 +103,7 @@ func (r *Report) checkIdentity(m Machine) (cluster string) {
 	return hex.EncodeToString(id.Member.Cluster[:])
 }
 
-func (r *Report) checkDirectory(m Machine, member bool) (running bool) {
+func (r *Report) checkDirectory(ctx context.Context, m Machine, member bool) (running bool) {
 	found := r.check("directory")
 	switch err := engine.CheckDir(m.FS, m.DataDir); {
 	case errors.Is(err, engine.ErrLocked):
@@ -118,8 +118,10 @@ func (r *Report) checkDirectory(m Machine, member bool) (running bool) {
 		if isStore, _ := engine.IsStore(m.FS, m.DataDir); !isStore {
 			found("Mount the data disk. If it is lost, move the identity directory away and let the node join as a new one.",
 				"%s holds no store, but %s belongs to a member of a cluster", m.DataDir, m.Identity)
-		} else if err := tryStore(m); errors.Is(err, engine.ErrCorrupt) {
+		} else if err := tryStore(ctx, m); errors.Is(err, engine.ErrCorrupt) {
 			found(replaceDamaged, "%v", err)
+		} else if err != nil {
+			r.Note("the store was not checked completely: %v", err)
 		}
 	}
 	return false
@@ -128,13 +130,13 @@ func (r *Report) checkDirectory(m Machine, member bool) (running bool) {
 const replaceDamaged = "If the disk has had an outage, start the node when it is back. Otherwise move the data and identity " +
 	"directories away, let the node join again with vipkv node join, and remove its old id with vipkv node remove."
 
-// tryStore makes the checks of a node's start, and changes nothing.
-func tryStore(m Machine) error {
+// tryStore makes the checks of a node's start and of a scrub, and changes nothing.
+func tryStore(ctx context.Context, m Machine) error {
 	store, err := engine.OpenReadOnly(m.FS, m.DataDir)
 	if err != nil {
 		return err
 	}
-	return store.Close()
+	return errors.Join(store.VerifyTables(ctx), store.Close())
 }
 
 // checkDisk checks the disk of the data directory, or of its nearest parent that exists.
