@@ -117,8 +117,8 @@ func (a *app) runBackup(ctx context.Context, job *backup.Job, full bool) error {
 	stop()
 	failed := []string{}
 	for i, failure := range result.Failed {
-		if failed = append(failed, failure.Error()); i > 0 && !a.json { // err has the first
-			a.note(failure.Error())
+		if failed = append(failed, messageOf(failure)); i > 0 && !a.json { // err has the first
+			a.note(messageOf(failure))
 		}
 	}
 	if result.Manifest == nil {
@@ -128,6 +128,10 @@ func (a *app) runBackup(ctx context.Context, job *backup.Job, full bool) error {
 		return a.result(object{"job": job.Name(), "full": 0, "incremental": 0}, "there is no tenant to back up\n")
 	}
 	gaps := a.reportGaps(result)
+	if result.OtherCluster != "" {
+		a.note("warning: the destination also has backups of the cluster " + result.OtherCluster + ", and a restore by name takes " +
+			"the newest backup of either; if that cluster still serves, give this one a destination of its own")
+	}
 	var fulls, rows, bytes uint64
 	tenants := map[uint64]bool{}
 	for _, part := range result.Manifest.Parts {
@@ -179,7 +183,8 @@ func explainBackup(err error) error {
 	_, lastRunMissing := errors.AsType[*backup.LastRunMissingError](err)
 	switch {
 	case unsafeName:
-		return &cliError{code: exitUsage, err: err, hint: "check vipkv backup list, and give the tenant's domain in place of its name"}
+		return &cliError{code: exitUsage, err: err, hint: "after deleting a tenant, back up all tenants once more. You can also " +
+			"give its domain from vipkv backup list, but a domain is forgotten even if its tenant still serves"}
 	case lastRunMissing:
 		return &cliError{code: exitNotFound, err: err, hint: "mount the destination or check its path; the cluster keeps the changes " +
 			"for --hold. If the destination is new or was emptied on purpose, give --new-destination once"}

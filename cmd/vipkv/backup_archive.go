@@ -54,7 +54,7 @@ func newBackupList(a *app) *cobra.Command {
 	var name string
 	c := &cobra.Command{Use: "list --from DESTINATION", Short: "Show each tenant's recovery window",
 		Example: "  vipkv backup list --from dir:/var/backups/vipkv", Args: argsBetween(0, 0)}
-	c.Flags().StringVar(&name, "tenant", "", "show only this tenant")
+	c.Flags().StringVar(&name, "tenant", "", "show only the tenants that have or had this name")
 	return a.withArchive(c, func(ctx context.Context, ar *archive.Archive, _ []string) error {
 		cat, tenants, err := catalogOf(ctx, ar, name)
 		if err != nil {
@@ -68,6 +68,13 @@ func newBackupList(a *app) *cobra.Command {
 					"first_time": archive.Clock(w.First), "last_time": archive.Clock(w.Last)}.withText("first", "last"))
 				texts = append(texts, w.String())
 			}
+			former, until := t.FormerName()
+			if former != "" {
+				texts = append(texts, fmt.Sprintf("named %s until %s", quote([]byte(former)), archive.Clock(until)))
+			}
+			if t.Gone {
+				texts = append(texts, "gone from later backups")
+			}
 			if t.Forgotten {
 				windows, texts = []object{}, []string{"no: forgotten"}
 			} else if t.Forgetting {
@@ -78,7 +85,8 @@ func newBackupList(a *app) *cobra.Command {
 			rows = append(rows, []string{quote([]byte(t.Name)), archive.DomainText(t.Domain), fmt.Sprint(t.PartCount),
 				size(uint64(t.Bytes)), strings.Join(texts, ", ")})
 			list = append(list, object{"name": t.Name, "domain": archive.DomainText(t.Domain), "runs": t.PartCount, "chains": t.ChainCount(),
-				"bytes": t.Bytes, "windows": windows, "forgotten": t.Forgotten, "forgetting": t.Forgetting, "gone": t.Gone})
+				"bytes": t.Bytes, "windows": windows, "forgotten": t.Forgotten, "forgetting": t.Forgetting, "gone": t.Gone,
+				"former_name": former})
 		}
 		for _, damage := range cat.Damaged {
 			a.note(damage.Error())
@@ -91,7 +99,7 @@ func newBackupVerify(a *app) *cobra.Command {
 	var name, keyfile, services string
 	c := &cobra.Command{Use: "verify --from DESTINATION", Short: "Check the objects, checksums and chains of backups",
 		Long: "Reads all objects of the backups, and checks their sums and that none is missing. That needs\n" +
-			"no key. With --keyfile, it also decrypts each frame, and reads both ends of each chain as a\n" +
+			"no key. With --keyfile, it also decrypts them, and reads both ends of each chain as a\n" +
 			"restore would. If it finds damage, the exit code is 9.",
 		Example: "  vipkv backup verify --from dir:/var/backups/vipkv --keyfile ./keyfile", Args: argsBetween(0, 0)}
 	c.Flags().StringVar(&name, "tenant", "", "check only this tenant")

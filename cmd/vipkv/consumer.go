@@ -30,9 +30,9 @@ func newConsumer(a *app) *cobra.Command {
 	c := newGroup("consumer", "Show and delete durable consumers",
 		newConsumerList(a, &f), newConsumerShow(a, &f), newConsumerDelete(a, &f))
 	c.Long = "A durable consumer is a watch that keeps its position in a key, its cursor: `vipkv watch --cursor`,\n" +
-		"or Consume in the Go SDK. These commands take a tenant's credential, or an operator's with --tenant."
+		"or Consume in the Go SDK. These commands take a tenant's credential, or an administrator's with --tenant."
 	for _, sub := range c.Commands() {
-		sub.Flags().StringVar(&f.tenant, "tenant", "", "as an operator: the tenant of the consumers")
+		sub.Flags().StringVar(&f.tenant, "tenant", "", "as an administrator: the tenant of the consumers")
 		if sub.Name() != "list" {
 			sub.Flags().BoolVar(&f.enc.hex, "hex", false, "CURSOR is hexadecimal")
 		}
@@ -61,7 +61,7 @@ func explainConsumerError(err error) error {
 	case status.Code(err) == codes.Unimplemented:
 		return failf(exitOther, "upgrade the cluster; see vipkv upgrade --help", "the cluster runs a release that does not register consumers")
 	case status.Code(err) == codes.PermissionDenied && !typed:
-		return failf(exitDenied, "use a tenant's credential without --tenant, or an operator's with --tenant NAME", "%w", err)
+		return failf(exitDenied, "use a tenant's credential without --tenant, or an administrator's with --tenant NAME", "%w", err)
 	}
 	return err
 }
@@ -142,8 +142,8 @@ func newConsumerDelete(a *app, f *consumerFlags) *cobra.Command {
 		Use: "delete CURSOR", Short: "Delete a consumer, and end its hold", Args: argsBetween(1, 1),
 		Long: "Deletes a consumer's cursor. Its hold ends within a minute or two. Stop the consumer first: one that\n" +
 			"runs begins anew.\n\n" +
-			"With --tenant, an operator ends the hold and takes the consumer off the list. The cursor is the\n" +
-			"tenant's data and stays, so a consumer that runs or starts registers again.",
+			"With --tenant, an administrator ends the hold and takes the consumer off the list. The cursor is\n" +
+			"the tenant's data and stays, so a consumer that runs or starts registers again.",
 		Example: "  vipkv consumer delete cursors/hook\n  vipkv consumer delete cursors/hook --tenant acme",
 		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, args []string) error {
 			if f.tenant != "" {

@@ -103,11 +103,15 @@ func writeError(err error, conditional bool) error {
 	return err
 }
 
+// messageOf returns the text of an error, without the prefix of a gRPC status.
+func messageOf(err error) string {
+	return strings.ReplaceAll(err.Error(), "rpc error: code = "+status.Code(err).String()+" desc = ", "")
+}
+
 // report prints err and returns its exit code.
 func report(w io.Writer, err error, asJSON bool) int {
 	code, hint := explain(err)
-	message := err.Error()
-	message = strings.ReplaceAll(message, "rpc error: code = "+status.Code(err).String()+" desc = ", "")
+	message := messageOf(err)
 	if asJSON {
 		e := map[string]any{"code": exitCodes()[code].name, "exit": code, "message": message}
 		if hint != "" {
@@ -230,7 +234,7 @@ func explainLocal(err error) (code int, hint string, ok bool) {
 	case errors.Is(err, engine.ErrCorrupt), errors.As(err, &integrity):
 		return exitCorrupt, "replace this node: move its data and identity directories away, let it join again " +
 			"(vipkv node join), then remove its old id (vipkv node remove); if no other node has the data, " +
-			"restore a copy (vipkv cluster restore)", true
+			"restore a backup (vipkv restore --all) or a copy (vipkv cluster restore)", true
 	case errors.Is(err, identity.ErrDamaged):
 		return exitCorrupt, "the data is not affected: move the identity directory away, and let the node join " +
 			"again with a token from vipkv node join-token create --node ID; a single node gets a new " +

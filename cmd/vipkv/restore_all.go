@@ -4,6 +4,9 @@ import (
 	"cmp"
 	"context"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/vipkv/vipkv/kv/backup/archive"
 	"github.com/vipkv/vipkv/kv/backup/restore"
 	"github.com/vipkv/vipkv/kv/client"
@@ -34,7 +37,7 @@ func (a *app) restoreAll(ctx context.Context, b restore.Backup, catalog *archive
 		return failf(exitNotFound, "vipkv backup list shows what a destination holds", "%s", text)
 	}
 	done, failed := []object{}, []object{}
-	rows := [][]string{{"TENANT", "MOMENT", "KEYS", "STREAMS", "RECORDS"}}
+	rows := [][]string{{"TENANT", "RESTORED TO", "KEYS", "STREAMS", "RECORDS"}}
 	var firstErr error
 	for _, name := range names {
 		r, err := a.restoreNamed(ctx, b, catalog, f, name, saved)
@@ -43,9 +46,9 @@ func (a *app) restoreAll(ctx context.Context, b restore.Backup, catalog *archive
 			return ctx.Err()
 		case err != nil:
 			if !a.json {
-				a.note("tenant " + name + ": " + err.Error())
+				a.note("tenant " + name + ": " + messageOf(err))
 			}
-			failed, firstErr = append(failed, object{"name": name, "error": err.Error()}), cmp.Or(firstErr, err)
+			failed, firstErr = append(failed, object{"name": name, "error": messageOf(err)}), cmp.Or(firstErr, err)
 			continue
 		case r.Earlier:
 			rows = append(rows, []string{name, restore.TimeText(r.Tenant.Origin.At), "-", "-", "-"})
@@ -59,7 +62,8 @@ func (a *app) restoreAll(ctx context.Context, b restore.Backup, catalog *archive
 	}
 	if firstErr != nil {
 		code, hint := explain(explainBackup(firstErr))
-		if code == exitNotFound || code == exitConflict { // a repetition would fail in the same way
+		// A repetition would fail in the same way, unless the cause is a precondition, such as the keyfile.
+		if code == exitNotFound || code == exitConflict && status.Code(firstErr) != codes.FailedPrecondition {
 			hint = "restore such a tenant by itself, with --tenant, and --as for another name or --at for another time"
 		}
 		return failf(code, cmp.Or(hint, "fix the cause, and run the same command again"),

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
 // follow prints the records that o or last select, and then the stream's changes. The watch begins before the records
@@ -26,6 +27,9 @@ func (a *app) follow(ctx context.Context, cl *client.Client, name string, o clie
 				}
 				return c.Kind == client.ChangeAppend && c.Record.Seq <= o.After
 			}))
+		}
+		if _, gap := errors.AsType[*rpcerr.GapError](err); gap {
+			return failf(exitNotFound, "run the command again, to read what the stream has now", "%w", streamError(name, err))
 		}
 		if err != nil {
 			return unlessInterrupted(ctx, streamError(name, err))

@@ -95,6 +95,8 @@ type Result struct {
 	Gaps     []Gap             // ordered by tenant
 	// Damage has the unreadable keys for which a tenant has begun a new chain.
 	Damage []error
+	// OtherCluster is set by a job's first run, if the newest run before it is from the cluster with this id.
+	OtherCluster string
 }
 
 // Gap is a tenant whose chain could not be continued. The moments between After and the run cannot be restored.

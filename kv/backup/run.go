@@ -53,6 +53,13 @@ func (r *run) store(ctx context.Context) error {
 			return &LastRunMissingError{Destination: r.cfg.Archive.Place(), Run: r.last}
 		}
 	}
+	if r.last == 0 || r.cfg.NewDestination {
+		if newest, err := r.cfg.Archive.NewestCluster(ctx); err != nil {
+			return err
+		} else if newest != r.cluster {
+			r.result.OtherCluster = newest
+		}
+	}
 	tenants, err := r.tenants(ctx)
 	if err != nil {
 		return err

@@ -112,6 +112,23 @@ func (a *Archive) Catalog(ctx context.Context) (*Catalog, error) {
 	return c, c.markForgotten(ctx)
 }
 
+// NewestCluster returns the id of the cluster that has made the newest run. It is empty if there is no run, or if that
+// run's manifest is damaged.
+func (a *Archive) NewestCluster(ctx context.Context) (string, error) {
+	l, err := a.list(ctx)
+	if err != nil {
+		return "", err
+	}
+	for r := range a.manifests(ctx, l, l.runs[max(len(l.runs)-1, 0):]) {
+		if r.err == nil {
+			return r.m.Cluster, nil
+		} else if !unusable(r.err) {
+			return "", r.err
+		}
+	}
+	return "", nil
+}
+
 // add takes the next run into the summaries.
 func (c *Catalog) add(m *Manifest) {
 	run := len(c.Runs)

@@ -77,7 +77,7 @@ func (c *Catalog) Find(ctx context.Context, name string, at proto.Timestamp) (*T
 	if best != nil && (at != 0 || !c.hidesNewer(owner, best, name)) {
 		return owner, best, nil
 	}
-	moment := "its newest moment"
+	moment := "its newest backup"
 	if at != 0 {
 		moment = Clock(at)
 	}

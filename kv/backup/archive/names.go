@@ -30,6 +30,17 @@ func (s *Summary) noteName(p *Part) {
 	s.Name = p.Name
 }
 
+// FormerName returns the name that the tenant had in its recovery window before the present one, and when it lost that
+// name. The name is empty if there is none.
+func (s *Summary) FormerName() (name string, until proto.Timestamp) {
+	for i := len(s.names) - 1; i > 0 && len(s.spans) > 0 && s.names[i].from > s.spans[0].First; i-- {
+		if s.names[i-1].name != s.Name {
+			return s.names[i-1].name, s.names[i].from
+		}
+	}
+	return "", 0
+}
+
 func (s *Summary) addSuccession(r Succession) {
 	same := func(o Succession) bool { return o.At == r.At && o.Successor == r.Successor }
 	if !slices.ContainsFunc(s.Successions, same) {

@@ -68,6 +68,9 @@ func knownName(name string) string {
 // message makes a message of the fields that begin on a line, and passes it to r.emit.
 func (r *reader) message(line int, fields []field) error {
 	known, extra, err := r.sortFields(fields)
+	if err != nil && slices.ContainsFunc(fields, func(f field) bool { return f.name == "format" && f.text == "vipkv-export" }) {
+		return &Error{Malformed, "the file is the output of vipkv export", "give --format export, and the new tenant's name with --as"}
+	}
 	if err != nil {
 		return malformed(line, "%v", err)
 	}
