@@ -37,6 +37,8 @@ func markerBytes(request any) (n int) {
 		return markerOverheadBytes + len(r.Stream)
 	case *vipkvpb.TruncateRequest:
 		return markerOverheadBytes + len(r.Stream)
+	case *vipkvpb.DeleteStreamRequest:
+		return markerOverheadBytes + len(r.Stream)
 	case *vipkvpb.RetainRequest:
 		return markerOverheadBytes + len(r.Stream)
 	}

@@ -84,3 +84,22 @@ func TestFullTenantCannotGrowByDeleting(t *testing.T) {
 		}
 	})
 }
+
+// A DeleteStream stores a receipt if it finds no stream.
+func TestFullTenantCannotGrowByDeletingStreams(t *testing.T) {
+	const stored, nameBytes = 1 << 16, 1024
+	del := &vipkvpb.DeleteStreamRequest{Stream: make([]byte, nameBytes)}
+	synctest.Test(t, func(t *testing.T) {
+		c := start(t, &vipkvpb.Quota{StorageBytes: stored})
+		c.driver.Report(1, &internalpb.UseReport{Ranges: []*internalpb.RangeBytes{
+			{RangeId: 1, EpochVersion: 1, Applied: 1, Whole: true, Tenants: map[uint32]uint64{1: stored}}}})
+		time.Sleep(5 * time.Second)
+		n := 0
+		for n < 100*stored && c.call(0, 1, del, nil, codes.OK) == nil {
+			n += nameBytes
+		}
+		if n < stored*9/10 || n > stored+nameBytes {
+			t.Errorf("a full tenant deleted streams with %d bytes of names, want about %d", n, stored)
+		}
+	})
+}
