@@ -23,6 +23,8 @@ const (
 	maxBarrierMillis  = 7 * 24 * 3600 * 1000 // limit from a barrier's timestamp to its expiry
 	barrierGapMillis  = 250                  // minimum time between changes to a tenant's barriers
 	barrierRetryNanos = barrierGapMillis * 1e6
+	// barrierGapBytes is the size of a record for which barrierGapMillis must pass. Only holds make it larger.
+	barrierGapBytes = 8 << 10
 	// A BarriersRecord remembers released barriers, so that a delayed SetBarrier cannot restore them. maxReleased
 	// limits their number. With at most one release per barrierGapMillis, each is remembered for over a minute. That is
 	// longer than a delayed SetBarrier call can stay in flight.
@@ -184,9 +186,10 @@ func (e *eval) setBarrier(record *internalpb.BarriersRecord, r *vipkvpb.SetBarri
 	return nil
 }
 
-// throttleBarriers refuses a change of a record whose current version is too recent.
+// throttleBarriers refuses a change of a record whose current version is too recent. Each change stores the whole record
+// again in the system range, which cannot split. So a large record must wait longer.
 func (e *eval) throttleBarriers(last *foundVersion) error {
-	if e.Now.Physical() < last.ts.Physical()+barrierGapMillis {
+	if e.Now.Physical() < last.ts.Physical()+barrierGapMillis*int64(1+last.size/barrierGapBytes) {
 		return rpcerr.Throttled("the tenant's barriers have just been changed", barrierRetryNanos)
 	}
 	return nil

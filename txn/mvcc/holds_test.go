@@ -65,3 +65,24 @@ func TestEndedHoldsMakeRoomForNewOnes(t *testing.T) {
 		t.Errorf("after the others have ended: %d holds, %v", len(resp.GetConsumers()), err)
 	}
 }
+
+// Each change stores the whole record once more in the system range, which all tenants share and which cannot split.
+func TestLongListOfHoldsChangesLessOften(t *testing.T) {
+	c, many := newCluster(), &internalpb.TenantHoldsRequest{}
+	for i := range 32 {
+		many.Set = append(many.Set, setHold(fmt.Sprintf("%01000d", i), c.now, hourMillis).Set...)
+	}
+	_, err := c.holds(1, many)
+	must(t, err)
+	const seconds = 10
+	before, changes := c.bytes[0], 0
+	for i := range int64(4 * seconds) {
+		if _, err := c.holds(250, setHold("restless", c.now, hourMillis+i)); !isA[*rpcerr.ThrottledError](err) {
+			must(t, err)
+			changes++
+		}
+	}
+	if rate := (c.bytes[0] - before) / seconds; rate > 32<<10 || changes < seconds/2 {
+		t.Errorf("%d changes have stored %d bytes a second", changes, rate)
+	}
+}
