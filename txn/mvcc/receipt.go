@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"crypto/sha256"
 	"encoding/binary"
 	"slices"
 
@@ -50,12 +51,17 @@ func (a *appender) receiptKey(op byte, id *vipkvpb.RequestId, fields ...[]byte) 
 	if id == nil {
 		return nil
 	}
-	d := newDigester(op)
-	d.bytes(id.Id)
+	input := appendField(append(make([]byte, 0, hashInputBytes), op), id.Id)
 	for _, f := range fields {
-		d.bytes(f)
+		input = appendField(input, f)
 	}
-	return a.keys.row(rowReceipt, d.h.Sum(nil)[:receiptHashBytes]...)
+	sum := sha256.Sum256(input)
+	return a.keys.row(rowReceipt, sum[:receiptHashBytes]...)
+}
+
+// appendField appends a field with its length. It spares each append the allocations of a digester.
+func appendField(b, field []byte) []byte {
+	return append(binary.BigEndian.AppendUint64(b, uint64(len(field))), field...)
 }
 
 // readReceipt returns the answer in a receipt. key may be nil. answer is valid until the iterator moves.
@@ -82,6 +88,9 @@ func (a *appender) answerRetry(
 	if dup, err := a.appendedToDeleted(r); err != nil || dup != nil {
 		return dup, err
 	}
+	if a.h.version == 0 { // a head stays longer than the receipts of its stream's appends are needed
+		return match(r)
+	}
 	key := a.appendReceiptKey(r)
 	recorded, err := a.readAppendReceipt(key, len(r.Records))
 	if err != nil {
@@ -106,7 +115,7 @@ func (a *appender) answerRetry(
 // appendReceiptKey returns the key of an append's receipt. It is nil if a record has no client id, because no other
 // request can have appended that record.
 func (a *appender) appendReceiptKey(r *vipkvpb.AppendRequest) []byte {
-	var ids [][]byte
+	ids := make([][]byte, 0, 1) // on the stack for one record
 	for _, rec := range r.Records {
 		if rec.GetClientId() == "" {
 			return nil

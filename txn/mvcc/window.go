@@ -45,11 +45,14 @@ func idOf(r *vipkvpb.AppendRequest, index int) recordID {
 	return recordID{idRequest, binary.AppendUvarint(id, uint64(index))}
 }
 
+// hashInputBytes is the room on the stack for the input of a hash. It is enough for the usual ids.
+const hashInputBytes = 128
+
 func (id recordID) hash(epoch [epochBytes]byte) idHash {
 	if id.source == idNone {
 		return 0
 	}
-	b := make([]byte, 0, epochBytes+1+len(id.id))
+	b := make([]byte, 0, hashInputBytes)
 	b = append(append(append(b, epoch[:]...), id.source), id.id...)
 	sum := sha256.Sum256(b)
 	return max(1, idHash(binary.BigEndian.Uint64(sum[:8])))
