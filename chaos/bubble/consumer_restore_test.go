@@ -3,6 +3,7 @@ package bubble_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -194,6 +195,38 @@ func TestConsumersRunDuringReplace(t *testing.T) {
 		}
 		if _, err := c.acme.Get(t.Context(), []byte("effect")); !errors.Is(err, client.ErrNotFound) {
 			t.Errorf("a change that the replacement has undone has an effect: %v", err)
+		}
+	})
+}
+
+// A recovery from a lost majority may take a stream's newest records, and leave the cursor. The stream then gives their
+// numbers to new records. It keeps its epoch, unless its head is lost too.
+func TestRecordConsumerBeyondARecoveredStream(t *testing.T) {
+	withConsumers(t, func(t *testing.T, c *consumers) {
+		for i, each := range []struct {
+			newEpoch bool
+			later    []string
+		}{{false, nil}, {false, []string{"x"}}, {false, []string{"x", "y", "z"}}, {true, []string{"x"}}, {true, []string{"x", "y", "z"}}} {
+			stream := fmt.Sprint("room", i)
+			c.append(stream, "a", "b")
+			head, err := c.acme.Head(t.Context(), stream)
+			must(t, err)
+			if each.newEpoch {
+				head.Epoch[0]++
+			}
+			o := client.ConsumeOptions{Cursor: []byte(stream)}
+			_, err = c.acme.Put(t.Context(), o.Cursor, fmt.Appendf(nil, "4/%x", head.Epoch), client.PutOptions{})
+			must(t, err)
+			time.Sleep(time.Second)
+			c.append(stream, each.later...)
+			if got, err := c.consumeRecords(stream, o); len(got) > 0 || !isGap(err, "the stream") {
+				t.Errorf("%+v: got %q and the error %v, want a gap", each, got, err)
+				continue
+			}
+			o.Resync = true
+			if got, err := c.consumeRecords(stream, o); err != nil || !slices.Equal(got, each.later) {
+				t.Errorf("%+v: the resync got %q and the error %v", each, got, err)
+			}
 		}
 	})
 }

@@ -37,7 +37,8 @@ type ConsumeOptions struct {
 	Hold time.Duration
 	// Resync makes the consumer go on after a gap, instead of failing. It then gets each key and record that exists and
 	// that it has not processed. It misses the deletions and the overwritten versions since its position. After a
-	// restore, it gets the keys that have an expiry once more. ConsumeRecords goes on with the stream's oldest record.
+	// restore, it gets the keys that have an expiry once more. ConsumeRecords goes on with the oldest record that it
+	// has not processed.
 	Resync bool
 	// OnFailure says what to do if the consumer's function fails. nil: return its error.
 	OnFailure *FailurePolicy
@@ -151,6 +152,8 @@ type consumer struct {
 	// gapAt is the version of the cursor at the last gap. The tenant may have been replaced by then, with another cursor.
 	// So a gap counts only if it recurs after the cursor was loaded again.
 	gapAt uint64
+	// verified is true if ConsumeRecords has found the position in its stream since the cursor was loaded.
+	verified bool
 
 	registration
 	narrowedTo int // the limit while the consumer looks for the change that fails; 0: it does not
@@ -220,6 +223,7 @@ func (cs *consumer) load(ctx context.Context, r reader) error {
 		return rpcerr.Invalid("cursor", "holds an empty value")
 	}
 	cs.version, cs.saved, cs.position, cs.savedAt = item.Version, item.Value, item.Value, time.Time{}
+	cs.verified = false
 	return nil
 }
 

@@ -20,7 +20,7 @@ const recheckAfter = 250 * time.Millisecond
 // ConsumeRecords is like Consume for the records of one stream, without their later edits. Its cursor holds a record's
 // number, so it needs no hold, and can be stopped for as long as the stream keeps its records. If records were truncated
 // before it has seen them, it fails with *rpcerr.BelowFloorError. It fails with *rpcerr.GapError if the stream was
-// deleted. After a restore it continues, if the stream still has the last record that it has processed.
+// deleted. After a restore or recovery it continues, if the stream still has the last record that it has processed.
 func (c *Client) ConsumeRecords(ctx context.Context, stream string, o ConsumeOptions, f func(tx *Tx, records []Record) error) error {
 	cs := &consumer{c: c, o: o, target: Stream(stream), records: true}
 	return cs.run(ctx, &recordReader{consumer: cs, stream: stream, f: f})
@@ -40,7 +40,7 @@ func (r *recordReader) step(ctx context.Context) error {
 	readAt := r.now()
 	page, restored, err := r.read(ctx)
 	if isGap(err) && r.mayResync() {
-		return r.resyncAtFloor(ctx, err)
+		return r.resyncRecords(ctx, err)
 	}
 	if err != nil {
 		return err
@@ -78,45 +78,57 @@ func (r *recordReader) read(ctx context.Context) (page ReadPage, restored bool, 
 	case start != nil && page.Head.FloorSeq > 1:
 		err = r.c.checkFirstRecord(ctx, r.stream, start, page.Head.FloorSeq)
 	case epoch != "" && epoch != hex.EncodeToString(page.Head.Epoch):
-		restored, err = true, r.checkRestored(ctx, after, page.Head)
+		restored, err = true, r.checkLast(ctx, after, page.Head)
+	case epoch != "" && (after > page.Head.LastSeq || !r.verified && after >= page.Head.FloorSeq): // a recovery keeps the epoch
+		err = r.checkLast(ctx, after, page.Head)
 	}
+	r.verified = err == nil
 	return page, restored, err
 }
 
-// checkRestored fails with a gap unless a stream with another epoch is a restored copy of the consumer's. A copy keeps
-// the numbers and times of records, and the version of the cursor. In a stream that was deleted and made again, the
-// consumer's last record is missing, or younger than the cursor.
-func (r *recordReader) checkRestored(ctx context.Context, last uint64, head Head) error {
+// checkLast fails with a gap unless the stream has the last record that the consumer has processed. A restored copy keeps
+// the numbers and times of records, and the version of the cursor. In a stream that was deleted and made again, or that has
+// lost its newest records in a recovery, the record is missing, or younger than the cursor.
+func (r *recordReader) checkLast(ctx context.Context, last uint64, head Head) error {
 	if !head.Exists || last < head.FloorSeq || last > head.LastSeq {
-		return gapError("the stream was deleted, or it was restored without the last record that the consumer has processed")
+		return gapError("the stream was deleted, or it was restored or recovered without the last record that the consumer has processed")
 	}
 	page, err := r.c.Read(ctx, r.stream, ReadOptions{After: last - 1, Limit: 1})
 	switch {
 	case err != nil:
 		return err
-	case !bytes.Equal(page.Head.Epoch, head.Epoch) || len(page.Records) == 0:
+	case !bytes.Equal(page.Head.Epoch, head.Epoch) || len(page.Records) == 0 || page.Records[0].Seq != last:
 		return errStartOver
-	case page.Records[0].AppendTime.UnixMilli() > proto.Timestamp(r.version).Physical():
-		return gapError("the stream was deleted")
+	case !page.Records[0].AppendTime.Before(r.afterSave()):
+		return gapError("the stream was deleted, or it has lost its newest records in a recovery")
 	}
 	return nil
 }
 
-// resyncAtFloor moves the cursor before the stream's oldest record. None of the stream's records has been processed: the
-// consumer's last one is truncated, or belongs to an earlier stream.
-func (r *recordReader) resyncAtFloor(ctx context.Context, gap error) error {
+// afterSave returns the first millisecond after the cursor was saved. The consumer has processed no record from then on.
+func (r *recordReader) afterSave() time.Time {
+	return time.UnixMilli(proto.Timestamp(r.version).Physical() + 1)
+}
+
+// resyncRecords moves the cursor before the oldest record that the consumer has not processed. It has processed those that
+// are older than the cursor, up to its position.
+func (r *recordReader) resyncRecords(ctx context.Context, gap error) error {
+	last, _, _, err := parseRecordCursor(r.position)
+	if err != nil {
+		return err
+	}
 	before, err := r.c.Changes(ctx, r.target, ChangesOptions{})
 	if err != nil {
 		return err
 	}
-	head, err := r.c.Head(ctx, r.stream)
+	younger, head, err := r.c.Seek(ctx, r.stream, r.afterSave())
 	switch {
 	case err != nil:
 		return err
 	case !head.Exists:
 		return r.resync(ctx, fmt.Appendf(nil, "0/@%x", before.Token), gap)
 	}
-	return r.resync(ctx, recordPosition(head.FloorSeq-1, head), gap)
+	return r.resync(ctx, recordPosition(max(head.FloorSeq, min(younger, last+1))-1, head), gap)
 }
 
 // recheck makes the consumer read again if its tenant may have been replaced since it has read a batch. The restored
