@@ -26,7 +26,7 @@ type heldTotal struct {
 	consumers, backups, churn uint64
 	// The ranges count at different times, so they may name different holds. These count the ranges that name each.
 	consumersFrom, backupsFrom map[uint64]int
-	// The latest yields. A count that is older than a yield still names the hold that has yielded.
+	// The holds for which the latest yields were made. A count that is older than a yield still names that hold.
 	consumersYielded, backupsYielded uint64
 }
 
@@ -80,8 +80,15 @@ func (l *ledger) backupHolds(limitMin uint64) (near []backupHold) {
 	return near
 }
 
+// yield is a request that ends holds.
+type yield struct {
+	*internalpb.TenantHoldsRequest
+	// consumersFrom is the oldest hold of a consumer. Later ones may stay, because a yield spares those within the history.
+	consumersFrom uint64
+}
+
 // dueYields returns the requests that end the holds that keep too much.
-func (d *Driver) dueYields(s *storage) (due []*internalpb.TenantHoldsRequest) {
+func (d *Driver) dueYields(s *storage) (due []yield) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	l := s.ledger
@@ -94,14 +101,15 @@ func (d *Driver) dueYields(s *storage) (due []*internalpb.TenantHoldsRequest) {
 		// many holds nor a creeping one can put the end off for long.
 		if from := oldest(h.consumersFrom); from > h.consumersYielded {
 			middle := proto.MakeTimestamp((proto.Timestamp(from).Physical()+d.cfg.NowMs())/2, 0)
-			due = append(due, &internalpb.TenantHoldsRequest{Tenant: uint32(t), YieldConsumers: max(from, uint64(middle))})
+			req := &internalpb.TenantHoldsRequest{Tenant: uint32(t), YieldConsumers: max(from, uint64(middle))}
+			due = append(due, yield{req, from})
 		}
 	}
 	if l.complete() { // otherwise a limit may seem too low
 		for _, near := range l.backupHolds(d.cfg.BackupHoldBytes()) {
 			h := l.held[near.tenant]
 			if from := oldest(h.backupsFrom); near.churn > near.limit && from > h.backupsYielded {
-				due = append(due, &internalpb.TenantHoldsRequest{Tenant: uint32(near.tenant), YieldBackups: from})
+				due = append(due, yield{&internalpb.TenantHoldsRequest{Tenant: uint32(near.tenant), YieldBackups: from}, 0})
 			}
 		}
 	}
@@ -136,12 +144,12 @@ func (d *Driver) readHoldNames(ctx context.Context, s *storage) {
 
 func (d *Driver) yieldHolds(ctx context.Context, s *storage) {
 	for _, req := range d.dueYields(s) {
-		if d.cfg.Yield(ctx, req) != nil {
+		if d.cfg.Yield(ctx, req.TenantHoldsRequest) != nil {
 			return
 		}
 		d.mu.Lock()
 		if h := s.ledger.held[proto.TenantID(req.Tenant)]; h != nil {
-			h.consumersYielded = max(h.consumersYielded, req.YieldConsumers)
+			h.consumersYielded = max(h.consumersYielded, req.consumersFrom)
 			h.backupsYielded = max(h.backupsYielded, req.YieldBackups)
 		}
 		d.mu.Unlock()

@@ -57,3 +57,19 @@ func TestHoldsYieldOnceAndOnlyIfThatHelps(t *testing.T) {
 		})
 	}
 }
+
+// A yield spares the holds that are still within the history, even those in the older half. They yield when their time comes.
+func TestSparedHoldYieldsLater(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, now := start(t, &vipkvpb.Quota{StorageBytes: 10_000}), time.Now()
+		for _, lag := range []time.Duration{20 * time.Minute, 14 * time.Minute} {
+			from := uint64(proto.MakeTimestamp(now.Add(-lag).UnixMilli(), 0))
+			c.driver.Report(1, &internalpb.UseReport{Ranges: []*internalpb.RangeBytes{{RangeId: 1, Whole: true,
+				Tenants: map[uint32]uint64{1: 12_000}, Held: map[uint32]*internalpb.HeldBytes{1: {Consumers: 3000, ConsumersFrom: from}}}}})
+			time.Sleep(time.Minute)
+			if len(c.yields) != 1 || (<-c.yields).YieldConsumers < from {
+				t.Fatalf("the hold of the consumer that lags by %v has not yielded once", lag)
+			}
+		}
+	})
+}
