@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
+	"github.com/vipkv/vipkv/kv/backup/restore"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/kv/tenant"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -21,6 +22,9 @@ Before that, the tenant's calls are refused for 5 seconds, or for 30 if a node i
 is deleted: the replaced data stays, suspended, under the other name. A tenant that was suspended
 stays suspended until vipkv tenant resume.
 
+Records that are redacted in the tenant are first redacted in OTHER too. That may read all
+records of the tenant, which keeps serving meanwhile.
+
 If the two have different default retentions, --retention must say which one holds. If OTHER is
 no restore or clone of the tenant, the command asks at a terminal, and warns in a script.
 
@@ -28,12 +32,12 @@ To undo it, run vipkv tenant resume OTHER, and then this command again.`
 
 func newTenantReplace(a *app) *cobra.Command {
 	var by, retention string
-	var yes bool
+	var yes, skipRedactions bool
 	c := &cobra.Command{
 		Use: "replace NAME --by OTHER", Short: "Put a restored or cloned tenant in the place of a tenant",
 		Long: tenantReplaceHelp, Args: argsBetween(1, 1), Example: "  vipkv tenant replace acme --by acme-restored",
 		RunE: func(c *cobra.Command, args []string) error {
-			req := &vipkvpb.ReplaceTenantRequest{Name: args[0], By: by}
+			req := &vipkvpb.ReplaceTenantRequest{Name: args[0], By: by, SkipRedactions: skipRedactions}
 			switch retention {
 			case "":
 			case "current":
@@ -54,6 +58,7 @@ func newTenantReplace(a *app) *cobra.Command {
 	c.Flags().StringVar(&by, "by", "", "the tenant that takes its place")
 	c.Flags().StringVar(&retention, "retention", "", "the default retention that holds afterwards: current (of NAME) or other (of OTHER)")
 	c.Flags().BoolVar(&yes, "yes", false, "do not ask if OTHER is no copy of the tenant")
+	c.Flags().BoolVar(&skipRedactions, "skip-redactions", false, "do not repeat the redactions of NAME in OTHER, as when NAME cannot be read")
 	return c
 }
 
@@ -79,19 +84,37 @@ func (a *app) replaceTenant(ctx context.Context, admin *client.Admin, req *vipkv
 			return usagef("answer yes, or give --yes", "tenant %s was not replaced", old.Name)
 		}
 	}
-	a.showProgress("waiting until all nodes refuse the calls of " + req.Name)
+	a.showProgress("looking for redactions, then waiting until all nodes refuse the calls of " + req.Name)
 	r, err := admin.ReplaceTenantWith(ctx, req)
 	if a.showProgress(""); err != nil {
 		return err
 	}
 	notes := ""
+	if n := r.Search.GetRepeated(); n > 0 {
+		notes += fmt.Sprintf("records that were redacted in it, as in its former data: %d\n", n)
+	}
+	if tenant.Related(old, by) || r.Search == nil {
+		a.warnOfRedactions(req, r.Search)
+	}
 	if r.Current.KeepMs != old.KeepMs {
 		notes += fmt.Sprintf("its streams now keep their records %s by default\n", tenant.RetentionText(r.Current.KeepMs))
 	}
 	if r.Current.Phase == vipkvpb.TenantPhase_TENANT_PHASE_SUSPENDED {
 		notes += fmt.Sprintf("it stays suspended until vipkv tenant resume %s\n", req.Name)
 	}
-	return a.result(object{"current": tenantJSON(r.Current), "replaced": tenantJSON(r.Replaced)},
+	return a.result(object{"current": tenantJSON(r.Current), "replaced": tenantJSON(r.Replaced), "redacted": r.Search.GetRepeated()},
 		"tenant %s now has the data of %s, and keeps its credentials and roles\n%s"+
 			"its former data is in the suspended tenant %[2]s, until vipkv tenant delete %[2]s\n", req.Name, req.By, notes)
+}
+
+// warnOfRedactions names the redactions that a replacement may have undone.
+func (a *app) warnOfRedactions(req *vipkvpb.ReplaceTenantRequest, search *vipkvpb.RedactionSearch) {
+	if search == nil || req.SkipRedactions {
+		a.note(fmt.Sprintf("warning: the redactions of %s were not repeated. Records that were redacted after %s was copied "+
+			"are readable again.", req.Name, req.By))
+	} else if search.CompleteFrom != 0 {
+		a.note(fmt.Sprintf("warning: the history of %s began at %s. A record that was redacted before that, but after %s was "+
+			"copied, is readable again if it has also been truncated or its stream deleted.",
+			req.Name, restore.TimeText(search.CompleteFrom), req.By))
+	}
 }

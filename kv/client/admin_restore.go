@@ -1,10 +1,12 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"time"
 
 	"google.golang.org/grpc"
+	gproto "google.golang.org/protobuf/proto"
 
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -45,6 +47,9 @@ func (a *Admin) FinishRestore(ctx context.Context, t *vipkvpb.Tenant) (*vipkvpb.
 // ReplaceTenant gives the name, credentials, token keys, roles and quota of a tenant to the tenant by, and the reverse.
 // The replaced tenant stays suspended. Its calls are refused for 5 seconds before the swap, or for 30 if a node is
 // silent. If the tenant was suspended, so is its successor. The call fails if their default retentions differ.
+//
+// Records that are redacted in the tenant are first redacted in by. For a large tenant, that takes several calls, which
+// only ctx bounds.
 func (a *Admin) ReplaceTenant(ctx context.Context, name, by string) (*vipkvpb.ReplaceTenantResponse, error) {
 	old, err := a.GetTenant(ctx, name)
 	if err != nil {
@@ -59,7 +64,14 @@ func (a *Admin) ReplaceTenant(ctx context.Context, name, by string) (*vipkvpb.Re
 
 // ReplaceTenantWith is ReplaceTenant for a request, which also names the tenants' ids and may choose a retention.
 func (a *Admin) ReplaceTenantWith(ctx context.Context, req *vipkvpb.ReplaceTenantRequest) (*vipkvpb.ReplaceTenantResponse, error) {
-	return callRestore(ctx, a, vipkvpb.RestoreClient.ReplaceTenant, req, call{name: "replace a tenant", extraTime: 40 * time.Second})
+	for search := cmp.Or(req.GetSearch(), new(vipkvpb.RedactionSearch)); ; {
+		next := gproto.CloneOf(req)
+		next.Search = search
+		resp, err := callRestore(ctx, a, vipkvpb.RestoreClient.ReplaceTenant, next, call{name: "replace a tenant", extraTime: time.Minute})
+		if search = resp.GetSearch(); err != nil || resp.Current != nil {
+			return resp, err
+		}
+	}
 }
 
 // OpenFrame has the cluster decrypt a frame of a backup.

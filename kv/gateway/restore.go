@@ -30,6 +30,8 @@ type Restores struct {
 	vipkvpb.UnimplementedRestoreServer
 	Admin  *Admin
 	Frames Frames
+	// ClusterID is in hexadecimal.
+	ClusterID string
 	// Now returns a fresh timestamp.
 	Now func(context.Context) (proto.Timestamp, error)
 }
@@ -110,23 +112,36 @@ func (r *Restores) FinishRestore(ctx context.Context, req *vipkvpb.FinishRestore
 // ReplaceTenant implements vipkvpb.RestoreServer.
 func (r *Restores) ReplaceTenant(ctx context.Context, req *vipkvpb.ReplaceTenantRequest) (*vipkvpb.ReplaceTenantResponse, error) {
 	p, err := r.Admin.Registry.CheckReplacement(ctx, req)
-	if err == nil && !p.Done {
-		p, err = r.replace(ctx, req, p)
-	}
 	if err != nil {
 		return nil, err
+	}
+	redactions := r.newRedactionCarrier(p, req.Search)
+	if !p.Done {
+		if p, err = r.replace(ctx, req, p, redactions); err != nil {
+			return nil, err
+		} else if p == nil {
+			return &vipkvpb.ReplaceTenantResponse{Search: redactions.RedactionSearch}, nil
+		}
 	}
 	current, err := r.renamed(ctx, p.By)
 	if err != nil {
 		return nil, err
 	}
 	replaced, err := r.renamed(ctx, p.Old)
-	return &vipkvpb.ReplaceTenantResponse{Current: current, Replaced: replaced}, err
+	return &vipkvpb.ReplaceTenantResponse{Current: current, Replaced: replaced, Search: redactions.RedactionSearch}, err
 }
 
-func (r *Restores) replace(ctx context.Context, req *vipkvpb.ReplaceTenantRequest, p *tenant.Replacement) (*tenant.Replacement, error) {
+// replace swaps the tenants. It returns nil and no error if the search for redactions needs another call first.
+func (r *Restores) replace(
+	ctx context.Context, req *vipkvpb.ReplaceTenantRequest, p *tenant.Replacement, redactions *redactionCarrier,
+) (*tenant.Replacement, error) {
 	if err := r.checkResidency(ctx, p); err != nil {
 		return nil, err
+	}
+	if !req.SkipRedactions {
+		if ready, err := redactions.catchUp(ctx, req.Search != nil); !ready {
+			return nil, err
+		}
 	}
 	history, err := r.Admin.history(ctx, p.Old.Id, nil)
 	if err == nil && history != 0 {
@@ -143,7 +158,10 @@ func (r *Restores) replace(ctx context.Context, req *vipkvpb.ReplaceTenantReques
 	if err != nil {
 		return nil, err
 	}
-	if err := r.awaitRefusal(ctx); err != nil {
+	if err = r.awaitRefusal(ctx); err == nil && !req.SkipRedactions {
+		err = redactions.finish(ctx)
+	}
+	if err != nil {
 		return nil, err
 	}
 	now, err := r.now(ctx)

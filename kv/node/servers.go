@@ -1,6 +1,7 @@
 package node
 
 import (
+	"encoding/hex"
 	"errors"
 	"io"
 	"time"
@@ -73,7 +74,7 @@ func (n *Node) servers() (clientServer, peerServer *grpc.Server, healthServer *h
 	vipkvpb.RegisterAccountServer(n.services, &gateway.Account{Admin: n.admin})
 	vipkvpb.RegisterAuditServer(n.services, &audit.Service{Log: n.audit, Streams: n.internal})
 	vipkvpb.RegisterRestoreServer(n.services, &gateway.Restores{Admin: n.admin, Now: n.member.Commits().Begin,
-		Frames: unseal.Opener{Keys: n.keyServices, Audit: n.recordAct}})
+		Frames: unseal.Opener{Keys: n.keyServices, Audit: n.recordAct}, ClusterID: hex.EncodeToString(n.id.Member.Cluster[:])})
 	healthServer = health.NewServer()
 	for _, service := range []string{"", vipkvpb.KV_ServiceDesc.ServiceName, vipkvpb.Streams_ServiceDesc.ServiceName,
 		vipkvpb.Watch_ServiceDesc.ServiceName, vipkvpb.Admin_ServiceDesc.ServiceName} {

@@ -95,3 +95,41 @@ func (k sink) Head(name []byte, h *vipkvpb.HeadResponse) error {
 	}
 	return nil
 }
+
+// judgeRepeatedRedactions checks which records of by were redacted when it replaced t, and adds these to the model. They
+// must include those that t has as redacted, or has redacted within its history. The model must not yet have the swap.
+func (s *sequence) judgeRepeatedRedactions(t, by *tenant, search *vipkvpb.RedactionSearch) {
+	source, err := restore.FromCluster(s.ctx, s.admin, t.name, 0)
+	s.must(err)
+	defer source.Close()
+	got := sink{newState()}
+	s.must(source.Copy(s.ctx, got))
+	var repeated []change
+	for _, name := range by.streamNames() {
+		former, _ := t.stream(name)
+		for _, r := range by.streams[name].readable() {
+			id := r.id(name)
+			redacted := func(o record) bool { return o.id(name) == id && o.state == client.RecordRedacted }
+			if redacted(r) {
+				continue
+			}
+			must := slices.ContainsFunc(former.readable(), redacted) ||
+				slices.ContainsFunc(t.changes, func(e event) bool { return e.name == name && redacted(e.record) && e.by > search.CompleteFrom })
+			i := slices.IndexFunc(got.streams[name].records, redacted)
+			switch {
+			case i < 0 && must:
+				s.failf("record %d of %s is readable again", r.seq, name)
+			case i >= 0 && !slices.ContainsFunc(s.tenants, func(o *tenant) bool { return o.redactions[id] != 0 }):
+				s.failf("the replacement has redacted record %d of %s, which nobody had redacted", r.seq, name)
+			case i >= 0:
+				r.body, r.state, r.version = "", client.RecordRedacted, got.streams[name].records[i].version
+				repeated = append(repeated, change{name: name, record: r})
+			}
+		}
+	}
+	slices.SortFunc(repeated, func(a, b change) int { return cmp.Compare(a.record.version, b.record.version) })
+	for _, c := range repeated {
+		by.amend(c.name, c.record)
+		by.settle(c.record.version)
+	}
+}

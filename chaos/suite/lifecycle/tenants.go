@@ -251,6 +251,7 @@ func (s *sequence) replaceTenant(t, by *tenant) {
 	}
 	s.must(err)
 	equal(s, "the id of the tenant that serves", r.Current.Id, by.id)
+	s.judgeRepeatedRedactions(t, by, r.Search)
 	after := s.now()
 	t.replaceBy(by, keep, after)
 	t.settle(after)

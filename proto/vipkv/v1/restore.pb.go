@@ -350,12 +350,16 @@ func (x *FinishRestoreRequest) GetId() uint32 {
 }
 
 type ReplaceTenantRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // of the tenant to replace
-	Id            uint32                 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`    // that it has before the call
-	By            string                 `protobuf:"bytes,3,opt,name=by,proto3" json:"by,omitempty"`     // the name of an active tenant
-	ById          uint32                 `protobuf:"varint,4,opt,name=by_id,json=byId,proto3" json:"by_id,omitempty"`
-	Retention     ReplaceRetention       `protobuf:"varint,5,opt,name=retention,proto3,enum=vipkv.v1.ReplaceRetention" json:"retention,omitempty"`
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Name           string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // of the tenant to replace
+	Id             uint32                 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"`    // that it has before the call
+	By             string                 `protobuf:"bytes,3,opt,name=by,proto3" json:"by,omitempty"`     // the name of an active tenant
+	ById           uint32                 `protobuf:"varint,4,opt,name=by_id,json=byId,proto3" json:"by_id,omitempty"`
+	Retention      ReplaceRetention       `protobuf:"varint,5,opt,name=retention,proto3,enum=vipkv.v1.ReplaceRetention" json:"retention,omitempty"`
+	SkipRedactions bool                   `protobuf:"varint,6,opt,name=skip_redactions,json=skipRedactions,proto3" json:"skip_redactions,omitempty"` // leave the successor's records as they are
+	// If set, the call may end before the swap, and must then be repeated with the search of its answer. The first call
+	// sets an empty one. Without it, the whole search must fit into the call's deadline.
+	Search        *RedactionSearch `protobuf:"bytes,7,opt,name=search,proto3" json:"search,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -425,17 +429,135 @@ func (x *ReplaceTenantRequest) GetRetention() ReplaceRetention {
 	return ReplaceRetention_REPLACE_RETENTION_UNSPECIFIED
 }
 
+func (x *ReplaceTenantRequest) GetSkipRedactions() bool {
+	if x != nil {
+		return x.SkipRedactions
+	}
+	return false
+}
+
+func (x *ReplaceTenantRequest) GetSearch() *RedactionSearch {
+	if x != nil {
+		return x.Search
+	}
+	return nil
+}
+
+// RedactionSearch says how far a replacement has repeated the redactions of a tenant in its successor.
+type RedactionSearch struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Repeated uint64                 `protobuf:"varint,1,opt,name=repeated,proto3" json:"repeated,omitempty"` // the number of records that were redacted in the successor
+	// If not 0, the tenant's history began here. Earlier redactions were found only if the tenant still had the record.
+	CompleteFrom uint64 `protobuf:"varint,2,opt,name=complete_from,json=completeFrom,proto3" json:"complete_from,omitempty"`
+	// The other fields are the position of the search, and mean nothing to clients.
+	Passes        uint32 `protobuf:"varint,3,opt,name=passes,proto3" json:"passes,omitempty"`                           // that have ended
+	Since         uint64 `protobuf:"varint,4,opt,name=since,proto3" json:"since,omitempty"`                             // the current pass looks for redactions after this timestamp
+	Began         uint64 `protobuf:"varint,5,opt,name=began,proto3" json:"began,omitempty"`                             // the timestamp at which it began; 0: not yet
+	AllRecords    bool   `protobuf:"varint,6,opt,name=all_records,json=allRecords,proto3" json:"all_records,omitempty"` // it has read the changes, and now reads all records
+	ResumeKey     []byte `protobuf:"bytes,7,opt,name=resume_key,json=resumeKey,proto3" json:"resume_key,omitempty"`
+	ResumeVersion uint64 `protobuf:"varint,8,opt,name=resume_version,json=resumeVersion,proto3" json:"resume_version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RedactionSearch) Reset() {
+	*x = RedactionSearch{}
+	mi := &file_vipkv_v1_restore_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RedactionSearch) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RedactionSearch) ProtoMessage() {}
+
+func (x *RedactionSearch) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_restore_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RedactionSearch.ProtoReflect.Descriptor instead.
+func (*RedactionSearch) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *RedactionSearch) GetRepeated() uint64 {
+	if x != nil {
+		return x.Repeated
+	}
+	return 0
+}
+
+func (x *RedactionSearch) GetCompleteFrom() uint64 {
+	if x != nil {
+		return x.CompleteFrom
+	}
+	return 0
+}
+
+func (x *RedactionSearch) GetPasses() uint32 {
+	if x != nil {
+		return x.Passes
+	}
+	return 0
+}
+
+func (x *RedactionSearch) GetSince() uint64 {
+	if x != nil {
+		return x.Since
+	}
+	return 0
+}
+
+func (x *RedactionSearch) GetBegan() uint64 {
+	if x != nil {
+		return x.Began
+	}
+	return 0
+}
+
+func (x *RedactionSearch) GetAllRecords() bool {
+	if x != nil {
+		return x.AllRecords
+	}
+	return false
+}
+
+func (x *RedactionSearch) GetResumeKey() []byte {
+	if x != nil {
+		return x.ResumeKey
+	}
+	return nil
+}
+
+func (x *RedactionSearch) GetResumeVersion() uint64 {
+	if x != nil {
+		return x.ResumeVersion
+	}
+	return 0
+}
+
 type ReplaceTenantResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Current       *Tenant                `protobuf:"bytes,1,opt,name=current,proto3" json:"current,omitempty"`   // has the request's name now
+	Current       *Tenant                `protobuf:"bytes,1,opt,name=current,proto3" json:"current,omitempty"`   // has the request's name now; not set if the call must be repeated with search
 	Replaced      *Tenant                `protobuf:"bytes,2,opt,name=replaced,proto3" json:"replaced,omitempty"` // suspended, under the other name
+	Search        *RedactionSearch       `protobuf:"bytes,3,opt,name=search,proto3" json:"search,omitempty"`     // not set by a node of 0.3.0, which repeats no redactions
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReplaceTenantResponse) Reset() {
 	*x = ReplaceTenantResponse{}
-	mi := &file_vipkv_v1_restore_proto_msgTypes[6]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -447,7 +569,7 @@ func (x *ReplaceTenantResponse) String() string {
 func (*ReplaceTenantResponse) ProtoMessage() {}
 
 func (x *ReplaceTenantResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_restore_proto_msgTypes[6]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -460,7 +582,7 @@ func (x *ReplaceTenantResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceTenantResponse.ProtoReflect.Descriptor instead.
 func (*ReplaceTenantResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{6}
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ReplaceTenantResponse) GetCurrent() *Tenant {
@@ -477,6 +599,13 @@ func (x *ReplaceTenantResponse) GetReplaced() *Tenant {
 	return nil
 }
 
+func (x *ReplaceTenantResponse) GetSearch() *RedactionSearch {
+	if x != nil {
+		return x.Search
+	}
+	return nil
+}
+
 type OpenFrameRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Keys          []byte                 `protobuf:"bytes,1,opt,name=keys,proto3" json:"keys,omitempty"`  // the tenant's wrapped keys, as in ReadBackupResponse
@@ -489,7 +618,7 @@ type OpenFrameRequest struct {
 
 func (x *OpenFrameRequest) Reset() {
 	*x = OpenFrameRequest{}
-	mi := &file_vipkv_v1_restore_proto_msgTypes[7]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -501,7 +630,7 @@ func (x *OpenFrameRequest) String() string {
 func (*OpenFrameRequest) ProtoMessage() {}
 
 func (x *OpenFrameRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_restore_proto_msgTypes[7]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -514,7 +643,7 @@ func (x *OpenFrameRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenFrameRequest.ProtoReflect.Descriptor instead.
 func (*OpenFrameRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{7}
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *OpenFrameRequest) GetKeys() []byte {
@@ -555,7 +684,7 @@ type OpenFrameResponse struct {
 
 func (x *OpenFrameResponse) Reset() {
 	*x = OpenFrameResponse{}
-	mi := &file_vipkv_v1_restore_proto_msgTypes[8]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -567,7 +696,7 @@ func (x *OpenFrameResponse) String() string {
 func (*OpenFrameResponse) ProtoMessage() {}
 
 func (x *OpenFrameResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_restore_proto_msgTypes[8]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -580,7 +709,7 @@ func (x *OpenFrameResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenFrameResponse.ProtoReflect.Descriptor instead.
 func (*OpenFrameResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{8}
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *OpenFrameResponse) GetRows() []*Change {
@@ -619,16 +748,30 @@ const file_vipkv_v1_restore_proto_rawDesc = "" +
 	"\awritten\x18\x01 \x01(\rR\awritten\":\n" +
 	"\x14FinishRestoreRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\rR\x02id\"\x99\x01\n" +
+	"\x02id\x18\x02 \x01(\rR\x02id\"\xf5\x01\n" +
 	"\x14ReplaceTenantRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\rR\x02id\x12\x0e\n" +
 	"\x02by\x18\x03 \x01(\tR\x02by\x12\x13\n" +
 	"\x05by_id\x18\x04 \x01(\rR\x04byId\x128\n" +
-	"\tretention\x18\x05 \x01(\x0e2\x1a.vipkv.v1.ReplaceRetentionR\tretention\"q\n" +
+	"\tretention\x18\x05 \x01(\x0e2\x1a.vipkv.v1.ReplaceRetentionR\tretention\x12'\n" +
+	"\x0fskip_redactions\x18\x06 \x01(\bR\x0eskipRedactions\x121\n" +
+	"\x06search\x18\a \x01(\v2\x19.vipkv.v1.RedactionSearchR\x06search\"\xfd\x01\n" +
+	"\x0fRedactionSearch\x12\x1a\n" +
+	"\brepeated\x18\x01 \x01(\x04R\brepeated\x12#\n" +
+	"\rcomplete_from\x18\x02 \x01(\x04R\fcompleteFrom\x12\x16\n" +
+	"\x06passes\x18\x03 \x01(\rR\x06passes\x12\x14\n" +
+	"\x05since\x18\x04 \x01(\x04R\x05since\x12\x14\n" +
+	"\x05began\x18\x05 \x01(\x04R\x05began\x12\x1f\n" +
+	"\vall_records\x18\x06 \x01(\bR\n" +
+	"allRecords\x12\x1d\n" +
+	"\n" +
+	"resume_key\x18\a \x01(\fR\tresumeKey\x12%\n" +
+	"\x0eresume_version\x18\b \x01(\x04R\rresumeVersion\"\xa4\x01\n" +
 	"\x15ReplaceTenantResponse\x12*\n" +
 	"\acurrent\x18\x01 \x01(\v2\x10.vipkv.v1.TenantR\acurrent\x12,\n" +
-	"\breplaced\x18\x02 \x01(\v2\x10.vipkv.v1.TenantR\breplaced\"w\n" +
+	"\breplaced\x18\x02 \x01(\v2\x10.vipkv.v1.TenantR\breplaced\x121\n" +
+	"\x06search\x18\x03 \x01(\v2\x19.vipkv.v1.RedactionSearchR\x06search\"w\n" +
 	"\x10OpenFrameRequest\x12\x12\n" +
 	"\x04keys\x18\x01 \x01(\fR\x04keys\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
@@ -661,7 +804,7 @@ func file_vipkv_v1_restore_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_v1_restore_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_vipkv_v1_restore_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_vipkv_v1_restore_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_vipkv_v1_restore_proto_goTypes = []any{
 	(ReplaceRetention)(0),         // 0: vipkv.v1.ReplaceRetention
 	(*BeginRestoreRequest)(nil),   // 1: vipkv.v1.BeginRestoreRequest
@@ -670,43 +813,46 @@ var file_vipkv_v1_restore_proto_goTypes = []any{
 	(*LoadResponse)(nil),          // 4: vipkv.v1.LoadResponse
 	(*FinishRestoreRequest)(nil),  // 5: vipkv.v1.FinishRestoreRequest
 	(*ReplaceTenantRequest)(nil),  // 6: vipkv.v1.ReplaceTenantRequest
-	(*ReplaceTenantResponse)(nil), // 7: vipkv.v1.ReplaceTenantResponse
-	(*OpenFrameRequest)(nil),      // 8: vipkv.v1.OpenFrameRequest
-	(*OpenFrameResponse)(nil),     // 9: vipkv.v1.OpenFrameResponse
-	(*TenantOrigin)(nil),          // 10: vipkv.v1.TenantOrigin
-	(*Item)(nil),                  // 11: vipkv.v1.Item
-	(*Record)(nil),                // 12: vipkv.v1.Record
-	(*HeadResponse)(nil),          // 13: vipkv.v1.HeadResponse
-	(*Tenant)(nil),                // 14: vipkv.v1.Tenant
-	(*BackupFrame)(nil),           // 15: vipkv.v1.BackupFrame
-	(*Change)(nil),                // 16: vipkv.v1.Change
+	(*RedactionSearch)(nil),       // 7: vipkv.v1.RedactionSearch
+	(*ReplaceTenantResponse)(nil), // 8: vipkv.v1.ReplaceTenantResponse
+	(*OpenFrameRequest)(nil),      // 9: vipkv.v1.OpenFrameRequest
+	(*OpenFrameResponse)(nil),     // 10: vipkv.v1.OpenFrameResponse
+	(*TenantOrigin)(nil),          // 11: vipkv.v1.TenantOrigin
+	(*Item)(nil),                  // 12: vipkv.v1.Item
+	(*Record)(nil),                // 13: vipkv.v1.Record
+	(*HeadResponse)(nil),          // 14: vipkv.v1.HeadResponse
+	(*Tenant)(nil),                // 15: vipkv.v1.Tenant
+	(*BackupFrame)(nil),           // 16: vipkv.v1.BackupFrame
+	(*Change)(nil),                // 17: vipkv.v1.Change
 }
 var file_vipkv_v1_restore_proto_depIdxs = []int32{
-	10, // 0: vipkv.v1.BeginRestoreRequest.origin:type_name -> vipkv.v1.TenantOrigin
-	11, // 1: vipkv.v1.LoadRequest.items:type_name -> vipkv.v1.Item
+	11, // 0: vipkv.v1.BeginRestoreRequest.origin:type_name -> vipkv.v1.TenantOrigin
+	12, // 1: vipkv.v1.LoadRequest.items:type_name -> vipkv.v1.Item
 	3,  // 2: vipkv.v1.LoadRequest.streams:type_name -> vipkv.v1.LoadedStream
-	12, // 3: vipkv.v1.LoadedStream.records:type_name -> vipkv.v1.Record
-	13, // 4: vipkv.v1.LoadedStream.head:type_name -> vipkv.v1.HeadResponse
+	13, // 3: vipkv.v1.LoadedStream.records:type_name -> vipkv.v1.Record
+	14, // 4: vipkv.v1.LoadedStream.head:type_name -> vipkv.v1.HeadResponse
 	0,  // 5: vipkv.v1.ReplaceTenantRequest.retention:type_name -> vipkv.v1.ReplaceRetention
-	14, // 6: vipkv.v1.ReplaceTenantResponse.current:type_name -> vipkv.v1.Tenant
-	14, // 7: vipkv.v1.ReplaceTenantResponse.replaced:type_name -> vipkv.v1.Tenant
-	15, // 8: vipkv.v1.OpenFrameRequest.frame:type_name -> vipkv.v1.BackupFrame
-	16, // 9: vipkv.v1.OpenFrameResponse.rows:type_name -> vipkv.v1.Change
-	1,  // 10: vipkv.v1.Restore.BeginRestore:input_type -> vipkv.v1.BeginRestoreRequest
-	2,  // 11: vipkv.v1.Restore.Load:input_type -> vipkv.v1.LoadRequest
-	5,  // 12: vipkv.v1.Restore.FinishRestore:input_type -> vipkv.v1.FinishRestoreRequest
-	6,  // 13: vipkv.v1.Restore.ReplaceTenant:input_type -> vipkv.v1.ReplaceTenantRequest
-	8,  // 14: vipkv.v1.Restore.OpenFrame:input_type -> vipkv.v1.OpenFrameRequest
-	14, // 15: vipkv.v1.Restore.BeginRestore:output_type -> vipkv.v1.Tenant
-	4,  // 16: vipkv.v1.Restore.Load:output_type -> vipkv.v1.LoadResponse
-	14, // 17: vipkv.v1.Restore.FinishRestore:output_type -> vipkv.v1.Tenant
-	7,  // 18: vipkv.v1.Restore.ReplaceTenant:output_type -> vipkv.v1.ReplaceTenantResponse
-	9,  // 19: vipkv.v1.Restore.OpenFrame:output_type -> vipkv.v1.OpenFrameResponse
-	15, // [15:20] is the sub-list for method output_type
-	10, // [10:15] is the sub-list for method input_type
-	10, // [10:10] is the sub-list for extension type_name
-	10, // [10:10] is the sub-list for extension extendee
-	0,  // [0:10] is the sub-list for field type_name
+	7,  // 6: vipkv.v1.ReplaceTenantRequest.search:type_name -> vipkv.v1.RedactionSearch
+	15, // 7: vipkv.v1.ReplaceTenantResponse.current:type_name -> vipkv.v1.Tenant
+	15, // 8: vipkv.v1.ReplaceTenantResponse.replaced:type_name -> vipkv.v1.Tenant
+	7,  // 9: vipkv.v1.ReplaceTenantResponse.search:type_name -> vipkv.v1.RedactionSearch
+	16, // 10: vipkv.v1.OpenFrameRequest.frame:type_name -> vipkv.v1.BackupFrame
+	17, // 11: vipkv.v1.OpenFrameResponse.rows:type_name -> vipkv.v1.Change
+	1,  // 12: vipkv.v1.Restore.BeginRestore:input_type -> vipkv.v1.BeginRestoreRequest
+	2,  // 13: vipkv.v1.Restore.Load:input_type -> vipkv.v1.LoadRequest
+	5,  // 14: vipkv.v1.Restore.FinishRestore:input_type -> vipkv.v1.FinishRestoreRequest
+	6,  // 15: vipkv.v1.Restore.ReplaceTenant:input_type -> vipkv.v1.ReplaceTenantRequest
+	9,  // 16: vipkv.v1.Restore.OpenFrame:input_type -> vipkv.v1.OpenFrameRequest
+	15, // 17: vipkv.v1.Restore.BeginRestore:output_type -> vipkv.v1.Tenant
+	4,  // 18: vipkv.v1.Restore.Load:output_type -> vipkv.v1.LoadResponse
+	15, // 19: vipkv.v1.Restore.FinishRestore:output_type -> vipkv.v1.Tenant
+	8,  // 20: vipkv.v1.Restore.ReplaceTenant:output_type -> vipkv.v1.ReplaceTenantResponse
+	10, // 21: vipkv.v1.Restore.OpenFrame:output_type -> vipkv.v1.OpenFrameResponse
+	17, // [17:22] is the sub-list for method output_type
+	12, // [12:17] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_restore_proto_init() }
@@ -726,7 +872,7 @@ func file_vipkv_v1_restore_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_restore_proto_rawDesc), len(file_vipkv_v1_restore_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   9,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
