@@ -5,6 +5,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/vipkv/vipkv/kv/backup"
+	"github.com/vipkv/vipkv/kv/backup/archive"
+	"github.com/vipkv/vipkv/kv/backup/restore"
+	"github.com/vipkv/vipkv/kv/backup/store"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
@@ -123,5 +127,50 @@ func TestReplaceRepeatsRedactionsAfterItsSearch(t *testing.T) {
 		c.redact("room", 1)
 		c.replaceByCopy(&vipkvpb.ReplaceTenantRequest{Search: &vipkvpb.RedactionSearch{Passes: 100, Since: searched}})
 		c.expectBodies("room", "", "public")
+	})
+}
+
+// A deleted predecessor keeps its last chain. Its restore says so when the runs with its successor's redactions are gone.
+func TestRestoreReportsAPrunedSuccessor(t *testing.T) {
+	withConsumers(t, func(t *testing.T, c *consumers) {
+		ctx := t.Context()
+		dir, err := store.Open(ctx, "dir:"+t.TempDir(), store.Options{})
+		must(t, err)
+		a := archive.New(dir)
+		job := backup.NewJob(backup.Config{Admin: c.admin, Archive: a, FullAfter: 100, Hold: time.Hour})
+		run := func(full bool) proto.Timestamp {
+			result, err := job.Run(ctx, full)
+			must(t, err)
+			time.Sleep(time.Second)
+			return result.To
+		}
+		c.append("room", "secret")
+		moment := run(false)
+		pruned := func() bool {
+			catalog, err := a.Catalog(ctx)
+			must(t, err)
+			stored, chain, err := catalog.Find(ctx, "acme", moment)
+			must(t, err)
+			source, err := restore.FromBackup(ctx, restore.Backup{Archive: a, Admin: c.admin}, stored, chain, moment)
+			must(t, err)
+			defer source.Close()
+			return source.SuccessorPruned
+		}
+		c.clone("copy")
+		c.replace("copy")
+		_, err = c.admin.DeleteTenant(ctx, "copy")
+		must(t, err)
+		c.redact("room", 1)
+		run(false)
+		_, err = c.acme.DeleteStream(ctx, "room", nil)
+		must(t, err)
+		run(false)
+		run(true)
+		before := pruned()
+		_, err = a.Prune(ctx, archive.PruneOptions{Now: time.Now()})
+		must(t, err)
+		if after := pruned(); before || !after {
+			t.Errorf("the successor counts as pruned: %v before the prune, %v after it", before, after)
+		}
 	})
 }

@@ -232,6 +232,10 @@ func (a *app) noteBrokenStreams(name string, broken []*restore.BrokenStreamError
 
 // fill calls source.Into. If that leaves an incomplete tenant, the error says so.
 func (a *app) fill(ctx context.Context, admin *client.Admin, source *restore.Source, to restore.Target) (restore.Result, error) {
+	if source.SuccessorPruned {
+		a.note(fmt.Sprintf("warning: tenant %s was replaced later, and runs of its successor were pruned. Records that were "+
+			"redacted in those runs, and then truncated or deleted, are readable in %s.", source.Origin.Tenant, to.Name))
+	}
 	stop := a.showFrames(source, to.Name)
 	r, err := source.Into(ctx, admin, to)
 	stop()

@@ -129,6 +129,7 @@ func (s *sequence) judgeRepeatedRedactions(t, by *tenant, search *vipkvpb.Redact
 	}
 	slices.SortFunc(repeated, func(a, b change) int { return cmp.Compare(a.record.version, b.record.version) })
 	for _, c := range repeated {
+		s.logf("repeated the redaction of %s record %d", c.name, c.record.seq)
 		by.amend(c.name, c.record)
 		by.settle(c.record.version)
 	}

@@ -88,6 +88,12 @@ func (f *future) checkWhole(catalog *archive.Catalog) error {
 	return nil
 }
 
+// successorPruned reports whether Prune has deleted runs of a successor. That is no reason to refuse: a deleted
+// predecessor keeps its last chain for ever, and SkipLaterRuns would also lose the redactions that are known.
+func (f *future) successorPruned() bool {
+	return slices.ContainsFunc(f.line[1:], func(r *backupReader) bool { return r.tenant.PrunedAfter(f.at) })
+}
+
 // newest returns the customer's newest description after the moment, or nil if there is none. If lenient is true, it
 // passes over those that cannot be read.
 func (f *future) newest(ctx context.Context, lenient bool) (*internalpb.TenantDescription, error) {

@@ -35,6 +35,9 @@ type Source struct {
 	// the streams twice. Otherwise Copy fails with a *BrokenStreamError.
 	SkipBrokenStreams bool
 	BrokenStreams     []*BrokenStreamError
+	// SuccessorPruned is true if Prune has deleted runs of a tenant that has replaced this one. Of the redactions in these
+	// runs, only those are known whose records were still there in a later one.
+	SuccessorPruned bool
 
 	// then describes the tenant at the moment, and newest as it was last seen.
 	then, newest *internalpb.TenantDescription

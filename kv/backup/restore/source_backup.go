@@ -100,7 +100,7 @@ func (r *backupReader) prepare(ctx context.Context, b Backup, needed archive.Cha
 	if s.newest, err = future.newest(ctx, b.SkipLaterRuns); err != nil {
 		return err
 	}
-	s.newest = cmp.Or(s.newest, after)
+	s.newest, s.SuccessorPruned = cmp.Or(s.newest, after), future.successorPruned()
 	later := future.toSearch(last, b.SkipLaterRuns)
 	for _, part := range later {
 		s.Frames += uint64(len(part.Section(vipkvpb.BackupSection_BACKUP_SECTION_RECORDS)))
