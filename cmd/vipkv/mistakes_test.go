@@ -30,6 +30,7 @@ func TestOrdinaryMistakesWithBackupsAreExplained(t *testing.T) {
 		}
 	}
 	first(exitOK, "", "kv put k v")
+	first(exitOK, "so it has no data at", "tenant clone demo --at -5m --as early")
 	quietBackup(first)
 	first(exitUsage, "even if its tenant still serves", "backup forget demo --yes --from", place)
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 
@@ -8,6 +9,7 @@ import (
 
 	"github.com/vipkv/vipkv/kv/backup/restore"
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
@@ -24,6 +26,18 @@ func liveError(name string, err error) error {
 		return failf(exitCorrupt, "--skip-broken-streams leaves it out", "tenant %q: %w", name, err)
 	}
 	return fmt.Errorf("tenant %q: %w", name, err)
+}
+
+// noteBeforeCreation warns if a tenant is read at a time at which it did not exist. That is no error, because the time
+// of its creation is from a node's clock.
+func (a *app) noteBeforeCreation(ctx context.Context, admin *client.Admin, name string, at uint64) {
+	if at == 0 {
+		return
+	}
+	if t, err := admin.GetTenant(ctx, name); err == nil && proto.Timestamp(at).Physical() < t.CreatedMs {
+		a.note(fmt.Sprintf("warning: tenant %s was created at %s, so it has no data at %s",
+			name, timeText(t.CreatedMs), restore.TimeText(at)))
+	}
 }
 
 const tenantCloneHelp = `Makes a new tenant with a copy of a tenant's data, and prints a credential for it. The source
@@ -55,6 +69,7 @@ func newTenantClone(a *app) *cobra.Command {
 					return liveError(args[0], err)
 				}
 				defer source.Close()
+				a.noteBeforeCreation(c.Context(), cl.Admin(), args[0], moment)
 				source.SkipBrokenStreams = skipBroken
 				return a.makeTenant(c.Context(), cl.Admin(), source, to)
 			})(c, args)
@@ -85,6 +100,7 @@ func newTenantDigest(a *app) *cobra.Command {
 				return liveError(args[0], err)
 			}
 			defer source.Close()
+			a.noteBeforeCreation(c.Context(), cl.Admin(), args[0], at.timestamp)
 			source.SkipBrokenStreams = skipBroken
 			stop := a.showFrames(source, args[0])
 			err = source.Copy(c.Context(), d)
