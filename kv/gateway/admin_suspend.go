@@ -8,11 +8,13 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
@@ -43,7 +45,14 @@ func (a *Admin) ResumeTenant(ctx context.Context, req *vipkvpb.ResumeTenantReque
 	if err != nil {
 		return nil, err
 	}
+	defer awaitAdmission(ctx)
 	return a.describe(ctx, rec)
+}
+
+// awaitAdmission waits until no node has a cached refusal of a tenant that has just become active. Otherwise the call
+// that follows a successful command could still be refused.
+func awaitAdmission(ctx context.Context) {
+	_ = wait.Real{}.Sleep(ctx, tenant.DefaultNegativeTTL) // the change is made, whether or not the caller waits
 }
 
 // awaitFence returns nil once no range accepts the writes of a tenant whose fence is stored (see txn.Fences).

@@ -28,6 +28,9 @@ const (
 // DefaultGrace is the default of AuthConfig.Grace.
 const DefaultGrace = 30 * time.Second
 
+// DefaultNegativeTTL is the default of AuthConfig.NegativeTTL.
+const DefaultNegativeTTL = time.Second
+
 // AuthConfig configures an Authenticator. KV and Pepper are required.
 type AuthConfig struct {
 	KV     SystemKV
@@ -42,7 +45,7 @@ type AuthConfig struct {
 	Poll, PollTimeout time.Duration
 	// NegativeTTL is how long a refusal is cached (an unknown key id, or a tenant that is not active). It is also the
 	// backoff after a failed or slow lookup: for this long, callers use the key id's stale cached result and start no
-	// new lookup. Default: 1 second.
+	// new lookup. Default: DefaultNegativeTTL.
 	NegativeTTL time.Duration
 	// Grace is how long cached results are used while the system range is unreachable. It counts from the last
 	// successful poll, and must be at least Poll + PollTimeout. Default: DefaultGrace.
@@ -73,7 +76,7 @@ func (c AuthConfig) withDefaults() (AuthConfig, error) {
 		value time.Duration
 	}{
 		{&c.Poll, time.Second}, {&c.PollTimeout, 2 * time.Second},
-		{&c.NegativeTTL, time.Second}, {&c.Grace, DefaultGrace},
+		{&c.NegativeTTL, DefaultNegativeTTL}, {&c.Grace, DefaultGrace},
 		{&c.LookupTimeout, 3 * time.Second}, {&c.GraceWait, 300 * time.Millisecond},
 	} {
 		if *d.field <= 0 {
