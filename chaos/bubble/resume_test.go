@@ -7,7 +7,7 @@ import (
 )
 
 // Nodes cache refusals. A client that was refused until just now is served as soon as the command has returned.
-func TestATenantServesOnceItIsResumed(t *testing.T) {
+func TestATenantServesOnceItIsResumedOrReplaced(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		w, _, _ := quiet(t, 3)
 		admin, err := w.Admin(t.Context())
@@ -31,6 +31,12 @@ func TestATenantServesOnceItIsResumed(t *testing.T) {
 		_, err = admin.ResumeTenant(ctx, "shop")
 		must(t, err)
 		write(t, cl, "resumed")
+
+		_, _, err = admin.CreateTenant(ctx, "next")
+		must(t, err)
+		_, err = admin.ReplaceTenant(ctx, "shop", "next")
+		must(t, err)
+		write(t, cl, "replaced")
 
 		stop()
 		<-ended

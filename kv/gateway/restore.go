@@ -123,6 +123,7 @@ func (r *Restores) ReplaceTenant(ctx context.Context, req *vipkvpb.ReplaceTenant
 			return &vipkvpb.ReplaceTenantResponse{Search: redactions.RedactionSearch}, nil
 		}
 	}
+	defer awaitAdmission(ctx)
 	current, err := r.renamed(ctx, p.By)
 	if err != nil {
 		return nil, err
