@@ -1,10 +1,12 @@
 package bubble_test
 
 import (
+	"context"
 	"errors"
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -138,5 +140,41 @@ func TestBackupJobGoesOnWithoutADeletedTenant(t *testing.T) {
 		if _, err = catalog.ToForget("leaver"); err == nil || !catalog.Tenants[1].Gone {
 			t.Errorf("the job cannot tell a deletion from a change of name, but forgetting %+v gives %v", catalog.Tenants[1], err)
 		}
+	})
+}
+
+// interruptedStore calls before ahead of each Put.
+type interruptedStore struct {
+	store.Store
+	before func()
+}
+
+func (s interruptedStore) Put(ctx context.Context, name string, data []byte) error {
+	s.before()
+	return s.Store.Put(ctx, name, data)
+}
+
+func TestBackupFailsIfItsChainIsPrunedMeanwhile(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		w := newJobWorld(t)
+		defer func() { must(t, w.Close()) }()
+		w.expectRun("the first run", false, true)
+		other := w.cfg
+		other.Name = "other"
+		objects, err := store.Open(t.Context(), "dir:"+w.dir, store.Options{})
+		must(t, err)
+		w.cfg.Archive = archive.New(interruptedStore{objects, sync.OnceFunc(func() {
+			_, err := backup.NewJob(other).Run(t.Context(), true)
+			time.Sleep(time.Second)
+			_, pruneErr := other.Archive.Prune(t.Context(), archive.PruneOptions{Now: time.Now(), Keep: time.Millisecond})
+			if err = errors.Join(err, pruneErr); err != nil {
+				t.Error(err)
+			}
+		})})
+		if result, err := w.run(); err == nil || len(result.Failed) != 1 {
+			t.Fatalf("a backup without its chain returns %v", err)
+		}
+		_, err = w.run()
+		must(t, err)
 	})
 }

@@ -82,9 +82,27 @@ func (r *run) store(ctx context.Context) error {
 		return err
 	}
 	m, committing, err := r.writer.Commit(ctx, r.parts, r.cfg.Tenants, r.omitted)
-	if r.committing = committing; err == nil {
-		r.result.Manifest = m
-		slices.SortFunc(r.result.Gaps, func(a, b Gap) int { return cmp.Compare(a.Tenant, b.Tenant) })
+	if r.committing = committing; err != nil {
+		return err
+	}
+	r.result.Manifest = m
+	slices.SortFunc(r.result.Gaps, func(a, b Gap) int { return cmp.Compare(a.Tenant, b.Tenant) })
+	return r.failSuperseded(ctx, tips)
+}
+
+// failSuperseded fails the tenants whose only part continues a chain that was pruned during the run.
+func (r *run) failSuperseded(ctx context.Context, tips map[uint64]archive.Tip) error {
+	superseded, err := r.cfg.Archive.Superseded(ctx, tips)
+	for _, p := range r.parts {
+		if p.From == 0 {
+			delete(superseded, p.Domain)
+		}
+	}
+	for _, p := range r.parts {
+		if superseded[p.Domain] {
+			r.fail(&vipkvpb.BackupFailure{Id: p.ID, Name: p.Name},
+				errors.New("another job has begun a newer chain, and the chain of this backup was pruned meanwhile; back up again"))
+		}
 	}
 	return err
 }
@@ -114,7 +132,15 @@ func (r *run) tips(ctx context.Context, tenants []*vipkvpb.BackupTenant) (map[ui
 	for _, t := range tenants {
 		oldest[t.Domain] = proto.MakeTimestamp(max(oldestMs, t.CreatedMs-skewMax.Milliseconds(), 0), 0)
 	}
-	return r.cfg.Archive.Tips(ctx, r.cluster, oldest)
+	tips, err := r.cfg.Archive.Tips(ctx, r.cluster, oldest)
+	if err != nil {
+		return nil, err
+	}
+	superseded, err := r.cfg.Archive.Superseded(ctx, tips)
+	for domain := range superseded {
+		tips[domain] = archive.Tip{Newest: tips[domain].Newest}
+	}
+	return tips, err
 }
 
 // backUp reads one tenant, and records its parts or its failure. It returns only errors that end the run (I4). A tenant

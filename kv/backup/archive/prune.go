@@ -222,7 +222,7 @@ func (p *pruning) mark(ctx context.Context) error {
 			marks.floors[s.Domain] = floor
 		}
 	}
-	err := p.archive.storePruneMarks(ctx, marks, p.Now)
+	err := p.archive.storePruneMarks(ctx, marks)
 	p.marked = err == nil
 	return err
 }

@@ -5,8 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"regexp"
-	"time"
 
 	"github.com/vipkv/vipkv/kv/backup/store"
 	"github.com/vipkv/vipkv/proto"
@@ -49,23 +49,39 @@ func (a *Archive) readPruneMarks(ctx context.Context) (m pruneMarks, damaged []e
 	return m, damaged, nil
 }
 
-// storePruneMarks replaces the marks. Where a lock forbids replacing an object, it stores them under a new name.
-func (a *Archive) storePruneMarks(ctx context.Context, m pruneMarks, now time.Time) error {
+// storePruneMarks stores the marks under a name of their own, which a concurrent Prune cannot overwrite, and deletes the
+// objects from which they were read. It also replaces the object that 0.3.0 reads, unless a lock forbids that.
+func (a *Archive) storePruneMarks(ctx context.Context, m pruneMarks) error {
 	body, err := json.Marshal(m.floors)
 	if err != nil {
 		return err
 	}
-	name := prunedName
-	if err = a.store.Put(ctx, name, withHeader(body)); errors.Is(err, store.ErrRefused) {
-		name = fmt.Sprintf("%s.%d", prunedName, now.UnixMilli())
-		err = a.store.Put(ctx, name, withHeader(body))
+	name := fmt.Sprintf("%s.%d", prunedName, rand.Uint64())
+	if err := a.store.Put(ctx, name, withHeader(body)); err != nil {
+		return err
+	}
+	if err = a.store.Put(ctx, prunedName, withHeader(body)); errors.Is(err, store.ErrRefused) {
+		err = nil
 	}
 	for _, old := range m.objects {
-		if err == nil && old != name && old != prunedName {
+		if err == nil && old != prunedName {
 			if err = a.store.Delete(ctx, old); errors.Is(err, store.ErrRefused) {
 				err = nil // a later Prune deletes it
 			}
 		}
 	}
 	return err
+}
+
+// Superseded returns the domains among tips whose chains Prune has deleted, or is deleting, because another job has begun
+// a newer one. A run calls it after its commit, since a part that continues such a chain cannot be restored.
+func (a *Archive) Superseded(ctx context.Context, tips map[uint64]Tip) (map[uint64]bool, error) {
+	marks, _, err := a.readPruneMarks(ctx) // verify reports damaged marks
+	domains := map[uint64]bool{}
+	for domain, tip := range tips {
+		if tip.Part != nil && tip.First < marks.floors[domain] {
+			domains[domain] = true
+		}
+	}
+	return domains, err
 }

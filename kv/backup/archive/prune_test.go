@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -237,5 +238,19 @@ func TestSummariesAgreeWithTheChains(t *testing.T) {
 		if !slices.Equal(spans, s.spans) || len(loaded.Parts()) != s.PartCount || s.Broken != (len(loaded.Orphans) > 0) || s.Broken != (s.Name == "t0") {
 			t.Errorf("%+v has the chains %v", s, spans)
 		}
+	}
+}
+
+// Another prune, with a shorter window, runs between this one's reading of the archive and its first write.
+func TestConcurrentPrunesKeepEachOthersMarks(t *testing.T) {
+	f := openFixture(t, t.TempDir())
+	for _, to := range []int64{1, 4, 8} {
+		f.run(to, map[string]int64{"a": 0})
+	}
+	slow := New(hookedStore{f.store, sync.OnceFunc(func() { f.prune(1) })})
+	_, err := slow.Prune(t.Context(), PruneOptions{Now: time.UnixMilli(day(10).Physical()), Keep: 5 * 24 * time.Hour})
+	must(t, err)
+	if floor := f.catalog().pruned.floors[f.keys["a"].DomainId]; floor != day(8) {
+		t.Errorf("the floor is %d, and the runs before %d are deleted", floor, day(8))
 	}
 }
