@@ -56,7 +56,7 @@ func (m rpc) opensPipe() bool {
 
 // ofTenants reports whether the method is for tenants. Except for the pipe, all others must be for operators only.
 func (m rpc) ofTenants() bool {
-	return slices.Contains([]protoreflect.Name{"KV", "Streams", "Watch"}, m.Parent().Name())
+	return slices.Contains([]protoreflect.Name{"Account", "KV", "Streams", "Watch"}, m.Parent().Name())
 }
 
 func (m rpc) readOnly() bool {
@@ -244,13 +244,13 @@ func TestEveryRPCWithEveryCredential(t *testing.T) {
 		}
 	}
 	revealsNothing := func(m rpc) bool {
-		return m.ofTenants() && slices.Contains([]protoreflect.Name{"Begin", "Locate", "Progress"}, m.Name())
+		return m.ofTenants() && slices.Contains([]protoreflect.Name{"ListConsumers", "Begin", "Locate", "Progress"}, m.Name())
 	}
 	tenant := only(func(m rpc, _ bool) bool { return m.ofTenants() })
 	inside := only(func(m rpc, named bool) bool { return m.ofTenants() && named || revealsNothing(m) })
 	outside := only(func(m rpc, _ bool) bool { return revealsNothing(m) })
 	reader := only(func(m rpc, _ bool) bool {
-		return m.ofTenants() && m.readOnly() && m.Name() != "Progress" && m.Parent().Name() != "Watch"
+		return m.ofTenants() && m.readOnly() && m.Name() != "Progress" && (m.Parent().Name() != "Watch" || m.Name() == "ListConsumers")
 	})
 	views := func(m rpc) bool {
 		return !m.ofTenants() && m.readOnly() && m.Name() != "ReadBackup" && m.Name() != "ListBackupTenants"
