@@ -10,6 +10,7 @@ import (
 
 	"github.com/vipkv/vipkv/kv/backup/restore"
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
 // clone copies acme as it is now to a new tenant.
@@ -227,6 +228,24 @@ func TestRecordConsumerBeyondARecoveredStream(t *testing.T) {
 			if got, err := c.consumeRecords(stream, o); err != nil || !slices.Equal(got, each.later) {
 				t.Errorf("%+v: the resync got %q and the error %v", each, got, err)
 			}
+		}
+	})
+}
+
+// The successor's former credential leads to the replaced data. A token from before the swap gets a gap there too.
+func TestWatchOfTheReplacedTenantGetsAGap(t *testing.T) {
+	withConsumers(t, func(t *testing.T, c *consumers) {
+		other, err := c.Tenant(t.Context(), "other")
+		must(t, err)
+		before, err := other.Changes(t.Context(), inbox(), client.ChangesOptions{})
+		must(t, err)
+		c.replace("other")
+		_, err = c.admin.ResumeTenant(t.Context(), "other")
+		must(t, err)
+		time.Sleep(5 * time.Second)
+		_, err = other.Changes(t.Context(), inbox(), client.ChangesOptions{WatchOptions: client.WatchOptions{Token: before.Token}})
+		if _, gap := errors.AsType[*rpcerr.GapError](err); !gap {
+			t.Errorf("got %v, want a gap", err)
 		}
 	})
 }

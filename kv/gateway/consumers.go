@@ -32,7 +32,7 @@ func (w *Watches) ListConsumers(ctx context.Context, _ *vipkvpb.ListConsumersReq
 func (w *Watches) CheckCursor(ctx context.Context, req *vipkvpb.CommitRequest) error {
 	p := principal(ctx)
 	for _, m := range req.Mutations {
-		if p.HistoryFrom() == 0 || !bytes.Equal(m.GetKey(), req.Cursor) {
+		if !p.Inherits() || !bytes.Equal(m.GetKey(), req.Cursor) {
 			continue
 		}
 		// Other errors mean that the value is no token, or that the Commit will fail too.
@@ -44,9 +44,9 @@ func (w *Watches) CheckCursor(ctx context.Context, req *vipkvpb.CommitRequest) e
 }
 
 // gapIfCopied turns the refusal of another tenant's token into a gap, if the caller's tenant was restored, cloned or
-// imported, or has replaced another.
+// imported, or has taken part in a replacement.
 func gapIfCopied(p authz.Principal, err error) error {
-	if watch.IsForeign(err) && p.HistoryFrom() != 0 {
+	if watch.IsForeign(err) && p.Inherits() {
 		return errCopied()
 	}
 	return err

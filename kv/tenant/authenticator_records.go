@@ -74,6 +74,6 @@ func (a *Authenticator) checkTenant(ctx context.Context, p *authz.Principal) (re
 	case err != nil:
 		return nil, err
 	}
-	*p = p.WithHistoryFrom(record.HistoryFrom)
+	*p = p.WithHistoryFrom(record.HistoryFrom).WithSwapped(len(record.Successions) > 0)
 	return checkActive(record), nil
 }

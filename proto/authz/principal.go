@@ -55,6 +55,7 @@ type Principal struct {
 	policy *Policy // only with RoleTenant; nil: all rights within the tenant
 
 	historyFrom uint64
+	swapped     bool
 }
 
 // NewPrincipal returns the principal of a caller. Call it only after checking the caller's credential. RoleTenant needs
@@ -93,6 +94,16 @@ func (p Principal) WithHistoryFrom(ts uint64) Principal {
 
 // HistoryFrom returns the timestamp before which the principal may not read; 0: there is none.
 func (p Principal) HistoryFrom() uint64 { return p.historyFrom }
+
+// WithSwapped returns p for a tenant that has swapped its credentials with another in a replacement, or has not.
+func (p Principal) WithSwapped(swapped bool) Principal {
+	p.swapped = swapped
+	return p
+}
+
+// Inherits reports whether the principal's tenant has got its data or its credentials from another tenant. Its clients
+// may then hold positions in that tenant's history.
+func (p Principal) Inherits() bool { return p.historyFrom != 0 || p.swapped }
 
 // Policy returns the policy that restricts the principal within its tenant, or nil if there is none.
 func (p Principal) Policy() *Policy { return p.policy }
