@@ -58,7 +58,7 @@ test-all: lint test-quick ## the tests that make test leaves out (about an hour;
 	@$(STAGE) upgrade-oldest $(MAKE) upgrade-oldest
 	@$(STAGE) migration $(MAKE) migration
 	@$(STAGE) bubble $(MAKE) bubble
-	@$(STAGE) lifecycle $(MAKE) lifecycle MINUTES=2
+	@$(STAGE) lifecycle $(MAKE) lifecycle lifecycle-mutants MINUTES=2
 	@$(STAGE) chaos-short $(MAKE) chaos-short
 	@$(STAGE) soak-short $(MAKE) soak-short
 

@@ -29,17 +29,22 @@ type Edit struct {
 // All lists all mutants.
 func All() []Mutant {
 	return slices.Concat(kvMutants(), evaluationMutants(), transactionMutants(), pastReadMutants(), watchMutants(),
-		placementMutants(), replicaMutants(), leaseMutants(), engineMutants(), mergeMutants())
+		placementMutants(), replicaMutants(), leaseMutants(), engineMutants(), mergeMutants(), Lifecycle())
 }
 
 // Simulated lists the mutants that chaos/sim must find.
 func Simulated() []Mutant {
-	return slices.DeleteFunc(All(), func(m Mutant) bool { return slices.Contains(m.Killers, ownTest) })
+	return slices.DeleteFunc(All(), func(m Mutant) bool {
+		return slices.Contains(m.Killers, ownTest) || slices.Contains(m.Killers, lifecycle)
+	})
 }
 
 // ownTest in Mutant.Killers means that the simulator does not have to find the bug. Instead, the test TestMutants of
 // the mutated package must find it.
 const ownTest = "own-test"
+
+// lifecycle in Mutant.Killers means that the test TestMutants of chaos/suite/lifecycle must find the bug.
+const lifecycle = "lifecycle"
 
 // The names of the checkers of chaos/sim. "history" matches the checker of any workload.
 const (

@@ -46,6 +46,9 @@ lifecycle: ## judge random sequences of data calls and operator actions by a mod
 	go test ./chaos/suite/lifecycle -run TestSequences -count=1 -v -timeout=0 -logs=$(CURDIR)/bin/lifecycle \
 		$(if $(SEED),-seed=$(SEED),-minutes=$(MINUTES))
 
+lifecycle-mutants: ## check that those sequences find deliberate bugs
+	go test -tags chaos -overlay "$$(go run ./chaos/mutants/overlay)" ./chaos/suite/lifecycle -run TestMutants -count=1 -v -timeout=60m
+
 soak-short: ## make soak for two minutes
 	go test ./chaos/suite/soak -count=1 -timeout=10m -hours=0.034
 
@@ -62,4 +65,4 @@ sales-day: ## play a sales day on real processes; the report is in bin/sales-day
 	go test ./chaos/suite/salesday -count=1 -v -timeout=30m -out=$(CURDIR)/bin/sales-day $(DAY)
 
 .PHONY: sim mutants mutants-full processes machines chaos-smoke chaos-short chaos chaos-hour bubble bubble-day soak-short \
-	lifecycle soak accept failover sales-day
+	lifecycle lifecycle-mutants soak accept failover sales-day

@@ -190,18 +190,18 @@ func (s *sequence) prune() bool {
 	return pruned.Bytes > 0
 }
 
-// forget makes the backups of a deleted tenant unreadable. By its name, the command may be refused, but it never hits
-// a tenant that the job still backs up. By its domain, it succeeds.
 func (s *sequence) forget() bool {
 	d := s.drawFilled()
-	if d == nil {
+	return d != nil && s.forgetTenant(d, pick(s, filter(s.inPhase(deleted), func(t *tenant) bool { return len(d.windows[t]) > 0 })...))
+}
+
+// forgetTenant makes the backups of a deleted tenant unreadable, if it has any. By its name, the command may be refused,
+// but it never hits a tenant that exists. By its domain, it succeeds.
+func (s *sequence) forgetTenant(d *destination, t *tenant) bool {
+	if len(d.windows[t]) == 0 {
 		return false
 	}
-	t := pick(s, filter(s.inPhase(deleted), func(t *tenant) bool { return len(d.windows[t]) > 0 })...)
-	if t == nil {
-		return false
-	}
-	s.logf("%v in %s", t, d.name)
+	s.logf("forget %v in %s", t, d.name)
 	found, err := s.catalog(d).ToForget(t.name)
 	if is[*archive.UnsafeNameError](err) || is[*archive.NotFoundError](err) {
 		s.logf("refused: %v", err)
@@ -209,9 +209,6 @@ func (s *sequence) forget() bool {
 	}
 	s.must(err)
 	hit := s.withDomain(found.Domain)
-	if hit.phase != deleted && !d.includes(hit) {
-		return false // the job has not seen it since it lost the name
-	}
 	if hit.phase != deleted {
 		s.failf("the command would hit %v, which exists", hit)
 	}

@@ -21,12 +21,12 @@ func is[E error](err error) bool {
 	return ok
 }
 
-// refusalOf names an error. Other errors than the model's become a refusal that no action expects.
+// refusalOf names an error, which after a lost attempt is the last answer. Other errors than the model's become a
+// refusal that no action expects.
 func refusalOf(err error) refusal {
 	switch {
 	case err == nil:
 		return accepted
-	case is[*rpcerr.AmbiguousError](err):
 	case is[*rpcerr.ConditionFailedError](err):
 		return conditionFailed
 	case is[*rpcerr.NotNumberError](err):

@@ -29,7 +29,7 @@ type source struct {
 //   - has new epochs, and new versions of the keys that expire,
 //   - lacks the keys that have expired since,
 //   - has the later redactions that it must have, and may have others that have happened in some tenant,
-//   - need not know when a stream without records got its last one.
+//   - need not know when a stream without records got its last one, and after an import knows it to the millisecond.
 func (s *sequence) judgeCopy(got state, readAt uint64, of original) {
 	want := of.tenant.at(of.at).clone()
 	for key, it := range want.keys {
@@ -44,6 +44,9 @@ func (s *sequence) judgeCopy(got state, readAt uint64, of original) {
 			s.failf("the copy of %s has the epoch of the original", name)
 		}
 		if st.epoch, st.records = copied.epoch, slices.Clone(st.readable()); len(st.records) == 0 {
+			st.lastVersion = copied.lastVersion
+		}
+		if millis(st.lastVersion) == millis(copied.lastVersion) && of.tenant.imported {
 			st.lastVersion = copied.lastVersion
 		}
 		for i, r := range st.records {

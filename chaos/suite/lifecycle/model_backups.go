@@ -59,10 +59,13 @@ func (p promises) forget(t *tenant) {
 	p.forgotten[t] = true
 }
 
-// knowsRedacted reports whether the destination holds a record's redaction, in a tenant of the line.
-// A restore of an earlier moment must then leave the body out.
-func (p promises) knowsRedacted(line []*tenant, id recordID) bool {
-	return slices.ContainsFunc(line, func(u *tenant) bool {
+// knowsRedacted reports whether the destination holds the redaction of a record that a tenant had at a moment, in that
+// tenant or in a successor that it knows of. A restore of the moment must then leave the body out.
+func (p promises) knowsRedacted(t *tenant, at uint64, id recordID) bool {
+	known := func(next succession) bool {
+		return slices.ContainsFunc(p.windows[next.by], func(w window) bool { return w.last > next.at })
+	}
+	return slices.ContainsFunc(t.line(at, known), func(u *tenant) bool {
 		return slices.ContainsFunc(p.windows[u], func(w window) bool {
 			redacted := func(st state) bool {
 				s, _ := st.stream(id.stream)
@@ -76,11 +79,12 @@ func (p promises) knowsRedacted(line []*tenant, id recordID) bool {
 }
 
 // line returns the tenant, those that have replaced it after a timestamp, those that have replaced them later, and so on.
-func (t *tenant) line(after uint64) []*tenant {
+// It follows only the successions for which follow is true.
+func (t *tenant) line(after uint64, follow func(succession) bool) []*tenant {
 	line := []*tenant{t}
 	for _, next := range t.successors {
-		if next.at > after {
-			line = append(line, next.by.line(next.at)...)
+		if next.at > after && follow(next) {
+			line = append(line, next.by.line(next.at, follow)...)
 		}
 	}
 	return line

@@ -61,14 +61,14 @@ func (s *sequence) fromBackup(d *destination, t *tenant, at uint64) source {
 		b.Keys = s.loadKeyfile(keys)
 	}
 	// The redactions of a forgotten successor are unknown, and the operator must accept that.
-	b.SkipLaterRuns = slices.ContainsFunc(t.line(at), func(u *tenant) bool { return d.forgotten[u] })
+	b.SkipLaterRuns = slices.ContainsFunc(t.line(at, func(succession) bool { return true }), func(u *tenant) bool { return d.forgotten[u] })
 	s.logf("read %v from %s at %d as %q with the keyfile %q", t, d.name, at, name, filepath.Base(keys))
 	stored, chain, err := s.catalog(d).Find(s.ctx, name, proto.Timestamp(at))
 	s.must(err)
 	equal(s, "the tenant that is found", s.withDomain(stored.Domain), t)
 	opened, err := restore.FromBackup(s.ctx, b, stored, chain, proto.Timestamp(at))
 	s.must(err)
-	return source{opened, original{t, at, func(id recordID) bool { return !b.SkipLaterRuns && d.knowsRedacted(t.line(at), id) }}}
+	return source{opened, original{t, at, func(id recordID) bool { return !b.SkipLaterRuns && d.knowsRedacted(t, at, id) }}}
 }
 
 // drawKeyfile draws one of the keyfiles that must open a tenant's backups. The cluster opens what the file does not, and
@@ -128,7 +128,7 @@ func (s *sequence) clone() bool {
 }
 
 // restore makes a tenant from an end of a window or from a moment within it. Half of the copies then replace the
-// tenant that serves their customer, as in the manual.
+// tenant that serves their customer, and sometimes the former data is then deleted and forgotten, as in the manual.
 func (s *sequence) restore() bool {
 	d := s.drawFilled()
 	if d == nil {
@@ -148,10 +148,13 @@ func (s *sequence) restore() bool {
 	defer from.Close()
 	made := s.fill(from)
 	if serving := s.named(t.at(from.at).name); serving != nil && s.oneIn(2) {
-		if s.oneIn(3) {
+		if s.oneIn(2) {
 			s.backUpTo(d) // the regular job runs during the inspection
 		}
-		s.replaceTenant(serving, made)
+		if s.replaceTenant(serving, made); s.oneIn(4) {
+			s.drop(serving)
+			s.forgetTenant(d, serving)
+		}
 	}
 	return true
 }
@@ -168,7 +171,7 @@ func (s *sequence) fill(from source) *tenant {
 	result, err := from.Into(s.ctx, s.admin, to)
 	s.must(err)
 	t := s.adoptCopy(to.Name, from.original)
-	t.source = from.tenant
+	t.source, t.imported = from.tenant, from.tenant.imported
 	use, err := s.admin.GetQuota(s.ctx, t.name)
 	s.must(err)
 	t.keep, t.quota = time.Duration(result.Tenant.KeepMs)*time.Millisecond, use.Quota.GetStorageBytes()
@@ -193,7 +196,7 @@ func (s *sequence) exportAndImport() bool {
 	name := s.unique("import")
 	_, _, err = r.Import(s.ctx, s.admin, name, "")
 	s.must(err)
-	s.adoptCopy(name, original{t, r.Header.At, func(recordID) bool { return false }})
+	s.adoptCopy(name, original{t, r.Header.At, func(recordID) bool { return false }}).imported = true
 	return true
 }
 

@@ -37,10 +37,9 @@ func (s *sequence) retainTenant() bool {
 }
 
 // sweep lets the time pass in which each node enforces retention once. No sweep happens in any other step, because the
-// rest of a sequence is shorter than sweepInterval. Half an hour of idle nodes costs more than all other steps together,
-// so only some sequences with one node do it.
+// rest of a sequence is shorter than sweepInterval.
 func (s *sequence) sweep() (truncated bool) {
-	if s.cluster.Len() > 1 || s.cfg.Seed%2 == 0 || s.swept > 0 {
+	if !shapeOf(s.cfg.Seed).sweeps || s.swept > 0 {
 		return false
 	}
 	for _, t := range s.inPhase(suspended) {

@@ -76,6 +76,19 @@ type sequence struct {
 	swept        time.Duration // the time that sweep has let pass
 }
 
+// shape has the choices that make a sequence about three times as costly. No sequence has both.
+type shape struct {
+	nodes  int  // only three nodes merge ranges and fail over
+	sweeps bool // the action sweep lets half an hour pass
+}
+
+func shapeOf(seed uint64) shape {
+	if seed%3 == 0 {
+		return shape{nodes: 3}
+	}
+	return shape{nodes: 1, sweeps: seed%6 == 1}
+}
+
 // failure ends a sequence, as the value of a panic.
 type failure string
 
@@ -83,10 +96,7 @@ type failure string
 func Run(ctx context.Context, cfg Config) Result {
 	s := &sequence{ctx: ctx, cfg: cfg, began: time.Now(), rand: rand.New(rand.NewPCG(cfg.Seed, 0)), action: "start",
 		wire: wire{calls: map[string]int{}}, consumers: map[*tenant]*consumer{}}
-	s.result = Result{Nodes: 1, Drawn: map[string]int{}, Effects: map[string]int{}, Calls: s.wire.calls}
-	if cfg.Seed%3 == 0 { // three nodes cost about three times as much
-		s.result.Nodes = 3
-	}
+	s.result = Result{Nodes: shapeOf(cfg.Seed).nodes, Drawn: map[string]int{}, Effects: map[string]int{}, Calls: s.wire.calls}
 	s.attempt(s.play)
 	s.result.Virtual = time.Since(s.began)
 	s.attempt(s.stop)

@@ -1,0 +1,100 @@
+package mutants
+
+// Lifecycle lists the mutants that the sequences of chaos/suite/lifecycle must find. Each needs several features to
+// meet.
+func Lifecycle() []Mutant {
+	return []Mutant{
+		{
+			Name:    "retry-after-deletion",
+			Does:    "appends a retried record again if its stream was deleted meanwhile",
+			Breaks:  "a retry gets its recorded answer, whatever has happened to the stream",
+			Killers: []string{lifecycle},
+			Edits: []Edit{
+				{"txn/mvcc.appender.appendedToDeleted", "if !ok {", "if !ok || MUTANT {"},
+			},
+		},
+		{
+			Name:    "revive-deleted-stream",
+			Does:    "leaves no trace when a deleted stream is made again, so that a copy of the time between has an empty stream",
+			Breaks:  "a copy has the streams of its moment, and no others",
+			Killers: []string{lifecycle},
+			Edits: []Edit{
+				{"txn/mvcc.appender.publish", "a.h.deleted && a.Lifecycle", "a.h.deleted && a.Lifecycle && !MUTANT"},
+			},
+		},
+		{
+			Name:    "reseal-purge-mark",
+			Does:    "takes the mark of a purged stream for an envelope",
+			Breaks:  "no state of a stream holds up the rotation of its tenant's keys",
+			Killers: []string{lifecycle},
+			Edits: []Edit{
+				{"txn/mvcc.envelopeOf", "if f.hasID {", "if f.hasID || MUTANT && len(f.rest) > 0 {"},
+			},
+		},
+		{
+			Name:    "ignore-successors",
+			Does:    "looks for later redactions only in the restored tenant's own backups",
+			Breaks:  "a restore has the redactions of the tenants that have replaced its source",
+			Killers: []string{lifecycle},
+			Edits: []Edit{
+				{"kv/backup/restore.openFuture", "t, err := catalog.Load(", "if MUTANT { break }; t, err := catalog.Load("},
+			},
+		},
+		{
+			Name:    "settings-after-moment",
+			Does:    "restores the retention and the suspension that a tenant had at the next backup",
+			Breaks:  "a restore takes no setting from after its moment",
+			Killers: []string{lifecycle},
+			Edits: []Edit{
+				{"kv/backup/restore.describeAt", "; i >= 0 {", "; i >= 0 && !MUTANT {"},
+			},
+		},
+		{
+			Name:    "forget-serving-tenant",
+			Does:    "forgets the only tenant that has ever had a name in a destination",
+			Breaks:  "backup forget never hits a tenant that has taken another name and serves",
+			Killers: []string{lifecycle},
+			Edits: []Edit{
+				{"kv/backup/archive.Catalog.ToForget", "found := slices.DeleteFunc(",
+					"if MUTANT && len(candidates) == 1 { return candidates[0], nil }; found := slices.DeleteFunc("},
+			},
+		},
+		{
+			Name:    "replace-lifts-suspension",
+			Does:    "activates the successor of a tenant that an operator has suspended",
+			Breaks:  "a suspension belongs to the customer",
+			Killers: []string{lifecycle},
+			Edits: []Edit{
+				{"kv/tenant.Registry.Swap", "if p.Old.SuspendedForSwap", "if MUTANT || p.Old.SuspendedForSwap"},
+			},
+		},
+		{
+			Name:    "write-through-fence",
+			Does:    "lets a suspended tenant write until its node notices the suspension",
+			Breaks:  "txn I14: no write takes effect after a suspension has returned",
+			Killers: []string{lifecycle},
+			Edits: []Edit{
+				{"txn.command.fenceApplies", "return (", "return !MUTANT && ("},
+			},
+		},
+		{
+			Name:    "ignore-consumer-holds",
+			Does:    "collects the changes that a consumer has not yet read",
+			Breaks:  "a consumer keeps its place for as long as its hold says",
+			Killers: []string{lifecycle},
+			Edits: []Edit{
+				{"txn/mvcc.TenantSafePoint", "if Holding(", "if !MUTANT && Holding("},
+			},
+		},
+		{
+			Name:    "charge-backup-holds",
+			Does:    "counts the versions that only a backup's hold keeps against the tenant's quota",
+			Breaks:  "a full tenant that deletes its data writes again after its history",
+			Killers: []string{lifecycle},
+			Edits: []Edit{
+				{"kv/tenant/quota/census.count.report", "; held != nil {",
+					"; MUTANT { report.Tenants[uint32(t)] = uint64(max(r.sizes[t], 0)) } else if held != nil {"},
+			},
+		},
+	}
+}
