@@ -129,13 +129,28 @@ type laterPart struct {
 // toSearch returns the parts that may have redactions after the moment. last is the part that holds the moment.
 func (f *future) toSearch(last *archive.Part, onlyLast bool) (parts []laterPart) {
 	for _, r := range f.line {
-		for _, p := range f.parts(r.tenant) {
+		found := f.parts(r.tenant)
+		if r != f.line[0] {
+			found = append(f.startOfChain(r.tenant), found...)
+		}
+		for _, p := range found {
 			if p == last || !onlyLast {
 				parts = append(parts, laterPart{p, r})
 			}
 		}
 	}
 	return parts
+}
+
+// startOfChain returns a successor's parts up to the moment, of the chain that leads past it. They have the redactions
+// from the time when the successor was still a copy beside the tenant, which no later part repeats.
+func (f *future) startOfChain(t *archive.Tenant) []*archive.Part {
+	for _, chain := range slices.Backward(t.Chains) {
+		if chain.First() <= f.at && f.at < chain.Last() {
+			return slices.DeleteFunc(slices.Clone(chain), func(p *archive.Part) bool { return p.To > f.at })
+		}
+	}
+	return nil
 }
 
 // redactions returns the records from up to the moment that the parts show as redacted. A successor that was restored or
