@@ -73,7 +73,8 @@ func (p promises) knowsRedacted(t *tenant, at uint64, id recordID) bool {
 					return r.id(id.stream) == id && r.state == client.RecordRedacted
 				})
 			}
-			return redacted(u.at(w.first)) || w.has(u.redactions[id]) && redacted(u.at(u.redactions[id]))
+			w.first = max(w.first, at)
+			return w.last > at && redacted(u.at(w.first)) || w.has(u.redactions[id]) && redacted(u.at(u.redactions[id]))
 		})
 	})
 }
