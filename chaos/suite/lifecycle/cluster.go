@@ -1,6 +1,7 @@
 package lifecycle
 
 import (
+	"bytes"
 	"slices"
 	"time"
 
@@ -62,13 +63,30 @@ func (s *sequence) releaseBarrier() bool {
 	return true
 }
 
-// split splits at a key, before a stream, or among a stream's records.
+// split splits at a key or before a stream.
 func (s *sequence) split() bool {
 	t := pick(s, s.inPhase(active, suspended)...)
-	id, name := proto.TenantID(t.id), s.drawExisting(t)
-	st, _ := t.stream(name)
-	among := keys.StreamRecord(id, []byte(name), pick(s, st.records...).seq)
-	key := pick(s, keys.Plain(id, []byte(s.drawKey())), keys.StreamPrefix(id, []byte(name)), among, among)
+	id := proto.TenantID(t.id)
+	return s.splitAt(t, pick(s, keys.Plain(id, []byte(s.drawKey())), keys.StreamPrefix(id, []byte(s.drawStream()))))
+}
+
+// splitStream splits among the records of a stream. It first makes the stream long, because the newest records always
+// stay with the head.
+func (s *sequence) splitStream() bool {
+	t, a := s.drawActive(), client.Append{Stream: s.drawStream()}
+	if st, _ := t.stream(a.Stream); len(st.readable()) < longAppend {
+		for range longAppend {
+			a.Records = append(a.Records, client.Record{Body: s.drawValue()})
+		}
+		tx := client.Transaction{Appends: []client.Append{a}}
+		s.write(t, tx, func() (client.Written, error) { return t.client.Commit(s.ctx, tx) })
+	}
+	seq := pick(s, t.streams[a.Stream].readable()...).seq
+	return s.splitAt(t, keys.StreamRecord(proto.TenantID(t.id), []byte(a.Stream), seq))
+}
+
+// splitAt reports whether the cluster has split at the key, and not at a later one.
+func (s *sequence) splitAt(t *tenant, key []byte) bool {
 	s.logf("%v at %q", t, keys.Routing(key))
 	at, err := s.admin.SplitRange(s.ctx, key)
 	if status.Code(err) == codes.FailedPrecondition {
@@ -76,8 +94,7 @@ func (s *sequence) split() bool {
 		return false
 	}
 	s.must(err)
-	s.logf("split at %q", at)
-	return true
+	return bytes.Equal(at, key)
 }
 
 func (s *sequence) ranges() observe.Ranges {

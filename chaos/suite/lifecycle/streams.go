@@ -32,7 +32,7 @@ func (s *sequence) drawExisting(t *tenant) string {
 func (s *sequence) drawAppends(t *tenant, n int) (appends []client.Append) {
 	for _, i := range s.rand.Perm(streamCount)[:1+s.rand.IntN(n)] {
 		a, count, withIDs := client.Append{Stream: streamName(i)}, 1+s.rand.IntN(3), s.oneIn(2)
-		if s.oneIn(25) {
+		if s.oneIn(60) {
 			count = longAppend
 		}
 		for range count {
