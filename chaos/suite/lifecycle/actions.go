@@ -104,12 +104,13 @@ func finale() []action {
 	}
 }
 
-// deal shuffles the deck of a sequence. Most actions lie in it as often as their weight says. A few are left out and a
-// few are tripled, so that sequences differ in kind: one has no restart to wipe a cache, another has many replacements.
-func deal(r *rand.Rand) (deck []action) {
+// deal shuffles the deck of a sequence. Each action lies in it as often as its weight says. Unless whole is true, a few
+// are left out and a few are tripled, so that sequences differ in kind: one has no restart to wipe a cache, another has
+// many replacements.
+func deal(r *rand.Rand, whole bool) (deck []action) {
 	for _, a := range actions() {
 		times := []int{0, 1, 1, 1, 1, 1, 1, 3}[r.IntN(8)]
-		if a.weight >= 30 { // these give the others something to work on
+		if whole || a.weight >= 30 { // the frequent ones give the others something to work on
 			times = 1
 		}
 		deck = append(deck, slices.Repeat([]action{a}, times*a.weight)...)

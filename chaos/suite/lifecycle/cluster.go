@@ -73,16 +73,11 @@ func (s *sequence) split() bool {
 // splitStream splits among the records of a stream. It first makes the stream long, because the newest records always
 // stay with the head.
 func (s *sequence) splitStream() bool {
-	t, a := s.drawActive(), client.Append{Stream: s.drawStream()}
-	if st, _ := t.stream(a.Stream); len(st.readable()) < longAppend {
-		for range longAppend {
-			a.Records = append(a.Records, client.Record{Body: s.drawValue()})
-		}
-		tx := client.Transaction{Appends: []client.Append{a}}
-		s.write(t, tx, func() (client.Written, error) { return t.client.Commit(s.ctx, tx) })
+	t, name := s.drawActive(), s.drawStream()
+	if st, _ := t.stream(name); len(st.readable()) < longAppend {
+		s.appendTo(t, name, longAppend)
 	}
-	seq := pick(s, t.streams[a.Stream].readable()...).seq
-	return s.splitAt(t, keys.StreamRecord(proto.TenantID(t.id), []byte(a.Stream), seq))
+	return s.splitAt(t, keys.StreamRecord(proto.TenantID(t.id), []byte(name), pick(s, t.streams[name].readable()...).seq))
 }
 
 // splitAt reports whether the cluster has split at the key, and not at a later one.

@@ -1,6 +1,7 @@
 package lifecycle
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -303,9 +304,11 @@ func (s *sequence) transact() bool {
 		})
 	})
 	s.judgeItems(t, items, []string{string(read)}, at)
-	for lock, err := range t.client.Locks(s.ctx) {
-		s.must(err)
-		s.logf("%s is still locked", lock.On.Name)
-	}
+	s.await(patience, "the end of all locks", func() error {
+		for lock, err := range t.client.Locks(s.ctx) {
+			return cmp.Or(err, fmt.Errorf("%s is locked", lock.GetOn().GetName()))
+		}
+		return nil
+	})
 	return true
 }

@@ -13,8 +13,11 @@ func (s *sequence) drawKeep() time.Duration { return pick(s, 0, shortKeep, short
 
 func (s *sequence) retainStream() bool {
 	t := s.drawActive()
-	name, keep := s.drawExisting(t), s.drawKeep()
-	s.logf("%v %s for %v", t, name, keep)
+	return s.retain(t, s.drawExisting(t), s.drawKeep())
+}
+
+func (s *sequence) retain(t *tenant, name string, keep time.Duration) bool {
+	s.logf("%v keep %s for %v", t, name, keep)
 	err := t.client.Retain(s.ctx, name, keep)
 	if _, exists := t.stream(name); !exists {
 		return s.expect(err, notFound)
@@ -45,6 +48,9 @@ func (s *sequence) sweep() (truncated bool) {
 	for _, t := range s.inPhase(suspended) {
 		s.resumeTenant(t)
 	}
+	t, name := s.drawActive(), s.drawStream() // so that the sweep has work
+	s.appendTo(t, name, 1)
+	s.retain(t, name, shortKeep)
 	s.logf("wait %v", sweepInterval)
 	time.Sleep(sweepInterval)
 	s.swept = sweepInterval

@@ -76,17 +76,20 @@ type sequence struct {
 	swept        time.Duration // the time that sweep has let pass
 }
 
-// shape has the choices that make a sequence about three times as costly. No sequence has both.
+// shape is what a seed decides without a draw, so that the first three seeds have all actions. Three nodes, and a
+// sweep, each make a sequence about three times as costly; none has both.
 type shape struct {
-	nodes  int  // only three nodes merge ranges and fail over
-	sweeps bool // the action sweep lets half an hour pass
+	nodes     int  // only three nodes merge ranges and fail over
+	sweeps    bool // the action sweep lets half an hour pass
+	wholeDeck bool // see deal
 }
 
 func shapeOf(seed uint64) shape {
+	sh := shape{nodes: 1, sweeps: seed%6 == 1, wholeDeck: seed <= 3}
 	if seed%3 == 0 {
-		return shape{nodes: 3}
+		sh.nodes = 3
 	}
-	return shape{nodes: 1, sweeps: seed%6 == 1}
+	return sh
 }
 
 // failure ends a sequence, as the value of a panic.
@@ -120,7 +123,7 @@ func (s *sequence) attempt(f func()) {
 }
 
 func (s *sequence) play() {
-	deck := deal(s.rand)
+	deck := deal(s.rand, shapeOf(s.cfg.Seed).wholeDeck)
 	s.start()
 	for i, a := range deck {
 		if i == s.cfg.Steps && i > 0 || time.Since(s.began)-s.swept > lengthMax {

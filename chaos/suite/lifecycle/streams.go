@@ -86,6 +86,15 @@ func (s *sequence) append() bool {
 	return ok
 }
 
+// appendTo appends records without a condition, for an action that needs some.
+func (s *sequence) appendTo(t *tenant, name string, count int) {
+	tx := client.Transaction{Appends: []client.Append{{Stream: name}}}
+	for range count {
+		tx.Appends[0].Records = append(tx.Appends[0].Records, client.Record{Body: s.drawValue()})
+	}
+	s.write(t, tx, func() (client.Written, error) { return t.client.Commit(s.ctx, tx) })
+}
+
 func (s *sequence) batchAppend() bool {
 	t := s.drawActive()
 	appends := s.drawAppends(t, streamCount)

@@ -129,6 +129,7 @@ func (s *sequence) suspend() bool {
 	}
 	s.logf("%v", t)
 	var fence uint64
+	marks := s.marks
 	s.whileWriting(t, 250*time.Millisecond, func() {
 		answer, err := s.admin.SuspendTenant(s.ctx, t.name)
 		s.must(err)
@@ -139,7 +140,7 @@ func (s *sequence) suspend() bool {
 	if last := t.past[len(t.past)-1].from; last > fence {
 		s.failf("a write took effect at %d, although the suspension had returned before %d", last, fence)
 	}
-	t.phase = suspended
+	t.phase, s.marks = suspended, marks // the phase at the time of those writes is unknown (I1)
 	t.settle(s.now())
 	s.expectRefused(t)
 	return true
