@@ -24,10 +24,19 @@ func (s *sequence) wait() bool {
 	return true
 }
 
-// collectGarbage waits until the history has passed. It takes effect if some tenant's past is then gone.
+// collectGarbage waits until the history has passed. Holds would keep most garbage, so it mostly has the backup jobs
+// move theirs first, and sometimes ends a consumer's. It takes effect if some tenant's past is then gone.
 func (s *sequence) collectGarbage() (collected bool) {
-	s.logf("wait for the history to pass")
 	before := s.now()
+	if !s.oneIn(4) {
+		for _, d := range filter(s.destinations, func(d *destination) bool { return len(d.held) > 0 }) {
+			s.backUpTo(d)
+		}
+	}
+	if s.oneIn(3) {
+		s.releaseConsumer()
+	}
+	s.logf("wait for the history to pass")
 	time.Sleep(history + history/5)
 	for _, t := range s.inPhase(active) {
 		_, _, err := t.client.BatchGet(s.ctx, [][]byte{[]byte(keyName(0))}, before)

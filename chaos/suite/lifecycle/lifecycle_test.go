@@ -55,7 +55,9 @@ func TestSequences(t *testing.T) {
 		playFor(t, time.Duration(*minutesFlag*float64(time.Minute)), &sum)
 	}
 	for seed := uint64(1); seed <= sequencesMax && !t.Failed() && len(sum.missing()) > 0; seed++ {
-		sum.add(t, play(t, seed))
+		if sum.add(t, play(t, seed)); seed >= 3 && len(sum.missing()) > 0 {
+			t.Logf("so far, %s", sum.missing()[0])
+		}
 	}
 	if t.Failed() && *minutesFlag == 0 {
 		return
