@@ -1,7 +1,6 @@
 package lifecycle
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -305,10 +304,12 @@ func (s *sequence) transact() bool {
 	})
 	s.judgeItems(t, items, []string{string(read)}, at)
 	s.await(patience, "the end of all locks", func() error {
+		var locked []string
 		for lock, err := range t.client.Locks(s.ctx) {
-			return cmp.Or(err, fmt.Errorf("%s is locked", lock.GetOn().GetName()))
+			s.must(err)
+			locked = append(locked, string(lock.On.Name))
 		}
-		return nil
+		return unless(len(locked) == 0, locked)
 	})
 	return true
 }

@@ -127,8 +127,8 @@ func (s *sequence) clone() bool {
 	return ok
 }
 
-// restore makes a tenant from an end of a window or from a moment within it. Half of the copies then replace the
-// tenant that serves their customer, and sometimes the former data is then deleted and forgotten, as in the manual.
+// restore makes a tenant from an end of a window or from a moment within it. As in the manual, half of the copies
+// then replace the tenant that serves their customer, and sometimes the former data is deleted and forgotten.
 func (s *sequence) restore() bool {
 	d := s.drawFilled()
 	if d == nil {
