@@ -80,6 +80,12 @@ func (s *sequence) resend(e exchange) (response pb.Message, err error) {
 		if err = rpcerr.Decode(e.conn.Invoke(ctx, e.method, e.request, response)); err != nil && rpcerr.RetryOf(err) != rpcerr.Final {
 			return err
 		}
+		batch, _ := response.(*vipkvpb.BatchAppendResponse)
+		for _, o := range batch.GetOutcomes() {
+			if o.Error.GetThrottled() != nil {
+				return unless(false, o.Error)
+			}
+		}
 		return nil
 	})
 	return response, err
