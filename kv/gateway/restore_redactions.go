@@ -189,8 +189,8 @@ func (c *redactionCarrier) repeat(ctx context.Context, row *vipkvpb.Change, now 
 
 // sameRecord also compares the times of the appends, because each tenant may have given a number to a record of its own.
 func sameRecord(a, b *vipkvpb.Change) bool {
-	appendedAt := func(r *vipkvpb.Record) int64 { // an import knows it only to the millisecond
-		return proto.Timestamp(cmp.Or(r.GetAppendedVersion(), r.GetVersion())).Physical()
+	appendedAt := func(r *vipkvpb.Record) proto.Timestamp {
+		return proto.AppendIdentity(proto.Timestamp(cmp.Or(r.GetAppendedVersion(), r.GetVersion())))
 	}
 	return bytes.Equal(a.GetKey(), b.GetKey()) && a.GetRecord().GetSeq() == b.GetRecord().GetSeq() &&
 		appendedAt(a.GetRecord()) == appendedAt(b.GetRecord())

@@ -198,8 +198,7 @@ func (b *BrokenStream) findLost() {
 		}
 		// A stub has the millisecond of the record before it, because Seek needs the times in order. It must not have the
 		// exact time of the lost record: a restore would take it for that record's redaction, and apply it to older backups.
-		endOfMs := proto.MakeTimestamp(before.Physical()+1, 0) - 1
-		b.stubs = append(b.stubs, recordRun{Seqs{next, last}, endOfMs})
+		b.stubs = append(b.stubs, recordRun{Seqs{next, last}, proto.StubTime(before)})
 	}
 	for _, run := range b.rows.runs {
 		if run.Last >= next {

@@ -15,6 +15,9 @@ func TestImportedRecordIsItsOriginal(t *testing.T) {
 	if hash(1000, 7) != hash(1000, 0) {
 		t.Error("the imported record is not recognised")
 	}
+	if hash(1000, 7) == hash(1000, proto.StubTime(proto.MakeTimestamp(1000, 7)).Logical()) {
+		t.Error("the stub of a lost record is taken for its redaction")
+	}
 	if hash(1000, 0) == hash(1001, 0) {
 		t.Error("a record of a later stream is taken for the same")
 	}

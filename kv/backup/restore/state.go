@@ -144,10 +144,9 @@ func appendedAt(rec *vipkvpb.Record) uint64 { return cmp.Or(rec.AppendedVersion,
 type redactions map[[16]byte]struct{}
 
 // recordHash includes the time of the append, because a new stream may reuse the name and numbers of a deleted one.
-// An import knows that time only to the millisecond.
 func recordHash(stream []byte, rec *vipkvpb.Record) [16]byte {
 	b := binary.BigEndian.AppendUint64(make([]byte, 0, 128), rec.Seq)
-	sum := sha256.Sum256(append(binary.BigEndian.AppendUint64(b, uint64(proto.Timestamp(appendedAt(rec)).Physical())), stream...))
+	sum := sha256.Sum256(append(binary.BigEndian.AppendUint64(b, uint64(proto.AppendIdentity(proto.Timestamp(appendedAt(rec))))), stream...))
 	return [16]byte(sum[:])
 }
 
