@@ -104,7 +104,7 @@ func credentialsOfDeletedRole(ctx context.Context, admin *client.Admin, tenant, 
 // parseGrants parses the values of a flag. Each has the form ACTIONS:PREFIX, and yields one grant for each action.
 func parseGrants(flag string, values []string, names codec) (grants []*vipkvpb.Grant, err error) {
 	const hint = "a grant is ACTIONS:PREFIX, such as read,write:user/ or read: for all keys and streams; " +
-		"the actions are read, write, delete, append, amend, watch and all"
+		"the actions are read, write, delete, append, amend, watch, member and all, which does not include member"
 	for _, value := range values {
 		actions, text, ok := strings.Cut(value, ":")
 		if !ok {
@@ -124,6 +124,9 @@ func parseGrants(flag string, values []string, names codec) (grants []*vipkvpb.G
 			named := slices.DeleteFunc(authz.Actions(), func(action vipkvpb.Action) bool {
 				return name != "all" && name != authz.ActionName(action)
 			})
+			if name == authz.ActionName(vipkvpb.Action_ACTION_MEMBER) {
+				named = append(named, vipkvpb.Action_ACTION_MEMBER)
+			}
 			if len(named) == 0 {
 				return nil, usagef(hint, "%s %q: unknown action %q", flag, value, name)
 			}

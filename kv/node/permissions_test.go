@@ -56,7 +56,7 @@ func (m rpc) opensPipe() bool {
 
 // ofTenants reports whether the method is for tenants. Except for the pipe, all others must be for operators only.
 func (m rpc) ofTenants() bool {
-	return slices.Contains([]protoreflect.Name{"Account", "KV", "Streams", "Watch"}, m.Parent().Name())
+	return slices.Contains([]protoreflect.Name{"Account", "KV", "Streams", "Conversations", "Watch"}, m.Parent().Name())
 }
 
 func (m rpc) readOnly() bool {

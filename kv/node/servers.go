@@ -69,6 +69,7 @@ func (n *Node) servers() (clientServer, peerServer *grpc.Server, healthServer *h
 	n.gateway.Register(n.services)
 	vipkvpb.RegisterBackupServer(n.services, n.backups)
 	vipkvpb.RegisterWatchServer(n.services, n.watches)
+	vipkvpb.RegisterConversationsServer(n.services, &gateway.Conversations{})
 	vipkvpb.RegisterMonitorServer(n.services, n.monitor.server)
 	vipkvpb.RegisterAdminServer(n.services, n.admin)
 	vipkvpb.RegisterAccountServer(n.services, &gateway.Account{Admin: n.admin})
@@ -77,7 +78,7 @@ func (n *Node) servers() (clientServer, peerServer *grpc.Server, healthServer *h
 		Frames: unseal.Opener{Keys: n.keyServices, Audit: n.recordAct}, ClusterID: hex.EncodeToString(n.id.Member.Cluster[:])})
 	healthServer = health.NewServer()
 	for _, service := range []string{"", vipkvpb.KV_ServiceDesc.ServiceName, vipkvpb.Streams_ServiceDesc.ServiceName,
-		vipkvpb.Watch_ServiceDesc.ServiceName, vipkvpb.Admin_ServiceDesc.ServiceName} {
+		vipkvpb.Conversations_ServiceDesc.ServiceName, vipkvpb.Watch_ServiceDesc.ServiceName, vipkvpb.Admin_ServiceDesc.ServiceName} {
 		healthServer.SetServingStatus(service, healthpb.HealthCheckResponse_SERVING)
 	}
 	healthpb.RegisterHealthServer(n.services, readinessServer{healthServer, n})

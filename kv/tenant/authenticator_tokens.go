@@ -121,7 +121,7 @@ func (a *Authenticator) tokenPrincipal(found *lookupResult, claims token.Claims)
 	if policy == nil {
 		policy = authz.MissingRole(claims.Role)
 	}
-	return found.principal.Restrict(policy), nil
+	return found.principal.Restrict(policy).WithSubject(claims.Subject), nil
 }
 
 // readTokenKey fills in found from the token key with this record key, and from its tenant's roles. If the token key

@@ -24,9 +24,10 @@ const (
 	appendTo = vipkvpb.Action_ACTION_APPEND
 	amend    = vipkvpb.Action_ACTION_AMEND
 	watch    = vipkvpb.Action_ACTION_WATCH
+	member   = vipkvpb.Action_ACTION_MEMBER
 )
 
-// Actions returns all actions that a grant can name.
+// Actions returns the actions that "all" stands for. A grant can also name ACTION_MEMBER.
 func Actions() []vipkvpb.Action { return []vipkvpb.Action{read, write, remove, appendTo, amend, watch} }
 
 // ActionName returns the name under which users know an action, such as "read".
@@ -40,6 +41,9 @@ type Policy struct {
 	role      string
 	missing   bool // the tenant has no such role
 	permitted [watch + 1]intervals
+	// asMember has the streams on which the action member stands in for read, append or amend.
+	asMember  [watch + 1]intervals
+	hasMember bool // the role allows the action member on some prefix
 }
 
 // Compile returns the policy of a role. Errors: *rpcerr.InvalidArgumentError, *rpcerr.TooLargeError.
@@ -49,7 +53,7 @@ func Compile(role *vipkvpb.Role) (*Policy, error) {
 	}
 	size := 0
 	for _, g := range slices.Concat(role.GetAllow(), role.GetDeny()) {
-		if !slices.Contains(Actions(), g.GetAction()) {
+		if !slices.Contains(Actions(), g.GetAction()) && g.GetAction() != member {
 			return nil, rpcerr.Invalid("action", fmt.Sprintf("%d is not a known action", g.GetAction()))
 		}
 		size += len(g.Prefix)
@@ -61,6 +65,7 @@ func Compile(role *vipkvpb.Role) (*Policy, error) {
 	for _, a := range Actions() {
 		p.permitted[a] = newIntervals(prefixesOf(role.GetAllow(), a), prefixesOf(role.GetDeny(), a))
 	}
+	p.compileMember(role)
 	return p, nil
 }
 

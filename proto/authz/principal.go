@@ -50,9 +50,10 @@ func ParseRole(s string) (Role, error) {
 
 // Principal is an authenticated caller. The zero value is not authenticated.
 type Principal struct {
-	tenant proto.TenantID
-	role   Role
-	policy *Policy // only with RoleTenant; nil: all rights within the tenant
+	tenant  proto.TenantID
+	role    Role
+	policy  *Policy // only with RoleTenant; nil: all rights within the tenant
+	subject string  // the claim "sub" of the caller's token
 
 	historyFrom uint64
 	swapped     bool

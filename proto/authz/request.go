@@ -15,7 +15,7 @@ func (r Rule) CheckRequest(p Principal, method string, request any) error {
 	if p.policy == nil || r.roles != RoleTenant {
 		return nil
 	}
-	c := checker{policy: p.policy}
+	c := checker{policy: p.policy, user: p.User()}
 	c.request(request)
 	if c.refused == "" {
 		return nil
@@ -26,6 +26,7 @@ func (r Rule) CheckRequest(p Principal, method string, request any) error {
 // checker compares the accesses of one request with a policy.
 type checker struct {
 	policy  *Policy
+	user    string // see Principal.User
 	refused string // describes the first access that is not permitted
 }
 
@@ -138,7 +139,7 @@ func (c *checker) streamRequest(request any) {
 	case *vipkvpb.ListConsumersRequest: // see Policy.HideConsumers
 	case *vipkvpb.SubscribeRequest: // each WatchStart is checked apart, so that a refusal ends no other watch
 	default:
-		c.refuse("make this call, which needs a credential without a role")
+		c.conversationRequest(request)
 	}
 }
 

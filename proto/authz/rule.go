@@ -24,8 +24,8 @@ type Rule struct {
 }
 
 // Rules returns the rules of all methods that a node offers to clients, keyed by full method name, such as
-// "/vipkv.v1.KV/Get". Tenants may call the KV, Streams and Watch services, and administrators may call the Admin service. Both
-// may open pipes. A method counts as a write unless its .proto file gives it the option NO_SIDE_EFFECTS. Looking up an
+// "/vipkv.v1.KV/Get". Tenants may call the KV, Streams, Conversations and Watch services, and administrators may
+// call the Admin service. Both may open pipes. A method counts as a write unless its .proto file gives it the option NO_SIDE_EFFECTS. Looking up an
 // unknown method yields the zero Rule, which denies the call (I1).
 func Rules() map[string]Rule {
 	const both = RoleTenant | RoleAdmin
@@ -53,6 +53,7 @@ func Rules() map[string]Rule {
 	add(vipkvpb.File_vipkv_v1_account_proto, RoleTenant)
 	add(vipkvpb.File_vipkv_v1_kv_proto, RoleTenant)
 	add(vipkvpb.File_vipkv_v1_streams_proto, RoleTenant)
+	add(vipkvpb.File_vipkv_v1_conversations_proto, RoleTenant)
 	add(vipkvpb.File_vipkv_v1_watch_proto, RoleTenant)
 	add(vipkvpb.File_vipkv_v1_admin_proto, RoleAdmin)
 	add(vipkvpb.File_vipkv_v1_audit_proto, RoleAdmin)

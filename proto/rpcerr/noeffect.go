@@ -26,6 +26,10 @@ func ProvesNoEffect(err error, request any) bool {
 		return isPermanentRefusal(err, func(uint32) bool { return r.IfVersion != 0 })
 	case *vipkvpb.DeleteRangeRequest, *vipkvpb.SetBarrierRequest:
 		return false // a timestamp that is refused because it lies in the future becomes valid later
+	case *vipkvpb.SetMembersRequest:
+		if _, full := errors.AsType[*TooLargeError](err); full {
+			return false // a conversation or an inbox that is full now may have room later
+		}
 	case *vipkvpb.CommitRequest:
 		var conflict *StreamConflictError
 		if errors.As(err, &conflict) {

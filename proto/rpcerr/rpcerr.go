@@ -79,6 +79,13 @@ type (
 	DiskFullError struct{ *vipkvpb.DiskFull }
 	// QuotaFullError: the tenant has reached its storage quota. Nothing was written. Reads and deletions still work.
 	QuotaFullError struct{ *vipkvpb.QuotaFull }
+	// NotMemberError: the user is not a member of the conversation, or there is no such conversation. Nothing was
+	// written.
+	NotMemberError struct{ *vipkvpb.NotMember }
+	// ReadOnlyError: the member may not send or replace records. Nothing was written.
+	ReadOnlyError struct{ *vipkvpb.ReadOnly }
+	// NotSenderError: the record is not one that the user has sent. Nothing was written.
+	NotSenderError struct{ *vipkvpb.NotSender }
 	// InvalidArgumentError: the request is malformed.
 	InvalidArgumentError struct{ *vipkvpb.InvalidArgument }
 )
@@ -207,6 +214,14 @@ func (e *QuotaFullError) Error() string {
 // GRPCStatus lets status.Code find FailedPrecondition in the error, as it does for a node that sends no detail.
 func (e *QuotaFullError) GRPCStatus() *status.Status { return status.Convert(Encode(e)) }
 
+func (e *NotMemberError) Error() string { return "the user is not a member of the conversation" }
+
+func (e *ReadOnlyError) Error() string { return "the user may only read the conversation" }
+
+func (e *NotSenderError) Error() string {
+	return "the user has not sent this record, and may not change it"
+}
+
 func (e *InvalidArgumentError) Error() string { return e.Field + ": " + e.Reason }
 
 // Throttled makes a ThrottledError that asks the caller to pause for retryAfter.
@@ -239,6 +254,15 @@ func DiskFull(stores []proto.StoreID) error {
 func Invalid(field, reason string) error {
 	return &InvalidArgumentError{&vipkvpb.InvalidArgument{Field: field, Reason: reason}}
 }
+
+// NotMember makes a NotMemberError.
+func NotMember() error { return &NotMemberError{&vipkvpb.NotMember{}} }
+
+// ReadOnly makes a ReadOnlyError.
+func ReadOnly() error { return &ReadOnlyError{&vipkvpb.ReadOnly{}} }
+
+// NotSender makes a NotSenderError.
+func NotSender() error { return &NotSenderError{&vipkvpb.NotSender{}} }
 
 // Integrity makes an IntegrityError.
 func Integrity(reason string) error {

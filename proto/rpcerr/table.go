@@ -67,6 +67,15 @@ func (e *DiskFullError) Code() codes.Code { return codes.ResourceExhausted }
 func (e *QuotaFullError) Code() codes.Code { return codes.FailedPrecondition }
 
 // Code implements Error.
+func (e *NotMemberError) Code() codes.Code { return codes.PermissionDenied }
+
+// Code implements Error.
+func (e *ReadOnlyError) Code() codes.Code { return codes.PermissionDenied }
+
+// Code implements Error.
+func (e *NotSenderError) Code() codes.Code { return codes.PermissionDenied }
+
+// Code implements Error.
 func (e *InvalidArgumentError) Code() codes.Code { return codes.InvalidArgument }
 
 // Detail implements Error.
@@ -171,6 +180,21 @@ func (e *QuotaFullError) Detail() *vipkvpb.ErrorDetail {
 }
 
 // Detail implements Error.
+func (e *NotMemberError) Detail() *vipkvpb.ErrorDetail {
+	return &vipkvpb.ErrorDetail{Kind: &vipkvpb.ErrorDetail_NotMember{NotMember: e.NotMember}}
+}
+
+// Detail implements Error.
+func (e *ReadOnlyError) Detail() *vipkvpb.ErrorDetail {
+	return &vipkvpb.ErrorDetail{Kind: &vipkvpb.ErrorDetail_ReadOnly{ReadOnly: e.ReadOnly}}
+}
+
+// Detail implements Error.
+func (e *NotSenderError) Detail() *vipkvpb.ErrorDetail {
+	return &vipkvpb.ErrorDetail{Kind: &vipkvpb.ErrorDetail_NotSender{NotSender: e.NotSender}}
+}
+
+// Detail implements Error.
 func (e *InvalidArgumentError) Detail() *vipkvpb.ErrorDetail {
 	return &vipkvpb.ErrorDetail{Kind: &vipkvpb.ErrorDetail_InvalidArgument{InvalidArgument: e.InvalidArgument}}
 }
@@ -218,6 +242,12 @@ func FromDetail(d *vipkvpb.ErrorDetail) Error {
 		return &DiskFullError{k.DiskFull}
 	case *vipkvpb.ErrorDetail_QuotaFull:
 		return &QuotaFullError{k.QuotaFull}
+	case *vipkvpb.ErrorDetail_NotMember:
+		return &NotMemberError{k.NotMember}
+	case *vipkvpb.ErrorDetail_ReadOnly:
+		return &ReadOnlyError{k.ReadOnly}
+	case *vipkvpb.ErrorDetail_NotSender:
+		return &NotSenderError{k.NotSender}
 	case *vipkvpb.ErrorDetail_InvalidArgument:
 		return &InvalidArgumentError{k.InvalidArgument}
 	}

@@ -27,6 +27,12 @@ type Signer struct {
 // Sign returns a token that grants a role from now on, for 1 second to LifetimeMax. The time at which it expires is
 // rounded down to a whole second.
 func (s Signer) Sign(role string, now time.Time, valid time.Duration) (string, error) {
+	return s.SignFor("", role, now, valid)
+}
+
+// SignFor is Sign for a token whose claim "sub" names a user. If the role allows the action member, the token reaches the
+// conversations of that user.
+func (s Signer) SignFor(user, role string, now time.Time, valid time.Duration) (string, error) {
 	switch id, ok := credential.KeyIDOf(s.KeyID); {
 	case !ok || id != s.KeyID:
 		return "", fmt.Errorf("the key id must have %d letters or digits", credential.KeyIDLength)
@@ -48,8 +54,12 @@ func (s Signer) Sign(role string, now time.Time, valid time.Duration) (string, e
 	if err != nil {
 		return "", fmt.Errorf("sign a token: %w", err)
 	}
-	return jwt.Signed(signer).Claims(payload{Role: role, Authority: s.Authority,
-		IssuedAt: jwt.NewNumericDate(now), Expiry: jwt.NewNumericDate(now.Add(valid))}).Serialize()
+	claims := payload{Role: role, Authority: s.Authority,
+		IssuedAt: jwt.NewNumericDate(now), Expiry: jwt.NewNumericDate(now.Add(valid))}
+	if user != "" {
+		claims.Subject = user
+	}
+	return jwt.Signed(signer).Claims(claims).Serialize()
 }
 
 // The lines before the PEM block of a signer's file. OpenSSL and Node.js's createPrivateKey skip such text.

@@ -49,6 +49,7 @@ type payload struct {
 	Expiry    *jwt.NumericDate `json:"exp"`
 	NotBefore *jwt.NumericDate `json:"nbf,omitempty"`
 	Authority string           `json:"authority,omitempty"`
+	Subject   any              `json:"sub,omitempty"` // a token may have any value here, but only a string names a user
 }
 
 // PublicKey verifies tokens.
@@ -142,6 +143,7 @@ func (u Unverified) Verify(key *PublicKey) (Claims, error) {
 		return Claims{}, errors.New(`the token needs the claims "role" (a role's name), "iat" and "exp" (in seconds)`)
 	}
 	c := Claims{Role: p.Role, From: p.IssuedAt.Time(), Expires: p.Expiry.Time()}
+	c.Subject, _ = p.Subject.(string)
 	if c.Expires.Sub(c.From) > LifetimeMax {
 		return Claims{}, errors.New(`the token's "exp" is more than 15 minutes after its "iat"`)
 	}
@@ -154,6 +156,7 @@ func (u Unverified) Verify(key *PublicKey) (Claims, error) {
 // Claims are the contents of a verified token.
 type Claims struct {
 	Role          string
+	Subject       string // the user for the action member; may be empty
 	From, Expires time.Time
 }
 

@@ -34,6 +34,7 @@ const (
 	Audit                             // the setting audit-keep
 	Backups                           // holds, and the rounds of backups
 	Lifecycle                         // lineages of tenants, suspension as a fence, holds for each tenant, and those of consumers
+	Members                           // members, read cursors and senders of streams, and the index of conversations
 	end
 )
 

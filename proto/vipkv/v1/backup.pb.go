@@ -31,6 +31,9 @@ const (
 	BackupSection_BACKUP_SECTION_HEADS       BackupSection = 2 // TRUNCATE, RETAIN, DELETE_STREAM
 	BackupSection_BACKUP_SECTION_RECORDS     BackupSection = 3 // APPEND, REPLACE, REDACT; may include records below a stream's floor
 	BackupSection_BACKUP_SECTION_DESCRIPTION BackupSection = 4 // one frame without rows: roles, quotas, placement, retention and key service
+	// MEMBER, CURSOR. Ordered by name, then by user; a user's MEMBER rows, the oldest first, precede the CURSOR row. Cursors
+	// have no past, so that row has the cursor at the time of reading, with a version of at most the run's end.
+	BackupSection_BACKUP_SECTION_MEMBERS BackupSection = 5
 )
 
 // Enum value maps for BackupSection.
@@ -41,6 +44,7 @@ var (
 		2: "BACKUP_SECTION_HEADS",
 		3: "BACKUP_SECTION_RECORDS",
 		4: "BACKUP_SECTION_DESCRIPTION",
+		5: "BACKUP_SECTION_MEMBERS",
 	}
 	BackupSection_value = map[string]int32{
 		"BACKUP_SECTION_UNSPECIFIED": 0,
@@ -48,6 +52,7 @@ var (
 		"BACKUP_SECTION_HEADS":       2,
 		"BACKUP_SECTION_RECORDS":     3,
 		"BACKUP_SECTION_DESCRIPTION": 4,
+		"BACKUP_SECTION_MEMBERS":     5,
 	}
 )
 
@@ -1403,13 +1408,14 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\x06cursor\x18\x02 \x01(\fR\x06cursor\x12\x12\n" +
 	"\x04keys\x18\x03 \x01(\fR\x04keys\x12\x12\n" +
 	"\x04rows\x18\x04 \x01(\x04R\x04rows\x12\x1b\n" +
-	"\trow_bytes\x18\x05 \x01(\x04R\browBytes*\x9e\x01\n" +
+	"\trow_bytes\x18\x05 \x01(\x04R\browBytes*\xba\x01\n" +
 	"\rBackupSection\x12\x1e\n" +
 	"\x1aBACKUP_SECTION_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13BACKUP_SECTION_KEYS\x10\x01\x12\x18\n" +
 	"\x14BACKUP_SECTION_HEADS\x10\x02\x12\x1a\n" +
 	"\x16BACKUP_SECTION_RECORDS\x10\x03\x12\x1e\n" +
-	"\x1aBACKUP_SECTION_DESCRIPTION\x10\x042\xc3\x04\n" +
+	"\x1aBACKUP_SECTION_DESCRIPTION\x10\x04\x12\x1a\n" +
+	"\x16BACKUP_SECTION_MEMBERS\x10\x052\xc3\x04\n" +
 	"\x06Backup\x12J\n" +
 	"\vBeginBackup\x12\x1c.vipkv.v1.BeginBackupRequest\x1a\x1d.vipkv.v1.BeginBackupResponse\x12J\n" +
 	"\vRenewBackup\x12\x1c.vipkv.v1.RenewBackupRequest\x1a\x1d.vipkv.v1.RenewBackupResponse\x12M\n" +

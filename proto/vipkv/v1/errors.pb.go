@@ -105,6 +105,9 @@ type ErrorDetail struct {
 	//	*ErrorDetail_Deadlock
 	//	*ErrorDetail_Gap
 	//	*ErrorDetail_QuotaFull
+	//	*ErrorDetail_NotMember
+	//	*ErrorDetail_ReadOnly
+	//	*ErrorDetail_NotSender
 	Kind          isErrorDetail_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -336,6 +339,33 @@ func (x *ErrorDetail) GetQuotaFull() *QuotaFull {
 	return nil
 }
 
+func (x *ErrorDetail) GetNotMember() *NotMember {
+	if x != nil {
+		if x, ok := x.Kind.(*ErrorDetail_NotMember); ok {
+			return x.NotMember
+		}
+	}
+	return nil
+}
+
+func (x *ErrorDetail) GetReadOnly() *ReadOnly {
+	if x != nil {
+		if x, ok := x.Kind.(*ErrorDetail_ReadOnly); ok {
+			return x.ReadOnly
+		}
+	}
+	return nil
+}
+
+func (x *ErrorDetail) GetNotSender() *NotSender {
+	if x != nil {
+		if x, ok := x.Kind.(*ErrorDetail_NotSender); ok {
+			return x.NotSender
+		}
+	}
+	return nil
+}
+
 type isErrorDetail_Kind interface {
 	isErrorDetail_Kind()
 }
@@ -424,6 +454,18 @@ type ErrorDetail_QuotaFull struct {
 	QuotaFull *QuotaFull `protobuf:"bytes,22,opt,name=quota_full,json=quotaFull,proto3,oneof"`
 }
 
+type ErrorDetail_NotMember struct {
+	NotMember *NotMember `protobuf:"bytes,23,opt,name=not_member,json=notMember,proto3,oneof"`
+}
+
+type ErrorDetail_ReadOnly struct {
+	ReadOnly *ReadOnly `protobuf:"bytes,24,opt,name=read_only,json=readOnly,proto3,oneof"`
+}
+
+type ErrorDetail_NotSender struct {
+	NotSender *NotSender `protobuf:"bytes,25,opt,name=not_sender,json=notSender,proto3,oneof"`
+}
+
 func (*ErrorDetail_NotLeader) isErrorDetail_Kind() {}
 
 func (*ErrorDetail_StaleEpoch) isErrorDetail_Kind() {}
@@ -465,6 +507,12 @@ func (*ErrorDetail_Deadlock) isErrorDetail_Kind() {}
 func (*ErrorDetail_Gap) isErrorDetail_Kind() {}
 
 func (*ErrorDetail_QuotaFull) isErrorDetail_Kind() {}
+
+func (*ErrorDetail_NotMember) isErrorDetail_Kind() {}
+
+func (*ErrorDetail_ReadOnly) isErrorDetail_Kind() {}
+
+func (*ErrorDetail_NotSender) isErrorDetail_Kind() {}
 
 // NotLeader: the node does not lead the range. Retry at the leader if it is known, or ask for the routes again.
 type NotLeader struct {
@@ -1665,6 +1713,117 @@ func (x *QuotaFull) GetLimitBytes() uint64 {
 	return 0
 }
 
+// NotMember: the user is not a member of the conversation, or there is no such conversation. Nothing was written.
+type NotMember struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NotMember) Reset() {
+	*x = NotMember{}
+	mi := &file_vipkv_v1_errors_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NotMember) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NotMember) ProtoMessage() {}
+
+func (x *NotMember) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_errors_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NotMember.ProtoReflect.Descriptor instead.
+func (*NotMember) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{23}
+}
+
+// ReadOnly: the member may not send or replace records. Nothing was written.
+type ReadOnly struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadOnly) Reset() {
+	*x = ReadOnly{}
+	mi := &file_vipkv_v1_errors_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadOnly) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadOnly) ProtoMessage() {}
+
+func (x *ReadOnly) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_errors_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadOnly.ProtoReflect.Descriptor instead.
+func (*ReadOnly) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{24}
+}
+
+// NotSender: the record is not one that the user has sent. Nothing was written.
+type NotSender struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NotSender) Reset() {
+	*x = NotSender{}
+	mi := &file_vipkv_v1_errors_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NotSender) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NotSender) ProtoMessage() {}
+
+func (x *NotSender) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_errors_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NotSender.ProtoReflect.Descriptor instead.
+func (*NotSender) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{25}
+}
+
 type InvalidArgument struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Field         string                 `protobuf:"bytes,1,opt,name=field,proto3" json:"field,omitempty"`
@@ -1675,7 +1834,7 @@ type InvalidArgument struct {
 
 func (x *InvalidArgument) Reset() {
 	*x = InvalidArgument{}
-	mi := &file_vipkv_v1_errors_proto_msgTypes[23]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1687,7 +1846,7 @@ func (x *InvalidArgument) String() string {
 func (*InvalidArgument) ProtoMessage() {}
 
 func (x *InvalidArgument) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_errors_proto_msgTypes[23]
+	mi := &file_vipkv_v1_errors_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1700,7 +1859,7 @@ func (x *InvalidArgument) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InvalidArgument.ProtoReflect.Descriptor instead.
 func (*InvalidArgument) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{23}
+	return file_vipkv_v1_errors_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *InvalidArgument) GetField() string {
@@ -1721,7 +1880,7 @@ var File_vipkv_v1_errors_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_errors_proto_rawDesc = "" +
 	"\n" +
-	"\x15vipkv/v1/errors.proto\x12\bvipkv.v1\"\xff\t\n" +
+	"\x15vipkv/v1/errors.proto\x12\bvipkv.v1\"\x9e\v\n" +
 	"\vErrorDetail\x124\n" +
 	"\n" +
 	"not_leader\x18\x01 \x01(\v2\x13.vipkv.v1.NotLeaderH\x00R\tnotLeader\x127\n" +
@@ -1749,7 +1908,12 @@ const file_vipkv_v1_errors_proto_rawDesc = "" +
 	"\bdeadlock\x18\x14 \x01(\v2\x12.vipkv.v1.DeadlockH\x00R\bdeadlock\x12!\n" +
 	"\x03gap\x18\x15 \x01(\v2\r.vipkv.v1.GapH\x00R\x03gap\x124\n" +
 	"\n" +
-	"quota_full\x18\x16 \x01(\v2\x13.vipkv.v1.QuotaFullH\x00R\tquotaFullB\x06\n" +
+	"quota_full\x18\x16 \x01(\v2\x13.vipkv.v1.QuotaFullH\x00R\tquotaFull\x124\n" +
+	"\n" +
+	"not_member\x18\x17 \x01(\v2\x13.vipkv.v1.NotMemberH\x00R\tnotMember\x121\n" +
+	"\tread_only\x18\x18 \x01(\v2\x12.vipkv.v1.ReadOnlyH\x00R\breadOnly\x124\n" +
+	"\n" +
+	"not_sender\x18\x19 \x01(\v2\x13.vipkv.v1.NotSenderH\x00R\tnotSenderB\x06\n" +
 	"\x04kindJ\x04\b\x0e\x10\x0fR\vmulti_range\"r\n" +
 	"\tNotLeader\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12'\n" +
@@ -1826,7 +1990,11 @@ const file_vipkv_v1_errors_proto_rawDesc = "" +
 	"\tQuotaFull\x12!\n" +
 	"\fstored_bytes\x18\x01 \x01(\x04R\vstoredBytes\x12\x1f\n" +
 	"\vlimit_bytes\x18\x02 \x01(\x04R\n" +
-	"limitBytes\"?\n" +
+	"limitBytes\"\v\n" +
+	"\tNotMember\"\n" +
+	"\n" +
+	"\bReadOnly\"\v\n" +
+	"\tNotSender\"?\n" +
 	"\x0fInvalidArgument\x12\x14\n" +
 	"\x05field\x18\x01 \x01(\tR\x05field\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason*\xb1\x01\n" +
@@ -1851,7 +2019,7 @@ func file_vipkv_v1_errors_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_v1_errors_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_vipkv_v1_errors_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
+var file_vipkv_v1_errors_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_vipkv_v1_errors_proto_goTypes = []any{
 	(TenantPhase)(0),             // 0: vipkv.v1.TenantPhase
 	(*ErrorDetail)(nil),          // 1: vipkv.v1.ErrorDetail
@@ -1877,7 +2045,10 @@ var file_vipkv_v1_errors_proto_goTypes = []any{
 	(*TenantState)(nil),          // 21: vipkv.v1.TenantState
 	(*DiskFull)(nil),             // 22: vipkv.v1.DiskFull
 	(*QuotaFull)(nil),            // 23: vipkv.v1.QuotaFull
-	(*InvalidArgument)(nil),      // 24: vipkv.v1.InvalidArgument
+	(*NotMember)(nil),            // 24: vipkv.v1.NotMember
+	(*ReadOnly)(nil),             // 25: vipkv.v1.ReadOnly
+	(*NotSender)(nil),            // 26: vipkv.v1.NotSender
+	(*InvalidArgument)(nil),      // 27: vipkv.v1.InvalidArgument
 }
 var file_vipkv_v1_errors_proto_depIdxs = []int32{
 	2,  // 0: vipkv.v1.ErrorDetail.not_leader:type_name -> vipkv.v1.NotLeader
@@ -1895,20 +2066,23 @@ var file_vipkv_v1_errors_proto_depIdxs = []int32{
 	20, // 12: vipkv.v1.ErrorDetail.tail_full:type_name -> vipkv.v1.TailFull
 	21, // 13: vipkv.v1.ErrorDetail.tenant_state:type_name -> vipkv.v1.TenantState
 	22, // 14: vipkv.v1.ErrorDetail.disk_full:type_name -> vipkv.v1.DiskFull
-	24, // 15: vipkv.v1.ErrorDetail.invalid_argument:type_name -> vipkv.v1.InvalidArgument
+	27, // 15: vipkv.v1.ErrorDetail.invalid_argument:type_name -> vipkv.v1.InvalidArgument
 	18, // 16: vipkv.v1.ErrorDetail.below_safe_point:type_name -> vipkv.v1.BelowSafePoint
 	8,  // 17: vipkv.v1.ErrorDetail.not_number:type_name -> vipkv.v1.NotNumber
 	9,  // 18: vipkv.v1.ErrorDetail.deadlock:type_name -> vipkv.v1.Deadlock
 	19, // 19: vipkv.v1.ErrorDetail.gap:type_name -> vipkv.v1.Gap
 	23, // 20: vipkv.v1.ErrorDetail.quota_full:type_name -> vipkv.v1.QuotaFull
-	4,  // 21: vipkv.v1.StaleEpoch.ranges:type_name -> vipkv.v1.RangeRoute
-	10, // 22: vipkv.v1.Deadlock.cycle:type_name -> vipkv.v1.LockWait
-	0,  // 23: vipkv.v1.TenantState.phase:type_name -> vipkv.v1.TenantPhase
-	24, // [24:24] is the sub-list for method output_type
-	24, // [24:24] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	24, // 21: vipkv.v1.ErrorDetail.not_member:type_name -> vipkv.v1.NotMember
+	25, // 22: vipkv.v1.ErrorDetail.read_only:type_name -> vipkv.v1.ReadOnly
+	26, // 23: vipkv.v1.ErrorDetail.not_sender:type_name -> vipkv.v1.NotSender
+	4,  // 24: vipkv.v1.StaleEpoch.ranges:type_name -> vipkv.v1.RangeRoute
+	10, // 25: vipkv.v1.Deadlock.cycle:type_name -> vipkv.v1.LockWait
+	0,  // 26: vipkv.v1.TenantState.phase:type_name -> vipkv.v1.TenantPhase
+	27, // [27:27] is the sub-list for method output_type
+	27, // [27:27] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_errors_proto_init() }
@@ -1938,6 +2112,9 @@ func file_vipkv_v1_errors_proto_init() {
 		(*ErrorDetail_Deadlock)(nil),
 		(*ErrorDetail_Gap)(nil),
 		(*ErrorDetail_QuotaFull)(nil),
+		(*ErrorDetail_NotMember)(nil),
+		(*ErrorDetail_ReadOnly)(nil),
+		(*ErrorDetail_NotSender)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -1945,7 +2122,7 @@ func file_vipkv_v1_errors_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_errors_proto_rawDesc), len(file_vipkv_v1_errors_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   24,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -32,6 +32,7 @@ const (
 	Action_ACTION_APPEND      Action = 4 // streams
 	Action_ACTION_AMEND       Action = 5 // streams: Replace, Redact
 	Action_ACTION_WATCH       Action = 6 // keys and streams; a watch needs ACTION_READ too
+	Action_ACTION_MEMBER      Action = 7 // streams: the calls of Conversations, as the user in the token's claim "sub"
 )
 
 // Enum value maps for Action.
@@ -44,6 +45,7 @@ var (
 		4: "ACTION_APPEND",
 		5: "ACTION_AMEND",
 		6: "ACTION_WATCH",
+		7: "ACTION_MEMBER",
 	}
 	Action_value = map[string]int32{
 		"ACTION_UNSPECIFIED": 0,
@@ -53,6 +55,7 @@ var (
 		"ACTION_APPEND":      4,
 		"ACTION_AMEND":       5,
 		"ACTION_WATCH":       6,
+		"ACTION_MEMBER":      7,
 	}
 )
 
@@ -984,7 +987,7 @@ const file_vipkv_v1_permissions_proto_rawDesc = "" +
 	"\x15RevokeTokenKeyRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\"\x18\n" +
-	"\x16RevokeTokenKeyResponse*\x8d\x01\n" +
+	"\x16RevokeTokenKeyResponse*\xa0\x01\n" +
 	"\x06Action\x12\x16\n" +
 	"\x12ACTION_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vACTION_READ\x10\x01\x12\x10\n" +
@@ -992,7 +995,8 @@ const file_vipkv_v1_permissions_proto_rawDesc = "" +
 	"\rACTION_DELETE\x10\x03\x12\x11\n" +
 	"\rACTION_APPEND\x10\x04\x12\x10\n" +
 	"\fACTION_AMEND\x10\x05\x12\x10\n" +
-	"\fACTION_WATCH\x10\x06B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\fACTION_WATCH\x10\x06\x12\x11\n" +
+	"\rACTION_MEMBER\x10\aB/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_permissions_proto_rawDescOnce sync.Once

@@ -194,10 +194,14 @@ func (x *LoadRequest) GetStreams() []*LoadedStream {
 
 // LoadedStream is a part of a stream. All its parts together must have the records from the floor to the last one.
 type LoadedStream struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          []byte                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Records       []*Record              `protobuf:"bytes,2,rep,name=records,proto3" json:"records,omitempty"` // with consecutive numbers; a version of 0 stands for the present
-	Head          *HeadResponse          `protobuf:"bytes,3,opt,name=head,proto3" json:"head,omitempty"`       // in one of the parts; exists and epoch are ignored, and the stream gets a new epoch
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Name    []byte                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Records []*Record              `protobuf:"bytes,2,rep,name=records,proto3" json:"records,omitempty"` // with consecutive numbers; a version of 0 stands for the present
+	Head    *HeadResponse          `protobuf:"bytes,3,opt,name=head,proto3" json:"head,omitempty"`       // in one of the parts; exists and epoch are ignored, and the stream gets a new epoch
+	// Ordered by user; in the part with the head, or in later parts. They keep their versions, unless those are 0. A read
+	// cursor is lowered to the last number. Load counts the members itself, and derives the users' inboxes from members and
+	// senders.
+	Members       []*Member `protobuf:"bytes,4,rep,name=members,proto3" json:"members,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -253,9 +257,16 @@ func (x *LoadedStream) GetHead() *HeadResponse {
 	return nil
 }
 
+func (x *LoadedStream) GetMembers() []*Member {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
 type LoadResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Written       uint32                 `protobuf:"varint,1,opt,name=written,proto3" json:"written,omitempty"` // items, records and heads that were not skipped
+	Written       uint32                 `protobuf:"varint,1,opt,name=written,proto3" json:"written,omitempty"` // items, records, heads and members that were not skipped
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -730,7 +741,7 @@ var File_vipkv_v1_restore_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_restore_proto_rawDesc = "" +
 	"\n" +
-	"\x16vipkv/v1/restore.proto\x12\bvipkv.v1\x1a\x14vipkv/v1/admin.proto\x1a\x15vipkv/v1/backup.proto\x1a\x11vipkv/v1/kv.proto\x1a\x15vipkv/v1/origin.proto\x1a\x16vipkv/v1/streams.proto\x1a\x14vipkv/v1/watch.proto\"z\n" +
+	"\x16vipkv/v1/restore.proto\x12\bvipkv.v1\x1a\x14vipkv/v1/admin.proto\x1a\x15vipkv/v1/backup.proto\x1a\x1cvipkv/v1/conversations.proto\x1a\x11vipkv/v1/kv.proto\x1a\x15vipkv/v1/origin.proto\x1a\x16vipkv/v1/streams.proto\x1a\x14vipkv/v1/watch.proto\"z\n" +
 	"\x13BeginRestoreRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
 	"\x06origin\x18\x02 \x01(\v2\x16.vipkv.v1.TenantOriginR\x06origin\x12\x1f\n" +
@@ -739,11 +750,12 @@ const file_vipkv_v1_restore_proto_rawDesc = "" +
 	"\vLoadRequest\x12\x1b\n" +
 	"\ttenant_id\x18\x01 \x01(\rR\btenantId\x12$\n" +
 	"\x05items\x18\x02 \x03(\v2\x0e.vipkv.v1.ItemR\x05items\x120\n" +
-	"\astreams\x18\x03 \x03(\v2\x16.vipkv.v1.LoadedStreamR\astreams\"z\n" +
+	"\astreams\x18\x03 \x03(\v2\x16.vipkv.v1.LoadedStreamR\astreams\"\xa6\x01\n" +
 	"\fLoadedStream\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12*\n" +
 	"\arecords\x18\x02 \x03(\v2\x10.vipkv.v1.RecordR\arecords\x12*\n" +
-	"\x04head\x18\x03 \x01(\v2\x16.vipkv.v1.HeadResponseR\x04head\"(\n" +
+	"\x04head\x18\x03 \x01(\v2\x16.vipkv.v1.HeadResponseR\x04head\x12*\n" +
+	"\amembers\x18\x04 \x03(\v2\x10.vipkv.v1.MemberR\amembers\"(\n" +
 	"\fLoadResponse\x12\x18\n" +
 	"\awritten\x18\x01 \x01(\rR\awritten\":\n" +
 	"\x14FinishRestoreRequest\x12\x12\n" +
@@ -821,9 +833,10 @@ var file_vipkv_v1_restore_proto_goTypes = []any{
 	(*Item)(nil),                  // 12: vipkv.v1.Item
 	(*Record)(nil),                // 13: vipkv.v1.Record
 	(*HeadResponse)(nil),          // 14: vipkv.v1.HeadResponse
-	(*Tenant)(nil),                // 15: vipkv.v1.Tenant
-	(*BackupFrame)(nil),           // 16: vipkv.v1.BackupFrame
-	(*Change)(nil),                // 17: vipkv.v1.Change
+	(*Member)(nil),                // 15: vipkv.v1.Member
+	(*Tenant)(nil),                // 16: vipkv.v1.Tenant
+	(*BackupFrame)(nil),           // 17: vipkv.v1.BackupFrame
+	(*Change)(nil),                // 18: vipkv.v1.Change
 }
 var file_vipkv_v1_restore_proto_depIdxs = []int32{
 	11, // 0: vipkv.v1.BeginRestoreRequest.origin:type_name -> vipkv.v1.TenantOrigin
@@ -831,28 +844,29 @@ var file_vipkv_v1_restore_proto_depIdxs = []int32{
 	3,  // 2: vipkv.v1.LoadRequest.streams:type_name -> vipkv.v1.LoadedStream
 	13, // 3: vipkv.v1.LoadedStream.records:type_name -> vipkv.v1.Record
 	14, // 4: vipkv.v1.LoadedStream.head:type_name -> vipkv.v1.HeadResponse
-	0,  // 5: vipkv.v1.ReplaceTenantRequest.retention:type_name -> vipkv.v1.ReplaceRetention
-	7,  // 6: vipkv.v1.ReplaceTenantRequest.search:type_name -> vipkv.v1.RedactionSearch
-	15, // 7: vipkv.v1.ReplaceTenantResponse.current:type_name -> vipkv.v1.Tenant
-	15, // 8: vipkv.v1.ReplaceTenantResponse.replaced:type_name -> vipkv.v1.Tenant
-	7,  // 9: vipkv.v1.ReplaceTenantResponse.search:type_name -> vipkv.v1.RedactionSearch
-	16, // 10: vipkv.v1.OpenFrameRequest.frame:type_name -> vipkv.v1.BackupFrame
-	17, // 11: vipkv.v1.OpenFrameResponse.rows:type_name -> vipkv.v1.Change
-	1,  // 12: vipkv.v1.Restore.BeginRestore:input_type -> vipkv.v1.BeginRestoreRequest
-	2,  // 13: vipkv.v1.Restore.Load:input_type -> vipkv.v1.LoadRequest
-	5,  // 14: vipkv.v1.Restore.FinishRestore:input_type -> vipkv.v1.FinishRestoreRequest
-	6,  // 15: vipkv.v1.Restore.ReplaceTenant:input_type -> vipkv.v1.ReplaceTenantRequest
-	9,  // 16: vipkv.v1.Restore.OpenFrame:input_type -> vipkv.v1.OpenFrameRequest
-	15, // 17: vipkv.v1.Restore.BeginRestore:output_type -> vipkv.v1.Tenant
-	4,  // 18: vipkv.v1.Restore.Load:output_type -> vipkv.v1.LoadResponse
-	15, // 19: vipkv.v1.Restore.FinishRestore:output_type -> vipkv.v1.Tenant
-	8,  // 20: vipkv.v1.Restore.ReplaceTenant:output_type -> vipkv.v1.ReplaceTenantResponse
-	10, // 21: vipkv.v1.Restore.OpenFrame:output_type -> vipkv.v1.OpenFrameResponse
-	17, // [17:22] is the sub-list for method output_type
-	12, // [12:17] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	15, // 5: vipkv.v1.LoadedStream.members:type_name -> vipkv.v1.Member
+	0,  // 6: vipkv.v1.ReplaceTenantRequest.retention:type_name -> vipkv.v1.ReplaceRetention
+	7,  // 7: vipkv.v1.ReplaceTenantRequest.search:type_name -> vipkv.v1.RedactionSearch
+	16, // 8: vipkv.v1.ReplaceTenantResponse.current:type_name -> vipkv.v1.Tenant
+	16, // 9: vipkv.v1.ReplaceTenantResponse.replaced:type_name -> vipkv.v1.Tenant
+	7,  // 10: vipkv.v1.ReplaceTenantResponse.search:type_name -> vipkv.v1.RedactionSearch
+	17, // 11: vipkv.v1.OpenFrameRequest.frame:type_name -> vipkv.v1.BackupFrame
+	18, // 12: vipkv.v1.OpenFrameResponse.rows:type_name -> vipkv.v1.Change
+	1,  // 13: vipkv.v1.Restore.BeginRestore:input_type -> vipkv.v1.BeginRestoreRequest
+	2,  // 14: vipkv.v1.Restore.Load:input_type -> vipkv.v1.LoadRequest
+	5,  // 15: vipkv.v1.Restore.FinishRestore:input_type -> vipkv.v1.FinishRestoreRequest
+	6,  // 16: vipkv.v1.Restore.ReplaceTenant:input_type -> vipkv.v1.ReplaceTenantRequest
+	9,  // 17: vipkv.v1.Restore.OpenFrame:input_type -> vipkv.v1.OpenFrameRequest
+	16, // 18: vipkv.v1.Restore.BeginRestore:output_type -> vipkv.v1.Tenant
+	4,  // 19: vipkv.v1.Restore.Load:output_type -> vipkv.v1.LoadResponse
+	16, // 20: vipkv.v1.Restore.FinishRestore:output_type -> vipkv.v1.Tenant
+	8,  // 21: vipkv.v1.Restore.ReplaceTenant:output_type -> vipkv.v1.ReplaceTenantResponse
+	10, // 22: vipkv.v1.Restore.OpenFrame:output_type -> vipkv.v1.OpenFrameResponse
+	18, // [18:23] is the sub-list for method output_type
+	13, // [13:18] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_restore_proto_init() }
@@ -862,6 +876,7 @@ func file_vipkv_v1_restore_proto_init() {
 	}
 	file_vipkv_v1_admin_proto_init()
 	file_vipkv_v1_backup_proto_init()
+	file_vipkv_v1_conversations_proto_init()
 	file_vipkv_v1_kv_proto_init()
 	file_vipkv_v1_origin_proto_init()
 	file_vipkv_v1_streams_proto_init()

@@ -83,6 +83,7 @@ type Record struct {
 	ClientIdMs      int64       `protobuf:"varint,5,opt,name=client_id_ms,json=clientIdMs,proto3" json:"client_id_ms,omitempty"`
 	State           RecordState `protobuf:"varint,6,opt,name=state,proto3,enum=vipkv.v1.RecordState" json:"state,omitempty"`                  // set by the store
 	AppendedVersion uint64      `protobuf:"varint,7,opt,name=appended_version,json=appendedVersion,proto3" json:"appended_version,omitempty"` // set by the store for a replaced or redacted record: the Append's version
+	Sender          string      `protobuf:"bytes,8,opt,name=sender,proto3" json:"sender,omitempty"`                                           // set by the store: the user of Conversations.Send; empty for other records
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -164,6 +165,13 @@ func (x *Record) GetAppendedVersion() uint64 {
 		return x.AppendedVersion
 	}
 	return 0
+}
+
+func (x *Record) GetSender() string {
+	if x != nil {
+		return x.Sender
+	}
+	return ""
 }
 
 type AppendRequest struct {
@@ -1196,6 +1204,7 @@ type HeadResponse struct {
 	LastVersion   uint64                 `protobuf:"varint,5,opt,name=last_version,json=lastVersion,proto3" json:"last_version,omitempty"`
 	KeepMs        int64                  `protobuf:"varint,6,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"`    // how long records are kept (Retain); 0: forever
 	KeepSet       bool                   `protobuf:"varint,7,opt,name=keep_set,json=keepSet,proto3" json:"keep_set,omitempty"` // Retain was called; otherwise the tenant's default applies in place of keep_ms
+	Members       uint32                 `protobuf:"varint,8,opt,name=members,proto3" json:"members,omitempty"`                // the number of its members; see Conversations
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1277,6 +1286,13 @@ func (x *HeadResponse) GetKeepSet() bool {
 		return x.KeepSet
 	}
 	return false
+}
+
+func (x *HeadResponse) GetMembers() uint32 {
+	if x != nil {
+		return x.Members
+	}
+	return 0
 }
 
 type BatchHeadRequest struct {
@@ -1840,7 +1856,7 @@ var File_vipkv_v1_streams_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_streams_proto_rawDesc = "" +
 	"\n" +
-	"\x16vipkv/v1/streams.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\x1a\x16vipkv/v1/request.proto\"\xdf\x01\n" +
+	"\x16vipkv/v1/streams.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\x1a\x16vipkv/v1/request.proto\"\xf7\x01\n" +
 	"\x06Record\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x1b\n" +
 	"\tclient_id\x18\x02 \x01(\tR\bclientId\x12\x12\n" +
@@ -1849,7 +1865,8 @@ const file_vipkv_v1_streams_proto_rawDesc = "" +
 	"\fclient_id_ms\x18\x05 \x01(\x03R\n" +
 	"clientIdMs\x12+\n" +
 	"\x05state\x18\x06 \x01(\x0e2\x15.vipkv.v1.RecordStateR\x05state\x12)\n" +
-	"\x10appended_version\x18\a \x01(\x04R\x0fappendedVersion\"\xeb\x01\n" +
+	"\x10appended_version\x18\a \x01(\x04R\x0fappendedVersion\x12\x16\n" +
+	"\x06sender\x18\b \x01(\tR\x06sender\"\xeb\x01\n" +
 	"\rAppendRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12*\n" +
 	"\arecords\x18\x02 \x03(\v2\x10.vipkv.v1.RecordR\arecords\x12+\n" +
@@ -1924,7 +1941,7 @@ const file_vipkv_v1_streams_proto_rawDesc = "" +
 	"\x14DeleteStreamResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\"%\n" +
 	"\vHeadRequest\x12\x16\n" +
-	"\x06stream\x18\x01 \x01(\fR\x06stream\"\xcb\x01\n" +
+	"\x06stream\x18\x01 \x01(\fR\x06stream\"\xe5\x01\n" +
 	"\fHeadResponse\x12\x16\n" +
 	"\x06exists\x18\x01 \x01(\bR\x06exists\x12\x19\n" +
 	"\blast_seq\x18\x02 \x01(\x04R\alastSeq\x12\x1b\n" +
@@ -1932,7 +1949,8 @@ const file_vipkv_v1_streams_proto_rawDesc = "" +
 	"\x05epoch\x18\x04 \x01(\fR\x05epoch\x12!\n" +
 	"\flast_version\x18\x05 \x01(\x04R\vlastVersion\x12\x17\n" +
 	"\akeep_ms\x18\x06 \x01(\x03R\x06keepMs\x12\x19\n" +
-	"\bkeep_set\x18\a \x01(\bR\akeepSet\",\n" +
+	"\bkeep_set\x18\a \x01(\bR\akeepSet\x12\x18\n" +
+	"\amembers\x18\b \x01(\rR\amembers\",\n" +
 	"\x10BatchHeadRequest\x12\x18\n" +
 	"\astreams\x18\x01 \x03(\fR\astreams\"A\n" +
 	"\x11BatchHeadResponse\x12,\n" +

@@ -66,7 +66,8 @@ type StreamsClient interface {
 	// Retain sets how long a stream keeps its records. Older ones are truncated within an hour.
 	Retain(ctx context.Context, in *RetainRequest, opts ...grpc.CallOption) (*RetainResponse, error)
 	// DeleteStream deletes a stream with its records and its name. An append makes it again, with a new epoch. While the
-	// history of the deleted stream is kept, the numbers of the new one continue after the old ones.
+	// history of the deleted stream is kept, the numbers of the new one continue after the old ones. It fails with
+	// StreamConflict while the stream has members.
 	DeleteStream(ctx context.Context, in *DeleteStreamRequest, opts ...grpc.CallOption) (*DeleteStreamResponse, error)
 	Head(ctx context.Context, in *HeadRequest, opts ...grpc.CallOption) (*HeadResponse, error)
 	// BatchHead returns the heads of several streams. Each is current at some moment of the call, not all at the same
@@ -255,7 +256,8 @@ type StreamsServer interface {
 	// Retain sets how long a stream keeps its records. Older ones are truncated within an hour.
 	Retain(context.Context, *RetainRequest) (*RetainResponse, error)
 	// DeleteStream deletes a stream with its records and its name. An append makes it again, with a new epoch. While the
-	// history of the deleted stream is kept, the numbers of the new one continue after the old ones.
+	// history of the deleted stream is kept, the numbers of the new one continue after the old ones. It fails with
+	// StreamConflict while the stream has members.
 	DeleteStream(context.Context, *DeleteStreamRequest) (*DeleteStreamResponse, error)
 	Head(context.Context, *HeadRequest) (*HeadResponse, error)
 	// BatchHead returns the heads of several streams. Each is current at some moment of the call, not all at the same

@@ -33,20 +33,24 @@ const (
 	ChangeKind_CHANGE_KIND_TRUNCATE      ChangeKind = 6
 	ChangeKind_CHANGE_KIND_RETAIN        ChangeKind = 7
 	ChangeKind_CHANGE_KIND_DELETE_STREAM ChangeKind = 8
+	ChangeKind_CHANGE_KIND_MEMBER        ChangeKind = 9  // a member was set or removed
+	ChangeKind_CHANGE_KIND_CURSOR        ChangeKind = 10 // a read cursor has advanced; of several advances, only the newest may be delivered
 )
 
 // Enum value maps for ChangeKind.
 var (
 	ChangeKind_name = map[int32]string{
-		0: "CHANGE_KIND_UNSPECIFIED",
-		1: "CHANGE_KIND_PUT",
-		2: "CHANGE_KIND_DELETE",
-		3: "CHANGE_KIND_APPEND",
-		4: "CHANGE_KIND_REPLACE",
-		5: "CHANGE_KIND_REDACT",
-		6: "CHANGE_KIND_TRUNCATE",
-		7: "CHANGE_KIND_RETAIN",
-		8: "CHANGE_KIND_DELETE_STREAM",
+		0:  "CHANGE_KIND_UNSPECIFIED",
+		1:  "CHANGE_KIND_PUT",
+		2:  "CHANGE_KIND_DELETE",
+		3:  "CHANGE_KIND_APPEND",
+		4:  "CHANGE_KIND_REPLACE",
+		5:  "CHANGE_KIND_REDACT",
+		6:  "CHANGE_KIND_TRUNCATE",
+		7:  "CHANGE_KIND_RETAIN",
+		8:  "CHANGE_KIND_DELETE_STREAM",
+		9:  "CHANGE_KIND_MEMBER",
+		10: "CHANGE_KIND_CURSOR",
 	}
 	ChangeKind_value = map[string]int32{
 		"CHANGE_KIND_UNSPECIFIED":   0,
@@ -58,6 +62,8 @@ var (
 		"CHANGE_KIND_TRUNCATE":      6,
 		"CHANGE_KIND_RETAIN":        7,
 		"CHANGE_KIND_DELETE_STREAM": 8,
+		"CHANGE_KIND_MEMBER":        9,
+		"CHANGE_KIND_CURSOR":        10,
 	}
 )
 
@@ -151,7 +157,11 @@ type WatchTarget struct {
 	//	*WatchTarget_KeyPrefix
 	//	*WatchTarget_Stream
 	//	*WatchTarget_StreamPrefix
-	Kind          isWatchTarget_Kind `protobuf_oneof:"kind"`
+	Kind isWatchTarget_Kind `protobuf_oneof:"kind"`
+	// For streams only: also deliver changes of the kind MEMBER, or CURSOR. A token does not depend on these fields. Within a
+	// stream, they may arrive after records with greater versions.
+	Members       bool `protobuf:"varint,5,opt,name=members,proto3" json:"members,omitempty"`
+	Cursors       bool `protobuf:"varint,6,opt,name=cursors,proto3" json:"cursors,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -227,6 +237,20 @@ func (x *WatchTarget) GetStreamPrefix() []byte {
 		}
 	}
 	return nil
+}
+
+func (x *WatchTarget) GetMembers() bool {
+	if x != nil {
+		return x.Members
+	}
+	return false
+}
+
+func (x *WatchTarget) GetCursors() bool {
+	if x != nil {
+		return x.Cursors
+	}
+	return false
 }
 
 type isWatchTarget_Kind interface {
@@ -317,10 +341,16 @@ type Change struct {
 	Value     []byte                 `protobuf:"bytes,4,opt,name=value,proto3" json:"value,omitempty"`                           // PUT
 	ExpiresMs int64                  `protobuf:"varint,5,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"` // PUT: when the value expires, in milliseconds since 1970; 0: never
 	// APPEND, REPLACE, REDACT. If the record has been redacted since, its state says so, and it has no body.
-	Record        *Record `protobuf:"bytes,6,opt,name=record,proto3" json:"record,omitempty"`
-	Truncated     bool    `protobuf:"varint,7,opt,name=truncated,proto3" json:"truncated,omitempty"`               // the record has been truncated or its stream deleted since, so it has no body
-	FloorSeq      uint64  `protobuf:"varint,8,opt,name=floor_seq,json=floorSeq,proto3" json:"floor_seq,omitempty"` // TRUNCATE, DELETE_STREAM: the records with smaller numbers are gone
-	KeepMs        int64   `protobuf:"varint,9,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"`       // RETAIN
+	Record    *Record `protobuf:"bytes,6,opt,name=record,proto3" json:"record,omitempty"`
+	Truncated bool    `protobuf:"varint,7,opt,name=truncated,proto3" json:"truncated,omitempty"`               // the record has been truncated or its stream deleted since, so it has no body
+	FloorSeq  uint64  `protobuf:"varint,8,opt,name=floor_seq,json=floorSeq,proto3" json:"floor_seq,omitempty"` // TRUNCATE, DELETE_STREAM: the records with smaller numbers are gone
+	KeepMs    int64   `protobuf:"varint,9,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"`       // RETAIN
+	// MEMBER: all fields but read_seq, and with keys_only no data; only user if it was removed. CURSOR: user and read_seq.
+	Member  *Member `protobuf:"bytes,10,opt,name=member,proto3" json:"member,omitempty"`
+	Removed bool    `protobuf:"varint,11,opt,name=removed,proto3" json:"removed,omitempty"` // MEMBER: the user is no member any more, and has no cursor
+	// MEMBER, with removed: EraseUser has erased the user from this stream. A restore to an earlier time must leave out the
+	// membership, and the body, sender and client id of the user's records, as far as they are older than this change.
+	Erased        bool `protobuf:"varint,12,opt,name=erased,proto3" json:"erased,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -416,6 +446,27 @@ func (x *Change) GetKeepMs() int64 {
 		return x.KeepMs
 	}
 	return 0
+}
+
+func (x *Change) GetMember() *Member {
+	if x != nil {
+		return x.Member
+	}
+	return nil
+}
+
+func (x *Change) GetRemoved() bool {
+	if x != nil {
+		return x.Removed
+	}
+	return false
+}
+
+func (x *Change) GetErased() bool {
+	if x != nil {
+		return x.Erased
+	}
+	return false
 }
 
 type ChangesRequest struct {
@@ -1581,17 +1632,19 @@ var File_vipkv_v1_watch_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_watch_proto_rawDesc = "" +
 	"\n" +
-	"\x14vipkv/v1/watch.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\x1a\x16vipkv/v1/streams.proto\"\xa0\x01\n" +
+	"\x14vipkv/v1/watch.proto\x12\bvipkv.v1\x1a\x1cvipkv/v1/conversations.proto\x1a\x15vipkv/v1/errors.proto\x1a\x16vipkv/v1/streams.proto\"\xd4\x01\n" +
 	"\vWatchTarget\x12'\n" +
 	"\x04keys\x18\x01 \x01(\v2\x11.vipkv.v1.KeySpanH\x00R\x04keys\x12\x1f\n" +
 	"\n" +
 	"key_prefix\x18\x02 \x01(\fH\x00R\tkeyPrefix\x12\x18\n" +
 	"\x06stream\x18\x03 \x01(\fH\x00R\x06stream\x12%\n" +
-	"\rstream_prefix\x18\x04 \x01(\fH\x00R\fstreamPrefixB\x06\n" +
+	"\rstream_prefix\x18\x04 \x01(\fH\x00R\fstreamPrefix\x12\x18\n" +
+	"\amembers\x18\x05 \x01(\bR\amembers\x12\x18\n" +
+	"\acursors\x18\x06 \x01(\bR\acursorsB\x06\n" +
 	"\x04kind\"1\n" +
 	"\aKeySpan\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
-	"\x03end\x18\x02 \x01(\fR\x03end\"\x91\x02\n" +
+	"\x03end\x18\x02 \x01(\fR\x03end\"\xed\x02\n" +
 	"\x06Change\x12(\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x14.vipkv.v1.ChangeKindR\x04kind\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x18\n" +
@@ -1602,7 +1655,11 @@ const file_vipkv_v1_watch_proto_rawDesc = "" +
 	"\x06record\x18\x06 \x01(\v2\x10.vipkv.v1.RecordR\x06record\x12\x1c\n" +
 	"\ttruncated\x18\a \x01(\bR\ttruncated\x12\x1b\n" +
 	"\tfloor_seq\x18\b \x01(\x04R\bfloorSeq\x12\x17\n" +
-	"\akeep_ms\x18\t \x01(\x03R\x06keepMs\"\xfb\x01\n" +
+	"\akeep_ms\x18\t \x01(\x03R\x06keepMs\x12(\n" +
+	"\x06member\x18\n" +
+	" \x01(\v2\x10.vipkv.v1.MemberR\x06member\x12\x18\n" +
+	"\aremoved\x18\v \x01(\bR\aremoved\x12\x16\n" +
+	"\x06erased\x18\f \x01(\bR\x06erased\"\xfb\x01\n" +
 	"\x0eChangesRequest\x12-\n" +
 	"\x06target\x18\x01 \x01(\v2\x15.vipkv.v1.WatchTargetR\x06target\x12\x14\n" +
 	"\x05token\x18\x02 \x01(\fR\x05token\x12#\n" +
@@ -1688,7 +1745,7 @@ const file_vipkv_v1_watch_proto_rawDesc = "" +
 	"\n" +
 	"history_ms\x18\x02 \x01(\x03R\thistoryMs\"-\n" +
 	"\x17GetTenantHistoryRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name*\xf0\x01\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name*\xa0\x02\n" +
 	"\n" +
 	"ChangeKind\x12\x1b\n" +
 	"\x17CHANGE_KIND_UNSPECIFIED\x10\x00\x12\x13\n" +
@@ -1699,7 +1756,10 @@ const file_vipkv_v1_watch_proto_rawDesc = "" +
 	"\x12CHANGE_KIND_REDACT\x10\x05\x12\x18\n" +
 	"\x14CHANGE_KIND_TRUNCATE\x10\x06\x12\x16\n" +
 	"\x12CHANGE_KIND_RETAIN\x10\a\x12\x1d\n" +
-	"\x19CHANGE_KIND_DELETE_STREAM\x10\b*\x9b\x01\n" +
+	"\x19CHANGE_KIND_DELETE_STREAM\x10\b\x12\x16\n" +
+	"\x12CHANGE_KIND_MEMBER\x10\t\x12\x16\n" +
+	"\x12CHANGE_KIND_CURSOR\x10\n" +
+	"*\x9b\x01\n" +
 	"\rConsumerState\x12\x1e\n" +
 	"\x1aCONSUMER_STATE_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15CONSUMER_STATE_ACTIVE\x10\x01\x12\x1a\n" +
@@ -1751,40 +1811,42 @@ var file_vipkv_v1_watch_proto_goTypes = []any{
 	(*TenantHistory)(nil),              // 21: vipkv.v1.TenantHistory
 	(*GetTenantHistoryRequest)(nil),    // 22: vipkv.v1.GetTenantHistoryRequest
 	(*Record)(nil),                     // 23: vipkv.v1.Record
-	(*Gap)(nil),                        // 24: vipkv.v1.Gap
-	(*ErrorDetail)(nil),                // 25: vipkv.v1.ErrorDetail
+	(*Member)(nil),                     // 24: vipkv.v1.Member
+	(*Gap)(nil),                        // 25: vipkv.v1.Gap
+	(*ErrorDetail)(nil),                // 26: vipkv.v1.ErrorDetail
 }
 var file_vipkv_v1_watch_proto_depIdxs = []int32{
 	3,  // 0: vipkv.v1.WatchTarget.keys:type_name -> vipkv.v1.KeySpan
 	0,  // 1: vipkv.v1.Change.kind:type_name -> vipkv.v1.ChangeKind
 	23, // 2: vipkv.v1.Change.record:type_name -> vipkv.v1.Record
-	2,  // 3: vipkv.v1.ChangesRequest.target:type_name -> vipkv.v1.WatchTarget
-	4,  // 4: vipkv.v1.ChangesResponse.changes:type_name -> vipkv.v1.Change
-	24, // 5: vipkv.v1.ChangesResponse.resynced:type_name -> vipkv.v1.Gap
-	8,  // 6: vipkv.v1.SubscribeRequest.start:type_name -> vipkv.v1.WatchStart
-	9,  // 7: vipkv.v1.SubscribeRequest.credit:type_name -> vipkv.v1.WatchCredit
-	2,  // 8: vipkv.v1.WatchStart.target:type_name -> vipkv.v1.WatchTarget
-	11, // 9: vipkv.v1.SubscribeResponse.events:type_name -> vipkv.v1.WatchEvent
-	4,  // 10: vipkv.v1.WatchEvent.changes:type_name -> vipkv.v1.Change
-	12, // 11: vipkv.v1.WatchEvent.error:type_name -> vipkv.v1.WatchError
-	25, // 12: vipkv.v1.WatchError.detail:type_name -> vipkv.v1.ErrorDetail
-	2,  // 13: vipkv.v1.RegisterConsumerRequest.target:type_name -> vipkv.v1.WatchTarget
-	2,  // 14: vipkv.v1.Consumer.target:type_name -> vipkv.v1.WatchTarget
-	1,  // 15: vipkv.v1.Consumer.state:type_name -> vipkv.v1.ConsumerState
-	15, // 16: vipkv.v1.ListConsumersResponse.consumers:type_name -> vipkv.v1.Consumer
-	5,  // 17: vipkv.v1.Watch.Changes:input_type -> vipkv.v1.ChangesRequest
-	7,  // 18: vipkv.v1.Watch.Subscribe:input_type -> vipkv.v1.SubscribeRequest
-	13, // 19: vipkv.v1.Watch.RegisterConsumer:input_type -> vipkv.v1.RegisterConsumerRequest
-	16, // 20: vipkv.v1.Watch.ListConsumers:input_type -> vipkv.v1.ListConsumersRequest
-	6,  // 21: vipkv.v1.Watch.Changes:output_type -> vipkv.v1.ChangesResponse
-	10, // 22: vipkv.v1.Watch.Subscribe:output_type -> vipkv.v1.SubscribeResponse
-	14, // 23: vipkv.v1.Watch.RegisterConsumer:output_type -> vipkv.v1.RegisterConsumerResponse
-	17, // 24: vipkv.v1.Watch.ListConsumers:output_type -> vipkv.v1.ListConsumersResponse
-	21, // [21:25] is the sub-list for method output_type
-	17, // [17:21] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	24, // 3: vipkv.v1.Change.member:type_name -> vipkv.v1.Member
+	2,  // 4: vipkv.v1.ChangesRequest.target:type_name -> vipkv.v1.WatchTarget
+	4,  // 5: vipkv.v1.ChangesResponse.changes:type_name -> vipkv.v1.Change
+	25, // 6: vipkv.v1.ChangesResponse.resynced:type_name -> vipkv.v1.Gap
+	8,  // 7: vipkv.v1.SubscribeRequest.start:type_name -> vipkv.v1.WatchStart
+	9,  // 8: vipkv.v1.SubscribeRequest.credit:type_name -> vipkv.v1.WatchCredit
+	2,  // 9: vipkv.v1.WatchStart.target:type_name -> vipkv.v1.WatchTarget
+	11, // 10: vipkv.v1.SubscribeResponse.events:type_name -> vipkv.v1.WatchEvent
+	4,  // 11: vipkv.v1.WatchEvent.changes:type_name -> vipkv.v1.Change
+	12, // 12: vipkv.v1.WatchEvent.error:type_name -> vipkv.v1.WatchError
+	26, // 13: vipkv.v1.WatchError.detail:type_name -> vipkv.v1.ErrorDetail
+	2,  // 14: vipkv.v1.RegisterConsumerRequest.target:type_name -> vipkv.v1.WatchTarget
+	2,  // 15: vipkv.v1.Consumer.target:type_name -> vipkv.v1.WatchTarget
+	1,  // 16: vipkv.v1.Consumer.state:type_name -> vipkv.v1.ConsumerState
+	15, // 17: vipkv.v1.ListConsumersResponse.consumers:type_name -> vipkv.v1.Consumer
+	5,  // 18: vipkv.v1.Watch.Changes:input_type -> vipkv.v1.ChangesRequest
+	7,  // 19: vipkv.v1.Watch.Subscribe:input_type -> vipkv.v1.SubscribeRequest
+	13, // 20: vipkv.v1.Watch.RegisterConsumer:input_type -> vipkv.v1.RegisterConsumerRequest
+	16, // 21: vipkv.v1.Watch.ListConsumers:input_type -> vipkv.v1.ListConsumersRequest
+	6,  // 22: vipkv.v1.Watch.Changes:output_type -> vipkv.v1.ChangesResponse
+	10, // 23: vipkv.v1.Watch.Subscribe:output_type -> vipkv.v1.SubscribeResponse
+	14, // 24: vipkv.v1.Watch.RegisterConsumer:output_type -> vipkv.v1.RegisterConsumerResponse
+	17, // 25: vipkv.v1.Watch.ListConsumers:output_type -> vipkv.v1.ListConsumersResponse
+	22, // [22:26] is the sub-list for method output_type
+	18, // [18:22] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_watch_proto_init() }
@@ -1792,6 +1854,7 @@ func file_vipkv_v1_watch_proto_init() {
 	if File_vipkv_v1_watch_proto != nil {
 		return
 	}
+	file_vipkv_v1_conversations_proto_init()
 	file_vipkv_v1_errors_proto_init()
 	file_vipkv_v1_streams_proto_init()
 	file_vipkv_v1_watch_proto_msgTypes[0].OneofWrappers = []any{

@@ -74,7 +74,7 @@ func (x SettleRequest_Step) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SettleRequest_Step.Descriptor instead.
 func (SettleRequest_Step) EnumDescriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{8, 0}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{10, 0}
 }
 
 type Empty struct {
@@ -307,6 +307,94 @@ func (x *ExecuteResponse) GetPhaseNs() []int64 {
 	return nil
 }
 
+type ExecuteAllRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Commands      []*ExecuteRequest      `protobuf:"bytes,1,rep,name=commands,proto3" json:"commands,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExecuteAllRequest) Reset() {
+	*x = ExecuteAllRequest{}
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExecuteAllRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExecuteAllRequest) ProtoMessage() {}
+
+func (x *ExecuteAllRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExecuteAllRequest.ProtoReflect.Descriptor instead.
+func (*ExecuteAllRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ExecuteAllRequest) GetCommands() []*ExecuteRequest {
+	if x != nil {
+		return x.Commands
+	}
+	return nil
+}
+
+type ExecuteAllResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Answers       []*ExecuteResponse     `protobuf:"bytes,1,rep,name=answers,proto3" json:"answers,omitempty"` // one for each command; without a type if the command must be sent by itself
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExecuteAllResponse) Reset() {
+	*x = ExecuteAllResponse{}
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExecuteAllResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExecuteAllResponse) ProtoMessage() {}
+
+func (x *ExecuteAllResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExecuteAllResponse.ProtoReflect.Descriptor instead.
+func (*ExecuteAllResponse) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *ExecuteAllResponse) GetAnswers() []*ExecuteResponse {
+	if x != nil {
+		return x.Answers
+	}
+	return nil
+}
+
 // Locked is the answer to a command with no_wait that met the intent of another transaction. The command had no effect.
 type Locked struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -316,7 +404,7 @@ type Locked struct {
 
 func (x *Locked) Reset() {
 	*x = Locked{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[3]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -328,7 +416,7 @@ func (x *Locked) String() string {
 func (*Locked) ProtoMessage() {}
 
 func (x *Locked) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[3]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -341,7 +429,7 @@ func (x *Locked) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Locked.ProtoReflect.Descriptor instead.
 func (*Locked) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{3}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{5}
 }
 
 // PrewriteRequest writes the intents of a transaction in one range. All keys except those in the field part are in
@@ -358,18 +446,21 @@ type PrewriteRequest struct {
 	Digest   []byte `protobuf:"bytes,6,opt,name=digest,proto3" json:"digest,omitempty"`                   // of the client's whole request; only with the primary key
 	// The mutations and appends in the range, and the conditions to check. A key with only conditions gets a lock-only
 	// intent. Each append carries the request id. The part itself carries it only if it contains the primary key.
-	Part          *v1.CommitRequest `protobuf:"bytes,7,opt,name=part,proto3" json:"part,omitempty"`
-	ChecksExpiry  bool              `protobuf:"varint,8,opt,name=checks_expiry,json=checksExpiry,proto3" json:"checks_expiry,omitempty"` // the coordinator compares expires_ms with the commit timestamp before it commits
-	IssuedMs      int64             `protobuf:"varint,9,opt,name=issued_ms,json=issuedMs,proto3" json:"issued_ms,omitempty"`             // the time in the request id: older requests come first in the queue for a key
-	Heartbeats    bool              `protobuf:"varint,10,opt,name=heartbeats,proto3" json:"heartbeats,omitempty"`                        // the coordinator sends KeepAliveRequests, and the intents may be written after until_ms
-	Large         bool              `protobuf:"varint,11,opt,name=large,proto3" json:"large,omitempty"`                                  // the transaction writes its intents in several batches
+	Part         *v1.CommitRequest `protobuf:"bytes,7,opt,name=part,proto3" json:"part,omitempty"`
+	ChecksExpiry bool              `protobuf:"varint,8,opt,name=checks_expiry,json=checksExpiry,proto3" json:"checks_expiry,omitempty"` // the coordinator compares expires_ms with the commit timestamp before it commits
+	IssuedMs     int64             `protobuf:"varint,9,opt,name=issued_ms,json=issuedMs,proto3" json:"issued_ms,omitempty"`             // the time in the request id: older requests come first in the queue for a key
+	Heartbeats   bool              `protobuf:"varint,10,opt,name=heartbeats,proto3" json:"heartbeats,omitempty"`                        // the coordinator sends KeepAliveRequests, and the intents may be written after until_ms
+	Large        bool              `protobuf:"varint,11,opt,name=large,proto3" json:"large,omitempty"`                                  // the transaction writes its intents in several batches
+	// The next two are for a SetMembers (gate version.Members).
+	Index         bool                  `protobuf:"varint,12,opt,name=index,proto3" json:"index,omitempty"`    // the keys of the mutations lie in the index of conversations
+	Members       *v1.SetMembersRequest `protobuf:"bytes,13,opt,name=members,proto3" json:"members,omitempty"` // with the request id; only in the part that has the stream's head
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *PrewriteRequest) Reset() {
 	*x = PrewriteRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[4]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -381,7 +472,7 @@ func (x *PrewriteRequest) String() string {
 func (*PrewriteRequest) ProtoMessage() {}
 
 func (x *PrewriteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[4]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -394,7 +485,7 @@ func (x *PrewriteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrewriteRequest.ProtoReflect.Descriptor instead.
 func (*PrewriteRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{4}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *PrewriteRequest) GetStart() uint64 {
@@ -474,6 +565,20 @@ func (x *PrewriteRequest) GetLarge() bool {
 	return false
 }
 
+func (x *PrewriteRequest) GetIndex() bool {
+	if x != nil {
+		return x.Index
+	}
+	return false
+}
+
+func (x *PrewriteRequest) GetMembers() *v1.SetMembersRequest {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
 type PrewriteResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Written   uint64                 `protobuf:"varint,1,opt,name=written,proto3" json:"written,omitempty"`     // newest timestamp of the intents: the transaction commits at this timestamp or later
@@ -490,7 +595,7 @@ type PrewriteResponse struct {
 
 func (x *PrewriteResponse) Reset() {
 	*x = PrewriteResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[5]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -502,7 +607,7 @@ func (x *PrewriteResponse) String() string {
 func (*PrewriteResponse) ProtoMessage() {}
 
 func (x *PrewriteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[5]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -515,7 +620,7 @@ func (x *PrewriteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrewriteResponse.ProtoReflect.Descriptor instead.
 func (*PrewriteResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{5}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *PrewriteResponse) GetWritten() uint64 {
@@ -578,7 +683,7 @@ type FindAppendsRequest struct {
 
 func (x *FindAppendsRequest) Reset() {
 	*x = FindAppendsRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[6]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -590,7 +695,7 @@ func (x *FindAppendsRequest) String() string {
 func (*FindAppendsRequest) ProtoMessage() {}
 
 func (x *FindAppendsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[6]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -603,7 +708,7 @@ func (x *FindAppendsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindAppendsRequest.ProtoReflect.Descriptor instead.
 func (*FindAppendsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{6}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *FindAppendsRequest) GetAppends() []*v1.AppendRequest {
@@ -622,7 +727,7 @@ type FindAppendsResponse struct {
 
 func (x *FindAppendsResponse) Reset() {
 	*x = FindAppendsResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[7]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -634,7 +739,7 @@ func (x *FindAppendsResponse) String() string {
 func (*FindAppendsResponse) ProtoMessage() {}
 
 func (x *FindAppendsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[7]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -647,7 +752,7 @@ func (x *FindAppendsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FindAppendsResponse.ProtoReflect.Descriptor instead.
 func (*FindAppendsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{7}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *FindAppendsResponse) GetAppended() []*v1.AppendResponse {
@@ -672,7 +777,7 @@ type SettleRequest struct {
 
 func (x *SettleRequest) Reset() {
 	*x = SettleRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[8]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -684,7 +789,7 @@ func (x *SettleRequest) String() string {
 func (*SettleRequest) ProtoMessage() {}
 
 func (x *SettleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[8]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -697,7 +802,7 @@ func (x *SettleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleRequest.ProtoReflect.Descriptor instead.
 func (*SettleRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{8}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SettleRequest) GetStep() SettleRequest_Step {
@@ -757,7 +862,7 @@ type SettleResponse struct {
 
 func (x *SettleResponse) Reset() {
 	*x = SettleResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[9]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -769,7 +874,7 @@ func (x *SettleResponse) String() string {
 func (*SettleResponse) ProtoMessage() {}
 
 func (x *SettleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[9]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -782,7 +887,7 @@ func (x *SettleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleResponse.ProtoReflect.Descriptor instead.
 func (*SettleResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{9}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *SettleResponse) GetCommitted() uint64 {
@@ -837,7 +942,7 @@ type ForgetRequest struct {
 
 func (x *ForgetRequest) Reset() {
 	*x = ForgetRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[10]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -849,7 +954,7 @@ func (x *ForgetRequest) String() string {
 func (*ForgetRequest) ProtoMessage() {}
 
 func (x *ForgetRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[10]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -862,7 +967,7 @@ func (x *ForgetRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetRequest.ProtoReflect.Descriptor instead.
 func (*ForgetRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{10}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ForgetRequest) GetTransactions() []*ForgetRequest_Transaction {
@@ -884,7 +989,7 @@ type KeepAliveRequest struct {
 
 func (x *KeepAliveRequest) Reset() {
 	*x = KeepAliveRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[11]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -896,7 +1001,7 @@ func (x *KeepAliveRequest) String() string {
 func (*KeepAliveRequest) ProtoMessage() {}
 
 func (x *KeepAliveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[11]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -909,7 +1014,7 @@ func (x *KeepAliveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepAliveRequest.ProtoReflect.Descriptor instead.
 func (*KeepAliveRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{11}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *KeepAliveRequest) GetPrimary() []byte {
@@ -942,7 +1047,7 @@ type KeepAliveResponse struct {
 
 func (x *KeepAliveResponse) Reset() {
 	*x = KeepAliveResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[12]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -954,7 +1059,7 @@ func (x *KeepAliveResponse) String() string {
 func (*KeepAliveResponse) ProtoMessage() {}
 
 func (x *KeepAliveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[12]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -967,7 +1072,7 @@ func (x *KeepAliveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeepAliveResponse.ProtoReflect.Descriptor instead.
 func (*KeepAliveResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{12}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *KeepAliveResponse) GetUntilMs() int64 {
@@ -990,7 +1095,7 @@ type PushRequest struct {
 
 func (x *PushRequest) Reset() {
 	*x = PushRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[13]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1002,7 +1107,7 @@ func (x *PushRequest) String() string {
 func (*PushRequest) ProtoMessage() {}
 
 func (x *PushRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[13]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1015,7 +1120,7 @@ func (x *PushRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PushRequest.ProtoReflect.Descriptor instead.
 func (*PushRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{13}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *PushRequest) GetPrimary() []byte {
@@ -1048,7 +1153,7 @@ type PushResponse struct {
 
 func (x *PushResponse) Reset() {
 	*x = PushResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[14]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1060,7 +1165,7 @@ func (x *PushResponse) String() string {
 func (*PushResponse) ProtoMessage() {}
 
 func (x *PushResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[14]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1073,7 +1178,7 @@ func (x *PushResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PushResponse.ProtoReflect.Descriptor instead.
 func (*PushResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{14}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *PushResponse) GetPushed() bool {
@@ -1094,7 +1199,7 @@ type LockOwnerRequest struct {
 
 func (x *LockOwnerRequest) Reset() {
 	*x = LockOwnerRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[15]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1106,7 +1211,7 @@ func (x *LockOwnerRequest) String() string {
 func (*LockOwnerRequest) ProtoMessage() {}
 
 func (x *LockOwnerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[15]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1119,7 +1224,7 @@ func (x *LockOwnerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockOwnerRequest.ProtoReflect.Descriptor instead.
 func (*LockOwnerRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{15}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *LockOwnerRequest) GetKey() []byte {
@@ -1145,7 +1250,7 @@ type LockOwnerResponse struct {
 
 func (x *LockOwnerResponse) Reset() {
 	*x = LockOwnerResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[16]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1157,7 +1262,7 @@ func (x *LockOwnerResponse) String() string {
 func (*LockOwnerResponse) ProtoMessage() {}
 
 func (x *LockOwnerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[16]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1170,7 +1275,7 @@ func (x *LockOwnerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LockOwnerResponse.ProtoReflect.Descriptor instead.
 func (*LockOwnerResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{16}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *LockOwnerResponse) GetWait() *v1.LockWait {
@@ -1190,7 +1295,7 @@ type EraseTenantRequest struct {
 
 func (x *EraseTenantRequest) Reset() {
 	*x = EraseTenantRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[17]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1202,7 +1307,7 @@ func (x *EraseTenantRequest) String() string {
 func (*EraseTenantRequest) ProtoMessage() {}
 
 func (x *EraseTenantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[17]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1215,7 +1320,7 @@ func (x *EraseTenantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseTenantRequest.ProtoReflect.Descriptor instead.
 func (*EraseTenantRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{17}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *EraseTenantRequest) GetFrom() []byte {
@@ -1236,7 +1341,7 @@ type EraseHistoryRequest struct {
 
 func (x *EraseHistoryRequest) Reset() {
 	*x = EraseHistoryRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[18]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1248,7 +1353,7 @@ func (x *EraseHistoryRequest) String() string {
 func (*EraseHistoryRequest) ProtoMessage() {}
 
 func (x *EraseHistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[18]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1261,7 +1366,7 @@ func (x *EraseHistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseHistoryRequest.ProtoReflect.Descriptor instead.
 func (*EraseHistoryRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{18}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *EraseHistoryRequest) GetKey() []byte {
@@ -1280,7 +1385,7 @@ type EraseResponse struct {
 
 func (x *EraseResponse) Reset() {
 	*x = EraseResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[19]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1292,7 +1397,7 @@ func (x *EraseResponse) String() string {
 func (*EraseResponse) ProtoMessage() {}
 
 func (x *EraseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[19]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1305,7 +1410,7 @@ func (x *EraseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseResponse.ProtoReflect.Descriptor instead.
 func (*EraseResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{19}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *EraseResponse) GetBytes() uint64 {
@@ -1328,7 +1433,7 @@ type CheckRequest struct {
 
 func (x *CheckRequest) Reset() {
 	*x = CheckRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[20]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1340,7 +1445,7 @@ func (x *CheckRequest) String() string {
 func (*CheckRequest) ProtoMessage() {}
 
 func (x *CheckRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[20]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1353,7 +1458,7 @@ func (x *CheckRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRequest.ProtoReflect.Descriptor instead.
 func (*CheckRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{20}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *CheckRequest) GetConditions() []*v1.Condition {
@@ -1392,7 +1497,7 @@ type CheckResponse struct {
 
 func (x *CheckResponse) Reset() {
 	*x = CheckResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[21]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1404,7 +1509,7 @@ func (x *CheckResponse) String() string {
 func (*CheckResponse) ProtoMessage() {}
 
 func (x *CheckResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[21]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1417,7 +1522,7 @@ func (x *CheckResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckResponse.ProtoReflect.Descriptor instead.
 func (*CheckResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{21}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{23}
 }
 
 type AdminRangeRequest struct {
@@ -1437,7 +1542,7 @@ type AdminRangeRequest struct {
 
 func (x *AdminRangeRequest) Reset() {
 	*x = AdminRangeRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[22]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1449,7 +1554,7 @@ func (x *AdminRangeRequest) String() string {
 func (*AdminRangeRequest) ProtoMessage() {}
 
 func (x *AdminRangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[22]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1462,7 +1567,7 @@ func (x *AdminRangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdminRangeRequest.ProtoReflect.Descriptor instead.
 func (*AdminRangeRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{22}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *AdminRangeRequest) GetRangeId() uint64 {
@@ -1563,7 +1668,7 @@ type ChangeReplicasStep struct {
 
 func (x *ChangeReplicasStep) Reset() {
 	*x = ChangeReplicasStep{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[23]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1575,7 +1680,7 @@ func (x *ChangeReplicasStep) String() string {
 func (*ChangeReplicasStep) ProtoMessage() {}
 
 func (x *ChangeReplicasStep) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[23]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1588,7 +1693,7 @@ func (x *ChangeReplicasStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeReplicasStep.ProtoReflect.Descriptor instead.
 func (*ChangeReplicasStep) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{23}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ChangeReplicasStep) GetAddLearnerStore() uint64 {
@@ -1630,7 +1735,7 @@ type JointStep struct {
 
 func (x *JointStep) Reset() {
 	*x = JointStep{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[24]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1642,7 +1747,7 @@ func (x *JointStep) String() string {
 func (*JointStep) ProtoMessage() {}
 
 func (x *JointStep) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[24]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1655,7 +1760,7 @@ func (x *JointStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JointStep.ProtoReflect.Descriptor instead.
 func (*JointStep) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{24}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *JointStep) GetPromoteReplicas() []uint64 {
@@ -1681,7 +1786,7 @@ type TransferLeaderStep struct {
 
 func (x *TransferLeaderStep) Reset() {
 	*x = TransferLeaderStep{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[25]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1693,7 +1798,7 @@ func (x *TransferLeaderStep) String() string {
 func (*TransferLeaderStep) ProtoMessage() {}
 
 func (x *TransferLeaderStep) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[25]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1706,7 +1811,7 @@ func (x *TransferLeaderStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderStep.ProtoReflect.Descriptor instead.
 func (*TransferLeaderStep) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{25}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *TransferLeaderStep) GetToReplica() uint64 {
@@ -1727,7 +1832,7 @@ type SplitStep struct {
 
 func (x *SplitStep) Reset() {
 	*x = SplitStep{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[26]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1739,7 +1844,7 @@ func (x *SplitStep) String() string {
 func (*SplitStep) ProtoMessage() {}
 
 func (x *SplitStep) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[26]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1752,7 +1857,7 @@ func (x *SplitStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitStep.ProtoReflect.Descriptor instead.
 func (*SplitStep) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{26}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SplitStep) GetKey() []byte {
@@ -1786,7 +1891,7 @@ type MergeStep struct {
 
 func (x *MergeStep) Reset() {
 	*x = MergeStep{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[27]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1798,7 +1903,7 @@ func (x *MergeStep) String() string {
 func (*MergeStep) ProtoMessage() {}
 
 func (x *MergeStep) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[27]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1811,7 +1916,7 @@ func (x *MergeStep) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MergeStep.ProtoReflect.Descriptor instead.
 func (*MergeStep) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{27}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *MergeStep) GetRight() *Descriptor {
@@ -1830,7 +1935,7 @@ type AdminRangeResponse struct {
 
 func (x *AdminRangeResponse) Reset() {
 	*x = AdminRangeResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[28]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1842,7 +1947,7 @@ func (x *AdminRangeResponse) String() string {
 func (*AdminRangeResponse) ProtoMessage() {}
 
 func (x *AdminRangeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[28]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1855,7 +1960,7 @@ func (x *AdminRangeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdminRangeResponse.ProtoReflect.Descriptor instead.
 func (*AdminRangeResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{28}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *AdminRangeResponse) GetDesc() *Descriptor {
@@ -1884,7 +1989,7 @@ type NodeInfo struct {
 
 func (x *NodeInfo) Reset() {
 	*x = NodeInfo{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[29]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1896,7 +2001,7 @@ func (x *NodeInfo) String() string {
 func (*NodeInfo) ProtoMessage() {}
 
 func (x *NodeInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[29]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1909,7 +2014,7 @@ func (x *NodeInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeInfo.ProtoReflect.Descriptor instead.
 func (*NodeInfo) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{29}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *NodeInfo) GetNodeId() uint64 {
@@ -1999,7 +2104,7 @@ type RootKey struct {
 
 func (x *RootKey) Reset() {
 	*x = RootKey{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[30]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2011,7 +2116,7 @@ func (x *RootKey) String() string {
 func (*RootKey) ProtoMessage() {}
 
 func (x *RootKey) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[30]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2024,7 +2129,7 @@ func (x *RootKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RootKey.ProtoReflect.Descriptor instead.
 func (*RootKey) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{30}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RootKey) GetId() string {
@@ -2055,7 +2160,7 @@ type StoreInfo struct {
 
 func (x *StoreInfo) Reset() {
 	*x = StoreInfo{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[31]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2067,7 +2172,7 @@ func (x *StoreInfo) String() string {
 func (*StoreInfo) ProtoMessage() {}
 
 func (x *StoreInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[31]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2080,7 +2185,7 @@ func (x *StoreInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreInfo.ProtoReflect.Descriptor instead.
 func (*StoreInfo) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{31}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *StoreInfo) GetStoreId() uint64 {
@@ -2136,7 +2241,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[32]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2148,7 +2253,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[32]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2161,7 +2266,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{32}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *JoinRequest) GetNode() *NodeInfo {
@@ -2198,7 +2303,7 @@ type SignedRequest struct {
 
 func (x *SignedRequest) Reset() {
 	*x = SignedRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[33]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2210,7 +2315,7 @@ func (x *SignedRequest) String() string {
 func (*SignedRequest) ProtoMessage() {}
 
 func (x *SignedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[33]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2223,7 +2328,7 @@ func (x *SignedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignedRequest.ProtoReflect.Descriptor instead.
 func (*SignedRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{33}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *SignedRequest) GetMethod() string {
@@ -2272,7 +2377,7 @@ type SignedResponse struct {
 
 func (x *SignedResponse) Reset() {
 	*x = SignedResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[34]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2284,7 +2389,7 @@ func (x *SignedResponse) String() string {
 func (*SignedResponse) ProtoMessage() {}
 
 func (x *SignedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[34]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2297,7 +2402,7 @@ func (x *SignedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SignedResponse.ProtoReflect.Descriptor instead.
 func (*SignedResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{34}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *SignedResponse) GetExecuted() bool {
@@ -2339,7 +2444,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[35]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2351,7 +2456,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[35]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2364,7 +2469,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{35}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *JoinResponse) GetClusterId() []byte {
@@ -2452,7 +2557,7 @@ type RangeHeartbeat struct {
 
 func (x *RangeHeartbeat) Reset() {
 	*x = RangeHeartbeat{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[36]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2464,7 +2569,7 @@ func (x *RangeHeartbeat) String() string {
 func (*RangeHeartbeat) ProtoMessage() {}
 
 func (x *RangeHeartbeat) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[36]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2477,7 +2582,7 @@ func (x *RangeHeartbeat) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeHeartbeat.ProtoReflect.Descriptor instead.
 func (*RangeHeartbeat) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{36}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *RangeHeartbeat) GetDesc() *Descriptor {
@@ -2534,7 +2639,7 @@ type ReplicaProgress struct {
 
 func (x *ReplicaProgress) Reset() {
 	*x = ReplicaProgress{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[37]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2546,7 +2651,7 @@ func (x *ReplicaProgress) String() string {
 func (*ReplicaProgress) ProtoMessage() {}
 
 func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[37]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2559,7 +2664,7 @@ func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaProgress.ProtoReflect.Descriptor instead.
 func (*ReplicaProgress) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{37}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ReplicaProgress) GetReplicaId() uint64 {
@@ -2620,7 +2725,7 @@ type HeartbeatRequest struct {
 
 func (x *HeartbeatRequest) Reset() {
 	*x = HeartbeatRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[38]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2632,7 +2737,7 @@ func (x *HeartbeatRequest) String() string {
 func (*HeartbeatRequest) ProtoMessage() {}
 
 func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[38]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2645,7 +2750,7 @@ func (x *HeartbeatRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatRequest.ProtoReflect.Descriptor instead.
 func (*HeartbeatRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{38}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *HeartbeatRequest) GetNode() *NodeInfo {
@@ -2801,7 +2906,7 @@ type OrphanReplica struct {
 
 func (x *OrphanReplica) Reset() {
 	*x = OrphanReplica{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[39]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2813,7 +2918,7 @@ func (x *OrphanReplica) String() string {
 func (*OrphanReplica) ProtoMessage() {}
 
 func (x *OrphanReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[39]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2826,7 +2931,7 @@ func (x *OrphanReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OrphanReplica.ProtoReflect.Descriptor instead.
 func (*OrphanReplica) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{39}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *OrphanReplica) GetRangeId() uint64 {
@@ -2888,7 +2993,7 @@ type HeartbeatResponse struct {
 
 func (x *HeartbeatResponse) Reset() {
 	*x = HeartbeatResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[40]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2900,7 +3005,7 @@ func (x *HeartbeatResponse) String() string {
 func (*HeartbeatResponse) ProtoMessage() {}
 
 func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[40]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2913,7 +3018,7 @@ func (x *HeartbeatResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeartbeatResponse.ProtoReflect.Descriptor instead.
 func (*HeartbeatResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{40}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *HeartbeatResponse) GetNodes() []*NodeInfo {
@@ -3015,7 +3120,7 @@ type ClusterHealth struct {
 
 func (x *ClusterHealth) Reset() {
 	*x = ClusterHealth{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[41]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3027,7 +3132,7 @@ func (x *ClusterHealth) String() string {
 func (*ClusterHealth) ProtoMessage() {}
 
 func (x *ClusterHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[41]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3040,7 +3145,7 @@ func (x *ClusterHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterHealth.ProtoReflect.Descriptor instead.
 func (*ClusterHealth) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{41}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ClusterHealth) GetNodes() uint32 {
@@ -3099,7 +3204,7 @@ type MemberState struct {
 
 func (x *MemberState) Reset() {
 	*x = MemberState{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[42]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3111,7 +3216,7 @@ func (x *MemberState) String() string {
 func (*MemberState) ProtoMessage() {}
 
 func (x *MemberState) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[42]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3124,7 +3229,7 @@ func (x *MemberState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberState.ProtoReflect.Descriptor instead.
 func (*MemberState) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{42}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *MemberState) GetNodeId() uint64 {
@@ -3171,7 +3276,7 @@ type TimestampsRequest struct {
 
 func (x *TimestampsRequest) Reset() {
 	*x = TimestampsRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[43]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3183,7 +3288,7 @@ func (x *TimestampsRequest) String() string {
 func (*TimestampsRequest) ProtoMessage() {}
 
 func (x *TimestampsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[43]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3196,7 +3301,7 @@ func (x *TimestampsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimestampsRequest.ProtoReflect.Descriptor instead.
 func (*TimestampsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{43}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *TimestampsRequest) GetCount() uint32 {
@@ -3215,7 +3320,7 @@ type TimestampsResponse struct {
 
 func (x *TimestampsResponse) Reset() {
 	*x = TimestampsResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[44]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3227,7 +3332,7 @@ func (x *TimestampsResponse) String() string {
 func (*TimestampsResponse) ProtoMessage() {}
 
 func (x *TimestampsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[44]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3240,7 +3345,7 @@ func (x *TimestampsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimestampsResponse.ProtoReflect.Descriptor instead.
 func (*TimestampsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{44}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *TimestampsResponse) GetFirst() uint64 {
@@ -3260,7 +3365,7 @@ type LookupRequest struct {
 
 func (x *LookupRequest) Reset() {
 	*x = LookupRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[45]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3272,7 +3377,7 @@ func (x *LookupRequest) String() string {
 func (*LookupRequest) ProtoMessage() {}
 
 func (x *LookupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[45]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3285,7 +3390,7 @@ func (x *LookupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupRequest.ProtoReflect.Descriptor instead.
 func (*LookupRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{45}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *LookupRequest) GetStart() []byte {
@@ -3313,7 +3418,7 @@ type RangeLocation struct {
 
 func (x *RangeLocation) Reset() {
 	*x = RangeLocation{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[46]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3325,7 +3430,7 @@ func (x *RangeLocation) String() string {
 func (*RangeLocation) ProtoMessage() {}
 
 func (x *RangeLocation) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[46]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3338,7 +3443,7 @@ func (x *RangeLocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeLocation.ProtoReflect.Descriptor instead.
 func (*RangeLocation) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{46}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RangeLocation) GetDesc() *Descriptor {
@@ -3373,7 +3478,7 @@ type LookupResponse struct {
 
 func (x *LookupResponse) Reset() {
 	*x = LookupResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[47]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3385,7 +3490,7 @@ func (x *LookupResponse) String() string {
 func (*LookupResponse) ProtoMessage() {}
 
 func (x *LookupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[47]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3398,7 +3503,7 @@ func (x *LookupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupResponse.ProtoReflect.Descriptor instead.
 func (*LookupResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{47}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *LookupResponse) GetRanges() []*RangeLocation {
@@ -3431,7 +3536,7 @@ type AllocateIdsRequest struct {
 
 func (x *AllocateIdsRequest) Reset() {
 	*x = AllocateIdsRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[48]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3443,7 +3548,7 @@ func (x *AllocateIdsRequest) String() string {
 func (*AllocateIdsRequest) ProtoMessage() {}
 
 func (x *AllocateIdsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[48]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3456,7 +3561,7 @@ func (x *AllocateIdsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateIdsRequest.ProtoReflect.Descriptor instead.
 func (*AllocateIdsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{48}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *AllocateIdsRequest) GetCount() uint32 {
@@ -3475,7 +3580,7 @@ type AllocateIdsResponse struct {
 
 func (x *AllocateIdsResponse) Reset() {
 	*x = AllocateIdsResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[49]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3487,7 +3592,7 @@ func (x *AllocateIdsResponse) String() string {
 func (*AllocateIdsResponse) ProtoMessage() {}
 
 func (x *AllocateIdsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[49]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3500,7 +3605,7 @@ func (x *AllocateIdsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateIdsResponse.ProtoReflect.Descriptor instead.
 func (*AllocateIdsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{49}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *AllocateIdsResponse) GetFirst() uint64 {
@@ -3524,7 +3629,7 @@ type ClusterViewRequest struct {
 
 func (x *ClusterViewRequest) Reset() {
 	*x = ClusterViewRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[50]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3536,7 +3641,7 @@ func (x *ClusterViewRequest) String() string {
 func (*ClusterViewRequest) ProtoMessage() {}
 
 func (x *ClusterViewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[50]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3549,7 +3654,7 @@ func (x *ClusterViewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterViewRequest.ProtoReflect.Descriptor instead.
 func (*ClusterViewRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{50}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ClusterViewRequest) GetWithoutRanges() bool {
@@ -3598,7 +3703,7 @@ type StoreStatus struct {
 
 func (x *StoreStatus) Reset() {
 	*x = StoreStatus{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[51]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3610,7 +3715,7 @@ func (x *StoreStatus) String() string {
 func (*StoreStatus) ProtoMessage() {}
 
 func (x *StoreStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[51]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3623,7 +3728,7 @@ func (x *StoreStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreStatus.ProtoReflect.Descriptor instead.
 func (*StoreStatus) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{51}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *StoreStatus) GetStore() *StoreInfo {
@@ -3756,7 +3861,7 @@ type RangeStatus struct {
 
 func (x *RangeStatus) Reset() {
 	*x = RangeStatus{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[52]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3768,7 +3873,7 @@ func (x *RangeStatus) String() string {
 func (*RangeStatus) ProtoMessage() {}
 
 func (x *RangeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[52]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3781,7 +3886,7 @@ func (x *RangeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeStatus.ProtoReflect.Descriptor instead.
 func (*RangeStatus) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{52}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *RangeStatus) GetRange() *RangeHeartbeat {
@@ -3820,7 +3925,7 @@ type ClusterViewResponse struct {
 
 func (x *ClusterViewResponse) Reset() {
 	*x = ClusterViewResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[53]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3832,7 +3937,7 @@ func (x *ClusterViewResponse) String() string {
 func (*ClusterViewResponse) ProtoMessage() {}
 
 func (x *ClusterViewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[53]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3845,7 +3950,7 @@ func (x *ClusterViewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterViewResponse.ProtoReflect.Descriptor instead.
 func (*ClusterViewResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{53}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ClusterViewResponse) GetClusterId() []byte {
@@ -3907,7 +4012,7 @@ type ServerCertificateRequest struct {
 
 func (x *ServerCertificateRequest) Reset() {
 	*x = ServerCertificateRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[54]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3919,7 +4024,7 @@ func (x *ServerCertificateRequest) String() string {
 func (*ServerCertificateRequest) ProtoMessage() {}
 
 func (x *ServerCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[54]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3932,7 +4037,7 @@ func (x *ServerCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerCertificateRequest.ProtoReflect.Descriptor instead.
 func (*ServerCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{54}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ServerCertificateRequest) GetPublicKey() []byte {
@@ -3958,7 +4063,7 @@ type ServerCertificateResponse struct {
 
 func (x *ServerCertificateResponse) Reset() {
 	*x = ServerCertificateResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[55]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3970,7 +4075,7 @@ func (x *ServerCertificateResponse) String() string {
 func (*ServerCertificateResponse) ProtoMessage() {}
 
 func (x *ServerCertificateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[55]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3983,7 +4088,7 @@ func (x *ServerCertificateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerCertificateResponse.ProtoReflect.Descriptor instead.
 func (*ServerCertificateResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{55}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ServerCertificateResponse) GetChain() [][]byte {
@@ -4003,7 +4108,7 @@ type ForgetRequest_Transaction struct {
 
 func (x *ForgetRequest_Transaction) Reset() {
 	*x = ForgetRequest_Transaction{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[56]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4015,7 +4120,7 @@ func (x *ForgetRequest_Transaction) String() string {
 func (*ForgetRequest_Transaction) ProtoMessage() {}
 
 func (x *ForgetRequest_Transaction) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[56]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4028,7 +4133,7 @@ func (x *ForgetRequest_Transaction) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForgetRequest_Transaction.ProtoReflect.Descriptor instead.
 func (*ForgetRequest_Transaction) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{10, 0}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{12, 0}
 }
 
 func (x *ForgetRequest_Transaction) GetPrimary() []byte {
@@ -4049,7 +4154,7 @@ var File_vipkv_node_v1_node_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\n" +
-	"\x18vipkv/node/v1/node.proto\x12\rvipkv.node.v1\x1a\x18vipkv/node/v1/load.proto\x1a\x1avipkv/node/v1/quotas.proto\x1a\x1dvipkv/node/v1/placement.proto\x1a\x1dvipkv/node/v1/raftstore.proto\x1a\x1bvipkv/node/v1/version.proto\x1a\x14vipkv/v1/admin.proto\x1a\x15vipkv/v1/errors.proto\x1a\x11vipkv/v1/kv.proto\x1a\x13vipkv/v1/load.proto\x1a\x17vipkv/v1/overview.proto\x1a\x18vipkv/v1/placement.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/streams.proto\x1a\x16vipkv/v1/upgrade.proto\"\a\n" +
+	"\x18vipkv/node/v1/node.proto\x12\rvipkv.node.v1\x1a\x18vipkv/node/v1/load.proto\x1a\x1avipkv/node/v1/quotas.proto\x1a\x1dvipkv/node/v1/placement.proto\x1a\x1dvipkv/node/v1/raftstore.proto\x1a\x1bvipkv/node/v1/version.proto\x1a\x14vipkv/v1/admin.proto\x1a\x1cvipkv/v1/conversations.proto\x1a\x15vipkv/v1/errors.proto\x1a\x11vipkv/v1/kv.proto\x1a\x13vipkv/v1/load.proto\x1a\x17vipkv/v1/overview.proto\x1a\x18vipkv/v1/placement.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/streams.proto\x1a\x16vipkv/v1/upgrade.proto\"\a\n" +
 	"\x05Empty\"\x97\x02\n" +
 	"\x0eExecuteRequest\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x18\n" +
@@ -4068,8 +4173,12 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\n" +
 	"resume_key\x18\x03 \x01(\fR\tresumeKey\x12#\n" +
 	"\rlimit_reached\x18\x04 \x01(\bR\flimitReached\x12\x19\n" +
-	"\bphase_ns\x18\x0f \x03(\x03R\aphaseNs\"\b\n" +
-	"\x06Locked\"\xce\x02\n" +
+	"\bphase_ns\x18\x0f \x03(\x03R\aphaseNs\"N\n" +
+	"\x11ExecuteAllRequest\x129\n" +
+	"\bcommands\x18\x01 \x03(\v2\x1d.vipkv.node.v1.ExecuteRequestR\bcommands\"N\n" +
+	"\x12ExecuteAllResponse\x128\n" +
+	"\aanswers\x18\x01 \x03(\v2\x1e.vipkv.node.v1.ExecuteResponseR\aanswers\"\b\n" +
+	"\x06Locked\"\x9b\x03\n" +
 	"\x0fPrewriteRequest\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\x04R\x05start\x12\x18\n" +
 	"\aprimary\x18\x02 \x01(\fR\aprimary\x12\x16\n" +
@@ -4084,7 +4193,9 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"heartbeats\x18\n" +
 	" \x01(\bR\n" +
 	"heartbeats\x12\x14\n" +
-	"\x05large\x18\v \x01(\bR\x05large\"\xeb\x01\n" +
+	"\x05large\x18\v \x01(\bR\x05large\x12\x14\n" +
+	"\x05index\x18\f \x01(\bR\x05index\x125\n" +
+	"\amembers\x18\r \x01(\v2\x1b.vipkv.v1.SetMembersRequestR\amembers\"\xeb\x01\n" +
 	"\x10PrewriteResponse\x12\x18\n" +
 	"\awritten\x18\x01 \x01(\x04R\awritten\x12\x1c\n" +
 	"\tduplicate\x18\x02 \x01(\x04R\tduplicate\x12\x18\n" +
@@ -4392,9 +4503,11 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\x05chain\x18\x01 \x03(\fR\x05chain2\x93\x01\n" +
 	"\x04Raft\x12<\n" +
 	"\bMessages\x12\x18.vipkv.node.v1.RaftBatch\x1a\x14.vipkv.node.v1.Empty(\x01\x12M\n" +
-	"\bSnapshot\x12\x1c.vipkv.node.v1.SnapshotChunk\x1a\x1f.vipkv.node.v1.SnapshotResponse(\x010\x012\xec\x01\n" +
+	"\bSnapshot\x12\x1c.vipkv.node.v1.SnapshotChunk\x1a\x1f.vipkv.node.v1.SnapshotResponse(\x010\x012\xbf\x02\n" +
 	"\x06Ranges\x12H\n" +
 	"\aExecute\x12\x1d.vipkv.node.v1.ExecuteRequest\x1a\x1e.vipkv.node.v1.ExecuteResponse\x12Q\n" +
+	"\n" +
+	"ExecuteAll\x12 .vipkv.node.v1.ExecuteAllRequest\x1a!.vipkv.node.v1.ExecuteAllResponse\x12Q\n" +
 	"\n" +
 	"AdminRange\x12 .vipkv.node.v1.AdminRangeRequest\x1a!.vipkv.node.v1.AdminRangeResponse\x12E\n" +
 	"\x06Vacate\x12\x1c.vipkv.node.v1.VacateRequest\x1a\x1d.vipkv.node.v1.VacateResponse2\xcc\x10\n" +
@@ -4444,252 +4557,260 @@ func file_vipkv_node_v1_node_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_node_v1_node_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_vipkv_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 60)
+var file_vipkv_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 62)
 var file_vipkv_node_v1_node_proto_goTypes = []any{
 	(SettleRequest_Step)(0),            // 0: vipkv.node.v1.SettleRequest.Step
 	(*Empty)(nil),                      // 1: vipkv.node.v1.Empty
 	(*ExecuteRequest)(nil),             // 2: vipkv.node.v1.ExecuteRequest
 	(*ExecuteResponse)(nil),            // 3: vipkv.node.v1.ExecuteResponse
-	(*Locked)(nil),                     // 4: vipkv.node.v1.Locked
-	(*PrewriteRequest)(nil),            // 5: vipkv.node.v1.PrewriteRequest
-	(*PrewriteResponse)(nil),           // 6: vipkv.node.v1.PrewriteResponse
-	(*FindAppendsRequest)(nil),         // 7: vipkv.node.v1.FindAppendsRequest
-	(*FindAppendsResponse)(nil),        // 8: vipkv.node.v1.FindAppendsResponse
-	(*SettleRequest)(nil),              // 9: vipkv.node.v1.SettleRequest
-	(*SettleResponse)(nil),             // 10: vipkv.node.v1.SettleResponse
-	(*ForgetRequest)(nil),              // 11: vipkv.node.v1.ForgetRequest
-	(*KeepAliveRequest)(nil),           // 12: vipkv.node.v1.KeepAliveRequest
-	(*KeepAliveResponse)(nil),          // 13: vipkv.node.v1.KeepAliveResponse
-	(*PushRequest)(nil),                // 14: vipkv.node.v1.PushRequest
-	(*PushResponse)(nil),               // 15: vipkv.node.v1.PushResponse
-	(*LockOwnerRequest)(nil),           // 16: vipkv.node.v1.LockOwnerRequest
-	(*LockOwnerResponse)(nil),          // 17: vipkv.node.v1.LockOwnerResponse
-	(*EraseTenantRequest)(nil),         // 18: vipkv.node.v1.EraseTenantRequest
-	(*EraseHistoryRequest)(nil),        // 19: vipkv.node.v1.EraseHistoryRequest
-	(*EraseResponse)(nil),              // 20: vipkv.node.v1.EraseResponse
-	(*CheckRequest)(nil),               // 21: vipkv.node.v1.CheckRequest
-	(*CheckResponse)(nil),              // 22: vipkv.node.v1.CheckResponse
-	(*AdminRangeRequest)(nil),          // 23: vipkv.node.v1.AdminRangeRequest
-	(*ChangeReplicasStep)(nil),         // 24: vipkv.node.v1.ChangeReplicasStep
-	(*JointStep)(nil),                  // 25: vipkv.node.v1.JointStep
-	(*TransferLeaderStep)(nil),         // 26: vipkv.node.v1.TransferLeaderStep
-	(*SplitStep)(nil),                  // 27: vipkv.node.v1.SplitStep
-	(*MergeStep)(nil),                  // 28: vipkv.node.v1.MergeStep
-	(*AdminRangeResponse)(nil),         // 29: vipkv.node.v1.AdminRangeResponse
-	(*NodeInfo)(nil),                   // 30: vipkv.node.v1.NodeInfo
-	(*RootKey)(nil),                    // 31: vipkv.node.v1.RootKey
-	(*StoreInfo)(nil),                  // 32: vipkv.node.v1.StoreInfo
-	(*JoinRequest)(nil),                // 33: vipkv.node.v1.JoinRequest
-	(*SignedRequest)(nil),              // 34: vipkv.node.v1.SignedRequest
-	(*SignedResponse)(nil),             // 35: vipkv.node.v1.SignedResponse
-	(*JoinResponse)(nil),               // 36: vipkv.node.v1.JoinResponse
-	(*RangeHeartbeat)(nil),             // 37: vipkv.node.v1.RangeHeartbeat
-	(*ReplicaProgress)(nil),            // 38: vipkv.node.v1.ReplicaProgress
-	(*HeartbeatRequest)(nil),           // 39: vipkv.node.v1.HeartbeatRequest
-	(*OrphanReplica)(nil),              // 40: vipkv.node.v1.OrphanReplica
-	(*HeartbeatResponse)(nil),          // 41: vipkv.node.v1.HeartbeatResponse
-	(*ClusterHealth)(nil),              // 42: vipkv.node.v1.ClusterHealth
-	(*MemberState)(nil),                // 43: vipkv.node.v1.MemberState
-	(*TimestampsRequest)(nil),          // 44: vipkv.node.v1.TimestampsRequest
-	(*TimestampsResponse)(nil),         // 45: vipkv.node.v1.TimestampsResponse
-	(*LookupRequest)(nil),              // 46: vipkv.node.v1.LookupRequest
-	(*RangeLocation)(nil),              // 47: vipkv.node.v1.RangeLocation
-	(*LookupResponse)(nil),             // 48: vipkv.node.v1.LookupResponse
-	(*AllocateIdsRequest)(nil),         // 49: vipkv.node.v1.AllocateIdsRequest
-	(*AllocateIdsResponse)(nil),        // 50: vipkv.node.v1.AllocateIdsResponse
-	(*ClusterViewRequest)(nil),         // 51: vipkv.node.v1.ClusterViewRequest
-	(*StoreStatus)(nil),                // 52: vipkv.node.v1.StoreStatus
-	(*RangeStatus)(nil),                // 53: vipkv.node.v1.RangeStatus
-	(*ClusterViewResponse)(nil),        // 54: vipkv.node.v1.ClusterViewResponse
-	(*ServerCertificateRequest)(nil),   // 55: vipkv.node.v1.ServerCertificateRequest
-	(*ServerCertificateResponse)(nil),  // 56: vipkv.node.v1.ServerCertificateResponse
-	(*ForgetRequest_Transaction)(nil),  // 57: vipkv.node.v1.ForgetRequest.Transaction
-	nil,                                // 58: vipkv.node.v1.NodeInfo.LocalityEntry
-	nil,                                // 59: vipkv.node.v1.NodeInfo.PinsEntry
-	nil,                                // 60: vipkv.node.v1.NodeInfo.StartedWithEntry
-	(*v1.CommitRequest)(nil),           // 61: vipkv.v1.CommitRequest
-	(*v1.AppendResponse)(nil),          // 62: vipkv.v1.AppendResponse
-	(*v1.AppendRequest)(nil),           // 63: vipkv.v1.AppendRequest
-	(*v1.LockWait)(nil),                // 64: vipkv.v1.LockWait
-	(*v1.Condition)(nil),               // 65: vipkv.v1.Condition
-	(*v1.Unchanged)(nil),               // 66: vipkv.v1.Unchanged
-	(*Epoch)(nil),                      // 67: vipkv.node.v1.Epoch
-	(Border)(0),                        // 68: vipkv.node.v1.Border
-	(*Descriptor)(nil),                 // 69: vipkv.node.v1.Descriptor
-	(*VersionRecord)(nil),              // 70: vipkv.node.v1.VersionRecord
-	(*SettingsRecord)(nil),             // 71: vipkv.node.v1.SettingsRecord
-	(*LoadReport)(nil),                 // 72: vipkv.node.v1.LoadReport
-	(*VersionReport)(nil),              // 73: vipkv.node.v1.VersionReport
-	(*v1.CapacityResponse)(nil),        // 74: vipkv.v1.CapacityResponse
-	(v1.NodeState)(0),                  // 75: vipkv.v1.NodeState
-	(*v1.Problem)(nil),                 // 76: vipkv.v1.Problem
-	(*RaftBatch)(nil),                  // 77: vipkv.node.v1.RaftBatch
-	(*SnapshotChunk)(nil),              // 78: vipkv.node.v1.SnapshotChunk
-	(*VacateRequest)(nil),              // 79: vipkv.node.v1.VacateRequest
-	(*v1.CorrectClockRequest)(nil),     // 80: vipkv.v1.CorrectClockRequest
-	(*v1.RemoveNodeRequest)(nil),       // 81: vipkv.v1.RemoveNodeRequest
-	(*v1.MergeRangeRequest)(nil),       // 82: vipkv.v1.MergeRangeRequest
-	(*v1.DrainNodeRequest)(nil),        // 83: vipkv.v1.DrainNodeRequest
-	(*v1.TopRangesRequest)(nil),        // 84: vipkv.v1.TopRangesRequest
-	(*v1.CapacityRequest)(nil),         // 85: vipkv.v1.CapacityRequest
-	(*PolicyRecord)(nil),               // 86: vipkv.node.v1.PolicyRecord
-	(*PlacementOfRequest)(nil),         // 87: vipkv.node.v1.PlacementOfRequest
-	(*v1.DecommissionNodeRequest)(nil), // 88: vipkv.v1.DecommissionNodeRequest
-	(*v1.GetDecommissionRequest)(nil),  // 89: vipkv.v1.GetDecommissionRequest
-	(*v1.MarkNodeDeadRequest)(nil),     // 90: vipkv.v1.MarkNodeDeadRequest
-	(*v1.ListOperatorsRequest)(nil),    // 91: vipkv.v1.ListOperatorsRequest
-	(*v1.CancelOperatorRequest)(nil),   // 92: vipkv.v1.CancelOperatorRequest
-	(*v1.MoveReplicaRequest)(nil),      // 93: vipkv.v1.MoveReplicaRequest
-	(*v1.UpgradeStatusRequest)(nil),    // 94: vipkv.v1.UpgradeStatusRequest
-	(*v1.FinishUpgradeRequest)(nil),    // 95: vipkv.v1.FinishUpgradeRequest
-	(*UseReport)(nil),                  // 96: vipkv.node.v1.UseReport
-	(*UseViewRequest)(nil),             // 97: vipkv.node.v1.UseViewRequest
-	(*v1.ListSettingsRequest)(nil),     // 98: vipkv.v1.ListSettingsRequest
-	(*v1.ChangeSettingsRequest)(nil),   // 99: vipkv.v1.ChangeSettingsRequest
-	(*SnapshotResponse)(nil),           // 100: vipkv.node.v1.SnapshotResponse
-	(*VacateResponse)(nil),             // 101: vipkv.node.v1.VacateResponse
-	(*v1.CorrectClockResponse)(nil),    // 102: vipkv.v1.CorrectClockResponse
-	(*v1.RemoveNodeResponse)(nil),      // 103: vipkv.v1.RemoveNodeResponse
-	(*v1.MergeRangeResponse)(nil),      // 104: vipkv.v1.MergeRangeResponse
-	(*v1.DrainNodeResponse)(nil),       // 105: vipkv.v1.DrainNodeResponse
-	(*v1.TopRangesResponse)(nil),       // 106: vipkv.v1.TopRangesResponse
-	(*PlacementOfResponse)(nil),        // 107: vipkv.node.v1.PlacementOfResponse
-	(*v1.Decommission)(nil),            // 108: vipkv.v1.Decommission
-	(*v1.MarkNodeDeadResponse)(nil),    // 109: vipkv.v1.MarkNodeDeadResponse
-	(*v1.ListOperatorsResponse)(nil),   // 110: vipkv.v1.ListOperatorsResponse
-	(*v1.Operator)(nil),                // 111: vipkv.v1.Operator
-	(*v1.MoveReplicaResponse)(nil),     // 112: vipkv.v1.MoveReplicaResponse
-	(*v1.Upgrade)(nil),                 // 113: vipkv.v1.Upgrade
-	(*UseAnswer)(nil),                  // 114: vipkv.node.v1.UseAnswer
-	(*UseView)(nil),                    // 115: vipkv.node.v1.UseView
-	(*v1.Settings)(nil),                // 116: vipkv.v1.Settings
+	(*ExecuteAllRequest)(nil),          // 4: vipkv.node.v1.ExecuteAllRequest
+	(*ExecuteAllResponse)(nil),         // 5: vipkv.node.v1.ExecuteAllResponse
+	(*Locked)(nil),                     // 6: vipkv.node.v1.Locked
+	(*PrewriteRequest)(nil),            // 7: vipkv.node.v1.PrewriteRequest
+	(*PrewriteResponse)(nil),           // 8: vipkv.node.v1.PrewriteResponse
+	(*FindAppendsRequest)(nil),         // 9: vipkv.node.v1.FindAppendsRequest
+	(*FindAppendsResponse)(nil),        // 10: vipkv.node.v1.FindAppendsResponse
+	(*SettleRequest)(nil),              // 11: vipkv.node.v1.SettleRequest
+	(*SettleResponse)(nil),             // 12: vipkv.node.v1.SettleResponse
+	(*ForgetRequest)(nil),              // 13: vipkv.node.v1.ForgetRequest
+	(*KeepAliveRequest)(nil),           // 14: vipkv.node.v1.KeepAliveRequest
+	(*KeepAliveResponse)(nil),          // 15: vipkv.node.v1.KeepAliveResponse
+	(*PushRequest)(nil),                // 16: vipkv.node.v1.PushRequest
+	(*PushResponse)(nil),               // 17: vipkv.node.v1.PushResponse
+	(*LockOwnerRequest)(nil),           // 18: vipkv.node.v1.LockOwnerRequest
+	(*LockOwnerResponse)(nil),          // 19: vipkv.node.v1.LockOwnerResponse
+	(*EraseTenantRequest)(nil),         // 20: vipkv.node.v1.EraseTenantRequest
+	(*EraseHistoryRequest)(nil),        // 21: vipkv.node.v1.EraseHistoryRequest
+	(*EraseResponse)(nil),              // 22: vipkv.node.v1.EraseResponse
+	(*CheckRequest)(nil),               // 23: vipkv.node.v1.CheckRequest
+	(*CheckResponse)(nil),              // 24: vipkv.node.v1.CheckResponse
+	(*AdminRangeRequest)(nil),          // 25: vipkv.node.v1.AdminRangeRequest
+	(*ChangeReplicasStep)(nil),         // 26: vipkv.node.v1.ChangeReplicasStep
+	(*JointStep)(nil),                  // 27: vipkv.node.v1.JointStep
+	(*TransferLeaderStep)(nil),         // 28: vipkv.node.v1.TransferLeaderStep
+	(*SplitStep)(nil),                  // 29: vipkv.node.v1.SplitStep
+	(*MergeStep)(nil),                  // 30: vipkv.node.v1.MergeStep
+	(*AdminRangeResponse)(nil),         // 31: vipkv.node.v1.AdminRangeResponse
+	(*NodeInfo)(nil),                   // 32: vipkv.node.v1.NodeInfo
+	(*RootKey)(nil),                    // 33: vipkv.node.v1.RootKey
+	(*StoreInfo)(nil),                  // 34: vipkv.node.v1.StoreInfo
+	(*JoinRequest)(nil),                // 35: vipkv.node.v1.JoinRequest
+	(*SignedRequest)(nil),              // 36: vipkv.node.v1.SignedRequest
+	(*SignedResponse)(nil),             // 37: vipkv.node.v1.SignedResponse
+	(*JoinResponse)(nil),               // 38: vipkv.node.v1.JoinResponse
+	(*RangeHeartbeat)(nil),             // 39: vipkv.node.v1.RangeHeartbeat
+	(*ReplicaProgress)(nil),            // 40: vipkv.node.v1.ReplicaProgress
+	(*HeartbeatRequest)(nil),           // 41: vipkv.node.v1.HeartbeatRequest
+	(*OrphanReplica)(nil),              // 42: vipkv.node.v1.OrphanReplica
+	(*HeartbeatResponse)(nil),          // 43: vipkv.node.v1.HeartbeatResponse
+	(*ClusterHealth)(nil),              // 44: vipkv.node.v1.ClusterHealth
+	(*MemberState)(nil),                // 45: vipkv.node.v1.MemberState
+	(*TimestampsRequest)(nil),          // 46: vipkv.node.v1.TimestampsRequest
+	(*TimestampsResponse)(nil),         // 47: vipkv.node.v1.TimestampsResponse
+	(*LookupRequest)(nil),              // 48: vipkv.node.v1.LookupRequest
+	(*RangeLocation)(nil),              // 49: vipkv.node.v1.RangeLocation
+	(*LookupResponse)(nil),             // 50: vipkv.node.v1.LookupResponse
+	(*AllocateIdsRequest)(nil),         // 51: vipkv.node.v1.AllocateIdsRequest
+	(*AllocateIdsResponse)(nil),        // 52: vipkv.node.v1.AllocateIdsResponse
+	(*ClusterViewRequest)(nil),         // 53: vipkv.node.v1.ClusterViewRequest
+	(*StoreStatus)(nil),                // 54: vipkv.node.v1.StoreStatus
+	(*RangeStatus)(nil),                // 55: vipkv.node.v1.RangeStatus
+	(*ClusterViewResponse)(nil),        // 56: vipkv.node.v1.ClusterViewResponse
+	(*ServerCertificateRequest)(nil),   // 57: vipkv.node.v1.ServerCertificateRequest
+	(*ServerCertificateResponse)(nil),  // 58: vipkv.node.v1.ServerCertificateResponse
+	(*ForgetRequest_Transaction)(nil),  // 59: vipkv.node.v1.ForgetRequest.Transaction
+	nil,                                // 60: vipkv.node.v1.NodeInfo.LocalityEntry
+	nil,                                // 61: vipkv.node.v1.NodeInfo.PinsEntry
+	nil,                                // 62: vipkv.node.v1.NodeInfo.StartedWithEntry
+	(*v1.CommitRequest)(nil),           // 63: vipkv.v1.CommitRequest
+	(*v1.SetMembersRequest)(nil),       // 64: vipkv.v1.SetMembersRequest
+	(*v1.AppendResponse)(nil),          // 65: vipkv.v1.AppendResponse
+	(*v1.AppendRequest)(nil),           // 66: vipkv.v1.AppendRequest
+	(*v1.LockWait)(nil),                // 67: vipkv.v1.LockWait
+	(*v1.Condition)(nil),               // 68: vipkv.v1.Condition
+	(*v1.Unchanged)(nil),               // 69: vipkv.v1.Unchanged
+	(*Epoch)(nil),                      // 70: vipkv.node.v1.Epoch
+	(Border)(0),                        // 71: vipkv.node.v1.Border
+	(*Descriptor)(nil),                 // 72: vipkv.node.v1.Descriptor
+	(*VersionRecord)(nil),              // 73: vipkv.node.v1.VersionRecord
+	(*SettingsRecord)(nil),             // 74: vipkv.node.v1.SettingsRecord
+	(*LoadReport)(nil),                 // 75: vipkv.node.v1.LoadReport
+	(*VersionReport)(nil),              // 76: vipkv.node.v1.VersionReport
+	(*v1.CapacityResponse)(nil),        // 77: vipkv.v1.CapacityResponse
+	(v1.NodeState)(0),                  // 78: vipkv.v1.NodeState
+	(*v1.Problem)(nil),                 // 79: vipkv.v1.Problem
+	(*RaftBatch)(nil),                  // 80: vipkv.node.v1.RaftBatch
+	(*SnapshotChunk)(nil),              // 81: vipkv.node.v1.SnapshotChunk
+	(*VacateRequest)(nil),              // 82: vipkv.node.v1.VacateRequest
+	(*v1.CorrectClockRequest)(nil),     // 83: vipkv.v1.CorrectClockRequest
+	(*v1.RemoveNodeRequest)(nil),       // 84: vipkv.v1.RemoveNodeRequest
+	(*v1.MergeRangeRequest)(nil),       // 85: vipkv.v1.MergeRangeRequest
+	(*v1.DrainNodeRequest)(nil),        // 86: vipkv.v1.DrainNodeRequest
+	(*v1.TopRangesRequest)(nil),        // 87: vipkv.v1.TopRangesRequest
+	(*v1.CapacityRequest)(nil),         // 88: vipkv.v1.CapacityRequest
+	(*PolicyRecord)(nil),               // 89: vipkv.node.v1.PolicyRecord
+	(*PlacementOfRequest)(nil),         // 90: vipkv.node.v1.PlacementOfRequest
+	(*v1.DecommissionNodeRequest)(nil), // 91: vipkv.v1.DecommissionNodeRequest
+	(*v1.GetDecommissionRequest)(nil),  // 92: vipkv.v1.GetDecommissionRequest
+	(*v1.MarkNodeDeadRequest)(nil),     // 93: vipkv.v1.MarkNodeDeadRequest
+	(*v1.ListOperatorsRequest)(nil),    // 94: vipkv.v1.ListOperatorsRequest
+	(*v1.CancelOperatorRequest)(nil),   // 95: vipkv.v1.CancelOperatorRequest
+	(*v1.MoveReplicaRequest)(nil),      // 96: vipkv.v1.MoveReplicaRequest
+	(*v1.UpgradeStatusRequest)(nil),    // 97: vipkv.v1.UpgradeStatusRequest
+	(*v1.FinishUpgradeRequest)(nil),    // 98: vipkv.v1.FinishUpgradeRequest
+	(*UseReport)(nil),                  // 99: vipkv.node.v1.UseReport
+	(*UseViewRequest)(nil),             // 100: vipkv.node.v1.UseViewRequest
+	(*v1.ListSettingsRequest)(nil),     // 101: vipkv.v1.ListSettingsRequest
+	(*v1.ChangeSettingsRequest)(nil),   // 102: vipkv.v1.ChangeSettingsRequest
+	(*SnapshotResponse)(nil),           // 103: vipkv.node.v1.SnapshotResponse
+	(*VacateResponse)(nil),             // 104: vipkv.node.v1.VacateResponse
+	(*v1.CorrectClockResponse)(nil),    // 105: vipkv.v1.CorrectClockResponse
+	(*v1.RemoveNodeResponse)(nil),      // 106: vipkv.v1.RemoveNodeResponse
+	(*v1.MergeRangeResponse)(nil),      // 107: vipkv.v1.MergeRangeResponse
+	(*v1.DrainNodeResponse)(nil),       // 108: vipkv.v1.DrainNodeResponse
+	(*v1.TopRangesResponse)(nil),       // 109: vipkv.v1.TopRangesResponse
+	(*PlacementOfResponse)(nil),        // 110: vipkv.node.v1.PlacementOfResponse
+	(*v1.Decommission)(nil),            // 111: vipkv.v1.Decommission
+	(*v1.MarkNodeDeadResponse)(nil),    // 112: vipkv.v1.MarkNodeDeadResponse
+	(*v1.ListOperatorsResponse)(nil),   // 113: vipkv.v1.ListOperatorsResponse
+	(*v1.Operator)(nil),                // 114: vipkv.v1.Operator
+	(*v1.MoveReplicaResponse)(nil),     // 115: vipkv.v1.MoveReplicaResponse
+	(*v1.Upgrade)(nil),                 // 116: vipkv.v1.Upgrade
+	(*UseAnswer)(nil),                  // 117: vipkv.node.v1.UseAnswer
+	(*UseView)(nil),                    // 118: vipkv.node.v1.UseView
+	(*v1.Settings)(nil),                // 119: vipkv.v1.Settings
 }
 var file_vipkv_node_v1_node_proto_depIdxs = []int32{
-	61,  // 0: vipkv.node.v1.PrewriteRequest.part:type_name -> vipkv.v1.CommitRequest
-	62,  // 1: vipkv.node.v1.PrewriteResponse.appended:type_name -> vipkv.v1.AppendResponse
-	63,  // 2: vipkv.node.v1.FindAppendsRequest.appends:type_name -> vipkv.v1.AppendRequest
-	62,  // 3: vipkv.node.v1.FindAppendsResponse.appended:type_name -> vipkv.v1.AppendResponse
-	0,   // 4: vipkv.node.v1.SettleRequest.step:type_name -> vipkv.node.v1.SettleRequest.Step
-	57,  // 5: vipkv.node.v1.ForgetRequest.transactions:type_name -> vipkv.node.v1.ForgetRequest.Transaction
-	64,  // 6: vipkv.node.v1.LockOwnerRequest.note:type_name -> vipkv.v1.LockWait
-	64,  // 7: vipkv.node.v1.LockOwnerResponse.wait:type_name -> vipkv.v1.LockWait
-	65,  // 8: vipkv.node.v1.CheckRequest.conditions:type_name -> vipkv.v1.Condition
-	66,  // 9: vipkv.node.v1.CheckRequest.unchanged:type_name -> vipkv.v1.Unchanged
-	67,  // 10: vipkv.node.v1.AdminRangeRequest.epoch:type_name -> vipkv.node.v1.Epoch
-	24,  // 11: vipkv.node.v1.AdminRangeRequest.change:type_name -> vipkv.node.v1.ChangeReplicasStep
-	26,  // 12: vipkv.node.v1.AdminRangeRequest.transfer:type_name -> vipkv.node.v1.TransferLeaderStep
-	27,  // 13: vipkv.node.v1.AdminRangeRequest.split:type_name -> vipkv.node.v1.SplitStep
-	28,  // 14: vipkv.node.v1.AdminRangeRequest.merge:type_name -> vipkv.node.v1.MergeStep
-	25,  // 15: vipkv.node.v1.ChangeReplicasStep.enter_joint:type_name -> vipkv.node.v1.JointStep
-	68,  // 16: vipkv.node.v1.SplitStep.border:type_name -> vipkv.node.v1.Border
-	69,  // 17: vipkv.node.v1.MergeStep.right:type_name -> vipkv.node.v1.Descriptor
-	69,  // 18: vipkv.node.v1.AdminRangeResponse.desc:type_name -> vipkv.node.v1.Descriptor
-	58,  // 19: vipkv.node.v1.NodeInfo.locality:type_name -> vipkv.node.v1.NodeInfo.LocalityEntry
-	31,  // 20: vipkv.node.v1.NodeInfo.root_keys:type_name -> vipkv.node.v1.RootKey
-	59,  // 21: vipkv.node.v1.NodeInfo.pins:type_name -> vipkv.node.v1.NodeInfo.PinsEntry
-	60,  // 22: vipkv.node.v1.NodeInfo.started_with:type_name -> vipkv.node.v1.NodeInfo.StartedWithEntry
-	30,  // 23: vipkv.node.v1.JoinRequest.node:type_name -> vipkv.node.v1.NodeInfo
-	30,  // 24: vipkv.node.v1.JoinResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	70,  // 25: vipkv.node.v1.JoinResponse.version:type_name -> vipkv.node.v1.VersionRecord
-	71,  // 26: vipkv.node.v1.JoinResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
-	69,  // 27: vipkv.node.v1.RangeHeartbeat.desc:type_name -> vipkv.node.v1.Descriptor
-	38,  // 28: vipkv.node.v1.RangeHeartbeat.progress:type_name -> vipkv.node.v1.ReplicaProgress
-	30,  // 29: vipkv.node.v1.HeartbeatRequest.node:type_name -> vipkv.node.v1.NodeInfo
-	32,  // 30: vipkv.node.v1.HeartbeatRequest.store:type_name -> vipkv.node.v1.StoreInfo
-	37,  // 31: vipkv.node.v1.HeartbeatRequest.led:type_name -> vipkv.node.v1.RangeHeartbeat
-	40,  // 32: vipkv.node.v1.HeartbeatRequest.orphans:type_name -> vipkv.node.v1.OrphanReplica
-	72,  // 33: vipkv.node.v1.HeartbeatRequest.load:type_name -> vipkv.node.v1.LoadReport
-	73,  // 34: vipkv.node.v1.HeartbeatRequest.saved:type_name -> vipkv.node.v1.VersionReport
-	30,  // 35: vipkv.node.v1.HeartbeatResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	40,  // 36: vipkv.node.v1.HeartbeatResponse.gone:type_name -> vipkv.node.v1.OrphanReplica
-	23,  // 37: vipkv.node.v1.HeartbeatResponse.steps:type_name -> vipkv.node.v1.AdminRangeRequest
-	43,  // 38: vipkv.node.v1.HeartbeatResponse.members:type_name -> vipkv.node.v1.MemberState
-	42,  // 39: vipkv.node.v1.HeartbeatResponse.health:type_name -> vipkv.node.v1.ClusterHealth
-	74,  // 40: vipkv.node.v1.HeartbeatResponse.capacity:type_name -> vipkv.v1.CapacityResponse
-	70,  // 41: vipkv.node.v1.HeartbeatResponse.version:type_name -> vipkv.node.v1.VersionRecord
-	71,  // 42: vipkv.node.v1.HeartbeatResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
-	69,  // 43: vipkv.node.v1.RangeLocation.desc:type_name -> vipkv.node.v1.Descriptor
-	47,  // 44: vipkv.node.v1.LookupResponse.ranges:type_name -> vipkv.node.v1.RangeLocation
-	30,  // 45: vipkv.node.v1.LookupResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	32,  // 46: vipkv.node.v1.StoreStatus.store:type_name -> vipkv.node.v1.StoreInfo
-	30,  // 47: vipkv.node.v1.StoreStatus.node:type_name -> vipkv.node.v1.NodeInfo
-	75,  // 48: vipkv.node.v1.StoreStatus.state:type_name -> vipkv.v1.NodeState
-	37,  // 49: vipkv.node.v1.RangeStatus.range:type_name -> vipkv.node.v1.RangeHeartbeat
-	52,  // 50: vipkv.node.v1.ClusterViewResponse.stores:type_name -> vipkv.node.v1.StoreStatus
-	53,  // 51: vipkv.node.v1.ClusterViewResponse.ranges:type_name -> vipkv.node.v1.RangeStatus
-	76,  // 52: vipkv.node.v1.ClusterViewResponse.problem_details:type_name -> vipkv.v1.Problem
-	42,  // 53: vipkv.node.v1.ClusterViewResponse.health:type_name -> vipkv.node.v1.ClusterHealth
-	77,  // 54: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
-	78,  // 55: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
-	2,   // 56: vipkv.node.v1.Ranges.Execute:input_type -> vipkv.node.v1.ExecuteRequest
-	23,  // 57: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
-	79,  // 58: vipkv.node.v1.Ranges.Vacate:input_type -> vipkv.node.v1.VacateRequest
-	33,  // 59: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
-	39,  // 60: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
-	34,  // 61: vipkv.node.v1.Placement.Signed:input_type -> vipkv.node.v1.SignedRequest
-	44,  // 62: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
-	46,  // 63: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
-	49,  // 64: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
-	51,  // 65: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
-	55,  // 66: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
-	80,  // 67: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
-	81,  // 68: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
-	82,  // 69: vipkv.node.v1.Placement.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
-	83,  // 70: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
-	84,  // 71: vipkv.node.v1.Placement.TopRanges:input_type -> vipkv.v1.TopRangesRequest
-	85,  // 72: vipkv.node.v1.Placement.Capacity:input_type -> vipkv.v1.CapacityRequest
-	86,  // 73: vipkv.node.v1.Placement.PlaceTenant:input_type -> vipkv.node.v1.PolicyRecord
-	87,  // 74: vipkv.node.v1.Placement.PlacementOf:input_type -> vipkv.node.v1.PlacementOfRequest
-	88,  // 75: vipkv.node.v1.Placement.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
-	89,  // 76: vipkv.node.v1.Placement.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
-	90,  // 77: vipkv.node.v1.Placement.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
-	91,  // 78: vipkv.node.v1.Placement.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
-	92,  // 79: vipkv.node.v1.Placement.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
-	93,  // 80: vipkv.node.v1.Placement.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
-	94,  // 81: vipkv.node.v1.Placement.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
-	95,  // 82: vipkv.node.v1.Placement.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
-	96,  // 83: vipkv.node.v1.Placement.ReportUse:input_type -> vipkv.node.v1.UseReport
-	97,  // 84: vipkv.node.v1.Placement.ViewUse:input_type -> vipkv.node.v1.UseViewRequest
-	98,  // 85: vipkv.node.v1.Placement.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
-	99,  // 86: vipkv.node.v1.Placement.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
-	1,   // 87: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
-	100, // 88: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
-	3,   // 89: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
-	29,  // 90: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
-	101, // 91: vipkv.node.v1.Ranges.Vacate:output_type -> vipkv.node.v1.VacateResponse
-	36,  // 92: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
-	41,  // 93: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
-	35,  // 94: vipkv.node.v1.Placement.Signed:output_type -> vipkv.node.v1.SignedResponse
-	45,  // 95: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
-	48,  // 96: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
-	50,  // 97: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
-	54,  // 98: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
-	56,  // 99: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
-	102, // 100: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	103, // 101: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	104, // 102: vipkv.node.v1.Placement.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
-	105, // 103: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	106, // 104: vipkv.node.v1.Placement.TopRanges:output_type -> vipkv.v1.TopRangesResponse
-	74,  // 105: vipkv.node.v1.Placement.Capacity:output_type -> vipkv.v1.CapacityResponse
-	107, // 106: vipkv.node.v1.Placement.PlaceTenant:output_type -> vipkv.node.v1.PlacementOfResponse
-	107, // 107: vipkv.node.v1.Placement.PlacementOf:output_type -> vipkv.node.v1.PlacementOfResponse
-	108, // 108: vipkv.node.v1.Placement.DecommissionNode:output_type -> vipkv.v1.Decommission
-	108, // 109: vipkv.node.v1.Placement.GetDecommission:output_type -> vipkv.v1.Decommission
-	109, // 110: vipkv.node.v1.Placement.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
-	110, // 111: vipkv.node.v1.Placement.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
-	111, // 112: vipkv.node.v1.Placement.CancelOperator:output_type -> vipkv.v1.Operator
-	112, // 113: vipkv.node.v1.Placement.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
-	113, // 114: vipkv.node.v1.Placement.UpgradeStatus:output_type -> vipkv.v1.Upgrade
-	113, // 115: vipkv.node.v1.Placement.FinishUpgrade:output_type -> vipkv.v1.Upgrade
-	114, // 116: vipkv.node.v1.Placement.ReportUse:output_type -> vipkv.node.v1.UseAnswer
-	115, // 117: vipkv.node.v1.Placement.ViewUse:output_type -> vipkv.node.v1.UseView
-	116, // 118: vipkv.node.v1.Placement.ListSettings:output_type -> vipkv.v1.Settings
-	116, // 119: vipkv.node.v1.Placement.ChangeSettings:output_type -> vipkv.v1.Settings
-	87,  // [87:120] is the sub-list for method output_type
-	54,  // [54:87] is the sub-list for method input_type
-	54,  // [54:54] is the sub-list for extension type_name
-	54,  // [54:54] is the sub-list for extension extendee
-	0,   // [0:54] is the sub-list for field type_name
+	2,   // 0: vipkv.node.v1.ExecuteAllRequest.commands:type_name -> vipkv.node.v1.ExecuteRequest
+	3,   // 1: vipkv.node.v1.ExecuteAllResponse.answers:type_name -> vipkv.node.v1.ExecuteResponse
+	63,  // 2: vipkv.node.v1.PrewriteRequest.part:type_name -> vipkv.v1.CommitRequest
+	64,  // 3: vipkv.node.v1.PrewriteRequest.members:type_name -> vipkv.v1.SetMembersRequest
+	65,  // 4: vipkv.node.v1.PrewriteResponse.appended:type_name -> vipkv.v1.AppendResponse
+	66,  // 5: vipkv.node.v1.FindAppendsRequest.appends:type_name -> vipkv.v1.AppendRequest
+	65,  // 6: vipkv.node.v1.FindAppendsResponse.appended:type_name -> vipkv.v1.AppendResponse
+	0,   // 7: vipkv.node.v1.SettleRequest.step:type_name -> vipkv.node.v1.SettleRequest.Step
+	59,  // 8: vipkv.node.v1.ForgetRequest.transactions:type_name -> vipkv.node.v1.ForgetRequest.Transaction
+	67,  // 9: vipkv.node.v1.LockOwnerRequest.note:type_name -> vipkv.v1.LockWait
+	67,  // 10: vipkv.node.v1.LockOwnerResponse.wait:type_name -> vipkv.v1.LockWait
+	68,  // 11: vipkv.node.v1.CheckRequest.conditions:type_name -> vipkv.v1.Condition
+	69,  // 12: vipkv.node.v1.CheckRequest.unchanged:type_name -> vipkv.v1.Unchanged
+	70,  // 13: vipkv.node.v1.AdminRangeRequest.epoch:type_name -> vipkv.node.v1.Epoch
+	26,  // 14: vipkv.node.v1.AdminRangeRequest.change:type_name -> vipkv.node.v1.ChangeReplicasStep
+	28,  // 15: vipkv.node.v1.AdminRangeRequest.transfer:type_name -> vipkv.node.v1.TransferLeaderStep
+	29,  // 16: vipkv.node.v1.AdminRangeRequest.split:type_name -> vipkv.node.v1.SplitStep
+	30,  // 17: vipkv.node.v1.AdminRangeRequest.merge:type_name -> vipkv.node.v1.MergeStep
+	27,  // 18: vipkv.node.v1.ChangeReplicasStep.enter_joint:type_name -> vipkv.node.v1.JointStep
+	71,  // 19: vipkv.node.v1.SplitStep.border:type_name -> vipkv.node.v1.Border
+	72,  // 20: vipkv.node.v1.MergeStep.right:type_name -> vipkv.node.v1.Descriptor
+	72,  // 21: vipkv.node.v1.AdminRangeResponse.desc:type_name -> vipkv.node.v1.Descriptor
+	60,  // 22: vipkv.node.v1.NodeInfo.locality:type_name -> vipkv.node.v1.NodeInfo.LocalityEntry
+	33,  // 23: vipkv.node.v1.NodeInfo.root_keys:type_name -> vipkv.node.v1.RootKey
+	61,  // 24: vipkv.node.v1.NodeInfo.pins:type_name -> vipkv.node.v1.NodeInfo.PinsEntry
+	62,  // 25: vipkv.node.v1.NodeInfo.started_with:type_name -> vipkv.node.v1.NodeInfo.StartedWithEntry
+	32,  // 26: vipkv.node.v1.JoinRequest.node:type_name -> vipkv.node.v1.NodeInfo
+	32,  // 27: vipkv.node.v1.JoinResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	73,  // 28: vipkv.node.v1.JoinResponse.version:type_name -> vipkv.node.v1.VersionRecord
+	74,  // 29: vipkv.node.v1.JoinResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
+	72,  // 30: vipkv.node.v1.RangeHeartbeat.desc:type_name -> vipkv.node.v1.Descriptor
+	40,  // 31: vipkv.node.v1.RangeHeartbeat.progress:type_name -> vipkv.node.v1.ReplicaProgress
+	32,  // 32: vipkv.node.v1.HeartbeatRequest.node:type_name -> vipkv.node.v1.NodeInfo
+	34,  // 33: vipkv.node.v1.HeartbeatRequest.store:type_name -> vipkv.node.v1.StoreInfo
+	39,  // 34: vipkv.node.v1.HeartbeatRequest.led:type_name -> vipkv.node.v1.RangeHeartbeat
+	42,  // 35: vipkv.node.v1.HeartbeatRequest.orphans:type_name -> vipkv.node.v1.OrphanReplica
+	75,  // 36: vipkv.node.v1.HeartbeatRequest.load:type_name -> vipkv.node.v1.LoadReport
+	76,  // 37: vipkv.node.v1.HeartbeatRequest.saved:type_name -> vipkv.node.v1.VersionReport
+	32,  // 38: vipkv.node.v1.HeartbeatResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	42,  // 39: vipkv.node.v1.HeartbeatResponse.gone:type_name -> vipkv.node.v1.OrphanReplica
+	25,  // 40: vipkv.node.v1.HeartbeatResponse.steps:type_name -> vipkv.node.v1.AdminRangeRequest
+	45,  // 41: vipkv.node.v1.HeartbeatResponse.members:type_name -> vipkv.node.v1.MemberState
+	44,  // 42: vipkv.node.v1.HeartbeatResponse.health:type_name -> vipkv.node.v1.ClusterHealth
+	77,  // 43: vipkv.node.v1.HeartbeatResponse.capacity:type_name -> vipkv.v1.CapacityResponse
+	73,  // 44: vipkv.node.v1.HeartbeatResponse.version:type_name -> vipkv.node.v1.VersionRecord
+	74,  // 45: vipkv.node.v1.HeartbeatResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
+	72,  // 46: vipkv.node.v1.RangeLocation.desc:type_name -> vipkv.node.v1.Descriptor
+	49,  // 47: vipkv.node.v1.LookupResponse.ranges:type_name -> vipkv.node.v1.RangeLocation
+	32,  // 48: vipkv.node.v1.LookupResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	34,  // 49: vipkv.node.v1.StoreStatus.store:type_name -> vipkv.node.v1.StoreInfo
+	32,  // 50: vipkv.node.v1.StoreStatus.node:type_name -> vipkv.node.v1.NodeInfo
+	78,  // 51: vipkv.node.v1.StoreStatus.state:type_name -> vipkv.v1.NodeState
+	39,  // 52: vipkv.node.v1.RangeStatus.range:type_name -> vipkv.node.v1.RangeHeartbeat
+	54,  // 53: vipkv.node.v1.ClusterViewResponse.stores:type_name -> vipkv.node.v1.StoreStatus
+	55,  // 54: vipkv.node.v1.ClusterViewResponse.ranges:type_name -> vipkv.node.v1.RangeStatus
+	79,  // 55: vipkv.node.v1.ClusterViewResponse.problem_details:type_name -> vipkv.v1.Problem
+	44,  // 56: vipkv.node.v1.ClusterViewResponse.health:type_name -> vipkv.node.v1.ClusterHealth
+	80,  // 57: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
+	81,  // 58: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
+	2,   // 59: vipkv.node.v1.Ranges.Execute:input_type -> vipkv.node.v1.ExecuteRequest
+	4,   // 60: vipkv.node.v1.Ranges.ExecuteAll:input_type -> vipkv.node.v1.ExecuteAllRequest
+	25,  // 61: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
+	82,  // 62: vipkv.node.v1.Ranges.Vacate:input_type -> vipkv.node.v1.VacateRequest
+	35,  // 63: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
+	41,  // 64: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
+	36,  // 65: vipkv.node.v1.Placement.Signed:input_type -> vipkv.node.v1.SignedRequest
+	46,  // 66: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
+	48,  // 67: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
+	51,  // 68: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
+	53,  // 69: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
+	57,  // 70: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
+	83,  // 71: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
+	84,  // 72: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
+	85,  // 73: vipkv.node.v1.Placement.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
+	86,  // 74: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
+	87,  // 75: vipkv.node.v1.Placement.TopRanges:input_type -> vipkv.v1.TopRangesRequest
+	88,  // 76: vipkv.node.v1.Placement.Capacity:input_type -> vipkv.v1.CapacityRequest
+	89,  // 77: vipkv.node.v1.Placement.PlaceTenant:input_type -> vipkv.node.v1.PolicyRecord
+	90,  // 78: vipkv.node.v1.Placement.PlacementOf:input_type -> vipkv.node.v1.PlacementOfRequest
+	91,  // 79: vipkv.node.v1.Placement.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
+	92,  // 80: vipkv.node.v1.Placement.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
+	93,  // 81: vipkv.node.v1.Placement.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
+	94,  // 82: vipkv.node.v1.Placement.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
+	95,  // 83: vipkv.node.v1.Placement.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
+	96,  // 84: vipkv.node.v1.Placement.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
+	97,  // 85: vipkv.node.v1.Placement.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
+	98,  // 86: vipkv.node.v1.Placement.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
+	99,  // 87: vipkv.node.v1.Placement.ReportUse:input_type -> vipkv.node.v1.UseReport
+	100, // 88: vipkv.node.v1.Placement.ViewUse:input_type -> vipkv.node.v1.UseViewRequest
+	101, // 89: vipkv.node.v1.Placement.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
+	102, // 90: vipkv.node.v1.Placement.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
+	1,   // 91: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
+	103, // 92: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
+	3,   // 93: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
+	5,   // 94: vipkv.node.v1.Ranges.ExecuteAll:output_type -> vipkv.node.v1.ExecuteAllResponse
+	31,  // 95: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
+	104, // 96: vipkv.node.v1.Ranges.Vacate:output_type -> vipkv.node.v1.VacateResponse
+	38,  // 97: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
+	43,  // 98: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
+	37,  // 99: vipkv.node.v1.Placement.Signed:output_type -> vipkv.node.v1.SignedResponse
+	47,  // 100: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
+	50,  // 101: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
+	52,  // 102: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
+	56,  // 103: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
+	58,  // 104: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
+	105, // 105: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	106, // 106: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	107, // 107: vipkv.node.v1.Placement.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
+	108, // 108: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	109, // 109: vipkv.node.v1.Placement.TopRanges:output_type -> vipkv.v1.TopRangesResponse
+	77,  // 110: vipkv.node.v1.Placement.Capacity:output_type -> vipkv.v1.CapacityResponse
+	110, // 111: vipkv.node.v1.Placement.PlaceTenant:output_type -> vipkv.node.v1.PlacementOfResponse
+	110, // 112: vipkv.node.v1.Placement.PlacementOf:output_type -> vipkv.node.v1.PlacementOfResponse
+	111, // 113: vipkv.node.v1.Placement.DecommissionNode:output_type -> vipkv.v1.Decommission
+	111, // 114: vipkv.node.v1.Placement.GetDecommission:output_type -> vipkv.v1.Decommission
+	112, // 115: vipkv.node.v1.Placement.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
+	113, // 116: vipkv.node.v1.Placement.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
+	114, // 117: vipkv.node.v1.Placement.CancelOperator:output_type -> vipkv.v1.Operator
+	115, // 118: vipkv.node.v1.Placement.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
+	116, // 119: vipkv.node.v1.Placement.UpgradeStatus:output_type -> vipkv.v1.Upgrade
+	116, // 120: vipkv.node.v1.Placement.FinishUpgrade:output_type -> vipkv.v1.Upgrade
+	117, // 121: vipkv.node.v1.Placement.ReportUse:output_type -> vipkv.node.v1.UseAnswer
+	118, // 122: vipkv.node.v1.Placement.ViewUse:output_type -> vipkv.node.v1.UseView
+	119, // 123: vipkv.node.v1.Placement.ListSettings:output_type -> vipkv.v1.Settings
+	119, // 124: vipkv.node.v1.Placement.ChangeSettings:output_type -> vipkv.v1.Settings
+	91,  // [91:125] is the sub-list for method output_type
+	57,  // [57:91] is the sub-list for method input_type
+	57,  // [57:57] is the sub-list for extension type_name
+	57,  // [57:57] is the sub-list for extension extendee
+	0,   // [0:57] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_node_proto_init() }
@@ -4702,7 +4823,7 @@ func file_vipkv_node_v1_node_proto_init() {
 	file_vipkv_node_v1_placement_proto_init()
 	file_vipkv_node_v1_raftstore_proto_init()
 	file_vipkv_node_v1_version_proto_init()
-	file_vipkv_node_v1_node_proto_msgTypes[22].OneofWrappers = []any{
+	file_vipkv_node_v1_node_proto_msgTypes[24].OneofWrappers = []any{
 		(*AdminRangeRequest_Change)(nil),
 		(*AdminRangeRequest_Transfer)(nil),
 		(*AdminRangeRequest_Split)(nil),
@@ -4714,7 +4835,7 @@ func file_vipkv_node_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_node_proto_rawDesc), len(file_vipkv_node_v1_node_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   60,
+			NumMessages:   62,
 			NumExtensions: 0,
 			NumServices:   3,
 		},

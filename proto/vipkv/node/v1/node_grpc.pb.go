@@ -156,6 +156,7 @@ var Raft_ServiceDesc = grpc.ServiceDesc{
 
 const (
 	Ranges_Execute_FullMethodName    = "/vipkv.node.v1.Ranges/Execute"
+	Ranges_ExecuteAll_FullMethodName = "/vipkv.node.v1.Ranges/ExecuteAll"
 	Ranges_AdminRange_FullMethodName = "/vipkv.node.v1.Ranges/AdminRange"
 	Ranges_Vacate_FullMethodName     = "/vipkv.node.v1.Ranges/Vacate"
 )
@@ -167,6 +168,8 @@ const (
 // Ranges executes commands on ranges that this node leads, for gateways on other nodes.
 type RangesClient interface {
 	Execute(ctx context.Context, in *ExecuteRequest, opts ...grpc.CallOption) (*ExecuteResponse, error)
+	// ExecuteAll executes reads on several ranges. It is behind the gate version.Members.
+	ExecuteAll(ctx context.Context, in *ExecuteAllRequest, opts ...grpc.CallOption) (*ExecuteAllResponse, error)
 	// AdminRange carries out an operator's step, or a split, on a range that this node leads.
 	AdminRange(ctx context.Context, in *AdminRangeRequest, opts ...grpc.CallOption) (*AdminRangeResponse, error)
 	// Vacate reports whether the store has no rows of a tenant, and has compacted its tables since. It starts that.
@@ -185,6 +188,16 @@ func (c *rangesClient) Execute(ctx context.Context, in *ExecuteRequest, opts ...
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ExecuteResponse)
 	err := c.cc.Invoke(ctx, Ranges_Execute_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *rangesClient) ExecuteAll(ctx context.Context, in *ExecuteAllRequest, opts ...grpc.CallOption) (*ExecuteAllResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ExecuteAllResponse)
+	err := c.cc.Invoke(ctx, Ranges_ExecuteAll_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -218,6 +231,8 @@ func (c *rangesClient) Vacate(ctx context.Context, in *VacateRequest, opts ...gr
 // Ranges executes commands on ranges that this node leads, for gateways on other nodes.
 type RangesServer interface {
 	Execute(context.Context, *ExecuteRequest) (*ExecuteResponse, error)
+	// ExecuteAll executes reads on several ranges. It is behind the gate version.Members.
+	ExecuteAll(context.Context, *ExecuteAllRequest) (*ExecuteAllResponse, error)
 	// AdminRange carries out an operator's step, or a split, on a range that this node leads.
 	AdminRange(context.Context, *AdminRangeRequest) (*AdminRangeResponse, error)
 	// Vacate reports whether the store has no rows of a tenant, and has compacted its tables since. It starts that.
@@ -234,6 +249,9 @@ type UnimplementedRangesServer struct{}
 
 func (UnimplementedRangesServer) Execute(context.Context, *ExecuteRequest) (*ExecuteResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Execute not implemented")
+}
+func (UnimplementedRangesServer) ExecuteAll(context.Context, *ExecuteAllRequest) (*ExecuteAllResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ExecuteAll not implemented")
 }
 func (UnimplementedRangesServer) AdminRange(context.Context, *AdminRangeRequest) (*AdminRangeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method AdminRange not implemented")
@@ -276,6 +294,24 @@ func _Ranges_Execute_Handler(srv interface{}, ctx context.Context, dec func(inte
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(RangesServer).Execute(ctx, req.(*ExecuteRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Ranges_ExecuteAll_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ExecuteAllRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RangesServer).ExecuteAll(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Ranges_ExecuteAll_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RangesServer).ExecuteAll(ctx, req.(*ExecuteAllRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -326,6 +362,10 @@ var Ranges_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Execute",
 			Handler:    _Ranges_Execute_Handler,
+		},
+		{
+			MethodName: "ExecuteAll",
+			Handler:    _Ranges_ExecuteAll_Handler,
 		},
 		{
 			MethodName: "AdminRange",

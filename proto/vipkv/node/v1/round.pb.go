@@ -41,7 +41,11 @@ type RoundRequest struct {
 	// before writes that were acknowledged.
 	WaitMs uint32 `protobuf:"varint,11,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
 	// If set, the round returns the rows of this section of a backup (gate version.Backups). It then hides no body.
-	Backup        v1.BackupSection `protobuf:"varint,12,opt,name=backup,proto3,enum=vipkv.v1.BackupSection" json:"backup,omitempty"`
+	Backup v1.BackupSection `protobuf:"varint,12,opt,name=backup,proto3,enum=vipkv.v1.BackupSection" json:"backup,omitempty"`
+	// The next three are behind the gate version.Members.
+	Members       bool `protobuf:"varint,13,opt,name=members,proto3" json:"members,omitempty"` // with streams: as in WatchTarget
+	Cursors       bool `protobuf:"varint,14,opt,name=cursors,proto3" json:"cursors,omitempty"`
+	Index         bool `protobuf:"varint,15,opt,name=index,proto3" json:"index,omitempty"` // start and end are keys in the index of conversations, and not plain keys
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -160,6 +164,27 @@ func (x *RoundRequest) GetBackup() v1.BackupSection {
 	return v1.BackupSection(0)
 }
 
+func (x *RoundRequest) GetMembers() bool {
+	if x != nil {
+		return x.Members
+	}
+	return false
+}
+
+func (x *RoundRequest) GetCursors() bool {
+	if x != nil {
+		return x.Cursors
+	}
+	return false
+}
+
+func (x *RoundRequest) GetIndex() bool {
+	if x != nil {
+		return x.Index
+	}
+	return false
+}
+
 type RoundResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Changes       []*v1.Change           `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
@@ -249,7 +274,7 @@ var File_vipkv_node_v1_round_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_round_proto_rawDesc = "" +
 	"\n" +
-	"\x19vipkv/node/v1/round.proto\x12\rvipkv.node.v1\x1a\x15vipkv/v1/backup.proto\x1a\x14vipkv/v1/watch.proto\"\xd4\x02\n" +
+	"\x19vipkv/node/v1/round.proto\x12\rvipkv.node.v1\x1a\x15vipkv/v1/backup.proto\x1a\x14vipkv/v1/watch.proto\"\x9e\x03\n" +
 	"\fRoundRequest\x12\x18\n" +
 	"\astreams\x18\x01 \x01(\bR\astreams\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\fR\x05start\x12\x10\n" +
@@ -264,7 +289,10 @@ const file_vipkv_node_v1_round_proto_rawDesc = "" +
 	"\tmax_bytes\x18\n" +
 	" \x01(\rR\bmaxBytes\x12\x17\n" +
 	"\await_ms\x18\v \x01(\rR\x06waitMs\x12/\n" +
-	"\x06backup\x18\f \x01(\x0e2\x17.vipkv.v1.BackupSectionR\x06backup\"\xdd\x01\n" +
+	"\x06backup\x18\f \x01(\x0e2\x17.vipkv.v1.BackupSectionR\x06backup\x12\x18\n" +
+	"\amembers\x18\r \x01(\bR\amembers\x12\x18\n" +
+	"\acursors\x18\x0e \x01(\bR\acursors\x12\x14\n" +
+	"\x05index\x18\x0f \x01(\bR\x05index\"\xdd\x01\n" +
 	"\rRoundResponse\x12*\n" +
 	"\achanges\x18\x01 \x03(\v2\x10.vipkv.v1.ChangeR\achanges\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\x04R\x02to\x12\x1d\n" +

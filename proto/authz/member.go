@@ -1,0 +1,102 @@
+package authz
+
+import (
+	"slices"
+
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// This file decides who may call the service Conversations. Whether a user is a member is decided by the stream's range.
+
+func (p *Policy) compileMember(role *vipkvpb.Role) {
+	allow, deny := prefixesOf(role.GetAllow(), member), prefixesOf(role.GetDeny(), member)
+	p.hasMember = len(allow) > 0
+	for _, a := range []vipkvpb.Action{read, appendTo, amend} {
+		p.asMember[a] = newIntervals(allow, slices.Concat(deny, prefixesOf(role.GetDeny(), a)))
+	}
+}
+
+// WithSubject returns p for a caller whose token has the claim "sub".
+func (p Principal) WithSubject(subject string) Principal {
+	p.subject = subject
+	return p
+}
+
+// User returns the only user for whom the principal may act in conversations: the subject of its token, if its role
+// allows the action member. It returns "" for a back end, which may name any user.
+func (p Principal) User() string {
+	if p.policy == nil || !p.policy.hasMember {
+		return ""
+	}
+	return p.subject
+}
+
+// SeesConversation reports whether an inbox may show a stream to the principal (I6).
+func (p Principal) SeesConversation(name []byte) bool {
+	c := checker{policy: p.policy, user: p.User()}
+	return p.policy == nil || c.asMember(read, name) || p.policy.permitted[read].contains(name)
+}
+
+func (c *checker) conversationRequest(request any) {
+	switch r := request.(type) {
+	case *vipkvpb.SetMembersRequest: // a caller cannot give members more than it has itself
+		for _, a := range []vipkvpb.Action{read, appendTo, amend} {
+			c.stream(a, r.Stream)
+		}
+		if len(r.Remove) > 0 {
+			c.stream(remove, r.Stream)
+		}
+	case *vipkvpb.MembersRequest:
+		c.conversation(r.User, r.Stream, read)
+	case *vipkvpb.HistoryRequest:
+		c.conversation(r.User, r.Stream, read)
+	case *vipkvpb.SendRequest:
+		c.conversation(r.User, r.Stream, appendTo)
+	case *vipkvpb.MarkReadRequest:
+		if c.conversation(r.User, r.Stream, read); !c.asMember(read, r.Stream) {
+			c.stream(appendTo, r.Stream)
+		}
+	case *vipkvpb.AmendRequest:
+		if c.conversation(r.User, r.Stream, amend); !r.Redact { // it has a condition
+			c.conversation(r.User, r.Stream, read)
+		}
+	case *vipkvpb.InboxRequest: // see Principal.SeesConversation
+		if c.actFor(r.User); c.user == "" && len(c.policy.permitted[read]) == 0 {
+			c.refuse("read an inbox, because it may read no stream%s", c.subjectHint())
+		}
+	case *vipkvpb.EraseUserRequest:
+		for _, a := range []vipkvpb.Action{read, amend, remove} {
+			c.span(a, "streams", nil, nil)
+		}
+	default:
+		c.refuse("make this call, which needs a credential without a role")
+	}
+}
+
+// conversation checks an action on a stream on behalf of a user.
+func (c *checker) conversation(user string, name []byte, a vipkvpb.Action) {
+	if c.actFor(user); c.refused != "" || c.asMember(a, name) {
+		return
+	}
+	if c.stream(a, name); c.refused != "" {
+		c.refused += c.subjectHint()
+	}
+}
+
+func (c *checker) actFor(user string) {
+	if c.user != "" && user != "" && user != c.user {
+		c.refuse("act for the user %s, because the token is for %s", quote([]byte(user)), quote([]byte(c.user)))
+	}
+}
+
+func (c *checker) asMember(a vipkvpb.Action, name []byte) bool {
+	return c.user != "" && c.policy.asMember[a].contains(name)
+}
+
+// subjectHint explains a refusal if the caller cannot use the role's action member.
+func (c *checker) subjectHint() string {
+	if c.policy.hasMember && c.user == "" {
+		return `; the action member needs a token with the claim "sub"`
+	}
+	return ""
+}
