@@ -41,6 +41,7 @@ type call struct {
 	request    requestWithID // the request, if it has an id field; attempt sets the id if empty
 	withoutID  any           // the request, if it has no id field and its refusals may be temporary
 	extraTime  time.Duration // extends the timeouts of the call and of each attempt
+	longPoll   time.Duration // how long the node may wait for something to happen before it answers
 	invoke     invoke
 }
 
@@ -78,6 +79,9 @@ func (c *Client) do(ctx context.Context, op call) error {
 	if c.opts.Credential != "" {
 		ctx = metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+c.opts.Credential)
 	}
+	if op.longPoll > 0 {
+		c, op = c.forLongPoll(op)
+	}
 	ctx, cancel := c.opts.World.Wait.WithTimeout(ctx, c.opts.Timeout+op.extraTime)
 	defer cancel()
 	state := callState{failures: make(map[string]int), maybeDone: op.resumed}
@@ -107,6 +111,18 @@ func (c *Client) do(ctx context.Context, op call) error {
 			return c.finalError(ctx, op, &state, false)
 		}
 	}
+}
+
+// forLongPoll returns the client and the call for an operation that waits at the node. It gets more time, and takes
+// neither a place at the client's gate nor one on its pipe, which carries no call with options.
+func (c *Client) forLongPoll(op call) (*Client, call) {
+	apart, invoke := *c, op.invoke
+	apart.gate = newGate(c.opts.World.Wait)
+	op.extraTime += min(op.longPoll, time.Minute)
+	op.invoke = func(ctx context.Context, conn connection, opts ...grpc.CallOption) error {
+		return invoke(ctx, conn, append(opts, grpc.EmptyCallOption{})...)
+	}
+	return &apart, op
 }
 
 // attempt sends op once. sent is false if the request certainly did not leave this process.

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"encoding/base64"
 	"encoding/json"
 	"strings"
@@ -25,6 +26,10 @@ type DeadLetter struct {
 	Stream  string `json:"stream,omitempty"`
 	Seq     uint64 `json:"seq,omitempty"`  // of the record
 	Data    string `json:"data,omitempty"` // the value or the body
+	// User is the sender of the record, or the user of a change of a member or a cursor. For a member, Data is its
+	// data. For a cursor, Seq is the read cursor.
+	User    string `json:"user,omitempty"`
+	Removed bool   `json:"removed,omitempty"` // see Change.Removed
 	// DataFollows is true if the data is too large for this record. The next record has it as its body.
 	DataFollows bool `json:"data_follows,omitempty"`
 	// Encoding is "base64" if Cursor, Key, Stream and Data are in base64, because one of them is not UTF-8.
@@ -35,11 +40,14 @@ type DeadLetter struct {
 func deadLetterRecords(cursor []byte, failure *BatchError) ([]Record, error) {
 	c, cause := failure.Changes[0], failure.Err.Error()
 	data := c.Value
-	if c.Stream != "" {
+	if c.Kind == ChangeMember {
+		data = c.Member.Data
+	} else if c.Stream != "" {
 		data = c.Record.Body
 	}
 	letter := DeadLetter{Error: strings.ToValidUTF8(cause[:min(len(cause), deadErrorBytesMax)], "?"), Attempts: failure.Attempts,
-		Kind: c.Kind.String(), Version: c.Version, Seq: c.Record.Seq}
+		Kind: c.Kind.String(), Version: c.Version, Seq: cmp.Or(c.Record.Seq, c.Member.ReadSeq),
+		User: cmp.Or(c.Record.Sender, c.Member.User), Removed: c.Removed}
 	encode := func(b []byte) string { return string(b) }
 	if !utf8.Valid(cursor) || !utf8.Valid(c.Key) || !utf8.ValidString(c.Stream) || !utf8.Valid(data) {
 		letter.Encoding, encode = "base64", base64.StdEncoding.EncodeToString

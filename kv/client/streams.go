@@ -27,6 +27,7 @@ type Record struct {
 	Version      uint64 // the commit timestamp of the Append, Replace or Redact
 	State        RecordState
 	AppendTime   time.Time // when it was appended, by the cluster's time, to the millisecond; Replace and Redact keep it
+	Sender       string    // the user of Send; empty for other records, and after EraseUser
 }
 
 // RecordState says whether a record was changed after its Append.
@@ -77,12 +78,18 @@ func (a Append) request() *vipkvpb.AppendRequest {
 		Records: make([]*vipkvpb.Record, len(a.Records)),
 	}
 	for i, r := range a.Records {
-		req.Records[i] = &vipkvpb.Record{ClientId: r.ClientID, Body: r.Body}
-		if !r.ClientIDTime.IsZero() {
-			req.Records[i].ClientIdMs = r.ClientIDTime.UnixMilli()
-		}
+		req.Records[i] = r.message()
 	}
 	return req
+}
+
+// message returns the fields of a record that a writer sets.
+func (r Record) message() *vipkvpb.Record {
+	m := &vipkvpb.Record{ClientId: r.ClientID, Body: r.Body}
+	if !r.ClientIDTime.IsZero() {
+		m.ClientIdMs = r.ClientIDTime.UnixMilli()
+	}
+	return m
 }
 
 // Appended is the outcome of an Append.
@@ -114,6 +121,7 @@ type Head struct {
 	LastVersion uint64        // the commit timestamp of the last append
 	Keep        time.Duration // how long records are kept (see Client.Retain); 0: for ever
 	KeepSet     bool          // Retain was called; otherwise the tenant's default applies in place of Keep
+	Members     int           // the number of its members; see Client.SetMembers
 }
 
 // ReadPage is one page of records.
@@ -266,6 +274,6 @@ func head(pb *vipkvpb.HeadResponse) Head {
 	return Head{
 		Exists: pb.GetExists(), LastSeq: pb.GetLastSeq(), FloorSeq: pb.GetFloorSeq(), Epoch: pb.GetEpoch(),
 		LastVersion: pb.GetLastVersion(), Keep: time.Duration(pb.GetKeepMs()) * time.Millisecond,
-		KeepSet: pb.GetKeepSet(),
+		KeepSet: pb.GetKeepSet(), Members: int(pb.GetMembers()),
 	}
 }

@@ -14,7 +14,7 @@ import (
 
 func recordOf(r *vipkvpb.Record) Record {
 	return Record{
-		Seq: r.Seq, ClientID: r.ClientId, Body: r.Body, Version: r.Version, State: RecordState(r.State),
+		Seq: r.Seq, ClientID: r.ClientId, Body: r.Body, Version: r.Version, State: RecordState(r.State), Sender: r.Sender,
 		AppendTime: time.UnixMilli(proto.Timestamp(cmp.Or(r.AppendedVersion, r.Version)).Physical()),
 	}
 }

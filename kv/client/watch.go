@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"iter"
-	"math"
 	"strings"
 	"time"
 
@@ -43,6 +42,19 @@ func StreamPrefix(prefix string) Target {
 	return Target{&vipkvpb.WatchTarget{Kind: kind}, streamRoutingKey(prefix)}
 }
 
+// WithMembers returns a target of streams whose watch also gets changes of the kind ChangeMember. Within a stream, these
+// may arrive after records with greater versions. The tokens of both targets are interchangeable.
+func (t Target) WithMembers() Target {
+	t.message = &vipkvpb.WatchTarget{Kind: t.message.GetKind(), Members: true, Cursors: t.message.GetCursors()}
+	return t
+}
+
+// WithCursors is like WithMembers for changes of the kind ChangeCursor.
+func (t Target) WithCursors() Target {
+	t.message = &vipkvpb.WatchTarget{Kind: t.message.GetKind(), Members: t.message.GetMembers(), Cursors: true}
+	return t
+}
+
 // ChangeKind says what a Change did.
 type ChangeKind int
 
@@ -56,6 +68,8 @@ const (
 	ChangeTruncate
 	ChangeRetain
 	ChangeDeleteStream
+	ChangeMember // a member was set or removed; see Target.WithMembers
+	ChangeCursor // a read cursor has advanced; of several advances, only the newest may be delivered
 )
 
 // String names the kind, such as "put" or "delete_stream".
@@ -79,6 +93,12 @@ type Change struct {
 	Truncated bool          // the record has been truncated or its stream deleted since
 	FloorSeq  uint64        // of a truncation or a stream's deletion: the records before this number are gone
 	Keep      time.Duration // of a retain
+
+	// Member is the member after a ChangeMember, without its ReadSeq. If it was removed, only User is set. A ChangeCursor
+	// sets User and ReadSeq.
+	Member  Member
+	Removed bool // the user is no member any more
+	Erased  bool // with Removed: by EraseUser
 }
 
 // Batch is some changes of a watch, with the position after them. The versions of a key and the appends to a stream are
@@ -121,9 +141,8 @@ func (c *Client) Changes(ctx context.Context, t Target, o ChangesOptions) (Batch
 	if min(o.Limit, o.MaxBytes) < 0 || o.Wait < 0 {
 		return Batch{}, rpcerr.Invalid("options", "must not be negative")
 	}
-	clamp := func(n int64) uint32 { return uint32(min(n, math.MaxUint32)) }
 	req := &vipkvpb.ChangesRequest{Target: t.message, Token: o.Token, InitialState: o.InitialState, KeysOnly: o.KeysOnly,
-		Limit: clamp(int64(o.Limit)), MaxBytes: clamp(int64(o.MaxBytes)), Resync: o.Resync}
+		Limit: clampUint32(o.Limit), MaxBytes: clampUint32(o.MaxBytes), WaitMs: clampUint32(ceilMs(o.Wait)), Resync: o.Resync}
 	if o.Wait > 0 && len(o.Token) == 0 && !o.InitialState {
 		// Fix the start first, or a retry would skip the changes since the first attempt.
 		start, err := c.Changes(ctx, t, ChangesOptions{})
@@ -132,17 +151,10 @@ func (c *Client) Changes(ctx context.Context, t Target, o ChangesOptions) (Batch
 		}
 		req.Token = start.Token
 	}
-	caller, wait := c, []grpc.CallOption(nil)
-	if req.WaitMs = clamp(ceilMs(o.Wait)); o.Wait > 0 {
-		// A waiting call takes neither a place at the client's gate nor one on its pipe, which carries no call with options.
-		apart := *c
-		apart.gate = newGate(c.opts.World.Wait)
-		caller, wait = &apart, []grpc.CallOption{grpc.EmptyCallOption{}}
-	}
 	var res *vipkvpb.ChangesResponse
-	err := caller.do(ctx, call{name: "read changes", key: t.routingKey, extraTime: min(o.Wait, time.Minute),
+	err := c.do(ctx, call{name: "read changes", key: t.routingKey, longPoll: o.Wait,
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
-			res, err = vipkvpb.NewWatchClient(conn).Changes(ctx, req, append(opts, wait...)...)
+			res, err = vipkvpb.NewWatchClient(conn).Changes(ctx, req, opts...)
 			return err
 		}})
 	if err != nil {
@@ -159,7 +171,8 @@ func changesOf(list []*vipkvpb.Change) []Change {
 	out := make([]Change, len(list))
 	for i, c := range list {
 		out[i] = Change{Kind: ChangeKind(c.Kind), Version: c.Version, Value: c.Value, Expires: fromMillis(c.ExpiresMs),
-			Truncated: c.Truncated, FloorSeq: c.FloorSeq, Keep: time.Duration(c.KeepMs) * time.Millisecond}
+			Truncated: c.Truncated, FloorSeq: c.FloorSeq, Keep: time.Duration(c.KeepMs) * time.Millisecond,
+			Member: memberOf(c.Member), Removed: c.Removed, Erased: c.Erased}
 		if out[i].Kind == ChangePut || out[i].Kind == ChangeDelete {
 			out[i].Key = c.Key
 		} else {
@@ -228,7 +241,7 @@ func isReplacing(err error) bool {
 
 // DeleteStream deletes a stream with its records and its name, and returns the commit timestamp. It returns ErrNotFound
 // if the stream does not exist. If expectEpoch is not empty and the stream has another epoch, the error is a
-// *rpcerr.StreamConflictError.
+// *rpcerr.StreamConflictError. So it is while the stream has members.
 //
 // An append makes the stream again, with a new epoch. While the history of the deleted stream is kept, the numbers of
 // the new one continue after the old ones.

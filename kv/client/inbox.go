@@ -1,0 +1,80 @@
+package client
+
+import (
+	"context"
+	"iter"
+	"time"
+
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// Conversation is an entry of a user's inbox.
+type Conversation struct {
+	Stream string
+	Left   bool // only in a sync: the user is no member any more, and the fields below are unset
+	Head   Head
+	Member Member // the user's membership
+	Unread uint64 // the number of records after the read cursor that the member may see, recalled ones included
+	// LastRecord is set with InboxOptions.LastRecords, unless the member may see no record.
+	LastRecord *Record
+}
+
+// InboxOptions holds the options for Inbox and InboxPage. Client.Sync uses the last three for you.
+type InboxOptions struct {
+	Limit       int    // conversations per page; 0: 100; at most 10,000
+	MaxBytes    int    // bytes per page; 0: 4 MiB, which is also the maximum
+	LastRecords bool   // set Conversation.LastRecord
+	Page        []byte // where to continue, as in InboxPage.Next; empty: the first page
+
+	Sync bool // set InboxPage.Token and InboxPage.At; Since implies it
+	// Since is an earlier InboxPage.Token. It selects the conversations that have changed since or that the user has left,
+	// ordered by name. Tokens never expire, but one from before a restore fails with *rpcerr.GapError.
+	Since []byte
+	Wait  time.Duration // with Since: if nothing has changed, wait this long for a change; at most 30 s
+}
+
+// InboxPage is one page of a user's conversations.
+type InboxPage struct {
+	Conversations []Conversation
+	Total         int           // the number of all the user's conversations
+	TotalUnread   uint64        // in all of them
+	Next          *InboxOptions // if not nil, it reads the next page
+	Token         []byte        // the Since of the next sync; take that of the last page
+	At            uint64        // a timestamp from before the first page was read; see HistoryOptions.ChangedAfter
+}
+
+// InboxPage returns one page of a user's conversations, the one with the newest record first. Each conversation is
+// current at some moment of the call. One that gets a record during the paging moves to the front, so later pages miss it.
+func (c *Client) InboxPage(ctx context.Context, user string, o InboxOptions) (InboxPage, error) {
+	if min(o.Limit, o.MaxBytes) < 0 || o.Wait < 0 {
+		return InboxPage{}, rpcerr.Invalid("options", "must not be negative")
+	}
+	req := &vipkvpb.InboxRequest{User: user, Limit: clampUint32(o.Limit), MaxBytes: clampUint32(o.MaxBytes), LastRecords: o.LastRecords,
+		Page: o.Page, Sync: o.Sync, Since: o.Since, WaitMs: clampUint32(ceilMs(o.Wait))}
+	res, err := callConversations(ctx, c, vipkvpb.ConversationsClient.Inbox, req, call{name: "read inbox", longPoll: o.Wait})
+	if err != nil {
+		return InboxPage{}, err
+	}
+	page := InboxPage{Conversations: make([]Conversation, len(res.Conversations)), Total: int(res.Total), TotalUnread: res.TotalUnread,
+		Token: res.Token, At: res.At}
+	for i, v := range res.Conversations {
+		page.Conversations[i] = Conversation{Stream: string(v.Stream), Left: v.Left, Head: head(v.Head), Member: memberOf(v.Member),
+			Unread: v.Unread}
+		if v.LastRecord != nil {
+			page.Conversations[i].LastRecord = new(recordOf(v.LastRecord))
+		}
+	}
+	if len(res.NextPage) > 0 {
+		o.Page, o.Wait, page.Next = res.NextPage, 0, &o
+	}
+	return page, nil
+}
+
+// Inbox yields the conversations of all pages of InboxPage. The iteration ends after the first error.
+func (c *Client) Inbox(ctx context.Context, user string, o InboxOptions) iter.Seq2[Conversation, error] {
+	return paged(o, func(o InboxOptions) ([]Conversation, *InboxOptions, error) {
+		page, err := c.InboxPage(ctx, user, o)
+		return page.Conversations, page.Next, err
+	})
+}
