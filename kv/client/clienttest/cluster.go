@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
+	"github.com/vipkv/vipkv/proto/authz"
 	"github.com/vipkv/vipkv/proto/pipe"
 	"github.com/vipkv/vipkv/proto/porttest"
 	"github.com/vipkv/vipkv/proto/rpcerr"
@@ -26,7 +27,7 @@ const rangeID = 2
 // Call is one RPC that reached a node. Each retry by a client is a separate Call.
 type Call struct {
 	Node      int    // index into Endpoints
-	Method    string // Put, Append, Locate, ...
+	Method    string // Put, Append, Locate, ...; each watch that starts is one call of Subscribe
 	RequestID string // the raw bytes of the id; empty if the request has none
 	Request   any
 	Piped     bool // the call arrived on a shared gRPC stream (package pipe)
@@ -42,6 +43,7 @@ type Cluster struct {
 	plaintext bool     // the nodes use no TLS
 	unary     bool     // the nodes do not offer the Pipe service
 	addrs     []string // by node
+	rules     map[string]authz.Rule
 
 	mu struct {
 		sync.Mutex
@@ -90,6 +92,7 @@ func StartUnary(tb testing.TB, n int) *Cluster {
 
 func start(c *Cluster, n int) *Cluster {
 	c.tb.Helper()
+	c.rules = authz.Rules()
 	c.mu.servers = make([]*server, n)
 	c.mu.forward = true
 	c.mu.signer = newSigner(c.tb)
@@ -135,6 +138,8 @@ func (c *Cluster) StartNode(i int) {
 	for _, r := range []grpc.ServiceRegistrar{s, methods} {
 		vipkvpb.RegisterKVServer(r, &kvServer{node: n})
 		vipkvpb.RegisterStreamsServer(r, &streamsServer{node: n})
+		vipkvpb.RegisterConversationsServer(r, &conversationsServer{node: n})
+		vipkvpb.RegisterWatchServer(r, &watchServer{node: n, intercept: c.interceptor(i)})
 		vipkvpb.RegisterAdminServer(r, &adminServer{node: n})
 	}
 	pipes := pipe.NewServer(methods.Handler(c.interceptor(i)))
@@ -232,6 +237,10 @@ func (c *Cluster) interceptor(i int) grpc.UnaryServerInterceptor {
 			return nil, rpcerr.Encode(&rpcerr.NotLeaderError{
 				NotLeader: &vipkvpb.NotLeader{RangeId: rangeID, LeaderEndpoint: leaderAddr}})
 		}
+		ctx, err := c.checkToken(ctx, info.FullMethod, req)
+		if err != nil {
+			return nil, rpcerr.Encode(err)
+		}
 		res, err := h(ctx, req)
 		if after != nil {
 			if err := after(ctx, call); err != nil {
@@ -248,14 +257,16 @@ type node struct{ c *Cluster }
 // withCaller authenticates the caller and calls f with Cluster.mu held. t is the caller's tenant, or nil for the
 // administrator.
 func (n *node) withCaller(ctx context.Context, f func(s *store, t *tenant) error) error {
-	md, _ := metadata.FromIncomingContext(ctx)
-	credential, ok := strings.CutPrefix(strings.Join(md.Get("authorization"), ","), "Bearer ")
+	credential, ok := credentialOf(ctx)
 	if !ok {
 		return status.Error(codes.Unauthenticated, "no credential")
 	}
 	n.c.mu.Lock()
 	defer n.c.mu.Unlock()
 	s := &n.c.mu.store
+	if t := holderOf(ctx).tenant; t != nil {
+		return f(s, t)
+	}
 	if credential == credentialText(0, s.root) {
 		return f(s, nil)
 	}
@@ -265,6 +276,11 @@ func (n *node) withCaller(ctx context.Context, f func(s *store, t *tenant) error
 		}
 	}
 	return status.Error(codes.Unauthenticated, "unknown credential")
+}
+
+func credentialOf(ctx context.Context) (text string, ok bool) {
+	md, _ := metadata.FromIncomingContext(ctx)
+	return strings.CutPrefix(strings.Join(md.Get("authorization"), ","), "Bearer ")
 }
 
 // asTenant is like withCaller, but accepts only a tenant's credential.

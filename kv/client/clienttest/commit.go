@@ -60,14 +60,13 @@ func commit(s *store, t *tenant, r *vipkvpb.CommitRequest) (*vipkvpb.CommitRespo
 	res := &vipkvpb.CommitResponse{Version: s.nextTimestamp()}
 	for i, m := range r.Mutations {
 		if m.Delete {
-			delete(t.keys, string(m.Key))
-			t.deleted[string(m.Key)] = res.Version
+			t.delete(m.Key, res.Version)
 		} else {
-			t.keys[string(m.Key)] = &vipkvpb.Item{Key: m.Key, Value: values[i], Version: res.Version}
+			t.put(m.Key, values[i], res.Version)
 		}
 	}
 	for _, a := range r.Appends {
-		res.Appended = append(res.Appended, t.append(a, res.Version))
+		res.Appended = append(res.Appended, t.append(a, "", res.Version))
 	}
 	return res, nil
 }
@@ -125,7 +124,7 @@ func appendRecords(s *store, t *tenant, r *vipkvpb.AppendRequest) (*vipkvpb.Appe
 	if dup, err := t.checkAppend(r); err != nil || dup != nil {
 		return dup, err
 	}
-	return t.append(r, s.nextTimestamp()), nil
+	return t.append(r, "", s.nextTimestamp()), nil
 }
 
 // checkAppend validates an append. If the stream already contains the records, it returns the original answer, marked
@@ -137,9 +136,9 @@ func (t *tenant) checkAppend(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse,
 	st := t.streams[string(r.Stream)]
 	// Either none of the records is stored yet, or all are stored in the same order and with the same bodies. Any other
 	// overlap is a conflict. first is the stored copy of the first record, or nil.
-	h, first := st.head(), st.find(r.Records[0].ClientId)
+	h, first := st.head(), st.find("", r.Records[0].ClientId)
 	for i, rec := range r.Records {
-		known := st.find(rec.ClientId)
+		known := st.find("", rec.ClientId)
 		if (known == nil) != (first == nil) ||
 			known != nil && (known.Seq != first.Seq+uint64(i) || st.contradicts(known, rec.Body)) {
 			return nil, t.conflict(r, "the stream has some of the client ids already")
@@ -162,28 +161,29 @@ func (s *stream) contradicts(rec *vipkvpb.Record, body []byte) bool {
 	return rec.State == vipkvpb.RecordState_RECORD_APPENDED && rec.Seq >= s.floor && !bytes.Equal(rec.Body, body)
 }
 
-// find returns the record with a client id, or nil. The stream may be nil.
-func (s *stream) find(clientID string) *vipkvpb.Record {
+// find returns the record with a sender and a client id, or nil. The stream may be nil.
+func (s *stream) find(sender, clientID string) *vipkvpb.Record {
 	if s == nil || clientID == "" {
 		return nil
 	}
-	return s.byID[clientID]
+	return s.byID[recordID{sender, clientID}]
 }
 
 // append stores the records without any checks. It creates the stream if necessary.
-func (t *tenant) append(r *vipkvpb.AppendRequest, version uint64) *vipkvpb.AppendResponse {
+func (t *tenant) append(r *vipkvpb.AppendRequest, sender string, version uint64) *vipkvpb.AppendResponse {
 	st := t.streams[string(r.Stream)]
 	if st == nil {
 		epoch := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, version), uint64(len(t.streams)))
 		before := t.deletedRecords[string(r.Stream)]
 		st = &stream{epoch: epoch, floor: uint64(before) + 1, records: make([]*vipkvpb.Record, before),
-			byID: map[string]*vipkvpb.Record{}}
+			byID: map[recordID]*vipkvpb.Record{}, members: map[string]*member{}}
 		t.streams[string(r.Stream)] = st
 	}
 	first := uint64(len(st.records) + 1)
 	for i, rec := range r.Records {
-		stored := &vipkvpb.Record{Seq: first + uint64(i), ClientId: rec.ClientId, Body: rec.Body, Version: version}
-		st.records, st.byID[rec.ClientId] = append(st.records, stored), stored
+		stored := &vipkvpb.Record{Seq: first + uint64(i), ClientId: rec.ClientId, Body: rec.Body, Version: version, Sender: sender}
+		st.records, st.byID[idOf(stored)], st.changedAt = append(st.records, stored), stored, version
+		t.changes.add(st, &vipkvpb.Change{Kind: kindAppend, Key: r.Stream, Version: version, Record: stored})
 	}
 	return &vipkvpb.AppendResponse{FirstSeq: first, LastSeq: uint64(len(st.records)), Epoch: st.epoch, Version: version}
 }

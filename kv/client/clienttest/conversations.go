@@ -13,15 +13,22 @@ import (
 func (n *streamsServer) AppendRemembered(
 	ctx context.Context, r *vipkvpb.AppendRememberedRequest,
 ) (*vipkvpb.AppendResponse, error) {
-	if r.RememberMs < (10*time.Minute).Milliseconds() || r.RememberMs > (7*24*time.Hour).Milliseconds() {
-		return nil, rpcerr.Invalid("remember_ms", "must be between 10 minutes and 7 days")
-	}
-	for _, rec := range r.Append.GetRecords() {
-		if rec.ClientId == "" {
-			return nil, rpcerr.Invalid("records.client_id", "must not be empty if it is to be remembered")
-		}
+	if err := checkRemembered(r.RememberMs, r.Append.GetRecords()...); err != nil {
+		return nil, err
 	}
 	return n.Append(ctx, r.Append)
+}
+
+func checkRemembered(rememberMs int64, records ...*vipkvpb.Record) error {
+	if rememberMs < (10*time.Minute).Milliseconds() || rememberMs > (7*24*time.Hour).Milliseconds() {
+		return rpcerr.Invalid("remember_ms", "must be between 10 minutes and 7 days")
+	}
+	for _, rec := range records {
+		if rec.ClientId == "" {
+			return rpcerr.Invalid("records.client_id", "must not be empty if it is to be remembered")
+		}
+	}
+	return nil
 }
 
 func (n *streamsServer) Seek(ctx context.Context, r *vipkvpb.SeekRequest) (*vipkvpb.SeekResponse, error) {

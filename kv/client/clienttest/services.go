@@ -84,7 +84,7 @@ func (n *kvServer) Put(ctx context.Context, r *vipkvpb.PutRequest) (res *vipkvpb
 			if (r.IfAbsent && have != 0) || (r.IfVersion != 0 && r.IfVersion != have) {
 				return nil, conditionFailed(0, have)
 			}
-			t.keys[string(r.Key)] = &vipkvpb.Item{Key: r.Key, Value: r.Value, Version: s.nextTimestamp()}
+			t.put(r.Key, r.Value, s.nextTimestamp())
 			return &vipkvpb.PutResponse{Version: s.version}, nil
 		})
 		if dup {
@@ -102,8 +102,7 @@ func (n *kvServer) Delete(ctx context.Context, r *vipkvpb.DeleteRequest) (res *v
 			if have := t.versionOf(r.Key); r.IfVersion != 0 && r.IfVersion != have {
 				return nil, conditionFailed(0, have)
 			}
-			delete(t.keys, string(r.Key))
-			t.deleted[string(r.Key)] = s.nextTimestamp()
+			t.delete(r.Key, s.nextTimestamp())
 			return &vipkvpb.DeleteResponse{Version: s.version}, nil
 		})
 		if dup {
@@ -131,8 +130,7 @@ func (n *kvServer) DeleteRange(ctx context.Context, r *vipkvpb.DeleteRangeReques
 				break
 			}
 			if item.Version <= r.At {
-				delete(t.keys, string(item.Key))
-				t.deleted[string(item.Key)] = version
+				t.delete(item.Key, version)
 				res.Deleted++
 			}
 		}
@@ -168,8 +166,7 @@ func updateNumber(
 				return nil, err
 			}
 			result := change(was)
-			value := strconv.AppendInt(nil, result, 10)
-			t.keys[string(key)] = &vipkvpb.Item{Key: key, Value: value, Version: s.nextTimestamp()}
+			t.put(key, strconv.AppendInt(nil, result, 10), s.nextTimestamp())
 			return &vipkvpb.NumberResponse{Value: result, Version: s.version}, nil
 		})
 		if dup {
@@ -217,35 +214,54 @@ func (n *streamsServer) Read(ctx context.Context, r *vipkvpb.ReadRequest) (res *
 		if st == nil {
 			return nil
 		}
-		var out []*vipkvpb.Record
-		for _, rec := range st.records {
-			if rec.GetSeq() >= st.floor && rec.Seq > r.AfterSeq && (r.BeforeSeq == 0 || rec.Seq < r.BeforeSeq) {
-				out = append(out, rec)
-			}
+		if !r.Reverse && r.AfterSeq > 0 && r.AfterSeq < st.floor-1 {
+			return belowFloor(st.floor)
 		}
-		if r.Reverse {
-			slices.Reverse(out)
-		}
-		limit := int(r.Limit)
-		if limit == 0 {
-			limit = 100
-		}
-		res.More = len(out) > limit
-		res.Records = out[:min(limit, len(out))]
+		res.Records, res.More = st.page(r, 0)
 		return nil
 	})
 	return res, err
 }
 
+// page returns the records that a read selects, as far as their versions are above changedAfter.
+func (s *stream) page(r *vipkvpb.ReadRequest, changedAfter uint64) (page []*vipkvpb.Record, more bool) {
+	for _, rec := range s.records[s.floor-1:] {
+		if rec.Seq > r.AfterSeq && (r.BeforeSeq == 0 || rec.Seq < r.BeforeSeq) && rec.Version > changedAfter {
+			page = append(page, rec)
+		}
+	}
+	if r.Reverse {
+		slices.Reverse(page)
+	}
+	return cutPage(page, cmp.Or(r.Limit, 100), r.MaxBytes)
+}
+
+// cutPage returns the first items, up to a number and a size. It returns at least one, and maxBytes may be 0.
+func cutPage[T gproto.Message](items []T, limit, maxBytes uint32) (page []T, more bool) {
+	size := 0
+	for i, item := range items {
+		if size += gproto.Size(item); i == int(limit) || i > 0 && size > pageBytes(maxBytes) {
+			return items[:i], true
+		}
+	}
+	return items, false
+}
+
+// pageBytes returns the size of a page's items. It leaves room for the rest of the answer, which clients accept up to 4 MiB.
+func pageBytes(maxBytes uint32) int { return int(min(cmp.Or(maxBytes, 3<<20), 3<<20)) }
+
 func (n *streamsServer) Truncate(ctx context.Context, r *vipkvpb.TruncateRequest) (
 	res *vipkvpb.TruncateResponse, err error,
 ) {
-	err = n.asTenant(ctx, func(_ *store, t *tenant) error {
+	err = n.asTenant(ctx, func(s *store, t *tenant) error {
 		st := t.streams[string(r.Stream)]
 		if st == nil {
 			return status.Error(codes.NotFound, "no such stream")
 		}
-		st.floor = max(st.floor, min(r.BeforeSeq, uint64(len(st.records)+1)))
+		if floor := min(r.BeforeSeq, uint64(len(st.records)+1)); floor > st.floor {
+			st.floor, st.changedAt = floor, s.nextTimestamp()
+			t.changes.add(st, &vipkvpb.Change{Kind: kindTruncate, Key: r.Stream, Version: s.version, FloorSeq: floor})
+		}
 		res = &vipkvpb.TruncateResponse{FloorSeq: st.floor}
 		return nil
 	})

@@ -12,9 +12,11 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	vipkv "github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/authz"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/reqid"
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/token"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -38,6 +40,12 @@ type tenant struct {
 	requests    map[requestKey]recordedAnswer // answers to executed writes; see once
 
 	deletedRecords map[string]int // the last sequence number of each stream that was deleted
+
+	changes   changeLog
+	consumers map[string]*vipkvpb.RegisterConsumerRequest // by cursor
+	left      map[string]map[string]uint64                // by user and stream: the version of the user's removal
+	roles     map[string]*authz.Policy
+	tokenKeys map[string]*token.PublicKey // by id
 }
 
 // issuedCredential holds a credential's secret text and its description.
@@ -48,12 +56,20 @@ type issuedCredential struct {
 
 type stream struct {
 	epoch   []byte
-	floor   uint64                     // the first readable sequence number
-	records []*vipkvpb.Record          // records[i] has number i+1; nil for those of a deleted stream
-	byID    map[string]*vipkvpb.Record // by client id
+	floor   uint64            // the first readable sequence number
+	records []*vipkvpb.Record // records[i] has number i+1; nil for those of a deleted stream
+	byID    map[recordID]*vipkvpb.Record
 	keepMs  int64
 	keepSet bool
+
+	members   map[string]*member // by user
+	changedAt uint64             // the version of the last change that concerns the inboxes of all members
 }
+
+// recordID identifies a record that has a client id.
+type recordID struct{ sender, clientID string }
+
+func idOf(rec *vipkvpb.Record) recordID { return recordID{rec.Sender, rec.ClientId} }
 
 // requestKey identifies a write. It includes the stream, because all appends of a batch share one request id.
 type requestKey struct {
@@ -94,6 +110,12 @@ func (s *store) createTenant(name string) (*tenant, string, error) {
 		requests:   make(map[requestKey]recordedAnswer),
 
 		deletedRecords: make(map[string]int),
+
+		changes:   newChangeLog(),
+		consumers: make(map[string]*vipkvpb.RegisterConsumerRequest),
+		left:      make(map[string]map[string]uint64),
+		roles:     make(map[string]*authz.Policy),
+		tokenKeys: make(map[string]*token.PublicKey),
 	}
 	s.tenants[name] = t
 	return t, s.createCredential(t, "").text, nil
@@ -147,6 +169,19 @@ func once[T proto.Message](s *store, t *tenant, req writeWithID, f func() (T, er
 	return answer, false, err
 }
 
+func (t *tenant) put(key, value []byte, version uint64) {
+	t.keys[string(key)] = &vipkvpb.Item{Key: key, Value: value, Version: version}
+	t.changes.add(nil, &vipkvpb.Change{Kind: kindPut, Key: key, Value: value, Version: version})
+}
+
+func (t *tenant) delete(key []byte, version uint64) {
+	if t.keys[string(key)] != nil {
+		t.changes.add(nil, &vipkvpb.Change{Kind: kindDelete, Key: key, Version: version})
+	}
+	delete(t.keys, string(key))
+	t.deleted[string(key)] = version
+}
+
 func (t *tenant) versionOf(key []byte) uint64 { return t.keys[string(key)].GetVersion() }
 
 // lastChange returns the version of the latest write or deletion in [start, end).
@@ -187,6 +222,6 @@ func (s *stream) head() *vipkvpb.HeadResponse {
 	n := uint64(len(s.records))
 	return &vipkvpb.HeadResponse{
 		Exists: true, LastSeq: n, FloorSeq: s.floor, Epoch: s.epoch, LastVersion: appendedAt(s.records[n-1]),
-		KeepMs: s.keepMs, KeepSet: s.keepSet,
+		KeepMs: s.keepMs, KeepSet: s.keepSet, Members: uint32(len(s.members)),
 	}
 }
