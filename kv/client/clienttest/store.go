@@ -12,7 +12,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	vipkv "github.com/vipkv/vipkv/proto"
-	"github.com/vipkv/vipkv/proto/authz"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/reqid"
 	"github.com/vipkv/vipkv/proto/rpcerr"
@@ -44,7 +43,7 @@ type tenant struct {
 	changes   changeLog
 	consumers map[string]*vipkvpb.RegisterConsumerRequest // by cursor
 	left      map[string]map[string]uint64                // by user and stream: the version of the user's removal
-	roles     map[string]*authz.Policy
+	roles     map[string]role
 	tokenKeys map[string]*token.PublicKey // by id
 }
 
@@ -114,7 +113,7 @@ func (s *store) createTenant(name string) (*tenant, string, error) {
 		changes:   newChangeLog(),
 		consumers: make(map[string]*vipkvpb.RegisterConsumerRequest),
 		left:      make(map[string]map[string]uint64),
-		roles:     make(map[string]*authz.Policy),
+		roles:     make(map[string]role),
 		tokenKeys: make(map[string]*token.PublicKey),
 	}
 	s.tenants[name] = t

@@ -15,11 +15,26 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
+type role struct {
+	pb     *vipkvpb.Role
+	policy *authz.Policy
+}
+
+func (n *adminServer) GetRole(ctx context.Context, r *vipkvpb.GetRoleRequest) (res *vipkvpb.Role, err error) {
+	err = n.withTenant(ctx, r.Tenant, func(_ *store, t *tenant) error {
+		if res = t.roles[r.Name].pb; res == nil {
+			return status.Error(codes.NotFound, "no such role")
+		}
+		return nil
+	})
+	return res, err
+}
+
 func (n *adminServer) SetRole(ctx context.Context, r *vipkvpb.SetRoleRequest) (*vipkvpb.Role, error) {
 	return r.Role, n.withTenant(ctx, r.Tenant, func(_ *store, t *tenant) error {
 		policy, err := authz.Compile(r.Role)
 		if err == nil {
-			t.roles[r.Role.GetName()] = policy
+			t.roles[r.Role.GetName()] = role{r.Role, policy}
 		}
 		return err
 	})
@@ -88,7 +103,7 @@ func (s *store) verify(text string) (holder, error) {
 		if err != nil {
 			return holder{}, err
 		}
-		policy := t.roles[claims.Role]
+		policy := t.roles[claims.Role].policy
 		if policy == nil {
 			policy = authz.MissingRole(claims.Role)
 		}
