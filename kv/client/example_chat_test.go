@@ -2,101 +2,105 @@ package client_test
 
 import (
 	"context"
+	"crypto/ed25519"
+	"crypto/x509"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/kv/client/clienttest"
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/token"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// This file shows the calls of a chat server. Its data:
-//
-//	stream room/ROOM        the messages
-//	stream inbox/USER       for each message in the user's rooms, the room and the number
-//	key member/ROOM/USER    exists while the user may write
-//	key cursor/USER/ROOM    the number of the last message that the user has read
+// This file has the code of docs/develop/chat.md.
 
-// membership is what the server keeps of a user in a room while the user is connected.
-type membership struct {
-	user, room string
-	version    uint64 // of the key member/ROOM/USER
+// signIn returns the credential for a user's devices. Call it after your own login, and again before the token expires.
+func signIn(signer token.Signer, user string) (string, error) {
+	return signer.SignFor(user, "phone", time.Now(), 15*time.Minute)
 }
 
-func (m membership) key() []byte    { return []byte("member/" + m.room + "/" + m.user) }
-func (m membership) cursor() []byte { return []byte("cursor/" + m.user + "/" + m.room) }
-
-func join(ctx context.Context, c *client.Client, user, room string) (membership, error) {
-	m := membership{user: user, room: room}
-	w, err := c.Commit(ctx, client.Transaction{
-		Mutations: []client.Mutation{{Key: m.key()}},
-		Numbers:   []client.NumberChange{{Key: m.cursor(), SetMax: true}},
+// directChat returns the conversation of two users, and creates it if necessary. Their ids must have no slash.
+func directChat(ctx context.Context, c *client.Client, a, b string) (string, error) {
+	name := "chat/direct/" + min(a, b) + "/" + max(a, b)
+	_, err := c.SetMembers(ctx, name, client.MemberChanges{
+		Set:           []client.Member{{User: a}, {User: b}},
+		Record:        &client.Record{Body: []byte("say hello")},
+		ExpectLastSeq: new(uint64(0)), // only if it does not exist
 	})
-	m.version = w.Version
-	return m, err
+	if conflict, ok := errors.AsType[*rpcerr.StreamConflictError](err); ok && conflict.LastSeq > 0 {
+		return name, nil
+	}
+	return name, err
 }
 
-// send is one call. If the user is still a member, it appends a message and advances the user's cursor to seen. It
-// returns the number of the message, also if the message was sent before.
-func send(ctx context.Context, c *client.Client, m membership, message client.Record, seen int64) (uint64, error) {
-	w, err := c.Commit(ctx, client.Transaction{
-		Conditions: []client.Condition{{Key: m.key(), Version: m.version}},
-		Numbers:    []client.NumberChange{{Key: m.cursor(), N: seen, SetMax: true}},
-		Appends:    []client.Append{{Stream: "room/" + m.room, Records: []client.Record{message}}},
-	})
-	var known *rpcerr.StreamConflictError
-	if errors.As(err, &known) && known.DuplicateSeq != 0 {
-		return known.DuplicateSeq, nil
-	}
-	if err != nil {
-		return 0, err
-	}
-	return w.Appended[0].FirstSeq, nil
+// send can be repeated for a week with the same id, which the device makes for each message.
+func send(ctx context.Context, phone *client.Client, room, id, text string) (client.Sent, error) {
+	message := client.Record{ClientID: id, Body: []byte(text)}
+	return phone.Send(ctx, room, "", message, client.SendOptions{Remember: 7 * 24 * time.Hour})
 }
 
-// notify is one call for thousands of users. Because of the client id, it can be repeated after an error.
-func notify(ctx context.Context, c *client.Client, room string, seq uint64, users ...string) error {
-	pointer := fmt.Sprint(room, "/", seq)
-	records := []client.Record{{ClientID: pointer, Body: []byte(pointer)}}
-	var appends []client.Append
-	for _, user := range users {
-		appends = append(appends, client.Append{Stream: "inbox/" + user, Records: records})
-	}
-	_, err := c.BatchAppend(ctx, appends, client.BatchAppendOptions{})
-	return err
+// device is what a phone stores.
+type device struct {
+	state    client.SyncState
+	messages map[string]map[uint64]client.Record // by conversation and number
 }
 
-// unread returns the number of messages after the cursor in each room of a user. It takes two calls for each page of up
-// to 1,000 rooms.
-func unread(ctx context.Context, c *client.Client, user string) (map[string]uint64, error) {
-	counts, prefix := map[string]uint64{}, []byte("cursor/"+user+"/")
-	for o := (client.ScanOptions{Start: prefix, End: client.PrefixEnd(prefix)}); ; {
-		cursors, err := c.ScanPage(ctx, o)
+// sync waits for news, and applies them.
+func (d *device) sync(ctx context.Context, phone *client.Client) error {
+	for u, err := range phone.Sync(ctx, "", &d.state, client.SyncOptions{Wait: 30 * time.Second, Recent: 50}) {
 		if err != nil {
-			return nil, err
+			return err
 		}
-		var rooms []string
-		for _, item := range cursors.Items {
-			rooms = append(rooms, "room/"+string(item.Key[len(prefix):]))
+		if u.Left {
+			delete(d.messages, u.Stream)
+			continue
 		}
-		heads, err := c.Heads(ctx, rooms) // after the cursors, so no head is behind its cursor
-		if err != nil {
-			return nil, err
+		if u.Reset {
+			d.messages[u.Stream] = map[uint64]client.Record{}
 		}
-		for i, h := range heads {
-			seen, err := strconv.ParseUint(string(cursors.Items[i].Value), 10, 64)
-			if err != nil {
-				return nil, err
+		for _, r := range u.Records { // new, edited and recalled ones
+			d.messages[u.Stream][r.Seq] = r
+		}
+	}
+	return nil
+}
+
+// notify calls push at least once for each message and each member who has not read it yet.
+func notify(ctx context.Context, c *client.Client, push func(user string, message client.Change) error) error {
+	o := client.ConsumeOptions{Cursor: []byte("cursors/push"), InitialState: true}
+	return c.Consume(ctx, client.StreamPrefix("chat/"), o, func(_ *client.Tx, changes []client.Change) error {
+		for _, change := range changes {
+			if change.Kind != client.ChangeAppend || change.Record.Sender == "" {
+				continue
 			}
-			counts[rooms[i]] = h.LastSeq - max(seen, h.FloorSeq-1)
+			for m, err := range c.Members(ctx, change.Stream, client.MembersOptions{}) {
+				if seq := change.Record.Seq; err == nil && m.FirstSeq <= seq && m.ReadSeq < seq {
+					err = push(m.User, change)
+				}
+				if err != nil {
+					return err
+				}
+			}
 		}
-		if o.ResumeToken = cursors.ResumeToken; len(o.ResumeToken) == 0 {
-			return counts, nil
-		}
+		return nil
+	})
+}
+
+// chatSigner does what the guide does on the command line.
+func chatSigner(t *testing.T, admin *client.Admin) token.Signer {
+	public, private, err := ed25519.GenerateKey(nil)
+	der, derErr := x509.MarshalPKIXPublicKey(public)
+	key, keyErr := admin.AddTokenKey(t.Context(), "t", der, "")
+	role := &vipkvpb.Role{Name: "phone", Allow: []*vipkvpb.Grant{{Action: vipkvpb.Action_ACTION_MEMBER, Prefix: []byte("chat/")}}}
+	if err := errors.Join(err, derErr, keyErr, admin.SetRole(t.Context(), "t", role)); err != nil {
+		t.Fatal(err)
 	}
+	return token.Signer{KeyID: key.Key.Id, Authority: key.Authority, Key: private}
 }
 
 func TestExampleChat(t *testing.T) {
@@ -115,27 +119,44 @@ func TestExampleChat(t *testing.T) {
 			t.Fatalf("calls %v, want %s: %v", got, want, err)
 		}
 	}
-	_, err := join(ctx, c, "ada", "quiet")
-	took("Commit", err)
-	ada, err := join(ctx, c, "ada", "busy")
-	took("Commit", err)
-	for _, n := range []int64{1, 2, 3, 2} { // the last message is sent again
-		seq, err := send(ctx, c, ada, client.Record{ClientID: fmt.Sprint(n), Body: []byte("hello")}, n-1)
-		took("Commit", err)
-		took("BatchAppend", notify(ctx, c, "busy", seq, "bob", "cy"))
+	signer := chatSigner(t, c.WithCredential(cluster.AdminCredential()).Admin())
+	adaToken, adaErr := signIn(signer, "ada")
+	bobToken, err := signIn(signer, "bob")
+	took("AddTokenKey SetRole", errors.Join(adaErr, err))
+	ada, bob := c.WithCredential(adaToken), c.WithCredential(bobToken)
+	_, err = directChat(ctx, c, "ada", "bob")
+	took("SetMembers", err)
+	room, err := directChat(ctx, c, "bob", "ada")
+	took("SetMembers", err)
+	for _, id := range []string{"1", "2", "1"} { // the first message is sent again
+		_, err := send(ctx, ada, room, id, "hello")
+		took("Send", err)
 	}
-	counts, err := unread(ctx, c, "ada")
-	took("Scan BatchHead", err)
-	if got := fmt.Sprint(counts); got != "map[room/busy:1 room/quiet:0]" {
-		t.Errorf("unread: %s", got)
+	d := device{messages: map[string]map[uint64]client.Record{}}
+	took("Inbox History", d.sync(ctx, bob))
+	_, err = ada.Recall(ctx, room, "", 2)
+	took("Amend Inbox History", errors.Join(err, d.sync(ctx, bob)))
+	if m := d.messages[room]; len(m) != 3 || m[2].State != client.RecordRedacted || m[3].Sender != "ada" {
+		t.Errorf("bob's device has %+v", m)
 	}
-	if h, err := c.Head(ctx, "inbox/cy"); err != nil || h.LastSeq != 3 {
-		t.Errorf("the inbox: %+v, %v", h, err)
+
+	_, err = bob.MarkRead(ctx, room, "", 2, client.MarkReadOptions{})
+	took("MarkRead", err)
+	err = notify(ctx, c, func(user string, message client.Change) error {
+		return fmt.Errorf("%s gets %d", user, message.Record.Seq)
+	})
+	if fmt.Sprint(err) != "bob gets 3" {
+		t.Errorf("the first notification: %v", err)
 	}
-	_, err = c.Delete(ctx, ada.key(), client.DeleteOptions{})
-	took("Head Delete", err)
-	var refused *rpcerr.ConditionFailedError
-	if _, err := send(ctx, c, ada, client.Record{}, 3); !errors.As(err, &refused) {
+
+	if _, err := c.SetMembers(ctx, room, client.MemberChanges{Remove: []string{"bob"}}); err != nil {
+		t.Fatal(err)
+	}
+	var refused *rpcerr.NotMemberError
+	if _, err := send(ctx, bob, room, "3", "hello"); !errors.As(err, &refused) {
 		t.Errorf("a message of a former member: %v", err)
+	}
+	if err := d.sync(ctx, bob); err != nil || len(d.messages) > 0 {
+		t.Errorf("a former member's device has %v: %v", d.messages, err)
 	}
 }
