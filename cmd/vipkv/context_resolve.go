@@ -32,7 +32,7 @@ func roleOf(c *cobra.Command) role {
 	switch c.Name() {
 	case "demo", "start":
 		return roleNone
-	case "kv", "export", "txn", "stream", "watch", "bench", "debug":
+	case "kv", "export", "txn", "stream", "conversation", "watch", "bench", "debug":
 		return roleTenant
 	case "consumer": // only an administrator names the tenant
 		if !namesTenant {

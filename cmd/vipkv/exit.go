@@ -195,6 +195,12 @@ func explainTyped(err error) (code int, hint string, ok bool) {
 			"`vipkv tenant set NAME --history` keeps changes for longer", true
 	case *rpcerr.BelowSafePointError:
 		return exitNotFound, "read at a newer timestamp, or start the scan again", true
+	case *rpcerr.NotMemberError:
+		return exitDenied, "check the conversation's name; vipkv conversation add NAME USER makes a user a member", true
+	case *rpcerr.ReadOnlyError:
+		return exitDenied, "vipkv conversation add NAME USER, without --read-only, lets the member write", true
+	case *rpcerr.NotSenderError:
+		return exitDenied, "a back end changes any message with vipkv stream replace or vipkv stream redact", true
 	case *rpcerr.TenantStateError:
 		return exitDenied, "", true
 	case *rpcerr.IntegrityError:

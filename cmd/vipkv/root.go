@@ -111,7 +111,7 @@ func addCommands(a *app, root *cobra.Command) {
 		root.AddCommand(commands...)
 	}
 	section("Get started", newDemo(a), newContext(a), newConsole(a))
-	section("Read and write data", newKV(a), newStream(a), newTxn(a), newWatch(a), newConsumer(a))
+	section("Read and write data", newKV(a), newStream(a), newConversation(a), newTxn(a), newWatch(a), newConsumer(a))
 	section("Manage tenants", newTenant(a), newToken(a), newImport(a), newExport(a))
 	section("Back up and restore", newBackup(a), newRestore(a))
 	section("Run a cluster", newStart(a), newKeyfile(a), newCluster(a), newNode(a), newRange(a), newOperator(a),

@@ -30,10 +30,14 @@ func newHead(a *app) *cobra.Command {
 			if !h.Exists {
 				return a.printf("stream %s does not exist; an append creates it\n", quote([]byte(args[0])))
 			}
-			return a.table([][]string{
+			rows := [][]string{
 				{"FIRST", "LAST", "EPOCH", "LAST VERSION"},
 				{u64(h.FloorSeq), u64(h.LastSeq), hex.EncodeToString(h.Epoch), u64(h.LastVersion)},
-			})
+			}
+			if h.Members > 0 {
+				rows[0], rows[1] = append(rows[0], "MEMBERS"), append(rows[1], strconv.Itoa(h.Members))
+			}
+			return a.table(rows)
 		}),
 	}
 }
@@ -42,7 +46,7 @@ func headJSON(h client.Head) object {
 	return object{
 		"exists": h.Exists, "last_seq": h.LastSeq, "floor_seq": h.FloorSeq,
 		"epoch": hex.EncodeToString(h.Epoch), "last_version": h.LastVersion,
-		"keep_ms": h.Keep.Milliseconds(), "keep_set": h.KeepSet,
+		"keep_ms": h.Keep.Milliseconds(), "keep_set": h.KeepSet, "members": h.Members,
 	}.withText("last_version")
 }
 

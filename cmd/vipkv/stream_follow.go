@@ -71,7 +71,8 @@ func newStreamDelete(a *app) *cobra.Command {
 				return failf(exitNotFound, "\"stream list\" shows the streams", "stream %s does not exist", quote([]byte(args[0])))
 			}
 			if err != nil {
-				return streamError(args[0], err)
+				return streamError(args[0], withHint[*rpcerr.StreamConflictError](err,
+					"remove its members first: vipkv conversation members lists them, and vipkv conversation remove removes them"))
 			}
 			return a.result(object{"version": version}.withText("version"), "ok, stream %s is deleted\n", quote([]byte(args[0])))
 		}),

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"iter"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -81,7 +82,12 @@ func readRecords(c *cobra.Command, cl *client.Client, name string, o client.Read
 	if limit > 0 {
 		o.Limit = min(limit+1, 1000) // the page size; the extra record shows whether there are more
 	}
-	for r, err := range cl.Records(c.Context(), name, o) {
+	return firstOf(cl.Records(c.Context(), name, o), limit)
+}
+
+// firstOf returns at most limit records, and whether there are more. Limit 0 means all.
+func firstOf(records iter.Seq2[client.Record, error], limit int) (out []client.Record, more bool, err error) {
+	for r, err := range records {
 		if err != nil {
 			return nil, false, err
 		}
@@ -93,7 +99,7 @@ func readRecords(c *cobra.Command, cl *client.Client, name string, o client.Read
 	return out, false, nil
 }
 
-// printRecords prints records, in a table with their times only if times is true.
+// printRecords prints records, in a table with their times only if times is true, and with their senders if any has one.
 func (a *app) printRecords(records []client.Record, times bool) error {
 	if a.json {
 		out := make([]object, len(records))
@@ -102,9 +108,13 @@ func (a *app) printRecords(records []client.Record, times bool) error {
 		}
 		return a.printJSON(object{"records": out})
 	}
-	rows := [][]string{{"SEQ", "APPENDED", "CLIENT ID", "BODY"}}
+	rows := [][]string{{"SEQ", "APPENDED", "SENDER", "CLIENT ID", "BODY"}}
 	for _, r := range records {
-		rows = append(rows, []string{u64(r.Seq), timeText(r.AppendTime.UnixMilli()), quote([]byte(r.ClientID)), bodyText(r)})
+		rows = append(rows, []string{u64(r.Seq), timeText(r.AppendTime.UnixMilli()), senderText(r), quote([]byte(r.ClientID)), bodyText(r)})
+	}
+	senders := slices.ContainsFunc(records, func(r client.Record) bool { return r.Sender != "" })
+	for i := 0; i < len(rows) && !senders; i++ {
+		rows[i] = slices.Delete(rows[i], 2, 3)
 	}
 	for i := 0; i < len(rows) && !times; i++ {
 		rows[i] = slices.Delete(rows[i], 1, 2)
@@ -116,7 +126,15 @@ func recordJSON(r client.Record) object {
 	return object{
 		"seq": r.Seq, "client_id": r.ClientID, "version": r.Version, "state": r.State.String(),
 		"appended_ms": r.AppendTime.UnixMilli(),
-	}.withText("version").bytes("body", r.Body)
+	}.withText("version").bytes("body", r.Body).sender(r)
+}
+
+// sender adds the field "sender", if the record has one.
+func (o object) sender(r client.Record) object {
+	if r.Sender != "" {
+		o["sender"] = r.Sender
+	}
+	return o
 }
 
 func bodyText(r client.Record) string {

@@ -36,6 +36,8 @@ empty PREFIX means all. ACTIONS is "all", or some of these with commas between t
   append  append to streams
   amend   replace and redact records of streams
   watch   watch keys and streams, together with read
+  member  use the conversations of the user that a token names (vipkv token sign --user);
+          "all" does not include it
 
 Each grant has one prefix. A prefix with a comma, a * or a space at either end is refused, because
 it would be taken literally; give such prefixes with --hex.

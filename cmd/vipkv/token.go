@@ -21,18 +21,27 @@ connection to the cluster. Use the token wherever a credential is expected:
   vipkv tenant token-key create acme ./acme.key
   vipkv kv get user/1 --credential "$(vipkv token sign ./acme.key --role web)"
 
+With --user, and a role that allows the action member, the token reaches that user's
+conversations and nothing else:
+
+  vipkv tenant role set acme user --allow member:room/
+  vipkv conversation inbox --credential "$(vipkv token sign ./acme.key --role user --user ada)"
+
 FILE is from "vipkv tenant token-key create". It can also be a private key in PEM form; then give
 --key-id and --authority as "vipkv tenant token-key add" printed them.`
 
 func newTokenSign(a *app) *cobra.Command {
-	var role, keyID, authority string
+	var role, user, keyID, authority string
 	valid := 5 * time.Minute
 	cmd := &cobra.Command{
-		Use: "sign FILE --role ROLE [--expires DURATION]", Short: "Sign a token, and print it",
+		Use: "sign FILE --role ROLE [--user USER] [--expires DURATION]", Short: "Sign a token, and print it",
 		Long: tokenSignHelp, Args: argsBetween(1, 1),
-		RunE: func(_ *cobra.Command, args []string) error {
+		RunE: func(c *cobra.Command, args []string) error {
 			if tenant.CheckName(role) != nil {
 				return usagef("vipkv tenant role list shows the roles", "--role must name a role of the tenant")
+			}
+			if err := checkUsers(user); err != nil && c.Flags().Changed("user") {
+				return err
 			}
 			content, err := input.ReadFile(args[0])
 			if err != nil {
@@ -47,15 +56,20 @@ func newTokenSign(a *app) *cobra.Command {
 				return usagef("vipkv tenant token-key add prints both", "%s needs --key-id and --authority", args[0])
 			}
 			now := time.Now()
-			text, err := signer.Sign(role, now, valid)
+			text, err := signer.SignFor(user, role, now, valid)
 			if err != nil {
 				return usagef("", "%w", err)
 			}
-			return a.result(object{"token": text, "role": role}.expires(now.Add(valid).Truncate(time.Second)), "%s\n", text)
+			document := object{"token": text, "role": role}.expires(now.Add(valid).Truncate(time.Second))
+			if user != "" {
+				document["user"] = user
+			}
+			return a.result(document, "%s\n", text)
 		},
 	}
 	f := cmd.Flags()
 	f.StringVar(&role, "role", "", "the tenant's role that the token grants")
+	f.StringVarP(&user, "user", "u", "", "the user whose conversations the token reaches (the claim \"sub\")")
 	f.Var(input.DurationFlag(&valid), "expires", "time after which the token expires, at most 15m")
 	f.StringVar(&keyID, "key-id", "", "id of the token key (default: from FILE)")
 	f.StringVar(&authority, "authority", "", "fingerprint of the cluster's certificate authority (default: from FILE)")

@@ -18,6 +18,7 @@ type watchFlags struct {
 	client.WatchOptions
 	enc                    codec
 	streams, exact, tokens bool
+	members, readCursors   bool
 	prefix, token          string
 	consumeFlags
 }
@@ -67,6 +68,8 @@ func newWatch(a *app) *cobra.Command {
 	}
 	f := c.Flags()
 	f.BoolVar(&w.streams, "streams", false, "watch streams instead of keys")
+	f.BoolVar(&w.members, "members", false, "with --streams: also print the changes of their members")
+	f.BoolVar(&w.readCursors, "read-cursors", false, "with --streams: also print the advances of their members' read cursors")
 	f.BoolVar(&w.exact, "exact", false, "watch only the key or stream with this name")
 	f.BoolVar(&w.enc.hex, "hex", false, "PREFIX is hexadecimal")
 	f.BoolVar(&w.InitialState, "initial-state", false, "first print the keys or records that exist")
@@ -106,6 +109,8 @@ func (w *watchFlags) parse(c *cobra.Command) (t client.Target, err error) {
 		return t, usagef("", "--token cannot be combined with --initial-state")
 	case w.batch < 1 || w.batch > 10_000:
 		return t, usagef("", "--batch must be between 1 and 10000")
+	case (w.members || w.readCursors) && !w.streams:
+		return t, usagef("", "--members and --read-cursors need --streams")
 	case w.exact && prefix == "":
 		return t, usagef("", "--exact needs a name")
 	}
@@ -116,15 +121,26 @@ func (w *watchFlags) parse(c *cobra.Command) (t client.Target, err error) {
 		return t, usagef("--tokens prints tokens", "--token is not a token of a watch")
 	}
 	name, err := w.enc.decode("prefix", prefix)
+	return w.target(name), err
+}
+
+func (w *watchFlags) target(name []byte) client.Target {
+	t := client.StreamPrefix(string(name))
 	switch {
-	case w.streams && w.exact:
-		return client.Stream(string(name)), err
-	case w.streams:
-		return client.StreamPrefix(string(name)), err
+	case !w.streams && w.exact:
+		return client.KeySpan(name, append(bytes.Clone(name), 0))
+	case !w.streams:
+		return client.KeyPrefix(name)
 	case w.exact:
-		return client.KeySpan(name, append(bytes.Clone(name), 0)), err
+		t = client.Stream(string(name))
 	}
-	return client.KeyPrefix(name), err
+	if w.members {
+		t = t.WithMembers()
+	}
+	if w.readCursors {
+		t = t.WithCursors()
+	}
+	return t
 }
 
 // unlessInterrupted returns err, or nil after a signal, which is the usual end of a watch.
@@ -186,6 +202,8 @@ func describeChange(c client.Change) (object, string) {
 	case client.ChangeRetain:
 		o["keep_ms"] = c.Keep.Milliseconds()
 		return o, name + " " + c.Keep.String()
+	case client.ChangeMember, client.ChangeCursor:
+		return o, name + " " + describeMemberChange(o, c)
 	}
 	r, body := c.Record, bodyText(c.Record)
 	o["appended_ms"] = r.AppendTime.UnixMilli()
@@ -193,5 +211,8 @@ func describeChange(c client.Change) (object, string) {
 	if c.Truncated {
 		body = "(truncated)"
 	}
-	return o.bytes("body", r.Body), name + " " + u64(r.Seq) + " " + body
+	if r.Sender != "" {
+		body = "<" + senderText(r) + "> " + body
+	}
+	return o.bytes("body", r.Body).sender(r), name + " " + u64(r.Seq) + " " + body
 }

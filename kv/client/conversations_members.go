@@ -21,6 +21,11 @@ type Member struct {
 	Version  uint64 // the commit timestamp of the last SetMembers that has set this member
 }
 
+// Unread returns the number of records after the read cursor that the member may see, in a stream with this head.
+func (m Member) Unread(h Head) uint64 {
+	return h.LastSeq - min(h.LastSeq, max(m.ReadSeq+1, m.FirstSeq, h.FloorSeq)-1)
+}
+
 func memberOf(m *vipkvpb.Member) Member {
 	return Member{User: m.GetUser(), FirstSeq: m.GetFirstSeq(), ReadOnly: m.GetReadOnly(), Data: m.GetData(),
 		ReadSeq: m.GetReadSeq(), Version: m.GetVersion()}

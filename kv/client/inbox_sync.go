@@ -167,7 +167,7 @@ func (s *syncer) update(ctx context.Context, v Conversation, at uint64) error {
 			return err
 		}
 		u.Head, u.Member, u.Records, o = page.Head, page.Member, page.Records, page.Next
-		u.Unread = u.Head.LastSeq - min(u.Head.LastSeq, max(u.Member.ReadSeq, u.Member.FirstSeq-1, u.Head.FloorSeq-1))
+		u.Unread = u.Member.Unread(u.Head)
 		if !from.matches(u.Head, u.Member) { // the user has left and joined again since the inbox was read
 			s.invalidate(v.Stream)
 			return s.update(ctx, u.Conversation, at)

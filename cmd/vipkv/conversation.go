@@ -1,0 +1,78 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/credential"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+)
+
+func newConversation(a *app) *cobra.Command {
+	c := newGroup("conversation", "Send messages in streams that have members, and read users' inboxes",
+		newMembersAdd(a), newMembersRemove(a), newMembersList(a), newSend(a), newHistory(a), newMarkRead(a), newEdit(a),
+		newRecall(a), newInbox(a), newEraseUser(a))
+	c.Long = "A conversation is a stream with members. Each member has a read cursor, and each user has an\n" +
+		"inbox. With a tenant's credential, --user names the user to act for. With a user's token\n" +
+		"(vipkv token sign --user), --user can be left out."
+	c.Example = "  vipkv conversation add room/1 ada bob\n  vipkv conversation send room/1 hello --user ada\n" +
+		"  vipkv conversation inbox --user bob\n  vipkv conversation history room/1 --user bob\n" +
+		"  vipkv conversation read room/1 --user bob"
+	return c
+}
+
+// actingUser is the flag --user.
+type actingUser struct{ name string }
+
+func (u *actingUser) register(c *cobra.Command) {
+	c.Flags().StringVarP(&u.name, "user", "u", "", "the user to act for (default: the user of the token in --credential)")
+}
+
+// open checks the flag, and makes a client.
+func (u *actingUser) open(a *app, c *cobra.Command) (*client.Client, error) {
+	if c.Flags().Changed("user") {
+		if err := checkUsers(u.name); err != nil {
+			return nil, err
+		}
+	} else if text, err := a.resolveCredential(); err == nil && !credential.IsToken(text) {
+		return nil, usagef("only a user's token (vipkv token sign --user) needs no --user", "--user is missing")
+	}
+	return a.open(c.Context())
+}
+
+func checkUsers(users ...string) error {
+	const bytesMax = 128
+	for _, user := range users {
+		if user == "" || len(user) > bytesMax || !utf8.ValidString(user) {
+			return usagef("", "a user's id must be UTF-8 text of 1 to %d bytes, not %.140q", bytesMax, user)
+		}
+	}
+	return nil
+}
+
+// conversationError adds the conversation's name to the message of an error.
+func conversationError(name string, err error) error {
+	return fmt.Errorf("conversation %s: %w", quote([]byte(name)), err)
+}
+
+// withHint gives an error of type E a hint that fits the command better than the usual one.
+func withHint[E error](err error, hint string) error {
+	_, ambiguous := errors.AsType[*rpcerr.AmbiguousError](err)
+	if _, matches := errors.AsType[E](err); !matches || ambiguous {
+		return err
+	}
+	code, _ := explain(err)
+	return &cliError{code: code, hint: hint, err: err}
+}
+
+// plural returns a number with a noun whose plural ends in s.
+func plural(n int, noun string) string {
+	if n != 1 {
+		noun += "s"
+	}
+	return fmt.Sprint(n, " ", noun)
+}

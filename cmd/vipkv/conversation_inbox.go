@@ -1,0 +1,114 @@
+package main
+
+import (
+	"encoding/base64"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+)
+
+const inboxHelp = `Lists a user's conversations, the one with the newest message first, with their unread
+counts and last messages.
+
+--sync also prints a token. With --since TOKEN, only the conversations that have changed or
+that the user has left are listed, followed by a new token. Tokens never expire.`
+
+func newInbox(a *app) *cobra.Command {
+	var user actingUser
+	var since string
+	var limit int
+	o := client.InboxOptions{LastRecords: true}
+	c := &cobra.Command{
+		Use: "inbox --user USER", Short: "List a user's conversations with their unread counts", Long: inboxHelp, Args: argsBetween(0, 0),
+		Example: "  vipkv conversation inbox --user bob\n" +
+			"  TOKEN=$(vipkv conversation inbox --user bob --sync --json | jq -r .token)\n" +
+			"  vipkv conversation inbox --user bob --since \"$TOKEN\" --wait 30s",
+		RunE: func(c *cobra.Command, _ []string) (err error) {
+			f := c.Flags()
+			o.Since, err = base64.RawURLEncoding.DecodeString(since)
+			switch syncs := o.Sync || f.Changed("since"); {
+			case err != nil || f.Changed("since") && since == "":
+				return usagef("--sync prints a token", "--since is not a token of an inbox")
+			case f.Changed("wait") && since == "":
+				return usagef("--sync prints a token", "--wait needs --since")
+			case limit < 0 || syncs && f.Changed("limit"): // the token would pass over the rest
+				return usagef("", "--limit must not be negative, and cannot be combined with --sync or --since")
+			case syncs:
+				limit = 0
+			}
+			cl, err := user.open(a, c)
+			if err != nil {
+				return err
+			}
+			defer cl.Close()
+			var list []client.Conversation
+			var page client.InboxPage
+			if o.Limit = 10_000; limit > 0 {
+				o.Limit = min(limit, o.Limit)
+			}
+			for next := &o; next != nil && (limit == 0 || len(list) < limit); next = page.Next {
+				if page, err = cl.InboxPage(c.Context(), user.name, *next); err != nil {
+					return withHint[*rpcerr.GapError](err, "the tenant was restored; begin again with --sync")
+				}
+				list = append(list, page.Conversations...)
+			}
+			if limit > 0 && page.Total > limit {
+				if list = list[:min(limit, len(list))]; !f.Changed("limit") {
+					defer a.noteMore("conversations")
+				}
+			}
+			return a.printInbox(list, page)
+		},
+	}
+	user.register(c)
+	f := c.Flags()
+	f.IntVar(&limit, "limit", 100, "maximum number of conversations; 0: no limit")
+	f.BoolVar(&o.Sync, "sync", false, "list all conversations, and print a token for --since")
+	f.StringVar(&since, "since", "", "list only what has changed after this token")
+	f.DurationVar(&o.Wait, "wait", 0, "with --since: if nothing has changed, wait this long for a change, at most 30s")
+	return c
+}
+
+// printInbox prints conversations, and the totals and the token of the last page.
+func (a *app) printInbox(conversations []client.Conversation, last client.InboxPage) error {
+	list, rows := []object{}, [][]string{{"CONVERSATION", "UNREAD", "MEMBERS", "SENT", "SENDER", "LAST MESSAGE"}}
+	for _, v := range conversations {
+		o, row := object{"left": v.Left}.bytes("stream", []byte(v.Stream)), []string{quote([]byte(v.Stream)), "-", "-", "-", "-", "(left)"}
+		if !v.Left {
+			o["unread"], o["head"], o["member"], o["last_record"] = v.Unread, headJSON(v.Head), memberJSON(v.Member), nil
+			row[1], row[2], row[5] = u64(v.Unread), fmt.Sprint(v.Head.Members), "(no messages)"
+		}
+		if r := v.LastRecord; r != nil {
+			o["last_record"] = recordJSON(*r)
+			row[3], row[4], row[5] = timeText(r.AppendTime.UnixMilli()), senderText(*r), preview(messageText(*r))
+		}
+		list, rows = append(list, o), append(rows, row)
+	}
+	document := object{"conversations": list, "total": last.Total, "total_unread": last.TotalUnread}
+	footer := fmt.Sprintf("%s, %d unread\n", plural(last.Total, "conversation"), last.TotalUnread)
+	if token := base64.RawURLEncoding.EncodeToString(last.Token); token != "" {
+		document["token"], document["at"] = token, last.At
+		document.withText("at")
+		footer += "token " + token + "\n"
+	}
+	if !a.json && len(list) > 0 {
+		if err := a.table(rows); err != nil {
+			return err
+		}
+		footer = "\n" + footer
+	}
+	return a.result(document, "%s", footer)
+}
+
+// preview shortens a text for a table's last column.
+func preview(text string) string {
+	const runesMax = 60
+	if short := fmt.Sprintf("%.*s", runesMax, text); short != text {
+		return strings.TrimRight(short, " ") + "..."
+	}
+	return text
+}

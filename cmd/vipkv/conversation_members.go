@@ -1,0 +1,250 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+)
+
+// firstMessage begins a conversation that `conversation add` makes without --message.
+const firstMessage = "conversation created"
+
+const membersAddHelp = `Adds up to 1,000 users to a conversation, all or none. A new member sees the messages
+from now on, or with --history all of them. An existing stream can get members too.
+
+If the conversation does not exist, it is created. Its first record is --message, or
+"` + firstMessage + `".
+
+A user who is a member already keeps the read cursor, and gets the --read-only and --data of
+this command.`
+
+func newMembersAdd(a *app) *cobra.Command {
+	var each client.Member
+	var history bool
+	var data, message string
+	c := &cobra.Command{
+		Use: "add NAME USER...", Short: "Add members to a conversation, and create it if necessary", Long: membersAddHelp,
+		Example: "  vipkv conversation add room/1 ada bob\n  vipkv conversation add room/1 cy --history --message 'cy has joined'",
+		Args:    argsBetween(2, -1),
+		RunE: func(c *cobra.Command, args []string) error {
+			if c.Flags().Changed("first-seq") && (history || each.FirstSeq == 0) {
+				return usagef("--history is the same as --first-seq 1", "--first-seq must be positive, and cannot be combined with --history")
+			}
+			if each.Data = []byte(data); history {
+				each.FirstSeq = 1
+			}
+			users, m := distinct(args[1:]), client.MemberChanges{Record: announcement(c, message)}
+			for _, each.User = range users {
+				m.Set = append(m.Set, each)
+			}
+			return a.changeMembers(c.Context(), args[0], users, m)
+		},
+	}
+	f := c.Flags()
+	f.BoolVar(&history, "history", false, "let the users see all earlier messages")
+	f.Uint64Var(&each.FirstSeq, "first-seq", 0, "let the users see the messages from this number on")
+	f.BoolVar(&each.ReadOnly, "read-only", false, "the users may not send or edit")
+	f.StringVar(&data, "data", "", "up to 256 bytes for the application, such as a role; all members can read it")
+	f.StringVar(&message, "message", "", "append this record in the same step")
+	return c
+}
+
+func newMembersRemove(a *app) *cobra.Command {
+	var message string
+	c := &cobra.Command{
+		Use: "remove NAME USER...", Short: "Remove members from a conversation", Args: argsBetween(2, -1),
+		Long: "Removes up to 1,000 members, all or none. They lose access at once, and their messages stay.\n" +
+			"A user who is not a member is no error.",
+		RunE: func(c *cobra.Command, args []string) error {
+			users := distinct(args[1:])
+			return a.changeMembers(c.Context(), args[0], users, client.MemberChanges{Remove: users, Record: announcement(c, message)})
+		},
+	}
+	c.Flags().StringVar(&message, "message", "", "append this record in the same step")
+	return c
+}
+
+func distinct(users []string) []string { return slices.Compact(slices.Sorted(slices.Values(users))) }
+
+// announcement returns the record of --message, or nil without the flag.
+func announcement(c *cobra.Command, message string) *client.Record {
+	if !c.Flags().Changed("message") {
+		return nil
+	}
+	return &client.Record{Body: []byte(message)}
+}
+
+// changeMembers carries out m, which either adds or removes the users.
+func (a *app) changeMembers(ctx context.Context, name string, users []string, m client.MemberChanges) error {
+	if err := checkUsers(users...); err != nil {
+		return err
+	}
+	cl, err := a.open(ctx)
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	head, err := cl.Head(ctx, name)
+	switch {
+	case err != nil:
+		return conversationError(name, err)
+	case !head.Exists && len(m.Remove) > 0:
+		return noSuchConversation(name)
+	case !head.Exists && m.Record == nil:
+		m.Record = &client.Record{Body: []byte(firstMessage)}
+	case len(m.Remove) > 0:
+		m.ExpectEpoch = head.Epoch // so that --message cannot make a deleted stream again
+	}
+	res, err := cl.SetMembers(ctx, name, m)
+	if err != nil {
+		return conversationError(name, err)
+	}
+	text := "added " + plural(len(users), "user") + " to "
+	if len(m.Remove) > 0 {
+		text = "removed " + plural(len(users), "user") + " from "
+	} else if !head.Exists {
+		text = "added " + plural(len(users), "user") + " to the new conversation "
+	}
+	return a.result(object{"users": users, "created": !head.Exists, "seq": res.Seq, "version": res.Version}.withText("version"),
+		"ok, %s%s\n", text, quote([]byte(name)))
+}
+
+func noSuchConversation(name string) error {
+	return failf(exitNotFound, "vipkv stream list shows the streams, and vipkv conversation add creates one",
+		"conversation %s does not exist", quote([]byte(name)))
+}
+
+func newMembersList(a *app) *cobra.Command {
+	var user string
+	var limit int
+	c := &cobra.Command{
+		Use: "members NAME", Short: "List the members of a conversation, and how far each has read", Args: argsBetween(1, 1),
+		RunE: func(c *cobra.Command, args []string) error {
+			if limit < 0 {
+				return usagef("", "--limit is negative")
+			}
+			cl, err := a.open(c.Context())
+			if err != nil {
+				return err
+			}
+			defer cl.Close()
+			var members []client.Member
+			var page client.MembersPage
+			for o := (&client.MembersOptions{User: user, Limit: 1000}); o != nil && (limit == 0 || len(members) <= limit); o = page.Next {
+				if page, err = cl.MembersPage(c.Context(), args[0], *o); err != nil {
+					return conversationError(args[0], err)
+				}
+				members = append(members, page.Members...)
+			}
+			if !page.Head.Exists {
+				return noSuchConversation(args[0])
+			}
+			if limit > 0 && len(members) > limit {
+				if members = members[:limit]; !c.Flags().Changed("limit") {
+					defer a.noteMore("members")
+				}
+			}
+			return a.printMembers(members, page.Head)
+		},
+	}
+	c.Flags().StringVarP(&user, "user", "u", "", "fail unless this user is a member")
+	c.Flags().IntVar(&limit, "limit", 1000, "maximum number of members; 0: no limit")
+	return c
+}
+
+func (a *app) printMembers(members []client.Member, h client.Head) error {
+	list, rows := []object{}, [][]string{{"USER", "SEES FROM", "READ UP TO", "UNREAD", "MAY", "DATA"}}
+	for _, m := range members {
+		o, may, data := memberJSON(m), "write", ""
+		if o["unread"] = m.Unread(h); m.ReadOnly {
+			may = "read"
+		}
+		if len(m.Data) > 0 {
+			data = quoteValue(m.Data)
+		}
+		list = append(list, o)
+		rows = append(rows, []string{quote([]byte(m.User)), u64(m.FirstSeq), u64(m.ReadSeq), u64(m.Unread(h)), may, data})
+	}
+	return a.resultTable(object{"members": list, "head": headJSON(h)}, rows)
+}
+
+func memberJSON(m client.Member) object {
+	return object{"user": m.User, "first_seq": m.FirstSeq, "read_seq": m.ReadSeq, "read_only": m.ReadOnly}.bytes("data", m.Data)
+}
+
+// describeMemberChange adds a change of a member or a cursor to o, and returns the text that follows the stream's name.
+func describeMemberChange(o object, c client.Change) string {
+	m := c.Member
+	o["user"] = m.User
+	text := quote([]byte(m.User))
+	if c.Kind == client.ChangeCursor {
+		o["read_seq"] = m.ReadSeq
+		return text + " has read up to " + u64(m.ReadSeq)
+	}
+	switch o["removed"], o["erased"] = c.Removed, c.Erased; {
+	case c.Erased:
+		return text + " erased"
+	case c.Removed:
+		return text + " removed"
+	}
+	o["first_seq"], o["read_only"] = m.FirstSeq, m.ReadOnly
+	if o.bytes("data", m.Data); m.ReadOnly {
+		text += " read-only,"
+	}
+	return text + " sees from " + u64(m.FirstSeq)
+}
+
+const eraseUserHelp = `Removes a user from all conversations, and permanently deletes the text, the sender and
+the client id of every message that the user has sent, also in conversations that the user
+has left. Restores from later backups leave them out too.
+
+It does not touch keys, or records that were appended without a sender. If it is interrupted,
+run it again.`
+
+func newEraseUser(a *app) *cobra.Command {
+	var yes bool
+	c := &cobra.Command{
+		Use: "erase-user USER", Short: "Erase a user's memberships and messages permanently (GDPR)", Long: eraseUserHelp,
+		Args: argsBetween(1, 1),
+		RunE: func(c *cobra.Command, args []string) error {
+			user, shown := args[0], quote([]byte(args[0]))
+			if err := checkUsers(user); err != nil {
+				return err
+			}
+			cl, err := a.open(c.Context())
+			if err != nil {
+				return err
+			}
+			defer cl.Close()
+			question := "This permanently deletes all messages and memberships of the user " + shown + ".\nType the user's id to confirm: "
+			if !yes && a.ask(c.Context(), question) != user {
+				return usagef("type the id exactly, or give --yes", "user %s was not erased: the id was not confirmed", shown)
+			}
+			counts := func(e client.Erased) string {
+				return plural(int(e.Records), "message") + " in " + plural(int(e.Conversations), "conversation")
+			}
+			done, err := cl.EraseUser(c.Context(), user, client.EraseOptions{
+				Progress: func(e client.Erased) { a.showProgress("erased " + counts(e)) }})
+			if a.showProgress(""); err != nil {
+				code, hint := explain(err)
+				if _, ambiguous := errors.AsType[*rpcerr.AmbiguousError](err); ambiguous || done != (client.Erased{}) {
+					hint = "the user may be erased in part; run the command again"
+				}
+				return failf(code, hint, "user %s: %w", shown, err)
+			}
+			text := fmt.Sprintf("ok, user %s is erased: %s", shown, counts(done))
+			if done == (client.Erased{}) {
+				text = fmt.Sprintf("ok, user %s has no memberships and no messages", shown)
+			}
+			return a.result(object{"user": user, "conversations": done.Conversations, "records": done.Records}, "%s\n", text)
+		},
+	}
+	c.Flags().BoolVar(&yes, "yes", false, "erase without confirmation")
+	return c
+}

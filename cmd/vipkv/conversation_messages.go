@@ -1,0 +1,233 @@
+package main
+
+import (
+	"encoding/hex"
+	"math"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+)
+
+// textArgument returns the argument with the given index, or standard input if that is absent or "-".
+func (a *app) textArgument(args []string, index int) ([]byte, error) {
+	if index < len(args) {
+		return codec{}.value(a, args[index], valueBytesMax)
+	}
+	return codec{}.value(a, "-", valueBytesMax)
+}
+
+func newSend(a *app) *cobra.Command {
+	var user actingUser
+	var r client.Record
+	var o client.SendOptions
+	c := &cobra.Command{
+		Use: "send NAME [TEXT|-] --user USER", Short: "Send a message as a member", Args: argsBetween(1, 2),
+		Long: "Appends a message, and raises the sender's read cursor to it. Without TEXT, the message is read\n" +
+			"from standard input.\n\n" +
+			"If a user sends a message again with the same --client-id within 10 minutes, it is not appended\n" +
+			"twice. --remember extends that time to up to 7 days; give it with every attempt.",
+		RunE: func(c *cobra.Command, args []string) error {
+			if c.Flags().Changed("remember") && (r.ClientID == "" || o.Remember <= 0) {
+				return usagef("for example --client-id m-17 --remember 7d", "--remember needs --client-id, and 10m to 7d")
+			}
+			cl, err := user.open(a, c)
+			if err != nil {
+				return err
+			}
+			defer cl.Close()
+			if r.Body, err = a.textArgument(args, 1); err != nil {
+				return err
+			}
+			sent, err := cl.Send(c.Context(), args[0], user.name, r, o)
+			if err != nil {
+				return conversationError(args[0], withHint[*rpcerr.StreamConflictError](err, "give each message its own --client-id"))
+			}
+			text := "ok, message"
+			if sent.Duplicate {
+				text = "sent before: message"
+			}
+			return a.result(object{"seq": sent.Seq, "duplicate": sent.Duplicate, "epoch": hex.EncodeToString(sent.Epoch),
+				"version": sent.Version}.withText("version"), "%s %d\n", text, sent.Seq)
+		},
+	}
+	user.register(c)
+	c.Flags().StringVar(&r.ClientID, "client-id", "", "identifies the message among those of this user")
+	c.Flags().DurationVar(&o.Remember, "remember", 0, "recognise the client id for this long, from 10m to 7d")
+	return c
+}
+
+func newHistory(a *app) *cobra.Command {
+	var user actingUser
+	var o client.HistoryOptions
+	var changedAfter readTime
+	var limit int
+	c := &cobra.Command{
+		Use: "history NAME --user USER", Short: "Print the messages that a member may see", Args: argsBetween(1, 1),
+		Long: "Prints the newest messages that a member may see, the oldest of them first. With --after or\n" +
+			"--changed-after, it prints the first ones instead. It does not move the read cursor.\n\n" +
+			"\"vipkv stream read\" prints all messages, and needs no member.",
+		RunE: func(c *cobra.Command, args []string) error {
+			if limit < 0 {
+				return usagef("", "--limit is negative")
+			}
+			cl, err := user.open(a, c)
+			if err != nil {
+				return err
+			}
+			defer cl.Close()
+			o.Reverse = !c.Flags().Changed("after") && !c.Flags().Changed("changed-after")
+			if o.ChangedAfter, o.Limit = changedAfter.timestamp, 1000; limit > 0 {
+				o.Limit = min(limit, 999) + 1 // the extra record shows whether there are more
+			}
+			records, more, err := firstOf(cl.History(c.Context(), args[0], user.name, o), limit)
+			if err != nil {
+				return conversationError(args[0], err)
+			}
+			if more && o.Reverse {
+				defer a.note("there are earlier messages: go on with --before " + u64(records[limit-1].Seq))
+			} else if more {
+				defer a.note("more messages follow: go on with --after " + u64(records[limit-1].Seq))
+			}
+			if o.Reverse {
+				slices.Reverse(records)
+			}
+			return a.printMessages(records)
+		},
+	}
+	user.register(c)
+	f := c.Flags()
+	f.Uint64Var(&o.After, "after", 0, "print messages with a greater number")
+	f.Uint64Var(&o.Before, "before", 0, "print messages with a smaller number; 0: no limit")
+	f.Var(&changedAfter, "changed-after", "print messages that were sent, edited or recalled after this timestamp or time, such as -1h")
+	f.IntVar(&limit, "limit", 100, "maximum number of messages; 0: no limit")
+	return c
+}
+
+func (a *app) printMessages(records []client.Record) error {
+	list, rows := []object{}, [][]string{{"SEQ", "SENT", "SENDER", "TEXT"}}
+	for _, r := range records {
+		list = append(list, recordJSON(r))
+		rows = append(rows, []string{u64(r.Seq), timeText(r.AppendTime.UnixMilli()), senderText(r), messageText(r)})
+	}
+	return a.resultTable(object{"records": list}, rows)
+}
+
+func senderText(r client.Record) string {
+	if r.Sender == "" {
+		return "-"
+	}
+	return quote([]byte(r.Sender))
+}
+
+func messageText(r client.Record) string {
+	if r.State == client.RecordReplaced {
+		return bodyText(r) + " (edited)"
+	}
+	return bodyText(r)
+}
+
+func newMarkRead(a *app) *cobra.Command {
+	var user actingUser
+	c := &cobra.Command{
+		Use: "read NAME [SEQ] --user USER", Aliases: []string{"mark-read"}, Short: "Mark messages as read", Args: argsBetween(1, 2),
+		Long: "Raises a member's read cursor to the message SEQ, or to the newest message. The cursor never\n" +
+			"moves back. To print the messages, use \"vipkv conversation history\".",
+		RunE: func(c *cobra.Command, args []string) (err error) {
+			seq := uint64(math.MaxUint64)
+			if len(args) > 1 {
+				if seq, err = seqArgument(args[1]); err != nil {
+					return err
+				}
+			}
+			cl, err := user.open(a, c)
+			if err != nil {
+				return err
+			}
+			defer cl.Close()
+			m, err := cl.MarkRead(c.Context(), args[0], user.name, seq, client.MarkReadOptions{})
+			if err != nil {
+				return conversationError(args[0], err)
+			}
+			return a.result(object{"read_seq": m.ReadSeq, "unread": m.Unread}, "ok, read up to %d, %d unread\n", m.ReadSeq, m.Unread)
+		},
+	}
+	user.register(c)
+	return c
+}
+
+// hiddenHint explains a BelowFloorError of a member's call.
+const hiddenHint = "the message was truncated, or is from before the user has joined"
+
+func newEdit(a *app) *cobra.Command {
+	var user actingUser
+	var r client.Record
+	c := &cobra.Command{
+		Use: "edit NAME SEQ [TEXT|-] --user USER", Short: "Change the text of a user's own message", Args: argsBetween(2, 3),
+		Long:    "Changes the text of a message, which keeps its number. Without TEXT, the new text is read from\nstandard input.",
+		PreRunE: refuseVersionZero,
+		RunE: func(c *cobra.Command, args []string) (err error) {
+			if r.Seq, err = seqArgument(args[1]); err != nil {
+				return err
+			}
+			cl, err := user.open(a, c)
+			if err != nil {
+				return err
+			}
+			defer cl.Close()
+			if r.Body, err = a.textArgument(args, 2); err != nil {
+				return err
+			}
+			if r.Version == 0 { // Edit needs a version, so read the current one
+				page, err := cl.HistoryPage(c.Context(), args[0], user.name, client.HistoryOptions{After: r.Seq - 1, Limit: 1})
+				if err != nil {
+					return conversationError(args[0], err)
+				}
+				if len(page.Records) == 0 || page.Records[0].Seq != r.Seq {
+					return conversationError(args[0], failf(exitNotFound, "vipkv conversation history shows the numbers", "the user sees no message %d", r.Seq))
+				}
+				r.Version = page.Records[0].Version
+			}
+			version, err := cl.Edit(c.Context(), args[0], user.name, r)
+			err = withHint[*rpcerr.ConditionFailedError](err, "the message has changed; vipkv conversation history --json shows its version_text")
+			err = withHint[*rpcerr.StreamConflictError](err, "a recalled message cannot be edited")
+			return a.printChangedMessage(args[0], "edited", r.Seq, version, writeError(err, c.Flags().Changed("if-version")))
+		},
+	}
+	user.register(c)
+	c.Flags().Uint64Var(&r.Version, "if-version", 0, "edit only if the message has this version (default: its current version)")
+	return c
+}
+
+func newRecall(a *app) *cobra.Command {
+	var user actingUser
+	c := &cobra.Command{
+		Use: "recall NAME SEQ --user USER", Short: "Delete the text of a user's own message permanently", Args: argsBetween(2, 2),
+		Long: "Deletes the text of a message permanently. The message keeps its number and its sender.",
+		RunE: func(c *cobra.Command, args []string) error {
+			seq, err := seqArgument(args[1])
+			if err != nil {
+				return err
+			}
+			cl, err := user.open(a, c)
+			if err != nil {
+				return err
+			}
+			defer cl.Close()
+			version, err := cl.Recall(c.Context(), args[0], user.name, seq)
+			return a.printChangedMessage(args[0], "recalled", seq, version, err)
+		},
+	}
+	user.register(c)
+	return c
+}
+
+// printChangedMessage prints the result of an edit or a recall, or returns err if it is not nil.
+func (a *app) printChangedMessage(name, action string, seq, version uint64, err error) error {
+	if err != nil {
+		return conversationError(name, withHint[*rpcerr.BelowFloorError](err, hiddenHint))
+	}
+	return a.result(object{"seq": seq, "version": version}.withText("version"), "ok, message %d is %s\n", seq, action)
+}
