@@ -173,7 +173,7 @@ func TestCheckerKnowsEveryRequest(t *testing.T) {
 
 func TestCompileRefuses(t *testing.T) {
 	var invalid *rpcerr.InvalidArgumentError
-	for _, a := range []vipkvpb.Action{0, -1, watch + 1} {
+	for _, a := range []vipkvpb.Action{0, -1, member + 1} {
 		if _, err := Compile(&vipkvpb.Role{Deny: allow("", a).Allow}); !errors.As(err, &invalid) {
 			t.Errorf("action %d: %v", a, err)
 		}
