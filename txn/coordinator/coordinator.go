@@ -14,6 +14,7 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/txn"
+	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
 const (
@@ -138,6 +139,29 @@ func (c *Coordinator) Begin(ctx context.Context) (proto.Timestamp, error) {
 func (c *Coordinator) Commit(
 	ctx context.Context, tenant proto.TenantID, req *vipkvpb.CommitRequest,
 ) (*vipkvpb.CommitResponse, error) {
+	return c.commit(ctx, tenant, req, nil)
+}
+
+// SetMembers changes the members of a stream together with the index of conversations. The request must be valid and
+// have a request id.
+func (c *Coordinator) SetMembers(
+	ctx context.Context, tenant proto.TenantID, req *vipkvpb.SetMembersRequest,
+) (*vipkvpb.SetMembersResponse, error) {
+	done, err := c.commit(ctx, tenant, mvcc.CommitOfMembers(req), req)
+	if err != nil {
+		return nil, err
+	}
+	resp := &vipkvpb.SetMembersResponse{Version: done.Version, Duplicate: done.Duplicate}
+	if req.Record != nil {
+		resp.Seq = done.Appended[0].FirstSeq
+	}
+	return resp, nil
+}
+
+// commit makes the attempts at a request. members is nil unless req is its mvcc.CommitOfMembers.
+func (c *Coordinator) commit(
+	ctx context.Context, tenant proto.TenantID, req *vipkvpb.CommitRequest, members *vipkvpb.SetMembersRequest,
+) (*vipkvpb.CommitResponse, error) {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
 		ctx, cancel = c.cfg.Wait.WithTimeout(ctx, c.cfg.Deadline)
@@ -154,7 +178,7 @@ func (c *Coordinator) Commit(
 		if err != nil {
 			return nil, fmt.Errorf("take a timestamp: %w", err)
 		}
-		t := newTransaction(c, tenant, req, start, deferChecks)
+		t := newTransaction(c, tenant, req, members, start, deferChecks)
 		began, late := c.cfg.MonotonicMs(), attempt > 1 && start.Physical() > firstLimitMs
 		if !late && !t.large() {
 			t.ttlMillis = min(t.ttlMillis, c.limits.of(tenant, began))

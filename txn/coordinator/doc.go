@@ -35,6 +35,8 @@
 // decides whether the request is a duplicate, that is, a retry of a request that has committed. For a duplicate, the
 // coordinator reads the sequence numbers of the records from the streams (transaction.committedResponse).
 //
+// A SetMembers is such a transaction, with keys of the index of conversations as its mutations (Coordinator.SetMembers).
+//
 // If a range refuses its part, the coordinator aborts the transaction, starting with the primary key. If the cause is
 // the intent of another transaction, the coordinator starts again, this time range by range in the order of the keys,
 // and waits for other transactions. A transaction on keys that are known to be contended uses this ordered mode from

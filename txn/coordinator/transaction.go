@@ -25,6 +25,8 @@ type transaction struct {
 	settler
 	req     *vipkvpb.CommitRequest
 	appends []*vipkvpb.AppendRequest // copies of req.Appends with req's request id
+	// members is set for a SetMembers. The mutations then lie in the index, and the only append stands for members.
+	members *vipkvpb.SetMembersRequest
 	// locks are the replicated keys that get intents: first the mutations' keys, then the heads of the streams, then
 	// the keys that lockReads adds. The first is the primary key.
 	locks   [][]byte
@@ -76,10 +78,10 @@ func (c *Coordinator) conflict() *retryError {
 // timestamp instead of in the prewrites, and so is the expiry of values that Add or SetMax mutations change. Commit
 // sets deferChecks after an attempt has failed because such a value might expire before the commit.
 func newTransaction(
-	c *Coordinator, tenant proto.TenantID, req *vipkvpb.CommitRequest, start proto.Timestamp,
-	deferChecks bool,
+	c *Coordinator, tenant proto.TenantID, req *vipkvpb.CommitRequest, members *vipkvpb.SetMembersRequest,
+	start proto.Timestamp, deferChecks bool,
 ) *transaction {
-	t := &transaction{settler: settler{c: c, tenant: tenant, start: start}, req: req,
+	t := &transaction{settler: settler{c: c, tenant: tenant, start: start}, req: req, members: members,
 		conditions: map[string][]int{}, deferChecks: deferChecks, ttlMillis: timeLimitMillis}
 	if fault.Buggify("short-time-to-live") {
 		t.ttlMillis = 15
@@ -87,8 +89,12 @@ func newTransaction(
 	t.appends = mvcc.WithID(req.Appends, req.RequestId)
 	t.answers.appended = make([]*vipkvpb.AppendResponse, len(t.appends))
 	sizes := make([]int, 0, len(req.Mutations)+len(req.Appends))
+	keyOf := keys.Plain
+	if members != nil {
+		keyOf = keys.Index
+	}
 	for _, m := range req.Mutations {
-		t.addLock(keys.Plain(tenant, m.Key))
+		t.addLock(keyOf(tenant, m.Key))
 		t.conditions[string(m.Key)] = nil
 		t.keyBytes += len(m.Key)
 		sizes = append(sizes, len(m.Key)+len(m.Value))
@@ -97,7 +103,7 @@ func newTransaction(
 		head := keys.StreamHead(tenant, a.Stream)
 		t.addLock(head)
 		t.keyBytes += len(head)
-		sizes = append(sizes, gproto.Size(a)+len(a.Records)*(len(head)+recordOverhead))
+		sizes = append(sizes, gproto.Size(a)+gproto.Size(members)+len(a.Records)*(len(head)+recordOverhead))
 	}
 	for _, n := range sizes {
 		t.bytes += n
@@ -239,6 +245,9 @@ func (t *transaction) mayHaveLostPrimary(
 func (t *transaction) committedResponse(
 	ctx context.Context, version uint64, duplicate bool,
 ) (*vipkvpb.CommitResponse, error) {
+	if t.members != nil && t.members.Record == nil {
+		return &vipkvpb.CommitResponse{Version: version, Duplicate: duplicate}, nil
+	}
 	appended := make([]*vipkvpb.AppendResponse, len(t.appends))
 	key := func(i int) []byte { return t.locks[len(t.req.Mutations)+i] }
 	err := PerRange(ctx, t.c.cfg.Ranges, indexes(len(appended)), key, func(part []int) error {
@@ -293,11 +302,11 @@ func (t *transaction) prewrite(ctx context.Context, inOrder bool) (proto.Timesta
 func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool) error {
 	r := &internalpb.PrewriteRequest{Start: uint64(t.start), Primary: t.primary, Large: t.large(),
 		UntilMs: t.start.Physical() + t.ttlMillis, Part: &vipkvpb.CommitRequest{},
-		ChecksExpiry: t.deferChecks}
+		ChecksExpiry: t.deferChecks, Index: t.members != nil}
 	r.IssuedMs, r.Heartbeats = reqid.ID(t.req.RequestId.Id).Millis(), !t.oneRound
 	primary := part[0] == 0
 	if primary {
-		r.OneRound, r.Others, r.Digest = t.oneRound, t.others, mvcc.Digest(t.req)
+		r.OneRound, r.Others, r.Digest = t.oneRound, t.others, t.digest()
 		r.Part.RequestId = t.req.RequestId
 	}
 	firstAppend, firstLockOnly := len(t.req.Mutations), len(t.req.Mutations)+len(t.appends)
@@ -308,6 +317,8 @@ func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool
 			m := t.req.Mutations[i]
 			r.Part.Mutations = append(r.Part.Mutations, m)
 			conditions = append(conditions, t.conditions[string(m.Key)]...)
+		case t.members != nil:
+			r.Members, appends = t.members, append(appends, 0)
 		case i < firstLockOnly:
 			n := i - firstAppend
 			r.Part.Appends, appends = append(r.Part.Appends, t.appends[n]), append(appends, n)
@@ -352,6 +363,13 @@ func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool
 		return nil
 	}
 	return errStop
+}
+
+func (t *transaction) digest() []byte {
+	if t.members != nil {
+		return mvcc.DigestOfMembers(t.members)
+	}
+	return mvcc.Digest(t.req)
 }
 
 // errStop makes prewriteBatches stop sending. The reason is in transaction.answers.

@@ -19,6 +19,7 @@ type appender struct {
 	keys   streamKeys
 	h      headRow // the stream's head; updated in memory, then written back
 	window *Window // if the leader has no cached window, nil until loadWindow is called
+	sender string  // the user of a Send; empty for all other commands
 }
 
 // newAppender reads the head of the named stream and returns an appender for the stream.
@@ -43,6 +44,11 @@ func (e *eval) append(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse, error)
 	if err != nil {
 		return nil, err
 	}
+	return a.appendOnce(r)
+}
+
+// appendOnce appends the records, unless the stream has them already.
+func (a *appender) appendOnce(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse, error) {
 	if dup, err := a.check(r); err != nil || dup != nil {
 		return dup, err
 	}
@@ -80,8 +86,12 @@ func (a *appender) checkTimes(r *vipkvpb.AppendRequest) error {
 	return nil
 }
 
-// checkExpected checks the request's expect_last_seq and expect_epoch against the head.
+// checkExpected checks the request's expect_last_seq and expect_epoch against the head, and the membership of a
+// sender.
 func (a *appender) checkExpected(r *vipkvpb.AppendRequest) error {
+	if err := a.checkMaySend(); err != nil {
+		return err
+	}
 	last := a.h.last
 	if a.h.deleted {
 		last = 0
@@ -114,7 +124,7 @@ func (a *appender) duplicate(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse,
 func (a *appender) matchIDs(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse, error) {
 	var first *matchedRecord
 	for i := range r.Records {
-		match, err := a.find(idOf(r, i), r.Records[i].GetBody())
+		match, err := a.find(a.idOf(r, i), r.Records[i].GetBody())
 		if err != nil {
 			return nil, err
 		}
@@ -136,8 +146,8 @@ func (a *appender) matchIDs(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse, 
 // appended them.
 func (a *appender) mismatchError(r *vipkvpb.AppendRequest) error {
 	for i := range r.Records {
-		id := idOf(r, i)
-		if _, ok := a.seqOf(id); ok && id.source == idRequest {
+		id := a.idOf(r, i)
+		if _, ok := a.seqOf(id); ok && id.kind() == idRequest {
 			return errReused()
 		}
 	}
@@ -148,7 +158,7 @@ func (a *appender) mismatchError(r *vipkvpb.AppendRequest) error {
 // seqOf looks up id in the window, by its hash alone, and returns the record's sequence number. ok is false if the id
 // is unknown or has expired.
 func (a *appender) seqOf(id recordID) (seq uint64, ok bool) {
-	if a.h.deleted && id.source == idClient {
+	if a.h.deleted && id.kind() == idClient {
 		return 0, false // a new stream may get the same messages again
 	}
 	return a.window.find(id.hash(a.h.epoch), a.Now)
@@ -217,7 +227,7 @@ func (a *appender) prepare(
 	}
 	h := header{kind: kindRecord, start: start}
 	for i := range r.Records {
-		key, rec := a.keys.record(p.first+uint64(i)), storedRecord{state: recordAppended, id: idOf(r, i)}
+		key, rec := a.keys.record(p.first+uint64(i)), storedRecord{state: recordAppended, id: a.idOf(r, i)}
 		if i == 0 && a.Lifecycle {
 			rec.tag = tagOf(r)
 		}

@@ -44,15 +44,17 @@ func (c *Command) appendRemembered(r *vipkvpb.AppendRememberedRequest) error {
 		}
 	}
 	c.Price += (len(c.Window) + versionOverhead) * (len(r.Append.Records) + 1)
-	c.run = func(e *eval) (gproto.Message, error) { return e.appendRemembered(r.Append, r.RememberMs) }
+	c.run = func(e *eval) (gproto.Message, error) {
+		a, err := e.newAppender(r.Append.Stream)
+		if err != nil {
+			return nil, err
+		}
+		return a.appendRemembered(r.Append, r.RememberMs)
+	}
 	return nil
 }
 
-func (e *eval) appendRemembered(r *vipkvpb.AppendRequest, rememberMs int64) (*vipkvpb.AppendResponse, error) {
-	a, err := e.newAppender(r.Stream)
-	if err != nil {
-		return nil, err
-	}
+func (a *appender) appendRemembered(r *vipkvpb.AppendRequest, rememberMs int64) (*vipkvpb.AppendResponse, error) {
 	if err := a.checkRememberedTimes(r, rememberMs); err != nil {
 		return nil, err
 	}
@@ -119,7 +121,11 @@ func (a *appender) checkRememberedTimes(r *vipkvpb.AppendRequest, rememberMs int
 
 // rememberedKey returns the key of a client id's row. It depends on the epoch, so a new stream knows no old ids.
 func (a *appender) rememberedKey(clientID string) []byte {
-	sum := sha256.Sum256(slices.Concat(a.h.epoch[:], []byte(clientID)))
+	id := recordID{id: []byte(clientID)}.by(a.sender).id
+	if a.sender != "" {
+		id = slices.Insert(id, 0, 0xFF) // no client id begins so, because it is valid UTF-8
+	}
+	sum := sha256.Sum256(slices.Concat(a.h.epoch[:], id))
 	return a.keys.row(rowRemembered, sum[:rememberedHashBytes]...)
 }
 
@@ -137,7 +143,7 @@ func (a *appender) rememberedDuplicate(r *vipkvpb.AppendRequest) (*vipkvpb.Appen
 		if f.kind != kindRow || len(f.rest) != seqBytes {
 			return nil, errMalformed("remembered id", f.rest)
 		}
-		found.add(binary.BigEndian.Uint64(f.rest), windowID{hash: idOf(r, i).hash(a.h.epoch), at: a.Now.Physical()})
+		found.add(binary.BigEndian.Uint64(f.rest), windowID{hash: a.idOf(r, i).hash(a.h.epoch), at: a.Now.Physical()})
 	}
 	search := *a
 	search.window = found

@@ -18,12 +18,16 @@ import (
 type pendingAppend struct {
 	first   uint64 // sequence number of the first record
 	epoch   [epochBytes]byte
-	records [][]byte // each record, encoded as a stored version
+	records [][]byte        // each record, encoded as a stored version
+	members *pendingMembers // nil except for a SetMembers, which need not have a record
 }
 
 func (p *pendingAppend) append(b []byte) []byte {
 	b = binary.BigEndian.AppendUint64(b, p.first)
-	return appendList(append(b, p.epoch[:]...), p.records)
+	if b = appendList(append(b, p.epoch[:]...), p.records); p.members != nil {
+		b = p.members.append(b)
+	}
+	return b
 }
 
 // parsePending is the inverse of pendingAppend.append. The result aliases b.
@@ -32,10 +36,11 @@ func parsePending(b []byte) (pendingAppend, error) {
 		return pendingAppend{}, errMalformed("pending append", b)
 	}
 	records, rest, ok := parseList(b[seqBytes+epochBytes:])
-	if !ok || len(rest) > 0 || len(records) == 0 {
+	members := parsePendingMembers(rest)
+	if !ok || members == nil && (len(rest) > 0 || len(records) == 0) {
 		return pendingAppend{}, errMalformed("pending append", b)
 	}
-	return pendingAppend{binary.BigEndian.Uint64(b), [epochBytes]byte(b[seqBytes:]), records}, nil
+	return pendingAppend{binary.BigEndian.Uint64(b), [epochBytes]byte(b[seqBytes:]), records, members}, nil
 }
 
 func (p *pendingAppend) answer(commit proto.Timestamp) *vipkvpb.AppendResponse {
@@ -169,12 +174,12 @@ func (e *eval) checkNew(r *vipkvpb.AppendRequest) (*appender, error) {
 	return nil, conflict
 }
 
-// lockStream writes the intent for one append on the stream's head, unless the intent already exists, and adds the
-// reserved sequence numbers to resp. It fails with errEnded if the transaction has ended.
+// lockStream writes the result of reserve as an intent on the stream's head, unless the intent already exists, and adds
+// the reserved sequence numbers to resp. It fails with errEnded if the transaction has ended.
 func (e *eval) lockStream(
-	r *internalpb.PrewriteRequest, req *vipkvpb.AppendRequest, resp *internalpb.PrewriteResponse,
+	r *internalpb.PrewriteRequest, name []byte, reserve func() (pendingAppend, error), resp *internalpb.PrewriteResponse,
 ) error {
-	key := keys.StreamHead(e.Tenant, req.Stream)
+	key := keys.StreamHead(e.Tenant, name)
 	if err := e.checkInRange(key); err != nil {
 		return err
 	}
@@ -186,9 +191,11 @@ func (e *eval) lockStream(
 		if in, err = e.newIntent(r, key); err != nil {
 			return err
 		}
-		if in.version, err = e.reserve(req); err != nil {
+		reserved, err := reserve()
+		if err != nil {
 			return err
 		}
+		in.version = reserved.append(nil)
 		fault.Reached("stream-locked")
 		e.set(keys.Data(key), in.append(nil))
 	}
@@ -201,21 +208,20 @@ func (e *eval) lockStream(
 	return nil
 }
 
-// reserve returns the stored form of a pending append. It runs every check that could refuse the append, because the
+// reserve returns a pending append. It runs every check that could refuse the append, because the
 // transaction's commit must not fail later.
-func (e *eval) reserve(r *vipkvpb.AppendRequest) ([]byte, error) {
+func (e *eval) reserve(r *vipkvpb.AppendRequest) (pendingAppend, error) {
 	a, err := e.checkNew(r)
 	if err != nil {
-		return nil, err
+		return pendingAppend{}, err
 	}
 	if a.h.version >= e.Now {
-		return nil, errTimestampOrder(e.Now, a.h.version)
+		return pendingAppend{}, errTimestampOrder(e.Now, a.h.version)
 	}
 	if err := a.checkRoom(len(r.Records)); err != nil {
-		return nil, err
+		return pendingAppend{}, err
 	}
-	p, err := a.prepare(r, e.txnStart)
-	return p.append(nil), err
+	return a.prepare(r, e.txnStart)
 }
 
 // checkRoom fails unless the tail block has room for the largest id block that an append of count records can write.
@@ -239,7 +245,7 @@ func (a *appender) checkRoom(count int) error {
 // be unique to this evaluation. The commit timestamp is not unique: a retry of the command uses it again.
 func (e *eval) commitStream(prefix []byte, in *intent, commit proto.Timestamp) error {
 	a, err := e.appenderWithWindow(streamName(prefix))
-	if err != nil || a.h.lastVersion >= commit { // already committed; see commitIntent
+	if err != nil || max(a.h.lastVersion, a.h.membersVersion) >= commit { // already committed; see commitIntent
 		return err
 	}
 	p, err := parsePending(in.version)
@@ -248,6 +254,14 @@ func (e *eval) commitStream(prefix []byte, in *intent, commit proto.Timestamp) e
 	}
 	if p.first != a.h.last+1 {
 		return rpcerr.Integrity("a stream has changed while a transaction had locked it")
+	}
+	if p.members != nil {
+		if err := a.publishMembers(p.members, commit); err != nil {
+			return err
+		}
+	}
+	if len(p.records) == 0 {
+		return a.replaceHead()
 	}
 	return a.publish(&p, commit)
 }

@@ -170,7 +170,7 @@ func (s Span) Compare(o Span) int {
 }
 
 // Parse checks everything in a request that can be checked without stored state. It tries one switch per group of
-// requests, in this order: parseKV, parseStreams, parseTxn, parseHistory, parseErasure, parseLoad.
+// requests, in this order: parseKV, parseStreams, parseMembers, parseTxn, parseHistory, parseErasure, parseLoad.
 func Parse(r Request) (*Command, error) {
 	c := &Command{Request: r, Price: versionOverhead}
 	if err := c.parseKV(); err != nil {

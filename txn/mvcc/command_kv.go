@@ -6,6 +6,7 @@ import (
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/reqid"
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -157,9 +158,10 @@ func (c *Command) commit(r *vipkvpb.CommitRequest) error {
 // initCommit makes the command a write, and derives its spans and price from r's mutations, appends and conditions.
 func (c *Command) initCommit(r *vipkvpb.CommitRequest) {
 	c.Kind, c.OneRange, c.Price = KindWrite, true, priceMutations(r)+priceConditions(r)
+	prewrite, _ := c.Message.(*internalpb.PrewriteRequest)
 	c.Spans = make([]Span, 0, len(r.Mutations)+len(r.Conditions)+len(r.Unchanged))
 	for _, m := range r.Mutations {
-		c.Spans = append(c.Spans, pointSpan(keys.Plain(c.Tenant, m.Key), true))
+		c.Spans = append(c.Spans, pointSpan(mutatedKey(c.Tenant, m, prewrite.GetIndex()), true))
 		c.AddsData = c.AddsData || !m.Delete
 	}
 	c.addAppends(r.Appends)

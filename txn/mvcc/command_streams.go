@@ -7,7 +7,7 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// parseStreams parses a request of the Streams service. It passes other requests to parseTxn.
+// parseStreams parses a request of the Streams service. It passes other requests to parseMembers.
 func (c *Command) parseStreams() error {
 	switch r := c.Message.(type) {
 	case *vipkvpb.AppendRequest:
@@ -37,7 +37,7 @@ func (c *Command) parseStreams() error {
 	case *vipkvpb.DeleteStreamRequest:
 		return c.deleteStream(r)
 	}
-	return c.parseTxn()
+	return c.parseMembers()
 }
 
 func (c *Command) append(r *vipkvpb.AppendRequest) error {

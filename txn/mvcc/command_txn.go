@@ -64,10 +64,20 @@ func (c *Command) prewrite(r *internalpb.PrewriteRequest) error {
 	if r.Part.RequestId != nil && len(r.Part.Mutations)+len(r.Part.Appends) == 0 {
 		return rpcerr.Invalid("prewrite", "needs a mutation or an append to store its request id")
 	}
-	if err := validCommit(r.Part); err != nil {
-		return err
+	if r.Members == nil || len(r.Part.Mutations) > 0 {
+		if err := validCommit(r.Part); err != nil {
+			return err
+		}
 	}
-	c.initCommit(r.Part)
+	if c.initCommit(r.Part); r.Index {
+		c.addIndexLatches(r.Part.Mutations)
+	}
+	if r.Members != nil {
+		if err := ValidSetMembers(r.Members); err != nil {
+			return err
+		}
+		c.addMembers(r.Members)
+	}
 	c.TxnStep = true
 	lockOnly := c.latchLockOnlyKeys()
 	intents := len(r.Part.Mutations) + len(r.Part.Appends) + len(lockOnly)

@@ -65,6 +65,9 @@ func (e *eval) describe(locked *LockedError) *vipkvpb.Lock {
 		if prefix, _, ok := splitStreamKey(key); ok {
 			return &vipkvpb.Lockable{Name: streamName(prefix), Stream: true}
 		}
+		if key[keys.TenantLength] == byte(keys.SpaceInternal) {
+			return &vipkvpb.Lockable{} // a key of the index, which has no name for clients
+		}
 		return &vipkvpb.Lockable{Name: key[keys.TenantLength+1:]}
 	}
 	return &vipkvpb.Lock{Transaction: uint64(locked.Start), UntilMs: locked.UntilMillis,

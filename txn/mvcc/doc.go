@@ -46,6 +46,8 @@
 //	P | 'm' | seq (8, big endian)                       a record
 //	P | 'z' | 'h'                                       head row
 //	P | 'z' | 'w' | seq (8, big endian)                 id block: the ids of the records from seq on
+//	P | 'z' | 'd' | user | 0x00 0x01 | 0 or 1           a member, or its read cursor
+//	tenant | 'i' | 'j' or 'l' | user | 0x00 0x01 | name  index: a stream that the user has joined, or left
 //
 // RowKinds (kinds.go) lists all kinds of rows, with what rotation, backups, exports and digests must do with each.
 //
@@ -72,7 +74,8 @@
 //
 //	size  field
 //	1     state: 0 appended, 1 replaced, 2 redacted
-//	1     source of the id: 0 none, 1 client id, 2 request id; plus 0x80 if a tag follows the id
+//	1     source of the id: 0 none, 1 client id, 2 request id; plus 4 if the id begins with a sender (its length
+//	      in one byte, and the user); plus 0x80 if a tag follows the id
 //	...   length of the id as a uvarint, and the id
 //	8     tag: a hash of the request id; only in the first record of an append
 //	8     timestamp of the append; absent in state 0, in which the version has this timestamp
@@ -87,7 +90,7 @@
 // The payload of a head row:
 //
 //	size  field
-//	1     state: 0; others are reserved
+//	1     state: 0, or 0x80 if the stream is deleted; plus 0x40 if a membership (members.go) follows the last field
 //	8     sequence number of the newest record
 //	8     floor: sequence number of the first readable record
 //	16    epoch
@@ -101,8 +104,8 @@
 // The payload of an id block has two fields per record: the hash of the record's id (8 bytes; 0 if it has no id), and
 // the milliseconds since the previous record (a uvarint). It also has the tags of the records (idBlock.append).
 //
-// Records and the rows of a tail block have only one version each: writing a new version deletes the old one. Nothing
-// in a tail block is sealed: stream names, ids, sequence numbers and times are metadata that the envelope does not
+// Heads, id blocks and read cursors have only one version each: writing a new version deletes the old one. In a tail
+// block, only members are sealed: stream names, ids, sequence numbers and times are metadata that the envelope does not
 // cover.
 //
 // # How a stream detects duplicate records
@@ -177,6 +180,17 @@
 // ScanPlan, ReadPlan, TruncatePlan and ListPlan produce these sequences of commands. To use a plan, send the command
 // that Next returns, pass the response to Answer, and repeat until Next returns false.
 //
+// # Conversations
+//
+// A stream may have members (members*.go). A member is a row of the tail block that is sealed and versioned like a plain
+// key. Its value is the first sequence number that it may see (8), flags (1), and the application's data. Its read cursor
+// is the next row, with a sequence number as its payload. So a Send checks the member, appends and moves the cursor in
+// one command, under the latch of the head. A record's sender is a part of its id.
+//
+// The index lists the streams of each user. Its keys are versioned like plain keys, and have empty values. Only
+// SetMembers changes members: it is a transaction on the index, whose changes to the members follow the records in the
+// intent on the head. A user's list of joined streams is never split, so a prewrite can count it.
+//
 // # Invariants
 //
 //	I1. The result of Evaluate depends on Env (with the bytes from Draw) and the command alone. Evaluate changes
@@ -210,6 +224,10 @@
 //	I11. A write to a stream that has succeeded gets the same answer, and has no further effect, for as long as its
 //	    request id is accepted. That holds after every later change of the stream, also its deletion (Env.Lifecycle).
 //	    Only the version of an append may be missing, if its first record lies in another range by then.
+//	I12. Only a member's row grants access, and every command reads the head with it. So once a SetMembers has committed,
+//	    no command sees the members from before. The index only says where to look.
+//	I13. After a timestamp T, any change to a stream with members leaves a timestamp above T in its head or in the
+//	    cursor, which garbage collection never removes. So a sync needs no old versions (ChangedBetween).
 //
 // To test: go test ./txn/mvcc. The tests compare plain keys and streams with models, under random splits and garbage
 // collection, and recount the stored bytes after each command. testdata holds data-driven tests of garbage collection.

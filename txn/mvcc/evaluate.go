@@ -158,6 +158,7 @@ type eval struct {
 	removes       bool                // Result.Removes
 	foundGaps     []Gap               // Result.Gaps
 	getsNewest    bool                // the command is a Get of the newest version
+	inIndex       bool                // see PrewriteRequest.Index
 
 	noIntent []byte // an engine key (keys.Data) that is known to have no intent; see lookup
 }

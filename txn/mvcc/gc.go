@@ -251,9 +251,9 @@ func (s *sweep) run() (done bool, err error) {
 	}
 }
 
-// candidate returns the next key to examine, starting at s.next, or nil if there is none. Candidates are the plain keys
-// and stream heads that may have been written since the previous walk, and those of streamCandidate. A head never has
-// old versions, but it may have an intent and marks.
+// candidate returns the next key to examine, starting at s.next, or nil if there is none. Candidates are the plain keys,
+// index keys and stream heads that may have been written since the previous walk, and those of streamCandidate. A head
+// never has old versions, but it may have an intent and marks.
 func (s *sweep) candidate() ([]byte, error) {
 	if prefix, row, _ := splitStreamKey(s.next); len(row) == 3 && isRow(row[:2], rowEvents) {
 		return streamKeys{prefix}.row(rowHead), nil // it may be newer than the safe point, unlike an event
@@ -264,7 +264,7 @@ func (s *sweep) candidate() ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		if len(key) > keys.TenantLength && key[keys.TenantLength] == byte(keys.SpacePlain) {
+		if _, space, _, _ := keys.ParseReplicated(key); space == keys.SpacePlain || space == keys.SpaceInternal {
 			return bytes.Clone(key), nil
 		}
 		if prefix, _, ok := splitStreamKey(key); ok {
@@ -282,14 +282,17 @@ func (s *sweep) candidate() ([]byte, error) {
 	return nil, nil
 }
 
-// nextPlainSpace returns the start of the next span of plain keys after key: the span belongs either to key's tenant or
-// to the next tenant. key must not be a plain key. more is false if there is no such span.
+// nextPlainSpace returns the start of the next span of index keys or plain keys after key: the span belongs either to
+// key's tenant or to the next tenant. key must lie in neither. more is false if there is no such span.
 func nextPlainSpace(key []byte) (start []byte, more bool) {
 	tenant := keys.TenantOf(key)
-	if len(key) <= keys.TenantLength || key[keys.TenantLength] < byte(keys.SpacePlain) {
+	if len(key) <= keys.TenantLength || key[keys.TenantLength] < byte(keys.SpaceInternal) {
+		return keys.Index(tenant, nil), true
+	}
+	if key[keys.TenantLength] < byte(keys.SpacePlain) {
 		return keys.Plain(tenant, nil), true
 	}
-	return keys.Plain(tenant+1, nil), tenant != math.MaxUint32
+	return keys.Index(tenant+1, nil), tenant != math.MaxUint32
 }
 
 // versionRef is a version that may be removed.

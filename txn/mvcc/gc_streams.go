@@ -111,8 +111,8 @@ func (a *appender) dropIDs() error {
 // recordsPerVisit is the number of plain records that a step passes for the price of one key.
 const recordsPerVisit = 32
 
-// streamCandidate returns the next key of a stream that may have garbage: an amended record, the events, or the head.
-// s.fresh stands on a key of the stream, at or before its head.
+// streamCandidate returns the next key of a stream that may have garbage: an amended record, a member, the events, or
+// the head. s.fresh stands on a key of the stream, at or before its head.
 func (s *sweep) streamCandidate(k streamKeys) []byte {
 	events, head := k.row(rowEvents), k.row(rowHead)
 	for passed := 1; ; passed++ {

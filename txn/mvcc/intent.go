@@ -267,7 +267,7 @@ func (e *eval) prewrite(
 	r *internalpb.PrewriteRequest, lockOnly [][]byte,
 ) (*internalpb.PrewriteResponse, error) {
 	resp := &internalpb.PrewriteResponse{}
-	e.txnStart = proto.Timestamp(r.Start)
+	e.txnStart, e.inIndex = proto.Timestamp(r.Start), r.Index
 	if e.txnStart <= e.SafePoint || e.Now.Physical() > r.UntilMs && !r.Heartbeats {
 		fault.Reached("prewrite-too-late")
 		return resp, errEnded
@@ -312,9 +312,12 @@ func (e *eval) prewrite(
 		return resp, errEnded
 	}
 	for _, req := range r.Part.Appends {
-		if err := e.lockStream(r, req, resp); err != nil {
+		if err := e.lockStream(r, req.Stream, func() (pendingAppend, error) { return e.reserve(req) }, resp); err != nil {
 			return resp, err
 		}
+	}
+	if m := r.Members; m != nil {
+		return resp, e.lockStream(r, m.Stream, func() (pendingAppend, error) { return e.reserveMembers(m) }, resp)
 	}
 	return resp, nil
 }
@@ -324,7 +327,7 @@ func (e *eval) prewrite(
 func (e *eval) lockMutation(
 	r *internalpb.PrewriteRequest, m *vipkvpb.Mutation, id *vipkvpb.RequestId,
 ) (written proto.Timestamp, err error) {
-	key := keys.Plain(e.Tenant, m.Key)
+	key := mutatedKey(e.Tenant, m, e.inIndex)
 	in, _, exists, err := e.ownIntent(key)
 	if exists && m.Number != nil { // a repeated prewrite must report the same expiry as the first
 		h, _, err := parseVersion(in.version)
@@ -347,6 +350,11 @@ func (e *eval) lockMutation(
 	}
 	if last.ts >= e.Now {
 		return 0, errTimestampOrder(e.Now, last.ts)
+	}
+	if e.inIndex && !m.Delete && last.kind != kindPut {
+		if err := e.checkInboxRoom(key); err != nil {
+			return 0, err
+		}
 	}
 	h, value := e.header(m, id, e.txnStart), m.Value
 	if m.Number != nil {

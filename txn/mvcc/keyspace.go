@@ -25,9 +25,21 @@ func plainSpan(tenant proto.TenantID, start, end []byte) (from, to []byte) {
 	return from, keys.Plain(tenant, end)
 }
 
+// mutatedKey returns the replicated key of a mutation: a plain key or, in a SetMembers, a key of the index.
+func mutatedKey(tenant proto.TenantID, m *vipkvpb.Mutation, inIndex bool) []byte {
+	if inIndex {
+		return keys.Index(tenant, m.Key)
+	}
+	return keys.Plain(tenant, m.Key)
+}
+
 // streamName returns the name in a stream's prefix.
 func streamName(prefix []byte) []byte {
-	escaped := prefix[keys.TenantLength+1 : len(prefix)-2]
+	return unescapeName(prefix[keys.TenantLength+1 : len(prefix)-2])
+}
+
+// unescapeName is the inverse of keys.AppendStream, for a name without its terminator.
+func unescapeName(escaped []byte) []byte {
 	name := make([]byte, 0, len(escaped))
 	for i := 0; i < len(escaped); i++ {
 		if name = append(name, escaped[i]); escaped[i] == 0 {
@@ -86,24 +98,36 @@ func splitStreamKey(key []byte) (prefix, rest []byte, ok bool) {
 	if len(key) <= keys.TenantLength || key[keys.TenantLength] != byte(keys.SpaceStreams) {
 		return nil, nil, false
 	}
-	for i := keys.TenantLength + 1; i+1 < len(key); i++ {
-		if key[i] != 0 {
-			continue
-		}
-		if key[i+1] == 0x01 {
-			return key[:i+2], key[i+2:], true
-		}
-		i++
+	if end, ok := nameEnd(key, keys.TenantLength+1); ok {
+		return key[:end], key[end:], true
 	}
 	return nil, nil, false
 }
 
+// nameEnd returns the index after the terminator of the encoded name (keys.AppendStream) that begins at key[from].
+func nameEnd(key []byte, from int) (end int, ok bool) {
+	for i := from; i+1 < len(key); i++ {
+		if key[i] != 0 {
+			continue
+		}
+		if key[i+1] == 0x01 {
+			return i + 2, true
+		}
+		i++
+	}
+	return 0, false
+}
+
 // SplitPoint returns key if a range may be split there, and otherwise the end of the stream that contains key. Inside a
 // stream, a range may be split only at an existing record that is not after the first open record (I5). The system
-// tenant is never split, so SplitPoint returns nil for its keys.
+// tenant is never split, so SplitPoint returns nil for its keys. Nor is a user's list of joined streams, whose end it
+// returns instead.
 func SplitPoint(r storage.Reader, key []byte) ([]byte, error) {
 	if len(key) < keys.TenantLength || keys.TenantOf(key) == proto.SystemTenant {
 		return nil, nil
+	}
+	if list, ok := joinedSpan(key); ok && len(key) > len(list.lo) {
+		return list.hi, nil
 	}
 	prefix, rest, ok := splitStreamKey(key)
 	if !ok || len(rest) == 0 || rest[0] < keys.PartRecords {

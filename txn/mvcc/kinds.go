@@ -12,9 +12,9 @@ import (
 type RowKind struct {
 	Name string
 	// Space and Part select the replicated keys of the kind. In the space of streams, Part is the beginning of what
-	// follows the stream's prefix. In other spaces it is empty.
-	Space keys.Space
-	Part  string
+	// follows the stream's prefix. In other spaces it is the beginning of the key. Suffix is the key's end.
+	Space        keys.Space
+	Part, Suffix string
 	// Sealed is true if its versions may hold an envelope, which the rotation of the tenant's keys must replace.
 	Sealed bool
 	// Copies says which copies of a tenant have it.
@@ -30,6 +30,11 @@ const (
 	InNoCopy Copies = iota + 1
 	// InAllCopies is for data: backups and exports carry it, and it counts in the digest.
 	InAllCopies
+	// InCopiesNotDigest is for data without a past. Backups and exports carry its newest state, which may be newer than
+	// their other rows, so it does not count in the digest.
+	InCopiesNotDigest
+	// Derived is for rows that no copy carries, because Load makes them from the others.
+	Derived
 )
 
 // rowKinds is the table of all kinds of rows. Garbage collection must remove each of them after its key or stream is
@@ -38,18 +43,22 @@ const (
 // Add a new kind here first: the tests of this package refuse a write of any other key. TestEveryKindOfRow (here, for
 // rotation and garbage collection) and TestEveryKindOfRowIsCopied (chaos/suite/streams, for backup, clone, export and
 // digest) then fail until they have an example of it, and until each feature treats the example as the table says.
-func rowKinds() [9]RowKind {
+func rowKinds() [13]RowKind {
 	const tail = string(rune(keys.PartTail))
 	return [...]RowKind{
-		{"key", keys.SpacePlain, "", true, InAllCopies},
-		{"record", keys.SpaceStreams, string(rune(keys.PartRecords)), true, InAllCopies},
-		{"head", keys.SpaceStreams, tail + string(rune(rowHead)), false, InAllCopies},
-		{"event", keys.SpaceStreams, tail + string(rowEvents), false, InAllCopies},
-		{"id block", keys.SpaceStreams, tail + string(rowIDs), false, InNoCopy},
-		{"remembered id", keys.SpaceStreams, tail + string(rowRemembered), false, InNoCopy},
-		{"ledger", keys.SpaceStreams, tail + string(rowLedger), false, InNoCopy},
-		{"receipt", keys.SpaceStreams, tail + string(rowReceipt), false, InNoCopy},
-		{"old epoch", keys.SpaceStreams, tail + string(rowOldEpoch), false, InNoCopy},
+		{"key", keys.SpacePlain, "", "", true, InAllCopies},
+		{"record", keys.SpaceStreams, string(rune(keys.PartRecords)), "", true, InAllCopies},
+		{"head", keys.SpaceStreams, tail + string(rune(rowHead)), "", false, InAllCopies},
+		{"event", keys.SpaceStreams, tail + string(rowEvents), "", false, InAllCopies},
+		{"id block", keys.SpaceStreams, tail + string(rowIDs), "", false, InNoCopy},
+		{"remembered id", keys.SpaceStreams, tail + string(rowRemembered), "", false, InNoCopy},
+		{"ledger", keys.SpaceStreams, tail + string(rowLedger), "", false, InNoCopy},
+		{"receipt", keys.SpaceStreams, tail + string(rowReceipt), "", false, InNoCopy},
+		{"old epoch", keys.SpaceStreams, tail + string(rowOldEpoch), "", false, InNoCopy},
+		{"member", keys.SpaceStreams, tail + string(rune(rowMembers)), string(rune(keys.OfMember)), true, InAllCopies},
+		{"cursor", keys.SpaceStreams, tail + string(rune(rowMembers)), string(rune(keys.OfCursor)), false, InCopiesNotDigest},
+		{"joined", keys.SpaceInternal, string(rune(keys.Joined)), "", true, Derived},
+		{"left", keys.SpaceInternal, string(rune(keys.Left)), "", true, Derived},
 	}
 }
 
@@ -64,8 +73,11 @@ func KindOf(key []byte) (RowKind, error) {
 	if len(key) > keys.TenantLength {
 		space := keys.Space(key[keys.TenantLength])
 		_, part, _ := splitStreamKey(key)
+		if space != keys.SpaceStreams {
+			part = key[keys.TenantLength+1:]
+		}
 		for _, kind := range rowKinds() {
-			if kind.Space == space && bytes.HasPrefix(part, []byte(kind.Part)) {
+			if kind.Space == space && bytes.HasPrefix(part, []byte(kind.Part)) && bytes.HasSuffix(part, []byte(kind.Suffix)) {
 				return kind, nil
 			}
 		}
@@ -136,5 +148,5 @@ func versionsOfIntent(key, stored []byte) ([][]byte, error) {
 		return [][]byte{in.version}, nil
 	}
 	pending, err := parsePending(in.version)
-	return pending.records, err
+	return append(pending.records, pending.members.versions()...), err
 }

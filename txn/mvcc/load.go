@@ -20,8 +20,8 @@ import (
 // This file has Load, which writes existing rows into a tenant that does not serve yet. Rows keep their versions, so
 // Load writes below the present, and the gateway must refuse reads from before the load's end.
 //
-// Load never changes a key that has a version, except to redact a record. So it can be repeated, and a delayed attempt
-// that arrives after the tenant has begun to serve undoes no write.
+// Load never changes a key that has a version, except to redact a record and to count new members in a head. So it can be
+// repeated, and a delayed attempt that arrives after the tenant has begun to serve undoes no write.
 
 // parseLoad parses a LoadRequest, which must lie in one range (see CutLoad).
 func (c *Command) parseLoad() error {
@@ -61,7 +61,11 @@ func validLoad(r *vipkvpb.LoadRequest) (price int, err error) {
 		if i > 0 && bytes.Compare(r.Streams[i-1].Name, s.Name) >= 0 {
 			return 0, rpcerr.Invalid("streams", "must be ordered by name, without repeats")
 		}
-		price += priceAppend(&vipkvpb.AppendRequest{Stream: s.Name, Records: s.Records}) + 2*(len(s.Name)+versionOverhead)
+		ofMembers, err := validLoadedMembers(s)
+		if err != nil {
+			return 0, err
+		}
+		price += ofMembers + priceAppend(&vipkvpb.AppendRequest{Stream: s.Name, Records: s.Records}) + 2*(len(s.Name)+versionOverhead)
 	}
 	if price > maxBatchBytes {
 		return 0, rpcerr.TooLarge("stored size of the rows", price, maxBatchBytes)
@@ -90,8 +94,8 @@ func validLoadedStream(s *vipkvpb.LoadedStream) error {
 	}
 	h, n := s.Head, len(s.Records)
 	switch {
-	case h == nil && n == 0:
-		return rpcerr.Invalid("streams", "each needs records or a head")
+	case loadedRows(s) == 0:
+		return rpcerr.Invalid("streams", "each needs records, a head or members")
 	case h == nil:
 		return nil
 	case h.FloorSeq == 0 || h.LastSeq > math.MaxInt64 || h.FloorSeq > h.LastSeq+1,
@@ -116,9 +120,9 @@ func loadSpan(t proto.TenantID, r *vipkvpb.LoadRequest) Span {
 	return Span{Start: first, End: append(last, 0), Write: true}
 }
 
-// loadedRows counts the records and the head of s.
+// loadedRows counts the records and the head of s. Members count as the head, which they change.
 func loadedRows(s *vipkvpb.LoadedStream) int {
-	if s.Head == nil {
+	if s.Head == nil && len(s.Members) == 0 {
 		return len(s.Records)
 	}
 	return len(s.Records) + 1
@@ -144,7 +148,7 @@ func CutLoad(t proto.TenantID, r *vipkvpb.LoadRequest, at []byte) (before, rest 
 		s := right[0]
 		if n := sort.Search(len(s.Records), func(i int) bool { return reached(loadedKey(t, s, i)) }); n > 0 {
 			left = append(left, &vipkvpb.LoadedStream{Name: s.Name, Records: s.Records[:n]})
-			right[0] = &vipkvpb.LoadedStream{Name: s.Name, Records: s.Records[n:], Head: s.Head}
+			right[0] = &vipkvpb.LoadedStream{Name: s.Name, Records: s.Records[n:], Head: s.Head, Members: s.Members}
 		}
 	}
 	part := func(items []*vipkvpb.Item, streams []*vipkvpb.LoadedStream) *vipkvpb.LoadRequest {
@@ -235,18 +239,36 @@ func (l *loader) stream(s *vipkvpb.LoadedStream) error {
 			return err
 		}
 	}
-	if s.Head == nil {
+	if loadedRows(s) == len(s.Records) {
 		return nil
 	}
-	if f, err := l.stored(k.row(rowHead)); err != nil || f.ts != 0 {
+	f, err := l.stored(k.row(rowHead))
+	h := headRow{version: f.ts, size: f.size}
+	if err == nil && f.ts != 0 {
+		err = h.parse(f.rest)
+	} else if err == nil {
+		h, err = l.newHead(k, s)
+	}
+	if err != nil || h.deleted {
 		return err
 	}
+	if wrote, err := l.members(k, s, &h); err != nil || !wrote && f.ts != 0 {
+		return err
+	}
+	return l.writeHead(k, &h)
+}
+
+// newHead returns the head of a stream that has none yet.
+func (l *loader) newHead(k streamKeys, s *vipkvpb.LoadedStream) (headRow, error) {
+	if s.Head == nil {
+		return headRow{}, rpcerr.Invalid("streams.members", "must come with the stream's head, or after it")
+	}
 	if !keys.Within(k.record(s.Head.LastSeq+1), l.Start, l.End) { // I5
-		return rpcerr.Invalid("streams.head", "the stream has records after its last number")
+		return headRow{}, rpcerr.Invalid("streams.head", "the stream has records after its last number")
 	}
 	lastVersion, err := l.timestamp(s.Head.LastVersion)
 	if err != nil {
-		return err
+		return headRow{}, err
 	}
 	// No record is open: the ids of the loaded records are not remembered.
 	h := headRow{last: s.Head.LastSeq, floor: s.Head.FloorSeq, savedSeq: s.Head.LastSeq, lastVersion: lastVersion,
@@ -256,7 +278,7 @@ func (l *loader) stream(s *vipkvpb.LoadedStream) error {
 	}
 	l.Draw(h.epoch[:])
 	l.written++
-	return l.writeHead(k, &h)
+	return h, nil
 }
 
 func (l *loader) record(key []byte, rec *vipkvpb.Record) error {
@@ -273,7 +295,8 @@ func (l *loader) record(key []byte, rec *vipkvpb.Record) error {
 		if rec.State != recordRedacted || f.ts > ts || f.kind != kindRecord {
 			return nil
 		}
-		if old, err := recordOf(&f); err != nil || old.state == recordRedacted {
+		old, err := recordOf(&f)
+		if erases := old.id.source&idSender != 0 && rec.Sender == ""; err != nil || old.state == recordRedacted && !erases {
 			return err
 		}
 		l.drop(keys.Version(key, f.ts), f.size)
@@ -282,6 +305,7 @@ func (l *loader) record(key []byte, rec *vipkvpb.Record) error {
 	if rec.ClientId != "" {
 		stored.id = recordID{source: idClient, id: []byte(rec.ClientId)}
 	}
+	stored.id = stored.id.by(rec.Sender)
 	h := header{kind: kindRecord, start: ts}
 	l.scratch = stored.append(h.append(l.scratch[:0]))
 	if rec.State != recordRedacted {

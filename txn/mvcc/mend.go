@@ -49,6 +49,7 @@ type streamRows struct {
 	head      headRow
 	intent    versionRef // on the head; its key is nil if there is none
 	events    []versionRef
+	members   []versionRef // and their cursors
 }
 
 // BeginRange says that the next items belong to a range that starts at a replicated key.
@@ -76,6 +77,8 @@ func (s *StreamSurvey) Add(engineKey, value []byte) {
 	case err != nil || f.kind == kindMark:
 	case isRow(part, rowEvents):
 		rows.events = append(rows.events, ref())
+	case isMemberRow(part):
+		rows.members = append(rows.members, ref())
 	case isRow(part, rowHead):
 		if h := (headRow{version: ts, size: len(value)}); rows.head.version == 0 && h.parse(f.rest) == nil {
 			rows.head = h
@@ -257,6 +260,7 @@ func (b *BrokenStream) Mend(m Mending) error {
 	h.lastVersion = cmp.Or(h.lastVersion, m.Now)
 	if b.newEpoch {
 		m.Draw(h.epoch[:])
+		h.members, h.memberBytes = 0, 0
 		if h.keepMs, h.keepIssuedMs = 0, 0; m.KeepForever && !b.Deleted {
 			h.keepIssuedMs = 1 // before every request
 		}
@@ -267,7 +271,8 @@ func (b *BrokenStream) Mend(m Mending) error {
 }
 
 // obsolete returns what the repair removes: the old head, the events, whose floors may lie among the lost records, and
-// an intent that has reserved numbers which the stream has passed.
+// an intent that has reserved numbers which the stream has passed. A stream with a new epoch does not inherit the members
+// of the old one.
 func (b *BrokenStream) obsolete() []versionRef {
 	r := b.rows
 	list := append([]versionRef{}, r.events...)
@@ -275,7 +280,11 @@ func (b *BrokenStream) obsolete() []versionRef {
 		key := keys.Version(r.keys.row(rowHead), r.head.version)
 		list = append(list, versionRef{key, int64(len(key) + r.head.size)})
 	}
-	if r.intent.key != nil && b.Last != r.head.last {
+	dropsMembers := b.newEpoch && len(r.members) > 0
+	if dropsMembers {
+		list = append(list, r.members...)
+	}
+	if r.intent.key != nil && (b.Last != r.head.last || dropsMembers) {
 		list = append(list, r.intent)
 	}
 	return list

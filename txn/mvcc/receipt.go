@@ -98,7 +98,7 @@ func (a *appender) answerRetry(
 	}
 	if recorded != nil {
 		// A receipt cannot compare the bodies, so it answers only once the client id has left its record.
-		if seq, ok := a.seqOf(idOf(r, 0)); !ok || seq != recorded.FirstSeq {
+		if seq, ok := a.seqOf(a.idOf(r, 0)); !ok || seq != recorded.FirstSeq {
 			return recorded, nil
 		}
 	}
@@ -121,6 +121,9 @@ func (a *appender) appendReceiptKey(r *vipkvpb.AppendRequest) []byte {
 			return nil
 		}
 		ids = append(ids, []byte(rec.ClientId))
+	}
+	if a.sender != "" {
+		return a.receiptKey('s', r.RequestId, append(ids, []byte(a.sender))...)
 	}
 	return a.receiptKey('a', r.RequestId, ids...)
 }
@@ -158,7 +161,7 @@ func (a *appender) appendedToDeleted(r *vipkvpb.AppendRequest) (*vipkvpb.AppendR
 		return nil, err
 	}
 	for i := range r.Records {
-		if seq, ok := a.window.find(idOf(r, i).hash(epoch), a.Now); !ok || seq != first+uint64(i) {
+		if seq, ok := a.window.find(a.idOf(r, i).hash(epoch), a.Now); !ok || seq != first+uint64(i) {
 			return nil, nil // other records under the same request id
 		}
 	}

@@ -51,17 +51,19 @@ func (r *storedRecord) append(b []byte) []byte {
 
 // recordOf parses a record's version. The result aliases f.
 func recordOf(f *foundVersion) (storedRecord, error) {
-	if f.kind != kindRecord || len(f.rest) < 3 || f.rest[0] > recordRedacted || f.rest[1]&^tagFollows > idRequest {
+	if f.kind != kindRecord || len(f.rest) < 3 || f.rest[0] > recordRedacted {
 		return storedRecord{}, errMalformed("record", f.rest)
 	}
 	r := storedRecord{state: f.rest[0], appended: f.ts}
 	r.id.source = f.rest[1] &^ tagFollows
 	b := f.rest[2:]
 	n, w := binary.Uvarint(b)
-	if w <= 0 || n > uint64(len(b)-w) || (n == 0) != (r.id.source == idNone) {
+	if w <= 0 || n > uint64(len(b)-w) {
 		return storedRecord{}, errMalformed("record", f.rest)
 	}
-	r.id.id, b = b[w:w+int(n)], b[w+int(n):]
+	if r.id.id, b = b[w:w+int(n)], b[w+int(n):]; !r.id.valid() {
+		return storedRecord{}, errMalformed("record", f.rest)
+	}
 	if f.rest[1]&tagFollows != 0 {
 		if r.tag, b = cutTag(b); r.tag == 0 {
 			return storedRecord{}, errMalformed("record", f.rest)
@@ -124,8 +126,9 @@ func (e *eval) recordAt(s streamKeys, seq uint64, f *foundVersion, withoutBody b
 		return nil, err
 	}
 	rec := &vipkvpb.Record{Seq: seq, Version: uint64(f.ts), State: vipkvpb.RecordState(stored.state)}
-	if stored.id.source == idClient {
-		rec.ClientId = string(stored.id.id)
+	sender, id := stored.id.parts()
+	if rec.Sender = string(sender); stored.id.kind() == idClient {
+		rec.ClientId = string(id)
 	}
 	if stored.state != recordAppended {
 		rec.AppendedVersion = uint64(stored.appended)
@@ -152,13 +155,14 @@ func (e *eval) amend(stream []byte, seq uint64, redacts bool, change amendment) 
 	if err := e.checkInRange(key); err != nil {
 		return 0, err
 	}
+	var head headRow
 	if e.checkTailInRange(s) == nil { // otherwise the sender has checked seq against the floor
-		h, err := e.readHead(s)
-		if err != nil {
+		var err error
+		if head, err = e.readHead(s); err != nil {
 			return 0, err
 		}
-		if seq < h.floor && h.version != 0 && !(redacts && e.StreamPast) {
-			return 0, errBelowFloor(h.floor)
+		if seq < head.floor && head.version != 0 && !(redacts && e.StreamPast) {
+			return 0, errBelowFloor(head.floor)
 		}
 	}
 	f, err := e.lookup(key, 0)
@@ -186,6 +190,9 @@ func (e *eval) amend(stream []byte, seq uint64, redacts bool, change amendment) 
 		e.drop(keys.Version(key, f.ts), f.size)
 	}
 	e.set(keys.Version(key, e.Now), stored)
+	if err == nil {
+		err = e.noteEdit(s, head)
+	}
 	return e.Now, err
 }
 

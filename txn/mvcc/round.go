@@ -24,7 +24,7 @@ func (c *Command) round(r *internalpb.RoundRequest) error {
 	if err := validPage(r); err != nil {
 		return err
 	}
-	start, end := RoundSpan(c.Tenant, r.Streams, r.Start, r.End)
+	start, end := RoundSpan(c.Tenant, r)
 	if len(r.ResumeKey) > 0 {
 		resume := keys.FromRouting(c.Tenant, r.ResumeKey)
 		if bytes.Compare(resume, start) < 0 {
@@ -40,11 +40,14 @@ func (c *Command) round(r *internalpb.RoundRequest) error {
 	return nil
 }
 
-// RoundSpan returns the replicated keys of the plain keys, or of the streams, whose names lie in [start, end). An empty
-// end is no bound.
-func RoundSpan(t proto.TenantID, streams bool, start, end []byte) (lo, hi []byte) {
+// RoundSpan returns the replicated keys of the plain keys, streams or index keys whose names lie in [r.Start, r.End).
+// Except in the index, an empty end is no bound.
+func RoundSpan(t proto.TenantID, r *internalpb.RoundRequest) (lo, hi []byte) {
+	start, end := r.Start, r.End
 	switch {
-	case !streams:
+	case r.Index:
+		return keys.Index(t, start), keys.Index(t, end)
+	case !r.Streams:
 		return plainSpan(t, start, end)
 	case len(end) == 0:
 		return keys.StreamPrefix(t, start), keys.Replicated(t, keys.SpaceStreams+1, nil)
@@ -91,7 +94,7 @@ func holdsRound(r *internalpb.RoundRequest, spanEnd, rangeEnd []byte) bool {
 // ChangeBytes returns what a change counts against the limit of a page.
 func ChangeBytes(c *vipkvpb.Change) int {
 	const overhead = 64 // at least its other fields, encoded
-	return overhead + len(c.Key) + len(c.Value) + len(c.Record.GetBody()) + len(c.Record.GetClientId())
+	return overhead + len(c.Key) + len(c.Value) + recordContentBytes(c.Record) + len(c.Member.GetUser()) + len(c.Member.GetData())
 }
 
 // roundReader fills one page of a round.
@@ -192,6 +195,11 @@ func (r *roundReader) visit(prefix []byte) (ok bool, err error) {
 			return ok, err
 		}
 	}
+	if r.req.Streams {
+		if ok, handled, err := r.visitMembers(key, after); handled {
+			return ok, err
+		}
+	}
 	f, ok, err := r.newestVersion(prefix)
 	switch {
 	case err != nil:
@@ -201,7 +209,7 @@ func (r *roundReader) visit(prefix []byte) (ok bool, err error) {
 			ok = r.iter.NextPrefix()
 		}
 	case r.req.From == 0:
-		if f.exists(r.Now.Physical()) && f.kind != kindRow {
+		if f.exists(r.Now.Physical()) && (f.kind != kindRow || isMemberRow(key[len(r.stream.prefix):])) {
 			err = r.add(key, &f)
 		}
 		ok = r.iter.NextPrefix()
@@ -355,6 +363,9 @@ func (r *roundReader) change(key []byte, f *foundVersion) (*vipkvpb.Change, erro
 
 // streamChange is change for a key of the current stream. row is the key without the stream's prefix.
 func (r *roundReader) streamChange(row []byte, f *foundVersion) (*vipkvpb.Change, error) {
+	if isMemberRow(row) {
+		return r.memberChange(row, f)
+	}
 	c := &vipkvpb.Change{Key: r.name, Version: uint64(f.ts)}
 	if isRow(row, rowEvents) && r.req.Backup != vipkvpb.BackupSection_BACKUP_SECTION_RECORDS {
 		event, err := parseEvent(f)
@@ -421,7 +432,7 @@ func RoundWrites(batch *storage.Batch, f func(key []byte, w RoundWrite)) {
 			continue
 		}
 		prefix, row, isStream := splitStreamKey(key)
-		if isStream && ts != 0 && len(row) >= 2 && row[0] == keys.PartTail && row[1] != rowEvents {
+		if isStream && ts != 0 && len(row) >= 2 && row[0] == keys.PartTail && row[1] != rowEvents && row[1] != rowMembers {
 			continue
 		}
 		end := append(append(make([]byte, 0, len(key)+1), key...), 0)

@@ -62,6 +62,7 @@ type headRow struct {
 	keepIssuedMs int64 // when the request that set keepMs was issued, in milliseconds since 1970
 	// deleted is true after DeleteStream. The row then only keeps the numbers of the stream's past from being reused.
 	deleted bool
+	membership
 
 	version proto.Timestamp // version of the row; 0 if there is none
 	size    int             // of the stored row
@@ -71,6 +72,8 @@ const (
 	// The states of a head. Other values are reserved.
 	headStateNormal  = 0
 	headStateDeleted = 0x80
+	// headHasMembership is added to the state if a membership follows the other fields.
+	headHasMembership = 0x40
 
 	headPayloadBytes = 1 + 8 + 8 + epochBytes + 8 + 8 + 8 + 8 + 8 + 8
 )
@@ -81,6 +84,9 @@ func (h *headRow) append(b []byte) []byte {
 	if b = append(b, headStateNormal); h.deleted {
 		b[len(b)-1] = headStateDeleted
 	}
+	if h.membersVersion != 0 {
+		b[len(b)-1] |= headHasMembership
+	}
 	b = binary.BigEndian.AppendUint64(b, h.last)
 	b = binary.BigEndian.AppendUint64(b, h.floor)
 	b = append(b, h.epoch[:]...)
@@ -89,14 +95,25 @@ func (h *headRow) append(b []byte) []byte {
 	b = binary.BigEndian.AppendUint64(b, h.openBytes)
 	b = binary.BigEndian.AppendUint64(b, uint64(h.blockBytes))
 	b = binary.BigEndian.AppendUint64(b, uint64(h.keepMs))
-	return binary.BigEndian.AppendUint64(b, uint64(h.keepIssuedMs))
+	b = binary.BigEndian.AppendUint64(b, uint64(h.keepIssuedMs))
+	if h.membersVersion != 0 {
+		b = h.membership.append(b)
+	}
+	return b
 }
 
 func (h *headRow) parse(b []byte) error {
-	if len(b) != headPayloadBytes || b[0] != headStateNormal && b[0] != headStateDeleted {
+	size, flags := headPayloadBytes, byte(0)
+	if h.membership = (membership{}); len(b) == size+membershipBytes {
+		h.membership = parseMembership(b[size:])
+	}
+	if h.membersVersion != 0 {
+		size, flags = size+membershipBytes, headHasMembership
+	}
+	if len(b) != size || b[0] != headStateNormal|flags && b[0] != headStateDeleted|flags {
 		return errMalformed("head", b)
 	}
-	h.deleted = b[0] == headStateDeleted
+	h.deleted = b[0]&headStateDeleted != 0
 	b = b[1:]
 	h.last, h.floor = binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:])
 	copy(h.epoch[:], b[16:])
@@ -116,7 +133,7 @@ func (h *headRow) response() *vipkvpb.HeadResponse {
 	return &vipkvpb.HeadResponse{
 		Exists: true, LastSeq: h.last, FloorSeq: h.floor,
 		Epoch: bytes.Clone(h.epoch[:]), LastVersion: uint64(h.lastVersion), KeepMs: h.keepMs,
-		KeepSet: h.keepIssuedMs != 0,
+		KeepSet: h.keepIssuedMs != 0, Members: h.members,
 	}
 }
 
@@ -261,7 +278,7 @@ func (e *eval) writeHead(s streamKeys, h *headRow) error {
 	if h.version != 0 {
 		e.drop(keys.Version(key, h.version), h.size)
 	}
-	e.set(keys.Version(key, e.Now), e.rowValue(h.append(nil)))
+	e.set(keys.Version(key, e.Now), e.rowValue(h.append(make([]byte, 0, headPayloadBytes+membershipBytes))))
 	return nil
 }
 

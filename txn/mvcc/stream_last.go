@@ -12,7 +12,7 @@ import (
 // LastRecordBytes returns what one stream counts against the byte limit of a BatchLast.
 func LastRecordBytes(l *vipkvpb.LastRecord) int {
 	const overhead = 128 // at least the head and the record's other fields, encoded
-	return overhead + len(l.GetRecord().GetClientId()) + len(l.GetRecord().GetBody())
+	return overhead + recordContentBytes(l.GetRecord())
 }
 
 func (c *Command) batchLast(r *vipkvpb.BatchLastRequest) error {

@@ -126,6 +126,9 @@ func (e *eval) deleteStream(r *vipkvpb.DeleteStreamRequest) (proto.Timestamp, er
 	if err := a.checkExpected(&vipkvpb.AppendRequest{ExpectEpoch: r.ExpectEpoch}); err != nil {
 		return 0, err
 	}
+	if a.h.members > 0 { // a new stream would inherit them
+		return 0, a.conflict("the stream has members; remove them first")
+	}
 	if err := a.loadWindow(); err != nil {
 		return 0, err
 	}
@@ -180,7 +183,7 @@ func (e *eval) scrub(key []byte, redacted *storedRecord) error {
 	if err != nil || len(versions) == 0 {
 		return err
 	}
-	e.removes = len(versions) > 1
+	e.removes = e.removes || len(versions) > 1
 	oldest := versions[len(versions)-1]
 	if len(versions) >= rangeDeleteMin {
 		e.batch.DeleteRange(versions[0].key, oldest.key)

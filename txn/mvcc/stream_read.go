@@ -16,7 +16,12 @@ import (
 // recordBytes returns the size that a record counts against the byte limit of a page.
 func recordBytes(rec *vipkvpb.Record) int {
 	const overhead = 16
-	return len(rec.ClientId) + len(rec.Body) + overhead
+	return recordContentBytes(rec) + overhead
+}
+
+// recordContentBytes returns the size of a record's ids and body. rec may be nil.
+func recordContentBytes(rec *vipkvpb.Record) int {
+	return len(rec.GetSender()) + len(rec.GetClientId()) + len(rec.GetBody())
 }
 
 // seqSpan is the interval [lo, hi) of sequence numbers.
@@ -243,7 +248,7 @@ func (a *appender) moveFloor(r *vipkvpb.TruncateRequest) (uint64, error) {
 		return a.h.floor, a.dropExpiredIDs()
 	}
 	before := a.h
-	a.h.floor = r.BeforeSeq
+	a.h.floor, a.h.edited = r.BeforeSeq, a.Now
 	a.writeEvent(eventTruncate, &before, nil)
 	if a.h.floor > a.h.savedSeq+1 {
 		if err := a.loadWindow(); err != nil {

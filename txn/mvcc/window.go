@@ -23,7 +23,7 @@ type idHash uint64
 
 // recordID identifies a record when a client retries its Append.
 type recordID struct {
-	source byte // idNone, idClient or idRequest
+	source byte // idNone, idClient or idRequest; plus idSender
 	id     []byte
 }
 
@@ -31,25 +31,56 @@ const (
 	idNone    = 0
 	idClient  = 1 // the client id
 	idRequest = 2 // the request id, and the record's index in the request as a uvarint
+	// idSender is added to the source if the id begins with a sender: its length in one byte, and the user.
+	idSender = 4
 )
 
+// kind returns the source without idSender.
+func (id recordID) kind() byte { return id.source &^ idSender }
+
+// by returns the id of a record that a user has sent. sender may be empty.
+func (id recordID) by(sender string) recordID {
+	if sender == "" {
+		return id
+	}
+	b := append(make([]byte, 0, 1+len(sender)+len(id.id)), byte(len(sender)))
+	return recordID{id.source | idSender, append(append(b, sender...), id.id...)}
+}
+
+// parts is the inverse of by, for a valid id.
+func (id recordID) parts() (sender, own []byte) {
+	if id.source&idSender == 0 {
+		return nil, id.id
+	}
+	end := 1 + int(id.id[0])
+	return id.id[1:end], id.id[end:]
+}
+
+func (id recordID) valid() bool {
+	if id.source&idSender != 0 && (len(id.id) == 0 || id.id[0] == 0 || int(id.id[0]) >= len(id.id)) {
+		return false
+	}
+	_, own := id.parts()
+	return id.kind() <= idRequest && (len(own) == 0) == (id.kind() == idNone)
+}
+
 // idOf returns the id of the record with the given index in the request.
-func idOf(r *vipkvpb.AppendRequest, index int) recordID {
+func (a *appender) idOf(r *vipkvpb.AppendRequest, index int) recordID {
 	if id := r.Records[index].GetClientId(); id != "" {
-		return recordID{idClient, []byte(id)}
+		return recordID{idClient, []byte(id)}.by(a.sender)
 	}
 	if r.RequestId == nil {
-		return recordID{}
+		return recordID{}.by(a.sender)
 	}
 	id := append(make([]byte, 0, reqid.Length+3), r.RequestId.Id...)
-	return recordID{idRequest, binary.AppendUvarint(id, uint64(index))}
+	return recordID{idRequest, binary.AppendUvarint(id, uint64(index))}.by(a.sender)
 }
 
 // hashInputBytes is the room on the stack for the input of a hash. It is enough for the usual ids.
 const hashInputBytes = 128
 
 func (id recordID) hash(epoch [epochBytes]byte) idHash {
-	if id.source == idNone {
+	if id.kind() == idNone {
 		return 0
 	}
 	b := make([]byte, 0, hashInputBytes)

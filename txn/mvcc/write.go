@@ -61,7 +61,7 @@ func (e *eval) commit(c *change) (ts proto.Timestamp, duplicate bool, err error)
 // findDuplicate returns the timestamp at which an earlier attempt of the request wrote the mutations, or 0.
 func (e *eval) findDuplicate(c *change, digest []byte) (proto.Timestamp, error) {
 	for _, m := range c.mutations {
-		if err := e.checkInRange(keys.Plain(e.Tenant, m.Key)); err != nil {
+		if err := e.checkInRange(mutatedKey(e.Tenant, m, e.inIndex)); err != nil {
 			return 0, err
 		}
 	}
@@ -71,7 +71,7 @@ func (e *eval) findDuplicate(c *change, digest []byte) (proto.Timestamp, error) 
 	if c.id == nil || len(c.mutations) == 0 {
 		return 0, nil
 	}
-	key := keys.Plain(e.Tenant, c.mutations[0].Key)
+	key := mutatedKey(e.Tenant, c.mutations[0], e.inIndex)
 	f, err := e.lookup(key, 0)
 	c.newest, c.lookedUp = f, true
 	if err == nil && f.ts != 0 {

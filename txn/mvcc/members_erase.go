@@ -1,0 +1,116 @@
+package mvcc
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"math"
+
+	gproto "google.golang.org/protobuf/proto"
+
+	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/storage"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+)
+
+// The limits of one EraseSenderRequest, which holds the latch of its stream.
+const (
+	eraseRecordsMax = 256
+	eraseVisitsMax  = 10_000
+	eraseReadBytes  = 8 << 20
+)
+
+func (c *Command) eraseSender(r *internalpb.EraseSenderRequest) error {
+	c.initWrite(r, nil, c.headKey(r.Stream))
+	c.OwnEntry, c.Price = true, eraseRecordsMax*versionOverhead
+	c.Route.Key = keys.StreamRecord(c.Tenant, r.Stream, r.FromSeq)
+	c.run = func(e *eval) (gproto.Message, error) { return e.eraseSender(r) }
+	return cmp.Or(validRecord(r.Stream, r.FromSeq), ValidUser("user", r.User))
+}
+
+// eraseSender visits the records that are stored, whether or not they are truncated or their stream is deleted.
+func (e *eval) eraseSender(r *internalpb.EraseSenderRequest) (*internalpb.EraseSenderResponse, error) {
+	s := streamKeys{keys.StreamPrefix(e.Tenant, r.Stream)}
+	if err := e.checkInRange(s.record(r.FromSeq)); err != nil {
+		return nil, err
+	}
+	resp := &internalpb.EraseSenderResponse{}
+	if err := e.eraseRecords(s, r, resp); err != nil || resp.NextSeq != 0 {
+		return resp, err
+	}
+	h, err := e.readHead(s)
+	if err != nil {
+		return nil, err
+	}
+	if m, err := e.findMember(s, r.User); err != nil {
+		return nil, err
+	} else if m == nil { // otherwise the user was added again, and the caller finds that in the index
+		if err := e.eraseMember(s.ofUser(r.User, keys.OfMember)); err != nil {
+			return nil, err
+		}
+	}
+	return resp, e.noteEdit(s, h)
+}
+
+// eraseRecords redacts the user's records from r.FromSeq on, and removes their ids. It sets resp.NextSeq unless it has
+// passed the stream's last record.
+func (e *eval) eraseRecords(s streamKeys, r *internalpb.EraseSenderRequest, resp *internalpb.EraseSenderResponse) (err error) {
+	end := e.seqsInRange(s).hi
+	lower, upper := keys.DataSpan(s.record(r.FromSeq), s.record(end))
+	it, err := e.Reader.NewIter(storage.IterOptions{Lower: lower, Upper: upper})
+	if err != nil {
+		return fmt.Errorf("read records: %w", err)
+	}
+	defer func() { err = errors.Join(err, it.Close()) }()
+	visits, readBytes := 0, 0
+	for ok := it.SeekGE(lower); ok; ok = it.NextPrefix() {
+		k, v := it.Item()
+		f, err := parseItem(k, v)
+		seq, seqErr := recordSeq(s, k)
+		if err = cmp.Or(err, seqErr); err != nil {
+			return err
+		}
+		if visits == eraseVisitsMax || readBytes >= eraseReadBytes || resp.Records == eraseRecordsMax {
+			resp.NextSeq = seq
+			return nil
+		}
+		if visits, readBytes = visits+1, readBytes+len(v); f.kind == kindTombstone {
+			continue
+		}
+		rec, err := recordOf(&f)
+		if err != nil {
+			return err
+		}
+		if sender, _ := rec.id.parts(); string(sender) != r.User {
+			continue
+		}
+		if f.ts >= e.Now {
+			return errTimestampOrder(e.Now, f.ts)
+		}
+		rec.state, rec.id = recordRedacted, recordID{}
+		if err := e.scrub(s.record(seq), &rec); err != nil {
+			return err
+		}
+		h := header{kind: kindRecord, start: e.Now}
+		e.set(keys.Version(s.record(seq), e.Now), rec.append(h.append(nil)))
+		resp.Records++
+	}
+	if end != math.MaxUint64 {
+		resp.NextSeq = end
+	}
+	return nil
+}
+
+// eraseMember replaces all versions of a former member by a tombstone that tells backups of the erasure.
+func (e *eval) eraseMember(key []byte) error {
+	lower, upper := keys.DataSpan(key, append(bytes.Clone(key), 0))
+	err := e.each(lower, upper, func(k, v []byte) error {
+		e.drop(bytes.Clone(k), len(v))
+		e.removes = true
+		return nil
+	})
+	h := header{kind: kindTombstone, start: e.Now}
+	e.set(keys.Version(key, e.Now), append(h.append(nil), erasedMember...))
+	return err
+}

@@ -1,0 +1,226 @@
+package mvcc
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+
+	gproto "google.golang.org/protobuf/proto"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/storage"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// This file has the index of conversations, and the commands with which an inbox is read.
+
+func listOf(left bool) keys.List {
+	if left {
+		return keys.Left
+	}
+	return keys.Joined
+}
+
+// joinedSpan returns the span of the list of joined streams that contains a replicated key. ok is false if there is none.
+func joinedSpan(key []byte) (s span, ok bool) {
+	const at = keys.TenantLength
+	if len(key) < at+2 || key[at] != byte(keys.SpaceInternal) || key[at+1] != byte(keys.Joined) {
+		return span{}, false
+	}
+	end, ok := nameEnd(key, at+2)
+	if !ok {
+		return span{}, false
+	}
+	return span{key[:end:end], streamEnd(key[:end])}, true
+}
+
+// addIndexLatches adds a latch on each list of joined streams that a prewrite adds to, so that checkInboxRoom sees all
+// earlier additions. Entries in the other list only come from removals, which a full disk must not refuse.
+func (c *Command) addIndexLatches(mutations []*vipkvpb.Mutation) {
+	c.AddsData = false
+	for _, m := range mutations {
+		if list, ok := joinedSpan(keys.Index(c.Tenant, m.Key)); ok && !m.Delete {
+			c.Spans, c.AddsData = append(c.Spans, pointSpan(list.lo, true)), true
+		}
+	}
+}
+
+// checkInboxRoom fails if a new key belongs to a list of joined streams that is full. Keys with intents count as entries.
+func (e *eval) checkInboxRoom(key []byte) error {
+	list, ok := joinedSpan(key)
+	if !ok {
+		return nil
+	}
+	count := 1
+	err := e.eachEntry(list, 0, func(_, intent []byte, f *foundVersion) (bool, error) {
+		if intent != nil || f.kind == kindPut {
+			count++
+		}
+		return true, nil
+	})
+	if err == nil && count > MaxConversations {
+		user := unescapeName(list.lo[keys.TenantLength+2 : len(list.lo)-2])
+		err = rpcerr.TooLarge(fmt.Sprintf("number of conversations of the user %q", user), count, MaxConversations)
+	}
+	return err
+}
+
+// eachEntry calls visit with each key of a span of the index, its stored intent or nil, and its newest version. It may pass
+// over keys that have neither an intent nor a version above since. It stops when visit returns false.
+func (e *eval) eachEntry(s span, since uint64, visit func(key, intent []byte, f *foundVersion) (bool, error)) (err error) {
+	o := storage.IterOptions{}
+	if o.Lower, o.Upper = keys.DataSpan(s.lo, s.hi); since != 0 {
+		o.MinTS, o.MaxTS = min(since, uint64(keys.NewestVersion)-1)+1, uint64(keys.NewestVersion)
+	}
+	it, err := e.Reader.NewIter(o)
+	if err != nil {
+		return fmt.Errorf("read the index of conversations: %w", err)
+	}
+	defer func() { err = errors.Join(err, it.Close()) }()
+	var prefix []byte
+	for ok := it.SeekGE(o.Lower); ok; {
+		k, v := it.Item()
+		prefix = append(prefix[:0], k[:keys.Split(k)]...)
+		key, ts, err := keys.ParseData(k)
+		if err != nil {
+			return rpcerr.Integrity(err.Error())
+		}
+		key = prefix[1 : 1+len(key)]
+		var intent []byte
+		if ts == 0 {
+			intent = bytes.Clone(v)
+		}
+		if ts == 0 || ts > keys.NewestVersion { // an intent or a mark
+			ok = it.SeekGE(keys.Version(key, keys.NewestVersion))
+		}
+		var f foundVersion
+		if ok && isVersionOf(it, prefix) {
+			if f, err = parseItem(it.Item()); err != nil {
+				return err
+			}
+			ok, f.rest = it.NextPrefix(), nil
+		}
+		if more, err := visit(key, intent, &f); err != nil || !more {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *Command) index(r *internalpb.IndexRequest) error {
+	list := listOf(r.Left)
+	whole := span{keys.Index(c.Tenant, list.Entry(r.User, r.From)), keys.Index(c.Tenant, list.End(r.User))}
+	c.Spans, c.NeedsNoSealer = []Span{{Start: whole.lo, End: whole.hi}}, true
+	c.run = func(e *eval) (gproto.Message, error) { return e.index(r, whole) }
+	return ValidUser("user", r.User)
+}
+
+func (e *eval) index(r *internalpb.IndexRequest, whole span) (*internalpb.IndexResponse, error) {
+	if err := e.checkInRange(whole.lo); err != nil {
+		return nil, err
+	}
+	resp, part, nameAt := &internalpb.IndexResponse{}, e.clip(whole.lo, whole.hi), len(whole.lo)-len(r.From)
+	if bytes.HasPrefix(part.hi, whole.lo[:nameAt]) {
+		resp.Next = bytes.Clone(part.hi[nameAt:])
+	}
+	limit, visits, size := cmp.Or(int(r.Limit), maxScanVisits), 0, 0
+	return resp, e.eachEntry(part, r.Since, func(key, intent []byte, f *foundVersion) (bool, error) {
+		if visits++; len(resp.Entries) == limit || visits > maxScanVisits || size >= MaxPageBytes {
+			resp.Next = bytes.Clone(key[nameAt:])
+			return false, nil
+		}
+		if intent != nil {
+			if err := e.checkIntent(key, intent, 0); err != nil {
+				return false, err
+			}
+		}
+		if f.kind == kindPut && uint64(f.ts) > r.Since {
+			resp.Entries = append(resp.Entries, &internalpb.IndexEntry{Stream: bytes.Clone(key[nameAt:]), Version: uint64(f.ts)})
+			size += len(key)
+		}
+		return true, nil
+	})
+}
+
+func (c *Command) dropIndex(r *internalpb.DropIndexRequest) error {
+	key := keys.Index(c.Tenant, listOf(r.Left).Entry(r.User, r.Entry.GetStream()))
+	c.initWrite(r, nil, key)
+	c.run = func(e *eval) (gproto.Message, error) {
+		if err := e.checkInRange(key); err != nil {
+			return nil, err
+		}
+		last, err := e.lookup(key, 0)
+		if err == nil && last.kind == kindPut && uint64(last.ts) == r.Entry.Version {
+			err = e.write(key, &last, &header{kind: kindTombstone, start: e.Now}, nil, nil)
+		}
+		return &internalpb.Empty{}, err
+	}
+	return cmp.Or(ValidUser("user", r.User), validStream(r.Entry.GetStream()))
+}
+
+func (c *Command) inboxPart(r *internalpb.InboxPartRequest) error {
+	c.OneRange, c.Spans = true, make([]Span, len(r.Streams))
+	for i, name := range r.Streams {
+		c.Spans[i] = pointSpan(c.headKey(name), false)
+	}
+	c.run = func(e *eval) (gproto.Message, error) { return e.inboxPart(r) }
+	return ValidUser("user", r.User)
+}
+
+// ConversationBytes returns what a conversation counts against the byte limit of an inbox.
+func ConversationBytes(c *vipkvpb.Conversation) int {
+	const overhead = 192 // at least its numbers, encoded
+	return overhead + len(c.GetStream()) + len(c.GetMember().GetUser()) + len(c.GetMember().GetData()) +
+		recordContentBytes(c.GetLastRecord())
+}
+
+func (e *eval) inboxPart(r *internalpb.InboxPartRequest) (*internalpb.InboxPartResponse, error) {
+	resp, bytesLeft := &internalpb.InboxPartResponse{Entries: make([]*internalpb.InboxEntry, 0, len(r.Streams))}, int(r.RecordBytes)
+	for _, name := range r.Streams {
+		entry, err := e.inboxEntry(streamKeys{keys.StreamPrefix(e.Tenant, name)}, r.User, r.RecordBytes != 0)
+		if err != nil {
+			return nil, err
+		}
+		if bytesLeft -= recordContentBytes(entry.Conversation.GetLastRecord()); bytesLeft < 0 && len(resp.Entries) > 0 {
+			break
+		}
+		resp.Entries = append(resp.Entries, entry)
+	}
+	return resp, nil
+}
+
+func (e *eval) inboxEntry(s streamKeys, user string, withRecord bool) (*internalpb.InboxEntry, error) {
+	if err := e.checkTailInRange(s); err != nil {
+		return nil, err
+	}
+	m, memberErr := e.findMember(s, user) // in the order of the keys, which makes the seeks cheap
+	c, cursorErr := e.readCursor(s, user)
+	h, err := e.readHead(s)
+	if err = cmp.Or(err, memberErr, cursorErr); err != nil || m == nil {
+		return &internalpb.InboxEntry{}, err
+	}
+	m.ReadSeq = c.seq
+	entry := &internalpb.InboxEntry{Conversation: &vipkvpb.Conversation{Head: h.response(), Member: m, Unread: unread(&h, m)},
+		Changed: uint64(max(h.lastVersion, h.membersVersion, h.edited, c.version)), EditsUntil: uint64(h.editsUntil)}
+	if !withRecord || h.last <= hiddenUpTo(&h, m) {
+		return entry, nil
+	}
+	f, err := e.lookup(s.record(h.last), 0) // in the tail range, like that of lastRecord
+	if err == nil && f.ts == 0 {
+		err = errMissingRecord(h.last)
+	}
+	if err == nil {
+		entry.Conversation.LastRecord, err = e.recordAt(s, h.last, &f, false)
+	}
+	return entry, err
+}
+
+// ChangedBetween reports whether a sync that has read an entry at a timestamp must return it to the holder of the token
+// since (I13).
+func ChangedBetween(entry *internalpb.InboxEntry, since, at proto.Timestamp) bool {
+	return entry.Changed > uint64(since) || uint64(since) < entry.EditsUntil && entry.EditsUntil <= uint64(at)
+}

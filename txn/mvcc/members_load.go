@@ -1,0 +1,109 @@
+package mvcc
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+
+	gproto "google.golang.org/protobuf/proto"
+
+	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// This file loads members, and the index that is derived from them (see load.go).
+
+// validLoadedMembers checks the members and senders of a stream, and returns their price.
+func validLoadedMembers(s *vipkvpb.LoadedStream) (price int, err error) {
+	for _, rec := range s.Records {
+		if price += len(rec.Sender); rec.Sender != "" {
+			err = cmp.Or(err, ValidUser("streams.records.sender", rec.Sender))
+		}
+	}
+	for i, m := range s.Members {
+		if err := validMember("streams.members", m); err != nil {
+			return 0, err
+		}
+		if m.FirstSeq == 0 || i > 0 && s.Members[i-1].User >= m.User {
+			return 0, rpcerr.Invalid("streams.members", "must be ordered by user, without repeats, and each needs a first_seq")
+		}
+		price += memberCost(s.Name, m)
+	}
+	return price, err
+}
+
+// members writes the members that have no version yet, and counts them in h. It reports whether there were any.
+func (l *loader) members(k streamKeys, s *vipkvpb.LoadedStream, h *headRow) (wrote bool, err error) {
+	count, cost := int(h.members), int(h.memberBytes)
+	for _, m := range s.Members {
+		key := k.ofUser(m.User, keys.OfMember)
+		f, err := l.stored(key)
+		if err != nil {
+			return false, err
+		} else if f.ts != 0 {
+			continue
+		}
+		ts, err := l.timestamp(m.Version)
+		if err != nil {
+			return false, err
+		}
+		stored, err := l.sealMember(k, m, min(m.FirstSeq, h.last+1), ts)
+		if err != nil {
+			return false, err
+		}
+		l.set(keys.Version(key, ts), stored)
+		if seq := min(m.ReadSeq, h.last); seq > 0 {
+			if err := l.moveCursor(cursor{key: k.ofUser(m.User, keys.OfCursor)}, seq); err != nil {
+				return false, err
+			}
+		}
+		count, cost, h.membersVersion = count+1, cost+memberCost(s.Name, m), max(h.membersVersion, ts)
+		l.written++
+	}
+	wrote, h.members, h.memberBytes = count > int(h.members), uint32(count), uint32(cost)
+	return wrote, checkMemberLimits(count, cost)
+}
+
+// IndexOfLoad returns the keys of the index that the rows of a valid request need, in order. A member gets an entry among
+// the joined streams. A sender gets one among those that were left, by which EraseUser finds the records. Having both is
+// harmless, because a sync reports only entries that are newer than its token.
+func IndexOfLoad(r *vipkvpb.LoadRequest) (entries [][]byte) {
+	for _, s := range r.Streams {
+		for _, m := range s.Members {
+			entries = append(entries, keys.Joined.Entry(m.User, s.Name))
+		}
+		senders := map[string]bool{"": true}
+		for _, rec := range s.Records {
+			if !senders[rec.Sender] {
+				entries, senders[rec.Sender] = append(entries, keys.Left.Entry(rec.Sender, s.Name)), true
+			}
+		}
+	}
+	slices.SortFunc(entries, bytes.Compare)
+	return entries
+}
+
+func (c *Command) loadIndex(r *internalpb.LoadIndexRequest) error {
+	c.Kind, c.OneRange, c.AddsData = KindWrite, true, true
+	for _, entry := range r.Keys {
+		c.Spans, c.Price = append(c.Spans, pointSpan(keys.Index(c.Tenant, entry), true)), c.Price+len(entry)+versionOverhead
+	}
+	c.run = func(e *eval) (gproto.Message, error) {
+		for _, s := range c.Spans {
+			if err := e.checkInRange(s.Start); err != nil {
+				return nil, err
+			}
+			last, err := e.lookup(s.Start, 0)
+			if err == nil && last.ts == 0 {
+				err = e.write(s.Start, &last, &header{kind: kindPut, start: e.Now}, nil, nil)
+			}
+			if err != nil {
+				return nil, err
+			}
+		}
+		return &internalpb.Empty{}, nil
+	}
+	return nil
+}

@@ -1,0 +1,70 @@
+package mvcc
+
+import (
+	"bytes"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/keys"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// This file has the members and cursors of rounds.
+
+func (r *roundReader) backsUpMembers() bool {
+	return r.req.Backup == vipkvpb.BackupSection_BACKUP_SECTION_MEMBERS
+}
+
+// visitMembers is visit for the keys of a stream that the round passes over because of its interest in members, or its
+// lack of one, and for the cursors of a backup. handled is false for all other keys. after is as in visit.
+func (r *roundReader) visitMembers(key []byte, after proto.Timestamp) (ok, handled bool, err error) {
+	row := key[len(r.stream.prefix):]
+	var next []byte
+	switch ofMember := isMemberRow(row); {
+	case !r.backsUpMembers() && (!ofMember || r.req.Members || r.req.Cursors):
+		return false, false, nil
+	case !r.backsUpMembers():
+		next = r.stream.row(rowMembers + 1)
+	case !ofMember:
+		if next = r.stream.row(rowMembers); bytes.Compare(key, next) >= 0 {
+			next = streamEnd(r.stream.prefix)
+		}
+	case row[len(row)-1] != keys.OfCursor:
+		return false, false, nil
+	default: // a cursor has one version, which may be newer than the round
+		f, err := parseItem(r.iter.Item())
+		if f.ts = min(f.ts, r.Now); err == nil && f.ts > after {
+			err = r.add(key, &f)
+		}
+		if err != nil || r.full {
+			return false, true, err
+		}
+		next = append(bytes.Clone(key), 0)
+	}
+	r.lastKey, r.lastVersion = key, r.Now
+	return r.iter.SeekGE(keys.Data(next)), true, nil
+}
+
+// memberChange is change for a member or a cursor. row is the key without the stream's prefix.
+func (r *roundReader) memberChange(row []byte, f *foundVersion) (*vipkvpb.Change, error) {
+	user, of, err := parseMemberRow(row)
+	c := &vipkvpb.Change{Kind: vipkvpb.ChangeKind_CHANGE_KIND_MEMBER, Key: r.name, Version: uint64(f.ts),
+		Member: &vipkvpb.Member{User: user}}
+	wanted := r.req.Members
+	if of == keys.OfCursor {
+		wanted = r.req.Cursors
+	}
+	switch {
+	case err != nil || !wanted && !r.backsUpMembers():
+		return nil, err
+	case of == keys.OfCursor:
+		c.Kind = vipkvpb.ChangeKind_CHANGE_KIND_CURSOR
+		c.Member.ReadSeq, err = cursorSeq(f)
+	case f.kind == kindTombstone:
+		c.Removed, c.Erased = true, string(f.rest) == erasedMember
+	default:
+		if c.Member, err = r.openMember(r.stream.ofUser(user, of), user, f); err == nil && r.req.KeysOnly {
+			c.Member.Data = nil
+		}
+	}
+	return c, err
+}
