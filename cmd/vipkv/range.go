@@ -130,6 +130,8 @@ func formatBound(key []byte, unboundedLabel string, names map[proto.TenantID]str
 	switch {
 	case isTenantStart:
 		return tenant
+	case space == keys.SpaceInternal:
+		return tenant + " inboxes " + quote(rest)
 	case space == keys.SpaceStreams:
 		name, _, _ := bytes.Cut(rest, []byte{0}) // binary data follows the stream's name
 		return tenant + " stream " + quote(name)

@@ -9,8 +9,8 @@
 // The system range holds the cluster's metadata. The placement driver tracks all stores and ranges, and moves replicas
 // between stores.
 //
-// Gateway serves the KV and Streams services, and Admin serves the Admin service. Retention truncates expired records
-// in the background, on behalf of the cluster rather than a client.
+// Gateway serves the KV and Streams services. Admin, Watches and Conversations serve theirs. Retention truncates
+// expired records in the background, on behalf of the cluster rather than a client.
 //
 // The word stream has two meanings. In the code that handles calls and pipes, it is a gRPC stream. In the Streams
 // service, it is a tenant's append-only sequence of records.
@@ -28,8 +28,8 @@
 // Invariants:
 //
 //	I1. No message is read before its call is admitted. A command may touch only keys of the caller's tenant (see
-//	    checkOwnership). The one exception is Gateway.barriers, which reads and writes the tenant's garbage collection
-//	    barriers in the system range.
+//	    checkOwnership). Gateway.barriers also reads and writes the tenant's garbage collection barriers in the system
+//	    range, and package conversation the tenant's index.
 //	I2. A write takes effect at most once under its request id (package route). execute retries under a new id only if
 //	    the gateway generated the old id, and it is certain that no attempt under the old id was executed.
 //	I3. If one page of a scan's results spans several ranges, all of them are read at the same timestamp.

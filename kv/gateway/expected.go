@@ -29,6 +29,13 @@ func chargeExpected(s *admission.Share, request any) error {
 			return err
 		}
 		return s.WaitForChanges()
+	case *vipkvpb.HistoryRequest:
+		return chargePage(s, &r.MaxBytes)
+	case *vipkvpb.InboxRequest:
+		if err := chargePage(s, &r.MaxBytes); err != nil || r.WaitMs == 0 {
+			return err
+		}
+		return s.WaitForChanges()
 	case *vipkvpb.BatchAppendRequest: // the handler refuses more than MaxAppendRecords appends
 		return s.Expect(outcomeBytes * min(len(r.Appends), mvcc.MaxAppendRecords))
 	case *vipkvpb.LockRequest:
@@ -38,7 +45,7 @@ func chargeExpected(s *admission.Share, request any) error {
 	case *vipkvpb.DeleteRangeRequest:
 		return s.Expect(expectedBatchBytes) // the answer is small, but the tombstones need memory
 	case *vipkvpb.BatchGetRequest, *vipkvpb.BatchHeadRequest, *vipkvpb.ListRequest,
-		*vipkvpb.VersionsRequest, *vipkvpb.LocksRequest:
+		*vipkvpb.VersionsRequest, *vipkvpb.LocksRequest, *vipkvpb.MembersRequest:
 		return s.Expect(expectedBatchBytes)
 	}
 	if s.Rule.Writes || s.Rule.Public { // these answers are small, and not charged in advance

@@ -66,16 +66,10 @@ func (g *Gateway) Register(s grpc.ServiceRegistrar) {
 	vipkvpb.RegisterStreamsServer(s, g)
 }
 
-// requestIDsMax bounds the request ids that execute generates for one write.
+// requestIDsMax bounds the request ids that withRequestID generates for one write.
 const requestIDsMax = 3
 
-// execute carries out a client's request as one command, and returns its answer. If a write has no request id, execute
-// makes one, so that the router can retry the write.
-//
-// A request id contains the time of its creation. If this node's clock is wrong, the range's leader may refuse a
-// generated id as too old or too new. The refusal contains the leader's time, and execute retries with a new id made
-// from that time. The retry cannot execute the write twice: if an attempt under the old id may have been executed, the
-// router returns an AmbiguousError instead of the refusal.
+// execute carries out a client's request as one command, and returns its answer.
 func execute[Answer gproto.Message](
 	ctx context.Context, g *Gateway, request gproto.Message,
 ) (none Answer, err error) {
@@ -86,24 +80,39 @@ func execute[Answer gproto.Message](
 	if err := checkOwnership(ctx, cmd); err != nil {
 		return none, err
 	}
-	// cmd.RequestID points to the request's id field. It is nil if the command takes no id.
-	generateID := cmd.RequestID != nil && *cmd.RequestID == nil
-	var leaderNowMs int64 // from the last refusal; 0 on the first attempt
-	for attempt := 1; ; attempt++ {
-		if generateID {
-			var random [reqid.Length]byte
-			_, _ = rand.Read(random[:]) // never fails
-			id := reqid.New(cmp.Or(leaderNowMs, g.cfg.NowMs()), random)
-			*cmd.RequestID = &vipkvpb.RequestId{Id: id[:]}
-		}
-		resp, err := g.cfg.Router.Send(ctx, cmd)
+	var resp *mvcc.Response
+	err = g.withRequestID(cmd.RequestID, func() (err error) {
+		resp, err = g.cfg.Router.Send(ctx, cmd)
 		if commit, ok := request.(*vipkvpb.CommitRequest); ok && errors.Is(err, mvcc.ErrMultiRange) {
 			resp, err = g.commitAcrossRanges(ctx, commit, err)
 		}
+		return err
+	})
+	return mvcc.AnswerOf[Answer](resp), err
+}
+
+// withRequestID calls send. field points to the request's id field, and is nil if the request takes no id. If a write has
+// no id, withRequestID makes one, so that the router can retry the write.
+//
+// A request id contains the time of its creation. If this node's clock is wrong, the range's leader may refuse a
+// generated id as too old or too new. The refusal contains the leader's time, and withRequestID retries with a new id
+// made from that time. The retry cannot execute the write twice: if an attempt under the old id may have been executed,
+// the router returns an AmbiguousError instead of the refusal.
+func (g *Gateway) withRequestID(field **vipkvpb.RequestId, send func() error) error {
+	if field == nil || *field != nil {
+		return send()
+	}
+	var leaderNowMs int64 // from the last refusal; 0 on the first attempt
+	for attempt := 1; ; attempt++ {
+		var random [reqid.Length]byte
+		_, _ = rand.Read(random[:]) // never fails
+		id := reqid.New(cmp.Or(leaderNowMs, g.cfg.NowMs()), random)
+		*field = &vipkvpb.RequestId{Id: id[:]}
+		err := send()
 		// If outside.ClientId is set, the leader refused a record's client id, so a new request id would not help.
-		var outside *rpcerr.RequestOutsideWindowError
-		if !generateID || attempt == requestIDsMax || !errors.As(err, &outside) || outside.ClientId {
-			return mvcc.AnswerOf[Answer](resp), err
+		outside, ok := errors.AsType[*rpcerr.RequestOutsideWindowError](err)
+		if attempt == requestIDsMax || !ok || outside.ClientId {
+			return err
 		}
 		fault.Reached("request-id-renewed")
 		leaderNowMs = outside.NowMs

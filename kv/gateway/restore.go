@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/vipkv/vipkv/kv/gateway/conversation"
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/rpcerr"
@@ -67,6 +69,9 @@ func (r *Restores) Load(ctx context.Context, req *vipkvpb.LoadRequest) (*vipkvpb
 	if err := r.Admin.Registry.CheckRestoring(ctx, t); err != nil {
 		return nil, err
 	}
+	if err := r.loadIndex(ctx, t, req); err != nil {
+		return nil, err
+	}
 	for parts := []*vipkvpb.LoadRequest{req}; len(parts) > 0; {
 		cmd, err := mvcc.Parse(mvcc.Request{Tenant: t, Message: parts[0]})
 		if err != nil {
@@ -89,6 +94,19 @@ func (r *Restores) Load(ctx context.Context, req *vipkvpb.LoadRequest) (*vipkvpb
 		}
 	}
 	return total, nil
+}
+
+// loadIndex writes the keys of the index that the request's members and senders need.
+func (r *Restores) loadIndex(ctx context.Context, t proto.TenantID, req *vipkvpb.LoadRequest) error {
+	entries := mvcc.IndexOfLoad(req)
+	if len(entries) == 0 {
+		return nil
+	}
+	_, invalid := mvcc.Parse(mvcc.Request{Tenant: t, Message: req})
+	if err := cmp.Or(invalid, r.Admin.ClusterVersion.Require(version.Members, "loading a conversation")); err != nil {
+		return err
+	}
+	return (&conversation.Service{Tenant: t, Router: r.Admin.Router}).LoadIndex(ctx, entries)
 }
 
 // OpenFrame implements vipkvpb.RestoreServer.

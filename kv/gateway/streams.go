@@ -131,6 +131,10 @@ func amend[Answer gproto.Message](
 	} else if seq < h.FloorSeq {
 		return none, &rpcerr.BelowFloorError{BelowFloor: &vipkvpb.BelowFloor{FloorSeq: h.FloorSeq}}
 	}
+	if h.Members > 0 {
+		resp, err := g.amendConversation(ctx, req)
+		return mvcc.AnswerOf[Answer](resp), err
+	}
 	return execute[Answer](ctx, g, req)
 }
 

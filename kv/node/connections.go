@@ -74,7 +74,8 @@ func (c *connections) dial(to member.Target) (grpc.ClientConnInterface, error) {
 		return nil, fmt.Errorf("dial %s: %w", to.Addr, err)
 	}
 	c.open[to] = pipe.NewPeer(conn, peerMessageBytesMax,
-		internalpb.Ranges_Execute_FullMethodName, internalpb.Placement_Timestamps_FullMethodName)
+		internalpb.Ranges_Execute_FullMethodName, internalpb.Ranges_ExecuteAll_FullMethodName,
+		internalpb.Placement_Timestamps_FullMethodName)
 	return c.open[to], nil
 }
 

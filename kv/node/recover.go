@@ -20,7 +20,7 @@ func recoverCommands(log *slog.Logger) grpc.UnaryServerInterceptor {
 	return func(
 		ctx context.Context, req any, info *grpc.UnaryServerInfo, h grpc.UnaryHandler,
 	) (resp any, err error) {
-		if info.FullMethod != internalpb.Ranges_Execute_FullMethodName {
+		if info.FullMethod != internalpb.Ranges_Execute_FullMethodName && info.FullMethod != internalpb.Ranges_ExecuteAll_FullMethodName {
 			return h(ctx, req)
 		}
 		defer func() {

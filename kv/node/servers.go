@@ -69,7 +69,7 @@ func (n *Node) servers() (clientServer, peerServer *grpc.Server, healthServer *h
 	n.gateway.Register(n.services)
 	vipkvpb.RegisterBackupServer(n.services, n.backups)
 	vipkvpb.RegisterWatchServer(n.services, n.watches)
-	vipkvpb.RegisterConversationsServer(n.services, &gateway.Conversations{})
+	vipkvpb.RegisterConversationsServer(n.services, &gateway.Conversations{Gateway: n.gateway, Watches: n.watches})
 	vipkvpb.RegisterMonitorServer(n.services, n.monitor.server)
 	vipkvpb.RegisterAdminServer(n.services, n.admin)
 	vipkvpb.RegisterAccountServer(n.services, &gateway.Account{Admin: n.admin})

@@ -24,7 +24,7 @@ type Ranges interface {
 func PerRange[T any](
 	ctx context.Context, ranges Ranges, items []T, key func(T) []byte, send func([]T) error,
 ) error {
-	parts, err := divideByRange(ctx, ranges, items, key)
+	parts, err := DivideByRange(ctx, ranges, items, key)
 	for i := 0; i < len(parts) && err == nil; i++ {
 		err = sendPart(ctx, ranges, parts[i], key, send)
 	}
@@ -36,7 +36,7 @@ func PerRange[T any](
 func PerRangeParallel[T any](
 	ctx context.Context, c *Coordinator, items []T, key func(T) []byte, send func([]T) error,
 ) error {
-	parts, err := divideByRange(ctx, c.cfg.Ranges, items, key)
+	parts, err := DivideByRange(ctx, c.cfg.Ranges, items, key)
 	if err != nil {
 		return err
 	}
@@ -69,9 +69,9 @@ func sendPart[T any](
 	return err
 }
 
-// divideByRange divides items into parts, one for each range that holds some of their keys, in the order of the ranges.
+// DivideByRange divides items into parts, one for each range that holds some of their keys, in the order of the ranges.
 // Within a part, items keep their original order.
-func divideByRange[T any](
+func DivideByRange[T any](
 	ctx context.Context, ranges Ranges, items []T, key func(T) []byte,
 ) (divided [][]T, err error) {
 	type part struct {

@@ -27,7 +27,7 @@ func mixed(ranges, each int) (keys [][]byte) {
 func itself(k []byte) []byte { return k }
 
 func TestGroup(t *testing.T) {
-	groups, err := divideByRange(t.Context(), manyRanges{}, mixed(500, 3), itself)
+	groups, err := DivideByRange(t.Context(), manyRanges{}, mixed(500, 3), itself)
 	if err != nil || len(groups) != 500 {
 		t.Fatalf("%d groups, %v", len(groups), err)
 	}
@@ -44,7 +44,7 @@ func TestGroup(t *testing.T) {
 func BenchmarkGroup(b *testing.B) {
 	keys := mixed(2000, 50)
 	for b.Loop() {
-		if _, err := divideByRange(b.Context(), manyRanges{}, keys, itself); err != nil {
+		if _, err := DivideByRange(b.Context(), manyRanges{}, keys, itself); err != nil {
 			b.Fatal(err)
 		}
 	}

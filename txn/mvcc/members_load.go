@@ -66,7 +66,7 @@ func (l *loader) members(k streamKeys, s *vipkvpb.LoadedStream, h *headRow) (wro
 	return wrote, checkMemberLimits(count, cost)
 }
 
-// IndexOfLoad returns the keys of the index that the rows of a valid request need, in order. A member gets an entry among
+// IndexOfLoad returns the keys of the index that the rows of a request need, in order. A member gets an entry among
 // the joined streams. A sender gets one among those that were left, by which EraseUser finds the records. Having both is
 // harmless, because a sync reports only entries that are newer than its token.
 func IndexOfLoad(r *vipkvpb.LoadRequest) (entries [][]byte) {

@@ -41,10 +41,12 @@ func (c *Command) round(r *internalpb.RoundRequest) error {
 }
 
 // RoundSpan returns the replicated keys of the plain keys, streams or index keys whose names lie in [r.Start, r.End).
-// Except in the index, an empty end is no bound.
+// An empty end is no bound.
 func RoundSpan(t proto.TenantID, r *internalpb.RoundRequest) (lo, hi []byte) {
 	start, end := r.Start, r.End
 	switch {
+	case r.Index && len(end) == 0:
+		return keys.Index(t, start), keys.Replicated(t, keys.SpaceInternal+1, nil)
 	case r.Index:
 		return keys.Index(t, start), keys.Index(t, end)
 	case !r.Streams:

@@ -95,7 +95,8 @@ func (m *Monitor) Sample(t proto.TenantID) int {
 
 // waits reports whether the call's duration is the caller's choice.
 func waits(e *admission.Ended) bool {
-	return e.Stream || e.Method == vipkvpb.KV_Lock_FullMethodName || e.Method == vipkvpb.Watch_Changes_FullMethodName
+	inbox, _ := e.Request.(*vipkvpb.InboxRequest)
+	return e.Stream || inbox.GetWaitMs() > 0 || e.Method == vipkvpb.KV_Lock_FullMethodName || e.Method == vipkvpb.Watch_Changes_FullMethodName
 }
 
 // phasesOf returns the time of each phase of a timed call, including phase.Other.

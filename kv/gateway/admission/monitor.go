@@ -44,7 +44,7 @@ type Ended struct {
 
 // endsByHangingUp reports whether it is normal for a caller to leave the call before its answer.
 func (c Call) endsByHangingUp() bool {
-	return c.Stream || c.Method == vipkvpb.Watch_Changes_FullMethodName
+	return c.Stream || c.Method == vipkvpb.Watch_Changes_FullMethodName || c.Method == vipkvpb.Conversations_Inbox_FullMethodName
 }
 
 // beginTiming decides, after enter, whether the call is timed. It returns the context for the call.

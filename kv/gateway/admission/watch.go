@@ -36,6 +36,11 @@ type WatchBudget struct {
 // WatchBudget returns the budget of the call's tenant.
 func (s *Share) WatchBudget() WatchBudget { return WatchBudget{s.control, s.owner} }
 
+// WatchBudgetOf returns the budget of a principal's tenant.
+func (c *Control) WatchBudgetOf(p authz.Principal) WatchBudget {
+	return WatchBudget{c, owner{c.tenants, party{tenant: p.Tenant()}}}
+}
+
 // Take charges n bytes, or returns a *rpcerr.ThrottledError.
 func (b WatchBudget) Take(n int) error {
 	if n > 0 && !b.pool.take(b.party, watchBytes, int64(n)) {

@@ -36,6 +36,9 @@ type Ranges interface {
 // Config configures a Router.
 type Config struct {
 	Ranges Ranges
+	// ExecuteAll, if set, runs several reads on the store's node in one call. It returns nothing, or a response or nil
+	// for each.
+	ExecuteAll func(ctx context.Context, store proto.StoreID, cmds []*mvcc.Command) []*mvcc.Response
 	// Self is the store of this node.
 	Self proto.StoreID
 	// Timeout bounds one command with all its attempts, if the caller's context has no deadline. DefaultConfig sets 10

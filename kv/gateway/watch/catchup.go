@@ -76,7 +76,7 @@ func (s *Subscription) step(ctx context.Context, p *part) (err error) {
 		}
 		return err
 	}
-	q := query{tenant: f.tenant, target: target{w.feed.ofStreams, p.span}, keysOnly: w.keysOnly,
+	q := query{tenant: f.tenant, target: target{w.feed.source, p.span}, keysOnly: w.keysOnly,
 		limit: changesMax, maxBytes: pageBytes}
 	var pg page
 	f.unlocked(func() {

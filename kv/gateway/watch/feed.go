@@ -32,16 +32,24 @@ type tenantFeeds struct {
 	tenant proto.TenantID
 	users  int // subscriptions; guarded by Hub.mu
 
-	mu            sync.Mutex
-	keys, streams feed
+	mu       sync.Mutex
+	bySource map[source]*feed
 }
 
-// feed has a tenant's watches on keys, or those on streams.
+// feedLocked returns the feed of a source.
+func (f *tenantFeeds) feedLocked(of source) *feed {
+	if f.bySource[of] == nil {
+		f.bySource[of] = &feed{tenantFeeds: f, source: of}
+	}
+	return f.bySource[of]
+}
+
+// feed has a tenant's watches on one source. So the ranges leave out the members and cursors that nobody wants.
 type feed struct {
 	*tenantFeeds
-	ofStreams bool
-	watchers  index
-	loops     []*loop // sorted, without overlaps; each has a part
+	source   source
+	watchers index
+	loops    []*loop // sorted, without overlaps; each has a part
 }
 
 // loop reads the changes of a span round after round, and passes them to its parts.
@@ -163,7 +171,7 @@ func (l *loop) run(ctx context.Context) {
 		round, cancel := h.cfg.Wait.WithTimeout(ctx, 2*roundTimeout+idleWait)
 		discarded := false // guarded by f.mu
 		l.interrupt = func() { discarded = true; cancel() }
-		q.target = target{f.ofStreams, l.reads}
+		q.target = target{f.source, l.reads}
 		at, tail := l.cursor, l.tail
 		f.mu.Unlock()
 
@@ -269,10 +277,13 @@ func (l *loop) publish(pg page) bool {
 
 func withoutValue(c *vipkvpb.Change) *vipkvpb.Change {
 	bare := &vipkvpb.Change{Kind: c.Kind, Key: c.Key, Version: c.Version, ExpiresMs: c.ExpiresMs,
-		Truncated: c.Truncated, FloorSeq: c.FloorSeq, KeepMs: c.KeepMs}
+		Truncated: c.Truncated, FloorSeq: c.FloorSeq, KeepMs: c.KeepMs, Removed: c.Removed, Erased: c.Erased}
 	if r := c.Record; r != nil {
 		bare.Record = &vipkvpb.Record{Seq: r.Seq, ClientId: r.ClientId, Version: r.Version, State: r.State,
-			AppendedVersion: r.AppendedVersion}
+			AppendedVersion: r.AppendedVersion, Sender: r.Sender}
+	}
+	if m := c.Member; m != nil {
+		bare.Member = &vipkvpb.Member{User: m.User, FirstSeq: m.FirstSeq, ReadOnly: m.ReadOnly, ReadSeq: m.ReadSeq, Version: m.Version}
 	}
 	return bare
 }

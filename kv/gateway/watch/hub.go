@@ -174,7 +174,10 @@ type page struct {
 
 // fetch reads the page at a cursor from one range. If the cursor is between rounds, the range's leader begins one.
 func (h *Hub) fetch(ctx context.Context, q query, at cursor) (page, error) {
-	lo, hi := mvcc.RoundSpan(q.tenant, q.streams, []byte(q.lo), []byte(q.hi))
+	r := &internalpb.RoundRequest{Streams: q.streams, Members: q.members, Cursors: q.cursors, Index: q.index,
+		Start: []byte(q.lo), End: []byte(q.hi), From: uint64(at.from), To: uint64(at.to), KeysOnly: q.keysOnly,
+		Limit: uint32(q.limit), MaxBytes: uint32(q.maxBytes), WaitMs: uint32(q.wait.Milliseconds())}
+	lo, hi := mvcc.RoundSpan(q.tenant, r)
 	switch {
 	case at.key >= string(keys.Routing(hi)):
 		return page{next: cursor{from: at.horizon()}}, nil
@@ -190,10 +193,8 @@ func (h *Hub) fetch(ctx context.Context, q query, at cursor) (page, error) {
 	}
 	ctx, cancel := h.cfg.Wait.WithTimeout(ctx, roundTimeout+q.wait)
 	defer cancel()
-	resp, err := send[*internalpb.RoundResponse](ctx, h, mvcc.Request{Tenant: q.tenant, Message: &internalpb.RoundRequest{
-		Streams: q.streams, Start: []byte(q.lo), End: []byte(q.hi), From: uint64(at.from), To: uint64(at.to),
-		ResumeKey: []byte(at.key), ResumeVersion: uint64(at.version), KeysOnly: q.keysOnly,
-		Limit: uint32(q.limit), MaxBytes: uint32(q.maxBytes), WaitMs: uint32(q.wait.Milliseconds())}})
+	r.ResumeKey, r.ResumeVersion = []byte(at.key), uint64(at.version)
+	resp, err := send[*internalpb.RoundResponse](ctx, h, mvcc.Request{Tenant: q.tenant, Message: r})
 	if old, ok := errors.AsType[*rpcerr.BelowSafePointError](err); ok {
 		err = gap(fmt.Sprintf("it has reached %s, and changes are stored only from %s on", clock(old.At), clock(old.SafePoint)))
 	}

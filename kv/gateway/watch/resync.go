@@ -59,6 +59,10 @@ func unseen(changes []*vipkvpb.Change, t proto.TenantID, seen []cursor) []*vipkv
 		key := keys.Plain(t, c.Key)
 		if c.Record != nil {
 			key = keys.StreamRecord(t, c.Key, c.Record.Seq)
+		} else if c.Kind == vipkvpb.ChangeKind_CHANGE_KIND_MEMBER {
+			key = keys.AppendMemberRow(keys.StreamPrefix(t, c.Key), c.Member.User, keys.OfMember)
+		} else if c.Kind == vipkvpb.ChangeKind_CHANGE_KIND_CURSOR {
+			key = keys.AppendMemberRow(keys.StreamPrefix(t, c.Key), c.Member.User, keys.OfCursor)
 		}
 		had := func(version uint64) bool {
 			return slices.ContainsFunc(seen, func(old cursor) bool {

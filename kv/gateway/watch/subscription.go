@@ -40,6 +40,7 @@ type Subscription struct {
 	feeds    *tenantFeeds
 	budget   Budget
 	describe func(error) *vipkvpb.WatchError
+	limit    int           // of its watches
 	ready    chan struct{} // signalled when the outbox has events
 	drained  chan struct{} // signalled when it has been emptied
 
@@ -67,12 +68,11 @@ func (h *Hub) Subscribe(t proto.TenantID, b Budget, describe func(error) *vipkvp
 	defer h.mu.Unlock()
 	f := h.tenants[t]
 	if f == nil {
-		f = &tenantFeeds{hub: h, tenant: t}
-		f.keys, f.streams = feed{tenantFeeds: f}, feed{tenantFeeds: f, ofStreams: true}
+		f = &tenantFeeds{hub: h, tenant: t, bySource: map[source]*feed{}}
 		h.tenants[t] = f
 	}
 	f.users++
-	return &Subscription{feeds: f, budget: b, describe: describe, byID: map[uint64]*watcher{},
+	return &Subscription{feeds: f, budget: b, describe: describe, limit: WatchesMax, byID: map[uint64]*watcher{},
 		ready: make(chan struct{}, 1), drained: make(chan struct{}, 1)}
 }
 
@@ -131,8 +131,8 @@ func (s *Subscription) Start(ctx context.Context, starts []*vipkvpb.WatchStart, 
 }
 
 func (s *Subscription) startLocked(start *vipkvpb.WatchStart, o opening, now proto.Timestamp) error {
-	if len(s.watchers) == WatchesMax {
-		return rpcerr.TooLarge("number of watches", WatchesMax+1, WatchesMax)
+	if len(s.watchers) == s.limit {
+		return rpcerr.TooLarge("number of watches", s.limit+1, s.limit)
 	}
 	if o.cursor.horizon() > now {
 		return rpcerr.Invalid("token", "lies in the future")
@@ -140,13 +140,10 @@ func (s *Subscription) startLocked(start *vipkvpb.WatchStart, o opening, now pro
 	if len(o.seen) > 0 {
 		return rpcerr.Invalid("token", "is from a resync that has not ended; continue with Changes")
 	}
-	w := &watcher{span: o.span, sub: s, feed: &s.feeds.keys, id: start.Id, target: start.Target, header: o.header,
+	w := &watcher{span: o.span, sub: s, feed: s.feeds.feedLocked(o.source), id: start.Id, target: start.Target, header: o.header,
 		keysOnly: start.KeysOnly, window: int(start.WindowBytes), subSlot: len(s.watchers)}
 	if err := s.budget.Take(w.size()); err != nil {
 		return err
-	}
-	if o.streams {
-		w.feed = &s.feeds.streams
 	}
 	p := &part{span: w.span, w: w, cursor: o.cursor}
 	w.parts = []*part{p}

@@ -55,11 +55,18 @@ func prefixSpan(prefix string) span {
 
 // target is what a watch looks at.
 type target struct {
-	streams bool
+	source
 	span
 }
 
+// source is the kind of a target's names and changes. Its fields are those of internalpb.RoundRequest.
+type source struct{ streams, members, cursors, index bool }
+
+// nameSpan returns the span of one name.
+func nameSpan(name []byte) span { return span{string(name), string(name) + "\x00"} }
+
 func parseTarget(t *vipkvpb.WatchTarget) (out target, err error) {
+	ofStreams := source{streams: true, members: t.GetMembers(), cursors: t.GetCursors()}
 	switch k := t.GetKind().(type) {
 	case *vipkvpb.WatchTarget_Keys:
 		out.span = span{string(k.Keys.GetStart()), string(k.Keys.GetEnd())}
@@ -69,12 +76,15 @@ func parseTarget(t *vipkvpb.WatchTarget) (out target, err error) {
 	case *vipkvpb.WatchTarget_KeyPrefix:
 		out.span = prefixSpan(string(k.KeyPrefix))
 	case *vipkvpb.WatchTarget_Stream:
-		out = target{true, span{string(k.Stream), string(k.Stream) + "\x00"}}
+		out = target{ofStreams, nameSpan(k.Stream)}
 		_, err = mvcc.Parse(mvcc.Request{Message: &vipkvpb.HeadRequest{Stream: k.Stream}})
 	case *vipkvpb.WatchTarget_StreamPrefix:
-		out = target{true, prefixSpan(string(k.StreamPrefix))}
+		out = target{ofStreams, prefixSpan(string(k.StreamPrefix))}
 	default:
 		return out, rpcerr.Invalid("target", "must name keys, a stream or a prefix")
+	}
+	if !out.streams && (t.Members || t.Cursors) {
+		return out, rpcerr.Invalid("target", "only streams have members and cursors")
 	}
 	if n := max(len(out.lo), len(out.hi)-1); err == nil && n > mvcc.MaxKeyBytes {
 		err = rpcerr.TooLarge("target", n, mvcc.MaxKeyBytes)

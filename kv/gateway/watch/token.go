@@ -3,6 +3,7 @@ package watch
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
@@ -177,6 +178,24 @@ func (h *tokenHeader) checkOrigin(other *tokenHeader) error {
 		return gap("the token is from before the cluster was restored")
 	}
 	return nil
+}
+
+// Origin identifies a tenant's history in a token: it changes when the tenant or the cluster is restored.
+type Origin [tokenTarget - tokenTenant]byte
+
+// Origin returns the tenant's present origin.
+func (h *Hub) Origin(ctx context.Context, tenant proto.TenantID) (Origin, error) {
+	domain, err := h.cfg.DomainOf(ctx, tenant)
+	header := newTokenHeader(h.cfg.ClusterID, domain, target{})
+	return Origin(header[tokenTenant:]), err
+}
+
+// Check returns the error for a token with another origin than o, or nil.
+func (o Origin) Check(ofToken Origin) error {
+	var own, other tokenHeader
+	copy(own[tokenTenant:], o[:])
+	copy(other[tokenTenant:], ofToken[:])
+	return own.checkOrigin(&other)
 }
 
 func (h *tokenHeader) checkTarget(other *tokenHeader) error {

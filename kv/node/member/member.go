@@ -252,6 +252,7 @@ func (m *Member) Assemble(
 	m.rangeClient = &rangeClient{self: id.StoreID, executor: m.executor, ranges: m.ranges,
 		links: m.links, placement: m.client}
 	routerCfg.Ranges, routerCfg.Self = m.rangeClient, id.StoreID
+	routerCfg.ExecuteAll = m.rangeClient.executeAll
 	routerCfg.Wait, routerCfg.Jitter = m.cfg.Wait, m.cfg.Jitter
 	routerCfg.MonotonicMs = m.cfg.MonotonicMs
 	if m.cfg.AttemptTimeout > 0 {

@@ -12,10 +12,12 @@ import (
 // The prices, which docs/tenants/quotas.md publishes. They depend only on what the caller sends and receives, so a caller can
 // check its bill.
 const (
-	writeUnitBytes = 1 << 10
-	readUnitBytes  = 4 << 10
-	itemBytes      = 64 // what each item of a page counts besides its own bytes
-	seekUnits      = 10 // a Seek reads one record for each doubling of the stream
+	writeUnitBytes         = 1 << 10
+	readUnitBytes          = 4 << 10
+	itemBytes              = 64 // what each item of a page counts besides its own bytes
+	seekUnits              = 10 // a Seek reads one record for each doubling of the stream
+	eraseUnits             = 10 // an EraseUser also reads the records of other users
+	inboxUnitConversations = 10 // an Inbox reads all of the user's conversations
 )
 
 // isFree reports whether a method costs nothing and is never refused. Clients call these methods by themselves.
@@ -100,7 +102,21 @@ func priceOf(request any) (p price) {
 		p.units, p.answer = int64(len(r.Streams)), pageAnswer
 	case *vipkvpb.BatchHeadRequest:
 		p.units = int64(len(r.Streams))
-	case *vipkvpb.ScanRequest, *vipkvpb.ReadRequest, *vipkvpb.ListRequest, *vipkvpb.ChangesRequest:
+	case *vipkvpb.SendRequest:
+		if p.units, p.addsData = writeUnits(nil, r.Body), true; r.RememberMs != 0 {
+			p.units++
+		}
+	case *vipkvpb.SetMembersRequest: // a member's row, and its entry in the index
+		p.units, p.addsData = 2*int64(len(r.Set)+len(r.Remove)), len(r.Set) > 0 || r.Record != nil
+		if r.Record != nil {
+			p.units += writeUnits(nil, r.Record.Body)
+		}
+	case *vipkvpb.AmendRequest:
+		p.units, p.addsData = writeUnits(nil, r.Body), !r.Redact
+	case *vipkvpb.EraseUserRequest:
+		p.units = eraseUnits
+	case *vipkvpb.ScanRequest, *vipkvpb.ReadRequest, *vipkvpb.ListRequest, *vipkvpb.ChangesRequest,
+		*vipkvpb.HistoryRequest, *vipkvpb.MembersRequest, *vipkvpb.InboxRequest:
 		p.answer = pageAnswer
 	}
 	p.units = max(p.units, 1)
@@ -135,9 +151,20 @@ func surchargeOf(request, answer any) (units int64) {
 			pageBytes += itemBytes + len(item.Key) + len(item.Value)
 		}
 	case *vipkvpb.ReadResponse:
-		for _, record := range a.GetRecords() {
-			pageBytes += itemBytes + len(record.Body)
+		pageBytes = recordBytes(a.GetRecords())
+	case *vipkvpb.HistoryResponse:
+		pageBytes = recordBytes(a.GetRecords())
+	case *vipkvpb.MembersResponse:
+		for _, m := range a.GetMembers() {
+			pageBytes += itemBytes + len(m.User) + len(m.Data)
 		}
+	case *vipkvpb.InboxResponse:
+		units = int64(a.GetTotal() / inboxUnitConversations)
+		for _, c := range a.GetConversations() {
+			pageBytes += itemBytes + len(c.Stream) + len(c.LastRecord.GetBody())
+		}
+	case *vipkvpb.EraseUserResponse:
+		return int64(a.GetRecords()) + int64(a.GetConversations())
 	case *vipkvpb.ChangesResponse:
 		pageBytes = changeBytes(a.GetChanges())
 	case *vipkvpb.SubscribeResponse:
@@ -149,7 +176,14 @@ func surchargeOf(request, answer any) (units int64) {
 			pageBytes += itemBytes + len(stream.Stream)
 		}
 	}
-	return started(pageBytes, readUnitBytes) - 1
+	return units + started(pageBytes, readUnitBytes) - 1
+}
+
+func recordBytes(records []*vipkvpb.Record) (n int) {
+	for _, record := range records {
+		n += itemBytes + len(record.Body)
+	}
+	return n
 }
 
 // unitsOfAppends returns the price of those appends of a BatchAppend whose outcome matches. It is 0 for other calls.
@@ -166,7 +200,7 @@ func unitsOfAppends(request, answer any, matches func(outcome codes.Code) bool) 
 
 func changeBytes(changes []*vipkvpb.Change) (n int) {
 	for _, c := range changes {
-		n += itemBytes + len(c.Key) + len(c.Value) + len(c.Record.GetBody())
+		n += itemBytes + len(c.Key) + len(c.Value) + len(c.Record.GetBody()) + len(c.Member.GetData())
 	}
 	return n
 }

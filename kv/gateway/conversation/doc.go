@@ -1,0 +1,21 @@
+// Package conversation carries out the calls of the Conversations service that take more than one command: Inbox,
+// EraseUser and the edits of records. Package mvcc has the rows and commands, and package gateway admits the callers.
+//
+// The life of an Inbox:
+//  1. If the caller wants a token, Service.Inbox takes a timestamp. It becomes the token.
+//  2. It reads the user's list of joined streams from the index.
+//  3. It reads each stream's head with the user's member row and cursor, in one call to each node (Service.entries).
+//  4. It sorts the conversations, or selects those that have changed and adds those that were left, and cuts a page.
+//  5. If the caller wants last records, it reads the conversations of the page again, with these records.
+//
+// Invariants:
+//
+//	I1. All reads follow the token's timestamp, and see the newest state. So an answer has every change up to its token,
+//	    and the next sync finds every later one by its version. No old version is needed, so tokens never expire.
+//	I2. The index grants nothing: a conversation is returned only if the stream has the user's member row.
+//	I3. EraseUser deletes an entry of the index only after it has erased that stream. So it can be interrupted anywhere.
+//
+// The package has no state and no locks. Its goroutines end with the call that has started them.
+//
+// To test: go test ./chaos/suite/conversations; go test ./txn/mvcc -run Conversations.
+package conversation

@@ -1,0 +1,97 @@
+package conversation
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	gproto "google.golang.org/protobuf/proto"
+
+	"github.com/vipkv/vipkv/kv/gateway/route"
+	"github.com/vipkv/vipkv/kv/gateway/watch"
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/keys"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/txn/coordinator"
+	"github.com/vipkv/vipkv/txn/mvcc"
+)
+
+// Service acts for one tenant. The gate version.Members must be open.
+type Service struct {
+	Tenant  proto.TenantID
+	Router  *route.Router
+	Commits *coordinator.Coordinator
+	Hub     *watch.Hub // needed for Inbox
+}
+
+// send executes one command, and returns its answer.
+func send[Answer gproto.Message](ctx context.Context, s *Service, request gproto.Message) (none Answer, err error) {
+	cmd, err := mvcc.Parse(mvcc.Request{Tenant: s.Tenant, Message: request})
+	if err != nil {
+		return none, err
+	}
+	resp, err := s.Router.Send(ctx, cmd)
+	if err != nil {
+		return none, err
+	}
+	answer, ok := resp.Message.(Answer)
+	if !ok {
+		return none, fmt.Errorf("a range has answered a %T with a %T", request, resp.Message)
+	}
+	return answer, nil
+}
+
+// list reads a list of the index from r.From on, until it has r.Limit entries or the list ends. It leaves out the streams
+// that keep refuses; keep may be nil.
+func (s *Service) list(ctx context.Context, r *internalpb.IndexRequest, keep func([]byte) bool) ([]*internalpb.IndexEntry, error) {
+	var entries []*internalpb.IndexEntry
+	for {
+		page, err := send[*internalpb.IndexResponse](ctx, s, r)
+		if err != nil {
+			return nil, err
+		}
+		for _, e := range page.Entries {
+			if keep == nil || keep(e.Stream) {
+				entries = append(entries, e)
+			}
+		}
+		if len(page.Next) == 0 || r.Limit != 0 && len(entries) >= int(r.Limit) {
+			return entries, nil
+		}
+		r = gproto.CloneOf(r)
+		r.From = bytes.Clone(page.Next)
+	}
+}
+
+// Edit replaces or redacts a record of a stream with members. Without r.User, it checks neither membership nor sender. A
+// replacement needs a request id.
+func (s *Service) Edit(ctx context.Context, r *vipkvpb.AmendRequest) (*vipkvpb.AmendResponse, error) {
+	p, err := mvcc.NewEditPlan(s.Tenant, r)
+	if err == nil {
+		err = s.Router.Run(ctx, p, route.AllowAll)
+	}
+	if err == nil && p.Response() == nil {
+		err = status.Errorf(codes.NotFound, "there is no record %d", r.Seq)
+	}
+	return p.Response(), err
+}
+
+// loadKeysMax is the number of keys that one command of LoadIndex writes at most.
+const loadKeysMax = 2048
+
+// LoadIndex writes keys of the index (mvcc.IndexOfLoad) into a tenant that is being restored. It can be repeated.
+func (s *Service) LoadIndex(ctx context.Context, entries [][]byte) error {
+	key := func(entry []byte) []byte { return keys.Index(s.Tenant, entry) }
+	return coordinator.PerRange(ctx, s.Router, entries, key, func(part [][]byte) error {
+		for ; len(part) > 0; part = part[min(len(part), loadKeysMax):] {
+			r := &internalpb.LoadIndexRequest{Keys: part[:min(len(part), loadKeysMax)]}
+			if _, err := send[*internalpb.Empty](ctx, s, r); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}

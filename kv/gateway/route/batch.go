@@ -1,0 +1,55 @@
+package route
+
+import (
+	"context"
+	"slices"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/wait"
+	"github.com/vipkv/vipkv/txn/mvcc"
+)
+
+// storeBatch is the part of a TryAll that goes to one store.
+type storeBatch struct {
+	store     proto.StoreID
+	commands  []*mvcc.Command
+	locations []*location
+	places    []int // in the list of all commands
+}
+
+// TryAll makes one attempt at each of several reads, with one call to each store. It returns a response for each command,
+// or nil if the attempt has failed for any reason. The caller then uses Send, which finds the leader and reports errors.
+func (r *Router) TryAll(ctx context.Context, commands []*mvcc.Command) []*mvcc.Response {
+	responses := make([]*mvcc.Response, len(commands))
+	if r.cfg.ExecuteAll == nil {
+		return responses
+	}
+	var batches []*storeBatch
+	for i, cmd := range commands {
+		loc, store := r.cached(cmd.Route)
+		if loc == nil {
+			continue
+		}
+		n := slices.IndexFunc(batches, func(b *storeBatch) bool { return b.store == store })
+		if n < 0 {
+			n, batches = len(batches), append(batches, &storeBatch{store: store})
+		}
+		b, routed := batches[n], *cmd
+		routed.Range, routed.Epoch = proto.RangeID(loc.desc.RangeId), loc.desc.Epoch.Version
+		b.commands, b.locations, b.places = append(b.commands, &routed), append(b.locations, loc), append(b.places, i)
+	}
+	ctx, cancel := r.cfg.Wait.WithTimeout(ctx, r.cfg.AttemptTimeout)
+	defer cancel()
+	work := make([]func(), len(batches))
+	for i, b := range batches {
+		work[i] = func() {
+			for n, resp := range r.cfg.ExecuteAll(ctx, b.store, b.commands) {
+				if responses[b.places[n]] = resp; resp != nil {
+					r.confirmLeader(b.locations[n], b.store)
+				}
+			}
+		}
+	}
+	wait.All(r.cfg.Wait, work...)
+	return responses
+}
