@@ -24,6 +24,15 @@ func HeadBlocks(value []byte) int64 {
 
 // WithHeadBlocks returns a stored head row with another number of bytes of id blocks; false when it is no head row.
 func WithHeadBlocks(key, value []byte, blocks int64) ([]byte, bool) {
+	return withHead(key, value, func(h *headRow) { h.blockBytes = blocks })
+}
+
+// WithMemberCounts is WithHeadBlocks for the number and the size of the members.
+func WithMemberCounts(key, value []byte, count, size uint32) ([]byte, bool) {
+	return withHead(key, value, func(h *headRow) { h.members, h.memberBytes = count, size })
+}
+
+func withHead(key, value []byte, change func(*headRow)) ([]byte, bool) {
 	if !bytes.Contains(key, []byte{keys.PartTail, rowHead, 0}) {
 		return nil, false
 	}
@@ -35,7 +44,7 @@ func WithHeadBlocks(key, value []byte, blocks int64) ([]byte, bool) {
 	if err := h.parse(payload); err != nil {
 		panic(err)
 	}
-	h.blockBytes = blocks
+	change(&h)
 	return h.append(v.append(nil)), true
 }
 

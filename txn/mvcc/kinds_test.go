@@ -15,7 +15,7 @@ import (
 type kindExample struct {
 	write []gproto.Message // stores rows of the kind
 	// pending is a transaction that would write such rows. A sealed kind needs one, because intents hold envelopes too.
-	pending *vipkvpb.CommitRequest
+	pending gproto.Message // a Commit or a SetMembers
 	remove  gproto.Message // afterwards, garbage collection must leave nothing
 }
 
@@ -24,7 +24,11 @@ func kindExamples(c *cluster) map[string]kindExample {
 	deletion := &vipkvpb.DeleteStreamRequest{Stream: s}
 	ofStream := func(write ...gproto.Message) kindExample { return kindExample{write: write, remove: deletion} }
 	remember := &vipkvpb.AppendRememberedRequest{Append: withIDs("s", "a"), RememberMs: hourMillis}
+	ofMembers := kindExample{[]gproto.Message{adding("s", "ann", "bob"), &vipkvpb.SendRequest{Stream: s, User: "ann"},
+		removing("s", "bob")}, &vipkvpb.SetMembersRequest{Stream: s, Set: []*vipkvpb.Member{{User: "bob"}}}, &vipkvpb.EraseUserRequest{}}
+	ofCursors := kindExample{write: ofMembers.write, remove: ofMembers.remove}
 	return map[string]kindExample{
+		"member": ofMembers, "cursor": ofCursors, "joined": ofMembers, "left": ofMembers,
 		"key": {[]gproto.Message{put("k", "v"), &vipkvpb.DeleteRequest{Key: k, RequestId: id}, put("k", "w")},
 			&vipkvpb.CommitRequest{Mutations: []*vipkvpb.Mutation{{Key: k}}}, &vipkvpb.DeleteRequest{Key: k}},
 		"record": {[]gproto.Message{records("s", 2), &vipkvpb.RedactRequest{Stream: s, Seq: 1}},
@@ -51,8 +55,7 @@ func TestEveryKindOfRow(t *testing.T) {
 			}
 			send := func(m gproto.Message) {
 				t.Helper()
-				_, err := c.do(&mvcc.Request{Message: m})
-				must(t, err)
+				must(t, c.carryOut(t, m))
 			}
 			for _, m := range example.write {
 				send(m)
@@ -75,6 +78,21 @@ func TestEveryKindOfRow(t *testing.T) {
 	}
 }
 
+// carryOut carries out a request of an example. An EraseUser stands for the erasure of all users, and of the stream.
+func (c *cluster) carryOut(t *testing.T, m gproto.Message) error {
+	switch r := m.(type) {
+	case *vipkvpb.SetMembersRequest:
+		return c.setMembers(r)
+	case *vipkvpb.EraseUserRequest:
+		must(t, c.setMembers(removing("s", "ann", "bob")))
+		c.eraseLeft(t, "ann")
+		c.eraseLeft(t, "bob")
+		m = &vipkvpb.DeleteStreamRequest{Stream: []byte("s")}
+	}
+	_, err := c.do(&mvcc.Request{Message: m})
+	return err
+}
+
 // count returns the number of stored versions of a kind, and of the envelopes in them.
 func (c *cluster) count(t *testing.T, kind mvcc.RowKind) (rows, envelopes int) {
 	c.store.Each(func(k, v []byte) {
@@ -92,8 +110,21 @@ func (c *cluster) count(t *testing.T, kind mvcc.RowKind) (rows, envelopes int) {
 }
 
 // checkRotationWaitsFor writes the intent of a transaction with one key, which must hold up a rotation until it commits.
-func (c *cluster) checkRotationWaitsFor(t *testing.T, txn *vipkvpb.CommitRequest) {
-	start := c.tick(1)
+func (c *cluster) checkRotationWaitsFor(t *testing.T, pending gproto.Message) {
+	if r, ok := pending.(*vipkvpb.SetMembersRequest); ok {
+		x := c.membersTxn(r)
+		must(t, x.prewrite())
+		for i := range len(x.keys) - 1 { // the intent on the head remains, and has no record
+			must(t, x.settleKey(i, x.commit))
+		}
+		if err := c.rotate(); !isLocked(err) {
+			t.Fatalf("a rotation over a member with the old key: %v", err)
+		}
+		must(t, x.settle(x.commit))
+		must(t, c.rotate())
+		return
+	}
+	txn, start := pending.(*vipkvpb.CommitRequest), c.tick(1)
 	primary := keys.Routing(routeOf(&mvcc.Request{Tenant: testTenant, Message: txn}).Key)
 	_, err := c.do(&mvcc.Request{Message: &internalpb.PrewriteRequest{
 		Start: uint64(start), Primary: primary, UntilMs: start.Physical() + 3000, Part: txn}})
