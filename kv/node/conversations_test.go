@@ -1,99 +1,313 @@
 package node_test
 
 import (
-	"bytes"
+	"context"
+	"errors"
 	"fmt"
+	"slices"
+	"strings"
+	"sync"
 	"testing"
 	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/reqid"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// A room spans three ranges. Each node stops in turn, so every range loses its leader.
-func TestConversationOverRangesAndLeaders(t *testing.T) {
-	c := newCluster(t, 3)
-	acme, ctx := c.tenant("acme"), t.Context()
-	check := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
+// chatter calls the service Conversations on one node, without the SDK.
+type chatter struct {
+	*cluster
+	vipkvpb.ConversationsClient
+	conn *grpc.ClientConn
+	ctx  context.Context // has the credential
+	id   proto.TenantID
+}
+
+func newChatter(t *testing.T, nodes int) *chatter {
+	c := newCluster(t, nodes)
+	c.tenant("acme")
+	return c.chatterOf("acme")
+}
+
+func (c *cluster) chatterOf(tenant string) *chatter {
+	conn := c.dial()
+	return &chatter{cluster: c, ConversationsClient: vipkvpb.NewConversationsClient(conn), conn: conn, id: proto.TenantID(c.tenantID(tenant)),
+		ctx: withCredential(c.t.Context(), c.limited(client.Owner{Tenant: tenant}, "", 0))}
+}
+
+// found returns the answer of a call that must succeed.
+func found[T any](answer T, err error) T {
+	if err != nil {
+		panic(err)
 	}
-	const batches, perBatch = 8, 50
-	send := func(batch int) client.Appended {
-		t.Helper()
-		records := make([]client.Record, perBatch)
-		for i := range records {
-			records[i] = client.Record{ClientID: fmt.Sprint(batch, "/", i), Body: fmt.Append(nil, batch*perBatch+i+1)}
-		}
-		done, err := acme.Append(ctx, "room", records, client.AppendOptions{Remember: 7 * 24 * time.Hour})
-		check(err)
-		return done
+	return answer
+}
+
+func (c *chatter) join(stream string, users ...string) {
+	r := &vipkvpb.SetMembersRequest{Stream: []byte(stream), Record: &vipkvpb.Record{Body: []byte("joined")}}
+	for _, user := range users {
+		r.Set = append(r.Set, &vipkvpb.Member{User: user})
 	}
-	var times []time.Time
-	for batch := range batches {
-		times = append(times, time.UnixMilli(proto.Timestamp(send(batch).Version).Physical()))
-		c.wait("the next millisecond", func() error {
-			w, err := acme.Put(ctx, []byte("clock"), nil, client.PutOptions{})
-			if err == nil && proto.Timestamp(w.Version).Physical() <= times[batch].UnixMilli() {
-				err = fmt.Errorf("it is still %v", times[batch])
+	found(c.SetMembers(c.ctx, r))
+}
+
+func (c *chatter) leave(stream string, users ...string) {
+	found(c.SetMembers(c.ctx, &vipkvpb.SetMembersRequest{Stream: []byte(stream), Remove: users}))
+}
+
+func (c *chatter) post(stream, user, body string) *vipkvpb.SendResponse {
+	return found(c.Send(c.ctx, &vipkvpb.SendRequest{Stream: []byte(stream), User: user, Body: []byte(body)}))
+}
+
+func (c *chatter) cut(key []byte) { found(c.admin.Admin().SplitRange(c.t.Context(), key)) }
+
+// pages reads all pages of an inbox, and fails unless they show want. It returns the last one.
+func (c *chatter) pages(ctx context.Context, r *vipkvpb.InboxRequest, want string) *vipkvpb.InboxResponse {
+	c.t.Helper()
+	var got []string
+	for {
+		page := found(c.Inbox(ctx, r))
+		for _, v := range page.Conversations {
+			if v.Left {
+				got = append(got, fmt.Sprintf("%s:left", v.Stream))
+			} else {
+				got = append(got, fmt.Sprintf("%s:%d%.8s", v.Stream, v.Unread, v.LastRecord.GetBody()))
 			}
-			return err
-		})
-	}
-	for _, seq := range []uint64{120, 260} {
-		key := keys.StreamRecord(proto.TenantID(c.tenantID("acme")), []byte("room"), seq)
-		at, err := c.admin.Admin().SplitRange(ctx, key)
-		if check(err); !bytes.Equal(at, key) {
-			t.Fatalf("split at %q, not at record %d", at, seq)
 		}
+		if r.Page = page.NextPage; len(r.Page) > 0 {
+			continue
+		}
+		if strings.Join(got, " ") != want {
+			c.t.Fatalf("the inbox shows %q, want %q", got, want)
+		}
+		return page
 	}
-	_, err := acme.Redact(ctx, "room", 101) // keeps its time
-	check(err)
-	_, err = acme.Truncate(ctx, "room", 30)
-	check(err)
-	// Six records of 1 MiB, on both sides of the room, do not fit into one answer.
-	names := []string{"room", "missing", "a1", "z1", "a2", "z2", "a3", "z3", "room"}
-	large := func(name string) []byte { return bytes.Repeat([]byte(name), 1<<19) }
-	for _, name := range names[2:8] {
-		_, err := acme.Append(ctx, name, []client.Record{{}, {Body: large(name)}}, client.AppendOptions{})
-		check(err)
+}
+
+func (c *chatter) refuses(err error, want rpcerr.Error) {
+	c.t.Helper()
+	if got := rpcerr.Decode(err); fmt.Sprintf("%T", got) != fmt.Sprintf("%T", want) {
+		c.t.Fatalf("got %v, want a %T", err, want)
 	}
-	for node := 1; node <= 3; node++ {
-		c.waitReplicated()
-		c.stop(node)
-		for batch := range batches {
-			first := uint64(batch*perBatch + 1)
-			if done := send(batch); !done.Duplicate || done.FirstSeq != first {
-				t.Errorf("batch %d, sent again: %+v", batch, done)
-			}
-			next := max(first, 30)
-			o := client.ReadOptions{Since: times[batch], Until: times[batch].Add(time.Millisecond), Limit: 30}
-			for r, err := range acme.Records(ctx, "room", o) {
-				if check(err); r.Seq != next || !r.AppendTime.Equal(times[batch]) {
-					t.Fatalf("batch %d: got %+v, want record %d of %v", batch, r, next, times[batch])
+}
+
+// A user's conversations lie in several ranges on three nodes, and one of them in two ranges.
+func TestInboxOverRanges(t *testing.T) {
+	c := newChatter(t, 3)
+	for _, name := range []string{"a", "b", "c", "d", "e"} {
+		c.cut(keys.StreamPrefix(c.id, []byte(name)))
+		c.join(name, "ann", "bob")
+	}
+	c.cut(keys.Index(c.id, keys.Left.Entry("ann", []byte("c"))))
+	old := c.post("b", "bob", strings.Repeat("old ", 5000))
+	c.post("b", "bob", "hi")
+	c.cut(keys.StreamRecord(c.id, []byte("b"), 3))
+	c.post("d", "ann", "mine")
+	c.waitReplicated()
+	ranges := c.waitRanges("the ranges", func(r []*vipkvpb.RangeInfo) bool { return len(r) >= 8 })
+	for i, r := range ranges {
+		c.wait("a transfer", func() error { return c.admin.Admin().TransferLeader(t.Context(), r.Id, uint64(i%3+1)) })
+	}
+	const all = "d:0mine b:3hi e:1joined c:1joined a:1joined"
+	c.pages(c.ctx, &vipkvpb.InboxRequest{User: "ann", LastRecords: true, MaxBytes: 1}, all)
+	last := c.pages(c.ctx, &vipkvpb.InboxRequest{User: "ann", LastRecords: true, Limit: 2, Sync: true}, all)
+	if last.Total != 5 || last.TotalUnread != 6 {
+		t.Errorf("the totals are %d and %d", last.Total, last.TotalUnread)
+	}
+	sync := func(want string) {
+		t.Helper()
+		last = c.pages(c.ctx, &vipkvpb.InboxRequest{User: "ann", Since: last.Token, Limit: 1}, want)
+	}
+	found(c.MarkRead(c.ctx, &vipkvpb.MarkReadRequest{Stream: []byte("a"), User: "bob", Seq: 1}))
+	sync("")
+	c.leave("a", "ann")
+	c.leave("e", "ann")
+	found(c.MarkRead(c.ctx, &vipkvpb.MarkReadRequest{Stream: []byte("c"), User: "ann", Seq: 99}))
+	c.join("f", "ann")
+	c.must(c.mergeRange(ranges[len(ranges)-2].Id))
+	sync("a:left c:0 e:left f:1")
+
+	// A back end's Replace of a record in another range than the tail reaches the device too.
+	before := last.At
+	found(vipkvpb.NewStreamsClient(c.conn).Replace(c.ctx,
+		&vipkvpb.ReplaceRequest{Stream: []byte("b"), Seq: old.Seq, Body: []byte("new"), IfVersion: old.Version}))
+	sync("b:3")
+	page := found(c.History(c.ctx, &vipkvpb.HistoryRequest{Stream: []byte("b"), User: "ann", ChangedAfter: before}))
+	if len(page.Records) != 1 || string(page.Records[0].Body) != "new" || page.Records[0].Sender != "bob" {
+		t.Errorf("the changed records are %v", page.Records)
+	}
+	_, err := c.Amend(c.ctx, &vipkvpb.AmendRequest{Stream: []byte("b"), User: "ann", Seq: old.Seq, Redact: true})
+	c.refuses(err, &rpcerr.NotSenderError{})
+	_, err = c.Amend(c.ctx, &vipkvpb.AmendRequest{Stream: []byte("b"), User: "bob", Seq: 99, Redact: true})
+	c.must(wantCode(err, codes.NotFound))
+
+	for _, r := range []*vipkvpb.InboxRequest{
+		{}, {User: "bob", Since: last.Token}, {User: "ann", Since: last.Token[1:]}, {User: "ann", Page: last.Token}, {User: "ann", WaitMs: 1},
+	} {
+		_, err := c.Inbox(c.ctx, r)
+		c.refuses(err, &rpcerr.InvalidArgumentError{})
+	}
+}
+
+// A waiting Inbox returns at each kind of change, but not for the cursors of others.
+func TestInboxWaits(t *testing.T) {
+	c := newChatter(t, 1)
+	c.join("a", "ann", "bob")
+	token := c.pages(c.ctx, &vipkvpb.InboxRequest{User: "ann", Sync: true}, "a:1").Token
+	c.pages(c.ctx, &vipkvpb.InboxRequest{User: "ann", Since: token, WaitMs: 50}, "")
+	for _, step := range []struct {
+		change func()
+		want   string
+	}{
+		{func() {
+			found(c.MarkRead(c.ctx, &vipkvpb.MarkReadRequest{Stream: []byte("a"), User: "bob", Seq: 1}))
+			c.post("a", "bob", "hi")
+		}, "a:2"},
+		{func() { found(c.MarkRead(c.ctx, &vipkvpb.MarkReadRequest{Stream: []byte("a"), User: "ann", Seq: 2})) }, "a:0"},
+		{func() {
+			found(c.Amend(c.ctx, &vipkvpb.AmendRequest{Stream: []byte("a"), User: "bob", Seq: 2, Redact: true}))
+		}, "a:0"},
+		{func() { c.join("b", "ann") }, "b:1"},
+		{func() { c.leave("a", "ann") }, "a:left"},
+	} {
+		var changer sync.WaitGroup
+		changer.Go(func() {
+			c.wait("the watches of the call", func() error {
+				if strings.Contains(c.scrape(0), "\nvipkv_watches 0\n") {
+					return errors.New("none")
 				}
-				next++
-			}
-			if next != first+perBatch {
-				t.Errorf("batch %d ends before record %d", batch, next)
-			}
-		}
-		last, err := acme.LastRecords(ctx, names)
-		if check(err); string(last[0].Record.Body) != "400" || last[8].Head.LastSeq != 400 || last[1].Record != nil {
-			t.Errorf("the newest records: %+v, %+v", last[0], last[1])
-		}
-		for i := 2; i < 8; i++ {
-			if r := last[i].Record; r.Seq != 2 || !bytes.Equal(r.Body, large(names[i])) {
-				t.Errorf("%s: record %d of %d bytes", names[i], r.Seq, len(r.Body))
-			}
-		}
-		c.start(node)
+				return nil
+			})
+			step.change()
+		})
+		token = c.pages(c.ctx, &vipkvpb.InboxRequest{User: "ann", Since: token, WaitMs: 30_000}, step.want).Token
+		changer.Wait()
 	}
-	page, err := acme.Read(ctx, "room", client.ReadOptions{Since: time.Now().Add(time.Hour)})
-	if check(err); len(page.Records) != 0 {
-		t.Errorf("%d records from the future", len(page.Records))
+}
+
+// A SetMembers that is sent again changes nothing, also after a later one has undone it.
+func TestSetMembersIsRepeatable(t *testing.T) {
+	c := newChatter(t, 1)
+	c.cut(keys.StreamPrefix(c.id, []byte("a")))
+	for i, record := range []*vipkvpb.Record{{Body: []byte("made")}, nil} {
+		id := reqid.New(time.Now().UnixMilli(), [reqid.Length]byte{15: byte(i)})
+		r := &vipkvpb.SetMembersRequest{Stream: []byte("a"), Record: record, RequestId: &vipkvpb.RequestId{Id: id[:]}}
+		for n := range 1000 {
+			r.Set = append(r.Set, &vipkvpb.Member{User: fmt.Sprint("user", n)})
+		}
+		first := found(c.SetMembers(c.ctx, r))
+		c.leave("a", "user7")
+		if again := found(c.SetMembers(c.ctx, r)); !again.Duplicate || again.Version != first.Version || again.Seq != first.Seq {
+			t.Errorf("first %v, and then %v", first, again)
+		}
+		_, err := c.Send(c.ctx, &vipkvpb.SendRequest{Stream: []byte("a"), User: "user7"})
+		c.refuses(err, &rpcerr.NotMemberError{})
+		r.Set[0].ReadOnly = true
+		_, err = c.SetMembers(c.ctx, r)
+		c.refuses(err, &rpcerr.RequestReusedError{})
+	}
+	_, err := c.SetMembers(c.ctx, &vipkvpb.SetMembersRequest{Stream: []byte("none"), Set: []*vipkvpb.Member{{User: "user7"}}})
+	c.refuses(err, &rpcerr.StreamConflictError{})
+	c.pages(c.ctx, &vipkvpb.InboxRequest{User: "user7"}, "")
+	if items := found(vipkvpb.NewKVClient(c.conn).Scan(c.ctx, &vipkvpb.ScanRequest{})).Items; len(items) > 0 {
+		t.Errorf("a scan meets the index: %v", items[0])
+	}
+}
+
+func TestTokenReachesOnlyItsUser(t *testing.T) {
+	c := newChatter(t, 1)
+	const member, read = vipkvpb.Action_ACTION_MEMBER, vipkvpb.Action_ACTION_READ
+	c.must(c.admin.Admin().SetRole(t.Context(), "acme", &vipkvpb.Role{Name: "user", Allow: grants("room/", member),
+		Deny: slices.Concat(grants("room/news", vipkvpb.Action_ACTION_APPEND), grants("room/hidden", read))}))
+	for _, name := range []string{"room/a", "room/news", "room/hidden", "other"} {
+		c.join(name, "ann", "bob")
+	}
+	c.join("room/bob", "bob")
+	signer := c.signer("acme")
+	ann := withCredential(t.Context(), found(signer.SignFor("ann", "user", time.Now(), 10*time.Minute)))
+	send := func(ctx context.Context, stream, user string) error {
+		_, err := c.Send(ctx, &vipkvpb.SendRequest{Stream: []byte(stream), User: user})
+		return err
+	}
+	c.must(send(ann, "room/a", ""))
+	found(c.MarkRead(ann, &vipkvpb.MarkReadRequest{Stream: []byte("room/news"), Seq: 1}))
+	if page := c.pages(ann, &vipkvpb.InboxRequest{}, "room/a:0 room/news:0"); page.Total != 2 || page.TotalUnread != 0 {
+		t.Errorf("the totals count hidden conversations: %v", page)
+	}
+	_, members := c.Members(ann, &vipkvpb.MembersRequest{Stream: []byte("room/bob")})
+	for _, err := range []error{send(ann, "room/bob", ""), send(ann, "room/none", ""), members} {
+		c.refuses(err, &rpcerr.NotMemberError{})
+	}
+	_, inbox := c.Inbox(ann, &vipkvpb.InboxRequest{User: "bob"})
+	_, joins := c.SetMembers(ann, &vipkvpb.SetMembersRequest{Stream: []byte("room/bob"), Set: []*vipkvpb.Member{{User: "ann"}}})
+	_, erases := c.EraseUser(ann, &vipkvpb.EraseUserRequest{User: "ann"})
+	_, reads := vipkvpb.NewStreamsClient(c.conn).Read(ann, &vipkvpb.ReadRequest{Stream: []byte("room/a")})
+	_, hidden := c.History(ann, &vipkvpb.HistoryRequest{Stream: []byte("room/hidden")})
+	for i, err := range []error{inbox, joins, erases, reads, hidden, send(ann, "room/a", "bob"), send(ann, "room/news", ""),
+		send(ann, "other", ""), send(withCredential(t.Context(), c.sign(signer, "user", 0)), "room/a", "ann")} {
+		if wantCode(err, codes.PermissionDenied) != nil || !strings.Contains(err.Error(), `the role "user" may not`) {
+			t.Errorf("call %d: %v", i, err)
+		}
+	}
+	c.leave("room/a", "ann")
+	c.refuses(send(ann, "room/a", ""), &rpcerr.NotMemberError{})
+}
+
+// EraseUser needs several calls here, and each may lose its token. It finds the streams of a restored tenant too.
+func TestEraseUser(t *testing.T) {
+	c, ctx := newChatter(t, 1), t.Context()
+	token := c.pages(c.ctx, &vipkvpb.InboxRequest{User: "ann", Sync: true}, "").Token
+	admin, load := c.admin.Admin(), &vipkvpb.LoadRequest{}
+	made := found(admin.BeginRestore(ctx, &vipkvpb.BeginRestoreRequest{Name: "copy", Origin: &vipkvpb.TenantOrigin{Kind: "import", Input: "test"}}))
+	for i := range 40 {
+		s := &vipkvpb.LoadedStream{Name: fmt.Appendf(nil, "%02d", i), Head: &vipkvpb.HeadResponse{FloorSeq: 1, LastSeq: 2},
+			Members: []*vipkvpb.Member{{User: "ann", FirstSeq: 1}, {User: "bob", FirstSeq: 1, ReadSeq: 9}}}
+		if i == 0 { // ann has left it
+			s.Members, s.Head.LastSeq = s.Members[1:], 1200
+		}
+		for seq := range s.Head.LastSeq {
+			s.Records = append(s.Records, &vipkvpb.Record{Seq: seq + 1, Sender: []string{"ann", "bob"}[seq%2], ClientId: "id", Body: []byte("text")})
+		}
+		load.Streams = append(load.Streams, s)
+	}
+	load.TenantId = made.Id
+	found(admin.Load(ctx, load))
+	found(admin.FinishRestore(ctx, made))
+	c = c.chatterOf("copy")
+	_, err := c.Inbox(c.ctx, &vipkvpb.InboxRequest{User: "ann", Since: token})
+	c.refuses(err, &rpcerr.GapError{})
+	c.cut(keys.StreamRecord(c.id, []byte("00"), 900))
+	watches := vipkvpb.NewWatchClient(c.conn)
+	watch := &vipkvpb.ChangesRequest{Target: &vipkvpb.WatchTarget{Kind: &vipkvpb.WatchTarget_Stream{Stream: []byte("01")}, Members: true}}
+	watch.Token = found(watches.Changes(c.ctx, watch)).Token
+	before := found(c.Inbox(c.ctx, &vipkvpb.InboxRequest{User: "ann", Sync: true}))
+
+	r, records, calls := &vipkvpb.EraseUserRequest{User: "ann"}, uint64(0), 0
+	for done := false; !done; calls++ {
+		step := found(c.EraseUser(c.ctx, r))
+		if done, records, r.ResumeToken = len(step.ResumeToken) == 0, records+step.Records, step.ResumeToken; calls%2 == 1 {
+			r.ResumeToken = nil
+		}
+	}
+	if before.Total != 39 || records != 600+39 || calls < 3 {
+		t.Errorf("%d calls have erased %d records of a member of %d conversations", calls, records, before.Total)
+	}
+	c.pages(c.ctx, &vipkvpb.InboxRequest{User: "ann", Since: before.Token}, "")
+	page := found(c.History(c.ctx, &vipkvpb.HistoryRequest{Stream: []byte("00"), User: "bob", Limit: 2000}))
+	for i, rec := range page.Records {
+		if got := rec.Sender + rec.ClientId + string(rec.Body); got != []string{"", "bobidtext"}[i%2] {
+			t.Fatalf("record %d is %v", i+1, rec)
+		}
+	}
+	changes := found(watches.Changes(c.ctx, watch)).Changes
+	if len(page.Records) != 1200 || page.Member.ReadSeq != 9 || len(changes) != 2 || !changes[1].Erased || changes[0].Record.Sender != "" {
+		t.Errorf("bob is %v and sees %d records; the watch has %v", page.Member, len(page.Records), changes)
 	}
 }

@@ -17,5 +17,5 @@
 //
 // The package has no state and no locks. Its goroutines end with the call that has started them.
 //
-// To test: go test ./chaos/suite/conversations; go test ./txn/mvcc -run Conversations.
+// To test: go test ./kv/node -run "Inbox|EraseUser"; go test ./txn/mvcc -run Conversations.
 package conversation
