@@ -180,7 +180,7 @@ func TestInboxWaits(t *testing.T) {
 		var changer sync.WaitGroup
 		changer.Go(func() {
 			c.wait("the watches of the call", func() error {
-				if strings.Contains(c.scrape(0), "\nvipkv_watches 0\n") {
+				if strings.Contains(c.scrape(1), "\nvipkv_watches 0\n") {
 					return errors.New("none")
 				}
 				return nil

@@ -225,7 +225,7 @@ func TestEveryRPCWithEveryCredential(t *testing.T) {
 	} {
 		c.must(admin.SetRole(ctx, "acme", role))
 	}
-	signer, revokedSigner := c.signer("acme"), c.signer("acme")
+	signer, revokedSigner := c.signer("acme"), c.signer("other") // one tenant may not have all the pipes below
 	forger := revokedSigner
 	forger.KeyID = signer.KeyID
 	foreign, err := credential.Parse(c.limited(acme, "", 0))
@@ -298,7 +298,7 @@ func TestEveryRPCWithEveryCredential(t *testing.T) {
 	c.must(admin.RevokeCredential(ctx, acme, revokedID))
 	_, err = admin.DeleteRole(ctx, "acme", "deleted")
 	c.must(err)
-	c.must(admin.RevokeTokenKey(ctx, "acme", revokedSigner.KeyID))
+	c.must(admin.RevokeTokenKey(ctx, "other", revokedSigner.KeyID))
 	c.wait("the last revocation", func() error {
 		_, err := vipkvpb.NewKVClient(conn).Begin(withCredential(ctx, revokedToken), &vipkvpb.BeginRequest{})
 		return wantCode(err, codes.Unauthenticated)
