@@ -68,14 +68,14 @@ paths:
                 properties: {items: {type: array, items: {$ref: "#/components/schemas/PlainItem"}}, at: *u64, resumeToken: *text}
         default: *error
   /v1/streams/{name}:
-    parameters:
+    parameters: &name
       - {name: name, in: path, required: true, schema: *text}
     get:
       operationId: readStream
       tags: [plain]
       parameters:
-        - {name: after, in: query, schema: *u64, description: Only records with greater numbers.}
-        - {name: before, in: query, schema: *u64, description: Only records with smaller numbers.}
+        - &after {name: after, in: query, schema: *u64, description: Only records with greater numbers.}
+        - &before {name: before, in: query, schema: *u64, description: Only records with smaller numbers.}
         - {name: since, in: query, schema: *text, description: "Only records appended at or after this time, such as 2026-12-27T09:30:00Z or -5m."}
         - {name: until, in: query, schema: *text, description: Only records appended before this time.}
         - *limit
@@ -97,14 +97,14 @@ paths:
       operationId: appendRecord
       tags: [plain]
       parameters:
-        - {name: clientId, in: query, schema: *text, description: A record with the same id is not appended again for 10 minutes.}
+        - &clientId {name: clientId, in: query, schema: *text, description: A record with the same id is not appended again for 10 minutes.}
         - {name: expectLastSeq, in: query, schema: *u64}
         - *once
       requestBody: {content: *raw}
       responses:
         "200":
           description: Appended.
-          content: {application/json: {schema: {type: object, properties: {seq: *u64, version: *u64, duplicate: *bool}}}}
+          content: &appended {application/json: {schema: {type: object, properties: {seq: *u64, version: *u64, duplicate: *bool}}}}
         default: *error
     delete:
       operationId: deleteStream
@@ -135,6 +135,127 @@ paths:
                       properties: {stream: *text, streamBase64: &bytes {type: string, format: byte}, lastSeq: *u64, floorSeq: *u64}
                   resumeToken: *text
         default: *error
+  /v1/inbox:
+    get:
+      operationId: readInbox
+      tags: [plain]
+      parameters:
+        - &user {name: user, in: query, schema: *text, description: "Required, unless the credential is a user's token."}
+        - *limit
+        - *resume
+        - {name: lastRecords, in: query, schema: *bool, description: Include the last message of each conversation.}
+        - {name: sync, in: query, schema: *bool, description: Return token and at.}
+        - {name: since, in: query, schema: *text, description: The token of an earlier answer. Only what has changed since is returned.}
+        - {name: wait, in: query, schema: *text, description: "With since: how long to wait for a change, at most 30s."}
+      responses:
+        "200":
+          description: One page, with the newest activity first, or by name with since. The last has no resumeToken.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties:
+                  conversations:
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        <<: &head {lastSeq: *u64, floorSeq: *u64, epoch: *text, memberCount: &count {type: integer, format: uint32}}
+                        stream: *text
+                        streamBase64: *bytes
+                        left: *bool
+                        unread: *u64
+                        member: &member {$ref: "#/components/schemas/PlainMember"}
+                        lastRecord: *record
+                  total: *count
+                  totalUnread: *u64
+                  resumeToken: *text
+                  token: *text
+                  at: *u64
+        default: *error
+  /v1/messages/{name}:
+    parameters: *name
+    get:
+      operationId: readMessages
+      tags: [plain]
+      parameters:
+        - *user
+        - *after
+        - *before
+        - *limit
+        - *reverse
+        - {name: changedAfter, in: query, schema: *u64, description: "Only messages sent, edited or recalled after this at of an inbox."}
+      responses:
+        "200":
+          description: One page. With more, pass resumeSeq as after, or with reverse as before.
+          content:
+            application/json:
+              schema:
+                type: object
+                properties: {<<: *head, records: {type: array, items: *record}, member: *member, more: *bool, resumeSeq: *u64}
+        default: *error
+    post:
+      operationId: sendMessage
+      tags: [plain]
+      parameters:
+        - *user
+        - *clientId
+        - {name: remember, in: query, schema: *text, description: "How long the client id is recognised, from 10m to 7d."}
+        - *once
+      requestBody: {content: *raw}
+      responses:
+        "200": {description: Sent., headers: {ETag: {schema: *text}}, content: *appended}
+        default: *error
+    put:
+      operationId: editMessage
+      tags: [plain]
+      parameters:
+        - *user
+        - &seq {name: seq, in: query, required: true, schema: *u64, description: The number of a message that the user has sent.}
+        - {name: If-Match, in: header, required: true, schema: *text, description: The version of the message in quotes.}
+        - *once
+      requestBody: {content: *raw}
+      responses: &amended
+        "200":
+          description: Changed.
+          headers: {ETag: {schema: *text}}
+          content: {application/json: {schema: {type: object, properties: {version: *u64, duplicate: *bool}}}}
+        default: *error
+    delete:
+      operationId: recallMessage
+      tags: [plain]
+      parameters: [*user, *seq, *once]
+      responses: *amended
+  /v1/members/{name}:
+    parameters: *name
+    get:
+      operationId: listMembers
+      tags: [plain]
+      parameters:
+        - {name: user, in: query, schema: *text, description: Fail unless this user is a member.}
+        - *limit
+        - *resume
+      responses:
+        "200":
+          description: One page, with the members' read cursors. The last has no resumeToken.
+          content:
+            application/json:
+              schema: {type: object, properties: {<<: *head, members: {type: array, items: *member}, resumeToken: *text}}
+        default: *error
+  /v1/cursors/{name}:
+    parameters: *name
+    put:
+      operationId: markRead
+      tags: [plain]
+      parameters:
+        - *user
+        - {name: seq, in: query, schema: *u64, description: "The last message that the user has read. Default: the newest."}
+        - {name: epoch, in: query, schema: *text, description: The epoch that the conversation must have.}
+      responses:
+        "200":
+          description: The read cursor is at least at seq.
+          content: {application/json: {schema: {type: object, properties: {readSeq: *u64, unread: *u64}}}}
+        default: *error
   /v1/watch:
     get:
       operationId: watch
@@ -147,6 +268,8 @@ paths:
         - {name: streamPrefix, in: query, schema: *text}
         - {name: initialState, in: query, schema: *bool, description: Begin with the keys or records that exist.}
         - *keysOnly
+        - {name: members, in: query, schema: *bool, description: Also the changes of the streams' members.}
+        - {name: cursors, in: query, schema: *bool, description: Also the advances of their read cursors.}
         - {name: token, in: query, schema: *text, description: The id of an earlier event.}
         - {name: Last-Event-ID, in: header, schema: *text, description: "Like token, which it overrides."}
       responses:
@@ -180,12 +303,16 @@ components:
       type: object
       properties:
         seq: *u64
+        sender: *text
         clientId: *text
         body: *text
         bodyBase64: *bytes
         version: *u64
         state: {type: string, enum: [appended, replaced, redacted]}
         appendedMs: *u64
+    PlainMember:
+      type: object
+      properties: {user: *text, firstSeq: *u64, readSeq: *u64, readOnly: *bool, data: *text, dataBase64: *bytes}
     PlainEvent:
       type: object
       properties:
@@ -196,10 +323,13 @@ components:
             type: object
             properties:
               <<: *item
-              kind: {type: string, enum: [put, delete, append, replace, redact, truncate, retain, delete_stream]}
+              kind: {type: string, enum: [put, delete, append, replace, redact, truncate, retain, delete_stream, member, cursor]}
               stream: *text
               streamBase64: *bytes
               record: *record
               truncated: *bool
               floorSeq: *u64
               keepMs: *i64
+              member: *member
+              removed: *bool
+              erased: *bool

@@ -1,5 +1,5 @@
-// Package httpapi serves the API over HTTP/1.1: each unary method as JSON, plain routes for keys and streams, and
-// watches as server-sent events. docs/develop/http.md describes it for users.
+// Package httpapi serves the API over HTTP/1.1: each unary method as JSON, plain routes for keys, streams and
+// conversations, and watches as server-sent events. docs/develop/http.md describes it for users.
 //
 // It carries out nothing itself. Each request is a call of a method that is registered for gRPC, so a new method needs
 // no code here, and has the same credentials, permissions, quotas and limits.

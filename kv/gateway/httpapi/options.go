@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/vipkv/vipkv/proto/input"
 	"github.com/vipkv/vipkv/proto/reqid"
@@ -97,6 +98,20 @@ func (o *options) headerText(name string) (string, bool) {
 		return "", false
 	}
 	return o.single(name, o.header[name])
+}
+
+// unicode returns a parameter that must be UTF-8.
+func (o *options) unicode(name string) string {
+	text, _ := o.text(name)
+	return o.checkUnicode(name, text)
+}
+
+func (o *options) checkUnicode(name, text string) string {
+	if !utf8.ValidString(text) {
+		o.refuse(name, "is not UTF-8")
+		return ""
+	}
+	return text
 }
 
 func (o *options) bytes(name string) []byte {

@@ -46,7 +46,8 @@ type path struct {
 // New returns a server for the unary methods of the services. All services must be registered before Serve is called.
 func New(services *gateway.Registrar, log *slog.Logger) *Server {
 	stopping, stop := context.WithCancel(context.Background())
-	s := &Server{services: services, stopping: stopping, paths: slices.Concat(keyPaths(), streamPaths(), watchPaths())}
+	s := &Server{services: services, stopping: stopping,
+		paths: slices.Concat(keyPaths(), streamPaths(), conversationPaths(), watchPaths())}
 	s.http = &http.Server{
 		Handler: http.HandlerFunc(s.serve), MaxHeaderBytes: headerBytesMax, ReadHeaderTimeout: headerTimeout,
 		ReadTimeout: admission.ReceiveTimeout, IdleTimeout: idleTimeout,
@@ -107,7 +108,8 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 		http.ServeContent(w, r, "", time.Time{}, strings.NewReader(docs.OpenAPI))
 	case routes == nil:
 		x.failWith(http.StatusNotFound, status.Error(codes.Unimplemented, "there is no such route; "+
-			"the routes are /v1/keys, /v1/streams, /v1/watch, and unary methods such as /vipkv.v1.KV/Get; see /openapi.json"))
+			"the routes are /v1/keys, /v1/streams, /v1/watch, /v1/inbox, /v1/messages/NAME, /v1/members/NAME, /v1/cursors/NAME, "+
+			"and unary methods such as /vipkv.v1.KV/Get; see /openapi.json"))
 	case !found:
 		allowed := strings.Join(slices.Sorted(maps.Keys(routes)), ", ")
 		header.Set("Allow", allowed)

@@ -4,10 +4,8 @@ import (
 	"cmp"
 	"net/http"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/vipkv/vipkv/proto"
-	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -26,10 +24,7 @@ func streamPaths() []path {
 
 func decodeAppend(x *exchange, r *vipkvpb.AppendRequest) error {
 	o := &x.options
-	clientID, _ := o.text("clientId")
-	if !utf8.ValidString(clientID) {
-		return rpcerr.Invalid("clientId", "is not UTF-8")
-	}
+	clientID := o.unicode("clientId")
 	if last := o.number("expectLastSeq", 64); o.query.Has("expectLastSeq") {
 		r.ExpectLastSeq = &last
 	}
@@ -74,6 +69,7 @@ func decodeRead(x *exchange, r *vipkvpb.ReadRequest) error {
 // record is a record of a stream; see item for its body.
 type record struct {
 	Seq        uint64  `json:"seq,string"`
+	Sender     string  `json:"sender,omitempty"`
 	ClientID   string  `json:"clientId,omitempty"`
 	Body       *string `json:"body,omitempty"`
 	BodyBase64 []byte  `json:"bodyBase64,omitempty"`
@@ -83,7 +79,7 @@ type record struct {
 }
 
 func recordOf(r *vipkvpb.Record, withBody bool) *record {
-	out := &record{Seq: r.Seq, ClientID: r.ClientId, Version: r.Version,
+	out := &record{Seq: r.Seq, Sender: r.Sender, ClientID: r.ClientId, Version: r.Version,
 		AppendedMs: proto.Timestamp(cmp.Or(r.AppendedVersion, r.Version)).Physical(),
 		State:      strings.ToLower(strings.TrimPrefix(r.State.String(), "RECORD_"))}
 	if withBody && r.State != vipkvpb.RecordState_RECORD_REDACTED {
@@ -92,17 +88,21 @@ func recordOf(r *vipkvpb.Record, withBody bool) *record {
 	return out
 }
 
-func encodeRead(_ *exchange, r *vipkvpb.ReadResponse) ([]byte, error) {
-	records := make([]*record, len(r.Records))
-	for i, in := range r.Records {
+func recordsOf(list []*vipkvpb.Record) []*record {
+	records := make([]*record, len(list))
+	for i, in := range list {
 		records[i] = recordOf(in, true)
 	}
+	return records
+}
+
+func encodeRead(_ *exchange, r *vipkvpb.ReadResponse) ([]byte, error) {
 	return marshalLine(struct {
 		Records  []*record `json:"records"`
 		LastSeq  uint64    `json:"lastSeq,string"`
 		FloorSeq uint64    `json:"floorSeq,string"`
 		More     bool      `json:"more"`
-	}{records, r.Head.GetLastSeq(), r.Head.GetFloorSeq(), r.More})
+	}{recordsOf(r.Records), r.Head.GetLastSeq(), r.Head.GetFloorSeq(), r.More})
 }
 
 func decodeList(x *exchange, r *vipkvpb.ListRequest) error {
