@@ -23,32 +23,55 @@ func check(t *testing.T, err error) {
 	}
 }
 
-func TestIntegrationPhotoThroughTheDemo(t *testing.T) {
-	dir := t.TempDir()
-	binary, file := filepath.Join(dir, "vipkv"), filepath.Join(dir, "photo.jpg")
-	check(t, proc.Build(binary))
-	demo := exec.CommandContext(t.Context(), binary, "demo", "--nodes", "2", "--data", filepath.Join(dir, "demo"), "--json", "--no-context")
-	demo.Stderr, demo.WaitDelay = os.Stderr, time.Minute
-	demo.Cancel = func() error { return demo.Process.Signal(syscall.SIGTERM) }
-	out, err := demo.StdoutPipe()
+// demo is a running `vipkv demo`, with the fields of its first line of output.
+type demo struct {
+	t           *testing.T
+	dir, binary string
+
+	API, CA, Credential string
+	AdminCredential     string `json:"admin_credential"`
+	APIs, Endpoints     []string
+}
+
+func startDemo(t *testing.T) *demo {
+	d := &demo{t: t, dir: t.TempDir()}
+	d.binary = filepath.Join(d.dir, "vipkv")
+	check(t, proc.Build(d.binary))
+	cmd := exec.CommandContext(t.Context(), d.binary, "demo", "--nodes", "2", "--data", filepath.Join(d.dir, "demo"), "--json", "--no-context")
+	cmd.Stderr, cmd.WaitDelay = os.Stderr, time.Minute
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
+	out, err := cmd.StdoutPipe()
 	check(t, err)
-	check(t, demo.Start())
-	t.Cleanup(func() { _ = demo.Wait() }) // reports the cancellation
-	var ready struct {
-		API, CA, Credential string
-		APIs                []string
+	check(t, cmd.Start())
+	t.Cleanup(func() { _ = cmd.Wait() })     // reports the cancellation
+	check(t, json.NewDecoder(out).Decode(d)) // the demo ends if it is not ready in time
+	return d
+}
+
+// run returns the output of a program that must succeed.
+func (d *demo) run(program string, args ...string) []byte {
+	d.t.Helper()
+	cmd := exec.Command(program, args...)
+	cmd.Dir, cmd.Stderr = d.dir, os.Stderr
+	out, err := cmd.Output()
+	if err != nil {
+		d.t.Fatalf("%s %q: %v: %s", program, args, err, out)
 	}
-	check(t, json.NewDecoder(out).Decode(&ready)) // the demo ends if it is not ready in time
+	return out
+}
+
+func (d *demo) curl(credential string, args ...string) []byte {
+	d.t.Helper()
+	return d.run("curl", append([]string{"-q", "-sS", "--max-time", "60", "--noproxy", "*",
+		"--cacert", d.CA, "-H", "Authorization: Bearer " + credential}, args...)...)
+}
+
+func TestIntegrationPhotoThroughTheDemo(t *testing.T) {
+	ready := startDemo(t)
+	file := filepath.Join(ready.dir, "photo.jpg")
 	curl := func(args ...string) []byte {
 		t.Helper()
-		cmd := exec.Command("curl", append([]string{"-q", "-sS", "--fail-with-body", "--max-time", "60", "--noproxy", "*",
-			"--cacert", ready.CA, "-H", "Authorization: Bearer " + ready.Credential}, args...)...)
-		cmd.Stderr = os.Stderr
-		body, err := cmd.Output()
-		if err != nil {
-			t.Fatalf("curl %q: %v: %s", args, err, body)
-		}
-		return body
+		return ready.curl(ready.Credential, append(args, "--fail-with-body")...)
 	}
 
 	photo := make([]byte, 1<<20)
