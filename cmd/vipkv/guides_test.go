@@ -34,6 +34,18 @@ func TestGuideToTransactionsQuotesItsExample(t *testing.T) {
 	}
 }
 
+func TestGuideToChatQuotesItsExample(t *testing.T) {
+	blocks := regexp.MustCompile("(?s)```go\n(.*?)```").FindAllStringSubmatch(readPage(t, "docs/develop/chat.md"), -1)
+	if len(blocks) == 0 {
+		t.Error("the guide has no Go code")
+	}
+	for _, block := range blocks {
+		if !strings.Contains(readPage(t, "kv/client/example_chat_test.go"), block[1]) {
+			t.Errorf("kv/client/example_chat_test.go does not have this code:\n%s", block[1])
+		}
+	}
+}
+
 // shellBlocks returns the blocks of a page that are marked "sh". Blocks that a reader has to adapt are not marked.
 func shellBlocks(page string) (script string) {
 	for _, block := range regexp.MustCompile("(?sm)^ *```(?:sh|bash|shell)\n(.*?)```").FindAllStringSubmatch(page, -1) {

@@ -32,7 +32,8 @@ func directChat(ctx context.Context, c *client.Client, a, b string) (string, err
 		Record:        &client.Record{Body: []byte("say hello")},
 		ExpectLastSeq: new(uint64(0)), // only if it does not exist
 	})
-	if conflict, ok := errors.AsType[*rpcerr.StreamConflictError](err); ok && conflict.LastSeq > 0 {
+	var conflict *rpcerr.StreamConflictError
+	if errors.As(err, &conflict) && conflict.LastSeq > 0 {
 		return name, nil
 	}
 	return name, err

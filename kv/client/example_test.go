@@ -78,20 +78,43 @@ func exampleUsage(ctx context.Context, endpoints []string, credential string) er
 		return err
 	}
 
-	// A conversation. With a client id, a message that is sent twice appears once.
-	_, err = c.Append(ctx, "conversation/1", []client.Record{
+	// A stream. With a client id, a record that is sent twice appears once.
+	_, err = c.Append(ctx, "log/1", []client.Record{
 		{ClientID: "m1", Body: []byte("hello")},
 		{ClientID: "m2", Body: []byte("world")},
 	}, client.AppendOptions{})
 	if err != nil {
 		return err
 	}
-	latest, err := c.Latest(ctx, "conversation/1", 50)
+	latest, err := c.Latest(ctx, "log/1", 50)
 	if err != nil {
 		return err
 	}
 	for _, r := range latest {
 		fmt.Printf("%d %s\n", r.Seq, r.Body)
+	}
+	return exampleConversation(ctx, c)
+}
+
+// exampleConversation is the example of the README.
+func exampleConversation(ctx context.Context, c *client.Client) (err error) {
+	_, err = c.SetMembers(ctx, "room/1", client.MemberChanges{
+		Set:    []client.Member{{User: "ada"}, {User: "bob"}},
+		Record: &client.Record{Body: []byte("room created")},
+	})
+	if err != nil {
+		return err
+	}
+	// Only members can send. With a client id, a message that is sent twice appears once.
+	_, err = c.Send(ctx, "room/1", "ada", client.Record{ClientID: "m1", Body: []byte("hello")}, client.SendOptions{})
+	if err != nil {
+		return err
+	}
+	for room, err := range c.Inbox(ctx, "bob", client.InboxOptions{}) {
+		if err != nil {
+			return err
+		}
+		fmt.Printf("%s: %d unread\n", room.Stream, room.Unread)
 	}
 	return nil
 }

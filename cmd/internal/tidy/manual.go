@@ -22,6 +22,7 @@ func searchTerms() map[string][]string {
 	return map[string][]string{
 		"docs/deploy/production.md":         {"production", "high availability", "hardware"},
 		"docs/develop/consistency.md":       {"network partition"},
+		"docs/develop/conversations.md":     {"read receipt", "unread count", "offline sync", "GDPR"},
 		"docs/develop/errors.md":            {"idempotency key"},
 		"docs/develop/keys.md":              {"compare-and-swap", "pagination", "MVCC retention", "protected timestamp"},
 		"docs/develop/streams.md":           {"deduplication"},
