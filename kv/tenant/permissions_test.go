@@ -270,6 +270,21 @@ func TestTokensCostNoReads(t *testing.T) {
 	}
 }
 
+// A node without conversations would refuse all tokens of a tenant that has a role with the action member.
+func TestMemberActionWaitsForItsGate(t *testing.T) {
+	f, ctx := newFixture(t, nil), t.Context()
+	f.create(t, "acme")
+	old := must(tenant.NewRegistry(tenant.RegistryConfig{KV: f.kv, Service: f.keys, RootKey: f.keys.Active(),
+		Pepper: f.keys.Pepper(), Fingerprint: ownAuthority, ClusterVersion: version.Fixed(version.Members - 1)}))
+	role := reader("")
+	check(old.SetRole(ctx, 1, role))
+	role.Deny = []*vipkvpb.Grant{{Action: vipkvpb.Action_ACTION_MEMBER}}
+	if _, closed := errors.AsType[*version.ClosedError](old.SetRole(ctx, 1, role)); !closed {
+		t.Error("the role was stored")
+	}
+	check(f.registry.SetRole(ctx, 1, role))
+}
+
 // Before the gate opens, nothing is stored that a node of the first version would misread.
 func TestPermissionsWaitForTheirGate(t *testing.T) {
 	f, ctx := newFixture(t, nil), t.Context()

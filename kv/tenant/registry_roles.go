@@ -38,6 +38,12 @@ func (r *Registry) SetRole(ctx context.Context, t proto.TenantID, role *vipkvpb.
 	if err := r.cfg.ClusterVersion.Require(version.Permissions, "a role"); err != nil {
 		return err
 	}
+	isMember := func(g *vipkvpb.Grant) bool { return g.Action == vipkvpb.Action_ACTION_MEMBER }
+	if slices.ContainsFunc(slices.Concat(role.Allow, role.Deny), isMember) { // an older node could not compile the role
+		if err := r.cfg.ClusterVersion.Require(version.Members, "the action member"); err != nil {
+			return err
+		}
+	}
 	roles, err := r.Roles(ctx, t)
 	if err != nil {
 		return err

@@ -501,6 +501,9 @@ func (m *chat) compare(t *rapid.T, c *cluster) {
 // Random calls agree with a model, under splits, garbage collection, rotations and late commands. A device that only
 // syncs converges, also after a pause beyond the history.
 func TestConversationsAgainstModel(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs time: reads all conversations after every few calls")
+	}
 	rapid.Check(t, func(t *rapid.T) {
 		m := &chat{c: newCluster(), device: map[string]*copyOfRoom{}, seen: map[[2]string]*vipkvpb.Member{}}
 		m.c.lifecycle, m.watched = true, m.c.tick(1)

@@ -125,7 +125,7 @@ func (c *Call) End(outcome codes.Code, receivedBytes, sentBytes int) {
 		billed, spent = full, full
 	case outcome == codes.InvalidArgument:
 		billed, spent = 1, 1
-	case c.answered || mayHaveRun(outcome):
+	case c.answered || mayHaveRun(outcome) || outcome == codes.PermissionDenied: // a role denies before Charge, a range after it
 		spent = full
 	}
 	spent += c.inDoubt
