@@ -232,5 +232,5 @@
 // To test: go test ./txn/mvcc. The tests compare plain keys and streams with models, under random splits and garbage
 // collection, and recount the stored bytes after each command. testdata holds data-driven tests of garbage collection.
 //
-// Decided in ADR 0005 (streams), 0015 (request ids), 0021 (garbage, barriers), 0027 (transactions).
+// Decided in ADR 0005 (streams), 0015 (request ids), 0021 (garbage, barriers), 0027 (transactions), 0071 (members).
 package mvcc

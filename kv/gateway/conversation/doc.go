@@ -18,4 +18,6 @@
 // The package has no state and no locks. Its goroutines end with the call that has started them.
 //
 // To test: go test ./kv/node -run "Inbox|EraseUser"; go test ./txn/mvcc -run Conversations.
+//
+// Decided in ADR 0071.
 package conversation
