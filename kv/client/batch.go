@@ -38,12 +38,14 @@ func (c *Client) BatchAppend(
 		return nil, nil
 	}
 	outcomes, b := make([]AppendOutcome, len(appends)), &batch{c: c, id: requestID(o.RequestID)}
+	whole := &vipkvpb.BatchAppendRequest{RequestId: b.id, Appends: make([]*vipkvpb.AppendRequest, len(appends))}
 	for i, a := range appends {
-		b.pending = append(b.pending, &batchItem{AppendOutcome: &outcomes[i], request: a.request()})
+		whole.Appends[i] = a.request()
+		b.pending = append(b.pending, &batchItem{AppendOutcome: &outcomes[i], request: whole.Appends[i]})
 	}
-	// This request is never sent. Client.do fills in its id, which batch.attempt shares through b.id.
+	// The whole request is never sent. Client.do fills in its id, which batch.attempt shares through b.id.
 	err := c.do(ctx, call{name: "batch append", key: streamRoutingKey(appends[0].Stream), writes: true,
-		request: &vipkvpb.BatchAppendRequest{RequestId: b.id}, invoke: b.attempt})
+		request: whole, invoke: b.attempt})
 	for _, item := range b.pending {
 		// batch.attempt sets maybeDone even if the RPC never left this process. Client.do knows whether it did, so an
 		// append is ambiguous only if the error of Client.do is.

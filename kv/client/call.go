@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
+	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/proto/fault"
 	"github.com/vipkv/vipkv/proto/rpcerr"
@@ -158,7 +159,20 @@ func (c *Client) attempt(
 	if trustErr := c.pool.trustError(addr); trustErr != nil && server.Addr == nil {
 		return addr, false, trustErr
 	}
+	if status.Code(err) == codes.Internal && op.hasInvalidText() {
+		return addr, false, rpcerr.Invalid("request", "has a text that is not UTF-8, such as a client id or a user")
+	}
 	return addr, server.Addr != nil, rpcerr.Decode(err)
+}
+
+// hasInvalidText reports whether the request cannot be encoded. gRPC reports that like a failure of the server.
+func (op call) hasInvalidText() bool {
+	request, ok := cmp.Or[any](op.request, op.withoutID).(gproto.Message)
+	if !ok {
+		return false
+	}
+	_, err := gproto.Marshal(request)
+	return err != nil
 }
 
 // attemptTimeout returns the timeout for one attempt. It applies only if there are other endpoints to try. The timeout

@@ -37,7 +37,7 @@ func (c *Client) Send(ctx context.Context, stream, user string, r Record, o Send
 	req := &vipkvpb.SendRequest{Stream: []byte(stream), User: user, ClientId: record.ClientId, ClientIdMs: record.ClientIdMs,
 		Body: record.Body, RememberMs: ceilMs(o.Remember), RequestId: requestID(o.RequestID)}
 	res, err := callConversations(ctx, c, vipkvpb.ConversationsClient.Send, req,
-		call{name: "send", key: streamRoutingKey(stream), writes: true, request: req})
+		call{name: "send", key: streamRoutingKey(stream), writes: true})
 	if err != nil {
 		return Sent{}, err
 	}
@@ -61,7 +61,7 @@ func (c *Client) Recall(ctx context.Context, stream, user string, seq uint64) (v
 func (c *Client) amend(ctx context.Context, name string, req *vipkvpb.AmendRequest) (version uint64, err error) {
 	req.RequestId = requestID(RequestID{})
 	res, err := callConversations(ctx, c, vipkvpb.ConversationsClient.Amend, req,
-		call{name: name, key: streamRoutingKey(string(req.Stream)), writes: true, request: req})
+		call{name: name, key: streamRoutingKey(string(req.Stream)), writes: true})
 	return res.GetVersion(), err
 }
 
@@ -81,7 +81,7 @@ type Marked struct {
 func (c *Client) MarkRead(ctx context.Context, stream, user string, seq uint64, o MarkReadOptions) (Marked, error) {
 	req := &vipkvpb.MarkReadRequest{Stream: []byte(stream), User: user, Seq: seq, Epoch: o.ExpectEpoch}
 	res, err := callConversations(ctx, c, vipkvpb.ConversationsClient.MarkRead, req,
-		call{name: "mark as read", key: streamRoutingKey(stream), writes: true, withoutID: req})
+		call{name: "mark as read", key: streamRoutingKey(stream), writes: true})
 	return Marked{ReadSeq: res.GetReadSeq(), Unread: res.GetUnread()}, err
 }
 
@@ -160,12 +160,16 @@ func paged[Item, Options any](first Options, read func(Options) ([]Item, *Option
 	}
 }
 
-// callConversations makes a call of the service Conversations. op needs no invoke.
+// callConversations makes a call of the service Conversations. It sets the invoke and the request of op.
 func callConversations[Request, Response any](
 	ctx context.Context, c *Client,
 	method func(vipkvpb.ConversationsClient, context.Context, Request, ...grpc.CallOption) (*Response, error),
 	req Request, op call,
 ) (res *Response, err error) {
+	var hasID bool
+	if op.request, hasID = any(req).(requestWithID); !hasID {
+		op.withoutID = req
+	}
 	op.invoke = func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
 		res, err = method(vipkvpb.NewConversationsClient(conn), ctx, req, opts...)
 		return err

@@ -62,7 +62,7 @@ func (c *Client) SetMembers(ctx context.Context, stream string, m MemberChanges)
 		req.Record = m.Record.message()
 	}
 	res, err := callConversations(ctx, c, vipkvpb.ConversationsClient.SetMembers, req,
-		call{name: "set members", key: streamRoutingKey(stream), writes: true, request: req})
+		call{name: "set members", key: streamRoutingKey(stream), writes: true})
 	if err != nil {
 		return MembersChanged{}, err
 	}
@@ -133,7 +133,7 @@ func (c *Client) EraseUser(ctx context.Context, user string, o EraseOptions) (to
 	for token := []byte(nil); ; {
 		req := &vipkvpb.EraseUserRequest{User: user, ResumeToken: token}
 		res, err := callConversations(ctx, c, vipkvpb.ConversationsClient.EraseUser, req,
-			call{name: "erase user", writes: true, withoutID: req, extraTime: eraseStepTime})
+			call{name: "erase user", writes: true, extraTime: eraseStepTime})
 		if err != nil {
 			return total, err
 		}

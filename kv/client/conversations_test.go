@@ -71,6 +71,22 @@ func TestRefusedSendAfterALostAttemptIsAmbiguous(t *testing.T) {
 	}
 }
 
+func TestTextThatIsNotUTF8IsRefusedAndNotAmbiguous(t *testing.T) {
+	for _, cluster := range []*clienttest.Cluster{clienttest.Start(t, 1), clienttest.StartUnary(t, 1)} {
+		c, ctx := open(t, cluster, client.Options{}), t.Context()
+		_, sendErr := c.Send(ctx, "room", "\xff", client.Record{}, client.SendOptions{})
+		_, inboxErr := c.InboxPage(ctx, "\xff", client.InboxOptions{})
+		_, appendErr := c.Append(ctx, "room", []client.Record{{ClientID: "\xff"}}, client.AppendOptions{})
+		_, batchErr := c.BatchAppend(ctx, []client.Append{{Stream: "room", Records: []client.Record{{ClientID: "\xff"}}}}, client.BatchAppendOptions{})
+		for _, err := range []error{sendErr, inboxErr, appendErr, batchErr} {
+			_, ambiguous := errors.AsType[*rpcerr.AmbiguousError](err)
+			if _, invalid := errors.AsType[*rpcerr.InvalidArgumentError](err); !invalid || ambiguous {
+				t.Error(err)
+			}
+		}
+	}
+}
+
 // syncAll returns the updates of one Sync, by stream.
 func syncAll(t *testing.T, c *client.Client, state *client.SyncState, o client.SyncOptions) map[string]string {
 	t.Helper()
