@@ -81,6 +81,8 @@ func TestMembersAndMessages(t *testing.T) {
 	credential = strings.TrimSpace(want(exitOK, ``, "token sign "+key+" --role user --user ada"))
 	want(exitOK, `ok, message 4`, "conversation send room bye")
 	want(exitDenied, `the token is for "ada"`, "conversation inbox --user cy")
+	want(exitOK, `ada +bye\n`, "conversation inbox")
+	want(exitUsage, `did you mean vipkv conversation`, "inbox")
 	credential = tenant
 	want(exitOK, `erased: 2 messages in 1 conversation\n`, "conversation erase-user ada")
 }

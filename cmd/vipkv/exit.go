@@ -186,7 +186,12 @@ func explainTyped(err error) (code int, hint string, ok bool) {
 		return exitConflict, "vipkv stream head shows the stream's last record", true
 	case *rpcerr.RequestReusedError, *rpcerr.QuotaFullError:
 		return exitConflict, "", true
-	case *rpcerr.InvalidArgumentError, *rpcerr.TooLargeError:
+	case *rpcerr.InvalidArgumentError:
+		if e.Field == "user" {
+			hint = "give --user, or use a token from vipkv token sign --user whose role allows the action member"
+		}
+		return exitUsage, hint, true
+	case *rpcerr.TooLargeError:
 		return exitUsage, "", true
 	case *rpcerr.BelowFloorError:
 		return exitNotFound, fmt.Sprintf("start reading at record %d", e.FloorSeq), true
