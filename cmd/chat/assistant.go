@@ -3,7 +3,6 @@ package main
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -12,6 +11,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto/rpcerr"
@@ -29,41 +30,68 @@ type assistant struct {
 	log     *slog.Logger
 }
 
-// run answers until ctx ends. Consume commits an answer together with the assistant's position. So each question gets
-// one answer, even if the assistant is killed, or runs in several servers. The command may run more than once.
+// run answers in all kinds of rooms until ctx ends.
 func (a assistant) run(ctx context.Context) error {
-	options := client.ConsumeOptions{Cursor: []byte(assistantName), Limit: 1,
+	g, ctx := errgroup.WithContext(ctx)
+	cursors := map[string]string{publicPrefix: "assistant", privatePrefix: "assistant/private", directPrefix: "assistant/direct"}
+	for prefix, cursor := range cursors {
+		g.Go(func() error { return a.consume(ctx, prefix, []byte(cursor)) })
+	}
+	return g.Wait()
+}
+
+// consume answers in the rooms with a prefix. Consume commits an answer together with the assistant's position. So each
+// question gets one answer, even if the assistant is killed, or runs in several servers. The command may run more than
+// once.
+func (a assistant) consume(ctx context.Context, prefix string, cursor []byte) error {
+	options := client.ConsumeOptions{Cursor: cursor, Limit: 1,
 		Warn: func(err error) { a.log.Warn("the assistant may miss questions", "error", err) }}
 	for {
-		err := a.c.Consume(ctx, client.StreamPrefix(roomPrefix), options, func(tx *client.Tx, changes []client.Change) error {
+		err := a.c.Consume(ctx, client.StreamPrefix(prefix), options, func(tx *client.Tx, changes []client.Change) error {
 			for _, change := range changes {
-				m := postedOf(change.Stream, change.Record)
-				if change.Kind != client.ChangeAppend || m.User == assistantName || !strings.Contains(m.Text, "@"+assistantName) {
-					continue
-				}
-				conversation, err := a.history(ctx, m.Room, m.Seq+1)
-				if err != nil {
+				if err := a.react(ctx, tx, change); err != nil {
 					return err
 				}
-				tx.Append(change.Stream, client.Record{Body: message{assistantName, a.answer(ctx, conversation)}.encode()})
 			}
 			return ctx.Err()
 		})
-		if _, gap := errors.AsType[*rpcerr.GapError](err); !gap {
+		if !is[*rpcerr.GapError](err) {
 			return err
 		}
 		a.log.Warn("the assistant has lost its place; it skips the questions since then", "error", err)
-		if _, err := a.c.Delete(ctx, options.Cursor, client.DeleteOptions{}); err != nil {
+		if _, err := a.c.Delete(ctx, cursor, client.DeleteOptions{}); err != nil {
 			return err
 		}
 	}
 }
 
+// react appends the answer to tx if a change is a question. It reads the room as the user who asks, so the command gets
+// no message that is hidden from that user.
+func (a assistant) react(ctx context.Context, tx *client.Tx, change client.Change) error {
+	m := messageOf(change.Record)
+	if change.Kind != client.ChangeAppend || m.Notice || m.User == assistantName || !strings.Contains(m.Text, "@"+assistantName) {
+		return nil
+	}
+	if err := a.adoptAuthor(ctx, change.Stream, change.Record); err != nil {
+		return err
+	}
+	conversation, err := a.history(ctx, m.User, change.Stream, m.Seq+1)
+	if is[*rpcerr.NotMemberError](err) { // the user has left since
+		return nil
+	} else if err != nil {
+		return err
+	}
+	tx.Append(change.Stream, body{User: assistantName, Text: a.answer(ctx, conversation)}.record())
+	return nil
+}
+
 // answer runs the command. Users' text goes only to its standard input, never into a command line.
-func (a assistant) answer(ctx context.Context, conversation []posted) string {
+func (a assistant) answer(ctx context.Context, conversation []message) string {
 	var in bytes.Buffer
 	for _, m := range conversation {
-		fmt.Fprintf(&in, "%s: %s\n", m.User, strings.ReplaceAll(m.Text, "\n", "\n  "))
+		if !m.Notice && !m.Recalled {
+			fmt.Fprintf(&in, "%s: %s\n", m.User, strings.ReplaceAll(m.Text, "\n", "\n  "))
+		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, answerTimeout)
 	defer cancel()

@@ -1,8 +1,12 @@
 // Command chat is a chat application on VIPKV, to be read and copied. It uses only the Go SDK, and keeps no state of its
 // own, so any number of its servers can share a cluster.
 //
-//	rooms.go      how the data is stored
-//	server.go     the routes for the browser
+//	rooms.go      public and private rooms and direct messages, each of which is a conversation
+//	messages.go   how messages are sent, read, edited and recalled
+//	events.go     how a page stays up to date
+//	request.go    the calls that a page can make
+//	server.go     the HTTP server
+//	legacy.go     the data of release 0.3.0
 //	assistant.go  a bot that answers with the output of a command
 //	web/          the page
 //
@@ -71,7 +75,7 @@ func run(ctx context.Context) error {
 		}
 		defer revoke()
 		s.tenants[name] = rooms{c}
-		if err := s.tenants[name].create(ctx, "general", message{assistantName, "Welcome to " + name + "!"}); err != nil {
+		if err := s.tenants[name].welcome(ctx, "Welcome to "+name+"!"); err != nil {
 			return fmt.Errorf("tenant %q: %w", name, err)
 		}
 	}

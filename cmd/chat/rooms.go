@@ -2,12 +2,9 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
-	"slices"
-	"strconv"
+	"regexp"
 	"strings"
-	"time"
 
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto/rpcerr"
@@ -15,146 +12,181 @@ import (
 
 // rooms is the data of one tenant. No name contains the tenant: its credential keeps it apart from all others.
 //
-//	stream room/ROOM     the messages, numbered without gaps; a room exists once it has one
-//	key read/USER/ROOM   the number of the last message that the user has read
-//	key assistant        the position of the assistant
+// Each room is a conversation, and is identified by the name of its stream. The cluster keeps its members and their read
+// cursors, and refuses the calls of anybody else.
+//
+//	stream room/NAME         a public room, which anybody may find, join and read from the beginning
+//	stream private/NAME/ID   a private room; the random ID keeps rooms of the same name apart
+//	stream direct/USER/USER  the direct messages of two users, whose names are sorted
+//	keys assistant...        the positions of the assistant
 type rooms struct{ c *client.Client }
 
 const (
-	roomPrefix   = "room/"
-	pageMessages = 50
+	publicPrefix  = "room/"
+	privatePrefix = "private/"
+	directPrefix  = "direct/"
+	general       = publicPrefix + "general" // the room that everybody is in
+
+	namePattern = `[\pL\pN][\pL\pM\pN _.-]{0,31}` // of a user or a room; it has no slash
+	idPattern   = `[\w-]{1,64}`                   // of a message or a private room; the browser chooses it
 )
 
-func readKey(user, room string) []byte { return []byte("read/" + user + "/" + room) }
+var validRoom = regexp.MustCompile(`^(` + publicPrefix + namePattern + `|` + privatePrefix + namePattern + `/` + idPattern +
+	`|` + directPrefix + namePattern + `/` + namePattern + `)$`)
 
-// message is the body of a record.
-type message struct {
-	User string `json:"user"`
-	Text string `json:"text"`
+// refusal is an error that is worded for the user.
+type refusal string
+
+func (r refusal) Error() string { return string(r) }
+
+// is reports whether err is, or wraps, an error of type E.
+func is[E error](err error) bool {
+	_, ok := errors.AsType[E](err)
+	return ok
 }
 
-func (m message) encode() []byte {
-	b, _ := json.Marshal(m) // strings cannot fail
-	return b
-}
-
-// posted is a message with what the store knows of it.
-type posted struct {
-	message
-	Room    string    `json:"room"`
-	Seq     uint64    `json:"seq"`
-	ID      string    `json:"id"`
-	Version uint64    `json:"version,string"` // too large for a number in JavaScript
-	Time    time.Time `json:"time"`
-	Edited  bool      `json:"edited"`
-}
-
-func postedOf(stream string, r client.Record) posted {
-	p := posted{Room: strings.TrimPrefix(stream, roomPrefix), Seq: r.Seq, ID: r.ClientID, Version: r.Version,
-		Time: r.AppendTime, Edited: r.State == client.RecordReplaced}
-	if json.Unmarshal(r.Body, &p.message) != nil { // it was redacted, or appended by another program
-		p.message = message{User: "?", Text: string(r.Body)}
-	}
-	return p
-}
-
-// create makes a room with its first message, unless the room exists.
-func (r rooms) create(ctx context.Context, room string, first message) error {
-	_, err := r.c.Append(ctx, roomPrefix+room, []client.Record{{Body: first.encode()}},
+// welcome makes the room general, unless it exists.
+func (r rooms) welcome(ctx context.Context, text string) error {
+	_, err := r.c.Append(ctx, general, []client.Record{body{User: assistantName, Text: text}.record()},
 		client.AppendOptions{ExpectLastSeq: new(uint64(0))})
-	if _, exists := errors.AsType[*rpcerr.StreamConflictError](err); exists {
+	if is[*rpcerr.StreamConflictError](err) {
 		return nil
 	}
 	return err
 }
 
-// send appends a message. The browser chooses its id, and repeats the call until it gets an answer. The stream
-// recognises the id for a day, so the message is stored once.
-func (r rooms) send(ctx context.Context, room, id string, m message) error {
-	_, err := r.c.Append(ctx, roomPrefix+room, []client.Record{{ClientID: id, Body: m.encode()}},
-		client.AppendOptions{Remember: 24 * time.Hour})
-	return err
-}
-
-var errNotYours = errors.New("only its author can edit a message")
-
-// edit replaces the text of a message. It fails with *rpcerr.ConditionFailedError if another edit comes in between.
-func (r rooms) edit(ctx context.Context, room string, seq uint64, m message) error {
-	page, err := r.c.Read(ctx, roomPrefix+room, client.ReadOptions{After: seq - 1, Limit: 1})
-	if err != nil {
+// enter prepares the rooms of a user who has opened the page.
+func (r rooms) enter(ctx context.Context, user string) error {
+	if err := r.adoptCursors(ctx, user); err != nil {
 		return err
 	}
-	if len(page.Records) == 0 || postedOf(room, page.Records[0]).User != m.User {
-		return errNotYours
+	return r.join(ctx, user, general)
+}
+
+// create makes a room with its first members, unless the room exists.
+func (r rooms) create(ctx context.Context, room, text string, users ...string) error {
+	changes := client.MemberChanges{Record: notice(text), ExpectLastSeq: new(uint64(0))}
+	for _, user := range users {
+		changes.Set = append(changes.Set, client.Member{User: user})
 	}
-	record := page.Records[0]
-	record.Body = m.encode()
-	_, err = r.c.Replace(ctx, roomPrefix+room, record)
+	_, err := r.c.SetMembers(ctx, room, changes)
+	if is[*rpcerr.StreamConflictError](err) {
+		return nil
+	}
 	return err
 }
 
-// history returns a page of the messages before a number, the oldest first. If before is 0, it returns the last page.
-func (r rooms) history(ctx context.Context, room string, before uint64) ([]posted, error) {
-	page, err := r.c.Read(ctx, roomPrefix+room, client.ReadOptions{Before: before, Reverse: true, Limit: pageMessages})
-	messages := []posted{}
-	for _, record := range slices.Backward(page.Records) {
-		messages = append(messages, postedOf(roomPrefix+room, record))
+// createPublic makes a public room, or joins it if it exists.
+func (r rooms) createPublic(ctx context.Context, user, name string) (room string, err error) {
+	room = publicPrefix + name
+	if err := r.create(ctx, room, user+" opened the room.", user); err != nil {
+		return "", err
 	}
-	return messages, err
+	return room, r.join(ctx, user, room)
 }
 
-// markRead records that a user has read a room up to a message. SetMax never goes back, whichever window comes last.
-func (r rooms) markRead(ctx context.Context, user, room string, seq int64) error {
-	_, _, err := r.c.SetMax(ctx, readKey(user, room), seq, client.NumberOptions{})
+// createPrivate makes a private room. A repeated call has the same id, and so makes no second room.
+func (r rooms) createPrivate(ctx context.Context, user, name, id string) (room string, err error) {
+	room = privatePrefix + name + "/" + id
+	return room, r.create(ctx, room, user+" opened the room.", user)
+}
+
+// direct returns the room of two users, which is the same whoever begins.
+func (r rooms) direct(ctx context.Context, user, other string) (room string, err error) {
+	if user == other {
+		return "", refusal("Enter the name of somebody else.")
+	}
+	room = directPrefix + min(user, other) + "/" + max(user, other)
+	return room, r.create(ctx, room, user+" started the conversation.", user, other)
+}
+
+// checkMember fails with *rpcerr.NotMemberError unless the user is in the room.
+func (r rooms) checkMember(ctx context.Context, user, room string) error {
+	_, err := r.c.MembersPage(ctx, room, client.MembersOptions{User: user, Limit: 1})
 	return err
 }
 
-// summary describes a room to a user. Last minus Read is the number of unread messages, so a message costs one write
-// however many users there are.
-type summary struct {
-	Name string `json:"name"`
-	Last uint64 `json:"last"`
-	Read uint64 `json:"read"`
+// add makes a user a member, unless the user is one. record may be nil. In a public room, the user sees the whole
+// history. In a private room, the user sees what is sent from now on.
+func (r rooms) add(ctx context.Context, user, room string, record *client.Record) error {
+	if err := r.checkMember(ctx, user, room); !is[*rpcerr.NotMemberError](err) {
+		return err
+	}
+	member := client.Member{User: user}
+	if strings.HasPrefix(room, publicPrefix) {
+		member.FirstSeq = 1
+	}
+	_, err := r.c.SetMembers(ctx, room, client.MemberChanges{Set: []client.Member{member}, Record: record})
+	return err
 }
 
-// list returns all rooms, ordered by name.
-func (r rooms) list(ctx context.Context, user string) ([]summary, error) {
-	read, prefix := map[string]uint64{}, readKey(user, "")
-	for item, err := range r.c.Scan(ctx, client.ScanOptions{Start: prefix, End: client.PrefixEnd(prefix)}) {
-		if err != nil {
-			return nil, err
-		}
-		if read[string(item.Key[len(prefix):])], err = strconv.ParseUint(string(item.Value), 10, 64); err != nil {
-			return nil, err
-		}
+const errNoSuchRoom = refusal("There is no such public room.")
+
+// join adds a user to a public room.
+func (r rooms) join(ctx context.Context, user, room string) error {
+	if !strings.HasPrefix(room, publicPrefix) {
+		return errNoSuchRoom
 	}
-	all := []summary{}
-	for stream, err := range r.c.Streams(ctx, roomPrefix) {
-		if err != nil {
-			return nil, err
-		}
-		name := strings.TrimPrefix(stream.Name, roomPrefix)
-		all = append(all, summary{name, stream.Head.LastSeq, read[name]})
+	err := r.add(ctx, user, room, nil)
+	if is[*rpcerr.StreamConflictError](err) {
+		return errNoSuchRoom
 	}
-	return all, nil
+	return err
 }
 
-// follow passes new and edited messages of all rooms to deliver, until ctx ends or deliver fails. The first call has no
-// messages, and says that the watch has begun. The watch survives the loss of nodes, but may then repeat messages.
-func (r rooms) follow(ctx context.Context, deliver func([]posted) error) error {
-	for batch, err := range r.c.Watch(ctx, client.StreamPrefix(roomPrefix), client.WatchOptions{}) {
-		if err != nil {
-			return err
+// invite lets a member add somebody. SetMembers does not ask who calls it, so the application decides who may.
+func (r rooms) invite(ctx context.Context, user, room, guest string) error {
+	if err := r.checkMember(ctx, user, room); err != nil {
+		return err
+	}
+	if strings.HasPrefix(room, directPrefix) {
+		return refusal("Direct messages are for two people. Open a private room for more.")
+	}
+	return r.add(ctx, guest, room, notice(user+" invited "+guest+"."))
+}
+
+// leave removes a user from a room. The user's messages stay.
+func (r rooms) leave(ctx context.Context, user, room string) error {
+	if room == general || strings.HasPrefix(room, directPrefix) {
+		return refusal("You cannot leave this conversation.")
+	}
+	if err := r.checkMember(ctx, user, room); is[*rpcerr.NotMemberError](err) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	changes := client.MemberChanges{Remove: []string{user}}
+	if strings.HasPrefix(room, privatePrefix) {
+		changes.Record = notice(user + " left.")
+	}
+	_, err := r.c.SetMembers(ctx, room, changes)
+	return err
+}
+
+// listing is an entry in the directory of public rooms.
+type listing struct {
+	Room    string `json:"room"`
+	Members int    `json:"members"`
+}
+
+// directory is the answer to a search for public rooms.
+type directory struct {
+	Rooms []listing `json:"rooms"`
+	More  bool      `json:"more"` // further rooms match
+}
+
+const directoryRoomsMax = 50
+
+// browse returns the first public rooms whose names begin with a prefix, ordered by name.
+func (r rooms) browse(ctx context.Context, prefix string) (directory, error) {
+	d := directory{Rooms: []listing{}}
+	for stream, err := range r.c.Streams(ctx, publicPrefix+prefix) {
+		if d.More = len(d.Rooms) == directoryRoomsMax; d.More || err != nil {
+			return d, err
 		}
-		messages := []posted{}
-		for _, change := range batch.Changes {
-			if change.Record.Seq != 0 {
-				messages = append(messages, postedOf(change.Stream, change.Record))
-			}
-		}
-		if err := deliver(messages); err != nil {
-			return err
+		if validRoom.MatchString(stream.Name) {
+			d.Rooms = append(d.Rooms, listing{stream.Name, stream.Head.Members})
 		}
 	}
-	return nil
+	return d, nil
 }

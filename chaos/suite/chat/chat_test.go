@@ -71,6 +71,19 @@ func sees(b *browsertest.Browser, text string) {
 	b.Wait(patience, fmt.Sprintf("%s.includes(%q)", stored, text))
 }
 
+// shows waits until a visible element that matches a selector contains a text.
+func shows(b *browsertest.Browser, selector, text string) {
+	b.Wait(patience, fmt.Sprintf("[...document.querySelectorAll(%q)].some(e => e.checkVisibility() && e.innerText.includes(%q))", selector, text))
+}
+
+// enter opens a room from the list.
+func enter(b *browsertest.Browser, name string) {
+	link := fmt.Sprintf(`[...document.querySelectorAll("#rooms .name")].find(e => e.textContent === %q)`, name)
+	b.Wait(patience, link)
+	browsertest.Eval[bool](b, link+".click(); true")
+	shows(b, "#title", name)
+}
+
 func TestIntegrationTwoBrowsersChatThroughAKill(t *testing.T) {
 	cluster, url := start(t)
 	ada, bob := browsertest.Start(t), browsertest.Start(t)
@@ -111,14 +124,20 @@ func TestIntegrationTwoBrowsersChatThroughAKill(t *testing.T) {
 	}
 
 	// Another room, unread counts, markup, an edit and the assistant.
-	ada.Do(chromedp.SendKeys("#new-room", "launch\r"))
-	sees(ada, "I have opened #launch.")
+	ada.Do(chromedp.Click("#show-create"), chromedp.SendKeys("#new-room", "launch\r"))
+	shows(ada, "#messages", "Ada opened the room.")
+	bob.Do(chromedp.Click("#show-browse"))
+	shows(bob, "#directory", "launch")
+	bob.Picture("chat-browse")
+	bob.Do(chromedp.Click("#directory li:last-child button"))
+	shows(bob, "#messages", "Ada opened the room.")
+	enter(bob, "general")
 	const markup = `<script>alert(1)</script><img src=x onerror="alert(2)"> $(echo run)`
 	say(ada, markup)
 	say(ada, "We ship on Fryday.")
-	bob.Wait(patience, `document.querySelector(".unread")?.textContent === "3"`)
+	bob.Wait(patience, `document.querySelector("#rooms .unread")?.textContent === "2"`)
 	bob.Picture("chat-unread")
-	bob.Do(chromedp.Click(`#rooms a[href="#room=launch"]`))
+	enter(bob, "launch")
 	sees(bob, markup)
 	sees(ada, "We ship on Fryday.")
 	browsertest.Eval[bool](ada, `document.querySelector("#messages li:last-child .edit").click(); true`)
@@ -134,7 +153,7 @@ func TestIntegrationTwoBrowsersChatThroughAKill(t *testing.T) {
 	// A new page finds the history and what was read. Another tenant finds neither.
 	sees(bob, "You said: "+markup)
 	bob.Open(url + "/?tenant=acme&user=Bob")
-	bob.Wait(patience, stored+`.length === 50 && !document.querySelector(".unread")`)
+	bob.Wait(patience, stored+`.length === 50 && !document.querySelector("#rooms .unread")`)
 	bob.Do(chromedp.Click("#older"))
 	sees(bob, "Welcome to acme!")
 	if again := browsertest.Eval[[]string](bob, stored); !slices.Equal(again, all) {
@@ -145,7 +164,7 @@ func TestIntegrationTwoBrowsersChatThroughAKill(t *testing.T) {
 	if got := browsertest.Eval[[]string](bob, stored); len(got) != 1 || strings.Contains(bob.Text("#rooms"), "launch") {
 		t.Errorf("the other tenant sees %q in %q", got, bob.Text("#rooms"))
 	}
-	if got := browsertest.Eval[[]string](ada, stored); len(got) != 5 {
+	if got := browsertest.Eval[[]string](ada, stored); len(got) != 4 {
 		t.Errorf("the assistant must answer once: %q", got)
 	}
 	if faults := append(ada.Faults(), bob.Faults()...); len(faults) > 0 {

@@ -1,163 +1,96 @@
-/**
- * @typedef {{room: string, id: string, user: string, text: string}} Draft
- * @typedef {Draft & {seq: number, version: string, time: string, edited: boolean}} Message
- * @typedef {{last: number, read: number, messages: Map<number, Message>}} Room
- */
+// Signs the user in, follows the server's events, and sends what the user writes.
 
-/** @param {string} id */
-const $ = (id) => /** @type {HTMLElement} */ (document.getElementById(id));
-const input = /** @type {HTMLTextAreaElement} */ ($("text"));
-const query = new URLSearchParams(location.search);
-const tenant = query.get("tenant") ?? "";
-const user = query.get("user")?.trim() ?? "";
-const api = `api/${encodeURIComponent(tenant)}`;
+import { call, follow, tenant, user } from "./api.js";
+import { confirmThen, drawMembers, join, wireDialogs } from "./dialogs.js";
+import { $, complain, field } from "./dom.js";
+import { apply, general, members, newest, pending, rooms, state, store } from "./store.js";
+import { drawRoom, drawRooms, titleOf } from "./view.js";
+
 /** @type {{tenants: string[], assistant: boolean}} */
 const setup = await (await fetch("api/setup")).json();
+const input = field("text");
 
-/** @type {Map<string, Room>} */
-const rooms = new Map();
-/** @type {Map<string, Draft>} Messages that were typed and have not come back yet, by id. */
-const pending = new Map();
-let sending = Promise.resolve(); // ends when all of them are sent
-let current = "general";
+/** @type {Map<string, string>} What was typed in other rooms and not sent. */
+const unsent = new Map();
+let sending = Promise.resolve(); // ends when all pending messages are sent
+let current = ""; // the open room
 let editing = 0; // the number of the message that is being edited
+let synced = false; // the inbox was read since the room was opened
+let connection = new AbortController();
 
-/**
- * Makes an element. Strings become text, never markup.
- * @param {string} tag @param {string} className @param {(Node | string)[]} children
- */
-function element(tag, className, ...children) {
-  const e = document.createElement(tag);
-  e.className = className;
-  e.append(...children);
-  return e;
-}
-
-/**
- * Calls the server, again and again while it or the cluster is away.
- * @template T @param {string} action @param {object} body @returns {Promise<T>}
- */
-async function call(action, body) {
-  for (;;) {
-    const response = await fetch(`${api}/${action}`, { method: "POST", body: JSON.stringify({ user, ...body }) }).catch(() => null);
-    if (response?.ok) return response.json();
-    if (response && response.status !== 503) throw new Error(await response.text());
-    await new Promise((resolve) => setTimeout(resolve, 1000));
-  }
-}
-
-/** @param {Error} error */
-function complain(error) {
-  $("error").textContent = error.message;
-  $("error").hidden = false;
-  setTimeout(() => { $("error").hidden = true; }, 6000);
-}
-
-/** @param {string} name */
-function room(name) {
-  const r = rooms.get(name) ?? { last: 0, read: 0, messages: new Map() };
-  rooms.set(name, r);
-  return r;
-}
-
-/**
- * Takes in messages from the watch or the history. A message may come from both, in either order: its number gives its
- * place, and the greater version wins.
- * @param {Message[]} messages
- */
-function receive(messages) {
-  for (const m of messages) {
-    const r = room(m.room);
-    if (BigInt(m.version) > BigInt(r.messages.get(m.seq)?.version ?? 0)) r.messages.set(m.seq, m);
-    r.last = Math.max(r.last, m.seq);
-    pending.delete(m.id);
-  }
-  draw();
-}
-
-/** Returns the open room's newest messages, back to the first that is not loaded. */
-function shown() {
-  const { messages } = room(current);
-  const list = [];
-  for (let m = messages.get([...messages.keys()].reduce((a, b) => Math.max(a, b), 0)); m; m = messages.get(m.seq - 1)) list.push(m);
-  return list.reverse();
-}
-
-/** @param {Draft | Message} m @param {Draft | Message} [previous] */
-function row(m, previous) {
-  const timeOf = (/** @type {Draft | Message} */ x) => ("time" in x ? Date.parse(x.time) : Date.now());
-  const line = element("div", "line", element("span", "text", m.text));
-  const li = element("li", "seq" in m ? "" : "pending", line);
-  li.classList.toggle("bot", m.user === "assistant");
-  if (previous?.user === m.user && timeOf(m) - timeOf(previous) < 300_000) {
-    li.classList.add("follows");
-  } else {
-    const avatar = element("span", "avatar", [...m.user][0]?.toUpperCase() ?? "");
-    avatar.style.setProperty("--hue", String([...m.user].reduce((h, c) => (h * 7 + c.charCodeAt(0) * 137) % 360, 0)));
-    const time = new Date(timeOf(m)).toLocaleString([], { month: "short", day: "numeric", hour: "numeric", minute: "2-digit" });
-    li.prepend(avatar, element("span", "author", m.user), element("span", "note", time));
-  }
-  if ("seq" in m && m.edited) line.append(element("span", "note", "(edited)"));
-  if ("seq" in m && m.user === user) {
-    li.appendChild(element("button", "edit", "Edit")).onclick = () => compose(m.seq, m.text);
-  }
-  return li;
-}
+/** @type {import("./view.js").Handlers} */
+const handlers = {
+  edit(m) {
+    if (!editing) unsent.set(current, input.value);
+    compose(m.seq, m.text);
+    input.focus();
+  },
+  recall({ seq }) {
+    const room = current;
+    confirmThen("Recall this message?", "Its text is removed for everybody, for good.", "Recall", () => call("recall", { room, seq }));
+  },
+};
 
 function draw() {
-  const open = room(current);
-  const messages = shown();
-  const newest = messages.at(-1)?.seq ?? 0;
-  if (!document.hidden && newest > open.read) {
-    open.read = newest;
-    call("read", { room: current, seq: newest }).catch(complain);
+  const room = rooms.get(current);
+  drawRoom(current, handlers);
+  drawMembers(current);
+  $("outside").hidden = Boolean(room) || !synced;
+  // On a phone, the list of rooms hides the open room.
+  if (room && room.last > room.read && !document.hidden && $("scroll").offsetParent) {
+    room.read = room.last;
+    call("read", { room: current, seq: room.last }).catch(complain);
   }
-  $("rooms").replaceChildren(...[...rooms].sort(([a], [b]) => a.localeCompare(b)).map(([name, r]) => {
-    const link = element("a", "", `# ${name}`);
-    link.setAttribute("href", `#${new URLSearchParams({ room: name })}`);
-    if (name === current) link.setAttribute("aria-current", "page");
-    if (r.last > r.read) link.append(element("span", "unread", String(r.last - r.read)));
-    return link;
-  }));
-  const scroll = $("scroll");
-  const atEnd = scroll.scrollHeight - scroll.scrollTop - scroll.clientHeight < 60;
-  const all = [...messages, ...[...pending.values()].filter((m) => m.room === current)];
-  $("messages").replaceChildren(...all.map((m, i) => row(m, all[i - 1])));
-  $("older").hidden = (messages[0]?.seq ?? 1) === 1;
-  $("intro").hidden = !$("older").hidden;
-  if (atEnd) scroll.scrollTop = scroll.scrollHeight;
+  drawRooms(current);
+}
+
+function scrollToEnd() {
+  $("scroll").scrollTop = $("scroll").scrollHeight;
+}
+
+/** @param {import("./store.js").Event | null} event null: the connection is lost */
+function receive(event) {
+  if (event?.error) complain(new Error(event.error));
+  if (!event || event.token) {
+    synced = $("offline").hidden = Boolean(event);
+    $("state").textContent = synced ? "Live" : "Reconnecting";
+    $("state").classList.toggle("live", synced);
+  }
+  if (event) apply(event);
+  draw();
 }
 
 /** Prepares the input for the edit of a message, or with 0 for a new one. @param {number} seq @param {string} text */
 function compose(seq, text) {
   editing = seq;
   input.value = text;
-  input.focus();
   $("send").textContent = seq ? "Save" : "Send";
+  $("cancel").hidden = !seq;
   $("hint").textContent = seq ? "Editing. Escape cancels."
     : `Enter sends, Shift+Enter starts a line.${setup.assistant ? " Mention @assistant to ask it." : ""}`;
 }
 
-async function openRoom() {
-  current = new URLSearchParams(location.hash.slice(1)).get("room") ?? "general";
-  $("title").textContent = $("name").textContent = `# ${current}`;
-  input.placeholder = `Message #${current}`;
-  draw();
-  receive(await call("history", { room: current }));
-  $("scroll").scrollTop = $("scroll").scrollHeight;
-}
+const resumeDraft = () => compose(0, unsent.get(current) ?? "");
 
-/** Loads what happened while the page had no watch. */
-async function load() {
-  for (const r of rooms.values()) r.messages.clear(); // they may have been edited
-  /** @type {{name: string, last: number, read: number}[]} */
-  const list = await call("rooms", {});
-  for (const { name, last, read } of list) {
-    const r = room(name);
-    r.last = Math.max(r.last, last);
-    r.read = Math.max(r.read, read);
+/** Opens the room that the address names. Without one, a phone shows the list of rooms, and a desktop also general. */
+function navigate() {
+  const named = new URLSearchParams(location.hash.slice(1)).get("room");
+  const room = named && !named.includes("/") ? `room/${named}` : named || general;
+  $("app").classList.toggle("in-room", Boolean(named));
+  if (room !== current) {
+    if (!editing) unsent.set(current, input.value);
+    current = room;
+    resumeDraft();
+    input.placeholder = `Message ${titleOf(room)}`;
+    members.clear();
+    synced = false;
+    connection.abort();
+    connection = new AbortController();
+    follow(() => ({ room, state }), connection.signal, receive);
   }
-  await openRoom();
+  draw();
+  scrollToEnd();
+  if (matchMedia("(hover: hover)").matches) input.focus(); // on a phone, the keyboard would cover the messages
 }
 
 /** @param {SubmitEvent} event */
@@ -165,57 +98,53 @@ function submit(event) {
   event.preventDefault();
   const draft = { room: current, id: crypto.randomUUID(), user, text: input.value.trim() };
   if (!draft.text) return;
+  const refused = (/** @type {Error} */ error) => {
+    pending.delete(draft.id);
+    if (current === draft.room) input.value ||= draft.text;
+    else unsent.set(draft.room, unsent.get(draft.room) || draft.text);
+    complain(error);
+    draw();
+  };
   if (editing) {
-    call("edit", { ...draft, seq: editing }).catch(complain);
+    call("edit", { ...draft, seq: editing }).catch(refused);
+    resumeDraft();
   } else {
     pending.set(draft.id, draft);
-    // One at a time, so that they keep their order.
-    sending = sending.then(() => call("send", draft)).then(() => {}, (error) => {
-      pending.delete(draft.id);
-      input.value ||= draft.text;
-      complain(error);
-      draw();
-    });
+    sending = sending.then(() => call("send", draft)).then(() => {}, refused); // one at a time, so that they keep their order
+    compose(0, "");
+    draw();
+    scrollToEnd();
   }
-  compose(0, "");
+  input.focus();
+}
+
+async function loadOlder() {
+  const room = rooms.get(current);
+  if (!room) return;
+  store(room, await call("history", { room: current, seq: newest(room)[0]?.seq }));
+  const fromEnd = $("scroll").scrollHeight - $("scroll").scrollTop;
   draw();
-  $("scroll").scrollTop = $("scroll").scrollHeight;
+  $("scroll").scrollTop = $("scroll").scrollHeight - fromEnd;
 }
 
 function start() {
   $("app").hidden = false;
   $("workspace").textContent = tenant;
   $("me").textContent = user;
-  compose(0, "");
-  const events = new EventSource(`${api}/events`);
-  events.onopen = events.onerror = ({ type }) => {
-    $("state").textContent = type === "open" ? "Live" : "Reconnecting";
-    $("state").classList.toggle("live", type === "open");
-    if (type === "open") load().catch(complain);
-  };
-  events.onmessage = ({ data }) => { if (data !== "[]") receive(JSON.parse(data)); };
-  document.onvisibilitychange = draw;
-  window.onhashchange = () => {
-    compose(0, editing ? "" : input.value);
-    openRoom().catch(complain);
-  };
+  document.onvisibilitychange = window.onresize = draw;
+  window.onhashchange = navigate;
   $("compose").onsubmit = submit;
+  $("cancel").onclick = resumeDraft;
   input.onkeydown = (event) => {
-    if (event.key === "Escape" && editing) compose(0, "");
+    if (event.key === "Escape" && editing) resumeDraft();
     if (event.key !== "Enter" || event.shiftKey || event.isComposing) return;
     event.preventDefault();
     $("send").click();
   };
-  $("older").onclick = () => call("history", { room: current, seq: shown()[0]?.seq }).then(receive, complain);
-  $("create").onsubmit = (event) => {
-    event.preventDefault();
-    const field = /** @type {HTMLInputElement} */ ($("new-room"));
-    const name = field.value.trim();
-    call("create", { room: name }).then(() => {
-      field.value = "";
-      location.hash = String(new URLSearchParams({ room: name }));
-    }, complain);
-  };
+  $("older").onclick = () => loadOlder().catch(complain);
+  $("join-room").onclick = () => join(current);
+  wireDialogs(() => current);
+  navigate();
 }
 
 function askForName() {
@@ -225,7 +154,7 @@ function askForName() {
 }
 
 if (user) {
-  call("rooms", {}).then(start, (error) => { // the server checks the names
+  call("enter", {}).then(start, (error) => { // the server checks the names
     complain(error);
     askForName();
   });

@@ -1,0 +1,102 @@
+package main
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+)
+
+// syncWait is the longest time between two events, so that an idle connection stays open.
+const syncWait = 25 * time.Second
+
+// event is what the server pushes to a page. It has one of these groups of fields.
+type event struct {
+	Updates []update `json:"updates,omitempty"`
+	Token   []byte   `json:"token,omitempty"` // for the page's client.SyncState
+
+	Members map[string]uint64 `json:"members,omitempty"` // all members of the open room, with their read cursors
+	Cursors map[string]uint64 `json:"cursors,omitempty"` // those of the cursors that have advanced
+
+	Error string `json:"error,omitempty"` // why the page cannot continue from its state
+}
+
+// update is a client.Update as the page gets it.
+type update struct {
+	Room     string              `json:"room"`
+	Left     bool                `json:"left"`
+	Reset    bool                `json:"reset"`
+	First    uint64              `json:"first"` // the number of the oldest message that the user may see
+	Last     uint64              `json:"last"`
+	Unread   uint64              `json:"unread"`
+	Messages []message           `json:"messages"`
+	Position client.SyncPosition `json:"position"` // for the page's client.SyncState
+}
+
+// followInbox delivers what changes in a user's rooms after state, until ctx ends or a call fails. The first event comes
+// without a wait. The page keeps the state, so it can continue on any server, however long it was away.
+func (r rooms) followInbox(ctx context.Context, user string, state client.SyncState, deliver func(event) error) error {
+	for options := (client.SyncOptions{Recent: pageMessages}); ; options.Wait = syncWait {
+		var updates []update
+		for u, err := range r.c.Sync(ctx, user, &state, options) {
+			if err != nil {
+				return err
+			}
+			if validRoom.MatchString(u.Stream) { // other programs may have conversations in this tenant
+				updates = append(updates, update{Room: u.Stream, Left: u.Left, Reset: u.Reset, Unread: u.Unread,
+					First: max(u.Member.FirstSeq, u.Head.FloorSeq), Last: u.Head.LastSeq, Messages: messagesOf(u.Records)})
+			}
+		}
+		for i, u := range updates {
+			updates[i].Position = state.Conversations[u.Room]
+		}
+		if err := deliver(event{Updates: updates, Token: state.Token}); err != nil {
+			return err
+		}
+	}
+}
+
+// followReceipts delivers the members of one room and their read cursors, until ctx ends or a call fails. An inbox does
+// not report the cursors of others, so this takes a watch. A watch checks no membership, so followReceipts reads the
+// members as the user whenever they change, and delivers nothing while the user is not among them.
+func (r rooms) followReceipts(ctx context.Context, user, room string, deliver func(event) error) error {
+	begun, isMember := false, false
+	for batch, err := range r.c.Watch(ctx, client.Stream(room).WithMembers().WithCursors(), client.WatchOptions{KeysOnly: true}) {
+		if err != nil {
+			return err
+		}
+		e := event{Cursors: map[string]uint64{}}
+		if !begun || slices.ContainsFunc(batch.Changes, func(c client.Change) bool { return c.Kind == client.ChangeMember }) {
+			if e.Members, err = r.members(ctx, user, room); err != nil && !is[*rpcerr.NotMemberError](err) {
+				return err
+			}
+			begun, isMember = true, err == nil
+		} else {
+			for _, c := range batch.Changes {
+				if c.Kind == client.ChangeCursor {
+					e.Cursors[c.Member.User] = max(e.Cursors[c.Member.User], c.Member.ReadSeq)
+				}
+			}
+		}
+		if isMember && len(e.Members)+len(e.Cursors) > 0 {
+			if err := deliver(e); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// members returns the read cursor of each member of a user's room.
+func (r rooms) members(ctx context.Context, user, room string) (map[string]uint64, error) {
+	cursors := map[string]uint64{}
+	for m, err := range r.c.Members(ctx, room, client.MembersOptions{User: user, Limit: 1000}) {
+		if err != nil {
+			return nil, err
+		}
+		cursors[m.User] = m.ReadSeq
+	}
+	return cursors, nil
+}

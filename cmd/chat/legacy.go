@@ -1,0 +1,60 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+
+	"github.com/vipkv/vipkv/kv/client"
+)
+
+// The chat of release 0.3.0 stored its rooms as plain streams. Those are public rooms as they are, but for two things
+// that this file deals with. A new application needs neither.
+//
+//	records without a sender  the body names the author
+//	key read/USER/NAME        the user's read cursor in the room
+
+// isLegacyOf reports whether a user wrote a record that has no sender. Edit and Recall refuse such a record.
+func isLegacyOf(user string, r client.Record) bool {
+	return r.Sender == "" && messageOf(r).User == user
+}
+
+// adoptAuthor makes the author of a record without a sender a member of its public room. The assistant needs that for
+// the questions that were left unanswered.
+func (r rooms) adoptAuthor(ctx context.Context, room string, record client.Record) error {
+	user := messageOf(record).User
+	if record.Sender != "" || !validName.MatchString(user) {
+		return nil
+	}
+	if err := r.join(ctx, user, room); !errors.Is(err, errNoSuchRoom) {
+		return err
+	}
+	return nil
+}
+
+// adoptCursors makes a user a member of each room for which the user has a key, and moves the cursor there. It deletes
+// each key last, so the next call finishes what a crash has left.
+func (r rooms) adoptCursors(ctx context.Context, user string) error {
+	prefix := []byte("read/" + user + "/")
+	for item, err := range r.c.Scan(ctx, client.ScanOptions{Start: prefix, End: client.PrefixEnd(prefix)}) {
+		if err != nil {
+			return err
+		}
+		seq, err := strconv.ParseUint(string(item.Value), 10, 64)
+		if err != nil {
+			return fmt.Errorf("key %q holds no read cursor: %w", item.Key, err)
+		}
+		room := publicPrefix + string(item.Key[len(prefix):])
+		if err = r.join(ctx, user, room); err == nil {
+			err = r.markRead(ctx, user, room, seq)
+		}
+		if err != nil && !errors.Is(err, errNoSuchRoom) {
+			return err
+		}
+		if _, err := r.c.Delete(ctx, item.Key, client.DeleteOptions{}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
