@@ -6,7 +6,7 @@ events="$1/events.json"
 : >"$events"
 # With job control, Ctrl-C reaches the chat but not the demo, which must outlive it.
 set -m
-bin/vipkv demo --data "$1" --json --no-context </dev/null >"$events" &
+bin/vipkv demo --data "$1" --json </dev/null >"$events" &
 demo=$!
 set +m
 trap 'kill "$demo" 2>/dev/null; wait' EXIT
@@ -14,5 +14,15 @@ until endpoints=$(sed -n 's/.*"endpoints": *\[\([^]]*\)\].*/\1/p' "$events" | tr
 	kill -0 "$demo" 2>/dev/null || exit 1
 	sleep 0.2
 done
+# field prints a text or a boolean of the line with which the demo said that it is ready.
+field() { sed -n '1s/.*"'"$1"'": *"\{0,1\}\([^",}]*\).*/\1/p' "$events"; }
+if [ "$(field upgrade_waits)" = true ]; then
+	echo "An older release made the cluster in $1. The chat needs conversations, so its upgrade is finished now."
+	bin/vipkv upgrade finish --yes --endpoints "$endpoints" --credential "@$1/admin.credential"
+fi
 echo "Kill any of the nodes $(sed -n 's/.*"pids": *\[\([^]]*\)\].*/\1/p' "$events") with kill -9: the chat goes on."
+echo "Watch the cluster in its console: $(field console)"
+if [ -n "$(field context)" ]; then
+	echo "Or in another terminal: bin/vipkv status --context $(field context)"
+fi
 bin/chat -endpoints "$endpoints" -admin-credential "$1/admin.credential" -assistant "${ASSISTANT:-}"
