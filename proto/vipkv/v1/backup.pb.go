@@ -33,6 +33,8 @@ const (
 	BackupSection_BACKUP_SECTION_DESCRIPTION BackupSection = 4 // one frame without rows: roles, quotas, placement, retention and key service
 	// MEMBER, CURSOR. Ordered by name, then by user; a user's MEMBER rows, the oldest first, precede the CURSOR row. Cursors
 	// have no past, so that row has the cursor at the time of reading, with a version of at most the run's end.
+	// An erasure removes a member's past, so its row is also in a run that ends before it, and in a full run. That row has the
+	// time of the erasure in member.version.
 	BackupSection_BACKUP_SECTION_MEMBERS BackupSection = 5
 )
 
@@ -1156,12 +1158,15 @@ func (x *BackupTenant) GetSuccessions() []*Succession {
 }
 
 type ReadBackupRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Tenant        uint32                 `protobuf:"varint,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	From          uint64                 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"` // 0: the state at to. Otherwise all versions in (from, to].
-	To            uint64                 `protobuf:"varint,3,opt,name=to,proto3" json:"to,omitempty"`
-	Section       BackupSection          `protobuf:"varint,4,opt,name=section,proto3,enum=vipkv.v1.BackupSection" json:"section,omitempty"` // unspecified: all sections, in order
-	Cursor        []byte                 `protobuf:"bytes,5,opt,name=cursor,proto3" json:"cursor,omitempty"`                                // from the previous answer; empty: from the start
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Tenant  uint32                 `protobuf:"varint,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	From    uint64                 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"` // 0: the state at to. Otherwise all versions in (from, to].
+	To      uint64                 `protobuf:"varint,3,opt,name=to,proto3" json:"to,omitempty"`
+	Section BackupSection          `protobuf:"varint,4,opt,name=section,proto3,enum=vipkv.v1.BackupSection" json:"section,omitempty"` // unspecified: all sections, DESCRIPTION last
+	Cursor  []byte                 `protobuf:"bytes,5,opt,name=cursor,proto3" json:"cursor,omitempty"`                                // from the previous answer; empty: from the start
+	// The caller knows the section MEMBERS. Otherwise a request for only the DESCRIPTION of a tenant with conversations fails
+	// with FAILED_PRECONDITION.
+	KnowsMembers  bool `protobuf:"varint,6,opt,name=knows_members,json=knowsMembers,proto3" json:"knows_members,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1231,6 +1236,13 @@ func (x *ReadBackupRequest) GetCursor() []byte {
 	return nil
 }
 
+func (x *ReadBackupRequest) GetKnowsMembers() bool {
+	if x != nil {
+		return x.KnowsMembers
+	}
+	return false
+}
+
 type ReadBackupResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Frames        []*BackupFrame         `protobuf:"bytes,1,rep,name=frames,proto3" json:"frames,omitempty"`                      // may be empty before the end
@@ -1238,6 +1250,7 @@ type ReadBackupResponse struct {
 	Keys          []byte                 `protobuf:"bytes,3,opt,name=keys,proto3" json:"keys,omitempty"`                          // the tenant's wrapped keys, which open these frames
 	Rows          uint64                 `protobuf:"varint,4,opt,name=rows,proto3" json:"rows,omitempty"`                         // in these frames
 	RowBytes      uint64                 `protobuf:"varint,5,opt,name=row_bytes,json=rowBytes,proto3" json:"row_bytes,omitempty"` // their size before compression
+	Conversations bool                   `protobuf:"varint,6,opt,name=conversations,proto3" json:"conversations,omitempty"`       // these frames have members or senders
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1305,6 +1318,13 @@ func (x *ReadBackupResponse) GetRowBytes() uint64 {
 		return x.RowBytes
 	}
 	return 0
+}
+
+func (x *ReadBackupResponse) GetConversations() bool {
+	if x != nil {
+		return x.Conversations
+	}
+	return false
 }
 
 var File_vipkv_v1_backup_proto protoreflect.FileDescriptor
@@ -1396,19 +1416,21 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"created_ms\x18\x05 \x01(\x03R\tcreatedMs\x12\x16\n" +
 	"\x06region\x18\x06 \x01(\tR\x06region\x12!\n" +
 	"\fhistory_from\x18\a \x01(\x04R\vhistoryFrom\x126\n" +
-	"\vsuccessions\x18\x14 \x03(\v2\x14.vipkv.v1.SuccessionR\vsuccessions\"\x9a\x01\n" +
+	"\vsuccessions\x18\x14 \x03(\v2\x14.vipkv.v1.SuccessionR\vsuccessions\"\xbf\x01\n" +
 	"\x11ReadBackupRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
 	"\x02to\x18\x03 \x01(\x04R\x02to\x121\n" +
 	"\asection\x18\x04 \x01(\x0e2\x17.vipkv.v1.BackupSectionR\asection\x12\x16\n" +
-	"\x06cursor\x18\x05 \x01(\fR\x06cursor\"\xa0\x01\n" +
+	"\x06cursor\x18\x05 \x01(\fR\x06cursor\x12#\n" +
+	"\rknows_members\x18\x06 \x01(\bR\fknowsMembers\"\xc6\x01\n" +
 	"\x12ReadBackupResponse\x12-\n" +
 	"\x06frames\x18\x01 \x03(\v2\x15.vipkv.v1.BackupFrameR\x06frames\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\fR\x06cursor\x12\x12\n" +
 	"\x04keys\x18\x03 \x01(\fR\x04keys\x12\x12\n" +
 	"\x04rows\x18\x04 \x01(\x04R\x04rows\x12\x1b\n" +
-	"\trow_bytes\x18\x05 \x01(\x04R\browBytes*\xba\x01\n" +
+	"\trow_bytes\x18\x05 \x01(\x04R\browBytes\x12$\n" +
+	"\rconversations\x18\x06 \x01(\bR\rconversations*\xba\x01\n" +
 	"\rBackupSection\x12\x1e\n" +
 	"\x1aBACKUP_SECTION_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13BACKUP_SECTION_KEYS\x10\x01\x12\x18\n" +

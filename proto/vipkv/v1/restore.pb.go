@@ -367,7 +367,7 @@ type ReplaceTenantRequest struct {
 	By             string                 `protobuf:"bytes,3,opt,name=by,proto3" json:"by,omitempty"`     // the name of an active tenant
 	ById           uint32                 `protobuf:"varint,4,opt,name=by_id,json=byId,proto3" json:"by_id,omitempty"`
 	Retention      ReplaceRetention       `protobuf:"varint,5,opt,name=retention,proto3,enum=vipkv.v1.ReplaceRetention" json:"retention,omitempty"`
-	SkipRedactions bool                   `protobuf:"varint,6,opt,name=skip_redactions,json=skipRedactions,proto3" json:"skip_redactions,omitempty"` // leave the successor's records as they are
+	SkipRedactions bool                   `protobuf:"varint,6,opt,name=skip_redactions,json=skipRedactions,proto3" json:"skip_redactions,omitempty"` // leave the successor's records and members as they are
 	// If set, the call may end before the swap, and must then be repeated with the search of its answer. The first call
 	// sets an empty one. Without it, the whole search must fit into the call's deadline.
 	Search        *RedactionSearch `protobuf:"bytes,7,opt,name=search,proto3" json:"search,omitempty"`
@@ -467,6 +467,7 @@ type RedactionSearch struct {
 	AllRecords    bool   `protobuf:"varint,6,opt,name=all_records,json=allRecords,proto3" json:"all_records,omitempty"` // it has read the changes, and now reads all records
 	ResumeKey     []byte `protobuf:"bytes,7,opt,name=resume_key,json=resumeKey,proto3" json:"resume_key,omitempty"`
 	ResumeVersion uint64 `protobuf:"varint,8,opt,name=resume_version,json=resumeVersion,proto3" json:"resume_version,omitempty"`
+	ErasuresDone  bool   `protobuf:"varint,9,opt,name=erasures_done,json=erasuresDone,proto3" json:"erasures_done,omitempty"` // it has read the changes of members, with which a pass begins
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -555,6 +556,13 @@ func (x *RedactionSearch) GetResumeVersion() uint64 {
 		return x.ResumeVersion
 	}
 	return 0
+}
+
+func (x *RedactionSearch) GetErasuresDone() bool {
+	if x != nil {
+		return x.ErasuresDone
+	}
+	return false
 }
 
 type ReplaceTenantResponse struct {
@@ -768,7 +776,7 @@ const file_vipkv_v1_restore_proto_rawDesc = "" +
 	"\x05by_id\x18\x04 \x01(\rR\x04byId\x128\n" +
 	"\tretention\x18\x05 \x01(\x0e2\x1a.vipkv.v1.ReplaceRetentionR\tretention\x12'\n" +
 	"\x0fskip_redactions\x18\x06 \x01(\bR\x0eskipRedactions\x121\n" +
-	"\x06search\x18\a \x01(\v2\x19.vipkv.v1.RedactionSearchR\x06search\"\xfd\x01\n" +
+	"\x06search\x18\a \x01(\v2\x19.vipkv.v1.RedactionSearchR\x06search\"\xa2\x02\n" +
 	"\x0fRedactionSearch\x12\x1a\n" +
 	"\brepeated\x18\x01 \x01(\x04R\brepeated\x12#\n" +
 	"\rcomplete_from\x18\x02 \x01(\x04R\fcompleteFrom\x12\x16\n" +
@@ -779,7 +787,8 @@ const file_vipkv_v1_restore_proto_rawDesc = "" +
 	"allRecords\x12\x1d\n" +
 	"\n" +
 	"resume_key\x18\a \x01(\fR\tresumeKey\x12%\n" +
-	"\x0eresume_version\x18\b \x01(\x04R\rresumeVersion\"\xa4\x01\n" +
+	"\x0eresume_version\x18\b \x01(\x04R\rresumeVersion\x12#\n" +
+	"\rerasures_done\x18\t \x01(\bR\ferasuresDone\"\xa4\x01\n" +
 	"\x15ReplaceTenantResponse\x12*\n" +
 	"\acurrent\x18\x01 \x01(\v2\x10.vipkv.v1.TenantR\acurrent\x12,\n" +
 	"\breplaced\x18\x02 \x01(\v2\x10.vipkv.v1.TenantR\breplaced\x121\n" +

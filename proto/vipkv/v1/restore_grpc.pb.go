@@ -42,7 +42,8 @@ type RestoreClient interface {
 	FinishRestore(ctx context.Context, in *FinishRestoreRequest, opts ...grpc.CallOption) (*Tenant, error)
 	// ReplaceTenant suspends a tenant, and waits until all nodes refuse its calls. In one commit, it then swaps the names,
 	// credentials, token keys, roles and quotas of the two tenants. It takes 5 s, or 30 s if a node is silent.
-	// Before the swap, it redacts those records of the successor that are redacted in the tenant.
+	// Before the swap, it redacts those records of the successor that are redacted in the tenant, and erases the users
+	// that are erased there.
 	ReplaceTenant(ctx context.Context, in *ReplaceTenantRequest, opts ...grpc.CallOption) (*ReplaceTenantResponse, error)
 	// OpenFrame decrypts a frame of a backup. It changes nothing, but counts as a write, so that viewers and backup jobs
 	// cannot call it.
@@ -123,7 +124,8 @@ type RestoreServer interface {
 	FinishRestore(context.Context, *FinishRestoreRequest) (*Tenant, error)
 	// ReplaceTenant suspends a tenant, and waits until all nodes refuse its calls. In one commit, it then swaps the names,
 	// credentials, token keys, roles and quotas of the two tenants. It takes 5 s, or 30 s if a node is silent.
-	// Before the swap, it redacts those records of the successor that are redacted in the tenant.
+	// Before the swap, it redacts those records of the successor that are redacted in the tenant, and erases the users
+	// that are erased there.
 	ReplaceTenant(context.Context, *ReplaceTenantRequest) (*ReplaceTenantResponse, error)
 	// OpenFrame decrypts a frame of a backup. It changes nothing, but counts as a write, so that viewers and backup jobs
 	// cannot call it.

@@ -75,7 +75,7 @@ type TenantDescription struct {
 	TokenKeys     []*v1.TokenKey         `protobuf:"bytes,3,rep,name=token_keys,json=tokenKeys,proto3" json:"token_keys,omitempty"`
 	Policy        *v1.PlacementPolicy    `protobuf:"bytes,4,opt,name=policy,proto3" json:"policy,omitempty"`
 	HistoryMs     int64                  `protobuf:"varint,5,opt,name=history_ms,json=historyMs,proto3" json:"history_ms,omitempty"`
-	Frames        []uint32               `protobuf:"varint,6,rep,packed,name=frames,proto3" json:"frames,omitempty"` // the number of frames in the sections KEYS, HEADS and RECORDS
+	Frames        []uint32               `protobuf:"varint,6,rep,packed,name=frames,proto3" json:"frames,omitempty"` // the number of frames in each section; see frame.Counts
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

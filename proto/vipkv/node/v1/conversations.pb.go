@@ -600,10 +600,12 @@ func (x *EditResponse) GetMissing() bool {
 // EraseSenderRequest erases a user's records in one range, beginning at a sequence number. The range of the tail then
 // erases the rows of the user, who must have been removed.
 type EraseSenderRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Stream        []byte                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
-	User          string                 `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
-	FromSeq       uint64                 `protobuf:"varint,3,opt,name=from_seq,json=fromSeq,proto3" json:"from_seq,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Stream  []byte                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
+	User    string                 `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
+	FromSeq uint64                 `protobuf:"varint,3,opt,name=from_seq,json=fromSeq,proto3" json:"from_seq,omitempty"`
+	// If not 0, the request repeats what another tenant has erased at this timestamp. Records that were sent since are kept.
+	ErasedAt      uint64 `protobuf:"varint,4,opt,name=erased_at,json=erasedAt,proto3" json:"erased_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -659,10 +661,18 @@ func (x *EraseSenderRequest) GetFromSeq() uint64 {
 	return 0
 }
 
+func (x *EraseSenderRequest) GetErasedAt() uint64 {
+	if x != nil {
+		return x.ErasedAt
+	}
+	return 0
+}
+
 type EraseSenderResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Records       uint64                 `protobuf:"varint,1,opt,name=records,proto3" json:"records,omitempty"`
 	NextSeq       uint64                 `protobuf:"varint,2,opt,name=next_seq,json=nextSeq,proto3" json:"next_seq,omitempty"` // from_seq of the next request; 0: the stream is done
+	Kept          bool                   `protobuf:"varint,3,opt,name=kept,proto3" json:"kept,omitempty"`                      // a record of the user is newer than erased_at
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -711,6 +721,13 @@ func (x *EraseSenderResponse) GetNextSeq() uint64 {
 	return 0
 }
 
+func (x *EraseSenderResponse) GetKept() bool {
+	if x != nil {
+		return x.Kept
+	}
+	return false
+}
+
 var File_vipkv_node_v1_conversations_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_conversations_proto_rawDesc = "" +
@@ -754,14 +771,16 @@ const file_vipkv_node_v1_conversations_proto_rawDesc = "" +
 	"\aamended\x18\x01 \x01(\v2\x17.vipkv.v1.AmendResponseR\aamended\x12\x14\n" +
 	"\x05until\x18\x02 \x01(\x04R\x05until\x12\x18\n" +
 	"\aexpired\x18\x03 \x01(\bR\aexpired\x12\x18\n" +
-	"\amissing\x18\x04 \x01(\bR\amissing\"[\n" +
+	"\amissing\x18\x04 \x01(\bR\amissing\"x\n" +
 	"\x12EraseSenderRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x19\n" +
-	"\bfrom_seq\x18\x03 \x01(\x04R\afromSeq\"J\n" +
+	"\bfrom_seq\x18\x03 \x01(\x04R\afromSeq\x12\x1b\n" +
+	"\terased_at\x18\x04 \x01(\x04R\berasedAt\"^\n" +
 	"\x13EraseSenderResponse\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x19\n" +
-	"\bnext_seq\x18\x02 \x01(\x04R\anextSeqB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
+	"\bnext_seq\x18\x02 \x01(\x04R\anextSeq\x12\x12\n" +
+	"\x04kept\x18\x03 \x01(\bR\x04keptB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
 
 var (
 	file_vipkv_node_v1_conversations_proto_rawDescOnce sync.Once
