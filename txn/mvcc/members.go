@@ -39,7 +39,8 @@ const (
 
 	memberReadOnly   = 1 // a flag in a member's value
 	memberFixedBytes = seqBytes + 1
-	// erasedMember follows the header in the tombstone of a member who was erased.
+	// erasedMember follows the header in the tombstone of a member who was erased. If the erasure repeats that of another
+	// tenant, the original timestamp follows.
 	erasedMember = "e"
 )
 

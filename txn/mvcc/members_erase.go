@@ -3,12 +3,14 @@ package mvcc
 import (
 	"bytes"
 	"cmp"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"math"
 
 	gproto "google.golang.org/protobuf/proto"
 
+	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/storage"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -46,7 +48,7 @@ func (e *eval) eraseSender(r *internalpb.EraseSenderRequest) (*internalpb.EraseS
 	if m, err := e.findMember(s, r.User); err != nil {
 		return nil, err
 	} else if m == nil { // otherwise the user was added again, and the caller finds that in the index
-		if err := e.eraseMember(s.ofUser(r.User, keys.OfMember)); err != nil {
+		if err := e.eraseMember(s.ofUser(r.User, keys.OfMember), proto.Timestamp(r.ErasedAt)); err != nil {
 			return nil, err
 		}
 	}
@@ -85,6 +87,10 @@ func (e *eval) eraseRecords(s streamKeys, r *internalpb.EraseSenderRequest, resp
 		if sender, _ := rec.id.parts(); string(sender) != r.User {
 			continue
 		}
+		if r.ErasedAt != 0 && uint64(rec.appended) >= r.ErasedAt {
+			resp.Kept = true
+			continue
+		}
 		if f.ts >= e.Now {
 			return errTimestampOrder(e.Now, f.ts)
 		}
@@ -102,15 +108,35 @@ func (e *eval) eraseRecords(s streamKeys, r *internalpb.EraseSenderRequest, resp
 	return nil
 }
 
-// eraseMember replaces all versions of a former member by a tombstone that tells backups of the erasure.
-func (e *eval) eraseMember(key []byte) error {
+// eraseMember replaces all versions of a former member by a tombstone that tells backups of the erasure. at is not 0 if
+// that repeats the erasure of another tenant.
+func (e *eval) eraseMember(key []byte, at proto.Timestamp) error {
 	lower, upper := keys.DataSpan(key, append(bytes.Clone(key), 0))
 	err := e.each(lower, upper, func(k, v []byte) error {
+		f, err := parseItem(k, v)
+		if at != 0 {
+			at = max(at, f.erasedAt())
+		}
 		e.drop(bytes.Clone(k), len(v))
 		e.removes = true
-		return nil
+		return err
 	})
 	h := header{kind: kindTombstone, start: e.Now}
-	e.set(keys.Version(key, e.Now), append(h.append(nil), erasedMember...))
+	stored := append(h.append(nil), erasedMember...)
+	if at != 0 {
+		stored = binary.BigEndian.AppendUint64(stored, uint64(at))
+	}
+	e.set(keys.Version(key, e.Now), stored)
 	return err
+}
+
+// erasedAt returns the time of the erasure that has left this version of a member, and 0 for any other version.
+func (f *foundVersion) erasedAt() proto.Timestamp {
+	switch original, erased := bytes.CutPrefix(f.rest, []byte(erasedMember)); {
+	case f.kind != kindTombstone || !erased:
+		return 0
+	case len(original) == 8:
+		return proto.Timestamp(binary.BigEndian.Uint64(original))
+	}
+	return f.ts
 }

@@ -29,7 +29,8 @@ func (r *roundReader) visitMembers(key []byte, after proto.Timestamp) (ok, handl
 			next = streamEnd(r.stream.prefix)
 		}
 	case row[len(row)-1] != keys.OfCursor:
-		return false, false, nil
+		err := r.addErasure(key, after)
+		return false, err != nil || r.full, err
 	default: // a cursor has one version, which may be newer than the round
 		f, err := parseItem(r.iter.Item())
 		if f.ts = min(f.ts, r.Now); err == nil && f.ts > after {
@@ -42,6 +43,26 @@ func (r *roundReader) visitMembers(key []byte, after proto.Timestamp) (ok, handl
 	}
 	r.lastKey, r.lastVersion = key, r.Now
 	return r.iter.SeekGE(keys.Data(next)), true, nil
+}
+
+// addErasure adds the tombstone of an erased member, unless visit will. That is always the key's oldest version. A backup
+// needs it in a full run, which may be the first after the erasure. It also needs one that is newer than the round, because
+// the erasure has dropped the versions that the round would show, such as a removal.
+func (r *roundReader) addErasure(key []byte, after proto.Timestamp) error {
+	it, err := r.eval.iter()
+	if err != nil || !it.SeekLT(keys.Data(append(bytes.Clone(key), 0))) || !isVersionOf(it, keys.Data(key)) {
+		return err
+	}
+	f, err := parseItem(it.Item())
+	if err != nil || f.erasedAt() == 0 || r.req.From != 0 && f.ts <= r.Now || min(f.ts, r.Now) <= after {
+		return err
+	}
+	c, err := r.change(key, &f)
+	if err == nil {
+		c.Version = uint64(min(f.ts, r.Now))
+		r.put(key, c)
+	}
+	return err
 }
 
 // memberChange is change for a member or a cursor. row is the key without the stream's prefix.
@@ -60,7 +81,9 @@ func (r *roundReader) memberChange(row []byte, f *foundVersion) (*vipkvpb.Change
 		c.Kind = vipkvpb.ChangeKind_CHANGE_KIND_CURSOR
 		c.Member.ReadSeq, err = cursorSeq(f)
 	case f.kind == kindTombstone:
-		c.Removed, c.Erased = true, string(f.rest) == erasedMember
+		if c.Removed, c.Erased = true, f.erasedAt() != 0; r.backsUpMembers() {
+			c.Member.Version = uint64(f.erasedAt())
+		}
 	default:
 		if c.Member, err = r.openMember(r.stream.ofUser(user, of), user, f); err == nil && r.req.KeysOnly {
 			c.Member.Data = nil
