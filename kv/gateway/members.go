@@ -7,6 +7,7 @@ import (
 	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/kv/gateway/conversation"
+	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/version"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/txn/mvcc"
@@ -44,13 +45,19 @@ func executeFor[Answer gproto.Message](
 }
 
 // SetMembers implements vipkvpb.ConversationsServer.
-func (c *Conversations) SetMembers(ctx context.Context, req *vipkvpb.SetMembersRequest) (resp *vipkvpb.SetMembersResponse, err error) {
+func (c *Conversations) SetMembers(ctx context.Context, req *vipkvpb.SetMembersRequest) (*vipkvpb.SetMembersResponse, error) {
 	if err := cmp.Or(c.begin(ctx, nil), mvcc.ValidSetMembers(req)); err != nil {
 		return nil, err
 	}
-	err = c.Gateway.withRequestID(&req.RequestId, func() (err error) {
+	return c.Gateway.setMembers(ctx, principal(ctx).Tenant(), req)
+}
+
+func (g *Gateway) setMembers(
+	ctx context.Context, t proto.TenantID, req *vipkvpb.SetMembersRequest,
+) (resp *vipkvpb.SetMembersResponse, err error) {
+	err = g.withRequestID(&req.RequestId, func() (err error) {
 		// The background work of an attempt may still read its request when the next one gets another id.
-		resp, err = c.Gateway.cfg.Commits.SetMembers(ctx, principal(ctx).Tenant(), gproto.CloneOf(req))
+		resp, err = g.cfg.Commits.SetMembers(ctx, t, gproto.CloneOf(req))
 		return err
 	})
 	return resp, err

@@ -30,8 +30,9 @@ type Frames interface {
 // Restores serves vipkv.v1.Restore.
 type Restores struct {
 	vipkvpb.UnimplementedRestoreServer
-	Admin  *Admin
-	Frames Frames
+	Admin   *Admin
+	Gateway *Gateway
+	Frames  Frames
 	// ClusterID is in hexadecimal.
 	ClusterID string
 	// Now returns a fresh timestamp.

@@ -18,6 +18,7 @@ import (
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/txn/mvcc"
@@ -34,21 +35,22 @@ const (
 	redactionsAtOnce = 16
 )
 
-// redactionCarrier repeats the redactions of a tenant in the one that is to replace it. It works in passes: the first ones
-// while the tenant serves, and the last one, which reads only the newest changes, after its writes have ended.
+// redactionCarrier repeats the redactions and erasures of a tenant in the one that is to replace it. It works in passes: the
+// first ones while the tenant serves, and the last one, which reads only the newest changes, after its writes have ended.
 //
-// A pass reads the changes of records since the previous pass began, which include those of records that were truncated
-// since. If the history does not reach back that far, it also reads all records that exist.
+// A pass reads the changes of members and records since the previous pass began, which include those of records that were
+// truncated since. If the history does not reach back that far, it also reads all records that exist.
 type redactionCarrier struct {
 	*vipkvpb.RedactionSearch
 	send    func(context.Context, *mvcc.Command) (*mvcc.Response, error)
 	now     func(context.Context) (proto.Timestamp, error)
+	gateway *Gateway
 	old, by proto.TenantID
 }
 
 func (r *Restores) newRedactionCarrier(p *tenant.Replacement, search *vipkvpb.RedactionSearch) *redactionCarrier {
 	c := &redactionCarrier{RedactionSearch: cmp.Or(gproto.CloneOf(search), &vipkvpb.RedactionSearch{}),
-		send: r.Admin.Router.Send, now: r.now, old: proto.TenantID(p.Old.Id), by: proto.TenantID(p.By.Id)}
+		send: r.Admin.Router.Send, now: r.now, gateway: r.Gateway, old: proto.TenantID(p.Old.Id), by: proto.TenantID(p.By.Id)}
 	origin := p.By.GetOrigin()
 	if c.Since == 0 && origin.GetClusterId() == r.ClusterID && slices.Index(origin.GetDomainIds(), p.Old.Keys.GetDomainId()) == 0 {
 		c.Since = origin.GetAt() // a copy has the redactions up to its moment
@@ -89,6 +91,7 @@ func (c *redactionCarrier) step(ctx context.Context) (ended bool, err error) {
 		return false, err
 	}
 	c.Began = cmp.Or(c.Began, uint64(now))
+	c.ErasuresDone = c.ErasuresDone || c.AllRecords || !c.gateway.cfg.ClusterVersion.Open(version.Members)
 	page, err := c.nextPage(ctx, now)
 	if err == nil {
 		err = c.repeatAll(ctx, page.GetChanges())
@@ -101,22 +104,28 @@ func (c *redactionCarrier) step(ctx context.Context) (ended bool, err error) {
 	switch c.ResumeKey, c.ResumeVersion = page.GetResumeKey(), page.GetResumeVersion(); {
 	case len(c.ResumeKey) > 0:
 		return false, nil
+	case !c.ErasuresDone:
+		c.ErasuresDone = true
+		return false, nil
 	case !c.AllRecords && c.CompleteFrom > c.Since:
 		c.AllRecords = true
 		return false, nil
 	}
-	c.Since, c.Began, c.AllRecords, c.Passes = max(c.Began, c.CompleteFrom), 0, false, c.Passes+1
+	c.Since, c.Began, c.AllRecords, c.ErasuresDone, c.Passes = max(c.Began, c.CompleteFrom), 0, false, false, c.Passes+1
 	return true, nil
 }
 
-// nextPage reads the next records of the old tenant. Of its changes, it reads as many as its history has.
+// nextPage reads the next members or records of the old tenant. Of its changes, it reads as many as its history has.
 func (c *redactionCarrier) nextPage(ctx context.Context, now proto.Timestamp) (*internalpb.RoundResponse, error) {
-	from := c.Since
+	from, section := c.Since, vipkvpb.BackupSection_BACKUP_SECTION_RECORDS
+	if !c.ErasuresDone {
+		section = vipkvpb.BackupSection_BACKUP_SECTION_MEMBERS
+	}
 	if c.AllRecords {
 		from = 0
 	}
 	for {
-		page, err := c.records(ctx, c.old, &internalpb.RoundRequest{From: from, To: uint64(now),
+		page, err := c.rows(ctx, c.old, &internalpb.RoundRequest{Backup: section, From: from, To: uint64(now),
 			ResumeKey: c.ResumeKey, ResumeVersion: c.ResumeVersion, Limit: searchPageRows})
 		gone, ok := errors.AsType[*rpcerr.BelowSafePointError](err)
 		if !ok || from == 0 || gone.SafePoint <= from {
@@ -126,9 +135,9 @@ func (c *redactionCarrier) nextPage(ctx context.Context, now proto.Timestamp) (*
 	}
 }
 
-// records reads records without their bodies, as a backup does, so that the tenant may be suspended.
-func (c *redactionCarrier) records(ctx context.Context, t proto.TenantID, req *internalpb.RoundRequest) (*internalpb.RoundResponse, error) {
-	req.Streams, req.KeysOnly, req.Backup = true, true, vipkvpb.BackupSection_BACKUP_SECTION_RECORDS
+// rows reads rows without their bodies, as a backup does, so that the tenant may be suspended.
+func (c *redactionCarrier) rows(ctx context.Context, t proto.TenantID, req *internalpb.RoundRequest) (*internalpb.RoundResponse, error) {
+	req.Streams, req.KeysOnly = true, true
 	resp, err := c.execute(ctx, t, req)
 	if err != nil {
 		return nil, err
@@ -144,47 +153,67 @@ func (c *redactionCarrier) execute(ctx context.Context, t proto.TenantID, req gp
 	return c.send(ctx, cmd)
 }
 
-// repeatAll redacts in the successor what rows show as redacted.
+// repeatAll redacts in the successor what rows show as redacted, and erases the users that they show as erased.
 func (c *redactionCarrier) repeatAll(ctx context.Context, rows []*vipkvpb.Change) error {
 	now, err := c.now(ctx)
 	if err != nil {
 		return err
 	}
 	var repeated atomic.Uint64
-	g, ctx := errgroup.WithContext(ctx)
+	g, redacting := errgroup.WithContext(ctx)
+	senders := make([]string, len(rows))
 	g.SetLimit(redactionsAtOnce)
 	var last *vipkvpb.Change // a record may have several rows
-	for _, row := range rows {
-		if row.Record.GetState() != vipkvpb.RecordState_RECORD_REDACTED || sameRecord(row, last) {
+	for i, row := range rows {
+		if row.Record.GetState() != vipkvpb.RecordState_RECORD_REDACTED || sameRecord(row, last) && row.Record.Sender == last.Record.Sender {
 			continue
 		}
 		last = row
 		g.Go(func() error {
-			changed, err := c.repeat(ctx, row, now)
-			if changed {
+			changed, sender, err := c.repeat(redacting, row, now)
+			if senders[i] = sender; changed {
 				repeated.Add(1)
 			}
 			return err
 		})
 	}
 	err = g.Wait()
-	c.Repeated += repeated.Load()
+	if c.Repeated += repeated.Load(); err != nil {
+		return err
+	}
+	erased := erasures{}
+	for i, row := range rows {
+		if row.Erased {
+			erased.add(row.Member.GetUser(), row.Member.GetVersion())
+		} else if senders[i] != "" { // the erasure itself is older than the history
+			erased.add(senders[i], row.Record.Version+1)
+		}
+	}
+	records, err := c.gateway.repeatErasures(ctx, c.by, erased)
+	c.Repeated += records
 	return err
 }
 
-// repeat redacts a record in the successor, if that has it with a body.
-func (c *redactionCarrier) repeat(ctx context.Context, row *vipkvpb.Change, now proto.Timestamp) (changed bool, err error) {
-	page, err := c.records(ctx, c.by, &internalpb.RoundRequest{Start: row.Key, End: append(bytes.Clone(row.Key), 0),
+// repeat redacts a record in the successor, if that has it with a body. If the record has lost its sender only in the old
+// tenant, repeat returns that user instead.
+func (c *redactionCarrier) repeat(ctx context.Context, row *vipkvpb.Change, now proto.Timestamp) (changed bool, erased string, err error) {
+	page, err := c.rows(ctx, c.by, &internalpb.RoundRequest{Backup: vipkvpb.BackupSection_BACKUP_SECTION_RECORDS,
+		Start: row.Key, End: append(bytes.Clone(row.Key), 0),
 		ResumeKey: keys.Routing(keys.StreamRecord(c.by, row.Key, row.Record.Seq)), To: uint64(now), Limit: 1})
 	found := page.GetChanges()
-	if len(found) == 0 || !sameRecord(row, found[0]) || found[0].Record.State == vipkvpb.RecordState_RECORD_REDACTED {
-		return false, err
+	switch {
+	case len(found) == 0 || !sameRecord(row, found[0]):
+		return false, "", err
+	case found[0].Record.Sender != row.Record.Sender:
+		return false, found[0].Record.Sender, nil
+	case found[0].Record.State == vipkvpb.RecordState_RECORD_REDACTED:
+		return false, "", nil
 	}
 	_, err = c.execute(ctx, c.by, &vipkvpb.RedactRequest{Stream: row.Key, Seq: row.Record.Seq})
 	if _, purged := errors.AsType[*rpcerr.BelowFloorError](err); purged {
-		return false, nil
+		return false, "", nil
 	}
-	return err == nil, err
+	return err == nil, "", err
 }
 
 // sameRecord also compares the times of the appends, because each tenant may have given a number to a record of its own.

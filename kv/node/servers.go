@@ -74,7 +74,7 @@ func (n *Node) servers() (clientServer, peerServer *grpc.Server, healthServer *h
 	vipkvpb.RegisterAdminServer(n.services, n.admin)
 	vipkvpb.RegisterAccountServer(n.services, &gateway.Account{Admin: n.admin})
 	vipkvpb.RegisterAuditServer(n.services, &audit.Service{Log: n.audit, Streams: n.internal})
-	vipkvpb.RegisterRestoreServer(n.services, &gateway.Restores{Admin: n.admin, Now: n.member.Commits().Begin,
+	vipkvpb.RegisterRestoreServer(n.services, &gateway.Restores{Admin: n.admin, Gateway: n.gateway, Now: n.member.Commits().Begin,
 		Frames: unseal.Opener{Keys: n.keyServices, Audit: n.recordAct}, ClusterID: hex.EncodeToString(n.id.Member.Cluster[:])})
 	healthServer = health.NewServer()
 	for _, service := range []string{"", vipkvpb.KV_ServiceDesc.ServiceName, vipkvpb.Streams_ServiceDesc.ServiceName,
