@@ -18,8 +18,9 @@ import (
 )
 
 const exportHelp = `Writes all keys and streams of the credential's tenant as lines of JSON,
-unencrypted. The keys are one snapshot. Each stream is written as it is when the export
-comes to it. vipkv import --format export loads the file into a new tenant.`
+unencrypted. The keys are one snapshot. Each stream is written with its members, as it
+is when the export comes to it. vipkv import --format export loads the file into a
+new tenant.`
 
 func newExport(a *app) *cobra.Command {
 	var file string
@@ -80,7 +81,11 @@ func fromTenant(name string) string {
 }
 
 func countsText(c export.Counts) string {
-	return fmt.Sprintf("keys: %d, streams: %d, records: %d", c.Keys, c.Streams, c.Records)
+	text := fmt.Sprintf("keys: %d, streams: %d, records: %d", c.Keys, c.Streams, c.Records)
+	if c.Members > 0 {
+		text += fmt.Sprintf(", members: %d", c.Members)
+	}
+	return text
 }
 
 // importExport runs vipkv import --format export.
@@ -153,7 +158,7 @@ func (a *app) loadExport(ctx context.Context, r *export.Reader, flags importFlag
 		verb = "was imported before"
 	}
 	return a.result(object{"tenant": flags.as, "keys": counts.Keys, "streams": counts.Streams, "records": counts.Records,
-		"imported_before": before}, "tenant %s %s; %s\n", flags.as, verb, countsText(counts))
+		"members": counts.Members, "imported_before": before}, "tenant %s %s; %s\n", flags.as, verb, countsText(counts))
 }
 
 // saveCredential saves a new credential of a loaded tenant. If the tenant was complete before, a saved one stays.

@@ -14,6 +14,7 @@ import (
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/kv/backup/archive"
 	"github.com/vipkv/vipkv/kv/backup/restore"
+	"github.com/vipkv/vipkv/kv/backup/restore/load"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
@@ -199,16 +200,24 @@ func (a *app) makeTenant(ctx context.Context, admin *client.Admin, source *resto
 	}
 	o, counts := restoredJSON(r), ""
 	if o["credential"] = made.Credential; !r.Earlier {
-		counts = fmt.Sprintf(": %d keys, %d streams with %d records, %s", r.Keys, r.Streams, r.Records, size(r.Bytes))
+		counts = ": " + copiedText(r.Counts)
 	}
 	return a.result(o, "tenant %s has the data of %s at %s%s\ncredential, which cannot be shown again: %s\n",
 		to.Name, source.Origin.Tenant, restore.TimeText(source.Origin.At), counts, made.Credential)
 }
 
+func copiedText(c load.Counts) string {
+	members := ""
+	if c.Members > 0 {
+		members = fmt.Sprintf(" and %d members", c.Members)
+	}
+	return fmt.Sprintf("%d keys, %d streams with %d records%s, %s", c.Keys, c.Streams, c.Records, members, size(c.Bytes))
+}
+
 func restoredJSON(r restore.Result) object {
 	o := tenantJSON(r.Tenant)
 	if !r.Earlier {
-		o["keys"], o["streams"], o["records"], o["bytes"] = r.Keys, r.Streams, r.Records, r.Bytes
+		o["keys"], o["streams"], o["records"], o["members"], o["bytes"] = r.Keys, r.Streams, r.Records, r.Members, r.Bytes
 	}
 	return withBrokenStreams(o, r.BrokenStreams)
 }

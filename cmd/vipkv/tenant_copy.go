@@ -82,9 +82,9 @@ func newTenantClone(a *app) *cobra.Command {
 	return c
 }
 
-const tenantDigestHelp = `Reads a whole tenant as of one time, and prints a SHA-256 of its keys, values, records, versions
-and expiry times. A restored or cloned tenant has the digest that its source had at that time,
-unless a record was redacted or a key has expired since.`
+const tenantDigestHelp = `Reads a whole tenant as of one time, and prints a SHA-256 of its keys, values, records, members,
+versions and expiry times. A restored or cloned tenant has the digest that its source had at that
+time, unless a record was redacted, a user was erased or a key has expired since.`
 
 func newTenantDigest(a *app) *cobra.Command {
 	var at readTime
@@ -109,9 +109,9 @@ func newTenantDigest(a *app) *cobra.Command {
 			}
 			a.noteBrokenStreams("the digest", source.BrokenStreams)
 			return a.result(withBrokenStreams(object{"name": args[0], "at": source.Origin.At, "digest": d.Sum(),
-				"keys": d.Keys, "streams": d.Streams, "records": d.Records, "bytes": d.Bytes}.withText("at"), source.BrokenStreams),
-				"%s  %s at %s: %d keys, %d streams with %d records, %s\n",
-				d.Sum(), args[0], restore.TimeText(source.Origin.At), d.Keys, d.Streams, d.Records, size(d.Bytes))
+				"keys": d.Keys, "streams": d.Streams, "records": d.Records, "members": d.Members, "bytes": d.Bytes}.withText("at"),
+				source.BrokenStreams),
+				"%s  %s at %s: %s\n", d.Sum(), args[0], restore.TimeText(source.Origin.At), copiedText(d.Counts))
 		}),
 	}
 	c.Flags().Var(&at, "at", liveMomentHelp)

@@ -22,8 +22,8 @@ Before that, the tenant's calls are refused for 5 seconds, or for 30 if a node i
 is deleted: the replaced data stays, suspended, under the other name. A tenant that was suspended
 stays suspended until vipkv tenant resume.
 
-Records that are redacted in the tenant are first redacted in OTHER too. That may read all
-records of the tenant, which keeps serving meanwhile.
+Records that are redacted in the tenant are first redacted in OTHER too, and erased users are
+erased there. That may read all records of the tenant, which keeps serving meanwhile.
 
 If the two have different default retentions, --retention must say which one holds. If OTHER is
 no restore or clone of the tenant, the command asks at a terminal, and warns in a script.
@@ -58,7 +58,7 @@ func newTenantReplace(a *app) *cobra.Command {
 	c.Flags().StringVar(&by, "by", "", "the tenant that takes its place")
 	c.Flags().StringVar(&retention, "retention", "", "the default retention that holds afterwards: current (of NAME) or other (of OTHER)")
 	c.Flags().BoolVar(&yes, "yes", false, "do not ask if OTHER is no copy of the tenant")
-	c.Flags().BoolVar(&skipRedactions, "skip-redactions", false, "do not repeat the redactions of NAME in OTHER, as when NAME cannot be read")
+	c.Flags().BoolVar(&skipRedactions, "skip-redactions", false, "do not repeat the redactions and erasures of NAME in OTHER, as when NAME cannot be read")
 	return c
 }
 

@@ -99,7 +99,7 @@ func (c *tenantCopy) copyPart(ctx context.Context, from proto.Timestamp) (*archi
 		if err := c.storeAnswer(ctx, part, resp); err != nil {
 			return nil, err
 		}
-		part.Rows += resp.Rows
+		part.Rows, part.Conversations = part.Rows+resp.Rows, part.Conversations || resp.Conversations
 		r.Progress.Rows.Add(int64(resp.Rows))
 		if err := r.rate.Wait(ctx, uint64(resp.RowBytes)); err != nil {
 			return nil, err

@@ -17,12 +17,19 @@ type example struct {
 	observe func(context.Context, *client.Client) (string, error)
 }
 
-// examples begin with the streams "amended", "emptied" and "retained", which have two records each.
+// examples begin with the streams "amended", "emptied" and "retained", which have two records each, and with the
+// conversations "read" and "written", of which ada is a member.
 func examples() map[string]example {
 	head := func(stream string) func(context.Context, *client.Client) (string, error) {
 		return func(ctx context.Context, cl *client.Client) (string, error) {
 			h, err := cl.Head(ctx, stream)
 			return fmt.Sprint(h.Exists, h.FloorSeq, h.LastSeq, h.Keep, h.KeepSet), err
+		}
+	}
+	members := func(stream string) func(context.Context, *client.Client) (string, error) {
+		return func(ctx context.Context, cl *client.Client) (string, error) {
+			page, err := cl.MembersPage(ctx, stream, client.MembersOptions{})
+			return fmt.Sprint(page.Members, page.Head.Members), err
 		}
 	}
 	return map[string]example{
@@ -50,19 +57,42 @@ func examples() map[string]example {
 		"event": {func(ctx context.Context, cl *client.Client) error {
 			return cl.Retain(ctx, "retained", time.Hour)
 		}, head("retained")},
+		"member": {func(ctx context.Context, cl *client.Client) error {
+			return second(cl.SetMembers(ctx, "amended", client.MemberChanges{
+				Set: []client.Member{{User: "bob", FirstSeq: 2, ReadOnly: true, Data: []byte("guest")}}}))
+		}, members("amended")},
+		"cursor": {func(ctx context.Context, cl *client.Client) error {
+			return second(cl.MarkRead(ctx, "read", "ada", 1, client.MarkReadOptions{}))
+		}, members("read")},
+		"joined": {func(ctx context.Context, cl *client.Client) error {
+			return second(cl.SetMembers(ctx, "retained", client.MemberChanges{Set: []client.Member{{User: "eve", FirstSeq: 1}}}))
+		}, func(ctx context.Context, cl *client.Client) (string, error) {
+			inbox, err := cl.InboxPage(ctx, "eve", client.InboxOptions{})
+			return fmt.Sprint(inbox.Total, inbox.TotalUnread), err
+		}},
+		"left": {func(ctx context.Context, cl *client.Client) error {
+			return errors.Join(second(cl.Send(ctx, "written", "ada", client.Record{ClientID: "a"}, client.SendOptions{})),
+				second(cl.SetMembers(ctx, "written", client.MemberChanges{Remove: []string{"ada"}})))
+		}, func(ctx context.Context, cl *client.Client) (seen string, err error) {
+			page, err := cl.Read(ctx, "written", client.ReadOptions{})
+			for _, r := range page.Records {
+				seen += fmt.Sprintln(r.Seq, r.ClientID, r.Sender)
+			}
+			return seen, err
+		}},
 	}
 }
 
-// Each kind of row that the table of package mvcc calls data counts in the digest, and is in full and incremental
-// backups, in clones and in exports.
+// Each kind of row that the table of package mvcc calls data is in full and incremental backups, in clones and in
+// exports, or is derived there. It counts in the digest, unless the table says otherwise.
 func TestEveryKindOfRowIsCopied(t *testing.T) {
-	data := map[string]example{}
+	data, copies := map[string]example{}, map[string]mvcc.Copies{}
 	for _, kind := range mvcc.RowKinds() {
 		e, ok := examples()[kind.Name]
 		switch {
-		case kind.Copies == mvcc.InAllCopies && ok:
-			data[kind.Name] = e
-		case kind.Copies == mvcc.InAllCopies:
+		case kind.Copies > mvcc.InNoCopy && ok:
+			data[kind.Name], copies[kind.Name] = e, kind.Copies
+		case kind.Copies > mvcc.InNoCopy:
 			t.Errorf("examples needs an example of the kind %q", kind.Name)
 		case kind.Copies != mvcc.InNoCopy || kind.Sealed:
 			t.Errorf("the kind %q is not known to be copied, or has a tenant's values and is not copied", kind.Name)
@@ -72,6 +102,9 @@ func TestEveryKindOfRowIsCopied(t *testing.T) {
 	for _, stream := range []string{"amended", "emptied", "retained"} {
 		records := []client.Record{{ClientID: "a", Body: []byte("one")}, {Body: []byte("two")}}
 		must(t, second(c.acme.Append(ctx, stream, records, client.AppendOptions{})))
+	}
+	for _, stream := range []string{"read", "written"} {
+		must(t, second(c.acme.SetMembers(ctx, stream, client.MemberChanges{Set: []client.Member{{User: "ada"}}, Record: &client.Record{}})))
 	}
 	observe := func(e example, cl *client.Client) string {
 		seen, err := e.observe(ctx, cl)
@@ -84,8 +117,8 @@ func TestEveryKindOfRowIsCopied(t *testing.T) {
 		if must(t, e.change(ctx, c.acme)); seen == observe(e, c.acme) {
 			t.Fatalf("the example of the kind %q changes nothing", name)
 		}
-		if digest == c.digest("acme") {
-			t.Errorf("the digest ignores the kind %q", name)
+		if ignored := digest == c.digest("acme"); ignored != (copies[name] == mvcc.InCopiesNotDigest) {
+			t.Errorf("whether the digest ignores the kind %q: %t", name, ignored)
 		}
 	}
 	for _, dir := range []string{"incremental", "full"} {
@@ -101,6 +134,10 @@ func TestEveryKindOfRowIsCopied(t *testing.T) {
 			if got, want := observe(e, cl), observe(e, c.acme); got != want {
 				t.Errorf("the copy %q ignores the kind %q: it has %q, want %q", tenant, name, got, want)
 			}
+		}
+		// Only an erasure needs the rows of the kind "left".
+		if erased, err := cl.EraseUser(ctx, "ada", client.EraseOptions{}); err != nil || erased.Records != 1 {
+			t.Errorf("in the copy %q, an erasure misses the record of a former member: %+v, %v", tenant, erased, err)
 		}
 	}
 }

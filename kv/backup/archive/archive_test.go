@@ -49,6 +49,7 @@ type fixture struct {
 	keys    map[string]*internalpb.TenantKeys
 	adjust  func(*Part) // if not nil, changes each part of a run
 	omitted []Omission
+	members bool // each part gets a frame of members
 }
 
 func openFixture(t *testing.T, dir string) *fixture {
@@ -80,9 +81,16 @@ func (f *fixture) run(to int64, from map[string]int64) {
 		rows, err := frame.SealRows(d, frame.Position{From: p.From, To: day(to), Section: frame.Keys},
 			[]*vipkvpb.Change{{Kind: vipkvpb.ChangeKind_CHANGE_KIND_PUT, Key: []byte("k"), Value: []byte("v"), Version: uint64(day(to))}})
 		must(t, err)
-		last, err := frame.SealDescription(d, p.From, day(to), &internalpb.TenantDescription{Frames: []uint32{1, 0, 0}})
-		must(t, errors.Join(err, f.storeKeys(w, p, f.keys[name]), w.Add(ctx, p, &vipkvpb.BackupFrame{Section: frame.Keys, Sealed: rows}),
-			w.Add(ctx, p, &vipkvpb.BackupFrame{Section: frame.Description, Sealed: last})))
+		must(t, errors.Join(f.storeKeys(w, p, f.keys[name]), w.Add(ctx, p, &vipkvpb.BackupFrame{Section: frame.Keys, Sealed: rows})))
+		counts := frame.Counts{1, 0, 0}
+		if p.Conversations = f.members; f.members {
+			counts = frame.Counts{1, 0, 0, 0, 1}
+			rows, err := frame.SealRows(d, frame.Position{From: p.From, To: day(to), Section: frame.Members}, []*vipkvpb.Change{
+				{Kind: vipkvpb.ChangeKind_CHANGE_KIND_MEMBER, Key: []byte("s"), Member: &vipkvpb.Member{User: "ada"}, Removed: true}})
+			must(t, errors.Join(err, w.Add(ctx, p, &vipkvpb.BackupFrame{Section: frame.Members, Sealed: rows})))
+		}
+		last, err := frame.SealDescription(d, p.From, day(to), &internalpb.TenantDescription{Frames: counts})
+		must(t, errors.Join(err, w.Add(ctx, p, &vipkvpb.BackupFrame{Section: frame.Description, Sealed: last})))
 		if parts = append(parts, p); f.adjust != nil {
 			f.adjust(p)
 		}
@@ -350,6 +358,39 @@ func TestSampleOfFormat2(t *testing.T) {
 	}
 }
 
+// The second run of the sample has members. Only its manifest has format 3.
+func TestSampleOfFormat3(t *testing.T) {
+	const sample = "testdata/format-3"
+	write := func(f *fixture) *fixture {
+		f.run(1, map[string]int64{"a": 0})
+		f.members = true
+		f.run(2, map[string]int64{"a": 1})
+		return f
+	}
+	if flag.Lookup("sample").Value.String() == "true" {
+		must(t, os.MkdirAll(sample, 0o700))
+		write(openFixture(t, sample))
+	}
+	for _, f := range []*fixture{openSample(t, sample), write(openFixture(t, t.TempDir()))} {
+		for name, content := range f.files() {
+			if strings.HasPrefix(content, "vipkv-backup 3 ") != (name == folder{to: day(2)}.manifest()) {
+				t.Errorf("%s is %.20q", name, content)
+			}
+		}
+	}
+}
+
+func TestVerifyNoticesMembersThatAManifestLacks(t *testing.T) {
+	f := openFixture(t, t.TempDir())
+	f.members, f.adjust = true, func(p *Part) {
+		p.Frames = slices.DeleteFunc(p.Frames, func(ref FrameRef) bool { return ref.Section == frame.Members })
+	}
+	f.run(1, map[string]int64{"a": 0})
+	if err := f.problems(f.keyfile); err == nil || !strings.Contains(err.Error(), "0 frames of members") {
+		t.Errorf("got %v", err)
+	}
+}
+
 // replaced returns an adjustment for the runs after the tenant by has replaced the tenant name.
 func (f *fixture) replaced(name, by string, at proto.Timestamp) func(*Part) {
 	return func(p *Part) {
@@ -371,6 +412,7 @@ func (f *fixture) prune(keep int64) Pruned {
 
 func FuzzManifest(f *testing.F) {
 	f.Add([]byte(`{"to":"9","objects":[9],"tenants":[{"name":"a","frames":[{"section":4,"length":9}]}]}`))
+	f.Add([]byte(`{"to":"9","objects":[9],"tenants":[{"conversations":true,"frames":[{"section":5,"length":1},{"section":4,"length":8}]}]}`))
 	f.Fuzz(func(t *testing.T, body []byte) {
 		if back, err := checkHeader(withHeader(body)); err != nil || !bytes.Equal(back, body) {
 			t.Fatal(err)

@@ -18,9 +18,13 @@ import (
 	"github.com/vipkv/vipkv/proto"
 )
 
-// Format is the version of the objects that this binary writes, and the newest that it reads. One archive may have
-// objects of several formats.
-const Format = 2
+// One archive may have objects of several formats.
+const (
+	// Format is the newest version that this binary reads. It writes that only for a manifest with conversations.
+	Format = 3
+	// plainFormat is the version of all other objects that it writes.
+	plainFormat = 2
+)
 
 // ErrDamaged marks an object whose content is not what was written.
 var ErrDamaged = errors.New("the object is damaged")
@@ -33,7 +37,7 @@ func header(format int, body []byte) []byte {
 	return fmt.Appendf(nil, "vipkv-backup %d %x\n", format, sha256.Sum256(body))
 }
 
-func withHeader(body []byte) []byte { return append(header(Format, body), body...) }
+func withHeader(body []byte) []byte { return append(header(plainFormat, body), body...) }
 
 // checkHeader is the inverse of withHeader, for all formats so far.
 func checkHeader(content []byte) (body []byte, err error) {

@@ -57,9 +57,11 @@ type Part struct {
 	Successions []Succession `json:"successions,omitempty"`
 	// OldestKey is the id of the oldest data key that the tenant had while the part was read; 0: unknown.
 	OldestKey uint32 `json:"oldest_key,omitempty"`
+	// Conversations is true if the rows have members or senders. The manifest then has format 3.
+	Conversations bool `json:"conversations,omitempty"`
 	// Keys names the wrapped keys that open the frames, the newest last. It is empty in format 1.
 	Keys   []KeysRef  `json:"keys,omitempty"`
-	Frames []FrameRef `json:"frames"` // ordered by section and index
+	Frames []FrameRef `json:"frames"` // ordered by section, as in frame.Sections, and by index
 }
 
 // Succession is one replacement: two tenants swapped their names, and the successor took the predecessor's customer.
@@ -88,6 +90,19 @@ func (p *Part) Section(s vipkvpb.BackupSection) (refs []FrameRef) {
 		}
 	}
 	return refs
+}
+
+// CheckCounts fails unless the manifest lists as many frames as the part's description, which is encrypted, has counted.
+func (p *Part) CheckCounts(written frame.Counts) error {
+	if !written.Valid() {
+		return fmt.Errorf("the description counts the frames of %d sections; use a newer vipkv", len(written))
+	}
+	for _, s := range frame.Sections() {
+		if got, want := len(p.Section(s)), written.Of(s); got != int(want) {
+			return fmt.Errorf("the manifest lists %d frames of %s, but there were %d", got, proto.Word(s), want)
+		}
+	}
+	return nil
 }
 
 // before reports whether the part precedes the chains that begin at or after a timestamp.

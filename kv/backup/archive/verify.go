@@ -10,7 +10,6 @@ import (
 
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/kv/backup/frame"
-	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 // Verifier checks the parts of an archive. Its functions may be called concurrently.
@@ -119,9 +118,9 @@ func (v *Verifier) checkParts(ctx context.Context, s *Summary, parts []*Part) (p
 
 // part reads the frames of a part, and opens them unless keys is nil.
 func (v *Verifier) part(ctx context.Context, p *Part, deks map[KeysRef][]uint32, keys *Unlocked) error {
-	counts, refs := make([]uint32, frame.Records), p.keysRefs()
+	refs := p.keysRefs()
 	var locked error // the sums of the remaining frames are still checked
-	for _, section := range []vipkvpb.BackupSection{frame.Keys, frame.Heads, frame.Records, frame.Description} {
+	for _, section := range frame.Sections() {
 		for i, ref := range p.Section(section) {
 			sealed, err := v.Archive.Frame(ctx, p, ref)
 			if err != nil {
@@ -133,15 +132,12 @@ func (v *Verifier) part(ctx context.Context, p *Part, deks map[KeysRef][]uint32,
 			}
 			if keys != nil && locked == nil {
 				at := frame.Position{From: p.From, To: p.To, Section: section, Index: uint32(i)}
-				err := keys.Open(sealed, func(d *encryption.Domain) error { return openFrame(d, at, sealed, counts) })
+				err := keys.Open(sealed, func(d *encryption.Domain) error { return openFrame(d, at, sealed, p) })
 				if errors.Is(err, ErrLocked) || unusable(err) {
 					locked = err
 				} else if err != nil {
 					return v.Archive.wrap(p.Run.folder().object(ref.Object), fmt.Errorf("%w: %w", ErrDamaged, err))
 				}
-			}
-			if section != frame.Description {
-				counts[section-frame.Keys]++
 			}
 			if v.Progress != nil {
 				v.Progress(ref.Length)
@@ -152,14 +148,14 @@ func (v *Verifier) part(ctx context.Context, p *Part, deks map[KeysRef][]uint32,
 }
 
 // openFrame opens a frame. It compares the description with the number of frames in each section.
-func openFrame(d *encryption.Domain, at frame.Position, sealed []byte, counts []uint32) error {
+func openFrame(d *encryption.Domain, at frame.Position, sealed []byte, p *Part) error {
 	if at.Section != frame.Description {
 		_, err := frame.OpenRows(d, at, sealed)
 		return err
 	}
 	description, err := frame.OpenDescription(d, at.From, at.To, sealed)
-	if err == nil && !slices.Equal(description.Frames, counts) {
-		return fmt.Errorf("the manifest lists %v frames, but %v were written", counts, description.Frames)
+	if err != nil {
+		return err
 	}
-	return err
+	return p.CheckCounts(description.Frames)
 }

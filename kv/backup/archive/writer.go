@@ -71,14 +71,18 @@ func (w *Writer) Commit(ctx context.Context, parts []*Part, only []string, omitt
 	m = &Manifest{Run: &w.run, Parts: parts}
 	m.Only, m.Omitted = only, omitted
 	slices.SortStableFunc(parts, func(a, b *Part) int { return cmp.Compare(a.ID, b.ID) })
+	format := plainFormat
 	for _, p := range parts {
-		p.Run, p.To = m.Run, m.To
+		if p.Run, p.To = m.Run, m.To; p.Conversations {
+			format = Format
+		}
 	}
 	body, err := json.Marshal(m)
 	if err != nil {
 		return nil, false, fmt.Errorf("encode the manifest: %w", err)
 	}
-	return m, true, w.archive.store.Put(ctx, m.folder().manifest(), withHeader(append(body, '\n')))
+	body = append(body, '\n')
+	return m, true, w.archive.store.Put(ctx, m.folder().manifest(), append(header(format, body), body...))
 }
 
 // Abort deletes the run's objects, as far as it can. Prune deletes the rest.

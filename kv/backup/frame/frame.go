@@ -14,14 +14,6 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// The sections, in the order in which a run reads them.
-const (
-	Keys        = vipkvpb.BackupSection_BACKUP_SECTION_KEYS
-	Heads       = vipkvpb.BackupSection_BACKUP_SECTION_HEADS
-	Records     = vipkvpb.BackupSection_BACKUP_SECTION_RECORDS
-	Description = vipkvpb.BackupSection_BACKUP_SECTION_DESCRIPTION
-)
-
 // space begins the key that a frame is sealed for. It is no keys.Space, so a frame never opens as a stored value.
 const space = 'b'
 

@@ -11,8 +11,8 @@ import (
 )
 
 // Digest is a Sink that hashes a tenant's state. It leaves out what a restore changes: the epochs of streams, the
-// versions of keys that expire, and the times of redactions. Users compare digests across releases, so the input of the
-// hash must not change.
+// versions of keys that expire, the times of redactions, and read cursors. Users compare digests across releases, so the
+// input of the hash must not change.
 type Digest struct {
 	load.Counts
 	// SkipExpiring leaves out the keys that have an expiry.
@@ -56,7 +56,12 @@ func (d *Digest) Key(item *vipkvpb.Item) error {
 
 // Record implements Sink. The stream's name is hashed with its head.
 func (d *Digest) Record(_ []byte, rec *vipkvpb.Record) error {
-	d.Records, d.Bytes = d.Records+1, d.Bytes+uint64(len(rec.ClientId)+len(rec.Body))
+	d.Records, d.Bytes = d.Records+1, d.Bytes+uint64(len(rec.ClientId)+len(rec.Sender)+len(rec.Body))
+	if rec.Sender != "" {
+		if err := d.add('s', [][]byte{[]byte(rec.Sender)}); err != nil {
+			return err
+		}
+	}
 	version := rec.Version
 	if rec.State == vipkvpb.RecordState_RECORD_REDACTED {
 		version = 0
@@ -68,4 +73,14 @@ func (d *Digest) Record(_ []byte, rec *vipkvpb.Record) error {
 func (d *Digest) Head(stream []byte, head *vipkvpb.HeadResponse) error {
 	d.Streams++
 	return d.add('h', [][]byte{stream}, head.FloorSeq, head.LastSeq, uint64(head.KeepMs))
+}
+
+// Member implements Sink. The stream's head has been hashed before.
+func (d *Digest) Member(_ []byte, m *vipkvpb.Member) error {
+	d.Members, d.Bytes = d.Members+1, d.Bytes+uint64(len(m.User)+len(m.Data))
+	readOnly := uint64(0)
+	if m.ReadOnly {
+		readOnly = 1
+	}
+	return d.add('m', [][]byte{[]byte(m.User), m.Data}, m.FirstSeq, readOnly, m.Version)
 }

@@ -8,9 +8,9 @@ import (
 	"slices"
 
 	"github.com/vipkv/vipkv/kv/backup/archive"
+	"github.com/vipkv/vipkv/kv/backup/frame"
 	"github.com/vipkv/vipkv/proto"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
-	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 // LaterRunError means that a run after the moment cannot be read. Backup.SkipLaterRuns avoids it.
@@ -18,12 +18,13 @@ type LaterRunError struct{ Err error }
 
 func (e *LaterRunError) Error() string {
 	return "look for later redactions: " + e.Err.Error() +
-		"; --skip-later-runs restores without the later runs, but brings back the records that were redacted in them"
+		"; --skip-later-runs restores without the later runs, but brings back the records that were redacted in them, " +
+		"and the users that were erased"
 }
 func (e *LaterRunError) Unwrap() error { return e.Err }
 
 // future is what an archive has after a moment, of a tenant and of those that have replaced it since. A restore takes
-// its redactions, key service and placement policy from there.
+// its redactions, erasures, key service and placement policy from there.
 type future struct {
 	at   proto.Timestamp
 	line []*backupReader // the tenant's, then those of its successors that can be read
@@ -120,7 +121,7 @@ func (f *future) wrap(r *backupReader, err error) error {
 	return &LaterRunError{err}
 }
 
-// laterPart is a part whose records a restore searches for redactions.
+// laterPart is a part that a restore searches for redactions and erasures.
 type laterPart struct {
 	*archive.Part
 	reader *backupReader
@@ -153,21 +154,40 @@ func (f *future) startOfChain(t *archive.Tenant) []*archive.Part {
 	return nil
 }
 
-// redactions returns the records from up to the moment that the parts show as redacted. A successor that was restored or
-// cloned has the same records, with their numbers and times.
-func (f *future) redactions(ctx context.Context, parts []laterPart, last *archive.Part) (redactions, error) {
-	redacted := redactions{}
+// search fills in st.redacted and st.erased from the parts. A successor that was restored or cloned has the same records,
+// with their numbers and times. conversations is true if the state may have members or senders.
+func (f *future) search(ctx context.Context, parts []laterPart, last *archive.Part, st *state, conversations bool) error {
+	st.redacted, st.erased = redactions{}, erasures{}
 	for _, p := range parts {
+		after := st.at // the state has the tenant's own earlier erasures
+		if p.reader != f.line[0] {
+			after = 0
+		}
 		_, err := p.reader.describe(ctx, p.Part)
 		if err == nil {
-			err = redacted.collect(p.reader.pages(ctx, p.Part, vipkvpb.BackupSection_BACKUP_SECTION_RECORDS), uint64(f.at))
+			err = st.redacted.collect(p.reader.pages(ctx, p.Part, frame.Records), st.at)
+		}
+		if err == nil {
+			err = st.erased.collect(p.reader.pages(ctx, p.Part, frame.Members), after)
 		}
 		if err != nil && p.Part != last {
 			err = f.wrap(p.reader, err)
 		}
 		if err != nil {
-			return nil, err
+			return err
 		}
 	}
-	return redacted, nil
+	if conversations && len(st.redacted) > 0 && haveGap(parts, f.at) {
+		return st.inferErasures()
+	}
+	return nil
+}
+
+// haveGap reports whether one of the parts begins a chain after a moment, and no other has the changes up to it.
+func haveGap(parts []laterPart, at proto.Timestamp) bool {
+	return slices.ContainsFunc(parts, func(full laterPart) bool {
+		return full.From == 0 && full.To > at && !slices.ContainsFunc(parts, func(p laterPart) bool {
+			return p.reader == full.reader && p.To == full.To && p.From != 0
+		})
+	})
 }

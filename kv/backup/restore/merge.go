@@ -55,6 +55,15 @@ func (c *cursor) advance() (err error) {
 	return pb.Unmarshal(encoded, c.row)
 }
 
+// eachRow calls f with the rows of one section of one run.
+func eachRow(next pages, f func(*vipkvpb.Change)) error {
+	for c := (&cursor{next: next}); ; f(c.row) {
+		if err := c.advance(); err != nil || c.row == nil {
+			return err
+		}
+	}
+}
+
 // packRows encodes rows, each after its length.
 func packRows(rows []*vipkvpb.Change) (packed []byte, err error) {
 	size := 0
@@ -71,9 +80,10 @@ func packRows(rows []*vipkvpb.Change) (packed []byte, err error) {
 	return packed, nil
 }
 
-// comparePlace orders rows by key or stream, and then by sequence number.
+// comparePlace orders rows by key or stream, and then by sequence number or user.
 func comparePlace(a, b *vipkvpb.Change) int {
-	return cmp.Or(bytes.Compare(a.Key, b.Key), cmp.Compare(a.Record.GetSeq(), b.Record.GetSeq()))
+	return cmp.Or(bytes.Compare(a.Key, b.Key), cmp.Compare(a.Record.GetSeq(), b.Record.GetSeq()),
+		cmp.Compare(a.Member.GetUser(), b.Member.GetUser()))
 }
 
 // cursors is a heap of the cursors that have a row.

@@ -2,7 +2,9 @@ package restore
 
 import (
 	"context"
+	"fmt"
 	"strings"
+	"sync"
 	"sync/atomic"
 
 	"github.com/vipkv/vipkv/encryption"
@@ -43,6 +45,8 @@ type Source struct {
 	then, newest *internalpb.TenantDescription
 	state        func(context.Context) (state, error)
 	releases     []func()
+	// conversations is false if the state has neither members nor senders.
+	conversations bool
 }
 
 func originOf(kind string, record *internalpb.TenantRecord, at uint64) *vipkvpb.TenantOrigin {
@@ -54,7 +58,14 @@ func originOf(kind string, record *internalpb.TenantRecord, at uint64) *vipkvpb.
 // Copy passes the tenant's state to a sink.
 func (s *Source) Copy(ctx context.Context, sink Sink) error {
 	st, err := s.state(ctx)
-	if err == nil && s.SkipBrokenStreams {
+	if err != nil {
+		return err
+	}
+	return s.copyState(st, sink)
+}
+
+func (s *Source) copyState(st state, sink Sink) (err error) {
+	if s.SkipBrokenStreams {
 		read := s.FramesRead.Load()
 		st, s.BrokenStreams, err = st.withoutBroken()
 		s.FramesRead.Store(read)
@@ -90,7 +101,8 @@ type Result struct {
 }
 
 // Into makes a new, active tenant with the source's state and without a credential. After an error, the tenant may
-// exist in the phase RESTORING, and another call for the same source and moment completes it.
+// exist in the phase RESTORING, and another call for the same source and moment completes it, unless the backup has
+// learned of another erased user meanwhile.
 func (s *Source) Into(ctx context.Context, admin *client.Admin, to Target) (Result, error) {
 	settings := load.Settings{Roles: s.then.Roles, Quota: s.then.Record.GetQuota(), Policy: s.newest.Policy,
 		KeepMs: s.then.Record.GetKeepMs(), HistoryMs: s.then.HistoryMs}
@@ -100,6 +112,14 @@ func (s *Source) Into(ctx context.Context, admin *client.Admin, to Target) (Resu
 	}
 	if s.SkipBrokenStreams { // an earlier attempt without it has left the start of such a stream
 		inputs = append(inputs, "without broken streams")
+	}
+	open := sync.OnceValues(func() (state, error) { return s.state(ctx) })
+	if s.conversations { // an attempt from before an erasure has left the user's memberships, so it is not continued
+		if st, err := open(); err != nil {
+			return Result{}, err
+		} else if len(st.erased) > 0 {
+			inputs = append(inputs, fmt.Sprintf("without %d erased users", len(st.erased)))
+		}
 	}
 	s.Origin.Input = strings.Join(inputs, ", ")
 	l, err := load.Begin(ctx, admin, &vipkvpb.BeginRestoreRequest{Name: to.Name, Origin: s.Origin,
@@ -115,7 +135,11 @@ func (s *Source) Into(ctx context.Context, admin *client.Admin, to Target) (Resu
 	if to.NoRetention {
 		sink = withoutRetention{l}
 	}
-	if err := s.Copy(ctx, sink); err != nil {
+	st, err := open()
+	if err == nil {
+		err = s.copyState(st, sink)
+	}
+	if err != nil {
 		return Result{}, err
 	}
 	t, err := l.Finish(ctx)

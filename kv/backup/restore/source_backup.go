@@ -21,8 +21,8 @@ type Backup struct {
 	// Keys, if set, unwraps the tenants' keys in this process. The cluster of Admin opens all other frames.
 	Keys  encryption.KeyService
 	Admin *client.Admin
-	// SkipLaterRuns leaves the rows of the runs after the moment unread, so their redactions are lost. The key service
-	// and the placement policy are those of the newest run that can be read.
+	// SkipLaterRuns leaves the rows of the runs after the moment unread, so their redactions and erasures are lost. The
+	// key service and the placement policy are those of the newest run that can be read.
 	SkipLaterRuns bool
 }
 
@@ -85,6 +85,7 @@ func (r *backupReader) prepare(ctx context.Context, b Backup, needed archive.Cha
 			return err
 		}
 		s.Frames += uint64(len(part.Frames) - 1)
+		s.conversations = s.conversations || frame.Counts(after.Frames).HasConversations()
 	}
 	if last.To == at {
 		before = nil
@@ -103,16 +104,17 @@ func (r *backupReader) prepare(ctx context.Context, b Backup, needed archive.Cha
 	s.newest, s.SuccessorPruned = cmp.Or(s.newest, after), future.successorPruned()
 	later := future.toSearch(last, b.SkipLaterRuns)
 	for _, part := range later {
-		s.Frames += uint64(len(part.Section(vipkvpb.BackupSection_BACKUP_SECTION_RECORDS)))
+		s.Frames += uint64(len(part.Section(frame.Records)) + len(part.Section(frame.Members)))
 	}
 	s.state = func(ctx context.Context) (state, error) {
-		redacted, err := future.redactions(ctx, later, last)
-		return state{at: uint64(at), redacted: redacted, runs: func(s vipkvpb.BackupSection) (runs []pages) {
+		st := state{at: uint64(at), runs: func(s vipkvpb.BackupSection) (runs []pages) {
 			for _, part := range needed {
 				runs = append(runs, r.pages(ctx, part, s))
 			}
 			return runs
-		}}, err
+		}}
+		err := future.search(ctx, later, last, &st, s.conversations)
+		return st, err
 	}
 	return nil
 }
@@ -129,14 +131,11 @@ func (r *backupReader) describe(ctx context.Context, part *archive.Part) (*inter
 		return nil, partError(part, err)
 	}
 	d, err := r.opener.description(ctx, frame.Position{From: part.From, To: part.To, Section: section}, sealed)
+	if err == nil {
+		err = part.CheckCounts(d.Frames)
+	}
 	if err != nil {
 		return nil, partError(part, err)
-	}
-	for i, want := range d.Frames {
-		s := vipkvpb.BackupSection(i + 1)
-		if got := len(part.Section(s)); got != int(want) {
-			return nil, partError(part, fmt.Errorf("the manifest lists %d frames of %s, but there were %d", got, proto.Word(s), want))
-		}
 	}
 	return d, nil
 }

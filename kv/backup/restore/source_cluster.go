@@ -53,16 +53,22 @@ func FromCluster(ctx context.Context, admin *client.Admin, name string, at uint6
 	}
 	s.then = describeAt(held.To, "", nil, s.newest)
 	s.Origin = originOf(KindClone, s.then.Record, held.To)
-	s.Origin.ClusterId = held.ClusterId
+	s.Origin.ClusterId, s.conversations = held.ClusterId, frame.Counts(s.newest.Frames).HasConversations()
 	s.state = func(ctx context.Context) (state, error) {
-		return state{at: held.To, runs: func(s vipkvpb.BackupSection) []pages { return []pages{r.pages(ctx, s)} }}, nil
+		return state{at: held.To, runs: func(section vipkvpb.BackupSection) []pages {
+			if section == frame.Members && !s.conversations { // the cluster may not know the section
+				return nil
+			}
+			return []pages{r.pages(ctx, section)}
+		}}, nil
 	}
 	return s, nil
 }
 
 func (r *clusterReader) describe(ctx context.Context) (*internalpb.TenantDescription, error) {
 	p := frame.Position{To: r.at, Section: vipkvpb.BackupSection_BACKUP_SECTION_DESCRIPTION}
-	resp, err := r.admin.ReadBackup(ctx, &vipkvpb.ReadBackupRequest{Tenant: r.tenant, To: uint64(r.at), Section: p.Section})
+	resp, err := r.admin.ReadBackup(ctx, &vipkvpb.ReadBackupRequest{Tenant: r.tenant, To: uint64(r.at), Section: p.Section,
+		KnowsMembers: true})
 	if err != nil {
 		return nil, err
 	}

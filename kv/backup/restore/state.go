@@ -6,17 +6,19 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
+	"math"
 
 	"github.com/vipkv/vipkv/proto"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// Sink takes a tenant's state: its keys in order, then its streams in order, each as its records and then its head.
-// *load.Loader is one.
+// Sink takes a tenant's state: its keys in order, then its streams in order, each as its records, its head, and its
+// members in order. *load.Loader is one.
 type Sink interface {
 	Key(item *vipkvpb.Item) error
 	Record(stream []byte, rec *vipkvpb.Record) error
 	Head(stream []byte, head *vipkvpb.HeadResponse) error
+	Member(stream []byte, m *vipkvpb.Member) error
 }
 
 // state is a tenant at one timestamp, as the runs that lead there.
@@ -25,6 +27,7 @@ type state struct {
 	// runs returns a section of each run, the oldest run first.
 	runs     func(vipkvpb.BackupSection) []pages
 	redacted redactions
+	erased   erasures
 	// broken, if set, gets each stream that lacks records. Otherwise such a stream is an error.
 	broken func(*BrokenStreamError)
 	// skipped has the names of the streams that the sink does not get.
@@ -73,26 +76,28 @@ type discard struct{}
 func (discard) Key(*vipkvpb.Item) error                  { return nil }
 func (discard) Record([]byte, *vipkvpb.Record) error     { return nil }
 func (discard) Head([]byte, *vipkvpb.HeadResponse) error { return nil }
+func (discard) Member([]byte, *vipkvpb.Member) error     { return nil }
 
 func (s state) copyStreams(sink Sink) error {
 	heads := newMerge(s.runs(vipkvpb.BackupSection_BACKUP_SECTION_HEADS), s.at)
 	records := newMerge(s.runs(vipkvpb.BackupSection_BACKUP_SECTION_RECORDS), s.at)
+	members := newMerge(s.runs(vipkvpb.BackupSection_BACKUP_SECTION_MEMBERS), math.MaxUint64)
 	for {
 		next := heads.peek()
 		if record := records.peek(); next == nil || record != nil && bytes.Compare(record.Key, next.Key) < 0 {
 			next = record
 		}
-		if err := cmp.Or(heads.err, records.err); err != nil || next == nil {
+		if err := cmp.Or(heads.err, records.err, members.err); err != nil || next == nil {
 			return err
 		}
-		if err := s.copyStream(next.Key, heads, records, sink); err != nil {
+		if err := s.copyStream(next.Key, heads, records, members, sink); err != nil {
 			return err
 		}
 	}
 }
 
 // copyStream passes all rows of a stream. If the stream exists at the timestamp, it gives the stream to the sink.
-func (s state) copyStream(name []byte, heads, records *merge, sink Sink) error {
+func (s state) copyStream(name []byte, heads, records, members *merge, sink Sink) error {
 	head, deletedAt := &vipkvpb.HeadResponse{}, uint64(0)
 	for ; heads.isAt(name); heads.skip() {
 		switch row := heads.peek(); row.Kind {
@@ -124,9 +129,7 @@ func (s state) copyStream(name []byte, heads, records *merge, sink Sink) error {
 			continue
 		}
 		head.LastSeq, head.LastVersion = rec.Seq, appendedAt(rec)
-		if s.redacted.has(name, rec) {
-			rec.State, rec.Body, rec.AppendedVersion = vipkvpb.RecordState_RECORD_REDACTED, nil, appendedAt(rec)
-		}
+		s.applyLater(name, rec)
 		if err := sink.Record(name, rec); err != nil {
 			return err
 		}
@@ -134,14 +137,18 @@ func (s state) copyStream(name []byte, heads, records *merge, sink Sink) error {
 	if err := cmp.Or(heads.err, records.err); err != nil || skip || !head.Exists {
 		return err
 	}
-	return sink.Head(name, head)
+	if err := sink.Head(name, head); err != nil {
+		return err
+	}
+	return s.copyMembers(name, head.LastSeq, members, sink)
 }
 
 // appendedAt returns the timestamp of a record's append.
 func appendedAt(rec *vipkvpb.Record) uint64 { return cmp.Or(rec.AppendedVersion, rec.Version) }
 
-// redactions is a set of records. It holds hashes, because the names of streams can be long.
-type redactions map[[16]byte]struct{}
+// redactions is a set of records. It holds hashes, because the names of streams can be long. If the redacted
+// record has no sender, the value is its version, and otherwise 0.
+type redactions map[[16]byte]uint64
 
 // recordHash includes the time of the append, because a new stream may reuse the name and numbers of a deleted one.
 func recordHash(stream []byte, rec *vipkvpb.Record) [16]byte {
@@ -150,23 +157,24 @@ func recordHash(stream []byte, rec *vipkvpb.Record) [16]byte {
 	return [16]byte(sum[:])
 }
 
-func (r redactions) has(stream []byte, rec *vipkvpb.Record) bool {
-	if len(r) == 0 {
-		return false
+// find reports whether a record is in the set, and returns its value.
+func (r redactions) find(stream []byte, rec *vipkvpb.Record) (found bool, anonymousAt uint64) {
+	if len(r) == 0 || rec == nil {
+		return false, 0
 	}
-	_, found := r[recordHash(stream, rec)]
-	return found
+	anonymousAt, found = r[recordHash(stream, rec)]
+	return found, anonymousAt
 }
 
 // collect adds the redacted records of a run that were appended up to a timestamp.
 func (r redactions) collect(records pages, at uint64) error {
-	c := &cursor{next: records}
-	for {
-		if err := c.advance(); err != nil || c.row == nil {
-			return err
+	return eachRow(records, func(row *vipkvpb.Change) {
+		if rec := row.Record; rec.GetState() == vipkvpb.RecordState_RECORD_REDACTED && appendedAt(rec) <= at {
+			hash, anonymousAt := recordHash(row.Key, rec), rec.Version
+			if rec.Sender != "" {
+				anonymousAt = 0
+			}
+			r[hash] = max(r[hash], anonymousAt)
 		}
-		if rec := c.row.Record; rec.GetState() == vipkvpb.RecordState_RECORD_REDACTED && appendedAt(rec) <= at {
-			r[recordHash(c.row.Key, rec)] = struct{}{}
-		}
-	}
+	})
 }

@@ -47,7 +47,7 @@ func (s *Service) decodeCursor(r *reading, encoded []byte) (err error) {
 		return refusal
 	}
 	r.cursor = new(internalpb.BackupCursor)
-	if err != nil || gproto.Unmarshal(encoded, r.cursor) != nil || len(r.cursor.Frames) != int(frame.Records) {
+	if err != nil || gproto.Unmarshal(encoded, r.cursor) != nil || !frame.Counts(r.cursor.Frames).Valid() {
 		return refusal
 	}
 	return nil

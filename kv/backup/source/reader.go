@@ -43,22 +43,30 @@ type Cursor struct {
 // Page returns the next rows from one range. It may return none before next.Done. If the versions are no longer stored,
 // it fails with *rpcerr.BelowSafePointError.
 func (r Reader) Page(ctx context.Context, q Query, at Cursor) (rows []*vipkvpb.Change, next Cursor, err error) {
-	if q.To == 0 || q.Section < frame.Keys || q.Section > frame.Records {
+	if q.To == 0 || q.Section < frame.Keys || q.Section > frame.Members || q.Section == frame.Description {
 		return nil, at, rpcerr.Invalid("backup", "needs a timestamp and a section with rows")
 	}
-	cmd, err := mvcc.Parse(mvcc.Request{Tenant: q.Tenant, Message: &internalpb.RoundRequest{
+	page, err := r.round(ctx, q.Tenant, &internalpb.RoundRequest{
 		Backup: q.Section, Streams: q.Section != frame.Keys, From: uint64(q.From), To: uint64(q.To),
-		ResumeKey: at.Key, ResumeVersion: at.Version, Limit: pageRows, MaxBytes: pageBytes}})
+		ResumeKey: at.Key, ResumeVersion: at.Version, Limit: pageRows, MaxBytes: pageBytes})
 	if err != nil {
 		return nil, at, err
+	}
+	return page.Changes, Cursor{Key: page.ResumeKey, Version: page.ResumeVersion, Done: len(page.ResumeKey) == 0}, nil
+}
+
+func (r Reader) round(ctx context.Context, t proto.TenantID, req *internalpb.RoundRequest) (*internalpb.RoundResponse, error) {
+	cmd, err := mvcc.Parse(mvcc.Request{Tenant: t, Message: req})
+	if err != nil {
+		return nil, err
 	}
 	resp, err := r.Send(ctx, cmd)
 	if err != nil {
-		return nil, at, err
+		return nil, err
 	}
 	page := mvcc.AnswerOf[*internalpb.RoundResponse](resp)
 	if page == nil {
-		return nil, at, fmt.Errorf("a range has answered a round with a %T", resp.Message)
+		return nil, fmt.Errorf("a range has answered a round with a %T", resp.Message)
 	}
-	return page.Changes, Cursor{Key: page.ResumeKey, Version: page.ResumeVersion, Done: len(page.ResumeKey) == 0}, nil
+	return page, nil
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -172,6 +173,11 @@ func (s *Service) ReadBackup(ctx context.Context, req *vipkvpb.ReadBackupRequest
 		return nil, err
 	}
 	defer s.turns.Release(struct{}{})
+	if req.Section == frame.Description {
+		if err := s.announceMembers(ctx, r, req.KnowsMembers); err != nil {
+			return nil, err
+		}
+	}
 	for range commandsMax {
 		if r.Section = r.cursor.Section; r.Section == frame.Description {
 			return r.resp, s.addDescription(ctx, r)
@@ -200,10 +206,16 @@ func (s *Service) startReading(ctx context.Context, req *vipkvpb.ReadBackupReque
 		return nil, err
 	}
 	r = &reading{Query: Query{Tenant: proto.TenantID(req.Tenant), From: proto.Timestamp(req.From), To: proto.Timestamp(req.To)},
-		cursor: &internalpb.BackupCursor{Section: max(req.Section, frame.Keys), Frames: make([]uint32, frame.Records)},
+		cursor: &internalpb.BackupCursor{Section: max(req.Section, frame.Keys), Frames: frame.NewCounts()},
 		resp:   &vipkvpb.ReadBackupResponse{}}
 	if r.To <= r.From {
 		return nil, rpcerr.Invalid("to", "must be after from")
+	}
+	if req.Section == frame.Members {
+		known := s.cfg.ClusterVersion.Current()
+		if may, err := s.mayHaveMembers(ctx); !may {
+			return nil, cmp.Or[error](err, &version.ClosedError{Action: "reading members", Gate: version.Members, Current: known})
+		}
 	}
 	if err := s.checkUpgraded(cmp.Or(r.From, r.To)); err != nil {
 		return nil, err
@@ -252,10 +264,13 @@ func (s *Service) addRows(ctx context.Context, r *reading) error {
 		return err
 	}
 	if c.ResumeKey, c.ResumeVersion = next.Key, next.Version; next.Done {
-		c.Section++
+		c.Section, err = s.sectionAfter(ctx, c.Section)
 	}
-	if len(rows) == 0 {
-		return nil
+	if err != nil || len(rows) == 0 {
+		return err
+	}
+	if slices.ContainsFunc(rows, ofConversation) {
+		c.Frames, r.resp.Conversations = frame.Counts(c.Frames).WithConversations(), true
 	}
 	count := &c.Frames[r.Section-frame.Keys]
 	sealed, err := frame.SealRows(r.domain, frame.Position{From: r.From, To: r.To, Section: r.Section, Index: *count}, rows)

@@ -16,17 +16,22 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
+const formatName = "vipkv-export"
+
+// The versions of the format. They differ only in their header, which lets older programs refuse a file before they load a
+// row. A file of VersionPlain may have senders too, such as former members. Older programs refuse it at the first such line.
 const (
-	formatName    = "vipkv-export"
-	formatVersion = 1
+	VersionPlain         = 1
+	VersionConversations = 2 // a stream had members when the export began
 )
 
-// Sink receives rows: the keys in order, then the streams in order, each with its records before its head. It may keep
-// the arguments.
+// Sink receives rows: the keys in order, then the streams in order, each with its records, its head, and its members in
+// order. It may keep the arguments.
 type Sink interface {
 	Key(item *vipkvpb.Item) error
 	Record(stream []byte, rec *vipkvpb.Record) error
 	Head(stream []byte, head *vipkvpb.HeadResponse) error
+	Member(stream []byte, m *vipkvpb.Member) error
 }
 
 // Counts says how many rows a file has.
@@ -34,6 +39,7 @@ type Counts struct {
 	Keys    uint64 `json:"keys"`
 	Streams uint64 `json:"streams"`
 	Records uint64 `json:"records"`
+	Members uint64 `json:"members,omitempty"`
 }
 
 // Header is the first line of a file.
@@ -48,7 +54,7 @@ type Header struct {
 
 // row is a line after the header. Timestamps are strings, because jq and JavaScript round large numbers.
 type row struct {
-	Type string `json:"type"` // key, record, stream or end
+	Type string `json:"type"` // key, record, stream, member or end
 
 	Key          *string `json:"key,omitempty"`
 	KeyBase64    []byte  `json:"key_base64,omitempty"`
@@ -56,8 +62,10 @@ type row struct {
 	StreamBase64 []byte  `json:"stream_base64,omitempty"`
 	Seq          uint64  `json:"seq,omitempty"`
 	ClientID     string  `json:"client_id,omitempty"`
+	Sender       string  `json:"sender,omitempty"`
+	User         string  `json:"user,omitempty"`
 	State        string  `json:"state,omitempty"`
-	Value        *string `json:"value,omitempty"` // of a key, or the body of a record
+	Value        *string `json:"value,omitempty"` // of a key, the body of a record, or a member's data
 	ValueBase64  []byte  `json:"value_base64,omitempty"`
 
 	Version         uint64 `json:"version,omitempty,string"`
@@ -66,6 +74,9 @@ type row struct {
 	FloorSeq        uint64 `json:"floor_seq,omitempty"`
 	LastSeq         uint64 `json:"last_seq,omitempty"`
 	KeepMs          *int64 `json:"keep_ms,omitempty"`
+	FirstSeq        uint64 `json:"first_seq,omitempty"`
+	ReadSeq         uint64 `json:"read_seq,omitempty"`
+	ReadOnly        bool   `json:"read_only,omitempty"`
 
 	Counts *Counts `json:"counts,omitempty"`
 }
@@ -100,11 +111,11 @@ type Writer struct {
 }
 
 // NewWriter begins a file of a tenant whose keys were read at the timestamp at.
-func NewWriter(w io.Writer, tenant string, at uint64) (*Writer, error) {
+func NewWriter(w io.Writer, version int, tenant string, at uint64) (*Writer, error) {
 	out := bufio.NewWriterSize(w, 256<<10)
 	encoder := json.NewEncoder(out)
 	encoder.SetEscapeHTML(false)
-	return &Writer{out: out, encoder: encoder}, encoder.Encode(Header{formatName, formatVersion, rand.Text(), at, tenant})
+	return &Writer{out: out, encoder: encoder}, encoder.Encode(Header{formatName, version, rand.Text(), at, tenant})
 }
 
 // Key implements Sink.
@@ -121,7 +132,7 @@ func (w *Writer) Record(stream []byte, rec *vipkvpb.Record) error {
 	if int(rec.State) >= len(stateNames()) {
 		return fmt.Errorf("stream %q: record %d has the unknown state %d: use a newer vipkv", stream, rec.Seq, rec.State)
 	}
-	r := row{Type: "record", Seq: rec.Seq, ClientID: rec.ClientId, State: stateNames()[rec.State],
+	r := row{Type: "record", Seq: rec.Seq, ClientID: rec.ClientId, Sender: rec.Sender, State: stateNames()[rec.State],
 		Version: rec.Version, AppendedVersion: rec.AppendedVersion}
 	r.Stream, r.StreamBase64 = encode(stream)
 	r.Value, r.ValueBase64 = encode(rec.Body)

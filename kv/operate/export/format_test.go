@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-func sample(tb testing.TB) string {
-	b, err := os.ReadFile("testdata/v1.ndjson")
+func sample(tb testing.TB, name string) string {
+	b, err := os.ReadFile("testdata/" + name + ".ndjson")
 	if err != nil {
 		tb.Fatal(err)
 	}
@@ -22,7 +22,7 @@ func rewrite(file string) (header, rows string, err error) {
 		return "", "", err
 	}
 	var out strings.Builder
-	w, _ := NewWriter(&out, r.Header.Tenant, r.Header.At) // a Builder does not fail
+	w, _ := NewWriter(&out, r.Header.Version, r.Header.Tenant, r.Header.At) // a Builder does not fail
 	if _, err = r.Copy(w); err == nil {
 		_, err = w.End()
 	}
@@ -31,15 +31,29 @@ func rewrite(file string) (header, rows string, err error) {
 }
 
 func TestSampleAndItsDamage(t *testing.T) {
-	file := sample(t)
+	file := sample(t, "v1")
+	checkSample(t, file, strings.Replace(file, `"version":1,`, `"version":3,`, 1), strings.Replace(file, "expires_ms", "expire_ms", 1))
+}
+
+func TestSampleWithConversationsAndItsDamage(t *testing.T) {
+	file := sample(t, "v2")
+	var damaged []string
+	for from, to := range map[string]string{`"user":"ada"`: `"user":"zed"`, `"user":"zoe",`: ``, `"first_seq":4`: `"first_seq":5`,
+		`"first_seq":4,`: ``, `"read_seq":2`: `"read_seq":3`, `"emptied","user"`: `"room/1","user"`, `,"members":3`: ``} {
+		damaged = append(damaged, strings.Replace(file, from, to, 1))
+	}
+	checkSample(t, file, damaged...)
+}
+
+// checkSample checks that a file is written again as it is, and that it is refused with any damage, such as the given ones.
+func checkSample(t *testing.T, file string, damaged ...string) {
 	_, want, _ := strings.Cut(file, "\n")
 	if _, rows, err := rewrite("\ufeff" + strings.ReplaceAll(file, "\n", "\r\n\r\n")); err != nil || rows != want {
 		t.Errorf("%v\n%s", err, rows)
 	}
 	lines := strings.SplitAfter(strings.TrimSpace(file), "\n")
-	damaged := []string{file + file, strings.Replace(file, `"version":1,`, `"version":2,`, 1),
-		strings.Replace(file, "expires_ms", "expire_ms", 1), strings.Replace(file, "ü", "\xfc", 1),
-		strings.Replace(file, `"value":`, `"value":"lost \",\"","V\u0061lue":`, 1)}
+	damaged = append(damaged, file+file, strings.Replace(file, "ü", "\xfc", 1),
+		strings.Replace(file, `"value":`, `"value":"lost \",\"","V\u0061lue":`, 1))
 	for i, line := range lines {
 		damaged = append(damaged, strings.Join(lines[:i], ""), strings.Replace(file, line, "", 1), strings.Replace(file, line, line+line, 1))
 	}
@@ -51,7 +65,8 @@ func TestSampleAndItsDamage(t *testing.T) {
 }
 
 func FuzzReader(f *testing.F) {
-	f.Add(sample(f))
+	f.Add(sample(f, "v1"))
+	f.Add(sample(f, "v2"))
 	f.Fuzz(func(t *testing.T, file string) {
 		header, rows, err := rewrite(file)
 		if err != nil {

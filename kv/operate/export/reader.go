@@ -31,6 +31,7 @@ type Reader struct {
 	// The newest key and ended stream, and the stream that has records but has not ended, with their numbers.
 	key, ended, open []byte
 	first, last      uint64
+	user             string // the newest member of the ended stream, whose last number is in last
 }
 
 // NewReader reads the header of a file.
@@ -48,8 +49,9 @@ func NewReader(file io.Reader) (*Reader, error) {
 	switch h := &r.Header; {
 	case json.Unmarshal(line, h) != nil || h.Format != formatName || h.ID == "":
 		return nil, r.malformed(errors.New("the first line is not the header that vipkv export writes"))
-	case h.Version != formatVersion:
-		return nil, r.malformed(fmt.Errorf("the format has version %d, and this vipkv reads version %d", h.Version, formatVersion))
+	case h.Version != VersionPlain && h.Version != VersionConversations:
+		return nil, r.malformed(fmt.Errorf("the format has version %d, and this vipkv reads versions %d and %d",
+			h.Version, VersionPlain, VersionConversations))
 	}
 	return r, nil
 }
@@ -128,8 +130,8 @@ func (r *Reader) end(row *row) error {
 	case r.open != nil:
 		return r.malformed(fmt.Errorf(`stream %q has no line of type "stream"`, r.open))
 	case row.Counts == nil || *row.Counts != r.counts:
-		return r.malformed(fmt.Errorf("the file has %d keys, %d streams and %d records, but its last line has other counts",
-			r.counts.Keys, r.counts.Streams, r.counts.Records))
+		return r.malformed(fmt.Errorf("the file has %d keys, %d streams, %d records and %d members, but its last line has other counts",
+			r.counts.Keys, r.counts.Streams, r.counts.Records, r.counts.Members))
 	}
 	if _, err := r.next(); err != io.EOF {
 		return cmp.Or(err, r.malformed(errors.New(`text follows the line of type "end"`)))
@@ -142,6 +144,8 @@ func (r *Reader) accept(row *row) (func(Sink) error, error) {
 	switch row.Type {
 	case "key":
 		return r.acceptKey(row)
+	case "member":
+		return r.acceptMember(row)
 	case "record", "stream":
 	default:
 		return nil, fmt.Errorf("unknown type %q", row.Type)
@@ -165,7 +169,7 @@ func (r *Reader) accept(row *row) (func(Sink) error, error) {
 	if row.KeepMs != nil {
 		head.KeepMs, head.KeepSet = *row.KeepMs, true
 	}
-	r.open, r.ended = nil, name
+	r.open, r.ended, r.last, r.user = nil, name, row.LastSeq, ""
 	r.counts.Streams++
 	return func(s Sink) error { return s.Head(name, head) }, nil
 }
@@ -202,7 +206,7 @@ func (r *Reader) acceptRecord(stream []byte, row *row) (func(Sink) error, error)
 	}
 	r.last = row.Seq
 	r.counts.Records++
-	rec := &vipkvpb.Record{Seq: row.Seq, ClientId: row.ClientID, Body: body, State: state,
+	rec := &vipkvpb.Record{Seq: row.Seq, ClientId: row.ClientID, Sender: row.Sender, Body: body, State: state,
 		Version: row.Version, AppendedVersion: row.AppendedVersion}
 	return func(s Sink) error { return s.Record(stream, rec) }, nil
 }

@@ -39,11 +39,15 @@ func Tenant(ctx context.Context, cl *client.Client, out io.Writer) (Result, erro
 		return Result{}, fmt.Errorf("ask for the tenant's name: %w", err)
 	}
 	name := use.GetTenant()
+	version, err := versionFor(ctx, cl)
+	if err != nil {
+		return Result{}, err
+	}
 	at, err := cl.Begin(ctx)
 	if err != nil {
 		return Result{}, err
 	}
-	w, err := NewWriter(out, name, at)
+	w, err := NewWriter(out, version, name, at)
 	if err != nil {
 		return Result{}, err
 	}
@@ -108,8 +112,8 @@ func copyKeys(ctx context.Context, cl *client.Client, at uint64, sink Sink) erro
 	return nil
 }
 
-// copyStream copies a stream's records and head. If the stream is truncated or deleted before a record was copied, it
-// begins again with the new head.
+// copyStream copies a stream's records, head and members. If the stream is truncated or deleted before a record was
+// copied, it begins again with the new head.
 func copyStream(ctx context.Context, cl *client.Client, name string, head client.Head, sink Sink) error {
 	for next := head.FloorSeq; head.Exists && next <= head.LastSeq; {
 		page, err := cl.Read(ctx, name, client.ReadOptions{After: next - 1, Before: head.LastSeq + 1, Limit: pageItems})
@@ -128,7 +132,8 @@ func copyStream(ctx context.Context, cl *client.Client, name string, head client
 			continue
 		}
 		for _, r := range page.Records {
-			rec := &vipkvpb.Record{Seq: r.Seq, ClientId: r.ClientID, Body: r.Body, Version: r.Version, State: vipkvpb.RecordState(r.State)}
+			rec := &vipkvpb.Record{Seq: r.Seq, ClientId: r.ClientID, Sender: r.Sender, Body: r.Body, Version: r.Version,
+				State: vipkvpb.RecordState(r.State)}
 			if r.State != client.RecordAppended {
 				rec.AppendedVersion = uint64(proto.MakeTimestamp(r.AppendTime.UnixMilli(), 0))
 			}
@@ -141,6 +146,10 @@ func copyStream(ctx context.Context, cl *client.Client, name string, head client
 	if !head.Exists {
 		return nil
 	}
-	return sink.Head([]byte(name), &vipkvpb.HeadResponse{FloorSeq: head.FloorSeq, LastSeq: head.LastSeq,
+	err := sink.Head([]byte(name), &vipkvpb.HeadResponse{FloorSeq: head.FloorSeq, LastSeq: head.LastSeq,
 		LastVersion: head.LastVersion, KeepMs: head.Keep.Milliseconds(), KeepSet: head.KeepSet})
+	if err != nil {
+		return err
+	}
+	return copyMembers(ctx, cl, name, head, sink)
 }

@@ -10,6 +10,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"sync"
 	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
@@ -27,8 +28,8 @@ const (
 
 // Counts says how much was passed to a Loader.
 type Counts struct {
-	Keys, Streams, Records uint64
-	Bytes                  uint64 // of keys, values, client ids and bodies
+	Keys, Streams, Records, Members uint64
+	Bytes                           uint64 // of keys, values, client ids, bodies, users and members' data
 }
 
 // Loader fills one tenant. It is not safe for concurrent use. It keeps the rows that it gets, so the caller must not
@@ -41,6 +42,8 @@ type Loader struct {
 	send    func(*vipkvpb.LoadRequest) error // starts a call, or returns the error of an earlier one
 	cancel  context.CancelFunc
 	written atomic.Uint64
+	// requireConversations is checkConversations, and asks the cluster once.
+	requireConversations func() error
 
 	counts  Counts
 	pending *vipkvpb.LoadRequest
@@ -48,6 +51,8 @@ type Loader struct {
 	// The stream that has records but no head yet, with its first and last record. open is nil if there is none.
 	open        []byte
 	first, last uint64
+	// ended is the newest part with a head.
+	ended *vipkvpb.LoadedStream
 }
 
 // Begin makes the tenant, or finds the one that an earlier load with the same origin has made. Then it applies the
@@ -67,6 +72,7 @@ func Begin(ctx context.Context, admin *client.Admin, req *vipkvpb.BeginRestoreRe
 	ctx, l.cancel = context.WithCancel(ctx)
 	l.calls, ctx = errgroup.WithContext(ctx)
 	l.calls.SetLimit(callsMax)
+	l.requireConversations = sync.OnceValue(func() error { return checkConversations(ctx, admin) })
 	l.send = func(req *vipkvpb.LoadRequest) error {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
@@ -90,7 +96,7 @@ func (l *Loader) Finished() bool { return l.tenant.Phase != vipkvpb.TenantPhase_
 // Counts returns how much was passed to the Loader so far.
 func (l *Loader) Counts() Counts { return l.counts }
 
-// Written returns the number of keys, records and heads that the cluster has written, and not skipped.
+// Written returns the number of keys, records, heads and members that the cluster has written, and not skipped.
 func (l *Loader) Written() uint64 { return l.written.Load() }
 
 // Key loads a plain key. Each key may be passed once.
@@ -111,6 +117,11 @@ func (l *Loader) Record(stream []byte, rec *vipkvpb.Record) error {
 	if err := l.checkOpen(stream); err != nil {
 		return err
 	}
+	if rec.Sender != "" {
+		if err := l.requireConversations(); err != nil {
+			return err
+		}
+	}
 	if l.open == nil {
 		l.open, l.first = stream, rec.Seq
 	} else if rec.Seq != l.last+1 {
@@ -122,7 +133,7 @@ func (l *Loader) Record(stream []byte, rec *vipkvpb.Record) error {
 	}
 	l.last, part.Records = rec.Seq, append(part.Records, rec)
 	l.counts.Records++
-	return l.added(len(rec.ClientId)+len(rec.Body), len(stream))
+	return l.added(len(rec.ClientId)+len(rec.Sender)+len(rec.Body), len(stream))
 }
 
 // Head ends a stream. The stream's records must have been those from the head's floor to its last number.
@@ -140,7 +151,7 @@ func (l *Loader) Head(stream []byte, head *vipkvpb.HeadResponse) error {
 	if err != nil {
 		return err
 	}
-	l.open, part.Head = nil, head
+	l.open, l.ended, part.Head = nil, part, head
 	l.counts.Streams++
 	return l.added(0, len(stream)+rowOverhead)
 }

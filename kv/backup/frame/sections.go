@@ -1,0 +1,51 @@
+package frame
+
+import (
+	"slices"
+
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// The sections, in the order in which a run reads them.
+const (
+	Keys        = vipkvpb.BackupSection_BACKUP_SECTION_KEYS
+	Heads       = vipkvpb.BackupSection_BACKUP_SECTION_HEADS
+	Records     = vipkvpb.BackupSection_BACKUP_SECTION_RECORDS
+	Members     = vipkvpb.BackupSection_BACKUP_SECTION_MEMBERS
+	Description = vipkvpb.BackupSection_BACKUP_SECTION_DESCRIPTION
+)
+
+// Sections returns the sections in the order in which a run reads them.
+func Sections() []vipkvpb.BackupSection {
+	return []vipkvpb.BackupSection{Keys, Heads, Records, Members, Description}
+}
+
+// Counts has the number of frames with rows in each section of a part, by the section's number from 1 on. It ends with
+// Records, unless the part has members or senders. It then ends with Members, and has a 0 for Description. A program that
+// knows no conversations compares that 0 with the one description, and so refuses the part, whoever wrote the manifest.
+type Counts []uint32
+
+// NewCounts returns the counts of a part without frames.
+func NewCounts() Counts { return make(Counts, Records) }
+
+// Valid reports whether c has one of the two lengths.
+func (c Counts) Valid() bool { return len(c) == int(Records) || c.HasConversations() }
+
+// HasConversations reports whether the part has members or senders.
+func (c Counts) HasConversations() bool { return len(c) == int(Members) }
+
+// WithConversations returns c for a part that has members or senders.
+func (c Counts) WithConversations() Counts {
+	return slices.Concat(c, make(Counts, int(Members)-len(c)))
+}
+
+// Of returns the number of frames in a section.
+func (c Counts) Of(s vipkvpb.BackupSection) uint32 {
+	switch {
+	case s == Description:
+		return 1
+	case int(s) > len(c):
+		return 0
+	}
+	return c[s-Keys]
+}

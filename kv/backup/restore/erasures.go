@@ -1,0 +1,45 @@
+package restore
+
+import (
+	"github.com/vipkv/vipkv/kv/backup/frame"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// erasures has the users whom EraseUser has erased, each with the time of the last erasure. An erasure holds for all of
+// the tenant's streams, because a successor may not know each one that the user was in at the moment.
+type erasures map[string]uint64
+
+// covers reports whether a user's membership or record from a timestamp is erased. A user may come back after an erasure.
+func (e erasures) covers(user string, ts uint64) bool { return ts < e[user] }
+
+// collect adds the erasures of a run whose rows are newer than a timestamp.
+func (e erasures) collect(members pages, after uint64) error {
+	return eachRow(members, func(row *vipkvpb.Change) {
+		if user := row.Member.GetUser(); row.Erased && row.Version > after {
+			e[user] = max(e[user], row.Member.GetVersion())
+		}
+	})
+}
+
+// inferErasures adds the senders of those records that a later run has without their sender. It finds the erasures that
+// happened between two chains, whose own rows the cluster has not kept until the second one began.
+func (s state) inferErasures() error {
+	records := newMerge(s.runs(frame.Records), s.at)
+	for row := records.newest(); row != nil; row = records.newest() {
+		if _, at := s.redacted.find(row.Key, row.Record); at != 0 && row.Record.Sender != "" {
+			s.erased[row.Record.Sender] = max(s.erased[row.Record.Sender], at+1)
+		}
+	}
+	return records.err
+}
+
+// applyLater removes from a record what a later redaction or erasure has removed.
+func (s state) applyLater(stream []byte, rec *vipkvpb.Record) {
+	redacted, anonymousAt := s.redacted.find(stream, rec)
+	if rec.Sender != "" && (anonymousAt != 0 || s.erased.covers(rec.Sender, appendedAt(rec))) {
+		redacted, rec.Sender, rec.ClientId = true, "", ""
+	}
+	if redacted {
+		rec.State, rec.Body, rec.AppendedVersion = vipkvpb.RecordState_RECORD_REDACTED, nil, appendedAt(rec)
+	}
+}

@@ -1,0 +1,51 @@
+package restore
+
+import (
+	"bytes"
+
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// copyMembers gives the sink the members that a stream has at the timestamp. It passes over the rows of earlier streams.
+// rows has all versions, also those after the timestamp.
+func (s state) copyMembers(name []byte, lastSeq uint64, rows *merge, sink Sink) error {
+	for row := rows.peek(); row != nil && bytes.Compare(row.Key, name) < 0; row = rows.peek() {
+		rows.skip()
+	}
+	for rows.isAt(name) {
+		m := s.nextMember(rows)
+		if m == nil || rows.err != nil || s.erased.covers(m.User, m.Version) {
+			continue
+		}
+		m.ReadSeq = min(m.ReadSeq, lastSeq)
+		if err := sink.Member(name, m); err != nil {
+			return err
+		}
+	}
+	return rows.err
+}
+
+// nextMember passes all rows of one user in one stream. It returns the member at the timestamp, or nil if the user was
+// none. A run has only the last position of a cursor, so the member gets the newest one that belongs to that membership.
+func (s state) nextMember(rows *merge) (m *vipkvpb.Member) {
+	readSeq, ended := uint64(0), false // ended: a removal after the timestamp has been passed
+	first := rows.peek()
+	for row := first; row != nil && comparePlace(first, row) == 0; row = rows.peek() {
+		switch {
+		case ended:
+		case row.Kind == vipkvpb.ChangeKind_CHANGE_KIND_CURSOR:
+			readSeq = row.Member.GetReadSeq()
+		case row.Version > s.at:
+			ended = row.Removed
+		case row.Removed:
+			m, readSeq = nil, 0
+		default:
+			m = row.Member
+		}
+		rows.skip()
+	}
+	if m != nil {
+		m.ReadSeq = readSeq
+	}
+	return m
+}

@@ -1,0 +1,41 @@
+package restore
+
+import (
+	"fmt"
+	"io"
+	"testing"
+
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// lastMember is a Sink that keeps the last member.
+type lastMember struct {
+	discard
+	seen string
+}
+
+func (l *lastMember) Member(_ []byte, m *vipkvpb.Member) error {
+	l.seen = fmt.Sprintf("set at %d, read %d", m.Version, m.ReadSeq)
+	return nil
+}
+
+// The stream gets record n at the timestamp n, up to 9. The user is set at 3, removed at 5, and set again at 7.
+func TestCursorBelongsToTheMembershipAtTheMoment(t *testing.T) {
+	for at, want := range map[uint64]string{2: "", 3: "set at 3, read 3", 4: "set at 3, read 3", 5: "", 6: "", 7: "set at 7, read 7", 9: "set at 7, read 8"} {
+		m := &model{now: 9, log: map[vipkvpb.BackupSection][]*vipkvpb.Change{}}
+		for n := uint64(1); n <= m.now; n++ {
+			m.log[recordsSection] = append(m.log[recordsSection], &vipkvpb.Change{Key: []byte("s"), Version: n, Record: &vipkvpb.Record{Seq: n, Version: n}})
+		}
+		row := func(kind vipkvpb.ChangeKind, version, readSeq uint64) *vipkvpb.Change {
+			return &vipkvpb.Change{Kind: kind, Key: []byte("s"), Version: version, Removed: version == 5,
+				Member: &vipkvpb.Member{User: "ada", Version: version, ReadSeq: readSeq}}
+		}
+		const member, cursor = vipkvpb.ChangeKind_CHANGE_KIND_MEMBER, vipkvpb.ChangeKind_CHANGE_KIND_CURSOR
+		m.log[vipkvpb.BackupSection_BACKUP_SECTION_MEMBERS] = []*vipkvpb.Change{
+			row(member, 3, 0), row(cursor, 4, 3), row(member, 5, 0), row(member, 7, 0), row(cursor, 9, 8)}
+		got := &lastMember{}
+		if err := (state{at: at, runs: m.runs(4, io.EOF)}).copyTo(got); err != nil || got.seen != want {
+			t.Errorf("at %d: got %q, want %q: %v", at, got.seen, want, err)
+		}
+	}
+}

@@ -1,0 +1,81 @@
+package export
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/vipkv/vipkv/kv/client"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// membersPage is the largest page of Conversations.Members.
+const membersPage = 1000
+
+// versionFor returns the version that the file of a tenant needs.
+func versionFor(ctx context.Context, cl *client.Client) (int, error) {
+	for s, err := range cl.Streams(ctx, "") {
+		if err != nil {
+			return 0, fmt.Errorf("list the streams: %w", err)
+		}
+		if s.Head.Members > 0 {
+			return VersionConversations, nil
+		}
+	}
+	return VersionPlain, nil
+}
+
+// copyMembers copies the present members of the stream whose head has been copied.
+func copyMembers(ctx context.Context, cl *client.Client, name string, head client.Head, sink Sink) error {
+	for o := (&client.MembersOptions{Limit: membersPage}); o != nil && head.Members > 0; {
+		page, err := cl.MembersPage(ctx, name, *o)
+		if err != nil {
+			return fmt.Errorf("list the members: %w", err)
+		}
+		if len(page.Members) > 0 && !bytes.Equal(page.Head.Epoch, head.Epoch) {
+			return errors.New("it was deleted and made again while it was read: export again")
+		}
+		for _, m := range page.Members {
+			row := &vipkvpb.Member{User: m.User, FirstSeq: min(m.FirstSeq, head.LastSeq+1), ReadOnly: m.ReadOnly, Data: m.Data,
+				ReadSeq: min(m.ReadSeq, head.LastSeq), Version: m.Version}
+			if err := sink.Member([]byte(name), row); err != nil {
+				return err
+			}
+		}
+		o = page.Next
+	}
+	return nil
+}
+
+// Member implements Sink.
+func (w *Writer) Member(stream []byte, m *vipkvpb.Member) error {
+	r := row{Type: "member", User: m.User, Version: m.Version, FirstSeq: m.FirstSeq, ReadSeq: m.ReadSeq, ReadOnly: m.ReadOnly}
+	r.Stream, r.StreamBase64 = encode(stream)
+	r.Value, r.ValueBase64 = encode(m.Data)
+	w.counts.Members++
+	return w.encoder.Encode(&r)
+}
+
+func (r *Reader) acceptMember(row *row) (func(Sink) error, error) {
+	name, nameErr := decode("stream", row.Stream, row.StreamBase64)
+	data, dataErr := decode("value", row.Value, row.ValueBase64)
+	switch {
+	case nameErr != nil:
+		return nil, nameErr
+	case dataErr != nil:
+		return nil, dataErr
+	case r.open != nil || r.ended == nil || !bytes.Equal(r.ended, name):
+		return nil, fmt.Errorf(`a member of stream %q does not follow its line of type "stream"`, name)
+	case row.User <= r.user:
+		return nil, fmt.Errorf("stream %q: user %q is empty, repeated or out of order", name, row.User)
+	case row.FirstSeq == 0 || row.FirstSeq-1 > r.last || row.ReadSeq > r.last:
+		return nil, fmt.Errorf("stream %q: user %q needs a first_seq from 1 to %d, and a read_seq of at most %d",
+			name, row.User, r.last+1, r.last)
+	}
+	r.user = row.User
+	r.counts.Members++
+	m := &vipkvpb.Member{User: row.User, FirstSeq: row.FirstSeq, ReadOnly: row.ReadOnly, Data: data, ReadSeq: row.ReadSeq,
+		Version: row.Version}
+	return func(s Sink) error { return s.Member(name, m) }, nil
+}
