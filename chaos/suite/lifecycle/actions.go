@@ -39,6 +39,18 @@ func actions() []action {
 		{"read stream", 12, (*sequence).readStream},
 		{"seek", 4, (*sequence).seek},
 		{"read heads", 5, (*sequence).readHeads},
+		// conversations.go, conversations_read.go
+		{"set members", 30, (*sequence).setMembers},
+		{"send", 30, (*sequence).send},
+		{"announce", 2, (*sequence).announce},
+		{"mark read", 8, (*sequence).markRead},
+		{"amend", 12, (*sequence).amend},
+		{"erase user", 4, (*sequence).eraseUser},
+		{"list members", 4, (*sequence).listMembers},
+		{"read history", 8, (*sequence).readHistory},
+		{"read inbox", 8, (*sequence).readInbox},
+		{"sync devices", 16, (*sequence).syncDevices},
+		{"wake devices", 4, (*sequence).wakeDevices},
 		// retention.go
 		{"retain stream", 6, (*sequence).retainStream},
 		{"retain tenant", 3, (*sequence).retainTenant},
@@ -99,6 +111,7 @@ func finale() []action {
 		{"last: rotations", 1, (*sequence).awaitRotations},
 		{"last: tenants", 1, (*sequence).listTenants},
 		{"last: content", 1, (*sequence).readAll},
+		{"last: devices", 1, (*sequence).syncAll},
 		{"last: backups", 1, (*sequence).checkAllBackups},
 		{"last: replicas", 1, (*sequence).verifyRanges},
 	}

@@ -13,9 +13,10 @@
 //     answer with the model, and updates the model. The first difference ends the sequence.
 //  4. The steps of finale read all tenants, and each recovery window at its ends and at sampled moments.
 //
-// The model is model.go (each tenant's states and changes), model_writes.go (the rules of writes) and model_backups.go
-// (what a destination must restore). It states what the manual promises. Where the manual leaves a choice, such as a
-// read that is older than the history, the model allows each answer and still judges its content.
+// The model is model.go (each tenant's states and changes), model_writes.go (the rules of writes), model_members.go
+// (conversations) and model_backups.go (what a destination must restore). It states what the manual promises. Where the
+// manual leaves a choice, such as a read that is older than the history, the model allows each answer and still judges
+// its content.
 //
 // Invariants.
 //   - I1. The model knows each tenant's state at each of sequence.marks. Reads of the past and restores use no other

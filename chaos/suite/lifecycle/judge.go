@@ -45,6 +45,12 @@ func refusalOf(err error) refusal {
 		return quotaFull
 	case is[*rpcerr.RequestOutsideWindowError](err):
 		return outsideWindow
+	case is[*rpcerr.NotMemberError](err):
+		return notMember
+	case is[*rpcerr.ReadOnlyError](err):
+		return readOnly
+	case is[*rpcerr.NotSenderError](err):
+		return notSender
 	case errors.Is(err, client.ErrNotFound), status.Code(err) == codes.NotFound:
 		return notFound
 	}
@@ -110,11 +116,11 @@ func unixMs(t time.Time) int64 {
 func itemOf(it client.Item) item { return item{string(it.Value), it.Version, unixMs(it.Expires)} }
 
 func headOf(h client.Head) head {
-	return head{string(h.Epoch), h.FloorSeq, h.LastSeq, h.LastVersion, h.Keep, h.KeepSet}
+	return head{string(h.Epoch), h.FloorSeq, h.LastSeq, h.LastVersion, h.Keep, h.KeepSet, int(h.Members)}
 }
 
 func recordOf(r client.Record) record {
-	return record{r.Seq, r.ClientID, string(r.Body), r.State, r.Version, unixMs(r.AppendTime)}
+	return record{r.Seq, r.ClientID, string(r.Body), r.State, r.Version, unixMs(r.AppendTime), r.Sender}
 }
 
 func changeOf(c client.Change) change {
@@ -137,6 +143,12 @@ func (s *sequence) dump(c *client.Client) (state, uint64) {
 			read.records = append(read.records, recordOf(r))
 		}
 		equal(s, "the number of records of "+named.Name, uint64(len(read.records)), read.last+1-read.floor)
+		if read.members = map[string]member{}; strings.HasPrefix(named.Name, conversationsPrefix) {
+			for m, err := range c.Members(s.ctx, named.Name, client.MembersOptions{}) {
+				s.must(err)
+				read.members[m.User] = memberOf(m)
+			}
+		}
 		st.streams[named.Name] = read
 	}
 	return st, at

@@ -17,6 +17,7 @@ type original struct {
 	at     uint64
 	// redacted reports whether the copy must have a record's redaction, although that came after the moment.
 	redacted func(recordID) bool
+	erasures []erasure // that the copy must have, whenever they came
 }
 
 // source is an open backup or tenant, with what the model expects of it.
@@ -29,6 +30,7 @@ type source struct {
 //   - has new epochs, and new versions of the keys that expire,
 //   - lacks the keys that have expired since,
 //   - has the later redactions that it must have, and may have others that have happened in some tenant,
+//   - likewise has later erasures, and may have later read cursors,
 //   - need not know when a stream without records got its last one, and after an import knows it to the millisecond.
 func (s *sequence) judgeCopy(got state, readAt uint64, of original) {
 	want := of.tenant.at(of.at).clone()
@@ -39,6 +41,8 @@ func (s *sequence) judgeCopy(got state, readAt uint64, of original) {
 		}
 	}
 	for _, name := range want.streamNames() {
+		s.erasedFrom(want, name, got.streams[name], of.erasures)
+		s.judgeCursors(want, name, got.streams[name], of)
 		st, copied := want.streams[name], got.streams[name]
 		if copied.epoch == st.epoch {
 			s.failf("the copy of %s has the epoch of the original", name)
@@ -85,14 +89,14 @@ func (k sink) Key(it *vipkvpb.Item) error {
 func (k sink) Record(name []byte, r *vipkvpb.Record) error {
 	st := k.streams[string(name)]
 	st.records = append(st.records, record{r.Seq, r.ClientId, string(r.Body), client.RecordState(r.State), r.Version,
-		millis(cmp.Or(r.AppendedVersion, r.Version))})
+		millis(cmp.Or(r.AppendedVersion, r.Version)), r.Sender})
 	k.streams[string(name)] = st
 	return nil
 }
 
 func (k sink) Head(name []byte, h *vipkvpb.HeadResponse) error {
 	st := k.streams[string(name)]
-	st.head = head{"", h.FloorSeq, h.LastSeq, h.LastVersion, time.Duration(h.KeepMs) * time.Millisecond, h.KeepSet}
+	st.head = head{"", h.FloorSeq, h.LastSeq, h.LastVersion, time.Duration(h.KeepMs) * time.Millisecond, h.KeepSet, 0}
 	if k.streams[string(name)] = st; uint64(len(st.records)) != st.last+1-st.floor {
 		return fmt.Errorf("stream %s has %d records, but its head says %v", name, len(st.records), st.head)
 	}
@@ -107,6 +111,7 @@ func (s *sequence) judgeRepeatedRedactions(t, by *tenant, search *vipkvpb.Redact
 	defer source.Close()
 	got := sink{newState()}
 	s.must(source.Copy(s.ctx, got))
+	s.judgeRepeatedErasures(t, by, got.state, search)
 	var repeated []change
 	for _, name := range by.streamNames() {
 		former, _ := t.stream(name)

@@ -38,6 +38,7 @@ type tenant struct {
 
 	rotated    bool                // its keys have been rotated
 	redactions map[recordID]uint64 // with the timestamp of each
+	erasures   []erasure
 	barriers   []client.Barrier
 	ownHistory time.Duration // SetTenantHistory; 0: that of the cluster
 	ownSince   uint64        // when ownHistory was set
@@ -75,7 +76,8 @@ type item struct {
 type stream struct {
 	head
 	records   []record // up to head.last; those below the floor are truncated
-	deletedAt uint64   // 0: the stream exists. Otherwise only head.last counts
+	members   map[string]member
+	deletedAt uint64 // 0: the stream exists. Otherwise only head.last counts
 }
 
 type head struct {
@@ -84,6 +86,7 @@ type head struct {
 	lastVersion uint64
 	keep        time.Duration
 	keepSet     bool
+	memberCount int
 }
 
 type record struct {
@@ -93,6 +96,7 @@ type record struct {
 	state      client.RecordState
 	version    uint64
 	appendedMs int64
+	sender     string
 }
 
 // recordID identifies a record in a tenant and in all its copies. A new stream may reuse the name and the number.
@@ -200,6 +204,9 @@ func (st state) lines(at uint64) (lines []string) {
 		for _, r := range st.streams[name].readable() {
 			lines = append(lines, fmt.Sprintf("%s: %v", name, r))
 		}
+		for _, user := range st.streams[name].users() {
+			lines = append(lines, memberLine(name, user, st.streams[name].members[user]))
+		}
 	}
 	return lines
 }
@@ -211,11 +218,13 @@ func keyLine(key string, it item) string {
 }
 
 func (h head) String() string {
-	return fmt.Sprintf("floor %d, last %d at %d, epoch %x, keep %v (set: %t)", h.floor, h.last, h.lastVersion, h.epoch, h.keep, h.keepSet)
+	return fmt.Sprintf("floor %d, last %d at %d, epoch %x, keep %v (set: %t), %d members",
+		h.floor, h.last, h.lastVersion, h.epoch, h.keep, h.keepSet, h.memberCount)
 }
 
 func (r record) String() string {
-	return fmt.Sprintf("record %d %q, %v, version %d, client id %q, appended %d", r.seq, r.body, r.state, r.version, r.clientID, r.appendedMs)
+	return fmt.Sprintf("record %d %q, %v, version %d, client id %q, appended %d by %q",
+		r.seq, r.body, r.state, r.version, r.clientID, r.appendedMs, r.sender)
 }
 
 // domainText returns the id of the tenant's keys, as reports and backup commands write it.

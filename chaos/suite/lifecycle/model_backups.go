@@ -62,10 +62,7 @@ func (p promises) forget(t *tenant) {
 // knowsRedacted reports whether the destination holds the redaction of a record that a tenant had at a moment, in that
 // tenant or in a successor that it knows of. A restore of the moment must then leave the body out.
 func (p promises) knowsRedacted(t *tenant, at uint64, id recordID) bool {
-	known := func(next succession) bool {
-		return slices.ContainsFunc(p.windows[next.by], func(w window) bool { return w.last > next.at })
-	}
-	return slices.ContainsFunc(t.line(at, known), func(u *tenant) bool {
+	return slices.ContainsFunc(p.knownLine(t, at), func(u *tenant) bool {
 		return slices.ContainsFunc(p.windows[u], func(w window) bool {
 			redacted := func(st state) bool {
 				s, _ := st.stream(id.stream)
@@ -76,6 +73,13 @@ func (p promises) knowsRedacted(t *tenant, at uint64, id recordID) bool {
 			w.first = max(w.first, at)
 			return w.last > at && redacted(u.at(w.first)) || w.has(u.redactions[id]) && redacted(u.at(u.redactions[id]))
 		})
+	})
+}
+
+// knownLine returns a tenant's line from a moment on, as far as the destination knows of the successions.
+func (p promises) knownLine(t *tenant, at uint64) []*tenant {
+	return t.line(at, func(next succession) bool {
+		return slices.ContainsFunc(p.windows[next.by], func(w window) bool { return w.last > next.at })
 	})
 }
 

@@ -68,7 +68,11 @@ func (s *sequence) fromBackup(d *destination, t *tenant, at uint64) source {
 	equal(s, "the tenant that is found", s.withDomain(stored.Domain), t)
 	opened, err := restore.FromBackup(s.ctx, b, stored, chain, proto.Timestamp(at))
 	s.must(err)
-	return source{opened, original{t, at, func(id recordID) bool { return !b.SkipLaterRuns && d.knowsRedacted(t, at, id) }}}
+	var erased []erasure
+	if !b.SkipLaterRuns {
+		erased = d.knownErasures(d.knownLine(t, at))
+	}
+	return source{opened, original{t, at, func(id recordID) bool { return !b.SkipLaterRuns && d.knowsRedacted(t, at, id) }, erased}}
 }
 
 // drawKeyfile draws one of the keyfiles that must open a tenant's backups. The cluster opens what the file does not, and
@@ -96,7 +100,7 @@ func (s *sequence) fromCluster(t *tenant, at uint64) (_ source, ok bool) {
 		return source{}, false
 	}
 	s.must(err)
-	return source{opened, original{t, opened.Origin.At, func(id recordID) bool { return t.redactions[id] != 0 }}}, true
+	return source{opened, original{t, opened.Origin.At, func(id recordID) bool { return t.redactions[id] != 0 }, t.erasures}}, true
 }
 
 // drawKept draws 0 for the present, or a moment that stays within a tenant's history for some time.
@@ -196,7 +200,7 @@ func (s *sequence) exportAndImport() bool {
 	name := s.unique("import")
 	_, _, err = r.Import(s.ctx, s.admin, name, "")
 	s.must(err)
-	s.adoptCopy(name, original{t, r.Header.At, func(recordID) bool { return false }}).imported = true
+	s.adoptCopy(name, original{t, r.Header.At, func(recordID) bool { return false }, nil}).imported = true
 	return true
 }
 
@@ -210,5 +214,8 @@ func (s *sequence) adoptCopy(name string, of original) *tenant {
 	s.judgeCopy(got, readAt, of)
 	t := s.adopt(made, created.Credential, got)
 	s.logf("%v has the data of %v at %d", t, of.tenant, of.at)
+	for _, user := range users() {
+		s.judgeInbox(t, user, client.InboxOptions{LastRecords: true})
+	}
 	return t
 }

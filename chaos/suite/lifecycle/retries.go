@@ -102,6 +102,8 @@ func essence(response pb.Message) pb.Message {
 	switch r := response.(type) {
 	case *vipkvpb.AppendResponse:
 		appends = append(appends, r)
+	case *vipkvpb.SendResponse:
+		r.Version = 0
 	case *vipkvpb.CommitResponse:
 		if appends = r.Appended; len(appends) > 0 {
 			r.Version = 0

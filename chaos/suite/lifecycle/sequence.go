@@ -71,6 +71,7 @@ type sequence struct {
 	messages     []message
 	watches      []*watch
 	consumers    map[*tenant]*consumer
+	devices      []*device
 	destinations []*destination
 	keyfiles     keyfiles
 	swept        time.Duration // the time that sweep has let pass

@@ -207,7 +207,7 @@ func (s *sequence) deleteStream() bool {
 	epoch, want := pick(s, "", seen.epoch), accepted
 	if !exists {
 		want = notFound
-	} else if epoch != "" && epoch != st.epoch {
+	} else if epoch != "" && epoch != st.epoch || st.memberCount > 0 {
 		want = streamConflict
 	}
 	s.logf("%v %s, epoch %x", t, name, epoch)

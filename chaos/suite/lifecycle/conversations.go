@@ -1,0 +1,230 @@
+package lifecycle
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/vipkv/vipkv/kv/client"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// This file has the writes of the service Conversations. The actions of streams.go and retention.go also draw
+// conversations, once those exist.
+
+// conversationsPrefix lies outside the targets of watches.
+const conversationsPrefix = "t/"
+
+func users() []string { return []string{"ada", "ada\x00", "bob", "zoë"} }
+
+func (s *sequence) drawConversation() string { return fmt.Sprint(conversationsPrefix, s.rand.IntN(3)) }
+
+// drawMember draws a conversation and a user who mostly is its member.
+func (s *sequence) drawMember(t *tenant) (name string, st stream, user string) {
+	name = pick(s, filter(t.streamNames(), func(name string) bool { return t.streams[name].memberCount > 0 })...)
+	if name == "" || s.oneIn(10) {
+		name = s.drawConversation()
+	}
+	st, _ = t.stream(name)
+	if user = pick(s, st.users()...); user == "" || s.oneIn(8) {
+		user = pick(s, users()...)
+	}
+	return name, st, user
+}
+
+func (s *sequence) drawMemberChanges(st stream, exists bool) (c client.MemberChanges) {
+	if exists && s.oneIn(10) { // so that the stream can be deleted
+		return client.MemberChanges{Remove: users()}
+	}
+	for _, i := range s.rand.Perm(len(users()))[:1+s.rand.IntN(len(users()))] {
+		if user := users()[i]; s.oneIn(4) {
+			c.Remove = append(c.Remove, user)
+		} else {
+			c.Set = append(c.Set, client.Member{User: user, FirstSeq: pick(s, 0, 0, 1, s.rand.Uint64N(st.last+2)),
+				ReadOnly: s.oneIn(6), Data: []byte(pick(s, "", s.unique("data")))})
+		}
+	}
+	if exists && len(c.Set) > 0 && s.oneIn(15) {
+		c.Set[0].FirstSeq = st.last + 2
+	}
+	if exists == s.oneIn(5) {
+		c.Record = &client.Record{Body: s.drawValue()}
+	}
+	return c
+}
+
+func (s *sequence) setMembers() bool {
+	t, name := s.drawActive(), s.drawConversation()
+	st, exists := t.stream(name)
+	c, want := s.drawMemberChanges(st, exists), accepted
+	if !exists && c.Record == nil || slices.ContainsFunc(c.Set, func(m client.Member) bool { return m.FirstSeq > st.last+1 }) {
+		want = streamConflict
+	}
+	s.logf("%v %s set %v, remove %q, with a record: %t", t, name, c.Set, c.Remove, c.Record != nil)
+	got, err := t.client.SetMembers(s.ctx, name, c)
+	if !s.expect(err, want) {
+		return false
+	}
+	s.remember(t)
+	if c.Record != nil {
+		h, err := t.client.Head(s.ctx, name)
+		s.must(err)
+		s.appended(t, client.Append{Stream: name, Records: []client.Record{*c.Record}},
+			client.Appended{FirstSeq: got.Seq, LastSeq: got.Seq, Epoch: h.Epoch, Version: got.Version})
+	}
+	for _, m := range c.Set {
+		old := st.members[m.User]
+		m.FirstSeq, m.ReadSeq, m.Version = cmp.Or(m.FirstSeq, old.firstSeq, got.Seq, st.last+1), old.readSeq, got.Version
+		t.setMember(name, m.User, memberOf(m))
+	}
+	for _, user := range c.Remove {
+		t.removeMember(name, user)
+	}
+	s.settle(t, got.Version)
+	return true
+}
+
+// send sends a message. Some are sent twice, and some client ids are those of another user's message.
+func (s *sequence) send() bool {
+	t := s.drawActive()
+	name, st, user := s.drawMember(t)
+	r, o := client.Record{ClientID: pick(s, "", s.unique("id")), Body: s.drawValue(), Sender: user}, client.SendOptions{}
+	if other := pick(s, st.readable()...); other.clientID != "" && s.oneIn(3) &&
+		!slices.ContainsFunc(t.changes, func(e event) bool { return e.record.sender == user && e.record.clientID == other.clientID }) {
+		r.ClientID = other.clientID
+	}
+	if r.ClientID != "" && s.oneIn(2) {
+		o.Remember = 24 * time.Hour
+	}
+	s.logf("%v %s as %q, client id %q", t, name, user, r.ClientID)
+	got, err := t.client.Send(s.ctx, name, user, r, o)
+	if !s.expect(err, st.mayWrite(user)) {
+		return false
+	}
+	s.remember(t)
+	equal(s, "whether it is a duplicate", got.Duplicate, false)
+	s.appended(t, client.Append{Stream: name, Records: []client.Record{r}},
+		client.Appended{FirstSeq: got.Seq, LastSeq: got.Seq, Epoch: got.Epoch, Version: got.Version})
+	m := st.members[user]
+	m.readSeq = got.Seq
+	t.setMember(name, user, m)
+	s.settle(t, got.Version)
+	if r.ClientID != "" && s.oneIn(4) {
+		again, err := t.client.Send(s.ctx, name, user, r, o)
+		s.must(err)
+		equal(s, "the number and flag of the duplicate", fmt.Sprint(again.Seq, again.Duplicate), fmt.Sprint(got.Seq, true))
+	}
+	return true
+}
+
+// announce appends so many records to a conversation that a split can part its messages from its members.
+func (s *sequence) announce() bool {
+	t := s.drawActive()
+	name, _, _ := s.drawMember(t)
+	a := client.Append{Stream: name, Records: slices.Repeat([]client.Record{{Body: []byte("news")}}, longAppend)}
+	return s.write(t, client.Transaction{Appends: []client.Append{a}}, func() (client.Written, error) {
+		got, err := t.client.Append(s.ctx, name, a.Records, client.AppendOptions{})
+		return client.Written{Version: got.Version, Appended: []client.Appended{got}}, err
+	})
+}
+
+func (s *sequence) markRead() bool {
+	t := s.drawActive()
+	name, st, user := s.drawMember(t)
+	seq := pick(s, s.rand.Uint64N(st.last+2), math.MaxUint64)
+	s.logf("%v %s as %q up to %d", t, name, user, seq)
+	got, err := t.client.MarkRead(s.ctx, name, user, seq, client.MarkReadOptions{})
+	m, ok := st.members[user]
+	if !ok {
+		return s.expect(err, notMember)
+	}
+	s.must(err)
+	m.readSeq = max(m.readSeq, min(seq, st.last))
+	equal(s, "the cursor", got, client.Marked{ReadSeq: m.readSeq, Unread: st.unread(m)})
+	t.setMember(name, user, m)
+	t.settle(s.now())
+	return m != st.members[user]
+}
+
+// amend edits or recalls a record as a member, mostly as its sender.
+func (s *sequence) amend() bool {
+	t := s.drawActive()
+	name, st, user := s.drawMember(t)
+	r, recall := pick(s, filter(st.records, func(r record) bool { return r.sender != "" })...), s.oneIn(2)
+	if r.seq == 0 {
+		return false
+	}
+	if !s.oneIn(6) {
+		user = r.sender
+	}
+	sent, want := client.Record{Seq: r.seq, Body: s.drawValue(), Version: r.version - pick[uint64](s, 0, 0, 0, 0, 1)}, st.mayWrite(user)
+	switch {
+	case want == notMember, want == readOnly && !recall:
+	case r.seq < max(st.floor, st.members[user].firstSeq):
+		want = belowFloor
+	case user != r.sender:
+		want = notSender
+	case recall:
+		want = accepted
+	case r.state == client.RecordRedacted:
+		want = streamConflict
+	case sent.Version != r.version:
+		want = conditionFailed
+	}
+	s.logf("%v %s record %d as %q, recall %t", t, name, r.seq, user, recall)
+	var err error
+	before := r
+	if recall {
+		r.body, r.state = "", client.RecordRedacted
+		r.version, err = t.client.Recall(s.ctx, name, user, r.seq)
+	} else {
+		r.body, r.state = string(sent.Body), client.RecordReplaced
+		r.version, err = t.client.Edit(s.ctx, name, user, sent)
+	}
+	if !s.expect(err, want) {
+		return false
+	}
+	if before.state == client.RecordRedacted {
+		equal(s, "the version of a repeated recall", r.version, before.version)
+		return false
+	}
+	if !recall {
+		s.remember(t)
+	}
+	t.amend(name, r)
+	s.settle(t, r.version)
+	return true
+}
+
+func (s *sequence) eraseUser() bool {
+	t := s.drawActive()
+	_, _, user := s.drawMember(t)
+	s.logf("%v %q", t, user)
+	e := erasure{user: user, call: window{first: s.now()}, traced: len(t.conversationsOf(user)) > 0}
+	done, err := t.client.EraseUser(s.ctx, user, client.EraseOptions{})
+	s.must(err)
+	e.call.last, e.traced = s.now(), e.traced || done.Conversations > 0
+	t.erasures = append(t.erasures, e)
+	got, _ := s.dump(t.client)
+	for _, name := range t.streamNames() {
+		t.removeMember(name, user)
+		for i, r := range t.streams[name].readable() {
+			if r.sender == user && i < len(got.streams[name].records) {
+				version := got.streams[name].records[i].version
+				equal(s, "whether the version of an erased record lies within the call", e.call.has(version), true)
+				t.amend(name, r.erased(version))
+			}
+		}
+	}
+	t.settle(e.call.last)
+	// The ids that recognise the retry of a Send are erased too.
+	s.answered = slices.DeleteFunc(s.answered, func(a answered) bool {
+		r, ok := a.request.(*vipkvpb.SendRequest)
+		return ok && a.tenant == t && r.User == user
+	})
+	s.compare(t)
+	s.judgeInbox(t, user, client.InboxOptions{})
+	return done.Records > 0
+}

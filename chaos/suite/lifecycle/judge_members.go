@@ -1,0 +1,61 @@
+package lifecycle
+
+import (
+	"fmt"
+	"slices"
+
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// This file judges the members, cursors and senders of copies.
+
+func (k sink) Member(name []byte, m *vipkvpb.Member) error {
+	k.setMember(string(name), m.User, member{m.FirstSeq, m.ReadSeq, m.ReadOnly, string(m.Data), m.Version})
+	return nil
+}
+
+// erasedFrom applies later erasures to a stream of want: those that a copy must have, and those of any tenant that it has.
+func (s *sequence) erasedFrom(want state, name string, copied stream, must []erasure) {
+	var all []erasure
+	for _, t := range s.tenants {
+		all = append(all, t.erasures...)
+	}
+	erased := func(user string, ms int64, missing bool) bool {
+		return covered(must, user, ms) || missing && covered(all, user, ms)
+	}
+	st := want.streams[name]
+	st.records = slices.Clone(st.records)
+	for i, in := range copied.records[:min(len(copied.records), len(st.readable()))] {
+		if r := st.readable()[i]; erased(r.sender, r.appendedMs, in.sender == "") {
+			st.readable()[i] = r.erased(in.version)
+		}
+	}
+	want.streams[name] = st
+	for user, m := range st.members {
+		if _, found := copied.members[user]; erased(user, millis(m.version), !found) {
+			want.removeMember(name, user)
+		}
+	}
+}
+
+// judgeCursors checks the read cursors in the copy of a stream, and gives them to want.
+func (s *sequence) judgeCursors(want state, name string, copied stream, of original) {
+	for user, m := range want.streams[name].members {
+		in, found := copied.members[user]
+		if allowed := of.tenant.cursorsFrom(of.at, name, user); found && !allowed.has(in.readSeq) {
+			s.failf("the copy of %v at %d has the cursor of %q in %s at %d, want one in %v", of.tenant, of.at, user, name, in.readSeq, allowed)
+		}
+		m.readSeq = in.readSeq
+		want.setMember(name, user, m)
+	}
+}
+
+// judgeRepeatedErasures checks whom the replacement of t has erased in by, which now has the state got, and adds that to the
+// model. It must include the users whom t has erased within its history.
+func (s *sequence) judgeRepeatedErasures(t, by *tenant, got state, search *vipkvpb.RedactionSearch) {
+	must := filter(t.erasures, func(e erasure) bool { return e.traced && e.call.first > search.CompleteFrom })
+	for _, name := range by.streamNames() {
+		s.erasedFrom(by.state, name, got.streams[name], must)
+		equal(s, fmt.Sprintf("the members of %s in %v", name, by), fmt.Sprint(got.streams[name].members), fmt.Sprint(by.streams[name].members))
+	}
+}

@@ -1,0 +1,115 @@
+package lifecycle
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/vipkv/vipkv/kv/client"
+)
+
+// This file has the model of conversations, which are streams with members.
+
+const (
+	notMember refusal = "not a member"
+	readOnly  refusal = "read only"
+	notSender refusal = "not the sender"
+)
+
+type member struct {
+	firstSeq, readSeq uint64
+	readOnly          bool
+	data              string
+	version           uint64
+}
+
+func memberOf(m client.Member) member {
+	return member{m.FirstSeq, m.ReadSeq, m.ReadOnly, string(m.Data), m.Version}
+}
+
+// erasure is a call of EraseUser.
+type erasure struct {
+	user   string
+	call   window
+	traced bool // the tenant knew the user, so backups and replacements can learn of the call
+}
+
+// setMember adds or changes a member.
+func (st state) setMember(name, user string, m member) {
+	s := st.streams[name]
+	members := map[string]member{}
+	maps.Copy(members, s.members)
+	members[user] = m
+	s.members, s.memberCount = members, len(members)
+	st.streams[name] = s
+}
+
+func (st state) removeMember(name, user string) {
+	s := st.streams[name]
+	s.members = maps.Clone(s.members)
+	delete(s.members, user)
+	s.memberCount = len(s.members)
+	st.streams[name] = s
+}
+
+func (s stream) users() []string { return slices.Sorted(maps.Keys(s.members)) }
+
+// visible returns the records that a member may see.
+func (s stream) visible(m member) []record {
+	return filter(s.readable(), func(r record) bool { return r.seq >= m.firstSeq })
+}
+
+func (s stream) unread(m member) uint64 {
+	return uint64(len(filter(s.visible(m), func(r record) bool { return r.seq > m.readSeq })))
+}
+
+// conversationsOf returns the names of a user's conversations, in order.
+func (st state) conversationsOf(user string) []string {
+	return filter(st.streamNames(), func(name string) bool { return st.streams[name].members[user].version != 0 })
+}
+
+// mayWrite returns the answer to a user who sends or edits.
+func (s stream) mayWrite(user string) refusal {
+	if m, ok := s.members[user]; !ok {
+		return notMember
+	} else if m.readOnly {
+		return readOnly
+	}
+	return accepted
+}
+
+// erased returns a record after the erasure of its sender.
+func (r record) erased(version uint64) record {
+	return record{seq: r.seq, state: client.RecordRedacted, version: version, appendedMs: r.appendedMs}
+}
+
+// covered reports whether one of the erasures is of a user, and later than a time in milliseconds.
+func covered(erasures []erasure, user string, ms int64) bool {
+	return slices.ContainsFunc(erasures, func(e erasure) bool { return e.user == user && ms <= millis(e.call.last) })
+}
+
+// knownErasures returns the erasures that a restore must respect, because a window of the line includes them.
+func (p promises) knownErasures(line []*tenant) (known []erasure) {
+	for _, u := range line {
+		known = append(known, filter(u.erasures, func(e erasure) bool {
+			return e.traced && slices.ContainsFunc(p.windows[u], func(w window) bool { return w.has(e.call.first) && w.has(e.call.last) })
+		})...)
+	}
+	return known
+}
+
+// cursorsFrom returns the positions that a copy of a moment may give to a read cursor. Cursors have no past, so it may be
+// a later one. If the member has been removed since, the cursor may be gone.
+func (t *tenant) cursorsFrom(at uint64, name, user string) window {
+	then := t.at(at).streams[name]
+	allowed := window{then.members[user].readSeq, then.members[user].readSeq}
+	for _, p := range filter(t.past, func(p period) bool { return p.from > at }) {
+		seq := p.streams[name].members[user].readSeq
+		allowed = window{min(allowed.first, seq), max(allowed.last, min(seq, then.last))}
+	}
+	return allowed
+}
+
+func memberLine(name, user string, m member) string {
+	return fmt.Sprintf("%s: member %s %+v", name, user, m)
+}
