@@ -66,6 +66,9 @@ func openSample(t *testing.T, archive string) {
 		if c.Consumers != "" {
 			checkConsumers(t, c.client.WithCredential(c.Consumers))
 		}
+		if c.Rooms != nil {
+			checkMembers(t, c.client.WithCredential(c.Rooms.Credential), c.Rooms)
+		}
 		if c.Format >= version.Lifecycle {
 			checkLineage(t, admin, c.client)
 		}

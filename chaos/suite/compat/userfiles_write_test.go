@@ -14,6 +14,7 @@ import (
 	"github.com/vipkv/vipkv/chaos/proc"
 	"github.com/vipkv/vipkv/chaos/proc/proctest"
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/version"
 )
 
 // TestWriteUserFiles is the second program behind make sample. The writer's own commands make the backups, the export
@@ -57,6 +58,11 @@ func TestWriteUserFiles(t *testing.T) {
 
 	run(user, "kv put colour blue", "kv put doomed x", "stream append chat one two three four", "stream append gone a b",
 		"stream redact chat 2")
+	if sample.Format >= version.Members {
+		members, err := c.Open(user.Credential)
+		must(t, err)
+		fillRooms(t, members)
+	}
 	backUp()
 	mark("kv put colour green", "kv del doomed", "stream replace chat 3 drei")
 	mark("stream truncate chat --before 2", "stream delete gone")

@@ -90,6 +90,9 @@ func TestWriteSample(t *testing.T) {
 	if format >= version.Lifecycle {
 		addLineage(t, admin)
 	}
+	if format >= version.Members {
+		sample.Rooms = addMembers(t, admin, fillers[0].c)
+	}
 	if format >= version.Backups {
 		addBackupJob(t, admin)
 	}

@@ -30,7 +30,7 @@ const (
 )
 
 // The exit codes of vipkv that the test expects.
-const exitNotFound, exitConflict, exitDirectory, exitProblems = 3, 4, 8, 12
+const exitOther, exitNotFound, exitConflict, exitDirectory, exitProblems = 1, 3, 4, 8, 12
 
 // scenario is a cluster under load, and the tools of its operator and of a tenant.
 type scenario struct {
@@ -69,14 +69,17 @@ func TestRollingUpgrade(t *testing.T) {
 	s.useOldCommands()
 
 	s.operator.expect(0, `"step":"ready"`, "--json", "upgrade", "status")
-	if s.clusterVersion() < version.Settings {
+	released := s.clusterVersion()
+	if released < version.Settings {
 		s.operator.expect(exitConflict, "vipkv upgrade finish", "config", "set", "lost-after", "2m")
 	}
+	s.refuseConversations()
 	s.operator.expect(0, "", "upgrade", "finish", "--yes")
 	s.operator.expect(0, "", "config", "set", "lost-after", "2m")
 	s.operator.expect(0, `"step":"none"`, "--json", "upgrade", "status")
 	s.work()
 	s.useOldCommands()
+	s.useConversations(released >= version.Backups)
 	for n := 1; n <= 3; n++ {
 		s.refuseOldBinary(n)
 	}
