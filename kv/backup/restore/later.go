@@ -177,16 +177,16 @@ func (f *future) search(ctx context.Context, parts []laterPart, last *archive.Pa
 			return err
 		}
 	}
-	if conversations && len(st.redacted) > 0 && haveGap(parts, f.at) {
+	if conversations && len(st.redacted) > 0 && haveGap(parts) {
 		return st.inferErasures()
 	}
 	return nil
 }
 
-// haveGap reports whether one of the parts begins a chain after a moment, and no other has the changes up to it.
-func haveGap(parts []laterPart, at proto.Timestamp) bool {
+// haveGap reports whether one of the parts begins a chain, and no other has the changes up to it.
+func haveGap(parts []laterPart) bool {
 	return slices.ContainsFunc(parts, func(full laterPart) bool {
-		return full.From == 0 && full.To > at && !slices.ContainsFunc(parts, func(p laterPart) bool {
+		return full.From == 0 && !slices.ContainsFunc(parts, func(p laterPart) bool {
 			return p.reader == full.reader && p.To == full.To && p.From != 0
 		})
 	})
