@@ -1,12 +1,15 @@
 package gateway
 
 import (
+	"reflect"
+
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
+	"github.com/vipkv/vipkv/kv/gateway/admission"
 	"github.com/vipkv/vipkv/proto/invariant"
 )
 
@@ -18,6 +21,7 @@ type shape []shapeField
 type shapeField struct {
 	list  bool  // a list of strings or bytes: each element is an object
 	inner shape // the shape of a nested message; nil for other fields
+	bytes int   // the memory of a nested message, and at least admission.ObjectBytes
 }
 
 // shapes holds the shape of each request type. It does not change once all services are registered.
@@ -46,7 +50,7 @@ func newShape(message protoreflect.MessageDescriptor) shape {
 			s = append(s, shapeField{})
 		}
 		if f.Message() != nil {
-			s[f.Number()].inner = newShape(f.Message())
+			s[f.Number()].inner, s[f.Number()].bytes = newShape(f.Message()), memoryOf(f.Message())
 		} else {
 			s[f.Number()].list = f.IsList()
 		}
@@ -54,12 +58,28 @@ func newShape(message protoreflect.MessageDescriptor) shape {
 	return s
 }
 
+// memoryOf returns the charge for one nested message.
+func memoryOf(message protoreflect.MessageDescriptor) int {
+	goType, err := protoregistry.GlobalTypes.FindMessageByName(message.FullName())
+	if err != nil { // the entry of a map has no Go type
+		return admission.ObjectBytes
+	}
+	return max(admission.ObjectBytes, int(reflect.TypeOf(goType.Zero().Interface()).Elem().Size()))
+}
+
 // countObjects counts the objects in an encoded message, so that their memory can be charged before the message is
-// decoded. Like the decoder, countObjects stops at the first malformed field.
+// decoded. Like the decoder, countObjects stops at the first malformed field. An object that is larger than
+// admission.ObjectBytes counts in proportion.
 //
 // countObjects fails if the message has a group, a wire type that proto3 does not use. Such a message must not be
 // decoded: the decoder skips nested groups by recursion, so each byte could add over a hundred bytes to the stack.
-func countObjects(encoded []byte, fields shape) (n int, err error) {
+func countObjects(encoded []byte, fields shape) (int, error) {
+	n, err := sumObjects(encoded, fields)
+	return n / admission.ObjectBytes, err
+}
+
+// sumObjects returns the bytes of the objects that countObjects counts.
+func sumObjects(encoded []byte, fields shape) (n int, err error) {
 	for len(encoded) > 0 {
 		number, kind, tagBytes := protowire.ConsumeTag(encoded)
 		if tagBytes < 0 {
@@ -87,13 +107,13 @@ func countObjects(encoded []byte, fields shape) (n int, err error) {
 			continue
 		}
 		if inner := fields[number].inner; inner != nil {
-			nested, err := countObjects(value, inner)
+			nested, err := sumObjects(value, inner)
 			if err != nil {
 				return n, err
 			}
-			n += 1 + nested
+			n += fields[number].bytes + nested
 		} else if fields[number].list {
-			n++
+			n += admission.ObjectBytes
 		}
 	}
 	return n, nil

@@ -145,19 +145,17 @@ func TestCountObjects(t *testing.T) {
 func TestObjectsOfRequests(t *testing.T) {
 	var check func(m protoreflect.MessageDescriptor, depth int)
 	check = func(m protoreflect.MessageDescriptor, depth int) {
-		goType, err := protoregistry.GlobalTypes.FindMessageByName(m.FullName())
-		if err != nil {
-			t.Fatal(err)
-		}
-		size := reflect.TypeOf(goType.Zero().Interface()).Elem().Size()
-		if depth > 0 && size > objectBytes || depth > 4 {
-			t.Errorf("%s takes %d bytes at depth %d", m.FullName(), size, depth)
+		if depth > 4 {
+			t.Errorf("%s lies at depth %d", m.FullName(), depth)
 			return
 		}
 		for i := range m.Fields().Len() {
 			f := m.Fields().Get(i)
 			if f.IsPacked() {
 				t.Errorf("%s is packed", f.FullName())
+			}
+			if f.Message() != nil && !f.IsMap() {
+				checkCharge(t, f)
 			}
 			if f.IsMap() { // an entry counts as an object, but has no Go type
 				f = f.MapValue()
@@ -169,6 +167,7 @@ func TestObjectsOfRequests(t *testing.T) {
 	}
 	for _, file := range []protoreflect.FileDescriptor{
 		vipkvpb.File_vipkv_v1_kv_proto, vipkvpb.File_vipkv_v1_streams_proto, vipkvpb.File_vipkv_v1_admin_proto,
+		vipkvpb.File_vipkv_v1_conversations_proto,
 	} {
 		for i := range file.Services().Len() {
 			methods := file.Services().Get(i).Methods()
@@ -176,5 +175,23 @@ func TestObjectsOfRequests(t *testing.T) {
 				check(methods.Get(j).Input(), 0)
 			}
 		}
+	}
+}
+
+// checkCharge fails unless many empty messages in a field are charged at least their memory. It also fails if they are
+// so large that the largest Commit might not fit into a tenant's share any more.
+func checkCharge(t *testing.T, f protoreflect.FieldDescriptor) {
+	goType, err := protoregistry.GlobalTypes.FindMessageByName(f.Message().FullName())
+	if err != nil {
+		t.Fatal(err)
+	}
+	size, limit := int(reflect.TypeOf(goType.Zero().Interface()).Elem().Size()), objectBytes
+	if f.Message().Name() == "Record" { // a Commit has only 10,000 of them
+		limit += 48
+	}
+	empty := protowire.AppendBytes(protowire.AppendTag(nil, f.Number(), protowire.BytesType), nil)
+	n, err := countObjects(slices.Repeat(empty, objectBytes), newShape(f.ContainingMessage()))
+	if err != nil || n < size || size > limit {
+		t.Errorf("%s takes %d bytes, and is charged %d, %v", f.FullName(), size, n, err)
 	}
 }

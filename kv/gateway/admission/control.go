@@ -25,11 +25,11 @@ const (
 	RequestBytesMax = 4 << 20
 	// commitBytesMax is the maximum encoded size of a Commit: 16 MiB of data and the framing of 100,000 mutations.
 	commitBytesMax = 18 << 20
-	// objectBytes is the approximate memory that one object of a request (a nested message or a list element) takes
+	// ObjectBytes is the approximate memory that one object of a request (a nested message or a list element) takes
 	// after decoding.
-	objectBytes = 128
+	ObjectBytes = 128
 	// objectsMax bounds the number of objects in a request. It is high enough for the largest Commit, which has 100,000
-	// mutations and 10,000 stream records. The charge for that Commit is commitBytesMax, plus objectBytes for each
+	// mutations and 10,000 stream records. The charge for that Commit is commitBytesMax, plus ObjectBytes for each
 	// object. It must fit into one tenant's quota, which is at most half of ReceivedBytesMax, and it does so with the
 	// default configuration.
 	objectsMax = 1 << 17

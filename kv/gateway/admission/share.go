@@ -244,7 +244,7 @@ func (s *Share) ReceiveCalls(ctx context.Context, n int) error {
 		return status.Error(codes.Unauthenticated, "the credential that opened the pipe is no longer valid")
 	}
 	// An encoded call has at least 2 bytes, so the message holds at most n/2 calls.
-	charge := int64(n) + int64(min(n/2, pipeCallsMax))*objectBytes
+	charge := int64(n) + int64(min(n/2, pipeCallsMax))*ObjectBytes
 	for !s.pool.take(s.party, received, charge) {
 		if err := s.control.cfg.Wait.Sleep(ctx, readPause); err != nil {
 			return err
@@ -306,7 +306,7 @@ func (s *Share) ChargeDecoding(ctx context.Context, countObjects func() (int, er
 	if objects > objectsMax {
 		return rpcerr.TooLarge("nested messages and list elements", objects, objectsMax)
 	}
-	n := int64(objects) * objectBytes
+	n := int64(objects) * ObjectBytes
 	if !s.pool.take(s.party, received, n) {
 		return s.control.throttled(received)
 	}
