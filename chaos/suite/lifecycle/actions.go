@@ -42,7 +42,7 @@ func actions() []action {
 		// conversations.go, conversations_read.go
 		{"set members", 30, (*sequence).setMembers},
 		{"send", 30, (*sequence).send},
-		{"announce", 2, (*sequence).announce},
+		{"split conversation", 3, (*sequence).splitConversation},
 		{"mark read", 8, (*sequence).markRead},
 		{"amend", 12, (*sequence).amend},
 		{"erase user", 4, (*sequence).eraseUser},
@@ -50,7 +50,7 @@ func actions() []action {
 		{"read history", 8, (*sequence).readHistory},
 		{"read inbox", 8, (*sequence).readInbox},
 		{"sync devices", 16, (*sequence).syncDevices},
-		{"wake devices", 4, (*sequence).wakeDevices},
+		{"pause devices", 2, (*sequence).pauseDevices},
 		// retention.go
 		{"retain stream", 6, (*sequence).retainStream},
 		{"retain tenant", 3, (*sequence).retainTenant},

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/keys"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -119,15 +121,16 @@ func (s *sequence) send() bool {
 	return true
 }
 
-// announce appends so many records to a conversation that a split can part its messages from its members.
-func (s *sequence) announce() bool {
+// splitConversation parts a conversation's messages from its members, or splits the index at its entry.
+func (s *sequence) splitConversation() bool {
 	t := s.drawActive()
-	name, _, _ := s.drawMember(t)
-	a := client.Append{Stream: name, Records: slices.Repeat([]client.Record{{Body: []byte("news")}}, longAppend)}
-	return s.write(t, client.Transaction{Appends: []client.Append{a}}, func() (client.Written, error) {
-		got, err := t.client.Append(s.ctx, name, a.Records, client.AppendOptions{})
-		return client.Written{Version: got.Version, Appended: []client.Appended{got}}, err
-	})
+	name, st, user := s.drawMember(t)
+	id := proto.TenantID(t.id)
+	if s.oneIn(3) {
+		return s.splitAt(t, keys.Index(id, pick(s, keys.Joined, keys.Left).Entry(user, []byte(name))))
+	}
+	s.appendTo(t, name, longAppend) // the newest records always stay with the head
+	return s.splitAt(t, keys.StreamRecord(id, []byte(name), st.last+1))
 }
 
 func (s *sequence) markRead() bool {

@@ -118,7 +118,7 @@ func (s *sequence) judgeInbox(t *tenant, user string, o client.InboxOptions) {
 type device struct {
 	client *client.Client // the program's credential, which follows a replacement
 	user   string
-	sleepy bool // it syncs only after a pause beyond the history
+	sleepy bool // it syncs only after pauseDevices
 	state  client.SyncState
 	copies map[string]*conversationCopy
 	synced uint64 // 0: never
@@ -151,26 +151,26 @@ func (s *sequence) syncDevices() (updated bool) {
 	return updated
 }
 
-// wakeDevices brings the devices up to date whose last sync is older than their tenant's history. It takes effect if one
-// of them had something to learn, and could go on from its token.
-func (s *sequence) wakeDevices() (updated bool) {
+// pauseDevices keeps all devices offline during some writes, and until the history has passed. It takes effect if some past
+// was collected, and a device then had something to learn.
+func (s *sequence) pauseDevices() bool {
+	s.syncDevices()
+	for range 12 {
+		time.Sleep(2 * time.Millisecond) // as between steps
+		pick(s, s.setMembers, s.send, s.send, s.amend, s.amend, s.markRead, s.truncate, s.eraseUser)()
+	}
+	collected := s.collectGarbage()
+	return s.syncAll() && collected
+}
+
+// syncAll brings all devices up to date, and reports whether one had something to learn.
+func (s *sequence) syncAll() (updated bool) {
 	for _, d := range s.devices {
-		if t := s.serving(d); t != nil && d.synced < t.keptFrom(minus(s.now(), history/2)) {
-			continues := d.synced > t.since
-			updated = s.sync(d, t) && continues || updated
+		if t := s.serving(d); t != nil {
+			updated = s.sync(d, t) || updated
 		}
 	}
 	return updated
-}
-
-// syncAll brings all devices up to date.
-func (s *sequence) syncAll() bool {
-	for _, d := range s.devices {
-		if t := s.serving(d); t != nil {
-			s.sync(d, t)
-		}
-	}
-	return true
 }
 
 // serving returns the active tenant that a device reaches, or nil.
