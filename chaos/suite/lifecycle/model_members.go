@@ -88,11 +88,12 @@ func covered(erasures []erasure, user string, ms int64) bool {
 	return slices.ContainsFunc(erasures, func(e erasure) bool { return e.user == user && ms <= millis(e.call.last) })
 }
 
-// knownErasures returns the erasures that a restore must respect, because a window of the line includes them.
-func (p promises) knownErasures(line []*tenant) (known []erasure) {
+// knownErasures returns the erasures after a moment that a restore must respect, because a window of the line includes them.
+func (p promises) knownErasures(line []*tenant, at uint64) (known []erasure) {
 	for _, u := range line {
 		known = append(known, filter(u.erasures, func(e erasure) bool {
-			return e.traced && slices.ContainsFunc(p.windows[u], func(w window) bool { return w.has(e.call.first) && w.has(e.call.last) })
+			return e.traced && e.call.last > at &&
+				slices.ContainsFunc(p.windows[u], func(w window) bool { return w.has(e.call.first) && w.has(e.call.last) })
 		})...)
 	}
 	return known

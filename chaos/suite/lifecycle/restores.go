@@ -70,7 +70,7 @@ func (s *sequence) fromBackup(d *destination, t *tenant, at uint64) source {
 	s.must(err)
 	var erased []erasure
 	if !b.SkipLaterRuns {
-		erased = d.knownErasures(d.knownLine(t, at))
+		erased = d.knownErasures(d.knownLine(t, at), at)
 	}
 	return source{opened, original{t, at, func(id recordID) bool { return !b.SkipLaterRuns && d.knowsRedacted(t, at, id) }, erased}}
 }
