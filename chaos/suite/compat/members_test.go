@@ -8,6 +8,8 @@ import (
 	"github.com/vipkv/vipkv/kv/client"
 )
 
+const roomsTenant = "rooms"
+
 // conversations describes the tenant from addMembers.
 type conversations struct {
 	Credential string
@@ -64,7 +66,7 @@ func syncDevice(t *testing.T, user *client.Client, device *client.SyncState) (bo
 
 // addMembers makes a tenant with a conversation, and a device that has missed an edit. other lends its connections.
 func addMembers(t *testing.T, admin *client.Admin, other *client.Client) *conversations {
-	_, credential, err := admin.CreateTenant(t.Context(), "rooms")
+	_, credential, err := admin.CreateTenant(t.Context(), roomsTenant)
 	must(t, err)
 	c, user := &conversations{Credential: credential}, other.WithCredential(credential)
 	fillRooms(t, user)
