@@ -156,7 +156,7 @@ func transactionMutants() []Mutant {
 			Edits: []Edit{
 				{"txn/coordinator.transaction.check", "for i, u := range", `
 	if MUTANT {
-		if parts, _ := divideByRange(ctx, t.c.cfg.Ranges, t.locks, bytes.Clone); len(parts) == 1 {
+		if parts, _ := DivideByRange(ctx, t.c.cfg.Ranges, t.locks, bytes.Clone); len(parts) == 1 {
 			return nil
 		}
 	}
