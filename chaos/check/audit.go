@@ -36,7 +36,7 @@ type DumpVersion struct {
 // Audit also returns a copy of the history in which the writes of unknown outcome are resolved. Other checkers run
 // faster on this copy. A write that is in the store becomes acknowledged, and its return time becomes a time by which
 // it had certainly taken effect. A write that is missing becomes refused. Only a missing write with a time to live
-// stays unknown, because it may have expired.
+// stays unknown, because it may have expired. So do writes to conversations, which the dump lacks.
 //
 // The dump must contain only data that the history's workloads wrote.
 //

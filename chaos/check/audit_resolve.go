@@ -76,7 +76,7 @@ func (a *audit) resolve(ops []history.Op) []history.Op {
 	effectDeadline := effectDeadlines(ops)
 	for i := range out {
 		o := &out[i]
-		if o.Type != history.Info || !o.Writes() {
+		if o.Type != history.Info || !o.Writes() || o.Kind.OnConversation() {
 			continue
 		}
 		found := a.found[&ops[i]]

@@ -16,6 +16,8 @@
 //	NewMonotonic      no client reads an older version of a key than it has seen before
 //	NewTenants        no tenant receives a value of another tenant (see CanaryValue)
 //	NewMessenger      partial reads of streams, the users' cursors and their inboxes are consistent
+//	NewConversations  only members send; inboxes and devices agree with the members and the records; a cursor never
+//	                  decreases; each acknowledged message is stored once, with its sender
 //	NewPresence       a value with a time to live is readable until it expires, and never afterwards
 //
 // Three functions are not Checkers. Audit compares a history with the final state of the store, and resolves operations

@@ -25,14 +25,14 @@ type observation struct {
 	op         *history.Op
 }
 
-// writesOf lists the writes of o to keys, even if o was refused. Each element of a set has its own key. Appends to
-// streams are not listed.
+// writesOf lists the writes of o to keys, even if o was refused. Each element of a set has its own key. Writes to
+// streams and conversations are not listed.
 func writesOf(o *history.Op) []keyWrite {
 	w := keyWrite{key: keyOf(o), value: o.Arg, version: o.Version, op: o}
 	switch {
 	case o.Kind == history.Txn:
 		return txnWrites(o)
-	case o.Kind == history.Append, !o.Writes(), unmatched(o):
+	case o.Kind == history.Append, o.Kind.OnConversation(), !o.Writes(), unmatched(o):
 		return nil
 	case o.Kind == history.Advance && o.Type == history.OK && o.Result == o.Expect:
 		return nil // the cursor did not change

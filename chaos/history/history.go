@@ -88,6 +88,12 @@ type Op struct {
 	List   []string `json:"list,omitempty"`
 	Txn    []Mop    `json:"txn,omitempty"` // the steps of a transaction
 	Way    Way      `json:"way,omitempty"`
+	// The next five fields belong to the operations on conversations (see Join).
+	User   string `json:"user,omitempty"`
+	Seq    uint64 `json:"seq,omitempty"`
+	WaitMs int64  `json:"wait_ms,omitempty"`
+	Views  []View `json:"views,omitempty"`
+	Device string `json:"device,omitempty"`
 	// Version is the commit timestamp of a write, or of the value that a read saw. It is 0 if it is not known, or if
 	// the read found no value.
 	Version uint64 `json:"version,omitempty"`
@@ -110,8 +116,10 @@ type Op struct {
 // nothing.
 func (o *Op) Writes() bool {
 	switch o.Kind {
-	case Write, Append, Add, Incr, Touch:
+	case Write, Append, Add, Incr, Touch, Join, Leave:
 		return true
+	case Send, MarkRead, Edit, Recall:
+		return o.Result != NotMember
 	case Advance:
 		return o.Arg != AdvanceReadOnly
 	case CAS:
@@ -128,7 +136,9 @@ func (o *Op) Validate() error {
 	case Read, Write, CAS, Append, Stream, Add, Set, Incr, Count, Txn, Scan,
 		Advance, Pull, Inbox, Touch, Peek:
 	default:
-		return fmt.Errorf("unknown kind of operation %q", o.Kind)
+		if !o.Kind.OnConversation() {
+			return fmt.Errorf("unknown kind of operation %q", o.Kind)
+		}
 	}
 	switch o.Type {
 	case OK, Fail, Info:

@@ -32,6 +32,9 @@ func (o *Op) String() string {
 }
 
 func (o *Op) request() string {
+	if o.Kind.OnConversation() {
+		return o.conversationRequest()
+	}
 	switch o.Kind {
 	case Write:
 		return fmt.Sprintf("wrote %q to %s", o.Arg, o.Key)
@@ -73,7 +76,9 @@ func (o *Op) response() string {
 	case Incr:
 		s = "acknowledged, the sum is " + o.Result
 	default:
-		s = "acknowledged"
+		if s = "acknowledged"; o.Kind.OnConversation() {
+			s = o.conversationResponse()
+		}
 	}
 	if o.Version != 0 {
 		s += fmt.Sprintf(", version %d", o.Version)

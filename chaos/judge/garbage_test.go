@@ -30,12 +30,19 @@ func garbage(r *rand.Rand) (ops []history.Op) {
 			Result: value(), List: list(), Version: r.Uint64N(6), At: r.Uint64N(6), Base: r.Uint64N(6), Limit: r.IntN(3),
 			TTLMs: r.Int64N(2), Invoke: r.Int64N(20), Type: history.Type(pick("ok", "ok", "ok", "fail", "info")),
 			Kind: history.Kind(pick("read", "write", "cas", "append", "stream", "add", "set", "incr", "count", "txn", "txn",
-				"scan", "advance", "pull", "inbox", "touch", "peek")),
+				"scan", "advance", "pull", "inbox", "touch", "peek",
+				"join", "leave", "send", "mark-read", "edit", "recall", "members", "log", "list", "sync")),
+			User: pick("", "x"), Seq: r.Uint64N(3), With: history.Part(pick("", "append")),
 		}
 		o.Return = o.Invoke + r.Int64N(10)
 		for range r.IntN(4) {
 			o.Txn = append(o.Txn, history.Mop{Part: history.Part(pick("r", "w", "append", "incr")), Key: pick("a", "b"),
 				Value: value(), Result: value(), List: list(), Version: r.Uint64N(6)})
+		}
+		for range r.IntN(3) {
+			o.Views = append(o.Views, history.View{Conversation: pick("a", "b"), User: pick("", "x"), Data: value(), Last: r.Uint64N(3),
+				First: r.Uint64N(3), Version: r.Uint64N(6), Cursor: r.Uint64N(3),
+				Messages: []history.Message{{Seq: r.Uint64N(3), Version: r.Uint64N(6), Sender: pick("", "x"), ID: value(), Text: value()}}})
 		}
 		ops = append(ops, o)
 	}

@@ -151,6 +151,7 @@ func workloadCheckers(t traits, o Options) (checkers []check.Checker) {
 	add(t.hasAny(history.Write, history.CAS, history.Incr, history.Stream, history.Txn),
 		check.NewMonotonic())
 	add(t.hasAny(history.Advance, history.Pull, history.Inbox), check.NewMessenger())
+	add(t.hasAny(history.Join, history.Send, history.Members, history.Sync), check.NewConversations())
 	add(t.hasAny(history.Touch, history.Peek), check.NewPresence())
 	return checkers
 }

@@ -71,7 +71,7 @@ func TestAllWorkloadsPass(t *testing.T) {
 				t.Errorf("seed %d: %v", seed, err)
 			}
 			for _, want := range []string{"guard", "timestamps", "tenants", "registers", "streams", "sets", "counter", "bank",
-				"long-fork", "causal-reverse", "monotonic", "messenger", "presence"} {
+				"long-fork", "causal-reverse", "monotonic", "messenger", "presence", "conversations"} {
 				if !slices.ContainsFunc(verdicts, func(v check.Verdict) bool { return v.Checker == want }) {
 					t.Errorf("seed %d: %s was not asked", seed, want)
 				}

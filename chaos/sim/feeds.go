@@ -121,6 +121,9 @@ func (fs *feeds) applied(b *storage.Batch) {
 		if err != nil || op.Kind != storage.OpSet || ts == 0 || ts > keys.NewestVersion || keys.TenantOf(key) != feedTenant {
 			continue
 		}
+		if keys.Space(keys.Routing(key)[0]) == keys.SpaceInternal { // no watch shows the index of conversations
+			continue
+		}
 		name, _ := mvcc.NameAt(keys.Routing(key))
 		id := changeID{stream: !isPlainKey(key), name: string(name), at: uint64(ts)}
 		if id.stream {

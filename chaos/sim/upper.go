@@ -2,6 +2,7 @@ package sim
 
 import (
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/vipkv/vipkv/chaos/workload"
@@ -36,13 +37,19 @@ type UpperOptions struct {
 	MergeGapNS int64
 }
 
+// conversations is a workload that every third seed has.
+const conversations = "conversations"
+
 // drawUpper draws the UpperOptions of a seed. It has its own random source, so that DrawOptions can change without
 // changing these options.
 func drawUpper(seed uint64) UpperOptions {
 	r := rand.New(rand.NewPCG(seed, 0x0908))
-	names := workload.Names()
+	names := slices.DeleteFunc(workload.Names(), func(name string) bool { return name == conversations })
 	r.Shuffle(len(names), func(i, j int) { names[i], names[j] = names[j], names[i] })
 	names = names[:min(len(names), 3+r.IntN(2))]
+	if seed%3 == 2 { // instead of a draw, so that the other options of a seed do not depend on it
+		names[0] = conversations
+	}
 	return UpperOptions{
 		BusyFrom:  drawBusyFrom(seed),
 		Workloads: names, Clients: 12 / len(names), KeyOps: 60 + r.IntN(120),

@@ -15,6 +15,8 @@
 //	canary       several tenants run register, set and streams on the same keys, and scan their first and last keys
 //	messenger    the operations of a messaging application: sending and resending messages, marking them as read,
 //	             fetching pages of messages and inboxes, membership, edits, and an online status that expires
+//	conversations  users join and leave streams with members, send, edit and recall messages, mark them as read, and
+//	             list their inboxes; their devices follow by Sync alone, some after a long pause
 //
 // A workload reads no clock, opens no connection, and draws only from the random source that it is given, so a
 // simulation can replay it. Package load runs workloads in real time.

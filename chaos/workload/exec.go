@@ -43,6 +43,8 @@ const listSeparator = " "
 //	inbox          a scan of the cursors at one timestamp, then a Read of the last record of each stream
 //	touch          a Put with a TTL
 //	peek           Get
+//
+// The kinds of history.Join and its neighbours make the calls of Conversations, except that history.Log is a Read.
 func Exec(ctx context.Context, s Store, op *history.Op) {
 	var err error
 	switch op.Kind {
@@ -72,7 +74,11 @@ func Exec(ctx context.Context, s Store, op *history.Op) {
 	case history.Inbox:
 		err = execInbox(ctx, s, op)
 	default:
-		err = fmt.Errorf("unknown kind of operation %q", op.Kind)
+		if op.Kind.OnConversation() {
+			err = execConversation(ctx, s, op)
+		} else {
+			err = fmt.Errorf("unknown kind of operation %q", op.Kind)
+		}
 	}
 	if op.Type, op.Err = Outcome(err); err != nil {
 		op.Result, op.List = "", nil

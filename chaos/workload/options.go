@@ -38,18 +38,19 @@ func Tenants(w Workload) []string {
 func constructors() map[string]func(Options) Workload {
 	serializable := []history.Way{history.Batched, history.ByGets, history.ByScans}
 	return map[string]func(Options) Workload{
-		"bank":        newBank,
-		"canary":      newCanary,
-		"counter":     newCounter,
-		"fork":        newFork,
-		"list-append": newList("list-append", false, serializable...),
-		"messenger":   newMessenger,
-		"monotonic":   newMonotonic,
-		"register":    newRegister,
-		"set":         newSet,
-		"snapshot":    newList("snapshot", false, history.Snapshot),
-		"streams":     newStreams,
-		"write-skew":  newList("write-skew", true, serializable...),
+		"bank":          newBank,
+		"canary":        newCanary,
+		"conversations": newChat,
+		"counter":       newCounter,
+		"fork":          newFork,
+		"list-append":   newList("list-append", false, serializable...),
+		"messenger":     newMessenger,
+		"monotonic":     newMonotonic,
+		"register":      newRegister,
+		"set":           newSet,
+		"snapshot":      newList("snapshot", false, history.Snapshot),
+		"streams":       newStreams,
+		"write-skew":    newList("write-skew", true, serializable...),
 	}
 }
 

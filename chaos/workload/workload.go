@@ -33,6 +33,7 @@ type Workload interface {
 // Store is the part of one tenant's client that Exec needs. client.Client implements it. Other implementations must
 // return the same errors.
 type Store interface {
+	Conversations
 	Get(ctx context.Context, key []byte) (client.Item, error)
 	BatchGet(ctx context.Context, keys [][]byte, at uint64) ([]client.Item, uint64, error)
 	ScanPage(ctx context.Context, o client.ScanOptions) (client.ScanPage, error)

@@ -115,6 +115,8 @@ func claims() map[string]map[string][]string {
 		"bank": {"torn": {"bank", times}, "unchecked": {"bank", times}, "twice": {"bank", times}, "stale": {times}},
 		"canary": {"foreign": {"tenants"}, "lost": {"registers", "sets", "streams"}, "denied": {"registers"},
 			"stale": {"registers", "sets", "streams", times}, "garbled": {"registers", "sets", "streams"}},
+		"conversations": {"lost": {"conversations"}, "denied": {"conversations"}, "twice": {"conversations"}, "stale": {"conversations"},
+			"unchecked": {"conversations"}, "swapped": {"conversations"}, "forgetful": {"conversations"}},
 		"counter": {"lost": {"counter"}, "denied": {"counter"}, "stale": {"counter"}, "unchecked": {"counter", times}},
 		"fork":    {"lost": {"monotonic", times}, "stale": {"monotonic", times}, "torn": {"long-fork", times}},
 		"list-append": {"lost": {list}, "denied": {list}, "twice": {list}, "stale": {list, "monotonic", times},

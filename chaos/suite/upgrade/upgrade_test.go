@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -111,6 +112,8 @@ func start(t *testing.T, bin binaries) *scenario {
 	s.run, err = live.StartSession(ctx, live.SessionConfig{
 		Name: "load", Tenant: c.Tenant, Timeout: patience, Audit: true, Load: load.Config{Pace: pace},
 		Options: workload.Options{Prefix: "load/", Tenants: []string{"a", "b"}},
+		// Every operation must be answered, and conversations are refused until the upgrade is finished.
+		Workloads: slices.DeleteFunc(workload.Names(), func(name string) bool { return name == "conversations" }),
 	})
 	must(t, err)
 	t.Cleanup(s.run.Stop)

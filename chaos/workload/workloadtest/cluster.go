@@ -32,7 +32,7 @@ type Faults struct {
 	Stale float64
 	// Torn reads some keys of a multi-key read from an old state, or applies only a part of a transaction.
 	Torn float64
-	// Unchecked applies a write although its condition does not hold.
+	// Unchecked applies a write although its condition does not hold, or its user is no member.
 	Unchecked float64
 	// Foreign answers a read with another tenant's data.
 	Foreign float64
@@ -75,7 +75,7 @@ func (c *Cluster) Tenant(name string) workload.Store {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.tenants[name] == nil {
-		c.tenants[name] = &tenant{c, map[string][]version{}, map[string][]client.Record{}}
+		c.tenants[name] = &tenant{c, map[string][]version{}, map[string][]client.Record{}, map[string]map[string]*client.Member{}}
 		c.order = append(c.order, c.tenants[name])
 	}
 	return c.tenants[name]

@@ -6,7 +6,6 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"sort"
 
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto/keys"
@@ -105,7 +104,10 @@ func (t *tenant) Read(
 ) (page client.ReadPage, err error) {
 	_, err = t.read(ctx, 0, func(from *tenant, readTS uint64) {
 		all := from.streams[name]
-		last := uint64(sort.Search(len(all), func(i int) bool { return all[i].Version > readTS }))
+		last := uint64(len(all))
+		for last > 0 && all[last-1].Version > readTS { // an edit raises the version of an earlier record
+			last--
+		}
 		wanted := all[min(o.After, last):last]
 		page.Records = limited(wanted, o.Limit, o.Reverse)
 		page.Head.LastSeq, page.More = last, len(page.Records) < len(wanted)

@@ -28,6 +28,7 @@ type tenant struct {
 	c       *Cluster
 	keys    map[string][]version // oldest first
 	streams map[string][]client.Record
+	members map[string]map[string]*client.Member // by stream and user
 }
 
 // mode says how a write is applied.
@@ -68,25 +69,30 @@ func (t *tenant) Put(
 // Commit implements workload.Store.
 func (t *tenant) Commit(
 	ctx context.Context, x client.Transaction,
-) (done client.Written, err error) {
-	c, f := t.c, &t.c.faults
+) (client.Written, error) {
+	return write(ctx, t.c, func(how mode) (client.Written, error) { return t.applyLocked(x, how) })
+}
+
+// write calls apply under the lock, as often and in the modes that the faults say.
+func write[T any](ctx context.Context, c *Cluster, apply func(mode) (T, error)) (done T, err error) {
+	f := &c.faults
 	err = c.call(ctx, func() (err error) {
 		lost := c.chanceLocked(f.AckedButLost)
 		if c.chanceLocked(f.Late) { // if a condition does not hold by then, the write has no effect
-			c.laterLocked(func() { _, _ = t.applyLocked(x, mode{}) })
+			c.laterLocked(func() { _, _ = apply(mode{}) })
 			return rpcerr.Ambiguous("not answered")
 		}
 		how := mode{dryRun: lost, unchecked: c.chanceLocked(f.Unchecked), torn: c.chanceLocked(f.Torn)}
-		if done, err = t.applyLocked(x, how); err != nil {
+		if done, err = apply(how); err != nil {
 			return err
 		}
 		switch {
 		case c.chanceLocked(f.Twice):
-			c.laterLocked(func() { _, _ = t.applyLocked(x, mode{unchecked: true, duplicate: true}) })
+			c.laterLocked(func() { _, _ = apply(mode{unchecked: true, duplicate: true}) })
 		case c.chanceLocked(f.LostAnswer):
-			done, err = client.Written{}, rpcerr.Ambiguous("the answer was lost")
+			done, err = *new(T), rpcerr.Ambiguous("the answer was lost")
 		case c.chanceLocked(f.AppliedButFailed):
-			done, err = client.Written{}, errRefused
+			done, err = *new(T), errRefused
 		}
 		return err
 	})
@@ -139,11 +145,10 @@ func (t *tenant) Append(
 
 // appendLocked appends r and returns it with its number. If the stream already has the id, it returns that record.
 func (t *tenant) appendLocked(name string, r client.Record, now uint64, how mode) client.Record {
-	s := t.streams[name]
-	i := slices.IndexFunc(s, func(old client.Record) bool { return old.ClientID == r.ClientID })
-	if i >= 0 && r.ClientID != "" && !how.duplicate && !t.c.chanceLocked(t.c.faults.Forgetful) {
-		return s[i]
+	if old, found := t.findLocked(name, r, how); found {
+		return old
 	}
+	s := t.streams[name]
 	r.Seq, r.Version = uint64(len(s))+1, now
 	if how.dryRun {
 		return r
@@ -155,6 +160,16 @@ func (t *tenant) appendLocked(name string, r client.Record, now uint64, how mode
 	}
 	t.streams[name] = s
 	return r
+}
+
+// findLocked returns the record that has the sender and the id of r, unless a fault hides it.
+func (t *tenant) findLocked(name string, r client.Record, how mode) (_ client.Record, found bool) {
+	s := t.streams[name]
+	i := slices.IndexFunc(s, func(old client.Record) bool { return old.ClientID == r.ClientID && old.Sender == r.Sender })
+	if i < 0 || r.ClientID == "" || how.duplicate || t.c.chanceLocked(t.c.faults.Forgetful) {
+		return client.Record{}, false
+	}
+	return s[i], true
 }
 
 // staleAt returns an old timestamp for stale reads.
