@@ -29,7 +29,7 @@ type Edit struct {
 // All lists all mutants.
 func All() []Mutant {
 	return slices.Concat(kvMutants(), evaluationMutants(), transactionMutants(), pastReadMutants(), watchMutants(),
-		placementMutants(), replicaMutants(), leaseMutants(), engineMutants(), mergeMutants(), Lifecycle())
+		placementMutants(), replicaMutants(), leaseMutants(), engineMutants(), mergeMutants(), conversationMutants(), Lifecycle())
 }
 
 // Simulated lists the mutants that chaos/sim must find.
