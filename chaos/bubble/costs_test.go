@@ -24,6 +24,8 @@ const (
 	costsEnv = "VIPKV_WRITE_COSTS"
 	// runs is how often TestCosts runs each operation, one after the other.
 	runs = 300
+	// roomCount is the number of conversations.
+	roomCount = 10
 	// oneWay is the delay between two nodes. All else takes so little virtual time that it does not count.
 	oneWay = 10 * time.Millisecond
 )
@@ -104,7 +106,20 @@ func (o *odometer) spread() {
 	o.t.Fatal("the leaders cannot be spread")
 }
 
-// operations returns what TestCosts measures. Keys from "m" on are in a second range.
+func room(i int) string { return fmt.Sprint("room/", i) }
+
+// addRooms makes conversations of two members, with a record for each run of an operation.
+func addRooms(t *testing.T, cl *client.Client) {
+	t.Helper()
+	for i := range roomCount {
+		_, err := cl.Append(t.Context(), room(i), make([]client.Record, runs/roomCount), client.AppendOptions{})
+		must(t, err)
+		_, err = cl.SetMembers(t.Context(), room(i), client.MemberChanges{Set: []client.Member{{User: "ada"}, {User: "bob", FirstSeq: 1}}})
+		must(t, err)
+	}
+}
+
+// operations returns what TestCosts measures. Keys from "m" on and the streams are in a second range.
 func operations(t *testing.T, cl *client.Client) map[string]func(i int) error {
 	key := func(prefix string, i int) []byte { return fmt.Appendf(nil, "%s/%04d", prefix, i) }
 	put := func(k []byte) client.Mutation { return client.Mutation{Key: k, Value: make([]byte, 256)} }
@@ -124,6 +139,18 @@ func operations(t *testing.T, cl *client.Client) map[string]func(i int) error {
 		"append": func(i int) error {
 			body := []client.Record{{Body: make([]byte, 256)}}
 			_, err := cl.Append(t.Context(), string(key("s", i%10)), body, client.AppendOptions{})
+			return err
+		},
+		"send": func(i int) error {
+			_, err := cl.Send(t.Context(), room(i%roomCount), "ada", client.Record{Body: make([]byte, 256)}, client.SendOptions{})
+			return err
+		},
+		"mark as read": func(i int) error { // each call raises the cursor
+			_, err := cl.MarkRead(t.Context(), room(i%roomCount), "bob", uint64(1+i/roomCount), client.MarkReadOptions{})
+			return err
+		},
+		"inbox of ten conversations": func(int) error {
+			_, err := cl.InboxPage(t.Context(), "bob", client.InboxOptions{})
 			return err
 		},
 		"commit of an append, cursor in another range": func(i int) error {
@@ -175,6 +202,7 @@ func TestCosts(t *testing.T) {
 			_, err := cl.Put(t.Context(), fmt.Appendf(nil, "read/%04d", i), make([]byte, 256), client.PutOptions{})
 			must(t, err)
 		}
+		addRooms(t, cl)
 		for a := 1; a <= 3; a++ {
 			for b := 1; b <= 3; b++ {
 				o.Net.Delay(o.Addr(a), o.Addr(b), oneWay)
