@@ -61,6 +61,9 @@ func (m *Member) RegisterMetrics(r prometheus.Registerer) {
 	m.registerFairness(r)
 	r.MustRegister(newPoolMetrics(&m.load))
 	m.registerFollowers(r)
+	r.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
+		Name: "vipkv_gateway_forwarded_calls_total", Help: "Calls with which this node has sent commands to the ranges of other nodes.",
+	}, func() float64 { return float64(m.rangeClient.forwarded.Load()) }))
 	r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "vipkv_cluster_version", Help: "The cluster's version, as this node knows it.",
 	}, func() float64 { return float64(m.Version()) }), prometheus.NewGaugeFunc(prometheus.GaugeOpts{

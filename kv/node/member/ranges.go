@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"sync/atomic"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -180,6 +181,7 @@ type rangeClient struct {
 	ranges    *rangesServer // of this node
 	links     *links
 	placement *placementClient
+	forwarded atomic.Uint64 // calls with commands to other nodes
 }
 
 // Lookup implements route.Ranges.
@@ -226,6 +228,7 @@ func (r *rangeClient) Execute(
 	}
 	times := phase.From(ctx)
 	req.Timed = times != nil
+	r.forwarded.Add(1)
 	sent := times.Start()
 	resp, err := internalpb.NewRangesClient(conn).Execute(ctx, req, opts...)
 	times.Stop(phase.Forward, sent+times.Add(resp.GetPhaseNs())) // what the leader has not accounted for

@@ -64,6 +64,7 @@ func (r *rangeClient) executeAll(ctx context.Context, store proto.StoreID, comma
 		return nil
 	}
 	times := phase.From(ctx)
+	r.forwarded.Add(1)
 	sent := times.Start()
 	resp, err := internalpb.NewRangesClient(conn).ExecuteAll(ctx, req)
 	if times.Stop(phase.Forward, sent); err != nil || len(resp.Answers) != len(commands) {
