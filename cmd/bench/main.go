@@ -65,15 +65,15 @@ type options struct {
 func parseFlags(flags *flag.FlagSet, args []string) (o options, err error) {
 	o.chat.define(flags)
 	flags.StringVar(&o.single, "single", "",
-		"measure VIPKV alone in one `case`: ranges (64 against one), keys (2,000,000 against 20,000) or idle")
+		"measure VIPKV alone in one `case`: ranges (64 against one), keys (2,000,000 against 20,000), idle or conversations")
 	flags.StringVar(&o.natsBinary, "nats", "bin/nats-server", "`path` of the nats-server binary")
 	flags.StringVar(&o.postgresDir, "postgres", "", "`directory` of PostgreSQL's initdb (default: Debian's, or that on PATH)")
 	flags.StringVar(&o.vipkvBinary, "vipkv", "bin/vipkv", "`path` of the vipkv binary")
 	flags.StringVar(&o.etcdBinary, "etcd", "bin/etcd", "`path` of the etcd binary")
 	flags.StringVar(&o.dir, "dir", "bin", "`directory` for temporary files, on the disk to measure")
 	flags.StringVar(&o.json, "json", "", "write the figures of all windows to `file`")
-	flags.DurationVar(&o.window, "window", 3*time.Second, "duration of a window (one measurement); longer with -chat and -single")
-	flags.IntVar(&o.windows, "windows", 5, "number of windows for each system and cell; 3 with -single")
+	flags.DurationVar(&o.window, "window", 3*time.Second, "duration of a window (one measurement); -chat and -single have their own defaults")
+	flags.IntVar(&o.windows, "windows", 5, "number of windows for each system and cell; 3 with -single ranges and keys")
 	flags.IntVar(&o.ranges, "ranges", 0, "compare VIPKV with `N` ranges against VIPKV with one range; with -chat: use N ranges, not 64")
 	flags.DurationVar(&o.saturateFor, "saturate", 0,
 		"with -ranges: apply load for this long, and count how often a store is wrongly suspected")

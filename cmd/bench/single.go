@@ -39,13 +39,15 @@ func (o *options) checkSingle(given []string) error {
 		}
 	case "idle":
 		window = idleFor
+	case "conversations":
+		window = conversationsWindow
 	default:
-		return errors.New("-single must be ranges, keys or idle")
+		return errors.New("-single must be ranges, keys, idle or conversations")
 	}
 	if !slices.Contains(given, "window") {
 		o.window = window
 	}
-	if !slices.Contains(given, "windows") {
+	if !slices.Contains(given, "windows") && o.single != "conversations" {
 		o.windows = 3
 	}
 	if !slices.Contains(given, "only") {
@@ -56,8 +58,11 @@ func (o *options) checkSingle(given []string) error {
 
 // measureSingle measures VIPKV against itself in an easier case, or its idle nodes.
 func (b *bench) measureSingle(ctx context.Context, dir string, r *report) error {
-	if b.single == "idle" {
+	switch b.single {
+	case "idle":
 		return b.measureIdle(ctx, dir, r)
+	case "conversations":
+		return b.measureConversations(ctx, dir, r)
 	}
 	var settings []string
 	baselineKeys := b.keys

@@ -3,7 +3,7 @@ BENCH ?=
 BASE ?= HEAD~1
 LOAD ?= bin/vipkv bench put --callers 1,64,256
 
-bench-chat: build build-bench ## compare a chat workload with etcd, NATS and PostgreSQL (half an hour; MESSAGES=FILE: its texts)
+bench-chat: build build-bench ## compare a chat workload with etcd, NATS and PostgreSQL (45 minutes; MESSAGES=FILE: its texts)
 	bin/bench -chat -messages '$(MESSAGES)' $(BENCH)
 
 bench-plain: build build-bench ## compare with an etcd without TLS and authentication (six minutes)
@@ -12,6 +12,10 @@ bench-plain: build build-bench ## compare with an etcd without TLS and authentic
 CASE ?= ranges
 bench-single: build build-bench ## measure VIPKV alone: CASE=ranges (64 against one), keys (2,000,000 against 20,000) or idle
 	bin/bench -single $(CASE) $(BENCH)
+
+bench-conversations: build ## compare sends with appends, a split tenant with a whole one, and two sizes of inbox (two minutes)
+	cd cmd/bench && go build -o ../../bin/bench .
+	bin/bench -single conversations $(BENCH)
 
 bench-watch: build build-bench ## compare watches with those of etcd (three minutes)
 	bin/bench -watches -keys 10000 $(BENCH)
@@ -85,6 +89,6 @@ cpu: ## compare the processor time of a put and a get with that of an earlier co
 load: build ## measure a running cluster (LOAD="bin/vipkv bench ...": another command)
 	$(LOAD)
 
-.PHONY: bench-chat bench-plain bench-single bench-watch bench-http bench-all bench-contention bench-growth bench-saturated \
+.PHONY: bench-conversations bench-chat bench-plain bench-single bench-watch bench-http bench-all bench-contention bench-growth bench-saturated \
 	bench-others bench-large bench-planner bench-restore bench-repair bench-backup bench-monitor bench-scrub bench-restart \
 	bench-backup-memory bench-console build-bench density neighbour cpu load
