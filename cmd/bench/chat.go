@@ -113,6 +113,9 @@ func (b *bench) measureChat(ctx context.Context, s *chatServers, result *chatRes
 		return err
 	}
 	run, failed := chat.NewRun(s.store, s.data), 0
+	if err := run.SendAsStranger(ctx); err != nil {
+		return fmt.Errorf("send as a stranger: %w", err)
+	}
 	for _, c := range b.chat.cells {
 		f, err := b.measureChatCell(ctx, s, m, run, c)
 		if err := errors.Join(run.Wrong(), err); err != nil {
@@ -169,7 +172,7 @@ func (b *bench) measureChatCell(ctx context.Context, s *chatServers, m meter, ru
 		return nil, err
 	}
 	var profiles errgroup.Group
-	if b.chat.profileDir != "" {
+	if b.chat.profileDir != "" && s.name == chatSubject {
 		profiles.Go(func() error { return s.profile(ctx, filepath.Join(b.chat.profileDir, c.name), b.window) })
 	}
 	f, err = s.window(ctx, m, run, c.live, measured, b.window)

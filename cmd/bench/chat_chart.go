@@ -39,7 +39,7 @@ func (r *chatReport) chart() []byte {
 		for _, s := range systems {
 			text(chartLabels-8, y+12, ` text-anchor="end"`, s.System)
 			colour := "#a8b1bb"
-			if s.System == "VIPKV" {
+			if s.System == chatSubject {
 				colour = "#0969da"
 			}
 			for i, p := range panels {

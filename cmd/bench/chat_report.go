@@ -85,9 +85,11 @@ func (r *chatReport) measured(c chatCell) []*chatResult {
 // contenders returns VIPKV and the peer with the highest rate in c. Either is nil if it was not measured.
 func (r *chatReport) contenders(c chatCell) (ours, fastest *chatResult) {
 	for _, s := range r.measured(c) {
-		if s.System == "VIPKV" {
+		switch {
+		case s.System == chatSubject:
 			ours = s
-		} else if fastest == nil || s.Cells[c.name][rate] > fastest.Cells[c.name][rate] {
+		case s.System == chatKeys: // is no peer
+		case fastest == nil || s.Cells[c.name][rate] > fastest.Cells[c.name][rate]:
 			fastest = s
 		}
 	}

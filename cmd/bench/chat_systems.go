@@ -17,6 +17,12 @@ import (
 	"github.com/vipkv/vipkv/kv/client"
 )
 
+// The names of VIPKV's two schemas in the report.
+const (
+	chatSubject = "VIPKV"      // with conversations
+	chatKeys    = "VIPKV keys" // with cursors in plain keys
+)
+
 // chatSystem is a system on which the chat workload can run.
 type chatSystem struct {
 	flag, name string // its names in -systems, and in the report
@@ -41,7 +47,8 @@ func (o *options) chatSystems() []chatSystem {
 		return func() (string, error) { return findBuilt(name, path) }
 	}
 	return []chatSystem{
-		{"vipkv", "VIPKV", built("vipkv", o.vipkvBinary), o.startChatVIPKV},
+		{"vipkv", chatSubject, built("vipkv", o.vipkvBinary), o.startChatVIPKV},
+		{"vipkv-keys", chatKeys, built("vipkv", o.vipkvBinary), o.startChatVIPKVKeys},
 		{"etcd", "etcd", built("etcd", o.etcdBinary), startChatEtcd},
 		{"nats", "NATS", built("nats", o.natsBinary), o.startChatNATS},
 		{"postgres", "PostgreSQL", func() (string, error) { return findPostgres(o.postgresDir) }, startChatPostgres},
@@ -57,26 +64,40 @@ func findBuilt(name, path string) (string, error) {
 	return found, nil
 }
 
-func (o *options) startChatVIPKV(ctx context.Context, s *chatServers, binary, dir string) (err error) {
-	s.cluster, s.vipkv, err = startVIPKV(ctx, binary, dir, 3, fmt.Sprint("cache-bytes=", s.cacheBytes))
+func (o *options) startChatVIPKV(ctx context.Context, s *chatServers, binary, dir string) error {
+	s.note = "TLS, credentials and encryption"
+	_, _, err := o.openChatVIPKV(ctx, s, binary, dir)
+	return err
+}
+
+func (o *options) startChatVIPKVKeys(ctx context.Context, s *chatServers, binary, dir string) error {
+	store, twoRanges, err := o.openChatVIPKV(ctx, s, binary, dir)
 	if err != nil {
 		return err
+	}
+	s.name, s.store = chatKeys, chat.VIPKVKeys{VIPKV: store}
+	s.note = fmt.Sprintf("TLS, credentials and encryption; no check of members; at first, %.0f %% of the sends write to two ranges", 100*twoRanges)
+	return nil
+}
+
+// openChatVIPKV starts the nodes, and sets s.store. For twoRanges, see chat.VIPKV.Split.
+func (o *options) openChatVIPKV(ctx context.Context, s *chatServers, binary, dir string) (store *chat.VIPKV, twoRanges float64, err error) {
+	s.cluster, s.vipkv, err = startVIPKV(ctx, binary, dir, 3, fmt.Sprint("cache-bytes=", s.cacheBytes))
+	if err != nil {
+		return nil, 0, err
 	}
 	credential, err := s.vipkv.AdminCredential()
 	if err != nil {
-		return err
+		return nil, 0, err
 	}
-	store, err := chat.OpenVIPKV(ctx, s.data, s.clients, credential)
-	if err != nil {
-		return err
+	if store, err = chat.OpenVIPKV(ctx, s.data, s.clients, credential); err != nil {
+		return nil, 0, err
 	}
 	s.store = store
-	twoRanges, err := store.Split(ctx, o.chat.ranges)
-	if err != nil {
-		return fmt.Errorf("split: %w", err)
+	if twoRanges, err = store.Split(ctx, o.chat.ranges); err != nil {
+		return nil, 0, fmt.Errorf("split: %w", err)
 	}
-	s.note = fmt.Sprintf("TLS, credentials and encryption; at first, %.0f %% of the sends write to two ranges", 100*twoRanges)
-	return s.vipkv.WaitHealthy(ctx, s.vipkv.Len())
+	return store, twoRanges, s.vipkv.WaitHealthy(ctx, s.vipkv.Len())
 }
 
 func startChatEtcd(ctx context.Context, s *chatServers, binary, dir string) (err error) {

@@ -21,8 +21,8 @@ const (
 //
 //	TENANT/m/CONVERSATION/NUMBER    a message
 //	TENANT/h/CONVERSATION           the number of the last message
-//	TENANT/i/CONVERSATION/ID        the number of the message with this client id
-//	TENANT/c/USER/CONVERSATION      the cursor
+//	TENANT/i/CONVERSATION/USER/ID   the number of the user's message with this client id
+//	TENANT/c/USER/CONVERSATION      the cursor, which only a member has
 type Etcd struct {
 	data *Data
 	cl   *clientv3.Client
@@ -80,19 +80,22 @@ func (s *Etcd) Load(ctx context.Context, t *Tenant, done func(int)) error {
 // Loaded implements Store.
 func (s *Etcd) Loaded(context.Context) error { return nil }
 
+// Sends implements Store.
+func (s *Etcd) Sends() Sends { return Sends{CheckMembers: true, MarkAsRead: true} }
+
 // Send implements Store. It assumes that the sender has seen the last message, and then needs one transaction. Otherwise
 // that transaction reads the last number for the next attempt.
 func (s *Etcd) Send(ctx context.Context, m Outgoing) (uint64, error) {
-	head, cursor, seen := etcdHead(m.To.Tenant, m.To.ID), etcdCursor(m.From, m.To), etcdNumber(m.Seen)
-	id := fmt.Sprintf("%d/i/%08d/%s", m.To.Tenant.ID, m.To.ID, m.ClientID)
-	raise := clientv3.OpTxn([]clientv3.Cmp{clientv3.Compare(clientv3.Value(cursor), "<", seen)},
-		[]clientv3.Op{clientv3.OpPut(cursor, seen)}, nil)
+	head, cursor := etcdHead(m.To.Tenant, m.To.ID), etcdCursor(m.From, m.To)
+	id := fmt.Sprintf("%d/i/%08d/%08d/%s", m.To.Tenant.ID, m.To.ID, m.From.ID, m.ClientID)
+	isMember := clientv3.Compare(clientv3.Version(cursor), ">", 0)
 	for last := m.Seen; ; {
 		next := etcdNumber(last + 1)
 		r, err := s.cl.Txn(ctx).
-			If(clientv3.Compare(clientv3.Value(head), "=", etcdNumber(last)), clientv3.Compare(clientv3.Version(id), "=", 0)).
-			Then(clientv3.OpPut(etcdMessages(m.To)+next, string(m.Body)), clientv3.OpPut(head, next), clientv3.OpPut(id, next), raise).
-			Else(clientv3.OpGet(id), clientv3.OpGet(head)).
+			If(clientv3.Compare(clientv3.Value(head), "=", etcdNumber(last)), clientv3.Compare(clientv3.Version(id), "=", 0), isMember).
+			Then(clientv3.OpPut(etcdMessages(m.To)+next, string(m.Body)), clientv3.OpPut(head, next), clientv3.OpPut(id, next),
+				clientv3.OpPut(cursor, next)).
+			Else(clientv3.OpGet(id), clientv3.OpGet(head), clientv3.OpGet(cursor, clientv3.WithCountOnly())).
 			Commit()
 		if err != nil {
 			return 0, err
@@ -102,6 +105,9 @@ func (s *Etcd) Send(ctx context.Context, m Outgoing) (uint64, error) {
 		}
 		if known, err := etcdNumberAt(r, 0); known != 0 || err != nil {
 			return known, err
+		}
+		if r.Responses[2].GetResponseRange().Count == 0 {
+			return 0, ErrNotMember
 		}
 		if last, err = etcdNumberAt(r, 1); err != nil {
 			return 0, err

@@ -1,6 +1,7 @@
 package chat
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,7 +34,7 @@ const (
 // NATS is a Store on JetStream. The tenants share a few streams for messages, and as many key-value buckets for cursors:
 //
 //	subject chat.SHARD.TENANT.CONVERSATION    the messages
-//	key TENANT.USER.CONVERSATION              the cursor
+//	key TENANT.USER.CONVERSATION              the cursor, which only a member has
 //
 // JetStream neither numbers the messages of a subject nor reads backwards. So each message has a header with its number,
 // and with the stream's sequence numbers of the last marks before it. A page begins after the oldest of these marks.
@@ -212,13 +213,24 @@ func (s *NATS) Load(ctx context.Context, t *Tenant, done func(int)) error {
 // Loaded implements Store.
 func (s *NATS) Loaded(context.Context) error { return nil }
 
-// Send implements Store. It publishes the message and the cursor at the same time. The two are not atomic, and the cursor
-// is a plain put, which a concurrent send of the same user can lower.
+// Sends implements Store. The cursor is published before the message has its number.
+func (s *NATS) Sends() Sends { return Sends{CheckMembers: true} }
+
+// Send implements Store. It looks for the sender's cursor, and then publishes the message and the cursor at the same time.
+// These steps are not atomic, and the cursor is a plain put, which a concurrent send of the same user can lower.
 func (s *NATS) Send(ctx context.Context, m Outgoing) (uint64, error) {
 	ctx, cancel := context.WithTimeout(ctx, natsTimeout)
 	defer cancel()
 	shard := s.shard(m.To.Tenant)
-	cursor, err := shard.js.PublishMsgAsync(shard.cursor(m.From, m.To, m.Seen))
+	raised, isMember := shard.cursor(m.From, m.To, m.Seen), false
+	err := shard.get(ctx, "KV_"+shard.bucket(), natsGet{Last: []string{raised.Subject}}, func(*nats.Msg) error {
+		isMember = true
+		return nil
+	})
+	if err != nil || !isMember {
+		return 0, cmp.Or(err, ErrNotMember)
+	}
+	cursor, err := shard.js.PublishMsgAsync(raised)
 	if err != nil {
 		return 0, err
 	}

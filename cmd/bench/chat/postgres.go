@@ -25,9 +25,9 @@ CREATE TABLE conversations (
 	tenant int, conversation int, last bigint NOT NULL,
 	PRIMARY KEY (tenant, conversation)) WITH (fillfactor = 80);
 CREATE TABLE messages (
-	tenant int, conversation int, number bigint, body bytea NOT NULL, client_id text,
+	tenant int, conversation int, number bigint, body bytea NOT NULL, sender int, client_id text,
 	PRIMARY KEY (tenant, conversation, number));
-CREATE UNIQUE INDEX ON messages (tenant, conversation, client_id) WHERE client_id IS NOT NULL;
+CREATE UNIQUE INDEX ON messages (tenant, conversation, sender, client_id) WHERE client_id IS NOT NULL;
 CREATE TABLE cursors (
 	tenant int, member int, conversation int, seen bigint NOT NULL,
 	PRIMARY KEY (tenant, member, conversation)) WITH (fillfactor = 80);
@@ -39,14 +39,16 @@ const (
 	postgresBodyColumn   = 3
 )
 
-// A known client id violates the unique index, which undoes the whole statement.
+// A user is a member of the conversations in which it has a cursor. Anybody else's send returns no row. A known client id
+// violates the unique index, which undoes the whole statement.
 const postgresSend = `
 WITH head AS (
-	UPDATE conversations SET last = last + 1 WHERE tenant = $1 AND conversation = $2 RETURNING last
+	UPDATE conversations SET last = last + 1 WHERE tenant = $1 AND conversation = $2
+		AND EXISTS (SELECT FROM cursors WHERE tenant = $1 AND member = $3 AND conversation = $2) RETURNING last
 ), raised AS (
-	UPDATE cursors SET seen = $4 WHERE tenant = $1 AND member = $3 AND conversation = $2 AND seen < $4
+	UPDATE cursors SET seen = last FROM head WHERE tenant = $1 AND member = $3 AND conversation = $2
 )
-INSERT INTO messages SELECT $1, $2, last, $5, $6 FROM head RETURNING number`
+INSERT INTO messages SELECT $1, $2, last, $4, $3, $5 FROM head RETURNING number`
 
 const postgresLatest = `
 SELECT number, body FROM messages WHERE tenant = $1 AND conversation = $2 ORDER BY number DESC LIMIT 50` // PageMessages
@@ -110,9 +112,15 @@ func (s *Postgres) Loaded(ctx context.Context) error {
 	return nil
 }
 
+// Sends implements Store.
+func (s *Postgres) Sends() Sends { return Sends{CheckMembers: true, MarkAsRead: true} }
+
 // Send implements Store.
 func (s *Postgres) Send(ctx context.Context, m Outgoing) (number uint64, err error) {
-	err = s.pool.QueryRow(ctx, postgresSend, m.To.Tenant.ID, m.To.ID, m.From.ID, m.Seen, m.Body, m.ClientID).Scan(&number)
+	err = s.pool.QueryRow(ctx, postgresSend, m.To.Tenant.ID, m.To.ID, m.From.ID, m.Body, m.ClientID).Scan(&number)
+	if errors.Is(err, pgx.ErrNoRows) {
+		err = ErrNotMember
+	}
 	return number, err
 }
 

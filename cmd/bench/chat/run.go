@@ -3,7 +3,9 @@ package chat
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -36,7 +38,9 @@ type state struct {
 	ids       []uint64 // of the messages after the history, by number; 0 until the message was acknowledged or read
 	acked     written
 	attempted written
-	delivered uint64 // the number of the last message that the feed has delivered
+	// unnumbered counts each member's sends whose number is not known, if that number becomes the member's cursor.
+	unnumbered [members]int
+	delivered  uint64 // the number of the last message that the feed has delivered
 }
 
 // written holds the number of a conversation's last message, and the cursors of its members.
@@ -79,7 +83,13 @@ func (r *Run) bounds(c *Conversation) (acked, attempted written) {
 	s := &r.states[c.ID]
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.acked, s.attempted
+	attempted = s.attempted
+	for member, n := range s.unnumbered {
+		if n > 0 {
+			attempted.cursors[member] = attempted.last
+		}
+	}
+	return s.acked, attempted
 }
 
 // checkBetween checks a number that was read.
@@ -123,7 +133,25 @@ func (r *Run) assign(c *Conversation, number, id uint64) bool {
 	return *known == id
 }
 
-// Send sends a message, and raises the sender's cursor to the message before it.
+// SendAsStranger checks that a store that claims to check members denies the send of another user. If the message is
+// stored nevertheless, later reads of its conversation are wrong too.
+func (r *Run) SendAsStranger(ctx context.Context) error {
+	if !r.store.Sends().CheckMembers {
+		return nil
+	}
+	c := r.data.Conversations[0]
+	stranger := &User{ID: math.MaxInt32, Tenant: c.Tenant}
+	_, err := r.store.Send(ctx, Outgoing{To: c, From: stranger, ClientID: "stranger", Body: r.data.body(c, stranger, 0), Seen: c.History})
+	if err == nil {
+		r.reject("conversation %d: a user who is no member has sent a message", c.ID)
+	}
+	if errors.Is(err, ErrNotMember) {
+		return nil
+	}
+	return err
+}
+
+// Send sends a message, and raises the sender's cursor (see Sends).
 func (r *Run) Send(ctx context.Context, random *rand.Rand) error {
 	_, err := r.send(ctx, random)
 	return err
@@ -134,8 +162,11 @@ func (r *Run) send(ctx context.Context, random *rand.Rand) (delivered <-chan str
 	c, member := r.data.draw(random)
 	id, s := r.nextID.Add(1), &r.states[c.ID]
 	s.mu.Lock()
-	seen := s.acked.last
+	seen, marks := s.acked.last, r.store.Sends().MarkAsRead
 	s.ids, s.attempted.last, s.attempted.cursors[member] = append(s.ids, 0), s.attempted.last+1, seen
+	if marks {
+		s.unnumbered[member]++
+	}
 	s.mu.Unlock()
 	m := Outgoing{
 		To: c, From: c.Members[member], Seen: seen, Body: r.data.body(c, c.Members[member], id),
@@ -156,7 +187,12 @@ func (r *Run) send(ctx context.Context, random *rand.Rand) (delivered <-chan str
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.acked.last, s.acked.cursors[member] = max(s.acked.last, number), max(s.acked.cursors[member], seen)
+	cursor := seen
+	if marks {
+		s.unnumbered[member]--
+		cursor, s.attempted.cursors[member] = number, max(s.attempted.cursors[member], number)
+	}
+	s.acked.last, s.acked.cursors[member] = max(s.acked.last, number), max(s.acked.cursors[member], cursor)
 	return delivered, nil
 }
 

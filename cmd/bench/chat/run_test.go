@@ -16,13 +16,14 @@ import (
 type memory struct {
 	Store
 	defect   string
+	marks    bool
 	messages map[*Conversation][]Message
 	cursors  map[[2]any]uint64
 	deliver  func(Message)
 }
 
-func newMemory(d *Data, defect string) *memory {
-	s := &memory{defect: defect, messages: map[*Conversation][]Message{}, cursors: map[[2]any]uint64{}}
+func newMemory(d *Data, defect string, marks bool) *memory {
+	s := &memory{defect: defect, marks: marks, messages: map[*Conversation][]Message{}, cursors: map[[2]any]uint64{}}
 	for _, c := range d.Conversations {
 		for n := range c.History {
 			s.messages[c] = append(s.messages[c], Message{n + 1, d.history(c, n+1)})
@@ -35,14 +36,25 @@ func newMemory(d *Data, defect string) *memory {
 }
 
 func (s *memory) Linearizable() bool { return true }
+func (s *memory) Sends() Sends       { return Sends{CheckMembers: true, MarkAsRead: s.marks} }
 
 func (s *memory) Send(_ context.Context, m Outgoing) (uint64, error) {
+	if !slices.Contains(m.To.Members[:], m.From) {
+		if s.defect == "open to strangers" {
+			return 1, nil
+		}
+		return 0, ErrNotMember
+	}
 	stored := Message{uint64(len(s.messages[m.To])) + 1, m.Body}
 	if s.defect != "lost message" {
 		s.messages[m.To] = append(s.messages[m.To], stored)
 	}
-	if s.defect != "lost cursor" {
-		s.cursors[[2]any{m.From, m.To}] = m.Seen
+	switch cursor := [2]any{m.From, m.To}; {
+	case s.defect == "lost cursor":
+	case s.marks == (s.defect == "other cursor"):
+		s.cursors[cursor] = m.Seen
+	default:
+		s.cursors[cursor] = stored.Number
 	}
 	if s.defect != "no delivery" {
 		s.deliver(stored)
@@ -78,10 +90,13 @@ func (s *memory) Follow(_ context.Context, _ *errgroup.Group, deliver func(Messa
 
 func TestDefectsOfAStoreAreFound(t *testing.T) {
 	d := NewData(Size{Tenants: 3, Conversations: 40, History: 20}, GenerateTexts())
-	for _, defect := range []string{"", "lost message", "lost cursor", "no delivery", "short page", "changed text", "missing conversation"} {
+	defects := []string{"", "lost message", "lost cursor", "other cursor", "no delivery", "short page", "changed text", "missing conversation",
+		"open to strangers"}
+	for i, defect := range slices.Concat(defects, defects) {
 		synctest.Test(t, func(t *testing.T) {
-			run, random := NewRun(newMemory(d, defect), d), rand.New(rand.NewPCG(1, 2))
+			run, random := NewRun(newMemory(d, defect, i < len(defects)), d), rand.New(rand.NewPCG(1, 2))
 			_, err := run.Follow(t.Context(), func(ctx context.Context) (err error) {
+				err = run.SendAsStranger(ctx)
 				for i := 0; i < 1000 && err == nil; i++ {
 					err = run.Mix(ctx, random)
 				}

@@ -2,6 +2,7 @@ package chat
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strconv"
 	"time"
@@ -16,8 +17,9 @@ type Store interface {
 	// Loaded is called once, after all tenants were loaded.
 	Loaded(ctx context.Context) error
 	// Send gives a message the conversation's next number and stores it, unless its client id is known. It also raises the
-	// sender's cursor to m.Seen. It returns the number when both are synced on two copies.
+	// sender's cursor. It returns the number when both are synced on two copies.
 	Send(ctx context.Context, m Outgoing) (number uint64, err error)
+	Sends() Sends
 	// Latest returns the newest PageMessages messages of a conversation, the oldest first. The reader knows from the list
 	// of conversations that the message with the number seen exists.
 	Latest(ctx context.Context, c *Conversation, seen uint64) ([]Message, error)
@@ -30,6 +32,15 @@ type Store interface {
 	Linearizable() bool
 	Close()
 }
+
+// Sends describes the sends of a Store.
+type Sends struct {
+	CheckMembers bool // the send of a user who is no member fails with ErrNotMember, and stores nothing
+	MarkAsRead   bool // a send raises the cursor to its own number; otherwise to Outgoing.Seen
+}
+
+// ErrNotMember is the error of a send to a conversation of others.
+var ErrNotMember = errors.New("the sender is no member of the conversation")
 
 // Outgoing is a message to send.
 type Outgoing struct {

@@ -2,24 +2,27 @@ package chat
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"strconv"
+	"strings"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
 const (
-	vipkvRooms = "room/"
-	vipkvBatch = 500 // records or cursors in a batch of the load
+	vipkvRooms  = "room/"
+	vipkvBatch  = 500 // records or cursors in a batch of the load
+	vipkvAdders = 16  // the conversations of a tenant that get their members at a time
 )
 
-// VIPKV is a Store with a tenant of VIPKV for each tenant, and the schema of the SDK's chat example:
-//
-//	stream room/CONVERSATION        the messages
-//	key cursor/USER/CONVERSATION    the cursor
+// VIPKV is a Store with a tenant of VIPKV for each tenant, and a stream room/CONVERSATION with members for each
+// conversation.
 type VIPKV struct {
 	data         *Data
 	pool, loader *client.Client   // loader differs from pool in its longer timeouts
@@ -52,15 +55,11 @@ func OpenVIPKV(ctx context.Context, d *Data, endpoints []string, adminCredential
 }
 
 func vipkvRoom(c *Conversation) string { return fmt.Sprintf(vipkvRooms+"%08d", c.ID) }
-func vipkvCursors(u *User) []byte      { return fmt.Appendf(nil, "cursor/%08d/", u.ID) }
-
-func vipkvCursor(u *User, c *Conversation, n uint64) client.NumberChange {
-	return client.NumberChange{Key: fmt.Appendf(vipkvCursors(u), "%08d", c.ID), N: int64(n), SetMax: true}
-}
+func vipkvUser(u *User) string         { return fmt.Sprintf("%08d", u.ID) }
 
 // Split cuts the data into n ranges with about equally many messages. A tenant that fits into one range stays whole. A
-// larger one is cut between conversations, so its cursors are in another range than most of its messages. Split returns
-// the share of the sends that write to two ranges for this reason.
+// larger one is cut between conversations, so its keys are in another range than most of its messages. Split returns
+// the share of the sends of VIPKVKeys that write to two ranges for this reason.
 func (s *VIPKV) Split(ctx context.Context, n int) (twoRanges float64, err error) {
 	share, isCut := s.data.Messages/uint64(n), map[*Tenant]bool{}
 	for i := range uint64(n) {
@@ -84,6 +83,29 @@ func (s *VIPKV) Split(ctx context.Context, n int) (twoRanges float64, err error)
 // Load implements Store.
 func (s *VIPKV) Load(ctx context.Context, t *Tenant, done func(int)) error {
 	cl := s.loader.WithCredential(s.credentials[t.ID])
+	if err := s.loadMessages(ctx, cl, t, done); err != nil {
+		return err
+	}
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(vipkvAdders)
+	for _, c := range t.Conversations {
+		g.Go(func() error {
+			var changes client.MemberChanges
+			for _, u := range c.Members {
+				changes.Set = append(changes.Set, client.Member{User: vipkvUser(u), FirstSeq: 1})
+			}
+			_, err := cl.SetMembers(ctx, vipkvRoom(c), changes)
+			for i := 0; i < members && err == nil; i++ {
+				_, err = cl.MarkRead(ctx, vipkvRoom(c), vipkvUser(c.Members[i]), c.cursor(i), client.MarkReadOptions{})
+			}
+			return err
+		})
+	}
+	return g.Wait()
+}
+
+// loadMessages appends the history of a tenant, without senders.
+func (s *VIPKV) loadMessages(ctx context.Context, cl *client.Client, t *Tenant, done func(int)) error {
 	type row struct {
 		stream string
 		body   []byte
@@ -101,38 +123,29 @@ func (s *VIPKV) Load(ctx context.Context, t *Tenant, done func(int)) error {
 		done(len(rows))
 		return err
 	}}
-	cursors := batcher[client.NumberChange]{size: vipkvBatch, write: func(changes []client.NumberChange) error {
-		_, err := cl.Commit(ctx, client.Transaction{Numbers: changes})
-		return err
-	}}
 	for _, c := range t.Conversations {
 		room := vipkvRoom(c)
 		for n := range c.History {
 			messages.add(row{room, s.data.history(c, n+1)})
 		}
-		for i, u := range c.Members {
-			cursors.add(vipkvCursor(u, c, c.cursor(i)))
-		}
 	}
-	if err := messages.flush(); err != nil {
-		return err
-	}
-	return cursors.flush()
+	return messages.flush()
 }
 
 // Loaded implements Store.
 func (s *VIPKV) Loaded(context.Context) error { return nil }
 
-// Send implements Store with one commit.
+// Sends implements Store.
+func (s *VIPKV) Sends() Sends { return Sends{CheckMembers: true, MarkAsRead: true} }
+
+// Send implements Store with one Send.
 func (s *VIPKV) Send(ctx context.Context, m Outgoing) (uint64, error) {
-	w, err := s.tenants[m.To.Tenant.ID].Commit(ctx, client.Transaction{
-		Numbers: []client.NumberChange{vipkvCursor(m.From, m.To, m.Seen)},
-		Appends: []client.Append{{Stream: vipkvRoom(m.To), Records: []client.Record{{ClientID: m.ClientID, Body: m.Body}}}},
-	})
-	if err != nil {
-		return 0, err
+	sent, err := s.tenants[m.To.Tenant.ID].Send(ctx, vipkvRoom(m.To), vipkvUser(m.From),
+		client.Record{ClientID: m.ClientID, Body: m.Body}, client.SendOptions{})
+	if _, stranger := errors.AsType[*rpcerr.NotMemberError](err); stranger {
+		err = ErrNotMember
 	}
-	return w.Appended[0].FirstSeq, nil
+	return sent.Seq, err
 }
 
 // Latest implements Store with one read.
@@ -145,26 +158,19 @@ func (s *VIPKV) Latest(ctx context.Context, c *Conversation, _ uint64) ([]Messag
 	return page, err
 }
 
-// Unread implements Store with a scan of the cursors and a batch of heads.
-func (s *VIPKV) Unread(ctx context.Context, u *User) (positions []Position, err error) {
-	cl, prefix := s.tenants[u.Tenant.ID], vipkvCursors(u)
-	var rooms []string
-	for item, err := range cl.Scan(ctx, client.ScanOptions{Start: prefix, End: client.PrefixEnd(prefix)}) {
+// Unread implements Store with the user's inbox, which usually has one page.
+func (s *VIPKV) Unread(ctx context.Context, u *User) (positions []Position, _ error) {
+	for c, err := range s.tenants[u.Tenant.ID].Inbox(ctx, vipkvUser(u), client.InboxOptions{}) {
 		if err != nil {
 			return nil, err
 		}
-		name := string(item.Key[len(prefix):])
-		p, err := parsePosition(name, item.Value)
+		id, err := strconv.Atoi(strings.TrimPrefix(c.Stream, vipkvRooms))
 		if err != nil {
 			return nil, err
 		}
-		positions, rooms = append(positions, p), append(rooms, vipkvRooms+name)
+		positions = append(positions, Position{id, c.Head.LastSeq, c.Member.ReadSeq})
 	}
-	heads, err := cl.Heads(ctx, rooms)
-	for i, h := range heads {
-		positions[i].Last = h.LastSeq
-	}
-	return positions, err
+	return positions, nil
 }
 
 // Follow implements Store with a watch for each tenant.
