@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"io/fs"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -13,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/vipkv/vipkv/proto/porttest"
 )
 
 func readPage(t *testing.T, name string) string {
@@ -99,15 +100,9 @@ func withFreePorts(t *testing.T, script string) string {
 	address := regexp.MustCompile(`127\.0\.0\.1:\d+`)
 	free := map[string]string{}
 	for _, fixed := range address.FindAllString(script, -1) {
-		if free[fixed] != "" {
-			continue
+		if free[fixed] == "" {
+			free[fixed] = porttest.Reserve(t)
 		}
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer l.Close()
-		free[fixed] = l.Addr().String()
 	}
 	return address.ReplaceAllStringFunc(script, func(fixed string) string { return free[fixed] })
 }
