@@ -478,8 +478,10 @@ func (x *InboxEntry) GetEditsUntil() uint64 {
 // EditRequest replaces or redacts a record of a conversation. Without until, it goes to the range of the tail.
 type EditRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Amend         *v1.AmendRequest       `protobuf:"bytes,1,opt,name=amend,proto3" json:"amend,omitempty"`  // without a user, neither membership nor sender is checked
-	Until         uint64                 `protobuf:"varint,2,opt,name=until,proto3" json:"until,omitempty"` // from EditResponse; the request then goes to the range of the record
+	Amend         *v1.AmendRequest       `protobuf:"bytes,1,opt,name=amend,proto3" json:"amend,omitempty"`                              // without a user, neither membership nor sender is checked
+	Until         uint64                 `protobuf:"varint,2,opt,name=until,proto3" json:"until,omitempty"`                             // from EditResponse; the request then goes to the range of the record
+	FindAnswer    bool                   `protobuf:"varint,3,opt,name=find_answer,json=findAnswer,proto3" json:"find_answer,omitempty"` // go to the range of the record, and only answer a retry
+	Unanswered    bool                   `protobuf:"varint,4,opt,name=unanswered,proto3" json:"unanswered,omitempty"`                   // that range knows of no earlier attempt
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -528,13 +530,30 @@ func (x *EditRequest) GetUntil() uint64 {
 	return 0
 }
 
+func (x *EditRequest) GetFindAnswer() bool {
+	if x != nil {
+		return x.FindAnswer
+	}
+	return false
+}
+
+func (x *EditRequest) GetUnanswered() bool {
+	if x != nil {
+		return x.Unanswered
+	}
+	return false
+}
+
 type EditResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Amended *v1.AmendResponse      `protobuf:"bytes,1,opt,name=amended,proto3" json:"amended,omitempty"` // absent if the record is unchanged for one of the reasons below
 	// The record lies in another range. The head now says that records may change up to this timestamp.
-	Until         uint64 `protobuf:"varint,2,opt,name=until,proto3" json:"until,omitempty"`
-	Expired       bool   `protobuf:"varint,3,opt,name=expired,proto3" json:"expired,omitempty"` // EditRequest.until has passed
-	Missing       bool   `protobuf:"varint,4,opt,name=missing,proto3" json:"missing,omitempty"` // the stream has no such record yet
+	Until   uint64 `protobuf:"varint,2,opt,name=until,proto3" json:"until,omitempty"`
+	Expired bool   `protobuf:"varint,3,opt,name=expired,proto3" json:"expired,omitempty"` // EditRequest.until has passed
+	Missing bool   `protobuf:"varint,4,opt,name=missing,proto3" json:"missing,omitempty"` // the stream has no such record yet
+	// The record lies in another range, and the edit is refused unless an earlier attempt has made it there.
+	FindAnswer    bool `protobuf:"varint,5,opt,name=find_answer,json=findAnswer,proto3" json:"find_answer,omitempty"`
+	Unanswered    bool `protobuf:"varint,6,opt,name=unanswered,proto3" json:"unanswered,omitempty"` // to EditRequest.find_answer: there was no such attempt
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -593,6 +612,20 @@ func (x *EditResponse) GetExpired() bool {
 func (x *EditResponse) GetMissing() bool {
 	if x != nil {
 		return x.Missing
+	}
+	return false
+}
+
+func (x *EditResponse) GetFindAnswer() bool {
+	if x != nil {
+		return x.FindAnswer
+	}
+	return false
+}
+
+func (x *EditResponse) GetUnanswered() bool {
+	if x != nil {
+		return x.Unanswered
 	}
 	return false
 }
@@ -763,15 +796,25 @@ const file_vipkv_node_v1_conversations_proto_rawDesc = "" +
 	"\fconversation\x18\x01 \x01(\v2\x16.vipkv.v1.ConversationR\fconversation\x12\x18\n" +
 	"\achanged\x18\x02 \x01(\x04R\achanged\x12\x1f\n" +
 	"\vedits_until\x18\x03 \x01(\x04R\n" +
-	"editsUntil\"Q\n" +
+	"editsUntil\"\x92\x01\n" +
 	"\vEditRequest\x12,\n" +
 	"\x05amend\x18\x01 \x01(\v2\x16.vipkv.v1.AmendRequestR\x05amend\x12\x14\n" +
-	"\x05until\x18\x02 \x01(\x04R\x05until\"\x8b\x01\n" +
+	"\x05until\x18\x02 \x01(\x04R\x05until\x12\x1f\n" +
+	"\vfind_answer\x18\x03 \x01(\bR\n" +
+	"findAnswer\x12\x1e\n" +
+	"\n" +
+	"unanswered\x18\x04 \x01(\bR\n" +
+	"unanswered\"\xcc\x01\n" +
 	"\fEditResponse\x121\n" +
 	"\aamended\x18\x01 \x01(\v2\x17.vipkv.v1.AmendResponseR\aamended\x12\x14\n" +
 	"\x05until\x18\x02 \x01(\x04R\x05until\x12\x18\n" +
 	"\aexpired\x18\x03 \x01(\bR\aexpired\x12\x18\n" +
-	"\amissing\x18\x04 \x01(\bR\amissing\"x\n" +
+	"\amissing\x18\x04 \x01(\bR\amissing\x12\x1f\n" +
+	"\vfind_answer\x18\x05 \x01(\bR\n" +
+	"findAnswer\x12\x1e\n" +
+	"\n" +
+	"unanswered\x18\x06 \x01(\bR\n" +
+	"unanswered\"x\n" +
 	"\x12EraseSenderRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x19\n" +

@@ -421,8 +421,10 @@ type TenantHoldsRequest struct {
 	Set            []*ConsumerHold        `protobuf:"bytes,3,rep,name=set,proto3" json:"set,omitempty"`                                              // each replaces the hold of the same name
 	YieldConsumers uint64                 `protobuf:"varint,4,opt,name=yield_consumers,json=yieldConsumers,proto3" json:"yield_consumers,omitempty"` // ends the consumers' holds with held_from at or below this timestamp
 	YieldBackups   uint64                 `protobuf:"varint,5,opt,name=yield_backups,json=yieldBackups,proto3" json:"yield_backups,omitempty"`       // raises BarriersRecord.backups_yielded
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The holds as the sender has read them. One that has changed since, or is gone, is neither released nor set.
+	Seen          []*ConsumerHold `protobuf:"bytes,6,rep,name=seen,proto3" json:"seen,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TenantHoldsRequest) Reset() {
@@ -488,6 +490,13 @@ func (x *TenantHoldsRequest) GetYieldBackups() uint64 {
 		return x.YieldBackups
 	}
 	return 0
+}
+
+func (x *TenantHoldsRequest) GetSeen() []*ConsumerHold {
+	if x != nil {
+		return x.Seen
+	}
+	return nil
 }
 
 type TenantHoldsResponse struct {
@@ -587,13 +596,14 @@ const file_vipkv_node_v1_past_proto_rawDesc = "" +
 	"\x04info\x18\x04 \x01(\fR\x04info\x12\x1b\n" +
 	"\theld_from\x18\x05 \x01(\x04R\bheldFrom\x12\x15\n" +
 	"\x06set_ms\x18\x06 \x01(\x03R\x05setMs\x12\x18\n" +
-	"\ayielded\x18\a \x01(\bR\ayielded\"\xc3\x01\n" +
+	"\ayielded\x18\a \x01(\bR\ayielded\"\xf4\x01\n" +
 	"\x12TenantHoldsRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x18\n" +
 	"\arelease\x18\x02 \x03(\fR\arelease\x12-\n" +
 	"\x03set\x18\x03 \x03(\v2\x1b.vipkv.node.v1.ConsumerHoldR\x03set\x12'\n" +
 	"\x0fyield_consumers\x18\x04 \x01(\x04R\x0eyieldConsumers\x12#\n" +
-	"\ryield_backups\x18\x05 \x01(\x04R\fyieldBackups\"\x86\x01\n" +
+	"\ryield_backups\x18\x05 \x01(\x04R\fyieldBackups\x12/\n" +
+	"\x04seen\x18\x06 \x03(\v2\x1b.vipkv.node.v1.ConsumerHoldR\x04seen\"\x86\x01\n" +
 	"\x13TenantHoldsResponse\x129\n" +
 	"\tconsumers\x18\x01 \x03(\v2\x1b.vipkv.node.v1.ConsumerHoldR\tconsumers\x12\x1d\n" +
 	"\n" +
@@ -631,12 +641,13 @@ var file_vipkv_node_v1_past_proto_depIdxs = []int32{
 	9, // 2: vipkv.node.v1.BarriersRecord.barriers:type_name -> vipkv.v1.Barrier
 	4, // 3: vipkv.node.v1.BarriersRecord.consumers:type_name -> vipkv.node.v1.ConsumerHold
 	4, // 4: vipkv.node.v1.TenantHoldsRequest.set:type_name -> vipkv.node.v1.ConsumerHold
-	4, // 5: vipkv.node.v1.TenantHoldsResponse.consumers:type_name -> vipkv.node.v1.ConsumerHold
-	6, // [6:6] is the sub-list for method output_type
-	6, // [6:6] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	4, // 5: vipkv.node.v1.TenantHoldsRequest.seen:type_name -> vipkv.node.v1.ConsumerHold
+	4, // 6: vipkv.node.v1.TenantHoldsResponse.consumers:type_name -> vipkv.node.v1.ConsumerHold
+	7, // [7:7] is the sub-list for method output_type
+	7, // [7:7] is the sub-list for method input_type
+	7, // [7:7] is the sub-list for extension type_name
+	7, // [7:7] is the sub-list for extension extendee
+	0, // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_past_proto_init() }
