@@ -17,6 +17,9 @@ import (
 // each such edit (I13). If the record lies in the tail range, one command changes both. Otherwise the head first gets a
 // lease: a timestamp up to which the record's range accepts the edit. A sync reports the stream when the lease begins,
 // and again when it has ended. So no failure between the two commands can hide an edit.
+//
+// Only the record's range can recognise the retry of a replacement (I11). So before the tail range refuses one, that range
+// is asked.
 
 const (
 	editLeaseMillis = 5000
@@ -46,19 +49,22 @@ func (c *Command) edit(r *internalpb.EditRequest) error {
 	}
 	c.initWrite(m, &m.RequestId, c.headKey(m.Stream))
 	c.AddsData, c.OwnEntry, c.Price = !m.Redact, m.Redact, len(m.Stream)+len(m.Body)+2*versionOverhead
-	if r.Until == 0 {
+	if !goesToRecord(r) {
 		c.Window = keys.StreamPrefix(c.Tenant, m.Stream)
 	} else {
 		c.Route.Key = keys.StreamRecord(c.Tenant, m.Stream, m.Seq)
 	}
-	c.run = func(e *eval) (gproto.Message, error) { return e.edit(m, proto.Timestamp(r.Until)) }
+	c.run = func(e *eval) (gproto.Message, error) { return e.edit(r) }
 	return nil
 }
 
-func (e *eval) edit(r *vipkvpb.AmendRequest, until proto.Timestamp) (*internalpb.EditResponse, error) {
+func goesToRecord(r *internalpb.EditRequest) bool { return r.Until != 0 || r.FindAnswer }
+
+func (e *eval) edit(step *internalpb.EditRequest) (*internalpb.EditResponse, error) {
+	r, until := step.Amend, proto.Timestamp(step.Until)
 	key := keys.StreamRecord(e.Tenant, r.Stream, r.Seq)
 	elsewhere := e.checkInRange(key)
-	if elsewhere != nil && until != 0 {
+	if elsewhere != nil && goesToRecord(step) {
 		return nil, elsewhere
 	}
 	if elsewhere == nil && !r.Redact { // a retry gets its answer, whatever has happened since
@@ -67,8 +73,15 @@ func (e *eval) edit(r *vipkvpb.AmendRequest, until proto.Timestamp) (*internalpb
 			return amended(earlier.GetVersion(), true), err
 		}
 	}
+	if step.FindAnswer {
+		return &internalpb.EditResponse{Unanswered: true}, nil
+	}
 	if until == 0 {
-		if resp, err := e.admitEdit(r, elsewhere != nil); err != nil || resp != nil {
+		resp, err := e.admitEdit(r, elsewhere != nil)
+		if elsewhere != nil && !r.Redact && !step.Unanswered && (resp.GetMissing() || refusesEdit(err)) {
+			return &internalpb.EditResponse{FindAnswer: true}, nil
+		}
+		if err != nil || resp != nil {
 			return resp, err
 		}
 	}
@@ -120,6 +133,14 @@ func (e *eval) admitEdit(r *vipkvpb.AmendRequest, elsewhere bool) (*internalpb.E
 	return &internalpb.EditResponse{Until: uint64(a.h.editsUntil)}, a.replaceHead()
 }
 
+// refusesEdit reports whether err is one of the refusals of admitEdit.
+func refusesEdit(err error) bool {
+	_, stranger := errors.AsType[*rpcerr.NotMemberError](err)
+	_, readOnly := errors.AsType[*rpcerr.ReadOnlyError](err)
+	_, hidden := errors.AsType[*rpcerr.BelowFloorError](err)
+	return stranger || readOnly || hidden
+}
+
 // checkSender fails if the record at key was not sent by user, unless that is empty. It reports whether the record is
 // redacted. A record that is not stored passes, because changing it fails.
 func (e *eval) checkSender(key []byte, user string) (redacted bool, err error) {
@@ -158,8 +179,9 @@ func NewEditPlan(tenant proto.TenantID, req *vipkvpb.AmendRequest) (*EditPlan, e
 
 // Next returns the command to send; ok is false when the edit is done.
 func (p *EditPlan) Next() (step Step, ok bool) {
-	r := &internalpb.EditRequest{Amend: p.req, Until: p.last.GetUntil()}
-	if step.Route.Key = keys.StreamTail(p.tenant, p.req.Stream); r.Until != 0 {
+	r := &internalpb.EditRequest{Amend: p.req, Until: p.last.GetUntil(),
+		FindAnswer: p.last.GetFindAnswer(), Unanswered: p.last.GetUnanswered()}
+	if step.Route.Key = keys.StreamTail(p.tenant, p.req.Stream); goesToRecord(r) {
 		step.Route.Key = keys.StreamRecord(p.tenant, p.req.Stream, p.req.Seq)
 	}
 	step.Request = Request{Tenant: p.tenant, Message: r}

@@ -165,6 +165,55 @@ func TestSendAfterRemoval(t *testing.T) {
 	}
 }
 
+// The retry of an edit gets its answer when the head would refuse it, also if the record lies in another range.
+func TestRetryOfEditInAnotherRange(t *testing.T) {
+	for name, end := range map[string]func(*cluster) error{
+		"removal": func(c *cluster) error { return c.setMembers(removing("s", "ann")) },
+		"read only": func(c *cluster) error {
+			return c.setMembers(&vipkvpb.SetMembersRequest{Stream: []byte("s"), Set: []*vipkvpb.Member{{User: "ann", ReadOnly: true}}})
+		},
+		"truncation": func(c *cluster) error {
+			_, err := c.truncate(&vipkvpb.TruncateRequest{Stream: []byte("s"), BeforeSeq: 3})
+			return err
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := withMembers(t, "ann")
+			sent, err := c.send(&vipkvpb.SendRequest{User: "ann"})
+			must(t, err)
+			for range 20 {
+				_, err := c.send(&vipkvpb.SendRequest{User: "ann", Body: make([]byte, 17<<10)})
+				must(t, err)
+			}
+			if !c.split(keys.StreamRecord(testTenant, []byte("s"), sent.Seq+1)) {
+				t.Fatal("the stream was not split")
+			}
+			edit := func(id *vipkvpb.RequestId) (*vipkvpb.AmendResponse, error) {
+				p, err := mvcc.NewEditPlan(testTenant, &vipkvpb.AmendRequest{Stream: []byte("s"), User: "ann", Seq: sent.Seq,
+					Body: []byte("edited"), IfVersion: sent.Version, RequestId: id})
+				must(t, err)
+				err = c.run(p, nil)
+				return p.Response(), err
+			}
+			id := requestID(1, c.now.Physical())
+			first, err := edit(id)
+			must(t, err)
+			must(t, end(c))
+			if again, err := edit(id); err != nil || !again.GetDuplicate() || again.Version != first.Version {
+				t.Errorf("the retry: %v, %v; want a duplicate of %v", again, err, first)
+			}
+			_, err = edit(requestID(2, c.now.Physical()))
+			if !isA[*rpcerr.NotMemberError](err) && !isA[*rpcerr.ReadOnlyError](err) && !isA[*rpcerr.BelowFloorError](err) {
+				t.Errorf("another edit: %v", err)
+			}
+			c.tick(hourMillis)
+			if _, err := edit(id); !isA[*rpcerr.RequestOutsideWindowError](err) {
+				t.Errorf("a late retry: %v", err)
+			}
+		})
+	}
+}
+
 // Until a SetMembers is settled, no command answers from the members before it.
 func TestMembersWaitForTheIntent(t *testing.T) {
 	c, s := withMembers(t, "ann"), []byte("s")
