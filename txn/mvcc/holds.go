@@ -68,9 +68,13 @@ func (e *eval) holds(key []byte, r *internalpb.TenantHoldsRequest) (*internalpb.
 	record := gproto.CloneOf(before)
 	safe := TenantSafePoint(e.Now, e.HistoryMillis, before)
 	record.Consumers = slices.DeleteFunc(record.Consumers, func(h *internalpb.ConsumerHold) bool {
-		return slices.ContainsFunc(r.Release, func(name []byte) bool { return bytes.Equal(name, h.Name) })
+		return slices.ContainsFunc(r.Release, func(name []byte) bool { return bytes.Equal(name, h.Name) }) &&
+			!changedSince(r.Seen, before.Consumers, h.Name)
 	})
 	for _, h := range r.Set {
+		if changedSince(r.Seen, before.Consumers, h.Name) {
+			continue
+		}
 		if err := e.setHold(record, h, safe); err != nil {
 			return nil, err
 		}
@@ -86,6 +90,13 @@ func (e *eval) holds(key []byte, r *internalpb.TenantHoldsRequest) (*internalpb.
 	}
 	return &internalpb.TenantHoldsResponse{Consumers: record.Consumers, NowMs: e.Now.Physical(),
 		SafePoint: uint64(TenantSafePoint(e.Now, e.HistoryMillis, record))}, err
+}
+
+// changedSince reports whether seen has a hold of that name which is not among the stored ones.
+func changedSince(seen, stored []*internalpb.ConsumerHold, name []byte) bool {
+	named := func(h *internalpb.ConsumerHold) bool { return bytes.Equal(h.GetName(), name) }
+	i, j := slices.IndexFunc(seen, named), slices.IndexFunc(stored, named)
+	return i >= 0 && (j < 0 || !gproto.Equal(seen[i], stored[j]))
 }
 
 // setHold adds a consumer's hold to the record, or replaces it. The hold begins no earlier than safe (I10).

@@ -50,6 +50,34 @@ func TestConsumerHoldsTheSafePoint(t *testing.T) {
 	expect("at its end", 1, &internalpb.TenantHoldsRequest{}, 0)
 }
 
+// What was decided for a hold does not hit the one that a consumer has registered since, and undoes no release.
+func TestChangeSparesHoldsThatHaveChanged(t *testing.T) {
+	c := newCluster()
+	change := func(r *internalpb.TenantHoldsRequest, seen []*internalpb.ConsumerHold) []*internalpb.ConsumerHold {
+		t.Helper()
+		r.Seen = seen
+		resp, err := c.holds(1000, r)
+		must(t, err)
+		return resp.Consumers
+	}
+	release := func() *internalpb.TenantHoldsRequest {
+		return &internalpb.TenantHoldsRequest{Release: [][]byte{[]byte("a")}}
+	}
+	old := change(setHold("a", c.now, hourMillis), nil)
+	renewed := change(setHold("a", c.now, hourMillis), nil)
+	for _, late := range []*internalpb.TenantHoldsRequest{release(), setHold("a", c.now, hourMillis)} {
+		if got := change(late, old); len(got) != 1 || got[0].At != renewed[0].At {
+			t.Fatalf("after %v, the holds are %v, want %v", late, got, renewed)
+		}
+	}
+	if got := change(release(), renewed); len(got) != 0 {
+		t.Fatalf("after the release of an unchanged hold: %v", got)
+	}
+	if got := change(setHold("a", c.now, hourMillis), renewed); len(got) != 0 {
+		t.Fatalf("after the move of a released hold: %v", got)
+	}
+}
+
 func TestEndedHoldsMakeRoomForNewOnes(t *testing.T) {
 	c, many := newCluster(), &internalpb.TenantHoldsRequest{}
 	for i := range 256 {

@@ -20,9 +20,7 @@
 //	    never less. So nobody has to run during an outage.
 //	I2. A hold whose cursor does not exist yet stays for a grace period, in which its consumer saves the first token.
 //	I3. Only the cursors in the list can be saved at a full quota, and the list is bounded.
-//
-// Run may release or overwrite a hold that was registered after it had read the list. The consumer's next registration
-// mends that, and is due before its position leaves the tenant's history.
+//	I4. Run changes a hold only if it is still the one that Run has read. So it undoes no registration and no release.
 //
 // Each tenant has one request to the system range in flight from a node, which carries all its waiting registrations.
 // Registry.mu is never held across I/O.

@@ -95,7 +95,7 @@ func (r *Registry) track(ctx context.Context, record *internalpb.BarriersRecord,
 	if err != nil || owner.Phase != vipkvpb.TenantPhase_TENANT_PHASE_ACTIVE {
 		return err
 	}
-	req := &internalpb.TenantHoldsRequest{Tenant: record.Tenant}
+	req := &internalpb.TenantHoldsRequest{Tenant: record.Tenant, Seen: record.Consumers}
 	for _, h := range record.Consumers {
 		age := time.Duration(r.cfg.NowMs()-proto.Timestamp(h.At).Physical()) * time.Millisecond
 		c, needs, readErr := r.describe(ctx, t, h)
