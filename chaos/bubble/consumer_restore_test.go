@@ -249,3 +249,17 @@ func TestWatchOfTheReplacedTenantGetsAGap(t *testing.T) {
 		}
 	})
 }
+
+// The length of the history stays with the name, also if it is the cluster's.
+func TestReplaceExchangesTheHistories(t *testing.T) {
+	withConsumers(t, func(t *testing.T, c *consumers) {
+		c.clone("copy")
+		must(t, c.admin.SetTenantHistory(t.Context(), "copy", time.Hour))
+		c.replace("copy")
+		for name, want := range map[string]time.Duration{"acme": 0, "copy": time.Hour} {
+			if got, err := c.admin.TenantHistory(t.Context(), name); err != nil || got != want {
+				t.Errorf("the history of %s is %v, %v; want %v", name, got, err, want)
+			}
+		}
+	})
+}

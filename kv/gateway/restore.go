@@ -163,10 +163,7 @@ func (r *Restores) replace(
 			return nil, err
 		}
 	}
-	history, err := r.Admin.history(ctx, p.Old.Id, nil)
-	if err == nil && history != 0 {
-		_, err = r.Admin.history(ctx, p.By.Id, &history)
-	}
+	otherHistory, err := r.passHistory(ctx, p)
 	if err != nil {
 		return nil, fmt.Errorf("copy the length of the history: %w", err)
 	}
@@ -188,7 +185,28 @@ func (r *Restores) replace(
 	if err != nil {
 		return nil, err
 	}
-	return r.Admin.Registry.Swap(ctx, req, now, p.Old.Phase == vipkvpb.TenantPhase_TENANT_PHASE_ACTIVE)
+	swapped, err := r.Admin.Registry.Swap(ctx, req, now, p.Old.Phase == vipkvpb.TenantPhase_TENANT_PHASE_ACTIVE)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := r.Admin.history(ctx, p.Old.Id, &otherHistory); err != nil {
+		return nil, fmt.Errorf("the tenants are swapped, but %s has the length of the history of %s: %w", p.By.Name, p.Old.Name, err)
+	}
+	return swapped, nil
+}
+
+// passHistory gives the successor the customer's length of the history, and returns the one that it had, which the
+// predecessor gets after the swap. So the customer keeps its length wherever a replacement is interrupted. Only the
+// tenant that is set aside may then have it too.
+func (r *Restores) passHistory(ctx context.Context, p *tenant.Replacement) (otherMs int64, err error) {
+	ms, err := r.Admin.history(ctx, p.Old.Id, nil)
+	if err == nil {
+		otherMs, err = r.Admin.history(ctx, p.By.Id, nil)
+	}
+	if err == nil && ms != otherMs {
+		_, err = r.Admin.history(ctx, p.By.Id, &ms)
+	}
+	return otherMs, err
 }
 
 // checkResidency refuses a replacement that would take a tenant's data out of the nodes that its policy requires.
