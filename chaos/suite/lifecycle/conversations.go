@@ -109,6 +109,7 @@ func (s *sequence) send() bool {
 	equal(s, "whether it is a duplicate", got.Duplicate, false)
 	s.appended(t, client.Append{Stream: name, Records: []client.Record{r}},
 		client.Appended{FirstSeq: got.Seq, LastSeq: got.Seq, Epoch: got.Epoch, Version: got.Version})
+	s.sent[recordID{name, got.Seq, millis(got.Version)}] = got.Version
 	m := st.members[user]
 	m.readSeq = got.Seq
 	t.setMember(name, user, m)

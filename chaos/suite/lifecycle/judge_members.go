@@ -20,19 +20,19 @@ func (s *sequence) erasedFrom(want state, name string, copied stream, must []era
 	for _, t := range s.tenants {
 		all = append(all, t.erasures...)
 	}
-	erased := func(user string, ms int64, missing bool) bool {
-		return covered(must, user, ms) || missing && covered(all, user, ms)
+	erased := func(user string, version uint64, missing bool) bool {
+		return covered(must, user, version) || missing && covered(all, user, version)
 	}
 	st := want.streams[name]
 	st.records = slices.Clone(st.records)
 	for i, in := range copied.records[:min(len(copied.records), len(st.readable()))] {
-		if r := st.readable()[i]; erased(r.sender, r.appendedMs, in.sender == "") {
+		if r := st.readable()[i]; erased(r.sender, s.sent[r.id(name)], in.sender == "") {
 			st.readable()[i] = r.erased(in.version)
 		}
 	}
 	want.streams[name] = st
 	for user, m := range st.members {
-		if _, found := copied.members[user]; erased(user, millis(m.version), !found) {
+		if _, found := copied.members[user]; erased(user, m.version, !found) {
 			want.removeMember(name, user)
 		}
 	}

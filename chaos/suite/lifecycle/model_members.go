@@ -83,9 +83,9 @@ func (r record) erased(version uint64) record {
 	return record{seq: r.seq, state: client.RecordRedacted, version: version, appendedMs: r.appendedMs}
 }
 
-// covered reports whether one of the erasures is of a user, and later than a time in milliseconds.
-func covered(erasures []erasure, user string, ms int64) bool {
-	return slices.ContainsFunc(erasures, func(e erasure) bool { return e.user == user && ms <= millis(e.call.last) })
+// covered reports whether one of the erasures is of a user, and later than a version.
+func covered(erasures []erasure, user string, version uint64) bool {
+	return slices.ContainsFunc(erasures, func(e erasure) bool { return e.user == user && version <= e.call.last })
 }
 
 // knownErasures returns the erasures after a moment that a restore must respect, because a window of the line includes them.

@@ -69,6 +69,7 @@ type sequence struct {
 
 	answered     []answered
 	messages     []message
+	sent         map[recordID]uint64 // the versions at which members have sent their records
 	watches      []*watch
 	consumers    map[*tenant]*consumer
 	devices      []*device
@@ -99,7 +100,7 @@ type failure string
 // Run starts a cluster, plays one sequence on it, and stops it. Call it in a bubble of testing/synctest.
 func Run(ctx context.Context, cfg Config) Result {
 	s := &sequence{ctx: ctx, cfg: cfg, began: time.Now(), rand: rand.New(rand.NewPCG(cfg.Seed, 0)), action: "start",
-		wire: wire{calls: map[string]int{}}, consumers: map[*tenant]*consumer{}}
+		wire: wire{calls: map[string]int{}}, sent: map[recordID]uint64{}, consumers: map[*tenant]*consumer{}}
 	s.result = Result{Nodes: shapeOf(cfg.Seed).nodes, Drawn: map[string]int{}, Effects: map[string]int{}, Calls: s.wire.calls}
 	s.attempt(s.play)
 	s.result.Virtual = time.Since(s.began)
