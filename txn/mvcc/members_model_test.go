@@ -422,8 +422,15 @@ func (m *chat) watch(t *rapid.T) {
 	ofMembers := func(c *vipkvpb.Change) bool { return c.Member != nil }
 	same(t, "a watch without members", m.c.round(t, &internalpb.RoundRequest{From: from, To: to}),
 		slices.DeleteFunc(slices.Clone(changes), ofMembers))
+	backedUp := slices.DeleteFunc(slices.Clone(changes), func(c *vipkvpb.Change) bool { return !ofMembers(c) })
+	for i, c := range backedUp {
+		if c.Erased { // a backup also has the time of the erasure
+			backedUp[i] = gproto.CloneOf(c)
+			backedUp[i].Member.Version = c.Version
+		}
+	}
 	same(t, "a backup", m.c.round(t, &internalpb.RoundRequest{From: from, To: to, Backup: vipkvpb.BackupSection_BACKUP_SECTION_MEMBERS}),
-		slices.DeleteFunc(slices.Clone(changes), func(c *vipkvpb.Change) bool { return !ofMembers(c) }))
+		backedUp)
 	m.replay(t, "the watcher's member", m.seen, changes)
 	m.watched = proto.Timestamp(to)
 }
