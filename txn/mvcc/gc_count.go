@@ -174,7 +174,8 @@ func (t *tally) stream(k streamKeys) (floor uint64, err error) {
 	switch {
 	case err != nil:
 		return 0, err
-	case h.deleted && !changed && bytes.Compare(k.record(1), t.start) >= 0:
+	// A walk passes over a head that it has seen before, also if a merge has since made its stream removable.
+	case h.deleted && !changed && f.ts > t.since && bytes.Compare(k.record(1), t.start) >= 0:
 		t.add(key, f.ts, headBytes+h.blockBytes)
 	case h.idsExpired(t.safe):
 		t.add(key, h.lastVersion, h.blockBytes)
