@@ -223,6 +223,9 @@ func (p *pruning) mark(ctx context.Context) error {
 		}
 	}
 	err := p.archive.storePruneMarks(ctx, marks)
+	if err == nil {
+		err = p.checkNewRuns(ctx)
+	}
 	p.marked = err == nil
 	return err
 }

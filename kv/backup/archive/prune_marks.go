@@ -85,3 +85,42 @@ func (a *Archive) Superseded(ctx context.Context, tips map[uint64]Tip) (map[uint
 	}
 	return domains, err
 }
+
+// checkNewRuns fails if a run that was committed after the catalog was read continues a chain that is to be deleted. It
+// follows the storing of the marks, and a run reads the marks after its commit (see Superseded). So at least one of the
+// two notices the other.
+func (p *pruning) checkNewRuns(ctx context.Context) error {
+	now, err := p.archive.list(ctx)
+	if err != nil {
+		return err
+	}
+	for _, editions := range now.runs {
+		if _, known := p.listing.find(editions[0], editions[0].manifest()); known {
+			continue
+		}
+		m, err := p.archive.manifest(ctx, editions...)
+		if unusable(err) {
+			continue
+		} else if err != nil {
+			return err
+		}
+		for _, part := range m.Parts {
+			if s := p.byDomain[part.Domain]; s != nil && !s.Forgotten && p.deletesChainEndingAt(s, part.From) {
+				return fmt.Errorf("a backup has meanwhile continued an old chain of tenant %q; prune again", s.Name)
+			}
+		}
+	}
+	return nil
+}
+
+// deletesChainEndingAt reports whether the tenant has chains that end at a timestamp, and needs none of them.
+func (p *pruning) deletesChainEndingAt(s *Summary, last proto.Timestamp) (deletes bool) {
+	for _, span := range s.spans {
+		if span.Last == last {
+			if deletes = span.First < p.floors[s.Domain]; !deletes {
+				return false
+			}
+		}
+	}
+	return deletes
+}

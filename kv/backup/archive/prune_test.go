@@ -254,3 +254,19 @@ func TestConcurrentPrunesKeepEachOthersMarks(t *testing.T) {
 		t.Errorf("the floor is %d, and the runs before %d are deleted", floor, day(8))
 	}
 }
+
+// A run of another job is committed after the prune has read the archive, and continues the chain that it would delete.
+func TestPruneSparesAChainThatIsContinuedMeanwhile(t *testing.T) {
+	f := openFixture(t, t.TempDir())
+	f.run(1, map[string]int64{"a": 0})
+	f.run(4, map[string]int64{"a": 0})
+	slow := New(hookedStore{f.store, sync.OnceFunc(func() { f.run(9, map[string]int64{"a": 1}) })})
+	if _, err := slow.Prune(t.Context(), PruneOptions{Now: time.UnixMilli(day(10).Physical()), Keep: 5 * 24 * time.Hour}); err == nil {
+		t.Error("the prune has not noticed the run")
+	}
+	f.prune(5)
+	c := f.catalog()
+	if _, kept := c.indexOf(day(1)); !kept || c.Tenants[0].Newest() != day(9) {
+		t.Errorf("the newest point in time is %d, and the start of its chain is kept: %v", c.Tenants[0].Newest(), kept)
+	}
+}
