@@ -67,6 +67,12 @@ func (s *sequence) fromBackup(d *destination, t *tenant, at uint64) source {
 	s.must(err)
 	equal(s, "the tenant that is found", s.withDomain(stored.Domain), t)
 	opened, err := restore.FromBackup(s.ctx, b, stored, chain, proto.Timestamp(at))
+	promised := slices.ContainsFunc(d.windows[t], func(w window) bool { return w.has(at) })
+	if is[*restore.LaterRunError](err) && !promised && stored.PrunedAfter(proto.Timestamp(at)) { // the run stays for other tenants
+		s.logf("refused: %v", err)
+		b.SkipLaterRuns = true
+		opened, err = restore.FromBackup(s.ctx, b, stored, chain, proto.Timestamp(at))
+	}
 	s.must(err)
 	var erased []erasure
 	if !b.SkipLaterRuns {
