@@ -25,9 +25,19 @@ func (s *Summary) noteName(p *Part) {
 	// Before its gate, a replacement shows only in the successor: its history begins anew, under another's name.
 	if p.Since != 0 && (s.newest == nil || s.newest.To < p.Since) &&
 		!slices.ContainsFunc(p.Successions, func(r Succession) bool { return r.Successor == p.Domain }) {
-		s.addSuccession(Succession{Successor: s.Domain, At: p.Since, Name: p.Name, OtherName: s.Name})
+		s.addSuccession(Succession{Successor: s.Domain, At: p.Since, Name: p.nameSince(), OtherName: s.Name})
 	}
 	s.Name = p.Name
+}
+
+// nameSince returns the name with which the tenant's history began. It may have lost that name before the run.
+func (p *Part) nameSince() string {
+	for _, r := range p.Successions { // the oldest first
+		if r.Predecessor == p.Domain && r.At > p.Since {
+			return r.Name
+		}
+	}
+	return p.Name
 }
 
 // FormerName returns the name that the tenant had in its recovery window before the present one, and when it lost that

@@ -86,3 +86,24 @@ func TestANewTenantOfTheSameNameIsNotReplacedByTheOldOne(t *testing.T) {
 		}
 	}
 }
+
+// The tenant "copy" is restored, and "app" replaces it before its first run, in which it therefore has the name "app".
+func TestARestoredTenantDoesNotSucceedTheOneThatReplacesIt(t *testing.T) {
+	f := openFixture(t, t.TempDir())
+	f.run(1, map[string]int64{"app": 0})
+	f.adjust = func(p *Part) {
+		app, restored := f.keys["app"].DomainId, f.keys["copy"].DomainId
+		p.Successions = []Succession{{Predecessor: restored, Successor: app, At: day(4), Name: "copy", OtherName: "app"}}
+		if p.Domain == app {
+			p.Name, p.Since = "copy", day(4)
+		} else {
+			p.Name, p.Since = "app", day(2)
+		}
+	}
+	f.run(5, map[string]int64{"app": 1, "copy": 0})
+	c := f.catalog()
+	first := c.byDomain[f.keys["app"].DomainId]
+	if got := c.Successors(first, day(1)); len(got) != 0 || first.NameAt(day(3)) != "app" {
+		t.Errorf("its successors are %v, and its name on day 3 is %q", got, first.NameAt(day(3)))
+	}
+}
