@@ -185,7 +185,7 @@ func (s *sequence) fill(from source) *tenant {
 	use, err := s.admin.GetQuota(s.ctx, t.name)
 	s.must(err)
 	t.keep, t.quota = time.Duration(result.Tenant.KeepMs)*time.Millisecond, use.Quota.GetStorageBytes()
-	t.settle(s.now())
+	t.past[0].keep, t.past[0].quota = t.keep, t.quota
 	equal(s, "the default retention of the copy", t.keep, from.tenant.at(from.at).keep)
 	if !slices.ContainsFunc(from.tenant.past, func(e period) bool { return e.quota == t.quota }) {
 		s.failf("the copy has the quota %d, which %v never had", t.quota, from.tenant)
