@@ -39,8 +39,8 @@ const (
 
 	memberReadOnly   = 1 // a flag in a member's value
 	memberFixedBytes = seqBytes + 1
-	// erasedMember follows the header in the tombstone of a member who was erased. If the erasure repeats that of another
-	// tenant, the original timestamp follows.
+	// erasedMember follows the header in the tombstone of a member who was erased. The time of the erasure follows
+	// (EraseSenderRequest.erased_at), unless it is the tombstone's own.
 	erasedMember = "e"
 )
 

@@ -108,8 +108,8 @@ func (e *eval) eraseRecords(s streamKeys, r *internalpb.EraseSenderRequest, resp
 	return nil
 }
 
-// eraseMember replaces all versions of a former member by a tombstone that tells backups of the erasure. at is not 0 if
-// that repeats the erasure of another tenant.
+// eraseMember replaces all versions of a former member by a tombstone that tells backups of the erasure. at is the time of
+// the erasure, or 0 for the present.
 func (e *eval) eraseMember(key []byte, at proto.Timestamp) error {
 	lower, upper := keys.DataSpan(key, append(bytes.Clone(key), 0))
 	err := e.each(lower, upper, func(k, v []byte) error {

@@ -70,18 +70,22 @@ func (e *erasure) eraseStream(ctx context.Context, left bool, entry *internalpb.
 	if !bytes.Equal(e.at.stream, entry.Stream) || e.at.at != entry.Version || e.at.number == 0 {
 		e.at.stream, e.at.at, e.at.number = entry.Stream, entry.Version, 1
 	}
+	now, err := e.now(ctx) // it bounds the commands, because an attempt may arrive after the user has come back
+	if err != nil {
+		return err
+	}
 	for first := true; e.at.number != 0; first = false {
 		if e.steps++; e.steps > eraseStepsMax && !first {
 			return nil
 		}
 		resp, err := send[*internalpb.EraseSenderResponse](ctx, e.Service,
-			&internalpb.EraseSenderRequest{Stream: entry.Stream, User: e.user, FromSeq: e.at.number})
+			&internalpb.EraseSenderRequest{Stream: entry.Stream, User: e.user, FromSeq: e.at.number, ErasedAt: uint64(now)})
 		if err != nil {
 			return err
 		}
 		e.at.number, e.resp.Records = resp.NextSeq, e.resp.Records+resp.Records
 	}
-	_, err := send[*internalpb.Empty](ctx, e.Service, &internalpb.DropIndexRequest{User: e.user, Left: left, Entry: entry})
+	_, err = send[*internalpb.Empty](ctx, e.Service, &internalpb.DropIndexRequest{User: e.user, Left: left, Entry: entry})
 	e.resp.Conversations++
 	return err
 }

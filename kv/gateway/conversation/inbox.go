@@ -7,9 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/vipkv/vipkv/kv/gateway/watch"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/rpcerr"
@@ -130,9 +127,9 @@ func (in *inbox) parseTokens(ctx context.Context) (err error) {
 func (in *inbox) read(ctx context.Context) (*vipkvpb.InboxResponse, error) {
 	resp := &vipkvpb.InboxResponse{At: in.page.at}
 	if in.wantsToken() && resp.At == 0 {
-		now, err := in.Commits.Begin(ctx)
-		if err != nil { // Unavailable lets the client retry on a node that can reach the oracle
-			return nil, status.Errorf(codes.Unavailable, "take a timestamp: %v", err)
+		now, err := in.now(ctx)
+		if err != nil {
+			return nil, err
 		}
 		if resp.At = uint64(now); in.since > now {
 			return nil, rpcerr.Invalid("since", "lies in the future")

@@ -44,6 +44,15 @@ func send[Answer gproto.Message](ctx context.Context, s *Service, request gproto
 	return answer, nil
 }
 
+// now returns a fresh timestamp.
+func (s *Service) now(ctx context.Context) (proto.Timestamp, error) {
+	now, err := s.Commits.Begin(ctx)
+	if err != nil { // Unavailable lets the client retry on a node that can reach the oracle
+		return 0, status.Errorf(codes.Unavailable, "take a timestamp: %v", err)
+	}
+	return now, nil
+}
+
 // list reads a list of the index from r.From on, until it has r.Limit entries or the list ends. It leaves out the streams
 // that keep refuses; keep may be nil.
 func (s *Service) list(ctx context.Context, r *internalpb.IndexRequest, keep func([]byte) bool) ([]*internalpb.IndexEntry, error) {

@@ -637,7 +637,7 @@ type EraseSenderRequest struct {
 	Stream  []byte                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
 	User    string                 `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
 	FromSeq uint64                 `protobuf:"varint,3,opt,name=from_seq,json=fromSeq,proto3" json:"from_seq,omitempty"`
-	// If not 0, the request repeats what another tenant has erased at this timestamp. Records that were sent since are kept.
+	// The time of the erasure, in this tenant or one that it replaces; 0: the present. Records that were sent since are kept.
 	ErasedAt      uint64 `protobuf:"varint,4,opt,name=erased_at,json=erasedAt,proto3" json:"erased_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
