@@ -46,11 +46,14 @@ type redactionCarrier struct {
 	now     func(context.Context) (proto.Timestamp, error)
 	gateway *Gateway
 	old, by proto.TenantID
+
+	sameSource bool // see tenant.SameSource
 }
 
 func (r *Restores) newRedactionCarrier(p *tenant.Replacement, search *vipkvpb.RedactionSearch) *redactionCarrier {
 	c := &redactionCarrier{RedactionSearch: cmp.Or(gproto.CloneOf(search), &vipkvpb.RedactionSearch{}),
-		send: r.Admin.Router.Send, now: r.now, gateway: r.Gateway, old: proto.TenantID(p.Old.Id), by: proto.TenantID(p.By.Id)}
+		send: r.Admin.Router.Send, now: r.now, gateway: r.Gateway, old: proto.TenantID(p.Old.Id), by: proto.TenantID(p.By.Id),
+		sameSource: tenant.SameSource(p.Old, p.By)}
 	origin := p.By.GetOrigin()
 	if c.Since == 0 && origin.GetClusterId() == r.ClusterID && slices.Index(origin.GetDomainIds(), p.Old.Keys.GetDomainId()) == 0 {
 		c.Since = origin.GetAt() // a copy has the redactions up to its moment
@@ -194,8 +197,8 @@ func (c *redactionCarrier) repeatAll(ctx context.Context, rows []*vipkvpb.Change
 	return err
 }
 
-// repeat redacts a record in the successor, if that has it with a body. If the record has lost its sender only in the old
-// tenant, repeat returns that user instead.
+// repeat redacts a record in the successor, if that has it with a body. If the record shows that only the old tenant
+// has erased its sender, repeat returns that user instead.
 func (c *redactionCarrier) repeat(ctx context.Context, row *vipkvpb.Change, now proto.Timestamp) (changed bool, erased string, err error) {
 	page, err := c.rows(ctx, c.by, &internalpb.RoundRequest{Backup: vipkvpb.BackupSection_BACKUP_SECTION_RECORDS,
 		Start: row.Key, End: append(bytes.Clone(row.Key), 0),
@@ -204,7 +207,7 @@ func (c *redactionCarrier) repeat(ctx context.Context, row *vipkvpb.Change, now 
 	switch {
 	case len(found) == 0 || !sameRecord(row, found[0]):
 		return false, "", err
-	case found[0].Record.Sender != row.Record.Sender:
+	case c.sameSource && row.Record.Sender == "" && found[0].Record.Sender != "":
 		return false, found[0].Record.Sender, nil
 	case found[0].Record.State == vipkvpb.RecordState_RECORD_REDACTED:
 		return false, "", nil

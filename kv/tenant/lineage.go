@@ -124,6 +124,16 @@ func Related(a, b *vipkvpb.Tenant) bool {
 	return slices.ContainsFunc(family(a), func(domain uint64) bool { return domain != 0 && slices.Contains(ofB, domain) })
 }
 
+// SameSource reports whether one tenant is a clone or a restore of the other, or both are of a third. Only then does a record
+// that has lost its sender in one of them prove an erasure: an export by an older program has no senders at all.
+func SameSource(a, b *internalpb.TenantRecord) bool {
+	sources := func(t *internalpb.TenantRecord) []uint64 {
+		return append([]uint64{t.GetKeys().GetDomainId()}, t.GetOrigin().GetDomainIds()...)
+	}
+	ofB := sources(b)
+	return slices.ContainsFunc(sources(a), func(domain uint64) bool { return slices.Contains(ofB, domain) })
+}
+
 // notePast saves the phase and the retention of a record that is about to change them, so that a restore finds those of
 // its moment.
 func (r *Registry) notePast(ctx context.Context, record *internalpb.TenantRecord) error {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/vipkv/vipkv/kv/backup/archive"
 	"github.com/vipkv/vipkv/kv/backup/frame"
+	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
@@ -163,9 +164,9 @@ func (f *future) search(ctx context.Context, parts []laterPart, last *archive.Pa
 		if p.reader != f.line[0] {
 			after = 0
 		}
-		_, err := p.reader.describe(ctx, p.Part)
+		d, err := p.reader.describe(ctx, p.Part)
 		if err == nil {
-			err = st.redacted.collect(p.reader.pages(ctx, p.Part, frame.Records), st.at)
+			err = st.redacted.collect(p.reader.pages(ctx, p.Part, frame.Records), st.at, tenant.SameSource(d.Record, p.reader.source.then.Record))
 		}
 		if err == nil {
 			err = st.erased.collect(p.reader.pages(ctx, p.Part, frame.Members), after)

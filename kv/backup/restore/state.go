@@ -147,7 +147,7 @@ func (s state) copyStream(name []byte, heads, records, members *merge, sink Sink
 func appendedAt(rec *vipkvpb.Record) uint64 { return cmp.Or(rec.AppendedVersion, rec.Version) }
 
 // redactions is a set of records. It holds hashes, because the names of streams can be long. If the redacted
-// record has no sender, the value is its version, and otherwise 0.
+// record has lost its sender, the value is its version, and otherwise 0.
 type redactions map[[16]byte]uint64
 
 // recordHash includes the time of the append, because a new stream may reuse the name and numbers of a deleted one.
@@ -166,12 +166,12 @@ func (r redactions) find(stream []byte, rec *vipkvpb.Record) (found bool, anonym
 	return found, anonymousAt
 }
 
-// collect adds the redacted records of a run that were appended up to a timestamp.
-func (r redactions) collect(records pages, at uint64) error {
+// collect adds the redacted records of a run that were appended up to a timestamp. sameSource is that of package tenant.
+func (r redactions) collect(records pages, at uint64, sameSource bool) error {
 	return eachRow(records, func(row *vipkvpb.Change) {
 		if rec := row.Record; rec.GetState() == vipkvpb.RecordState_RECORD_REDACTED && appendedAt(rec) <= at {
 			hash, anonymousAt := recordHash(row.Key, rec), rec.Version
-			if rec.Sender != "" {
+			if rec.Sender != "" || !sameSource {
 				anonymousAt = 0
 			}
 			r[hash] = max(r[hash], anonymousAt)
