@@ -126,6 +126,30 @@ func TestSyncLoadsEverythingAnewAfterARestore(t *testing.T) {
 	}
 }
 
+// A change of the role changes no conversation, so only the inbox's total tells of it.
+func TestSyncFollowsTheRole(t *testing.T) {
+	cluster := clienttest.Start(t, 1)
+	c, state := open(t, cluster, client.Options{}), new(client.SyncState)
+	admin := c.WithCredential(cluster.AdminCredential()).Admin()
+	jwt, err := signIn(chatSigner(t, admin), "ada")
+	if err != nil {
+		t.Fatal(err)
+	}
+	createRoom(t, c, "chat/1")
+	createRoom(t, c, "news")
+	phone := c.WithCredential(jwt)
+	syncAll(t, phone, state, client.SyncOptions{})
+	for _, step := range [][2]string{{"", "(left=false reset=true records=1)"}, {"chat/", "(left=true reset=false records=0)"}} {
+		role := &vipkvpb.Role{Name: "phone", Allow: []*vipkvpb.Grant{{Action: vipkvpb.Action_ACTION_MEMBER, Prefix: []byte(step[0])}}}
+		if err := admin.SetRole(t.Context(), "t", role); err != nil {
+			t.Fatal(err)
+		}
+		if got := syncAll(t, phone, state, client.SyncOptions{})["news"]; got != step[1] {
+			t.Errorf("with the prefix %q: %q, want %q", step[0], got, step[1])
+		}
+	}
+}
+
 func TestSyncKeepsAConversationThatMovesDuringThePaging(t *testing.T) {
 	cluster := clienttest.Start(t, 1)
 	c, state := open(t, cluster, client.Options{}), new(client.SyncState)

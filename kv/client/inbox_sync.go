@@ -99,7 +99,7 @@ func (s *syncer) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if len(s.state.Conversations) > last.Total { // no sync reports what EraseUser has removed, or a changed role hides
+	if len(s.state.Conversations) != last.Total { // no sync reports what EraseUser has removed, or a changed role hides or shows
 		return s.list(ctx)
 	}
 	s.state.Token = last.Token
