@@ -101,18 +101,39 @@ func (a *app) changeMembers(ctx context.Context, name string, users []string, m 
 	case len(m.Remove) > 0:
 		m.ExpectEpoch = head.Epoch // so that --message cannot make a deleted stream again
 	}
+	strangers, err := notMembers(ctx, cl, name, m.Remove)
+	if err != nil {
+		return conversationError(name, err)
+	}
 	res, err := cl.SetMembers(ctx, name, m)
 	if err != nil {
 		return conversationError(name, err)
 	}
+	for i := 0; i < len(strangers) && !a.json; i++ {
+		a.note("warning: " + quote([]byte(strangers[i])) + " was not a member")
+	}
+	document := object{"users": users, "created": !head.Exists, "seq": res.Seq, "version": res.Version}.withText("version")
 	text := "added " + plural(len(users), "user") + " to "
 	if len(m.Remove) > 0 {
-		text = "removed " + plural(len(users), "user") + " from "
+		text, document["not_members"] = "removed "+plural(len(users)-len(strangers), "user")+" from ", strangers
 	} else if !head.Exists {
 		text = "added " + plural(len(users), "user") + " to the new conversation "
 	}
-	return a.result(object{"users": users, "created": !head.Exists, "seq": res.Seq, "version": res.Version}.withText("version"),
-		"ok, %s%s\n", text, quote([]byte(name)))
+	return a.result(document, "ok, %s%s\n", text, quote([]byte(name)))
+}
+
+// notMembers returns those of the users who are not members, so that a mistyped id does not pass for a removal.
+func notMembers(ctx context.Context, cl *client.Client, name string, users []string) ([]string, error) {
+	strangers := []string{}
+	for _, user := range users {
+		_, err := cl.MembersPage(ctx, name, client.MembersOptions{User: user, Limit: 1})
+		if _, stranger := errors.AsType[*rpcerr.NotMemberError](err); stranger {
+			strangers = append(strangers, user)
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	return strangers, nil
 }
 
 func noSuchConversation(name string) error {

@@ -67,7 +67,9 @@ func TestMembersAndMessages(t *testing.T) {
 	want(exitOK, `MEMBERS\n.* 3\n`, "stream head room")
 	want(exitConflict, `remove its members first`, "stream delete room")
 
-	want(exitOK, `removed 1 user from room`, "conversation remove room bob")
+	want(exitOK, `removed 0 users from room\nwarning: bobb was not a member\n$`, "conversation remove room bobb")
+	want(exitOK, `"not_members":\["eve"\]`, "conversation remove room eve --json")
+	want(exitOK, `removed 1 user from room\n$`, "conversation remove room bob")
 	want(exitOK, `\nroom .*\(left\)\n`, "conversation inbox --user bob --since="+synced.Token)
 	want(exitUsage, `was not erased`, "conversation erase-user bob")
 	want(exitOK, `"records":1,"user":"bob"`, "conversation erase-user bob --yes --json")
