@@ -18,7 +18,7 @@ func (k sink) Member(name []byte, m *vipkvpb.Member) error {
 func (s *sequence) erasedFrom(want state, name string, copied stream, must []erasure) {
 	var all []erasure
 	for _, t := range s.tenants {
-		all = append(all, t.erasures...)
+		all = slices.Concat(all, t.erasures, t.repeated)
 	}
 	erased := func(user string, version uint64, missing bool) bool {
 		return covered(must, user, version) || missing && covered(all, user, version)
@@ -54,8 +54,16 @@ func (s *sequence) judgeCursors(want state, name string, copied stream, of origi
 // model. It must include the users whom t has erased within its history.
 func (s *sequence) judgeRepeatedErasures(t, by *tenant, got state, search *vipkvpb.RedactionSearch) {
 	must := filter(t.erasures, func(e erasure) bool { return e.traced && e.call.first > search.CompleteFrom })
+	var repeated []erasure
 	for _, name := range by.streamNames() {
+		before := by.streams[name].readable()
 		s.erasedFrom(by.state, name, got.streams[name], must)
+		for i, r := range by.streams[name].readable() {
+			if user := before[i].sender; user != r.sender {
+				repeated = append(repeated, erasure{user: user, call: window{last: s.now()}})
+			}
+		}
 		equal(s, fmt.Sprintf("the members of %s in %v", name, by), fmt.Sprint(got.streams[name].members), fmt.Sprint(by.streams[name].members))
 	}
+	by.repeated = append(by.repeated, repeated...)
 }

@@ -1,6 +1,8 @@
 package restore
 
 import (
+	"maps"
+
 	"github.com/vipkv/vipkv/kv/backup/frame"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -23,11 +25,14 @@ func (e erasures) collect(members pages, after uint64) error {
 
 // inferErasures adds the senders of those records that a later run has without their sender. It finds the erasures that
 // happened between two chains, whose own rows the cluster has not kept until the second one began.
+//
+// A known erasure that explains a record keeps its time. If a replacement has repeated it, the record's own time is later.
 func (s state) inferErasures() error {
-	records := newMerge(s.runs(frame.Records), s.at)
+	known, records := maps.Clone(s.erased), newMerge(s.runs(frame.Records), s.at)
 	for row := records.newest(); row != nil; row = records.newest() {
-		if _, at := s.redacted.find(row.Key, row.Record); at != 0 && row.Record.Sender != "" {
-			s.erased[row.Record.Sender] = max(s.erased[row.Record.Sender], at+1)
+		rec := row.Record
+		if _, at := s.redacted.find(row.Key, rec); at != 0 && rec.Sender != "" && !known.covers(rec.Sender, appendedAt(rec)) {
+			s.erased[rec.Sender] = max(s.erased[rec.Sender], at+1)
 		}
 	}
 	return records.err

@@ -39,3 +39,16 @@ func TestCursorBelongsToTheMembershipAtTheMoment(t *testing.T) {
 		}
 	}
 }
+
+// The user sends record 1, is erased at 2, and sends record 3 to a copy. A replacement repeats the erasure there at 5.
+func TestKnownErasureKeepsItsTime(t *testing.T) {
+	m := &model{now: 4, log: map[vipkvpb.BackupSection][]*vipkvpb.Change{}}
+	first := &vipkvpb.Record{Seq: 1, Version: 1, Sender: "ada"}
+	m.log[recordsSection] = []*vipkvpb.Change{{Key: []byte("s"), Version: 1, Record: first}}
+	for known, want := range map[uint64]uint64{2: 2, 0: 6} {
+		s := state{at: 4, runs: m.runs(4, io.EOF), erased: erasures{"ada": known}, redacted: redactions{recordHash([]byte("s"), first): 5}}
+		if err := s.inferErasures(); err != nil || s.erased["ada"] != want {
+			t.Errorf("with an erasure known at %d: got %d, want %d: %v", known, s.erased["ada"], want, err)
+		}
+	}
+}
