@@ -74,7 +74,7 @@ func (s *sequence) consume() bool {
 	if s.expect(err, allowed...) {
 		return s.consumed(t, c, changes, t.delivered(c.seen))
 	}
-	if s.oneIn(3) {
+	if s.oneIn(3) || len(changes) > 0 { // a collection has overtaken the run, so the model does not know the cursor
 		return s.startConsumer(t)
 	}
 	s.logf("resync")
