@@ -181,11 +181,12 @@ func TestAnUnreadableFileAtTheStart(t *testing.T) {
 		b.Set(keys.Data([]byte("k")), []byte("value"))
 		must(t, errors.Join(e.Commit(&b, true), e.Close()))
 		bad := engine.InjectFS(fs, engine.FaultRule{Ops: engine.FaultRead, Path: file, Err: syscall.EIO})
-		if _, err = engine.OpenPebble(storeDir, engine.Options{FS: bad}); !errors.Is(err, engine.ErrCorrupt) {
-			t.Fatalf("with an unreadable %s, the start returns %v", file, err)
-		}
 		if _, err = engine.OpenReadOnly(bad, storeDir); !errors.Is(err, engine.ErrCorrupt) {
 			t.Fatalf("with an unreadable %s, opening read-only returns %v", file, err)
+		}
+		// An abandoned start may keep the directory locked, so the next one gets a copy.
+		if _, err = engine.OpenPebble(storeDir, engine.Options{FS: bad}); !errors.Is(err, engine.ErrCorrupt) {
+			t.Fatalf("with an unreadable %s, the start returns %v", file, err)
 		}
 		e, err = engine.OpenPebble(storeDir, engine.Options{FS: imageOf(t, fs).disk(t)})
 		must(t, err)
