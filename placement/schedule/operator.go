@@ -1,6 +1,7 @@
 package schedule
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -200,7 +201,7 @@ func (o *operator) request(r *Range, v *view) (req *internalpb.AdminRangeRequest
 	case leaveJoint:
 		change.LeaveJoint = true
 		if rep := r.replicaOn(r.Leader); rep.GetRole() == internalpb.ReplicaRole_VOTER_OUTGOING {
-			return o.transferTo(r, v.successor(r, nil))
+			return o.transferTo(r, cmp.Or(v.successor(r, nil), v.drainingSuccessor(r)))
 		}
 	case enterJoint:
 		ids, blocker := v.checkEnterJoint(r, s)

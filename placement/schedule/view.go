@@ -220,11 +220,26 @@ func (v *view) successor(r *Range, removed []uint64) *internalpb.Replica {
 	return best
 }
 
+// drainingSuccessor returns a voter on a draining store that could lead, or nil. A joint configuration whose new half has
+// no other voter can only be left through it, and before that the store cannot be emptied.
+func (v *view) drainingSuccessor(r *Range) *internalpb.Replica {
+	for _, rep := range r.Desc.GetReplicas() {
+		if v.couldLead(r, rep) {
+			return rep
+		}
+	}
+	return nil
+}
+
 // canLead reports whether a replica other than the leader could become leader now.
 func (v *view) canLead(r *Range, rep *internalpb.Replica) bool {
+	return v.couldLead(r, rep) && !v.loadOf(rep).Draining
+}
+
+// couldLead is canLead without regard to draining.
+func (v *view) couldLead(r *Range, rep *internalpb.Replica) bool {
 	l := v.loadOf(rep)
-	return l != nil && l.ID != r.Leader && l.State == Live && !l.Draining && inNewHalf(rep) &&
-		r.caughtUp(rep.GetReplicaId(), v.cfg.LagEntriesMax)
+	return l != nil && l.ID != r.Leader && l.State == Live && inNewHalf(rep) && r.caughtUp(rep.GetReplicaId(), v.cfg.LagEntriesMax)
 }
 
 // transferBlocked explains why a transfer for balance or draining must be cancelled, or returns "". A transfer is
