@@ -35,6 +35,7 @@ const (
 	Backups                           // holds, and the rounds of backups
 	Lifecycle                         // lineages of tenants, suspension as a fence, holds for each tenant, and those of consumers
 	Members                           // members, read cursors and senders of streams, and the index of conversations
+	Push                              // changes that leaders push to watches, watches of inboxes, and records with their original times
 	end
 )
 
