@@ -42,9 +42,10 @@ type write struct {
 	// The outcome, set before done is closed.
 	resp       *mvcc.Response
 	err        error
-	removes    bool // mvcc.Result.Removes
-	replicated bool // its group was proposed
-	panicked   any  // describes a panic during evaluation; lane.outcome raises it again
+	result     *mvcc.Result    // nil if the evaluation failed
+	at         proto.Timestamp // mvcc.Env.Now of the evaluation
+	replicated bool            // its group was proposed
+	panicked   any             // describes a panic during evaluation; lane.outcome raises it again
 }
 
 const (
@@ -95,6 +96,8 @@ type group struct {
 	overlaps bool     // some writes depend on earlier writes of the group
 	users    int      // initial len(writes); subtracted from lane.users at the end
 	bytes    int      // total write.bytes
+
+	proposal // set if the evaluation has left something to write
 
 	times *phase.Times // nil unless one of the writes is timed; see phases.go
 	lapAt phase.Mark

@@ -108,13 +108,11 @@ func (e *Executor) runGroup(ctx context.Context, l *lane, g *group) {
 		e.startGroups(ctx, l)
 	}
 	if err == nil && cmd != nil {
-		batch := cmd.GetWrite().GetBatch() // propose may turn cmd into an entry of several groups
-		endChange := e.newest.beginChange(batch)
-		l.fillGaps(batch)
+		g.cmd, g.batch = cmd, cmd.GetWrite().GetBatch() // propose may turn cmd into an entry of several groups
+		e.beforeProposal(l, g)
 		err = e.propose(ctx, l.id.rangeID, g, cmd)
 		g.lap(phase.Replicate)
-		endChange()
-		l.noteWrites(cmd, batch, err)
+		e.afterOutcome(l, g, err)
 		for _, w := range g.writes {
 			w.replicated = true
 		}
@@ -171,7 +169,7 @@ func (g *group) evaluate(ctx context.Context) (*internalpb.Command, error) {
 		}
 		// Give an erasure the next removal number, so that a replica refuses it if another command has removed versions
 		// since this view (see mvcc.Walk). An erasure is always the only write of its group.
-		if c.Erases || g.writes[0].removes {
+		if first := g.writes[0].result; c.Erases || first != nil && first.Removes {
 			state, err := c.e.cfg.Engine.StateIn(view, c.Range)
 			if err != nil {
 				return err
@@ -249,7 +247,7 @@ func (w *write) evaluate(r storage.Reader, ts proto.Timestamp) (res *mvcc.Result
 	if res, w.err = w.c.evaluate(r, ts); w.err != nil {
 		return nil
 	}
-	w.resp, w.removes = res.Response, res.Removes
+	w.resp, w.result, w.at = res.Response, res, ts
 	return res
 }
 
