@@ -1245,12 +1245,13 @@ func (x *ReadBackupRequest) GetKnowsMembers() bool {
 
 type ReadBackupResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Frames        []*BackupFrame         `protobuf:"bytes,1,rep,name=frames,proto3" json:"frames,omitempty"`                      // may be empty before the end
-	Cursor        []byte                 `protobuf:"bytes,2,opt,name=cursor,proto3" json:"cursor,omitempty"`                      // empty: these are the last frames
-	Keys          []byte                 `protobuf:"bytes,3,opt,name=keys,proto3" json:"keys,omitempty"`                          // the tenant's wrapped keys, which open these frames
-	Rows          uint64                 `protobuf:"varint,4,opt,name=rows,proto3" json:"rows,omitempty"`                         // in these frames
-	RowBytes      uint64                 `protobuf:"varint,5,opt,name=row_bytes,json=rowBytes,proto3" json:"row_bytes,omitempty"` // their size before compression
-	Conversations bool                   `protobuf:"varint,6,opt,name=conversations,proto3" json:"conversations,omitempty"`       // these frames have members or senders
+	Frames        []*BackupFrame         `protobuf:"bytes,1,rep,name=frames,proto3" json:"frames,omitempty"`                                     // may be empty before the end
+	Cursor        []byte                 `protobuf:"bytes,2,opt,name=cursor,proto3" json:"cursor,omitempty"`                                     // empty: these are the last frames
+	Keys          []byte                 `protobuf:"bytes,3,opt,name=keys,proto3" json:"keys,omitempty"`                                         // the tenant's wrapped keys, which open these frames
+	Rows          uint64                 `protobuf:"varint,4,opt,name=rows,proto3" json:"rows,omitempty"`                                        // in these frames
+	RowBytes      uint64                 `protobuf:"varint,5,opt,name=row_bytes,json=rowBytes,proto3" json:"row_bytes,omitempty"`                // their size before compression
+	Conversations bool                   `protobuf:"varint,6,opt,name=conversations,proto3" json:"conversations,omitempty"`                      // these frames have members or senders
+	OriginalTimes bool                   `protobuf:"varint,7,opt,name=original_times,json=originalTimes,proto3" json:"original_times,omitempty"` // these frames have records with a time_ms
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1323,6 +1324,13 @@ func (x *ReadBackupResponse) GetRowBytes() uint64 {
 func (x *ReadBackupResponse) GetConversations() bool {
 	if x != nil {
 		return x.Conversations
+	}
+	return false
+}
+
+func (x *ReadBackupResponse) GetOriginalTimes() bool {
+	if x != nil {
+		return x.OriginalTimes
 	}
 	return false
 }
@@ -1423,14 +1431,15 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\x02to\x18\x03 \x01(\x04R\x02to\x121\n" +
 	"\asection\x18\x04 \x01(\x0e2\x17.vipkv.v1.BackupSectionR\asection\x12\x16\n" +
 	"\x06cursor\x18\x05 \x01(\fR\x06cursor\x12#\n" +
-	"\rknows_members\x18\x06 \x01(\bR\fknowsMembers\"\xc6\x01\n" +
+	"\rknows_members\x18\x06 \x01(\bR\fknowsMembers\"\xed\x01\n" +
 	"\x12ReadBackupResponse\x12-\n" +
 	"\x06frames\x18\x01 \x03(\v2\x15.vipkv.v1.BackupFrameR\x06frames\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\fR\x06cursor\x12\x12\n" +
 	"\x04keys\x18\x03 \x01(\fR\x04keys\x12\x12\n" +
 	"\x04rows\x18\x04 \x01(\x04R\x04rows\x12\x1b\n" +
 	"\trow_bytes\x18\x05 \x01(\x04R\browBytes\x12$\n" +
-	"\rconversations\x18\x06 \x01(\bR\rconversations*\xba\x01\n" +
+	"\rconversations\x18\x06 \x01(\bR\rconversations\x12%\n" +
+	"\x0eoriginal_times\x18\a \x01(\bR\roriginalTimes*\xba\x01\n" +
 	"\rBackupSection\x12\x1e\n" +
 	"\x1aBACKUP_SECTION_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13BACKUP_SECTION_KEYS\x10\x01\x12\x18\n" +

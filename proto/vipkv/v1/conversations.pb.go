@@ -1394,6 +1394,50 @@ func (x *EraseUserResponse) GetRecords() uint64 {
 	return 0
 }
 
+type ImportRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Append        *AppendRequest         `protobuf:"bytes,1,opt,name=append,proto3" json:"append,omitempty"` // its records are ordered by time; those without a time_ms come last
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ImportRequest) Reset() {
+	*x = ImportRequest{}
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ImportRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ImportRequest) ProtoMessage() {}
+
+func (x *ImportRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ImportRequest.ProtoReflect.Descriptor instead.
+func (*ImportRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *ImportRequest) GetAppend() *AppendRequest {
+	if x != nil {
+		return x.Append
+	}
+	return nil
+}
+
 var File_vipkv_v1_conversations_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_conversations_proto_rawDesc = "" +
@@ -1514,7 +1558,9 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\x11EraseUserResponse\x12!\n" +
 	"\fresume_token\x18\x01 \x01(\fR\vresumeToken\x12$\n" +
 	"\rconversations\x18\x02 \x01(\rR\rconversations\x12\x18\n" +
-	"\arecords\x18\x03 \x01(\x04R\arecords2\x9b\x04\n" +
+	"\arecords\x18\x03 \x01(\x04R\arecords\"@\n" +
+	"\rImportRequest\x12/\n" +
+	"\x06append\x18\x01 \x01(\v2\x17.vipkv.v1.AppendRequestR\x06append2\xd8\x04\n" +
 	"\rConversations\x12G\n" +
 	"\n" +
 	"SetMembers\x12\x1b.vipkv.v1.SetMembersRequest\x1a\x1c.vipkv.v1.SetMembersResponse\x12C\n" +
@@ -1524,7 +1570,8 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\aHistory\x12\x18.vipkv.v1.HistoryRequest\x1a\x19.vipkv.v1.HistoryResponse\"\x03\x90\x02\x01\x128\n" +
 	"\x05Amend\x12\x16.vipkv.v1.AmendRequest\x1a\x17.vipkv.v1.AmendResponse\x12=\n" +
 	"\x05Inbox\x12\x16.vipkv.v1.InboxRequest\x1a\x17.vipkv.v1.InboxResponse\"\x03\x90\x02\x01\x12D\n" +
-	"\tEraseUser\x12\x1a.vipkv.v1.EraseUserRequest\x1a\x1b.vipkv.v1.EraseUserResponseB/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\tEraseUser\x12\x1a.vipkv.v1.EraseUserRequest\x1a\x1b.vipkv.v1.EraseUserResponse\x12;\n" +
+	"\x06Import\x12\x17.vipkv.v1.ImportRequest\x1a\x18.vipkv.v1.AppendResponseB/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_conversations_proto_rawDescOnce sync.Once
@@ -1538,7 +1585,7 @@ func file_vipkv_v1_conversations_proto_rawDescGZIP() []byte {
 	return file_vipkv_v1_conversations_proto_rawDescData
 }
 
-var file_vipkv_v1_conversations_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_vipkv_v1_conversations_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_vipkv_v1_conversations_proto_goTypes = []any{
 	(*Member)(nil),             // 0: vipkv.v1.Member
 	(*SetMembersRequest)(nil),  // 1: vipkv.v1.SetMembersRequest
@@ -1558,46 +1605,52 @@ var file_vipkv_v1_conversations_proto_goTypes = []any{
 	(*Conversation)(nil),       // 15: vipkv.v1.Conversation
 	(*EraseUserRequest)(nil),   // 16: vipkv.v1.EraseUserRequest
 	(*EraseUserResponse)(nil),  // 17: vipkv.v1.EraseUserResponse
-	(*Record)(nil),             // 18: vipkv.v1.Record
-	(*RequestId)(nil),          // 19: vipkv.v1.RequestId
-	(*HeadResponse)(nil),       // 20: vipkv.v1.HeadResponse
+	(*ImportRequest)(nil),      // 18: vipkv.v1.ImportRequest
+	(*Record)(nil),             // 19: vipkv.v1.Record
+	(*RequestId)(nil),          // 20: vipkv.v1.RequestId
+	(*HeadResponse)(nil),       // 21: vipkv.v1.HeadResponse
+	(*AppendRequest)(nil),      // 22: vipkv.v1.AppendRequest
+	(*AppendResponse)(nil),     // 23: vipkv.v1.AppendResponse
 }
 var file_vipkv_v1_conversations_proto_depIdxs = []int32{
 	0,  // 0: vipkv.v1.SetMembersRequest.set:type_name -> vipkv.v1.Member
-	18, // 1: vipkv.v1.SetMembersRequest.record:type_name -> vipkv.v1.Record
-	19, // 2: vipkv.v1.SetMembersRequest.request_id:type_name -> vipkv.v1.RequestId
+	19, // 1: vipkv.v1.SetMembersRequest.record:type_name -> vipkv.v1.Record
+	20, // 2: vipkv.v1.SetMembersRequest.request_id:type_name -> vipkv.v1.RequestId
 	0,  // 3: vipkv.v1.MembersResponse.members:type_name -> vipkv.v1.Member
-	20, // 4: vipkv.v1.MembersResponse.head:type_name -> vipkv.v1.HeadResponse
-	19, // 5: vipkv.v1.SendRequest.request_id:type_name -> vipkv.v1.RequestId
-	18, // 6: vipkv.v1.HistoryResponse.records:type_name -> vipkv.v1.Record
-	20, // 7: vipkv.v1.HistoryResponse.head:type_name -> vipkv.v1.HeadResponse
+	21, // 4: vipkv.v1.MembersResponse.head:type_name -> vipkv.v1.HeadResponse
+	20, // 5: vipkv.v1.SendRequest.request_id:type_name -> vipkv.v1.RequestId
+	19, // 6: vipkv.v1.HistoryResponse.records:type_name -> vipkv.v1.Record
+	21, // 7: vipkv.v1.HistoryResponse.head:type_name -> vipkv.v1.HeadResponse
 	0,  // 8: vipkv.v1.HistoryResponse.member:type_name -> vipkv.v1.Member
-	19, // 9: vipkv.v1.AmendRequest.request_id:type_name -> vipkv.v1.RequestId
+	20, // 9: vipkv.v1.AmendRequest.request_id:type_name -> vipkv.v1.RequestId
 	15, // 10: vipkv.v1.InboxResponse.conversations:type_name -> vipkv.v1.Conversation
-	20, // 11: vipkv.v1.Conversation.head:type_name -> vipkv.v1.HeadResponse
+	21, // 11: vipkv.v1.Conversation.head:type_name -> vipkv.v1.HeadResponse
 	0,  // 12: vipkv.v1.Conversation.member:type_name -> vipkv.v1.Member
-	18, // 13: vipkv.v1.Conversation.last_record:type_name -> vipkv.v1.Record
-	1,  // 14: vipkv.v1.Conversations.SetMembers:input_type -> vipkv.v1.SetMembersRequest
-	3,  // 15: vipkv.v1.Conversations.Members:input_type -> vipkv.v1.MembersRequest
-	5,  // 16: vipkv.v1.Conversations.Send:input_type -> vipkv.v1.SendRequest
-	7,  // 17: vipkv.v1.Conversations.MarkRead:input_type -> vipkv.v1.MarkReadRequest
-	9,  // 18: vipkv.v1.Conversations.History:input_type -> vipkv.v1.HistoryRequest
-	11, // 19: vipkv.v1.Conversations.Amend:input_type -> vipkv.v1.AmendRequest
-	13, // 20: vipkv.v1.Conversations.Inbox:input_type -> vipkv.v1.InboxRequest
-	16, // 21: vipkv.v1.Conversations.EraseUser:input_type -> vipkv.v1.EraseUserRequest
-	2,  // 22: vipkv.v1.Conversations.SetMembers:output_type -> vipkv.v1.SetMembersResponse
-	4,  // 23: vipkv.v1.Conversations.Members:output_type -> vipkv.v1.MembersResponse
-	6,  // 24: vipkv.v1.Conversations.Send:output_type -> vipkv.v1.SendResponse
-	8,  // 25: vipkv.v1.Conversations.MarkRead:output_type -> vipkv.v1.MarkReadResponse
-	10, // 26: vipkv.v1.Conversations.History:output_type -> vipkv.v1.HistoryResponse
-	12, // 27: vipkv.v1.Conversations.Amend:output_type -> vipkv.v1.AmendResponse
-	14, // 28: vipkv.v1.Conversations.Inbox:output_type -> vipkv.v1.InboxResponse
-	17, // 29: vipkv.v1.Conversations.EraseUser:output_type -> vipkv.v1.EraseUserResponse
-	22, // [22:30] is the sub-list for method output_type
-	14, // [14:22] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	19, // 13: vipkv.v1.Conversation.last_record:type_name -> vipkv.v1.Record
+	22, // 14: vipkv.v1.ImportRequest.append:type_name -> vipkv.v1.AppendRequest
+	1,  // 15: vipkv.v1.Conversations.SetMembers:input_type -> vipkv.v1.SetMembersRequest
+	3,  // 16: vipkv.v1.Conversations.Members:input_type -> vipkv.v1.MembersRequest
+	5,  // 17: vipkv.v1.Conversations.Send:input_type -> vipkv.v1.SendRequest
+	7,  // 18: vipkv.v1.Conversations.MarkRead:input_type -> vipkv.v1.MarkReadRequest
+	9,  // 19: vipkv.v1.Conversations.History:input_type -> vipkv.v1.HistoryRequest
+	11, // 20: vipkv.v1.Conversations.Amend:input_type -> vipkv.v1.AmendRequest
+	13, // 21: vipkv.v1.Conversations.Inbox:input_type -> vipkv.v1.InboxRequest
+	16, // 22: vipkv.v1.Conversations.EraseUser:input_type -> vipkv.v1.EraseUserRequest
+	18, // 23: vipkv.v1.Conversations.Import:input_type -> vipkv.v1.ImportRequest
+	2,  // 24: vipkv.v1.Conversations.SetMembers:output_type -> vipkv.v1.SetMembersResponse
+	4,  // 25: vipkv.v1.Conversations.Members:output_type -> vipkv.v1.MembersResponse
+	6,  // 26: vipkv.v1.Conversations.Send:output_type -> vipkv.v1.SendResponse
+	8,  // 27: vipkv.v1.Conversations.MarkRead:output_type -> vipkv.v1.MarkReadResponse
+	10, // 28: vipkv.v1.Conversations.History:output_type -> vipkv.v1.HistoryResponse
+	12, // 29: vipkv.v1.Conversations.Amend:output_type -> vipkv.v1.AmendResponse
+	14, // 30: vipkv.v1.Conversations.Inbox:output_type -> vipkv.v1.InboxResponse
+	17, // 31: vipkv.v1.Conversations.EraseUser:output_type -> vipkv.v1.EraseUserResponse
+	23, // 32: vipkv.v1.Conversations.Import:output_type -> vipkv.v1.AppendResponse
+	24, // [24:33] is the sub-list for method output_type
+	15, // [15:24] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_conversations_proto_init() }
@@ -1614,7 +1667,7 @@ func file_vipkv_v1_conversations_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_conversations_proto_rawDesc), len(file_vipkv_v1_conversations_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   18,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

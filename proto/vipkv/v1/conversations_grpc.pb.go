@@ -27,6 +27,7 @@ const (
 	Conversations_Amend_FullMethodName      = "/vipkv.v1.Conversations/Amend"
 	Conversations_Inbox_FullMethodName      = "/vipkv.v1.Conversations/Inbox"
 	Conversations_EraseUser_FullMethodName  = "/vipkv.v1.Conversations/EraseUser"
+	Conversations_Import_FullMethodName     = "/vipkv.v1.Conversations/Import"
 )
 
 // ConversationsClient is the client API for Conversations service.
@@ -42,8 +43,8 @@ const (
 //
 // A back end names any user, and needs the actions that each call lists. A token with the claim "sub", whose role allows
 // the action member, acts for that user alone: it may leave the field user empty, and is denied if it names another. The
-// action member stands in for read, append and amend in all calls but SetMembers and EraseUser, unless the role denies
-// those.
+// action member stands in for read, append and amend in all calls but SetMembers, EraseUser and Import, unless the role
+// denies those.
 type ConversationsClient interface {
 	// SetMembers adds, changes and removes members, and may append a record, all or none. A removal holds as soon as the
 	// call returns. It needs read, append and amend, and to remove members also delete.
@@ -82,6 +83,13 @@ type ConversationsClient interface {
 	// that the user has left. Those records lose their sender and client id too. The user's inbox is then empty, also for a
 	// sync. One call does a part of the work, and any call can be repeated. It needs read, amend and delete on all streams.
 	EraseUser(ctx context.Context, in *EraseUserRequest, opts ...grpc.CallOption) (*EraseUserResponse, error)
+	// Import is Streams.Append for history from another system: each record may have a sender and an original time
+	// (time_ms). A sender need not be a member, and no read cursor moves. A client id identifies a record among those of its
+	// sender. It needs read, append and amend, and the action member does not stand in for them.
+	//
+	// Times never fall within a stream. The call fails with StreamConflict if its first record is older than the stream's
+	// newest readable one, or if a time lies in the future.
+	Import(ctx context.Context, in *ImportRequest, opts ...grpc.CallOption) (*AppendResponse, error)
 }
 
 type conversationsClient struct {
@@ -172,6 +180,16 @@ func (c *conversationsClient) EraseUser(ctx context.Context, in *EraseUserReques
 	return out, nil
 }
 
+func (c *conversationsClient) Import(ctx context.Context, in *ImportRequest, opts ...grpc.CallOption) (*AppendResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(AppendResponse)
+	err := c.cc.Invoke(ctx, Conversations_Import_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // ConversationsServer is the server API for Conversations service.
 // All implementations must embed UnimplementedConversationsServer
 // for forward compatibility.
@@ -185,8 +203,8 @@ func (c *conversationsClient) EraseUser(ctx context.Context, in *EraseUserReques
 //
 // A back end names any user, and needs the actions that each call lists. A token with the claim "sub", whose role allows
 // the action member, acts for that user alone: it may leave the field user empty, and is denied if it names another. The
-// action member stands in for read, append and amend in all calls but SetMembers and EraseUser, unless the role denies
-// those.
+// action member stands in for read, append and amend in all calls but SetMembers, EraseUser and Import, unless the role
+// denies those.
 type ConversationsServer interface {
 	// SetMembers adds, changes and removes members, and may append a record, all or none. A removal holds as soon as the
 	// call returns. It needs read, append and amend, and to remove members also delete.
@@ -225,6 +243,13 @@ type ConversationsServer interface {
 	// that the user has left. Those records lose their sender and client id too. The user's inbox is then empty, also for a
 	// sync. One call does a part of the work, and any call can be repeated. It needs read, amend and delete on all streams.
 	EraseUser(context.Context, *EraseUserRequest) (*EraseUserResponse, error)
+	// Import is Streams.Append for history from another system: each record may have a sender and an original time
+	// (time_ms). A sender need not be a member, and no read cursor moves. A client id identifies a record among those of its
+	// sender. It needs read, append and amend, and the action member does not stand in for them.
+	//
+	// Times never fall within a stream. The call fails with StreamConflict if its first record is older than the stream's
+	// newest readable one, or if a time lies in the future.
+	Import(context.Context, *ImportRequest) (*AppendResponse, error)
 	mustEmbedUnimplementedConversationsServer()
 }
 
@@ -258,6 +283,9 @@ func (UnimplementedConversationsServer) Inbox(context.Context, *InboxRequest) (*
 }
 func (UnimplementedConversationsServer) EraseUser(context.Context, *EraseUserRequest) (*EraseUserResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method EraseUser not implemented")
+}
+func (UnimplementedConversationsServer) Import(context.Context, *ImportRequest) (*AppendResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Import not implemented")
 }
 func (UnimplementedConversationsServer) mustEmbedUnimplementedConversationsServer() {}
 func (UnimplementedConversationsServer) testEmbeddedByValue()                       {}
@@ -424,6 +452,24 @@ func _Conversations_EraseUser_Handler(srv interface{}, ctx context.Context, dec 
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Conversations_Import_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ImportRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ConversationsServer).Import(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Conversations_Import_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ConversationsServer).Import(ctx, req.(*ImportRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Conversations_ServiceDesc is the grpc.ServiceDesc for Conversations service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -462,6 +508,10 @@ var Conversations_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "EraseUser",
 			Handler:    _Conversations_EraseUser_Handler,
+		},
+		{
+			MethodName: "Import",
+			Handler:    _Conversations_Import_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

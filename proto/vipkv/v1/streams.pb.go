@@ -83,9 +83,12 @@ type Record struct {
 	ClientIdMs      int64       `protobuf:"varint,5,opt,name=client_id_ms,json=clientIdMs,proto3" json:"client_id_ms,omitempty"`
 	State           RecordState `protobuf:"varint,6,opt,name=state,proto3,enum=vipkv.v1.RecordState" json:"state,omitempty"`                  // set by the store
 	AppendedVersion uint64      `protobuf:"varint,7,opt,name=appended_version,json=appendedVersion,proto3" json:"appended_version,omitempty"` // set by the store for a replaced or redacted record: the Append's version
-	Sender          string      `protobuf:"bytes,8,opt,name=sender,proto3" json:"sender,omitempty"`                                           // set by the store: the user of Conversations.Send; empty for other records
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	Sender          string      `protobuf:"bytes,8,opt,name=sender,proto3" json:"sender,omitempty"`                                           // the user of Conversations.Send, or as given to Conversations.Import; otherwise empty
+	// The original time of an imported record, in milliseconds since 1970, as given to Conversations.Import. Seek and
+	// retention go by it. 0: the record's time is that of its append. Replace and Redact keep it.
+	TimeMs        int64 `protobuf:"varint,9,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Record) Reset() {
@@ -174,10 +177,17 @@ func (x *Record) GetSender() string {
 	return ""
 }
 
+func (x *Record) GetTimeMs() int64 {
+	if x != nil {
+		return x.TimeMs
+	}
+	return 0
+}
+
 type AppendRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Stream        []byte                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`   // the name, 1 to 1,024 bytes
-	Records       []*Record              `protobuf:"bytes,2,rep,name=records,proto3" json:"records,omitempty"` // 1 to 10,000; fields that the store sets are ignored
+	Records       []*Record              `protobuf:"bytes,2,rep,name=records,proto3" json:"records,omitempty"` // 1 to 10,000; sender, time_ms and the fields that the store sets are ignored
 	ExpectLastSeq *uint64                `protobuf:"varint,3,opt,name=expect_last_seq,json=expectLastSeq,proto3,oneof" json:"expect_last_seq,omitempty"`
 	ExpectEpoch   []byte                 `protobuf:"bytes,4,opt,name=expect_epoch,json=expectEpoch,proto3" json:"expect_epoch,omitempty"` // empty: no condition
 	RequestId     *RequestId             `protobuf:"bytes,5,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
@@ -1202,9 +1212,10 @@ type HeadResponse struct {
 	FloorSeq      uint64                 `protobuf:"varint,3,opt,name=floor_seq,json=floorSeq,proto3" json:"floor_seq,omitempty"` // the first sequence number that can be read; 1 if nothing was truncated
 	Epoch         []byte                 `protobuf:"bytes,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	LastVersion   uint64                 `protobuf:"varint,5,opt,name=last_version,json=lastVersion,proto3" json:"last_version,omitempty"`
-	KeepMs        int64                  `protobuf:"varint,6,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"`    // how long records are kept (Retain); 0: forever
-	KeepSet       bool                   `protobuf:"varint,7,opt,name=keep_set,json=keepSet,proto3" json:"keep_set,omitempty"` // Retain was called; otherwise the tenant's default applies in place of keep_ms
-	Members       uint32                 `protobuf:"varint,8,opt,name=members,proto3" json:"members,omitempty"`                // the number of its members; see Conversations
+	KeepMs        int64                  `protobuf:"varint,6,opt,name=keep_ms,json=keepMs,proto3" json:"keep_ms,omitempty"`                      // how long records are kept (Retain); 0: forever
+	KeepSet       bool                   `protobuf:"varint,7,opt,name=keep_set,json=keepSet,proto3" json:"keep_set,omitempty"`                   // Retain was called; otherwise the tenant's default applies in place of keep_ms
+	Members       uint32                 `protobuf:"varint,8,opt,name=members,proto3" json:"members,omitempty"`                                  // the number of its members; see Conversations
+	OriginalTimes bool                   `protobuf:"varint,9,opt,name=original_times,json=originalTimes,proto3" json:"original_times,omitempty"` // it may have records with a time_ms
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1293,6 +1304,13 @@ func (x *HeadResponse) GetMembers() uint32 {
 		return x.Members
 	}
 	return 0
+}
+
+func (x *HeadResponse) GetOriginalTimes() bool {
+	if x != nil {
+		return x.OriginalTimes
+	}
+	return false
 }
 
 type BatchHeadRequest struct {
@@ -1603,7 +1621,8 @@ func (x *AppendRememberedRequest) GetRememberMs() int64 {
 type SeekRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Stream        []byte                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
-	TimeMs        int64                  `protobuf:"varint,2,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"` // milliseconds since 1970, by the cluster's time
+	TimeMs        int64                  `protobuf:"varint,2,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`       // milliseconds since 1970, by the cluster's time
+	ByAppend      bool                   `protobuf:"varint,3,opt,name=by_append,json=byAppend,proto3" json:"by_append,omitempty"` // go by the times of the appends, also for records with an original time
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1650,6 +1669,13 @@ func (x *SeekRequest) GetTimeMs() int64 {
 		return x.TimeMs
 	}
 	return 0
+}
+
+func (x *SeekRequest) GetByAppend() bool {
+	if x != nil {
+		return x.ByAppend
+	}
+	return false
 }
 
 type SeekResponse struct {
@@ -1856,7 +1882,7 @@ var File_vipkv_v1_streams_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_streams_proto_rawDesc = "" +
 	"\n" +
-	"\x16vipkv/v1/streams.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\x1a\x16vipkv/v1/request.proto\"\xf7\x01\n" +
+	"\x16vipkv/v1/streams.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/errors.proto\x1a\x16vipkv/v1/request.proto\"\x90\x02\n" +
 	"\x06Record\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x1b\n" +
 	"\tclient_id\x18\x02 \x01(\tR\bclientId\x12\x12\n" +
@@ -1866,7 +1892,8 @@ const file_vipkv_v1_streams_proto_rawDesc = "" +
 	"clientIdMs\x12+\n" +
 	"\x05state\x18\x06 \x01(\x0e2\x15.vipkv.v1.RecordStateR\x05state\x12)\n" +
 	"\x10appended_version\x18\a \x01(\x04R\x0fappendedVersion\x12\x16\n" +
-	"\x06sender\x18\b \x01(\tR\x06sender\"\xeb\x01\n" +
+	"\x06sender\x18\b \x01(\tR\x06sender\x12\x17\n" +
+	"\atime_ms\x18\t \x01(\x03R\x06timeMs\"\xeb\x01\n" +
 	"\rAppendRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12*\n" +
 	"\arecords\x18\x02 \x03(\v2\x10.vipkv.v1.RecordR\arecords\x12+\n" +
@@ -1941,7 +1968,7 @@ const file_vipkv_v1_streams_proto_rawDesc = "" +
 	"\x14DeleteStreamResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\"%\n" +
 	"\vHeadRequest\x12\x16\n" +
-	"\x06stream\x18\x01 \x01(\fR\x06stream\"\xe5\x01\n" +
+	"\x06stream\x18\x01 \x01(\fR\x06stream\"\x8c\x02\n" +
 	"\fHeadResponse\x12\x16\n" +
 	"\x06exists\x18\x01 \x01(\bR\x06exists\x12\x19\n" +
 	"\blast_seq\x18\x02 \x01(\x04R\alastSeq\x12\x1b\n" +
@@ -1950,7 +1977,8 @@ const file_vipkv_v1_streams_proto_rawDesc = "" +
 	"\flast_version\x18\x05 \x01(\x04R\vlastVersion\x12\x17\n" +
 	"\akeep_ms\x18\x06 \x01(\x03R\x06keepMs\x12\x19\n" +
 	"\bkeep_set\x18\a \x01(\bR\akeepSet\x12\x18\n" +
-	"\amembers\x18\b \x01(\rR\amembers\",\n" +
+	"\amembers\x18\b \x01(\rR\amembers\x12%\n" +
+	"\x0eoriginal_times\x18\t \x01(\bR\roriginalTimes\",\n" +
 	"\x10BatchHeadRequest\x12\x18\n" +
 	"\astreams\x18\x01 \x03(\fR\astreams\"A\n" +
 	"\x11BatchHeadResponse\x12,\n" +
@@ -1968,10 +1996,11 @@ const file_vipkv_v1_streams_proto_rawDesc = "" +
 	"\x17AppendRememberedRequest\x12/\n" +
 	"\x06append\x18\x01 \x01(\v2\x17.vipkv.v1.AppendRequestR\x06append\x12\x1f\n" +
 	"\vremember_ms\x18\x02 \x01(\x03R\n" +
-	"rememberMs\">\n" +
+	"rememberMs\"[\n" +
 	"\vSeekRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x17\n" +
-	"\atime_ms\x18\x02 \x01(\x03R\x06timeMs\"L\n" +
+	"\atime_ms\x18\x02 \x01(\x03R\x06timeMs\x12\x1b\n" +
+	"\tby_append\x18\x03 \x01(\bR\bbyAppend\"L\n" +
 	"\fSeekResponse\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12*\n" +
 	"\x04head\x18\x02 \x01(\v2\x16.vipkv.v1.HeadResponseR\x04head\"I\n" +

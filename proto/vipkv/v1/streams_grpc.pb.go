@@ -53,7 +53,8 @@ type StreamsClient interface {
 	// KV.Commit.
 	BatchAppend(ctx context.Context, in *BatchAppendRequest, opts ...grpc.CallOption) (*BatchAppendResponse, error)
 	Read(ctx context.Context, in *ReadRequest, opts ...grpc.CallOption) (*ReadResponse, error)
-	// Seek finds the first record that was appended at or after a time.
+	// Seek finds the first record whose time is at or after a given one. That is the time of its append, or its original
+	// time if it was imported with one.
 	Seek(ctx context.Context, in *SeekRequest, opts ...grpc.CallOption) (*SeekResponse, error)
 	// BatchLast returns the head and the newest record of several streams. Each is current at some moment of the call.
 	BatchLast(ctx context.Context, in *BatchLastRequest, opts ...grpc.CallOption) (*BatchLastResponse, error)
@@ -243,7 +244,8 @@ type StreamsServer interface {
 	// KV.Commit.
 	BatchAppend(context.Context, *BatchAppendRequest) (*BatchAppendResponse, error)
 	Read(context.Context, *ReadRequest) (*ReadResponse, error)
-	// Seek finds the first record that was appended at or after a time.
+	// Seek finds the first record whose time is at or after a given one. That is the time of its append, or its original
+	// time if it was imported with one.
 	Seek(context.Context, *SeekRequest) (*SeekResponse, error)
 	// BatchLast returns the head and the newest record of several streams. Each is current at some moment of the call.
 	BatchLast(context.Context, *BatchLastRequest) (*BatchLastResponse, error)
