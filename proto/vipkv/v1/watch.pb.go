@@ -157,6 +157,7 @@ type WatchTarget struct {
 	//	*WatchTarget_KeyPrefix
 	//	*WatchTarget_Stream
 	//	*WatchTarget_StreamPrefix
+	//	*WatchTarget_Inbox
 	Kind isWatchTarget_Kind `protobuf_oneof:"kind"`
 	// For streams only: also deliver changes of the kind MEMBER, or CURSOR. A token does not depend on these fields. Within a
 	// stream, they may arrive after records with greater versions.
@@ -239,6 +240,15 @@ func (x *WatchTarget) GetStreamPrefix() []byte {
 	return nil
 }
 
+func (x *WatchTarget) GetInbox() string {
+	if x != nil {
+		if x, ok := x.Kind.(*WatchTarget_Inbox); ok {
+			return x.Inbox
+		}
+	}
+	return ""
+}
+
 func (x *WatchTarget) GetMembers() bool {
 	if x != nil {
 		return x.Members
@@ -273,6 +283,38 @@ type WatchTarget_StreamPrefix struct {
 	StreamPrefix []byte `protobuf:"bytes,4,opt,name=stream_prefix,json=streamPrefix,proto3,oneof"` // empty: all streams
 }
 
+type WatchTarget_Inbox struct {
+	// A user's inbox: the changes of the user's conversations, as they happen. Only Subscribe takes it, without members,
+	// cursors, token, initial_state and keys_only. A user's token may leave it empty, and is denied if it names another
+	// user. A back end needs watch and read, and gets the conversations for which it has both.
+	//
+	// The watch has no history. Its first event has sync, and from then on it gets each change above that event's
+	// resolved, for the time in which the user is a member:
+	//   - APPEND, REPLACE, REDACT: of the records from the member's first_seq on
+	//   - TRUNCATE
+	//   - MEMBER: the user's own join, change or removal. A join precedes the record of its SetMembers, and a removed user
+	//     does not get that record
+	//   - CURSOR: the user's own read cursor, also after a Send
+	//
+	// The changes of an event belong to one conversation, and a conversation's appends arrive in order, without gaps. An
+	// event names all watches of the call that get it, so put many users on one call.
+	//
+	// To deliver each record once and in order, keep what Conversations.Inbox describes, and for each conversation also
+	// last_seq, which is the greatest number delivered, and edits, a map from number to version. Handle the events in turn:
+	//  1. sync: catch up with Inbox and History. Later events may repeat what that has read.
+	//  2. A record, from History or from an event, is new if seq > last_seq, or if it is replaced or redacted and its
+	//     version is above both changed_after and edits[seq]. Drop all others. Note its seq in last_seq, and unless its
+	//     state is RECORD_APPENDED, its version in edits. Ignore the changes of a conversation that you do not have.
+	//  3. MEMBER: ignore it unless its version is above that of the member that you have. If removed, drop the
+	//     conversation. If the conversation is new to you or has another first_seq, load it with History, and use the
+	//     change's version as changed_after. NotMember there means that a removal follows.
+	//  4. token: if resolved is above the at of your last Inbox, the token is your next since. Then raise each
+	//     changed_after to resolved, and forget the edits at or below it.
+	//  5. After the end of the call, or an error with UNAVAILABLE, RESOURCE_EXHAUSTED or Gap, start the watch again after a
+	//     random pause. Let only a few dozen users start and catch up at a time.
+	Inbox string `protobuf:"bytes,7,opt,name=inbox,proto3,oneof"`
+}
+
 func (*WatchTarget_Keys) isWatchTarget_Kind() {}
 
 func (*WatchTarget_KeyPrefix) isWatchTarget_Kind() {}
@@ -280,6 +322,8 @@ func (*WatchTarget_KeyPrefix) isWatchTarget_Kind() {}
 func (*WatchTarget_Stream) isWatchTarget_Kind() {}
 
 func (*WatchTarget_StreamPrefix) isWatchTarget_Kind() {}
+
+func (*WatchTarget_Inbox) isWatchTarget_Kind() {}
 
 type KeySpan struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -720,7 +764,7 @@ type WatchStart struct {
 	InitialState bool                   `protobuf:"varint,4,opt,name=initial_state,json=initialState,proto3" json:"initial_state,omitempty"`
 	KeysOnly     bool                   `protobuf:"varint,5,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
 	// If not 0, the watch pauses once it has sent this many bytes (WatchEvent.bytes) that the client has not given back
-	// with a WatchCredit. A paused watch loses nothing.
+	// with a WatchCredit. A paused watch loses nothing, except that of an inbox; see WatchEvent.sync.
 	WindowBytes   uint32 `protobuf:"varint,6,opt,name=window_bytes,json=windowBytes,proto3" json:"window_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -895,13 +939,19 @@ func (x *SubscribeResponse) GetEvents() []*WatchEvent {
 }
 
 type WatchEvent struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Ids           []uint64               `protobuf:"varint,1,rep,packed,name=ids,proto3" json:"ids,omitempty"` // the watches that get this event
-	Changes       []*Change              `protobuf:"bytes,2,rep,name=changes,proto3" json:"changes,omitempty"` // empty if only resolved has advanced
-	Token         []byte                 `protobuf:"bytes,3,opt,name=token,proto3" json:"token,omitempty"`
-	Resolved      uint64                 `protobuf:"varint,4,opt,name=resolved,proto3" json:"resolved,omitempty"` // no later event has a change at or below this timestamp
-	Bytes         uint32                 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`       // what the event takes from the window
-	Error         *WatchError            `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"`        // the watch has ended
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Ids     []uint64               `protobuf:"varint,1,rep,packed,name=ids,proto3" json:"ids,omitempty"` // the watches that get this event
+	Changes []*Change              `protobuf:"bytes,2,rep,name=changes,proto3" json:"changes,omitempty"` // empty if only resolved has advanced
+	// For an inbox: a token for InboxRequest.since, as of resolved. It comes in an event of its own, some seconds after
+	// changes.
+	Token    []byte      `protobuf:"bytes,3,opt,name=token,proto3" json:"token,omitempty"`
+	Resolved uint64      `protobuf:"varint,4,opt,name=resolved,proto3" json:"resolved,omitempty"` // no later event has a change at or below this timestamp; for an inbox, only set with token or sync
+	Bytes    uint32      `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`       // what the event takes from the window
+	Error    *WatchError `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"`        // the watch has ended
+	// Only for an inbox, in an event without changes: changes at or below resolved may be missing, so catch up with
+	// Conversations.Inbox. The first event has it. It comes again when the node has dropped changes because the window or
+	// the call's queue was full, and when the caller's role has changed.
+	Sync          bool `protobuf:"varint,7,opt,name=sync,proto3" json:"sync,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -976,6 +1026,13 @@ func (x *WatchEvent) GetError() *WatchError {
 		return x.Error
 	}
 	return nil
+}
+
+func (x *WatchEvent) GetSync() bool {
+	if x != nil {
+		return x.Sync
+	}
+	return false
 }
 
 // WatchError is the gRPC status with which one watch has ended. After UNAVAILABLE and RESOURCE_EXHAUSTED, start it again.
@@ -1632,13 +1689,14 @@ var File_vipkv_v1_watch_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_watch_proto_rawDesc = "" +
 	"\n" +
-	"\x14vipkv/v1/watch.proto\x12\bvipkv.v1\x1a\x1cvipkv/v1/conversations.proto\x1a\x15vipkv/v1/errors.proto\x1a\x16vipkv/v1/streams.proto\"\xd4\x01\n" +
+	"\x14vipkv/v1/watch.proto\x12\bvipkv.v1\x1a\x1cvipkv/v1/conversations.proto\x1a\x15vipkv/v1/errors.proto\x1a\x16vipkv/v1/streams.proto\"\xec\x01\n" +
 	"\vWatchTarget\x12'\n" +
 	"\x04keys\x18\x01 \x01(\v2\x11.vipkv.v1.KeySpanH\x00R\x04keys\x12\x1f\n" +
 	"\n" +
 	"key_prefix\x18\x02 \x01(\fH\x00R\tkeyPrefix\x12\x18\n" +
 	"\x06stream\x18\x03 \x01(\fH\x00R\x06stream\x12%\n" +
-	"\rstream_prefix\x18\x04 \x01(\fH\x00R\fstreamPrefix\x12\x18\n" +
+	"\rstream_prefix\x18\x04 \x01(\fH\x00R\fstreamPrefix\x12\x16\n" +
+	"\x05inbox\x18\a \x01(\tH\x00R\x05inbox\x12\x18\n" +
 	"\amembers\x18\x05 \x01(\bR\amembers\x12\x18\n" +
 	"\acursors\x18\x06 \x01(\bR\acursorsB\x06\n" +
 	"\x04kind\"1\n" +
@@ -1691,7 +1749,7 @@ const file_vipkv_v1_watch_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\rR\x05bytes\"A\n" +
 	"\x11SubscribeResponse\x12,\n" +
-	"\x06events\x18\x01 \x03(\v2\x14.vipkv.v1.WatchEventR\x06events\"\xbe\x01\n" +
+	"\x06events\x18\x01 \x03(\v2\x14.vipkv.v1.WatchEventR\x06events\"\xd2\x01\n" +
 	"\n" +
 	"WatchEvent\x12\x10\n" +
 	"\x03ids\x18\x01 \x03(\x04R\x03ids\x12*\n" +
@@ -1699,7 +1757,8 @@ const file_vipkv_v1_watch_proto_rawDesc = "" +
 	"\x05token\x18\x03 \x01(\fR\x05token\x12\x1a\n" +
 	"\bresolved\x18\x04 \x01(\x04R\bresolved\x12\x14\n" +
 	"\x05bytes\x18\x05 \x01(\rR\x05bytes\x12*\n" +
-	"\x05error\x18\x06 \x01(\v2\x14.vipkv.v1.WatchErrorR\x05error\"i\n" +
+	"\x05error\x18\x06 \x01(\v2\x14.vipkv.v1.WatchErrorR\x05error\x12\x12\n" +
+	"\x04sync\x18\a \x01(\bR\x04sync\"i\n" +
 	"\n" +
 	"WatchError\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\rR\x04code\x12\x18\n" +
@@ -1862,6 +1921,7 @@ func file_vipkv_v1_watch_proto_init() {
 		(*WatchTarget_KeyPrefix)(nil),
 		(*WatchTarget_Stream)(nil),
 		(*WatchTarget_StreamPrefix)(nil),
+		(*WatchTarget_Inbox)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
