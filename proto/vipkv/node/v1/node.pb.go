@@ -4154,7 +4154,7 @@ var File_vipkv_node_v1_node_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\n" +
-	"\x18vipkv/node/v1/node.proto\x12\rvipkv.node.v1\x1a\x18vipkv/node/v1/load.proto\x1a\x1avipkv/node/v1/quotas.proto\x1a\x1dvipkv/node/v1/placement.proto\x1a\x1dvipkv/node/v1/raftstore.proto\x1a\x1bvipkv/node/v1/version.proto\x1a\x14vipkv/v1/admin.proto\x1a\x1cvipkv/v1/conversations.proto\x1a\x15vipkv/v1/errors.proto\x1a\x11vipkv/v1/kv.proto\x1a\x13vipkv/v1/load.proto\x1a\x17vipkv/v1/overview.proto\x1a\x18vipkv/v1/placement.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/streams.proto\x1a\x16vipkv/v1/upgrade.proto\"\a\n" +
+	"\x18vipkv/node/v1/node.proto\x12\rvipkv.node.v1\x1a\x18vipkv/node/v1/load.proto\x1a\x1avipkv/node/v1/quotas.proto\x1a\x1dvipkv/node/v1/placement.proto\x1a\x1dvipkv/node/v1/raftstore.proto\x1a\x19vipkv/node/v1/round.proto\x1a\x1bvipkv/node/v1/version.proto\x1a\x14vipkv/v1/admin.proto\x1a\x1cvipkv/v1/conversations.proto\x1a\x15vipkv/v1/errors.proto\x1a\x11vipkv/v1/kv.proto\x1a\x13vipkv/v1/load.proto\x1a\x17vipkv/v1/overview.proto\x1a\x18vipkv/v1/placement.proto\x1a\x17vipkv/v1/settings.proto\x1a\x16vipkv/v1/streams.proto\x1a\x16vipkv/v1/upgrade.proto\"\a\n" +
 	"\x05Empty\"\x97\x02\n" +
 	"\x0eExecuteRequest\x12\x12\n" +
 	"\x04type\x18\x01 \x01(\tR\x04type\x12\x18\n" +
@@ -4503,11 +4503,12 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\x05chain\x18\x01 \x03(\fR\x05chain2\x93\x01\n" +
 	"\x04Raft\x12<\n" +
 	"\bMessages\x12\x18.vipkv.node.v1.RaftBatch\x1a\x14.vipkv.node.v1.Empty(\x01\x12M\n" +
-	"\bSnapshot\x12\x1c.vipkv.node.v1.SnapshotChunk\x1a\x1f.vipkv.node.v1.SnapshotResponse(\x010\x012\xbf\x02\n" +
+	"\bSnapshot\x12\x1c.vipkv.node.v1.SnapshotChunk\x1a\x1f.vipkv.node.v1.SnapshotResponse(\x010\x012\x80\x03\n" +
 	"\x06Ranges\x12H\n" +
 	"\aExecute\x12\x1d.vipkv.node.v1.ExecuteRequest\x1a\x1e.vipkv.node.v1.ExecuteResponse\x12Q\n" +
 	"\n" +
-	"ExecuteAll\x12 .vipkv.node.v1.ExecuteAllRequest\x1a!.vipkv.node.v1.ExecuteAllResponse\x12Q\n" +
+	"ExecuteAll\x12 .vipkv.node.v1.ExecuteAllRequest\x1a!.vipkv.node.v1.ExecuteAllResponse\x12?\n" +
+	"\x04Poll\x12\x1a.vipkv.node.v1.PollRequest\x1a\x1b.vipkv.node.v1.PollResponse\x12Q\n" +
 	"\n" +
 	"AdminRange\x12 .vipkv.node.v1.AdminRangeRequest\x1a!.vipkv.node.v1.AdminRangeResponse\x12E\n" +
 	"\x06Vacate\x12\x1c.vipkv.node.v1.VacateRequest\x1a\x1d.vipkv.node.v1.VacateResponse2\xcc\x10\n" +
@@ -4641,44 +4642,46 @@ var file_vipkv_node_v1_node_proto_goTypes = []any{
 	(*v1.Problem)(nil),                 // 79: vipkv.v1.Problem
 	(*RaftBatch)(nil),                  // 80: vipkv.node.v1.RaftBatch
 	(*SnapshotChunk)(nil),              // 81: vipkv.node.v1.SnapshotChunk
-	(*VacateRequest)(nil),              // 82: vipkv.node.v1.VacateRequest
-	(*v1.CorrectClockRequest)(nil),     // 83: vipkv.v1.CorrectClockRequest
-	(*v1.RemoveNodeRequest)(nil),       // 84: vipkv.v1.RemoveNodeRequest
-	(*v1.MergeRangeRequest)(nil),       // 85: vipkv.v1.MergeRangeRequest
-	(*v1.DrainNodeRequest)(nil),        // 86: vipkv.v1.DrainNodeRequest
-	(*v1.TopRangesRequest)(nil),        // 87: vipkv.v1.TopRangesRequest
-	(*v1.CapacityRequest)(nil),         // 88: vipkv.v1.CapacityRequest
-	(*PolicyRecord)(nil),               // 89: vipkv.node.v1.PolicyRecord
-	(*PlacementOfRequest)(nil),         // 90: vipkv.node.v1.PlacementOfRequest
-	(*v1.DecommissionNodeRequest)(nil), // 91: vipkv.v1.DecommissionNodeRequest
-	(*v1.GetDecommissionRequest)(nil),  // 92: vipkv.v1.GetDecommissionRequest
-	(*v1.MarkNodeDeadRequest)(nil),     // 93: vipkv.v1.MarkNodeDeadRequest
-	(*v1.ListOperatorsRequest)(nil),    // 94: vipkv.v1.ListOperatorsRequest
-	(*v1.CancelOperatorRequest)(nil),   // 95: vipkv.v1.CancelOperatorRequest
-	(*v1.MoveReplicaRequest)(nil),      // 96: vipkv.v1.MoveReplicaRequest
-	(*v1.UpgradeStatusRequest)(nil),    // 97: vipkv.v1.UpgradeStatusRequest
-	(*v1.FinishUpgradeRequest)(nil),    // 98: vipkv.v1.FinishUpgradeRequest
-	(*UseReport)(nil),                  // 99: vipkv.node.v1.UseReport
-	(*UseViewRequest)(nil),             // 100: vipkv.node.v1.UseViewRequest
-	(*v1.ListSettingsRequest)(nil),     // 101: vipkv.v1.ListSettingsRequest
-	(*v1.ChangeSettingsRequest)(nil),   // 102: vipkv.v1.ChangeSettingsRequest
-	(*SnapshotResponse)(nil),           // 103: vipkv.node.v1.SnapshotResponse
-	(*VacateResponse)(nil),             // 104: vipkv.node.v1.VacateResponse
-	(*v1.CorrectClockResponse)(nil),    // 105: vipkv.v1.CorrectClockResponse
-	(*v1.RemoveNodeResponse)(nil),      // 106: vipkv.v1.RemoveNodeResponse
-	(*v1.MergeRangeResponse)(nil),      // 107: vipkv.v1.MergeRangeResponse
-	(*v1.DrainNodeResponse)(nil),       // 108: vipkv.v1.DrainNodeResponse
-	(*v1.TopRangesResponse)(nil),       // 109: vipkv.v1.TopRangesResponse
-	(*PlacementOfResponse)(nil),        // 110: vipkv.node.v1.PlacementOfResponse
-	(*v1.Decommission)(nil),            // 111: vipkv.v1.Decommission
-	(*v1.MarkNodeDeadResponse)(nil),    // 112: vipkv.v1.MarkNodeDeadResponse
-	(*v1.ListOperatorsResponse)(nil),   // 113: vipkv.v1.ListOperatorsResponse
-	(*v1.Operator)(nil),                // 114: vipkv.v1.Operator
-	(*v1.MoveReplicaResponse)(nil),     // 115: vipkv.v1.MoveReplicaResponse
-	(*v1.Upgrade)(nil),                 // 116: vipkv.v1.Upgrade
-	(*UseAnswer)(nil),                  // 117: vipkv.node.v1.UseAnswer
-	(*UseView)(nil),                    // 118: vipkv.node.v1.UseView
-	(*v1.Settings)(nil),                // 119: vipkv.v1.Settings
+	(*PollRequest)(nil),                // 82: vipkv.node.v1.PollRequest
+	(*VacateRequest)(nil),              // 83: vipkv.node.v1.VacateRequest
+	(*v1.CorrectClockRequest)(nil),     // 84: vipkv.v1.CorrectClockRequest
+	(*v1.RemoveNodeRequest)(nil),       // 85: vipkv.v1.RemoveNodeRequest
+	(*v1.MergeRangeRequest)(nil),       // 86: vipkv.v1.MergeRangeRequest
+	(*v1.DrainNodeRequest)(nil),        // 87: vipkv.v1.DrainNodeRequest
+	(*v1.TopRangesRequest)(nil),        // 88: vipkv.v1.TopRangesRequest
+	(*v1.CapacityRequest)(nil),         // 89: vipkv.v1.CapacityRequest
+	(*PolicyRecord)(nil),               // 90: vipkv.node.v1.PolicyRecord
+	(*PlacementOfRequest)(nil),         // 91: vipkv.node.v1.PlacementOfRequest
+	(*v1.DecommissionNodeRequest)(nil), // 92: vipkv.v1.DecommissionNodeRequest
+	(*v1.GetDecommissionRequest)(nil),  // 93: vipkv.v1.GetDecommissionRequest
+	(*v1.MarkNodeDeadRequest)(nil),     // 94: vipkv.v1.MarkNodeDeadRequest
+	(*v1.ListOperatorsRequest)(nil),    // 95: vipkv.v1.ListOperatorsRequest
+	(*v1.CancelOperatorRequest)(nil),   // 96: vipkv.v1.CancelOperatorRequest
+	(*v1.MoveReplicaRequest)(nil),      // 97: vipkv.v1.MoveReplicaRequest
+	(*v1.UpgradeStatusRequest)(nil),    // 98: vipkv.v1.UpgradeStatusRequest
+	(*v1.FinishUpgradeRequest)(nil),    // 99: vipkv.v1.FinishUpgradeRequest
+	(*UseReport)(nil),                  // 100: vipkv.node.v1.UseReport
+	(*UseViewRequest)(nil),             // 101: vipkv.node.v1.UseViewRequest
+	(*v1.ListSettingsRequest)(nil),     // 102: vipkv.v1.ListSettingsRequest
+	(*v1.ChangeSettingsRequest)(nil),   // 103: vipkv.v1.ChangeSettingsRequest
+	(*SnapshotResponse)(nil),           // 104: vipkv.node.v1.SnapshotResponse
+	(*PollResponse)(nil),               // 105: vipkv.node.v1.PollResponse
+	(*VacateResponse)(nil),             // 106: vipkv.node.v1.VacateResponse
+	(*v1.CorrectClockResponse)(nil),    // 107: vipkv.v1.CorrectClockResponse
+	(*v1.RemoveNodeResponse)(nil),      // 108: vipkv.v1.RemoveNodeResponse
+	(*v1.MergeRangeResponse)(nil),      // 109: vipkv.v1.MergeRangeResponse
+	(*v1.DrainNodeResponse)(nil),       // 110: vipkv.v1.DrainNodeResponse
+	(*v1.TopRangesResponse)(nil),       // 111: vipkv.v1.TopRangesResponse
+	(*PlacementOfResponse)(nil),        // 112: vipkv.node.v1.PlacementOfResponse
+	(*v1.Decommission)(nil),            // 113: vipkv.v1.Decommission
+	(*v1.MarkNodeDeadResponse)(nil),    // 114: vipkv.v1.MarkNodeDeadResponse
+	(*v1.ListOperatorsResponse)(nil),   // 115: vipkv.v1.ListOperatorsResponse
+	(*v1.Operator)(nil),                // 116: vipkv.v1.Operator
+	(*v1.MoveReplicaResponse)(nil),     // 117: vipkv.v1.MoveReplicaResponse
+	(*v1.Upgrade)(nil),                 // 118: vipkv.v1.Upgrade
+	(*UseAnswer)(nil),                  // 119: vipkv.node.v1.UseAnswer
+	(*UseView)(nil),                    // 120: vipkv.node.v1.UseView
+	(*v1.Settings)(nil),                // 121: vipkv.v1.Settings
 }
 var file_vipkv_node_v1_node_proto_depIdxs = []int32{
 	2,   // 0: vipkv.node.v1.ExecuteAllRequest.commands:type_name -> vipkv.node.v1.ExecuteRequest
@@ -4742,72 +4745,74 @@ var file_vipkv_node_v1_node_proto_depIdxs = []int32{
 	81,  // 58: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
 	2,   // 59: vipkv.node.v1.Ranges.Execute:input_type -> vipkv.node.v1.ExecuteRequest
 	4,   // 60: vipkv.node.v1.Ranges.ExecuteAll:input_type -> vipkv.node.v1.ExecuteAllRequest
-	25,  // 61: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
-	82,  // 62: vipkv.node.v1.Ranges.Vacate:input_type -> vipkv.node.v1.VacateRequest
-	35,  // 63: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
-	41,  // 64: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
-	36,  // 65: vipkv.node.v1.Placement.Signed:input_type -> vipkv.node.v1.SignedRequest
-	46,  // 66: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
-	48,  // 67: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
-	51,  // 68: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
-	53,  // 69: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
-	57,  // 70: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
-	83,  // 71: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
-	84,  // 72: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
-	85,  // 73: vipkv.node.v1.Placement.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
-	86,  // 74: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
-	87,  // 75: vipkv.node.v1.Placement.TopRanges:input_type -> vipkv.v1.TopRangesRequest
-	88,  // 76: vipkv.node.v1.Placement.Capacity:input_type -> vipkv.v1.CapacityRequest
-	89,  // 77: vipkv.node.v1.Placement.PlaceTenant:input_type -> vipkv.node.v1.PolicyRecord
-	90,  // 78: vipkv.node.v1.Placement.PlacementOf:input_type -> vipkv.node.v1.PlacementOfRequest
-	91,  // 79: vipkv.node.v1.Placement.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
-	92,  // 80: vipkv.node.v1.Placement.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
-	93,  // 81: vipkv.node.v1.Placement.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
-	94,  // 82: vipkv.node.v1.Placement.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
-	95,  // 83: vipkv.node.v1.Placement.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
-	96,  // 84: vipkv.node.v1.Placement.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
-	97,  // 85: vipkv.node.v1.Placement.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
-	98,  // 86: vipkv.node.v1.Placement.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
-	99,  // 87: vipkv.node.v1.Placement.ReportUse:input_type -> vipkv.node.v1.UseReport
-	100, // 88: vipkv.node.v1.Placement.ViewUse:input_type -> vipkv.node.v1.UseViewRequest
-	101, // 89: vipkv.node.v1.Placement.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
-	102, // 90: vipkv.node.v1.Placement.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
-	1,   // 91: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
-	103, // 92: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
-	3,   // 93: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
-	5,   // 94: vipkv.node.v1.Ranges.ExecuteAll:output_type -> vipkv.node.v1.ExecuteAllResponse
-	31,  // 95: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
-	104, // 96: vipkv.node.v1.Ranges.Vacate:output_type -> vipkv.node.v1.VacateResponse
-	38,  // 97: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
-	43,  // 98: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
-	37,  // 99: vipkv.node.v1.Placement.Signed:output_type -> vipkv.node.v1.SignedResponse
-	47,  // 100: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
-	50,  // 101: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
-	52,  // 102: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
-	56,  // 103: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
-	58,  // 104: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
-	105, // 105: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	106, // 106: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	107, // 107: vipkv.node.v1.Placement.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
-	108, // 108: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	109, // 109: vipkv.node.v1.Placement.TopRanges:output_type -> vipkv.v1.TopRangesResponse
-	77,  // 110: vipkv.node.v1.Placement.Capacity:output_type -> vipkv.v1.CapacityResponse
-	110, // 111: vipkv.node.v1.Placement.PlaceTenant:output_type -> vipkv.node.v1.PlacementOfResponse
-	110, // 112: vipkv.node.v1.Placement.PlacementOf:output_type -> vipkv.node.v1.PlacementOfResponse
-	111, // 113: vipkv.node.v1.Placement.DecommissionNode:output_type -> vipkv.v1.Decommission
-	111, // 114: vipkv.node.v1.Placement.GetDecommission:output_type -> vipkv.v1.Decommission
-	112, // 115: vipkv.node.v1.Placement.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
-	113, // 116: vipkv.node.v1.Placement.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
-	114, // 117: vipkv.node.v1.Placement.CancelOperator:output_type -> vipkv.v1.Operator
-	115, // 118: vipkv.node.v1.Placement.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
-	116, // 119: vipkv.node.v1.Placement.UpgradeStatus:output_type -> vipkv.v1.Upgrade
-	116, // 120: vipkv.node.v1.Placement.FinishUpgrade:output_type -> vipkv.v1.Upgrade
-	117, // 121: vipkv.node.v1.Placement.ReportUse:output_type -> vipkv.node.v1.UseAnswer
-	118, // 122: vipkv.node.v1.Placement.ViewUse:output_type -> vipkv.node.v1.UseView
-	119, // 123: vipkv.node.v1.Placement.ListSettings:output_type -> vipkv.v1.Settings
-	119, // 124: vipkv.node.v1.Placement.ChangeSettings:output_type -> vipkv.v1.Settings
-	91,  // [91:125] is the sub-list for method output_type
-	57,  // [57:91] is the sub-list for method input_type
+	82,  // 61: vipkv.node.v1.Ranges.Poll:input_type -> vipkv.node.v1.PollRequest
+	25,  // 62: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
+	83,  // 63: vipkv.node.v1.Ranges.Vacate:input_type -> vipkv.node.v1.VacateRequest
+	35,  // 64: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
+	41,  // 65: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
+	36,  // 66: vipkv.node.v1.Placement.Signed:input_type -> vipkv.node.v1.SignedRequest
+	46,  // 67: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
+	48,  // 68: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
+	51,  // 69: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
+	53,  // 70: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
+	57,  // 71: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
+	84,  // 72: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
+	85,  // 73: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
+	86,  // 74: vipkv.node.v1.Placement.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
+	87,  // 75: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
+	88,  // 76: vipkv.node.v1.Placement.TopRanges:input_type -> vipkv.v1.TopRangesRequest
+	89,  // 77: vipkv.node.v1.Placement.Capacity:input_type -> vipkv.v1.CapacityRequest
+	90,  // 78: vipkv.node.v1.Placement.PlaceTenant:input_type -> vipkv.node.v1.PolicyRecord
+	91,  // 79: vipkv.node.v1.Placement.PlacementOf:input_type -> vipkv.node.v1.PlacementOfRequest
+	92,  // 80: vipkv.node.v1.Placement.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
+	93,  // 81: vipkv.node.v1.Placement.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
+	94,  // 82: vipkv.node.v1.Placement.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
+	95,  // 83: vipkv.node.v1.Placement.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
+	96,  // 84: vipkv.node.v1.Placement.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
+	97,  // 85: vipkv.node.v1.Placement.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
+	98,  // 86: vipkv.node.v1.Placement.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
+	99,  // 87: vipkv.node.v1.Placement.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
+	100, // 88: vipkv.node.v1.Placement.ReportUse:input_type -> vipkv.node.v1.UseReport
+	101, // 89: vipkv.node.v1.Placement.ViewUse:input_type -> vipkv.node.v1.UseViewRequest
+	102, // 90: vipkv.node.v1.Placement.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
+	103, // 91: vipkv.node.v1.Placement.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
+	1,   // 92: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
+	104, // 93: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
+	3,   // 94: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
+	5,   // 95: vipkv.node.v1.Ranges.ExecuteAll:output_type -> vipkv.node.v1.ExecuteAllResponse
+	105, // 96: vipkv.node.v1.Ranges.Poll:output_type -> vipkv.node.v1.PollResponse
+	31,  // 97: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
+	106, // 98: vipkv.node.v1.Ranges.Vacate:output_type -> vipkv.node.v1.VacateResponse
+	38,  // 99: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
+	43,  // 100: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
+	37,  // 101: vipkv.node.v1.Placement.Signed:output_type -> vipkv.node.v1.SignedResponse
+	47,  // 102: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
+	50,  // 103: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
+	52,  // 104: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
+	56,  // 105: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
+	58,  // 106: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
+	107, // 107: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	108, // 108: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	109, // 109: vipkv.node.v1.Placement.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
+	110, // 110: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	111, // 111: vipkv.node.v1.Placement.TopRanges:output_type -> vipkv.v1.TopRangesResponse
+	77,  // 112: vipkv.node.v1.Placement.Capacity:output_type -> vipkv.v1.CapacityResponse
+	112, // 113: vipkv.node.v1.Placement.PlaceTenant:output_type -> vipkv.node.v1.PlacementOfResponse
+	112, // 114: vipkv.node.v1.Placement.PlacementOf:output_type -> vipkv.node.v1.PlacementOfResponse
+	113, // 115: vipkv.node.v1.Placement.DecommissionNode:output_type -> vipkv.v1.Decommission
+	113, // 116: vipkv.node.v1.Placement.GetDecommission:output_type -> vipkv.v1.Decommission
+	114, // 117: vipkv.node.v1.Placement.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
+	115, // 118: vipkv.node.v1.Placement.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
+	116, // 119: vipkv.node.v1.Placement.CancelOperator:output_type -> vipkv.v1.Operator
+	117, // 120: vipkv.node.v1.Placement.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
+	118, // 121: vipkv.node.v1.Placement.UpgradeStatus:output_type -> vipkv.v1.Upgrade
+	118, // 122: vipkv.node.v1.Placement.FinishUpgrade:output_type -> vipkv.v1.Upgrade
+	119, // 123: vipkv.node.v1.Placement.ReportUse:output_type -> vipkv.node.v1.UseAnswer
+	120, // 124: vipkv.node.v1.Placement.ViewUse:output_type -> vipkv.node.v1.UseView
+	121, // 125: vipkv.node.v1.Placement.ListSettings:output_type -> vipkv.v1.Settings
+	121, // 126: vipkv.node.v1.Placement.ChangeSettings:output_type -> vipkv.v1.Settings
+	92,  // [92:127] is the sub-list for method output_type
+	57,  // [57:92] is the sub-list for method input_type
 	57,  // [57:57] is the sub-list for extension type_name
 	57,  // [57:57] is the sub-list for extension extendee
 	0,   // [0:57] is the sub-list for field type_name
@@ -4822,6 +4827,7 @@ func file_vipkv_node_v1_node_proto_init() {
 	file_vipkv_node_v1_quotas_proto_init()
 	file_vipkv_node_v1_placement_proto_init()
 	file_vipkv_node_v1_raftstore_proto_init()
+	file_vipkv_node_v1_round_proto_init()
 	file_vipkv_node_v1_version_proto_init()
 	file_vipkv_node_v1_node_proto_msgTypes[24].OneofWrappers = []any{
 		(*AdminRangeRequest_Change)(nil),

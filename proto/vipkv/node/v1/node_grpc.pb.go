@@ -157,6 +157,7 @@ var Raft_ServiceDesc = grpc.ServiceDesc{
 const (
 	Ranges_Execute_FullMethodName    = "/vipkv.node.v1.Ranges/Execute"
 	Ranges_ExecuteAll_FullMethodName = "/vipkv.node.v1.Ranges/ExecuteAll"
+	Ranges_Poll_FullMethodName       = "/vipkv.node.v1.Ranges/Poll"
 	Ranges_AdminRange_FullMethodName = "/vipkv.node.v1.Ranges/AdminRange"
 	Ranges_Vacate_FullMethodName     = "/vipkv.node.v1.Ranges/Vacate"
 )
@@ -170,6 +171,8 @@ type RangesClient interface {
 	Execute(ctx context.Context, in *ExecuteRequest, opts ...grpc.CallOption) (*ExecuteResponse, error)
 	// ExecuteAll executes reads on several ranges. It is behind the gate version.Members.
 	ExecuteAll(ctx context.Context, in *ExecuteAllRequest, opts ...grpc.CallOption) (*ExecuteAllResponse, error)
+	// Poll returns the changes that this node's leaders push to a subscriber. It is behind the gate version.Push.
+	Poll(ctx context.Context, in *PollRequest, opts ...grpc.CallOption) (*PollResponse, error)
 	// AdminRange carries out an operator's step, or a split, on a range that this node leads.
 	AdminRange(ctx context.Context, in *AdminRangeRequest, opts ...grpc.CallOption) (*AdminRangeResponse, error)
 	// Vacate reports whether the store has no rows of a tenant, and has compacted its tables since. It starts that.
@@ -198,6 +201,16 @@ func (c *rangesClient) ExecuteAll(ctx context.Context, in *ExecuteAllRequest, op
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ExecuteAllResponse)
 	err := c.cc.Invoke(ctx, Ranges_ExecuteAll_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *rangesClient) Poll(ctx context.Context, in *PollRequest, opts ...grpc.CallOption) (*PollResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(PollResponse)
+	err := c.cc.Invoke(ctx, Ranges_Poll_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -233,6 +246,8 @@ type RangesServer interface {
 	Execute(context.Context, *ExecuteRequest) (*ExecuteResponse, error)
 	// ExecuteAll executes reads on several ranges. It is behind the gate version.Members.
 	ExecuteAll(context.Context, *ExecuteAllRequest) (*ExecuteAllResponse, error)
+	// Poll returns the changes that this node's leaders push to a subscriber. It is behind the gate version.Push.
+	Poll(context.Context, *PollRequest) (*PollResponse, error)
 	// AdminRange carries out an operator's step, or a split, on a range that this node leads.
 	AdminRange(context.Context, *AdminRangeRequest) (*AdminRangeResponse, error)
 	// Vacate reports whether the store has no rows of a tenant, and has compacted its tables since. It starts that.
@@ -252,6 +267,9 @@ func (UnimplementedRangesServer) Execute(context.Context, *ExecuteRequest) (*Exe
 }
 func (UnimplementedRangesServer) ExecuteAll(context.Context, *ExecuteAllRequest) (*ExecuteAllResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ExecuteAll not implemented")
+}
+func (UnimplementedRangesServer) Poll(context.Context, *PollRequest) (*PollResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method Poll not implemented")
 }
 func (UnimplementedRangesServer) AdminRange(context.Context, *AdminRangeRequest) (*AdminRangeResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method AdminRange not implemented")
@@ -316,6 +334,24 @@ func _Ranges_ExecuteAll_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Ranges_Poll_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PollRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RangesServer).Poll(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Ranges_Poll_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RangesServer).Poll(ctx, req.(*PollRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Ranges_AdminRange_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(AdminRangeRequest)
 	if err := dec(in); err != nil {
@@ -366,6 +402,10 @@ var Ranges_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ExecuteAll",
 			Handler:    _Ranges_ExecuteAll_Handler,
+		},
+		{
+			MethodName: "Poll",
+			Handler:    _Ranges_Poll_Handler,
 		},
 		{
 			MethodName: "AdminRange",

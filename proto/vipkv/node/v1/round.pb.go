@@ -43,9 +43,13 @@ type RoundRequest struct {
 	// If set, the round returns the rows of this section of a backup (gate version.Backups). It then hides no body.
 	Backup v1.BackupSection `protobuf:"varint,12,opt,name=backup,proto3,enum=vipkv.v1.BackupSection" json:"backup,omitempty"`
 	// The next three are behind the gate version.Members.
-	Members       bool `protobuf:"varint,13,opt,name=members,proto3" json:"members,omitempty"` // with streams: as in WatchTarget
-	Cursors       bool `protobuf:"varint,14,opt,name=cursors,proto3" json:"cursors,omitempty"`
-	Index         bool `protobuf:"varint,15,opt,name=index,proto3" json:"index,omitempty"` // start and end are keys in the index of conversations, and not plain keys
+	Members bool `protobuf:"varint,13,opt,name=members,proto3" json:"members,omitempty"` // with streams: as in WatchTarget
+	Cursors bool `protobuf:"varint,14,opt,name=cursors,proto3" json:"cursors,omitempty"`
+	Index   bool `protobuf:"varint,15,opt,name=index,proto3" json:"index,omitempty"` // start and end are keys in the index of conversations, and not plain keys
+	// If subscriber is not 0, the round asks the leader to push the span's later changes (gate version.Push). It then does
+	// not wait. to and resume_key must be unset.
+	Subscriber    uint64 `protobuf:"varint,16,opt,name=subscriber,proto3" json:"subscriber,omitempty"`     // identifies the sender's process
+	Subscription  uint64 `protobuf:"varint,17,opt,name=subscription,proto3" json:"subscription,omitempty"` // unique for the subscriber
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -185,6 +189,20 @@ func (x *RoundRequest) GetIndex() bool {
 	return false
 }
 
+func (x *RoundRequest) GetSubscriber() uint64 {
+	if x != nil {
+		return x.Subscriber
+	}
+	return 0
+}
+
+func (x *RoundRequest) GetSubscription() uint64 {
+	if x != nil {
+		return x.Subscription
+	}
+	return 0
+}
+
 type RoundResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Changes       []*v1.Change           `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`
@@ -194,8 +212,11 @@ type RoundResponse struct {
 	RangeEnded    bool                   `protobuf:"varint,5,opt,name=range_ended,json=rangeEnded,proto3" json:"range_ended,omitempty"` // resume_key is the end of the range
 	// The stream whose head lies in a later range. The sender must hide the bodies of its records below the floor.
 	UncheckedStream []byte `protobuf:"bytes,6,opt,name=unchecked_stream,json=uncheckedStream,proto3" json:"unchecked_stream,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// If the leader has accepted the subscription: its store, from which Ranges.Poll fetches the pushes, and its range.
+	PushingStore  uint64 `protobuf:"varint,7,opt,name=pushing_store,json=pushingStore,proto3" json:"pushing_store,omitempty"`
+	PushingRange  uint64 `protobuf:"varint,8,opt,name=pushing_range,json=pushingRange,proto3" json:"pushing_range,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RoundResponse) Reset() {
@@ -270,11 +291,208 @@ func (x *RoundResponse) GetUncheckedStream() []byte {
 	return nil
 }
 
+func (x *RoundResponse) GetPushingStore() uint64 {
+	if x != nil {
+		return x.PushingStore
+	}
+	return 0
+}
+
+func (x *RoundResponse) GetPushingRange() uint64 {
+	if x != nil {
+		return x.PushingRange
+	}
+	return 0
+}
+
+// PollRequest waits for the pushes of all subscriptions that a subscriber has on one store.
+type PollRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Subscriber    uint64                 `protobuf:"varint,1,opt,name=subscriber,proto3" json:"subscriber,omitempty"`
+	Cancel        []uint64               `protobuf:"varint,2,rep,packed,name=cancel,proto3" json:"cancel,omitempty"` // subscriptions to end first
+	WaitMs        uint32                 `protobuf:"varint,3,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PollRequest) Reset() {
+	*x = PollRequest{}
+	mi := &file_vipkv_node_v1_round_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PollRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PollRequest) ProtoMessage() {}
+
+func (x *PollRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_round_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PollRequest.ProtoReflect.Descriptor instead.
+func (*PollRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_round_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *PollRequest) GetSubscriber() uint64 {
+	if x != nil {
+		return x.Subscriber
+	}
+	return 0
+}
+
+func (x *PollRequest) GetCancel() []uint64 {
+	if x != nil {
+		return x.Cancel
+	}
+	return nil
+}
+
+func (x *PollRequest) GetWaitMs() uint32 {
+	if x != nil {
+		return x.WaitMs
+	}
+	return 0
+}
+
+type PollResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Pushes        []*ChangePush          `protobuf:"bytes,1,rep,name=pushes,proto3" json:"pushes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PollResponse) Reset() {
+	*x = PollResponse{}
+	mi := &file_vipkv_node_v1_round_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PollResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PollResponse) ProtoMessage() {}
+
+func (x *PollResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_round_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PollResponse.ProtoReflect.Descriptor instead.
+func (*PollResponse) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_round_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *PollResponse) GetPushes() []*ChangePush {
+	if x != nil {
+		return x.Pushes
+	}
+	return nil
+}
+
+// ChangePush has all changes of a subscription with commit timestamps in (from, to], ordered by timestamp. from is the to
+// of the previous push, or of the round that has subscribed. So the subscriber notices a lost push.
+type ChangePush struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Subscription  uint64                 `protobuf:"varint,1,opt,name=subscription,proto3" json:"subscription,omitempty"`
+	From          uint64                 `protobuf:"fixed64,2,opt,name=from,proto3" json:"from,omitempty"`
+	To            uint64                 `protobuf:"fixed64,3,opt,name=to,proto3" json:"to,omitempty"`
+	Changes       []*v1.Change           `protobuf:"bytes,4,rep,name=changes,proto3" json:"changes,omitempty"`
+	Ended         bool                   `protobuf:"varint,5,opt,name=ended,proto3" json:"ended,omitempty"` // no more pushes follow, and from, to and changes are unset
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangePush) Reset() {
+	*x = ChangePush{}
+	mi := &file_vipkv_node_v1_round_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangePush) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangePush) ProtoMessage() {}
+
+func (x *ChangePush) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_round_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangePush.ProtoReflect.Descriptor instead.
+func (*ChangePush) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_round_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *ChangePush) GetSubscription() uint64 {
+	if x != nil {
+		return x.Subscription
+	}
+	return 0
+}
+
+func (x *ChangePush) GetFrom() uint64 {
+	if x != nil {
+		return x.From
+	}
+	return 0
+}
+
+func (x *ChangePush) GetTo() uint64 {
+	if x != nil {
+		return x.To
+	}
+	return 0
+}
+
+func (x *ChangePush) GetChanges() []*v1.Change {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+func (x *ChangePush) GetEnded() bool {
+	if x != nil {
+		return x.Ended
+	}
+	return false
+}
+
 var File_vipkv_node_v1_round_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_round_proto_rawDesc = "" +
 	"\n" +
-	"\x19vipkv/node/v1/round.proto\x12\rvipkv.node.v1\x1a\x15vipkv/v1/backup.proto\x1a\x14vipkv/v1/watch.proto\"\x9e\x03\n" +
+	"\x19vipkv/node/v1/round.proto\x12\rvipkv.node.v1\x1a\x15vipkv/v1/backup.proto\x1a\x14vipkv/v1/watch.proto\"\xe2\x03\n" +
 	"\fRoundRequest\x12\x18\n" +
 	"\astreams\x18\x01 \x01(\bR\astreams\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\fR\x05start\x12\x10\n" +
@@ -292,7 +510,11 @@ const file_vipkv_node_v1_round_proto_rawDesc = "" +
 	"\x06backup\x18\f \x01(\x0e2\x17.vipkv.v1.BackupSectionR\x06backup\x12\x18\n" +
 	"\amembers\x18\r \x01(\bR\amembers\x12\x18\n" +
 	"\acursors\x18\x0e \x01(\bR\acursors\x12\x14\n" +
-	"\x05index\x18\x0f \x01(\bR\x05index\"\xdd\x01\n" +
+	"\x05index\x18\x0f \x01(\bR\x05index\x12\x1e\n" +
+	"\n" +
+	"subscriber\x18\x10 \x01(\x04R\n" +
+	"subscriber\x12\"\n" +
+	"\fsubscription\x18\x11 \x01(\x04R\fsubscription\"\xa7\x02\n" +
 	"\rRoundResponse\x12*\n" +
 	"\achanges\x18\x01 \x03(\v2\x10.vipkv.v1.ChangeR\achanges\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\x04R\x02to\x12\x1d\n" +
@@ -301,7 +523,24 @@ const file_vipkv_node_v1_round_proto_rawDesc = "" +
 	"\x0eresume_version\x18\x04 \x01(\x04R\rresumeVersion\x12\x1f\n" +
 	"\vrange_ended\x18\x05 \x01(\bR\n" +
 	"rangeEnded\x12)\n" +
-	"\x10unchecked_stream\x18\x06 \x01(\fR\x0funcheckedStreamB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
+	"\x10unchecked_stream\x18\x06 \x01(\fR\x0funcheckedStream\x12#\n" +
+	"\rpushing_store\x18\a \x01(\x04R\fpushingStore\x12#\n" +
+	"\rpushing_range\x18\b \x01(\x04R\fpushingRange\"^\n" +
+	"\vPollRequest\x12\x1e\n" +
+	"\n" +
+	"subscriber\x18\x01 \x01(\x04R\n" +
+	"subscriber\x12\x16\n" +
+	"\x06cancel\x18\x02 \x03(\x04R\x06cancel\x12\x17\n" +
+	"\await_ms\x18\x03 \x01(\rR\x06waitMs\"A\n" +
+	"\fPollResponse\x121\n" +
+	"\x06pushes\x18\x01 \x03(\v2\x19.vipkv.node.v1.ChangePushR\x06pushes\"\x96\x01\n" +
+	"\n" +
+	"ChangePush\x12\"\n" +
+	"\fsubscription\x18\x01 \x01(\x04R\fsubscription\x12\x12\n" +
+	"\x04from\x18\x02 \x01(\x06R\x04from\x12\x0e\n" +
+	"\x02to\x18\x03 \x01(\x06R\x02to\x12*\n" +
+	"\achanges\x18\x04 \x03(\v2\x10.vipkv.v1.ChangeR\achanges\x12\x14\n" +
+	"\x05ended\x18\x05 \x01(\bR\x05endedB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
 
 var (
 	file_vipkv_node_v1_round_proto_rawDescOnce sync.Once
@@ -315,21 +554,26 @@ func file_vipkv_node_v1_round_proto_rawDescGZIP() []byte {
 	return file_vipkv_node_v1_round_proto_rawDescData
 }
 
-var file_vipkv_node_v1_round_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_vipkv_node_v1_round_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_vipkv_node_v1_round_proto_goTypes = []any{
 	(*RoundRequest)(nil),  // 0: vipkv.node.v1.RoundRequest
 	(*RoundResponse)(nil), // 1: vipkv.node.v1.RoundResponse
-	(v1.BackupSection)(0), // 2: vipkv.v1.BackupSection
-	(*v1.Change)(nil),     // 3: vipkv.v1.Change
+	(*PollRequest)(nil),   // 2: vipkv.node.v1.PollRequest
+	(*PollResponse)(nil),  // 3: vipkv.node.v1.PollResponse
+	(*ChangePush)(nil),    // 4: vipkv.node.v1.ChangePush
+	(v1.BackupSection)(0), // 5: vipkv.v1.BackupSection
+	(*v1.Change)(nil),     // 6: vipkv.v1.Change
 }
 var file_vipkv_node_v1_round_proto_depIdxs = []int32{
-	2, // 0: vipkv.node.v1.RoundRequest.backup:type_name -> vipkv.v1.BackupSection
-	3, // 1: vipkv.node.v1.RoundResponse.changes:type_name -> vipkv.v1.Change
-	2, // [2:2] is the sub-list for method output_type
-	2, // [2:2] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	5, // 0: vipkv.node.v1.RoundRequest.backup:type_name -> vipkv.v1.BackupSection
+	6, // 1: vipkv.node.v1.RoundResponse.changes:type_name -> vipkv.v1.Change
+	4, // 2: vipkv.node.v1.PollResponse.pushes:type_name -> vipkv.node.v1.ChangePush
+	6, // 3: vipkv.node.v1.ChangePush.changes:type_name -> vipkv.v1.Change
+	4, // [4:4] is the sub-list for method output_type
+	4, // [4:4] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_round_proto_init() }
@@ -343,7 +587,7 @@ func file_vipkv_node_v1_round_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_round_proto_rawDesc), len(file_vipkv_node_v1_round_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   2,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
