@@ -75,10 +75,13 @@ lint: ## go vet, staticcheck, and the rules of this repository (cmd/internal/tid
 	$(TOOL) staticcheck -tags integration ./...
 	go test ./cmd/internal/tidy ./chaos/mutants -count=1
 
-proto: openapi ## generate Go code from proto/**/*.proto (needs protoc, in Debian's protobuf-compiler)
+proto: ## generate Go code from proto/**/*.proto (needs protoc, in Debian's protobuf-compiler)
 	@mkdir -p bin
 	go build -modfile=tools/go.mod -o bin/ google.golang.org/protobuf/cmd/protoc-gen-go google.golang.org/grpc/cmd/protoc-gen-go-grpc
-	PATH=$(CURDIR)/bin:$$PATH protoc -I proto --go_out=. --go_opt=module=github.com/vipkv/vipkv --go-grpc_out=. --go-grpc_opt=module=github.com/vipkv/vipkv $(PROTOS)
+	go build -C tools -buildvcs=false -o ../bin/protoc-gen-codec ./codecgen
+	PATH=$(CURDIR)/bin:$$PATH protoc -I proto --go_out=. --go_opt=module=github.com/vipkv/vipkv --go-grpc_out=. --go-grpc_opt=module=github.com/vipkv/vipkv \
+		--codec_out=. --codec_opt=module=github.com/vipkv/vipkv $(PROTOS)
+	@$(MAKE) --no-print-directory openapi
 
 clean: ## remove bin/ and cached test results (the data in DATA stays)
 	rm -rf bin

@@ -9,9 +9,11 @@ trap 'rm -rf "$out"' EXIT
 mkdir -p bin
 go build -modfile=tools/go.mod -o bin/ \
 	google.golang.org/protobuf/cmd/protoc-gen-go google.golang.org/grpc/cmd/protoc-gen-go-grpc
+go build -C tools -buildvcs=false -o ../bin/protoc-gen-codec ./codecgen
 PATH="$PWD/bin:$PATH" protoc -I proto \
 	--go_out="$out" --go_opt=module=github.com/vipkv/vipkv \
 	--go-grpc_out="$out" --go-grpc_opt=module=github.com/vipkv/vipkv \
+	--codec_out="$out" --codec_opt=module=github.com/vipkv/vipkv \
 	proto/vipkv/v1/*.proto proto/vipkv/node/v1/*.proto
 status=0
 while IFS= read -r file; do

@@ -8,6 +8,7 @@ import (
 	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/kv/gateway/admission"
+	"github.com/vipkv/vipkv/proto/codec"
 	"github.com/vipkv/vipkv/proto/pipe"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )
@@ -88,13 +89,12 @@ func chargeAndEncode(s *admission.Share, answer any) (pipe.Response, error) {
 	if !ok {
 		return pipe.Response{}, fmt.Errorf("an answer is a %T, not a message", answer)
 	}
-	size := gproto.Size(m)
+	size := codec.Size(m)
 	charge, err := s.Answer(size)
 	if err != nil {
 		return pipe.Response{}, err
 	}
-	options := gproto.MarshalOptions{UseCachedSize: true}
-	encoded, err := options.MarshalAppend(make([]byte, 0, size), m)
+	encoded, err := codec.AppendSized(make([]byte, 0, size), m, size)
 	if err != nil {
 		charge.Release()
 		return pipe.Response{}, fmt.Errorf("encode an answer: %w", err)

@@ -23,7 +23,7 @@ const windowBytes = 64 << 10
 // connections from the listener that Control.Listen returns.
 func ServerOptions() []grpc.ServerOption {
 	return []grpc.ServerOption{
-		grpc.ForceServerCodecV2(newCodec()), grpc.StaticStreamWindowSize(windowBytes),
+		grpc.ForceServerCodecV2(serverCodec{}), grpc.StaticStreamWindowSize(windowBytes),
 		grpc.MaxConcurrentStreams(1024),
 	}
 }

@@ -11,13 +11,12 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/encoding"
-	"google.golang.org/grpc/encoding/proto"
 	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/status"
 	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/kv/gateway/admission"
+	"github.com/vipkv/vipkv/proto/codec"
 	"github.com/vipkv/vipkv/proto/pipe"
 )
 
@@ -159,8 +158,7 @@ func decode(
 	// Discard unknown fields, because they could hold memory that is no longer charged. Decoded data can outlive the
 	// charge of its message in two cases: a pipe's calls keep running after the next message is read, and a Commit's
 	// cleanup continues after the answer.
-	options := gproto.UnmarshalOptions{DiscardUnknown: true}
-	if err := options.Unmarshal(encoded, message); err != nil {
+	if err := codec.UnmarshalKnown(encoded, message); err != nil {
 		return status.Error(codes.InvalidArgument, "the request cannot be decoded for this method")
 	}
 	return accept(s, message)
@@ -215,13 +213,13 @@ func (w *wire) SendMsg(m any) error {
 	if !ok {
 		return fmt.Errorf("an answer is a %T, not a message", m)
 	}
-	out, err := w.newOutgoing(gproto.Size(message))
+	size := codec.Size(message)
+	out, err := w.newOutgoing(size)
 	if err != nil {
 		return err
 	}
 	answer := out.Answer
-	options := gproto.MarshalOptions{UseCachedSize: true}
-	encoded, err := options.MarshalAppend((*out.whole)[:0], message)
+	encoded, err := codec.AppendSized((*out.whole)[:0], message, size)
 	if err != nil {
 		answer.Release()
 		return fmt.Errorf("encode an answer: %w", err)
@@ -347,15 +345,13 @@ func (o *outgoing) Put(*[]byte) {
 // encodedMessage is a message that SendMsg has already encoded.
 type encodedMessage mem.BufferSlice
 
-// codec is gRPC's codec for protocol buffers, except that it returns an encodedMessage unchanged.
-type codec struct{ encoding.CodecV2 }
-
-func newCodec() codec { return codec{encoding.GetCodecV2(proto.Name)} }
+// serverCodec is the codec for protocol buffers, except that it returns an encodedMessage unchanged.
+type serverCodec struct{ codec.GRPC }
 
 // Marshal implements encoding.CodecV2.
-func (c codec) Marshal(v any) (mem.BufferSlice, error) {
+func (c serverCodec) Marshal(v any) (mem.BufferSlice, error) {
 	if m, ok := v.(encodedMessage); ok {
 		return mem.BufferSlice(m), nil
 	}
-	return c.CodecV2.Marshal(v)
+	return c.GRPC.Marshal(v)
 }

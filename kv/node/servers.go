@@ -16,6 +16,7 @@ import (
 	"github.com/vipkv/vipkv/kv/activity/audit"
 	"github.com/vipkv/vipkv/kv/backup/restore/unseal"
 	"github.com/vipkv/vipkv/kv/gateway"
+	"github.com/vipkv/vipkv/proto/codec"
 	"github.com/vipkv/vipkv/proto/pipe"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -88,7 +89,7 @@ func (n *Node) servers() (clientServer, peerServer *grpc.Server, healthServer *h
 	}{n.services, clientServer})
 	peerServer = grpc.NewServer(serverOptions(
 		grpc.MaxRecvMsgSize(peerMessageBytesMax), grpc.MaxSendMsgSize(peerMessageBytesMax),
-		grpc.MaxConcurrentStreams(peerStreamsMax), grpc.Creds(n.conns.handshaker.Server()),
+		grpc.MaxConcurrentStreams(peerStreamsMax), grpc.Creds(n.conns.handshaker.Server()), grpc.ForceServerCodecV2(codec.GRPC{}),
 		grpc.ChainUnaryInterceptor(n.gate.unary, recoverCommands(n.log)),
 		grpc.StreamInterceptor(n.gate.stream))...)
 	internalpb.RegisterRaftServer(peerServer, &raftServer{store: n.store})

@@ -20,6 +20,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials"
+
+	"github.com/vipkv/vipkv/proto/codec"
 )
 
 const (
@@ -88,6 +90,7 @@ func (d *Dialer) Options(connect Func, creds credentials.TransportCredentials) [
 	}
 	return []grpc.DialOption{
 		grpc.WithContextDialer(t.try),
+		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(codec.GRPC{})),
 		grpc.WithTransportCredentials(limitedHandshake{creds, new(atomic.Int32)}),
 		grpc.WithConnectParams(grpc.ConnectParams{MinConnectTimeout: limit, Backoff: backoff.Config{
 			BaseDelay: 50 * time.Millisecond, Multiplier: 1.5, Jitter: 0.2, MaxDelay: 500 * time.Millisecond}}),

@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/vipkv/vipkv/proto/codec"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
 )
@@ -173,7 +174,7 @@ func (p *clientPipe) invoke(
 func (p *clientPipe) invokeAs(
 	ctx context.Context, credential, method string, request, response proto.Message, server *peer.Peer,
 ) (sent bool, err error) {
-	encoded, err := proto.Marshal(request)
+	encoded, err := codec.Marshal(request)
 	if err != nil {
 		return false, nil // the ordinary gRPC call will report this error
 	}
@@ -195,7 +196,7 @@ func (p *clientPipe) invokeAs(
 	if c.err != nil {
 		return true, c.err
 	}
-	if err := proto.Unmarshal(c.response, response); err != nil {
+	if err := codec.Unmarshal(c.response, response); err != nil {
 		return true, status.Errorf(codes.Internal, "decode the response: %v", err)
 	}
 	return true, nil

@@ -11,6 +11,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/peer"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/vipkv/vipkv/proto/codec"
 )
 
 const (
@@ -84,7 +86,7 @@ func (c *Conn) Invoke(
 ) error {
 	in, inOK := request.(proto.Message)
 	out, outOK := response.(proto.Message)
-	canUsePipe := inOK && outOK && ctx.Err() == nil && proto.Size(in) <= requestBytesMax
+	canUsePipe := inOK && outOK && ctx.Err() == nil && codec.Size(in) <= requestBytesMax
 	server := new(peer.Peer)
 	for _, o := range opts {
 		switch o := o.(type) {

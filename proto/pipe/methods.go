@@ -8,6 +8,8 @@ import (
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
+
+	"github.com/vipkv/vipkv/proto/codec"
 )
 
 // Methods is a registry of unary gRPC methods, in which a Handler looks up the method of a call. It implements
@@ -52,12 +54,12 @@ func (m *Methods) Handler(i grpc.UnaryServerInterceptor) Handler {
 		}
 		answer, err := method.Handle(method.Service, ctx, func(into any) error {
 			defer r.MarkCharged()
-			return proto.Unmarshal(r.Request, into.(proto.Message))
+			return codec.Unmarshal(r.Request, into.(proto.Message))
 		}, i)
 		if err != nil {
 			return Response{}, err
 		}
-		encoded, err := proto.Marshal(answer.(proto.Message))
+		encoded, err := codec.Marshal(answer.(proto.Message))
 		return Response{Bytes: encoded}, err
 	}
 }

@@ -8,13 +8,14 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/codec"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
 // encodeMessage returns the full name of a message's type and the encoded message.
 func encodeMessage(m gproto.Message) (name string, encoded []byte, err error) {
-	encoded, err = gproto.Marshal(m)
+	encoded, err = codec.Marshal(m)
 	return string(m.ProtoReflect().Descriptor().FullName()), encoded, err
 }
 
@@ -25,7 +26,7 @@ func decodeMessage(name string, encoded []byte) (gproto.Message, error) {
 		return nil, err
 	}
 	m := t.New().Interface()
-	return m, gproto.Unmarshal(encoded, m)
+	return m, codec.Unmarshal(encoded, m)
 }
 
 // encodeCommand encodes a command for sending to another node.
