@@ -142,3 +142,13 @@ func Signal(c chan<- struct{}) {
 	default:
 	}
 }
+
+// Left returns the time until the deadline of ctx. ok is false if there is none, or if s is not Real, whose clock is the
+// only one that deadlines can be compared with.
+func Left(ctx context.Context, s Scheduler) (d time.Duration, ok bool) {
+	deadline, ok := ctx.Deadline()
+	if _, isReal := s.(Real); !ok || !isReal {
+		return 0, false
+	}
+	return time.Until(deadline), true
+}

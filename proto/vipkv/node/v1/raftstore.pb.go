@@ -1980,7 +1980,9 @@ type RaftMessage struct {
 	LastApplied *LastApplied `protobuf:"bytes,18,opt,name=last_applied,json=lastApplied,proto3" json:"last_applied,omitempty"`
 	// In the offer of a range snapshot: a range needs the receiver for its quorum, even if it is low on disk space.
 	NeedsLowDisks bool    `protobuf:"varint,21,opt,name=needs_low_disks,json=needsLowDisks,proto3" json:"needs_low_disks,omitempty"`
-	Strain        *Strain `protobuf:"bytes,24,opt,name=strain,proto3" json:"strain,omitempty"` // set while a tenant suffers from the load on the sender's store
+	Strain        *Strain `protobuf:"bytes,24,opt,name=strain,proto3" json:"strain,omitempty"` // sent by nodes up to 0.3.0, and ignored
+	// The sender's newest report, in its first message to the receiver after it has made one.
+	Demand *DemandReport `protobuf:"bytes,33,opt,name=demand,proto3" json:"demand,omitempty"`
 	// At most one of the following is set, and then there is no message.
 	Support *Support `protobuf:"bytes,14,opt,name=support,proto3" json:"support,omitempty"` // between two stores; the ids of range and replicas are 0
 	Rest    *Rest    `protobuf:"bytes,15,opt,name=rest,proto3" json:"rest,omitempty"`       // from a leader: the range is idle, and no more heartbeats will come
@@ -2144,6 +2146,13 @@ func (x *RaftMessage) GetStrain() *Strain {
 	return nil
 }
 
+func (x *RaftMessage) GetDemand() *DemandReport {
+	if x != nil {
+		return x.Demand
+	}
+	return nil
+}
+
 func (x *RaftMessage) GetSupport() *Support {
 	if x != nil {
 		return x.Support
@@ -2214,7 +2223,210 @@ func (x *RaftMessage) GetMerge() *MergeSignal {
 	return nil
 }
 
-// Strain reports a tenant whose small commands are slow (package txn/fair). A store that ignores it paces less.
+// DemandReport tells what tenants ask of a store. It is a hint: without it, a store's scheduler decides by what else it
+// knows. The fields are those of Report in package txn/fair/policy.
+type DemandReport struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Asked         float32                `protobuf:"fixed32,1,opt,name=asked,proto3" json:"asked,omitempty"`
+	Light         float32                `protobuf:"fixed32,2,opt,name=light,proto3" json:"light,omitempty"`
+	Harmed        bool                   `protobuf:"varint,3,opt,name=harmed,proto3" json:"harmed,omitempty"`
+	Uneasy        bool                   `protobuf:"varint,4,opt,name=uneasy,proto3" json:"uneasy,omitempty"`
+	Probing       bool                   `protobuf:"varint,5,opt,name=probing,proto3" json:"probing,omitempty"`
+	Tenants       []*TenantDemand        `protobuf:"bytes,6,rep,name=tenants,proto3" json:"tenants,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DemandReport) Reset() {
+	*x = DemandReport{}
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DemandReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DemandReport) ProtoMessage() {}
+
+func (x *DemandReport) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DemandReport.ProtoReflect.Descriptor instead.
+func (*DemandReport) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *DemandReport) GetAsked() float32 {
+	if x != nil {
+		return x.Asked
+	}
+	return 0
+}
+
+func (x *DemandReport) GetLight() float32 {
+	if x != nil {
+		return x.Light
+	}
+	return 0
+}
+
+func (x *DemandReport) GetHarmed() bool {
+	if x != nil {
+		return x.Harmed
+	}
+	return false
+}
+
+func (x *DemandReport) GetUneasy() bool {
+	if x != nil {
+		return x.Uneasy
+	}
+	return false
+}
+
+func (x *DemandReport) GetProbing() bool {
+	if x != nil {
+		return x.Probing
+	}
+	return false
+}
+
+func (x *DemandReport) GetTenants() []*TenantDemand {
+	if x != nil {
+		return x.Tenants
+	}
+	return nil
+}
+
+// TenantDemand is a tenant's part of a DemandReport. The fields are those of Demand in package txn/fair/policy.
+type TenantDemand struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Tenant        uint32                 `protobuf:"varint,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	Weight        float32                `protobuf:"fixed32,2,opt,name=weight,proto3" json:"weight,omitempty"`
+	Asked         float32                `protobuf:"fixed32,3,opt,name=asked,proto3" json:"asked,omitempty"`
+	Done          float32                `protobuf:"fixed32,4,opt,name=done,proto3" json:"done,omitempty"`
+	Hidden        float32                `protobuf:"fixed32,5,opt,name=hidden,proto3" json:"hidden,omitempty"`
+	Wanting       float32                `protobuf:"fixed32,6,opt,name=wanting,proto3" json:"wanting,omitempty"`
+	Running       float32                `protobuf:"fixed32,7,opt,name=running,proto3" json:"running,omitempty"`
+	Busy          bool                   `protobuf:"varint,8,opt,name=busy,proto3" json:"busy,omitempty"`
+	Pressing      bool                   `protobuf:"varint,9,opt,name=pressing,proto3" json:"pressing,omitempty"`
+	Held          bool                   `protobuf:"varint,10,opt,name=held,proto3" json:"held,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TenantDemand) Reset() {
+	*x = TenantDemand{}
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TenantDemand) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TenantDemand) ProtoMessage() {}
+
+func (x *TenantDemand) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TenantDemand.ProtoReflect.Descriptor instead.
+func (*TenantDemand) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *TenantDemand) GetTenant() uint32 {
+	if x != nil {
+		return x.Tenant
+	}
+	return 0
+}
+
+func (x *TenantDemand) GetWeight() float32 {
+	if x != nil {
+		return x.Weight
+	}
+	return 0
+}
+
+func (x *TenantDemand) GetAsked() float32 {
+	if x != nil {
+		return x.Asked
+	}
+	return 0
+}
+
+func (x *TenantDemand) GetDone() float32 {
+	if x != nil {
+		return x.Done
+	}
+	return 0
+}
+
+func (x *TenantDemand) GetHidden() float32 {
+	if x != nil {
+		return x.Hidden
+	}
+	return 0
+}
+
+func (x *TenantDemand) GetWanting() float32 {
+	if x != nil {
+		return x.Wanting
+	}
+	return 0
+}
+
+func (x *TenantDemand) GetRunning() float32 {
+	if x != nil {
+		return x.Running
+	}
+	return 0
+}
+
+func (x *TenantDemand) GetBusy() bool {
+	if x != nil {
+		return x.Busy
+	}
+	return false
+}
+
+func (x *TenantDemand) GetPressing() bool {
+	if x != nil {
+		return x.Pressing
+	}
+	return false
+}
+
+func (x *TenantDemand) GetHeld() bool {
+	if x != nil {
+		return x.Held
+	}
+	return false
+}
+
+// Strain is the report of nodes up to 0.3.0 on a tenant whose small commands are slow.
 type Strain struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Tenant        uint32                 `protobuf:"varint,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
@@ -2226,7 +2438,7 @@ type Strain struct {
 
 func (x *Strain) Reset() {
 	*x = Strain{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[24]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2238,7 +2450,7 @@ func (x *Strain) String() string {
 func (*Strain) ProtoMessage() {}
 
 func (x *Strain) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[24]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2251,7 +2463,7 @@ func (x *Strain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Strain.ProtoReflect.Descriptor instead.
 func (*Strain) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{24}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Strain) GetTenant() uint32 {
@@ -2288,7 +2500,7 @@ type Support struct {
 
 func (x *Support) Reset() {
 	*x = Support{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[25]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2300,7 +2512,7 @@ func (x *Support) String() string {
 func (*Support) ProtoMessage() {}
 
 func (x *Support) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[25]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2313,7 +2525,7 @@ func (x *Support) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Support.ProtoReflect.Descriptor instead.
 func (*Support) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{25}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Support) GetBoot() uint64 {
@@ -2354,7 +2566,7 @@ type SupportAnswer struct {
 
 func (x *SupportAnswer) Reset() {
 	*x = SupportAnswer{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[26]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2366,7 +2578,7 @@ func (x *SupportAnswer) String() string {
 func (*SupportAnswer) ProtoMessage() {}
 
 func (x *SupportAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[26]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2379,7 +2591,7 @@ func (x *SupportAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SupportAnswer.ProtoReflect.Descriptor instead.
 func (*SupportAnswer) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{26}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *SupportAnswer) GetEpoch() uint64 {
@@ -2408,7 +2620,7 @@ type LastApplied struct {
 
 func (x *LastApplied) Reset() {
 	*x = LastApplied{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[27]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2420,7 +2632,7 @@ func (x *LastApplied) String() string {
 func (*LastApplied) ProtoMessage() {}
 
 func (x *LastApplied) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[27]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2433,7 +2645,7 @@ func (x *LastApplied) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LastApplied.ProtoReflect.Descriptor instead.
 func (*LastApplied) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{27}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *LastApplied) GetTerm() uint64 {
@@ -2468,7 +2680,7 @@ type Rest struct {
 
 func (x *Rest) Reset() {
 	*x = Rest{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[28]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2480,7 +2692,7 @@ func (x *Rest) String() string {
 func (*Rest) ProtoMessage() {}
 
 func (x *Rest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[28]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2493,7 +2705,7 @@ func (x *Rest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rest.ProtoReflect.Descriptor instead.
 func (*Rest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{28}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Rest) GetTerm() uint64 {
@@ -2521,7 +2733,7 @@ type Promise struct {
 
 func (x *Promise) Reset() {
 	*x = Promise{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[29]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2533,7 +2745,7 @@ func (x *Promise) String() string {
 func (*Promise) ProtoMessage() {}
 
 func (x *Promise) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[29]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2546,7 +2758,7 @@ func (x *Promise) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Promise.ProtoReflect.Descriptor instead.
 func (*Promise) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{29}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Promise) GetTerm() uint64 {
@@ -2573,7 +2785,7 @@ type Gone struct {
 
 func (x *Gone) Reset() {
 	*x = Gone{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[30]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2585,7 +2797,7 @@ func (x *Gone) String() string {
 func (*Gone) ProtoMessage() {}
 
 func (x *Gone) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[30]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2598,7 +2810,7 @@ func (x *Gone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Gone.ProtoReflect.Descriptor instead.
 func (*Gone) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{30}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Gone) GetNextReplicaId() uint64 {
@@ -2617,7 +2829,7 @@ type RaftBatch struct {
 
 func (x *RaftBatch) Reset() {
 	*x = RaftBatch{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[31]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2629,7 +2841,7 @@ func (x *RaftBatch) String() string {
 func (*RaftBatch) ProtoMessage() {}
 
 func (x *RaftBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[31]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2642,7 +2854,7 @@ func (x *RaftBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaftBatch.ProtoReflect.Descriptor instead.
 func (*RaftBatch) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{31}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *RaftBatch) GetMessages() []*RaftMessage {
@@ -2665,7 +2877,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[32]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2677,7 +2889,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[32]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2690,7 +2902,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{32}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *SnapshotHeader) GetMessage() *RaftMessage {
@@ -2736,7 +2948,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[33]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2748,7 +2960,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[33]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2761,7 +2973,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{33}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *SnapshotChunk) GetKind() isSnapshotChunk_Kind {
@@ -2845,7 +3057,7 @@ type TableEnd struct {
 
 func (x *TableEnd) Reset() {
 	*x = TableEnd{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[34]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2857,7 +3069,7 @@ func (x *TableEnd) String() string {
 func (*TableEnd) ProtoMessage() {}
 
 func (x *TableEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[34]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2870,7 +3082,7 @@ func (x *TableEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableEnd.ProtoReflect.Descriptor instead.
 func (*TableEnd) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{34}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *TableEnd) GetBytes() uint64 {
@@ -2896,7 +3108,7 @@ type SnapshotEnd struct {
 
 func (x *SnapshotEnd) Reset() {
 	*x = SnapshotEnd{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[35]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2908,7 +3120,7 @@ func (x *SnapshotEnd) String() string {
 func (*SnapshotEnd) ProtoMessage() {}
 
 func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[35]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2921,7 +3133,7 @@ func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotEnd.ProtoReflect.Descriptor instead.
 func (*SnapshotEnd) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{35}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *SnapshotEnd) GetTables() uint32 {
@@ -2943,7 +3155,7 @@ type SnapshotResponse struct {
 
 func (x *SnapshotResponse) Reset() {
 	*x = SnapshotResponse{}
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[36]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2955,7 +3167,7 @@ func (x *SnapshotResponse) String() string {
 func (*SnapshotResponse) ProtoMessage() {}
 
 func (x *SnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[36]
+	mi := &file_vipkv_node_v1_raftstore_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2968,7 +3180,7 @@ func (x *SnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{36}
+	return file_vipkv_node_v1_raftstore_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *SnapshotResponse) GetAccepted() bool {
@@ -3165,7 +3377,7 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\x15ChangeReplicasCommand\x12/\n" +
 	"\x05after\x18\x01 \x01(\v2\x19.vipkv.node.v1.DescriptorR\x05after\x12\x1f\n" +
 	"\vexpect_conf\x18\x02 \x01(\x04R\n" +
-	"expectConf\"\xf9\a\n" +
+	"expectConf\"\xae\b\n" +
 	"\vRaftMessage\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1d\n" +
 	"\n" +
@@ -3188,7 +3400,8 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\x0epromised_epoch\x18\r \x01(\x06R\rpromisedEpoch\x12=\n" +
 	"\flast_applied\x18\x12 \x01(\v2\x1a.vipkv.node.v1.LastAppliedR\vlastApplied\x12&\n" +
 	"\x0fneeds_low_disks\x18\x15 \x01(\bR\rneedsLowDisks\x12-\n" +
-	"\x06strain\x18\x18 \x01(\v2\x15.vipkv.node.v1.StrainR\x06strain\x120\n" +
+	"\x06strain\x18\x18 \x01(\v2\x15.vipkv.node.v1.StrainR\x06strain\x123\n" +
+	"\x06demand\x18! \x01(\v2\x1b.vipkv.node.v1.DemandReportR\x06demand\x120\n" +
 	"\asupport\x18\x0e \x01(\v2\x16.vipkv.node.v1.SupportR\asupport\x12'\n" +
 	"\x04rest\x18\x0f \x01(\v2\x13.vipkv.node.v1.RestR\x04rest\x120\n" +
 	"\ainquiry\x18\x10 \x01(\v2\x16.vipkv.node.v1.PromiseR\ainquiry\x120\n" +
@@ -3198,7 +3411,26 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\tneeds_log\x18\x16 \x01(\bR\bneedsLog\x12!\n" +
 	"\fsnapshot_end\x18\x17 \x01(\fR\vsnapshotEnd\x120\n" +
 	"\x14snapshot_end_version\x18\x1f \x01(\x04R\x12snapshotEndVersion\x120\n" +
-	"\x05merge\x18  \x01(\v2\x1a.vipkv.node.v1.MergeSignalR\x05mergeJ\x04\b\f\x10\r\"T\n" +
+	"\x05merge\x18  \x01(\v2\x1a.vipkv.node.v1.MergeSignalR\x05mergeJ\x04\b\f\x10\r\"\xbb\x01\n" +
+	"\fDemandReport\x12\x14\n" +
+	"\x05asked\x18\x01 \x01(\x02R\x05asked\x12\x14\n" +
+	"\x05light\x18\x02 \x01(\x02R\x05light\x12\x16\n" +
+	"\x06harmed\x18\x03 \x01(\bR\x06harmed\x12\x16\n" +
+	"\x06uneasy\x18\x04 \x01(\bR\x06uneasy\x12\x18\n" +
+	"\aprobing\x18\x05 \x01(\bR\aprobing\x125\n" +
+	"\atenants\x18\x06 \x03(\v2\x1b.vipkv.node.v1.TenantDemandR\atenants\"\xf8\x01\n" +
+	"\fTenantDemand\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x16\n" +
+	"\x06weight\x18\x02 \x01(\x02R\x06weight\x12\x14\n" +
+	"\x05asked\x18\x03 \x01(\x02R\x05asked\x12\x12\n" +
+	"\x04done\x18\x04 \x01(\x02R\x04done\x12\x16\n" +
+	"\x06hidden\x18\x05 \x01(\x02R\x06hidden\x12\x18\n" +
+	"\awanting\x18\x06 \x01(\x02R\awanting\x12\x18\n" +
+	"\arunning\x18\a \x01(\x02R\arunning\x12\x12\n" +
+	"\x04busy\x18\b \x01(\bR\x04busy\x12\x1a\n" +
+	"\bpressing\x18\t \x01(\bR\bpressing\x12\x12\n" +
+	"\x04held\x18\n" +
+	" \x01(\bR\x04held\"T\n" +
 	"\x06Strain\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x14\n" +
 	"\x05level\x18\x02 \x01(\x02R\x05level\x12\x1c\n" +
@@ -3270,7 +3502,7 @@ func file_vipkv_node_v1_raftstore_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_node_v1_raftstore_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_vipkv_node_v1_raftstore_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
+var file_vipkv_node_v1_raftstore_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
 var file_vipkv_node_v1_raftstore_proto_goTypes = []any{
 	(ReplicaRole)(0),              // 0: vipkv.node.v1.ReplicaRole
 	(Border)(0),                   // 1: vipkv.node.v1.Border
@@ -3300,19 +3532,21 @@ var file_vipkv_node_v1_raftstore_proto_goTypes = []any{
 	(*TruncateCommand)(nil),       // 25: vipkv.node.v1.TruncateCommand
 	(*ChangeReplicasCommand)(nil), // 26: vipkv.node.v1.ChangeReplicasCommand
 	(*RaftMessage)(nil),           // 27: vipkv.node.v1.RaftMessage
-	(*Strain)(nil),                // 28: vipkv.node.v1.Strain
-	(*Support)(nil),               // 29: vipkv.node.v1.Support
-	(*SupportAnswer)(nil),         // 30: vipkv.node.v1.SupportAnswer
-	(*LastApplied)(nil),           // 31: vipkv.node.v1.LastApplied
-	(*Rest)(nil),                  // 32: vipkv.node.v1.Rest
-	(*Promise)(nil),               // 33: vipkv.node.v1.Promise
-	(*Gone)(nil),                  // 34: vipkv.node.v1.Gone
-	(*RaftBatch)(nil),             // 35: vipkv.node.v1.RaftBatch
-	(*SnapshotHeader)(nil),        // 36: vipkv.node.v1.SnapshotHeader
-	(*SnapshotChunk)(nil),         // 37: vipkv.node.v1.SnapshotChunk
-	(*TableEnd)(nil),              // 38: vipkv.node.v1.TableEnd
-	(*SnapshotEnd)(nil),           // 39: vipkv.node.v1.SnapshotEnd
-	(*SnapshotResponse)(nil),      // 40: vipkv.node.v1.SnapshotResponse
+	(*DemandReport)(nil),          // 28: vipkv.node.v1.DemandReport
+	(*TenantDemand)(nil),          // 29: vipkv.node.v1.TenantDemand
+	(*Strain)(nil),                // 30: vipkv.node.v1.Strain
+	(*Support)(nil),               // 31: vipkv.node.v1.Support
+	(*SupportAnswer)(nil),         // 32: vipkv.node.v1.SupportAnswer
+	(*LastApplied)(nil),           // 33: vipkv.node.v1.LastApplied
+	(*Rest)(nil),                  // 34: vipkv.node.v1.Rest
+	(*Promise)(nil),               // 35: vipkv.node.v1.Promise
+	(*Gone)(nil),                  // 36: vipkv.node.v1.Gone
+	(*RaftBatch)(nil),             // 37: vipkv.node.v1.RaftBatch
+	(*SnapshotHeader)(nil),        // 38: vipkv.node.v1.SnapshotHeader
+	(*SnapshotChunk)(nil),         // 39: vipkv.node.v1.SnapshotChunk
+	(*TableEnd)(nil),              // 40: vipkv.node.v1.TableEnd
+	(*SnapshotEnd)(nil),           // 41: vipkv.node.v1.SnapshotEnd
+	(*SnapshotResponse)(nil),      // 42: vipkv.node.v1.SnapshotResponse
 }
 var file_vipkv_node_v1_raftstore_proto_depIdxs = []int32{
 	0,  // 0: vipkv.node.v1.Replica.role:type_name -> vipkv.node.v1.ReplicaRole
@@ -3327,7 +3561,7 @@ var file_vipkv_node_v1_raftstore_proto_depIdxs = []int32{
 	10, // 9: vipkv.node.v1.RangeState.freeze:type_name -> vipkv.node.v1.Freeze
 	2,  // 10: vipkv.node.v1.Merge.phase:type_name -> vipkv.node.v1.Merge.Phase
 	6,  // 11: vipkv.node.v1.Merge.right:type_name -> vipkv.node.v1.Descriptor
-	31, // 12: vipkv.node.v1.Origin.split:type_name -> vipkv.node.v1.LastApplied
+	33, // 12: vipkv.node.v1.Origin.split:type_name -> vipkv.node.v1.LastApplied
 	15, // 13: vipkv.node.v1.Past.expiring:type_name -> vipkv.node.v1.Expiring
 	14, // 14: vipkv.node.v1.Past.tenants:type_name -> vipkv.node.v1.TenantsPast
 	15, // 15: vipkv.node.v1.TenantsPast.expiring:type_name -> vipkv.node.v1.Expiring
@@ -3349,27 +3583,29 @@ var file_vipkv_node_v1_raftstore_proto_depIdxs = []int32{
 	9,  // 31: vipkv.node.v1.MergeSignal.merge:type_name -> vipkv.node.v1.Merge
 	13, // 32: vipkv.node.v1.MergeSignal.past:type_name -> vipkv.node.v1.Past
 	6,  // 33: vipkv.node.v1.ChangeReplicasCommand.after:type_name -> vipkv.node.v1.Descriptor
-	34, // 34: vipkv.node.v1.RaftMessage.gone:type_name -> vipkv.node.v1.Gone
-	31, // 35: vipkv.node.v1.RaftMessage.last_applied:type_name -> vipkv.node.v1.LastApplied
-	28, // 36: vipkv.node.v1.RaftMessage.strain:type_name -> vipkv.node.v1.Strain
-	29, // 37: vipkv.node.v1.RaftMessage.support:type_name -> vipkv.node.v1.Support
-	32, // 38: vipkv.node.v1.RaftMessage.rest:type_name -> vipkv.node.v1.Rest
-	33, // 39: vipkv.node.v1.RaftMessage.inquiry:type_name -> vipkv.node.v1.Promise
-	33, // 40: vipkv.node.v1.RaftMessage.release:type_name -> vipkv.node.v1.Promise
-	24, // 41: vipkv.node.v1.RaftMessage.merge:type_name -> vipkv.node.v1.MergeSignal
-	30, // 42: vipkv.node.v1.Support.answer:type_name -> vipkv.node.v1.SupportAnswer
-	27, // 43: vipkv.node.v1.RaftBatch.messages:type_name -> vipkv.node.v1.RaftMessage
-	27, // 44: vipkv.node.v1.SnapshotHeader.message:type_name -> vipkv.node.v1.RaftMessage
-	8,  // 45: vipkv.node.v1.SnapshotHeader.state:type_name -> vipkv.node.v1.RangeState
-	16, // 46: vipkv.node.v1.SnapshotHeader.truncated:type_name -> vipkv.node.v1.TruncatedState
-	36, // 47: vipkv.node.v1.SnapshotChunk.header:type_name -> vipkv.node.v1.SnapshotHeader
-	38, // 48: vipkv.node.v1.SnapshotChunk.table_end:type_name -> vipkv.node.v1.TableEnd
-	39, // 49: vipkv.node.v1.SnapshotChunk.end:type_name -> vipkv.node.v1.SnapshotEnd
-	50, // [50:50] is the sub-list for method output_type
-	50, // [50:50] is the sub-list for method input_type
-	50, // [50:50] is the sub-list for extension type_name
-	50, // [50:50] is the sub-list for extension extendee
-	0,  // [0:50] is the sub-list for field type_name
+	36, // 34: vipkv.node.v1.RaftMessage.gone:type_name -> vipkv.node.v1.Gone
+	33, // 35: vipkv.node.v1.RaftMessage.last_applied:type_name -> vipkv.node.v1.LastApplied
+	30, // 36: vipkv.node.v1.RaftMessage.strain:type_name -> vipkv.node.v1.Strain
+	28, // 37: vipkv.node.v1.RaftMessage.demand:type_name -> vipkv.node.v1.DemandReport
+	31, // 38: vipkv.node.v1.RaftMessage.support:type_name -> vipkv.node.v1.Support
+	34, // 39: vipkv.node.v1.RaftMessage.rest:type_name -> vipkv.node.v1.Rest
+	35, // 40: vipkv.node.v1.RaftMessage.inquiry:type_name -> vipkv.node.v1.Promise
+	35, // 41: vipkv.node.v1.RaftMessage.release:type_name -> vipkv.node.v1.Promise
+	24, // 42: vipkv.node.v1.RaftMessage.merge:type_name -> vipkv.node.v1.MergeSignal
+	29, // 43: vipkv.node.v1.DemandReport.tenants:type_name -> vipkv.node.v1.TenantDemand
+	32, // 44: vipkv.node.v1.Support.answer:type_name -> vipkv.node.v1.SupportAnswer
+	27, // 45: vipkv.node.v1.RaftBatch.messages:type_name -> vipkv.node.v1.RaftMessage
+	27, // 46: vipkv.node.v1.SnapshotHeader.message:type_name -> vipkv.node.v1.RaftMessage
+	8,  // 47: vipkv.node.v1.SnapshotHeader.state:type_name -> vipkv.node.v1.RangeState
+	16, // 48: vipkv.node.v1.SnapshotHeader.truncated:type_name -> vipkv.node.v1.TruncatedState
+	38, // 49: vipkv.node.v1.SnapshotChunk.header:type_name -> vipkv.node.v1.SnapshotHeader
+	40, // 50: vipkv.node.v1.SnapshotChunk.table_end:type_name -> vipkv.node.v1.TableEnd
+	41, // 51: vipkv.node.v1.SnapshotChunk.end:type_name -> vipkv.node.v1.SnapshotEnd
+	52, // [52:52] is the sub-list for method output_type
+	52, // [52:52] is the sub-list for method input_type
+	52, // [52:52] is the sub-list for extension type_name
+	52, // [52:52] is the sub-list for extension extendee
+	0,  // [0:52] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_raftstore_proto_init() }
@@ -3387,7 +3623,7 @@ func file_vipkv_node_v1_raftstore_proto_init() {
 		(*Command_Writes)(nil),
 		(*Command_Merge)(nil),
 	}
-	file_vipkv_node_v1_raftstore_proto_msgTypes[33].OneofWrappers = []any{
+	file_vipkv_node_v1_raftstore_proto_msgTypes[35].OneofWrappers = []any{
 		(*SnapshotChunk_Header)(nil),
 		(*SnapshotChunk_Data)(nil),
 		(*SnapshotChunk_TableEnd)(nil),
@@ -3399,7 +3635,7 @@ func file_vipkv_node_v1_raftstore_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_raftstore_proto_rawDesc), len(file_vipkv_node_v1_raftstore_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   37,
+			NumMessages:   39,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -569,6 +569,9 @@ func (m *RaftMessage) PlainVT() bool {
 	if m.GetStrain() != nil {
 		return false
 	}
+	if m.GetDemand() != nil {
+		return false
+	}
 	if m.GetSupport() != nil {
 		return false
 	}
@@ -598,7 +601,7 @@ func (m *RaftMessage) PlainVT() bool {
 
 // If this does not compile, run make proto.
 func _(m *RaftMessage) {
-	_ = &RaftMessage{protoimpl.MessageState{}, m.RangeId, m.FromStore, m.FromReplica, m.ToStore, m.ToReplica, m.Message, m.RangeStart, m.EpochConf, m.EpochVersion, m.Gone, m.LowDisk, m.HasEntries, m.PromisedEpoch, m.LastApplied, m.NeedsLowDisks, m.Strain, m.Support, m.Rest, m.Inquiry, m.Release, m.AskEstablished, m.Established, m.NeedsLog, m.SnapshotEnd, m.SnapshotEndVersion, m.Merge, nil, 0}
+	_ = &RaftMessage{protoimpl.MessageState{}, m.RangeId, m.FromStore, m.FromReplica, m.ToStore, m.ToReplica, m.Message, m.RangeStart, m.EpochConf, m.EpochVersion, m.Gone, m.LowDisk, m.HasEntries, m.PromisedEpoch, m.LastApplied, m.NeedsLowDisks, m.Strain, m.Demand, m.Support, m.Rest, m.Inquiry, m.Release, m.AskEstablished, m.Established, m.NeedsLog, m.SnapshotEnd, m.SnapshotEndVersion, m.Merge, nil, 0}
 }
 
 // PlainVT reports whether the other VT methods treat m as the protobuf library does. See package codec.
