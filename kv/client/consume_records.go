@@ -121,7 +121,7 @@ func (r *recordReader) resyncRecords(ctx context.Context, gap error) error {
 	if err != nil {
 		return err
 	}
-	younger, head, err := r.c.Seek(ctx, r.stream, r.afterSave())
+	younger, head, err := r.c.seek(ctx, r.stream, r.afterSave(), true)
 	switch {
 	case err != nil:
 		return err

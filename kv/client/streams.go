@@ -27,7 +27,8 @@ type Record struct {
 	Version      uint64 // the commit timestamp of the Append, Replace or Redact
 	State        RecordState
 	AppendTime   time.Time // when it was appended, by the cluster's time, to the millisecond; Replace and Redact keep it
-	Sender       string    // the user of Send; empty for other records, and after EraseUser
+	Sender       string    // the user of Send, or as given to Import; empty for other records, and after EraseUser
+	OriginalTime time.Time // as given to Import, to the millisecond; zero for other records. See Time
 }
 
 // RecordState says whether a record was changed after its Append.
@@ -108,7 +109,7 @@ type ReadOptions struct {
 	Reverse  bool   // newest first
 	Limit    int    // records per page; 0: 100; at most 10,000
 	MaxBytes int    // bytes per page; 0: 4 MiB, which is also the maximum
-	// Since and Until, if not zero, select the records with Since <= AppendTime < Until. Each costs a Seek.
+	// Since and Until, if not zero, select the records with Since <= Record.Time() < Until. Each costs a Seek.
 	Since, Until time.Time
 }
 
@@ -122,6 +123,8 @@ type Head struct {
 	Keep        time.Duration // how long records are kept (see Client.Retain); 0: for ever
 	KeepSet     bool          // Retain was called; otherwise the tenant's default applies in place of Keep
 	Members     int           // the number of its members; see Client.SetMembers
+	// OriginalTimes is true if the stream may have records with an OriginalTime.
+	OriginalTimes bool
 }
 
 // ReadPage is one page of records.
@@ -274,6 +277,6 @@ func head(pb *vipkvpb.HeadResponse) Head {
 	return Head{
 		Exists: pb.GetExists(), LastSeq: pb.GetLastSeq(), FloorSeq: pb.GetFloorSeq(), Epoch: pb.GetEpoch(),
 		LastVersion: pb.GetLastVersion(), Keep: time.Duration(pb.GetKeepMs()) * time.Millisecond,
-		KeepSet: pb.GetKeepSet(), Members: int(pb.GetMembers()),
+		KeepSet: pb.GetKeepSet(), Members: int(pb.GetMembers()), OriginalTimes: pb.GetOriginalTimes(),
 	}
 }

@@ -13,16 +13,25 @@ import (
 )
 
 func recordOf(r *vipkvpb.Record) Record {
-	return Record{
+	record := Record{
 		Seq: r.Seq, ClientID: r.ClientId, Body: r.Body, Version: r.Version, State: RecordState(r.State), Sender: r.Sender,
 		AppendTime: time.UnixMilli(proto.Timestamp(cmp.Or(r.AppendedVersion, r.Version)).Physical()),
 	}
+	if r.TimeMs != 0 {
+		record.OriginalTime = time.UnixMilli(r.TimeMs)
+	}
+	return record
 }
 
-// Seek returns the sequence number of the first readable record that was appended at or after a time, and the state of
+// Seek returns the sequence number of the first readable record whose Time is at or after a given one, and the state of
 // the stream. If there is no such record, the number is Head.LastSeq + 1.
 func (c *Client) Seek(ctx context.Context, stream string, at time.Time) (uint64, Head, error) {
-	req := &vipkvpb.SeekRequest{Stream: []byte(stream), TimeMs: at.Add(time.Millisecond - 1).UnixMilli()}
+	return c.seek(ctx, stream, at, false)
+}
+
+// seek is Seek. With byAppend, it goes by Record.AppendTime.
+func (c *Client) seek(ctx context.Context, stream string, at time.Time, byAppend bool) (uint64, Head, error) {
+	req := &vipkvpb.SeekRequest{Stream: []byte(stream), TimeMs: at.Add(time.Millisecond - 1).UnixMilli(), ByAppend: byAppend}
 	var res *vipkvpb.SeekResponse
 	err := c.do(ctx, call{name: "seek", key: streamRoutingKey(stream),
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {

@@ -70,6 +70,11 @@ func (r *Restores) Load(ctx context.Context, req *vipkvpb.LoadRequest) (*vipkvpb
 	if err := r.Admin.Registry.CheckRestoring(ctx, t); err != nil {
 		return nil, err
 	}
+	if slices.ContainsFunc(req.Streams, hasOriginalTimes) {
+		if err := r.Admin.ClusterVersion.Require(version.Push, "loading records with original times"); err != nil {
+			return nil, err
+		}
+	}
 	if err := r.loadIndex(ctx, t, req); err != nil {
 		return nil, err
 	}

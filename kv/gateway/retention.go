@@ -91,7 +91,7 @@ func (r *Retention) truncateExpired(
 	ctx context.Context, t proto.TenantID, s *vipkvpb.NamedHead, keepMs int64,
 ) (bool, error) {
 	run := func(p route.Plan) error { return r.Router.Run(ctx, p, route.AllowAll) }
-	beforeSeq, err := seek(run, t, s, r.NowMs()-keepMs)
+	beforeSeq, err := seek(run, t, s, mvcc.RecordTimeMs, r.NowMs()-keepMs)
 	if err != nil || beforeSeq == s.Head.FloorSeq {
 		return false, err
 	}

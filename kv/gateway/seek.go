@@ -1,7 +1,6 @@
 package gateway
 
 import (
-	"cmp"
 	"context"
 
 	"github.com/vipkv/vipkv/kv/gateway/route"
@@ -19,15 +18,21 @@ func (g *Gateway) Seek(ctx context.Context, req *vipkvpb.SeekRequest) (*vipkvpb.
 	resp := &vipkvpb.SeekResponse{Seq: head.LastSeq + 1, Head: head}
 	if proto.Timestamp(head.LastVersion).Physical() >= req.TimeMs {
 		run := func(p route.Plan) error { return g.run(ctx, p) }
-		resp.Seq, err = seek(run, principal(ctx).Tenant(), &vipkvpb.NamedHead{Stream: req.Stream, Head: head}, req.TimeMs)
+		timeOf := mvcc.RecordTimeMs
+		if req.ByAppend {
+			timeOf = mvcc.AppendTimeMs
+		}
+		resp.Seq, err = seek(run, principal(ctx).Tenant(), &vipkvpb.NamedHead{Stream: req.Stream, Head: head}, timeOf, req.TimeMs)
 	}
 	return resp, err
 }
 
-// seek returns the number of the first record that was appended at or after timeMs, or the number after the last
-// record. Times of appends rise with the numbers, so it uses binary search. It tries the floor first, which is the usual
+// seek returns the number of the first record whose time is at or after timeMs, or the number after the last
+// record. Times rise with the numbers, so it uses binary search. It tries the floor first, which is the usual
 // result for retention. run carries out a plan.
-func seek(run func(route.Plan) error, t proto.TenantID, s *vipkvpb.NamedHead, timeMs int64) (uint64, error) {
+func seek(
+	run func(route.Plan) error, t proto.TenantID, s *vipkvpb.NamedHead, timeOf func(*vipkvpb.Record) int64, timeMs int64,
+) (uint64, error) {
 	lo, hi := s.Head.FloorSeq, s.Head.LastSeq+1
 	for probe := lo; lo < hi; probe = lo + (hi-lo)/2 {
 		p, err := mvcc.NewReadPlan(t, &vipkvpb.ReadRequest{
@@ -40,16 +45,11 @@ func seek(run func(route.Plan) error, t proto.TenantID, s *vipkvpb.NamedHead, ti
 			return 0, err
 		}
 		// A record that was truncated meanwhile counts as older.
-		if found := p.Response().Records; len(found) > 0 && appendedMs(found[0]) >= timeMs {
+		if found := p.Response().Records; len(found) > 0 && timeOf(found[0]) >= timeMs {
 			hi = probe
 		} else {
 			lo = probe + 1
 		}
 	}
 	return lo, nil
-}
-
-// appendedMs returns the time at which a record was appended, in milliseconds since 1970.
-func appendedMs(r *vipkvpb.Record) int64 {
-	return proto.Timestamp(cmp.Or(r.AppendedVersion, r.Version)).Physical()
 }

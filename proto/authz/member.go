@@ -46,6 +46,10 @@ func (c *checker) conversationRequest(request any) {
 		if len(r.Remove) > 0 {
 			c.stream(remove, r.Stream)
 		}
+	case *vipkvpb.ImportRequest: // it speaks for any sender
+		for _, a := range []vipkvpb.Action{read, appendTo, amend} {
+			c.stream(a, r.Append.GetStream())
+		}
 	case *vipkvpb.MembersRequest:
 		c.conversation(r.User, r.Stream, read)
 	case *vipkvpb.HistoryRequest:

@@ -129,6 +129,7 @@ func TestRequestsAgainstNaiveCheck(t *testing.T) {
 				&vipkvpb.SeekRequest{Stream: a}:                   n.may(a, read),
 				&vipkvpb.BatchLastRequest{Streams: both}:          n.may(a, read) && n.may(b, read),
 				&vipkvpb.AppendRememberedRequest{Append: appendA}: n.may(a, appendTo),
+				&vipkvpb.ImportRequest{Append: appendA}:           n.may(a, read, appendTo, amend),
 				&vipkvpb.ListConsumersRequest{}:                   true,
 				&vipkvpb.RegisterConsumerRequest{Cursor: a, Target: &vipkvpb.WatchTarget{
 					Kind: &vipkvpb.WatchTarget_Stream{Stream: b}}}: n.may(a, read, write) && n.may(b, read, watch),

@@ -20,6 +20,8 @@ type appender struct {
 	h      headRow // the stream's head; updated in memory, then written back
 	window *Window // if the leader has no cached window, nil until loadWindow is called
 	sender string  // the user of a Send; empty for all other commands
+	// imports is true if the records of the request have senders and times of their own. Other commands ignore these.
+	imports bool
 }
 
 // newAppender reads the head of the named stream and returns an appender for the stream.
@@ -231,6 +233,9 @@ func (a *appender) prepare(
 		if i == 0 && a.Lifecycle {
 			rec.tag = tagOf(r)
 		}
+		if a.imports {
+			rec.timeMs = r.Records[i].GetTimeMs()
+		}
 		p.records[i], err = a.seal(rec.append(h.append(nil)), &h, key, nil, r.Records[i].GetBody())
 		if err != nil {
 			return p, err
@@ -245,7 +250,7 @@ func (a *appender) publish(p *pendingAppend, commit proto.Timestamp) error {
 		a.writeEventAt(commit, eventCreate, &a.h, nil)
 	}
 	if !a.h.exists() {
-		a.h.floor, a.h.epoch, a.h.deleted = p.first, p.epoch, false
+		a.h.floor, a.h.epoch, a.h.deleted, a.h.originalTimes = p.first, p.epoch, false, false
 	}
 	added := make([]windowID, len(p.records))
 	for i, stored := range p.records {
@@ -255,6 +260,7 @@ func (a *appender) publish(p *pendingAppend, commit proto.Timestamp) error {
 			return err
 		}
 		a.h.openBytes += uint64(a.set(key, stored))
+		a.h.originalTimes = a.h.originalTimes || rec.timeMs != 0
 		added[i] = windowID{rec.id.hash(a.h.epoch), commit.Physical(), rec.tag}
 	}
 	a.h.last, a.h.lastVersion = a.h.last+uint64(len(p.records)), commit

@@ -28,6 +28,10 @@ func (c *Command) parseMembers() error {
 		return c.dropIndex(r)
 	case *internalpb.LoadIndexRequest:
 		return c.loadIndex(r)
+	case *internalpb.ImportRecordsRequest:
+		return c.importRecords(r)
+	case *internalpb.IndexSendersRequest:
+		return c.indexSenders(r)
 	}
 	return c.parseTxn()
 }

@@ -228,6 +228,8 @@
 //	    no command sees the members from before. The index only says where to look.
 //	I13. After a timestamp T, any change to a stream with members leaves a timestamp above T in its head or in the
 //	    cursor, which garbage collection never removes. So a sync needs no old versions (ChangedBetween).
+//	I14. The times of a stream's readable records (RecordTimeMs) never fall, and none lies after its record's append. An
+//	    original time serves only Seek and retention. Ids, rounds and garbage collection go by versions.
 //
 // To test: go test ./txn/mvcc. The tests compare plain keys and streams with models, under random splits and garbage
 // collection, and recount the stored bytes after each command. testdata holds data-driven tests of garbage collection.

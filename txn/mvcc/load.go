@@ -272,7 +272,7 @@ func (l *loader) newHead(k streamKeys, s *vipkvpb.LoadedStream) (headRow, error)
 	}
 	// No record is open: the ids of the loaded records are not remembered.
 	h := headRow{last: s.Head.LastSeq, floor: s.Head.FloorSeq, savedSeq: s.Head.LastSeq, lastVersion: lastVersion,
-		keepMs: s.Head.KeepMs}
+		keepMs: s.Head.KeepMs, originalTimes: s.Head.OriginalTimes}
 	if s.Head.KeepSet || h.keepMs != 0 {
 		h.keepIssuedMs = 1 // before every request
 	}
@@ -301,7 +301,10 @@ func (l *loader) record(key []byte, rec *vipkvpb.Record) error {
 		}
 		l.drop(keys.Version(key, f.ts), f.size)
 	}
-	stored := storedRecord{state: byte(rec.State), appended: cmp.Or(proto.Timestamp(rec.AppendedVersion), ts)}
+	stored := storedRecord{state: byte(rec.State), appended: cmp.Or(proto.Timestamp(rec.AppendedVersion), ts), timeMs: rec.TimeMs}
+	if rec.TimeMs < 0 || rec.TimeMs > stored.appended.Physical() { // I14
+		return rpcerr.Invalid("streams.records.time_ms", "is negative, or lies after the record's append")
+	}
 	if rec.ClientId != "" {
 		stored.id = recordID{source: idClient, id: []byte(rec.ClientId)}
 	}

@@ -30,6 +30,7 @@ type Seqs struct{ First, Last uint64 }
 type recordRun struct {
 	Seqs
 	appended proto.Timestamp // of the last one
+	timeMs   int64           // its original time; 0: none
 }
 
 // floorSign is a tombstone on a record's key. It shows that a stream's floor was at least floor at some timestamp.
@@ -50,6 +51,8 @@ type streamRows struct {
 	intent    versionRef // on the head; its key is nil if there is none
 	events    []versionRef
 	members   []versionRef // and their cursors
+
+	originalTimes bool // a record has an original time
 }
 
 // BeginRange says that the next items belong to a range that starts at a replicated key.
@@ -129,13 +132,14 @@ func (r *streamRows) addRecord(seq uint64, f *foundVersion) {
 	if !newest {
 		return
 	}
+	r.originalTimes = r.originalTimes || rec.timeMs != 0
 	if err != nil {
 		rec.appended = f.ts // a damaged record is still there, and reading it reports the damage
 	}
 	if n := len(r.runs); n > 0 && r.runs[n-1].Last+1 == seq {
-		r.runs[n-1].Last, r.runs[n-1].appended = seq, rec.appended
+		r.runs[n-1].Last, r.runs[n-1].appended, r.runs[n-1].timeMs = seq, rec.appended, rec.timeMs
 	} else {
-		r.runs = append(r.runs, recordRun{Seqs{seq, seq}, rec.appended})
+		r.runs = append(r.runs, recordRun{Seqs{seq, seq}, rec.appended, rec.timeMs})
 	}
 }
 
@@ -190,23 +194,23 @@ func (r *streamRows) judge() *BrokenStream {
 
 // findLost sets Lost and stubs, and raises Floor to the first record that is left.
 func (b *BrokenStream) findLost() {
-	next, before := b.Floor, proto.Timestamp(0) // before is the time of the record before next, if that is readable
+	next, before := b.Floor, recordRun{} // before ends with the record before next, if that is readable
 	lose := func(last uint64) {
 		if last < next {
 			return
 		}
-		if b.Lost = append(b.Lost, Seqs{next, last}); before == 0 {
+		if b.Lost = append(b.Lost, Seqs{next, last}); before.appended == 0 {
 			b.Floor = last + 1
 			return
 		}
 		// A stub has the millisecond of the record before it, because Seek needs the times in order. It must not have the
 		// exact time of the lost record: a restore would take it for that record's redaction, and apply it to older backups.
-		b.stubs = append(b.stubs, recordRun{Seqs{next, last}, proto.StubTime(before)})
+		b.stubs = append(b.stubs, recordRun{Seqs{next, last}, proto.StubTime(before.appended), before.timeMs})
 	}
 	for _, run := range b.rows.runs {
 		if run.Last >= next {
 			lose(run.First - 1)
-			next, before = run.Last+1, run.appended
+			next, before = run.Last+1, run
 		}
 	}
 	lose(b.Last)
@@ -238,7 +242,8 @@ func (b *BrokenStream) Mend(m Mending) error {
 		return m.Write(k, value, int64(len(k)+len(value)))
 	}
 	for _, run := range b.stubs {
-		stub, header := storedRecord{state: recordRedacted, appended: run.appended}, header{kind: kindRecord, start: run.appended}
+		stub := storedRecord{state: recordRedacted, appended: run.appended, timeMs: run.timeMs}
+		header := header{kind: kindRecord, start: run.appended}
 		value := stub.append(header.append(nil))
 		for seq := run.First; seq <= run.Last; seq++ {
 			if err := set(r.keys.record(seq), run.appended, value); err != nil {
@@ -254,6 +259,7 @@ func (b *BrokenStream) Mend(m Mending) error {
 	if !b.keepsOpenRecords() {
 		h.savedSeq, h.openBytes = b.Last, 0
 	}
+	h.originalTimes = h.originalTimes || r.originalTimes
 	if n := len(r.runs); n > 0 {
 		h.lastVersion = max(h.lastVersion, r.runs[n-1].appended)
 	}

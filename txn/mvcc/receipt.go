@@ -122,6 +122,12 @@ func (a *appender) appendReceiptKey(r *vipkvpb.AppendRequest) []byte {
 		}
 		ids = append(ids, []byte(rec.ClientId))
 	}
+	if a.imports {
+		for _, rec := range r.Records {
+			ids = append(ids, []byte(rec.Sender))
+		}
+		return a.receiptKey('i', r.RequestId, ids...)
+	}
 	if a.sender != "" {
 		return a.receiptKey('s', r.RequestId, append(ids, []byte(a.sender))...)
 	}

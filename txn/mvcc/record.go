@@ -18,8 +18,11 @@ const (
 	recordRedacted = 2
 )
 
-// tagFollows is set in the stored source of a record's id if a tag follows the id.
-const tagFollows = 0x80
+// Flags in the stored source of a record's id. They say which fields follow the id.
+const (
+	tagFollows  = 0x80
+	timeFollows = 0x40 // gate version.Push
+)
 
 // storedRecord is the content of a record's version after the header.
 type storedRecord struct {
@@ -27,6 +30,7 @@ type storedRecord struct {
 	id       recordID
 	tag      idHash          // of its request (tagOf); 0 unless it is the request's first record
 	appended proto.Timestamp // version of its append; replacing the record does not change it
+	timeMs   int64           // Record.TimeMs
 	envelope []byte          // of the body; a redacted record has none
 
 	seq uint64 // from its key
@@ -38,10 +42,16 @@ func (r *storedRecord) append(b []byte) []byte {
 	if r.tag != 0 {
 		b[len(b)-1] |= tagFollows
 	}
+	if r.timeMs != 0 {
+		b[len(b)-1] |= timeFollows
+	}
 	b = binary.AppendUvarint(b, uint64(len(r.id.id)))
 	b = append(b, r.id.id...)
 	if r.tag != 0 {
 		b = binary.BigEndian.AppendUint64(b, uint64(r.tag))
+	}
+	if r.timeMs != 0 {
+		b = binary.BigEndian.AppendUint64(b, uint64(r.timeMs))
 	}
 	if r.state != recordAppended {
 		b = binary.BigEndian.AppendUint64(b, uint64(r.appended))
@@ -55,7 +65,7 @@ func recordOf(f *foundVersion) (storedRecord, error) {
 		return storedRecord{}, errMalformed("record", f.rest)
 	}
 	r := storedRecord{state: f.rest[0], appended: f.ts}
-	r.id.source = f.rest[1] &^ tagFollows
+	r.id.source = f.rest[1] &^ (tagFollows | timeFollows)
 	b := f.rest[2:]
 	n, w := binary.Uvarint(b)
 	if w <= 0 || n > uint64(len(b)-w) {
@@ -68,6 +78,12 @@ func recordOf(f *foundVersion) (storedRecord, error) {
 		if r.tag, b = cutTag(b); r.tag == 0 {
 			return storedRecord{}, errMalformed("record", f.rest)
 		}
+	}
+	if f.rest[1]&timeFollows != 0 {
+		if len(b) < 8 || int64(binary.BigEndian.Uint64(b)) <= 0 {
+			return storedRecord{}, errMalformed("record", f.rest)
+		}
+		r.timeMs, b = int64(binary.BigEndian.Uint64(b)), b[8:]
 	}
 	if r.state != recordAppended {
 		if len(b) < 8 {
@@ -125,7 +141,7 @@ func (e *eval) recordAt(s streamKeys, seq uint64, f *foundVersion, withoutBody b
 	if err != nil {
 		return nil, err
 	}
-	rec := &vipkvpb.Record{Seq: seq, Version: uint64(f.ts), State: vipkvpb.RecordState(stored.state)}
+	rec := &vipkvpb.Record{Seq: seq, Version: uint64(f.ts), State: vipkvpb.RecordState(stored.state), TimeMs: stored.timeMs}
 	sender, id := stored.id.parts()
 	if rec.Sender = string(sender); stored.id.kind() == idClient {
 		rec.ClientId = string(id)

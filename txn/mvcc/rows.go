@@ -62,6 +62,8 @@ type headRow struct {
 	keepIssuedMs int64 // when the request that set keepMs was issued, in milliseconds since 1970
 	// deleted is true after DeleteStream. The row then only keeps the numbers of the stream's past from being reused.
 	deleted bool
+	// originalTimes is true if the stream may have records with an original time.
+	originalTimes bool
 	membership
 
 	version proto.Timestamp // version of the row; 0 if there is none
@@ -74,6 +76,8 @@ const (
 	headStateDeleted = 0x80
 	// headHasMembership is added to the state if a membership follows the other fields.
 	headHasMembership = 0x40
+	// headHasOriginalTimes is added to the state for headRow.originalTimes (gate version.Push).
+	headHasOriginalTimes = 0x20
 
 	headPayloadBytes = 1 + 8 + 8 + epochBytes + 8 + 8 + 8 + 8 + 8 + 8
 )
@@ -86,6 +90,9 @@ func (h *headRow) append(b []byte) []byte {
 	}
 	if h.membersVersion != 0 {
 		b[len(b)-1] |= headHasMembership
+	}
+	if h.originalTimes {
+		b[len(b)-1] |= headHasOriginalTimes
 	}
 	b = binary.BigEndian.AppendUint64(b, h.last)
 	b = binary.BigEndian.AppendUint64(b, h.floor)
@@ -110,6 +117,9 @@ func (h *headRow) parse(b []byte) error {
 	if h.membersVersion != 0 {
 		size, flags = size+membershipBytes, headHasMembership
 	}
+	if h.originalTimes = len(b) > 0 && b[0]&headHasOriginalTimes != 0; h.originalTimes {
+		flags |= headHasOriginalTimes
+	}
 	if len(b) != size || b[0] != headStateNormal|flags && b[0] != headStateDeleted|flags {
 		return errMalformed("head", b)
 	}
@@ -133,7 +143,7 @@ func (h *headRow) response() *vipkvpb.HeadResponse {
 	return &vipkvpb.HeadResponse{
 		Exists: true, LastSeq: h.last, FloorSeq: h.floor,
 		Epoch: bytes.Clone(h.epoch[:]), LastVersion: uint64(h.lastVersion), KeepMs: h.keepMs,
-		KeepSet: h.keepIssuedMs != 0, Members: h.members,
+		KeepSet: h.keepIssuedMs != 0, Members: h.members, OriginalTimes: h.originalTimes,
 	}
 }
 

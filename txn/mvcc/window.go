@@ -66,14 +66,18 @@ func (id recordID) valid() bool {
 
 // idOf returns the id of the record with the given index in the request.
 func (a *appender) idOf(r *vipkvpb.AppendRequest, index int) recordID {
+	sender := a.sender
+	if a.imports {
+		sender = r.Records[index].GetSender()
+	}
 	if id := r.Records[index].GetClientId(); id != "" {
-		return recordID{idClient, []byte(id)}.by(a.sender)
+		return recordID{idClient, []byte(id)}.by(sender)
 	}
 	if r.RequestId == nil {
-		return recordID{}.by(a.sender)
+		return recordID{}.by(sender)
 	}
 	id := append(make([]byte, 0, reqid.Length+3), r.RequestId.Id...)
-	return recordID{idRequest, binary.AppendUvarint(id, uint64(index))}.by(a.sender)
+	return recordID{idRequest, binary.AppendUvarint(id, uint64(index))}.by(sender)
 }
 
 // hashInputBytes is the room on the stack for the input of a hash. It is enough for the usual ids.

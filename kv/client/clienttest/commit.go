@@ -130,15 +130,20 @@ func appendRecords(s *store, t *tenant, r *vipkvpb.AppendRequest) (*vipkvpb.Appe
 // checkAppend validates an append. If the stream already contains the records, it returns the original answer, marked
 // as a duplicate. It returns nil, nil if the records may be appended.
 func (t *tenant) checkAppend(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse, error) {
+	return t.checkRecords(r, func(*vipkvpb.Record) string { return "" })
+}
+
+// checkRecords is checkAppend for records that may have senders.
+func (t *tenant) checkRecords(r *vipkvpb.AppendRequest, senderOf func(*vipkvpb.Record) string) (*vipkvpb.AppendResponse, error) {
 	if len(r.Records) == 0 || len(r.Stream) == 0 {
 		return nil, rpcerr.Invalid("records", "no records or no stream name given")
 	}
 	st := t.streams[string(r.Stream)]
 	// Either none of the records is stored yet, or all are stored in the same order and with the same bodies. Any other
 	// overlap is a conflict. first is the stored copy of the first record, or nil.
-	h, first := st.head(), st.find("", r.Records[0].ClientId)
+	h, first := st.head(), st.find(senderOf(r.Records[0]), r.Records[0].ClientId)
 	for i, rec := range r.Records {
-		known := st.find("", rec.ClientId)
+		known := st.find(senderOf(rec), rec.ClientId)
 		if (known == nil) != (first == nil) ||
 			known != nil && (known.Seq != first.Seq+uint64(i) || st.contradicts(known, rec.Body)) {
 			return nil, t.conflict(r, "the stream has some of the client ids already")
@@ -171,6 +176,11 @@ func (s *stream) find(sender, clientID string) *vipkvpb.Record {
 
 // append stores the records without any checks. It creates the stream if necessary.
 func (t *tenant) append(r *vipkvpb.AppendRequest, sender string, version uint64) *vipkvpb.AppendResponse {
+	return t.store(r, version, func(_, stored *vipkvpb.Record) { stored.Sender = sender })
+}
+
+// store is append with a function that completes each record.
+func (t *tenant) store(r *vipkvpb.AppendRequest, version uint64, complete func(given, stored *vipkvpb.Record)) *vipkvpb.AppendResponse {
 	st := t.streams[string(r.Stream)]
 	if st == nil {
 		epoch := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, version), uint64(len(t.streams)))
@@ -181,7 +191,8 @@ func (t *tenant) append(r *vipkvpb.AppendRequest, sender string, version uint64)
 	}
 	first := uint64(len(st.records) + 1)
 	for i, rec := range r.Records {
-		stored := &vipkvpb.Record{Seq: first + uint64(i), ClientId: rec.ClientId, Body: rec.Body, Version: version, Sender: sender}
+		stored := &vipkvpb.Record{Seq: first + uint64(i), ClientId: rec.ClientId, Body: rec.Body, Version: version}
+		complete(rec, stored)
 		st.records, st.byID[idOf(stored)], st.changedAt = append(st.records, stored), stored, version
 		t.changes.add(st, &vipkvpb.Change{Kind: kindAppend, Key: r.Stream, Version: version, Record: stored})
 	}

@@ -37,7 +37,11 @@ func (n *streamsServer) Seek(ctx context.Context, r *vipkvpb.SeekRequest) (*vipk
 		st := t.streams[string(r.Stream)]
 		res.Head = st.head()
 		res.Seq = res.Head.FloorSeq
-		for res.Seq <= res.Head.LastSeq && vipkv.Timestamp(appendedAt(st.records[res.Seq-1])).Physical() < r.TimeMs {
+		timeOf := timeMs
+		if r.ByAppend {
+			timeOf = func(rec *vipkvpb.Record) int64 { return vipkv.Timestamp(appendedAt(rec)).Physical() }
+		}
+		for res.Seq <= res.Head.LastSeq && timeOf(st.records[res.Seq-1]) < r.TimeMs {
 			res.Seq++
 		}
 		return nil

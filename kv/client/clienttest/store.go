@@ -63,6 +63,8 @@ type stream struct {
 
 	members   map[string]*member // by user
 	changedAt uint64             // the version of the last change that concerns the inboxes of all members
+
+	originalTimes bool // a record has been imported with a time
 }
 
 // recordID identifies a record that has a client id.
@@ -221,6 +223,6 @@ func (s *stream) head() *vipkvpb.HeadResponse {
 	n := uint64(len(s.records))
 	return &vipkvpb.HeadResponse{
 		Exists: true, LastSeq: n, FloorSeq: s.floor, Epoch: s.epoch, LastVersion: appendedAt(s.records[n-1]),
-		KeepMs: s.keepMs, KeepSet: s.keepSet, Members: uint32(len(s.members)),
+		KeepMs: s.keepMs, KeepSet: s.keepSet, Members: uint32(len(s.members)), OriginalTimes: s.originalTimes,
 	}
 }

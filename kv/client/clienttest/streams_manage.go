@@ -134,7 +134,7 @@ func (t *tenant) redact(s *store, name []byte, old *vipkvpb.Record) uint64 {
 // answer in flight, so it stays as it is.
 func (t *tenant) amend(s *store, name []byte, old, rec *vipkvpb.Record) uint64 {
 	st, kind := t.streams[string(name)], kindReplace
-	rec.Seq, rec.Version, rec.AppendedVersion = old.Seq, s.nextTimestamp(), appendedAt(old)
+	rec.Seq, rec.Version, rec.AppendedVersion, rec.TimeMs = old.Seq, s.nextTimestamp(), appendedAt(old), old.TimeMs
 	if st.records[rec.Seq-1], st.changedAt = rec, rec.Version; st.byID[idOf(old)] == old {
 		delete(st.byID, idOf(old))
 		st.byID[idOf(rec)] = rec

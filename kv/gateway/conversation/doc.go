@@ -1,5 +1,5 @@
 // Package conversation carries out the calls of the Conversations service that take more than one command: Inbox,
-// EraseUser and the edits of records. Package mvcc has the rows and commands, and package gateway admits the callers.
+// Import, EraseUser and the edits of records. Package mvcc has the rows and commands, and package gateway admits the callers.
 //
 // The life of an Inbox:
 //  1. If the caller wants a token, Service.Inbox takes a timestamp. It becomes the token.

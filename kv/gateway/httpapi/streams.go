@@ -76,10 +76,11 @@ type record struct {
 	Version    uint64  `json:"version,string"`
 	State      string  `json:"state"`
 	AppendedMs int64   `json:"appendedMs,string"`
+	TimeMs     int64   `json:"timeMs,omitempty,string"`
 }
 
 func recordOf(r *vipkvpb.Record, withBody bool) *record {
-	out := &record{Seq: r.Seq, Sender: r.Sender, ClientID: r.ClientId, Version: r.Version,
+	out := &record{Seq: r.Seq, Sender: r.Sender, ClientID: r.ClientId, Version: r.Version, TimeMs: r.TimeMs,
 		AppendedMs: proto.Timestamp(cmp.Or(r.AppendedVersion, r.Version)).Physical(),
 		State:      strings.ToLower(strings.TrimPrefix(r.State.String(), "RECORD_"))}
 	if withBody && r.State != vipkvpb.RecordState_RECORD_REDACTED {

@@ -280,7 +280,7 @@ func withoutValue(c *vipkvpb.Change) *vipkvpb.Change {
 		Truncated: c.Truncated, FloorSeq: c.FloorSeq, KeepMs: c.KeepMs, Removed: c.Removed, Erased: c.Erased}
 	if r := c.Record; r != nil {
 		bare.Record = &vipkvpb.Record{Seq: r.Seq, ClientId: r.ClientId, Version: r.Version, State: r.State,
-			AppendedVersion: r.AppendedVersion, Sender: r.Sender}
+			AppendedVersion: r.AppendedVersion, Sender: r.Sender, TimeMs: r.TimeMs}
 	}
 	if m := c.Member; m != nil {
 		bare.Member = &vipkvpb.Member{User: m.User, FirstSeq: m.FirstSeq, ReadOnly: m.ReadOnly, ReadSeq: m.ReadSeq, Version: m.Version}

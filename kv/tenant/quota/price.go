@@ -106,6 +106,12 @@ func priceOf(request any) (p price) {
 		if p.units, p.addsData = writeUnits(nil, r.Body), true; r.RememberMs != 0 {
 			p.units++
 		}
+	case *vipkvpb.ImportRequest: // each sender may need an entry in the index
+		senders := map[string]bool{"": true}
+		for _, record := range r.Append.GetRecords() {
+			senders[record.GetSender()] = true
+		}
+		p.units, p.addsData = appendUnits(r.Append)+int64(len(senders)-1), true
 	case *vipkvpb.SetMembersRequest: // a member's row, and its entry in the index
 		p.units, p.addsData = 2*int64(len(r.Set)+len(r.Remove)), len(r.Set) > 0 || r.Record != nil
 		if r.Record != nil {
