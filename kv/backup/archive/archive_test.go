@@ -50,6 +50,7 @@ type fixture struct {
 	adjust  func(*Part) // if not nil, changes each part of a run
 	omitted []Omission
 	members bool // each part gets a frame of members
+	times   bool // each part gets a record with an original time
 }
 
 func openFixture(t *testing.T, dir string) *fixture {
@@ -88,6 +89,13 @@ func (f *fixture) run(to int64, from map[string]int64) {
 			rows, err := frame.SealRows(d, frame.Position{From: p.From, To: day(to), Section: frame.Members}, []*vipkvpb.Change{
 				{Kind: vipkvpb.ChangeKind_CHANGE_KIND_MEMBER, Key: []byte("s"), Member: &vipkvpb.Member{User: "ada"}, Removed: true}})
 			must(t, errors.Join(err, w.Add(ctx, p, &vipkvpb.BackupFrame{Section: frame.Members, Sealed: rows})))
+		}
+		if p.OriginalTimes = f.times; f.times {
+			counts = frame.Counts{1, 0, 1}.WithOriginalTimes()
+			rows, err := frame.SealRows(d, frame.Position{From: p.From, To: day(to), Section: frame.Records}, []*vipkvpb.Change{
+				{Kind: vipkvpb.ChangeKind_CHANGE_KIND_APPEND, Key: []byte("s"), Version: uint64(day(to)),
+					Record: &vipkvpb.Record{Seq: 1, Version: uint64(day(to)), TimeMs: 1000}}})
+			must(t, errors.Join(err, w.Add(ctx, p, &vipkvpb.BackupFrame{Section: frame.Records, Sealed: rows})))
 		}
 		last, err := frame.SealDescription(d, p.From, day(to), &internalpb.TenantDescription{Frames: counts})
 		must(t, errors.Join(err, w.Add(ctx, p, &vipkvpb.BackupFrame{Section: frame.Description, Sealed: last})))
@@ -374,6 +382,28 @@ func TestSampleOfFormat3(t *testing.T) {
 	for _, f := range []*fixture{openSample(t, sample), write(openFixture(t, t.TempDir()))} {
 		for name, content := range f.files() {
 			if strings.HasPrefix(content, "vipkv-backup 3 ") != (name == folder{to: day(2)}.manifest()) {
+				t.Errorf("%s is %.20q", name, content)
+			}
+		}
+	}
+}
+
+// The second run of the sample has a record with an original time. Only its manifest has format 4.
+func TestSampleOfFormat4(t *testing.T) {
+	const sample = "testdata/format-4"
+	write := func(f *fixture) *fixture {
+		f.run(1, map[string]int64{"a": 0})
+		f.times = true
+		f.run(2, map[string]int64{"a": 1})
+		return f
+	}
+	if flag.Lookup("sample").Value.String() == "true" {
+		must(t, os.MkdirAll(sample, 0o700))
+		write(openFixture(t, sample))
+	}
+	for _, f := range []*fixture{openSample(t, sample), write(openFixture(t, t.TempDir()))} {
+		for name, content := range f.files() {
+			if strings.HasPrefix(content, "vipkv-backup 4 ") != (name == folder{to: day(2)}.manifest()) {
 				t.Errorf("%s is %.20q", name, content)
 			}
 		}

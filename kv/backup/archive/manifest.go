@@ -59,6 +59,8 @@ type Part struct {
 	OldestKey uint32 `json:"oldest_key,omitempty"`
 	// Conversations is true if the rows have members or senders. The manifest then has format 3.
 	Conversations bool `json:"conversations,omitempty"`
+	// OriginalTimes is true if records have original times. The manifest then has format 4.
+	OriginalTimes bool `json:"original_times,omitempty"`
 	// Keys names the wrapped keys that open the frames, the newest last. It is empty in format 1.
 	Keys   []KeysRef  `json:"keys,omitempty"`
 	Frames []FrameRef `json:"frames"` // ordered by section, as in frame.Sections, and by index

@@ -73,8 +73,10 @@ func (w *Writer) Commit(ctx context.Context, parts []*Part, only []string, omitt
 	slices.SortStableFunc(parts, func(a, b *Part) int { return cmp.Compare(a.ID, b.ID) })
 	format := plainFormat
 	for _, p := range parts {
-		if p.Run, p.To = m.Run, m.To; p.Conversations {
+		if p.Run, p.To = m.Run, m.To; p.OriginalTimes {
 			format = Format
+		} else if p.Conversations {
+			format = max(format, conversationsFormat)
 		}
 	}
 	body, err := json.Marshal(m)

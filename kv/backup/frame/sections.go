@@ -23,20 +23,28 @@ func Sections() []vipkvpb.BackupSection {
 // Counts has the number of frames with rows in each section of a part, by the section's number from 1 on. It ends with
 // Records, unless the part has members or senders. It then ends with Members, and has a 0 for Description. A program that
 // knows no conversations compares that 0 with the one description, and so refuses the part, whoever wrote the manifest.
+// A part with original times has a further 0 after Members, so that a program that knows none refuses it too.
 type Counts []uint32
 
 // NewCounts returns the counts of a part without frames.
 func NewCounts() Counts { return make(Counts, Records) }
 
-// Valid reports whether c has one of the two lengths.
-func (c Counts) Valid() bool { return len(c) == int(Records) || c.HasConversations() }
+// Valid reports whether c has one of the three lengths.
+func (c Counts) Valid() bool {
+	return len(c) == int(Records) || len(c) == int(Members) || len(c) == int(Members)+1
+}
 
-// HasConversations reports whether the part has members or senders.
-func (c Counts) HasConversations() bool { return len(c) == int(Members) }
+// HasConversations reports whether the part may have members or senders.
+func (c Counts) HasConversations() bool { return len(c) >= int(Members) }
 
 // WithConversations returns c for a part that has members or senders.
-func (c Counts) WithConversations() Counts {
-	return slices.Concat(c, make(Counts, int(Members)-len(c)))
+func (c Counts) WithConversations() Counts { return c.extended(int(Members)) }
+
+// WithOriginalTimes returns c for a part that has records with original times.
+func (c Counts) WithOriginalTimes() Counts { return c.extended(int(Members) + 1) }
+
+func (c Counts) extended(length int) Counts {
+	return slices.Concat(c, make(Counts, max(length-len(c), 0)))
 }
 
 // Of returns the number of frames in a section.

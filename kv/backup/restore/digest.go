@@ -62,6 +62,11 @@ func (d *Digest) Record(_ []byte, rec *vipkvpb.Record) error {
 			return err
 		}
 	}
+	if rec.TimeMs != 0 {
+		if err := d.add('t', nil, uint64(rec.TimeMs)); err != nil {
+			return err
+		}
+	}
 	version := rec.Version
 	if rec.State == vipkvpb.RecordState_RECORD_REDACTED {
 		version = 0

@@ -272,6 +272,9 @@ func (s *Service) addRows(ctx context.Context, r *reading) error {
 	if slices.ContainsFunc(rows, ofConversation) {
 		c.Frames, r.resp.Conversations = frame.Counts(c.Frames).WithConversations(), true
 	}
+	if slices.ContainsFunc(rows, func(row *vipkvpb.Change) bool { return row.Record.GetTimeMs() != 0 }) {
+		c.Frames, r.resp.OriginalTimes = frame.Counts(c.Frames).WithOriginalTimes(), true
+	}
 	count := &c.Frames[r.Section-frame.Keys]
 	sealed, err := frame.SealRows(r.domain, frame.Position{From: r.From, To: r.To, Section: r.Section, Index: *count}, rows)
 	r.resp.Frames = append(r.resp.Frames, &vipkvpb.BackupFrame{Section: r.Section, Index: *count, Sealed: sealed})

@@ -44,6 +44,8 @@ type Loader struct {
 	written atomic.Uint64
 	// requireConversations is checkConversations, and asks the cluster once.
 	requireConversations func() error
+	requireOriginalTimes func() error // likewise for checkOriginalTimes
+	originalTimes        bool         // the open stream has a record with one
 
 	counts  Counts
 	pending *vipkvpb.LoadRequest
@@ -73,6 +75,7 @@ func Begin(ctx context.Context, admin *client.Admin, req *vipkvpb.BeginRestoreRe
 	l.calls, ctx = errgroup.WithContext(ctx)
 	l.calls.SetLimit(callsMax)
 	l.requireConversations = sync.OnceValue(func() error { return checkConversations(ctx, admin) })
+	l.requireOriginalTimes = sync.OnceValue(func() error { return checkOriginalTimes(ctx, admin) })
 	l.send = func(req *vipkvpb.LoadRequest) error {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
@@ -122,6 +125,12 @@ func (l *Loader) Record(stream []byte, rec *vipkvpb.Record) error {
 			return err
 		}
 	}
+	if rec.TimeMs != 0 {
+		if err := l.requireOriginalTimes(); err != nil {
+			return err
+		}
+		l.originalTimes = true
+	}
 	if l.open == nil {
 		l.open, l.first = stream, rec.Seq
 	} else if rec.Seq != l.last+1 {
@@ -151,6 +160,7 @@ func (l *Loader) Head(stream []byte, head *vipkvpb.HeadResponse) error {
 	if err != nil {
 		return err
 	}
+	head.OriginalTimes, l.originalTimes = l.originalTimes, false
 	l.open, l.ended, part.Head = nil, part, head
 	l.counts.Streams++
 	return l.added(0, len(stream)+rowOverhead)
