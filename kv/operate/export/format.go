@@ -19,10 +19,12 @@ import (
 const formatName = "vipkv-export"
 
 // The versions of the format. They differ only in their header, which lets older programs refuse a file before they load a
-// row. A file of VersionPlain may have senders too, such as former members. Older programs refuse it at the first such line.
+// row. A file of VersionPlain may have senders too, such as former members, or times that were imported meanwhile.
+// Older programs refuse it at the first such line.
 const (
 	VersionPlain         = 1
 	VersionConversations = 2 // a stream had members when the export began
+	VersionOriginalTimes = 3 // a stream had records with original times when the export began
 )
 
 // Sink receives rows: the keys in order, then the streams in order, each with its records, its head, and its members in
@@ -60,7 +62,7 @@ type row struct {
 	KeyBase64    []byte  `json:"key_base64,omitempty"`
 	Stream       *string `json:"stream,omitempty"`
 	StreamBase64 []byte  `json:"stream_base64,omitempty"`
-	Seq          uint64  `json:"seq,omitempty"`
+	Seq          count   `json:"seq,omitempty"`
 	ClientID     string  `json:"client_id,omitempty"`
 	Sender       string  `json:"sender,omitempty"`
 	User         string  `json:"user,omitempty"`
@@ -68,17 +70,18 @@ type row struct {
 	Value        *string `json:"value,omitempty"` // of a key, the body of a record, or a member's data
 	ValueBase64  []byte  `json:"value_base64,omitempty"`
 
-	Version         uint64 `json:"version,omitempty,string"`
-	AppendedVersion uint64 `json:"appended_version,omitempty,string"`
-	ExpiresMs       int64  `json:"expires_ms,omitempty"`
-	FloorSeq        uint64 `json:"floor_seq,omitempty"`
-	LastSeq         uint64 `json:"last_seq,omitempty"`
-	KeepMs          *int64 `json:"keep_ms,omitempty"`
-	FirstSeq        uint64 `json:"first_seq,omitempty"`
-	ReadSeq         uint64 `json:"read_seq,omitempty"`
-	ReadOnly        bool   `json:"read_only,omitempty"`
+	Version         uint64  `json:"version,omitempty,string"`
+	AppendedVersion uint64  `json:"appended_version,omitempty,string"`
+	TimeMs          millis  `json:"time_ms,omitempty"`
+	ExpiresMs       millis  `json:"expires_ms,omitempty"`
+	FloorSeq        count   `json:"floor_seq,omitempty"`
+	LastSeq         count   `json:"last_seq,omitempty"`
+	KeepMs          *millis `json:"keep_ms,omitempty"`
+	FirstSeq        count   `json:"first_seq,omitempty"`
+	ReadSeq         count   `json:"read_seq,omitempty"`
+	ReadOnly        bool    `json:"read_only,omitempty"`
 
-	Counts *Counts `json:"counts,omitempty"`
+	Counts *rowCounts `json:"counts,omitempty"`
 }
 
 // stateNames returns the names of the records' states, by their numbers.
@@ -120,7 +123,7 @@ func NewWriter(w io.Writer, version int, tenant string, at uint64) (*Writer, err
 
 // Key implements Sink.
 func (w *Writer) Key(item *vipkvpb.Item) error {
-	r := row{Type: "key", Version: item.Version, ExpiresMs: item.ExpiresMs}
+	r := row{Type: "key", Version: item.Version, ExpiresMs: millis(item.ExpiresMs)}
 	r.Key, r.KeyBase64 = encode(item.Key)
 	r.Value, r.ValueBase64 = encode(item.Value)
 	w.counts.Keys++
@@ -132,8 +135,8 @@ func (w *Writer) Record(stream []byte, rec *vipkvpb.Record) error {
 	if int(rec.State) >= len(stateNames()) {
 		return fmt.Errorf("stream %q: record %d has the unknown state %d: use a newer vipkv", stream, rec.Seq, rec.State)
 	}
-	r := row{Type: "record", Seq: rec.Seq, ClientID: rec.ClientId, Sender: rec.Sender, State: stateNames()[rec.State],
-		Version: rec.Version, AppendedVersion: rec.AppendedVersion}
+	r := row{Type: "record", Seq: count(rec.Seq), ClientID: rec.ClientId, Sender: rec.Sender, State: stateNames()[rec.State],
+		Version: rec.Version, AppendedVersion: rec.AppendedVersion, TimeMs: millis(rec.TimeMs)}
 	r.Stream, r.StreamBase64 = encode(stream)
 	r.Value, r.ValueBase64 = encode(rec.Body)
 	w.counts.Records++
@@ -142,10 +145,10 @@ func (w *Writer) Record(stream []byte, rec *vipkvpb.Record) error {
 
 // Head implements Sink.
 func (w *Writer) Head(stream []byte, head *vipkvpb.HeadResponse) error {
-	r := row{Type: "stream", FloorSeq: head.FloorSeq, LastSeq: head.LastSeq, Version: head.LastVersion}
+	r := row{Type: "stream", FloorSeq: count(head.FloorSeq), LastSeq: count(head.LastSeq), Version: head.LastVersion}
 	r.Stream, r.StreamBase64 = encode(stream)
 	if head.KeepSet {
-		r.KeepMs = &head.KeepMs
+		r.KeepMs = new(millis(head.KeepMs))
 	}
 	w.counts.Streams++
 	return w.encoder.Encode(&r)
@@ -153,7 +156,7 @@ func (w *Writer) Head(stream []byte, head *vipkvpb.HeadResponse) error {
 
 // End writes the last line, and returns the counts in it.
 func (w *Writer) End() (Counts, error) {
-	if err := w.encoder.Encode(row{Type: "end", Counts: &w.counts}); err != nil {
+	if err := w.encoder.Encode(row{Type: "end", Counts: new(w.counts.row())}); err != nil {
 		return w.counts, err
 	}
 	return w.counts, w.out.Flush()

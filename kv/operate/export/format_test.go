@@ -3,6 +3,7 @@ package export
 import (
 	"errors"
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -32,7 +33,7 @@ func rewrite(file string) (header, rows string, err error) {
 
 func TestSampleAndItsDamage(t *testing.T) {
 	file := sample(t, "v1")
-	checkSample(t, file, strings.Replace(file, `"version":1,`, `"version":3,`, 1), strings.Replace(file, "expires_ms", "expire_ms", 1))
+	checkSample(t, file, strings.Replace(file, `"version":1,`, `"version":4,`, 1), strings.Replace(file, "expires_ms", "expire_ms", 1))
 }
 
 func TestSampleWithConversationsAndItsDamage(t *testing.T) {
@@ -43,6 +44,34 @@ func TestSampleWithConversationsAndItsDamage(t *testing.T) {
 		damaged = append(damaged, strings.Replace(file, from, to, 1))
 	}
 	checkSample(t, file, damaged...)
+}
+
+func TestSampleWithOriginalTimesAndItsDamage(t *testing.T) {
+	file := sample(t, "v3")
+	var damaged []string
+	for _, to := range []string{"1599999999999", "-1", "1800000000000", "1.5", `"soon"`} {
+		damaged = append(damaged, strings.Replace(file, "1600000060500", to, 1))
+	}
+	checkSample(t, file, damaged...)
+}
+
+// The HTTP API prints numbers as strings, and so do scripts that build a file from its answers.
+func TestNumbersAsStrings(t *testing.T) {
+	for _, name := range []string{"v1", "v2", "v3"} {
+		header, want, _ := strings.Cut(sample(t, name), "\n")
+		quoted := regexp.MustCompile(`":(\d+)`).ReplaceAllString(want, `":"$1"`)
+		if _, rows, err := rewrite(header + "\n" + quoted); err != nil || rows != want || quoted == want {
+			t.Errorf("%s: %v\n%s", name, err, rows)
+		}
+	}
+}
+
+func TestALongLineNamesTheLimit(t *testing.T) {
+	header, _, _ := strings.Cut(sample(t, "v1"), "\n")
+	_, _, err := rewrite(header + "\n" + strings.Repeat("x", lineBytesMax+1))
+	if !errors.Is(err, ErrMalformed) || !strings.Contains(err.Error(), "line 2: the line is longer than the limit of 8MiB") {
+		t.Error(err)
+	}
 }
 
 // checkSample checks that a file is written again as it is, and that it is refused with any damage, such as the given ones.
@@ -67,6 +96,7 @@ func checkSample(t *testing.T, file string, damaged ...string) {
 func FuzzReader(f *testing.F) {
 	f.Add(sample(f, "v1"))
 	f.Add(sample(f, "v2"))
+	f.Add(sample(f, "v3"))
 	f.Fuzz(func(t *testing.T, file string) {
 		header, rows, err := rewrite(file)
 		if err != nil {

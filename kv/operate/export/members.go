@@ -15,21 +15,24 @@ const membersPage = 1000
 
 // versionFor returns the version that the file of a tenant needs.
 func versionFor(ctx context.Context, cl *client.Client) (int, error) {
+	version := VersionPlain
 	for s, err := range cl.Streams(ctx, "") {
 		if err != nil {
 			return 0, fmt.Errorf("list the streams: %w", err)
 		}
-		if s.Head.Members > 0 {
-			return VersionConversations, nil
+		if s.Head.OriginalTimes {
+			return VersionOriginalTimes, nil
+		} else if s.Head.Members > 0 {
+			version = VersionConversations
 		}
 	}
-	return VersionPlain, nil
+	return version, nil
 }
 
-// copyMembers copies the present members of the stream whose head has been copied.
-func copyMembers(ctx context.Context, cl *client.Client, name string, head client.Head, sink Sink) error {
+// copyMembers copies the present members of the stream whose head has been copied. first may be their first page.
+func copyMembers(ctx context.Context, cl *client.Client, name string, head client.Head, first *client.MembersPage, sink Sink) error {
 	for o := (&client.MembersOptions{Limit: membersPage}); o != nil && head.Members > 0; {
-		page, err := cl.MembersPage(ctx, name, *o)
+		page, err := orRead(&first, func() (client.MembersPage, error) { return cl.MembersPage(ctx, name, *o) })
 		if err != nil {
 			return fmt.Errorf("list the members: %w", err)
 		}
@@ -50,7 +53,7 @@ func copyMembers(ctx context.Context, cl *client.Client, name string, head clien
 
 // Member implements Sink.
 func (w *Writer) Member(stream []byte, m *vipkvpb.Member) error {
-	r := row{Type: "member", User: m.User, Version: m.Version, FirstSeq: m.FirstSeq, ReadSeq: m.ReadSeq, ReadOnly: m.ReadOnly}
+	r := row{Type: "member", User: m.User, Version: m.Version, FirstSeq: count(m.FirstSeq), ReadSeq: count(m.ReadSeq), ReadOnly: m.ReadOnly}
 	r.Stream, r.StreamBase64 = encode(stream)
 	r.Value, r.ValueBase64 = encode(m.Data)
 	w.counts.Members++
@@ -75,7 +78,7 @@ func (r *Reader) acceptMember(row *row) (func(Sink) error, error) {
 	}
 	r.user = row.User
 	r.counts.Members++
-	m := &vipkvpb.Member{User: row.User, FirstSeq: row.FirstSeq, ReadOnly: row.ReadOnly, Data: data, ReadSeq: row.ReadSeq,
-		Version: row.Version}
+	m := &vipkvpb.Member{User: row.User, FirstSeq: uint64(row.FirstSeq), ReadOnly: row.ReadOnly, Data: data,
+		ReadSeq: uint64(row.ReadSeq), Version: row.Version}
 	return func(s Sink) error { return s.Member(name, m) }, nil
 }

@@ -8,9 +8,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"slices"
 	"unicode/utf8"
 
+	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/input"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -30,7 +32,9 @@ type Reader struct {
 	counts Counts
 	// The newest key and ended stream, and the stream that has records but has not ended, with their numbers.
 	key, ended, open []byte
-	first, last      uint64
+	first, last      count
+	timeMs           int64  // of the newest record of the open stream
+	timed            bool   // it has a record with an original time
 	user             string // the newest member of the ended stream, whose last number is in last
 }
 
@@ -49,9 +53,9 @@ func NewReader(file io.Reader) (*Reader, error) {
 	switch h := &r.Header; {
 	case json.Unmarshal(line, h) != nil || h.Format != formatName || h.ID == "":
 		return nil, r.malformed(errors.New("the first line is not the header that vipkv export writes"))
-	case h.Version != VersionPlain && h.Version != VersionConversations:
-		return nil, r.malformed(fmt.Errorf("the format has version %d, and this vipkv reads versions %d and %d",
-			h.Version, VersionPlain, VersionConversations))
+	case h.Version < VersionPlain || h.Version > VersionOriginalTimes:
+		return nil, r.malformed(fmt.Errorf("the format has version %d, and this vipkv reads versions %d to %d",
+			h.Version, VersionPlain, VersionOriginalTimes))
 	}
 	return r, nil
 }
@@ -69,7 +73,9 @@ func (r *Reader) next() ([]byte, error) {
 		}
 	}
 	if err := r.lines.Err(); err != nil {
-		r.line++
+		if r.line++; errors.Is(err, bufio.ErrTooLong) {
+			err = fmt.Errorf("the line is longer than the limit of %s", input.FormatSize(lineBytesMax))
+		}
 		return nil, r.malformed(err)
 	}
 	return nil, io.EOF
@@ -111,6 +117,9 @@ func parseRow(line []byte) (*row, error) {
 	d, r := json.NewDecoder(bytes.NewReader(line)), &row{}
 	d.DisallowUnknownFields()
 	if err := d.Decode(r); err != nil {
+		if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok && wrong.Field != "" {
+			return nil, fmt.Errorf("field %q cannot be a JSON %s", wrong.Field, wrong.Value)
+		}
 		return nil, fmt.Errorf("want one row as a JSON object: %w", err)
 	}
 	if d.InputOffset() != int64(len(line)) {
@@ -129,7 +138,7 @@ func (r *Reader) end(row *row) error {
 	switch {
 	case r.open != nil:
 		return r.malformed(fmt.Errorf(`stream %q has no line of type "stream"`, r.open))
-	case row.Counts == nil || *row.Counts != r.counts:
+	case row.Counts == nil || *row.Counts != r.counts.row():
 		return r.malformed(fmt.Errorf("the file has %d keys, %d streams, %d records and %d members, but its last line has other counts",
 			r.counts.Keys, r.counts.Streams, r.counts.Records, r.counts.Members))
 	}
@@ -165,9 +174,9 @@ func (r *Reader) accept(row *row) (func(Sink) error, error) {
 		r.open != nil && (row.FloorSeq != r.first || row.LastSeq != r.last):
 		return nil, fmt.Errorf("stream %q must have exactly the records %d to %d", name, row.FloorSeq, row.LastSeq)
 	}
-	head := &vipkvpb.HeadResponse{Exists: true, FloorSeq: row.FloorSeq, LastSeq: row.LastSeq, LastVersion: row.Version}
+	head := &vipkvpb.HeadResponse{Exists: true, FloorSeq: uint64(row.FloorSeq), LastSeq: uint64(row.LastSeq), LastVersion: row.Version}
 	if row.KeepMs != nil {
-		head.KeepMs, head.KeepSet = *row.KeepMs, true
+		head.KeepMs, head.KeepSet = int64(*row.KeepMs), true
 	}
 	r.open, r.ended, r.last, r.user = nil, name, row.LastSeq, ""
 	r.counts.Streams++
@@ -185,7 +194,7 @@ func (r *Reader) acceptKey(row *row) (func(Sink) error, error) {
 	}
 	r.key = key
 	r.counts.Keys++
-	item := &vipkvpb.Item{Key: key, Value: value, Version: row.Version, ExpiresMs: row.ExpiresMs}
+	item := &vipkvpb.Item{Key: key, Value: value, Version: row.Version, ExpiresMs: int64(row.ExpiresMs)}
 	return func(s Sink) error { return s.Key(item) }, nil
 }
 
@@ -202,11 +211,29 @@ func (r *Reader) acceptRecord(stream []byte, row *row) (func(Sink) error, error)
 	case row.Seq == 0 || r.open != nil && row.Seq != r.last+1:
 		return nil, fmt.Errorf("stream %q: record %d is not the next one", stream, row.Seq)
 	case r.open == nil:
-		r.open, r.first = stream, row.Seq
+		r.open, r.first, r.timeMs, r.timed = stream, row.Seq, 0, false
+	}
+	if err := r.acceptTime(row); err != nil {
+		return nil, fmt.Errorf("stream %q: record %d: %w", stream, row.Seq, err)
 	}
 	r.last = row.Seq
 	r.counts.Records++
-	rec := &vipkvpb.Record{Seq: row.Seq, ClientId: row.ClientID, Sender: row.Sender, Body: body, State: state,
-		Version: row.Version, AppendedVersion: row.AppendedVersion}
+	rec := &vipkvpb.Record{Seq: uint64(row.Seq), ClientId: row.ClientID, Sender: row.Sender, Body: body, State: state,
+		Version: row.Version, AppendedVersion: row.AppendedVersion, TimeMs: int64(row.TimeMs)}
 	return func(s Sink) error { return s.Record(stream, rec) }, nil
+}
+
+// acceptTime fails if original times would make the times of a stream fall. Retention relies on their order.
+func (r *Reader) acceptTime(row *row) error {
+	// A record without a version gets the time of the load.
+	appendedMs := cmp.Or(proto.Timestamp(cmp.Or(row.AppendedVersion, row.Version)).Physical(), math.MaxInt64)
+	ms := cmp.Or(int64(row.TimeMs), appendedMs)
+	switch r.timed = r.timed || row.TimeMs != 0; {
+	case ms < 0 || ms > appendedMs:
+		return errors.New("time_ms is negative, or lies after the record's append")
+	case r.timed && ms < r.timeMs:
+		return errors.New("its time lies before that of the previous record")
+	}
+	r.timeMs = ms
+	return nil
 }

@@ -54,13 +54,8 @@ func Tenant(ctx context.Context, cl *client.Client, out io.Writer) (Result, erro
 	if err := withBarrier(ctx, cl, at, func(ctx context.Context) error { return copyKeys(ctx, cl, at, w) }); err != nil {
 		return Result{}, err
 	}
-	for s, err := range cl.Streams(ctx, "") {
-		if err != nil {
-			return Result{}, fmt.Errorf("list the streams: %w", err)
-		}
-		if err := copyStream(ctx, cl, s.Name, s.Head, w); err != nil {
-			return Result{}, fmt.Errorf("stream %q: %w", s.Name, err)
-		}
+	if err := copyStreams(ctx, cl, w); err != nil {
+		return Result{}, err
 	}
 	counts, err := w.End()
 	return Result{name, counts}, err
@@ -114,9 +109,12 @@ func copyKeys(ctx context.Context, cl *client.Client, at uint64, sink Sink) erro
 
 // copyStream copies a stream's records, head and members. If the stream is truncated or deleted before a record was
 // copied, it begins again with the new head.
-func copyStream(ctx context.Context, cl *client.Client, name string, head client.Head, sink Sink) error {
+func copyStream(ctx context.Context, cl *client.Client, s opened, sink Sink) error {
+	name, head := s.Name, s.Head
 	for next := head.FloorSeq; head.Exists && next <= head.LastSeq; {
-		page, err := cl.Read(ctx, name, client.ReadOptions{After: next - 1, Before: head.LastSeq + 1, Limit: pageItems})
+		page, err := orRead(&s.records, func() (client.ReadPage, error) {
+			return cl.Read(ctx, name, client.ReadOptions{After: next - 1, Before: head.LastSeq + 1, Limit: pageItems})
+		})
 		if _, truncated := errors.AsType[*rpcerr.BelowFloorError](err); err != nil && !truncated {
 			return err
 		}
@@ -128,12 +126,15 @@ func copyStream(ctx context.Context, cl *client.Client, name string, head client
 			if next > before.FloorSeq || head.FloorSeq == before.FloorSeq && bytes.Equal(head.Epoch, before.Epoch) {
 				return fmt.Errorf("record %d was truncated or deleted while the stream was read: export again", next)
 			}
-			next = head.FloorSeq
+			next, s.members = head.FloorSeq, nil
 			continue
 		}
 		for _, r := range page.Records {
 			rec := &vipkvpb.Record{Seq: r.Seq, ClientId: r.ClientID, Sender: r.Sender, Body: r.Body, Version: r.Version,
 				State: vipkvpb.RecordState(r.State)}
+			if !r.OriginalTime.IsZero() {
+				rec.TimeMs = r.OriginalTime.UnixMilli()
+			}
 			if r.State != client.RecordAppended {
 				rec.AppendedVersion = uint64(proto.MakeTimestamp(r.AppendTime.UnixMilli(), 0))
 			}
@@ -151,5 +152,5 @@ func copyStream(ctx context.Context, cl *client.Client, name string, head client
 	if err != nil {
 		return err
 	}
-	return copyMembers(ctx, cl, name, head, sink)
+	return copyMembers(ctx, cl, name, head, s.members, sink)
 }
