@@ -51,6 +51,8 @@ func actions() []action {
 		{"read inbox", 8, (*sequence).readInbox},
 		{"sync devices", 16, (*sequence).syncDevices},
 		{"pause devices", 2, (*sequence).pauseDevices},
+		// imports.go
+		{"import records", 14, (*sequence).importRecords},
 		// retention.go
 		{"retain stream", 6, (*sequence).retainStream},
 		{"retain tenant", 3, (*sequence).retainTenant},

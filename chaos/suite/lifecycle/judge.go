@@ -120,7 +120,7 @@ func headOf(h client.Head) head {
 }
 
 func recordOf(r client.Record) record {
-	return record{r.Seq, r.ClientID, string(r.Body), r.State, r.Version, unixMs(r.AppendTime), r.Sender}
+	return record{r.Seq, r.ClientID, string(r.Body), r.State, r.Version, unixMs(r.AppendTime), r.Sender, unixMs(r.OriginalTime)}
 }
 
 func changeOf(c client.Change) change {

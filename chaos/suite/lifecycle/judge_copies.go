@@ -89,7 +89,7 @@ func (k sink) Key(it *vipkvpb.Item) error {
 func (k sink) Record(name []byte, r *vipkvpb.Record) error {
 	st := k.streams[string(name)]
 	st.records = append(st.records, record{r.Seq, r.ClientId, string(r.Body), client.RecordState(r.State), r.Version,
-		millis(cmp.Or(r.AppendedVersion, r.Version)), r.Sender})
+		millis(cmp.Or(r.AppendedVersion, r.Version)), r.Sender, r.TimeMs})
 	k.streams[string(name)] = st
 	return nil
 }

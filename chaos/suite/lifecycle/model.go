@@ -98,6 +98,7 @@ type record struct {
 	version    uint64
 	appendedMs int64
 	sender     string
+	originalMs int64 // 0: none
 }
 
 // recordID identifies a record in a tenant and in all its copies. A new stream may reuse the name and the number.
@@ -224,8 +225,8 @@ func (h head) String() string {
 }
 
 func (r record) String() string {
-	return fmt.Sprintf("record %d %q, %v, version %d, client id %q, appended %d by %q",
-		r.seq, r.body, r.state, r.version, r.clientID, r.appendedMs, r.sender)
+	return fmt.Sprintf("record %d %q, %v, version %d, client id %q, appended %d by %q, original time %d",
+		r.seq, r.body, r.state, r.version, r.clientID, r.appendedMs, r.sender, r.originalMs)
 }
 
 // domainText returns the id of the tenant's keys, as reports and backup commands write it.

@@ -80,7 +80,7 @@ func (s stream) mayWrite(user string) refusal {
 
 // erased returns a record after the erasure of its sender.
 func (r record) erased(version uint64) record {
-	return record{seq: r.seq, state: client.RecordRedacted, version: version, appendedMs: r.appendedMs}
+	return record{seq: r.seq, state: client.RecordRedacted, version: version, appendedMs: r.appendedMs, originalMs: r.originalMs}
 }
 
 // covered reports whether one of the erasures is of a user, and later than a version.

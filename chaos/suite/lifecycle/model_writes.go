@@ -108,7 +108,7 @@ func (t *tenant) append(a client.Append, got client.Appended) {
 	s.records = slices.Clone(s.records)
 	for i, r := range a.Records {
 		rec := record{seq: got.FirstSeq + uint64(i), clientID: r.ClientID, body: string(r.Body), version: got.Version,
-			appendedMs: millis(got.Version), sender: r.Sender}
+			appendedMs: millis(got.Version), sender: r.Sender, originalMs: unixMs(r.OriginalTime)}
 		s.records, s.last, s.lastVersion = append(s.records, rec), rec.seq, got.Version
 		t.happened(got.Version, change{kind: client.ChangeAppend, name: a.Stream, version: got.Version, record: rec})
 	}

@@ -57,8 +57,12 @@ func (s *sequence) sweep() (truncated bool) {
 	after := s.now()
 	for _, t := range s.inPhase(active) {
 		for _, name := range t.streamNames() {
-			if st := t.streams[name]; t.retention(name) == shortKeep && st.floor <= st.last {
-				t.truncate(name, st.last+1, after)
+			st, keep := t.streams[name], t.retention(name)
+			expired := filter(st.readable(), func(r record) bool {
+				return keep == shortKeep || keep != 0 && r.timeMs() < millis(after)-keep.Milliseconds()
+			})
+			if len(expired) > 0 {
+				t.truncate(name, st.floor+uint64(len(expired)), after)
 				truncated = true
 			}
 		}

@@ -253,12 +253,12 @@ func (s *sequence) readStream() bool {
 
 func (s *sequence) seek() bool {
 	t := s.drawActive()
-	name, ms := s.drawExisting(t), millis(pick(s, s.marks...))
+	name, ms := s.drawExisting(t), millis(pick(s, s.marks...))-pick(s, 0, 0, 2*time.Hour.Milliseconds())
 	s.logf("%v %s at %d", t, name, ms)
 	seq, h, err := t.client.Seek(s.ctx, name, time.UnixMilli(ms))
 	s.must(err)
 	st, exists := t.stream(name)
-	older := filter(st.readable(), func(r record) bool { return r.appendedMs < ms })
+	older := filter(st.readable(), func(r record) bool { return r.timeMs() < ms })
 	equal(s, "the number", seq, st.floor+uint64(len(older)))
 	equal(s, "the head", headOf(h), st.head)
 	return exists
