@@ -43,6 +43,7 @@ func (s *Store) Step(messages []*internalpb.RaftMessage) {
 			s.ReceiveSupport(m)
 			continue
 		}
+		s.metrics.messagesReceived.Inc()
 		w, size := s.workerOf(proto.RangeID(m.RangeId)), int64(0)
 		if m.HasEntries {
 			size = int64(len(m.Message))

@@ -9,7 +9,7 @@ import (
 
 type metrics struct {
 	logWrites, logSteps, applyWrites, splits, queueFull, messagesDropped prometheus.Counter
-	slowDisk, entriesDropped                                             prometheus.Counter
+	slowDisk, entriesDropped, messagesReceived                           prometheus.Counter
 	snapshotsSent, snapshotsFailed, snapshotsInstalled, snapshotBytes    prometheus.Counter
 	logSync, apply                                                       prometheus.Histogram
 }
@@ -38,6 +38,7 @@ func newMetrics(r prometheus.Registerer) *metrics {
 		splits:             counter("splits", "Ranges split by this store."),
 		queueFull:          counter("queue_full", "Proposals refused because a queue was full."),
 		slowDisk:           counter("slow_disk_ticks", "Ticks at which the disk lagged behind a quorum."),
+		messagesReceived:   counter("messages_received", "Raft messages received from other replicas."),
 		messagesDropped:    counter("messages_dropped", "Raft messages dropped because a worker was behind."),
 		entriesDropped:     counter("entries_dropped", "Messages with entries dropped to limit memory."),
 		snapshotsSent:      counter("snapshots_sent", "Range snapshots sent and installed by the receiver."),

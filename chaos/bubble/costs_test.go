@@ -3,12 +3,15 @@
 package bubble_test
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"math"
 	"os"
 	"runtime"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -26,6 +29,8 @@ const (
 	runs = 300
 	// roomCount is the number of conversations.
 	roomCount = 10
+	// pageRecords is the length of a conversation at the start. It is at least runs/roomCount.
+	pageRecords = 50
 	// oneWay is the delay between two nodes. All else takes so little virtual time that it does not count.
 	oneWay = 10 * time.Millisecond
 )
@@ -35,6 +40,9 @@ type cost struct {
 	RoundTrips  float64 `json:"round_trips"` // between nodes, one after the other
 	Entries     float64 `json:"entries"`     // in the Raft logs of all ranges
 	Syncs       float64 `json:"syncs"`       // of files, on all three disks
+	Messages    float64 `json:"messages"`    // of Raft
+	Rows        float64 `json:"rows"`        // written to the three engines
+	Seeks       float64 `json:"seeks"`       // in the three engines
 	Allocations float64 `json:"allocations"` // objects on the heap
 }
 
@@ -51,6 +59,14 @@ func (o *odometer) read() (c cost) {
 	must(o.t, err)
 	for _, r := range ranges {
 		c.Entries += float64(r.Applied)
+	}
+	metrics, err := o.Metrics(o.t.Context())
+	must(o.t, err)
+	for name, figure := range map[string]*float64{"vipkv_raftstore_messages_received_total": &c.Messages,
+		"vipkv_store_rows_written_total": &c.Rows, "vipkv_store_seeks_total": &c.Seeks} {
+		if *figure = metrics[name]; *figure == 0 {
+			o.t.Fatalf("the nodes do not count %s", name)
+		}
 	}
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
@@ -79,6 +95,9 @@ func (o *odometer) measure(do func(i int) error) cost {
 		RoundTrips:  math.Round(float64(took[runs/2]) / float64(2*oneWay)),
 		Entries:     each(before.Entries, between.Entries, after.Entries),
 		Syncs:       each(before.Syncs, between.Syncs, after.Syncs),
+		Messages:    each(before.Messages, between.Messages, after.Messages),
+		Rows:        each(before.Rows, between.Rows, after.Rows),
+		Seeks:       each(before.Seeks, between.Seeks, after.Seeks),
 		Allocations: math.Round(each(before.Allocations, between.Allocations, after.Allocations)),
 	}
 }
@@ -112,7 +131,7 @@ func room(i int) string { return fmt.Sprint("room/", i) }
 func addRooms(t *testing.T, cl *client.Client) {
 	t.Helper()
 	for i := range roomCount {
-		_, err := cl.Append(t.Context(), room(i), make([]client.Record, runs/roomCount), client.AppendOptions{})
+		_, err := cl.Append(t.Context(), room(i), make([]client.Record, pageRecords), client.AppendOptions{})
 		must(t, err)
 		_, err = cl.SetMembers(t.Context(), room(i), client.MemberChanges{Set: []client.Member{{User: "ada"}, {User: "bob", FirstSeq: 1}}})
 		must(t, err)
@@ -149,6 +168,13 @@ func operations(t *testing.T, cl *client.Client) map[string]func(i int) error {
 			_, err := cl.MarkRead(t.Context(), room(i%roomCount), "bob", uint64(1+i/roomCount), client.MarkReadOptions{})
 			return err
 		},
+		"latest 50": func(i int) error {
+			records, err := cl.Latest(t.Context(), room(i%roomCount), pageRecords)
+			if err == nil && len(records) != pageRecords {
+				err = fmt.Errorf("the page has %d records", len(records))
+			}
+			return err
+		},
 		"inbox of ten conversations": func(int) error {
 			_, err := cl.InboxPage(t.Context(), "bob", client.InboxOptions{})
 			return err
@@ -178,6 +204,32 @@ func operations(t *testing.T, cl *client.Client) map[string]func(i int) error {
 			})
 		},
 	}
+}
+
+// measureDelivery measures a send together with its arrival at a watch.
+func (o *odometer) measureDelivery(cl *client.Client) cost {
+	ctx, cancel := context.WithCancel(o.t.Context())
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	defer cancel()
+	arrived := make(chan error, runs+2)
+	watcher.Go(func() {
+		begun := false
+		for batch, err := range cl.Watch(ctx, client.StreamPrefix("room/"), client.WatchOptions{}) {
+			if err != nil || !begun || len(batch.Changes) > 0 {
+				begun = true
+				arrived <- err
+			}
+		}
+	})
+	must(o.t, <-arrived)
+	send := operations(o.t, cl)["send"]
+	return o.measure(func(i int) error {
+		if err := send(i); err != nil {
+			return err
+		}
+		return <-arrived
+	})
 }
 
 // An operation must not cost more than testdata/costs.json says. make costs WRITE=1 writes that file.
@@ -211,8 +263,12 @@ func TestCosts(t *testing.T) {
 		o.spread()
 		time.Sleep(15 * time.Second) // the client learns the new leaders
 		got := map[string]cost{}
-		for name, do := range operations(t, cl) {
-			got[name] = o.measure(do)
+		all := operations(t, cl)
+		for _, name := range slices.Sorted(maps.Keys(all)) { // an operation may warm a cache for the next
+			got[name] = o.measure(all[name])
+		}
+		got["send with delivery"] = o.measureDelivery(cl)
+		for _, name := range slices.Sorted(maps.Keys(got)) {
 			t.Logf("%s: %+v", name, got[name])
 		}
 		must(t, o.Close())
@@ -238,6 +294,7 @@ func compare(t *testing.T, got map[string]cost) {
 	for name, c := range got {
 		a, ok := allowed[name]
 		if !ok || c.RoundTrips > a.RoundTrips || above(c.Entries, a.Entries) || above(c.Syncs, a.Syncs) ||
+			above(c.Messages, a.Messages) || above(c.Rows, a.Rows) || above(c.Seeks, a.Seeks) ||
 			above(c.Allocations, a.Allocations) {
 			t.Errorf("%s costs %+v, but %s allows %+v", name, c, costsFile, a)
 		}

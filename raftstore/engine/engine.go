@@ -73,4 +73,7 @@ type Metrics struct {
 	WriteStalls            uint64 // times that writes were stopped to let flushes or compactions catch up
 	CacheBytes             uint64 // of the block cache
 	CacheHits, CacheMisses uint64
+
+	RowsWritten uint64 // sets and deletes in committed batches
+	Seeks       uint64 // point reads, and seeks of iterators that are closed
 }

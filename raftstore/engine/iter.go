@@ -13,7 +13,9 @@ import (
 // pebbleIter is a storage.Iter. Each move reads the value at once, because Item cannot return an error. So an
 // unreadable value ends the iteration, instead of looking like an empty value.
 type pebbleIter struct {
+	e       *pebbleEngine // nil if the store is open for reading only
 	it      *pebble.Iterator
+	seeks   uint64      // Close adds them to those of the engine
 	lender  *pebbleView // the view from which Pebble's iterator is borrowed, or nil
 	valid   bool        // the iterator is at an item
 	value   []byte      // the value of that item
@@ -43,8 +45,14 @@ func (i *pebbleIter) finishMove(ok bool) bool {
 	return i.valid
 }
 
-func (i *pebbleIter) SeekGE(key []byte) bool { return i.finishMove(i.it.SeekGE(key)) }
-func (i *pebbleIter) SeekLT(key []byte) bool { return i.finishMove(i.it.SeekLT(key)) }
+// finishSeek is finishMove for a seek.
+func (i *pebbleIter) finishSeek(ok bool) bool {
+	i.seeks++
+	return i.finishMove(ok)
+}
+
+func (i *pebbleIter) SeekGE(key []byte) bool { return i.finishSeek(i.it.SeekGE(key)) }
+func (i *pebbleIter) SeekLT(key []byte) bool { return i.finishSeek(i.it.SeekLT(key)) }
 func (i *pebbleIter) Next() bool             { return i.valid && i.finishMove(i.it.Next()) }
 func (i *pebbleIter) Prev() bool             { return i.valid && i.finishMove(i.it.Prev()) }
 
@@ -53,7 +61,7 @@ func (i *pebbleIter) SeekPrefixGE(key []byte) bool {
 	below := i.lower != nil && keys.Compare(key, i.lower) < 0 &&
 		!bytes.Equal(key[:keys.Split(key)], i.lower[:keys.Split(i.lower)])
 	above := i.upper != nil && keys.Compare(key, i.upper) >= 0
-	return i.finishMove(!below && !above && i.it.SeekPrefixGE(key))
+	return i.finishSeek(!below && !above && i.it.SeekPrefixGE(key))
 }
 
 func (i *pebbleIter) NextPrefix() bool {
@@ -78,6 +86,9 @@ func (i *pebbleIter) Item() (key, value []byte) {
 func (i *pebbleIter) Close() error {
 	if i.it == nil { // already closed; a borrowed iterator may have a new user by now
 		return nil
+	}
+	if i.e != nil {
+		i.e.seeks.Add(i.seeks)
 	}
 	var err error
 	if v := i.lender; v != nil && v.base != nil {
@@ -143,7 +154,7 @@ func (v *pebbleView) Get(key []byte) ([]byte, error) {
 		return nil, err
 	}
 	var value []byte
-	found := i.finishMove(i.it.SeekPrefixGE(key) && keys.Compare(i.it.Key(), key) == 0)
+	found := i.finishSeek(i.it.SeekPrefixGE(key) && keys.Compare(i.it.Key(), key) == 0)
 	if found {
 		value = append(make([]byte, 0, len(i.value)), i.value...)
 	}
@@ -175,10 +186,10 @@ func (v *pebbleView) open(o storage.IterOptions) (pebbleIter, error) {
 	if !v.lent && o.MaxTS == 0 && v.base.Error() == nil {
 		v.lent = true
 		v.base.SetBounds(o.Lower, o.Upper)
-		return pebbleIter{it: v.base, lender: v, lower: o.Lower, upper: o.Upper}, nil
+		return pebbleIter{e: v.e, it: v.base, lender: v, lower: o.Lower, upper: o.Upper}, nil
 	}
 	it, err := v.base.Clone(pebble.CloneOptions{IterOptions: v.e.iterOptions(o)})
-	return pebbleIter{it: it, lower: o.Lower, upper: o.Upper}, classify(err)
+	return pebbleIter{e: v.e, it: it, lower: o.Lower, upper: o.Upper}, classify(err)
 }
 
 // Close implements storage.View. It also works on a failed engine. A second call does nothing.

@@ -34,6 +34,8 @@ type pebbleEngine struct {
 	opts Options
 
 	writeStalls atomic.Uint64
+	rowsWritten atomic.Uint64
+	seeks       atomic.Uint64
 	lock        *pebble.Lock
 	db          *pebble.DB
 
@@ -285,6 +287,7 @@ func (e *pebbleEngine) Commit(b *storage.Batch, sync bool) error {
 	if err != nil {
 		return fmt.Errorf("commit: %w", err)
 	}
+	e.rowsWritten.Add(uint64(pb.Count()))
 	if !sync {
 		return e.result(e.apply(pb, false))
 	}
@@ -365,6 +368,7 @@ func (e *pebbleEngine) Get(key []byte) ([]byte, error) {
 		return nil, err
 	}
 	defer e.leaveRead()
+	e.seeks.Add(1)
 	return copyValue(e.db.Get(key))
 }
 
@@ -389,7 +393,7 @@ func (e *pebbleEngine) NewIter(o storage.IterOptions) (storage.Iter, error) {
 	if err != nil {
 		return nil, classify(err)
 	}
-	return &pebbleIter{it: it, lower: o.Lower, upper: o.Upper}, nil
+	return &pebbleIter{e: e, it: it, lower: o.Lower, upper: o.Upper}, nil
 }
 
 func (e *pebbleEngine) Metrics() Metrics {
@@ -411,6 +415,9 @@ func (e *pebbleEngine) Metrics() Metrics {
 		CacheBytes:          uint64(p.BlockCache.Size),
 		CacheHits:           uint64(p.BlockCache.Hits),
 		CacheMisses:         uint64(p.BlockCache.Misses),
+
+		RowsWritten: e.rowsWritten.Load(),
+		Seeks:       e.seeks.Load(),
 	}
 	if u, err := e.opts.FS.GetDiskUsage(e.dir); err == nil { // not reported by in-memory file systems
 		m.DiskFreeBytes, m.DiskTotalBytes = u.AvailBytes, u.TotalBytes

@@ -44,7 +44,7 @@ no-faults: build ## check that the release binary has no code that injects fault
 	go tool nm bin/vipkv-chaos | grep vipkv/proto/fault >/dev/null
 	! go tool nm bin/vipkv | grep vipkv/proto/fault
 
-costs: ## compare what each operation costs (round trips, log entries, syncs, allocations) with the allowed figures (WRITE=1 sets them)
+costs: ## compare what each operation costs (round trips, log entries, syncs, messages, rows, seeks, allocations) with the allowed figures (WRITE=1 sets them)
 	$(if $(WRITE),VIPKV_WRITE_COSTS=1) go test ./chaos/bubble -run TestCosts -count=1 -v
 
 way: ## print the files and functions that a Put executes

@@ -125,6 +125,10 @@ func (m *Member) RegisterMetrics(r prometheus.Registerer) {
 				func(e engine.Metrics) uint64 { return e.CacheHits }),
 			size("cache_misses_total", "Blocks that were read from files.",
 				func(e engine.Metrics) uint64 { return e.CacheMisses }),
+			size("rows_written_total", "Rows written to the engine or deleted, including those of the Raft logs.",
+				func(e engine.Metrics) uint64 { return e.RowsWritten }),
+			size("seeks_total", "Searches for a key in the engine.",
+				func(e engine.Metrics) uint64 { return e.Seeks }),
 		}})
 }
 
