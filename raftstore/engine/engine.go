@@ -33,6 +33,8 @@ type Engine interface {
 	// make none while much data is committed. If paced is not set, any earlier pacing ends. paused is the sum of
 	// the pauses during the call.
 	Compact(ctx context.Context, s Span, paced bool) (paused time.Duration, err error)
+	// ShrinkCache lowers the size of the block cache for good, to make room for another cache of the process.
+	ShrinkCache(bytes int)
 	// Metrics returns the engine's current statistics.
 	Metrics() Metrics
 	// Close makes all committed batches durable and frees the engine. It waits for calls in progress.

@@ -353,6 +353,8 @@ func (e *memEngine) ingest(b *storage.Batch) error {
 	return nil
 }
 
+func (e *memEngine) ShrinkCache(int) {} // it has no cache
+
 func (e *memEngine) Metrics() Metrics {
 	e.disk.mu.RLock()
 	defer e.disk.mu.RUnlock()

@@ -127,7 +127,16 @@ const tableBytesPerCacheByte = 32
 // The filter of a table is one block of up to some megabytes. If it is not in the cache, reading it costs far more than
 // the search that it may save. The filters of the other levels are always used.
 func (e *pebbleEngine) checkFiltersFit() {
-	e.filtersFit.Store(e.db.Metrics().Total().TablesSize/tableBytesPerCacheByte <= e.opts.CacheBytes)
+	e.filtersFit.Store(e.db.Metrics().Total().TablesSize/tableBytesPerCacheByte <= e.opts.CacheBytes-e.cacheGiven.Load())
+}
+
+func (e *pebbleEngine) ShrinkCache(bytes int) {
+	if e.enter() != nil {
+		return
+	}
+	defer e.leave()
+	e.cacheGiven.Add(int64(bytes))
+	e.cache.Reserve(bytes)
 }
 
 // pebbleOptions returns the options of a store.

@@ -38,6 +38,8 @@ type pebbleEngine struct {
 	seeks       atomic.Uint64
 	lock        *pebble.Lock
 	db          *pebble.DB
+	cache       *pebble.Cache // of db, which frees it
+	cacheGiven  atomic.Int64  // see ShrinkCache
 
 	ballast       *ballast       // immutable after open
 	synced        syncRecorder   // keeps the file Synced
@@ -150,8 +152,11 @@ func (e *pebbleEngine) openUnlessStuck(p *pebble.Options) (*pebble.DB, error) {
 	}
 	done, abandoned := make(chan result), make(chan struct{})
 	defer close(abandoned)
+	e.cache = pebble.NewCache(p.CacheSize)
+	p.Cache = e.cache
 	go func() {
 		db, err := openDB(e.dir, p)
+		e.cache.Unref() // db has a reference of its own
 		select {
 		case done <- result{db, err}:
 		case <-abandoned:
