@@ -29,11 +29,15 @@ func (e *Executor) Collect(
 	if err != nil || garbage == nil {
 		return done, err
 	}
-	// Wait for the outcome even if ctx is cancelled, so that the next walk sees the effect of this command.
-	return done, e.cfg.Engine.Propose(context.WithoutCancel(ctx), id, &internalpb.Command{
+	cmd := &internalpb.Command{
 		EpochVersion: state.Desc.Epoch.Version, EvalTerm: leader.Term,
 		Kind: &internalpb.Command_Collect{Collect: garbage},
-	})
+	}
+	change := e.beginChange(id, cmd, garbage.Batch)
+	// Wait for the outcome even if ctx is cancelled, so that the next walk sees the effect of this command.
+	err = e.cfg.Engine.Propose(context.WithoutCancel(ctx), id, cmd)
+	change.End(err == nil)
+	return done, err
 }
 
 // findGarbage runs the walk's next step on a fresh view.

@@ -56,9 +56,11 @@
 // many ranges start in waves, so that they form larger groups (wave.go).
 //
 // A read of the newest state (Get, Head, Read; command.readLatest) calls Begin, and waits for the writers that hold
-// latches in its spans (latches.Wait). Then it calls Confirm, takes a view, calls Begin again, and is evaluated. For a
-// Get of a key that was read before, a cached version (newest.go) is used instead of a view. If the value has an
-// expiry, the read needs the current time, so it takes a timestamp and starts again.
+// latches in its spans (latches.Wait). Then it calls Confirm, takes a view, calls Begin again, and is evaluated. If the
+// value has an expiry, the read needs the current time, so it takes a timestamp and starts again.
+//
+// Gets, appends and the common reads of streams are evaluated on the leader's cache of rows (views.go, package
+// rowcache). They take a view, and call Begin after it, only when they need a row that is not cached.
 //
 // A read at a timestamp (Scan, BatchGet, Get at a version; command.readAt) takes the same steps. It chooses its
 // timestamp before it waits for the writers.
@@ -100,9 +102,9 @@
 //	    retry of the request with "condition failed". The failed retry stores no request id, so the duplicate check would
 //	    not stop the original write. If that write could still run in a later term, it might succeed although the client
 //	    was told that it failed.
-//	I9. A cached version (newest.go) is used only in the term and epoch in which it was read. Meanwhile every write to
-//	    the key is proposed by this executor, which evicts the version first, so the cache is never stale. Cached
-//	    values remain encrypted.
+//	I9. A cached row is used only in the term and epoch in which it was read. Meanwhile every change to the range is
+//	    proposed by this executor, which shows each batch to the cache before the proposal and after its outcome. So the
+//	    cache is never stale. Cached values remain encrypted.
 //	I10. A prewrite does not lock a key for which a read or an older request is waiting, so no command starves. A
 //	    write that meets intents on several keys can be in several queues. When it starts to wait for a key, it leaves
 //	    the queues of all greater keys, so waits cannot form a cycle.

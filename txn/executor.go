@@ -22,6 +22,8 @@ import (
 	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/txn/fair"
 	"github.com/vipkv/vipkv/txn/mvcc"
+	"github.com/vipkv/vipkv/txn/rowcache"
+	"github.com/vipkv/vipkv/txn/slab"
 	"github.com/vipkv/vipkv/txn/traffic"
 )
 
@@ -101,11 +103,15 @@ type Config struct {
 	// is limited to 256 times LatchWaitersMax. Further commands are refused with *rpcerr.ThrottledError.
 	// LatchWaitersMax also limits the waiters for one advisory lock. Default 4096, at least 1.
 	LatchWaitersMax int
-	// WindowBytes is the size of the cache of recent record and request ids, which is used to detect retries
-	// (mvcc.Window). Default 256 MiB. An evicted window is read again when it is needed.
-	WindowBytes int64
-	// NewestBytes is the size of the cache of newest versions, which serves Gets. Default 64 MiB; 0 disables it.
-	NewestBytes int64
+	// NewestBytes is the size of the cache of plain keys, which serves Gets. StreamBytes is that of the cache of heads,
+	// members, cursors and inboxes (package rowcache). Default 64 MiB each; 0 disables a cache.
+	NewestBytes, StreamBytes int64
+	// SmallWindowBytes and WindowBytes are the sizes of the caches of recent record and request ids, which are used to
+	// detect retries (mvcc.Window). The first is for the streams with few recent records, the second for busy streams
+	// and keys. Default 32 MiB and 256 MiB. An evicted window is read again when it is needed.
+	SmallWindowBytes, WindowBytes int64
+	// CacheGrown, if set, is called with the size of each allocation under NewestBytes, StreamBytes or SmallWindowBytes.
+	CacheGrown func(bytes int)
 	// EvaluationsMax limits a tenant's concurrent evaluations. The limit applies separately to writes and to reads; Get
 	// and Head are exempt. Default 2; a node sets it to its number of processors.
 	EvaluationsMax int
@@ -122,7 +128,7 @@ type Config struct {
 // DefaultConfig returns a Config with the default limits. The dependencies must still be set.
 func DefaultConfig() Config {
 	return Config{LatchWaitersMax: 4096, EvaluationsMax: 2,
-		WindowBytes: 256 << 20, NewestBytes: 64 << 20,
+		NewestBytes: 64 << 20, StreamBytes: 64 << 20, SmallWindowBytes: 32 << 20, WindowBytes: 256 << 20,
 		History: reqid.HistoryMillis * time.Millisecond}
 }
 
@@ -143,6 +149,15 @@ func (c *Config) Validate() error {
 	return nil
 }
 
+// slab returns the configuration of a cache of the given size.
+func (c *Config) slab(bytes int64) slab.Config {
+	s := slab.Config{BytesMax: bytes, Grown: c.CacheGrown}
+	if c.Pacer != nil {
+		s.Weight = c.Pacer.Weight
+	}
+	return s
+}
+
 // slotPoolID names a pool of evaluation slots. A tenant's writes have their own pool, so they do not wait for reads.
 type slotPoolID struct {
 	tenant proto.TenantID
@@ -157,10 +172,10 @@ type Executor struct {
 	maxSeenTS      atomic.Uint64  // the greatest timestamp that this executor got from the oracle
 	groupsInFlight atomic.Int32   // in all lanes
 	runners        sync.WaitGroup // goroutines that evaluate writes or wait for a proposal's outcome
-	windows        windows
+	windows        *windows
 	waves          waves
 	shared         sharedEntries
-	newest         *newestCache
+	rows           *rowcache.Cache
 	intentQueues   intentQueues
 	advisory       advisory
 	heartbeats     heartbeats
@@ -182,15 +197,9 @@ func NewExecutor(cfg Config) *Executor {
 		panic(err)
 	}
 	cfg.Wait = wait.OrReal(cfg.Wait)
-	e := &Executor{cfg: cfg, requestWindow: reqid.WindowWithin(cfg.History.Milliseconds()),
-		newest: newNewestCache(cfg.NewestBytes)}
-	e.windows.bytesMax = cfg.WindowBytes
-	if cfg.Pacer != nil {
-		e.windows.shares.weight = cfg.Pacer.Weight
-		for i := range e.newest.shards {
-			e.newest.shards[i].shares.weight = cfg.Pacer.Weight
-		}
-	}
+	e := &Executor{cfg: cfg, requestWindow: reqid.WindowWithin(cfg.History.Milliseconds())}
+	e.rows = rowcache.New(cfg.slab(cfg.NewestBytes), cfg.slab(cfg.StreamBytes))
+	e.windows = newWindows(cfg.slab(cfg.SmallWindowBytes), cfg.WindowBytes)
 	e.evalSlots = wait.NewTurns[slotPoolID](cfg.EvaluationsMax, cfg.Wait)
 	e.mu.lanes = make(map[laneID]*lane)
 	e.waves.byTenant = make(map[proto.TenantID]*tenantWaves)
@@ -263,9 +272,6 @@ func (c *command) execute(ctx context.Context) (*mvcc.Response, error) {
 // attempt is execute after the wait for the tenant's share.
 func (c *command) attempt(ctx context.Context) (*mvcc.Response, error) {
 	c.times.Stop(phase.Queue, c.pacedAt)
-	if c.NewestKey != nil {
-		c.cacheCounters = c.e.newest.counters(c.NewestKey) // must precede c.begin; see newestCache
-	}
 	err := c.begin(ctx, c.Term)
 	if err == nil {
 		err = c.checkEpoch()
@@ -359,10 +365,6 @@ type command struct {
 	e      *Executor
 	sealer mvcc.Sealer
 	state  LeaderState // the range's state from the last call of command.begin
-	// cacheCounters and cachedVersion are set only for a Get of the newest version. cacheCounters is taken when the Get
-	// starts. cachedVersion comes from newestCache; its At is 0 after a cache miss.
-	cacheCounters counterSnapshot
-	cachedVersion mvcc.Version
 	// readTS is the read timestamp chosen by readAt. It is reused when the read restarts after waiting for an intent.
 	// With a fresh timestamp each time, the read could keep running into newer intents.
 	readTS       proto.Timestamp
@@ -393,7 +395,7 @@ type command struct {
 }
 
 // begin checks that this store leads the range, and refreshes c.state. If term is not 0, the range must be in that
-// term. A command calls begin again after taking a view or a cached version, so that it notices any split or change of
+// term. A command calls begin again after taking a view, so that it notices any split or change of
 // leader that happened in between.
 func (c *command) begin(ctx context.Context, term uint64) error {
 	state, err := c.e.cfg.Engine.Begin(ctx, c.Range)
@@ -431,9 +433,9 @@ func (c *command) staleEpochError() error {
 	return &rpcerr.StaleEpochError{StaleEpoch: info}
 }
 
-// withView calls f with a fresh view. Unless the command is a PointRead, it first waits for one of the tenant's
-// evaluation slots. It closes the view even if f panics.
-func (c *command) withView(ctx context.Context, f func(view storage.View) error) (err error) {
+// withView is onView within the tenant's limit: unless the command is a PointRead, it first waits for one of the tenant's
+// evaluation slots.
+func (c *command) withView(ctx context.Context, cache mvcc.CacheClass, f func(view storage.View) error) error {
 	if !c.PointRead {
 		pool := slotPoolID{c.Tenant, c.Kind == mvcc.KindWrite}
 		if err := c.e.evalSlots.Acquire(ctx, pool); err != nil {
@@ -444,22 +446,7 @@ func (c *command) withView(ctx context.Context, f func(view storage.View) error)
 			defer c.timeRead()()
 		}
 	}
-	// Reading a view may block on the disk. Package pipe, which serves requests, treats a call of Done on its contexts
-	// as a signal that the handler may block (see pipe.Handler). For any other ctx, the call has no effect.
-	_ = ctx.Done()
-	view := c.e.cfg.Engine.NewView()
-	defer func() {
-		if closeErr := view.Close(); err == nil && closeErr != nil {
-			err = fmt.Errorf("range %d: close a view: %w", c.Range, closeErr)
-		}
-	}()
-	if c.Local {
-		return f(view) // f takes the range's state from the view
-	}
-	if err := c.begin(ctx, c.state.Term); err != nil { // after the view (I7)
-		return err
-	}
-	return f(view)
+	return c.onView(ctx, cache, f)
 }
 
 // evaluate evaluates the command on r, with now as mvcc.Env.Now. c.state must be the state of the range in r. A write
@@ -469,7 +456,7 @@ func (c *command) evaluate(r storage.Reader, now proto.Timestamp) (*mvcc.Result,
 	env := &mvcc.Env{
 		Reader: r, Sealer: c.sealer, Tenant: c.Tenant, Draw: c.e.cfg.Draw, Now: now,
 		Range: c.Range, Start: c.state.Descriptor.GetStart(), End: c.state.Descriptor.GetEnd(),
-		Newest: c.cachedVersion, IntentCutoff: c.intentCutoff, Pushed: c.pushed, Recent: c.recentKeys,
+		IntentCutoff: c.intentCutoff, Pushed: c.pushed, Recent: c.recentKeys,
 		Gaps:          c.knownGaps,
 		SafePoint:     safepoint.Of(c.state.Past, c.Tenant),
 		RequestWindow: c.e.requestWindow,
@@ -479,17 +466,17 @@ func (c *command) evaluate(r storage.Reader, now proto.Timestamp) (*mvcc.Result,
 	if c.Kind == mvcc.KindWrite {
 		env.Queues, env.StreamPast = &c.e.intentQueues, c.e.cfg.ClusterVersion.Open(version.Watches)
 		env.Lifecycle = env.StreamPast && c.e.cfg.ClusterVersion.Open(version.Lifecycle)
-		env.Window = c.e.windows.take(string(c.Window))
+		env.Window = c.e.windows.take(c.Window)
 		if len(c.Streams) > 0 {
 			env.Streams = c.e.windows.takeAll(c.Streams)
 		}
 	}
 	res, err := mvcc.Evaluate(env, c.Command)
 	if env.Window != nil {
-		c.e.windows.put(string(c.Window), env.Window)
+		c.e.windows.put(c.Window, env.Window)
 	}
 	for _, name := range c.Streams {
-		c.e.windows.put(name, env.Streams[name])
+		c.e.windows.put([]byte(name), env.Streams[name])
 	}
 	var stale *rpcerr.StaleEpochError
 	if errors.As(err, &stale) {

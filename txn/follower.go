@@ -192,7 +192,7 @@ func (c *command) askLeader(
 // that the apply path does not have to track waiting reads.
 func (c *command) whenApplied(ctx context.Context, cl closedTS, f func(storage.View) error) error {
 	for pause := time.Millisecond / 2; ; pause += pause / 2 {
-		err := c.withView(ctx, func(view storage.View) error {
+		err := c.withView(ctx, mvcc.NoCache, func(view storage.View) error {
 			state, err := c.e.cfg.Engine.StateIn(view, c.Range)
 			if err != nil {
 				return err

@@ -195,7 +195,7 @@ func (c *command) waitAndRetry(
 	w := newWaiter(c.Command)
 	defer c.e.intentQueues.leave(w)
 	defer func() { w.stopTimer() }()
-	isGet := c.NewestKey != nil
+	isGet := c.Cache == mvcc.CachePlain
 	for {
 		// See command.intentCutoff. A Get needs it only to push a large transaction.
 		if c.Kind == mvcc.KindLatest && (!isGet || locked.Large) && c.intentCutoff == 0 {

@@ -98,6 +98,7 @@ func TestCachedVersionIsTheNewest(t *testing.T) {
 		},
 		"write while a Get has an older view": func(n *newestBench) {
 			n.put("k", "older")
+			n.elect() // so the Get needs a view
 			n.views.after = func() { n.put("k", "new") }
 			n.get("k")
 		},

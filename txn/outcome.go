@@ -2,19 +2,20 @@ package txn
 
 import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	"github.com/vipkv/vipkv/txn/rowcache"
 )
 
 // proposal holds the changes of a group while they are replicated.
 type proposal struct {
 	cmd       *internalpb.Command // the group's own command, with the epoch and the term of its evaluation
 	batch     []byte              // the encoded changes of all its writes
-	endChange func()              // see newestCache.beginChange
+	rowChange rowcache.Change
 }
 
 // beforeProposal updates what the leader keeps in memory about a range before a group's changes are proposed. The
 // group holds its latches. afterOutcome always follows.
 func (e *Executor) beforeProposal(l *lane, g *group) {
-	g.endChange = e.newest.beginChange(g.batch)
+	g.rowChange = e.beginChange(l.id.rangeID, g.cmd, g.batch)
 	l.fillGaps(g.batch)
 }
 
@@ -25,6 +26,6 @@ func (e *Executor) beforeProposal(l *lane, g *group) {
 // afterOutcome must not block. It may run concurrently for groups with different keys, and in any order of their
 // timestamps.
 func (e *Executor) afterOutcome(l *lane, g *group, err error) {
-	g.endChange()
+	g.rowChange.End(err == nil)
 	l.noteWrites(g.cmd, g.batch, err)
 }

@@ -102,29 +102,19 @@ func (c *command) readTimestamp(ctx context.Context) (proto.Timestamp, error) {
 	return proto.Timestamp(at), nil
 }
 
-// read evaluates a read on a fresh view, or on the cached version of its key. now becomes mvcc.Env.Now.
+// read evaluates a read on a fresh view. now becomes mvcc.Env.Now.
 func (c *command) read(ctx context.Context, now proto.Timestamp) (*mvcc.Response, error) {
 	defer c.times.Stop(phase.Evaluate, c.times.Start())
 	var res *mvcc.Result
-	evaluate := func(view storage.View) (err error) {
+	err := c.withView(ctx, c.Cache, func(view storage.View) (err error) {
 		if err = c.checkEpoch(); err == nil {
 			res, err = c.evaluate(view, now)
 		}
 		return err
-	}
-	var err error
-	if c.cachedVersion = c.e.newest.find(c); c.cachedVersion.At == 0 {
-		err = c.withView(ctx, evaluate)
-	} else if err = c.begin(ctx, c.state.Term); err == nil {
-		err = evaluate(nil)
-	}
+	})
 	if err != nil {
 		return nil, err
 	}
 	c.foundGaps = res.Gaps
-	// A read with intentCutoff set may have skipped an intent, so its result is not cached.
-	if c.cachedVersion.At == 0 && res.Newest.At != 0 && c.intentCutoff == 0 {
-		c.e.newest.put(c, res.Newest)
-	}
 	return res.Response, nil
 }

@@ -100,8 +100,9 @@ func TestWindowIsNotReadWithEveryAppend(t *testing.T) {
 func TestRefusedProposalKeepsTheWindow(t *testing.T) {
 	var fills atomic.Int64
 	blocks, _ := keys.DataSpan(append(keys.StreamTail(tenant, []byte("s")), 'w'), nil)
+	openRecords := keys.Data(keys.StreamRecord(tenant, []byte("s"), 1))
 	w := &watched{on: func(lower []byte) {
-		if bytes.Equal(lower, blocks) {
+		if bytes.Equal(lower, blocks) || bytes.Equal(lower, openRecords) {
 			fills.Add(1)
 		}
 	}}

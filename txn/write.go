@@ -163,7 +163,7 @@ func (g *group) evaluate(ctx context.Context) (*internalpb.Command, error) {
 	}
 	var batch *storage.Batch
 	writeCmd := &internalpb.WriteCommand{Tenant: uint32(c.Tenant)}
-	err = c.withView(ctx, func(view storage.View) error {
+	err = c.withView(ctx, g.cache(), func(view storage.View) error {
 		if batch, writeCmd.DeltaBytes, err = g.evaluateOn(view, c.state, firstTS); err != nil {
 			return err
 		}

@@ -41,6 +41,8 @@ type Options struct {
 	EndpointCount int
 	// UntrackedDisks selects faster disks that do not track which data is synced. They do not support PowerLoss or Copy.
 	UntrackedDisks bool
+	// TinyCaches gives the leaders room for only a few heads, members and keys.
+	TinyCaches bool
 	// WrapFS, when set, wraps a node's file system at each start of the node.
 	WrapFS func(n int, fs engine.FS) engine.FS
 	// Log receives the nodes' logs. Default: none.
@@ -189,6 +191,9 @@ func (c *Cluster) config(n int) node.Config {
 		WallMs: func() int64 { return time.Now().UnixMilli() + m.skewMs.Load() },
 	}
 	cfg.CacheBytes = 8 << 20
+	if c.opts.TinyCaches {
+		cfg.LeaderCacheBytes = 8 << 10
+	}
 	if c.opts.Tune != nil {
 		c.opts.Tune(&cfg.Tunables)
 	}

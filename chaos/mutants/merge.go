@@ -24,7 +24,7 @@ func mergeMutants() []Mutant {
 			Breaks:  "txn I9: a cached version is used only in the term and epoch in which it was read",
 			Killers: []string{history, finalRead},
 			Focus:   "register merges fast",
-			Edits:   []Edit{{"txn.newestCache.find", "e.epoch != c.Epoch", "e.epoch != c.Epoch && !MUTANT"}},
+			Edits:   []Edit{{"txn/rowcache.Stamp.append", "return binary", "if MUTANT { s.Epoch = 0 }; return binary"}},
 		},
 		story("lease-while-frozen", "lets a frozen range have a lease", "I21: a frozen range serves nothing",
 			Edit{core + "replica.mayLease", "r.state.Freeze == nil", "(r.state.Freeze == nil || MUTANT)"}),

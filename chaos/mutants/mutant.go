@@ -29,7 +29,8 @@ type Edit struct {
 // All lists all mutants.
 func All() []Mutant {
 	return slices.Concat(kvMutants(), evaluationMutants(), transactionMutants(), pastReadMutants(), watchMutants(),
-		placementMutants(), replicaMutants(), leaseMutants(), engineMutants(), mergeMutants(), conversationMutants(), Lifecycle())
+		placementMutants(), replicaMutants(), leaseMutants(), engineMutants(), mergeMutants(), conversationMutants(), cacheMutants(),
+		Lifecycle())
 }
 
 // Simulated lists the mutants that chaos/sim must find.

@@ -16,12 +16,12 @@ func evaluationMutants() []Mutant {
 		},
 		{
 			Name:    "keep-changed-versions",
-			Does:    "does not evict a key's cached newest version when the key changes",
+			Does:    "does not update a key's cached newest version when the key changes",
 			Breaks:  "txn I9: a cached version is the newest",
 			Killers: []string{history, finalRead},
 			Focus:   "monotonic",
 			Edits: []Edit{
-				{"txn.newestCache.beginChange", "s.dropLocked(", "if MUTANT { key = nil }; s.dropLocked("},
+				{"txn/rowcache.Change.update", "of.Class == mvcc.NoCache", "of.Class == mvcc.NoCache || MUTANT && of.Class == mvcc.CachePlain"},
 			},
 		},
 		{

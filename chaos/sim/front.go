@@ -90,7 +90,7 @@ func (f *front) memberConfig() member.Config {
 		CheckJoin:         func(*internalpb.JoinRequest) error { return nil }, // the simulated stores have no tokens
 		HeartbeatInterval: time.Duration(o.HeartbeatNS), OrphanTicks: 20,
 		Logger: f.log, WrapFetch: s.c.clusterChecker.checkedFetch, History: time.Duration(o.HistoryNS),
-		Load: o.load(), Events: s.c.countLoadOperator,
+		Load: o.load(), Events: s.c.countLoadOperator, CacheBytes: o.CacheBytes,
 	}
 }
 

@@ -35,6 +35,7 @@ type UpperOptions struct {
 	Feeds         bool // watches follow the tenant's keys and streams
 	// MergeGapNS, unless it is 0, is the mean time between two steps of the merger. The driver then merges by itself too.
 	MergeGapNS int64
+	CacheBytes int64 // see member.Config; the small sizes make the leaders evict all the time
 }
 
 // conversations is a workload that every third seed has.
@@ -65,6 +66,7 @@ func drawUpper(seed uint64) UpperOptions {
 		FinishAfterNS: oneOf(r, 0, between(r, 1, 15000)*ms),
 		MergeGapNS:    oneOf[int64](r, 0, 300, 1000) * ms,
 		Feeds:         seed%8 != 1,
+		CacheBytes:    oneOf[int64](r, 8<<10, 64<<10, 4<<20, 4<<20),
 	}
 }
 

@@ -46,10 +46,6 @@ func memoryBytes(read func(file string) ([]byte, error)) uint64 {
 	return memory
 }
 
-// newestBytesMax bounds the cache of each key's latest value (member.Config.NewestBytes). Its many small entries are on
-// the Go heap, so a larger cache means more work for the garbage collector.
-const newestBytesMax = 64 << 20
-
 // DefaultCacheBytes returns the size of the block cache of a node on this machine that does not set cache-bytes.
 func DefaultCacheBytes() int64 { return new(Tunables).cacheBytes() }
 

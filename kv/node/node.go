@@ -394,7 +394,7 @@ func (n *Node) memberConfig() member.Config {
 	c := member.Config{Engine: n.engine, Address: n.self().PeerAddress, Seeds: n.cfg.Join,
 		Connect: n.conns.dial, OnRemoved: n.conns.forget, Identity: n.id, CheckJoin: n.checkJoin,
 		NowMs: n.cfg.WallMs, History: n.cfg.History, EvaluationsMax: runtime.GOMAXPROCS(0),
-		NewestBytes: min(newestBytesMax, n.cfg.cacheBytes()/4),
+		CacheBytes:  cmp.Or(n.cfg.LeaderCacheBytes, n.cfg.cacheBytes()),
 		MonotonicMs: func() int64 { return time.Since(began).Milliseconds() },
 		FillRandom:  func(b []byte) { _, _ = rand.Read(b) }, SealerFor: n.sealerFor,
 		Oracle: tso.DefaultConfig(), Placement: placement.DefaultConfig(),

@@ -135,6 +135,11 @@ func Data(key []byte) []byte {
 	return append(k, Sentinel)
 }
 
+// AppendData appends to b what Data returns for the replicated key that consists of two parts.
+func AppendData(b, key, rest []byte) []byte {
+	return append(append(append(append(b, dataByte), key...), rest...), Sentinel)
+}
+
 // Version returns the engine key of a replicated key's version at ts.
 func Version(key []byte, ts proto.Timestamp) []byte {
 	k := make([]byte, 0, len(key)+2+suffixLength)

@@ -22,9 +22,9 @@ type Values struct {
 	SplitBytes uint64
 	// SnapshotRate bounds the bytes per second of the range snapshots that a node sends, and of those that it receives.
 	SnapshotRate uint64
-	// CacheBytes is the size of the engine's block cache. 0 selects an eighth of the memory that the process may use,
-	// at least 32 MiB and at most 4 GiB. If several nodes share a machine, set it explicitly, because each node's
-	// default assumes that it has all the memory.
+	// CacheBytes is the size of the engine's block cache and the leaders' caches together. 0 selects an eighth of the
+	// memory that the process may use, at least 32 MiB and at most 4 GiB. If several nodes share a machine, set it
+	// explicitly, because each node's default assumes that it has all the memory.
 	CacheBytes int64
 	// DiskReserveBytes is the free disk space below which the store refuses new data. 0: see raftstore.DiskReserve.
 	DiskReserveBytes uint64
@@ -113,7 +113,7 @@ func Table() []Setting {
 			duration(func(v *Values) *time.Duration { return &v.AuditKeep }, 30*day, 3660*day)},
 		{"backup-hold-bytes", Live, version.Lifecycle, "overwritten and deleted data of one tenant that backup jobs may hold",
 			size(func(v *Values) *uint64 { return &v.BackupHoldBytes }, 1<<20, 0)},
-		{"cache-bytes", Own, version.Settings, "size of the engine's block cache",
+		{"cache-bytes", Own, version.Settings, "size of the caches of blocks, keys and streams",
 			size(func(v *Values) *int64 { return &v.CacheBytes }, 1<<20, 0)},
 		{"consumer-hold", Live, version.Lifecycle, "how far a consumer may fall behind and keep its place, by default",
 			duration(func(v *Values) *time.Duration { return &v.ConsumerHold }, time.Second, 7*day)},

@@ -303,7 +303,7 @@ func (a *appender) finish(added []windowID, saveAll bool) error {
 	}
 	w.expire(a.Now)
 	if block != nil || len(blocks) != len(w.blocks) {
-		w.blocks, w.checkpoints = blocks, nil
+		w.blocks, w.checkpoints = blocks, w.checkpoints[:0]
 	}
 	w.setVersion(a.Now, a.h.last)
 	return nil
@@ -406,7 +406,7 @@ func (a *appender) replaceHead() error {
 	if err := a.writeHead(a.keys, &a.h); err != nil {
 		return err
 	}
-	if a.window != nil && a.window.version == oldVersion && a.window.seqs != nil {
+	if a.window != nil && a.window.version == oldVersion && a.window.filled {
 		a.window.setVersion(a.Now, a.h.last)
 	}
 	return nil

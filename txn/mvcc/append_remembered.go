@@ -131,7 +131,7 @@ func (a *appender) rememberedKey(clientID string) []byte {
 
 // rememberedDuplicate is matchIDs for the remembered ids. It puts those of the request into a window of their own.
 func (a *appender) rememberedDuplicate(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse, error) {
-	found := &Window{seqs: make(map[idHash]uint64)}
+	found := &Window{}
 	for i, rec := range r.Records {
 		f, err := a.lookup(a.rememberedKey(rec.ClientId), 0)
 		if err != nil {

@@ -103,8 +103,9 @@ type Command struct {
 	// Oversized is true for a Commit that is too large for one log entry. A coordinator must carry it out, as if its keys
 	// lay in several ranges.
 	Oversized bool
-	// NewestKey is the replicated key of a Get that reads the newest version. It is nil for all other commands.
-	NewestKey []byte
+	// Cache names the leader's cache that has the rows which the command usually reads. It is CachePlain only for a Get
+	// of the newest version.
+	Cache CacheClass
 	// Window identifies the cache of recent ids (type Window) that an evaluation uses. It is the prefix of a stream, or
 	// the plain key whose new version will store the request id. It is nil if the command uses no such cache. A
 	// continued Truncate uses none, because it does not touch the stream's tail block.

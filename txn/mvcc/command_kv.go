@@ -48,9 +48,9 @@ func (c *Command) get(r *vipkvpb.GetRequest) error {
 		return err
 	}
 	c.initRead(KindLatest, keys.Plain(c.Tenant, r.Key))
-	c.PointRead, c.NewestKey = true, c.Spans[0].Start
+	c.PointRead, c.Cache = true, CachePlain
 	if r.At != 0 || r.Follower != nil {
-		c.Kind, c.ReadAt, c.Follower, c.NewestKey = KindSnapshot, r.At, r.Follower, nil
+		c.Kind, c.ReadAt, c.Follower, c.Cache = KindSnapshot, r.At, r.Follower, NoCache
 	}
 	c.run = func(e *eval) (gproto.Message, error) { return e.get(r) }
 	return nil

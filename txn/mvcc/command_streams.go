@@ -46,6 +46,7 @@ func (c *Command) append(r *vipkvpb.AppendRequest) error {
 	}
 	c.initWrite(r, &r.RequestId, c.headKey(r.Stream))
 	c.AddsData, c.Window, c.Price = true, keys.StreamPrefix(c.Tenant, r.Stream), priceAppend(r)
+	c.Cache = CacheStreams
 	c.run = func(e *eval) (gproto.Message, error) { return e.append(r) }
 	return nil
 }
@@ -55,7 +56,7 @@ func (c *Command) addAppends(appends []*vipkvpb.AppendRequest) {
 	for _, r := range appends {
 		c.Spans = append(c.Spans, pointSpan(c.headKey(r.Stream), true))
 		c.Streams = append(c.Streams, string(keys.StreamPrefix(c.Tenant, r.Stream)))
-		c.AddsData = true
+		c.AddsData, c.Cache = true, CacheStreams
 	}
 }
 
@@ -64,6 +65,7 @@ func (c *Command) read(r *vipkvpb.ReadRequest) error {
 		return err
 	}
 	c.initRead(KindLatest, c.headKey(r.Stream))
+	c.Cache = CacheStreams
 	c.run = func(e *eval) (a gproto.Message, err error) {
 		a, e.resume, err = e.read(r, c.Continued)
 		return a, err
@@ -92,7 +94,7 @@ func (c *Command) head(r *vipkvpb.HeadRequest) error {
 		return err
 	}
 	c.initRead(KindLatest, c.headKey(r.Stream))
-	c.PointRead = true
+	c.PointRead, c.Cache = true, CacheStreams
 	c.run = func(e *eval) (gproto.Message, error) { return e.head(r) }
 	return nil
 }
@@ -101,7 +103,7 @@ func (c *Command) batchHead(r *vipkvpb.BatchHeadRequest) error {
 	if err := validBatchHead(r); err != nil {
 		return err
 	}
-	c.OneRange = true
+	c.OneRange, c.Cache = true, CacheStreams
 	for _, name := range r.Streams {
 		c.Spans = append(c.Spans, pointSpan(c.headKey(name), false))
 	}

@@ -80,9 +80,6 @@ type Env struct {
 	// Pushed has the start timestamps of transactions whose intents the read ignores. For each, a PushRequest has
 	// established that it will not commit at or below the read timestamp (or IntentCutoff, if that is set).
 	Pushed []proto.Timestamp
-	// Newest is the newest version of Command.NewestKey if the caller has it cached. In that case Reader is not used
-	// and may be nil.
-	Newest Version
 	// StreamPast is true if writes keep the past of streams (gate version.Watches; see stream_past.go).
 	StreamPast bool
 	// Lifecycle is true if writes to streams leave what a retry needs after a deletion (see receipt.go), and an event
@@ -94,18 +91,9 @@ type Env struct {
 	Gaps []Gap
 }
 
-// Version is a version of a key as it is stored, with a sealed value.
-type Version struct {
-	At     proto.Timestamp // 0: none
-	Stored []byte
-}
-
 // Result is the outcome of an evaluation.
 type Result struct {
 	Response *Response
-	// Newest is a copy of the newest version of Command.NewestKey, for the caller to cache. Its At is 0 if there is no
-	// version, or if the version has an expiry.
-	Newest Version
 	// Batch holds the writes; it is empty if there are none.
 	Batch *storage.Batch
 	// DeltaBytes is the change that Batch makes to the total length of stored engine keys and values.
@@ -137,7 +125,7 @@ func Evaluate(env *Env, c *Command) (*Result, error) {
 		return nil, err
 	}
 	resp := &Response{Message: answer, ResumeKey: e.resume, LimitReached: e.limitReached}
-	return &Result{Response: resp, Newest: e.Newest, Batch: &e.batch, DeltaBytes: e.delta, Removes: e.removes,
+	return &Result{Response: resp, Batch: &e.batch, DeltaBytes: e.delta, Removes: e.removes,
 		Gaps: e.foundGaps}, nil
 }
 

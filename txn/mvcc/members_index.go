@@ -27,15 +27,20 @@ func listOf(left bool) keys.List {
 
 // joinedSpan returns the span of the list of joined streams that contains a replicated key. ok is false if there is none.
 func joinedSpan(key []byte) (s span, ok bool) {
-	const at = keys.TenantLength
-	if len(key) < at+2 || key[at] != byte(keys.SpaceInternal) || key[at+1] != byte(keys.Joined) {
-		return span{}, false
-	}
-	end, ok := nameEnd(key, at+2)
+	end, ok := joinedLength(key)
 	if !ok {
 		return span{}, false
 	}
 	return span{key[:end:end], streamEnd(key[:end])}, true
+}
+
+// joinedLength is joinedSpan for the length of the list's prefix alone.
+func joinedLength(key []byte) (n int, ok bool) {
+	const at = keys.TenantLength
+	if len(key) < at+2 || key[at] != byte(keys.SpaceInternal) || key[at+1] != byte(keys.Joined) {
+		return 0, false
+	}
+	return nameEnd(key, at+2)
 }
 
 // addIndexLatches adds a latch on each list of joined streams that a prewrite adds to, so that checkInboxRoom sees all
@@ -115,6 +120,9 @@ func (c *Command) index(r *internalpb.IndexRequest) error {
 	list := listOf(r.Left)
 	whole := span{keys.Index(c.Tenant, list.Entry(r.User, r.From)), keys.Index(c.Tenant, list.End(r.User))}
 	c.Spans, c.NeedsNoSealer = []Span{{Start: whole.lo, End: whole.hi}}, true
+	if !r.Left {
+		c.Cache = CacheStreams
+	}
 	c.run = func(e *eval) (gproto.Message, error) { return e.index(r, whole) }
 	return ValidUser("user", r.User)
 }
@@ -163,7 +171,7 @@ func (c *Command) dropIndex(r *internalpb.DropIndexRequest) error {
 }
 
 func (c *Command) inboxPart(r *internalpb.InboxPartRequest) error {
-	c.OneRange, c.Spans = true, make([]Span, len(r.Streams))
+	c.OneRange, c.Cache, c.Spans = true, CacheStreams, make([]Span, len(r.Streams))
 	for i, name := range r.Streams {
 		c.Spans[i] = pointSpan(c.headKey(name), false)
 	}

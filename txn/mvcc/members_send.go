@@ -80,6 +80,7 @@ func (c *Command) markRead(r *vipkvpb.MarkReadRequest) error {
 	}
 	c.initWrite(r, nil, c.headKey(r.Stream))
 	c.Price += len(r.Stream) + len(r.User)
+	c.Cache = CacheStreams
 	c.run = func(e *eval) (gproto.Message, error) { return e.markRead(r) }
 	return cmp.Or(validStream(r.Stream), ValidUser("user", r.User))
 }

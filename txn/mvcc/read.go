@@ -80,32 +80,16 @@ func parseStored(ts proto.Timestamp, v []byte) (f foundVersion, err error) {
 	return f, err
 }
 
-// newest finds the newest version of Command.NewestKey. It uses Env.Newest if that is set. Otherwise it looks the
-// version up and, unless the version has an expiry, copies it for Result.Newest.
-func (e *eval) newest(key []byte) (foundVersion, error) {
-	if e.Newest.At != 0 {
-		return parseStored(e.Newest.At, e.Newest.Stored)
-	}
-	e.getsNewest = true
-	f, err := e.lookup(key, 0)
-	if err == nil && f.ts != 0 && f.expiry == 0 {
-		_, v := e.it.Item()
-		e.Newest = Version{f.ts, bytes.Clone(v)}
-	}
-	return f, err
-}
-
 func (e *eval) get(r *vipkvpb.GetRequest) (*vipkvpb.GetResponse, error) {
 	key := keys.Plain(e.Tenant, r.Key)
 	if err := e.checkInRange(key); err != nil {
 		return nil, err
 	}
-	readTime, find := e.Now, e.newest
-	if r.At != 0 || r.Follower != nil {
-		readTime = cmp.Or(proto.Timestamp(r.At), e.Now)
-		find = func(key []byte) (foundVersion, error) { return e.lookup(key, readTime) }
+	readTime, at := cmp.Or(proto.Timestamp(r.At), e.Now), proto.Timestamp(0)
+	if e.getsNewest = r.At == 0 && r.Follower == nil; !e.getsNewest {
+		at = readTime
 	}
-	f, err := find(key)
+	f, err := e.lookup(key, at)
 	if err != nil {
 		return nil, err
 	}

@@ -195,7 +195,7 @@ func (b *idBlock) append(out []byte) []byte {
 }
 
 func (b *idBlock) parse(payload []byte) error {
-	b.ids, b.size = make([]windowID, 0, len(payload)/9), len(payload)
+	b.ids, b.size = slices.Grow(b.ids[:0], len(payload)/9), len(payload)
 	rest, tagged := bytes.CutPrefix(payload, []byte(taggedBlock))
 	for ; len(rest) > 0; b.count++ {
 		if len(rest) < 9 { // a hash and at least one byte of time

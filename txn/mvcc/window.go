@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
@@ -101,12 +102,15 @@ func (id recordID) hash(epoch [epochBytes]byte) idHash {
 // even if it was updated by a command that then failed to commit. The zero value is an empty window. Only one
 // evaluation may use a window at a time.
 type Window struct {
-	version proto.Timestamp   // version of the head; 0: the window is not filled
-	first   uint64            // sequence number of the record of ids[0]
-	ids     []windowID        // of consecutive records, up to the newest
-	seqs    map[idHash]uint64 // sequence number for each hash in ids, and for the tags below indexed
-	indexed uint64            // see findTag
-	blocks  []idBlock         // stored id blocks, oldest first, without their ids
+	filled  bool            // the other fields describe a stream
+	version proto.Timestamp // version of the head; 0 if there is none
+	first   uint64          // sequence number of the record of ids[0]
+	ids     []windowID      // of consecutive records, up to the newest
+	// seqs has the sequence number for each hash in ids, and for the tags below indexed. It is nil until there are more
+	// than smallWindowIDs.
+	seqs    map[idHash]uint64
+	indexed uint64    // see findTag
+	blocks  []idBlock // stored id blocks, oldest first, without their ids
 	// checkpoints are the versions of the head to which the window can be rolled back, oldest first. The list is
 	// cleared whenever an id block is written or deleted.
 	checkpoints []checkpoint
@@ -144,21 +148,24 @@ func (a *appender) loadWindow() error {
 		a.window = &Window{}
 	}
 	w := a.window
-	if w.seqs != nil && (w.version == a.h.version || w.rollBack(a.h.version)) {
+	if w.filled && (w.version == a.h.version || w.rollBack(a.h.version)) {
 		return nil
 	}
-	*w = Window{seqs: make(map[idHash]uint64)}
-	if a.h.version == 0 {
-		return nil
+	w.Reset()
+	if a.h.blockBytes > 0 {
+		if err := a.readBlocks(w); err != nil {
+			return err
+		}
 	}
-	if err := a.readBlocks(w); err != nil {
-		return err
+	if a.h.last > a.h.savedSeq && remembered(a.h.lastVersion.Physical(), a.Now) {
+		if err := a.readOpen(w); err != nil {
+			return err
+		}
 	}
-	if err := a.readOpen(w); err != nil {
-		return err
+	if w.filled = true; a.h.version != 0 {
+		w.expire(a.Now)
+		w.setVersion(a.h.version, a.h.last)
 	}
-	w.expire(a.Now)
-	w.setVersion(a.h.version, a.h.last)
 	return nil
 }
 
@@ -262,12 +269,19 @@ func (e *eval) each(lower, upper []byte, f func(k, v []byte) error) error {
 // between have expired. The ids in the window are older still, so add discards them.
 func (w *Window) add(seq uint64, id windowID) {
 	if seq != w.first+uint64(len(w.ids)) {
-		w.first, w.ids, w.indexed = seq, nil, 0
-		clear(w.seqs)
+		w.first, w.ids, w.seqs, w.indexed = seq, w.ids[:0], nil, 0
 	}
-	w.ids = append(w.ids, id)
-	if id.hash != 0 {
-		w.seqs[id.hash] = seq
+	from := len(w.ids)
+	if w.ids = append(w.ids, id); w.seqs == nil {
+		if len(w.ids) <= smallWindowIDs {
+			return
+		}
+		w.seqs, from = make(map[idHash]uint64), 0
+	}
+	for i, id := range w.ids[from:] {
+		if id.hash != 0 {
+			w.seqs[id.hash] = w.first + uint64(from+i)
+		}
 	}
 }
 
@@ -292,16 +306,32 @@ func (w *Window) expire(now proto.Timestamp) {
 // find returns the sequence number of the record with an id. ok is false if the window does not have the id or the id
 // has expired.
 func (w *Window) find(id idHash, now proto.Timestamp) (seq uint64, ok bool) {
+	if w.seqs == nil {
+		return w.search(w.ids, now, func(have windowID) bool { return have.hash == id && id != 0 })
+	}
 	if seq, ok = w.seqs[id]; !ok || id == 0 {
 		return 0, false
 	}
 	return seq, remembered(w.ids[seq-w.first].at, now)
 }
 
+// search is find without the index. It returns the newest match among the first ids of the window.
+func (w *Window) search(ids []windowID, now proto.Timestamp, matches func(windowID) bool) (seq uint64, ok bool) {
+	for i, id := range slices.Backward(ids) {
+		if matches(id) {
+			return w.first + uint64(i), remembered(id.at, now)
+		}
+	}
+	return 0, false
+}
+
 // findTag is find for the tag of a request whose first record is below the floor. It adds the tags of these records to
 // seqs as it needs them, so the tags of the readable records take no room there.
 func (w *Window) findTag(tag idHash, floor uint64, now proto.Timestamp) (seq uint64, ok bool) {
 	end := min(floor, w.first+uint64(len(w.ids)))
+	if w.seqs == nil {
+		return w.search(w.ids[:max(end, w.first)-w.first], now, func(have windowID) bool { return have.tag == tag && tag != 0 })
+	}
 	for w.indexed = max(w.indexed, w.first); w.indexed < end; w.indexed++ {
 		if t := w.tagAt(w.indexed); t != 0 {
 			w.seqs[t] = w.indexed

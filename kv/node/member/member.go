@@ -75,8 +75,9 @@ type Config struct {
 	// EvaluationsMax bounds how many commands of one tenant are evaluated concurrently; see txn.Config. 0 selects the
 	// default there.
 	EvaluationsMax int
-	// NewestBytes is the size of the cache that holds the newest versions of keys. 0 selects the default of txn.Config.
-	NewestBytes int64
+	// CacheBytes is the size of the engine's block cache. The executor's caches take parts of it as they fill (see
+	// shareCache). 0 selects the defaults of txn.Config, which take nothing from it.
+	CacheBytes int64
 	// HeartbeatInterval is the time between two heartbeats. If a replica has had no leader for OrphanTicks raft ticks,
 	// the heartbeat asks the placement driver whether that replica was removed from its range.
 	HeartbeatInterval time.Duration
@@ -231,9 +232,7 @@ func (m *Member) Assemble(
 		execCfg.EvaluationsMax = m.cfg.EvaluationsMax
 	}
 	execCfg.Closed = calls.AnnounceCommit
-	if m.cfg.NewestBytes > 0 {
-		execCfg.NewestBytes = m.cfg.NewestBytes
-	}
+	m.shareCache(&execCfg)
 	execCfg.Recover = func(ctx context.Context, t proto.TenantID, locked *mvcc.LockedError) {
 		m.commits.Recover(ctx, t, locked)
 	}

@@ -7,7 +7,6 @@ import (
 
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/raftstore/engine"
-	"github.com/vipkv/vipkv/txn"
 )
 
 // gauge is a metric that is computed from a T at each scrape.
@@ -57,7 +56,7 @@ func (g *gauges[T]) Collect(out chan<- prometheus.Metric) {
 func (m *Member) RegisterMetrics(r prometheus.Registerer) {
 	m.registerClock(r)
 	m.garbage.register(r)
-	m.registerNewest(r)
+	m.registerCaches(r)
 	m.registerFairness(r)
 	r.MustRegister(newPoolMetrics(&m.load))
 	m.registerFollowers(r)
@@ -130,23 +129,6 @@ func (m *Member) RegisterMetrics(r prometheus.Registerer) {
 			size("seeks_total", "Searches for a key in the engine.",
 				func(e engine.Metrics) uint64 { return e.Seeks }),
 		}})
-}
-
-// registerNewest adds the metrics of the cache that holds the newest versions of keys. A Get that hits this cache
-// does not read the store.
-func (m *Member) registerNewest(r prometheus.Registerer) {
-	count := func(name, help string, read func(txn.NewestStats) uint64) {
-		o := prometheus.CounterOpts{Name: "vipkv_newest_" + name + "_total", Help: help}
-		r.MustRegister(prometheus.NewCounterFunc(o,
-			func() float64 { return float64(read(m.executor.NewestStats())) }))
-	}
-	count("hits", "Gets that were answered from the cache of newest versions.",
-		func(s txn.NewestStats) uint64 { return s.Hits })
-	count("misses", "Gets that missed the cache of newest versions and read the store.",
-		func(s txn.NewestStats) uint64 { return s.Misses })
-	r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
-		Name: "vipkv_newest_bytes", Help: "Memory used by the cache of newest versions.",
-	}, func() float64 { return float64(m.executor.NewestStats().Bytes) }))
 }
 
 // registerFollowers adds the metrics of follower reads.

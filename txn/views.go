@@ -1,0 +1,106 @@
+package txn
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/safepoint"
+	"github.com/vipkv/vipkv/proto/storage"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	"github.com/vipkv/vipkv/txn/mvcc"
+	"github.com/vipkv/vipkv/txn/rowcache"
+)
+
+// onView calls f with a fresh view, and with c.state as the range's state in that view. It closes the view even if f
+// panics. With a cache other than mvcc.NoCache, the view opens the store only for rows that are not cached (I9).
+func (c *command) onView(ctx context.Context, cache mvcc.CacheClass, f func(storage.View) error) (err error) {
+	if cache != mvcc.NoCache {
+		// A read that the cache has failed starts again without it. A write cannot be evaluated twice, because its
+		// timestamp identifies the state of its windows.
+		if failed, err := c.onCachedView(ctx, cache, f); !failed || c.Kind == mvcc.KindWrite {
+			return err
+		}
+	}
+	view := c.e.newView(ctx)
+	defer c.closeView(view, &err)
+	if c.Local {
+		return f(view) // f takes the range's state from the view
+	}
+	if err := c.begin(ctx, c.state.Term); err != nil { // after the view (I7)
+		return err
+	}
+	return f(view)
+}
+
+// onCachedView is onView with a cache. failed is true if the store was needed, but was no longer in the state for which
+// f had begun. The results of f are then void.
+func (c *command) onCachedView(ctx context.Context, cache mvcc.CacheClass, f func(storage.View) error) (failed bool, err error) {
+	since := c.e.rows.Now()
+	if err := c.begin(ctx, c.state.Term); err != nil {
+		return false, err
+	}
+	view := c.e.rows.NewView(rowcache.Options{Since: since, Class: cache, Latched: c.Kind == mvcc.KindWrite,
+		Stamp: rowcache.Stamp{Range: c.Range, Term: c.state.Term, Epoch: c.state.Descriptor.GetEpoch().GetVersion()},
+		Open:  func() (storage.View, error) { return c.lateView(ctx) }})
+	defer c.closeView(view, &err)
+	if err = f(view); view.Err() != nil {
+		return true, view.Err()
+	}
+	return false, err
+}
+
+// lateView returns a view for an evaluation that has begun under c.state. It fails if the range has a new term or epoch
+// by now, or the tenant a new safe point (I7).
+func (c *command) lateView(ctx context.Context) (storage.View, error) {
+	assumed, view := c.state, c.e.newView(ctx)
+	err := c.begin(ctx, assumed.Term)
+	switch {
+	case err != nil:
+	case c.state.Descriptor.GetEpoch().GetVersion() != assumed.Descriptor.GetEpoch().GetVersion():
+		err = c.staleEpochError()
+	case safepoint.Of(c.state.Past, c.Tenant) != safepoint.Of(assumed.Past, c.Tenant):
+		err = rpcerr.Throttled("garbage collection has overtaken the command", 0)
+	default:
+		return view, nil
+	}
+	c.closeView(view, &err)
+	return nil, err
+}
+
+func (e *Executor) newView(ctx context.Context) storage.View {
+	// Reading a view may block on the disk. Package pipe, which serves requests, treats a call of Done on its contexts
+	// as a signal that the handler may block (see pipe.Handler). For any other ctx, the call has no effect.
+	_ = ctx.Done()
+	return e.cfg.Engine.NewView()
+}
+
+// closeView closes a view, and reports a failure in *err unless that is set.
+func (c *command) closeView(view storage.View, err *error) {
+	if closeErr := view.Close(); *err == nil && closeErr != nil {
+		*err = fmt.Errorf("range %d: close a view: %w", c.Range, closeErr)
+	}
+}
+
+// cache returns the cache on which a group is evaluated.
+func (g *group) cache() mvcc.CacheClass {
+	for _, w := range g.writes {
+		if w.c.Cache != mvcc.NoCache {
+			return w.c.Cache
+		}
+	}
+	return mvcc.NoCache
+}
+
+// beginChange tells the cache of rows of a batch that is about to be proposed as a part of cmd. Every proposal that
+// changes data must do so (I9).
+func (e *Executor) beginChange(id proto.RangeID, cmd *internalpb.Command, batch []byte) rowcache.Change {
+	return e.rows.Begin(rowcache.Stamp{Range: id, Term: cmd.EvalTerm, Epoch: cmd.EpochVersion}, batch)
+}
+
+// NewestStats returns the statistics of the cache of plain keys, which serves Gets.
+func (e *Executor) NewestStats() rowcache.Stats { return e.rows.Stats(mvcc.CachePlain) }
+
+// StreamStats returns the statistics of the cache of heads, members, cursors and inboxes.
+func (e *Executor) StreamStats() rowcache.Stats { return e.rows.Stats(mvcc.CacheStreams) }
