@@ -24,20 +24,21 @@ import (
 const peerMessageBytesMax = 64 << 20
 
 // connections holds one gRPC connection to each other node. The two most frequent kinds of call, commands and requests
-// for timestamps, travel on a pipe: a gRPC stream that carries many calls (package pipe).
+// for timestamps, travel on a pipe: a gRPC stream that carries many calls (package pipe). Calls that wait for a change
+// get further connections (dial.Waits).
 type connections struct {
 	dialer     *dial.Dialer
 	connect    dial.Func
 	handshaker *peering.Handshaker
 
 	mu     sync.Mutex
-	open   map[member.Target]*pipe.Conn
+	open   map[member.Target]*dial.Conn
 	closed bool
 }
 
 func newConnections(network Network) *connections {
 	d := dial.New()
-	return &connections{dialer: d, connect: connectFunc(d, network), open: map[member.Target]*pipe.Conn{}}
+	return &connections{dialer: d, connect: connectFunc(d, network), open: map[member.Target]*dial.Conn{}}
 }
 
 // connectFunc returns the function that connects to other nodes: through network or, if that is nil, by TCP. Nodes
@@ -63,6 +64,19 @@ func (c *connections) dial(to member.Target) (grpc.ClientConnInterface, error) {
 	if c.closed { // a gRPC handler may still dial after close; its connection would never be closed
 		return nil, errClosed
 	}
+	conn, err := c.newClient(to)
+	if err != nil {
+		return nil, err
+	}
+	main := pipe.NewPeer(conn, peerMessageBytesMax,
+		internalpb.Ranges_Execute_FullMethodName, internalpb.Ranges_ExecuteAll_FullMethodName,
+		internalpb.Placement_Timestamps_FullMethodName)
+	c.open[to] = dial.NewConn(main, peerStreamsMax, func() (*grpc.ClientConn, error) { return c.newClient(to) })
+	return c.open[to], nil
+}
+
+// newClient returns a new gRPC connection to another node.
+func (c *connections) newClient(to member.Target) (*grpc.ClientConn, error) {
 	options := append(c.dialer.Options(c.connect, c.handshaker.Client(to.Node)),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 3 * time.Second}),
 		grpc.WithDefaultCallOptions(
@@ -73,10 +87,7 @@ func (c *connections) dial(to member.Target) (grpc.ClientConnInterface, error) {
 	if err != nil {
 		return nil, fmt.Errorf("dial %s: %w", to.Addr, err)
 	}
-	c.open[to] = pipe.NewPeer(conn, peerMessageBytesMax,
-		internalpb.Ranges_Execute_FullMethodName, internalpb.Ranges_ExecuteAll_FullMethodName,
-		internalpb.Placement_Timestamps_FullMethodName)
-	return c.open[to], nil
+	return conn, nil
 }
 
 // forget closes the connections to a node, because the node was removed or now runs as another process. It also closes

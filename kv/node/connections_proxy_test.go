@@ -11,7 +11,7 @@ import (
 
 	"github.com/vipkv/vipkv/kv/node/member"
 	"github.com/vipkv/vipkv/kv/node/peering"
-	"github.com/vipkv/vipkv/proto/pipe"
+	"github.com/vipkv/vipkv/proto/dial"
 )
 
 // The test runs in a process of its own, because Go reads the proxy variables only once.
@@ -41,7 +41,7 @@ func TestNodesIgnoreTheProxyVariables(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	conn.(*pipe.Conn).Connect()
+	conn.(*dial.Conn).Connect()
 	accepted, err := l.Accept()
 	if err != nil {
 		t.Fatal(err)

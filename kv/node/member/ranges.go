@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/dial"
 	"github.com/vipkv/vipkv/proto/fault"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/phase"
@@ -224,7 +225,7 @@ func (r *rangeClient) Execute(
 	}
 	var opts []grpc.CallOption
 	if cmd.Round.GetWaitMs() > pipedWaitMillisMax {
-		opts = append(opts, grpc.EmptyCallOption{}) // a pipe carries no calls with options
+		opts = append(opts, dial.Waits())
 	}
 	times := phase.From(ctx)
 	req.Timed = times != nil

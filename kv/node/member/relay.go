@@ -14,12 +14,16 @@ import (
 
 	"github.com/vipkv/vipkv/kv/node/peering"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/dial"
 	"github.com/vipkv/vipkv/proto/fault"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
 // onBehalfHeader is the gRPC header in which a relaying node names the original caller.
 const onBehalfHeader = "vipkv-on-behalf-of"
+
+// waitsHeader tells a relaying node that the call has the option dial.Waits.
+const waitsHeader = "vipkv-waits"
 
 // conn is the connection to another node. Unary calls normally use the direct connection. While the node does not
 // answer pings, they are relayed through a third node. gRPC streams, which carry raft messages and range snapshots,
@@ -65,6 +69,9 @@ func (c *conn) Invoke(
 	request, err := gproto.MarshalOptions{Deterministic: true}.Marshal(args.(gproto.Message))
 	if err != nil {
 		return fmt.Errorf("encode a call of %s: %w", method, err)
+	}
+	if dial.IsWaiting(opts) {
+		ctx = metadata.AppendToOutgoingContext(ctx, waitsHeader, "1")
 	}
 	send := forward
 	if c.links.identity != nil && needsProof(method) {
@@ -137,7 +144,11 @@ func (s *relayServer) Forward(
 	// Raw has no fields, so a message's bytes pass through it unchanged, as unknown fields.
 	request, response := &internalpb.Raw{}, &internalpb.Raw{}
 	request.ProtoReflect().SetUnknown(req.Request)
-	if err := direct.Invoke(ctx, req.Method, request, response); err != nil {
+	var opts []grpc.CallOption
+	if len(metadata.ValueFromIncomingContext(ctx, waitsHeader)) > 0 {
+		opts = append(opts, dial.Waits())
+	}
+	if err := direct.Invoke(ctx, req.Method, request, response, opts...); err != nil {
 		return nil, err
 	}
 	return &internalpb.ForwardResponse{Response: response.ProtoReflect().GetUnknown()}, nil
