@@ -24,7 +24,7 @@ const windowBytes = 64 << 10
 func ServerOptions() []grpc.ServerOption {
 	return []grpc.ServerOption{
 		grpc.ForceServerCodecV2(serverCodec{}), grpc.StaticStreamWindowSize(windowBytes),
-		grpc.MaxConcurrentStreams(1024),
+		grpc.MaxConcurrentStreams(admission.ConnectionCallsMax),
 	}
 }
 
@@ -46,6 +46,7 @@ type Registrar struct {
 	shapes  shapes
 	pipes   *pipe.Server
 	methods pipe.Methods // the unary methods of all services, for calls on pipes
+	watches *Watches     // for Subscribe
 }
 
 // Drain asks clients to end their pipes. Call it before a server stops, because the server waits for open pipes.
@@ -57,6 +58,9 @@ func (r *Registrar) Drain() { r.pipes.Drain() }
 func (r *Registrar) RegisterService(generated *grpc.ServiceDesc, server any) {
 	r.methods.RegisterService(generated, server)
 	r.shapes.addService(generated.ServiceName)
+	if w, ok := server.(*Watches); ok {
+		r.watches = w
+	}
 	served := *generated
 	served.Methods, served.Streams = nil, nil
 	for _, m := range generated.Methods {
@@ -124,6 +128,8 @@ func (r *Registrar) admit(
 		return err
 	}
 	call.Stream = stream
+	call.From.CountCall(1)
+	defer call.From.CountCall(-1)
 	var inTrailer bool
 	if !stream {
 		call.Trace, inTrailer = traceOf(ctx)

@@ -30,6 +30,8 @@ type transport interface {
 	ReadMessageHeader(header []byte) error
 	// WriteStatus ends the stream and unblocks pending reads.
 	WriteStatus(*status.Status) error
+	// RecvCompress returns the value of the header grpc-encoding.
+	RecvCompress() string
 }
 
 // wire reads and writes the messages of an admitted call, and charges them. Handlers of streaming calls get a wire as
@@ -55,7 +57,7 @@ func newWire(
 		w.ctx = pipe.WithArrival(ctx, &w.arrived)
 		w.ctx = pipe.WithRetirement(w.ctx, s.Retired)
 	}
-	return w, nil
+	return w, w.answerUncompressed()
 }
 
 // Context implements grpc.ServerStream.
@@ -115,9 +117,6 @@ func (w *wire) readMessage() (mem.Buffer, error) {
 		return nil, notReceived(err)
 	}
 	w.arrived = time.Now()
-	if header[0] != 0 {
-		return nil, status.Error(codes.Unimplemented, "compressed requests are not supported")
-	}
 	size := int(binary.BigEndian.Uint32(header[1:]))
 	if w.share.Rule.OpensPipe {
 		err = w.share.ReceiveCalls(w.ctx, size)
@@ -134,6 +133,9 @@ func (w *wire) readMessage() (mem.Buffer, error) {
 	if err := w.transport.ReadMessageHeader(*body); err != nil {
 		buffers{}.Put(body)
 		return nil, notReceived(err)
+	}
+	if header[0] != 0 {
+		return w.decompress(mem.NewBuffer(body, buffers{}))
 	}
 	return mem.NewBuffer(body, buffers{}), nil
 }

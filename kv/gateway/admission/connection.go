@@ -47,6 +47,7 @@ type Connection struct {
 	owner atomic.Pointer[owner]
 	// writeStartNs is the start time of the write in progress, in nanoseconds since 1970, or 0 if there is none.
 	writeStartNs atomic.Int64
+	calls        atomic.Int32  // see CountCall
 	closed       chan struct{} // closed by Close
 	closeOnce    sync.Once
 

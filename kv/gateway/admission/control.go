@@ -176,6 +176,7 @@ func New(cfg Config) *Control {
 	c.mu.anonymous = map[string][]*Connection{}
 	cfg.Registerer.MustRegister(c.latency, c.refused, c.gauge(received), c.gauge(unsent),
 		c.usage)
+	cfg.Registerer.MustRegister(c.waitingGauges()...)
 	return c
 }
 
@@ -280,7 +281,7 @@ func (c *Control) throttled(r resource) error {
 	case firstLocks, furtherLocks:
 		return rpcerr.Throttled("too many calls are waiting for locks", 50*time.Millisecond)
 	case watchCalls, watchBytes:
-		return rpcerr.Throttled("the tenant has too many watches on this node", time.Second)
+		return rpcerr.TooManyWatches()
 	case received:
 		return rpcerr.Throttled("too many bytes of requests are in progress", 200*time.Millisecond)
 	case unsent:
