@@ -22,7 +22,11 @@ type Conversations struct {
 
 // conversations returns the calls of several commands for the caller's tenant.
 func (g *Gateway) conversations(ctx context.Context) *conversation.Service {
-	return &conversation.Service{Tenant: principal(ctx).Tenant(), Router: g.cfg.Router, Commits: g.cfg.Commits}
+	return g.conversationsOf(principal(ctx).Tenant())
+}
+
+func (g *Gateway) conversationsOf(t proto.TenantID) *conversation.Service {
+	return &conversation.Service{Tenant: t, Router: g.cfg.Router, Commits: g.cfg.Commits}
 }
 
 // begin checks the gate. If user is not nil and empty, begin sets it to the user of the caller's token, if there is one.

@@ -14,6 +14,7 @@ import (
 
 	"github.com/vipkv/vipkv/kv/gateway/admission"
 	"github.com/vipkv/vipkv/kv/gateway/consumer"
+	"github.com/vipkv/vipkv/kv/gateway/online"
 	"github.com/vipkv/vipkv/kv/gateway/watch"
 	"github.com/vipkv/vipkv/proto/authz"
 	"github.com/vipkv/vipkv/proto/rpcerr"
@@ -28,6 +29,7 @@ const silenceMax = 4 * time.Second
 type Watches struct {
 	vipkvpb.UnimplementedWatchServer
 	Hub       *watch.Hub
+	Online    *online.Service // needed for Subscribe
 	Consumers *consumer.Registry
 	Control   *admission.Control
 }
@@ -59,9 +61,10 @@ type shareKey struct{}
 // subscriber is one call of Subscribe.
 type subscriber struct {
 	*watch.Subscription
+	inboxes *online.Session
 	control *admission.Control
 	share   *admission.Share
-	stream  vipkvpb.Watch_SubscribeServer
+	write   func(*vipkvpb.SubscribeResponse) error
 
 	checkedAt, sentAt time.Time // used only by the sending goroutine
 
@@ -74,26 +77,47 @@ func (w *Watches) Subscribe(stream vipkvpb.Watch_SubscribeServer) error {
 	ctx, cancel := context.WithCancelCause(stream.Context())
 	defer cancel(nil)
 	share := ctx.Value(shareKey{}).(*admission.Share)
-	if err := share.WaitForChanges(); err != nil {
+	s, err := w.newSubscriber(share, stream.Send)
+	if err != nil {
 		return err
 	}
-	s := &subscriber{control: w.Control, share: share, stream: stream, principal: share.Principal,
-		checkedAt: time.Now(), sentAt: time.Now()}
-	s.Subscription = w.Hub.Subscribe(share.Principal.Tenant(), share.WatchBudget(), s.describe)
-	defer s.Close()
+	defer s.close()
 	received := make(chan struct{})
 	go func() { // ends with the stream
 		defer close(received)
-		if err := s.receive(ctx); !errors.Is(err, io.EOF) {
+		if err := s.receive(ctx, stream); !errors.Is(err, io.EOF) {
 			cancel(err)
 		}
 	}()
 	cancel(s.send(ctx))
 	// The share must not end while a message is being received. Only the stream's end unblocks that.
-	err := context.Cause(ctx)
+	err = context.Cause(ctx)
 	endStream(ctx, share.ErrorForCaller(err))
 	<-received
 	return err
+}
+
+// newSubscriber returns a subscriber without watches, which must be closed.
+func (w *Watches) newSubscriber(share *admission.Share, write func(*vipkvpb.SubscribeResponse) error) (*subscriber, error) {
+	if err := share.WaitForChanges(); err != nil {
+		return nil, err
+	}
+	s := &subscriber{control: w.Control, share: share, write: write, principal: share.Principal,
+		checkedAt: time.Now(), sentAt: time.Now()}
+	s.Subscription = w.Hub.Subscribe(share.Principal.Tenant(), share.WatchBudget(), s.describe)
+	s.inboxes = s.openInboxes(w.Online)
+	return s, nil
+}
+
+func (s *subscriber) close() {
+	s.inboxes.Close()
+	s.Close()
+}
+
+func (s *subscriber) current() authz.Principal {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.principal
 }
 
 func (s *subscriber) describe(err error) *vipkvpb.WatchError {
@@ -107,22 +131,22 @@ func (s *subscriber) describe(err error) *vipkvpb.WatchError {
 }
 
 func (s *subscriber) permit(start *vipkvpb.WatchStart) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.control.Permits(s.principal, vipkvpb.Watch_Subscribe_FullMethodName, start)
+	return s.control.Permits(s.current(), vipkvpb.Watch_Subscribe_FullMethodName, start)
 }
 
-func (s *subscriber) receive(ctx context.Context) error {
+func (s *subscriber) receive(ctx context.Context, stream vipkvpb.Watch_SubscribeServer) error {
 	for {
-		req, err := s.stream.Recv()
+		req, err := stream.Recv()
 		if err != nil {
 			return err
 		}
 		for _, id := range req.Cancel {
 			s.Cancel(id)
+			s.inboxes.Cancel(id)
 		}
 		for _, c := range req.Credit {
 			s.Credit(c.GetId(), int(c.GetBytes()))
+			s.inboxes.Credit(c.GetId(), int(c.GetBytes()))
 		}
 		if len(req.Start) > 0 {
 			if err := s.start(ctx, req.Start); err != nil {
@@ -133,41 +157,75 @@ func (s *subscriber) receive(ctx context.Context) error {
 }
 
 func (s *subscriber) start(ctx context.Context, starts []*vipkvpb.WatchStart) error {
-	current := func() authz.Principal {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		return s.principal
+	if len(starts) > watch.WatchesMax {
+		return rpcerr.TooLarge("number of watches", len(starts), watch.WatchesMax)
 	}
-	before := current()
-	err := s.Start(ctx, starts, func(start *vipkvpb.WatchStart) error {
-		if err := s.permit(start); err != nil {
+	defer s.review(s.current()) // the review of a new role may have missed a watch
+	for _, start := range starts {
+		if !isInbox(start) {
+			continue
+		}
+		if taken, _ := s.has(start.Id); taken {
+			return errTakenID()
+		}
+		if err := s.startInbox(ctx, start); err != nil {
 			return err
 		}
-		return s.share.BillWatch(ctx, nil, 0)
-	})
-	if current() != before { // the review of the new role may have missed a watch
-		s.Review(s.permit)
 	}
-	return err
+	if starts = slices.DeleteFunc(starts, isInbox); len(starts) == 0 {
+		return nil
+	}
+	for _, start := range starts {
+		if taken, _ := s.inboxes.Has(start.GetId()); taken {
+			return errTakenID()
+		}
+	}
+	return s.Start(ctx, starts, func(start *vipkvpb.WatchStart) error { return s.admitStart(ctx, start) })
+}
+
+func errTakenID() error { return rpcerr.Invalid("id", "is that of another watch") }
+
+// has reports whether any watch of the call has this id, and returns their number.
+func (s *subscriber) has(id uint64) (found bool, watches int) {
+	found, watches = s.Has(id)
+	ofInbox, inboxes := s.inboxes.Has(id)
+	return found || ofInbox, watches + inboxes
+}
+
+// admitStart returns the error with which a watch is refused, or charges its start.
+func (s *subscriber) admitStart(ctx context.Context, start *vipkvpb.WatchStart) error {
+	if err := s.permit(start); err != nil {
+		return err
+	}
+	if _, n := s.has(0); n >= watch.WatchesMax {
+		return rpcerr.TooLarge("number of watches", n+1, watch.WatchesMax)
+	}
+	return s.share.BillWatch(ctx, nil, 0)
 }
 
 func (s *subscriber) send(ctx context.Context) error {
 	for {
 		events, err := s.Next(ctx, watch.CheckInterval-time.Since(s.checkedAt))
+		if err == nil {
+			err = s.sendEvents(ctx, events)
+		}
+		if err == nil { // in a message of their own, because both together may be too large
+			err = s.sendEvents(ctx, s.inboxes.Take())
+		}
 		if err != nil {
 			return err
 		}
-		resp := &vipkvpb.SubscribeResponse{Events: events}
-		if err := s.admit(ctx, resp); err != nil {
-			return err
-		}
-		if len(events) > 0 || time.Since(s.sentAt) >= silenceMax {
-			if err := s.stream.Send(resp); err != nil {
-				return err
-			}
-			s.sentAt = time.Now()
-		}
 	}
+}
+
+func (s *subscriber) sendEvents(ctx context.Context, events []*vipkvpb.WatchEvent) error {
+	resp := &vipkvpb.SubscribeResponse{Events: events}
+	if err := s.admit(ctx, resp); err != nil || len(events) == 0 && time.Since(s.sentAt) < silenceMax {
+		return err
+	}
+	err := s.write(resp)
+	s.sentAt = time.Now()
+	return err
 }
 
 // admit checks the caller if that is due, and waits until the tenant's quota allows the message.
@@ -203,16 +261,14 @@ func (s *subscriber) check(ctx context.Context) error {
 		return errReplaced()
 	}
 	s.mu.Lock()
-	changed := p != s.principal
+	before := s.principal
 	s.principal = p
 	s.mu.Unlock()
-	if changed && late {
+	if p != before && late {
 		// The queued events may be from long after the change, also those of watches that were cancelled since.
 		return status.Error(codes.Unavailable, "the role has changed while the reader was behind; continue from the last token")
 	}
-	if changed {
-		s.Review(s.permit)
-	}
+	s.review(before)
 	s.checkedAt = time.Now()
 	s.Progress()
 	return nil

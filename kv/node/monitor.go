@@ -27,7 +27,8 @@ func (n *Node) openMonitor() error {
 			"version": n.cfg.Version, "go": runtime.Version()},
 	}, func() float64 { return 1 }))
 	cfg := monitor.Config{Node: n.id.Member.Node, NowMs: n.member.ClusterMs, Store: n.engine.Metrics,
-		HashSecret: n.keyfile.Pepper(), Registerer: n.metrics}
+		HashSecret: n.keyfile.Pepper(), Registerer: n.metrics,
+		OnlineUsers: func() int { return n.watches.Online.Users() }}
 	if n.cfg.OTLPEndpoint != "" {
 		exporter, err := otlp.New(otlp.Config{Endpoint: n.cfg.OTLPEndpoint, Node: uint64(cfg.Node),
 			Version: n.cfg.Version, Logger: n.log, Registerer: n.metrics})

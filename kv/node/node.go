@@ -450,6 +450,7 @@ func (n *Node) openGateway(router *route.Router) (err error) {
 	n.watches = n.newWatches()
 	n.gateway = gateway.New(gateway.Config{Router: router, Commits: n.member.Commits(),
 		NowMs: n.member.ClusterMs, ClusterVersion: n.member.Version, CheckCursor: n.watches.CheckCursor})
+	n.watches.Online = n.gateway.NewOnline(n.watches.Hub, n.metrics)
 	n.admin = n.administration()
 	return nil
 }
@@ -532,6 +533,7 @@ func (n *Node) serve(stopCtx context.Context) error {
 			awaitAPI := stopAPI()
 			defer awaitAPI()
 			n.services.Drain()
+			n.watches.Online.Close()
 			n.watches.Hub.Close()
 			stopServer(clientServer)
 		})

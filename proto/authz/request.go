@@ -145,6 +145,10 @@ func (c *checker) streamRequest(request any) {
 
 // watch checks a target. A token can only narrow it. A watch reveals data, so what a role may not read it may not watch.
 func (c *checker) watch(t *vipkvpb.WatchTarget) {
+	if k, ok := t.GetKind().(*vipkvpb.WatchTarget_Inbox); ok {
+		c.watchInbox(k.Inbox)
+		return
+	}
 	for _, a := range []vipkvpb.Action{watch, read} {
 		switch k := t.GetKind().(type) {
 		case *vipkvpb.WatchTarget_Stream:

@@ -260,12 +260,13 @@ paths:
     get:
       operationId: watch
       tags: [plain]
-      description: Needs exactly one of key, prefix, stream and streamPrefix.
+      description: Needs exactly one of key, prefix, stream, streamPrefix and inbox.
       parameters:
         - {name: key, in: query, schema: *text}
         - *prefix
         - {name: stream, in: query, schema: *text}
         - {name: streamPrefix, in: query, schema: *text}
+        - {name: inbox, in: query, schema: *text, description: "A user, or empty for that of the token. It takes no other parameter."}
         - {name: initialState, in: query, schema: *bool, description: Begin with the keys or records that exist.}
         - *keysOnly
         - {name: members, in: query, schema: *bool, description: Also the changes of the streams' members.}
@@ -276,7 +277,8 @@ paths:
         "200":
           description: >-
             Server-sent events whose data is a PlainEvent. An event named progress has no changes, and only advances the id.
-            An event named failure has a PlainError, and is the last.
+            An event named failure has a PlainError, and is the last. The watch of an inbox has no position. After each
+            event named sync, catch up with /v1/inbox. Its events named progress have a token for that route's parameter since.
           content: {text/event-stream: {schema: *text}}
         default: *error
 components:
@@ -317,6 +319,7 @@ components:
       type: object
       properties:
         resolved: *u64
+        token: *text
         changes:
           type: array
           items:

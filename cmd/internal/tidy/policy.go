@@ -69,7 +69,7 @@ func importRules() []importRule {
 			"kv/tenant", "kv/node/peering"}, nil, "the simulator runs it, so it must not depend on kv/node"},
 		{"kv/gateway/route", []string{"proto", "txn/mvcc"}, nil, "it reaches ranges through an interface that it declares"},
 		{"kv/gateway", []string{"proto", "txn", "encryption", "kv/tenant", "kv/gateway/route", "kv/tenant/quota", "kv/tenant/usage", "kv/gateway/watch",
-			"kv/gateway/consumer", "kv/gateway/conversation"}, nil,
+			"kv/gateway/consumer", "kv/gateway/conversation", "kv/gateway/online"}, nil,
 			"it reaches ranges through interfaces that it declares"},
 	}
 }

@@ -15,7 +15,7 @@ type reading struct {
 	at                      time.Time
 	store                   engine.Metrics
 	cpuSeconds, memoryBytes float64 // NaN on a system without /proc
-	goroutines              int
+	goroutines, onlineUsers int
 	slow                    uint64 // slow calls since the start
 	// The calls of the step.
 	all            tally
@@ -24,7 +24,7 @@ type reading struct {
 
 func (m *Monitor) read() reading {
 	r := reading{at: time.Now(), store: m.cfg.Store(), goroutines: runtime.NumGoroutine(), slow: m.slow.total(),
-		cpuSeconds: math.NaN(), memoryBytes: math.NaN()}
+		onlineUsers: m.cfg.OnlineUsers(), cpuSeconds: math.NaN(), memoryBytes: math.NaN()}
 	if self, err := procfs.Self(); err == nil {
 		if stat, err := self.Stat(); err == nil {
 			r.cpuSeconds, r.memoryBytes = stat.CPUTime(), float64(stat.ResidentMemory())
@@ -68,6 +68,7 @@ func figures() []figure {
 		{"write_stalls", "1/s", fromStart, func(r *reading) float64 { return float64(r.store.WriteStalls) }},
 		{"cache_hits", "1/s", fromStart, func(r *reading) float64 { return float64(r.store.CacheHits) }},
 		{"cache_misses", "1/s", fromStart, func(r *reading) float64 { return float64(r.store.CacheMisses) }},
+		{"online_users", "count", level, func(r *reading) float64 { return float64(r.onlineUsers) }},
 	}
 }
 

@@ -37,6 +37,8 @@ type Config struct {
 	NowMs func() int64
 	// Store returns the statistics of the node's engine.
 	Store func() engine.Metrics
+	// OnlineUsers returns the number of users whose inboxes are watched on the node.
+	OnlineUsers func() int
 	// HashSecret is a secret that all nodes share. The hashes of keys derive from it.
 	HashSecret []byte
 	// Export receives the calls that came with a header traceparent. It must not block.

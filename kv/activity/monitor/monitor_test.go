@@ -32,7 +32,8 @@ type node struct {
 func newNode(id proto.NodeID) *node {
 	n := &node{nowMs: 30_000_000 * minuteMs}
 	n.Monitor = New(Config{Node: id, NowMs: func() int64 { return n.nowMs + settleMs }, HashSecret: []byte("secret"),
-		Store: func() engine.Metrics { return engine.Metrics{DiskBytes: 1000} }, Registerer: prometheus.NewRegistry()})
+		OnlineUsers: func() int { return 0 },
+		Store:       func() engine.Metrics { return engine.Metrics{DiskBytes: 1000} }, Registerer: prometheus.NewRegistry()})
 	n.last = n.read()
 	return n
 }

@@ -76,7 +76,7 @@ func (c *Control) Permits(p authz.Principal, method string, request any) error {
 
 // BillWatch charges one start or one message of Watch.Subscribe to the tenant's quota, like a call of Watch.Changes. It
 // returns a *rpcerr.ThrottledError if the tenant must wait. It is safe for concurrent use.
-func (s *Share) BillWatch(ctx context.Context, answer *vipkvpb.SubscribeResponse, sentBytes int) error {
+func (s *Share) BillWatch(ctx context.Context, answer any, sentBytes int) error {
 	bill, err := s.control.cfg.Quotas.Begin(ctx, s.party.tenant, vipkvpb.Watch_Changes_FullMethodName)
 	if err == nil {
 		err = bill.Charge(nil)

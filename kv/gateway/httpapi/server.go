@@ -144,6 +144,20 @@ func (s *Server) find(x *exchange) map[string]route {
 
 // call carries out the method of x's route. If it succeeds, x holds a charged answer, which must be written.
 func (s *Server) call(ctx context.Context, x *exchange) error {
+	if x.route.prepare != nil {
+		if err := x.route.prepare(s, ctx, x); err != nil {
+			return err
+		}
+	}
+	err := s.services.Call(ctx, x.admissionCall(ctx), x)
+	if err != nil {
+		x.release()
+	}
+	return err
+}
+
+// admissionCall describes a call of the method of x's route.
+func (x *exchange) admissionCall(ctx context.Context) admission.Call {
 	call := admission.Call{Method: x.route.method, From: ctx.Value(connectionKey{}).(*admission.Connection)}
 	if v := x.r.Header["Authorization"]; len(v) == 1 {
 		if scheme, credential, _ := strings.Cut(v[0], " "); strings.EqualFold(scheme, "Bearer") {
@@ -153,14 +167,5 @@ func (s *Server) call(ctx context.Context, x *exchange) error {
 	if v := x.r.Header["Traceparent"]; len(v) == 1 {
 		call.Trace = &admission.Trace{Parent: v[0]}
 	}
-	if x.route.prepare != nil {
-		if err := x.route.prepare(s, ctx, x); err != nil {
-			return err
-		}
-	}
-	err := s.services.Call(ctx, call, x)
-	if err != nil {
-		x.release()
-	}
-	return err
+	return call
 }

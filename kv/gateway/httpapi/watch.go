@@ -38,13 +38,15 @@ func (s *Server) watch(x *exchange) {
 	ctx, cancel := context.WithCancel(x.r.Context())
 	defer cancel()
 	defer context.AfterFunc(s.stopping, cancel)()
+	if x.r.URL.Query().Has("inbox") {
+		s.watchInbox(ctx, x)
+		return
+	}
 	if err := s.call(ctx, x); err != nil {
 		x.refuseWatch(err)
 		return
 	}
-	x.w.Header().Set("Content-Type", eventStreamType)
-	x.w.Header().Set("X-Accel-Buffering", "no") // or nginx holds the events back
-	x.begun = true
+	x.beginEvents()
 	for flusher := http.NewResponseController(x.w); x.writeBody() == nil && flusher.Flush() == nil; {
 		if err := s.nextEvent(ctx, x); err != nil {
 			if ctx.Err() == nil {
@@ -53,6 +55,13 @@ func (s *Server) watch(x *exchange) {
 			return
 		}
 	}
+}
+
+// beginEvents sets the headers of a watch that has begun.
+func (x *exchange) beginEvents() {
+	x.w.Header().Set("Content-Type", eventStreamType)
+	x.w.Header().Set("X-Accel-Buffering", "no") // or nginx holds the events back
+	x.begun = true
 }
 
 // refuseWatch answers a watch whose first call has failed. An EventSource gives up for good at any status but 200. So
@@ -122,7 +131,7 @@ func decodeWatch(x *exchange, r *vipkvpb.ChangesRequest) error {
 		r.Target.Kind = &vipkvpb.WatchTarget_StreamPrefix{StreamPrefix: []byte(prefix)}
 	}
 	if targets != 1 {
-		o.refuse("query", "needs exactly one of key, prefix, stream and streamPrefix")
+		o.refuse("query", "needs exactly one of key, prefix, stream, streamPrefix and inbox")
 	}
 	r.Target.Members, r.Target.Cursors = o.flag("members"), o.flag("cursors")
 	r.InitialState, r.KeysOnly, r.Token, r.MaxBytes = o.flag("initialState"), o.flag("keysOnly"), o.token("token"), eventBytesMax

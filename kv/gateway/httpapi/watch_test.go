@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/vipkv/vipkv/kv/client"
 )
 
 // Some clients note only the ids of events with data. They too can resume a watch that has had no change yet.
@@ -41,5 +43,29 @@ func TestAThrottledEventSourceIsToldToReconnect(t *testing.T) {
 	})
 	if name, data := again.next(); name != "failure" || !strings.Contains(data, "ResourceExhausted") || again.id != first.id {
 		t.Errorf("%s with the id %q: %s", name, again.id, data)
+	}
+}
+
+func TestAnInboxAsServerSentEvents(t *testing.T) {
+	n := start(t)
+	_, err := n.tenant.SetMembers(t.Context(), "room", client.MemberChanges{Set: []client.Member{{User: "ada"}, {User: "bob"}},
+		Record: &client.Record{}})
+	check(t, err)
+	ada := n.watch("inbox=ada")
+	if name, data := ada.read(); name != "sync" || !strings.HasPrefix(data, `{"resolved":"`) || ada.id == "" {
+		t.Fatalf("%s with the id %q: %s", name, ada.id, data)
+	}
+	_, err = n.tenant.Send(t.Context(), "room", "bob", client.Record{Body: []byte("hello")}, client.SendOptions{})
+	check(t, err)
+	ada.expect("append room hello")
+	if name, _ := n.watch("inbox=ada", "Last-Event-ID", ada.id).read(); name != "sync" {
+		t.Errorf("a reconnection begins with %q", name)
+	}
+	n.expect(400, "must not be empty", "GET", "/v1/watch?inbox=", "")
+	n.expect(400, "unknown parameter", "GET", "/v1/watch?inbox=ada&stream=room", "")
+	n.expect(401, "", "GET", "/v1/watch?inbox=ada", "", "Authorization", "")
+	n.stop()
+	if name, data := ada.next(); name != "failure" || !strings.Contains(data, "Unavailable") {
+		t.Errorf("at the node's stop: %s: %s", name, data)
 	}
 }

@@ -80,6 +80,8 @@ func parseTarget(t *vipkvpb.WatchTarget) (out target, err error) {
 		_, err = mvcc.Parse(mvcc.Request{Message: &vipkvpb.HeadRequest{Stream: k.Stream}})
 	case *vipkvpb.WatchTarget_StreamPrefix:
 		out = target{ofStreams, prefixSpan(string(k.StreamPrefix))}
+	case *vipkvpb.WatchTarget_Inbox:
+		return out, rpcerr.Invalid("target.inbox", "only Subscribe watches an inbox; to poll, call Conversations.Inbox with wait_ms")
 	default:
 		return out, rpcerr.Invalid("target", "must name keys, a stream or a prefix")
 	}

@@ -3,6 +3,7 @@ package console
 import (
 	"context"
 	"fmt"
+	"math"
 
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
@@ -29,6 +30,7 @@ func (s *source) tilesPart(ctx context.Context, q query) []widget {
 	}
 	nodes, ranges, tenants := blank("Nodes", "nodes"), blank("Ranges", "ranges"), blank("Tenants", "tenants")
 	stored, calls, latency := blank("Stored", "nodes"), blank("Calls a second", "latency"), blank("Latency, p99", "latency")
+	online := blank("Users online", "nodes")
 	st := h.status
 	if silent := h.silentNodes(); h.err == nil {
 		nodes.Value, nodes.Sub, nodes.Tone = fmt.Sprintf("%d / %d", len(st.Nodes)-len(silent), len(st.Nodes)), "all are live", good
@@ -57,13 +59,16 @@ func (s *source) tilesPart(ctx context.Context, q query) []widget {
 		if calls.Value, calls.Sub = amount(f.series("calls", 0).latest()), "no errors"; failing > 0 {
 			calls.Sub, calls.Tone = amount(failing)+" fail", bad
 		}
+		if users := f.series("online_users", 0).latest(); !math.IsNaN(users) {
+			online.Value, online.Sub = whole(users), "follow their inboxes"
+		}
 		all := f.total("all")
 		latency.Value, latency.Sub = millis(points(all.GetP99Ms()).latest()), "median "+millis(points(all.GetP50Ms()).latest())
 		if latency.Value == unknown {
 			latency.Sub = "no calls now"
 		}
 	}
-	return []widget{{Title: "Figures", Tiles: []tile{nodes, ranges, tenants, stored, calls, latency}}}
+	return []widget{{Title: "Figures", Tiles: []tile{nodes, ranges, tenants, stored, calls, latency, online}}}
 }
 
 func (s *source) trafficPart(ctx context.Context, q query) []widget {

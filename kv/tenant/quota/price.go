@@ -17,6 +17,7 @@ const (
 	itemBytes              = 64 // what each item of a page counts besides its own bytes
 	seekUnits              = 10 // a Seek reads one record for each doubling of the stream
 	eraseUnits             = 10 // an EraseUser also reads the records of other users
+	watchIDBytes           = 16 // what each further watch that gets an event counts
 	inboxUnitConversations = 10 // an Inbox reads all of the user's conversations
 )
 
@@ -175,7 +176,9 @@ func surchargeOf(request, answer any) (units int64) {
 		pageBytes = changeBytes(a.GetChanges())
 	case *vipkvpb.SubscribeResponse:
 		for _, event := range a.GetEvents() {
-			pageBytes += len(event.Ids) * changeBytes(event.Changes)
+			if len(event.Changes) > 0 { // they are sent once
+				pageBytes += changeBytes(event.Changes) + (len(event.Ids)-1)*watchIDBytes
+			}
 		}
 	case *vipkvpb.ListResponse:
 		for _, stream := range a.GetStreams() {

@@ -221,6 +221,8 @@ func TestPrices(t *testing.T) {
 			"empty page":       {&vipkvpb.ScanRequest{}, &vipkvpb.ScanResponse{}, codes.OK, 1},
 			"small items": {&vipkvpb.ScanRequest{},
 				&vipkvpb.ScanResponse{Items: slices.Repeat([]*vipkvpb.Item{{}}, 65)}, codes.OK, 2},
+			"event for 257 watches": {nil, &vipkvpb.SubscribeResponse{Events: []*vipkvpb.WatchEvent{
+				{Ids: make([]uint64, 257), Changes: []*vipkvpb.Change{{Value: bytes(4000)}}}}}, codes.OK, 2},
 			"remembered send": {&vipkvpb.SendRequest{Body: bytes(1025), RememberMs: 1}, nil, codes.OK, 3},
 			"stranger's send": {&vipkvpb.SendRequest{}, nil, codes.PermissionDenied, 0},
 			"members": {&vipkvpb.SetMembersRequest{Set: []*vipkvpb.Member{{}}, Remove: []string{"a"}, Record: &vipkvpb.Record{}},

@@ -304,12 +304,11 @@ type WatchTarget_Inbox struct {
 	//  1. sync: catch up with Inbox and History. Later events may repeat what that has read.
 	//  2. A record, from History or from an event, is new if seq > last_seq, or if it is replaced or redacted and its
 	//     version is above both changed_after and edits[seq]. Drop all others. Note its seq in last_seq, and unless its
-	//     state is RECORD_APPENDED, its version in edits. Ignore the changes of a conversation that you do not have.
+	//     state is RECORD_APPENDED, its version in edits. If you do not have the conversation, load it as in step 3.
 	//  3. MEMBER: ignore it unless its version is above that of the member that you have. If removed, drop the
 	//     conversation. If the conversation is new to you or has another first_seq, load it with History, and use the
 	//     change's version as changed_after. NotMember there means that a removal follows.
-	//  4. token: if resolved is above the at of your last Inbox, the token is your next since. Then raise each
-	//     changed_after to resolved, and forget the edits at or below it.
+	//  4. token: it is your next since. Raise each changed_after to resolved, and forget the edits at or below it.
 	//  5. After the end of the call, or an error with UNAVAILABLE, RESOURCE_EXHAUSTED or Gap, start the watch again after a
 	//     random pause. Let only a few dozen users start and catch up at a time.
 	Inbox string `protobuf:"bytes,7,opt,name=inbox,proto3,oneof"`

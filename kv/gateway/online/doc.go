@@ -1,0 +1,26 @@
+// Package online serves the watches of users' inboxes (vipkvpb.WatchTarget.inbox). It keeps no history: a caller catches
+// up with Inbox and History. It authorises nothing; package gateway does that.
+//
+// The life of a watch:
+//
+//  1. Session.Start makes a follower. The tenant's first one starts the feed, which reads the changes of all the tenant's
+//     streams from one watch.OrderedWatch.
+//  2. Once the feed runs, a loader reads the user's conversations, and then takes a timestamp. Meanwhile the user's member
+//     changes gather in follower.early.
+//  3. feed.admit merges both by version, and adds the follower to the members of each stream. The first event says sync.
+//  4. feed.apply passes each change to the members of its stream, as one event for each Session, and follows the joins
+//     and removals.
+//  5. A follower for whose event there is no room is lost: it gets no changes until there is room for another sync.
+//
+// Invariants:
+//
+//	I1. The feed applies each stream's changes by version. So at each change, the stream's members are those of that time.
+//	I2. After a sync, a follower gets exactly the user's changes above follower.from, until it is lost. from is a timestamp
+//	    from after the watch's start, so no body is sent that was redacted by then.
+//	I3. The feed never waits for a client. Followers and queued events are charged to the tenant's budget.
+//
+// Each feed has a goroutine, and up to loadersMax more while watches start. tenant.mu guards all state of one tenant, and
+// is not held during a read. Service.Close waits for the goroutines.
+//
+// To test: go test ./kv/gateway/online; go test ./kv/node ./chaos/bubble -run "Online|Follow". Decided in ADR 0072.
+package online

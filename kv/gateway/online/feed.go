@@ -1,0 +1,178 @@
+package online
+
+import (
+	"context"
+
+	"github.com/vipkv/vipkv/proto"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// feed passes the changes of a tenant's streams to its followers. All its methods but run and load need tenant.mu.
+type feed struct {
+	*tenant
+	cancel context.CancelFunc // ends its goroutines
+	ctx    context.Context
+
+	users   map[string][]*follower
+	streams map[string]*stream
+
+	tokens   Tokens          // nil until the watch has begun
+	newest   proto.Timestamp // the greatest version applied
+	resolved proto.Timestamp // all changes up to it are applied
+
+	waiting []*follower // for a loader, in order of arrival
+	loaders int
+
+	offered []*Session // those with recipients of the change that is being applied
+}
+
+// feedLocked returns the tenant's feed, and starts it if necessary. The caller must add a follower.
+func (t *tenant) feedLocked() *feed {
+	if t.feed == nil {
+		f := &feed{tenant: t, users: map[string][]*follower{}, streams: map[string]*stream{}}
+		f.ctx, f.cancel = context.WithCancel(t.open)
+		t.feed = f
+		t.spawn(f.run)
+	}
+	return t.feed
+}
+
+// end stops a feed that has no followers.
+func (f *feed) end() {
+	for _, w := range f.waiting {
+		f.budget.Release(w.size())
+	}
+	f.waiting, f.tenant.feed = nil, nil
+	f.cancel()
+}
+
+// run applies changes until the feed ends. If its watch fails, all followers do, since they could not tell what they miss.
+func (f *feed) run() {
+	err := f.follow()
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.ctx.Err() != nil { // nobody is left, or the node is stopping
+		return
+	}
+	for _, followers := range f.users {
+		for _, w := range followers {
+			f.fail(w, err)
+		}
+	}
+}
+
+func (f *feed) follow() error {
+	source, tokens, err := f.cfg.Watch(f.ctx, f.id, f.budget)
+	if err != nil {
+		return err
+	}
+	defer source.Close()
+	f.mu.Lock()
+	f.tokens = tokens
+	f.startLoaders()
+	f.mu.Unlock()
+	for {
+		changes, resolved, err := source.Next(f.ctx)
+		if err != nil {
+			return err
+		}
+		f.mu.Lock()
+		f.applyAll(changes)
+		f.resolved = resolved
+		f.mu.Unlock()
+	}
+}
+
+// applyAll applies changes that are ordered by version (I1).
+func (f *feed) applyAll(changes []*vipkvpb.Change) {
+	for _, c := range changes {
+		if c.Erased {
+			f.hideErased(c)
+		}
+	}
+	for _, c := range changes {
+		f.newest = max(f.newest, proto.Timestamp(c.Version))
+		f.apply(c)
+		for _, s := range f.offered {
+			s.deliver(c)
+		}
+		clear(f.offered)
+		f.offered = f.offered[:0]
+	}
+}
+
+// hideErased hides a stream's records from a member whose erasure is about to be applied. An erasure deletes the removal
+// before it, so the time of that removal is unknown.
+func (f *feed) hideErased(c *vipkvpb.Change) {
+	for _, w := range f.users[c.Member.User] {
+		if m := f.memberOf(w, c.Key); m != nil && m.version < c.Version {
+			m.firstSeq = noSeq
+		}
+	}
+}
+
+// noSeq is above all sequence numbers.
+const noSeq = ^uint64(0)
+
+// apply offers a change to the followers that it concerns.
+func (f *feed) apply(c *vipkvpb.Change) {
+	switch c.Kind {
+	case vipkvpb.ChangeKind_CHANGE_KIND_MEMBER:
+		for _, w := range f.users[c.Member.User] {
+			f.applyMember(w, c)
+		}
+	case vipkvpb.ChangeKind_CHANGE_KIND_CURSOR:
+		for _, w := range f.users[c.Member.User] {
+			if f.memberOf(w, c.Key) != nil {
+				f.offer(w, c)
+			}
+		}
+	case vipkvpb.ChangeKind_CHANGE_KIND_APPEND, vipkvpb.ChangeKind_CHANGE_KIND_REPLACE, vipkvpb.ChangeKind_CHANGE_KIND_REDACT,
+		vipkvpb.ChangeKind_CHANGE_KIND_TRUNCATE:
+		if s := f.streams[string(c.Key)]; s != nil {
+			for _, m := range s.members {
+				if c.Record == nil || c.Record.Seq >= m.firstSeq {
+					f.offer(m.follower, c)
+				}
+			}
+		}
+	}
+}
+
+func (f *feed) applyMember(w *follower, c *vipkvpb.Change) {
+	if w.state == loading {
+		if w.queued { // the read will see it
+			return
+		}
+		if w.early == nil {
+			w.early = map[string]*vipkvpb.Change{}
+		}
+		w.early[string(c.Key)] = c
+		return
+	}
+	switch m := f.memberOf(w, c.Key); {
+	case m == nil && c.Removed, m != nil && c.Version <= m.version: // the load has read a later state
+		return
+	case m == nil:
+		if err := f.join(w, c.Key, c.Member); err != nil {
+			f.fail(w, err)
+			return
+		}
+	case c.Removed:
+		f.part(m)
+	default:
+		m.firstSeq, m.version = c.Member.FirstSeq, c.Version
+	}
+	f.offer(w, c)
+}
+
+// offer makes a follower a recipient of the change that is being applied (I2).
+func (f *feed) offer(w *follower, c *vipkvpb.Change) {
+	if w.state != live || proto.Timestamp(c.Version) <= w.from {
+		return
+	}
+	if len(w.session.recipients) == 0 {
+		f.offered = append(f.offered, w.session)
+	}
+	w.session.recipients = append(w.session.recipients, w)
+}

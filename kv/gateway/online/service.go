@@ -1,0 +1,107 @@
+package online
+
+import (
+	"context"
+	"sync"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/vipkv/vipkv/kv/gateway/watch"
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/version"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+// Changes is the source of a feed. *watch.OrderedWatch implements it.
+type Changes interface {
+	Next(ctx context.Context) (changes []*vipkvpb.Change, resolved proto.Timestamp, err error)
+	Close()
+}
+
+// Tokens returns the InboxRequest.since of a user who has all changes up to a timestamp.
+type Tokens func(user string, at proto.Timestamp) []byte
+
+// Config has the dependencies of a Service. All are required.
+type Config struct {
+	// Watch starts to follow all streams of a tenant, as watch.Hub.WatchInOrder does.
+	Watch func(context.Context, proto.TenantID, watch.Budget) (Changes, Tokens, error)
+	// Conversations reads a user's conversations as they are now.
+	Conversations func(ctx context.Context, t proto.TenantID, user string) ([]*vipkvpb.Conversation, error)
+	// Now returns a fresh timestamp.
+	Now            func(context.Context) (proto.Timestamp, error)
+	ClusterVersion version.Source
+	Registerer     prometheus.Registerer
+}
+
+// Service serves the watches of inboxes on one node.
+type Service struct {
+	cfg     Config
+	metrics *metrics
+	running sync.WaitGroup
+
+	// open ends with Close. The service's goroutines use it.
+	open context.Context
+	stop context.CancelFunc
+
+	mu      sync.Mutex // taken after tenant.mu
+	tenants map[proto.TenantID]*tenant
+}
+
+// tenant has the state of one tenant on this node.
+type tenant struct {
+	*Service
+	id       proto.TenantID
+	budget   watch.Budget
+	sessions int // guarded by Service.mu
+
+	mu   sync.Mutex
+	feed *feed // nil without followers
+}
+
+// New returns a service. It starts goroutines only for watches.
+func New(cfg Config) *Service {
+	s := &Service{cfg: cfg, metrics: newMetrics(cfg.Registerer), tenants: map[proto.TenantID]*tenant{}}
+	s.open, s.stop = context.WithCancel(context.Background())
+	return s
+}
+
+// Close stops the delivery of changes, and waits for the service's goroutines.
+func (s *Service) Close() {
+	s.mu.Lock()
+	s.stop()
+	s.mu.Unlock()
+	s.running.Wait()
+}
+
+// Users returns the number of users whose inboxes are watched on this node.
+func (s *Service) Users() int { return int(s.metrics.users.Load()) }
+
+// spawn runs f on a goroutine, unless the service is closed.
+func (s *Service) spawn(f func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.open.Err() == nil {
+		s.running.Go(f)
+	}
+}
+
+// enter returns the state of a tenant, which is kept until leave.
+func (s *Service) enter(id proto.TenantID, b watch.Budget) *tenant {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	t := s.tenants[id]
+	if t == nil {
+		t = &tenant{Service: s, id: id, budget: b}
+		s.tenants[id] = t
+	}
+	t.sessions++
+	return t
+}
+
+func (s *Service) leave(t *tenant) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if t.sessions--; t.sessions == 0 {
+		delete(s.tenants, t.id)
+	}
+}

@@ -1,0 +1,134 @@
+package watch
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/vipkv/vipkv/proto"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/txn/mvcc"
+)
+
+// heldPause is how soon an OrderedWatch looks again at the changes that it holds. A round may end without an event.
+const heldPause = 5 * time.Millisecond
+
+// OrderedWatch follows all streams of a tenant with their members and cursors, and yields each stream's changes by
+// version. A round yields them by key, so a page may have a stream's records but not yet its members. The watch holds
+// such changes until the round has passed the stream. One goroutine may use it.
+type OrderedWatch struct {
+	sub       *Subscription
+	watcher   *watcher
+	held      []*vipkvpb.Change
+	heldBytes int   // charged to the budget
+	failure   error // guarded by sub.feeds.mu
+}
+
+// WatchInOrder starts an OrderedWatch. It misses no change that a read which begins after its return can miss. The caller
+// must call Close.
+func (h *Hub) WatchInOrder(ctx context.Context, t proto.TenantID, b Budget) (*OrderedWatch, error) {
+	now, err := h.now(ctx)
+	if err != nil {
+		return nil, err
+	}
+	w := &OrderedWatch{}
+	w.sub = h.Subscribe(t, b, func(err error) *vipkvpb.WatchError {
+		w.failure = err
+		return &vipkvpb.WatchError{}
+	})
+	w.sub.feeds.mu.Lock()
+	err = w.sub.startLocked(&vipkvpb.WatchStart{}, opening{target: target{source: source{streams: true, members: true, cursors: true}}}, now)
+	w.watcher = w.sub.byID[0]
+	w.sub.feeds.mu.Unlock()
+	if err != nil {
+		w.Close()
+		return nil, err
+	}
+	return w, nil
+}
+
+// Next waits up to CheckInterval for changes. No later call returns a change at or below resolved. After an error, the
+// watch has ended.
+//
+// Of the changes with one version, members come first and cursors last.
+func (w *OrderedWatch) Next(ctx context.Context) (changes []*vipkvpb.Change, resolved proto.Timestamp, err error) {
+	pause := CheckInterval
+	if len(w.held) > 0 {
+		pause = heldPause
+	}
+	events, err := w.sub.Next(ctx, pause)
+	if err != nil {
+		return nil, 0, err
+	}
+	w.sub.feeds.mu.Lock()
+	for len(w.sub.outbox) > 0 { // the positions of the parts count what is queued
+		events = append(events, w.sub.takeLocked()...)
+	}
+	for _, e := range events {
+		w.held = append(w.held, e.Changes...)
+	}
+	if err = w.failure; err == nil {
+		changes, resolved = w.releaseLocked(), w.watcher.position().from
+	}
+	w.sub.feeds.mu.Unlock()
+	if err = cmp.Or(err, w.chargeHeld()); err != nil {
+		return nil, 0, err
+	}
+	slices.SortStableFunc(changes, func(a, b *vipkvpb.Change) int {
+		return cmp.Or(cmp.Compare(a.Version, b.Version), rank(a)-rank(b))
+	})
+	return changes, resolved, nil
+}
+
+// releaseLocked takes those changes out of w.held before which their stream has no more to come (I1, I2).
+func (w *OrderedWatch) releaseLocked() (released []*vipkvpb.Change) {
+	all := w.held
+	released, w.held = all[:0], nil
+	for _, c := range all {
+		if proto.Timestamp(c.Version) <= w.watcher.partAt(c.Key).position().completeFor(c.Key) {
+			released = append(released, c)
+		} else {
+			w.held = append(w.held, c)
+		}
+	}
+	return released
+}
+
+// completeFor returns the timestamp up to which all changes of a stream lie before the cursor.
+func (c cursor) completeFor(stream []byte) proto.Timestamp {
+	if c.to != 0 && c.key != "" {
+		if next, _ := mvcc.NameAt([]byte(c.key)); string(stream) < string(next) {
+			return c.to
+		}
+	}
+	return c.from
+}
+
+func (w *OrderedWatch) chargeHeld() error {
+	n := sizeOf(w.held)
+	if n < w.heldBytes {
+		w.sub.budget.Release(w.heldBytes - n)
+	} else if err := w.sub.budget.Take(n - w.heldBytes); err != nil {
+		return err
+	}
+	w.heldBytes = n
+	return nil
+}
+
+// rank orders the changes of one version.
+func rank(c *vipkvpb.Change) int {
+	switch c.Kind {
+	case vipkvpb.ChangeKind_CHANGE_KIND_MEMBER:
+		return 0
+	case vipkvpb.ChangeKind_CHANGE_KIND_CURSOR:
+		return 2
+	}
+	return 1
+}
+
+// Close ends the watch.
+func (w *OrderedWatch) Close() {
+	w.sub.budget.Release(w.heldBytes)
+	w.sub.Close()
+}

@@ -1,0 +1,68 @@
+package watch
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/version"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/txn/mvcc"
+)
+
+// A page of a round ends between a stream's records and its members. The next one has the members, or nothing.
+func TestOrderedWatchWaitsForTheRestOfAStream(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		pages := make(chan *internalpb.RoundResponse)
+		hub := NewHub(Config{ClusterVersion: func() version.Version { return version.Members },
+			Now: func(context.Context) (proto.Timestamp, error) { return 10, nil },
+			Send: func(ctx context.Context, _ *mvcc.Command) (*mvcc.Response, error) {
+				select {
+				case page := <-pages:
+					return &mvcc.Response{Message: page}, nil
+				case <-ctx.Done():
+					return nil, ctx.Err()
+				}
+			}})
+		defer hub.Close()
+		w, err := hub.WatchInOrder(t.Context(), 1, unmetered{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer w.Close()
+		// answer sends a page that ends in the given stream, or ends its round.
+		answer := func(to uint64, endsIn, want string, changes ...*vipkvpb.Change) {
+			t.Helper()
+			page := &internalpb.RoundResponse{To: to, Changes: changes}
+			if endsIn != "" {
+				page.ResumeKey, page.ResumeVersion = keys.Routing(keys.StreamRecord(1, []byte(endsIn), 9)), to
+			}
+			pages <- page
+			synctest.Wait()
+			changes, resolved, err := w.Next(t.Context())
+			var got []string
+			for _, c := range changes {
+				got = append(got, fmt.Sprintf("%s%d%.1s", c.Key, c.Version, strings.TrimPrefix(c.Kind.String(), "CHANGE_KIND_")))
+			}
+			if text := fmt.Sprint(got, uint64(resolved)); text != want || err != nil {
+				t.Errorf("got %s, want %s: %v", text, want, err)
+			}
+		}
+		change := func(kind vipkvpb.ChangeKind) func(string, uint64) *vipkvpb.Change {
+			return func(stream string, version uint64) *vipkvpb.Change {
+				return &vipkvpb.Change{Kind: kind, Key: []byte(stream), Version: version}
+			}
+		}
+		record, member, cursor := change(vipkvpb.ChangeKind_CHANGE_KIND_APPEND), change(vipkvpb.ChangeKind_CHANGE_KIND_MEMBER),
+			change(vipkvpb.ChangeKind_CHANGE_KIND_CURSOR)
+		answer(20, "b", "[a11A] 10", record("a", 11), record("b", 12), record("b", 14))
+		answer(20, "", "[b12M b12A b13M b14A b14C] 20", cursor("b", 14), member("b", 13), member("b", 12))
+		answer(30, "b", "[] 20", record("b", 21))
+		answer(30, "", "[b21A] 30")
+	})
+}
