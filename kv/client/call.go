@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc/status"
 	gproto "google.golang.org/protobuf/proto"
 
+	"github.com/vipkv/vipkv/proto/dial"
 	"github.com/vipkv/vipkv/proto/fault"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -80,6 +81,12 @@ func (c *Client) do(ctx context.Context, op call) error {
 	if c.opts.Credential != "" {
 		ctx = metadata.AppendToOutgoingContext(ctx, "authorization", "Bearer "+c.opts.Credential)
 	}
+	if c.follows { // the wait does not count towards the timeout
+		if err := c.pool.followTurns.Acquire(ctx, c.opts.Credential); err != nil {
+			return fmt.Errorf("%s: %w", op.name, err)
+		}
+		defer c.pool.followTurns.Release(c.opts.Credential)
+	}
 	if op.longPoll > 0 {
 		c, op = c.forLongPoll(op)
 	}
@@ -115,13 +122,13 @@ func (c *Client) do(ctx context.Context, op call) error {
 }
 
 // forLongPoll returns the client and the call for an operation that waits at the node. It gets more time, and takes
-// neither a place at the client's gate nor one on its pipe, which carries no call with options.
+// neither a place at the client's gate nor one on the connection of the other calls.
 func (c *Client) forLongPoll(op call) (*Client, call) {
 	apart, invoke := *c, op.invoke
 	apart.gate = newGate(c.opts.World.Wait)
 	op.extraTime += min(op.longPoll, time.Minute)
 	op.invoke = func(ctx context.Context, conn connection, opts ...grpc.CallOption) error {
-		return invoke(ctx, conn, append(opts, grpc.EmptyCallOption{})...)
+		return invoke(ctx, conn, append(opts, dial.Waits())...)
 	}
 	return &apart, op
 }
@@ -264,6 +271,9 @@ func (c *Client) handleError(
 	ctx context.Context, op call, addr string, err error, state *callState,
 ) verdict {
 	v := classify(err)
+	if rpcerr.IsTooManyWatches(err) { // a pause makes no room, and the node is not overloaded
+		v = verdict{retry: true, likelyToRecur: true}
+	}
 	retrySameNode := v.wait > 0 // the node only asked for a pause
 	var typed rpcerr.Error
 	if request := cmp.Or[any](op.request, op.withoutID); request != nil && errors.As(err, &typed) {

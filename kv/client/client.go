@@ -89,10 +89,11 @@ type Client struct {
 	// never finish.
 	lockGate   *gate
 	lockWaits  *wait.KeyWaiters // keys that this client's transactions are waiting to lock
-	watches    *watchStreams
-	sharesPool bool // created by WithCredential; the original Client owns the pool
+	sharesPool bool             // created by WithCredential; the original Client owns the pool
 	// follower, if set, makes all reads follower reads. It is set only in a FollowerReader's copy of the Client.
 	follower *vipkvpb.FollowerRead
+	// follows makes calls wait for a turn in pool.followTurns. It is set only in FollowInbox's copy of the Client.
+	follows bool
 	// credentialErr, if set, is returned by every call. WithCredential sets it if the credential is malformed or
 	// belongs to another cluster.
 	credentialErr error
@@ -126,12 +127,13 @@ func Open(ctx context.Context, o Options) (*Client, error) {
 	clock := &clusterClock{localNow: o.World.Clock}
 	return &Client{
 		opts: o, pool: p, routes: newRouteCache(), sharedRoutes: newSharedRoutes(), gate: newGate(o.World.Wait), clock: clock,
-		lockGate: newGate(o.World.Wait), lockWaits: new(wait.KeyWaiters), watches: new(watchStreams)}, nil
+		lockGate: newGate(o.World.Wait), lockWaits: new(wait.KeyWaiters)}, nil
 }
 
 // WithCredential returns a client for another credential of the same cluster. The new client shares c's connections,
 // and only c.Close closes them. WithCredential sends nothing, and c remembers the routes of recently used credentials.
-// So a back end for many tenants may call it for each request.
+// So a back end for many tenants may call it for each request. The watches of clients with the same credential share
+// their calls to a node.
 //
 // Both credentials must name the same authority, because the servers were verified only against the authority in c's
 // credential (I3). Otherwise every call fails with the code Unauthenticated and sends nothing. The authorities differ
@@ -143,7 +145,7 @@ func (c *Client) WithCredential(credential string) *Client {
 	return &Client{
 		opts: o, pool: c.pool, routes: c.sharedRoutes.of(credential), sharedRoutes: c.sharedRoutes,
 		gate: newGate(o.World.Wait), clock: c.clock,
-		lockGate: newGate(o.World.Wait), lockWaits: new(wait.KeyWaiters), watches: new(watchStreams),
+		lockGate: newGate(o.World.Wait), lockWaits: new(wait.KeyWaiters),
 		sharesPool: true, credentialErr: c.pool.trust.checkCredential(credential)}
 }
 

@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -17,6 +18,7 @@ import (
 	"github.com/vipkv/vipkv/proto/dial"
 	"github.com/vipkv/vipkv/proto/pipe"
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/wait"
 )
 
 const (
@@ -24,11 +26,12 @@ const (
 	messageBytesMax = 32 << 20         // enough for a 16 MiB Commit with its framing
 	avoidFor        = time.Second      // how long pick avoids an endpoint that did not answer
 	keepaliveTime   = 10 * time.Second // idle time before gRPC sends a keepalive ping
+	streamsMax      = 1024             // a node's limit of calls in progress on one connection
 )
 
 var errClosed = errors.New("the client is closed")
 
-// pool holds one connection for each endpoint.
+// pool holds one connection for each endpoint, and further ones for calls that wait (see dial.Conn).
 type pool struct {
 	// Immutable.
 	seeds     []string // Options.Endpoints; the pool learns further endpoints from routes
@@ -37,6 +40,10 @@ type pool struct {
 	world     *World
 	dialer    *dial.Dialer
 	connect   dial.Func // Options.Dial, or its default
+
+	watches      watchStreams
+	followTurns  *wait.Turns[string] // by credential; see followCallsMax
+	waitingLocks atomic.Int32        // calls in progress that may wait for an advisory lock
 
 	mu struct { // not held across I/O, except to close a connection
 		sync.Mutex
@@ -59,7 +66,8 @@ type endpoint struct {
 
 func newPool(o Options) (*pool, error) {
 	seeds := slices.Clone(o.Endpoints)
-	p := &pool{seeds: seeds, plaintext: o.Plaintext, world: o.World}
+	p := &pool{seeds: seeds, plaintext: o.Plaintext, world: o.World,
+		followTurns: wait.NewTurns[string](followCallsMax, o.World.Wait)}
 	p.mu.endpoints = make(map[string]*endpoint, len(seeds))
 	p.mu.firstSeed = int(p.world.Draw(int64(len(seeds))))
 	for _, s := range seeds {
@@ -95,7 +103,7 @@ func newPool(o Options) (*pool, error) {
 		if err != nil {
 			return nil, errors.Join(err, p.close())
 		}
-		if c, ok := conn.(*pipe.Conn); ok {
+		if c, ok := conn.(*dial.Conn); ok {
 			c.Connect()
 		}
 	}
@@ -129,7 +137,15 @@ func (p *pool) connectLocked(addr string) (connection, error) {
 }
 
 // dial returns a new connection.
-func (p *pool) dial(addr string) (*pipe.Conn, error) {
+func (p *pool) dial(addr string) (*dial.Conn, error) {
+	conn, err := p.newClient(addr)
+	if err != nil {
+		return nil, err
+	}
+	return dial.NewConn(pipe.New(conn), streamsMax, func() (*grpc.ClientConn, error) { return p.newClient(addr) }), nil
+}
+
+func (p *pool) newClient(addr string) (*grpc.ClientConn, error) {
 	transport, err := p.trust.transport(addr, func(err error) { p.onHandshake(addr, err) })
 	if err != nil {
 		return nil, err
@@ -142,11 +158,7 @@ func (p *pool) dial(addr string) (*pipe.Conn, error) {
 		grpc.WithStaticStreamWindowSize(messageBytesMax), grpc.WithStaticConnWindowSize(messageBytesMax),
 		grpc.WithDisableServiceConfig(), grpc.WithDisableRetry(),
 	)
-	conn, err := grpc.NewClient("passthrough:///"+addr, options...)
-	if err != nil {
-		return nil, err
-	}
-	return pipe.New(conn), nil
+	return grpc.NewClient("passthrough:///"+addr, options...)
 }
 
 // onHandshake stores the result of a TLS handshake with addr. err is nil if the server is trusted.
@@ -170,7 +182,7 @@ func (p *pool) trustError(addr string) error {
 
 // closeConn closes a connection. Simulated connections need no closing.
 func closeConn(conn grpc.ClientConnInterface) error {
-	if c, ok := conn.(*pipe.Conn); ok {
+	if c, ok := conn.(*dial.Conn); ok {
 		return c.Close()
 	}
 	return nil
@@ -253,7 +265,7 @@ func (p *pool) reachableLocked(addr string, now time.Time) bool {
 		}
 		e = p.mu.endpoints[addr]
 	}
-	conn, ok := e.conn.(*pipe.Conn) // simulated connections have no state
+	conn, ok := e.conn.(*dial.Conn) // simulated connections have no state
 	if !e.learned || !ok {
 		return true
 	}

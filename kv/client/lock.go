@@ -9,6 +9,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/vipkv/vipkv/proto/dial"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -142,11 +143,20 @@ func (l *locks) release(ctx context.Context) {
 	l.held, l.requested = nil, nil
 }
 
+// pipedLocksMax is the number of calls that may wait for locks on the connections of the other calls, which are faster.
+const pipedLocksMax = streamsMax / 4
+
 // lock sends one request to acquire or release a lock. After a request to acquire, the result is true if the lock was
 // granted, and false if another transaction still holds it.
 func (c *Client) lock(ctx context.Context, req *vipkvpb.LockRequest) (granted bool, err error) {
 	err = c.do(ctx, call{name: "lock", key: routingKey(req.Key),
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) error {
+			if !req.Release {
+				defer c.pool.waitingLocks.Add(-1)
+				if c.pool.waitingLocks.Add(1) > pipedLocksMax {
+					opts = append(opts, dial.Waits())
+				}
+			}
 			res, err := vipkvpb.NewKVClient(conn).Lock(ctx, req, opts...)
 			granted = res.GetHeld()
 			return err

@@ -197,9 +197,9 @@ func (c *Client) Watch(ctx context.Context, t Target, o WatchOptions) iter.Seq2[
 		for begun := false; ; {
 			w, err := c.startWatch(ctx, t, o)
 			if err == nil {
-				err = w.deliver(ctx, func(b Batch) bool {
+				err = w.deliver(ctx, func(b queuedBatch) bool {
 					begun, o.Token = true, b.Token
-					return yield(b, nil)
+					return yield(b.Batch, nil)
 				})
 			}
 			if err == nil {

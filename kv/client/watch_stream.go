@@ -8,12 +8,14 @@ import (
 	"slices"
 	"sync"
 	"time"
+	"unicode/utf8"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	gproto "google.golang.org/protobuf/proto"
 
+	"github.com/vipkv/vipkv/proto/dial"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
@@ -30,17 +32,23 @@ const (
 	startsMax = 200
 )
 
-// watchStreams has a client's calls of Watch.Subscribe. Watches that go to the same node share one.
+// watchStreams has a pool's calls of Watch.Subscribe. Watches with the same watchRoute share one.
 type watchStreams struct {
-	mu     sync.Mutex // guards all streams and watches
-	byConn map[connection][]*watchStream
-	lastID uint64
+	mu      sync.Mutex // guards all streams and watches
+	byRoute map[watchRoute][]*watchStream
+	lastID  uint64
+}
+
+// watchRoute is the node and the credential of a call of Subscribe.
+type watchRoute struct {
+	conn       connection
+	credential string
 }
 
 // watchStream is one call of Subscribe. It has two goroutines, which end with its last watch or its failure.
 type watchStream struct {
 	all     *watchStreams
-	conn    connection
+	route   watchRoute
 	cancel  context.CancelCauseFunc
 	wake    chan struct{} // signalled when unsent has something
 	unsent  *vipkvpb.SubscribeRequest
@@ -59,6 +67,7 @@ type activeWatch struct {
 type queuedBatch struct {
 	Batch
 	bytes uint32
+	sync  bool // see WatchEvent.sync
 }
 
 // startWatch starts a watch on some node, preferably the leader of the target, and waits for its first event.
@@ -66,9 +75,12 @@ func (c *Client) startWatch(ctx context.Context, t Target, o WatchOptions) (w *a
 	if n := len(o.Token) + gproto.Size(t.message); n > 20<<10 { // it would end the stream of other watches
 		return nil, rpcerr.TooLarge("target and token", n, 20<<10)
 	}
+	if !utf8.ValidString(t.message.GetInbox()) { // so would a message that cannot be encoded
+		return nil, rpcerr.Invalid("user", "must be valid UTF-8")
+	}
 	err = c.do(ctx, call{name: "watch", key: t.routingKey,
 		invoke: func(ctx context.Context, conn connection, _ ...grpc.CallOption) error {
-			w = c.watches.start(ctx, conn, &vipkvpb.WatchStart{Target: t.message, Token: o.Token,
+			w = c.pool.watches.start(ctx, watchRoute{conn, c.opts.Credential}, &vipkvpb.WatchStart{Target: t.message, Token: o.Token,
 				InitialState: o.InitialState, KeysOnly: o.KeysOnly, WindowBytes: watchWindowBytes})
 			err := w.awaitFirst(ctx)
 			if err != nil {
@@ -79,22 +91,22 @@ func (c *Client) startWatch(ctx context.Context, t Target, o WatchOptions) (w *a
 	return w, err
 }
 
-// start adds a watch to a stream on conn. A new stream gets the credential in ctx.
-func (all *watchStreams) start(ctx context.Context, conn connection, start *vipkvpb.WatchStart) *activeWatch {
+// start adds a watch to a stream of the route. A new stream gets the credential in ctx.
+func (all *watchStreams) start(ctx context.Context, route watchRoute, start *vipkvpb.WatchStart) *activeWatch {
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	i := slices.IndexFunc(all.byConn[conn], func(s *watchStream) bool { return len(s.watches) < streamWatchesMax })
+	i := slices.IndexFunc(all.byRoute[route], func(s *watchStream) bool { return len(s.watches) < streamWatchesMax })
 	if i < 0 {
-		s := &watchStream{all: all, conn: conn, wake: make(chan struct{}, 1), unsent: &vipkvpb.SubscribeRequest{},
+		s := &watchStream{all: all, route: route, wake: make(chan struct{}, 1), unsent: &vipkvpb.SubscribeRequest{},
 			watches: map[uint64]*activeWatch{}}
 		ctx, s.cancel = context.WithCancelCause(context.WithoutCancel(ctx))
-		if all.byConn == nil {
-			all.byConn = map[connection][]*watchStream{}
+		if all.byRoute == nil {
+			all.byRoute = map[watchRoute][]*watchStream{}
 		}
-		i, all.byConn[conn] = len(all.byConn[conn]), append(all.byConn[conn], s)
+		i, all.byRoute[route] = len(all.byRoute[route]), append(all.byRoute[route], s)
 		go s.run(ctx)
 	}
-	s := all.byConn[conn][i]
+	s := all.byRoute[route][i]
 	all.lastID++
 	w := &activeWatch{stream: s, id: all.lastID, ready: make(chan struct{}, 1)}
 	s.watches[w.id], start.Id = w, w.id
@@ -108,7 +120,7 @@ func (s *watchStream) run(ctx context.Context) {
 		s.cancel(status.Error(codes.Unavailable, "the node has been silent for too long"))
 	})
 	defer silence.Stop()
-	stream, err := vipkvpb.NewWatchClient(s.conn).Subscribe(ctx)
+	stream, err := vipkvpb.NewWatchClient(s.route.conn).Subscribe(ctx, dial.Waits())
 	if err == nil {
 		go s.send(ctx, stream)
 	}
@@ -133,9 +145,9 @@ func (s *watchStream) run(ctx context.Context) {
 }
 
 func (s *watchStream) forgetLocked() {
-	byConn := s.all.byConn
-	if byConn[s.conn] = slices.DeleteFunc(byConn[s.conn], func(o *watchStream) bool { return o == s }); len(byConn[s.conn]) == 0 {
-		delete(byConn, s.conn)
+	all := s.all.byRoute
+	if all[s.route] = slices.DeleteFunc(all[s.route], func(o *watchStream) bool { return o == s }); len(all[s.route]) == 0 {
+		delete(all, s.route)
 	}
 }
 
@@ -156,7 +168,7 @@ func (s *watchStream) send(ctx context.Context, stream vipkvpb.Watch_SubscribeCl
 
 func (s *watchStream) dispatch(events []*vipkvpb.WatchEvent) {
 	for _, e := range events {
-		b := queuedBatch{Batch{Changes: changesOf(e.Changes), Token: e.Token, Resolved: e.Resolved}, e.Bytes}
+		b := queuedBatch{Batch{Changes: changesOf(e.Changes), Token: e.Token, Resolved: e.Resolved}, e.Bytes, e.Sync}
 		s.all.mu.Lock()
 		for _, id := range e.Ids {
 			w := s.watches[id]
@@ -165,7 +177,7 @@ func (s *watchStream) dispatch(events []*vipkvpb.WatchEvent) {
 				continue
 			case e.Error != nil:
 				w.err = watchError(e.Error)
-			case len(b.Changes) == 0 && len(w.queue) > 1: // only progress, which takes nothing from the window
+			case len(b.Changes) == 0 && !b.sync && len(w.queue) > 1: // only progress, which takes nothing from the window
 				last := &w.queue[len(w.queue)-1]
 				last.Token, last.Resolved = b.Token, b.Resolved
 			default:
@@ -199,7 +211,7 @@ func (w *activeWatch) awaitFirst(ctx context.Context) error {
 }
 
 // deliver passes the batches to yield, and then stops the watch. It returns nil if yield has returned false.
-func (w *activeWatch) deliver(ctx context.Context, yield func(Batch) bool) error {
+func (w *activeWatch) deliver(ctx context.Context, yield func(queuedBatch) bool) error {
 	defer w.stop()
 	s, owed := w.stream, uint32(0)
 	var queue []queuedBatch
@@ -212,7 +224,7 @@ func (w *activeWatch) deliver(ctx context.Context, yield func(Batch) bool) error
 		err := w.err
 		s.all.mu.Unlock()
 		for i, b := range queue {
-			if queue[i] = (queuedBatch{}); !yield(b.Batch) {
+			if queue[i] = (queuedBatch{}); !yield(b) {
 				return nil
 			}
 			if owed += b.bytes; owed >= watchWindowBytes/4 {

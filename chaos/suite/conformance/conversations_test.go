@@ -234,4 +234,9 @@ func tokens(t tenant) {
 	t.expect(t.set("room/bobs", client.Member{User: "ada"}), "PermissionDenied")
 	t.expect(outcome(t.c.Read(ctx, "room/ours", client.ReadOptions{})), "PermissionDenied")
 	t.expect(all(t.c.Watch(ctx, client.Stream("room/ours"), client.WatchOptions{})), "PermissionDenied")
+	t.expect(all(t.c.FollowInbox(ctx, "bob", &client.FollowState{}, client.FollowOptions{})), "PermissionDenied")
+	own := t.follow("", &client.FollowState{}, client.FollowOptions{})
+	own.expect("room/ours reset unread=0 [1 created; 2 ada: hi]", "live")
+	t.send("room/ours", "", "", "again")
+	own.expect("room/ours unread=0 [3 ada: again]")
 }

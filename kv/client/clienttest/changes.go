@@ -90,6 +90,8 @@ func (t *tenant) startOf(s *store, target *vipkvpb.WatchTarget, token []byte, in
 	switch {
 	case target.GetKind() == nil:
 		return p, rpcerr.Invalid("target", "must name keys, a stream or a prefix")
+	case isInbox(target):
+		return p, rpcerr.Invalid("target.inbox", "only Subscribe watches an inbox")
 	case len(token) == 0 && initialState:
 		return position{Tenant: t.pb.Id, Target: targetID(target), At: s.nextTimestamp(), Loading: true}, nil
 	case len(token) == 0:

@@ -74,8 +74,9 @@ type subscribed struct {
 	tenant  *tenant
 	request *vipkvpb.ChangesRequest
 	at      position
-	window  int // see WatchStart.window_bytes
-	owed    int // the bytes that the client has not given back
+	window  int         // see WatchStart.window_bytes
+	owed    int         // the bytes that the client has not given back
+	inbox   *inboxWatch // if the target is one
 }
 
 func (n *watchServer) Subscribe(call vipkvpb.Watch_SubscribeServer) error {
@@ -127,7 +128,9 @@ func (n *watchServer) handle(ctx context.Context, watches map[uint64]*subscribed
 		info := &grpc.UnaryServerInfo{FullMethod: vipkvpb.Watch_Subscribe_FullMethodName}
 		_, err := n.intercept(ctx, start, info, func(ctx context.Context, _ any) (any, error) {
 			return nil, n.asTenant(ctx, func(s *store, t *tenant) (err error) {
-				w.tenant = t
+				if w.tenant = t; isInbox(start.Target) {
+					return w.startInbox(s, holderOf(ctx), start)
+				}
 				w.at, err = t.startOf(s, start.Target, start.Token, start.InitialState)
 				return err
 			})
@@ -137,7 +140,10 @@ func (n *watchServer) handle(ctx context.Context, watches map[uint64]*subscribed
 			event.Error = watchError(err)
 			continue
 		}
-		if watches[start.Id], event.Token = w, w.at.token(); !w.at.Loading {
+		if watches[start.Id], event.Sync = w, w.inbox != nil; !event.Sync {
+			event.Token = w.at.token()
+		}
+		if !w.at.Loading {
 			event.Resolved = w.at.At
 		}
 	}
@@ -168,12 +174,18 @@ func (n *watchServer) collect(watches map[uint64]*subscribed, progress bool, res
 	defer n.c.mu.Unlock()
 	size, more := 0, false
 	for id, w := range watches {
-		if grown = w.tenant.changes.grown; w.window != 0 && w.owed >= w.window {
+		if grown = w.tenant.changes.grown; w.inbox == nil && w.window != 0 && w.owed >= w.window {
 			continue
 		}
 		if size >= 512<<10 { // the client accepts messages of 4 MiB
 			more = true
 			break
+		}
+		if w.inbox != nil {
+			for _, e := range w.collectInbox(&n.c.mu.store, id, progress) {
+				res.Events, size = append(res.Events, e), size+int(e.Bytes)
+			}
+			continue
 		}
 		wasLoading := w.at.Loading
 		page := w.tenant.changes.read(&n.c.mu.store, &w.at, w.request)

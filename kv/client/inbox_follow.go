@@ -1,0 +1,321 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"iter"
+	"maps"
+
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+)
+
+const (
+	// followCallsMax bounds the calls that the FollowInbox loops of one credential have in progress. When a node fails, all
+	// its users start again at once, and must not crowd out the other calls.
+	followCallsMax = 32
+	// listLimit lets one page hold all conversations of a user, unless their names are long.
+	listLimit = 10_000
+)
+
+// FollowState says how far FollowInbox has got for one user. The zero value is that of a new device. It never expires, and
+// can be stored like a SyncState.
+type FollowState struct {
+	SyncState
+	Delivered map[string]*Delivered `json:"delivered"` // by stream
+}
+
+// Delivered is what a FollowState knows of one conversation, besides its SyncPosition.
+type Delivered struct {
+	Head    Head              `json:"head"`
+	Member  Member            `json:"member"`
+	LastSeq uint64            `json:"last_seq"`        // the greatest number yielded
+	Edits   map[uint64]uint64 `json:"edits,omitempty"` // by number: the versions yielded above SyncPosition.ChangedAfter
+}
+
+// FollowOptions holds the options for FollowInbox.
+type FollowOptions struct {
+	Recent int // see SyncOptions
+	// FromNow, with a new state, yields the user's conversations without their records, and then only what happens later.
+	FromNow bool
+	// OnLive, if set, is called whenever the loop has caught up: at its start, and after each interruption. It runs on the
+	// loop's goroutine.
+	OnLive func()
+}
+
+// FollowInbox yields what Sync does, and then each change of the user's conversations as it happens: new, edited and
+// recalled records, truncations, the user's joins and removals, and moves of the user's read cursor. It yields each record
+// once and in its conversation's order, and again for each edit or recall. Only an update with Reset starts a conversation
+// anew. The bodies of records may be shared with other loops, and must not be modified. Head.Members and Head.Keep are
+// those of the last catch-up.
+//
+// state includes the update that is being yielded, so store both together. A later call with that state continues after
+// that update.
+//
+// A gateway calls FollowInbox for each user who is connected to it. The loops of one credential share their calls to a
+// node, so a group's message arrives once for all of them. A slow loop delays no other, and catches up by itself. Once it
+// has begun, a loop reconnects for as long as ctx lasts. The iteration ends after the first error, which is that of ctx if
+// it ends.
+func (c *Client) FollowInbox(ctx context.Context, user string, state *FollowState, o FollowOptions) iter.Seq2[Update, error] {
+	return func(yield func(Update, error) bool) {
+		queued := *c
+		queued.follows = true
+		f := follower{c: &queued, user: user, state: state, o: o, yield: yield}
+		if err := f.run(ctx); !errors.Is(err, errSyncStopped) {
+			yield(Update{}, cmp.Or(ctx.Err(), err))
+		}
+	}
+}
+
+// follower is one call of FollowInbox.
+type follower struct {
+	c     *Client
+	user  string
+	state *FollowState
+	o     FollowOptions
+	yield func(Update, error) bool
+}
+
+// run returns only with an error.
+func (f *follower) run(ctx context.Context) error {
+	if f.o.Recent < 0 {
+		return rpcerr.Invalid("options", "must not be negative")
+	}
+	if f.state.Conversations == nil {
+		f.state.Conversations = map[string]SyncPosition{}
+	}
+	if f.state.Delivered == nil {
+		f.state.Delivered = map[string]*Delivered{}
+	}
+	target := Target{message: &vipkvpb.WatchTarget{Kind: &vipkvpb.WatchTarget_Inbox{Inbox: f.user}}}
+	for begun := false; ; {
+		w, err := f.c.startWatch(ctx, target, WatchOptions{})
+		if err == nil {
+			var stopped error
+			begun, err = true, w.deliver(ctx, func(b queuedBatch) bool {
+				stopped = f.handle(ctx, b)
+				return stopped == nil
+			})
+			err = cmp.Or(stopped, err)
+		}
+		if _, replaced := errors.AsType[*rpcerr.GapError](err); replaced { // the next catch-up loads everything anew
+			err = rpcerr.Throttled("the tenant was replaced", 0)
+		}
+		if !begun || errors.Is(err, errSyncStopped) || !f.c.pauseIfTransient(ctx, err) {
+			return err
+		}
+	}
+}
+
+func (f *follower) handle(ctx context.Context, b queuedBatch) error {
+	if b.sync {
+		if err := f.catchUp(ctx); err != nil {
+			return err
+		}
+		if f.o.OnLive != nil {
+			f.o.OnLive()
+		}
+	}
+	for i := range b.Changes {
+		if err := f.apply(ctx, &b.Changes[i]); err != nil {
+			return err
+		}
+	}
+	if len(b.Token) > 0 {
+		f.state.Token = b.Token
+		f.advance(b.Resolved)
+	}
+	return nil
+}
+
+// advance notes that all changes up to a timestamp have been yielded.
+func (f *follower) advance(resolved uint64) {
+	for stream, at := range f.state.Conversations {
+		at.ChangedAfter = max(at.ChangedAfter, resolved)
+		f.state.Conversations[stream] = at
+		if d := f.state.Delivered[stream]; d != nil {
+			maps.DeleteFunc(d.Edits, func(_, version uint64) bool { return version <= at.ChangedAfter })
+		}
+	}
+}
+
+// syncer returns a syncer whose updates pass through f.filter.
+func (f *follower) syncer() *syncer {
+	return &syncer{c: f.c, user: f.user, state: &f.state.SyncState, o: SyncOptions{Recent: f.o.Recent},
+		yield: func(u Update, _ error) bool { return f.filter(u) == nil }}
+}
+
+func (f *follower) catchUp(ctx context.Context) error {
+	if f.o.FromNow && len(f.state.Token) == 0 {
+		if complete, err := f.skipToNow(ctx); complete || err != nil {
+			return err
+		}
+	}
+	err := f.syncer().run(ctx)
+	f.advance(0)
+	return err
+}
+
+// skipToNow takes the present as the position of each conversation that is new. It reports whether that ends the catch-up.
+func (f *follower) skipToNow(ctx context.Context) (complete bool, err error) {
+	complete = len(f.state.Conversations) == 0
+	for o := (&InboxOptions{Sync: true, Limit: listLimit}); o != nil; {
+		page, err := f.c.InboxPage(ctx, f.user, *o)
+		if err != nil {
+			return false, err
+		}
+		for _, v := range page.Conversations {
+			if _, known := f.state.Conversations[v.Stream]; known {
+				continue
+			}
+			if err := f.reset(v, v.Head.LastSeq, page.At); err != nil {
+				return false, err
+			}
+		}
+		if o = page.Next; o != nil { // later pages miss the conversations that move to the front
+			complete = false
+		} else if complete {
+			f.state.Token = page.Token
+		}
+	}
+	return complete, nil
+}
+
+// reset starts a conversation after a record and a timestamp, and yields it without records.
+func (f *follower) reset(v Conversation, lastSeq, at uint64) error {
+	f.state.Conversations[v.Stream] = SyncPosition{Epoch: v.Head.Epoch, FirstSeq: v.Member.FirstSeq, ChangedAfter: at}
+	f.state.Delivered[v.Stream] = &Delivered{Head: v.Head, Member: v.Member, LastSeq: lastSeq}
+	return f.emit(Update{Conversation: v, Reset: true})
+}
+
+// filter yields an update of a catch-up, without what has been yielded before.
+func (f *follower) filter(u Update) error {
+	if u.Left {
+		return f.leave(u.Stream)
+	}
+	if u.Reset {
+		f.state.Conversations[u.Stream] = SyncPosition{Epoch: u.Head.Epoch, FirstSeq: u.Member.FirstSeq}
+	}
+	d := f.state.Delivered[u.Stream]
+	if d == nil || u.Reset {
+		d = &Delivered{}
+		f.state.Delivered[u.Stream] = d
+	}
+	records := u.Records
+	u.Records = records[:0]
+	for _, r := range records {
+		if d.take(r, f.state.Conversations[u.Stream].ChangedAfter) {
+			u.Records = append(u.Records, r)
+		}
+	}
+	same := len(u.Records) == 0 && u.Member.Version == d.Member.Version && u.Member.ReadSeq == d.Member.ReadSeq &&
+		u.Head.FloorSeq == d.Head.FloorSeq && u.Head.Members == d.Head.Members
+	if d.Head, d.Member = u.Head, u.Member; same {
+		return nil
+	}
+	return f.emit(u)
+}
+
+// take reports whether this version of a record has not been yielded yet, and notes it.
+func (d *Delivered) take(r Record, changedAfter uint64) bool {
+	edited := r.State != RecordAppended && r.Version > max(changedAfter, d.Edits[r.Seq])
+	if edited {
+		if d.Edits == nil {
+			d.Edits = map[uint64]uint64{}
+		}
+		d.Edits[r.Seq] = r.Version
+	}
+	isNew := r.Seq > d.LastSeq
+	d.LastSeq = max(d.LastSeq, r.Seq)
+	return isNew || edited
+}
+
+// apply yields a change of the watch, unless a catch-up has read it already.
+func (f *follower) apply(ctx context.Context, c *Change) error {
+	d := f.state.Delivered[c.Stream]
+	switch {
+	case d != nil && (c.Kind == ChangeMember || c.Kind == ChangeCursor) && c.Version <= d.Member.Version:
+		return nil
+	case c.Removed:
+		return f.leave(c.Stream)
+	case d == nil || c.Kind == ChangeMember && c.Member.FirstSeq != d.Member.FirstSeq:
+		return f.load(ctx, c)
+	}
+	records, changed := d.apply(c, f.state.Conversations[c.Stream].ChangedAfter)
+	if !changed {
+		return nil
+	}
+	return f.emit(Update{Conversation: Conversation{Stream: c.Stream, Head: d.Head, Member: d.Member, Unread: d.Member.Unread(d.Head)},
+		Records: records})
+}
+
+// apply returns the record of a change if it is new, and whether the change has any effect.
+func (d *Delivered) apply(c *Change, changedAfter uint64) (records []Record, changed bool) {
+	switch c.Kind {
+	case ChangeMember:
+		readSeq := d.Member.ReadSeq
+		d.Member = c.Member
+		d.Member.ReadSeq = readSeq
+		return nil, true
+	case ChangeCursor:
+		changed = c.Member.ReadSeq > d.Member.ReadSeq
+		d.Member.ReadSeq = max(d.Member.ReadSeq, c.Member.ReadSeq)
+		return nil, changed
+	case ChangeTruncate:
+		changed = c.FloorSeq > d.Head.FloorSeq
+		d.Head.FloorSeq = max(d.Head.FloorSeq, c.FloorSeq)
+		return nil, changed
+	}
+	r := c.Record
+	if r.Seq < d.Member.FirstSeq || c.Kind == ChangeAppend && r.Seq <= d.LastSeq || !d.take(r, changedAfter) {
+		return nil, false
+	}
+	if r.Seq > d.Head.LastSeq {
+		d.Head.LastSeq, d.Head.LastVersion = r.Seq, c.Version
+	}
+	if c.Kind == ChangeAppend && r.Sender == d.Member.User { // the change of the cursor follows, and then has no effect
+		d.Member.ReadSeq = max(d.Member.ReadSeq, r.Seq)
+	}
+	return []Record{r}, !c.Truncated && r.Seq >= d.Head.FloorSeq
+}
+
+// load reads a conversation that is new to the state, or in which the member has got another FirstSeq. The read includes
+// the change.
+func (f *follower) load(ctx context.Context, c *Change) error {
+	joined := c.Kind == ChangeMember
+	now, err := f.c.HistoryPage(ctx, c.Stream, f.user, HistoryOptions{Before: 1})
+	if _, removed := errors.AsType[*rpcerr.NotMemberError](err); err != nil && !removed {
+		return err
+	}
+	if err == nil && (!joined || now.Member.FirstSeq == c.Member.FirstSeq) {
+		at := max(c.Version, f.state.Conversations[c.Stream].ChangedAfter)
+		err := f.syncer().update(ctx, Conversation{Stream: c.Stream, Head: now.Head, Member: now.Member}, at)
+		if err != nil || f.state.Delivered[c.Stream] != nil {
+			return err
+		}
+	}
+	if !joined {
+		return nil
+	}
+	// This membership has ended already. The watch has its records, and then its end.
+	head := Head{Exists: true, LastSeq: c.Member.FirstSeq - 1, FloorSeq: 1}
+	return f.reset(Conversation{Stream: c.Stream, Head: head, Member: c.Member}, head.LastSeq, c.Version)
+}
+
+// leave drops a conversation, if the state has it.
+func (f *follower) leave(stream string) error {
+	if _, known := f.state.Conversations[stream]; !known {
+		return nil
+	}
+	delete(f.state.Conversations, stream)
+	delete(f.state.Delivered, stream)
+	return f.emit(Update{Conversation: Conversation{Stream: stream, Left: true}})
+}
+
+func (f *follower) emit(u Update) error {
+	if !f.yield(u, nil) {
+		return errSyncStopped
+	}
+	return nil
+}
