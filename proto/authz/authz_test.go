@@ -49,7 +49,7 @@ func methods(pkg protoreflect.FullName) (names []string) {
 func TestRules(t *testing.T) {
 	reads := map[string]string{
 		"KV": "Get BatchGet Scan Begin Progress Barriers Versions Locks Locate", "Streams": "Read Seek BatchLast Head BatchHead List",
-		"Admin": "GetDecommission GetTenantPlacement GetRange ListOperators " +
+		"Admin": "GetDecommission GetTenantPlacement GetSystemRangePlacement GetRange ListOperators " +
 			"ListEvents GetRole ListRoles ListTokenKeys " +
 			"GetTenant ListTenants ListCredentials ListRootKeys GetAuthority ListNodes ListRanges Status Profile " +
 			"TopRanges Capacity KeyMap ListTenantUse " +
@@ -60,7 +60,7 @@ func TestRules(t *testing.T) {
 	writes := map[string]string{
 		"KV":      "Put Delete DeleteRange Add AddExpiring SetMax Lock Commit SetBarrier ReleaseBarrier",
 		"Streams": "Append AppendRemembered BatchAppend Replace Redact Truncate Retain DeleteStream",
-		"Admin": "DecommissionNode MarkNodeDead PlaceTenant ConfirmTenantPlacement MoveReplica CancelOperator " +
+		"Admin": "DecommissionNode MarkNodeDead PlaceTenant PlaceSystemRange ConfirmTenantPlacement MoveReplica CancelOperator " +
 			"CreateLimitedCredential SetRole DeleteRole AddTokenKey RevokeTokenKey " +
 			"MergeRange VerifyRange ConfirmRecovery " +
 			"CreateTenant CreateCredential RevokeCredential SuspendTenant ResumeTenant DeleteTenant " +

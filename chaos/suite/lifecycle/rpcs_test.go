@@ -23,7 +23,7 @@ func notDrawn() map[string]string {
 		"changes nodes or replicas, below what the model knows; see chaos/sim and chaos/bubble": `Admin.TransferLeader
 			Admin.CreateJoinToken Admin.CorrectClock Admin.RemoveNode Admin.DrainNode Admin.DecommissionNode
 			Admin.GetDecommission Admin.MarkNodeDead Admin.PlaceTenant Admin.GetTenantPlacement Admin.ConfirmTenantPlacement
-			Admin.MoveReplica Admin.ListOperators Admin.CancelOperator`,
+			Admin.PlaceSystemRange Admin.GetSystemRangePlacement Admin.MoveReplica Admin.ListOperators Admin.CancelOperator`,
 		"follows the loss of a majority, which loses writes by design; see kv/operate/recovery": "Admin.ConfirmRecovery",
 		"needs nodes of an older release; see chaos/suite/upgrade":                              "Admin.UpgradeStatus Admin.FinishUpgrade",
 		"the model relies on fixed settings":                                                    "Admin.ListSettings Admin.ChangeSettings",

@@ -77,6 +77,8 @@ const (
 	Admin_PlaceTenant_FullMethodName             = "/vipkv.v1.Admin/PlaceTenant"
 	Admin_GetTenantPlacement_FullMethodName      = "/vipkv.v1.Admin/GetTenantPlacement"
 	Admin_ConfirmTenantPlacement_FullMethodName  = "/vipkv.v1.Admin/ConfirmTenantPlacement"
+	Admin_PlaceSystemRange_FullMethodName        = "/vipkv.v1.Admin/PlaceSystemRange"
+	Admin_GetSystemRangePlacement_FullMethodName = "/vipkv.v1.Admin/GetSystemRangePlacement"
 	Admin_GetRange_FullMethodName                = "/vipkv.v1.Admin/GetRange"
 	Admin_MoveReplica_FullMethodName             = "/vipkv.v1.Admin/MoveReplica"
 	Admin_ListOperators_FullMethodName           = "/vipkv.v1.Admin/ListOperators"
@@ -216,6 +218,10 @@ type AdminClient interface {
 	// ConfirmTenantPlacement is like GetTenantPlacement. When all ranges are placed, it also makes the nodes that the
 	// policy excludes compact their deleted copies. Call it until the answer is confirmed.
 	ConfirmTenantPlacement(ctx context.Context, in *TenantPlacementRequest, opts ...grpc.CallOption) (*TenantPlacement, error)
+	// PlaceSystemRange is PlaceTenant for the system range, whose leader hands out the timestamps of all writes. Its
+	// policy cannot require labels.
+	PlaceSystemRange(ctx context.Context, in *PlaceSystemRangeRequest, opts ...grpc.CallOption) (*TenantPlacement, error)
+	GetSystemRangePlacement(ctx context.Context, in *GetSystemRangePlacementRequest, opts ...grpc.CallOption) (*TenantPlacement, error)
 	GetRange(ctx context.Context, in *GetRangeRequest, opts ...grpc.CallOption) (*RangeInfo, error)
 	// MoveReplica begins to move a range's voter to another store. It fails with FAILED_PRECONDITION if that store cannot
 	// take it, or the range has another operator. If the move is running or done, it does nothing.
@@ -826,6 +832,26 @@ func (c *adminClient) ConfirmTenantPlacement(ctx context.Context, in *TenantPlac
 	return out, nil
 }
 
+func (c *adminClient) PlaceSystemRange(ctx context.Context, in *PlaceSystemRangeRequest, opts ...grpc.CallOption) (*TenantPlacement, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TenantPlacement)
+	err := c.cc.Invoke(ctx, Admin_PlaceSystemRange_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *adminClient) GetSystemRangePlacement(ctx context.Context, in *GetSystemRangePlacementRequest, opts ...grpc.CallOption) (*TenantPlacement, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TenantPlacement)
+	err := c.cc.Invoke(ctx, Admin_GetSystemRangePlacement_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *adminClient) GetRange(ctx context.Context, in *GetRangeRequest, opts ...grpc.CallOption) (*RangeInfo, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(RangeInfo)
@@ -1044,6 +1070,10 @@ type AdminServer interface {
 	// ConfirmTenantPlacement is like GetTenantPlacement. When all ranges are placed, it also makes the nodes that the
 	// policy excludes compact their deleted copies. Call it until the answer is confirmed.
 	ConfirmTenantPlacement(context.Context, *TenantPlacementRequest) (*TenantPlacement, error)
+	// PlaceSystemRange is PlaceTenant for the system range, whose leader hands out the timestamps of all writes. Its
+	// policy cannot require labels.
+	PlaceSystemRange(context.Context, *PlaceSystemRangeRequest) (*TenantPlacement, error)
+	GetSystemRangePlacement(context.Context, *GetSystemRangePlacementRequest) (*TenantPlacement, error)
 	GetRange(context.Context, *GetRangeRequest) (*RangeInfo, error)
 	// MoveReplica begins to move a range's voter to another store. It fails with FAILED_PRECONDITION if that store cannot
 	// take it, or the range has another operator. If the move is running or done, it does nothing.
@@ -1247,6 +1277,12 @@ func (UnimplementedAdminServer) GetTenantPlacement(context.Context, *TenantPlace
 }
 func (UnimplementedAdminServer) ConfirmTenantPlacement(context.Context, *TenantPlacementRequest) (*TenantPlacement, error) {
 	return nil, status.Error(codes.Unimplemented, "method ConfirmTenantPlacement not implemented")
+}
+func (UnimplementedAdminServer) PlaceSystemRange(context.Context, *PlaceSystemRangeRequest) (*TenantPlacement, error) {
+	return nil, status.Error(codes.Unimplemented, "method PlaceSystemRange not implemented")
+}
+func (UnimplementedAdminServer) GetSystemRangePlacement(context.Context, *GetSystemRangePlacementRequest) (*TenantPlacement, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetSystemRangePlacement not implemented")
 }
 func (UnimplementedAdminServer) GetRange(context.Context, *GetRangeRequest) (*RangeInfo, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetRange not implemented")
@@ -2340,6 +2376,42 @@ func _Admin_ConfirmTenantPlacement_Handler(srv interface{}, ctx context.Context,
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Admin_PlaceSystemRange_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PlaceSystemRangeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).PlaceSystemRange(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_PlaceSystemRange_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).PlaceSystemRange(ctx, req.(*PlaceSystemRangeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Admin_GetSystemRangePlacement_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetSystemRangePlacementRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AdminServer).GetSystemRangePlacement(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Admin_GetSystemRangePlacement_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AdminServer).GetSystemRangePlacement(ctx, req.(*GetSystemRangePlacementRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Admin_GetRange_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(GetRangeRequest)
 	if err := dec(in); err != nil {
@@ -2740,6 +2812,14 @@ var Admin_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ConfirmTenantPlacement",
 			Handler:    _Admin_ConfirmTenantPlacement_Handler,
+		},
+		{
+			MethodName: "PlaceSystemRange",
+			Handler:    _Admin_PlaceSystemRange_Handler,
+		},
+		{
+			MethodName: "GetSystemRangePlacement",
+			Handler:    _Admin_GetSystemRangePlacement_Handler,
 		},
 		{
 			MethodName: "GetRange",

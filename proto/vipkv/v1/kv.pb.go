@@ -2547,12 +2547,13 @@ func (x *LocksResponse) GetResumeToken() []byte {
 }
 
 type LocateRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Start         []byte                 `protobuf:"bytes,1,opt,name=start,proto3" json:"start,omitempty"`  // routing form: space byte ('k' or 's'), then the key or the stream's encoded name
-	End           []byte                 `protobuf:"bytes,2,opt,name=end,proto3" json:"end,omitempty"`      // empty: to the end of the tenant
-	Limit         uint32                 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"` // 0: 100
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Start          []byte                 `protobuf:"bytes,1,opt,name=start,proto3" json:"start,omitempty"`  // routing form: space byte ('k' or 's'), then the key or the stream's encoded name
+	End            []byte                 `protobuf:"bytes,2,opt,name=end,proto3" json:"end,omitempty"`      // empty: to the end of the tenant
+	Limit          uint32                 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"` // 0: 100
+	WithLocalities bool                   `protobuf:"varint,4,opt,name=with_localities,json=withLocalities,proto3" json:"with_localities,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *LocateRequest) Reset() {
@@ -2606,17 +2607,78 @@ func (x *LocateRequest) GetLimit() uint32 {
 	return 0
 }
 
+func (x *LocateRequest) GetWithLocalities() bool {
+	if x != nil {
+		return x.WithLocalities
+	}
+	return false
+}
+
+// EndpointLocality says where the node with a client address is.
+type EndpointLocality struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Endpoint      string                 `protobuf:"bytes,1,opt,name=endpoint,proto3" json:"endpoint,omitempty"`
+	Labels        map[string]string      `protobuf:"bytes,2,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // its region, zone, rack and host, as far as it names them
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EndpointLocality) Reset() {
+	*x = EndpointLocality{}
+	mi := &file_vipkv_v1_kv_proto_msgTypes[42]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EndpointLocality) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EndpointLocality) ProtoMessage() {}
+
+func (x *EndpointLocality) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_kv_proto_msgTypes[42]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EndpointLocality.ProtoReflect.Descriptor instead.
+func (*EndpointLocality) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{42}
+}
+
+func (x *EndpointLocality) GetEndpoint() string {
+	if x != nil {
+		return x.Endpoint
+	}
+	return ""
+}
+
+func (x *EndpointLocality) GetLabels() map[string]string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
 type LocateResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ranges        []*RangeRoute          `protobuf:"bytes,1,rep,name=ranges,proto3" json:"ranges,omitempty"`             // in key order
 	NowMs         int64                  `protobuf:"varint,2,opt,name=now_ms,json=nowMs,proto3" json:"now_ms,omitempty"` // the cluster's time in milliseconds since 1970; use it to make request ids
+	Localities    []*EndpointLocality    `protobuf:"bytes,3,rep,name=localities,proto3" json:"localities,omitempty"`     // with with_localities: one for each replica's endpoint in ranges
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LocateResponse) Reset() {
 	*x = LocateResponse{}
-	mi := &file_vipkv_v1_kv_proto_msgTypes[42]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2628,7 +2690,7 @@ func (x *LocateResponse) String() string {
 func (*LocateResponse) ProtoMessage() {}
 
 func (x *LocateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_kv_proto_msgTypes[42]
+	mi := &file_vipkv_v1_kv_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2641,7 +2703,7 @@ func (x *LocateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LocateResponse.ProtoReflect.Descriptor instead.
 func (*LocateResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{42}
+	return file_vipkv_v1_kv_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *LocateResponse) GetRanges() []*RangeRoute {
@@ -2656,6 +2718,13 @@ func (x *LocateResponse) GetNowMs() int64 {
 		return x.NowMs
 	}
 	return 0
+}
+
+func (x *LocateResponse) GetLocalities() []*EndpointLocality {
+	if x != nil {
+		return x.Localities
+	}
+	return nil
 }
 
 var File_vipkv_v1_kv_proto protoreflect.FileDescriptor
@@ -2850,14 +2919,24 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\fresume_token\x18\x01 \x01(\fR\vresumeToken\"X\n" +
 	"\rLocksResponse\x12$\n" +
 	"\x05locks\x18\x01 \x03(\v2\x0e.vipkv.v1.LockR\x05locks\x12!\n" +
-	"\fresume_token\x18\x02 \x01(\fR\vresumeToken\"M\n" +
+	"\fresume_token\x18\x02 \x01(\fR\vresumeToken\"v\n" +
 	"\rLocateRequest\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x02 \x01(\fR\x03end\x12\x14\n" +
-	"\x05limit\x18\x03 \x01(\rR\x05limit\"U\n" +
+	"\x05limit\x18\x03 \x01(\rR\x05limit\x12'\n" +
+	"\x0fwith_localities\x18\x04 \x01(\bR\x0ewithLocalities\"\xa9\x01\n" +
+	"\x10EndpointLocality\x12\x1a\n" +
+	"\bendpoint\x18\x01 \x01(\tR\bendpoint\x12>\n" +
+	"\x06labels\x18\x02 \x03(\v2&.vipkv.v1.EndpointLocality.LabelsEntryR\x06labels\x1a9\n" +
+	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x91\x01\n" +
 	"\x0eLocateResponse\x12,\n" +
 	"\x06ranges\x18\x01 \x03(\v2\x14.vipkv.v1.RangeRouteR\x06ranges\x12\x15\n" +
-	"\x06now_ms\x18\x02 \x01(\x03R\x05nowMs2\xdb\t\n" +
+	"\x06now_ms\x18\x02 \x01(\x03R\x05nowMs\x12:\n" +
+	"\n" +
+	"localities\x18\x03 \x03(\v2\x1a.vipkv.v1.EndpointLocalityR\n" +
+	"localities2\xdb\t\n" +
 	"\x02KV\x127\n" +
 	"\x03Get\x12\x14.vipkv.v1.GetRequest\x1a\x15.vipkv.v1.GetResponse\"\x03\x90\x02\x01\x12F\n" +
 	"\bBatchGet\x12\x19.vipkv.v1.BatchGetRequest\x1a\x1a.vipkv.v1.BatchGetResponse\"\x03\x90\x02\x01\x12:\n" +
@@ -2892,7 +2971,7 @@ func file_vipkv_v1_kv_proto_rawDescGZIP() []byte {
 	return file_vipkv_v1_kv_proto_rawDescData
 }
 
-var file_vipkv_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 43)
+var file_vipkv_v1_kv_proto_msgTypes = make([]protoimpl.MessageInfo, 45)
 var file_vipkv_v1_kv_proto_goTypes = []any{
 	(*FollowerRead)(nil),          // 0: vipkv.v1.FollowerRead
 	(*GetRequest)(nil),            // 1: vipkv.v1.GetRequest
@@ -2936,11 +3015,13 @@ var file_vipkv_v1_kv_proto_goTypes = []any{
 	(*LocksRequest)(nil),          // 39: vipkv.v1.LocksRequest
 	(*LocksResponse)(nil),         // 40: vipkv.v1.LocksResponse
 	(*LocateRequest)(nil),         // 41: vipkv.v1.LocateRequest
-	(*LocateResponse)(nil),        // 42: vipkv.v1.LocateResponse
-	(*RequestId)(nil),             // 43: vipkv.v1.RequestId
-	(*AppendRequest)(nil),         // 44: vipkv.v1.AppendRequest
-	(*AppendResponse)(nil),        // 45: vipkv.v1.AppendResponse
-	(*RangeRoute)(nil),            // 46: vipkv.v1.RangeRoute
+	(*EndpointLocality)(nil),      // 42: vipkv.v1.EndpointLocality
+	(*LocateResponse)(nil),        // 43: vipkv.v1.LocateResponse
+	nil,                           // 44: vipkv.v1.EndpointLocality.LabelsEntry
+	(*RequestId)(nil),             // 45: vipkv.v1.RequestId
+	(*AppendRequest)(nil),         // 46: vipkv.v1.AppendRequest
+	(*AppendResponse)(nil),        // 47: vipkv.v1.AppendResponse
+	(*RangeRoute)(nil),            // 48: vipkv.v1.RangeRoute
 }
 var file_vipkv_v1_kv_proto_depIdxs = []int32{
 	0,  // 0: vipkv.v1.GetRequest.follower:type_name -> vipkv.v1.FollowerRead
@@ -2948,69 +3029,71 @@ var file_vipkv_v1_kv_proto_depIdxs = []int32{
 	4,  // 2: vipkv.v1.BatchGetResponse.items:type_name -> vipkv.v1.Item
 	0,  // 3: vipkv.v1.ScanRequest.follower:type_name -> vipkv.v1.FollowerRead
 	4,  // 4: vipkv.v1.ScanResponse.items:type_name -> vipkv.v1.Item
-	43, // 5: vipkv.v1.PutRequest.request_id:type_name -> vipkv.v1.RequestId
-	43, // 6: vipkv.v1.DeleteRequest.request_id:type_name -> vipkv.v1.RequestId
-	43, // 7: vipkv.v1.LockRequest.owner:type_name -> vipkv.v1.RequestId
-	43, // 8: vipkv.v1.AddRequest.request_id:type_name -> vipkv.v1.RequestId
-	43, // 9: vipkv.v1.AddExpiringRequest.request_id:type_name -> vipkv.v1.RequestId
-	43, // 10: vipkv.v1.SetMaxRequest.request_id:type_name -> vipkv.v1.RequestId
+	45, // 5: vipkv.v1.PutRequest.request_id:type_name -> vipkv.v1.RequestId
+	45, // 6: vipkv.v1.DeleteRequest.request_id:type_name -> vipkv.v1.RequestId
+	45, // 7: vipkv.v1.LockRequest.owner:type_name -> vipkv.v1.RequestId
+	45, // 8: vipkv.v1.AddRequest.request_id:type_name -> vipkv.v1.RequestId
+	45, // 9: vipkv.v1.AddExpiringRequest.request_id:type_name -> vipkv.v1.RequestId
+	45, // 10: vipkv.v1.SetMaxRequest.request_id:type_name -> vipkv.v1.RequestId
 	22, // 11: vipkv.v1.CommitRequest.conditions:type_name -> vipkv.v1.Condition
 	24, // 12: vipkv.v1.CommitRequest.mutations:type_name -> vipkv.v1.Mutation
-	43, // 13: vipkv.v1.CommitRequest.request_id:type_name -> vipkv.v1.RequestId
+	45, // 13: vipkv.v1.CommitRequest.request_id:type_name -> vipkv.v1.RequestId
 	23, // 14: vipkv.v1.CommitRequest.unchanged:type_name -> vipkv.v1.Unchanged
-	44, // 15: vipkv.v1.CommitRequest.appends:type_name -> vipkv.v1.AppendRequest
-	45, // 16: vipkv.v1.CommitResponse.appended:type_name -> vipkv.v1.AppendResponse
-	43, // 17: vipkv.v1.ProgressRequest.request_id:type_name -> vipkv.v1.RequestId
+	46, // 15: vipkv.v1.CommitRequest.appends:type_name -> vipkv.v1.AppendRequest
+	47, // 16: vipkv.v1.CommitResponse.appended:type_name -> vipkv.v1.AppendResponse
+	45, // 17: vipkv.v1.ProgressRequest.request_id:type_name -> vipkv.v1.RequestId
 	29, // 18: vipkv.v1.BarriersResponse.barriers:type_name -> vipkv.v1.Barrier
 	37, // 19: vipkv.v1.VersionsResponse.lock:type_name -> vipkv.v1.Lock
 	36, // 20: vipkv.v1.VersionsResponse.versions:type_name -> vipkv.v1.StoredVersion
 	38, // 21: vipkv.v1.Lock.on:type_name -> vipkv.v1.Lockable
 	38, // 22: vipkv.v1.Lock.primary:type_name -> vipkv.v1.Lockable
 	37, // 23: vipkv.v1.LocksResponse.locks:type_name -> vipkv.v1.Lock
-	46, // 24: vipkv.v1.LocateResponse.ranges:type_name -> vipkv.v1.RangeRoute
-	1,  // 25: vipkv.v1.KV.Get:input_type -> vipkv.v1.GetRequest
-	3,  // 26: vipkv.v1.KV.BatchGet:input_type -> vipkv.v1.BatchGetRequest
-	6,  // 27: vipkv.v1.KV.Scan:input_type -> vipkv.v1.ScanRequest
-	8,  // 28: vipkv.v1.KV.Put:input_type -> vipkv.v1.PutRequest
-	10, // 29: vipkv.v1.KV.Delete:input_type -> vipkv.v1.DeleteRequest
-	12, // 30: vipkv.v1.KV.DeleteRange:input_type -> vipkv.v1.DeleteRangeRequest
-	18, // 31: vipkv.v1.KV.Add:input_type -> vipkv.v1.AddRequest
-	19, // 32: vipkv.v1.KV.AddExpiring:input_type -> vipkv.v1.AddExpiringRequest
-	20, // 33: vipkv.v1.KV.SetMax:input_type -> vipkv.v1.SetMaxRequest
-	14, // 34: vipkv.v1.KV.Begin:input_type -> vipkv.v1.BeginRequest
-	16, // 35: vipkv.v1.KV.Lock:input_type -> vipkv.v1.LockRequest
-	25, // 36: vipkv.v1.KV.Commit:input_type -> vipkv.v1.CommitRequest
-	27, // 37: vipkv.v1.KV.Progress:input_type -> vipkv.v1.ProgressRequest
-	30, // 38: vipkv.v1.KV.SetBarrier:input_type -> vipkv.v1.SetBarrierRequest
-	31, // 39: vipkv.v1.KV.ReleaseBarrier:input_type -> vipkv.v1.ReleaseBarrierRequest
-	32, // 40: vipkv.v1.KV.Barriers:input_type -> vipkv.v1.BarriersRequest
-	34, // 41: vipkv.v1.KV.Versions:input_type -> vipkv.v1.VersionsRequest
-	39, // 42: vipkv.v1.KV.Locks:input_type -> vipkv.v1.LocksRequest
-	41, // 43: vipkv.v1.KV.Locate:input_type -> vipkv.v1.LocateRequest
-	2,  // 44: vipkv.v1.KV.Get:output_type -> vipkv.v1.GetResponse
-	5,  // 45: vipkv.v1.KV.BatchGet:output_type -> vipkv.v1.BatchGetResponse
-	7,  // 46: vipkv.v1.KV.Scan:output_type -> vipkv.v1.ScanResponse
-	9,  // 47: vipkv.v1.KV.Put:output_type -> vipkv.v1.PutResponse
-	11, // 48: vipkv.v1.KV.Delete:output_type -> vipkv.v1.DeleteResponse
-	13, // 49: vipkv.v1.KV.DeleteRange:output_type -> vipkv.v1.DeleteRangeResponse
-	21, // 50: vipkv.v1.KV.Add:output_type -> vipkv.v1.NumberResponse
-	21, // 51: vipkv.v1.KV.AddExpiring:output_type -> vipkv.v1.NumberResponse
-	21, // 52: vipkv.v1.KV.SetMax:output_type -> vipkv.v1.NumberResponse
-	15, // 53: vipkv.v1.KV.Begin:output_type -> vipkv.v1.BeginResponse
-	17, // 54: vipkv.v1.KV.Lock:output_type -> vipkv.v1.LockResponse
-	26, // 55: vipkv.v1.KV.Commit:output_type -> vipkv.v1.CommitResponse
-	28, // 56: vipkv.v1.KV.Progress:output_type -> vipkv.v1.ProgressResponse
-	33, // 57: vipkv.v1.KV.SetBarrier:output_type -> vipkv.v1.BarriersResponse
-	33, // 58: vipkv.v1.KV.ReleaseBarrier:output_type -> vipkv.v1.BarriersResponse
-	33, // 59: vipkv.v1.KV.Barriers:output_type -> vipkv.v1.BarriersResponse
-	35, // 60: vipkv.v1.KV.Versions:output_type -> vipkv.v1.VersionsResponse
-	40, // 61: vipkv.v1.KV.Locks:output_type -> vipkv.v1.LocksResponse
-	42, // 62: vipkv.v1.KV.Locate:output_type -> vipkv.v1.LocateResponse
-	44, // [44:63] is the sub-list for method output_type
-	25, // [25:44] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	44, // 24: vipkv.v1.EndpointLocality.labels:type_name -> vipkv.v1.EndpointLocality.LabelsEntry
+	48, // 25: vipkv.v1.LocateResponse.ranges:type_name -> vipkv.v1.RangeRoute
+	42, // 26: vipkv.v1.LocateResponse.localities:type_name -> vipkv.v1.EndpointLocality
+	1,  // 27: vipkv.v1.KV.Get:input_type -> vipkv.v1.GetRequest
+	3,  // 28: vipkv.v1.KV.BatchGet:input_type -> vipkv.v1.BatchGetRequest
+	6,  // 29: vipkv.v1.KV.Scan:input_type -> vipkv.v1.ScanRequest
+	8,  // 30: vipkv.v1.KV.Put:input_type -> vipkv.v1.PutRequest
+	10, // 31: vipkv.v1.KV.Delete:input_type -> vipkv.v1.DeleteRequest
+	12, // 32: vipkv.v1.KV.DeleteRange:input_type -> vipkv.v1.DeleteRangeRequest
+	18, // 33: vipkv.v1.KV.Add:input_type -> vipkv.v1.AddRequest
+	19, // 34: vipkv.v1.KV.AddExpiring:input_type -> vipkv.v1.AddExpiringRequest
+	20, // 35: vipkv.v1.KV.SetMax:input_type -> vipkv.v1.SetMaxRequest
+	14, // 36: vipkv.v1.KV.Begin:input_type -> vipkv.v1.BeginRequest
+	16, // 37: vipkv.v1.KV.Lock:input_type -> vipkv.v1.LockRequest
+	25, // 38: vipkv.v1.KV.Commit:input_type -> vipkv.v1.CommitRequest
+	27, // 39: vipkv.v1.KV.Progress:input_type -> vipkv.v1.ProgressRequest
+	30, // 40: vipkv.v1.KV.SetBarrier:input_type -> vipkv.v1.SetBarrierRequest
+	31, // 41: vipkv.v1.KV.ReleaseBarrier:input_type -> vipkv.v1.ReleaseBarrierRequest
+	32, // 42: vipkv.v1.KV.Barriers:input_type -> vipkv.v1.BarriersRequest
+	34, // 43: vipkv.v1.KV.Versions:input_type -> vipkv.v1.VersionsRequest
+	39, // 44: vipkv.v1.KV.Locks:input_type -> vipkv.v1.LocksRequest
+	41, // 45: vipkv.v1.KV.Locate:input_type -> vipkv.v1.LocateRequest
+	2,  // 46: vipkv.v1.KV.Get:output_type -> vipkv.v1.GetResponse
+	5,  // 47: vipkv.v1.KV.BatchGet:output_type -> vipkv.v1.BatchGetResponse
+	7,  // 48: vipkv.v1.KV.Scan:output_type -> vipkv.v1.ScanResponse
+	9,  // 49: vipkv.v1.KV.Put:output_type -> vipkv.v1.PutResponse
+	11, // 50: vipkv.v1.KV.Delete:output_type -> vipkv.v1.DeleteResponse
+	13, // 51: vipkv.v1.KV.DeleteRange:output_type -> vipkv.v1.DeleteRangeResponse
+	21, // 52: vipkv.v1.KV.Add:output_type -> vipkv.v1.NumberResponse
+	21, // 53: vipkv.v1.KV.AddExpiring:output_type -> vipkv.v1.NumberResponse
+	21, // 54: vipkv.v1.KV.SetMax:output_type -> vipkv.v1.NumberResponse
+	15, // 55: vipkv.v1.KV.Begin:output_type -> vipkv.v1.BeginResponse
+	17, // 56: vipkv.v1.KV.Lock:output_type -> vipkv.v1.LockResponse
+	26, // 57: vipkv.v1.KV.Commit:output_type -> vipkv.v1.CommitResponse
+	28, // 58: vipkv.v1.KV.Progress:output_type -> vipkv.v1.ProgressResponse
+	33, // 59: vipkv.v1.KV.SetBarrier:output_type -> vipkv.v1.BarriersResponse
+	33, // 60: vipkv.v1.KV.ReleaseBarrier:output_type -> vipkv.v1.BarriersResponse
+	33, // 61: vipkv.v1.KV.Barriers:output_type -> vipkv.v1.BarriersResponse
+	35, // 62: vipkv.v1.KV.Versions:output_type -> vipkv.v1.VersionsResponse
+	40, // 63: vipkv.v1.KV.Locks:output_type -> vipkv.v1.LocksResponse
+	43, // 64: vipkv.v1.KV.Locate:output_type -> vipkv.v1.LocateResponse
+	46, // [46:65] is the sub-list for method output_type
+	27, // [27:46] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_kv_proto_init() }
@@ -3031,7 +3114,7 @@ func file_vipkv_v1_kv_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_kv_proto_rawDesc), len(file_vipkv_v1_kv_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   43,
+			NumMessages:   45,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

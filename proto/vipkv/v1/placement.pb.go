@@ -135,6 +135,86 @@ func (x *PlaceTenantRequest) GetPolicy() *PlacementPolicy {
 	return nil
 }
 
+type PlaceSystemRangeRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Policy        *PlacementPolicy       `protobuf:"bytes,1,opt,name=policy,proto3" json:"policy,omitempty"` // replaces the whole policy; absent: the system range has none any more
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PlaceSystemRangeRequest) Reset() {
+	*x = PlaceSystemRangeRequest{}
+	mi := &file_vipkv_v1_placement_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PlaceSystemRangeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PlaceSystemRangeRequest) ProtoMessage() {}
+
+func (x *PlaceSystemRangeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_placement_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PlaceSystemRangeRequest.ProtoReflect.Descriptor instead.
+func (*PlaceSystemRangeRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_placement_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *PlaceSystemRangeRequest) GetPolicy() *PlacementPolicy {
+	if x != nil {
+		return x.Policy
+	}
+	return nil
+}
+
+type GetSystemRangePlacementRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetSystemRangePlacementRequest) Reset() {
+	*x = GetSystemRangePlacementRequest{}
+	mi := &file_vipkv_v1_placement_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetSystemRangePlacementRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetSystemRangePlacementRequest) ProtoMessage() {}
+
+func (x *GetSystemRangePlacementRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_placement_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetSystemRangePlacementRequest.ProtoReflect.Descriptor instead.
+func (*GetSystemRangePlacementRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_placement_proto_rawDescGZIP(), []int{3}
+}
+
 type TenantPlacementRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Tenant        string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
@@ -144,7 +224,7 @@ type TenantPlacementRequest struct {
 
 func (x *TenantPlacementRequest) Reset() {
 	*x = TenantPlacementRequest{}
-	mi := &file_vipkv_v1_placement_proto_msgTypes[2]
+	mi := &file_vipkv_v1_placement_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -156,7 +236,7 @@ func (x *TenantPlacementRequest) String() string {
 func (*TenantPlacementRequest) ProtoMessage() {}
 
 func (x *TenantPlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_placement_proto_msgTypes[2]
+	mi := &file_vipkv_v1_placement_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -169,7 +249,7 @@ func (x *TenantPlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantPlacementRequest.ProtoReflect.Descriptor instead.
 func (*TenantPlacementRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_placement_proto_rawDescGZIP(), []int{2}
+	return file_vipkv_v1_placement_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *TenantPlacementRequest) GetTenant() string {
@@ -201,7 +281,7 @@ type TenantPlacement struct {
 
 func (x *TenantPlacement) Reset() {
 	*x = TenantPlacement{}
-	mi := &file_vipkv_v1_placement_proto_msgTypes[3]
+	mi := &file_vipkv_v1_placement_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -213,7 +293,7 @@ func (x *TenantPlacement) String() string {
 func (*TenantPlacement) ProtoMessage() {}
 
 func (x *TenantPlacement) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_placement_proto_msgTypes[3]
+	mi := &file_vipkv_v1_placement_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -226,7 +306,7 @@ func (x *TenantPlacement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TenantPlacement.ProtoReflect.Descriptor instead.
 func (*TenantPlacement) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_placement_proto_rawDescGZIP(), []int{3}
+	return file_vipkv_v1_placement_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *TenantPlacement) GetPolicy() *PlacementPolicy {
@@ -299,6 +379,189 @@ func (x *TenantPlacement) GetUnreached() []uint64 {
 	return nil
 }
 
+// Survival says which failures would stop no range now. It counts a voter only if its node runs and its leader hears
+// it, and only together with voters that it reaches.
+type Survival struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Nodes         uint32                 `protobuf:"varint,1,opt,name=nodes,proto3" json:"nodes,omitempty"`                                      // every range keeps its quorum if any this many nodes fail
+	StoppedRanges uint32                 `protobuf:"varint,2,opt,name=stopped_ranges,json=stoppedRanges,proto3" json:"stopped_ranges,omitempty"` // the ranges that have no quorum now; the levels leave them out
+	Levels        []*FailureLevel        `protobuf:"bytes,3,rep,name=levels,proto3" json:"levels,omitempty"`                                     // those of region, zone, rack and host that some node names, in this order
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Survival) Reset() {
+	*x = Survival{}
+	mi := &file_vipkv_v1_placement_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Survival) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Survival) ProtoMessage() {}
+
+func (x *Survival) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_placement_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Survival.ProtoReflect.Descriptor instead.
+func (*Survival) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_placement_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *Survival) GetNodes() uint32 {
+	if x != nil {
+		return x.Nodes
+	}
+	return 0
+}
+
+func (x *Survival) GetStoppedRanges() uint32 {
+	if x != nil {
+		return x.StoppedRanges
+	}
+	return 0
+}
+
+func (x *Survival) GetLevels() []*FailureLevel {
+	if x != nil {
+		return x.Levels
+	}
+	return nil
+}
+
+// FailureLevel describes the failure domains of one size, such as the zones.
+type FailureLevel struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Level         string                 `protobuf:"bytes,1,opt,name=level,proto3" json:"level,omitempty"`                 // the key of the label, such as zone
+	Domains       uint32                 `protobuf:"varint,2,opt,name=domains,proto3" json:"domains,omitempty"`            // how many of them have nodes
+	AtRisk        []*FailureDomain       `protobuf:"bytes,3,rep,name=at_risk,json=atRisk,proto3" json:"at_risk,omitempty"` // those whose loss would stop a range, ordered by name
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FailureLevel) Reset() {
+	*x = FailureLevel{}
+	mi := &file_vipkv_v1_placement_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FailureLevel) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FailureLevel) ProtoMessage() {}
+
+func (x *FailureLevel) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_placement_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FailureLevel.ProtoReflect.Descriptor instead.
+func (*FailureLevel) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_placement_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *FailureLevel) GetLevel() string {
+	if x != nil {
+		return x.Level
+	}
+	return ""
+}
+
+func (x *FailureLevel) GetDomains() uint32 {
+	if x != nil {
+		return x.Domains
+	}
+	return 0
+}
+
+func (x *FailureLevel) GetAtRisk() []*FailureDomain {
+	if x != nil {
+		return x.AtRisk
+	}
+	return nil
+}
+
+type FailureDomain struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`                       // with the names of the domains around it, such as eu/a for zone a of region eu
+	Ranges        uint32                 `protobuf:"varint,2,opt,name=ranges,proto3" json:"ranges,omitempty"`                  // the ranges that would lose their quorum
+	RangeId       uint64                 `protobuf:"varint,3,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"` // one of them
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FailureDomain) Reset() {
+	*x = FailureDomain{}
+	mi := &file_vipkv_v1_placement_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FailureDomain) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FailureDomain) ProtoMessage() {}
+
+func (x *FailureDomain) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_placement_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FailureDomain.ProtoReflect.Descriptor instead.
+func (*FailureDomain) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_placement_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *FailureDomain) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *FailureDomain) GetRanges() uint32 {
+	if x != nil {
+		return x.Ranges
+	}
+	return 0
+}
+
+func (x *FailureDomain) GetRangeId() uint64 {
+	if x != nil {
+		return x.RangeId
+	}
+	return 0
+}
+
 type DecommissionNodeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NodeId        uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -309,7 +572,7 @@ type DecommissionNodeRequest struct {
 
 func (x *DecommissionNodeRequest) Reset() {
 	*x = DecommissionNodeRequest{}
-	mi := &file_vipkv_v1_placement_proto_msgTypes[4]
+	mi := &file_vipkv_v1_placement_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -321,7 +584,7 @@ func (x *DecommissionNodeRequest) String() string {
 func (*DecommissionNodeRequest) ProtoMessage() {}
 
 func (x *DecommissionNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_placement_proto_msgTypes[4]
+	mi := &file_vipkv_v1_placement_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -334,7 +597,7 @@ func (x *DecommissionNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecommissionNodeRequest.ProtoReflect.Descriptor instead.
 func (*DecommissionNodeRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_placement_proto_rawDescGZIP(), []int{4}
+	return file_vipkv_v1_placement_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *DecommissionNodeRequest) GetNodeId() uint64 {
@@ -360,7 +623,7 @@ type GetDecommissionRequest struct {
 
 func (x *GetDecommissionRequest) Reset() {
 	*x = GetDecommissionRequest{}
-	mi := &file_vipkv_v1_placement_proto_msgTypes[5]
+	mi := &file_vipkv_v1_placement_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -372,7 +635,7 @@ func (x *GetDecommissionRequest) String() string {
 func (*GetDecommissionRequest) ProtoMessage() {}
 
 func (x *GetDecommissionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_placement_proto_msgTypes[5]
+	mi := &file_vipkv_v1_placement_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -385,7 +648,7 @@ func (x *GetDecommissionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetDecommissionRequest.ProtoReflect.Descriptor instead.
 func (*GetDecommissionRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_placement_proto_rawDescGZIP(), []int{5}
+	return file_vipkv_v1_placement_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *GetDecommissionRequest) GetNodeId() uint64 {
@@ -410,7 +673,7 @@ type Decommission struct {
 
 func (x *Decommission) Reset() {
 	*x = Decommission{}
-	mi := &file_vipkv_v1_placement_proto_msgTypes[6]
+	mi := &file_vipkv_v1_placement_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -422,7 +685,7 @@ func (x *Decommission) String() string {
 func (*Decommission) ProtoMessage() {}
 
 func (x *Decommission) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_placement_proto_msgTypes[6]
+	mi := &file_vipkv_v1_placement_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -435,7 +698,7 @@ func (x *Decommission) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Decommission.ProtoReflect.Descriptor instead.
 func (*Decommission) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_placement_proto_rawDescGZIP(), []int{6}
+	return file_vipkv_v1_placement_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Decommission) GetActive() bool {
@@ -489,7 +752,7 @@ type MarkNodeDeadRequest struct {
 
 func (x *MarkNodeDeadRequest) Reset() {
 	*x = MarkNodeDeadRequest{}
-	mi := &file_vipkv_v1_placement_proto_msgTypes[7]
+	mi := &file_vipkv_v1_placement_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -501,7 +764,7 @@ func (x *MarkNodeDeadRequest) String() string {
 func (*MarkNodeDeadRequest) ProtoMessage() {}
 
 func (x *MarkNodeDeadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_placement_proto_msgTypes[7]
+	mi := &file_vipkv_v1_placement_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -514,7 +777,7 @@ func (x *MarkNodeDeadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkNodeDeadRequest.ProtoReflect.Descriptor instead.
 func (*MarkNodeDeadRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_placement_proto_rawDescGZIP(), []int{7}
+	return file_vipkv_v1_placement_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *MarkNodeDeadRequest) GetNodeId() uint64 {
@@ -532,7 +795,7 @@ type MarkNodeDeadResponse struct {
 
 func (x *MarkNodeDeadResponse) Reset() {
 	*x = MarkNodeDeadResponse{}
-	mi := &file_vipkv_v1_placement_proto_msgTypes[8]
+	mi := &file_vipkv_v1_placement_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -544,7 +807,7 @@ func (x *MarkNodeDeadResponse) String() string {
 func (*MarkNodeDeadResponse) ProtoMessage() {}
 
 func (x *MarkNodeDeadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_placement_proto_msgTypes[8]
+	mi := &file_vipkv_v1_placement_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -557,7 +820,7 @@ func (x *MarkNodeDeadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkNodeDeadResponse.ProtoReflect.Descriptor instead.
 func (*MarkNodeDeadResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_placement_proto_rawDescGZIP(), []int{8}
+	return file_vipkv_v1_placement_proto_rawDescGZIP(), []int{13}
 }
 
 // Operator is a change of one range that the placement driver is making. A range has at most one.
@@ -575,7 +838,7 @@ type Operator struct {
 
 func (x *Operator) Reset() {
 	*x = Operator{}
-	mi := &file_vipkv_v1_placement_proto_msgTypes[9]
+	mi := &file_vipkv_v1_placement_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -587,7 +850,7 @@ func (x *Operator) String() string {
 func (*Operator) ProtoMessage() {}
 
 func (x *Operator) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_placement_proto_msgTypes[9]
+	mi := &file_vipkv_v1_placement_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -600,7 +863,7 @@ func (x *Operator) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Operator.ProtoReflect.Descriptor instead.
 func (*Operator) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_placement_proto_rawDescGZIP(), []int{9}
+	return file_vipkv_v1_placement_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Operator) GetRangeId() uint64 {
@@ -654,7 +917,7 @@ type ListOperatorsRequest struct {
 
 func (x *ListOperatorsRequest) Reset() {
 	*x = ListOperatorsRequest{}
-	mi := &file_vipkv_v1_placement_proto_msgTypes[10]
+	mi := &file_vipkv_v1_placement_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -666,7 +929,7 @@ func (x *ListOperatorsRequest) String() string {
 func (*ListOperatorsRequest) ProtoMessage() {}
 
 func (x *ListOperatorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_placement_proto_msgTypes[10]
+	mi := &file_vipkv_v1_placement_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -679,7 +942,7 @@ func (x *ListOperatorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOperatorsRequest.ProtoReflect.Descriptor instead.
 func (*ListOperatorsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_placement_proto_rawDescGZIP(), []int{10}
+	return file_vipkv_v1_placement_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ListOperatorsRequest) GetRangeId() uint64 {
@@ -698,7 +961,7 @@ type ListOperatorsResponse struct {
 
 func (x *ListOperatorsResponse) Reset() {
 	*x = ListOperatorsResponse{}
-	mi := &file_vipkv_v1_placement_proto_msgTypes[11]
+	mi := &file_vipkv_v1_placement_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -710,7 +973,7 @@ func (x *ListOperatorsResponse) String() string {
 func (*ListOperatorsResponse) ProtoMessage() {}
 
 func (x *ListOperatorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_placement_proto_msgTypes[11]
+	mi := &file_vipkv_v1_placement_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -723,7 +986,7 @@ func (x *ListOperatorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOperatorsResponse.ProtoReflect.Descriptor instead.
 func (*ListOperatorsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_placement_proto_rawDescGZIP(), []int{11}
+	return file_vipkv_v1_placement_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ListOperatorsResponse) GetOperators() []*Operator {
@@ -742,7 +1005,7 @@ type CancelOperatorRequest struct {
 
 func (x *CancelOperatorRequest) Reset() {
 	*x = CancelOperatorRequest{}
-	mi := &file_vipkv_v1_placement_proto_msgTypes[12]
+	mi := &file_vipkv_v1_placement_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -754,7 +1017,7 @@ func (x *CancelOperatorRequest) String() string {
 func (*CancelOperatorRequest) ProtoMessage() {}
 
 func (x *CancelOperatorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_placement_proto_msgTypes[12]
+	mi := &file_vipkv_v1_placement_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -767,7 +1030,7 @@ func (x *CancelOperatorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelOperatorRequest.ProtoReflect.Descriptor instead.
 func (*CancelOperatorRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_placement_proto_rawDescGZIP(), []int{12}
+	return file_vipkv_v1_placement_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *CancelOperatorRequest) GetRangeId() uint64 {
@@ -788,7 +1051,7 @@ type MoveReplicaRequest struct {
 
 func (x *MoveReplicaRequest) Reset() {
 	*x = MoveReplicaRequest{}
-	mi := &file_vipkv_v1_placement_proto_msgTypes[13]
+	mi := &file_vipkv_v1_placement_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -800,7 +1063,7 @@ func (x *MoveReplicaRequest) String() string {
 func (*MoveReplicaRequest) ProtoMessage() {}
 
 func (x *MoveReplicaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_placement_proto_msgTypes[13]
+	mi := &file_vipkv_v1_placement_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -813,7 +1076,7 @@ func (x *MoveReplicaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveReplicaRequest.ProtoReflect.Descriptor instead.
 func (*MoveReplicaRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_placement_proto_rawDescGZIP(), []int{13}
+	return file_vipkv_v1_placement_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *MoveReplicaRequest) GetRangeId() uint64 {
@@ -845,7 +1108,7 @@ type MoveReplicaResponse struct {
 
 func (x *MoveReplicaResponse) Reset() {
 	*x = MoveReplicaResponse{}
-	mi := &file_vipkv_v1_placement_proto_msgTypes[14]
+	mi := &file_vipkv_v1_placement_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -857,7 +1120,7 @@ func (x *MoveReplicaResponse) String() string {
 func (*MoveReplicaResponse) ProtoMessage() {}
 
 func (x *MoveReplicaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_placement_proto_msgTypes[14]
+	mi := &file_vipkv_v1_placement_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -870,7 +1133,7 @@ func (x *MoveReplicaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveReplicaResponse.ProtoReflect.Descriptor instead.
 func (*MoveReplicaResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_placement_proto_rawDescGZIP(), []int{14}
+	return file_vipkv_v1_placement_proto_rawDescGZIP(), []int{19}
 }
 
 var File_vipkv_v1_placement_proto protoreflect.FileDescriptor
@@ -890,7 +1153,10 @@ const file_vipkv_v1_placement_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"_\n" +
 	"\x12PlaceTenantRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x121\n" +
-	"\x06policy\x18\x02 \x01(\v2\x19.vipkv.v1.PlacementPolicyR\x06policy\"0\n" +
+	"\x06policy\x18\x02 \x01(\v2\x19.vipkv.v1.PlacementPolicyR\x06policy\"L\n" +
+	"\x17PlaceSystemRangeRequest\x121\n" +
+	"\x06policy\x18\x01 \x01(\v2\x19.vipkv.v1.PlacementPolicyR\x06policy\" \n" +
+	"\x1eGetSystemRangePlacementRequest\"0\n" +
 	"\x16TenantPlacementRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\"\xbe\x02\n" +
 	"\x0fTenantPlacement\x121\n" +
@@ -905,7 +1171,19 @@ const file_vipkv_v1_placement_proto_rawDesc = "" +
 	"\tconfirmed\x18\b \x01(\bR\tconfirmed\x12\x1a\n" +
 	"\bdeleting\x18\t \x03(\x04R\bdeleting\x12\x1c\n" +
 	"\tunreached\x18\n" +
-	" \x03(\x04R\tunreached\"J\n" +
+	" \x03(\x04R\tunreached\"w\n" +
+	"\bSurvival\x12\x14\n" +
+	"\x05nodes\x18\x01 \x01(\rR\x05nodes\x12%\n" +
+	"\x0estopped_ranges\x18\x02 \x01(\rR\rstoppedRanges\x12.\n" +
+	"\x06levels\x18\x03 \x03(\v2\x16.vipkv.v1.FailureLevelR\x06levels\"p\n" +
+	"\fFailureLevel\x12\x14\n" +
+	"\x05level\x18\x01 \x01(\tR\x05level\x12\x18\n" +
+	"\adomains\x18\x02 \x01(\rR\adomains\x120\n" +
+	"\aat_risk\x18\x03 \x03(\v2\x17.vipkv.v1.FailureDomainR\x06atRisk\"V\n" +
+	"\rFailureDomain\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
+	"\x06ranges\x18\x02 \x01(\rR\x06ranges\x12\x19\n" +
+	"\brange_id\x18\x03 \x01(\x04R\arangeId\"J\n" +
 	"\x17DecommissionNodeRequest\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x16\n" +
 	"\x06cancel\x18\x02 \x01(\bR\x06cancel\"1\n" +
@@ -954,37 +1232,45 @@ func file_vipkv_v1_placement_proto_rawDescGZIP() []byte {
 	return file_vipkv_v1_placement_proto_rawDescData
 }
 
-var file_vipkv_v1_placement_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_vipkv_v1_placement_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_vipkv_v1_placement_proto_goTypes = []any{
-	(*PlacementPolicy)(nil),         // 0: vipkv.v1.PlacementPolicy
-	(*PlaceTenantRequest)(nil),      // 1: vipkv.v1.PlaceTenantRequest
-	(*TenantPlacementRequest)(nil),  // 2: vipkv.v1.TenantPlacementRequest
-	(*TenantPlacement)(nil),         // 3: vipkv.v1.TenantPlacement
-	(*DecommissionNodeRequest)(nil), // 4: vipkv.v1.DecommissionNodeRequest
-	(*GetDecommissionRequest)(nil),  // 5: vipkv.v1.GetDecommissionRequest
-	(*Decommission)(nil),            // 6: vipkv.v1.Decommission
-	(*MarkNodeDeadRequest)(nil),     // 7: vipkv.v1.MarkNodeDeadRequest
-	(*MarkNodeDeadResponse)(nil),    // 8: vipkv.v1.MarkNodeDeadResponse
-	(*Operator)(nil),                // 9: vipkv.v1.Operator
-	(*ListOperatorsRequest)(nil),    // 10: vipkv.v1.ListOperatorsRequest
-	(*ListOperatorsResponse)(nil),   // 11: vipkv.v1.ListOperatorsResponse
-	(*CancelOperatorRequest)(nil),   // 12: vipkv.v1.CancelOperatorRequest
-	(*MoveReplicaRequest)(nil),      // 13: vipkv.v1.MoveReplicaRequest
-	(*MoveReplicaResponse)(nil),     // 14: vipkv.v1.MoveReplicaResponse
-	nil,                             // 15: vipkv.v1.PlacementPolicy.RequireEntry
-	nil,                             // 16: vipkv.v1.PlacementPolicy.LeadersEntry
+	(*PlacementPolicy)(nil),                // 0: vipkv.v1.PlacementPolicy
+	(*PlaceTenantRequest)(nil),             // 1: vipkv.v1.PlaceTenantRequest
+	(*PlaceSystemRangeRequest)(nil),        // 2: vipkv.v1.PlaceSystemRangeRequest
+	(*GetSystemRangePlacementRequest)(nil), // 3: vipkv.v1.GetSystemRangePlacementRequest
+	(*TenantPlacementRequest)(nil),         // 4: vipkv.v1.TenantPlacementRequest
+	(*TenantPlacement)(nil),                // 5: vipkv.v1.TenantPlacement
+	(*Survival)(nil),                       // 6: vipkv.v1.Survival
+	(*FailureLevel)(nil),                   // 7: vipkv.v1.FailureLevel
+	(*FailureDomain)(nil),                  // 8: vipkv.v1.FailureDomain
+	(*DecommissionNodeRequest)(nil),        // 9: vipkv.v1.DecommissionNodeRequest
+	(*GetDecommissionRequest)(nil),         // 10: vipkv.v1.GetDecommissionRequest
+	(*Decommission)(nil),                   // 11: vipkv.v1.Decommission
+	(*MarkNodeDeadRequest)(nil),            // 12: vipkv.v1.MarkNodeDeadRequest
+	(*MarkNodeDeadResponse)(nil),           // 13: vipkv.v1.MarkNodeDeadResponse
+	(*Operator)(nil),                       // 14: vipkv.v1.Operator
+	(*ListOperatorsRequest)(nil),           // 15: vipkv.v1.ListOperatorsRequest
+	(*ListOperatorsResponse)(nil),          // 16: vipkv.v1.ListOperatorsResponse
+	(*CancelOperatorRequest)(nil),          // 17: vipkv.v1.CancelOperatorRequest
+	(*MoveReplicaRequest)(nil),             // 18: vipkv.v1.MoveReplicaRequest
+	(*MoveReplicaResponse)(nil),            // 19: vipkv.v1.MoveReplicaResponse
+	nil,                                    // 20: vipkv.v1.PlacementPolicy.RequireEntry
+	nil,                                    // 21: vipkv.v1.PlacementPolicy.LeadersEntry
 }
 var file_vipkv_v1_placement_proto_depIdxs = []int32{
-	15, // 0: vipkv.v1.PlacementPolicy.require:type_name -> vipkv.v1.PlacementPolicy.RequireEntry
-	16, // 1: vipkv.v1.PlacementPolicy.leaders:type_name -> vipkv.v1.PlacementPolicy.LeadersEntry
+	20, // 0: vipkv.v1.PlacementPolicy.require:type_name -> vipkv.v1.PlacementPolicy.RequireEntry
+	21, // 1: vipkv.v1.PlacementPolicy.leaders:type_name -> vipkv.v1.PlacementPolicy.LeadersEntry
 	0,  // 2: vipkv.v1.PlaceTenantRequest.policy:type_name -> vipkv.v1.PlacementPolicy
-	0,  // 3: vipkv.v1.TenantPlacement.policy:type_name -> vipkv.v1.PlacementPolicy
-	9,  // 4: vipkv.v1.ListOperatorsResponse.operators:type_name -> vipkv.v1.Operator
-	5,  // [5:5] is the sub-list for method output_type
-	5,  // [5:5] is the sub-list for method input_type
-	5,  // [5:5] is the sub-list for extension type_name
-	5,  // [5:5] is the sub-list for extension extendee
-	0,  // [0:5] is the sub-list for field type_name
+	0,  // 3: vipkv.v1.PlaceSystemRangeRequest.policy:type_name -> vipkv.v1.PlacementPolicy
+	0,  // 4: vipkv.v1.TenantPlacement.policy:type_name -> vipkv.v1.PlacementPolicy
+	7,  // 5: vipkv.v1.Survival.levels:type_name -> vipkv.v1.FailureLevel
+	8,  // 6: vipkv.v1.FailureLevel.at_risk:type_name -> vipkv.v1.FailureDomain
+	14, // 7: vipkv.v1.ListOperatorsResponse.operators:type_name -> vipkv.v1.Operator
+	8,  // [8:8] is the sub-list for method output_type
+	8,  // [8:8] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_placement_proto_init() }
@@ -998,7 +1284,7 @@ func file_vipkv_v1_placement_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_placement_proto_rawDesc), len(file_vipkv_v1_placement_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   17,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -2709,16 +2709,18 @@ type HeartbeatRequest struct {
 	Sequence       uint64                 `protobuf:"varint,10,opt,name=sequence,proto3" json:"sequence,omitempty"` // counts the heartbeats since boot
 	// If true, led and not_led name only the ranges that may have changed since the previous heartbeat. Otherwise led is
 	// complete.
-	ChangesOnly   bool           `protobuf:"varint,16,opt,name=changes_only,json=changesOnly,proto3" json:"changes_only,omitempty"`
-	NotLed        []uint64       `protobuf:"varint,17,rep,packed,name=not_led,json=notLed,proto3" json:"not_led,omitempty"`            // ids of ranges that the sender does not lead
-	SlowDisk      bool           `protobuf:"varint,11,opt,name=slow_disk,json=slowDisk,proto3" json:"slow_disk,omitempty"`             // its disk was much slower than a quorum's, so it is treated as draining for a while
-	ClockMs       int64          `protobuf:"varint,12,opt,name=clock_ms,json=clockMs,proto3" json:"clock_ms,omitempty"`                // the node's wall clock; 0: unknown
-	ClusterMs     int64          `protobuf:"varint,13,opt,name=cluster_ms,json=clusterMs,proto3" json:"cluster_ms,omitempty"`          // the cluster's time that the node remembers; 0: unknown
-	ReserveBytes  uint64         `protobuf:"varint,14,opt,name=reserve_bytes,json=reserveBytes,proto3" json:"reserve_bytes,omitempty"` // bytes of the disk to keep free of new data; 0: the size of the disk is unknown
-	LowDisk       bool           `protobuf:"varint,15,opt,name=low_disk,json=lowDisk,proto3" json:"low_disk,omitempty"`                // available_bytes is below the reserve: the store leads nothing and takes no new data
-	Unreached     []uint64       `protobuf:"varint,20,rep,packed,name=unreached,proto3" json:"unreached,omitempty"`                    // ids of the nodes that did not answer this node's last two pings
-	Load          *LoadReport    `protobuf:"bytes,25,opt,name=load,proto3" json:"load,omitempty"`                                      // once in each load-interval, and again if changes_only is false
-	Saved         *VersionReport `protobuf:"bytes,30,opt,name=saved,proto3" json:"saved,omitempty"`                                    // absent if the binary knows only version 1
+	ChangesOnly  bool     `protobuf:"varint,16,opt,name=changes_only,json=changesOnly,proto3" json:"changes_only,omitempty"`
+	NotLed       []uint64 `protobuf:"varint,17,rep,packed,name=not_led,json=notLed,proto3" json:"not_led,omitempty"`            // ids of ranges that the sender does not lead
+	SlowDisk     bool     `protobuf:"varint,11,opt,name=slow_disk,json=slowDisk,proto3" json:"slow_disk,omitempty"`             // its disk was much slower than a quorum's, so it is treated as draining for a while
+	ClockMs      int64    `protobuf:"varint,12,opt,name=clock_ms,json=clockMs,proto3" json:"clock_ms,omitempty"`                // the node's wall clock; 0: unknown
+	ClusterMs    int64    `protobuf:"varint,13,opt,name=cluster_ms,json=clusterMs,proto3" json:"cluster_ms,omitempty"`          // the cluster's time that the node remembers; 0: unknown
+	ReserveBytes uint64   `protobuf:"varint,14,opt,name=reserve_bytes,json=reserveBytes,proto3" json:"reserve_bytes,omitempty"` // bytes of the disk to keep free of new data; 0: the size of the disk is unknown
+	LowDisk      bool     `protobuf:"varint,15,opt,name=low_disk,json=lowDisk,proto3" json:"low_disk,omitempty"`                // available_bytes is below the reserve: the store leads nothing and takes no new data
+	Unreached    []uint64 `protobuf:"varint,20,rep,packed,name=unreached,proto3" json:"unreached,omitempty"`                    // ids of the nodes that did not answer this node's last two pings
+	// unconfirmed has the ids of the nodes that this process has never both pinged successfully and been pinged by.
+	Unconfirmed   []uint64       `protobuf:"varint,21,rep,packed,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
+	Load          *LoadReport    `protobuf:"bytes,25,opt,name=load,proto3" json:"load,omitempty"`   // once in each load-interval, and again if changes_only is false
+	Saved         *VersionReport `protobuf:"bytes,30,opt,name=saved,proto3" json:"saved,omitempty"` // absent if the binary knows only version 1
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2879,6 +2881,13 @@ func (x *HeartbeatRequest) GetUnreached() []uint64 {
 	return nil
 }
 
+func (x *HeartbeatRequest) GetUnconfirmed() []uint64 {
+	if x != nil {
+		return x.Unconfirmed
+	}
+	return nil
+}
+
 func (x *HeartbeatRequest) GetLoad() *LoadReport {
 	if x != nil {
 		return x.Load
@@ -2983,6 +2992,7 @@ type HeartbeatResponse struct {
 	// The driver has ignored a heartbeat with changes_only, because it lacks the previous one.
 	WantsAll bool                 `protobuf:"varint,8,opt,name=wants_all,json=wantsAll,proto3" json:"wants_all,omitempty"`
 	Health   *ClusterHealth       `protobuf:"bytes,20,opt,name=health,proto3" json:"health,omitempty"`
+	Standing *Standing            `protobuf:"bytes,21,opt,name=standing,proto3" json:"standing,omitempty"` // of the sender; an older driver sends none
 	Capacity *v1.CapacityResponse `protobuf:"bytes,26,opt,name=capacity,proto3" json:"capacity,omitempty"` // only in the answer to a LoadReport
 	// If one of these is absent, the node keeps what it has. A driver of version 1 sends neither.
 	Version       *VersionRecord  `protobuf:"bytes,30,opt,name=version,proto3" json:"version,omitempty"`
@@ -3084,6 +3094,13 @@ func (x *HeartbeatResponse) GetHealth() *ClusterHealth {
 	return nil
 }
 
+func (x *HeartbeatResponse) GetStanding() *Standing {
+	if x != nil {
+		return x.Standing
+	}
+	return nil
+}
+
 func (x *HeartbeatResponse) GetCapacity() *v1.CapacityResponse {
 	if x != nil {
 		return x.Capacity
@@ -3105,6 +3122,59 @@ func (x *HeartbeatResponse) GetSettings() *SettingsRecord {
 	return nil
 }
 
+// Standing says whether the other nodes can rely on a node's votes, so that one of them may stop.
+type Standing struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	WhyNot        string                 `protobuf:"bytes,1,opt,name=why_not,json=whyNot,proto3" json:"why_not,omitempty"`              // in words; empty: they can
+	OthersDown    bool                   `protobuf:"varint,2,opt,name=others_down,json=othersDown,proto3" json:"others_down,omitempty"` // another node that has voters is down or stopping
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Standing) Reset() {
+	*x = Standing{}
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Standing) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Standing) ProtoMessage() {}
+
+func (x *Standing) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Standing.ProtoReflect.Descriptor instead.
+func (*Standing) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *Standing) GetWhyNot() string {
+	if x != nil {
+		return x.WhyNot
+	}
+	return ""
+}
+
+func (x *Standing) GetOthersDown() bool {
+	if x != nil {
+		return x.OthersDown
+	}
+	return false
+}
+
 // ClusterHealth counts nodes and ranges by state. schedule.Health defines the counts of ranges.
 type ClusterHealth struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
@@ -3114,13 +3184,14 @@ type ClusterHealth struct {
 	WithoutLeader   uint32                 `protobuf:"varint,4,opt,name=without_leader,json=withoutLeader,proto3" json:"without_leader,omitempty"`
 	WithoutQuorum   uint32                 `protobuf:"varint,5,opt,name=without_quorum,json=withoutQuorum,proto3" json:"without_quorum,omitempty"` // a part of without_leader
 	UnderReplicated uint32                 `protobuf:"varint,6,opt,name=under_replicated,json=underReplicated,proto3" json:"under_replicated,omitempty"`
+	Survival        *v1.Survival           `protobuf:"bytes,7,opt,name=survival,proto3" json:"survival,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ClusterHealth) Reset() {
 	*x = ClusterHealth{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[43]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3132,7 +3203,7 @@ func (x *ClusterHealth) String() string {
 func (*ClusterHealth) ProtoMessage() {}
 
 func (x *ClusterHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[43]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3145,7 +3216,7 @@ func (x *ClusterHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterHealth.ProtoReflect.Descriptor instead.
 func (*ClusterHealth) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{43}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ClusterHealth) GetNodes() uint32 {
@@ -3190,6 +3261,13 @@ func (x *ClusterHealth) GetUnderReplicated() uint32 {
 	return 0
 }
 
+func (x *ClusterHealth) GetSurvival() *v1.Survival {
+	if x != nil {
+		return x.Survival
+	}
+	return nil
+}
+
 // MemberState has the facts about a member that nodes need to decide whether to accept it.
 type MemberState struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -3204,7 +3282,7 @@ type MemberState struct {
 
 func (x *MemberState) Reset() {
 	*x = MemberState{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[44]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3216,7 +3294,7 @@ func (x *MemberState) String() string {
 func (*MemberState) ProtoMessage() {}
 
 func (x *MemberState) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[44]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3229,7 +3307,7 @@ func (x *MemberState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberState.ProtoReflect.Descriptor instead.
 func (*MemberState) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{44}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *MemberState) GetNodeId() uint64 {
@@ -3276,7 +3354,7 @@ type TimestampsRequest struct {
 
 func (x *TimestampsRequest) Reset() {
 	*x = TimestampsRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[45]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3288,7 +3366,7 @@ func (x *TimestampsRequest) String() string {
 func (*TimestampsRequest) ProtoMessage() {}
 
 func (x *TimestampsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[45]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3301,7 +3379,7 @@ func (x *TimestampsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimestampsRequest.ProtoReflect.Descriptor instead.
 func (*TimestampsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{45}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *TimestampsRequest) GetCount() uint32 {
@@ -3320,7 +3398,7 @@ type TimestampsResponse struct {
 
 func (x *TimestampsResponse) Reset() {
 	*x = TimestampsResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[46]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3332,7 +3410,7 @@ func (x *TimestampsResponse) String() string {
 func (*TimestampsResponse) ProtoMessage() {}
 
 func (x *TimestampsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[46]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3345,7 +3423,7 @@ func (x *TimestampsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TimestampsResponse.ProtoReflect.Descriptor instead.
 func (*TimestampsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{46}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *TimestampsResponse) GetFirst() uint64 {
@@ -3365,7 +3443,7 @@ type LookupRequest struct {
 
 func (x *LookupRequest) Reset() {
 	*x = LookupRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[47]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3377,7 +3455,7 @@ func (x *LookupRequest) String() string {
 func (*LookupRequest) ProtoMessage() {}
 
 func (x *LookupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[47]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3390,7 +3468,7 @@ func (x *LookupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupRequest.ProtoReflect.Descriptor instead.
 func (*LookupRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{47}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *LookupRequest) GetStart() []byte {
@@ -3418,7 +3496,7 @@ type RangeLocation struct {
 
 func (x *RangeLocation) Reset() {
 	*x = RangeLocation{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[48]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3430,7 +3508,7 @@ func (x *RangeLocation) String() string {
 func (*RangeLocation) ProtoMessage() {}
 
 func (x *RangeLocation) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[48]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3443,7 +3521,7 @@ func (x *RangeLocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeLocation.ProtoReflect.Descriptor instead.
 func (*RangeLocation) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{48}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RangeLocation) GetDesc() *Descriptor {
@@ -3478,7 +3556,7 @@ type LookupResponse struct {
 
 func (x *LookupResponse) Reset() {
 	*x = LookupResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[49]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3490,7 +3568,7 @@ func (x *LookupResponse) String() string {
 func (*LookupResponse) ProtoMessage() {}
 
 func (x *LookupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[49]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3503,7 +3581,7 @@ func (x *LookupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupResponse.ProtoReflect.Descriptor instead.
 func (*LookupResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{49}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *LookupResponse) GetRanges() []*RangeLocation {
@@ -3536,7 +3614,7 @@ type AllocateIdsRequest struct {
 
 func (x *AllocateIdsRequest) Reset() {
 	*x = AllocateIdsRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[50]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3548,7 +3626,7 @@ func (x *AllocateIdsRequest) String() string {
 func (*AllocateIdsRequest) ProtoMessage() {}
 
 func (x *AllocateIdsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[50]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3561,7 +3639,7 @@ func (x *AllocateIdsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateIdsRequest.ProtoReflect.Descriptor instead.
 func (*AllocateIdsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{50}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *AllocateIdsRequest) GetCount() uint32 {
@@ -3580,7 +3658,7 @@ type AllocateIdsResponse struct {
 
 func (x *AllocateIdsResponse) Reset() {
 	*x = AllocateIdsResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[51]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3592,7 +3670,7 @@ func (x *AllocateIdsResponse) String() string {
 func (*AllocateIdsResponse) ProtoMessage() {}
 
 func (x *AllocateIdsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[51]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3605,7 +3683,7 @@ func (x *AllocateIdsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AllocateIdsResponse.ProtoReflect.Descriptor instead.
 func (*AllocateIdsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{51}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *AllocateIdsResponse) GetFirst() uint64 {
@@ -3629,7 +3707,7 @@ type ClusterViewRequest struct {
 
 func (x *ClusterViewRequest) Reset() {
 	*x = ClusterViewRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[52]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3641,7 +3719,7 @@ func (x *ClusterViewRequest) String() string {
 func (*ClusterViewRequest) ProtoMessage() {}
 
 func (x *ClusterViewRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[52]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3654,7 +3732,7 @@ func (x *ClusterViewRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterViewRequest.ProtoReflect.Descriptor instead.
 func (*ClusterViewRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{52}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ClusterViewRequest) GetWithoutRanges() bool {
@@ -3697,13 +3775,15 @@ type StoreStatus struct {
 	DownForMs          int64                  `protobuf:"varint,22,opt,name=down_for_ms,json=downForMs,proto3" json:"down_for_ms,omitempty"`        // see NodeRecord
 	Needed             uint32                 `protobuf:"varint,23,opt,name=needed,proto3" json:"needed,omitempty"`                                 // ranges that would lose their quorum without the store
 	Leaving            bool                   `protobuf:"varint,24,opt,name=leaving,proto3" json:"leaving,omitempty"`                               // see NodeRecord
+	Unconfirmed        []uint64               `protobuf:"varint,25,rep,packed,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`                // as in the store's last heartbeat
+	Stopping           bool                   `protobuf:"varint,26,opt,name=stopping,proto3" json:"stopping,omitempty"`                             // see HeartbeatRequest.draining
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
 
 func (x *StoreStatus) Reset() {
 	*x = StoreStatus{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[53]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3715,7 +3795,7 @@ func (x *StoreStatus) String() string {
 func (*StoreStatus) ProtoMessage() {}
 
 func (x *StoreStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[53]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3728,7 +3808,7 @@ func (x *StoreStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoreStatus.ProtoReflect.Descriptor instead.
 func (*StoreStatus) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{53}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *StoreStatus) GetStore() *StoreInfo {
@@ -3850,6 +3930,20 @@ func (x *StoreStatus) GetLeaving() bool {
 	return false
 }
 
+func (x *StoreStatus) GetUnconfirmed() []uint64 {
+	if x != nil {
+		return x.Unconfirmed
+	}
+	return nil
+}
+
+func (x *StoreStatus) GetStopping() bool {
+	if x != nil {
+		return x.Stopping
+	}
+	return false
+}
+
 type RangeStatus struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Range         *RangeHeartbeat        `protobuf:"bytes,1,opt,name=range,proto3" json:"range,omitempty"`
@@ -3861,7 +3955,7 @@ type RangeStatus struct {
 
 func (x *RangeStatus) Reset() {
 	*x = RangeStatus{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[54]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3873,7 +3967,7 @@ func (x *RangeStatus) String() string {
 func (*RangeStatus) ProtoMessage() {}
 
 func (x *RangeStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[54]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3886,7 +3980,7 @@ func (x *RangeStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeStatus.ProtoReflect.Descriptor instead.
 func (*RangeStatus) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{54}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *RangeStatus) GetRange() *RangeHeartbeat {
@@ -3925,7 +4019,7 @@ type ClusterViewResponse struct {
 
 func (x *ClusterViewResponse) Reset() {
 	*x = ClusterViewResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[55]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3937,7 +4031,7 @@ func (x *ClusterViewResponse) String() string {
 func (*ClusterViewResponse) ProtoMessage() {}
 
 func (x *ClusterViewResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[55]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3950,7 +4044,7 @@ func (x *ClusterViewResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClusterViewResponse.ProtoReflect.Descriptor instead.
 func (*ClusterViewResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{55}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ClusterViewResponse) GetClusterId() []byte {
@@ -4012,7 +4106,7 @@ type ServerCertificateRequest struct {
 
 func (x *ServerCertificateRequest) Reset() {
 	*x = ServerCertificateRequest{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[56]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4024,7 +4118,7 @@ func (x *ServerCertificateRequest) String() string {
 func (*ServerCertificateRequest) ProtoMessage() {}
 
 func (x *ServerCertificateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[56]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4037,7 +4131,7 @@ func (x *ServerCertificateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerCertificateRequest.ProtoReflect.Descriptor instead.
 func (*ServerCertificateRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{56}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ServerCertificateRequest) GetPublicKey() []byte {
@@ -4063,7 +4157,7 @@ type ServerCertificateResponse struct {
 
 func (x *ServerCertificateResponse) Reset() {
 	*x = ServerCertificateResponse{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[57]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4075,7 +4169,7 @@ func (x *ServerCertificateResponse) String() string {
 func (*ServerCertificateResponse) ProtoMessage() {}
 
 func (x *ServerCertificateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[57]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4088,7 +4182,7 @@ func (x *ServerCertificateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServerCertificateResponse.ProtoReflect.Descriptor instead.
 func (*ServerCertificateResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{57}
+	return file_vipkv_node_v1_node_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ServerCertificateResponse) GetChain() [][]byte {
@@ -4108,7 +4202,7 @@ type ForgetRequest_Transaction struct {
 
 func (x *ForgetRequest_Transaction) Reset() {
 	*x = ForgetRequest_Transaction{}
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[58]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4120,7 +4214,7 @@ func (x *ForgetRequest_Transaction) String() string {
 func (*ForgetRequest_Transaction) ProtoMessage() {}
 
 func (x *ForgetRequest_Transaction) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_node_v1_node_proto_msgTypes[58]
+	mi := &file_vipkv_node_v1_node_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4375,7 +4469,7 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\x05match\x18\x02 \x01(\x04R\x05match\x12'\n" +
 	"\x0frecently_active\x18\x03 \x01(\bR\x0erecentlyActive\x12\x1f\n" +
 	"\vin_snapshot\x18\x04 \x01(\bR\n" +
-	"inSnapshot\"\xef\x05\n" +
+	"inSnapshot\"\x91\x06\n" +
 	"\x10HeartbeatRequest\x12+\n" +
 	"\x04node\x18\x01 \x01(\v2\x17.vipkv.node.v1.NodeInfoR\x04node\x12.\n" +
 	"\x05store\x18\x02 \x01(\v2\x18.vipkv.node.v1.StoreInfoR\x05store\x12\x1d\n" +
@@ -4397,7 +4491,8 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"cluster_ms\x18\r \x01(\x03R\tclusterMs\x12#\n" +
 	"\rreserve_bytes\x18\x0e \x01(\x04R\freserveBytes\x12\x19\n" +
 	"\blow_disk\x18\x0f \x01(\bR\alowDisk\x12\x1c\n" +
-	"\tunreached\x18\x14 \x03(\x04R\tunreached\x12-\n" +
+	"\tunreached\x18\x14 \x03(\x04R\tunreached\x12 \n" +
+	"\vunconfirmed\x18\x15 \x03(\x04R\vunconfirmed\x12-\n" +
 	"\x04load\x18\x19 \x01(\v2\x19.vipkv.node.v1.LoadReportR\x04load\x122\n" +
 	"\x05saved\x18\x1e \x01(\v2\x1c.vipkv.node.v1.VersionReportR\x05saved\"\x91\x01\n" +
 	"\rOrphanReplica\x12\x19\n" +
@@ -4406,7 +4501,7 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"replica_id\x18\x02 \x01(\x04R\treplicaId\x12\x14\n" +
 	"\x05start\x18\x03 \x01(\fR\x05start\x12\x18\n" +
 	"\aversion\x18\x04 \x01(\x04R\aversion\x12\x16\n" +
-	"\x06merged\x18\x05 \x01(\bR\x06merged\"\xd9\x04\n" +
+	"\x06merged\x18\x05 \x01(\bR\x06merged\"\x8e\x05\n" +
 	"\x11HeartbeatResponse\x12-\n" +
 	"\x05nodes\x18\x01 \x03(\v2\x17.vipkv.node.v1.NodeInfoR\x05nodes\x12\"\n" +
 	"\rnode_of_store\x18\x02 \x03(\x04R\vnodeOfStore\x120\n" +
@@ -4417,10 +4512,15 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\amembers\x18\x06 \x03(\v2\x1a.vipkv.node.v1.MemberStateR\amembers\x124\n" +
 	"\x16cluster_ms_provisional\x18\a \x01(\bR\x14clusterMsProvisional\x12\x1b\n" +
 	"\twants_all\x18\b \x01(\bR\bwantsAll\x124\n" +
-	"\x06health\x18\x14 \x01(\v2\x1c.vipkv.node.v1.ClusterHealthR\x06health\x126\n" +
+	"\x06health\x18\x14 \x01(\v2\x1c.vipkv.node.v1.ClusterHealthR\x06health\x123\n" +
+	"\bstanding\x18\x15 \x01(\v2\x17.vipkv.node.v1.StandingR\bstanding\x126\n" +
 	"\bcapacity\x18\x1a \x01(\v2\x1a.vipkv.v1.CapacityResponseR\bcapacity\x126\n" +
 	"\aversion\x18\x1e \x01(\v2\x1c.vipkv.node.v1.VersionRecordR\aversion\x129\n" +
-	"\bsettings\x18\x1f \x01(\v2\x1d.vipkv.node.v1.SettingsRecordR\bsettings\"\xd5\x01\n" +
+	"\bsettings\x18\x1f \x01(\v2\x1d.vipkv.node.v1.SettingsRecordR\bsettings\"D\n" +
+	"\bStanding\x12\x17\n" +
+	"\awhy_not\x18\x01 \x01(\tR\x06whyNot\x12\x1f\n" +
+	"\vothers_down\x18\x02 \x01(\bR\n" +
+	"othersDown\"\x85\x02\n" +
 	"\rClusterHealth\x12\x14\n" +
 	"\x05nodes\x18\x01 \x01(\rR\x05nodes\x12\x1d\n" +
 	"\n" +
@@ -4428,7 +4528,8 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\x06ranges\x18\x03 \x01(\rR\x06ranges\x12%\n" +
 	"\x0ewithout_leader\x18\x04 \x01(\rR\rwithoutLeader\x12%\n" +
 	"\x0ewithout_quorum\x18\x05 \x01(\rR\rwithoutQuorum\x12)\n" +
-	"\x10under_replicated\x18\x06 \x01(\rR\x0funderReplicated\"\x8a\x01\n" +
+	"\x10under_replicated\x18\x06 \x01(\rR\x0funderReplicated\x12.\n" +
+	"\bsurvival\x18\a \x01(\v2\x12.vipkv.v1.SurvivalR\bsurvival\"\x8a\x01\n" +
 	"\vMemberState\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x14\n" +
 	"\x05issue\x18\x02 \x01(\x04R\x05issue\x12\x1e\n" +
@@ -4460,7 +4561,7 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\x0ewithout_ranges\x18\x01 \x01(\bR\rwithoutRanges\x12!\n" +
 	"\franges_limit\x18\x02 \x01(\rR\vrangesLimit\x12\x1f\n" +
 	"\vranges_from\x18\x03 \x01(\fR\n" +
-	"rangesFrom\"\xdf\x04\n" +
+	"rangesFrom\"\x9d\x05\n" +
 	"\vStoreStatus\x12.\n" +
 	"\x05store\x18\x01 \x01(\v2\x18.vipkv.node.v1.StoreInfoR\x05store\x12+\n" +
 	"\x04node\x18\x02 \x01(\v2\x17.vipkv.node.v1.NodeInfoR\x04node\x12)\n" +
@@ -4480,7 +4581,9 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\adrained\x18\x15 \x01(\bR\adrained\x12\x1e\n" +
 	"\vdown_for_ms\x18\x16 \x01(\x03R\tdownForMs\x12\x16\n" +
 	"\x06needed\x18\x17 \x01(\rR\x06needed\x12\x18\n" +
-	"\aleaving\x18\x18 \x01(\bR\aleaving\"y\n" +
+	"\aleaving\x18\x18 \x01(\bR\aleaving\x12 \n" +
+	"\vunconfirmed\x18\x19 \x03(\x04R\vunconfirmed\x12\x1a\n" +
+	"\bstopping\x18\x1a \x01(\bR\bstopping\"y\n" +
 	"\vRangeStatus\x123\n" +
 	"\x05range\x18\x01 \x01(\v2\x1d.vipkv.node.v1.RangeHeartbeatR\x05range\x12!\n" +
 	"\fleader_store\x18\x02 \x01(\x04R\vleaderStore\x12\x12\n" +
@@ -4558,7 +4661,7 @@ func file_vipkv_node_v1_node_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_node_v1_node_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_vipkv_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 62)
+var file_vipkv_node_v1_node_proto_msgTypes = make([]protoimpl.MessageInfo, 63)
 var file_vipkv_node_v1_node_proto_goTypes = []any{
 	(SettleRequest_Step)(0),            // 0: vipkv.node.v1.SettleRequest.Step
 	(*Empty)(nil),                      // 1: vipkv.node.v1.Empty
@@ -4604,218 +4707,222 @@ var file_vipkv_node_v1_node_proto_goTypes = []any{
 	(*HeartbeatRequest)(nil),           // 41: vipkv.node.v1.HeartbeatRequest
 	(*OrphanReplica)(nil),              // 42: vipkv.node.v1.OrphanReplica
 	(*HeartbeatResponse)(nil),          // 43: vipkv.node.v1.HeartbeatResponse
-	(*ClusterHealth)(nil),              // 44: vipkv.node.v1.ClusterHealth
-	(*MemberState)(nil),                // 45: vipkv.node.v1.MemberState
-	(*TimestampsRequest)(nil),          // 46: vipkv.node.v1.TimestampsRequest
-	(*TimestampsResponse)(nil),         // 47: vipkv.node.v1.TimestampsResponse
-	(*LookupRequest)(nil),              // 48: vipkv.node.v1.LookupRequest
-	(*RangeLocation)(nil),              // 49: vipkv.node.v1.RangeLocation
-	(*LookupResponse)(nil),             // 50: vipkv.node.v1.LookupResponse
-	(*AllocateIdsRequest)(nil),         // 51: vipkv.node.v1.AllocateIdsRequest
-	(*AllocateIdsResponse)(nil),        // 52: vipkv.node.v1.AllocateIdsResponse
-	(*ClusterViewRequest)(nil),         // 53: vipkv.node.v1.ClusterViewRequest
-	(*StoreStatus)(nil),                // 54: vipkv.node.v1.StoreStatus
-	(*RangeStatus)(nil),                // 55: vipkv.node.v1.RangeStatus
-	(*ClusterViewResponse)(nil),        // 56: vipkv.node.v1.ClusterViewResponse
-	(*ServerCertificateRequest)(nil),   // 57: vipkv.node.v1.ServerCertificateRequest
-	(*ServerCertificateResponse)(nil),  // 58: vipkv.node.v1.ServerCertificateResponse
-	(*ForgetRequest_Transaction)(nil),  // 59: vipkv.node.v1.ForgetRequest.Transaction
-	nil,                                // 60: vipkv.node.v1.NodeInfo.LocalityEntry
-	nil,                                // 61: vipkv.node.v1.NodeInfo.PinsEntry
-	nil,                                // 62: vipkv.node.v1.NodeInfo.StartedWithEntry
-	(*v1.CommitRequest)(nil),           // 63: vipkv.v1.CommitRequest
-	(*v1.SetMembersRequest)(nil),       // 64: vipkv.v1.SetMembersRequest
-	(*v1.AppendResponse)(nil),          // 65: vipkv.v1.AppendResponse
-	(*v1.AppendRequest)(nil),           // 66: vipkv.v1.AppendRequest
-	(*v1.LockWait)(nil),                // 67: vipkv.v1.LockWait
-	(*v1.Condition)(nil),               // 68: vipkv.v1.Condition
-	(*v1.Unchanged)(nil),               // 69: vipkv.v1.Unchanged
-	(*Epoch)(nil),                      // 70: vipkv.node.v1.Epoch
-	(Border)(0),                        // 71: vipkv.node.v1.Border
-	(*Descriptor)(nil),                 // 72: vipkv.node.v1.Descriptor
-	(*VersionRecord)(nil),              // 73: vipkv.node.v1.VersionRecord
-	(*SettingsRecord)(nil),             // 74: vipkv.node.v1.SettingsRecord
-	(*LoadReport)(nil),                 // 75: vipkv.node.v1.LoadReport
-	(*VersionReport)(nil),              // 76: vipkv.node.v1.VersionReport
-	(*v1.CapacityResponse)(nil),        // 77: vipkv.v1.CapacityResponse
-	(v1.NodeState)(0),                  // 78: vipkv.v1.NodeState
-	(*v1.Problem)(nil),                 // 79: vipkv.v1.Problem
-	(*RaftBatch)(nil),                  // 80: vipkv.node.v1.RaftBatch
-	(*SnapshotChunk)(nil),              // 81: vipkv.node.v1.SnapshotChunk
-	(*PollRequest)(nil),                // 82: vipkv.node.v1.PollRequest
-	(*VacateRequest)(nil),              // 83: vipkv.node.v1.VacateRequest
-	(*v1.CorrectClockRequest)(nil),     // 84: vipkv.v1.CorrectClockRequest
-	(*v1.RemoveNodeRequest)(nil),       // 85: vipkv.v1.RemoveNodeRequest
-	(*v1.MergeRangeRequest)(nil),       // 86: vipkv.v1.MergeRangeRequest
-	(*v1.DrainNodeRequest)(nil),        // 87: vipkv.v1.DrainNodeRequest
-	(*v1.TopRangesRequest)(nil),        // 88: vipkv.v1.TopRangesRequest
-	(*v1.CapacityRequest)(nil),         // 89: vipkv.v1.CapacityRequest
-	(*PolicyRecord)(nil),               // 90: vipkv.node.v1.PolicyRecord
-	(*PlacementOfRequest)(nil),         // 91: vipkv.node.v1.PlacementOfRequest
-	(*v1.DecommissionNodeRequest)(nil), // 92: vipkv.v1.DecommissionNodeRequest
-	(*v1.GetDecommissionRequest)(nil),  // 93: vipkv.v1.GetDecommissionRequest
-	(*v1.MarkNodeDeadRequest)(nil),     // 94: vipkv.v1.MarkNodeDeadRequest
-	(*v1.ListOperatorsRequest)(nil),    // 95: vipkv.v1.ListOperatorsRequest
-	(*v1.CancelOperatorRequest)(nil),   // 96: vipkv.v1.CancelOperatorRequest
-	(*v1.MoveReplicaRequest)(nil),      // 97: vipkv.v1.MoveReplicaRequest
-	(*v1.UpgradeStatusRequest)(nil),    // 98: vipkv.v1.UpgradeStatusRequest
-	(*v1.FinishUpgradeRequest)(nil),    // 99: vipkv.v1.FinishUpgradeRequest
-	(*UseReport)(nil),                  // 100: vipkv.node.v1.UseReport
-	(*UseViewRequest)(nil),             // 101: vipkv.node.v1.UseViewRequest
-	(*v1.ListSettingsRequest)(nil),     // 102: vipkv.v1.ListSettingsRequest
-	(*v1.ChangeSettingsRequest)(nil),   // 103: vipkv.v1.ChangeSettingsRequest
-	(*SnapshotResponse)(nil),           // 104: vipkv.node.v1.SnapshotResponse
-	(*PollResponse)(nil),               // 105: vipkv.node.v1.PollResponse
-	(*VacateResponse)(nil),             // 106: vipkv.node.v1.VacateResponse
-	(*v1.CorrectClockResponse)(nil),    // 107: vipkv.v1.CorrectClockResponse
-	(*v1.RemoveNodeResponse)(nil),      // 108: vipkv.v1.RemoveNodeResponse
-	(*v1.MergeRangeResponse)(nil),      // 109: vipkv.v1.MergeRangeResponse
-	(*v1.DrainNodeResponse)(nil),       // 110: vipkv.v1.DrainNodeResponse
-	(*v1.TopRangesResponse)(nil),       // 111: vipkv.v1.TopRangesResponse
-	(*PlacementOfResponse)(nil),        // 112: vipkv.node.v1.PlacementOfResponse
-	(*v1.Decommission)(nil),            // 113: vipkv.v1.Decommission
-	(*v1.MarkNodeDeadResponse)(nil),    // 114: vipkv.v1.MarkNodeDeadResponse
-	(*v1.ListOperatorsResponse)(nil),   // 115: vipkv.v1.ListOperatorsResponse
-	(*v1.Operator)(nil),                // 116: vipkv.v1.Operator
-	(*v1.MoveReplicaResponse)(nil),     // 117: vipkv.v1.MoveReplicaResponse
-	(*v1.Upgrade)(nil),                 // 118: vipkv.v1.Upgrade
-	(*UseAnswer)(nil),                  // 119: vipkv.node.v1.UseAnswer
-	(*UseView)(nil),                    // 120: vipkv.node.v1.UseView
-	(*v1.Settings)(nil),                // 121: vipkv.v1.Settings
+	(*Standing)(nil),                   // 44: vipkv.node.v1.Standing
+	(*ClusterHealth)(nil),              // 45: vipkv.node.v1.ClusterHealth
+	(*MemberState)(nil),                // 46: vipkv.node.v1.MemberState
+	(*TimestampsRequest)(nil),          // 47: vipkv.node.v1.TimestampsRequest
+	(*TimestampsResponse)(nil),         // 48: vipkv.node.v1.TimestampsResponse
+	(*LookupRequest)(nil),              // 49: vipkv.node.v1.LookupRequest
+	(*RangeLocation)(nil),              // 50: vipkv.node.v1.RangeLocation
+	(*LookupResponse)(nil),             // 51: vipkv.node.v1.LookupResponse
+	(*AllocateIdsRequest)(nil),         // 52: vipkv.node.v1.AllocateIdsRequest
+	(*AllocateIdsResponse)(nil),        // 53: vipkv.node.v1.AllocateIdsResponse
+	(*ClusterViewRequest)(nil),         // 54: vipkv.node.v1.ClusterViewRequest
+	(*StoreStatus)(nil),                // 55: vipkv.node.v1.StoreStatus
+	(*RangeStatus)(nil),                // 56: vipkv.node.v1.RangeStatus
+	(*ClusterViewResponse)(nil),        // 57: vipkv.node.v1.ClusterViewResponse
+	(*ServerCertificateRequest)(nil),   // 58: vipkv.node.v1.ServerCertificateRequest
+	(*ServerCertificateResponse)(nil),  // 59: vipkv.node.v1.ServerCertificateResponse
+	(*ForgetRequest_Transaction)(nil),  // 60: vipkv.node.v1.ForgetRequest.Transaction
+	nil,                                // 61: vipkv.node.v1.NodeInfo.LocalityEntry
+	nil,                                // 62: vipkv.node.v1.NodeInfo.PinsEntry
+	nil,                                // 63: vipkv.node.v1.NodeInfo.StartedWithEntry
+	(*v1.CommitRequest)(nil),           // 64: vipkv.v1.CommitRequest
+	(*v1.SetMembersRequest)(nil),       // 65: vipkv.v1.SetMembersRequest
+	(*v1.AppendResponse)(nil),          // 66: vipkv.v1.AppendResponse
+	(*v1.AppendRequest)(nil),           // 67: vipkv.v1.AppendRequest
+	(*v1.LockWait)(nil),                // 68: vipkv.v1.LockWait
+	(*v1.Condition)(nil),               // 69: vipkv.v1.Condition
+	(*v1.Unchanged)(nil),               // 70: vipkv.v1.Unchanged
+	(*Epoch)(nil),                      // 71: vipkv.node.v1.Epoch
+	(Border)(0),                        // 72: vipkv.node.v1.Border
+	(*Descriptor)(nil),                 // 73: vipkv.node.v1.Descriptor
+	(*VersionRecord)(nil),              // 74: vipkv.node.v1.VersionRecord
+	(*SettingsRecord)(nil),             // 75: vipkv.node.v1.SettingsRecord
+	(*LoadReport)(nil),                 // 76: vipkv.node.v1.LoadReport
+	(*VersionReport)(nil),              // 77: vipkv.node.v1.VersionReport
+	(*v1.CapacityResponse)(nil),        // 78: vipkv.v1.CapacityResponse
+	(*v1.Survival)(nil),                // 79: vipkv.v1.Survival
+	(v1.NodeState)(0),                  // 80: vipkv.v1.NodeState
+	(*v1.Problem)(nil),                 // 81: vipkv.v1.Problem
+	(*RaftBatch)(nil),                  // 82: vipkv.node.v1.RaftBatch
+	(*SnapshotChunk)(nil),              // 83: vipkv.node.v1.SnapshotChunk
+	(*PollRequest)(nil),                // 84: vipkv.node.v1.PollRequest
+	(*VacateRequest)(nil),              // 85: vipkv.node.v1.VacateRequest
+	(*v1.CorrectClockRequest)(nil),     // 86: vipkv.v1.CorrectClockRequest
+	(*v1.RemoveNodeRequest)(nil),       // 87: vipkv.v1.RemoveNodeRequest
+	(*v1.MergeRangeRequest)(nil),       // 88: vipkv.v1.MergeRangeRequest
+	(*v1.DrainNodeRequest)(nil),        // 89: vipkv.v1.DrainNodeRequest
+	(*v1.TopRangesRequest)(nil),        // 90: vipkv.v1.TopRangesRequest
+	(*v1.CapacityRequest)(nil),         // 91: vipkv.v1.CapacityRequest
+	(*PolicyRecord)(nil),               // 92: vipkv.node.v1.PolicyRecord
+	(*PlacementOfRequest)(nil),         // 93: vipkv.node.v1.PlacementOfRequest
+	(*v1.DecommissionNodeRequest)(nil), // 94: vipkv.v1.DecommissionNodeRequest
+	(*v1.GetDecommissionRequest)(nil),  // 95: vipkv.v1.GetDecommissionRequest
+	(*v1.MarkNodeDeadRequest)(nil),     // 96: vipkv.v1.MarkNodeDeadRequest
+	(*v1.ListOperatorsRequest)(nil),    // 97: vipkv.v1.ListOperatorsRequest
+	(*v1.CancelOperatorRequest)(nil),   // 98: vipkv.v1.CancelOperatorRequest
+	(*v1.MoveReplicaRequest)(nil),      // 99: vipkv.v1.MoveReplicaRequest
+	(*v1.UpgradeStatusRequest)(nil),    // 100: vipkv.v1.UpgradeStatusRequest
+	(*v1.FinishUpgradeRequest)(nil),    // 101: vipkv.v1.FinishUpgradeRequest
+	(*UseReport)(nil),                  // 102: vipkv.node.v1.UseReport
+	(*UseViewRequest)(nil),             // 103: vipkv.node.v1.UseViewRequest
+	(*v1.ListSettingsRequest)(nil),     // 104: vipkv.v1.ListSettingsRequest
+	(*v1.ChangeSettingsRequest)(nil),   // 105: vipkv.v1.ChangeSettingsRequest
+	(*SnapshotResponse)(nil),           // 106: vipkv.node.v1.SnapshotResponse
+	(*PollResponse)(nil),               // 107: vipkv.node.v1.PollResponse
+	(*VacateResponse)(nil),             // 108: vipkv.node.v1.VacateResponse
+	(*v1.CorrectClockResponse)(nil),    // 109: vipkv.v1.CorrectClockResponse
+	(*v1.RemoveNodeResponse)(nil),      // 110: vipkv.v1.RemoveNodeResponse
+	(*v1.MergeRangeResponse)(nil),      // 111: vipkv.v1.MergeRangeResponse
+	(*v1.DrainNodeResponse)(nil),       // 112: vipkv.v1.DrainNodeResponse
+	(*v1.TopRangesResponse)(nil),       // 113: vipkv.v1.TopRangesResponse
+	(*PlacementOfResponse)(nil),        // 114: vipkv.node.v1.PlacementOfResponse
+	(*v1.Decommission)(nil),            // 115: vipkv.v1.Decommission
+	(*v1.MarkNodeDeadResponse)(nil),    // 116: vipkv.v1.MarkNodeDeadResponse
+	(*v1.ListOperatorsResponse)(nil),   // 117: vipkv.v1.ListOperatorsResponse
+	(*v1.Operator)(nil),                // 118: vipkv.v1.Operator
+	(*v1.MoveReplicaResponse)(nil),     // 119: vipkv.v1.MoveReplicaResponse
+	(*v1.Upgrade)(nil),                 // 120: vipkv.v1.Upgrade
+	(*UseAnswer)(nil),                  // 121: vipkv.node.v1.UseAnswer
+	(*UseView)(nil),                    // 122: vipkv.node.v1.UseView
+	(*v1.Settings)(nil),                // 123: vipkv.v1.Settings
 }
 var file_vipkv_node_v1_node_proto_depIdxs = []int32{
 	2,   // 0: vipkv.node.v1.ExecuteAllRequest.commands:type_name -> vipkv.node.v1.ExecuteRequest
 	3,   // 1: vipkv.node.v1.ExecuteAllResponse.answers:type_name -> vipkv.node.v1.ExecuteResponse
-	63,  // 2: vipkv.node.v1.PrewriteRequest.part:type_name -> vipkv.v1.CommitRequest
-	64,  // 3: vipkv.node.v1.PrewriteRequest.members:type_name -> vipkv.v1.SetMembersRequest
-	65,  // 4: vipkv.node.v1.PrewriteResponse.appended:type_name -> vipkv.v1.AppendResponse
-	66,  // 5: vipkv.node.v1.FindAppendsRequest.appends:type_name -> vipkv.v1.AppendRequest
-	65,  // 6: vipkv.node.v1.FindAppendsResponse.appended:type_name -> vipkv.v1.AppendResponse
+	64,  // 2: vipkv.node.v1.PrewriteRequest.part:type_name -> vipkv.v1.CommitRequest
+	65,  // 3: vipkv.node.v1.PrewriteRequest.members:type_name -> vipkv.v1.SetMembersRequest
+	66,  // 4: vipkv.node.v1.PrewriteResponse.appended:type_name -> vipkv.v1.AppendResponse
+	67,  // 5: vipkv.node.v1.FindAppendsRequest.appends:type_name -> vipkv.v1.AppendRequest
+	66,  // 6: vipkv.node.v1.FindAppendsResponse.appended:type_name -> vipkv.v1.AppendResponse
 	0,   // 7: vipkv.node.v1.SettleRequest.step:type_name -> vipkv.node.v1.SettleRequest.Step
-	59,  // 8: vipkv.node.v1.ForgetRequest.transactions:type_name -> vipkv.node.v1.ForgetRequest.Transaction
-	67,  // 9: vipkv.node.v1.LockOwnerRequest.note:type_name -> vipkv.v1.LockWait
-	67,  // 10: vipkv.node.v1.LockOwnerResponse.wait:type_name -> vipkv.v1.LockWait
-	68,  // 11: vipkv.node.v1.CheckRequest.conditions:type_name -> vipkv.v1.Condition
-	69,  // 12: vipkv.node.v1.CheckRequest.unchanged:type_name -> vipkv.v1.Unchanged
-	70,  // 13: vipkv.node.v1.AdminRangeRequest.epoch:type_name -> vipkv.node.v1.Epoch
+	60,  // 8: vipkv.node.v1.ForgetRequest.transactions:type_name -> vipkv.node.v1.ForgetRequest.Transaction
+	68,  // 9: vipkv.node.v1.LockOwnerRequest.note:type_name -> vipkv.v1.LockWait
+	68,  // 10: vipkv.node.v1.LockOwnerResponse.wait:type_name -> vipkv.v1.LockWait
+	69,  // 11: vipkv.node.v1.CheckRequest.conditions:type_name -> vipkv.v1.Condition
+	70,  // 12: vipkv.node.v1.CheckRequest.unchanged:type_name -> vipkv.v1.Unchanged
+	71,  // 13: vipkv.node.v1.AdminRangeRequest.epoch:type_name -> vipkv.node.v1.Epoch
 	26,  // 14: vipkv.node.v1.AdminRangeRequest.change:type_name -> vipkv.node.v1.ChangeReplicasStep
 	28,  // 15: vipkv.node.v1.AdminRangeRequest.transfer:type_name -> vipkv.node.v1.TransferLeaderStep
 	29,  // 16: vipkv.node.v1.AdminRangeRequest.split:type_name -> vipkv.node.v1.SplitStep
 	30,  // 17: vipkv.node.v1.AdminRangeRequest.merge:type_name -> vipkv.node.v1.MergeStep
 	27,  // 18: vipkv.node.v1.ChangeReplicasStep.enter_joint:type_name -> vipkv.node.v1.JointStep
-	71,  // 19: vipkv.node.v1.SplitStep.border:type_name -> vipkv.node.v1.Border
-	72,  // 20: vipkv.node.v1.MergeStep.right:type_name -> vipkv.node.v1.Descriptor
-	72,  // 21: vipkv.node.v1.AdminRangeResponse.desc:type_name -> vipkv.node.v1.Descriptor
-	60,  // 22: vipkv.node.v1.NodeInfo.locality:type_name -> vipkv.node.v1.NodeInfo.LocalityEntry
+	72,  // 19: vipkv.node.v1.SplitStep.border:type_name -> vipkv.node.v1.Border
+	73,  // 20: vipkv.node.v1.MergeStep.right:type_name -> vipkv.node.v1.Descriptor
+	73,  // 21: vipkv.node.v1.AdminRangeResponse.desc:type_name -> vipkv.node.v1.Descriptor
+	61,  // 22: vipkv.node.v1.NodeInfo.locality:type_name -> vipkv.node.v1.NodeInfo.LocalityEntry
 	33,  // 23: vipkv.node.v1.NodeInfo.root_keys:type_name -> vipkv.node.v1.RootKey
-	61,  // 24: vipkv.node.v1.NodeInfo.pins:type_name -> vipkv.node.v1.NodeInfo.PinsEntry
-	62,  // 25: vipkv.node.v1.NodeInfo.started_with:type_name -> vipkv.node.v1.NodeInfo.StartedWithEntry
+	62,  // 24: vipkv.node.v1.NodeInfo.pins:type_name -> vipkv.node.v1.NodeInfo.PinsEntry
+	63,  // 25: vipkv.node.v1.NodeInfo.started_with:type_name -> vipkv.node.v1.NodeInfo.StartedWithEntry
 	32,  // 26: vipkv.node.v1.JoinRequest.node:type_name -> vipkv.node.v1.NodeInfo
 	32,  // 27: vipkv.node.v1.JoinResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	73,  // 28: vipkv.node.v1.JoinResponse.version:type_name -> vipkv.node.v1.VersionRecord
-	74,  // 29: vipkv.node.v1.JoinResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
-	72,  // 30: vipkv.node.v1.RangeHeartbeat.desc:type_name -> vipkv.node.v1.Descriptor
+	74,  // 28: vipkv.node.v1.JoinResponse.version:type_name -> vipkv.node.v1.VersionRecord
+	75,  // 29: vipkv.node.v1.JoinResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
+	73,  // 30: vipkv.node.v1.RangeHeartbeat.desc:type_name -> vipkv.node.v1.Descriptor
 	40,  // 31: vipkv.node.v1.RangeHeartbeat.progress:type_name -> vipkv.node.v1.ReplicaProgress
 	32,  // 32: vipkv.node.v1.HeartbeatRequest.node:type_name -> vipkv.node.v1.NodeInfo
 	34,  // 33: vipkv.node.v1.HeartbeatRequest.store:type_name -> vipkv.node.v1.StoreInfo
 	39,  // 34: vipkv.node.v1.HeartbeatRequest.led:type_name -> vipkv.node.v1.RangeHeartbeat
 	42,  // 35: vipkv.node.v1.HeartbeatRequest.orphans:type_name -> vipkv.node.v1.OrphanReplica
-	75,  // 36: vipkv.node.v1.HeartbeatRequest.load:type_name -> vipkv.node.v1.LoadReport
-	76,  // 37: vipkv.node.v1.HeartbeatRequest.saved:type_name -> vipkv.node.v1.VersionReport
+	76,  // 36: vipkv.node.v1.HeartbeatRequest.load:type_name -> vipkv.node.v1.LoadReport
+	77,  // 37: vipkv.node.v1.HeartbeatRequest.saved:type_name -> vipkv.node.v1.VersionReport
 	32,  // 38: vipkv.node.v1.HeartbeatResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
 	42,  // 39: vipkv.node.v1.HeartbeatResponse.gone:type_name -> vipkv.node.v1.OrphanReplica
 	25,  // 40: vipkv.node.v1.HeartbeatResponse.steps:type_name -> vipkv.node.v1.AdminRangeRequest
-	45,  // 41: vipkv.node.v1.HeartbeatResponse.members:type_name -> vipkv.node.v1.MemberState
-	44,  // 42: vipkv.node.v1.HeartbeatResponse.health:type_name -> vipkv.node.v1.ClusterHealth
-	77,  // 43: vipkv.node.v1.HeartbeatResponse.capacity:type_name -> vipkv.v1.CapacityResponse
-	73,  // 44: vipkv.node.v1.HeartbeatResponse.version:type_name -> vipkv.node.v1.VersionRecord
-	74,  // 45: vipkv.node.v1.HeartbeatResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
-	72,  // 46: vipkv.node.v1.RangeLocation.desc:type_name -> vipkv.node.v1.Descriptor
-	49,  // 47: vipkv.node.v1.LookupResponse.ranges:type_name -> vipkv.node.v1.RangeLocation
-	32,  // 48: vipkv.node.v1.LookupResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	34,  // 49: vipkv.node.v1.StoreStatus.store:type_name -> vipkv.node.v1.StoreInfo
-	32,  // 50: vipkv.node.v1.StoreStatus.node:type_name -> vipkv.node.v1.NodeInfo
-	78,  // 51: vipkv.node.v1.StoreStatus.state:type_name -> vipkv.v1.NodeState
-	39,  // 52: vipkv.node.v1.RangeStatus.range:type_name -> vipkv.node.v1.RangeHeartbeat
-	54,  // 53: vipkv.node.v1.ClusterViewResponse.stores:type_name -> vipkv.node.v1.StoreStatus
-	55,  // 54: vipkv.node.v1.ClusterViewResponse.ranges:type_name -> vipkv.node.v1.RangeStatus
-	79,  // 55: vipkv.node.v1.ClusterViewResponse.problem_details:type_name -> vipkv.v1.Problem
-	44,  // 56: vipkv.node.v1.ClusterViewResponse.health:type_name -> vipkv.node.v1.ClusterHealth
-	80,  // 57: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
-	81,  // 58: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
-	2,   // 59: vipkv.node.v1.Ranges.Execute:input_type -> vipkv.node.v1.ExecuteRequest
-	4,   // 60: vipkv.node.v1.Ranges.ExecuteAll:input_type -> vipkv.node.v1.ExecuteAllRequest
-	82,  // 61: vipkv.node.v1.Ranges.Poll:input_type -> vipkv.node.v1.PollRequest
-	25,  // 62: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
-	83,  // 63: vipkv.node.v1.Ranges.Vacate:input_type -> vipkv.node.v1.VacateRequest
-	35,  // 64: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
-	41,  // 65: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
-	36,  // 66: vipkv.node.v1.Placement.Signed:input_type -> vipkv.node.v1.SignedRequest
-	46,  // 67: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
-	48,  // 68: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
-	51,  // 69: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
-	53,  // 70: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
-	57,  // 71: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
-	84,  // 72: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
-	85,  // 73: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
-	86,  // 74: vipkv.node.v1.Placement.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
-	87,  // 75: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
-	88,  // 76: vipkv.node.v1.Placement.TopRanges:input_type -> vipkv.v1.TopRangesRequest
-	89,  // 77: vipkv.node.v1.Placement.Capacity:input_type -> vipkv.v1.CapacityRequest
-	90,  // 78: vipkv.node.v1.Placement.PlaceTenant:input_type -> vipkv.node.v1.PolicyRecord
-	91,  // 79: vipkv.node.v1.Placement.PlacementOf:input_type -> vipkv.node.v1.PlacementOfRequest
-	92,  // 80: vipkv.node.v1.Placement.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
-	93,  // 81: vipkv.node.v1.Placement.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
-	94,  // 82: vipkv.node.v1.Placement.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
-	95,  // 83: vipkv.node.v1.Placement.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
-	96,  // 84: vipkv.node.v1.Placement.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
-	97,  // 85: vipkv.node.v1.Placement.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
-	98,  // 86: vipkv.node.v1.Placement.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
-	99,  // 87: vipkv.node.v1.Placement.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
-	100, // 88: vipkv.node.v1.Placement.ReportUse:input_type -> vipkv.node.v1.UseReport
-	101, // 89: vipkv.node.v1.Placement.ViewUse:input_type -> vipkv.node.v1.UseViewRequest
-	102, // 90: vipkv.node.v1.Placement.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
-	103, // 91: vipkv.node.v1.Placement.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
-	1,   // 92: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
-	104, // 93: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
-	3,   // 94: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
-	5,   // 95: vipkv.node.v1.Ranges.ExecuteAll:output_type -> vipkv.node.v1.ExecuteAllResponse
-	105, // 96: vipkv.node.v1.Ranges.Poll:output_type -> vipkv.node.v1.PollResponse
-	31,  // 97: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
-	106, // 98: vipkv.node.v1.Ranges.Vacate:output_type -> vipkv.node.v1.VacateResponse
-	38,  // 99: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
-	43,  // 100: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
-	37,  // 101: vipkv.node.v1.Placement.Signed:output_type -> vipkv.node.v1.SignedResponse
-	47,  // 102: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
-	50,  // 103: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
-	52,  // 104: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
-	56,  // 105: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
-	58,  // 106: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
-	107, // 107: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	108, // 108: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	109, // 109: vipkv.node.v1.Placement.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
-	110, // 110: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	111, // 111: vipkv.node.v1.Placement.TopRanges:output_type -> vipkv.v1.TopRangesResponse
-	77,  // 112: vipkv.node.v1.Placement.Capacity:output_type -> vipkv.v1.CapacityResponse
-	112, // 113: vipkv.node.v1.Placement.PlaceTenant:output_type -> vipkv.node.v1.PlacementOfResponse
-	112, // 114: vipkv.node.v1.Placement.PlacementOf:output_type -> vipkv.node.v1.PlacementOfResponse
-	113, // 115: vipkv.node.v1.Placement.DecommissionNode:output_type -> vipkv.v1.Decommission
-	113, // 116: vipkv.node.v1.Placement.GetDecommission:output_type -> vipkv.v1.Decommission
-	114, // 117: vipkv.node.v1.Placement.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
-	115, // 118: vipkv.node.v1.Placement.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
-	116, // 119: vipkv.node.v1.Placement.CancelOperator:output_type -> vipkv.v1.Operator
-	117, // 120: vipkv.node.v1.Placement.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
-	118, // 121: vipkv.node.v1.Placement.UpgradeStatus:output_type -> vipkv.v1.Upgrade
-	118, // 122: vipkv.node.v1.Placement.FinishUpgrade:output_type -> vipkv.v1.Upgrade
-	119, // 123: vipkv.node.v1.Placement.ReportUse:output_type -> vipkv.node.v1.UseAnswer
-	120, // 124: vipkv.node.v1.Placement.ViewUse:output_type -> vipkv.node.v1.UseView
-	121, // 125: vipkv.node.v1.Placement.ListSettings:output_type -> vipkv.v1.Settings
-	121, // 126: vipkv.node.v1.Placement.ChangeSettings:output_type -> vipkv.v1.Settings
-	92,  // [92:127] is the sub-list for method output_type
-	57,  // [57:92] is the sub-list for method input_type
-	57,  // [57:57] is the sub-list for extension type_name
-	57,  // [57:57] is the sub-list for extension extendee
-	0,   // [0:57] is the sub-list for field type_name
+	46,  // 41: vipkv.node.v1.HeartbeatResponse.members:type_name -> vipkv.node.v1.MemberState
+	45,  // 42: vipkv.node.v1.HeartbeatResponse.health:type_name -> vipkv.node.v1.ClusterHealth
+	44,  // 43: vipkv.node.v1.HeartbeatResponse.standing:type_name -> vipkv.node.v1.Standing
+	78,  // 44: vipkv.node.v1.HeartbeatResponse.capacity:type_name -> vipkv.v1.CapacityResponse
+	74,  // 45: vipkv.node.v1.HeartbeatResponse.version:type_name -> vipkv.node.v1.VersionRecord
+	75,  // 46: vipkv.node.v1.HeartbeatResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
+	79,  // 47: vipkv.node.v1.ClusterHealth.survival:type_name -> vipkv.v1.Survival
+	73,  // 48: vipkv.node.v1.RangeLocation.desc:type_name -> vipkv.node.v1.Descriptor
+	50,  // 49: vipkv.node.v1.LookupResponse.ranges:type_name -> vipkv.node.v1.RangeLocation
+	32,  // 50: vipkv.node.v1.LookupResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	34,  // 51: vipkv.node.v1.StoreStatus.store:type_name -> vipkv.node.v1.StoreInfo
+	32,  // 52: vipkv.node.v1.StoreStatus.node:type_name -> vipkv.node.v1.NodeInfo
+	80,  // 53: vipkv.node.v1.StoreStatus.state:type_name -> vipkv.v1.NodeState
+	39,  // 54: vipkv.node.v1.RangeStatus.range:type_name -> vipkv.node.v1.RangeHeartbeat
+	55,  // 55: vipkv.node.v1.ClusterViewResponse.stores:type_name -> vipkv.node.v1.StoreStatus
+	56,  // 56: vipkv.node.v1.ClusterViewResponse.ranges:type_name -> vipkv.node.v1.RangeStatus
+	81,  // 57: vipkv.node.v1.ClusterViewResponse.problem_details:type_name -> vipkv.v1.Problem
+	45,  // 58: vipkv.node.v1.ClusterViewResponse.health:type_name -> vipkv.node.v1.ClusterHealth
+	82,  // 59: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
+	83,  // 60: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
+	2,   // 61: vipkv.node.v1.Ranges.Execute:input_type -> vipkv.node.v1.ExecuteRequest
+	4,   // 62: vipkv.node.v1.Ranges.ExecuteAll:input_type -> vipkv.node.v1.ExecuteAllRequest
+	84,  // 63: vipkv.node.v1.Ranges.Poll:input_type -> vipkv.node.v1.PollRequest
+	25,  // 64: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
+	85,  // 65: vipkv.node.v1.Ranges.Vacate:input_type -> vipkv.node.v1.VacateRequest
+	35,  // 66: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
+	41,  // 67: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
+	36,  // 68: vipkv.node.v1.Placement.Signed:input_type -> vipkv.node.v1.SignedRequest
+	47,  // 69: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
+	49,  // 70: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
+	52,  // 71: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
+	54,  // 72: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
+	58,  // 73: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
+	86,  // 74: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
+	87,  // 75: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
+	88,  // 76: vipkv.node.v1.Placement.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
+	89,  // 77: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
+	90,  // 78: vipkv.node.v1.Placement.TopRanges:input_type -> vipkv.v1.TopRangesRequest
+	91,  // 79: vipkv.node.v1.Placement.Capacity:input_type -> vipkv.v1.CapacityRequest
+	92,  // 80: vipkv.node.v1.Placement.PlaceTenant:input_type -> vipkv.node.v1.PolicyRecord
+	93,  // 81: vipkv.node.v1.Placement.PlacementOf:input_type -> vipkv.node.v1.PlacementOfRequest
+	94,  // 82: vipkv.node.v1.Placement.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
+	95,  // 83: vipkv.node.v1.Placement.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
+	96,  // 84: vipkv.node.v1.Placement.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
+	97,  // 85: vipkv.node.v1.Placement.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
+	98,  // 86: vipkv.node.v1.Placement.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
+	99,  // 87: vipkv.node.v1.Placement.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
+	100, // 88: vipkv.node.v1.Placement.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
+	101, // 89: vipkv.node.v1.Placement.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
+	102, // 90: vipkv.node.v1.Placement.ReportUse:input_type -> vipkv.node.v1.UseReport
+	103, // 91: vipkv.node.v1.Placement.ViewUse:input_type -> vipkv.node.v1.UseViewRequest
+	104, // 92: vipkv.node.v1.Placement.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
+	105, // 93: vipkv.node.v1.Placement.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
+	1,   // 94: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
+	106, // 95: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
+	3,   // 96: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
+	5,   // 97: vipkv.node.v1.Ranges.ExecuteAll:output_type -> vipkv.node.v1.ExecuteAllResponse
+	107, // 98: vipkv.node.v1.Ranges.Poll:output_type -> vipkv.node.v1.PollResponse
+	31,  // 99: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
+	108, // 100: vipkv.node.v1.Ranges.Vacate:output_type -> vipkv.node.v1.VacateResponse
+	38,  // 101: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
+	43,  // 102: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
+	37,  // 103: vipkv.node.v1.Placement.Signed:output_type -> vipkv.node.v1.SignedResponse
+	48,  // 104: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
+	51,  // 105: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
+	53,  // 106: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
+	57,  // 107: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
+	59,  // 108: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
+	109, // 109: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	110, // 110: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	111, // 111: vipkv.node.v1.Placement.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
+	112, // 112: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	113, // 113: vipkv.node.v1.Placement.TopRanges:output_type -> vipkv.v1.TopRangesResponse
+	78,  // 114: vipkv.node.v1.Placement.Capacity:output_type -> vipkv.v1.CapacityResponse
+	114, // 115: vipkv.node.v1.Placement.PlaceTenant:output_type -> vipkv.node.v1.PlacementOfResponse
+	114, // 116: vipkv.node.v1.Placement.PlacementOf:output_type -> vipkv.node.v1.PlacementOfResponse
+	115, // 117: vipkv.node.v1.Placement.DecommissionNode:output_type -> vipkv.v1.Decommission
+	115, // 118: vipkv.node.v1.Placement.GetDecommission:output_type -> vipkv.v1.Decommission
+	116, // 119: vipkv.node.v1.Placement.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
+	117, // 120: vipkv.node.v1.Placement.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
+	118, // 121: vipkv.node.v1.Placement.CancelOperator:output_type -> vipkv.v1.Operator
+	119, // 122: vipkv.node.v1.Placement.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
+	120, // 123: vipkv.node.v1.Placement.UpgradeStatus:output_type -> vipkv.v1.Upgrade
+	120, // 124: vipkv.node.v1.Placement.FinishUpgrade:output_type -> vipkv.v1.Upgrade
+	121, // 125: vipkv.node.v1.Placement.ReportUse:output_type -> vipkv.node.v1.UseAnswer
+	122, // 126: vipkv.node.v1.Placement.ViewUse:output_type -> vipkv.node.v1.UseView
+	123, // 127: vipkv.node.v1.Placement.ListSettings:output_type -> vipkv.v1.Settings
+	123, // 128: vipkv.node.v1.Placement.ChangeSettings:output_type -> vipkv.v1.Settings
+	94,  // [94:129] is the sub-list for method output_type
+	59,  // [59:94] is the sub-list for method input_type
+	59,  // [59:59] is the sub-list for extension type_name
+	59,  // [59:59] is the sub-list for extension extendee
+	0,   // [0:59] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_node_proto_init() }
@@ -4841,7 +4948,7 @@ func file_vipkv_node_v1_node_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_node_proto_rawDesc), len(file_vipkv_node_v1_node_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   62,
+			NumMessages:   63,
 			NumExtensions: 0,
 			NumServices:   3,
 		},
