@@ -36,6 +36,8 @@ func Quirks() []QuirkRow {
 		{"settle-in-steps", "a request to check, commit or abort intents handles only some keys", 0.25},
 		{"share-entries-early", "small groups of writes gather behind a single log entry in flight", 0.5},
 		{"wait-for-wave", "a step of a transaction waits for a wave as if its store were busy", 0.5},
+		{"push-overflows", "a leader has no room for a change that it should push", 0.02},
+		{"lose-push", "a push is lost although its poll succeeds", 0.02},
 		{"command-again", "a coordinator's command is delivered twice, and a third time later", 0.5},
 		{"prewrite-again", "prewrites arrive again after their transaction has ended", 0.1},
 		{"lock-hot-reads", "a transaction locks the keys that it read, even contended ones", 0.75},
