@@ -112,6 +112,11 @@ type Config struct {
 	SmallWindowBytes, WindowBytes int64
 	// CacheGrown, if set, is called with the size of each allocation under NewestBytes, StreamBytes or SmallWindowBytes.
 	CacheGrown func(bytes int)
+	// PushBytes bounds the changes that the store holds for one subscriber. Default 8 MiB. A subscription that overflows
+	// ends, and the subscriber reads a round.
+	PushBytes int
+	// Store is this store's id, which subscribers need to fetch their pushes.
+	Store proto.StoreID
 	// EvaluationsMax limits a tenant's concurrent evaluations. The limit applies separately to writes and to reads; Get
 	// and Head are exempt. Default 2; a node sets it to its number of processors.
 	EvaluationsMax int
@@ -127,7 +132,7 @@ type Config struct {
 
 // DefaultConfig returns a Config with the default limits. The dependencies must still be set.
 func DefaultConfig() Config {
-	return Config{LatchWaitersMax: 4096, EvaluationsMax: 2,
+	return Config{LatchWaitersMax: 4096, PushBytes: 8 << 20, EvaluationsMax: 2,
 		NewestBytes: 64 << 20, StreamBytes: 64 << 20, SmallWindowBytes: 32 << 20, WindowBytes: 256 << 20,
 		History: reqid.HistoryMillis * time.Millisecond}
 }
@@ -180,6 +185,7 @@ type Executor struct {
 	advisory       advisory
 	heartbeats     heartbeats
 	reigns         learnedReigns
+	pushes         pushes
 	// evalSlots is a semaphore that enforces cfg.EvaluationsMax, so that one tenant cannot occupy all processors.
 	evalSlots        *wait.Turns[slotPoolID]
 	closedTimestamps closedTSCache
@@ -201,6 +207,7 @@ func NewExecutor(cfg Config) *Executor {
 	e.rows = rowcache.New(cfg.slab(cfg.NewestBytes), cfg.slab(cfg.StreamBytes))
 	e.windows = newWindows(cfg.slab(cfg.SmallWindowBytes), cfg.WindowBytes)
 	e.evalSlots = wait.NewTurns[slotPoolID](cfg.EvaluationsMax, cfg.Wait)
+	e.pushes.joined = make(chan struct{}, 1)
 	e.mu.lanes = make(map[laneID]*lane)
 	e.waves.byTenant = make(map[proto.TenantID]*tenantWaves)
 	e.waves.groups = make(map[proto.TenantID]int)

@@ -79,6 +79,7 @@ type lane struct {
 
 	attempts attempts
 	recent   atomic.Pointer[recentWrites] // nil unless the lane is watched
+	tap      atomic.Pointer[tap]          // nil unless the lane has subscriptions
 	gaps     atomic.Pointer[gaps]         // nil unless a scan has met many deleted keys
 }
 
@@ -98,6 +99,8 @@ type group struct {
 	bytes    int      // total write.bytes
 
 	proposal // set if the evaluation has left something to write
+
+	tapped
 
 	times *phase.Times // nil unless one of the writes is timed; see phases.go
 	lapAt phase.Mark
@@ -125,6 +128,7 @@ func (l *lane) nextGroup() (g *group, joinWave bool) {
 	if w := l.ready[0]; w.ownEntry {
 		l.ready = slices.Delete(l.ready, 0, 1)
 		g = &group{writes: []*write{w}, guards: []*guard{w.guard}, users: 1, ownEntry: true}
+		l.tapGroup(g)
 		return g, false
 	}
 	g = &group{}
@@ -153,6 +157,7 @@ func (l *lane) nextGroup() (g *group, joinWave bool) {
 	l.groups++
 	l.bytes += g.bytes
 	l.evaluating.Store(true)
+	l.tapGroup(g)
 	return g, false
 }
 
@@ -169,6 +174,7 @@ func (g *group) checkLatches() {
 
 // finish releases a group's latches and stops counting the group against the lane's limits.
 func (l *lane) finish(g *group) {
+	g.untap()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.releaseLocked(g.guards)

@@ -17,6 +17,7 @@ type proposal struct {
 func (e *Executor) beforeProposal(l *lane, g *group) {
 	g.rowChange = e.beginChange(l.id.rangeID, g.cmd, g.batch)
 	l.fillGaps(g.batch)
+	g.stampTap()
 }
 
 // afterOutcome updates what the leader keeps in memory about a range when the proposal of a group has ended with err
@@ -28,4 +29,5 @@ func (e *Executor) beforeProposal(l *lane, g *group) {
 func (e *Executor) afterOutcome(l *lane, g *group, err error) {
 	g.rowChange.End(err == nil)
 	l.noteWrites(g.cmd, g.batch, err)
+	l.feedTap(g, err)
 }

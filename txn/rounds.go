@@ -226,13 +226,13 @@ func (c *command) executeRound(ctx context.Context) (*mvcc.Response, error) {
 		if err := c.useRecent(ctx, l); err != nil {
 			return nil, err
 		}
-		if c.Round.To == 0 && c.Round.WaitMs > 0 && c.HoldsRound(c.state.Descriptor.GetEnd()) {
+		if c.Round.To == 0 && c.Round.WaitMs > 0 && !c.subscribes() && c.HoldsRound(c.state.Descriptor.GetEnd()) {
 			if err := c.awaitChange(ctx); err != nil {
 				return nil, err
 			}
 		}
 	}
-	resp, err := c.executeOrWait(ctx)
+	resp, err := c.readRound(ctx, l)
 	if err == nil && c.recent != nil && !c.recentKeys.Complete && len(c.pushed) == 0 && c.sameRange(c.recent) {
 		read := c.Spans[0]
 		if page := mvcc.AnswerOf[*internalpb.RoundResponse](resp); len(page.ResumeKey) > 0 {

@@ -70,7 +70,7 @@ func (c *connections) dial(to member.Target) (grpc.ClientConnInterface, error) {
 	}
 	main := pipe.NewPeer(conn, peerMessageBytesMax,
 		internalpb.Ranges_Execute_FullMethodName, internalpb.Ranges_ExecuteAll_FullMethodName,
-		internalpb.Placement_Timestamps_FullMethodName)
+		internalpb.Ranges_Poll_FullMethodName, internalpb.Placement_Timestamps_FullMethodName)
 	c.open[to] = dial.NewConn(main, peerStreamsMax, func() (*grpc.ClientConn, error) { return c.newClient(to) })
 	return c.open[to], nil
 }

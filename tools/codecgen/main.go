@@ -29,7 +29,7 @@ func hot() []protoreflect.FullName {
 		"SubscribeResponse", "WatchEvent", "Change",
 	), names("vipkv.node.v1",
 		"ExecuteRequest", "ExecuteResponse", "ExecuteAllRequest", "ExecuteAllResponse", "InboxPartResponse", "InboxEntry",
-		"RaftBatch", "RaftMessage",
+		"RaftBatch", "RaftMessage", "PollRequest", "PollResponse", "ChangePush",
 	))
 }
 

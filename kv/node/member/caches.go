@@ -13,6 +13,7 @@ func (m *Member) shareCache(c *txn.Config) {
 	if total := m.cfg.CacheBytes; total > 0 {
 		c.StreamBytes, c.NewestBytes, c.SmallWindowBytes = total/2, total/8, total/8
 		c.CacheGrown = m.cfg.Engine.ShrinkCache
+		c.PushBytes = min(c.PushBytes, int(total)) // not a cache, but a small node should hold little
 	}
 }
 

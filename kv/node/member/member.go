@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -112,6 +113,8 @@ type Member struct {
 	links  *links
 	client *placementClient
 	time   *clusterTime
+
+	onLeader atomic.Pointer[func(proto.RangeID, proto.StoreID)] // see OnLeader
 
 	// Set by Assemble.
 	executor    *txn.Executor
@@ -231,7 +234,7 @@ func (m *Member) Assemble(
 	if m.cfg.EvaluationsMax > 0 {
 		execCfg.EvaluationsMax = m.cfg.EvaluationsMax
 	}
-	execCfg.Closed = calls.AnnounceCommit
+	execCfg.Closed, execCfg.Store = calls.AnnounceCommit, id.StoreID
 	m.shareCache(&execCfg)
 	execCfg.Recover = func(ctx context.Context, t proto.TenantID, locked *mvcc.LockedError) {
 		m.commits.Recover(ctx, t, locked)
@@ -286,6 +289,9 @@ func (m *Member) send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, e
 // leaderChanged is called when a range with a replica on this node has a new leader.
 func (m *Member) leaderChanged(d *internalpb.Descriptor, leader proto.StoreID) {
 	m.router.LeaderChanged(d, leader)
+	if f := m.onLeader.Load(); f != nil {
+		(*f)(proto.RangeID(d.RangeId), leader)
+	}
 	if proto.RangeID(d.RangeId) == proto.SystemRange {
 		m.client.leaderChanged(m.peers.nodeOf(leader).GetPeerAddress())
 		m.server.wakeTasks()
@@ -328,7 +334,8 @@ func (m *Member) Loops() []func(context.Context) error {
 	fetch := m.cfg.WrapFetch(m.client.timestamps)
 	runBatcher := func(ctx context.Context) error { return m.stamps.batcher.Run(ctx, fetch) }
 	return []func(context.Context) error{runBatcher, m.server.oracle.Run, m.server.driver.Run,
-		m.server.runOracle, m.server.runDriver, m.reporter.run, m.links.run, m.garbage.run, m.runVacancies, m.splitOffDominant}
+		m.server.runOracle, m.server.runDriver, m.reporter.run, m.links.run, m.garbage.run, m.runVacancies,
+		m.executor.RunPushes, m.splitOffDominant}
 }
 
 // Register registers the services for other nodes.
