@@ -56,9 +56,11 @@ type feed struct {
 }
 
 func (f *front) newHub() *watch.Hub {
-	return watch.NewHub(watch.Config{Send: f.member.Router().Send, Now: f.member.Commits().Begin,
+	hub := watch.NewHub(watch.Config{Send: f.member.Router().Send, Now: f.member.Commits().Begin, Poll: f.member.Poll,
 		DomainOf:       func(_ context.Context, t proto.TenantID) (uint64, error) { return uint64(t), nil },
 		ClusterVersion: f.member.Version, InUseSince: f.member.InUseSince, Wait: f.proc})
+	f.member.OnLeader(hub.LeaderChanged)
+	return hub
 }
 
 // startFeeds starts two watches that read pages through the SDK, four on subscriptions, and a writer of streams.

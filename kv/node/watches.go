@@ -13,9 +13,16 @@ import (
 
 // newWatches returns the Watch service. n.admission must be set.
 func (n *Node) newWatches() *gateway.Watches {
-	hub := watch.NewHub(watch.Config{Send: n.member.Router().Send, Now: n.member.Commits().Begin,
+	hub := watch.NewHub(watch.Config{Send: n.member.Router().Send, Now: n.member.Commits().Begin, Poll: n.member.Poll,
 		ClusterID: n.id.Member.Cluster[:], DomainOf: n.domainOf,
 		ClusterVersion: n.member.Version, InUseSince: n.member.InUseSince})
+	n.member.OnLeader(hub.LeaderChanged)
+	n.metrics.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
+		Name: "vipkv_watch_pages_total", Help: "Pages of changes that this node has read from ranges, for watches and consumers.",
+	}, func() float64 { return float64(hub.Pages()) }))
+	n.metrics.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
+		Name: "vipkv_watch_pushed_changes_total", Help: "Changes that the leaders of ranges have pushed to this node's watches.",
+	}, func() float64 { return float64(hub.Pushed()) }))
 	n.metrics.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "vipkv_watches", Help: "Watches that this node serves, including calls that wait for a change.",
 	}, func() float64 { return float64(hub.Watches()) }))

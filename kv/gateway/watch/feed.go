@@ -52,7 +52,7 @@ type feed struct {
 	loops    []*loop // sorted, without overlaps; each has a part
 }
 
-// loop reads the changes of a span round after round, and passes them to its parts.
+// loop gets the changes of a span, by pushes or else round after round, and passes them to its parts.
 type loop struct {
 	feed     *feed
 	bounds   span // the names for which it is responsible; as far as is known, in one range
@@ -63,7 +63,7 @@ type loop struct {
 	// tail, if set, is where the last range of the loop's only stream begins. Rounds wait there, where records are
 	// appended, so an edit of an older record may take idleWait to arrive.
 	tail string
-	// interrupt cancels the round in flight, and makes the loop discard its result.
+	// interrupt ends the loop's subscription or cancels its round in flight, and makes the loop discard the result.
 	interrupt context.CancelFunc
 }
 
@@ -157,22 +157,27 @@ func (l *loop) discardRound() {
 	}
 }
 
-// run reads rounds while the loop has parts.
+// run reads rounds and follows subscriptions while the loop has parts.
 func (l *loop) run(ctx context.Context) {
 	f, h := l.feed, l.feed.hub
 	q := query{tenant: f.tenant, limit: changesMax, maxBytes: pageBytes, wait: idleWait}
 	var changedMs int64 // the end of the last round with changes
+	// A round that subscribes does not wait. So if it brings no push, a waiting round comes before the next attempt.
+	subscribe := true
 	for {
 		f.mu.Lock()
 		if len(l.parts) == 0 {
 			f.mu.Unlock()
 			return
 		}
+		at, tail, in := l.cursor, l.tail, (*intake)(nil)
+		if subscribe && at.to == 0 && tail == "" {
+			in = h.receiver.open()
+		}
 		round, cancel := h.cfg.Wait.WithTimeout(ctx, 2*roundTimeout+idleWait)
 		discarded := false // guarded by f.mu
-		l.interrupt = func() { discarded = true; cancel() }
-		q.target = target{f.source, l.reads}
-		at, tail := l.cursor, l.tail
+		l.interrupt = func() { discarded = true; cancel(); h.receiver.end(in) }
+		q.target, q.intake = target{f.source, l.reads}, in
 		f.mu.Unlock()
 
 		p, err := l.read(round, q, at, tail)
@@ -181,6 +186,7 @@ func (l *loop) run(ctx context.Context) {
 		f.mu.Lock()
 		switch {
 		case discarded:
+			p.subscribed = false
 		case err != nil: // alone, each part either gets past the error or reports it
 			for len(l.parts) > 0 {
 				l.parts[0].detach(l.cursor)
@@ -188,7 +194,12 @@ func (l *loop) run(ctx context.Context) {
 		default:
 			pause = l.advance(p)
 		}
+		subscribe = in == nil || discarded || p.rangeEnded
 		f.mu.Unlock()
+		if p.subscribed {
+			subscribe, pause = l.follow(ctx, in, q.span) || subscribe, 0
+		}
+		h.receiver.end(in)
 		if q.wait = idleWait; len(p.changes) > 0 {
 			before := changedMs
 			if changedMs = p.next.horizon().Physical(); changedMs-before < busyWait.Milliseconds() {

@@ -26,6 +26,8 @@ import (
 type Config struct {
 	// Send executes a command on the leader of its range, as route.Router.Send does.
 	Send func(context.Context, *mvcc.Command) (*mvcc.Response, error)
+	// Poll fetches the changes that the leaders on a store push to this node.
+	Poll func(context.Context, proto.StoreID, *internalpb.PollRequest) (*internalpb.PollResponse, error)
 	// Now returns a fresh timestamp.
 	Now func(context.Context) (proto.Timestamp, error)
 	// ClusterID and the id of a tenant's encryption domain tell apart the tokens of different histories.
@@ -52,6 +54,9 @@ type Hub struct {
 	nodeTurns   *wait.Turns[struct{}]
 	running     sync.WaitGroup
 	watches     atomic.Int64
+	pages       atomic.Uint64
+	pushed      atomic.Uint64
+	receiver    receiver
 
 	// open ends with Close. The hub's goroutines use it.
 	open context.Context
@@ -67,6 +72,8 @@ func NewHub(cfg Config) *Hub {
 	h := &Hub{cfg: cfg, tenants: map[proto.TenantID]*tenantFeeds{},
 		tenantTurns: wait.NewTurns[proto.TenantID](tenantTurnsMax, cfg.Wait),
 		nodeTurns:   wait.NewTurns[struct{}](nodeTurnsMax, cfg.Wait)}
+	h.receiver = receiver{hub: h, byID: map[uint64]*intake{}, byRange: map[proto.RangeID][]*intake{},
+		pollers: map[proto.StoreID]*poller{}}
 	h.open, h.stop = context.WithCancel(context.Background())
 	return h
 }
@@ -81,6 +88,12 @@ func (h *Hub) Close() {
 
 // Watches returns the number of watches, including calls that wait for a change.
 func (h *Hub) Watches() int { return int(h.watches.Load()) }
+
+// Pages returns the number of pages of rounds that the hub has asked ranges for.
+func (h *Hub) Pages() uint64 { return h.pages.Load() }
+
+// Pushed returns the number of changes that have reached the hub's loops by a push.
+func (h *Hub) Pushed() uint64 { return h.pushed.Load() }
 
 // spawn runs f on a goroutine, unless the hub is closed.
 func (h *Hub) spawn(f func(context.Context)) {
@@ -103,6 +116,7 @@ func (h *Hub) now(ctx context.Context) (proto.Timestamp, error) {
 	if err != nil {
 		return 0, status.Errorf(codes.Unavailable, "take a timestamp: %v", err)
 	}
+	h.receiver.subscriber.CompareAndSwap(0, uint64(now))
 	return now, nil
 }
 
@@ -163,6 +177,7 @@ type query struct {
 	keysOnly        bool
 	limit, maxBytes int
 	wait            time.Duration // only the first page of a round waits
+	intake          *intake       // if set, the round subscribes instead of waiting
 }
 
 // page is the answer of one range.
@@ -170,6 +185,7 @@ type page struct {
 	changes    []*vipkvpb.Change
 	next       cursor
 	rangeEnded bool // next.key is the end of the range
+	subscribed bool // the leader pushes the later changes to query.intake
 }
 
 // fetch reads the page at a cursor from one range. If the cursor is between rounds, the range's leader begins one.
@@ -177,6 +193,9 @@ func (h *Hub) fetch(ctx context.Context, q query, at cursor) (page, error) {
 	r := &internalpb.RoundRequest{Streams: q.streams, Members: q.members, Cursors: q.cursors, Index: q.index,
 		Start: []byte(q.lo), End: []byte(q.hi), From: uint64(at.from), To: uint64(at.to), KeysOnly: q.keysOnly,
 		Limit: uint32(q.limit), MaxBytes: uint32(q.maxBytes), WaitMs: uint32(q.wait.Milliseconds())}
+	if q.intake != nil {
+		r.Subscriber, r.Subscription, r.WaitMs = h.receiver.subscriber.Load(), q.intake.id, 0
+	}
 	lo, hi := mvcc.RoundSpan(q.tenant, r)
 	switch {
 	case at.key >= string(keys.Routing(hi)):
@@ -194,6 +213,7 @@ func (h *Hub) fetch(ctx context.Context, q query, at cursor) (page, error) {
 	ctx, cancel := h.cfg.Wait.WithTimeout(ctx, roundTimeout+q.wait)
 	defer cancel()
 	r.ResumeKey, r.ResumeVersion = []byte(at.key), uint64(at.version)
+	h.pages.Add(1)
 	resp, err := send[*internalpb.RoundResponse](ctx, h, mvcc.Request{Tenant: q.tenant, Message: r})
 	if old, ok := errors.AsType[*rpcerr.BelowSafePointError](err); ok {
 		err = gap(fmt.Sprintf("it has reached %s, and changes are stored only from %s on", clock(old.At), clock(old.SafePoint)))
@@ -205,6 +225,9 @@ func (h *Hub) fetch(ctx context.Context, q query, at cursor) (page, error) {
 		return page{}, err
 	}
 	p := page{changes: resp.Changes, next: cursor{from: proto.Timestamp(resp.To)}, rangeEnded: resp.RangeEnded}
+	if p.subscribed = resp.PushingStore != 0; p.subscribed {
+		h.receiver.accept(q.intake, proto.StoreID(resp.PushingStore), proto.RangeID(resp.PushingRange))
+	}
 	if len(resp.ResumeKey) > 0 && p.next.from > at.from {
 		p.next = cursor{at.from, proto.Timestamp(resp.To), string(resp.ResumeKey), proto.Timestamp(resp.ResumeVersion)}
 	}
