@@ -1,6 +1,6 @@
 package mutants
 
-// watchMutants lists the mutants of rounds and of their fan-out.
+// watchMutants lists the mutants of rounds, of pushes and of their fan-out.
 func watchMutants() []Mutant {
 	const resolved = "watch I1: nothing new appears at or below a resolved timestamp"
 	return []Mutant{
@@ -36,6 +36,48 @@ func watchMutants() []Mutant {
 			Focus:   "feeds bank",
 			Edits: []Edit{{"kv/gateway/watch.loop.cut", "parts := l.parts",
 				"if MUTANT { right.cursor = cursor{from: l.cursor.horizon()} }; parts := l.parts"}},
+		},
+		{
+			Name:    "drop-push",
+			Does:    "goes on with a subscription after it has had no room for a change",
+			Breaks:  "txn/push I1: a push has every version of its interval",
+			Killers: []string{feeds},
+			Focus:   "feeds register push-overflows",
+			Edits: []Edit{{"txn/push.Subscription.add", "s.hold(row, sealer)",
+				"if MUTANT && s.overflows() { continue }; s.hold(row, sealer)"}},
+		},
+		{
+			Name:    "ignore-lost-push",
+			Does:    "publishes a push although the one before it is missing",
+			Breaks:  "watch I5: a loop takes a push only if it begins at the loop's cursor",
+			Killers: []string{feeds},
+			Focus:   "feeds register lose-push",
+			Edits:   []Edit{{"kv/gateway/watch.loop.publishPushes", "if l.cursor != ", "if !MUTANT && l.cursor != "}},
+		},
+		{
+			Name:    "push-over-intents",
+			Does:    "pushes up to a timestamp below which an open transaction may commit",
+			Breaks:  resolved,
+			Killers: []string{feeds},
+			Focus:   "feeds bank",
+			Edits:   []Edit{{"txn/push.Subscription.resolved", "written != 0", "written != 0 && !MUTANT"}},
+		},
+		{
+			Name:    "push-over-writes",
+			Does:    "pushes up to a timestamp without waiting for the groups in flight",
+			Breaks:  resolved,
+			Killers: []string{feeds},
+			Focus:   "feeds register",
+			Edits:   []Edit{{"txn/push.Lane.resolved", "at = min(at, g.floor)", "if MUTANT { break }; at = min(at, g.floor)"}},
+		},
+		{
+			Name:    "close-without-confirming",
+			Does:    "closes a timestamp for subscriptions without checking that it still leads the range",
+			Breaks:  resolved,
+			Killers: []string{feeds},
+			Focus:   "feeds register strand",
+			Edits: []Edit{{"txn.Executor.confirmReign", "return e.cfg", "return MUTANT || e.cfg"},
+				{"txn.Executor.reignsOver", "return err == nil", "return MUTANT || err == nil"}},
 		},
 	}
 }

@@ -67,6 +67,8 @@ func actions() []action {
 		{"consume", 8, (*sequence).consume},
 		{"release consumer", 1, (*sequence).releaseConsumer},
 		{"consume records", 3, (*sequence).consumeRecords},
+		// pushes.go
+		{"follow steps", 3, (*sequence).followSteps},
 		// cluster.go
 		{"wait", 8, (*sequence).wait},
 		{"collect garbage", 3, (*sequence).collectGarbage},
