@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"iter"
+	"strings"
 	"testing"
 	"time"
 
@@ -124,6 +125,56 @@ func TestPushesFollowTheLeader(t *testing.T) {
 			must(t, c.Start(leader))
 			must(t, c.WaitHealthy(t.Context(), 3))
 		}
+		must(t, c.Close())
+	})
+}
+
+// end returns the error that ends the watch, which must come within 10 seconds and before any change.
+func (r *pushedRoom) end() error {
+	r.t.Helper()
+	defer r.stop()
+	for began := time.Now(); ; {
+		b, err, _ := r.next()
+		if len(b.Changes) > 0 || time.Since(began) > 10*time.Second {
+			r.t.Fatalf("after %v, the watch yields %+v, %v", time.Since(began), b, err)
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// No round tells a subscribed watch what has happened to its tenant. It must notice nevertheless.
+func TestPushesEndWithTheTenant(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		ctx := t.Context()
+		c, err := bubble.New(ctx, 3, options(t))
+		must(t, err)
+		admin, err := c.Admin(ctx)
+		must(t, err)
+		credential, err := c.NewTenant(ctx, "acme")
+		must(t, err)
+		r := watchRoom(t, c, credential, 2)
+		r.deliver("first")
+		_, err = admin.RotateTenantKeys(ctx, "acme", "")
+		must(t, err)
+		for i := range 10 { // resealed records are no changes
+			r.deliver(fmt.Sprint("during the rotation ", i))
+			time.Sleep(5 * time.Second)
+		}
+		tenant, err := admin.SuspendTenant(ctx, "acme")
+		must(t, err)
+		if err := r.end(); !strings.Contains(err.Error(), "suspended") {
+			t.Errorf("after the suspension: %v", err)
+		}
+		_, err = admin.ResumeTenant(ctx, "acme")
+		must(t, err)
+		time.Sleep(10 * time.Second)
+		r = watchRoom(t, c, credential, 3)
+		r.deliver("resumed")
+		_, err = admin.ShredTenant(ctx, "acme", tenant.Id)
+		must(t, err)
+		t.Logf("after the shred: %v", r.end())
 		must(t, c.Close())
 	})
 }
