@@ -12,6 +12,8 @@ import (
 	"sync"
 	"syscall"
 	"time"
+
+	"github.com/vipkv/vipkv/proto/input"
 )
 
 // ErrUnhealed means that faults of an earlier run are not yet undone.
@@ -92,7 +94,8 @@ func ReadJournal(path string) ([]PendingFault, error) {
 // line, which was never synced: either its fault was not yet injected, or the fault stays pending and is undone
 // again. Any other line that it cannot parse is an error.
 func readPending(path string) (pending []PendingFault, size int64, err error) {
-	b, err := os.ReadFile(path)
+	const journalBytesMax = 256 << 20
+	b, err := input.ReadAtMost(path, journalBytesMax)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, 0, fmt.Errorf("read the journal: %w", err)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/vipkv/vipkv/chaos/live"
 	"github.com/vipkv/vipkv/chaos/live/nemesis"
+	"github.com/vipkv/vipkv/proto/input"
 )
 
 // defaultJournal is the default for --journal. The journal is the file in which a chaos run lists the faults that it
@@ -158,7 +159,7 @@ func newChaosPlan(a *app) *cobra.Command {
 // loadChaosPlan reads a plan from a YAML file. If the file has an unknown key, the error gives its line number.
 func loadChaosPlan(file string) (live.Plan, error) {
 	var p live.Plan
-	b, err := os.ReadFile(file)
+	b, err := input.ReadSmall(file)
 	if err != nil {
 		return p, fmt.Errorf("read the plan: %w", err)
 	}

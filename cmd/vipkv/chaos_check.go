@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -37,16 +38,19 @@ type chaosCheck struct {
 	level  string        // required isolation level
 	minOK  int           // minimum number of acknowledged operations
 	limit  time.Duration // maximum time for the linearizability check of one key
+
+	bytesMax int64 // of each file, after decompression
 }
 
 func newChaosCheck(a *app) *cobra.Command {
-	k := &chaosCheck{a: a}
+	k := &chaosCheck{a: a, bytesMax: 512 << 20}
 	c := &cobra.Command{
 		Use: "check HISTORY", Short: "Run the checkers on the history of a run", Long: chaosCheckHelp,
 		Args: argsBetween(1, 1),
 		RunE: func(_ *cobra.Command, args []string) error { return k.run(args[0]) },
 	}
 	f := c.Flags()
+	f.Var(input.SizeFlag(&k.bytesMax), "max-size", "the most to read of each file, after decompression")
 	f.StringVar(&k.faults, "faults", "",
 		"file with the injected faults, one per line, to check that each fault had an effect")
 	f.StringVar(&k.dump, "dump", "",
@@ -73,18 +77,18 @@ func (k *chaosCheck) run(file string) error {
 	if k.limit <= 0 {
 		return usagef("20s is the default", "--register-limit must be positive")
 	}
-	ops, err := parseFile(k.a, file, history.ReadAll)
+	ops, err := parseFile(k, file, history.ReadAll)
 	if err != nil {
 		return err
 	}
 	var faults []history.Fault
 	if k.faults != "" {
-		if faults, err = parseFile(k.a, k.faults, history.ReadFaults); err != nil {
+		if faults, err = parseFile(k, k.faults, history.ReadFaults); err != nil {
 			return err
 		}
 	}
 	if k.dump != "" {
-		if o.Dump, err = parseFile(k.a, k.dump, readDump); err != nil {
+		if o.Dump, err = parseFile(k, k.dump, readDump); err != nil {
 			return err
 		}
 	}
@@ -114,8 +118,8 @@ func (k *chaosCheck) run(file string) error {
 
 // parseFile opens a file, or standard input for "-", and passes it to the function read. An error from read is returned
 // as a usage error.
-func parseFile[T any](a *app, file string, read func(io.Reader) (T, error)) (result T, err error) {
-	in := a.in
+func parseFile[T any](k *chaosCheck, file string, read func(io.Reader) (T, error)) (result T, err error) {
+	in := k.a.in
 	if file != "-" {
 		f, err := os.Open(file)
 		if err != nil {
@@ -125,9 +129,11 @@ func parseFile[T any](a *app, file string, read func(io.Reader) (T, error)) (res
 		in = f
 	}
 	if in, err = input.NewReader(in); err == nil {
-		result, err = read(in)
+		result, err = read(input.Limit(in, k.bytesMax))
 	}
-	if err != nil {
+	if errors.Is(err, input.ErrTooLong) {
+		return result, usagef("--max-size raises it; the check needs several times that much memory", "%s: %s", file, err)
+	} else if err != nil {
 		return result, usagef("", "%s: %s", file, err)
 	}
 	return result, nil

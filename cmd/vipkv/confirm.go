@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/vipkv/vipkv/proto/input"
 	"github.com/vipkv/vipkv/proto/printable"
 )
 
@@ -15,7 +16,7 @@ func (a *app) ask(ctx context.Context, question string) string {
 	fmt.Fprint(a.err, printable.Text(question))
 	answer := make(chan string, 1)
 	go func() { // ends with the line or the process
-		line, _ := bufio.NewReader(a.in).ReadString('\n') // a failed read confirms nothing
+		line, _ := bufio.NewReader(input.Limit(a.in, input.SmallFileBytesMax)).ReadString('\n') // a failed read confirms nothing
 		answer <- strings.TrimSpace(line)
 	}()
 	select {

@@ -10,6 +10,8 @@ import (
 	"github.com/vipkv/vipkv/proto/input"
 )
 
+const credentialsBytesMax = 32 << 20 // about 200,000 tenants
+
 // credentials holds one credential for each tenant, kept in a file that only its owner can read.
 type credentials struct {
 	file     string // if empty, the credentials are kept in memory only
@@ -22,7 +24,7 @@ func loadCredentials(file string) (*credentials, error) {
 	if file == "" {
 		return c, nil
 	}
-	b, err := os.ReadFile(file)
+	b, err := input.ReadAtMost(file, credentialsBytesMax)
 	if errors.Is(err, os.ErrNotExist) {
 		return c, nil
 	}

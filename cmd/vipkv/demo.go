@@ -19,6 +19,7 @@ import (
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/kv/node"
 	"github.com/vipkv/vipkv/kv/operate/importer"
+	"github.com/vipkv/vipkv/proto/input"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/raftstore/engine"
@@ -307,7 +308,7 @@ func (d *demo) bringUp(ctx context.Context, start func(node int)) error {
 // cluster.
 func (d *demo) awaitAdminCredential(ctx context.Context, deadline time.Time) (string, error) {
 	for {
-		b, err := os.ReadFile(d.dir.adminCredential())
+		b, err := input.ReadSmall(d.dir.adminCredential())
 		if s := strings.TrimSpace(string(b)); err == nil && s != "" {
 			return s, nil
 		}

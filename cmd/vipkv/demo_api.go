@@ -14,7 +14,7 @@ import (
 // demo.json, because an older vipkv must still be able to read that file.
 func (d demoDir) apiAddresses(p demoPlan) (addrs []string, err error) {
 	file := filepath.Join(string(d), "api.json")
-	b, err := os.ReadFile(file)
+	b, err := input.ReadSmall(file)
 	if err == nil {
 		err = input.DecodeJSON(b, &addrs)
 	}

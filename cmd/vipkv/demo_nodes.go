@@ -142,7 +142,7 @@ func (a *app) changeDemo(ctx context.Context, dir string, change func(*demoPlan)
 			return progress{}, err
 		}
 		var running []int
-		b, err := os.ReadFile(demoDir(dir).running())
+		b, err := input.ReadSmall(demoDir(dir).running())
 		if err == nil {
 			err = input.DecodeJSON(b, &running)
 		} else if errors.Is(err, os.ErrNotExist) {

@@ -156,7 +156,7 @@ func freeAddresses(n int) (addrs []string, err error) {
 
 // loadDemoPlan reads DIR/demo.json. If the file does not exist, the plan is empty.
 func loadDemoPlan(file string) (p demoPlan, err error) {
-	b, err := os.ReadFile(file)
+	b, err := input.ReadSmall(file)
 	if errors.Is(err, os.ErrNotExist) {
 		return p, nil
 	}

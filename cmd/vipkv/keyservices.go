@@ -32,7 +32,7 @@ func readKeyServices(path string) ([]vault.Config, error) {
 	if path == "" {
 		return nil, nil
 	}
-	b, err := os.ReadFile(path)
+	b, err := input.ReadSmall(path)
 	if err != nil {
 		return nil, fmt.Errorf("read the key services: %w", err)
 	}

@@ -58,6 +58,9 @@ func parseCommit(b []byte) (t client.Transaction, err error) {
 	if b, err = input.Text(b); err != nil {
 		return t, err
 	}
+	if err := checkCommitSize(b); err != nil {
+		return t, err
+	}
 	if err := input.DecodeJSON(b, &file); err != nil {
 		return t, err
 	}

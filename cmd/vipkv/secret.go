@@ -24,7 +24,7 @@ func secretArgument(value string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("read a credential or token: %w", err)
 	}
-	b, err := os.ReadFile(file)
+	b, err := input.ReadSmall(file)
 	if err != nil {
 		return "", fmt.Errorf("read a credential or token: %w", err)
 	}

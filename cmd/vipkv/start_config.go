@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 
@@ -12,11 +11,12 @@ import (
 
 	"github.com/vipkv/vipkv/kv/node"
 	"github.com/vipkv/vipkv/kv/node/identity"
+	"github.com/vipkv/vipkv/proto/input"
 )
 
 // readConfig reads a node's configuration file into cfg. Fields that the file does not set keep their values.
 func readConfig(file string, cfg *nodeConfig) error {
-	b, err := os.ReadFile(file)
+	b, err := input.ReadSmall(file)
 	if err != nil {
 		return fmt.Errorf("read configuration: %w", err)
 	}

@@ -7,7 +7,6 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"io"
 	"net/url"
 	"os"
 	"strings"
@@ -122,12 +121,8 @@ func newTenantVerifyShred(a *app) *cobra.Command {
 			"--authority, no cluster and no credential is needed.",
 		Example: "  vipkv tenant verify-shred acme-shred.json --authority ca.crt",
 		RunE: func(c *cobra.Command, args []string) error {
-			f, err := os.Open(args[0])
+			content, err := input.ReadAtMost(args[0], reportBytesMax)
 			if err != nil {
-				return err
-			}
-			content, err := io.ReadAll(io.LimitReader(f, reportBytesMax))
-			if err = errors.Join(err, f.Close()); err != nil {
 				return err
 			}
 			r, signer, err := shredreport.Open(content)

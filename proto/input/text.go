@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 )
 
 const byteOrderMark = "\xef\xbb\xbf"
@@ -44,9 +43,9 @@ func Text(b []byte) ([]byte, error) {
 	return bytes.ReplaceAll(bytes.TrimPrefix(b, []byte(byteOrderMark)), []byte("\r\n"), []byte("\n")), nil
 }
 
-// ReadFile reads a text file as Text does. Errors name the file.
+// ReadFile reads a text file of up to SmallFileBytesMax, as Text does. Errors name the file.
 func ReadFile(path string) ([]byte, error) {
-	b, err := os.ReadFile(path)
+	b, err := ReadSmall(path)
 	if err != nil {
 		return nil, err
 	}
@@ -56,9 +55,8 @@ func ReadFile(path string) ([]byte, error) {
 	return b, nil
 }
 
-// NewReader is like Text for input of any length, but leaves the ends of lines as they are. The input may be compressed
-// with gzip.
-func NewReader(r io.Reader) (*bufio.Reader, error) {
+// Inflate returns the content of r, which may be compressed with gzip.
+func Inflate(r io.Reader) (*bufio.Reader, error) {
 	const bufferBytes = 64 << 10
 	in := bufio.NewReaderSize(r, bufferBytes)
 	magic, err := in.Peek(2)
@@ -71,6 +69,16 @@ func NewReader(r io.Reader) (*bufio.Reader, error) {
 			return nil, fmt.Errorf("the file is compressed with gzip, and damaged: %w", err)
 		}
 		in = bufio.NewReaderSize(inflated, bufferBytes)
+	}
+	return in, nil
+}
+
+// NewReader is like Text for input of any length, but leaves the ends of lines as they are. The input may be compressed
+// with gzip.
+func NewReader(r io.Reader) (*bufio.Reader, error) {
+	in, err := Inflate(r)
+	if err != nil {
+		return nil, err
 	}
 	start, err := in.Peek(4)
 	if err != nil && err != io.EOF {

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -108,7 +109,9 @@ func VerifyExport(r io.Reader, name string, check func([][]byte) (*vipkvpb.Audit
 				lines = append(lines, bytes.Clone(bytes.TrimSpace(scanner.Bytes())))
 			}
 		}
-		if err := scanner.Err(); err != nil {
+		if err := scanner.Err(); errors.Is(err, bufio.ErrTooLong) {
+			return nil, fmt.Errorf("%s:%d: the line %w of %s", name, number+len(lines)+1, input.ErrTooLong, input.FormatSize(fileBytes))
+		} else if err != nil {
 			return nil, fmt.Errorf("%s:%d: %w", name, number+len(lines)+1, err)
 		}
 		page, err := check(lines)

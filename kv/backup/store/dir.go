@@ -15,6 +15,7 @@ import (
 	"syscall"
 
 	"github.com/vipkv/vipkv/encryption"
+	"github.com/vipkv/vipkv/proto/input"
 )
 
 // dir is a Store in a directory, which only its owner may read.
@@ -62,7 +63,7 @@ func (d dir) Get(ctx context.Context, name string) ([]byte, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
-	data, err := os.ReadFile(d.path(name))
+	data, err := input.ReadAtMost(d.path(name), getBytesMax)
 	return data, d.wrap("read", name, err)
 }
 

@@ -16,6 +16,8 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
+
+	"github.com/vipkv/vipkv/proto/input"
 )
 
 // s3 is a Store in a bucket. Each object is one PUT, so a killed process leaves no parts of a multipart upload.
@@ -138,17 +140,23 @@ func (s *s3) GetRange(ctx context.Context, name string, offset, length int64) ([
 
 func (s *s3) get(ctx context.Context, name string, o minio.GetObjectOptions) ([]byte, error) {
 	const reservedBytesMax = 64 << 20
-	data := new(bytes.Buffer)
+	data, tooLong := new(bytes.Buffer), false
 	err := s.retry(ctx, func() error {
 		body, info, _, err := minio.Core{Client: s.client}.GetObject(ctx, s.bucket, s.prefix+name, o)
 		if err != nil {
 			return err
 		}
+		if tooLong = info.Size > getBytesMax; tooLong {
+			return body.Close()
+		}
 		data.Reset()
 		data.Grow(int(min(max(info.Size, 0), reservedBytesMax)) + bytes.MinRead)
-		_, err = io.Copy(data, body)
+		_, err = io.Copy(data, input.Limit(body, getBytesMax))
 		return errors.Join(err, body.Close())
 	})
+	if tooLong {
+		err = fmt.Errorf("it %w of %s", input.ErrTooLong, input.FormatSize(getBytesMax))
+	}
 	return data.Bytes(), s.wrap("read", name, err)
 }
 

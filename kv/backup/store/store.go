@@ -19,12 +19,15 @@ var (
 	ErrRefused = errors.New("a lock or a missing permission forbids it")
 )
 
+// getBytesMax limits what Get reads into memory. Only the manifest of many terabytes comes near it.
+const getBytesMax = 2 << 30
+
 // Store is a flat set of objects. Their names are paths with slashes. Safe for concurrent use.
 type Store interface {
 	// Put stores an object durably. Readers see all of it or the previous state. A process that is killed meanwhile may
 	// leave a temporary object in the same folder, whose name is a dot, the object's own name and a suffix.
 	Put(ctx context.Context, name string, data []byte) error
-	// Get returns a whole object.
+	// Get returns a whole object, of up to 2 GiB.
 	Get(ctx context.Context, name string) ([]byte, error)
 	// GetRange returns length bytes of an object. length must be positive.
 	GetRange(ctx context.Context, name string, offset, length int64) ([]byte, error)

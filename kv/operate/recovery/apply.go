@@ -15,6 +15,7 @@ import (
 	"github.com/vipkv/vipkv/kv/node"
 	"github.com/vipkv/vipkv/kv/node/identity"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/input"
 	"github.com/vipkv/vipkv/raftstore/engine"
 )
 
@@ -107,8 +108,9 @@ func resolve(out string, survivors []node.Copy) (_ string, err error) {
 }
 
 func earlierResult(out string, survivors []node.Copy) (*Result, error) {
+	const resultBytesMax = 1 << 30
 	result := &Result{Repeated: true}
-	saved, err := os.ReadFile(filepath.Join(out, resultFile))
+	saved, err := input.ReadAtMost(filepath.Join(out, resultFile), resultBytesMax)
 	if err != nil || json.Unmarshal(saved, result) != nil || result.Plan == nil || len(result.Plan.Spans) == 0 ||
 		!slices.EqualFunc(result.Nodes, survivors, func(n Node, c node.Copy) bool { return n.Source == c }) {
 		return nil, fmt.Errorf("%s: %w, and is not the result of this recovery: choose another place", out, fs.ErrExist)
