@@ -211,7 +211,7 @@ func TestConfigAsPeopleWriteIt(t *testing.T) {
 		"log_level: info":              "line 3: field log_level not found; did you mean log-level?",
 		"log-level: loud":              `line 3: log-level: unknown level "loud"`,
 		"listen: 7400":                 `line 3: listen: "7400" is not an address`,
-		"locality: zone=a":             "line 3: a map with",
+		"locality: [zone=a]":           "line 3: a map with",
 		"identity: $HOME/id":           "line 3: identity: $HOME is not expanded",
 		"set:\n\n  history: yesterday": "line 5: set: ",
 	} {

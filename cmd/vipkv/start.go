@@ -41,7 +41,7 @@ type nodeConfig struct {
 	Join      stringList `yaml:"join"`       // join a cluster: peer addresses of some of its nodes
 	JoinToken string     `yaml:"join-token"` // token for Join, or @FILE to read it from
 
-	Locality map[string]string `yaml:"locality"` // zone=a, rack=3, ...
+	Locality labelMap `yaml:"locality"` // zone=a, rack=3, ...
 
 	Names     stringList `yaml:"names"`     // more hosts and addresses by which clients reach the node
 	Plaintext bool       `yaml:"plaintext"` // no TLS for clients; loopback only
@@ -68,8 +68,9 @@ directory is empty. So a node whose data disk is not mounted does not create a s
 by accident.
 
 All flags except --init can also be given in a YAML file (--config), with their names as keys.
-In the file, join and names are lists, and locality and set are maps. A flag on the command line
-overrides the file. An unknown key is an error.
+In the file, join and names are lists, and locality and set are maps. The first three may also be
+written as in the flag. A flag on the command line overrides the file. An unknown key is an
+error.
 
 Clients connect with TLS. The node's certificate is valid for the addresses at which it listens,
 for those that it advertises, and for the machine's name. If clients use other names, add them
@@ -141,7 +142,7 @@ func newStart(a *app) *cobra.Command {
 		"token from vipkv node join-token create, or @FILE that contains it")
 	f.StringSliceVar((*[]string)(&flags.Names), "names", nil,
 		"other host names and IP addresses at which clients reach the node, for its certificate")
-	f.StringToStringVar(&flags.Locality, "locality", nil,
+	f.StringToStringVar((*map[string]string)(&flags.Locality), "locality", nil,
 		"region, zone, rack and host of the node, such as zone=a,rack=3, to keep replicas apart")
 	f.StringVar(&flags.AdminCredentialOut, "admin-credential-out", "",
 		"file for the admin credential, if this node creates a cluster")

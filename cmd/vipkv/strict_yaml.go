@@ -16,6 +16,9 @@ import (
 
 // strictYAML decodes one YAML document into v. If the document has an unknown key, the error gives its line number.
 func strictYAML(b []byte, v any) error {
+	if err := checkSpaces(b); err != nil {
+		return err
+	}
 	d := yaml.NewDecoder(bytes.NewReader(b))
 	d.KnownFields(true)
 	if err := d.Decode(v); err != nil && !errors.Is(err, io.EOF) { // EOF: an empty file
@@ -101,4 +104,34 @@ func (l *stringList) UnmarshalYAML(n *yaml.Node) error {
 	}
 	*l = input.List(strings.Split(n.Value, ","))
 	return nil
+}
+
+// labelMap is a map in a YAML file. It may also be written as on the command line, such as zone=a,rack=3.
+type labelMap map[string]string
+
+func (m *labelMap) UnmarshalYAML(n *yaml.Node) error {
+	if n.Kind != yaml.ScalarNode {
+		return n.Decode((*map[string]string)(m))
+	}
+	*m = labelMap{}
+	for _, pair := range input.List(strings.Split(n.Value, ",")) {
+		key, value, ok := strings.Cut(pair, "=")
+		if key = strings.TrimSpace(key); !ok || (*m)[key] != "" {
+			return &yaml.TypeError{Errors: []string{fmt.Sprintf("line %d: %.40q is not key=value, or repeats a key", n.Line, pair)}}
+		}
+		(*m)[key] = strings.TrimSpace(value)
+	}
+	return nil
+}
+
+// checkSpaces fails if the indentation of a line, or the place after its key or dash, has a character that only looks like a
+// space. Text from web pages and word processors has these, and YAML takes them for a part of a word.
+func checkSpaces(b []byte) error {
+	at := regexp.MustCompile(`(?m)^\x{feff}? *(?:-|[\w.-]+:)? *([\x{a0}\x{202f}\x{3000}])`).FindSubmatchIndex(b)
+	if at == nil {
+		return nil
+	}
+	name := map[string]string{"\u00a0": "a no-break space (U+00A0)", "\u202f": "a narrow no-break space (U+202F)",
+		"\u3000": "an ideographic space (U+3000)"}[string(b[at[2]:at[3]])]
+	return fmt.Errorf("line %d has %s; replace it by an ordinary space", input.LineAt(b, at[2]), name)
 }
