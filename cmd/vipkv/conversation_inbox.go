@@ -84,7 +84,7 @@ func (a *app) printInbox(conversations []client.Conversation, last client.InboxP
 		}
 		if r := v.LastRecord; r != nil {
 			o["last_record"] = recordJSON(*r)
-			row[3], row[4], row[5] = timeText(r.AppendTime.UnixMilli()), senderText(*r), preview(messageText(*r))
+			row[3], row[4], row[5] = timeText(r.Time().UnixMilli()), senderText(*r), preview(messageText(*r))
 		}
 		list, rows = append(list, o), append(rows, row)
 	}

@@ -110,7 +110,7 @@ func (a *app) printMessages(records []client.Record) error {
 	list, rows := []object{}, [][]string{{"SEQ", "SENT", "SENDER", "TEXT"}}
 	for _, r := range records {
 		list = append(list, recordJSON(r))
-		rows = append(rows, []string{u64(r.Seq), timeText(r.AppendTime.UnixMilli()), senderText(r), messageText(r)})
+		rows = append(rows, []string{u64(r.Seq), timeText(r.Time().UnixMilli()), senderText(r), messageText(r)})
 	}
 	return a.resultTable(object{"records": list}, rows)
 }

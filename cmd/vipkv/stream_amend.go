@@ -131,28 +131,33 @@ func newStreamList(a *app) *cobra.Command {
 				return err
 			}
 			defer cl.Close()
-			list := []object{}
-			rows := [][]string{{"STREAM", "FIRST", "LAST"}}
-			for s, err := range cl.Streams(c.Context(), prefix) {
-				if err != nil {
-					return err
-				}
-				if limit > 0 && len(list) == limit {
-					if !c.Flags().Changed("limit") {
-						defer a.noteMore("streams")
-					}
-					break
-				}
-				list = append(list, object{"head": headJSON(s.Head)}.bytes("stream", []byte(s.Name)))
-				rows = append(rows, []string{quote([]byte(s.Name)), u64(s.Head.FloorSeq), u64(s.Head.LastSeq)})
-			}
-			if len(list) == 0 {
+			_, count, more, err := streamListing().print(a, cl.Streams(c.Context(), prefix), limit)
+			if err == nil && count == 0 {
 				a.noteUnmatched(prefix)
+			} else if more && !c.Flags().Changed("limit") {
+				a.noteMore("streams")
 			}
-			return a.resultTable(object{"streams": list}, rows)
+			return err
 		},
 	}
 	c.Flags().Var(prefixFlag(&prefix), "prefix", "list streams with this prefix")
 	c.Flags().IntVar(&limit, "limit", 1000, "maximum number of streams; 0: no limit")
 	return c
+}
+
+func streamListing() listing[client.NamedHead] {
+	return listing[client.NamedHead]{
+		field: "streams",
+		bytes: func(s client.NamedHead) int { return len(s.Name) },
+		object: func(s client.NamedHead) object {
+			return object{"head": headJSON(s.Head)}.bytes("stream", []byte(s.Name))
+		},
+		table: func(page []client.NamedHead) [][]string {
+			rows := [][]string{{"STREAM", "FIRST", "LAST"}}
+			for _, s := range page {
+				rows = append(rows, []string{quote([]byte(s.Name)), u64(s.Head.FloorSeq), u64(s.Head.LastSeq)})
+			}
+			return rows
+		},
+	}
 }

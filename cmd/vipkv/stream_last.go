@@ -20,7 +20,7 @@ func newStreamLast(a *app) *cobra.Command {
 				row := []string{quote([]byte(names[i])), "-", "-", "(no records)"}
 				if r := last.Record; r != nil {
 					o["record"] = recordJSON(*r)
-					row[1], row[2], row[3] = u64(r.Seq), timeText(r.AppendTime.UnixMilli()), bodyText(*r)
+					row[1], row[2], row[3] = u64(r.Seq), timeText(r.Time().UnixMilli()), bodyText(*r)
 				}
 				list, rows = append(list, o), append(rows, row)
 			}

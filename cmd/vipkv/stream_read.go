@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"iter"
 	"slices"
 
@@ -41,24 +42,21 @@ func newRead(a *app) *cobra.Command {
 			if follow {
 				return a.follow(c.Context(), cl, args[0], o, last)
 			}
-			var records []client.Record
-			more := false
+			records := readRecords(c.Context(), cl, args[0], o, last, limit)
 			if last > 0 {
-				records, err = cl.Latest(c.Context(), args[0], last)
-			} else {
-				records, more, err = readRecords(c, cl, args[0], o, limit)
+				limit = 0
 			}
+			shown, _, more, err := recordListing(times || byTime).print(a, records, limit)
 			if err != nil {
 				return streamError(args[0], err)
-			}
-			if err := a.printRecords(records, times || byTime); err != nil || !more || f.Changed("limit") {
-				return err
+			} else if !more || f.Changed("limit") {
+				return nil
 			}
 			from := "--after "
 			if o.Reverse {
 				from = "--before "
 			}
-			a.note("more records follow: go on with " + from + u64(records[len(records)-1].Seq))
+			a.note("more records follow: go on with " + from + u64(shown.Seq))
 			return nil
 		},
 	}
@@ -69,20 +67,32 @@ func newRead(a *app) *cobra.Command {
 	f.BoolVar(&o.Reverse, "reverse", false, "print the newest record first")
 	f.BoolVarP(&follow, "follow", "f", false, "then print new records and edits as they come, one to a line, until interrupted")
 	f.IntVar(&limit, "limit", 100, "maximum number of records; 0: no limit")
-	f.Var(pastTime{&o.Since}, "since", "print records appended at or after this time, such as 2026-03-01T09:00Z, or 2h for two hours ago")
-	f.Var(pastTime{&o.Until}, "until", "print records appended before this time")
-	f.BoolVar(&times, "times", false, "print when each record was appended; --json, --since and --until do so too")
+	f.Var(pastTime{&o.Since}, "since", "print records from this time on, such as 2026-03-01T09:00Z, or 2h for two hours ago")
+	f.Var(pastTime{&o.Until}, "until", "print records before this time")
+	f.BoolVar(&times, "times", false, "print when each record was appended, or its original time if it was imported; --json, --since and --until do so too")
 	return c
 }
 
-// readRecords returns at most limit records, and whether there are more. Limit 0 means all.
-func readRecords(c *cobra.Command, cl *client.Client, name string, o client.ReadOptions, limit int) (
-	out []client.Record, more bool, err error,
-) {
-	if limit > 0 {
-		o.Limit = min(limit+1, 1000) // the page size; the extra record shows whether there are more
+// readRecords yields the newest records if last is positive, and otherwise those that o selects. limit is the number that the
+// caller wants; 0: all.
+func readRecords(ctx context.Context, cl *client.Client, name string, o client.ReadOptions, last, limit int) iter.Seq2[client.Record, error] {
+	if last > 0 {
+		return func(yield func(client.Record, error) bool) {
+			records, err := cl.Latest(ctx, name, last)
+			if err != nil {
+				yield(client.Record{}, err)
+			}
+			for _, r := range records {
+				if !yield(r, nil) {
+					return
+				}
+			}
+		}
 	}
-	return firstOf(cl.Records(c.Context(), name, o), limit)
+	if o.Limit = listingPageItems; limit > 0 {
+		o.Limit = min(limit+1, o.Limit) // the extra record shows whether there are more
+	}
+	return cl.Records(ctx, name, o)
 }
 
 // firstOf returns at most limit records, and whether there are more. Limit 0 means all.
@@ -99,18 +109,19 @@ func firstOf(records iter.Seq2[client.Record, error], limit int) (out []client.R
 	return out, false, nil
 }
 
-// printRecords prints records, in a table with their times only if times is true, and with their senders if any has one.
-func (a *app) printRecords(records []client.Record, times bool) error {
-	if a.json {
-		out := make([]object, len(records))
-		for i, r := range records {
-			out[i] = recordJSON(r)
-		}
-		return a.printJSON(object{"records": out})
-	}
+// recordListing lists records, in a table with their times only if times is true, and with their senders if any has one.
+func recordListing(times bool) listing[client.Record] {
+	return listing[client.Record]{field: "records", object: recordJSON, bytes: func(r client.Record) int { return len(r.Body) },
+		table: func(page []client.Record) [][]string { return recordTable(page, times) }}
+}
+
+func recordTable(records []client.Record, times bool) [][]string {
 	rows := [][]string{{"SEQ", "APPENDED", "SENDER", "CLIENT ID", "BODY"}}
+	if slices.ContainsFunc(records, func(r client.Record) bool { return !r.OriginalTime.IsZero() }) {
+		rows[0][1] = "TIME"
+	}
 	for _, r := range records {
-		rows = append(rows, []string{u64(r.Seq), timeText(r.AppendTime.UnixMilli()), senderText(r), quote([]byte(r.ClientID)), bodyText(r)})
+		rows = append(rows, []string{u64(r.Seq), timeText(r.Time().UnixMilli()), senderText(r), quote([]byte(r.ClientID)), bodyText(r)})
 	}
 	senders := slices.ContainsFunc(records, func(r client.Record) bool { return r.Sender != "" })
 	for i := 0; i < len(rows) && !senders; i++ {
@@ -119,20 +130,28 @@ func (a *app) printRecords(records []client.Record, times bool) error {
 	for i := 0; i < len(rows) && !times; i++ {
 		rows[i] = slices.Delete(rows[i], 1, 2)
 	}
-	return a.table(rows)
+	return rows
 }
 
 func recordJSON(r client.Record) object {
 	return object{
 		"seq": r.Seq, "client_id": r.ClientID, "version": r.Version, "state": r.State.String(),
 		"appended_ms": r.AppendTime.UnixMilli(),
-	}.withText("version").bytes("body", r.Body).sender(r)
+	}.withText("version").bytes("body", r.Body).sender(r).originalTime(r)
 }
 
 // sender adds the field "sender", if the record has one.
 func (o object) sender(r client.Record) object {
 	if r.Sender != "" {
 		o["sender"] = r.Sender
+	}
+	return o
+}
+
+// originalTime adds the field "time_ms", if the record has an original time.
+func (o object) originalTime(r client.Record) object {
+	if !r.OriginalTime.IsZero() {
+		o["time_ms"] = r.OriginalTime.UnixMilli()
 	}
 	return o
 }

@@ -214,5 +214,5 @@ func describeChange(c client.Change) (object, string) {
 	if r.Sender != "" {
 		body = "<" + senderText(r) + "> " + body
 	}
-	return o.bytes("body", r.Body).sender(r), name + " " + u64(r.Seq) + " " + body
+	return o.bytes("body", r.Body).sender(r).originalTime(r), name + " " + u64(r.Seq) + " " + body
 }
