@@ -90,7 +90,7 @@ func countsText(c export.Counts) string {
 
 // importExport runs vipkv import --format export.
 func (a *app) importExport(c *cobra.Command, flags importFlags, dryRun bool) error {
-	for _, name := range []string{"continue", "assume-imported", "extra", "time-zone", "batch", "parallel"} {
+	for _, name := range messageFlags() {
 		if c.Flags().Changed(name) {
 			return usagef("", "--%s does not apply to --format export", name)
 		}

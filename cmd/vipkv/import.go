@@ -5,24 +5,34 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime/debug"
 	"strings"
 	"time"
-	_ "time/tzdata" // for --time-zone on machines without a zone database
 
 	"github.com/spf13/cobra"
 
 	"github.com/vipkv/vipkv/kv/operate/importer"
+	"github.com/vipkv/vipkv/proto/printable"
 )
 
-const importHelp = `Imports messages from a file. Each conversation becomes a stream, with its
-messages in the order of the file. The file has one JSON object on each line, or a JSON array
-of objects, or CSV with a header. It can be compressed with gzip. These fields are required:
+const importHelp = `Imports chat history: an export of Slack or Telegram, or messages as JSON or CSV. The format is
+recognised by the content, and a file may be compressed with gzip.
 
-  tenant        name of the tenant, which is created if it does not exist
-  conversation  name of the stream
+For Slack, give the ZIP archive or its folder, and for Telegram result.json. Both need --tenant.
+Their conversations get senders and members, and the records keep their original times.
+
+Any other file has one JSON object on each line, or a JSON array of objects, or CSV with a
+header. Each conversation becomes a stream, with its messages in the order of the file. These
+fields are required, and --map says what the file calls them:
+
+  tenant        name of the tenant, which is created if it does not exist; or give --tenant
+  conversation  name of the stream; or give --conversation
   from, text    strings; together with ts, they are stored as JSON in the record's body
   client_id     unique in its conversation
-  ts            seconds since 1970, or a time such as 2026-12-27T09:29:34Z
+  ts            seconds since 1970, or a time such as 2026-12-27T09:29:34Z or 2026/12/27 9:29
+
+With --times original, reads by time and retention go by ts, which must not go backwards in a
+conversation. --dry-run lists the bad lines, and warns if retention would delete messages.
 
 The command needs the admin credential. With --credentials FILE, it saves the tenants' credentials
 in FILE, and later runs reuse them. Without this flag, each run creates a new credential for each
@@ -35,17 +45,21 @@ that continues the conversations, such as the next day's export, give --continue
 With --format export, the file is one that vipkv export has written. It is loaded into the new
 tenant that --as names, which serves only once it is complete.`
 
-// importFlags are the flags of vipkv import that are not fields of importer.Config.
-type importFlags struct{ file, credentials, extra, zone, format, as, keyService string }
+const importExample = `  vipkv import --file slack-export.zip --tenant acme --credentials tenants.json
+  vipkv import --file chat.csv --tenant acme --conversation support --encoding gbk \
+    --map 'from=Author,client_id=ID,ts=Sent,text=Content' --time-zone Asia/Shanghai --dry-run`
+
+// importHeapBytes is the size at which the garbage collector works harder. An import needs less, whatever its input.
+const importHeapBytes = 192 << 20
 
 func newImport(a *app) *cobra.Command {
 	var flags importFlags
 	var cfg importer.Config
 	c := &cobra.Command{
-		Use: "import --file F", Short: "Append messages from a file (needs the admin credential)", Long: importHelp,
-		Args: argsBetween(0, 0),
+		Use: "import --file F", Short: "Import chat history from Slack, Telegram, JSON or CSV (needs the admin credential)", Long: importHelp,
+		Example: importExample, Args: argsBetween(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error {
-			if err := flags.apply(&cfg); err != nil {
+			if err := flags.apply(&cfg, c.Flags().Changed); err != nil {
 				return err
 			}
 			if !c.Flags().Changed("timeout") {
@@ -57,68 +71,21 @@ func newImport(a *app) *cobra.Command {
 			return a.runImport(c.Context(), flags, cfg)
 		},
 	}
-	f := c.Flags()
-	f.StringVar(&flags.file, "file", "", "the file to import, or - for standard input")
-	f.StringVar(&flags.credentials, "credentials", "",
-		"file for the tenants' credentials (JSON, created with mode 0600)")
-	f.StringVar(&flags.format, "format", "messages", "what the file has: messages, or an export")
-	f.StringVar(&flags.as, "as", "", "with --format export: the name of the new tenant")
-	f.StringVar(&flags.keyService, "key-service", "", "with --format export: the service for the new tenant's keys (default: keyfile)")
-	f.BoolVar(&cfg.DryRun, "dry-run", false, "check the file and say what an import would do, without writing")
-	f.BoolVar(&cfg.Continue, "continue", false, "append the messages whose client ids the streams do not have")
-	f.BoolVar(&cfg.AssumeImported, "assume-imported", false,
-		"take messages as imported if their records were truncated, replaced or redacted")
-	f.StringVar(&flags.extra, "extra", "refuse", "what to do with further fields: refuse, keep (in the body) or drop")
-	f.StringVar(&flags.zone, "time-zone", "", "zone of times that name none, such as UTC or Europe/Paris")
-	f.IntVar(&cfg.Batch, "batch", 64,
-		"maximum number of records in one append; an append is also limited to 256 KiB")
-	f.IntVar(&cfg.Parallel, "parallel", 16,
-		"number of conversations that are imported at the same time")
+	flags.register(c.Flags(), &cfg)
 	return c
 }
 
-// apply checks the flags, and completes cfg from them.
-func (f importFlags) apply(cfg *importer.Config) (err error) {
-	if f.file == "" {
-		return usagef("vipkv import --help describes the file", "--file is missing")
-	}
-	if f.format != "messages" && f.format != "export" {
-		return usagef("messages or export; JSON and CSV are told apart by the content", "--format: unknown choice %q", f.format)
-	}
-	if f.keyService != "" && f.format != "export" {
-		return usagef("create the tenants first, with vipkv tenant create --key-service", "--key-service needs --format export")
-	}
-	if f.as != "" && f.format != "export" {
-		return usagef("", "--as needs --format export")
-	}
-	if cfg.Batch < 1 || cfg.Batch > 10_000 || cfg.Parallel < 1 || cfg.Parallel > 1024 {
-		return usagef("", "--batch must be 1 to 10000, --parallel 1 to 1024")
-	}
-	var ok bool
-	choices := map[string]importer.Extra{"refuse": importer.ExtraRefuse, "keep": importer.ExtraKeep, "drop": importer.ExtraDrop}
-	if cfg.Extra, ok = choices[f.extra]; !ok {
-		return usagef("refuse, keep or drop", "--extra: unknown choice %q", f.extra)
-	}
-	if f.zone != "" {
-		if cfg.Zone, err = time.LoadLocation(f.zone); err != nil {
-			return usagef("UTC, Local, or a name such as Europe/Paris", "--time-zone: %w", err)
-		}
-	}
-	return nil
-}
-
 func (a *app) runImport(ctx context.Context, flags importFlags, cfg importer.Config) error {
-	in, bytes := a.in, int64(0)
+	from, name := importSource{file: a.in}, inputName(flags.file)
 	if flags.file != "-" {
 		f, err := os.Open(flags.file)
 		if err != nil {
 			return err
 		}
 		defer f.Close()
-		if info, err := f.Stat(); err == nil {
-			bytes = info.Size()
+		if from, err = sourceOf(f); err != nil {
+			return importFailed(name, importer.Summary{DryRun: cfg.DryRun}, err)
 		}
-		in = f
 	}
 	creds, err := loadCredentials(flags.credentials)
 	if err != nil {
@@ -131,30 +98,47 @@ func (a *app) runImport(ctx context.Context, flags importFlags, cfg importer.Con
 		}
 		defer cfg.Admin.Close()
 	}
-	summary, err := a.importWithProgress(ctx, cfg, in, bytes)
-	if !a.json {
-		for _, w := range summary.Warnings {
-			a.note(fmt.Sprintf("warning: %s: %s", inputName(flags.file), w))
-		}
-		if err == nil && summary.Messages == 0 {
-			a.note("warning: " + inputName(flags.file) + " has no messages")
+	if a.env("GOMEMLIMIT") == "" {
+		defer debug.SetMemoryLimit(debug.SetMemoryLimit(importHeapBytes))
+	}
+	shown := map[string]bool{} // the importer makes one call at a time, and none after it has returned
+	warn := func(w importer.Warning) {
+		if text := fmt.Sprintf("warning: %s: %s", name, w); !a.json && !shown[text] {
+			a.showProgress("")
+			a.note(text)
+			shown[text] = true
 		}
 	}
-	if err != nil {
-		return importFailed(inputName(flags.file), summary, err)
+	if !cfg.DryRun {
+		cfg.OnWarning = warn
+	}
+	summary, err := a.importWithProgress(ctx, cfg, from)
+	for _, w := range summary.Warnings {
+		warn(w)
+	}
+	if len(summary.Problems) > 1 && errors.Is(err, summary.Problems[0]) {
+		return badLines(name, summary.Problems, cfg.ProblemsMax)
+	} else if err != nil {
+		return importFailed(name, summary, err)
+	}
+	if summary.Messages == 0 && !a.json {
+		a.note("warning: " + name + " has no messages")
 	}
 	return a.result(summary, "%s", importText(summary))
 }
 
 func importText(s importer.Summary) string {
 	var b strings.Builder
-	appended, created := "appended", "created tenants"
+	appended, added, created := "appended", "members added", "created tenants"
 	if s.DryRun {
 		b.WriteString("dry run: nothing was written\n")
-		appended, created = "to append", "tenants to create"
+		appended, added, created = "to append", "members to add", "tenants to create"
 	}
 	fmt.Fprintf(&b, "messages: %d, conversations: %d, tenants: %d; %s: %d, imported before: %d\n",
 		s.Messages, s.Conversations, s.Tenants, appended, s.Appended, s.Duplicates)
+	if s.Members > 0 {
+		fmt.Fprintf(&b, "%s: %d\n", added, s.Members)
+	}
 	if len(s.CreatedTenants) > 0 {
 		fmt.Fprintf(&b, "%s: %s\n", created, strings.Join(s.CreatedTenants, " "))
 	}
@@ -167,6 +151,19 @@ func importText(s importer.Summary) string {
 	return b.String()
 }
 
+// badLines returns the error of a dry run that has found several bad lines, of at most limit. The first decides the exit code.
+func badLines(file string, problems []*importer.Error, limit int) error {
+	code, hint := explain(importFailed(file, importer.Summary{DryRun: true}, problems[0]))
+	var b strings.Builder
+	for _, p := range problems {
+		b.WriteString("\n" + printable.Line(p.Message))
+	}
+	if len(problems) >= limit {
+		b.WriteString("\nthere may be more; --max-errors raises the limit")
+	}
+	return failf(code, hint, "dry run: %s has %d bad lines:%s", file, len(problems), &b)
+}
+
 // importFailed adds to an error the file's name, and what the import has written. It keeps the error's exit code and hint.
 func importFailed(file string, s importer.Summary, err error) error {
 	code, hint := explain(err)
@@ -175,7 +172,7 @@ func importFailed(file string, s importer.Summary, err error) error {
 			importer.Malformed: exitOther, importer.Invalid: exitUsage, importer.Mismatch: exitConflict,
 			importer.Unconfirmed: exitUnavailable, importer.Ambiguous: exitAmbiguous, importer.Denied: exitDenied,
 		}[e.Kind], e.Hint
-		if s.DryRun && e.Kind == importer.Malformed {
+		if s.DryRun && hint == importer.RepairHint {
 			hint = "vipkv import --help describes the file"
 		}
 	}

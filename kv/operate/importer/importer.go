@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -16,11 +17,11 @@ import (
 )
 
 const (
-	memoryBytesMax = 64 << 20 // maximum bytes of messages that are read but not yet appended
+	memoryBytesMax = 32 << 20 // maximum bytes of messages that are read but not yet appended
 	queueLength    = 256      // capacity of each worker's queue, in messages
 )
 
-// Extra says what to do with the further fields of a message.
+// Extra says what to do with the further fields of a message. Those of Slack and Telegram are kept unless it is ExtraDrop.
 type Extra int
 
 // The choices for further fields.
@@ -28,6 +29,27 @@ const (
 	ExtraRefuse Extra = iota
 	ExtraKeep         // store them in the body, after text
 	ExtraDrop
+)
+
+// Format says what a file holds.
+type Format int
+
+// The formats. JSON and CSV are always told apart by the content.
+const (
+	FormatAny      Format = iota // recognise it
+	FormatMessages               // objects or rows with the fields of a message
+	FormatSlack
+	FormatTelegram
+)
+
+// Times says which time the records get, for reads by time and for retention.
+type Times int
+
+// The choices for times.
+const (
+	TimesDefault  Times = iota // TimesOriginal for Slack and Telegram, otherwise TimesOfImport
+	TimesOriginal              // the message's own
+	TimesOfImport
 )
 
 // Config configures an import.
@@ -43,7 +65,7 @@ type Config struct {
 	Parallel int // number of workers, at least 1
 
 	// Continue finds messages in their stream by client id, and appends the others at its end. It costs a read of each
-	// whole stream, and memory for each record and message. Otherwise message n of a conversation is the
+	// whole stream, and temporary space for each record and message. Otherwise message n of a conversation is the
 	// stream's n-th record.
 	Continue bool
 	// AssumeImported takes a message as imported if its record was truncated, replaced or redacted. Otherwise that
@@ -51,11 +73,25 @@ type Config struct {
 	AssumeImported bool
 	// DryRun writes nothing. The summary says what an import would do.
 	DryRun bool
+	// ProblemsMax is the number of bad lines after which a dry run stops; 0: the first.
+	ProblemsMax int
 
-	Extra Extra
-	Zone  *time.Location // the zone of times that name none; nil: such times are refused
+	Format Format
+	// Tenant and Conversation are those of messages that name none. A message that names another one is refused.
+	Tenant, Conversation string
+	Columns              Columns
+	Encoding             Encoding // of a file without a byte order mark
+	Extra                Extra
+	Zone                 *time.Location // the zone of times that name none; nil: such times are refused
+	TimeFormat           *TimeFormat    // optional
+	Times                Times
+
+	// OnWarning is optional. It gets the first warning of each kind that concerns a stream, before the message is appended.
+	OnWarning func(Warning)
 
 	Progress *atomic.Uint64 // optional; counts the messages that are done
+
+	streamsMax int // for tests; 0: the constant of that name
 }
 
 // Counts are the totals of an import.
@@ -77,6 +113,9 @@ type Summary struct {
 	CreatedTenants []string  `json:"created_tenants"` // in the order of the file
 	Warnings       []Warning `json:"warnings"`
 	DryRun         bool      `json:"dry_run"`
+	Members        uint64    `json:"members"` // that were added
+	// Problems has the bad lines of a dry run, up to Config.ProblemsMax. The first one is also the error of the run.
+	Problems []*Error `json:"-"`
 }
 
 // importer appends the messages of a file to their streams. One goroutine, the reader, parses the file and passes each
@@ -86,6 +125,7 @@ type importer struct {
 	Config
 	workers []*worker
 	memory  *semaphore.Weighted // enforces memoryBytesMax
+	shared  shared
 
 	// Only the reader uses these fields.
 	tenants map[string]tenantState
@@ -95,6 +135,10 @@ type importer struct {
 // Run imports a file. With an error, the summary says what was done until then, and running it again is safe. After an
 // error, one read of file may still be in progress.
 func Run(ctx context.Context, cfg Config, file io.Reader) (Summary, error) {
+	return run(ctx, cfg, func(ctx context.Context, r *reader) error { return r.read(interruptible(ctx, file)) })
+}
+
+func run(ctx context.Context, cfg Config, read func(context.Context, *reader) error) (Summary, error) {
 	if cfg.Batch < 1 || cfg.Parallel < 1 || !cfg.DryRun && (cfg.Admin == nil || cfg.SaveCredential == nil) {
 		return Summary{}, errors.New("an import needs Batch, Parallel, Admin and SaveCredential")
 	}
@@ -102,15 +146,18 @@ func Run(ctx context.Context, cfg Config, file io.Reader) (Summary, error) {
 		cfg.Progress = new(atomic.Uint64)
 	}
 	im := &importer{Config: cfg, memory: semaphore.NewWeighted(memoryBytesMax), tenants: make(map[string]tenantState)}
+	im.shared.onWarning = cfg.OnWarning
+	defer im.shared.close()
 	g, ctx := errgroup.WithContext(ctx)
 	for range cfg.Parallel {
 		w := &worker{im: im, jobs: make(chan job, queueLength), streams: make(map[string]*stream)}
 		im.workers = append(im.workers, w)
 		g.Go(func() error { return w.run(ctx) })
 	}
-	r := &reader{extra: cfg.Extra, zone: cfg.Zone, emit: func(m message) error { return im.dispatch(ctx, m) }}
+	r := im.newReader(ctx)
+	defer r.seen.close()
 	g.Go(func() error {
-		if err := r.read(interruptible(ctx, file)); err != nil {
+		if err := read(ctx, r); err != nil {
 			return err // the end of ctx stops the workers
 		}
 		for _, w := range im.workers {
@@ -119,19 +166,47 @@ func Run(ctx context.Context, cfg Config, file io.Reader) (Summary, error) {
 		return nil
 	})
 	err := g.Wait()
-	s := Summary{CreatedTenants: append([]string{}, im.created...), Warnings: append([]Warning{}, r.warnings...), DryRun: cfg.DryRun}
-	s.Tenants = len(im.tenants)
-	for _, w := range im.workers {
-		s.Conversations += len(w.streams)
-		for _, st := range w.streams {
-			s.Messages += st.position
-			s.Appended += st.appended
-			s.Duplicates += st.duplicates
-			s.Unverified += st.unverified
-			s.Uncompared += st.uncompared
+	if err == nil {
+		err = im.shared.checkParked()
+	}
+	s := im.summary(r)
+	if len(r.problems) > 0 {
+		e, found := errors.AsType[*Error](err)
+		if s.Problems = r.problems; found { // it has ended the run
+			s.Problems = append(s.Problems, e)
+		}
+		if found || err == nil || errors.Is(err, errEnough) {
+			err = s.Problems[0]
 		}
 	}
 	return s, err
+}
+
+func (im *importer) newReader(ctx context.Context) *reader {
+	r := &reader{format: im.Format, tenant: im.Tenant, conversation: im.Conversation, columns: im.Columns, encoding: im.Encoding,
+		extra: im.Extra, zone: im.Zone, timeFormat: im.TimeFormat, times: im.Times, uniqueIDs: im.DryRun || im.Continue,
+		emit: func(m message) error { return im.dispatch(ctx, m) }}
+	if im.DryRun {
+		r.problemsMax = im.ProblemsMax
+	}
+	return r
+}
+
+// summary says what was done. The reader and the workers must have ended.
+func (im *importer) summary(r *reader) Summary {
+	s := Summary{CreatedTenants: append([]string{}, im.created...), DryRun: im.DryRun,
+		Warnings: append([]Warning{}, slices.Concat(r.warnings, im.shared.warnings)...)}
+	var total tally
+	for _, w := range im.workers {
+		s.Conversations += w.conversations
+		total.add(w.parked)
+		for _, st := range w.streams {
+			total.add(st.tally)
+		}
+	}
+	s.Tenants, s.Messages, s.Appended, s.Duplicates = len(im.tenants), total.messages, total.appended, total.duplicates
+	s.Unverified, s.Uncompared, s.Members = total.unverified, total.uncompared, total.members
+	return s
 }
 
 // interruptible returns a reader of r whose reads end with ctx, also if r is a pipe or a terminal. Its goroutine ends
@@ -150,9 +225,9 @@ func interruptible(ctx context.Context, r io.Reader) io.Reader {
 // dispatch sends a message to the worker of its conversation. It waits while the message would exceed memoryBytesMax,
 // and while the worker's queue is full.
 func (im *importer) dispatch(ctx context.Context, m message) error {
-	t, err := im.tenant(ctx, m.tenant)
+	t, err := im.tenant(ctx, m.tenant, m.timeMs != 0)
 	if err != nil {
-		return fmt.Errorf("line %d: %w", m.line, err)
+		return fmt.Errorf("%s: %w", m.place(), err)
 	}
 	if err := im.memory.Acquire(ctx, m.memoryBytes()); err != nil {
 		return err

@@ -3,7 +3,7 @@ package importer
 import (
 	"bufio"
 	"bytes"
-	"errors"
+	"encoding/json"
 	"fmt"
 	"io"
 	"slices"
@@ -17,46 +17,95 @@ const (
 	space        = " \t\r\n"
 )
 
-// reader reads the messages of one file.
+// reader reads the messages of one file or folder. The first fields are those of Config.
 type reader struct {
-	extra Extra
-	zone  *time.Location
-	emit  func(message) error // receives the messages, in order
+	format               Format
+	tenant, conversation string
+	columns              Columns
+	encoding             Encoding
+	extra                Extra
+	zone                 *time.Location
+	timeFormat           *TimeFormat
+	times                Times
+	problemsMax          int
+	uniqueIDs            bool                // look for client ids that repeat anywhere in a conversation
+	emit                 func(message) error // receives the messages, in order
 
-	in        *bufio.Reader
-	line      int                  // the line of the next byte of in
-	seenJSON  bool                 // an object was read, so an empty array is not the whole file
-	spellings map[[2]string]string // the first name of each conversation, by tenant and normalised name
-	warnings  []Warning
+	source
+	dates    dates
+	seen     seen
+	warnings warnings
+	problems []*Error // the bad lines so far; see tolerate
 }
 
-// read finds the format of a file by its content, and passes each message to r.emit.
+// source is the file that is being read.
+type source struct {
+	file     string // its name in the folder; empty for a single file
+	in       *bufio.Reader
+	decoded  Encoding // from which in converts
+	line     int      // the line of the next byte of in
+	seenJSON bool     // an object was read, so an empty array is not the whole file
+}
+
+// read passes each message of a file to r.emit.
 func (r *reader) read(file io.Reader) error {
-	in := bufio.NewReaderSize(file, 64<<10)
-	magic, err := in.Peek(4)
-	if err != nil && err != io.EOF {
+	if err := r.open("", file); err != nil {
 		return err
 	}
-	if string(magic) == "PK\x03\x04" {
-		return &Error{Malformed, "this is a ZIP archive or a spreadsheet", "unpack it, or save it as CSV in UTF-8"}
-	}
-	r.in, err = input.NewReader(in)
-	if errors.Is(err, input.ErrUTF16) || errors.Is(err, input.ErrUTF32) {
-		return &Error{Malformed, err.Error(), "nothing was imported"}
-	}
-	if err != nil {
-		return err
-	}
-	r.line, r.spellings = 1, make(map[[2]string]string)
-	switch first, err := r.skip(" \r\n"); { // a tab may be a delimiter
-	case err == io.EOF:
+	return r.readSource()
+}
+
+// readSource finds the format of the open file by its content, and reads it.
+func (r *reader) readSource() error {
+	first, err := r.skip(" \r\n") // a tab may be a delimiter
+	if err == io.EOF {
 		return nil
-	case err != nil:
+	} else if err != nil {
 		return err
-	case first == '\t' && !r.startsWithJSON(), first != '\t' && first != '[' && first != '{':
-		return r.readCSV()
 	}
-	return r.readJSON()
+	isJSON, format := first == '[' || first == '{' || first == '\t' && r.startsWithJSON(), r.format
+	if format == FormatAny && isJSON && len(r.columns) == 0 {
+		format = recognise(&lookahead{in: r.in})
+	}
+	switch {
+	case format == FormatSlack:
+		return r.readSlackDay()
+	case format == FormatTelegram:
+		return r.readTelegram()
+	case isJSON:
+		return r.readJSON(r.plainObject)
+	}
+	return r.readCSV()
+}
+
+// recognise returns the format of JSON by the fields of its first object, as far as start has that.
+func recognise(start io.Reader) Format {
+	d := json.NewDecoder(start)
+	opening, _ := d.Token()
+	inArray := opening == json.Delim('[')
+	if inArray {
+		opening, _ = d.Token()
+	}
+	has, isMessage := map[string]bool{}, false
+	for opening == json.Delim('{') && d.More() {
+		token, err := d.Token()
+		name, _ := token.(string)
+		if known := knownName(name); known != "" && known != "ts" && known != "text" {
+			return FormatMessages
+		}
+		var value json.RawMessage
+		if has[name] = true; err != nil || d.Decode(&value) != nil {
+			break
+		}
+		isMessage = isMessage || name == "type" && string(value) == `"message"`
+	}
+	switch {
+	case isMessage && has["ts"]:
+		return FormatSlack
+	case !inArray && !has["ts"] && !has["text"] && (has["messages"] || has["chats"] || has["personal_information"] || has["about"]):
+		return FormatTelegram
+	}
+	return FormatMessages
 }
 
 // startsWithJSON reports whether the buffered input begins with an object or an array, after any space.
@@ -88,7 +137,7 @@ func (r *reader) nextLine() (line []byte, err error) {
 		part, err := r.in.ReadSlice('\n')
 		switch line = append(line, part...); {
 		case len(line) > itemBytesMax:
-			return nil, tooLong(r.line)
+			return nil, r.tooLong(r.line)
 		case err == nil || (err == io.EOF && len(line) > 0):
 			r.line++
 			return line, nil
@@ -103,21 +152,12 @@ func (r *reader) readError(err error) error {
 	if err == io.EOF {
 		return err
 	}
-	return fmt.Errorf("read line %d: %w", r.line, err)
+	return fmt.Errorf("read %s: %w", place(r.file, r.line), err)
 }
 
-func tooLong(line int) error {
-	return malformed(line, "the message is longer than %s", input.FormatSize(itemBytesMax))
+func (r *reader) tooLong(line int) error {
+	return r.malformed(line, "the message is longer than the limit of %s", input.FormatSize(itemBytesMax))
 }
 
-// warn records a warning. text must not depend on the file, so that the number of warnings is bounded.
-func (r *reader) warn(line int, text string) {
-	i := slices.IndexFunc(r.warnings, func(w Warning) bool { return w.Text == text })
-	if i < 0 {
-		i, r.warnings = len(r.warnings), append(r.warnings, Warning{Text: text})
-	}
-	w := &r.warnings[i]
-	if w.Count++; len(w.Lines) < 10 {
-		w.Lines = append(w.Lines, line)
-	}
-}
+// warn records a warning about a line of the current file.
+func (r *reader) warn(line int, text string) { r.warnings.add(r.file, line, text) }

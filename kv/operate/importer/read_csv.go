@@ -4,11 +4,11 @@ import (
 	"bytes"
 	"encoding/csv"
 	"errors"
+	"fmt"
 	"io"
 	"regexp"
 	"slices"
 	"strings"
-	"unicode/utf8"
 )
 
 const titleLinesMax = 20 // lines that may come before the header
@@ -18,6 +18,8 @@ type header struct {
 	names     []string
 	delimiter rune
 	padded    bool // a space follows each delimiter
+
+	rounded, float *regexp.Regexp // numbers that a spreadsheet has changed
 }
 
 // readCSV reads a table whose header names the fields.
@@ -29,8 +31,7 @@ func (r *reader) readCSV() error {
 	offset, lines := r.line-1, &rowLines{r: r}
 	rows := csv.NewReader(lines)
 	rows.Comma, rows.TrimLeadingSpace, rows.FieldsPerRecord = h.delimiter, h.padded, -1
-	rounded := regexp.MustCompile(`^\d([.,]\d+)?E\+\d\d$`)
-	float := regexp.MustCompile(`^\d+\.0$`)
+	h.rounded, h.float = regexp.MustCompile(`^\d([.,]\d+)?E\+\d\d$`), regexp.MustCompile(`^\d+\.0$`)
 	for {
 		lines.first, lines.bytes = r.line, 0
 		row, err := rows.Read()
@@ -40,41 +41,48 @@ func (r *reader) readCSV() error {
 		case lines.err != nil:
 			return lines.err
 		case isParse:
-			return malformed(offset+parse.StartLine, "a double quote is misplaced or missing; "+
+			err = r.malformed(offset+parse.StartLine, "a double quote is misplaced or missing; "+
 				"put a cell that contains one in double quotes, and write it twice")
-		case err != nil:
-			return err
+		case err == nil:
+			line, _ := rows.FieldPos(0)
+			err = r.row(offset+line, h, row)
 		}
-		line, _ := rows.FieldPos(0)
-		line += offset
-		if row[0] = strings.TrimPrefix(row[0], "\ufeff"); filled(row) == 0 || slices.Equal(row, h.names) {
-			continue // an empty row, or the header of a file that was concatenated
-		}
-		fields, err := r.cells(line, h, row)
-		if err != nil {
-			return err
-		}
-		for _, f := range fields {
-			if f.name != "text" && knownName(f.name) == f.name && rounded.MatchString(f.text) {
-				return malformed(line, "field %q is %s, a number that a spreadsheet has rounded; export the column as text", f.name, f.text)
-			}
-			if f.name == "client_id" && float.MatchString(f.text) {
-				r.warn(line, "client_id ends in .0, and is stored so; 7.0 and 7 are different ids")
-			}
-		}
-		if hidesRows(h, fields) {
-			r.warn(line, "a cell in double quotes seems to contain further rows, which are stored as part of it; "+
-				"if they are messages, export the file with quoting")
-		}
-		if err := r.message(line, fields); err != nil {
+		if err := r.tolerate(err); err != nil {
 			return err
 		}
 	}
 }
 
-// hidesRows reports whether a cell has a line break, the delimiters of a row, and the name of its own row's tenant.
-func hidesRows(h header, fields []field) bool {
-	tenant := fields[slices.IndexFunc(fields, func(f field) bool { return f.name == "tenant" })].text
+// row reads the row that begins on a line.
+func (r *reader) row(line int, h header, row []string) error {
+	if row[0] = strings.TrimPrefix(row[0], "\ufeff"); filled(row) == 0 || slices.Equal(row, h.names) {
+		return nil // an empty row, or the header of a file that was concatenated
+	}
+	fields, err := r.cells(line, h, row)
+	if err != nil {
+		return err
+	}
+	tenant := ""
+	for _, f := range fields {
+		switch name := r.columns.field(f.name); {
+		case name != "" && name != "text" && h.rounded.MatchString(f.text):
+			return r.malformed(line, "field %q is %s, a number that a spreadsheet has rounded; export the column as text", name, f.text)
+		case name == "client_id" && h.float.MatchString(f.text):
+			r.warn(line, "client_id ends in .0, and is stored so; 7.0 and 7 are different ids")
+		case name == "tenant":
+			tenant = f.text
+		}
+	}
+	if hidesRows(h, fields, tenant) {
+		r.warn(line, "a cell in double quotes seems to contain further rows, which are stored as part of it; "+
+			"if they are messages, export the file with quoting")
+	}
+	return r.message(line, fields)
+}
+
+// hidesRows reports whether a cell has a line break, the delimiters of a row, and the name of its own row's tenant,
+// which is empty if the row has none.
+func hidesRows(h header, fields []field, tenant string) bool {
 	return slices.ContainsFunc(fields, func(f field) bool {
 		return strings.Contains(f.text, "\n") && strings.Contains(f.text, tenant) &&
 			strings.Count(f.text, string(h.delimiter)) >= len(h.names)-1
@@ -92,18 +100,18 @@ func (r *reader) cells(line int, h header, row []string) (fields []field, err er
 		case i >= len(row) && name == "":
 			continue
 		case i >= len(row) || i >= len(h.names):
-			return nil, malformed(line, "the row has %d cells and the header %d; a cell that contains %q or a line break "+
+			return nil, r.malformed(line, "the row has %d cells and the header %d; a cell that contains %q or a line break "+
 				"must be in double quotes", len(row), len(h.names), h.delimiter)
-		case !utf8.ValidString(name + row[i]):
-			return nil, malformed(line, "not valid UTF-8; save the file as CSV in UTF-8")
 		case name == "" && (strings.TrimSpace(row[i]) == "" || r.extra == ExtraDrop):
 			continue
 		case name == "":
-			return nil, malformed(line, "column %d has a value but no name; name it, or give --extra drop", i+1)
+			return nil, r.malformed(line, "column %d has a value but no name; name it, or give --extra drop", i+1)
+		}
+		if err := r.checkText(line, []byte(row[i])); err != nil {
+			return nil, err
 		}
 		f := field{name: name, text: row[i]}
-		if known := knownName(name); known != "" {
-			f.name = known
+		if known := r.columns.field(name); known != "" {
 			if trimmed := strings.TrimSpace(f.text); known != "text" && trimmed != f.text {
 				f.text = trimmed
 				r.warn(line, "space around the cell of "+known+" is removed")
@@ -117,6 +125,8 @@ func (r *reader) cells(line int, h header, row []string) (fields []field, err er
 // findHeader reads up to and including the header. It skips a title, but no line that could be a message.
 func (r *reader) findHeader() (header, error) {
 	first := r.line
+	var columns []string // of the widest line so far, which may be a header with other names
+	var titles []int
 	for r.line < first+titleLinesMax {
 		line := r.line
 		b, err := r.nextLine()
@@ -127,47 +137,82 @@ func (r *reader) findHeader() (header, error) {
 			return header{}, err
 		}
 		if bytes.Contains(bytes.TrimRight(b, space), []byte("\r")) {
-			return header{}, malformed(line, "the lines end with CR alone; save the file with LF or CRLF")
+			return header{}, r.malformed(line, "some lines end with CR alone; save the file with LF or CRLF")
 		}
-		h, known, cells := parseHeader(b)
-		switch {
-		case known >= 2:
-			for _, name := range fieldNames() {
-				if !slices.ContainsFunc(h.names, func(n string) bool { return knownName(n) == name }) {
-					return header{}, malformed(line, "the header has no column %q", name)
-				}
+		h, known, widest := r.parseHeader(b)
+		if known >= 2 || filled(widest) >= len(r.required())-2 { // a title may have any bytes
+			if err := r.checkText(line, b); err != nil {
+				return header{}, err
 			}
-			return h, nil
-		case cells >= len(fieldNames()) || bytes.Contains(b, []byte(`":`)):
-			return header{}, noHeader(first)
-		case cells > 0 && !bytes.HasPrefix(b, []byte("sep=")):
-			r.warn(line, "text above the header is skipped")
+		}
+		switch cells := filled(widest); {
+		case known >= 2:
+			for _, title := range titles {
+				r.warn(title, "text above the header is skipped")
+			}
+			return h, r.checkHeader(line, h)
+		case bytes.Contains(b, []byte(`":`)):
+			return header{}, r.noHeader(first, nil)
+		case cells >= len(r.required()):
+			if cells > filled(columns) {
+				columns = widest
+			}
+			return header{}, r.noHeader(first, columns)
+		case cells > filled(columns):
+			columns = widest
+			fallthrough
+		case cells > 0:
+			if !bytes.HasPrefix(b, []byte("sep=")) {
+				titles = append(titles, line)
+			}
 		}
 	}
-	return header{}, noHeader(first)
+	return header{}, r.noHeader(first, columns)
 }
 
-func noHeader(line int) error {
-	return malformed(line, "this is neither JSON nor the header of a CSV file: %s", strings.Join(fieldNames(), ","))
+// checkHeader fails if a header lacks a column.
+func (r *reader) checkHeader(line int, h header) error {
+	for _, field := range r.required() {
+		if !slices.ContainsFunc(h.names, func(name string) bool { return r.columns.field(name) == field }) {
+			name, remedy := r.missing(field)
+			return &Error{Malformed, fmt.Sprintf("%s: the header has no column %q; its columns are %s", place(r.file, line), name,
+				listed(h.names)), remedy}
+		}
+	}
+	return nil
 }
 
-// parseHeader splits a line at the delimiter that yields the most names of fields. known is their number, and cells is
-// the greatest number of filled cells that any delimiter yields.
-func parseHeader(line []byte) (h header, known, cells int) {
+// noHeader returns the error for a file without a header. columns may be those of a header with other names.
+func (r *reader) noHeader(line int, columns []string) error {
+	text := fmt.Sprintf("%s: this is neither JSON nor the header of a CSV file with the columns %s", place(r.file, line),
+		strings.Join(r.required(), ","))
+	if filled(columns) < 2 {
+		return &Error{Malformed, text, "vipkv import --help describes the file"}
+	}
+	return &Error{Malformed, text + "; found: " + listed(columns),
+		"name the columns with --map, such as --map 'from=Author,text=Content'; --tenant and --conversation stand in for missing ones"}
+}
+
+// parseHeader splits a line at the delimiter that yields the most names of fields. known is their number, and widest has
+// the cells of the delimiter that yields the most filled ones.
+func (r *reader) parseHeader(line []byte) (h header, known int, widest []string) {
+	if len(bytes.Trim(line, space+",;|")) == 0 {
+		return h, 0, nil
+	}
 	for _, delimiter := range ",;\t|" {
 		rows := csv.NewReader(bytes.NewReader(line))
 		padded := delimiter != '\t' && bytes.Contains(line, []byte(string(delimiter)+" "))
 		rows.Comma, rows.TrimLeadingSpace, rows.LazyQuotes = delimiter, padded, true
 		names, _ := rows.Read() // a line that is no row has no names
-		n := len(slices.DeleteFunc(slices.Clone(names), func(name string) bool { return knownName(name) == "" }))
-		if cells = max(cells, filled(names)); n > known {
-			h, known = header{names, delimiter, padded}, n
+		n := len(slices.DeleteFunc(slices.Clone(names), func(name string) bool { return r.columns.field(name) == "" }))
+		if filled(names) > filled(widest) {
+			widest = names
+		}
+		if n > known {
+			h, known = header{names: names, delimiter: delimiter, padded: padded}, n
 		}
 	}
-	if len(bytes.Trim(line, space+",;|")) == 0 {
-		cells = 0
-	}
-	return h, known, cells
+	return h, known, widest
 }
 
 // filled returns the number of cells that are not blank.
@@ -193,7 +238,7 @@ func (l *rowLines) Read(p []byte) (n int, err error) {
 	if len(l.rest) == 0 {
 		l.rest, err = l.r.nextLine()
 		if l.bytes += len(l.rest); l.bytes > itemBytesMax {
-			err = malformed(l.first, "the row is longer than 2MiB; a closing double quote may be missing")
+			err = l.r.malformed(l.first, "the row is longer than 2MiB; a closing double quote may be missing")
 		}
 		if err != nil {
 			if err != io.EOF {

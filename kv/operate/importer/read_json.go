@@ -9,8 +9,8 @@ import (
 	"github.com/vipkv/vipkv/proto/input"
 )
 
-// readJSON reads an array of objects, or one object after another.
-func (r *reader) readJSON() error {
+// readJSON reads an array of objects, or one object after another, and passes each valid one to take.
+func (r *reader) readJSON(take func(line int, b []byte) error) error {
 	for {
 		c, err := r.skip(space)
 		switch start, _ := r.in.Peek(3); {
@@ -21,9 +21,9 @@ func (r *reader) readJSON() error {
 		case string(start) == "\ufeff": // from files that were concatenated
 			_, err = r.in.Discard(len(start))
 		case c == '[':
-			err = r.readArray()
+			err = r.readArray(take)
 		default:
-			err = r.readTopLevel()
+			err = r.readTopLevel(take)
 		}
 		if err != nil {
 			return err
@@ -32,7 +32,7 @@ func (r *reader) readJSON() error {
 }
 
 // readTopLevel reads an object that fills one line, or that is indented over several lines, as jq prints it.
-func (r *reader) readTopLevel() error {
+func (r *reader) readTopLevel(take func(line int, b []byte) error) error {
 	line := r.line
 	next := r.nextLine
 	if start, _ := r.in.Peek(2); string(start) == "{\n" || string(start) == "{\r" {
@@ -42,18 +42,18 @@ func (r *reader) readTopLevel() error {
 	if err != nil {
 		return err
 	}
-	return r.object(line, b)
+	return r.object(line, b, take)
 }
 
 // readArray reads an array of objects, from its opening bracket to its closing one.
-func (r *reader) readArray() error {
+func (r *reader) readArray(take func(line int, b []byte) error) error {
 	for first := true; ; first = false {
 		_, _ = r.in.Discard(1) // the bracket or the comma, which is buffered
 		c, err := r.skip(space)
 		if line := r.line; err == nil && c == '{' {
 			var b []byte
 			if b, err = r.nextObject(); err == nil {
-				err = r.object(line, b)
+				err = r.object(line, b, take)
 			}
 			if err == nil {
 				c, err = r.skip(space)
@@ -62,17 +62,17 @@ func (r *reader) readArray() error {
 				continue
 			}
 		} else if err == nil && c == ']' && !first {
-			return malformed(line, "a comma comes before ']'; remove it")
+			return r.malformed(line, "a comma comes before ']'; remove it")
 		} else if err == nil && (c != ']' || r.seenJSON) {
-			return malformed(line, "the array must hold messages, each an object in { }")
+			return r.malformed(line, "the array must hold messages, each an object in { }")
 		}
 		switch {
 		case err == io.EOF:
-			return malformed(r.line, "the file ends before the ] of its array; it may have been cut off")
+			return r.malformed(r.line, "the file ends before the ] of its array; it may have been cut off")
 		case err != nil:
 			return err
 		case c != ']':
-			return malformed(r.line, "a comma or ] must follow a message of an array")
+			return r.malformed(r.line, "a comma or ] must follow a message of an array")
 		}
 		_, err = r.in.Discard(1)
 		return err
@@ -112,38 +112,51 @@ func (r *reader) nextObject() (b []byte, err error) {
 	return b, nil
 }
 
-// object reads the message in b, which begins on the given line.
-func (r *reader) object(line int, b []byte) error {
+// object passes b, which begins on the given line, to take if it is a valid object.
+func (r *reader) object(line int, b []byte, take func(line int, b []byte) error) error {
 	r.seenJSON = true
 	if len(bytes.TrimSpace(b)) == 0 { // a line of space that is not ASCII
 		return nil
 	}
 	b = bytes.TrimRight(b, space)
+	err := r.checkObject(line, b)
+	if err == nil {
+		err = take(line, b)
+	}
+	if len(b) > itemBytesMax { // its end is unknown, so nothing after it can be read
+		return err
+	}
+	return r.tolerate(err)
+}
+
+func (r *reader) checkObject(line int, b []byte) error {
 	lineAt := func(offset int) int { return line + input.LineAt(b, offset) - 1 }
 	d := json.NewDecoder(bytes.NewReader(b))
 	var whole json.RawMessage
 	err := d.Decode(&whole)
 	switch syntax, isSyntax := errors.AsType[*json.SyntaxError](err); {
 	case isSyntax:
-		return malformed(lineAt(int(syntax.Offset)-1), "%s", input.SyntaxCause(b, int(syntax.Offset)-1))
+		return r.malformed(lineAt(int(syntax.Offset)-1), "%s", input.SyntaxCause(b, int(syntax.Offset)-1))
 	case len(b) > itemBytesMax:
-		return tooLong(line)
+		return r.tooLong(line)
 	case err != nil:
-		return malformed(line, "the object is not closed; it may have been cut off")
+		return r.malformed(line, "the object is not closed; it may have been cut off")
 	case b[0] != '{':
-		return malformed(line, "a message must be an object, in { }")
+		return r.malformed(line, "a message must be an object, in { }")
 	case len(whole) < len(b):
-		return malformed(line, "%.20q follows the object; a line must hold one message and nothing else", b[len(whole):])
-	}
-	if i := input.InvalidUTF8(b); i >= 0 {
-		return malformed(lineAt(i), "not valid UTF-8; save the file as UTF-8")
+		return r.malformed(line, "%.20q follows the object; a line must hold one message and nothing else", b[len(whole):])
 	}
 	if i := input.LoneSurrogate(b); i >= 0 {
 		r.warn(lineAt(i), `half of a character, such as \ud83d from an emoji that was cut, is stored as U+FFFD`)
 	}
+	return r.checkText(line, b)
+}
+
+// plainObject reads a valid object that has the fields of a message.
+func (r *reader) plainObject(line int, b []byte) error {
 	fields, err := splitObject(b)
 	if err != nil {
-		return malformed(line, "%v", err)
+		return r.malformed(line, "%v", err)
 	}
 	return r.message(line, fields)
 }

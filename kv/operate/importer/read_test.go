@@ -26,6 +26,7 @@ func describe(r reader, file string) string {
 		return err
 	}
 	err := r.read(strings.NewReader(file))
+	r.seen.close()
 	for _, w := range r.warnings {
 		fmt.Fprintln(&b, w)
 	}
@@ -63,7 +64,7 @@ func TestWarningsAndErrors(t *testing.T) {
 		table + "acme,c ,ada,1,1700000000,hi":                stored + "line 2: space around the cell of conversation",
 		with(`"1"`, "12345678901234567891"):                  "acme c 12345678901234567891 ",
 		table + "acme,c,ada,1,1700000000,\"a,\n\"\"b\"\"\"":  `"text":"a,\n\"b\""`,
-		"\xff\xfe{\x00":                                      "error: the text is UTF-16",
+		"\xff\xfe{\x00":                                      "error: line 1: the object is not closed",
 		with(`"c"`, `"é"`) + "\n" + with(`"c"`, `"e\u0301"`): "line 2: the conversation differs from an earlier one",
 		table + "acme,c,ada,1.0,1700000000,hi":               "line 2: client_id ends in .0",
 		"PK\x03\x04":                                         "error: this is a ZIP archive or a spreadsheet",
@@ -88,7 +89,7 @@ func TestWarningsAndErrors(t *testing.T) {
 		table + "acme,c,ada,1,1700000000,caf\xe9\n":          "error: line 2: not valid UTF-8",
 		table + "acme,c,ada,1.23457E+17,1700000000,hi\n":     "a spreadsheet has rounded",
 		table + "acme,c,ada,1,20231114,hi\n":                 `error: line 2: field "ts": "20231114" is not a time`,
-		table + "acme,c,ada,1,01/02/2024,hi\n":               "is not a time",
+		table + "acme,c,ada,1,01/02/2024,hi\n":               "is ambiguous",
 		table + "\"" + strings.Repeat(row, 100_000):          "error: line 2: the row is longer",
 		"[" + with("hi", strings.Repeat("x", 3<<20)):         "error: line 1: the message is longer",
 	} {

@@ -3,29 +3,35 @@ package importer
 import (
 	"cmp"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 
 	"github.com/vipkv/vipkv/kv/client"
 )
 
-// digest stands for a client id or a body.
-type digest [16]byte
-
-func digestOf(b []byte) digest {
-	sum := sha256.Sum256(b)
-	return digest(sum[:len(digest{})])
-}
+const (
+	readPageBytes = 256 << 10 // each worker may hold a page of records
+	assumeHint    = "if it was imported before, add --assume-imported"
+)
 
 // indexEntry is what a comparison needs of a record, besides its client id.
 type indexEntry struct {
-	seq   uint64
-	body  digest
-	state client.RecordState
+	seq    uint64
+	body   digest
+	state  client.RecordState
+	timeMs int64 // its original time, or 0
 }
 
-func entryOf(r client.Record) indexEntry { return indexEntry{r.Seq, digestOf(r.Body), r.State} }
+func entryOf(r client.Record) indexEntry {
+	e := indexEntry{seq: r.Seq, body: digestOf(r.Body), state: r.State}
+	if !r.OriginalTime.IsZero() {
+		e.timeMs = r.OriginalTime.UnixMilli()
+	}
+	return e
+}
+
+// isErased reports whether a record may have lost its client id in the erasure of its sender.
+func isErased(r client.Record) bool { return r.State == client.RecordRedacted && r.ClientID == "" }
 
 // settle removes the pending messages that the stream has. It fails if the stream contradicts a message. ours is true
 // if this import may have appended the messages.
@@ -66,15 +72,18 @@ func (s *stream) align(ctx context.Context) error {
 	if s.aligned || s.pending[0].position >= s.floorSeq || s.floorSeq > s.lastSeq {
 		return nil
 	}
-	if s.floorID == nil {
+	if s.floor == nil {
 		page, err := s.cl.Read(ctx, s.name, client.ReadOptions{After: s.floorSeq - 1, Limit: 1})
 		if err != nil || len(page.Records) == 0 {
 			return s.wrapError(cmp.Or(err, errors.New("the stream was truncated during the import")))
 		}
-		s.floorID = &page.Records[0].ClientID
+		s.floor = &page.Records[0]
+		s.floor.Body = nil
 	}
 	for _, m := range s.pending {
-		if m.clientID == *s.floorID && m.position <= s.floorSeq {
+		// An erased record has only its time left.
+		same := m.clientID == s.floor.ClientID || isErased(*s.floor) && m.timeMs != 0 && m.timeMs == entryOf(*s.floor).timeMs && !s.aligned
+		if same && m.position <= s.floorSeq {
 			s.offset, s.aligned = s.floorSeq-m.position, true
 		}
 	}
@@ -95,7 +104,7 @@ func (s *stream) missingByPosition(ctx context.Context) ([]message, error) {
 		return rest, nil
 	}
 	last := min(s.seqOf(rest[len(rest)-1]), s.lastSeq)
-	page := client.ReadOptions{After: s.seqOf(rest[0]) - 1, Before: last + 1, Limit: len(rest)}
+	page := client.ReadOptions{After: s.seqOf(rest[0]) - 1, Before: last + 1, Limit: len(rest), MaxBytes: readPageBytes}
 	for r, err := range s.cl.Records(ctx, s.name, page) {
 		if err != nil {
 			return nil, s.wrapError(err)
@@ -104,7 +113,9 @@ func (s *stream) missingByPosition(ctx context.Context) ([]message, error) {
 		if r.Seq != s.seqOf(m) {
 			break
 		}
-		if r.ClientID != m.clientID {
+		if m.sender != "" && isErased(r) {
+			s.noteErased(m)
+		} else if r.ClientID != m.clientID {
 			return nil, s.mismatch(m, r.Seq, fmt.Sprintf("the file has client id %q, the stream %q", m.clientID, r.ClientID),
 				"if the file continues the conversations, add --continue; otherwise the stream was not imported from this file")
 		}
@@ -118,38 +129,18 @@ func (s *stream) missingByPosition(ctx context.Context) ([]message, error) {
 	return nil, s.mismatch(rest[0], s.seqOf(rest[0]), "the record cannot be read", "")
 }
 
-// missingByID compares each pending message with the newest record that has its client id. It returns the messages
-// that have no such record.
-func (s *stream) missingByID(ctx context.Context) (missing []message, err error) {
-	if after := max(s.indexed, s.floorSeq-1); after < s.lastSeq {
-		if s.index == nil {
-			s.index = make(map[digest]indexEntry)
-		}
-		for r, err := range s.cl.Records(ctx, s.name, client.ReadOptions{After: after, Before: s.lastSeq + 1, Limit: 10_000}) {
-			if err != nil {
-				return nil, s.wrapError(err)
-			}
-			s.index[digestOf([]byte(r.ClientID))] = entryOf(r)
-		}
-		s.indexed = s.lastSeq
-	}
-	for _, m := range s.pending {
-		if e, ok := s.index[digestOf([]byte(m.clientID))]; !ok {
-			missing = append(missing, m)
-		} else if err := s.compare(m, e); err != nil {
-			return nil, err
-		}
-	}
-	return missing, nil
-}
-
 // compare checks a message against the record that has its client id (I1).
 func (s *stream) compare(m message, e indexEntry) error {
-	switch {
+	switch s.messageSeq = max(s.messageSeq, e.seq); {
 	case e.state != client.RecordAppended:
 		s.cannotVerify(m, e.seq, e.state.String())
 	case e.body == digestOf(m.body), m.verbatim != nil && e.body == digestOf(m.verbatim):
+		if s.verified = true; m.timeMs != 0 && e.timeMs == 0 {
+			s.shared.warn(m, "the message was imported before without its original time, and stays so")
+		}
+	case m.mayChange && m.timeMs != 0 && m.timeMs == e.timeMs:
 		s.verified = true
+		s.shared.warn(m, "the message has changed since it was imported; its record stays as it is")
 	default:
 		return s.mismatch(m, e.seq, fmt.Sprintf("the stream has client id %q with another body", m.clientID),
 			"a new message needs a client id that its conversation has not used; vipkv stream read shows the record")
@@ -159,11 +150,12 @@ func (s *stream) compare(m message, e indexEntry) error {
 
 // cannotVerify notes that a message may be the record seq, which has lost its body in the way given.
 func (s *stream) cannotVerify(m message, seq uint64, way string) {
+	s.messageSeq = max(s.messageSeq, seq)
 	if s.unverified++; s.doubt != nil {
 		return
 	}
-	hint := "if it was imported before, add --assume-imported"
-	if way == "truncated" {
+	hint := assumeHint
+	if s.doubtLine = m.line; way == "truncated" && !s.cfg.Continue {
 		hint = "if the file has new messages only, add --continue; " + hint
 	}
 	s.doubt = s.mismatch(m, seq, "the record was "+way+", so it is unknown whether it was this message", hint)

@@ -1,11 +1,13 @@
 package importer
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
+
+	"github.com/cespare/xxhash/v2"
 
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto/rpcerr"
@@ -23,6 +25,7 @@ const (
 // stream imports one conversation. Only one worker uses it.
 type stream struct {
 	cfg    *Config
+	shared *shared
 	tenant string
 	name   string
 	tenantState
@@ -31,28 +34,45 @@ type stream struct {
 	position uint64 // position of the last message passed to add
 	lastSeq  uint64 // number of the stream's last known record
 	floorSeq uint64 // number of its first readable record
-	epoch    []byte // empty while the stream does not exist
+	epoch    uint64 // a hash of it; 0 while the stream does not exist
 	// offset is a record's number minus its message's position. It is not 0 if the stream was deleted before the import,
 	// because the numbers then continue. aligned is true once the offset is known; see align.
 	offset  uint64
 	aligned bool
-	floorID *string // the client id of the record at floorSeq, once it is read
+	floor   *client.Record // the record at floorSeq without its body, once it is read
+	inOrder bool           // checkTimes has found no record that is newer than the messages
 
 	pending      []message // messages that are not known to be in the stream
 	pendingBytes int       // total size of the bodies in pending
-	// lines holds the line of each client id. To bound its memory, a plain import empties it after each batch, and
-	// leaves it to the stream to refuse an id of an earlier batch.
+	// lines holds the line of each client id of the batch. Unless reader.uniqueIDs is set, it is left to the stream to
+	// refuse an id of an earlier batch.
 	lines map[digest]int
 
-	index   map[digest]indexEntry // with Config.Continue: the records by client id
-	indexed uint64                // index needs no record up to this number
+	indexed  uint64 // with Config.Continue: shared.index needs no record up to this number
+	oldestMs uint64 // with Config.Continue: the original time of the record at floorSeq, or 0
 
+	messageSeq uint64          // the number of the newest record that is known to belong to a message
+	erased     map[string]bool // the senders whose records were erased
+
+	tally
+	doubt     error // describes the first unverified message
+	doubtLine int   // the line of that message
+	verified  bool  // a message had the client id and the body of its record
+}
+
+// tally counts what has become of messages.
+type tally struct {
+	messages   uint64
+	members    uint64 // that this import has added
 	appended   uint64 // messages that this import has appended
 	duplicates uint64 // messages that the stream already had
 	unverified uint64 // duplicates whose record has lost its body
 	uncompared uint64 // messages of a dry run that cannot read the stream
-	doubt      error  // describes the first unverified message
-	verified   bool   // a message had the client id and the body of its record
+}
+
+func (t *tally) add(o tally) {
+	*t = tally{t.messages + o.messages, t.members + o.members, t.appended + o.appended, t.duplicates + o.duplicates,
+		t.unverified + o.unverified, t.uncompared + o.uncompared}
 }
 
 // done returns the number of messages that need no more work.
@@ -72,10 +92,11 @@ func (s *stream) add(ctx context.Context, m message) error {
 		}
 	}
 	s.position++
+	s.messages++
 	m.position = s.position
 	id := digestOf([]byte(m.clientID))
 	if line, ok := s.lines[id]; ok {
-		return s.repeatedIDError(m, fmt.Sprintf("line %d", line))
+		return repeatedID(s.where(m), m, fmt.Sprintf("line %d", line))
 	}
 	if s.lines == nil {
 		s.lines = make(map[digest]int)
@@ -92,10 +113,8 @@ func (s *stream) add(ctx context.Context, m message) error {
 // flush appends the pending messages that the stream does not have (I2).
 func (s *stream) flush(ctx context.Context) error {
 	limit := attemptsMax
-	if s.cfg.Continue {
+	if s.lines = nil; s.cfg.Continue {
 		limit = continueAttemptsMax
-	} else if !s.cfg.DryRun {
-		s.lines = nil
 	}
 	outcomeUnknown := false // true once an append has had an unknown outcome
 	for attempts := 0; ; attempts++ {
@@ -105,11 +124,18 @@ func (s *stream) flush(ctx context.Context) error {
 		if err := s.checkDoubt(); err != nil {
 			return err
 		}
+		if err := s.checkTimes(ctx); err != nil {
+			return err
+		}
+		if attempts == 0 {
+			s.warnOfRetention()
+		}
 		switch {
 		case s.cl == nil && !s.isNew:
 			s.uncompared += s.takePending()
 			return nil
 		case s.cfg.DryRun:
+			s.messageSeq = math.MaxUint64
 			s.appended += s.takePending()
 			return nil
 		case attempts == limit:
@@ -121,12 +147,12 @@ func (s *stream) flush(ctx context.Context) error {
 		_, ambiguous := errors.AsType[*rpcerr.AmbiguousError](err)
 		switch {
 		case err == nil && reply.Duplicate && reply.LastSeq <= expectedSeq:
-			return s.repeatedIDError(s.pending[0], fmt.Sprintf("position %d", reply.FirstSeq))
+			return repeatedID(s.where(s.pending[0]), s.pending[0], fmt.Sprintf("position %d", reply.FirstSeq))
 		case err == nil && (reply.FirstSeq == expectedSeq+1 || !reply.Duplicate):
 			if expectedSeq == 0 { // the append has made the stream, perhaps again
 				s.floorSeq, s.offset, s.aligned = reply.FirstSeq, reply.FirstSeq-1, true
 			}
-			s.lastSeq, s.indexed, s.epoch = reply.LastSeq, reply.LastSeq, reply.Epoch
+			s.lastSeq, s.indexed, s.messageSeq, s.epoch = reply.LastSeq, reply.LastSeq, reply.LastSeq, hashOf(reply.Epoch)
 			s.appended += s.takePending()
 			return nil
 		case ambiguous && ctx.Err() == nil, err == nil && expectedSeq == 0: // the latter may be the client's own retry
@@ -138,8 +164,11 @@ func (s *stream) flush(ctx context.Context) error {
 			return err
 		}
 		if s.lastSeq == expectedSeq && conflict { // no other client has appended, so a retry would conflict again
-			return &Error{Mismatch, s.wrapError(err).Error(),
-				"this message or one of the next repeats a client id; --dry-run finds ids that repeat in the file"}
+			hint := "this message or one of the next repeats a client id; --dry-run finds ids that repeat in the file"
+			if last := s.pending[len(s.pending)-1]; time.Since(time.UnixMilli(last.timeMs)) < time.Hour {
+				hint += ". If its time lies in the future, compare this machine's clock with the cluster's"
+			}
+			return &Error{Mismatch, s.wrapError(err).Error(), hint}
 		}
 	}
 }
@@ -147,12 +176,17 @@ func (s *stream) flush(ctx context.Context) error {
 // append sends the pending messages, on condition that the stream ends at s.lastSeq. It waits while the stream cannot
 // take more records.
 func (s *stream) append(ctx context.Context) (client.Appended, error) {
-	records := make([]client.Record, len(s.pending))
+	records, send := make([]client.Record, len(s.pending)), s.cl.Append // which older clusters know too
 	for i, m := range s.pending {
-		records[i] = client.Record{ClientID: m.clientID, Body: m.body}
+		if records[i] = (client.Record{ClientID: m.clientID, Body: m.body, Sender: m.sender}); m.timeMs != 0 {
+			records[i].OriginalTime = time.UnixMilli(m.timeMs)
+		}
+		if m.timeMs != 0 || m.sender != "" {
+			send = s.cl.Import
+		}
 	}
 	for expectedSeq := s.lastSeq; ; {
-		reply, err := s.cl.Append(ctx, s.name, records, client.AppendOptions{ExpectLastSeq: &expectedSeq})
+		reply, err := send(ctx, s.name, records, client.AppendOptions{ExpectLastSeq: &expectedSeq})
 		full, ok := errors.AsType[*rpcerr.TailFullError](err)
 		if !ok {
 			return reply, err
@@ -170,21 +204,32 @@ func (s *stream) takePending() uint64 {
 	return uint64(n)
 }
 
-// readHead sets s.lastSeq, s.floorSeq and s.epoch.
+// readHead sets s.lastSeq, s.floorSeq, s.epoch and s.keep.
 func (s *stream) readHead(ctx context.Context) error {
 	h, err := s.cl.Head(ctx, s.name)
 	if err != nil {
 		return s.wrapError(err)
 	}
-	if len(s.epoch) > 0 && !bytes.Equal(h.Epoch, s.epoch) {
+	if s.epoch != 0 && hashOf(h.Epoch) != s.epoch {
 		return &Error{Mismatch, s.wrapError(errors.New("the stream was deleted during the import")).Error(),
 			"import again to make it anew"}
 	}
 	if h.LastSeq < s.lastSeq {
 		return &Error{Mismatch, s.wrapError(fmt.Errorf("the stream ends at %d, but it was longer before", h.LastSeq)).Error(), ""}
 	}
-	s.lastSeq, s.floorSeq, s.epoch, s.floorID = h.LastSeq, max(h.FloorSeq, 1), h.Epoch, nil
+	s.lastSeq, s.floorSeq, s.epoch, s.floor, s.inOrder = h.LastSeq, max(h.FloorSeq, 1), hashOf(h.Epoch), nil, false
+	if h.KeepSet {
+		s.keep = h.Keep
+	}
 	return nil
+}
+
+// hashOf returns 0 only for the empty epoch.
+func hashOf(epoch []byte) uint64 {
+	if len(epoch) == 0 {
+		return 0
+	}
+	return xxhash.Sum64(epoch) | 1
 }
 
 // finish appends the remaining messages.
@@ -204,16 +249,7 @@ func (s *stream) unconfirmedError(unknown bool) error {
 	return &Error{kind, s.where(s.pending[0]) + ": the append could not be confirmed", ""}
 }
 
-// repeatedIDError returns the error for a message that repeats the client id of an earlier message in its conversation.
-// firstUse locates the earlier message, for example "line 7".
-func (s *stream) repeatedIDError(m message, firstUse string) error {
-	return &Error{Invalid, fmt.Sprintf("%s: client id %q was already used at %s", s.where(m), m.clientID, firstUse),
-		"give each message of a conversation a different client id"}
-}
-
-func (s *stream) where(m message) string {
-	return fmt.Sprintf("line %d: conversation %q of tenant %q", m.line, s.name, s.tenant)
-}
+func (s *stream) where(m message) string { return describeStream(m.place(), s.tenant, s.name) }
 
 // wrapError adds the conversation, the tenant and the line of the first pending message, if any, to an error.
 func (s *stream) wrapError(err error) error {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -46,10 +47,12 @@ func EnsureTenant(ctx context.Context, admin *client.Admin, name, saved string) 
 type tenantState struct {
 	cl    *client.Client // nil in a dry run that cannot read the tenant's streams
 	isNew bool           // the tenant did not exist before
+	// keep is its default retention, which is read only if the messages have original times. A stream may have its own.
+	keep time.Duration
 }
 
 // tenant returns the state of a tenant. Unless this is a dry run, it creates a tenant that does not exist.
-func (im *importer) tenant(ctx context.Context, name string) (t tenantState, err error) {
+func (im *importer) tenant(ctx context.Context, name string, withRetention bool) (t tenantState, err error) {
 	if t, ok := im.tenants[name]; ok {
 		return t, nil
 	}
@@ -73,6 +76,11 @@ func (im *importer) tenant(ctx context.Context, name string) (t tenantState, err
 	}
 	if err == nil && credential != "" && credential == saved {
 		err = im.checkOwner(ctx, name, saved)
+	}
+	if err == nil && withRetention && im.Admin != nil && !t.isNew {
+		var found *vipkvpb.Tenant
+		found, err = im.Admin.Admin().GetTenant(ctx, name)
+		t.keep = time.Duration(found.GetKeepMs()) * time.Millisecond
 	}
 	if err != nil {
 		return t, err

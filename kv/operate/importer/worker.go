@@ -1,6 +1,9 @@
 package importer
 
-import "context"
+import (
+	"cmp"
+	"context"
+)
 
 // job is a message for a worker.
 type job struct {
@@ -16,6 +19,9 @@ type worker struct {
 	streams   map[string]*stream // by tenant and conversation
 	heldBytes int64              // bytes of importer.memory that the next flush releases
 	unflushed map[*stream]bool   // streams with pending messages
+
+	conversations int   // that it has met
+	parked        tally // of the streams that are no longer in streams
 }
 
 // run processes messages until the queue is closed. It appends pending messages when a batch is full and when the queue
@@ -50,15 +56,17 @@ func (w *worker) run(ctx context.Context) error {
 // process passes a message to the stream of its conversation. It flushes if the worker holds too much memory. It
 // also flushes if no messages are pending, to release the memory of the messages that are already done.
 func (w *worker) process(ctx context.Context, j job) error {
-	id := j.tenant + "\x00" + j.conversation
-	s := w.streams[id]
-	if s == nil {
-		s = &stream{tenant: j.tenant, name: j.conversation, tenantState: j.tenantState, cfg: &w.im.Config}
-		w.streams[id] = s
+	s, err := w.streamOf(j)
+	if err != nil {
+		return err
 	}
 	w.heldBytes += j.memoryBytes()
 	before := s.done()
-	err := s.add(ctx, j.message)
+	if j.members != nil {
+		err = s.setMembers(ctx, j.members)
+	} else {
+		err = s.add(ctx, j.message)
+	}
 	w.im.Progress.Add(s.done() - before)
 	if len(s.pending) > 0 {
 		w.unflushed[s] = true
@@ -70,6 +78,32 @@ func (w *worker) process(ctx context.Context, j job) error {
 		return w.flush(ctx)
 	}
 	return err
+}
+
+// streamOf returns the stream of a job. Before it makes one, it parks the idle ones if there are too many (I4).
+func (w *worker) streamOf(j job) (*stream, error) {
+	id := j.tenant + "\x00" + j.conversation
+	if s := w.streams[id]; s != nil {
+		return s, nil
+	}
+	if len(w.streams)-len(w.unflushed) >= cmp.Or(w.im.streamsMax, streamsMax)/w.im.Parallel {
+		for id, s := range w.streams {
+			if w.unflushed[s] {
+				continue
+			}
+			if err := s.park(); err != nil {
+				return nil, err
+			}
+			w.parked.add(s.tally)
+			delete(w.streams, id)
+		}
+	}
+	s := &stream{tenant: j.tenant, name: j.conversation, tenantState: j.tenantState, cfg: &w.im.Config, shared: &w.im.shared}
+	known, err := s.unpark()
+	if w.streams[id] = s; !known {
+		w.conversations++
+	}
+	return s, err
 }
 
 // flush appends all pending messages and releases their memory.

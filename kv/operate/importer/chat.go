@@ -1,0 +1,227 @@
+package importer
+
+import (
+	"cmp"
+	"container/heap"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/vipkv/vipkv/kv/client"
+)
+
+// This file has what the exports of Slack and Telegram share.
+
+const (
+	// sortBytesMax is how much of a conversation is held back to sort it. Neither product writes messages strictly by time.
+	sortBytesMax = 24 << 20
+	// The limits of the store.
+	membersMax     = 100_000
+	memberBytesMax = 256
+)
+
+// entry is an object of an export that waits for its turn.
+type entry struct {
+	micros int64 // the time of its message, since 1970
+	rank   int64 // orders the entries of one time; then comes the order of the file
+	number int
+	file   string
+	line   int
+	raw    []byte
+}
+
+func (e *entry) memoryBytes() int { return cap(e.raw) + 128 }
+
+// entries is a heap with the oldest entry first.
+type entries []*entry
+
+func (h entries) Len() int      { return len(h) }
+func (h entries) Swap(i, j int) { h[i], h[j] = h[j], h[i] }
+func (h entries) Less(i, j int) bool {
+	return cmp.Or(cmp.Compare(h[i].micros, h[j].micros), cmp.Compare(h[i].rank, h[j].rank), cmp.Compare(h[i].number, h[j].number)) < 0
+}
+func (h *entries) Push(e any) { *h = append(*h, e.(*entry)) }
+func (h *entries) Pop() any {
+	last := len(*h) - 1
+	e := (*h)[last]
+	(*h)[last], *h = nil, (*h)[:last]
+	return e
+}
+
+// chat reads one conversation of an export. It passes on the messages in the order of their times, and then the members.
+type chat struct {
+	r    *reader
+	name string
+	// convert passes on the messages of the entries that have one time.
+	convert  func(sameTime []*entry) error
+	members  map[string]string // the names of the members, by user
+	readOnly bool
+
+	held      entries
+	heldBytes int
+	count     int     // of the entries so far
+	passed    int64   // the time of the entries that were converted last
+	last      message // the last one that was passed on, without its body
+}
+
+// newChat begins a conversation. Its messages keep their times, unless the configuration says otherwise.
+func (r *reader) newChat(name string) *chat {
+	r.times = cmp.Or(r.times, TimesOriginal)
+	return &chat{r: r, name: name, members: make(map[string]string)}
+}
+
+// needTenant fails unless the configuration names the tenant, as no export does.
+func (r *reader) needTenant(what string) error {
+	if r.tenant == "" {
+		return &Error{Invalid, "this is " + what + ", which names no tenant", "give --tenant NAME"}
+	}
+	return nil
+}
+
+// add takes an object that begins on a line of the current file.
+func (c *chat) add(line int, raw []byte, micros, rank int64) error {
+	e := &entry{micros, rank, c.count, c.r.file, line, slices.Clone(raw)}
+	heap.Push(&c.held, e)
+	c.count, c.heldBytes = c.count+1, c.heldBytes+e.memoryBytes()
+	return c.release(sortBytesMax)
+}
+
+// release converts the oldest entries until the others take at most keepBytes.
+func (c *chat) release(keepBytes int) error {
+	defer func(file string) { c.r.file = file }(c.r.file)
+	for c.heldBytes > keepBytes {
+		var sameTime []*entry
+		for c.passed = c.held[0].micros; len(c.held) > 0 && c.held[0].micros == c.passed; {
+			e := heap.Pop(&c.held).(*entry)
+			sameTime, c.heldBytes = append(sameTime, e), c.heldBytes-e.memoryBytes()
+		}
+		if err := c.convert(sameTime); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// fieldsOf returns the fields of an entry. Errors and warnings name its file from now on.
+func (c *chat) fieldsOf(e *entry) (fieldSet, error) {
+	c.r.file = e.file
+	return c.r.fieldSet(e.line, e.raw)
+}
+
+// post is a message of an export.
+type post struct {
+	id, sender, from, text string
+	further                fieldSet
+}
+
+// pass makes a message of a post.
+func (c *chat) pass(e *entry, p post) (err error) {
+	r, at := c.r, time.UnixMicro(e.micros)
+	m := message{file: e.file, line: e.line, tenant: r.tenant, conversation: c.name, clientID: p.id, sender: p.sender, mayChange: true}
+	if err := r.checkNames(m); err != nil {
+		return err
+	}
+	c.last = m
+	further := make(map[string]any, len(p.further))
+	for name, f := range p.further {
+		if r.extra != ExtraDrop && !inBody(name) {
+			further[name] = f.value()
+		}
+	}
+	if m.body, err = encodeBody(p.from, at.Unix(), p.text, further); err != nil {
+		return r.malformed(e.line, "%v", err)
+	}
+	return r.pass(m, at)
+}
+
+// join makes a user a member. name may be empty.
+func (c *chat) join(line int, user, name string) {
+	known, isMember := c.members[user]
+	switch {
+	case user == "" || len(user) > userBytesMax:
+	case !isMember && len(c.members) == membersMax:
+		c.r.warn(line, fmt.Sprintf("the conversation has more than %d members; the others are left out", membersMax))
+	default:
+		c.members[user] = shortName(cmp.Or(name, known))
+	}
+}
+
+// shortName cuts a name to what a member's data holds.
+func shortName(name string) string {
+	if len(name) <= memberBytesMax {
+		return name
+	}
+	return strings.Clone(strings.ToValidUTF8(name[:memberBytesMax], ""))
+}
+
+// end passes on the remaining messages and the members. The conversation is listed on a line of the current file.
+func (c *chat) end(line int) error {
+	if err := c.release(0); err != nil {
+		return err
+	}
+	if c.last.line == 0 && len(c.r.problems) == 0 {
+		c.r.warn(line, "the conversation has no messages, and is left out")
+	}
+	if c.last.line == 0 || len(c.r.problems) > 0 || len(c.members) == 0 {
+		return nil
+	}
+	m := c.last
+	for _, user := range slices.Sorted(maps.Keys(c.members)) {
+		m.members = append(m.members, client.Member{User: user, FirstSeq: 1, ReadOnly: c.readOnly, Data: []byte(c.members[user])})
+	}
+	return c.r.emit(m)
+}
+
+// fieldSet has the fields of a JSON object, by name.
+type fieldSet map[string]field
+
+// fieldSet splits a valid JSON object.
+func (r *reader) fieldSet(line int, raw []byte) (fieldSet, error) {
+	fields, err := splitObject(raw)
+	if err != nil {
+		return nil, r.malformed(line, "%v", err)
+	}
+	set := make(fieldSet, len(fields))
+	for _, f := range fields {
+		if _, twice := set[f.name]; twice {
+			return nil, r.malformed(line, "field %.80q appears twice", f.name)
+		}
+		set[f.name] = f
+	}
+	return set, nil
+}
+
+// text returns a string or the digits of a whole number, and "" for anything else.
+func (s fieldSet) text(name string) string {
+	text, _ := s[name].string()
+	return text
+}
+
+// object returns the fields of a nested object, and none for anything else.
+func (s fieldSet) object(name string) fieldSet {
+	set := fieldSet{}
+	if raw := s[name].raw; len(raw) > 0 && raw[0] == '{' {
+		fields, _ := splitObject(raw) // it is part of a valid object
+		for _, f := range fields {
+			set[f.name] = f
+		}
+	}
+	return set
+}
+
+// texts returns the strings of an array, with "" for a null. ok is false for anything else.
+func (s fieldSet) texts(name string) (list []string, ok bool) {
+	err := json.Unmarshal(s[name].raw, &list)
+	return list, err == nil && list != nil
+}
+
+// without removes fields, and returns s.
+func (s fieldSet) without(names ...string) fieldSet {
+	for _, name := range names {
+		delete(s, name)
+	}
+	return s
+}

@@ -1,0 +1,97 @@
+package importer
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/vipkv/vipkv/kv/client"
+)
+
+const (
+	membersPerCall = 1000 // the limit of SetMembers
+	marksAtOnce    = 8
+)
+
+// setMembers adds the members that a conversation lacks, after all its messages, and marks these as read for the members.
+// It changes no existing member otherwise, and removes none.
+//
+// The cursors move last, so they show that an earlier run has finished this step. setMembers then adds nobody, because a
+// user who is missing has been removed since. Nor does it add a user whose messages it has found erased.
+func (s *stream) setMembers(ctx context.Context, wanted []client.Member) error {
+	if err := s.finish(ctx); err != nil {
+		return err
+	}
+	wanted = slices.DeleteFunc(wanted, func(m client.Member) bool { return s.erased[m.User] })
+	s.erased = nil
+	cursors, err := s.cursorsOf(ctx, wanted)
+	if err != nil {
+		return s.wrapError(err)
+	}
+	var missing []client.Member
+	var unread []string
+	finished := len(cursors) > 0
+	for _, m := range wanted {
+		seq, isMember := cursors[m.User]
+		if !isMember {
+			missing = append(missing, m)
+		}
+		if seq < s.messageSeq {
+			unread, finished = append(unread, m.User), finished && !isMember
+		}
+	}
+	if finished || s.cl == nil && !s.isNew {
+		return nil
+	}
+	if s.cfg.DryRun {
+		s.members += uint64(len(missing))
+		return nil
+	}
+	for part := range slices.Chunk(missing, membersPerCall) {
+		if _, err := s.cl.SetMembers(ctx, s.name, client.MemberChanges{Set: part}); err != nil {
+			return s.wrapError(err)
+		}
+		s.members += uint64(len(part))
+	}
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(marksAtOnce)
+	for _, user := range unread {
+		g.Go(func() error {
+			_, err := s.cl.MarkRead(ctx, s.name, user, s.messageSeq, client.MarkReadOptions{})
+			return err
+		})
+	}
+	if err := g.Wait(); err != nil {
+		return s.wrapError(err)
+	}
+	return nil
+}
+
+// cursorsOf returns the read cursors of those of the wanted users who are members. wanted is ordered by user.
+func (s *stream) cursorsOf(ctx context.Context, wanted []client.Member) (map[string]uint64, error) {
+	cursors := make(map[string]uint64)
+	if s.cl == nil {
+		return cursors, nil
+	}
+	for m, err := range s.cl.Members(ctx, s.name, client.MembersOptions{Limit: membersPerCall}) {
+		if err != nil {
+			return nil, err
+		}
+		if _, ok := slices.BinarySearchFunc(wanted, m.User, func(w client.Member, user string) int { return strings.Compare(w.User, user) }); ok {
+			cursors[m.User] = m.ReadSeq
+		}
+	}
+	return cursors, nil
+}
+
+// noteErased remembers that the record of a message has lost its sender.
+func (s *stream) noteErased(m message) {
+	if s.erased == nil {
+		s.erased = make(map[string]bool)
+	}
+	if m.sender != "" && len(s.erased) < membersMax {
+		s.erased[m.sender] = true
+	}
+}

@@ -1,0 +1,41 @@
+package importer
+
+import "sync"
+
+// shared is what all workers use. It keeps in tables what would otherwise grow with the file (I4).
+type shared struct {
+	onWarning func(Warning) // Config.OnWarning
+
+	mu       sync.Mutex // guards the rest; held during the reads and writes of temporary files
+	warnings warnings
+	parked   digestTable // the streams that no worker has in memory; see parking.go
+	index    digestTable // with Config.Continue: the records by stream and client id; see stream.indexKey
+}
+
+func (s *shared) warn(m message, text string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if w := s.warnings.add(m.file, m.line, text); w.Count == 1 && s.onWarning != nil {
+		s.onWarning(w)
+	}
+}
+
+// get is digestTable.get for one of the shared tables.
+func (s *shared) get(t *digestTable, key digest, words []uint64) (bool, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return t.get(key, words)
+}
+
+// put is digestTable.put for one of the shared tables.
+func (s *shared) put(t *digestTable, key digest, words ...uint64) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return t.put(key, words...)
+}
+
+// close frees the tables. The workers must have ended.
+func (s *shared) close() {
+	s.parked.close()
+	s.index.close()
+}
