@@ -72,6 +72,9 @@ func (w *worker) dispatch(e *replica.Effects) {
 	if e.SlowDisk {
 		s.metrics.slowDisk.Inc()
 	}
+	if e.CheckGathered {
+		time.AfterFunc(s.cfg.TickInterval/5, func() { w.post((*replica.Core).CheckGathered) })
+	}
 	s.Dispatch(e, Outlets{
 		Write: func(log []replica.LogStep, apply replica.LogStep) bool {
 			for _, step := range log {

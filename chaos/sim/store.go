@@ -251,6 +251,9 @@ func (s *store) dispatch(c *core, e *replica.Effects) {
 		return
 	}
 	s.observe(e)
+	if e.CheckGathered {
+		s.after(s.clock.trueInterval(s.c.o.TickNS/5), "check", func() { c.post((*replica.Core).CheckGathered) })
+	}
 	write := func(log []replica.LogStep, apply replica.LogStep) bool {
 		for i := range e.Statuses {
 			s.c.replicaChecker.checkLeaseIndex(s, &e.Statuses[i])

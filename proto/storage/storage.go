@@ -95,6 +95,17 @@ type Batch struct {
 // Set writes a key.
 func (b *Batch) Set(key, value []byte) { b.add(OpSet, key, value) }
 
+// Reserve is Set for a value of size bytes that the caller is yet to encode. It returns an empty slice with that
+// capacity, which the caller must fill before it uses the batch again.
+func (b *Batch) Reserve(key []byte, size int) []byte {
+	b.grow(1 + 2*binary.MaxVarintLen32 + len(key) + size)
+	b.data = binary.AppendUvarint(append(b.data, byte(OpSet)), uint64(len(key)))
+	b.data = binary.AppendUvarint(append(b.data, key...), uint64(size))
+	start := len(b.data)
+	b.data = b.data[:start+size]
+	return b.data[start : start : start+size]
+}
+
 // Delete removes a key.
 func (b *Batch) Delete(key []byte) { b.add(OpDelete, key, nil) }
 

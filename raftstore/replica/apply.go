@@ -2,13 +2,16 @@ package replica
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
 	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/codec"
 	"github.com/vipkv/vipkv/proto/fault"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/safepoint"
@@ -34,7 +37,7 @@ func (r *replica) runApplies() {
 		}
 		if len(item.entries) == 0 {
 			ack.responses = item.responses
-			r.applyQueue = r.applyQueue[1:]
+			r.applyQueue = slices.Delete(r.applyQueue, 0, 1)
 		}
 		r.flushApply(ack)
 	}
@@ -65,8 +68,9 @@ var ErrNewer = errors.New("a newer version of vipkv is needed")
 // these effects must keep the old ones for ranges with an older state.ApplyVersion.
 func (r *replica) applyEntry(e *raftpb.Entry, ack *applyAck) bool {
 	data := e.GetData()
-	cc := &raftpb.ConfChangeV2{}
+	var cc *raftpb.ConfChangeV2
 	if e.GetType() == raftpb.EntryConfChangeV2 {
+		cc = &raftpb.ConfChangeV2{}
 		if err := gproto.Unmarshal(data, cc); err != nil {
 			r.c.fail(fmt.Errorf("range %d: entry %d: %w", r.id, e.GetIndex(), err))
 			return false
@@ -74,7 +78,7 @@ func (r *replica) applyEntry(e *raftpb.Entry, ack *applyAck) bool {
 		data = cc.GetContext()
 	}
 	cmd := &internalpb.Command{}
-	if err := gproto.Unmarshal(data, cmd); err != nil {
+	if err := codec.UnmarshalAliased(data, cmd); err != nil {
 		r.c.fail(fmt.Errorf("range %d: entry %d: %w", r.id, e.GetIndex(), err))
 		return false
 	}
@@ -99,7 +103,7 @@ func (r *replica) applyEntry(e *raftpb.Entry, ack *applyAck) bool {
 	case *internalpb.Command_Truncate:
 		r.applyTruncate(kind.Truncate)
 	case *internalpb.Command_ChangeReplicas:
-		r.applyChange(e, cmd, kind.ChangeReplicas, cc, &outcome)
+		r.applyChange(e, cmd, kind.ChangeReplicas, cmp.Or(cc, &raftpb.ConfChangeV2{}), &outcome)
 	default:
 		if len(e.GetData()) > 0 { // only the empty entry of a new leader has no command
 			r.c.fail(fmt.Errorf("range %d: entry %d has a command of an unknown kind: %w",

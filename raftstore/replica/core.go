@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"go.etcd.io/raft/v3/raftpb"
-	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/fault"
@@ -59,6 +58,9 @@ type Core struct {
 	// appendsSent counts the messages with entries that leaders have sent during the current tick, and appendsBefore those
 	// of the tick before.
 	appendsSent, appendsBefore int
+	// gatherers lists the leaders that CheckGathered has to look at, and races the choices of their spare followers.
+	gatherers []*replica
+	races     map[storePair]*race
 	// support is the newest state of the support between this store and the others. SetSupport sets it.
 	support *support.View
 	// eff collects the effects that the next Ready returns.
@@ -136,6 +138,7 @@ func NewCore(cfg Config) *Core {
 		cache:     logCache{max: cfg.CacheBytesMax},
 		lowDisks:  map[proto.StoreID]bool{},
 		changed:   map[proto.RangeID]bool{},
+		races:     map[storePair]*race{},
 		support:   &support.View{Starting: true},
 
 		confirmations: map[uint64][]*internalpb.RaftMessage{},
@@ -218,7 +221,7 @@ func (c *Core) message(m *internalpb.RaftMessage) {
 		r.established = m.Established
 	case len(m.Message) > 0:
 		// A malformed message is dropped; raft tolerates lost messages.
-		if rm := new(raftpb.Message); gproto.Unmarshal(m.Message, rm) == nil {
+		if rm, err := decodeMessage(m.Message); err == nil {
 			r.step(m, rm)
 		}
 	case len(m.SnapshotEnd) > 0:
@@ -316,7 +319,7 @@ func (c *Core) Done(token uint64) {
 func (c *Core) finishLogWrite(a logAck) {
 	r := a.r
 	c.unsyncedBytes -= r.logWrites[0].bytes // log writes end in the order in which they began
-	r.logWrites = r.logWrites[1:]
+	r.logWrites = slices.Delete(r.logWrites, 0, 1)
 	if r.dropped {
 		return
 	}
@@ -411,14 +414,14 @@ func (c *Core) Handoff(h Handoff) {
 // result.
 func (c *Core) Ready() *Effects {
 	c.guard(func() {
-		for len(c.dirty) > 0 {
-			r := c.dirty[0]
-			c.dirty = c.dirty[1:]
+		for i := 0; i < len(c.dirty); i++ { // the list may grow meanwhile
+			r := c.dirty[i]
 			r.dirty = false
 			if !r.dropped {
 				r.ready()
 			}
 		}
+		c.dirty = slices.Delete(c.dirty, 0, len(c.dirty))
 		c.pendingPrepares = slices.DeleteFunc(c.pendingPrepares, c.tryAnswerPrepare)
 		// An empty step gets no token.
 		if c.eff.Apply.Batch.SizeBytes() > 0 || len(c.nextApplyAcks) > 0 {

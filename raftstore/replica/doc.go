@@ -90,8 +90,9 @@
 //     right-hand side's log (applySplit). A removal deletes the replica's data and writes its tombstone (maybeDestroy).
 //     A range snapshot replaces the data, state, hard state and log (Install). A split does not write the right-hand
 //     side's hard state, because that replica may have voted before this store applied the split.
-//   - I4. Core.Load starts from commit = max(HardState.Commit, applied). When the commit index changes, the next log
-//     write stores it. A range snapshot waits until all applies of the range are in the engine, and later log writes of
+//   - I4. Core.Load starts from commit = max(HardState.Commit, applied). The commit index is stored as long as
+//     it lies below a control entry, that is, one that does more than write data (replica.needsHardState). So a restart
+//     forgets no more about splits, merges and members than the last sync does. A range snapshot waits until all applies of the range are in the engine, and later log writes of
 //     the range wait for the range snapshot (runHeld). The snapshot is installed with the hard state that raft emitted
 //     along with it.
 //   - I5. A command takes effect only in the epoch and in the term of its evaluation. Both are checked when the command
@@ -126,7 +127,8 @@
 //     change the rules for applying entries.
 //   - I12. Raft counts an entry as being on a replica's disk only after that replica has acknowledged it. So a leader
 //     may withhold entries from a replica with a nearly full disk (replica.withholdMessage), and a store may drop
-//     entries that it cannot write soon enough: to raft, both look like lost messages. A full disk never stops writes
+//     entries that it cannot write soon enough: to raft, both look like lost messages. A busy leader may also send the entries
+//     for one of two followers late (gather.go). A full disk never stops writes
 //     to the system range. A leader withholds nothing that another range needs for its quorum (replica.askForLog).
 //   - I13. An entry leaves the in-memory cache of a log only after it is applied in the engine. All caches of a core
 //     share one limit (logCache).

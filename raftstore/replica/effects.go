@@ -38,6 +38,9 @@ type Effects struct {
 	// SlowDisk is true if a tick since the previous Ready found entries overdue on this store's disk
 	// (Config.OverdueTicks).
 	SlowDisk bool
+	// CheckGathered asks the driver to call Core.CheckGathered after a fifth of a tick. Without that call, a write may wait
+	// for the next tick when a follower is slow.
+	CheckGathered bool
 	// UnsyncedBytes is the size of all log entries in memory that are received or proposed but not yet on the disk.
 	UnsyncedBytes int
 	// Fatal is the error that has stopped the core; the driver must stop the store. Only one Ready returns it, with all

@@ -160,6 +160,7 @@ func (c *Core) load(id proto.RangeID, newID proto.ReplicaID) (*replica, error) {
 	if r.log.last, r.log.lastTerm, err = lastIndex(c.cfg.Reader, id, truncated); err != nil {
 		return nil, err
 	}
+	r.log.lastControl = r.log.last
 	fault.Sometimes("boot-with-commit-behind", found && hard.Commit < r.state.AppliedIndex)
 	hard.Commit = max(hard.Commit, r.state.AppliedIndex) // I4
 	if term := max(r.state.AppliedTerm, r.log.lastTerm); term > hard.Term {

@@ -35,6 +35,8 @@ type raftLog struct {
 	truncated *internalpb.TruncatedState
 	// last and lastTerm describe the newest entry, or the last truncated entry if the log is empty.
 	last, lastTerm uint64
+	// lastControl is at least the index of the last control entry (see isWrite).
+	lastControl uint64
 	// lookupIndex and lookupTerm hold the index and term of the entry that Term last read from the engine; both are 0
 	// if there is none. They avoid repeated reads: when a follower is stuck, raft asks for the term of the same entry
 	// on every heartbeat, and an entry can be megabytes large. raftLog.append clears both fields when it overwrites
@@ -145,11 +147,11 @@ func (l *raftLog) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	if l.oneEntryOnly {
 		maxSize = 0
 	}
-	var out []*raftpb.Entry
+	out := make([]*raftpb.Entry, 0, min(hi-lo, 64))
 	var size uint64
 	// take adds e to out, or returns false if e would exceed maxSize. The first entry is always added.
 	take := func(e *raftpb.Entry) bool {
-		size += uint64(proto.Size(e))
+		size += uint64(entrySize(e))
 		if len(out) > 0 && size > maxSize {
 			return false
 		}
@@ -202,9 +204,9 @@ func (l *raftLog) scan(lo, hi uint64, take func(*raftpb.Entry) bool) (more bool,
 }
 
 // append adds entries to the batch and the cache. They replace all existing entries from the first new index on.
-func (l *raftLog) append(b *storage.Batch, entries []*raftpb.Entry) error {
+func (l *raftLog) append(b *storage.Batch, entries []*raftpb.Entry) {
 	if len(entries) == 0 {
-		return nil
+		return
 	}
 	first, last := entries[0].GetIndex(), entries[len(entries)-1].GetIndex()
 	if first > l.last+1 || first <= l.truncated.Index {
@@ -217,12 +219,12 @@ func (l *raftLog) append(b *storage.Batch, entries []*raftpb.Entry) error {
 		l.cache = l.cache[:keep]
 	}
 	for _, e := range entries {
-		v, err := proto.Marshal(e)
-		if err != nil {
-			return fmt.Errorf("encode entry %d of range %d: %w", e.GetIndex(), l.id, err)
+		size := entrySize(e)
+		appendEntry(b.Reserve(keys.LogEntry(l.id, e.GetIndex()), size), e)
+		l.bytes += uint64(size)
+		if !isWrite(e) {
+			l.lastControl = e.GetIndex()
 		}
-		b.Set(keys.LogEntry(l.id, e.GetIndex()), v)
-		l.bytes += uint64(len(v))
 	}
 	if last < l.last {
 		b.DeleteRange(keys.LogEntry(l.id, last+1), keys.LogEntry(l.id, l.last+1))
@@ -233,7 +235,6 @@ func (l *raftLog) append(b *storage.Batch, entries []*raftpb.Entry) error {
 	l.cache = append(l.cache, entries...)
 	l.shared.bytes += entriesBytes(entries)
 	l.last, l.lastTerm = last, entries[len(entries)-1].GetTerm()
-	return nil
 }
 
 // truncate removes the entries up to and including index, and adds their deletion to b. term is the term of the entry
@@ -262,11 +263,10 @@ func (l *raftLog) reset(b *storage.Batch, index, term uint64) error {
 }
 
 func setProto(b *storage.Batch, key []byte, m proto.Message) error {
-	v, err := proto.MarshalOptions{Deterministic: true}.Marshal(m)
-	if err != nil {
+	options := proto.MarshalOptions{Deterministic: true, UseCachedSize: true}
+	if _, err := options.MarshalAppend(b.Reserve(key, proto.Size(m)), m); err != nil {
 		return fmt.Errorf("encode %T: %w", m, err)
 	}
-	b.Set(key, v)
 	return nil
 }
 

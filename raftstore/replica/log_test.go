@@ -38,9 +38,7 @@ func TestHungFollowerCostsNoReadsForTerms(t *testing.T) {
 			entries = append(entries, &raftpb.Entry{Index: new(first + uint64(i)), Term: &term})
 		}
 		var b storage.Batch
-		if err := l.append(&b, entries); err != nil {
-			t.Fatal(err)
-		}
+		l.append(&b, entries)
 		if err := e.Commit(&b, true); err != nil {
 			t.Fatal(err)
 		}

@@ -151,6 +151,19 @@ func (r *replica) yieldTurn(request *raftpb.Message) {
 	r.promise.yielded = r.promise.yielded || candidateVsOwn >= 0
 }
 
+// takeTurn is called after a request for a pre-vote. If this replica has lost its leader too and has not yielded, the
+// candidate's log is behind, as that of a spare follower usually is (gather.go). With three replicas that candidate cannot
+// win, so this one campaigns without waiting for its turn.
+func (r *replica) takeTurn() {
+	if len(r.state.Desc.GetReplicas()) == 3 && r.mayLead(uint64(r.replicaID)) && !r.promise.yielded && r.mayCampaign() &&
+		r.leaderlessTicks >= r.c.cfg.ElectionTicks-1 && r.c.campaigns < campaignsMax &&
+		r.raftStatus.RaftState == raft.StateFollower && r.currentTerm() == r.promise.term {
+		fault.Reached("turn-taken")
+		r.c.campaigns++
+		r.campaign()
+	}
+}
+
 // hasTurnToCampaign reports whether it is this replica's turn to campaign. Raft lets each follower wait for a random
 // time, so that they do not split the votes. To fail over faster, the followers first take turns in a fixed order that
 // each of them derives from the descriptor. If none of them wins, raft's randomised timeouts take over.

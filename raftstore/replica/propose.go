@@ -6,9 +6,9 @@ import (
 	"slices"
 
 	"go.etcd.io/raft/v3"
-	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/codec"
 	"github.com/vipkv/vipkv/proto/fault"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
@@ -78,7 +78,7 @@ func (r *replica) proposeData(proposal uint64, cmd *internalpb.Command) {
 // moved; a range has at most one such change in flight.
 func (r *replica) admit(proposal uint64, cmd *internalpb.Command) ([]byte, bool) {
 	cmd.ProposalId, cmd.ProposerStore = proposal, uint64(r.c.cfg.Store)
-	data, err := gproto.Marshal(cmd)
+	data, err := codec.Marshal(cmd)
 	if err != nil {
 		r.refuse(proposal, Refused, err.Error())
 		return nil, false
@@ -208,6 +208,7 @@ func (c *Core) TransferLeader(id proto.RangeID, to proto.ReplicaID) {
 
 func (r *replica) transferLeader(to uint64) {
 	r.transferTerm, r.transferTick = r.currentTerm(), r.ticks
+	r.sendGathered()
 	if !slices.Contains(r.transferees, proto.ReplicaID(to)) {
 		r.transferees = append(r.transferees, proto.ReplicaID(to))
 	}

@@ -5,7 +5,6 @@ import (
 
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
-	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/fault"
@@ -49,8 +48,8 @@ type replica struct {
 	// Invariant: stored.AppliedIndex <= state.AppliedIndex.
 	stored *internalpb.RangeState
 
-	// raftStatus is raft's status as of the last call of replica.ready. noteLeadership updates it. The raft node's own
-	// status may be newer.
+	// raftStatus has raft's hard and soft state as of the last call of replica.ready. noteLeadership updates them. The
+	// raft node's own status may be newer.
 	raftStatus raft.BasicStatus
 	// ticks counts the ticks since load. It does not advance while the replica sleeps.
 	ticks int
@@ -69,6 +68,12 @@ type replica struct {
 	heartbeatDue bool
 	// delayedCommits holds the messages that delayCommit has held back since the last tick, at most one per follower.
 	delayedCommits []*raftpb.Message
+	// contacts describes a leader's last exchange of entries with each follower.
+	contacts []contact
+	// gathering is what a leader holds back for its spare follower. gathers is true while the replica is in
+	// Core.gatherers.
+	gathering gathering
+	gathers   bool
 	// statusDirty is true when a new Status has to be published.
 	statusDirty bool
 	// senderStores maps replica ids to stores, for all replicas from which this one has received a message. storeOf
@@ -79,9 +84,8 @@ type replica struct {
 	heardStart   []byte
 	heardVersion uint64
 
-	// writtenTerm and writtenVote are the term and vote of the last hard state that writeLog put into a LogStep; 0
-	// after load.
-	writtenTerm, writtenVote uint64
+	// writtenTerm, writtenVote and writtenCommit are the last hard state that writeLog put into a LogStep; 0 after load.
+	writtenTerm, writtenVote, writtenCommit uint64
 	// unsynced is true while a term, vote or entry is written, but no LogStep has asked for a sync yet. It starts as
 	// true, because a split writes the new range's state without a sync. When raft next attaches responses to a log
 	// write, writeLog sets Sync on that step and clears unsynced. A new commit index alone causes no sync.
@@ -271,6 +275,10 @@ func (r *replica) step(m *internalpb.RaftMessage, rm *raftpb.Message) {
 		return // these types are local, or their forwarding is not used
 	case raftpb.MsgAppResp, raftpb.MsgHeartbeatResp:
 		r.notePromise(m, rm)
+		if rm.GetType() == raftpb.MsgAppResp && !rm.GetReject() && r.leads() && rm.GetTerm() == r.currentTerm() {
+			r.contactWith(m.FromReplica).ackedAt = r.ticks
+			r.noteWinner(m.FromStore, rm.GetIndex())
+		}
 	case raftpb.MsgApp, raftpb.MsgHeartbeat:
 		if !r.acceptLeader(m, rm.GetTerm()) {
 			return
@@ -290,6 +298,9 @@ func (r *replica) step(m *internalpb.RaftMessage, rm *raftpb.Message) {
 		r.c.cfg.Logger.Debugf("range %d: step: %v", r.id, err)
 	}
 	r.log.oneEntryOnly = false
+	if rm.GetType() == raftpb.MsgPreVote {
+		r.takeTurn()
+	}
 }
 
 // ready turns the output of the raft node into effects, until the node has no more.
@@ -297,7 +308,7 @@ func (r *replica) ready() {
 	r.issueReads()
 	for r.node.HasReady() {
 		rd := r.node.Ready()
-		r.noteLeadership()
+		r.noteLeadership(&rd)
 		for _, rs := range rd.ReadStates {
 			r.handleReadState(rs)
 		}
@@ -313,7 +324,8 @@ func (r *replica) ready() {
 				r.append(m)
 			case m.GetTo() == raft.LocalApplyThread:
 				r.applyQueue = append(r.applyQueue, applyItem{m.GetEntries(), m.GetResponses()})
-			case m.GetType() == raftpb.MsgApp && r.delayCommit(m): // not sent now
+			case m.GetType() == raftpb.MsgApp && r.holdAppend(m): // not sent now
+			case m.GetType() == raftpb.MsgHeartbeat && r.omitsHeartbeat(m):
 			default:
 				r.send(m)
 			}
@@ -331,14 +343,20 @@ func (r *replica) ready() {
 
 // noteLeadership updates r.raftStatus. After a change of role, leader or term, it resets the fields that belong to the
 // previous leadership. If the term has changed or the replica does not lead, it also fails pending proposals and reads.
-func (r *replica) noteLeadership() {
+func (r *replica) noteLeadership(rd *raft.Ready) {
 	before := r.raftStatus
-	r.raftStatus = r.node.BasicStatus()
+	if rd.HardState != nil {
+		r.raftStatus.HardState = rd.HardState
+	}
+	if rd.SoftState != nil {
+		r.raftStatus.SoftState = *rd.SoftState
+	}
 	if before.RaftState == r.raftStatus.RaftState && before.HardState.GetTerm() == r.currentTerm() &&
 		before.Lead == r.raftStatus.Lead {
 		return
 	}
 	r.statusDirty, r.transferees, r.delayedCommits = true, nil, nil
+	r.contacts, r.gathering = nil, gathering{}
 	r.promises, r.cutOff, r.resting = nil, false, false
 	r.merging, r.mergeStep = mergeProgress{}, nil
 	if r.leads() {
@@ -358,6 +376,8 @@ func (r *replica) send(m *raftpb.Message) {
 		r.resting, r.idleTicks = false, 0
 		if m.GetType() == raftpb.MsgHeartbeat {
 			r.heartbeatDue = false
+		} else if len(m.Entries) > 0 {
+			r.contactWith(m.GetTo()).sentAt = r.ticks
 		}
 	}
 	// A leader that is cut off serves no request, so it must not keep its followers from electing another leader.
@@ -394,7 +414,7 @@ func (r *replica) envelope(m *raftpb.Message) *internalpb.RaftMessage {
 	case raftpb.MsgVote, raftpb.MsgPreVote, raftpb.MsgVoteResp, raftpb.MsgPreVoteResp: // I18
 		out.LastApplied = r.lastApplied()
 	}
-	b, err := gproto.Marshal(m)
+	b, err := encodeMessage(m)
 	if err != nil {
 		r.c.fail(fmt.Errorf("encode a message of range %d: %w", r.id, err))
 		return nil
@@ -446,25 +466,24 @@ func (r *replica) append(m *raftpb.Message) {
 // writeLog adds the entries and hard state of a MsgStorageAppend to the current LogStep, and decides whether that step
 // needs a sync.
 func (r *replica) writeLog(m *raftpb.Message) {
+	if len(m.Entries) == 0 && !r.needsHardState(m) && r.answerWithoutWrite(m) {
+		return
+	}
 	step := r.c.logStep()
-	if m.Term != nil {
+	r.log.append(&step.Batch, m.GetEntries())
+	if len(m.GetEntries()) > 0 {
+		r.unsynced = true
+	}
+	if r.needsHardState(m) {
 		if err := setProto(&step.Batch, keys.Local(r.id, keys.KindHardState), &internalpb.HardState{
 			Term: m.GetTerm(), Vote: m.GetVote(), Commit: m.GetCommit(), ReplicaId: uint64(r.replicaID)}); err != nil {
 			r.c.fail(err)
 			return
 		}
-	}
-	if err := r.log.append(&step.Batch, m.GetEntries()); err != nil {
-		r.c.fail(err)
-		return
+		r.unsynced = r.unsynced || m.GetTerm() != r.writtenTerm || m.GetVote() != r.writtenVote
+		r.writtenTerm, r.writtenVote, r.writtenCommit = m.GetTerm(), m.GetVote(), m.GetCommit()
 	}
 	local := r.routeResponses(m, step)
-	if len(m.GetEntries()) > 0 {
-		r.unsynced = true
-	}
-	if m.Term != nil && (m.GetTerm() != r.writtenTerm || m.GetVote() != r.writtenVote) {
-		r.writtenTerm, r.writtenVote, r.unsynced = m.GetTerm(), m.GetVote(), true
-	}
 	if len(m.GetResponses()) > 0 && r.unsynced {
 		step.Sync, r.unsynced = true, false
 	}
@@ -473,8 +492,31 @@ func (r *replica) writeLog(m *raftpb.Message) {
 	r.c.logAcks[step.Token] = append(r.c.logAcks[step.Token], logAck{r: r, responses: local})
 }
 
-// routeResponses adds the responses of m for other replicas to step.After and returns those for this replica.
+// needsHardState reports whether a MsgStorageAppend has a hard state that must be stored. A commit index that covers only
+// further writes need not be (I4): after a crash, the replica learns it from a leader.
+func (r *replica) needsHardState(m *raftpb.Message) bool {
+	return m.Term != nil &&
+		(m.GetTerm() != r.writtenTerm || m.GetVote() != r.writtenVote || r.writtenCommit < r.log.lastControl)
+}
+
+// answerWithoutWrite handles a MsgStorageAppend with nothing to write, unless its responses need a LogStep. They need none
+// if they only acknowledge entries, and the whole log is on the disk.
+func (r *replica) answerWithoutWrite(m *raftpb.Message) bool {
+	for _, resp := range m.Responses {
+		if resp.GetType() != raftpb.MsgAppResp || resp.GetTo() == uint64(r.replicaID) || r.unsynced || len(r.logWrites) > 0 {
+			return false
+		}
+	}
+	for _, resp := range m.Responses {
+		r.send(resp)
+	}
+	return true
+}
+
+// routeResponses adds the responses of m for other replicas to step.After and returns those for this replica. It
+// overwrites m.Responses.
 func (r *replica) routeResponses(m *raftpb.Message, step *LogStep) (local []*raftpb.Message) {
+	local = m.Responses[:0]
 	for _, resp := range m.GetResponses() {
 		if resp.GetTo() == uint64(r.replicaID) {
 			local = append(local, resp)

@@ -296,9 +296,9 @@ func (r *replica) install(m *raftpb.Message) {
 	state.ReplicaId = uint64(r.replicaID)
 	lower, upper := keys.DataSpan(coveringSpan(r.state, state))
 	in := &Install{Snapshot: r.snapshot.id, Range: r.id, ExciseStart: lower, ExciseEnd: upper}
-	if err := errors.Join(
-		r.log.reset(&in.Local, state.AppliedIndex, state.AppliedTerm),
-		r.log.append(&in.Local, m.GetEntries()),
+	err := r.log.reset(&in.Local, state.AppliedIndex, state.AppliedTerm)
+	r.log.append(&in.Local, m.GetEntries())
+	if err := errors.Join(err,
 		setProto(&in.Local, keys.Local(r.id, keys.KindApplied), state),
 		setProto(&in.Local, keys.Local(r.id, keys.KindHardState), &internalpb.HardState{
 			Term: m.GetTerm(), Vote: m.GetVote(), Commit: max(m.GetCommit(), state.AppliedIndex),

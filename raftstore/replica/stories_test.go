@@ -24,7 +24,7 @@ import (
 //	range id=2 replicas=1,2,3 [start=] [end=]   a range's first state, replica i on the i-th store, then boot
 //	campaign | tick | stabilize | transfer | crash | restart | cut | heal | hold | release | catch | let
 //	put | delete-range | split | change | read | status | data | votes | wire | log | lose | damage | newer | hand-over
-//	low-disk | mute | leaders | traffic | pending | merge | merges | power-loss
+//	low-disk | mute | leaders | traffic | pending | merge | merges | power-loss | load | check-gathered | ends
 func TestStories(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		w := newWorld()
@@ -60,6 +60,7 @@ func (c story) commands() map[string]func() {
 		"low-disk": c.lowDisk, "mute": c.mute, "leaders": c.leaders, "traffic": c.traffic,
 		"collect": c.collect, "past": c.past, "pending": c.pending,
 		"merge": c.merge, "merges": c.merges, "power-loss": c.powerLoss, "announce": c.announce,
+		"load": c.load, "check-gathered": c.checkGathered, "ends": c.ends,
 	}
 }
 
@@ -253,7 +254,8 @@ func (c story) newer() {
 	s.must(s.engine.Commit(&b, true))
 }
 
-// replaceEntry replaces the command of an entry on a store's disk.
+// replaceEntry replaces the command of a committed entry on a store's disk. That makes it a control entry, so the commit
+// index is stored too.
 func (c story) replaceEntry(command []byte) {
 	s, id, index := c.store(), c.rangeID(), c.num("index", 0)
 	e := &raftpb.Entry{}
@@ -263,7 +265,12 @@ func (c story) replaceEntry(command []byte) {
 		c.t.Fatalf("%s: no entry %d", c.d.Pos, index)
 	}
 	e.Data = command
+	hard := &internalpb.HardState{}
+	_, err = getProto(s.engine, keys.Local(id, keys.KindHardState), hard)
+	s.must(err)
+	hard.Commit = max(hard.Commit, index)
 	var b storage.Batch
+	s.must(setProto(&b, keys.Local(id, keys.KindHardState), hard))
 	s.must(setProto(&b, keys.LogEntry(id, index), e))
 	s.must(s.engine.Commit(&b, true))
 }

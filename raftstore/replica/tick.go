@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"go.etcd.io/raft/v3"
-	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/vipkv/vipkv/proto"
@@ -23,6 +22,7 @@ func (c *Core) Tick() {
 		c.campaigns = 0
 		c.appendsBefore, c.appendsSent = c.appendsSent, 0
 		c.cache.tick()
+		c.forgetRaces()
 		if invariant.Costly {
 			c.checkCounts()
 		}
@@ -129,42 +129,6 @@ func (r *replica) tickFollower() {
 		r.statusDirty = true
 		r.askWhetherGone()
 	}
-}
-
-// busyAppends is the threshold for a busy core: its leaders send this many messages with entries in a tick.
-const busyAppends = 12
-
-// delayCommit holds back a MsgApp that only announces a new commit index, and reports whether it did. It does so only
-// on a busy core. The range's next entries carry that index; if none follow, the next tick sends the message.
-func (r *replica) delayCommit(m *raftpb.Message) bool {
-	r.delayedCommits = slices.DeleteFunc(r.delayedCommits,
-		func(old *raftpb.Message) bool { return old.GetTo() == m.GetTo() })
-	if len(m.GetEntries()) > 0 {
-		r.c.appendsSent++
-		return false
-	}
-	busy := max(r.c.appendsSent, r.c.appendsBefore) >= busyAppends || fault.Buggify("delay-commit")
-	if !busy || !r.leads() || r.changeID != 0 || m.GetIndex() != r.log.last {
-		return false
-	}
-	r.delayedCommits = append(r.delayedCommits, m)
-	return true
-}
-
-func (r *replica) sendDelayedCommits() {
-	for _, m := range r.delayedCommits {
-		r.send(m)
-	}
-	r.delayedCommits = nil
-}
-
-// AnnounceCommit makes a leader tell its followers the commit index now, if it has held that back.
-func (c *Core) AnnounceCommit(id proto.RangeID) {
-	c.guard(func() {
-		if r := c.replicas[id]; r != nil {
-			r.sendDelayedCommits()
-		}
-	})
 }
 
 // tickLeader ticks raft while the range has work. When the range has been idle for HeartbeatTicks, the leader sends a
