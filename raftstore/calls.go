@@ -234,11 +234,38 @@ type waiters[T any] struct {
 	stopped bool
 }
 
-// waiter is one pending call. answered and value are written before done is closed, and read afterwards.
+// waiter is one pending call. Its fields are guarded by waiters.mu until ended is set.
 type waiter[T any] struct {
-	done     chan struct{}
+	wake     chan struct{} // capacity 1; signalled when the call ends, and shared by the calls of one add
+	ended    bool
 	answered bool // false: the store has stopped
 	value    T
+}
+
+// err returns the error of a call that has ended.
+func (c *waiter[T]) err() error {
+	if !c.answered {
+		return ErrStopped
+	}
+	return nil
+}
+
+// add registers calls under consecutive ids, and returns the first. It returns false if the store has stopped.
+func (w *waiters[T]) add(s *Calls, calls []waiter[T]) (first uint64, ok bool) {
+	n, wake := uint64(len(calls)), make(chan struct{}, 1)
+	first = s.lastID.Add(n) - n + 1
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.stopped {
+		return 0, false
+	}
+	if w.m == nil {
+		w.m = map[uint64]*waiter[T]{}
+	}
+	for i := range calls {
+		calls[i].wake, w.m[first+uint64(i)] = wake, &calls[i]
+	}
+	return first, true
 }
 
 // call posts an event to the core that owns the range, and waits for the answer. The event calls start on the core's
@@ -247,29 +274,20 @@ type waiter[T any] struct {
 func (w *waiters[T]) call(
 	ctx context.Context, s *Calls, rangeID proto.RangeID, start func(*replica.Core, uint64),
 ) (answer T, err error) {
-	callID, pending := s.lastID.Add(1), &waiter[T]{done: make(chan struct{})}
-	w.mu.Lock()
-	if w.stopped {
-		w.mu.Unlock()
+	calls := make([]waiter[T], 1)
+	callID, ok := w.add(s, calls)
+	if !ok {
 		return answer, errStoppedBefore
 	}
-	if w.m == nil {
-		w.m = map[uint64]*waiter[T]{}
-	}
-	w.m[callID] = pending
-	w.mu.Unlock()
 	if !s.cfg.Offer(rangeID, func(c *replica.Core) { start(c, callID) }) {
 		w.remove(callID)
 		return answer, rpcerr.Throttled("the store is busy", retryAfter)
 	}
-	if err := s.cfg.Wait.Await(ctx, pending.done); err != nil {
+	if err := s.cfg.Wait.Await(ctx, calls[0].wake); err != nil {
 		w.remove(callID)
 		return answer, err
 	}
-	if !pending.answered {
-		return answer, ErrStopped
-	}
-	return pending.value, nil
+	return calls[0].value, calls[0].err()
 }
 
 func (w *waiters[T]) remove(callID uint64) {
@@ -283,8 +301,8 @@ func (w *waiters[T]) answer(callID uint64, v T) {
 	defer w.mu.Unlock()
 	if pending := w.m[callID]; pending != nil {
 		delete(w.m, callID)
-		pending.value, pending.answered = v, true
-		close(pending.done)
+		pending.value, pending.answered, pending.ended = v, true, true
+		wait.Signal(pending.wake)
 	}
 }
 
@@ -293,7 +311,8 @@ func (w *waiters[T]) stop() {
 	defer w.mu.Unlock()
 	w.stopped = true
 	for _, pending := range w.m {
-		close(pending.done)
+		pending.ended = true
+		wait.Signal(pending.wake)
 	}
 	clear(w.m)
 }

@@ -106,31 +106,36 @@ func (s *Calls) Propose(ctx context.Context, id proto.RangeID, cmd *internalpb.C
 func (s *Calls) propose(ctx context.Context, id proto.RangeID,
 	post func(*replica.Core, uint64)) (o replica.Outcome, err error) {
 	o, err = s.proposals.call(ctx, s, id, post)
-	var full *rpcerr.ThrottledError
+	return o, s.proposalError(id, o, err)
+}
+
+// proposalError returns the result of Propose for an outcome, or for the error of waiters.call.
+func (s *Calls) proposalError(id proto.RangeID, o replica.Outcome, err error) error {
+	_, full := errors.AsType[*rpcerr.ThrottledError](err)
 	switch {
-	case errors.As(err, &full):
-		return o, err
+	case full:
+		return err
 	case errors.Is(err, errStoppedBefore):
-		return o, notLeader(id, 0)
+		return notLeader(id, 0)
 	case errors.Is(err, ErrStopped):
-		return o, rpcerr.Ambiguous("the node stopped while the write was in the log")
+		return rpcerr.Ambiguous("the node stopped while the write was in the log")
 	case err != nil:
-		return o, rpcerr.Ambiguous("the call ended while the write was in the log")
+		return rpcerr.Ambiguous("the call ended while the write was in the log")
 	}
 	switch o.Verdict {
 	case replica.Applied:
-		return o, nil
+		return nil
 	case replica.NotLeader:
-		return o, notLeader(id, s.leaderStore(id, o.Leader))
+		return notLeader(id, s.leaderStore(id, o.Leader))
 	case replica.StaleEpoch:
-		return o, &rpcerr.StaleEpochError{StaleEpoch: &vipkvpb.StaleEpoch{}}
+		return &rpcerr.StaleEpochError{StaleEpoch: &vipkvpb.StaleEpoch{}}
 	case replica.QueueFull:
 		s.cfg.OnQueueFull()
-		return o, rpcerr.Throttled(o.Reason, retryAfter)
+		return rpcerr.Throttled(o.Reason, retryAfter)
 	case replica.Refused:
-		return o, fmt.Errorf("range %d refused the command: %s", id, o.Reason)
+		return fmt.Errorf("range %d refused the command: %s", id, o.Reason)
 	}
-	return o, rpcerr.Ambiguous(o.Reason)
+	return rpcerr.Ambiguous(o.Reason)
 }
 
 // ChangeReplicas carries out one step of a membership change and returns the new descriptor.

@@ -11,7 +11,7 @@
 //   - A guard is a command's place in the queue for its latches.
 //   - A lane is the queue of one tenant's writes to one range.
 //   - A group is a sequence of writes from one lane that are replicated as a single log entry.
-//   - A wave is a set of one tenant's writes that start together in several lanes (wave.go).
+//   - A wave is a set of groups of any tenants and ranges that start together (wave.go).
 //   - A view is a snapshot of the store's applied state.
 //   - A range's epoch is a version number that changes when the range splits or merges.
 //   - The oracle is the cluster's source of strictly increasing timestamps.
@@ -32,11 +32,11 @@
 //  2. latches.Enter queues the write for its latches, which are granted in order of arrival. A write that holds all its
 //     latches is ready. If a caller times out and resends the request, the retry waits for the outcome of the write
 //     that is already in flight (attempts.go).
-//  3. lane.nextGroup forms a group from the ready writes, and adds any writes that are blocked only by members of that
-//     group.
-//  4. group.evaluate calls Begin again, since the writes may have waited, and takes all timestamps in one call to the
-//     oracle. It waits until the tenant is below its limit of concurrent evaluations (Config.EvaluationsMax), and takes
-//     a view. It calls Begin once more, to detect a split or a change of leader that happened before the view was
+//  3. A small write waits for the store's next wave, and any other starts at once. lane.formGroupLocked forms a group
+//     from the ready writes, and adds any writes that are blocked only by members of that group.
+//  4. Executor.evaluateAll calls Begin again, since the writes may have waited, and takes all timestamps of the wave in
+//     one call to the oracle. A group that runs alone waits until the tenant is below its limit of concurrent
+//     evaluations (Config.EvaluationsMax). Then evaluateAll takes a view. It calls Begin once more, to detect a split or a change of leader that happened before the view was
 //     taken. Then it calls mvcc.Evaluate for each write. Each write sees the effects of the earlier writes of its
 //     group.
 //  5. Engine.Propose replicates the group as one log entry, with the epoch and the term of the evaluation. When Propose
@@ -44,16 +44,16 @@
 //     (duplicate requests, failed conditions), Engine.Confirm is called instead of Propose, to check that this store
 //     still leads the range.
 //
-// Before step 1, the command waits for its tenant's share of the store (pace.go, package fair). In step 5, small groups
-// of different lanes may share a log entry (shared.go).
+// Before step 1, the command waits for its tenant's share of the store (pace.go, package fair). In step 5, the groups
+// of a wave are proposed together, and those of one range share a log entry (start.go).
 //
 // If a caller's context ends before the outcome is known, the caller gets an AmbiguousError. It gets the context's
 // error instead if the write is dropped without being evaluated (lane.leave).
 //
 // While a group is replicated, the next one is evaluated. groupsMax and groupBytesMax limit the groups in flight.
 // Writes that arrive meanwhile accumulate, so groups grow with the load. On an idle lane, a write starts at once. A
-// write that cannot share a log entry (write.ownEntry) is a group by itself. On a busy store, a tenant's writes to
-// many ranges start in waves, so that they form larger groups (wave.go).
+// write that cannot share a log entry (write.ownEntry) is a group by itself. On a busy store, a wave waits up to
+// waveWaitMax for further writes, but never for the outcome of a particular range.
 //
 // A read of the newest state (Get, Head, Read; command.readLatest) calls Begin, and waits for the writers that hold
 // latches in its spans (latches.Wait). Then it calls Confirm, takes a view, calls Begin again, and is evaluated. If the
@@ -76,6 +76,9 @@
 //
 // A follower read (command.readLocal) runs on any replica. It uses a cached closed timestamp or asks the leader for a
 // new one, waits until the replica has applied the corresponding log index, and is then evaluated locally.
+//
+// A round may subscribe to its lane (tap.go). The lane's groups then feed package push, and Executor.Poll returns their
+// changes. Executor.RunPushes closes timestamps for idle subscriptions.
 //
 // Garbage collection is a command without latches (Executor.Collect). It calls Begin, runs mvcc.Walk.Step on a view,
 // and proposes the deletions.
@@ -122,8 +125,8 @@
 //	I14. Once all ranges of a tenant have confirmed its fence (fence.go), every write of its clients that takes effect has
 //	    a timestamp below all that are handed out afterwards.
 //
-// Each group runs on its own goroutine, which exits once the group's outcome is known. A tenant has one more goroutine
-// while it has waves, and one for each lane of the wave in flight. Executor.Drain waits for all of them. No mutex is held
+// Each wave, and each group outside the waves, runs on its own goroutine, which exits once all its outcomes are known.
+// Executor.Drain waits for all of them. No mutex is held
 // while waiting. Executor.mu guards the map of lanes, and latches.mu guards one lane's latches and ready writes. The other
 // mutexes are described where they are declared.
 //
@@ -131,6 +134,6 @@
 // runs executors on an engine that loses proposals and responses (executor_test.go). txntest.RunEngine is the
 // conformance suite for implementations of Engine.
 //
-// Decided in ADR 0018 (shared log entries), 0021 (garbage), 0027 (waves), 0029 (gets), 0034 (follower reads),
+// Decided in ADR 0018 (shared log entries, waves), 0021 (garbage), 0029 (gets), 0034 (follower reads),
 // 0070 (fences).
 package txn

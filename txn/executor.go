@@ -63,6 +63,9 @@ type Engine interface {
 	// effect, so Begin must fail until the outcome of cmd is decided. On a stopping store, it is enough that Confirm
 	// and Propose fail.
 	Propose(ctx context.Context, id proto.RangeID, cmd *internalpb.Command) error
+	// ProposeAll is Propose for cmds[i] and the range ids[i], for all i at once. It calls ended with each result as soon
+	// as that is known, on the caller's goroutine, and returns after the last. ended must not block.
+	ProposeAll(ctx context.Context, ids []proto.RangeID, cmds []*internalpb.Command, ended func(i int, err error))
 }
 
 // Oracle hands out timestamps. Timestamps returns the first of count consecutive timestamps, which are all greater than
@@ -179,7 +182,6 @@ type Executor struct {
 	runners        sync.WaitGroup // goroutines that evaluate writes or wait for a proposal's outcome
 	windows        *windows
 	waves          waves
-	shared         sharedEntries
 	rows           *rowcache.Cache
 	intentQueues   intentQueues
 	advisory       advisory
@@ -209,9 +211,7 @@ func NewExecutor(cfg Config) *Executor {
 	e.evalSlots = wait.NewTurns[slotPoolID](cfg.EvaluationsMax, cfg.Wait)
 	e.pushes.joined = make(chan struct{}, 1)
 	e.mu.lanes = make(map[laneID]*lane)
-	e.waves.byTenant = make(map[proto.TenantID]*tenantWaves)
-	e.waves.groups = make(map[proto.TenantID]int)
-	e.shared.byRange = make(map[proto.RangeID]*rangeEntries)
+	e.waves.due = make(chan struct{}, 1)
 	e.intentQueues.byKey = make(map[string]queue)
 	e.heartbeats.deadlines = make(map[uint64]int64)
 	e.advisory.wait, e.advisory.waitersMax = cfg.Wait, cfg.LatchWaitersMax
@@ -317,22 +317,27 @@ func (c *command) attempt(ctx context.Context) (*mvcc.Response, error) {
 // caller sends the command to another node. That is safe because the command has had no effect yet.
 func (c *command) timestamps(ctx context.Context, count int) (first proto.Timestamp, err error) {
 	defer c.times.Stop(phase.Timestamp, c.times.Start())
-	return c.groupTimestamps(ctx, count)
+	first, err = c.e.timestamps(ctx, count)
+	return first, c.timestampError(err)
 }
 
-// groupTimestamps is timestamps for a group, which does its own timing.
-func (c *command) groupTimestamps(ctx context.Context, count int) (first proto.Timestamp, err error) {
-	first, err = c.e.cfg.Oracle.Timestamps(ctx, count)
+// timestampError returns the command's error for a result of Executor.timestamps.
+func (c *command) timestampError(err error) error {
 	if errors.Is(err, wait.ErrStopping) {
-		return 0, c.notLeader()
+		return c.notLeader()
 	}
-	if err != nil {
+	return err
+}
+
+// timestamps takes count consecutive timestamps from the oracle.
+func (e *Executor) timestamps(ctx context.Context, count int) (first proto.Timestamp, err error) {
+	if first, err = e.cfg.Oracle.Timestamps(ctx, count); err != nil {
 		return 0, fmt.Errorf("take %d timestamps: %w", count, err)
 	}
 	last := uint64(first) + uint64(count) - 1
 	for {
-		seen := c.e.maxSeenTS.Load()
-		if last <= seen || c.e.maxSeenTS.CompareAndSwap(seen, last) {
+		seen := e.maxSeenTS.Load()
+		if last <= seen || e.maxSeenTS.CompareAndSwap(seen, last) {
 			return first, nil
 		}
 	}

@@ -31,10 +31,7 @@ type write struct {
 	state    atomic.Int32  // writeWaiting, then writeTaken (group.evaluate) or writeDropped
 	ownEntry bool          // the write needs a log entry of its own
 	done     chan struct{} // closed when the outcome is known
-	// awaitsWave is true while the write waits for a wave (wave.go). Such a write does not start a group, but may join
-	// a group that another write starts. Guarded by latches.mu.
-	awaitsWave bool
-	queuedAt   phase.Mark // when a timed write entered its lane
+	queuedAt phase.Mark    // when a timed write entered its lane
 
 	callers  int  // number of callers that wait for the outcome; guarded by lane.attempts
 	answered bool // done is closed; guarded by lane.attempts
@@ -70,10 +67,10 @@ type lane struct {
 	ready  []*write // writes with all their latches, in the order in which they got them
 	groups int      // groups in flight, not counting those with group.ownEntry
 	bytes  int      // total write.bytes of these groups
+	// joined is the number of ready writes that the next wave knows of. If it is not 0, that wave lists the lane.
+	joined int
 
-	joinedWave bool // the lane is listed for its tenant's next wave; guarded by latches.mu
-
-	// evaluating is true from the call of nextGroup until the group is evaluated. Meanwhile ready writes gather for the
+	// evaluating is true from the forming of a group until it is evaluated. Meanwhile ready writes gather for the
 	// next group. A group with ownEntry does not set it.
 	evaluating atomic.Bool
 
@@ -91,12 +88,18 @@ func newLane(id laneID, waitersMax int, w wait.Scheduler) *lane {
 
 // group is a list of writes that become one log entry, in the order in which they take effect.
 type group struct {
+	lane     *lane
 	writes   []*write
 	guards   []*guard // guards of the writes, and abandoned guards that waited only for the group
 	ownEntry bool     // a single write with write.ownEntry set; not counted in lane.groups
 	overlaps bool     // some writes depend on earlier writes of the group
 	users    int      // initial len(writes); subtracted from lane.users at the end
 	bytes    int      // total write.bytes
+
+	share   waveShare       // zero if no wave has formed the group
+	firstTS proto.Timestamp // of the first write
+	err     error           // why the group ends without a proposal
+	sharer  *group          // the next group in the same log entry
 
 	proposal // set if the evaluation has left something to write
 
@@ -106,32 +109,50 @@ type group struct {
 	lapAt phase.Mark
 }
 
-// nextGroup forms the next group from the ready writes and any writes that are blocked only by members of the group. A
-// write that needs its own log entry forms a group by itself. nextGroup returns nil if no write is ready, all ready
-// writes wait for a wave, another group is being evaluated, or the lane is at its limit of groups in flight.
-//
-// joinWave is true if the caller must add the lane to the next wave: all its ready writes wait for a wave, and it has
-// not joined one yet. nextGroup then sets joinedWave, so that only one caller gets true.
-func (l *lane) nextGroup() (g *group, joinWave bool) {
+// mayStartLocked reports whether the lane has ready writes, evaluates no group, and is below its limits.
+func (l *lane) mayStartLocked() bool {
+	return len(l.ready) > 0 && !l.evaluating.Load() && l.groups < groupsMax && l.bytes < groupBytesMax
+}
+
+// nextGroup forms a group if the lane may start one, and one of its ready writes is large. If all are small, the caller
+// must pass the results listed and joining to Executor.joinWave.
+func (l *lane) nextGroup() (g *group, listed bool, joining int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.ready) == 0 {
-		return nil, false
+	if !l.mayStartLocked() {
+		return nil, false, 0
 	}
-	if !slices.ContainsFunc(l.ready, func(w *write) bool { return !w.awaitsWave }) {
-		joinWave, l.joinedWave = !l.joinedWave, true
-		return nil, joinWave
+	if slices.ContainsFunc(l.ready, isLarge) {
+		return l.formGroupLocked(), false, 0
 	}
-	if l.evaluating.Load() || l.groups >= groupsMax || l.bytes >= groupBytesMax {
-		return nil, false
+	listed, joining = l.joined > 0, max(0, len(l.ready)-l.joined)
+	l.joined += joining
+	return nil, listed, joining
+}
+
+// waveGroup forms the lane's group for a wave. It returns nil if a large write has taken the small ones along, or is
+// about to; the lane then joins a later wave if it needs one.
+func (l *lane) waveGroup() *group {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.joined = 0
+	if !l.mayStartLocked() || slices.ContainsFunc(l.ready, isLarge) {
+		return nil
 	}
+	return l.formGroupLocked()
+}
+
+// formGroupLocked forms a group from the ready writes and any writes that are blocked only by members of the group. A
+// write that needs its own log entry forms a group by itself.
+func (l *lane) formGroupLocked() (g *group) {
 	if w := l.ready[0]; w.ownEntry {
 		l.ready = slices.Delete(l.ready, 0, 1)
-		g = &group{writes: []*write{w}, guards: []*guard{w.guard}, users: 1, ownEntry: true}
+		g = &group{lane: l, writes: []*write{w}, guards: []*guard{w.guard}, users: 1, ownEntry: true}
 		l.tapGroup(g)
-		return g, false
+		return g
 	}
-	g = &group{}
+	n := min(len(l.ready), groupWritesMax)
+	g = &group{lane: l, writes: make([]*write, 0, n), guards: make([]*guard, 0, n)}
 	add := func(w *write) bool {
 		if n := len(g.writes); n > 0 && (n == groupWritesMax || g.bytes+w.bytes > groupBytesMax) {
 			return false
@@ -158,7 +179,7 @@ func (l *lane) nextGroup() (g *group, joinWave bool) {
 	l.bytes += g.bytes
 	l.evaluating.Store(true)
 	l.tapGroup(g)
-	return g, false
+	return g
 }
 
 // checkLatches asserts that no write outside the group holds a latch on any of the group's one-key spans (I1).

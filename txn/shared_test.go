@@ -6,6 +6,7 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/rpcerr"
@@ -17,20 +18,30 @@ import (
 	"github.com/vipkv/vipkv/txn/txntest"
 )
 
-// putForTenants writes one key for each of 40 tenants while no proposal ends. It returns the number of log entries and
-// each tenant's error. If split is true, the range's epoch changes before any entry is applied.
+// putForTenants writes one key for each of 40 tenants while other writes are in flight. It returns the number of
+// their log entries and each tenant's error. If split is true, the range's epoch changes before any entry is applied.
 func putForTenants(t *testing.T, v version.Version, split bool) (b *bench, entries int, errs []error) {
 	gate := make(chan struct{})
 	var mu sync.Mutex
-	b = newBench(func(proto.RangeID, *internalpb.Command) txntest.Fault {
+	b = newBench(func(_ proto.RangeID, cmd *internalpb.Command) txntest.Fault {
 		<-gate
 		mu.Lock()
 		defer mu.Unlock()
-		entries++
+		if writes := append(cmd.GetWrites().GetWrites(), cmd.GetWrite()); writes[0].Tenant <= 40 {
+			entries++
+		}
 		return txntest.None
 	}, func(c *txn.Config) { c.ClusterVersion = version.Fixed(v) })
 	errs = make([]error, 40)
 	var wg sync.WaitGroup
+	for i := range 36 { // enough in flight that the tenants wait for one wave
+		wg.Go(func() {
+			req := putRequest("k", "v")
+			req.Tenant = proto.TenantID(100 + i)
+			_, _ = execute(t.Context(), b.exec, req) // fails after a split
+		})
+		synctest.Wait()
+	}
 	for i := range errs {
 		wg.Go(func() {
 			req := putRequest("k", fmt.Sprint(i))
@@ -38,7 +49,7 @@ func putForTenants(t *testing.T, v version.Version, split bool) (b *bench, entri
 			_, errs[i] = execute(t.Context(), b.exec, req)
 		})
 	}
-	synctest.Wait()
+	time.Sleep(time.Second)
 	if split {
 		b.engine.Split(proto.FirstUserRange, []byte{0, 0, 0, 20})
 	}
@@ -49,7 +60,7 @@ func putForTenants(t *testing.T, v version.Version, split bool) (b *bench, entri
 }
 
 func TestTenantsShareAnEntryBehindItsGate(t *testing.T) {
-	for v, want := range map[version.Version]int{version.SharedEntries - 1: 40, version.SharedEntries: 3} {
+	for v, want := range map[version.Version]int{version.SharedEntries - 1: 40, version.SharedEntries: 1} {
 		synctest.Test(t, func(t *testing.T) {
 			b, entries, errs := putForTenants(t, v, false)
 			if err := errors.Join(errs...); err != nil || entries != want {

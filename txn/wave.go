@@ -2,138 +2,168 @@ package txn
 
 import (
 	"context"
+	"runtime"
+	"slices"
 	"sync"
 	"time"
 
-	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/fault"
+	"github.com/vipkv/vipkv/proto/wait"
 )
 
-// If small writes to many ranges all started immediately, most would need a log entry, a disk sync and several messages
-// of their own. So on a busy store they start in waves: while one wave is replicated, the tenant's next writes gather, and
-// then start together in all lanes. They share log entries within a range, and syncs and messages across ranges.
+// If each small write started on its own, most would need a call to the oracle, a view, a log entry, a disk sync and
+// several messages of their own. So the small writes of all tenants and ranges start in waves, and share all of these.
+// This file decides when a wave starts, and start.go carries it out.
+//
+// A wave starts at once on a store with little to do. Otherwise it starts when twice as many writes wait as are in
+// flight. So waves grow with the load, and the next one starts while the last outcomes of the previous one arrive.
 
 const (
-	// busyGroups is the number of groups in flight at which the steps of transactions (mvcc.Command.TxnStep) begin to wait.
-	// Other writes wait only if their own tenant has more groups in flight than one lane can have.
-	busyGroups = 4
-	// waveTimeMax bounds the wait for a wave, so that a stalled range does not stop the writes to other ranges.
-	waveTimeMax = 100 * time.Millisecond
+	// busyGroups is the number of groups in flight from which on a wave waits for company. A lane alone never waits.
+	busyGroups = groupsMax
+	// waveWaitMax bounds that wait. Afterwards the writes in flight no longer count, so a stalled range or a distant
+	// replica delays the others once, and only by this much.
+	waveWaitMax = 5 * time.Millisecond
+	// waveGroupsMax bounds the groups that one goroutine evaluates in a row.
+	waveGroupsMax = 64
+
+	// A write is small up to these limits, if it also latches only single keys and needs no entry of its own. Any other
+	// write starts at once, outside the waves, because its evaluation could keep other tenants waiting.
+	smallWriteBytes = 32 << 10
+	smallWriteSpans = 16
+	// A group of small writes leaves its wave above these limits, and continues on a goroutine of its own.
+	smallGroupWrites = 64
+	smallGroupBytes  = 128 << 10
 )
 
-// waves holds the state of the tenants that have a wave in flight. A tenant waits only for its own waves.
+// waves gathers the lanes for the store's next wave.
 type waves struct {
-	mu       sync.Mutex
-	byTenant map[proto.TenantID]*tenantWaves
-	groups   map[proto.TenantID]int // in flight; has no zeros
+	due chan struct{} // capacity 1; wakes the goroutine that waits to start the next wave
+
+	mu      sync.Mutex
+	lanes   []*lane // of the next wave; while there are any, one goroutine runs Executor.nextWave
+	waiting int     // their ready writes
+	// inFlight counts what the waves of this era have started and has no outcome yet. A new era begins when a wave has
+	// waited for waveWaitMax.
+	inFlight waveShare
 }
 
-type tenantWaves struct {
-	size int     // number of lanes in the wave in flight
-	next []*lane // the lanes that wait for the next wave
+// waveShare is an amount of work that was started in an era.
+type waveShare struct {
+	era            uint64
+	groups, writes int
 }
 
-// busyFor reports whether a tenant's write must wait for its next wave. step is true for a step of a transaction.
-func (e *Executor) busyFor(tenant proto.TenantID, step bool) bool {
-	if step && e.groupsInFlight.Load() >= busyGroups || fault.Buggify("wait-for-wave") {
-		return true
-	}
-	// A large wave in flight also counts as busy, even if most of its groups have ended.
-	e.waves.mu.Lock()
-	defer e.waves.mu.Unlock()
-	t := e.waves.byTenant[tenant]
-	return t != nil && t.size >= busyGroups || e.waves.groups[tenant] > groupsMax
+func (w *waves) isDueLocked() bool {
+	return w.inFlight.groups < busyGroups || w.waiting >= 2*w.inFlight.writes || len(w.lanes) >= waveGroupsMax
 }
 
-// countGroups adds n to the number of the tenant's groups in flight.
-func (w *waves) countGroups(tenant proto.TenantID, n int) {
+// count adds to the groups and writes in flight.
+func (w *waves) count(era uint64, groups, writes int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.groups[tenant] += n; w.groups[tenant] == 0 {
-		delete(w.groups, tenant)
+	if era == w.inFlight.era {
+		w.inFlight.groups += groups
+		w.inFlight.writes += writes
+	}
+	if len(w.lanes) > 0 && w.isDueLocked() {
+		wait.Signal(w.due)
 	}
 }
 
-// joinWave adds a lane to its tenant's next wave. If no wave is in flight, the next one starts at once.
-func (e *Executor) joinWave(ctx context.Context, l *lane) {
-	tenant := l.id.tenant
-	if inFlight := e.waves.add(l); inFlight {
-		return
+// joinWave adds writes of a lane to the next wave. listed is true if the lane has joined that wave already.
+func (e *Executor) joinWave(l *lane, listed bool, writes int) {
+	w := &e.waves
+	w.mu.Lock()
+	if !listed {
+		w.lanes = append(w.lanes, l)
 	}
+	w.waiting += writes
+	first := !listed && len(w.lanes) == 1
+	if !first && w.isDueLocked() {
+		wait.Signal(w.due)
+	}
+	w.mu.Unlock()
+	if first {
+		e.spawn(e.nextWave)
+	}
+}
+
+// spawn runs f on a goroutine for which Drain waits.
+func (e *Executor) spawn(f func()) {
 	e.runners.Add(1)
 	e.cfg.Wait.Go(func() {
 		defer e.runners.Done()
-		for lanes := e.waves.take(tenant); lanes != nil; lanes = e.waves.take(tenant) {
-			e.runWave(ctx, lanes)
-		}
+		f()
 	})
 }
 
-// add adds a lane to its tenant's next wave, and reports whether the tenant already had a wave in flight.
-func (w *waves) add(l *lane) (inFlight bool) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	t, inFlight := w.byTenant[l.id.tenant]
-	if !inFlight {
-		t = &tenantWaves{}
-		w.byTenant[l.id.tenant] = t
+// take waits until the next wave is due, and returns its lanes. Their writes count as in flight from then on.
+func (w *waves) take(s wait.Scheduler) ([]*lane, waveShare) {
+	runtime.Gosched() // let the calls that have arrived together join
+	if fault.Buggify("wait-for-wave") {
+		_ = s.Sleep(context.Background(), waveWaitMax) // this context never ends
 	}
-	t.next = append(t.next, l)
-	return inFlight
-}
-
-// take returns the lanes of a tenant's next wave. If there are none, it returns nil and forgets the tenant.
-func (w *waves) take(tenant proto.TenantID) (lanes []*lane) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	t := w.byTenant[tenant]
-	lanes, t.next, t.size = t.next, nil, len(t.next)
-	if lanes == nil {
-		delete(w.byTenant, tenant)
+	if lanes, share := w.takeIfDue(false); lanes != nil {
+		return lanes, share
 	}
-	return lanes
-}
-
-// runWave starts the writes that wait for a wave in the lanes. It returns when the first groups of half the lanes have
-// ended, or after waveTimeMax. To wait for all would let the slowest range set the pace of the others.
-func (e *Executor) runWave(ctx context.Context, lanes []*lane) {
-	var started []*write
-	for _, l := range lanes {
-		if first := l.endWaveWait(); first != nil {
-			started = append(started, first)
-		}
-		e.startGroups(ctx, l)
-	}
-	ctx, cancel := e.cfg.Wait.WithTimeout(ctx, waveTimeMax)
+	ctx, cancel := s.WithTimeout(context.Background(), waveWaitMax)
 	defer cancel()
-	ended := make(chan struct{}, len(started))
-	for _, w := range started {
-		e.runners.Add(1)
-		e.cfg.Wait.Go(func() {
-			defer e.runners.Done()
-			_ = e.cfg.Wait.Await(ctx, w.done)
-			ended <- struct{}{}
+	for {
+		overdue := s.Await(ctx, w.due) != nil
+		if lanes, share := w.takeIfDue(overdue); lanes != nil {
+			return lanes, share
+		}
+	}
+}
+
+func (w *waves) takeIfDue(overdue bool) ([]*lane, waveShare) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if overdue {
+		fault.Reached("wave-overdue")
+		w.inFlight = waveShare{era: w.inFlight.era + 1}
+	}
+	if !w.isDueLocked() {
+		return nil, waveShare{}
+	}
+	lanes, share := w.lanes, waveShare{w.inFlight.era, len(w.lanes), w.waiting}
+	w.lanes, w.waiting = make([]*lane, 0, len(lanes)), 0
+	w.inFlight.groups += share.groups
+	w.inFlight.writes += share.writes
+	return lanes, share
+}
+
+// nextWave waits for the next wave, forms a group in each of its lanes, and runs them.
+func (e *Executor) nextWave() {
+	lanes, expected := e.waves.take(e.cfg.Wait)
+	groups, writes := make([]*group, 0, len(lanes)), 0
+	for _, l := range lanes {
+		if g := l.waveGroup(); g != nil {
+			g.share = waveShare{expected.era, 1, len(g.writes)}
+			groups, writes = append(groups, g), writes+len(g.writes)
+		}
+	}
+	e.waves.count(expected.era, len(groups)-expected.groups, writes-expected.writes)
+	if len(groups) > 1 {
+		groups = slices.DeleteFunc(groups, func(g *group) bool {
+			leaves := !g.isSmall()
+			if leaves {
+				e.start(g)
+			}
+			return leaves
 		})
 	}
-	for range (len(started) + 1) / 2 {
-		_ = e.cfg.Wait.Await(ctx, ended)
+	for ; len(groups) > waveGroupsMax; groups = groups[waveGroupsMax:] {
+		e.start(groups[:waveGroupsMax]...)
 	}
+	e.run(groups)
 }
 
-// endWaveWait allows all ready writes to start, and returns the first of them. It returns nil if they have
-// already joined a group that another write started, or if the lane is full: its range may have stalled.
-func (l *lane) endWaveWait() (first *write) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.joinedWave = false
-	if len(l.ready) == 0 {
-		return nil
-	}
-	for _, w := range l.ready {
-		w.awaitsWave = false
-	}
-	if l.groups >= groupsMax {
-		return nil
-	}
-	return l.ready[0]
+func (g *group) isSmall() bool {
+	return len(g.writes) <= smallGroupWrites && g.bytes <= smallGroupBytes && !slices.ContainsFunc(g.writes, isLarge)
+}
+
+func isLarge(w *write) bool {
+	return w.ownEntry || w.bytes > smallWriteBytes || len(w.c.Spans) > smallWriteSpans || w.guard.multiKey
 }

@@ -1,6 +1,7 @@
 package txn_test
 
 import (
+	"context"
 	"fmt"
 	"sync"
 	"sync/atomic"
@@ -10,7 +11,11 @@ import (
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/storage"
+	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/txn"
 	"github.com/vipkv/vipkv/txn/mvcc"
 	"github.com/vipkv/vipkv/txn/txntest"
 )
@@ -24,7 +29,7 @@ func stepRequest(tenant proto.TenantID, key string) *mvcc.Request {
 	return req
 }
 
-// On a busy store, steps wait for their tenant's wave in flight, but not for long, and not for other tenants' waves.
+// On a busy store, the steps of all tenants wait for a wave, but not for long.
 func TestStepsStartInWaves(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGated()
@@ -44,11 +49,11 @@ func TestStepsStartInWaves(t *testing.T) {
 		for _, key := range []string{"a", "b", "c"} {
 			g.start(t, &wg, stepRequest(2, key))
 		}
-		expect(5, "during the first wave")
+		expect(4, "while few writes wait")
+		time.Sleep(5 * time.Millisecond)
+		expect(5, "after the writes in flight have stalled")
 		g.start(t, &wg, stepRequest(3, "a"))
-		expect(6, "after a step of another tenant")
-		time.Sleep(100 * time.Millisecond)
-		expect(7, "after the first wave has stalled")
+		expect(6, "when the stalled writes no longer count")
 		close(g.gate)
 		wg.Wait()
 		g.checkIdle(t)
@@ -75,7 +80,7 @@ func TestWaveDoesNotWaitForADroppedStep(t *testing.T) {
 	})
 }
 
-// A tenant's puts wait for waves only once it is busy in several ranges. A range that has stalled then holds up nobody.
+// A wave starts when twice as many puts wait as are in flight. Those in a full lane do not count, and a large one does not wait.
 func TestPutsToManyRangesStartInWaves(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newGated()
@@ -93,14 +98,17 @@ func TestPutsToManyRangesStartInWaves(t *testing.T) {
 		for i := range 4 {
 			put(proto.FirstUserRange, fmt.Sprint("l", i), i+1)
 		}
-		put(right, "r0", 5)
-		put(proto.FirstUserRange, "l4", 5) // its lane is full, so its wave ends at once
-		put(right, "r1", 6)
-		put(right, "r2", 6)
-		put(right, "r3", 6)
-		time.Sleep(100 * time.Millisecond)
-		if synctest.Wait(); g.count() != 7 {
-			t.Errorf("after the next wave: %d log entries, expected 7", g.count())
+		put(proto.FirstUserRange, "l4", 4) // its lane is full
+		for i := range 7 {
+			put(right, fmt.Sprint("r", i), 4)
+		}
+		put(right, "r7", 5)
+		put(right, "r8", 5)
+		large := putRequest("r9", string(make([]byte, 40<<10)))
+		large.Range, large.Epoch = right, 2
+		g.start(t, &wg, large)
+		if synctest.Wait(); g.count() != 6 {
+			t.Errorf("after a large put: %d log entries, expected 6", g.count())
 		}
 		close(g.gate)
 		wg.Wait()
@@ -144,6 +152,118 @@ func TestSlowRangeDoesNotSlowOtherRanges(t *testing.T) {
 		b.exec.Drain()
 		if n := puts.Load(); n < 28*300/6 {
 			t.Errorf("%d puts: a put to a fast range takes over 6 ms on average", n)
+		}
+	})
+}
+
+// counted counts the views that an executor opens and its calls to the oracle.
+type counted struct {
+	txn.Engine
+	txn.Oracle
+	views, calls atomic.Int32
+}
+
+func (c *counted) NewView() storage.View {
+	c.views.Add(1)
+	return c.Engine.NewView()
+}
+
+func (c *counted) Timestamps(ctx context.Context, count int) (proto.Timestamp, error) {
+	c.calls.Add(1)
+	return c.Oracle.Timestamps(ctx, count)
+}
+
+// twoRanges is a store with the range left, which has all keys of the first tenant and stalls until gate is closed, and
+// the range right, which has the further tenants.
+type twoRanges struct {
+	*bench
+	counted
+	gate    chan struct{}
+	right   proto.RangeID
+	entries atomic.Int32 // of right
+	wg      sync.WaitGroup
+}
+
+func newTwoRanges(t *testing.T) *twoRanges {
+	s := &twoRanges{gate: make(chan struct{})}
+	s.bench = newBench(func(id proto.RangeID, _ *internalpb.Command) txntest.Fault {
+		if id == proto.FirstUserRange {
+			<-s.gate
+		} else {
+			s.entries.Add(1)
+		}
+		return txntest.None
+	}, func(c *txn.Config) {
+		s.counted.Engine, s.counted.Oracle = c.Engine, c.Oracle
+		c.Engine, c.Oracle, c.ClusterVersion = &s.counted, &s.counted, version.Fixed(version.SharedEntries)
+	})
+	s.right = s.engine.Split(proto.FirstUserRange, keys.TenantPrefix(tenant+10))
+	t.Cleanup(func() {
+		close(s.gate)
+		s.wg.Wait()
+		s.exec.Drain()
+	})
+	return s
+}
+
+// put starts a put of the tenant with the given offset, and returns a channel for its version.
+func (s *twoRanges) put(t *testing.T, offset proto.TenantID, key string) chan uint64 {
+	r, done := putRequest(key, "v"), make(chan uint64, 1)
+	r.Tenant, r.Epoch = tenant+offset, 2
+	if offset >= 10 {
+		r.Range = s.right
+	}
+	s.wg.Go(func() {
+		resp, err := execute(context.Background(), s.exec, r)
+		if err != nil {
+			t.Error(err)
+		}
+		done <- mvcc.AnswerOf[*vipkvpb.PutResponse](resp).GetVersion()
+	})
+	synctest.Wait()
+	return done
+}
+
+func TestWaveSharesTheOracleAViewAndEntries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newTwoRanges(t)
+		for i := range 4 {
+			s.put(t, proto.TenantID(i), "stalls")
+		}
+		calls, views := s.calls.Load(), s.views.Load()
+		stalled := s.put(t, 0, "k")
+		var answers []chan uint64
+		for i := range 7 {
+			answers = append(answers, s.put(t, proto.TenantID(10+i%3), fmt.Sprint(i)))
+		}
+		if calls, views = s.calls.Load()-calls, s.views.Load()-views; calls != 1 || views != 1 || s.entries.Load() != 1 {
+			t.Errorf("%d calls to the oracle, %d views, %d entries", calls, views, s.entries.Load())
+		}
+		versions := map[uint64]bool{}
+		for _, answer := range answers {
+			if len(answer) == 0 {
+				t.Fatal("a put waits for another range of its wave")
+			}
+			versions[<-answer] = true
+		}
+		if len(versions) != 7 || len(stalled) > 0 {
+			t.Errorf("7 puts have the versions %v; the stalled one has %d", versions, len(stalled))
+		}
+	})
+}
+
+func TestStalledRangeStopsNoOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newTwoRanges(t)
+		for i := range 200 {
+			s.put(t, proto.TenantID(i%10), fmt.Sprint(i))
+		}
+		began := time.Now()
+		for i := range 100 {
+			<-s.put(t, 10, fmt.Sprint(i))
+		}
+		if took := time.Since(began); took > 10*time.Millisecond { // virtual time
+			t.Errorf("100 puts beside a stalled range have waited for %s", took)
 		}
 	})
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"runtime/debug"
 	"slices"
-	"time"
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/fault"
@@ -16,9 +15,6 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
-
-// evaluationTimeout bounds the total time that group.evaluate waits for the engine, the oracle and an evaluation slot.
-const evaluationTimeout = 5 * time.Second
 
 // write carries out a writing command: it queues the command for its latches, and waits until the command's log entry
 // is applied.
@@ -31,7 +27,6 @@ func (c *command) write(ctx context.Context) (*mvcc.Response, error) {
 	// or term is not grouped either, because a group takes both from its first write.
 	w := &write{c: c, term: c.state.Term, bytes: c.Price, done: make(chan struct{}),
 		ownEntry: c.At != 0 || c.Term != 0 || c.OwnEntry || c.Tenant == proto.SystemTenant}
-	w.awaitsWave = (c.TxnStep || !w.ownEntry) && c.e.busyFor(c.Tenant, c.TxnStep)
 	w.queuedAt = c.times.Start()
 	if c.RequestID != nil {
 		w.id = string((*c.RequestID).GetId())
@@ -54,7 +49,7 @@ func (c *command) write(ctx context.Context) (*mvcc.Response, error) {
 	if c.Settles {
 		c.wakePrewrites(ctx, w)
 	}
-	c.e.startGroups(context.WithoutCancel(ctx), l)
+	c.e.startGroups(l)
 	resp, err := l.outcome(ctx, w)
 	c.replicated = err == nil && w.replicated
 	return resp, err
@@ -77,119 +72,66 @@ func (l *lane) outcome(ctx context.Context, w *write) (*mvcc.Response, error) {
 	return w.resp, w.err
 }
 
-// startGroups starts as many groups as the lane's ready writes and limits allow. If the remaining writes all wait for a
-// wave, it adds the lane to the next wave.
-func (e *Executor) startGroups(ctx context.Context, l *lane) {
-	for {
-		g, joinWave := l.nextGroup()
-		if joinWave {
-			e.joinWave(ctx, l)
-		}
-		if g == nil {
-			return
-		}
-		e.runners.Add(1)
-		e.cfg.Wait.Go(func() {
-			defer e.runners.Done()
-			e.runGroup(ctx, l, g)
-		})
-	}
-}
-
-// runGroup evaluates a group, proposes its writes, and reports the outcomes. The latches are held until the outcome of
-// the proposal is known (I5). The next group is evaluated while this one is replicated.
-func (e *Executor) runGroup(ctx context.Context, l *lane, g *group) {
-	e.groupsInFlight.Add(1)
-	e.waves.countGroups(l.id.tenant, 1)
-	g.beginTiming()
-	cmd, err := g.evaluate(ctx)
-	if !g.ownEntry {
-		l.evaluating.Store(false)
-		e.startGroups(ctx, l)
-	}
-	if err == nil && cmd != nil {
-		g.cmd, g.batch = cmd, cmd.GetWrite().GetBatch() // propose may turn cmd into an entry of several groups
-		e.beforeProposal(l, g)
-		err = e.propose(ctx, l.id.rangeID, g, cmd)
-		g.lap(phase.Replicate)
-		e.afterOutcome(l, g, err)
-		for _, w := range g.writes {
-			w.replicated = true
-		}
-	}
-	e.groupsInFlight.Add(-1)
-	e.waves.countGroups(l.id.tenant, -1)
-	g.endTiming()
-	l.finish(g)
-	l.answer(err, g.writes...)
-	e.startGroups(ctx, l)
-	e.releaseLane(l, g.users)
-}
-
-// evaluate evaluates the group's writes one after the other, each at its own timestamp, and returns one command with
-// all their changes, or nil if there are none. The group holds all its latches while evaluate takes the timestamps
-// (I2).
-func (g *group) evaluate(ctx context.Context) (*internalpb.Command, error) {
-	g.writes = slices.DeleteFunc(g.writes, func(w *write) bool {
-		dropped := !w.state.CompareAndSwap(writeWaiting, writeTaken)
-		if dropped {
-			close(w.done) // no caller is left, but a wave may wait for the write
-		}
-		return dropped
-	})
+// begin takes the writes that are not dropped, and checks that this store still leads the range. The state of the first
+// write's command stands for the whole group.
+func (g *group) begin(ctx context.Context) error {
+	g.writes = slices.DeleteFunc(g.writes, func(w *write) bool { return !w.state.CompareAndSwap(writeWaiting, writeTaken) })
 	if len(g.writes) == 0 {
-		return nil, nil
+		return nil
 	}
-	c := g.writes[0].c // c.state is used for the whole group
-	ctx, cancel := c.e.cfg.Wait.WithTimeout(ctx, evaluationTimeout)
-	defer cancel()
-	err := c.begin(ctx, c.Term)
-	if err != nil {
-		return nil, err
+	c := g.writes[0].c
+	g.firstTS = c.At
+	return c.begin(ctx, c.Term)
+}
+
+func needsTimestamp(w *write) bool { return !w.c.HasTimestamp }
+
+func (g *group) needsTimestamps() bool {
+	return g.err == nil && g.firstTS == 0 && slices.ContainsFunc(g.writes, needsTimestamp)
+}
+
+// setTimestamps gives the writes consecutive timestamps from first on, or fails the group with the oracle's error.
+func (g *group) setTimestamps(first proto.Timestamp, err error) {
+	g.lap(phase.Timestamp)
+	if g.err = g.writes[0].c.timestampError(err); g.err != nil {
+		return
 	}
-	firstTS := c.At
-	needsTimestamp := func(w *write) bool { return !w.c.HasTimestamp }
-	if firstTS == 0 && slices.ContainsFunc(g.writes, needsTimestamp) {
-		firstTS, err = c.groupTimestamps(ctx, len(g.writes))
-		g.lap(phase.Timestamp)
+	g.firstTS = first
+	for i, w := range g.writes {
+		if needsTimestamp(w) {
+			w.guard.timestamp.Store(uint64(first) + uint64(i))
+		}
+	}
+}
+
+// evaluate evaluates the group's writes one after the other, each at its own timestamp. If they change anything, it sets
+// g.cmd and g.batch.
+func (g *group) evaluate(view storage.View) error {
+	c := g.writes[0].c
+	state := c.state
+	batch, delta, err := g.evaluateOn(view, state, g.firstTS)
+	if err != nil || batch.SizeBytes() == 0 {
+		return err
+	}
+	parts := new(struct { // one allocation
+		cmd   internalpb.Command
+		kind  internalpb.Command_Write
+		write internalpb.WriteCommand
+	})
+	write := &parts.write
+	write.Tenant, write.Batch, write.DeltaBytes = uint32(c.Tenant), batch.Bytes(), delta
+	// Give an erasure the next removal number, so that a replica refuses it if another command has removed versions
+	// since this view (see mvcc.Walk). An erasure is always the only write of its group.
+	if first := g.writes[0].result; c.Erases || first != nil && first.Removes {
+		stored, err := c.e.cfg.Engine.StateIn(view, c.Range)
 		if err != nil {
-			return nil, err
-		}
-		for i, w := range g.writes {
-			if needsTimestamp(w) {
-				w.guard.timestamp.Store(uint64(firstTS) + uint64(i))
-			}
-		}
-	}
-	var batch *storage.Batch
-	writeCmd := &internalpb.WriteCommand{Tenant: uint32(c.Tenant)}
-	err = c.withView(ctx, g.cache(), func(view storage.View) error {
-		if batch, writeCmd.DeltaBytes, err = g.evaluateOn(view, c.state, firstTS); err != nil {
 			return err
 		}
-		// Give an erasure the next removal number, so that a replica refuses it if another command has removed versions
-		// since this view (see mvcc.Walk). An erasure is always the only write of its group.
-		if first := g.writes[0].result; c.Erases || first != nil && first.Removes {
-			state, err := c.e.cfg.Engine.StateIn(view, c.Range)
-			if err != nil {
-				return err
-			}
-			writeCmd.Removal = state.Past.GetRemovals() + 1
-		}
-		return nil
-	})
-	g.lap(phase.Evaluate)
-	if err != nil {
-		return nil, err
+		write.Removal = stored.Past.GetRemovals() + 1
 	}
-	if batch.SizeBytes() == 0 {
-		return nil, g.confirm(ctx)
-	}
-	writeCmd.Batch = batch.Bytes()
-	return &internalpb.Command{
-		EpochVersion: c.state.Descriptor.GetEpoch().GetVersion(), EvalTerm: c.state.Term,
-		Kind: &internalpb.Command_Write{Write: writeCmd},
-	}, nil
+	g.cmd, g.batch, parts.kind.Write = &parts.cmd, write.Batch, write
+	g.cmd.EpochVersion, g.cmd.EvalTerm, g.cmd.Kind = state.Descriptor.GetEpoch().GetVersion(), state.Term, &parts.kind
+	return nil
 }
 
 // evaluateOn returns one batch with the changes of all writes. Write i gets the timestamp firstTS+i. A write that fails

@@ -14,6 +14,7 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/txn"
 	"github.com/vipkv/vipkv/txn/mvcc"
+	"github.com/vipkv/vipkv/txn/txntest"
 )
 
 // watchedLog calls a function before each proposal.
@@ -25,6 +26,10 @@ type watchedLog struct {
 func (l watchedLog) Propose(ctx context.Context, id proto.RangeID, cmd *internalpb.Command) error {
 	l.before(cmd)
 	return l.Engine.Propose(ctx, id, cmd)
+}
+
+func (l watchedLog) ProposeAll(ctx context.Context, ids []proto.RangeID, cmds []*internalpb.Command, ended func(int, error)) {
+	txntest.ProposeEach(ctx, l, ids, cmds, ended)
 }
 
 // newSlowWorld returns a world in which each log entry takes a millisecond.

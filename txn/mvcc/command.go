@@ -85,8 +85,6 @@ type Command struct {
 	HasTimestamp bool
 	// Settles is true if the command removes the intents of a transaction.
 	Settles bool
-	// TxnStep is true for the writes that a transaction's coordinator sends: prewrite, settle and forget.
-	TxnStep bool
 	// PointRead is true for a cheap read: a Get, a Head, or the closing of a timestamp. Such a read is exempt from the
 	// limit on a tenant's concurrent evaluations.
 	PointRead bool

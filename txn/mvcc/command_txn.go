@@ -78,7 +78,6 @@ func (c *Command) prewrite(r *internalpb.PrewriteRequest) error {
 		}
 		c.addMembers(r.Members)
 	}
-	c.TxnStep = true
 	lockOnly := c.latchLockOnlyKeys()
 	intents := len(r.Part.Mutations) + len(r.Part.Appends) + len(lockOnly)
 	c.Price += len(r.Primary) * intents // each intent has the primary key
@@ -137,7 +136,7 @@ func (c *Command) settle(r *internalpb.SettleRequest) error {
 	if commits != (r.Version != 0) {
 		return rpcerr.Invalid("settle.version", "must be set for a commit, and only then")
 	}
-	c.Kind, c.HasTimestamp, c.OneRange, c.TxnStep = KindWrite, true, true, true
+	c.Kind, c.HasTimestamp, c.OneRange = KindWrite, true, true
 	c.Price = versionOverhead*len(r.Keys) + min(int(r.Bytes), settleBytes)
 	c.Settles = commits || r.Step == internalpb.SettleRequest_STEP_ABORT
 	if commits && r.Bytes == 0 { // the sender does not know the transaction's size
@@ -158,7 +157,7 @@ func (c *Command) forget(r *internalpb.ForgetRequest) error {
 	if len(r.Transactions) == 0 {
 		return rpcerr.Invalid("forget", "needs transactions")
 	}
-	c.Kind, c.HasTimestamp, c.OneRange, c.TxnStep = KindWrite, true, true, true
+	c.Kind, c.HasTimestamp, c.OneRange = KindWrite, true, true
 	latched := map[string]bool{}
 	for _, t := range r.Transactions {
 		c.Price += versionOverhead + 2*len(t.Primary)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -36,7 +37,7 @@ func RunEngine(t *testing.T, open func(t *testing.T) Subject) {
 	for name, test := range map[string]func(*testing.T, *subject){
 		"AppliedIsSeen": appliedIsSeen, "StaleIsWithoutEffect": staleIsWithoutEffect, "Confirm": confirm,
 		"Concurrent": concurrent, "UnknownRange": unknownRange, "AfterSplit": afterSplit, "AfterLeaving": afterLeaving,
-		"RemovalRaisesSafePoint": removalRaisesSafePoint,
+		"RemovalRaisesSafePoint": removalRaisesSafePoint, "ProposeAll": proposeAll,
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { test(t, &subject{Subject: open(t)}) })
@@ -245,5 +246,23 @@ func afterLeaving(t *testing.T, s *subject) {
 	err := s.Engine.Propose(t.Context(), s.Range, write(state, "a"))
 	if !isRefusal(err) || s.seenNow(t, "a") {
 		t.Fatalf("Propose after the loss of leadership returned %v, want a refusal without effect", err)
+	}
+}
+
+// Each proposal of a ProposeAll gets its own result, once, and only when it is applied.
+func proposeAll(t *testing.T, s *subject) {
+	state := s.begin(t)
+	cmds := []*internalpb.Command{write(state, "0"), write(state, "1"), write(state, "2"), write(state, "3")}
+	cmds[1].EvalTerm--
+	results := map[int]int{}
+	s.Engine.ProposeAll(t.Context(), []ids.RangeID{s.Range, s.Range, s.Range + 1001, s.Range}, cmds, func(i int, err error) {
+		results[i]++
+		refused := i == 1 || i == 2
+		if refused && !isRefusal(err) || !refused && err != nil || s.seenNow(t, fmt.Sprint(i)) == refused {
+			t.Errorf("proposal %d: %v", i, err)
+		}
+	})
+	if want := map[int]int{0: 1, 1: 1, 2: 1, 3: 1}; !maps.Equal(results, want) {
+		t.Errorf("the numbers of results are %v", results)
 	}
 }

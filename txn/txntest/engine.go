@@ -223,6 +223,26 @@ func (e *Engine) Propose(_ context.Context, id ids.RangeID, cmd *internalpb.Comm
 	return nil
 }
 
+// ProposeAll implements txn.Engine.
+func (e *Engine) ProposeAll(ctx context.Context, ranges []ids.RangeID, cmds []*internalpb.Command, ended func(int, error)) {
+	ProposeEach(ctx, e, ranges, cmds, ended)
+}
+
+// ProposeEach implements txn.Engine.ProposeAll with concurrent calls of Propose.
+func ProposeEach(ctx context.Context, e txn.Engine, ranges []ids.RangeID, cmds []*internalpb.Command, ended func(int, error)) {
+	errs, done := make([]error, len(cmds)), make(chan int, len(cmds))
+	for i := range cmds {
+		go func() { // ProposeEach waits for it
+			errs[i] = e.Propose(ctx, ranges[i], cmds[i])
+			done <- i
+		}()
+	}
+	for range cmds {
+		i := <-done
+		ended(i, errs[i])
+	}
+}
+
 // applyLocked applies a write or a garbage collection command, after the checks that a real replica makes.
 func (e *Engine) applyLocked(r *ledRange, cmd *internalpb.Command) error {
 	if cmd.EpochVersion != r.desc.Epoch.Version {

@@ -78,8 +78,21 @@ type countedReplication struct {
 // Propose implements txn.Engine.
 func (r countedReplication) Propose(ctx context.Context, id proto.RangeID, cmd *internalpb.Command) error {
 	err := r.replication.Propose(ctx, id, cmd)
+	r.count(id, cmd, err)
+	return err
+}
+
+// ProposeAll implements txn.Engine.
+func (r countedReplication) ProposeAll(ctx context.Context, ids []proto.RangeID, cmds []*internalpb.Command, ended func(int, error)) {
+	r.replication.ProposeAll(ctx, ids, cmds, func(i int, err error) {
+		r.count(ids[i], cmds[i], err)
+		ended(i, err)
+	})
+}
+
+func (r countedReplication) count(id proto.RangeID, cmd *internalpb.Command, err error) {
 	if err != nil || r.onStored == nil {
-		return err
+		return
 	}
 	if w := cmd.GetWrite(); w != nil {
 		r.onStored(id, proto.TenantID(w.Tenant), w.DeltaBytes)
@@ -87,5 +100,4 @@ func (r countedReplication) Propose(ctx context.Context, id proto.RangeID, cmd *
 	for _, w := range cmd.GetWrites().GetWrites() {
 		r.onStored(id, proto.TenantID(w.Tenant), w.DeltaBytes)
 	}
-	return nil
 }
