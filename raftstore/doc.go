@@ -27,7 +27,7 @@
 //  1. Begin returns the descriptor and the term under which the caller evaluates its command.
 //  2. Propose registers a waiter and posts the command to the inbox of the worker that owns the range. If the inbox is
 //     full, Propose fails at once. The worker takes all pending events (worker.run), and Core.Propose checks
-//     leadership, term, epoch and queues.
+//     leadership, term, epoch and queues. ProposeAll does the same for several ranges, with one event for each worker.
 //  3. Core.Ready returns the effects, and worker.dispatch distributes them. Append messages to followers go to the
 //     Transport at once, in parallel with the store's own log write.
 //  4. The log writer (runWrites) gathers the log steps of all ranges into one batch with one sync (replica.Gather).
