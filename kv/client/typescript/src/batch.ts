@@ -1,0 +1,70 @@
+import { create } from '@bufbuild/protobuf'
+import { type Attempt, type Caller, invoke } from './caller.js'
+import { AmbiguousError, fromDetail, RequestOutsideWindowError, TailFullError, VipkvError } from './errors.js'
+import { RequestIdSchema } from './gen/vipkv/v1/request_pb.js'
+import { type AppendRequest, BatchAppendRequestSchema, Streams } from './gen/vipkv/v1/streams_pb.js'
+import { type Appended, appendedOf } from './records.js'
+import { ambiguous, classify, provesNoEffect } from './retry.js'
+
+interface Entry {
+  request: AppendRequest
+  appended?: Appended
+  /** The newest error of this append alone. */
+  error?: VipkvError | undefined
+  /** An attempt may have been executed. */
+  maybeDone: boolean
+}
+
+/** Ranks the error of an append. The highest one decides how the batch is retried; 0 means that no retry can help. */
+function rank(err: VipkvError | undefined): number {
+  if (err instanceof AmbiguousError) return 4 // the request id must be kept
+  if (err instanceof TailFullError) return 1 // its long pause would delay the others
+  if (err instanceof RequestOutsideWindowError) return err.clientId ? 0 : 2
+  return err && classify(err).retry ? 3 : 0
+}
+
+/** Appends to many streams. A retry sends only the appends that have no final outcome yet. */
+export async function batchAppend(
+  caller: Caller, appends: AppendRequest[], givenId: { id?: Uint8Array }, signal: AbortSignal | undefined,
+): Promise<PromiseSettledResult<Appended>[]> {
+  const requestId = create(RequestIdSchema, givenId), entries = appends.map((request): Entry => ({ request, maybeDone: false }))
+  let pending = entries
+
+  async function send(attempt: Attempt): Promise<void> {
+    // The node gets three quarters of the time, so that the outcomes that it has can arrive before the deadline.
+    const timeoutMs = Math.max(1, Math.floor((attempt.deadline - performance.now()) * 0.75))
+    const request = create(BatchAppendRequestSchema, { appends: pending.map((e) => e.request), requestId, timeoutMs })
+    const { outcomes } = await invoke(attempt, Streams.method.batchAppend, request, false).catch((err: unknown) => {
+      for (const e of pending) {
+        e.maybeDone ||= classify(err).maybeDone ?? false
+        e.error = undefined
+      }
+      throw err
+    })
+    pending = pending.filter((e, i) => {
+      const outcome = outcomes[i]
+      if (outcome?.appended) {
+        e.appended = appendedOf(outcome.appended)
+        return false
+      }
+      e.error = fromDetail(outcome?.error) ?? new AmbiguousError('the node has returned an outcome that this client cannot decode')
+      e.maybeDone ||= e.error instanceof AmbiguousError
+      return rank(e.error) > 0
+    })
+    const worst = pending.reduce<VipkvError | undefined>((err, e) => rank(e.error) > rank(err) ? e.error : err, undefined)
+    if (worst) throw worst
+  }
+
+  let failure: unknown
+  try {
+    if (entries.length > 0) await caller.run({ signal, write: create(BatchAppendRequestSchema), id: requestId, send })
+  } catch (err) {
+    // Whether an append is in doubt is decided for each one.
+    failure = err instanceof AmbiguousError ? err.cause ?? err : err
+  }
+  return entries.map((e) => {
+    if (e.appended) return { status: 'fulfilled', value: e.appended }
+    const err = e.error ?? failure
+    return { status: 'rejected', reason: e.maybeDone && !provesNoEffect(err, e.request) ? ambiguous(err) : err }
+  })
+}

@@ -1,0 +1,223 @@
+// The retry loop. Its invariants are those of the Go client:
+//   I1. Once an attempt may have been executed, all further attempts have the same request id.
+//   I2. After such an attempt, the call succeeds, or fails with an AmbiguousError, or with an error that proves that no
+//       attempt took effect.
+//   I3. A credential is sent only to servers that were verified against the authority that it names.
+import { create, type DescMethod, fromBinary, type Message, type MessageInitShape, type MessageShape, toBinary } from '@bufbuild/protobuf'
+import { MethodOptions_IdempotencyLevel } from '@bufbuild/protobuf/wkt'
+import { type Connection, pathOf } from './connection.js'
+import { Bearer, type Credential } from './credential.js'
+import * as errors from './errors.js'
+import { Gate } from './gate.js'
+import { KV } from './gen/vipkv/v1/kv_pb.js'
+import type { RequestId } from './gen/vipkv/v1/request_pb.js'
+import { type Node, type Pool, timeOf } from './pool.js'
+import { ambiguous, classify, provesNoEffect } from './retry.js'
+import { type Bounds, share, sleep } from './wait.js'
+
+export interface Settings {
+  timeoutMs: number
+  attemptTimeoutMs: number
+  /** Servers are verified against the authority in the credential. */
+  pinned: boolean
+}
+
+export interface RunOptions {
+  signal?: AbortSignal | undefined
+  /** Extends the timeouts of the call and of each attempt. */
+  extraMs?: number
+  /** How long the node may wait for something to happen before it answers. */
+  waitMs?: number | undefined
+  /** An earlier call has sent the same request, with an unknown outcome. */
+  resumed?: boolean
+  /** The call can be repeated at will, so it does not count as a write. */
+  harmless?: boolean
+}
+
+export interface Attempt extends Bounds {
+  node: Node
+  connection: Connection
+  authorization: string
+}
+
+/** What stays the same in all attempts of a call. */
+export interface Operation<T> extends RunOptions {
+  /** The request, if it is a write. */
+  write?: Message | undefined
+  /** The request's id. If it is empty, the first attempt fills it in. */
+  id?: RequestId | undefined
+  send(attempt: Attempt): Promise<T>
+}
+
+/** The state of a call across its attempts. */
+class Progress {
+  failures: Map<Node, number> | undefined
+  node: Node | undefined
+  authorization = ''
+  /** The newest attempt may have left this process. */
+  sent = false
+  /** The attempt timeout doubles each time this has grown by the number of nodes. */
+  timeouts = 0
+  pauses = 0
+  recurring = 0
+  renewedCredential = false
+  askedForTime = false
+  /** Set if only timeouts have followed it. */
+  keyError: errors.KeyUnavailableError | undefined
+
+  constructor(public maybeDone: boolean, readonly ownId: boolean) {}
+}
+
+/** Makes the calls of one credential. */
+export class Caller {
+  readonly #bearer: Bearer
+  /** The credential that was given to `connect`, which decides what cluster the pool trusts. */
+  readonly #root: Bearer
+  readonly #gate = new Gate(1024, 16_384)
+  /** When a node fails, all users whose inboxes are followed start again at once. They must not crowd out other calls. */
+  readonly #followTurns = new Gate(32, 32)
+
+  constructor(readonly pool: Pool, private readonly settings: Settings, credential: Credential, root?: Bearer) {
+    this.#bearer = new Bearer(credential, settings.pinned)
+    this.#root = root ?? this.#bearer
+  }
+
+  withCredential(credential: Credential): Caller {
+    return new Caller(this.pool, this.settings, credential, this.#root)
+  }
+
+  /** Makes a call for `followInbox` when it has its turn. The wait does not count towards the timeout. */
+  async inTurn<T>(signal: AbortSignal | undefined, call: () => Promise<T>): Promise<T> {
+    await this.#followTurns.enter({ deadline: Infinity, signal })
+    try {
+      return await call()
+    } finally {
+      this.#followTurns.leave(false)
+    }
+  }
+
+  /** Makes a unary call. A request that has an id field must have the field `requestId`, if only an empty one. */
+  async call<M extends DescMethod>(method: M, init: MessageInitShape<M['input']>, options: RunOptions): Promise<MessageShape<M['output']>> {
+    const request: Message & { requestId?: RequestId, append?: { requestId?: RequestId } } = create(method.input, init)
+    const reads = options.harmless ?? method.idempotency === MethodOptions_IdempotencyLevel.NO_SIDE_EFFECTS
+    const send = (attempt: Attempt) => invoke(attempt, method, request, Boolean(options.waitMs))
+    const response = await this.run({ ...options, write: reads ? undefined : request, id: (request.append ?? request).requestId, send })
+    // The version of a duplicate or of a number may be old.
+    const { version, duplicate, value } = response as { version?: bigint, duplicate?: boolean, value?: unknown }
+    if (duplicate === false && version && value === undefined) this.pool.clock.observe(timeOf(version))
+    return response
+  }
+
+  /** Makes attempts until one succeeds, one fails for good, or the time is up. */
+  async run<T>(op: Operation<T>): Promise<T> {
+    const extraMs = (op.extraMs ?? 0) + Math.min(op.waitMs ?? 0, 60_000)
+    const bounds = { deadline: performance.now() + this.settings.timeoutMs + extraMs, signal: op.signal }
+    const p = new Progress(op.resumed ?? false, op.id?.id.length === 0)
+    for (;;) {
+      try {
+        return await this.#attempt(op, p, bounds, extraMs)
+      } catch (err) {
+        const pauseMs = this.#judge(op, p, err)
+        if (pauseMs === undefined || performance.now() + pauseMs >= bounds.deadline) throw finalError(op, p, err)
+        await sleep(pauseMs, op.signal).catch((reason: unknown) => { throw finalError(op, p, reason) })
+      }
+    }
+  }
+
+  async #attempt<T>(op: Operation<T>, p: Progress, bounds: Bounds, extraMs: number): Promise<T> {
+    const { pool } = this
+    p.sent = false
+    p.node = undefined
+    op.signal?.throwIfAborted()
+    pool.closed.throwIfAborted()
+    const turn = op.waitMs ? undefined : this.#gate.enter(bounds)
+    if (turn) await turn
+    let overloaded = false
+    try {
+      const header = this.#bearer.header()
+      const authorization = p.authorization = typeof header === 'string' ? header : await share(bounds, header)
+      if (this.settings.pinned && this.#bearer.authority !== pool.authority) await this.#checkAuthority(bounds)
+      const node = p.node = pool.pick(p.failures)
+      const limitMs = this.settings.attemptTimeoutMs * 2 ** Math.min(Math.floor(p.timeouts / pool.nodes.length), 6) + extraMs
+      const deadline = pool.nodes.length > 1 ? Math.min(bounds.deadline, performance.now() + limitMs) : bounds.deadline
+      let attempt: Attempt | undefined
+      while (!attempt) { // nothing is awaited between finding room on a connection and taking it
+        const connection = node.available(), next = { node, authorization, deadline, signal: op.signal }
+        if (!connection) await share(next, node.connect())
+        else if (op.id?.id.length === 0 && !pool.clock.known && !p.askedForTime) await share(next, this.#askForTime({ ...next, connection }, p))
+        else attempt = { ...next, connection }
+      }
+      if (op.id?.id.length === 0) op.id.id = pool.clock.newId()
+      op.signal?.throwIfAborted()
+      pool.closed.throwIfAborted()
+      p.sent = true
+      const answer = await op.send(attempt)
+      node.lastAnswer = performance.now()
+      node.avoidUntil = 0
+      return answer
+    } catch (err) {
+      overloaded = err instanceof errors.TimeoutError || err instanceof errors.ThrottledError
+      throw err
+    } finally {
+      if (!op.waitMs) this.#gate.leave(overloaded)
+    }
+  }
+
+  /** Fails unless the credential names the authority by which the pool verifies its nodes (I3). */
+  async #checkAuthority(bounds: Bounds): Promise<void> {
+    if (!this.#root.authority) await share(bounds, Promise.resolve(this.#root.header()))
+    this.pool.authority ||= this.#root.authority
+    if (this.#bearer.authority === this.pool.authority) return
+    throw new errors.UnauthenticatedError('the credential is for another cluster, or names another certificate authority than ' +
+      'the one with which the client was connected: call connect() for it')
+  }
+
+  /** If the node refuses to tell the time, the id has this machine's, and the refusal of a wrong id corrects that. */
+  async #askForTime(attempt: Attempt, p: Progress): Promise<void> {
+    const { clock } = this.pool
+    clock.asking ??= invoke({ ...attempt, signal: undefined }, KV.method.locate, create(KV.method.locate.input, { limit: 1 }), false)
+      .then(({ nowMs }) => { clock.observe(Number(nowMs)) }, (err: unknown) => { if (classify(err).silent) throw err })
+      .finally(() => { clock.asking = undefined })
+    await clock.asking
+    p.askedForTime = true
+  }
+
+  /** Takes note of an attempt's error. It returns the pause before the next attempt, or undefined if there is none. */
+  #judge(op: Operation<unknown>, p: Progress, err: unknown): number | undefined {
+    const v = classify(err), { pool } = this, timeout = err instanceof errors.TimeoutError
+    if (p.sent && v.maybeDone && op.write) p.maybeDone = true
+    if (!timeout) p.keyError = err instanceof errors.KeyUnavailableError ? err : undefined
+    if (!p.node || op.signal?.aborted) return undefined
+    if (err instanceof errors.RequestOutsideWindowError) {
+      pool.clock.observe(err.nowMs)
+      if (op.id && p.ownId && !p.maybeDone && !err.clientId) { // I1
+        op.id.id = pool.clock.newId()
+        v.retry = true
+      }
+    }
+    if (err instanceof errors.UnauthenticatedError && !p.renewedCredential) {
+      v.retry = p.renewedCredential = this.#bearer.refused(p.authorization)
+    }
+    // A node that answers other calls is busy rather than down, so it gets the call again, with twice the time.
+    const busy = timeout && performance.now() - p.node.lastAnswer < this.settings.attemptTimeoutMs / 6
+    if (timeout) p.timeouts += busy ? pool.nodes.length + 1 : 1
+    if (v.silent && !busy) pool.avoid(p.node)
+    if (!busy && !v.pauseMs) (p.failures ??= new Map<Node, number>()).set(p.node, (p.failures.get(p.node) ?? 0) + 1)
+    if (!v.retry || v.likelyToRecur && ++p.recurring >= 3) return undefined
+    const backoffMs = Math.min(10 * 2 ** p.pauses++, 500)
+    return Math.max(backoffMs * (1 + Math.random()) / 2, v.pauseMs ?? 0)
+  }
+}
+
+/** Sends a request once. */
+export async function invoke<M extends DescMethod>(a: Attempt, method: M, request: Message, waits: boolean): Promise<MessageShape<M['output']>> {
+  const response = await a.node.call(a.connection, pathOf(method), toBinary(method.input, request), a.authorization, a, waits)
+  return fromBinary<M['output']>(method.output, response)
+}
+
+/** Returns the error for the caller (I2). */
+function finalError(op: Operation<unknown>, p: Progress, last: unknown): unknown {
+  const err = last instanceof errors.TimeoutError ? p.keyError ?? last : last
+  // Only the node's answer proves anything. An error that arose here says nothing about an earlier attempt.
+  return p.maybeDone && op.write && !(p.sent && provesNoEffect(err, op.write)) ? ambiguous(err) : err
+}

@@ -1,0 +1,110 @@
+import { create } from '@bufbuild/protobuf'
+import * as args from './args.js'
+import { Caller } from './caller.js'
+import * as c from './changes.js'
+import { RecordConsumer } from './consume-records.js'
+import { ChangeConsumer, type ConsumeOptions } from './consume.js'
+import { Conversations } from './conversations.js'
+import type { Credential } from './credential.js'
+import { invalid } from './errors.js'
+import { WatchStartSchema } from './gen/vipkv/v1/watch_pb.js'
+import { Keys } from './keys.js'
+import { Pool } from './pool.js'
+import type { StreamRecord } from './records.js'
+import { Streams } from './streams.js'
+import type { Tx } from './txn.js'
+import { follow } from './watch.js'
+
+export interface ConnectOptions {
+  /** host:port of nodes, as an array or with commas. The client uses only these. Default: VIPKV_ENDPOINTS. */
+  endpoints?: string | string[] | undefined
+  /** It also identifies the cluster, so TLS needs no configuration. Default: VIPKV_CREDENTIAL. */
+  credential?: Credential | undefined
+  /** Certificates in PEM form to trust instead of the cluster's authority, for a proxy that terminates TLS. */
+  ca?: args.Data | undefined
+  /** No TLS, for nodes on this machine that were started with --plaintext. Default: VIPKV_PLAINTEXT. */
+  plaintext?: boolean | undefined
+  /** Bounds a call with all its retries. Default: 10 s. */
+  timeoutMs?: number | undefined
+  /** Bounds an attempt while there are other nodes to try. It doubles when all have timed out. Default: 1 s. */
+  attemptTimeoutMs?: number | undefined
+}
+
+/** Returns a client. It connects with its first call, so a cluster that is down fails that call and not this one. */
+export function connect(options?: ConnectOptions): Client {
+  const { env } = process, duration = args.between(1, 86_400_000)
+  const o = args.fields(options, {
+    endpoints: (value, name) => typeof value === 'string' ? value.split(',') : args.list(args.text)(value, name),
+    credential: (value, name) => typeof value === 'function' ? value as Credential : args.text(value, name),
+    ca: args.data, plaintext: args.flag, timeoutMs: duration, attemptTimeoutMs: duration,
+  })
+  const endpoints = (o.endpoints ?? env.VIPKV_ENDPOINTS?.split(',') ?? []).map((endpoint) => endpoint.trim()).filter(Boolean)
+  const plaintext = o.plaintext ?? /^(1|t|true)$/i.test(env.VIPKV_PLAINTEXT ?? '')
+  const credential = o.credential ?? env.VIPKV_CREDENTIAL
+  if (!credential) throw invalid('credential', 'none given: pass it, or set VIPKV_CREDENTIAL')
+  if (o.ca && (plaintext || !o.ca.includes('-----BEGIN CERTIFICATE-----'))) throw invalid('ca', 'must be certificates in PEM form, and needs TLS')
+  const settings = { timeoutMs: o.timeoutMs ?? 10_000, attemptTimeoutMs: o.attemptTimeoutMs ?? 1000, pinned: !plaintext && !o.ca }
+  return new Client(new Caller(new Pool(endpoints, plaintext, o.ca), settings, credential), true)
+}
+
+/**
+ * Talks to a cluster as one tenant. It retries each call on other nodes, and each write takes effect at most once. A write
+ * whose outcome stays unknown fails with an AmbiguousError.
+ */
+export class Client extends Keys {
+  readonly streams: Streams
+  readonly conversations: Conversations
+  readonly #ownsConnections: boolean
+
+  /** @internal */
+  constructor(caller: Caller, ownsConnections: boolean) {
+    super(caller)
+    this.streams = new Streams(caller)
+    this.conversations = new Conversations(caller)
+    this.#ownsConnections = ownsConnections
+  }
+
+  /** Returns a client for another credential of the same cluster. It shares the connections, so it is cheap and needs no close. */
+  withCredential(credential: Credential): Client {
+    return new Client(this.caller.withCredential(credential), false)
+  }
+
+  /** Returns one batch of changes. Calls that pass on its token return each change exactly once. */
+  async changes(target: c.Target, options?: c.ChangesOptions): Promise<c.ChangesPage> {
+    return c.readChanges(this.caller, c.targetOf(target), options)
+  }
+
+  /**
+   * Yields changes as they are committed. The first batch is empty, and says that the watch has begun. From then on it
+   * reconnects by itself, until the loop is left or the signal aborts. After a reconnect, a watch on several ranges may
+   * repeat changes above the last `resolved`. It never skips one, but fails with a GapError.
+   */
+  async *watch(target: c.Target, options?: c.WatchOptions): AsyncGenerator<c.Batch, void, undefined> {
+    const { signal, ...o } = args.fields(options, c.watchChecks)
+    for await (const { changes, token, resolved } of follow(this.caller, create(WatchStartSchema, { target: c.targetOf(target), ...o }), signal)) {
+      yield { changes: changes.map(c.changeOf), token: Buffer.from(token), resolved }
+    }
+  }
+
+  /**
+   * Calls `f` with the changes of a target, and commits what it writes to `tx` together with the new position. So each
+   * change has exactly one effect in the store, even if the consumer crashes or several run with one cursor. `f` may run
+   * more than once for a change. The call ends only with an error: that of `f`, the signal's reason, or a GapError.
+   */
+  async consume(target: c.Target, options: ConsumeOptions, f: (tx: Tx, changes: c.Change[]) => unknown): Promise<never> {
+    return new ChangeConsumer(this.caller, c.targetOf(target), options, f, false).run()
+  }
+
+  /**
+   * Like `consume`, for the records of one stream without their later edits. It may be stopped for as long as the stream
+   * keeps its records; otherwise it fails with a BelowFloorError.
+   */
+  async consumeRecords(stream: string, options: ConsumeOptions, f: (tx: Tx, records: StreamRecord[]) => unknown): Promise<never> {
+    return new RecordConsumer(this.caller, c.targetOf({ stream: args.text(stream, 'stream') }), options, f, true).run()
+  }
+
+  /** Closes the connections, so that the process can end. Calls in progress fail. On a client from `withCredential` it does nothing. */
+  close(): void {
+    if (this.#ownsConnections) this.caller.pool.close()
+  }
+}

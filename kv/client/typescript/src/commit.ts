@@ -1,0 +1,100 @@
+import { create } from '@bufbuild/protobuf'
+import * as args from './args.js'
+import type { Caller } from './caller.js'
+import { AmbiguousError, invalid } from './errors.js'
+import * as pb from './gen/vipkv/v1/kv_pb.js'
+import { rangeOf, type Span, spanChecks } from './reads.js'
+import { type Append, type Appended, appendedOf, newAppend } from './records.js'
+
+/** The outcome of a write. */
+export interface Written {
+  /** The commit timestamp. */
+  version: bigint
+  /** An earlier attempt had made the write. */
+  duplicate: boolean
+}
+
+export interface Committed extends Written {
+  /** One for each append, in their order. */
+  appended: Appended[]
+}
+
+export type Mutation =
+  | { key: args.Data, value: args.Data, ttlMs?: number | undefined }
+  | { key: args.Data, delete: true }
+  | { key: args.Data, add: number | bigint }
+  | { key: args.Data, setMax: number | bigint }
+
+/** Changes that are made together if all conditions hold. */
+export interface Commit {
+  /** Each key must have this version. 0n means that it must not exist. */
+  conditions?: { key: args.Data, version: bigint }[] | undefined
+  /** No key of each span may have been written or deleted after the timestamp `since`. */
+  unchanged?: (Span & { since: bigint })[] | undefined
+  /** At most one for each key. */
+  mutations?: Mutation[] | undefined
+  /** At most one for each stream. */
+  appends?: Append[] | undefined
+}
+
+/** The AmbiguousError of a commit or a transaction. */
+export class UnresolvedError extends AmbiguousError {
+  readonly #again: (signal: AbortSignal | undefined) => Promise<Committed>
+
+  /** @internal */
+  constructor(err: AmbiguousError, again: (signal: AbortSignal | undefined) => Promise<Committed>) {
+    super(err.message, { cause: err.cause })
+    this.#again = again
+  }
+
+  /**
+   * Sends the commit again with its request id. It returns the result if the commit was made, and otherwise makes it now
+   * if its conditions still hold. After another UnresolvedError the outcome is still unknown, and after 10 minutes it
+   * stays so. Any other error proves that the commit has no effect.
+   */
+  async resolve(options?: args.CallOptions): Promise<Committed> {
+    return this.#again(args.fields(options, { signal: args.signal }).signal)
+  }
+}
+
+/** @internal */
+export async function sendCommit(caller: Caller, request: pb.CommitRequest, signal: AbortSignal | undefined, resumed = false): Promise<Committed> {
+  // An attempt that times out is aborted, so without more time a large commit might never finish.
+  const bytes = request.mutations.reduce((sum, m) => sum + m.key.length + m.value.length, 0)
+  const extraMs = 1000 * ((bytes >> 20) + (request.mutations.length >> 12))
+  try {
+    const { version, duplicate, appended } = await caller.call(pb.KV.method.commit, request, { signal, extraMs, resumed })
+    return { version, duplicate, appended: appended.map(appendedOf) }
+  } catch (err) {
+    throw err instanceof AmbiguousError ? new UnresolvedError(err, (next) => sendCommit(caller, request, next, true)) : err
+  }
+}
+
+/** @internal */
+export function commitRequest(commit: unknown, requestId: { id?: Uint8Array }): pb.CommitRequest {
+  const checks = { conditions: args.list(condition), unchanged: args.list(unchanged), mutations: args.list(mutation), appends: args.list(newAppend) }
+  return create(pb.CommitRequestSchema, { ...args.fields(commit, checks, 'commit'), requestId })
+}
+
+function condition(value: unknown, name: string): pb.Condition {
+  const c = args.fields(value, { key: args.data, version: args.versionOrZero }, name)
+  return create(pb.ConditionSchema, { key: args.required(c.key, `${name}.key`), version: args.required(c.version, `${name}.version`) })
+}
+
+function unchanged(value: unknown, name: string): pb.Unchanged {
+  const u = args.fields(value, { ...spanChecks, since: args.version }, name), range = rangeOf(u)
+  if (!range) throw invalid(name, 'is an empty span')
+  return create(pb.UnchangedSchema, { ...range, since: args.required(u.since, `${name}.since`) })
+}
+
+function mutation(value: unknown, name: string): pb.Mutation {
+  const { add, setMax, ...m } = args.fields(value,
+    { key: args.data, value: args.data, ttlMs: args.lifetime, delete: args.flag, add: args.integer, setMax: args.integer }, name)
+  if ([m.value !== undefined, m.delete, add !== undefined, setMax !== undefined].filter(Boolean).length !== 1) {
+    throw invalid(name, 'needs exactly one of value, delete, add and setMax')
+  }
+  const message = create(pb.MutationSchema, { ...m, key: args.required(m.key, `${name}.key`) })
+  if (add !== undefined) message.number = { case: 'add', value: add }
+  if (setMax !== undefined) message.number = { case: 'setMax', value: setMax }
+  return message
+}

@@ -1,0 +1,156 @@
+import { isIP } from 'node:net'
+import { checkServerIdentity } from 'node:tls'
+import { create, type DescMethod, fromBinary, type MessageInitShape, type MessageShape, toBinary } from '@bufbuild/protobuf'
+import * as grpc from '@grpc/grpc-js'
+import { fromCode, fromStatus, UnavailableError, UntrustedServerError, type VipkvError } from './errors.js'
+import type { Address } from './trust.js'
+import { type Bounds, within } from './wait.js'
+
+/** A node serves 1,024 calls on a connection. Further ones would wait without an error. */
+const callsMax = 1000
+/** Enough for a commit of 16 MiB with its framing. */
+const messageBytesMax = 32 << 20
+
+const channelOptions: grpc.ChannelOptions = {
+  'grpc.max_receive_message_length': messageBytesMax,
+  'grpc.max_send_message_length': messageBytesMax,
+  'grpc.keepalive_time_ms': 10_000,
+  'grpc.keepalive_timeout_ms': 5000,
+  'grpc.enable_retries': 0,
+  'grpc.enable_channelz': 0,
+  'grpc.enable_http_proxy': 0,
+  'grpc.service_config_disable_resolution': 1,
+  'grpc.use_local_subchannel_pool': 1,
+  'grpc-node.flow_control_window': 4 << 20,
+}
+
+/** The client's end of a streaming call. */
+export interface Duplex<T> {
+  write(message: T): void
+  /** Closes the client's side. */
+  end(): void
+  cancel(err: VipkvError): void
+}
+
+export interface DuplexEvents<T> {
+  opened?(): void
+  message(message: T): void
+  /** Called once, and last. */
+  ended(err: VipkvError): void
+}
+
+/**
+ * One established connection to a node. It is not used again after it has broken, so a request that found no
+ * connection has certainly not been sent.
+ */
+export class Connection {
+  readonly #client: grpc.Client
+  /** A function for each call in progress, which ends it. */
+  readonly #calls = new Set<(err: VipkvError) => void>()
+
+  private constructor(client: grpc.Client) {
+    this.#client = client
+  }
+
+  /** Connects with TLS, or without it if there are no roots. */
+  static async open(address: Address, roots: Buffer | undefined, bounds: Bounds): Promise<Connection> {
+    let refusal: Error | undefined
+    const credentials = !roots ? grpc.credentials.createInsecure()
+      : grpc.credentials.createSsl(roots, null, null, { checkServerIdentity: (_, c) => refusal = checkServerIdentity(address.host, c) })
+    // Newer versions of Node.js refuse to send an IP address as the server's name.
+    const name = roots && isIP(address.host) ? { 'grpc.ssl_target_name_override': 'vipkv' } : {}
+    const client = new grpc.Client(`dns:${address.name}`, credentials, { ...channelOptions, ...name })
+    const channel = client.getChannel()
+    try {
+      return await within(bounds, (resolve, reject) => {
+        const check = () => {
+          const state = channel.getConnectivityState(true)
+          if (state === grpc.connectivityState.READY) {
+            resolve(new Connection(client))
+          } else if (state === grpc.connectivityState.IDLE || state === grpc.connectivityState.CONNECTING) {
+            channel.watchConnectivityState(state, Infinity, check)
+          } else {
+            reject(refusal ? new UntrustedServerError(`${address.name}: ${refusal.message}: start the node with --names ${address.host}`)
+              : new UnavailableError(`cannot connect to ${address.name}`))
+          }
+        }
+        check()
+        return undefined
+      })
+    } catch (err) {
+      client.close()
+      throw err
+    }
+  }
+
+  get broken(): boolean {
+    return this.#client.getChannel().getConnectivityState(false) !== grpc.connectivityState.READY
+  }
+
+  get full(): boolean {
+    return this.#calls.size >= callsMax
+  }
+
+  get idle(): boolean {
+    return this.#calls.size === 0
+  }
+
+  unary(path: string, request: Uint8Array, authorization: string, bounds: Bounds): Promise<Uint8Array> {
+    return within(bounds, (resolve, reject) => {
+      const deadline = Date.now() + bounds.deadline - performance.now()
+      const call = this.#client.makeUnaryRequest(path, asBuffer, (answer) => answer, request, headers(authorization), { deadline }, (err, answer) => {
+        this.#calls.delete(end)
+        if (err) reject(errorOf(err))
+        else resolve(answer ?? Buffer.alloc(0))
+      })
+      const end = (err: VipkvError) => {
+        reject(err)
+        call.cancel()
+      }
+      this.#calls.add(end)
+      return () => { call.cancel() }
+    })
+  }
+
+  duplex<M extends DescMethod>(method: M, authorization: string, events: DuplexEvents<MessageShape<M['output']>>): Duplex<MessageInitShape<M['input']>> {
+    const call = this.#client.makeBidiStreamRequest(pathOf(method),
+      (message: MessageInitShape<M['input']>) => asBuffer(toBinary(method.input, create(method.input, message))),
+      (bytes) => fromBinary<M['output']>(method.output, bytes), headers(authorization))
+    const cancel = (err: VipkvError) => {
+      if (!this.#calls.delete(cancel)) return
+      call.cancel()
+      events.ended(err)
+    }
+    this.#calls.add(cancel)
+    call.on('metadata', () => { if (this.#calls.has(cancel)) events.opened?.() })
+    call.on('data', (message: MessageShape<M['output']>) => { if (this.#calls.has(cancel)) events.message(message) })
+    call.on('error', (err: grpc.ServiceError) => { cancel(errorOf(err)) })
+    call.on('end', () => { cancel(new UnavailableError('the node has ended the call')) })
+    return { write: (message) => { call.write(message) }, end: () => { call.end() }, cancel }
+  }
+
+  /** Ends the calls in progress with an error. */
+  close(err: VipkvError): void {
+    for (const end of this.#calls) end(err)
+    this.#client.close()
+  }
+}
+
+export function pathOf(method: DescMethod): string {
+  return `/${method.parent.typeName}/${method.name}`
+}
+
+function asBuffer(bytes: Uint8Array): Buffer {
+  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
+}
+
+function headers(authorization: string): grpc.Metadata {
+  const metadata = new grpc.Metadata()
+  metadata.set('authorization', authorization)
+  return metadata
+}
+
+function errorOf(err: grpc.ServiceError): VipkvError {
+  const [status] = (err.metadata as grpc.Metadata | undefined)?.get('grpc-status-details-bin') ?? []
+  return status instanceof Buffer ? fromStatus(status) : fromCode(err.code, err.details)
+}

@@ -1,0 +1,217 @@
+// A consumer commits its position together with the effects of each batch. Of two commits from the same version of the
+// cursor only one can take effect, so it is safe to load the cursor and go on after any unknown outcome. The cursor has
+// the same format in all SDKs.
+import * as args from './args.js'
+import type { Caller } from './caller.js'
+import { type Change, type ChangesOptions, type ChangesPage, readChanges } from './changes.js'
+import * as errors from './errors.js'
+import { type RegisterConsumerResponse, Watch, type WatchTarget } from './gen/vipkv/v1/watch_pb.js'
+import { Keys } from './keys.js'
+import { isTransient, transientPauseMs } from './retry.js'
+import { runTxn, type Tx } from './txn.js'
+import { sleep } from './wait.js'
+
+export interface ConsumeOptions extends args.CallOptions {
+  /** The key that holds the consumer's position. Deleting it resets the consumer. */
+  cursor: args.Data
+  /** A new consumer begins with the keys or records that exist. Default: it begins now. */
+  initialState?: boolean | undefined
+  /** The most changes in one transaction. Default: 100. */
+  limit?: number | undefined
+  /** How far the consumer may fall behind, running or not: at most 7 days. Default: the setting consumer-hold. */
+  holdMs?: number | undefined
+  /** After a gap, go on with what exists instead of failing. Deletions and overwritten versions are missed. */
+  resync?: boolean | undefined
+  /**
+   * Called when the consumer goes on after a gap, or although the cluster has not registered it. Default:
+   * process.emitWarning; a consumer with `holdMs` then fails if it is not registered.
+   */
+  onWarning?: ((warning: Error) => void) | undefined
+}
+
+/** @internal */
+export const pollMs = 10_000
+/** How often an idle consumer saves its token, and an unregistered one tries to register. */
+const minuteMs = 60_000
+
+/** @internal The consumer must load its cursor again: somebody has moved it, or the tenant may have been replaced. */
+export class StartOver extends Error {}
+
+/** Wraps what the caller's function has thrown. */
+class HandlerFailure extends Error {}
+
+/** @internal */
+export function isGap(err: unknown): err is errors.VipkvError {
+  return err instanceof errors.GapError || err instanceof errors.BelowFloorError
+}
+
+/** Restates the refusal of a token for the cursor that holds it. */
+function cursorError(err: unknown): unknown {
+  if (!(err instanceof errors.InvalidArgumentError) || err.field !== 'token') return err
+  if (err.reason !== 'belongs to another tenant') return errors.invalid('cursor', `${err.reason}; give each consumer a key of its own`)
+  return new errors.GapError("the consumer's position is from before the tenant was restored, cloned, imported or replaced")
+}
+
+/** @internal */
+export abstract class Consumer<T> {
+  protected readonly o
+  protected readonly cursor: Buffer
+  /** Of the cursor; 0n if it does not exist. */
+  protected version = 0n
+  /** The cursor's value, or a later position if no change lies between them. */
+  protected position: Buffer | undefined
+  /** Undefined if the cursor has not been saved since it was loaded. */
+  protected savedAt: number | undefined
+  protected registered: RegisterConsumerResponse | undefined
+  #saved: Buffer | undefined
+  /** The cursor's version at the last gap. The tenant may have been replaced, so a gap counts only if it recurs after a load. */
+  #gapAt = 0n
+  #renewAt = 0
+  #warnedUnregistered = false
+
+  constructor(
+    protected readonly caller: Caller, protected readonly target: WatchTarget, options: ConsumeOptions,
+    private readonly handle: (tx: Tx, batch: T[]) => unknown, private readonly ofRecords: boolean,
+  ) {
+    this.o = {
+      limit: 100,
+      ...args.fields(options, {
+        cursor: args.data, initialState: args.flag, limit: args.between(1, 10_000), holdMs: args.between(1, 7 * 86_400_000),
+        resync: args.flag, onWarning: args.callable, signal: args.signal,
+      }),
+    }
+    this.cursor = args.required(this.o.cursor, 'cursor')
+    args.callable(handle, 'f')
+  }
+
+  /** Reads and processes one batch, or waits for one. */
+  protected abstract step(): Promise<void>
+
+  /** Fails with a gap if the consumer could not continue at its position. */
+  protected abstract checkPosition(): Promise<void>
+
+  async run(): Promise<never> {
+    for (let begun = false; ;) {
+      let loaded = false
+      try {
+        await this.load()
+        for (begun = loaded = true; ;) {
+          if (performance.now() >= this.#renewAt) await this.register()
+          await this.step()
+        }
+      } catch (thrown) {
+        this.o.signal?.throwIfAborted()
+        const err = thrown instanceof HandlerFailure ? thrown.cause : thrown
+        this.#renewAt = 0
+        if (thrown instanceof StartOver) continue
+        if (isGap(thrown) && loaded && !this.#isAtGap()) this.#gapAt = this.version
+        else if (begun && isTransient(err)) await sleep(transientPauseMs(err), this.o.signal)
+        else throw err
+      }
+    }
+  }
+
+  /** Reads the cursor. If that has vanished, its deletion resets the consumer, but a restore of an earlier time is a gap. */
+  protected async load(): Promise<void> {
+    const item = await new Keys(this.caller).get(this.cursor, { signal: this.o.signal })
+    if (!item && this.version !== 0n) await this.checkPosition()
+    if (item?.value.length === 0) throw errors.invalid('cursor', 'holds an empty value')
+    this.version = item?.version ?? 0n
+    this.position = this.#saved = item?.value
+    this.savedAt = undefined
+  }
+
+  protected changes(options: ChangesOptions): Promise<ChangesPage> {
+    return readChanges(this.caller, this.target, { ...options, signal: this.o.signal }).catch((err: unknown) => { throw cursorError(err) })
+  }
+
+  /** Tells the cluster of the consumer and its saved position, so that it keeps the changes after that. */
+  protected async register(): Promise<void> {
+    const { initialState, holdMs, signal } = this.o
+    try {
+      this.registered = await this.caller.call(Watch.method.registerConsumer,
+        { cursor: this.cursor, target: this.target, position: this.#saved, initialState, holdMs: BigInt(holdMs ?? 0), records: this.ofRecords },
+        { signal, harmless: true })
+      this.#renewAt = performance.now() + this.#renewMs()
+      this.#warnedUnregistered = false
+    } catch (err) {
+      if (!(err instanceof errors.VipkvError)) throw err
+      const declined = err instanceof errors.TooLargeError || // too many consumers, or a cluster that is too old for them
+        err.constructor === errors.VipkvError && (err.code === 'UNIMPLEMENTED' || err.code === 'FAILED_PRECONDITION')
+      if (declined) this.registered = undefined
+      else if (!isTransient(err) || err instanceof errors.TenantStateError || this.version === 0n) throw cursorError(err)
+      this.#renewAt = performance.now() + minuteMs
+      if (this.registered || this.#warnedUnregistered) return
+      if (holdMs && !this.o.onWarning && !this.ofRecords) throw err
+      this.#warnedUnregistered = true
+      const lacks = this.ofRecords ? 'it cannot save its cursor at a full quota' : "its changes are kept only for the tenant's history"
+      this.#warn(`is not registered, so ${lacks}`, err)
+    }
+  }
+
+  protected saveIntervalMs(): number {
+    return Math.min(minuteMs, this.#renewMs())
+  }
+
+  protected mayResync(): boolean {
+    return this.o.resync === true && this.version !== 0n && this.#isAtGap()
+  }
+
+  /** Saves the position from which the consumer goes on after a gap. */
+  protected async resync(position: Buffer, gap: Error): Promise<void> {
+    await this.commit(position)
+    this.#renewAt = 0
+    this.#warn('goes on with what exists, after a gap', gap)
+  }
+
+  /** Saves a position together with the effects of a batch, if the cursor is unchanged. `check` runs last in the transaction. */
+  protected async commit(position: Buffer, batch: T[] = [], check?: () => Promise<void>): Promise<void> {
+    const { version } = await runTxn(this.caller, async (tx) => {
+      if (((await tx.get(this.cursor))?.version ?? 0n) !== this.version) throw new StartOver()
+      try {
+        if (batch.length > 0) await this.handle(tx, [...batch])
+      } catch (cause) {
+        throw new HandlerFailure('', { cause })
+      }
+      await check?.()
+      tx.put(this.cursor, position)
+      if (this.registered) tx.cursor = this.cursor
+    }, this.o.signal)
+    if (this.version === 0n) this.#renewAt = 0 // the cluster drops a registration whose cursor does not appear soon
+    this.version = version
+    this.position = this.#saved = position
+    this.savedAt = performance.now()
+  }
+
+  #renewMs(): number {
+    return this.registered ? Math.max(Number(this.registered.renewMs), 1000) : minuteMs
+  }
+
+  #isAtGap(): boolean {
+    return this.#gapAt === this.version && this.position === this.#saved
+  }
+
+  #warn(what: string, cause: Error): void {
+    const warning = new Error(`the consumer "${this.cursor.toString()}" ${what}: ${cause.message}`, { cause })
+    if (this.o.onWarning) this.o.onWarning(warning)
+    else process.emitWarning(warning)
+  }
+}
+
+/** @internal Its cursor holds a token. */
+export class ChangeConsumer extends Consumer<Change> {
+  protected async step(): Promise<void> {
+    const { version, savedAt, o: { initialState, limit } } = this
+    if (version === 0n && this.registered?.start.length) return this.commit(Buffer.from(this.registered.start)) // so the hold covers the first batch
+    const waitMs = version !== 0n && savedAt !== undefined ? Math.min(pollMs, this.saveIntervalMs()) : 0
+    const page = await this.changes({ token: this.position, initialState, limit, waitMs, resync: this.mayResync() })
+    if (page.resynced) return this.resync(page.token, page.resynced)
+    const changes = page.changes.filter((change) => !('key' in change && change.key.equals(this.cursor)))
+    if (changes.length > 0 || savedAt === undefined || performance.now() - savedAt >= this.saveIntervalMs()) return this.commit(page.token, changes)
+    this.position = page.token
+  }
+
+  protected async checkPosition(): Promise<void> {
+    await this.changes({ token: this.position, keysOnly: true, limit: 1 })
+  }
+}

@@ -1,0 +1,238 @@
+import * as args from './args.js'
+import type { Caller } from './caller.js'
+import type { Written } from './commit.js'
+import { followInbox, type FollowOptions } from './follow.js'
+import { Conversations as Service } from './gen/vipkv/v1/conversations_pb.js'
+import * as r from './records.js'
+import { recordsChecks, type RecordsOptions } from './streams.js'
+import type { FollowState, SyncState } from './sync-state.js'
+import { sync, type SyncOptions, type Update } from './sync.js'
+
+/** A member to add or change: the user's id alone, or an object. */
+export type NewMember = string | {
+  user: string
+  /** The first record that the member may see; 1 shows the whole history. Default: unchanged, or for a new member the next one. */
+  firstSeq?: number | undefined
+  readOnly?: boolean | undefined
+  /** At most 256 bytes, which all members can read. */
+  data?: args.Data | undefined
+}
+
+/** `set` and `remove` together name 1 to 1,000 users. */
+export interface MemberChanges extends r.Expectations, args.WriteOptions {
+  set?: NewMember[] | undefined
+  remove?: string[] | undefined
+  /** Appended without a sender, such as "Ada has joined". A new conversation needs one. */
+  record?: r.NewRecord | undefined
+}
+
+export interface Sent extends Written {
+  seq: number
+  epoch: Buffer
+}
+
+export interface HistoryOptions extends RecordsOptions {
+  /** Only records that were sent, edited or recalled after this timestamp. It cannot be combined with `reverse`. */
+  changedAfter?: bigint | undefined
+}
+
+export interface HistoryPage {
+  records: r.StreamRecord[]
+  head: r.Head
+  member: r.Member
+  /** The options for the next page, if there may be one. */
+  next: HistoryOptions | undefined
+}
+
+/** An entry of a user's inbox. */
+export interface Conversation {
+  stream: string
+  /** Only in a sync: the user is no member any more, and the other fields are empty. */
+  left: boolean
+  head: r.Head
+  member: r.Member
+  unread: number
+  /** With the option `lastRecords`. */
+  lastRecord?: r.StreamRecord | undefined
+}
+
+export interface InboxOptions extends args.CallOptions {
+  /** The most conversations. A page has 100 by default, and at most 10,000. An iterator has no limit by default. */
+  limit?: number | undefined
+  lastRecords?: boolean | undefined
+}
+
+/** `sync` uses the last three for you. */
+export interface InboxPageOptions extends InboxOptions {
+  /** Where to continue, as in `InboxPage.next`. */
+  page?: Uint8Array | undefined
+  /** Return a token. */
+  sync?: boolean | undefined
+  /** A token: return only the conversations that have changed since. */
+  since?: Uint8Array | undefined
+  /** With `since`: if nothing has changed, wait this long for a change; at most 30 s. */
+  waitMs?: number | undefined
+}
+
+export interface InboxPage {
+  conversations: Conversation[]
+  /** The number of all the user's conversations. */
+  total: number
+  totalUnread: number
+  /** The options for the next page, if there is one. */
+  next: InboxPageOptions | undefined
+  token: Buffer
+  /** A timestamp from before the first page was read. */
+  at: bigint
+}
+
+const calling = { signal: args.signal }
+const writing = { signal: args.signal, requestId: args.requestId }
+const historyChecks = { ...recordsChecks, changedAfter: args.versionOrZero }
+const inboxChecks = { limit: args.natural, lastRecords: args.flag, ...calling }
+
+function newMember(value: unknown, name: string): { user: string } {
+  if (typeof value !== 'object') return { user: args.text(value, name) }
+  const m = args.fields(value, { user: args.text, firstSeq: args.wide, readOnly: args.flag, data: args.data }, name)
+  return { ...m, user: args.required(m.user, `${name}.user`) }
+}
+
+function who(stream: string, user: string): { stream: Buffer, user: string } {
+  return { stream: r.streamName(stream), user: args.text(user, 'user') }
+}
+
+/** The calls on conversations, which are streams with members. With a user's token, `user` may be ''. */
+export class Conversations {
+  readonly #caller: Caller
+
+  /** @internal */
+  constructor(caller: Caller) {
+    this.#caller = caller
+  }
+
+  /** Adds, changes and removes members, and may append a record, all or none. `seq` is that record's number, or 0. */
+  async setMembers(stream: string, changes: MemberChanges): Promise<Written & { seq: number }> {
+    const { signal, requestId = {}, ...o } = args.fields(changes,
+      { set: args.list(newMember), remove: args.list(args.text), record: r.newRecord, ...r.expectations, ...writing })
+    const { version, duplicate, seq } = await this.#caller.call(Service.method.setMembers, { stream: r.streamName(stream), requestId, ...o }, { signal })
+    return { version, duplicate, seq: Number(seq) }
+  }
+
+  /** Yields the members with their read cursors, ordered by user. With the option `user`, that user must be a member. */
+  async *members(stream: string, options?: args.CallOptions & { user?: string | undefined, after?: string | undefined }): AsyncGenerator<r.Member, void, undefined> {
+    const { signal, ...o } = args.fields(options, { user: args.text, after: args.text, ...calling })
+    do {
+      const page = await this.#caller.call(Service.method.members, { stream: r.streamName(stream), limit: 1000, ...o }, { signal })
+      yield* page.members.map(r.memberOf)
+      o.after = page.nextAfter
+    } while (o.after)
+  }
+
+  /** Appends a member's message, and raises the member's read cursor to it. Each user has client ids of their own. */
+  async send(stream: string, user: string, message: r.NewRecord, options?: args.WriteOptions & { rememberMs?: number | undefined }): Promise<Sent> {
+    const { signal, requestId = {}, rememberMs } = args.fields(options, { rememberMs: args.wide, ...writing })
+    const { body, clientId, clientIdMs } = r.newRecord(message, 'message')
+    const { seq, epoch, version, duplicate } = await this.#caller.call(Service.method.send,
+      { ...who(stream, user), body, clientId, clientIdMs, rememberMs, requestId }, { signal })
+    return { seq: Number(seq), epoch: Buffer.from(epoch), version, duplicate }
+  }
+
+  /** Replaces the body of the member's own message, if that still has the given version, and returns the new version. */
+  async edit(stream: string, user: string, message: { seq: number, version: bigint }, body: args.Data, options?: args.WriteOptions): Promise<bigint> {
+    const { signal, requestId = {} } = args.fields(options, writing)
+    const request = { ...who(stream, user), ...r.recordRef(message), body: args.data(body, 'body'), requestId }
+    return (await this.#caller.call(Service.method.amend, request, { signal })).version
+  }
+
+  /** Deletes the body of the member's own message forever, and returns the new version. */
+  async recall(stream: string, user: string, seq: number, options?: args.CallOptions): Promise<bigint> {
+    const request = { ...who(stream, user), seq: args.wide(seq, 'seq'), redact: true, requestId: {} }
+    return (await this.#caller.call(Service.method.amend, request, args.fields(options, calling))).version
+  }
+
+  /** Raises a member's read cursor, and never lowers it. A number above the last one, such as Infinity, marks all as read. */
+  async markRead(
+    stream: string, user: string, seq: number, options?: args.CallOptions & { expectEpoch?: Uint8Array | undefined },
+  ): Promise<{ readSeq: number, unread: number }> {
+    const { signal, expectEpoch } = args.fields(options, { expectEpoch: args.opaque, ...calling })
+    const request = { ...who(stream, user), seq: args.wide(seq === Infinity ? Number.MAX_SAFE_INTEGER : seq, 'seq'), epoch: expectEpoch }
+    const { readSeq, unread } = await this.#caller.call(Service.method.markRead, request, { signal })
+    return { readSeq: Number(readSeq), unread: Number(unread) }
+  }
+
+  /** Returns one page of the records that a member may see. */
+  async historyPage(stream: string, user: string, options?: HistoryOptions): Promise<HistoryPage> {
+    const { signal, after = 0, before = 0, ...o } = args.fields(options, { ...historyChecks, limit: args.positive })
+    const page = await this.#caller.call(Service.method.history, { ...who(stream, user), afterSeq: BigInt(after), beforeSeq: BigInt(before), ...o }, { signal })
+    const next = page.more ? { ...options, [o.reverse ? 'before' : 'after']: Number(page.resumeSeq) } : undefined
+    return { records: page.records.map(r.recordOf), head: r.headOf(page.head), member: r.memberOf(page.member), next }
+  }
+
+  /** Yields the records of all pages of `historyPage`. */
+  async *history(stream: string, user: string, options?: HistoryOptions): AsyncGenerator<r.StreamRecord, void, undefined> {
+    const { limit = Infinity, ...first } = args.fields(options, historyChecks)
+    for (let left = limit, o: HistoryOptions | undefined = first; o && left > 0;) {
+      const page: HistoryPage = await this.historyPage(stream, user, { ...o, limit: Math.min(left, 1000) })
+      yield* page.records
+      left -= page.records.length
+      o = page.next
+    }
+  }
+
+  /** Returns one page of a user's conversations, the one with the newest record first, and the user's totals. */
+  async inboxPage(user: string, options?: InboxPageOptions): Promise<InboxPage> {
+    const { signal, ...o } = args.fields(options,
+      { ...inboxChecks, limit: args.positive, page: args.opaque, sync: args.flag, since: args.opaque, waitMs: args.count })
+    const page = await this.#caller.call(Service.method.inbox, { user: args.text(user, 'user'), ...o }, { signal, waitMs: o.waitMs })
+    return {
+      conversations: page.conversations.map((c) => ({
+        stream: r.textOf(c.stream), left: c.left, head: r.headOf(c.head), member: r.memberOf(c.member), unread: Number(c.unread),
+        lastRecord: c.lastRecord && r.recordOf(c.lastRecord),
+      })),
+      total: page.total, totalUnread: Number(page.totalUnread), token: Buffer.from(page.token), at: page.at,
+      next: page.nextPage.length > 0 ? { ...options, page: Buffer.from(page.nextPage), waitMs: 0 } : undefined,
+    }
+  }
+
+  /** Yields the conversations of all pages of `inboxPage`. */
+  async *inbox(user: string, options?: InboxOptions): AsyncGenerator<Conversation, void, undefined> {
+    const { limit = Infinity, ...first } = args.fields(options, inboxChecks)
+    for (let left = limit, o: InboxPageOptions | undefined = { ...first, limit: Math.min(limit, 1000) }; o && left > 0;) {
+      const page: InboxPage = await this.inboxPage(user, o)
+      yield* page.conversations.slice(0, left)
+      left -= page.conversations.length
+      o = page.next
+    }
+  }
+
+  /**
+   * Yields the updates that bring a device up to date, however long it was away. It advances `state` as the caller's loop
+   * goes on, so the state is never ahead of the updates that were applied, and may be stored at any point.
+   */
+  sync(user: string, state: SyncState, options?: SyncOptions): AsyncGenerator<Update, void, undefined> {
+    return sync(this, user, state, options)
+  }
+
+  /**
+   * Yields what `sync` does, and then each change of the user's conversations as it happens: each record once and in its
+   * conversation's order, and again for each edit or recall. `state` includes the update that is being yielded, so store
+   * both together. Once it has begun, it reconnects by itself. A gateway calls it for each user who is connected to it:
+   * the loops of one credential share their calls to a node, and a slow one delays no other.
+   */
+  followInbox(user: string, state: FollowState, options?: FollowOptions): AsyncGenerator<Update, void, undefined> {
+    return followInbox(this.#caller, this, user, state, options)
+  }
+
+  /** Removes a user from all conversations, and redacts all that the user has sent. After an error, call it again. */
+  async eraseUser(user: string, options?: args.CallOptions): Promise<{ conversations: number, records: number }> {
+    const { signal } = args.fields(options, calling), total = { conversations: 0, records: 0 }
+    let resumeToken: Uint8Array | undefined
+    while (resumeToken?.length !== 0) {
+      const step = await this.#caller.call(Service.method.eraseUser, { user: args.text(user, 'user'), resumeToken }, { signal, extraMs: 10_000 })
+      total.conversations += step.conversations
+      total.records += Number(step.records)
+      resumeToken = step.resumeToken
+    }
+    return total
+  }
+}

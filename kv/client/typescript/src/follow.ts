@@ -1,0 +1,210 @@
+// Joins the watch of an inbox, which has no history, with catch-ups by Inbox and History. The steps are described at
+// WatchTarget.inbox in watch.proto.
+import { create } from '@bufbuild/protobuf'
+import * as args from './args.js'
+import type { Caller } from './caller.js'
+import { type Change, changeOf } from './changes.js'
+import type { InboxPage, InboxPageOptions } from './conversations.js'
+import { GapError, invalid, NotMemberError } from './errors.js'
+import { type WatchEvent, WatchStartSchema } from './gen/vipkv/v1/watch_pb.js'
+import { type Head, headOf, type Member, type StreamRecord } from './records.js'
+import { transientPauseMs } from './retry.js'
+import { type Delivered, FollowState } from './sync-state.js'
+import { departure, type Reads, Syncer, type Update, updateOf, type Updates } from './sync.js'
+import { sleep } from './wait.js'
+import { type Feed, mayRestart, startFeed } from './watch.js'
+
+export interface FollowOptions extends args.CallOptions {
+  /** Of a conversation that is new to the state, load only about this many of the newest records. */
+  recent?: number | undefined
+  /** With a new state: yield the user's conversations without their records, and then only what happens later. */
+  fromNow?: boolean | undefined
+  /** Called whenever the loop has caught up: at its start, and after each interruption. */
+  onLive?: (() => void) | undefined
+}
+
+type StreamChange = Extract<Change, { stream: string }>
+
+/** @internal */
+export async function* followInbox(caller: Caller, reads: Reads, user: string, state: FollowState, options: FollowOptions | undefined): Updates {
+  if (!(state instanceof FollowState)) throw invalid('state', 'must be a FollowState: use new FollowState() or FollowState.parse()')
+  const o = args.fields(options, { recent: args.positive, fromNow: args.flag, onLive: args.callable, signal: args.signal }), { signal } = o
+  const start = create(WatchStartSchema, { target: { kind: { case: 'inbox', value: args.text(user, 'user') } } })
+  const follower = new Follower({
+    inboxPage: (...values) => caller.inTurn(signal, () => reads.inboxPage(...values)),
+    historyPage: (...values) => caller.inTurn(signal, () => reads.historyPage(...values)),
+  }, user, state, o)
+  for (let begun = false; ;) {
+    let feed: Feed | undefined, event: WatchEvent
+    try {
+      [feed, event] = await caller.inTurn(signal, () => startFeed(caller, start, signal))
+      for (begun = true; ; event = await feed.next({ deadline: Infinity, signal })) {
+        yield* follower.handle(event)
+        feed.consumed(event)
+      }
+    } catch (err) {
+      // After a gap the tenant has been replaced, and the next catch-up loads everything anew.
+      if (!begun || !(err instanceof GapError || mayRestart(err, feed !== undefined))) throw err
+      await sleep(transientPauseMs(err), signal)
+    } finally {
+      feed?.stop()
+    }
+  }
+}
+
+class Follower {
+  constructor(private readonly reads: Reads, private readonly user: string, private readonly state: FollowState, private readonly o: FollowOptions) {}
+
+  async *handle({ sync, changes, token, resolved }: WatchEvent): Updates {
+    if (sync) {
+      const complete = this.o.fromNow && this.state.token.length === 0 && (yield* this.#skipToNow())
+      if (!complete) yield* this.#filter(this.#syncer().run())
+      this.#advance(0n)
+      this.o.onLive?.()
+    }
+    for (const change of changes.map(changeOf)) {
+      if ('stream' in change) yield* this.#apply(change)
+    }
+    if (token.length > 0) {
+      this.state.token = Buffer.from(token)
+      this.#advance(resolved)
+    }
+  }
+
+  #syncer(): Syncer {
+    return new Syncer(this.reads, this.user, this.state, this.o)
+  }
+
+  #changedAfter(stream: string): bigint {
+    return this.state.positions.get(stream)?.changedAfter ?? 0n
+  }
+
+  /** Notes that all changes up to a timestamp have been yielded. */
+  #advance(resolved: bigint): void {
+    const { positions, delivered } = this.state
+    for (const [stream, position] of positions) {
+      const changedAfter = greater(position.changedAfter, resolved), edits = delivered.get(stream)?.edits
+      positions.set(stream, { ...position, changedAfter })
+      edits?.forEach((version, seq) => { if (version <= changedAfter) edits.delete(seq) })
+    }
+  }
+
+  /** Takes the present as the position of each conversation that is new, and reports whether that ends the catch-up. */
+  async *#skipToNow(): Updates<boolean> {
+    let complete = this.state.positions.size === 0
+    for (let o: InboxPageOptions | undefined = { sync: true, limit: 10_000, signal: this.o.signal }; o;) {
+      const page: InboxPage = await this.reads.inboxPage(this.user, o)
+      for (const { stream, head, member } of page.conversations) {
+        if (!this.state.positions.has(stream)) yield this.#reset(stream, head, member, page.at)
+      }
+      o = page.next
+      if (o) complete = false // later pages miss the conversations that move to the front
+      else if (complete) this.state.token = page.token
+    }
+    return complete
+  }
+
+  /** Starts a conversation after its last record and a timestamp. */
+  #reset(stream: string, head: Head, member: Member, changedAfter: bigint): Update {
+    this.state.positions.set(stream, { epoch: head.epoch, firstSeq: member.firstSeq, changedAfter })
+    this.state.delivered.set(stream, { head, member, lastSeq: head.lastSeq, edits: new Map() })
+    return updateOf(stream, head, member, true, [])
+  }
+
+  /** Yields the updates of a catch-up, without what has been yielded before. */
+  async *#filter(updates: Updates): Updates {
+    const { positions, delivered } = this.state
+    for await (const update of updates) {
+      const { stream, head, member } = update
+      if (update.left) {
+        yield* this.#leave(stream)
+        continue
+      }
+      if (update.reset) positions.set(stream, { epoch: head.epoch, firstSeq: member.firstSeq, changedAfter: completeUpTo(update) })
+      const old = update.reset ? undefined : delivered.get(stream), d = { lastSeq: 0, edits: new Map<number, bigint>(), ...old, head, member }
+      delivered.set(stream, d)
+      const records = update.records.filter((record) => take(d, record, this.#changedAfter(stream)))
+      const same = records.length === 0 && member.version === old?.member.version && member.readSeq === old.member.readSeq &&
+        head.floorSeq === old.head.floorSeq && head.members === old.head.members
+      if (!same) yield { ...update, records }
+    }
+  }
+
+  /** Yields a change of the watch, unless a catch-up has read it already. */
+  async *#apply(change: StreamChange): Updates {
+    const { stream } = change, d = this.state.delivered.get(stream)
+    if (d && (change.kind === 'member' || change.kind === 'cursor') && change.version <= d.member.version) return
+    if (change.kind === 'member' && change.removed) {
+      yield* this.#leave(stream)
+    } else if (!d || change.kind === 'member' && change.member.firstSeq !== d.member.firstSeq) {
+      yield* this.#load(change)
+    } else {
+      const records = applyTo(d, change, this.#changedAfter(stream))
+      if (records) yield updateOf(stream, d.head, d.member, false, records)
+    }
+  }
+
+  /** Reads a conversation that is new to the state, or in which the member has got another firstSeq. The read includes the change. */
+  async *#load(change: StreamChange): Updates {
+    const { stream, version } = change, joined = change.kind === 'member' ? change.member : undefined
+    const now = await this.reads.historyPage(stream, this.user, { before: 1, signal: this.o.signal }).catch((err: unknown) => {
+      if (!(err instanceof NotMemberError)) throw err
+    })
+    if (now && (!joined || now.member.firstSeq === joined.firstSeq)) {
+      yield* this.#filter(this.#syncer().update({ stream, ...now }, greater(version, this.#changedAfter(stream))))
+      if (this.state.delivered.has(stream)) return
+    }
+    // This membership has ended already. The watch has its records, and then its end.
+    if (joined) yield this.#reset(stream, { ...headOf(), exists: true, lastSeq: joined.firstSeq - 1, floorSeq: 1 }, joined, version)
+  }
+
+  *#leave(stream: string): Generator<Update, void, undefined> {
+    this.state.delivered.delete(stream)
+    if (this.state.positions.delete(stream)) yield departure(stream)
+  }
+}
+
+function greater(a: bigint, b: bigint): bigint {
+  return a > b ? a : b
+}
+
+/** Returns a timestamp after which a catch-up finds all that the first page of a conversation lacks. */
+function completeUpTo({ records, head }: Update): bigint {
+  if ((records.at(-1)?.seq ?? head.lastSeq) === head.lastSeq) return head.lastVersion
+  return (records.findLast((record) => record.state === 'appended')?.version ?? 1n) - 1n // the next record may have the same version
+}
+
+/** Reports whether this version of a record has not been yielded yet, and notes it. */
+function take(d: Delivered, { seq, state, version }: StreamRecord, changedAfter: bigint): boolean {
+  const edited = state !== 'appended' && version > greater(changedAfter, d.edits.get(seq) ?? 0n), isNew = seq > d.lastSeq
+  if (edited) d.edits.set(seq, version)
+  if (isNew) d.lastSeq = seq
+  return isNew || edited
+}
+
+/** Returns the records to yield for a change, or undefined if it has no effect. Earlier updates keep their head and member. */
+function applyTo(d: Delivered, change: StreamChange, changedAfter: bigint): StreamRecord[] | undefined {
+  const readUpTo = (seq: number) => { d.member = { ...d.member, readSeq: Math.max(d.member.readSeq, seq) } }
+  switch (change.kind) {
+    case 'member':
+      d.member = { ...change.member, readSeq: d.member.readSeq }
+      return []
+    case 'cursor':
+      if (change.readSeq <= d.member.readSeq) return undefined
+      readUpTo(change.readSeq)
+      return []
+    case 'truncate':
+      if (change.floorSeq <= d.head.floorSeq) return undefined
+      d.head = { ...d.head, floorSeq: change.floorSeq }
+      return []
+    case 'append': case 'replace': case 'redact': {
+      const { record } = change, appended = change.kind === 'append'
+      if (record.seq < d.member.firstSeq || appended && record.seq <= d.lastSeq || !take(d, record, changedAfter)) return undefined
+      if (record.seq > d.head.lastSeq) d.head = { ...d.head, lastSeq: record.seq, lastVersion: change.version }
+      if (appended && record.sender === d.member.user) readUpTo(record.seq) // the change of the cursor follows, and then has no effect
+      return !change.truncated && record.seq >= d.head.floorSeq ? [record] : undefined
+    }
+    default:
+      return undefined
+  }
+}

@@ -1,0 +1,24 @@
+export type { CallOptions, Data, WriteOptions } from './args.js'
+export type { Batch, Change, ChangesOptions, ChangesPage, Target, WatchOptions } from './changes.js'
+export { Client, connect, type ConnectOptions } from './client.js'
+export { type Commit, type Committed, type Mutation, UnresolvedError, type Written } from './commit.js'
+export type { ConsumeOptions } from './consume.js'
+export type {
+  Conversation, Conversations, HistoryOptions, HistoryPage, InboxOptions, InboxPage, InboxPageOptions, MemberChanges, NewMember, Sent,
+} from './conversations.js'
+export { type Credential, signToken, type TokenOptions } from './credential.js'
+export {
+  AmbiguousError, BelowFloorError, BelowSafePointError, ClosedError, type Code, ConditionFailedError, DeadlockError, DiskFullError,
+  GapError, IntegrityError, InvalidArgumentError, KeyUnavailableError, NotFoundError, NotLeaderError, NotMemberError, NotNumberError,
+  NotSenderError, PermissionDeniedError, QuotaFullError, ReadOnlyError, RequestOutsideWindowError, RequestReusedError, StaleEpochError,
+  StreamConflictError, TailFullError, TenantStateError, ThrottledError, TimeoutError, TooLargeError, UnauthenticatedError,
+  UnavailableError, UntrustedServerError, VipkvError,
+} from './errors.js'
+export type { FollowOptions } from './follow.js'
+export type { AddOptions, Counted, DeleteOptions, PutOptions, ReadOptions } from './keys.js'
+export type { Item, ScanOptions, Span } from './reads.js'
+export type { Append, Appended, Expectations, Head, Member, NewRecord, StreamRecord } from './records.js'
+export type { AppendOptions, RecordsOptions, RecordsPage, Streams } from './streams.js'
+export { FollowState, SyncState } from './sync-state.js'
+export type { SyncOptions, Update } from './sync.js'
+export type { Tx, TxnResult } from './txn.js'

@@ -1,0 +1,122 @@
+import * as args from './args.js'
+import { invalid } from './errors.js'
+import type { Head, Member } from './records.js'
+
+/** @internal How far a device's copy of one conversation has got. */
+export interface Position {
+  epoch: Buffer
+  firstSeq: number
+  changedAfter: bigint
+}
+
+/** @internal The copy must be loaded anew. */
+export const nowhere: Position = { epoch: Buffer.alloc(0), firstSeq: 0, changedAfter: 0n }
+
+/** @internal What `followInbox` knows of a conversation, besides its position. */
+export interface Delivered {
+  head: Head
+  member: Member
+  /** The greatest number that was yielded. */
+  lastSeq: number
+  /** By number: the versions that were yielded above the position's changedAfter. */
+  edits: Map<number, bigint>
+}
+
+type Fields = Record<string, unknown>
+
+function bytesIn(value: unknown): Buffer {
+  return Buffer.from(value === null ? '' : args.text(value, 'bytes'), 'base64')
+}
+
+function versionIn(value: unknown): bigint {
+  return args.versionOrZero(BigInt(args.text(value, 'a version')), 'a version')
+}
+
+function numberIn(value: unknown): number {
+  return args.natural(value, 'a number')
+}
+
+function parseInto<T extends SyncState>(state: T, json: string): T {
+  try {
+    state.load(JSON.parse(json) as Fields)
+  } catch (err) {
+    throw invalid('json', `is not a stored ${state.constructor.name}: ${(err as Error).message}`)
+  }
+  return state
+}
+
+/** How far a device's copy has got. Store it with JSON.stringify. It never expires, and all SDKs have the same format. */
+export class SyncState {
+  /** @internal */
+  token: Buffer = Buffer.alloc(0)
+  /** @internal */
+  readonly positions = new Map<string, Position>()
+
+  static parse(json: string): SyncState {
+    return parseInto(new SyncState(), json)
+  }
+
+  /** @internal */
+  load({ token, conversations }: Fields): void {
+    this.token = bytesIn(token)
+    for (const [stream, p] of Object.entries(conversations === null ? {} : conversations as Record<string, Fields>)) {
+      this.positions.set(stream, { epoch: bytesIn(p.epoch), firstSeq: numberIn(p.first_seq), changedAfter: versionIn(p.changed_after) })
+    }
+  }
+
+  toJSON(): object {
+    return {
+      token: this.token.toString('base64'),
+      conversations: Object.fromEntries([...this.positions].map(([stream, p]) =>
+        [stream, { epoch: p.epoch.toString('base64'), first_seq: p.firstSeq, changed_after: String(p.changedAfter) }])),
+    }
+  }
+}
+
+/**
+ * How far `followInbox` has got for one user. Store it with JSON.stringify. A stored SyncState, or a state from the Go SDK,
+ * can take its place: that loses nothing, but may repeat records.
+ */
+export class FollowState extends SyncState {
+  /** @internal */
+  readonly delivered = new Map<string, Delivered>()
+
+  static override parse(json: string): FollowState {
+    return parseInto(new FollowState(), json)
+  }
+
+  /** @internal */
+  override load(fields: Fields): void {
+    super.load(fields)
+    for (const [stream, d] of Object.entries((fields.followed ?? {}) as Record<string, Fields>)) {
+      const h = d.head as Fields, m = d.member as Fields
+      this.delivered.set(stream, {
+        head: {
+          exists: true, lastSeq: numberIn(h.last_seq), floorSeq: numberIn(h.floor_seq), epoch: bytesIn(h.epoch),
+          lastVersion: versionIn(h.last_version), keepMs: h.keep_ms === null ? undefined : numberIn(h.keep_ms), members: numberIn(h.members),
+        },
+        member: {
+          user: args.text(m.user, 'user'), firstSeq: numberIn(m.first_seq), readOnly: args.flag(m.read_only, 'read_only'),
+          data: bytesIn(m.data), readSeq: numberIn(m.read_seq), version: versionIn(m.version),
+        },
+        lastSeq: numberIn(d.last_seq),
+        edits: new Map(Object.entries(d.edits as Fields).map(([seq, version]) => [numberIn(Number(seq)), versionIn(version)])),
+      })
+    }
+  }
+
+  override toJSON(): object {
+    const followed = [...this.delivered].map(([stream, { head: h, member: m, lastSeq, edits }]) => [stream, {
+      head: {
+        last_seq: h.lastSeq, floor_seq: h.floorSeq, epoch: h.epoch.toString('base64'), last_version: String(h.lastVersion),
+        keep_ms: h.keepMs ?? null, members: h.members,
+      },
+      member: {
+        user: m.user, first_seq: m.firstSeq, read_only: m.readOnly, data: m.data.toString('base64'), read_seq: m.readSeq, version: String(m.version),
+      },
+      last_seq: lastSeq,
+      edits: Object.fromEntries([...edits].map(([seq, version]) => [seq, String(version)])),
+    }] as const)
+    return { ...super.toJSON(), followed: Object.fromEntries(followed) }
+  }
+}

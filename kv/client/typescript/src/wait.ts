@@ -1,0 +1,75 @@
+import { TimeoutError } from './errors.js'
+
+/** When to stop waiting. */
+export interface Bounds {
+  /** On the clock of performance.now(). */
+  deadline: number
+  signal: AbortSignal | undefined
+}
+
+const listeners = new WeakMap<AbortSignal, Set<() => void>>()
+
+/**
+ * Calls f when the signal aborts, unless the result was called before. Any number of calls can share a signal without
+ * Node's warning about listeners.
+ */
+export function onAbort(signal: AbortSignal, f: () => void): () => void {
+  let all = listeners.get(signal)
+  if (!all) {
+    const created = all = new Set()
+    listeners.set(signal, created)
+    signal.addEventListener('abort', () => { for (const g of created) g() }, { once: true })
+  }
+  all.add(f)
+  return () => all.delete(f)
+}
+
+/**
+ * Starts something, and waits for it within the bounds. `start` may return a function that gives it up. The promise
+ * rejects with a TimeoutError or with the signal's reason.
+ */
+export function within<T>(
+  { deadline, signal }: Bounds,
+  start: (resolve: (value: T) => void, reject: (err: unknown) => void) => (() => void) | undefined,
+): Promise<T> {
+  return new Promise((resolve, reject) => {
+    signal?.throwIfAborted()
+    const done = () => {
+      clearTimeout(timer)
+      forget?.()
+    }
+    const fail = (err: unknown) => {
+      done()
+      reject(err)
+    }
+    const giveUp = (err: unknown) => {
+      fail(err)
+      cancel?.()
+    }
+    const timer = deadline === Infinity ? undefined
+      : setTimeout(() => { giveUp(new TimeoutError('no answer in time')) }, Math.max(1, Math.ceil(deadline - performance.now())))
+    const forget = signal && onAbort(signal, () => { giveUp(signal.reason) })
+    let cancel: (() => void) | undefined
+    try {
+      cancel = start((value) => {
+        done()
+        resolve(value)
+      }, fail)
+    } catch (err) {
+      fail(err)
+    }
+  })
+}
+
+/** Waits within the bounds for a promise that others may share. */
+export function share<T>(bounds: Bounds, promise: Promise<T>): Promise<T> {
+  promise.catch(() => undefined) // the bounds may have ended already
+  return within(bounds, (resolve, reject) => void promise.then(resolve, reject))
+}
+
+export function sleep(ms: number, signal?: AbortSignal): Promise<undefined> {
+  return within({ deadline: Infinity, signal }, (resolve) => {
+    const timer = setTimeout(() => { resolve(undefined) }, ms)
+    return () => { clearTimeout(timer) }
+  })
+}

@@ -1,0 +1,82 @@
+# The TypeScript client's part of run.sh.
+ts=$cache/typescript
+npm_flags=(--ignore-scripts --no-audit --no-fund --loglevel=error)
+
+# npm_ci FOLDER SOURCE installs what the lock file in SOURCE names, unless FOLDER has that already.
+npm_ci() {
+	mkdir -p "$1"
+	cp "$2"/package{,-lock}.json "$1"
+	cmp -s "$1/package-lock.json" "$1/node_modules/.installed" && return 0
+	(cd "$1" && npm ci "${npm_flags[@]}")
+	find "$1/node_modules" -name '*.go' -delete # or gofmt would find them
+	cp "$1/package-lock.json" "$1/node_modules/.installed"
+}
+
+typescript_dist() {
+	need npm "install Node.js 20 or later (Debian: nodejs, npm)"
+	need protoc "install it (Debian: protobuf-compiler)"
+	npm_ci "$ts" kv/client/typescript
+	rm -rf "$ts"/{src,test,dist} "$out"/vipkv-*.tgz
+	cp -R kv/client/typescript/{src,test,tsconfig.json,eslint.config.mjs,README.md} LICENSE "$ts"
+	cp "$ts/src/langgraph.ts" "$ts/src/langgraph.mts"
+	mkdir "$ts/src/gen"
+	protoc -I "$work/proto" --plugin="$ts/node_modules/.bin/protoc-gen-es" --es_out="$ts/src/gen" \
+		--es_opt=target=ts,import_extension=js "${protos[@]}"
+	(
+		cd "$ts"
+		node_modules/.bin/tsc
+		npm pkg set version="$version"
+		npm pkg delete devDependencies
+		echo "$out/$(npm pack --pack-destination "$out" --loglevel=error)"
+	)
+}
+
+typescript_lint() { (cd "$ts" && node_modules/.bin/eslint --max-warnings 0 .); }
+
+# "bare" has only the package, and "app" also the frameworks and the outside suites.
+typescript_install() {
+	mkdir "$work/bare"
+	echo '{"private": true}' >"$work/bare/package.json"
+	(cd "$work/bare" && npm install "${npm_flags[@]}" --prefer-offline "$out"/vipkv-*.tgz)
+	npm_ci "$cache/app" kv/client/typescript/test
+	cp -RPl "$cache/app" "$work/app" 2>/dev/null || { rm -rf "$work/app" && cp -RP "$cache/app" "$work/app"; }
+	cp -R "$work/bare/node_modules/vipkv" "$work/app/node_modules"
+	cp kv/client/typescript/test/*.*js "$work/app"
+	cp kv/client/typescript/test/*.*ts "$work/app"
+}
+
+# newest_node prints the path of Node.js 26, which is stricter about TLS than 20.
+newest_node() {
+	if [ -n "${NODE_NEWEST:-}" ]; then
+		echo "$NODE_NEWEST"
+	elif command -v micromamba >/dev/null; then
+		conda node nodejs=26 >&2 && echo "$cache/node/bin/node"
+	elif [ -n "${CHAOS_REQUIRE:-}" ]; then
+		fail "Node.js 26 is missing: install micromamba, or set NODE_NEWEST to its path"
+	fi
+}
+
+typescript_test() (
+	local newest files
+	newest=$(newest_node)
+	cd "$work/app"
+	# The types must work in an application, from both kinds of modules.
+	[ -z "$(selected types.mts)" ] || { cp types.mts types.cts && "$ts/node_modules/.bin/tsc" --noEmit --strict --skipLibCheck \
+		--module node16 --target es2022 --typeRoots "$ts/node_modules/@types" --types node types.mts types.cts; }
+	if [ -n "$(selected level.suite.cjs)" ]; then
+		node level.suite.cjs >level.log || { grep -A 12 '^not ok' level.log | head -n 100; tail level.log; exit 1; }
+		grep -E '^# (tests|pass) +[0-9]' level.log
+	fi
+	[ -z "$(selected langgraph.spec.mjs)" ] ||
+		NO_COLOR=1 node_modules/.bin/vitest run --globals --testTimeout 120000 --hookTimeout 120000 langgraph.spec.mjs
+	for file in $(selected *.test.mjs); do node --test-reporter=spec "$file"; done
+	files=$(selected manual.test.mjs trust.test.mjs)
+	if [ -z "$newest" ]; then
+		echo "SKIPPED: the tests on Node.js 26 need micromamba, or its path in NODE_NEWEST"
+	elif [ -n "$files" ]; then
+		step "typescript: test on Node.js $("$newest" --version)"
+		for file in $files; do "$newest" --test-reporter=spec "$file"; done
+	fi
+)
+
+typescript_bench() { (cd "$work/app" && node bench.mjs); }

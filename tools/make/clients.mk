@@ -1,0 +1,14 @@
+# The clients for TypeScript and Python. These targets need Node.js 20 or later with npm, protoc, and either micromamba or
+# Python 3.11 or later. They install the rest into bin/.clients. CLIENTS=typescript or CLIENTS=python selects one client.
+CLIENTS ?= typescript
+
+dist-clients: ## build the npm package and the wheel into bin/dist (after make dist, which empties that folder)
+	./tools/clients/run.sh dist $(CLIENTS)
+
+test-clients: build ## lint the clients, and test their packages against three nodes (ONLY=REGEXP: only these test files)
+	ONLY='$(ONLY)' ./tools/clients/run.sh test $(CLIENTS)
+
+bench-clients: build ## compare the clients' gets with those of stock gRPC, in a minute (ROUND_SECONDS=3)
+	./tools/clients/run.sh bench $(CLIENTS)
+
+.PHONY: dist-clients test-clients bench-clients
