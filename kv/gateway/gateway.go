@@ -80,6 +80,7 @@ func execute[Answer gproto.Message](
 	if err := checkOwnership(ctx, cmd); err != nil {
 		return none, err
 	}
+	cmd.Oversized = cmd.Oversized || g.cfg.Commits.Divides(cmd)
 	var resp *mvcc.Response
 	err = g.withRequestID(cmd.RequestID, func() (err error) {
 		resp, err = g.cfg.Router.Send(ctx, cmd)

@@ -48,6 +48,8 @@ type Config struct {
 	Deadline time.Duration
 	// BackoffMin and BackoffMax bound the pause after a conflict. Default 2 ms and 100 ms.
 	BackoffMin, BackoffMax time.Duration
+	// Slices, if set, reports whether a tenant's large transactions are written in slices (fair.Scheduler.Slices).
+	Slices func(proto.TenantID) bool
 	// Wait provides goroutines and pauses. Default wait.Real.
 	Wait wait.Scheduler
 	// MonotonicMs returns the time of a monotonic clock in milliseconds. Default: the real monotonic clock.

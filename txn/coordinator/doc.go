@@ -45,7 +45,8 @@
 //
 // A large transaction writes and settles its intents in batches, so that log entries stay small (large.go). It takes
 // two rounds, and is settled before Commit returns, unless a range stalls (transaction.commitLarge). Until its primary
-// key has an intent, reads can ignore its other intents (Coordinator.Push).
+// key has an intent, reads can ignore its other intents (Coordinator.Push). While the scheduler holds a tenant back, its
+// batches are smaller, and its large Commits come here even if they lie in one range (slices.go).
 //
 // A command that meets an intent waits (package txn). After the transaction's time limit (limit.go), the
 // command's node commits or aborts the transaction in place of the coordinator (Coordinator.Recover). A two-round

@@ -27,7 +27,10 @@ const (
 // makeBatches divides the indexes of t.locks into batches, in the order of the keys. sizes[i] is the approximate size
 // in bytes of the intent for t.locks[i].
 func (t *transaction) makeBatches(sizes []int) (batches [][]int) {
-	keysMax := batchKeys
+	keysMax, bytesMax := batchKeys, batchBytes
+	if t.sliced = t.c.slices(t.tenant, len(t.locks), t.bytes); t.sliced {
+		keysMax, bytesMax = sliceKeys, sliceBytes
+	}
 	if fault.Buggify("small-batches") {
 		keysMax = 1
 	}
@@ -35,7 +38,7 @@ func (t *transaction) makeBatches(sizes []int) (batches [][]int) {
 	slices.SortFunc(all, func(a, b int) int { return bytes.Compare(t.locks[a], t.locks[b]) })
 	for len(all) > 0 {
 		n := 0
-		for size := 0; n < min(len(all), keysMax) && size < batchBytes; n++ {
+		for size := 0; n < min(len(all), keysMax) && size < bytesMax; n++ {
 			size += sizes[all[n]] + len(t.primary)
 		}
 		slices.Sort(all[:n]) // the primary key must be the first one of its prewrite
@@ -56,18 +59,43 @@ func (t *transaction) prewriteBatches(ctx context.Context, inOrder bool) (err er
 	if !inOrder { // start after the batch with index 0, the primary key
 		first = 1 + slices.IndexFunc(t.batches, func(batch []int) bool { return batch[0] == 0 })
 	}
+	var firstDoneMs int64
 	for i := 0; i < len(t.batches) && err == nil; i++ {
-		switch batch := t.batches[(first+i)%len(t.batches)]; {
-		case t.answers.refusal != nil && batch[0] != 0:
+		batch := t.batches[(first+i)%len(t.batches)]
+		if t.answers.refusal != nil && batch[0] != 0 {
 			// A range has refused the request, so skip this batch. The batch with the primary key is still sent, to
 			// find out whether an earlier attempt has committed.
-		case inOrder:
+			continue
+		}
+		if i == 1 {
+			firstDoneMs = t.c.cfg.MonotonicMs()
+		}
+		if t.large() {
+			if err := t.checkPace(ctx, i, firstDoneMs); err != nil {
+				return err
+			}
+			t.sent = append(t.sent, batch)
+		}
+		if inOrder {
 			err = PerRange(ctx, t.c.cfg.Ranges, batch, key, send)
-		default:
+		} else {
 			err = PerRangeParallel(ctx, t.c, batch, key, send)
 		}
 	}
 	return err
+}
+
+// sentOthers returns those of t.others that may have got an intent.
+func (t *transaction) sentOthers() (others [][]byte) {
+	if !t.large() {
+		return t.others
+	}
+	for _, i := range slices.Concat(t.sent...) {
+		if i > 0 {
+			others = append(others, t.others[i-1])
+		}
+	}
+	return others
 }
 
 // commitLarge turns the other intents of a large transaction into versions, after the commit of its primary key. It

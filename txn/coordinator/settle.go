@@ -64,6 +64,9 @@ func (s *settler) settle(
 	send := func(part [][]byte) error {
 		for len(part) > 0 {
 			batch := part[:min(len(part), batchKeys)]
+			if s.c.slices(s.tenant, len(batch), 0) {
+				batch = batch[:sliceKeys]
+			}
 			resp, err := s.send(ctx, mvcc.Request{Message: &internalpb.SettleRequest{
 				Step: r.Step, Start: uint64(s.start), Version: r.Version,
 				Keys: batch, Primary: r.Primary, Bytes: uint64(s.bytes),

@@ -32,6 +32,8 @@ type transaction struct {
 	locks   [][]byte
 	others  [][]byte // locks[1:], without the tenant prefix (keys.Routing)
 	batches [][]int  // indexes into locks: see makeBatches
+	sent    [][]int  // the batches of a large transaction that were sent
+	sliced  bool     // the batches are slices
 
 	// The next three fields hold indexes into req.Conditions.
 	conditions         map[string][]int // by changed key: checked by the key's prewrite
@@ -202,7 +204,7 @@ func (t *transaction) abort(ctx context.Context, err error) (*vipkvpb.CommitResp
 				return
 			}
 		}
-		_, _ = t.settleOthers(ctx, internalpb.SettleRequest_STEP_ABORT, 0, t.others)
+		_, _ = t.settleOthers(ctx, internalpb.SettleRequest_STEP_ABORT, 0, t.sentOthers())
 		if fault.Buggify("prewrite-again") {
 			_, _ = t.prewrite(ctx, false)
 		}
@@ -327,12 +329,15 @@ func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool
 		}
 	}
 	r.Part.Conditions = t.pick(conditions)
-	resp, err := t.send(ctx, mvcc.Request{Message: r, NoWait: !inOrder})
+	a := &t.answers
+	a.Lock()
+	holdsIntents := a.written != 0
+	a.Unlock()
+	resp, err := t.send(ctx, mvcc.Request{Message: r, NoWait: !inOrder, Continued: holdsIntents})
 	if errors.Is(err, mvcc.ErrMultiRange) {
 		return err
 	}
 	prewritten := mvcc.AnswerOf[*internalpb.PrewriteResponse](resp)
-	a := &t.answers
 	a.Lock()
 	defer a.Unlock()
 	switch retry := rpcerr.RetryOf(err); {

@@ -25,6 +25,7 @@ type Request struct {
 	// Continued marks the second and later commands of a plan for a Read, Truncate or List. The range then handles only
 	// the records or streams that it holds, and a Read or Truncate does not read the head. It also marks a Replace of a
 	// record that the sender has found truncated or deleted. The range then only looks for an earlier attempt.
+	// For the scheduler, it marks a prewrite of a transaction that has intents already.
 	Continued bool
 	// NoWait makes a command that meets the intent of a transaction return an internalpb.Locked. Otherwise it waits.
 	NoWait bool

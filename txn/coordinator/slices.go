@@ -1,0 +1,55 @@
+package coordinator
+
+import (
+	"context"
+	"time"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/proto/wait"
+	"github.com/vipkv/vipkv/txn/mvcc"
+)
+
+const (
+	// Slices are the smaller batches of a tenant that the scheduler holds back (Config.Slices). Other tenants get their
+	// turn between them. With still smaller ones, the rounds of replication would outlast the callers' timeouts.
+	sliceKeys  = 1024
+	sliceBytes = 256 << 10
+	// A transaction's pace is known after so many slices. The first does not count, because it waits longest.
+	paceSlices = 4
+	// slicedRetryAfter is the pause that is asked of a transaction which cannot end in time.
+	slicedRetryAfter = time.Second
+)
+
+// Divides reports whether a Commit that fits into one log entry should be given to the coordinator all the same, to be
+// written in slices. It is atomic either way, and a retry may take the other way, as it does after a split or a merge.
+func (c *Coordinator) Divides(cmd *mvcc.Command) bool {
+	r, isCommit := cmd.Message.(*vipkvpb.CommitRequest)
+	if !isCommit {
+		return false
+	}
+	keys := len(r.Mutations) + len(r.Appends)
+	return (keys > sliceKeys || keys > 1 && cmd.Price > batchBytes) && c.slices(cmd.Tenant, keys, cmd.Price)
+}
+
+// slices reports whether so many keys and bytes of a tenant are to be written in slices.
+func (c *Coordinator) slices(tenant proto.TenantID, keys, bytes int) bool {
+	return (keys > sliceKeys || bytes > sliceBytes) && c.cfg.Slices != nil && c.cfg.Slices(tenant)
+}
+
+// checkPace returns a *rpcerr.ThrottledError if a sliced transaction, which has sent the given number of its batches, cannot
+// send the others before its deadline. Otherwise the caller would get an unknown outcome, and only after much wasted work.
+// firstDoneMs is when the first batch ended.
+func (t *transaction) checkPace(ctx context.Context, sent int, firstDoneMs int64) error {
+	left, known := wait.Left(ctx, t.c.cfg.Wait)
+	if !t.sliced || !known || sent < paceSlices {
+		return nil
+	}
+	each := time.Duration(t.c.cfg.MonotonicMs()-firstDoneMs) * time.Millisecond / time.Duration(sent-1)
+	if each*time.Duration(len(t.batches)-sent) <= left {
+		return nil
+	}
+	return rpcerr.Throttled("at the tenant's share of a busy node, the transaction cannot end before its deadline; "+
+		"allow it more time, or make it smaller", slicedRetryAfter)
+}
