@@ -90,13 +90,15 @@ type Authenticator interface {
 	Authenticate(ctx context.Context, credential string) (authz.Principal, error)
 }
 
-// Config configures a Control. All fields are required, except Quotas, Monitor, Audit and Wait.
+// Config configures a Control. All fields are required, except Quotas, Slices, Monitor, Audit and Wait.
 type Config struct {
 	Authenticator Authenticator
 	// Active returns nil if the tenant may be served, and else the error for the caller.
 	Active func(ctx context.Context, t proto.TenantID) error
 	// Quotas charges the calls of tenants. Default: all calls are free.
 	Quotas *quota.Limiter
+	// Slices reports whether a tenant may have only one large request at a time (fair.Scheduler.Slices). Default: no.
+	Slices func(proto.TenantID) bool
 	// Monitor keeps figures of the calls of tenants. Default: none are kept, and no call is timed.
 	Monitor Monitor
 	// Audit records administration and denials. Default: they are only logged.
@@ -138,6 +140,7 @@ type Control struct {
 	// the load of the tenant that has opened a pipe could stall the calls of all others on it.
 	sharedPipes *pool
 	turns       *wait.Turns[party] // limits concurrent large requests
+	soleTurns   *wait.Turns[party] // the same for Config.Slices
 	latency     *prometheus.HistogramVec
 	refused     *prometheus.CounterVec
 	usage       *usage
@@ -163,6 +166,7 @@ func New(cfg Config) *Control {
 		sharedPipes: newPool(amounts{pipes: int64(min(cfg.ConnectionsMax, sharedPipesMax)), received: 32 << 20, unsent: 32 << 20}),
 		anonymous:   newPool(amounts{slots: 2048, received: 4 << 20, unsent: 4 << 20}),
 		turns:       wait.NewTurns[party](largeRequestsMax, cfg.Wait),
+		soleTurns:   wait.NewTurns[party](1, cfg.Wait),
 		latency: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name:    "vipkv_gateway_request_seconds",
 			Help:    "Time of a request, by method and status code.",

@@ -3,7 +3,6 @@ package admission
 import (
 	"context"
 	"errors"
-	"fmt"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -34,6 +33,7 @@ type Share struct {
 	slot          resource // the kind of slot: slots, pipes, firstLocks or furtherLocks
 	requestCharge int64    // bytes charged for the newest message received
 	holdsTurn     bool     // the call holds one of its party's turns (see takeTurn)
+	holdsSoleTurn bool     // see takeSoleTurn
 
 	predicted    bool  // answerCharge is an estimate made by ExpectPredicted
 	answerCharge int64 // bytes charged by Expect, until the answer is ready
@@ -314,25 +314,9 @@ func (s *Share) ChargeDecoding(ctx context.Context, countObjects func() (int, er
 	return nil
 }
 
-// takeTurn blocks until fewer than largeRequestsMax large messages of the party are in progress. The call then holds a
-// turn until the message's charge is released. Messages on a pipe need no turn.
-func (s *Share) takeTurn(ctx context.Context) error {
-	if s.holdsTurn || s.Rule.OpensPipe {
-		return nil
-	}
-	if err := s.control.turns.Acquire(ctx, s.party); err != nil {
-		return fmt.Errorf("wait for other large requests of the caller: %w", err)
-	}
-	s.holdsTurn = true
-	return nil
-}
-
 // ReleaseRequest releases the charge of the newest message.
 func (s *Share) ReleaseRequest() {
-	if s.holdsTurn {
-		s.control.turns.Release(s.party)
-		s.holdsTurn = false
-	}
+	s.releaseTurn()
 	s.pool.add(s.party, received, -s.requestCharge)
 	s.requestCharge = 0
 }

@@ -136,7 +136,7 @@ func (r *Router) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, e
 		began := times.Start()
 		if attempt > 0 {
 			d := max(pause/2+r.cfg.Jitter(pause/2+1), rpcerr.PauseOf(lastErr))
-			if r.cfg.Wait.Sleep(ctx, d) != nil {
+			if r.tooLate(ctx, lastErr, d) || r.cfg.Wait.Sleep(ctx, d) != nil {
 				times.Stop(phase.Route, began)
 				return nil, r.deadlineError(ctx, lastErr, maybeWritten)
 			}
@@ -186,6 +186,14 @@ func (r *Router) Send(ctx context.Context, cmd *mvcc.Command) (*mvcc.Response, e
 		}
 		lastErr = err
 	}
+}
+
+// tooLate reports whether a throttled command should be given up instead of being sent again after a pause. The refusal
+// must reach the caller before its deadline, or the caller cannot know that the command had no effect.
+func (r *Router) tooLate(ctx context.Context, lastErr error, pause time.Duration) bool {
+	_, throttled := errors.AsType[*rpcerr.ThrottledError](lastErr)
+	left, known := wait.Left(ctx, r.cfg.Wait)
+	return throttled && known && left < 2*pause
 }
 
 // readLocal sends a follower read to this node's replica of the range. If that fails for any reason, Send tries the
