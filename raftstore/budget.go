@@ -36,9 +36,7 @@ func (b *budget) usedBytes() int64 { return b.inboxBytes.Load() + b.unsynced.Loa
 // worker's inbox is full.
 func (s *Store) Step(messages []*internalpb.RaftMessage) {
 	for _, m := range messages {
-		if m.Strain != nil && s.cfg.Strains != nil {
-			s.cfg.Strains.Hear(m.Strain)
-		}
+		s.demands.hear(m)
 		if m.Support != nil {
 			s.ReceiveSupport(m)
 			continue

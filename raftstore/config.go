@@ -34,8 +34,8 @@ type Config struct {
 	FS          engine.FS
 	SnapshotDir string
 	Transport   Transport
-	// Strains, if set, exchanges reports on suffering tenants with other stores.
-	Strains Strains
+	// Demands, if set, exchanges reports on the tenants' load with other stores.
+	Demands Demands
 	// AllocateRange returns a range id that is unique in the cluster.
 	AllocateRange func(context.Context) (proto.RangeID, error)
 	// SplitPoint returns the first permitted split key at or after the given key, or nil if there is none. It can read

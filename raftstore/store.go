@@ -42,6 +42,8 @@ type Store struct {
 	stopOnce sync.Once
 	failure  atomic.Pointer[error] // the first error passed to Store.fail, or nil
 
+	demands *demandTransport // nil without Config.Demands
+
 	diskReserve atomic.Pointer[uint64] // see SetDiskReserve; nil before its first call
 }
 
@@ -50,13 +52,15 @@ func Open(cfg Config) (*Store, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	if cfg.Strains != nil {
-		cfg.Transport = strainedTransport{cfg.Transport, cfg.Strains}
+	var demands *demandTransport
+	if cfg.Demands != nil {
+		demands = &demandTransport{Transport: cfg.Transport, demands: cfg.Demands}
+		cfg.Transport = demands
 	}
 	s := &Store{
 		cfg: cfg, spans: &lockedSpans{table: replica.NewSpanTable()}, metrics: newMetrics(cfg.Registerer),
 		sends: newSendQueue(), stopped: make(chan struct{}),
-		budget: budget{max: cfg.UnsyncedBytesMax},
+		budget: budget{max: cfg.UnsyncedBytesMax}, demands: demands,
 	}
 	s.logs = &queue{inbox: newInbox[replica.Job](), purpose: "write the log",
 		onWrite: func(steps int) {

@@ -44,7 +44,7 @@
 //     (duplicate requests, failed conditions), Engine.Confirm is called instead of Propose, to check that this store
 //     still leads the range.
 //
-// Before step 1, the command waits for its tenant's share of the store (pace.go, package fair). In step 5, the groups
+// Before step 1, the command waits for its tenant's share of the store (schedule.go, package fair). In step 5, the groups
 // of a wave are proposed together, and those of one range share a log entry (start.go).
 //
 // If a caller's context ends before the outcome is known, the caller gets an AmbiguousError. It gets the context's

@@ -123,8 +123,8 @@ type Config struct {
 	// EvaluationsMax limits a tenant's concurrent evaluations. The limit applies separately to writes and to reads; Get
 	// and Head are exempt. Default 2; a node sets it to its number of processors.
 	EvaluationsMax int
-	// Pacer, if set, shares the store between tenants. Its weights also divide the caches. It needs Clock.
-	Pacer *fair.Pacer
+	// Scheduler, if set, shares the store between tenants. Its weights also divide the caches. It needs Clock.
+	Scheduler *fair.Scheduler
 	// Meter, if set, counts the commands of each range.
 	Meter *traffic.Meter
 	// ClusterVersion says whether tenants may share log entries, and whether streams keep their past.
@@ -145,8 +145,8 @@ func (c *Config) Validate() error {
 	if c.Engine == nil || c.Oracle == nil || c.Recover == nil || c.SealerFor == nil || c.Draw == nil {
 		return errors.New("txn: Engine, Oracle, Recover, SealerFor and Draw must be set")
 	}
-	if c.Pacer != nil && c.Clock == nil {
-		return errors.New("txn: a Pacer needs a Clock")
+	if c.Scheduler != nil && c.Clock == nil {
+		return errors.New("txn: a Scheduler needs a Clock")
 	}
 	if c.History < time.Second {
 		return errors.New("txn: History must be at least a second")
@@ -160,8 +160,8 @@ func (c *Config) Validate() error {
 // slab returns the configuration of a cache of the given size.
 func (c *Config) slab(bytes int64) slab.Config {
 	s := slab.Config{BytesMax: bytes, Grown: c.CacheGrown}
-	if c.Pacer != nil {
-		s.Weight = c.Pacer.Weight
+	if c.Scheduler != nil {
+		s.Weight = c.Scheduler.Weight
 	}
 	return s
 }
@@ -234,7 +234,7 @@ func (e *Executor) Execute(ctx context.Context, cmd *mvcc.Command) (*mvcc.Respon
 // run makes the attempts at the command.
 func (c *command) run(ctx context.Context) (*mvcc.Response, error) {
 	if c.Local {
-		return c.paced(ctx, (*command).readLocal)
+		return c.scheduled(ctx, (*command).readLocal)
 	}
 	if c.Round != nil {
 		return c.executeRound(ctx)
@@ -272,13 +272,13 @@ func (c *command) executeOrWait(ctx context.Context) (*mvcc.Response, error) {
 // execute makes one attempt at the command. If the attempt meets an intent, it has no effect and fails with a
 // *mvcc.LockedError.
 func (c *command) execute(ctx context.Context) (*mvcc.Response, error) {
-	c.pacedAt = c.times.Start()
-	return c.paced(ctx, (*command).attempt)
+	c.arrivedAt = c.times.Start()
+	return c.scheduled(ctx, (*command).attempt)
 }
 
 // attempt is execute after the wait for the tenant's share.
 func (c *command) attempt(ctx context.Context) (*mvcc.Response, error) {
-	c.times.Stop(phase.Queue, c.pacedAt)
+	c.times.Stop(phase.Queue, c.arrivedAt)
 	err := c.begin(ctx, c.Term)
 	if err == nil {
 		err = c.checkEpoch()
@@ -396,14 +396,15 @@ type command struct {
 	// may be read after the caller has left a write that its group still evaluates.
 	ledHere bool
 
-	times   *phase.Times // nil unless the call is timed
-	pacedAt phase.Mark   // when the current attempt began to wait for the pacer
+	times     *phase.Times // nil unless the call is timed
+	arrivedAt phase.Mark   // when the current attempt began to wait for the scheduler
 
-	// For the pacer: whether an earlier attempt was admitted, how long a read of many keys held views, and whether a
+	// For the scheduler: whether an earlier attempt was admitted, how long a read of many keys held views, and whether a
 	// write went through the log.
 	admitted   bool
 	readTime   time.Duration
 	replicated bool
+	answerSize int // see answerBytes
 }
 
 // begin checks that this store leads the range, and refreshes c.state. If term is not 0, the range must be in that
@@ -454,7 +455,7 @@ func (c *command) withView(ctx context.Context, cache mvcc.CacheClass, f func(vi
 			return fmt.Errorf("wait for other commands of the tenant: %w", err)
 		}
 		defer c.e.evalSlots.Release(pool)
-		if !pool.writes && c.e.cfg.Pacer != nil {
+		if !pool.writes && c.e.cfg.Scheduler != nil {
 			defer c.timeRead()()
 		}
 	}

@@ -3,8 +3,7 @@ package txn
 import (
 	"bytes"
 
-	gproto "google.golang.org/protobuf/proto"
-
+	"github.com/vipkv/vipkv/proto/codec"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/txn/mvcc"
 	"github.com/vipkv/vipkv/txn/traffic"
@@ -33,7 +32,7 @@ func (c *command) measure(resp *mvcc.Response) {
 		got, _ := resp.Message.(*vipkvpb.GetResponse)
 		counted.Bytes = len(got.GetValue())
 	case c.Kind != mvcc.KindInMemory:
-		counted.Bytes, counted.Work = gproto.Size(resp.Message), wideReadWork
+		counted.Bytes, counted.Work = c.answerBytes(resp), wideReadWork
 	}
 	counted.Work += float64(counted.Bytes)/bytesPerWork + float64(max(0, len(c.Spans)-1))*spanWork
 	if c.Local {
@@ -41,6 +40,14 @@ func (c *command) measure(resp *mvcc.Response) {
 	} else {
 		meter.Count(&counted)
 	}
+}
+
+// answerBytes returns the size of the command's answer, which may be nil. It computes that only once.
+func (c *command) answerBytes(resp *mvcc.Response) int {
+	if resp != nil && c.answerSize == 0 {
+		c.answerSize = codec.Size(resp.Message)
+	}
+	return c.answerSize
 }
 
 // outerKeys returns the least and the greatest start of spans.

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/vipkv/vipkv/kv/node"
+	"github.com/vipkv/vipkv/txn/fair"
 )
 
 // runNode runs a node. It returns nil when ctx ends, or an error if the node fails.
@@ -37,7 +38,7 @@ func runNode(ctx context.Context, c nodeConfig) error {
 		Identity: c.Identity, Init: c.Init, Join: c.Join, JoinToken: token, Locality: c.Locality,
 		Names: c.Names, Plaintext: c.Plaintext, OTLPEndpoint: c.OTLPEndpoint,
 		AdminCredentialOut: c.AdminCredentialOut, Version: version(), Logger: c.logger,
-		Tunables: node.DefaultTunables(),
+		Tunables: node.DefaultTunables(), RunQueueDelay: fair.RunQueue(),
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.Set)) {
 		if err := cfg.Set(name, c.Set[name]); err != nil {

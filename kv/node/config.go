@@ -61,6 +61,8 @@ type Config struct {
 	Net Network
 	// WallMs is the wall clock in milliseconds since 1970. Default: the operating system's.
 	WallMs func() int64
+	// RunQueueDelay tells the scheduler how short the process is of CPU; see fair.Config. Default: it is not told.
+	RunQueueDelay func() time.Duration
 	// ResealAfter is the time between a change of the root key and the start of re-encrypting the system's records.
 	// Default: 30 seconds. Tests shorten it.
 	ResealAfter time.Duration

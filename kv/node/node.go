@@ -354,6 +354,7 @@ func (n *Node) assemble() (err error) {
 	if err := n.member.Assemble(n.store.Calls, n.storeInfo(), n.self()); err != nil {
 		return err
 	}
+	n.setAdmissionControl(&n.cfg.Tunables)
 	n.authority = &clientAuthority{kv: n.member.SystemKV(), now: n.clusterTime}
 	if err := n.openCertificate(); err != nil {
 		return err
@@ -400,7 +401,7 @@ func (n *Node) memberConfig() member.Config {
 		Oracle: tso.DefaultConfig(), Placement: placement.DefaultConfig(),
 		HeartbeatInterval: n.cfg.HeartbeatInterval, OrphanTicks: orphanTicks, Logger: n.log,
 		OnElected: n.onElected, SignServer: signServer, OnSettings: n.applySettings}
-	c.Load = n.cfg.loadConfig()
+	c.Load, c.RunQueueDelay = n.cfg.loadConfig(), n.cfg.RunQueueDelay
 	c.BackupSealerFor = n.backupSealerFor
 	c.Fences = tenant.NewFences(func() tenant.SystemKV { return n.member.SystemKV() })
 	c.TenantWeight, c.OnStored = n.quotas.weight, n.quotas.onStored
@@ -422,7 +423,7 @@ func (n *Node) openStore() (err error) {
 	sc.Logger, sc.Registerer, sc.OnFatal = n.log, n.metrics, n.fail
 	sc.SplitBytes, sc.TickInterval = n.cfg.SplitBytes, n.cfg.TickInterval
 	sc.DiskReserveBytes = n.cfg.DiskReserveBytes
-	sc.Strains = n.member.Strains()
+	sc.Demands = n.member.Demands()
 	sc.SnapshotBytesPerSecond, sc.Yield = int(n.cfg.SnapshotRate), n.member.Yield
 	sc.Events = n.events.Record
 	n.store, err = raftstore.Open(sc)
@@ -444,7 +445,7 @@ func (n *Node) openGateway(router *route.Router) (err error) {
 	ac.Logger, ac.Registerer = n.log, n.metrics
 	ac.RequestsMax, ac.DeadlineMax = n.cfg.RequestsMax, requestTimeMax
 	ac.ConnectionsMax = min(ac.ConnectionsMax, connectionsMax()) // the listener's own limit
-	ac.Quotas = n.quotas.limiter
+	ac.Quotas, ac.Slices = n.quotas.limiter, n.member.Scheduler().Slices
 	ac.Audit = n.audit
 	n.admission = admission.New(ac)
 	n.watches = n.newWatches()

@@ -43,7 +43,12 @@ func (n *Node) applySettings(cluster map[string]string) {
 	n.store.SetDiskReserve(t.DiskReserveBytes)
 	n.watches.Consumers.SetDefaultHold(t.ConsumerHold)
 	n.admission.SetRequestsMax(t.RequestsMax)
+	n.setAdmissionControl(&t)
 	n.log.Info("the cluster's settings changed", "values", cluster, "pins", n.pins)
+}
+
+func (n *Node) setAdmissionControl(t *Tunables) {
+	n.member.Scheduler().SetEnabled(t.AdmissionControl != settings.Off)
 }
 
 // merges returns the settings by which the placement driver merges ranges.

@@ -62,6 +62,8 @@ type Values struct {
 	// Merge says whether small ranges merge, and MergeAfter how long they must have been cold (see placement.Merges).
 	Merge      Switch
 	MergeAfter time.Duration
+	// AdmissionControl says whether busy tenants wait for the sake of others (package txn/fair). Auto means On.
+	AdmissionControl Switch
 }
 
 // Defaults returns the values that apply where nothing was set.
@@ -108,6 +110,8 @@ type Setting struct {
 func Table() []Setting {
 	const day = 24 * time.Hour
 	return []Setting{
+		{"admission-control", Live, version.Push, "whether busy tenants wait for the sake of others: on, off, or auto (on)",
+			toggle(func(v *Values) *Switch { return &v.AdmissionControl })},
 		// The minimum keeps an administrator from erasing the record of recent acts.
 		{"audit-keep", Live, version.Audit, "how long the cluster keeps its audit records",
 			duration(func(v *Values) *time.Duration { return &v.AuditKeep }, 30*day, 3660*day)},

@@ -156,6 +156,7 @@ func sampleSettings(format version.Version) map[string]string {
 		version.Placement: {"snapshot-rate": "32MiB"},
 		version.Merges:    {"merge": "on"},
 		version.Audit:     {"audit-keep": "90d"},
+		version.Push:      {"admission-control": "on"},
 	} {
 		if format >= gate {
 			maps.Copy(all, values)

@@ -41,7 +41,7 @@ const (
 // collector removes garbage from the ranges that this node leads, one range at a time.
 type collector struct {
 	executor    *txn.Executor
-	pacer       *fair.Pacer
+	scheduler   *fair.Scheduler
 	ranges      *rangesServer
 	system      SystemKV
 	store       *raftstore.Calls
@@ -156,7 +156,7 @@ func (c *collector) walk(ctx context.Context, id proto.RangeID, progress *mvcc.W
 			return err
 		}
 		if !c.diskIsLow() {
-			if err := c.pacer.Yield(ctx); err != nil {
+			if err := c.scheduler.Yield(ctx); err != nil {
 				return err
 			}
 		}

@@ -17,38 +17,36 @@ import (
 // dominanceInterval is the time between two searches for tenants that dominate a shared range.
 const dominanceInterval = 10 * time.Second
 
-// Strains returns the link between this member's pacer and those of other stores, for raftstore.Config. The store must
+// Demands returns the link between this member's scheduler and those of other stores, for raftstore.Config. The store must
 // not run before Assemble has returned.
-func (m *Member) Strains() raftstore.Strains { return strains{m} }
+func (m *Member) Demands() raftstore.Demands { return demands{m} }
 
 // Yield delays background work while clients suffer from congestion, for raftstore.Config.
-func (m *Member) Yield(ctx context.Context) error { return m.pacer.Yield(ctx) }
+func (m *Member) Yield(ctx context.Context) error { return m.scheduler.Yield(ctx) }
 
-type strains struct{ *Member }
+// Scheduler returns the scheduler that shares this store between tenants.
+func (m *Member) Scheduler() *fair.Scheduler { return m.scheduler }
 
-// Own implements raftstore.Strains.
-func (s strains) Own() *internalpb.Strain {
-	if s.pacer == nil { // a store sends messages while it opens
+type demands struct{ *Member }
+
+// Report implements raftstore.Demands.
+func (d demands) Report() *internalpb.DemandReport {
+	if d.scheduler == nil { // a store sends messages while it opens
 		return nil
 	}
-	own, ok := s.pacer.Strain()
-	if !ok {
-		return nil
-	}
-	return &internalpb.Strain{Tenant: uint32(own.Tenant), Level: float32(own.Level), Congested: own.Congested}
+	return d.scheduler.Report()
 }
 
-// Hear implements raftstore.Strains.
-func (s strains) Hear(other *internalpb.Strain) {
-	s.pacer.Hear(fair.Strain{
-		Tenant: proto.TenantID(other.Tenant), Level: float64(other.Level), Congested: other.Congested})
+// Hear implements raftstore.Demands.
+func (d demands) Hear(from proto.StoreID, r *internalpb.DemandReport, sentBytes uint64) {
+	d.scheduler.Hear(from, r, sentBytes)
 }
 
-// splitOffDominant gives each tenant that is paced for long a range of its own, until ctx ends. Other tenants then no
+// splitOffDominant gives each tenant that is held back for long a range of its own, until ctx ends. Other tenants then no
 // longer wait behind its log entries, and the placement driver can move them apart.
 func (m *Member) splitOffDominant(ctx context.Context) error {
 	for m.cfg.Wait.Sleep(ctx, dominanceInterval) == nil {
-		for _, d := range m.pacer.Dominant() {
+		for _, d := range m.scheduler.Dominant() {
 			m.garbage.warn(ctx, "cannot split off the keys of a busy tenant", d.Range, m.splitOff(ctx, d))
 		}
 	}
@@ -77,22 +75,30 @@ func (m *Member) splitOff(ctx context.Context, d fair.Dominance) error {
 	return nil
 }
 
-// registerFairness adds the pacer's metrics.
+// registerFairness adds the scheduler's metrics.
 func (m *Member) registerFairness(r prometheus.Registerer) {
 	r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "vipkv_fair_limit",
 		Help: "Work per second, in small puts, to which admission control limits a tenant of weight 1 on this node; 0: no limit.",
-	}, m.pacer.Limit), prometheus.NewCounterFunc(prometheus.CounterOpts{
+	}, m.scheduler.Limit), prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Name: "vipkv_fair_delayed_commands_total",
 		Help: "Commands of busy tenants that waited for the sake of other tenants.",
 	}, func() float64 {
-		delayed, _ := m.pacer.Counts()
+		delayed, _ := m.scheduler.Counts()
 		return float64(delayed)
 	}), prometheus.NewCounterFunc(prometheus.CounterOpts{
 		Name: "vipkv_fair_refused_commands_total",
 		Help: "Commands of busy tenants that were throttled, because they would have waited too long.",
 	}, func() float64 {
-		_, refused := m.pacer.Counts()
+		_, refused := m.scheduler.Counts()
 		return float64(refused)
+	}), prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+		Name: "vipkv_fair_pausing",
+		Help: "1 while a busy tenant runs in bursts with pauses for the sake of light ones, as far as this node knows; else 0.",
+	}, func() float64 {
+		if m.scheduler.Guarding() {
+			return 1
+		}
+		return 0
 	}))
 }

@@ -65,6 +65,8 @@ type Config struct {
 	Fences txn.Fences
 	// TenantWeight, if set, returns a tenant's weight in the sharing of this store; see fair.Config.
 	TenantWeight func(proto.TenantID) float64
+	// RunQueueDelay, if set, is fair.Config.RunQueueDelay.
+	RunQueueDelay func() time.Duration
 	// OnStored, if set, is called with the change of size of each write that this store has applied as the leader.
 	OnStored func(id proto.RangeID, t proto.TenantID, deltaBytes int64)
 	// Oracle and Placement configure the timestamp oracle and the placement driver. Assemble fills in their callbacks
@@ -118,7 +120,7 @@ type Member struct {
 
 	// Set by Assemble.
 	executor    *txn.Executor
-	pacer       *fair.Pacer
+	scheduler   *fair.Scheduler
 	load        loadReporter
 	stamps      timestamps
 	ranges      *rangesServer
@@ -223,8 +225,9 @@ func (m *Member) Assemble(
 	execCfg.BackupSealerFor, execCfg.Fences = m.cfg.BackupSealerFor, m.cfg.Fences
 	execCfg.SealerFor, execCfg.Draw, execCfg.Wait = m.cfg.SealerFor, m.cfg.FillRandom, m.cfg.Wait
 	execCfg.Send, execCfg.Clock = m.send, calls.Clock
-	m.pacer = fair.New(fair.Config{Clock: calls.Clock, Weight: m.cfg.TenantWeight, Wait: m.cfg.Wait})
-	execCfg.Pacer, execCfg.ClusterVersion = m.pacer, m.Version
+	m.scheduler = fair.New(fair.Config{Clock: calls.Clock, Weight: m.cfg.TenantWeight, Wait: m.cfg.Wait,
+		RunQueueDelay: m.cfg.RunQueueDelay})
+	execCfg.Scheduler, execCfg.ClusterVersion = m.scheduler, m.Version
 	m.load.meter = traffic.New(calls.Clock)
 	execCfg.Meter = m.load.meter
 	m.SetLoadConfig(m.cfg.Load)
@@ -261,14 +264,14 @@ func (m *Member) Assemble(
 		routerCfg.AttemptTimeout = m.cfg.AttemptTimeout
 	}
 	m.router = route.New(routerCfg)
-	m.garbage = &collector{executor: m.executor, pacer: m.pacer, store: calls, engine: m.cfg.Engine,
+	m.garbage = &collector{executor: m.executor, scheduler: m.scheduler, store: calls, engine: m.cfg.Engine,
 		oracle: execCfg.Oracle, ranges: m.ranges, system: m.SystemKV(), history: execCfg.History, version: m.Version,
 		wait: m.cfg.Wait, monotonicMs: m.cfg.MonotonicMs, log: m.cfg.Logger}
 	calls.OnLeader(m.leaderChanged)
 	commitCfg := coordinator.DefaultConfig()
 	commitCfg.Ranges, commitCfg.Oracle = m.router, execCfg.Oracle
 	commitCfg.Wait, commitCfg.Jitter = m.cfg.Wait, m.cfg.Jitter
-	commitCfg.MonotonicMs = m.cfg.MonotonicMs
+	commitCfg.MonotonicMs, commitCfg.Slices = m.cfg.MonotonicMs, m.scheduler.Slices
 	m.commits = coordinator.New(commitCfg)
 	m.reporter = &reporter{store: calls, engine: m.cfg.Engine, ranges: m.ranges, client: m.client,
 		peers: m.peers, links: m.links, self: self, load: &m.load,

@@ -3,6 +3,7 @@ package fair_test
 import (
 	"context"
 	"errors"
+	"runtime"
 	"slices"
 	"sync"
 	"testing"
@@ -11,7 +12,9 @@ import (
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/txn/fair"
+	"github.com/vipkv/vipkv/txn/fair/policy"
 )
 
 const (
@@ -24,7 +27,7 @@ const (
 	measured    = 5 * time.Second
 )
 
-// model is a log that all tenants share, with a pacer for each leader in front of it.
+// model is a log that all tenants share, with a scheduler for each leader in front of it.
 type model struct {
 	began  time.Time
 	weight map[proto.TenantID]float64
@@ -40,23 +43,27 @@ func newModel() *model {
 		work: map[proto.TenantID]float64{}, took: map[proto.TenantID][]time.Duration{}}
 }
 
-func (m *model) pacer() *fair.Pacer {
+func (m *model) scheduler() *fair.Scheduler {
 	return fair.New(fair.Config{Clock: func() time.Duration { return time.Since(m.began) },
 		Weight: func(t proto.TenantID) float64 { return m.weight[t] }})
 }
 
 // callers is a tenant's load.
 type callers struct {
-	pacer  *fair.Pacer
-	tenant proto.TenantID
-	count  int
-	work   float64
-	pause  time.Duration // between two calls of a caller
+	scheduler *fair.Scheduler
+	tenant    proto.TenantID
+	count     int
+	work      float64
+	pause     time.Duration // between two calls of a caller
 }
 
 func (m *model) call(ctx context.Context, c callers, counts func() bool) {
 	began := time.Now()
-	ticket, err := c.pacer.Admit(ctx, fair.Command{Tenant: c.tenant, Range: 7, Work: c.work})
+	command := policy.Command{Range: 7, Work: c.work}
+	if c.work == 1 {
+		command.Kind = policy.SmallWrite
+	}
+	ticket, err := c.scheduler.Admit(ctx, c.tenant, command)
 	if err != nil {
 		time.Sleep(100 * time.Millisecond)
 		return
@@ -69,7 +76,7 @@ func (m *model) call(ctx context.Context, c callers, counts func() bool) {
 	done := m.freeAt.Add(roundTrip)
 	m.mu.Unlock()
 	time.Sleep(time.Until(done))
-	ticket.Done(fair.Outcome{SmallWrite: c.work == 1})
+	ticket.Done(policy.Outcome{})
 	if counts() {
 		m.mu.Lock()
 		defer m.mu.Unlock()
@@ -107,10 +114,15 @@ func (m *model) quantile(t proto.TenantID, q float64) time.Duration {
 	return m.took[t][int(q*float64(len(m.took[t])))]
 }
 
+// harmed is the report of a store whose light tenants suffer.
+func harmed() *internalpb.DemandReport {
+	return &internalpb.DemandReport{Asked: 100, Light: 2, Harmed: true}
+}
+
 func TestTenantAloneIsNeverPaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newModel()
-		p := m.pacer()
+		p := m.scheduler()
 		m.run(t, measured, callers{p, busy, 512, 1, 0})
 		if delayed, _ := p.Counts(); delayed > 0 || m.rate(busy) < 0.99*capacity {
 			t.Errorf("%d commands waited, and the rate is %.0f", delayed, m.rate(busy))
@@ -121,7 +133,7 @@ func TestTenantAloneIsNeverPaced(t *testing.T) {
 func TestNobodyIsPacedOnAStoreWithRoom(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newModel()
-		p := m.pacer()
+		p := m.scheduler()
 		m.run(t, measured, callers{p, busy, 8, 1, 0}, callers{p, quiet, 1, 1, 10 * time.Millisecond})
 		if delayed, _ := p.Counts(); delayed > 0 {
 			t.Errorf("%d commands waited", delayed)
@@ -129,23 +141,26 @@ func TestNobodyIsPacedOnAStoreWithRoom(t *testing.T) {
 	})
 }
 
-// Without pacing, each of the quiet tenant's commands would wait 51 ms.
+// Without a scheduler, each of the quiet tenant's commands would wait 51 ms.
 func TestQuietTenantIsSpared(t *testing.T) {
 	for name, apart := range map[string]bool{"one leader": false, "two leaders": true} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				m := newModel()
-				p := m.pacer()
+				p := m.scheduler()
 				q := p
 				if apart {
-					q = m.pacer()
+					q = m.scheduler()
 					ctx, cancel := context.WithCancel(t.Context())
 					defer time.Sleep(time.Second)
 					defer cancel()
 					go func() {
 						for ; ctx.Err() == nil; time.Sleep(5 * time.Millisecond) {
-							if s, ok := q.Strain(); ok {
-								p.Hear(s)
+							if r := q.Report(); r != nil {
+								p.Hear(2, r, 1)
+							}
+							if r := p.Report(); r != nil {
+								q.Hear(1, r, 0)
 							}
 						}
 					}()
@@ -166,8 +181,8 @@ func TestSharesFollowWeightsAndNotCallers(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			m := newModel()
 			m.weight[quiet] = weight
-			p := m.pacer()
-			m.run(t, measured, callers{p, busy, 512, 1, 0}, callers{p, quiet, 64, 1, 0})
+			p := m.scheduler()
+			m.run(t, measured, callers{p, busy, 512, 1, 0}, callers{p, quiet, 256, 1, 0})
 			ratio, total := m.rate(quiet)/m.rate(busy), m.rate(quiet)+m.rate(busy)
 			if ratio < 0.75*weight || ratio > 1.25*weight || total < 0.8*capacity {
 				t.Errorf("weight %v: the rates are %.0f and %.0f", weight, m.rate(quiet), m.rate(busy))
@@ -180,7 +195,7 @@ func TestSharesFollowWeightsAndNotCallers(t *testing.T) {
 func TestBusyTenantKeepsAShareAndGetsAllBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newModel()
-		p := m.pacer()
+		p := m.scheduler()
 		large, small := callers{p, busy, 2, 500, 0}, callers{p, quiet, 1, 1, time.Millisecond}
 		m.run(t, 0, small)
 		m.run(t, measured, large, small)
@@ -205,13 +220,13 @@ func TestBusyTenantKeepsAShareAndGetsAllBack(t *testing.T) {
 func TestKeptShareDoesNotShrinkFromPeriodToPeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newModel()
-		p := m.pacer()
+		p := m.scheduler()
 		ctx, cancel := context.WithCancel(t.Context())
 		defer time.Sleep(time.Second)
 		defer cancel()
 		go func() {
 			for time.Sleep(2 * time.Second); ctx.Err() == nil; time.Sleep(50 * time.Millisecond) {
-				p.Hear(fair.Strain{Tenant: quiet, Level: 10, Congested: true})
+				p.Hear(2, harmed(), 1)
 			}
 		}()
 		load := callers{p, busy, 4, 50, 0}
@@ -226,15 +241,15 @@ func TestKeptShareDoesNotShrinkFromPeriodToPeriod(t *testing.T) {
 func TestFailedCommandsDoNotCountAsCapacity(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newModel()
-		p := m.pacer()
+		p := m.scheduler()
 		small := callers{p, quiet, 1, 1, time.Millisecond}
 		m.run(t, 0, small)
 		for range 100 {
-			ticket, err := p.Admit(t.Context(), fair.Command{Tenant: busy, Work: 2000})
+			ticket, err := p.Admit(t.Context(), busy, policy.Command{Work: 2000})
 			if err != nil {
 				t.Fatal(err)
 			}
-			ticket.Done(fair.Outcome{Failed: true})
+			ticket.Done(policy.Outcome{Failed: true})
 			time.Sleep(5 * time.Millisecond)
 		}
 		time.AfterFunc(3500*time.Millisecond, func() {
@@ -249,7 +264,7 @@ func TestFailedCommandsDoNotCountAsCapacity(t *testing.T) {
 func TestCrowdOfAllSizesIsNotPaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newModel()
-		p := m.pacer()
+		p := m.scheduler()
 		var crowd []callers
 		for rank := 1; rank <= 100; rank++ {
 			m.weight[proto.TenantID(rank)] = 1
@@ -266,7 +281,7 @@ func TestCrowdOfAllSizesIsNotPaced(t *testing.T) {
 func TestSeveralBusyTenantsArePaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newModel()
-		p := m.pacer()
+		p := m.scheduler()
 		loads := []callers{{p, quiet, 1, 1, 10 * time.Millisecond}}
 		m.run(t, 0, loads...)
 		for n := range proto.TenantID(5) {
@@ -274,7 +289,7 @@ func TestSeveralBusyTenantsArePaced(t *testing.T) {
 			loads = append(loads, callers{p, busy + n, 100, 1, 0})
 		}
 		m.run(t, measured, loads...)
-		if median := m.quantile(quiet, 0.5); median > 10*time.Millisecond { // 50 ms without pacing
+		if median := m.quantile(quiet, 0.5); median > 10*time.Millisecond { // 50 ms without a scheduler
 			t.Errorf("the quiet tenant's median is %v", median)
 		}
 	})
@@ -283,24 +298,30 @@ func TestSeveralBusyTenantsArePaced(t *testing.T) {
 func TestQueueIsBoundedAndSurvivesCallersThatLeave(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newModel()
-		p := m.pacer()
+		p := m.scheduler()
 		m.run(t, 0, callers{p, quiet, 1, 1, 0})
 		m.run(t, time.Second, callers{p, busy, 2, 500, 0}, callers{p, quiet, 1, 1, 0})
 		if p.Limit() == 0 {
-			t.Fatal("the store does not pace")
+			t.Fatal("nobody is held back")
 		}
 		began := time.Now()
-		if _, err := p.Admit(t.Context(), fair.Command{Tenant: busy, Work: 1000, Urgent: true}); err != nil ||
-			time.Since(began) > 0 {
-			t.Errorf("an urgent command took %v: %v", time.Since(began), err)
+		step, err := p.Admit(t.Context(), busy, policy.Command{Work: 1000, Continues: true})
+		if err != nil || time.Since(began) > 101*time.Millisecond {
+			t.Errorf("a step of a transaction took %v: %v", time.Since(began), err)
 		}
+		step.Done(policy.Outcome{})
 		var wg sync.WaitGroup
 		errs := make([]error, 100)
 		for i := range errs {
 			wg.Go(func() {
-				ctx, cancel := context.WithTimeout(t.Context(), time.Duration(1+i%2*5000)*time.Millisecond)
+				ctx, cancel := context.WithCancel(t.Context())
 				defer cancel()
-				_, errs[i] = p.Admit(ctx, fair.Command{Tenant: busy, Work: 100})
+				defer time.AfterFunc(time.Duration(1+i%2*5000)*time.Millisecond, cancel).Stop()
+				var ticket fair.Ticket
+				if ticket, errs[i] = p.Admit(ctx, busy, policy.Command{Work: 100}); errs[i] == nil {
+					time.Sleep(100 * timePerWork)
+					ticket.Done(policy.Outcome{})
+				}
 			})
 			synctest.Wait()
 		}
@@ -323,4 +344,88 @@ func TestQueueIsBoundedAndSurvivesCallersThatLeave(t *testing.T) {
 			t.Errorf("%d admitted, %d left, %d refused", admitted, left, refused)
 		}
 	})
+}
+
+// resting returns a scheduler on which the busy tenant has just begun a rest of half a second.
+func resting(t *testing.T) *fair.Scheduler {
+	m := newModel()
+	p := m.scheduler()
+	for range 3 {
+		ticket, err := p.Admit(t.Context(), busy, policy.Command{Work: 1000, Hidden: 900, Continues: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(100 * time.Millisecond)
+		p.Hear(2, harmed(), 1)
+		ticket.Done(policy.Outcome{})
+	}
+	return p
+}
+
+func TestShortDeadlineGetsThrottledAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, began := resting(t), time.Now()
+		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+		defer cancel()
+		_, err := p.Admit(ctx, busy, policy.Command{Work: 1})
+		if _, refused := p.Counts(); rpcerr.PauseOf(err) == 0 || time.Since(began) > 0 || refused != 1 {
+			t.Errorf("%v after %v, and %d refusals are counted", err, time.Since(began), refused)
+		}
+	})
+}
+
+func TestBackgroundWorkYieldsWhileLightTenantsSuffer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := resting(t)
+		for _, want := range []bool{true, false} {
+			began := time.Now()
+			if err := p.Yield(t.Context()); err != nil || time.Since(began) > 0 != want || p.Slices(busy) != want {
+				t.Errorf("Yield took %v: %v; slices: %v", time.Since(began), err, p.Slices(busy))
+			}
+			time.Sleep(2 * time.Second)
+		}
+	})
+}
+
+func TestTurningOffEndsTheWaits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, began := resting(t), time.Now()
+		time.AfterFunc(time.Millisecond, func() { p.SetEnabled(false) })
+		for range 2 {
+			ticket, err := p.Admit(t.Context(), busy, policy.Command{Work: 1000})
+			if err != nil || time.Since(began) != time.Millisecond {
+				t.Errorf("%v after %v", err, time.Since(began))
+			}
+			ticket.Done(policy.Outcome{})
+		}
+		if p.Hear(2, harmed(), 1); p.Report() != nil || p.Slices(busy) || p.Guarding() {
+			t.Error("the scheduler still reports, slices or guards")
+		}
+	})
+}
+
+func TestCommandThatDoesNotWaitAllocatesNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newModel().scheduler()
+		allocs := testing.AllocsPerRun(100, func() {
+			ticket, _ := p.Admit(t.Context(), 70_000, policy.Command{Work: 1, Kind: policy.SmallWrite})
+			ticket.Done(policy.Outcome{})
+		})
+		if allocs > 0 {
+			t.Errorf("%v allocations", allocs)
+		}
+	})
+}
+
+func TestRunQueueSeesGoroutinesThatWait(t *testing.T) {
+	delay := fair.RunQueue()
+	delay()
+	var wg sync.WaitGroup
+	for range 1000 {
+		wg.Go(runtime.Gosched)
+	}
+	wg.Wait()
+	if d := delay(); d <= 0 {
+		t.Errorf("the delay is %v", d)
+	}
 }

@@ -1,0 +1,98 @@
+package txn
+
+import (
+	"context"
+	"time"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/keys"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	"github.com/vipkv/vipkv/txn/fair/policy"
+	"github.com/vipkv/vipkv/txn/mvcc"
+)
+
+// The work of a command, in small puts. The figures are rough ratios of processor time on three replicas.
+const (
+	bytesPerWork  = 8 << 10 // of Command.Price
+	spanWork      = 0.125   // for each key that a command latches
+	pointReadWork = 0.2
+	// The bytes of a write beyond smallValueBytes for each key cost more later, in flushes and compactions.
+	smallValueBytes    = 1 << 10
+	bytesPerHiddenWork = 2 << 10
+	// smallWriteWork is the work up to which writes take about equally long.
+	smallWriteWork = 4
+	// The evaluation of a read whose extent is not known in advance is priced by its time. A busy machine inflates that, so
+	// only unexplainedShare of it counts beyond what the size of the answer explains. It must count at all, because a scan
+	// can visit many keys and return none.
+	timePerWork        = 40 * time.Microsecond
+	answerBytesPerWork = 1 << 10
+	unexplainedShare   = 0.25
+)
+
+// scheduled runs one attempt at the command when its tenant's share of the store allows. The command holds no latch while
+// it waits.
+func (c *command) scheduled(
+	ctx context.Context, attempt func(*command, context.Context) (*mvcc.Response, error),
+) (resp *mvcc.Response, err error) {
+	if c.e.cfg.Scheduler == nil || c.exempt() {
+		return attempt(c, ctx)
+	}
+	cost := c.cost()
+	ticket, err := c.e.cfg.Scheduler.Admit(ctx, c.Tenant, cost)
+	if err != nil {
+		return nil, err
+	}
+	c.admitted, c.readTime = true, 0
+	outcome := policy.Outcome{Failed: true}
+	defer func() { ticket.Done(outcome) }() // also after a panic, which the server survives
+	resp, err = attempt(c, ctx)
+	outcome.Failed, outcome.Untypical = err != nil, c.Kind == mvcc.KindWrite && !c.replicated
+	if cost.OpenEnded {
+		outcome.ExtraWork = readWork(c.readTime, c.answerBytes(resp))
+	}
+	return resp, err
+}
+
+// exempt reports whether the command bypasses the scheduler. All tenants depend on the system tenant, and nobody should
+// wait for the few writes of the internal one. A timestamp is closed for follower reads that are admitted already, or for a
+// fence.
+func (c *command) exempt() bool {
+	_, closes := c.Message.(*internalpb.CloseTimestampRequest)
+	return closes || c.Tenant == proto.SystemTenant || c.Tenant == keys.InternalTenant || c.Kind == mvcc.KindInMemory
+}
+
+// cost describes the command to the scheduler.
+func (c *command) cost() policy.Command {
+	// The intents of a transaction keep other commands waiting. A command that was admitted before has waited for an intent,
+	// and others are behind it in the key's queue.
+	_, prewrite := c.Message.(*internalpb.PrewriteRequest)
+	cost := policy.Command{Range: c.Range, Work: pointReadWork,
+		Continues: c.Settles || c.HasTimestamp || prewrite && c.Continued || c.admitted}
+	switch {
+	case c.Kind == mvcc.KindWrite:
+		if !c.Settles { // its Price is a guess, and the prewrite has paid for the values
+			cost.Hidden = float64(max(0, c.Price-len(c.Spans)*smallValueBytes)) / bytesPerHiddenWork
+		}
+		cost.Work = 1 + float64(c.Price)/bytesPerWork + float64(len(c.Spans)-1)*spanWork + cost.Hidden
+		if cost.Work <= smallWriteWork && !c.OwnEntry && !cost.Continues {
+			cost.Kind = policy.SmallWrite
+		}
+	case !c.PointRead:
+		cost.OpenEnded = true
+	case !c.Local && !cost.Continues:
+		cost.Kind, cost.Hidden = policy.SmallRead, pointReadWork
+	}
+	return cost
+}
+
+// readWork returns the work of a read that has held views for the given time, and has an answer of the given size.
+func readWork(took time.Duration, answerBytes int) float64 {
+	byTime, bySize := float64(took)/float64(timePerWork), float64(answerBytes)/answerBytesPerWork
+	return min(byTime, bySize+unexplainedShare*(byTime-bySize))
+}
+
+// timeRead adds the time until the returned function is called to c.readTime.
+func (c *command) timeRead() (stop func()) {
+	began := c.e.cfg.Clock()
+	return func() { c.readTime += c.e.cfg.Clock() - began }
+}
