@@ -3,13 +3,14 @@ package proc_test
 import (
 	"context"
 	"crypto/rand"
-	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
 	mrand "math/rand/v2"
+	"net/http"
 	"regexp"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -28,10 +29,8 @@ var (
 	neighbourWindows = flag.Int("windows", 0, "rounds of windows for each load of TestNeighbour; 0: not run")
 	neighbourWindow  = flag.Duration("window", 5*time.Second, "how long a window of TestNeighbour lasts")
 	neighbourOnly    = flag.String("loads", "", "regular expression: the loads that TestNeighbour measures")
+	neighbourPause   = flag.Duration("pause", 2*time.Second, "how long TestNeighbour lets the cluster settle after a change of load")
 )
-
-// neighbourWarmUp precedes each window, so that the window shows the steady state.
-const neighbourWarmUp = 2 * time.Second
 
 // neighbour is a tenant that uses as much as it can get. Each of its callers repeats attack.
 type neighbour struct {
@@ -39,6 +38,8 @@ type neighbour struct {
 	callers int
 	units   float64 // the price of one attack; 0: it is not measured under a quota
 	attack  func(ctx context.Context, n *attacker) error
+	// perSecond, if not 0, is the rate at which the callers together begin their attacks.
+	perSecond float64
 }
 
 type attacker struct {
@@ -80,16 +81,28 @@ func (a *attacker) commit(ctx context.Context, keys int) error {
 }
 
 func smallPuts(callers int) neighbour {
-	return neighbour{fmt.Sprint(callers, " callers of small puts"), callers, 1,
-		func(ctx context.Context, a *attacker) error { return a.put(ctx, 100_000, 256) }}
+	return neighbour{name: fmt.Sprint(callers, " callers of small puts"), callers: callers, units: 1,
+		attack: func(ctx context.Context, a *attacker) error { return a.put(ctx, 100_000, 256) }}
 }
 
 func neighbours() []neighbour {
 	return []neighbour{
 		smallPuts(512),
-		{"values of 256 KiB", 32, 256, func(ctx context.Context, a *attacker) error { return a.put(ctx, 1000, 256<<10) }},
-		{"commits of 20,000 keys", 4, 20_000, func(ctx context.Context, a *attacker) error { return a.commit(ctx, 20_000) }},
-		{"scans of 20,000 keys", 32, 350, func(ctx context.Context, a *attacker) error {
+		{name: "values of 256 KiB", callers: 32, units: 256, attack: func(ctx context.Context, a *attacker) error {
+			return a.put(ctx, 1000, 256<<10)
+		}},
+		{name: "commits of 20,000 keys", callers: 4, units: 20_000, attack: func(ctx context.Context, a *attacker) error {
+			return a.commit(ctx, 20_000)
+		}},
+		{name: "commits of 20,000 keys through the SDK", callers: 4, attack: func(ctx context.Context, a *attacker) error {
+			mutations, from := make([]client.Mutation, 20_000), 20_000*mrand.IntN(50)
+			for i := range mutations {
+				mutations[i] = client.Mutation{Key: fmt.Appendf(nil, "f/%09d", from+i), Value: a.large[i : i+16]}
+			}
+			_, err := a.cl.Commit(ctx, client.Transaction{Mutations: mutations})
+			return err
+		}},
+		{name: "scans of 20,000 keys", callers: 32, units: 350, attack: func(ctx context.Context, a *attacker) error {
 			for _, err := range a.cl.Scan(ctx, client.ScanOptions{Start: []byte("k"), Limit: 20_000}) {
 				if err != nil {
 					return err
@@ -97,18 +110,18 @@ func neighbours() []neighbour {
 			}
 			return nil
 		}},
-		{"a hot key", 32, 0, func(ctx context.Context, a *attacker) error { return a.put(ctx, 1, 1000) }},
-		{"one value of 1 MiB", 32, 0, func(ctx context.Context, a *attacker) error { return a.put(ctx, 1, 1<<20) }},
-		{"many small records under a long name", 32, 0, func(ctx context.Context, a *attacker) error {
+		{name: "a hot key", callers: 32, attack: func(ctx context.Context, a *attacker) error { return a.put(ctx, 1, 1000) }},
+		{name: "one value of 1 MiB", callers: 32, attack: func(ctx context.Context, a *attacker) error { return a.put(ctx, 1, 1<<20) }},
+		{name: "many small records under a long name", callers: 32, attack: func(ctx context.Context, a *attacker) error {
 			records := slices.Repeat([]client.Record{{Body: a.large[:40]}}, 1000)
 			_, err := a.cl.Append(ctx, fmt.Sprintf("%01000d", mrand.IntN(1000)), records, client.AppendOptions{})
 			return err
 		}},
-		{"truncations and a Commit of 50,000 keys", 32, 0, func(ctx context.Context, a *attacker) error {
+		{name: "truncations and a Commit of 50,000 keys", callers: 32, attack: func(ctx context.Context, a *attacker) error {
 			go func() { _, _ = a.cl.Truncate(ctx, "s", 1) }()
 			return a.commit(ctx, 50_000)
 		}},
-		{"pages that are not read", 32, 0, func(ctx context.Context, a *attacker) error {
+		{name: "pages that are not read", callers: 32, attack: func(ctx context.Context, a *attacker) error {
 			defer time.Sleep(20 * time.Millisecond)
 			s, err := a.conn.NewStream(a.ctx(ctx), &grpc.StreamDesc{ServerStreams: true}, vipkvpb.KV_Scan_FullMethodName)
 			if err != nil {
@@ -131,42 +144,58 @@ func largeCommit(t *testing.T, keys int) []byte {
 	return b
 }
 
-// start starts the neighbour's callers. rate returns their successful calls a second while the given function runs.
-func (n neighbour) start(t *testing.T, a *attacker) (rate func(during func()) float64, stop func()) {
-	ctx, cancel := context.WithCancel(t.Context())
+// running is a neighbour at work.
+type running struct {
+	done  atomic.Int64 // successful calls since since
+	since time.Time
+	stop  func()
+}
+
+// rate returns the successful calls a second since its last call, or since the start.
+func (r *running) rate() float64 {
+	since := r.since
+	r.since = time.Now()
+	return float64(r.done.Swap(0)) / r.since.Sub(since).Seconds()
+}
+
+// start starts the neighbour's callers.
+func (n neighbour) start(t *testing.T, a *attacker) *running {
+	calls, cancel := context.WithCancel(t.Context())
+	loop, end := context.WithCancel(calls)
 	var callers sync.WaitGroup
-	var done atomic.Int64
-	for range n.callers {
+	r := &running{since: time.Now(), stop: func() {
+		end()
+		defer time.AfterFunc(*neighbourPause, cancel).Stop() // a commit that is cancelled at once leaves intents behind
+		callers.Wait()
+		cancel()
+	}}
+	began := r.since
+	for caller := range n.callers {
 		callers.Go(func() {
-			for ctx.Err() == nil {
-				if n.attack(ctx, a) == nil {
-					done.Add(1)
+			for call := caller; loop.Err() == nil; call += n.callers {
+				if n.perSecond > 0 {
+					time.Sleep(time.Duration(float64(call)/n.perSecond*float64(time.Second)) - time.Since(began))
+				}
+				if n.attack(calls, a) == nil {
+					r.done.Add(1)
 				}
 			}
 		})
 	}
-	rate = func(during func()) float64 {
-		began, before := time.Now(), done.Load()
-		during()
-		return float64(done.Load()-before) / time.Since(began).Seconds()
-	}
-	return rate, func() {
-		cancel()
-		callers.Wait()
-	}
+	return r
 }
 
 // neighbourhood is a new cluster with a quiet tenant and a greedy one, which has 20,000 keys.
 type neighbourhood struct {
 	*proc.Cluster
-	quiet  string // its credential
+	quiet  *prober
 	greedy *attacker
 }
 
-// inNeighbourhood runs a measurement on a cluster of its own, if -loads selects it.
-func inNeighbourhood(t *testing.T, name string, measure func(*testing.T, neighbourhood)) {
+// inNeighbourhood runs a measurement on a cluster of its own, if -loads selects it, and returns its rows.
+func inNeighbourhood(t *testing.T, name string, measure func(neighbourhood, *testing.T) string) (rows []string) {
 	if !regexp.MustCompile(*neighbourOnly).MatchString(name) {
-		return
+		return nil
 	}
 	t.Run(name, func(t *testing.T) {
 		c := newCluster(t, proc.Options{Binary: bin.release})
@@ -174,98 +203,120 @@ func inNeighbourhood(t *testing.T, name string, measure func(*testing.T, neighbo
 		must(t, err)
 		greedy, err := c.NewTenant(t.Context(), "greedy")
 		must(t, err)
-		h := neighbourhood{c, quiet, newAttacker(t, c, greedy)}
+		h := neighbourhood{c, newProber(t, c, quiet), newAttacker(t, c, greedy)}
 		must(t, h.greedy.commit(t.Context(), 20_000))
-		measure(t, h)
+		rows = []string{measure(h, t)}
+		t.Logf("%s\n%s", rows[0], h.counts(t))
 	})
+	return rows
 }
 
-// TestNeighbour prints the latency of a quiet tenant's writes with and without a greedy tenant, and the rate of the
-// greedy tenant with and without the quiet one, as medians of alternating windows.
+// counts returns how many commands have waited on each node, and how many were refused.
+func (h neighbourhood) counts(t *testing.T) (text string) {
+	counter := regexp.MustCompile(`(?m)^vipkv_fair_(\w+)_commands_total (\S+)$`)
+	for n := 1; n <= h.Len(); n++ {
+		metrics, err := proc.Get(t.Context(), http.DefaultTransport, h.HTTP(n), "/metrics")
+		must(t, err)
+		text += fmt.Sprintf("node %d:", n)
+		for _, m := range counter.FindAllSubmatch(metrics, -1) {
+			text += fmt.Sprintf(" %s %s;", m[2], m[1])
+		}
+		text += " "
+	}
+	return text
+}
+
+// TestNeighbour prints how much a greedy tenant raises the p99 of a quiet one, what it keeps of its own rate meanwhile, and
+// how busy tenants share the cluster. The figures come from alternating windows.
 func TestNeighbour(t *testing.T) {
 	if *neighbourWindows == 0 {
 		t.Skip("needs -windows=1 or more: make neighbour")
 	}
-	rows := []string{fmt.Sprintf("%-42s %10s %10s %6s %12s %12s  %s", "beside a tenant with",
-		"p99 alone", "p99 beside", "ratio", "its rate", "paced", "with a quota of a quarter of its rate")}
+	rows := []string{fmt.Sprintf(neighbourRow, "beside a tenant with", "the quiet one has", "p99 alone", "growth", "worst",
+		"its rate", "it keeps", "with a quota of a quarter of its rate")}
 	for _, n := range neighbours() {
-		inNeighbourhood(t, n.name, func(t *testing.T, h neighbourhood) { rows = append(rows, h.measure(t, n)) })
+		rows = append(rows, inNeighbourhood(t, n.name, func(h neighbourhood, t *testing.T) string { return h.measure(t, n) })...)
 	}
-	inNeighbourhood(t, "shares", func(t *testing.T, h neighbourhood) { rows = append(rows, h.shares(t)) })
-	for _, row := range rows {
-		fmt.Println(row)
+	rows = append(rows, inNeighbourhood(t, "shares of unequal callers", neighbourhood.unequalCallers)...)
+	rows = append(rows, inNeighbourhood(t, "shares by weight", neighbourhood.weights)...)
+	for _, p := range probes() {
+		rows = append(rows, inNeighbourhood(t, "a third of the capacity beside "+p.name,
+			func(h neighbourhood, t *testing.T) string { return h.third(t, p) })...)
 	}
+	rows = append(rows, inNeighbourhood(t, "a crowd", neighbourhood.crowd)...)
+	fmt.Println(strings.Join(rows, "\n"))
 }
 
-func (h neighbourhood) measure(t *testing.T, n neighbour) (row string) {
-	var alone, beside []time.Duration
-	var free, paced []float64
+const neighbourRow = "%-40s %-18s %9s %7s %6s %10s %9s  %s"
+
+// measure returns a row for each probe. The neighbour starts with each window, while the probe is running. The growth is
+// that of the median p99. Rates are means, because a window may hold only a few large commits.
+func (h neighbourhood) measure(t *testing.T, n neighbour) string {
+	type result struct {
+		alone, beside []time.Duration
+		rate          float64
+	}
+	results, free := make([]result, len(probes())), 0.0
+	window := func(then func()) (meanRate float64) {
+		r := n.start(t, h.greedy)
+		time.Sleep(*neighbourWindow)
+		meanRate = r.rate() / float64(*neighbourWindows)
+		then()
+		r.stop()
+		time.Sleep(*neighbourPause)
+		return meanRate
+	}
 	for range *neighbourWindows {
-		alone = append(alone, putsFor(t, h.Cluster, h.quiet, *neighbourWindow))
-		rate, stop := n.start(t, h.greedy)
-		free = append(free, rate(func() { time.Sleep(neighbourWarmUp) }))
-		putsFor(t, h.Cluster, h.quiet, neighbourWarmUp)
-		paced = append(paced, rate(func() { beside = append(beside, putsFor(t, h.Cluster, h.quiet, *neighbourWindow)) }))
-		stop()
+		free += window(func() {})
+		for i, p := range probes() {
+			r := &results[i]
+			h.quiet.next(p)
+			time.Sleep(*neighbourWindow)
+			r.alone = append(r.alone, h.quiet.next(p))
+			r.rate += window(func() { r.beside = append(r.beside, h.quiet.next(probe{})) })
+		}
 	}
-	x, y := middle(alone), middle(beside)
-	row = fmt.Sprintf("%-42s %10s %10s %6.1f %10.1f/s %10.1f/s", n.name, x.Round(10*time.Microsecond),
-		y.Round(10*time.Microsecond), float64(y)/float64(x), middle(free), middle(paced))
-	if n.units > 0 {
-		p99, rate := h.besideQuota(t, n, uint64(middle(free)*n.units/4))
-		row += fmt.Sprintf("  %s, ratio %.1f, %.1f/s", p99.Round(10*time.Microsecond), float64(p99)/float64(x), rate)
+	var rows []string
+	for i, p := range probes() {
+		r, quota := results[i], ""
+		growth := func(p99 time.Duration) string { return fmt.Sprintf("%.1f", float64(p99)/float64(middle(r.alone))) }
+		if n.units > 0 && p.callers == 1 {
+			p99, rate := h.besideQuota(t, n, p, uint64(free*n.units/4))
+			quota = fmt.Sprintf("growth %s, it keeps %.2f", growth(p99), rate/free)
+		}
+		rows = append(rows, fmt.Sprintf(neighbourRow, n.name, p.name, middle(r.alone).Round(10*time.Microsecond),
+			growth(middle(r.beside)), growth(slices.Max(r.beside)), fmt.Sprintf("%.1f/s", free), fmt.Sprintf("%.2f", r.rate/free), quota))
 	}
-	return row
+	return strings.Join(rows, "\n")
+}
+
+// setQuota changes the greedy tenant's quota, and waits for it to reach the nodes.
+func (h neighbourhood) setQuota(t *testing.T, change client.QuotaChange) {
+	admin, err := h.Admin(t.Context())
+	must(t, err)
+	_, err = admin.SetQuota(t.Context(), "greedy", change)
+	must(t, err)
+	defer smallPuts(4).start(t, h.greedy).stop() // nodes ask only about active tenants
+	time.Sleep(2 * *neighbourPause)
 }
 
 // besideQuota returns the quiet tenant's p99 and the neighbour's rate, while the neighbour's callers exceed a quota.
-func (h neighbourhood) besideQuota(t *testing.T, n neighbour, units uint64) (p99 time.Duration, perSecond float64) {
-	admin, err := h.Admin(t.Context())
-	must(t, err)
-	_, err = admin.SetQuota(t.Context(), "greedy", client.QuotaChange{UnitsPerSecond: &units})
-	must(t, err)
-	rate, stop := n.start(t, h.greedy)
-	defer stop()
-	time.Sleep(2 * neighbourWarmUp) // for the quota to reach the nodes
+func (h neighbourhood) besideQuota(t *testing.T, n neighbour, p probe, units uint64) (p99 time.Duration, perSecond float64) {
+	h.setQuota(t, client.QuotaChange{UnitsPerSecond: &units})
+	r := n.start(t, h.greedy)
+	defer r.stop()
+	time.Sleep(*neighbourPause)
+	h.quiet.next(p)
+	defer h.quiet.next(probe{})
+	r.rate()
 	var beside []time.Duration
-	perSecond = rate(func() {
-		for range *neighbourWindows {
-			beside = append(beside, putsFor(t, h.Cluster, h.quiet, *neighbourWindow))
-		}
-	})
-	return middle(beside), perSecond
-}
-
-// shares measures two equal tenants with very different numbers of callers.
-func (h neighbourhood) shares(t *testing.T) (row string) {
-	rateOfFew, stopFew := smallPuts(16).start(t, newAttacker(t, h.Cluster, h.quiet))
-	defer stopFew()
-	rateOfMany, stopMany := smallPuts(512).start(t, h.greedy)
-	defer stopMany()
-	time.Sleep(neighbourWarmUp)
-	var many float64
-	few := rateOfFew(func() {
-		many = rateOfMany(func() { time.Sleep(time.Duration(*neighbourWindows) * *neighbourWindow) })
-	})
-	return fmt.Sprintf("shares of equal tenants: %.0f puts/s with 16 callers, %.0f with 512: %.2f", few, many, few/many)
+	for range *neighbourWindows {
+		time.Sleep(*neighbourWindow)
+		beside = append(beside, h.quiet.next(p))
+	}
+	return middle(beside), r.rate()
 }
 
 func middle[T time.Duration | float64](values []T) T {
 	return slices.Sorted(slices.Values(values))[len(values)/2]
-}
-
-// putsFor writes one key after the other during a window and returns the 99th percentile of the latencies. The writes
-// come from a process of their own, because a process that runs an attack is slow itself.
-func putsFor(t *testing.T, c *proc.Cluster, credential string, window time.Duration) time.Duration {
-	t.Helper()
-	code, out, errs := vipkv(t, c, credential, "bench", "put", "--callers=1", "--duration="+window.String(), "--json")
-	var res struct {
-		Runs []struct {
-			P99 int64 `json:"p99_us"`
-		}
-	}
-	if err := json.Unmarshal([]byte(out), &res); err != nil || code != 0 || len(res.Runs) != 1 {
-		t.Fatalf("bench ended with %d: %s %s", code, out, errs)
-	}
-	return time.Duration(res.Runs[0].P99) * time.Microsecond
 }
