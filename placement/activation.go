@@ -47,6 +47,10 @@ type member struct {
 	saved     *internalpb.VersionReport  // its versions; nil if its binary knows only version 1
 	unreached []uint64                   // ids of the nodes that it cannot reach
 
+	unconfirmed []uint64             // ids of the nodes with which its process has not exchanged pings yet
+	stopping    bool                 // the node was told to stop
+	standing    *internalpb.Standing // as of the last survey of its process, or nil; never changed in place
+
 	newlyJoined bool // it joined during this activation, so no earlier driver has heard from it
 	removing    bool // Remove or Join is saving its removal; its heartbeats are refused meanwhile
 
@@ -82,7 +86,9 @@ type activation struct {
 	planner   *schedule.Planner
 	needsPlan bool                      // the planner's input has changed since it last ran
 	ticks     uint64                    // the number of calls of Driver.Tick
-	health    *internalpb.ClusterHealth // as of the planner's last run; never changed in place
+	health    *internalpb.ClusterHealth // as of the planner's last run and the last survey; never changed in place
+
+	othersDown bool // Standing.OthersDown, as of the last survey
 
 	version *internalpb.VersionRecord // as saved; replaced, never changed in place
 	// target is the version that a joining node must know. It is above the target in version while the save of a new

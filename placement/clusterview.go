@@ -32,13 +32,13 @@ func (d *Driver) ClusterView(
 		resp.Ranges = a.rangeStatuses(a.ranges.page(req.RangesFrom, int(req.RangesLimit)))
 		return resp, nil
 	}
-	dependentRanges := a.planner.QuorumDependents(a.ranges.ordered)
+	votes := a.survey(&d.cfg)
 	for _, m := range a.members {
 		if m.rec.GetRemoved() {
 			continue
 		}
 		s := m.status(now, &clocks)
-		s.Needed = dependentRanges[m.store()]
+		s.Needed = votes[m.store()].Needed
 		if m.state != schedule.Live { // its last heartbeat is out of date, or there was none
 			s.Replicas = a.replicasOn(m.store())
 		}
@@ -90,14 +90,15 @@ func (m *member) status(now int64, clocks *clocks) *internalpb.StoreStatus {
 		UsedBytes: m.used, AvailableBytes: m.available, ClockOffsetMs: clocks.offsets[m.node()],
 		CapacityBytes: m.capacity, ReserveBytes: m.reserve, LowDisk: m.lowDisk,
 		Leaving: m.rec.GetLeaving(), Unreached: m.unreached, Drained: m.rec.GetDrained(), DownForMs: m.rec.GetDownForMs(),
+		Unconfirmed: m.unconfirmed, Stopping: m.stopping && m.state == schedule.Live,
 	}
 }
 
-// healthOf adds the numbers of nodes to the planner's counts.
+// healthOf adds the numbers of nodes, and the survival of the last survey, to the planner's counts.
 func (a *activation) healthOf(counts schedule.Health) *internalpb.ClusterHealth {
 	health := &internalpb.ClusterHealth{
 		Ranges: counts.Ranges, WithoutLeader: counts.WithoutLeader, WithoutQuorum: counts.WithoutQuorum,
-		UnderReplicated: counts.UnderReplicated,
+		UnderReplicated: counts.UnderReplicated, Survival: a.health.GetSurvival(),
 	}
 	for _, m := range a.members {
 		if m.rec.GetRemoved() {

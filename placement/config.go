@@ -9,6 +9,7 @@ import (
 	"github.com/vipkv/vipkv/placement/schedule"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/event"
+	"github.com/vipkv/vipkv/proto/locality"
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
@@ -89,7 +90,7 @@ func DefaultConfig() Config {
 		Tick: 200 * time.Millisecond, FlushEvery: 200 * time.Millisecond,
 		FlushMax: 256, SaveTimeout: 5 * time.Second,
 		UnreachableAfter: 2 * time.Second, LostAfter: time.Minute, IDBlock: 1000,
-		LocalityLevels: []string{"region", "zone", "rack", "host"},
+		LocalityLevels: locality.Levels(),
 		Schedule:       schedule.DefaultConfig(),
 	}
 }

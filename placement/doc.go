@@ -48,6 +48,8 @@
 //	    reported a data directory of that format. Nodes learn of a version, a target or a setting only once it is saved.
 //	I10. The planner follows a tenant's policy only once it is saved. A pool's label reserves a node only if no member
 //	    had that value when the cluster began to know pools, so an upgrade moves no replica.
+//	I11. A node is in good standing only if all its voters count towards their quorums. Of two running nodes that do not
+//	    reach each other, at most one is in good standing.
 //
 // Goroutines and locks: Driver.mu guards the activation and is never held across State calls. Driver.saveToken, a
 // channel of capacity 1, lets only one goroutine at a time call State.Save. Driver.Run owns two loops: ticks and

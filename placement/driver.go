@@ -85,6 +85,7 @@ func (d *Driver) Activate(ctx context.Context, term uint64) error {
 	}
 	a.updateStates(now, &d.cfg)
 	a.plan(&d.cfg) // no range has reported yet, so this only initialises planner and health
+	a.survey(&d.cfg)
 	d.mu.act, d.mu.lastTickMs = a, now
 	d.cfg.Logger.Info("placement driver active",
 		"term", term, "nodes", len(a.members), "ranges", len(a.ranges.ordered))
@@ -183,11 +184,15 @@ func (d *Driver) tick() (periodic bool) {
 	}
 	now := d.nowLocked()
 	d.mu.lastTickMs = now
-	for _, m := range a.updateStates(now, &d.cfg) {
+	changed := a.updateStates(now, &d.cfg)
+	for _, m := range changed {
 		d.cfg.Logger.Info("store changed its state", "store", m.store(), "state", m.state.String())
 		d.emitState(m, now)
 	}
 	a.ticks++
+	if len(changed) > 0 || a.surveyDue() {
+		defer a.survey(&d.cfg) // after the planner has seen the new states
+	}
 	if !a.needsPlan && a.planner.BusyRanges() == 0 && a.ticks%planEveryTicks != 0 {
 		a.planner.Skip()
 		return false

@@ -153,14 +153,20 @@ func checkLabels(field string, labels map[string]string) error {
 }
 
 // PlaceTenant saves a tenant's policy, or deletes it if rec has none. The next ticks move the ranges. A policy is
-// accepted even if the cluster cannot meet it now.
+// accepted even if the cluster cannot meet it now. That of the system tenant applies to the system range.
 //
 // It fails with InvalidArgument, with a *version.ClosedError, and with NotLeader. After an error from State, the change
 // may still take effect.
 func (d *Driver) PlaceTenant(ctx context.Context, rec *internalpb.PolicyRecord) (err error) {
 	t := proto.TenantID(rec.Tenant)
-	if t == proto.SystemTenant || t >= keys.InternalTenant {
-		return rpcerr.Invalid("tenant", "the cluster's own data has no policy")
+	gate, action := version.Placement, "placing a tenant"
+	switch {
+	case t >= keys.InternalTenant:
+		return rpcerr.Invalid("tenant", "the cluster's internal tenant has no policy")
+	case t == proto.SystemTenant && len(rec.Policy.GetRequire()) > 0:
+		return rpcerr.Invalid("require", "must be empty: the system range may lie on any node outside the pools")
+	case t == proto.SystemTenant:
+		gate, action = version.Push, "placing the system range" // an older driver would try to split it
 	}
 	if rec = gproto.CloneOf(rec); rec.Policy != nil {
 		if rec.Policy, err = checkPolicy(rec.Policy); err != nil {
@@ -177,7 +183,7 @@ func (d *Driver) PlaceTenant(ctx context.Context, rec *internalpb.PolicyRecord) 
 	if a == nil {
 		return notLeader()
 	}
-	if err := a.gates().Require(version.Placement, "placing a tenant"); err != nil {
+	if err := a.gates().Require(gate, action); err != nil {
 		return err
 	}
 	if rec.Policy != nil && a.policies.records[t] == nil && len(a.policies.records) >= policiesMax {
@@ -209,14 +215,22 @@ func (d *Driver) savePolicy(ctx context.Context, a *activation, rec *internalpb.
 	case gproto.Equal(old.GetPolicy(), p):
 		return nil
 	case p == nil:
-		d.cfg.Events.Emit(about, "tenant %s has no placement policy any more", old.Name)
+		d.cfg.Events.Emit(about, "%s has no placement policy any more", subjectOf(old))
 	default:
-		d.cfg.Events.Emit(about, "tenant %s is placed with %d replicas, required labels [%s], leaders [%s]",
-			rec.Name, p.Replicas, schedule.Labels(p.Require), schedule.Labels(p.Leaders))
+		d.cfg.Events.Emit(about, "%s is placed with %d replicas, required labels [%s], leaders [%s]",
+			subjectOf(rec), p.Replicas, schedule.Labels(p.Require), schedule.Labels(p.Leaders))
 	}
 	a.policies.put(rec)
 	a.needsPlan = true
 	return nil
+}
+
+// subjectOf names what a policy applies to.
+func subjectOf(rec *internalpb.PolicyRecord) string {
+	if proto.TenantID(rec.Tenant) == proto.SystemTenant {
+		return "the system range"
+	}
+	return "tenant " + rec.Name
 }
 
 // savePools saves the record of the pools once its gate is open. The caller holds the save token.
@@ -248,6 +262,9 @@ func (d *Driver) flushPolicies(ctx context.Context, a *activation) error {
 		return err
 	}
 	t := p.sorted[p.flushes/sweepEveryFlushes%len(p.sorted)].Tenant
+	if t == proto.SystemTenant { // it has no record, and never ends
+		return nil
+	}
 	kvs, err := d.state.Load(ctx, a.term, d.cfg.TenantKey(t))
 	if err != nil || len(kvs) > 0 {
 		return err
@@ -336,7 +353,7 @@ func (a *activation) policyProblems(cfg *Config) (problems []*vipkvpb.Problem) {
 	}
 	for _, p := range c.Policies {
 		for _, text := range p.Shortages(c.Stores) {
-			add(problem.Policy, 0, "tenant %s %s", a.policies.records[p.Tenant].Name, text)
+			add(problem.Policy, 0, "%s %s", subjectOf(a.policies.records[p.Tenant]), text)
 		}
 	}
 	for _, s := range c.Stores {

@@ -153,3 +153,32 @@ func TestDeadNodeIsLostUntilItReturns(t *testing.T) {
 		t.Errorf("the node was %v", got)
 	}
 }
+
+func TestSystemRangeHasAPolicyBehindItsGate(t *testing.T) {
+	place := func(u *upgrading, p *vipkvpb.PlacementPolicy) error {
+		return u.driver.PlaceTenant(t.Context(), &internalpb.PolicyRecord{Policy: p})
+	}
+	u := newPooled(t)
+	u.driver.mu.act.version = &internalpb.VersionRecord{Version: uint32(version.Push - 1)}
+	var closed *version.ClosedError
+	if err := place(u, &vipkvpb.PlacementPolicy{Replicas: 5}); !errors.As(err, &closed) {
+		t.Errorf("before the gate: %v", err)
+	}
+	u.failOver()
+	var invalid *rpcerr.InvalidArgumentError
+	if err := place(u, &vipkvpb.PlacementPolicy{Require: map[string]string{"zone": "a"}}); !errors.As(err, &invalid) {
+		t.Errorf("with required labels: %v", err)
+	}
+	if err := place(u, &vipkvpb.PlacementPolicy{Replicas: 5}); err != nil {
+		t.Fatal(err)
+	}
+	u.driver.cfg.TenantKey = func(t proto.TenantID) string { return fmt.Sprint("tenant/", t) }
+	for range sweepEveryFlushes {
+		u.rounds()
+	}
+	u.failOver()
+	view, err := u.driver.ClusterView(t.Context(), nil)
+	if want := "the system range needs 5 nodes, and the cluster has 3"; err != nil || !slices.Contains(view.Problems, want) {
+		t.Errorf("got %q, %v; want %q", view.GetProblems(), err, want)
+	}
+}

@@ -53,6 +53,9 @@ func (d *Driver) Heartbeat(
 	if !m.heard || m.wantsDrain != draining {
 		a.needsPlan = true
 	}
+	if bootEpoch != m.bootEpoch {
+		m.standing = nil
+	}
 	m.heard, m.lastHeartbeatMs = true, d.cfg.NowMs()
 	m.bootEpoch, m.sequence = bootEpoch, req.GetSequence()
 	m.used, m.capacity = req.GetUsedBytes(), req.GetCapacityBytes()
@@ -60,6 +63,7 @@ func (d *Driver) Heartbeat(
 	m.lowDisk = req.GetLowDisk()
 	m.replicas, m.wantsDrain, m.slowDisk = req.GetReplicas(), draining, req.GetSlowDisk()
 	m.unreached, m.saved = req.GetUnreached(), req.GetSaved()
+	m.unconfirmed, m.stopping = req.GetUnconfirmed(), req.GetDraining()
 	a.revive(m)
 	a.updateNode(m, req.GetNode())
 	if issue := req.GetStore().GetIssue(); issue > m.rec.GetIssue() {
@@ -76,7 +80,7 @@ func (d *Driver) Heartbeat(
 		a.rebuildMemberStates()
 	}
 	resp := a.membership()
-	resp.Settings = a.settingsAfter(m.saved.GetSettingsRevision())
+	resp.Settings, resp.Standing = a.settingsAfter(m.saved.GetSettingsRevision()), a.standingOf(m)
 	d.emitMerges(a, req.GetLed())
 	a.applyReports(m, req)
 	resp.Capacity = a.applyLoad(m, req.GetLoad(), &d.cfg)

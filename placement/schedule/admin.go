@@ -42,7 +42,7 @@ func (p *Planner) Cancel(id proto.RangeID) {
 }
 
 // Move begins to move the range's voter from one store to another for an administrator, or says why it cannot. It does
-// nothing if that move is running or done. Balancing leaves the range alone for holdTicks.
+// nothing if that move is running or done. Balancing and respread leave the range alone for holdTicks.
 func (p *Planner) Move(r *Range, from, to proto.StoreID) error {
 	v, source, target := p.view, r.replicaOn(from), p.view.load(to)
 	i, running := p.find(r.ID())
@@ -78,6 +78,7 @@ func (p *Planner) Move(r *Range, from, to proto.StoreID) error {
 	o.requested = [2]proto.StoreID{from, to}
 	delete(p.backoff, r.ID())
 	p.hold(r.ID())
+	p.pinned[r.ID()] = p.tick + holdTicks
 	p.begin(o, r)
 	return nil
 }

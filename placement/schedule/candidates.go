@@ -100,13 +100,13 @@ func (p *Planner) pools() (pools [][]*load) {
 	return pools
 }
 
-// repairingPools returns the pools that replicas are entering for a repair, a policy or a decommission.
+// repairingPools returns the pools that replicas are entering for a repair, a policy, a decommission or their spread.
 // Balancing waits there: it would take bandwidth from these moves, and judge by numbers that they are about to change.
 // An operator that makes no progress does not count.
 func (p *Planner) repairingPools() map[string]bool {
 	pools := map[string]bool{}
 	for _, o := range p.ops {
-		if o.kind != AddReplicas && o.kind != ReplaceReplica && o.kind != RelocateReplica ||
+		if o.kind != AddReplicas && o.kind != ReplaceReplica && o.kind != RelocateReplica && o.kind != SpreadReplica ||
 			p.tick-o.progressTick > p.cfg.StepTimeoutTicks {
 			continue
 		}

@@ -16,7 +16,8 @@
 //  1. Planner.Tick gets the cluster, and advances, finishes or cancels the running operators (advance).
 //  2. It repairs ranges in order of urgency (repair, triage). A repair ends an unfinished joint configuration, replaces
 //     missing and lost replicas, removes surplus ones, or brings a range in line with its Policy (planRepair).
-//  3. It moves leaders off draining stores (drainLeaders).
+//  3. It moves leaders off draining stores (drainLeaders), and voters out of failure domains that they need not
+//     share (respread).
 //  4. Within each pool, it splits and moves ranges by load (balanceLoad), and then balances leaders, free space, replicas
 //     and bytes (balance).
 //  5. Planner.Step returns the request that a range's leader should carry out now. It returns the same request until
@@ -46,6 +47,8 @@
 //	I8. A new replica goes only to a store that the range's policy admits. A voter on another store is replaced, and
 //	    stays while there is no replacement.
 //	I9. Balancing by numbers or bytes moves no range that is Hot, or that an administrator has just moved.
+//	I10. A range's voters come to share as few failure domains as its policy and the available stores allow. No move
+//	    for balance, load or a merge makes them share more.
 //
 // Goroutines and locks: none; the caller serialises calls.
 //

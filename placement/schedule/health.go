@@ -144,43 +144,6 @@ func (v *view) wantedVoters(r *Range) int {
 	return max(1, min(v.cfg.Replicas, n))
 }
 
-// QuorumDependents returns, for each store, the number of ranges that would have no quorum if that store stopped.
-func (p *Planner) QuorumDependents(ranges []*Range) map[proto.StoreID]uint32 {
-	needed := map[proto.StoreID]uint32{}
-	for _, r := range ranges {
-		for _, rep := range r.Desc.GetReplicas() {
-			if !p.view.hasQuorumWithout(r, rep) {
-				needed[proto.StoreID(rep.GetStoreId())]++
-			}
-		}
-	}
-	return needed
-}
-
-// hasQuorumWithout reports whether the range's live, up-to-date voters are still a quorum without the given replica. In
-// a joint configuration, it checks each half in which that replica votes. It returns true for a learner.
-func (v *view) hasQuorumWithout(r *Range, excluded *internalpb.Replica) bool {
-	for _, half := range []func(*internalpb.Replica) bool{inOldHalf, inNewHalf} {
-		if !half(excluded) {
-			continue
-		}
-		remaining, all := 0, 0
-		for _, rep := range r.Desc.GetReplicas() {
-			if !half(rep) {
-				continue
-			}
-			all++
-			if rep != excluded && v.liveAndNotLagging(r, rep) {
-				remaining++
-			}
-		}
-		if remaining <= all/2 {
-			return false
-		}
-	}
-	return true
-}
-
 // liveAndNotLagging reports whether a replica is on a live store and is not known to be far behind the leader. Health
 // calls such a replica up to date. Unlike caughtUp, it needs no progress report.
 func (v *view) liveAndNotLagging(r *Range, rep *internalpb.Replica) bool {

@@ -24,6 +24,7 @@ const (
 	DrainLeader    Kind = "drain-leader"    // moves a leader off a draining store
 
 	RelocateReplica Kind = "relocate-replica" // moves a replica for a policy, a pool or a decommission
+	SpreadReplica   Kind = "spread-replica"   // moves a replica to another failure domain
 	SplitRange      Kind = "split-range"      // splits a range
 )
 

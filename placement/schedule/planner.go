@@ -32,7 +32,10 @@ type Planner struct {
 	events  []Event                  // collected for the result of the next Tick
 
 	held   map[proto.RangeID]uint64 // the tick until which balancing leaves each range alone; see hold
+	pinned map[proto.RangeID]uint64 // likewise for respread, after an administrator's move
 	rounds int                      // number of calls of Tick
+
+	respreadFrom int // the position in Cluster.Ranges at which respread continues
 
 	traffic traffic // the reported load
 
@@ -51,7 +54,7 @@ func New(cfg Config) *Planner {
 	}
 	return &Planner{
 		cfg: cfg, backoff: map[proto.RangeID]uint64{}, notes: map[proto.RangeID]string{},
-		view: newView(&cfg, &Cluster{}, nil), held: map[proto.RangeID]uint64{},
+		view: newView(&cfg, &Cluster{}, nil), held: map[proto.RangeID]uint64{}, pinned: map[proto.RangeID]uint64{},
 		tried: map[proto.StoreID]bool{}, triedBytes: map[proto.StoreID]bool{},
 	}
 }
@@ -71,8 +74,10 @@ func (p *Planner) Tick(c *Cluster) []Event {
 		}
 	}
 	maps.DeleteFunc(p.held, func(_ proto.RangeID, until uint64) bool { return until <= p.tick })
+	maps.DeleteFunc(p.pinned, func(_ proto.RangeID, until uint64) bool { return until <= p.tick })
 	p.repair()
 	p.drainLeaders(c)
+	p.respread(c)
 	p.balanceLoad(c)
 	p.balance(c)
 	p.merge(c)

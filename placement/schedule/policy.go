@@ -39,7 +39,7 @@ func (l Labels) String() string {
 
 // Policy says where the ranges of a tenant belong. It is never changed in place.
 type Policy struct {
-	Tenant   proto.TenantID // 0 in the default policy, which applies to all keys without another
+	Tenant   proto.TenantID // 0 in that of the system range, and in the default one for all keys without another
 	Replicas int            // the number of voters; odd
 	Require  Labels         // each replica is on a store with these labels (I8)
 	Leaders  Labels         // the leader is on a store with these labels, if one can lead
@@ -131,6 +131,9 @@ func (r *rules) lookup(start, end []byte) (index int, border []byte) {
 	}
 	index = (first + last) / 2 // halving lets both sides split further at the same time
 	lower, upper := keys.TenantSpan(r.policies[index].Tenant)
+	if r.policies[index].Tenant == proto.SystemTenant {
+		lower = nil // the system range begins before its tenant's prefix
+	}
 	switch {
 	case bytes.Compare(start, lower) < 0:
 		return -1, lower

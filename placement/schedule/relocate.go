@@ -77,6 +77,9 @@ func (p *Planner) preferLeader(r *Range) (o *operator, note string) {
 		return nil, ""
 	}
 	reason := "its tenant prefers leaders with " + c.Leaders.String()
+	if r.ID() == proto.SystemRange {
+		reason = "its policy prefers leaders with " + c.Leaders.String()
+	}
 	if to := v.successor(r, nil); to != nil && v.fit(r, v.loadOf(to)) == preferred {
 		return newOperator(r, TransferLeader, reason, step{action: transfer, store: v.loadOf(to).ID}), ""
 	}

@@ -22,6 +22,10 @@ type summary struct {
 	// lags is true if some replica is far behind. It is valid for the report with this first element of Range.Progress.
 	lags     bool
 	progress *internalpb.ReplicaProgress
+
+	// caughtUp has a bit for each of stores. It is valid for the report with surveyed as its first progress.
+	caughtUp uint8
+	surveyed *internalpb.ReplicaProgress
 }
 
 // summary returns the range's summary, which it renews if necessary.

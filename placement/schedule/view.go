@@ -310,13 +310,18 @@ func (v *view) pickTarget(r *Range, least fit, taken, others []proto.StoreID, ad
 	return nil, ""
 }
 
-// sharedLevels counts the locality levels, such as zone or rack, that a store shares with each of the others, and
+// levelWeightBits makes a shared locality level weigh 16 times as much as the next inner one, which is more than the
+// number of pairs among five voters. So replicas never share a zone in order to be in different racks.
+const levelWeightBits = 4
+
+// sharedLevels weighs the locality levels, such as zone or rack, that a store shares with each of the others, and
 // returns the sum. The lower the sum, the fewer replicas one failure can affect.
 func (v *view) sharedLevels(l *load, others []*load) (n int) {
 	for _, o := range others {
-		for i := range min(len(l.domains), len(o.domains)) {
+		levels := min(len(l.domains), len(o.domains))
+		for i := range levels {
 			if o != l && l.domains[i] != 0 && l.domains[i] == o.domains[i] {
-				n++
+				n += 1 << (levelWeightBits * (levels - 1 - i))
 			}
 		}
 	}
