@@ -80,6 +80,7 @@ func nodesOf(v *internalpb.ClusterViewResponse) (out []*vipkvpb.Node) {
 			Version: s.Node.GetVersion(), StoreId: s.Store.GetStoreId(),
 			NewestVersion: uint32(version.Of(s.Node.GetNewestVersion())), Pins: s.Node.GetPins(),
 			ClockOffsetMs: s.ClockOffsetMs, Decommissioning: s.Leaving, Drained: s.Drained, DownForMs: s.DownForMs, Needed: s.Needed,
+			Unreached: slices.Compact(slices.Sorted(slices.Values(slices.Concat(s.Unreached, s.Unconfirmed)))), Stopping: s.Stopping,
 			UsedBytes: s.UsedBytes, DiskFreeBytes: s.AvailableBytes, DiskBytes: s.CapacityBytes})
 	}
 	return out

@@ -50,6 +50,21 @@ func (a *Admin) PlaceTenant(ctx context.Context, req *vipkvpb.PlaceTenantRequest
 	return resp.GetPlacement(), err
 }
 
+// PlaceSystemRange implements vipkvpb.AdminServer.
+func (a *Admin) PlaceSystemRange(ctx context.Context, req *vipkvpb.PlaceSystemRangeRequest) (*vipkvpb.TenantPlacement, error) {
+	if err := a.ClusterVersion.Require(version.Push, "placing the system range"); err != nil {
+		return nil, err
+	}
+	resp, err := a.Planner.PlaceTenant(ctx, &internalpb.PolicyRecord{Tenant: uint32(proto.SystemTenant), Policy: req.Policy})
+	return resp.GetPlacement(), err
+}
+
+// GetSystemRangePlacement implements vipkvpb.AdminServer.
+func (a *Admin) GetSystemRangePlacement(ctx context.Context, _ *vipkvpb.GetSystemRangePlacementRequest) (*vipkvpb.TenantPlacement, error) {
+	resp, err := a.Planner.PlacementOf(ctx, &internalpb.PlacementOfRequest{Tenant: uint32(proto.SystemTenant)})
+	return resp.GetPlacement(), err
+}
+
 // placementOf returns a tenant's id and placement.
 func (a *Admin) placementOf(ctx context.Context, name string) (uint32, *internalpb.PlacementOfResponse, error) {
 	t, err := a.Registry.Get(ctx, name)

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/vipkv/vipkv/proto/locality"
 	"github.com/vipkv/vipkv/proto/problem"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -55,7 +56,7 @@ func (a *Admin) Status(
 	if err := ctx.Err(); err != nil {
 		return nil, fmt.Errorf("status: %w", err)
 	}
-	out.Warnings = slices.Concat(out.Warnings, uncompared)
+	out.Warnings = slices.Concat(locality.Warnings(view.GetHealth().GetSurvival()), out.Warnings, uncompared)
 	var own []*vipkvpb.Problem // the problems that the driver does not know
 	if viewErr != nil {
 		view = &internalpb.ClusterViewResponse{Stores: pings}
@@ -75,6 +76,7 @@ func (a *Admin) Status(
 	out.PlacementLeaderNode, out.Nodes = view.DriverNode, nodesOf(view)
 	out.Ranges, out.UnderReplicated = h.GetRanges(), h.GetUnderReplicated()
 	out.WithoutLeader, out.WithoutQuorum = h.GetWithoutLeader(), h.GetWithoutQuorum()
+	out.Survival = h.GetSurvival()
 	out.ProblemDetails = problem.WithoutImplied(append(view.ProblemDetails, own...))
 	out.Problems = problem.Texts(out.ProblemDetails)
 	return out, nil

@@ -39,6 +39,8 @@ type Config struct {
 	// CheckCursor, if set, may refuse a Commit that names a consumer's cursor. Admission lets such a Commit pass at a
 	// full quota, so a node with quotas must set it.
 	CheckCursor func(context.Context, *vipkvpb.CommitRequest) error
+	// Localities, if set, says where the replicas of routes are, for a Locate that asks.
+	Localities func([]*vipkvpb.RangeRoute) []*vipkvpb.EndpointLocality
 	// Wait provides timeouts and goroutines. Default: wait.Real.
 	Wait wait.Scheduler
 }
@@ -308,5 +310,9 @@ func (g *Gateway) Locate(
 	if err != nil {
 		return nil, err
 	}
-	return &vipkvpb.LocateResponse{Ranges: fitPage(routes), NowMs: g.cfg.NowMs()}, nil
+	resp := &vipkvpb.LocateResponse{Ranges: fitPage(routes), NowMs: g.cfg.NowMs()}
+	if req.WithLocalities && g.cfg.Localities != nil {
+		resp.Localities = g.cfg.Localities(resp.Ranges)
+	}
+	return resp, nil
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 )
 
-// httpServer serves /metrics, /healthz (the process is alive) and /readyz (the given readiness check passes).
-func httpServer(r *prometheus.Registry, ready func() error) *http.Server {
+// httpServer serves /metrics, /healthz (the process is alive), /readyz (ready passes) and /votez (reliable passes too).
+func httpServer(r *prometheus.Registry, ready, reliable func() error) *http.Server {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", promhttp.HandlerFor(r, promhttp.HandlerOpts{}))
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) {
@@ -21,8 +21,15 @@ func httpServer(r *prometheus.Registry, ready func() error) *http.Server {
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
 		writeHealth(w, ready())
 	})
+	mux.HandleFunc("GET /votez", func(w http.ResponseWriter, _ *http.Request) {
+		err := ready()
+		if err == nil {
+			err = reliable()
+		}
+		writeHealth(w, err)
+	})
 	mux.HandleFunc("/v1/", func(w http.ResponseWriter, _ *http.Request) {
-		http.Error(w, "this port serves only /metrics, /healthz and /readyz; the HTTP/JSON API is on the port of --listen-api",
+		http.Error(w, "this port serves only /metrics, /healthz, /readyz and /votez; the HTTP/JSON API is on the port of --listen-api",
 			http.StatusNotFound)
 	})
 	s := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second, MaxHeaderBytes: 16 << 10}
@@ -50,7 +57,7 @@ const httpConnectionsMax = 128
 // startHTTP serves metrics and health even before the node is a member, so that operators can see why the node is
 // waiting. The returned function stops the server.
 func (n *Node) startHTTP() (stop func()) {
-	s := httpServer(n.metrics, n.ready)
+	s := httpServer(n.metrics, n.ready, func() error { return n.member.Reliable() }) // a ready node has its member
 	l := newPortListener(n.httpListener, httpConnectionsMax)
 	l.open()
 	ended := make(chan struct{})

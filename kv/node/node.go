@@ -264,9 +264,9 @@ func (n *Node) unlessFatal(ctx context.Context, step func(context.Context) error
 
 // self describes this node for other nodes.
 func (n *Node) self() *internalpb.NodeInfo {
-	info := &internalpb.NodeInfo{ClientAddress: advertised(n.cfg.Advertise, n.clientListener),
-		PeerAddress: advertised(n.cfg.AdvertisePeer, n.peerListener),
-		HttpAddress: advertised(n.cfg.AdvertiseHTTP, n.httpListener),
+	info := &internalpb.NodeInfo{ClientAddress: advertised(n.cfg.Advertise, n.cfg.Listen, n.clientListener),
+		PeerAddress: advertised(n.cfg.AdvertisePeer, n.cfg.ListenPeer, n.peerListener),
+		HttpAddress: advertised(n.cfg.AdvertiseHTTP, n.cfg.ListenHTTP, n.httpListener),
 		Locality:    n.cfg.Locality, Version: n.cfg.Version, BootEpoch: n.bootCount,
 		NewestVersion: uint32(n.cfg.newestVersion()), Pins: n.pins, StartedWith: n.startedWith}
 	if n.id != nil {
@@ -277,23 +277,6 @@ func (n *Node) self() *internalpb.NodeInfo {
 			&internalpb.RootKey{Id: k.ID, Fingerprint: k.Fingerprint})
 	}
 	return info
-}
-
-// advertised returns the address that the node announces for a listener: the configured one, or the listener's own. A
-// listener on all interfaces is announced under the machine's host name.
-func advertised(configured string, l net.Listener) string {
-	if configured != "" {
-		return configured
-	}
-	host, port, err := net.SplitHostPort(l.Addr().String())
-	if err != nil || !net.ParseIP(host).IsUnspecified() {
-		return l.Addr().String()
-	}
-	name, err := os.Hostname()
-	if err != nil {
-		return l.Addr().String()
-	}
-	return net.JoinHostPort(name, port)
 }
 
 // identify makes the node a member, and checks that the other members still accept its identity.
@@ -450,7 +433,8 @@ func (n *Node) openGateway(router *route.Router) (err error) {
 	n.admission = admission.New(ac)
 	n.watches = n.newWatches()
 	n.gateway = gateway.New(gateway.Config{Router: router, Commits: n.member.Commits(),
-		NowMs: n.member.ClusterMs, ClusterVersion: n.member.Version, CheckCursor: n.watches.CheckCursor})
+		NowMs: n.member.ClusterMs, ClusterVersion: n.member.Version, CheckCursor: n.watches.CheckCursor,
+		Localities: n.member.Peers().Localities})
 	n.watches.Online = n.gateway.NewOnline(n.watches.Hub, n.metrics)
 	n.admin = n.administration()
 	return nil

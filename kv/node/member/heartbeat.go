@@ -60,6 +60,7 @@ type reporter struct {
 	lastAnswerMs int64                     // time of the driver's last answer, if everAnswered
 	failure      error                     // the error of the newest heartbeat, or nil
 	health       *internalpb.ClusterHealth // from the driver's last answer
+	standing     standing
 }
 
 // run sends heartbeats until ctx ends, then waits for the steps that it started.
@@ -116,6 +117,7 @@ func (r *reporter) beat(ctx context.Context, sequence uint64) error {
 	req.UsedBytes, req.CapacityBytes = r.engine.Metrics().DiskBytes, disk.TotalBytes
 	req.AvailableBytes, req.ReserveBytes, req.LowDisk = disk.FreeBytes, disk.ReserveBytes, disk.Low
 	req.Draining, req.SlowDisk, req.Unreached = r.stopping.Load(), slow, r.links.unreached()
+	req.Unconfirmed = r.links.unconfirmed()
 	req.Load = r.loadReport(req.ChangesOnly)
 	req.Saved = r.version.report()
 	req.Saved.SettingsRevision = r.settingsRevision
@@ -141,8 +143,10 @@ func (r *reporter) beat(ctx context.Context, sequence uint64) error {
 	if req.Draining {
 		wait.Signal(r.announced)
 	}
+	verdict := verdictOf(resp, req.Unconfirmed, r.links.reached())
 	r.mu.Lock()
 	r.everAnswered, r.lastAnswerMs, r.health = true, r.monotonicMs(), resp.Health
+	r.standing.observe(verdict, r.lastAnswerMs, r.patience())
 	r.mu.Unlock()
 	for _, o := range resp.Gone {
 		if o.Merged {

@@ -45,12 +45,16 @@ type links struct {
 	// nodes has the other nodes of the address book, sorted by node id. No two have the same address. The slice is
 	// replaced, never changed.
 	nodes []*link
+	// pingedBy has the nodes whose pings have reached this process.
+	pingedBy map[proto.NodeID]bool
 }
 
 // link is the state of this node's calls to another node.
 type link struct {
 	Target
 	works bool // the last ping was answered; false until the first ping has ended
+	// hasWorked is true once a ping was answered.
+	hasWorked bool
 	// missedPings counts the pings in a row without an answer. Calls are relayed after one missed ping. The node is
 	// reported to the driver, and logged, only after missedPingsToReport.
 	missedPings int
@@ -121,7 +125,7 @@ func (l *links) ping(ctx context.Context, other *link) {
 	other.works, other.reaches = err == nil, resp.GetReaches()
 	other.missedPings++
 	if other.works {
-		other.missedPings = 0
+		other.missedPings, other.hasWorked = 0, true
 	}
 	l.mu.Unlock()
 	switch {
@@ -152,6 +156,34 @@ func (l *links) unreached() (ids []uint64) {
 	for _, k := range l.nodes {
 		if k.missedPings >= missedPingsToReport {
 			ids = append(ids, uint64(k.Node))
+		}
+	}
+	return ids
+}
+
+// notePing records that a node's ping has arrived.
+func (l *links) notePing(from proto.NodeID) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.pingedBy == nil {
+		l.pingedBy = map[proto.NodeID]bool{}
+	}
+	l.pingedBy[from] = true
+}
+
+// unconfirmed returns the other nodes with which this process has not yet had a ping in each direction. The other nodes
+// report a node only after some missed pings, so their silence does not show that they reach a process that is new.
+func (l *links) unconfirmed() (ids []uint64) {
+	known := l.peers.known()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	confirmed := map[proto.NodeID]bool{}
+	for _, k := range l.nodes {
+		confirmed[k.Node] = k.hasWorked && l.pingedBy[k.Node]
+	}
+	for _, n := range known {
+		if n.PeerAddress != l.self && !confirmed[proto.NodeID(n.NodeId)] {
+			ids = append(ids, n.NodeId)
 		}
 	}
 	return ids

@@ -410,7 +410,7 @@ func (m *Member) Ready() error {
 		return fmt.Errorf("the placement driver has not answered yet: %w",
 			cmp.Or(failure, errHeartbeatPending))
 	}
-	if silence > 4*m.cfg.HeartbeatInterval+2*time.Second {
+	if silence > m.reporter.patience() {
 		return fmt.Errorf("the placement driver has not answered for %s: %w", silence.Round(time.Second),
 			cmp.Or(failure, errHeartbeatPending))
 	}

@@ -89,6 +89,7 @@ func (m *Member) RegisterMetrics(r prometheus.Registerer) {
 		count("ranges_under_replicated", "Ranges with fewer live replicas than they should have.",
 			health.GetUnderReplicated),
 	}})
+	r.MustRegister(newSurvivalMetrics(m.reporter.clusterHealth))
 	r.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "vipkv_cluster_report_age_seconds",
 		Help: "Age of the vipkv_cluster metrics: the time since the placement driver last answered.",

@@ -117,8 +117,9 @@ type relayServer struct {
 
 // Ping implements internalpb.RelayServer.
 func (s *relayServer) Ping(
-	context.Context, *internalpb.PingRequest,
+	ctx context.Context, _ *internalpb.PingRequest,
 ) (*internalpb.PingResponse, error) {
+	s.links.notePing(callerOf(ctx))
 	return &internalpb.PingResponse{Reaches: s.links.reached()}, nil
 }
 
