@@ -27,6 +27,19 @@ func (a *Admin) ConfirmTenantPlacement(ctx context.Context, tenant string) (*vip
 	return callAdmin(ctx, a, vipkvpb.AdminClient.ConfirmTenantPlacement, req, call{name: "confirm a tenant's placement"})
 }
 
+// PlaceSystemRange is PlaceTenant for the system range, whose leader hands out the timestamps of all writes. The policy
+// cannot require labels.
+func (a *Admin) PlaceSystemRange(ctx context.Context, policy *vipkvpb.PlacementPolicy) (*vipkvpb.TenantPlacement, error) {
+	req := &vipkvpb.PlaceSystemRangeRequest{Policy: policy}
+	return callAdmin(ctx, a, vipkvpb.AdminClient.PlaceSystemRange, req, call{name: "place the system range", writes: true})
+}
+
+// SystemRangePlacement returns the system range's policy, and whether the range follows it.
+func (a *Admin) SystemRangePlacement(ctx context.Context) (*vipkvpb.TenantPlacement, error) {
+	req := &vipkvpb.GetSystemRangePlacementRequest{}
+	return callAdmin(ctx, a, vipkvpb.AdminClient.GetSystemRangePlacement, req, call{name: "get the system range's placement"})
+}
+
 // DecommissionNode begins to move all replicas off a node, which then stays empty. Decommission shows the progress. The
 // call fails with the status code FailedPrecondition if the replicas have no other place.
 func (a *Admin) DecommissionNode(ctx context.Context, node uint64) (*vipkvpb.Decommission, error) {

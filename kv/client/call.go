@@ -217,7 +217,7 @@ func (c *Client) endpointsFor(ctx context.Context, op call, state *callState) []
 		return nil
 	}
 	if c.follower != nil {
-		return r.followersFirst(c.opts.World.Draw)
+		return c.near.nearestFirst(r.followersFirst(c.opts.World.Draw))
 	}
 	return append([]string{r.leader}, r.replicas...)
 }
@@ -243,7 +243,8 @@ func (c *Client) locate(ctx context.Context, key []byte) {
 	if err != nil {
 		return
 	}
-	res, err := vipkvpb.NewKVClient(conn).Locate(ctx, &vipkvpb.LocateRequest{Start: key, Limit: locateRanges})
+	req := &vipkvpb.LocateRequest{Start: key, Limit: locateRanges, WithLocalities: c.near != nil}
+	res, err := vipkvpb.NewKVClient(conn).Locate(ctx, req)
 	if err != nil {
 		// Mark the node as unresponsive only if it had the full AttemptTimeout to answer.
 		if !refreshing && classify(rpcerr.Decode(err)).noAnswer {
@@ -255,6 +256,7 @@ func (c *Client) locate(ctx context.Context, key []byte) {
 	// The answer does not mark the node as responsive: a node that has lost all others may still know routes, and
 	// calls that time out there would then be repeated there (see handleError).
 	c.clock.observe(res.NowMs)
+	c.near.learn(res.Localities)
 	c.routes.update(res.Ranges, c.opts.World.Now())
 	if c.sharesPool {
 		c.sharedRoutes.learn(res.Ranges, c.opts.World.Now())

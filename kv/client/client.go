@@ -41,6 +41,9 @@ type Options struct {
 	// this. The timeout doubles each time all endpoints have timed out. Calls that must not be sent twice, such as
 	// CreateTenant, get at least half of Timeout for an attempt. Default: 1 s.
 	AttemptTimeout time.Duration
+	// Locality says where this process runs, with the labels region, zone, rack and host that the nodes have too. Reads
+	// of a FollowerReader then go to the nearest replica, which may be the leader. Default: they go to any follower.
+	Locality map[string]string
 	// OnTrace, if set, gets the phases of each attempt at a tenant's unary call, possibly from several goroutines at
 	// once. Such calls do not use a pipe, so they cost more. Nodes of the first release report nothing.
 	OnTrace func(*vipkvpb.TimedCall)
@@ -82,6 +85,7 @@ type Client struct {
 	routes *routeCache
 	// sharedRoutes is common to all clients that use the same pool.
 	sharedRoutes *sharedRoutes
+	near         *nearness // likewise
 	clock        *clusterClock
 	gate         *gate
 	// lockGate replaces gate for calls that wait for an advisory lock (see TxnOptions.Lock). With a single gate, the
@@ -120,6 +124,10 @@ func Open(ctx context.Context, o Options) (*Client, error) {
 	if o.World == nil {
 		o.World = realWorld()
 	}
+	near, err := newNearness(o.Locality)
+	if err != nil {
+		return nil, err
+	}
 	p, err := newPool(o)
 	if err != nil {
 		return nil, err
@@ -127,7 +135,7 @@ func Open(ctx context.Context, o Options) (*Client, error) {
 	clock := &clusterClock{localNow: o.World.Clock}
 	return &Client{
 		opts: o, pool: p, routes: newRouteCache(), sharedRoutes: newSharedRoutes(), gate: newGate(o.World.Wait), clock: clock,
-		lockGate: newGate(o.World.Wait), lockWaits: new(wait.KeyWaiters)}, nil
+		lockGate: newGate(o.World.Wait), lockWaits: new(wait.KeyWaiters), near: near}, nil
 }
 
 // WithCredential returns a client for another credential of the same cluster. The new client shares c's connections,
@@ -144,7 +152,7 @@ func (c *Client) WithCredential(credential string) *Client {
 	o.Credential = credential
 	return &Client{
 		opts: o, pool: c.pool, routes: c.sharedRoutes.of(credential), sharedRoutes: c.sharedRoutes,
-		gate: newGate(o.World.Wait), clock: c.clock,
+		gate: newGate(o.World.Wait), clock: c.clock, near: c.near,
 		lockGate: newGate(o.World.Wait), lockWaits: new(wait.KeyWaiters),
 		sharesPool: true, credentialErr: c.pool.trust.checkCredential(credential)}
 }

@@ -25,8 +25,8 @@ type FollowerOptions struct {
 }
 
 // FollowerReader sends reads to followers, that is, to replicas other than a range's leader. This takes load off the
-// leaders. Each read sees a consistent snapshot. A later read may see an older snapshot than an earlier read; use
-// FollowerOptions.MinAt to prevent that. Safe for concurrent use.
+// leaders. With Options.Locality, it sends them to the nearest replica. Each read sees a consistent snapshot. A later
+// read may see an older snapshot than an earlier read; use FollowerOptions.MinAt to prevent that. Safe for concurrent use.
 type FollowerReader struct{ c Client }
 
 // Followers returns a reader that uses c's connections. A reader is cheap, so callers may make a new one for each read.
