@@ -9,11 +9,17 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/kv/operate/stopcheck"
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
 const nodeOKToStopHelp = `Checks that every range keeps its quorum if the node stops now. It changes nothing.
+Another node counts only if it runs, its replicas are up to date, and it and the remaining
+voters reach each other.
+
+NODE is an id, an address that the node advertises, or its host: vipkv-0 stands for
+vipkv-0.vipkv-nodes.db.svc. It may also be one of --endpoints, such as localhost:7400.
 
 The exit code is 0 if the node can be stopped, and 4 if a range needs it. The command then names
 one such range. The code is 3 for an unknown node, and 6 if the cluster cannot tell.
@@ -32,7 +38,7 @@ func newNodeOKToStop(a *app) *cobra.Command {
 		Long: nodeOKToStopHelp, Args: argsBetween(1, 1),
 		RunE: func(c *cobra.Command, args []string) error {
 			id, err := nodeArgument(args[0])
-			if err != nil {
+			if err != nil && strings.Trim(args[0], "+-0123456789") == "" {
 				return err
 			}
 			if limit < 0 {
@@ -43,7 +49,13 @@ func newNodeOKToStop(a *app) *cobra.Command {
 				return err
 			}
 			defer cl.Close()
-			answer, err := a.awaitOKToStop(c.Context(), cl.Admin(), id, time.Now().Add(limit))
+			deadline := time.Now().Add(limit)
+			if id == 0 {
+				if id, err = findNode(c.Context(), cl, args[0], deadline); err != nil {
+					return err
+				}
+			}
+			answer, err := a.awaitOKToStop(c.Context(), cl.Admin(), id, deadline)
 			if err != nil {
 				return err
 			}
@@ -52,6 +64,36 @@ func newNodeOKToStop(a *app) *cobra.Command {
 	}
 	c.Flags().DurationVar(&limit, "wait", 0, "maximum time to wait until the node can be stopped (default: ask once)")
 	return c
+}
+
+// findNode returns the id of the node with an address or a host. Until the deadline, it waits for a cluster that is
+// unavailable.
+func findNode(ctx context.Context, cl *client.Client, name string, deadline time.Time) (uint64, error) {
+	nodes, err := cl.Admin().ListNodes(ctx)
+	for err != nil {
+		if code, _ := explain(err); code != exitUnavailable || !time.Now().Before(deadline) {
+			return 0, err
+		}
+		if err := (wait.Real{}).Sleep(ctx, drainPoll); err != nil {
+			return 0, err
+		}
+		nodes, err = cl.Admin().ListNodes(ctx)
+	}
+	id, err := stopcheck.Find(nodes, name)
+	switch {
+	case err == nil:
+		return id, nil
+	case errors.Is(err, stopcheck.ErrAmbiguous):
+		return 0, usagef("add the port, or give the id from vipkv node list", "%v", err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	for _, s := range cl.Probe(ctx) {
+		if s.Endpoint == name && s.Node != 0 {
+			return s.Node, nil
+		}
+	}
+	return 0, failf(exitNotFound, "vipkv node list shows the ids and addresses", "%w", err)
 }
 
 // awaitOKToStop asks until the node can be stopped or the deadline has passed, and returns the last answer. It also
@@ -100,7 +142,8 @@ func (a *app) printOKToStop(id uint64, answer stopcheck.Answer) error {
 		document["range"] = answer.Range
 		document["down"] = append([]uint64{}, answer.Down...)
 		document["behind"] = append([]uint64{}, answer.Behind...)
-		if len(answer.Down)+len(answer.Behind) == 0 {
+		document["unreached"] = append([]uint64{}, answer.Unreached...)
+		if len(answer.Down)+len(answer.Unreached)+len(answer.Behind) == 0 {
 			hint = "a range needs three replicas to stay available without one of them: add nodes"
 		}
 	}
@@ -121,6 +164,9 @@ func whyNeeded(answer stopcheck.Answer) string {
 	var causes []string
 	for _, n := range answer.Down {
 		causes = append(causes, fmt.Sprintf("node %d is down", n))
+	}
+	for _, n := range answer.Unreached {
+		causes = append(causes, fmt.Sprintf("node %d is cut off from another voter", n))
 	}
 	for _, n := range answer.Behind {
 		causes = append(causes, fmt.Sprintf("node %d is catching up", n))

@@ -34,7 +34,7 @@ func (recovering) ListRanges(context.Context, []byte, int) ([]*vipkvpb.RangeInfo
 	r := &vipkvpb.RangeInfo{Id: 7}
 	for id := uint64(1); id <= 3; id++ {
 		r.Replicas = append(r.Replicas,
-			&vipkvpb.ReplicaInfo{StoreId: id, Role: vipkvpb.ReplicaRole_REPLICA_ROLE_VOTER, Match: 1})
+			&vipkvpb.ReplicaInfo{StoreId: id, Role: vipkvpb.ReplicaRole_REPLICA_ROLE_VOTER, Match: 1, Live: true})
 	}
 	return []*vipkvpb.RangeInfo{r}, nil, nil
 }
@@ -51,7 +51,7 @@ func TestOKToStop(t *testing.T) {
 		{1, 30 * time.Second, false, exitConflict,
 			"node 1 cannot be stopped: 2 ranges would have no quorum (range 7: node 3 is down)"},
 		{1, 30 * time.Second, true, exitConflict,
-			`{"behind":[],"down":[3],"needed":2,"node":1,"ok_to_stop":false,"range":7}`},
+			`{"behind":[],"down":[3],"needed":2,"node":1,"ok_to_stop":false,"range":7,"unreached":[]}`},
 		{1, time.Hour, false, exitOK, "node 1 can be stopped"},
 		{1, time.Hour, true, exitOK, `{"needed":0,"node":1,"ok_to_stop":true}`},
 		{4, time.Hour, false, exitNotFound, "no such node"},

@@ -5,6 +5,7 @@
 package stopcheck
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/placement/schedule"
+	"github.com/vipkv/vipkv/proto/version"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
 )
@@ -38,8 +40,9 @@ type Answer struct {
 	Needed uint32
 	// Range is the id of one of these ranges. It is 0 if there is none, or if the list of ranges does not show one.
 	Range uint64
-	// Down and Behind are the other nodes with a voter of Range that are not live, or that are still catching up.
-	Down, Behind []uint64
+	// Down, Unreached and Behind are the other nodes with a voter of Range that does not count: the node is not live or is
+	// stopping, it and another voter do not reach each other, or it is still catching up.
+	Down, Unreached, Behind []uint64
 }
 
 // Check reports how many ranges need a node for their quorum.
@@ -61,7 +64,7 @@ func Check(ctx context.Context, c Cluster, node uint64, patience time.Duration) 
 		}
 		silent := slices.IndexFunc(nodes, func(n *vipkvpb.Node) bool { return n.Id != node && inDoubt(n, waited) })
 		switch {
-		case silent < 0 && nodes[i].Needed == 0:
+		case silent < 0 && nodes[i].Needed == 0 && !slices.ContainsFunc(nodes, countsUnreached):
 			return Answer{}, nil
 		case silent < 0:
 			return explain(ctx, c, nodes[i], nodes)
@@ -81,14 +84,19 @@ func inDoubt(n *vipkvpb.Node, period time.Duration) bool {
 		n.State == vipkvpb.NodeState_NODE_STATE_LIVE && n.LastHeartbeatMsAgo >= period.Milliseconds()
 }
 
-// explain looks for a range that needs the node. It prefers one that needs it even if no voter is behind, because a
+// countsUnreached reports whether a node's binary is so old that, as the placement driver, it counts voters that their
+// leaders do not hear. Check then examines all ranges itself.
+func countsUnreached(n *vipkvpb.Node) bool { return version.Of(n.NewestVersion) < version.Push }
+
+// explain looks for the ranges that need the node. It prefers to name one that needs it because nodes are down, since a
 // voter whose progress is not reported yet only seems to be behind.
 func explain(ctx context.Context, c Cluster, node *vipkvpb.Node, nodes []*vipkvpb.Node) (Answer, error) {
 	byStore := map[uint64]*vipkvpb.Node{}
 	for _, n := range nodes {
 		byStore[n.StoreId] = n
 	}
-	best := Answer{Needed: node.Needed}
+	var best Answer
+	var needed uint32
 	for after := []byte(nil); ; {
 		ranges, next, err := c.ListRanges(ctx, after, 0)
 		if err != nil {
@@ -99,45 +107,59 @@ func explain(ctx context.Context, c Cluster, node *vipkvpb.Node, nodes []*vipkvp
 			for _, role := range []vipkvpb.ReplicaRole{
 				vipkvpb.ReplicaRole_REPLICA_ROLE_OUTGOING, vipkvpb.ReplicaRole_REPLICA_ROLE_INCOMING,
 			} {
-				down, behind, spare, votes := otherVoters(r, role, node, byStore)
-				found := Answer{Needed: node.Needed, Range: r.Id, Down: down, Behind: behind}
-				if votes && len(down) > spare {
+				found, spare, votes := otherVoters(r, role, node, byStore)
+				if !votes || len(found.Down)+len(found.Unreached)+len(found.Behind) <= spare {
+					continue
+				}
+				if found.Needed = node.Needed; node.Needed > 0 && len(found.Down) > spare {
 					return found, nil
 				}
-				if votes && len(down)+len(behind) > spare && best.Range == 0 {
+				if needed++; best.Range == 0 {
 					best = found
 				}
+				break
 			}
 		}
 		if after = next; len(next) == 0 {
+			best.Needed = cmp.Or(node.Needed, needed)
 			return best, nil
 		}
 	}
 }
 
-// otherVoters examines the replicas of r that are voters or have the given role. votes is true if node has one of them.
-// spare is how many of the others may fail while node is stopped; it is negative if node's own vote is needed.
+// otherVoters examines the replicas of r that are voters or have the given role, and lists those that do not count.
+// votes is true if node has one of them. spare is how many of the others may fail while node is stopped; it is negative
+// if node's own vote is needed.
 func otherVoters(
 	r *vipkvpb.RangeInfo, role vipkvpb.ReplicaRole, node *vipkvpb.Node, byStore map[uint64]*vipkvpb.Node,
-) (down, behind []uint64, spare int, votes bool) {
+) (found Answer, spare int, votes bool) {
 	all, lagMax := 0, schedule.DefaultConfig().LagEntriesMax
+	var counting []*vipkvpb.Node
 	for _, rep := range r.Replicas {
 		n := byStore[rep.StoreId]
 		if rep.Role != vipkvpb.ReplicaRole_REPLICA_ROLE_VOTER && rep.Role != role {
 			continue
 		}
 		all++
+		cutOff := func(o *vipkvpb.Node) bool {
+			return slices.Contains(n.Unreached, o.Id) || slices.Contains(o.Unreached, n.Id)
+		}
 		switch {
 		case n == node:
 			votes = true
 		case n == nil: // a removed node, whose id is no longer listed
 			spare--
-		case n.State != vipkvpb.NodeState_NODE_STATE_LIVE:
-			down = append(down, n.Id)
+		case n.State != vipkvpb.NodeState_NODE_STATE_LIVE || n.Stopping:
+			found.Down = append(found.Down, n.Id)
+		case !rep.Live && r.Applied > 0, slices.ContainsFunc(counting, cutOff): // Applied is 0 until the leader has reported
+			found.Unreached = append(found.Unreached, n.Id)
 		case rep.Match == 0 || rep.Match+lagMax < r.Applied:
-			behind = append(behind, n.Id)
+			found.Behind = append(found.Behind, n.Id)
+		default:
+			counting = append(counting, n)
 		}
 	}
+	found.Range = r.Id
 	quorum := all/2 + 1
-	return down, behind, spare + all - 1 - quorum, votes
+	return found, spare + all - 1 - quorum, votes
 }
