@@ -13,9 +13,9 @@ import (
 )
 
 func newCluster(a *app) *cobra.Command {
-	return newGroup("cluster", "Create a cluster, and manage its clock, keys and credentials",
+	return newGroup("cluster", "Create a cluster, and manage its system range, clock, keys and credentials",
 		newClusterInit(a), newClusterForm(a), newClusterCA(a), newClusterRestore(a), newClusterRecover(a),
-		newCorrectClock(a), newCredentials(a, true),
+		newClusterPlace(a), newCorrectClock(a), newCredentials(a, true),
 		newRootKey(a), newAuthority(a))
 }
 

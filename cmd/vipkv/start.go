@@ -24,7 +24,7 @@ type nodeConfig struct {
 
 	Listen     string `yaml:"listen"`      // for clients; port 0: any free port
 	ListenPeer string `yaml:"listen-peer"` // for nodes
-	ListenHTTP string `yaml:"listen-http"` // /metrics, /healthz, /readyz
+	ListenHTTP string `yaml:"listen-http"` // /metrics, /healthz, /readyz, /votez
 	ListenAPI  string `yaml:"listen-api"`  // for clients that use HTTP/JSON; empty: off
 
 	OTLPEndpoint string `yaml:"otlp-endpoint"` // the OpenTelemetry collector; empty: none
@@ -124,7 +124,7 @@ func newStart(a *app) *cobra.Command {
 	f.StringVar(&flags.OTLPEndpoint, "otlp-endpoint", "",
 		"URL of an OpenTelemetry collector (OTLP/HTTP) for the traces of sampled calls (default: none)")
 	f.StringVar(&flags.ListenHTTP, "listen-http", "",
-		"address for /metrics, /healthz and /readyz (default "+defaultListenHTTP+")")
+		"address for /metrics, /healthz, /readyz and /votez (default "+defaultListenHTTP+")")
 	f.StringVar(&flags.ListenAPI, "listen-api", "",
 		"address for clients that use HTTP/JSON, with the TLS of --listen (default: none)")
 	f.StringVar(&flags.Advertise, "advertise", "",

@@ -7,6 +7,8 @@ import (
 
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/locality"
+	"github.com/vipkv/vipkv/proto/printable"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -25,8 +27,9 @@ nodes in --endpoints to see the most. If no endpoint answers, the exit code is 6
 With --json, the same result is in the fields "healthy", "problems" and "advice". The field
 "problem_details" adds each problem's age, its reason and the command that fixes it.
 
-Warnings, such as a tenant at 80 % of a quota, do not change the exit code. They are in the
-field "warnings".
+A line says which failures the cluster survives now; that is the field "survival". Warnings,
+such as a zone whose loss would stop a range or a tenant at 80 % of a quota, do not change the
+exit code. They are in the field "warnings".
 
 With --watch, the status is shown every 2 s until you interrupt it, also while no node answers.
 With --json, each view is a line of its own.`
@@ -96,6 +99,9 @@ func statusJSON(s *vipkvpb.StatusResponse) object {
 			"command": p.Command, "age_ms": p.AgeMs, "outage": p.Outage, "node": p.NodeId})
 	}
 	o["problem_details"] = details
+	if s.Survival != nil {
+		o["survival"] = survivalJSON(s.Survival)
+	}
 	if advice := adviceFor(s); advice != "" {
 		o["advice"] = advice
 	}
@@ -104,6 +110,26 @@ func statusJSON(s *vipkvpb.StatusResponse) object {
 		o["without_leader"], o["without_quorum"] = s.WithoutLeader, s.WithoutQuorum
 	}
 	return o
+}
+
+func survivalJSON(s *vipkvpb.Survival) object {
+	levels := []object{}
+	for _, l := range s.Levels {
+		atRisk := []object{}
+		for _, d := range l.AtRisk {
+			atRisk = append(atRisk, object{"name": d.Name, "ranges": d.Ranges, "range": d.RangeId})
+		}
+		levels = append(levels, object{"level": l.Level, "domains": l.Domains, "at_risk": atRisk})
+	}
+	return object{"nodes": s.Nodes, "stopped_ranges": s.StoppedRanges, "levels": levels}
+}
+
+// survivalLine says which failures the cluster survives. It is empty if that is not known.
+func survivalLine(s *vipkvpb.Survival) string {
+	if s == nil {
+		return ""
+	}
+	return "the cluster " + printable.Line(locality.Survives(s)) + "\n"
 }
 
 func (a *app) printStatus(s *vipkvpb.StatusResponse, backups *vipkvpb.ListBackupsResponse) error {
@@ -118,8 +144,9 @@ func (a *app) printStatus(s *vipkvpb.StatusResponse, backups *vipkvpb.ListBackup
 		nodes = basicNodeRows(s.Nodes)
 	} else {
 		err = a.printf("placement driver: node %d\n"+
-			"ranges: %d, under-replicated %d, without a leader %d, without a quorum %d\ntenants: %d\n%s\n",
-			s.PlacementLeaderNode, s.Ranges, s.UnderReplicated, s.WithoutLeader, s.WithoutQuorum, s.Tenants, backupLines(backups))
+			"ranges: %d, under-replicated %d, without a leader %d, without a quorum %d\ntenants: %d\n%s%s\n",
+			s.PlacementLeaderNode, s.Ranges, s.UnderReplicated, s.WithoutLeader, s.WithoutQuorum, s.Tenants,
+			survivalLine(s.Survival), backupLines(backups))
 	}
 	if err != nil {
 		return err

@@ -13,6 +13,7 @@ import (
 
 	"github.com/vipkv/vipkv/kv/activity/keymap"
 	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/locality"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -105,5 +106,17 @@ func TestCachedColumnsLoseTheKeysOfADeletedTenant(t *testing.T) {
 	h := newHeat(withoutDeleted(cached, tenants), keymap.Scales()[0], tenants.names)
 	if len(h.Rows) != 3 || !strings.Contains(h.Rows[0].Label, "kept") || strings.Contains(h.Rows[1].Label+h.Rows[2].Label, "secret") {
 		t.Errorf("map: %+v", h)
+	}
+}
+
+func TestTheFirstPageNamesAZoneAtRisk(t *testing.T) {
+	survival := &vipkvpb.Survival{Nodes: 1, Levels: []*vipkvpb.FailureLevel{
+		{Level: "zone", Domains: 2, AtRisk: []*vipkvpb.FailureDomain{{Name: "a", Ranges: 3, RangeId: 1}}}}}
+	h := health{status: &vipkvpb.StatusResponse{PlacementLeaderNode: 1, Survival: survival, Warnings: locality.Warnings(survival)}}
+	if v := h.verdict(); v.Tone != good || !strings.HasSuffix(v.Sentence, "survives the loss of any node, but not of zone a.") {
+		t.Errorf("the verdict: %+v", v)
+	}
+	if views := new(source).problemViews(h); len(views) != 1 || !strings.Contains(views[0].Text, "zone a") || len(h.otherWarnings()) > 0 {
+		t.Errorf("the warnings: %+v", views)
 	}
 }

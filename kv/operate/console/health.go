@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/vipkv/vipkv/proto/locality"
 	"github.com/vipkv/vipkv/proto/problem"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -121,9 +122,23 @@ func (h health) verdict() verdict {
 	case n > 0 && h.problems[0].Outage:
 		return verdict{bad, "Outage", cause + ", and some calls fail.", n}
 	case n > 0:
-		return verdict{warn, "Degraded", cause + ", but all data is available.", n}
+		return verdict{warn, "Degraded", cause + ", but all data is available." + h.survives(), n}
 	}
-	return verdict{good, "Healthy", "All is well: every node is live, and every range has its leader and its replicas.", 0}
+	return verdict{good, "Healthy", "All is well: every node is live, and every range has its leader and its replicas." + h.survives(), 0}
+}
+
+// survives returns the sentence that follows the verdict and says which failures the cluster survives, or "".
+func (h health) survives() string {
+	if h.status.Survival == nil {
+		return ""
+	}
+	return " The cluster " + locality.Survives(h.status.Survival) + "."
+}
+
+// otherWarnings returns the status's warnings without those about zones and regions.
+func (h health) otherWarnings() []string {
+	ofZones := locality.Warnings(h.status.GetSurvival())
+	return slices.DeleteFunc(slices.Clone(h.status.GetWarnings()), func(text string) bool { return slices.Contains(ofZones, text) })
 }
 
 // problemViews returns the problems and then the warnings.
@@ -143,7 +158,12 @@ func (s *source) problemViews(h health) (views []problemView) {
 		views = append(views, v)
 	}
 	if h.err == nil {
-		for _, text := range h.status.GetWarnings() {
+		for _, text := range locality.Warnings(h.status.GetSurvival()) {
+			views = append(views, problemView{Tone: info, Text: text, Reason: "Too few of their working replicas are elsewhere.",
+				Remedy:  "Start the nodes that are down, or add nodes in another zone or region. The replicas then spread by themselves.",
+				Command: "vipkv operator list"})
+		}
+		for _, text := range h.otherWarnings() {
 			views = append(views, problemView{Tone: info, Text: text, Reason: "At 100 % of a quota, the tenant's calls are refused.",
 				Remedy: "Raise the quota, or have the tenant use less.", Command: "vipkv tenant quota set --help"})
 		}

@@ -45,7 +45,7 @@ func (s *source) tilesPart(ctx context.Context, q query) []widget {
 		} else if st.UnderReplicated > 0 {
 			ranges.Sub, ranges.Tone = whole(float64(st.UnderReplicated))+" under-replicated", warn
 		}
-		if tenants.Value, tenants.Sub = whole(float64(st.Tenants)), "none is near a quota"; len(st.Warnings) > 0 {
+		if tenants.Value, tenants.Sub = whole(float64(st.Tenants)), "none is near a quota"; len(h.otherWarnings()) > 0 {
 			tenants.Sub, tenants.Tone = "some are near a quota", warn
 		}
 		var used, free uint64

@@ -16,6 +16,7 @@ import (
 	"github.com/vipkv/vipkv/encryption/authority"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto/input"
+	"github.com/vipkv/vipkv/proto/locality"
 	"github.com/vipkv/vipkv/proto/problem"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -79,6 +80,9 @@ func (r *Report) CheckCluster(ctx context.Context, c Cluster, local Member) erro
 		default:
 			r.addProblem(c.adapt(s.ProblemDetails[i], len(live)))
 		}
+	}
+	if s.Survival != nil {
+		r.Note("the cluster %s", locality.Survives(s.Survival))
 	}
 	r.Notes = append(r.Notes, s.Warnings...)
 	r.checkNodes(ctx, c, live)
