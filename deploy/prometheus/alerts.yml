@@ -1,5 +1,5 @@
 # Alert rules for VIPKV. docs/runbooks.md says what to do about each.
-# They expect one job for each cluster, and VIPKVNodeDown expects the name vipkv; see prometheus.yml.
+# They expect one job for each cluster, and the rules on up expect the name vipkv; see prometheus.yml.
 groups:
   - name: vipkv
     rules:
@@ -10,6 +10,23 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer Prometheus."
           runbook: docs/runbooks.md#vipkvnodedown
+      # Service discovery may drop the targets that are down. The survivors still know how many nodes were live.
+      - alert: VIPKVMajorityDown
+        expr: |
+          sum by (job) (up{job="vipkv"}) <= count by (job) (up{job="vipkv"}) / 2
+          or sum by (job) (up{job="vipkv"}) <= max by (job) (vipkv_cluster_live_nodes) / 2
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Only {{ $value }} nodes answer Prometheus, which is no majority."
+          runbook: docs/runbooks.md#vipkvmajoritydown
+      - alert: VIPKVClusterGone
+        expr: absent(up{job="vipkv"})
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Prometheus knows no node of the cluster."
+          runbook: docs/runbooks.md#vipkvclustergone
       - alert: VIPKVMemberMissing
         expr: max by (job) (vipkv_cluster_nodes - vipkv_cluster_live_nodes) > 0
         for: 1m
@@ -44,6 +61,16 @@ groups:
         annotations:
           summary: "{{ $value }} ranges lack replicas."
           runbook: docs/runbooks.md#vipkvrangesunderreplicated
+      # A cluster in a single zone raises no alert. Add the level region if yours must survive the loss of one.
+      - alert: VIPKVZoneLossStopsRanges
+        expr: |
+          max by (job, level, domain) (vipkv_cluster_ranges_at_risk{level=~"zone"}) > 0
+          and on (job, level) max by (job, level) (vipkv_cluster_failure_domains) > 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The loss of {{ $labels.level }} {{ $labels.domain }} would stop {{ $value }} ranges."
+          runbook: docs/runbooks.md#vipkvzonelossstopsranges
       - alert: VIPKVReplicasDiffer
         expr: max by (job) (vipkv_verify_alarms) > 0
         for: 1m
@@ -176,9 +203,17 @@ groups:
         annotations:
           summary: "A backup's hold has ended for a tenant, which now has a gap in its point-in-time restore."
           runbook: docs/runbooks.md#vipkvbackupholdended
+      # Fires for a job whose hold is half over and ends within 30 minutes, for a job that has run at least 72 times in two
+      # days and then not for two hours, and for any job after 26 hours.
       - alert: VIPKVBackupOld
-        expr: min by (job, job_name) (vipkv_backup_age_seconds) > 26 * 3600
-        for: 10m
+        expr: |
+          min by (job, job_name) (vipkv_backup_age_seconds) and on (job, job_name) (
+            max by (job, job_name) (vipkv_backup_hold_left_seconds) < clamp_max(min by (job, job_name) (vipkv_backup_age_seconds), 1800)
+              and max by (job, job_name) (max_over_time(vipkv_backup_hold_left_seconds[1d])) > 120
+            or min by (job, job_name) (vipkv_backup_age_seconds) > 2 * 3600
+              and max by (job, job_name) (resets(vipkv_backup_age_seconds[2d])) >= 72
+            or min by (job, job_name) (vipkv_backup_age_seconds) > 26 * 3600)
+        for: 1m
         labels: {severity: critical}
         annotations:
           summary: "The newest complete backup of {{ $labels.job_name }} is {{ $value | humanizeDuration }} old."

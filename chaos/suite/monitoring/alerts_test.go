@@ -4,6 +4,7 @@ package monitoring
 
 import (
 	"encoding/json"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -61,7 +62,11 @@ type input struct{ series, firing, silent string }
 func alertInputs() map[string][]input {
 	const put = `vipkv_gateway_request_seconds_count{method="/vipkv.v1.KV/Put",`
 	return map[string][]input{
-		"NodeDown":              {{"up{", "0+0", "1+0"}},
+		"NodeDown":     {{"up{", "0+0", "1+0"}},
+		"MajorityDown": {{"vipkv_cluster_live_nodes{", "4+0", "3+0"}},
+		"ClusterGone":  nil, // the other nodes are left out
+		"ZoneLossStopsRanges": {{`vipkv_cluster_ranges_at_risk{level="zone",domain="a",`, "4+0", "4+0"},
+			{`vipkv_cluster_failure_domains{level="zone",`, "3+0", "1+0"}},
 		"MemberMissing":         {{"vipkv_cluster_nodes{", "3+0", "3+0"}, {"vipkv_cluster_live_nodes{", "2+0", "3+0"}},
 		"NodeDamaged":           {{`vipkv_cluster_node_damaged{node="2",address="node2:7400",`, "1+0", "0+0"}},
 		"RangesUnavailable":     {{"vipkv_cluster_ranges_without_leader{", "1+0", "0+0"}},
@@ -111,6 +116,12 @@ func TestIntegrationEachAlertFiresAndIsSilent(t *testing.T) {
 			t.Errorf("%s has no runbook", name)
 		}
 		var firing, silent []object
+		for _, other := range []string{"node2", "node3"} {
+			up := object{"series": `up{job="vipkv",instance="` + other + `"}`, "values": "1+0x90"}
+			if silent = append(silent, up); name != "VIPKVClusterGone" {
+				firing = append(firing, up)
+			}
+		}
 		for _, in := range alertInputs()[match[1]] {
 			series := in.series + `job="vipkv",instance="node1"}`
 			firing = append(firing, object{"series": series, "values": in.firing + "x90"})
@@ -124,4 +135,49 @@ func TestIntegrationEachAlertFiresAndIsSilent(t *testing.T) {
 			object{"labels": `{alertname="` + name + `"}`, "value": 1}))
 	}
 	promtool(t, "test", "rules", writeYAML(t, object{"rule_files": []string{absolute(t, alertsFile)}, "tests": tests}))
+}
+
+// alertAt returns a test of promtool: whether an alert fires after some minutes. series maps names to values, which are
+// a minute apart.
+func alertAt(alert string, minutes int, fires bool, series map[string]string) object {
+	var inputs, want []object
+	for name, values := range series {
+		inputs = append(inputs, object{"series": name, "values": values})
+	}
+	if fires {
+		want = []object{{"labels": "{}", "value": 1}}
+	}
+	return object{"name": fmt.Sprint(alert, " after ", minutes, " minutes"), "interval": "1m", "input_series": inputs,
+		"promql_expr_test": []object{{"eval_time": fmt.Sprint(minutes, "m"), "exp_samples": want,
+			"expr": `count(ALERTS{alertname="` + alert + `",alertstate="firing",severity="critical"})`}}}
+}
+
+func TestIntegrationAlertsOnALostMajorityAndOnLateBackups(t *testing.T) {
+	up := func(ends ...string) map[string]string {
+		series := map[string]string{}
+		for i, end := range ends {
+			series[fmt.Sprintf(`up{job="vipkv",instance="node%d"}`, i)] = "1+0x5 " + end
+		}
+		return series
+	}
+	backup := func(age, holdLeft string) map[string]string {
+		return map[string]string{`vipkv_backup_age_seconds{job="vipkv",job_name="b"}`: age,
+			`vipkv_backup_hold_left_seconds{job="vipkv",job_name="b"}`: holdLeft}
+	}
+	daily, hourOfHold := backup("84600+60x100", "5400-60x90 0x10"), backup("0+60x100", "3600-60x60 0x40")
+	frequent := backup(strings.Repeat("0 60 ", 80)+"0+60x130", "90000x290")
+	promtool(t, "test", "rules", writeYAML(t, object{"rule_files": []string{absolute(t, alertsFile)}, "tests": []object{
+		alertAt("VIPKVMajorityDown", 20, false, up("1x20", "1x20", "0x20")),
+		alertAt("VIPKVMajorityDown", 20, true, up("1x20", "0x20", "0x20")),
+		alertAt("VIPKVMajorityDown", 20, true, up("0x20", "0x20", "0x20")),
+		alertAt("VIPKVClusterGone", 20, true, up("stale", "stale", "stale")),
+		alertAt("VIPKVBackupOld", 45, false, daily), // 24 hours and a quarter
+		alertAt("VIPKVBackupOld", 65, true, daily),
+		alertAt("VIPKVBackupOld", 100, true, daily), // after the end of the hold
+		alertAt("VIPKVBackupOld", 25, false, hourOfHold),
+		alertAt("VIPKVBackupOld", 35, true, hourOfHold),
+		alertAt("VIPKVBackupOld", 35, false, backup("0+60x40", "0x40")), // a job without a hold
+		alertAt("VIPKVBackupOld", 270, false, frequent),
+		alertAt("VIPKVBackupOld", 285, true, frequent),
+	}}))
 }

@@ -127,6 +127,9 @@ func TestIntegrationDashboardAndAlertsHaveData(t *testing.T) {
 		"vipkv_consumer_lag_seconds":               "../../../kv/gateway/consumer/metrics.go",
 		"vipkv_cluster_node_damaged":               "../../../kv/node/damage/damage.go",
 		"vipkv_backup_hold_used_ratio":             "../../../kv/tenant/quota/holds.go",
+		"vipkv_backup_hold_left_seconds":           "../../../kv/backup/source/metrics.go",
+		"vipkv_cluster_ranges_at_risk":             "../../../kv/node/member/survival.go",
+		"vipkv_cluster_failure_domains":            "../../../kv/node/member/survival.go",
 		"vipkv_backup_age_seconds":                 "../../../kv/backup/source/metrics.go",
 	} {
 		if strings.Contains(read(t, file), `"`+metric+`"`) {

@@ -36,8 +36,17 @@ func ageDesc() *prometheus.Desc {
 		[]string{"job_name"}, nil)
 }
 
+func holdLeftDesc() *prometheus.Desc {
+	return prometheus.NewDesc("vipkv_backup_hold_left_seconds",
+		"Time until the hold of a backup job ends, unless the job runs. After that, its point-in-time restore has a gap.",
+		[]string{"job_name"}, nil)
+}
+
 // Describe implements prometheus.Collector.
-func (s *Service) Describe(out chan<- *prometheus.Desc) { out <- ageDesc() }
+func (s *Service) Describe(out chan<- *prometheus.Desc) {
+	out <- ageDesc()
+	out <- holdLeftDesc()
+}
 
 // Collect implements prometheus.Collector.
 func (s *Service) Collect(out chan<- prometheus.Metric) {
@@ -48,5 +57,7 @@ func (s *Service) Collect(out chan<- prometheus.Metric) {
 	for _, job := range *jobs {
 		ageMs := max(s.cfg.NowMs()-cmp.Or(job.RestorableMs, job.CreatedMs), 0)
 		out <- prometheus.MustNewConstMetric(ageDesc(), prometheus.GaugeValue, float64(ageMs)/1000, job.Name)
+		leftMs := max(job.HoldExpiresMs-s.cfg.NowMs(), 0)
+		out <- prometheus.MustNewConstMetric(holdLeftDesc(), prometheus.GaugeValue, float64(leftMs)/1000, job.Name)
 	}
 }
