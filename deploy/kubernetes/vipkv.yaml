@@ -31,6 +31,8 @@ metadata:
   name: vipkv
   labels: {app.kubernetes.io/name: vipkv}
 spec:
+  # With the probe /votez, a pod may stop if all others are ready. Do not raise this, and do not set
+  # unhealthyPodEvictionPolicy: a pod that is not ready may still be needed for a quorum.
   maxUnavailable: 1
   selector:
     matchLabels: {app.kubernetes.io/name: vipkv}
@@ -45,7 +47,8 @@ spec:
   replicas: 3
   # Otherwise a cold start waits for the first pod, which waits for a majority.
   podManagementPolicy: Parallel
-  # A ready node may still be catching up, so the operator restarts pods, after vipkv node ok-to-stop.
+  # With Parallel, a rolling update would stop a pod while one with a lower ordinal is down. So the operator restarts pods,
+  # after vipkv node ok-to-stop.
   updateStrategy: {type: OnDelete}
   selector:
     matchLabels: {app.kubernetes.io/name: vipkv}
@@ -83,7 +86,7 @@ spec:
           # Never add --init: a pod with a new volume would make a second cluster.
           args:
             - start
-            - --data=/var/lib/vipkv/store
+            - --data=$(DATA)
             - --keyfile=/etc/vipkv/keyfile
             - --listen=0.0.0.0:7400
             - --listen-peer=0.0.0.0:7401
@@ -91,8 +94,18 @@ spec:
             - --advertise=$(POD).vipkv-nodes.$(NAMESPACE).svc:7400
             - --advertise-peer=$(POD).vipkv-nodes.$(NAMESPACE).svc:7401
             - --advertise-http=$(POD).vipkv-nodes.$(NAMESPACE).svc:7402
-            - --names=vipkv,vipkv.$(NAMESPACE),vipkv.$(NAMESPACE).svc,localhost,127.0.0.1
+            - --names=vipkv,vipkv.$(NAMESPACE),vipkv.$(NAMESPACE).svc,vipkv.$(NAMESPACE).svc.cluster.local,localhost,127.0.0.1
+            - --names=$(POD).vipkv-nodes,$(POD).vipkv-nodes.$(NAMESPACE),$(POD).vipkv-nodes.$(NAMESPACE).svc.cluster.local
+            - --locality=region=$(REGION),zone=$(ZONE)
+          # Commands such as vipkv debug bundle write to the current directory.
+          workingDir: /tmp
           env:
+            - {name: DATA, value: /var/lib/vipkv/store}
+            # Kubernetes copies these labels from the pod's machine, by default from version 1.35 on.
+            - name: REGION
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/region']"}}
+            - name: ZONE
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             - name: POD
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: NAMESPACE
@@ -106,9 +119,10 @@ spec:
             httpGet: {path: /healthz, port: http}
             timeoutSeconds: 5
             failureThreshold: 6
+          # /votez also needs the others to reach this node, and its replicas to be up to date. It stays 200 when a peer dies.
           readinessProbe:
-            httpGet: {path: /readyz, port: http}
-            periodSeconds: 2
+            httpGet: {path: /votez, port: http}
+            periodSeconds: 1
             timeoutSeconds: 2
           resources:
             requests: {cpu: "1", memory: 4Gi}
@@ -121,7 +135,9 @@ spec:
             # The volume holds the data directory and, beside it, the identity directory.
             - {name: data, mountPath: /var/lib/vipkv}
             - {name: keyfile, mountPath: /etc/vipkv, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
       volumes:
+        - {name: tmp, emptyDir: {sizeLimit: 256Mi}}
         - name: keyfile
           secret: {secretName: vipkv-keyfile, defaultMode: 0440}
   volumeClaimTemplates:

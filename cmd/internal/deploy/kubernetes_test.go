@@ -40,8 +40,9 @@ func startAPIServer(t *testing.T) (kubectl []string) {
 // podSpec is a part of the Kubernetes type of that name.
 type podSpec struct {
 	Containers []struct {
-		Args         []string
-		VolumeMounts []struct{ Name, MountPath string }
+		Args           []string
+		ReadinessProbe struct{ HTTPGet struct{ Path string } }
+		VolumeMounts   []struct{ Name, MountPath string }
 	}
 }
 
@@ -69,9 +70,10 @@ func TestKubernetes(t *testing.T) {
 		name := fmt.Sprintf("vipkv-%d", i)
 		pod := container{host: name + ".vipkv-nodes.db.svc", mounts: map[string]string{}}
 		for _, v := range node.Containers[0].VolumeMounts {
-			pod.mounts[v.MountPath] = map[string]string{"data": name, "keyfile": "keyfile"}[v.Name]
+			pod.mounts[v.MountPath] = map[string]string{"data": name, "keyfile": "keyfile", "tmp": name + "-tmp"}[v.Name]
 		}
-		m.serve(pod, expand(node.Containers[0].Args, "$(POD)", name, "$(NAMESPACE)", "db")...)
+		m.serve(pod, expand(node.Containers[0].Args, "$(POD)", name, "$(NAMESPACE)", "db",
+			"$(DATA)", "/var/lib/vipkv/store", "$(REGION)", "", "$(ZONE)", fmt.Sprint("zone-", i))...)
 		pods = append(pods, pod)
 	}
 	const data = "--data=/var/lib/vipkv/store"
@@ -85,6 +87,16 @@ func TestKubernetes(t *testing.T) {
 	}
 	m.await(pods[0], `"healthy":true`, first, admin, "status", "--json")
 	m.await(pods[0], "", first, admin, "node", "ok-to-stop", "1")
+	m.await(pods[0], "any zone", first, admin, "status")
+	for _, pod := range pods {
+		probe := m.translate(pod, pod.host+":7402") + node.Containers[0].ReadinessProbe.HTTPGet.Path
+		await(t, "ok", nil, "curl", "--noproxy", "*", "-fsS", "http://"+probe)
+	}
+	must(t, os.WriteFile(filepath.Join(m.dir, "ca.crt"), []byte(m.run(pods[0], first, admin, "cluster", "ca")), 0o600))
+	for _, name := range []string{"vipkv.db.svc.cluster.local", "vipkv-0.vipkv-nodes", "vipkv-0.vipkv-nodes.db.svc.cluster.local"} {
+		run(t, nil, "openssl", "s_client", "-connect", m.translate(pods[0], pods[0].host+":7400"), "-alpn", "h2",
+			"-CAfile", filepath.Join(m.dir, "ca.crt"), "-verify_hostname", name, "-verify_return_error")
+	}
 
 	var backup podSpec
 	must(t, json.Unmarshal([]byte(k("get", "cronjob/vipkv-backup", "-o", "jsonpath={.spec.jobTemplate.spec.template.spec}")), &backup))
