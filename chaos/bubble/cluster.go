@@ -36,6 +36,8 @@ type Options struct {
 	Seed uint64
 	// Tune changes the tunables (configuration settings) of each node before it starts.
 	Tune func(*node.Tunables)
+	// Amend, when set, changes the configuration of node n at each of its starts, for example its locality.
+	Amend func(n int, cfg *node.Config)
 	// EndpointCount is the minimum number of node addresses that a client gets. By default, a client
 	// knows only the nodes that exist when it is opened. Set it if nodes will be added later.
 	EndpointCount int
@@ -196,6 +198,9 @@ func (c *Cluster) config(n int) node.Config {
 	}
 	if c.opts.Tune != nil {
 		c.opts.Tune(&cfg.Tunables)
+	}
+	if c.opts.Amend != nil {
+		c.opts.Amend(n, &cfg)
 	}
 	if c.opts.WrapFS != nil {
 		cfg.FS = c.opts.WrapFS(n, m.dirs.Disk)

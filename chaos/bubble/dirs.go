@@ -118,11 +118,20 @@ func (c *Cluster) Certificate(ctx context.Context, n int) (*x509.Certificate, er
 
 // NotReadyReason returns the node's reason for not serving, or "" if it serves.
 func (c *Cluster) NotReadyReason(ctx context.Context, n int) (reason string, err error) {
+	return c.probe(ctx, n, "/readyz")
+}
+
+// NotVotingReason returns why the node fails the probe /votez, or "" if it passes.
+func (c *Cluster) NotVotingReason(ctx context.Context, n int) (reason string, err error) {
+	return c.probe(ctx, n, "/votez")
+}
+
+func (c *Cluster) probe(ctx context.Context, n int, path string) (reason string, err error) {
 	dial := func(ctx context.Context, _, addr string) (net.Conn, error) {
 		return c.clientHost.Dial(ctx, addr)
 	}
 	t := &http.Transport{DisableKeepAlives: true, DialContext: dial}
-	return proc.NotReadyReason(ctx, t, c.hostPort(n, httpPort))
+	return proc.ProbeReason(ctx, t, c.hostPort(n, httpPort), path)
 }
 
 // CopyToDisk writes the data directories of copies (see Copy) to the real file system, and returns them as input for

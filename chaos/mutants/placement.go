@@ -20,6 +20,14 @@ func placementMutants() []Mutant {
 			},
 		},
 		{
+			Name:    "never-respread",
+			Does:    "leaves two replicas in one zone when another zone is added or returns",
+			Breaks:  "placement/schedule I10: voters come to share as few failure domains as the stores allow",
+			Killers: []string{rest},
+			Focus:   "register add-zone lose-zone",
+			Edits:   []Edit{{"placement/schedule.Planner.respread", "if shared == 0 ||", "if shared == 0 || MUTANT ||"}},
+		},
+		{
 			Name:    "forget-bound",
 			Does:    "starts an oracle without the timestamp bound that its predecessor saved",
 			Breaks:  "placement/tso I2: an oracle starts above the saved bound",

@@ -69,10 +69,15 @@ func (t *Twin) Close() error {
 // NotReadyReason returns the node's reason for not serving, or "" if it serves. It requests /readyz from the node's
 // HTTP address addr, using the transport t.
 func NotReadyReason(ctx context.Context, t http.RoundTripper, addr string) (string, error) {
+	return ProbeReason(ctx, t, addr, "/readyz")
+}
+
+// ProbeReason is NotReadyReason for any of a node's probes.
+func ProbeReason(ctx context.Context, t http.RoundTripper, addr, path string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, readyzTimeout)
 	defer cancel()
 	var status struct{ Reason string }
-	body, err := Get(ctx, t, addr, "/readyz")
+	body, err := Get(ctx, t, addr, path)
 	if err == nil {
 		err = json.Unmarshal(body, &status)
 	}

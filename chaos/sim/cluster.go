@@ -36,6 +36,7 @@ type cluster struct {
 	nemesis        *nemesis
 	upgrade        *upgrade
 	policies       *policies
+	zones          *zones
 	feeds          *feeds // nil unless the run has watches
 	history        []history.Op
 	counts         Counts
@@ -54,7 +55,7 @@ func newCluster(o *Options, log func(string, ...any)) *cluster {
 	c.replicaChecker = newReplicaChecker(c)
 	c.clusterChecker = &clusterChecker{c: c, markers: [][]byte{[]byte(workload.BodyMark)}}
 	c.operator, c.upgrade = newOperator(c), &upgrade{c: c}
-	c.policies = newPolicies(c)
+	c.policies, c.zones = newPolicies(c), &zones{c: c, of: map[proto.StoreID]string{}}
 	for i := 1; i <= o.Stores; i++ {
 		c.stores = append(c.stores, newStore(c, i))
 	}
@@ -88,7 +89,7 @@ func (c *cluster) store(id proto.StoreID) *store { return c.stores[id-1] }
 func (c *cluster) bootstrap() {
 	c.codec = must(encryption.NewCodec())
 	e := must(engine.OpenMem(c.stores[0].disk, engine.Options{}))
-	founder := nodeInfo(1)
+	founder := c.nodeInfo(1)
 	founder.NewestVersion = uint32(c.o.Upper.firstVersion())
 	first, _, err := member.Bootstrap(e, c.domain(proto.SystemTenant), founder)
 	mustSucceed(err)

@@ -38,7 +38,8 @@
 //     ranges). A simulated operator splits and moves ranges. Each fault of the plan has its own random seed. A fault is
 //     skipped if it would destroy the data of a majority of a range's replicas (cluster.whyCannotLose).
 //  5. The liveness phase: all faults are undone, except that clocks keep their jumps and lost stores stay lost. The
-//     cluster must converge within healMax: every range has a leader, and all its replicas have caught up.
+//     cluster must converge within healMax: every range has a leader, and all its replicas have caught up. In a
+//     run with zones, which the nemesis loses and adds, each range must be spread as well as the stores allow.
 //  6. Clients read all data, and the cluster converges again. replicaChecker.checkFinal compares all replicas,
 //     clusterChecker.checkFinal checks the data on the disks, and cluster.judge checks the history of operations.
 //

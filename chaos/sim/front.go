@@ -90,7 +90,7 @@ func (f *front) memberConfig() member.Config {
 		CheckJoin:         func(*internalpb.JoinRequest) error { return nil }, // the simulated stores have no tokens
 		HeartbeatInterval: time.Duration(o.HeartbeatNS), OrphanTicks: 20,
 		Logger: f.log, WrapFetch: s.c.clusterChecker.checkedFetch, History: time.Duration(o.HistoryNS),
-		Load: o.load(), Events: s.c.countLoadOperator, CacheBytes: o.CacheBytes,
+		Load: o.load(), Events: s.c.countOperator, CacheBytes: o.CacheBytes,
 	}
 }
 
@@ -101,9 +101,9 @@ func (f *front) fillRandom(b []byte) {
 }
 
 // nodeInfo describes the node of a store. A node and its store have the same id.
-func nodeInfo(id proto.StoreID) *internalpb.NodeInfo {
+func (c *cluster) nodeInfo(id proto.StoreID) *internalpb.NodeInfo {
 	return &internalpb.NodeInfo{
-		NodeId: uint64(id), ClientAddress: address(id), PeerAddress: address(id), Locality: labelsOf(id),
+		NodeId: uint64(id), ClientAddress: address(id), PeerAddress: address(id), Locality: c.zones.labels(id),
 		NewestVersion: uint32(version.Newest)}
 }
 
@@ -114,7 +114,7 @@ func (f *front) join() {
 	for s.id <= proto.StoreID(s.c.o.Stores) && s.c.lastJoined != s.id-1 {
 		_ = f.proc.Sleep(context.Background(), 20*time.Millisecond)
 	}
-	req := &internalpb.JoinRequest{Node: nodeInfo(s.id), PublicKey: publicKey(s.id)}
+	req := &internalpb.JoinRequest{Node: s.c.nodeInfo(s.id), PublicKey: publicKey(s.id)}
 	req.Node.NodeId = 0 // asks for a new id
 	for {
 		ctx, cancel := f.proc.WithTimeout(context.Background(), 5*time.Second)
@@ -144,7 +144,7 @@ func (f *front) assemble(id engine.Identity) {
 	f.joined = true
 	s.c.lastJoined = max(s.c.lastJoined, s.id)
 	info := member.StoreInfo{Identity: id, BootCount: uint64(s.boots)}
-	mustSucceed(f.member.Assemble(f.calls, info, nodeInfo(s.id)))
+	mustSucceed(f.member.Assemble(f.calls, info, s.c.nodeInfo(s.id)))
 	admit := admission.DefaultConfig()
 	admit.Authenticator = authenticator{}
 	admit.Active = func(context.Context, proto.TenantID) error { return nil }

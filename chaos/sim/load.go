@@ -27,9 +27,12 @@ func (u *UpperOptions) load() member.LoadConfig {
 	return member.LoadConfig{Interval: time.Second, Capacity: nodeCapacity, BusyFrom: u.BusyFrom}
 }
 
-// countLoadOperator counts the operators that a driver begins because of load. It is an event.Sink.
-func (c *cluster) countLoadOperator(e clusterevent.Event) {
+// countOperator counts the operators that a driver begins because of load or zones. It is an event.Sink.
+func (c *cluster) countOperator(e clusterevent.Event) {
 	kind, reason, _ := strings.Cut(e.Text, " begun: ")
+	if e.Kind == clusterevent.Operator && schedule.Kind(kind) == schedule.SpreadReplica {
+		c.count("moves to another zone")
+	}
 	if e.Kind != clusterevent.Operator || !strings.Contains(reason, "has a load of") {
 		return
 	}

@@ -60,13 +60,15 @@ func (c *cluster) lose(s *store, why string) {
 	c.maybeAddStore()
 }
 
-// maybeAddStore starts a new store if a lost store is not replaced yet and no other store is joining.
+// maybeAddStore starts a new store if a lost store is not replaced yet or a new zone lacks one, and no other store is
+// joining.
 func (c *cluster) maybeAddStore() {
 	last := c.stores[len(c.stores)-1]
-	if len(c.remaining()) >= c.o.Stores || !last.lost && (last.front == nil || !last.front.joined) {
+	if len(c.remaining()) >= c.o.Stores+c.zones.added || !last.lost && (last.front == nil || !last.front.joined) {
 		return
 	}
 	n := newStore(c, len(c.stores)+1)
 	c.stores = append(c.stores, n)
+	c.zones.adopt(n.id)
 	n.boot()
 }

@@ -35,7 +35,10 @@ type faultClass struct {
 	run    func(*injection)
 }
 
-func faultClasses() []faultClass {
+func faultClasses() []faultClass { return slices.Concat(commonFaults(), zoneFaults()) }
+
+// commonFaults returns the classes that every run may have.
+func commonFaults() []faultClass {
 	return slices.Concat(processFaults(), netFaults(), diskFaults(), rangeFaults(), policyFaults())
 }
 

@@ -13,6 +13,7 @@ type Options struct {
 	Duration int64 // length of the phase with faults, in ns
 
 	Stores    int
+	Zones     int   // the first stores are dealt out to this many zones; 0: they name none
 	TickNS    int64 // tick interval of the replica cores
 	SlowDisks bool  // the upper bound of the disks' latency is ten times as high
 	// PromptHandoffs turns off the fault that delays one handoff between cores in twenty by up to 2 s.
@@ -81,12 +82,18 @@ func DrawOptions(seed uint64) Options {
 	o.Upper = drawUpper(seed)
 	o.ClockSpread = oneOf[int64](r, 0, 10*ms, sec, 3600*sec)
 	o.Quirks = fault.Draw(seed)
-	for _, f := range faultClasses() {
+	for _, f := range commonFaults() {
 		if chance(r, 0.7) {
 			o.Faults = append(o.Faults, f.name)
 		}
 	}
 	o.ProbeReads = chance(r, 0.1)
+	if seed%5 == 0 { // instead of a draw, so that the other options of a seed do not depend on it
+		o.Zones = 2 + int(seed/5%2)
+		for _, f := range zoneFaults() {
+			o.Faults = append(o.Faults, f.name)
+		}
+	}
 	return o
 }
 

@@ -57,6 +57,9 @@ func WritePlan(w io.Writer, o *Options, plan []Entry, comment string) error {
 	if gap := o.Upper.MergeGapNS; gap != 0 {
 		fmt.Fprintf(b, "merges %d\n", gap)
 	}
+	if o.Zones != 0 {
+		fmt.Fprintf(b, "zones %d\n", o.Zones)
+	}
 	for _, w := range o.Upper.Workloads {
 		fmt.Fprintf(b, "workload %s\n", w)
 	}
@@ -91,11 +94,11 @@ func (o *Options) parsePlanLine(line string) error {
 	case line == "" || line[0] == '#':
 	case scan("seed %d", &o.Seed):
 		*o = DrawOptions(o.Seed)
-		o.Planned, o.Quirks, o.Upper.Workloads, o.Upper.MergeGapNS = true, nil, nil, 0
+		o.Planned, o.Quirks, o.Upper.Workloads, o.Upper.MergeGapNS, o.Zones = true, nil, nil, 0, 0
 	case !o.Planned:
 		return errors.New("the line with the seed must come first")
 	case scan("duration %d", &o.Duration), scan("clients %d", &o.Upper.Clients),
-		scan("merges %d", &o.Upper.MergeGapNS):
+		scan("merges %d", &o.Upper.MergeGapNS), scan("zones %d", &o.Zones):
 	case scan("quirk %s", &name):
 		o.Quirks = append(o.Quirks, fault.Quirk(name))
 	case scan("workload %s", &name):
@@ -104,7 +107,7 @@ func (o *Options) parsePlanLine(line string) error {
 		scan("fault %d "+crashPointClass+" %x %s", &e.At, &e.Seed, &e.Point):
 		o.Plan = append(o.Plan, e)
 	default:
-		return errors.New("want a duration, clients, merges, a quirk, a workload, or a known fault")
+		return errors.New("want a duration, clients, merges, zones, a quirk, a workload, or a known fault")
 	}
 	return nil
 }

@@ -100,7 +100,8 @@ func (n *injection) pickMember() *store {
 	return nil
 }
 
-// place gives a tenant of the workloads a random policy, or takes its policy away.
+// place gives a tenant of the workloads a random policy, or takes its policy away. In a run with zones, it may be the
+// system range instead.
 func (n *injection) place() {
 	via := n.pickMember()
 	if via == nil {
@@ -116,7 +117,11 @@ func (n *injection) place() {
 	if chance(n.r, 0.2) {
 		policy = nil
 	}
-	n.c.policies.place(via, simTenant+1+proto.TenantID(n.r.IntN(2)), policy)
+	t := simTenant + 1 + proto.TenantID(n.r.IntN(2))
+	if n.c.o.Zones > 0 && len(policy.GetRequire()) == 0 && chance(n.r, 0.6) {
+		t = proto.SystemTenant
+	}
+	n.c.policies.place(via, t, policy)
 }
 
 // decommission begins to empty a store, or cancels that.

@@ -98,6 +98,9 @@ func (c *cluster) awaitConvergence() {
 			why = c.clusterChecker.whyNotConverged()
 		}
 		if why == "" {
+			why = c.zones.whyNotSpread()
+		}
+		if why == "" {
 			why = c.upgrade.whyNotEnded()
 		}
 		if why == "" {

@@ -50,7 +50,7 @@ func focused(t *testing.T, seed uint64, focus string) Options {
 	}
 	u := &o.Upper
 	o.Duration, o.Faults, o.FaultGap, o.ProbeReads = 2*sec, nil, min(o.FaultGap, 600*ms), false
-	u.BusyFrom = 0
+	u.BusyFrom, o.Zones = 0, 0
 	u.Workloads, u.Script, u.Clients, u.SplitEarly = nil, "", 4, true
 	u.FinishAfterNS, u.MergeGapNS = 0, 0
 	u.Feeds = false
@@ -62,6 +62,9 @@ func focused(t *testing.T, seed uint64, focus string) Options {
 			u.Script = word
 		case classOf(word) != nil:
 			o.Faults, o.Duration = append(o.Faults, word), 15*sec
+			if strings.HasSuffix(word, "-zone") {
+				o.Zones = 2 + int(seed%2)
+			}
 		case slices.ContainsFunc(fault.Quirks(), func(q fault.QuirkRow) bool { return string(q.Name) == word }):
 			o.Quirks, o.Duration = append(o.Quirks, fault.Quirk(word)), 15*sec
 		case word == "short-history":

@@ -58,7 +58,7 @@ func nodeKinds() []Kind { return []Kind{One, Minority, Leader, Placement, All, N
 func Faults() []Fault {
 	return []Fault{
 		{Name: "kill", Needs: Process, Targets: nodeKinds(), RisksQuorum: true,
-			Aliases: []string{"crash", "crash-all"},
+			Aliases: []string{"crash", "crash-all", "lose-zone"},
 			Text:    "The process ends without notice, and is started again."},
 		{Name: "restart", Needs: Process, Targets: nodeKinds(), RisksQuorum: true,
 			Aliases: []string{"retire"},
@@ -127,7 +127,7 @@ func Faults() []Fault {
 			Text: "A node gets a small part of a CPU."},
 		{Name: "memory-limit", Needs: Limits, Targets: nodeKinds(), Text: "A node gets little memory."},
 
-		{Name: "add-node", Needs: Members, Targets: []Kind{Harness}, Text: "A node joins."},
+		{Name: "add-node", Needs: Members, Targets: []Kind{Harness}, Aliases: []string{"add-zone"}, Text: "A node joins."},
 		{Name: "remove-node", Needs: Members, Targets: nodeKinds(), RisksQuorum: true, LosesData: true,
 			Text: "A node is removed for good."},
 

@@ -71,6 +71,7 @@ func openSample(t *testing.T, archive string) {
 		}
 		if c.Format >= version.Push {
 			checkImported(t, c.client.WithCredential(c.Rooms.Credential))
+			checkSystemRange(t, admin)
 		}
 		if c.Format >= version.Lifecycle {
 			checkLineage(t, admin, c.client)

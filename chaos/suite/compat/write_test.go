@@ -95,6 +95,7 @@ func TestWriteSample(t *testing.T) {
 	}
 	if format >= version.Push {
 		addImported(t, fillers[0].c.WithCredential(sample.Rooms.Credential))
+		placeSystemRange(t, admin)
 	}
 	if format >= version.Backups {
 		addBackupJob(t, admin)
