@@ -236,7 +236,9 @@ func (a *appender) prepare(
 		if a.imports {
 			rec.timeMs = r.Records[i].GetTimeMs()
 		}
-		p.records[i], err = a.seal(rec.append(h.append(nil)), &h, key, nil, r.Records[i].GetBody())
+		body := r.Records[i].GetBody()
+		stored := make([]byte, 0, versionOverhead+len(rec.id.id)+len(body))
+		p.records[i], err = a.seal(rec.append(h.append(stored)), &h, key, nil, body)
 		if err != nil {
 			return p, err
 		}
@@ -254,7 +256,7 @@ func (a *appender) publish(p *pendingAppend, commit proto.Timestamp) error {
 	}
 	added := make([]windowID, len(p.records))
 	for i, stored := range p.records {
-		key := keys.Version(a.keys.record(p.first+uint64(i)), commit)
+		key := a.versionKey(a.keys.record(p.first+uint64(i)), commit)
 		rec, err := parseRecord(a.keys, key, stored)
 		if err != nil {
 			return err

@@ -118,6 +118,8 @@
 // the Append compares the full id with the id in the stored record, unless the record was truncated or lies in another
 // range. A deletion ends a stream's client ids, but a request that is sent again still gets its answer (receipt.go).
 //
+// A small window has no index, and can be flattened to a byte string (window_flat.go).
+//
 // For a plain key, each version stores the id of the request that wrote it. If the key is written often (a busy key), a
 // Window caches the ids of its newest versions (recent.go).
 //

@@ -3,6 +3,7 @@ package mvcc
 import (
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
@@ -137,6 +138,8 @@ type eval struct {
 	txnStart      proto.Timestamp     // start timestamp of the command's transaction; 0: none
 	minExpiry     int64               // earliest expiry passed to trackExpiry, in Unix ms; 0: none
 	chunk         []byte              // memory for alloc; its length is the part that is in use
+	texts         strings.Builder     // memory for text
+	expectItems   int                 // how many more calls of alloc and text are likely
 	dropped       map[string]struct{} // engine keys that the batch deletes
 	spanVisits    int                 // number of keys that checkUnchanged has visited
 	conflictBytes int                 // decrypted bytes of records that conflicted with the request
@@ -149,6 +152,18 @@ type eval struct {
 	inIndex       bool                // see PrewriteRequest.Index
 
 	noIntent []byte // an engine key (keys.Data) that is known to have no intent; see lookup
+
+	// Room for the usual keys and values, which spares their allocations.
+	seekRoom    [96]byte  // the key of the last lookup
+	scratchRoom [256]byte // see scratch
+}
+
+// scratch returns an empty slice with some capacity. Its content is valid until the next call.
+func (e *eval) scratch() []byte { return e.scratchRoom[:0] }
+
+// versionKey is keys.Version in the memory of scratch.
+func (e *eval) versionKey(key []byte, ts proto.Timestamp) []byte {
+	return keys.AppendSuffix(keys.AppendData(e.scratch(), key, nil), ts)
 }
 
 // errStale returns the error for a command that was sent to the wrong range. Package txn adds the range's span.

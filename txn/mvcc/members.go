@@ -194,17 +194,12 @@ func (e *eval) readCursor(s streamKeys, user string) (cursor, error) {
 
 // moveCursor replaces the only version of a cursor.
 func (e *eval) moveCursor(c cursor, seq uint64) error {
-	if c.version >= e.Now {
-		return errTimestampOrder(e.Now, c.version)
-	}
-	e.dropCursor(c)
-	e.set(keys.Version(c.key, e.Now), e.rowValue(encodeSeq(seq)))
-	return nil
+	return e.replaceRow(c.key, c.version, c.size, binary.BigEndian.AppendUint64(make([]byte, 0, seqBytes), seq))
 }
 
 func (e *eval) dropCursor(c cursor) {
 	if c.version != 0 {
-		e.drop(keys.Version(c.key, c.version), c.size)
+		e.drop(e.versionKey(c.key, c.version), c.size)
 	}
 }
 

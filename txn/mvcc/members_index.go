@@ -217,13 +217,7 @@ func (e *eval) inboxEntry(s streamKeys, user string, withRecord bool) (*internal
 	if !withRecord || h.last <= hiddenUpTo(&h, m) {
 		return entry, nil
 	}
-	f, err := e.lookup(s.record(h.last), 0) // in the tail range, like that of lastRecord
-	if err == nil && f.ts == 0 {
-		err = errMissingRecord(h.last)
-	}
-	if err == nil {
-		entry.Conversation.LastRecord, err = e.recordAt(s, h.last, &f, false)
-	}
+	entry.Conversation.LastRecord, err = e.newestRecord(s, &h)
 	return entry, err
 }
 

@@ -12,27 +12,27 @@ import (
 
 // This file has Send and MarkRead, the two commands that move a read cursor.
 
-func appendOfSend(r *vipkvpb.SendRequest) *vipkvpb.AppendRequest {
-	return &vipkvpb.AppendRequest{Stream: r.Stream, RequestId: r.RequestId,
-		Records: []*vipkvpb.Record{{ClientId: r.ClientId, Body: r.Body, ClientIdMs: r.ClientIdMs}}}
+func appendOfSend(r *vipkvpb.SendRequest, records []*vipkvpb.Record) *vipkvpb.AppendRequest {
+	return &vipkvpb.AppendRequest{Stream: r.Stream, RequestId: r.RequestId, Records: records}
 }
 
 func (c *Command) send(r *vipkvpb.SendRequest) error {
 	err := ValidUser("user", r.User)
-	if add := appendOfSend(r); err == nil && r.RememberMs == 0 {
+	records := []*vipkvpb.Record{{ClientId: r.ClientId, Body: r.Body, ClientIdMs: r.ClientIdMs}}
+	if add := appendOfSend(r, records); err == nil && r.RememberMs == 0 {
 		err = c.append(add)
 	} else if err == nil {
 		err = c.appendRemembered(&vipkvpb.AppendRememberedRequest{Append: add, RememberMs: r.RememberMs})
 	}
 	c.Written, c.RequestID = r, &r.RequestId
 	c.Price += len(r.Stream) + 2*len(r.User) + versionOverhead
-	c.run = func(e *eval) (gproto.Message, error) { return e.send(r) }
+	c.run = func(e *eval) (gproto.Message, error) { return e.send(r, appendOfSend(r, records)) } // r may get its id later
 	return err
 }
 
 // send looks for a duplicate before it checks the membership (checkMaySend). Otherwise a retry after a removal would deny
 // a record that is stored.
-func (e *eval) send(r *vipkvpb.SendRequest) (*vipkvpb.SendResponse, error) {
+func (e *eval) send(r *vipkvpb.SendRequest, add *vipkvpb.AppendRequest) (*vipkvpb.SendResponse, error) {
 	a, err := e.newAppender(r.Stream)
 	if err != nil {
 		return nil, err
@@ -40,9 +40,9 @@ func (e *eval) send(r *vipkvpb.SendRequest) (*vipkvpb.SendResponse, error) {
 	a.sender = r.User
 	var sent *vipkvpb.AppendResponse
 	if r.RememberMs == 0 {
-		sent, err = a.appendOnce(appendOfSend(r))
+		sent, err = a.appendOnce(add)
 	} else {
-		sent, err = a.appendRemembered(appendOfSend(r), r.RememberMs)
+		sent, err = a.appendRemembered(add, r.RememberMs)
 	}
 	if _, conflict := errors.AsType[*rpcerr.StreamConflictError](err); conflict { // it describes the head
 		_, stranger := a.requireMember(a.keys, r.User)

@@ -38,10 +38,11 @@ func (e *eval) lookup(key []byte, at proto.Timestamp) (foundVersion, error) {
 	if at == 0 {
 		newest = keys.NewestVersion
 	}
-	target := keys.Version(key, newest)
+	noIntent := e.noIntent != nil && bytes.Equal(key, e.noIntent[1:len(e.noIntent)-1]) // before target overwrites it
+	target := keys.AppendSuffix(keys.AppendData(e.seekRoom[:0], key, nil), newest)
 	prefix := target[:keys.Split(target)]
 	from := prefix
-	if bytes.Equal(prefix, e.noIntent) {
+	if noIntent {
 		from = target
 	}
 	e.noIntent = prefix // reset below if the key has an intent

@@ -122,38 +122,34 @@ func errMissingRecord(seq uint64) error {
 	return rpcerr.Integrity(fmt.Sprintf("record %d of a stream is missing", seq))
 }
 
-// record decrypts the record in an engine key and value.
-func (e *eval) record(s streamKeys, k, v []byte) (*vipkvpb.Record, error) {
-	f, err := parseItem(k, v)
-	if err != nil {
-		return nil, err
-	}
-	seq, err := recordSeq(s, k)
-	if err != nil {
-		return nil, err
-	}
-	return e.recordAt(s, seq, &f, false)
-}
-
 // recordAt converts a version of record seq.
 func (e *eval) recordAt(s streamKeys, seq uint64, f *foundVersion, withoutBody bool) (*vipkvpb.Record, error) {
-	stored, err := recordOf(f)
-	if err != nil {
+	rec := &vipkvpb.Record{}
+	if err := e.convertRecord(rec, s.record(seq), f, withoutBody); err != nil {
 		return nil, err
 	}
-	rec := &vipkvpb.Record{Seq: seq, Version: uint64(f.ts), State: vipkvpb.RecordState(stored.state), TimeMs: stored.timeMs}
+	return rec, nil
+}
+
+// convertRecord sets an empty record to a version of the record with the given replicated key.
+func (e *eval) convertRecord(rec *vipkvpb.Record, key []byte, f *foundVersion, withoutBody bool) error {
+	stored, err := recordOf(f)
+	if err != nil {
+		return err
+	}
+	rec.Seq, rec.Version, rec.State = decodeSeq(key[len(key)-seqBytes:]), uint64(f.ts), vipkvpb.RecordState(stored.state)
+	rec.TimeMs = stored.timeMs
 	sender, id := stored.id.parts()
-	if rec.Sender = string(sender); stored.id.kind() == idClient {
-		rec.ClientId = string(id)
+	if rec.Sender = e.text(sender); stored.id.kind() == idClient {
+		rec.ClientId = e.text(id)
 	}
 	if stored.state != recordAppended {
 		rec.AppendedVersion = uint64(stored.appended)
 	}
-	if stored.state == recordRedacted || withoutBody {
-		return rec, nil
+	if stored.state != recordRedacted && !withoutBody {
+		_, rec.Body, err = e.open(&f.header, key, stored.envelope)
 	}
-	_, rec.Body, err = e.open(&f.header, s.record(rec.Seq), stored.envelope)
-	return rec, err
+	return err
 }
 
 // amendment is the part of a Replace or Redact that computes the new version of a record. f is the stored version. rec

@@ -260,7 +260,7 @@ func errRowKind() error { return rpcerr.Integrity("a row of a tail block has the
 
 // checkTailInRange checks that the range holds all of the stream's tail block.
 func (e *eval) checkTailInRange(s streamKeys) error {
-	if !keys.Within(append(bytes.Clone(s.prefix), keys.PartTail), e.Start, e.End) {
+	if !keys.Within(append(append(e.scratch(), s.prefix...), keys.PartTail), e.Start, e.End) {
 		return errStale()
 	}
 	return nil
@@ -281,14 +281,23 @@ func (e *eval) readHead(s streamKeys) (headRow, error) {
 
 // writeHead replaces the head row.
 func (e *eval) writeHead(s streamKeys, h *headRow) error {
-	key := s.row(rowHead)
-	if h.version >= e.Now {
-		return errTimestampOrder(e.Now, h.version)
+	payload := h.append(make([]byte, 0, headPayloadBytes+membershipBytes))
+	return e.replaceRow(s.row(rowHead), h.version, h.size, payload)
+}
+
+// replaceRow writes a row that has only one version, and deletes the old one, if any, which has the given timestamp and
+// size. A command does nothing else with that row.
+func (e *eval) replaceRow(key []byte, old proto.Timestamp, oldSize int, payload []byte) error {
+	if old >= e.Now {
+		return errTimestampOrder(e.Now, old)
 	}
-	if h.version != 0 {
-		e.drop(keys.Version(key, h.version), h.size)
+	if old != 0 {
+		oldKey := e.versionKey(key, old)
+		e.batch.Delete(oldKey)
+		e.delta -= int64(len(oldKey) + oldSize)
 	}
-	e.set(keys.Version(key, e.Now), e.rowValue(h.append(make([]byte, 0, headPayloadBytes+membershipBytes))))
+	k, h := e.versionKey(key, e.Now), header{kind: kindRow, start: e.Now}
+	e.set(k, append(h.append(k[len(k):]), payload...))
 	return nil
 }
 

@@ -5,6 +5,7 @@ import (
 
 	gproto "google.golang.org/protobuf/proto"
 
+	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -45,16 +46,23 @@ func (e *eval) batchLast(r *vipkvpb.BatchLastRequest) (*vipkvpb.BatchLastRespons
 // lastRecord reads a stream's head and its newest record. They lie in one range, because a stream is split only at an
 // existing record (SplitPoint).
 func (e *eval) lastRecord(name []byte) (*vipkvpb.LastRecord, error) {
-	head, err := e.head(&vipkvpb.HeadRequest{Stream: name})
-	if err != nil || head.FloorSeq > head.LastSeq {
-		return &vipkvpb.LastRecord{Head: head}, err
+	s := streamKeys{keys.StreamPrefix(e.Tenant, name)}
+	h, err := e.readHead(s)
+	last := &vipkvpb.LastRecord{Head: h.response()}
+	if err == nil && last.Head.FloorSeq <= last.Head.LastSeq {
+		last.Record, err = e.newestRecord(s, &h)
 	}
-	page, _, err := e.read(&vipkvpb.ReadRequest{Stream: name, AfterSeq: head.LastSeq - 1}, false)
+	return last, err
+}
+
+// newestRecord returns the last record of a stream, which must be readable.
+func (e *eval) newestRecord(s streamKeys, h *headRow) (*vipkvpb.Record, error) {
+	f, err := e.lookup(s.record(h.last), 0)
 	if err != nil {
 		return nil, err
 	}
-	if len(page.Records) != 1 {
-		return nil, errMissingRecord(head.LastSeq)
+	if f.ts == 0 || f.kind == kindTombstone {
+		return nil, errMissingRecord(h.last)
 	}
-	return &vipkvpb.LastRecord{Head: head, Record: page.Records[0]}, nil
+	return e.recordAt(s, h.last, &f, false)
 }

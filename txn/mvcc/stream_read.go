@@ -88,7 +88,7 @@ func (e *eval) read(r *vipkvpb.ReadRequest, continued bool) (*vipkvpb.ReadRespon
 		}
 		return resp, encodeSeq(begin), nil
 	}
-	if err := e.records(s, r, here, resp); err != nil {
+	if err := e.page(s, r, here, resp); err != nil {
 		return nil, nil, err
 	}
 	if !continued {
@@ -123,64 +123,6 @@ func checkNoGaps(resp *vipkvpb.ReadResponse, here seqSpan, reverse bool) error {
 		}
 	}
 	return nil
-}
-
-// records adds the records of the span to the response until the page is full.
-func (e *eval) records(s streamKeys, r *vipkvpb.ReadRequest, here seqSpan, resp *vipkvpb.ReadResponse) error {
-	limit, bytesLeft := pageLimits(r, defaultReadItems)
-	lower, upper := keys.DataSpan(s.record(here.lo), s.record(here.hi))
-	it, err := e.Reader.NewIter(storage.IterOptions{Lower: lower, Upper: upper})
-	if err != nil {
-		return fmt.Errorf("read records: %w", err)
-	}
-	var ok bool
-	if r.Reverse {
-		ok = it.SeekLT(upper)
-	} else {
-		ok = it.SeekGE(lower)
-	}
-	var k, v []byte
-	for ok && err == nil {
-		if r.Reverse {
-			k, v, ok = takeNewest(it, k, v)
-		} else {
-			k, v = it.Item()
-		}
-		if len(v) > 0 && valueKind(v[0]) == kindTombstone {
-			break // a concurrent purge; the caller notices the gap
-		}
-		var rec *vipkvpb.Record
-		if rec, err = e.record(s, k, v); err != nil {
-			break
-		}
-		bytesLeft -= recordBytes(rec)
-		if len(resp.Records) == limit || (bytesLeft < 0 && len(resp.Records) > 0) {
-			resp.More = true
-			break
-		}
-		resp.Records = append(resp.Records, rec)
-		if !r.Reverse {
-			ok = it.NextPrefix()
-		}
-	}
-	if closeErr := it.Close(); err == nil && closeErr != nil {
-		err = fmt.Errorf("read records: %w", closeErr)
-	}
-	return err
-}
-
-// takeNewest copies the newest version of a record into k and v. It moves the iterator from the record's oldest version
-// to that of the record before. ok is false if there is none.
-func takeNewest(it storage.Iter, k, v []byte) (key, value []byte, ok bool) {
-	key, value = it.Item()
-	k, v = append(k[:0], key...), append(v[:0], value...)
-	prefix := k[:keys.Split(k)]
-	if ok = it.Prev(); !ok || !isVersionOf(it, prefix) || !it.SeekGE(prefix) {
-		return k, v, ok
-	}
-	key, value = it.Item()
-	k, v = append(k[:0], key...), append(v[:0], value...)
-	return k, v, it.SeekLT(prefix)
 }
 
 // truncate moves the floor, unless the command is a continuation, and deletes this range's records below the floor. The

@@ -3,6 +3,7 @@ package mvcc
 import (
 	"encoding/binary"
 	"fmt"
+	"slices"
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
@@ -150,7 +151,7 @@ func (h *header) meta(key []byte) storage.Meta {
 
 // seal appends to b the envelope that holds h.kindByte, the digest (if there is a request id) and the value.
 func (e *eval) seal(b []byte, h *header, key, digest, value []byte) ([]byte, error) {
-	plain := make([]byte, 0, 1+len(digest)+len(value))
+	plain := slices.Grow(e.scratch(), 1+len(digest)+len(value))
 	plain = append(plain, h.kindByte())
 	plain = append(plain, digest...)
 	plain = append(plain, value...)
@@ -171,11 +172,29 @@ func (e *eval) alloc(n int) []byte {
 		return make([]byte, 0, n)
 	}
 	if cap(e.chunk)-len(e.chunk) < n {
-		e.chunk = make([]byte, 0, max(n, min(2*cap(e.chunk), chunkBytesMax)))
+		e.chunk = make([]byte, 0, e.nextChunkBytes(n, cap(e.chunk)))
 	}
 	at := len(e.chunk)
 	e.chunk = e.chunk[:at+n]
 	return e.chunk[at : at : at+n]
+}
+
+// nextChunkBytes returns the size of the chunk that follows a full one, when n bytes are needed.
+func (e *eval) nextChunkBytes(n, full int) int {
+	return max(n, min(max(2*full, n*e.expectItems), chunkBytesMax))
+}
+
+// text is like alloc, for a string with the content of b.
+func (e *eval) text(b []byte) string {
+	if len(b) == 0 {
+		return ""
+	}
+	if full := e.texts.Cap(); full-e.texts.Len() < len(b) {
+		e.texts.Reset()
+		e.texts.Grow(e.nextChunkBytes(len(b), full))
+	}
+	e.texts.Write(b)
+	return e.texts.String()[e.texts.Len()-len(b):]
 }
 
 // open is the inverse of seal.
