@@ -228,13 +228,19 @@ func (c *Client) Latest(ctx context.Context, stream string, n int) ([]Record, er
 	if n <= 0 {
 		return nil, nil
 	}
-	out := make([]Record, 0, min(n, 1000))
-	for r, err := range c.Records(ctx, stream, ReadOptions{Reverse: true, Limit: min(n, 1000)}) {
+	var out []Record
+	for o := (ReadOptions{Reverse: true}); len(out) < n; o.Before = out[len(out)-1].Seq {
+		o.Limit = min(n-len(out), 1000)
+		page, err := c.Read(ctx, stream, o)
 		if err != nil {
 			return nil, err
 		}
-		out = append(out, r)
-		if len(out) == n {
+		if out == nil {
+			out = page.Records
+		} else {
+			out = append(out, page.Records...)
+		}
+		if !page.More || len(page.Records) == 0 {
 			break
 		}
 	}

@@ -103,7 +103,8 @@ func unmarshalGenerated(b []byte, m proto.Message) bool {
 		return false
 	}
 	g.Reset()
-	return g.UnmarshalVT(b) == nil && isExact(g, b)
+	rest, ok := cutPage(b, g)
+	return ok && g.UnmarshalVT(rest) == nil && isExact(g, b)
 }
 
 // isExact reports whether the library would have decoded b as g. The comparison of sizes finds what the message no

@@ -29,6 +29,7 @@ func hot() []protoreflect.FullName {
 		"SubscribeResponse", "WatchEvent", "Change",
 	), names("vipkv.node.v1",
 		"ExecuteRequest", "ExecuteResponse", "ExecuteAllRequest", "ExecuteAllResponse", "InboxPartResponse", "InboxEntry",
+		"InboxPartRequest", "IndexRequest", "IndexResponse", "IndexEntry",
 		"RaftBatch", "RaftMessage", "PollRequest", "PollResponse", "ChangePush",
 	))
 }
