@@ -3,7 +3,6 @@ package gateway
 import (
 	"context"
 	"errors"
-	"sync"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -172,25 +171,35 @@ func (g *Gateway) BatchHead(
 	if _, err := mvcc.Parse(mvcc.Request{Message: req}); err != nil {
 		return nil, err // a batch can be invalid even if the command for each range is valid
 	}
-	found := map[string]*vipkvpb.HeadResponse{}
-	key := func(s []byte) []byte { return keys.StreamTail(principal(ctx).Tenant(), s) }
-	var mu sync.Mutex
-	err := coordinator.PerRangeParallel(ctx, g.cfg.Commits, req.Streams, key, func(batch [][]byte) error {
-		resp, err := execute[*vipkvpb.BatchHeadResponse](ctx, g,
-			&vipkvpb.BatchHeadRequest{Streams: batch})
-		mu.Lock()
-		defer mu.Unlock()
-		for i, h := range resp.GetHeads() {
-			found[string(batch[i])] = h
-		}
-		return err
-	})
-	if err != nil {
-		return nil, err
+	out, places := &vipkvpb.BatchHeadResponse{Heads: make([]*vipkvpb.HeadResponse, len(req.Streams))}, make([]int, len(req.Streams))
+	for i := range places {
+		places[i] = i
 	}
-	out := &vipkvpb.BatchHeadResponse{}
-	for _, s := range req.Streams {
-		out.Heads = append(out.Heads, found[string(s)])
+	tenant := principal(ctx).Tenant()
+	reads := coordinator.ManyReads[int]{
+		Key: func(i int) []byte { return keys.StreamTail(tenant, req.Streams[i]) },
+		Command: func(part []int) (*mvcc.Command, error) {
+			r := &vipkvpb.BatchHeadRequest{Streams: make([][]byte, len(part))}
+			for n, i := range part {
+				r.Streams[n] = req.Streams[i]
+			}
+			cmd, err := mvcc.Parse(mvcc.Request{Tenant: tenant, Message: r})
+			if err != nil {
+				return nil, err
+			}
+			return cmd, checkOwnership(ctx, cmd)
+		},
+		Take: func(part []int, resp *mvcc.Response) {
+			for n, head := range mvcc.AnswerOf[*vipkvpb.BatchHeadResponse](resp).GetHeads() {
+				out.Heads[part[n]] = head
+			}
+		},
+	}
+	if g.cfg.ClusterVersion.Open(version.Members) { // older nodes take one command a call
+		reads.TryAll = g.cfg.Router.TryAll
+	}
+	if err := reads.Run(ctx, g.cfg.Commits, places); err != nil {
+		return nil, err
 	}
 	return out, nil
 }

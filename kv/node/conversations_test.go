@@ -121,6 +121,14 @@ func TestInboxOverRanges(t *testing.T) {
 	if last.Total != 5 || last.TotalUnread != 6 {
 		t.Errorf("the totals are %d and %d", last.Total, last.TotalUnread)
 	}
+	var lastSeqs []uint64
+	names := [][]byte{[]byte("d"), []byte("b"), []byte("none"), []byte("a"), []byte("d")}
+	for _, head := range found(vipkvpb.NewStreamsClient(c.conn).BatchHead(c.ctx, &vipkvpb.BatchHeadRequest{Streams: names})).Heads {
+		lastSeqs = append(lastSeqs, head.LastSeq)
+	}
+	if !slices.Equal(lastSeqs, []uint64{2, 3, 0, 1, 2}) {
+		t.Errorf("the streams %s end at %d", names, lastSeqs)
+	}
 	sync := func(want string) {
 		t.Helper()
 		last = c.pages(c.ctx, &vipkvpb.InboxRequest{User: "ann", Since: last.Token, Limit: 1}, want)

@@ -155,6 +155,7 @@ func panicsAllowed() map[string]string {
 		"raftstore/metrics.go:raftLogger.Panicf": "part of raft's logger interface",
 		"txn/executor.go:NewExecutor":            "a config that Validate refuses is the caller's bug",
 		"proto/wait/wait.go:All":                 "passes a function's panic on to the caller of All",
+		"proto/wait/inturn.go:AllInTurn":         "passes a function's panic on to the caller of AllInTurn",
 		"txn/write.go:lane.outcome":              "passes an evaluation's panic on to the request's handler",
 		"raftstore/replica/core.go:Core.guard":   "panics again unless a failed read of the log caused the panic",
 		"raftstore/replica/log.go:raftLog.fail":  "raft cannot pass on a read error, so Core.guard recovers the panic",

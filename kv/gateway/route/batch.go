@@ -38,6 +38,10 @@ func (r *Router) TryAll(ctx context.Context, commands []*mvcc.Command) []*mvcc.R
 		routed.Range, routed.Epoch = proto.RangeID(loc.desc.RangeId), loc.desc.Epoch.Version
 		b.commands, b.locations, b.places = append(b.commands, &routed), append(b.locations, loc), append(b.places, i)
 	}
+	if n := slices.IndexFunc(batches, func(b *storeBatch) bool { return b.store == r.cfg.Self }); n >= 0 {
+		last := len(batches) - 1 // wait.All runs it on this goroutine, while the other calls travel
+		batches[n], batches[last] = batches[last], batches[n]
+	}
 	ctx, cancel := r.cfg.Wait.WithTimeout(ctx, r.cfg.AttemptTimeout)
 	defer cancel()
 	work := make([]func(), len(batches))

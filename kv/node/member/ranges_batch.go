@@ -35,18 +35,14 @@ func (s *rangesServer) ExecuteAll(ctx context.Context, req *internalpb.ExecuteAl
 	return out, nil
 }
 
-// executeAll runs the commands concurrently, because each may have to wake its range or wait for an intent.
+// executeAll runs the commands. Most are answered from memory, but each may have to wake its range or wait for an intent.
 func (s *rangesServer) executeAll(ctx context.Context, commands []*mvcc.Command) []*mvcc.Response {
-	responses, work := make([]*mvcc.Response, len(commands)), make([]func(), len(commands))
-	for i, cmd := range commands {
-		work[i] = func() {
-			if resp, err := s.executor.Execute(ctx, cmd); err == nil {
-				responses[i] = resp
-			}
+	responses := make([]*mvcc.Response, len(commands))
+	wait.AllInTurn(ctx, s.wait, len(commands), func(ctx context.Context, i int) {
+		if resp, err := s.executor.Execute(ctx, commands[i]); err == nil {
+			responses[i] = resp
 		}
-	}
-	_ = ctx.Done() // tells a pipe that this handler blocks (see pipe.Handler)
-	wait.All(s.wait, work...)
+	})
 	return responses
 }
 
