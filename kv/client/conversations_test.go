@@ -167,3 +167,20 @@ func TestSyncKeepsAConversationThatMovesDuringThePaging(t *testing.T) {
 		t.Error(len(got), got["0"])
 	}
 }
+
+func TestSyncDropsAnUnreportedConversationWhileAnotherIsLeft(t *testing.T) {
+	cluster := clienttest.Start(t, 1)
+	c, state := open(t, cluster, client.Options{}), new(client.SyncState)
+	syncAll(t, c, state, client.SyncOptions{})
+	state.Conversations["unreported"] = client.SyncPosition{}
+	createRoom(t, c, "brief")
+	cluster.Before(func(_ context.Context, call clienttest.Call) (err error) {
+		if _, ok := call.Request.(*vipkvpb.HistoryRequest); ok {
+			_, err = c.SetMembers(t.Context(), "brief", client.MemberChanges{Remove: []string{"ada"}})
+		}
+		return err
+	})
+	if got := syncAll(t, c, state, client.SyncOptions{}); len(state.Conversations) != 0 {
+		t.Errorf("after the updates %v, the device has %v", got, state.Conversations)
+	}
+}

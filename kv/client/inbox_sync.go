@@ -76,6 +76,7 @@ type syncer struct {
 
 	unlisted map[string]SyncPosition // in list: the device's conversations that the inbox has not shown yet
 	paged    bool                    // the inbox had several pages
+	removed  bool                    // the user has left a conversation after the inbox had counted it
 }
 
 func (s *syncer) run(ctx context.Context) error {
@@ -99,7 +100,9 @@ func (s *syncer) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if len(s.state.Conversations) != last.Total { // no sync reports what EraseUser has removed, or a changed role hides or shows
+	// No sync reports what EraseUser has removed, or a changed role hides or shows. Nor does it report a removal if the
+	// user joins again during the call. After s.removed, equal numbers prove nothing.
+	if len(s.state.Conversations) != last.Total || s.removed {
 		return s.list(ctx)
 	}
 	s.state.Token = last.Token
@@ -161,6 +164,7 @@ func (s *syncer) update(ctx context.Context, v Conversation, at uint64) error {
 	for o != nil {
 		page, err := s.c.HistoryPage(ctx, v.Stream, s.user, *o)
 		if _, removed := errors.AsType[*rpcerr.NotMemberError](err); removed {
+			s.removed = true
 			return s.leave(v.Stream)
 		}
 		if err != nil {
