@@ -17,25 +17,34 @@ func configureBufferPool() {
 		256, 2<<10, 4<<10, 8<<10, 16<<10, 32<<10, 64<<10, 128<<10, 256<<10, 512<<10, 1<<20))
 }
 
-// heapGrowthBytesMin is how much the heap may grow between two collections if there is little memory to scan. A heap
-// with a smaller live size may only double.
-const heapGrowthBytesMin = 48 << 20
+// The bounds of heapHeadroom.
+const (
+	heapHeadroomMin = 48 << 20
+	heapHeadroomMax = 256 << 20
+)
+
+// heapHeadroom returns how much the heap may grow between two collections if there is little memory to scan. A heap
+// with a smaller live size may only double. The setting cache-bytes says how much memory the node may spend on speed.
+func heapHeadroom(cacheBytes int64) uint64 {
+	return uint64(min(max(cacheBytes+cacheBytes/2, heapHeadroomMin), heapHeadroomMax))
+}
 
 // tuneGC adjusts Go's garbage collector now and after each collection.
 //
 // By default, Go starts a collection when the heap has grown by its live size. Most of a node's heap is caches and
 // memtables, which have no pointers and so are not scanned. Collecting more often is therefore cheap, and saves memory.
-// With tuneGC, a collection starts when the heap has grown by the size of the memory that must be scanned.
-func tuneGC() {
+// With tuneGC, a collection starts when the heap has grown by the size of the memory that must be scanned, or by
+// headroom if that is more.
+func tuneGC(headroom uint64) {
 	heap := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/total:bytes"}}
 	metrics.Read(heap)
-	debug.SetGCPercent(gcPercent(heap[0].Value.Uint64(), heap[1].Value.Uint64()))
+	debug.SetGCPercent(gcPercent(heap[0].Value.Uint64(), heap[1].Value.Uint64(), headroom))
 	// This object is garbage at once. When the next collection frees it, its cleanup function runs tuneGC again.
-	runtime.AddCleanup(new([64]byte), func(struct{}) { tuneGC() }, struct{}{})
+	runtime.AddCleanup(new([64]byte), func(struct{}) { tuneGC(headroom) }, struct{}{})
 }
 
 // gcPercent returns the GOGC value for a heap, given its live size and the size of the memory that a collection must
 // scan for pointers, both in bytes. The result is between 10 and 100.
-func gcPercent(live, scanned uint64) int {
-	return int(min(100, max(10, 100*max(heapGrowthBytesMin, scanned)/max(1, live))))
+func gcPercent(live, scanned, headroom uint64) int {
+	return int(min(100, max(10, 100*max(headroom, scanned)/max(1, live))))
 }

@@ -7,8 +7,16 @@ func TestCachesDoNotDoubleTheHeap(t *testing.T) {
 		liveMiB, scannedMiB uint64
 		want                int
 	}{{0, 0, 100}, {40, 5, 100}, {192, 10, 25}, {400, 300, 75}, {1000, 200, 20}, {4000, 50, 10}} {
-		if got := gcPercent(c.liveMiB<<20, c.scannedMiB<<20); got != c.want {
+		if got := gcPercent(c.liveMiB<<20, c.scannedMiB<<20, heapHeadroom(32<<20)); got != c.want {
 			t.Errorf("%+v: got %d", c, got)
+		}
+	}
+}
+
+func TestHeadroomFollowsTheCache(t *testing.T) {
+	for cacheMiB, wantMiB := range map[int64]uint64{1: 48, 64: 96, 4096: 256} {
+		if got := heapHeadroom(cacheMiB << 20); got != wantMiB<<20 {
+			t.Errorf("a cache of %d MiB gives a headroom of %d bytes", cacheMiB, got)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -49,7 +50,7 @@ func runNode(ctx context.Context, c nodeConfig) error {
 		return err
 	}
 	if os.Getenv("GOGC") == "" {
-		tuneGC()
+		tuneGC(heapHeadroom(cmp.Or(cfg.CacheBytes, node.DefaultCacheBytes())))
 	}
 	useHugePages()
 	return node.Run(ctx, cfg)
