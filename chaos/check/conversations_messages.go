@@ -159,11 +159,13 @@ func (r *room) checkComplete(o *history.Op, v *history.View) {
 				r.f.report("hole", evidence(o), "%s: got record %d, want %d", r.name, record.Seq, want)
 				return
 			}
-			if age, by := getOrCreate(r.ages, record.Seq).before(o.Invoke); ageOf(record.Version, record.Recalled) < age {
-				r.f.report("stale-record", evidence(by, o), "%s: %+v is out of date", r.name, record)
-			}
 		}
 		last = min(last, v.First-1+uint64(len(v.Messages)))
+	}
+	for _, record := range v.Messages {
+		if age, by := getOrCreate(r.ages, record.Seq).before(o.Invoke); ageOf(record.Version, record.Recalled) < age {
+			r.f.report("stale-record", evidence(by, o), "%s: %+v is out of date", r.name, record)
+		}
 	}
 	if known, by := r.lasts.before(o.Invoke); last < known {
 		r.f.report("lost-record", evidence(by, o), "%s ends with record %d, but record %d was known", r.name, last, known)

@@ -16,11 +16,11 @@ func cacheMutants() []Mutant {
 			Name:    "cached-removed-member",
 			Does:    "keeps a cached member when the member is removed",
 			Breaks:  follows,
-			Killers: []string{history, sizes},
-			Focus:   "conversations",
+			Killers: []string{history},
+			Focus:   "conversations fast",
 			Edits: []Edit{{"txn/rowcache.Change.update", "if old == nil ||",
 				"if MUTANT && of.Span && of.Trim == nil && len(op.Value) > 0 && op.Value[0] == 2 { return old }; " +
-					"if MUTANT && of.Span && op.Kind == storage.OpDelete { return old }; if old == nil ||"}},
+					"if old == nil ||"}},
 		},
 		{
 			Name:    "cached-redacted-body",

@@ -119,9 +119,13 @@ func execLog(ctx context.Context, s Store, op *history.Op) error {
 
 // execList reads one page, which has room for all conversations of a user.
 func execList(ctx context.Context, s Store, op *history.Op) error {
-	page, err := s.InboxPage(ctx, op.User, client.InboxOptions{})
+	page, err := s.InboxPage(ctx, op.User, client.InboxOptions{LastRecords: true})
 	for _, c := range page.Conversations {
-		op.Views = append(op.Views, viewOf(op, c))
+		v := viewOf(op, c)
+		if c.LastRecord != nil {
+			v.Messages = []history.Message{messageOf(op, *c.LastRecord)}
+		}
+		op.Views = append(op.Views, v)
 	}
 	return err
 }
