@@ -188,5 +188,5 @@
 // find are in package chaos/mutants.
 //
 // Decided in ADR 0004 (workers and handoffs), 0007 (leases, elections), 0011 (slow disks), 0041 (membership
-// during elections), 0042 (the data of a new range), 0050 (merges), 0072 (spare followers).
+// during elections), 0042 (the data of a new range), 0050 (merges), 0073 (spare followers).
 package replica
