@@ -38,7 +38,7 @@ type Calls struct {
 	coreRuns  waiters[struct{}]            // pending calls of runOnCore
 
 	liveness     liveness
-	statuses     sync.Map     // proto.RangeID -> *replica.Status; publish changes it
+	statuses     sync.Map     // proto.RangeID -> *statusCell; publish changes it
 	replicaCount atomic.Int64 // the number of entries in statuses
 	slowDisk     slowDisk
 	space        atomic.Pointer[Space]
@@ -47,6 +47,9 @@ type Calls struct {
 	onCheckpoint atomic.Pointer[func(replica.Checkpoint)]
 	onLeader     atomic.Pointer[func(*internalpb.Descriptor, proto.StoreID)]
 }
+
+// statusCell holds a replica's status, which changes with each apply. Replacing an entry of a sync.Map would allocate.
+type statusCell = atomic.Pointer[replica.Status]
 
 // Viewer is the part of a store's engine that the rest of the node may use.
 type Viewer interface {
@@ -176,11 +179,16 @@ func (s *Calls) publish(st *replica.Status) {
 		}
 		return
 	}
-	before, known := s.statuses.Swap(st.Range, st)
-	if !known {
+	var old *replica.Status
+	if cell, known := s.statuses.Load(st.Range); known {
+		old = cell.(*statusCell).Swap(st)
+	} else { // only the range's worker adds its cell
+		cell := new(statusCell)
+		cell.Store(st)
+		s.statuses.Store(st.Range, cell)
 		s.replicaCount.Add(1)
 	}
-	if old, ok := before.(*replica.Status); !ok || old.Leader != st.Leader {
+	if old == nil || old.Leader != st.Leader {
 		f, leader := s.onLeader.Load(), storeOf(st.Descriptor, st.Leader)
 		if f != nil && leader != 0 {
 			(*f)(st.Descriptor, leader)
@@ -197,7 +205,7 @@ func (s *Calls) Status(id proto.RangeID) (*replica.Status, bool) {
 	if !ok {
 		return nil, false
 	}
-	return v.(*replica.Status), true
+	return v.(*statusCell).Load(), true
 }
 
 // Leader returns the store that leads a range, and the Raft term, as far as the replica on this store knows. The store
@@ -212,7 +220,7 @@ func (s *Calls) Leader(id proto.RangeID) (leader proto.StoreID, term uint64) {
 
 // Statuses calls f with the status of every replica on this store, in no order, until f returns false.
 func (s *Calls) Statuses(f func(*replica.Status) bool) {
-	s.statuses.Range(func(_, v any) bool { return f(v.(*replica.Status)) })
+	s.statuses.Range(func(_, v any) bool { return f(v.(*statusCell).Load()) })
 }
 
 // Stop fails all pending calls and all later ones. A pending proposal gets an AmbiguousError. Reads and later proposals

@@ -96,6 +96,10 @@ type group struct {
 	users    int      // initial len(writes); subtracted from lane.users at the end
 	bytes    int      // total write.bytes
 
+	// With many ranges, most groups have one write. These are then the memory of writes and guards.
+	firstWrite [1]*write
+	firstGuard [1]*guard
+
 	share   waveShare       // zero if no wave has formed the group
 	firstTS proto.Timestamp // of the first write
 	err     error           // why the group ends without a proposal
@@ -151,8 +155,11 @@ func (l *lane) formGroupLocked() (g *group) {
 		l.tapGroup(g)
 		return g
 	}
-	n := min(len(l.ready), groupWritesMax)
-	g = &group{lane: l, writes: make([]*write, 0, n), guards: make([]*guard, 0, n)}
+	g = &group{lane: l}
+	g.writes, g.guards = g.firstWrite[:0], g.firstGuard[:0]
+	if n := min(len(l.ready), groupWritesMax); n > 1 {
+		g.writes, g.guards = make([]*write, 0, n), make([]*guard, 0, n)
+	}
 	add := func(w *write) bool {
 		if n := len(g.writes); n > 0 && (n == groupWritesMax || g.bytes+w.bytes > groupBytesMax) {
 			return false

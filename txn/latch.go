@@ -52,6 +52,7 @@ type guard struct {
 	spans      []mvcc.Span // in the order of mvcc.Command.Spans; never changed in place
 	writeSpans int         // number of written spans; they come first in spans
 	points     []*point    // points[i] is the latch of spans[i]; nil for a multi-key span
+	onePoint   [1]*point   // the memory of points, if there is one span
 	multiKey   bool        // some of its spans cover more than one key
 	// onGranted is called once, under the mutex, when the guard's turn comes. It is not called if the guard joins a
 	// group or was abandoned.
@@ -262,7 +263,9 @@ func (l *latches) blockedLocked(spans []mvcc.Span) bool {
 
 // enterLocked queues the guard after all guards that it conflicts with.
 func (l *latches) enterLocked(g *guard) {
-	g.points = make([]*point, len(g.spans))
+	if g.points = g.onePoint[:]; len(g.spans) != 1 {
+		g.points = make([]*point, len(g.spans))
+	}
 	for i, s := range g.spans {
 		if isPoint(s) {
 			g.points[i] = l.enterPointLocked(g, s)

@@ -42,7 +42,8 @@ func (e *Executor) start(groups ...*group) { e.spawn(func() { e.run(groups) }) }
 func (e *Executor) run(groups []*group) {
 	e.groupsInFlight.Add(int32(len(groups)))
 	e.evaluateAll(groups)
-	var entries entries
+	n := len(groups)
+	entries := entries{make([]proto.RangeID, 0, n), make([]*internalpb.Command, 0, n), make([]*group, 0, n)}
 	for _, g := range groups {
 		switch {
 		case g.err != nil || len(g.writes) == 0:

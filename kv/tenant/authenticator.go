@@ -184,7 +184,8 @@ func (a *Authenticator) AuthenticateCached(text string) (p authz.Principal, err 
 		return a.cachedToken(text)
 	}
 	// Fast path: if exactly this text was verified before, skip the parsing and the HMACs.
-	sum := sha256.Sum256([]byte(text))
+	var buffer [128]byte // holds any valid credential, so that the copy needs no allocation
+	sum := sha256.Sum256(append(buffer[:0], text...))
 	// The key id is the second field of the text, between the first two underscores.
 	_, rest, _ := strings.Cut(text, "_")
 	keyID, _, _ := strings.Cut(rest, "_")

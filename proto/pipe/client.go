@@ -178,7 +178,12 @@ func (p *clientPipe) invokeAs(
 	if err != nil {
 		return false, nil // the ordinary gRPC call will report this error
 	}
-	out, c := &vipkvpb.Call{Method: method, Request: encoded, Authorization: credential}, &call{done: make(chan struct{})}
+	both := new(struct { // one allocation
+		out vipkvpb.Call
+		c   call
+	})
+	out, c := &both.out, &both.c
+	out.Method, out.Request, out.Authorization, c.done = method, encoded, credential, make(chan struct{})
 	c.deadline, _ = ctx.Deadline()
 	if !p.begin(out, c, server) {
 		return false, nil
@@ -279,7 +284,7 @@ func (p *clientPipe) write(ctx context.Context, stream vipkvpb.Pipe_ConnectClien
 func (p *clientPipe) take(now time.Time) (batch []*vipkvpb.Call, last bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	batch, p.mu.queue = p.mu.queue, nil
+	batch, p.mu.queue = p.mu.queue, make([]*vipkvpb.Call, 0, len(p.mu.queue))
 	batch = slices.DeleteFunc(batch, func(out *vipkvpb.Call) bool {
 		c, running := p.mu.calls[out.Id]
 		if isCancellation(out) {

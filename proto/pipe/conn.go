@@ -87,7 +87,7 @@ func (c *Conn) Invoke(
 	in, inOK := request.(proto.Message)
 	out, outOK := response.(proto.Message)
 	canUsePipe := inOK && outOK && ctx.Err() == nil && codec.Size(in) <= requestBytesMax
-	server := new(peer.Peer)
+	var server *peer.Peer
 	for _, o := range opts {
 		switch o := o.(type) {
 		case grpc.PeerCallOption:
@@ -100,6 +100,9 @@ func (c *Conn) Invoke(
 	credential, ok := c.credential(ctx, method)
 	if !ok || !canUsePipe {
 		return c.ClientConn.Invoke(ctx, method, request, response, opts...)
+	}
+	if server == nil {
+		server = new(peer.Peer)
 	}
 	if p := c.shared.Load(); p != nil && canShare(credential) {
 		if sent, err := p.invokeAs(ctx, credential, method, in, out, server); sent {

@@ -22,6 +22,8 @@ const (
 	// other answers travel between them. The limit is below 32 KiB because a gRPC client zeroes a 1 MiB buffer for each
 	// received message above 32 KiB.
 	answerBatchBytes = 30 << 10
+	// answersMax bounds the answers in one message.
+	answersMax = 128
 	// backlogMax limits two backlogs of the server. The server begins at most this many calls before it waits for
 	// their requests to be charged. It also begins no calls while this many answers wait to be sent (I5).
 	backlogMax = 64
@@ -137,6 +139,8 @@ func (s *Server) serve(ctx context.Context, stream vipkvpb.Pipe_ConnectServer, s
 	defer cancel()
 	p := &serverPipe{server: s, stream: stream, shared: shared, retire: make(chan struct{}, 1),
 		wake: make(chan struct{}, 1), room: make(chan struct{}, 1)}
+	p.chargeTimer = time.NewTimer(chargeTimeout)
+	p.chargeTimer.Stop()
 	p.mu.cancels = map[uint64]context.CancelFunc{}
 	var writer sync.WaitGroup
 	writer.Go(p.write)
@@ -159,6 +163,8 @@ type serverPipe struct {
 	wake   chan struct{}  // capacity 1: an answer was queued, or mu.finished was set
 	room   chan struct{}  // capacity 1: the result of hasRoom may have changed
 	calls  sync.WaitGroup // in progress
+
+	chargeTimer *time.Timer // runs only while startCalls waits
 
 	mu struct { // never held across I/O
 		sync.Mutex
@@ -243,6 +249,9 @@ func (p *serverPipe) startCalls(ctx context.Context, calls []*vipkvpb.Call, sent
 			break
 		}
 		if g, ok := callCtx.(*getCall); ok {
+			if gets == nil {
+				gets = make([]*getCall, 0, len(calls))
+			}
 			gets = append(gets, g)
 			continue
 		}
@@ -258,12 +267,12 @@ func (p *serverPipe) startCalls(ctx context.Context, calls []*vipkvpb.Call, sent
 	if err != nil || p.hasRoom(groupPending, p.shared) {
 		return err
 	}
-	timer := time.NewTimer(chargeTimeout)
-	defer timer.Stop()
+	p.chargeTimer.Reset(chargeTimeout)
+	defer p.chargeTimer.Stop()
 	for timedOut := p.shared; !p.hasRoom(groupPending, timedOut); {
 		select {
 		case <-p.room:
-		case <-timer.C:
+		case <-p.chargeTimer.C:
 			timedOut = true
 		case <-ctx.Done():
 			return ctx.Err()
@@ -418,15 +427,17 @@ func (p *serverPipe) take() (batch *vipkvpb.Answers, answers []*outgoing, last b
 	batch = &vipkvpb.Answers{}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for size := 0; len(p.mu.queue) > 0; {
-		o := p.mu.queue[0]
+	parts := make([]vipkvpb.Answer, min(len(p.mu.queue), answersMax))
+	batch.Answers, answers = make([]*vipkvpb.Answer, 0, len(parts)), make([]*outgoing, 0, len(parts))
+	taken := 0
+	for size := 0; taken < len(parts); taken++ {
+		o := p.mu.queue[taken]
 		n := min(len(o.Bytes), answerBatchBytes)
 		if size += n + len(o.status); size > answerBatchBytes && len(answers) > 0 {
 			break
 		}
-		p.mu.queue[0] = nil // otherwise the array would keep the answer in memory
-		p.mu.queue = p.mu.queue[1:]
-		a := &vipkvpb.Answer{Id: o.id, Response: o.Bytes[:n], Status: o.status}
+		a := &parts[taken]
+		a.Id, a.Response, a.Status = o.id, o.Bytes[:n], o.status
 		if o.Bytes = o.Bytes[n:]; len(o.Bytes) > 0 {
 			a.More = true
 			p.mu.queue = append(p.mu.queue, o)
@@ -435,6 +446,7 @@ func (p *serverPipe) take() (batch *vipkvpb.Answers, answers []*outgoing, last b
 		}
 		batch.Answers, answers = append(batch.Answers, a), append(answers, o)
 	}
+	p.mu.queue = slices.Delete(p.mu.queue, 0, taken)
 	wait.Signal(p.room)
 	return batch, answers, p.mu.finished
 }

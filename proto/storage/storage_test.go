@@ -32,6 +32,17 @@ func TestDecode(t *testing.T) {
 	}
 }
 
+func TestReserveIsSet(t *testing.T) {
+	for _, size := range []int{0, 1, 128, 20_000} {
+		value, got, want := bytes.Repeat([]byte("v"), size), sample(), sample()
+		_ = append(got.Reserve([]byte("k"), size), value...)
+		want.Set([]byte("k"), value)
+		if !bytes.Equal(got.Bytes(), want.Bytes()) {
+			t.Errorf("a value of %d bytes is encoded differently", size)
+		}
+	}
+}
+
 // BenchmarkDecode checks a log entry of 300 writes, as each replica does before it applies one.
 func BenchmarkDecode(b *testing.B) {
 	one := sample()

@@ -353,26 +353,26 @@ func errReused() error {
 }
 
 // digester hashes a list of fields. Different lists give different inputs to the hash.
-type digester struct{ h hash.Hash }
+type digester struct {
+	h       hash.Hash
+	scratch *[sha256.Size]byte // what is passed to h escapes, so all calls share one allocation
+}
 
 func newDigester(op byte) digester {
-	d := digester{sha256.New()}
-	d.h.Write([]byte{op})
+	d := digester{sha256.New(), &[sha256.Size]byte{op}}
+	d.h.Write(d.scratch[:1])
 	return d
 }
 
-func (d digester) number(n uint64) {
-	var b [8]byte
-	binary.BigEndian.PutUint64(b[:], n)
-	d.h.Write(b[:])
-}
+func (d digester) number(n uint64) { d.h.Write(binary.BigEndian.AppendUint64(d.scratch[:0], n)) }
 
 func (d digester) bytes(b []byte) {
 	d.number(uint64(len(b)))
 	d.h.Write(b)
 }
 
-func (d digester) sum() []byte { return d.h.Sum(nil)[:digestBytes] }
+// sum returns the hash. The result is valid until another field is added.
+func (d digester) sum() []byte { return d.h.Sum(d.scratch[:0])[:digestBytes] }
 
 // digest returns a hash of the request. It is stored only in encrypted form, because a readable hash would let a reader
 // of the disk test guesses of the value.
