@@ -235,5 +235,5 @@ func (p dateParts) format(text, first, second string) string {
 			text = after
 		}
 	}
-	return b.String()
+	return b.String() + text
 }

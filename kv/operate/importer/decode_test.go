@@ -89,6 +89,7 @@ func TestDates(t *testing.T) {
 func FuzzDates(f *testing.F) {
 	f.Add("01/02/2024 1:01:02,5 PM +01", "%d.%m.%y %H:%M")
 	f.Add("Tue, 14 Nov 2023 14:13:00 GMT", "%a, %d %b %Y %H:%M:%S %z")
+	f.Add("0.1.0000 0:00 ", "0")
 	usual := dates{}
 	usual.compile()
 	f.Fuzz(func(t *testing.T, text, formatText string) {
