@@ -131,6 +131,9 @@ func bannedCalls() []bannedCall {
 			"cmd/internal/openapi/main.go", "cmd/internal/rpcpage/main.go", "cmd/chat/main.go"},
 			"a returned error, which main turns into an exit code"},
 		{"os", `^(Getenv|LookupEnv|Environ|ExpandEnv)$`, []string{"cmd", "chaos"}, "a field of Config"},
+		{"os", `^ReadFile$`, []string{"chaos", "tools", "cmd/internal", "cmd/bench", "cmd/chat", "cmd/vipkv/hugepages_linux.go",
+			"cmd/vipkv/start_fault_chaos.go", "kv/node/memory.go", "kv/operate/migrate/cluster.go"},
+			"input.ReadSmall or input.ReadAtMost, which have a limit"},
 		{"time", `^Sleep$`, []string{"chaos"}, "a timer in a select with ctx.Done()"},
 		{"time", `^Tick$`, nil, "a time.Ticker that its owner stops"},
 	}
