@@ -38,7 +38,7 @@ type message struct {
 }
 
 func messageOf(r client.Record) message {
-	m := message{Seq: r.Seq, ID: r.ClientID, Version: r.Version, Time: r.AppendTime,
+	m := message{Seq: r.Seq, ID: r.ClientID, Version: r.Version, Time: r.Time(),
 		Edited: r.State == client.RecordReplaced, Recalled: r.State == client.RecordRedacted}
 	if json.Unmarshal(r.Body, &m.body) != nil || m.Text == "" { // it was recalled, or written by another program
 		m.body = body{Text: string(r.Body)}
