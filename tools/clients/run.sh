@@ -92,17 +92,30 @@ clusters() {
 out=$work/dist
 [ "$action" != dist ] || out=$root/bin/dist
 mkdir -p "$out"
-for language; do
+prepare() {
 	step "$language: build"
 	"${language}_dist"
-	[ "$action" != dist ] || continue
+	[ "$action" != dist ] || return 0
 	if [ "$action" = test ] && [ -z "${ONLY:-}" ]; then
 		step "$language: lint"
 		"${language}_lint"
 	fi
 	step "$language: install into an empty project"
 	"${language}_install"
+}
+
+# The languages are prepared side by side.
+preparing=() prepared=yes
+for language; do
+	prepare >"$work/$language.log" 2>&1 &
+	preparing+=($!)
 done
+for language; do
+	wait "${preparing[0]}" || prepared=no
+	preparing=("${preparing[@]:1}")
+	cat "$work/$language.log"
+done
+[ "$prepared" = yes ] || exit 1
 [ "$action" != dist ] || exit 0
 step "start the nodes"
 clusters

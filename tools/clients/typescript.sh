@@ -41,8 +41,8 @@ typescript_install() {
 	npm_ci "$cache/app" kv/client/typescript/test
 	cp -RPl "$cache/app" "$work/app" 2>/dev/null || { rm -rf "$work/app" && cp -RP "$cache/app" "$work/app"; }
 	cp -R "$work/bare/node_modules/vipkv" "$work/app/node_modules"
-	cp kv/client/typescript/test/*.*js "$work/app"
-	cp kv/client/typescript/test/*.*ts "$work/app"
+	cp kv/client/typescript/test/*.{mjs,cjs,mts} "$work/app"
+	[ "$action" != test ] || newest_node >/dev/null
 }
 
 # newest_node prints the path of Node.js 26, which is stricter about TLS than 20.

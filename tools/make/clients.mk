@@ -1,6 +1,6 @@
 # The clients for TypeScript and Python. These targets need Node.js 20 or later with npm, protoc, and either micromamba or
 # Python 3.11 or later. They install the rest into bin/.clients. CLIENTS=typescript or CLIENTS=python selects one client.
-CLIENTS ?= typescript
+CLIENTS ?= typescript python
 
 dist-clients: ## build the npm package and the wheel into bin/dist (after make dist, which empties that folder)
 	./tools/clients/run.sh dist $(CLIENTS)

@@ -1,0 +1,73 @@
+"""Appends to many streams. A retry sends only the appends that have no final outcome yet."""
+
+import time
+from dataclasses import dataclass
+
+from vipkv import errors
+from vipkv._caller import Call, Caller
+from vipkv._pool import Connection, Method, Node
+from vipkv._retry import ambiguous, classify, proves_no_effect
+from vipkv._status import from_detail
+from vipkv._types import Appended
+from vipkv.v1 import streams_pb2 as pb
+from vipkv.v1.request_pb2 import RequestId
+
+_BATCH_APPEND = Method("Streams/BatchAppend", pb.BatchAppendResponse)
+
+
+@dataclass(slots=True)
+class _Entry:
+    request: pb.AppendRequest
+    outcome: Appended | Exception | None = None  # the newest outcome of this append alone
+    maybe_done: bool = False
+
+    def rank(self) -> int:
+        """The error with the highest rank decides how the batch is retried. 0 means that the outcome is final."""
+        match self.outcome:
+            case errors.AmbiguousError():  # the request id must be kept
+                return 4
+            case errors.TailFullError():  # its long pause would delay the others
+                return 1
+            case errors.RequestOutsideWindowError(client_id=False):
+                return 2
+            case Exception() as err if classify(err).retry:
+                return 3
+        return 0
+
+    def result(self, failure: Exception) -> Appended | Exception:
+        outcome = self.outcome or failure
+        in_doubt = isinstance(outcome, Exception) and self.maybe_done and not proves_no_effect(outcome, self.request)
+        return ambiguous(outcome) if in_doubt and isinstance(outcome, Exception) else outcome
+
+
+async def batch_append(caller: Caller, appends: list[pb.AppendRequest], request_id: RequestId) -> list[Appended | Exception]:
+    entries = [_Entry(request) for request in appends]
+    pending = entries[:]
+
+    async def send(_: Node, connection: Connection, header: str, deadline: float) -> None:
+        # The node gets three quarters of the time, so that the outcomes that it has can arrive before the deadline.
+        timeout_ms = max(1, int((deadline - time.monotonic()) * 750))
+        request = pb.BatchAppendRequest(appends=[e.request for e in pending], request_id=request_id, timeout_ms=timeout_ms)
+        try:
+            answer = await connection.unary(_BATCH_APPEND, request, header, deadline)
+            outcomes = list(zip(pending, answer.outcomes, strict=True))
+        except Exception as err:
+            for entry in pending:
+                entry.outcome, entry.maybe_done = None, entry.maybe_done or classify(err).maybe_done
+            raise
+        for entry, outcome in outcomes:
+            entry.outcome = Appended._of(outcome.appended) if outcome.HasField("appended") else from_detail(outcome.error)
+            entry.outcome = entry.outcome or errors.AmbiguousError("the node's outcome cannot be decoded by this client")
+            entry.maybe_done |= isinstance(entry.outcome, errors.AmbiguousError)
+        pending[:] = [entry for entry in pending if entry.rank()]
+        if pending and isinstance(worst := max(pending, key=_Entry.rank).outcome, Exception):
+            raise worst
+
+    try:
+        if entries:
+            await caller.run(Call(send, write=pb.BatchAppendRequest(), id=request_id))
+    except Exception as err:
+        # Whether an append is in doubt is decided for each one.
+        cause = err.__cause__ if isinstance(err, errors.AmbiguousError) else None
+        return [entry.result(cause if isinstance(cause, Exception) else err) for entry in entries]
+    return [entry.result(errors.VipkvError("the append has no outcome")) for entry in entries]

@@ -1,0 +1,214 @@
+"""The retry loop. Its invariants are those of the Go client:
+
+I1. Once an attempt may have been executed, all further attempts have the same request id.
+I2. After such an attempt, the call succeeds, or fails with an AmbiguousError, or with an error that proves that no attempt
+    took effect. Only a cancellation passes unchanged.
+I3. A credential is sent only to servers that were verified against the authority that it names.
+"""
+
+import asyncio
+import random
+import time
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+from typing import Generic, TypeVar
+
+from google.protobuf.message import Message
+
+from vipkv import errors
+from vipkv._credential import Bearer, Credential
+from vipkv._gate import Gate
+from vipkv._pool import Connection, M, Method, Node, Pool
+from vipkv._retry import ambiguous, classify, proves_no_effect
+from vipkv._types import time_of
+from vipkv.v1 import kv_pb2
+from vipkv.v1.request_pb2 import RequestId
+
+T = TypeVar("T")
+
+LOCATE = Method("KV/Locate", kv_pb2.LocateResponse)
+
+
+@dataclass(frozen=True, slots=True)
+class Settings:
+    timeout: float
+    attempt_timeout: float
+
+
+@dataclass(slots=True)
+class Call(Generic[T]):
+    """One call, with its state across the attempts."""
+
+    send: Callable[[Node, Connection, str, float], Awaitable[T]]  # makes an attempt, with a header and a deadline
+    write: Message | None = None  # the request, if it is a write
+    id: RequestId | None = None  # the request's id; if it is empty, the first attempt fills it in
+    extra: float = 0  # extends the timeouts of the call and of each attempt
+    waits: bool = False  # the node may wait for something to happen before it answers
+    maybe_done: bool = False
+
+    own_id: bool = False  # the client has made the id
+    node: Node | None = None  # of the newest attempt
+    header: str = ""
+    sent: bool = False  # the newest attempt may have left this process
+    failures: dict[Node, int] = field(default_factory=dict)
+    timeouts: int = 0  # the attempt timeout doubles each time this has grown by the number of nodes
+    pauses: int = 0
+    recurring: int = 0
+    renewed_credential: bool = False
+    key_error: errors.KeyUnavailableError | None = None  # set if only timeouts have followed it
+
+    def final_error(self, last: Exception) -> Exception:
+        """Return the error for the caller (I2). Only the node's answer proves anything about earlier attempts."""
+        err = (self.key_error or last) if isinstance(last, errors.DeadlineExceededError) else last
+        in_doubt = self.maybe_done and self.write is not None and not (self.sent and proves_no_effect(err, self.write))
+        return ambiguous(err) if in_doubt else err
+
+
+class Caller:
+    """Makes the calls of one credential."""
+
+    def __init__(self, pool: Pool, settings: Settings, credential: Credential, root: Bearer | None = None) -> None:
+        self.pool = pool
+        # When a node fails, all users whose inboxes are followed start again at once. They must not crowd out other calls.
+        self.follow_turns = asyncio.Semaphore(32)
+        self._settings = settings
+        self._bearer = Bearer(credential, pinned=not pool.plaintext and not pool.ca)
+        self._root = root or self._bearer  # the credential given to `connect`, which decides what cluster the pool trusts
+        self._gate = Gate()
+
+    def with_credential(self, credential: Credential) -> "Caller":
+        return Caller(self.pool, self._settings, credential, self._root)
+
+    def read(self, method: Method[M], request: Message, wait_ms: int = 0) -> Awaitable[M]:
+        """Make a call that can be repeated at will."""
+        call = Call(lambda _, connection, header, deadline: connection.unary(method, request, header, deadline))
+        if wait_ms:
+            call.waits, call.extra = True, min(wait_ms / 1000, 60)
+        return self.run(call)
+
+    async def write(self, method: Method[M], request: Message, *, extra: float = 0, resumed: bool = False) -> M:
+        """Make a call that changes data. `resumed` means that an earlier call has sent the request, with an unknown outcome."""
+        request_id = getattr(getattr(request, "append", request), "request_id", None)
+        response = await self.run(
+            Call(
+                lambda _, connection, header, deadline: connection.unary(method, request, header, deadline),
+                write=request,
+                id=request_id,
+                extra=extra,
+                maybe_done=resumed,
+            )
+        )
+        if not getattr(response, "duplicate", True) and not isinstance(response, kv_pb2.NumberResponse):  # those may be old
+            self.pool.clock.observe(time_of(getattr(response, "version", 0)))
+        return response
+
+    async def run(self, call: Call[T]) -> T:
+        """Make attempts until one succeeds, one fails for good, or the time is up."""
+        deadline = time.monotonic() + self._settings.timeout + call.extra
+        while True:
+            try:
+                return await self._attempt(call, deadline)
+            except Exception as caught:
+                err = caught
+            pause = self._judge(call, err)
+            if pause is None or time.monotonic() + pause >= deadline:
+                raise call.final_error(err)
+            try:
+                await self.pool.sleep(pause)
+            except errors.ClosedError as closed:
+                err = call.final_error(closed)
+                break
+        raise err
+
+    async def _attempt(self, call: Call[T], deadline: float) -> T:
+        pool, bearer = self.pool, self._bearer
+        call.sent, call.node = False, None
+        if not call.waits and not self._gate.try_enter():
+            await self._gate.enter(deadline)
+        overloaded = False
+        try:
+            pool.check_open()
+            if time.monotonic() >= bearer.renew_at:
+                await pool.share(bearer.renew(), deadline)
+            if bearer.authority != pool.authority:
+                await self._check_authority(deadline)
+            now = time.monotonic()
+            node = call.node = pool.pick(call.failures, now)
+            header = call.header = bearer.header
+            if len(pool.nodes) > 1:
+                limit = self._settings.attempt_timeout * (1 << min(call.timeouts // len(pool.nodes), 6))
+                deadline = min(deadline, now + limit + call.extra)
+            if call.id is not None and not call.id.id:
+                if pool.clock.offset is None:
+                    await self._ask_for_time(node, header, deadline)
+                call.id.id, call.own_id = pool.clock.new_id(), True
+            while (connection := node.available()) is None:
+                await pool.share(node.connect(), deadline)
+            call.sent = True
+            answer = await call.send(node, connection, header, deadline)
+            node.last_answer, node.avoid_until = time.monotonic(), 0
+            return answer
+        except (errors.DeadlineExceededError, errors.ThrottledError):
+            overloaded = True
+            raise
+        finally:
+            if not call.waits:
+                self._gate.leave(overloaded)
+
+    async def _check_authority(self, deadline: float) -> None:
+        """Fail unless the credential names the authority by which the pool verifies its nodes (I3)."""
+        if not self._root.authority:
+            await self.pool.share(self._root.renew(), deadline)
+        self.pool.authority = self.pool.authority or self._root.authority
+        if self._bearer.authority != self.pool.authority:
+            raise errors.UnauthenticatedError(
+                "the credential is for another cluster, or names another certificate authority than the one with which "
+                "the client was connected: call connect() for it"
+            )
+
+    async def _ask_for_time(self, node: Node, header: str, deadline: float) -> None:
+        """If the node refuses to tell the time, the id has this machine's, and the refusal of a wrong id corrects that."""
+        pool = self.pool
+
+        async def ask() -> None:
+            while (connection := node.available()) is None:
+                await pool.share(node.connect(), deadline)
+            try:
+                pool.clock.observe((await connection.unary(LOCATE, kv_pb2.LocateRequest(limit=1), header, deadline)).now_ms)
+            except errors.VipkvError as err:
+                if classify(err).silent:
+                    raise
+
+        if pool.clock.asking is None or pool.clock.asking.done():
+            pool.clock.asking = pool.spawn(ask())
+        await pool.share(pool.clock.asking, deadline)
+
+    def _judge(self, call: Call[T], err: Exception) -> float | None:
+        """Take note of an attempt's error. Return the pause before the next attempt, or None if there is none."""
+        verdict, pool, node = classify(err), self.pool, call.node
+        timeout = isinstance(err, errors.DeadlineExceededError)
+        call.maybe_done |= call.sent and verdict.maybe_done and call.write is not None
+        if not timeout:
+            call.key_error = err if isinstance(err, errors.KeyUnavailableError) else None
+        if node is None:
+            return None
+        if isinstance(err, errors.RequestOutsideWindowError):
+            pool.clock.observe(err.now_ms)
+            if call.id is not None and call.own_id and not call.maybe_done and not err.client_id:  # I1
+                call.id.id, verdict.retry = pool.clock.new_id(), True
+        if isinstance(err, errors.UnauthenticatedError) and not call.renewed_credential:
+            verdict.retry = call.renewed_credential = self._bearer.refused(call.header)
+        # A node that answers other calls is busy rather than down, so it gets the call again, with twice the time.
+        busy = timeout and time.monotonic() - node.last_answer < self._settings.attempt_timeout / 6
+        if timeout:
+            call.timeouts += len(pool.nodes) + 1 if busy else 1
+        if verdict.silent and not busy:
+            pool.avoid(node)
+        if not busy and not verdict.pause:
+            call.failures[node] = call.failures.get(node, 0) + 1
+        call.recurring += verdict.likely_to_recur
+        if not verdict.retry or call.recurring >= 3:
+            return None
+        backoff = min(0.01 * (1 << min(call.pauses, 10)), 0.5)
+        call.pauses += 1
+        return max(random.uniform(backoff / 2, backoff), verdict.pause)

@@ -1,0 +1,277 @@
+"""The calls on conversations."""
+
+from collections.abc import AsyncGenerator, Callable, Iterable
+from dataclasses import dataclass
+
+from vipkv import _args as args
+from vipkv import _types as t
+from vipkv._args import Data, Duration
+from vipkv._caller import Caller
+from vipkv._follow import Follower
+from vipkv._pool import Method
+from vipkv._state import FollowState, SyncState
+from vipkv._sync import Reads, Syncer, Update
+from vipkv.v1 import conversations_pb2 as pb
+
+_SET_MEMBERS = Method("Conversations/SetMembers", pb.SetMembersResponse)
+_MEMBERS = Method("Conversations/Members", pb.MembersResponse)
+_SEND = Method("Conversations/Send", pb.SendResponse)
+_AMEND = Method("Conversations/Amend", pb.AmendResponse)
+_MARK_READ = Method("Conversations/MarkRead", pb.MarkReadResponse)
+_HISTORY = Method("Conversations/History", pb.HistoryResponse)
+_INBOX = Method("Conversations/Inbox", pb.InboxResponse)
+_ERASE_USER = Method("Conversations/EraseUser", pb.EraseUserResponse)
+
+
+@dataclass(frozen=True, slots=True)
+class MembersChanged(t.Written):
+    seq: int
+    """Of the record; 0 without one."""
+
+
+@dataclass(frozen=True, slots=True)
+class Sent(t.Written):
+    seq: int
+    epoch: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class Marked:
+    read_seq: int
+    unread: int
+
+
+@dataclass(frozen=True, slots=True)
+class Erased:
+    """The numbers are too low if a step was retried."""
+
+    conversations: int
+    records: int
+
+
+def _member(given: str | t.Member) -> pb.Member:
+    m = given if isinstance(given, t.Member) else t.Member(given)
+    first_seq = args.whole(m.first_seq, "first_seq")
+    return pb.Member(user=args.text(m.user, "user"), first_seq=first_seq, read_only=m.read_only, data=args.data(m.data, "data"))
+
+
+class AsyncConversations:
+    """The calls on conversations, which are streams with members. With a user's token, `user` may be empty."""
+
+    def __init__(self, caller: Caller) -> None:
+        self._caller = caller
+
+    async def set_members(
+        self,
+        stream: str,
+        members: Iterable[str | t.Member] = (),
+        *,
+        remove: Iterable[str] = (),
+        record: Data | t.NewRecord | None = None,
+        expect_last_seq: int | None = None,
+        expect_epoch: bytes | None = None,
+        request_id: bytes | None = None,
+    ) -> MembersChanged:
+        """Add or change `members`, remove others, and append a record without a sender, all or none.
+
+        Members who are not named stay as they are. A new conversation needs a record, such as "Ada has joined".
+        """
+        request = pb.SetMembersRequest(
+            stream=args.stream(stream),
+            set=[_member(m) for m in args.several(members, "members")],
+            remove=[args.text(user, "remove") for user in args.several(remove, "remove")],
+            record=None if record is None else t.record_message(record),
+            expect_last_seq=None if expect_last_seq is None else args.whole(expect_last_seq, "expect_last_seq"),
+            expect_epoch=args.opaque(expect_epoch, "expect_epoch"),
+            request_id=args.request_id(request_id),
+        )
+        answer = await self._caller.write(_SET_MEMBERS, request)
+        return MembersChanged(answer.version, answer.duplicate, answer.seq)
+
+    async def members(self, stream: str, *, user: str = "", after: str = "") -> AsyncGenerator[t.Member, None]:
+        """Yield the members with their read cursors, ordered by user. If `user` is given, it must be a member."""
+        request = pb.MembersRequest(stream=args.stream(stream), user=args.text(user, "user"), after=args.text(after, "after"), limit=1000)
+        while True:
+            page = await self._caller.read(_MEMBERS, request)
+            for m in page.members:
+                yield t.Member._of(m)
+            if not page.next_after:
+                return
+            request.after = page.next_after
+
+    async def send(
+        self, stream: str, user: str, message: Data | t.NewRecord, *, remember: Duration = 0, request_id: bytes | None = None
+    ) -> Sent:
+        """Append a member's message, and raise the member's read cursor to it. Each user has client ids of their own."""
+        record = t.record_message(message)
+        request = pb.SendRequest(
+            stream=args.stream(stream),
+            user=args.text(user, "user"),
+            body=record.body,
+            client_id=record.client_id,
+            client_id_ms=record.client_id_ms,
+            remember_ms=args.millis(remember, "remember"),
+            request_id=args.request_id(request_id),
+        )
+        answer = await self._caller.write(_SEND, request)
+        return Sent(answer.version, answer.duplicate, answer.seq, answer.epoch)
+
+    async def edit(self, stream: str, user: str, seq: int, body: Data, *, if_version: int, request_id: bytes | None = None) -> int:
+        """Replace the body of the member's own message, if that still has the given version, and return the new version."""
+        request = pb.AmendRequest(
+            stream=args.stream(stream),
+            user=args.text(user, "user"),
+            seq=args.whole(seq, "seq"),
+            body=args.data(body, "body"),
+            if_version=args.whole(if_version, "if_version", 1),
+            request_id=args.request_id(request_id),
+        )
+        return (await self._caller.write(_AMEND, request)).version
+
+    async def recall(self, stream: str, user: str, seq: int) -> int:
+        """Delete the body of the member's own message forever, and return the new version."""
+        request = pb.AmendRequest(stream=args.stream(stream), user=args.text(user, "user"), seq=args.whole(seq, "seq"), redact=True)
+        return (await self._caller.write(_AMEND, request)).version
+
+    async def mark_read(self, stream: str, user: str, seq: int = 2**64 - 1, *, expect_epoch: bytes | None = None) -> Marked:
+        """Raise a member's read cursor to `seq`, by default to the last record. It is never lowered."""
+        epoch = args.opaque(expect_epoch, "expect_epoch")
+        request = pb.MarkReadRequest(stream=args.stream(stream), user=args.text(user, "user"), seq=args.whole(seq, "seq"), epoch=epoch)
+        answer = await self._caller.write(_MARK_READ, request)
+        return Marked(answer.read_seq, answer.unread)
+
+    async def history_page(
+        self,
+        stream: str,
+        user: str,
+        *,
+        after: int = 0,
+        before: int | None = None,
+        reverse: bool = False,
+        limit: int = 100,
+        changed_after: int = 0,
+    ) -> t.HistoryPage:
+        """Return one page of the records that a member may see.
+
+        `changed_after` selects those that were sent, edited or recalled after a timestamp. It excludes `reverse`.
+        """
+        request = pb.HistoryRequest(
+            stream=args.stream(stream),
+            user=args.text(user, "user"),
+            after_seq=args.whole(after, "after"),
+            before_seq=args.positive(before, "before"),
+            reverse=reverse,
+            limit=args.positive(limit, "limit", 10_000),
+            changed_after=args.whole(changed_after, "changed_after"),
+        )
+        page = await self._caller.read(_HISTORY, request)
+        records = [t.Record._of(m) for m in page.records]
+        return t.HistoryPage(records, t.Head._of(page.head), t.Member._of(page.member), page.resume_seq if page.more else None)
+
+    async def history(
+        self,
+        stream: str,
+        user: str,
+        *,
+        after: int = 0,
+        before: int | None = None,
+        reverse: bool = False,
+        limit: int | None = None,
+        changed_after: int = 0,
+    ) -> AsyncGenerator[t.Record, None]:
+        """Yield the records of all pages of `history_page`."""
+        left = args.left(limit)
+        while left > 0:
+            page = await self.history_page(
+                stream, user, after=after, before=before, reverse=reverse, limit=min(left, 1000), changed_after=changed_after
+            )
+            for record in page.records:
+                yield record
+            if page.resume_seq is None:
+                return
+            left -= len(page.records)
+            after, before = (after, page.resume_seq) if reverse else (page.resume_seq, before)
+
+    async def inbox_page(
+        self,
+        user: str,
+        *,
+        limit: int = 100,
+        last_records: bool = False,
+        page: bytes | None = None,
+        sync: bool = False,
+        since: bytes | None = None,
+        wait: Duration = 0,
+    ) -> t.InboxPage:
+        """Return one page of a user's conversations, the one with the newest record first, and the user's totals.
+
+        `page` is the `next_page` of an earlier answer. `sync` asks for a token. With such a token as `since`, only the
+        conversations that have changed are returned, after waiting up to `wait` (at most 30 s) for one.
+        """
+        request = pb.InboxRequest(
+            user=args.text(user, "user"),
+            limit=args.positive(limit, "limit", 10_000),
+            last_records=last_records,
+            page=args.opaque(page, "page"),
+            sync=sync,
+            since=args.opaque(since, "since"),
+            wait_ms=args.millis(wait, "wait", 30_000),
+        )
+        answer = await self._caller.read(_INBOX, request, request.wait_ms)
+        conversations = [
+            t.Conversation(
+                args.stream_name(m.stream),
+                m.left,
+                t.Head._of(m.head),
+                t.Member._of(m.member),
+                m.unread,
+                t.Record._of(m.last_record) if m.HasField("last_record") else None,
+            )
+            for m in answer.conversations
+        ]
+        return t.InboxPage(conversations, answer.total, answer.total_unread, answer.next_page, answer.token, answer.at)
+
+    async def inbox(self, user: str, *, limit: int | None = None, last_records: bool = False) -> AsyncGenerator[t.Conversation, None]:
+        """Yield the conversations of all pages of `inbox_page`."""
+        left, next_page = args.left(limit), None
+        size = min(left, 1000)
+        while left > 0 and next_page != b"":
+            page = await self.inbox_page(user, limit=size, last_records=last_records, page=next_page)
+            for conversation in page.conversations[:left]:
+                yield conversation
+            left, next_page = left - len(page.conversations), page.next_page
+
+    def sync(self, user: str, state: SyncState, *, wait: Duration = 0, recent: int | None = None) -> AsyncGenerator[Update, None]:
+        """Yield the updates that bring a device up to date, however long it was away.
+
+        `state` advances as the caller's loop goes on, so it is never ahead of the updates that were applied, and may be
+        stored at any point. Of a conversation that is new to the device, only about `recent` records are loaded.
+        """
+        reads = Reads(self.inbox_page, self.history_page)
+        return Syncer(reads, user, args.instance(state, SyncState, "state"), args.positive(recent, "recent")).run(wait)
+
+    def follow_inbox(
+        self, user: str, state: FollowState, *, recent: int | None = None, from_now: bool = False, on_live: Callable[[], None] | None = None
+    ) -> AsyncGenerator[Update, None]:
+        """Yield what `sync` does, and then each change of the user's conversations as it happens.
+
+        Each record comes once and in its conversation's order, and again for each edit or recall. `state` includes the
+        update that is being yielded, so store both together. With `from_now`, a new state gets no old records. `on_live`
+        is called whenever the loop has caught up. Once it has begun, the loop reconnects by itself.
+
+        A gateway calls this for each user who is connected to it. The loops of one credential share their calls to a
+        node, and a slow one delays no other.
+        """
+        reads = Reads(self.inbox_page, self.history_page, self._caller.follow_turns)
+        follower = Follower(reads, args.text(user, "user"), args.instance(state, FollowState, "state"), args.positive(recent, "recent"))
+        return follower.run(self._caller, from_now, on_live)
+
+    async def erase_user(self, user: str) -> Erased:
+        """Remove a user from all conversations, and redact all that the user has sent. After an error, call it again."""
+        request, total = pb.EraseUserRequest(user=args.text(user, "user")), Erased(0, 0)
+        while True:
+            step = await self._caller.write(_ERASE_USER, request, extra=10)
+            total = Erased(total.conversations + step.conversations, total.records + step.records)
+            if not step.resume_token:
+                return total
+            request.resume_token = step.resume_token

@@ -1,0 +1,182 @@
+"""Joins the watch of an inbox, which has no history, with catch-ups. See WatchTarget.inbox in watch.proto for the steps."""
+
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+
+from vipkv._caller import Caller
+from vipkv._changes import Change
+from vipkv._retry import transient_pause
+from vipkv._state import Delivered, FollowState, Position
+from vipkv._sync import Reads, Syncer, Update, Updates
+from vipkv._types import Head, Member, Record
+from vipkv._watch import may_restart, start_feed
+from vipkv.errors import GapError, VipkvError
+from vipkv.v1 import watch_pb2 as pb
+
+
+class Follower:
+    def __init__(self, reads: Reads, user: str, state: FollowState, recent: int) -> None:
+        self._reads = reads
+        self._user = user
+        self._state = state
+        self._recent = recent
+
+    async def run(self, caller: Caller, from_now: bool, on_live: Callable[[], None] | None) -> Updates:
+        start, begun = pb.WatchStart(target=pb.WatchTarget(inbox=self._user)), False
+        while True:
+            feed = None
+            try:
+                async with self._reads.turn:
+                    feed, event = await start_feed(caller, start)
+                begun = True
+                while True:
+                    if event.sync:
+                        async for update in self._catch_up(from_now):
+                            yield update
+                        if on_live:
+                            on_live()
+                    for message in event.changes:
+                        async for update in self._apply(Change._of(message)):
+                            yield update
+                    if event.token:
+                        self._state._token = event.token
+                        self._advance(event.resolved)
+                    feed.consumed(event)
+                    event = await feed.next()
+            except VipkvError as err:
+                # After a gap the tenant has been replaced, and the next catch-up loads everything anew.
+                if not begun or not (isinstance(err, GapError) or may_restart(err, feed is not None)):
+                    raise
+                pause = transient_pause(err)
+            finally:
+                if feed:
+                    feed.stop()
+            await caller.pool.sleep(pause)
+
+    def _syncer(self) -> Syncer:
+        return Syncer(self._reads, self._user, self._state, self._recent)
+
+    def _changed_after(self, stream: str) -> int:
+        return self._state._positions.get(stream, Position()).changed_after
+
+    def _advance(self, resolved: int) -> None:
+        """Note that all changes up to a timestamp have been yielded."""
+        positions = self._state._positions
+        for stream, position in positions.items():
+            changed_after = max(position.changed_after, resolved)
+            positions[stream] = position._replace(changed_after=changed_after)
+            if (d := self._state._delivered.get(stream)) and d.edits:
+                d.edits = {seq: version for seq, version in d.edits.items() if version > changed_after}
+
+    async def _catch_up(self, from_now: bool) -> Updates:
+        state = self._state
+        if from_now and not state._token:  # take the present as the position of each conversation that is new
+            complete = not state._positions
+            async for page in self._reads.inbox(self._user, sync=True, limit=10_000):
+                for entry in page.conversations:
+                    if entry.stream not in state._positions:
+                        yield self._reset(entry.stream, entry.head, entry.member, page.at)
+                complete = complete and not page.next_page  # later pages miss the conversations that move to the front
+                if complete:
+                    state._token = page.token
+            if complete:
+                return
+        async for update in self._filter(self._syncer().run()):
+            yield update
+        self._advance(0)
+
+    def _reset(self, stream: str, head: Head, member: Member, changed_after: int) -> Update:
+        """Start a conversation after its last record and a timestamp."""
+        self._state._positions[stream] = Position(head.epoch, member.first_seq, changed_after)
+        self._state._delivered[stream] = Delivered(head, member, head.last_seq)
+        return Update(stream, head, member, reset=True)
+
+    async def _filter(self, updates: Updates) -> Updates:
+        """Yield the updates of a catch-up, without what has been yielded before."""
+        async for update in updates:
+            stream, head, member = update.stream, update.head, update.member
+            if update.left:
+                for departure in self._leave(stream):
+                    yield departure
+                continue
+            if update.reset:
+                self._state._positions[stream] = Position(head.epoch, member.first_seq, _complete_up_to(update))
+            old = None if update.reset else self._state._delivered.get(stream)
+            d = self._state._delivered[stream] = replace(old, head=head, member=member) if old else Delivered(head, member)
+            records = [record for record in update.records if _take(d, record, self._changed_after(stream))]
+            if records or not old or _visible(old) != _visible(d):
+                yield replace(update, records=records)
+
+    async def _apply(self, change: Change) -> Updates:
+        """Yield a change of the watch, unless a catch-up has read it already."""
+        d = self._state._delivered.get(change.stream)
+        joined = change.member if change.kind == "member" else None
+        if d and change.member and change.version <= d.member.version:
+            return
+        if change.removed:
+            for update in self._leave(change.stream):
+                yield update
+        elif not d or (joined and joined.first_seq != d.member.first_seq):
+            async for update in self._load(change.stream, change.version, joined):
+                yield update
+        elif (records := _apply_to(d, change, self._changed_after(change.stream))) is not None:
+            yield Update(change.stream, d.head, d.member, records)
+
+    async def _load(self, stream: str, version: int, joined: Member | None) -> Updates:
+        """Read a conversation that is new to the state, or in which the member has got another first_seq."""
+        now = await self._reads.history(stream, self._user, before=1)
+        if now and (not joined or now.member.first_seq == joined.first_seq):
+            at = max(version, self._changed_after(stream))
+            async for update in self._filter(self._syncer().update(stream, now.head, now.member, at)):
+                yield update
+            if stream in self._state._delivered:
+                return
+        if joined:  # this membership has ended already; the watch has its records, and then its end
+            yield self._reset(stream, Head(True, joined.first_seq - 1, 1), joined, version)
+
+    def _leave(self, stream: str) -> Iterator[Update]:
+        self._state._delivered.pop(stream, None)
+        if self._state._positions.pop(stream, None) is not None:
+            yield Update(stream, left=True)
+
+
+def _visible(d: Delivered) -> tuple[int, ...]:
+    return d.member.version, d.member.read_seq, d.head.floor_seq, d.head.members
+
+
+def _complete_up_to(first: Update) -> int:
+    """Return a timestamp after which a catch-up finds all that the first page of a conversation lacks."""
+    if not first.records or first.records[-1].seq == first.head.last_seq:
+        return first.head.last_version
+    # The next record may have the same version.
+    return next((record.version - 1 for record in reversed(first.records) if record.state == "appended"), 0)
+
+
+def _take(d: Delivered, record: Record, changed_after: int) -> bool:
+    """Report whether this version of a record has not been yielded yet, and note it."""
+    edited = record.state != "appended" and record.version > max(changed_after, d.edits.get(record.seq, 0))
+    if edited:
+        d.edits[record.seq] = record.version
+    is_new, d.last_seq = record.seq > d.last_seq, max(d.last_seq, record.seq)
+    return is_new or edited
+
+
+def _apply_to(d: Delivered, change: Change, changed_after: int) -> list[Record] | None:
+    """Return the records to yield for a change, or None if it has no effect."""
+    record, member, appended = change.record, change.member, change.kind == "append"
+    if member and change.kind == "member":
+        d.member = replace(member, read_seq=d.member.read_seq)
+        return []
+    if member and member.read_seq > d.member.read_seq:
+        d.member = replace(d.member, read_seq=member.read_seq)
+        return []
+    if change.kind == "truncate" and change.floor_seq > d.head.floor_seq:
+        d.head = replace(d.head, floor_seq=change.floor_seq)
+        return []
+    if not record or record.seq < d.member.first_seq or (appended and record.seq <= d.last_seq) or not _take(d, record, changed_after):
+        return None
+    if record.seq > d.head.last_seq:
+        d.head = replace(d.head, last_seq=record.seq, last_version=change.version)
+    if appended and record.sender == d.member.user:  # the change of the cursor follows, and then has no effect
+        d.member = replace(d.member, read_seq=max(d.member.read_seq, record.seq))
+    return [record] if not change.truncated and record.seq >= d.head.floor_seq else None

@@ -1,0 +1,249 @@
+"""The connections to a cluster's nodes, which all clients from one call of `connect` share."""
+
+import asyncio
+import contextlib
+import ipaddress
+import math
+import os
+import re
+import time
+from collections.abc import Coroutine
+from typing import Any, Generic, TypeVar
+
+import grpc
+from google.protobuf.message import Message
+
+from vipkv._status import from_rpc, invalid
+from vipkv._trust import Address, explain_refusal, fetch_roots
+from vipkv.errors import ClosedError, DeadlineExceededError, UnavailableError
+
+M = TypeVar("M", bound=Message)
+
+_CALLS_MAX = 1000  # a node serves 1,024 calls on a connection, and further ones would wait without an error
+_CONNECT_SECONDS = 10
+_RECONNECT_SECONDS = 0.1  # how long a failure to connect is remembered
+_AVOID_SECONDS = 1  # how long other nodes are preferred to one that has not answered
+_STATE = grpc.ChannelConnectivity
+_CHANNEL_OPTIONS = [
+    ("grpc.max_receive_message_length", 32 << 20),
+    ("grpc.max_send_message_length", 32 << 20),  # enough for a commit of 16 MiB with its framing
+    ("grpc.keepalive_time_ms", 10_000),
+    ("grpc.keepalive_timeout_ms", 5000),
+    ("grpc.http2.max_pings_without_data", 0),
+    ("grpc.enable_retries", 0),
+    ("grpc.enable_http_proxy", 0),
+    ("grpc.service_config_disable_resolution", 1),
+    ("grpc.use_local_subchannel_pool", 1),
+]
+
+
+class Method(Generic[M]):
+    """A unary RPC."""
+
+    def __init__(self, name: str, response: type[M]) -> None:
+        self.path = f"/vipkv.v1.{name}"
+        self.response = response
+
+
+class Connection:
+    """One established connection. It is not used again after it has broken, so a request that found none was not sent."""
+
+    def __init__(self, channel: Any) -> None:
+        self.channel = channel
+        self.calls = 0  # in progress
+        self.closed = False
+        self._stubs: dict[str, Any] = {}
+
+    def is_ready(self) -> bool:
+        return self.channel.get_state() is _STATE.READY
+
+    async def unary(self, method: Method[M], request: Message, header: str, deadline: float) -> M:
+        stub = self._stubs.get(method.path)
+        if stub is None:
+            stub = self.channel.unary_unary(method.path, type(request).SerializeToString, method.response.FromString)
+            self._stubs[method.path] = stub
+        self.calls += 1
+        try:
+            response: M = await stub(request, timeout=max(deadline - time.monotonic(), 0.001), metadata=(("authorization", header),))
+        except grpc.aio.AioRpcError as err:
+            raise from_rpc(err) from None
+        except (asyncio.CancelledError, grpc.aio.UsageError):
+            task = asyncio.current_task()
+            if not self.closed or (task and task.cancelling()):
+                raise
+            raise ClosedError("the client is closed") from None  # that is how gRPC ends the calls of a closed channel
+        finally:
+            self.calls -= 1
+        return response
+
+    async def close(self) -> None:
+        self.closed = True
+        await self.channel.close()
+
+
+class Node:
+    """One endpoint."""
+
+    def __init__(self, address: Address, pool: "Pool") -> None:
+        self.address = address
+        self.last_answer = -math.inf
+        self.avoid_until = 0.0
+        self.connections: list[Connection] = []
+        self._pool = pool
+        self._connecting: asyncio.Task[None] | None = None
+        self._reconnect_at = 0.0
+
+    def available(self) -> Connection | None:
+        for connection in self.connections:
+            if connection.calls < _CALLS_MAX and connection.is_ready():
+                return connection
+        return None
+
+    def connect(self) -> asyncio.Task[None]:
+        """Add a connection. Concurrent callers share the attempt."""
+        if self._connecting is None or (self._connecting.done() and time.monotonic() >= self._reconnect_at):
+            self._connecting = self._pool.spawn(self._connect())
+        return self._connecting
+
+    async def _connect(self) -> None:
+        # A node that is stopping completes the calls in progress, so a connection is closed only after its last one.
+        for spent in [c for c in self.connections if not c.calls and not c.is_ready()]:
+            self.connections.remove(spent)
+            await spent.close()
+        try:
+            async with asyncio.timeout(_CONNECT_SECONDS):
+                self.connections.append(await self._open())
+        except TimeoutError:
+            raise UnavailableError(f"cannot connect to {self.address.name}: no answer") from None
+        except Exception:
+            self._reconnect_at = time.monotonic() + _RECONNECT_SECONDS
+            raise
+
+    async def _open(self) -> Connection:
+        pool, target = self._pool, f"dns:///{self.address.name}"
+        roots = None if pool.plaintext else pool.ca or await fetch_roots(self.address, pool.authority)
+        if roots is None:
+            channel = grpc.aio.insecure_channel(target, _CHANNEL_OPTIONS)
+        else:
+            channel = grpc.aio.secure_channel(target, grpc.ssl_channel_credentials(roots), _CHANNEL_OPTIONS)
+        state = None
+        try:
+            while (state := channel.get_state(try_to_connect=True)) in (_STATE.IDLE, _STATE.CONNECTING):
+                await channel.wait_for_state_change(state)
+        finally:
+            if state is not _STATE.READY:
+                await channel.close()
+        if state is _STATE.READY:
+            return Connection(channel)
+        if roots is not None:
+            await explain_refusal(self.address, roots)
+        raise UnavailableError(f"cannot connect to {self.address.name}")
+
+
+class Clock:
+    """Estimates the cluster's time for request ids, because the cluster refuses an id that is over a second ahead."""
+
+    def __init__(self) -> None:
+        self.offset: float | None = None  # the cluster's time minus time.monotonic()
+        self.asking: asyncio.Task[None] | None = None  # a request for the time
+
+    def observe(self, now_ms: int) -> None:
+        if now_ms > 0:
+            self.offset = now_ms / 1000 - time.monotonic()
+
+    def new_id(self) -> bytes:
+        """Return a UUID of version 7."""
+        now = time.time() if self.offset is None else self.offset + time.monotonic()
+        uuid = bytearray(int(now * 1000).to_bytes(6) + os.urandom(10))
+        uuid[6] = 0x70 | uuid[6] & 0x0F
+        uuid[8] = 0x80 | uuid[8] & 0x3F
+        return bytes(uuid)
+
+
+class Pool:
+    """The nodes of a cluster. Any node serves any call."""
+
+    def __init__(self, endpoints: list[str], plaintext: bool, ca: bytes | None) -> None:
+        if not endpoints:
+            raise invalid("endpoints", "none given: pass them, or set VIPKV_ENDPOINTS")
+        self.plaintext = plaintext
+        self.ca = ca
+        self.authority = ""  # the fingerprint by which nodes are verified; empty until the first credential is known
+        self.clock = Clock()
+        self.closed = False
+        nodes = [Node(_address_of(name, plaintext), self) for name in dict.fromkeys(endpoints)]
+        first = os.urandom(1)[0] % len(nodes)
+        self.nodes = nodes[first:] + nodes[:first]  # in the order in which they are tried
+        self.subscriptions: dict[tuple[Node, str], list[Any]] = {}  # see _watch.py
+        self._tasks: set[asyncio.Task[None]] = set()
+        self._closing: asyncio.Future[None] | None = None
+
+    def pick(self, failures: dict[Node, int], now: float) -> Node:
+        """Return the node at which the call has failed least often, and of those one that has answered lately."""
+        if not failures and now >= self.nodes[0].avoid_until:
+            return self.nodes[0]
+        return min(self.nodes, key=lambda node: (failures.get(node, 0), now < node.avoid_until))
+
+    def avoid(self, node: Node) -> None:
+        """Make further calls begin elsewhere."""
+        node.avoid_until = time.monotonic() + _AVOID_SECONDS
+        if self.nodes[0] is node:
+            self.nodes.append(self.nodes.pop(0))
+
+    def check_open(self) -> None:
+        if self.closed:
+            raise ClosedError("the client is closed")
+
+    def spawn(self, coroutine: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
+        """Start a task that ends at the latest with the pool. Nobody need fetch its error."""
+        task = asyncio.create_task(coroutine)
+        self._tasks.add(task)
+        task.add_done_callback(self._forget)
+        return task
+
+    def _forget(self, task: asyncio.Task[None]) -> None:
+        self._tasks.discard(task)
+        if not task.cancelled():
+            task.exception()
+
+    async def share(self, task: asyncio.Future[None], deadline: float) -> None:
+        """Wait for a task that others may be waiting for too."""
+        await self._wait({task}, deadline - time.monotonic())
+        if not task.done():
+            raise DeadlineExceededError("no answer in time")
+        task.result()
+
+    async def sleep(self, seconds: float) -> None:
+        await self._wait(set(), seconds)
+
+    async def _wait(self, tasks: set[asyncio.Future[None]], seconds: float) -> None:
+        self.check_open()
+        self._closing = self._closing or asyncio.get_running_loop().create_future()
+        await asyncio.wait({*tasks, self._closing}, timeout=max(seconds, 0), return_when=asyncio.FIRST_COMPLETED)
+        self.check_open()
+
+    async def close(self) -> None:
+        if self.closed:
+            return
+        self.closed = True
+        if self._closing:
+            self._closing.set_result(None)
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+        for node in self.nodes[:]:
+            while node.connections:
+                await node.connections.pop().close()
+
+
+def _address_of(name: str, plaintext: bool) -> Address:
+    parts = re.fullmatch(r"(?:\[([0-9a-fA-F:.]+)\]|([\w.-]+)):([0-9]{1,5})", name)
+    if not parts or not 0 < int(parts[3]) < 65536:
+        raise invalid("endpoints", f'"{name}" is not host:port')
+    host = parts[1] or parts[2]
+    loopback = host == "localhost"
+    with contextlib.suppress(ValueError):
+        loopback = ipaddress.ip_address(host).is_loopback
+    if plaintext and not loopback:
+        raise invalid("endpoints", f"{name} is not a loopback address: plaintext is allowed only on this machine")
+    return Address(name, host, int(parts[3]))

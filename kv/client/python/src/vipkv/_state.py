@@ -1,0 +1,129 @@
+"""How far a device's copy of a user's conversations has got."""
+
+import json
+from base64 import b64decode, b64encode
+from dataclasses import dataclass, field
+from datetime import timedelta
+from typing import Any, NamedTuple, Self
+
+from vipkv import _args as args
+from vipkv._status import invalid
+from vipkv._types import Head, Member
+
+
+class Position(NamedTuple):
+    """The default means that the conversation must be loaded anew."""
+
+    epoch: bytes = b""
+    first_seq: int = 0
+    changed_after: int = 0
+
+    def matches(self, head: Head, member: Member) -> bool:
+        return self.epoch == head.epoch and self.first_seq == member.first_seq
+
+
+@dataclass(slots=True)
+class Delivered:
+    """What `follow_inbox` knows of a conversation, besides its position."""
+
+    head: Head
+    member: Member
+    last_seq: int = 0  # the greatest number that was yielded
+    edits: dict[int, int] = field(default_factory=dict)  # by number: the versions that were yielded above changed_after
+
+
+def _encode(value: bytes) -> str:
+    return b64encode(value).decode()
+
+
+def _decode(value: Any) -> bytes:
+    return b"" if value is None else b64decode(value, validate=True)
+
+
+def _number(value: Any) -> int:
+    return args.whole(int(value) if isinstance(value, str) else value, "a number")
+
+
+class SyncState:
+    """The state of `sync`. It never expires, and all SDKs have the same format."""
+
+    def __init__(self) -> None:
+        self._token = b""
+        self._positions: dict[str, Position] = {}
+
+    def dumps(self) -> str:
+        """Return the state as JSON."""
+        return json.dumps(self._fields())
+
+    @classmethod
+    def loads(cls, text: str | bytes) -> Self:
+        """Return the state that `dumps` has written."""
+        state = cls()
+        try:
+            state._load(json.loads(text))
+        except (ValueError, TypeError, KeyError, AttributeError) as err:
+            raise invalid("text", f"is not a stored {cls.__name__}: {err!r}") from None
+        return state
+
+    def _fields(self) -> dict[str, Any]:
+        conversations = {
+            stream: {"epoch": _encode(p.epoch), "first_seq": p.first_seq, "changed_after": str(p.changed_after)}
+            for stream, p in self._positions.items()
+        }
+        return {"token": _encode(self._token), "conversations": conversations}
+
+    def _load(self, fields: Any) -> None:
+        self._token = _decode(fields["token"])
+        for stream, p in (fields["conversations"] or {}).items():
+            self._positions[stream] = Position(_decode(p["epoch"]), _number(p["first_seq"]), _number(p["changed_after"]))
+
+
+class FollowState(SyncState):
+    """The state of `follow_inbox` for one user.
+
+    A stored SyncState, or a state from the Go SDK, can take its place: that loses nothing, but may repeat records.
+    """
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._delivered: dict[str, Delivered] = {}
+
+    def _fields(self) -> dict[str, Any]:
+        followed = {}
+        for stream, d in self._delivered.items():
+            h, m = d.head, d.member
+            followed[stream] = {
+                "head": {
+                    "last_seq": h.last_seq,
+                    "floor_seq": h.floor_seq,
+                    "epoch": _encode(h.epoch),
+                    "last_version": str(h.last_version),
+                    "keep_ms": None if h.keep is None else args.millis(h.keep, "keep"),
+                    "members": h.members,
+                },
+                "member": {
+                    "user": m.user,
+                    "first_seq": m.first_seq,
+                    "read_only": m.read_only,
+                    "data": _encode(m.data),
+                    "read_seq": m.read_seq,
+                    "version": str(m.version),
+                },
+                "last_seq": d.last_seq,
+                "edits": {seq: str(version) for seq, version in d.edits.items()},
+            }
+        return {**super()._fields(), "followed": followed}
+
+    def _load(self, fields: Any) -> None:
+        super()._load(fields)
+        for stream, d in fields.get("followed", {}).items():
+            h, m = d["head"], d["member"]
+            keep = None if h["keep_ms"] is None else timedelta(milliseconds=h["keep_ms"])
+            last_seq, floor_seq, last_version, members = (_number(h[k]) for k in ("last_seq", "floor_seq", "last_version", "members"))
+            first_seq, read_seq, version = (_number(m[k]) for k in ("first_seq", "read_seq", "version"))
+            self._delivered[stream] = Delivered(
+                Head(True, last_seq, floor_seq, _decode(h["epoch"]), last_version, keep, members),
+                Member(args.text(m["user"], "user"), first_seq, bool(m["read_only"]), _decode(m["data"]), read_seq, version),
+                _number(d["last_seq"]),
+                {_number(seq): _number(edit) for seq, edit in d["edits"].items()},
+            )

@@ -1,0 +1,64 @@
+"""Turns gRPC statuses into errors."""
+
+from typing import TypeVar
+
+import grpc
+from google.protobuf.message import DecodeError
+
+from vipkv import errors
+from vipkv.v1 import errors_pb2, status_pb2
+
+E = TypeVar("E", bound=errors.VipkvError)
+
+_CODES: dict[int, str] = {code.value[0]: code.name for code in grpc.StatusCode}
+_BY_CODE = {
+    kind.code: kind
+    for kind in (
+        errors.UnauthenticatedError,
+        errors.PermissionDeniedError,
+        errors.NotFoundError,
+        errors.UnavailableError,
+        errors.DeadlineExceededError,
+    )
+}
+
+
+def with_fields(err: E, **fields: object) -> E:
+    vars(err).update(fields)
+    return err
+
+
+def invalid(field: str, reason: str) -> errors.InvalidArgumentError:
+    return with_fields(errors.InvalidArgumentError(f"{field}: {reason}"), field=field, reason=reason)
+
+
+def from_detail(detail: errors_pb2.ErrorDetail, message: str = "") -> errors.VipkvError | None:
+    """Return the error whose class is named like the detail, or None if this client does not know its kind."""
+    name = detail.WhichOneof("kind")
+    if name is None:
+        return None
+    value = getattr(detail, name)
+    kind: type[errors.VipkvError] = getattr(errors, f"{value.DESCRIPTOR.name}Error")
+    fields = {field.name: getattr(value, field.name) for field in value.DESCRIPTOR.fields}
+    scalars = {key: v for key, v in fields.items() if isinstance(v, int | str | bytes)}
+    return with_fields(kind(message or fields.get("reason") or name), **scalars)
+
+
+def from_code(number: int, message: str) -> errors.VipkvError:
+    code = _CODES.get(number, "UNKNOWN")
+    return with_fields(_BY_CODE.get(code, errors.VipkvError)(message), code=code)
+
+
+def from_rpc(err: grpc.aio.AioRpcError) -> errors.VipkvError:
+    message = err.details() or ""
+    for key, value in err.trailing_metadata() or ():
+        if key != "grpc-status-details-bin":
+            continue
+        try:
+            for packed in status_pb2.Status.FromString(value).details:
+                is_ours = packed.type_url.endswith("/vipkv.v1.ErrorDetail")
+                if is_ours and (typed := from_detail(errors_pb2.ErrorDetail.FromString(packed.value), message)):
+                    return typed
+        except DecodeError as cause:
+            return with_fields(errors.VipkvError(f"the node's error cannot be decoded: {cause}"), code="INTERNAL")
+    return from_code(err.code().value[0], message)

@@ -1,0 +1,264 @@
+"""What callers give and get, and its conversion from and to messages."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from typing import Any, Literal, Self
+
+from vipkv import _args as args
+from vipkv._args import Data, Duration
+from vipkv.v1 import conversations_pb2, kv_pb2, streams_pb2
+
+
+def time_of(version: int) -> int:
+    """Return the time of a version or a timestamp, in milliseconds since 1970."""
+    return version >> 18
+
+
+@dataclass(slots=True)
+class Item:
+    """A key with its value."""
+
+    key: bytes
+    value: bytes
+    version: int
+    """The commit timestamp. 0 for what a transaction reads of its own writes."""
+    expires: datetime | None = None
+
+
+def item_of(key: bytes, message: kv_pb2.Item | kv_pb2.GetResponse) -> Item:
+    expires = message.expires_ms
+    return Item(key, message.value, message.version, args.moment(expires) if expires else None)
+
+
+@dataclass(frozen=True, slots=True)
+class Written:
+    """The outcome of a write."""
+
+    version: int
+    """The commit timestamp."""
+    duplicate: bool
+    """An earlier attempt had made the write."""
+
+
+@dataclass(frozen=True, slots=True)
+class Counted(Written):
+    value: int
+    """The number after the change."""
+
+
+@dataclass(frozen=True, slots=True)
+class Appended(Written):
+    first_seq: int
+    last_seq: int
+    epoch: bytes
+
+    @classmethod
+    def _of(cls, m: streams_pb2.AppendResponse) -> Self:
+        return cls(m.version, m.duplicate, m.first_seq, m.last_seq, m.epoch)
+
+
+@dataclass(frozen=True, slots=True)
+class Committed(Written):
+    appended: list[Appended]
+    """One for each append, in their order."""
+
+
+@dataclass(frozen=True, slots=True)
+class NewRecord:
+    """A record to append. Without a client id, its body alone will do."""
+
+    body: Data
+    client_id: str = ""
+    """If a record with this id is appended to the stream again within 10 minutes, it is stored once."""
+    client_id_time: datetime | None = None
+    """When the client id was made. With it, a record that is too old to be recognised is refused instead of doubled."""
+
+
+NewRecords = Data | NewRecord | Sequence[Data | NewRecord]
+
+
+def record_message(record: Data | NewRecord) -> streams_pb2.Record:
+    if not isinstance(record, NewRecord):
+        return streams_pb2.Record(body=args.data(record, "record"))
+    made = record.client_id_time
+    return streams_pb2.Record(
+        body=args.data(record.body, "body"),
+        client_id=args.text(record.client_id, "client_id"),
+        client_id_ms=0 if made is None else args.time_ms(made, "client_id_time"),
+    )
+
+
+def record_messages(records: NewRecords) -> list[streams_pb2.Record]:
+    single = isinstance(records, str | bytes | bytearray | memoryview) or not isinstance(records, Sequence)
+    given: Any = [records] if single else records
+    return [record_message(record) for record in given]
+
+
+@dataclass(frozen=True, slots=True)
+class Append:
+    """The records for one stream in a commit or in `append_many`."""
+
+    stream: str
+    records: NewRecords
+    expect_last_seq: int | None = None
+    expect_epoch: bytes | None = None
+
+    def _message(self) -> streams_pb2.AppendRequest:
+        last = self.expect_last_seq
+        return streams_pb2.AppendRequest(
+            stream=args.stream(self.stream),
+            records=record_messages(self.records),
+            expect_last_seq=None if last is None else args.whole(last, "expect_last_seq"),
+            expect_epoch=args.opaque(self.expect_epoch, "expect_epoch"),
+        )
+
+
+def append_messages(appends: Sequence[Append]) -> list[streams_pb2.AppendRequest]:
+    return [args.instance(append, Append, "appends")._message() for append in args.several(appends, "appends")]
+
+
+RecordState = Literal["appended", "replaced", "redacted"]
+_STATES: tuple[RecordState, ...] = ("appended", "replaced", "redacted")
+
+
+@dataclass(frozen=True, slots=True)
+class Record:
+    seq: int
+    """From 1, without gaps."""
+    body: bytes
+    client_id: str
+    sender: str
+    """The user who has sent it to a conversation; otherwise empty."""
+    state: RecordState
+    version: int
+    """The commit timestamp of its latest change."""
+    appended: datetime
+    time: datetime
+    """The time to show: its original time if it was imported with one, and otherwise that of its append."""
+
+    @classmethod
+    def _of(cls, m: streams_pb2.Record) -> Self:
+        appended = args.moment(time_of(m.appended_version or m.version))
+        time = args.moment(m.time_ms) if m.time_ms else appended
+        return cls(m.seq, m.body, m.client_id, m.sender, _STATES[m.state], m.version, appended, time)
+
+
+@dataclass(frozen=True, slots=True)
+class Head:
+    """The state of a stream."""
+
+    exists: bool = False
+    last_seq: int = 0
+    floor_seq: int = 0
+    """The first number that can be read."""
+    epoch: bytes = b""
+    """Differs from that of earlier streams with this name."""
+    last_version: int = 0
+    keep: timedelta | None = None
+    """How long records are kept; 0: forever; None: as long as the tenant's default says."""
+    members: int = 0
+
+    @classmethod
+    def _of(cls, m: streams_pb2.HeadResponse) -> Self:
+        keep = timedelta(milliseconds=m.keep_ms) if m.keep_set or m.keep_ms else None
+        return cls(m.exists, m.last_seq, m.floor_seq, m.epoch, m.last_version, keep, m.members)
+
+
+@dataclass(frozen=True, slots=True)
+class Member:
+    """A user's membership in a conversation. `set_members` ignores `read_seq` and `version`."""
+
+    user: str
+    first_seq: int = 0
+    """The first record that the member may see. In `set_members`, 0 means unchanged, or for a new member the next one."""
+    read_only: bool = False
+    data: bytes = b""
+    """At most 256 bytes, which all members can read."""
+    read_seq: int = 0
+    """The last record that the member has read."""
+    version: int = 0
+
+    @classmethod
+    def _of(cls, m: conversations_pb2.Member) -> Self:
+        return cls(m.user, m.first_seq, m.read_only, m.data, m.read_seq, m.version)
+
+
+@dataclass(frozen=True, slots=True)
+class Conversation:
+    """An entry of a user's inbox."""
+
+    stream: str
+    left: bool
+    """Only in a sync: the user is no member any more, and the other fields are empty."""
+    head: Head
+    member: Member
+    unread: int
+    last_record: Record | None
+
+
+@dataclass(frozen=True, slots=True)
+class InboxPage:
+    conversations: list[Conversation]
+    total: int
+    """The number of all the user's conversations."""
+    total_unread: int
+    next_page: bytes
+    """Empty on the last page."""
+    token: bytes
+    at: int
+    """A timestamp from before the first page was read."""
+
+
+@dataclass(frozen=True, slots=True)
+class HistoryPage:
+    records: list[Record]
+    head: Head
+    member: Member
+    resume_seq: int | None
+    """If more records may follow: the `after` of the next page, or with `reverse` its `before`."""
+
+
+@dataclass(frozen=True, slots=True)
+class Put:
+    key: Data
+    value: Data
+    ttl: Duration | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Delete:
+    key: Data
+
+
+@dataclass(frozen=True, slots=True)
+class Add:
+    key: Data
+    by: int
+
+
+@dataclass(frozen=True, slots=True)
+class SetMax:
+    key: Data
+    n: int
+
+
+Mutation = Put | Delete | Add | SetMax
+
+
+@dataclass(frozen=True, slots=True)
+class Condition:
+    """The key must have this version. 0 means that it must not exist."""
+
+    key: Data
+    version: int
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Unchanged:
+    """No key of the span may have been written or deleted after the timestamp `since`."""
+
+    since: int
+    prefix: Data | None = None
+    start: Data | None = None
+    end: Data | None = None

@@ -1,0 +1,188 @@
+"""The client for asyncio. The types of its arguments, results and errors are in the package `vipkv`."""
+
+import os
+import ssl
+from collections.abc import AsyncGenerator, Callable, Iterable
+from typing import NoReturn, Self
+
+from vipkv import _args as args
+from vipkv import _watch
+from vipkv._args import Data, Duration
+from vipkv._caller import Caller, Settings
+from vipkv._changes import Batch, Change, Target, read_changes, target_message
+from vipkv._consume import ChangeConsumer, Options
+from vipkv._consume_records import RecordConsumer
+from vipkv._conversations import AsyncConversations
+from vipkv._credential import Credential
+from vipkv._keys import Keys
+from vipkv._pool import Pool
+from vipkv._status import invalid
+from vipkv._streams import AsyncStreams
+from vipkv._txn import AsyncTx
+from vipkv._types import Record
+from vipkv.v1 import watch_pb2
+
+__all__ = ["AsyncClient", "AsyncConversations", "AsyncStreams", "AsyncTx", "connect"]
+
+_DAY_MS = 86_400_000
+
+
+def connect(
+    endpoints: str | Iterable[str] | None = None,
+    credential: Credential | None = None,
+    *,
+    ca: Data | None = None,
+    plaintext: bool | None = None,
+    timeout: Duration = 10,
+    attempt_timeout: Duration = 1,
+) -> "AsyncClient":
+    """Return a client. It connects with its first call, and from then on belongs to that call's event loop.
+
+    endpoints: host:port of nodes, as a list or with commas. The client uses only these. Default: VIPKV_ENDPOINTS.
+    credential: an API key, a token, or a function that returns one. The client calls the function again when half of a
+        token's time has passed, and when the cluster refuses the credential. Default: VIPKV_CREDENTIAL.
+    ca: certificates in PEM form to trust instead of the cluster's authority, for a proxy that terminates TLS.
+    plaintext: no TLS, for nodes on this machine that were started with --plaintext. Default: VIPKV_PLAINTEXT.
+    timeout: bounds a call with all its retries.
+    attempt_timeout: bounds an attempt while there are other nodes to try. It doubles when all have timed out.
+    """
+    endpoints = os.environ.get("VIPKV_ENDPOINTS", "") if endpoints is None else endpoints
+    names = endpoints.split(",") if isinstance(endpoints, str) else args.several(endpoints, "endpoints")
+    credential = os.environ.get("VIPKV_CREDENTIAL") if credential is None else credential
+    if not credential:
+        raise invalid("credential", "none given: pass it, or set VIPKV_CREDENTIAL")
+    if plaintext is None:
+        plaintext = os.environ.get("VIPKV_PLAINTEXT", "").lower() in ("1", "t", "true")
+    roots = None if ca is None else _checked_roots(args.data(ca, "ca"), plaintext)
+    pool = Pool(
+        [name.strip() for name in names if args.text(name, "endpoints").strip()], args.instance(plaintext, bool, "plaintext"), roots
+    )
+    settings = Settings(_seconds(timeout, "timeout"), _seconds(attempt_timeout, "attempt_timeout"))
+    return AsyncClient(Caller(pool, settings, credential), owns_connections=True)
+
+
+def _seconds(duration: Duration, name: str) -> float:
+    return args.whole(args.millis(duration, name, _DAY_MS), f"{name} in milliseconds", 1, _DAY_MS) / 1000
+
+
+def _checked_roots(ca: bytes, plaintext: bool) -> bytes:
+    if plaintext:
+        raise invalid("ca", "needs TLS")
+    try:
+        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_verify_locations(cadata=ca.decode("ascii", "ignore"))
+    except (ssl.SSLError, ValueError):
+        raise invalid("ca", "must be certificates in PEM form") from None
+    return ca
+
+
+def _consumer_options(cursor: Data, initial_state: bool, limit: int, hold: Duration, resync: bool) -> Options:
+    hold_ms = args.millis(hold, "hold", 7 * _DAY_MS)
+    return Options(args.data(cursor, "cursor"), initial_state, args.whole(limit, "limit", 1, 10_000), hold_ms, resync)
+
+
+class AsyncClient(Keys):
+    """Talks to a cluster as one tenant. It retries each call on other nodes, and each write takes effect at most once.
+
+    A write whose outcome stays unknown fails with an AmbiguousError. A write that is cancelled may have taken effect too.
+    """
+
+    def __init__(self, caller: Caller, owns_connections: bool) -> None:
+        super().__init__(caller)
+        self.streams = AsyncStreams(caller)
+        self.conversations = AsyncConversations(caller)
+        self._owns_connections = owns_connections
+
+    def with_credential(self, credential: Credential) -> "AsyncClient":
+        """Return a client for another credential of the same cluster. It shares the connections, so it needs no close."""
+        return AsyncClient(self._caller.with_credential(credential), owns_connections=False)
+
+    async def changes(
+        self,
+        target: Target,
+        *,
+        token: bytes | None = None,
+        initial_state: bool = False,
+        keys_only: bool = False,
+        limit: int = 1000,
+        wait: Duration = 0,
+        resync: bool = False,
+    ) -> Batch:
+        """Return one batch of changes. Calls that pass on its token return each change exactly once.
+
+        If there is no change, it waits up to `wait` (at most 30 s) for one. With `resync`, a gap gives an empty batch whose
+        token leads to all that exists and was written since the old token.
+        """
+        request = watch_pb2.ChangesRequest(
+            target=target_message(target),
+            token=args.opaque(token, "token"),
+            initial_state=initial_state,
+            keys_only=keys_only,
+            limit=args.positive(limit, "limit", 10_000),
+            wait_ms=args.millis(wait, "wait", 30_000),
+            resync=resync,
+        )
+        return await read_changes(self._caller, request)
+
+    def watch(
+        self, target: Target, *, token: bytes | None = None, initial_state: bool = False, keys_only: bool = False
+    ) -> AsyncGenerator[Batch, None]:
+        """Yield changes as they are committed: from now, after a token, or with `initial_state` after what exists.
+
+        The first batch is empty, and says that the watch has begun. From then on it reconnects by itself. After a reconnect,
+        a watch on several ranges may repeat changes above the last `resolved`. It never skips one, but fails with a GapError.
+        """
+        given = args.opaque(token, "token")
+        start = watch_pb2.WatchStart(target=target_message(target), token=given, initial_state=initial_state, keys_only=keys_only)
+        return _watch.watch(self._caller, start)
+
+    async def consume(
+        self,
+        target: Target,
+        f: Callable[[AsyncTx, list[Change]], object],
+        *,
+        cursor: Data,
+        initial_state: bool = False,
+        limit: int = 100,
+        hold: Duration = 0,
+        resync: bool = False,
+    ) -> NoReturn:
+        """Call `f` with the changes of a target, and commit what it writes to `tx` together with the new position.
+
+        So each change has exactly one effect in the store, even if the consumer crashes or several run with one cursor. `f`
+        may run more than once for a change. The call ends only with an error, such as that of `f`.
+
+        cursor: the key that holds the position. Deleting it resets the consumer.
+        initial_state: a new consumer begins with the keys or records that exist. Otherwise it begins now.
+        hold: how far it may fall behind, running or not: at most 7 days. Default: the setting consumer-hold.
+        resync: after a gap, log a warning and go on with what exists, instead of failing with a GapError.
+        """
+        options = _consumer_options(cursor, initial_state, limit, hold, resync)
+        await ChangeConsumer(self._caller, target_message(target), options, f).run()
+
+    async def consume_records(
+        self,
+        stream: str,
+        f: Callable[[AsyncTx, list[Record]], object],
+        *,
+        cursor: Data,
+        initial_state: bool = False,
+        limit: int = 100,
+        resync: bool = False,
+    ) -> NoReturn:
+        """Like `consume`, for the records of one stream without their later edits.
+
+        It may be stopped for as long as the stream keeps its records. Otherwise it fails with a BelowFloorError.
+        """
+        options = _consumer_options(cursor, initial_state, limit, 0, resync)
+        await RecordConsumer(self._caller, watch_pb2.WatchTarget(stream=args.stream(stream)), options, f).run()
+
+    async def close(self) -> None:
+        """Close the connections. Calls in progress fail. On a client from `with_credential` it does nothing."""
+        if self._owns_connections:
+            await self._caller.pool.close()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()

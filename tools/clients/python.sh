@@ -1,0 +1,67 @@
+# The Python client's part of run.sh.
+py=$cache/python
+
+# python_tools sets $python to an interpreter with the libraries and the tools, which lie beside it or on PATH. It takes the
+# one on PATH if that has them all, and otherwise installs them with micromamba, or else with pip.
+python_tools() {
+	local modules='build, cryptography, grpc_tools, hatchling, mypy, pip, pytest' env=$cache/python-env
+	local packages=(types-protobuf cryptography mypy=1.20 ruff=0.16 pytest hatchling)
+	if command -v ruff >/dev/null && python3 -c "import $modules" 2>/dev/null; then
+		python=python3
+		return
+	elif command -v micromamba >/dev/null; then
+		conda python-env python=3.14 grpcio=1.78 grpcio-tools=1.78 protobuf=6.33 "${packages[@]}" python-build pip
+	else
+		python3 -c 'import sys; sys.exit(sys.version_info < (3, 11))' || fail "Python 3.11 or later, or micromamba, is missing"
+		packages+=(grpcio-tools=1.78 build)
+		if [ "$(cat "$env/installed" 2>/dev/null)" != "${packages[*]}" ]; then
+			python3 -m venv --clear "$env"
+			printf '%s\n' "${packages[@]}" | sed -E 's/=(.*)/==\1.*/' >"$env/requirements.txt"
+			"$env/bin/python" -m pip install --quiet -r "$env/requirements.txt"
+			echo "${packages[*]}" >"$env/installed"
+		fi
+	fi
+	python=$env/bin/python
+	ruff=$env/bin/ruff
+}
+
+python_dist() {
+	local runtime release
+	python_tools
+	rm -rf "$py"/{src,tests} "$out"/vipkv-*.whl
+	mkdir -p "$py"
+	cp -R kv/client/python/{src,tests,README.md} LICENSE "$py"
+	"$python" -m grpc_tools.protoc -I "$work/proto" --python_out="$py/src" --pyi_out="$py/src" "${protos[@]}"
+	touch "$py/src/vipkv/v1/__init__.py"
+	runtime=$(sed -n 's/^# Protobuf Python Version: //p' "$py/src/vipkv/v1/kv_pb2.py")
+	[ -n "$runtime" ] || fail "the stubs do not name their version of protobuf: install grpcio-tools 1.66 or later"
+	# A pseudo-version of Go becomes a development release with the commit's time.
+	release=$(sed -E 's/-(.*\.)?([0-9]{14})-[0-9a-f]{12}$/.dev\2/' <<<"$version")
+	sed "s/^version = .*/version = \"$release\"/; s/\"protobuf>=0\"/\"protobuf>=$runtime\"/" kv/client/python/pyproject.toml >"$py/pyproject.toml"
+	"$python" -m build --no-isolation --wheel --outdir "$out" "$py" >"$work/wheel.log" 2>&1 || { cat "$work/wheel.log"; exit 1; }
+	ls "$out"/vipkv-*.whl
+}
+
+python_lint() (
+	cd "$py"
+	"${ruff:-ruff}" check src tests
+	"${ruff:-ruff}" format --check src tests
+	"$python" -m mypy
+)
+
+# The project gets only the wheel. Its dependencies must be among the installed libraries, which the dry run checks.
+python_install() {
+	local pip=("$python" -m pip install --quiet --no-index --disable-pip-version-check --root-user-action=ignore)
+	"${pip[@]}" --dry-run "$out"/vipkv-*.whl
+	"${pip[@]}" --no-deps --target "$work/project/site" "$out"/vipkv-*.whl
+	cp kv/client/python/tests/*.py "$work/project"
+}
+
+python_test() (
+	python_tools
+	cd "$work/project"
+	files=$(selected test_*.py)
+	[ -z "$files" ] || PYTHONPATH=$PWD/site "$python" -m pytest -q -W error::RuntimeWarning --tb=short $files
+)
+
+python_bench() { (python_tools && cd "$work/project" && PYTHONPATH=$PWD/site "$python" bench.py); }
