@@ -8,7 +8,7 @@ import { test } from 'node:test'
 import { io } from 'socket.io-client'
 import { checkout, demo, dir, leader, open, until } from './cluster.mjs'
 
-const pages = ['kv/client/typescript/README.md']
+const pages = ['README.md', 'kv/client/typescript/README.md', 'docs/develop/typescript.md', 'docs/develop/adapters.md', 'docs/develop/clients.md']
 
 async function freePort() {
   const server = net.createServer().listen(0, '127.0.0.1')
