@@ -59,10 +59,10 @@
 //   - I4. The route cache is a hint: a wrong route may cost an extra network hop, but never causes a wrong answer.
 //     Routes do not overlap.
 //
-// Goroutines and locks. The package starts a goroutine only for Transaction.Progress; the goroutines of the connections
-// belong to gRPC and the packages pipe and dial, and end with Client.Close.
-// routeCache.mu, pool.mu and gate.mu are never held across
-// I/O, except that pool.mu is held while a connection is closed. A Client is safe for concurrent use.
+// Goroutines and locks. The package starts goroutines only for Transaction.Progress and for each call of
+// Watch.Subscribe; the goroutines of the connections belong to gRPC and the packages pipe and dial, and end with
+// Client.Close. routeCache.mu, pool.mu and gate.mu are never held across I/O, except that pool.mu is held while a
+// connection is closed. A Client is safe for concurrent use.
 //
 // How to test it: go test ./kv/client. Package clienttest has an in-memory server that implements the API of
 // proto/vipkv/v1 and can inject faults.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"iter"
 	"maps"
+	"slices"
 
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -20,7 +21,7 @@ const (
 )
 
 // FollowState says how far FollowInbox has got for one user. The zero value is that of a new device. It never expires, and
-// can be stored like a SyncState.
+// can be stored like a SyncState. A state with only the SyncState loses nothing either, but may repeat records.
 type FollowState struct {
 	SyncState
 	Delivered map[string]*Delivered `json:"delivered"` // by stream
@@ -195,7 +196,7 @@ func (f *follower) filter(u Update) error {
 		return f.leave(u.Stream)
 	}
 	if u.Reset {
-		f.state.Conversations[u.Stream] = SyncPosition{Epoch: u.Head.Epoch, FirstSeq: u.Member.FirstSeq}
+		f.state.Conversations[u.Stream] = SyncPosition{Epoch: u.Head.Epoch, FirstSeq: u.Member.FirstSeq, ChangedAfter: completeUpTo(u)}
 	}
 	d := f.state.Delivered[u.Stream]
 	if d == nil || u.Reset {
@@ -215,6 +216,20 @@ func (f *follower) filter(u Update) error {
 		return nil
 	}
 	return f.emit(u)
+}
+
+// completeUpTo returns a timestamp after which a catch-up finds all that the first page of a conversation lacks. Without
+// it, a state that was stored with this page would read the whole history, also what FollowOptions.Recent has left out.
+func completeUpTo(first Update) uint64 {
+	if n := len(first.Records); n == 0 || first.Records[n-1].Seq == first.Head.LastSeq {
+		return first.Head.LastVersion
+	}
+	for _, r := range slices.Backward(first.Records) {
+		if r.State == RecordAppended {
+			return r.Version - 1 // the next record may have the same version
+		}
+	}
+	return 0
 }
 
 // take reports whether this version of a record has not been yielded yet, and notes it.

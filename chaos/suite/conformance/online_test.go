@@ -126,6 +126,17 @@ func following(t tenant) {
 	ada.expect("room unread=3 floor=3 owner [6 bob: holds the loop]",
 		"brief reset unread=0", "brief unread=1 [1 created]", "brief unread=2 [2 bob: inside]", "brief left")
 
+	// A state that is stored with the first page goes on after it, and reads nothing that Recent has left out.
+	_, err = t.c.Recall(ctx, "room", "bob", 4)
+	must(t, err)
+	t.send("room", "bob", "", "newest")
+	recent := &client.FollowState{}
+	for u, err := range t.c.FollowInbox(ctx, "ada", recent, client.FollowOptions{Recent: 1}) {
+		t.expect(outcome(u.Conversation, err)+describeAll(u.Records), "room unread=4[7 bob: newest]")
+		break
+	}
+	t.follow("ada", stored(t, recent), client.FollowOptions{}).expect("live")
+
 	for user, want := range map[string]string{"": "InvalidArgument", "\xff": "InvalidArgument", strings.Repeat("u", 129): "TooLarge"} {
 		t.expect(all(t.c.FollowInbox(ctx, user, &client.FollowState{}, client.FollowOptions{})), want)
 	}
