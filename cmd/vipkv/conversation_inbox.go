@@ -15,22 +15,30 @@ const inboxHelp = `Lists a user's conversations, the one with the newest message
 counts and last messages.
 
 --sync also prints a token. With --since TOKEN, only the conversations that have changed or
-that the user has left are listed, followed by a new token. Tokens never expire.`
+that the user has left are listed, followed by a new token. Tokens never expire.
+
+--follow prints a line for each conversation, and then each new, edited and recalled message
+as it happens, until Ctrl-C. It also prints joins, removals and changes of the unread count.
+After an interruption, it prints what it has missed.`
 
 func newInbox(a *app) *cobra.Command {
 	var user actingUser
 	var since string
 	var limit int
+	var follow bool
 	o := client.InboxOptions{LastRecords: true}
 	c := &cobra.Command{
 		Use: "inbox --user USER", Short: "List a user's conversations with their unread counts", Long: inboxHelp, Args: argsBetween(0, 0),
 		Example: "  vipkv conversation inbox --user bob\n" +
 			"  TOKEN=$(vipkv conversation inbox --user bob --sync --json | jq -r .token)\n" +
-			"  vipkv conversation inbox --user bob --since \"$TOKEN\" --wait 30s",
+			"  vipkv conversation inbox --user bob --since \"$TOKEN\" --wait 30s\n" +
+			"  vipkv conversation inbox --user bob --follow",
 		RunE: func(c *cobra.Command, _ []string) (err error) {
 			f := c.Flags()
 			o.Since, err = base64.RawURLEncoding.DecodeString(since)
 			switch syncs := o.Sync || f.Changed("since"); {
+			case follow && (syncs || f.Changed("wait") || f.Changed("limit")):
+				return usagef("", "--follow begins now, and cannot be combined with --sync, --since, --wait or --limit")
 			case err != nil || f.Changed("since") && since == "":
 				return usagef("--sync prints a token", "--since is not a token of an inbox")
 			case f.Changed("wait") && since == "":
@@ -45,6 +53,9 @@ func newInbox(a *app) *cobra.Command {
 				return err
 			}
 			defer cl.Close()
+			if follow {
+				return a.followInbox(c.Context(), cl, user.name)
+			}
 			var list []client.Conversation
 			var page client.InboxPage
 			if o.Limit = 10_000; limit > 0 {
@@ -69,6 +80,7 @@ func newInbox(a *app) *cobra.Command {
 	f.IntVar(&limit, "limit", 100, "maximum number of conversations; 0: no limit")
 	f.BoolVar(&o.Sync, "sync", false, "list all conversations, and print a token for --since")
 	f.StringVar(&since, "since", "", "list only what has changed after this token")
+	f.BoolVar(&follow, "follow", false, "go on printing the user's messages as they arrive")
 	f.DurationVar(&o.Wait, "wait", 0, "with --since: if nothing has changed, wait this long for a change, at most 30s")
 	return c
 }
