@@ -29,7 +29,7 @@ func TestPublicRoomIsFoundAndReadFromItsBeginning(t *testing.T) {
 	room := ask[string](f, "create", request{User: "Ada", Name: "launch"})
 	f.say("Ada", room, "one")
 	f.hasUnread("Bob", map[string]uint64{general: 1})
-	if calls := append(f.cluster.Calls("List"), f.cluster.Calls("Subscribe")...); len(calls) > 0 {
+	if calls := append(f.cluster.Calls("List"), f.cluster.Calls("Subscribe")...); len(calls) != 1 || !strings.Contains(fmt.Sprint(calls), `inbox:"Bob"`) {
 		t.Errorf("a page has listed or watched rooms: %v", calls)
 	}
 	if d := ask[directory](f, "browse", request{User: "Bob", Name: "l"}); d.More || !slices.Equal(d.Rooms, []listing{{room, 1}}) {

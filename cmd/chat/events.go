@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -9,10 +10,8 @@ import (
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
-// syncWait is the longest time between two events, so that an idle connection stays open.
-const syncWait = 25 * time.Second
-
-// event is what the server pushes to a page. It has one of these groups of fields.
+// event is what the server pushes to a page. It has one of these groups of fields, or none if it only keeps the
+// connection open.
 type event struct {
 	Updates []update `json:"updates,omitempty"`
 	Token   []byte   `json:"token,omitempty"` // for the page's client.SyncState
@@ -35,25 +34,50 @@ type update struct {
 	Position client.SyncPosition `json:"position"` // for the page's client.SyncState
 }
 
-// followInbox delivers what changes in a user's rooms after state, until ctx ends or a call fails. The first event comes
-// without a wait. The page keeps the state, so it can continue on any server, however long it was away.
-func (r rooms) followInbox(ctx context.Context, user string, state client.SyncState, deliver func(event) error) error {
-	for options := (client.SyncOptions{Recent: pageMessages}); ; options.Wait = syncWait {
-		var updates []update
-		for u, err := range r.c.Sync(ctx, user, &state, options) {
-			if err != nil {
-				return err
-			}
-			if validRoom.MatchString(u.Stream) { // other programs may have conversations in this tenant
-				updates = append(updates, update{Room: u.Stream, Left: u.Left, Reset: u.Reset, Unread: u.Unread,
-					First: max(u.Member.FirstSeq, u.Head.FloorSeq), Last: u.Head.LastSeq, Messages: messagesOf(u.Records)})
-			}
-		}
+// followInbox delivers what changes in a user's rooms after from, until ctx ends or a call fails. The first event has all
+// that the page has missed. The page keeps its position, so it can continue on any server, however long it was away.
+//
+// The pages of one server share their calls to the cluster, which sends the server only the messages of its own users.
+func (r rooms) followInbox(ctx context.Context, user string, from client.SyncState, deliver func(event) error) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	state, live := &client.FollowState{SyncState: from}, false
+	var updates []update
+	flush := func() {
 		for i, u := range updates {
 			updates[i].Position = state.Conversations[u.Room]
 		}
 		if err := deliver(event{Updates: updates, Token: state.Token}); err != nil {
-			return err
+			cancel(err)
+		}
+		updates, live = nil, true
+	}
+	for u, err := range r.c.FollowInbox(ctx, user, state, client.FollowOptions{Recent: pageMessages, OnLive: flush}) {
+		if err != nil {
+			return cmp.Or(context.Cause(ctx), err)
+		}
+		if !validRoom.MatchString(u.Stream) { // other programs may have conversations in this tenant
+			continue
+		}
+		updates = append(updates, update{Room: u.Stream, Left: u.Left, Reset: u.Reset, Unread: u.Unread,
+			First: max(u.Member.FirstSeq, u.Head.FloorSeq), Last: u.Head.LastSeq, Messages: messagesOf(u.Records)})
+		if live {
+			flush()
+		}
+	}
+	return nil
+}
+
+// keepOpen delivers empty events until ctx ends, so that no proxy closes an idle connection.
+func keepOpen(ctx context.Context, deliver func(event) error) error {
+	for tick := time.Tick(25 * time.Second); ; {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-tick:
+			if err := deliver(event{}); err != nil {
+				return err
+			}
 		}
 	}
 }

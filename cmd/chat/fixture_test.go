@@ -22,6 +22,7 @@ type fixture struct {
 	rooms
 	t       *testing.T
 	cluster *clienttest.Cluster
+	secret  string
 	url     string
 }
 
@@ -33,8 +34,15 @@ func check(t *testing.T, err error) {
 }
 
 func start(t *testing.T) *fixture {
-	f := &fixture{t: t, cluster: clienttest.Start(t, 1)}
-	c, err := client.Open(t.Context(), client.Options{Endpoints: f.cluster.Endpoints(), Credential: f.cluster.Tenant("acme"), Timeout: time.Minute})
+	cluster := clienttest.Start(t, 1)
+	return (&fixture{t: t, cluster: cluster, secret: cluster.Tenant("acme")}).anotherServer()
+}
+
+// anotherServer starts a server with a client of its own, on the same cluster.
+func (f *fixture) anotherServer() *fixture {
+	t := f.t
+	f = &fixture{t: t, cluster: f.cluster, secret: f.secret}
+	c, err := client.Open(t.Context(), client.Options{Endpoints: f.cluster.Endpoints(), Credential: f.secret, Timeout: time.Minute})
 	check(t, err)
 	t.Cleanup(func() { c.Close() })
 	f.rooms = rooms{c}

@@ -108,6 +108,7 @@ func (s *server) events(w http.ResponseWriter, r *http.Request) {
 	}
 	g, ctx := errgroup.WithContext(r.Context())
 	g.Go(func() error { return tenant.followInbox(ctx, q.User, q.State, deliver) })
+	g.Go(func() error { return keepOpen(ctx, deliver) })
 	if validRoom.MatchString(q.Room) {
 		g.Go(func() error { return tenant.followReceipts(ctx, q.User, q.Room, deliver) })
 	}
