@@ -96,5 +96,23 @@ func Lifecycle() []Mutant {
 					"; MUTANT { report.Tenants[uint32(t)] = uint64(max(r.sizes[t], 0)) } else if held != nil {"},
 			},
 		},
+		{
+			Name:    "deliver-after-removal",
+			Does:    "tells an online user of a removal, and goes on delivering the conversation's messages",
+			Breaks:  "kv/gateway/online I1: at each change, a stream's members are those of that time",
+			Killers: []string{lifecycle},
+			Edits: []Edit{
+				{"kv/gateway/online.feed.applyMember", "f.part(m)", "if !MUTANT { f.part(m) }"},
+			},
+		},
+		{
+			Name:    "lose-first-message",
+			Does:    "does not deliver the first message after a join to a user who is online",
+			Breaks:  "kv/gateway/online I2: a follower gets exactly the user's changes",
+			Killers: []string{lifecycle},
+			Edits: []Edit{
+				{"kv/gateway/online.feed.apply", "c.Record.Seq >= m.firstSeq", "c.Record.Seq > m.firstSeq || c.Record.Seq == m.firstSeq && !MUTANT"},
+			},
+		},
 	}
 }

@@ -51,6 +51,9 @@ func actions() []action {
 		{"read inbox", 8, (*sequence).readInbox},
 		{"sync devices", 16, (*sequence).syncDevices},
 		{"pause devices", 2, (*sequence).pauseDevices},
+		// online.go
+		{"watch inboxes", 3, (*sequence).watchInboxes},
+		{"follow inboxes", 3, (*sequence).followInboxes},
 		// imports.go
 		{"import records", 14, (*sequence).importRecords},
 		// retention.go

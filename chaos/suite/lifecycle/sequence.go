@@ -73,6 +73,7 @@ type sequence struct {
 	watches      []*watch
 	consumers    map[*tenant]*consumer
 	devices      []*device
+	online       []*onlineDevice
 	destinations []*destination
 	keyfiles     keyfiles
 	swept        time.Duration // the time that sweep has let pass

@@ -97,7 +97,7 @@ func testLinks(t *testing.T, shaker *peering.Handshaker, self string) *links {
 }
 
 // threeNodes serves three nodes, with ids from 1, that know each other. No pings have been sent.
-func threeNodes(t *testing.T) (nodes [4]*callee) {
+func threeNodes(t *testing.T, options ...grpc.ServerOption) (nodes [4]*callee) {
 	t.Helper()
 	signer, err := authority.New()
 	if err != nil {
@@ -127,7 +127,7 @@ func threeNodes(t *testing.T) (nodes [4]*callee) {
 			}
 			return c, err
 		}
-		s := grpc.NewServer(grpc.Creds(shaker.Server()))
+		s := grpc.NewServer(append(options, grpc.Creds(shaker.Server()))...)
 		internalpb.RegisterRangesServer(s, n)
 		internalpb.RegisterRelayServer(s, &relayServer{links: n.links})
 		done := make(chan error, 1)
