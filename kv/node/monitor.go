@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"runtime"
+	"runtime/metrics"
 	"strconv"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -26,6 +27,8 @@ func (n *Node) openMonitor() error {
 		ConstLabels: prometheus.Labels{"node": strconv.FormatUint(uint64(n.id.Member.Node), 10),
 			"version": n.cfg.Version, "go": runtime.Version()},
 	}, func() float64 { return 1 }))
+	n.metrics.MustRegister(prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: "vipkv_heap_live_bytes",
+		Help: "Bytes of the Go heap that were in use at the last garbage collection."}, liveHeapBytes))
 	cfg := monitor.Config{Node: n.id.Member.Node, NowMs: n.member.ClusterMs, Store: n.engine.Metrics,
 		HashSecret: n.keyfile.Pepper(), Registerer: n.metrics,
 		OnlineUsers: func() int { return n.watches.Online.Users() }}
@@ -40,6 +43,12 @@ func (n *Node) openMonitor() error {
 	n.monitor.server = &monitor.Server{Local: monitor.New(cfg), Others: n.otherMembers}
 	n.monitor.loops = append(n.monitor.loops, n.monitor.server.Local.Run)
 	return nil
+}
+
+func liveHeapBytes() float64 {
+	sample := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+	metrics.Read(sample)
+	return float64(sample[0].Value.Uint64())
 }
 
 func (n *Node) otherMembers() map[proto.NodeID]func() (grpc.ClientConnInterface, error) {
