@@ -71,6 +71,19 @@ func (d *device) sync(ctx context.Context, phone *client.Client) error {
 	return nil
 }
 
+// serveSocket sends a user's updates to one connection of a gateway, until ctx ends or a write fails.
+func serveSocket(ctx context.Context, c *client.Client, user string, state *client.FollowState, write func(client.Update) error) error {
+	for u, err := range c.FollowInbox(ctx, user, state, client.FollowOptions{Recent: 50}) {
+		if err == nil {
+			err = write(u)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // notify calls push at least once for each message and each member who has not read it yet.
 func notify(ctx context.Context, c *client.Client, push func(user string, message client.Change) error) error {
 	o := client.ConsumeOptions{Cursor: []byte("cursors/push"), InitialState: true}
@@ -159,5 +172,34 @@ func TestExampleChat(t *testing.T) {
 	}
 	if err := d.sync(ctx, bob); err != nil || len(d.messages) > 0 {
 		t.Errorf("a former member's device has %v: %v", d.messages, err)
+	}
+}
+
+func TestExampleGateway(t *testing.T) {
+	c, ctx := open(t, clienttest.Start(t, 3), client.Options{}), t.Context()
+	room, err := directChat(ctx, c, "ada", "bob")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var state client.FollowState
+	var got []string
+	closed := errors.New("the socket is closed")
+	for range 2 { // the second connection goes on after the first
+		err := serveSocket(ctx, c, "bob", &state, func(u client.Update) error {
+			for _, r := range u.Records {
+				got = append(got, string(r.Body))
+			}
+			_, err := c.Send(ctx, room, "ada", client.Record{Body: fmt.Append(nil, "answer ", len(got))}, client.SendOptions{})
+			if err == nil && len(got)%2 == 0 {
+				return closed
+			}
+			return err
+		})
+		if !errors.Is(err, closed) {
+			t.Fatal(err)
+		}
+	}
+	if want := "say hello,answer 1,answer 2,answer 3"; strings.Join(got, ",") != want {
+		t.Errorf("got %q, want %s", got, want)
 	}
 }

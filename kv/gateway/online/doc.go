@@ -22,5 +22,5 @@
 // Each feed has a goroutine, and up to loadersMax more while watches start. tenant.mu guards all state of one tenant, and
 // is not held during a read. Service.Close waits for the goroutines.
 //
-// To test: go test ./kv/gateway/online; go test ./kv/node ./chaos/bubble -run "Online|Follow". Decided in ADR 0072.
+// To test: go test ./kv/gateway/online; go test ./kv/node ./chaos/bubble -run Online. Decided in ADR 0074.
 package online
