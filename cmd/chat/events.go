@@ -70,11 +70,13 @@ func (r rooms) followInbox(ctx context.Context, user string, from client.SyncSta
 
 // keepOpen delivers empty events until ctx ends, so that no proxy closes an idle connection.
 func keepOpen(ctx context.Context, deliver func(event) error) error {
-	for tick := time.Tick(25 * time.Second); ; {
+	ticker := time.NewTicker(25 * time.Second)
+	defer ticker.Stop()
+	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-tick:
+		case <-ticker.C:
 			if err := deliver(event{}); err != nil {
 				return err
 			}
