@@ -62,10 +62,8 @@ test-all: lint test-quick ## the tests that make test leaves out (about an hour;
 	@$(STAGE) chaos-short $(MAKE) chaos-short
 	@$(STAGE) soak-short $(MAKE) soak-short
 
-bench: build build-bench ## run the chat workload and compare with etcd, in an hour (BENCH=-help shows the flags)
-	$(if $(BENCH),,$(MAKE) bench-chat bench-plain)
-	bin/bench $(BENCH)
-	$(if $(BENCH),,$(MAKE) bench-watch)
+bench: build build-bench ## measure, and rewrite the performance page: an hour, as root (BENCH=-help: run bin/bench with these flags instead)
+	$(if $(BENCH),bin/bench $(BENCH),$(MAKE) bench-report)
 
 lint: ## go vet, staticcheck, and the rules of this repository (cmd/internal/tidy)
 	go vet ./...

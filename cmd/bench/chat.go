@@ -63,7 +63,7 @@ func (b *bench) compareChat(ctx context.Context, dir string) (err error) {
 	}
 	data := chat.NewData(b.chat.size, texts)
 	r := &chatReport{
-		Date: time.Now(), Load: loadAverage(), Size: b.chat.size, Messages: data.Messages, DataBytes: data.Bytes,
+		Date: time.Now(), Commit: commitOf(b.vipkvBinary), Load: loadAverage(), Size: b.chat.size, Messages: data.Messages, DataBytes: data.Bytes,
 		CacheBytes: max(data.Bytes/dataPerCache, cacheBytesMin), GeneratedTexts: b.chat.messages == "",
 		Callers: b.chat.callers, WindowSeconds: b.window.Seconds(),
 	}

@@ -14,7 +14,7 @@ import (
 )
 
 // chatWindow is the default of -window for the chat workload. It is long enough to contain compactions.
-const chatWindow = time.Minute
+const chatWindow = 45 * time.Second
 
 // chatOptions are the flags of the chat workload.
 type chatOptions struct {
@@ -30,7 +30,7 @@ type chatOptions struct {
 
 func (c *chatOptions) define(f *flag.FlagSet) {
 	f.BoolVar(&c.on, "chat", false, "measure the chat workload (docs/internals/chat-benchmark.md) instead of the other cells")
-	f.StringVar(&c.systemList, "systems", "vipkv,vipkv-keys,etcd,nats,postgres", "with -chat: the `list` of systems to measure")
+	f.StringVar(&c.systemList, "systems", "vipkv,vipkv-3,vipkv-keys,etcd,nats,postgres", "with -chat: the `list` of systems to measure")
 	f.IntVar(&c.size.Tenants, "tenants", 200, "with -chat: number of tenants")
 	f.IntVar(&c.size.Conversations, "conversations", 100_000, "with -chat: number of conversations")
 	f.IntVar(&c.size.History, "history", 20, "with -chat: mean number of messages in a conversation")
@@ -63,7 +63,7 @@ func (o *options) checkChat(given []string, only *regexp.Regexp) error {
 		named := func(s chatSystem) bool { return s.flag == name }
 		i := slices.IndexFunc(o.chatSystems(), named)
 		if i < 0 || slices.ContainsFunc(c.systems, named) {
-			return fmt.Errorf("-systems has %q: list any of vipkv, vipkv-keys, etcd, nats and postgres, each once", name)
+			return fmt.Errorf("-systems has %q: list any of vipkv, vipkv-3, vipkv-keys, etcd, nats and postgres, each once", name)
 		}
 		c.systems = append(c.systems, o.chatSystems()[i])
 	}

@@ -21,8 +21,9 @@ const (
 
 // chatReport holds the results of the chat workload.
 type chatReport struct {
-	Date time.Time `json:"date"`
-	Load string    `json:"load"` // the machine's load average before the run
+	Date   time.Time `json:"date"`
+	Commit string    `json:"commit"` // see commitOf
+	Load   string    `json:"load"`   // the machine's load average before the run
 	chat.Size
 	Messages       uint64        `json:"messages"`
 	DataBytes      int64         `json:"data_bytes"`
@@ -42,6 +43,9 @@ type chatResult struct {
 	Cells       map[string]figures `json:"cells"`           // one window of each, by name
 	Error       string             `json:"error,omitempty"` // if set, cells may be missing
 }
+
+// isVariant reports whether the system is VIPKV with other ranges or another schema.
+func (s *chatResult) isVariant() bool { return s.System == chatKeys || s.System == chatFewRanges }
 
 func (r *chatReport) subtitle() string {
 	return fmt.Sprintf("%d tenants, %d conversations, %.1f MB of messages, %.1f MB of cache, %d callers, windows of %g s",
@@ -88,7 +92,7 @@ func (r *chatReport) contenders(c chatCell) (ours, fastest *chatResult) {
 		switch {
 		case s.System == chatSubject:
 			ours = s
-		case s.System == chatKeys: // is no peer
+		case s.isVariant(): // is no peer
 		case fastest == nil || s.Cells[c.name][rate] > fastest.Cells[c.name][rate]:
 			fastest = s
 		}
@@ -99,10 +103,10 @@ func (r *chatReport) contenders(c chatCell) (ours, fastest *chatResult) {
 // print prints all figures, and then VIPKV's ratios to the fastest peer.
 func (r *chatReport) print(w io.Writer) {
 	names := []string{rate, p50, p99, deliveryP99, serverCPU, clientCPU, memory, deviceIO, compacted, otherCores, staleReads, failures}
-	fmt.Fprintf(w, "\n| cell    | system     | %s |\n%s|\n", strings.Join(names, " | "), strings.Repeat("|---", len(names)+2))
+	fmt.Fprintf(w, "\n| cell    | system          | %s |\n%s|\n", strings.Join(names, " | "), strings.Repeat("|---", len(names)+2))
 	for _, c := range r.cells() {
 		for _, s := range r.measured(c) {
-			fmt.Fprintf(w, "| %-7s | %-10s |", c.name, s.System)
+			fmt.Fprintf(w, "| %-7s | %-15s |", c.name, s.System)
 			for _, name := range names {
 				text := ""
 				if n, ok := s.Cells[c.name][name]; ok {

@@ -17,11 +17,14 @@ import (
 	"github.com/vipkv/vipkv/kv/client"
 )
 
-// The names of VIPKV's two schemas in the report.
+// The names of VIPKV and its variants in the report.
 const (
-	chatSubject = "VIPKV"      // with conversations
-	chatKeys    = "VIPKV keys" // with cursors in plain keys
+	chatSubject   = "VIPKV"           // with conversations
+	chatFewRanges = "VIPKV, 3 ranges" // with conversations, in fewRanges ranges
+	chatKeys      = "VIPKV keys"      // with cursors in plain keys
 )
+
+const fewRanges = 3
 
 // chatSystem is a system on which the chat workload can run.
 type chatSystem struct {
@@ -48,6 +51,7 @@ func (o *options) chatSystems() []chatSystem {
 	}
 	return []chatSystem{
 		{"vipkv", chatSubject, built("vipkv", o.vipkvBinary), o.startChatVIPKV},
+		{"vipkv-3", chatFewRanges, built("vipkv", o.vipkvBinary), startChatVIPKVFewRanges},
 		{"vipkv-keys", chatKeys, built("vipkv", o.vipkvBinary), o.startChatVIPKVKeys},
 		{"etcd", "etcd", built("etcd", o.etcdBinary), startChatEtcd},
 		{"nats", "NATS", built("nats", o.natsBinary), o.startChatNATS},
@@ -66,12 +70,20 @@ func findBuilt(name, path string) (string, error) {
 
 func (o *options) startChatVIPKV(ctx context.Context, s *chatServers, binary, dir string) error {
 	s.note = "TLS, credentials and encryption"
-	_, _, err := o.openChatVIPKV(ctx, s, binary, dir)
+	_, _, err := openChatVIPKV(ctx, s, binary, dir, o.chat.ranges)
 	return err
 }
 
+func startChatVIPKVFewRanges(ctx context.Context, s *chatServers, binary, dir string) error {
+	if _, _, err := openChatVIPKV(ctx, s, binary, dir, fewRanges); err != nil {
+		return err
+	}
+	s.name = chatFewRanges
+	return nil
+}
+
 func (o *options) startChatVIPKVKeys(ctx context.Context, s *chatServers, binary, dir string) error {
-	store, twoRanges, err := o.openChatVIPKV(ctx, s, binary, dir)
+	store, twoRanges, err := openChatVIPKV(ctx, s, binary, dir, o.chat.ranges)
 	if err != nil {
 		return err
 	}
@@ -81,7 +93,7 @@ func (o *options) startChatVIPKVKeys(ctx context.Context, s *chatServers, binary
 }
 
 // openChatVIPKV starts the nodes, and sets s.store. For twoRanges, see chat.VIPKV.Split.
-func (o *options) openChatVIPKV(ctx context.Context, s *chatServers, binary, dir string) (store *chat.VIPKV, twoRanges float64, err error) {
+func openChatVIPKV(ctx context.Context, s *chatServers, binary, dir string, ranges int) (store *chat.VIPKV, twoRanges float64, err error) {
 	s.cluster, s.vipkv, err = startVIPKV(ctx, binary, dir, 3, fmt.Sprint("cache-bytes=", s.cacheBytes))
 	if err != nil {
 		return nil, 0, err
@@ -94,7 +106,7 @@ func (o *options) openChatVIPKV(ctx context.Context, s *chatServers, binary, dir
 		return nil, 0, err
 	}
 	s.store = store
-	if twoRanges, err = store.Split(ctx, o.chat.ranges); err != nil {
+	if twoRanges, err = store.Split(ctx, ranges); err != nil {
 		return nil, 0, fmt.Errorf("split: %w", err)
 	}
 	return store, twoRanges, s.vipkv.WaitHealthy(ctx, s.vipkv.Len())

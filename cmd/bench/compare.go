@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,9 @@ import (
 // compare measures a cell on both systems, in alternating windows.
 func (b *bench) compare(ctx context.Context, c cell) (result, error) {
 	r := result{Cell: c.String(), cell: c}
+	if b.vipkv.callers != 0 {
+		r.Cell = c.name
+	}
 	if c.name == spread && !b.isSpread {
 		// split passes positions from 0 to defaultKeys. Scale them to account numbers.
 		account := func(i int) string { return accountName(i * accounts / defaultKeys) }
@@ -36,7 +40,7 @@ func (b *bench) compare(ctx context.Context, c cell) (result, error) {
 				servers: s.pids, all: slices.Concat(b.vipkv.pids, b.baseline.pids),
 				dir: filepath.Dir(s.data[0]),
 			}
-			f, err := c.measure(ctx, s, m, b.window)
+			f, err := cell{c.workload, cmp.Or(s.callers, c.callers)}.measure(ctx, s, m, b.window)
 			if err != nil {
 				return r, err
 			}

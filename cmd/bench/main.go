@@ -58,14 +58,15 @@ type options struct {
 	saturateFor             time.Duration
 	watches, http           bool
 	natsBinary, postgresDir string
-	single                  string
+	single, publish         string
 	chat                    chatOptions
 }
 
 func parseFlags(flags *flag.FlagSet, args []string) (o options, err error) {
 	o.chat.define(flags)
 	flags.StringVar(&o.single, "single", "",
-		"measure VIPKV alone in one `case`: ranges (64 against one), keys (2,000,000 against 20,000), idle or conversations")
+		"measure VIPKV alone in one `case`: ranges (64 against one), keys (2,000,000 against 20,000), scale (six nodes against three), idle or conversations")
+	flags.StringVar(&o.publish, "publish", "", "measure nothing: write the results in `directory` to the performance page and the README")
 	flags.StringVar(&o.natsBinary, "nats", "bin/nats-server", "`path` of the nats-server binary")
 	flags.StringVar(&o.postgresDir, "postgres", "", "`directory` of PostgreSQL's initdb (default: Debian's, or that on PATH)")
 	flags.StringVar(&o.vipkvBinary, "vipkv", "bin/vipkv", "`path` of the vipkv binary")
@@ -73,7 +74,7 @@ func parseFlags(flags *flag.FlagSet, args []string) (o options, err error) {
 	flags.StringVar(&o.dir, "dir", "bin", "`directory` for temporary files, on the disk to measure")
 	flags.StringVar(&o.json, "json", "", "write the figures of all windows to `file`")
 	flags.DurationVar(&o.window, "window", 3*time.Second, "duration of a window (one measurement); -chat and -single have their own defaults")
-	flags.IntVar(&o.windows, "windows", 5, "number of windows for each system and cell; 3 with -single ranges and keys")
+	flags.IntVar(&o.windows, "windows", 5, "number of windows for each system and cell; 3 with -single ranges, keys and scale")
 	flags.IntVar(&o.ranges, "ranges", 0, "compare VIPKV with `N` ranges against VIPKV with one range; with -chat: use N ranges, not 64")
 	flags.DurationVar(&o.saturateFor, "saturate", 0,
 		"with -ranges: apply load for this long, and count how often a store is wrongly suspected")
@@ -147,6 +148,9 @@ func run(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	if o.publish != "" {
+		return publish(o.publish, ".")
+	}
 	if err := o.checkOutputs(); err != nil {
 		return err
 	}
@@ -158,7 +162,7 @@ func run(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	r := &report{subject: "VIPKV", Date: time.Now(), Load: loadAverage(), Keys: o.keys}
+	r := &report{subject: "VIPKV", Date: time.Now(), Commit: commitOf(o.vipkvBinary), Load: loadAverage(), Keys: o.keys}
 	fmt.Printf("Load of the machine before: %s\n", r.Load)
 	b := bench{options: o}
 	defer func() { err = errors.Join(err, b.close()) }()
@@ -220,7 +224,7 @@ func (b *bench) start(ctx context.Context, dir string) (err error) {
 	if b.baseline, err = b.startBaseline(ctx, filepath.Join(dir, "peer")); err != nil {
 		return fmt.Errorf("start %s: %w", b.peerName, err)
 	}
-	b.vipkv, b.nodes, err = startVIPKVWithAPI(ctx, b.vipkvBinary, filepath.Join(dir, "vipkv"), 3, b.http)
+	b.vipkv, b.nodes, err = startNodesOfVIPKV(ctx, proc.Options{Binary: b.vipkvBinary, Dir: filepath.Join(dir, "vipkv"), Nodes: 3}, b.http)
 	if err != nil {
 		return fmt.Errorf("start VIPKV: %w", err)
 	}

@@ -13,11 +13,12 @@ import (
 
 // report holds the results of a run.
 type report struct {
-	Date  time.Time `json:"date"`
-	Load  string    `json:"load"` // the machine's load average before the run
-	Peer  string    `json:"peer"` // the name of the baseline
-	Keys  int       `json:"keys"`
-	Cells []result  `json:"cells"`
+	Date   time.Time `json:"date"`
+	Commit string    `json:"commit"` // see commitOf
+	Load   string    `json:"load"`   // the machine's load average before the run
+	Peer   string    `json:"peer"`   // the name of the baseline
+	Keys   int       `json:"keys"`
+	Cells  []result  `json:"cells"`
 
 	subject string // the name of what is compared with the baseline
 }

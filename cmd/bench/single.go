@@ -37,12 +37,14 @@ func (o *options) checkSingle(given []string) error {
 		if workloads = append(workloads, "get"); !slices.Contains(given, "keys") {
 			o.keys = manyKeys
 		}
+	case "scale":
+		workloads = append(workloads, "get")
 	case "idle":
 		window = idleFor
 	case "conversations":
 		window = conversationsWindow
 	default:
-		return errors.New("-single must be ranges, keys, idle or conversations")
+		return errors.New("-single must be ranges, keys, scale, idle or conversations")
 	}
 	if !slices.Contains(given, "window") {
 		o.window = window
@@ -61,6 +63,8 @@ func (b *bench) measureSingle(ctx context.Context, dir string, r *report) error 
 	switch b.single {
 	case "idle":
 		return b.measureIdle(ctx, dir, r)
+	case "scale":
+		return b.measureScale(ctx, dir, r)
 	case "conversations":
 		return b.measureConversations(ctx, dir, r)
 	}
@@ -80,8 +84,7 @@ func (b *bench) measureSingle(ctx context.Context, dir string, r *report) error 
 		return err
 	}
 	if b.ranges > 0 {
-		// split passes positions from 0 to defaultKeys.
-		if err := b.split(ctx, b.ranges, func(i int) string { return keyName(i * b.keys / defaultKeys) }); err != nil {
+		if err := b.splitKeys(ctx, b.ranges); err != nil {
 			return err
 		}
 	}
@@ -98,6 +101,11 @@ func (b *bench) measureSingle(ctx context.Context, dir string, r *report) error 
 	theirs, err := baselineNodes.Ranges(ctx)
 	fmt.Printf("Ranges at the end, with the system's own: %d in %q, %d in %q.\n", len(ours), r.subject, len(theirs), r.Peer)
 	return err
+}
+
+// splitKeys cuts the keys of b.vipkv into n ranges of equal size.
+func (b *bench) splitKeys(ctx context.Context, n int) error {
+	return b.split(ctx, n, func(i int) string { return keyName(i * b.keys / defaultKeys) }) // i is from 0 to defaultKeys
 }
 
 // idleShare is the name of a figure: the processor time of three idle nodes.

@@ -17,17 +17,14 @@ const tenant = "bench"
 
 // startVIPKV starts n nodes in dir, which must exist. Apart from settings, as KEY=VALUE, they have their defaults.
 func startVIPKV(ctx context.Context, binary, dir string, n int, settings ...string) (*cluster, *proc.Cluster, error) {
-	return startVIPKVWithAPI(ctx, binary, dir, n, false, settings...)
+	return startNodesOfVIPKV(ctx, proc.Options{Binary: binary, Dir: dir, Nodes: n, Set: settings}, false)
 }
 
-// startVIPKVWithAPI is like startVIPKV. If api is true, the nodes also serve HTTP/JSON.
-func startVIPKVWithAPI(
-	ctx context.Context, binary, dir string, n int, api bool, settings ...string,
-) (_ *cluster, _ *proc.Cluster, err error) {
-	o := proc.Options{Binary: binary, Dir: dir, Nodes: n, Set: settings}
+// startNodesOfVIPKV starts a cluster with one tenant. If api is true, the nodes also serve HTTP/JSON.
+func startNodesOfVIPKV(ctx context.Context, o proc.Options, api bool) (_ *cluster, _ *proc.Cluster, err error) {
 	var apis []string
 	if api {
-		if apis, err = proc.FreeAddresses(n); err != nil {
+		if apis, err = proc.FreeAddresses(o.Nodes); err != nil {
 			return nil, nil, err
 		}
 		o.Args = func(node int) []string { return []string{"--listen-api", apis[node-1]} }

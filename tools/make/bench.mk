@@ -3,6 +3,16 @@ BENCH ?=
 BASE ?= HEAD~1
 LOAD ?= bin/vipkv bench put --callers 1,64,256
 
+RESULTS := bin/results
+bench-report:
+	rm -rf $(RESULTS) && mkdir -p $(RESULTS)
+	$(MAKE) bench-single CASE=scale BENCH='-json $(RESULTS)/scale.json'
+	$(MAKE) bench-single CASE=ranges BENCH='-json $(RESULTS)/ranges.json'
+	$(MAKE) bench-single CASE=conversations BENCH='-json $(RESULTS)/conversations.json'
+	$(MAKE) bench-plain BENCH='-json $(RESULTS)/plain.json'
+	$(MAKE) bench-chat BENCH='-json $(RESULTS)/chat.json'
+	bin/bench -publish $(RESULTS)
+
 bench-chat: build build-bench ## compare a chat workload with etcd, NATS and PostgreSQL (45 minutes; MESSAGES=FILE: its texts)
 	bin/bench -chat -messages '$(MESSAGES)' $(BENCH)
 
@@ -10,7 +20,7 @@ bench-plain: build build-bench ## compare with an etcd without TLS and authentic
 	bin/bench -peer etcd-plain -only '^(put|get|scan|transfer), (64|256)$$' $(BENCH)
 
 CASE ?= ranges
-bench-single: build build-bench ## measure VIPKV alone: CASE=ranges (64 against one), keys (2,000,000 against 20,000) or idle
+bench-single: build build-bench ## measure VIPKV alone: CASE=ranges (64 against one), keys (2,000,000 against 20,000), scale (six nodes against three) or idle
 	bin/bench -single $(CASE) $(BENCH)
 
 bench-conversations: build ## compare sends with appends, a split tenant with a whole one, and two sizes of inbox (two minutes)
@@ -89,6 +99,6 @@ cpu: ## compare the processor time of a put and a get with that of an earlier co
 load: build ## measure a running cluster (LOAD="bin/vipkv bench ...": another command)
 	$(LOAD)
 
-.PHONY: bench-conversations bench-chat bench-plain bench-single bench-watch bench-http bench-all bench-contention bench-growth bench-saturated \
+.PHONY: bench-report bench-conversations bench-chat bench-plain bench-single bench-watch bench-http bench-all bench-contention bench-growth bench-saturated \
 	bench-others bench-large bench-planner bench-restore bench-repair bench-backup bench-monitor bench-scrub bench-restart \
 	bench-backup-memory bench-console build-bench density neighbour cpu load

@@ -1,0 +1,90 @@
+package main
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// writeResults writes the reports of a run, after change has edited them.
+func writeResults(t *testing.T, change func(*results)) (dir string) {
+	pair := func(cell string) report {
+		return report{Commit: "0123abcd", Cells: []result{{Cell: cell,
+			VIPKV: []figures{{rate: 12345, p99: 7}}, Peer: []figures{{rate: 4115, p99: 21}}}}}
+	}
+	r := &results{chat: chatReport{Commit: "0123abcd"}, plain: pair("put, 64"), ranges: pair("put, 64"), scale: pair("put"), conversations: pair("send")}
+	for i, name := range []string{chatSubject, chatFewRanges, chatKeys, "PostgreSQL"} {
+		s := &chatResult{System: name, Cells: map[string]figures{}}
+		for _, c := range chatCells() {
+			s.Cells[c.name] = figures{rate: float64(1000 * (i + 1)), p99: 50}
+		}
+		r.chat.Systems = append(r.chat.Systems, s)
+	}
+	change(r)
+	dir = t.TempDir()
+	for name, report := range map[string]any{"chat": r.chat, "plain": r.plain, "ranges": r.ranges, "scale": r.scale, "conversations": r.conversations} {
+		if err := writeJSON(filepath.Join(dir, name+".json"), report); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return dir
+}
+
+// copyDocuments copies the repository's own pages, so a page that loses a marker fails the tests.
+func copyDocuments(t *testing.T) (root string, read func() string) {
+	root = t.TempDir()
+	if err := os.MkdirAll(filepath.Join(root, filepath.Dir(performancePage)), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	readIn := func(root, name string) []byte {
+		text, err := os.ReadFile(filepath.Join(root, name))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return text
+	}
+	for _, name := range []string{performancePage, readmeFile} {
+		if err := os.WriteFile(filepath.Join(root, name), readIn("../..", name), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return root, func() string { return string(readIn(root, performancePage)) + string(readIn(root, readmeFile)) }
+}
+
+func TestPublish(t *testing.T) {
+	root, read := copyDocuments(t)
+	dir := writeResults(t, func(*results) {})
+	if err := publish(dir, root); err != nil {
+		t.Fatal(err)
+	}
+	first := read()
+	for _, want := range []string{
+		"at commit 0123abcd", "| chat: all together | ops/s | 1,000 | 2,000 | 3,000 | 4,000 |", "| put, 64 | 12,345 | 4,115 | 3.00 | 7.00 | 21.0 |",
+		"| operations a second | 1,000 | 4,000 |", "| put |\n|---|\n| 3.0 |",
+	} {
+		if !strings.Contains(first, want) {
+			t.Errorf("the documents lack %q", want)
+		}
+	}
+	if err := publish(dir, root); err != nil || read() != first {
+		t.Errorf("a second run has changed the documents, or failed: %v", err)
+	}
+}
+
+func TestPublishRefusesDoubtfulResults(t *testing.T) {
+	for want, change := range map[string]func(*results){
+		"names no commit":        func(r *results) { r.chat.Commit = "" },
+		"is of the commit":       func(r *results) { r.scale.Commit = "89abcdef" },
+		"lacks results of":       func(r *results) { delete(r.chat.Systems[1].Cells, "send") },
+		"failed operations":      func(r *results) { r.plain.Cells[0].Peer[0][failures] = 1 },
+		"beside other work":      func(r *results) { r.ranges.Cells[0].Peer[0][otherCores] = 1 },
+		"chat.json was measured": func(r *results) { r.chat.Systems[0].Cells[chatHeadline][otherCores] = 1 },
+	} {
+		root, read := copyDocuments(t)
+		before := read()
+		if err := publish(writeResults(t, change), root); err == nil || !strings.Contains(err.Error(), want) || read() != before {
+			t.Errorf("got %v, want %q and unchanged documents", err, want)
+		}
+	}
+}
