@@ -54,7 +54,7 @@ type options struct {
 	cells                   []cell
 	window                  time.Duration // the duration of each window
 	keys, restartGiB        int
-	windows, ranges         int
+	windows, ranges, users  int
 	saturateFor             time.Duration
 	watches, http           bool
 	natsBinary, postgresDir string
@@ -65,8 +65,9 @@ type options struct {
 func parseFlags(flags *flag.FlagSet, args []string) (o options, err error) {
 	o.chat.define(flags)
 	flags.StringVar(&o.single, "single", "",
-		"measure VIPKV alone in one `case`: ranges (64 against one), keys (2,000,000 against 20,000), scale (six nodes against three), idle or conversations")
+		"measure VIPKV alone in one `case`: ranges (64 against one), keys (2,000,000 against 20,000), scale (six nodes against three), idle, conversations or online")
 	flags.StringVar(&o.publish, "publish", "", "measure nothing: write the results in `directory` to the performance page and the README")
+	flags.IntVar(&o.users, "users", onlineUsers, "with -single online: number of users, a multiple of 100")
 	flags.StringVar(&o.natsBinary, "nats", "bin/nats-server", "`path` of the nats-server binary")
 	flags.StringVar(&o.postgresDir, "postgres", "", "`directory` of PostgreSQL's initdb (default: Debian's, or that on PATH)")
 	flags.StringVar(&o.vipkvBinary, "vipkv", "bin/vipkv", "`path` of the vipkv binary")

@@ -43,8 +43,12 @@ func (o *options) checkSingle(given []string) error {
 		window = idleFor
 	case "conversations":
 		window = conversationsWindow
+	case "online":
+		if window = onlineWindow; o.users <= 0 || o.users%usersPerBlock != 0 {
+			return fmt.Errorf("-users must be a positive multiple of %d", usersPerBlock)
+		}
 	default:
-		return errors.New("-single must be ranges, keys, scale, idle or conversations")
+		return errors.New("-single must be ranges, keys, scale, idle, conversations or online")
 	}
 	if !slices.Contains(given, "window") {
 		o.window = window
@@ -67,6 +71,8 @@ func (b *bench) measureSingle(ctx context.Context, dir string, r *report) error 
 		return b.measureScale(ctx, dir, r)
 	case "conversations":
 		return b.measureConversations(ctx, dir, r)
+	case "online":
+		return b.measureOnline(ctx, dir, r)
 	}
 	var settings []string
 	baselineKeys := b.keys

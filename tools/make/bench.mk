@@ -27,6 +27,10 @@ bench-conversations: build ## compare sends with appends, a split tenant with a 
 	cd cmd/bench && go build -o ../../bin/bench .
 	bin/bench -single conversations $(BENCH)
 
+bench-online: build ## measure delivery, sends, memory and a node's kill with 50,000 users online (ten minutes)
+	cd cmd/bench && go build -o ../../bin/bench .
+	bin/bench -single online $(BENCH)
+
 bench-watch: build build-bench ## compare watches with those of etcd (three minutes)
 	bin/bench -watches -keys 10000 $(BENCH)
 
@@ -99,6 +103,6 @@ cpu: ## compare the processor time of a put and a get with that of an earlier co
 load: build ## measure a running cluster (LOAD="bin/vipkv bench ...": another command)
 	$(LOAD)
 
-.PHONY: bench-report bench-conversations bench-chat bench-plain bench-single bench-watch bench-http bench-all bench-contention bench-growth bench-saturated \
+.PHONY: bench-report bench-conversations bench-online bench-chat bench-plain bench-single bench-watch bench-http bench-all bench-contention bench-growth bench-saturated \
 	bench-others bench-large bench-planner bench-restore bench-repair bench-backup bench-monitor bench-scrub bench-restart \
 	bench-backup-memory bench-console build-bench density neighbour cpu load

@@ -1,0 +1,133 @@
+package main
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/vipkv/vipkv/chaos/observe"
+	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/wait"
+)
+
+// catchUpTimeout bounds the wait for all users of a gateway.
+const catchUpTimeout = 10 * time.Minute
+
+// gateway follows the inboxes of the first users with one client, as the server of a chat does.
+type gateway struct {
+	client   *client.Client
+	users    int
+	catchUps atomic.Int64
+
+	mu        sync.Mutex
+	latencies []float64 // of the deliveries of the current window, in milliseconds
+	failure   error     // of a loop
+}
+
+// whileOnline brings the first users online, calls f, and returns when the nodes have noticed that they have left.
+func (o *onlineRun) whileOnline(ctx context.Context, users int, f func(*gateway) error) error {
+	g := &gateway{client: o.client, users: users}
+	online, goOffline := context.WithCancel(ctx)
+	var loops sync.WaitGroup
+	began := time.Now()
+	for user := range users {
+		loops.Go(func() { g.follow(online, userName(user)) })
+	}
+	err := g.awaitCatchUps(ctx, int64(users))
+	if took := time.Since(began); err == nil {
+		if fmt.Printf("%d users are live after %.1f s.\n", users, took.Seconds()); users == o.users && o.firstStart == 0 {
+			o.firstStart = took
+		}
+		err = f(g)
+	}
+	goOffline()
+	loops.Wait()
+	return errors.Join(err, g.failure, wait.Real{}.Sleep(ctx, time.Second))
+}
+
+func (g *gateway) follow(ctx context.Context, user string) {
+	o := client.FollowOptions{FromNow: true, OnLive: func() { g.catchUps.Add(1) }}
+	for u, err := range g.client.FollowInbox(ctx, user, &client.FollowState{}, o) {
+		now := time.Now()
+		g.mu.Lock()
+		if err != nil && ctx.Err() == nil {
+			g.failure = fmt.Errorf("follow %s: %w", user, err)
+		}
+		for _, r := range u.Records {
+			g.latencies = append(g.latencies, now.Sub(time.Unix(0, int64(binary.BigEndian.Uint64(r.Body)))).Seconds()*1000)
+		}
+		g.mu.Unlock()
+	}
+}
+
+func (g *gateway) awaitCatchUps(ctx context.Context, n int64) (err error) {
+	done := observe.Poll(ctx, catchUpTimeout, func() bool {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		err = g.failure
+		return err != nil || g.catchUps.Load() >= n
+	})
+	if !done {
+		return errors.Join(ctx.Err(), fmt.Errorf("%d users are not live", n-g.catchUps.Load()))
+	}
+	return err
+}
+
+// send sends a message that holds the time at which it was due, to a conversation whose members are all online.
+func (g *gateway) send(ctx context.Context, due time.Time) error {
+	room, body := rand.IntN(g.users), make([]byte, messageBytes)
+	binary.BigEndian.PutUint64(body, uint64(due.UnixNano()))
+	_, err := g.client.Send(ctx, roomName(room), roomMember(room, rand.IntN(roomSize)), client.Record{Body: body}, client.SendOptions{})
+	return err
+}
+
+// measureDelivery measures the time from each send to each of its deliveries. The first window only warms up.
+func (g *gateway) measureDelivery(ctx context.Context, windows int, d time.Duration) (all []figures, _ error) {
+	for range 1 + windows {
+		sending, stop := context.WithTimeout(ctx, d)
+		sent, failed := sendAtRate(sending, sendRate, func(due time.Time) error { return g.send(ctx, due) })
+		stop()
+		observe.Poll(ctx, hangTimeout, func() bool {
+			g.mu.Lock()
+			defer g.mu.Unlock()
+			return len(g.latencies) >= sent*roomSize
+		})
+		g.mu.Lock()
+		got := g.latencies
+		g.latencies = nil
+		g.mu.Unlock()
+		if len(got) == 0 || ctx.Err() != nil {
+			return nil, errors.Join(ctx.Err(), errors.New("no message was delivered"))
+		}
+		slices.Sort(got)
+		all = append(all, figures{p50: got[len(got)/2], p99: got[len(got)*99/100],
+			failures: float64(failed + max(sent*roomSize-len(got), len(got)-sent*roomSize))})
+	}
+	all[1][failures] += all[0][failures]
+	return all[1:], nil
+}
+
+// sendAtRate calls send at a fixed rate until ctx ends, whether or not earlier calls have returned, and then waits for them.
+func sendAtRate(ctx context.Context, perSecond int, send func(due time.Time) error) (sent, failed int) {
+	var calls sync.WaitGroup
+	var failures atomic.Int64
+	for began := time.Now(); ; sent++ {
+		due := began.Add(time.Duration(sent) * time.Second / time.Duration(perSecond))
+		if (wait.Real{}).Sleep(ctx, time.Until(due)) != nil || ctx.Err() != nil {
+			break
+		}
+		calls.Go(func() {
+			if send(due) != nil {
+				failures.Add(1)
+			}
+		})
+	}
+	calls.Wait()
+	return sent - int(failures.Load()), int(failures.Load())
+}
