@@ -22,11 +22,14 @@ import (
 )
 
 const (
-	costsFile = "testdata/costs.json"
+	costsFile   = "testdata/costs.json"
+	seeksMetric = "vipkv_store_seeks_total"
 	// costsEnv makes TestCosts write costsFile instead of comparing with it.
 	costsEnv = "VIPKV_WRITE_COSTS"
 	// runs is how often TestCosts runs each operation, one after the other.
 	runs = 300
+	// parts is the number of parts into which the runs are divided to count seeks.
+	parts = 3
 	// roomCount is the number of conversations.
 	roomCount = 10
 	// pageRecords is the length of a conversation at the start. It is at least runs/roomCount.
@@ -63,7 +66,7 @@ func (o *odometer) read() (c cost) {
 	metrics, err := o.Metrics(o.t.Context())
 	must(o.t, err)
 	for name, figure := range map[string]*float64{"vipkv_raftstore_messages_received_total": &c.Messages,
-		"vipkv_store_rows_written_total": &c.Rows, "vipkv_store_seeks_total": &c.Seeks} {
+		"vipkv_store_rows_written_total": &c.Rows, seeksMetric: &c.Seeks} {
 		if *figure = metrics[name]; *figure == 0 {
 			o.t.Fatalf("the nodes do not count %s", name)
 		}
@@ -74,20 +77,41 @@ func (o *odometer) read() (c cost) {
 	return c
 }
 
+// medianSeeks returns the seeks during the median one of the parts of a period. Garbage collection walks over all keys
+// once a minute, and would distort a mean.
+func (o *odometer) medianSeeks(run func(part int)) float64 {
+	o.t.Helper()
+	read := func() float64 {
+		metrics, err := o.Metrics(o.t.Context())
+		must(o.t, err)
+		return metrics[seeksMetric]
+	}
+	seeks, before := make([]float64, parts), read()
+	for part := range seeks {
+		run(part)
+		after := read()
+		seeks[part], before = after-before, after
+	}
+	slices.Sort(seeks)
+	return seeks[parts/2]
+}
+
 // measure returns the cost of one run of do, without what the cluster does anyway in the same time.
 func (o *odometer) measure(do func(i int) error) cost {
 	o.t.Helper()
 	took := make([]time.Duration, runs)
 	began, before := time.Now(), o.read()
-	for i := range took {
-		from := time.Now()
-		must(o.t, do(i))
-		took[i] = time.Since(from)
-	}
+	busySeeks := o.medianSeeks(func(part int) {
+		for i := part * runs / parts; i < (part+1)*runs/parts; i++ {
+			from := time.Now()
+			must(o.t, do(i))
+			took[i] = time.Since(from)
+		}
+	})
 	time.Sleep(100 * time.Millisecond) // followers and background work finish
 	busy := time.Since(began)
 	between := o.read()
-	time.Sleep(busy)
+	idleSeeks := o.medianSeeks(func(int) { time.Sleep(busy / parts) })
 	after := o.read()
 	slices.Sort(took)
 	each := func(a, b, c float64) float64 { return max(0, math.Round(((b-a)-(c-b))*10/runs)/10) }
@@ -97,7 +121,7 @@ func (o *odometer) measure(do func(i int) error) cost {
 		Syncs:       each(before.Syncs, between.Syncs, after.Syncs),
 		Messages:    each(before.Messages, between.Messages, after.Messages),
 		Rows:        each(before.Rows, between.Rows, after.Rows),
-		Seeks:       each(before.Seeks, between.Seeks, after.Seeks),
+		Seeks:       max(0, math.Round((busySeeks-idleSeeks)*10*parts/runs)/10),
 		Allocations: math.Round(each(before.Allocations, between.Allocations, after.Allocations)),
 	}
 }

@@ -24,6 +24,19 @@ func (c *Cluster) Metrics(ctx context.Context) (map[string]float64, error) {
 	return sums, nil
 }
 
+// Metric returns the value of a node's metric that has no labels.
+func (c *Cluster) Metric(ctx context.Context, n int, name string) (float64, error) {
+	all := map[string]float64{}
+	if err := c.addMetrics(ctx, n, all); err != nil {
+		return 0, fmt.Errorf("read the metrics of node %d: %w", n, err)
+	}
+	value, ok := all[name]
+	if !ok {
+		return 0, fmt.Errorf("node %d has no metric %s", n, name)
+	}
+	return value, nil
+}
+
 func (c *Cluster) addMetrics(ctx context.Context, n int, sums map[string]float64) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+c.hostPort(n, httpPort)+"/metrics", nil)
 	if err != nil {
