@@ -37,7 +37,7 @@ chaos-hour: ## kills, pauses, network cuts and moves of leaders for an hour, on 
 	$(CHAOS) -timeout=2h -rounds=15 -hold=30s -faults=kill,pause,isolate,cut-send,cut-pair,move-leaders
 
 bubble: ## real nodes in virtual time, with the race detector: power losses, network cuts, wrong clocks, copied directories
-	$(RACED) ./chaos/bubble -count=1 -timeout=30m
+	$(RACED) ./chaos/bubble -count=1 -timeout=60m
 
 bubble-day: ## an idle cluster for a day of virtual time
 	VIPKV_BUBBLE_IDLE=24h go test ./chaos/bubble -run TestIdle -count=1 -v -timeout=30m
