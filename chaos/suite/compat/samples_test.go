@@ -103,6 +103,7 @@ func openSample(t *testing.T, archive string) {
 		for _, tenant := range c.Tenants {
 			c.reader(t, tenant).checkRetries()
 		}
+		time.Sleep(5 * time.Second) // the new placement driver reports what the cluster survives
 		checkMetrics(t, c.Metrics, c.scrape(t))
 		if c.Format >= version.Custody {
 			checkRotatedKeys(t, admin)
