@@ -187,21 +187,24 @@ func (r *replica) sendGathered() {
 // the previous call is still not committed. The driver calls it when Effects.CheckGathered asks for that.
 func (c *Core) CheckGathered() {
 	c.guard(func() {
-		c.gatherers = slices.DeleteFunc(c.gatherers, func(r *replica) bool {
-			g := &r.gathering
-			if !r.dropped && g.message != nil && g.awaited > r.raftStatus.HardState.GetCommit() {
-				fault.Reached("spare-needed")
-				r.sendGathered()
-				if pair, ok := r.followerPair(); ok && c.races[pair] != nil {
-					c.races[pair].begin(c.ticks + 2)
-				}
-			}
-			g.awaited, r.gathers = r.log.last, !r.dropped && g.message != nil
-			if !r.gathers {
-				g.awaited = 0
-			}
-			return !r.gathers
-		})
+		c.gatherers = slices.DeleteFunc(c.gatherers, (*replica).checkGathered)
 		c.eff.CheckGathered = len(c.gatherers) > 0
 	})
+}
+
+// checkGathered is CheckGathered for one leader. It reports whether the leader holds nothing back any more.
+func (r *replica) checkGathered() (done bool) {
+	g := &r.gathering
+	if !r.dropped && g.message != nil && g.awaited > r.raftStatus.HardState.GetCommit() {
+		fault.Reached("spare-needed")
+		r.sendGathered()
+		if pair, ok := r.followerPair(); ok && r.c.races[pair] != nil {
+			r.c.races[pair].begin(r.c.ticks + 2)
+		}
+	}
+	g.awaited, r.gathers = r.log.last, !r.dropped && g.message != nil
+	if !r.gathers {
+		g.awaited = 0
+	}
+	return !r.gathers
 }
