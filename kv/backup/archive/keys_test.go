@@ -119,7 +119,7 @@ func TestEachObjectThatFormat1ReadsHasANewerFormat(t *testing.T) {
 			t.Errorf("%s is %.20q", name, files[name])
 		}
 	}
-	newer := bytes.Replace(withHeader(nil), []byte(" 2 "), []byte(" 4 "), 1)
+	newer := bytes.Replace(withHeader(nil), []byte(" 2 "), []byte(" 9 "), 1)
 	must(t, f.store.Put(t.Context(), folder{to: day(3)}.manifest(), newer))
 	_, listing := f.Catalog(t.Context())
 	_, running := f.Tips(t.Context(), "cluster", nil)
