@@ -28,8 +28,8 @@ const (
 	costsEnv = "VIPKV_WRITE_COSTS"
 	// runs is how often TestCosts runs each operation, one after the other.
 	runs = 300
-	// parts is the number of parts into which the runs are divided to count seeks.
-	parts = 3
+	// parts is the number of parts into which the runs are divided to count seeks and allocations.
+	parts = 5
 	// roomCount is the number of conversations.
 	roomCount = 10
 	// pageRecords is the length of a conversation at the start. It is at least runs/roomCount.
@@ -66,34 +66,39 @@ func (o *odometer) read() (c cost) {
 	metrics, err := o.Metrics(o.t.Context())
 	must(o.t, err)
 	for name, figure := range map[string]*float64{"vipkv_raftstore_messages_received_total": &c.Messages,
-		"vipkv_store_rows_written_total": &c.Rows, seeksMetric: &c.Seeks} {
+		"vipkv_store_rows_written_total": &c.Rows} {
 		if *figure = metrics[name]; *figure == 0 {
 			o.t.Fatalf("the nodes do not count %s", name)
 		}
 	}
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
-	c.Allocations, c.Syncs = float64(m.Mallocs), float64(o.syncs.Load())
+	c.Syncs = float64(o.syncs.Load())
 	return c
 }
 
-// medianSeeks returns the seeks during the median one of the parts of a period. Garbage collection walks over all keys
-// once a minute, and would distort a mean.
-func (o *odometer) medianSeeks(run func(part int)) float64 {
+// quietest returns the fewest seeks and the fewest allocations during any of the parts of a period. Background work, such as
+// the walks of garbage collection, comes in bursts that would distort a mean.
+func (o *odometer) quietest(run func(part int)) (seeks, allocations float64) {
 	o.t.Helper()
 	read := func() float64 {
 		metrics, err := o.Metrics(o.t.Context())
 		must(o.t, err)
 		return metrics[seeksMetric]
 	}
-	seeks, before := make([]float64, parts), read()
-	for part := range seeks {
+	seeks, allocations = math.Inf(1), math.Inf(1)
+	for part, before := 0, read(); part < parts; part++ {
+		from := mallocs()
 		run(part)
+		allocations = min(allocations, mallocs()-from)
 		after := read()
-		seeks[part], before = after-before, after
+		seeks, before = min(seeks, after-before), after
 	}
-	slices.Sort(seeks)
-	return seeks[parts/2]
+	return seeks, allocations
+}
+
+func mallocs() float64 {
+	var m runtime.MemStats
+	runtime.ReadMemStats(&m)
+	return float64(m.Mallocs)
 }
 
 // measure returns the cost of one run of do, without what the cluster does anyway in the same time.
@@ -101,7 +106,7 @@ func (o *odometer) measure(do func(i int) error) cost {
 	o.t.Helper()
 	took := make([]time.Duration, runs)
 	began, before := time.Now(), o.read()
-	busySeeks := o.medianSeeks(func(part int) {
+	busySeeks, busyAllocations := o.quietest(func(part int) {
 		for i := part * runs / parts; i < (part+1)*runs/parts; i++ {
 			from := time.Now()
 			must(o.t, do(i))
@@ -111,7 +116,7 @@ func (o *odometer) measure(do func(i int) error) cost {
 	time.Sleep(100 * time.Millisecond) // followers and background work finish
 	busy := time.Since(began)
 	between := o.read()
-	idleSeeks := o.medianSeeks(func(int) { time.Sleep(busy / parts) })
+	idleSeeks, idleAllocations := o.quietest(func(int) { time.Sleep(busy / parts) })
 	after := o.read()
 	slices.Sort(took)
 	each := func(a, b, c float64) float64 { return max(0, math.Round(((b-a)-(c-b))*10/runs)/10) }
@@ -122,7 +127,7 @@ func (o *odometer) measure(do func(i int) error) cost {
 		Messages:    each(before.Messages, between.Messages, after.Messages),
 		Rows:        each(before.Rows, between.Rows, after.Rows),
 		Seeks:       max(0, math.Round((busySeeks-idleSeeks)*10*parts/runs)/10),
-		Allocations: math.Round(each(before.Allocations, between.Allocations, after.Allocations)),
+		Allocations: math.Round((busyAllocations - idleAllocations) * parts / runs),
 	}
 }
 
