@@ -15,6 +15,7 @@ import (
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
@@ -66,9 +67,19 @@ func (r *Router) locate(ctx context.Context, route mvcc.Route) (*location, proto
 }
 
 // Range returns the descriptor of the range that holds key. The descriptor may come from the cache, and so may be
-// stale. Unlike Send, Range does not retry a failed lookup.
+// stale. After a split, the placement driver may not know both halves yet. Range then waits, at most for Config.Timeout.
 func (r *Router) Range(ctx context.Context, key []byte) (*internalpb.Descriptor, error) {
 	loc, _, err := r.locate(ctx, mvcc.Route{Key: key})
+	if status.Code(err) == codes.Unavailable {
+		ctx, cancel := wait.EnsureTimeout(ctx, r.cfg.Wait, r.cfg.Timeout)
+		defer cancel()
+		for pause := r.cfg.BackoffMin; status.Code(err) == codes.Unavailable; pause = min(pause*2, r.cfg.BackoffMax) {
+			if r.cfg.Wait.Sleep(ctx, pause/2+r.cfg.Jitter(pause/2+1)) != nil {
+				break
+			}
+			loc, _, err = r.locate(ctx, mvcc.Route{Key: key})
+		}
+	}
 	if err != nil {
 		return nil, err
 	}

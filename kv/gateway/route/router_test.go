@@ -119,6 +119,27 @@ func TestRouterLearnsOfSplits(t *testing.T) {
 	}
 }
 
+// The driver may know only one half of a split. Range waits for the other, but not for ever.
+func TestRangeWaitsForTheOtherHalfOfASplit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := &routetest.Ranges{Locations: []*internalpb.RangeLocation{routetest.Range(2, "", "m", 2, 1)}}
+		cfg := DefaultConfig()
+		cfg.Ranges = f
+		r, began := New(cfg), time.Now()
+		if d, err := r.Range(t.Context(), []byte("z")); status.Code(err) != codes.Unavailable || time.Since(began) != cfg.Timeout {
+			t.Errorf("without a report: %v, %v after %v", d, err, time.Since(began))
+		}
+		time.AfterFunc(time.Second, func() {
+			f.Lock()
+			defer f.Unlock()
+			f.Locations = append(f.Locations, routetest.Range(3, "m", "", 2, 2))
+		})
+		if d, err := r.Range(t.Context(), []byte("z")); d.GetRangeId() != 3 {
+			t.Errorf("with a late report: %v, %v", d, err)
+		}
+	})
+}
+
 // A write that may have been executed gets an AmbiguousError, and a refused one a definite error.
 func TestRouterTellsUnknownFromRefused(t *testing.T) {
 	for name, c := range map[string]struct {
