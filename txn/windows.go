@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/fault"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/txn/mvcc"
 	"github.com/vipkv/vipkv/txn/rowcache"
@@ -128,6 +129,9 @@ func (w *windows) putLarge(name string, window *mvcc.Window) {
 	defer w.mu.Unlock()
 	if e := w.byName[name]; e != nil { // during a split, two lanes may each have built a window
 		w.removeLocked(e)
+	}
+	if fault.Buggify("evict-window") {
+		return
 	}
 	tenant, _, _, _ := keys.ParseReplicated([]byte(name))
 	k := &cachedWindow{name, tenant, window, window.Bytes() + int64(len(name))}

@@ -41,5 +41,6 @@ func Quirks() []QuirkRow {
 		{"command-again", "a coordinator's command is delivered twice, and a third time later", 0.5},
 		{"prewrite-again", "prewrites arrive again after their transaction has ended", 0.1},
 		{"lock-hot-reads", "a transaction locks the keys that it read, even contended ones", 0.75},
+		{"evict-window", "a leader has no room for the recent ids of a busy stream or key", 0.1},
 	}
 }
