@@ -40,6 +40,7 @@ import (
 	"github.com/vipkv/vipkv/proto/act"
 	"github.com/vipkv/vipkv/proto/credential"
 	"github.com/vipkv/vipkv/proto/pipe"
+	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/raftstore"
@@ -407,6 +408,7 @@ func (n *Node) openStore() (err error) {
 	sc.SplitBytes, sc.TickInterval = n.cfg.SplitBytes, n.cfg.TickInterval
 	sc.DiskReserveBytes = n.cfg.DiskReserveBytes
 	sc.Demands = n.member.Demands()
+	sc.Core.MayGather = func() bool { return n.member.Version() >= version.Push }
 	sc.SnapshotBytesPerSecond, sc.Yield = int(n.cfg.SnapshotRate), n.member.Yield
 	sc.Events = n.events.Record
 	n.store, err = raftstore.Open(sc)

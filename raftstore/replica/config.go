@@ -7,12 +7,15 @@ import (
 	"github.com/vipkv/vipkv/proto/storage"
 )
 
-// Config configures a Core. DefaultConfig fills all fields except Store, Reader, Spans and Logger.
+// Config configures a Core. DefaultConfig fills all fields except Store, Reader, Spans, Logger and MayGather.
 type Config struct {
 	Store  proto.StoreID
 	Reader storage.Reader // reads the engine's latest state, not a view
 	Spans  Spans
 	Logger raft.Logger
+	// MayGather, if set, reports whether leaders may hold back the entries for a spare follower (gather.go). It must not
+	// block. An election is slower after that unless all stores know takeTurn.
+	MayGather func() bool
 
 	// ElectionTicks is the time without a leader after which a follower that is not bound by a promise (I15) starts an
 	// election. After a failed election, raft waits a random time between ElectionTicks and twice ElectionTicks.

@@ -107,6 +107,9 @@ func (r *replica) isForSpare(m *raftpb.Message) bool {
 	if !forced && max(r.c.appendsSent, r.c.appendsBefore) < gatherAppends {
 		return false
 	}
+	if may := r.c.cfg.MayGather; may != nil && !may() {
+		return false
+	}
 	pair, ok := r.followerPair()
 	last := m.GetIndex() + uint64(len(m.Entries))
 	if !ok || last < r.log.last || slices.ContainsFunc(m.Entries, func(e *raftpb.Entry) bool { return !isWrite(e) }) {

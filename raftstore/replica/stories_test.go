@@ -115,6 +115,9 @@ func (c story) stores() {
 	cfg.QueueCountMax = int(c.num("queue", uint64(cfg.QueueCountMax)))
 	cfg.StuckTicks = int(c.num("stuck", uint64(cfg.StuckTicks)))
 	cfg.CacheBytesMax = int(c.num("cache", uint64(cfg.CacheBytesMax)))
+	if c.d.HasArg("upgrading") {
+		cfg.MayGather = func() bool { return false }
+	}
 	for i := range c.num("n", 3) {
 		c.w.addStore(proto.StoreID(i + 1))
 	}
