@@ -146,7 +146,7 @@ func (e *pebbleEngine) pebbleOptions() *pebble.Options {
 	e.synced.dir = e.dir
 	e.synced.FS = &fence{FS: pacedFS{FS: fs, pacer: &e.pacer, closing: e.closing},
 		fail: &e.fail, ballast: e.ballast, closing: e.closing}
-	p := tableOptions(&e.synced)
+	p := tableOptions(&bufferedFS{FS: &e.synced})
 	// Values are ciphertext, so compression saves only on keys and headers. That pays in the last level, which has most of
 	// the data and is rewritten least.
 	for i := range len(p.Levels) - 1 {
