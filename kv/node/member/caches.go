@@ -7,11 +7,11 @@ import (
 	"github.com/vipkv/vipkv/txn/rowcache"
 )
 
-// shareCache divides Config.CacheBytes. The executor's caches may take three quarters in all. The engine's block cache
+// shareCache divides Config.CacheBytes. The executor's caches may take seven eighths in all. The engine's block cache
 // has the rest, and whatever they do not use.
 func (m *Member) shareCache(c *txn.Config) {
 	if total := m.cfg.CacheBytes; total > 0 {
-		c.StreamBytes, c.NewestBytes, c.SmallWindowBytes = total/2, total/8, total/8
+		c.StreamBytes, c.NewestBytes, c.SmallWindowBytes = total/8*5, total/8, total/8
 		c.CacheGrown = m.cfg.Engine.ShrinkCache
 		c.PushBytes = min(c.PushBytes, int(total)) // not a cache, but a small node should hold little
 	}
