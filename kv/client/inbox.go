@@ -52,7 +52,11 @@ func (c *Client) InboxPage(ctx context.Context, user string, o InboxOptions) (In
 	}
 	req := &vipkvpb.InboxRequest{User: user, Limit: clampUint32(o.Limit), MaxBytes: clampUint32(o.MaxBytes), LastRecords: o.LastRecords,
 		Page: o.Page, Sync: o.Sync, Since: o.Since, WaitMs: clampUint32(ceilMs(o.Wait))}
-	res, err := callConversations(ctx, c, vipkvpb.ConversationsClient.Inbox, req, call{name: "read inbox", longPoll: o.Wait})
+	op := call{name: "read inbox", longPoll: o.Wait}
+	if o.Wait == 0 { // calls that wait are spread, because each node has a limit for them
+		op.key = inboxRoutingKey(user)
+	}
+	res, err := callConversations(ctx, c, vipkvpb.ConversationsClient.Inbox, req, op)
 	if err != nil {
 		return InboxPage{}, err
 	}

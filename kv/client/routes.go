@@ -36,6 +36,11 @@ func streamRoutingKey(name string) []byte {
 	return append(keys.AppendStream([]byte{byte(keys.SpaceStreams)}, name), keys.PartTail)
 }
 
+// inboxRoutingKey returns the routing key of a user's list of conversations. Its range often has these conversations too.
+func inboxRoutingKey(user string) []byte {
+	return append([]byte{byte(keys.SpaceInternal)}, keys.Joined.Entry(user, nil)...)
+}
+
 // route is a range as a server last described it; immutable.
 type route struct {
 	start, end []byte // routing keys; an empty end means no upper bound

@@ -96,10 +96,16 @@ func AppendStream[S string | []byte](k []byte, name S) []byte {
 
 // StreamPrefix returns the common prefix of all replicated keys of a stream.
 func StreamPrefix(tenant proto.TenantID, name []byte) []byte {
-	k := make([]byte, 0, TenantLength+1+len(name)+16)
-	k = binary.BigEndian.AppendUint32(k, uint32(tenant))
-	return AppendStream(append(k, byte(SpaceStreams)), name)
+	return AppendStreamPrefix(make([]byte, 0, TenantLength+1+len(name)+16), tenant, name)
 }
+
+// AppendStreamPrefix appends the result of StreamPrefix to k.
+func AppendStreamPrefix(k []byte, tenant proto.TenantID, name []byte) []byte {
+	return AppendStream(append(binary.BigEndian.AppendUint32(k, uint32(tenant)), byte(SpaceStreams)), name)
+}
+
+// StreamPrefixOverhead is what StreamPrefix adds to a name without zero bytes.
+const StreamPrefixOverhead = TenantLength + 3
 
 // StreamRecord returns the replicated key of a record. The records of a stream sort by sequence number, and before the
 // stream's tail.

@@ -155,11 +155,15 @@ type eval struct {
 
 	// Room for the usual keys and values, which spares their allocations.
 	seekRoom    [96]byte  // the key of the last lookup
+	rowRoom     [96]byte  // see rowKey
 	scratchRoom [256]byte // see scratch
 }
 
 // scratch returns an empty slice with some capacity. Its content is valid until the next call.
 func (e *eval) scratch() []byte { return e.scratchRoom[:0] }
+
+// rowKey returns a copy of a stream's prefix, to which the caller appends the name of a row. It is valid until the next call.
+func (e *eval) rowKey(s streamKeys) []byte { return append(e.rowRoom[:0], s.prefix...) }
 
 // versionKey is keys.Version in the memory of scratch.
 func (e *eval) versionKey(key []byte, ts proto.Timestamp) []byte {

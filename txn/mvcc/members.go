@@ -150,7 +150,7 @@ func (e *eval) openMember(key []byte, user string, f *foundVersion) (*vipkvpb.Me
 // findMember returns a member without its cursor, or nil if the user is none. The caller must have read the stream's
 // head, whose intent stands for those of all members.
 func (e *eval) findMember(s streamKeys, user string) (*vipkvpb.Member, error) {
-	key := s.ofUser(user, keys.OfMember)
+	key := keys.AppendMemberRow(e.rowKey(s), user, keys.OfMember)
 	f, err := e.lookup(key, 0)
 	if err != nil || f.ts == 0 || f.kind == kindTombstone {
 		return nil, err
@@ -183,7 +183,11 @@ func cursorSeq(f *foundVersion) (uint64, error) {
 }
 
 func (e *eval) readCursor(s streamKeys, user string) (cursor, error) {
-	c := cursor{key: s.ofUser(user, keys.OfCursor)}
+	return e.cursorAt(s.ofUser(user, keys.OfCursor))
+}
+
+func (e *eval) cursorAt(key []byte) (cursor, error) {
+	c := cursor{key: key}
 	f, err := e.lookup(c.key, 0)
 	if err == nil && f.ts != 0 {
 		c.version, c.size = f.ts, f.size

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 
 	gproto "google.golang.org/protobuf/proto"
 
@@ -87,6 +88,7 @@ func (e *eval) eachEntry(s span, since uint64, visit func(key, intent []byte, f 
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
 	var prefix []byte
+	var f foundVersion // outside the loop, because it escapes
 	for ok := it.SeekGE(o.Lower); ok; {
 		k, v := it.Item()
 		prefix = append(prefix[:0], k[:keys.Split(k)]...)
@@ -102,8 +104,7 @@ func (e *eval) eachEntry(s span, since uint64, visit func(key, intent []byte, f 
 		if ts == 0 || ts > keys.NewestVersion { // an intent or a mark
 			ok = it.SeekGE(keys.Version(key, keys.NewestVersion))
 		}
-		var f foundVersion
-		if ok && isVersionOf(it, prefix) {
+		if f = (foundVersion{}); ok && isVersionOf(it, prefix) {
 			if f, err = parseItem(it.Item()); err != nil {
 				return err
 			}
@@ -127,6 +128,9 @@ func (c *Command) index(r *internalpb.IndexRequest) error {
 	return ValidUser("user", r.User)
 }
 
+// indexBlockEntries is the number of entries that are allocated together.
+const indexBlockEntries = 16
+
 func (e *eval) index(r *internalpb.IndexRequest, whole span) (*internalpb.IndexResponse, error) {
 	if err := e.checkInRange(whole.lo); err != nil {
 		return nil, err
@@ -136,6 +140,7 @@ func (e *eval) index(r *internalpb.IndexRequest, whole span) (*internalpb.IndexR
 		resp.Next = bytes.Clone(part.hi[nameAt:])
 	}
 	limit, visits, size := cmp.Or(int(r.Limit), maxScanVisits), 0, 0
+	var unused []internalpb.IndexEntry
 	return resp, e.eachEntry(part, r.Since, func(key, intent []byte, f *foundVersion) (bool, error) {
 		if visits++; len(resp.Entries) == limit || visits > maxScanVisits || size >= MaxPageBytes {
 			resp.Next = bytes.Clone(key[nameAt:])
@@ -147,7 +152,13 @@ func (e *eval) index(r *internalpb.IndexRequest, whole span) (*internalpb.IndexR
 			}
 		}
 		if f.kind == kindPut && uint64(f.ts) > r.Since {
-			resp.Entries = append(resp.Entries, &internalpb.IndexEntry{Stream: bytes.Clone(key[nameAt:]), Version: uint64(f.ts)})
+			if len(unused) == 0 {
+				unused, resp.Entries = make([]internalpb.IndexEntry, indexBlockEntries), slices.Grow(resp.Entries, indexBlockEntries)
+			}
+			entry := &unused[0]
+			e.expectItems, unused = len(unused), unused[1:]
+			entry.Stream, entry.Version = append(e.alloc(len(key)-nameAt), key[nameAt:]...), uint64(f.ts)
+			resp.Entries = append(resp.Entries, entry)
 			size += len(key)
 		}
 		return true, nil
@@ -172,8 +183,15 @@ func (c *Command) dropIndex(r *internalpb.DropIndexRequest) error {
 
 func (c *Command) inboxPart(r *internalpb.InboxPartRequest) error {
 	c.OneRange, c.Cache, c.Spans = true, CacheStreams, make([]Span, len(r.Streams))
+	size := 0
+	for _, name := range r.Streams {
+		size += keys.StreamPrefixOverhead + len(name) + 3
+	}
+	all := make([]byte, 0, size) // the key of each head, and the byte that ends its span
 	for i, name := range r.Streams {
-		c.Spans[i] = pointSpan(c.headKey(name), false)
+		from := len(all)
+		all = append(keys.AppendStreamPrefix(all, c.Tenant, name), keys.PartTail, rowHead, 0)
+		c.Spans[i] = Span{Start: slices.Clip(all[from : len(all)-1]), End: slices.Clip(all[from:])}
 	}
 	c.run = func(e *eval) (gproto.Message, error) { return e.inboxPart(r) }
 	return ValidUser("user", r.User)
@@ -188,8 +206,10 @@ func ConversationBytes(c *vipkvpb.Conversation) int {
 
 func (e *eval) inboxPart(r *internalpb.InboxPartRequest) (*internalpb.InboxPartResponse, error) {
 	resp, bytesLeft := &internalpb.InboxPartResponse{Entries: make([]*internalpb.InboxEntry, 0, len(r.Streams))}, int(r.RecordBytes)
-	for _, name := range r.Streams {
-		entry, err := e.inboxEntry(streamKeys{keys.StreamPrefix(e.Tenant, name)}, r.User, r.RecordBytes != 0)
+	answers, s := make([]inboxAnswer, len(r.Streams)), streamKeys{}
+	for i, name := range r.Streams {
+		s.prefix, e.expectItems = keys.AppendStreamPrefix(s.prefix[:0], e.Tenant, name), len(r.Streams)-i
+		entry, err := e.inboxEntry(&answers[i], s, r.User, r.RecordBytes != 0)
 		if err != nil {
 			return nil, err
 		}
@@ -201,19 +221,28 @@ func (e *eval) inboxPart(r *internalpb.InboxPartRequest) (*internalpb.InboxPartR
 	return resp, nil
 }
 
-func (e *eval) inboxEntry(s streamKeys, user string, withRecord bool) (*internalpb.InboxEntry, error) {
+// inboxAnswer is the memory of an InboxEntry.
+type inboxAnswer struct {
+	entry        internalpb.InboxEntry
+	conversation vipkvpb.Conversation
+	head         headAnswer
+}
+
+func (e *eval) inboxEntry(a *inboxAnswer, s streamKeys, user string, withRecord bool) (*internalpb.InboxEntry, error) {
 	if err := e.checkTailInRange(s); err != nil {
 		return nil, err
 	}
 	m, memberErr := e.findMember(s, user) // in the order of the keys, which makes the seeks cheap
-	c, cursorErr := e.readCursor(s, user)
+	c, cursorErr := e.cursorAt(keys.AppendMemberRow(e.rowKey(s), user, keys.OfCursor))
 	h, err := e.readHead(s)
 	if err = cmp.Or(err, memberErr, cursorErr); err != nil || m == nil {
-		return &internalpb.InboxEntry{}, err
+		return &a.entry, err
 	}
 	m.ReadSeq = c.seq
-	entry := &internalpb.InboxEntry{Conversation: &vipkvpb.Conversation{Head: h.response(), Member: m, Unread: unread(&h, m)},
-		Changed: uint64(max(h.lastVersion, h.membersVersion, h.edited, c.version)), EditsUntil: uint64(h.editsUntil)}
+	entry, v := &a.entry, &a.conversation
+	v.Head, v.Member, v.Unread = h.responseIn(&a.head), m, unread(&h, m)
+	entry.Conversation, entry.EditsUntil = v, uint64(h.editsUntil)
+	entry.Changed = uint64(max(h.lastVersion, h.membersVersion, h.edited, c.version))
 	if !withRecord || h.last <= hiddenUpTo(&h, m) {
 		return entry, nil
 	}

@@ -136,15 +136,23 @@ func (h *headRow) parse(b []byte) error {
 	return nil
 }
 
-func (h *headRow) response() *vipkvpb.HeadResponse {
-	if !h.exists() {
-		return &vipkvpb.HeadResponse{FloorSeq: 1}
+func (h *headRow) response() *vipkvpb.HeadResponse { return h.responseIn(new(headAnswer)) }
+
+// headAnswer is the memory of a HeadResponse.
+type headAnswer struct {
+	head  vipkvpb.HeadResponse
+	epoch [epochBytes]byte
+}
+
+// responseIn is response in the given memory, which must be unused.
+func (h *headRow) responseIn(a *headAnswer) *vipkvpb.HeadResponse {
+	r := &a.head
+	if r.FloorSeq = 1; h.exists() {
+		a.epoch = h.epoch
+		r.Exists, r.LastSeq, r.FloorSeq, r.Epoch, r.LastVersion = true, h.last, h.floor, a.epoch[:], uint64(h.lastVersion)
+		r.KeepMs, r.KeepSet, r.Members, r.OriginalTimes = h.keepMs, h.keepIssuedMs != 0, h.members, h.originalTimes
 	}
-	return &vipkvpb.HeadResponse{
-		Exists: true, LastSeq: h.last, FloorSeq: h.floor,
-		Epoch: bytes.Clone(h.epoch[:]), LastVersion: uint64(h.lastVersion), KeepMs: h.keepMs,
-		KeepSet: h.keepIssuedMs != 0, Members: h.members, OriginalTimes: h.originalTimes,
-	}
+	return r
 }
 
 func errMalformed(what string, b []byte) error {
@@ -270,7 +278,7 @@ func (e *eval) readHead(s streamKeys) (headRow, error) {
 	if err := e.checkTailInRange(s); err != nil {
 		return headRow{}, err
 	}
-	payload, ts, size, err := e.row(s.row(rowHead))
+	payload, ts, size, err := e.row(append(e.rowKey(s), keys.PartTail, rowHead))
 	if err != nil || ts == 0 {
 		return headRow{}, err
 	}

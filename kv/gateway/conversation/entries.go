@@ -2,6 +2,7 @@ package conversation
 
 import (
 	"context"
+	"slices"
 
 	"github.com/vipkv/vipkv/proto/keys"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -13,11 +14,18 @@ import (
 // total size. Entries that did not fit are nil, but never the first one.
 func (s *Service) entries(ctx context.Context, user string, names [][]byte, recordBytes int) ([]*internalpb.InboxEntry, error) {
 	entries, places := make([]*internalpb.InboxEntry, len(names)), make([]int, len(names))
-	for i := range places {
-		places[i] = i
+	size := 0
+	for _, name := range names {
+		size += keys.StreamPrefixOverhead + len(name) + 1
+	}
+	tails, all := make([][]byte, len(names)), make([]byte, 0, size)
+	for i, name := range names {
+		from := len(all)
+		all = append(keys.AppendStreamPrefix(all, s.Tenant, name), keys.PartTail)
+		places[i], tails[i] = i, slices.Clip(all[from:])
 	}
 	return entries, coordinator.ManyReads[int]{
-		Key: func(i int) []byte { return keys.StreamTail(s.Tenant, names[i]) },
+		Key: func(i int) []byte { return tails[i] },
 		Command: func(part []int) (*mvcc.Command, error) {
 			r := &internalpb.InboxPartRequest{User: user, Streams: make([][]byte, len(part))}
 			for n, i := range part {

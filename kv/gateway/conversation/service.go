@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"slices"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -62,6 +63,7 @@ func (s *Service) list(ctx context.Context, r *internalpb.IndexRequest, keep fun
 		if err != nil {
 			return nil, err
 		}
+		entries = slices.Grow(entries, len(page.Entries))
 		for _, e := range page.Entries {
 			if keep == nil || keep(e.Stream) {
 				entries = append(entries, e)
