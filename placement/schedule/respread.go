@@ -99,7 +99,8 @@ type spreadMove struct {
 }
 
 // respreadOne begins the move that spreads the range's voters best. If that move has to wait, the range gets a note
-// and no lesser move, so that no replica is copied twice.
+// and no lesser move, so that no replica is copied twice. The target needs as much free space as that of a repair:
+// otherwise a zone's outage could take away replicas that never return.
 func (p *Planner) respreadOne(r *Range, voters []*load) {
 	v := p.view
 	full := func(m spreadMove) bool { return m.to.incoming >= p.relocationsMax() }
@@ -123,12 +124,12 @@ func (p *Planner) respreadOne(r *Range, voters []*load) {
 			case m.gain <= 0:
 			case m.to.Draining:
 				blocker = "the stores there are draining"
-			case v.tight(m.to):
+			case !v.hasSpace(m.to):
 				blocker = "the stores there are low on space"
 			case leads(m) && v.successor(r, nil) == nil:
 				blocker = "no other voter can lead"
-			case best.to == nil || cmp.Or(cmp.Compare(best.gain, m.gain), compareBools(full(m), full(best)),
-				cmp.Compare(m.to.replicas, best.to.replicas), compareBools(leads(m), leads(best)),
+			case best.to == nil || cmp.Or(cmp.Compare(best.gain, m.gain), compareBools(v.tight(m.to), v.tight(best.to)),
+				compareBools(full(m), full(best)), cmp.Compare(m.to.replicas, best.to.replicas), compareBools(leads(m), leads(best)),
 				cmp.Compare(best.from.replicas, m.from.replicas)) < 0:
 				best = m
 			}

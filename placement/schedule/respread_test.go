@@ -115,11 +115,33 @@ func TestReturningZoneGetsOneMoveForEachRange(t *testing.T) {
 	}
 }
 
+// Disks that take a repair also take the move that undoes it. A store with more room comes first.
+func TestZoneReturnsToDisksThatAreFourFifthsFull(t *testing.T) {
+	s := newZonedSim(t, "abcabc", 6)
+	for _, roomy := range []bool{false, true} {
+		for i := range s.stores {
+			s.space[i] = 15
+		}
+		if roomy {
+			delete(s.space, 5)
+		}
+		s.stores[2].alive, s.stores[5].alive = false, false
+		s.settle(t)
+		s.stores[2].alive, s.stores[5].alive = true, true
+		s.settle(t)
+		for _, r := range s.ranges {
+			if s.pairsByLevel(r.storesExcept(0))[0] != 0 || roomy && r.replicaOn(6) == nil {
+				t.Errorf("roomy %t: range %d is on the stores %v", roomy, r.ID(), r.storesExcept(0))
+			}
+		}
+	}
+}
+
 func TestRespreadWaitsForSpaceAndForAnAdministratorsMove(t *testing.T) {
 	s := newZonedSim(t, "aab", 1)
 	r := &s.ranges[0].Range
 	s.join([]string{"c"})
-	s.space[3] = 15
+	s.space[3] = 9
 	if s.settle(t); r.replicaOn(4) != nil || !strings.Contains(s.planner.Note(r.ID()), "low on space") {
 		t.Fatalf("with a disk that is nearly full: %s", s.show(false))
 	}
