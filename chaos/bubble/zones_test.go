@@ -95,6 +95,25 @@ func TestZoneIsAddedLostAndReturns(t *testing.T) {
 	})
 }
 
+// Two nodes without a label may be in one zone, which the placement driver cannot see.
+func TestStatusWarnsOfNodesWithoutAZone(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		o := options(t)
+		o.Amend = func(n int, cfg *node.Config) {
+			if n == 1 {
+				cfg.Locality = map[string]string{"zone": "a"}
+			}
+		}
+		c, err := bubble.New(t.Context(), 3, o)
+		must(t, err)
+		defer func() { must(t, c.Close()) }()
+		s := awaitSurvival(t, c, "survives the loss of any node or any zone")
+		if len(s.Warnings) != 1 || !strings.HasPrefix(s.Warnings[0], "the label zone is missing on 2 of 3 nodes") {
+			t.Error(s.Warnings)
+		}
+	})
+}
+
 // With five replicas, the system range and a tenant go on without two nodes. The range's leader returns to its zone.
 func TestSystemRangeIsPlaced(t *testing.T) {
 	if testing.Short() {

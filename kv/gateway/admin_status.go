@@ -76,7 +76,9 @@ func (a *Admin) Status(
 	out.PlacementLeaderNode, out.Nodes = view.DriverNode, nodesOf(view)
 	out.Ranges, out.UnderReplicated = h.GetRanges(), h.GetUnderReplicated()
 	out.WithoutLeader, out.WithoutQuorum = h.GetWithoutLeader(), h.GetWithoutQuorum()
-	out.Survival = h.GetSurvival()
+	if out.Survival = h.GetSurvival(); out.Survival != nil {
+		out.Warnings = append(out.Warnings, locality.Unlabelled(out.Nodes)...)
+	}
 	out.ProblemDetails = problem.WithoutImplied(append(view.ProblemDetails, own...))
 	out.Problems = problem.Texts(out.ProblemDetails)
 	return out, nil

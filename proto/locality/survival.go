@@ -62,6 +62,24 @@ func Warnings(s *vipkvpb.Survival) (warnings []string) {
 	return warnings
 }
 
+// Unlabelled warns of the nodes that name no region or zone while others do. Each counts as a domain of its own, so the
+// cluster may survive less than Survives says.
+func Unlabelled(nodes []*vipkvpb.Node) (warnings []string) {
+	for _, level := range []string{"region", "zone"} {
+		var lacking []uint64
+		for _, n := range nodes {
+			if n.Locality[level] == "" {
+				lacking = append(lacking, n.Id)
+			}
+		}
+		if len(lacking) > 0 && len(lacking) < len(nodes) {
+			warnings = append(warnings, fmt.Sprintf("the label %[1]s is missing on %[2]d of %[3]d nodes (first: %[4]d), so the loss of a %[1]s "+
+				"may stop ranges; start them with --locality", level, len(lacking), len(nodes), lacking[0]))
+		}
+	}
+	return warnings
+}
+
 func ranges(n uint32) string {
 	if n == 1 {
 		return "1 range"

@@ -34,3 +34,14 @@ func TestSurvivalInWords(t *testing.T) {
 		}
 	}
 }
+
+func TestNodesWithoutALabelThatOthersHave(t *testing.T) {
+	nodes := []*vipkvpb.Node{{Id: 1, Locality: map[string]string{"region": "eu", "zone": "a", "rack": "1"}},
+		{Id: 2, Locality: map[string]string{"region": "eu"}}, {Id: 3, Locality: map[string]string{"region": "eu"}}}
+	if got := Unlabelled(nodes); len(got) != 1 || !strings.HasPrefix(got[0], "the label zone is missing on 2 of 3 nodes (first: 2)") {
+		t.Error(got)
+	}
+	if got := Unlabelled(nodes[1:]); got != nil {
+		t.Error(got)
+	}
+}
