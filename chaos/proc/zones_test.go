@@ -2,6 +2,8 @@ package proc_test
 
 import (
 	"fmt"
+	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -92,4 +94,22 @@ func TestEachZoneIsLostInTurn(t *testing.T) {
 	must(t, run.Await(ctx, 0, smokeOps, smokeWrites))
 	must(t, run.Finish(ctx).Err())
 	t.Logf("in all: %v", run.Since(0))
+	for _, line := range failuresByKind(run.Ops()) {
+		t.Log(line)
+	}
+}
+
+// failuresByKind counts the operations that did not succeed, by workload, kind, outcome and error without its numbers. Some
+// transfers of the workload bank fail in any run, because they conflict or would overdraw an account.
+func failuresByKind(ops []history.Op) (lines []string) {
+	number, counts := regexp.MustCompile(`\d+`), map[string]int{}
+	for _, o := range ops {
+		if o.Type != history.OK {
+			counts[fmt.Sprintf("%s %s, %s: %s", o.Workload, o.Kind, o.Type, number.ReplaceAllString(o.Err, "N"))]++
+		}
+	}
+	for _, kind := range slices.Sorted(maps.Keys(counts)) {
+		lines = append(lines, fmt.Sprintf("%5d %s", counts[kind], kind))
+	}
+	return lines
 }
