@@ -154,6 +154,8 @@ func explain(err error) (code int, hint string) {
 		return exitDenied, "use a tenant's credential for its data, and the admin credential for administration"
 	case codes.InvalidArgument:
 		return exitUsage, ""
+	case codes.Unimplemented:
+		return exitOther, "the node runs an older release, which lacks this call: vipkv upgrade status"
 	case codes.DataLoss:
 		return exitCorrupt, ""
 	case codes.Unavailable, codes.DeadlineExceeded, codes.ResourceExhausted:

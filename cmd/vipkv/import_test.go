@@ -9,6 +9,9 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/vipkv/vipkv/kv/client/clienttest"
 	"github.com/vipkv/vipkv/kv/operate/importer"
 )
@@ -35,6 +38,14 @@ func TestImportCommand(t *testing.T) {
 	}
 	if info, err := os.Stat(keys); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("credentials: %v %v", info, err)
+	}
+}
+
+// Running the import again cannot help if the cluster lacks a call.
+func TestOlderNodeIsNamedInTheHint(t *testing.T) {
+	err := importFailed("f", importer.Summary{}, status.Error(codes.Unimplemented, "there is no such unary method"))
+	if code, hint := explain(err); code != exitOther || !strings.Contains(hint, "older release") {
+		t.Errorf("exit %d: %q", code, hint)
 	}
 }
 
