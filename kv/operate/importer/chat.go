@@ -115,12 +115,14 @@ func (c *chat) fieldsOf(e *entry) (fieldSet, error) {
 type post struct {
 	id, sender, from, text string
 	further                fieldSet
+	fromEdit               bool // see message.fromEdit
 }
 
 // pass makes a message of a post.
 func (c *chat) pass(e *entry, p post) (err error) {
 	r, at := c.r, time.UnixMicro(e.micros)
-	m := message{file: e.file, line: e.line, tenant: r.tenant, conversation: c.name, clientID: p.id, sender: p.sender, mayChange: true}
+	m := message{file: e.file, line: e.line, tenant: r.tenant, conversation: c.name, clientID: p.id, sender: p.sender,
+		sentMs: at.UnixMilli(), mayChange: true, fromEdit: p.fromEdit}
 	if err := r.checkNames(m); err != nil {
 		return err
 	}
@@ -178,7 +180,8 @@ func (c *chat) end(line int) error {
 // fieldSet has the fields of a JSON object, by name.
 type fieldSet map[string]field
 
-// fieldSet splits a valid JSON object.
+// fieldSet splits a valid JSON object. It ignores an empty string that repeats a field, because Telegram writes such a
+// second "text" in some service messages.
 func (r *reader) fieldSet(line int, raw []byte) (fieldSet, error) {
 	fields, err := splitObject(raw)
 	if err != nil {
@@ -186,10 +189,11 @@ func (r *reader) fieldSet(line int, raw []byte) (fieldSet, error) {
 	}
 	set := make(fieldSet, len(fields))
 	for _, f := range fields {
-		if _, twice := set[f.name]; twice {
+		if _, twice := set[f.name]; !twice {
+			set[f.name] = f
+		} else if string(f.raw) != `""` {
 			return nil, r.malformed(line, "field %.80q appears twice", f.name)
 		}
-		set[f.name] = f
 	}
 	return set, nil
 }

@@ -48,12 +48,11 @@ func (l *limitedReaderAt) ReadAt(p []byte, at int64) (int, error) {
 func (r *reader) readFolder(folder fs.FS, name string) error {
 	const depthMax = 4
 	for range depthMax {
-		top, err := fs.ReadDir(folder, ".")
+		slack, file := r.newSlackExport(folder), ""
+		top, err := telling(folder, slack.isDay)
 		if err != nil {
 			return err
 		}
-		top = slices.DeleteFunc(top, isHidden)
-		slack, file := r.newSlackExport(folder), ""
 		switch maySlack := r.format == FormatAny || r.format == FormatSlack; {
 		case maySlack && slices.ContainsFunc(slackLists(), func(list string) bool { return hasFile(top, list) }):
 			return slack.read(top)
@@ -75,6 +74,48 @@ func (r *reader) readFolder(folder fs.FS, name string) error {
 		}
 	}
 	return noExport()
+}
+
+// telling returns the entries of a folder that tell what it holds: the first two, the first day, and the files with known
+// names.
+func telling(folder fs.FS, isDay func(name string) bool) (top []fs.DirEntry, err error) {
+	known, hasDay := slices.Concat(slackUserLists(), slackLists(), []string{"result.json"}), false
+	err = eachEntry(folder, ".", func(e fs.DirEntry) error {
+		firstDay := !hasDay && isDay(e.Name())
+		if hasDay = hasDay || firstDay; len(top) < 2 || firstDay || slices.Contains(known, e.Name()) {
+			top = append(top, e)
+		}
+		return nil
+	})
+	return top, err
+}
+
+// eachEntry calls f with each entry of a folder that is not hidden, in no order. It holds few at a time, because an export
+// may have a folder for each of a million conversations (I4).
+func eachEntry(folder fs.FS, name string, f func(fs.DirEntry) error) error {
+	const pageEntries = 256
+	file, err := folder.Open(name)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	dir, ok := file.(fs.ReadDirFile)
+	if !ok {
+		return fmt.Errorf("%s is not a folder", name)
+	}
+	for {
+		page, err := dir.ReadDir(pageEntries)
+		if err == io.EOF {
+			return nil
+		} else if err != nil {
+			return err
+		}
+		for _, e := range slices.DeleteFunc(page, isHidden) {
+			if err := f(e); err != nil {
+				return err
+			}
+		}
+	}
 }
 
 func noExport() error {

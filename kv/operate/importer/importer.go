@@ -91,7 +91,8 @@ type Config struct {
 
 	Progress *atomic.Uint64 // optional; counts the messages that are done
 
-	streamsMax int // for tests; 0: the constant of that name
+	streamsMax     int    // for tests; 0: the constant of that name
+	clusterVersion uint32 // for tests; 0: what the cluster says
 }
 
 // Counts are the totals of an import.
@@ -128,8 +129,9 @@ type importer struct {
 	shared  shared
 
 	// Only the reader uses these fields.
-	tenants map[string]tenantState
-	created []string
+	tenants   map[string]tenantState
+	created   []string
+	mayImport bool // checkCluster has passed
 }
 
 // Run imports a file. With an error, the summary says what was done until then, and running it again is safe. After an
@@ -225,6 +227,12 @@ func interruptible(ctx context.Context, r io.Reader) io.Reader {
 // dispatch sends a message to the worker of its conversation. It waits while the message would exceed memoryBytesMax,
 // and while the worker's queue is full.
 func (im *importer) dispatch(ctx context.Context, m message) error {
+	if m.needsImport() && !im.mayImport {
+		if err := im.checkCluster(ctx); err != nil {
+			return err
+		}
+		im.mayImport = true
+	}
 	t, err := im.tenant(ctx, m.tenant, m.timeMs != 0)
 	if err != nil {
 		return fmt.Errorf("%s: %w", m.place(), err)

@@ -32,11 +32,17 @@ type message struct {
 
 	sender string // empty: the record gets none
 	timeMs int64  // its original time; 0: the record gets none
+	sentMs int64  // of a message of an export: its time, also if the record gets none
 	// mayChange is true if another export can have the message with another body, as after an edit or a reaction.
 	mayChange bool
+	// fromEdit is true if the export has only an edit of the message, which may be far older than the export.
+	fromEdit bool
 	// members is not nil if this is no message, but the end of a conversation. They are ordered by user.
 	members []client.Member
 }
+
+// needsImport reports whether the record has more than Append stores.
+func (m *message) needsImport() bool { return m.timeMs != 0 || m.sender != "" }
 
 func (m *message) place() string { return place(m.file, m.line) }
 

@@ -1,6 +1,7 @@
 package importer
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"strconv"
@@ -18,14 +19,15 @@ func (s *stream) missingByID(ctx context.Context) (missing []message, err error)
 	}
 	for _, m := range s.pending {
 		e, found, err := s.lookUp(s.indexKey(m.clientID, 0))
-		if err == nil && !found && m.timeMs != 0 && m.sender != "" {
-			if e, found, err = s.lookUp(s.indexKey("", m.timeMs)); found {
+		if err == nil && !found && m.sender != "" {
+			if e, found, err = s.lookUpErased(m); found {
 				s.noteErased(m)
 			}
 		}
 		switch {
 		case err != nil:
 		case found:
+			s.found.position, s.found.seq = m.position, e.seq
 			err = s.compare(m, e)
 		case m.timeMs != 0 && s.floorSeq > 1 && uint64(m.timeMs) < s.oldestMs:
 			s.cannotVerify(m, s.floorSeq-1, "truncated")
@@ -38,6 +40,33 @@ func (s *stream) missingByID(ctx context.Context) (missing []message, err error)
 	}
 	return missing, nil
 }
+
+// lookUpErased looks for the record of a message among those whose sender was erased. Such a record has no client id, so
+// its original time identifies it. Without one, it must follow the record of the previous message, and must not have been
+// appended before the message was sent.
+func (s *stream) lookUpErased(m message) (e indexEntry, found bool, err error) {
+	if m.timeMs != 0 {
+		if e, found, err = s.lookUp(s.indexKey("", m.timeMs)); err != nil || found {
+			return e, found, err
+		}
+	}
+	if s.found.seq != 0 && s.found.position+1 == m.position {
+		if e, found, err = s.lookUp(s.untimedKey(s.found.seq + 1)); err != nil {
+			return e, false, err
+		} else if found && m.sentMs <= e.timeMs {
+			s.shared.warn(m, "an erased record lies in the place of the message, which is therefore left out")
+			return e, true, nil
+		}
+	}
+	if e, found, err = s.lookUp(s.untimedKey(0)); found && m.sentMs <= e.timeMs {
+		s.shared.warn(m, "the message is appended, but may be one that was erased; erase the conversation's erased users again")
+	}
+	return e, false, err
+}
+
+// untimedKey returns the key in shared.index of an erased record without an original time. The number 0 stands for the
+// newest of these. Their entries have the time of the append.
+func (s *stream) untimedKey(seq uint64) digest { return s.indexKey("", -1-int64(seq)) }
 
 // indexKey returns the key of a record in shared.index: its client id, or for an erased record its original time.
 func (s *stream) indexKey(clientID string, timeMs int64) digest {
@@ -54,21 +83,30 @@ func (s *stream) extendIndex(ctx context.Context) error {
 		if err != nil {
 			return s.wrapError(err)
 		}
-		e, key := entryOf(r), s.indexKey(r.ClientID, 0)
+		e := entryOf(r)
 		if r.Seq == s.floorSeq {
 			s.oldestMs = uint64(e.timeMs)
 		}
-		if isErased(r) {
-			key = s.indexKey("", e.timeMs)
+		switch {
+		case !isErased(r):
+			err = s.remember(s.indexKey(r.ClientID, 0), e)
+		case e.timeMs != 0:
+			err = s.remember(s.indexKey("", e.timeMs), e)
+		default:
+			e.timeMs = r.AppendTime.UnixMilli()
+			err = cmp.Or(s.remember(s.untimedKey(r.Seq), e), s.remember(s.untimedKey(0), e))
 		}
-		le := binary.LittleEndian
-		err := s.shared.put(&s.shared.index, key, e.seq, le.Uint64(e.body[:]), le.Uint64(e.body[8:]), uint64(e.state), uint64(e.timeMs))
 		if err != nil {
 			return err
 		}
 	}
 	s.indexed = s.lastSeq
 	return nil
+}
+
+func (s *stream) remember(key digest, e indexEntry) error {
+	le := binary.LittleEndian
+	return s.shared.put(&s.shared.index, key, e.seq, le.Uint64(e.body[:]), le.Uint64(e.body[8:]), uint64(e.state), uint64(e.timeMs))
 }
 
 func (s *stream) lookUp(key digest) (e indexEntry, found bool, err error) {

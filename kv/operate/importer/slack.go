@@ -92,7 +92,8 @@ func (c *slackChat) take(line int, raw []byte) error {
 // convertEntries passes on a message in its newest form. The entries have its ts: first the message, then its log.
 func (c *slackChat) convertEntries(sameTime []*entry) error {
 	var first *entry
-	var m fieldSet // nil: there is none, or it was deleted
+	var m fieldSet // nil: there is none
+	fromEdit := false
 	for _, e := range sameTime {
 		f, err := c.fieldsOf(e)
 		if err != nil {
@@ -113,11 +114,12 @@ func (c *slackChat) convertEntries(sameTime []*entry) error {
 				}
 			}
 		case f.text("subtype") == "message_deleted":
-			m = nil
-			c.r.warn(e.line, "a message was deleted, and is left out")
+			c.r.warn(e.line, "a message was deleted, and is left out; if it was imported before, its record stays")
+			return nil
 		case m == nil: // the export has only the edit
 			first, m = e, newer.without("subtype", "hidden", "original_ts", "original", "previous", "previous_message")
-			m["ts"] = target
+			m["ts"], fromEdit = target, true
+		case e.rank < editedAt(m): // a message has its newest text, also if the export ends before that edit
 		case newer["text"].raw != nil && newer.text("text") != m.text("text"):
 			m.without("blocks")["text"] = newer["text"] // the blocks have the former text
 		}
@@ -126,11 +128,17 @@ func (c *slackChat) convertEntries(sameTime []*entry) error {
 		return nil
 	}
 	c.r.file = first.file
-	return c.r.tolerate(c.passMessage(first, m))
+	return c.r.tolerate(c.passMessage(first, m, fromEdit))
 }
 
-func (c *slackChat) passMessage(e *entry, f fieldSet) (err error) {
-	p := post{sender: cmp.Or(f.text("user"), f.object("comment").text("user"))}
+// editedAt returns the whole second of a message's last edit, in microseconds since 1970. It is 0 without an edit.
+func editedAt(m fieldSet) int64 {
+	micros, _, _ := slackTime(m.object("edited")["ts"])
+	return micros - micros%1e6
+}
+
+func (c *slackChat) passMessage(e *entry, f fieldSet, fromEdit bool) (err error) {
+	p := post{sender: cmp.Or(f.text("user"), f.object("comment").text("user")), fromEdit: fromEdit}
 	_, p.id, _ = slackTime(f["ts"])
 	if p.from = cmp.Or(p.sender, f.text("username"), f.text("bot_id")); string(f["text"].raw) != "null" {
 		if p.text, err = f["text"].string(); err != nil {

@@ -4,15 +4,18 @@ import (
 	"cmp"
 	"fmt"
 	"io/fs"
-	"maps"
 	"path"
 	"regexp"
 	"slices"
 
+	"golang.org/x/text/encoding/charmap"
 	"golang.org/x/text/unicode/norm"
 )
 
 const slackUsersMax = 250_000 // whose names are kept in memory
+
+// slackUserLists returns the files that list the users of an export.
+func slackUserLists() []string { return []string{"org_users.json", "users.json"} }
 
 // slackLists returns the files that list the conversations of an export, with their members.
 func slackLists() []string { return []string{"channels.json", "groups.json", "mpims.json", "dms.json"} }
@@ -23,15 +26,15 @@ type slackExport struct {
 	folder  fs.FS
 	isDay   func(name string) bool
 	names   map[string]string // by user
-	unknown map[string]string // the folders that no list has named yet, by their names in NFC
+	folders digestTable       // by the name of each folder: 1 once it was read, otherwise 0
 }
 
 func (r *reader) newSlackExport(folder fs.FS) *slackExport {
 	return &slackExport{r: r, folder: folder, isDay: regexp.MustCompile(`^\d{4}-\d\d-\d\d\.json(\.gz)?$`).MatchString,
-		names: make(map[string]string), unknown: make(map[string]string)}
+		names: make(map[string]string)}
 }
 
-// read reads a whole export, whose folder has the given entries.
+// read reads a whole export, whose folder has the given entries among others.
 func (x *slackExport) read(top []fs.DirEntry) error {
 	r := x.r
 	if err := r.needTenant("a Slack export"); err != nil {
@@ -41,12 +44,11 @@ func (x *slackExport) read(top []fs.DirEntry) error {
 		return &Error{Invalid, "this is a whole Slack export, whose conversations have names",
 			"leave out --conversation, or give the folder of one conversation with --file"}
 	}
-	for _, e := range top {
-		if isFolder(x.folder, e) {
-			x.unknown[norm.NFC.String(e.Name())] = e.Name() // macOS decomposes the names of files
-		}
+	defer x.folders.close()
+	if err := x.eachFolder(func(dir string) error { return x.folders.put(keyOf(dir), 0) }); err != nil {
+		return err
 	}
-	for _, name := range append([]string{"org_users.json", "users.json"}, slackLists()...) {
+	for _, name := range slices.Concat(slackUserLists(), slackLists()) {
 		take := x.takeUser
 		if slices.Contains(slackLists(), name) {
 			take = x.takeConversation
@@ -58,21 +60,58 @@ func (x *slackExport) read(top []fs.DirEntry) error {
 			return err
 		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(x.unknown)) {
-		c := r.newSlackChat(name, x.names)
-		if err := x.readDays(c, x.unknown[name]); err != nil {
-			return err
+	return x.eachFolder(x.readUnlisted)
+}
+
+// eachFolder calls f with the name of each folder at the top of the export.
+func (x *slackExport) eachFolder(f func(dir string) error) error {
+	return eachEntry(x.folder, ".", func(e fs.DirEntry) error {
+		if !isFolder(x.folder, e) {
+			return nil
 		}
-		if r.file = name; c.count == 0 {
-			r.warn(0, "the folder has no messages, and is left out; import each workspace of an organisation on its own")
-			continue
-		}
-		r.warn(0, "the export does not list the conversation; its members are those who wrote in it")
-		if err := c.end(0); err != nil {
-			return err
-		}
+		return f(e.Name())
+	})
+}
+
+// claim reports whether the export has a folder that was not read yet, and notes it as read.
+func (x *slackExport) claim(dir string) (bool, error) {
+	var read [1]uint64
+	if found, err := x.folders.get(keyOf(dir), read[:]); err != nil || !found || read[0] != 0 {
+		return false, err
 	}
-	return nil
+	return true, x.folders.put(keyOf(dir), 1)
+}
+
+// readUnlisted reads a folder unless a list has named it.
+func (x *slackExport) readUnlisted(dir string) error {
+	if unread, err := x.claim(dir); err != nil || !unread {
+		return err
+	}
+	r := x.r
+	c := r.newSlackChat(norm.NFC.String(dir), x.names)
+	if err := x.readDays(c, dir); err != nil {
+		return err
+	}
+	if r.file = c.name; c.count == 0 {
+		r.warn(0, "the folder has no messages, and is left out; import each workspace of an organisation on its own")
+		return nil
+	}
+	r.warn(0, "the export does not list the conversation; its members are those who wrote in it")
+	return c.end(0)
+}
+
+// folderNames returns the names that the folder of a conversation may have. Slack's archives do not declare their names as
+// UTF-8, so some programs unpack them as a code page of DOS. macOS decomposes the names of files.
+func folderNames(name string) []string {
+	names := []string{name}
+	for _, page := range []*charmap.Charmap{charmap.CodePage437, charmap.CodePage850, charmap.CodePage866} {
+		garbled, _ := page.NewDecoder().String(name) // each byte has a character
+		names = append(names, garbled)
+	}
+	for _, name := range slices.Clone(names) {
+		names = append(names, norm.NFC.String(name), norm.NFD.String(name))
+	}
+	return slices.Compact(names)
 }
 
 // readList reads a file that is one array of objects.
@@ -116,12 +155,14 @@ func (x *slackExport) takeConversation(line int, raw []byte) error {
 	for _, user := range members {
 		c.join(line, user, x.names[user])
 	}
-	for _, key := range []string{name, f.text("id")} {
-		if dir, ok := x.unknown[key]; ok {
-			delete(x.unknown, key)
-			if err := x.readDays(c, dir); err != nil {
-				return err
-			}
+	for _, dir := range append(folderNames(f.text("name")), f.text("id")) {
+		unread, err := x.claim(dir)
+		if err == nil && unread {
+			err = x.readDays(c, dir)
+		}
+		if err != nil {
+			return err
+		} else if unread {
 			break
 		}
 	}
@@ -130,18 +171,24 @@ func (x *slackExport) takeConversation(line int, raw []byte) error {
 
 // readDays passes the files of a conversation's folder to c.
 func (x *slackExport) readDays(c *slackChat, dir string) error {
-	days, err := fs.ReadDir(x.folder, dir)
+	var days []string
+	err := eachEntry(x.folder, dir, func(e fs.DirEntry) error {
+		switch name := path.Join(dir, e.Name()); {
+		case x.isDay(e.Name()):
+			days = append(days, name)
+		case e.Name() == "canvas_in_the_conversation.json": // it has no messages
+		case path.Ext(name) == ".json":
+			x.r.warnings.add(name, 0, "the file is not named after a day, and is left out")
+		}
+		return nil
+	})
 	if err != nil {
 		return err
 	}
-	for _, day := range days {
-		switch name := path.Join(dir, day.Name()); {
-		case x.isDay(day.Name()):
-			if err := x.r.within(x.folder, name, func() error { return x.r.readJSON(c.take) }); err != nil {
-				return err
-			}
-		case path.Ext(name) == ".json" && !isHidden(day):
-			x.r.warnings.add(name, 0, "the file is not named after a day, and is left out")
+	slices.Sort(days)
+	for _, name := range days {
+		if err := x.r.within(x.folder, name, func() error { return x.r.readJSON(c.take) }); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -51,6 +51,9 @@ type stream struct {
 	indexed  uint64 // with Config.Continue: shared.index needs no record up to this number
 	oldestMs uint64 // with Config.Continue: the original time of the record at floorSeq, or 0
 
+	// found is the last message that missingByID has found, by its position, and the number of its record.
+	found struct{ position, seq uint64 }
+
 	messageSeq uint64          // the number of the newest record that is known to belong to a message
 	erased     map[string]bool // the senders whose records were erased
 
@@ -124,7 +127,7 @@ func (s *stream) flush(ctx context.Context) error {
 		if err := s.checkDoubt(); err != nil {
 			return err
 		}
-		if err := s.checkTimes(ctx); err != nil {
+		if err := s.checkTimes(ctx); err != nil || len(s.pending) == 0 {
 			return err
 		}
 		if attempts == 0 {
@@ -181,7 +184,7 @@ func (s *stream) append(ctx context.Context) (client.Appended, error) {
 		if records[i] = (client.Record{ClientID: m.clientID, Body: m.body, Sender: m.sender}); m.timeMs != 0 {
 			records[i].OriginalTime = time.UnixMilli(m.timeMs)
 		}
-		if m.timeMs != 0 || m.sender != "" {
+		if m.needsImport() {
 			send = s.cl.Import
 		}
 	}

@@ -1,6 +1,7 @@
 package importer
 
 import (
+	"bufio"
 	"bytes"
 	"cmp"
 	"encoding/json"
@@ -24,6 +25,7 @@ func (r *reader) readTelegram() error {
 	if err := r.needTenant("a Telegram export"); err != nil {
 		return err
 	}
+	r.in = bufio.NewReaderSize(&hexEscapes{in: r.in}, bufferBytes)
 	x, single := &telegramExport{r: r}, fieldSet{}
 	err := r.eachField(func(name string) error {
 		switch name {
@@ -66,10 +68,10 @@ func (x *telegramExport) readChats(list string) error {
 }
 
 // telegramName returns the name of a chat's conversation, or "" if about lacks what that needs. The id is a part of it
-// wherever two chats may have one name: in an account's list, and without a name of its own.
+// wherever two chats may have one name: in an account's list, with one other user, and without a name of its own.
 func telegramName(about fieldSet, inList bool) string {
 	name, id := about.text("name"), about.text("id")
-	if name != "" && !inList {
+	if name != "" && !inList && !isPersonal(about) {
 		return name
 	}
 	// The name is null for a deleted account, and missing for these types.
@@ -80,6 +82,11 @@ func telegramName(about fieldSet, inList bool) string {
 		return ""
 	}
 	return fmt.Sprintf("%s (%s)", name, id)
+}
+
+// isPersonal reports whether a chat is one with a single other user, whose name and id it has.
+func isPersonal(about fieldSet) bool {
+	return about.text("type") == "personal_chat" || about.text("type") == "bot_chat"
 }
 
 // readChatField reads the value of a chat's field. list names the account's list that has the chat, if any. about collects the
@@ -103,11 +110,17 @@ func (x *telegramExport) readChatField(list string, about fieldSet, field string
 	if list == "chats" {
 		c.saw(line, x.owner, x.ownerName)
 	}
-	if kind := about.text("type"); kind == "personal_chat" || kind == "bot_chat" { // the id is that of the other user
+	if isPersonal(about) {
 		c.saw(line, telegramUser(about.text("id")), about.text("name"))
 	}
 	if err := r.eachObject(c.take); err != nil {
 		return err
+	}
+	if err := c.release(0); err != nil {
+		return err
+	}
+	if list == "left_chats" { // a large group has no message about a user who leaves
+		delete(c.members, x.owner)
 	}
 	return c.end(line)
 }
@@ -195,7 +208,7 @@ func (c *telegramChat) passMessage(e *entry) error {
 		delete(f, "type")
 	}
 	c.saw(e.line, p.sender, name)
-	c.follow(e.line, f, p.sender, name)
+	c.follow(f)
 	p.further = f.without("id", "date", "date_unixtime", "from_id", "actor", "actor_id")
 	return c.pass(e, p)
 }
@@ -237,20 +250,16 @@ func (c *telegramChat) saw(line int, user, name string) {
 	}
 }
 
-// follow applies a service message about members. If a name is that of several users, it errs on the side of less access.
-func (c *telegramChat) follow(line int, f fieldSet, actor, actorName string) {
+// follow applies a service message that removes members. It has only their names, which may be those of several users. So
+// that nobody keeps access by mistake, all of these lose it until they write again, and an invitation restores none.
+func (c *telegramChat) follow(f fieldSet) {
+	if f.text("action") != "remove_members" {
+		return
+	}
 	names, _ := f.texts("members")
 	for _, name := range names {
-		users := c.byName[shortName(name)]
-		switch action := f.text("action"); {
-		case action == "invite_members" && name != "" && len(users) == 1:
-			c.join(line, users[0], name)
-		case action == "remove_members" && name == actorName: // the user has left
-			delete(c.members, actor)
-		case action == "remove_members":
-			for _, user := range users {
-				delete(c.members, user)
-			}
+		for _, user := range c.byName[shortName(name)] {
+			delete(c.members, user)
 		}
 	}
 }

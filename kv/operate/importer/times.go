@@ -1,11 +1,14 @@
 package importer
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/version"
 )
 
 // This file checks original times against the streams. check.go checks them within the file.
@@ -13,8 +16,28 @@ import (
 const retentionWarning = "the message is older than the retention of its stream, which deletes it within an hour; " +
 	"to keep it, raise the retention (vipkv tenant retain, vipkv stream retain)"
 
+// checkCluster fails if the cluster says that it is too old for senders and original times. So a dry run shows that, and an
+// import stops before it creates a tenant.
+func (im *importer) checkCluster(ctx context.Context) error {
+	if im.Admin == nil {
+		return nil
+	}
+	s, err := im.Admin.Admin().Status(ctx)
+	if err != nil {
+		return fmt.Errorf("ask for the cluster's version: %w", err)
+	}
+	current := cmp.Or(im.clusterVersion, s.ClusterVersion)
+	if current == 0 { // it does not say, so the first append decides
+		return nil
+	}
+	if err := version.Fixed(version.Of(current)).Require(version.Push, "importing records with senders or original times"); err != nil {
+		return &Error{Mismatch, err.Error(), "import again after the upgrade"}
+	}
+	return nil
+}
+
 // checkTimes fails if the stream has a record that is newer than the first pending message (I5). It reads that record only
-// before the first append, and after a conflict.
+// before the first append, and after a conflict. It first drops the older messages of which the export has only an edit.
 func (s *stream) checkTimes(ctx context.Context) error {
 	m := s.pending[0]
 	if m.timeMs == 0 || s.inOrder || s.cl == nil || s.floorSeq > s.lastSeq {
@@ -26,7 +49,15 @@ func (s *stream) checkTimes(ctx context.Context) error {
 	if err != nil {
 		return s.wrapError(err)
 	}
-	if len(page.Records) > 0 && page.Records[0].Time().UnixMilli() > m.timeMs {
+	tooOld := func(m message) bool { return len(page.Records) > 0 && page.Records[0].Time().UnixMilli() > m.timeMs }
+	for ; s.cfg.Continue && m.fromEdit && tooOld(m); m = s.pending[0] {
+		s.shared.warn(m, "the edit of a message from before the imported history is left out")
+		s.messages, s.pendingBytes = s.messages-1, s.pendingBytes-len(m.body)
+		if s.pending = slices.Delete(s.pending, 0, 1); len(s.pending) == 0 {
+			return nil
+		}
+	}
+	if tooOld(m) {
 		return &Error{Mismatch, fmt.Sprintf("%s: the message is from %s, but the stream has a newer record, from %s", s.where(m),
 			timeText(time.UnixMilli(m.timeMs)), timeText(page.Records[0].Time())),
 			"times cannot go backwards in a stream; import into a new one, or give --times import"}
