@@ -10,6 +10,15 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
+// Access returns the client's own tenant and role, and the spans of keys and streams that it may read.
+func (c *Client) Access(ctx context.Context) (access *vipkvpb.Access, err error) {
+	err = c.do(ctx, call{name: "get access", invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
+		access, err = vipkvpb.NewAccountClient(conn).GetOwnAccess(ctx, &vipkvpb.GetOwnAccessRequest{}, opts...)
+		return err
+	}})
+	return access, err
+}
+
 // Quota returns the quota of the client's own tenant, and what the tenant uses now. A role needs the action read
 // on everything.
 func (c *Client) Quota(ctx context.Context) (use *vipkvpb.TenantUse, err error) {

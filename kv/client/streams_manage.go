@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -92,14 +94,7 @@ func (c *Client) Streams(ctx context.Context, prefix string) iter.Seq2[NamedHead
 	return func(yield func(NamedHead, error) bool) {
 		req := &vipkvpb.ListRequest{Prefix: []byte(prefix), Limit: 1000}
 		for {
-			var res *vipkvpb.ListResponse
-			// Route the call to the range in which this page starts.
-			err := c.do(ctx, call{name: "list streams",
-				key: streamRoutingKey(max(prefix, string(req.After))),
-				invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
-					res, err = vipkvpb.NewStreamsClient(conn).List(ctx, req, opts...)
-					return err
-				}})
+			res, err := c.listStreams(ctx, req)
 			if err != nil {
 				yield(NamedHead{}, err)
 				return
@@ -115,4 +110,30 @@ func (c *Client) Streams(ctx context.Context, prefix string) iter.Seq2[NamedHead
 			}
 		}
 	}
+}
+
+// StreamsPage returns the first streams with names from start (inclusive) to end (exclusive; empty: no bound). limit is at
+// most 1,000, and 0 stands for 100. If more is true, the next page starts at the last name with a zero byte appended.
+func (c *Client) StreamsPage(ctx context.Context, start, end string, limit int) (streams []NamedHead, more bool, err error) {
+	res, err := c.listStreams(ctx, &vipkvpb.ListRequest{Start: []byte(start), End: []byte(end), Limit: uint32(limit)})
+	if err != nil {
+		return nil, false, err
+	}
+	for _, s := range res.Streams {
+		if name := string(s.Stream); name < start || end != "" && name >= end {
+			return nil, false, status.Error(codes.Unimplemented, "list streams: the node is too old to list a span of names")
+		}
+		streams = append(streams, NamedHead{string(s.Stream), head(s.Head)})
+	}
+	return streams, res.More, nil
+}
+
+// listStreams routes a List to the range in which its page starts.
+func (c *Client) listStreams(ctx context.Context, req *vipkvpb.ListRequest) (res *vipkvpb.ListResponse, err error) {
+	err = c.do(ctx, call{name: "list streams", key: streamRoutingKey(max(string(req.Prefix), string(req.After), string(req.Start))),
+		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
+			res, err = vipkvpb.NewStreamsClient(conn).List(ctx, req, opts...)
+			return err
+		}})
+	return res, err
 }

@@ -17,6 +17,17 @@ type Account struct {
 	Admin *Admin
 }
 
+// GetOwnAccess implements vipkvpb.AccountServer.
+func (a *Account) GetOwnAccess(ctx context.Context, _ *vipkvpb.GetOwnAccessRequest) (*vipkvpb.Access, error) {
+	record, err := a.Admin.Registry.ByID(ctx, principal(ctx).Tenant())
+	if err != nil {
+		return nil, err
+	}
+	access := principal(ctx).Policy().Access()
+	access.Tenant = record.Name
+	return access, nil
+}
+
 // GetOwnQuota implements vipkvpb.AccountServer.
 func (a *Account) GetOwnQuota(ctx context.Context, _ *vipkvpb.GetOwnQuotaRequest) (*vipkvpb.TenantUse, error) {
 	record, err := a.Admin.Registry.ByID(ctx, principal(ctx).Tenant())

@@ -244,7 +244,7 @@ func TestEveryRPCWithEveryCredential(t *testing.T) {
 		}
 	}
 	revealsNothing := func(m rpc) bool {
-		return m.ofTenants() && slices.Contains([]protoreflect.Name{"ListConsumers", "Begin", "Locate", "Progress", "Inbox"}, m.Name())
+		return m.ofTenants() && slices.Contains([]protoreflect.Name{"GetOwnAccess", "ListConsumers", "Begin", "Locate", "Progress", "Inbox"}, m.Name())
 	}
 	tenant := only(func(m rpc, _ bool) bool { return m.ofTenants() })
 	inside := only(func(m rpc, named bool) bool { return m.ofTenants() && named || revealsNothing(m) })

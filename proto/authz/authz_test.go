@@ -88,7 +88,7 @@ func TestRules(t *testing.T) {
 	for _, m := range strings.Fields("BeginRestore Load FinishRestore ReplaceTenant OpenFrame") {
 		want["/vipkv.v1.Restore/"+m] = Rule{Writes: true, Manages: true, roles: RoleAdmin}
 	}
-	for _, m := range strings.Fields("GetOwnQuota ListOwnUsage") {
+	for _, m := range strings.Fields("GetOwnAccess GetOwnQuota ListOwnUsage") {
 		want["/vipkv.v1.Account/"+m] = Rule{roles: RoleTenant}
 	}
 	for _, m := range strings.Fields("GetFigures ListTenantFigures ListSlowCalls") {

@@ -75,6 +75,22 @@ func MissingRole(name string) *Policy { return &Policy{role: name, missing: true
 // Missing reports whether p comes from MissingRole.
 func (p *Policy) Missing() bool { return p != nil && p.missing }
 
+// Access returns the role's name and the spans that it may read. A nil policy may read everything.
+func (p *Policy) Access() *vipkvpb.Access {
+	if p == nil {
+		return &vipkvpb.Access{Readable: []*vipkvpb.NameSpan{{}}}
+	}
+	access := &vipkvpb.Access{Role: p.role}
+	for bounds := range slices.Chunk(p.permitted[read], 2) {
+		span := &vipkvpb.NameSpan{Start: []byte(bounds[0])}
+		if len(bounds) == 2 {
+			span.End = []byte(bounds[1])
+		}
+		access.Readable = append(access.Readable, span)
+	}
+	return access
+}
+
 func prefixesOf(grants []*vipkvpb.Grant, a vipkvpb.Action) (prefixes []string) {
 	for _, g := range grants {
 		if g.Action == a {

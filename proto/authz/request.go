@@ -35,6 +35,7 @@ type checker struct {
 func (c *checker) request(request any) {
 	switch r := request.(type) {
 	case *vipkvpb.BeginRequest, *vipkvpb.LocateRequest: // see Policy.HideBounds for Locate
+	case *vipkvpb.GetOwnAccessRequest: // the answer has only what the role itself defines
 	case *vipkvpb.GetRequest:
 		c.key(read, r.Key)
 	case *vipkvpb.VersionsRequest:
@@ -109,11 +110,8 @@ func (c *checker) streamRequest(request any) {
 			c.stream(read, name)
 		}
 	case *vipkvpb.ListRequest:
-		start := r.Prefix
-		if len(r.After) > 0 && bytes.Compare(r.After, start) >= 0 {
-			start = append(bytes.Clone(r.After), 0)
-		}
-		c.span(read, "streams", start, prefixEnd(r.Prefix))
+		start, end := listSpan(r)
+		c.span(read, "streams", start, end)
 	case *vipkvpb.ReplaceRequest: // it always has a condition
 		c.stream(amend, r.Stream)
 		c.stream(read, r.Stream)
@@ -141,6 +139,21 @@ func (c *checker) streamRequest(request any) {
 	default:
 		c.conversationRequest(request)
 	}
+}
+
+// listSpan returns the names that a List may return. An empty end means no upper bound.
+func listSpan(r *vipkvpb.ListRequest) (start, end []byte) {
+	start, end = r.Prefix, prefixEnd(r.Prefix)
+	if bytes.Compare(r.Start, start) > 0 {
+		start = r.Start
+	}
+	if len(r.After) > 0 && bytes.Compare(r.After, start) >= 0 {
+		start = append(bytes.Clone(r.After), 0)
+	}
+	if len(r.End) > 0 && (len(end) == 0 || bytes.Compare(r.End, end) < 0) {
+		end = r.End
+	}
+	return start, end
 }
 
 // watch checks a target. A token can only narrow it. A watch reveals data, so what a role may not read it may not watch.

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
@@ -437,6 +438,9 @@ func NewListPlan(tenant proto.TenantID, req *vipkvpb.ListRequest) (*ListPlan, er
 	if err := validList(req); err != nil {
 		return nil, err
 	}
+	if after := nameBefore(req.Start); bytes.Compare(after, req.After) > 0 {
+		req = &vipkvpb.ListRequest{Prefix: req.Prefix, After: after, End: req.End, Limit: req.Limit}
+	}
 	p := &ListPlan{tenant: tenant, req: req, limit: defaultListItems, resp: &vipkvpb.ListResponse{}}
 	if req.Limit != 0 {
 		p.limit = int(req.Limit)
@@ -444,6 +448,20 @@ func NewListPlan(tenant proto.TenantID, req *vipkvpb.ListRequest) (*ListPlan, er
 	start, end := listSpan(tenant, req)
 	p.done = bytes.Compare(start, end) >= 0
 	return p, nil
+}
+
+// nameBefore returns the greatest possible name of a stream that sorts before name, or nil if there is none.
+func nameBefore(name []byte) []byte {
+	switch last := len(name) - 1; {
+	case last < 0:
+		return nil
+	case last >= maxStreamNameBytes:
+		return name[:maxStreamNameBytes]
+	case name[last] == 0:
+		return name[:last]
+	default:
+		return slices.Concat(name[:last], []byte{name[last] - 1}, bytes.Repeat([]byte{0xFF}, maxStreamNameBytes-len(name)))
+	}
 }
 
 // Next returns the command to send; ok is false when the page is full or there are no more streams.
@@ -470,7 +488,13 @@ func (p *ListPlan) Answer(resp *Response) error {
 	if part == nil {
 		return errAnswer
 	}
-	p.resp.Streams = append(p.resp.Streams, part.Streams...)
+	for _, s := range part.Streams {
+		if len(p.req.End) > 0 && bytes.Compare(s.Stream, p.req.End) >= 0 { // ranges do not know Start and End
+			p.done = true
+			return nil
+		}
+		p.resp.Streams = append(p.resp.Streams, s)
+	}
 	p.resp.More = part.More || len(resp.ResumeKey) > 0 && len(p.resp.Streams) >= p.limit
 	p.done = p.resp.More || len(resp.ResumeKey) == 0
 	p.next = append(keys.TenantPrefix(p.tenant), resp.ResumeKey...)

@@ -19,7 +19,8 @@ func notDrawn() map[string]string {
 		"needs a Vault, which cannot run in virtual time; see chaos/suite/custody":          "Admin.CreateTenantUnder",
 		"decides who may call, and changes no data; see kv/tenant and proto/authz": `Admin.ListCredentials
 			Admin.RevokeCredential Admin.CreateLimitedCredential Admin.SetRole Admin.GetRole Admin.ListRoles Admin.DeleteRole
-			Admin.AddTokenKey Admin.ListTokenKeys Admin.RevokeTokenKey Admin.GetAuthority Admin.ReplaceAuthority Admin.EndAuthority`,
+			Admin.AddTokenKey Admin.ListTokenKeys Admin.RevokeTokenKey Admin.GetAuthority Admin.ReplaceAuthority Admin.EndAuthority
+			Account.GetOwnAccess`,
 		"changes nodes or replicas, below what the model knows; see chaos/sim and chaos/bubble": `Admin.TransferLeader
 			Admin.CreateJoinToken Admin.CorrectClock Admin.RemoveNode Admin.DrainNode Admin.DecommissionNode
 			Admin.GetDecommission Admin.MarkNodeDead Admin.PlaceTenant Admin.GetTenantPlacement Admin.ConfirmTenantPlacement

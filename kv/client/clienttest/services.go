@@ -282,7 +282,8 @@ func (n *streamsServer) List(
 	res := &vipkvpb.ListResponse{}
 	return res, n.asTenant(ctx, func(_ *store, t *tenant) error {
 		for _, name := range slices.Sorted(maps.Keys(t.streams)) {
-			if !strings.HasPrefix(name, string(r.Prefix)) || name <= string(r.After) {
+			if !strings.HasPrefix(name, string(r.Prefix)) || name <= string(r.After) || name < string(r.Start) ||
+				len(r.End) > 0 && name >= string(r.End) {
 				continue
 			}
 			if res.More = len(res.Streams) == cmp.Or(int(r.Limit), 100); res.More {

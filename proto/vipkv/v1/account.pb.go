@@ -21,6 +21,157 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type GetOwnAccessRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetOwnAccessRequest) Reset() {
+	*x = GetOwnAccessRequest{}
+	mi := &file_vipkv_v1_account_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetOwnAccessRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetOwnAccessRequest) ProtoMessage() {}
+
+func (x *GetOwnAccessRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_account_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetOwnAccessRequest.ProtoReflect.Descriptor instead.
+func (*GetOwnAccessRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_account_proto_rawDescGZIP(), []int{0}
+}
+
+// Access describes a tenant's credential or token.
+type Access struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Tenant string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	Role   string                 `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"` // empty: all rights within the tenant
+	// The keys and streams on which the caller has the action read, in order. A scan or a list within one span is permitted.
+	Readable      []*NameSpan `protobuf:"bytes,3,rep,name=readable,proto3" json:"readable,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Access) Reset() {
+	*x = Access{}
+	mi := &file_vipkv_v1_account_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Access) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Access) ProtoMessage() {}
+
+func (x *Access) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_account_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Access.ProtoReflect.Descriptor instead.
+func (*Access) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_account_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Access) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *Access) GetRole() string {
+	if x != nil {
+		return x.Role
+	}
+	return ""
+}
+
+func (x *Access) GetReadable() []*NameSpan {
+	if x != nil {
+		return x.Readable
+	}
+	return nil
+}
+
+// NameSpan is a span of keys, and of the streams with the same names.
+type NameSpan struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Start         []byte                 `protobuf:"bytes,1,opt,name=start,proto3" json:"start,omitempty"` // inclusive
+	End           []byte                 `protobuf:"bytes,2,opt,name=end,proto3" json:"end,omitempty"`     // exclusive; empty: no bound
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NameSpan) Reset() {
+	*x = NameSpan{}
+	mi := &file_vipkv_v1_account_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NameSpan) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NameSpan) ProtoMessage() {}
+
+func (x *NameSpan) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_account_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NameSpan.ProtoReflect.Descriptor instead.
+func (*NameSpan) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_account_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *NameSpan) GetStart() []byte {
+	if x != nil {
+		return x.Start
+	}
+	return nil
+}
+
+func (x *NameSpan) GetEnd() []byte {
+	if x != nil {
+		return x.End
+	}
+	return nil
+}
+
 type GetOwnQuotaRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -29,7 +180,7 @@ type GetOwnQuotaRequest struct {
 
 func (x *GetOwnQuotaRequest) Reset() {
 	*x = GetOwnQuotaRequest{}
-	mi := &file_vipkv_v1_account_proto_msgTypes[0]
+	mi := &file_vipkv_v1_account_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -41,7 +192,7 @@ func (x *GetOwnQuotaRequest) String() string {
 func (*GetOwnQuotaRequest) ProtoMessage() {}
 
 func (x *GetOwnQuotaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_account_proto_msgTypes[0]
+	mi := &file_vipkv_v1_account_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -54,7 +205,7 @@ func (x *GetOwnQuotaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetOwnQuotaRequest.ProtoReflect.Descriptor instead.
 func (*GetOwnQuotaRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_account_proto_rawDescGZIP(), []int{0}
+	return file_vipkv_v1_account_proto_rawDescGZIP(), []int{3}
 }
 
 type ListOwnUsageRequest struct {
@@ -68,7 +219,7 @@ type ListOwnUsageRequest struct {
 
 func (x *ListOwnUsageRequest) Reset() {
 	*x = ListOwnUsageRequest{}
-	mi := &file_vipkv_v1_account_proto_msgTypes[1]
+	mi := &file_vipkv_v1_account_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -80,7 +231,7 @@ func (x *ListOwnUsageRequest) String() string {
 func (*ListOwnUsageRequest) ProtoMessage() {}
 
 func (x *ListOwnUsageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_account_proto_msgTypes[1]
+	mi := &file_vipkv_v1_account_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -93,7 +244,7 @@ func (x *ListOwnUsageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListOwnUsageRequest.ProtoReflect.Descriptor instead.
 func (*ListOwnUsageRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_account_proto_rawDescGZIP(), []int{1}
+	return file_vipkv_v1_account_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ListOwnUsageRequest) GetFromMs() int64 {
@@ -121,14 +272,23 @@ var File_vipkv_v1_account_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_account_proto_rawDesc = "" +
 	"\n" +
-	"\x16vipkv/v1/account.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/quotas.proto\"\x14\n" +
+	"\x16vipkv/v1/account.proto\x12\bvipkv.v1\x1a\x15vipkv/v1/quotas.proto\"\x15\n" +
+	"\x13GetOwnAccessRequest\"d\n" +
+	"\x06Access\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x12\n" +
+	"\x04role\x18\x02 \x01(\tR\x04role\x12.\n" +
+	"\breadable\x18\x03 \x03(\v2\x12.vipkv.v1.NameSpanR\breadable\"2\n" +
+	"\bNameSpan\x12\x14\n" +
+	"\x05start\x18\x01 \x01(\fR\x05start\x12\x10\n" +
+	"\x03end\x18\x02 \x01(\fR\x03end\"\x14\n" +
 	"\x12GetOwnQuotaRequest\"b\n" +
 	"\x13ListOwnUsageRequest\x12\x17\n" +
 	"\afrom_ms\x18\x01 \x01(\x03R\x06fromMs\x12\x13\n" +
 	"\x05to_ms\x18\x02 \x01(\x03R\x04toMs\x12\x1d\n" +
 	"\n" +
-	"page_token\x18\x03 \x01(\fR\tpageToken2\xa1\x01\n" +
-	"\aAccount\x12E\n" +
+	"page_token\x18\x03 \x01(\fR\tpageToken2\xe7\x01\n" +
+	"\aAccount\x12D\n" +
+	"\fGetOwnAccess\x12\x1d.vipkv.v1.GetOwnAccessRequest\x1a\x10.vipkv.v1.Access\"\x03\x90\x02\x01\x12E\n" +
 	"\vGetOwnQuota\x12\x1c.vipkv.v1.GetOwnQuotaRequest\x1a\x13.vipkv.v1.TenantUse\"\x03\x90\x02\x01\x12O\n" +
 	"\fListOwnUsage\x12\x1d.vipkv.v1.ListOwnUsageRequest\x1a\x1b.vipkv.v1.ListUsageResponse\"\x03\x90\x02\x01B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
@@ -144,23 +304,29 @@ func file_vipkv_v1_account_proto_rawDescGZIP() []byte {
 	return file_vipkv_v1_account_proto_rawDescData
 }
 
-var file_vipkv_v1_account_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_vipkv_v1_account_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
 var file_vipkv_v1_account_proto_goTypes = []any{
-	(*GetOwnQuotaRequest)(nil),  // 0: vipkv.v1.GetOwnQuotaRequest
-	(*ListOwnUsageRequest)(nil), // 1: vipkv.v1.ListOwnUsageRequest
-	(*TenantUse)(nil),           // 2: vipkv.v1.TenantUse
-	(*ListUsageResponse)(nil),   // 3: vipkv.v1.ListUsageResponse
+	(*GetOwnAccessRequest)(nil), // 0: vipkv.v1.GetOwnAccessRequest
+	(*Access)(nil),              // 1: vipkv.v1.Access
+	(*NameSpan)(nil),            // 2: vipkv.v1.NameSpan
+	(*GetOwnQuotaRequest)(nil),  // 3: vipkv.v1.GetOwnQuotaRequest
+	(*ListOwnUsageRequest)(nil), // 4: vipkv.v1.ListOwnUsageRequest
+	(*TenantUse)(nil),           // 5: vipkv.v1.TenantUse
+	(*ListUsageResponse)(nil),   // 6: vipkv.v1.ListUsageResponse
 }
 var file_vipkv_v1_account_proto_depIdxs = []int32{
-	0, // 0: vipkv.v1.Account.GetOwnQuota:input_type -> vipkv.v1.GetOwnQuotaRequest
-	1, // 1: vipkv.v1.Account.ListOwnUsage:input_type -> vipkv.v1.ListOwnUsageRequest
-	2, // 2: vipkv.v1.Account.GetOwnQuota:output_type -> vipkv.v1.TenantUse
-	3, // 3: vipkv.v1.Account.ListOwnUsage:output_type -> vipkv.v1.ListUsageResponse
-	2, // [2:4] is the sub-list for method output_type
-	0, // [0:2] is the sub-list for method input_type
-	0, // [0:0] is the sub-list for extension type_name
-	0, // [0:0] is the sub-list for extension extendee
-	0, // [0:0] is the sub-list for field type_name
+	2, // 0: vipkv.v1.Access.readable:type_name -> vipkv.v1.NameSpan
+	0, // 1: vipkv.v1.Account.GetOwnAccess:input_type -> vipkv.v1.GetOwnAccessRequest
+	3, // 2: vipkv.v1.Account.GetOwnQuota:input_type -> vipkv.v1.GetOwnQuotaRequest
+	4, // 3: vipkv.v1.Account.ListOwnUsage:input_type -> vipkv.v1.ListOwnUsageRequest
+	1, // 4: vipkv.v1.Account.GetOwnAccess:output_type -> vipkv.v1.Access
+	5, // 5: vipkv.v1.Account.GetOwnQuota:output_type -> vipkv.v1.TenantUse
+	6, // 6: vipkv.v1.Account.ListOwnUsage:output_type -> vipkv.v1.ListUsageResponse
+	4, // [4:7] is the sub-list for method output_type
+	1, // [1:4] is the sub-list for method input_type
+	1, // [1:1] is the sub-list for extension type_name
+	1, // [1:1] is the sub-list for extension extendee
+	0, // [0:1] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_account_proto_init() }
@@ -175,7 +341,7 @@ func file_vipkv_v1_account_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_account_proto_rawDesc), len(file_vipkv_v1_account_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   2,
+			NumMessages:   5,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

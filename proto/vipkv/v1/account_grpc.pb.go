@@ -19,6 +19,7 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
+	Account_GetOwnAccess_FullMethodName = "/vipkv.v1.Account/GetOwnAccess"
 	Account_GetOwnQuota_FullMethodName  = "/vipkv.v1.Account/GetOwnQuota"
 	Account_ListOwnUsage_FullMethodName = "/vipkv.v1.Account/ListOwnUsage"
 )
@@ -27,8 +28,10 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Account shows a tenant its own quota and usage. A role needs the action read on everything.
+// Account shows a tenant its own access, quota and usage. For the last two, a role needs the action read on everything.
 type AccountClient interface {
+	// GetOwnAccess returns the caller's tenant and role, and the names that it may read. Any role may call it.
+	GetOwnAccess(ctx context.Context, in *GetOwnAccessRequest, opts ...grpc.CallOption) (*Access, error)
 	// GetOwnQuota returns the tenant's quota, and what the tenant uses now.
 	GetOwnQuota(ctx context.Context, in *GetOwnQuotaRequest, opts ...grpc.CallOption) (*TenantUse, error)
 	// ListOwnUsage returns a page of the tenant's usage by hour.
@@ -41,6 +44,16 @@ type accountClient struct {
 
 func NewAccountClient(cc grpc.ClientConnInterface) AccountClient {
 	return &accountClient{cc}
+}
+
+func (c *accountClient) GetOwnAccess(ctx context.Context, in *GetOwnAccessRequest, opts ...grpc.CallOption) (*Access, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Access)
+	err := c.cc.Invoke(ctx, Account_GetOwnAccess_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
 }
 
 func (c *accountClient) GetOwnQuota(ctx context.Context, in *GetOwnQuotaRequest, opts ...grpc.CallOption) (*TenantUse, error) {
@@ -67,8 +80,10 @@ func (c *accountClient) ListOwnUsage(ctx context.Context, in *ListOwnUsageReques
 // All implementations must embed UnimplementedAccountServer
 // for forward compatibility.
 //
-// Account shows a tenant its own quota and usage. A role needs the action read on everything.
+// Account shows a tenant its own access, quota and usage. For the last two, a role needs the action read on everything.
 type AccountServer interface {
+	// GetOwnAccess returns the caller's tenant and role, and the names that it may read. Any role may call it.
+	GetOwnAccess(context.Context, *GetOwnAccessRequest) (*Access, error)
 	// GetOwnQuota returns the tenant's quota, and what the tenant uses now.
 	GetOwnQuota(context.Context, *GetOwnQuotaRequest) (*TenantUse, error)
 	// ListOwnUsage returns a page of the tenant's usage by hour.
@@ -83,6 +98,9 @@ type AccountServer interface {
 // pointer dereference when methods are called.
 type UnimplementedAccountServer struct{}
 
+func (UnimplementedAccountServer) GetOwnAccess(context.Context, *GetOwnAccessRequest) (*Access, error) {
+	return nil, status.Error(codes.Unimplemented, "method GetOwnAccess not implemented")
+}
 func (UnimplementedAccountServer) GetOwnQuota(context.Context, *GetOwnQuotaRequest) (*TenantUse, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetOwnQuota not implemented")
 }
@@ -108,6 +126,24 @@ func RegisterAccountServer(s grpc.ServiceRegistrar, srv AccountServer) {
 		t.testEmbeddedByValue()
 	}
 	s.RegisterService(&Account_ServiceDesc, srv)
+}
+
+func _Account_GetOwnAccess_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(GetOwnAccessRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(AccountServer).GetOwnAccess(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Account_GetOwnAccess_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(AccountServer).GetOwnAccess(ctx, req.(*GetOwnAccessRequest))
+	}
+	return interceptor(ctx, in, info, handler)
 }
 
 func _Account_GetOwnQuota_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
@@ -153,6 +189,10 @@ var Account_ServiceDesc = grpc.ServiceDesc{
 	ServiceName: "vipkv.v1.Account",
 	HandlerType: (*AccountServer)(nil),
 	Methods: []grpc.MethodDesc{
+		{
+			MethodName: "GetOwnAccess",
+			Handler:    _Account_GetOwnAccess_Handler,
+		},
 		{
 			MethodName: "GetOwnQuota",
 			Handler:    _Account_GetOwnQuota_Handler,

@@ -423,8 +423,12 @@ type FinishBackupRequest struct {
 	Stored     uint64 `protobuf:"varint,6,opt,name=stored,proto3" json:"stored,omitempty"`               // the run's timestamp, if its manifest is stored, even though some tenants have failed
 	// With stored: the tenants that the run has left out; at most 1,000. If the list is complete, each of them keeps a
 	// hold of its own, and the hold of all others moves to stored. Otherwise hold_at applies to all tenants.
-	Failed        []*BackupFailure `protobuf:"bytes,7,rep,name=failed,proto3" json:"failed,omitempty"`
-	MoreFailed    bool             `protobuf:"varint,8,opt,name=more_failed,json=moreFailed,proto3" json:"more_failed,omitempty"` // failed is not complete
+	Failed     []*BackupFailure `protobuf:"bytes,7,rep,name=failed,proto3" json:"failed,omitempty"`
+	MoreFailed bool             `protobuf:"varint,8,opt,name=more_failed,json=moreFailed,proto3" json:"more_failed,omitempty"` // failed is not complete
+	// With stored: the size of the run, for the event log.
+	Tenants       uint32 `protobuf:"varint,9,opt,name=tenants,proto3" json:"tenants,omitempty"`
+	Rows          uint64 `protobuf:"varint,10,opt,name=rows,proto3" json:"rows,omitempty"`
+	Bytes         uint64 `protobuf:"varint,11,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -513,6 +517,27 @@ func (x *FinishBackupRequest) GetMoreFailed() bool {
 		return x.MoreFailed
 	}
 	return false
+}
+
+func (x *FinishBackupRequest) GetTenants() uint32 {
+	if x != nil {
+		return x.Tenants
+	}
+	return 0
+}
+
+func (x *FinishBackupRequest) GetRows() uint64 {
+	if x != nil {
+		return x.Rows
+	}
+	return 0
+}
+
+func (x *FinishBackupRequest) GetBytes() uint64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
 }
 
 // BackupFailure is a tenant that a run has left out.
@@ -1364,7 +1389,7 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\x12RenewBackupRequest\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x14\n" +
 	"\x05owner\x18\x02 \x01(\tR\x05owner\"\x15\n" +
-	"\x13RenewBackupResponse\"\xf6\x01\n" +
+	"\x13RenewBackupResponse\"\xba\x02\n" +
 	"\x13FinishBackupRequest\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x14\n" +
 	"\x05owner\x18\x02 \x01(\tR\x05owner\x12\x1e\n" +
@@ -1376,7 +1401,11 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\x06stored\x18\x06 \x01(\x04R\x06stored\x12/\n" +
 	"\x06failed\x18\a \x03(\v2\x17.vipkv.v1.BackupFailureR\x06failed\x12\x1f\n" +
 	"\vmore_failed\x18\b \x01(\bR\n" +
-	"moreFailed\"b\n" +
+	"moreFailed\x12\x18\n" +
+	"\atenants\x18\t \x01(\rR\atenants\x12\x12\n" +
+	"\x04rows\x18\n" +
+	" \x01(\x04R\x04rows\x12\x14\n" +
+	"\x05bytes\x18\v \x01(\x04R\x05bytes\"b\n" +
 	"\rBackupFailure\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x14\n" +

@@ -26,11 +26,13 @@ type ClusterEvent struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Seq           uint64                 `protobuf:"varint,1,opt,name=seq,proto3" json:"seq,omitempty"`                        // counts the stored events, from 1
 	TimeMs        int64                  `protobuf:"varint,2,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`    // when it happened, by the cluster's time; events of different nodes may be stored out of order
-	Kind          string                 `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"`                       // alarm, cluster, merge, node, operator, setting, split, tenant or upgrade; more may be added
+	Kind          string                 `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"`                       // alarm, backup, cluster, merge, node, operator, setting, split, tenant or upgrade; more may be added
 	RangeId       uint64                 `protobuf:"varint,4,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"` // the range that it concerns; 0: none
 	NodeId        uint64                 `protobuf:"varint,5,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`    // the node that it concerns; 0: none
 	Text          string                 `protobuf:"bytes,6,opt,name=text,proto3" json:"text,omitempty"`
 	Reporter      uint64                 `protobuf:"varint,7,opt,name=reporter,proto3" json:"reporter,omitempty"` // the node that has recorded it
+	Severity      string                 `protobuf:"bytes,8,opt,name=severity,proto3" json:"severity,omitempty"`  // info, warning or error
+	Tenant        string                 `protobuf:"bytes,9,opt,name=tenant,proto3" json:"tenant,omitempty"`      // the name of the tenant that it concerns; empty: none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -114,6 +116,20 @@ func (x *ClusterEvent) GetReporter() uint64 {
 	return 0
 }
 
+func (x *ClusterEvent) GetSeverity() string {
+	if x != nil {
+		return x.Severity
+	}
+	return ""
+}
+
+func (x *ClusterEvent) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
 type ListEventsRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	AfterSeq  uint64                 `protobuf:"varint,1,opt,name=after_seq,json=afterSeq,proto3" json:"after_seq,omitempty"`    // events with seq > after_seq
@@ -125,6 +141,8 @@ type ListEventsRequest struct {
 	RangeId       uint64   `protobuf:"varint,6,opt,name=range_id,json=rangeId,proto3" json:"range_id,omitempty"`
 	NodeId        uint64   `protobuf:"varint,7,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	SinceMs       int64    `protobuf:"varint,8,opt,name=since_ms,json=sinceMs,proto3" json:"since_ms,omitempty"`
+	Severity      string   `protobuf:"bytes,9,opt,name=severity,proto3" json:"severity,omitempty"` // this one or a higher one
+	Tenant        string   `protobuf:"bytes,10,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -215,6 +233,20 @@ func (x *ListEventsRequest) GetSinceMs() int64 {
 	return 0
 }
 
+func (x *ListEventsRequest) GetSeverity() string {
+	if x != nil {
+		return x.Severity
+	}
+	return ""
+}
+
+func (x *ListEventsRequest) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
 type ListEventsResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Events []*ClusterEvent        `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
@@ -288,7 +320,7 @@ var File_vipkv_v1_events_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_events_proto_rawDesc = "" +
 	"\n" +
-	"\x15vipkv/v1/events.proto\x12\bvipkv.v1\"\xb1\x01\n" +
+	"\x15vipkv/v1/events.proto\x12\bvipkv.v1\"\xe5\x01\n" +
 	"\fClusterEvent\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x17\n" +
 	"\atime_ms\x18\x02 \x01(\x03R\x06timeMs\x12\x12\n" +
@@ -296,7 +328,9 @@ const file_vipkv_v1_events_proto_rawDesc = "" +
 	"\brange_id\x18\x04 \x01(\x04R\arangeId\x12\x17\n" +
 	"\anode_id\x18\x05 \x01(\x04R\x06nodeId\x12\x12\n" +
 	"\x04text\x18\x06 \x01(\tR\x04text\x12\x1a\n" +
-	"\breporter\x18\a \x01(\x04R\breporter\"\xe4\x01\n" +
+	"\breporter\x18\a \x01(\x04R\breporter\x12\x1a\n" +
+	"\bseverity\x18\b \x01(\tR\bseverity\x12\x16\n" +
+	"\x06tenant\x18\t \x01(\tR\x06tenant\"\x98\x02\n" +
 	"\x11ListEventsRequest\x12\x1b\n" +
 	"\tafter_seq\x18\x01 \x01(\x04R\bafterSeq\x12\x1d\n" +
 	"\n" +
@@ -306,7 +340,10 @@ const file_vipkv_v1_events_proto_rawDesc = "" +
 	"\x05kinds\x18\x05 \x03(\tR\x05kinds\x12\x19\n" +
 	"\brange_id\x18\x06 \x01(\x04R\arangeId\x12\x17\n" +
 	"\anode_id\x18\a \x01(\x04R\x06nodeId\x12\x19\n" +
-	"\bsince_ms\x18\b \x01(\x03R\asinceMs\"\x8f\x01\n" +
+	"\bsince_ms\x18\b \x01(\x03R\asinceMs\x12\x1a\n" +
+	"\bseverity\x18\t \x01(\tR\bseverity\x12\x16\n" +
+	"\x06tenant\x18\n" +
+	" \x01(\tR\x06tenant\"\x8f\x01\n" +
 	"\x12ListEventsResponse\x12.\n" +
 	"\x06events\x18\x01 \x03(\v2\x16.vipkv.v1.ClusterEventR\x06events\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\x04R\bposition\x12\x12\n" +

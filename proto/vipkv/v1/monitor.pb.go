@@ -21,7 +21,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// SilentNode is a member whose figures are missing from an answer.
+// SilentNode is a member that did not answer. Its present figures are missing.
 type SilentNode struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NodeId        uint64                 `protobuf:"varint,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -242,7 +242,7 @@ func (x *GetFiguresResponse) GetSilent() []*SilentNode {
 type FigureSeries struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Unit          string                 `protobuf:"bytes,2,opt,name=unit,proto3" json:"unit,omitempty"`                    // "1/s", "bytes/s", "bytes", "cores" or "count"
+	Unit          string                 `protobuf:"bytes,2,opt,name=unit,proto3" json:"unit,omitempty"`                    // "1/s", "bytes/s", "bytes", "cores", "seconds" or "count"
 	NodeId        uint64                 `protobuf:"varint,3,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"` // 0: the sum of all nodes that answered
 	Values        []float64              `protobuf:"fixed64,4,rep,packed,name=values,proto3" json:"values,omitempty"`       // one for each point; NaN: nothing was measured
 	unknownFields protoimpl.UnknownFields
@@ -318,7 +318,8 @@ type LatencySeries struct {
 	PerSecond     []float64       `protobuf:"fixed64,4,rep,packed,name=per_second,json=perSecond,proto3" json:"per_second,omitempty"` // one for each point; NaN: nothing was measured
 	P50Ms         []float64       `protobuf:"fixed64,5,rep,packed,name=p50_ms,json=p50Ms,proto3" json:"p50_ms,omitempty"`             // one for each point; NaN: no call
 	P99Ms         []float64       `protobuf:"fixed64,6,rep,packed,name=p99_ms,json=p99Ms,proto3" json:"p99_ms,omitempty"`
-	Window        *LatencySummary `protobuf:"bytes,7,opt,name=window,proto3" json:"window,omitempty"` // of all points together
+	Window        *LatencySummary `protobuf:"bytes,7,opt,name=window,proto3" json:"window,omitempty"`                        // of all points together
+	MeanMs        []float64       `protobuf:"fixed64,8,rep,packed,name=mean_ms,json=meanMs,proto3" json:"mean_ms,omitempty"` // one for each point; NaN: no call
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -398,6 +399,13 @@ func (x *LatencySeries) GetP99Ms() []float64 {
 func (x *LatencySeries) GetWindow() *LatencySummary {
 	if x != nil {
 		return x.Window
+	}
+	return nil
+}
+
+func (x *LatencySeries) GetMeanMs() []float64 {
+	if x != nil {
+		return x.MeanMs
 	}
 	return nil
 }
@@ -1104,7 +1112,7 @@ const file_vipkv_v1_monitor_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04unit\x18\x02 \x01(\tR\x04unit\x12\x17\n" +
 	"\anode_id\x18\x03 \x01(\x04R\x06nodeId\x12\x16\n" +
-	"\x06values\x18\x04 \x03(\x01R\x06values\"\xcf\x01\n" +
+	"\x06values\x18\x04 \x03(\x01R\x06values\"\xe8\x01\n" +
 	"\rLatencySeries\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x17\n" +
@@ -1113,7 +1121,8 @@ const file_vipkv_v1_monitor_proto_rawDesc = "" +
 	"per_second\x18\x04 \x03(\x01R\tperSecond\x12\x15\n" +
 	"\x06p50_ms\x18\x05 \x03(\x01R\x05p50Ms\x12\x15\n" +
 	"\x06p99_ms\x18\x06 \x03(\x01R\x05p99Ms\x120\n" +
-	"\x06window\x18\a \x01(\v2\x18.vipkv.v1.LatencySummaryR\x06window\"\xd0\x01\n" +
+	"\x06window\x18\a \x01(\v2\x18.vipkv.v1.LatencySummaryR\x06window\x12\x17\n" +
+	"\amean_ms\x18\b \x03(\x01R\x06meanMs\"\xd0\x01\n" +
 	"\x0eLatencySummary\x12\x14\n" +
 	"\x05count\x18\x01 \x01(\x04R\x05count\x12\x17\n" +
 	"\amean_ms\x18\x02 \x01(\x01R\x06meanMs\x12\x15\n" +

@@ -29,8 +29,8 @@ const (
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
 // Monitor shows what the nodes have measured lately. It takes an administrator's or a viewer's credential. Each call asks
-// all nodes at once, merges their answers, and names the nodes that did not answer. A node keeps its figures in memory, so
-// they begin anew when it restarts.
+// all nodes at once, merges their answers, and names the nodes that did not answer. A node keeps its figures in memory, and two
+// other nodes keep copies, so GetFigures still has the past of a node that is down or has restarted.
 type MonitorClient interface {
 	// GetFigures returns rates, resources and latencies over time, for up to six hours.
 	GetFigures(ctx context.Context, in *GetFiguresRequest, opts ...grpc.CallOption) (*GetFiguresResponse, error)
@@ -83,8 +83,8 @@ func (c *monitorClient) ListSlowCalls(ctx context.Context, in *ListSlowCallsRequ
 // for forward compatibility.
 //
 // Monitor shows what the nodes have measured lately. It takes an administrator's or a viewer's credential. Each call asks
-// all nodes at once, merges their answers, and names the nodes that did not answer. A node keeps its figures in memory, so
-// they begin anew when it restarts.
+// all nodes at once, merges their answers, and names the nodes that did not answer. A node keeps its figures in memory, and two
+// other nodes keep copies, so GetFigures still has the past of a node that is down or has restarted.
 type MonitorServer interface {
 	// GetFigures returns rates, resources and latencies over time, for up to six hours.
 	GetFigures(context.Context, *GetFiguresRequest) (*GetFiguresResponse, error)

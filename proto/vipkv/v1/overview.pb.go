@@ -236,11 +236,15 @@ func (x *ListTenantUseResponse) GetPhases() map[uint32]TenantPhase {
 
 // KeyLoad is the load on some keys, estimated from samples. Keys are as in RangeInfo, and cut to 64 bytes.
 type KeyLoad struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	First         []byte                 `protobuf:"bytes,1,opt,name=first,proto3" json:"first,omitempty"`                                    // the keys begin here
-	PrefixLength  uint32                 `protobuf:"varint,2,opt,name=prefix_length,json=prefixLength,proto3" json:"prefix_length,omitempty"` // they all begin with this many bytes of first
-	Last          []byte                 `protobuf:"bytes,3,opt,name=last,proto3" json:"last,omitempty"`                                      // if set, this entry is the sum of several, and last is where the last of them begins
-	Load          float64                `protobuf:"fixed64,4,opt,name=load,proto3" json:"load,omitempty"`                                    // load.proto defines the unit
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	First        []byte                 `protobuf:"bytes,1,opt,name=first,proto3" json:"first,omitempty"`                                    // the keys begin here
+	PrefixLength uint32                 `protobuf:"varint,2,opt,name=prefix_length,json=prefixLength,proto3" json:"prefix_length,omitempty"` // they all begin with this many bytes of first
+	Last         []byte                 `protobuf:"bytes,3,opt,name=last,proto3" json:"last,omitempty"`                                      // if set, this entry is the sum of several, and last is where the last of them begins
+	Load         float64                `protobuf:"fixed64,4,opt,name=load,proto3" json:"load,omitempty"`                                    // load.proto defines the unit
+	// The following are per second. All are 0 in what was recorded before the upgrade from release 0.3.0 was finished.
+	Reads         float64 `protobuf:"fixed64,5,opt,name=reads,proto3" json:"reads,omitempty"`
+	Writes        float64 `protobuf:"fixed64,6,opt,name=writes,proto3" json:"writes,omitempty"`
+	Bytes         float64 `protobuf:"fixed64,7,opt,name=bytes,proto3" json:"bytes,omitempty"` // read and written
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -299,6 +303,27 @@ func (x *KeyLoad) GetLast() []byte {
 func (x *KeyLoad) GetLoad() float64 {
 	if x != nil {
 		return x.Load
+	}
+	return 0
+}
+
+func (x *KeyLoad) GetReads() float64 {
+	if x != nil {
+		return x.Reads
+	}
+	return 0
+}
+
+func (x *KeyLoad) GetWrites() float64 {
+	if x != nil {
+		return x.Writes
+	}
+	return 0
+}
+
+func (x *KeyLoad) GetBytes() float64 {
+	if x != nil {
+		return x.Bytes
 	}
 	return 0
 }
@@ -483,12 +508,15 @@ const file_vipkv_v1_overview_proto_rawDesc = "" +
 	"\x06phases\x18\x03 \x03(\v2+.vipkv.v1.ListTenantUseResponse.PhasesEntryR\x06phases\x1aP\n" +
 	"\vPhasesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12+\n" +
-	"\x05value\x18\x02 \x01(\x0e2\x15.vipkv.v1.TenantPhaseR\x05value:\x028\x01\"l\n" +
+	"\x05value\x18\x02 \x01(\x0e2\x15.vipkv.v1.TenantPhaseR\x05value:\x028\x01\"\xb0\x01\n" +
 	"\aKeyLoad\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\fR\x05first\x12#\n" +
 	"\rprefix_length\x18\x02 \x01(\rR\fprefixLength\x12\x12\n" +
 	"\x04last\x18\x03 \x01(\fR\x04last\x12\x12\n" +
-	"\x04load\x18\x04 \x01(\x01R\x04load\"P\n" +
+	"\x04load\x18\x04 \x01(\x01R\x04load\x12\x14\n" +
+	"\x05reads\x18\x05 \x01(\x01R\x05reads\x12\x16\n" +
+	"\x06writes\x18\x06 \x01(\x01R\x06writes\x12\x14\n" +
+	"\x05bytes\x18\a \x01(\x01R\x05bytes\"P\n" +
 	"\fKeyMapColumn\x12\x19\n" +
 	"\bstart_ms\x18\x01 \x01(\x03R\astartMs\x12%\n" +
 	"\x04keys\x18\x02 \x03(\v2\x11.vipkv.v1.KeyLoadR\x04keys\"A\n" +

@@ -1402,10 +1402,13 @@ func (x *BatchHeadResponse) GetHeads() []*HeadResponse {
 }
 
 type ListRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Prefix        []byte                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"` // empty: all streams
-	After         []byte                 `protobuf:"bytes,2,opt,name=after,proto3" json:"after,omitempty"`   // the last name of the previous page; empty: from the first
-	Limit         uint32                 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`  // 0: 100; at most 1,000
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Prefix []byte                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"` // empty: all streams
+	After  []byte                 `protobuf:"bytes,2,opt,name=after,proto3" json:"after,omitempty"`   // the last name of the previous page; empty: from the first
+	Limit  uint32                 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`  // 0: 100; at most 1,000
+	// These narrow the list to a span, such as one that a role may read. Nodes of release 0.3.0 ignore them.
+	Start         []byte `protobuf:"bytes,4,opt,name=start,proto3" json:"start,omitempty"` // inclusive; empty: no bound
+	End           []byte `protobuf:"bytes,5,opt,name=end,proto3" json:"end,omitempty"`     // exclusive; empty: no bound
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1459,6 +1462,20 @@ func (x *ListRequest) GetLimit() uint32 {
 		return x.Limit
 	}
 	return 0
+}
+
+func (x *ListRequest) GetStart() []byte {
+	if x != nil {
+		return x.Start
+	}
+	return nil
+}
+
+func (x *ListRequest) GetEnd() []byte {
+	if x != nil {
+		return x.End
+	}
+	return nil
 }
 
 type ListResponse struct {
@@ -1982,11 +1999,13 @@ const file_vipkv_v1_streams_proto_rawDesc = "" +
 	"\x10BatchHeadRequest\x12\x18\n" +
 	"\astreams\x18\x01 \x03(\fR\astreams\"A\n" +
 	"\x11BatchHeadResponse\x12,\n" +
-	"\x05heads\x18\x01 \x03(\v2\x16.vipkv.v1.HeadResponseR\x05heads\"Q\n" +
+	"\x05heads\x18\x01 \x03(\v2\x16.vipkv.v1.HeadResponseR\x05heads\"y\n" +
 	"\vListRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\fR\x06prefix\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\fR\x05after\x12\x14\n" +
-	"\x05limit\x18\x03 \x01(\rR\x05limit\"Q\n" +
+	"\x05limit\x18\x03 \x01(\rR\x05limit\x12\x14\n" +
+	"\x05start\x18\x04 \x01(\fR\x05start\x12\x10\n" +
+	"\x03end\x18\x05 \x01(\fR\x03end\"Q\n" +
 	"\fListResponse\x12-\n" +
 	"\astreams\x18\x01 \x03(\v2\x13.vipkv.v1.NamedHeadR\astreams\x12\x12\n" +
 	"\x04more\x18\x02 \x01(\bR\x04more\"O\n" +

@@ -31,6 +31,7 @@ type StepsRequest struct {
 	ByMinute      bool                   `protobuf:"varint,4,opt,name=by_minute,json=byMinute,proto3" json:"by_minute,omitempty"`           // read the figures that are kept by the minute
 	Tenants       bool                   `protobuf:"varint,5,opt,name=tenants,proto3" json:"tenants,omitempty"`                             // return the tenants' figures in place of the node's
 	TenantIds     []uint32               `protobuf:"varint,6,rep,packed,name=tenant_ids,json=tenantIds,proto3" json:"tenant_ids,omitempty"` // only these; empty: all
+	CopyOf        uint64                 `protobuf:"varint,7,opt,name=copy_of,json=copyOf,proto3" json:"copy_of,omitempty"`                 // read the copy of this node's figures; 0: the answering node's own
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -107,12 +108,20 @@ func (x *StepsRequest) GetTenantIds() []uint32 {
 	return nil
 }
 
+func (x *StepsRequest) GetCopyOf() uint64 {
+	if x != nil {
+		return x.CopyOf
+	}
+	return 0
+}
+
 type StepsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Values        []string               `protobuf:"bytes,1,rep,name=values,proto3" json:"values,omitempty"`       // the names of FigureStep.values
 	Latencies     []string               `protobuf:"bytes,2,rep,name=latencies,proto3" json:"latencies,omitempty"` // the names of the histograms of a node, by their ids
 	Steps         []*FigureStep          `protobuf:"bytes,3,rep,name=steps,proto3" json:"steps,omitempty"`
-	Partial       bool                   `protobuf:"varint,4,opt,name=partial,proto3" json:"partial,omitempty"` // as in ListTenantFiguresResponse
+	Partial       bool                   `protobuf:"varint,4,opt,name=partial,proto3" json:"partial,omitempty"`                                                                          // as in ListTenantFiguresResponse
+	Copies        map[uint64]int64       `protobuf:"bytes,5,rep,name=copies,proto3" json:"copies,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // the nodes of which it has a copy, each with the start of the newest step
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -175,6 +184,13 @@ func (x *StepsResponse) GetPartial() bool {
 	return false
 }
 
+func (x *StepsResponse) GetCopies() map[uint64]int64 {
+	if x != nil {
+		return x.Copies
+	}
+	return nil
+}
+
 type FigureStep struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	MeasuredMs    int64                  `protobuf:"varint,1,opt,name=measured_ms,json=measuredMs,proto3" json:"measured_ms,omitempty"` // how much of the step the node has measured; 0: nothing
@@ -235,11 +251,199 @@ func (x *FigureStep) GetTallies() []byte {
 	return nil
 }
 
+type HistoryRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	CopyOf        uint64                 `protobuf:"varint,1,opt,name=copy_of,json=copyOf,proto3" json:"copy_of,omitempty"`    // as in StepsRequest
+	AfterMs       int64                  `protobuf:"varint,2,opt,name=after_ms,json=afterMs,proto3" json:"after_ms,omitempty"` // only steps that start later
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HistoryRequest) Reset() {
+	*x = HistoryRequest{}
+	mi := &file_vipkv_node_v1_figures_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HistoryRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HistoryRequest) ProtoMessage() {}
+
+func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_figures_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
+func (*HistoryRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_figures_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *HistoryRequest) GetCopyOf() uint64 {
+	if x != nil {
+		return x.CopyOf
+	}
+	return 0
+}
+
+func (x *HistoryRequest) GetAfterMs() int64 {
+	if x != nil {
+		return x.AfterMs
+	}
+	return 0
+}
+
+type HistoryResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Values        []string               `protobuf:"bytes,1,rep,name=values,proto3" json:"values,omitempty"` // as in StepsResponse
+	Latencies     []string               `protobuf:"bytes,2,rep,name=latencies,proto3" json:"latencies,omitempty"`
+	Minutes       []*StoredStep          `protobuf:"bytes,3,rep,name=minutes,proto3" json:"minutes,omitempty"` // steps of a minute, from before the first of recent; the oldest first
+	Recent        []*StoredStep          `protobuf:"bytes,4,rep,name=recent,proto3" json:"recent,omitempty"`   // steps of five seconds; the oldest first
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HistoryResponse) Reset() {
+	*x = HistoryResponse{}
+	mi := &file_vipkv_node_v1_figures_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HistoryResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HistoryResponse) ProtoMessage() {}
+
+func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_figures_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
+func (*HistoryResponse) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_figures_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *HistoryResponse) GetValues() []string {
+	if x != nil {
+		return x.Values
+	}
+	return nil
+}
+
+func (x *HistoryResponse) GetLatencies() []string {
+	if x != nil {
+		return x.Latencies
+	}
+	return nil
+}
+
+func (x *HistoryResponse) GetMinutes() []*StoredStep {
+	if x != nil {
+		return x.Minutes
+	}
+	return nil
+}
+
+func (x *HistoryResponse) GetRecent() []*StoredStep {
+	if x != nil {
+		return x.Recent
+	}
+	return nil
+}
+
+type StoredStep struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	StartMs       int64                  `protobuf:"varint,1,opt,name=start_ms,json=startMs,proto3" json:"start_ms,omitempty"`
+	Node          *FigureStep            `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
+	Tenants       []byte                 `protobuf:"bytes,3,opt,name=tenants,proto3" json:"tenants,omitempty"`  // the tallies of the busiest tenants
+	Partial       bool                   `protobuf:"varint,4,opt,name=partial,proto3" json:"partial,omitempty"` // other tenants were active too
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StoredStep) Reset() {
+	*x = StoredStep{}
+	mi := &file_vipkv_node_v1_figures_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StoredStep) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StoredStep) ProtoMessage() {}
+
+func (x *StoredStep) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_node_v1_figures_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StoredStep.ProtoReflect.Descriptor instead.
+func (*StoredStep) Descriptor() ([]byte, []int) {
+	return file_vipkv_node_v1_figures_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *StoredStep) GetStartMs() int64 {
+	if x != nil {
+		return x.StartMs
+	}
+	return 0
+}
+
+func (x *StoredStep) GetNode() *FigureStep {
+	if x != nil {
+		return x.Node
+	}
+	return nil
+}
+
+func (x *StoredStep) GetTenants() []byte {
+	if x != nil {
+		return x.Tenants
+	}
+	return nil
+}
+
+func (x *StoredStep) GetPartial() bool {
+	if x != nil {
+		return x.Partial
+	}
+	return false
+}
+
 var File_vipkv_node_v1_figures_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_figures_proto_rawDesc = "" +
 	"\n" +
-	"\x1bvipkv/node/v1/figures.proto\x12\rvipkv.node.v1\x1a\x16vipkv/v1/monitor.proto\"\xae\x01\n" +
+	"\x1bvipkv/node/v1/figures.proto\x12\rvipkv.node.v1\x1a\x16vipkv/v1/monitor.proto\"\xc7\x01\n" +
 	"\fStepsRequest\x12\x19\n" +
 	"\bstart_ms\x18\x01 \x01(\x03R\astartMs\x12\x17\n" +
 	"\astep_ms\x18\x02 \x01(\x03R\x06stepMs\x12\x14\n" +
@@ -247,20 +451,40 @@ const file_vipkv_node_v1_figures_proto_rawDesc = "" +
 	"\tby_minute\x18\x04 \x01(\bR\bbyMinute\x12\x18\n" +
 	"\atenants\x18\x05 \x01(\bR\atenants\x12\x1d\n" +
 	"\n" +
-	"tenant_ids\x18\x06 \x03(\rR\ttenantIds\"\x90\x01\n" +
+	"tenant_ids\x18\x06 \x03(\rR\ttenantIds\x12\x17\n" +
+	"\acopy_of\x18\a \x01(\x04R\x06copyOf\"\x8d\x02\n" +
 	"\rStepsResponse\x12\x16\n" +
 	"\x06values\x18\x01 \x03(\tR\x06values\x12\x1c\n" +
 	"\tlatencies\x18\x02 \x03(\tR\tlatencies\x12/\n" +
 	"\x05steps\x18\x03 \x03(\v2\x19.vipkv.node.v1.FigureStepR\x05steps\x12\x18\n" +
-	"\apartial\x18\x04 \x01(\bR\apartial\"_\n" +
+	"\apartial\x18\x04 \x01(\bR\apartial\x12@\n" +
+	"\x06copies\x18\x05 \x03(\v2(.vipkv.node.v1.StepsResponse.CopiesEntryR\x06copies\x1a9\n" +
+	"\vCopiesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"_\n" +
 	"\n" +
 	"FigureStep\x12\x1f\n" +
 	"\vmeasured_ms\x18\x01 \x01(\x03R\n" +
 	"measuredMs\x12\x16\n" +
 	"\x06values\x18\x02 \x03(\x02R\x06values\x12\x18\n" +
-	"\atallies\x18\x03 \x01(\fR\atallies2\x9b\x01\n" +
+	"\atallies\x18\x03 \x01(\fR\atallies\"D\n" +
+	"\x0eHistoryRequest\x12\x17\n" +
+	"\acopy_of\x18\x01 \x01(\x04R\x06copyOf\x12\x19\n" +
+	"\bafter_ms\x18\x02 \x01(\x03R\aafterMs\"\xaf\x01\n" +
+	"\x0fHistoryResponse\x12\x16\n" +
+	"\x06values\x18\x01 \x03(\tR\x06values\x12\x1c\n" +
+	"\tlatencies\x18\x02 \x03(\tR\tlatencies\x123\n" +
+	"\aminutes\x18\x03 \x03(\v2\x19.vipkv.node.v1.StoredStepR\aminutes\x121\n" +
+	"\x06recent\x18\x04 \x03(\v2\x19.vipkv.node.v1.StoredStepR\x06recent\"\x8a\x01\n" +
+	"\n" +
+	"StoredStep\x12\x19\n" +
+	"\bstart_ms\x18\x01 \x01(\x03R\astartMs\x12-\n" +
+	"\x04node\x18\x02 \x01(\v2\x19.vipkv.node.v1.FigureStepR\x04node\x12\x18\n" +
+	"\atenants\x18\x03 \x01(\fR\atenants\x12\x18\n" +
+	"\apartial\x18\x04 \x01(\bR\apartial2\xe5\x01\n" +
 	"\aFigures\x12B\n" +
-	"\x05Steps\x12\x1b.vipkv.node.v1.StepsRequest\x1a\x1c.vipkv.node.v1.StepsResponse\x12L\n" +
+	"\x05Steps\x12\x1b.vipkv.node.v1.StepsRequest\x1a\x1c.vipkv.node.v1.StepsResponse\x12H\n" +
+	"\aHistory\x12\x1d.vipkv.node.v1.HistoryRequest\x1a\x1e.vipkv.node.v1.HistoryResponse\x12L\n" +
 	"\tSlowCalls\x12\x1e.vipkv.v1.ListSlowCallsRequest\x1a\x1f.vipkv.v1.ListSlowCallsResponseB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
 
 var (
@@ -275,25 +499,35 @@ func file_vipkv_node_v1_figures_proto_rawDescGZIP() []byte {
 	return file_vipkv_node_v1_figures_proto_rawDescData
 }
 
-var file_vipkv_node_v1_figures_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
+var file_vipkv_node_v1_figures_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_vipkv_node_v1_figures_proto_goTypes = []any{
 	(*StepsRequest)(nil),             // 0: vipkv.node.v1.StepsRequest
 	(*StepsResponse)(nil),            // 1: vipkv.node.v1.StepsResponse
 	(*FigureStep)(nil),               // 2: vipkv.node.v1.FigureStep
-	(*v1.ListSlowCallsRequest)(nil),  // 3: vipkv.v1.ListSlowCallsRequest
-	(*v1.ListSlowCallsResponse)(nil), // 4: vipkv.v1.ListSlowCallsResponse
+	(*HistoryRequest)(nil),           // 3: vipkv.node.v1.HistoryRequest
+	(*HistoryResponse)(nil),          // 4: vipkv.node.v1.HistoryResponse
+	(*StoredStep)(nil),               // 5: vipkv.node.v1.StoredStep
+	nil,                              // 6: vipkv.node.v1.StepsResponse.CopiesEntry
+	(*v1.ListSlowCallsRequest)(nil),  // 7: vipkv.v1.ListSlowCallsRequest
+	(*v1.ListSlowCallsResponse)(nil), // 8: vipkv.v1.ListSlowCallsResponse
 }
 var file_vipkv_node_v1_figures_proto_depIdxs = []int32{
 	2, // 0: vipkv.node.v1.StepsResponse.steps:type_name -> vipkv.node.v1.FigureStep
-	0, // 1: vipkv.node.v1.Figures.Steps:input_type -> vipkv.node.v1.StepsRequest
-	3, // 2: vipkv.node.v1.Figures.SlowCalls:input_type -> vipkv.v1.ListSlowCallsRequest
-	1, // 3: vipkv.node.v1.Figures.Steps:output_type -> vipkv.node.v1.StepsResponse
-	4, // 4: vipkv.node.v1.Figures.SlowCalls:output_type -> vipkv.v1.ListSlowCallsResponse
-	3, // [3:5] is the sub-list for method output_type
-	1, // [1:3] is the sub-list for method input_type
-	1, // [1:1] is the sub-list for extension type_name
-	1, // [1:1] is the sub-list for extension extendee
-	0, // [0:1] is the sub-list for field type_name
+	6, // 1: vipkv.node.v1.StepsResponse.copies:type_name -> vipkv.node.v1.StepsResponse.CopiesEntry
+	5, // 2: vipkv.node.v1.HistoryResponse.minutes:type_name -> vipkv.node.v1.StoredStep
+	5, // 3: vipkv.node.v1.HistoryResponse.recent:type_name -> vipkv.node.v1.StoredStep
+	2, // 4: vipkv.node.v1.StoredStep.node:type_name -> vipkv.node.v1.FigureStep
+	0, // 5: vipkv.node.v1.Figures.Steps:input_type -> vipkv.node.v1.StepsRequest
+	3, // 6: vipkv.node.v1.Figures.History:input_type -> vipkv.node.v1.HistoryRequest
+	7, // 7: vipkv.node.v1.Figures.SlowCalls:input_type -> vipkv.v1.ListSlowCallsRequest
+	1, // 8: vipkv.node.v1.Figures.Steps:output_type -> vipkv.node.v1.StepsResponse
+	4, // 9: vipkv.node.v1.Figures.History:output_type -> vipkv.node.v1.HistoryResponse
+	8, // 10: vipkv.node.v1.Figures.SlowCalls:output_type -> vipkv.v1.ListSlowCallsResponse
+	8, // [8:11] is the sub-list for method output_type
+	5, // [5:8] is the sub-list for method input_type
+	5, // [5:5] is the sub-list for extension type_name
+	5, // [5:5] is the sub-list for extension extendee
+	0, // [0:5] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_figures_proto_init() }
@@ -307,7 +541,7 @@ func file_vipkv_node_v1_figures_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_node_v1_figures_proto_rawDesc), len(file_vipkv_node_v1_figures_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   3,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

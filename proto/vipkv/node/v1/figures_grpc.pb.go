@@ -21,6 +21,7 @@ const _ = grpc.SupportPackageIsVersion9
 
 const (
 	Figures_Steps_FullMethodName     = "/vipkv.node.v1.Figures/Steps"
+	Figures_History_FullMethodName   = "/vipkv.node.v1.Figures/History"
 	Figures_SlowCalls_FullMethodName = "/vipkv.node.v1.Figures/SlowCalls"
 )
 
@@ -31,6 +32,8 @@ const (
 // Figures answers for one node. A node of an older build does not have the service, and is reported as silent.
 type FiguresClient interface {
 	Steps(ctx context.Context, in *StepsRequest, opts ...grpc.CallOption) (*StepsResponse, error)
+	// History returns stored steps, so that another node can keep a copy, or get its own back after a restart.
+	History(ctx context.Context, in *HistoryRequest, opts ...grpc.CallOption) (*HistoryResponse, error)
 	SlowCalls(ctx context.Context, in *v1.ListSlowCallsRequest, opts ...grpc.CallOption) (*v1.ListSlowCallsResponse, error)
 }
 
@@ -46,6 +49,16 @@ func (c *figuresClient) Steps(ctx context.Context, in *StepsRequest, opts ...grp
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(StepsResponse)
 	err := c.cc.Invoke(ctx, Figures_Steps_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *figuresClient) History(ctx context.Context, in *HistoryRequest, opts ...grpc.CallOption) (*HistoryResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(HistoryResponse)
+	err := c.cc.Invoke(ctx, Figures_History_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -69,6 +82,8 @@ func (c *figuresClient) SlowCalls(ctx context.Context, in *v1.ListSlowCallsReque
 // Figures answers for one node. A node of an older build does not have the service, and is reported as silent.
 type FiguresServer interface {
 	Steps(context.Context, *StepsRequest) (*StepsResponse, error)
+	// History returns stored steps, so that another node can keep a copy, or get its own back after a restart.
+	History(context.Context, *HistoryRequest) (*HistoryResponse, error)
 	SlowCalls(context.Context, *v1.ListSlowCallsRequest) (*v1.ListSlowCallsResponse, error)
 	mustEmbedUnimplementedFiguresServer()
 }
@@ -82,6 +97,9 @@ type UnimplementedFiguresServer struct{}
 
 func (UnimplementedFiguresServer) Steps(context.Context, *StepsRequest) (*StepsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Steps not implemented")
+}
+func (UnimplementedFiguresServer) History(context.Context, *HistoryRequest) (*HistoryResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method History not implemented")
 }
 func (UnimplementedFiguresServer) SlowCalls(context.Context, *v1.ListSlowCallsRequest) (*v1.ListSlowCallsResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SlowCalls not implemented")
@@ -125,6 +143,24 @@ func _Figures_Steps_Handler(srv interface{}, ctx context.Context, dec func(inter
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Figures_History_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(HistoryRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(FiguresServer).History(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Figures_History_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(FiguresServer).History(ctx, req.(*HistoryRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Figures_SlowCalls_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(v1.ListSlowCallsRequest)
 	if err := dec(in); err != nil {
@@ -153,6 +189,10 @@ var Figures_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Steps",
 			Handler:    _Figures_Steps_Handler,
+		},
+		{
+			MethodName: "History",
+			Handler:    _Figures_History_Handler,
 		},
 		{
 			MethodName: "SlowCalls",
