@@ -31,6 +31,7 @@ func (n *Node) openMonitor() error {
 		Help: "Bytes of the Go heap that were in use at the last garbage collection."}, liveHeapBytes))
 	cfg := monitor.Config{Node: n.id.Member.Node, NowMs: n.member.ClusterMs, Store: n.engine.Metrics,
 		HashSecret: n.keyfile.Pepper(), Registerer: n.metrics,
+		InProgress:  func() int { return n.admission.InProgress() },
 		OnlineUsers: func() int { return n.watches.Online.Users() }}
 	if n.cfg.OTLPEndpoint != "" {
 		exporter, err := otlp.New(otlp.Config{Endpoint: n.cfg.OTLPEndpoint, Node: uint64(cfg.Node),
@@ -41,7 +42,7 @@ func (n *Node) openMonitor() error {
 		cfg.Export, n.monitor.loops = exporter.Export, append(n.monitor.loops, exporter.Run)
 	}
 	n.monitor.server = &monitor.Server{Local: monitor.New(cfg), Others: n.otherMembers}
-	n.monitor.loops = append(n.monitor.loops, n.monitor.server.Local.Run)
+	n.monitor.loops = append(n.monitor.loops, n.monitor.server.Local.Run, n.monitor.server.KeepCopies)
 	return nil
 }
 

@@ -101,9 +101,12 @@ func (c *chart) appendTo(resp *vipkvpb.GetFiguresResponse, node uint64) {
 		if c.ofTenant && f.name != "calls" && f.name != "errors" && f.name != "throttled" {
 			continue
 		}
+		unknown := !c.ofTenant && c.values[f.name] == nil // an older build does not measure it
 		values := points(c, c.values, f.name)
 		for i, v := range values {
-			values[i] = c.orGap(i, v)
+			if values[i] = c.orGap(i, v); unknown {
+				values[i] = math.NaN()
+			}
 		}
 		resp.Series = append(resp.Series, &vipkvpb.FigureSeries{Name: f.name, Unit: f.unit, NodeId: node, Values: values})
 	}
@@ -115,6 +118,7 @@ func (c *chart) appendTo(resp *vipkvpb.GetFiguresResponse, node uint64) {
 			window.add(&p.tally)
 			series.PerSecond = append(series.PerSecond, c.orGap(i, p.perSecond))
 			series.P50Ms, series.P99Ms = append(series.P50Ms, p.quantileMs(0.5)), append(series.P99Ms, p.quantileMs(0.99))
+			series.MeanMs = append(series.MeanMs, float64(p.sumNs)/float64(p.count())/1e6) // NaN without a call
 		}
 		series.Window = window.summary(true)
 		resp.Latencies = append(resp.Latencies, series)

@@ -16,6 +16,8 @@ type reading struct {
 	store                   engine.Metrics
 	cpuSeconds, memoryBytes float64 // NaN on a system without /proc
 	goroutines, onlineUsers int
+	inProgress              int
+	uptime                  time.Duration
 	slow                    uint64 // slow calls since the start
 	// The calls of the step.
 	all            tally
@@ -24,6 +26,7 @@ type reading struct {
 
 func (m *Monitor) read() reading {
 	r := reading{at: time.Now(), store: m.cfg.Store(), goroutines: runtime.NumGoroutine(), slow: m.slow.total(),
+		inProgress: m.cfg.InProgress(), uptime: time.Since(m.started),
 		onlineUsers: m.cfg.OnlineUsers(), cpuSeconds: math.NaN(), memoryBytes: math.NaN()}
 	if self, err := procfs.Self(); err == nil {
 		if stat, err := self.Stat(); err == nil {
@@ -69,6 +72,8 @@ func figures() []figure {
 		{"cache_hits", "1/s", fromStart, func(r *reading) float64 { return float64(r.store.CacheHits) }},
 		{"cache_misses", "1/s", fromStart, func(r *reading) float64 { return float64(r.store.CacheMisses) }},
 		{"online_users", "count", level, func(r *reading) float64 { return float64(r.onlineUsers) }},
+		{"in_progress", "count", level, func(r *reading) float64 { return float64(r.inProgress) }},
+		{"uptime", "seconds", level, func(r *reading) float64 { return r.uptime.Seconds() }},
 	}
 }
 

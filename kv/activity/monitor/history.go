@@ -136,28 +136,41 @@ func (h *history) add(startMs, measuredMs int64, means []float32, latencies tall
 	s.addValues(means, measuredMs)
 	s.tenants, s.partial = tenants, partial
 	for name, t := range latencies {
-		id := slices.Index(h.latencies, name)
-		if id < 0 {
-			id, h.latencies = len(h.latencies), append(h.latencies, name)
-		}
-		s.latencies[uint32(id)] = t
+		s.latencies[h.latencyIDLocked(name)] = t
 	}
-	h.recent.push(s.compact(), recentWindowMs, recentBytesMax)
+	h.addLocked(s)
+}
 
-	minute := startMs - startMs%minuteMs
-	if h.minute != nil && h.minute.startMs != minute {
+func (h *history) latencyIDLocked(name string) uint32 {
+	id := slices.Index(h.latencies, name)
+	if id < 0 {
+		id, h.latencies = len(h.latencies), append(h.latencies, name)
+	}
+	return uint32(id)
+}
+
+func (h *history) endMinuteLocked() {
+	if h.minute != nil {
 		h.minutes.push(h.minute.compact(), windowMaxMs, minutesBytesMax)
 		h.minute = nil
 	}
-	if h.minute == nil {
-		h.minute = newSums(minute, len(means))
+}
+
+// addLocked appends a step of five seconds to both tiers.
+func (h *history) addLocked(s *sums) {
+	compact := s.compact()
+	h.recent.push(compact, recentWindowMs, recentBytesMax)
+
+	if minute := s.startMs - s.startMs%minuteMs; h.minute == nil || h.minute.startMs != minute {
+		h.endMinuteLocked()
+		h.minute = newSums(minute, len(s.values))
 	}
-	h.minute.addValues(means, measuredMs)
-	h.minute.partial = h.minute.partial || partial
+	h.minute.addValues(compact.values, s.measuredMs)
+	h.minute.partial = h.minute.partial || s.partial
 	for id, t := range s.latencies {
 		h.minute.latencies.of(id).add(t)
 	}
-	for id, t := range tenants {
+	for id, t := range s.tenants {
 		h.minute.tenants.of(id).add(t)
 	}
 }

@@ -39,6 +39,8 @@ type Config struct {
 	Store func() engine.Metrics
 	// OnlineUsers returns the number of users whose inboxes are watched on the node.
 	OnlineUsers func() int
+	// InProgress returns the number of tenants' calls that have not ended, except those that wait by design.
+	InProgress func() int
 	// HashSecret is a secret that all nodes share. The hashes of keys derive from it.
 	HashSecret []byte
 	// Export receives the calls that came with a header traceparent. It must not block.
@@ -52,7 +54,9 @@ type Monitor struct {
 	cfg     Config
 	rules   map[string]authz.Rule
 	shards  [shardCount]shard
+	started time.Time
 	history history
+	copies  copies
 	slow    slowCalls
 	metrics *metrics
 }
@@ -72,7 +76,7 @@ type shard struct {
 
 // New returns a monitor without figures.
 func New(cfg Config) *Monitor {
-	m := &Monitor{cfg: cfg, rules: authz.Rules()}
+	m := &Monitor{cfg: cfg, rules: authz.Rules(), started: time.Now()}
 	for i := range m.shards {
 		m.shards[i].methods, m.shards[i].tenants = tallies[string]{}, tallies[uint32]{}
 		m.shards[i].timeAll.Store(true)

@@ -32,6 +32,7 @@ type node struct {
 func newNode(id proto.NodeID) *node {
 	n := &node{nowMs: 30_000_000 * minuteMs}
 	n.Monitor = New(Config{Node: id, NowMs: func() int64 { return n.nowMs + settleMs }, HashSecret: []byte("secret"),
+		InProgress:  func() int { return 0 },
 		OnlineUsers: func() int { return 0 },
 		Store:       func() engine.Metrics { return engine.Metrics{DiskBytes: 1000} }, Registerer: prometheus.NewRegistry()})
 	n.last = n.read()
@@ -64,9 +65,14 @@ type direct struct {
 	to *node
 }
 
-func (d direct) Invoke(ctx context.Context, _ string, req, reply any, _ ...grpc.CallOption) error {
+func (d direct) Invoke(ctx context.Context, method string, req, reply any, _ ...grpc.CallOption) error {
 	if d.to == nil {
 		return status.Error(codes.Unimplemented, "unknown service")
+	}
+	if method == internalpb.Figures_History_FullMethodName {
+		resp, err := d.to.History(ctx, req.(*internalpb.HistoryRequest))
+		gproto.Merge(reply.(gproto.Message), resp)
+		return err
 	}
 	resp, err := d.to.Steps(ctx, req.(*internalpb.StepsRequest))
 	gproto.Merge(reply.(gproto.Message), resp)

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/rpcerr"
@@ -41,7 +42,11 @@ func (m *Monitor) Steps(_ context.Context, req *internalpb.StepsRequest) (*inter
 	if req.StepMs < stepMs || req.Count > pointsMax || req.StartMs < -2*windowMaxMs {
 		return nil, status.Error(codes.InvalidArgument, "the steps are too short, too many or too early")
 	}
-	return m.history.read(req)
+	resp, err := m.historyOf(req.CopyOf).read(req)
+	if err == nil {
+		resp.Copies = m.copies.newest()
+	}
+	return resp, err
 }
 
 // ask calls local on this node and remote on the others, all at once. If only is not 0, it asks just that node.
@@ -95,6 +100,37 @@ func reasonOf(err error) string {
 		return fmt.Sprintf("it did not answer within %v", answerTimeout)
 	}
 	return status.Convert(err).Message()
+}
+
+// stepsWithCopies is like steps, and reads the figures of a node that does not answer, or has left, from the newest copy.
+func (s *Server) stepsWithCopies(
+	ctx context.Context, only uint64, req *internalpb.StepsRequest,
+) (map[uint64]*internalpb.StepsResponse, []*vipkvpb.SilentNode, error) {
+	answers, silent, err := s.steps(ctx, only, req)
+	if err == nil && only != 0 && len(silent) > 0 { // any other node may have the copy
+		answers, _, err = s.steps(ctx, 0, req)
+	}
+	if err != nil {
+		return nil, nil, err
+	}
+	holders := map[uint64]uint64{}
+	for holder, answer := range answers {
+		for id, newestMs := range answer.Copies {
+			if answers[id] == nil && (only == 0 || id == only) && newestMs >= req.StartMs &&
+				newestMs > answers[holders[id]].GetCopies()[id] {
+				holders[id] = holder
+			}
+		}
+	}
+	for id, holder := range holders {
+		ofCopy := gproto.CloneOf(req)
+		ofCopy.CopyOf = id
+		if copied, _, _ := s.steps(ctx, holder, ofCopy); copied[holder] != nil { // otherwise the node's past is a gap
+			answers[id] = copied[holder]
+		}
+	}
+	maps.DeleteFunc(answers, func(id uint64, _ *internalpb.StepsResponse) bool { return only != 0 && id != only })
+	return answers, silent, nil
 }
 
 func (s *Server) steps(
@@ -160,7 +196,7 @@ func (s *Server) GetFigures(ctx context.Context, req *vipkvpb.GetFiguresRequest)
 	if req.TenantId != 0 {
 		steps.Tenants, steps.TenantIds = true, []uint32{req.TenantId}
 	}
-	answers, silent, err := s.steps(ctx, req.NodeId, steps)
+	answers, silent, err := s.stepsWithCopies(ctx, req.NodeId, steps)
 	if err != nil {
 		return nil, err
 	}

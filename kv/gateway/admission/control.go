@@ -204,6 +204,9 @@ func (c *Control) held(r resource) int64 {
 // Held returns the bytes charged for requests in progress and for answers not yet sent.
 func (c *Control) Held() (ofRequests, ofAnswers int64) { return c.held(received), c.held(unsent) }
 
+// InProgress returns the number of tenants' calls that have not ended, except those that wait for changes or advisory locks.
+func (c *Control) InProgress() int { return int(c.tenants.totalHeld(slots)) }
+
 // Call describes a client's call, independently of its protocol.
 type Call struct {
 	// Method is the full gRPC name, such as "/vipkv.v1.KV/Get".
