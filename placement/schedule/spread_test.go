@@ -342,3 +342,13 @@ func TestPiecesOfASplitAreNotCold(t *testing.T) {
 		}
 	}
 }
+
+func TestTopRangesLeavesOutAReportFromBeforeASplit(t *testing.T) {
+	r := &Range{Desc: &internalpb.Descriptor{RangeId: 2, Epoch: &internalpb.Epoch{Version: 1}}}
+	p := &Planner{traffic: traffic{ranges: []*rangeTraffic{{r: r, last: &vipkvpb.RangeLoad{RangeId: 2, EpochVersion: 1, WriteLoad: 9}}}}}
+	before := p.TopRanges(10)
+	r.Desc.Epoch.Version++
+	if after := p.TopRanges(10); len(before) != 1 || len(after) != 0 {
+		t.Errorf("before the split %v, and after it %v", before, after)
+	}
+}

@@ -182,10 +182,13 @@ func (p *Planner) sumTraffic(planned bool) []float64 {
 	return sums
 }
 
-// TopRanges returns up to limit ranges, the busiest first.
+// TopRanges returns up to limit ranges, the busiest first. It leaves out a report from before a split or a merge, which
+// is about other keys.
 func (p *Planner) TopRanges(limit int) (top []*vipkvpb.BusyRange) {
 	measured := func(t *rangeTraffic) float64 { return t.last.ReadLoad + t.last.WriteLoad }
-	busy := slices.DeleteFunc(slices.Clone(p.traffic.ranges), func(t *rangeTraffic) bool { return measured(t) == 0 })
+	busy := slices.DeleteFunc(slices.Clone(p.traffic.ranges), func(t *rangeTraffic) bool {
+		return measured(t) == 0 || t.last.EpochVersion != t.r.Desc.GetEpoch().GetVersion()
+	})
 	slices.SortStableFunc(busy, func(a, b *rangeTraffic) int { return cmp.Compare(measured(b), measured(a)) })
 	for _, t := range busy[:min(limit, len(busy))] {
 		top = append(top, &vipkvpb.BusyRange{

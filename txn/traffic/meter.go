@@ -63,8 +63,9 @@ type counter struct {
 	// Owned by Collect.
 	since  time.Duration // when the tallies were last zero
 	listed bool          // the last report listed the range with a load of at least listedFrom
-	// prefixes is from the last interval that had enough samples.
+	// prefixes is from the last interval that had enough samples. Until one had (judged), it is from the samples so far.
 	prefixes []prefixShare
+	judged   bool
 
 	mu      sync.Mutex
 	samples [][]byte // in the order of their commands
@@ -124,7 +125,7 @@ func (c *counter) sample(cmd *Command) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.samples = append(c.samples, bytes.Clone(subject(cmd.Key)))
-	c.extents = append(c.extents, extent{bytes.Clone(cmd.Low), bytes.Clone(cmd.High)})
+	c.extents = append(c.extents, extent{bytes.Clone(cmd.Low), bytes.Clone(cmd.High), cmd.Write})
 	if len(c.samples) < samplesMax {
 		return
 	}
@@ -189,9 +190,13 @@ func (c *counter) collect(id proto.RangeID, now time.Duration) *vipkvpb.RangeLoa
 	defer c.mu.Unlock()
 	c.stride.Store(max(strideMin, uint64(total(l)*seconds*unit)/(samplesMax/2)))
 	c.sorted = nil
+	if len(c.samples) >= samplesMin || !c.judged {
+		c.prefixes = prefixShares(slices.SortedFunc(slices.Values(c.samples), bytes.Compare))
+		divideByKind(c.prefixes, c.samples, c.extents)
+	}
 	if len(c.samples) >= samplesMin {
 		l.Shape, l.HotSpot = judge(c.samples)
-		c.prefixes = prefixShares(c.samples)
+		c.judged = true
 		if l.Shape == vipkvpb.LoadShape_LOAD_SHAPE_SPREAD {
 			c.sorted = c.samples
 			if joined(c.sorted, c.extents) {

@@ -2,6 +2,7 @@ package traffic
 
 import (
 	"bytes"
+	"slices"
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
@@ -20,12 +21,17 @@ const (
 // prefixShare is the part of a range's samples that have a prefix, and none of the longer prefixes that are named.
 type prefixShare struct {
 	prefix []byte
+	last   []byte // if set, this is the sum of many tenants with few samples, from prefix to last
 	share  float64
+	// Its parts of the sampled reads and of the sampled writes; see divideByKind.
+	reads, writes float64
 }
 
-// prefixShares divides sorted samples among their common prefixes. Samples without one are left out.
+// prefixShares divides sorted samples among their common prefixes. The shortest prefix is a tenant with a space, so
+// that no load appears under another tenant.
 func prefixShares(sorted [][]byte) (shares []prefixShare) {
 	least := max(prefixSamplesMin, len(sorted)/prefixDivisor)
+	var rare []prefixShare // tenants with too few samples for a longer prefix
 	// divide names the prefixes of samples that agree in their first length bytes, and returns how many are left.
 	var divide func(samples [][]byte, length int) int
 	divide = func(samples [][]byte, length int) (left int) {
@@ -34,17 +40,50 @@ func prefixShares(sorted [][]byte) (shares []prefixShare) {
 			for n < len(samples) && bytes.Equal(nextPart(samples[n], length), prefix) {
 				n++
 			}
-			if n < least || len(prefix) == length {
+			if length == 0 && (n < least || len(prefix) == 0) {
+				rare = append(rare, prefixShare{prefix: bytes.Clone(prefix), share: float64(n) / float64(len(sorted))})
+			} else if n < least || len(prefix) == length {
 				left += n
 			} else if own := divide(samples[:n], len(prefix)); own > 0 {
-				shares = append(shares, prefixShare{bytes.Clone(prefix), float64(own) / float64(len(sorted))})
+				shares = append(shares, prefixShare{prefix: bytes.Clone(prefix), share: float64(own) / float64(len(sorted))})
 			}
 			samples = samples[n:]
 		}
 		return left
 	}
 	divide(sorted, 0)
-	return shares
+	if len(rare) <= prefixDivisor {
+		return append(shares, rare...)
+	}
+	sum := prefixShare{prefix: rare[0].prefix, last: rare[len(rare)-1].prefix}
+	for _, p := range rare {
+		sum.share += p.share
+	}
+	return append(shares, sum)
+}
+
+// divideByKind sets the parts of the reads and the writes. A kind without samples is divided like the load.
+func divideByKind(shares []prefixShare, samples [][]byte, extents []extent) {
+	var reads, writes float64
+	for i, key := range samples {
+		// Longer prefixes precede shorter ones, and the sum of many tenants comes last.
+		p := &shares[slices.IndexFunc(shares, func(p prefixShare) bool { return p.last != nil || bytes.HasPrefix(key, p.prefix) })]
+		if extents[i].write {
+			p.writes, writes = p.writes+1, writes+1
+		} else {
+			p.reads, reads = p.reads+1, reads+1
+		}
+	}
+	for i := range shares {
+		p := &shares[i]
+		part := func(n, all float64) float64 {
+			if all == 0 {
+				return p.share
+			}
+			return n / all
+		}
+		p.reads, p.writes = part(p.reads, reads), part(p.writes, writes)
+	}
 }
 
 // nextPart returns the prefix of a key that is one part longer than length. The first part is the tenant with the space.
@@ -62,20 +101,22 @@ func nextPart(key []byte, length int) []byte {
 }
 
 // KeyLoads divides the load of a range, as the last Collect returned it, among the prefixes of its keys. start is the
-// range's first key. What no prefix has, belongs to that key.
+// range's first key. The load of a range without samples belongs to that key, with a prefix of length 0.
 func (m *Meter) KeyLoads(l *vipkvpb.RangeLoad, start []byte) (loads []*vipkvpb.KeyLoad) {
-	start, left := start[:min(len(start), keyBytesMax)], 1.0
-	if found, ok := m.ranges.Load(proto.RangeID(l.RangeId)); ok {
-		for _, p := range found.(*counter).prefixes {
-			k := &vipkvpb.KeyLoad{First: p.prefix, PrefixLength: uint32(len(p.prefix)), Load: p.share * total(l)}
-			if bytes.HasPrefix(start, p.prefix) {
-				k.First = start
-			}
-			loads, left = append(loads, k), left-p.share
-		}
+	if total(l) == 0 {
+		return nil
 	}
-	if left > 1.0/(2*samplesMax) { // more than an error of rounding
-		loads = append(loads, &vipkvpb.KeyLoad{First: start, Load: left * total(l)})
+	start, shares := start[:min(len(start), keyBytesMax)], []prefixShare{{share: 1, reads: 1, writes: 1}}
+	if found, ok := m.ranges.Load(proto.RangeID(l.RangeId)); ok && len(found.(*counter).prefixes) > 0 {
+		shares = found.(*counter).prefixes
+	}
+	for _, p := range shares {
+		k := &vipkvpb.KeyLoad{First: p.prefix, PrefixLength: uint32(len(p.prefix)), Last: p.last, Load: p.share * total(l),
+			Reads: p.reads * l.Reads, Writes: p.writes * l.Writes, Bytes: p.reads*l.ReadBytes + p.writes*l.WrittenBytes}
+		if bytes.HasPrefix(start, p.prefix) {
+			k.First = start
+		}
+		loads = append(loads, k)
 	}
 	return loads
 }

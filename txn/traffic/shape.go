@@ -61,7 +61,10 @@ func judge(samples [][]byte) (vipkvpb.LoadShape, *vipkvpb.HotSpot) {
 }
 
 // extent is the least and greatest key of a transaction. It is empty for other commands.
-type extent struct{ low, high []byte }
+type extent struct {
+	low, high []byte
+	write     bool
+}
 
 // joined reports whether a cut in the middle of sorted samples would divide many of the transactions.
 func joined(sorted [][]byte, extents []extent) bool {

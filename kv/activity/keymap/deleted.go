@@ -35,7 +35,7 @@ func (r *Recorder) tenants(ctx context.Context, nowMs int64) (map[proto.TenantID
 func HideDeleted(c *vipkvpb.KeyMapColumn, exists func(proto.TenantID) bool) *vipkvpb.KeyMapColumn {
 	entries := make([]*vipkvpb.KeyLoad, len(c.Keys))
 	for i, k := range c.Keys {
-		e := &vipkvpb.KeyLoad{First: k.First, PrefixLength: k.PrefixLength, Last: k.Last, Load: k.Load}
+		e := clone(k)
 		if t := keys.TenantOf(e.First); !exists(t) {
 			e.First, e.PrefixLength = keys.TenantPrefix(t), keys.TenantLength
 		}

@@ -22,7 +22,7 @@ func Fold(entries []*vipkvpb.KeyLoad, limit int) (folded []*vipkvpb.KeyLoad) {
 		if n := len(folded); n > 0 && Compare(folded[n-1], e) == 0 {
 			join(folded[n-1], e)
 		} else {
-			folded = append(folded, &vipkvpb.KeyLoad{First: e.First, PrefixLength: e.PrefixLength, Last: e.Last, Load: e.Load})
+			folded = append(folded, clone(e))
 		}
 	}
 	for heavy := total / float64(4*limit); len(folded) > limit; heavy *= 1.25 {
@@ -40,9 +40,15 @@ func Fold(entries []*vipkvpb.KeyLoad, limit int) (folded []*vipkvpb.KeyLoad) {
 	return folded
 }
 
+// clone returns a copy that shares the entry's keys.
+func clone(e *vipkvpb.KeyLoad) *vipkvpb.KeyLoad {
+	return &vipkvpb.KeyLoad{First: e.First, PrefixLength: e.PrefixLength, Last: e.Last, Load: e.Load,
+		Reads: e.Reads, Writes: e.Writes, Bytes: e.Bytes}
+}
+
 // join adds an entry to one that does not sort after it.
 func join(to, e *vipkvpb.KeyLoad) {
-	to.Load += e.Load
+	to.Load, to.Reads, to.Writes, to.Bytes = to.Load+e.Load, to.Reads+e.Reads, to.Writes+e.Writes, to.Bytes+e.Bytes
 	last := e.Last
 	if last == nil && Compare(to, e) != 0 {
 		last = e.First

@@ -19,6 +19,7 @@ import (
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
@@ -48,10 +49,11 @@ type Store interface {
 
 // Config configures a Recorder. All fields are required.
 type Config struct {
-	Store  Store
-	NowMs  func() int64 // the cluster's time
-	Leads  func() bool  // whether this node leads the system range
-	Logger *slog.Logger
+	Store          Store
+	NowMs          func() int64 // the cluster's time
+	Leads          func() bool  // whether this node leads the system range
+	Logger         *slog.Logger
+	ClusterVersion version.Source
 	// Tenants returns the tenants that are not deleted. Only their keys are shown.
 	Tenants func(context.Context) (map[proto.TenantID]bool, error)
 }
@@ -139,7 +141,11 @@ func (r *Recorder) record(ctx context.Context) error {
 		}
 		column := &vipkvpb.KeyMapColumn{StartMs: m.startMs, Keys: Fold(m.sum, entriesMax)}
 		for _, k := range column.Keys {
-			k.Load /= float64(m.samples)
+			n := float64(m.samples)
+			k.Load, k.Reads, k.Writes, k.Bytes = k.Load/n, k.Reads/n, k.Writes/n, k.Bytes/n
+			if !r.cfg.ClusterVersion.Open(version.Push) {
+				k.Reads, k.Writes, k.Bytes = 0, 0, 0
+			}
 		}
 		value, err := gproto.Marshal(column)
 		if err != nil {
