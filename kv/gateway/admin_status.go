@@ -110,8 +110,10 @@ func reachabilityProblems(
 			}
 		}
 	}
+	silentMs := map[uint64]int64{}
 	for _, s := range pings {
 		if id := s.Node.GetNodeId(); s.State != stateLive {
+			silentMs[id] = s.LastHeartbeatMsAgo
 			unreachedBy[id] = append(unreachedBy[id], fmt.Sprintf("node %d", self))
 		}
 	}
@@ -120,8 +122,9 @@ func reachabilityProblems(
 		reportedDown := s.State != stateLive && s.State != stateUnknown && view.DriverNode != 0
 		if by := unreachedBy[id]; len(by) > 0 && !reportedDown {
 			slices.Sort(by)
-			problems = append(problems, problem.New(problem.NodeCutOff, id, fmt.Sprintf("node %d (%s) does not answer %s", id,
-				s.Node.GetPeerAddress(), strings.Join(by, ", "))))
+			p := problem.New(problem.NodeCutOff, id, fmt.Sprintf("node %d (%s) does not answer %s", id,
+				s.Node.GetPeerAddress(), strings.Join(by, ", ")))
+			p.AgeMs, problems = silentMs[id], append(problems, p)
 		}
 	}
 	return problems

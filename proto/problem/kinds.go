@@ -75,7 +75,7 @@ func adviceByKind() map[Kind]advice {
 			"Free or enlarge the disk, or add as many nodes as this command asks for.", "vipkv capacity"},
 		NodeClock: {false, "Its clock differs from those of most nodes. Data is safe, but its logs have wrong times.",
 			"Synchronise the clock on its machine.", "timedatectl set-ntp true"},
-		NodeCutOff: {false, "Pings to its peer port fail: it has just ended, or a part of the network is cut.",
+		NodeCutOff: {false, "Pings to its peer port fail: it has ended or hangs, or a part of the network is cut.",
 			"Check the network between the peer ports. If it has ended, start it on its machine.", StartCommand},
 		NodeStranded: {false, "No other node can take some of its replicas.",
 			"Add a node that can, or cancel the decommission.", "vipkv node decommission {id} --cancel"},

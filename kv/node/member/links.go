@@ -149,6 +149,18 @@ func (l *links) reached() (ids []uint64) {
 	return ids
 }
 
+// silentFor returns for how long, at least, a node has answered no ping.
+func (l *links) silentFor(node proto.NodeID) time.Duration {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, k := range l.nodes {
+		if k.Node == node {
+			return time.Duration(max(k.missedPings-1, 0)) * pingEvery
+		}
+	}
+	return 0
+}
+
 // unreached returns the nodes that have missed at least missedPingsToReport pings in a row.
 func (l *links) unreached() (ids []uint64) {
 	l.mu.Lock()

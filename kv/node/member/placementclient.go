@@ -230,6 +230,7 @@ func (c *placementClient) PingAll(ctx context.Context) []*internalpb.StoreStatus
 			}
 			if _, err := c.links.sendPing(ctx, to); err != nil {
 				out[i].State = vipkvpb.NodeState_NODE_STATE_UNREACHABLE
+				out[i].LastHeartbeatMsAgo = c.links.silentFor(to.Node).Milliseconds()
 			}
 		}
 	}
