@@ -3,6 +3,7 @@ package placement
 import (
 	"bytes"
 	"cmp"
+	"strings"
 
 	"github.com/vipkv/vipkv/placement/schedule"
 	"github.com/vipkv/vipkv/proto"
@@ -23,12 +24,20 @@ func (d *Driver) emitState(m *member, nowMs int64) {
 	case m.state == schedule.Live:
 		d.cfg.Events.Emit(about, "live: its heartbeats arrive")
 	default:
+		about.Severity = event.Error
+		if m.rec.GetDrained() || m.rec.GetLeaving() { // an operator has prepared for it
+			about.Severity = event.Warning
+		}
 		d.cfg.Events.Emit(about, "%s: no heartbeat for %d s", m.state, max(0, nowMs-m.lastHeartbeatMs)/1000)
 	}
 }
 
 func (d *Driver) emitOperator(e schedule.Event) {
-	d.cfg.Events.Emit(event.Event{Kind: event.Operator, Range: e.Range}, "%s %s (%s)", e.Kind, e.Text, e.Steps)
+	about := event.Event{Kind: event.Operator, Range: e.Range}
+	if strings.HasPrefix(e.Text, "timed out") {
+		about.Severity = event.Warning
+	}
+	d.cfg.Events.Emit(about, "%s %s (%s)", e.Kind, e.Text, e.Steps)
 }
 
 // emitSettings reports the changes in rec that came after a revision.

@@ -210,7 +210,7 @@ func (d *Driver) savePolicy(ctx context.Context, a *activation, rec *internalpb.
 	delete(a.policies.inDoubt, t)
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	about := event.Event{Kind: event.Tenant}
+	about := event.Event{Kind: event.Tenant, Tenant: rec.GetName()}
 	switch old, p := a.policies.records[t], rec.Policy; {
 	case gproto.Equal(old.GetPolicy(), p):
 		return nil

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/event"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
 )
@@ -18,9 +19,11 @@ viewer's credential. With --json, each event is a line of its own.
   vipkv events
   vipkv events --follow
   vipkv events --kind alarm,node --since 24h
+  vipkv events --severity warning
+  vipkv events --tenant acme
   vipkv events --range 12 --limit 0
 
-The kinds are alarm, cluster, merge, node, operator, setting, split, tenant and upgrade.`
+The kinds are alarm, backup, cluster, merge, node, operator, setting, split, tenant and upgrade.`
 
 func newEvents(a *app) *cobra.Command {
 	req := &vipkvpb.ListEventsRequest{}
@@ -65,6 +68,8 @@ func newEvents(a *app) *cobra.Command {
 	c.Flags().IntVar(&limit, "limit", 100, "how many of the newest events to show; 0: all")
 	c.Flags().Var(sinceFlag(&since), "since", "only events since this time, such as 2026-12-27T09:00Z or -24h")
 	c.Flags().StringSliceVar(&req.Kinds, "kind", nil, "only events of these kinds")
+	c.Flags().StringVar(&req.Severity, "severity", "", "only events of this severity or a higher one: info, warning or error")
+	c.Flags().StringVar(&req.Tenant, "tenant", "", "only events about this tenant")
 	c.Flags().Uint64Var(&req.RangeId, "range", 0, "only events about this range")
 	c.Flags().Uint64Var(&req.NodeId, "node", 0, "only events about this node")
 	return c
@@ -98,7 +103,10 @@ func (a *app) printEvent(e *vipkvpb.ClusterEvent) error {
 	if strings.ContainsFunc(text, func(r rune) bool { return r < ' ' || r > '~' }) {
 		text = quote([]byte(text))
 	}
+	if e.Severity != "" && e.Severity != string(event.Info) {
+		text += " [" + e.Severity + "]"
+	}
 	return a.result(object{"seq": e.Seq, "time_ms": e.TimeMs, "kind": e.Kind, "range": e.RangeId, "node": e.NodeId,
-		"text": e.Text, "reporter": e.Reporter},
+		"text": e.Text, "reporter": e.Reporter, "severity": e.Severity, "tenant": e.Tenant},
 		"%s  %-8s  %-10s  %s\n", time.UnixMilli(e.TimeMs).UTC().Format("2006-01-02T15:04:05.000Z"), e.Kind, about, text)
 }

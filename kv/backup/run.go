@@ -201,6 +201,11 @@ func (r *run) finish(ctx context.Context, failure error) error {
 	}
 	if r.result.Manifest != nil {
 		req.Stored = uint64(r.result.To)
+		tenants := map[uint64]bool{}
+		for _, p := range r.parts {
+			tenants[p.Domain], req.Rows, req.Bytes = true, req.Rows+p.Rows, req.Bytes+uint64(p.Bytes())
+		}
+		req.Tenants = uint32(len(tenants))
 		req.Failed, req.MoreFailed = r.failures[:min(len(r.failures), failuresMax)], len(r.failures) > failuresMax
 	}
 	if failure == nil || r.result.Manifest != nil {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/event"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -28,6 +29,7 @@ func (a *Admin) CreateTenantUnder(
 	if err != nil {
 		return nil, a.withNode(err)
 	}
+	a.tenantEvent(event.Info, rec.Name, "was created")
 	return &vipkvpb.CreateTenantResponse{Tenant: tenantOf(rec, 1), Credential: cred.Reveal()}, nil
 }
 
@@ -49,6 +51,7 @@ func (a *Admin) RotateTenantKeys(ctx context.Context, req *vipkvpb.RotateTenantK
 	if err := a.Registry.BeginRotation(ctx, req.Tenant, req.KeyService); err != nil {
 		return nil, a.withNode(err)
 	}
+	a.tenantEvent(event.Info, req.Tenant, "gets new encryption keys")
 	return a.Custody.Describe(ctx, req.Tenant)
 }
 
@@ -61,5 +64,6 @@ func (a *Admin) ShredTenant(ctx context.Context, req *vipkvpb.ShredTenantRequest
 	if err != nil {
 		return nil, err
 	}
+	a.tenantEvent(event.Warning, req.Tenant, "was shredded")
 	return &vipkvpb.ShredTenantResponse{Report: report}, nil
 }

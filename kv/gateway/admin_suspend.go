@@ -10,6 +10,7 @@ import (
 
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/event"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -25,11 +26,14 @@ const fenceTimeout = 15 * time.Second
 func (a *Admin) SuspendTenant(ctx context.Context, req *vipkvpb.SuspendTenantRequest) (*vipkvpb.Tenant, error) {
 	fences := a.ClusterVersion.Open(version.Lifecycle) // if the gate is open now, Suspend finds it open too
 	rec, err := a.Registry.Suspend(ctx, req.Name)
-	if err == nil && fences {
-		err = a.awaitFence(ctx, rec)
-	}
 	if err != nil {
 		return nil, err
+	}
+	a.tenantEvent(event.Warning, rec.Name, "was suspended")
+	if fences {
+		if err := a.awaitFence(ctx, rec); err != nil {
+			return nil, err
+		}
 	}
 	t, err := a.describe(ctx, rec)
 	if err != nil {
@@ -45,6 +49,7 @@ func (a *Admin) ResumeTenant(ctx context.Context, req *vipkvpb.ResumeTenantReque
 	if err != nil {
 		return nil, err
 	}
+	a.tenantEvent(event.Info, rec.Name, "was resumed")
 	defer awaitAdmission(ctx)
 	return a.describe(ctx, rec)
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/event"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -26,6 +27,7 @@ func (a *Admin) CreateTenant(
 	if err != nil {
 		return nil, err
 	}
+	a.tenantEvent(event.Info, rec.Name, "was created")
 	return &vipkvpb.CreateTenantResponse{Tenant: tenantOf(rec, 1), Credential: cred.Reveal()}, nil
 }
 
@@ -133,6 +135,7 @@ func (a *Admin) DeleteTenant(
 	if err != nil {
 		return nil, err
 	}
+	a.tenantEvent(event.Warning, req.Name, "is being deleted")
 	return a.describe(ctx, rec)
 }
 

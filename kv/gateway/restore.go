@@ -14,6 +14,7 @@ import (
 	"github.com/vipkv/vipkv/kv/gateway/conversation"
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/event"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -130,6 +131,7 @@ func (r *Restores) FinishRestore(ctx context.Context, req *vipkvpb.FinishRestore
 	if err != nil {
 		return nil, err
 	}
+	r.Admin.tenantEvent(event.Info, record.Name, "was made by "+describeOrigin(record.Origin))
 	return r.Admin.describe(ctx, record)
 }
 
@@ -146,6 +148,7 @@ func (r *Restores) ReplaceTenant(ctx context.Context, req *vipkvpb.ReplaceTenant
 		} else if p == nil {
 			return &vipkvpb.ReplaceTenantResponse{Search: redactions.RedactionSearch}, nil
 		}
+		r.Admin.tenantEvent(event.Warning, req.Name, "was replaced by "+req.By+", which now names its former data")
 	}
 	defer awaitAdmission(ctx)
 	current, err := r.renamed(ctx, p.By)

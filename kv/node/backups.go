@@ -19,7 +19,7 @@ func (n *Node) openBackups() (err error) {
 	}
 	n.backups = source.New(source.Config{Reader: source.Reader{Send: n.member.Router().Send},
 		KV: n.member.SystemKV(), Registry: n.registry, Domain: n.backupDomain,
-		Now: n.member.Commits().Begin, NowMs: n.member.ClusterMs, Yield: n.member.Yield,
+		Now: n.member.Commits().Begin, NowMs: n.member.ClusterMs, Yield: n.member.Yield, Events: n.events.Record,
 		ClusterID: hex.EncodeToString(n.id.Member.Cluster[:]), ClusterVersion: n.member.Version, InUseSince: n.member.InUseSince})
 	return n.metrics.Register(n.backups)
 }

@@ -16,6 +16,9 @@ func listEvents(t *testing.T, admin *client.Admin) (lines []string) {
 	for _, e := range events {
 		lines = append(lines, fmt.Sprintf("%d at %d by %d: %s, range %d, node %d: %s",
 			e.Seq, e.TimeMs, e.Reporter, e.Kind, e.RangeId, e.NodeId, e.Text))
+		if e.Tenant != "" { // only events that were stored behind version.Push have one
+			lines[len(lines)-1] += fmt.Sprintf(" [%s about %s]", e.Severity, e.Tenant)
+		}
 	}
 	return lines
 }

@@ -22,6 +22,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/event"
+	"github.com/vipkv/vipkv/proto/version"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
 )
@@ -46,15 +47,16 @@ type Stream interface {
 	Read(context.Context, *vipkvpb.ReadRequest) (*vipkvpb.ReadResponse, error)
 }
 
-// Config configures a Log. All fields but Wait are required.
+// Config configures a Log. All fields but Wait and ClusterVersion are required.
 type Config struct {
 	Node proto.NodeID
 	// NowMs returns the cluster's time, in milliseconds since 1970. It must take no lock that a caller of Record holds.
-	NowMs      func() int64
-	Keep       time.Duration // the stream's retention
-	Wait       wait.Scheduler
-	Logger     *slog.Logger
-	Registerer prometheus.Registerer
+	NowMs          func() int64
+	Keep           time.Duration  // the stream's retention
+	ClusterVersion version.Source // events have no severity and no tenant before version.Push
+	Wait           wait.Scheduler
+	Logger         *slog.Logger
+	Registerer     prometheus.Registerer
 }
 
 // Log stores the events of one node. It is safe for concurrent use.
@@ -103,7 +105,7 @@ func (l *Log) Record(e event.Event) {
 
 func (l *Log) stamp(e event.Event) *vipkvpb.ClusterEvent {
 	return &vipkvpb.ClusterEvent{TimeMs: l.cfg.NowMs(), Kind: string(e.Kind), RangeId: uint64(e.Range),
-		NodeId: uint64(e.Node), Reporter: uint64(l.cfg.Node),
+		NodeId: uint64(e.Node), Reporter: uint64(l.cfg.Node), Severity: string(e.Severity), Tenant: e.Tenant,
 		Text: strings.ToValidUTF8(e.Text[:min(len(e.Text), textBytesMax)], "?")}
 }
 
@@ -119,7 +121,7 @@ func (l *Log) take() []*vipkvpb.ClusterEvent {
 	}
 	l.mu.Unlock()
 	if dropped > 0 {
-		batch = append(batch, l.stamp(event.Event{Kind: event.Cluster, Node: l.cfg.Node,
+		batch = append(batch, l.stamp(event.Event{Kind: event.Cluster, Node: l.cfg.Node, Severity: event.Warning,
 			Text: fmt.Sprintf("dropped %d events, because they could not be stored in time; its log has them", dropped)}))
 	}
 	return batch
@@ -142,6 +144,9 @@ func (l *Log) store(ctx context.Context, s Stream, batch []*vipkvpb.ClusterEvent
 	var records []*vipkvpb.Record
 	id := rand.Text()
 	for i, e := range batch {
+		if !l.cfg.ClusterVersion.Open(version.Push) {
+			e.Severity, e.Tenant = "", ""
+		}
 		body, err := gproto.Marshal(e)
 		if err != nil {
 			return fmt.Errorf("encode an event: %w", err)

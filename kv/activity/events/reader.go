@@ -34,6 +34,9 @@ func (r Reader) List(ctx context.Context, req *vipkvpb.ListEventsRequest) (*vipk
 			return nil, rpcerr.Invalid("kinds", fmt.Sprintf("%.40q is not one of %v", kind, event.Kinds()))
 		}
 	}
+	if req.Severity != "" && rank(req.Severity) < 0 {
+		return nil, rpcerr.Invalid("severity", fmt.Sprintf("%.40q is not one of %v", req.Severity, event.Severities()))
+	}
 	page, err := r.Stream.Read(ctx, &vipkvpb.ReadRequest{Stream: []byte(streamName),
 		AfterSeq: req.AfterSeq, BeforeSeq: req.BeforeSeq, Reverse: req.Reverse, Limit: pageMax})
 	if err != nil {
@@ -58,7 +61,7 @@ func (r Reader) List(ctx context.Context, req *vipkvpb.ListEventsRequest) (*vipk
 			return nil, fmt.Errorf("decode event %d: %w", record.Seq, err)
 		}
 		e.Seq, out.Position = record.Seq, record.Seq
-		if matches(req, e) {
+		if e.Severity = string(SeverityOf(e)); matches(req, e) {
 			out.Events = append(out.Events, e)
 		}
 	}
@@ -67,5 +70,17 @@ func (r Reader) List(ctx context.Context, req *vipkvpb.ListEventsRequest) (*vipk
 
 func matches(req *vipkvpb.ListEventsRequest, e *vipkvpb.ClusterEvent) bool {
 	return (len(req.Kinds) == 0 || slices.Contains(req.Kinds, e.Kind)) && e.TimeMs >= req.SinceMs &&
-		(req.RangeId == 0 || req.RangeId == e.RangeId) && (req.NodeId == 0 || req.NodeId == e.NodeId)
+		(req.RangeId == 0 || req.RangeId == e.RangeId) && (req.NodeId == 0 || req.NodeId == e.NodeId) &&
+		(req.Tenant == "" || req.Tenant == e.Tenant) && rank(e.Severity) >= rank(req.Severity)
 }
+
+// SeverityOf returns an event's severity, also if it was stored without one.
+func SeverityOf(e *vipkvpb.ClusterEvent) event.Severity {
+	if e.Severity == "" && e.Kind == string(event.Alarm) {
+		return event.Error
+	}
+	return cmp.Or(event.Severity(e.Severity), event.Info)
+}
+
+// rank orders severities. It is -1 for a text that is none.
+func rank(severity string) int { return slices.Index(event.Severities(), event.Severity(severity)) }

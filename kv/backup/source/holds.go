@@ -278,7 +278,9 @@ func (s *Service) FinishBackup(ctx context.Context, req *vipkvpb.FinishBackupReq
 	if err := checkJob(req.Job); err != nil {
 		return nil, err
 	}
+	var silent bool // the job is no backup, or the call is a repetition
 	err := s.change(ctx, req.Job, func(h *internalpb.HoldRecord, now proto.Timestamp) error {
+		silent = h.Temporary || h.OwnerUntilMs == 0
 		if max(req.Restorable, req.HoldAt, req.Stored) > uint64(now) {
 			return rpcerr.Invalid("restorable", "lies in the future")
 		}
@@ -289,6 +291,9 @@ func (s *Service) FinishBackup(ctx context.Context, req *vipkvpb.FinishBackupReq
 	})
 	if err == nil {
 		s.refresh(ctx)
+	}
+	if err == nil && !silent {
+		s.emitRun(req)
 	}
 	return &vipkvpb.FinishBackupResponse{}, err
 }

@@ -2,9 +2,12 @@ package source
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/event"
+	"github.com/vipkv/vipkv/proto/input"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -72,4 +75,19 @@ func (s *Service) addUncovered(ctx context.Context, resp *vipkvpb.ListBackupsRes
 			return err
 		}
 	}
+}
+
+// emitRun reports the end of a run. It leaves out the run's error, which ListBackups has.
+func (s *Service) emitRun(req *vipkvpb.FinishBackupRequest) {
+	about, outcome := event.Event{Kind: event.Backup}, "is complete"
+	switch {
+	case req.Error != "" && req.Stored != 0:
+		about.Severity, outcome = event.Warning, "is incomplete"
+	case req.Error != "":
+		about.Severity, outcome = event.Error, "has failed"
+	}
+	if req.Tenants > 0 {
+		outcome += fmt.Sprintf(" (tenants: %d, rows: %d, size: %s)", req.Tenants, req.Rows, input.RoughSize(req.Bytes))
+	}
+	s.cfg.Events.Emit(about, "a run of backup %s %s", req.Job, outcome)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/vipkv/vipkv/kv/backup/frame"
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/event"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -50,6 +51,7 @@ type Config struct {
 	// Yield waits while the node's clients need its time.
 	Yield          func(context.Context) error
 	ClusterID      string
+	Events         event.Sink
 	ClusterVersion version.Source
 	// InUseSince returns the timestamp from which all nodes have used a gate, if that is known.
 	InUseSince func(version.Version) (proto.Timestamp, bool)

@@ -68,7 +68,7 @@ func (v *Verifier) endAlarm(ctx context.Context, id proto.RangeID, reason string
 	err = v.cfg.System.Commit(ctx, []tenant.Condition{{Key: alarmKey(id), Version: stored}},
 		[]tenant.Mutation{{Key: alarmKey(id), Delete: true}})
 	if err == nil {
-		v.cfg.Events.Emit(event.Event{Kind: event.Alarm, Range: id}, "the alarm has ended: %s", reason)
+		v.cfg.Events.Emit(event.Event{Kind: event.Alarm, Range: id, Severity: event.Info}, "the alarm has ended: %s", reason)
 	}
 	return err
 }
