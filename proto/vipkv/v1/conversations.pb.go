@@ -1118,7 +1118,8 @@ type InboxResponse struct {
 	// With sync or since: the token for the next sync. All pages of a list have the same one. In a sync, the pages before the
 	// last one repeat since.
 	Token         []byte `protobuf:"bytes,5,opt,name=token,proto3" json:"token,omitempty"`
-	At            uint64 `protobuf:"varint,6,opt,name=at,proto3" json:"at,omitempty"` // with sync or since: a timestamp from before the first page was read; see HistoryRequest.changed_after
+	At            uint64 `protobuf:"varint,6,opt,name=at,proto3" json:"at,omitempty"`                          // with sync or since: a timestamp from before the first page was read; see HistoryRequest.changed_after
+	SinceAt       uint64 `protobuf:"varint,7,opt,name=since_at,json=sinceAt,proto3" json:"since_at,omitempty"` // with since: the at of that token
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1191,6 +1192,13 @@ func (x *InboxResponse) GetToken() []byte {
 func (x *InboxResponse) GetAt() uint64 {
 	if x != nil {
 		return x.At
+	}
+	return 0
+}
+
+func (x *InboxResponse) GetSinceAt() uint64 {
+	if x != nil {
+		return x.SinceAt
 	}
 	return 0
 }
@@ -1536,14 +1544,15 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\x04page\x18\x05 \x01(\fR\x04page\x12\x12\n" +
 	"\x04sync\x18\x06 \x01(\bR\x04sync\x12\x14\n" +
 	"\x05since\x18\a \x01(\fR\x05since\x12\x17\n" +
-	"\await_ms\x18\b \x01(\rR\x06waitMs\"\xc9\x01\n" +
+	"\await_ms\x18\b \x01(\rR\x06waitMs\"\xe4\x01\n" +
 	"\rInboxResponse\x12<\n" +
 	"\rconversations\x18\x01 \x03(\v2\x16.vipkv.v1.ConversationR\rconversations\x12\x1b\n" +
 	"\tnext_page\x18\x02 \x01(\fR\bnextPage\x12!\n" +
 	"\ftotal_unread\x18\x03 \x01(\x04R\vtotalUnread\x12\x14\n" +
 	"\x05total\x18\x04 \x01(\rR\x05total\x12\x14\n" +
 	"\x05token\x18\x05 \x01(\fR\x05token\x12\x0e\n" +
-	"\x02at\x18\x06 \x01(\x04R\x02at\"\xdb\x01\n" +
+	"\x02at\x18\x06 \x01(\x04R\x02at\x12\x19\n" +
+	"\bsince_at\x18\a \x01(\x04R\asinceAt\"\xdb\x01\n" +
 	"\fConversation\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x12\n" +
 	"\x04left\x18\x02 \x01(\bR\x04left\x12*\n" +

@@ -424,6 +424,11 @@ func (m *InboxResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.SinceAt != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.SinceAt))
+		i--
+		dAtA[i] = 0x38
+	}
 	if m.At != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.At))
 		i--
@@ -693,12 +698,15 @@ func (m *InboxResponse) PlainVT() bool {
 	if m.GetAt() >= 1<<63 {
 		return false
 	}
+	if m.GetSinceAt() >= 1<<63 {
+		return false
+	}
 	return len(m.unknownFields) == 0
 }
 
 // If this does not compile, run make proto.
 func _(m *InboxResponse) {
-	_ = &InboxResponse{protoimpl.MessageState{}, m.Conversations, m.NextPage, m.TotalUnread, m.Total, m.Token, m.At, nil, 0}
+	_ = &InboxResponse{protoimpl.MessageState{}, m.Conversations, m.NextPage, m.TotalUnread, m.Total, m.Token, m.At, m.SinceAt, nil, 0}
 }
 
 // PlainVT reports whether the other VT methods treat m as the protobuf library does. See package codec.
@@ -909,6 +917,9 @@ func (m *InboxResponse) SizeVT() (n int) {
 	}
 	if m.At != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.At))
+	}
+	if m.SinceAt != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.SinceAt))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -2152,6 +2163,25 @@ func (m *InboxResponse) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.At |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 7:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field SinceAt", wireType)
+			}
+			m.SinceAt = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.SinceAt |= uint64(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}

@@ -48,8 +48,11 @@ type RoundRequest struct {
 	Index   bool `protobuf:"varint,15,opt,name=index,proto3" json:"index,omitempty"` // start and end are keys in the index of conversations, and not plain keys
 	// If subscriber is not 0, the round asks the leader to push the span's later changes (gate version.Push). It then does
 	// not wait. to and resume_key must be unset.
-	Subscriber    uint64 `protobuf:"varint,16,opt,name=subscriber,proto3" json:"subscriber,omitempty"`     // identifies the sender's process
-	Subscription  uint64 `protobuf:"varint,17,opt,name=subscription,proto3" json:"subscription,omitempty"` // unique for the subscriber
+	Subscriber   uint64 `protobuf:"varint,16,opt,name=subscriber,proto3" json:"subscriber,omitempty"`     // identifies the sender's process
+	Subscription uint64 `protobuf:"varint,17,opt,name=subscription,proto3" json:"subscription,omitempty"` // unique for the subscriber
+	// With members (gate version.Push): also report the members who were erased after to. An erasure drops the member's
+	// versions, so the round lacks any removal. Such a change has erased but not removed, and the version to.
+	LaterErasures bool `protobuf:"varint,18,opt,name=later_erasures,json=laterErasures,proto3" json:"later_erasures,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -201,6 +204,13 @@ func (x *RoundRequest) GetSubscription() uint64 {
 		return x.Subscription
 	}
 	return 0
+}
+
+func (x *RoundRequest) GetLaterErasures() bool {
+	if x != nil {
+		return x.LaterErasures
+	}
+	return false
 }
 
 type RoundResponse struct {
@@ -492,7 +502,7 @@ var File_vipkv_node_v1_round_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_round_proto_rawDesc = "" +
 	"\n" +
-	"\x19vipkv/node/v1/round.proto\x12\rvipkv.node.v1\x1a\x15vipkv/v1/backup.proto\x1a\x14vipkv/v1/watch.proto\"\xe2\x03\n" +
+	"\x19vipkv/node/v1/round.proto\x12\rvipkv.node.v1\x1a\x15vipkv/v1/backup.proto\x1a\x14vipkv/v1/watch.proto\"\x89\x04\n" +
 	"\fRoundRequest\x12\x18\n" +
 	"\astreams\x18\x01 \x01(\bR\astreams\x12\x14\n" +
 	"\x05start\x18\x02 \x01(\fR\x05start\x12\x10\n" +
@@ -514,7 +524,8 @@ const file_vipkv_node_v1_round_proto_rawDesc = "" +
 	"\n" +
 	"subscriber\x18\x10 \x01(\x04R\n" +
 	"subscriber\x12\"\n" +
-	"\fsubscription\x18\x11 \x01(\x04R\fsubscription\"\xa7\x02\n" +
+	"\fsubscription\x18\x11 \x01(\x04R\fsubscription\x12%\n" +
+	"\x0elater_erasures\x18\x12 \x01(\bR\rlaterErasures\"\xa7\x02\n" +
 	"\rRoundResponse\x12*\n" +
 	"\achanges\x18\x01 \x03(\v2\x10.vipkv.v1.ChangeR\achanges\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\x04R\x02to\x12\x1d\n" +
