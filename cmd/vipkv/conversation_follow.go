@@ -7,9 +7,10 @@ import (
 	"github.com/vipkv/vipkv/kv/client"
 )
 
-// followInbox prints a user's conversations, and then their changes, until ctx ends.
-func (a *app) followInbox(ctx context.Context, cl *client.Client, user string) error {
-	o := client.FollowOptions{FromNow: true, OnLive: sync.OnceFunc(func() {
+// followInbox prints a user's conversations, or what has changed after the token since, and then their changes, until ctx
+// ends.
+func (a *app) followInbox(ctx context.Context, cl *client.Client, user string, since []byte) error {
+	o := client.FollowOptions{FromNow: len(since) == 0, Since: since, OnLive: sync.OnceFunc(func() {
 		if !a.json {
 			a.note("following the inbox; Ctrl-C ends it")
 		}

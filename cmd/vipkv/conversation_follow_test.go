@@ -6,6 +6,7 @@ import (
 	"io"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/vipkv/vipkv/kv/client/clienttest"
 )
@@ -24,33 +25,48 @@ func TestInboxIsFollowed(t *testing.T) {
 	do(exitUsage, "inbox --user ada --follow --sync")
 	do(exitUsage, "inbox --follow")
 
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	printed, out := io.Pipe()
-	exit := make(chan int, 1)
-	go func() {
-		exit <- run(ctx, &app{out: out, err: out, env: func(string) string { return "" }}, args("inbox --user ada --follow"))
-		_ = out.Close() // never fails
-	}()
-	lines := bufio.NewScanner(printed)
-	for _, step := range [][]string{
+	// follow runs a command. Each step is another command, if any, and the lines that the first one then prints.
+	follow := func(command string, steps [][]string) {
+		t.Helper()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		printed, out := io.Pipe()
+		exit := make(chan int, 1)
+		go func() {
+			exit <- run(ctx, &app{out: out, err: out, env: func(string) string { return "" }}, args(command))
+			_ = out.Close() // never fails
+		}()
+		lines := bufio.NewScanner(printed)
+		for _, step := range steps {
+			if step[0] != "" {
+				do(exitOK, step[0])
+			}
+			for _, want := range step[1:] {
+				if lines.Scan(); lines.Text() != want {
+					t.Fatalf("after %q: got %q, want %q", step[0], lines.Text(), want)
+				}
+			}
+		}
+		if cancel(); lines.Scan() || <-exit != exitOK {
+			t.Errorf("at the end: %q", lines.Text())
+		}
+	}
+	follow("inbox --user ada --follow", [][]string{
 		{"", "conversation room 1 unread", "following the inbox; Ctrl-C ends it"},
 		{"send room helo --user bob", "append room 2 <bob> helo"},
 		{"edit room 2 hello --user bob", "replace room 2 <bob> hello"},
 		{"read room --user ada", "update room 0 unread"},
 		{"add new ada --message hi", "conversation new 1 unread", "append new 1 hi"},
 		{"remove room ada", "left room"},
-	} {
-		if step[0] != "" {
-			do(exitOK, step[0])
-		}
-		for _, want := range step[1:] {
-			if lines.Scan(); lines.Text() != want {
-				t.Fatalf("after %q: got %q, want %q", step[0], lines.Text(), want)
-			}
-		}
-	}
-	if cancel(); lines.Scan() || <-exit != exitOK {
-		t.Errorf("at the end: %q", lines.Text())
-	}
+	})
+
+	do(exitOK, "add new bob")
+	_, listed, _ := vipkv(t, "", args("inbox --user ada --sync")...)
+	_, token, _ := strings.Cut(listed, "\ntoken ")
+	do(exitOK, "send new missed --user bob")
+	do(exitUsage, "inbox --user ada --follow --since ?")
+	follow("inbox --user ada --follow --since="+token, [][]string{
+		{"", "append new 2 <bob> missed", "following the inbox; Ctrl-C ends it"},
+		{"send new live --user bob", "append new 3 <bob> live"},
+	})
 }

@@ -19,7 +19,10 @@ that the user has left are listed, followed by a new token. Tokens never expire.
 
 --follow prints a line for each conversation, and then each new, edited and recalled message
 as it happens, until Ctrl-C. It also prints joins, removals and changes of the unread count.
-After an interruption, it prints what it has missed.`
+After an interruption, it prints what it has missed. With --since, it begins with the messages
+after that token instead of the list.`
+
+const restoredInboxHint = "the tenant was restored; begin again with --sync"
 
 func newInbox(a *app) *cobra.Command {
 	var user actingUser
@@ -37,8 +40,8 @@ func newInbox(a *app) *cobra.Command {
 			f := c.Flags()
 			o.Since, err = base64.RawURLEncoding.DecodeString(since)
 			switch syncs := o.Sync || f.Changed("since"); {
-			case follow && (syncs || f.Changed("wait") || f.Changed("limit")):
-				return usagef("", "--follow begins now, and cannot be combined with --sync, --since, --wait or --limit")
+			case follow && (o.Sync || f.Changed("wait") || f.Changed("limit")):
+				return usagef("", "--follow cannot be combined with --sync, --wait or --limit")
 			case err != nil || f.Changed("since") && since == "":
 				return usagef("--sync prints a token", "--since is not a token of an inbox")
 			case f.Changed("wait") && since == "":
@@ -54,7 +57,7 @@ func newInbox(a *app) *cobra.Command {
 			}
 			defer cl.Close()
 			if follow {
-				return a.followInbox(c.Context(), cl, user.name)
+				return withHint[*rpcerr.GapError](a.followInbox(c.Context(), cl, user.name, o.Since), restoredInboxHint)
 			}
 			var list []client.Conversation
 			var page client.InboxPage
@@ -63,7 +66,7 @@ func newInbox(a *app) *cobra.Command {
 			}
 			for next := &o; next != nil && (limit == 0 || len(list) < limit); next = page.Next {
 				if page, err = cl.InboxPage(c.Context(), user.name, *next); err != nil {
-					return withHint[*rpcerr.GapError](err, "the tenant was restored; begin again with --sync")
+					return withHint[*rpcerr.GapError](err, restoredInboxHint)
 				}
 				list = append(list, page.Conversations...)
 			}

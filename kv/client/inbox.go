@@ -42,6 +42,7 @@ type InboxPage struct {
 	Next          *InboxOptions // if not nil, it reads the next page
 	Token         []byte        // the Since of the next sync; take that of the last page
 	At            uint64        // a timestamp from before the first page was read; see HistoryOptions.ChangedAfter
+	SinceAt       uint64        // with Since: the At of that token
 }
 
 // InboxPage returns one page of a user's conversations, the one with the newest record first. Each conversation is
@@ -61,7 +62,7 @@ func (c *Client) InboxPage(ctx context.Context, user string, o InboxOptions) (In
 		return InboxPage{}, err
 	}
 	page := InboxPage{Conversations: make([]Conversation, len(res.Conversations)), Total: int(res.Total), TotalUnread: res.TotalUnread,
-		Token: res.Token, At: res.At}
+		Token: res.Token, At: res.At, SinceAt: res.SinceAt}
 	for i, v := range res.Conversations {
 		page.Conversations[i] = Conversation{Stream: string(v.Stream), Left: v.Left, Head: head(v.Head), Member: memberOf(v.Member),
 			Unread: v.Unread}

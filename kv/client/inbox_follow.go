@@ -8,6 +8,9 @@ import (
 	"maps"
 	"slices"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -40,6 +43,9 @@ type FollowOptions struct {
 	Recent int // see SyncOptions
 	// FromNow, with a new state, yields the user's conversations without their records, and then only what happens later.
 	FromNow bool
+	// Since, with a new state, is an InboxPage.Token. The loop then begins with the records that were sent, edited or
+	// recalled after it, and the conversations that were left. One from before a restore fails with *rpcerr.GapError.
+	Since []byte
 	// OnLive, if set, is called whenever the loop has caught up: at its start, and after each interruption. It runs on the
 	// loop's goroutine.
 	OnLive func()
@@ -83,6 +89,14 @@ func (f *follower) run(ctx context.Context) error {
 	if f.o.Recent < 0 {
 		return rpcerr.Invalid("options", "must not be negative")
 	}
+	if f.o.FromNow && len(f.o.Since) > 0 {
+		return rpcerr.Invalid("options", "FromNow and Since exclude each other")
+	}
+	if len(f.o.Since) > 0 && len(f.state.Token) == 0 && len(f.state.Conversations) == 0 {
+		if err := f.startAtToken(ctx); err != nil {
+			return err
+		}
+	}
 	if f.state.Conversations == nil {
 		f.state.Conversations = map[string]SyncPosition{}
 	}
@@ -107,6 +121,30 @@ func (f *follower) run(ctx context.Context) error {
 			return err
 		}
 	}
+}
+
+// startAtToken makes the state that of a device which has synced up to FollowOptions.Since.
+func (f *follower) startAtToken(ctx context.Context) error {
+	positions, at := map[string]SyncPosition{}, uint64(0)
+	// The sync adds the conversations that were left, and those that the pages of the list have missed.
+	for _, since := range [][]byte{nil, f.o.Since} {
+		for o := (&InboxOptions{Since: since, Limit: listLimit}); o != nil; {
+			page, err := f.c.InboxPage(ctx, f.user, *o)
+			if err != nil {
+				return err
+			}
+			for _, v := range page.Conversations {
+				positions[v.Stream] = SyncPosition{Epoch: v.Head.Epoch, FirstSeq: v.Member.FirstSeq}
+			}
+			o, at = page.Next, page.SinceAt
+		}
+	}
+	if at == 0 {
+		return status.Error(codes.FailedPrecondition, "follow an inbox: the cluster's release is too old")
+	}
+	f.state.SyncState = SyncState{Token: f.o.Since, Conversations: positions}
+	f.advance(at)
+	return nil
 }
 
 func (f *follower) handle(ctx context.Context, b queuedBatch) error {

@@ -33,7 +33,7 @@ var scenarios = []struct {
 }{
 	{"members", members}, {"messages", messages}, {"amendments", amendments}, {"inbox", inbox}, {"erasure", erasure},
 	{"tokens", tokens}, {"devices", devices}, {"changes", changes}, {"watches", watches}, {"consumers", consumers},
-	{"following", following}, {"followers", followers}, {"slow-follower", slowFollower},
+	{"following", following}, {"following-since", followingSince}, {"followers", followers}, {"slow-follower", slowFollower},
 }
 
 func TestFake(t *testing.T) {

@@ -142,6 +142,33 @@ func following(t tenant) {
 	}
 }
 
+// followingSince begins a loop at a token of Inbox.
+func followingSince(t tenant) {
+	for _, name := range []string{"busy", "gone", "quiet"} {
+		t.create(name, "ada", "bob")
+		t.send(name, "bob", "", "before")
+	}
+	page, err := t.c.InboxPage(t.Context(), "ada", client.InboxOptions{Sync: true})
+	must(t, err)
+	t.send("busy", "bob", "", "after")
+	_, err = t.c.Recall(t.Context(), "busy", "bob", 2)
+	must(t, err)
+	t.remove("gone", "ada")
+	t.create("new", "ada")
+
+	state, o := &client.FollowState{}, client.FollowOptions{Since: page.Token}
+	ada := t.follow("ada", state, o)
+	ada.expect("busy unread=3 [2 bob: (redacted); 3 bob: after]", "gone left", "new unread=1 [1 created]", "live")
+	t.send("quiet", "bob", "", "live")
+	ada.expect("quiet unread=3 [3 bob: live]")
+	ada.stop()
+	t.follow("ada", stored(t, state), o).expect("live") // the state prevails
+
+	t.expect(all(t.c.FollowInbox(t.Context(), "bob", &client.FollowState{}, o)), "InvalidArgument")
+	o.FromNow = true
+	t.expect(all(t.c.FollowInbox(t.Context(), "ada", &client.FollowState{}, o)), "InvalidArgument")
+}
+
 // stored returns a state as a device would read it back.
 func stored(t tenant, state *client.FollowState) *client.FollowState {
 	text, err := json.Marshal(state)

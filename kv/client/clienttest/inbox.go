@@ -58,7 +58,7 @@ func (n *conversationsServer) Inbox(ctx context.Context, r *vipkvpb.InboxRequest
 
 // inbox returns the totals, and all conversations that have changed after since, in no order.
 func (t *tenant) inbox(caller holder, user string, since uint64, lastRecords bool) *vipkvpb.InboxResponse {
-	res := &vipkvpb.InboxResponse{}
+	res := &vipkvpb.InboxResponse{SinceAt: since}
 	for _, name := range t.joined(user) {
 		if !caller.SeesConversation([]byte(name)) {
 			continue

@@ -125,7 +125,7 @@ func (in *inbox) parseTokens(ctx context.Context) (err error) {
 
 // read reads the page as it is now (I1).
 func (in *inbox) read(ctx context.Context) (*vipkvpb.InboxResponse, error) {
-	resp := &vipkvpb.InboxResponse{At: in.page.at}
+	resp := &vipkvpb.InboxResponse{At: in.page.at, SinceAt: uint64(in.since)}
 	if in.wantsToken() && resp.At == 0 {
 		now, err := in.now(ctx)
 		if err != nil {

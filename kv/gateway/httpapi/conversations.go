@@ -196,5 +196,6 @@ func encodeInbox(_ *exchange, r *vipkvpb.InboxResponse) ([]byte, error) {
 		ResumeToken   string         `json:"resumeToken,omitempty"`
 		Token         string         `json:"token,omitempty"`
 		At            uint64         `json:"at,string,omitempty"`
-	}{list, r.Total, r.TotalUnread, encodeToken(r.NextPage), encodeToken(r.Token), r.At})
+		SinceAt       uint64         `json:"sinceAt,string,omitempty"`
+	}{list, r.Total, r.TotalUnread, encodeToken(r.NextPage), encodeToken(r.Token), r.At, r.SinceAt})
 }
