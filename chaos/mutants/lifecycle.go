@@ -111,7 +111,7 @@ func Lifecycle() []Mutant {
 			Breaks:  "kv/gateway/online I2: a follower gets exactly the user's changes",
 			Killers: []string{lifecycle},
 			Edits: []Edit{
-				{"kv/gateway/online.feed.apply", "c.Record.Seq >= m.firstSeq", "c.Record.Seq > m.firstSeq || c.Record.Seq == m.firstSeq && !MUTANT"},
+				{"kv/gateway/online.feed.apply", "c.Record.Seq >= m.firstSeq", "(c.Record.Seq > m.firstSeq || c.Record.Seq == m.firstSeq && !MUTANT)"},
 			},
 		},
 	}

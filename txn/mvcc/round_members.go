@@ -20,6 +20,12 @@ func (r *roundReader) visitMembers(key []byte, after proto.Timestamp) (ok, handl
 	row := key[len(r.stream.prefix):]
 	var next []byte
 	switch ofMember := isMemberRow(row); {
+	case r.req.LaterErasures && ofMember && row[len(row)-1] != keys.OfCursor:
+		f, err := parseItem(r.iter.Item())
+		if err == nil && f.ts > r.Now {
+			err = r.addErasure(key, after)
+		}
+		return false, err != nil || r.full, err
 	case !r.backsUpMembers() && (!ofMember || r.req.Members || r.req.Cursors):
 		return false, false, nil
 	case !r.backsUpMembers():
@@ -47,7 +53,7 @@ func (r *roundReader) visitMembers(key []byte, after proto.Timestamp) (ok, handl
 
 // addErasure adds the tombstone of an erased member, unless visit will. That is always the key's oldest version. A backup
 // needs it in a full run, which may be the first after the erasure. It also needs one that is newer than the round, because
-// the erasure has dropped the versions that the round would show, such as a removal.
+// the erasure has dropped the versions that the round would show, such as a removal. So does a round with later_erasures.
 func (r *roundReader) addErasure(key []byte, after proto.Timestamp) error {
 	it, err := r.eval.iter()
 	if err != nil || !it.SeekLT(keys.Data(append(bytes.Clone(key), 0))) || !isVersionOf(it, keys.Data(key)) {
@@ -59,7 +65,7 @@ func (r *roundReader) addErasure(key []byte, after proto.Timestamp) error {
 	}
 	c, err := r.change(key, &f)
 	if err == nil {
-		c.Version = uint64(min(f.ts, r.Now))
+		c.Version, c.Removed = uint64(min(f.ts, r.Now)), r.backsUpMembers()
 		r.put(key, c)
 	}
 	return err

@@ -2,6 +2,7 @@ package online
 
 import (
 	"context"
+	"slices"
 
 	"github.com/vipkv/vipkv/proto"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -85,12 +86,7 @@ func (f *feed) follow() error {
 
 // applyAll applies changes that are ordered by version (I1).
 func (f *feed) applyAll(changes []*vipkvpb.Change) {
-	for _, c := range changes {
-		if c.Erased {
-			f.hideErased(c)
-		}
-	}
-	for _, c := range changes {
+	for _, c := range f.hideErased(changes) {
 		f.newest = max(f.newest, proto.Timestamp(c.Version))
 		f.apply(c)
 		for _, s := range f.offered {
@@ -101,14 +97,29 @@ func (f *feed) applyAll(changes []*vipkvpb.Change) {
 	}
 }
 
-// hideErased hides a stream's records from a member whose erasure is about to be applied. An erasure deletes the removal
-// before it, so the time of that removal is unknown.
-func (f *feed) hideErased(c *vipkvpb.Change) {
-	for _, w := range f.users[c.Member.User] {
-		if m := f.memberOf(w, c.Key); m != nil && m.version < c.Version {
-			m.firstSeq = noSeq
+// hideErased hides their streams from the members who are erased in changes, and returns changes without their earlier
+// joins. An erasure deletes the removal before it, so the time of that removal is unknown.
+func (f *feed) hideErased(changes []*vipkvpb.Change) []*vipkvpb.Change {
+	type membership struct{ stream, user string }
+	erasedAt := map[membership]uint64{}
+	for _, c := range changes {
+		if !c.Erased {
+			continue
+		}
+		erasedAt[membership{string(c.Key), c.Member.User}] = c.Version
+		for _, w := range f.users[c.Member.User] {
+			if m := f.memberOf(w, c.Key); m != nil && m.version < c.Version {
+				m.firstSeq = noSeq
+			}
 		}
 	}
+	if len(erasedAt) == 0 {
+		return changes
+	}
+	return slices.DeleteFunc(changes, func(c *vipkvpb.Change) bool {
+		return c.Kind == vipkvpb.ChangeKind_CHANGE_KIND_MEMBER && !c.Removed && !c.Erased &&
+			c.Version < erasedAt[membership{string(c.Key), c.Member.User}]
+	})
 }
 
 // noSeq is above all sequence numbers.
@@ -131,7 +142,7 @@ func (f *feed) apply(c *vipkvpb.Change) {
 		vipkvpb.ChangeKind_CHANGE_KIND_TRUNCATE:
 		if s := f.streams[string(c.Key)]; s != nil {
 			for _, m := range s.members {
-				if c.Record == nil || c.Record.Seq >= m.firstSeq {
+				if c.Record == nil && m.firstSeq != noSeq || c.Record != nil && c.Record.Seq >= m.firstSeq {
 					f.offer(m.follower, c)
 				}
 			}
@@ -152,6 +163,8 @@ func (f *feed) applyMember(w *follower, c *vipkvpb.Change) {
 	}
 	switch m := f.memberOf(w, c.Key); {
 	case m == nil && c.Removed, m != nil && c.Version <= m.version: // the load has read a later state
+		return
+	case c.Erased && !c.Removed: // the erasure itself follows
 		return
 	case m == nil:
 		if err := f.join(w, c.Key, c.Member); err != nil {

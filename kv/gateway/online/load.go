@@ -101,7 +101,7 @@ func (f *feed) admit(w *follower, conversations []*vipkvpb.Conversation, now pro
 		}
 	}
 	for _, c := range w.early {
-		if c.Removed {
+		if c.Removed || c.Erased {
 			continue
 		}
 		if err := f.join(w, c.Key, c.Member); err != nil {

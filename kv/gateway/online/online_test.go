@@ -189,6 +189,36 @@ func TestAUserGetsTheChangesOfTheMembership(t *testing.T) {
 	})
 }
 
+// An erasure deletes the removal before it, so a round that lags lacks that removal.
+func TestAnErasedUserGetsNothingAfterTheLostRemoval(t *testing.T) {
+	erasure := func(user, stream string, version uint64, announced bool) *vipkvpb.Change {
+		c := leaves(user, stream, version)
+		c.Erased, c.Removed = true, !announced
+		return c
+	}
+	inWorld(t, func(w *world) {
+		c := w.open(0, "ada", "bob")
+		c.expect("[1] sync 10", "[2] sync 10")
+		w.publish(message("room", 12), erasure("ada", "room", 13, true))
+		w.publish(message("room", 14), &vipkvpb.Change{Kind: vipkvpb.ChangeKind_CHANGE_KIND_TRUNCATE, Key: []byte("room"), Version: 15})
+		w.publish(erasure("ada", "room", 16, false), joins("ada", "room", 17), message("room", 17))
+		c.expect("[2] room 12", "[2] room 14", "[2] room 15", "[1] room 16", "[1] room 17", "[1 2] room 17")
+
+		// The join is from a page that was read before the erasure.
+		w.publish(joins("ada", "brief", 18), message("brief", 20), erasure("ada", "brief", 21, false))
+		c.expect()
+
+		answer := make(chan []*vipkvpb.Conversation)
+		w.read = func(string) []*vipkvpb.Conversation { return <-answer }
+		loading := w.open(0, "cy")
+		w.publish(erasure("cy", "room", 22, true))
+		answer <- []*vipkvpb.Conversation{in("room", 1, 5)}
+		synctest.Wait()
+		w.publish(message("room", 23))
+		loading.expect("[1] sync 22")
+	})
+}
+
 func TestTheLaterOfReadAndFeedDecidesAtTheStart(t *testing.T) {
 	inWorld(t, func(w *world) {
 		answer := make(chan []*vipkvpb.Conversation)

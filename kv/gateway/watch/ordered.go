@@ -37,8 +37,9 @@ func (h *Hub) WatchInOrder(ctx context.Context, t proto.TenantID, b Budget) (*Or
 		w.failure = err
 		return &vipkvpb.WatchError{}
 	})
+	all := source{streams: true, members: true, cursors: true, ordered: true}
 	w.sub.feeds.mu.Lock()
-	err = w.sub.startLocked(&vipkvpb.WatchStart{}, opening{target: target{source: source{streams: true, members: true, cursors: true}}}, now)
+	err = w.sub.startLocked(&vipkvpb.WatchStart{}, opening{target: target{source: all}}, now)
 	w.watcher = w.sub.byID[0]
 	w.sub.feeds.mu.Unlock()
 	if err != nil {
@@ -51,7 +52,8 @@ func (h *Hub) WatchInOrder(ctx context.Context, t proto.TenantID, b Budget) (*Or
 // Next waits up to CheckInterval for changes. No later call returns a change at or below resolved. After an error, the
 // watch has ended.
 //
-// Of the changes with one version, members come first and cursors last.
+// Of the changes with one version, members come first and cursors last. A member who is erased but not removed announces an
+// erasure that a later call returns (see RoundRequest.later_erasures).
 func (w *OrderedWatch) Next(ctx context.Context) (changes []*vipkvpb.Change, resolved proto.Timestamp, err error) {
 	pause := CheckInterval
 	if len(w.held) > 0 {
