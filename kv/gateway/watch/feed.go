@@ -2,6 +2,7 @@ package watch
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sort"
 	"sync"
@@ -181,12 +182,21 @@ func (l *loop) run(ctx context.Context) {
 		f.mu.Unlock()
 
 		p, err := l.read(round, q, at, tail)
+		var unavailableEnd string
+		waits := f.source.ordered && !errors.Is(round.Err(), context.Canceled) && h.isOutage(ctx, err)
 		cancel()
+		if waits {
+			unavailableEnd = h.rangeEnd(ctx, q, at)
+		}
 		pause := time.Duration(0)
 		f.mu.Lock()
 		switch {
 		case discarded:
 			p.subscribed = false
+		case waits:
+			if pause = outagePause; unavailableEnd != "" {
+				l.cutAt(unavailableEnd)
+			}
 		case err != nil: // alone, each part either gets past the error or reports it
 			for len(l.parts) > 0 {
 				l.parts[0].detach(l.cursor)
@@ -236,12 +246,9 @@ func (l *loop) advance(p page) (pause time.Duration) {
 	}
 	wanted := l.publish(p)
 	if p.rangeEnded && p.next.key != "" && len(l.parts) > 0 {
-		border, inside := mvcc.NameAt([]byte(p.next.key))
-		if inside {
+		if l.cutAt(p.next.key) {
 			l.tail = p.next.key
-			l.cut(string(border) + "\x00") // (I2)
 		}
-		l.cut(string(border))
 	}
 	switch {
 	case p.next.to != 0:
@@ -297,6 +304,16 @@ func withoutValue(c *vipkvpb.Change) *vipkvpb.Change {
 		bare.Member = &vipkvpb.Member{User: m.User, FirstSeq: m.FirstSeq, ReadOnly: m.ReadOnly, ReadSeq: m.ReadSeq, Version: m.Version}
 	}
 	return bare
+}
+
+// cutAt cuts the loop at the end of a range, in routing form. It reports whether that end lies inside a stream.
+func (l *loop) cutAt(rangeEnd string) (inside bool) {
+	border, inside := mvcc.NameAt([]byte(rangeEnd))
+	if inside {
+		l.cut(string(border) + "\x00") // (I2)
+	}
+	l.cut(string(border))
+	return inside
 }
 
 // cut gives the names from border on to a new loop, which continues at the same cursor.

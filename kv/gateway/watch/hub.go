@@ -22,12 +22,14 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// Config has the dependencies of a Hub. All are required, except Wait.
+// Config has the dependencies of a Hub. All are required, except Range and Wait.
 type Config struct {
 	// Send executes a command on the leader of its range, as route.Router.Send does.
 	Send func(context.Context, *mvcc.Command) (*mvcc.Response, error)
 	// Poll fetches the changes that the leaders on a store push to this node.
 	Poll func(context.Context, proto.StoreID, *internalpb.PollRequest) (*internalpb.PollResponse, error)
+	// Range returns the range that holds a key, as route.Router.Range does. Only WatchInOrder needs it.
+	Range func(context.Context, []byte) (*internalpb.Descriptor, error)
 	// Now returns a fresh timestamp.
 	Now func(context.Context) (proto.Timestamp, error)
 	// ClusterID and the id of a tenant's encryption domain tell apart the tokens of different histories.

@@ -16,7 +16,8 @@ const heldPause = 5 * time.Millisecond
 
 // OrderedWatch follows all streams of a tenant with their members and cursors, and yields each stream's changes by
 // version. A round yields them by key, so a page may have a stream's records but not yet its members. The watch holds
-// such changes until the round has passed the stream. One goroutine may use it.
+// such changes until the round has passed the stream. While a range is unavailable, it goes on with the others. One
+// goroutine may use it.
 type OrderedWatch struct {
 	sub       *Subscription
 	watcher   *watcher
