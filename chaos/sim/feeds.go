@@ -263,6 +263,8 @@ func (b randomBudget) Take(int) error {
 	return nil
 }
 
+func (b randomBudget) AddWatch(n int) error { return b.Take(n) }
+func (randomBudget) RemoveWatch(int) {}
 func (randomBudget) Release(int) {}
 
 func (f *feed) subscribe(server *front, window uint32) (failure error) {

@@ -159,7 +159,7 @@ func New(cfg Config) *Control {
 		tenants: newPool(amounts{slots: int64(cfg.RequestsMax), received: cfg.ReceivedBytesMax,
 			unsent: cfg.UnsentBytesMax, connections: int64(cfg.ConnectionsMax),
 			firstLocks: int64(cfg.RequestsMax), furtherLocks: int64(cfg.RequestsMax),
-			watchCalls: watchCallsMax, watchBytes: watchBytesMax,
+			watchCalls: watchCallsMax, watchBytes: watchBytesMax, changeBytes: changeBytesMax,
 			pipes: int64(min(cfg.ConnectionsMax, pipesMax))}),
 		operators: newPool(amounts{slots: 512, received: 16 << 20, unsent: 64 << 20,
 			connections: 1024, pipes: 1024}),
@@ -287,7 +287,7 @@ func (c *Control) throttled(r resource) error {
 		return rpcerr.Throttled("too many requests are in progress", 50*time.Millisecond)
 	case firstLocks, furtherLocks:
 		return rpcerr.Throttled("too many calls are waiting for locks", 50*time.Millisecond)
-	case watchCalls, watchBytes:
+	case watchCalls, watchBytes, changeBytes:
 		return rpcerr.TooManyWatches()
 	case received:
 		return rpcerr.Throttled("too many bytes of requests are in progress", 200*time.Millisecond)

@@ -26,7 +26,8 @@ const (
 	firstLocks                   // calls that wait for an advisory lock while they hold no locks
 	furtherLocks                 // calls that wait for an advisory lock while they hold other locks
 	watchCalls                   // calls that wait for changes
-	watchBytes                   // memory of watches and of their queued changes
+	watchBytes                   // memory of watches
+	changeBytes                  // memory of the changes that are queued for watches
 	overdraft                    // bytes of pipes' answers beyond the quota of unsent; unlimited
 	resourceCount
 )
@@ -46,7 +47,7 @@ func (r resource) String() string {
 		return "lock_waits"
 	case watchCalls:
 		return "watch_calls"
-	case watchBytes:
+	case watchBytes, changeBytes:
 		return "watch_bytes"
 	}
 	return "connections"

@@ -12,7 +12,9 @@ import (
 // The limits of all tenants' watches on one node. One tenant gets at most half of each.
 const (
 	watchCallsMax = 16 << 10  // calls of Subscribe, and calls of Changes that may wait
-	watchBytesMax = 512 << 20 // the memory of the watches of Subscribe, and of their queued changes
+	watchBytesMax = 512 << 20 // the memory of the watches themselves
+	// changeBytesMax is the memory of their queued changes. It is apart, so that watches at their limit still get changes.
+	changeBytesMax = 256 << 20
 )
 
 // WaitForChanges records that the call is going to wait for changes; it does not block. The call gives up its ordinary
@@ -41,16 +43,24 @@ func (c *Control) WatchBudgetOf(p authz.Principal) WatchBudget {
 	return WatchBudget{c, owner{c.tenants, party{tenant: p.Tenant()}}}
 }
 
-// Take charges n bytes, or returns a *rpcerr.ThrottledError.
-func (b WatchBudget) Take(n int) error {
-	if n > 0 && !b.pool.take(b.party, watchBytes, int64(n)) {
-		return b.control.throttled(watchBytes)
+// AddWatch charges n bytes of a watch, or returns a *rpcerr.ThrottledError.
+func (b WatchBudget) AddWatch(n int) error { return b.take(watchBytes, n) }
+
+// RemoveWatch undoes AddWatch.
+func (b WatchBudget) RemoveWatch(n int) { b.pool.add(b.party, watchBytes, -int64(n)) }
+
+// Take charges n bytes of queued changes, or returns a *rpcerr.ThrottledError.
+func (b WatchBudget) Take(n int) error { return b.take(changeBytes, n) }
+
+// Release undoes Take.
+func (b WatchBudget) Release(n int) { b.pool.add(b.party, changeBytes, -int64(n)) }
+
+func (b WatchBudget) take(r resource, n int) error {
+	if n > 0 && !b.pool.take(b.party, r, int64(n)) {
+		return b.control.throttled(r)
 	}
 	return nil
 }
-
-// Release undoes Take.
-func (b WatchBudget) Release(n int) { b.pool.add(b.party, watchBytes, -int64(n)) }
 
 // Recheck authenticates the caller of a tenant's long call again, and returns its principal, whose role may have
 // changed.

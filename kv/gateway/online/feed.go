@@ -41,7 +41,7 @@ func (t *tenant) feedLocked() *feed {
 // end stops a feed that has no followers.
 func (f *feed) end() {
 	for _, w := range f.waiting {
-		f.budget.Release(w.size())
+		f.budget.RemoveWatch(w.size())
 	}
 	f.waiting, f.tenant.feed = nil, nil
 	f.cancel()

@@ -43,7 +43,7 @@ func (f *feed) dequeue() *follower {
 		if w.state != ended {
 			return w
 		}
-		f.budget.Release(w.size())
+		f.budget.RemoveWatch(w.size())
 	}
 	f.waiting = nil
 	return nil

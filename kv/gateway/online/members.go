@@ -73,7 +73,7 @@ func (f *feed) memberOf(w *follower, name []byte) *member {
 
 // join adds a follower to a stream of which it is no member yet.
 func (f *feed) join(w *follower, name []byte, row *vipkvpb.Member) error {
-	if err := f.budget.Take(memberBytes + len(name)); err != nil {
+	if err := f.budget.AddWatch(memberBytes + len(name)); err != nil {
 		return err
 	}
 	s := f.streams[string(name)]
@@ -101,7 +101,7 @@ func (f *feed) unlist(m *member) {
 	if s.members[last], s.members = nil, s.members[:last]; last == 0 {
 		delete(f.streams, s.name)
 	}
-	f.budget.Release(memberBytes + len(s.name))
+	f.budget.RemoveWatch(memberBytes + len(s.name))
 }
 
 // add registers a new follower, whose size has been charged.
@@ -121,7 +121,7 @@ func (f *feed) remove(w *follower) {
 	w.state, w.joined, w.early = ended, nil, nil
 	delete(w.session.followers, w.id)
 	if !w.queued {
-		f.budget.Release(w.size())
+		f.budget.RemoveWatch(w.size())
 	}
 	f.metrics.watches.Dec()
 	// The list is replaced, because apply may be iterating over it.

@@ -82,6 +82,8 @@ func (w *world) Take(n int) error {
 }
 
 func (w *world) Release(n int) { w.charged.Add(-int64(n)) }
+func (w *world) AddWatch(n int) error { return w.Take(n) }
+func (w *world) RemoveWatch(n int) { w.Release(n) }
 
 func (w *world) publish(changes ...*vipkvpb.Change) {
 	w.changes <- changes
@@ -262,6 +264,24 @@ func TestACallThatIsNotReadCostsBoundedMemoryAndDelaysNoOther(t *testing.T) {
 		got := slices.Concat(stopped.take(), stopped.take(), stopped.take(), stopped.take(), stopped.take())
 		if want := "[1] sync 10,[1] room 11,[1] room 12,[1] room 13,[1] room 14,[1] sync 100"; strings.Join(got, ",") != want {
 			t.Errorf("got %q", got)
+		}
+	})
+}
+
+// Each user's browser has a call of its own, and a hundred of them stop reading.
+func TestManyCallsThatAreNotReadLeaveRoomForOthers(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.budget.Store(128 << 20)
+		for _, user := range users(100) {
+			w.open(0, user)
+		}
+		reading := w.open(0, "bob")
+		reading.expect("[1] sync 10")
+		for v := uint64(11); v <= 100 && !w.Failed(); v++ {
+			large := message("room", v)
+			large.Record.Body = make([]byte, 64<<10)
+			w.publish(large)
+			reading.expect(fmt.Sprint("[1] room ", v))
 		}
 	})
 }

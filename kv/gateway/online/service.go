@@ -56,6 +56,7 @@ type tenant struct {
 
 	mu   sync.Mutex
 	feed *feed // nil without followers
+	queuedBytes int // of the changes in the outboxes of all sessions
 }
 
 // New returns a service. It starts goroutines only for watches.

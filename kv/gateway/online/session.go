@@ -19,6 +19,10 @@ const (
 	// no more events.
 	outboxBytesMax = 4 << 20
 	takeBytes      = 1 << 20
+	// While all sessions of a tenant have queued crowdedBytes, outboxBytesMax shrinks to crowdedOutboxBytes. So many slow
+	// readers leave room in the budget for the feed, and for the readers that keep up.
+	crowdedBytes = 32 << 20
+	crowdedOutboxBytes = 16 << 10
 	// eventBytes is the memory of an event besides its ids, token and change.
 	eventBytes = 160
 	idBytes    = 10 // at most, in memory and encoded
@@ -102,7 +106,7 @@ func (s *Session) Start(ctx context.Context, start *vipkvpb.WatchStart, user str
 	}
 	w := &follower{id: start.Id, user: user, session: s, window: int(start.WindowBytes)}
 	if refusal == nil {
-		refusal = t.budget.Take(w.size())
+		refusal = t.budget.AddWatch(w.size())
 	}
 	if refusal != nil {
 		s.refuse(w.id, refusal)
@@ -203,6 +207,7 @@ func (s *Session) take() (events []*vipkvpb.WatchEvent) {
 		s.outbox = nil
 	}
 	s.tenant.budget.Release(charged)
+	s.tenant.queuedBytes -= charged
 	return events
 }
 
@@ -250,7 +255,7 @@ func (s *Session) deliver(c *vipkvpb.Change) {
 			e.Ids = append(e.Ids, w.id)
 		}
 	}
-	full := len(e.Ids) > 0 && (s.outboxBytes >= outboxBytesMax || t.budget.Take(sizeOf(e)) != nil)
+	full := len(e.Ids) > 0 && (s.full() || t.budget.Take(sizeOf(e)) != nil)
 	for _, w := range recipients {
 		if full || w.paused() {
 			w.state = lost
@@ -264,8 +269,14 @@ func (s *Session) deliver(c *vipkvpb.Change) {
 		s.reader.Wake()
 	} else if len(e.Ids) > 0 {
 		t.metrics.deliveries.Add(float64(len(e.Ids)))
+		t.queuedBytes += sizeOf(e)
 		s.queue(e)
 	}
+}
+
+// full reports whether the session may queue no more changes.
+func (s *Session) full() bool {
+	return s.outboxBytes >= outboxBytesMax || s.outboxBytes >= crowdedOutboxBytes && s.tenant.queuedBytes >= crowdedBytes
 }
 
 // refuse queues the event that ends a watch.

@@ -101,6 +101,8 @@ func sizeOf(changes []*vipkvpb.Change) (n int) {
 // unmetered is the Budget of a call that waits, whose watch pauses after its first change.
 type unmetered struct{}
 
+func (unmetered) AddWatch(int) error { return nil }
+func (unmetered) RemoveWatch(int) {}
 func (unmetered) Take(int) error { return nil }
 func (unmetered) Release(int)    {}
 

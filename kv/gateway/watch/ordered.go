@@ -11,8 +11,12 @@ import (
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// heldPause is how soon an OrderedWatch looks again at the changes that it holds. A round may end without an event.
-const heldPause = 5 * time.Millisecond
+const (
+	// heldPause is how soon an OrderedWatch looks again at the changes that it holds. A round may end without an event.
+	heldPause = 5 * time.Millisecond
+	// heldFreeBytes of those changes are not charged, so a budget that others have used up does not end the watch.
+	heldFreeBytes = 2 << 20
+)
 
 // OrderedWatch follows all streams of a tenant with their members and cursors, and yields each stream's changes by
 // version. A round yields them by key, so a page may have a stream's records but not yet its members. The watch holds
@@ -109,7 +113,7 @@ func (c cursor) completeFor(stream []byte) proto.Timestamp {
 }
 
 func (w *OrderedWatch) chargeHeld() error {
-	n := sizeOf(w.held)
+	n := max(0, sizeOf(w.held)-heldFreeBytes)
 	if n < w.heldBytes {
 		w.sub.budget.Release(w.heldBytes - n)
 	} else if err := w.sub.budget.Take(n - w.heldBytes); err != nil {

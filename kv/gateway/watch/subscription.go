@@ -30,7 +30,10 @@ const (
 
 // Budget limits the memory of a tenant's watches. It must be safe for concurrent use.
 type Budget interface {
-	// Take charges n bytes, or returns the error for the caller.
+	// AddWatch charges n bytes of a watch itself, or returns the error for the caller.
+	AddWatch(n int) error
+	RemoveWatch(n int)
+	// Take does the same for queued changes. Watches do not use up their room.
 	Take(n int) error
 	Release(n int)
 }
@@ -142,7 +145,7 @@ func (s *Subscription) startLocked(start *vipkvpb.WatchStart, o opening, now pro
 	}
 	w := &watcher{span: o.span, sub: s, feed: s.feeds.feedLocked(o.source), id: start.Id, target: start.Target, header: o.header,
 		keysOnly: start.KeysOnly, window: int(start.WindowBytes), subSlot: len(s.watchers)}
-	if err := s.budget.Take(w.size()); err != nil {
+	if err := s.budget.AddWatch(w.size()); err != nil {
 		return err
 	}
 	p := &part{span: w.span, w: w, cursor: o.cursor}
@@ -177,7 +180,7 @@ func (s *Subscription) endLocked(w *watcher) {
 	w.feed.watchers.remove(w)
 	delete(s.byID, w.id)
 	s.watchers = removeSlot(s.watchers, w, func(w *watcher) *int { return &w.subSlot })
-	s.budget.Release(w.size())
+	s.budget.RemoveWatch(w.size())
 	s.feeds.hub.watches.Add(-1)
 	if len(s.lagging) > 2*WatchesMax { // keeps a client that never reads from collecting ended watches
 		s.lagging = slices.DeleteFunc(s.lagging, func(p *part) bool { return p.w.ended })
