@@ -176,6 +176,38 @@ func TestAMessageGoesToEachCallOnce(t *testing.T) {
 	})
 }
 
+func TestTokensAreSpreadLikeTheChanges(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.read = func(user string) []*vipkvpb.Conversation { return []*vipkvpb.Conversation{in(user, 1, 5), in("all", 1, 5)} }
+		names := users(1000)
+		c := w.open(0, names...)
+		c.Take()
+		most, tokens := 0, 0
+		take := func() {
+			n := len(slices.DeleteFunc(c.Take(), func(e *vipkvpb.WatchEvent) bool { return len(e.Token) == 0 }))
+			most, tokens = max(most, n), tokens+n
+		}
+		for i := range 2 * len(names) {
+			if i < len(names) {
+				w.publish(message(names[i], uint64(11+i)))
+			}
+			<-time.After(tokenInterval / time.Duration(len(names)))
+			take()
+		}
+		if most != 1 || tokens != len(names) {
+			t.Errorf("%d tokens, and %d at once", tokens, most)
+		}
+		w.publish(message("all", 2000))
+		<-time.After(tokenInterval)
+		for range 10 {
+			take()
+		}
+		if most != takeTokens || tokens != 2*len(names) {
+			t.Errorf("after a message to all: %d tokens, and %d at once", tokens, most)
+		}
+	})
+}
+
 func TestAUserGetsTheChangesOfTheMembership(t *testing.T) {
 	inWorld(t, func(w *world) {
 		c := w.open(0, "ada")

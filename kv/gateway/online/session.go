@@ -26,8 +26,10 @@ const (
 	// eventBytes is the memory of an event besides its ids, token and change.
 	eventBytes = 160
 	idBytes    = 10 // at most, in memory and encoded
-	// tokenInterval is how often the followers that have had changes get a token.
+	// A follower gets a token tokenInterval after a change. So tokens are spread in time as the changes are. One call of Take
+	// adds at most takeTokens, so that those of a large group do not hold up messages.
 	tokenInterval = 10 * time.Second
+	takeTokens = 128
 	// fullPause is how long Start waits before it looks at a full outbox again.
 	fullPause = 10 * time.Millisecond
 )
@@ -55,7 +57,7 @@ type Session struct {
 	outbox      []queuedEvent
 	outboxBytes int
 	overflowed  bool // followers were lost for want of room in the outbox or the budget, or by Review
-	tokensAt    time.Time
+	owed []owedToken // the earliest first
 	closed      bool
 }
 
@@ -65,9 +67,15 @@ type queuedEvent struct {
 	bytes int
 }
 
+// owedToken is a follower that has had a change since its last token.
+type owedToken struct {
+	*follower
+	due time.Time
+}
+
 // Open returns a session without watches. All sessions of a tenant must have the same budget. The caller must call Close.
 func (s *Service) Open(t proto.TenantID, b watch.Budget, r Reader) *Session {
-	return &Session{tenant: s.enter(t, b), reader: r, followers: map[uint64]*follower{}, tokensAt: time.Now()}
+	return &Session{tenant: s.enter(t, b), reader: r, followers: map[uint64]*follower{}}
 }
 
 // Close ends all watches, and releases their memory.
@@ -182,12 +190,10 @@ func (s *Session) Take() []*vipkvpb.WatchEvent {
 	if s.outboxBytes < takeBytes { // a reader that is still far behind would soon lose them again
 		s.syncLost()
 	}
-	if now := time.Now(); now.Sub(s.tokensAt) >= tokenInterval && s.outboxBytes < outboxBytesMax {
-		s.tokensAt = now
-		s.sendTokens()
-	}
+	now := time.Now()
+	s.sendTokens(now)
 	events := s.take()
-	if len(s.outbox) > 0 || s.overflowed {
+	if len(s.outbox) > 0 || s.overflowed || s.tokenIsDue(now) {
 		s.reader.Wake()
 	}
 	return events
@@ -231,12 +237,27 @@ func (s *Session) sync(w *follower) {
 	s.queue(&vipkvpb.WatchEvent{Ids: []uint64{w.id}, Sync: true, Resolved: uint64(w.from)})
 }
 
+func (s *Session) oweToken(w *follower) {
+	if !w.owed {
+		w.owed, s.owed = true, append(s.owed, owedToken{w, time.Now().Add(tokenInterval)})
+	}
+}
+
+func (s *Session) tokenIsDue(now time.Time) bool { return len(s.owed) > 0 && !now.Before(s.owed[0].due) }
+
 // sendTokens lets the followers that have had changes move their positions, which shortens their next catch-up.
-func (s *Session) sendTokens() {
-	for _, w := range s.followers {
-		if f := s.tenant.feed; w.state == live && w.saved < min(w.delivered, f.resolved) {
+func (s *Session) sendTokens(now time.Time) {
+	for n := 0; n < takeTokens && s.tokenIsDue(now); n++ {
+		w, f := s.owed[0].follower, s.tenant.feed
+		if s.owed[0], s.owed, w.owed = (owedToken{}), s.owed[1:], false; w.state != live {
+			continue
+		}
+		if w.saved < min(w.delivered, f.resolved) && !s.full() {
 			w.saved = f.resolved
 			s.queue(&vipkvpb.WatchEvent{Ids: []uint64{w.id}, Token: f.tokens(w.user, w.saved), Resolved: uint64(w.saved)})
+		}
+		if w.saved < w.delivered {
+			s.oweToken(w)
 		}
 	}
 }
@@ -262,6 +283,7 @@ func (s *Session) deliver(c *vipkvpb.Change) {
 			t.metrics.overflows.Inc()
 		} else {
 			w.unacked, w.delivered = w.unacked+int(e.Bytes), max(w.delivered, proto.Timestamp(c.Version))
+			s.oweToken(w)
 		}
 	}
 	if full {
