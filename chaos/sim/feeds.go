@@ -264,8 +264,8 @@ func (b randomBudget) Take(int) error {
 }
 
 func (b randomBudget) AddWatch(n int) error { return b.Take(n) }
-func (randomBudget) RemoveWatch(int) {}
-func (randomBudget) Release(int) {}
+func (randomBudget) RemoveWatch(int)        {}
+func (randomBudget) Release(int)            {}
 
 func (f *feed) subscribe(server *front, window uint32) (failure error) {
 	sub := server.hub.Subscribe(feedTenant, randomBudget{f.r}, func(err error) *vipkvpb.WatchError {

@@ -96,7 +96,8 @@ type Client struct {
 	sharesPool bool             // created by WithCredential; the original Client owns the pool
 	// follower, if set, makes all reads follower reads. It is set only in a FollowerReader's copy of the Client.
 	follower *vipkvpb.FollowerRead
-	// follows makes calls wait for a turn in pool.followTurns. It is set only in FollowInbox's copy of the Client.
+	// follows makes calls wait for a turn in pool.followTurns. It is set only in FollowInbox's copy of the Client, except
+	// while the loop has a turn in pool.followStarts.
 	follows bool
 	// credentialErr, if set, is returned by every call. WithCredential sets it if the credential is malformed or
 	// belongs to another cluster.

@@ -42,7 +42,8 @@ type pool struct {
 	connect   dial.Func // Options.Dial, or its default
 
 	watches      watchStreams
-	followTurns  *wait.Turns[string] // by credential; see followCallsMax
+	followStarts *wait.Turns[string] // by credential; see followCallsMax
+	followTurns  *wait.Turns[string] // likewise
 	waitingLocks atomic.Int32        // calls in progress that may wait for an advisory lock
 
 	mu struct { // not held across I/O, except to close a connection
@@ -67,7 +68,8 @@ type endpoint struct {
 func newPool(o Options) (*pool, error) {
 	seeds := slices.Clone(o.Endpoints)
 	p := &pool{seeds: seeds, plaintext: o.Plaintext, world: o.World,
-		followTurns: wait.NewTurns[string](followCallsMax, o.World.Wait)}
+		followStarts: wait.NewTurns[string](followCallsMax, o.World.Wait),
+		followTurns:  wait.NewTurns[string](followCallsMax, o.World.Wait)}
 	p.mu.endpoints = make(map[string]*endpoint, len(seeds))
 	p.mu.firstSeed = int(p.world.Draw(int64(len(seeds))))
 	for _, s := range seeds {

@@ -16,8 +16,9 @@ import (
 )
 
 const (
-	// followCallsMax bounds the calls that the FollowInbox loops of one credential have in progress. When a node fails, all
-	// its users start again at once, and must not crowd out the other calls.
+	// followCallsMax bounds the FollowInbox loops of one credential that are starting, and the calls that its other loops
+	// have in progress. When a node fails, all its users start again at once. They must not crowd out the other calls, nor
+	// hold up a loop that is live and reads a new conversation.
 	followCallsMax = 32
 	// listLimit lets one page hold all conversations of a user, unless their names are long.
 	listLimit = 10_000
@@ -84,6 +85,24 @@ type follower struct {
 	yield func(Update, error) bool
 }
 
+// start waits for a turn in pool.followStarts, and starts the watch. The loop's calls need no other turn until endStart,
+// so the users of a storm become live one after the other, and not all at its end.
+func (f *follower) start(ctx context.Context) (*activeWatch, error) {
+	if err := f.c.pool.followStarts.Acquire(ctx, f.c.opts.Credential); err != nil {
+		return nil, err
+	}
+	f.c.follows = false
+	return f.c.startWatch(ctx, Target{message: &vipkvpb.WatchTarget{Kind: &vipkvpb.WatchTarget_Inbox{Inbox: f.user}}}, WatchOptions{})
+}
+
+// endStart ends the turn of start, if the loop has it. It precedes the caller's code, which may take any time.
+func (f *follower) endStart() {
+	if !f.c.follows {
+		f.c.follows = true
+		f.c.pool.followStarts.Release(f.c.opts.Credential)
+	}
+}
+
 // run returns only with an error.
 func (f *follower) run(ctx context.Context) error {
 	if f.o.Recent < 0 {
@@ -103,9 +122,8 @@ func (f *follower) run(ctx context.Context) error {
 	if f.state.Delivered == nil {
 		f.state.Delivered = map[string]*Delivered{}
 	}
-	target := Target{message: &vipkvpb.WatchTarget{Kind: &vipkvpb.WatchTarget_Inbox{Inbox: f.user}}}
 	for begun := false; ; {
-		w, err := f.c.startWatch(ctx, target, WatchOptions{})
+		w, err := f.start(ctx)
 		if err == nil {
 			var stopped error
 			begun, err = true, w.deliver(ctx, func(b queuedBatch) bool {
@@ -114,6 +132,7 @@ func (f *follower) run(ctx context.Context) error {
 			})
 			err = cmp.Or(stopped, err)
 		}
+		f.endStart()
 		if _, replaced := errors.AsType[*rpcerr.GapError](err); replaced { // the next catch-up loads everything anew
 			err = rpcerr.Throttled("the tenant was replaced", 0)
 		}
@@ -152,7 +171,7 @@ func (f *follower) handle(ctx context.Context, b queuedBatch) error {
 		if err := f.catchUp(ctx); err != nil {
 			return err
 		}
-		if f.o.OnLive != nil {
+		if f.endStart(); f.o.OnLive != nil {
 			f.o.OnLive()
 		}
 	}
@@ -367,7 +386,7 @@ func (f *follower) leave(stream string) error {
 }
 
 func (f *follower) emit(u Update) error {
-	if !f.yield(u, nil) {
+	if f.endStart(); !f.yield(u, nil) {
 		return errSyncStopped
 	}
 	return nil

@@ -20,7 +20,7 @@ type follower struct {
 	session *Session
 	state   followerState
 	queued  bool // it is in feed.waiting
-	owed bool // it is in Session.owed
+	owed    bool // it is in Session.owed
 	joined  []*member
 	// early has the newest member change of each stream that the feed has applied during the load.
 	early map[string]*vipkvpb.Change

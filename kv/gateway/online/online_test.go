@@ -81,9 +81,9 @@ func (w *world) Take(n int) error {
 	return nil
 }
 
-func (w *world) Release(n int) { w.charged.Add(-int64(n)) }
+func (w *world) Release(n int)        { w.charged.Add(-int64(n)) }
 func (w *world) AddWatch(n int) error { return w.Take(n) }
-func (w *world) RemoveWatch(n int) { w.Release(n) }
+func (w *world) RemoveWatch(n int)    { w.Release(n) }
 
 func (w *world) publish(changes ...*vipkvpb.Change) {
 	w.changes <- changes
@@ -178,7 +178,9 @@ func TestAMessageGoesToEachCallOnce(t *testing.T) {
 
 func TestTokensAreSpreadLikeTheChanges(t *testing.T) {
 	inWorld(t, func(w *world) {
-		w.read = func(user string) []*vipkvpb.Conversation { return []*vipkvpb.Conversation{in(user, 1, 5), in("all", 1, 5)} }
+		w.read = func(user string) []*vipkvpb.Conversation {
+			return []*vipkvpb.Conversation{in(user, 1, 5), in("all", 1, 5)}
+		}
 		names := users(1000)
 		c := w.open(0, names...)
 		c.Take()

@@ -54,9 +54,9 @@ type tenant struct {
 	budget   watch.Budget
 	sessions int // guarded by Service.mu
 
-	mu   sync.Mutex
-	feed *feed // nil without followers
-	queuedBytes int // of the changes in the outboxes of all sessions
+	mu          sync.Mutex
+	feed        *feed // nil without followers
+	queuedBytes int   // of the changes in the outboxes of all sessions
 }
 
 // New returns a service. It starts goroutines only for watches.

@@ -21,7 +21,7 @@ const (
 	takeBytes      = 1 << 20
 	// While all sessions of a tenant have queued crowdedBytes, outboxBytesMax shrinks to crowdedOutboxBytes. So many slow
 	// readers leave room in the budget for the feed, and for the readers that keep up.
-	crowdedBytes = 32 << 20
+	crowdedBytes       = 32 << 20
 	crowdedOutboxBytes = 16 << 10
 	// eventBytes is the memory of an event besides its ids, token and change.
 	eventBytes = 160
@@ -29,7 +29,7 @@ const (
 	// A follower gets a token tokenInterval after a change. So tokens are spread in time as the changes are. One call of Take
 	// adds at most takeTokens, so that those of a large group do not hold up messages.
 	tokenInterval = 10 * time.Second
-	takeTokens = 128
+	takeTokens    = 128
 	// fullPause is how long Start waits before it looks at a full outbox again.
 	fullPause = 10 * time.Millisecond
 )
@@ -56,8 +56,8 @@ type Session struct {
 	recipients  []*follower // of the change that the feed is applying
 	outbox      []queuedEvent
 	outboxBytes int
-	overflowed  bool // followers were lost for want of room in the outbox or the budget, or by Review
-	owed []owedToken // the earliest first
+	overflowed  bool        // followers were lost for want of room in the outbox or the budget, or by Review
+	owed        []owedToken // the earliest first
 	closed      bool
 }
 
@@ -243,7 +243,9 @@ func (s *Session) oweToken(w *follower) {
 	}
 }
 
-func (s *Session) tokenIsDue(now time.Time) bool { return len(s.owed) > 0 && !now.Before(s.owed[0].due) }
+func (s *Session) tokenIsDue(now time.Time) bool {
+	return len(s.owed) > 0 && !now.Before(s.owed[0].due)
+}
 
 // sendTokens lets the followers that have had changes move their positions, which shortens their next catch-up.
 func (s *Session) sendTokens(now time.Time) {

@@ -102,9 +102,9 @@ func sizeOf(changes []*vipkvpb.Change) (n int) {
 type unmetered struct{}
 
 func (unmetered) AddWatch(int) error { return nil }
-func (unmetered) RemoveWatch(int) {}
-func (unmetered) Take(int) error { return nil }
-func (unmetered) Release(int)    {}
+func (unmetered) RemoveWatch(int)    {}
+func (unmetered) Take(int) error     { return nil }
+func (unmetered) Release(int)        {}
 
 // await returns when the target may have a change after the cursor, or after d.
 func (h *Hub) await(ctx context.Context, t proto.TenantID, o opening, d time.Duration, check func(context.Context) error) error {
