@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"runtime"
 	"runtime/pprof"
 	"time"
 
@@ -36,7 +37,10 @@ func (a *Admin) Profile(
 		if err != nil {
 			return nil, fmt.Errorf("profile: %w", err)
 		}
-	case "heap", "allocs", "goroutine":
+	case "heap":
+		runtime.GC() // the profile shows the heap at the last collection, which may be two minutes old
+		fallthrough
+	case "allocs", "goroutine":
 		if err := pprof.Lookup(req.Kind).WriteTo(&out, 0); err != nil {
 			return nil, fmt.Errorf("profile: %w", err)
 		}
