@@ -173,7 +173,9 @@ func (b *bench) measureChatCell(ctx context.Context, s *chatServers, m meter, ru
 	}
 	var profiles errgroup.Group
 	if b.chat.profileDir != "" && s.name == chatSubject {
-		profiles.Go(func() error { return s.profile(ctx, filepath.Join(b.chat.profileDir, c.name), b.window) })
+		profiles.Go(func() error {
+			return profileNodes(ctx, s.vipkv, "cpu", filepath.Join(b.chat.profileDir, c.name), b.window, 0)
+		})
 	}
 	f, err = s.window(ctx, m, run, c.live, measured, b.window)
 	if err := errors.Join(err, profiles.Wait()); err != nil {

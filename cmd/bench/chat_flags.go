@@ -38,7 +38,7 @@ func (c *chatOptions) define(f *flag.FlagSet) {
 	f.IntVar(&c.natsStreams, "nats-streams", 3, "with -chat: number of NATS streams that the tenants share")
 	f.StringVar(&c.messages, "messages", "", "with -chat: take texts from the field \"text\" of the JSON lines in `file`")
 	f.StringVar(&c.svg, "svg", "", "with -chat: draw a chart to `file`")
-	f.StringVar(&c.profileDir, "profile", "", "with -chat: write processor profiles of VIPKV's nodes to `directory`")
+	f.StringVar(&c.profileDir, "profile", "", "with -chat or -single online: write profiles of VIPKV's nodes to `directory`")
 }
 
 // checkChat checks the flags of a run with -chat, and derives the other fields of o.chat. given lists the flags on the

@@ -2,19 +2,11 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net"
-	"os"
 	"os/exec"
-	"path/filepath"
-	"time"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/vipkv/vipkv/chaos/proc"
 	"github.com/vipkv/vipkv/cmd/bench/chat"
-	"github.com/vipkv/vipkv/kv/client"
 )
 
 // The names of VIPKV and its variants in the report.
@@ -159,34 +151,4 @@ func (s *chatServers) stop() error {
 		return nil
 	}
 	return s.close()
-}
-
-// profile writes a processor profile of each node of VIPKV to the file PREFIX-nodeN.pprof. The profiles cover d, but from
-// 1 to 30 seconds.
-func (s *chatServers) profile(ctx context.Context, prefix string, d time.Duration) error {
-	credential, err := s.vipkv.AdminCredential()
-	if err := errors.Join(err, os.MkdirAll(filepath.Dir(prefix), 0o755)); err != nil {
-		return err
-	}
-	var g errgroup.Group
-	for i, addr := range s.clients {
-		g.Go(func() error {
-			cl, err := client.Open(ctx, client.Options{
-				Endpoints: []string{addr}, Credential: credential, Timeout: 2 * time.Minute, AttemptTimeout: time.Minute,
-				Dial: func(ctx context.Context, _ string) (net.Conn, error) {
-					return new(net.Dialer).DialContext(ctx, "tcp", addr)
-				},
-			})
-			if err != nil {
-				return err
-			}
-			defer cl.Close()
-			profile, err := cl.Admin().Profile(ctx, "cpu", min(max(int(d.Seconds()), 1), 30))
-			if err != nil {
-				return fmt.Errorf("profile node %d: %w", i+1, err)
-			}
-			return os.WriteFile(fmt.Sprintf("%s-node%d.pprof", prefix, i+1), profile, 0o644)
-		})
-	}
-	return g.Wait()
 }

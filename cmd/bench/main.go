@@ -101,6 +101,8 @@ func parseFlags(flags *flag.FlagSet, args []string) (o options, err error) {
 		return o, fmt.Errorf("unknown argument %q", flags.Arg(0))
 	case chatFlag >= 0 && !o.chat.on:
 		return o, fmt.Errorf("-%s needs -chat", given[chatFlag])
+	case o.chat.profileDir != "" && !o.chat.on && o.single != "online":
+		return o, errors.New("-profile needs -chat or -single online")
 	case o.saturateFor > 0 && o.ranges == 0:
 		return o, errors.New("-saturate needs -ranges")
 	case o.ranges < 0 || o.ranges > defaultKeys:

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -24,11 +25,10 @@ const (
 	onlineWindow  = 5 * time.Second
 	onlineRanges  = 12
 
-	liveHeapMetric    = "vipkv_heap_live_bytes"
-	collectionsMetric = "go_gc_duration_seconds_count"
-	onlineMetric      = "vipkv_online_users"
-	userBytes         = "bytes/user"
-	liveSeconds       = "s until live"
+	liveHeapMetric = "vipkv_heap_live_bytes"
+	onlineMetric   = "vipkv_online_users"
+	userBytes      = "bytes/user"
+	liveSeconds    = "s until live"
 )
 
 func roomName(i int) string { return fmt.Sprintf("room%06d", i) }
@@ -71,20 +71,26 @@ func (b *bench) measureOnline(ctx context.Context, dir string, r *report) (err e
 		},
 		func() error {
 			return o.whileOnline(ctx, b.users, func(g *gateway) (err error) {
-				if delivery.VIPKV, err = g.measureDelivery(ctx, b.windows, b.window); err == nil {
+				profiled := o.profile(ctx, "delivery", 0)
+				delivery.VIPKV, err = g.measureDelivery(ctx, b.windows, b.window)
+				if err = errors.Join(err, profiled()); err == nil {
+					profiled = o.profile(ctx, "sends", 0)
 					sends.VIPKV, err = o.measureOthers(ctx)
+					err = errors.Join(err, profiled())
 				}
 				if err == nil {
-					withUsers, err = o.liveHeap(ctx)
+					withUsers, err = o.liveHeap(ctx, "heap-online")
 				}
 				return err
 			})
 		},
-		func() error { // the leaders' caches are now as full as they were with the users
+		func() (err error) { // the leaders' caches are still as full as they were with the users
+			without, err = o.liveHeap(ctx, "heap-offline")
+			return err
+		},
+		func() error {
 			again, err := o.measureOthers(ctx)
-			if sends.Peer = append(sends.Peer, again...); err == nil {
-				without, err = o.liveHeap(ctx)
-			}
+			sends.Peer = append(sends.Peer, again...)
 			return err
 		},
 	}
@@ -138,6 +144,7 @@ func (o *onlineRun) fill(ctx context.Context) (err error) {
 	if o.client, err = o.openTenant(ctx, "online", borders...); err != nil {
 		return err
 	}
+	began := time.Now()
 	g, filling := errgroup.WithContext(ctx)
 	g.SetLimit(roomCallers)
 	for block := 0; block < rooms; block += usersPerBlock {
@@ -157,7 +164,11 @@ func (o *onlineRun) fill(ctx context.Context) (err error) {
 		_, err := o.client.Send(ctx, roomName(room), roomMember(room, 0), client.Record{Body: w.value()[:messageBytes]}, client.SendOptions{})
 		return err
 	}}, roomCallers}
-	return errors.Join(g.Wait(), o.nodes.WaitHealthy(ctx, o.nodes.Len()), settle(ctx, o.meter, 5*o.window))
+	if err := g.Wait(); err != nil {
+		return err
+	}
+	fmt.Printf("That took %.0f s.\n", time.Since(began).Seconds())
+	return errors.Join(o.nodes.WaitHealthy(ctx, o.nodes.Len()), settle(ctx, o.meter, 3*o.window))
 }
 
 func (o *onlineRun) measureOthers(ctx context.Context) (windows []figures, _ error) {
@@ -183,32 +194,37 @@ func (o *onlineRun) ofEachNode(ctx context.Context, metric string) (values []int
 	return values, nil
 }
 
-// liveHeap returns the bytes that the nodes' heaps have in use. It first sends messages until each node has collected its
-// garbage.
-func (o *onlineRun) liveHeap(ctx context.Context) (int, error) {
-	before, err := o.ofEachNode(ctx, collectionsMetric)
-	for now, deadline := before, time.Now().Add(3*time.Minute); err == nil; {
-		stale := 0
-		for i := range now {
-			if now[i] == before[i] {
-				stale++
-			}
-		}
-		if stale == 0 {
-			return o.vipkv.sumMetric(ctx, liveHeapMetric)
-		}
-		if time.Now().After(deadline) { // an idle program collects every two minutes
-			return 0, fmt.Errorf("%d nodes do not collect their garbage", stale)
-		}
-		if _, err = o.others.measure(ctx, o.vipkv, o.meter, time.Second); err == nil {
-			now, err = o.ofEachNode(ctx, collectionsMetric)
+// liveHeap returns the bytes that the nodes' heaps have in use. A profile of the heap makes a node collect its garbage, and
+// the second one empties its pools.
+func (o *onlineRun) liveHeap(ctx context.Context, name string) (int, error) {
+	for range 2 {
+		if err := profileNodes(ctx, o.nodes, "heap", o.profilePrefix(name), 0, 0); err != nil {
+			return 0, err
 		}
 	}
-	return 0, err
+	return o.vipkv.sumMetric(ctx, liveHeapMetric)
+}
+
+// profilePrefix returns "" without -profile.
+func (o *onlineRun) profilePrefix(name string) string {
+	if o.chat.profileDir == "" {
+		return ""
+	}
+	return filepath.Join(o.chat.profileDir, name)
+}
+
+// profile starts processor profiles of the client and of the nodes but one, if -profile is given. They cover two windows.
+func (o *onlineRun) profile(ctx context.Context, name string, except int) (await func() error) {
+	var g errgroup.Group
+	if prefix := o.profilePrefix(name); prefix != "" {
+		g.Go(func() error { return profileNodes(ctx, o.nodes, "cpu", prefix, 2*o.window, except) })
+		g.Go(func() error { return profileClient(ctx, prefix, 2*o.window) })
+	}
+	return g.Wait
 }
 
 // measureKill kills the node with the most users, and measures the time until these are live again. Its baseline is their
-// share of the first start. Meanwhile the same client sends messages, none of which may fail.
+// share of the first start. Meanwhile the same client sends messages, none of which may fail or be lost.
 func (o *onlineRun) measureKill(ctx context.Context, g *gateway) (result, error) {
 	users, err := o.ofEachNode(ctx, onlineMetric)
 	if err != nil {
@@ -218,18 +234,24 @@ func (o *onlineRun) measureKill(ctx context.Context, g *gateway) (result, error)
 	fmt.Printf("Killing a node with %d users.\n", lost)
 	sending, stop := context.WithCancel(ctx)
 	defer stop()
-	failed := make(chan int, 1)
+	type counts struct{ sent, failed int }
+	done := make(chan counts, 1)
 	go func() {
-		_, n := sendAtRate(sending, sendRate/10, func(due time.Time) error { return g.send(ctx, due) })
-		failed <- n
+		sent, failed := sendAtRate(sending, sendRate/10, func(due time.Time) error { return g.send(ctx, due) })
+		done <- counts{sent, failed}
 	}()
+	victim := 1 + slices.Index(users, lost)
 	before, began := g.catchUps.Load(), time.Now()
-	if err = o.nodes.Kill(1 + slices.Index(users, lost)); err == nil {
+	err = o.nodes.Kill(victim)
+	profiled := o.profile(ctx, "kill", victim)
+	if err == nil {
 		err = g.awaitCatchUps(ctx, before+int64(lost))
 	}
 	took := time.Since(began)
 	stop()
+	sends := <-done
+	_, wrong := g.takeDeliveries(ctx, sends.sent)
 	return result{Cell: fmt.Sprint("after a kill, until ", lost, " users are live again, against their first start"),
-		VIPKV: []figures{{liveSeconds: took.Seconds(), failures: float64(<-failed)}},
-		Peer:  []figures{{liveSeconds: o.firstStart.Seconds() * float64(lost) / float64(g.users)}}}, err
+		VIPKV: []figures{{liveSeconds: took.Seconds(), failures: float64(sends.failed + wrong)}},
+		Peer:  []figures{{liveSeconds: o.firstStart.Seconds() * float64(lost) / float64(g.users)}}}, errors.Join(err, profiled())
 }

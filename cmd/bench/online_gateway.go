@@ -35,13 +35,18 @@ func (o *onlineRun) whileOnline(ctx context.Context, users int, f func(*gateway)
 	g := &gateway{client: o.client, users: users}
 	online, goOffline := context.WithCancel(ctx)
 	var loops sync.WaitGroup
+	first, profiled := users == o.users && o.firstStart == 0, func() error { return nil }
+	if first {
+		profiled = o.profile(ctx, "start", 0)
+	}
 	began := time.Now()
 	for user := range users {
 		loops.Go(func() { g.follow(online, userName(user)) })
 	}
 	err := g.awaitCatchUps(ctx, int64(users))
-	if took := time.Since(began); err == nil {
-		if fmt.Printf("%d users are live after %.1f s.\n", users, took.Seconds()); users == o.users && o.firstStart == 0 {
+	took := time.Since(began)
+	if err = errors.Join(err, profiled()); err == nil {
+		if fmt.Printf("%d users are live after %.1f s.\n", users, took.Seconds()); first {
 			o.firstStart = took
 		}
 		err = f(g)
@@ -93,24 +98,29 @@ func (g *gateway) measureDelivery(ctx context.Context, windows int, d time.Durat
 		sending, stop := context.WithTimeout(ctx, d)
 		sent, failed := sendAtRate(sending, sendRate, func(due time.Time) error { return g.send(ctx, due) })
 		stop()
-		observe.Poll(ctx, hangTimeout, func() bool {
-			g.mu.Lock()
-			defer g.mu.Unlock()
-			return len(g.latencies) >= sent*roomSize
-		})
-		g.mu.Lock()
-		got := g.latencies
-		g.latencies = nil
-		g.mu.Unlock()
+		got, wrong := g.takeDeliveries(ctx, sent)
 		if len(got) == 0 || ctx.Err() != nil {
 			return nil, errors.Join(ctx.Err(), errors.New("no message was delivered"))
 		}
 		slices.Sort(got)
-		all = append(all, figures{p50: got[len(got)/2], p99: got[len(got)*99/100],
-			failures: float64(failed + max(sent*roomSize-len(got), len(got)-sent*roomSize))})
+		all = append(all, figures{p50: got[len(got)/2], p99: got[len(got)*99/100], failures: float64(failed + wrong)})
 	}
 	all[1][failures] += all[0][failures]
 	return all[1:], nil
+}
+
+// takeDeliveries waits for the deliveries of the messages that were sent since its last call. It returns their latencies, and
+// how many are missing or too many.
+func (g *gateway) takeDeliveries(ctx context.Context, sent int) (latencies []float64, wrong int) {
+	observe.Poll(ctx, hangTimeout, func() bool {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		return len(g.latencies) >= sent*roomSize
+	})
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	latencies, g.latencies = g.latencies, nil
+	return latencies, max(sent*roomSize-len(latencies), len(latencies)-sent*roomSize)
 }
 
 // sendAtRate calls send at a fixed rate until ctx ends, whether or not earlier calls have returned, and then waits for them.

@@ -19,6 +19,8 @@ func TestCheckOutputs(t *testing.T) {
 		"-json .":                                "-json: ",
 		"-chat -json old.json -svg missing/c":    "-svg: ",
 		"-chat -json new.json -profile old.json": "-profile: ",
+		"-single idle -profile profiles":         "-profile needs -chat",
+		"-single online -profile old.json":       "-profile: ",
 		"-chat -systems etcd -profile profiles":  "-profile needs vipkv",
 	} {
 		o, err := parseFlags(flag.NewFlagSet("bench", flag.ContinueOnError), strings.Fields(args))
