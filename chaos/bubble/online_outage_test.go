@@ -2,8 +2,10 @@ package bubble_test
 
 import (
 	"context"
+	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -41,7 +43,14 @@ func TestOnlineUsersOutlastARangeWithoutAMajority(t *testing.T) {
 		w.mend()
 
 		o := w.ClientOptions()
-		o.Endpoints, o.Credential = o.Endpoints[:1], credential
+		var mayLeave atomic.Bool // until then, the gateway reaches only node 1
+		dial := o.Dial
+		o.Credential, o.Dial = credential, func(ctx context.Context, addr string) (net.Conn, error) {
+			if addr != o.Endpoints[0] && !mayLeave.Load() {
+				return nil, net.ErrClosed
+			}
+			return dial(ctx, addr)
+		}
 		gateway, err := client.Open(ctx, o)
 		must(t, err)
 		var loop sync.WaitGroup
@@ -104,11 +113,11 @@ func TestOnlineUsersOutlastARangeWithoutAMajority(t *testing.T) {
 			deliver(room)
 		}
 
+		mayLeave.Store(true)
 		w.Isolate(1, true)
-		w.sleep(30 * time.Second)
-		if users, err := w.Metric(ctx, 1, "vipkv_online_users"); err != nil || users != 0 {
-			t.Errorf("a node that is cut off has %v users: %v", users, err)
-		}
+		w.sleep(25 * time.Second)
+		expect("live")
+		deliver(rooms[0])
 		w.mend()
 		t.Log(kept, "were available without the nodes", failed)
 	})
