@@ -172,6 +172,7 @@ paths:
                   resumeToken: *text
                   token: *text
                   at: *u64
+                  sinceAt: *u64
         default: *error
   /v1/messages/{name}:
     parameters: *name
