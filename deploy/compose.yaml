@@ -1,4 +1,4 @@
-# Three nodes on one machine. `make image`, then `docker compose -f deploy/compose.yaml up -d` forms the cluster.
+# Three nodes on one machine. `make image`, then `docker compose -f deploy/compose.yaml up -d --wait` forms the cluster.
 # The volume "secrets" holds the keyfile and the admin credential. See docs/deploy/containers.md.
 name: vipkv
 
@@ -16,6 +16,12 @@ x-node: &node
   <<: *vipkv
   restart: unless-stopped
   stop_grace_period: 20s
+  healthcheck:
+    test: [CMD, vipkv, node, probe, votez]
+    interval: 2s
+    timeout: 15s
+    # A node with a new volume passes when the replicas of the old one are replaced.
+    start_period: 5m
   depends_on:
     keyfile: {condition: service_completed_successfully}
 
@@ -79,7 +85,7 @@ services:
   # No node has --init, so one that has lost its volume joins the others, and makes no second cluster.
   form:
     <<: *vipkv
-    command: [cluster, form, /node1/store, /node2/store, /node3/store]
+    command: [cluster, form, --stay, /node1/store, /node2/store, /node3/store]
     depends_on: [node1, node2, node3]
     volumes: ["secrets:/etc/vipkv", "node1:/node1", "node2:/node2", "node3:/node3"]
 

@@ -20,6 +20,7 @@ the others. --credential names the file to which the first node writes the admin
 
 func newClusterForm(a *app) *cobra.Command {
 	var wait time.Duration
+	var stay bool
 	c := &cobra.Command{
 		Use: "form DATA...", Short: "Make one cluster of several nodes on this machine", Long: clusterFormHelp,
 		Example: "  vipkv cluster form node1 node2 node3 --credential @node1.identity/admin.credential",
@@ -49,11 +50,16 @@ func newClusterForm(a *app) *cobra.Command {
 			if err := a.joinNodes(c.Context(), fresh, wait); err != nil {
 				return err
 			}
-			return a.result(object{"nodes": len(args), "created": created, "joined": len(fresh)},
+			err := a.result(object{"nodes": len(args), "created": created, "joined": len(fresh)},
 				"the %d nodes belong to a cluster; %d have joined now\n", len(args), len(fresh))
+			if err == nil && stay {
+				<-c.Context().Done()
+			}
+			return err
 		},
 	}
 	c.Flags().DurationVar(&wait, "wait", 2*time.Minute, "maximum time to wait for each node")
+	c.Flags().BoolVar(&stay, "stay", false, "keep running until a signal, since compose up --wait fails if a service exits")
 	return c
 }
 

@@ -19,7 +19,7 @@ func newNode(a *app) *cobra.Command {
 	return newGroup("node", "List, join, drain and remove nodes",
 		newNodeJoin(a), newJoinToken(a), newNodeDrain(a), newNodeUndrain(a), newNodeRemove(a),
 		newNodeDecommission(a), newNodeDead(a),
-		newNodeProfile(a), newNodeOKToStop(a),
+		newNodeProfile(a), newNodeOKToStop(a), newNodeProbe(a),
 		&cobra.Command{
 			Use: "list", Short: "List all nodes", Args: argsBetween(0, 0),
 			RunE: a.withClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
