@@ -63,8 +63,7 @@ type keyfileKeyJSON struct {
 // CreateKeyfile creates a file with one new root key, readable only by its owner, and makes it durable. If the file
 // exists, CreateKeyfile leaves it unchanged and returns an error that matches os.ErrExist.
 func CreateKeyfile(path string) (err error) {
-	first := newRootKey(1)
-	content, err := encodeKeyfile(keyfileJSON{Keys: []keyfileKeyJSON{first}, Active: first.ID})
+	content, err := NewKeyfileContent()
 	if err != nil {
 		return fmt.Errorf("create keyfile: %w", err)
 	}
@@ -87,6 +86,12 @@ func CreateKeyfile(path string) (err error) {
 		return err
 	}
 	return syncDir(filepath.Dir(path))
+}
+
+// NewKeyfileContent returns the content of a keyfile with one new root key, for a caller that stores it elsewhere.
+func NewKeyfileContent() ([]byte, error) {
+	first := newRootKey(1)
+	return encodeKeyfile(keyfileJSON{Keys: []keyfileKeyJSON{first}, Active: first.ID})
 }
 
 func newRootKey(number uint32) keyfileKeyJSON {

@@ -30,7 +30,7 @@ func roleOf(c *cobra.Command) role {
 		c = c.Parent()
 	}
 	switch c.Name() {
-	case "demo", "start":
+	case "demo", "start", "kubernetes":
 		return roleNone
 	case "kv", "export", "txn", "stream", "conversation", "watch", "bench", "debug":
 		return roleTenant

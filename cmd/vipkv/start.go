@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"log/slog"
 	"maps"
 	"net"
@@ -76,7 +77,10 @@ Clients connect with TLS. The node's certificate is valid for the addresses at w
 for those that it advertises, and for the machine's name. If clients use other names, add them
 with --names.`
 
-func newStart(a *app) *cobra.Command {
+func newStart(a *app) *cobra.Command { return newStartWith(a, runNode) }
+
+// newStartWith builds a command that reads a node's configuration, and passes it to run.
+func newStartWith(a *app, run func(context.Context, nodeConfig) error) *cobra.Command {
 	var file string
 	var set []string
 	flags := nodeConfig{Locality: map[string]string{}}
@@ -109,7 +113,7 @@ func newStart(a *app) *cobra.Command {
 				return err
 			}
 			cfg.logger = slog.New(slog.NewTextHandler(a.err, &slog.HandlerOptions{Level: level}))
-			return runNode(c.Context(), cfg)
+			return run(c.Context(), cfg)
 		},
 	}
 	f := c.Flags()
