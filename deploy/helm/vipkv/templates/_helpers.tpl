@@ -1,0 +1,79 @@
+{{/* The labels of the nodes' pods and volume claims. `vipkv kubernetes` finds them by these. */}}
+{{- define "vipkv.selector" -}}
+app.kubernetes.io/name: vipkv
+app.kubernetes.io/instance: {{ .Release.Name }}
+{{- end }}
+
+{{- define "vipkv.labels" -}}
+{{ include "vipkv.selector" . }}
+app.kubernetes.io/managed-by: {{ .Release.Service }}
+helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
+{{- end }}
+
+{{- define "vipkv.keyfileSecret" -}}
+{{ .Values.secrets.keyfile | default (print .Release.Name "-keyfile") }}
+{{- end }}
+
+{{- define "vipkv.adminSecret" -}}
+{{ .Values.secrets.admin | default (print .Release.Name "-admin") }}
+{{- end }}
+
+{{/* The domain of the pods' names. */}}
+{{- define "vipkv.domain" -}}
+{{ .Release.Name }}-nodes.{{ .Release.Namespace }}.svc
+{{- end }}
+
+{{/* The clients' Service, and for when no pod is ready, the first three pods. It must not depend on replicas, or scaling would restart all pods. */}}
+{{- define "vipkv.endpoints" -}}
+{{ .Release.Name }}.{{ .Release.Namespace }}.svc:7400
+{{- range until 3 }},{{ $.Release.Name }}-{{ . }}.{{ include "vipkv.domain" $ }}:7400{{ end }}
+{{- end }}
+
+{{/* The flags of each `vipkv kubernetes` command, as items of a list. */}}
+{{- define "vipkv.releaseFlags" -}}
+- --release={{ .Release.Name }}
+- --admin-secret={{ include "vipkv.adminSecret" . }}
+{{- end }}
+
+{{/* The fields that all pods share. */}}
+{{- define "vipkv.pod" -}}
+# A Service named vipkv would set variables that begin with VIPKV_.
+enableServiceLinks: false
+securityContext: {{ toJson .Values.podSecurityContext }}
+imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
+{{- with .Values.priorityClassName }}
+priorityClassName: {{ . }}
+{{- end }}
+{{- end }}
+
+{{/* The fields that all containers share. */}}
+{{- define "vipkv.container" -}}
+image: {{ print .Values.image.repository ":" .Values.image.tag | quote }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+terminationMessagePolicy: FallbackToLogsOnError
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+{{- end }}
+
+{{/* A service account with a role. It takes root, name, annotations and rules. */}}
+{{- define "vipkv.account" -}}
+{{- $metadata := dict "name" .name "namespace" .root.Release.Namespace "annotations" .annotations "labels" (include "vipkv.labels" .root | fromYaml) }}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata: {{ toYaml $metadata | nindent 2 }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {{ toYaml $metadata | nindent 2 }}
+rules: {{ .rules | nindent 2 }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {{ toYaml $metadata | nindent 2 }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ .name }}}
+subjects:
+  - {kind: ServiceAccount, name: {{ .name }}, namespace: {{ .root.Release.Namespace | quote }}}
+{{- end }}

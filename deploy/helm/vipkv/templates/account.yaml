@@ -1,0 +1,6 @@
+{{- define "vipkv.nodeRules" -}}
+- {apiGroups: [""], resources: [secrets], resourceNames: [{{ include "vipkv.adminSecret" . }}], verbs: [get, patch]}
+- {apiGroups: [""], resources: [pods], verbs: [list]}
+- {apiGroups: [apps], resources: [statefulsets], verbs: [list]}
+{{- end }}
+{{ include "vipkv.account" (dict "root" . "name" .Release.Name "annotations" dict "rules" (include "vipkv.nodeRules" .)) }}

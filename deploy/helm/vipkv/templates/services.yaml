@@ -1,0 +1,34 @@
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ .Release.Name }}-nodes
+  namespace: {{ .Release.Namespace | quote }}
+  labels:
+    {{- include "vipkv.labels" . | nindent 4 }}
+    app.kubernetes.io/component: nodes
+spec:
+  clusterIP: None
+  # A node is ready only when it reaches a majority, so it needs the names of nodes that are not ready.
+  publishNotReadyAddresses: true
+  selector: {{ include "vipkv.selector" . | nindent 4 }}
+  ports:
+    - {name: client, port: 7400}
+    - {name: peer, port: 7401}
+    - {name: http, port: 7402}
+---
+# The endpoint for clients.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ .Release.Name }}
+  namespace: {{ .Release.Namespace | quote }}
+  labels: {{ include "vipkv.labels" . | nindent 4 }}
+  annotations: {{ toJson .Values.service.annotations }}
+spec:
+  type: {{ .Values.service.type }}
+  selector: {{ include "vipkv.selector" . | nindent 4 }}
+  ports:
+    - {name: client, port: 7400}
+    {{- if .Values.http.enabled }}
+    - {name: api, port: 7403}
+    {{- end }}

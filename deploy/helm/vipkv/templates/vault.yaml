@@ -1,0 +1,11 @@
+{{- with .Values.vault.services }}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $.Release.Name }}-key-services
+  namespace: {{ $.Release.Namespace | quote }}
+  labels: {{ include "vipkv.labels" $ | nindent 4 }}
+data:
+  key-services.yaml: |
+    {{- toYaml . | nindent 4 }}
+{{- end }}
