@@ -63,8 +63,11 @@ lint-web: ## lint the scripts of the web pages, and check their JSDoc types (nee
 proto-check: ## check that the generated code matches the .proto files
 	./tools/proto-check.sh
 
-test-deploy: ## check the image, compose file, manifests and units in deploy/ (docs/internals/development.md lists the programs that it needs)
-	go test -tags deploy ./cmd/internal/deploy -count=1 -v -timeout=20m
+test-deploy: ## run the image, Compose, the chart and the manifests in real containers, as root (docs/internals/development.md lists the programs that it needs)
+	go test -tags deploy ./cmd/internal/deploy -count=1 -v -vet=off -timeout=60m
+
+lint-chart: ## lint and render the Helm chart (needs helm)
+	go test -tags deploy ./cmd/internal/deploy -run '^TestRender' -count=1
 
 .PHONY: test-quick test-integration unit long race race-heavy nullcipher no-faults costs way fuzz-short lint-web \
-	proto-check test-deploy
+	proto-check test-deploy lint-chart

@@ -6,59 +6,55 @@ import (
 	"os"
 	"strings"
 	"testing"
-
-	"go.yaml.in/yaml/v3"
 )
 
+// TestComposeCommandsFormOneCluster follows docs/deploy/containers.md.
 func TestComposeCommandsFormOneCluster(t *testing.T) {
-	var file struct {
-		Services map[string]struct {
-			Command, Volumes []string
-			Environment      map[string]string
-		}
+	if !enterBox(t) {
+		return
 	}
-	text, err := os.ReadFile(root + "/deploy/compose.yaml")
-	must(t, err)
-	must(t, yaml.Unmarshal(text, &file))
-	m := newMachine(t)
-	service := func(name string) container {
-		c := container{host: name, mounts: map[string]string{}, env: file.Services[name].Environment}
-		for _, v := range file.Services[name].Volumes {
-			volume, path, _ := strings.Cut(v, ":")
-			c.mounts[path] = volume
-		}
-		return c
+	serve(t, nil, "dockerd")
+	await(t, "", nil, "docker", "info")
+	run(t, append(os.Environ(), "ENGINE=docker", "DOCKER_BUILDKIT=0"), root+"/tools/image.sh")
+	compose := func(args ...string) string {
+		t.Helper()
+		return run(t, nil, append([]string{"docker-compose", "-f", root + "/deploy/compose.yaml"}, args...)...)
 	}
-	up := func(want string) (down func()) {
-		m.run(service("keyfile"), file.Services["keyfile"].Command...)
-		var stops []func()
-		for _, name := range []string{"node1", "node2", "node3"} {
-			stops = append(stops, m.serve(service(name), file.Services[name].Command...))
-		}
-		if got := m.run(service("form"), file.Services["form"].Command...); !strings.Contains(got, want) {
+	vipkv := func(args ...string) string {
+		t.Helper()
+		return compose(append([]string{"exec", "-T", "node1", "vipkv"}, args...)...)
+	}
+	up := func(want string) {
+		t.Helper()
+		compose("up", "-d", "--wait")
+		if got := compose("logs", "form"); !strings.Contains(got, want) {
 			t.Fatalf("form: %q, want %q", got, want)
 		}
-		return func() {
-			for _, stop := range stops {
-				stop()
-			}
-		}
 	}
 
-	down := up("2 have joined")
-	cli := service("node2")
-	m.run(cli, "tenant", "create", "shop")
-	shop := "--credential=" + m.run(cli, "tenant", "credential", "create", "shop")
-	m.run(cli, shop, "kv", "put", "colour", "blue")
-	m.await(cli, `"healthy":true`, "status", "--json")
-	down()
+	up("2 have joined")
+	vipkv("status")
+	vipkv("tenant", "create", "shop")
+	shop := "--credential=" + vipkv("tenant", "credential", "create", "shop")
+	binary := build(t)
+	run(t, nil, binary, shop, "-e", "127.0.0.1:7410", "kv", "put", "colour", "blue")
+	get := func() {
+		t.Helper()
+		if got := vipkv(shop, "-e", "node1:7400", "kv", "get", "colour"); got != "blue" {
+			t.Fatalf("the value is %q", got)
+		}
+	}
+	compose("down")
 
-	down = up("0 have joined")
-	m.await(cli, "blue", shop, "kv", "get", "colour")
-	down()
+	up("0 have joined")
+	vipkv("status")
+	get()
+	compose("down")
 
 	// The node that has created the cluster loses its volume, and must not create another.
-	must(t, os.RemoveAll(m.volume("node1")))
+	run(t, nil, "docker", "volume", "rm", "vipkv_node1")
 	up("1 have joined")
-	m.await(cli, "blue", shop, "-e", "node1:7400", "kv", "get", "colour")
+	get()
+	vipkv("node", "remove", "1")
+	compose("down", "-v")
 }

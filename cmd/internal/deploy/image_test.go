@@ -11,18 +11,18 @@ import (
 )
 
 func TestImage(t *testing.T) {
-	dir := t.TempDir()
-	storage := filepath.Join(dir, "storage.conf") // keeps the image out of the user's own storage
-	must(t, os.WriteFile(storage, []byte("[storage]\ndriver = \"overlay\"\ngraphroot = \""+dir+"/root\"\nrunroot = \""+dir+"/run\"\n"), 0o600))
-	env := append(os.Environ(), "CONTAINERS_STORAGE_CONF="+storage, "ENGINE=podman")
-	run(t, env, root+"/tools/image.sh", "vipkv:test")
-	if got := run(t, env, "podman", "inspect", "--format", "{{.Config.User}} {{.Config.Entrypoint}}", "vipkv:test"); got != "7400:7400 [vipkv]" {
+	if !enterBox(t) {
+		return
+	}
+	dir, env := t.TempDir(), append(os.Environ(), "ENGINE=podman")
+	run(t, env, root+"/tools/image.sh", "localhost/vipkv:test")
+	if got := run(t, env, "podman", "inspect", "--format", "{{.Config.User}} {{.Config.Entrypoint}}", "localhost/vipkv:test"); got != "7400:7400 [vipkv]" {
 		t.Errorf("user and entry point: %s", got)
 	}
 
 	files := filepath.Join(dir, "files")
 	must(t, os.Mkdir(files, 0o700))
-	run(t, env, "podman", "save", "--format", "docker-dir", "-o", dir+"/layers", "vipkv:test")
+	run(t, env, "podman", "save", "--format", "docker-dir", "-o", dir+"/layers", "localhost/vipkv:test")
 	layers, err := filepath.Glob(dir + "/layers/" + strings.Repeat("[0-9a-f]", 64))
 	must(t, err)
 	for _, layer := range layers {

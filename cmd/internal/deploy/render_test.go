@@ -1,0 +1,101 @@
+//go:build deploy
+
+package deploy
+
+import (
+	"errors"
+	"io"
+	"os"
+	"strings"
+	"testing"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// render returns the chart's objects as YAML, by kind and name.
+func render(t *testing.T, args ...string) map[string]string {
+	t.Helper()
+	run(t, nil, append([]string{"helm", "lint", "--strict", chart}, args...)...)
+	text := run(t, nil, append([]string{"helm", "template", "vipkv", chart, "--namespace=db"}, args...)...)
+	objects := map[string]string{}
+	for decoder := yaml.NewDecoder(strings.NewReader(text)); ; {
+		var object map[string]any // unlike Helm, this refuses a key that is given twice
+		err := decoder.Decode(&object)
+		if errors.Is(err, io.EOF) {
+			return objects
+		}
+		must(t, err)
+		if metadata, ok := object["metadata"].(map[string]any); ok {
+			normal, err := yaml.Marshal(object)
+			must(t, err)
+			objects[object["kind"].(string)+"/"+metadata["name"].(string)] = string(normal)
+		}
+	}
+}
+
+func TestRenderDefaults(t *testing.T) {
+	objects := render(t)
+	for name, text := range objects {
+		if strings.HasPrefix(name, "Secret/") || strings.HasPrefix(name, "CronJob/") || strings.Contains(text, "monitoring.coreos.com") {
+			t.Errorf("the defaults have %s", name)
+		}
+		if strings.Contains(text, "publishNotReadyAddresses") != (name == "Service/vipkv-nodes") {
+			t.Errorf("only the headless Service may publish unready pods: %s", name)
+		}
+	}
+	pods := func(objects map[string]string) string {
+		_, template, _ := strings.Cut(objects["StatefulSet/vipkv"], "\n    template:")
+		return template
+	}
+	if pods(objects) == "" || pods(objects) != pods(render(t, "--set=replicas=5,pools.vip.replicas=3")) {
+		t.Error("scaling would restart the pods")
+	}
+}
+
+func TestRenderEverything(t *testing.T) {
+	objects := render(t, "-f", "testdata/everything.yaml")
+	for name, wants := range map[string][]string{
+		"StatefulSet/vipkv": {"replicas: 5", "path: /votez", "await-stop", "--wait=580s", "--set=cache-bytes=1073741824", "--listen-api",
+			"kv.example.net", "secretName: own-keyfile", "--admin-secret=own-admin", "name: vault-token", "DoNotSchedule", "storage: 100Gi"},
+		"StatefulSet/vipkv-vip":        {"--locality=pool=vip", "--locality=rack=7", "disk: nvme", "storage: 500Gi", "storageClassName: fast"},
+		"PodDisruptionBudget/vipkv":    {"maxUnavailable: 1"},
+		"Service/vipkv":                {"port: 7403", "type: LoadBalancer"},
+		"Role/vipkv":                   {"own-admin"},
+		"Job/vipkv-prepare":            {"--pods=vipkv=5,vipkv-vip=3", "--keyfile-secret=own-keyfile"},
+		"Job/vipkv-finish":             {"--pods=vipkv=5,vipkv-vip=3"},
+		"ConfigMap/vipkv-key-services": {"token-file: token"},
+		"CronJob/vipkv-backup":         {"--to=s3://backups/prod", "key: backup-credential", "name: s3\n"},
+		"CronJob/vipkv-backup-prune":   {"--keep=30d", "name: s3-prune"},
+		"ServiceMonitor/vipkv":         {"replacement: chat", "release: prometheus"},
+		"PrometheusRule/vipkv":         {`absent(up{job="chat"})`},
+	} {
+		for _, want := range wants {
+			if !strings.Contains(objects[name], want) {
+				t.Errorf("%s lacks %q:\n%s", name, want, objects[name])
+			}
+		}
+	}
+	alerts, err := os.ReadFile(root + "/deploy/prometheus/alerts.yml")
+	must(t, err)
+	if got, want := strings.Count(objects["PrometheusRule/vipkv"], "alert: "), strings.Count(string(alerts), "alert: "); got != want {
+		t.Errorf("the chart has %d of %d alerts", got, want)
+	}
+}
+
+func TestRenderRefusesBadValues(t *testing.T) {
+	for values, want := range map[string]string{
+		"replicas=2":                      "/replicas",
+		"replica=5":                       "'replica' not allowed",
+		"pools.vip.replicas=1":            "/pools/vip/replicas",
+		"pools.VIP.replicas=3":            "does not match pattern",
+		"locality.pool=vip":               "invalid propertyName",
+		"dataDirectory=/tmp/store":        "/dataDirectory",
+		"terminationGracePeriodSeconds=5": "/terminationGracePeriodSeconds",
+		"backup.enabled=true":             "backup.destination must be",
+		"backup.prune.keep=30d,backup.destination=dir:/backups": "backup.destination must be",
+	} {
+		if _, err := try(t, nil, "helm", "template", "vipkv", chart, "--set", values); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: want an error with %q, have %v", values, want, err)
+		}
+	}
+}
