@@ -119,10 +119,11 @@ func (t *trust) verify(chain []*x509.Certificate, host string) error {
 	return &untrustedError{codes.Unavailable, err}
 }
 
-// findAuthority returns the certificate of the cluster's authority in a chain, or nil.
+// findAuthority returns the self-signed certificate of the cluster's authority in a chain, or nil. While an authority
+// replaces another, the chain also has an endorsement with its key, which OpenSSL does not accept as a root.
 func (t *trust) findAuthority(chain []*x509.Certificate) *x509.Certificate {
 	i := slices.IndexFunc(chain, func(c *x509.Certificate) bool {
-		return c.IsCA && credential.Fingerprint(c) == t.authority
+		return c.IsCA && credential.Fingerprint(c) == t.authority && c.CheckSignatureFrom(c) == nil
 	})
 	if i < 0 {
 		return nil

@@ -52,7 +52,7 @@ type activeCA struct {
 	version    uint64 // version of the stored record; 0 if the authority was never replaced
 }
 
-// chain returns the certificates that a node sends after its own.
+// chain returns the certificates that a node stores after its own. It sends them in handshakeOrder.
 func (ca activeCA) chain() [][]byte { return append([][]byte{ca.Certificate()}, ca.crossChain...) }
 
 // fingerprints returns the fingerprints of the authority and of the previous one. old is "" if there is no previous

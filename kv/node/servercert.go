@@ -136,8 +136,13 @@ func tlsCertificate(chain [][]byte, key []byte) (*tls.Certificate, error) {
 	if !private.PublicKey.Equal(leaf.PublicKey) {
 		return nil, errors.New("the node's certificate is for another private key")
 	}
-	return &tls.Certificate{Certificate: chain, PrivateKey: private, Leaf: leaf}, nil
+	return &tls.Certificate{Certificate: slices.Concat(chain[:1], handshakeOrder(chain[1:])), PrivateKey: private, Leaf: leaf}, nil
 }
+
+// handshakeOrder moves the authority's own certificate, which is the first of signers, behind the others. OpenSSL follows
+// the first certificate with the signer's key. During a replacement that must be the endorsement, or a client that trusts
+// only the old authority fails.
+func handshakeOrder(signers [][]byte) [][]byte { return slices.Concat(signers[1:], signers[:1]) }
 
 func (c *serverCertificate) setCurrent(cert *tls.Certificate) {
 	c.mu.Lock()
@@ -235,7 +240,7 @@ func (c *serverCertificate) renew(ctx context.Context) error {
 // certificate was signed. It is false while the signers cannot be read.
 func (c *serverCertificate) signersChanged(ctx context.Context, cert *tls.Certificate) bool {
 	signers, err := c.signers(ctx)
-	return err == nil && !slices.EqualFunc(cert.Certificate[1:], signers, bytes.Equal)
+	return err == nil && !slices.EqualFunc(cert.Certificate[1:], handshakeOrder(signers), bytes.Equal)
 }
 
 // save writes the certificate to the store. Its private key is sealed, so a copy of the directory does not reveal it.
