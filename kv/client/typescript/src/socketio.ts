@@ -1,6 +1,7 @@
 // A Socket.IO cluster adapter. The servers of a namespace share one stream, and each applies its messages, also its own,
 // in the order of that stream. So the number of the last record that a client has got says exactly what it has missed.
-import { randomBytes } from 'node:crypto'
+import { createHash, randomBytes } from 'node:crypto'
+import { setTimeout as sleep } from 'node:timers/promises'
 import {
   Adapter, type ClusterAdapterOptions, ClusterAdapterWithHeartbeat, type ClusterMessage, type ClusterResponse, MessageType, type Room,
   type Session, type SocketId,
@@ -9,7 +10,6 @@ import * as args from './args.js'
 import type { Batch, Change } from './changes.js'
 import { Client } from './client.js'
 import { BelowFloorError, ClosedError, ConditionFailedError, GapError, invalid } from './errors.js'
-import { sleep } from './wait.js'
 
 export interface AdapterOptions extends ClusterAdapterOptions {
   /** The names of the adapter's streams and keys begin with this. Default: 'socket.io'. */
@@ -164,7 +164,7 @@ class StreamAdapter extends ClusterAdapterWithHeartbeat {
         this.#fail([...this.#outgoing.values()], err)
         await watch.return()
         if (!signal.aborted) this.#report('messages of the other servers may be missed', err)
-        if (err instanceof ClosedError || await sleep(1000, signal).catch(() => true)) return
+        if (err instanceof ClosedError || await sleep(1000, false, { signal }).catch(() => true)) return
       }
     }
   }
@@ -205,8 +205,9 @@ class StreamAdapter extends ClusterAdapterWithHeartbeat {
     return `${this.#epoch}-${seq}`
   }
 
+  /** Whoever knows the private id can take the session over, and the names of keys are not encrypted. */
   #sessionKey(pid: string): string {
-    return `${this.#stream}#${pid}`
+    return `${this.#stream}#${createHash('sha256').update(pid).digest('base64url')}`
   }
 
   override persistSession(session: Omit<Session, 'missedPackets'>): void {

@@ -74,6 +74,8 @@ for (const skipMiddlewares of [true, false]) {
       await hears(moves, 10)
       moves.io.engine.close()
       await until('the session is saved', async () => !(await db.scan({ prefix }).next()).done)
+      const { value: saved } = await db.scan({ prefix }).next()
+      assert.ok(moves._pid && !saved.key.includes(moves._pid), 'the name of the key does not reveal the private id')
       await hears(stays, 20)
       moves.io.uri = `http://127.0.0.1:${b.port}`
       moves.io.opts.port = b.port
