@@ -36,13 +36,13 @@ export function fetchRoots({ name, host, port }: Address, authority: string, bou
 }
 
 /**
- * An authority that is being replaced endorses its successor. The successor's own certificate becomes a root too, because
- * OpenSSL gives up if that comes before the endorsement in the chain.
+ * Only self-signed certificates are roots for OpenSSL. An authority that is being replaced endorses its successor, which
+ * becomes a root too: nodes of 0.3.0 send its certificate before the endorsement, and OpenSSL then gives up.
  */
 function rootsIn(authorities: X509Certificate[], authority: string): string[] {
   const own = authorities.find((c) => fingerprint(c) === authority)
-  const trusted = authorities.filter((c) => own && (c === own || c.verify(own.publicKey))).map(fingerprint).filter(Boolean)
-  return authorities.filter((c) => trusted.includes(fingerprint(c))).map(String)
+  const trusted = authorities.filter((c) => own && c.verify(own.publicKey)).map(fingerprint).filter(Boolean)
+  return authorities.filter((c) => trusted.includes(fingerprint(c)) && c.verify(c.publicKey)).map(String)
 }
 
 function fingerprint(certificate: X509Certificate): string {

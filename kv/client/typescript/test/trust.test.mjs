@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict'
 import { execFile } from 'node:child_process'
+import { createHash } from 'node:crypto'
 import { once } from 'node:events'
-import { readFileSync } from 'node:fs'
+import { readFileSync, writeFileSync } from 'node:fs'
 import { test } from 'node:test'
 import tls from 'node:tls'
 import { promisify } from 'node:util'
@@ -56,20 +57,36 @@ test("another cluster's credential is not sent over this cluster's connections",
   assert.deepEqual(proxy.sent, [])
 })
 
-test('a credential of the old authority works while that is being replaced', async (t) => {
-  const { endpoints, credential } = foreign(), [host, port] = endpoints[0].split(':')
+/** Waits until the foreign node shows both authorities, and returns the new one's fingerprint. */
+async function newAuthority() {
+  const [host, port] = foreign().endpoints[0].split(':')
+  let second
   await until('the node shows both authorities', async () => {
     const socket = tls.connect({ host, port, rejectUnauthorized: false, ALPNProtocols: ['h2'] })
     await once(socket, 'secureConnect')
-    const third = socket.getPeerX509Certificate().issuerCertificate?.issuerCertificate
+    second = socket.getPeerX509Certificate().issuerCertificate
     socket.destroy()
-    return third
+    return second.issuerCertificate
   })
+  return createHash('sha256').update(second.publicKey.export({ type: 'spki', format: 'der' })).digest('hex').slice(0, 32)
+}
+
+test('a credential of the old authority works while that is being replaced', async (t) => {
+  const { endpoints, credential, ca } = foreign()
+  await newAuthority()
   await open(t, { endpoints, credential }).put('k', 'v')
+  await open(t, { endpoints, credential, ca: readFileSync(ca) }).put('k', 'v') // as a stock client
+})
+
+test('a credential of the new authority reaches the node', async (t) => {
+  const claims = Buffer.from(JSON.stringify({ authority: await newAuthority() })).toString('base64url')
+  // The error is the node's answer to a token without a signature.
+  await assert.rejects(open(t, { endpoints: foreign().endpoints, credential: `e30.${claims}.AAAA` }).get('k'), v.UnauthenticatedError)
 })
 
 test('the package needs no framework, loads both ways, and lets the process end', async () => {
-  const env = { ...process.env, VIPKV_ENDPOINTS: demo.endpoints.join(), VIPKV_CREDENTIAL: demo.credential }
+  writeFileSync(`${dir}/bare/credential`, `${demo.credential}\n`)
+  const env = { ...process.env, VIPKV_ENDPOINTS: demo.endpoints.join(), VIPKV_CREDENTIAL: '@credential' }
   const program = `const db = require('vipkv').connect({ timeoutMs: ${patienceMs} })
     import('vipkv').then(async ({ Client }) => {
       for (let i = 0; i < 5; i++) await db.put('k', 'v')

@@ -30,12 +30,13 @@ async def fetch_roots(address: Address, authority: str) -> bytes:
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     chain = _authorities(await _handshake(address, context))
     own = next((c for key, c in chain if key == authority), None)
-    if own is None:
+    # Only self-signed certificates are roots for OpenSSL. An authority that is being replaced endorses its successor, which
+    # becomes a root too: nodes of 0.3.0 send its certificate before the endorsement, and OpenSSL then gives up.
+    trusted = {key for key, c in chain if own and _is_issued_by(c, own)}
+    roots = [c for key, c in chain if key in trusted and _is_issued_by(c, c)]
+    if not roots:
         raise UntrustedServerError(f"{address.name} is not in the cluster that the credential is for: check that they belong together")
-    # An authority that is being replaced endorses its successor. The successor's own certificate becomes a root too,
-    # because OpenSSL gives up if that comes before the endorsement in the chain.
-    trusted = {authority} | {key for key, c in chain if _is_issued_by(c, own)}
-    return b"".join(c.public_bytes(Encoding.PEM) for key, c in chain if key in trusted)
+    return b"".join(c.public_bytes(Encoding.PEM) for c in roots)
 
 
 async def explain_refusal(address: Address, roots: bytes) -> None:
