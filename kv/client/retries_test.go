@@ -99,6 +99,10 @@ func retryCalls() map[string]retryCall {
 		"send": func(ctx context.Context, c *client.Client) error {
 			return errorOf(c.Send(ctx, "s", "u", withID[0], client.SendOptions{}))
 		},
+		"import": func(ctx context.Context, c *client.Client) error {
+			records := []client.Record{{Body: v, Sender: "u", OriginalTime: time.UnixMilli(1000)}}
+			return errorOf(c.Import(ctx, "s", records, client.AppendOptions{ExpectLastSeq: new(uint64(3))}))
+		},
 		"mark_read": func(ctx context.Context, c *client.Client) error {
 			return errorOf(c.MarkRead(ctx, "s", "u", 1, client.MarkReadOptions{}))
 		},
@@ -175,8 +179,8 @@ func (n *scriptedNode) Invoke(_ context.Context, method string, in, out any, opt
 	}
 	n.method, n.request = method, proto.Clone(in.(proto.Message))
 	holder := n.request.ProtoReflect()
-	if r, ok := n.request.(*vipkvpb.AppendRememberedRequest); ok {
-		holder = r.Append.ProtoReflect()
+	if r, ok := n.request.(interface{ GetAppend() *vipkvpb.AppendRequest }); ok {
+		holder = r.GetAppend().ProtoReflect()
 	}
 	letter := "-"
 	if field := holder.Descriptor().Fields().ByName("request_id"); field != nil {

@@ -13,7 +13,7 @@ import { KV } from './gen/vipkv/v1/kv_pb.js'
 import type { RequestId } from './gen/vipkv/v1/request_pb.js'
 import { type Node, type Pool, timeOf } from './pool.js'
 import { ambiguous, classify, provesNoEffect } from './retry.js'
-import { type Bounds, share, sleep } from './wait.js'
+import { type Bounds, share } from './wait.js'
 
 export interface Settings {
   timeoutMs: number
@@ -74,7 +74,11 @@ export class Caller {
   /** The credential that was given to `connect`, which decides what cluster the pool trusts. */
   readonly #root: Bearer
   readonly #gate = new Gate(1024, 16_384)
-  /** When a node fails, all users whose inboxes are followed start again at once. They must not crowd out other calls. */
+  /**
+   * When a node fails, all loops of `followInbox` start again at once. They must neither crowd out other calls, nor hold up
+   * the calls of the loops that are live, which take #followTurns.
+   */
+  readonly followStarts = new Gate(32, 32)
   readonly #followTurns = new Gate(32, 32)
 
   constructor(readonly pool: Pool, private readonly settings: Settings, credential: Credential, root?: Bearer) {
@@ -119,7 +123,7 @@ export class Caller {
       } catch (err) {
         const pauseMs = this.#judge(op, p, err)
         if (pauseMs === undefined || performance.now() + pauseMs >= bounds.deadline) throw finalError(op, p, err)
-        await sleep(pauseMs, op.signal).catch((reason: unknown) => { throw finalError(op, p, reason) })
+        await this.pool.sleep(pauseMs, op.signal).catch((reason: unknown) => { throw finalError(op, p, reason) })
       }
     }
   }

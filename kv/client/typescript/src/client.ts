@@ -1,3 +1,4 @@
+import { readFileSync } from 'node:fs'
 import { create } from '@bufbuild/protobuf'
 import * as args from './args.js'
 import { Caller } from './caller.js'
@@ -18,7 +19,7 @@ import { follow } from './watch.js'
 export interface ConnectOptions {
   /** host:port of nodes, as an array or with commas. The client uses only these. Default: VIPKV_ENDPOINTS. */
   endpoints?: string | string[] | undefined
-  /** It also identifies the cluster, so TLS needs no configuration. Default: VIPKV_CREDENTIAL. */
+  /** It also identifies the cluster, so TLS needs no configuration. Default: VIPKV_CREDENTIAL, which may be @FILE. */
   credential?: Credential | undefined
   /** Certificates in PEM form to trust instead of the cluster's authority, for a proxy that terminates TLS. */
   ca?: args.Data | undefined
@@ -40,11 +41,20 @@ export function connect(options?: ConnectOptions): Client {
   })
   const endpoints = (o.endpoints ?? env.VIPKV_ENDPOINTS?.split(',') ?? []).map((endpoint) => endpoint.trim()).filter(Boolean)
   const plaintext = o.plaintext ?? /^(1|t|true)$/i.test(env.VIPKV_PLAINTEXT ?? '')
-  const credential = o.credential ?? env.VIPKV_CREDENTIAL
+  const credential = o.credential ?? credentialIn(env.VIPKV_CREDENTIAL?.trim())
   if (!credential) throw invalid('credential', 'none given: pass it, or set VIPKV_CREDENTIAL')
   if (o.ca && (plaintext || !o.ca.includes('-----BEGIN CERTIFICATE-----'))) throw invalid('ca', 'must be certificates in PEM form, and needs TLS')
   const settings = { timeoutMs: o.timeoutMs ?? 10_000, attemptTimeoutMs: o.attemptTimeoutMs ?? 1000, pinned: !plaintext && !o.ca }
   return new Client(new Caller(new Pool(endpoints, plaintext, o.ca), settings, credential), true)
+}
+
+/** Reads the variable as the command line does. */
+function credentialIn(variable: string | undefined): string | undefined {
+  try {
+    return variable?.startsWith('@') ? readFileSync(variable.slice(1), 'utf8') : variable
+  } catch (err) {
+    throw invalid('VIPKV_CREDENTIAL', (err as Error).message)
+  }
 }
 
 /**
@@ -89,7 +99,8 @@ export class Client extends Keys {
   /**
    * Calls `f` with the changes of a target, and commits what it writes to `tx` together with the new position. So each
    * change has exactly one effect in the store, even if the consumer crashes or several run with one cursor. `f` may run
-   * more than once for a change. The call ends only with an error: that of `f`, the signal's reason, or a GapError.
+   * more than once for a change. The call ends only with an error: that of `f` (but see `onFailure`), the signal's reason,
+   * or a GapError.
    */
   async consume(target: c.Target, options: ConsumeOptions, f: (tx: Tx, changes: c.Change[]) => unknown): Promise<never> {
     return new ChangeConsumer(this.caller, c.targetOf(target), options, f, false).run()

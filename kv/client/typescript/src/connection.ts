@@ -8,12 +8,10 @@ import { type Bounds, within } from './wait.js'
 
 /** A node serves 1,024 calls on a connection. Further ones would wait without an error. */
 const callsMax = 1000
-/** Enough for a commit of 16 MiB with its framing. */
-const messageBytesMax = 32 << 20
 
 const channelOptions: grpc.ChannelOptions = {
-  'grpc.max_receive_message_length': messageBytesMax,
-  'grpc.max_send_message_length': messageBytesMax,
+  'grpc.max_receive_message_length': 32 << 20,
+  'grpc.max_send_message_length': -1, // the node's TooLarge proves that a write had no effect, and gRPC's error does not
   'grpc.keepalive_time_ms': 10_000,
   'grpc.keepalive_timeout_ms': 5000,
   'grpc.enable_retries': 0,

@@ -43,7 +43,10 @@ export class RecordConsumer extends Consumer<StreamRecord> {
     if (isNew && last) await this.register() // the registration may be old, if the stream was empty
     if (isNew && !this.o.initialState && head.exists) return this.commit(positionAt(head.lastSeq, head))
     if (isNew && !this.o.initialState && this.#token) return this.commit(positionBeforeStream(this.#token))
-    if (last) return this.commit(positionAt(last.seq, head), records, () => this.#recheck(head, readAt))
+    if (last) {
+      const appends = records.map((record) => ({ kind: 'append' as const, version: record.version, stream: this.#stream, record, truncated: false }))
+      return this.deliver(positionAt(last.seq, head), records, appends, () => this.#recheck(head, readAt))
+    }
     if (restored) return this.commit(positionAt(head.lastSeq, head)) // the record that proves the restore may be truncated later
     return this.#waitForRecords()
   }
@@ -65,7 +68,7 @@ export class RecordConsumer extends Consumer<StreamRecord> {
   /** Returns the records after the position. `restored` means that the stream is a copy of the one that the position names. */
   async #read(): Promise<RecordsPage & { restored: boolean }> {
     const { seq, epoch, start } = this.#parse()
-    const page = await this.#streams.read(this.#stream, { after: seq, limit: this.o.limit, ...this.#calling }), { head } = page
+    const page = await this.#streams.read(this.#stream, { after: seq, limit: this.limit, ...this.#calling }), { head } = page
     const restored = epoch !== undefined && !epoch.equals(head.epoch)
     if (start && head.floorSeq > 1) await this.#checkFirst(start, head.floorSeq)
     // A recovery keeps the epoch.

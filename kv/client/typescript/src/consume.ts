@@ -4,12 +4,12 @@
 import * as args from './args.js'
 import type { Caller } from './caller.js'
 import { type Change, type ChangesOptions, type ChangesPage, readChanges } from './changes.js'
+import { actionOf, BatchError, deadLetter, type FailurePolicy, pauseOf, policyOf, refusesEveryBatch, refusesWrites } from './consume-failure.js'
 import * as errors from './errors.js'
 import { type RegisterConsumerResponse, Watch, type WatchTarget } from './gen/vipkv/v1/watch_pb.js'
 import { Keys } from './keys.js'
 import { isTransient, transientPauseMs } from './retry.js'
 import { runTxn, type Tx } from './txn.js'
-import { sleep } from './wait.js'
 
 export interface ConsumeOptions extends args.CallOptions {
   /** The key that holds the consumer's position. Deleting it resets the consumer. */
@@ -22,6 +22,8 @@ export interface ConsumeOptions extends args.CallOptions {
   holdMs?: number | undefined
   /** After a gap, go on with what exists instead of failing. Deletions and overwritten versions are missed. */
   resync?: boolean | undefined
+  /** What to do if the function throws. Default: end with its error. */
+  onFailure?: FailurePolicy | undefined
   /**
    * Called when the consumer goes on after a gap, or although the cluster has not registered it. Default:
    * process.emitWarning; a consumer with `holdMs` then fails if it is not registered.
@@ -34,8 +36,11 @@ export const pollMs = 10_000
 /** How often an idle consumer saves its token, and an unregistered one tries to register. */
 const minuteMs = 60_000
 
-/** @internal The consumer must load its cursor again: somebody has moved it, or the tenant may have been replaced. */
+/** @internal The consumer must load its cursor and register again, because the tenant may have been replaced. */
 export class StartOver extends Error {}
+
+/** Another consumer, or an attempt of unknown outcome, has changed the cursor. */
+class CursorMoved extends Error {}
 
 /** Wraps what the caller's function has thrown. */
 class HandlerFailure extends Error {}
@@ -68,6 +73,8 @@ export abstract class Consumer<T> {
   #gapAt = 0n
   #renewAt = 0
   #warnedUnregistered = false
+  /** The limit while the consumer looks for the change that fails; 0 if it does not. */
+  #narrowedTo = 0
 
   constructor(
     protected readonly caller: Caller, protected readonly target: WatchTarget, options: ConsumeOptions,
@@ -77,7 +84,7 @@ export abstract class Consumer<T> {
       limit: 100,
       ...args.fields(options, {
         cursor: args.data, initialState: args.flag, limit: args.between(1, 10_000), holdMs: args.between(1, 7 * 86_400_000),
-        resync: args.flag, onWarning: args.callable, signal: args.signal,
+        resync: args.flag, onFailure: (value, name) => policyOf(value, name, target), onWarning: args.callable, signal: args.signal,
       }),
     }
     this.cursor = args.required(this.o.cursor, 'cursor')
@@ -102,10 +109,11 @@ export abstract class Consumer<T> {
       } catch (thrown) {
         this.o.signal?.throwIfAborted()
         const err = thrown instanceof HandlerFailure ? thrown.cause : thrown
+        if (thrown instanceof CursorMoved) continue
         this.#renewAt = 0
         if (thrown instanceof StartOver) continue
         if (isGap(thrown) && loaded && !this.#isAtGap()) this.#gapAt = this.version
-        else if (begun && isTransient(err)) await sleep(transientPauseMs(err), this.o.signal)
+        else if (begun && isTransient(err)) await this.caller.pool.sleep(transientPauseMs(err), this.o.signal)
         else throw err
       }
     }
@@ -114,7 +122,10 @@ export abstract class Consumer<T> {
   /** Reads the cursor. If that has vanished, its deletion resets the consumer, but a restore of an earlier time is a gap. */
   protected async load(): Promise<void> {
     const item = await new Keys(this.caller).get(this.cursor, { signal: this.o.signal })
-    if (!item && this.version !== 0n) await this.checkPosition()
+    if (!item && this.version !== 0n) {
+      await this.checkPosition()
+      this.#renewAt = 0
+    }
     if (item?.value.length === 0) throw errors.invalid('cursor', 'holds an empty value')
     this.version = item?.version ?? 0n
     this.position = this.#saved = item?.value
@@ -149,6 +160,11 @@ export abstract class Consumer<T> {
     }
   }
 
+  /** The size of the next batch. */
+  protected get limit(): number {
+    return this.#narrowedTo || this.o.limit
+  }
+
   protected saveIntervalMs(): number {
     return Math.min(minuteMs, this.#renewMs())
   }
@@ -164,16 +180,70 @@ export abstract class Consumer<T> {
     this.#warn('goes on with what exists, after a gap', gap)
   }
 
-  /** Saves a position together with the effects of a batch, if the cursor is unchanged. `check` runs last in the transaction. */
-  protected async commit(position: Buffer, batch: T[] = [], check?: () => Promise<void>): Promise<void> {
-    const { version } = await runTxn(this.caller, async (tx) => {
-      if (((await tx.get(this.cursor))?.version ?? 0n) !== this.version) throw new StartOver()
+  /**
+   * Commits the effects of a batch together with the position after it, and follows the failure policy. If it splits the
+   * batch, it leaves the cursor. `check` runs last in each transaction.
+   */
+  protected async deliver(position: Buffer, batch: T[], changes: Change[], check?: () => Promise<void>): Promise<void> {
+    const policy = this.o.onFailure
+    for (let attempts = 1; ; attempts++) {
+      let failure: BatchError
       try {
-        if (batch.length > 0) await this.handle(tx, [...batch])
-      } catch (cause) {
-        throw new HandlerFailure('', { cause })
+        await this.commit(position, async (tx) => {
+          try {
+            await this.handle(tx, [...batch])
+          } catch (cause) {
+            throw new HandlerFailure('', { cause })
+          }
+          await check?.()
+        })
+        this.#widen()
+        return
+      } catch (thrown) {
+        if (!policy || this.o.signal?.aborted) throw thrown
+        const own = thrown instanceof HandlerFailure, cause = own ? thrown.cause : thrown
+        if (own && isTransient(cause)) this.#report(new BatchError(changes, attempts, 'retry', cause)) // `run` tries again
+        if (own ? isTransient(cause) || refusesEveryBatch(cause) : !refusesWrites(cause)) throw thrown
+        failure = new BatchError(changes, attempts, actionOf(policy, attempts, changes.length, this.#narrowedTo > 0), cause)
       }
-      await check?.()
+      if (failure.action !== 'retry') return this.#giveUp(failure, position, check)
+      this.#report(failure)
+      await this.caller.pool.sleep(pauseOf(policy, attempts), this.o.signal)
+      if (performance.now() >= this.#renewAt) await this.register()
+    }
+  }
+
+  /** Carries out an action other than 'retry'. */
+  async #giveUp(failure: BatchError, position: Buffer, check: (() => Promise<void>) | undefined): Promise<void> {
+    const { action, changes } = failure, stream = this.o.onFailure?.deadLetter
+    if (action === 'stop') throw failure
+    if (action === 'split') {
+      this.#narrowedTo = changes.length >> 1
+    } else {
+      await this.commit(position, async (tx) => {
+        if (stream) tx.append(stream, changes.flatMap((change) => deadLetter(this.cursor, change, failure)))
+        await check?.()
+      })
+      this.#widen()
+    }
+    this.#report(failure)
+  }
+
+  /** Doubles the limit after a success, until it is the usual one again. */
+  #widen(): void {
+    if ((this.#narrowedTo *= 2) >= this.o.limit) this.#narrowedTo = 0
+  }
+
+  #report(failure: BatchError): void {
+    const { report = (err: Error) => { process.emitWarning(err) } } = this.o.onFailure ?? {}
+    report(failure)
+  }
+
+  /** Saves a position together with the writes of `effects`, if the cursor is unchanged. */
+  protected async commit(position: Buffer, effects?: (tx: Tx) => Promise<void>): Promise<void> {
+    const { version } = await runTxn(this.caller, async (tx) => {
+      if (((await tx.get(this.cursor))?.version ?? 0n) !== this.version) throw new CursorMoved()
+      await effects?.(tx)
       tx.put(this.cursor, position)
       if (this.registered) tx.cursor = this.cursor
     }, this.o.signal)
@@ -201,13 +271,14 @@ export abstract class Consumer<T> {
 /** @internal Its cursor holds a token. */
 export class ChangeConsumer extends Consumer<Change> {
   protected async step(): Promise<void> {
-    const { version, savedAt, o: { initialState, limit } } = this
+    const { version, savedAt, limit, o: { initialState } } = this
     if (version === 0n && this.registered?.start.length) return this.commit(Buffer.from(this.registered.start)) // so the hold covers the first batch
     const waitMs = version !== 0n && savedAt !== undefined ? Math.min(pollMs, this.saveIntervalMs()) : 0
     const page = await this.changes({ token: this.position, initialState, limit, waitMs, resync: this.mayResync() })
     if (page.resynced) return this.resync(page.token, page.resynced)
     const changes = page.changes.filter((change) => !('key' in change && change.key.equals(this.cursor)))
-    if (changes.length > 0 || savedAt === undefined || performance.now() - savedAt >= this.saveIntervalMs()) return this.commit(page.token, changes)
+    if (changes.length > 0) return this.deliver(page.token, changes, changes)
+    if (savedAt === undefined || performance.now() - savedAt >= this.saveIntervalMs()) return this.commit(page.token)
     this.position = page.token
   }
 

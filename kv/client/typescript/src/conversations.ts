@@ -26,6 +26,18 @@ export interface MemberChanges extends r.Expectations, args.WriteOptions {
   record?: r.NewRecord | undefined
 }
 
+/** A record from another system. */
+export interface ImportedRecord {
+  body: args.Data
+  /** It identifies the record among those of its sender. */
+  clientId?: string | undefined
+  clientIdMs?: number | undefined
+  /** The user need not be a member. */
+  sender?: string | undefined
+  /** The original time, in milliseconds since 1970. Default: that of the append. */
+  timeMs?: number | undefined
+}
+
 export interface Sent extends Written {
   seq: number
   epoch: Buffer
@@ -95,6 +107,12 @@ function newMember(value: unknown, name: string): { user: string } {
   if (typeof value !== 'object') return { user: args.text(value, name) }
   const m = args.fields(value, { user: args.text, firstSeq: args.wide, readOnly: args.flag, data: args.data }, name)
   return { ...m, user: args.required(m.user, `${name}.user`) }
+}
+
+function importedRecord(value: unknown, name: string): { body: Buffer } {
+  const timeMs = (time: unknown, field: string) => BigInt(args.between(1, Number.MAX_SAFE_INTEGER)(time, field))
+  const record = args.fields(value, { body: args.data, clientId: args.text, clientIdMs: args.wide, sender: args.text, timeMs }, name)
+  return { ...record, body: args.required(record.body, `${name}.body`) }
 }
 
 function who(stream: string, user: string): { stream: Buffer, user: string } {
@@ -221,6 +239,16 @@ export class Conversations {
    */
   followInbox(user: string, state: FollowState, options?: FollowOptions): AsyncGenerator<Update, void, undefined> {
     return followInbox(this.#caller, this, user, state, options)
+  }
+
+  /**
+   * Appends history from another system, with its senders and times. No read cursor moves. The records must be ordered by
+   * time. If the first is older than the stream's newest, or a time lies in the future, the error is a StreamConflictError.
+   */
+  async importRecords(stream: string, records: ImportedRecord[], options?: r.Expectations & args.WriteOptions): Promise<r.Appended> {
+    const { signal, requestId = {}, ...expected } = args.fields(options, { ...r.expectations, ...writing })
+    const append = { stream: r.streamName(stream), records: args.list(importedRecord)(records, 'records'), requestId, ...expected }
+    return r.appendedOf(await this.#caller.call(Service.method.import, { append }, { signal }))
   }
 
   /** Removes a user from all conversations, and redacts all that the user has sent. After an error, call it again. */

@@ -4,15 +4,21 @@ import { invalid, UnauthenticatedError } from './errors.js'
 
 /**
  * An API key, a token, or a function that returns one. The client calls the function again when half of a token's time
- * has passed, and when the cluster refuses the credential.
+ * has passed, and when the cluster refuses the credential. While the old token is valid, calls neither wait for the
+ * function nor fail with it.
  */
 export type Credential = string | (() => string | Promise<string>)
+
+/** Between attempts to renew a token that is still valid. */
+const renewalPauseMs = 1000
 
 /** Holds the current credential of a client. */
 export class Bearer {
   #header = ''
   #authority = ''
   #renewAt = 0
+  /** Until then, calls do not wait for a renewal. */
+  #usableUntil = 0
   #renewing: Promise<string> | undefined
   readonly #source: Credential
   readonly #verified: boolean
@@ -29,17 +35,21 @@ export class Bearer {
     return this.#authority
   }
 
-  /** Returns the header "authorization", at once unless the credential must be renewed. */
+  /** Returns the header "authorization", at once unless there is no valid credential. */
   header(): string | Promise<string> {
     const source = this.#source
     if (typeof source !== 'function' || performance.now() < this.#renewAt) return this.#header
-    return this.#renewing ??= Promise.resolve().then(source).then((text) => this.#accept(text))
+    this.#renewing ??= Promise.resolve().then(source).then((text) => this.#accept(text))
       .finally(() => { this.#renewing = undefined })
+    if (performance.now() >= this.#usableUntil) return this.#renewing
+    this.#renewing.catch(() => undefined) // if the failure lasts, calls get it when the token runs out
+    this.#renewAt = Math.min(performance.now() + renewalPauseMs, this.#usableUntil)
+    return this.#header
   }
 
   /** Notes that the cluster has refused a header, and reports whether another one can be had. */
   refused(header: string): boolean {
-    if (header === this.#header) this.#renewAt = 0
+    if (header === this.#header) this.#renewAt = this.#usableUntil = 0
     return typeof this.#source === 'function'
   }
 
@@ -51,6 +61,7 @@ export class Bearer {
     // The lifetime does not depend on this machine's clock. A token that was old already is renewed when it is refused.
     const seconds = Number(claims?.exp) - Number(claims?.iat)
     this.#renewAt = seconds > 0 ? performance.now() + seconds * 500 : Infinity
+    this.#usableUntil = seconds > 0 ? performance.now() + seconds * 900 : Infinity
     return this.#header = `Bearer ${text}`
   }
 }

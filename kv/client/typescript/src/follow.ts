@@ -11,7 +11,6 @@ import { type Head, headOf, type Member, type StreamRecord } from './records.js'
 import { transientPauseMs } from './retry.js'
 import { type Delivered, FollowState } from './sync-state.js'
 import { departure, type Reads, Syncer, type Update, updateOf, type Updates } from './sync.js'
-import { sleep } from './wait.js'
 import { type Feed, mayRestart, startFeed } from './watch.js'
 
 export interface FollowOptions extends args.CallOptions {
@@ -30,22 +29,36 @@ export async function* followInbox(caller: Caller, reads: Reads, user: string, s
   if (!(state instanceof FollowState)) throw invalid('state', 'must be a FollowState: use new FollowState() or FollowState.parse()')
   const o = args.fields(options, { recent: args.positive, fromNow: args.flag, onLive: args.callable, signal: args.signal }), { signal } = o
   const start = create(WatchStartSchema, { target: { kind: { case: 'inbox', value: args.text(user, 'user') } } })
+  // A start keeps its turn until the caller's code runs, so the users of a storm become live one after the other.
+  let starting = false
+  const endStart = () => {
+    if (starting) caller.followStarts.leave(false)
+    starting = false
+  }
+  const inTurn = <T>(call: () => Promise<T>) => starting ? call() : caller.inTurn(signal, call)
   const follower = new Follower({
-    inboxPage: (...values) => caller.inTurn(signal, () => reads.inboxPage(...values)),
-    historyPage: (...values) => caller.inTurn(signal, () => reads.historyPage(...values)),
+    inboxPage: (...values) => inTurn(() => reads.inboxPage(...values)),
+    historyPage: (...values) => inTurn(() => reads.historyPage(...values)),
   }, user, state, o)
   for (let begun = false; ;) {
     let feed: Feed | undefined, event: WatchEvent
     try {
-      [feed, event] = await caller.inTurn(signal, () => startFeed(caller, start, signal))
+      await caller.followStarts.enter({ deadline: Infinity, signal })
+      starting = true;
+      [feed, event] = await startFeed(caller, start, signal)
       for (begun = true; ; event = await feed.next({ deadline: Infinity, signal })) {
-        yield* follower.handle(event)
+        for await (const update of follower.handle(event)) {
+          endStart()
+          yield update
+        }
+        endStart()
         feed.consumed(event)
       }
     } catch (err) {
+      endStart()
       // After a gap the tenant has been replaced, and the next catch-up loads everything anew.
       if (!begun || !(err instanceof GapError || mayRestart(err, feed !== undefined))) throw err
-      await sleep(transientPauseMs(err), signal)
+      await caller.pool.sleep(transientPauseMs(err), signal)
     } finally {
       feed?.stop()
     }

@@ -2,9 +2,11 @@ export type { CallOptions, Data, WriteOptions } from './args.js'
 export type { Batch, Change, ChangesOptions, ChangesPage, Target, WatchOptions } from './changes.js'
 export { Client, connect, type ConnectOptions } from './client.js'
 export { type Commit, type Committed, type Mutation, UnresolvedError, type Written } from './commit.js'
+export { BatchError, type FailureAction, type FailurePolicy } from './consume-failure.js'
 export type { ConsumeOptions } from './consume.js'
 export type {
-  Conversation, Conversations, HistoryOptions, HistoryPage, InboxOptions, InboxPage, InboxPageOptions, MemberChanges, NewMember, Sent,
+  Conversation, Conversations, HistoryOptions, HistoryPage, ImportedRecord, InboxOptions, InboxPage, InboxPageOptions, MemberChanges,
+  NewMember, Sent,
 } from './conversations.js'
 export { type Credential, signToken, type TokenOptions } from './credential.js'
 export {

@@ -4,7 +4,7 @@ import { Connection } from './connection.js'
 import { ClosedError, invalid, UnavailableError } from './errors.js'
 import { Pipe } from './pipe.js'
 import { type Address, fetchRoots } from './trust.js'
-import type { Bounds } from './wait.js'
+import { type Bounds, onAbort, within } from './wait.js'
 
 const connectMs = 10_000
 /** How long a failure to connect is remembered. */
@@ -95,6 +95,24 @@ export class Pool {
     const rank = (node: Node) => 2 * (failures?.get(node) ?? 0) + Number(now < node.avoidUntil)
     const inTurn = [...this.nodes.slice(this.#first), ...this.nodes.slice(0, this.#first)]
     return inTurn.reduce((best, node) => rank(node) < rank(best) ? node : best)
+  }
+
+  /** Pauses, unless the signal aborts or the pool is closed. */
+  sleep(ms: number, signal: AbortSignal | undefined): Promise<undefined> {
+    return within({ deadline: Infinity, signal }, (resolve, reject) => {
+      this.closed.throwIfAborted()
+      const stop = () => {
+        clearTimeout(timer)
+        forget()
+      }
+      const end = () => {
+        stop()
+        if (this.closed.aborted) reject(this.closed.reason)
+        else resolve(undefined)
+      }
+      const timer = setTimeout(end, ms), forget = onAbort(this.closed, end)
+      return stop
+    })
   }
 
   /** Makes further calls begin elsewhere. */

@@ -7,7 +7,6 @@ import * as pb from './gen/vipkv/v1/kv_pb.js'
 import type { Record as RecordMessage } from './gen/vipkv/v1/streams_pb.js'
 import * as reads from './reads.js'
 import { type NewRecord, newRecords } from './records.js'
-import { sleep } from './wait.js'
 
 const runsMax = 100
 /** The most spans that a commit can check. */
@@ -219,7 +218,7 @@ export async function runTxn<T>(caller: Caller, f: (tx: Tx) => T | Promise<T>, s
       if (!(err instanceof ConditionFailedError)) throw err
       if (run === runsMax) throw Object.assign(err, { message: `gave up on the transaction after ${run} runs: ${err.message}` })
     }
-    await sleep(Math.random() * Math.min(2 ** run, 100), signal)
+    await caller.pool.sleep(Math.random() * Math.min(2 ** run, 100), signal)
   }
 }
 

@@ -66,10 +66,3 @@ export function share<T>(bounds: Bounds, promise: Promise<T>): Promise<T> {
   promise.catch(() => undefined) // the bounds may have ended already
   return within(bounds, (resolve, reject) => void promise.then(resolve, reject))
 }
-
-export function sleep(ms: number, signal?: AbortSignal): Promise<undefined> {
-  return within({ deadline: Infinity, signal }, (resolve) => {
-    const timer = setTimeout(() => { resolve(undefined) }, ms)
-    return () => { clearTimeout(timer) }
-  })
-}

@@ -7,7 +7,7 @@ import { fromCode, fromDetail, TooLargeError, UnauthenticatedError, UnavailableE
 import * as pb from './gen/vipkv/v1/watch_pb.js'
 import type { Node } from './pool.js'
 import { isTransient, transientPauseMs } from './retry.js'
-import { type Bounds, sleep, within } from './wait.js'
+import { type Bounds, within } from './wait.js'
 
 /** The node's limit for one call. */
 const watchesMax = 10_000
@@ -177,7 +177,7 @@ export async function* follow(caller: Caller, start: pb.WatchStart, signal: Abor
       }
     } catch (err) {
       if (!begun || !mayRestart(err, feed !== undefined)) throw err
-      await sleep(transientPauseMs(err), signal)
+      await caller.pool.sleep(transientPauseMs(err), signal)
     } finally {
       feed?.stop()
     }

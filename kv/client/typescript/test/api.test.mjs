@@ -81,6 +81,10 @@ test('answers just above 4 MiB, and more than one answer holds', async (t) => {
   await db.deleteRange({ prefix: p })
 })
 
+test('a write above the limits of gRPC is too large, and not in doubt', async (t) => {
+  await assert.rejects(open(t).put('k', Buffer.alloc(33 << 20)), v.TooLargeError)
+})
+
 test('a transaction reads its own writes', async (t) => {
   const db = open(t), p = unique('own'), stream = unique('own')
   await db.commit({ mutations: [...'bdfn'].map((k) => ({ key: `${p}/${k}`, value: '5' })) })
@@ -200,6 +204,14 @@ test('conversations, and a device that syncs', async (t) => {
   assert.throws(() => v.SyncState.parse('{}'), /is not a stored SyncState/)
 })
 
+test('an import keeps senders and times', async (t) => {
+  const db = open(t), room = unique('room')
+  const history = [{ body: 'hi', sender: 'ada', timeMs: 1e12, clientId: '1' }, { body: 'ho', sender: 'bob', timeMs: 1e12 + 1, clientId: '2' }]
+  for (const duplicate of [false, true]) assert.equal((await db.conversations.importRecords(room, history)).duplicate, duplicate)
+  assert.deepEqual((await all(db.streams.records(room))).map(({ body, sender, timeMs, clientId }) => ({ body: String(body), sender, timeMs, clientId })), history)
+  await assert.rejects(db.conversations.importRecords(room, [{ body: 'older', timeMs: 1e12 }]), v.StreamConflictError)
+})
+
 test('followInbox delivers each change once, over a broken connection and a restart', async (t) => {
   const proxy = await Proxy.start(t, demo.endpoints[0]), gateway = open(t, { endpoints: proxy.endpoint }), { conversations: c } = open(t)
   const room = unique('room'), other = unique('room'), ada = unique('ada'), bob = unique('bob')
@@ -233,6 +245,13 @@ test('followInbox delivers each change once, over a broken connection and a rest
   await updates.return()
 })
 
+test('loops of followInbox that are not read do not keep others from starting', async (t) => {
+  const { conversations: c } = open(t), room = unique('room'), user = unique('ada')
+  await c.setMembers(room, { set: [user], record: 'created' })
+  const firsts = await Promise.all(Array.from({ length: 40 }, () => c.followInbox(user, new v.FollowState()).next()))
+  assert.deepEqual(firsts.map(({ value }) => value.stream), Array(40).fill(room))
+})
+
 test('tokens of each algorithm, and their renewal', async (t) => {
   const db = open(t), room = unique('room'), user = unique('ada')
   await db.conversations.setMembers(room, { set: [user], record: 'created' })
@@ -248,6 +267,21 @@ test('tokens of each algorithm, and their renewal', async (t) => {
   const renewing = open(t, { credential: async () => ++calls === 1 ? forged : sign('EdDSA') })
   await Promise.all([1, 2, 3].map(() => renewing.conversations.inboxPage('')))
   assert.equal(calls, 2)
+})
+
+test('a token is used while it is valid, although its renewal fails', async (t) => {
+  const monotonic = performance.now.bind(performance)
+  let calls = 0, aheadMs = 0
+  t.mock.method(performance, 'now', () => monotonic() + aheadMs)
+  const { conversations } = open(t).withCredential(() => {
+    if (++calls > 1) throw new Error('the token service is down')
+    return v.signToken(readFileSync(`${dir}/EdDSA.key`), { role: 'user', user: 'nobody', validMs: 900_000 })
+  })
+  await conversations.inboxPage('')
+  aheadMs = 451_000
+  await until('the renewal was tried twice', async () => await conversations.inboxPage('') && calls > 2)
+  aheadMs = 900_000
+  await assert.rejects(conversations.inboxPage(''), /the token service is down/)
 })
 
 test('a watch that is not read loses nothing, and delays no other', async (t) => {

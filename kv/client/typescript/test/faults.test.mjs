@@ -15,10 +15,11 @@ for (const signal of ['SIGKILL', 'SIGSTOP']) {
       for await (const { changes } of watch) watched.push(...changes.map((c) => c.record.seq))
     }, { name: 'AbortError' })
 
-    let writing = true, sent = 0, transfers = 0
+    let writing = true, sent = 0, transfers = 0, slowestMs = 0
     const append = async () => {
-      const body = String(sent++)
+      const body = String(sent++), start = performance.now()
       acknowledged[(await db.streams.append(stream, body)).firstSeq - 1] = body
+      slowestMs = Math.max(slowestMs, performance.now() - start)
     }
     const transfer = async () => {
       const i = Math.floor(Math.random() * 4)
@@ -49,6 +50,7 @@ for (const signal of ['SIGKILL', 'SIGSTOP']) {
     await until('the watch has caught up', () => watched.length >= sent)
     stop.abort()
     await watching
+    t.diagnostic(`the slowest append took ${(slowestMs / 1000).toFixed(1)} s`)
 
     assert.equal(acknowledged.length, sent)
     assert.deepEqual(texts(await all(db.streams.records(stream)), 'body'), acknowledged)

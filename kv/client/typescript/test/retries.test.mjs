@@ -37,6 +37,7 @@ const calls = {
   replace: (db) => db.streams.replace('s', { seq: 1, version: 7n }, 'v'),
   set_members: (db) => db.conversations.setMembers('s', { set: ['u'] }),
   send: (db) => db.conversations.send('s', 'u', withId),
+  import: (db) => db.conversations.importRecords('s', [{ body: 'v', sender: 'u', timeMs: 1000 }], { expectLastSeq: 3 }),
   mark_read: (db) => db.conversations.markRead('s', 'u', 1),
 }
 
