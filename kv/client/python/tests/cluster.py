@@ -1,5 +1,6 @@
 """The clusters that tools/clients/run.sh has started, and a proxy that makes faults between them and a client."""
 
+import asyncio
 import contextlib
 import json
 import os
@@ -32,6 +33,13 @@ def until(what, condition):
     while not condition():
         assert time.monotonic() < end, f"waited in vain until {what}"
         time.sleep(0.025)
+
+
+async def open_pipe(client):
+    """Make calls that overlap, until an asyncio client has a pipe."""
+    async with asyncio.timeout(PATIENCE):
+        while not any(c._pipe and c._pipe.accepts(b"") for node in client._caller.pool.nodes for c in node.connections):
+            await asyncio.gather(client.get("k"), client.get("k"))
 
 
 def command(credential, *args):

@@ -4,14 +4,16 @@ import asyncio
 import functools
 import itertools
 import threading
-from datetime import datetime, timedelta
+import time
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
-from cluster import CREDENTIAL, DEMO, DIR, ENDPOINTS, PATIENCE, command, unique, until
+from cluster import CREDENTIAL, DEMO, DIR, ENDPOINTS, PATIENCE, command, open_pipe, unique, until
 
 import vipkv
-from vipkv import Add, Append, Condition, Member, NewRecord, Put, Target
+from vipkv import Add, Append, Condition, ImportedRecord, Member, NewRecord, Put, Target
 
 MEBIBYTE = b"x" * (1 << 20)
 
@@ -103,6 +105,33 @@ def test_answers_just_above_4_mib_and_more_than_one_answer_holds(db):
     with pytest.raises(vipkv.TooLargeError):
         db.put(p, MEBIBYTE + b"x")
     db.delete_range(p)
+
+
+def test_write_above_the_limits_of_grpc_is_too_large_and_not_in_doubt(db):
+    with pytest.raises(vipkv.TooLargeError):
+        db.put("k", MEBIBYTE * 33)
+
+
+def test_pipe_carries_large_answers_errors_and_credentials_and_survives_cancellations():
+    key = unique("pipe")
+
+    async def main():
+        async with vipkv.aio.connect(ENDPOINTS[0], CREDENTIAL, timeout=PATIENCE) as db:
+            written = await db.put(key, MEBIBYTE)
+            await open_pipe(db)
+            stranger = db.with_credential(vipkv.sign_token((DIR / "EdDSA.key").read_bytes(), role="user", user="eve"))
+            calls = [db.get(key), db.put(key, "", if_absent=True), stranger.get(key), *(db.get("k") for _ in range(10))]
+            tasks = [asyncio.create_task(call) for call in calls]
+            for task in tasks[3:]:  # before and after they are sent
+                await asyncio.sleep(0)
+                task.cancel()
+            item, failed, denied, *_ = await asyncio.gather(*tasks, return_exceptions=True)
+            assert item.value == MEBIBYTE
+            assert (type(failed), failed.actual_version) == (vipkv.ConditionFailedError, written.version)
+            assert isinstance(denied, vipkv.PermissionDeniedError)
+            await db.delete(key)
+
+    asyncio.run(main())
 
 
 def test_transaction_reads_its_own_writes(db):
@@ -223,13 +252,22 @@ def test_conversations_and_a_device_that_syncs(db):
     assert c.inbox_page(ada).total == 0
 
 
+def test_import_keeps_senders_and_times(db):
+    room, then = unique("room"), datetime(2020, 1, 1, tzinfo=UTC)
+    history = [ImportedRecord("hi", "ada", then, client_id="1"), ImportedRecord("ho", "bob", then + timedelta(days=1), client_id="2")]
+    assert [db.conversations.import_records(room, history).duplicate for _ in range(2)] == [False, True]
+    assert [(r.body.decode(), r.sender, r.time) for r in db.streams.records(room)] == [(r.body, r.sender, r.time) for r in history]
+    with pytest.raises(vipkv.StreamConflictError):
+        db.conversations.import_records(room, [ImportedRecord("older", time=then)])
+
+
 def test_follow_inbox_delivers_each_change_once_over_a_broken_connection_and_a_restart(db, connect, proxy):
     between, c, live = proxy(), db.conversations, []
     gateway = connect(between.endpoint).conversations
     room, other, ada, bob = unique("room"), unique("room"), unique("ada"), unique("bob")
     c.set_members(room, [ada, bob], record="old")
     state = vipkv.FollowState()
-    updates = gateway.follow_inbox(bob, state, from_now=True, on_live=lambda: live.append(1))
+    updates = gateway.follow_inbox(bob, state, from_now=True, on_live=lambda: live.append(gateway.inbox_page(bob)))
     assert summary(next(updates)) == [room, "reset"]
     one = c.send(room, ada, "one")
     assert summary(next(updates)) == [room, 2, b"one"]
@@ -253,6 +291,25 @@ def test_follow_inbox_delivers_each_change_once_over_a_broken_connection_and_a_r
     assert summary(next(updates)) == [room, "left"]
 
 
+def test_live_loop_of_follow_inbox_does_not_wait_for_those_that_start(db):
+    room, other, user = unique("room"), unique("room"), unique("ada")
+    db.conversations.set_members(room, [user], record="created")
+
+    async def main():
+        async with vipkv.aio.connect(ENDPOINTS, CREDENTIAL, timeout=PATIENCE) as client, asyncio.timeout(PATIENCE):
+            live = asyncio.Event()
+            loops = [client.conversations.follow_inbox(user, vipkv.FollowState(), on_live=live.set) for _ in range(40)]
+            assert [update.stream for update in await asyncio.gather(*map(anext, loops))] == [room] * 40
+            joined = asyncio.ensure_future(anext(loops[0]))
+            await live.wait()
+            for _ in range(32):  # as if that many loops were starting
+                await client._caller.follow_starts.acquire()
+            await client.conversations.set_members(other, [user], record="welcome")
+            assert (await joined).stream == other
+
+    asyncio.run(main())
+
+
 def test_tokens_of_each_algorithm_and_their_renewal(db, connect, threads):
     room, user = unique("room"), unique("ada")
     db.conversations.set_members(room, [user], record="created")
@@ -270,6 +327,26 @@ def test_tokens_of_each_algorithm_and_their_renewal(db, connect, threads):
         db.with_credential(tokens[1]).conversations.inbox_page("")
     renewing = connect(credential=tokens.pop)
     assert [page.total for page in threads.map(renewing.conversations.inbox_page, [""] * 3)] == [1] * 3
+
+
+def test_token_is_used_while_it_is_valid_although_its_renewal_fails(db, monkeypatch):
+    calls, ahead = [], [0]
+    for module in "_caller", "_credential", "_pool":
+        monkeypatch.setattr(f"vipkv.{module}.time", SimpleNamespace(time=time.time, monotonic=lambda: time.monotonic() + ahead[0]))
+
+    def credential():
+        calls.append(1)
+        if len(calls) > 1:
+            raise ConnectionError("the token service is down")
+        return vipkv.sign_token((DIR / "EdDSA.key").read_bytes(), role="user", user="nobody", valid=900)
+
+    own = db.with_credential(credential).conversations
+    own.inbox_page("")
+    ahead[0] = 451
+    until("the renewal was tried twice", lambda: own.inbox_page("") and len(calls) > 2)
+    ahead[0] = 900
+    with pytest.raises(ConnectionError):
+        own.inbox_page("")
 
 
 def test_watch_that_is_not_read_loses_nothing_and_delays_no_other(db):

@@ -1,3 +1,4 @@
+import asyncio
 import itertools
 import os
 import random
@@ -7,14 +8,14 @@ import time
 from types import SimpleNamespace
 
 import pytest
-from cluster import CREDENTIAL, ENDPOINTS, PATIENCE, leader, unique, until
+from cluster import CREDENTIAL, ENDPOINTS, PATIENCE, leader, open_pipe, unique, until
 
 import vipkv
 from vipkv import Append, Put, Target
 
 
 @pytest.mark.parametrize("fault", [signal.SIGKILL, signal.SIGSTOP], ids=lambda fault: fault.name)
-def test_nothing_is_lost_or_doubled_when_the_contacted_leader_fails(connect, proxy, threads, fault):
+def test_nothing_is_lost_or_doubled_when_the_contacted_leader_fails(connect, proxy, threads, capsys, fault):
     index, pid = leader()
     proxies = [proxy(endpoint) for endpoint in ENDPOINTS]
     for i, between in enumerate(proxies):
@@ -26,6 +27,7 @@ def test_nothing_is_lost_or_doubled_when_the_contacted_leader_fails(connect, pro
 
     stream, accounts, count = unique("faults"), [unique(k) for k in "abyz"], unique("n")
     bodies, acknowledged, transfers, watched, stop = itertools.count(), [], [], [], threading.Event()
+    pauses = []
     db.commit([Put(key, "1000") for key in accounts])
     watch = db.watch(Target(stream=stream))
     next(watch)
@@ -36,7 +38,9 @@ def test_nothing_is_lost_or_doubled_when_the_contacted_leader_fails(connect, pro
 
     def append():
         body = b"%d" % next(bodies)
+        start = time.monotonic()
         acknowledged.append((db.streams.append(stream, body).first_seq, body))
+        pauses.append(time.monotonic() - start)
 
     def move(tx):
         for item, by in zip(tx.get_many(random.sample(accounts, 2)), (-1, 1), strict=True):
@@ -66,6 +70,8 @@ def test_nothing_is_lost_or_doubled_when_the_contacted_leader_fails(connect, pro
     for writer in writers:
         writer.result(PATIENCE)
     until("the watch has caught up", lambda: len(watched) >= len(acknowledged))
+    with capsys.disabled():
+        print(f" {fault.name}: the slowest append took {max(pauses):.1f} s ", end="")
 
     assert [(r.seq, r.body) for r in db.streams.records(stream)] == sorted(acknowledged)
     assert watched == list(range(1, len(acknowledged) + 1))
@@ -103,6 +109,23 @@ def test_write_whose_answer_is_dropped_takes_effect_once(db, lossy):
     assert [(outcome.last_seq, outcome.duplicate) for outcome in outcomes] == [(1, True), (1, True)]
 
 
+def test_writes_on_a_pipe_that_breaks_take_effect_once(db, proxy):
+    between, key = proxy(), unique("pipe")
+
+    async def main():
+        async with vipkv.aio.connect(between.endpoint, CREDENTIAL, timeout=PATIENCE) as client:
+            await client.new_request_id()
+            await open_pipe(client)
+            between.dropping = True
+            writes = asyncio.gather(*(client.add(key) for _ in range(20)))
+            await asyncio.to_thread(until, "the writes are made", lambda: (item := db.get(key)) and item.value == b"20")
+            between.cut()
+            assert sorted((added.value, added.duplicate) for added in await writes) == [(n, True) for n in range(1, 21)]
+
+    asyncio.run(main())
+    assert db.get(key).value == b"20"
+
+
 def test_transaction_with_an_unknown_outcome_does_not_run_again_and_can_be_resolved(db, connect, proxy, threads):
     between, key, runs = proxy(), unique("lost"), []
     failing = []  # makes the credential function fail, which ends the call without a wait for its timeout
@@ -118,7 +141,7 @@ def test_transaction_with_an_unknown_outcome_does_not_run_again_and_can_be_resol
     outcome = threads.submit(client.txn, lambda tx: [runs.append(1), tx.add(key, 1)])
     until("the write is made", lambda: db.get(key))
     failing.append(ConnectionError("the token service is down"))
-    client._inner._caller._bearer.renew_at = 0
+    client._inner._caller._bearer.refused(f"Bearer {CREDENTIAL}")
     between.cut()
     with pytest.raises(vipkv.AmbiguousError, match="the token service is down") as unknown:
         outcome.result(PATIENCE)

@@ -10,7 +10,7 @@ from cluster import CHECKOUT, PATIENCE
 from google.protobuf import descriptor_pool, json_format, message_factory
 
 import vipkv
-from vipkv import Append, Condition, NewRecord, Put, Unchanged
+from vipkv import Append, Condition, ImportedRecord, NewRecord, Put, Unchanged
 from vipkv.v1 import errors_pb2, status_pb2
 
 TABLE = json.loads((CHECKOUT / "kv/client/testdata/retries.json").read_text())
@@ -41,6 +41,7 @@ CALLS = {
     "replace": lambda db: db.streams.replace("s", 1, "v", if_version=7),
     "set_members": lambda db: db.conversations.set_members("s", ["u"]),
     "send": lambda db: db.conversations.send("s", "u", WITH_ID),
+    "import": lambda db: db.conversations.import_records("s", [ImportedRecord("v", "u", WITH_TIME.client_id_time)], expect_last_seq=3),
     "mark_read": lambda db: db.conversations.mark_read("s", "u", 1),
 }
 
@@ -52,6 +53,8 @@ class ScriptedServer(grpc.GenericRpcHandler):
         self.attempts = [[] for _ in TABLE["cases"]]
 
     def service(self, details):
+        if details.method.endswith("/Share"):
+            return None
         return grpc.unary_unary_rpc_method_handler(lambda request, context: self.answer(details.method, request, context))
 
     def answer(self, path, request, context):

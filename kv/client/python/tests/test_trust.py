@@ -1,3 +1,6 @@
+import base64
+import hashlib
+import json
 import socket
 import ssl
 import sys
@@ -5,6 +8,8 @@ from pathlib import Path
 
 import pytest
 from cluster import CREDENTIAL, DEMO, ENDPOINTS, events, until
+from cryptography import x509
+from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 import vipkv
 
@@ -63,14 +68,30 @@ def test_credential_of_another_cluster_is_not_sent_over_these_connections(connec
     assert between.sent == []
 
 
-def test_credential_of_the_old_authority_works_while_that_is_being_replaced(connect):
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+@pytest.fixture(scope="module")
+def new_authority():
+    """Wait until the foreign node shows both authorities, and return the new one's fingerprint."""
+    context, chain = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), []
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     context.set_alpn_protocols(["h2"])
 
     def shows_both():
         with context.wrap_socket(socket.create_connection(FOREIGN["endpoints"][0].split(":"))) as tls:
-            return len(tls._sslobj.get_unverified_chain()) > 2
+            chain[:] = [c.public_bytes().encode() for c in tls._sslobj.get_unverified_chain()]
+        return len(chain) > 2
 
     until("the node shows both authorities", shows_both)
+    key = x509.load_pem_x509_certificate(chain[1]).public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
+    return hashlib.sha256(key).hexdigest()[:32]
+
+
+@pytest.mark.usefixtures("new_authority")
+def test_credential_of_the_old_authority_works_while_that_is_being_replaced(connect):
     connect(FOREIGN["endpoints"], FOREIGN["credential"]).put("k", "v")
+    connect(FOREIGN["endpoints"], FOREIGN["credential"], ca=Path(FOREIGN["ca"]).read_text()).put("k", "v")  # as a stock client
+
+
+def test_credential_of_the_new_authority_reaches_the_node(connect, new_authority):
+    claims = base64.urlsafe_b64encode(json.dumps({"authority": new_authority}).encode()).decode().rstrip("=")
+    with pytest.raises(vipkv.UnauthenticatedError):  # the node's answer to a token without a signature
+        connect(FOREIGN["endpoints"], f"e30.{claims}.AAAA").get("k")

@@ -5,6 +5,7 @@ from vipkv._blocking import Client, Conversations, Streams, Tx, connect
 from vipkv._changes import Batch, Change, Target
 from vipkv._conversations import Erased, Marked, MembersChanged, Sent
 from vipkv._credential import sign_token
+from vipkv._failure import BatchError, FailurePolicy
 from vipkv._state import FollowState, SyncState
 from vipkv._streams import RecordsPage
 from vipkv._sync import Update
@@ -20,6 +21,7 @@ from vipkv._types import (
     Delete,
     Head,
     HistoryPage,
+    ImportedRecord,
     InboxPage,
     Item,
     Member,
@@ -73,6 +75,7 @@ __all__ = [
     "Append",
     "Appended",
     "Batch",
+    "BatchError",
     "BelowFloorError",
     "BelowSafePointError",
     "Change",
@@ -89,10 +92,12 @@ __all__ = [
     "Delete",
     "DiskFullError",
     "Erased",
+    "FailurePolicy",
     "FollowState",
     "GapError",
     "Head",
     "HistoryPage",
+    "ImportedRecord",
     "InboxPage",
     "IntegrityError",
     "InvalidArgumentError",

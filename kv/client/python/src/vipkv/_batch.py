@@ -49,7 +49,7 @@ async def batch_append(caller: Caller, appends: list[pb.AppendRequest], request_
         timeout_ms = max(1, int((deadline - time.monotonic()) * 750))
         request = pb.BatchAppendRequest(appends=[e.request for e in pending], request_id=request_id, timeout_ms=timeout_ms)
         try:
-            answer = await connection.unary(_BATCH_APPEND, request, header, deadline)
+            answer = await connection.call(_BATCH_APPEND, request, header, deadline)
             outcomes = list(zip(pending, answer.outcomes, strict=True))
         except Exception as err:
             for entry in pending:

@@ -1,6 +1,8 @@
 """The blocking client. Its methods take their signatures and their documentation from those of the asyncio client."""
 
 import asyncio
+import contextlib
+import dataclasses
 import functools
 import inspect
 from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Iterable
@@ -9,8 +11,11 @@ from typing import Any, Concatenate, NoReturn, ParamSpec, Self, TypeVar
 from vipkv import aio
 from vipkv._args import Data, Duration
 from vipkv._changes import Change, Target
+from vipkv._failure import FailurePolicy
 from vipkv._runner import HandOver, Runner
+from vipkv._state import FollowState
 from vipkv._status import invalid
+from vipkv._sync import Update
 from vipkv._txn import TxnResult
 from vipkv._types import Record
 from vipkv.aio import AsyncClient, AsyncConversations, AsyncStreams, AsyncTx
@@ -101,8 +106,30 @@ class Conversations(_Wrapper):
     inbox_page = _blocking(AsyncConversations.inbox_page)
     inbox = _iterating(AsyncConversations.inbox, _AHEAD)
     sync = _iterating(AsyncConversations.sync)
-    follow_inbox = _iterating(AsyncConversations.follow_inbox)
+    import_records = _blocking(AsyncConversations.import_records)
     erase_user = _blocking(AsyncConversations.erase_user)
+
+    def follow_inbox(
+        self,
+        user: str,
+        state: FollowState,
+        *,
+        recent: int | None = None,
+        from_now: bool = False,
+        on_live: Callable[[], object] | None = None,
+    ) -> Generator[Update, None, None]:
+        """Like `AsyncConversations.follow_inbox`. `on_live` runs on the thread of the loop over the updates."""
+        source = self._runner.iterate(self._inner._follow(user, state, recent, from_now), 1)
+
+        def updates() -> Generator[Update, None, None]:
+            with contextlib.closing(source):
+                for update in source:
+                    if update:
+                        yield update
+                    elif on_live:
+                        on_live()
+
+        return updates()
 
 
 class Client(_Wrapper):
@@ -151,11 +178,22 @@ class Client(_Wrapper):
         limit: int = 100,
         hold: Duration = 0,
         resync: bool = False,
+        on_failure: FailurePolicy | None = None,
     ) -> NoReturn:
-        """Like `AsyncClient.consume`. `f` runs on this thread. To end the call, raise in `f`, or close the client."""
+        """Like `AsyncClient.consume`. `f` runs on this thread.
+
+        To end the call, close the client. Without `on_failure`, you can also raise in `f`.
+        """
         self._runner.run_with_callbacks(
             lambda hand_over: self._inner.consume(
-                target, self._here(hand_over, f), cursor=cursor, initial_state=initial_state, limit=limit, hold=hold, resync=resync
+                target,
+                self._here(hand_over, f),
+                cursor=cursor,
+                initial_state=initial_state,
+                limit=limit,
+                hold=hold,
+                resync=resync,
+                on_failure=_reporting_here(hand_over, on_failure),
             )
         )
         raise AssertionError("a consumer has ended without an error")
@@ -169,11 +207,21 @@ class Client(_Wrapper):
         initial_state: bool = False,
         limit: int = 100,
         resync: bool = False,
+        on_failure: FailurePolicy | None = None,
     ) -> NoReturn:
-        """Like `AsyncClient.consume_records`. `f` runs on this thread. To end the call, raise in `f`, or close the client."""
+        """Like `AsyncClient.consume_records`. `f` runs on this thread.
+
+        To end the call, close the client. Without `on_failure`, you can also raise in `f`.
+        """
         self._runner.run_with_callbacks(
             lambda hand_over: self._inner.consume_records(
-                stream, self._here(hand_over, f), cursor=cursor, initial_state=initial_state, limit=limit, resync=resync
+                stream,
+                self._here(hand_over, f),
+                cursor=cursor,
+                initial_state=initial_state,
+                limit=limit,
+                resync=resync,
+                on_failure=_reporting_here(hand_over, on_failure),
             )
         )
         raise AssertionError("a consumer has ended without an error")
@@ -195,9 +243,17 @@ class Client(_Wrapper):
 
     def _here(self, hand_over: HandOver[Any], f: Callable[..., Any]) -> Callable[..., Any]:
         """Turn a function that takes a Tx into one for the asyncio client."""
+        if not callable(f):
+            raise invalid("f", f"must be a function, not {type(f).__name__}")
         if inspect.iscoroutinefunction(f):
             raise invalid("f", "is a coroutine function, which needs the client of vipkv.aio")
         return lambda tx, *values: hand_over(lambda: f(Tx(tx, self._runner), *values))
+
+
+def _reporting_here(hand_over: HandOver[Any], policy: FailurePolicy | None) -> FailurePolicy | None:
+    if not isinstance(policy, FailurePolicy) or not callable(report := policy.report):
+        return policy
+    return dataclasses.replace(policy, report=lambda failure: hand_over(lambda: report(failure)))
 
 
 def _off_loop(credential: str | Callable[[], str]) -> str | Callable[[], Coroutine[Any, Any, str]]:

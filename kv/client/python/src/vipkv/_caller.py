@@ -69,7 +69,9 @@ class Caller:
 
     def __init__(self, pool: Pool, settings: Settings, credential: Credential, root: Bearer | None = None) -> None:
         self.pool = pool
-        # When a node fails, all users whose inboxes are followed start again at once. They must not crowd out other calls.
+        # When a node fails, all loops of follow_inbox start again at once. They must neither crowd out other calls, nor hold
+        # up the calls of the loops that are live, which take follow_turns.
+        self.follow_starts = asyncio.Semaphore(32)
         self.follow_turns = asyncio.Semaphore(32)
         self._settings = settings
         self._bearer = Bearer(credential, pinned=not pool.plaintext and not pool.ca)
@@ -81,7 +83,7 @@ class Caller:
 
     def read(self, method: Method[M], request: Message, wait_ms: int = 0) -> Awaitable[M]:
         """Make a call that can be repeated at will."""
-        call = Call(lambda _, connection, header, deadline: connection.unary(method, request, header, deadline))
+        call = Call(lambda _, connection, header, deadline: connection.call(method, request, header, deadline, wait_ms > 0))
         if wait_ms:
             call.waits, call.extra = True, min(wait_ms / 1000, 60)
         return self.run(call)
@@ -91,7 +93,7 @@ class Caller:
         request_id = getattr(getattr(request, "append", request), "request_id", None)
         response = await self.run(
             Call(
-                lambda _, connection, header, deadline: connection.unary(method, request, header, deadline),
+                lambda _, connection, header, deadline: connection.call(method, request, header, deadline),
                 write=request,
                 id=request_id,
                 extra=extra,
@@ -104,6 +106,7 @@ class Caller:
 
     async def run(self, call: Call[T]) -> T:
         """Make attempts until one succeeds, one fails for good, or the time is up."""
+        self.pool.check_loop()
         deadline = time.monotonic() + self._settings.timeout + call.extra
         while True:
             try:
@@ -129,7 +132,9 @@ class Caller:
         try:
             pool.check_open()
             if time.monotonic() >= bearer.renew_at:
-                await pool.share(bearer.renew(), deadline)
+                renewal = bearer.renew(pool.spawn)
+                if time.monotonic() >= bearer.usable_until:
+                    await pool.share(renewal, deadline)
             if bearer.authority != pool.authority:
                 await self._check_authority(deadline)
             now = time.monotonic()
@@ -158,7 +163,7 @@ class Caller:
     async def _check_authority(self, deadline: float) -> None:
         """Fail unless the credential names the authority by which the pool verifies its nodes (I3)."""
         if not self._root.authority:
-            await self.pool.share(self._root.renew(), deadline)
+            await self.pool.share(self._root.renew(self.pool.spawn), deadline)
         self.pool.authority = self.pool.authority or self._root.authority
         if self._bearer.authority != self.pool.authority:
             raise errors.UnauthenticatedError(
@@ -174,7 +179,7 @@ class Caller:
             while (connection := node.available()) is None:
                 await pool.share(node.connect(), deadline)
             try:
-                pool.clock.observe((await connection.unary(LOCATE, kv_pb2.LocateRequest(limit=1), header, deadline)).now_ms)
+                pool.clock.observe((await connection.call(LOCATE, kv_pb2.LocateRequest(limit=1), header, deadline)).now_ms)
             except errors.VipkvError as err:
                 if classify(err).silent:
                     raise

@@ -4,6 +4,7 @@ Of two commits from the same version of the cursor only one can take effect, so 
 any unknown outcome. The cursor has the same format in all SDKs.
 """
 
+import itertools
 import logging
 import math
 import time
@@ -14,13 +15,16 @@ from typing import Any, NoReturn
 
 from vipkv import errors
 from vipkv._caller import Caller
-from vipkv._changes import Batch, read_changes
+from vipkv._changes import Batch, Change, read_changes
+from vipkv._failure import REFUSALS_OF_EVERY_BATCH, REFUSALS_OF_WRITES, BatchError, FailurePolicy, batch_error, dead_letter
 from vipkv._keys import Keys
 from vipkv._pool import Method
 from vipkv._retry import is_transient, transient_pause
 from vipkv._status import invalid
 from vipkv._txn import AsyncTx, TxnResult, call_function, run_txn
 from vipkv.v1 import watch_pb2 as pb
+
+Check = Callable[[], Awaitable[None]] | None
 
 POLL_MS = 10_000
 GAPS = (errors.GapError, errors.BelowFloorError)
@@ -30,7 +34,11 @@ _log = logging.getLogger("vipkv")
 
 
 class StartOverError(Exception):
-    """The consumer must load its cursor again: somebody has moved it, or the tenant may have been replaced."""
+    """The consumer must load its cursor and register again, because the tenant may have been replaced."""
+
+
+class _CursorMovedError(Exception):
+    """Another consumer, or an attempt of unknown outcome, has changed the cursor."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,6 +48,7 @@ class Options:
     limit: int
     hold_ms: int
     resync: bool
+    on_failure: FailurePolicy | None
 
 
 def _cursor_error(err: errors.VipkvError) -> errors.VipkvError:
@@ -55,6 +64,10 @@ class Consumer(ABC):
     of_records = False
 
     def __init__(self, caller: Caller, target: pb.WatchTarget, options: Options, f: Callable[[AsyncTx, Any], object]) -> None:
+        if not callable(f):
+            raise invalid("f", f"must be a function, not {type(f).__name__}")
+        if options.on_failure:
+            options.on_failure._check(target)
         self.caller = caller
         self.target = target
         self.options = options
@@ -69,6 +82,7 @@ class Consumer(ABC):
         self._gap_at = 0
         self._renew_at = -math.inf
         self._warned_unregistered = False
+        self._narrowed_to = 0  # the limit while the consumer looks for the change that fails; 0 if it does not
 
     @abstractmethod
     async def step(self) -> None:
@@ -89,6 +103,8 @@ class Consumer(ABC):
                     if time.monotonic() >= self._renew_at:
                         await self.register()
                     await self.step()
+            except _CursorMovedError:
+                continue
             except StartOverError:
                 pass
             except errors.VipkvError as err:
@@ -105,6 +121,7 @@ class Consumer(ABC):
         item = await Keys(self.caller).get(self.options.cursor)
         if item is None and self.version:
             await self.check_position()
+            self._renew_at = -math.inf
         if item and not item.value:
             raise invalid("cursor", "holds an empty value")
         self.version, self._saved = (item.version, item.value) if item else (0, b"")
@@ -146,6 +163,10 @@ class Consumer(ABC):
             lacks = "it cannot save its cursor at a full quota" if self.of_records else "its changes are kept only for the tenant's history"
             _log.warning("the consumer %r is not registered, so %s: %s", o.cursor, lacks, err)
 
+    def limit(self) -> int:
+        """Return the size of the next batch."""
+        return self._narrowed_to or self.options.limit
+
     def save_interval(self) -> float:
         return min(_MINUTE, self._renew_seconds())
 
@@ -158,20 +179,79 @@ class Consumer(ABC):
         self._renew_at = -math.inf
         _log.warning("the consumer %r goes on with what exists, after a gap: %s", self.options.cursor, gap)
 
-    async def commit(self, position: bytes, batch: Sequence[object] = (), check: Callable[[], Awaitable[None]] | None = None) -> None:
-        """Save a position together with the effects of a batch, if the cursor is unchanged. `check` runs last."""
+    async def deliver(self, position: bytes, batch: Sequence[object], changes: list[Change], check: Check = None) -> None:
+        """Commit the effects of a batch together with the position after it, and follow the failure policy.
+
+        If it splits the batch, it leaves the cursor. `check` runs last in each transaction.
+        """
+
+        async def handle(tx: AsyncTx) -> None:
+            try:
+                await call_function(self._f, tx, list(batch))
+            except Exception as err:
+                self._failure = err
+                raise
+
+        policy = self.options.on_failure
+        for attempts in itertools.count(1):
+            try:
+                await self.commit(position, handle, check)
+                self._widen()
+                return
+            except Exception as err:
+                if not policy:
+                    raise
+                own = err is self._failure
+                if own and is_transient(err):  # `run` tries again
+                    await self._report(policy, batch_error(changes, attempts, "retry", err))
+                    raise
+                if isinstance(err, REFUSALS_OF_EVERY_BATCH) or not (own or isinstance(err, REFUSALS_OF_WRITES)):
+                    raise
+                failure = batch_error(changes, attempts, policy._action(attempts, len(changes), self._narrowed_to > 0), err)
+            if failure.action != "retry":
+                await self._give_up(policy, failure, position, check)
+                return
+            await self._report(policy, failure)
+            await self.caller.pool.sleep(policy._pause_seconds(attempts))
+            if time.monotonic() >= self._renew_at:
+                await self.register()
+
+    async def _give_up(self, policy: FailurePolicy, failure: BatchError, position: bytes, check: Check) -> None:
+        """Carry out an action other than "retry"."""
+
+        async def pass_over(tx: AsyncTx) -> None:
+            if policy.dead_letter:
+                tx.append(policy.dead_letter, dead_letter(self.options.cursor, failure))
+
+        if failure.action == "stop":
+            raise failure
+        if failure.action == "split":
+            self._narrowed_to = len(failure.changes) // 2
+        else:
+            await self.commit(position, pass_over, check)
+            self._widen()
+        await self._report(policy, failure)
+
+    def _widen(self) -> None:
+        """Double the limit after a success, until it is the usual one again."""
+        self._narrowed_to = 2 * self._narrowed_to if 2 * self._narrowed_to < self.options.limit else 0
+
+    async def _report(self, policy: FailurePolicy, failure: BatchError) -> None:
+        if policy.report:
+            await call_function(policy.report, failure)
+        else:
+            _log.warning("the consumer %r: %s", self.options.cursor, failure, exc_info=failure.__cause__)
+
+    async def commit(self, position: bytes, effects: Callable[[AsyncTx], Awaitable[None]] | None = None, check: Check = None) -> None:
+        """Save a position together with the writes of `effects`, if the cursor is unchanged. `check` runs last."""
         cursor = self.options.cursor
 
         async def transaction(tx: AsyncTx) -> None:
             item = await tx.get(cursor)
             if (item.version if item else 0) != self.version:
-                raise StartOverError
-            try:
-                if batch:
-                    await call_function(self._f, tx, list(batch))
-            except Exception as err:
-                self._failure = err
-                raise
+                raise _CursorMovedError
+            if effects:
+                await effects(tx)
             if check:
                 await check()
             tx.put(cursor, position)
@@ -199,13 +279,15 @@ class ChangeConsumer(Consumer):
             return
         wait_ms = 0 if self.saved_at == -math.inf else min(POLL_MS, int(self.save_interval() * 1000))
         batch = await self.changes(
-            token=self.position, initial_state=o.initial_state, limit=o.limit, wait_ms=wait_ms, resync=self.may_resync()
+            token=self.position, initial_state=o.initial_state, limit=self.limit(), wait_ms=wait_ms, resync=self.may_resync()
         )
         changes = [change for change in batch.changes if change.key != o.cursor]
         if batch.resynced:
             await self.resync(batch.token, batch.resynced)
-        elif changes or time.monotonic() - self.saved_at >= self.save_interval():
-            await self.commit(batch.token, changes)
+        elif changes:
+            await self.deliver(batch.token, changes, changes)
+        elif time.monotonic() - self.saved_at >= self.save_interval():
+            await self.commit(batch.token)
         else:
             self.position = batch.token
 

@@ -5,6 +5,7 @@ import time
 from datetime import datetime
 
 from vipkv import _args as args
+from vipkv._changes import Change
 from vipkv._consume import GAPS, POLL_MS, Consumer, StartOverError
 from vipkv._status import invalid, with_fields
 from vipkv._streams import AsyncStreams, RecordsPage
@@ -58,7 +59,8 @@ class RecordConsumer(Consumer):
         elif begins_now and self._token:
             await self.commit(_position_before_stream(self._token))
         elif page.records:
-            await self.commit(_position_at(page.records[-1].seq, head), page.records, lambda: self._recheck(head, read_at))
+            appends = [Change("append", record.version, stream=self._stream, record=record) for record in page.records]
+            await self.deliver(_position_at(page.records[-1].seq, head), page.records, appends, lambda: self._recheck(head, read_at))
         elif restored:  # the record that proves the restore may be truncated later
             await self.commit(_position_at(head.last_seq, head))
         else:
@@ -84,7 +86,7 @@ class RecordConsumer(Consumer):
     async def _read(self) -> tuple[RecordsPage, bool]:
         """Return the records after the position, and whether the stream is a copy of the one that the position names."""
         seq, epoch, start = self._parse()
-        page = await self._streams.read(self._stream, after=seq, limit=self.options.limit)
+        page = await self._streams.read(self._stream, after=seq, limit=self.limit())
         head = page.head
         restored = bool(epoch) and epoch != head.epoch
         if start and head.floor_seq > 1:

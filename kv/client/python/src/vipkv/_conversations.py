@@ -7,11 +7,12 @@ from vipkv import _args as args
 from vipkv import _types as t
 from vipkv._args import Data, Duration
 from vipkv._caller import Caller
-from vipkv._follow import Follower
+from vipkv._follow import Follower, Turns, calling_on_live
 from vipkv._pool import Method
 from vipkv._state import FollowState, SyncState
 from vipkv._sync import Reads, Syncer, Update
 from vipkv.v1 import conversations_pb2 as pb
+from vipkv.v1.streams_pb2 import AppendResponse
 
 _SET_MEMBERS = Method("Conversations/SetMembers", pb.SetMembersResponse)
 _MEMBERS = Method("Conversations/Members", pb.MembersResponse)
@@ -21,6 +22,7 @@ _MARK_READ = Method("Conversations/MarkRead", pb.MarkReadResponse)
 _HISTORY = Method("Conversations/History", pb.HistoryResponse)
 _INBOX = Method("Conversations/Inbox", pb.InboxResponse)
 _ERASE_USER = Method("Conversations/EraseUser", pb.EraseUserResponse)
+_IMPORT = Method("Conversations/Import", AppendResponse)
 
 
 @dataclass(frozen=True, slots=True)
@@ -251,7 +253,13 @@ class AsyncConversations:
         return Syncer(reads, user, args.instance(state, SyncState, "state"), args.positive(recent, "recent")).run(wait)
 
     def follow_inbox(
-        self, user: str, state: FollowState, *, recent: int | None = None, from_now: bool = False, on_live: Callable[[], None] | None = None
+        self,
+        user: str,
+        state: FollowState,
+        *,
+        recent: int | None = None,
+        from_now: bool = False,
+        on_live: Callable[[], object] | None = None,
     ) -> AsyncGenerator[Update, None]:
         """Yield what `sync` does, and then each change of the user's conversations as it happens.
 
@@ -262,9 +270,32 @@ class AsyncConversations:
         A gateway calls this for each user who is connected to it. The loops of one credential share their calls to a
         node, and a slow one delays no other.
         """
-        reads = Reads(self.inbox_page, self.history_page, self._caller.follow_turns)
+        return calling_on_live(self._follow(user, state, recent, from_now), on_live)
+
+    def _follow(self, user: str, state: FollowState, recent: int | None, from_now: bool) -> AsyncGenerator[Update | None, None]:
+        turns = Turns(self._caller)
+        reads = Reads(self.inbox_page, self.history_page, turns)
         follower = Follower(reads, args.text(user, "user"), args.instance(state, FollowState, "state"), args.positive(recent, "recent"))
-        return follower.run(self._caller, from_now, on_live)
+        return follower.run(self._caller, turns, from_now)
+
+    async def import_records(
+        self,
+        stream: str,
+        records: Iterable[t.ImportedRecord],
+        *,
+        expect_last_seq: int | None = None,
+        expect_epoch: bytes | None = None,
+        request_id: bytes | None = None,
+    ) -> t.Appended:
+        """Append history from another system, with its senders and times. No read cursor moves.
+
+        The records must be ordered by time. If the first is older than the stream's newest, or a time lies in the future,
+        the error is a StreamConflictError.
+        """
+        append = t.Append(stream, [], expect_last_seq, expect_epoch)._message()
+        append.records.extend(args.instance(r, t.ImportedRecord, "records")._message() for r in args.several(records, "records"))
+        append.request_id.CopyFrom(args.request_id(request_id))
+        return t.Appended._of(await self._caller.write(_IMPORT, pb.ImportRequest(append=append)))
 
     async def erase_user(self, user: str) -> Erased:
         """Remove a user from all conversations, and redact all that the user has sent. After an error, call it again."""

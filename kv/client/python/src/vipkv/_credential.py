@@ -15,11 +15,13 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa, utils
 
 from vipkv import _args as args
+from vipkv._pipe import Spawn
 from vipkv._status import invalid
 from vipkv.errors import UnauthenticatedError
 
 Credential = str | Callable[[], str | Awaitable[str]]
 
+_RENEWAL_PAUSE_SECONDS = 1  # between attempts to renew a token that is still valid
 _KEY = re.compile(r"(vipkv1_[0-9A-Za-z]{12}_[0-9A-Za-z]{43}_([0-9a-f]{32}))_([0-9a-f]{8})")
 
 
@@ -30,6 +32,7 @@ class Bearer:
         self.header = ""
         self.authority = ""  # the fingerprint in the newest credential; empty unless the connections need it
         self.renew_at = 0.0
+        self.usable_until = 0.0  # until then, calls neither wait for a renewal nor fail with it
         self._source = source
         self._pinned = pinned
         self._renewing: asyncio.Task[None] | None = None
@@ -37,16 +40,17 @@ class Bearer:
             self._accept(source)
             self.renew_at = math.inf
 
-    def renew(self) -> asyncio.Task[None]:
+    def renew(self, spawn: Spawn) -> asyncio.Task[None]:
         """Call the function. Concurrent callers share the call."""
         if self._renewing is None or self._renewing.done():
-            self._renewing = asyncio.create_task(self._renew())
+            self._renewing = spawn(self._renew())
+        self.renew_at = min(time.monotonic() + _RENEWAL_PAUSE_SECONDS, self.usable_until)
         return self._renewing
 
     def refused(self, header: str) -> bool:
         """Note that the cluster has refused a header, and report whether another one can be had."""
         if callable(self._source) and header == self.header:
-            self.renew_at = 0
+            self.renew_at = self.usable_until = 0
         return callable(self._source)
 
     async def _renew(self) -> None:
@@ -60,11 +64,12 @@ class Bearer:
         claims = _claims_of(text)
         if self._pinned:
             self.authority = _authority_of_key(text) if claims is None else _authority_of_token(claims)
-        self.header, self.renew_at = f"Bearer {text}", math.inf
+        self.header, self.renew_at, self.usable_until = f"Bearer {text}", math.inf, math.inf
         # The lifetime does not depend on this machine's clock. A token that was old already is renewed when it is refused.
         match claims:
             case {"iat": int() | float() as issued, "exp": int() | float() as expires} if expires > issued:
                 self.renew_at = time.monotonic() + (expires - issued) / 2
+                self.usable_until = time.monotonic() + (expires - issued) * 0.9
 
 
 def _claims_of(text: str) -> dict[str, Any] | None:

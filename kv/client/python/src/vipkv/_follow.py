@@ -1,6 +1,7 @@
 """Joins the watch of an inbox, which has no history, with catch-ups. See WatchTarget.inbox in watch.proto for the steps."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import AsyncGenerator, Callable, Iterator
+from contextlib import aclosing
 from dataclasses import replace
 
 from vipkv._caller import Caller
@@ -8,10 +9,48 @@ from vipkv._changes import Change
 from vipkv._retry import transient_pause
 from vipkv._state import Delivered, FollowState, Position
 from vipkv._sync import Reads, Syncer, Update, Updates
+from vipkv._txn import call_function
 from vipkv._types import Head, Member, Record
 from vipkv._watch import may_restart, start_feed
 from vipkv.errors import GapError, VipkvError
 from vipkv.v1 import watch_pb2 as pb
+
+
+async def calling_on_live(source: AsyncGenerator[Update | None, None], on_live: Callable[[], object] | None) -> Updates:
+    async with aclosing(source):
+        async for update in source:
+            if update:
+                yield update
+            elif on_live:
+                await call_function(on_live)
+
+
+class Turns:
+    """The turns of one loop. As a context manager, it gives a call its turn.
+
+    A start keeps its turn until the caller's code runs, so the users of a storm become live one after the other.
+    """
+
+    def __init__(self, caller: Caller) -> None:
+        self._caller = caller
+        self._starting = False
+
+    async def start(self) -> None:
+        await self._caller.follow_starts.acquire()
+        self._starting = True
+
+    def end_start(self) -> None:
+        if self._starting:
+            self._caller.follow_starts.release()
+        self._starting = False
+
+    async def __aenter__(self) -> None:
+        if not self._starting:
+            await self._caller.follow_turns.acquire()
+
+    async def __aexit__(self, *_: object) -> None:
+        if not self._starting:
+            self._caller.follow_turns.release()
 
 
 class Follower:
@@ -21,20 +60,22 @@ class Follower:
         self._state = state
         self._recent = recent
 
-    async def run(self, caller: Caller, from_now: bool, on_live: Callable[[], None] | None) -> Updates:
+    async def run(self, caller: Caller, turns: Turns, from_now: bool) -> AsyncGenerator[Update | None, None]:
+        """Yield the updates, and None after each catch-up."""
         start, begun = pb.WatchStart(target=pb.WatchTarget(inbox=self._user)), False
         while True:
             feed = None
             try:
-                async with self._reads.turn:
-                    feed, event = await start_feed(caller, start)
+                await turns.start()
+                feed, event = await start_feed(caller, start)
                 begun = True
                 while True:
                     if event.sync:
                         async for update in self._catch_up(from_now):
+                            turns.end_start()
                             yield update
-                        if on_live:
-                            on_live()
+                        turns.end_start()
+                        yield None
                     for message in event.changes:
                         async for update in self._apply(Change._of(message)):
                             yield update
@@ -49,6 +90,7 @@ class Follower:
                     raise
                 pause = transient_pause(err)
             finally:
+                turns.end_start()
                 if feed:
                     feed.stop()
             await caller.pool.sleep(pause)

@@ -13,6 +13,8 @@ from typing import Any, Generic, TypeVar
 import grpc
 from google.protobuf.message import Message
 
+from vipkv._fork import claim_process
+from vipkv._pipe import Pipe, Spawn
 from vipkv._status import from_rpc, invalid
 from vipkv._trust import Address, explain_refusal, fetch_roots
 from vipkv.errors import ClosedError, DeadlineExceededError, UnavailableError
@@ -26,7 +28,7 @@ _AVOID_SECONDS = 1  # how long other nodes are preferred to one that has not ans
 _STATE = grpc.ChannelConnectivity
 _CHANNEL_OPTIONS = [
     ("grpc.max_receive_message_length", 32 << 20),
-    ("grpc.max_send_message_length", 32 << 20),  # enough for a commit of 16 MiB with its framing
+    ("grpc.max_send_message_length", -1),  # the node's TooLarge proves that a write had no effect, and gRPC's error does not
     ("grpc.keepalive_time_ms", 10_000),
     ("grpc.keepalive_timeout_ms", 5000),
     ("grpc.http2.max_pings_without_data", 0),
@@ -48,23 +50,42 @@ class Method(Generic[M]):
 class Connection:
     """One established connection. It is not used again after it has broken, so a request that found none was not sent."""
 
-    def __init__(self, channel: Any) -> None:
+    def __init__(self, channel: Any, spawn: Spawn) -> None:
         self.channel = channel
         self.calls = 0  # in progress
         self.closed = False
+        self._spawn = spawn
         self._stubs: dict[str, Any] = {}
+        self._pipe: Pipe | None = None
 
     def is_ready(self) -> bool:
         return self.channel.get_state() is _STATE.READY
 
-    async def unary(self, method: Method[M], request: Message, header: str, deadline: float) -> M:
-        stub = self._stubs.get(method.path)
+    async def call(self, method: Method[M], request: Message, header: str, deadline: float, waits: bool = False) -> M:
+        """Use the pipe if that accepts the call. One that waits at the node would take a place there for too long."""
+        encoded = request.SerializeToString()
+        if self._pipe and not waits and self._pipe.accepts(encoded):
+            return method.response.FromString(await self._pipe.call(method.path, encoded, header, deadline))
+        response = await self._unary(method.path, encoded, header, deadline)
+        # A pipe pays only while calls overlap.
+        if self.calls and not waits and (not self._pipe or time.monotonic() >= self._pipe.replace_at) and self._has_room_for_pipe():
+            self._pipe = Pipe(self.channel, header, self._spawn, self._pipe_ended)
+            self.calls += 1
+        return method.response.FromString(response)
+
+    def _has_room_for_pipe(self) -> bool:
+        return not self.closed and self.calls < _CALLS_MAX and self.is_ready()
+
+    def _pipe_ended(self) -> None:
+        self.calls -= 1
+
+    async def _unary(self, path: str, request: bytes, header: str, deadline: float) -> bytes:
+        stub = self._stubs.get(path)
         if stub is None:
-            stub = self.channel.unary_unary(method.path, type(request).SerializeToString, method.response.FromString)
-            self._stubs[method.path] = stub
+            stub = self._stubs[path] = self.channel.unary_unary(path)
         self.calls += 1
         try:
-            response: M = await stub(request, timeout=max(deadline - time.monotonic(), 0.001), metadata=(("authorization", header),))
+            response: bytes = await stub(request, timeout=max(deadline - time.monotonic(), 0.001), metadata=(("authorization", header),))
         except grpc.aio.AioRpcError as err:
             raise from_rpc(err) from None
         except (asyncio.CancelledError, grpc.aio.UsageError):
@@ -134,7 +155,7 @@ class Node:
             if state is not _STATE.READY:
                 await channel.close()
         if state is _STATE.READY:
-            return Connection(channel)
+            return Connection(channel, pool.spawn)
         if roots is not None:
             await explain_refusal(self.address, roots)
         raise UnavailableError(f"cannot connect to {self.address.name}")
@@ -177,6 +198,7 @@ class Pool:
         self.subscriptions: dict[tuple[Node, str], list[Any]] = {}  # see _watch.py
         self._tasks: set[asyncio.Task[None]] = set()
         self._closing: asyncio.Future[None] | None = None
+        self._loop: asyncio.AbstractEventLoop | None = None  # of the first call
 
     def pick(self, failures: dict[Node, int], now: float) -> Node:
         """Return the node at which the call has failed least often, and of those one that has answered lately."""
@@ -193,6 +215,14 @@ class Pool:
     def check_open(self) -> None:
         if self.closed:
             raise ClosedError("the client is closed")
+
+    def check_loop(self) -> None:
+        loop = asyncio.get_running_loop()
+        if self._loop is not loop:
+            claim_process()
+            if self._loop:
+                raise RuntimeError("the client belongs to the event loop of its first call: connect in each loop, or use vipkv.connect()")
+            self._loop = loop
 
     def spawn(self, coroutine: Coroutine[Any, Any, None]) -> asyncio.Task[None]:
         """Start a task that ends at the latest with the pool. Nobody need fetch its error."""
@@ -226,6 +256,8 @@ class Pool:
         if self.closed:
             return
         self.closed = True
+        for connection in (c for node in self.nodes for c in node.connections):
+            connection.closed = True  # so that none opens a pipe meanwhile
         if self._closing:
             self._closing.set_result(None)
         for task in self._tasks:

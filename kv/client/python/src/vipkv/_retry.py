@@ -71,7 +71,7 @@ def proves_no_effect(err: BaseException, request: Message) -> bool:
     but a key that exists may be deleted.
     """
     match err, request:
-        case _, streams_pb2.AppendRememberedRequest(append=append):
+        case _, streams_pb2.AppendRememberedRequest(append=append) | conversations_pb2.ImportRequest(append=append):
             return proves_no_effect(err, append)
         case errors.ConditionFailedError(), kv_pb2.PutRequest(if_version=version) | kv_pb2.DeleteRequest(if_version=version):
             return version != 0

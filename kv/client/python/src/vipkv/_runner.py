@@ -1,15 +1,15 @@
-"""Runs the asyncio client on a thread, for callers that block."""
+"""Runs the asyncio clients on a thread, for callers that block."""
 
 import asyncio
 import concurrent.futures
 import contextlib
 import functools
-import os
 import queue
 import threading
 from collections.abc import AsyncGenerator, Awaitable, Callable, Coroutine, Generator
 from typing import Any, TypeVar
 
+from vipkv._fork import claim_process, is_inherited
 from vipkv.errors import ClosedError, UnresolvedError
 
 T = TypeVar("T")
@@ -18,33 +18,72 @@ HandOver = Callable[[Callable[[], T]], Awaitable[T]]
 """Runs a function on the thread that waits for the call."""
 
 
+class _SharedLoop:
+    """The event loop of all blocking clients in this process. With several loops, gRPC logs an error for many of its events.
+
+    Its thread runs while a client that has made a call is open.
+    """
+
+    def __init__(self) -> None:
+        self.thread: threading.Thread | None = None
+        self._lock = threading.Lock()
+        self._users = 0
+
+    def acquire(self) -> asyncio.AbstractEventLoop:
+        with self._lock:
+            if not self._users:
+                self._loop = asyncio.new_event_loop()
+                self.thread = threading.Thread(target=self._loop.run_forever, name="vipkv", daemon=True)
+                self.thread.start()
+            self._users += 1
+            return self._loop
+
+    def release(self) -> None:
+        async def drain() -> None:
+            if others := asyncio.all_tasks() - {asyncio.current_task()}:
+                for task in others:
+                    task.cancel()
+                await asyncio.wait(others)
+            await self._loop.shutdown_asyncgens()
+
+        with self._lock:
+            self._users -= 1
+            if self._users or not self.thread:
+                return
+            asyncio.run_coroutine_threadsafe(drain(), self._loop).result()
+            self._loop.call_soon_threadsafe(self._loop.stop)
+            self.thread.join()
+            self._loop.close()
+
+
+_shared = _SharedLoop()
+
+
 class Runner:
-    """Its thread starts with the first call, so a client that has made none survives a fork."""
+    """Runs the calls of one client. It takes the loop with the first call, so a client that has made none survives a fork."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._loop: asyncio.AbstractEventLoop | None = None
-        self._thread: threading.Thread | None = None
-        self._pid = 0
+        self._calls: set[concurrent.futures.Future[Any]] = set()  # in progress
         self._closed = False
 
     def _submit(self, coroutine: Coroutine[Any, Any, T]) -> concurrent.futures.Future[T]:
         try:
-            if self._pid not in (0, os.getpid()):
-                raise RuntimeError("the client was used before a fork: connect in each process")
-            if threading.current_thread() is self._thread:
-                raise RuntimeError("the client cannot be called from its own thread, on which on_live runs")
+            claim_process()
+            _check_thread()
             with self._lock:
                 if self._closed:
                     raise ClosedError("the client is closed")
                 if self._loop is None:
-                    self._loop, self._pid = asyncio.new_event_loop(), os.getpid()
-                    self._thread = threading.Thread(target=self._loop.run_forever, name="vipkv", daemon=True)
-                    self._thread.start()
-                return asyncio.run_coroutine_threadsafe(coroutine, self._loop)
+                    self._loop = _shared.acquire()
+                future = asyncio.run_coroutine_threadsafe(coroutine, self._loop)
+                self._calls.add(future)
         except BaseException:
             coroutine.close()
             raise
+        future.add_done_callback(self._calls.discard)
+        return future
 
     def _result(self, future: concurrent.futures.Future[T]) -> T:
         try:
@@ -114,26 +153,24 @@ class Runner:
                 raise error
         finally:
             # A garbage collection may get here on any thread, also one that holds the lock.
-            if self._loop and not self._closed and self._pid == os.getpid():
+            if self._loop and not self._closed and not is_inherited():
                 asyncio.run_coroutine_threadsafe(close(), self._loop)
 
-    def close(self, close_client: Callable[[], Awaitable[None]]) -> None:
-        async def shut_down() -> None:
-            await close_client()
-            # The calls in progress now fail, and report whether a write is in doubt. What is left waits for a callback.
-            if others := asyncio.all_tasks() - {asyncio.current_task()}:
-                for task in (await asyncio.wait(others, timeout=1))[1]:
-                    task.cancel()
-                await asyncio.wait(others)
-            await asyncio.get_running_loop().shutdown_asyncgens()
-
-        if threading.current_thread() is self._thread:
-            raise RuntimeError("the client cannot be closed from its own thread, on which on_live runs")
+    def close(self, close_client: Callable[[], Coroutine[Any, Any, None]]) -> None:
+        _check_thread()
         with self._lock:
             was_closed, self._closed = self._closed, True
-        if was_closed or self._loop is None or self._thread is None or self._pid != os.getpid():
+        if was_closed or self._loop is None or is_inherited():
             return
-        asyncio.run_coroutine_threadsafe(shut_down(), self._loop).result()
-        self._loop.call_soon_threadsafe(self._loop.stop)
-        self._thread.join()
-        self._loop.close()
+        try:
+            asyncio.run_coroutine_threadsafe(close_client(), self._loop).result()
+            # The calls in progress now fail, and report whether a write is in doubt. What is left waits for a callback.
+            for future in concurrent.futures.wait(self._calls.copy(), timeout=1).not_done:
+                future.cancel()
+        finally:
+            _shared.release()
+
+
+def _check_thread() -> None:
+    if threading.current_thread() is _shared.thread:
+        raise RuntimeError("a blocking client cannot be used on the thread of its event loop, for example by a handler of its log")

@@ -49,16 +49,21 @@ def from_code(number: int, message: str) -> errors.VipkvError:
     return with_fields(_BY_CODE.get(code, errors.VipkvError)(message), code=code)
 
 
+def from_status(encoded: bytes) -> errors.VipkvError:
+    """Decode a google.rpc.Status."""
+    try:
+        status = status_pb2.Status.FromString(encoded)
+        for packed in status.details:
+            is_ours = packed.type_url.endswith("/vipkv.v1.ErrorDetail")
+            if is_ours and (typed := from_detail(errors_pb2.ErrorDetail.FromString(packed.value), status.message)):
+                return typed
+    except DecodeError as cause:
+        return with_fields(errors.VipkvError(f"the node's error cannot be decoded: {cause}"), code="INTERNAL")
+    return from_code(status.code, status.message)
+
+
 def from_rpc(err: grpc.aio.AioRpcError) -> errors.VipkvError:
-    message = err.details() or ""
     for key, value in err.trailing_metadata() or ():
-        if key != "grpc-status-details-bin":
-            continue
-        try:
-            for packed in status_pb2.Status.FromString(value).details:
-                is_ours = packed.type_url.endswith("/vipkv.v1.ErrorDetail")
-                if is_ours and (typed := from_detail(errors_pb2.ErrorDetail.FromString(packed.value), message)):
-                    return typed
-        except DecodeError as cause:
-            return with_fields(errors.VipkvError(f"the node's error cannot be decoded: {cause}"), code="INTERNAL")
-    return from_code(err.code().value[0], message)
+        if key == "grpc-status-details-bin":
+            return from_status(value)
+    return from_code(err.code().value[0], err.details() or "")

@@ -96,6 +96,27 @@ def record_messages(records: NewRecords) -> list[streams_pb2.Record]:
 
 
 @dataclass(frozen=True, slots=True)
+class ImportedRecord:
+    """A record from another system."""
+
+    body: Data
+    sender: str = ""
+    """The user need not be a member."""
+    time: datetime | None = None
+    """The original time. Default: that of the append."""
+    client_id: str = ""
+    """It identifies the record among those of its sender."""
+    client_id_time: datetime | None = None
+
+    def _message(self) -> streams_pb2.Record:
+        message = record_message(NewRecord(self.body, self.client_id, self.client_id_time))
+        message.sender = args.text(self.sender, "sender")
+        if self.time is not None:
+            message.time_ms = args.whole(args.time_ms(self.time, "time"), "time, in milliseconds since 1970", 1)
+        return message
+
+
+@dataclass(frozen=True, slots=True)
 class Append:
     """The records for one stream in a commit or in `append_many`."""
 

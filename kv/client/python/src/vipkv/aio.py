@@ -3,6 +3,7 @@
 import os
 import ssl
 from collections.abc import AsyncGenerator, Callable, Iterable
+from pathlib import Path
 from typing import NoReturn, Self
 
 from vipkv import _args as args
@@ -14,6 +15,7 @@ from vipkv._consume import ChangeConsumer, Options
 from vipkv._consume_records import RecordConsumer
 from vipkv._conversations import AsyncConversations
 from vipkv._credential import Credential
+from vipkv._failure import FailurePolicy
 from vipkv._keys import Keys
 from vipkv._pool import Pool
 from vipkv._status import invalid
@@ -40,7 +42,8 @@ def connect(
 
     endpoints: host:port of nodes, as a list or with commas. The client uses only these. Default: VIPKV_ENDPOINTS.
     credential: an API key, a token, or a function that returns one. The client calls the function again when half of a
-        token's time has passed, and when the cluster refuses the credential. Default: VIPKV_CREDENTIAL.
+        token's time has passed, and when the cluster refuses the credential. While the old token is valid, calls
+        neither wait for the function nor fail with it. Default: VIPKV_CREDENTIAL, which may be @FILE.
     ca: certificates in PEM form to trust instead of the cluster's authority, for a proxy that terminates TLS.
     plaintext: no TLS, for nodes on this machine that were started with --plaintext. Default: VIPKV_PLAINTEXT.
     timeout: bounds a call with all its retries.
@@ -48,7 +51,7 @@ def connect(
     """
     endpoints = os.environ.get("VIPKV_ENDPOINTS", "") if endpoints is None else endpoints
     names = endpoints.split(",") if isinstance(endpoints, str) else args.several(endpoints, "endpoints")
-    credential = os.environ.get("VIPKV_CREDENTIAL") if credential is None else credential
+    credential = _credential_in(os.environ.get("VIPKV_CREDENTIAL", "").strip()) if credential is None else credential
     if not credential:
         raise invalid("credential", "none given: pass it, or set VIPKV_CREDENTIAL")
     if plaintext is None:
@@ -59,6 +62,14 @@ def connect(
     )
     settings = Settings(_seconds(timeout, "timeout"), _seconds(attempt_timeout, "attempt_timeout"))
     return AsyncClient(Caller(pool, settings, credential), owns_connections=True)
+
+
+def _credential_in(variable: str) -> str:
+    """Read the variable as the command line does."""
+    try:
+        return Path(variable[1:]).read_text("utf-8-sig") if variable.startswith("@") else variable
+    except (OSError, UnicodeDecodeError) as err:
+        raise invalid("VIPKV_CREDENTIAL", str(err)) from None
 
 
 def _seconds(duration: Duration, name: str) -> float:
@@ -75,9 +86,12 @@ def _checked_roots(ca: bytes, plaintext: bool) -> bytes:
     return ca
 
 
-def _consumer_options(cursor: Data, initial_state: bool, limit: int, hold: Duration, resync: bool) -> Options:
+def _consumer_options(
+    cursor: Data, initial_state: bool, limit: int, hold: Duration, resync: bool, on_failure: FailurePolicy | None
+) -> Options:
+    policy = None if on_failure is None else args.instance(on_failure, FailurePolicy, "on_failure")
     hold_ms = args.millis(hold, "hold", 7 * _DAY_MS)
-    return Options(args.data(cursor, "cursor"), initial_state, args.whole(limit, "limit", 1, 10_000), hold_ms, resync)
+    return Options(args.data(cursor, "cursor"), initial_state, args.whole(limit, "limit", 1, 10_000), hold_ms, resync, policy)
 
 
 class AsyncClient(Keys):
@@ -145,6 +159,7 @@ class AsyncClient(Keys):
         limit: int = 100,
         hold: Duration = 0,
         resync: bool = False,
+        on_failure: FailurePolicy | None = None,
     ) -> NoReturn:
         """Call `f` with the changes of a target, and commit what it writes to `tx` together with the new position.
 
@@ -155,8 +170,9 @@ class AsyncClient(Keys):
         initial_state: a new consumer begins with the keys or records that exist. Otherwise it begins now.
         hold: how far it may fall behind, running or not: at most 7 days. Default: the setting consumer-hold.
         resync: after a gap, log a warning and go on with what exists, instead of failing with a GapError.
+        on_failure: what to do if `f` raises. Default: end with its error.
         """
-        options = _consumer_options(cursor, initial_state, limit, hold, resync)
+        options = _consumer_options(cursor, initial_state, limit, hold, resync, on_failure)
         await ChangeConsumer(self._caller, target_message(target), options, f).run()
 
     async def consume_records(
@@ -168,12 +184,13 @@ class AsyncClient(Keys):
         initial_state: bool = False,
         limit: int = 100,
         resync: bool = False,
+        on_failure: FailurePolicy | None = None,
     ) -> NoReturn:
         """Like `consume`, for the records of one stream without their later edits.
 
         It may be stopped for as long as the stream keeps its records. Otherwise it fails with a BelowFloorError.
         """
-        options = _consumer_options(cursor, initial_state, limit, 0, resync)
+        options = _consumer_options(cursor, initial_state, limit, 0, resync, on_failure)
         await RecordConsumer(self._caller, watch_pb2.WatchTarget(stream=args.stream(stream)), options, f).run()
 
     async def close(self) -> None:

@@ -1,0 +1,22 @@
+"""gRPC's threads do not survive a fork. In the child, the calls of any client would time out or hang."""
+
+import os
+
+_caller_pid = 0  # of the process that has made the first call
+
+
+def is_inherited() -> bool:
+    """Report whether a parent of this process had made a call before the fork."""
+    return _caller_pid not in (0, os.getpid())
+
+
+def claim_process() -> None:
+    """Note that this process makes calls, or fail if it cannot."""
+    global _caller_pid
+    if (pid := os.getpid()) != _caller_pid:
+        if _caller_pid:
+            raise RuntimeError(
+                "gRPC does not work after a fork of a process that has made a call: make the first call after the fork, "
+                'or use the start method "spawn" or "forkserver" of multiprocessing'
+            )
+        _caller_pid = pid
