@@ -55,13 +55,34 @@ python_install() {
 	"${pip[@]}" --dry-run "$out"/vipkv-*.whl
 	"${pip[@]}" --no-deps --target "$work/project/site" "$out"/vipkv-*.whl
 	cp kv/client/python/tests/*.py "$work/project"
+	[ "$action" != test ] || oldest_python >/dev/null
 }
+
+# oldest_python prints the path of Python 3.11, which shows a server's certificates only through a private method.
+oldest_python() {
+	if [ -n "${PYTHON_OLDEST:-}" ]; then
+		echo "$PYTHON_OLDEST"
+	elif command -v micromamba >/dev/null; then
+		conda python-oldest python=3.11 grpcio=1.83 protobuf=7.35 cryptography pytest >&2 && echo "$cache/python-oldest/bin/python"
+	elif [ -n "${CHAOS_REQUIRE:-}" ]; then
+		fail "Python 3.11 is missing: install micromamba, or set PYTHON_OLDEST to its path"
+	fi
+}
+
+# run_pytest INTERPRETER FILE...
+run_pytest() { [ $# = 1 ] || PYTHONPATH=$PWD/site "$1" -m pytest -q -W error::RuntimeWarning --tb=short "${@:2}"; }
 
 python_test() (
 	python_tools
+	oldest=$(oldest_python)
 	cd "$work/project"
-	files=$(selected test_*.py)
-	[ -z "$files" ] || PYTHONPATH=$PWD/site "$python" -m pytest -q -W error::RuntimeWarning --tb=short $files
+	run_pytest "$python" $(selected test_*.py)
+	if [ -z "$oldest" ]; then
+		echo "SKIPPED: the tests on Python 3.11 need micromamba, or its path in PYTHON_OLDEST"
+	else
+		step "python: test on $("$oldest" --version)"
+		run_pytest "$oldest" $(selected test_trust.py test_process.py)
+	fi
 )
 
 python_bench() { (python_tools && cd "$work/project" && PYTHONPATH=$PWD/site "$python" bench.py); }
