@@ -65,12 +65,12 @@ async def aio_channel():
     return grpc.aio.secure_channel(ENDPOINT, TLS)
 
 
-with vipkv.connect(ENDPOINT, CREDENTIAL) as db:
-    db.put("bench", bytes(256))
-    with asyncio.Runner() as runner:
-        channel, client = runner.run(aio_channel()), vipkv.aio.connect(ENDPOINT, CREDENTIAL)
-        compare("asyncio", lambda get, end: with_tasks(runner, get, end), stub_get(channel), lambda: client.get("bench"))
-        runner.run(client.close())
-        runner.run(channel.close())
-    with grpc.secure_channel(ENDPOINT, TLS) as channel, ThreadPoolExecutor(CALLERS) as threads:
-        compare("blocking", lambda get, end: with_threads(threads, get, end), stub_get(channel), lambda: db.get("bench"))
+# The two kinds of clients take turns, because two event loops at a time would slow gRPC down.
+with asyncio.Runner() as runner:
+    channel, client = runner.run(aio_channel()), vipkv.aio.connect(ENDPOINT, CREDENTIAL)
+    runner.run(client.put("bench", bytes(256)))
+    compare("asyncio", lambda get, end: with_tasks(runner, get, end), stub_get(channel), lambda: client.get("bench"))
+    runner.run(client.close())
+    runner.run(channel.close())
+with vipkv.connect(ENDPOINT, CREDENTIAL) as db, grpc.secure_channel(ENDPOINT, TLS) as channel, ThreadPoolExecutor(CALLERS) as threads:
+    compare("blocking", lambda get, end: with_threads(threads, get, end), stub_get(channel), lambda: db.get("bench"))
