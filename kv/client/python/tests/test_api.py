@@ -291,6 +291,17 @@ def test_follow_inbox_delivers_each_change_once_over_a_broken_connection_and_a_r
     assert summary(next(updates)) == [room, "left"]
 
 
+def test_follow_inbox_begins_at_a_token_of_the_inbox(db):
+    c, room, left, user = db.conversations, unique("room"), unique("room"), unique("ada")
+    for stream in room, left:
+        c.set_members(stream, [user], record="old")
+    token = c.inbox_page(user, sync=True).token
+    c.send(room, user, "new")
+    c.set_members(left, remove=[user])
+    updates = c.follow_inbox(user, vipkv.FollowState(), since=token)
+    assert sorted(summary(next(updates)) for _ in range(2)) == sorted([[room, 0, b"new"], [left, "left"]])
+
+
 def test_live_loop_of_follow_inbox_does_not_wait_for_those_that_start(db):
     room, other, user = unique("room"), unique("room"), unique("ada")
     db.conversations.set_members(room, [user], record="created")

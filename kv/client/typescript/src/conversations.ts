@@ -96,6 +96,8 @@ export interface InboxPage {
   token: Buffer
   /** A timestamp from before the first page was read. */
   at: bigint
+  /** With `since`: the `at` of that token. */
+  sinceAt: bigint
 }
 
 const calling = { signal: args.signal }
@@ -207,7 +209,7 @@ export class Conversations {
         stream: r.textOf(c.stream), left: c.left, head: r.headOf(c.head), member: r.memberOf(c.member), unread: Number(c.unread),
         lastRecord: c.lastRecord && r.recordOf(c.lastRecord),
       })),
-      total: page.total, totalUnread: Number(page.totalUnread), token: Buffer.from(page.token), at: page.at,
+      total: page.total, totalUnread: Number(page.totalUnread), token: Buffer.from(page.token), at: page.at, sinceAt: page.sinceAt,
       next: page.nextPage.length > 0 ? { ...options, page: Buffer.from(page.nextPage), waitMs: 0 } : undefined,
     }
   }

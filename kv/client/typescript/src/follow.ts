@@ -9,7 +9,7 @@ import { GapError, invalid, NotMemberError } from './errors.js'
 import { type WatchEvent, WatchStartSchema } from './gen/vipkv/v1/watch_pb.js'
 import { type Head, headOf, type Member, type StreamRecord } from './records.js'
 import { transientPauseMs } from './retry.js'
-import { type Delivered, FollowState } from './sync-state.js'
+import { type Delivered, FollowState, type Position } from './sync-state.js'
 import { departure, type Reads, Syncer, type Update, updateOf, type Updates } from './sync.js'
 import { type Feed, mayRestart, startFeed } from './watch.js'
 
@@ -18,6 +18,11 @@ export interface FollowOptions extends args.CallOptions {
   recent?: number | undefined
   /** With a new state: yield the user's conversations without their records, and then only what happens later. */
   fromNow?: boolean | undefined
+  /**
+   * With a new state: a token of `inboxPage`. The loop begins with the records that were sent, edited or recalled after it,
+   * and the conversations that were left. A token from before a restore gets a GapError.
+   */
+  since?: Uint8Array | undefined
   /** Called whenever the loop has caught up: at its start, and after each interruption. */
   onLive?: (() => void) | undefined
 }
@@ -27,7 +32,9 @@ type StreamChange = Extract<Change, { stream: string }>
 /** @internal */
 export async function* followInbox(caller: Caller, reads: Reads, user: string, state: FollowState, options: FollowOptions | undefined): Updates {
   if (!(state instanceof FollowState)) throw invalid('state', 'must be a FollowState: use new FollowState() or FollowState.parse()')
-  const o = args.fields(options, { recent: args.positive, fromNow: args.flag, onLive: args.callable, signal: args.signal }), { signal } = o
+  const o = args.fields(options, { recent: args.positive, fromNow: args.flag, since: args.opaque, onLive: args.callable, signal: args.signal })
+  const { signal, since } = o
+  if (o.fromNow && since?.length) throw invalid('options', 'fromNow and since exclude each other')
   const start = create(WatchStartSchema, { target: { kind: { case: 'inbox', value: args.text(user, 'user') } } })
   // A start keeps its turn until the caller's code runs, so the users of a storm become live one after the other.
   let starting = false
@@ -40,6 +47,7 @@ export async function* followInbox(caller: Caller, reads: Reads, user: string, s
     inboxPage: (...values) => inTurn(() => reads.inboxPage(...values)),
     historyPage: (...values) => inTurn(() => reads.historyPage(...values)),
   }, user, state, o)
+  if (since?.length && state.token.length === 0 && state.positions.size === 0) await follower.startAt(since)
   for (let begun = false; ;) {
     let feed: Feed | undefined, event: WatchEvent
     try {
@@ -67,6 +75,25 @@ export async function* followInbox(caller: Caller, reads: Reads, user: string, s
 
 class Follower {
   constructor(private readonly reads: Reads, private readonly user: string, private readonly state: FollowState, private readonly o: FollowOptions) {}
+
+  /** Makes the state that of a device which has synced up to a token. */
+  async startAt(token: Buffer): Promise<void> {
+    const positions = new Map<string, Position>()
+    let at = 0n
+    // The sync adds the conversations that were left, and those that the pages of the list have missed.
+    for (const since of [undefined, token]) {
+      for (let o: InboxPageOptions | undefined = { since, limit: 10_000, signal: this.o.signal }; o;) {
+        const page: InboxPage = await this.reads.inboxPage(this.user, o)
+        for (const { stream, head, member } of page.conversations) positions.set(stream, { epoch: head.epoch, firstSeq: member.firstSeq, changedAfter: 0n })
+        at = page.sinceAt
+        o = page.next
+      }
+    }
+    if (at === 0n) throw invalid('since', "the cluster's release is too old for it")
+    for (const [stream, position] of positions) this.state.positions.set(stream, position)
+    this.state.token = token
+    this.#advance(at)
+  }
 
   async *handle({ sync, changes, token, resolved }: WatchEvent): Updates {
     if (sync) {

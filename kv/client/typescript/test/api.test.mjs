@@ -245,6 +245,18 @@ test('followInbox delivers each change once, over a broken connection and a rest
   await updates.return()
 })
 
+test('followInbox begins at a token of the inbox', async (t) => {
+  const { conversations: c } = open(t), room = unique('room'), left = unique('room'), user = unique('ada'), got = new Map()
+  for (const stream of [room, left]) await c.setMembers(stream, { set: [user], record: 'old' })
+  const { token } = await c.inboxPage(user, { sync: true })
+  await c.send(room, user, 'new')
+  await c.setMembers(left, { remove: [user] })
+  for await (const u of c.followInbox(user, new v.FollowState(), { since: token })) {
+    if (got.set(u.stream, u.left || texts(u.records, 'body')).size === 2) break
+  }
+  assert.deepEqual([got.get(room), got.get(left)], [['new'], true])
+})
+
 test('loops of followInbox that are not read do not keep others from starting', async (t) => {
   const { conversations: c } = open(t), room = unique('room'), user = unique('ada')
   await c.setMembers(room, { set: [user], record: 'created' })

@@ -116,10 +116,11 @@ class Conversations(_Wrapper):
         *,
         recent: int | None = None,
         from_now: bool = False,
+        since: bytes | None = None,
         on_live: Callable[[], object] | None = None,
     ) -> Generator[Update, None, None]:
         """Like `AsyncConversations.follow_inbox`. `on_live` runs on the thread of the loop over the updates."""
-        source = self._runner.iterate(self._inner._follow(user, state, recent, from_now), 1)
+        source = self._runner.iterate(self._inner._follow(user, state, recent, from_now, since), 1)
 
         def updates() -> Generator[Update, None, None]:
             with contextlib.closing(source):

@@ -10,6 +10,7 @@ from vipkv._caller import Caller
 from vipkv._follow import Follower, Turns, calling_on_live
 from vipkv._pool import Method
 from vipkv._state import FollowState, SyncState
+from vipkv._status import invalid
 from vipkv._sync import Reads, Syncer, Update
 from vipkv.v1 import conversations_pb2 as pb
 from vipkv.v1.streams_pb2 import AppendResponse
@@ -231,7 +232,7 @@ class AsyncConversations:
             )
             for m in answer.conversations
         ]
-        return t.InboxPage(conversations, answer.total, answer.total_unread, answer.next_page, answer.token, answer.at)
+        return t.InboxPage(conversations, answer.total, answer.total_unread, answer.next_page, answer.token, answer.at, answer.since_at)
 
     async def inbox(self, user: str, *, limit: int | None = None, last_records: bool = False) -> AsyncGenerator[t.Conversation, None]:
         """Yield the conversations of all pages of `inbox_page`."""
@@ -259,24 +260,30 @@ class AsyncConversations:
         *,
         recent: int | None = None,
         from_now: bool = False,
+        since: bytes | None = None,
         on_live: Callable[[], object] | None = None,
     ) -> AsyncGenerator[Update, None]:
         """Yield what `sync` does, and then each change of the user's conversations as it happens.
 
         Each record comes once and in its conversation's order, and again for each edit or recall. `state` includes the
-        update that is being yielded, so store both together. With `from_now`, a new state gets no old records. `on_live`
+        update that is being yielded, so store both together. With `from_now`, a new state gets no old records. With a token
+        of `inbox_page` as `since`, it gets what has changed after that, or a GapError if the tenant was restored. `on_live`
         is called whenever the loop has caught up. Once it has begun, the loop reconnects by itself.
 
         A gateway calls this for each user who is connected to it. The loops of one credential share their calls to a
         node, and a slow one delays no other.
         """
-        return calling_on_live(self._follow(user, state, recent, from_now), on_live)
+        return calling_on_live(self._follow(user, state, recent, from_now, since), on_live)
 
-    def _follow(self, user: str, state: FollowState, recent: int | None, from_now: bool) -> AsyncGenerator[Update | None, None]:
+    def _follow(
+        self, user: str, state: FollowState, recent: int | None, from_now: bool, since: bytes | None
+    ) -> AsyncGenerator[Update | None, None]:
+        if (token := args.opaque(since, "since")) and from_now:
+            raise invalid("from_now, since", "exclude each other")
         turns = Turns(self._caller)
         reads = Reads(self.inbox_page, self.history_page, turns)
         follower = Follower(reads, args.text(user, "user"), args.instance(state, FollowState, "state"), args.positive(recent, "recent"))
-        return follower.run(self._caller, turns, from_now)
+        return follower.run(self._caller, turns, from_now, token)
 
     async def import_records(
         self,

@@ -8,6 +8,7 @@ from vipkv._caller import Caller
 from vipkv._changes import Change
 from vipkv._retry import transient_pause
 from vipkv._state import Delivered, FollowState, Position
+from vipkv._status import invalid
 from vipkv._sync import Reads, Syncer, Update, Updates
 from vipkv._txn import call_function
 from vipkv._types import Head, Member, Record
@@ -60,8 +61,10 @@ class Follower:
         self._state = state
         self._recent = recent
 
-    async def run(self, caller: Caller, turns: Turns, from_now: bool) -> AsyncGenerator[Update | None, None]:
+    async def run(self, caller: Caller, turns: Turns, from_now: bool, since: bytes) -> AsyncGenerator[Update | None, None]:
         """Yield the updates, and None after each catch-up."""
+        if since and not self._state._token and not self._state._positions:
+            await self._start_at(since)
         start, begun = pb.WatchStart(target=pb.WatchTarget(inbox=self._user)), False
         while True:
             feed = None
@@ -94,6 +97,20 @@ class Follower:
                 if feed:
                     feed.stop()
             await caller.pool.sleep(pause)
+
+    async def _start_at(self, token: bytes) -> None:
+        """Make the state that of a device which has synced up to a token."""
+        positions: dict[str, Position] = {}
+        at = 0
+        # The sync adds the conversations that were left, and those that the pages of the list have missed.
+        for since in None, token:
+            async for page in self._reads.inbox(self._user, since=since, limit=10_000):
+                positions.update((entry.stream, Position(entry.head.epoch, entry.member.first_seq)) for entry in page.conversations)
+                at = page.since_at
+        if not at:
+            raise invalid("since", "the cluster's release is too old for it")
+        self._state._token, self._state._positions = token, positions
+        self._advance(at)
 
     def _syncer(self) -> Syncer:
         return Syncer(self._reads, self._user, self._state, self._recent)

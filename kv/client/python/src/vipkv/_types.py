@@ -229,6 +229,8 @@ class InboxPage:
     token: bytes
     at: int
     """A timestamp from before the first page was read."""
+    since_at: int
+    """With `since`: the `at` of that token."""
 
 
 @dataclass(frozen=True, slots=True)
