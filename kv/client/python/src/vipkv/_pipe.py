@@ -21,6 +21,8 @@ _CALLS_MAX = 1024  # the node ends a pipe with more calls in progress
 _REQUEST_BYTES_MAX = 32 << 10  # a larger request would delay the calls behind it
 _BATCH_BYTES = 256 << 10
 _IDLE_SECONDS = 2  # an open pipe takes a place at the node, so an idle one is closed
+# A message costs gRPC about as much as a unary call. So while most calls are at the node, new ones wait this long for a batch.
+_LINGER_SECONDS = 0.001
 _PROBE_ID = 0
 
 
@@ -56,6 +58,7 @@ class Pipe:
         self._on_end = on_end
         self._loop = asyncio.get_running_loop()
         self._wake = asyncio.Event()
+        self._linger: asyncio.TimerHandle | None = None
         self._idle = self._loop.call_later(_IDLE_SECONDS, self._close_if_idle, self._last_id)
         stub = channel.stream_stream("/vipkv.v1.Pipe/Share", pb.Calls.SerializeToString, pb.Answers.FromString)
         self._stream: Any = stub(metadata=(("authorization", header),))
@@ -69,7 +72,10 @@ class Pipe:
         self._last_id += 1
         call = self._calls[self._last_id] = _Call(self._last_id, method, request, header, deadline, self._loop.create_future())
         self._unsent.append(call)
-        self._wake.set()
+        if 2 * len(self._unsent) >= len(self._calls):
+            self._wake.set()
+        elif self._linger is None:
+            self._linger = self._loop.call_later(_LINGER_SECONDS, self._wake.set)
         timer = self._loop.call_later(deadline - time.monotonic(), call.expire)
         try:
             return await call.answer
@@ -93,6 +99,9 @@ class Pipe:
         previous = None
         while True:
             await self._wake.wait()
+            if self._linger:
+                self._linger.cancel()
+                self._linger = None
             now = time.monotonic()
             message = self._take_batch(now)
             if not self._unsent:
