@@ -22,8 +22,8 @@ cluster at --endpoints.`
 
 const kubernetesStartHelp = `Runs a node like vipkv start, and makes it a member of the release's cluster.
 
-If the admin Secret has no credential and no pod is ready, the release's first pod founds a
-cluster, and puts its admin credential there. Every other new node joins with that credential.
+If the admin Secret has the key new-cluster, the release's first pod founds a cluster, and
+replaces that key by its admin credential. Every other new node joins with that credential.
 If the pod has lost an earlier volume, the node of that volume is replaced and removed.`
 
 const kubernetesStopHelp = `Returns when this pod's node can stop without the loss of a quorum, as vipkv node
@@ -36,8 +36,8 @@ const kubernetesPrepareHelp = `Prepares an install, an upgrade or a rollback. It
 cluster, waits until a rollout would not stop a ready pod before an unready one, and decommissions
 the nodes beyond --pods.
 
-The exit code is 4 if the change is not safe: a Secret of an existing cluster is missing, or the
-replicas have no other place. It is 6 if --wait has passed; decommissions then continue.`
+The exit code is 4 if the change is not safe: an existing cluster lacks a Secret or its volumes, or
+the replicas have no other place. It is 6 if --wait has passed; decommissions then continue.`
 
 // kubernetesCommands builds the subcommands of vipkv kubernetes.
 type kubernetesCommands struct {
@@ -101,9 +101,18 @@ func (c *adminConnection) close() {
 
 func (k *kubernetesCommands) start() *cobra.Command {
 	c := newStartWith(k.app, func(ctx context.Context, cfg nodeConfig) error {
-		if cfg.Init || cfg.JoinToken != "" || cfg.AdminCredentialOut != "" {
-			return usagef("the admin Secret decides how the node joins",
-				"--init, --join-token and --admin-credential-out are not for a pod of the chart")
+		if cfg.Init || cfg.JoinToken != "" {
+			return usagef("the admin Secret decides how the node joins", "--init and --join-token are not for a pod of the chart")
+		}
+		if cfg.AdminCredentialOut != "" {
+			member, err := cfg.identityDir().Member()
+			if err != nil {
+				return err
+			}
+			if member == nil {
+				return usagef("a new cluster's credential goes into the admin Secret",
+					"--admin-credential-out is only for a pod that belongs to a cluster")
+			}
 		}
 		pod, err := os.Hostname()
 		if err != nil {

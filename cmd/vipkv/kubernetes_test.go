@@ -4,8 +4,12 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/vipkv/vipkv/encryption/authority"
+	"github.com/vipkv/vipkv/kv/node/identity"
 )
 
 func TestKubernetesUsage(t *testing.T) {
@@ -22,6 +26,38 @@ func TestKubernetesUsage(t *testing.T) {
 			t.Errorf("%s: exit %d, %s", line, code, errs)
 		}
 	}
+}
+
+func TestKubernetesStartReplacesALostCredential(t *testing.T) {
+	data := filepath.Join(t.TempDir(), "store")
+	start := func(says string) {
+		t.Helper()
+		code, _, errs := vipkv(t, "", "kubernetes", "start", "--release=kv", "--data", data, "--keyfile=k", "--admin-credential-out=c")
+		if code != exitUsage || !strings.Contains(errs, says) {
+			t.Errorf("exit %d, %s; want %q", code, errs, says)
+		}
+	}
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	start("only for a pod that belongs to a cluster")
+
+	dir := identity.DirFor(data)
+	pending, err := dir.EnsurePending()
+	check(err)
+	public, err := authority.PublicKey(pending.Key)
+	check(err)
+	signer, err := authority.New()
+	check(err)
+	certificate, err := signer.SignMember(public, authority.Member{Cluster: [16]byte{1}, Node: 1, Store: 1, CertificateNumber: 1})
+	check(err)
+	_, err = dir.Certify(certificate, signer.Certificate())
+	check(err)
+	check(dir.Confirm())
+	start("this is no pod") // the flag has passed
 }
 
 func TestNodeProbe(t *testing.T) {

@@ -145,6 +145,9 @@ func (o object) ready() bool {
 	return slices.Contains(o.Status.Conditions, condition{"Ready", "True"})
 }
 
+// hasKey reports whether a Secret exists, and has more than white space under a key.
+func (o *object) hasKey(key string) bool { return o != nil && len(bytes.TrimSpace(o.Data[key])) > 0 }
+
 func (o object) deleting() bool { return !o.Metadata.DeletionTimestamp.IsZero() }
 
 // secret returns a Secret, or nil if there is none of that name.
@@ -159,9 +162,9 @@ func (a *API) secret(ctx context.Context, name string) (*object, error) {
 	return &s, nil
 }
 
-// addKey adds a key to a Secret. It fails if the Secret has changed since it was read (I2).
-func (a *API) addKey(ctx context.Context, secret *object, key, value string) error {
-	patch := object{Metadata: metadata{ResourceVersion: secret.Metadata.ResourceVersion},
-		Data: map[string][]byte{key: []byte(value)}}
+// setKeys sets keys of a Secret, and deletes those whose value is nil. It fails if the Secret has changed since it was
+// read (I2).
+func (a *API) setKeys(ctx context.Context, secret *object, data map[string][]byte) error {
+	patch := object{Metadata: metadata{ResourceVersion: secret.Metadata.ResourceVersion}, Data: data}
 	return a.call(ctx, http.MethodPatch, "secrets/"+secret.Metadata.Name, patch, nil)
 }

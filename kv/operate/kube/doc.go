@@ -12,11 +12,11 @@
 //
 // Invariants:
 //
-//	I1. A cluster is founded only while the admin Secret exists without a credential, and no pod is ready. Without a
-//	    published credential, no node can join and no client can write. So a founder that loses its volume before it
-//	    publishes may start again.
-//	I2. The Secrets are created only if the release has no volume claims. A key in them is never replaced.
-//	I3. A volume claim is deleted only if its pod is gone, and the cluster has no replica on it.
+//	I1. A cluster is founded only while the admin Secret has the key new-cluster and no credential, and no pod is ready.
+//	    Prepare sets that key only if the release has no volume claims, and the founder replaces it by the credential.
+//	    Until then, no node can join and no client can write. So a founder that loses its volume may start again.
+//	I2. The Secrets are created only if the release has no volume claims. A keyfile or admin credential is never replaced.
+//	I3. A volume claim is deleted only if its pod is gone, and the cluster lists the pod's node as decommissioned and empty.
 //
 // Each step reads the current state first, so an interrupted function can be called again.
 //

@@ -1,12 +1,12 @@
 package kube
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/vipkv/vipkv/encryption"
@@ -24,6 +24,7 @@ const tokenLifetime = 10 * time.Minute
 //
 // It waits for Kubernetes and for the cluster until ctx ends. A node that is a member serves without it.
 func (r *Release) Enrol(ctx context.Context, pod string, dir identity.Dir) error {
+	var backupCredential string // kept between attempts, since the Secret may refuse it for ever
 	return r.repeat(ctx, func() error {
 		member, err := dir.Member()
 		if err != nil {
@@ -32,33 +33,33 @@ func (r *Release) Enrol(ctx context.Context, pod string, dir identity.Dir) error
 		first := pod == r.Name+"-0"
 		secret, cluster, err := r.connect(ctx)
 		switch {
-		case errors.Is(err, errNotFounded) && member != nil:
+		case errors.Is(err, errNoCredential) && member != nil:
 			return r.publish(ctx, secret, dir)
-		case errors.Is(err, errNotFounded) && first:
-			return r.found(ctx, dir)
+		case errors.Is(err, errNoCredential) && first:
+			return r.found(ctx, secret, dir)
 		case err != nil:
 			return err
 		case member == nil:
 			return invite(ctx, cluster, dir)
 		}
-		if first && len(secret.Data[backupCredentialKey]) == 0 {
-			if err := r.publishBackupCredential(ctx, cluster, secret); err != nil {
-				return err
-			}
+		if first && !secret.hasKey(backupCredentialKey) {
+			err = r.publishBackupCredential(ctx, cluster, secret, &backupCredential)
 		}
-		return r.removePredecessors(ctx, cluster, pod, uint64(member.Member.Node))
+		return errors.Join(err, r.removePredecessors(ctx, cluster, pod, uint64(member.Member.Node)))
 	})
 }
 
 // found tells the node to create a cluster (I1). Like publish and invite, it always returns a reason to go on waiting.
-func (r *Release) found(ctx context.Context, dir identity.Dir) error {
+func (r *Release) found(ctx context.Context, secret *object, dir identity.Dir) error {
 	pods, err := r.list(ctx, "pods")
 	if err != nil {
 		return err
 	}
 	if i := slices.IndexFunc(pods, object.ready); i >= 0 {
-		return fmt.Errorf("pod %s belongs to a cluster, but the Secret %s has no %q: put an admin credential there",
-			pods[i].Metadata.Name, r.AdminSecret, credentialKey)
+		return fmt.Errorf("pod %s belongs to a cluster, but %s", pods[i].Metadata.Name, r.credentialMissing())
+	}
+	if !secret.hasKey(newClusterKey) {
+		return errors.New(r.credentialMissing())
 	}
 	pending, err := dir.Instruction()
 	if err == nil && !pending.Init {
@@ -70,14 +71,15 @@ func (r *Release) found(ctx context.Context, dir identity.Dir) error {
 	return errors.New("the node is founding the cluster")
 }
 
-// publish copies the admin credential that a founder has written into the Secret.
+// publish copies the admin credential that a founder has written into the Secret. The same write ends the permission
+// to found a cluster (I1).
 func (r *Release) publish(ctx context.Context, secret *object, dir identity.Dir) error {
 	credential, err := encryption.ReadPrivate(dir.AdminCredentialPath())
 	if errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("neither this node nor the Secret %s has an admin credential yet", r.AdminSecret)
 	}
 	if err == nil {
-		err = r.API.addKey(ctx, secret, credentialKey, strings.TrimSpace(string(credential)))
+		err = r.API.setKeys(ctx, secret, map[string][]byte{credentialKey: bytes.TrimSpace(credential), newClusterKey: nil})
 	}
 	if err != nil {
 		return fmt.Errorf("publish the admin credential: %w", err)
@@ -85,13 +87,17 @@ func (r *Release) publish(ctx context.Context, secret *object, dir identity.Dir)
 	return fmt.Errorf("the admin credential is now in the Secret %s; the cluster is asked next", r.AdminSecret)
 }
 
-func (r *Release) publishBackupCredential(ctx context.Context, cluster Cluster, secret *object) error {
-	created, err := cluster.CreateLimitedCredential(ctx, client.Owner{Admin: true}, "scheduled backups of "+r.Name,
-		client.CredentialLimits{Role: "backup"})
-	if err == nil {
-		err = r.API.addKey(ctx, secret, backupCredentialKey, created.Credential)
+// publishBackupCredential puts *credential into the Secret. If that is empty, it creates one first.
+func (r *Release) publishBackupCredential(ctx context.Context, cluster Cluster, secret *object, credential *string) error {
+	if *credential == "" {
+		created, err := cluster.CreateLimitedCredential(ctx, client.Owner{Admin: true}, "scheduled backups of "+r.Name,
+			client.CredentialLimits{Role: "backup"})
+		if err != nil {
+			return fmt.Errorf("create a credential for backups: %w", err)
+		}
+		*credential = created.Credential
 	}
-	if err != nil {
+	if err := r.API.setKeys(ctx, secret, map[string][]byte{backupCredentialKey: []byte(*credential)}); err != nil {
 		return fmt.Errorf("publish a credential for backups: %w", err)
 	}
 	return nil

@@ -31,10 +31,12 @@ type world struct {
 	*Release
 	objects   map[string]*object // by kind/name
 	forbidden bool
+	immutable bool // of all Secrets
 
 	nodes   []*vipkvpb.Node
 	leaving map[uint64]time.Time // when the node began to lose its replicas
 	tokens  int
+	created int // credentials
 }
 
 // story runs a test in virtual time, with a running release of so many pods. Zero is an empty namespace.
@@ -78,7 +80,8 @@ func expect(t *testing.T, err error, want string) {
 
 func (w *world) add(path string) *object {
 	_, name, _ := strings.Cut(path, "/")
-	w.objects[path] = &object{Metadata: metadata{Name: name, ResourceVersion: "1"}, Data: map[string][]byte{}}
+	w.objects[path] = &object{Metadata: metadata{Name: name, ResourceVersion: "1",
+		Labels: map[string]string{"app.kubernetes.io/name": "vipkv", "app.kubernetes.io/instance": "kv"}}, Data: map[string][]byte{}}
 	return w.objects[path]
 }
 
@@ -100,11 +103,14 @@ func (w *world) RoundTrip(req *http.Request) (*http.Response, error) {
 	case req.Method == http.MethodPost && w.objects[path+"/"+in.Metadata.Name] != nil:
 		rec.WriteHeader(http.StatusConflict)
 	case req.Method == http.MethodPost:
-		maps.Copy(w.add(path+"/"+in.Metadata.Name).Data, in.Data)
+		stored = w.add(path + "/" + in.Metadata.Name)
+		stored.Metadata.Labels = in.Metadata.Labels
+		maps.Copy(stored.Data, in.Data)
 	case !strings.Contains(path, "/"):
 		var items []*object
 		for _, key := range slices.Sorted(maps.Keys(w.objects)) {
-			if strings.HasPrefix(key, path+"/") {
+			selected := !req.URL.Query().Has("labelSelector") || w.objects[key].Metadata.Labels["app.kubernetes.io/instance"] == "kv"
+			if strings.HasPrefix(key, path+"/") && selected {
 				items = append(items, w.objects[key])
 			}
 		}
@@ -115,8 +121,11 @@ func (w *world) RoundTrip(req *http.Request) (*http.Response, error) {
 		delete(w.objects, path)
 	case req.Method == http.MethodPatch && in.Metadata.ResourceVersion != stored.Metadata.ResourceVersion:
 		rec.WriteHeader(http.StatusConflict)
+	case req.Method == http.MethodPatch && w.immutable:
+		rec.WriteHeader(http.StatusUnprocessableEntity)
 	case req.Method == http.MethodPatch:
 		maps.Copy(stored.Data, in.Data)
+		maps.DeleteFunc(stored.Data, func(_ string, value []byte) bool { return value == nil })
 		stored.Metadata.ResourceVersion += "1"
 	}
 	err := json.NewEncoder(rec).Encode(out)
@@ -149,6 +158,7 @@ func (w *world) CreateJoinToken(_ context.Context, _ uint64, lifetime time.Durat
 func (w *world) CreateLimitedCredential(_ context.Context, _ client.Owner, _ string, limits client.CredentialLimits) (
 	*vipkvpb.CreateCredentialResponse, error,
 ) {
+	w.created++
 	return &vipkvpb.CreateCredentialResponse{Credential: "role " + limits.Role}, nil
 }
 

@@ -21,7 +21,7 @@ type Keyfile struct {
 // or ErrTimeout. After a timeout, the decommissions that it has begun continue.
 func (r *Release) Prepare(ctx context.Context, keyfile Keyfile, wanted Size) error {
 	return r.repeat(ctx, func() error {
-		claims, err := r.list(ctx, "persistentvolumeclaims")
+		claims, err := r.claims(ctx, wanted)
 		if err != nil {
 			return err
 		}
@@ -53,12 +53,21 @@ func (r *Release) ensureSecrets(ctx context.Context, keyfile Keyfile, claims []o
 	if err != nil {
 		return err
 	}
+	undecided := !admin.hasKey(credentialKey) && !admin.hasKey(newClusterKey)
 	switch {
-	case admin == nil && len(claims) > 0:
-		return fmt.Errorf("%w: the volume claim %s exists, but %s", ErrRefused, claims[0].Metadata.Name, r.adminSecretMissing())
-	case keys != nil && len(keys.Data[keyfileKey]) == 0:
+	case undecided && len(claims) > 0:
+		missing := r.credentialMissing()
+		if admin == nil {
+			missing = r.adminSecretMissing()
+		}
+		return fmt.Errorf("%w: the volume claim %s exists, but %s. Only if all volumes are empty, give the Secret %s=yes instead",
+			ErrRefused, claims[0].Metadata.Name, missing, newClusterKey)
+	case admin.hasKey(credentialKey) && len(claims) == 0:
+		return fmt.Errorf("%w: the Secret %s has the credential of a cluster, but the release has no volume claims: "+
+			"bring them back, or for a new cluster, delete that Secret or name another", ErrRefused, r.AdminSecret)
+	case keys != nil && !keys.hasKey(keyfileKey):
 		return fmt.Errorf("%w: the Secret %s has no key %q", ErrRefused, keyfile.Secret, keyfileKey)
-	case keys == nil && (len(claims) > 0 || admin != nil && len(admin.Data[credentialKey]) > 0):
+	case keys == nil && len(claims) > 0:
 		return fmt.Errorf("%w: the release has had a cluster, but the Secret %s is missing: create it from your copy of "+
 			"the keyfile, under the key %q", ErrRefused, keyfile.Secret, keyfileKey)
 	case keys == nil && !keyfile.Create:
@@ -73,15 +82,21 @@ func (r *Release) ensureSecrets(ctx context.Context, keyfile Keyfile, claims []o
 			return err
 		}
 	}
-	if admin == nil {
-		return r.createSecret(ctx, r.AdminSecret, nil)
+	if !undecided {
+		return nil
 	}
-	return nil
+	data := map[string][]byte{newClusterKey: []byte("yes")}
+	if admin == nil {
+		return r.createSecret(ctx, r.AdminSecret, data)
+	}
+	data[backupCredentialKey] = nil // it would be that of an earlier cluster
+	return r.API.setKeys(ctx, admin, data)
 }
 
-// createSecret creates a Secret that Helm does not know, so that no uninstall or rollback deletes it.
+// createSecret creates a Secret that Helm does not know, so that no uninstall or rollback deletes it. It lacks
+// instanceLabel, by which Argo CD would take it for a leftover of the application, and prune it.
 func (r *Release) createSecret(ctx context.Context, name string, data map[string][]byte) error {
-	labels := map[string]string{"app.kubernetes.io/name": "vipkv", "app.kubernetes.io/instance": r.Name}
+	labels := map[string]string{nameLabel: "vipkv"}
 	if err := r.API.call(ctx, http.MethodPost, "secrets", object{Metadata: metadata{Name: name, Labels: labels}, Data: data}, nil); err != nil {
 		return err
 	}

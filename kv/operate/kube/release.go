@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -22,8 +23,12 @@ const (
 	keyfileKey          = "keyfile"
 	credentialKey       = "credential"
 	backupCredentialKey = "backup-credential"
+	newClusterKey       = "new-cluster" // permits the first pod to found a cluster (I1)
 	claimPrefix         = "data-"
 )
+
+// The labels by which the release's objects are found.
+const nameLabel, instanceLabel = "app.kubernetes.io/name", "app.kubernetes.io/instance"
 
 // The pause between two attempts grows from pauseMin to pauseMax, as a twentieth of the time that has passed.
 const pauseMin, pauseMax = 250 * time.Millisecond, 5 * time.Second
@@ -34,7 +39,7 @@ var (
 	// ErrTimeout means that the context ended during a wait. The error that wraps it names what was waited for.
 	ErrTimeout = errors.New("gave up waiting")
 
-	errNotFounded = errors.New("the cluster is not founded yet")
+	errNoCredential = errors.New("the cluster is not founded yet, or the admin Secret has lost its credential")
 )
 
 // Cluster is the part of client.Admin that this package uses.
@@ -90,12 +95,25 @@ func (r *Release) podOf(n *vipkvpb.Node) string {
 	return pod
 }
 
-// list returns the release's pods, statefulsets or persistentvolumeclaims. The pods of jobs have other labels.
+// list returns the release's pods or statefulsets. The pods of jobs have other labels.
 func (r *Release) list(ctx context.Context, kind string) ([]object, error) {
 	var list struct{ Items []object }
-	selector := url.QueryEscape("app.kubernetes.io/name=vipkv,app.kubernetes.io/instance=" + r.Name)
+	selector := url.QueryEscape(nameLabel + "=vipkv," + instanceLabel + "=" + r.Name)
 	err := r.API.call(ctx, http.MethodGet, kind+"?labelSelector="+selector, nil, &list)
 	return list.Items, err
+}
+
+// claims returns the volume claims with the release's labels, and those that its StatefulSets would adopt by their names.
+// A claim that a user has made for an existing volume has no labels.
+func (r *Release) claims(ctx context.Context, wanted Size) ([]object, error) {
+	var list struct{ Items []object }
+	err := r.API.call(ctx, http.MethodGet, "persistentvolumeclaims", nil, &list)
+	return slices.DeleteFunc(list.Items, func(claim object) bool {
+		pod, named := strings.CutPrefix(claim.Metadata.Name, claimPrefix)
+		set, _ := splitPod(pod)
+		labels := claim.Metadata.Labels
+		return (!named || wanted[set] == 0) && (labels[nameLabel] != "vipkv" || labels[instanceLabel] != r.Name)
+	}), err
 }
 
 // size returns the size that the StatefulSets ask for now.
@@ -111,7 +129,7 @@ func (r *Release) size(ctx context.Context) (Size, error) {
 }
 
 // connect returns the admin Secret, and a client with its credential. If the Secret has none, connect returns the Secret
-// and errNotFounded.
+// and errNoCredential.
 func (r *Release) connect(ctx context.Context) (*object, Cluster, error) {
 	secret, err := r.API.secret(ctx, r.AdminSecret)
 	if err != nil {
@@ -122,7 +140,7 @@ func (r *Release) connect(ctx context.Context) (*object, Cluster, error) {
 	}
 	credential := strings.TrimSpace(string(secret.Data[credentialKey]))
 	if credential == "" {
-		return secret, nil, errNotFounded
+		return secret, nil, errNoCredential
 	}
 	cluster, err := r.Connect(ctx, credential)
 	return secret, cluster, err
@@ -131,6 +149,10 @@ func (r *Release) connect(ctx context.Context) (*object, Cluster, error) {
 func (r *Release) adminSecretMissing() string {
 	return fmt.Sprintf("the Secret %s is missing: create it with an admin credential of the cluster under the key %q",
 		r.AdminSecret, credentialKey)
+}
+
+func (r *Release) credentialMissing() string {
+	return fmt.Sprintf("the Secret %s has no %q: put an admin credential of the cluster there", r.AdminSecret, credentialKey)
 }
 
 // repeat calls attempt until it succeeds, fails with ErrRefused, or ctx ends. It logs each new reason to wait.

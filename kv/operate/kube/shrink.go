@@ -58,7 +58,7 @@ func (r *Release) members(
 // decommissions of the other nodes, which an abandoned scale-down has left.
 func (r *Release) vacate(ctx context.Context, wanted Size, pods, claims []object) error {
 	_, cluster, err := r.connect(ctx)
-	if errors.Is(err, errNotFounded) {
+	if errors.Is(err, errNoCredential) {
 		return nil
 	}
 	if err != nil {
@@ -67,7 +67,7 @@ func (r *Release) vacate(ctx context.Context, wanted Size, pods, claims []object
 	if !slices.ContainsFunc(pods, object.ready) { // the change may be what repairs the cluster
 		if extra := surplusClaims(claims, wanted); len(extra) > 0 {
 			return fmt.Errorf("%w: the volume claim %s may hold replicas, and no pod is ready to take them: "+
-				"keep its pod until the cluster runs", ErrRefused, extra[0])
+				"keep its pod until the cluster runs, or delete the claim if it is of no use", ErrRefused, extra[0])
 		}
 		return nil
 	}
@@ -123,13 +123,13 @@ func (r *Release) Finish(ctx context.Context, wanted Size) error {
 		if i := slices.IndexFunc(pods, func(p object) bool { return !wanted.has(p.Metadata.Name) }); i >= 0 {
 			return fmt.Errorf("pod %s has not stopped yet", pods[i].Metadata.Name)
 		}
-		claims, err := r.list(ctx, "persistentvolumeclaims")
+		claims, err := r.claims(ctx, wanted)
 		if err != nil {
 			return err
 		}
 		extra := surplusClaims(claims, wanted)
 		_, cluster, err := r.connect(ctx)
-		if errors.Is(err, errNotFounded) || len(extra) == 0 && !slices.ContainsFunc(pods, object.ready) {
+		if errors.Is(err, errNoCredential) || len(extra) == 0 && !slices.ContainsFunc(pods, object.ready) {
 			return nil
 		}
 		if err != nil {
@@ -139,23 +139,31 @@ func (r *Release) Finish(ctx context.Context, wanted Size) error {
 		if err != nil {
 			return err
 		}
-		return r.discard(ctx, cluster, surplus, extra)
+		for _, claim := range extra {
+			if !slices.ContainsFunc(surplus, func(n *vipkvpb.Node) bool { return claimPrefix+r.podOf(n) == claim }) {
+				r.Logger.Warn("kept a volume claim that belongs to no node of the cluster", "name", claim)
+			}
+		}
+		return r.discard(ctx, cluster, surplus)
 	})
 }
 
-// discard deletes the volume claims and removes the nodes, if all these nodes are empty (I3). The claims go first: a pod
+// discard removes the nodes and deletes their volume claims, if all the nodes are empty (I3). The claims go first: a pod
 // with a new volume replaces a node that is still listed, but a removed node's volume can never start again.
-func (r *Release) discard(ctx context.Context, cluster Cluster, nodes []*vipkvpb.Node, claims []string) error {
+func (r *Release) discard(ctx context.Context, cluster Cluster, nodes []*vipkvpb.Node) error {
 	for _, n := range nodes {
 		if err := decommission(ctx, cluster, n.Id); err != nil {
 			return err
 		}
 	}
-	for _, claim := range claims {
-		if err := r.API.call(ctx, http.MethodDelete, "persistentvolumeclaims/"+claim, nil, nil); err != nil {
+	for _, n := range nodes {
+		claim := claimPrefix + r.podOf(n)
+		switch err := r.API.call(ctx, http.MethodDelete, "persistentvolumeclaims/"+claim, nil, nil); {
+		case err == nil:
+			r.Logger.Info("deleted a volume claim", "name", claim)
+		case !hasStatus(err, http.StatusNotFound):
 			return err
 		}
-		r.Logger.Info("deleted a volume claim", "name", claim)
 	}
 	for _, n := range nodes {
 		if _, err := cluster.RemoveNode(ctx, n.Id); err != nil {

@@ -1,5 +1,6 @@
 {{- define "vipkv.hookRules" -}}
-- {apiGroups: [""], resources: [secrets], resourceNames: [{{ include "vipkv.adminSecret" . }}, {{ include "vipkv.keyfileSecret" . }}], verbs: [get]}
+- {apiGroups: [""], resources: [secrets], resourceNames: [{{ include "vipkv.adminSecret" . | quote }}], verbs: [get, patch]}
+- {apiGroups: [""], resources: [secrets], resourceNames: [{{ include "vipkv.keyfileSecret" . | quote }}], verbs: [get]}
 - {apiGroups: [""], resources: [secrets], verbs: [create]}
 - {apiGroups: [""], resources: [pods], verbs: [list]}
 - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [list, delete]}
