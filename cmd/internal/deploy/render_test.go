@@ -56,11 +56,13 @@ func TestRenderEverything(t *testing.T) {
 	objects := render(t, "-f", "testdata/everything.yaml")
 	for name, wants := range map[string][]string{
 		"StatefulSet/vipkv": {"replicas: 5", "path: /votez", "await-stop", "--wait=580s", "--set=cache-bytes=1073741824", "--listen-api",
-			"kv.example.net", "secretName: own-keyfile", "--admin-secret=own-admin", "name: vault-token", "DoNotSchedule", "storage: 100Gi"},
+			"kv.example.net", "secretName: own-keyfile", "--admin-secret=own-admin", "name: vault-token", "DoNotSchedule", "storage: 100Gi",
+			"sync-options: Prune=false,Delete=false"},
 		"StatefulSet/vipkv-vip":        {"--locality=pool=vip", "--locality=rack=7", "disk: nvme", "storage: 500Gi", "storageClassName: fast"},
 		"PodDisruptionBudget/vipkv":    {"maxUnavailable: 1"},
 		"Service/vipkv":                {"port: 7403", "type: LoadBalancer"},
 		"Role/vipkv":                   {"own-admin"},
+		"Role/vipkv-hooks":             {"own-admin", "own-keyfile", "- patch"},
 		"Job/vipkv-prepare":            {"--pods=vipkv=5,vipkv-vip=3", "--keyfile-secret=own-keyfile"},
 		"Job/vipkv-finish":             {"--pods=vipkv=5,vipkv-vip=3"},
 		"ConfigMap/vipkv-key-services": {"token-file: token"},
@@ -79,6 +81,20 @@ func TestRenderEverything(t *testing.T) {
 	must(t, err)
 	if got, want := strings.Count(objects["PrometheusRule/vipkv"], "alert: "), strings.Count(string(alerts), "alert: "); got != want {
 		t.Errorf("the chart has %d of %d alerts", got, want)
+	}
+}
+
+func TestRenderQuotesNames(t *testing.T) {
+	names := []string{"secrets.keyfile", "secrets.admin", "priorityClassName", "storage.className", "vault.secret",
+		"backup.secret", "backup.prune.secret", "backup.volumeClaim"}
+	objects := render(t, "-f", "testdata/everything.yaml", "--set-string", strings.Join(names, "=12345,")+"=12345")
+	for name, text := range objects {
+		if strings.Contains(text, " 12345\n") {
+			t.Errorf("%s has a number as a name:\n%s", name, text)
+		}
+	}
+	if _, err := try(t, nil, "helm", "template", "on", chart); err == nil || !strings.Contains(err.Error(), "a word of YAML") {
+		t.Errorf("a release named on: %v", err)
 	}
 }
 

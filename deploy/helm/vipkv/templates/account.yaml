@@ -1,5 +1,5 @@
 {{- define "vipkv.nodeRules" -}}
-- {apiGroups: [""], resources: [secrets], resourceNames: [{{ include "vipkv.adminSecret" . }}], verbs: [get, patch]}
+- {apiGroups: [""], resources: [secrets], resourceNames: [{{ include "vipkv.adminSecret" . | quote }}], verbs: [get, patch]}
 - {apiGroups: [""], resources: [pods], verbs: [list]}
 - {apiGroups: [apps], resources: [statefulsets], verbs: [list]}
 {{- end }}

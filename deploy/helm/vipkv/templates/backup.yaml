@@ -42,17 +42,17 @@ spec:
               {{- if eq $name "backup" }}
               env:
                 - name: VIPKV_CREDENTIAL
-                  valueFrom: {secretKeyRef: {name: {{ include "vipkv.adminSecret" $ }}, key: backup-credential}}
+                  valueFrom: {secretKeyRef: {name: {{ include "vipkv.adminSecret" $ | quote }}, key: backup-credential}}
               {{- end }}
               {{- with $job.secret }}
               envFrom:
-                - secretRef: {name: {{ . }}}
+                - secretRef: {name: {{ quote . }}}
               {{- end }}
               resources: {{ toJson $b.resources }}
           {{- with $b.volumeClaim }}
               volumeMounts:
                 - {name: backups, mountPath: /backups}
           volumes:
-            - {name: backups, persistentVolumeClaim: {claimName: {{ . }}}}
+            - {name: backups, persistentVolumeClaim: {claimName: {{ quote . }}}}
           {{- end }}
 {{- end }}

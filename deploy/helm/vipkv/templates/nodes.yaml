@@ -4,6 +4,9 @@
 {{- if not (regexMatch "^[a-z][a-z0-9-]{0,38}$" $release) }}
 {{- fail "the release's name must begin with a letter, and have at most 39 letters, digits and hyphens" }}
 {{- end }}
+{{- if has $release (list "y" "n" "yes" "no" "on" "off" "true" "false" "null") }}
+{{- fail "the release's name must not be a word of YAML, such as on or no" }}
+{{- end }}
 
 {{- /* The pods outside all pools are the pool without a name. */}}
 {{- range $pool, $own := merge (dict "" (dict "replicas" $v.replicas)) $v.pools }}
@@ -167,9 +170,9 @@ spec:
         - {name: tmp, emptyDir: {sizeLimit: 256Mi}}
         # 288 is the mode 0440.
         - name: keyfile
-          secret: {secretName: {{ include "vipkv.keyfileSecret" $ }}, defaultMode: 288}
+          secret: {secretName: {{ include "vipkv.keyfileSecret" $ | quote }}, defaultMode: 288}
         - name: admin
-          secret: {secretName: {{ include "vipkv.adminSecret" $ }}, defaultMode: 288, optional: true}
+          secret: {secretName: {{ include "vipkv.adminSecret" $ | quote }}, defaultMode: 288, optional: true}
         {{- if $v.vault.services }}
         - name: vault
           projected:
@@ -177,7 +180,7 @@ spec:
             sources:
               - configMap: {name: {{ $release }}-key-services}
               {{- with $v.vault.secret }}
-              - secret: {name: {{ . }}, optional: true}
+              - secret: {name: {{ quote . }}, optional: true}
               {{- end }}
         {{- end }}
         {{- with $v.extraVolumes }}
@@ -186,11 +189,14 @@ spec:
   volumeClaimTemplates:
     - apiVersion: v1
       kind: PersistentVolumeClaim
-      metadata: {name: data}
+      metadata:
+        name: data
+        # The claims get the label app.kubernetes.io/instance, by which Argo CD may take them for leftovers.
+        annotations: {argocd.argoproj.io/sync-options: "Prune=false,Delete=false"}
       spec:
         accessModes: [ReadWriteOnce]
         {{- with $p.storage.className }}
-        storageClassName: {{ . }}
+        storageClassName: {{ quote . }}
         {{- end }}
         resources:
           requests: {storage: {{ $p.storage.size }}}
