@@ -92,7 +92,8 @@ func (f *follower) start(ctx context.Context) (*activeWatch, error) {
 		return nil, err
 	}
 	f.c.follows = false
-	return f.c.startWatch(ctx, Target{message: &vipkvpb.WatchTarget{Kind: &vipkvpb.WatchTarget_Inbox{Inbox: f.user}}}, WatchOptions{})
+	inbox := &vipkvpb.WatchTarget{Kind: &vipkvpb.WatchTarget_Inbox{Inbox: f.user}}
+	return f.c.startWatch(ctx, Target{message: inbox}, WatchOptions{}, f.state.Token)
 }
 
 // endStart ends the turn of start, if the loop has it. It precedes the caller's code, which may take any time.
@@ -168,8 +169,10 @@ func (f *follower) startAtToken(ctx context.Context) error {
 
 func (f *follower) handle(ctx context.Context, b queuedBatch) error {
 	if b.sync {
-		if err := f.catchUp(ctx); err != nil {
-			return err
+		if !b.unchanged || !f.hasExactly(b.conversations) {
+			if err := f.catchUp(ctx); err != nil {
+				return err
+			}
 		}
 		if f.endStart(); f.o.OnLive != nil {
 			f.o.OnLive()
@@ -185,6 +188,14 @@ func (f *follower) handle(ctx context.Context, b queuedBatch) error {
 		f.advance(b.Resolved)
 	}
 	return nil
+}
+
+// hasExactly reports whether the state has these conversations and no others.
+func (f *follower) hasExactly(names [][]byte) bool {
+	return len(names) == len(f.state.Conversations) && !slices.ContainsFunc(names, func(name []byte) bool {
+		_, known := f.state.Conversations[string(name)]
+		return !known
+	})
 }
 
 // advance notes that all changes up to a timestamp have been yielded.

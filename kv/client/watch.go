@@ -195,7 +195,7 @@ func (c *Client) Watch(ctx context.Context, t Target, o WatchOptions) iter.Seq2[
 	return func(yield func(Batch, error) bool) {
 		o := o
 		for begun := false; ; {
-			w, err := c.startWatch(ctx, t, o)
+			w, err := c.startWatch(ctx, t, o, nil)
 			if err == nil {
 				err = w.deliver(ctx, func(b queuedBatch) bool {
 					begun, o.Token = true, b.Token

@@ -68,11 +68,15 @@ type queuedBatch struct {
 	Batch
 	bytes uint32
 	sync  bool // see WatchEvent.sync
+	// unchanged and conversations are those of a WatchEvent with sync.
+	unchanged     bool
+	conversations [][]byte
 }
 
-// startWatch starts a watch on some node, preferably the leader of the target, and waits for its first event.
-func (c *Client) startWatch(ctx context.Context, t Target, o WatchOptions) (w *activeWatch, err error) {
-	if n := len(o.Token) + gproto.Size(t.message); n > 20<<10 { // it would end the stream of other watches
+// startWatch starts a watch on some node, preferably the leader of the target, and waits for its first event. since is
+// WatchStart.since.
+func (c *Client) startWatch(ctx context.Context, t Target, o WatchOptions, since []byte) (w *activeWatch, err error) {
+	if n := len(o.Token) + len(since) + gproto.Size(t.message); n > 20<<10 { // it would end the stream of other watches
 		return nil, rpcerr.TooLarge("target and token", n, 20<<10)
 	}
 	if !utf8.ValidString(t.message.GetInbox()) { // so would a message that cannot be encoded
@@ -81,7 +85,7 @@ func (c *Client) startWatch(ctx context.Context, t Target, o WatchOptions) (w *a
 	err = c.do(ctx, call{name: "watch", key: t.routingKey,
 		invoke: func(ctx context.Context, conn connection, _ ...grpc.CallOption) error {
 			w = c.pool.watches.start(ctx, watchRoute{conn, c.opts.Credential}, &vipkvpb.WatchStart{Target: t.message, Token: o.Token,
-				InitialState: o.InitialState, KeysOnly: o.KeysOnly, WindowBytes: watchWindowBytes})
+				Since: since, InitialState: o.InitialState, KeysOnly: o.KeysOnly, WindowBytes: watchWindowBytes})
 			err := w.awaitFirst(ctx)
 			if err != nil {
 				w.stop()
@@ -168,7 +172,7 @@ func (s *watchStream) send(ctx context.Context, stream vipkvpb.Watch_SubscribeCl
 
 func (s *watchStream) dispatch(events []*vipkvpb.WatchEvent) {
 	for _, e := range events {
-		b := queuedBatch{Batch{Changes: changesOf(e.Changes), Token: e.Token, Resolved: e.Resolved}, e.Bytes, e.Sync}
+		b := queuedBatch{Batch{Changes: changesOf(e.Changes), Token: e.Token, Resolved: e.Resolved}, e.Bytes, e.Sync, e.Unchanged, e.Conversations}
 		s.all.mu.Lock()
 		for _, id := range e.Ids {
 			w := s.watches[id]

@@ -19,7 +19,7 @@ import (
 // NewOnline returns the value for Watches.Online.
 func (g *Gateway) NewOnline(hub *watch.Hub, metrics prometheus.Registerer) *online.Service {
 	return online.New(online.Config{Now: g.cfg.Commits.Begin, ClusterVersion: g.cfg.ClusterVersion, Registerer: metrics,
-		Conversations: func(ctx context.Context, t proto.TenantID, user string) ([]*vipkvpb.Conversation, error) {
+		Conversations: func(ctx context.Context, t proto.TenantID, user string) ([]*vipkvpb.Conversation, proto.Timestamp, error) {
 			return g.conversationsOf(t).Conversations(ctx, user)
 		},
 		Watch: func(ctx context.Context, t proto.TenantID, b watch.Budget) (online.Changes, online.Tokens, error) {
@@ -31,8 +31,19 @@ func (g *Gateway) NewOnline(hub *watch.Hub, metrics prometheus.Registerer) *onli
 			if err != nil {
 				return nil, nil, err
 			}
-			return changes, func(user string, at proto.Timestamp) []byte { return conversation.SyncToken(origin, user, at) }, nil
+			return changes, syncTokens(origin), nil
 		}})
+}
+
+// syncTokens implements online.Tokens.
+type syncTokens watch.Origin
+
+func (o syncTokens) Of(user string, at proto.Timestamp) []byte {
+	return conversation.SyncToken(watch.Origin(o), user, at)
+}
+
+func (o syncTokens) At(user string, token []byte) proto.Timestamp {
+	return conversation.SyncedAt(watch.Origin(o), user, token)
 }
 
 func isInbox(start *vipkvpb.WatchStart) bool {

@@ -2,7 +2,9 @@ package node_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -136,4 +138,35 @@ func TestOnlineUsersSeeWhatTheirRolesAllow(t *testing.T) {
 	ann.expect("[1] append team/a shown now")
 	setRole("gateway", grants("", read))
 	gateway.expect("[1] append team/a shown now", "[1] PermissionDenied") // and no sync while its role stayed the same
+}
+
+func TestOnlineUsersWhoHaveMissedNothingDoNotCatchUp(t *testing.T) {
+	c := newChatter(t, 1)
+	c.join("room", "ann", "bob")
+	c.join("hall", "ann")
+	cl, state := c.admin.WithCredential(c.limited(client.Owner{Tenant: "acme"}, "", 0)), &client.FollowState{}
+	inboxCalls := regexp.MustCompile(`vipkv_gateway_request_seconds_count{code="OK",method="/vipkv.v1.Conversations/Inbox"} \d+`)
+	follow := func(want string, catchesUp bool) {
+		t.Helper()
+		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		defer cancel()
+		before, got := inboxCalls.FindString(c.scrape(1)), ""
+		for u, err := range cl.FollowInbox(ctx, "ann", state, client.FollowOptions{OnLive: cancel}) {
+			if err == nil {
+				got += fmt.Sprint(u.Stream, ":", len(u.Records), ":", u.Left, " ")
+			} else if !errors.Is(err, context.Canceled) {
+				t.Fatal(err)
+			}
+		}
+		if after := inboxCalls.FindString(c.scrape(1)); got != want || (after != before) != catchesUp {
+			t.Fatalf("got %q, want %q; the calls went from %q to %q", got, want, before, after)
+		}
+	}
+	follow("hall:1:false room:1:false ", true)
+	follow("", false)
+	c.post("room", "bob", "hello")
+	follow("room:1:false ", true)
+	follow("", false)
+	c.leave("hall", "ann")
+	follow("hall:0:true ", true)
 }

@@ -18,6 +18,9 @@
 //	I2. After a sync, a follower gets exactly the user's changes above follower.from, until it is lost. from is a timestamp
 //	    from after the watch's start, so no body is sent that was redacted by then.
 //	I3. The feed never waits for a client. Followers and queued events are charged to the tenant's budget.
+//	I4. A follower resumes, with its token's timestamp as from, only if its streams have had no change since. The read has
+//	    seen each change that the feed had applied before it began, and touches has those during the load. So all changes
+//	    above from are newer than the watch, as I2 requires, and the feed has yet to apply them.
 //
 // Each feed has a goroutine, and up to loadersMax more while watches start. tenant.mu guards all state of one tenant, and
 // is not held during a read. Service.Close waits for the goroutines.

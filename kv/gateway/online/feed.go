@@ -23,6 +23,7 @@ type feed struct {
 
 	waiting []*follower // for a loader, in order of arrival
 	loaders int
+	touches *touches // nil unless a loader has taken a follower with since, and some loader is still running
 
 	offered []*Session // those with recipients of the change that is being applied
 }
@@ -88,6 +89,7 @@ func (f *feed) follow() error {
 func (f *feed) applyAll(changes []*vipkvpb.Change) {
 	for _, c := range f.hideErased(changes) {
 		f.newest = max(f.newest, proto.Timestamp(c.Version))
+		f.touches.note(c.Key)
 		f.apply(c)
 		for _, s := range f.offered {
 			s.deliver(c)

@@ -31,7 +31,8 @@ func (f *feed) startLoaders() {
 		if w == nil {
 			return
 		}
-		f.spawn(func() { f.load(w) })
+		l := f.beginLoad(w)
+		f.spawn(func() { f.load(l) })
 	}
 }
 
@@ -49,47 +50,73 @@ func (f *feed) dequeue() *follower {
 	return nil
 }
 
-// load reads the conversations of w, and then those of the followers that wait.
-func (f *feed) load(w *follower) {
-	for w != nil {
-		conversations, now, err := f.read(w.user)
+// load is the read of one follower's conversations.
+type load struct {
+	*follower
+	since proto.Timestamp // of WatchStart.since; 0 if there is none, or it is not valid
+	began uint32          // touches.count before the read
+
+	conversations []*vipkvpb.Conversation
+	changed       proto.Timestamp // see Config.Conversations
+	now           proto.Timestamp // above the versions that the read has seen
+}
+
+func (f *feed) beginLoad(w *follower) *load {
+	l := &load{follower: w}
+	if len(w.since) > 0 {
+		if f.touches == nil {
+			f.touches = new(touches)
+		}
+		l.since, l.began, w.since = f.tokens.At(w.user, w.since), f.touches.count, nil
+	}
+	return l
+}
+
+// load carries out l, and then the loads of the followers that wait.
+func (f *feed) load(l *load) {
+	for l != nil {
+		err := f.read(l)
 		if err == nil {
-			err = w.session.reader.Bill(f.ctx, len(conversations))
+			err = l.session.reader.Bill(f.ctx, len(l.conversations))
 		}
 		f.mu.Lock()
-		if err == nil && w.state != ended {
-			err = f.admit(w, conversations, now)
+		if err == nil && l.state != ended {
+			err = f.admit(l)
 		}
-		if err != nil && w.state != ended {
-			f.fail(w, err)
+		if err != nil && l.state != ended {
+			f.fail(l.follower, err)
 		}
-		if w = f.dequeue(); w == nil {
-			f.loaders--
+		l = nil
+		if w := f.dequeue(); w != nil {
+			l = f.beginLoad(w)
+		} else if f.loaders--; f.loaders == 0 {
+			f.touches = nil
 		}
 		f.mu.Unlock()
 	}
 }
 
-// read returns a user's conversations, and a timestamp that is above the versions that it has seen.
-func (f *feed) read(user string) ([]*vipkvpb.Conversation, proto.Timestamp, error) {
+// read sets the results of a load.
+func (f *feed) read(l *load) (err error) {
 	ctx, cancel := context.WithTimeout(f.ctx, loadTimeout)
 	defer cancel()
-	conversations, err := f.cfg.Conversations(ctx, f.id, user)
+	l.conversations, l.changed, err = f.cfg.Conversations(ctx, f.id, l.user)
 	if err != nil && ctx.Err() == nil {
-		return nil, 0, err
+		return err
 	}
-	var now proto.Timestamp
 	if err == nil {
-		now, err = f.cfg.Now(ctx)
+		l.now, err = f.cfg.Now(ctx)
 	}
 	if err != nil { // Unavailable lets the client start again on another node
-		return nil, 0, status.Errorf(codes.Unavailable, "read a user's conversations: %v", err)
+		return status.Errorf(codes.Unavailable, "read a user's conversations: %v", err)
 	}
-	return conversations, now, nil
+	return nil
 }
 
 // admit makes a follower live. For each stream, the later of the read and the feed's changes decides.
-func (f *feed) admit(w *follower, conversations []*vipkvpb.Conversation, now proto.Timestamp) error {
+func (f *feed) admit(l *load) error {
+	w, conversations := l.follower, l.conversations
+	resumption := f.resumption(l) // before w.early changes
 	w.joined = make([]*member, 0, len(conversations))
 	for _, c := range conversations {
 		if w.early[string(c.Stream)].GetVersion() > c.Member.Version {
@@ -108,7 +135,12 @@ func (f *feed) admit(w *follower, conversations []*vipkvpb.Conversation, now pro
 			return err
 		}
 	}
-	w.early, w.from = nil, now
+	if w.early = nil; resumption != nil {
+		w.state, w.from, w.saved = live, l.since, l.since
+		w.session.queue(resumption)
+		return nil
+	}
+	w.from = l.now
 	w.session.sync(w)
 	return nil
 }

@@ -24,6 +24,7 @@ type follower struct {
 	joined  []*member
 	// early has the newest member change of each stream that the feed has applied during the load.
 	early map[string]*vipkvpb.Change
+	since []byte // WatchStart.since, until the load begins
 
 	from      proto.Timestamp // of the last sync (I2)
 	delivered proto.Timestamp // the greatest version sent

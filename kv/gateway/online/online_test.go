@@ -41,10 +41,10 @@ func inWorld(t *testing.T, story func(*world)) {
 			Now: func(context.Context) (proto.Timestamp, error) { return 10, nil },
 			Watch: func(context.Context, proto.TenantID, watch.Budget) (Changes, Tokens, error) {
 				w.watching.Add(1)
-				return source{w}, func(user string, at proto.Timestamp) []byte { return fmt.Append(nil, user, "@", uint64(at)) }, nil
+				return source{w}, tokens{}, nil
 			},
-			Conversations: func(_ context.Context, _ proto.TenantID, user string) ([]*vipkvpb.Conversation, error) {
-				return w.read(user), nil
+			Conversations: func(_ context.Context, _ proto.TenantID, user string) ([]*vipkvpb.Conversation, proto.Timestamp, error) {
+				return w.read(user), 5, nil
 			}})
 		t.Cleanup(func() { // after those of the sessions
 			synctest.Wait()
@@ -55,6 +55,17 @@ func inWorld(t *testing.T, story func(*world)) {
 		})
 		story(w)
 	})
+}
+
+type tokens struct{}
+
+func (tokens) Of(user string, at proto.Timestamp) []byte {
+	return fmt.Append(nil, user, "@", uint64(at))
+}
+
+func (tokens) At(user string, token []byte) (at proto.Timestamp) {
+	_, _ = fmt.Sscanf(string(token), user+"@%d", &at)
+	return at
 }
 
 type source struct{ *world }
@@ -118,6 +129,9 @@ func (c call) take() (events []string) {
 		text := fmt.Sprint(slices.Sorted(slices.Values(e.Ids)), " ", e.Error.GetMessage(), string(e.Token))
 		if e.Sync {
 			text += fmt.Sprint("sync ", e.Resolved)
+		}
+		if e.Unchanged {
+			text += fmt.Sprintf(" unchanged %s", e.Conversations)
 		}
 		for _, change := range e.Changes {
 			text += fmt.Sprintf("%s %d", change.Key, change.Version)

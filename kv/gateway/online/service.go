@@ -18,15 +18,20 @@ type Changes interface {
 	Close()
 }
 
-// Tokens returns the InboxRequest.since of a user who has all changes up to a timestamp.
-type Tokens func(user string, at proto.Timestamp) []byte
+// Tokens converts between timestamps and values of InboxRequest.since.
+type Tokens interface {
+	// Of returns the token of a user who has all changes up to a timestamp.
+	Of(user string, at proto.Timestamp) []byte
+	// At is the inverse of Of. It returns 0 for any other token.
+	At(user string, token []byte) proto.Timestamp
+}
 
 // Config has the dependencies of a Service. All are required.
 type Config struct {
 	// Watch starts to follow all streams of a tenant, as watch.Hub.WatchInOrder does.
 	Watch func(context.Context, proto.TenantID, watch.Budget) (Changes, Tokens, error)
-	// Conversations reads a user's conversations as they are now.
-	Conversations func(ctx context.Context, t proto.TenantID, user string) ([]*vipkvpb.Conversation, error)
+	// Conversations reads a user's conversations as they are now. None of them has changed after the timestamp.
+	Conversations func(ctx context.Context, t proto.TenantID, user string) ([]*vipkvpb.Conversation, proto.Timestamp, error)
 	// Now returns a fresh timestamp.
 	Now            func(context.Context) (proto.Timestamp, error)
 	ClusterVersion version.Source

@@ -113,6 +113,9 @@ func (s *Session) Start(ctx context.Context, start *vipkvpb.WatchStart, user str
 		return context.Canceled
 	}
 	w := &follower{id: start.Id, user: user, session: s, window: int(start.WindowBytes)}
+	if len(start.Since) <= sinceBytesMax {
+		w.since = start.Since
+	}
 	if refusal == nil {
 		refusal = t.budget.AddWatch(w.size())
 	}
@@ -256,7 +259,7 @@ func (s *Session) sendTokens(now time.Time) {
 		}
 		if w.saved < min(w.delivered, f.resolved) && !s.full() {
 			w.saved = f.resolved
-			s.queue(&vipkvpb.WatchEvent{Ids: []uint64{w.id}, Token: f.tokens(w.user, w.saved), Resolved: uint64(w.saved)})
+			s.queue(&vipkvpb.WatchEvent{Ids: []uint64{w.id}, Token: f.tokens.Of(w.user, w.saved), Resolved: uint64(w.saved)})
 		}
 		if w.saved < w.delivered {
 			s.oweToken(w)
@@ -315,5 +318,5 @@ func (s *Session) queue(e *vipkvpb.WatchEvent) {
 }
 
 func sizeOf(e *vipkvpb.WatchEvent) int {
-	return eventBytes + idBytes*len(e.Ids) + len(e.Token) + int(e.Bytes) + 2*len(e.Error.GetMessage())
+	return eventBytes + namesBytes(e.Conversations) + idBytes*len(e.Ids) + len(e.Token) + int(e.Bytes) + 2*len(e.Error.GetMessage())
 }

@@ -764,7 +764,9 @@ type WatchStart struct {
 	KeysOnly     bool                   `protobuf:"varint,5,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
 	// If not 0, the watch pauses once it has sent this many bytes (WatchEvent.bytes) that the client has not given back
 	// with a WatchCredit. A paused watch loses nothing, except that of an inbox; see WatchEvent.sync.
-	WindowBytes   uint32 `protobuf:"varint,6,opt,name=window_bytes,json=windowBytes,proto3" json:"window_bytes,omitempty"`
+	WindowBytes uint32 `protobuf:"varint,6,opt,name=window_bytes,json=windowBytes,proto3" json:"window_bytes,omitempty"`
+	// Only for an inbox: the InboxRequest.since with which the caller would catch up. The first event may then have unchanged.
+	Since         []byte `protobuf:"bytes,7,opt,name=since,proto3" json:"since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -839,6 +841,13 @@ func (x *WatchStart) GetWindowBytes() uint32 {
 		return x.WindowBytes
 	}
 	return 0
+}
+
+func (x *WatchStart) GetSince() []byte {
+	if x != nil {
+		return x.Since
+	}
+	return nil
 }
 
 type WatchCredit struct {
@@ -950,7 +959,11 @@ type WatchEvent struct {
 	// Only for an inbox, in an event without changes: changes at or below resolved may be missing, so catch up with
 	// Conversations.Inbox. The first event has it. It comes again when the node has dropped changes because the window or
 	// the call's queue was full, and when the caller's role has changed.
-	Sync          bool `protobuf:"varint,7,opt,name=sync,proto3" json:"sync,omitempty"`
+	Sync bool `protobuf:"varint,7,opt,name=sync,proto3" json:"sync,omitempty"`
+	// With sync, if the watch has started with since: the user has exactly these conversations, and none of them has changed
+	// since then. A caller that has the same ones need not catch up.
+	Unchanged     bool     `protobuf:"varint,8,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
+	Conversations [][]byte `protobuf:"bytes,9,rep,name=conversations,proto3" json:"conversations,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1032,6 +1045,20 @@ func (x *WatchEvent) GetSync() bool {
 		return x.Sync
 	}
 	return false
+}
+
+func (x *WatchEvent) GetUnchanged() bool {
+	if x != nil {
+		return x.Unchanged
+	}
+	return false
+}
+
+func (x *WatchEvent) GetConversations() [][]byte {
+	if x != nil {
+		return x.Conversations
+	}
+	return nil
 }
 
 // WatchError is the gRPC status with which one watch has ended. After UNAVAILABLE and RESOURCE_EXHAUSTED, start it again.
@@ -1735,7 +1762,7 @@ const file_vipkv_v1_watch_proto_rawDesc = "" +
 	"\x10SubscribeRequest\x12*\n" +
 	"\x05start\x18\x01 \x03(\v2\x14.vipkv.v1.WatchStartR\x05start\x12-\n" +
 	"\x06credit\x18\x02 \x03(\v2\x15.vipkv.v1.WatchCreditR\x06credit\x12\x16\n" +
-	"\x06cancel\x18\x03 \x03(\x04R\x06cancel\"\xc6\x01\n" +
+	"\x06cancel\x18\x03 \x03(\x04R\x06cancel\"\xdc\x01\n" +
 	"\n" +
 	"WatchStart\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12-\n" +
@@ -1743,12 +1770,13 @@ const file_vipkv_v1_watch_proto_rawDesc = "" +
 	"\x05token\x18\x03 \x01(\fR\x05token\x12#\n" +
 	"\rinitial_state\x18\x04 \x01(\bR\finitialState\x12\x1b\n" +
 	"\tkeys_only\x18\x05 \x01(\bR\bkeysOnly\x12!\n" +
-	"\fwindow_bytes\x18\x06 \x01(\rR\vwindowBytes\"3\n" +
+	"\fwindow_bytes\x18\x06 \x01(\rR\vwindowBytes\x12\x14\n" +
+	"\x05since\x18\a \x01(\fR\x05since\"3\n" +
 	"\vWatchCredit\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\rR\x05bytes\"A\n" +
 	"\x11SubscribeResponse\x12,\n" +
-	"\x06events\x18\x01 \x03(\v2\x14.vipkv.v1.WatchEventR\x06events\"\xd2\x01\n" +
+	"\x06events\x18\x01 \x03(\v2\x14.vipkv.v1.WatchEventR\x06events\"\x96\x02\n" +
 	"\n" +
 	"WatchEvent\x12\x10\n" +
 	"\x03ids\x18\x01 \x03(\x04R\x03ids\x12*\n" +
@@ -1757,7 +1785,9 @@ const file_vipkv_v1_watch_proto_rawDesc = "" +
 	"\bresolved\x18\x04 \x01(\x04R\bresolved\x12\x14\n" +
 	"\x05bytes\x18\x05 \x01(\rR\x05bytes\x12*\n" +
 	"\x05error\x18\x06 \x01(\v2\x14.vipkv.v1.WatchErrorR\x05error\x12\x12\n" +
-	"\x04sync\x18\a \x01(\bR\x04sync\"i\n" +
+	"\x04sync\x18\a \x01(\bR\x04sync\x12\x1c\n" +
+	"\tunchanged\x18\b \x01(\bR\tunchanged\x12$\n" +
+	"\rconversations\x18\t \x03(\fR\rconversations\"i\n" +
 	"\n" +
 	"WatchError\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\rR\x04code\x12\x18\n" +

@@ -215,6 +215,25 @@ func (m *WatchEvent) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if len(m.Conversations) > 0 {
+		for iNdEx := len(m.Conversations) - 1; iNdEx >= 0; iNdEx-- {
+			i -= len(m.Conversations[iNdEx])
+			copy(dAtA[i:], m.Conversations[iNdEx])
+			i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Conversations[iNdEx])))
+			i--
+			dAtA[i] = 0x4a
+		}
+	}
+	if m.Unchanged {
+		i--
+		if m.Unchanged {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x40
+	}
 	if m.Sync {
 		i--
 		if m.Sync {
@@ -355,7 +374,7 @@ func (m *WatchEvent) PlainVT() bool {
 
 // If this does not compile, run make proto.
 func _(m *WatchEvent) {
-	_ = &WatchEvent{protoimpl.MessageState{}, m.Ids, m.Changes, m.Token, m.Resolved, m.Bytes, m.Error, m.Sync, nil, 0}
+	_ = &WatchEvent{protoimpl.MessageState{}, m.Ids, m.Changes, m.Token, m.Resolved, m.Bytes, m.Error, m.Sync, m.Unchanged, m.Conversations, nil, 0}
 }
 
 func (m *Change) SizeVT() (n int) {
@@ -455,6 +474,15 @@ func (m *WatchEvent) SizeVT() (n int) {
 	}
 	if m.Sync {
 		n += 2
+	}
+	if m.Unchanged {
+		n += 2
+	}
+	if len(m.Conversations) > 0 {
+		for _, b := range m.Conversations {
+			l = len(b)
+			n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+		}
 	}
 	n += len(m.unknownFields)
 	return n
@@ -1122,6 +1150,58 @@ func (m *WatchEvent) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Sync = bool(v != 0)
+		case 8:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Unchanged", wireType)
+			}
+			var v int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				v |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			m.Unchanged = bool(v != 0)
+		case 9:
+			if wireType != 2 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Conversations", wireType)
+			}
+			var byteLen int
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				byteLen |= int(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+			if byteLen < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			postIndex := iNdEx + byteLen
+			if postIndex < 0 {
+				return protohelpers.ErrInvalidLength
+			}
+			if postIndex > l {
+				return io.ErrUnexpectedEOF
+			}
+			m.Conversations = append(m.Conversations, make([]byte, postIndex-iNdEx))
+			copy(m.Conversations[len(m.Conversations)-1], dAtA[iNdEx:postIndex])
+			iNdEx = postIndex
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
