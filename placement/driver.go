@@ -184,7 +184,9 @@ func (d *Driver) tick() (periodic bool) {
 	}
 	now := d.nowLocked()
 	d.mu.lastTickMs = now
+	awaited := a.awaitedMembers()
 	changed := a.updateStates(now, &d.cfg)
+	d.emitUnheard(awaited, now)
 	for _, m := range changed {
 		d.cfg.Logger.Info("store changed its state", "store", m.store(), "state", m.state.String())
 		d.emitState(m, now)

@@ -32,6 +32,25 @@ func (d *Driver) emitState(m *member, nowMs int64) {
 	}
 }
 
+func (a *activation) awaitedMembers() (awaited []*member) {
+	for _, m := range a.members {
+		if m.awaited {
+			awaited = append(awaited, m)
+		}
+	}
+	return awaited
+}
+
+// emitUnheard reports the members for whose first heartbeat the driver has stopped waiting, such as the node of the
+// previous driver. They were Unreachable from the start, so their state does not change.
+func (d *Driver) emitUnheard(awaited []*member, nowMs int64) {
+	for _, m := range awaited {
+		if !m.awaited && !m.heard && m.state == schedule.Unreachable {
+			d.emitState(m, nowMs)
+		}
+	}
+}
+
 func (d *Driver) emitOperator(e schedule.Event) {
 	about := event.Event{Kind: event.Operator, Range: e.Range}
 	if strings.HasPrefix(e.Text, "timed out") {
