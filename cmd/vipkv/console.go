@@ -8,35 +8,76 @@ import (
 	"runtime"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/kv/operate/console"
 )
 
-const consoleHelp = `Serves the web console of a cluster on this machine until Ctrl-C, and opens it in
-a browser. It needs the admin or a viewer's credential, and changes nothing.
+const consoleHelp = `Serves the web console on this machine until Ctrl-C, and opens it in a browser. It
+changes nothing. The admin or a viewer's credential shows the cluster, and no values.
+A tenant's credential shows that tenant's keys, streams, consumers, quota and usage.
 
   vipkv console
-  vipkv console --context prod --no-open
+  vipkv console --credential @acme.key      # browse a tenant's data
+  vipkv console --browse                    # the cluster, and the data of the context's tenant
+  vipkv console --backups s3://bucket/vipkv # read the recovery windows there
   vipkv console --listen 127.0.0.1:7480     # for ssh -L 7480:127.0.0.1:7480
 
 The link contains a secret, which is new at each start. Whoever has it and can reach the port
-sees what a viewer sees. With --json, the command prints {"console":"LINK"} and opens no browser.`
+sees all pages. With --json, the command prints {"console":"LINK"} and opens no browser.`
+
+// checkConsoleAccess fails unless the cluster accepts the credential as an operator's or a tenant's. A cluster that does
+// not answer is something for the console to show.
+func (a *app) checkConsoleAccess(ctx context.Context, cl *client.Client) error {
+	_, err := cl.Admin().Status(ctx)
+	if status.Code(err) == codes.PermissionDenied {
+		_, err = cl.Access(ctx)
+	}
+	if err == nil {
+		return nil
+	}
+	if code, _ := explain(err); code != exitUnavailable {
+		return err
+	}
+	a.note("the cluster does not answer; the console keeps asking")
+	return nil
+}
+
+// contextTenant returns a client with the tenant's credential of the context, which shares the connections of cl.
+func (a *app) contextTenant(ctx context.Context, cl *client.Client) (*client.Client, error) {
+	a.target.role, a.target.resolved = roleTenant, false
+	credential, err := a.resolveCredential()
+	if err != nil {
+		return nil, err
+	}
+	data := cl.WithCredential(credential)
+	if _, err := data.Access(ctx); credential == "" || status.Code(err) == codes.PermissionDenied {
+		return nil, usagef("give a tenant's credential with --credential instead, or see vipkv context set --help",
+			"--browse needs a context that has a tenant's credential")
+	}
+	return data, nil // its pages show any other error
+}
 
 func newConsole(a *app) *cobra.Command {
 	var listen string
-	var noOpen bool
+	var noOpen, browse bool
+	backups := a.destination()
 	c := &cobra.Command{
-		Use: "console", Short: "Open the web console of a cluster", Long: consoleHelp, Args: argsBetween(0, 0),
+		Use: "console", Short: "Open the web console of a cluster, or of a tenant's data", Long: consoleHelp, Args: argsBetween(0, 0),
 		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
-			// A cluster that does not answer is something for the console to show. A wrong credential is not.
-			if _, err := cl.Admin().Status(c.Context()); err != nil {
-				if code, _ := explain(err); code != exitUnavailable {
-					return err
-				}
-				a.note("the cluster does not answer; the console keeps asking")
+			cfg, err := console.Config{Client: cl, Listen: listen}, a.checkConsoleAccess(c.Context(), cl)
+			if err == nil && browse {
+				cfg.Data, err = a.contextTenant(c.Context(), cl)
 			}
-			server, err := console.New(console.Config{Client: cl, Listen: listen})
+			if err == nil && c.Flags().Changed("backups") {
+				cfg.Backups, err = backups.open(c.Context())
+			}
+			if err != nil {
+				return err
+			}
+			server, err := console.New(cfg)
 			if errors.Is(err, console.ErrNotLoopback) {
 				return usagef("from another machine, use ssh -L or run vipkv console there", "--listen: %v", err)
 			} else if err != nil {
@@ -56,6 +97,8 @@ func newConsole(a *app) *cobra.Command {
 	}
 	c.Flags().StringVar(&listen, "listen", "127.0.0.1:0", "address of the console, on loopback; port 0 chooses a free one")
 	c.Flags().BoolVar(&noOpen, "no-open", false, "only print the link")
+	c.Flags().BoolVar(&browse, "browse", false, "also show the data of the context's tenant")
+	backups.add(c, "backups")
 	return c
 }
 
@@ -84,13 +127,13 @@ func demoStartCommand(dir string, node uint64) string {
 	return fmt.Sprintf("vipkv demo start %s --data %s", number, shellQuote(dir))
 }
 
-// startConsole serves the demo's console until ctx ends, and returns its link.
-func (d *demo) startConsole(ctx context.Context, endpoints []string, admin string) (string, error) {
+// startConsole serves the demo's console, with the data of its tenant, until ctx ends, and returns its link.
+func (d *demo) startConsole(ctx context.Context, endpoints []string, admin, tenant string) (string, error) {
 	cl, err := d.a.openWith(ctx, endpoints, admin, d.a.timeout)
 	if err != nil {
 		return "", err
 	}
-	server, err := console.New(console.Config{Client: cl, StartNode: func(node uint64) (remedy, command string) {
+	server, err := console.New(console.Config{Client: cl, Data: cl.WithCredential(tenant), StartNode: func(node uint64) (remedy, command string) {
 		if remedy = "If it was stopped by `vipkv demo stop`, start it again."; d.restartDelay > 0 {
 			remedy = "The demo restarts a node that has ended. " + remedy
 		} else {

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"encoding/json"
+	"errors"
 	"io"
 	"net/http"
 	"strings"
@@ -15,20 +17,26 @@ func TestTheCommandsOfProblemsExist(t *testing.T) {
 		if p.Reason == "" || p.Remedy == "" || p.Command == "" {
 			t.Errorf("incomplete: %v", p)
 		}
-		line, ours := strings.CutPrefix(p.Command, "vipkv ")
-		if !ours {
-			continue
-		}
-		c, args, err := newRoot(&app{}).Find(strings.Fields(line))
-		if err == nil {
-			err = c.ParseFlags(args)
-		}
-		if err == nil {
-			err = c.ValidateArgs(c.Flags().Args())
-		}
-		if err != nil || c.HasSubCommands() && len(c.Flags().Args()) > 0 {
-			t.Errorf("%s: %q is no command: %v", kind, p.Command, err)
-		}
+		checkCommand(t, string(kind), p.Command)
+	}
+}
+
+// checkCommand checks the subcommand, flags and number of arguments of a line that begins with vipkv.
+func checkCommand(t *testing.T, where, command string) {
+	t.Helper()
+	line, ours := strings.CutPrefix(command, "vipkv ")
+	if !ours {
+		return
+	}
+	c, args, err := newRoot(&app{}).Find(strings.Fields(line))
+	if err == nil {
+		err = c.ParseFlags(args)
+	}
+	if err == nil {
+		err = c.ValidateArgs(c.Flags().Args())
+	}
+	if err != nil || c.HasSubCommands() && len(c.Flags().Args()) > 0 {
+		t.Errorf("%s: %q is no command: %v", where, command, err)
 	}
 }
 
@@ -45,20 +53,65 @@ func checkConsole(t *testing.T, link string) {
 	}
 }
 
+// checkCommandsToCopy checks the commands of the demo's pages.
+func checkCommandsToCopy(t *testing.T, link string) {
+	for _, name := range []string{"node?node=1", "range?range=1", "tenant?tenant=1", "backups", "usage?name=demo", "audit", "quota",
+		"key?key=-k", "stream?stream=log", "stream?stream=room", "record?stream=log&seq=1"} {
+		resp, err := http.Get(link + "pages/" + name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var page struct {
+			Widgets []struct{ Commands []struct{ Command string } }
+		}
+		err, found := errors.Join(json.NewDecoder(resp.Body).Decode(&page), resp.Body.Close()), 0
+		for _, w := range page.Widgets {
+			for _, c := range w.Commands {
+				found++
+				checkCommand(t, name, c.Command)
+			}
+		}
+		if err != nil || found == 0 {
+			t.Errorf("%s has %d commands: %v", name, found, err)
+		}
+	}
+}
+
+// A tenant's credential is refused only once it is revoked.
 func TestTheConsoleRefusesBadAddressesAndATenantsCredential(t *testing.T) {
 	dir := t.TempDir()
 	d := startDemo(t, dir, "--nodes", "1", "--set", "tick-interval=20ms")
+	run := func(credential string, args ...string) string {
+		t.Helper()
+		code, out, errs := vipkv(t, "", append([]string{"-e", d.ready.Endpoints[0], "--credential", credential}, args...)...)
+		if code != exitOK {
+			t.Fatalf("%q: exit %d: %s", args, code, errs)
+		}
+		return out
+	}
+	run(d.ready.Credential, "kv", "put", "--", "-k", "v")
+	run(d.ready.Credential, "stream", "append", "log", "first")
+	run(d.ready.Credential, "conversation", "add", "room", "ada")
+	checkCommandsToCopy(t, d.ready.Console)
+
+	var revoked struct{ Credential string }
+	if err := json.Unmarshal([]byte(run(d.ready.AdminCredential, "tenant", "credential", "create", "demo", "--json")), &revoked); err != nil {
+		t.Fatal(err)
+	}
+	run(d.ready.AdminCredential, "tenant", "credential", "revoke", "demo", strings.Split(revoked.Credential, "_")[1])
 	for _, c := range []struct {
-		credential, listen string
-		want               int
+		credential, flag string
+		want             int
 	}{
-		{d.ready.AdminCredential, ":0", exitUsage},
-		{d.ready.AdminCredential, "7480", exitUsage},
-		{d.ready.Credential, "127.0.0.1:0", exitDenied},
+		{d.ready.AdminCredential, "--listen=:0", exitUsage},
+		{d.ready.AdminCredential, "--listen=7480", exitUsage},
+		{d.ready.AdminCredential, "--browse", exitUsage},
+		{d.ready.AdminCredential, "--backups=ftp://x", exitUsage},
+		{revoked.Credential, "--listen=127.0.0.1:0", exitDenied},
 	} {
-		code, out, errs := vipkv(t, "", "console", "-e", d.ready.Endpoints[0], "--credential", c.credential, "--listen", c.listen)
+		code, out, errs := vipkv(t, "", "console", "-e", d.ready.Endpoints[0], "--credential", c.credential, c.flag)
 		if code != c.want || out != "" {
-			t.Errorf("--listen %s: exit %d, want %d: %s%s", c.listen, code, c.want, out, errs)
+			t.Errorf("%s: exit %d, want %d: %s%s", c.flag, code, c.want, out, errs)
 		}
 	}
 }

@@ -296,7 +296,7 @@ func (d *demo) bringUp(ctx context.Context, start func(node int)) error {
 	} else {
 		ready.UpgradeWaits = upgradeWaits(upgrade)
 	}
-	if ready.Console, err = d.startConsole(ctx, endpoints, admin); err != nil {
+	if ready.Console, err = d.startConsole(ctx, endpoints, admin, credential); err != nil {
 		return err
 	}
 	d.saveContext(&ready)

@@ -1,9 +1,11 @@
-// Package console serves the web console: pages that show a cluster to its operators, and change nothing.
+// Package console serves the web console: pages that show a cluster to its operators and a tenant's data to that
+// tenant, and change nothing.
 //
-// The console is a client of the administrative API, and runs on the operator's machine. So nodes need no sign-in, and
+// The console is a client of the public API, and runs on its user's machine. So nodes need no sign-in, and
 // browsers need not trust the cluster's authority. Each page is a list of widgets (widgets.go), which the scripts in
 // web/ fetch as JSON and draw. They set all text as text, never as markup. All browsers share one cache of the
-// cluster's answers (cache.go), so a second tab costs the nodes nothing, and a console without a tab costs nothing.
+// cluster's answers (cache.go), so a second tab costs the nodes nothing, and a console without a tab costs nothing. Values
+// are never cached: each page reads them with the tenant's credential, so the cluster decides what it shows.
 //
 // The console listens on loopback only, where other users of the machine and foreign web pages can reach it. So each
 // path begins with a secret, and a request that names a foreign host is refused.
@@ -25,6 +27,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/vipkv/vipkv/kv/backup/archive"
 	"github.com/vipkv/vipkv/kv/client"
 )
 
@@ -36,8 +39,12 @@ var ErrNotLoopback = errors.New("the console has no TLS, so it listens on loopba
 
 // Config configures a Console.
 type Config struct {
-	// Client has an administrator's or a viewer's credential. Required.
+	// Client has an operator's credential, for the pages of the cluster, or a tenant's, for those of its data. Required.
 	Client *client.Client
+	// Data, if set, has a tenant's credential, and adds the pages of that tenant's data to an operator's.
+	Data *client.Client
+	// Backups, if set, is read for recovery windows. So is each job's directory that exists on this machine.
+	Backups *archive.Archive
 	// Listen is an address on loopback. Default: a free port of 127.0.0.1.
 	Listen string
 	// StartNode, if set, returns how a node that is down is started, in place of the advice for systemd.

@@ -84,8 +84,8 @@ func TestARowOfTheMapMeansTheSameKeysAtAllTimes(t *testing.T) {
 	h := newHeat(&vipkvpb.KeyMapResponse{NowMs: 1_000_001, Columns: []*vipkvpb.KeyMapColumn{
 		{StartMs: 980_000, Keys: []*vipkvpb.KeyLoad{prefix("b/", 5)}},
 		{StartMs: 990_000, Keys: []*vipkvpb.KeyLoad{prefix("a\xff\u202e/", 1), prefix("b/", 7)}},
-	}}, keymap.Scales()[0], names{1: "acme"})
-	if len(h.Rows) != 2 || h.Rows[0].Label != `acme a\xff\xe2\x80\xae/*` || h.Rows[1].Label != "acme b/*" ||
+	}}, keymap.Scales()[0], names{1: "acme"}, measures()[0], query{})
+	if len(h.Rows) != 2 || h.Rows[0].Label != `a\xff\xe2\x80\xae/…` || h.Rows[1].Label != "b/…" || h.Rows[1].Group.Text != "acme" || known(h.Rows[0].Values[27]) ||
 		h.Rows[0].Values[28] != 0 || h.Rows[0].Values[29] != 1 || h.Rows[1].Values[28] != 5 || h.Rows[1].Values[29] != 7 {
 		t.Errorf("map: %+v", h)
 	}
@@ -100,10 +100,10 @@ func TestTheFirstPageWarnsOfBackups(t *testing.T) {
 
 func TestCachedColumnsLoseTheKeysOfADeletedTenant(t *testing.T) {
 	cached := &vipkvpb.KeyMapResponse{NowMs: 1_000_001, Columns: []*vipkvpb.KeyMapColumn{{StartMs: 990_000, Keys: []*vipkvpb.KeyLoad{
-		{First: keys.Plain(1, []byte("kept")), Load: 1}, {First: keys.Plain(2, []byte("secret")), Load: 1},
+		{First: keys.Plain(1, []byte("kept")), PrefixLength: keys.TenantLength + 5, Load: 1}, {First: keys.Plain(2, []byte("secret")), Load: 1},
 		{First: keys.Plain(3, []byte("secret")), Load: 1}}}}}
 	tenants := tenantList{names: names{1: "acme", 2: "globex"}, states: map[uint32]string{2: "deleting"}}
-	h := newHeat(withoutDeleted(cached, tenants), keymap.Scales()[0], tenants.names)
+	h := newHeat(withoutDeleted(cached, tenants), keymap.Scales()[0], tenants.names, measures()[0], query{})
 	if len(h.Rows) != 3 || !strings.Contains(h.Rows[0].Label, "kept") || strings.Contains(h.Rows[1].Label+h.Rows[2].Label, "secret") {
 		t.Errorf("map: %+v", h)
 	}
@@ -116,7 +116,7 @@ func TestTheFirstPageNamesAZoneAtRisk(t *testing.T) {
 	if v := h.verdict(); v.Tone != good || !strings.HasSuffix(v.Sentence, "survives the loss of any node, but not of zone a.") {
 		t.Errorf("the verdict: %+v", v)
 	}
-	if views := new(source).problemViews(h); len(views) != 1 || !strings.Contains(views[0].Text, "zone a") || len(h.otherWarnings()) > 0 {
+	if views := new(source).problemViews(h, tenantList{}); len(views) != 1 || !strings.Contains(views[0].Text, "zone a") || len(h.otherWarnings()) > 0 {
 		t.Errorf("the warnings: %+v", views)
 	}
 }

@@ -45,6 +45,9 @@ func amount(v float64) string {
 func percent(share float64) string { return whole(100*share) + " %" }
 
 func size(v float64) string {
+	if math.IsNaN(v) {
+		return unknown
+	}
 	units := []string{"B", "KiB", "MiB", "GiB", "TiB", "PiB"}
 	for ; v >= 1024 && len(units) > 1; v /= 1024 {
 		units = units[1:]
@@ -99,15 +102,20 @@ func nodeList(ids []uint64) string {
 // errorText says why a call has failed.
 func errorText(err error) string {
 	var refusal interface{ GRPCStatus() *status.Status }
-	switch code := status.Code(err); {
-	case errors.Is(err, context.DeadlineExceeded), code == codes.DeadlineExceeded, code == codes.Unavailable:
+	switch {
+	case unanswered(err):
 		return "the cluster does not answer"
-	case code == codes.Unimplemented:
+	case status.Code(err) == codes.Unimplemented:
 		return "a node's binary is too old for this; see vipkv upgrade status"
 	case errors.As(err, &refusal):
 		return refusal.GRPCStatus().Message()
 	}
 	return err.Error()
+}
+
+func unanswered(err error) bool {
+	code := status.Code(err)
+	return errors.Is(err, context.DeadlineExceeded) || code == codes.DeadlineExceeded || code == codes.Unavailable
 }
 
 // names are the tenants' names, by id.
@@ -122,21 +130,30 @@ func (n names) of(id uint32) string {
 	case id == uint32(keys.InternalTenant):
 		return "(internal)"
 	}
-	return fmt.Sprint("tenant ", id)
+	return fmt.Sprint("tenant #", id)
 }
 
 // key describes a replicated key or a prefix of one, such as "acme cart/17".
 func (n names) key(key []byte) string {
-	tenant := n.of(uint32(keys.TenantOf(key)))
-	_, space, name, err := keys.ParseReplicated(key)
-	if space == keys.SpaceStreams {
-		tenant += " stream"
-		name, _, _ = bytes.Cut(name, []byte{0}) // binary data follows the stream's name
+	parts := []string{n.of(uint32(keys.TenantOf(key)))}
+	kind, name := splitKey(key)
+	if kind == "stream" {
+		parts = append(parts, kind)
 	}
-	if err != nil || len(name) == 0 {
-		return tenant
+	return strings.TrimSuffix(strings.Join(append(parts, name), " "), " ")
+}
+
+// splitKey returns "key" or "stream", and the printable name, for a replicated key or a prefix of one.
+func splitKey(key []byte) (kind, name string) {
+	_, space, rest, err := keys.ParseReplicated(key)
+	if kind = "key"; space == keys.SpaceStreams {
+		kind = "stream"
+		rest, _, _ = bytes.Cut(rest, []byte{0}) // binary data follows the stream's name
 	}
-	return tenant + " " + printable(name)
+	if err != nil {
+		return kind, ""
+	}
+	return kind, printable(rest)
 }
 
 // nameBytesMax is how much of a key or a stream's name a page shows.

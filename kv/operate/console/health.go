@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -24,6 +25,10 @@ type health struct {
 	err      error                   // of the last call
 	problems []*vipkvpb.Problem      // outages first
 	ages     problem.Ages            // of the problems that the console finds itself
+	// downSince has the time of the last answer of each node that does not answer. It outlasts the placement driver.
+	downSince map[uint64]int64
+	members   int // 0: unknown
+	checkedMs int64
 }
 
 func (s *source) health(ctx context.Context) health {
@@ -32,21 +37,63 @@ func (s *source) health(ctx context.Context) health {
 		defer cancel()
 		var own []*vipkvpb.Problem
 		st, err := s.admin.Status(limited)
+		if s.identify(limited, err); s.isTenant.Load() {
+			return health{}, pollInterval, nil
+		}
 		if h.err, h.problems = err, nil; err != nil {
-			own = s.diagnose(ctx, err)
+			own, h.members = s.diagnose(ctx, err)
 		} else {
-			h.status, h.problems = st, st.ProblemDetails
+			h.status, h.problems, h.members = st, st.ProblemDetails, len(st.Nodes)
 			for _, text := range st.Problems[min(len(st.ProblemDetails), len(st.Problems)):] {
 				own = append(own, problem.New(problem.Other, 0, text))
 			}
 		}
 		h.ages.Stamp(time.Now().UnixMilli(), own)
 		h.problems = slices.Concat(h.problems, own)
+		h.dateOutages(time.Now().UnixMilli())
 		slices.SortStableFunc(h.problems, func(a, b *vipkvpb.Problem) int { return cmp.Compare(rank(a), rank(b)) })
 		return h, pollInterval * 3 / 4, nil
 	})
 	h.err = cmp.Or(h.err, err)
 	return h
+}
+
+// identify finds out from the result of Status whose credential the console has. A credential does not show that itself.
+func (s *source) identify(ctx context.Context, statusErr error) {
+	if statusErr == nil {
+		s.isOperator.Store(true)
+	} else if status.Code(statusErr) == codes.PermissionDenied && !s.isOperator.Load() {
+		if _, err := s.cfg.Client.Access(ctx); err == nil {
+			s.isTenant.Store(true)
+		}
+	}
+}
+
+// dateOutages renews downSince, and raises the ages of problems to it. A problem's kind and reporter change during an
+// incident, and with them the age that the cluster gives.
+func (h *health) dateOutages(nowMs int64) {
+	before := h.downSince
+	if nowMs-h.checkedMs > 3*callTimeout.Milliseconds() { // a node may have returned meanwhile
+		before = nil
+	}
+	h.downSince, h.checkedMs = map[uint64]int64{}, nowMs
+	for _, p := range h.problems {
+		switch problem.Kind(p.Kind) {
+		case problem.NodeDown, problem.NodeCutOff, problem.NodeDamaged, problem.NodeGone:
+			h.downSince[p.NodeId] = min(nowMs-p.AgeMs, cmp.Or(before[p.NodeId], nowMs))
+			p.AgeMs = nowMs - h.downSince[p.NodeId]
+		}
+	}
+	for _, p := range h.problems {
+		if kind := problem.Kind(p.Kind); h.quorumLost() && (kind == problem.NoDriver || kind == problem.NoAnswer) {
+			p.AgeMs = max(p.AgeMs, nowMs-slices.Sorted(maps.Values(h.downSince))[(h.members-1)/2])
+		}
+	}
+}
+
+// quorumLost reports whether the cluster has no placement driver, and at least half of its nodes do not answer.
+func (h health) quorumLost() bool {
+	return !h.counted() && h.members > 0 && 2*len(h.downSince) >= h.members
 }
 
 func rank(p *vipkvpb.Problem) int {
@@ -57,20 +104,33 @@ func rank(p *vipkvpb.Problem) int {
 }
 
 // diagnose describes a cluster that gives no status. Endpoints answer a probe even without a quorum.
-func (s *source) diagnose(ctx context.Context, err error) []*vipkvpb.Problem {
-	if code := status.Code(err); code == codes.Unauthenticated || code == codes.PermissionDenied {
-		return []*vipkvpb.Problem{problem.New(problem.Refused, 0, "the cluster refuses the console's credential: "+errorText(err))}
+func (s *source) diagnose(ctx context.Context, err error) (problems []*vipkvpb.Problem, members int) {
+	if refused(err) {
+		return []*vipkvpb.Problem{problem.New(problem.Refused, 0, "the cluster refuses the console's credential: "+errorText(err))}, 0
 	}
-	text := "the cluster gives no status"
+	text, unreached, answering := "the cluster gives no status", map[uint64]bool{}, map[uint64]bool{}
 	for _, e := range s.cfg.Client.Probe(ctx) {
-		switch {
+		switch members, answering[e.Node] = max(members, e.Nodes), true; {
 		case e.Err != nil:
 			text += fmt.Sprintf("; %s does not answer", e.Endpoint)
 		case len(e.Unreached) > 0:
 			text += fmt.Sprintf("; node %d reaches %d of %d nodes", e.Node, e.Nodes-len(e.Unreached), e.Nodes)
 		}
+		for _, id := range e.Unreached {
+			unreached[id] = true
+		}
 	}
-	return []*vipkvpb.Problem{problem.New(problem.NoAnswer, 0, text)}
+	problems = append(problems, problem.New(problem.NoAnswer, 0, text))
+	for _, id := range slices.Sorted(maps.Keys(unreached)) {
+		if !answering[id] {
+			problems = append(problems, problem.New(problem.NodeCutOff, id, fmt.Sprintf("node %d does not answer", id)))
+		}
+	}
+	return problems, members
+}
+
+func refused(err error) bool {
+	return status.Code(err) == codes.Unauthenticated || status.Code(err) == codes.PermissionDenied
 }
 
 // counted reports whether the status has the placement driver's present counts.
@@ -112,10 +172,16 @@ func (h health) verdict() verdict {
 	switch {
 	case n > 0 && h.problems[0].Kind == string(problem.Refused):
 		return verdict{bad, "No access", "The cluster refuses the console's credential.", n}
+	case h.quorumLost():
+		return verdict{bad, "No quorum", fmt.Sprintf("%d of %d nodes do not answer, so the cluster has lost its quorum: calls wait or fail.",
+			len(h.downSince), h.members), n}
 	case h.err != nil:
 		return verdict{bad, "No answer", "The cluster does not answer.", n}
 	case !h.counted():
-		return verdict{bad, "Outage", cause + ", and writes wait for the placement driver.", n}
+		return verdict{bad, "Outage", cause + ", and writes wait until the system range has a quorum and a leader.", n}
+	case st.WithoutQuorum > 0:
+		return verdict{bad, "No quorum", fmt.Sprintf("%s, and %s of %s lack a quorum: they cannot be read or written.",
+			cause, whole(float64(st.WithoutQuorum)), counted(int(st.Ranges), "range")), n}
 	case st.WithoutLeader > 0:
 		return verdict{bad, "Outage", fmt.Sprintf("%s, and %s of %s cannot be read or written.",
 			cause, whole(float64(st.WithoutLeader)), counted(int(st.Ranges), "range")), n}
@@ -139,34 +205,4 @@ func (h health) survives() string {
 func (h health) otherWarnings() []string {
 	ofZones := locality.Warnings(h.status.GetSurvival())
 	return slices.DeleteFunc(slices.Clone(h.status.GetWarnings()), func(text string) bool { return slices.Contains(ofZones, text) })
-}
-
-// problemViews returns the problems and then the warnings.
-func (s *source) problemViews(h health) (views []problemView) {
-	for _, p := range h.problems {
-		v := problemView{Tone: warn, Text: p.Text, Age: age(p.AgeMs), Reason: p.Reason, Remedy: p.Remedy, Command: p.Command}
-		if p.Outage {
-			v.Tone = bad
-		}
-		if p.Command == problem.StartCommand && s.cfg.StartNode != nil {
-			node := p.NodeId
-			if silent := h.silentNodes(); node == 0 && len(silent) > 0 {
-				node = silent[0]
-			}
-			v.Remedy, v.Command = s.cfg.StartNode(node)
-		}
-		views = append(views, v)
-	}
-	if h.err == nil {
-		for _, text := range locality.Warnings(h.status.GetSurvival()) {
-			views = append(views, problemView{Tone: info, Text: text, Reason: "Too few of their working replicas are elsewhere.",
-				Remedy:  "Start the nodes that are down, or add nodes in another zone or region. The replicas then spread by themselves.",
-				Command: "vipkv operator list"})
-		}
-		for _, text := range h.otherWarnings() {
-			views = append(views, problemView{Tone: info, Text: text, Reason: "At 100 % of a quota, the tenant's calls are refused.",
-				Remedy: "Raise the quota, or have the tenant use less.", Command: "vipkv tenant quota set --help"})
-		}
-	}
-	return views
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	callphase "github.com/vipkv/vipkv/proto/phase"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
 )
@@ -38,9 +39,7 @@ func (s *source) latencyPart(ctx context.Context, q query) []widget {
 		total += spent(l)
 	}
 	byPhase := &table{Columns: []string{"Phase", "Meaning", ">Share of the time", ">Mean", ">p50", ">p99", ">p99.9"}, Brief: true}
-	var lines []line
 	for _, l := range phases {
-		lines = append(lines, line{Name: l.Name, Values: l.P99Ms, Colour: "phase-" + l.Name})
 		byPhase.add(append([]cell{text(l.Name), prose(phaseMeaning(l.Name)), bar(spent(l)/total, 1, percent)},
 			summaryCells(l.Window)...)...)
 	}
@@ -51,10 +50,34 @@ func (s *source) latencyPart(ctx context.Context, q query) []widget {
 	const idle = "No tenant has called in this time."
 	return []widget{
 		f.percentiles("Reads", "reads", 6), f.percentiles("Writes", "writes", 6),
-		f.chart("Phases", "99th percentile", "ms", 0, lines...),
+		f.phaseChart(phases),
 		{Title: "Where the time goes", Note: "A busy node times a sample of its calls.", Empty: idle, Table: byPhase},
 		{Title: "Operations", Empty: idle, Table: byOperation},
 	}
+}
+
+// phaseChart stacks the time that a mean call spends in each phase. Not all calls pass through all phases.
+func (f figures) phaseChart(phases []*vipkvpb.LatencySeries) widget {
+	calls := make(points, f.GetPoints())
+	for _, l := range phases {
+		for i, n := range l.PerSecond {
+			calls[i] = max(calls[i], n)
+		}
+	}
+	var lines []line
+	for _, l := range phases {
+		values := make(points, len(l.MeanMs))
+		for i, mean := range l.MeanMs {
+			if !known(mean) {
+				mean = 0
+			}
+			values[i] = mean * l.PerSecond[i] / calls[i] // NaN without calls
+		}
+		lines = append(lines, line{Name: l.Name, Values: values, Colour: "phase-" + l.Name})
+	}
+	w := f.chart("Phases", "the time of a mean call", "ms", 0, lines...)
+	w.Chart.Style = "stacked"
+	return w
 }
 
 func (s *source) slowPart(ctx context.Context, _ query) []widget {
@@ -62,16 +85,19 @@ func (s *source) slowPart(ctx context.Context, _ query) []widget {
 	var err error
 	var tenants names
 	wait.All(wait.Real{}, func() { slow, err = s.slowCalls(ctx) }, func() { tenants = s.names(ctx) })
-	t := newTable("Time", "Tenant", "Operation", "Result", ">Duration", "Phases", ">Node", ">Range", "Hash of the key")
+	t := newTable("Time", "Tenant", "Operation", "Result", ">Duration", "Phases", "Node", "Range", "Hash of the key")
 	for _, c := range slow.GetCalls() {
 		result := badge(c.Code, bad)
 		if c.Code == "OK" {
 			result.Tone = good
 		}
 		t.add(timeCell(c.TimeMs), tenantCell(c.TenantId, tenants.of(c.TenantId)), text(c.Operation), result,
-			number(float64(c.TotalUs)/1000, millis), phasesCell(c.Phases), idCell(c.NodeId), idCell(c.RangeId), keyCell(c.KeyHash))
+			number(float64(c.TotalUs)/1000, millis), phasesCell(c.Phases), nodeCell(c.NodeId), rangeCell(c.RangeId), keyCell(c.KeyHash))
 	}
 	w := widget{Title: "Slow calls", Error: failure(err, slow.GetSilent()...), Empty: "No call was slow.", Table: t}
+	for p := range callphase.Count {
+		w.Legend = append(w.Legend, line{Name: p.String(), Colour: "phase-" + p.String()})
+	}
 	if slow != nil {
 		w.Note = fmt.Sprintf("Calls that took at least %s.", millis(float64(slow.ThresholdUs)/1000))
 	}

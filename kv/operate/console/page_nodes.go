@@ -13,28 +13,30 @@ import (
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
-func (s *source) nodesPart(ctx context.Context, _ query) []widget {
+func (s *source) nodesPart(ctx context.Context, q query) []widget {
 	var h health
 	var top *vipkvpb.TopRangesResponse
 	var topErr error
-	wait.All(wait.Real{}, func() { h = s.health(ctx) }, func() { top, topErr = s.topRanges(ctx) })
+	var f figures
+	wait.All(wait.Real{}, func() { h = s.health(ctx) }, func() { top, topErr = s.topRanges(ctx) },
+		func() { f = newFigures(s.figures(ctx, q.window, 0)) })
 	loads := map[uint64]cell{}
 	for _, n := range top.GetNodes() {
 		loads[n.NodeId] = gauge(n.Load, n.Capacity, amount)
 	}
 	groups := []nodeGroup{}
-	t := newTable(">Node", "State", "Clients", "Labels", ">Leaders", ">Replicas", ">Stored", ">Clock", "Binary")
+	t := newTable("Node", "State", ">Uptime", "Clients", "Labels", ">Leaders", ">Replicas", ">Stored", ">Clock", "Binary")
 	for _, n := range h.status.GetNodes() {
-		card := nodeCard{Name: fmt.Sprint("Node ", n.Id), Address: n.ClientAddress, State: h.nodeState(n)}
+		card := nodeCard{Name: fmt.Sprint("Node ", n.Id), Link: nodeCell(n.Id).Link, Address: n.ClientAddress, State: h.nodeState(n)}
 		var leaders, replicas, used, clock cell
 		if h.counted() {
-			leaders, replicas = number(float64(n.Leaders), whole), number(float64(n.Replicas), whole)
-			card.Facts = counted(int(n.Leaders), "leader") + " · " + counted(int(n.Replicas), "replica")
+			replicas, card.Facts = number(float64(n.Replicas), whole), counted(int(n.Replicas), "replica")
 		}
-		if h.counted() && !h.silent(n) {
-			card.Load, card.Disk = loads[n.Id], gauge(float64(n.DiskBytes-n.DiskFreeBytes), float64(n.DiskBytes), size)
+		if h.reports(n) {
+			leaders, card.Facts = number(float64(n.Leaders), whole), counted(int(n.Leaders), "leader")+" · "+card.Facts
+			card.Load, card.Disk = loads[n.Id], diskCell(n)
 			used = number(float64(n.UsedBytes), size)
-			clock = number(float64(n.ClockOffsetMs), func(ms float64) string { return fmt.Sprintf("%+.0f ms", ms) })
+			clock = clockCell(n)
 		}
 		if n.Id == h.status.PlacementLeaderNode {
 			card.Name += " · driver"
@@ -45,11 +47,7 @@ func (s *source) nodesPart(ctx context.Context, _ query) []widget {
 			i, groups = len(groups), append(groups, nodeGroup{Pool: pool, Zone: zone})
 		}
 		groups[i].Nodes = append(groups[i].Nodes, card)
-		var labels []string
-		for _, key := range slices.Sorted(maps.Keys(n.Locality)) {
-			labels = append(labels, key+"="+n.Locality[key])
-		}
-		t.add(idCell(n.Id), card.State, keyCell(n.ClientAddress), prose(strings.Join(labels, ", ")), leaders, replicas,
+		t.add(nodeCell(n.Id), card.State, h.uptime(n, f), keyCell(n.ClientAddress), prose(labels(n.Locality)), leaders, replicas,
 			used, clock, text(n.Version))
 	}
 	slices.SortFunc(groups, func(a, b nodeGroup) int { return cmp.Or(cmp.Compare(a.Pool, b.Pool), cmp.Compare(a.Zone, b.Zone)) })
@@ -60,6 +58,45 @@ func (s *source) nodesPart(ctx context.Context, _ query) []widget {
 	}
 }
 
+// reports reports whether the status has a node's present figures.
+func (h health) reports(n *vipkvpb.Node) bool {
+	return h.counted() && !h.silent(n) && n.State == vipkvpb.NodeState_NODE_STATE_LIVE
+}
+
+// uptime shows for how long a node has been running, or silent.
+func (h health) uptime(n *vipkvpb.Node, f figures) cell {
+	if since, down := h.downSince[n.Id]; down {
+		return cell{Text: "silent for " + age(h.checkedMs-since), Tone: bad, Value: new(float64(since - h.checkedMs))}
+	}
+	if f.err != nil {
+		return cell{}
+	}
+	return number(1000*f.series("uptime", n.Id).latest(), func(ms float64) string { return age(int64(ms)) })
+}
+
+// diskCell tells the store's own bytes from the others on its disk.
+func diskCell(n *vipkvpb.Node) cell {
+	c := number(float64(n.UsedBytes), size)
+	if total := float64(n.DiskBytes); total > 0 {
+		own, others := float64(n.UsedBytes), max(total-float64(n.DiskFreeBytes)-float64(n.UsedBytes), 0)
+		c.Sub = fmt.Sprintf("%s of other files, %s free", size(others), size(float64(n.DiskFreeBytes)))
+		c.Phases = []phase{{"own", "the store: " + c.Text, max(own/total, 0.01)}, {"other", "other files: " + size(others), others / total}}
+	}
+	return c
+}
+
+func clockCell(n *vipkvpb.Node) cell {
+	return number(float64(n.ClockOffsetMs), func(ms float64) string { return fmt.Sprintf("%+.0f ms", ms) })
+}
+
+func labels(all map[string]string) string {
+	var pairs []string
+	for _, key := range slices.Sorted(maps.Keys(all)) {
+		pairs = append(pairs, key+"="+all[key])
+	}
+	return strings.Join(pairs, ", ")
+}
+
 func poolName(pool string) string { return cmp.Or(pool, "shared") }
 
 func zoneOf(n *vipkvpb.Node) string {
@@ -68,7 +105,7 @@ func zoneOf(n *vipkvpb.Node) string {
 
 func (h health) nodeState(n *vipkvpb.Node) cell {
 	switch {
-	case h.err != nil:
+	case h.err != nil && h.downSince[n.Id] == 0:
 		return badge("unknown", "")
 	case n.State == vipkvpb.NodeState_NODE_STATE_LOST:
 		return badge("lost", bad)

@@ -3,8 +3,9 @@ package console
 import (
 	"context"
 	"fmt"
-	"math"
+	"slices"
 
+	"github.com/vipkv/vipkv/proto/problem"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
 )
@@ -15,10 +16,11 @@ const briefRows = 6
 func (s *source) verdictPart(ctx context.Context, _ query) []widget {
 	var h health
 	var backups *vipkvpb.ListBackupsResponse
-	wait.All(wait.Real{}, func() { h = s.health(ctx) },
+	var tenants tenantList // without it, names are no links
+	wait.All(wait.Real{}, func() { h = s.health(ctx) }, func() { tenants, _ = s.tenants(ctx) },
 		func() { backups, _ = s.backups(ctx) }) // the page of the backups shows the error
 	return []widget{{Title: "Health", Verdict: new(h.verdict()),
-		Problems: append(s.problemViews(h), backupWarnings(backups.GetJobs())...)}}
+		Problems: slices.Concat(s.problemViews(h, tenants), backupWarnings(backups.GetJobs()), uncoveredWarning(backups))}}
 }
 
 func (s *source) tilesPart(ctx context.Context, q query) []widget {
@@ -37,38 +39,69 @@ func (s *source) tilesPart(ctx context.Context, q query) []widget {
 		if len(silent) > 0 {
 			nodes.Sub, nodes.Tone = fmt.Sprint(len(silent), " unreachable"), bad
 		}
+	} else if h.members > 0 {
+		nodes.Value, nodes.Sub, nodes.Tone = fmt.Sprintf("%d / %d", h.members-len(h.downSince), h.members), "answer pings", bad
 	}
 	if h.counted() {
 		ranges.Value, ranges.Sub, ranges.Tone = whole(float64(st.Ranges)), "fully replicated", good
-		if st.WithoutLeader > 0 {
+		if st.WithoutQuorum > 0 {
+			ranges.Sub, ranges.Tone = whole(float64(st.WithoutQuorum))+" without a quorum", bad
+		} else if st.WithoutLeader > 0 {
 			ranges.Sub, ranges.Tone = whole(float64(st.WithoutLeader))+" without a leader", bad
 		} else if st.UnderReplicated > 0 {
 			ranges.Sub, ranges.Tone = whole(float64(st.UnderReplicated))+" under-replicated", warn
 		}
-		if tenants.Value, tenants.Sub = whole(float64(st.Tenants)), "none is near a quota"; len(h.otherWarnings()) > 0 {
+		if !slices.ContainsFunc(h.problems, func(p *vipkvpb.Problem) bool { return p.Kind == string(problem.Unreadable) }) {
+			tenants.Value, tenants.Sub = whole(float64(st.Tenants)), "none is near a quota"
+		}
+		if slices.ContainsFunc(st.Warnings, quotaWarning.MatchString) {
 			tenants.Sub, tenants.Tone = "some are near a quota", warn
 		}
 		var used, free uint64
 		for _, n := range st.Nodes {
-			used, free = used+n.UsedBytes, free+n.DiskFreeBytes
+			if !h.silent(n) {
+				used, free = used+n.UsedBytes, free+n.DiskFreeBytes
+			}
 		}
-		stored.Value, stored.Sub = size(float64(used)), size(float64(free))+" free"
+		if stored.Value, stored.Sub = size(float64(used)), size(float64(free))+" free"; len(h.silentNodes()) > 0 {
+			stored.Sub = "on the live nodes"
+		}
 	}
 	if f.err == nil && h.err == nil {
-		failing := f.series("errors", 0).latest()
-		if calls.Value, calls.Sub = amount(f.series("calls", 0).latest()), "no errors"; failing > 0 {
-			calls.Sub, calls.Tone = amount(failing)+" fail", bad
-		}
-		if users := f.series("online_users", 0).latest(); !math.IsNaN(users) {
+		fillTraffic(f, h.verdict().Tone == bad, &calls, &latency)
+		if users := f.series("online_users", 0).latest(); known(users) {
 			online.Value, online.Sub = whole(users), "follow their inboxes"
-		}
-		all := f.total("all")
-		latency.Value, latency.Sub = millis(points(all.GetP99Ms()).latest()), "median "+millis(points(all.GetP50Ms()).latest())
-		if latency.Value == unknown {
-			latency.Sub = "no calls now"
 		}
 	}
 	return []widget{{Title: "Figures", Tiles: []tile{nodes, ranges, tenants, stored, calls, latency, online}}}
+}
+
+// fillTraffic fills the tiles about calls. A call counts only when it ends, so during an outage, few errors prove nothing.
+func fillTraffic(f figures, outage bool, calls, latency *tile) {
+	failing, waiting := f.series("errors", 0).latest(), f.series("in_progress", 0).latest()
+	calls.Value = amount(f.series("calls", 0).latest())
+	switch {
+	case outage && waiting > 0:
+		calls.Sub, calls.Tone = whole(waiting)+" waiting, "+amount(failing)+" fail", bad
+	case failing > 0:
+		calls.Sub, calls.Tone = amount(failing)+" fail", bad
+	case outage:
+		calls.Sub, calls.Tone = "calls wait or fail", bad
+	case known(failing):
+		calls.Sub = "no errors"
+	}
+	p99, p50 := points(f.total("all").GetP99Ms()), points(f.total("all").GetP50Ms())
+	if outage { // an earlier step would be from before it
+		p99, p50 = p99[max(len(p99)-1, 0):], p50[max(len(p50)-1, 0):]
+	}
+	switch latency.Value = millis(p99.latest()); {
+	case latency.Value != unknown:
+		latency.Sub = "median " + millis(p50.latest())
+	case outage || waiting > 0:
+		latency.Sub = "no call has ended"
+	case known(failing):
+		latency.Sub = "no calls now"
+	}
 }
 
 func (s *source) trafficPart(ctx context.Context, q query) []widget {
@@ -79,15 +112,12 @@ func (s *source) trafficPart(ctx context.Context, q query) []widget {
 			{Name: "writes", Values: writes.GetPerSecond()}}, f.failures()...)...),
 		f.chart("Latency", "99th percentile", "ms", 4,
 			line{Name: "reads", Values: reads.GetP99Ms()}, line{Name: "writes", Values: writes.GetP99Ms()}),
-		f.byNode("CPU", "cores in use", "cores", "cpu"),
+		f.byNode("Calls in progress", "", "count", "in_progress"),
 	}
 }
 
 func (s *source) recentEventsPart(ctx context.Context, _ query) []widget {
-	events, err := s.events(ctx, briefRows)
-	t := eventTable(events)
-	t.Brief = true
-	return []widget{{Title: "Recent events", Width: 8, Error: failure(err), Empty: "Nothing has happened yet.", Table: t}}
+	return []widget{s.eventsWidget(ctx, "Recent events", 8, briefRows, notable)}
 }
 
 func (s *source) busyTenantsPart(ctx context.Context, _ query) []widget {

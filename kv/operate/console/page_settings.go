@@ -5,6 +5,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -25,7 +26,7 @@ func (s *source) settingsPart(ctx context.Context, _ query) []widget {
 			pinned[p.Value] = append(pinned[p.Value], p.Node)
 		}
 		for _, value := range slices.Sorted(maps.Keys(pinned)) {
-			pins = append(pins, value+" on "+nodeList(pinned[value]))
+			pins = append(pins, withUnit(v.Name, value)+" on "+nodeList(pinned[value]))
 		}
 		var state cell
 		switch {
@@ -36,16 +37,25 @@ func (s *source) settingsPart(ctx context.Context, _ query) []widget {
 		case v.Changed:
 			state = badge("changed", info)
 		}
-		all.add(text(v.Name), cell{Text: v.Value, Style: "key", Sub: strings.Join(pins, "; ")}, state, keyCell(v.DefaultValue),
+		all.add(text(v.Name), cell{Text: withUnit(v.Name, v.Value), Style: "key", Sub: strings.Join(pins, "; ")}, state, keyCell(withUnit(v.Name, v.DefaultValue)),
 			text(effects[v.Effect]), prose(v.Help))
 	}
 	history := newTable("Time", "Setting", "Before", "After")
 	for _, c := range slices.Backward(settings.GetHistory()) {
-		history.add(timeCell(c.TimeMs), text(c.Name), keyCell(cmp.Or(c.Before, "(default)")), keyCell(cmp.Or(c.After, "(default)")))
+		history.add(timeCell(c.TimeMs), text(c.Name), keyCell(cmp.Or(withUnit(c.Name, c.Before), "(default)")),
+			keyCell(cmp.Or(withUnit(c.Name, c.After), "(default)")))
 	}
 	return []widget{
 		{Title: "All settings", Note: "Change one with vipkv config set NAME VALUE.", Error: failure(err),
 			Empty: "The settings are not known.", Table: all},
 		{Title: "Changes", Empty: "No setting has been changed.", Table: history},
 	}
+}
+
+// withUnit rounds a size that the cluster gives as a bare number, because it is no multiple of a unit.
+func withUnit(name, value string) string {
+	if n, err := strconv.ParseUint(value, 10, 64); err == nil && (strings.HasSuffix(name, "-bytes") || name == "snapshot-rate") {
+		return size(float64(n))
+	}
+	return value
 }

@@ -3,22 +3,17 @@ package console
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
 )
 
-func tenantCell(id uint32, name string) cell {
-	return cell{Text: name, Link: fmt.Sprint("#/tenants?tenant=", id)}
-}
-
 // tenantChartsPart shows the tenant that the address names, or else all tenants together.
 func (s *source) tenantChartsPart(ctx context.Context, q query) []widget {
-	f, whose := newFigures(s.figures(ctx, q.window, q.tenant)), " of all tenants"
-	if q.tenant != 0 {
-		whose = " of " + s.names(ctx).of(q.tenant)
+	f, whose := newFigures(s.figures(ctx, q.window, q.tenant())), " of all tenants"
+	if q.tenant() != 0 {
+		whose = " of " + s.names(ctx).of(q.tenant())
 	}
 	return []widget{
 		f.chart("Calls"+whose, "per second", "1/s", 6, append([]line{{Name: "calls", Values: f.series("calls", 0)}}, f.failures()...)...),

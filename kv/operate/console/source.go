@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/vipkv/vipkv/kv/activity/keymap"
@@ -20,6 +21,10 @@ const (
 	listPerTenant = 5 * time.Millisecond
 	// rowsMax is the most ranges, events and slow operations that a page lists.
 	rowsMax = 500
+	// eventsMax is how many of the newest events the pages choose from, and eventsPage how many one call reads.
+	eventsMax, eventsPage = 5000, 1000
+	// rangesMax is how many ranges the pages choose from.
+	rangesMax = 50_000
 )
 
 // source reads the cluster for the pages. The values that its methods return are shared, and must not be changed.
@@ -27,6 +32,9 @@ type source struct {
 	cfg   Config
 	admin *client.Admin
 	cache cache
+	// The credential of Config.Client is known to be an operator's, or a tenant's, once the cluster has answered.
+	isOperator, isTenant atomic.Bool
+	ownTenant            atomic.Pointer[string] // the name in the last answer of access
 }
 
 func newSource(cfg Config) *source {
@@ -37,8 +45,7 @@ func newSource(cfg Config) *source {
 func (s *source) figures(ctx context.Context, window time.Duration, tenant uint32) (*vipkvpb.GetFiguresResponse, error) {
 	return fetch(ctx, &s.cache, fmt.Sprint("figures ", window, tenant), every(max(figuresInterval, window/360),
 		func(ctx context.Context) (*vipkvpb.GetFiguresResponse, error) {
-			return s.admin.Figures(ctx, &vipkvpb.GetFiguresRequest{WindowMs: window.Milliseconds(), ByNode: tenant == 0,
-				TenantId: tenant})
+			return s.admin.Figures(ctx, &vipkvpb.GetFiguresRequest{WindowMs: window.Milliseconds(), ByNode: true, TenantId: tenant})
 		}))
 }
 
@@ -86,17 +93,48 @@ func (s *source) topTenants(ctx context.Context) ([]*vipkvpb.TenantUse, error) {
 }
 
 // events returns the newest events, the newest first. It reads only those that it does not have yet.
-func (s *source) events(ctx context.Context, limit int) ([]*vipkvpb.ClusterEvent, error) {
-	return fetch(ctx, &s.cache, fmt.Sprint("events ", limit),
-		func(ctx context.Context, known []*vipkvpb.ClusterEvent) ([]*vipkvpb.ClusterEvent, time.Duration, error) {
-			req := &vipkvpb.ListEventsRequest{Reverse: true, Limit: uint32(limit)}
-			if len(known) > 0 {
-				req.AfterSeq = known[0].Seq
+func (s *source) events(ctx context.Context) ([]*vipkvpb.ClusterEvent, error) {
+	return fetch(ctx, &s.cache, "events",
+		func(ctx context.Context, old []*vipkvpb.ClusterEvent) (all []*vipkvpb.ClusterEvent, _ time.Duration, _ error) {
+			req := &vipkvpb.ListEventsRequest{Reverse: true, Limit: eventsPage}
+			if len(old) > 0 {
+				req.AfterSeq = old[0].Seq
 			}
-			page, err := s.admin.ListEvents(ctx, req)
-			all := slices.Concat(page.GetEvents(), known)
-			return all[:min(len(all), limit)], pollInterval, err
+			for more := true; more && len(all) < eventsMax; {
+				page, err := s.admin.ListEvents(ctx, req)
+				if err != nil {
+					return nil, pollInterval, err
+				}
+				all, more, req.BeforeSeq = append(all, page.Events...), page.More, page.Position
+			}
+			all = append(all, old...)
+			return all[:min(len(all), eventsMax)], pollInterval, nil
 		})
+}
+
+// ranges returns the first ranges in the order of their keys. Like the list of tenants, a long one lasts longer.
+func (s *source) ranges(ctx context.Context) ([]*vipkvpb.RangeInfo, error) {
+	return fetch(ctx, &s.cache, "ranges", func(ctx context.Context, _ []*vipkvpb.RangeInfo) (all []*vipkvpb.RangeInfo, _ time.Duration, _ error) {
+		for after := []byte(nil); ; {
+			page, next, err := s.admin.ListRanges(ctx, after, 5000)
+			if all, after = append(all, page...), next; err != nil || len(next) == 0 || len(all) >= rangesMax {
+				return all, pollInterval + time.Duration(len(all))*time.Millisecond, err
+			}
+		}
+	})
+}
+
+// tenantRecords returns all tenants with their times and key domains.
+func (s *source) tenantRecords(ctx context.Context) ([]*vipkvpb.Tenant, error) {
+	return fetch(ctx, &s.cache, "tenant records", func(ctx context.Context, _ []*vipkvpb.Tenant) ([]*vipkvpb.Tenant, time.Duration, error) {
+		all, err := s.admin.ListTenants(ctx)
+		return all, figuresInterval + time.Duration(len(all))*listPerTenant, err
+	})
+}
+
+// about caches the answer of a call about one tenant.
+func about[T any](ctx context.Context, s *source, what, tenant string, call func(context.Context, string) (T, error)) (T, error) {
+	return fetch(ctx, &s.cache, what+" of "+tenant, every(figuresInterval, func(ctx context.Context) (T, error) { return call(ctx, tenant) }))
 }
 
 // keyMap returns the columns of a scale. It reads only the newest one that it has, which may have changed, and later ones.
@@ -120,12 +158,13 @@ func (s *source) keyMap(ctx context.Context, scale keymap.Scale) (*vipkvpb.KeyMa
 type tenantList struct {
 	all    []*vipkvpb.TenantUse
 	names  names
+	ids    map[string]uint32
 	states map[uint32]string // of those that are not active
 }
 
 func (s *source) tenants(ctx context.Context) (tenantList, error) {
 	return fetch(ctx, &s.cache, "tenants", func(ctx context.Context, _ tenantList) (tenantList, time.Duration, error) {
-		list := tenantList{names: names{}, states: map[uint32]string{}}
+		list := tenantList{names: names{}, ids: map[string]uint32{}, states: map[uint32]string{}}
 		for req := (&vipkvpb.ListTenantUseRequest{Limit: 2500}); ; {
 			page, err := s.admin.ListTenantUse(ctx, req)
 			if err != nil {
@@ -133,6 +172,7 @@ func (s *source) tenants(ctx context.Context) (tenantList, error) {
 			}
 			for _, t := range page.Tenants {
 				list.all, list.names[t.TenantId], req.AfterId = append(list.all, t), t.Tenant, t.TenantId
+				list.ids[t.Tenant] = t.TenantId
 			}
 			for id, phase := range page.Phases {
 				list.states[id] = proto.Word(phase)

@@ -27,7 +27,15 @@ type widget struct {
 	Note  string `json:"note,omitempty"`
 	Width int    `json:"width,omitempty"` // in twelfths of the page; 0: all
 	Error string `json:"error,omitempty"` // why its figures are old or missing
+	Stale bool   `json:"stale,omitempty"` // the cluster has not answered; set by liftErrors
+	Keep  bool   `json:"keep,omitempty"`  // it has no content now, and the browser keeps what it shows
 	Empty string `json:"empty,omitempty"` // shown if it has no rows or points
+
+	Search *search  `json:"search,omitempty"` // in the header, as are the tabs
+	Tabs   []choice `json:"tabs,omitempty"`
+	Chips  []choice `json:"chips,omitempty"`  // above the content
+	Turn   []choice `json:"turn,omitempty"`   // below it: links to other pages of the content
+	Legend []line   `json:"legend,omitempty"` // the meaning of colours; without values
 
 	Verdict  *verdict      `json:"verdict,omitempty"`
 	Problems []problemView `json:"problems,omitempty"` // with Verdict
@@ -36,15 +44,57 @@ type widget struct {
 	Table    *table        `json:"table,omitempty"`
 	Heat     *heat         `json:"heat,omitempty"`
 	Groups   []nodeGroup   `json:"groups,omitzero"`
+	Facts    []fact        `json:"facts,omitzero"`
+	Commands []command     `json:"commands,omitzero"`
+	Code     []string      `json:"code,omitzero"` // lines
+	Messages []message     `json:"messages,omitzero"`
+}
+
+// choice is a link to a page of the console.
+type choice struct {
+	Text   string `json:"text"`
+	Link   string `json:"link"`
+	Chosen bool   `json:"chosen,omitempty"`
+}
+
+// search is a field whose text is appended to a link.
+type search struct {
+	Label string `json:"label"`
+	Value string `json:"value"`
+	Link  string `json:"link"`
+}
+
+type fact struct {
+	Label string `json:"label"`
+	Value cell   `json:"value"`
+}
+
+// command is a change that the user can make at a terminal.
+type command struct {
+	Text    string `json:"text"`
+	Command string `json:"command"`
+}
+
+// message is a record of a stream.
+type message struct {
+	Seq    string   `json:"seq"`
+	Link   string   `json:"link"`
+	Sender string   `json:"sender"`
+	User   string   `json:"user,omitempty"` // the id, if Sender is another name
+	TimeMs int64    `json:"timeMs"`
+	Lines  []string `json:"lines"`
+	Raw    bool     `json:"raw,omitempty"`  // the lines are the whole body, and no text of a chat
+	Mark   string   `json:"mark,omitempty"` // edited or redacted
 }
 
 type problemView struct {
-	Tone    tone   `json:"tone"`
-	Text    string `json:"text"`
-	Age     string `json:"age,omitempty"`
-	Reason  string `json:"reason"`
-	Remedy  string `json:"remedy"`
-	Command string `json:"command"`
+	Tone    tone     `json:"tone"`
+	Text    string   `json:"text"`
+	Age     string   `json:"age,omitempty"`
+	Reason  string   `json:"reason"`
+	Remedy  string   `json:"remedy"`
+	Command string   `json:"command"`
+	Links   []choice `json:"links,omitempty"`
 }
 
 type tile struct {
@@ -52,7 +102,7 @@ type tile struct {
 	Value string `json:"value"`
 	Sub   string `json:"sub"`
 	Tone  tone   `json:"tone,omitempty"`
-	Link  string `json:"link"`
+	Link  string `json:"link,omitempty"`
 }
 
 type chart struct {
@@ -60,6 +110,15 @@ type chart struct {
 	StartMs int64  `json:"startMs"`
 	StepMs  int64  `json:"stepMs"`
 	Lines   []line `json:"lines"`
+	Style   string `json:"style,omitempty"` // stacked or bars; default: lines
+	Gaps    []gap  `json:"gaps,omitempty"`
+}
+
+// gap is a time for which the figures of some node are missing.
+type gap struct {
+	FromMs int64  `json:"fromMs"`
+	ToMs   int64  `json:"toMs"`
+	Text   string `json:"text"`
 }
 
 type line struct {
@@ -95,12 +154,13 @@ func (t *table) add(cells ...cell) { t.Rows = append(t.Rows, cells) }
 type cell struct {
 	Text   string   `json:"text,omitempty"`
 	Value  *float64 `json:"value,omitempty"` // sorts the column in place of Text
-	Style  string   `json:"style,omitempty"` // badge, key, time (Value is one), prose or bar
+	Style  string   `json:"style,omitempty"` // badge, key, value (one line), time (Value is one), prose or bar
 	Tone   tone     `json:"tone,omitempty"`
 	Share  float64  `json:"share,omitempty"` // the length of a bar, from 0 to 1
 	Sub    string   `json:"sub,omitempty"`
 	Link   string   `json:"link,omitempty"`
 	Phases []phase  `json:"phases,omitempty"`
+	Parts  []cell   `json:"parts,omitempty"` // in place of Text: several cells in a row
 }
 
 // phase is a part of a stacked bar.
@@ -121,14 +181,6 @@ func number(v float64, format func(float64) string) cell {
 		return cell{}
 	}
 	return cell{Text: format(v), Value: &v}
-}
-
-// idCell shows the id of a node or a range, or nothing for 0.
-func idCell(id uint64) cell {
-	if id == 0 {
-		return cell{}
-	}
-	return cell{Text: fmt.Sprint(id), Value: new(float64(id))}
 }
 
 func timeCell(ms int64) cell {
@@ -166,11 +218,15 @@ func gauge(v, limit float64, format func(float64) string) cell {
 type heat struct {
 	StartMs int64     `json:"startMs"`
 	StepMs  int64     `json:"stepMs"`
+	Unit    string    `json:"unit"`
 	Rows    []heatRow `json:"rows,omitempty"`
 }
 
 type heatRow struct {
+	tenant uint32
+	Group  choice `json:"group"` // its tenant
 	Label  string `json:"label"`
+	Link   string `json:"link,omitempty"`
 	Values points `json:"values"`
 }
 
@@ -183,6 +239,7 @@ type nodeGroup struct {
 
 type nodeCard struct {
 	Name    string `json:"name"`
+	Link    string `json:"link"`
 	Address string `json:"address"`
 	State   cell   `json:"state"`
 	Facts   string `json:"facts"`
@@ -190,10 +247,12 @@ type nodeCard struct {
 	Disk    cell   `json:"disk"`
 }
 
+const stalePrefix = "Not up to date: "
+
 // failure returns a widget's Error. It names the nodes whose figures are missing.
 func failure(err error, silent ...*vipkvpb.SilentNode) string {
 	if err != nil {
-		return "Not up to date: " + errorText(err)
+		return stalePrefix + errorText(err)
 	}
 	var ids []uint64
 	for _, n := range silent {
@@ -202,5 +261,5 @@ func failure(err error, silent ...*vipkvpb.SilentNode) string {
 	if len(ids) == 0 {
 		return ""
 	}
-	return "No metrics from " + nodeList(ids)
+	return "No current figures from " + nodeList(ids) + "."
 }

@@ -1,6 +1,6 @@
 /** @import {Chart, Line, View} from "./types.js" */
 import { colour, el, fill } from "./dom.js";
-import { formatMinute, formatTime, formatValue } from "./format.js";
+import { formatTick, formatTime, formatValue, tickSteps } from "./format.js";
 
 const height = 170;
 
@@ -30,17 +30,29 @@ export function chartView(root) {
       const mark = el("i");
       mark.style.background = colourOf(i);
       const value = at === undefined ? line.values.slice(-3).findLast((v) => v !== null) : line.values[at];
-      return el("span", "", mark, line.name, el("b", "", formatValue(value, chart.unit)));
+      return el("span", "", mark, chart.style === "bars" && at !== undefined ? "in the hour" : line.name, el("b", "", formatValue(value, chart.unit)));
     });
+    for (const text of new Set(chart.gaps?.map((gap) => gap.text))) items.push(el("span", "gap", el("i"), text));
     if (at !== undefined) items.push(el("span", "when", formatTime(chart.startMs + at * chart.stepMs)));
     fill(legend, items);
+  }
+
+  /** @param {uPlot} u */
+  function drawGaps(u) {
+    u.ctx.save();
+    u.ctx.fillStyle = `${colour("bad")}17`;
+    for (const gap of chart.gaps ?? []) {
+      const [from, to] = [gap.fromMs, gap.toMs].map((ms) => Math.min(Math.max(u.valToPos(ms, "x", true), u.bbox.left), u.bbox.left + u.bbox.width));
+      u.ctx.fillRect(from, u.bbox.top, to - from, u.bbox.height);
+    }
+    u.ctx.restore();
   }
 
   /** @returns {uPlot.Options} */
   function options() {
     const axis = { stroke: colour("muted"), font: `11px ${colour("font")}`, ticks: { show: false } };
-    const logarithmic = chart.unit === "ms"; // or one spike would flatten the rest
-    const minutes = [1, 2, 5, 10, 15, 30, 60, 120, 180].map((m) => m * 60_000);
+    const logarithmic = chart.unit === "ms" && !chart.style; // or one spike would flatten the rest
+    const [stacked, bars] = [chart.style === "stacked", chart.style === "bars"];
     const binary = Array.from({ length: 56 }, (_, i) => 2 ** i);
     return {
       width: area.clientWidth,
@@ -49,9 +61,13 @@ export function chartView(root) {
       padding: [10, 14, 0, 0],
       legend: { show: false },
       cursor: { y: false, drag: { x: false }, sync: { key: "page" } },
-      scales: { y: logarithmic ? { distr: 3, range: decades } : { range: (_u, _min, max) => [0, max > 0 ? max * 1.15 : 1] } },
+      scales: {
+        x: { range: (_u, min, max) => [min, bars ? max + chart.stepMs : max] },
+        y: logarithmic ? { distr: 3, range: decades } : { range: (_u, _min, max) => [0, max > 0 ? max * 1.15 : 1] },
+      },
+      bands: stacked ? chart.lines.slice(1).map((_, i) => ({ series: [i + 2, i + 1] })) : [],
       axes: [
-        { ...axis, size: 26, space: 56, incrs: minutes, grid: { show: false }, values: (_, times) => times.map(formatMinute) },
+        { ...axis, size: 26, space: 56, incrs: tickSteps, grid: { show: false }, values: (_, times) => times.map(formatTick) },
         {
           ...axis,
           size: chart.unit === "bytes/s" ? 74 : 60,
@@ -65,12 +81,13 @@ export function chartView(root) {
         {},
         ...chart.lines.map((_, i) => ({
           stroke: colourOf(i),
-          width: 1.75,
-          fill: logarithmic || chart.lines.length > 4 ? undefined : `${colourOf(i)}0d`,
+          width: chart.style ? 0 : 1.75,
+          fill: chart.style ? `${colourOf(i)}d0` : logarithmic || chart.lines.length > 4 ? undefined : `${colourOf(i)}0d`,
           points: { show: false, size: 4, fill: colourOf(i), filter: lonePoints },
+          ...(bars && { paths: uPlot.paths.bars?.({ size: [0.8], align: 1 }) }),
         })),
       ],
-      hooks: { setCursor: [drawLegend] },
+      hooks: { setCursor: [drawLegend], drawClear: [drawGaps] },
     };
   }
 
@@ -80,7 +97,7 @@ export function chartView(root) {
       if (!chart.lines.some((line) => line.values.some((v) => v !== null))) return false;
       const times = chart.lines[0].values.map((_, i) => chart.startMs + i * chart.stepMs);
       /** @type {uPlot.AlignedData} */
-      const data = [times, ...chart.lines.map((line) => drawn(line, chart.unit))];
+      const data = [times, ...(chart.style === "stacked" ? stack(chart.lines) : chart.lines.map((line) => drawn(line, chart.unit)))];
       const next = [colour("border"), ...chart.lines.map((line) => line.name)].join();
       if (next !== shape) {
         plot?.destroy();
@@ -108,6 +125,19 @@ export function chartView(root) {
 function drawn(line, unit) {
   const quiet = (line.colour === "bad" || line.colour === "warn") && !line.values.some(Boolean);
   return quiet || unit === "ms" ? line.values.map((v) => v || null) : line.values;
+}
+
+/**
+ * stack returns the upper edge of each line's area.
+ * @param {Line[]} lines
+ */
+function stack(lines) {
+  /** @type {(number|null)[]} */
+  let below = [];
+  return lines.map((line) => {
+    below = line.values.map((v, i) => (v === null ? null : v + (below[i] ?? 0)));
+    return below;
+  });
 }
 
 /** @type {uPlot.Range.Function} */

@@ -24,6 +24,14 @@ export function link(href, className, ...children) {
 }
 
 /**
+ * choices returns a link for each choice.
+ * @param {import("./types.js").Choice[]} [all]
+ */
+export function choices(all = []) {
+  return all.map((c) => link(c.link, c.chosen ? "chosen" : "", c.text));
+}
+
+/**
  * @param {string} label
  * @param {() => void} onclick
  */

@@ -2,6 +2,7 @@ const digits = new Intl.NumberFormat("en", { maximumSignificantDigits: 3 });
 const compact = new Intl.NumberFormat("en", { maximumSignificantDigits: 3, notation: "compact" });
 const clock = new Intl.DateTimeFormat("en-GB", { timeStyle: "medium" });
 const day = new Intl.DateTimeFormat("en-GB", { month: "short", day: "numeric" });
+const year = new Intl.DateTimeFormat("en-GB", { year: "numeric" });
 
 /**
  * @param {number|null|undefined} v
@@ -22,10 +23,18 @@ export function formatValue(v, unit) {
  * @param {number} ms
  */
 export function formatTime(ms) {
-  return `${day.format(ms)}, ${clock.format(ms)}`;
+  const date = year.format(ms) === year.format() ? day.format(ms) : `${day.format(ms)} ${year.format(ms)}`;
+  return `${date}, ${clock.format(ms)}`;
 }
 
-/** @param {number} ms */
-export function formatMinute(ms) {
-  return clock.format(ms).slice(0, 5);
+/** tickSteps are the distances, in milliseconds, that the ticks of a time axis can have. */
+export const tickSteps = [1, 2, 5, 10, 15, 30, 60, 120, 180, 360, 720, 1440, 2880, 7200].map((minutes) => minutes * 60_000);
+
+/**
+ * formatTick returns the hour and the minute, or at midnight the day.
+ * @param {number} ms
+ */
+export function formatTick(ms) {
+  const minute = clock.format(ms).slice(0, 5);
+  return minute === "00:00" ? day.format(ms) : minute;
 }

@@ -1,11 +1,8 @@
 // Fetches the page that the address names, again and again, and hands its widgets to their views.
 
-/** @import {Page, View, Widget} from "./types.js" */
-import { drawGroups, drawTiles, drawVerdict } from "./cards.js";
-import { chartView } from "./chart.js";
+/** @import {Page} from "./types.js" */
+import { newCard } from "./card.js";
 import { byId, el, fill, link } from "./dom.js";
-import { heatView } from "./heat.js";
-import { tableView } from "./table.js";
 
 const root = document.documentElement;
 const links = [...document.querySelectorAll("nav a")];
@@ -20,47 +17,7 @@ let paused = false;
 /** route returns the page and the parameters of an address such as #/nodes?window=1h. */
 function route() {
   const [path, search] = location.hash.split("?");
-  const known = links.some((a) => a.getAttribute("href") === path);
-  return { name: known ? path.slice(2) : "overview", params: new URLSearchParams(search) };
-}
-
-/**
- * @param {Widget} widget
- * @param {HTMLElement} body
- * @param {HTMLElement} tools
- * @returns {View}
- */
-function newView(widget, body, tools) {
-  if (widget.chart) return chartView(body);
-  if (widget.table) return tableView(body, tools);
-  if (widget.heat) return heatView(body);
-  const draw = widget.verdict ? drawVerdict : widget.tiles ? drawTiles : drawGroups;
-  return {
-    update(next) {
-      fill(body, draw(next));
-      return body.hasChildNodes();
-    },
-  };
-}
-
-/** @param {Widget} first */
-function newCard(first) {
-  const kind = ["verdict", "tiles", "chart", "table", "heat", "groups"].find((k) => k in first);
-  const [note, notice, empty, body] = [el("p"), el("p", "notice"), el("p", "empty"), el("div", "body")];
-  const header = el("header", "", el("div", "", el("h2", "", first.title), note));
-  const element = el("section", `card of-${kind} width-${first.width ?? 12}`, header, notice, body, empty);
-  if (first.verdict || first.tiles) header.remove();
-  const view = newView(first, body, header);
-  /** @param {Widget} widget */
-  function update(widget) {
-    note.textContent = widget.note ?? "";
-    notice.textContent = widget.error ?? "";
-    notice.hidden = !widget.error;
-    empty.textContent = widget.error?.startsWith("Not up") ? "Nothing to show." : (widget.empty ?? "");
-    empty.hidden = view.update(widget);
-    body.hidden = !empty.hidden;
-  }
-  return { element, update, close: () => view.close?.() };
+  return { name: /^#\/[a-z]+$/.test(path) ? path.slice(2) : "home", params: new URLSearchParams(search) };
 }
 
 /** @param {(title: string) => boolean} keep */
@@ -76,11 +33,19 @@ function removeCards(keep) {
 /** @param {Page} page */
 function show(page) {
   shown = page;
-  const { name, params } = route();
+  const { params } = route();
+  const { name } = page;
   const { tone, word, problems, sentence } = page.verdict;
   document.title = `${problems ? `(${problems}) ` : ""}${page.title} · VIPKV`;
   byId("title").textContent = page.title;
   byId("intro").textContent = page.intro;
+  const entry = links.find((a) => a.getAttribute("href") === `#/${page.menu}`);
+  for (const a of links) a.ariaCurrent = a === entry ? "page" : null;
+  fill(byId("parent"), page.menu === name ? [] : [link(`#/${page.menu}`, "", entry?.textContent ?? ""), el("span", "", "/")]);
+  for (const e of document.querySelectorAll("nav .of-cluster")) e.toggleAttribute("hidden", !page.operator);
+  byId("data").hidden = !page.tenant;
+  byId("tenant").textContent = page.tenant ?? "";
+  fill(byId("notices"), (page.notices ?? []).map((text) => el("p", "notice", text)));
   byId("cluster").textContent = page.cluster && `cluster ${page.cluster.slice(0, 12)}`;
   byId("version").textContent = page.version && `version ${page.version}`;
   Object.assign(byId("state"), { className: `badge ${tone}`, textContent: word, title: sentence });
@@ -89,15 +54,23 @@ function show(page) {
     return link(`#/${name}?${params}`, w === page.window ? "chosen" : "", w);
   });
   fill(byId("windows"), windows);
-  removeCards((title) => page.widgets.some((w) => w.title === title));
+  const moved = root.dataset.address !== location.hash;
+  const kept = !moved && page.widgets.length === 1 && page.widgets[0].keep; // stands in for all the page's widgets
+  removeCards((title) => root.dataset.page === name && (kept || page.widgets.some((w) => w.title === title)));
   const list = byId("widgets");
   page.widgets.forEach((widget, i) => {
     const card = cards.get(widget.title) ?? newCard(widget);
     cards.set(widget.title, card);
-    if (list.children[i] !== card.element) list.insertBefore(card.element, list.children[i] ?? null);
-    card.update(widget);
+    if (!(kept && card.element.isConnected) && list.children[i] !== card.element) list.insertBefore(card.element, list.children[i] ?? null);
+    card.update(widget, moved);
   });
-  root.dataset.page = name;
+  Object.assign(root.dataset, { page: name, address: location.hash });
+}
+
+/** @param {Response} response */
+function decode(response) {
+  if (response.status === 404) location.replace("#/home");
+  return response.json();
 }
 
 /** refresh fetches and shows the page. It repeats that unless the tab is hidden or paused. */
@@ -108,7 +81,7 @@ async function refresh() {
   const { signal } = request;
   const { name, params } = route();
   /** @type {Page|undefined} */
-  const page = await fetch(`pages/${name}?${params}`, { signal }).then((r) => r.json()).catch(() => undefined);
+  const page = await fetch(`pages/${name}?${params}`, { signal }).then(decode).catch(() => undefined);
   if (signal.aborted) return;
   if (!paused && !document.hidden) timer = setTimeout(refresh, page?.refreshMs ?? 2000);
   byId("offline").hidden = Boolean(page);
@@ -119,12 +92,7 @@ async function refresh() {
 }
 
 function navigate() {
-  const { name } = route();
-  for (const a of links) a.ariaCurrent = a.getAttribute("href") === `#/${name}` ? "page" : null;
-  if (name !== root.dataset.page) {
-    removeCards(() => false);
-    shown = undefined;
-  }
+  shown = undefined;
   scrollTo(0, 0);
   refresh();
 }

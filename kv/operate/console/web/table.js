@@ -7,7 +7,7 @@ const collator = new Intl.Collator("en", { numeric: true });
 
 /** @param {Cell} cell */
 function textOf(cell) {
-  return cell.style === "time" ? formatTime(cell.value ?? 0) : (cell.text ?? "");
+  return cell.style === "time" ? formatTime(cell.value ?? 0) : (cell.text ?? cell.parts?.map((p) => p.text).join(" ") ?? "");
 }
 
 /**
@@ -23,12 +23,17 @@ function segment(className, share) {
 /**
  * drawCell returns the content of a cell.
  * @param {Cell} cell
+ * @returns {HTMLElement[]}
  */
 export function drawCell(cell) {
+  if (cell.parts) {
+    const parts = cell.parts.map((p) => (p.link ? link(p.link, p.tone ?? "", textOf(p)) : el("span", "", textOf(p))));
+    return [el("div", "parts", ...parts), el("small", "", cell.sub ?? "")];
+  }
   const text = textOf(cell) || (cell.sub ? "" : "–");
   const tone = cell.tone ?? "";
   /** @type {HTMLElement[]} */
-  const parts = [cell.link ? link(cell.link, "", text) : el("span", `${cell.style ?? ""} ${text === "–" ? "none" : tone}`, text)];
+  const parts = [cell.link ? link(cell.link, cell.style ?? "", text) : el("span", `${cell.style ?? ""} ${text === "–" ? "none" : tone}`, text)];
   if (cell.style === "bar") parts.push(el("div", "track", segment(tone, cell.share ?? 0)));
   if (cell.phases) {
     const segments = cell.phases.map((p) => {
@@ -47,7 +52,7 @@ export function drawCell(cell) {
  * @param {Cell} b
  */
 function compareCells(a, b) {
-  if (a.value === undefined && b.value === undefined) return collator.compare(a.text ?? a.sub ?? "", b.text ?? b.sub ?? "");
+  if (a.value === undefined && b.value === undefined) return collator.compare(textOf(a) || (a.sub ?? ""), textOf(b) || (b.sub ?? ""));
   return (a.value ?? -Infinity) - (b.value ?? -Infinity);
 }
 
@@ -98,7 +103,13 @@ export function tableView(root, tools) {
       return th;
     });
     fill(head, headers);
-    fill(body, rows.slice(first, end).map((row) => el("tr", "", ...row.map((c, i) => el("td", alignment(i), ...drawCell(c))))));
+    /** @type {(cell: Cell, column: number) => HTMLElement} */
+    const td = (cell, column) => {
+      const e = el("td", `${alignment(column)} of-${cell.style ?? "text"}`, ...drawCell(cell));
+      e.dataset.column = table.columns[column].replace(/^>/, ""); // a narrow screen shows it beside the cell
+      return e;
+    };
+    fill(body, rows.slice(first, end).map((row) => el("tr", "", ...row.map(td))));
     pager.hidden = rows.length > 0 && rows.length <= pageRows;
     fill(pager, [
       el("span", "", rows.length ? `${first + 1} to ${end} of ${rows.length.toLocaleString("en")}` : "No row matches."),
