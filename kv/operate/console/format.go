@@ -113,8 +113,13 @@ func errorText(err error) string {
 	return err.Error()
 }
 
+// unanswered reports whether a call has failed for lack of nodes. A node without a quorum says that it cannot check
+// credentials, with the same code as a quota.
 func unanswered(err error) bool {
 	code := status.Code(err)
+	if err != nil && strings.Contains(err.Error(), "credentials cannot be checked now") {
+		return true
+	}
 	return errors.Is(err, context.DeadlineExceeded) || code == codes.DeadlineExceeded || code == codes.Unavailable
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/problem"
+	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -77,6 +78,13 @@ func TestAnErrorOfManyWidgetsIsShownOnce(t *testing.T) {
 	p := page{Widgets: []widget{{Error: shared}, {Error: shared}, {Error: failure(context.DeadlineExceeded)}, {}}}
 	if p.liftErrors(); len(p.Notices) != 1 || p.Widgets[1].Error != "" || p.Widgets[1].Stale || p.Widgets[2].Error == "" || !p.Widgets[2].Stale {
 		t.Errorf("page: %+v", p)
+	}
+}
+
+func TestANodeWithoutAQuorumDoesNotRefuse(t *testing.T) {
+	err := fmt.Errorf("scan: %w", rpcerr.Throttled("credentials cannot be checked now", 0))
+	if w := dataWidget(widget{}, err); !w.Keep || w.Error != failure(context.DeadlineExceeded) {
+		t.Errorf("widget: %+v", w)
 	}
 }
 

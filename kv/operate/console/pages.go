@@ -155,6 +155,8 @@ func (s *source) state(ctx context.Context) (v verdict, cluster, version string)
 		return verdict{Tone: good, Word: "Connected", Sentence: "The cluster answers."}, "", ""
 	case unanswered(err):
 		return verdict{bad, "No answer", "The cluster does not answer.", 1}, "", ""
+	case status.Code(err) == codes.ResourceExhausted:
+		return verdict{warn, "Throttled", errorText(err), 1}, "", ""
 	default:
 		return verdict{bad, "No access", errorText(err), 1}, "", ""
 	}
