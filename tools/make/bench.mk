@@ -27,7 +27,7 @@ bench-conversations: build ## compare sends with appends, a split tenant with a 
 	cd cmd/bench && go build -o ../../bin/bench .
 	bin/bench -single conversations $(BENCH)
 
-bench-online: build ## measure delivery, sends, memory and a node's kill with 50,000 users online (ten minutes)
+bench-online: build ## measure delivery, sends, memory and a node's kill with 50,000 users online (six minutes)
 	cd cmd/bench && go build -o ../../bin/bench .
 	bin/bench -single online $(BENCH)
 
