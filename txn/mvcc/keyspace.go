@@ -63,6 +63,12 @@ func listSpan(tenant proto.TenantID, r *vipkvpb.ListRequest) (start, end []byte)
 			start = after
 		}
 	}
+	if len(r.End) > 0 {
+		bound := keys.StreamPrefix(tenant, r.End)
+		if bound = bound[:len(bound)-2]; bytes.Compare(bound, end) < 0 {
+			end = bound
+		}
+	}
 	return start, end
 }
 

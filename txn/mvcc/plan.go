@@ -438,15 +438,16 @@ func NewListPlan(tenant proto.TenantID, req *vipkvpb.ListRequest) (*ListPlan, er
 	if err := validList(req); err != nil {
 		return nil, err
 	}
-	if after := nameBefore(req.Start); bytes.Compare(after, req.After) > 0 {
-		req = &vipkvpb.ListRequest{Prefix: req.Prefix, After: after, End: req.End, Limit: req.Limit}
+	after := nameBefore(req.Start)
+	if bytes.Compare(req.After, after) > 0 {
+		after = req.After
 	}
+	end := req.End[:min(len(req.End), maxStreamNameBytes+1)] // more bytes select the same names
+	req = &vipkvpb.ListRequest{Prefix: req.Prefix, After: after, End: end, Limit: req.Limit}
 	p := &ListPlan{tenant: tenant, req: req, limit: defaultListItems, resp: &vipkvpb.ListResponse{}}
 	if req.Limit != 0 {
 		p.limit = int(req.Limit)
 	}
-	start, end := listSpan(tenant, req)
-	p.done = bytes.Compare(start, end) >= 0
 	return p, nil
 }
 
@@ -469,14 +470,17 @@ func (p *ListPlan) Next() (step Step, ok bool) {
 	if p.done {
 		return Step{}, false
 	}
-	part := &vipkvpb.ListRequest{Prefix: p.req.Prefix, After: p.req.After,
+	part := &vipkvpb.ListRequest{Prefix: p.req.Prefix, After: p.req.After, End: p.req.End,
 		Limit: uint32(p.limit - len(p.resp.Streams))}
 	if n := len(p.resp.Streams); n > 0 {
 		part.After = p.resp.Streams[n-1].Stream
 	}
 	step.Request = Request{Tenant: p.tenant, Message: part, Continued: p.next != nil}
-	step.Route.Key, _ = listSpan(p.tenant, part)
-	if p.next != nil {
+	start, end := listSpan(p.tenant, part)
+	if bytes.Compare(start, end) >= 0 || bytes.Compare(p.next, end) >= 0 { // a range would refuse it as stale, for ever
+		return Step{}, false
+	}
+	if step.Route.Key = start; p.next != nil {
 		step.Route.Key = p.next
 	}
 	return step, true
@@ -489,7 +493,7 @@ func (p *ListPlan) Answer(resp *Response) error {
 		return errAnswer
 	}
 	for _, s := range part.Streams {
-		if len(p.req.End) > 0 && bytes.Compare(s.Stream, p.req.End) >= 0 { // ranges do not know Start and End
+		if len(p.req.End) > 0 && bytes.Compare(s.Stream, p.req.End) >= 0 { // leaders of release 0.3.0 ignore End
 			p.done = true
 			return nil
 		}
