@@ -5,6 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	gproto "google.golang.org/protobuf/proto"
 
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -18,7 +20,12 @@ const (
 
 // ListEvents returns one page of the events that say what has moved, when and why.
 func (a *Admin) ListEvents(ctx context.Context, req *vipkvpb.ListEventsRequest) (*vipkvpb.ListEventsResponse, error) {
-	return callAdmin(ctx, a, vipkvpb.AdminClient.ListEvents, req, call{name: "list events"})
+	page, err := callAdmin(ctx, a, vipkvpb.AdminClient.ListEvents, req, call{name: "list events"})
+	// A node that knows these filters gives each event a severity. An older one ignores them.
+	if err == nil && (req.GetSeverity() != "" || req.GetTenant() != "") && len(page.Events) > 0 && page.Events[0].Severity == "" {
+		return nil, status.Error(codes.Unimplemented, "list events: the node is too old to filter by severity or tenant")
+	}
+	return page, err
 }
 
 // LatestEvents returns the newest count events that match the filters in req, oldest first. A count of 0 means all.
