@@ -30,19 +30,19 @@ sees all pages. With --json, the command prints {"console":"LINK"} and opens no 
 
 // checkConsoleAccess fails unless the cluster accepts the credential as an operator's or a tenant's. A cluster that does
 // not answer is something for the console to show.
-func (a *app) checkConsoleAccess(ctx context.Context, cl *client.Client) error {
-	_, err := cl.Admin().Status(ctx)
-	if status.Code(err) == codes.PermissionDenied {
+func (a *app) checkConsoleAccess(ctx context.Context, cl *client.Client) (ofTenant bool, err error) {
+	_, err = cl.Admin().Status(ctx)
+	if ofTenant = status.Code(err) == codes.PermissionDenied; ofTenant {
 		_, err = cl.Access(ctx)
 	}
 	if err == nil {
-		return nil
+		return ofTenant, nil
 	}
 	if code, _ := explain(err); code != exitUnavailable {
-		return err
+		return false, err
 	}
 	a.note("the cluster does not answer; the console keeps asking")
-	return nil
+	return ofTenant, nil
 }
 
 // contextTenant returns a client with the tenant's credential of the context, which shares the connections of cl.
@@ -67,7 +67,8 @@ func newConsole(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use: "console", Short: "Open the web console of a cluster, or of a tenant's data", Long: consoleHelp, Args: argsBetween(0, 0),
 		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
-			cfg, err := console.Config{Client: cl, Listen: listen}, a.checkConsoleAccess(c.Context(), cl)
+			ofTenant, err := a.checkConsoleAccess(c.Context(), cl)
+			cfg := console.Config{Client: cl, OfTenant: ofTenant, Listen: listen}
 			if err == nil && browse {
 				cfg.Data, err = a.contextTenant(c.Context(), cl)
 			}

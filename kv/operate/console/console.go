@@ -23,6 +23,7 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
+	"os"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -41,6 +42,9 @@ var ErrNotLoopback = errors.New("the console has no TLS, so it listens on loopba
 type Config struct {
 	// Client has an operator's credential, for the pages of the cluster, or a tenant's, for those of its data. Required.
 	Client *client.Client
+	// OfTenant says that Client is known to have a tenant's credential. Otherwise the console finds out with an operator's
+	// call, and the audit log records a refusal.
+	OfTenant bool
 	// Data, if set, has a tenant's credential, and adds the pages of that tenant's data to an operator's.
 	Data *client.Client
 	// Backups, if set, is read for recovery windows. So is each job's directory that exists on this machine.
@@ -58,6 +62,7 @@ type Console struct {
 	secret     string
 	ticket     string // see TicketURL
 	ticketUsed atomic.Bool
+	uid        int // of the user who may use the ticket
 }
 
 // New returns a console that listens. The caller must call Run.
@@ -75,7 +80,7 @@ func New(cfg Config) (*Console, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Console{listener: listener, source: newSource(cfg), secret: rand.Text(), ticket: rand.Text()}, nil
+	return &Console{listener: listener, source: newSource(cfg), secret: rand.Text(), ticket: rand.Text(), uid: os.Getuid()}, nil
 }
 
 // isLoopback reports whether a host, with or without a port, is this machine by its name alone.
@@ -89,6 +94,7 @@ func isLoopback(address string) bool {
 func (c *Console) URL() string { return fmt.Sprintf("http://%s/%s/", c.listener.Addr(), c.secret) }
 
 // TicketURL returns a link that leads to URL once. It is for a browser's command line, which other users can read.
+// They can be quicker than the browser, so on Linux it works only for the user who runs the console.
 func (c *Console) TicketURL() string {
 	return fmt.Sprintf("http://%s/%s/", c.listener.Addr(), c.ticket)
 }
@@ -118,7 +124,7 @@ func (c *Console) serve(w http.ResponseWriter, r *http.Request) {
 	case r.Method != http.MethodGet && r.Method != http.MethodHead:
 		h.Set("Allow", "GET, HEAD")
 		http.Error(w, "The console changes nothing.", http.StatusMethodNotAllowed)
-	case is(c.ticket) && !c.ticketUsed.Swap(true), is(c.secret) && !hasSlash:
+	case is(c.ticket) && comesFrom(c.uid, r) && !c.ticketUsed.Swap(true), is(c.secret) && !hasSlash:
 		http.Redirect(w, r, "/"+c.secret+"/", http.StatusSeeOther)
 	case !is(c.secret):
 		http.Error(w, "Open the link that vipkv console or vipkv demo has printed. Each start makes a new one.",

@@ -38,7 +38,7 @@ func (s *source) health(ctx context.Context) health {
 		var own []*vipkvpb.Problem
 		st, err := s.admin.Status(limited)
 		if s.identify(limited, err); s.isTenant.Load() {
-			return health{}, pollInterval, nil
+			return health{err: err}, pollInterval, nil // for a page of the cluster that is being built
 		}
 		if h.err, h.problems = err, nil; err != nil {
 			own, h.members = s.diagnose(ctx, err)

@@ -73,6 +73,8 @@ func (l tenantList) cell(name string) cell { return tenantCell(l.ids[name], name
 
 func (c cell) choice() choice { return choice{Text: c.Text, Link: c.Link} }
 
+const commandsTitle = "Commands"
+
 func commandsWidget(width int, commands ...command) widget {
-	return widget{Title: "Commands", Note: "The console changes nothing.", Width: width, Commands: commands}
+	return widget{Title: commandsTitle, Note: "The console changes nothing.", Width: width, Commands: commands}
 }

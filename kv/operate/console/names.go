@@ -44,7 +44,7 @@ func unescapeName(text string) string {
 }
 
 // quoted returns a text as one argument of a shell. A text with invisible characters cannot be pasted safely, so it becomes a
-// placeholder.
+// placeholder. Backslashes stand outside the quotes, because fish takes them for escapes there.
 func quoted(text string) string {
 	switch plain := strings.ReplaceAll(text, `\`, "/"); {
 	case escapeName(plain) != plain:
@@ -52,7 +52,7 @@ func quoted(text string) string {
 	case text != "" && strings.Trim(text, credential.Alphabet+"/._-:,+@") == "":
 		return text
 	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+	return "'" + strings.NewReplacer("'", `'\''`, `\`, `'\\'`).Replace(text) + "'"
 }
 
 // argument is quoted for a name that must not be taken for a flag. No flag may follow it.

@@ -40,7 +40,10 @@ func (s *source) rangePart(ctx context.Context, q query) []widget {
 		events.Width = 0
 		return append(missing("State", err, "There is no such range. It may have been merged into its neighbour."), events)
 	}
-	var load, reads, writes, hot, owners cell
+	var load, reads, writes, hot, owners, raft cell
+	if reported(r) {
+		raft = cell{Text: fmt.Sprint("term ", r.Term), Sub: "applied to " + whole(float64(r.Applied))}
+	}
 	for _, busy := range top.GetRanges() {
 		if l := busy.Load; l.RangeId == id {
 			load, hot = number(l.ReadLoad+l.WriteLoad, amount), hotSpot(l, tenants.names)
@@ -57,7 +60,7 @@ func (s *source) rangePart(ctx context.Context, q query) []widget {
 	return []widget{
 		{Title: "State", Error: failure(err), Facts: []fact{
 			{"State", h.rangeState(r)}, {"Keys", tenants.names.spanCell(r.Start, r.End)}, {"Tenants", owners},
-			{"Size", number(float64(r.Bytes), size)}, {"Raft", cell{Text: fmt.Sprint("term ", r.Term), Sub: "applied to " + whole(float64(r.Applied))}},
+			{"Size", sizeCell(r)}, {"Raft", raft},
 			{"Placement driver", prose(r.Note)}, {"Load", load}, {"Reads/s", reads}, {"Writes/s", writes}, {"Hot spot", hot}}},
 		{Title: "Replicas", Error: failure(err), Table: h.replicaTable(r)},
 		events,

@@ -90,6 +90,16 @@ func (h health) replicasCell(r *vipkvpb.RangeInfo) (c cell) {
 	return c
 }
 
+// reported reports whether the placement driver has a range's figures. A new driver gets them from the range's leader.
+func reported(r *vipkvpb.RangeInfo) bool { return r.Applied > 0 }
+
+func sizeCell(r *vipkvpb.RangeInfo) cell {
+	if !reported(r) {
+		return cell{}
+	}
+	return number(float64(r.Bytes), size)
+}
+
 func (n names) spanCell(start, end []byte) cell {
 	c := keyCell(n.key(start))
 	if c.Link, c.Sub = tenantCell(uint32(keys.TenantOf(start)), "").Link, "to the end"; len(end) > 0 {
@@ -108,7 +118,7 @@ func (v rangeView) widget(title, empty string, match func(*vipkvpb.RangeInfo) bo
 	slices.SortStableFunc(matching, func(a, b *vipkvpb.RangeInfo) int { return cmp.Compare(trouble[b.Id], trouble[a.Id]) })
 	t := newTable("Range", "State", "Keys", "Replicas on nodes", ">Size", "Note")
 	for _, r := range matching[:min(len(matching), rowsMax)] {
-		t.add(rangeCell(r.Id), v.rangeState(r), v.tenants.spanCell(r.Start, r.End), v.replicasCell(r), number(float64(r.Bytes), size), prose(r.Note))
+		t.add(rangeCell(r.Id), v.rangeState(r), v.tenants.spanCell(r.Start, r.End), v.replicasCell(r), sizeCell(r), prose(r.Note))
 	}
 	w := widget{Title: title, Error: failure(v.listErr), Empty: empty, Table: t}
 	if len(matching) > rowsMax || len(v.all) >= rangesMax {
@@ -131,7 +141,7 @@ func (s *source) rangesPart(ctx context.Context, _ query) []widget {
 		var state, replicas, bytes cell
 		l := r.Load
 		if info := byID[l.RangeId]; info != nil {
-			state, replicas, bytes = v.rangeState(info), v.replicasCell(info), number(float64(info.Bytes), size)
+			state, replicas, bytes = v.rangeState(info), v.replicasCell(info), sizeCell(info)
 		}
 		most = max(most, l.ReadLoad+l.WriteLoad) // the busiest comes first
 		t.add(rangeCell(l.RangeId), state, v.tenants.spanCell(r.Start, r.End), replicas, bytes, bar(l.ReadLoad+l.WriteLoad, most, amount),

@@ -17,6 +17,8 @@ const (
 	usageInterval = 20 * time.Second
 	// usageRowsMax bounds the hours of tenants that a page adds up.
 	usageRowsMax = 50_000
+	// tooMuchUsageInterval is how long a page says that a time has more, before it reads them again.
+	tooMuchUsageInterval = 10 * time.Minute
 )
 
 var errTooMuchUsage = fmt.Errorf("this time has over %d rows; choose a shorter one, or use vipkv tenant usage", usageRowsMax)
@@ -26,27 +28,46 @@ type usage struct {
 	startMs    int64
 	hours      []*vipkvpb.Usage          // one for each hour, also without calls
 	byCustomer map[uint32]*vipkvpb.Usage // with the newest name
+	tooMuch    bool                      // it has no sums, because there are over usageRowsMax rows
 }
 
 // usage returns the usage of one tenant, or for "" of all.
 func (s *source) usage(ctx context.Context, tenant string, window time.Duration) (usage, error) {
-	return fetch(ctx, &s.cache, fmt.Sprint("usage ", window, " ", tenant), every(usageInterval, func(ctx context.Context) (usage, error) {
-		return sumUsage(window, func(from, to time.Time) iter.Seq2[*vipkvpb.Usage, error] { return s.admin.Usage(ctx, tenant, from, to) })
-	}))
+	return fetchUsage(ctx, &s.cache, "usage of "+tenant, window, func(ctx context.Context, from, to time.Time) iter.Seq2[*vipkvpb.Usage, error] {
+		return s.admin.Usage(ctx, tenant, from, to)
+	})
 }
 
-func sumUsage(window time.Duration, rows func(from, to time.Time) iter.Seq2[*vipkvpb.Usage, error]) (usage, error) {
+// usageRows reads the rows of a time.
+type usageRows func(ctx context.Context, from, to time.Time) iter.Seq2[*vipkvpb.Usage, error]
+
+// fetchUsage returns a cached sum. That there are too many rows is costly to find, so it is remembered for longer.
+func fetchUsage(ctx context.Context, c *cache, key string, window time.Duration, rows usageRows) (usage, error) {
+	u, err := fetch(ctx, c, fmt.Sprint(window, " ", key), func(ctx context.Context, _ usage) (usage, time.Duration, error) {
+		u, err := sumUsage(ctx, window, rows)
+		if u.tooMuch {
+			return u, tooMuchUsageInterval, err
+		}
+		return u, usageInterval, err
+	})
+	if err == nil && u.tooMuch {
+		err = errTooMuchUsage
+	}
+	return u, err
+}
+
+func sumUsage(ctx context.Context, window time.Duration, rows usageRows) (usage, error) {
 	to := time.Now().Truncate(time.Hour).Add(time.Hour)
 	u := usage{startMs: to.Add(-window).UnixMilli(), byCustomer: map[uint32]*vipkvpb.Usage{}}
 	for range window / time.Hour {
 		u.hours = append(u.hours, &vipkvpb.Usage{})
 	}
 	n := 0
-	for row, err := range rows(to.Add(-window), to) {
+	for row, err := range rows(ctx, to.Add(-window), to) {
 		if n++; err != nil {
 			return usage{}, err
 		} else if n > usageRowsMax {
-			return usage{}, errTooMuchUsage
+			return usage{tooMuch: true}, nil
 		}
 		customer := cmp.Or(row.CustomerId, row.TenantId)
 		sum := cmp.Or(u.byCustomer[customer], &vipkvpb.Usage{})
@@ -126,8 +147,6 @@ func (s *source) ownQuotaPart(ctx context.Context, q query) []widget {
 	if err != nil && !unanswered(err) {
 		return []widget{dataWidget(widget{Title: "Quota and usage", Facts: []fact{}}, err)}
 	}
-	u, usageErr := fetch(ctx, &s.cache, fmt.Sprint("own usage ", q.window), every(usageInterval, func(ctx context.Context) (usage, error) {
-		return sumUsage(q.window, func(from, to time.Time) iter.Seq2[*vipkvpb.Usage, error] { return s.data().Usage(ctx, from, to) })
-	}))
+	u, usageErr := fetchUsage(ctx, &s.cache, "own usage", q.window, s.data().Usage)
 	return slices.Concat([]widget{quotaTiles(use, err)}, u.charts(usageErr, ""), []widget{u.widget(usageErr, nil), billCommand(use.GetTenant(), q.window)})
 }

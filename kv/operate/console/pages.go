@@ -135,9 +135,12 @@ func (s *source) page(ctx context.Context, name string, params url.Values) (p pa
 	}
 	wait.All(wait.Real{}, calls...)
 	p.Widgets, p.RefreshMs = slices.Concat(widgets...), cmp.Or(l.refresh, pollInterval).Milliseconds()
-	for _, w := range p.Widgets {
+	for i, w := range p.Widgets {
 		if w.Table != nil {
 			p.RefreshMs += int64(len(w.Table.Rows)) // a long table is costly for the browser
+		}
+		if l.ofData && w.Title == commandsTitle { // a shell's context may have another tenant with the same names
+			p.Widgets[i].Note = fmt.Sprintf("Run them with a credential of %s.", p.Tenant)
 		}
 	}
 	p.liftErrors()

@@ -38,7 +38,9 @@ type source struct {
 }
 
 func newSource(cfg Config) *source {
-	return &source{cfg: cfg, admin: cfg.Client.Admin(), cache: cache{entries: map[string]*entry{}}}
+	s := &source{cfg: cfg, admin: cfg.Client.Admin(), cache: cache{entries: map[string]*entry{}}}
+	s.isTenant.Store(cfg.OfTenant)
+	return s
 }
 
 // figures returns the figures of all nodes, or those of a tenant if it is not 0.
