@@ -91,13 +91,22 @@ func (o *replicaChecker) checkRead(s *store, r *replica.ReadOutcome) {
 const stepDownTimeouts = 6
 
 // checkStepDown is called at each tick of a store. It fails the run if the store has received no raft message for
-// stepDownTimeouts election timeouts, and still leads a range with other voters.
+// stepDownTimeouts election timeouts, and still leads a range that has had other voters for as long. The only voter of a
+// range can add others without any message.
 func (o *replicaChecker) checkStepDown(s *store) {
-	if s.silentTicks++; s.silentTicks != stepDownTimeouts*o.c.o.Core.ElectionTicks {
+	if s.silentTicks++; s.silentTicks == 1 {
+		s.onlyVoterAt = nil
 		return
 	}
 	for _, id := range s.ranges() {
-		if st := s.status[id]; st.Leads && replica.Voters(st.Descriptor) > 1 {
+		switch st := s.status[id]; {
+		case !st.Leads:
+		case replica.Voters(st.Descriptor) == 1:
+			if s.onlyVoterAt == nil {
+				s.onlyVoterAt = map[proto.RangeID]int{}
+			}
+			s.onlyVoterAt[id] = s.silentTicks
+		case s.silentTicks-s.onlyVoterAt[id] == stepDownTimeouts*o.c.o.Core.ElectionTicks:
 			o.c.k.failCheck(StepDown, "store %d leads range %d after %d ticks without a message",
 				s.id, id, s.silentTicks)
 		}

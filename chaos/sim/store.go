@@ -39,6 +39,8 @@ type store struct {
 	deferred    []func() // events that came while the process was paused
 	clock       clock
 	silentTicks int // ticks since the last raft message arrived
+	// onlyVoterAt has the last value of silentTicks at which the store led a range as its only voter.
+	onlyVoterAt map[proto.RangeID]int
 
 	// Log writes do not complete before logStallEnd, and applies do not complete before applyStallEnd.
 	logStallEnd, applyStallEnd int64
