@@ -35,31 +35,33 @@ func TestImportMemory(t *testing.T) {
 			return fmt.Sprintf(`{"id":%d,"date_unixtime":"%d","from_id":"user%d","text":"%s"},`+"\n", i, 1500000000+i, i%10, text+text+text)
 		}},
 	} {
-		file := filepath.Join(dir, shape.name)
-		f, err := os.Create(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		w, messages := bufio.NewWriter(f), 0
-		for size, _ := w.WriteString(shape.first); size < *importMiB<<20; messages++ { // Flush reports a failed write
-			n, _ := w.WriteString(shape.message(messages))
-			size += max(n, 1)
-		}
-		if _, _ = w.WriteString(shape.last); w.Flush() != nil || f.Close() != nil {
-			t.Fatal("cannot write ", file)
-		}
-		for _, mode := range []string{"--dry-run", "--times=original", "--continue"} {
-			cmd := exec.CommandContext(t.Context(), os.Args[0], "import", "--file", file, "--tenant", shape.name, mode, "--timeout", "10m",
-				"-e", d.ready.Endpoints[0], "--credential", "@"+demoDir(dir).adminCredential())
-			cmd.Env = append(os.Environ(), beVipkv+"=1", "VIPKV_CONTEXT_FILE="+filepath.Join(dir, "contexts.json"))
-			out, peakMiB, err := runMeasured(cmd)
-			if err != nil || !strings.Contains(out, fmt.Sprintf("messages: %d,", messages)) {
-				t.Fatalf("%s %s: %v\n%s", shape.name, mode, err, out)
+		t.Run(shape.name, func(t *testing.T) {
+			file := filepath.Join(dir, shape.name)
+			f, err := os.Create(file)
+			if err != nil {
+				t.Fatal(err)
 			}
-			if t.Logf("%s %s: %d messages, at most %d MiB", shape.name, mode, messages, peakMiB); peakMiB >= limitMiB || peakMiB == 0 {
-				t.Errorf("the limit is %d MiB", limitMiB)
+			w, messages := bufio.NewWriter(f), 0
+			for size, _ := w.WriteString(shape.first); size < *importMiB<<20; messages++ { // Flush reports a failed write
+				n, _ := w.WriteString(shape.message(messages))
+				size += max(n, 1)
 			}
-		}
+			if _, _ = w.WriteString(shape.last); w.Flush() != nil || f.Close() != nil {
+				t.Fatal("cannot write ", file)
+			}
+			for _, mode := range []string{"--dry-run", "--times=original", "--continue"} {
+				cmd := exec.CommandContext(t.Context(), os.Args[0], "import", "--file", file, "--tenant", shape.name, mode, "--timeout", "10m",
+					"-e", d.ready.Endpoints[0], "--credential", "@"+demoDir(dir).adminCredential())
+				cmd.Env = append(os.Environ(), beVipkv+"=1", "VIPKV_CONTEXT_FILE="+filepath.Join(dir, "contexts.json"))
+				out, peakMiB, err := runMeasured(cmd)
+				if err != nil || !strings.Contains(out, fmt.Sprintf("messages: %d,", messages)) {
+					t.Fatalf("%s %s: %v\n%s", shape.name, mode, err, out)
+				}
+				if t.Logf("%s %s: %d messages, at most %d MiB", shape.name, mode, messages, peakMiB); peakMiB >= limitMiB || peakMiB == 0 {
+					t.Errorf("the limit is %d MiB", limitMiB)
+				}
+			}
+		})
 	}
 }
 
