@@ -85,7 +85,7 @@ bench-restart: build build-bench ## check that a node with 8 GiB is ready in 3 s
 bench-console: ## measure the console's first page and its cost to the nodes, with 20,000 ranges and 10,000 tenants
 	go test -tags integration ./chaos/suite/console -run TestCost -count=1 -v -timeout=1h -ranges=20000 $(BENCH)
 
-bench-browser: ## compare the data browser's pages at 1,000,000 keys and 100,000 streams with those at 1,000 (three minutes)
+bench-browser: ## compare the data browser's pages at 1,000,000 keys and 100,000 streams with those at 1,000 (a minute)
 	go test -tags integration ./chaos/suite/console -run TestBrowserCost -count=1 -v -timeout=1h -keys=1000000 -streams=100000 $(BENCH)
 
 # The bench, etcd and NATS have modules of their own, which the product and its tests do not need.
