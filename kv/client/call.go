@@ -321,12 +321,24 @@ func (c *Client) handleError(
 			op.request.GetRequestId().Id = id[:]
 			v.retry, v.reroute, state.nextAddr = true, true, addr
 			retrySameNode = true
+		} else if state.maybeDone && isEarly(outside) {
+			v.retry, retrySameNode = true, true
 		}
 	}
 	if !retrySameNode {
 		state.failures[addr]++
 	}
 	return v
+}
+
+// earlyMaxMs is how far a request id may be ahead for the client to wait until it is accepted. A change of the
+// timestamp oracle's leader moves timestamps up to 3 s ahead, where they stand still until the time has caught up. An
+// id that was made from such a timestamp is that much too early.
+const earlyMaxMs = 5000
+
+// isEarly reports whether the refused request id will soon be accepted.
+func isEarly(e *rpcerr.RequestOutsideWindowError) bool {
+	return !e.ClientId && e.IssuedMs > e.NowMs && e.IssuedMs-e.NowMs <= earlyMaxMs
 }
 
 // pause waits before the next attempt. If the error named the leader or brought new routes, pause returns at once, up

@@ -38,7 +38,7 @@
 //
 // Calls return wrapped errors of package rpcerr; use errors.As to inspect them. The client retries after:
 //   - NotLeader, StaleEpoch, Throttled, TailFull, Ambiguous, and KeyUnavailable unless the key was revoked,
-//   - RequestOutsideWindow, if the client may replace the request id (I1),
+//   - RequestOutsideWindow, if the client may replace the request id (I1), or must keep one that is only seconds early,
 //   - a failed connection or an attempt that timed out,
 //   - an internal error of the server or an untrusted certificate, but the third such error ends the call.
 //

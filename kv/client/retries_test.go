@@ -118,6 +118,8 @@ func retryErrors(t *testing.T) map[string]error {
 		"stream_at_5":        `{"streamConflict": {"stream": "cw==", "lastSeq": 5}}`,
 		"key_revoked":        `{"keyUnavailable": {"revoked": true}}`,
 		"client_id_too_old":  `{"requestOutsideWindow": {"clientId": true}}`,
+		"request_early":      `{"requestOutsideWindow": {"nowMs": 1800000000000, "issuedMs": 1800000003000}}`,
+		"request_far_ahead":  `{"requestOutsideWindow": {"nowMs": 1800000000000, "issuedMs": 1800000300000}}`,
 	}
 	for kinds, i := new(vipkvpb.ErrorDetail).ProtoReflect().Descriptor().Fields(), 0; i < kinds.Len(); i++ {
 		details[string(kinds.Get(i).Name())] = fmt.Sprintf(`{%q: {}}`, kinds.Get(i).JSONName())

@@ -197,6 +197,8 @@ export class Caller {
       if (op.id && p.ownId && !p.maybeDone && !err.clientId) { // I1
         op.id.id = pool.clock.newId()
         v.retry = true
+      } else if (p.maybeDone && !err.clientId && err.issuedMs > err.nowMs && err.issuedMs - err.nowMs <= 5000) {
+        v.retry = true // after a failover, timestamps can stand still for seconds
       }
     }
     if (err instanceof errors.UnauthenticatedError && !p.renewedCredential) {

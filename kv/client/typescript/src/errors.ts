@@ -78,6 +78,8 @@ export class RequestOutsideWindowError extends VipkvError {
   override readonly code = 'FAILED_PRECONDITION'
   /** The cluster's time. */
   declare readonly nowMs: number
+  /** The time in the id. */
+  declare readonly issuedMs: number
   declare readonly clientId: boolean
 }
 /** Another request has used the request id. */

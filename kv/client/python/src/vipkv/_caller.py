@@ -147,6 +147,8 @@ class Caller:
                 if pool.clock.offset is None:
                     await self._ask_for_time(node, header, deadline)
                 call.id.id, call.own_id = pool.clock.new_id(), True
+            elif call.maybe_done and not err.client_id and 0 < err.issued_ms - err.now_ms <= 5000:
+                verdict.retry = True  # after a failover, timestamps can stand still for seconds
             while (connection := node.available()) is None:
                 await pool.share(node.connect(), deadline)
             call.sent = True
@@ -201,6 +203,8 @@ class Caller:
             pool.clock.observe(err.now_ms)
             if call.id is not None and call.own_id and not call.maybe_done and not err.client_id:  # I1
                 call.id.id, verdict.retry = pool.clock.new_id(), True
+            elif call.maybe_done and not err.client_id and 0 < err.issued_ms - err.now_ms <= 5000:
+                verdict.retry = True  # after a failover, timestamps can stand still for seconds
         if isinstance(err, errors.UnauthenticatedError) and not call.renewed_credential:
             verdict.retry = call.renewed_credential = self._bearer.refused(call.header)
         # A node that answers other calls is busy rather than down, so it gets the call again, with twice the time.

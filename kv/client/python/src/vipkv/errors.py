@@ -133,6 +133,7 @@ class RequestOutsideWindowError(VipkvError):
 
     code = "FAILED_PRECONDITION"
     now_ms: int
+    issued_ms: int
     client_id: bool
 
 
