@@ -85,6 +85,9 @@ func (l *Limit) cycle(b burst, took float64) float64 {
 	return took + (cycle-took)/l.Ease
 }
 
+// stallTime returns Limit.StallTime.
+func (s *Store) stallTime() float64 { return max(stallMin, stallUnits*s.unit()) }
+
 // setBursts makes the given tenants rest, and shares the time between them by weight.
 func (s *Store) setBursts(resting []*member) {
 	var weights float64
@@ -108,9 +111,17 @@ func (s *Store) setBursts(resting []*member) {
 // ones.
 func (s *Store) setWindows(v *view) {
 	var busy []*member
-	var all Demand
+	var all, heavy Demand
 	for _, m := range v.members {
-		if m.Busy && m.Wanting >= 1 {
+		if m.heavy {
+			heavy.add(&m.Demand, 1)
+		}
+	}
+	// Commands that take far longer than those of the heavy tenants do not wait for them, but for something like a range
+	// without a quorum. No window would help them (I3).
+	stuckTime := max(s.stallTime(), stallUnits*ratio(heavy.Running, heavy.Asked))
+	for _, m := range v.members {
+		if stuck := !m.heavy && m.Running > stuckTime*m.Asked; m.Busy && m.Wanting >= 1 && !stuck {
 			busy = append(busy, m)
 			all.Weight += m.Weight
 			all.add(&m.Demand, 1)

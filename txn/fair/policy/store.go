@@ -193,7 +193,7 @@ func (s *Store) LimitOf(u *Usage) (l Limit) {
 		return Limit{}
 	}
 	l = m.limit
-	l.StallTime = max(stallMin, stallUnits*s.unit())
+	l.StallTime = s.stallTime()
 	if s.fastest.probeUntil != 0 {
 		l.Work, l.BurstTime = min(l.Work, lightWork), 0
 	}

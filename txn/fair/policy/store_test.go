@@ -484,3 +484,21 @@ func TestTenantWithoutAQueueKeepsItsRateInBursts(t *testing.T) {
 		t.Errorf("%d commands waited, and the tenant keeps %.2f", steady.waited, steady.perSecond(m)/steady.rate)
 	}
 }
+
+// Commands that wait for a stalled range use nothing, so no window can help them.
+func TestStalledTenantSlowsNoOther(t *testing.T) {
+	for _, callers := range []int{16, 128} {
+		m := newModel(machine{cores: 2, capacity: 20_000, roundTrip: 0.01}, 1)
+		well := m.start(load{tenant: loud, callers: 512})
+		m.run(1)
+		m.measure(1, well)
+		alone := well.perSecond(m)
+		m.start(load{tenant: other, callers: callers, command: policy.Command{Range: 2, Work: 1, Kind: policy.SmallWrite}})
+		m.run(1)
+		m.stalled = 2
+		m.run(3)
+		if m.measure(3, well); well.waited > 0 {
+			t.Errorf("beside %d callers, %d commands waited, and the tenant keeps %.2f", callers, well.waited, well.perSecond(m)/alone)
+		}
+	}
+}
