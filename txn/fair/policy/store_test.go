@@ -502,3 +502,18 @@ func TestStalledTenantSlowsNoOther(t *testing.T) {
 		}
 	}
 }
+
+// Each of the tenants then gets less than three times the light one's rate.
+func TestRestsDoNotEndTheDominanceOfAGroup(t *testing.T) {
+	m := newModel(small(), 1)
+	light := m.start(probe(0))
+	m.measure(5, light)
+	alone := light.p99()
+	for n := range proto.TenantID(6) {
+		m.start(load{tenant: loud + n, callers: 170})
+	}
+	m.run(1)
+	if m.measure(5, light); light.p99() > 4*alone {
+		t.Errorf("the p99 grows %.1f times", light.p99()/alone)
+	}
+}

@@ -166,11 +166,10 @@ func (v *view) markHeavy() (heavy []*member) {
 			continue
 		}
 		sum, level, count = sum+m.claim(), max(level, m.claim()/m.Weight), count+1
-		standsOut := i+1 == len(v.members) || m.claim() >= groupGap*v.members[i+1].claim()
 		if count > groupMax {
 			break
 		}
-		if count == 1 && sum > dominantShare*total || standsOut && sum > groupShare*total {
+		if count == 1 && sum > dominantShare*total || v.standsOut(i) && sum > groupShare*total {
 			for j, m := range v.members {
 				if m.heavy = m.Busy && (j <= i || m.claim()/m.Weight >= heavyShare*level); m.heavy {
 					heavy = append(heavy, m)
@@ -180,6 +179,18 @@ func (v *view) markHeavy() (heavy []*member) {
 		}
 	}
 	return heavy
+}
+
+// standsOut reports whether the member with the given index asks for groupGap times as much as the next. A held one is
+// compared with busy ones only, because its rests slow it down and speed up the light ones.
+func (v *view) standsOut(i int) bool {
+	m := v.members[i]
+	for _, next := range v.members[i+1:] {
+		if next.Busy || !m.Held {
+			return m.claim() >= groupGap*next.claim()
+		}
+	}
+	return true
 }
 
 // addRanked adds a tenant to a list of at most reportedMax, which is sorted by Asked, the greatest first.
