@@ -367,7 +367,7 @@ func TestShortDeadlineGetsThrottledAtOnce(t *testing.T) {
 		p, began := resting(t), time.Now()
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 		defer cancel()
-		_, err := p.Admit(ctx, busy, policy.Command{Work: 1})
+		_, err := p.Admit(ctx, busy, policy.Command{Work: 10}) // too large to pass with the last step
 		if _, refused := p.Counts(); rpcerr.PauseOf(err) == 0 || time.Since(began) > 0 || refused != 1 {
 			t.Errorf("%v after %v, and %d refusals are counted", err, time.Since(began), refused)
 		}

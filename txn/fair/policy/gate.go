@@ -49,6 +49,9 @@ type gate struct {
 	// lead is the work by which steps have got ahead while fresh commands waited. Steps go first unless it is positive, so
 	// that a long transaction does not shut out the tenant's other commands.
 	lead float64
+	// pass is the work of fresh commands that may begin whatever the limit. Overdue steps can prolong a rest for as long as
+	// they go on, so they renew it to lightWork, at most once in stepWaitMax (I4). passAt is when they last did.
+	pass, passAt float64
 
 	// round numbers the commands that count towards the limit. It grows when those in flight are written off.
 	round      uint64
@@ -115,6 +118,9 @@ func (t *Tenant) decide(now float64, c *Command, patience float64) (state State,
 	if !t.Waits() && t.fits(now, c.Work) {
 		return Started, true
 	}
+	if t.takePass(c) {
+		return Started, false
+	}
 	expected := max(0, t.resumeAt-now)
 	if rate := max(t.usage.Done, t.limit.Rate); rate > 0 { // the first is too low when a load has just begun
 		expected += t.queuedWork / rate
@@ -123,6 +129,15 @@ func (t *Tenant) decide(now float64, c *Command, patience float64) (state State,
 		return Refused, false
 	}
 	return Waiting, true
+}
+
+// takePass reports whether gate.pass has room for a command, and takes that room.
+func (t *Tenant) takePass(c *Command) bool {
+	if c.Continues || c.Work > t.pass {
+		return false
+	}
+	t.pass -= c.Work
+	return true
 }
 
 // Limited reports whether the tenant's commands may have to wait.
@@ -261,17 +276,22 @@ func (t *Tenant) admit(now float64, w *Waiter, counts bool) {
 	t.start(now, &w.Ticket, counts)
 }
 
-// expire decides about the waiters whose time is up, and about those for stalled ranges.
+// expire decides about the waiters whose time is up, about those for stalled ranges, and about those that pass.
 func (t *Tenant) expire(now float64, decided []*Waiter) []*Waiter {
 	t.nextUntil = math.Inf(1)
 	leaves := func(w *Waiter) bool {
 		_, stalled := t.stalled[w.Range]
 		switch {
+		case !stalled && t.takePass(&w.Command):
+			t.admit(now, w, false)
 		case now < w.until && !stalled:
 			t.nextUntil = min(t.nextUntil, w.until)
 			return false
 		case w.Continues:
 			t.admit(now, w, !stalled)
+			if now >= t.passAt+stepWaitMax {
+				t.pass, t.passAt = lightWork, now
+			}
 		default:
 			t.refuse(now, w)
 		}

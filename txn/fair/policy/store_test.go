@@ -517,3 +517,19 @@ func TestRestsDoNotEndTheDominanceOfAGroup(t *testing.T) {
 		t.Errorf("the p99 grows %.1f times", light.p99()/alone)
 	}
 }
+
+// The steps are over the tenant's limit, so its rest never ends while they go on (I4).
+func TestSmallCommandsPassBetweenStepsThatAreOverdue(t *testing.T) {
+	m := newModel(small(), 1)
+	m.weights[other] = 4
+	m.keepHarmed()
+	m.start(load{tenant: other, callers: 256})
+	commits := slicedCommits()
+	commits.callers = 2
+	m.start(commits)
+	puts := m.start(load{tenant: loud, callers: 4, pause: 0.01})
+	m.run(2)
+	if m.measure(10, puts); puts.perSecond(m) < 30 || puts.perSecond(m) > 100 || puts.refused > len(puts.took)/4 {
+		t.Errorf("%d puts were done, and %d refused", len(puts.took), puts.refused)
+	}
+}
