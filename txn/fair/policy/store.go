@@ -22,7 +22,7 @@ const (
 	// Rests are halved after each calmTime in which no light tenant was uneasy, and end beyond easeMax. Unease brings them
 	// back to full length. They also end after trialTime without harm, because the bursts themselves may cause the unease.
 	calmTime, easeMax, trialTime = 2.0, 8, 30.0
-	// A tenant that has rested within blameLife rests again as soon as it is heavy, without new harm.
+	// A tenant that was heavy during harm within blameLife rests again as soon as it is heavy, without new harm.
 	blameLife = 120.0
 	// freeTime is the time constant of Store.free.
 	freeTime = 1.0
@@ -149,7 +149,9 @@ func (s *Store) chooseResting(now float64, v *view, heavy []*member) (resting []
 		g.blamed = map[proto.TenantID]float64{}
 	}
 	for _, m := range resting {
-		g.blamed[m.Tenant] = now + blameLife
+		if v.Harmed {
+			g.blamed[m.Tenant] = now + blameLife
+		}
 	}
 	return resting
 }

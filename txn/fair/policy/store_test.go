@@ -533,3 +533,24 @@ func TestSmallCommandsPassBetweenStepsThatAreOverdue(t *testing.T) {
 		t.Errorf("%d puts were done, and %d refused", len(puts.took), puts.refused)
 	}
 }
+
+// The load never lasts long enough for its rests to be halved away.
+func TestRestsOfALoadThatComesAndGoesEnd(t *testing.T) {
+	m := newModel(machine{cores: 2, tenantCores: 1, capacity: 2000, roundTrip: 0.001}, 1)
+	report := policy.Report{Asked: 10, Light: 2}
+	var hear func()
+	hear = func() {
+		m.after(policy.Tick, hear)
+		m.stores[0].Hear(m.now, 1, report, 1)
+	}
+	hear()
+	for began := m.now; m.now < began+150; m.run(17) {
+		since, heavy := m.now-began, m.start(load{tenant: loud, callers: 64})
+		report.Harmed = since == 0
+		m.run(3)
+		heavy.stopped, report.Harmed = true, false
+		if (heavy.waited > 0) != (since < 123) {
+			t.Errorf("%.0f s after the harm began, %d commands waited", since, heavy.waited)
+		}
+	}
+}
