@@ -554,3 +554,23 @@ func TestRestsOfALoadThatComesAndGoesEnd(t *testing.T) {
 		}
 	}
 }
+
+// A store without commands makes no reports, so its first one comes with all that it was sent meanwhile.
+func TestReportAfterASilenceDoesNotEndTheRests(t *testing.T) {
+	m := newModel(small(), 1)
+	var hear func()
+	hear = func() {
+		m.after(policy.Tick, hear)
+		m.stores[0].Hear(m.now, 1, policy.Report{Asked: 100, Light: 2, Harmed: true}, 1000)
+		m.stores[0].Hear(m.now, 2, policy.Report{Asked: 100}, 1000)
+	}
+	hear()
+	m.start(flood())
+	m.run(1)
+	m.stores[0].Hear(m.now, 3, policy.Report{Asked: 2}, 1000*10/policy.Tick)
+	for tick := range 10 {
+		if m.run(policy.Tick); !m.stores[0].verdict.Guarding {
+			t.Fatalf("the rests have ended after %d ticks", tick+1)
+		}
+	}
+}

@@ -61,6 +61,7 @@ func (s *Store) Hear(now float64, from proto.StoreID, r Report, sentBytes float6
 	at, found := slices.BinarySearchFunc(s.peers, from, func(p peer, id proto.StoreID) int { return cmp.Compare(p.id, id) })
 	if !found {
 		s.peers = slices.Insert(s.peers, at, peer{id: from, at: now})
+		sentBytes = 0 // they were sent during a silence of unknown length, and would dwarf those of the other peers
 	}
 	p := &s.peers[at]
 	harmBegins = r.Harmed && !p.Harmed
