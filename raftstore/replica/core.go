@@ -65,6 +65,8 @@ type Core struct {
 	support *support.View
 	// eff collects the effects that the next Ready returns.
 	eff Effects
+	// spares has the batches that Write.Run has handed back.
+	spares spareBatches
 	// token is the last token given to a step. A token identifies the step in the driver's call of Done. It only grows.
 	token uint64
 	// readID is the last value returned by readContext. It only grows.
@@ -440,7 +442,11 @@ func (c *Core) Ready() *Effects {
 	}
 	eff := c.eff
 	eff.UnsyncedBytes = c.unsyncedBytes
-	c.eff = Effects{}
+	if c.eff = (Effects{}); eff.Apply.Token == 0 {
+		c.eff.Apply.Batch, eff.Apply.Batch = eff.Apply.Batch, c.eff.Apply.Batch
+	} else {
+		c.eff.Apply.Batch = c.spares.take()
+	}
 	return &eff
 }
 

@@ -177,7 +177,8 @@
 //
 // A Core and everything in it belong to the goroutine that calls it. The Core reads the engine synchronously, through
 // Config.Reader; a failed read stops the Core (Effects.Fatal). The cores of a store share Config.Spans, so the driver
-// must guard it with a lock. The Core does not touch Effects after it has returned them. Descriptors are shared and
+// must guard it with a lock. The Core does not touch Effects after it has returned them, until Write.Run hands back a
+// step's batch. Descriptors are shared and
 // never modified.
 //
 // # How to test it

@@ -7,12 +7,13 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
 
+	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/fault"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
 // A range with three replicas commits with the leader and one follower. The other follower is the spare. On a busy core,
-// the leader gathers the spare's entries and sends them once a tick, which saves that store most of its messages, syncs
+// the leader gathers the spare's entries and sends them every holdTicks, which saves that store most of its messages, syncs
 // and apply batches. To raft this is a slow link, so safety does not depend on anything here (I12).
 //
 // The spare is the slower of the two followers. From time to time both get each entry at once, and the leader counts
@@ -21,7 +22,10 @@ import (
 const (
 	// gatherAppends is the number of messages with entries that a core sends in a tick, from which on it gathers.
 	gatherAppends = 48
-	// A message is sent before the tick when it has this many entries or bytes.
+	// holdTicks is how long such a core holds back entries for a spare, and commit indexes. With dozens of ranges, a single
+	// tick brings few ranges a second write.
+	holdTicks = 3
+	// A message is sent earlier when it has this many entries or bytes.
 	gatheredEntriesMax = 64
 	gatheredBytesMax   = 256 << 10
 	// raceIntervalTicks is the time between races. A race lasts until it has raceResultsMin results.
@@ -33,6 +37,7 @@ const (
 type gathering struct {
 	message *raftpb.Message // the MsgApp that is held back, or nil
 	bytes   int             // the size of its entries
+	since   int             // replica.ticks when its first entry came
 	// awaited is the last index of the log at the previous CheckGathered, if entries were held back then; else 0.
 	awaited uint64
 	// race, if not nil, gets the store that first acknowledges the entry at raceIndex.
@@ -100,14 +105,27 @@ func (r *replica) followerPair() (pair storePair, ok bool) {
 	return pair, len(followers) == 2
 }
 
+// gathers reports whether the core may gather, and is busy enough for that or forced to.
+func (c *Core) gathers(forced bool) bool {
+	return (forced || max(c.appendsSent, c.appendsBefore) >= gatherAppends) && (c.cfg.MayGather == nil || c.cfg.MayGather())
+}
+
+// holdsFor returns the number of ticks after which a leader sends what it has held back.
+func (r *replica) holdsFor() int {
+	if r.id == proto.SystemRange || !r.c.gathers(fault.Buggify("gather-appends")) {
+		return 1
+	}
+	if _, ok := r.followerPair(); !ok {
+		return 1
+	}
+	return holdTicks
+}
+
 // isForSpare reports whether a MsgApp goes to the spare follower and may wait. While a race runs, it enters the
 // message's last entry in that race.
 func (r *replica) isForSpare(m *raftpb.Message) bool {
 	forced := fault.Buggify("gather-appends")
-	if !forced && max(r.c.appendsSent, r.c.appendsBefore) < gatherAppends {
-		return false
-	}
-	if may := r.c.cfg.MayGather; may != nil && !may() {
+	if !r.c.gathers(forced) {
 		return false
 	}
 	pair, ok := r.followerPair()
@@ -161,7 +179,7 @@ func (r *replica) gather(m *raftpb.Message) bool {
 	}
 	fault.Reached("appends-gathered")
 	r.dropDelayedCommit(m.GetTo())
-	g.message, g.bytes, m.Entries = m, size, slices.Clip(m.Entries)
+	g.message, g.bytes, g.since, m.Entries = m, size, r.ticks, slices.Clip(m.Entries)
 	if !r.gathers {
 		r.gathers = true
 		r.c.eff.CheckGathered = r.c.eff.CheckGathered || len(r.c.gatherers) == 0

@@ -27,28 +27,50 @@ func (r *replica) holdAppend(m *raftpb.Message) bool {
 	return r.gather(m) || r.delayCommit(m)
 }
 
+// delayedCommit is a message that delayCommit has held back, and the value of replica.ticks at that time.
+type delayedCommit struct {
+	message *raftpb.Message
+	since   int
+}
+
 // delayCommit holds back a MsgApp that only announces a new commit index, and reports whether it did. It does so only
-// on a busy core. The range's next entries carry that index; if none follow, the next tick sends the message.
+// on a busy core. The range's next entries carry that index; if none follow, sendDue sends the message.
 func (r *replica) delayCommit(m *raftpb.Message) bool {
 	r.dropDelayedCommit(m.GetTo())
 	if len(m.Entries) > 0 || !r.c.isBusy() || !r.leads() || r.changeID != 0 || m.GetIndex() != r.log.last {
 		return false
 	}
-	r.delayedCommits = append(r.delayedCommits, m)
+	r.delayedCommits = append(r.delayedCommits, delayedCommit{m, r.ticks})
 	return true
 }
 
 func (r *replica) dropDelayedCommit(to uint64) {
-	r.delayedCommits = slices.DeleteFunc(r.delayedCommits, func(old *raftpb.Message) bool { return old.GetTo() == to })
+	r.delayedCommits = slices.DeleteFunc(r.delayedCommits, func(old delayedCommit) bool { return old.message.GetTo() == to })
 }
 
 // sendDelayedCommits sends all that the leader has held back.
-func (r *replica) sendDelayedCommits() {
-	r.sendGathered()
-	for _, m := range r.delayedCommits {
-		r.send(m)
+func (r *replica) sendDelayedCommits() { r.sendHeldSince(r.ticks) }
+
+// sendDue sends what the leader has held back for long enough.
+func (r *replica) sendDue() {
+	if r.holdsBack() {
+		r.sendHeldSince(r.ticks - r.holdsFor())
 	}
-	r.delayedCommits = nil
+}
+
+func (r *replica) holdsBack() bool { return r.gathering.message != nil || len(r.delayedCommits) > 0 }
+
+// sendHeldSince sends what the leader has held back at the given tick or earlier.
+func (r *replica) sendHeldSince(tick int) {
+	if r.gathering.since <= tick {
+		r.sendGathered()
+	}
+	r.delayedCommits = slices.DeleteFunc(r.delayedCommits, func(d delayedCommit) bool {
+		if d.since <= tick {
+			r.send(d.message)
+		}
+		return d.since <= tick
+	})
 }
 
 // AnnounceCommit makes a leader send its followers the entries and the commit index now, if it has held them back.
@@ -73,19 +95,19 @@ func (r *replica) contactWith(follower uint64) *contact {
 			return &r.contacts[i]
 		}
 	}
-	never := -r.c.cfg.HeartbeatTicks - 1
+	never := -r.c.cfg.HeartbeatTicks - holdTicks
 	r.contacts = append(r.contacts, contact{follower, never, never})
 	return &r.contacts[len(r.contacts)-1]
 }
 
 // omitsHeartbeat reports whether entries and their acknowledgements have done the work of a heartbeat since the previous
-// one. The follower must have promised, so that its election timer does not matter.
+// one, or soon will. The follower must have promised, so that its election timer does not matter.
 func (r *replica) omitsHeartbeat(m *raftpb.Message) bool {
 	if len(m.Context) > 0 || r.heartbeatDue || !r.leads() || !r.c.isBusy() {
 		return false
 	}
 	c := r.contactWith(m.GetTo())
-	omits := r.ticks-min(c.sentAt, c.ackedAt) <= r.c.cfg.HeartbeatTicks && r.hasPromised(replicaByID(r.state.Desc, m.GetTo()))
+	omits := r.ticks-min(c.sentAt, c.ackedAt) < r.c.cfg.HeartbeatTicks+r.holdsFor() && r.hasPromised(replicaByID(r.state.Desc, m.GetTo()))
 	fault.Sometimes("heartbeat-omitted", omits)
 	return omits
 }

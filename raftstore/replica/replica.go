@@ -66,8 +66,8 @@ type replica struct {
 	// heartbeatDue is set on a leader when a follower asks whether it still leads (answerInquiry), and cleared by the
 	// next heartbeat.
 	heartbeatDue bool
-	// delayedCommits holds the messages that delayCommit has held back since the last tick, at most one per follower.
-	delayedCommits []*raftpb.Message
+	// delayedCommits holds the messages that delayCommit has held back, at most one per follower.
+	delayedCommits []delayedCommit
 	// contacts describes a leader's last exchange of entries with each follower.
 	contacts []contact
 	// gathering is what a leader holds back for its spare follower. gathers is true while the replica is in
@@ -537,7 +537,7 @@ func (c *Core) logStep() *LogStep {
 		return &c.eff.Log[n-1]
 	}
 	c.token++
-	c.eff.Log = append(c.eff.Log, LogStep{Token: c.token})
+	c.eff.Log = append(c.eff.Log, LogStep{Token: c.token, Batch: c.spares.take()})
 	return &c.eff.Log[len(c.eff.Log)-1]
 }
 

@@ -134,7 +134,7 @@ func (r *replica) tickFollower() {
 // tickLeader ticks raft while the range has work. When the range has been idle for HeartbeatTicks, the leader sends a
 // Rest message to each follower that has promised. The message allows the follower to sleep.
 func (r *replica) tickLeader() {
-	r.sendDelayedCommits()
+	r.sendDue()
 	r.watchSupport()
 	r.retryTransfer()
 	r.leaveIfQuarantined()
@@ -168,7 +168,7 @@ func (r *replica) idle() bool {
 		r.state.Quarantined || len(r.readQueue)+len(r.readWait) > 0 || r.space.fullDisks != nil || r.space.lagTicks > 0 {
 		return false
 	}
-	if r.state.Merge != nil || r.state.Freeze != nil {
+	if r.state.Merge != nil || r.state.Freeze != nil || r.holdsBack() {
 		return false
 	}
 	idle := quorum(r.state.Desc, r.hasPromised) && r.node.BasicStatus().LeadTransferee == raft.None

@@ -17,7 +17,8 @@ type Job struct {
 
 // Disk holds the driver's functions that Write.Run needs.
 type Disk struct {
-	// Commit applies b atomically. If sync is true, b and all earlier batches are durable when it returns.
+	// Commit applies b atomically. If sync is true, b and all earlier batches are durable when it returns. It must
+	// not keep b's memory.
 	Commit func(b *storage.Batch, sync bool) error
 	// Install installs a range snapshot atomically. The result is durable when Install returns.
 	Install func(*Install) error
@@ -72,8 +73,35 @@ func (w *Write) Run(d *Disk) error {
 		for _, m := range j.After {
 			d.Send(m)
 		}
-		token := j.Token
-		j.Post(func(c *Core) { c.Done(token) })
+		token, batch := j.Token, j.Batch
+		j.Post(func(c *Core) {
+			c.Done(token)
+			c.spares.put(batch)
+		})
 	}
 	return nil
+}
+
+// The limits of spareBatches.
+const (
+	spareBatchesMax    = 8
+	spareBatchBytesMax = 128 << 10
+)
+
+// spareBatches keeps the memory of written batches for the next steps.
+type spareBatches []storage.Batch
+
+func (s *spareBatches) put(b storage.Batch) {
+	if room := cap(b.Bytes()); room > 0 && room <= spareBatchBytesMax && len(*s) < spareBatchesMax {
+		b.Reset()
+		*s = append(*s, b)
+	}
+}
+
+// take returns an empty batch.
+func (s *spareBatches) take() (b storage.Batch) {
+	if n := len(*s); n > 0 {
+		b, (*s)[n-1], *s = (*s)[n-1], storage.Batch{}, (*s)[:n-1]
+	}
+	return b
 }
