@@ -14,6 +14,7 @@ import (
 	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/raftstore"
 	"github.com/vipkv/vipkv/raftstore/engine"
+	"github.com/vipkv/vipkv/raftstore/replica"
 )
 
 // stepsMax bounds the scheduling steps that a node carries out concurrently. The driver resends steps that were dropped
@@ -86,6 +87,14 @@ func (r *reporter) run(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return nil
 		}
+	}
+}
+
+// announceIfNew asks for a heartbeat at once if this store has become the first leader of a range. Routers find neither
+// half of a split until the driver has that report.
+func (r *reporter) announceIfNew(id proto.RangeID) {
+	if st, ok := r.store.Status(id); ok && st.Leads && st.Term == replica.InitialTerm+1 {
+		wait.Signal(r.wake)
 	}
 }
 

@@ -267,7 +267,6 @@ func (m *Member) Assemble(
 	m.garbage = &collector{executor: m.executor, scheduler: m.scheduler, store: calls, engine: m.cfg.Engine,
 		oracle: execCfg.Oracle, ranges: m.ranges, system: m.SystemKV(), history: execCfg.History, version: m.Version,
 		wait: m.cfg.Wait, monotonicMs: m.cfg.MonotonicMs, log: m.cfg.Logger}
-	calls.OnLeader(m.leaderChanged)
 	commitCfg := coordinator.DefaultConfig()
 	commitCfg.Ranges, commitCfg.Oracle = m.router, execCfg.Oracle
 	commitCfg.Wait, commitCfg.Jitter = m.cfg.Wait, m.cfg.Jitter
@@ -281,6 +280,7 @@ func (m *Member) Assemble(
 		running:   map[proto.RangeID]bool{},
 		stepEnded: make(chan struct{}, 1), wake: make(chan struct{}, 1),
 		announced: make(chan struct{}, 1), info: store}
+	calls.OnLeader(m.leaderChanged)
 	return nil
 }
 
@@ -295,6 +295,7 @@ func (m *Member) leaderChanged(d *internalpb.Descriptor, leader proto.StoreID) {
 	if f := m.onLeader.Load(); f != nil {
 		(*f)(proto.RangeID(d.RangeId), leader)
 	}
+	m.reporter.announceIfNew(proto.RangeID(d.RangeId))
 	if proto.RangeID(d.RangeId) == proto.SystemRange {
 		m.client.leaderChanged(m.peers.nodeOf(leader).GetPeerAddress())
 		m.server.wakeTasks()
