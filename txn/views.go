@@ -9,6 +9,7 @@ import (
 	"github.com/vipkv/vipkv/proto/safepoint"
 	"github.com/vipkv/vipkv/proto/storage"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/txn/mvcc"
 	"github.com/vipkv/vipkv/txn/rowcache"
 )
@@ -70,9 +71,7 @@ func (c *command) lateView(ctx context.Context) (storage.View, error) {
 }
 
 func (e *Executor) newView(ctx context.Context) storage.View {
-	// Reading a view may block on the disk. Package pipe, which serves requests, treats a call of Done on its contexts
-	// as a signal that the handler may block (see pipe.Handler). For any other ctx, the call has no effect.
-	_ = ctx.Done()
+	wait.WillBlock(ctx) // on the disk
 	return e.cfg.Engine.NewView()
 }
 

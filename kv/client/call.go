@@ -18,6 +18,7 @@ import (
 	"github.com/vipkv/vipkv/proto/fault"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/proto/wait"
 )
 
 const (
@@ -59,6 +60,8 @@ type invoke func(ctx context.Context, conn connection, opts ...grpc.CallOption) 
 
 // callState is the state of one operation across its attempts.
 type callState struct {
+	caller context.Context // the context without the operation's timeout
+
 	failures      map[string]int // by endpoint; pool.pick prefers the lowest count
 	nextAddr      string         // if set, the endpoint for the next attempt (a leader hint)
 	maybeDone     bool           // an attempt may have been executed (I2)
@@ -90,9 +93,9 @@ func (c *Client) do(ctx context.Context, op call) error {
 	if op.longPoll > 0 {
 		c, op = c.forLongPoll(op)
 	}
-	ctx, cancel := c.opts.World.Wait.WithTimeout(ctx, c.opts.Timeout+op.extraTime)
+	state := callState{caller: ctx, failures: make(map[string]int), maybeDone: op.resumed}
+	ctx, cancel := wait.WithLazyTimeout(ctx, c.opts.World.Wait, c.opts.Timeout+op.extraTime)
 	defer cancel()
-	state := callState{failures: make(map[string]int), maybeDone: op.resumed}
 	state.generatedID = op.request != nil && len(op.request.GetRequestId().GetId()) == 0
 	for {
 		if c.gate.Acquire(ctx, gateKey{}) != nil {
@@ -143,7 +146,11 @@ func (c *Client) attempt(
 		return addr, false, err
 	}
 	if hasOthers {
-		limited, cancel := c.opts.World.Wait.WithTimeout(ctx, c.attemptTimeout(op, state))
+		limit := c.attemptTimeout(op, state)
+		if left, ok := wait.Left(ctx, c.opts.World.Wait); ok && limit < left {
+			ctx = state.caller // the operation then needs no timer besides that of the attempt
+		}
+		limited, cancel := c.opts.World.Wait.WithTimeout(ctx, limit)
 		defer cancel()
 		ctx = limited
 	}

@@ -87,8 +87,8 @@ type Charge interface {
 }
 
 // Handler carries out a call. The context has the headers of the pipe, and ends at the call's deadline or when the
-// caller cancels the call. On a shared pipe it has no headers; see Request.Shared. The handler of a Get must call the context's Done before it waits or reads from a disk,
-// because other Gets share its goroutine until then.
+// caller cancels the call. On a shared pipe it has no headers; see Request.Shared. The handler of a Get must call
+// wait.WillBlock before it blocks without waiting on the context, because other Gets share its goroutine until then.
 type Handler func(context.Context, *Request) (Response, error)
 
 // Server serves pipes.
@@ -245,10 +245,11 @@ func (p *serverPipe) startCalls(ctx context.Context, calls []*vipkvpb.Call, sent
 		}
 		r := &Request{Call: c, Shared: p.shared, pipe: p, size: len(c.Request), groupPending: groupPending}
 		var callCtx context.Context
-		if callCtx, err = p.register(ctx, r, sent, age); err != nil {
+		var g *getCall
+		if callCtx, g, err = p.register(ctx, r, sent, age); err != nil {
 			break
 		}
-		if g, ok := callCtx.(*getCall); ok {
+		if g != nil {
 			if gets == nil {
 				gets = make([]*getCall, 0, len(calls))
 			}
@@ -293,10 +294,10 @@ func (p *serverPipe) hasRoom(groupPending *int, timedOut bool) bool {
 }
 
 // register records a call, counts its request as uncharged, and returns the call's context. The call's timeout counts
-// from sent, and age is the time that has passed since then.
+// from sent, and age is the time that has passed since then. g is set for a Get that shares its goroutine.
 func (p *serverPipe) register(
 	ctx context.Context, r *Request, sent time.Time, age time.Duration,
-) (context.Context, error) {
+) (_ context.Context, g *getCall, _ error) {
 	var cancel context.CancelFunc
 	switch timeout := time.Duration(r.TimeoutMs) * time.Millisecond; {
 	case timeout == 0:
@@ -304,16 +305,19 @@ func (p *serverPipe) register(
 	case timeout <= age:
 		r.expired, cancel = true, func() {}
 	case r.Method == vipkvpb.KV_Get_FullMethodName:
-		g := &getCall{pipe: p, parent: ctx, request: r, deadline: sent.Add(timeout)}
-		ctx, cancel = g, g.cancel
+		g = &getCall{pipe: p, request: r}
+		g.ctx.Init(ctx, sent.Add(timeout), g)
+		ctx, cancel = &g.ctx, g.ctx.Cancel
 	default:
-		ctx, cancel = context.WithDeadline(ctx, sent.Add(timeout))
+		lazy := new(wait.Lazy)
+		lazy.Init(ctx, sent.Add(timeout), nil)
+		ctx, cancel = lazy, lazy.Cancel
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.mu.cancels[r.Id] != nil || len(p.mu.cancels) >= callsMax {
 		cancel()
-		return nil, status.Errorf(codes.InvalidArgument,
+		return nil, nil, status.Errorf(codes.InvalidArgument,
 			"call %d reuses an id, or more than %d calls are in progress", r.Id, callsMax)
 	}
 	p.mu.cancels[r.Id] = cancel
@@ -321,7 +325,7 @@ func (p *serverPipe) register(
 	p.mu.unchargedBytes += r.size + len(r.Authorization)
 	*r.groupPending++
 	p.calls.Add(1)
-	return ctx, nil
+	return ctx, g, nil
 }
 
 // cancel cancels the context of a call, if the call is still in progress.

@@ -100,7 +100,7 @@ func EnsureTimeout(
 			return ctx, func() {}
 		}
 	}
-	return s.WithTimeout(ctx, d)
+	return WithLazyTimeout(ctx, s, d)
 }
 
 // All runs the functions fs concurrently and waits for them to return. If one of them panics, All repeats the panic on
