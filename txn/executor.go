@@ -187,6 +187,8 @@ type Executor struct {
 	advisory       advisory
 	heartbeats     heartbeats
 	reigns         learnedReigns
+	receipts       receipts
+	envs           sync.Pool // of empty *mvcc.Env
 	pushes         pushes
 	// evalSlots is a semaphore that enforces cfg.EvaluationsMax, so that one tenant cannot occupy all processors.
 	evalSlots        *wait.Turns[slotPoolID]
@@ -209,6 +211,7 @@ func NewExecutor(cfg Config) *Executor {
 	e.rows = rowcache.New(cfg.slab(cfg.NewestBytes), cfg.slab(cfg.StreamBytes))
 	e.windows = newWindows(cfg.slab(cfg.SmallWindowBytes), cfg.WindowBytes)
 	e.evalSlots = wait.NewTurns[slotPoolID](cfg.EvaluationsMax, cfg.Wait)
+	e.envs.New = func() any { return new(mvcc.Env) }
 	e.pushes.joined = make(chan struct{}, 1)
 	e.mu.lanes = make(map[laneID]*lane)
 	e.waves.due = make(chan struct{}, 1)
@@ -334,13 +337,8 @@ func (e *Executor) timestamps(ctx context.Context, count int) (first proto.Times
 	if first, err = e.cfg.Oracle.Timestamps(ctx, count); err != nil {
 		return 0, fmt.Errorf("take %d timestamps: %w", count, err)
 	}
-	last := uint64(first) + uint64(count) - 1
-	for {
-		seen := e.maxSeenTS.Load()
-		if last <= seen || e.maxSeenTS.CompareAndSwap(seen, last) {
-			return first, nil
-		}
-	}
+	raise(&e.maxSeenTS, uint64(first)+uint64(count)-1)
+	return first, nil
 }
 
 // laneSweepSlack spaces out the removals of idle lanes. If one removal leaves n lanes, the next happens when there are
@@ -466,16 +464,16 @@ func (c *command) withView(ctx context.Context, cache mvcc.CacheClass, f func(vi
 // takes the windows (mvcc.Window, the recent ids) of its streams or its key out of the cache, and puts them back
 // afterwards. If the evaluation panics, the windows are dropped.
 func (c *command) evaluate(r storage.Reader, now proto.Timestamp) (*mvcc.Result, error) {
-	env := &mvcc.Env{
-		Reader: r, Sealer: c.sealer, Tenant: c.Tenant, Draw: c.e.cfg.Draw, Now: now,
-		Range: c.Range, Start: c.state.Descriptor.GetStart(), End: c.state.Descriptor.GetEnd(),
-		IntentCutoff: c.intentCutoff, Pushed: c.pushed, Recent: c.recentKeys,
-		Gaps:          c.knownGaps,
-		SafePoint:     safepoint.Of(c.state.Past, c.Tenant),
-		RequestWindow: c.e.requestWindow,
-		Applied:       c.state.Applied,
-		HistoryMillis: int64(c.e.cfg.History / time.Millisecond),
-	}
+	env := c.e.envs.Get().(*mvcc.Env)
+	defer func() {
+		*env = mvcc.Env{}
+		c.e.envs.Put(env)
+	}()
+	env.Reader, env.Sealer, env.Tenant, env.Draw, env.Now = r, c.sealer, c.Tenant, c.e.cfg.Draw, now
+	env.Range, env.Start, env.End = c.Range, c.state.Descriptor.GetStart(), c.state.Descriptor.GetEnd()
+	env.IntentCutoff, env.Pushed, env.Recent, env.Gaps = c.intentCutoff, c.pushed, c.recentKeys, c.knownGaps
+	env.SafePoint, env.Applied = safepoint.Of(c.state.Past, c.Tenant), c.state.Applied
+	env.RequestWindow, env.HistoryMillis = c.e.requestWindow, c.e.cfg.History.Milliseconds()
 	if c.Kind == mvcc.KindWrite {
 		env.Queues, env.StreamPast = &c.e.intentQueues, c.e.cfg.ClusterVersion.Open(version.Watches)
 		env.Lifecycle = env.StreamPast && c.e.cfg.ClusterVersion.Open(version.Lifecycle)
@@ -483,8 +481,14 @@ func (c *command) evaluate(r storage.Reader, now proto.Timestamp) (*mvcc.Result,
 		if len(c.Streams) > 0 {
 			env.Streams = c.e.windows.takeAll(c.Streams)
 		}
+		if c.Cache == mvcc.CacheStreams && c.At == 0 && !c.HasTimestamp {
+			env.NewestReceipt = c.e.receipts.newest(c.Range, reign{c.state.Term, c.Epoch}, c.Tenant, now)
+		}
 	}
 	res, err := mvcc.Evaluate(env, c.Command)
+	if err == nil && res.WroteReceipt {
+		c.e.receipts.wrote(c.Tenant, now)
+	}
 	if env.Window != nil {
 		c.e.windows.put(c.Window, env.Window)
 	}

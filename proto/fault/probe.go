@@ -81,6 +81,7 @@ func Probes() []ProbeRow {
 		{"request-recorded", "a retried write is answered with its recorded outcome"},
 		{"request-id-renewed", "a client replaces a request id that is too old or too new"},
 		{"request-id-kept", "a client keeps a refused request id: the write may have been executed"},
+		{"receipt-not-sought", "an append is younger than all receipts of its range, and does not look for one"},
 		{"record-known", "an append finds that all its records are already in the stream"},
 		{"record-known-by-hash", "an append's duplicate record was truncated or is in another range"},
 		{"ranges-share-a-wave", "several log entries are proposed together"},

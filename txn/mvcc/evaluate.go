@@ -86,10 +86,15 @@ type Env struct {
 	// Lifecycle is true if writes to streams leave what a retry needs after a deletion (see receipt.go), and an event
 	// when a deleted stream is made again (gate version.Lifecycle). It implies StreamPast.
 	Lifecycle bool
+	// NewestReceipt, if not 0, is a timestamp above which the streams of the command have no receipts (see receipt.go).
+	NewestReceipt proto.Timestamp
 	// Recent narrows the keys that a round visits.
 	Recent RecentWrites
 	// Gaps are those that a forward scan may skip, sorted and without overlaps.
 	Gaps []Gap
+
+	own          eval // the memory of an evaluation, so that a caller can reuse it with the Env
+	wroteReceipt bool // Result.WroteReceipt
 }
 
 // Result is the outcome of an evaluation.
@@ -102,12 +107,14 @@ type Result struct {
 	// Removes is true if Batch removes versions that a Walk may remove too. The command has its own log entry, which
 	// needs a removal number (see Walk).
 	Removes bool
+	// WroteReceipt is true if Batch may hold a receipt, which then has the timestamp Env.Now.
+	WroteReceipt bool
 	// Gaps are those that a forward scan has found in Env.Reader, in order.
 	Gaps []Gap
 }
 
 // Evaluate carries out one command against Env.Reader. It writes nothing itself: the caller applies the batch in the
-// result.
+// result, which does not refer to env.
 func Evaluate(env *Env, c *Command) (*Result, error) {
 	if env.Now == 0 && c.Kind != KindLatest && !c.HasTimestamp {
 		return nil, ErrNeedTimestamp
@@ -117,7 +124,8 @@ func Evaluate(env *Env, c *Command) (*Result, error) {
 			return nil, err
 		}
 	}
-	e := &eval{Env: env}
+	e := &env.own
+	*e, env.wroteReceipt = eval{Env: env}, false
 	answer, err := c.run(e)
 	if closeErr := e.close(); err == nil && closeErr != nil {
 		err = fmt.Errorf("close the range's iterator: %w", closeErr)
@@ -125,9 +133,14 @@ func Evaluate(env *Env, c *Command) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	resp := &Response{Message: answer, ResumeKey: e.resume, LimitReached: e.limitReached}
-	return &Result{Response: resp, Batch: &e.batch, DeltaBytes: e.delta, Removes: e.removes,
-		Gaps: e.foundGaps}, nil
+	all := &struct { // one allocation
+		Result
+		response Response
+		batch    storage.Batch
+	}{response: Response{Message: answer, ResumeKey: e.resume, LimitReached: e.limitReached}, batch: e.batch}
+	all.Result = Result{Response: &all.response, Batch: &all.batch, DeltaBytes: e.delta, Removes: e.removes,
+		WroteReceipt: env.wroteReceipt, Gaps: e.foundGaps}
+	return &all.Result, nil
 }
 
 // eval is the state of one evaluation.
@@ -139,6 +152,8 @@ type eval struct {
 	minExpiry     int64               // earliest expiry passed to trackExpiry, in Unix ms; 0: none
 	chunk         []byte              // memory for alloc; its length is the part that is in use
 	texts         strings.Builder     // memory for text
+	allocs        int                 // the calls of alloc that used chunk
+	allocBytes    int                 // their total size
 	expectItems   int                 // how many more calls of alloc and text are likely
 	dropped       map[string]struct{} // engine keys that the batch deletes
 	spanVisits    int                 // number of keys that checkUnchanged has visited

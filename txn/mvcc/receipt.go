@@ -8,6 +8,7 @@ import (
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/fault"
 	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/reqid"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -77,6 +78,7 @@ func (a *appender) readReceipt(key []byte) (answer []byte, found bool, err error
 func (a *appender) writeReceipt(key, answer []byte) {
 	if key != nil && a.Lifecycle {
 		a.writeUntilSafePoint(key, answer)
+		a.wroteReceipt = true
 	}
 }
 
@@ -91,8 +93,7 @@ func (a *appender) answerRetry(
 	if a.h.version == 0 { // a head stays longer than the receipts of its stream's appends are needed
 		return match(r)
 	}
-	key := a.appendReceiptKey(r)
-	recorded, err := a.readAppendReceipt(key, len(r.Records))
+	recorded, err := a.readAppendReceipt(r)
 	if err != nil {
 		return nil, err
 	}
@@ -107,7 +108,7 @@ func (a *appender) answerRetry(
 		return nil, err
 	}
 	if recorded == nil && a.window.tagAt(dup.FirstSeq) != tagOf(r) {
-		a.writeReceipt(key, append(binary.BigEndian.AppendUint64(encodeSeq(dup.FirstSeq), dup.Version), dup.Epoch...))
+		a.writeReceipt(a.appendReceiptKey(r), append(binary.BigEndian.AppendUint64(encodeSeq(dup.FirstSeq), dup.Version), dup.Epoch...))
 	}
 	return dup, nil
 }
@@ -134,9 +135,19 @@ func (a *appender) appendReceiptKey(r *vipkvpb.AppendRequest) []byte {
 	return a.receiptKey('a', r.RequestId, ids...)
 }
 
-// readAppendReceipt returns the answer in the receipt of an append of count records, or nil if there is no receipt.
-func (a *appender) readAppendReceipt(key []byte, count int) (*vipkvpb.AppendResponse, error) {
-	b, found, err := a.readReceipt(key)
+// issuedAfterReceipts reports whether a request is too young to have a receipt: checkIssued would have refused it when the
+// newest one was written.
+func (a *appender) issuedAfterReceipts(id *vipkvpb.RequestId) bool {
+	return id != nil && a.NewestReceipt != 0 && reqid.ID(id.Id).Millis()-RequestAheadMillis > a.NewestReceipt.Physical()
+}
+
+// readAppendReceipt returns the answer in the receipt of an append, or nil if there is no receipt.
+func (a *appender) readAppendReceipt(r *vipkvpb.AppendRequest) (*vipkvpb.AppendResponse, error) {
+	if a.issuedAfterReceipts(r.RequestId) {
+		fault.Reached("receipt-not-sought")
+		return nil, nil
+	}
+	b, found, err := a.readReceipt(a.appendReceiptKey(r))
 	if err != nil || !found {
 		return nil, err
 	}
@@ -144,7 +155,7 @@ func (a *appender) readAppendReceipt(key []byte, count int) (*vipkvpb.AppendResp
 		return nil, errMalformed("receipt of an append", b)
 	}
 	version := proto.Timestamp(binary.BigEndian.Uint64(b[seqBytes:]))
-	return duplicateAnswer(decodeSeq(b), count, [epochBytes]byte(b[seqBytes+8:]), version), nil
+	return duplicateAnswer(decodeSeq(b), len(r.Records), [epochBytes]byte(b[seqBytes+8:]), version), nil
 }
 
 // keepEpoch writes the epoch of a stream that is being deleted. That is needless if none of its recent records has a

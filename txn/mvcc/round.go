@@ -166,6 +166,11 @@ func (r *roundReader) read(part span) error {
 			if keys.Compare(k, upper) >= 0 {
 				break
 			}
+			if _, ts, _ := keys.ParseData(k); ts != 0 && uint64(ts) <= r.req.From {
+				// The engine may have skipped the key too, but cannot do so in memtables. A visit would read its stream's head.
+				ok = r.iter.NextPrefix()
+				continue
+			}
 			var err error
 			if ok, err = r.visit(bytes.Clone(k[:keys.Split(k)])); err != nil {
 				return err

@@ -171,18 +171,26 @@ func (e *eval) alloc(n int) []byte {
 	if n > chunkBytesMax/8 {
 		return make([]byte, 0, n)
 	}
-	if cap(e.chunk)-len(e.chunk) < n {
-		e.chunk = make([]byte, 0, e.nextChunkBytes(n, cap(e.chunk)))
+	if e.allocs, e.allocBytes = e.allocs+1, e.allocBytes+n; cap(e.chunk)-len(e.chunk) < n {
+		e.chunk = make([]byte, 0, e.nextChunkBytes(n, e.allocBytes/e.allocs, cap(e.chunk)))
 	}
 	at := len(e.chunk)
 	e.chunk = e.chunk[:at+n]
 	return e.chunk[at : at : at+n]
 }
 
-// nextChunkBytes returns the size of the chunk that follows a full one, when n bytes are needed.
-func (e *eval) nextChunkBytes(n, full int) int {
-	return max(n, min(max(2*full, n*e.expectItems), chunkBytesMax))
+// nextChunkBytes returns the size of the chunk that follows a full one, when n bytes are needed and an item has about
+// usual bytes.
+func (e *eval) nextChunkBytes(n, usual, full int) int {
+	if e.expectItems > 1 {
+		// The first item says little about the others, so a page gets its memory in two steps.
+		return min(n+usual*min(e.expectItems-1, max(firstChunkItems, full)), max(n, chunkBytesMax))
+	}
+	return max(n, min(2*full, chunkBytesMax))
 }
+
+// firstChunkItems bounds the items that the first chunk of a page is made for.
+const firstChunkItems = 12
 
 // text is like alloc, for a string with the content of b.
 func (e *eval) text(b []byte) string {
@@ -191,7 +199,7 @@ func (e *eval) text(b []byte) string {
 	}
 	if full := e.texts.Cap(); full-e.texts.Len() < len(b) {
 		e.texts.Reset()
-		e.texts.Grow(e.nextChunkBytes(len(b), full))
+		e.texts.Grow(e.nextChunkBytes(len(b), len(b), full))
 	}
 	e.texts.Write(b)
 	return e.texts.String()[e.texts.Len()-len(b):]
