@@ -10,13 +10,13 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/kv/gateway/admission"
 	"github.com/vipkv/vipkv/kv/gateway/consumer"
 	"github.com/vipkv/vipkv/kv/gateway/online"
 	"github.com/vipkv/vipkv/kv/gateway/watch"
 	"github.com/vipkv/vipkv/proto/authz"
+	"github.com/vipkv/vipkv/proto/codec"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
@@ -235,7 +235,7 @@ func (s *subscriber) admit(ctx context.Context, resp *vipkvpb.SubscribeResponse)
 		if err := s.check(ctx); err != nil || free {
 			return err
 		}
-		err := s.share.BillWatch(ctx, resp, gproto.Size(resp))
+		err := s.share.BillWatch(ctx, resp, codec.Size(resp))
 		if rpcerr.RetryOf(err) != rpcerr.Later {
 			return err
 		}

@@ -129,8 +129,8 @@ func DefaultConfig() Config {
 
 // Control admits calls and tracks the resources that they hold.
 type Control struct {
-	cfg   Config
-	rules map[string]authz.Rule // by method
+	cfg     Config
+	methods map[string]*method // by full name
 	// Each call is charged to one of three pools:
 	//   - tenants, for calls with a tenant's credential,
 	//   - operators, for calls with an operator's credential,
@@ -155,7 +155,7 @@ type Control struct {
 // New returns a Control with empty pools.
 func New(cfg Config) *Control {
 	cfg.Wait = wait.OrReal(cfg.Wait)
-	c := &Control{cfg: cfg, rules: authz.Rules(), usage: newUsage(),
+	c := &Control{cfg: cfg, methods: newMethods(), usage: newUsage(),
 		tenants: newPool(amounts{slots: int64(cfg.RequestsMax), received: cfg.ReceivedBytesMax,
 			unsent: cfg.UnsentBytesMax, connections: int64(cfg.ConnectionsMax),
 			firstLocks: int64(cfg.RequestsMax), furtherLocks: int64(cfg.RequestsMax),
@@ -233,7 +233,8 @@ type Work func(context.Context, *Share) error
 // call is never read.
 func (c *Control) Do(ctx context.Context, call Call, work Work) (err error) {
 	began := time.Now()
-	s, caller := &Share{control: c, call: call, Rule: c.rules[call.Method]}, ctx
+	method := c.method(call.Method)
+	s, caller := &Share{control: c, call: call, Rule: method.rule}, ctx
 	defer func() {
 		if p := recover(); p != nil {
 			c.cfg.Logger.Error("a request panicked", "method", call.Method, "panic", p,
@@ -250,7 +251,7 @@ func (c *Control) Do(ctx context.Context, call Call, work Work) (err error) {
 			code = codes.Canceled // whatever the interrupted work has reported
 		}
 		took := time.Since(began)
-		c.latency.WithLabelValues(call.Method, code.String()).Observe(took.Seconds())
+		c.latencyOf(method, call.Method, code).Observe(took.Seconds())
 		s.record(code, took)
 	}()
 	if !call.Stream {

@@ -78,10 +78,10 @@ func (c *Control) Recheck(ctx context.Context, call Call) (authz.Principal, erro
 
 // Permits returns a *authz.DeniedError unless the principal may make the request with the method.
 func (c *Control) Permits(p authz.Principal, method string, request any) error {
-	if err := c.rules[method].Check(p, method); err != nil {
+	if err := c.method(method).rule.Check(p, method); err != nil {
 		return err
 	}
-	return c.rules[method].CheckRequest(p, method, request)
+	return c.method(method).rule.CheckRequest(p, method, request)
 }
 
 // BillWatch charges one start or one message of Watch.Subscribe to the tenant's quota, like a call of Watch.Changes. It
