@@ -18,7 +18,7 @@ import (
 const (
 	vipkvRooms  = "room/"
 	vipkvBatch  = 500 // records or cursors in a batch of the load
-	vipkvAdders = 16  // the conversations of a tenant that get their members at a time
+	vipkvAdders = 96  // the conversations of a tenant that get their members at a time
 )
 
 // VIPKV is a Store with a tenant of VIPKV for each tenant, and a stream room/CONVERSATION with members for each
