@@ -95,7 +95,7 @@ type Handler func(context.Context, *Request) (Response, error)
 type Server struct {
 	vipkvpb.UnimplementedPipeServer
 	handle  Handler
-	workers *workers
+	workers workers
 	drain   chan struct{} // closed by Drain
 	once    sync.Once     // closes drain
 	peers   bool          // the clients are other nodes; see NewPeerServer
@@ -103,9 +103,7 @@ type Server struct {
 
 // NewServer returns a server that passes each call to handle. Its idle goroutines exit when Drain is called.
 func NewServer(handle Handler) *Server {
-	drain := make(chan struct{})
-	return &Server{handle: handle, drain: drain,
-		workers: &workers{work: make(chan func()), end: drain}}
+	return &Server{handle: handle, drain: make(chan struct{})}
 }
 
 // NewPeerServer is like NewServer, for pipes that other nodes open. This server keeps starting calls no matter how many
@@ -118,7 +116,10 @@ func NewPeerServer(handle Handler) *Server {
 }
 
 // Drain asks the clients of all pipes to make no more calls on them. Each pipe ends when its calls are answered.
-func (s *Server) Drain() { s.once.Do(func() { close(s.drain) }) }
+func (s *Server) Drain() {
+	s.once.Do(func() { close(s.drain) })
+	s.workers.stop()
+}
 
 // Connect implements vipkvpb.PipeServer.
 func (s *Server) Connect(stream vipkvpb.Pipe_ConnectServer) error {

@@ -1,38 +1,59 @@
 package pipe
 
-import "sync/atomic"
+import "sync"
 
 // idleWorkersMax is the maximum number of idle worker goroutines.
 const idleWorkersMax = 256
 
-// workers runs functions on reused goroutines, because a new goroutine for each call would have to grow its stack.
+// workers runs functions on reused goroutines, because a new goroutine for each call would have to grow its stack. The
+// goroutine that has been idle for the shortest time comes first: its stack is still in the CPU's cache, and the garbage
+// collector has not shrunk it.
 type workers struct {
-	work chan func()     // unbuffered
-	idle atomic.Int32    // number of goroutines that wait for work
-	end  <-chan struct{} // idle goroutines end when it is closed
+	mu      sync.Mutex
+	idle    []chan func() // each has capacity 1
+	stopped bool
 }
 
 // do runs f on an idle goroutine, or on a new one if none is idle. It does not wait for f.
 func (w *workers) do(f func()) {
-	select {
-	case w.work <- f:
-	default:
+	w.mu.Lock()
+	last := len(w.idle) - 1
+	if last < 0 {
+		w.mu.Unlock()
 		go w.run(f)
+		return
 	}
+	next := w.idle[last]
+	w.idle = w.idle[:last]
+	w.mu.Unlock()
+	next <- f
 }
 
 func (w *workers) run(f func()) {
-	for {
-		f()
-		if w.idle.Add(1) > idleWorkersMax {
-			w.idle.Add(-1)
-			return
-		}
-		select {
-		case f = <-w.work:
-			w.idle.Add(-1)
-		case <-w.end:
+	for next := make(chan func(), 1); f != nil; f = <-next {
+		if f(); !w.rest(next) {
 			return
 		}
 	}
+}
+
+// rest adds a goroutine to the idle ones. It returns false if the goroutine should exit.
+func (w *workers) rest(next chan func()) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.stopped || len(w.idle) == idleWorkersMax {
+		return false
+	}
+	w.idle = append(w.idle, next)
+	return true
+}
+
+// stop makes each goroutine exit as soon as it is idle.
+func (w *workers) stop() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, next := range w.idle {
+		close(next)
+	}
+	w.idle, w.stopped = nil, true
 }
