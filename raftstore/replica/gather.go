@@ -21,7 +21,7 @@ import (
 
 const (
 	// gatherAppends is the number of messages with entries that a core sends in a tick, from which on it gathers.
-	gatherAppends = 48
+	gatherAppends = 24
 	// holdTicks is how long such a core holds back entries for a spare, and commit indexes. With dozens of ranges, a single
 	// tick brings few ranges a second write.
 	holdTicks = 3
