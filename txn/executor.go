@@ -403,6 +403,8 @@ type command struct {
 	readTime   time.Duration
 	replicated bool
 	answerSize int // see answerBytes
+	// visited is mvcc.Env.Visited of a write. Its group may set it after the caller has left.
+	visited atomic.Int64
 }
 
 // begin checks that this store leads the range, and refreshes c.state. If term is not 0, the range must be in that
@@ -486,6 +488,9 @@ func (c *command) evaluate(r storage.Reader, now proto.Timestamp) (*mvcc.Result,
 		}
 	}
 	res, err := mvcc.Evaluate(env, c.Command)
+	if c.Guess > 0 {
+		c.visited.Store(int64(env.Visited()))
+	}
 	if err == nil && res.WroteReceipt {
 		c.e.receipts.wrote(c.Tenant, now)
 	}

@@ -23,7 +23,7 @@ func (c *command) measure(resp *mvcc.Response) {
 	counted := traffic.Command{Range: c.Range, Epoch: c.Epoch, Key: c.Route.Key, Work: pointReadWork}
 	switch {
 	case c.Kind == mvcc.KindWrite:
-		counted.Write, counted.Bytes, counted.Work = true, c.Price, 1
+		counted.Write, counted.Bytes, counted.Work = true, c.Price-c.Guess+int(c.visited.Load()), 1
 		if _, commit := c.Message.(*vipkvpb.CommitRequest); commit && len(c.Spans) > 1 {
 			counted.Low, counted.High = outerKeys(c.Spans)
 		}

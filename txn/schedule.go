@@ -47,7 +47,9 @@ func (c *command) scheduled(
 	defer func() { ticket.Done(outcome) }() // also after a panic, which the server survives
 	resp, err = attempt(c, ctx)
 	outcome.Failed, outcome.Untypical = err != nil, c.Kind == mvcc.KindWrite && !c.replicated
-	if cost.OpenEnded {
+	if c.Guess > 0 {
+		outcome.ExtraWork = float64(c.visited.Load()) / bytesPerWork
+	} else if cost.OpenEnded {
 		outcome.ExtraWork = readWork(c.readTime, c.answerBytes(resp))
 	}
 	return resp, err
@@ -70,11 +72,13 @@ func (c *command) cost() policy.Command {
 		Continues: c.Settles || c.HasTimestamp || prewrite && c.Continued || c.admitted}
 	switch {
 	case c.Kind == mvcc.KindWrite:
+		known := c.Price - c.Guess
+		cost.OpenEnded = c.Guess > 0
 		if !c.Settles { // its Price is a guess, and the prewrite has paid for the values
-			cost.Hidden = float64(max(0, c.Price-len(c.Spans)*smallValueBytes)) / bytesPerHiddenWork
+			cost.Hidden = float64(max(0, known-len(c.Spans)*smallValueBytes)) / bytesPerHiddenWork
 		}
-		cost.Work = 1 + float64(c.Price)/bytesPerWork + float64(len(c.Spans)-1)*spanWork + cost.Hidden
-		if cost.Work <= smallWriteWork && !c.OwnEntry && !cost.Continues {
+		cost.Work = 1 + float64(known)/bytesPerWork + float64(len(c.Spans)-1)*spanWork + cost.Hidden
+		if cost.Work <= smallWriteWork && !c.OwnEntry && !cost.Continues && !cost.OpenEnded {
 			cost.Kind = policy.SmallWrite
 		}
 	case !c.PointRead:

@@ -23,10 +23,13 @@ func TestWhatTheSchedulerLearnsOfCommands(t *testing.T) {
 		kind                                       policy.Kind
 		hidden, openEnded, continues, notScheduled bool
 	}{
-		"small put":      {message: &vipkvpb.PutRequest{Key: key, Value: make([]byte, 256)}, kind: policy.SmallWrite},
-		"large put":      {message: &vipkvpb.PutRequest{Key: key, Value: make([]byte, 256<<10)}, hidden: true},
-		"get":            {message: &vipkvpb.GetRequest{Key: key}, kind: policy.SmallRead, hidden: true},
-		"scan":           {message: &vipkvpb.ScanRequest{}, openEnded: true},
+		"small put":    {message: &vipkvpb.PutRequest{Key: key, Value: make([]byte, 256)}, kind: policy.SmallWrite},
+		"large put":    {message: &vipkvpb.PutRequest{Key: key, Value: make([]byte, 256<<10)}, hidden: true},
+		"get":          {message: &vipkvpb.GetRequest{Key: key}, kind: policy.SmallRead, hidden: true},
+		"scan":         {message: &vipkvpb.ScanRequest{}, openEnded: true},
+		"delete range": {message: &vipkvpb.DeleteRangeRequest{Start: key, At: 1}, openEnded: true},
+		"commit after a scan": {message: &vipkvpb.CommitRequest{Mutations: prewrite.Part.Mutations,
+			Unchanged: []*vipkvpb.Unchanged{{Start: key, End: []byte("l"), Since: 1}}}, openEnded: true},
 		"first prewrite": {message: prewrite, kind: policy.SmallWrite},
 		"later prewrite": {message: prewrite, continued: true, continues: true},
 		"settle":         {message: settle, continues: true},

@@ -131,6 +131,8 @@ type Command struct {
 	// Price estimates the cost of the command in bytes before its evaluation: the bytes that it writes, and the memory
 	// that its conditions take until it is done.
 	Price int
+	// Guess is the part of Price that stands for the keys in spans. Env.Visited replaces it after the evaluation.
+	Guess int
 
 	// run evaluates the command. The answer is ignored if there is an error.
 	run func(*eval) (answer gproto.Message, err error)

@@ -158,6 +158,7 @@ func (c *Command) commit(r *vipkvpb.CommitRequest) error {
 // initCommit makes the command a write, and derives its spans and price from r's mutations, appends and conditions.
 func (c *Command) initCommit(r *vipkvpb.CommitRequest) {
 	c.Kind, c.OneRange, c.Price = KindWrite, true, priceMutations(r)+priceConditions(r)
+	c.Guess = len(r.Unchanged) * unchangedPrice
 	prewrite, _ := c.Message.(*internalpb.PrewriteRequest)
 	c.Spans = make([]Span, 0, len(r.Mutations)+len(r.Conditions)+len(r.Unchanged))
 	for _, m := range r.Mutations {

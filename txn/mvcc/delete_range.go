@@ -30,7 +30,7 @@ func (c *Command) deleteRange(r *vipkvpb.DeleteRangeRequest) error {
 		return rpcerr.Invalid("at", "is required; call Begin to get the current timestamp")
 	}
 	start, end := plainSpan(c.Tenant, r.Start, r.End)
-	c.Kind, c.Written, c.Price = KindWrite, r, maxDeleteBytes
+	c.Kind, c.Written, c.Price, c.Guess = KindWrite, r, maxDeleteBytes, maxDeleteBytes
 	c.Spans = []Span{{Start: start, End: end, Write: true}}
 	c.run = func(e *eval) (gproto.Message, error) {
 		return e.deleteRange(span{start, end}, proto.Timestamp(r.At))
@@ -60,12 +60,14 @@ func (e *eval) deleteRange(s span, at proto.Timestamp) (*vipkvpb.DeleteRangeResp
 		if visits == maxDeleteVisits || readBytes >= maxScanBytes || e.delta >= maxDeleteBytes {
 			break
 		}
+		e.visited += visitPrice
 		last, err := e.lookup(key, 0)
 		if _, locked := errors.AsType[*LockedError](err); locked && visits > 0 {
 			break // keep the tombstones so far; the next command will wait for the intent
 		}
 		if err == nil && last.ts <= at && last.exists(e.Now.Physical()) {
 			resp.Deleted++
+			e.visited += deletionPrice + len(key)
 			err = e.write(key, &last, &header{kind: kindTombstone, start: e.Now}, nil, nil)
 		}
 		if err != nil {

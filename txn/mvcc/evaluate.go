@@ -157,6 +157,7 @@ type eval struct {
 	expectItems   int                 // how many more calls of alloc and text are likely
 	dropped       map[string]struct{} // engine keys that the batch deletes
 	spanVisits    int                 // number of keys that checkUnchanged has visited
+	visited       int                 // see Env.Visited
 	conflictBytes int                 // decrypted bytes of records that conflicted with the request
 	it            storage.Iter        // over the range's span, made on first use
 	resume        []byte              // Response.ResumeKey

@@ -29,6 +29,15 @@ const conditionOverhead = 450
 // high so that only a few such commands are evaluated for one log entry.
 const unchangedPrice = 64 << 10
 
+// The prices of a key that a command has read in a span, and of one that it has deleted there.
+const (
+	visitPrice    = 256
+	deletionPrice = 1 << 10
+)
+
+// Visited returns the price of the keys that the last evaluation has met in spans (Command.Guess), even if it has failed.
+func (env *Env) Visited() int { return env.own.visited }
+
 func priceConditions(r *vipkvpb.CommitRequest) int {
 	n := 0
 	for _, c := range r.Conditions {

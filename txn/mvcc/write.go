@@ -123,6 +123,7 @@ func (e *eval) checkUnchanged(index int, u *vipkvpb.Unchanged) (err error) {
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
 	for ok := it.SeekGE(lower); ok; {
+		e.visited += visitPrice
 		if e.spanVisits++; e.spanVisits > maxUnchangedKeys {
 			return rpcerr.TooLarge("number of keys in unchanged spans", e.spanVisits, maxUnchangedKeys)
 		}
