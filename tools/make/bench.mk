@@ -98,7 +98,7 @@ density: ## measure 100,000 idle tenants, and 200 and 20,000 active ones against
 	go test ./chaos/proc -run TestDensity -count=1 -timeout=20m -v -tenants=100000
 
 neighbour: ## measure a tenant's writes while another overloads the cluster, and how busy tenants share it (40 minutes; LOADS=REGEXP, WINDOWS=5, WINDOW=5s)
-	go test ./chaos/proc -run TestNeighbour -count=1 -timeout=90m -v -windows=$(or $(WINDOWS),5) -window=$(or $(WINDOW),5s) -loads='$(LOADS)'
+	go test ./chaos/proc -run TestNeighbour -count=1 -timeout=90m -v -windows=$(or $(WINDOWS),5) -window=$(or $(WINDOW),5s) -loads='$(value LOADS)'
 
 cpu: ## compare the processor time of a put and a get with that of an earlier commit (BASE=HEAD~1), in two minutes
 	./tools/cpu.sh $(BASE)
