@@ -3,6 +3,7 @@ package fair
 import (
 	"context"
 	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -113,8 +114,11 @@ func (s *Scheduler) Admit(ctx context.Context, tenant proto.TenantID, c policy.C
 	if state == policy.Waiting {
 		return s.await(ctx, a, w, now)
 	}
-	light := a.state.Light(seconds(now))
+	light, surges := a.state.Light(seconds(now)), a.state.Surges()
 	a.mu.Unlock()
+	if surges && slices.Contains(s.verdict.Load().Sliced, tenant) {
+		s.tick()
+	}
 	if state == policy.Refused {
 		return Ticket{}, s.refusal()
 	}

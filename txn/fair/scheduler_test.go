@@ -429,3 +429,28 @@ func TestRunQueueSeesGoroutinesThatWait(t *testing.T) {
 		t.Errorf("the delay is %v", d)
 	}
 }
+
+// All of the returning tenant's callers arrive between two ticks.
+func TestATenantThatDidHarmCannotRushIn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newModel()
+		p := m.scheduler()
+		light := callers{p, quiet, 4, 1, 10 * time.Millisecond}
+		m.run(t, 0, light)
+		m.run(t, measured, light, callers{p, busy, 32, 200, 0})
+		if m.run(t, 0, light); !p.Slices(busy) {
+			t.Fatal("the busy tenant is not blamed")
+		}
+		began := 0
+		for range 32 {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond/2)
+			if _, err := p.Admit(ctx, busy, policy.Command{Range: 7, Work: 200}); err == nil {
+				began++
+			}
+			cancel()
+		}
+		if began > 4 {
+			t.Errorf("%d commands have begun", began)
+		}
+	})
+}

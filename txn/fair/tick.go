@@ -26,10 +26,14 @@ type verdict struct {
 
 func (s *Scheduler) tickIfDue(now time.Duration) {
 	if claim(&s.nextTick, now, tickInterval) {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.tickLocked()
+		s.tick()
 	}
+}
+
+func (s *Scheduler) tick() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.tickLocked()
 }
 
 // tickLocked samples the listed accounts, and gives them their new limits.

@@ -152,6 +152,13 @@ func (t *Tenant) checkBusy(now float64) {
 	}
 }
 
+// Surges reports whether the tenant has no limit, and has begun more since the last Sample than a window holds, and than in
+// the half second before. If Verdict.Sliced has the tenant, the next tick should follow at once: a few milliseconds can
+// bring work for seconds.
+func (t *Tenant) Surges() bool {
+	return t.limit.Mode == Free && t.sums.asked > max(depthMin, rateTime*t.usage.Asked)
+}
+
 // Light reports whether the tenant is light, here and on the other stores of the view.
 func (t *Tenant) Light(now float64) bool { return now >= t.busyUntil && !t.limit.BusyElsewhere }
 
