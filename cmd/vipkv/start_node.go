@@ -53,5 +53,6 @@ func runNode(ctx context.Context, c nodeConfig) error {
 		tuneGC(heapHeadroom(cmp.Or(cfg.CacheBytes, node.DefaultCacheBytes())))
 	}
 	useHugePages()
+	addThreads()
 	return node.Run(ctx, cfg)
 }

@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"net"
 	"os"
-	"runtime"
 	"sync/atomic"
 	"time"
 
@@ -378,7 +377,7 @@ func (n *Node) memberConfig() member.Config {
 	began := time.Now()
 	c := member.Config{Engine: n.engine, Address: n.self().PeerAddress, Seeds: n.cfg.Join,
 		Connect: n.conns.dial, OnRemoved: n.conns.forget, Identity: n.id, CheckJoin: n.checkJoin,
-		NowMs: n.cfg.WallMs, History: n.cfg.History, EvaluationsMax: runtime.GOMAXPROCS(0),
+		NowMs: n.cfg.WallMs, History: n.cfg.History, EvaluationsMax: processors(),
 		CacheBytes:  cmp.Or(n.cfg.LeaderCacheBytes, n.cfg.cacheBytes()),
 		MonotonicMs: func() int64 { return time.Since(began).Milliseconds() },
 		FillRandom:  func(b []byte) { _, _ = rand.Read(b) }, SealerFor: n.sealerFor,
@@ -398,7 +397,7 @@ func (n *Node) memberConfig() member.Config {
 
 func (n *Node) openStore() (err error) {
 	sc := raftstore.DefaultConfig()
-	if runtime.GOMAXPROCS(0) <= 2 {
+	if processors() <= 2 {
 		sc.Workers = 1 // a second would rarely find a free processor, and would halve the batches
 	}
 	sc.Store, sc.Engine, sc.FS, sc.Transport = n.id.Member.Store, n.engine, n.cfg.FS, n.transport
