@@ -124,6 +124,8 @@
 //	    for the writers, so a write that has not seen the scan is in the scan's view.
 //	I14. Once all ranges of a tenant have confirmed its fence (fence.go), every write of its clients that takes effect has
 //	    a timestamp below all that are handed out afterwards.
+//	I15. An append looks for its receipt, unless its request id is too young for every receipt that this store has written,
+//	    and for all that were written before the range's present term and epoch (receipts.go).
 //
 // Each wave, and each group outside the waves, runs on its own goroutine, which exits once all its outcomes are known.
 // Executor.Drain waits for all of them. No mutex is held

@@ -53,11 +53,11 @@ func replicaMutants() []Mutant {
 		{
 			Name:    "drop-delayed-commit",
 			Does:    "delays sending a commit index to followers, and then never sends it",
-			Breaks:  "followers of a busy range learn the commit index within a tick",
+			Breaks:  "followers of a busy range learn the commit index within three ticks",
 			Killers: []string{ownTest},
 			Edits: []Edit{
-				{"raftstore/replica.replica.sendDelayedCommits", "r.send(m)",
-					"if !MUTANT { r.send(m) }"},
+				{"raftstore/replica.replica.sendHeldSince", "r.send(d.message)",
+					"if !MUTANT { r.send(d.message) }"},
 			},
 		},
 		{

@@ -76,11 +76,11 @@ func evaluationMutants() []Mutant {
 			Edits: []Edit{
 				{"txn.command.checkEpoch",
 					"if c.state", "if !(MUTANT && c.Kind != mvcc.KindWrite) && c.state"},
-				{"txn.command.evaluate", "env := &mvcc.Env{", `
+				{"txn.command.evaluate", "env := c.e.envs.Get().(*mvcc.Env)", `
 	if MUTANT && c.Kind != mvcc.KindWrite {
 		c.state.Descriptor = &internalpb.Descriptor{Epoch: c.state.Descriptor.GetEpoch()} // no bounds
 	}
-	env := &mvcc.Env{`},
+	env := c.e.envs.Get().(*mvcc.Env)`},
 			},
 		},
 		{

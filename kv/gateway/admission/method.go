@@ -1,7 +1,6 @@
 package admission
 
 import (
-	"cmp"
 	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -16,9 +15,6 @@ type method struct {
 	succeeded atomic.Pointer[prometheus.Observer] // the latency of the calls with the code OK; nil before the first
 }
 
-// unknownMethod stands for all names without a rule. Its rule admits nobody.
-var unknownMethod = new(method)
-
 func newMethods() map[string]*method {
 	all := map[string]*method{}
 	for name, rule := range authz.Rules() {
@@ -27,11 +23,17 @@ func newMethods() map[string]*method {
 	return all
 }
 
-func (c *Control) method(name string) *method { return cmp.Or(c.methods[name], unknownMethod) }
+// method returns the method with a full name. The rule of an unknown one admits nobody.
+func (c *Control) method(name string) *method {
+	if m := c.methods[name]; m != nil {
+		return m
+	}
+	return new(method)
+}
 
 // latencyOf returns the histogram for the calls of a method that end with a code.
 func (c *Control) latencyOf(m *method, name string, code codes.Code) prometheus.Observer {
-	if code != codes.OK || m == unknownMethod {
+	if code != codes.OK {
 		return c.latency.WithLabelValues(name, code.String())
 	}
 	if known := m.succeeded.Load(); known != nil {
