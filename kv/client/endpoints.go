@@ -223,17 +223,18 @@ func (p *pool) pick(preferred []string, hint string, failures map[string]int) (
 		}
 		return 0
 	}
-	var first string // the first candidate
+	var first string    // the first candidate
+	unbeatable := false // no candidate can be better than addr
 	// consider replaces addr, the best candidate so far, if a is better.
 	consider := func(a string) {
-		if a == addr || p.mu.endpoints[a] == nil && !p.allowed(a) {
+		if a == addr || unbeatable && hasOthers || p.mu.endpoints[a] == nil && !p.allowed(a) {
 			return
 		}
 		hasOthers = hasOthers || first != "" && first != a
 		first = cmp.Or(first, a)
 		better := addr == "" || cmp.Or(failures[a]-failures[addr], avoided(a)-avoided(addr)) < 0
 		if better && (a == hint || p.reachableLocked(a, now)) {
-			addr = a
+			addr, unbeatable = a, failures[a] == 0 && avoided(a) == 0
 		}
 	}
 	for _, a := range preferred {
