@@ -166,9 +166,10 @@ func (r *roundReader) read(part span) error {
 			if keys.Compare(k, upper) >= 0 {
 				break
 			}
-			if _, ts, _ := keys.ParseData(k); ts != 0 && uint64(ts) <= r.req.From {
+			if _, ts, _ := keys.ParseData(k); ts != 0 && uint64(ts) <= r.req.From && r.work < maxScanVisits {
 				// The engine may have skipped the key too, but cannot do so in memtables. A visit would read its stream's head.
-				ok = r.iter.NextPrefix()
+				// A page can end only at a visit.
+				ok, r.work = r.iter.NextPrefix(), r.work+1
 				continue
 			}
 			var err error
