@@ -147,8 +147,6 @@ class Caller:
                 if pool.clock.offset is None:
                     await self._ask_for_time(node, header, deadline)
                 call.id.id, call.own_id = pool.clock.new_id(), True
-            elif call.maybe_done and not err.client_id and 0 < err.issued_ms - err.now_ms <= 5000:
-                verdict.retry = True  # after a failover, timestamps can stand still for seconds
             while (connection := node.available()) is None:
                 await pool.share(node.connect(), deadline)
             call.sent = True
