@@ -19,6 +19,7 @@ import (
 
 	"github.com/chromedp/chromedp"
 
+	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/chaos/proc"
 	"github.com/vipkv/vipkv/chaos/proc/proctest"
 	"github.com/vipkv/vipkv/chaos/suite/browsertest"
@@ -327,6 +328,13 @@ func (b tab) nodeDown(c *cluster) int {
 
 func (b tab) noQuorum(c *cluster, dead int) {
 	must(b.t, c.Kill(dead%3+1))
+	must(b.t, observe.WaitFor(b.t.Context(), slow, "the driver ends", func() (string, error) {
+		status, err := c.Status(b.t.Context())
+		if status.GetPlacementLeaderNode() != 0 {
+			return "it still answers", nil
+		}
+		return "", err
+	}))
 	b.says(".verdict.bad", "2 of 3 nodes do not answer, so the cluster has lost its quorum")
 	b.Wait(slow, `document.querySelector(".notice:not([hidden])")`)
 	b.lacks("no errors", "no calls now", "has just ended")

@@ -221,6 +221,17 @@ func (p *Peers) nodeOf(store proto.StoreID) *internalpb.NodeInfo {
 	return p.nodes[p.stores[store]]
 }
 
+// storesByNode returns the ids of each known node and its store.
+func (p *Peers) storesByNode() map[uint64]*internalpb.StoreInfo {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	all := make(map[uint64]*internalpb.StoreInfo, len(p.stores))
+	for store, node := range p.stores {
+		all[node] = &internalpb.StoreInfo{NodeId: node, StoreId: uint64(store)}
+	}
+	return all
+}
+
 // TargetOf returns the Target for the node that has the given store.
 func (p *Peers) TargetOf(store proto.StoreID) (Target, error) {
 	n := p.nodeOf(store)

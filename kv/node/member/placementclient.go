@@ -218,11 +218,11 @@ func (c *placementClient) ViewPart(
 
 // PingAll implements gateway.Cluster.
 func (c *placementClient) PingAll(ctx context.Context) []*internalpb.StoreStatus {
-	nodes := c.peers.known()
+	nodes, stores := c.peers.known(), c.peers.storesByNode()
 	out := make([]*internalpb.StoreStatus, len(nodes))
 	pings := make([]func(), len(nodes))
 	for i, n := range nodes {
-		out[i] = &internalpb.StoreStatus{Node: n, State: vipkvpb.NodeState_NODE_STATE_LIVE}
+		out[i] = &internalpb.StoreStatus{Node: n, Store: stores[n.NodeId], State: vipkvpb.NodeState_NODE_STATE_LIVE}
 		pings[i] = func() {
 			to := Target{n.PeerAddress, proto.NodeID(n.NodeId)}
 			if to.Addr == c.links.self {
