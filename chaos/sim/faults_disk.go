@@ -82,7 +82,9 @@ func (n *injection) diskError() {
 func (n *injection) rot() {
 	s := n.pickStore()
 	n.skipReason = n.c.whyCannotLose(s)
-	if n.skipReason != "" || !n.require(s.disk.Rot(n.r.IntN), "the disk has no durable data") {
+	// The store is lost only later, and the driver may move any replica to it until then.
+	if n.skipReason != "" || !n.require(!n.c.listsLostStore(), "a range still has a replica on a lost store") ||
+		!n.require(s.disk.Rot(n.r.IntN), "the disk has no durable data") {
 		return
 	}
 	s.corrupted = true

@@ -36,6 +36,20 @@ func (c *cluster) whyCannotLose(s *store) (why string) {
 	return ""
 }
 
+// listsLostStore reports whether any replica's descriptor has a store that is lost.
+func (c *cluster) listsLostStore() bool {
+	for _, o := range c.remaining() {
+		for _, id := range o.ranges() {
+			if slices.ContainsFunc(o.status[id].Descriptor.GetReplicas(), func(r *internalpb.Replica) bool {
+				return c.stores[r.StoreId-1].lost
+			}) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // survives tells whether the range d can bear the loss of s, in addition to the stores lost earlier. The old and the
 // new voters must each keep a majority. Also, d may lose at most one replica, learners included, because the driver may
 // promote a learner before it notices that the learner is lost.
