@@ -232,7 +232,7 @@ func (s *Calls) NotifyRemoved(id proto.RangeID, rep proto.ReplicaID) {
 	})
 }
 
-// AnnounceCommit lets the range's followers apply what this leader has applied, without waiting for its next tick. It
+// AnnounceCommit lets the range's followers apply what this leader has applied, without waiting for a tick. It
 // is best effort.
 func (s *Calls) AnnounceCommit(id proto.RangeID) {
 	s.cfg.Offer(id, func(c *replica.Core) { c.AnnounceCommit(id) })

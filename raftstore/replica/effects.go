@@ -39,7 +39,7 @@ type Effects struct {
 	// (Config.OverdueTicks).
 	SlowDisk bool
 	// CheckGathered asks the driver to call Core.CheckGathered after a fifth of a tick. Without that call, a write may wait
-	// for the next tick when a follower is slow.
+	// for holdTicks when a follower is slow.
 	CheckGathered bool
 	// UnsyncedBytes is the size of all log entries in memory that are received or proposed but not yet on the disk.
 	UnsyncedBytes int
