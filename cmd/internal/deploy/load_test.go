@@ -33,16 +33,15 @@ func openClient(t *testing.T, credential string) *client.Client {
 	return cl
 }
 
-// startLoad starts a writer for each prefix. It waits for their first puts, which are slow if a range has just split.
+// startLoad starts a writer for each prefix.
 func startLoad(t *testing.T, cl *client.Client, prefixes ...string) *load {
 	ctx, cancel := context.WithCancel(t.Context())
 	var writers sync.WaitGroup
 	l := &load{stop: func() { cancel(); writers.Wait() }}
 	t.Cleanup(l.stop)
 	for _, prefix := range prefixes {
-		must(t, l.putAndGet(ctx, cl, prefix+"0"))
 		writers.Go(func() {
-			for i := 1; ctx.Err() == nil; i++ {
+			for i := 0; ctx.Err() == nil; i++ {
 				if err := l.putAndGet(context.WithoutCancel(ctx), cl, fmt.Sprint(prefix, i)); err != nil {
 					t.Errorf("%s: %v", time.Now().Format(time.TimeOnly), err)
 				}
