@@ -20,7 +20,8 @@ const (
 	// closedTSEntriesMax limits the number of cached closed timestamps. The cache is cleared when it is full.
 	closedTSEntriesMax = 1 << 15
 	// catchUpMax limits how long reads wait for the local replica to apply the log index of a closed timestamp. The
-	// wait counts from closedTS.requestedAt.
+	// wait counts from closedTS.requestedAt. If an overloaded leader drops its AnnounceCommit, a spare follower may miss
+	// this limit, and the read goes to the leader.
 	catchUpMax = 200 * time.Millisecond
 )
 

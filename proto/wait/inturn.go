@@ -7,7 +7,7 @@ import (
 
 // AllInTurn calls f with each number below n, and waits for all calls to return. It is All for calls that rarely block,
 // and starts no goroutine for those. They run in turn on the caller's goroutine until one calls Done on its context, as
-// it does before any wait. The remaining calls then start at once, so that their waits overlap.
+// it does before any wait, or WillBlock. The remaining calls then start at once, so that their waits overlap.
 func AllInTurn(ctx context.Context, s Scheduler, n int, f func(ctx context.Context, i int)) {
 	t := &inTurn{Context: ctx, s: s, n: int64(n), f: f, ended: make(chan struct{})}
 	own := 0
@@ -33,12 +33,32 @@ type inTurn struct {
 	f    func(context.Context, int)
 	next atomic.Int64 // the first number that nobody has taken
 
-	ended    chan struct{} // closed when the calls that Done has started have returned
+	ended    chan struct{} // closed when the calls of startRest have returned
 	panicked any           // set before that
 }
 
-// Done starts the remaining calls.
+// Done implements context.Context.
 func (t *inTurn) Done() <-chan struct{} {
+	t.startRest()
+	return t.Context.Done()
+}
+
+// Blocks implements Blocker.
+func (t *inTurn) Blocks() {
+	t.startRest()
+	WillBlock(t.Context)
+}
+
+// Value implements context.Context.
+func (t *inTurn) Value(key any) any {
+	if _, ok := key.(blockerKey); ok {
+		return t
+	}
+	return t.Context.Value(key)
+}
+
+// startRest starts the remaining calls.
+func (t *inTurn) startRest() {
 	if first := t.next.Swap(t.n); first < t.n {
 		rest := make([]func(), t.n-first)
 		for i := range rest {
@@ -50,5 +70,4 @@ func (t *inTurn) Done() <-chan struct{} {
 			All(t.s, rest...)
 		})
 	}
-	return t.Context.Done()
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/vipkv/vipkv/proto/wait"
 )
@@ -55,6 +56,24 @@ func TestPanicOfALaterCallReachesTheCaller(t *testing.T) {
 	wait.AllInTurn(t.Context(), wait.Real{}, 3, func(ctx context.Context, i int) {
 		if _ = ctx.Done(); i == 2 {
 			panic("last")
+		}
+	})
+}
+
+func TestWillBlockStartsTheRemainingCalls(t *testing.T) {
+	second := make(chan struct{})
+	wait.AllInTurn(t.Context(), wait.Real{}, 2, func(ctx context.Context, i int) {
+		if i == 1 {
+			close(second)
+			return
+		}
+		ctx, cancel := wait.WithLazyTimeout(ctx, wait.Real{}, time.Minute)
+		defer cancel()
+		wait.WillBlock(ctx)
+		select {
+		case <-second:
+		case <-time.After(10 * time.Second):
+			t.Error("the second call waits for the first one's disk")
 		}
 	})
 }
