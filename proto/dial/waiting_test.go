@@ -8,9 +8,11 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/test/bufconn"
 
 	"github.com/vipkv/vipkv/proto/pipe"
@@ -69,4 +71,62 @@ func TestWaitingCallsHoldUpNoOthers(t *testing.T) {
 			t.Error("a call after Close has opened a lane")
 		}
 	})
+}
+
+func TestLanesEndWithAMainConnectionThatTimesOutAndBreaks(t *testing.T) {
+	for _, c := range []struct{ timesOut, breaks bool }{{true, true}, {true, false}, {false, true}} {
+		synctest.Test(t, func(t *testing.T) {
+			listener, server := bufconn.Listen(1<<16), grpc.NewServer(grpc.UnaryInterceptor(
+				func(ctx context.Context, _ any, _ *grpc.UnaryServerInfo, _ grpc.UnaryHandler) (any, error) {
+					<-ctx.Done()
+					return nil, ctx.Err()
+				}))
+			healthpb.RegisterHealthServer(server, health.NewServer())
+			go func() { _ = server.Serve(listener) }() // ends with Stop
+			defer server.Stop()
+			sockets := make(chan net.Conn, 2)
+			open := func() (*grpc.ClientConn, error) {
+				return grpc.NewClient("passthrough:///server", grpc.WithTransportCredentials(insecure.NewCredentials()),
+					grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+						socket, err := listener.DialContext(ctx)
+						sockets <- socket
+						return socket, err
+					}))
+			}
+			main, err := open()
+			if err != nil {
+				t.Fatal(err)
+			}
+			conn := NewConn(pipe.New(main), 2, open)
+			defer conn.Close()
+			conn.Connect()
+			mainSocket, client, request := <-sockets, healthpb.NewHealthClient(conn), &healthpb.HealthCheckRequest{}
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			stream, err := client.Watch(ctx, request, Waits())
+			if err == nil {
+				_, err = stream.Recv()
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			if c.timesOut {
+				short, cancel := context.WithTimeout(ctx, time.Second)
+				defer cancel()
+				if _, err := client.Check(short, request); status.Code(err) != codes.DeadlineExceeded {
+					t.Fatal(err)
+				}
+			}
+			if <-time.After(2 * time.Second); c.breaks {
+				mainSocket.Close()
+			}
+			want := codes.DeadlineExceeded
+			if c.timesOut && c.breaks {
+				want = codes.Unavailable
+			}
+			if _, err := stream.Recv(); status.Code(err) != want {
+				t.Errorf("%+v: the stream ends with %v", c, err)
+			}
+		})
+	}
 }
