@@ -468,7 +468,7 @@ func (c *command) withView(ctx context.Context, cache mvcc.CacheClass, f func(vi
 func (c *command) evaluate(r storage.Reader, now proto.Timestamp) (*mvcc.Result, error) {
 	env := c.e.envs.Get().(*mvcc.Env)
 	defer func() {
-		*env = mvcc.Env{}
+		env.Reset()
 		c.e.envs.Put(env)
 	}()
 	env.Reader, env.Sealer, env.Tenant, env.Draw, env.Now = r, c.sealer, c.Tenant, c.e.cfg.Draw, now

@@ -31,7 +31,7 @@ func (r *Registrar) Call(ctx context.Context, call admission.Call, x Exchange) e
 		return err
 	}
 	return r.control.Do(ctx, call, func(ctx context.Context, s *admission.Share) error {
-		ctx = context.WithValue(ctx, callerKey{}, &caller{call, s.Principal})
+		ctx = context.WithValue(ctx, callerKey{}, &caller{Call: call, principal: s.Principal})
 		answer, err := method.Handle(method.Service, ctx, func(into any) error {
 			if err := receiveFrom(ctx, x, s, into.(gproto.Message)); err != nil {
 				return err
@@ -51,7 +51,7 @@ func (r *Registrar) Call(ctx context.Context, call admission.Call, x Exchange) e
 func (r *Registrar) Subscribe(ctx context.Context, call admission.Call, x Exchange, write func(*vipkvpb.SubscribeResponse)) error {
 	call.Stream = true
 	return r.control.Do(ctx, call, func(ctx context.Context, s *admission.Share) error {
-		ctx = context.WithValue(ctx, callerKey{}, &caller{call, s.Principal})
+		ctx = context.WithValue(ctx, callerKey{}, &caller{Call: call, principal: s.Principal})
 		request := &vipkvpb.SubscribeRequest{}
 		if err := receiveFrom(ctx, x, s, request); err != nil {
 			return err

@@ -91,6 +91,7 @@ func (c *Conversations) History(ctx context.Context, req *vipkvpb.HistoryRequest
 	if err != nil {
 		return nil, err
 	}
+	p.Encoded = encodesAnswer(ctx)
 	if err := c.Gateway.run(ctx, p); err != nil {
 		return nil, err
 	}

@@ -33,7 +33,7 @@ func (r *Registrar) servePiped(
 	err = r.control.Do(ctx, call, func(ctx context.Context, s *admission.Share) error {
 		// The principal of an ordinary pipe differs if its role was read again since the pipe was opened.
 		if req.Shared || s.Principal != opener.principal {
-			ctx = context.WithValue(ctx, callerKey{}, &caller{call, s.Principal})
+			ctx = context.WithValue(ctx, callerKey{}, &caller{Call: call, principal: s.Principal, encodes: true})
 		}
 		answer, err := method.Handle(method.Service, ctx, func(into any) error {
 			if !req.Shared {
@@ -94,10 +94,20 @@ func chargeAndEncode(s *admission.Share, answer any) (pipe.Response, error) {
 	if err != nil {
 		return pipe.Response{}, err
 	}
-	encoded, err := codec.AppendSized(make([]byte, 0, size), m, size)
+	encoded, err := encodeAnswer(m, size)
 	if err != nil {
 		charge.Release()
 		return pipe.Response{}, fmt.Errorf("encode an answer: %w", err)
 	}
 	return pipe.Response{Bytes: encoded, Charge: charge}, nil
+}
+
+// encodeAnswer returns the encoding of a message of the given size. It takes over the memory of a page's encoded records.
+func encodeAnswer(m gproto.Message, size int) ([]byte, error) {
+	records := codec.EncodedRecords(m)
+	if records == nil {
+		return codec.AppendSized(make([]byte, 0, size), m, size)
+	}
+	codec.SetEncodedRecords(m, nil)
+	return codec.Append(records, m)
 }

@@ -135,7 +135,7 @@ func (r *Registrar) admit(
 		call.Trace, inTrailer = traceOf(ctx)
 	}
 	err = r.control.Do(ctx, call, func(ctx context.Context, s *admission.Share) error {
-		ctx = context.WithValue(ctx, callerKey{}, &caller{call, s.Principal})
+		ctx = context.WithValue(ctx, callerKey{}, &caller{Call: call, principal: s.Principal, encodes: true})
 		w, err := newWire(ctx, ss, s, r.shapes)
 		if err != nil {
 			return err
@@ -166,9 +166,16 @@ func callOf(ctx context.Context, method string) (admission.Call, error) {
 type caller struct {
 	admission.Call
 	principal authz.Principal
+	encodes   bool // the answer is only priced and encoded as a protocol buffer
 }
 
 type callerKey struct{}
+
+// encodesAnswer reports whether a page may hold its records encoded (codec.EncodedRecords).
+func encodesAnswer(ctx context.Context) bool {
+	c, ok := ctx.Value(callerKey{}).(*caller)
+	return ok && c.encodes
+}
 
 // principal returns the caller's tenant and role, or the zero value if admission has not authenticated the caller.
 func principal(ctx context.Context) authz.Principal {
@@ -214,7 +221,7 @@ func Unary(c *admission.Control) grpc.UnaryServerInterceptor {
 			if err := s.Authorize(req); err != nil {
 				return err
 			}
-			resp, err = handle(context.WithValue(ctx, callerKey{}, &caller{call, s.Principal}), req)
+			resp, err = handle(context.WithValue(ctx, callerKey{}, &caller{Call: call, principal: s.Principal}), req)
 			if err == nil {
 				s.Answered(resp)
 			}

@@ -31,6 +31,7 @@ func (g *Gateway) Read(
 	if err != nil {
 		return nil, err
 	}
+	p.Encoded = encodesAnswer(ctx)
 	if err := g.run(ctx, p); err != nil {
 		return nil, err
 	}

@@ -34,6 +34,9 @@ type Request struct {
 	KeptMs int64
 	// PurgeAt, if not 0, marks a Truncate by garbage collection at this safe point.
 	PurgeAt proto.Timestamp
+	// Encoded lets a Read or History return its records encoded (codec.EncodedRecords), if no other range has any of the
+	// page. It is not sent to other nodes.
+	Encoded bool
 }
 
 // Response is a range's answer to a command.

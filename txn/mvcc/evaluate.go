@@ -93,8 +93,20 @@ type Env struct {
 	// Gaps are those that a forward scan may skip, sorted and without overlaps.
 	Gaps []Gap
 
-	own          eval // the memory of an evaluation, so that a caller can reuse it with the Env
-	wroteReceipt bool // Result.WroteReceipt
+	own          eval   // the memory of an evaluation, so that a caller can reuse it with the Env
+	wroteReceipt bool   // Result.WroteReceipt
+	pageRoom     []byte // memory in which pages are encoded
+}
+
+// pageRoomBytesMax bounds the memory that Reset keeps.
+const pageRoomBytesMax = 128 << 10
+
+// Reset empties env, but keeps some memory for the next evaluation.
+func (env *Env) Reset() {
+	room := env.pageRoom
+	if *env = (Env{}); cap(room) <= pageRoomBytesMax {
+		env.pageRoom = room
+	}
 }
 
 // Result is the outcome of an evaluation.
@@ -125,7 +137,7 @@ func Evaluate(env *Env, c *Command) (*Result, error) {
 		}
 	}
 	e := &env.own
-	*e, env.wroteReceipt = eval{Env: env}, false
+	*e, env.wroteReceipt = eval{Env: env, mayEncode: c.Encoded}, false
 	answer, err := c.run(e)
 	if closeErr := e.close(); err == nil && closeErr != nil {
 		err = fmt.Errorf("close the range's iterator: %w", closeErr)
@@ -165,6 +177,8 @@ type eval struct {
 	removes       bool                // Result.Removes
 	foundGaps     []Gap               // Result.Gaps
 	getsNewest    bool                // the command is a Get of the newest version
+	mayEncode     bool                // Request.Encoded
+	lastEncoded   uint64              // the sequence number at the end of an encoded page
 	inIndex       bool                // see PrewriteRequest.Index
 
 	noIntent []byte // an engine key (keys.Data) that is known to have no intent; see lookup

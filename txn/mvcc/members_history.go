@@ -9,6 +9,7 @@ import (
 	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/codec"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/storage"
@@ -68,6 +69,11 @@ func (e *eval) history(r *vipkvpb.HistoryRequest) (*vipkvpb.HistoryResponse, err
 	}
 	page, resume, err := e.read(read, false)
 	resp.Records, resp.More, e.resume = page.GetRecords(), page.GetMore(), resume
+	if records := codec.EncodedRecords(page); records != nil {
+		if codec.SetEncodedRecords(resp, records); resp.More {
+			resp.ResumeSeq = e.lastEncoded
+		}
+	}
 	return resp, err
 }
 
@@ -123,11 +129,13 @@ const historyRangesMax = 16
 // HistoryPlan drives a History. Its first command goes to the range of the stream's tail, which checks the membership.
 // Further commands read older records from other ranges.
 type HistoryPlan struct {
+	Encoded bool // like ReadPlan.Encoded
+
 	tenant proto.TenantID
 	req    *vipkvpb.HistoryRequest
 	resp   *vipkvpb.HistoryResponse // nil before the first response
 
-	read *ReadPlan // nil with changed_after
+	read *ReadPlan // nil with changed_after, and after an encoded page
 	// With changed_after: the sequence number at which the next range continues, or 0, and the commands so far.
 	next     uint64
 	commands int
@@ -144,7 +152,7 @@ func NewHistoryPlan(tenant proto.TenantID, req *vipkvpb.HistoryRequest) (p *Hist
 
 // Next returns the command to send; ok is false when the page is complete.
 func (p *HistoryPlan) Next() (step Step, ok bool) {
-	first := Step{Route{Key: keys.StreamTail(p.tenant, p.req.Stream)}, Request{Tenant: p.tenant, Message: p.req}}
+	first := Step{Route{Key: keys.StreamTail(p.tenant, p.req.Stream)}, Request{Tenant: p.tenant, Message: p.req, Encoded: p.Encoded}}
 	if p.read != nil {
 		if step, ok = p.read.Next(); ok && !step.Request.Continued {
 			step = first
@@ -169,6 +177,9 @@ func (p *HistoryPlan) Answer(resp *Response) error {
 	switch {
 	case p.resp == nil:
 		return errAnswer
+	case codec.EncodedRecords(part) != nil:
+		p.read = nil
+		return nil
 	case p.read != nil && part == nil:
 		return p.read.Answer(resp)
 	case p.read != nil:

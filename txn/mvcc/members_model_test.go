@@ -318,6 +318,11 @@ func (c *cluster) history(t rapid.TB, req *vipkvpb.HistoryRequest) (all []*vipkv
 			return nil, err
 		}
 		page := p.Response()
+		p, _ = mvcc.NewHistoryPlan(testTenant, req)
+		p.Encoded = true
+		if err := c.run(p, nil); err != nil || !gproto.Equal(received(t, p.Response()), page) {
+			t.Fatalf("history %v encoded: %v, %v, want %v", req, p.Response(), err, page)
+		}
 		if all = append(all, page.Records...); !page.More {
 			return all, nil
 		} else if req.Reverse {

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/codec"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -177,6 +178,9 @@ func (p *ScanPlan) Response() *vipkvpb.ScanResponse { return p.resp }
 // does not have the whole page, further commands read older records from other ranges. The response shows the stream as
 // it was at the first command.
 type ReadPlan struct {
+	// Encoded is Request.Encoded. The caller may set it if it only encodes the response.
+	Encoded bool
+
 	tenant    proto.TenantID
 	req       *vipkvpb.ReadRequest
 	limit     int
@@ -211,7 +215,7 @@ func (p *ReadPlan) Next() (step Step, ok bool) {
 	if p.done {
 		return Step{}, false
 	}
-	step.Request = Request{Tenant: p.tenant, Message: p.part, Continued: p.resp != nil}
+	step.Request = Request{Tenant: p.tenant, Message: p.part, Continued: p.resp != nil, Encoded: p.Encoded}
 	switch {
 	case p.resp == nil:
 		step.Route.Key = keys.StreamTail(p.tenant, p.req.Stream)
@@ -229,6 +233,10 @@ func (p *ReadPlan) Answer(resp *Response) error {
 	part := AnswerOf[*vipkvpb.ReadResponse](resp)
 	if part == nil || (p.resp == nil && part.Head == nil) {
 		return errAnswer
+	}
+	if codec.EncodedRecords(part) != nil {
+		p.resp, p.done = part, true
+		return nil
 	}
 	first := p.resp == nil
 	if first {

@@ -1,9 +1,11 @@
 package mvcc
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
+	"github.com/vipkv/vipkv/proto/codec"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/storage"
@@ -19,46 +21,89 @@ type pageReader struct {
 	keys             streamKeys
 	it               storage.Iter
 	limit, bytesLeft int
-	records          []*vipkvpb.Record
-	unused           []vipkvpb.Record // the rest of the last block
-	more             bool             // a record has not fitted
+	count            int
+	seqs             seqSpan           // the least span with all records
+	records          []*vipkvpb.Record // empty if encodes is set
+	unused           []vipkvpb.Record  // the rest of the last block
+	encodes          bool
+	encoded          []byte
+	turned           bool // the records are in the opposite of the page's order
+	more             bool // a record has not fitted
 }
 
 // page adds the records of the span to the response until the page is full.
-func (e *eval) page(s streamKeys, r *vipkvpb.ReadRequest, here seqSpan, resp *vipkvpb.ReadResponse) (err error) {
-	empty := pageReader{eval: e, keys: s}
-	empty.limit, empty.bytesLeft = pageLimits(r, defaultReadItems)
-	empty.limit = int(min(uint64(empty.limit), here.hi-here.lo))
-	lower, upper := keys.DataSpan(s.record(here.lo), s.record(here.hi))
-	if empty.it, err = e.Reader.NewIter(storage.IterOptions{Lower: lower, Upper: upper}); err != nil {
+func (e *eval) page(s streamKeys, r *vipkvpb.ReadRequest, here seqSpan, resp *vipkvpb.ReadResponse) error {
+	p := pageReader{eval: e, keys: s}
+	err := p.read(r, here)
+	if p.turned {
+		slices.Reverse(p.records)
+	}
+	resp.Records, resp.More = p.records, p.more
+	return err
+}
+
+// pageRestBytes is the room behind encoded records, in which the gateway encodes the rest of their response.
+const pageRestBytes = 128
+
+// encodedPage is like page, but decrypts each record into the same memory and encodes it at once. It leaves the response
+// alone and returns false if records are missing.
+func (e *eval) encodedPage(s streamKeys, r *vipkvpb.ReadRequest, here seqSpan, resp *vipkvpb.ReadResponse) (ok bool, err error) {
+	p := pageReader{eval: e, keys: s, encodes: true, encoded: e.pageRoom[:0], unused: make([]vipkvpb.Record, 1)}
+	e.chunk, e.expectItems = nil, firstChunkItems // the chunk so far may hold a part of the response
+	if err := p.read(r, here); err != nil {
+		return false, err
+	}
+	n := uint64(p.count)
+	want, last := seqSpan{here.lo, here.lo + n}, here.lo+n-1
+	if r.Reverse {
+		want, last = seqSpan{here.hi - n, here.hi}, here.hi-n
+	}
+	if p.seqs != want || !p.more && want != here {
+		return false, nil
+	}
+	records := make([]byte, len(p.encoded), len(p.encoded)+pageRestBytes)
+	if p.turned {
+		codec.ReverseRecords(records, p.encoded)
+	} else {
+		copy(records, p.encoded)
+	}
+	codec.SetEncodedRecords(resp, records)
+	resp.More, e.lastEncoded, e.pageRoom = p.more, last, p.encoded
+	return true, nil
+}
+
+// read adds the records of the span until the page is full.
+func (p *pageReader) read(r *vipkvpb.ReadRequest, here seqSpan) (err error) {
+	p.limit, p.bytesLeft = pageLimits(r, defaultReadItems)
+	p.limit = int(min(uint64(p.limit), here.hi-here.lo))
+	lower, upper := keys.DataSpan(p.keys.record(here.lo), p.keys.record(here.hi))
+	if p.it, err = p.Reader.NewIter(storage.IterOptions{Lower: lower, Upper: upper}); err != nil {
 		return fmt.Errorf("read records: %w", err)
 	}
-	p := empty
 	if !r.Reverse {
 		err = p.forwards(lower)
 	} else {
 		// An engine steps forwards several times faster than backwards, and sequence numbers are dense. So the page most
 		// likely begins at a known record. If it turns out to have another size, it is read again from its end.
-		first := here.hi - uint64(p.limit)
-		if err = p.forwards(keys.Data(s.record(first))); err == nil && len(p.records) == p.limit {
-			slices.Reverse(p.records)
-			p.more = first > here.lo
+		empty, first := *p, here.hi-uint64(p.limit)
+		if err = p.forwards(keys.Data(p.keys.record(first))); err == nil && p.count == p.limit {
+			p.turned, p.more = true, first > here.lo
 		} else {
-			p = empty
+			empty.encoded = p.encoded[:0]
+			*p = empty
 			err = p.backwards(upper)
 		}
 	}
 	if closeErr := p.it.Close(); err == nil && closeErr != nil {
 		err = fmt.Errorf("read records: %w", closeErr)
 	}
-	resp.Records, resp.More = p.records, p.more
 	return err
 }
 
 // forwards adds the records from an engine key on.
 func (p *pageReader) forwards(from []byte) error {
 	for ok := p.it.SeekGE(from); ok; ok = p.it.NextPrefix() {
-		if added, err := p.add(p.it.Item()); !added {
+		if added, err := p.add(p.it.Item()); !added || err != nil {
 			return err
 		}
 	}
@@ -70,7 +115,7 @@ func (p *pageReader) backwards(before []byte) error {
 	var k, v []byte
 	for ok := p.it.SeekLT(before); ok; {
 		k, v, ok = takeNewest(p.it, k, v)
-		if added, err := p.add(k, v); !added {
+		if added, err := p.add(k, v); !added || err != nil {
 			return err
 		}
 	}
@@ -82,7 +127,7 @@ func (p *pageReader) add(k, v []byte) (added bool, err error) {
 	if len(v) > 0 && valueKind(v[0]) == kindTombstone {
 		return false, nil // a concurrent purge; the caller notices the gap
 	}
-	if p.more = len(p.records) == p.limit; p.more {
+	if p.more = p.count == p.limit; p.more {
 		return false, nil
 	}
 	key, ts, err := keys.ParseData(k)
@@ -94,21 +139,37 @@ func (p *pageReader) add(k, v []byte) (added bool, err error) {
 		return false, err
 	}
 	if len(p.unused) == 0 {
-		n := min(p.limit-len(p.records), pageBlockRecords)
+		n := min(p.limit-p.count, pageBlockRecords)
 		p.unused, p.records = make([]vipkvpb.Record, n), slices.Grow(p.records, n)
 		p.expectItems = n
 	}
 	rec := &p.unused[0]
+	if p.encodes {
+		*rec, p.chunk = vipkvpb.Record{}, p.chunk[:0]
+	}
 	if err := p.convertRecord(rec, key, &f, false); err != nil {
 		return false, err
 	}
-	if p.bytesLeft -= recordBytes(rec); p.bytesLeft < 0 && len(p.records) > 0 {
+	if p.bytesLeft -= recordBytes(rec); p.bytesLeft < 0 && p.count > 0 {
 		p.more = true
 		return false, nil
 	}
-	p.records, p.unused = append(p.records, rec), p.unused[1:]
-	p.expectItems = len(p.unused)
-	return true, nil
+	return true, p.keep(rec)
+}
+
+// keep makes a record a part of the page.
+func (p *pageReader) keep(rec *vipkvpb.Record) (err error) {
+	p.count, p.seqs = p.count+1, seqSpan{min(cmp.Or(p.seqs.lo, rec.Seq), rec.Seq), max(p.seqs.hi, rec.Seq+1)}
+	if !p.encodes {
+		p.records, p.unused = append(p.records, rec), p.unused[1:]
+		p.expectItems = len(p.unused)
+		return nil
+	}
+	if cap(p.encoded)-len(p.encoded) < recordBytes(rec) { // append would grow a large page in small steps
+		p.encoded = slices.Grow(p.encoded, len(p.encoded)+recordBytes(rec))
+	}
+	p.encoded, err = codec.AppendRecord(p.encoded, rec)
+	return err
 }
 
 // takeNewest copies the newest version of a record into k and v. It moves the iterator from the record's oldest version

@@ -88,6 +88,11 @@ func (e *eval) read(r *vipkvpb.ReadRequest, continued bool) (*vipkvpb.ReadRespon
 		}
 		return resp, encodeSeq(begin), nil
 	}
+	if e.mayEncode && !continued && here == want {
+		if ok, err := e.encodedPage(s, r, here, resp); ok || err != nil {
+			return resp, nil, err
+		}
+	}
 	if err := e.page(s, r, here, resp); err != nil {
 		return nil, nil, err
 	}

@@ -328,6 +328,9 @@ func (s *streamRun) read(t *rapid.T) {
 	if got := m.checkRecords(t, resp.Records); !slices.Equal(got, want) || resp.More != more {
 		t.Fatalf("read %v: %v %v, want %v %v", req, got, resp.More, want, more)
 	}
+	if encoded, err := s.c.readEncoded(req); err != nil || !proto.Equal(received(t, encoded), resp) {
+		t.Fatalf("read %v encoded: %v, %v, want %v", req, encoded, err, resp)
+	}
 }
 
 // readDuring reads while records are appended and truncated between the commands of the plan. The page must have no gap

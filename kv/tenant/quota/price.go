@@ -5,6 +5,7 @@ import (
 
 	"google.golang.org/grpc/codes"
 
+	"github.com/vipkv/vipkv/proto/codec"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
@@ -158,9 +159,9 @@ func surchargeOf(request, answer any) (units int64) {
 			pageBytes += itemBytes + len(item.Key) + len(item.Value)
 		}
 	case *vipkvpb.ReadResponse:
-		pageBytes = recordBytes(a.GetRecords())
+		pageBytes = recordBytes(a.GetRecords(), codec.EncodedRecords(a))
 	case *vipkvpb.HistoryResponse:
-		pageBytes = recordBytes(a.GetRecords())
+		pageBytes = recordBytes(a.GetRecords(), codec.EncodedRecords(a))
 	case *vipkvpb.MembersResponse:
 		for _, m := range a.GetMembers() {
 			pageBytes += itemBytes + len(m.User) + len(m.Data)
@@ -188,7 +189,9 @@ func surchargeOf(request, answer any) (units int64) {
 	return units + started(pageBytes, readUnitBytes) - 1
 }
 
-func recordBytes(records []*vipkvpb.Record) (n int) {
+func recordBytes(records []*vipkvpb.Record, encoded []byte) int {
+	count, n := codec.CountRecords(encoded)
+	n += count * itemBytes
 	for _, record := range records {
 		n += itemBytes + len(record.Body)
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/kv/tenant/quota"
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/codec"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -132,6 +133,17 @@ func (c *cluster) offer(seconds int, perSecond ...int) (admitted float64) {
 	return float64(count.Load()) / float64(seconds)
 }
 
+// encodedPage returns a page whose records are encoded already.
+func encodedPage(t *testing.T, records, bodyBytes int) *vipkvpb.ReadResponse {
+	record, err := codec.AppendRecord(nil, &vipkvpb.Record{Seq: 1, Body: make([]byte, bodyBytes)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	page := &vipkvpb.ReadResponse{}
+	codec.SetEncodedRecords(page, slices.Repeat(record, records))
+	return page
+}
+
 func near(t *testing.T, what string, got, want float64) {
 	t.Helper()
 	if math.Abs(got-want) > want/10 {
@@ -227,8 +239,10 @@ func TestPrices(t *testing.T) {
 			"stranger's send": {&vipkvpb.SendRequest{}, nil, codes.PermissionDenied, 0},
 			"members": {&vipkvpb.SetMembersRequest{Set: []*vipkvpb.Member{{}}, Remove: []string{"a"}, Record: &vipkvpb.Record{}},
 				nil, codes.OK, 5},
-			"inbox":   {&vipkvpb.InboxRequest{}, &vipkvpb.InboxResponse{Total: 105}, codes.OK, 11},
-			"erasure": {&vipkvpb.EraseUserRequest{}, &vipkvpb.EraseUserResponse{Records: 5, Conversations: 2}, codes.OK, 17},
+			"page of 63 records": {&vipkvpb.ReadRequest{}, encodedPage(t, 63, 1), codes.OK, 1},
+			"page of 64 records": {&vipkvpb.ReadRequest{}, encodedPage(t, 64, 1), codes.OK, 2},
+			"inbox":              {&vipkvpb.InboxRequest{}, &vipkvpb.InboxResponse{Total: 105}, codes.OK, 11},
+			"erasure":            {&vipkvpb.EraseUserRequest{}, &vipkvpb.EraseUserResponse{Records: 5, Conversations: 2}, codes.OK, 17},
 			"batch with a throttled append": {&vipkvpb.BatchAppendRequest{Appends: []*vipkvpb.AppendRequest{records, records}},
 				&vipkvpb.BatchAppendResponse{Outcomes: []*vipkvpb.AppendOutcome{{},
 					{Error: &vipkvpb.ErrorDetail{Kind: &vipkvpb.ErrorDetail_Throttled{Throttled: &vipkvpb.Throttled{}}}}}},
