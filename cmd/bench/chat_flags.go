@@ -14,7 +14,7 @@ import (
 )
 
 // chatWindow is the default of -window for the chat workload. It is long enough to contain compactions.
-const chatWindow = 45 * time.Second
+const chatWindow = 30 * time.Second
 
 // chatOptions are the flags of the chat workload.
 type chatOptions struct {

@@ -13,7 +13,7 @@ bench-report:
 	$(MAKE) bench-chat BENCH='-json $(RESULTS)/chat.json'
 	bin/bench -publish $(RESULTS)
 
-bench-chat: build build-bench ## compare a chat workload with etcd, NATS and PostgreSQL (45 minutes; MESSAGES=FILE: its texts)
+bench-chat: build build-bench ## compare a chat workload with etcd, NATS and PostgreSQL (35 minutes; MESSAGES=FILE: its texts)
 	bin/bench -chat -messages '$(MESSAGES)' $(BENCH)
 
 bench-plain: build build-bench ## compare with an etcd without TLS and authentication (six minutes)
