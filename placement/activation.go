@@ -299,7 +299,8 @@ func (a *activation) discountPause(now, pauseMs int64) {
 // plan runs the planner and updates the health of the ranges.
 func (a *activation) plan(cfg *Config) []schedule.Event {
 	c := a.plannerInput(cfg.LocalityLevels)
-	c.Neighbours = a.neighbours(cfg)
+	c.Consecutive = a.ranges.nextWindow()
+	c.Neighbours = a.neighbours(cfg, c.Consecutive)
 	events := a.planner.Tick(c)
 	a.health = a.healthOf(a.planner.Health(len(a.ranges.ordered)))
 	return events

@@ -22,8 +22,6 @@ import (
 )
 
 const (
-	// mergeWindow is how many ranges one run of the planner examines for merges. The next run continues after them.
-	mergeWindow = 2000
 	// busyTenantFactor multiplies Merges.After for the border of a tenant that was split off because it was busy.
 	busyTenantFactor = 6
 	// mergeRequestMs is how long the driver remembers a call of MergeRange, and mergeRequestsMax how many.
@@ -54,7 +52,6 @@ type Tenants struct {
 
 // merges is an activation's state for merges.
 type merges struct {
-	next     []byte                         // the key at which the next window begins
 	requests map[proto.RangeID]mergeRequest // by the left-hand range
 
 	tenants      *Tenants // nil until they were read
@@ -87,8 +84,8 @@ func (a *activation) mergesByItself(m Merges) bool {
 }
 
 // neighbours returns the ranges that the planner should merge: first those that an administrator has named, then those
-// of the next window that are small enough.
-func (a *activation) neighbours(cfg *Config) (pairs []schedule.Neighbours) {
+// of the window that are small enough.
+func (a *activation) neighbours(cfg *Config, window []*schedule.Range) (pairs []schedule.Neighbours) {
 	m, now := &a.merges, cfg.NowMs()
 	maps.DeleteFunc(m.requests, func(_ proto.RangeID, r mergeRequest) bool { return r.untilMs < now })
 	for _, id := range slices.Sorted(maps.Keys(m.requests)) {
@@ -101,17 +98,12 @@ func (a *activation) neighbours(cfg *Config) (pairs []schedule.Neighbours) {
 		return pairs
 	}
 	var left *schedule.Range
-	from, seen := m.next, 0
-	m.next = nil
-	a.ranges.ascendFrom(from, func(right *schedule.Range) bool {
+	for _, right := range window {
 		if cold := a.coldTicksToMerge(left, right, cfg); cold > 0 {
 			pairs = append(pairs, schedule.Neighbours{Left: left, Right: right, ColdTicks: cold})
 		}
-		if left, seen = right, seen+1; seen == mergeWindow {
-			m.next = right.Desc.GetStart()
-		}
-		return seen < mergeWindow
-	})
+		left = right
+	}
 	return pairs
 }
 

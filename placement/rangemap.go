@@ -23,6 +23,8 @@ type rangeMap struct {
 	displaced map[proto.RangeID]*schedule.Range
 	// merged lists the ranges that put has removed, because they have merged into others. The caller empties it.
 	merged []*schedule.Range
+	// windowStart is the key at which the next window begins.
+	windowStart []byte
 }
 
 func newRangeMap() *rangeMap {
@@ -54,6 +56,23 @@ func (m *rangeMap) ascendFrom(key []byte, f func(r *schedule.Range) bool) {
 		return false
 	})
 	m.byStart.AscendGreaterOrEqual(from, f)
+}
+
+// keyWindow is how many ranges one run of the planner examines for merges, and for leaders to gather.
+const keyWindow = 2000
+
+// nextWindow returns up to keyWindow ranges in key order. It begins with the last range of the call before, or after the
+// end of all keys with the first one.
+func (m *rangeMap) nextWindow() (window []*schedule.Range) {
+	from := m.windowStart
+	m.windowStart = nil
+	m.ascendFrom(from, func(r *schedule.Range) bool {
+		if window = append(window, r); len(window) == keyWindow {
+			m.windowStart = r.Desc.GetStart()
+		}
+		return len(window) < keyWindow
+	})
+	return window
 }
 
 // put stores a descriptor if it is newer than the known descriptor of its range and than all descriptors that it

@@ -38,6 +38,7 @@ func (p *Planner) Cancel(id proto.RangeID) {
 		delete(p.notes, id)
 		p.backoff[id] = p.tick + p.cfg.RetryTicks
 		p.hold(id)
+		p.pinned[id] = p.tick + holdTicks
 	}
 }
 

@@ -117,7 +117,7 @@ func (p *Planner) repairingPools() map[string]bool {
 	return pools
 }
 
-// balance evens out leaders, free space, replicas and bytes, in this order.
+// balance evens out leaders, free space, replicas and bytes, in this order. Then it gathers leaders.
 func (p *Planner) balance(c *Cluster) {
 	p.moveWindow(c)
 	pools := p.pools()
@@ -137,5 +137,6 @@ func (p *Planner) balance(c *Cluster) {
 		clear(p.tried)
 		clear(p.triedBytes)
 	}
+	p.gather(c)
 	p.window, p.byStore = nil, nil
 }

@@ -91,6 +91,8 @@ type Cluster struct {
 	Policies []*Policy // sorted by tenant
 	// Neighbours lists the ranges that may merge, the most urgent first.
 	Neighbours []Neighbours
+	// Consecutive has some or all ranges, in the order of their keys. Only their leaders are gathered.
+	Consecutive []*Range
 }
 
 func (c *Cluster) rangeByID(id proto.RangeID) *Range {

@@ -19,7 +19,7 @@
 //  3. It moves leaders off draining stores (drainLeaders), and voters out of failure domains that they need not
 //     share (respread).
 //  4. Within each pool, it splits and moves ranges by load (balanceLoad), and then balances leaders, free space, replicas
-//     and bytes (balance).
+//     and bytes (balance). When nothing else moves, it gives the ranges of a small tenant one leader (gather).
 //  5. Planner.Step returns the request that a range's leader should carry out now. It returns the same request until
 //     the leader's report shows that the step is done. Steps are idempotent, so resending is safe.
 //
@@ -49,11 +49,13 @@
 //	I9. Balancing by numbers or bytes moves no range that is Hot, or that an administrator has just moved.
 //	I10. A range's voters come to share as few failure domains as its policy and the available stores allow. No move
 //	    for balance, load or a merge makes them share more.
+//	I11. Gathering exchanges leaders between two stores, so their counts stay. It moves no range that an administrator has
+//	    just moved, and makes no pool's load uneven.
 //
 // Goroutines and locks: none; the caller serialises calls.
 //
 // How to test it: `go test ./placement/schedule`. testdata/ holds scripted scenarios; TestAnyClusterConverges checks
 // the main property.
 //
-// Decided in ADR 0006 (two stores), 0011 (slow disks).
+// Decided in ADR 0006 (two stores), 0011 (slow disks), 0077 (gathering).
 package schedule

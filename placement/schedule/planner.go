@@ -32,7 +32,7 @@ type Planner struct {
 	events  []Event                  // collected for the result of the next Tick
 
 	held   map[proto.RangeID]uint64 // the tick until which balancing leaves each range alone; see hold
-	pinned map[proto.RangeID]uint64 // likewise for respread, after an administrator's move
+	pinned map[proto.RangeID]uint64 // likewise for respread and gather, after an administrator's move or cancellation
 	rounds int                      // number of calls of Tick
 
 	respreadFrom int // the position in Cluster.Ranges at which respread continues
