@@ -79,7 +79,7 @@ func TestLanesEndWithAMainConnectionThatTimesOutAndBreaks(t *testing.T) {
 			listener, server := bufconn.Listen(1<<16), grpc.NewServer(grpc.UnaryInterceptor(
 				func(ctx context.Context, _ any, _ *grpc.UnaryServerInfo, _ grpc.UnaryHandler) (any, error) {
 					<-ctx.Done()
-					return nil, ctx.Err()
+					return nil, status.Error(codes.DeadlineExceeded, "too late")
 				}))
 			healthpb.RegisterHealthServer(server, health.NewServer())
 			go func() { _ = server.Serve(listener) }() // ends with Stop
@@ -101,8 +101,9 @@ func TestLanesEndWithAMainConnectionThatTimesOutAndBreaks(t *testing.T) {
 			defer conn.Close()
 			conn.Connect()
 			mainSocket, client, request := <-sockets, healthpb.NewHealthClient(conn), &healthpb.HealthCheckRequest{}
-			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
+			defer time.AfterFunc(time.Minute, cancel).Stop()
 			stream, err := client.Watch(ctx, request, Waits())
 			if err == nil {
 				_, err = stream.Recv()
@@ -120,7 +121,7 @@ func TestLanesEndWithAMainConnectionThatTimesOutAndBreaks(t *testing.T) {
 			if <-time.After(2 * time.Second); c.breaks {
 				mainSocket.Close()
 			}
-			want := codes.DeadlineExceeded
+			want := codes.Canceled
 			if c.timesOut && c.breaks {
 				want = codes.Unavailable
 			}
