@@ -38,7 +38,6 @@ func (p *Planner) Cancel(id proto.RangeID) {
 		delete(p.notes, id)
 		p.backoff[id] = p.tick + p.cfg.RetryTicks
 		p.hold(id)
-		p.pinned[id] = p.tick + holdTicks
 	}
 }
 

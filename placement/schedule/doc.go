@@ -49,8 +49,8 @@
 //	I9. Balancing by numbers or bytes moves no range that is Hot, or that an administrator has just moved.
 //	I10. A range's voters come to share as few failure domains as its policy and the available stores allow. No move
 //	    for balance, load or a merge makes them share more.
-//	I11. Gathering exchanges leaders between two stores, so their counts stay. It moves no range that an administrator has
-//	    just moved, and makes no pool's load uneven.
+//	I11. Gathering exchanges leaders between two stores, so their counts stay. It moves no range that the planner has just
+//	    moved by load or for an administrator, and makes no pool's load uneven.
 //
 // Goroutines and locks: none; the caller serialises calls.
 //

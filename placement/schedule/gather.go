@@ -21,16 +21,37 @@ const (
 // insideTenant reports whether a border between two ranges divides a tenant's keys.
 func insideTenant(border []byte) bool { return len(border) > keys.TenantLength }
 
-// linksOf reports for each of some consecutive ranges whether it shares a small tenant with the one before it.
+// hasWholeTenant reports whether all keys of some tenant id lie in a range.
+func hasWholeTenant(r *Range) bool {
+	first := keys.TenantOf(r.Desc.GetStart())
+	if insideTenant(r.Desc.GetStart()) {
+		first++
+	}
+	return len(r.Desc.GetEnd()) == 0 || keys.TenantOf(r.Desc.GetEnd()) > first
+}
+
+// linksOf reports for each border of some consecutive ranges whether both sides should have the same leader. Border i is
+// the start of range i, and the last one is the end of all. A link divides a small tenant. A border between two ranges
+// that both have whole tenants is none: a split by size cuts some tenant, however small it is.
+//
+// The first and the last border count as links if they divide any tenant, because its size is unknown.
 func linksOf(ranges []*Range) []bool {
-	linked := make([]bool, len(ranges))
-	for i := 1; i < len(ranges); {
-		tenant, end := keys.TenantOf(ranges[i].Desc.GetStart()), i
-		for end < len(ranges) && insideTenant(ranges[end].Desc.GetStart()) && keys.TenantOf(ranges[end].Desc.GetStart()) == tenant {
+	n := len(ranges)
+	border := func(i int) []byte {
+		if i == n {
+			return ranges[n-1].Desc.GetEnd()
+		}
+		return ranges[i].Desc.GetStart()
+	}
+	linked := make([]bool, n+1)
+	for i := 0; i <= n; {
+		tenant, end := keys.TenantOf(border(i)), i
+		for end <= n && insideTenant(border(end)) && keys.TenantOf(border(end)) == tenant {
 			end++
 		}
-		for j := i; j < end && end-i < gatheredRangesMax; j++ {
-			linked[j] = true
+		small := i > 0 && end <= n && end-i < gatheredRangesMax
+		for j := i; j < end; j++ {
+			linked[j] = j == 0 || j == n || small && !(hasWholeTenant(ranges[j-1]) && hasWholeTenant(ranges[j]))
 		}
 		i = max(end, i+1)
 	}
@@ -41,13 +62,22 @@ func linksOf(ranges []*Range) []bool {
 // nodes (I11). A run is a sequence of linked ranges with one leader. Each exchange joins a run to its neighbour, so the
 // exchanges end. Gathering has the lowest priority, and waits for all other operators.
 func (p *Planner) gather(c *Cluster) {
-	if len(p.ops) > 0 {
+	ranges := c.Consecutive
+	if len(p.ops) > 0 || len(ranges) == 0 {
 		return
 	}
-	ranges, linked := c.Consecutive, linksOf(c.Consecutive)
-	joined := func(i int) bool { return i < len(ranges) && linked[i] && ranges[i-1].Leader == ranges[i].Leader }
-	for cut := 1; cut < len(ranges) && len(p.ops) < gatherTransfersMax && p.effort > 0; cut++ {
-		if !linked[cut] || joined(cut) {
+	linked, spares := linksOf(ranges), map[proto.StoreID][]*Range{}
+	for i, r := range ranges {
+		if !linked[i] && !linked[i+1] && hasWholeTenant(r) {
+			spares[r.Leader] = append(spares[r.Leader], r)
+		}
+	}
+	joined := func(i int) bool {
+		return i > 0 && i < len(ranges) && linked[i] && ranges[i-1].Leader == ranges[i].Leader
+	}
+	cut := max(p.gatherFrom, 1)
+	for ; cut < len(ranges) && len(p.ops) < gatherTransfersMax && p.effort > 0; cut++ {
+		if !linked[cut] || joined(cut) || max(p.held[ranges[cut-1].ID()], p.held[ranges[cut].ID()]) > p.tick {
 			continue
 		}
 		start, end := cut-1, cut+1
@@ -57,30 +87,33 @@ func (p *Planner) gather(c *Cluster) {
 		for joined(end) {
 			end++
 		}
-		if start == 0 && insideTenant(ranges[0].Desc.GetStart()) || end == len(ranges) && insideTenant(ranges[end-1].Desc.GetEnd()) {
+		if start == 0 && linked[start] || end == len(ranges) && linked[end] {
 			continue // the run may go on outside c.Consecutive
 		}
 		short, long := ranges[cut:end], ranges[start:cut]
 		if len(short) > len(long) {
 			short, long = long, short
 		}
-		if p.exchange(short, long[0].Leader) || p.exchange(long, short[0].Leader) {
+		if p.exchange(short, long[0].Leader, spares) || p.exchange(long, short[0].Leader, spares) {
 			cut = end // both runs must stay as they are until the transfers have ended
 		}
 	}
+	if p.gatherFrom = 0; cut < len(ranges) {
+		p.gatherFrom = cut
+	}
 }
 
-// exchange transfers the leaders of a run to a store, and as many leaders of whole tenants back. It does nothing and
+// exchange transfers the leaders of a run to a store, and as many of that store's spare ranges back. It does nothing and
 // returns false unless all of them may move.
-func (p *Planner) exchange(run []*Range, store proto.StoreID) bool {
+func (p *Planner) exchange(run []*Range, store proto.StoreID, spares map[proto.StoreID][]*Range) bool {
 	from, to := p.view.load(run[0].Leader), p.view.load(store)
 	if from == nil || to == nil || from.Pool != to.Pool || len(run) > gatheredRangesMax/2 ||
 		slices.ContainsFunc(run, func(r *Range) bool { return !p.mayGather(r, to) }) {
 		return false
 	}
 	var spare, back []*Range
-	for _, r := range p.candidates(to).led {
-		if p.effort--; !insideTenant(r.Desc.GetStart()) && !insideTenant(r.Desc.GetEnd()) && p.mayGather(r, from) {
+	for _, r := range spares[store] {
+		if p.effort--; p.mayGather(r, from) {
 			spare = append(spare, r)
 		}
 	}
@@ -112,7 +145,7 @@ func (p *Planner) exchange(run []*Range, store proto.StoreID) bool {
 func (p *Planner) mayGather(r *Range, to *load) bool {
 	rep := r.replicaOn(to.ID)
 	return rep != nil && r.ID() != proto.SystemRange && p.movable(r) && p.view.healthy(r) && p.view.mayLead(r, rep) &&
-		!r.Merging && p.pinned[r.ID()] <= p.tick && !p.awaitsLoad(r) && (r.traffic == nil || r.traffic.restsUntil <= p.tick)
+		!r.Merging && p.held[r.ID()] <= p.tick && !p.awaitsLoad(r)
 }
 
 // leadersLoad returns the load that moves with a range's leadership.

@@ -65,7 +65,7 @@ func (g *gathering) run(ticks int) string {
 	}
 	var layout []byte
 	for i, r := range g.Ranges {
-		if i > 0 && !insideTenant(r.Desc.Start) {
+		if i > 0 && keys.TenantOf(r.Desc.Start) != keys.TenantOf(g.Ranges[i-1].Desc.Start) {
 			layout = append(layout, ' ')
 		}
 		layout = append(layout, '0'+byte(r.Leader))
@@ -82,6 +82,15 @@ func TestGather(t *testing.T) {
 			}
 		}
 	}
+	// Each border lies inside a tenant, and the ranges after the first three have many tenants.
+	cutEverywhere := func(g *gathering) {
+		for i, r := range g.Ranges[1:] {
+			if !insideTenant(r.Desc.Start) {
+				r.Desc.Start = append(keys.TenantPrefix(proto.TenantID(100*(i+1))), 0)
+				g.Ranges[i].Desc.End = r.Desc.Start
+			}
+		}
+	}
 	for _, c := range []struct {
 		name, layout, want string
 		prepare            func(*gathering)
@@ -90,13 +99,15 @@ func TestGather(t *testing.T) {
 		{"even load", spread, "111 2 2 3 3 2 3", load(1000)},
 		{"light load", spread, "111 2 2 3 3 2 3", load(100, 100, 100, 0)},
 		{"the tenant has all the load", spread, spread, load(900, 900, 900, 0)},
+		{"split by size", spread, "111 2 2 3 3 2 3", cutEverywhere},
+		{"only tiny tenants", "1 2 3 1 2 3", "1 2 3 1 2 3", cutEverywhere},
 		{"nothing to exchange", "123123", "123123", nil},
 		{"a large tenant", large, large, nil},
 		{"no balancing by load", spread, spread, func(g *gathering) { g.busyFrom = 0 }},
 		{"the tenant may go on", spread, spread, func(g *gathering) { g.Consecutive = g.Ranges[1:3] }},
 		{"moved by an administrator", spread, spread, func(g *gathering) {
 			for _, r := range g.Ranges[:3] {
-				g.planner.pinned[r.ID()] = holdTicks
+				g.planner.hold(r.ID())
 			}
 		}},
 	} {
@@ -129,5 +140,22 @@ func TestGatheringEnds(t *testing.T) {
 		if after := g.run(50); g.transfers > 0 {
 			t.Errorf("seed %d: %d late transfers turn %s into %s", seed, g.transfers, before, after)
 		}
+	}
+}
+
+func TestBurstsKeepATenantSpread(t *testing.T) {
+	g := newGathering("111 2 2 3 3 2 3")
+	burst := func(load float64) string {
+		for _, r := range g.Ranges[:3] {
+			g.reads[r.ID()] = load
+		}
+		return g.run(100)
+	}
+	spread := burst(900)
+	if burst(0)[:3] != spread[:3] || spread[:3] == "111" {
+		t.Errorf("%s during the burst, and %s after it", spread, g.run(0))
+	}
+	if later := g.run(holdTicks + 100); later[0] != later[1] || later[1] != later[2] {
+		t.Errorf("%s long after the burst", later)
 	}
 }

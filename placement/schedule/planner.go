@@ -32,10 +32,11 @@ type Planner struct {
 	events  []Event                  // collected for the result of the next Tick
 
 	held   map[proto.RangeID]uint64 // the tick until which balancing leaves each range alone; see hold
-	pinned map[proto.RangeID]uint64 // likewise for respread and gather, after an administrator's move or cancellation
+	pinned map[proto.RangeID]uint64 // likewise for respread, after an administrator's move
 	rounds int                      // number of calls of Tick
 
 	respreadFrom int // the position in Cluster.Ranges at which respread continues
+	gatherFrom   int // likewise in Cluster.Consecutive, for gather
 
 	traffic traffic // the reported load
 
