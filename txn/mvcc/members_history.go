@@ -161,11 +161,13 @@ func (p *HistoryPlan) Next() (step Step, ok bool) {
 	}
 	if p.resp == nil {
 		return first, true
+	} else if p.next == 0 {
+		return Step{}, false
 	}
 	part := gproto.CloneOf(p.req)
 	part.AfterSeq, part.BeforeSeq = p.next-1, min(cmp.Or(p.req.BeforeSeq, math.MaxUint64), p.resp.Head.LastSeq+1)
 	return Step{Route{Key: keys.StreamRecord(p.tenant, p.req.Stream, p.next)},
-		Request{Tenant: p.tenant, Message: part, Continued: true}}, p.next != 0
+		Request{Tenant: p.tenant, Message: part, Continued: true}}, true
 }
 
 // Answer takes the response to the command that Next returned.
