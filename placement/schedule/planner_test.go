@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/keys"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 )
 
@@ -44,5 +45,22 @@ func BenchmarkTickWithUnrepairableRanges(b *testing.B) {
 	p := New(DefaultConfig())
 	for b.Loop() {
 		p.Tick(c)
+	}
+}
+
+// The merge ends only when its replica on the lost store is gone, and until then the range cannot split.
+func TestMergingRangeLosesItsLearnerBeforeItSplits(t *testing.T) {
+	r := &Range{Reported: true, Leader: 1, Merging: true, Desc: &internalpb.Descriptor{RangeId: 2, Start: keys.TenantPrefix(9)}}
+	c := &Cluster{Ranges: []*Range{r}, Policies: []*Policy{{Tenant: 9, Replicas: 3}}}
+	for id := uint64(1); id <= 4; id++ {
+		c.Stores = append(c.Stores, Store{ID: proto.StoreID(id), State: Live})
+		r.Desc.Replicas = append(r.Desc.Replicas, &internalpb.Replica{StoreId: id, ReplicaId: id, Role: internalpb.ReplicaRole_VOTER})
+	}
+	c.Stores[3].State, r.Desc.Replicas[3].Role = Lost, internalpb.ReplicaRole_LEARNER
+	for merging, want := range map[bool]Kind{true: RemoveReplica, false: SplitRange} {
+		r.Merging = merging
+		if events := New(DefaultConfig()).Tick(c); len(events) != 1 || events[0].Kind != want {
+			t.Errorf("merging %v: %v, want %s", merging, events, want)
+		}
 	}
 }

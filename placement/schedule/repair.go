@@ -79,7 +79,8 @@ func (p *Planner) planRepair(r *Range) (o *operator, note string) {
 	case need < 0 || len(groups.lostVoters) > 0: // need 0: only the lost voters are removed
 		return p.shrink(r, &groups, -need)
 	}
-	if o := p.splitAtBorder(r); o != nil {
+	// A range refuses splits until its merge has ended, and that may need the removal of a lost replica.
+	if o := p.splitAtBorder(r); o != nil && !r.Merging {
 		return o, note
 	}
 	if len(groups.strays) > 0 {
