@@ -30,7 +30,7 @@ chaos-smoke: ## kill and pause real processes for a minute
 chaos-short: ## each fault of networks and disks once, on real processes, as root (7 min)
 	$(CHAOS) -rounds=1 -hold=6s
 
-chaos: ## faults of networks and disks for 20 minutes, on real processes, as root
+chaos: ## faults of networks and disks for 25 minutes, on real processes, as root
 	$(CHAOS) -rounds=2 -hold=15s
 
 chaos-hour: ## kills, pauses, network cuts and moves of leaders for an hour, on real processes, as root
