@@ -61,8 +61,13 @@ func TestZoneIsAddedLostAndReturns(t *testing.T) {
 		}
 		exposed := func() {
 			s := awaitSurvival(t, w.Cluster, "survives the loss of any node, but not of zone ")
-			if len(s.Warnings) == 0 || !strings.HasPrefix(s.Warnings[0], "the loss of zone ") || atRisk() != 4*float64(s.Ranges) {
-				t.Errorf("in two zones, the four nodes count %v ranges at risk: %v", atRisk(), s)
+			if len(s.Warnings) == 0 || !strings.HasPrefix(s.Warnings[0], "the loss of zone ") {
+				t.Errorf("in two zones: %v", s)
+			}
+			// While a replica moves to the other zone, its range needs both zones and counts twice.
+			var counted float64
+			if !observe.Poll(ctx, 30*time.Second, func() bool { counted = atRisk(); return counted == 4*float64(s.Ranges) }) {
+				t.Errorf("in two zones, the four nodes count %v ranges at risk: %v", counted, s)
 			}
 		}
 		safe := func() {
