@@ -64,18 +64,6 @@ func (i *pebbleIter) SeekPrefixGE(key []byte) bool {
 	return i.finishSeek(!below && !above && i.it.SeekPrefixGE(key))
 }
 
-func (i *pebbleIter) NextPrefix() bool {
-	if !i.valid {
-		return false
-	}
-	if keys.Split(i.upper) != len(i.upper) { // Pebble's NextPrefix refuses a bound with a suffix
-		k := i.it.Key()
-		i.seekBuf = immediateSuccessor(i.seekBuf[:0], k[:keys.Split(k)])
-		return i.SeekGE(i.seekBuf)
-	}
-	return i.finishMove(i.it.NextPrefix())
-}
-
 func (i *pebbleIter) Item() (key, value []byte) {
 	if !i.valid {
 		return nil, nil

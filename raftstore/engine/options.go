@@ -188,7 +188,9 @@ func (e *pebbleEngine) pebbleOptions() *pebble.Options {
 		TableIngested:   func(pebble.TableIngestInfo) { fs.jobEnded() },
 		WriteStallBegin: func(pebble.WriteStallBeginInfo) { e.writeStalls.Add(1) },
 		DataCorruption: func(i pebble.DataCorruptionInfo) {
-			e.fail.set(fmt.Errorf("%w: file %s: %w", ErrCorrupt, i.Path, i.Details))
+			err := fmt.Errorf("%w: file %s: %w", ErrCorrupt, i.Path, i.Details)
+			e.failedRead.Store(&err)
+			e.fail.set(err)
 		},
 	}
 	return p

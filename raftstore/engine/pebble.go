@@ -41,6 +41,9 @@ type pebbleEngine struct {
 	cache       *pebble.Cache // of db, which frees it
 	cacheGiven  atomic.Int64  // see ShrinkCache
 
+	// failedRead is the error of the latest failed read of a table, with a new pointer for each. See pebbleIter.NextPrefix.
+	failedRead atomic.Pointer[error]
+
 	ballast       *ballast       // immutable after open
 	synced        syncRecorder   // keeps the file Synced
 	scrubber      sync.WaitGroup // the goroutine of scrubLoop

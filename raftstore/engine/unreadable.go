@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -65,7 +66,8 @@ func isMediumError(err error) bool {
 // rereadFS repeats each read that fails with a medium error. If it fails again, the read returns an *UnreadableError.
 type rereadFS struct {
 	FS
-	onUnreadable func(*UnreadableError) // may be nil; called before the read returns
+	onUnreadable func(*UnreadableError)       // may be nil; called before the read returns
+	onFailedRead func(path string, err error) // may be nil; called before a ReadAt returns any error
 }
 
 // reread runs a read of a file, at most twice.
@@ -113,7 +115,11 @@ type rereadFile struct {
 }
 
 func (f *rereadFile) ReadAt(p []byte, off int64) (int, error) {
-	return reread(f.fs, f.path, off, len(p), func() (int, error) { return f.File.ReadAt(p, off) })
+	n, err := reread(f.fs, f.path, off, len(p), func() (int, error) { return f.File.ReadAt(p, off) })
+	if err != nil && f.fs.onFailedRead != nil {
+		f.fs.onFailedRead(f.path, err)
+	}
+	return n, err
 }
 
 // Read uses ReadAt, because the position of a file is not defined after a failed read.
@@ -126,9 +132,14 @@ func (f *rereadFile) Read(p []byte) (int, error) {
 }
 
 // failingFS makes an unreadable file fail the engine, whoever reads it. Pebble itself would return the error to one
-// caller, and keep serving.
+// caller, and keep serving. It also sets e.failedRead.
 func (e *pebbleEngine) failingFS() FS {
 	fs := e.opts.FS.(rereadFS)
 	fs.onUnreadable = func(err *UnreadableError) { e.fail.set(err) }
+	fs.onFailedRead = func(path string, err error) {
+		if strings.HasSuffix(path, tableKind().suffix) {
+			e.failedRead.Store(&err)
+		}
+	}
 	return fs
 }
