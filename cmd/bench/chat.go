@@ -123,6 +123,11 @@ func (b *bench) measureChat(ctx context.Context, s *chatServers, result *chatRes
 		}
 		result.Cells[c.name], failed = f, failed+int(f[failures])
 		fmt.Printf("%s: %s: %s ops/s, p99 %s ms\n", result.System, c.name, threeDigits(f[rate]), threeDigits(f[p99]))
+		if s.vipkv != nil && b.chat.schedulerPairs > 0 {
+			if f[scheduled], err = b.compareScheduler(ctx, s, m, run, c); err != nil {
+				return fmt.Errorf("%s: %w", c.name, err)
+			}
+		}
 	}
 	if s.vipkv != nil {
 		ranges, err := s.vipkv.Ranges(ctx)

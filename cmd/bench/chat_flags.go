@@ -21,6 +21,7 @@ type chatOptions struct {
 	on                           bool
 	size                         chat.Size
 	ranges, callers, natsStreams int
+	schedulerPairs               int
 	systemList                   string
 	messages, svg, profileDir    string
 
@@ -36,6 +37,7 @@ func (c *chatOptions) define(f *flag.FlagSet) {
 	f.IntVar(&c.size.History, "history", 20, "with -chat: mean number of messages in a conversation")
 	f.IntVar(&c.callers, "callers", 64, "with -chat: number of concurrent callers")
 	f.IntVar(&c.natsStreams, "nats-streams", 3, "with -chat: number of NATS streams that the tenants share")
+	f.IntVar(&c.schedulerPairs, "against-no-scheduler", 0, "with -chat: after each cell of VIPKV, measure `N` pairs of windows without and with admission control")
 	f.StringVar(&c.messages, "messages", "", "with -chat: take texts from the field \"text\" of the JSON lines in `file`")
 	f.StringVar(&c.svg, "svg", "", "with -chat: draw a chart to `file`")
 	f.StringVar(&c.profileDir, "profile", "", "with -chat or -single online: write profiles of VIPKV's nodes to `directory`")
@@ -59,6 +61,9 @@ func (o *options) checkChat(given []string, only *regexp.Regexp) error {
 	if c.callers < 1 || c.natsStreams < 1 {
 		return errors.New("-callers and -nats-streams must be at least 1")
 	}
+	if c.schedulerPairs < 0 || c.schedulerPairs > 0 && c.profileDir != "" {
+		return errors.New("-against-no-scheduler must be at least 0, and cannot be combined with -profile")
+	}
 	for name := range strings.SplitSeq(c.systemList, ",") {
 		named := func(s chatSystem) bool { return s.flag == name }
 		i := slices.IndexFunc(o.chatSystems(), named)
@@ -69,6 +74,9 @@ func (o *options) checkChat(given []string, only *regexp.Regexp) error {
 	}
 	if c.profileDir != "" && !slices.ContainsFunc(c.systems, func(s chatSystem) bool { return s.flag == "vipkv" }) {
 		return errors.New("-profile needs vipkv in -systems")
+	}
+	if c.schedulerPairs > 0 && !slices.ContainsFunc(c.systems, func(s chatSystem) bool { return strings.HasPrefix(s.flag, "vipkv") }) {
+		return errors.New("-against-no-scheduler needs vipkv, vipkv-3 or vipkv-keys in -systems")
 	}
 	c.cells = slices.DeleteFunc(chatCells(), func(cell chatCell) bool {
 		return !only.MatchString(cell.name) && !only.MatchString(fmt.Sprint(cell.name, ", ", c.callers))

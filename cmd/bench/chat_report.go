@@ -14,9 +14,10 @@ import (
 
 // The names of the figures that only the chat workload has.
 const (
-	deliveryP99 = "delivery p99 ms" // from the start of a send to its delivery
-	staleReads  = "stale"           // numbers that were out of date when they were read
-	compacted   = "compacted MB"    // by the nodes of VIPKV
+	deliveryP99 = "delivery p99 ms"      // from the start of a send to its delivery
+	staleReads  = "stale"                // numbers that were out of date when they were read
+	compacted   = "compacted MB"         // by the nodes of VIPKV
+	scheduled   = "against no scheduler" // see compareScheduler
 )
 
 // chatReport holds the results of the chat workload.
@@ -123,6 +124,11 @@ func (r *chatReport) print(w io.Writer) {
 			a, b := ours.Cells[c.name], fastest.Cells[c.name]
 			fmt.Fprintf(w, "%s: VIPKV has %.2f times the rate and %.2f times the p99 of %s, the fastest peer.\n",
 				c.name, a[rate]/b[rate], a[p99]/b[p99], fastest.System)
+		}
+		for _, s := range r.measured(c) {
+			if ratio, ok := s.Cells[c.name][scheduled]; ok {
+				fmt.Fprintf(w, "%s: %s has %.2f times the rate that it has without admission control.\n", c.name, s.System, ratio)
+			}
 		}
 	}
 	for _, s := range r.Systems {
