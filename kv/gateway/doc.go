@@ -9,8 +9,8 @@
 // The system range holds the cluster's metadata. The placement driver tracks all stores and ranges, and moves replicas
 // between stores.
 //
-// Gateway serves the KV and Streams services. Admin, Watches and Conversations serve theirs. Retention truncates
-// expired records in the background, on behalf of the cluster rather than a client.
+// Gateway serves the KV and Streams services. Watches and Conversations serve theirs, and package admin serves
+// administrators. Retention truncates expired records in the background, on behalf of the cluster rather than a client.
 //
 // The word stream has two meanings. In the code that handles calls and pipes, it is a gRPC stream. In the Streams
 // service, it is a tenant's append-only sequence of records.
@@ -34,8 +34,8 @@
 //	    the gateway generated the old id, and it is certain that no attempt under the old id was executed.
 //	I3. If one page of a scan's results spans several ranges, all of them are read at the same timestamp.
 //
-// Goroutines and locks: BatchAppend and Admin.Status start goroutines, and wait for them before they return. The
-// package has no mutexes.
+// Goroutines and locks: BatchAppend starts goroutines, and waits for them before it returns. The package has
+// no mutexes.
 //
 // How to test it: `go test ./kv/gateway`; the tests of package kv/node cover the whole path.
 //

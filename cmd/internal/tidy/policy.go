@@ -68,6 +68,8 @@ func importRules() []importRule {
 		{"kv/node/member", []string{"proto", "encryption", "raftstore", "txn", "placement", "kv/gateway", "kv/gateway/route",
 			"kv/tenant", "kv/node/peering"}, nil, "the simulator runs it, so it must not depend on kv/node"},
 		{"kv/gateway/route", []string{"proto", "txn/mvcc"}, nil, "it reaches ranges through an interface that it declares"},
+		{"kv/gateway/admin", []string{"proto", "txn", "encryption", "kv/tenant", "kv/gateway"}, nil,
+			"it reaches nodes and the placement driver through interfaces that it declares"},
 		{"kv/gateway", []string{"proto", "txn", "encryption", "kv/tenant", "kv/gateway/route", "kv/tenant/quota", "kv/tenant/usage", "kv/gateway/watch",
 			"kv/gateway/consumer", "kv/gateway/conversation", "kv/gateway/online"}, nil,
 			"it reaches ranges through interfaces that it declares"},
