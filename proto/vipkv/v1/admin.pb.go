@@ -2332,18 +2332,19 @@ type StatusResponse struct {
 	AnsweringNode uint64                 `protobuf:"varint,3,opt,name=answering_node,json=answeringNode,proto3" json:"answering_node,omitempty"`
 	// placement_leader_node is 0 when the placement driver does not answer. Then the answering node reports states of
 	// nodes and problems from its own view, and all counts are 0.
-	PlacementLeaderNode uint64     `protobuf:"varint,4,opt,name=placement_leader_node,json=placementLeaderNode,proto3" json:"placement_leader_node,omitempty"`
-	Nodes               []*Node    `protobuf:"bytes,5,rep,name=nodes,proto3" json:"nodes,omitempty"`
-	Ranges              uint32     `protobuf:"varint,6,opt,name=ranges,proto3" json:"ranges,omitempty"`
-	UnderReplicated     uint32     `protobuf:"varint,7,opt,name=under_replicated,json=underReplicated,proto3" json:"under_replicated,omitempty"` // ranges with fewer live voters than the number of nodes allows
-	WithoutLeader       uint32     `protobuf:"varint,8,opt,name=without_leader,json=withoutLeader,proto3" json:"without_leader,omitempty"`       // ranges with keys that can be neither read nor written
-	Tenants             uint32     `protobuf:"varint,9,opt,name=tenants,proto3" json:"tenants,omitempty"`
-	Problems            []string   `protobuf:"bytes,10,rep,name=problems,proto3" json:"problems,omitempty"`                                    // in words; empty: the cluster is healthy
-	WithoutQuorum       uint32     `protobuf:"varint,11,opt,name=without_quorum,json=withoutQuorum,proto3" json:"without_quorum,omitempty"`    // a part of without_leader: too few voters are live to elect one
-	Warnings            []string   `protobuf:"bytes,12,rep,name=warnings,proto3" json:"warnings,omitempty"`                                    // in words: what needs attention although the cluster is healthy
-	ProblemDetails      []*Problem `protobuf:"bytes,50,rep,name=problem_details,json=problemDetails,proto3" json:"problem_details,omitempty"`  // one for each of problems, in the same order
-	ClusterVersion      uint32     `protobuf:"varint,40,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"` // as the answering node knows it; 0 stands for 1
-	Survival            *Survival  `protobuf:"bytes,13,opt,name=survival,proto3" json:"survival,omitempty"`                                    // absent while the placement driver does not know which nodes run
+	PlacementLeaderNode uint64             `protobuf:"varint,4,opt,name=placement_leader_node,json=placementLeaderNode,proto3" json:"placement_leader_node,omitempty"`
+	Nodes               []*Node            `protobuf:"bytes,5,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	Ranges              uint32             `protobuf:"varint,6,opt,name=ranges,proto3" json:"ranges,omitempty"`
+	UnderReplicated     uint32             `protobuf:"varint,7,opt,name=under_replicated,json=underReplicated,proto3" json:"under_replicated,omitempty"` // ranges with fewer live voters than the number of nodes allows
+	WithoutLeader       uint32             `protobuf:"varint,8,opt,name=without_leader,json=withoutLeader,proto3" json:"without_leader,omitempty"`       // ranges with keys that can be neither read nor written
+	Tenants             uint32             `protobuf:"varint,9,opt,name=tenants,proto3" json:"tenants,omitempty"`
+	Problems            []string           `protobuf:"bytes,10,rep,name=problems,proto3" json:"problems,omitempty"`                                    // in words; empty: the cluster is healthy
+	WithoutQuorum       uint32             `protobuf:"varint,11,opt,name=without_quorum,json=withoutQuorum,proto3" json:"without_quorum,omitempty"`    // a part of without_leader: too few voters are live to elect one
+	Warnings            []string           `protobuf:"bytes,12,rep,name=warnings,proto3" json:"warnings,omitempty"`                                    // in words: what needs attention although the cluster is healthy
+	ProblemDetails      []*Problem         `protobuf:"bytes,50,rep,name=problem_details,json=problemDetails,proto3" json:"problem_details,omitempty"`  // one for each of problems, in the same order
+	ClusterVersion      uint32             `protobuf:"varint,40,opt,name=cluster_version,json=clusterVersion,proto3" json:"cluster_version,omitempty"` // as the answering node knows it; 0 stands for 1
+	Survival            *Survival          `protobuf:"bytes,13,opt,name=survival,proto3" json:"survival,omitempty"`                                    // absent while the placement driver does not know which nodes run
+	Ancestors           []*ClusterAncestor `protobuf:"bytes,14,rep,name=ancestors,proto3" json:"ancestors,omitempty"`                                  // the cluster's lineage, newest first
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
 }
@@ -2479,6 +2480,13 @@ func (x *StatusResponse) GetClusterVersion() uint32 {
 func (x *StatusResponse) GetSurvival() *Survival {
 	if x != nil {
 		return x.Survival
+	}
+	return nil
+}
+
+func (x *StatusResponse) GetAncestors() []*ClusterAncestor {
+	if x != nil {
+		return x.Ancestors
 	}
 	return nil
 }
@@ -3444,7 +3452,7 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\x12ListRangesResponse\x12+\n" +
 	"\x06ranges\x18\x01 \x03(\v2\x13.vipkv.v1.RangeInfoR\x06ranges\x12\x12\n" +
 	"\x04next\x18\x02 \x01(\fR\x04next\"\x0f\n" +
-	"\rStatusRequest\"\xc2\x04\n" +
+	"\rStatusRequest\"\xfb\x04\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x18\n" +
@@ -3462,7 +3470,8 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\bwarnings\x18\f \x03(\tR\bwarnings\x12:\n" +
 	"\x0fproblem_details\x182 \x03(\v2\x11.vipkv.v1.ProblemR\x0eproblemDetails\x12'\n" +
 	"\x0fcluster_version\x18( \x01(\rR\x0eclusterVersion\x12.\n" +
-	"\bsurvival\x18\r \x01(\v2\x12.vipkv.v1.SurvivalR\bsurvival\"M\n" +
+	"\bsurvival\x18\r \x01(\v2\x12.vipkv.v1.SurvivalR\bsurvival\x127\n" +
+	"\tancestors\x18\x0e \x03(\v2\x19.vipkv.v1.ClusterAncestorR\tancestors\"M\n" +
 	"\x15TransferLeaderRequest\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x19\n" +
 	"\bstore_id\x18\x02 \x01(\x04R\astoreId\"\x18\n" +
@@ -3681,76 +3690,77 @@ var file_vipkv_v1_admin_proto_goTypes = []any{
 	(*Succession)(nil),                     // 61: vipkv.v1.Succession
 	(*Problem)(nil),                        // 62: vipkv.v1.Problem
 	(*Survival)(nil),                       // 63: vipkv.v1.Survival
-	(*CreateTenantUnderRequest)(nil),       // 64: vipkv.v1.CreateTenantUnderRequest
-	(*GetTenantKeysRequest)(nil),           // 65: vipkv.v1.GetTenantKeysRequest
-	(*RotateTenantKeysRequest)(nil),        // 66: vipkv.v1.RotateTenantKeysRequest
-	(*ShredTenantRequest)(nil),             // 67: vipkv.v1.ShredTenantRequest
-	(*CreateLimitedCredentialRequest)(nil), // 68: vipkv.v1.CreateLimitedCredentialRequest
-	(*SetRoleRequest)(nil),                 // 69: vipkv.v1.SetRoleRequest
-	(*GetRoleRequest)(nil),                 // 70: vipkv.v1.GetRoleRequest
-	(*ListRolesRequest)(nil),               // 71: vipkv.v1.ListRolesRequest
-	(*DeleteRoleRequest)(nil),              // 72: vipkv.v1.DeleteRoleRequest
-	(*AddTokenKeyRequest)(nil),             // 73: vipkv.v1.AddTokenKeyRequest
-	(*ListTokenKeysRequest)(nil),           // 74: vipkv.v1.ListTokenKeysRequest
-	(*RevokeTokenKeyRequest)(nil),          // 75: vipkv.v1.RevokeTokenKeyRequest
-	(*SetQuotaRequest)(nil),                // 76: vipkv.v1.SetQuotaRequest
-	(*GetQuotaRequest)(nil),                // 77: vipkv.v1.GetQuotaRequest
-	(*TopTenantsRequest)(nil),              // 78: vipkv.v1.TopTenantsRequest
-	(*ListTenantUseRequest)(nil),           // 79: vipkv.v1.ListTenantUseRequest
-	(*ListUsageRequest)(nil),               // 80: vipkv.v1.ListUsageRequest
-	(*TenantHistory)(nil),                  // 81: vipkv.v1.TenantHistory
-	(*GetTenantHistoryRequest)(nil),        // 82: vipkv.v1.GetTenantHistoryRequest
-	(*ListTenantConsumersRequest)(nil),     // 83: vipkv.v1.ListTenantConsumersRequest
-	(*ReleaseConsumerRequest)(nil),         // 84: vipkv.v1.ReleaseConsumerRequest
-	(*TopRangesRequest)(nil),               // 85: vipkv.v1.TopRangesRequest
-	(*KeyMapRequest)(nil),                  // 86: vipkv.v1.KeyMapRequest
-	(*CapacityRequest)(nil),                // 87: vipkv.v1.CapacityRequest
-	(*VerifyRangeRequest)(nil),             // 88: vipkv.v1.VerifyRangeRequest
-	(*ListEventsRequest)(nil),              // 89: vipkv.v1.ListEventsRequest
-	(*ConfirmRecoveryRequest)(nil),         // 90: vipkv.v1.ConfirmRecoveryRequest
-	(*DecommissionNodeRequest)(nil),        // 91: vipkv.v1.DecommissionNodeRequest
-	(*GetDecommissionRequest)(nil),         // 92: vipkv.v1.GetDecommissionRequest
-	(*MarkNodeDeadRequest)(nil),            // 93: vipkv.v1.MarkNodeDeadRequest
-	(*PlaceTenantRequest)(nil),             // 94: vipkv.v1.PlaceTenantRequest
-	(*TenantPlacementRequest)(nil),         // 95: vipkv.v1.TenantPlacementRequest
-	(*PlaceSystemRangeRequest)(nil),        // 96: vipkv.v1.PlaceSystemRangeRequest
-	(*GetSystemRangePlacementRequest)(nil), // 97: vipkv.v1.GetSystemRangePlacementRequest
-	(*MoveReplicaRequest)(nil),             // 98: vipkv.v1.MoveReplicaRequest
-	(*ListOperatorsRequest)(nil),           // 99: vipkv.v1.ListOperatorsRequest
-	(*CancelOperatorRequest)(nil),          // 100: vipkv.v1.CancelOperatorRequest
-	(*UpgradeStatusRequest)(nil),           // 101: vipkv.v1.UpgradeStatusRequest
-	(*FinishUpgradeRequest)(nil),           // 102: vipkv.v1.FinishUpgradeRequest
-	(*ListSettingsRequest)(nil),            // 103: vipkv.v1.ListSettingsRequest
-	(*ChangeSettingsRequest)(nil),          // 104: vipkv.v1.ChangeSettingsRequest
-	(*TenantKeysInfo)(nil),                 // 105: vipkv.v1.TenantKeysInfo
-	(*ShredTenantResponse)(nil),            // 106: vipkv.v1.ShredTenantResponse
-	(*Role)(nil),                           // 107: vipkv.v1.Role
-	(*ListRolesResponse)(nil),              // 108: vipkv.v1.ListRolesResponse
-	(*DeleteRoleResponse)(nil),             // 109: vipkv.v1.DeleteRoleResponse
-	(*AddTokenKeyResponse)(nil),            // 110: vipkv.v1.AddTokenKeyResponse
-	(*ListTokenKeysResponse)(nil),          // 111: vipkv.v1.ListTokenKeysResponse
-	(*RevokeTokenKeyResponse)(nil),         // 112: vipkv.v1.RevokeTokenKeyResponse
-	(*Quota)(nil),                          // 113: vipkv.v1.Quota
-	(*TenantUse)(nil),                      // 114: vipkv.v1.TenantUse
-	(*TopTenantsResponse)(nil),             // 115: vipkv.v1.TopTenantsResponse
-	(*ListTenantUseResponse)(nil),          // 116: vipkv.v1.ListTenantUseResponse
-	(*ListUsageResponse)(nil),              // 117: vipkv.v1.ListUsageResponse
-	(*ListConsumersResponse)(nil),          // 118: vipkv.v1.ListConsumersResponse
-	(*ReleaseConsumerResponse)(nil),        // 119: vipkv.v1.ReleaseConsumerResponse
-	(*TopRangesResponse)(nil),              // 120: vipkv.v1.TopRangesResponse
-	(*KeyMapResponse)(nil),                 // 121: vipkv.v1.KeyMapResponse
-	(*CapacityResponse)(nil),               // 122: vipkv.v1.CapacityResponse
-	(*Verification)(nil),                   // 123: vipkv.v1.Verification
-	(*ListEventsResponse)(nil),             // 124: vipkv.v1.ListEventsResponse
-	(*ConfirmRecoveryResponse)(nil),        // 125: vipkv.v1.ConfirmRecoveryResponse
-	(*Decommission)(nil),                   // 126: vipkv.v1.Decommission
-	(*MarkNodeDeadResponse)(nil),           // 127: vipkv.v1.MarkNodeDeadResponse
-	(*TenantPlacement)(nil),                // 128: vipkv.v1.TenantPlacement
-	(*MoveReplicaResponse)(nil),            // 129: vipkv.v1.MoveReplicaResponse
-	(*ListOperatorsResponse)(nil),          // 130: vipkv.v1.ListOperatorsResponse
-	(*Operator)(nil),                       // 131: vipkv.v1.Operator
-	(*Upgrade)(nil),                        // 132: vipkv.v1.Upgrade
-	(*Settings)(nil),                       // 133: vipkv.v1.Settings
+	(*ClusterAncestor)(nil),                // 64: vipkv.v1.ClusterAncestor
+	(*CreateTenantUnderRequest)(nil),       // 65: vipkv.v1.CreateTenantUnderRequest
+	(*GetTenantKeysRequest)(nil),           // 66: vipkv.v1.GetTenantKeysRequest
+	(*RotateTenantKeysRequest)(nil),        // 67: vipkv.v1.RotateTenantKeysRequest
+	(*ShredTenantRequest)(nil),             // 68: vipkv.v1.ShredTenantRequest
+	(*CreateLimitedCredentialRequest)(nil), // 69: vipkv.v1.CreateLimitedCredentialRequest
+	(*SetRoleRequest)(nil),                 // 70: vipkv.v1.SetRoleRequest
+	(*GetRoleRequest)(nil),                 // 71: vipkv.v1.GetRoleRequest
+	(*ListRolesRequest)(nil),               // 72: vipkv.v1.ListRolesRequest
+	(*DeleteRoleRequest)(nil),              // 73: vipkv.v1.DeleteRoleRequest
+	(*AddTokenKeyRequest)(nil),             // 74: vipkv.v1.AddTokenKeyRequest
+	(*ListTokenKeysRequest)(nil),           // 75: vipkv.v1.ListTokenKeysRequest
+	(*RevokeTokenKeyRequest)(nil),          // 76: vipkv.v1.RevokeTokenKeyRequest
+	(*SetQuotaRequest)(nil),                // 77: vipkv.v1.SetQuotaRequest
+	(*GetQuotaRequest)(nil),                // 78: vipkv.v1.GetQuotaRequest
+	(*TopTenantsRequest)(nil),              // 79: vipkv.v1.TopTenantsRequest
+	(*ListTenantUseRequest)(nil),           // 80: vipkv.v1.ListTenantUseRequest
+	(*ListUsageRequest)(nil),               // 81: vipkv.v1.ListUsageRequest
+	(*TenantHistory)(nil),                  // 82: vipkv.v1.TenantHistory
+	(*GetTenantHistoryRequest)(nil),        // 83: vipkv.v1.GetTenantHistoryRequest
+	(*ListTenantConsumersRequest)(nil),     // 84: vipkv.v1.ListTenantConsumersRequest
+	(*ReleaseConsumerRequest)(nil),         // 85: vipkv.v1.ReleaseConsumerRequest
+	(*TopRangesRequest)(nil),               // 86: vipkv.v1.TopRangesRequest
+	(*KeyMapRequest)(nil),                  // 87: vipkv.v1.KeyMapRequest
+	(*CapacityRequest)(nil),                // 88: vipkv.v1.CapacityRequest
+	(*VerifyRangeRequest)(nil),             // 89: vipkv.v1.VerifyRangeRequest
+	(*ListEventsRequest)(nil),              // 90: vipkv.v1.ListEventsRequest
+	(*ConfirmRecoveryRequest)(nil),         // 91: vipkv.v1.ConfirmRecoveryRequest
+	(*DecommissionNodeRequest)(nil),        // 92: vipkv.v1.DecommissionNodeRequest
+	(*GetDecommissionRequest)(nil),         // 93: vipkv.v1.GetDecommissionRequest
+	(*MarkNodeDeadRequest)(nil),            // 94: vipkv.v1.MarkNodeDeadRequest
+	(*PlaceTenantRequest)(nil),             // 95: vipkv.v1.PlaceTenantRequest
+	(*TenantPlacementRequest)(nil),         // 96: vipkv.v1.TenantPlacementRequest
+	(*PlaceSystemRangeRequest)(nil),        // 97: vipkv.v1.PlaceSystemRangeRequest
+	(*GetSystemRangePlacementRequest)(nil), // 98: vipkv.v1.GetSystemRangePlacementRequest
+	(*MoveReplicaRequest)(nil),             // 99: vipkv.v1.MoveReplicaRequest
+	(*ListOperatorsRequest)(nil),           // 100: vipkv.v1.ListOperatorsRequest
+	(*CancelOperatorRequest)(nil),          // 101: vipkv.v1.CancelOperatorRequest
+	(*UpgradeStatusRequest)(nil),           // 102: vipkv.v1.UpgradeStatusRequest
+	(*FinishUpgradeRequest)(nil),           // 103: vipkv.v1.FinishUpgradeRequest
+	(*ListSettingsRequest)(nil),            // 104: vipkv.v1.ListSettingsRequest
+	(*ChangeSettingsRequest)(nil),          // 105: vipkv.v1.ChangeSettingsRequest
+	(*TenantKeysInfo)(nil),                 // 106: vipkv.v1.TenantKeysInfo
+	(*ShredTenantResponse)(nil),            // 107: vipkv.v1.ShredTenantResponse
+	(*Role)(nil),                           // 108: vipkv.v1.Role
+	(*ListRolesResponse)(nil),              // 109: vipkv.v1.ListRolesResponse
+	(*DeleteRoleResponse)(nil),             // 110: vipkv.v1.DeleteRoleResponse
+	(*AddTokenKeyResponse)(nil),            // 111: vipkv.v1.AddTokenKeyResponse
+	(*ListTokenKeysResponse)(nil),          // 112: vipkv.v1.ListTokenKeysResponse
+	(*RevokeTokenKeyResponse)(nil),         // 113: vipkv.v1.RevokeTokenKeyResponse
+	(*Quota)(nil),                          // 114: vipkv.v1.Quota
+	(*TenantUse)(nil),                      // 115: vipkv.v1.TenantUse
+	(*TopTenantsResponse)(nil),             // 116: vipkv.v1.TopTenantsResponse
+	(*ListTenantUseResponse)(nil),          // 117: vipkv.v1.ListTenantUseResponse
+	(*ListUsageResponse)(nil),              // 118: vipkv.v1.ListUsageResponse
+	(*ListConsumersResponse)(nil),          // 119: vipkv.v1.ListConsumersResponse
+	(*ReleaseConsumerResponse)(nil),        // 120: vipkv.v1.ReleaseConsumerResponse
+	(*TopRangesResponse)(nil),              // 121: vipkv.v1.TopRangesResponse
+	(*KeyMapResponse)(nil),                 // 122: vipkv.v1.KeyMapResponse
+	(*CapacityResponse)(nil),               // 123: vipkv.v1.CapacityResponse
+	(*Verification)(nil),                   // 124: vipkv.v1.Verification
+	(*ListEventsResponse)(nil),             // 125: vipkv.v1.ListEventsResponse
+	(*ConfirmRecoveryResponse)(nil),        // 126: vipkv.v1.ConfirmRecoveryResponse
+	(*Decommission)(nil),                   // 127: vipkv.v1.Decommission
+	(*MarkNodeDeadResponse)(nil),           // 128: vipkv.v1.MarkNodeDeadResponse
+	(*TenantPlacement)(nil),                // 129: vipkv.v1.TenantPlacement
+	(*MoveReplicaResponse)(nil),            // 130: vipkv.v1.MoveReplicaResponse
+	(*ListOperatorsResponse)(nil),          // 131: vipkv.v1.ListOperatorsResponse
+	(*Operator)(nil),                       // 132: vipkv.v1.Operator
+	(*Upgrade)(nil),                        // 133: vipkv.v1.Upgrade
+	(*Settings)(nil),                       // 134: vipkv.v1.Settings
 }
 var file_vipkv_v1_admin_proto_depIdxs = []int32{
 	59,  // 0: vipkv.v1.Tenant.phase:type_name -> vipkv.v1.TenantPhase
@@ -3773,149 +3783,150 @@ var file_vipkv_v1_admin_proto_depIdxs = []int32{
 	31,  // 17: vipkv.v1.StatusResponse.nodes:type_name -> vipkv.v1.Node
 	62,  // 18: vipkv.v1.StatusResponse.problem_details:type_name -> vipkv.v1.Problem
 	63,  // 19: vipkv.v1.StatusResponse.survival:type_name -> vipkv.v1.Survival
-	7,   // 20: vipkv.v1.Admin.CreateTenant:input_type -> vipkv.v1.CreateTenantRequest
-	64,  // 21: vipkv.v1.Admin.CreateTenantUnder:input_type -> vipkv.v1.CreateTenantUnderRequest
-	65,  // 22: vipkv.v1.Admin.GetTenantKeys:input_type -> vipkv.v1.GetTenantKeysRequest
-	66,  // 23: vipkv.v1.Admin.RotateTenantKeys:input_type -> vipkv.v1.RotateTenantKeysRequest
-	67,  // 24: vipkv.v1.Admin.ShredTenant:input_type -> vipkv.v1.ShredTenantRequest
-	9,   // 25: vipkv.v1.Admin.GetTenant:input_type -> vipkv.v1.GetTenantRequest
-	10,  // 26: vipkv.v1.Admin.ListTenants:input_type -> vipkv.v1.ListTenantsRequest
-	13,  // 27: vipkv.v1.Admin.CreateCredential:input_type -> vipkv.v1.CreateCredentialRequest
-	15,  // 28: vipkv.v1.Admin.ListCredentials:input_type -> vipkv.v1.ListCredentialsRequest
-	17,  // 29: vipkv.v1.Admin.RevokeCredential:input_type -> vipkv.v1.RevokeCredentialRequest
-	68,  // 30: vipkv.v1.Admin.CreateLimitedCredential:input_type -> vipkv.v1.CreateLimitedCredentialRequest
-	69,  // 31: vipkv.v1.Admin.SetRole:input_type -> vipkv.v1.SetRoleRequest
-	70,  // 32: vipkv.v1.Admin.GetRole:input_type -> vipkv.v1.GetRoleRequest
-	71,  // 33: vipkv.v1.Admin.ListRoles:input_type -> vipkv.v1.ListRolesRequest
-	72,  // 34: vipkv.v1.Admin.DeleteRole:input_type -> vipkv.v1.DeleteRoleRequest
-	73,  // 35: vipkv.v1.Admin.AddTokenKey:input_type -> vipkv.v1.AddTokenKeyRequest
-	74,  // 36: vipkv.v1.Admin.ListTokenKeys:input_type -> vipkv.v1.ListTokenKeysRequest
-	75,  // 37: vipkv.v1.Admin.RevokeTokenKey:input_type -> vipkv.v1.RevokeTokenKeyRequest
-	4,   // 38: vipkv.v1.Admin.SetTenantRetention:input_type -> vipkv.v1.SetTenantRetentionRequest
-	76,  // 39: vipkv.v1.Admin.SetQuota:input_type -> vipkv.v1.SetQuotaRequest
-	77,  // 40: vipkv.v1.Admin.GetQuota:input_type -> vipkv.v1.GetQuotaRequest
-	78,  // 41: vipkv.v1.Admin.TopTenants:input_type -> vipkv.v1.TopTenantsRequest
-	79,  // 42: vipkv.v1.Admin.ListTenantUse:input_type -> vipkv.v1.ListTenantUseRequest
-	80,  // 43: vipkv.v1.Admin.ListUsage:input_type -> vipkv.v1.ListUsageRequest
-	19,  // 44: vipkv.v1.Admin.SuspendTenant:input_type -> vipkv.v1.SuspendTenantRequest
-	20,  // 45: vipkv.v1.Admin.ResumeTenant:input_type -> vipkv.v1.ResumeTenantRequest
-	21,  // 46: vipkv.v1.Admin.DeleteTenant:input_type -> vipkv.v1.DeleteTenantRequest
-	81,  // 47: vipkv.v1.Admin.SetTenantHistory:input_type -> vipkv.v1.TenantHistory
-	82,  // 48: vipkv.v1.Admin.GetTenantHistory:input_type -> vipkv.v1.GetTenantHistoryRequest
-	83,  // 49: vipkv.v1.Admin.ListTenantConsumers:input_type -> vipkv.v1.ListTenantConsumersRequest
-	84,  // 50: vipkv.v1.Admin.ReleaseConsumer:input_type -> vipkv.v1.ReleaseConsumerRequest
-	27,  // 51: vipkv.v1.Admin.ListRootKeys:input_type -> vipkv.v1.ListRootKeysRequest
-	29,  // 52: vipkv.v1.Admin.ActivateRootKey:input_type -> vipkv.v1.ActivateRootKeyRequest
-	23,  // 53: vipkv.v1.Admin.GetAuthority:input_type -> vipkv.v1.GetAuthorityRequest
-	24,  // 54: vipkv.v1.Admin.ReplaceAuthority:input_type -> vipkv.v1.ReplaceAuthorityRequest
-	25,  // 55: vipkv.v1.Admin.EndAuthority:input_type -> vipkv.v1.EndAuthorityRequest
-	32,  // 56: vipkv.v1.Admin.ListNodes:input_type -> vipkv.v1.ListNodesRequest
-	37,  // 57: vipkv.v1.Admin.ListRanges:input_type -> vipkv.v1.ListRangesRequest
-	85,  // 58: vipkv.v1.Admin.TopRanges:input_type -> vipkv.v1.TopRangesRequest
-	86,  // 59: vipkv.v1.Admin.KeyMap:input_type -> vipkv.v1.KeyMapRequest
-	87,  // 60: vipkv.v1.Admin.Capacity:input_type -> vipkv.v1.CapacityRequest
-	39,  // 61: vipkv.v1.Admin.Status:input_type -> vipkv.v1.StatusRequest
-	41,  // 62: vipkv.v1.Admin.TransferLeader:input_type -> vipkv.v1.TransferLeaderRequest
-	43,  // 63: vipkv.v1.Admin.SplitRange:input_type -> vipkv.v1.SplitRangeRequest
-	45,  // 64: vipkv.v1.Admin.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
-	88,  // 65: vipkv.v1.Admin.VerifyRange:input_type -> vipkv.v1.VerifyRangeRequest
-	89,  // 66: vipkv.v1.Admin.ListEvents:input_type -> vipkv.v1.ListEventsRequest
-	90,  // 67: vipkv.v1.Admin.ConfirmRecovery:input_type -> vipkv.v1.ConfirmRecoveryRequest
-	47,  // 68: vipkv.v1.Admin.CreateJoinToken:input_type -> vipkv.v1.CreateJoinTokenRequest
-	49,  // 69: vipkv.v1.Admin.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
-	51,  // 70: vipkv.v1.Admin.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
-	53,  // 71: vipkv.v1.Admin.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
-	91,  // 72: vipkv.v1.Admin.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
-	92,  // 73: vipkv.v1.Admin.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
-	93,  // 74: vipkv.v1.Admin.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
-	94,  // 75: vipkv.v1.Admin.PlaceTenant:input_type -> vipkv.v1.PlaceTenantRequest
-	95,  // 76: vipkv.v1.Admin.GetTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
-	95,  // 77: vipkv.v1.Admin.ConfirmTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
-	96,  // 78: vipkv.v1.Admin.PlaceSystemRange:input_type -> vipkv.v1.PlaceSystemRangeRequest
-	97,  // 79: vipkv.v1.Admin.GetSystemRangePlacement:input_type -> vipkv.v1.GetSystemRangePlacementRequest
-	36,  // 80: vipkv.v1.Admin.GetRange:input_type -> vipkv.v1.GetRangeRequest
-	98,  // 81: vipkv.v1.Admin.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
-	99,  // 82: vipkv.v1.Admin.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
-	100, // 83: vipkv.v1.Admin.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
-	101, // 84: vipkv.v1.Admin.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
-	102, // 85: vipkv.v1.Admin.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
-	103, // 86: vipkv.v1.Admin.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
-	104, // 87: vipkv.v1.Admin.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
-	55,  // 88: vipkv.v1.Admin.Profile:input_type -> vipkv.v1.ProfileRequest
-	8,   // 89: vipkv.v1.Admin.CreateTenant:output_type -> vipkv.v1.CreateTenantResponse
-	8,   // 90: vipkv.v1.Admin.CreateTenantUnder:output_type -> vipkv.v1.CreateTenantResponse
-	105, // 91: vipkv.v1.Admin.GetTenantKeys:output_type -> vipkv.v1.TenantKeysInfo
-	105, // 92: vipkv.v1.Admin.RotateTenantKeys:output_type -> vipkv.v1.TenantKeysInfo
-	106, // 93: vipkv.v1.Admin.ShredTenant:output_type -> vipkv.v1.ShredTenantResponse
-	3,   // 94: vipkv.v1.Admin.GetTenant:output_type -> vipkv.v1.Tenant
-	11,  // 95: vipkv.v1.Admin.ListTenants:output_type -> vipkv.v1.ListTenantsResponse
-	14,  // 96: vipkv.v1.Admin.CreateCredential:output_type -> vipkv.v1.CreateCredentialResponse
-	16,  // 97: vipkv.v1.Admin.ListCredentials:output_type -> vipkv.v1.ListCredentialsResponse
-	18,  // 98: vipkv.v1.Admin.RevokeCredential:output_type -> vipkv.v1.RevokeCredentialResponse
-	14,  // 99: vipkv.v1.Admin.CreateLimitedCredential:output_type -> vipkv.v1.CreateCredentialResponse
-	107, // 100: vipkv.v1.Admin.SetRole:output_type -> vipkv.v1.Role
-	107, // 101: vipkv.v1.Admin.GetRole:output_type -> vipkv.v1.Role
-	108, // 102: vipkv.v1.Admin.ListRoles:output_type -> vipkv.v1.ListRolesResponse
-	109, // 103: vipkv.v1.Admin.DeleteRole:output_type -> vipkv.v1.DeleteRoleResponse
-	110, // 104: vipkv.v1.Admin.AddTokenKey:output_type -> vipkv.v1.AddTokenKeyResponse
-	111, // 105: vipkv.v1.Admin.ListTokenKeys:output_type -> vipkv.v1.ListTokenKeysResponse
-	112, // 106: vipkv.v1.Admin.RevokeTokenKey:output_type -> vipkv.v1.RevokeTokenKeyResponse
-	5,   // 107: vipkv.v1.Admin.SetTenantRetention:output_type -> vipkv.v1.SetTenantRetentionResponse
-	113, // 108: vipkv.v1.Admin.SetQuota:output_type -> vipkv.v1.Quota
-	114, // 109: vipkv.v1.Admin.GetQuota:output_type -> vipkv.v1.TenantUse
-	115, // 110: vipkv.v1.Admin.TopTenants:output_type -> vipkv.v1.TopTenantsResponse
-	116, // 111: vipkv.v1.Admin.ListTenantUse:output_type -> vipkv.v1.ListTenantUseResponse
-	117, // 112: vipkv.v1.Admin.ListUsage:output_type -> vipkv.v1.ListUsageResponse
-	3,   // 113: vipkv.v1.Admin.SuspendTenant:output_type -> vipkv.v1.Tenant
-	3,   // 114: vipkv.v1.Admin.ResumeTenant:output_type -> vipkv.v1.Tenant
-	3,   // 115: vipkv.v1.Admin.DeleteTenant:output_type -> vipkv.v1.Tenant
-	81,  // 116: vipkv.v1.Admin.SetTenantHistory:output_type -> vipkv.v1.TenantHistory
-	81,  // 117: vipkv.v1.Admin.GetTenantHistory:output_type -> vipkv.v1.TenantHistory
-	118, // 118: vipkv.v1.Admin.ListTenantConsumers:output_type -> vipkv.v1.ListConsumersResponse
-	119, // 119: vipkv.v1.Admin.ReleaseConsumer:output_type -> vipkv.v1.ReleaseConsumerResponse
-	28,  // 120: vipkv.v1.Admin.ListRootKeys:output_type -> vipkv.v1.ListRootKeysResponse
-	30,  // 121: vipkv.v1.Admin.ActivateRootKey:output_type -> vipkv.v1.ActivateRootKeyResponse
-	22,  // 122: vipkv.v1.Admin.GetAuthority:output_type -> vipkv.v1.Authority
-	22,  // 123: vipkv.v1.Admin.ReplaceAuthority:output_type -> vipkv.v1.Authority
-	22,  // 124: vipkv.v1.Admin.EndAuthority:output_type -> vipkv.v1.Authority
-	33,  // 125: vipkv.v1.Admin.ListNodes:output_type -> vipkv.v1.ListNodesResponse
-	38,  // 126: vipkv.v1.Admin.ListRanges:output_type -> vipkv.v1.ListRangesResponse
-	120, // 127: vipkv.v1.Admin.TopRanges:output_type -> vipkv.v1.TopRangesResponse
-	121, // 128: vipkv.v1.Admin.KeyMap:output_type -> vipkv.v1.KeyMapResponse
-	122, // 129: vipkv.v1.Admin.Capacity:output_type -> vipkv.v1.CapacityResponse
-	40,  // 130: vipkv.v1.Admin.Status:output_type -> vipkv.v1.StatusResponse
-	42,  // 131: vipkv.v1.Admin.TransferLeader:output_type -> vipkv.v1.TransferLeaderResponse
-	44,  // 132: vipkv.v1.Admin.SplitRange:output_type -> vipkv.v1.SplitRangeResponse
-	46,  // 133: vipkv.v1.Admin.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
-	123, // 134: vipkv.v1.Admin.VerifyRange:output_type -> vipkv.v1.Verification
-	124, // 135: vipkv.v1.Admin.ListEvents:output_type -> vipkv.v1.ListEventsResponse
-	125, // 136: vipkv.v1.Admin.ConfirmRecovery:output_type -> vipkv.v1.ConfirmRecoveryResponse
-	48,  // 137: vipkv.v1.Admin.CreateJoinToken:output_type -> vipkv.v1.CreateJoinTokenResponse
-	50,  // 138: vipkv.v1.Admin.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	52,  // 139: vipkv.v1.Admin.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	54,  // 140: vipkv.v1.Admin.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	126, // 141: vipkv.v1.Admin.DecommissionNode:output_type -> vipkv.v1.Decommission
-	126, // 142: vipkv.v1.Admin.GetDecommission:output_type -> vipkv.v1.Decommission
-	127, // 143: vipkv.v1.Admin.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
-	128, // 144: vipkv.v1.Admin.PlaceTenant:output_type -> vipkv.v1.TenantPlacement
-	128, // 145: vipkv.v1.Admin.GetTenantPlacement:output_type -> vipkv.v1.TenantPlacement
-	128, // 146: vipkv.v1.Admin.ConfirmTenantPlacement:output_type -> vipkv.v1.TenantPlacement
-	128, // 147: vipkv.v1.Admin.PlaceSystemRange:output_type -> vipkv.v1.TenantPlacement
-	128, // 148: vipkv.v1.Admin.GetSystemRangePlacement:output_type -> vipkv.v1.TenantPlacement
-	35,  // 149: vipkv.v1.Admin.GetRange:output_type -> vipkv.v1.RangeInfo
-	129, // 150: vipkv.v1.Admin.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
-	130, // 151: vipkv.v1.Admin.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
-	131, // 152: vipkv.v1.Admin.CancelOperator:output_type -> vipkv.v1.Operator
-	132, // 153: vipkv.v1.Admin.UpgradeStatus:output_type -> vipkv.v1.Upgrade
-	132, // 154: vipkv.v1.Admin.FinishUpgrade:output_type -> vipkv.v1.Upgrade
-	133, // 155: vipkv.v1.Admin.ListSettings:output_type -> vipkv.v1.Settings
-	133, // 156: vipkv.v1.Admin.ChangeSettings:output_type -> vipkv.v1.Settings
-	56,  // 157: vipkv.v1.Admin.Profile:output_type -> vipkv.v1.ProfileResponse
-	89,  // [89:158] is the sub-list for method output_type
-	20,  // [20:89] is the sub-list for method input_type
-	20,  // [20:20] is the sub-list for extension type_name
-	20,  // [20:20] is the sub-list for extension extendee
-	0,   // [0:20] is the sub-list for field type_name
+	64,  // 20: vipkv.v1.StatusResponse.ancestors:type_name -> vipkv.v1.ClusterAncestor
+	7,   // 21: vipkv.v1.Admin.CreateTenant:input_type -> vipkv.v1.CreateTenantRequest
+	65,  // 22: vipkv.v1.Admin.CreateTenantUnder:input_type -> vipkv.v1.CreateTenantUnderRequest
+	66,  // 23: vipkv.v1.Admin.GetTenantKeys:input_type -> vipkv.v1.GetTenantKeysRequest
+	67,  // 24: vipkv.v1.Admin.RotateTenantKeys:input_type -> vipkv.v1.RotateTenantKeysRequest
+	68,  // 25: vipkv.v1.Admin.ShredTenant:input_type -> vipkv.v1.ShredTenantRequest
+	9,   // 26: vipkv.v1.Admin.GetTenant:input_type -> vipkv.v1.GetTenantRequest
+	10,  // 27: vipkv.v1.Admin.ListTenants:input_type -> vipkv.v1.ListTenantsRequest
+	13,  // 28: vipkv.v1.Admin.CreateCredential:input_type -> vipkv.v1.CreateCredentialRequest
+	15,  // 29: vipkv.v1.Admin.ListCredentials:input_type -> vipkv.v1.ListCredentialsRequest
+	17,  // 30: vipkv.v1.Admin.RevokeCredential:input_type -> vipkv.v1.RevokeCredentialRequest
+	69,  // 31: vipkv.v1.Admin.CreateLimitedCredential:input_type -> vipkv.v1.CreateLimitedCredentialRequest
+	70,  // 32: vipkv.v1.Admin.SetRole:input_type -> vipkv.v1.SetRoleRequest
+	71,  // 33: vipkv.v1.Admin.GetRole:input_type -> vipkv.v1.GetRoleRequest
+	72,  // 34: vipkv.v1.Admin.ListRoles:input_type -> vipkv.v1.ListRolesRequest
+	73,  // 35: vipkv.v1.Admin.DeleteRole:input_type -> vipkv.v1.DeleteRoleRequest
+	74,  // 36: vipkv.v1.Admin.AddTokenKey:input_type -> vipkv.v1.AddTokenKeyRequest
+	75,  // 37: vipkv.v1.Admin.ListTokenKeys:input_type -> vipkv.v1.ListTokenKeysRequest
+	76,  // 38: vipkv.v1.Admin.RevokeTokenKey:input_type -> vipkv.v1.RevokeTokenKeyRequest
+	4,   // 39: vipkv.v1.Admin.SetTenantRetention:input_type -> vipkv.v1.SetTenantRetentionRequest
+	77,  // 40: vipkv.v1.Admin.SetQuota:input_type -> vipkv.v1.SetQuotaRequest
+	78,  // 41: vipkv.v1.Admin.GetQuota:input_type -> vipkv.v1.GetQuotaRequest
+	79,  // 42: vipkv.v1.Admin.TopTenants:input_type -> vipkv.v1.TopTenantsRequest
+	80,  // 43: vipkv.v1.Admin.ListTenantUse:input_type -> vipkv.v1.ListTenantUseRequest
+	81,  // 44: vipkv.v1.Admin.ListUsage:input_type -> vipkv.v1.ListUsageRequest
+	19,  // 45: vipkv.v1.Admin.SuspendTenant:input_type -> vipkv.v1.SuspendTenantRequest
+	20,  // 46: vipkv.v1.Admin.ResumeTenant:input_type -> vipkv.v1.ResumeTenantRequest
+	21,  // 47: vipkv.v1.Admin.DeleteTenant:input_type -> vipkv.v1.DeleteTenantRequest
+	82,  // 48: vipkv.v1.Admin.SetTenantHistory:input_type -> vipkv.v1.TenantHistory
+	83,  // 49: vipkv.v1.Admin.GetTenantHistory:input_type -> vipkv.v1.GetTenantHistoryRequest
+	84,  // 50: vipkv.v1.Admin.ListTenantConsumers:input_type -> vipkv.v1.ListTenantConsumersRequest
+	85,  // 51: vipkv.v1.Admin.ReleaseConsumer:input_type -> vipkv.v1.ReleaseConsumerRequest
+	27,  // 52: vipkv.v1.Admin.ListRootKeys:input_type -> vipkv.v1.ListRootKeysRequest
+	29,  // 53: vipkv.v1.Admin.ActivateRootKey:input_type -> vipkv.v1.ActivateRootKeyRequest
+	23,  // 54: vipkv.v1.Admin.GetAuthority:input_type -> vipkv.v1.GetAuthorityRequest
+	24,  // 55: vipkv.v1.Admin.ReplaceAuthority:input_type -> vipkv.v1.ReplaceAuthorityRequest
+	25,  // 56: vipkv.v1.Admin.EndAuthority:input_type -> vipkv.v1.EndAuthorityRequest
+	32,  // 57: vipkv.v1.Admin.ListNodes:input_type -> vipkv.v1.ListNodesRequest
+	37,  // 58: vipkv.v1.Admin.ListRanges:input_type -> vipkv.v1.ListRangesRequest
+	86,  // 59: vipkv.v1.Admin.TopRanges:input_type -> vipkv.v1.TopRangesRequest
+	87,  // 60: vipkv.v1.Admin.KeyMap:input_type -> vipkv.v1.KeyMapRequest
+	88,  // 61: vipkv.v1.Admin.Capacity:input_type -> vipkv.v1.CapacityRequest
+	39,  // 62: vipkv.v1.Admin.Status:input_type -> vipkv.v1.StatusRequest
+	41,  // 63: vipkv.v1.Admin.TransferLeader:input_type -> vipkv.v1.TransferLeaderRequest
+	43,  // 64: vipkv.v1.Admin.SplitRange:input_type -> vipkv.v1.SplitRangeRequest
+	45,  // 65: vipkv.v1.Admin.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
+	89,  // 66: vipkv.v1.Admin.VerifyRange:input_type -> vipkv.v1.VerifyRangeRequest
+	90,  // 67: vipkv.v1.Admin.ListEvents:input_type -> vipkv.v1.ListEventsRequest
+	91,  // 68: vipkv.v1.Admin.ConfirmRecovery:input_type -> vipkv.v1.ConfirmRecoveryRequest
+	47,  // 69: vipkv.v1.Admin.CreateJoinToken:input_type -> vipkv.v1.CreateJoinTokenRequest
+	49,  // 70: vipkv.v1.Admin.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
+	51,  // 71: vipkv.v1.Admin.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
+	53,  // 72: vipkv.v1.Admin.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
+	92,  // 73: vipkv.v1.Admin.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
+	93,  // 74: vipkv.v1.Admin.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
+	94,  // 75: vipkv.v1.Admin.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
+	95,  // 76: vipkv.v1.Admin.PlaceTenant:input_type -> vipkv.v1.PlaceTenantRequest
+	96,  // 77: vipkv.v1.Admin.GetTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
+	96,  // 78: vipkv.v1.Admin.ConfirmTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
+	97,  // 79: vipkv.v1.Admin.PlaceSystemRange:input_type -> vipkv.v1.PlaceSystemRangeRequest
+	98,  // 80: vipkv.v1.Admin.GetSystemRangePlacement:input_type -> vipkv.v1.GetSystemRangePlacementRequest
+	36,  // 81: vipkv.v1.Admin.GetRange:input_type -> vipkv.v1.GetRangeRequest
+	99,  // 82: vipkv.v1.Admin.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
+	100, // 83: vipkv.v1.Admin.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
+	101, // 84: vipkv.v1.Admin.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
+	102, // 85: vipkv.v1.Admin.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
+	103, // 86: vipkv.v1.Admin.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
+	104, // 87: vipkv.v1.Admin.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
+	105, // 88: vipkv.v1.Admin.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
+	55,  // 89: vipkv.v1.Admin.Profile:input_type -> vipkv.v1.ProfileRequest
+	8,   // 90: vipkv.v1.Admin.CreateTenant:output_type -> vipkv.v1.CreateTenantResponse
+	8,   // 91: vipkv.v1.Admin.CreateTenantUnder:output_type -> vipkv.v1.CreateTenantResponse
+	106, // 92: vipkv.v1.Admin.GetTenantKeys:output_type -> vipkv.v1.TenantKeysInfo
+	106, // 93: vipkv.v1.Admin.RotateTenantKeys:output_type -> vipkv.v1.TenantKeysInfo
+	107, // 94: vipkv.v1.Admin.ShredTenant:output_type -> vipkv.v1.ShredTenantResponse
+	3,   // 95: vipkv.v1.Admin.GetTenant:output_type -> vipkv.v1.Tenant
+	11,  // 96: vipkv.v1.Admin.ListTenants:output_type -> vipkv.v1.ListTenantsResponse
+	14,  // 97: vipkv.v1.Admin.CreateCredential:output_type -> vipkv.v1.CreateCredentialResponse
+	16,  // 98: vipkv.v1.Admin.ListCredentials:output_type -> vipkv.v1.ListCredentialsResponse
+	18,  // 99: vipkv.v1.Admin.RevokeCredential:output_type -> vipkv.v1.RevokeCredentialResponse
+	14,  // 100: vipkv.v1.Admin.CreateLimitedCredential:output_type -> vipkv.v1.CreateCredentialResponse
+	108, // 101: vipkv.v1.Admin.SetRole:output_type -> vipkv.v1.Role
+	108, // 102: vipkv.v1.Admin.GetRole:output_type -> vipkv.v1.Role
+	109, // 103: vipkv.v1.Admin.ListRoles:output_type -> vipkv.v1.ListRolesResponse
+	110, // 104: vipkv.v1.Admin.DeleteRole:output_type -> vipkv.v1.DeleteRoleResponse
+	111, // 105: vipkv.v1.Admin.AddTokenKey:output_type -> vipkv.v1.AddTokenKeyResponse
+	112, // 106: vipkv.v1.Admin.ListTokenKeys:output_type -> vipkv.v1.ListTokenKeysResponse
+	113, // 107: vipkv.v1.Admin.RevokeTokenKey:output_type -> vipkv.v1.RevokeTokenKeyResponse
+	5,   // 108: vipkv.v1.Admin.SetTenantRetention:output_type -> vipkv.v1.SetTenantRetentionResponse
+	114, // 109: vipkv.v1.Admin.SetQuota:output_type -> vipkv.v1.Quota
+	115, // 110: vipkv.v1.Admin.GetQuota:output_type -> vipkv.v1.TenantUse
+	116, // 111: vipkv.v1.Admin.TopTenants:output_type -> vipkv.v1.TopTenantsResponse
+	117, // 112: vipkv.v1.Admin.ListTenantUse:output_type -> vipkv.v1.ListTenantUseResponse
+	118, // 113: vipkv.v1.Admin.ListUsage:output_type -> vipkv.v1.ListUsageResponse
+	3,   // 114: vipkv.v1.Admin.SuspendTenant:output_type -> vipkv.v1.Tenant
+	3,   // 115: vipkv.v1.Admin.ResumeTenant:output_type -> vipkv.v1.Tenant
+	3,   // 116: vipkv.v1.Admin.DeleteTenant:output_type -> vipkv.v1.Tenant
+	82,  // 117: vipkv.v1.Admin.SetTenantHistory:output_type -> vipkv.v1.TenantHistory
+	82,  // 118: vipkv.v1.Admin.GetTenantHistory:output_type -> vipkv.v1.TenantHistory
+	119, // 119: vipkv.v1.Admin.ListTenantConsumers:output_type -> vipkv.v1.ListConsumersResponse
+	120, // 120: vipkv.v1.Admin.ReleaseConsumer:output_type -> vipkv.v1.ReleaseConsumerResponse
+	28,  // 121: vipkv.v1.Admin.ListRootKeys:output_type -> vipkv.v1.ListRootKeysResponse
+	30,  // 122: vipkv.v1.Admin.ActivateRootKey:output_type -> vipkv.v1.ActivateRootKeyResponse
+	22,  // 123: vipkv.v1.Admin.GetAuthority:output_type -> vipkv.v1.Authority
+	22,  // 124: vipkv.v1.Admin.ReplaceAuthority:output_type -> vipkv.v1.Authority
+	22,  // 125: vipkv.v1.Admin.EndAuthority:output_type -> vipkv.v1.Authority
+	33,  // 126: vipkv.v1.Admin.ListNodes:output_type -> vipkv.v1.ListNodesResponse
+	38,  // 127: vipkv.v1.Admin.ListRanges:output_type -> vipkv.v1.ListRangesResponse
+	121, // 128: vipkv.v1.Admin.TopRanges:output_type -> vipkv.v1.TopRangesResponse
+	122, // 129: vipkv.v1.Admin.KeyMap:output_type -> vipkv.v1.KeyMapResponse
+	123, // 130: vipkv.v1.Admin.Capacity:output_type -> vipkv.v1.CapacityResponse
+	40,  // 131: vipkv.v1.Admin.Status:output_type -> vipkv.v1.StatusResponse
+	42,  // 132: vipkv.v1.Admin.TransferLeader:output_type -> vipkv.v1.TransferLeaderResponse
+	44,  // 133: vipkv.v1.Admin.SplitRange:output_type -> vipkv.v1.SplitRangeResponse
+	46,  // 134: vipkv.v1.Admin.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
+	124, // 135: vipkv.v1.Admin.VerifyRange:output_type -> vipkv.v1.Verification
+	125, // 136: vipkv.v1.Admin.ListEvents:output_type -> vipkv.v1.ListEventsResponse
+	126, // 137: vipkv.v1.Admin.ConfirmRecovery:output_type -> vipkv.v1.ConfirmRecoveryResponse
+	48,  // 138: vipkv.v1.Admin.CreateJoinToken:output_type -> vipkv.v1.CreateJoinTokenResponse
+	50,  // 139: vipkv.v1.Admin.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	52,  // 140: vipkv.v1.Admin.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	54,  // 141: vipkv.v1.Admin.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	127, // 142: vipkv.v1.Admin.DecommissionNode:output_type -> vipkv.v1.Decommission
+	127, // 143: vipkv.v1.Admin.GetDecommission:output_type -> vipkv.v1.Decommission
+	128, // 144: vipkv.v1.Admin.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
+	129, // 145: vipkv.v1.Admin.PlaceTenant:output_type -> vipkv.v1.TenantPlacement
+	129, // 146: vipkv.v1.Admin.GetTenantPlacement:output_type -> vipkv.v1.TenantPlacement
+	129, // 147: vipkv.v1.Admin.ConfirmTenantPlacement:output_type -> vipkv.v1.TenantPlacement
+	129, // 148: vipkv.v1.Admin.PlaceSystemRange:output_type -> vipkv.v1.TenantPlacement
+	129, // 149: vipkv.v1.Admin.GetSystemRangePlacement:output_type -> vipkv.v1.TenantPlacement
+	35,  // 150: vipkv.v1.Admin.GetRange:output_type -> vipkv.v1.RangeInfo
+	130, // 151: vipkv.v1.Admin.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
+	131, // 152: vipkv.v1.Admin.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
+	132, // 153: vipkv.v1.Admin.CancelOperator:output_type -> vipkv.v1.Operator
+	133, // 154: vipkv.v1.Admin.UpgradeStatus:output_type -> vipkv.v1.Upgrade
+	133, // 155: vipkv.v1.Admin.FinishUpgrade:output_type -> vipkv.v1.Upgrade
+	134, // 156: vipkv.v1.Admin.ListSettings:output_type -> vipkv.v1.Settings
+	134, // 157: vipkv.v1.Admin.ChangeSettings:output_type -> vipkv.v1.Settings
+	56,  // 158: vipkv.v1.Admin.Profile:output_type -> vipkv.v1.ProfileResponse
+	90,  // [90:159] is the sub-list for method output_type
+	21,  // [21:90] is the sub-list for method input_type
+	21,  // [21:21] is the sub-list for extension type_name
+	21,  // [21:21] is the sub-list for extension extendee
+	0,   // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_admin_proto_init() }

@@ -209,6 +209,87 @@ func (x *Succession) GetOtherName() string {
 	return ""
 }
 
+// ClusterAncestor is one step in the lineage of a cluster: the heir was made from the ancestor's data.
+type ClusterAncestor struct {
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"` // of the ancestor, in hexadecimal
+	HeirId    string                 `protobuf:"bytes,2,opt,name=heir_id,json=heirId,proto3" json:"heir_id,omitempty"`
+	// recovery: the heir replaces the ancestor, which has lost a majority. copy: the heir began as a copy of the ancestor's
+	// data directories. restore: the heir has restored a tenant from the ancestor's backups. More may be added.
+	Kind string `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"`
+	// After a recovery or a copy, the heir's own writes are later than this timestamp, and the inherited ones are not. After
+	// a restore, it is the timestamp of the first restored state.
+	At            uint64 `protobuf:"varint,4,opt,name=at,proto3" json:"at,omitempty"`
+	MadeMs        int64  `protobuf:"varint,5,opt,name=made_ms,json=madeMs,proto3" json:"made_ms,omitempty"` // the time of the step, in milliseconds since 1970
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClusterAncestor) Reset() {
+	*x = ClusterAncestor{}
+	mi := &file_vipkv_v1_origin_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClusterAncestor) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClusterAncestor) ProtoMessage() {}
+
+func (x *ClusterAncestor) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_origin_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClusterAncestor.ProtoReflect.Descriptor instead.
+func (*ClusterAncestor) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_origin_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ClusterAncestor) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *ClusterAncestor) GetHeirId() string {
+	if x != nil {
+		return x.HeirId
+	}
+	return ""
+}
+
+func (x *ClusterAncestor) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *ClusterAncestor) GetAt() uint64 {
+	if x != nil {
+		return x.At
+	}
+	return 0
+}
+
+func (x *ClusterAncestor) GetMadeMs() int64 {
+	if x != nil {
+		return x.MadeMs
+	}
+	return 0
+}
+
 var File_vipkv_v1_origin_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_origin_proto_rawDesc = "" +
@@ -233,7 +314,14 @@ const file_vipkv_v1_origin_proto_rawDesc = "" +
 	"\x02at\x18\x05 \x01(\x04R\x02at\x12\x12\n" +
 	"\x04name\x18\x06 \x01(\tR\x04name\x12\x1d\n" +
 	"\n" +
-	"other_name\x18\a \x01(\tR\totherNameB/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"other_name\x18\a \x01(\tR\totherName\"\x86\x01\n" +
+	"\x0fClusterAncestor\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
+	"\aheir_id\x18\x02 \x01(\tR\x06heirId\x12\x12\n" +
+	"\x04kind\x18\x03 \x01(\tR\x04kind\x12\x0e\n" +
+	"\x02at\x18\x04 \x01(\x04R\x02at\x12\x17\n" +
+	"\amade_ms\x18\x05 \x01(\x03R\x06madeMsB/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_origin_proto_rawDescOnce sync.Once
@@ -247,10 +335,11 @@ func file_vipkv_v1_origin_proto_rawDescGZIP() []byte {
 	return file_vipkv_v1_origin_proto_rawDescData
 }
 
-var file_vipkv_v1_origin_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_vipkv_v1_origin_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
 var file_vipkv_v1_origin_proto_goTypes = []any{
-	(*TenantOrigin)(nil), // 0: vipkv.v1.TenantOrigin
-	(*Succession)(nil),   // 1: vipkv.v1.Succession
+	(*TenantOrigin)(nil),    // 0: vipkv.v1.TenantOrigin
+	(*Succession)(nil),      // 1: vipkv.v1.Succession
+	(*ClusterAncestor)(nil), // 2: vipkv.v1.ClusterAncestor
 }
 var file_vipkv_v1_origin_proto_depIdxs = []int32{
 	0, // [0:0] is the sub-list for method output_type
@@ -271,7 +360,7 @@ func file_vipkv_v1_origin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_origin_proto_rawDesc), len(file_vipkv_v1_origin_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   2,
+			NumMessages:   3,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -153,6 +153,7 @@ type Hello struct {
 	// They prove that the caller has the cluster's keyfile: HMACs of a key exported from this TLS connection, one for
 	// each root key.
 	Proofs        [][]byte `protobuf:"bytes,5,rep,name=proofs,proto3" json:"proofs,omitempty"`
+	Kinship       *Kinship `protobuf:"bytes,6,opt,name=kinship,proto3" json:"kinship,omitempty"` // to a node of another cluster
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -222,13 +223,21 @@ func (x *Hello) GetProofs() [][]byte {
 	return nil
 }
 
+func (x *Hello) GetKinship() *Kinship {
+	if x != nil {
+		return x.Kinship
+	}
+	return nil
+}
+
 // Welcome answers a Hello.
 type Welcome struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Process       *Process               `protobuf:"bytes,1,opt,name=process,proto3" json:"process,omitempty"`
 	Refusal       string                 `protobuf:"bytes,2,opt,name=refusal,proto3" json:"refusal,omitempty"` // if not empty: the reason why the called node refuses
 	Join          *JoinResponse          `protobuf:"bytes,3,opt,name=join,proto3" json:"join,omitempty"`
-	Proofs        [][]byte               `protobuf:"bytes,4,rep,name=proofs,proto3" json:"proofs,omitempty"` // as in Hello, from the called node
+	Proofs        [][]byte               `protobuf:"bytes,4,rep,name=proofs,proto3" json:"proofs,omitempty"`   // as in Hello, from the called node
+	Kinship       *Kinship               `protobuf:"bytes,5,opt,name=kinship,proto3" json:"kinship,omitempty"` // with the refusal of a node of another cluster
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -291,29 +300,38 @@ func (x *Welcome) GetProofs() [][]byte {
 	return nil
 }
 
+func (x *Welcome) GetKinship() *Kinship {
+	if x != nil {
+		return x.Kinship
+	}
+	return nil
+}
+
 var File_vipkv_node_v1_peering_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_peering_proto_rawDesc = "" +
 	"\n" +
-	"\x1bvipkv/node/v1/peering.proto\x12\rvipkv.node.v1\x1a\x18vipkv/node/v1/node.proto\"\x84\x01\n" +
+	"\x1bvipkv/node/v1/peering.proto\x12\rvipkv.node.v1\x1a\x1bvipkv/node/v1/lineage.proto\x1a\x18vipkv/node/v1/node.proto\"\x84\x01\n" +
 	"\aProcess\x12\x12\n" +
 	"\x04boot\x18\x01 \x01(\fR\x04boot\x12\x1e\n" +
 	"\n" +
 	"generation\x18\x02 \x01(\x04R\n" +
 	"generation\x12\x18\n" +
 	"\ahistory\x18\x03 \x01(\fR\ahistory\x12+\n" +
-	"\x04node\x18\x04 \x01(\v2\x17.vipkv.node.v1.NodeInfoR\x04node\"\xc9\x01\n" +
+	"\x04node\x18\x04 \x01(\v2\x17.vipkv.node.v1.NodeInfoR\x04node\"\xfb\x01\n" +
 	"\x05Hello\x120\n" +
 	"\aprocess\x18\x01 \x01(\v2\x16.vipkv.node.v1.ProcessR\aprocess\x120\n" +
 	"\apurpose\x18\x02 \x01(\x0e2\x16.vipkv.node.v1.PurposeR\apurpose\x12.\n" +
 	"\x04join\x18\x03 \x01(\v2\x1a.vipkv.node.v1.JoinRequestR\x04join\x12\x14\n" +
 	"\x05token\x18\x04 \x01(\tR\x05token\x12\x16\n" +
-	"\x06proofs\x18\x05 \x03(\fR\x06proofs\"\x9e\x01\n" +
+	"\x06proofs\x18\x05 \x03(\fR\x06proofs\x120\n" +
+	"\akinship\x18\x06 \x01(\v2\x16.vipkv.node.v1.KinshipR\akinship\"\xd0\x01\n" +
 	"\aWelcome\x120\n" +
 	"\aprocess\x18\x01 \x01(\v2\x16.vipkv.node.v1.ProcessR\aprocess\x12\x18\n" +
 	"\arefusal\x18\x02 \x01(\tR\arefusal\x12/\n" +
 	"\x04join\x18\x03 \x01(\v2\x1b.vipkv.node.v1.JoinResponseR\x04join\x12\x16\n" +
-	"\x06proofs\x18\x04 \x03(\fR\x06proofs*,\n" +
+	"\x06proofs\x18\x04 \x03(\fR\x06proofs\x120\n" +
+	"\akinship\x18\x05 \x01(\v2\x16.vipkv.node.v1.KinshipR\akinship*,\n" +
 	"\aPurpose\x12\b\n" +
 	"\x04TALK\x10\x00\x12\f\n" +
 	"\bCHECK_IN\x10\x01\x12\t\n" +
@@ -340,20 +358,23 @@ var file_vipkv_node_v1_peering_proto_goTypes = []any{
 	(*Welcome)(nil),      // 3: vipkv.node.v1.Welcome
 	(*NodeInfo)(nil),     // 4: vipkv.node.v1.NodeInfo
 	(*JoinRequest)(nil),  // 5: vipkv.node.v1.JoinRequest
-	(*JoinResponse)(nil), // 6: vipkv.node.v1.JoinResponse
+	(*Kinship)(nil),      // 6: vipkv.node.v1.Kinship
+	(*JoinResponse)(nil), // 7: vipkv.node.v1.JoinResponse
 }
 var file_vipkv_node_v1_peering_proto_depIdxs = []int32{
 	4, // 0: vipkv.node.v1.Process.node:type_name -> vipkv.node.v1.NodeInfo
 	1, // 1: vipkv.node.v1.Hello.process:type_name -> vipkv.node.v1.Process
 	0, // 2: vipkv.node.v1.Hello.purpose:type_name -> vipkv.node.v1.Purpose
 	5, // 3: vipkv.node.v1.Hello.join:type_name -> vipkv.node.v1.JoinRequest
-	1, // 4: vipkv.node.v1.Welcome.process:type_name -> vipkv.node.v1.Process
-	6, // 5: vipkv.node.v1.Welcome.join:type_name -> vipkv.node.v1.JoinResponse
-	6, // [6:6] is the sub-list for method output_type
-	6, // [6:6] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	6, // 4: vipkv.node.v1.Hello.kinship:type_name -> vipkv.node.v1.Kinship
+	1, // 5: vipkv.node.v1.Welcome.process:type_name -> vipkv.node.v1.Process
+	7, // 6: vipkv.node.v1.Welcome.join:type_name -> vipkv.node.v1.JoinResponse
+	6, // 7: vipkv.node.v1.Welcome.kinship:type_name -> vipkv.node.v1.Kinship
+	8, // [8:8] is the sub-list for method output_type
+	8, // [8:8] is the sub-list for method input_type
+	8, // [8:8] is the sub-list for extension type_name
+	8, // [8:8] is the sub-list for extension extendee
+	0, // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_peering_proto_init() }
@@ -361,6 +382,7 @@ func file_vipkv_node_v1_peering_proto_init() {
 	if File_vipkv_node_v1_peering_proto != nil {
 		return
 	}
+	file_vipkv_node_v1_lineage_proto_init()
 	file_vipkv_node_v1_node_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{
