@@ -1011,7 +1011,8 @@ type InboxRequest struct {
 	Sync        bool                   `protobuf:"varint,6,opt,name=sync,proto3" json:"sync,omitempty"`                                  // return a token and at; since implies it
 	// A token. Only conversations that have changed after it are returned: by a new, replaced or redacted record, a
 	// truncation, a change of any member, or this user's read cursor. So are those from which the user was removed. A
-	// conversation may be returned again without a change.
+	// conversation may be returned again without a change, and all are if the caller's role lets it read other streams than
+	// before. A device that then has more conversations than total must list the inbox, and drop those that are missing.
 	//
 	// Tokens never expire. One of another user or tenant, or a damaged one, fails with InvalidArgument. One from before a
 	// restore fails with Gap: list the inbox again, and drop what the device has.
@@ -1112,14 +1113,18 @@ type InboxResponse struct {
 	// Without since: by head.last_version, the newest first, and then by name. One that gets a record during the paging moves
 	// to the front, so later pages miss it, and the next sync has it. With since: by name.
 	Conversations []*Conversation `protobuf:"bytes,1,rep,name=conversations,proto3" json:"conversations,omitempty"`
-	NextPage      []byte          `protobuf:"bytes,2,opt,name=next_page,json=nextPage,proto3" json:"next_page,omitempty"`           // empty: this is the last page
-	TotalUnread   uint64          `protobuf:"varint,3,opt,name=total_unread,json=totalUnread,proto3" json:"total_unread,omitempty"` // in all of the user's conversations, also those that are not in this answer
-	Total         uint32          `protobuf:"varint,4,opt,name=total,proto3" json:"total,omitempty"`                                // the number of these conversations
+	NextPage      []byte          `protobuf:"bytes,2,opt,name=next_page,json=nextPage,proto3" json:"next_page,omitempty"` // empty: this is the last page
+	// The unread records in all of the user's conversations, also those that are not in this answer, and the number of these
+	// conversations. A later page may repeat the totals of an earlier one.
+	TotalUnread uint64 `protobuf:"varint,3,opt,name=total_unread,json=totalUnread,proto3" json:"total_unread,omitempty"`
+	Total       uint32 `protobuf:"varint,4,opt,name=total,proto3" json:"total,omitempty"`
 	// With sync or since: the token for the next sync. All pages of a list have the same one. In a sync, the pages before the
 	// last one repeat since.
-	Token         []byte `protobuf:"bytes,5,opt,name=token,proto3" json:"token,omitempty"`
-	At            uint64 `protobuf:"varint,6,opt,name=at,proto3" json:"at,omitempty"`                          // with sync or since: a timestamp from before the first page was read; see HistoryRequest.changed_after
-	SinceAt       uint64 `protobuf:"varint,7,opt,name=since_at,json=sinceAt,proto3" json:"since_at,omitempty"` // with since: the at of that token
+	Token   []byte `protobuf:"bytes,5,opt,name=token,proto3" json:"token,omitempty"`
+	At      uint64 `protobuf:"varint,6,opt,name=at,proto3" json:"at,omitempty"`                          // with sync or since: a timestamp from before the first page was read; see HistoryRequest.changed_after
+	SinceAt uint64 `protobuf:"varint,7,opt,name=since_at,json=sinceAt,proto3" json:"since_at,omitempty"` // with since: the at of that token
+	// How many of total the node did not have to read, because it knew them from an earlier page or wait. They cost no units.
+	Cached        uint32 `protobuf:"varint,8,opt,name=cached,proto3" json:"cached,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1199,6 +1204,13 @@ func (x *InboxResponse) GetAt() uint64 {
 func (x *InboxResponse) GetSinceAt() uint64 {
 	if x != nil {
 		return x.SinceAt
+	}
+	return 0
+}
+
+func (x *InboxResponse) GetCached() uint32 {
+	if x != nil {
+		return x.Cached
 	}
 	return 0
 }
@@ -1544,7 +1556,7 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\x04page\x18\x05 \x01(\fR\x04page\x12\x12\n" +
 	"\x04sync\x18\x06 \x01(\bR\x04sync\x12\x14\n" +
 	"\x05since\x18\a \x01(\fR\x05since\x12\x17\n" +
-	"\await_ms\x18\b \x01(\rR\x06waitMs\"\xe4\x01\n" +
+	"\await_ms\x18\b \x01(\rR\x06waitMs\"\xfc\x01\n" +
 	"\rInboxResponse\x12<\n" +
 	"\rconversations\x18\x01 \x03(\v2\x16.vipkv.v1.ConversationR\rconversations\x12\x1b\n" +
 	"\tnext_page\x18\x02 \x01(\fR\bnextPage\x12!\n" +
@@ -1552,7 +1564,8 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\x05total\x18\x04 \x01(\rR\x05total\x12\x14\n" +
 	"\x05token\x18\x05 \x01(\fR\x05token\x12\x0e\n" +
 	"\x02at\x18\x06 \x01(\x04R\x02at\x12\x19\n" +
-	"\bsince_at\x18\a \x01(\x04R\asinceAt\"\xdb\x01\n" +
+	"\bsince_at\x18\a \x01(\x04R\asinceAt\x12\x16\n" +
+	"\x06cached\x18\b \x01(\rR\x06cached\"\xdb\x01\n" +
 	"\fConversation\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x12\n" +
 	"\x04left\x18\x02 \x01(\bR\x04left\x12*\n" +

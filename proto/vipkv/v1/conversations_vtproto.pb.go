@@ -424,6 +424,11 @@ func (m *InboxResponse) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Cached != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Cached))
+		i--
+		dAtA[i] = 0x40
+	}
 	if m.SinceAt != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.SinceAt))
 		i--
@@ -706,7 +711,7 @@ func (m *InboxResponse) PlainVT() bool {
 
 // If this does not compile, run make proto.
 func _(m *InboxResponse) {
-	_ = &InboxResponse{protoimpl.MessageState{}, m.Conversations, m.NextPage, m.TotalUnread, m.Total, m.Token, m.At, m.SinceAt, nil, 0}
+	_ = &InboxResponse{protoimpl.MessageState{}, m.Conversations, m.NextPage, m.TotalUnread, m.Total, m.Token, m.At, m.SinceAt, m.Cached, nil, 0}
 }
 
 // PlainVT reports whether the other VT methods treat m as the protobuf library does. See package codec.
@@ -920,6 +925,9 @@ func (m *InboxResponse) SizeVT() (n int) {
 	}
 	if m.SinceAt != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.SinceAt))
+	}
+	if m.Cached != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.Cached))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -2182,6 +2190,25 @@ func (m *InboxResponse) UnmarshalVT(dAtA []byte) error {
 				b := dAtA[iNdEx]
 				iNdEx++
 				m.SinceAt |= uint64(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
+		case 8:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Cached", wireType)
+			}
+			m.Cached = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Cached |= uint32(b&0x7F) << shift
 				if b < 0x80 {
 					break
 				}

@@ -307,7 +307,7 @@ type WatchTarget_Inbox struct {
 	//     state is RECORD_APPENDED, its version in edits. If you do not have the conversation, load it as in step 3.
 	//  3. MEMBER: ignore it unless its version is above that of the member that you have. If removed, drop the
 	//     conversation. If the conversation is new to you or has another first_seq, load it with History, and use the
-	//     change's version as changed_after. NotMember there means that a removal follows.
+	//     change's version as changed_after, but never lower that. NotMember there means that a removal follows.
 	//  4. token: it is your next since. Raise each changed_after to resolved, and forget the edits at or below it.
 	//  5. After the end of the call, or an error with UNAVAILABLE, RESOURCE_EXHAUSTED or Gap, start the watch again after a
 	//     random pause. Let only a few dozen users start and catch up at a time.
