@@ -1,5 +1,5 @@
 # Deletes old backups daily. It is suspended: set the image, create the secret vipkv-backup-prune with KEEP, such as 30d,
-# and then set suspend to false. See docs/deploy/containers.md.
+# and then set suspend to false. See docs/operate/backup.md.
 apiVersion: batch/v1
 kind: CronJob
 metadata:

@@ -1,4 +1,4 @@
-# A backup every five minutes. Set the image, and create the secret vipkv-backup first. See docs/deploy/containers.md.
+# A backup every five minutes. Set the image, and create the secret vipkv-backup first. See docs/operate/backup.md.
 apiVersion: batch/v1
 kind: CronJob
 metadata:

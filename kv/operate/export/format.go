@@ -1,4 +1,4 @@
-// Package export writes a tenant's keys and streams as lines of JSON, and reads such a file. docs/tenants/export.md describes
+// Package export writes a tenant's keys and streams as lines of JSON, and reads such a file. docs/reference/files.md describes
 // the format.
 //
 // Tenant reads a running cluster with a tenant's credential, and Reader reads a file. Both pass their rows to a Sink,

@@ -1,4 +1,4 @@
-// Package shredreport is the format of the signed report of a shredded tenant. docs/secure/shredding.md describes it.
+// Package shredreport is the format of the signed report of a shredded tenant. docs/reference/files.md describes it.
 package shredreport
 
 import (
