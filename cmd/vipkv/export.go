@@ -17,7 +17,7 @@ import (
 	"github.com/vipkv/vipkv/kv/operate/importer"
 )
 
-const exportHelp = `Writes all keys and streams of the credential's tenant as lines of JSON,
+const exportHelp = `Writes all keys, streams and conversations of the credential's tenant as lines of JSON,
 unencrypted. The keys are one snapshot. Each stream is written with its members, as it
 is when the export comes to it. vipkv import --format export loads the file into a
 new tenant.`
@@ -25,7 +25,7 @@ new tenant.`
 func newExport(a *app) *cobra.Command {
 	var file string
 	c := &cobra.Command{
-		Use: "export [--file F]", Short: "Write a tenant's keys and streams as lines of JSON", Long: exportHelp,
+		Use: "export [--file F]", Short: "Write a tenant's keys, streams and conversations as lines of JSON", Long: exportHelp,
 		Example: "  vipkv export --file acme.ndjson\n  vipkv export | gzip >acme.ndjson.gz", Args: argsBetween(0, 0),
 		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
 			if file == "-" {

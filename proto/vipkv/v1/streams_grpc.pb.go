@@ -60,7 +60,7 @@ type StreamsClient interface {
 	BatchLast(ctx context.Context, in *BatchLastRequest, opts ...grpc.CallOption) (*BatchLastResponse, error)
 	// Replace replaces a record's body. The record keeps its number and its client id.
 	Replace(ctx context.Context, in *ReplaceRequest, opts ...grpc.CallOption) (*ReplaceResponse, error)
-	// Redact deletes a record's body forever. The record keeps its number and its client id.
+	// Redact deletes a record's body forever, not its number or client id. A truncated record gets BelowFloor, but loses its body too.
 	Redact(ctx context.Context, in *RedactRequest, opts ...grpc.CallOption) (*RedactResponse, error)
 	// Truncate raises the floor: records below it can no longer be read. It is idempotent.
 	Truncate(ctx context.Context, in *TruncateRequest, opts ...grpc.CallOption) (*TruncateResponse, error)
@@ -251,7 +251,7 @@ type StreamsServer interface {
 	BatchLast(context.Context, *BatchLastRequest) (*BatchLastResponse, error)
 	// Replace replaces a record's body. The record keeps its number and its client id.
 	Replace(context.Context, *ReplaceRequest) (*ReplaceResponse, error)
-	// Redact deletes a record's body forever. The record keeps its number and its client id.
+	// Redact deletes a record's body forever, not its number or client id. A truncated record gets BelowFloor, but loses its body too.
 	Redact(context.Context, *RedactRequest) (*RedactResponse, error)
 	// Truncate raises the floor: records below it can no longer be read. It is idempotent.
 	Truncate(context.Context, *TruncateRequest) (*TruncateResponse, error)
