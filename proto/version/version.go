@@ -36,6 +36,8 @@ const (
 	Lifecycle                         // lineages of tenants, suspension as a fence, holds for each tenant, and those of consumers
 	Members                           // members, read cursors and senders of streams, and the index of conversations
 	Push                              // changes that leaders push to watches, watches of inboxes, and records with their original times
+	Succession                        // the lineage of clusters, and backups with credentials
+	Users                             // conditional changes of members, and the rows that bound each user's cost and share in conversations
 	end
 )
 
