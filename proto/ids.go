@@ -48,15 +48,3 @@ func (t Timestamp) Physical() int64 { return int64(t >> TimestampLogicalBits) }
 func (t Timestamp) Logical() int64 { return int64(t & (1<<TimestampLogicalBits - 1)) }
 
 func (t Timestamp) String() string { return fmt.Sprintf("%d.%d", t.Physical(), t.Logical()) }
-
-// Epoch counts the changes of a range's descriptor.
-//
-// A command records the epoch in which the leader evaluated it. If the range has another Version by the time the
-// command is applied, the command has no effect. A command that changes the descriptor also has no effect if Conf
-// differs.
-type Epoch struct {
-	Version uint64 // grows by one with each split and merge
-	Conf    uint64 // grows with each change of membership
-}
-
-func (e Epoch) String() string { return fmt.Sprintf("v%d.c%d", e.Version, e.Conf) }
