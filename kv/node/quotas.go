@@ -16,7 +16,7 @@ import (
 	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/raftstore/replica"
-	"github.com/vipkv/vipkv/txn/mvcc"
+	"github.com/vipkv/vipkv/txn/coordinator"
 )
 
 // usageFlushTimeout bounds how long a stopping node tries to write its usage.
@@ -106,9 +106,6 @@ func (n *Node) safePoints(ctx context.Context) (*hold.SafePoints, error) {
 
 // yieldHolds implements quota.DriverConfig.Yield.
 func (n *Node) yieldHolds(ctx context.Context, req *internalpb.TenantHoldsRequest) error {
-	cmd, err := mvcc.Parse(mvcc.Request{Tenant: proto.SystemTenant, Message: req})
-	if err == nil {
-		_, err = n.member.Router().Send(ctx, cmd)
-	}
+	_, err := coordinator.Execute[*internalpb.TenantHoldsResponse](ctx, n.member.Router().Send, proto.SystemTenant, req)
 	return err
 }

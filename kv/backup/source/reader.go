@@ -4,13 +4,13 @@ package source
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/vipkv/vipkv/kv/backup/frame"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/txn/coordinator"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
@@ -56,17 +56,5 @@ func (r Reader) Page(ctx context.Context, q Query, at Cursor) (rows []*vipkvpb.C
 }
 
 func (r Reader) round(ctx context.Context, t proto.TenantID, req *internalpb.RoundRequest) (*internalpb.RoundResponse, error) {
-	cmd, err := mvcc.Parse(mvcc.Request{Tenant: t, Message: req})
-	if err != nil {
-		return nil, err
-	}
-	resp, err := r.Send(ctx, cmd)
-	if err != nil {
-		return nil, err
-	}
-	page := mvcc.AnswerOf[*internalpb.RoundResponse](resp)
-	if page == nil {
-		return nil, fmt.Errorf("a range has answered a round with a %T", resp.Message)
-	}
-	return page, nil
+	return coordinator.Execute[*internalpb.RoundResponse](ctx, r.Send, t, req)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/txn/coordinator"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
@@ -28,7 +29,7 @@ const (
 func (r *Registry) describe(
 	ctx context.Context, t proto.TenantID, h *internalpb.ConsumerHold,
 ) (c *vipkvpb.Consumer, needs proto.Timestamp, err error) {
-	cursor, err := send[*vipkvpb.GetResponse](ctx, r, mvcc.Request{Tenant: t, Message: &vipkvpb.GetRequest{Key: h.Name}})
+	cursor, err := coordinator.Execute[*vipkvpb.GetResponse](ctx, r.cfg.Router.Send, t, &vipkvpb.GetRequest{Key: h.Name})
 	if err != nil || !cursor.Found {
 		return nil, 0, err
 	}

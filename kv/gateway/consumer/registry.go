@@ -10,8 +10,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	gproto "google.golang.org/protobuf/proto"
-
 	"github.com/vipkv/vipkv/kv/gateway/route"
 	"github.com/vipkv/vipkv/kv/gateway/watch"
 	"github.com/vipkv/vipkv/kv/tenant"
@@ -21,7 +19,7 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
-	"github.com/vipkv/vipkv/txn/mvcc"
+	"github.com/vipkv/vipkv/txn/coordinator"
 )
 
 // Config has the dependencies of a Registry. All are required.
@@ -72,7 +70,7 @@ func (r *Registry) requireGate() error {
 // change sends a request to the system range. If the tenant's holds have just been changed, it waits and tries again.
 func (r *Registry) change(ctx context.Context, req *internalpb.TenantHoldsRequest) ([]*internalpb.ConsumerHold, error) {
 	for {
-		resp, err := send[*internalpb.TenantHoldsResponse](ctx, r, mvcc.Request{Tenant: proto.SystemTenant, Message: req})
+		resp, err := coordinator.Execute[*internalpb.TenantHoldsResponse](ctx, r.cfg.Router.Send, proto.SystemTenant, req)
 		if _, throttled := errors.AsType[*rpcerr.ThrottledError](err); !throttled ||
 			(wait.Real{}).Sleep(ctx, max(rpcerr.PauseOf(err), 10*time.Millisecond)) != nil {
 			return resp.GetConsumers(), err
@@ -90,15 +88,6 @@ func (r *Registry) holds(ctx context.Context, t proto.TenantID) ([]*internalpb.C
 	}
 	defer r.turns.Release(t)
 	return r.change(ctx, &internalpb.TenantHoldsRequest{Tenant: uint32(t)})
-}
-
-func send[Answer gproto.Message](ctx context.Context, r *Registry, req mvcc.Request) (none Answer, err error) {
-	cmd, err := mvcc.Parse(req)
-	if err != nil {
-		return none, err
-	}
-	resp, err := r.cfg.Router.Send(ctx, cmd)
-	return mvcc.AnswerOf[Answer](resp), err
 }
 
 // find returns the hold of a cursor, or nil.

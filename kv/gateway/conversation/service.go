@@ -3,7 +3,6 @@ package conversation
 import (
 	"bytes"
 	"context"
-	"fmt"
 	"slices"
 
 	"google.golang.org/grpc/codes"
@@ -29,20 +28,8 @@ type Service struct {
 }
 
 // send executes one command, and returns its answer.
-func send[Answer gproto.Message](ctx context.Context, s *Service, request gproto.Message) (none Answer, err error) {
-	cmd, err := mvcc.Parse(mvcc.Request{Tenant: s.Tenant, Message: request})
-	if err != nil {
-		return none, err
-	}
-	resp, err := s.Router.Send(ctx, cmd)
-	if err != nil {
-		return none, err
-	}
-	answer, ok := resp.Message.(Answer)
-	if !ok {
-		return none, fmt.Errorf("a range has answered a %T with a %T", request, resp.Message)
-	}
-	return answer, nil
+func send[Answer gproto.Message](ctx context.Context, s *Service, request gproto.Message) (Answer, error) {
+	return coordinator.Execute[Answer](ctx, s.Router.Send, s.Tenant, request)
 }
 
 // now returns a fresh timestamp.

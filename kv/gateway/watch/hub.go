@@ -19,6 +19,7 @@ import (
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
+	"github.com/vipkv/vipkv/txn/coordinator"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
@@ -216,7 +217,7 @@ func (h *Hub) fetch(ctx context.Context, q query, at cursor) (page, error) {
 	defer cancel()
 	r.ResumeKey, r.ResumeVersion = []byte(at.key), uint64(at.version)
 	h.pages.Add(1)
-	resp, err := send[*internalpb.RoundResponse](ctx, h, mvcc.Request{Tenant: q.tenant, Message: r})
+	resp, err := coordinator.Execute[*internalpb.RoundResponse](ctx, h.cfg.Send, q.tenant, r)
 	if old, ok := errors.AsType[*rpcerr.BelowSafePointError](err); ok {
 		err = gap(fmt.Sprintf("it has reached %s, and changes are stored only from %s on", clock(old.At), clock(old.SafePoint)))
 	}
@@ -254,32 +255,14 @@ func (h *Hub) takeTurn(ctx context.Context, tenant proto.TenantID) (release func
 	}, nil
 }
 
-func send[Answer *internalpb.RoundResponse | *vipkvpb.HeadResponse](
-	ctx context.Context, h *Hub, r mvcc.Request,
-) (Answer, error) {
-	cmd, err := mvcc.Parse(r)
-	if err != nil {
-		return nil, err
-	}
-	resp, err := h.cfg.Send(ctx, cmd)
-	if err != nil {
-		return nil, err
-	}
-	answer, ok := resp.Message.(Answer)
-	if !ok {
-		return nil, fmt.Errorf("a range has answered a %T with a %T", r.Message, resp.Message)
-	}
-	return answer, nil
-}
-
 // hideTruncated reads the head of the stream whose floor the range did not know, and removes the bodies of the records
 // below it. The initial state has no such records at all.
 func (h *Hub) hideTruncated(ctx context.Context, t proto.TenantID, resp *internalpb.RoundResponse, state bool) error {
 	if n := len(resp.Changes); n == 0 || string(resp.Changes[n-1].Key) != string(resp.UncheckedStream) {
 		return nil
 	}
-	head, err := send[*vipkvpb.HeadResponse](ctx, h,
-		mvcc.Request{Tenant: t, Message: &vipkvpb.HeadRequest{Stream: resp.UncheckedStream}})
+	head, err := coordinator.Execute[*vipkvpb.HeadResponse](ctx, h.cfg.Send, t,
+		&vipkvpb.HeadRequest{Stream: resp.UncheckedStream})
 	if err != nil {
 		return err
 	}
