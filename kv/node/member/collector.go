@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/vipkv/vipkv/kv/gateway/route"
+	"github.com/vipkv/vipkv/kv/gateway/systemkv"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/rpcerr"
@@ -43,7 +44,7 @@ type collector struct {
 	executor    *txn.Executor
 	scheduler   *fair.Scheduler
 	ranges      *rangesServer
-	system      SystemKV
+	system      systemkv.KV
 	store       *raftstore.Calls
 	engine      engine.Engine
 	oracle      txn.Oracle
@@ -200,7 +201,7 @@ const truncateTimeout = time.Second
 func (c *collector) runTruncation(ctx context.Context, plan *mvcc.TruncatePlan) (err error) {
 	for _, more := plan.Next(); more && err == nil; _, more = plan.Next() {
 		limited, cancel := c.wait.WithTimeout(ctx, truncateTimeout)
-		err = c.system.router.Run(limited, &nextCommand{Plan: plan}, route.AllowAll)
+		err = c.system.Router.Run(limited, &nextCommand{Plan: plan}, route.AllowAll)
 		cancel()
 	}
 	return err

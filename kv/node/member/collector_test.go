@@ -10,6 +10,7 @@ import (
 
 	"github.com/vipkv/vipkv/kv/gateway/route"
 	"github.com/vipkv/vipkv/kv/gateway/route/routetest"
+	"github.com/vipkv/vipkv/kv/gateway/systemkv"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/rpcerr"
@@ -156,7 +157,7 @@ func TestRangeWithoutAQuorumDoesNotStallCollection(t *testing.T) {
 		}
 		cfg := route.DefaultConfig()
 		cfg.Ranges = f
-		c := &collector{system: SystemKV{router: route.New(cfg)}, wait: wait.Real{}, log: slog.New(slog.DiscardHandler)}
+		c := &collector{system: systemkv.KV{Router: route.New(cfg)}, wait: wait.Real{}, log: slog.New(slog.DiscardHandler)}
 		var plans []*mvcc.TruncatePlan
 		for _, name := range []string{"a", "b"} {
 			plan, err := mvcc.NewTruncatePlan(7, &vipkvpb.TruncateRequest{Stream: []byte(name), BeforeSeq: 1})

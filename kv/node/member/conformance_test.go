@@ -11,6 +11,7 @@ import (
 
 	"github.com/vipkv/vipkv/kv/gateway"
 	"github.com/vipkv/vipkv/kv/gateway/route"
+	"github.com/vipkv/vipkv/kv/gateway/systemkv"
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/kv/tenant/tenanttest"
 	"github.com/vipkv/vipkv/proto"
@@ -118,7 +119,7 @@ func oneStoreRouter(t *testing.T) (*route.Router, clock) {
 func TestSystemKV(t *testing.T) {
 	tenanttest.RunSystemKV(t, func(t *testing.T) tenant.SystemKV {
 		router, _ := oneStoreRouter(t)
-		return SystemKV{router, func() int64 { return time.Now().UnixMilli() }}
+		return systemkv.KV{Router: router, NowMs: func() int64 { return time.Now().UnixMilli() }}
 	})
 }
 
@@ -128,7 +129,11 @@ func TestRetentionTime(t *testing.T) {
 		router, oracle := oneStoreRouter(t)
 		send := func(req gproto.Message) *mvcc.Response {
 			t.Helper()
-			resp, err := SystemKV{router: router}.send(t.Context(), 7, req)
+			cmd, err := mvcc.Parse(mvcc.Request{Tenant: 7, Message: req})
+			if err != nil {
+				t.Fatal(err)
+			}
+			resp, err := router.Send(t.Context(), cmd)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -1,4 +1,4 @@
-package member
+package systemkv
 
 import (
 	"context"
@@ -13,32 +13,33 @@ import (
 	"github.com/vipkv/vipkv/proto/reqid"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/txn/coordinator"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
-// SystemKV reads and writes plain keys of the system tenant, and deletes the data of tenants, from any node. It
+// KV reads and writes plain keys of the system tenant, and deletes the data of tenants, from any node. It
 // implements tenant.SystemKV, tenant.Data and tenant.Records.
-type SystemKV struct {
-	router *route.Router
-	nowMs  func() int64 // the cluster's time
+type KV struct {
+	Router *route.Router
+	NowMs  func() int64 // the cluster's time
 }
 
-func (s SystemKV) send(
+// send executes a command whose caller needs the ResumeKey of the response.
+func (s KV) send(
 	ctx context.Context, t proto.TenantID, request gproto.Message,
 ) (*mvcc.Response, error) {
 	cmd, err := mvcc.Parse(mvcc.Request{Tenant: t, Message: request})
 	if err != nil {
 		return nil, err
 	}
-	return s.router.Send(ctx, cmd)
+	return s.Router.Send(ctx, cmd)
 }
 
 // Get implements tenant.SystemKV.
-func (s SystemKV) Get(
+func (s KV) Get(
 	ctx context.Context, key string,
 ) (value []byte, version uint64, found bool, err error) {
-	resp, err := s.send(ctx, proto.SystemTenant, &vipkvpb.GetRequest{Key: []byte(key)})
-	g := mvcc.AnswerOf[*vipkvpb.GetResponse](resp)
+	g, err := coordinator.Execute[*vipkvpb.GetResponse](ctx, s.Router.Send, proto.SystemTenant, &vipkvpb.GetRequest{Key: []byte(key)})
 	return g.GetValue(), g.GetVersion(), g.GetFound(), err
 }
 
@@ -46,12 +47,12 @@ func (s SystemKV) Get(
 const scanPageItems = 1000
 
 // Scan implements tenant.SystemKV.
-func (s SystemKV) Scan(ctx context.Context, prefix string) ([]tenant.Item, error) {
+func (s KV) Scan(ctx context.Context, prefix string) ([]tenant.Item, error) {
 	return s.ScanSpan(ctx, tenant.PrefixSpan(prefix))
 }
 
 // ScanSpan implements tenant.SystemKV.
-func (s SystemKV) ScanSpan(ctx context.Context, span tenant.Span) (items []tenant.Item, err error) {
+func (s KV) ScanSpan(ctx context.Context, span tenant.Span) (items []tenant.Item, err error) {
 	req := &vipkvpb.ScanRequest{Start: []byte(span.Start), End: []byte(span.End), KeysOnly: span.KeysOnly}
 	for {
 		if span.Limit > 0 {
@@ -73,24 +74,24 @@ func (s SystemKV) ScanSpan(ctx context.Context, span tenant.Span) (items []tenan
 }
 
 // page returns one page of a scan.
-func (s SystemKV) page(
+func (s KV) page(
 	ctx context.Context, req *vipkvpb.ScanRequest,
 ) (*vipkvpb.ScanResponse, error) {
 	plan, err := mvcc.NewScanPlan(proto.SystemTenant, req)
 	if err != nil {
 		return nil, err
 	}
-	if err := s.router.Run(ctx, plan, route.AllowAll); err != nil {
+	if err := s.Router.Run(ctx, plan, route.AllowAll); err != nil {
 		return nil, err
 	}
 	return plan.Response(), nil
 }
 
 // Commit implements tenant.SystemKV.
-func (s SystemKV) Commit(
+func (s KV) Commit(
 	ctx context.Context, conditions []tenant.Condition, mutations []tenant.Mutation,
 ) error {
-	req := &vipkvpb.CommitRequest{RequestId: newRequestID(s.nowMs())}
+	req := &vipkvpb.CommitRequest{RequestId: newRequestID(s.NowMs())}
 	for _, c := range conditions {
 		req.Conditions = append(req.Conditions,
 			&vipkvpb.Condition{Key: []byte(c.Key), Version: c.Version})
@@ -99,12 +100,12 @@ func (s SystemKV) Commit(
 		req.Mutations = append(req.Mutations,
 			&vipkvpb.Mutation{Key: []byte(m.Key), Value: m.Value, Delete: m.Delete})
 	}
-	_, err := s.send(ctx, proto.SystemTenant, req)
+	_, err := coordinator.Execute[*vipkvpb.CommitResponse](ctx, s.Router.Send, proto.SystemTenant, req)
 	return err
 }
 
 // EraseTenant implements tenant.Data.
-func (s SystemKV) EraseTenant(
+func (s KV) EraseTenant(
 	ctx context.Context, t proto.TenantID, from []byte,
 ) (next []byte, bytes uint64, err error) {
 	if len(from) == 0 {
@@ -118,7 +119,7 @@ func (s SystemKV) EraseTenant(
 }
 
 // EraseHistory implements tenant.Data.
-func (s SystemKV) EraseHistory(ctx context.Context, key string) error {
+func (s KV) EraseHistory(ctx context.Context, key string) error {
 	for {
 		resp, err := s.send(ctx, proto.SystemTenant,
 			&internalpb.EraseHistoryRequest{Key: []byte(key)})
@@ -129,7 +130,7 @@ func (s SystemKV) EraseHistory(ctx context.Context, key string) error {
 }
 
 // Keys implements tenant.Records.
-func (s SystemKV) Keys(ctx context.Context, after string, limit int) (out []string, err error) {
+func (s KV) Keys(ctx context.Context, after string, limit int) (out []string, err error) {
 	req := &vipkvpb.ScanRequest{KeysOnly: true, Limit: uint32(limit)}
 	if after != "" {
 		req.Start = append([]byte(after), 0)
