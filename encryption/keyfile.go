@@ -94,6 +94,16 @@ func NewKeyfileContent() ([]byte, error) {
 	return encodeKeyfile(keyfileJSON{Keys: []keyfileKeyJSON{first}, Active: first.ID})
 }
 
+// NewKeyfile returns a new keyfile that exists only in memory, for data that is not stored either.
+func NewKeyfile() (*Keyfile, error) {
+	content, err := NewKeyfileContent()
+	if err != nil {
+		return nil, err
+	}
+	defer clear(content)
+	return parseKeyfile(content)
+}
+
 func newRootKey(number uint32) keyfileKeyJSON {
 	key := make([]byte, KeyLength)
 	rand.Read(key)

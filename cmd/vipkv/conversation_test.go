@@ -116,7 +116,7 @@ func TestWatchPrintsSendersMembersAndCursors(t *testing.T) {
 	out := &lineCounter{lines: 4, cancel: cancel}
 	a := &app{out: out, err: t.Output(), env: func(string) string { return "" }}
 	code := run(ctx, a, append(strings.Fields("watch --streams --members --read-cursors --initial-state"), base...))
-	const want = "append room 1 created\nmember room ada sees from 1\nappend room 2 <ada> hi\ncursor room ada has read up to 2\n"
+	const want = "append room 1 created\nappend room 2 <ada> hi\nmember room ada sees from 1\ncursor room ada has read up to 2\n"
 	if code != exitOK || out.String() != want {
 		t.Errorf("exit %d: %s", code, out)
 	}

@@ -17,7 +17,7 @@ func TestDebug(t *testing.T) {
 	run("", "debug mvcc --hex 61", exitOK, "locked by transaction 7 until")
 	run("", "debug mvcc b", exitNotFound, "key b")
 	run("put b xyz\ndelete c", "txn -", exitOK, "ok")
-	run("", "debug mvcc b", exitOK, "Z  put   3 ")
+	run("", "debug mvcc b", exitOK, "Z  put   47 ") // with the header and the request id
 	run("", "debug mvcc b --before 1", exitNotFound, "key b")
-	run("", "debug mvcc c --json", exitOK, `{"lock":null,"more":false,"versions":[{"bytes":0,"deleted":true`)
+	run("", "debug mvcc c --json", exitOK, `{"lock":null,"more":false,"versions":[{"bytes":10,"deleted":true`)
 }

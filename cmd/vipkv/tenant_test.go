@@ -79,11 +79,26 @@ func TestDeletionNeedsTheName(t *testing.T) {
 	}
 	code, out, errs := admin("acme\n", "tenant", "delete", "acme")
 	if code != exitOK || !strings.Contains(out, "deleting") ||
-		!strings.Contains(out, "its keys are destroyed; 3.0 MiB deleted, ranges that may still hold data: 2") {
+		!strings.Contains(out, "its keys are being destroyed; 0 B deleted, ranges that may still hold data: 1") {
 		t.Errorf("exit %d: %s%s", code, out, errs)
 	}
 	if code, out, errs := admin("", "tenant", "delete", "acme", "--yes", "--json"); code != exitOK ||
-		!strings.Contains(out, `"deletion":{"bytes_deleted":3145728,"keys_destroyed":true,"ranges_left":2}`) {
+		!strings.Contains(out, `"deletion":{"bytes_deleted":0,"keys_destroyed":false,"ranges_left":1}`) {
 		t.Errorf("--yes: exit %d: %s%s", code, out, errs)
+	}
+}
+
+func TestProgressOfADeletionIsPrinted(t *testing.T) {
+	for asJSON, want := range map[bool]string{
+		false: "its keys are destroyed; 3.0 MiB deleted, ranges that may still hold data: 2",
+		true:  `"deletion":{"bytes_deleted":3145728,"keys_destroyed":true,"ranges_left":2}`,
+	} {
+		var out strings.Builder
+		a := &app{out: &out}
+		a.json = asJSON
+		err := a.printTenant(&vipkvpb.Tenant{Deletion: &vipkvpb.Deletion{KeysDestroyed: true, BytesDeleted: 3 << 20, RangesLeft: 2}})
+		if err != nil || !strings.Contains(out.String(), want) {
+			t.Errorf("%s, %v", &out, err)
+		}
 	}
 }

@@ -2,7 +2,9 @@ package client_test
 
 import (
 	"context"
+	"fmt"
 	"testing"
+	"time"
 
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/kv/client/clienttest"
@@ -32,8 +34,17 @@ func allKeys(t *testing.T, cl *client.Client) (all string) {
 // A retry, and a call that continues after an error, leave the keys that were written since the first attempt.
 func TestDeleteRangeKeepsItsTimestamp(t *testing.T) {
 	cluster := clienttest.Start(t, 1)
-	cl := open(t, cluster, client.Options{})
+	cl := open(t, cluster, client.Options{AttemptTimeout: time.Minute})
 	putEach(t, cl, "abcdefg")
+	const fillers = 10_000 - len("abc") // so that the first step ends before d
+	if _, err := cl.Txn(t.Context(), func(tx *client.Tx) error {
+		for i := range fillers {
+			tx.Put(fmt.Append(nil, "c", i), nil)
+		}
+		return nil
+	}); err != nil {
+		t.Fatal(err)
+	}
 	cluster.Before(func(_ context.Context, c clienttest.Call) error {
 		switch n := len(cluster.Calls("DeleteRange")); {
 		case c.Method != "DeleteRange":
@@ -46,7 +57,7 @@ func TestDeleteRangeKeepsItsTimestamp(t *testing.T) {
 		return nil
 	})
 	d, err := cl.DeleteRange(t.Context(), nil, []byte("g"), client.DeleteRangeOptions{})
-	if err == nil || d.Keys != 2 || string(d.Next) != "d" {
+	if err == nil || int(d.Keys) != 2+fillers || string(d.Next) != "c9996\x00" {
 		t.Fatalf("%+v, %v", d, err)
 	}
 	_, err = cl.DeleteRange(t.Context(), d.Next, []byte("g"), client.DeleteRangeOptions{At: d.At})

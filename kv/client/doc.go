@@ -64,8 +64,7 @@
 // Client.Close. routeCache.mu, pool.mu and gate.mu are never held across I/O, except that pool.mu is held while a
 // connection is closed. A Client is safe for concurrent use.
 //
-// How to test it: go test ./kv/client. Package clienttest has an in-memory server that implements the API of
-// proto/vipkv/v1 and can inject faults.
+// How to test it: go test ./kv/client. Package clienttest runs a node's services in memory, and can inject faults.
 //
 // Decided in ADR 0014 (TLS for clients), 0015 (request ids), 0026 (pipes).
 package client

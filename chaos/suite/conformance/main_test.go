@@ -34,9 +34,10 @@ var scenarios = []struct {
 	{"members", members}, {"messages", messages}, {"amendments", amendments}, {"inbox", inbox}, {"erasure", erasure},
 	{"tokens", tokens}, {"devices", devices}, {"changes", changes}, {"watches", watches}, {"consumers", consumers},
 	{"following", following}, {"following-since", followingSince}, {"followers", followers}, {"slow-follower", slowFollower},
+	{"snapshot", snapshot}, {"expiry", expiry}, {"sizes", sizes},
 }
 
-func TestFake(t *testing.T) {
+func TestInMemory(t *testing.T) {
 	cluster := clienttest.Start(t, 3)
 	runAll(t, client.Options{Endpoints: cluster.Endpoints(), Credential: cluster.AdminCredential()})
 }

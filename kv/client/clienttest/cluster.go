@@ -2,27 +2,29 @@ package clienttest
 
 import (
 	"context"
+	"errors"
+	"log/slog"
 	"net"
+	"os"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
-	"google.golang.org/grpc/status"
 
-	"github.com/vipkv/vipkv/proto/authz"
+	"github.com/vipkv/vipkv/kv/gateway/inmemory"
+	"github.com/vipkv/vipkv/proto/credential"
 	"github.com/vipkv/vipkv/proto/pipe"
 	"github.com/vipkv/vipkv/proto/porttest"
-	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 // rangeID is the id of the cluster's only range.
 const rangeID = 2
+
+// pipeService is the prefix of the methods that carry other calls.
+const pipeService = "/vipkv.v1.Pipe/"
 
 // Call is one RPC that reached a node. Each retry by a client is a separate Call.
 type Call struct {
@@ -43,7 +45,8 @@ type Cluster struct {
 	plaintext bool     // the nodes use no TLS
 	unary     bool     // the nodes do not offer the Pipe service
 	addrs     []string // by node
-	rules     map[string]authz.Rule
+	services  *inmemory.Services
+	executing sync.WaitGroup // the calls inside services
 
 	mu struct {
 		sync.Mutex
@@ -53,11 +56,12 @@ type Cluster struct {
 		before  Fault     // see Before
 		after   Fault     // see After
 		calls   []Call    // all calls so far
-		store   store
+		closed  bool      // the test has ended
 		signer  *signer
 		resumed int // connections that resumed a TLS session
 
-		afterAppend func(stream string) error // see AfterAppend
+		afterAppend func(stream string) error  // see AfterAppend
+		locks       map[string][]*vipkvpb.Lock // by tenant; see ShowLocks
 	}
 }
 
@@ -68,7 +72,7 @@ type server struct {
 }
 
 // AdminCredential returns the cluster's admin credential.
-func (c *Cluster) AdminCredential() string { return credentialText(0, c.Authority()) }
+func (c *Cluster) AdminCredential() string { return c.services.AdminCredential() }
 
 // Start starts n nodes, which stop at the end of the test. Node 0 is the leader. The other nodes execute calls too,
 // which to a client looks as if they forwarded the calls to the leader.
@@ -92,23 +96,57 @@ func StartUnary(tb testing.TB, n int) *Cluster {
 
 func start(c *Cluster, n int) *Cluster {
 	c.tb.Helper()
-	c.rules = authz.Rules()
 	c.mu.servers = make([]*server, n)
 	c.mu.forward = true
 	c.mu.signer = newSigner(c.tb)
-	c.mu.store = newStore(c.mu.signer.root)
+	c.mu.locks = map[string][]*vipkvpb.Lock{}
 	for range n {
 		c.addrs = append(c.addrs, porttest.Reserve(c.tb))
 	}
+	var err error
+	c.services, err = inmemory.Start(inmemory.Config{Authority: credential.Fingerprint(c.mu.signer.root), Nodes: c.nodes,
+		Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError}))})
+	if err != nil {
+		c.tb.Fatal(err)
+	}
+	c.tb.Cleanup(c.close)
 	for i := range n {
 		c.StartNode(i)
 	}
-	c.tb.Cleanup(func() {
-		for i := range n {
-			c.StopNode(i)
-		}
-	})
 	return c
+}
+
+func (c *Cluster) close() {
+	for i := range c.addrs {
+		c.StopNode(i)
+	}
+	c.mu.Lock()
+	c.mu.closed = true
+	c.mu.Unlock()
+	c.executing.Wait()
+	c.services.Close()
+}
+
+// errStopped is the answer to a call that a Fault has held until after the end of the test.
+var errStopped = errors.New("the cluster has stopped")
+
+// enter adds a call to c.executing, unless the cluster has stopped.
+func (c *Cluster) enter() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if !c.mu.closed {
+		c.executing.Add(1)
+	}
+	return !c.mu.closed
+}
+
+func (c *Cluster) nodes() (nodes []inmemory.Node) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for i, addr := range c.addrs {
+		nodes = append(nodes, inmemory.Node{Address: addr, Up: c.mu.servers[i] != nil, Leads: i == c.mu.leader})
+	}
+	return nodes
 }
 
 // Endpoints returns the nodes' addresses. A node keeps its address when it is stopped and started.
@@ -133,15 +171,10 @@ func (c *Cluster) StartNode(i int) {
 		c.tb.Fatal(err)
 	}
 	s := grpc.NewServer(grpc.Creds(c.transport()), grpc.UnaryInterceptor(c.interceptor(i)),
-		grpc.MaxRecvMsgSize(32<<20))
-	n, methods := &node{c}, new(pipe.Methods)
-	for _, r := range []grpc.ServiceRegistrar{s, methods} {
-		vipkvpb.RegisterKVServer(r, &kvServer{node: n})
-		vipkvpb.RegisterStreamsServer(r, &streamsServer{node: n})
-		vipkvpb.RegisterConversationsServer(r, &conversationsServer{node: n})
-		vipkvpb.RegisterWatchServer(r, &watchServer{node: n, intercept: c.interceptor(i)})
-		vipkvpb.RegisterAdminServer(r, &adminServer{node: n})
-	}
+		grpc.StreamInterceptor(c.streamInterceptor(i)), grpc.MaxRecvMsgSize(32<<20))
+	methods := new(pipe.Methods)
+	c.services.Register(s)
+	c.services.Register(methods)
 	pipes := pipe.NewServer(methods.Handler(c.interceptor(i)))
 	if !c.unary {
 		vipkvpb.RegisterPipeServer(s, pipes)
@@ -161,11 +194,10 @@ func (c *Cluster) Lead(i int, forward bool) {
 }
 
 // SetAhead sets how far the cluster's clock is ahead of the machine's. A negative d sets it behind.
-func (c *Cluster) SetAhead(d time.Duration) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.mu.store.ahead = d
-}
+//
+// Keys, tokens and request ids expire by this clock. Versions never decrease: if the clock moves back after the first
+// call, time stands still for keys and request ids until the clock has caught up.
+func (c *Cluster) SetAhead(d time.Duration) { c.services.SetAhead(d) }
 
 // Before sets the Fault that runs before each call is executed. A nil f removes the Fault.
 func (c *Cluster) Before(f Fault) {
@@ -201,104 +233,9 @@ func (c *Cluster) Calls(method string) []Call {
 
 // Tenant makes a tenant and returns its credential.
 func (c *Cluster) Tenant(name string) string {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	_, credential, err := c.mu.store.createTenant(name)
+	text, err := c.services.CreateTenant(context.Background(), name)
 	if err != nil {
 		c.tb.Fatal(err)
 	}
-	return credential
-}
-
-// interceptor returns the interceptor of node i. It records each call, runs the Faults, and answers NotLeader if node i
-// is not the leader and forwarding is off (see Lead).
-func (c *Cluster) interceptor(i int) grpc.UnaryServerInterceptor {
-	return func(ctx context.Context, req any, info *grpc.UnaryServerInfo, h grpc.UnaryHandler) (any, error) {
-		call := Call{Node: i, Method: info.FullMethod[strings.LastIndexByte(info.FullMethod, '/')+1:], Request: req}
-		if outerMethod, _ := grpc.Method(ctx); strings.HasPrefix(outerMethod, "/vipkv.v1.Pipe/") {
-			call.Piped = true
-		}
-		if r, ok := req.(interface{ GetRequestId() *vipkvpb.RequestId }); ok {
-			call.RequestID = string(r.GetRequestId().GetId())
-		}
-		c.mu.Lock()
-		c.mu.calls = append(c.mu.calls, call)
-		before, after := c.mu.before, c.mu.after
-		refuse := !c.mu.forward && i != c.mu.leader && call.Method != "Locate" &&
-			!strings.Contains(info.FullMethod, "Admin")
-		leaderAddr := c.addrs[c.mu.leader]
-		c.mu.Unlock()
-		if before != nil {
-			if err := before(ctx, call); err != nil {
-				return nil, rpcerr.Encode(err)
-			}
-		}
-		if refuse {
-			return nil, rpcerr.Encode(&rpcerr.NotLeaderError{
-				NotLeader: &vipkvpb.NotLeader{RangeId: rangeID, LeaderEndpoint: leaderAddr}})
-		}
-		ctx, err := c.checkToken(ctx, info.FullMethod, req)
-		if err != nil {
-			return nil, rpcerr.Encode(err)
-		}
-		res, err := h(ctx, req)
-		if after != nil {
-			if err := after(ctx, call); err != nil {
-				return nil, rpcerr.Encode(err)
-			}
-		}
-		return res, rpcerr.Encode(err)
-	}
-}
-
-// node is embedded in each gRPC service, and gives it access to the cluster.
-type node struct{ c *Cluster }
-
-// withCaller authenticates the caller and calls f with Cluster.mu held. t is the caller's tenant, or nil for the
-// administrator.
-func (n *node) withCaller(ctx context.Context, f func(s *store, t *tenant) error) error {
-	credential, ok := credentialOf(ctx)
-	if !ok {
-		return status.Error(codes.Unauthenticated, "no credential")
-	}
-	n.c.mu.Lock()
-	defer n.c.mu.Unlock()
-	s := &n.c.mu.store
-	if t := holderOf(ctx).tenant; t != nil {
-		return f(s, t)
-	}
-	if credential == credentialText(0, s.root) {
-		return f(s, nil)
-	}
-	for _, t := range s.tenants {
-		if slices.ContainsFunc(t.credentials, func(c issuedCredential) bool { return c.text == credential }) {
-			return f(s, t)
-		}
-	}
-	return status.Error(codes.Unauthenticated, "unknown credential")
-}
-
-func credentialOf(ctx context.Context) (text string, ok bool) {
-	md, _ := metadata.FromIncomingContext(ctx)
-	return strings.CutPrefix(strings.Join(md.Get("authorization"), ","), "Bearer ")
-}
-
-// asTenant is like withCaller, but accepts only a tenant's credential.
-func (n *node) asTenant(ctx context.Context, f func(s *store, t *tenant) error) error {
-	return n.withCaller(ctx, func(s *store, t *tenant) error {
-		if t == nil {
-			return status.Error(codes.PermissionDenied, "the admin credential cannot access tenants' data")
-		}
-		return f(s, t)
-	})
-}
-
-// asAdmin is like withCaller, but accepts only the admin credential.
-func (n *node) asAdmin(ctx context.Context, f func(s *store) error) error {
-	return n.withCaller(ctx, func(s *store, t *tenant) error {
-		if t != nil {
-			return status.Error(codes.PermissionDenied, "not the admin credential")
-		}
-		return f(s)
-	})
+	return text
 }

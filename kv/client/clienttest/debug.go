@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 
+	"google.golang.org/protobuf/proto"
+
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -12,36 +14,49 @@ import (
 func (c *Cluster) ShowLocks(tenant string, locks ...*vipkvpb.Lock) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.mu.store.tenants[tenant].locks = locks
+	c.mu.locks[tenant] = locks
 }
 
-// Versions returns at most one version: this cluster keeps no old ones.
-func (n *kvServer) Versions(ctx context.Context, r *vipkvpb.VersionsRequest) (*vipkvpb.VersionsResponse, error) {
-	res := &vipkvpb.VersionsResponse{}
-	return res, n.asTenant(ctx, func(_ *store, t *tenant) error {
-		v := &vipkvpb.StoredVersion{Version: t.deleted[string(r.Key)], Deleted: true}
-		if item := t.keys[string(r.Key)]; item != nil {
-			v = &vipkvpb.StoredVersion{Version: item.Version, Bytes: uint32(len(item.Value))}
-		}
-		if v.Version != 0 && (r.Before == 0 || v.Version < r.Before) {
-			res.Versions = append(res.Versions, v)
-		}
-		for _, lock := range t.locks {
-			if !lock.On.Stream && bytes.Equal(lock.On.Name, r.Key) {
-				res.Lock = lock
-			}
-		}
-		return nil
-	})
+// shownLocks returns what ShowLocks has set for the caller's tenant.
+func (c *Cluster) shownLocks(ctx context.Context) []*vipkvpb.Lock {
+	access, err := c.services.Call(ctx, vipkvpb.Account_GetOwnAccess_FullMethodName, &vipkvpb.GetOwnAccessRequest{})
+	if err != nil {
+		return nil // the caller is no tenant, so its own call is refused too
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.mu.locks[access.(*vipkvpb.Access).Tenant]
 }
 
-// Locks returns one lock on each page. The length of the resume token is the number of locks returned so far.
-func (n *kvServer) Locks(ctx context.Context, r *vipkvpb.LocksRequest) (*vipkvpb.LocksResponse, error) {
+// versions adds the key's shown lock to the answer of Versions.
+func (c *Cluster) versions(ctx context.Context, r *vipkvpb.VersionsRequest) (proto.Message, error) {
+	res, err := c.services.Call(ctx, vipkvpb.KV_Versions_FullMethodName, r)
+	if err != nil {
+		return nil, err
+	}
+	for _, lock := range c.shownLocks(ctx) {
+		if !lock.On.Stream && bytes.Equal(lock.On.Name, r.Key) {
+			res.(*vipkvpb.VersionsResponse).Lock = lock
+		}
+	}
+	return res, nil
+}
+
+// locks answers Locks. Shown locks replace the real ones, one on each page. The length of the resume token is then the
+// number of locks returned so far.
+func (c *Cluster) locks(ctx context.Context, r *vipkvpb.LocksRequest) (proto.Message, error) {
+	shown := c.shownLocks(ctx)
+	if len(shown) == 0 {
+		return c.services.Call(ctx, vipkvpb.KV_Locks_FullMethodName, r)
+	}
+	first := proto.CloneOf(r)
+	first.ResumeToken = nil
+	if _, err := c.services.Call(ctx, vipkvpb.KV_Locks_FullMethodName, first); err != nil { // checks the caller's role
+		return nil, err
+	}
 	res := &vipkvpb.LocksResponse{}
-	return res, n.asTenant(ctx, func(_ *store, t *tenant) error {
-		if i := len(r.ResumeToken); i < len(t.locks) {
-			res.Locks, res.ResumeToken = t.locks[i:i+1], make([]byte, i+1)
-		}
-		return nil
-	})
+	if i := len(r.ResumeToken); i < len(shown) {
+		res.Locks, res.ResumeToken = shown[i:i+1], make([]byte, i+1)
+	}
+	return res, nil
 }

@@ -1,8 +1,12 @@
-// Package clienttest provides an in-memory cluster for tests of code that uses kv/client. Its nodes are real gRPC
-// servers on loopback that implement the API documented in proto/vipkv/v1: keys, transactions, streams, conversations,
-// watches, consumers, and tokens with their roles. Tests can inject faults and inspect all calls.
+// Package clienttest provides an in-memory cluster for tests of code that uses kv/client. Its nodes are gRPC servers on
+// loopback. Behind them runs the code of a real node, so keys, transactions, streams, conversations, watches, consumers,
+// roles and tokens have the same results and limits as in production. Tests can inject faults, inspect all calls, and move
+// the clock.
 //
-// It keeps no data on disk and replicates nothing. Reads in the past see the present, nothing expires, and tenants are
-// served even after they are suspended or deleted. It checks few limits on sizes. Watches never meet a gap, unless a
-// Fault returns one. The test in chaos/suite/conformance compares its answers with those of a real node.
+// The cluster has one range, keeps nothing on disk, and replicates nothing. It differs from a real one in these ways:
+//   - A revocation or a changed role applies to the next call.
+//   - Nothing is removed in the background: neither old versions, nor records past their retention, nor deleted tenants.
+//   - Calls for quotas, placement, backups, encryption keys and monitoring answer Unimplemented.
+//
+// The tests in chaos/suite/conformance compare its answers with those of a real node.
 package clienttest

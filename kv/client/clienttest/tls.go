@@ -7,7 +7,6 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
-	"fmt"
 	"math/big"
 	"net"
 	"testing"
@@ -15,8 +14,6 @@ import (
 
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
-
-	"github.com/vipkv/vipkv/proto/credential"
 )
 
 // signer is the cluster's certificate authority. For simplicity, the authority and all servers share one key.
@@ -112,14 +109,4 @@ func (c *Cluster) transport() credentials.TransportCredentials {
 		return nil
 	}
 	return credentials.NewTLS(&tls.Config{GetCertificate: leaf, VerifyConnection: resumed})
-}
-
-// keyID returns the id of the credential with number n.
-func keyID(n int) string { return fmt.Sprintf("%0*d", credential.KeyIDLength, n) }
-
-// credentialText returns the text of the credential with number n. Number 0 is the admin credential.
-func credentialText(n int, root *x509.Certificate) string {
-	return credential.Parts{KeyID: keyID(n),
-		Secret:    fmt.Sprintf("%0*d", credential.SecretLength, n),
-		Authority: credential.Fingerprint(root)}.Text()
 }
