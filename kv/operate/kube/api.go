@@ -121,6 +121,9 @@ type object struct {
 	Data     map[string][]byte `json:"data,omitempty"`
 	Spec     struct {
 		Replicas int `json:"replicas"`
+		Selector struct {
+			MatchLabels map[string]string `json:"matchLabels"`
+		} `json:"selector"`
 	} `json:"spec,omitzero"`
 	Status struct {
 		Conditions []condition `json:"conditions"`

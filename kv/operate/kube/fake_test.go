@@ -82,6 +82,9 @@ func (w *world) add(path string) *object {
 	_, name, _ := strings.Cut(path, "/")
 	w.objects[path] = &object{Metadata: metadata{Name: name, ResourceVersion: "1",
 		Labels: map[string]string{"app.kubernetes.io/name": "vipkv", "app.kubernetes.io/instance": "kv"}}, Data: map[string][]byte{}}
+	if strings.HasPrefix(path, "statefulsets/") {
+		w.objects[path].Spec.Selector.MatchLabels = maps.Clone(w.objects[path].Metadata.Labels)
+	}
 	return w.objects[path]
 }
 

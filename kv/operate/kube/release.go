@@ -95,7 +95,7 @@ func (r *Release) podOf(n *vipkvpb.Node) string {
 	return pod
 }
 
-// list returns the release's pods or statefulsets. The pods of jobs have other labels.
+// list returns the objects of a kind that have the release's labels. The pods of jobs have other labels.
 func (r *Release) list(ctx context.Context, kind string) ([]object, error) {
 	var list struct{ Items []object }
 	selector := url.QueryEscape(nameLabel + "=vipkv," + instanceLabel + "=" + r.Name)
@@ -111,17 +111,22 @@ func (r *Release) claims(ctx context.Context, wanted Size) ([]object, error) {
 	return slices.DeleteFunc(list.Items, func(claim object) bool {
 		pod, named := strings.CutPrefix(claim.Metadata.Name, claimPrefix)
 		set, _ := splitPod(pod)
-		labels := claim.Metadata.Labels
-		return (!named || wanted[set] == 0) && (labels[nameLabel] != "vipkv" || labels[instanceLabel] != r.Name)
+		return (!named || wanted[set] == 0) && !r.owns(claim.Metadata.Labels)
 	}), err
 }
 
-// size returns the size that the StatefulSets ask for now.
+func (r *Release) owns(labels map[string]string) bool {
+	return labels[nameLabel] == "vipkv" && labels[instanceLabel] == r.Name
+}
+
+// size returns the size that the StatefulSets ask for now. It finds them by their selectors, which cannot change. Their
+// own labels can: Argo CD may put its application's name there.
 func (r *Release) size(ctx context.Context) (Size, error) {
-	sets, err := r.list(ctx, "statefulsets")
+	var sets struct{ Items []object }
+	err := r.API.call(ctx, http.MethodGet, "statefulsets", nil, &sets)
 	size := Size{}
-	for _, set := range sets {
-		if !set.deleting() {
+	for _, set := range sets.Items {
+		if r.owns(set.Spec.Selector.MatchLabels) && !set.deleting() {
 			size[set.Metadata.Name] = set.Spec.Replicas
 		}
 	}

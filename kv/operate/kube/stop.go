@@ -10,13 +10,15 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/kv/operate/stopcheck"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 // heartbeatPatience is how long one attempt of AwaitStop waits for the heartbeats of the other nodes.
 const heartbeatPatience = 10 * time.Second
 
 // AwaitStop returns when the node of a pod that is being deleted can stop without the loss of a quorum. Pods that are
-// deleted together take turns. If the StatefulSet was scaled down past the pod, its node is decommissioned first.
+// deleted together take turns, but an unready pod passes those that cannot stop, because they may be waiting for its
+// repair. If the StatefulSet was scaled down past the pod, its node is decommissioned first.
 //
 // It returns at once if there is no quorum to keep: the release is uninstalled or scaled to zero, or no pod is ready. It
 // also does so if the kubelet only restarts the container. It fails with ErrTimeout.
@@ -57,8 +59,14 @@ func (r *Release) AwaitStop(ctx context.Context, pod string, node uint64) error 
 		if err != nil {
 			return err
 		}
-		if other := ahead(slices.Concat(pods, after), pods[self]); other != "" {
-			return fmt.Errorf("pod %s stops first", other)
+		queue := ahead(slices.Concat(after, pods), pods[self])
+		if len(queue) > 0 && !pods[self].ready() {
+			if queue, err = r.ableToStop(ctx, cluster, queue); err != nil {
+				return err
+			}
+		}
+		if len(queue) > 0 {
+			return fmt.Errorf("pod %s stops first", queue[0].Metadata.Name)
 		}
 		if answer.Needed > 0 {
 			return fmt.Errorf("%d ranges need node %d for their quorum", answer.Needed, node)
@@ -67,15 +75,28 @@ func (r *Release) AwaitStop(ctx context.Context, pod string, node uint64) error 
 	})
 }
 
-// ahead returns a pod whose turn to stop comes before that of self, or "". A pod that has outlived its grace period, as on
-// a dead machine, does not count.
-func ahead(pods []object, self object) string {
-	for _, p := range pods {
-		end := p.Metadata.DeletionTimestamp
-		if p.Metadata.Name != self.Metadata.Name && end.After(time.Now()) &&
-			cmp.Or(end.Compare(self.Metadata.DeletionTimestamp), cmp.Compare(p.Metadata.Name, self.Metadata.Name)) < 0 {
-			return p.Metadata.Name
+// ahead returns the pods whose turn to stop comes before that of self, in order. A pod that has outlived its grace
+// period, as on a dead machine, does not count.
+func ahead(pods []object, self object) []object {
+	turn := func(a, b object) int {
+		return cmp.Or(a.Metadata.DeletionTimestamp.Compare(b.Metadata.DeletionTimestamp), cmp.Compare(a.Metadata.Name, b.Metadata.Name))
+	}
+	pods = slices.DeleteFunc(pods, func(p object) bool {
+		return p.Metadata.Name == self.Metadata.Name || !p.Metadata.DeletionTimestamp.After(time.Now()) || turn(p, self) > 0
+	})
+	slices.SortStableFunc(pods, turn)
+	return pods
+}
+
+// ableToStop returns the pods of a queue that may stop at any moment: the first and the unready ones, unless the cluster
+// still needs their nodes. An unready pod may yet be a voter on which their check has counted, so it waits for them.
+func (r *Release) ableToStop(ctx context.Context, cluster Cluster, queue []object) ([]object, error) {
+	nodes, err := cluster.ListNodes(ctx)
+	needed, first := map[string]bool{}, queue[0].Metadata.Name
+	for _, n := range nodes { // a pod that has lost its volume also has a former node, which is not live
+		if n.State == vipkvpb.NodeState_NODE_STATE_LIVE && (n.Needed > 0 || n.Decommissioning) {
+			needed[r.podOf(n)] = true
 		}
 	}
-	return ""
+	return slices.DeleteFunc(queue, func(p object) bool { return needed[p.Metadata.Name] || p.ready() && p.Metadata.Name != first }), err
 }
