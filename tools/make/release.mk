@@ -10,6 +10,9 @@ openapi: ## generate docs/openapi.json from proto/vipkv/v1/*.proto (needs protoc
 reference: ## generate the manual's pages of commands, RPCs and metrics (needs protoc)
 	./tools/reference.sh
 
+chart-alerts: ## copy the alert rules into the Helm chart, whose folder must be complete
+	cp deploy/prometheus/alerts.yml deploy/helm/vipkv/files/alerts.yml
+
 reference-check: ## check that those pages match the code
 	./tools/reference.sh --check
 
@@ -31,4 +34,4 @@ sample: ## save a small cluster in this build's format, which make test opens fr
 govulncheck: ## look for known vulnerabilities in dependencies (needs vuln.go.dev)
 	go run golang.org/x/vuln/cmd/govulncheck@latest ./...
 
-.PHONY: image openapi reference reference-check upgrade upgrade-oldest migration api-check sample govulncheck
+.PHONY: chart-alerts image openapi reference reference-check upgrade upgrade-oldest migration api-check sample govulncheck

@@ -115,3 +115,35 @@ func TestRenderRefusesBadValues(t *testing.T) {
 		}
 	}
 }
+
+func TestRenderBackupIdentity(t *testing.T) {
+	objects := render(t, "-f", "testdata/everything.yaml", "--set=backup.serviceAccountName=writer,backup.prune.serviceAccountName=deleter",
+		"--set=backup.podAnnotations.team=db,backup.volumeClaim=share,backup.prune.args={--dry-run}",
+		`--set-json=backup.extraVolumes=[{"name":"ca","configMap":{"name":"own-ca"}}],backup.extraVolumeMounts=[{"name":"ca","mountPath":"/ca"}]`)
+	for name, own := range map[string][]string{
+		"CronJob/vipkv-backup":       {"serviceAccountName: writer"},
+		"CronJob/vipkv-backup-prune": {"serviceAccountName: deleter", "--dry-run"},
+	} {
+		for _, want := range append(own, "team: db", "name: own-ca", "mountPath: /ca", "claimName: share", "mountPath: /backups") {
+			if !strings.Contains(objects[name], want) {
+				t.Errorf("%s lacks %q:\n%s", name, want, objects[name])
+			}
+		}
+	}
+}
+
+// A copy of the chart's folder works as a dependency, and takes no name from its parent.
+func TestRenderAsDependency(t *testing.T) {
+	parent := t.TempDir()
+	must(t, os.CopyFS(parent+"/charts/vipkv", os.DirFS(chart)))
+	must(t, os.WriteFile(parent+"/Chart.yaml", []byte(`{apiVersion: v2, name: parent, version: 1.0.0,
+  dependencies: [{name: vipkv, version: ">=0.0.0-0", condition: vipkv.enabled}]}`), 0o600))
+	text := run(t, nil, "helm", "template", "outer", parent, "--set=vipkv.enabled=true,vipkv.fullnameOverride=store",
+		"--set=vipkv.prometheus.rules=true,vipkv.backup.enabled=true,vipkv.backup.destination=s3://b/p,vipkv.pools.vip.replicas=3")
+	if strings.Contains(text, "outer") || !strings.Contains(text, "--pods=store=3,store-vip=3") || !strings.Contains(text, "alert: ") {
+		t.Errorf("want the name store everywhere, and the alerts:\n%s", text)
+	}
+	if text := run(t, nil, "helm", "template", "outer", parent, "--set=vipkv.enabled=false"); strings.Contains(text, "kind:") {
+		t.Errorf("a disabled dependency renders:\n%s", text)
+	}
+}

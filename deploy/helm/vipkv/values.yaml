@@ -1,5 +1,9 @@
 # The values of the chart. docs/deploy/kubernetes.md explains them, and values.schema.json refuses unknown ones.
 
+# The name of the Service, and RELEASE in all other names. Empty: the release's name. Set it before the install, because
+# another name is another cluster.
+fullnameOverride: ""
+
 image:
   # `make image` builds the image. Push it to your registry.
   repository: vipkv
@@ -69,12 +73,20 @@ backup:
   resources:
     requests: {cpu: 250m, memory: 512Mi}
     limits: {memory: 512Mi}
+  # These four also apply to prune: an existing service account, as for a web identity, and volumes, as for a private CA.
+  serviceAccountName: ""
+  podAnnotations: {}
+  extraVolumes: []
+  extraVolumeMounts: []
   prune:
     # How long to keep backups, such as 30d. Empty: nothing is deleted.
     keep: ""
     schedule: "2 3 * * *"
     # A Secret with S3 credentials that may delete. Empty: that of the backup.
     secret: ""
+    # A service account that may delete. Empty: that of the backup.
+    serviceAccountName: ""
+    args: []
 
 prometheus:
   # A ServiceMonitor and a PrometheusRule, for the Prometheus Operator.

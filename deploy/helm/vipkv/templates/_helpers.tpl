@@ -1,7 +1,12 @@
+{{/* The name of the clients' Service, and the start of all other names. */}}
+{{- define "vipkv.name" -}}
+{{ .Values.fullnameOverride | default .Release.Name }}
+{{- end }}
+
 {{/* The labels of the nodes' pods and volume claims. `vipkv kubernetes` finds them by these. */}}
 {{- define "vipkv.selector" -}}
 app.kubernetes.io/name: vipkv
-app.kubernetes.io/instance: {{ .Release.Name }}
+app.kubernetes.io/instance: {{ include "vipkv.name" $ }}
 {{- end }}
 
 {{- define "vipkv.labels" -}}
@@ -11,27 +16,27 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- end }}
 
 {{- define "vipkv.keyfileSecret" -}}
-{{ .Values.secrets.keyfile | default (print .Release.Name "-keyfile") }}
+{{ .Values.secrets.keyfile | default (print (include "vipkv.name" $) "-keyfile") }}
 {{- end }}
 
 {{- define "vipkv.adminSecret" -}}
-{{ .Values.secrets.admin | default (print .Release.Name "-admin") }}
+{{ .Values.secrets.admin | default (print (include "vipkv.name" $) "-admin") }}
 {{- end }}
 
 {{/* The domain of the pods' names. */}}
 {{- define "vipkv.domain" -}}
-{{ .Release.Name }}-nodes.{{ .Release.Namespace }}.svc
+{{ include "vipkv.name" $ }}-nodes.{{ .Release.Namespace }}.svc
 {{- end }}
 
 {{/* The clients' Service, and for when no pod is ready, the first three pods. It must not depend on replicas, or scaling would restart all pods. */}}
 {{- define "vipkv.endpoints" -}}
-{{ .Release.Name }}.{{ .Release.Namespace }}.svc:7400
-{{- range until 3 }},{{ $.Release.Name }}-{{ . }}.{{ include "vipkv.domain" $ }}:7400{{ end }}
+{{ include "vipkv.name" $ }}.{{ .Release.Namespace }}.svc:7400
+{{- range until 3 }},{{ include "vipkv.name" $ }}-{{ . }}.{{ include "vipkv.domain" $ }}:7400{{ end }}
 {{- end }}
 
 {{/* The flags of each `vipkv kubernetes` command, as items of a list. */}}
 {{- define "vipkv.releaseFlags" -}}
-- --release={{ .Release.Name }}
+- --release={{ include "vipkv.name" $ }}
 - --admin-secret={{ include "vipkv.adminSecret" . }}
 {{- end }}
 

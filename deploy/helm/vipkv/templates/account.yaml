@@ -3,4 +3,4 @@
 - {apiGroups: [""], resources: [pods], verbs: [list]}
 - {apiGroups: [apps], resources: [statefulsets], verbs: [list]}
 {{- end }}
-{{ include "vipkv.account" (dict "root" . "name" .Release.Name "annotations" dict "rules" (include "vipkv.nodeRules" .)) }}
+{{ include "vipkv.account" (dict "root" . "name" (include "vipkv.name" $) "annotations" dict "rules" (include "vipkv.nodeRules" .)) }}

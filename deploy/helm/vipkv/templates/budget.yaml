@@ -2,7 +2,7 @@
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "vipkv.name" $ }}
   namespace: {{ .Release.Namespace | quote }}
   labels: {{ include "vipkv.labels" . | nindent 4 }}
 spec:

@@ -8,7 +8,7 @@
 {{- end }}
 
 {{- /* The hooks' account exists only while they run. */}}
-{{- $account := print .Release.Name "-hooks" }}
+{{- $account := print (include "vipkv.name" $) "-hooks" }}
 {{- $hooks := dict "prepare" "pre-install,pre-upgrade,pre-rollback" "finish" "post-upgrade,post-rollback" }}
 {{- $policy := "before-hook-creation,hook-succeeded" }}
 {{- $annotations := dict "helm.sh/hook" (print $hooks.prepare "," $hooks.finish) "helm.sh/hook-weight" "-1" "helm.sh/hook-delete-policy" $policy }}
@@ -19,7 +19,7 @@
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ $.Release.Name }}-{{ $command }}
+  name: {{ include "vipkv.name" $ }}-{{ $command }}
   namespace: {{ $.Release.Namespace | quote }}
   labels: {{ include "vipkv.labels" $ | nindent 4 }}
   annotations:
@@ -30,7 +30,7 @@ spec:
   backoffLimit: 0
   template:
     metadata:
-      labels: {app.kubernetes.io/name: vipkv-{{ $command }}, app.kubernetes.io/instance: {{ $.Release.Name }}}
+      labels: {app.kubernetes.io/name: vipkv-{{ $command }}, app.kubernetes.io/instance: {{ include "vipkv.name" $ }}}
     spec:
       {{- include "vipkv.pod" $ | nindent 6 }}
       restartPolicy: Never
@@ -46,8 +46,8 @@ spec:
             {{- include "vipkv.releaseFlags" $ | nindent 12 }}
             - --endpoints={{ include "vipkv.endpoints" $ }}
             - --wait={{ $.Values.hookWait }}
-            - --pods={{ $.Release.Name }}={{ $.Values.replicas }}
-              {{- range $name, $pool := $.Values.pools }},{{ $.Release.Name }}-{{ $name }}={{ $pool.replicas }}{{ end }}
+            - --pods={{ include "vipkv.name" $ }}={{ $.Values.replicas }}
+              {{- range $name, $pool := $.Values.pools }},{{ include "vipkv.name" $ }}-{{ $name }}={{ $pool.replicas }}{{ end }}
             {{- if and (eq $command "prepare") $.Values.secrets.keyfile }}
             - --keyfile-secret={{ $.Values.secrets.keyfile }}
             {{- end }}

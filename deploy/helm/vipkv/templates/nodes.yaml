@@ -1,11 +1,11 @@
-{{- $release := .Release.Name }}
+{{- $release := include "vipkv.name" $ }}
 {{- $namespace := .Release.Namespace }}
 {{- $v := .Values }}
 {{- if not (regexMatch "^[a-z][a-z0-9-]{0,38}$" $release) }}
-{{- fail "the release's name must begin with a letter, and have at most 39 letters, digits and hyphens" }}
+{{- fail "the release's name, or fullnameOverride, must begin with a letter, and have at most 39 letters, digits and hyphens" }}
 {{- end }}
 {{- if has $release (list "y" "n" "yes" "no" "on" "off" "true" "false" "null") }}
-{{- fail "the release's name must not be a word of YAML, such as on or no" }}
+{{- fail "the release's name, or fullnameOverride, must not be a word of YAML, such as on or no" }}
 {{- end }}
 
 {{- /* The pods outside all pools are the pool without a name. */}}

@@ -5,7 +5,7 @@
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "vipkv.name" $ }}
   namespace: {{ .Release.Namespace | quote }}
   labels: {{ toYaml $labels | nindent 4 }}
 spec:
@@ -26,7 +26,7 @@ spec:
 apiVersion: monitoring.coreos.com/v1
 kind: PrometheusRule
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "vipkv.name" $ }}
   namespace: {{ .Release.Namespace | quote }}
   labels: {{ toYaml $labels | nindent 4 }}
 spec:

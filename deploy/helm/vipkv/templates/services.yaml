@@ -1,7 +1,7 @@
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}-nodes
+  name: {{ include "vipkv.name" $ }}-nodes
   namespace: {{ .Release.Namespace | quote }}
   labels:
     {{- include "vipkv.labels" . | nindent 4 }}
@@ -20,7 +20,7 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ include "vipkv.name" $ }}
   namespace: {{ .Release.Namespace | quote }}
   labels: {{ include "vipkv.labels" . | nindent 4 }}
   annotations: {{ toJson .Values.service.annotations }}

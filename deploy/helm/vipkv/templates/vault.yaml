@@ -2,7 +2,7 @@
 apiVersion: v1
 kind: ConfigMap
 metadata:
-  name: {{ $.Release.Name }}-key-services
+  name: {{ include "vipkv.name" $ }}-key-services
   namespace: {{ $.Release.Namespace | quote }}
   labels: {{ include "vipkv.labels" $ | nindent 4 }}
 data:
