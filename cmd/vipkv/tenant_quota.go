@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"math"
 
 	"github.com/spf13/cobra"
 
@@ -136,30 +135,6 @@ func newQuotaShow(a *app) *cobra.Command {
 	return c
 }
 
-func newTenantTop(a *app) *cobra.Command {
-	var limit uint32
-	c := &cobra.Command{
-		Use: "top", Short: "List the tenants that use the most request units now", Args: argsBetween(0, 0),
-		RunE: a.withClient(func(c *cobra.Command, cl *client.Client, _ []string) error {
-			top, err := cl.Admin().TopTenants(c.Context(), limit)
-			if err != nil {
-				return err
-			}
-			list := []object{}
-			rows := [][]string{{"TENANT", "UNITS/S", "OF QUOTA", "REQUESTS/S", "REFUSED/S", "STORED", "OF QUOTA", "WEIGHT"}}
-			for _, u := range top {
-				list = append(list, useJSON(u))
-				rows = append(rows, []string{u.Tenant, rateText(u.UnitsPerSecond), unitsPercent(u),
-					rateText(u.RequestsPerSecond), rateText(u.RefusalsPerSecond), storedText(u.StoredBytes),
-					storagePercent(u), u64(uint64(u.Quota.GetWeight()))})
-			}
-			return a.resultTable(object{"tenants": list}, rows)
-		}),
-	}
-	c.Flags().Uint32Var(&limit, "limit", 20, "number of tenants, at most 100")
-	return c
-}
-
 // quotaJSON describes the quota of a tenant, or of new tenants if name is empty.
 func quotaJSON(name string, q *vipkvpb.Quota) object {
 	o := object{"quota": object{
@@ -171,11 +146,11 @@ func quotaJSON(name string, q *vipkvpb.Quota) object {
 }
 
 func useJSON(u *vipkvpb.TenantUse) object {
-	round := func(rate float64) float64 { return math.Round(rate*100) / 100 }
 	o := quotaJSON(u.Tenant, u.Quota)
-	o["tenant_id"], o["stored_bytes"], o["units_per_second"] = u.TenantId, u.StoredBytes, round(u.UnitsPerSecond)
-	o["requests_per_second"], o["refusals_per_second"] = round(u.RequestsPerSecond), round(u.RefusalsPerSecond)
+	o["tenant_id"], o["stored_bytes"], o["units_per_second"] = u.TenantId, u.StoredBytes, roundRate(u.UnitsPerSecond)
+	o["requests_per_second"], o["refusals_per_second"] = roundRate(u.RequestsPerSecond), roundRate(u.RefusalsPerSecond)
 	o["backup_held_bytes"], o["consumer_held_bytes"] = u.BackupHeldBytes, u.ConsumerHeldBytes
+	o["users"] = topUsersJSON(u.Users)
 	return o
 }
 

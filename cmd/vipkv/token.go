@@ -69,7 +69,7 @@ func newTokenSign(a *app) *cobra.Command {
 	}
 	f := cmd.Flags()
 	f.StringVar(&role, "role", "", "the tenant's role that the token grants")
-	f.StringVarP(&user, "user", "u", "", "the user whose conversations the token reaches (the claim \"sub\")")
+	f.StringVarP(&user, "user", "u", "", "the only user for whom the token acts in conversations (the claim \"sub\")")
 	f.Var(input.DurationFlag(&valid), "expires", "time after which the token expires, at most 15m")
 	f.StringVar(&keyID, "key-id", "", "id of the token key (default: from FILE)")
 	f.StringVar(&authority, "authority", "", "fingerprint of the cluster's certificate authority (default: from FILE)")

@@ -53,7 +53,7 @@ func isInbox(start *vipkvpb.WatchStart) bool {
 
 // openInboxes returns the session of a subscriber whose Subscription is set.
 func (s *subscriber) openInboxes(service *online.Service) *online.Session {
-	return service.Open(s.principal.Tenant(), s.share.WatchBudget(), online.Reader{
+	return service.Open(s.principal.Tenant(), s.share.WatchBudget().OfTenant(), online.Reader{
 		Describe: s.describe, Wake: s.Wake,
 		Sees: func(name []byte) bool { return s.current().WatchesConversation(name) },
 		Bill: func(ctx context.Context, conversations int) error {

@@ -38,7 +38,8 @@ func (n *Node) openQuotas() {
 	q.census = census.New(census.Config{Led: n.ledRanges, Open: n.viewRange, SafePoints: n.safePoints,
 		Send: n.member.Router().Send, Logger: n.log})
 	q.limiter = quota.NewLimiter(quota.LimiterConfig{Node: self, Nodes: nodes, Records: n.registry, Census: q.census,
-		Report: n.member.ReportUse, ClusterVersion: n.member.Version, Logger: n.log, Registerer: n.metrics})
+		PseudonymKey: n.keyfile.Pepper(),
+		Report:       n.member.ReportUse, ClusterVersion: n.member.Version, Logger: n.log, Registerer: n.metrics})
 	q.backupHoldBytes.Store(n.cfg.BackupHoldBytes)
 	q.driver = quota.NewDriver(quota.DriverConfig{Term: n.member.SystemTerm, Nodes: nodes, Records: n.registry,
 		BackupHoldBytes: q.backupHoldBytes.Load, Yield: n.yieldHolds, NowMs: n.member.ClusterMs, Logger: n.log,

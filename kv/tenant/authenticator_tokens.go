@@ -121,6 +121,9 @@ func (a *Authenticator) tokenPrincipal(found *lookupResult, claims token.Claims)
 	if policy == nil {
 		policy = authz.MissingRole(claims.Role)
 	}
+	if claims.SubjectOnly {
+		return found.principal.Restrict(policy).OnlyFor(claims.Subject), nil
+	}
 	return found.principal.Restrict(policy).WithSubject(claims.Subject), nil
 }
 

@@ -44,6 +44,8 @@ type Act struct {
 	// Credential, Role and From identify the caller: the id of its credential, its role, and its network address. They
 	// are empty for what a node does by itself.
 	Credential, Role, From string
+	// User is the pseudonym of the user of the caller's token, if it has one.
+	User string
 	// Details are further facts by name. The receiver keeps the map.
 	Details map[string]string
 	// Of is the number of the Started record whose outcome this is, or 0.

@@ -21,7 +21,7 @@ func (p Principal) SameRights(o Principal) bool {
 
 // watchInbox checks the start of the watch; see Principal.WatchesConversation for its changes.
 func (c *checker) watchInbox(user string) {
-	if c.actFor(user); c.user == "" && (len(c.policy.permitted[read]) == 0 || len(c.policy.permitted[watch]) == 0) {
+	if c.actFor(user); !c.isMember() && (len(c.policy.permitted[read]) == 0 || len(c.policy.permitted[watch]) == 0) {
 		c.refuse("watch an inbox, which needs the actions watch and read%s", c.subjectHint())
 	}
 }

@@ -22,10 +22,16 @@ func (p Principal) WithSubject(subject string) Principal {
 	return p
 }
 
+// OnlyFor is WithSubject for a token that acts for no other user, whatever its role allows.
+func (p Principal) OnlyFor(user string) Principal {
+	p.subject, p.subjectOnly = user, true
+	return p
+}
+
 // User returns the only user for whom the principal may act in conversations: the subject of its token, if its role
-// allows the action member. It returns "" for a back end, which may name any user.
+// allows the action member or after OnlyFor. It returns "" for a back end, which may name any user.
 func (p Principal) User() string {
-	if p.policy == nil || !p.policy.hasMember {
+	if p.policy == nil || !p.policy.hasMember && !p.subjectOnly {
 		return ""
 	}
 	return p.subject
@@ -50,6 +56,9 @@ func (c *checker) conversationRequest(request any) {
 		for _, a := range []vipkvpb.Action{read, appendTo, amend} {
 			c.stream(a, r.Append.GetStream())
 		}
+		for _, record := range r.Append.GetRecords() {
+			c.actOnlyFor(record.GetSender())
+		}
 	case *vipkvpb.MembersRequest:
 		c.conversation(r.User, r.Stream, read)
 	case *vipkvpb.HistoryRequest:
@@ -65,13 +74,14 @@ func (c *checker) conversationRequest(request any) {
 			c.conversation(r.User, r.Stream, read)
 		}
 	case *vipkvpb.InboxRequest: // see Principal.SeesConversation
-		if c.actFor(r.User); c.user == "" && len(c.policy.permitted[read]) == 0 {
+		if c.actFor(r.User); !c.isMember() && len(c.policy.permitted[read]) == 0 {
 			c.refuse("read an inbox, because it may read no stream%s", c.subjectHint())
 		}
 	case *vipkvpb.EraseUserRequest:
 		for _, a := range []vipkvpb.Action{read, amend, remove} {
 			c.span(a, "streams", nil, nil)
 		}
+		c.actOnlyFor(r.User)
 	default:
 		c.refuse("make this call, which needs a credential without a role")
 	}
@@ -92,6 +102,16 @@ func (c *checker) actFor(user string) {
 		c.refuse("act for the user %s, because the token is for %s", quote([]byte(user)), quote([]byte(c.user)))
 	}
 }
+
+// actOnlyFor is actFor for the calls that the action member does not cover.
+func (c *checker) actOnlyFor(user string) {
+	if c.userOnly {
+		c.actFor(user)
+	}
+}
+
+// isMember reports whether the caller can use the action member.
+func (c *checker) isMember() bool { return c.user != "" && c.policy.hasMember }
 
 func (c *checker) asMember(a vipkvpb.Action, name []byte) bool {
 	return c.user != "" && c.policy.asMember[a].contains(name)

@@ -50,10 +50,11 @@ func ParseRole(s string) (Role, error) {
 
 // Principal is an authenticated caller. The zero value is not authenticated.
 type Principal struct {
-	tenant  proto.TenantID
-	role    Role
-	policy  *Policy // only with RoleTenant; nil: all rights within the tenant
-	subject string  // the claim "sub" of the caller's token
+	tenant      proto.TenantID
+	role        Role
+	policy      *Policy // only with RoleTenant; nil: all rights within the tenant
+	subject     string  // the claim "sub" of the caller's token
+	subjectOnly bool    // see OnlyFor
 
 	historyFrom uint64
 	swapped     bool

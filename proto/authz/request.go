@@ -15,7 +15,7 @@ func (r Rule) CheckRequest(p Principal, method string, request any) error {
 	if p.policy == nil || r.roles != RoleTenant {
 		return nil
 	}
-	c := checker{policy: p.policy, user: p.User()}
+	c := checker{policy: p.policy, user: p.User(), userOnly: p.subjectOnly}
 	c.request(request)
 	if c.refused == "" {
 		return nil
@@ -25,9 +25,10 @@ func (r Rule) CheckRequest(p Principal, method string, request any) error {
 
 // checker compares the accesses of one request with a policy.
 type checker struct {
-	policy  *Policy
-	user    string // see Principal.User
-	refused string // describes the first access that is not permitted
+	policy   *Policy
+	user     string // see Principal.User
+	userOnly bool   // see Principal.OnlyFor
+	refused  string // describes the first access that is not permitted
 }
 
 // request checks all accesses of a request. The accesses cannot be derived from a command's spans, because those are

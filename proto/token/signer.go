@@ -31,7 +31,7 @@ func (s Signer) Sign(role string, now time.Time, valid time.Duration) (string, e
 }
 
 // SignFor is Sign for a token whose claim "sub" names a user. If the role allows the action member, the token reaches the
-// conversations of that user.
+// conversations of that user. With any role, it acts for no other user.
 func (s Signer) SignFor(user, role string, now time.Time, valid time.Duration) (string, error) {
 	switch id, ok := credential.KeyIDOf(s.KeyID); {
 	case !ok || id != s.KeyID:
@@ -57,7 +57,7 @@ func (s Signer) SignFor(user, role string, now time.Time, valid time.Duration) (
 	claims := payload{Role: role, Authority: s.Authority,
 		IssuedAt: jwt.NewNumericDate(now), Expiry: jwt.NewNumericDate(now.Add(valid))}
 	if user != "" {
-		claims.Subject = user
+		claims.Subject, claims.SubjectOnly = subject(user), true
 	}
 	return jwt.Signed(signer).Claims(claims).Serialize()
 }

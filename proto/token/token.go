@@ -7,6 +7,8 @@
 //	role       a role of the tenant; required
 //	iat, exp   required, and at most 15 minutes apart
 //	nbf        optional
+//	sub        optional: a user, as a string or a number
+//	sub_only   optional: if true, the token acts only for that user in conversations, whatever its role
 //	authority  fingerprint of the cluster's certificate authority; only clients read it, to verify the nodes
 //
 // Other claims and headers are ignored. In particular, no key is taken from a token or fetched from a URL.
@@ -15,12 +17,14 @@
 package token
 
 import (
+	"bytes"
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/ed25519"
 	"crypto/elliptic"
 	"crypto/rsa"
 	"crypto/x509"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
@@ -44,12 +48,26 @@ const (
 
 // payload has the claims of a token.
 type payload struct {
-	Role      string           `json:"role"`
-	IssuedAt  *jwt.NumericDate `json:"iat"`
-	Expiry    *jwt.NumericDate `json:"exp"`
-	NotBefore *jwt.NumericDate `json:"nbf,omitempty"`
-	Authority string           `json:"authority,omitempty"`
-	Subject   any              `json:"sub,omitempty"` // a token may have any value here, but only a string names a user
+	Role        string           `json:"role"`
+	IssuedAt    *jwt.NumericDate `json:"iat"`
+	Expiry      *jwt.NumericDate `json:"exp"`
+	NotBefore   *jwt.NumericDate `json:"nbf,omitempty"`
+	Authority   string           `json:"authority,omitempty"`
+	Subject     subject          `json:"sub,omitempty"`
+	SubjectOnly any              `json:"sub_only,omitempty"`
+}
+
+// subject is the claim "sub". A token may have any value there, but only a string or a number names a user.
+type subject string
+
+// UnmarshalJSON keeps the digits of a number, which may have too many for a float64.
+func (s *subject) UnmarshalJSON(value []byte) error {
+	if len(value) > 0 && value[0] == '"' {
+		return json.Unmarshal(value, (*string)(s))
+	} else if bytes.IndexAny(value, "-0123456789") == 0 {
+		*s = subject(value)
+	}
+	return nil
 }
 
 // PublicKey verifies tokens.
@@ -143,7 +161,9 @@ func (u Unverified) Verify(key *PublicKey) (Claims, error) {
 		return Claims{}, errors.New(`the token needs the claims "role" (a role's name), "iat" and "exp" (in seconds)`)
 	}
 	c := Claims{Role: p.Role, From: p.IssuedAt.Time(), Expires: p.Expiry.Time()}
-	c.Subject, _ = p.Subject.(string)
+	if c.Subject, c.SubjectOnly = string(p.Subject), p.SubjectOnly == true; c.SubjectOnly && c.Subject == "" {
+		return Claims{}, errors.New(`the token's claim "sub_only" needs a user in "sub"`)
+	}
 	if c.Expires.Sub(c.From) > LifetimeMax {
 		return Claims{}, errors.New(`the token's "exp" is more than 15 minutes after its "iat"`)
 	}
@@ -158,6 +178,7 @@ type Claims struct {
 	Role          string
 	Subject       string // the user for the action member; may be empty
 	From, Expires time.Time
+	SubjectOnly   bool // the token acts for no other user, also if its role lacks the action member
 }
 
 // Check returns an error unless the token is valid at the given time.

@@ -18,9 +18,9 @@ const (
 
 // subject is what repeats have in common.
 type subject struct {
-	kind                                          act.Kind
-	name, outcome, tenant, credential, role, host string
-	tenantID                                      uint32
+	kind                                                act.Kind
+	name, outcome, tenant, credential, role, user, host string
+	tenantID                                            uint32
 }
 
 // caller returns the subject that sums up all denials of the same tenant, operator's role, or unknown host.
@@ -82,7 +82,7 @@ func (c *counter) add(a act.Act, now time.Time) bool {
 		return true
 	}
 	host, _, _ := net.SplitHostPort(a.From)
-	s := subject{a.Kind, a.Name, a.Outcome, a.Tenant, a.Credential, a.Role, host, uint32(a.TenantID)}
+	s := subject{a.Kind, a.Name, a.Outcome, a.Tenant, a.Credential, a.Role, a.User, host, uint32(a.TenantID)}
 	if c.tallies[s] == nil && s.kind == act.Denial && c.perCaller[s.caller()] >= perCallerMax {
 		s = s.caller()
 	}
@@ -117,7 +117,8 @@ func (c *counter) due(now time.Time, all bool) (sums []Record) {
 		}
 		if t.repeats > 0 && (all || s == subject{kind: s.kind, name: many} || c.allow(s, now)) {
 			sums = append(sums, Record{Time: now, Kind: s.kind, Act: s.name, Outcome: s.outcome, Tenant: s.tenant,
-				TenantID: s.tenantID, Credential: s.credential, Role: s.role, From: s.host, Repeats: t.repeats, Since: t.since})
+				TenantID: s.tenantID, Credential: s.credential, Role: s.role, From: s.host, Repeats: t.repeats, Since: t.since,
+				Details: withUser(nil, s.user)})
 			_, longest := windows(s.kind)
 			*t = tally{since: now, window: min(2*t.window, longest)}
 			continue

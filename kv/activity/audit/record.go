@@ -8,6 +8,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"time"
 
 	"github.com/vipkv/vipkv/proto/act"
@@ -122,5 +123,15 @@ func Lines(content []byte) [][]byte {
 
 func recordOf(a act.Act, now time.Time) Record {
 	return Record{Time: now, Kind: a.Kind, Act: a.Name, Outcome: a.Outcome, Of: a.Of, Tenant: a.Tenant,
-		TenantID: uint32(a.TenantID), Credential: a.Credential, Role: a.Role, From: a.From, Details: a.Details}
+		TenantID: uint32(a.TenantID), Credential: a.Credential, Role: a.Role, From: a.From, Details: withUser(a.Details, a.User)}
+}
+
+// withUser adds a user's pseudonym to the details of a record.
+func withUser(details map[string]string, user string) map[string]string {
+	if user == "" {
+		return details
+	}
+	all := map[string]string{"user": user}
+	maps.Copy(all, details)
+	return all
 }

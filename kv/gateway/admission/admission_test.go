@@ -71,7 +71,7 @@ func TestShares(t *testing.T) {
 			}
 		}
 		for n := range greedy {
-			held := p.held[party{tenant: proto.TenantID(n + 1)}][slots]
+			held := p.held[party{tenant: proto.TenantID(n + 1)}].amounts[slots]
 			if fair := int64(1000 / (greedy + 1)); held < fair-1 || held > fair+1 {
 				t.Errorf("of %d parties one holds %d of 1000", greedy, held)
 			}

@@ -107,7 +107,8 @@ func (s *Share) recordDenial(code codes.Code) {
 // describe returns an act with the call's method and caller.
 func (s *Share) describe(kind act.Kind) act.Act {
 	caller := cmp.Or(s.Principal, s.refused)
-	a := act.Act{Kind: kind, Name: detail(path.Base(s.call.Method)), TenantID: caller.Tenant()}
+	a := act.Act{Kind: kind, Name: detail(path.Base(s.call.Method)), TenantID: caller.Tenant(),
+		User: s.control.cfg.Quotas.Pseudonym(caller.Tenant(), caller.User())}
 	if role := caller.Role(); role != 0 {
 		a.Role = role.String()
 	}

@@ -30,6 +30,7 @@
 // Tenants, operators and anonymous callers have separate pools, so tenants cannot lock out an operator or a health
 // check. A party's quota is dynamic: a charge succeeds only if, after the charge, the pool has at least as much free as
 // the party holds. So one greedy tenant gets half of the pool, and two get a third each.
+// Within a tenant, the user who holds the most is refused first (users.go).
 // Shared pipes, on which each call has its own credential, have a fourth pool for their messages.
 //
 // Invariants:

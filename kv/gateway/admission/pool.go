@@ -12,6 +12,14 @@ type party struct {
 	address string
 	// readOnly marks viewers and backup jobs, so that they cannot use up the share of administrators.
 	readOnly bool
+	// user is the user of a tenant's token. The tenant pays, and users.go decides who is refused first.
+	user string
+}
+
+// whole returns the party without its user.
+func (p party) whole() party {
+	p.user = ""
+	return p
 }
 
 // resource is one of the kinds of resources that a pool divides.
@@ -62,7 +70,7 @@ type pool struct {
 	mu    sync.Mutex
 	total amounts            // the capacity of the pool
 	used  amounts            // the sum of held
-	held  map[party]*amounts // only parties that hold something
+	held  map[party]*holding // only parties that hold something
 	// predictions has, for each party, the predicted size in bytes of the answer to its next read. After each
 	// answer, the prediction becomes that answer's size or half of the old prediction, whichever is larger.
 	// Predictions up to predictionBytesMin are not stored.
@@ -75,28 +83,28 @@ const (
 )
 
 func newPool(total amounts) *pool {
-	return &pool{total: total, held: map[party]*amounts{}, predictions: map[party]int{}}
+	return &pool{total: total, held: map[party]*holding{}, predictions: map[party]int{}}
 }
 
 // predictedBytes returns the predicted size in bytes of the answer to the party's next read.
 func (p *pool) predictedBytes(by party) int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return max(p.predictions[by], predictionBytesMin)
+	return max(p.predictions[by.whole()], predictionBytesMin)
 }
 
 // observeAnswer updates the party's prediction after a read whose answer had n bytes.
 func (p *pool) observeAnswer(by party, n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if n = max(n, p.predictions[by]/2); n <= predictionBytesMin {
-		delete(p.predictions, by)
+	if n = max(n, p.predictions[by.whole()]/2); n <= predictionBytesMin {
+		delete(p.predictions, by.whole())
 		return
 	}
 	if len(p.predictions) >= predictionsMax {
 		clear(p.predictions)
 	}
-	p.predictions[by] = n
+	p.predictions[by.whole()] = n
 }
 
 // take charges n units to the party if its quota allows it, and reports whether it did. With n = 0, it reports
@@ -105,11 +113,12 @@ func (p *pool) take(by party, r resource, n int64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var held int64
-	if h := p.held[by]; h != nil {
-		held = h[r]
+	h := p.held[by.whole()]
+	if h != nil {
+		held = h.amounts[r]
 	}
 	heldAfter, freeAfter := held+n, p.total[r]-p.used[r]-n
-	if heldAfter > freeAfter || r == pipes && heldAfter > tenantPipesMax {
+	if heldAfter > freeAfter && heldAfter-h.credit(by.user, r, n) > freeAfter || r == pipes && heldAfter > tenantPipesMax {
 		return false
 	}
 	p.addLocked(by, r, n)
@@ -121,8 +130,8 @@ func (p *pool) room(by party, r resource) int64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var held int64
-	if h := p.held[by]; h != nil {
-		held = h[r]
+	if h := p.held[by.whole()]; h != nil {
+		held = h.amounts[r]
 	}
 	return max(0, (p.total[r]-p.used[r]-held)/2)
 }
@@ -141,15 +150,15 @@ func (p *pool) addLocked(by party, r resource, n int64) {
 	if n == 0 {
 		return
 	}
-	held := p.held[by]
+	held := p.held[by.whole()]
 	if held == nil {
-		held = new(amounts)
-		p.held[by] = held
+		held = new(holding)
+		p.held[by.whole()] = held
 	}
-	held[r] += n
+	held.add(by.user, r, n)
 	p.used[r] += n
-	if *held == (amounts{}) {
-		delete(p.held, by)
+	if held.amounts == (amounts{}) {
+		delete(p.held, by.whole())
 	}
 }
 

@@ -33,6 +33,7 @@ type Share struct {
 	slot          resource // the kind of slot: slots, pipes, firstLocks or furtherLocks
 	requestCharge int64    // bytes charged for the newest message received
 	holdsTurn     bool     // the call holds one of its party's turns (see takeTurn)
+	holdsUserTurn bool     // see takeTurn
 	holdsSoleTurn bool     // see takeSoleTurn
 
 	predicted    bool  // answerCharge is an estimate made by ExpectPredicted
@@ -80,7 +81,7 @@ func (s *Share) enter(ctx context.Context) error {
 	if err := s.Rule.Check(p, s.call.Method); err != nil {
 		return err
 	}
-	payer := owner{c.tenants, party{tenant: p.Tenant()}}
+	payer := owner{c.tenants, party{tenant: p.Tenant(), user: p.User()}}
 	if p.Role().IsOperator() {
 		payer = owner{c.operators, party{readOnly: p.Role() != authz.RoleAdmin}}
 	}
@@ -100,7 +101,7 @@ func (s *Share) enter(ctx context.Context) error {
 		return nil
 	}
 	if err = c.cfg.Active(ctx, p.Tenant()); err == nil && !s.Rule.OpensPipe {
-		s.bill, err = c.cfg.Quotas.Begin(ctx, p.Tenant(), s.call.Method)
+		s.bill, err = c.cfg.Quotas.Begin(ctx, p.Tenant(), p.User(), s.call.Method)
 	}
 	return err
 }

@@ -18,10 +18,17 @@ func (s *Share) takeTurn(ctx context.Context) error {
 	if s.holdsTurn || s.Rule.OpensPipe {
 		return nil
 	}
+	if s.party.user != "" { // a user's further requests wait apart, and so not in front of other users
+		if err := s.control.turns.Acquire(ctx, s.party); err != nil {
+			return fmt.Errorf("wait for other large requests of the user: %w", err)
+		}
+		s.holdsUserTurn = true
+	}
 	if err := s.takeSoleTurn(ctx); err != nil {
+		s.releaseTurn()
 		return err
 	}
-	if err := s.control.turns.Acquire(ctx, s.party); err != nil {
+	if err := s.control.turns.Acquire(ctx, s.party.whole()); err != nil {
 		s.releaseTurn()
 		return fmt.Errorf("wait for other large requests of the caller: %w", err)
 	}
@@ -43,7 +50,7 @@ func (s *Share) takeSoleTurn(ctx context.Context) error {
 		patience, cancel = c.cfg.Wait.WithTimeout(ctx, left/2)
 		defer cancel()
 	}
-	if err := c.soleTurns.Acquire(patience, s.party); err != nil {
+	if err := c.soleTurns.Acquire(patience, s.party.whole()); err != nil {
 		if ctx.Err() != nil {
 			return fmt.Errorf("wait for other large requests of the caller: %w", err)
 		}
@@ -57,10 +64,13 @@ func (s *Share) takeSoleTurn(ctx context.Context) error {
 // releaseTurn ends the turns that the call holds.
 func (s *Share) releaseTurn() {
 	if s.holdsTurn {
-		s.control.turns.Release(s.party)
+		s.control.turns.Release(s.party.whole())
 	}
 	if s.holdsSoleTurn {
-		s.control.soleTurns.Release(s.party)
+		s.control.soleTurns.Release(s.party.whole())
 	}
-	s.holdsTurn, s.holdsSoleTurn = false, false
+	if s.holdsUserTurn {
+		s.control.turns.Release(s.party)
+	}
+	s.holdsTurn, s.holdsSoleTurn, s.holdsUserTurn = false, false, false
 }

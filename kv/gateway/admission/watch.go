@@ -35,12 +35,18 @@ type WatchBudget struct {
 	owner
 }
 
-// WatchBudget returns the budget of the call's tenant.
+// WatchBudget returns the budget of the call's tenant and user.
 func (s *Share) WatchBudget() WatchBudget { return WatchBudget{s.control, s.owner} }
 
-// WatchBudgetOf returns the budget of a principal's tenant.
+// WatchBudgetOf returns the budget of a principal's tenant and user.
 func (c *Control) WatchBudgetOf(p authz.Principal) WatchBudget {
-	return WatchBudget{c, owner{c.tenants, party{tenant: p.Tenant()}}}
+	return WatchBudget{c, owner{c.tenants, party{tenant: p.Tenant(), user: p.User()}}}
+}
+
+// OfTenant returns the budget for what the tenant's users share.
+func (b WatchBudget) OfTenant() WatchBudget {
+	b.party = b.party.whole()
+	return b
 }
 
 // AddWatch charges n bytes of a watch, or returns a *rpcerr.ThrottledError.
@@ -87,7 +93,7 @@ func (c *Control) Permits(p authz.Principal, method string, request any) error {
 // BillWatch charges one start or one message of Watch.Subscribe to the tenant's quota, like a call of Watch.Changes. It
 // returns a *rpcerr.ThrottledError if the tenant must wait. It is safe for concurrent use.
 func (s *Share) BillWatch(ctx context.Context, answer any, sentBytes int) error {
-	bill, err := s.control.cfg.Quotas.Begin(ctx, s.party.tenant, vipkvpb.Watch_Changes_FullMethodName)
+	bill, err := s.control.cfg.Quotas.Begin(ctx, s.party.tenant, s.party.user, vipkvpb.Watch_Changes_FullMethodName)
 	if err == nil {
 		err = bill.Charge(nil)
 	}

@@ -65,6 +65,7 @@ type account struct {
 	offered    int64  // units that were charged or refused since the last round
 	starved    bool   // the bucket has refused a call since the last round
 	bucket     bucket
+	users      users
 	lastTaken  int64
 	surcharges [answerKinds]int64 // the latest of each kind, as an estimate of the next
 
@@ -109,17 +110,17 @@ func (b *bucket) setRate(now time.Time, rate float64, nodes int) {
 //
 // Refused callers return one after the other, and only once in callsPerRetry calls. So the bucket is not in debt for
 // most of the time. Otherwise eager callers would take each new unit, and one that has backed off would starve.
-func (b *bucket) pause(now time.Time, units int64) time.Duration {
+func (b *bucket) pause(now time.Time, units int64, debt float64) time.Duration {
 	gap := min(callsPerRetry*float64(units)/max(b.share, b.even), spreadMax.Seconds())
 	spread := min(max(b.retryAt.Sub(now), 0)+time.Duration(gap*float64(time.Second)), spreadMax)
 	b.retryAt = now.Add(spread)
-	back := now.Add(max(time.Duration(-b.tokens/b.rate*float64(time.Second)), spread)).Truncate(retryStep).Add(retryStep)
+	back := now.Add(max(time.Duration(debt/b.rate*float64(time.Second)), spread)).Truncate(retryStep).Add(retryStep)
 	return back.Sub(now).Truncate(time.Millisecond) + time.Millisecond
 }
 
-// take refuses a call if the bucket is in debt. Otherwise it takes the units, and the estimate for the answer, and
-// returns their sum.
-func (a *account) take(units int64, answer answerKind) (taken int64, err error) {
+// take refuses a call if the bucket's debt exceeds the user's overdraft. Otherwise it takes the units, and the estimate
+// for the answer, and returns their sum. anyUser is true if the call's user is not known yet.
+func (a *account) take(user string, anyUser bool, units int64, answer answerKind) (taken int64, err error) {
 	now := time.Now()
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -127,14 +128,24 @@ func (a *account) take(units int64, answer answerKind) (taken int64, err error) 
 	if b.rate == 0 {
 		return 0, nil
 	}
-	units += a.surcharges[answer]
+	units += a.users.estimate(user, answer, a.surcharges[answer], b.rate)
 	if b.fill(now); b.tokens <= 0 {
-		units = max(cmp.Or(units, a.lastTaken), 1) // an unread request is taken to be like the last one
-		a.offered, a.starved = a.offered+units, true
-		return 0, rpcerr.Throttled(
-			fmt.Sprintf("the tenant has used its quota of %.0f request units a second", b.rate), b.pause(now, units))
+		depth, overdraft := a.users.depth(b), a.users.overdraft(user, b)
+		if anyUser {
+			overdraft = depth
+		}
+		if debt := -b.tokens - overdraft; debt >= 0 {
+			units = max(cmp.Or(units, a.lastTaken), 1) // an unread request is taken to be like the last one
+			a.offered, a.starved = a.offered+units, true
+			reason := fmt.Sprintf("the tenant has used its quota of %.0f request units a second", b.rate)
+			if user != "" && 2*overdraft < depth {
+				reason += ", and this user is among those who take the most"
+			}
+			return 0, rpcerr.Throttled(reason, b.pause(now, units, debt))
+		}
 	}
 	b.tokens -= float64(units)
+	a.users.add(user, float64(units))
 	a.offered, a.lastTaken = a.offered+units, cmp.Or(units, a.lastTaken)
 	return units, nil
 }
@@ -158,6 +169,7 @@ func (a *account) endRoundLocked(now time.Time, seconds float64, nodes int) (rep
 	a.round, a.offered, a.starved = Counts{}, 0, false
 	b, wasShared := &a.bucket, a.shared
 	b.fill(now)
+	a.users.decay(seconds, b.tokens < 0)
 	b.even = b.rate / float64(nodes)
 	wanted += max(-b.tokens, 0)
 	a.wanted = max(wanted, a.wanted-(a.wanted-wanted)*demandDecay)
@@ -167,14 +179,18 @@ func (a *account) endRoundLocked(now time.Time, seconds float64, nodes int) (rep
 	return a.shared || wasShared
 }
 
-func (a *account) demand() *internalpb.Demand {
+func (l *Limiter) demandOf(a *account) *internalpb.Demand {
 	d := &internalpb.Demand{Tenant: uint32(a.tenant)}
 	if t := a.terms.Load(); t != nil {
 		d.Name, d.Quota = t.name, t.quota
 	}
 	a.mu.Lock()
-	defer a.mu.Unlock()
 	d.Wanted, d.Held, d.Units, d.Requests, d.Refusals = a.wanted, a.bucket.share, a.units, a.requests, a.refusals
+	d.Users, d.Crowd = a.users.top(), a.users.crowd()
+	a.mu.Unlock()
+	for _, u := range d.Users {
+		u.Pseudonym = l.Pseudonym(a.tenant, u.User)
+	}
 	return d
 }
 

@@ -2,6 +2,7 @@ package quota
 
 import (
 	"context"
+	"strings"
 
 	"google.golang.org/grpc/codes"
 
@@ -15,8 +16,9 @@ import (
 type Call struct {
 	limiter   *Limiter
 	account   *account
-	request   any   // kept only if surchargeOf needs it
-	units     int64 // the price of the requests so far
+	user      string // of the token, or else of the request; empty: the application
+	request   any    // kept only if surchargeOf needs it
+	units     int64  // the price of the requests so far
 	surcharge int64
 	inDoubt   int64 // the price of those parts of a batch that are not billed, but may have been carried out
 	taken     int64 // from the bucket
@@ -27,11 +29,12 @@ type Call struct {
 
 // Begin starts the bill of a call whose request has not been read yet. It returns a *rpcerr.ThrottledError if the
 // tenant is in debt on this node. Call.End must follow, also after an error. A nil Limiter makes all calls free.
-func (l *Limiter) Begin(ctx context.Context, t proto.TenantID, method string) (Call, error) {
+// user is the user of the caller's token, or "".
+func (l *Limiter) Begin(ctx context.Context, t proto.TenantID, user, method string) (Call, error) {
 	if l == nil || isFree(method) || !l.cfg.ClusterVersion.Open(version.Quotas) {
 		return Call{}, nil
 	}
-	c := Call{limiter: l, account: l.account(t)}
+	c := Call{limiter: l, account: l.account(t), user: user}
 	if c.account.terms.Load() == nil {
 		select {
 		case <-c.account.tried:
@@ -39,7 +42,7 @@ func (l *Limiter) Begin(ctx context.Context, t proto.TenantID, method string) (C
 			return Call{}, ctx.Err()
 		}
 	}
-	err := c.take(0, fixedAnswer)
+	err := c.take(user == "" && strings.HasPrefix(method, "/vipkv.v1.Conversations/"), 0, fixedAnswer)
 	return c, err
 }
 
@@ -50,11 +53,11 @@ func (c *Call) quota() *vipkvpb.Quota {
 	return nil
 }
 
-func (c *Call) take(units int64, answer answerKind) error {
+func (c *Call) take(anyUser bool, units int64, answer answerKind) error {
 	if c.quota().GetUnitsPerSecond() == 0 {
 		return nil
 	}
-	taken, err := c.account.take(units, answer)
+	taken, err := c.account.take(c.user, anyUser, units, answer)
 	c.taken += taken
 	if err != nil {
 		c.refused = true
@@ -70,7 +73,10 @@ func (c *Call) Charge(request any) error {
 		return nil
 	}
 	p := priceOf(request)
-	if err := c.take(p.units, p.answer); err != nil {
+	if c.user == "" {
+		c.user = userOf(request)
+	}
+	if err := c.take(false, p.units, p.answer); err != nil {
 		return err
 	}
 	// This comes second, so that a call that the rate refuses uses no allowance. End returns the units of a refused call.
@@ -140,11 +146,18 @@ func (c *Call) End(outcome codes.Code, receivedBytes, sentBytes int) {
 	}
 	a.unbilled.add(counts)
 	a.round.add(counts)
+	a.users.add(c.user, float64(spent-c.taken))
+	if c.user != "" && c.refused {
+		a.users.enter(c.user).refusals++
+	}
 	if a.bucket.rate > 0 {
 		a.bucket.tokens -= float64(spent - c.taken)
 		a.offered += spent - c.taken
 		if c.answered && c.answer != fixedAnswer {
 			a.surcharges[c.answer] = c.surcharge
+			if u := a.users.find(c.user); u != nil {
+				u.surcharges[c.answer] = c.surcharge
+			}
 		}
 	}
 	a.mu.Unlock()

@@ -25,6 +25,8 @@
 //	I3. An account is dropped only when it has no debt and nothing left to bill.
 //	I4. Periodic work visits only tenants with recent calls or changes. The Driver has all state in memory, and stores
 //	    nothing.
+//	I5. When the rate runs short, the users who take the most are refused first. What the others overdraw is bounded,
+//	    and is paid from the tenant's rate.
 //
 // Each account has a lock of its own. The Driver has one lock, which is never held across I/O.
 //

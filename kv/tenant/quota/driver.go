@@ -117,6 +117,9 @@ func (d *Driver) View(term uint64, req *internalpb.UseViewRequest) *internalpb.U
 	default:
 		view.Warnings = append(describe(s.warnings()), s.storage.describeHolds(d.cfg.BackupHoldBytes())...)
 	}
+	for _, u := range view.Tenants {
+		u.Users = s.claims[proto.TenantID(u.TenantId)].topUsers(req.UserIds)
+	}
 	if s.storage.ledger.complete() {
 		for _, u := range view.Tenants {
 			u.StoredBytes = new(s.storage.ledger.totals[proto.TenantID(u.TenantId)])

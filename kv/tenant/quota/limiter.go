@@ -62,6 +62,8 @@ type LimiterConfig struct {
 	Nodes   func() int
 	Records Records
 	Census  Census
+	// PseudonymKey is a secret that all nodes share; see Limiter.Pseudonym.
+	PseudonymKey []byte
 	// Report calls Driver.Report on the node that leads the system range.
 	Report         func(context.Context, *internalpb.UseReport) (*internalpb.UseAnswer, error)
 	ClusterVersion version.Source

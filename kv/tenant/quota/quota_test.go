@@ -98,7 +98,11 @@ func start(t testing.TB, q *vipkvpb.Quota) *cluster {
 
 // call makes a call that ends with the given answer and outcome, unless it is refused.
 func (c *cluster) call(node int, t proto.TenantID, request, answer any, outcome codes.Code) error {
-	call, err := c.nodes[node].Begin(c.ctx, t, "/vipkv.v1.KV/Any")
+	return c.callAs(node, t, "", "/vipkv.v1.KV/Any", request, answer, outcome)
+}
+
+func (c *cluster) callAs(node int, t proto.TenantID, user, method string, request, answer any, outcome codes.Code) error {
+	call, err := c.nodes[node].Begin(c.ctx, t, user, method)
 	if err == nil {
 		err = call.Charge(request)
 	}

@@ -1,6 +1,7 @@
 package quota
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -34,22 +35,39 @@ func (cs claims) without(node uint64, now time.Time) claims {
 	return slices.DeleteFunc(cs, func(c claim) bool { return c.node == node || now.Sub(c.at) > shareLifetime })
 }
 
-// shareFor returns the share of a node that is not among cs. If the tenant wants more than its rate, the nodes get parts
-// in proportion to their demands. Otherwise each gets its demand and an even part of the rest, so that load can begin
-// on any node. A node gets no more than the others have left (I1); they give up their excess with their next reports.
+// shareFor returns the share of a node that is not among cs. If the tenant wants less than its rate, each node gets its
+// demand and an even part of the rest, so that load can begin on any node. Otherwise fairShare decides. A node gets no
+// more than the others have left (I1); they give up their excess with their next reports.
 func (cs claims) shareFor(d *internalpb.Demand, nodes int) float64 {
 	rate := float64(d.Quota.GetUnitsPerSecond())
-	wanted, granted := d.Wanted, 0.0
+	wanted, granted, all := d.Wanted, 0.0, []*internalpb.Demand{d}
 	for _, c := range cs {
 		if c.Quota.GetUnitsPerSecond() == d.Quota.GetUnitsPerSecond() { // otherwise one of the two is out of date
-			wanted, granted = wanted+c.Wanted, granted+c.granted
+			wanted, granted, all = wanted+c.Wanted, granted+c.granted, append(all, c.Demand)
 		}
 	}
-	share := rate * d.Wanted / wanted
-	if wanted < rate {
-		share = d.Wanted + (rate-wanted)/float64(max(nodes, len(cs)+1))
+	share := d.Wanted + (rate-wanted)/float64(max(nodes, len(cs)+1))
+	if wanted >= rate {
+		share = fairShare(d, all, rate)
 	}
 	return max(0, min(share, rate-granted))
+}
+
+// fairShare returns the part of a rate for d, which is one of all, by weighted max-min fairness: a node with a small
+// demand gets it, and the others divide the rest by their crowds. So a heavy user on one node does not throttle the light
+// users of another (I5).
+func fairShare(d *internalpb.Demand, all []*internalpb.Demand, rate float64) (share float64) {
+	weight := func(d *internalpb.Demand) float64 { return max(d.Crowd, 1) }
+	slices.SortFunc(all, func(a, b *internalpb.Demand) int { return cmp.Compare(a.Wanted/weight(a), b.Wanted/weight(b)) })
+	var weights float64
+	for _, each := range all {
+		weights += weight(each)
+	}
+	for _, each := range all[:slices.Index(all, d)+1] {
+		share = min(each.Wanted, rate*weight(each)/weights)
+		rate, weights = rate-share, weights-weight(each)
+	}
+	return share
 }
 
 // use adds up the claims.

@@ -89,7 +89,7 @@ func (l *Limiter) endRound(now time.Time, seconds float64) (demands []*internalp
 		}
 		a.mu.Unlock()
 		if report {
-			demands = append(demands, a.demand())
+			demands = append(demands, l.demandOf(a))
 		} else if load > floor {
 			if busiest = append(busiest, ranked{a, load}); len(busiest) == 4*TopMax {
 				keepBusiest()
@@ -99,7 +99,7 @@ func (l *Limiter) endRound(now time.Time, seconds float64) (demands []*internalp
 	l.metrics.units.Add(float64(units))
 	keepBusiest()
 	for _, r := range busiest {
-		demands = append(demands, r.demand())
+		demands = append(demands, l.demandOf(r.account))
 	}
 	return demands
 }

@@ -149,7 +149,7 @@ type AdminClient interface {
 	// SetTenantHistory sets how long a tenant's old versions are kept, for watches and for reads in the past.
 	SetTenantHistory(ctx context.Context, in *TenantHistory, opts ...grpc.CallOption) (*TenantHistory, error)
 	GetTenantHistory(ctx context.Context, in *GetTenantHistoryRequest, opts ...grpc.CallOption) (*TenantHistory, error)
-	// ListTenantConsumers is Watch.ListConsumers for an operator.
+	// ListTenantConsumers is Watch.ListConsumers for an operator. The role backup gets no cursors and targets.
 	ListTenantConsumers(ctx context.Context, in *ListTenantConsumersRequest, opts ...grpc.CallOption) (*ListConsumersResponse, error)
 	// ReleaseConsumer ends a consumer's hold, and takes it off the list until it registers again. Its cursor stays.
 	ReleaseConsumer(ctx context.Context, in *ReleaseConsumerRequest, opts ...grpc.CallOption) (*ReleaseConsumerResponse, error)
@@ -1001,7 +1001,7 @@ type AdminServer interface {
 	// SetTenantHistory sets how long a tenant's old versions are kept, for watches and for reads in the past.
 	SetTenantHistory(context.Context, *TenantHistory) (*TenantHistory, error)
 	GetTenantHistory(context.Context, *GetTenantHistoryRequest) (*TenantHistory, error)
-	// ListTenantConsumers is Watch.ListConsumers for an operator.
+	// ListTenantConsumers is Watch.ListConsumers for an operator. The role backup gets no cursors and targets.
 	ListTenantConsumers(context.Context, *ListTenantConsumersRequest) (*ListConsumersResponse, error)
 	// ReleaseConsumer ends a consumer's hold, and takes it off the list until it registers again. Its cursor stays.
 	ReleaseConsumer(context.Context, *ReleaseConsumerRequest) (*ReleaseConsumerResponse, error)

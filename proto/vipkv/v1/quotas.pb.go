@@ -214,8 +214,9 @@ type TenantUse struct {
 	RefusalsPerSecond float64                `protobuf:"fixed64,6,opt,name=refusals_per_second,json=refusalsPerSecond,proto3" json:"refusals_per_second,omitempty"` // calls that a quota refused
 	StoredBytes       *uint64                `protobuf:"varint,7,opt,name=stored_bytes,json=storedBytes,proto3,oneof" json:"stored_bytes,omitempty"`                // absent while a range is not counted
 	// Old versions that only the holds of backup jobs keep. They are not part of stored_bytes, and count against no quota.
-	BackupHeldBytes   uint64 `protobuf:"varint,8,opt,name=backup_held_bytes,json=backupHeldBytes,proto3" json:"backup_held_bytes,omitempty"`
-	ConsumerHeldBytes uint64 `protobuf:"varint,9,opt,name=consumer_held_bytes,json=consumerHeldBytes,proto3" json:"consumer_held_bytes,omitempty"` // the part of stored_bytes that only the holds of the tenant's consumers keep
+	BackupHeldBytes   uint64     `protobuf:"varint,8,opt,name=backup_held_bytes,json=backupHeldBytes,proto3" json:"backup_held_bytes,omitempty"`
+	ConsumerHeldBytes uint64     `protobuf:"varint,9,opt,name=consumer_held_bytes,json=consumerHeldBytes,proto3" json:"consumer_held_bytes,omitempty"` // the part of stored_bytes that only the holds of the tenant's consumers keep
+	Users             []*UserUse `protobuf:"bytes,10,rep,name=users,proto3" json:"users,omitempty"`                                                    // the five busiest, of those with at least one unit or refusal a second
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -313,6 +314,82 @@ func (x *TenantUse) GetConsumerHeldBytes() uint64 {
 	return 0
 }
 
+func (x *TenantUse) GetUsers() []*UserUse {
+	if x != nil {
+		return x.Users
+	}
+	return nil
+}
+
+// UserUse is what one user has taken of the tenant's rate in about the last ten seconds. That includes calls that are not billed.
+type UserUse struct {
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	Pseudonym         string                 `protobuf:"bytes,1,opt,name=pseudonym,proto3" json:"pseudonym,omitempty"` // as in the audit log
+	User              string                 `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`           // set only by Account.GetOwnQuota
+	UnitsPerSecond    float64                `protobuf:"fixed64,3,opt,name=units_per_second,json=unitsPerSecond,proto3" json:"units_per_second,omitempty"`
+	RefusalsPerSecond float64                `protobuf:"fixed64,4,opt,name=refusals_per_second,json=refusalsPerSecond,proto3" json:"refusals_per_second,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *UserUse) Reset() {
+	*x = UserUse{}
+	mi := &file_vipkv_v1_quotas_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UserUse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UserUse) ProtoMessage() {}
+
+func (x *UserUse) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_quotas_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UserUse.ProtoReflect.Descriptor instead.
+func (*UserUse) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_quotas_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *UserUse) GetPseudonym() string {
+	if x != nil {
+		return x.Pseudonym
+	}
+	return ""
+}
+
+func (x *UserUse) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *UserUse) GetUnitsPerSecond() float64 {
+	if x != nil {
+		return x.UnitsPerSecond
+	}
+	return 0
+}
+
+func (x *UserUse) GetRefusalsPerSecond() float64 {
+	if x != nil {
+		return x.RefusalsPerSecond
+	}
+	return 0
+}
+
 type TopTenantsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Limit         uint32                 `protobuf:"varint,1,opt,name=limit,proto3" json:"limit,omitempty"` // 0: 20; at most 100
@@ -322,7 +399,7 @@ type TopTenantsRequest struct {
 
 func (x *TopTenantsRequest) Reset() {
 	*x = TopTenantsRequest{}
-	mi := &file_vipkv_v1_quotas_proto_msgTypes[4]
+	mi := &file_vipkv_v1_quotas_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -334,7 +411,7 @@ func (x *TopTenantsRequest) String() string {
 func (*TopTenantsRequest) ProtoMessage() {}
 
 func (x *TopTenantsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_quotas_proto_msgTypes[4]
+	mi := &file_vipkv_v1_quotas_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -347,7 +424,7 @@ func (x *TopTenantsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopTenantsRequest.ProtoReflect.Descriptor instead.
 func (*TopTenantsRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_quotas_proto_rawDescGZIP(), []int{4}
+	return file_vipkv_v1_quotas_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *TopTenantsRequest) GetLimit() uint32 {
@@ -366,7 +443,7 @@ type TopTenantsResponse struct {
 
 func (x *TopTenantsResponse) Reset() {
 	*x = TopTenantsResponse{}
-	mi := &file_vipkv_v1_quotas_proto_msgTypes[5]
+	mi := &file_vipkv_v1_quotas_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -378,7 +455,7 @@ func (x *TopTenantsResponse) String() string {
 func (*TopTenantsResponse) ProtoMessage() {}
 
 func (x *TopTenantsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_quotas_proto_msgTypes[5]
+	mi := &file_vipkv_v1_quotas_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -391,7 +468,7 @@ func (x *TopTenantsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopTenantsResponse.ProtoReflect.Descriptor instead.
 func (*TopTenantsResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_quotas_proto_rawDescGZIP(), []int{5}
+	return file_vipkv_v1_quotas_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *TopTenantsResponse) GetTenants() []*TenantUse {
@@ -414,7 +491,7 @@ type ListUsageRequest struct {
 
 func (x *ListUsageRequest) Reset() {
 	*x = ListUsageRequest{}
-	mi := &file_vipkv_v1_quotas_proto_msgTypes[6]
+	mi := &file_vipkv_v1_quotas_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -426,7 +503,7 @@ func (x *ListUsageRequest) String() string {
 func (*ListUsageRequest) ProtoMessage() {}
 
 func (x *ListUsageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_quotas_proto_msgTypes[6]
+	mi := &file_vipkv_v1_quotas_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -439,7 +516,7 @@ func (x *ListUsageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsageRequest.ProtoReflect.Descriptor instead.
 func (*ListUsageRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_quotas_proto_rawDescGZIP(), []int{6}
+	return file_vipkv_v1_quotas_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ListUsageRequest) GetTenant() string {
@@ -487,7 +564,7 @@ type ListUsageResponse struct {
 
 func (x *ListUsageResponse) Reset() {
 	*x = ListUsageResponse{}
-	mi := &file_vipkv_v1_quotas_proto_msgTypes[7]
+	mi := &file_vipkv_v1_quotas_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -499,7 +576,7 @@ func (x *ListUsageResponse) String() string {
 func (*ListUsageResponse) ProtoMessage() {}
 
 func (x *ListUsageResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_quotas_proto_msgTypes[7]
+	mi := &file_vipkv_v1_quotas_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -512,7 +589,7 @@ func (x *ListUsageResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListUsageResponse.ProtoReflect.Descriptor instead.
 func (*ListUsageResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_quotas_proto_rawDescGZIP(), []int{7}
+	return file_vipkv_v1_quotas_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ListUsageResponse) GetRows() []*Usage {
@@ -548,7 +625,7 @@ type Usage struct {
 
 func (x *Usage) Reset() {
 	*x = Usage{}
-	mi := &file_vipkv_v1_quotas_proto_msgTypes[8]
+	mi := &file_vipkv_v1_quotas_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -560,7 +637,7 @@ func (x *Usage) String() string {
 func (*Usage) ProtoMessage() {}
 
 func (x *Usage) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_quotas_proto_msgTypes[8]
+	mi := &file_vipkv_v1_quotas_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -573,7 +650,7 @@ func (x *Usage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Usage.ProtoReflect.Descriptor instead.
 func (*Usage) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_quotas_proto_rawDescGZIP(), []int{8}
+	return file_vipkv_v1_quotas_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Usage) GetHourMs() int64 {
@@ -665,7 +742,7 @@ const file_vipkv_v1_quotas_proto_rawDesc = "" +
 	"\x0e_storage_bytesB\t\n" +
 	"\a_weight\")\n" +
 	"\x0fGetQuotaRequest\x12\x16\n" +
-	"\x06tenant\x18\x01 \x01(\tR\x06tenant\"\x86\x03\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\"\xaf\x03\n" +
 	"\tTenantUse\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x1b\n" +
 	"\ttenant_id\x18\x02 \x01(\rR\btenantId\x12%\n" +
@@ -675,8 +752,15 @@ const file_vipkv_v1_quotas_proto_rawDesc = "" +
 	"\x13refusals_per_second\x18\x06 \x01(\x01R\x11refusalsPerSecond\x12&\n" +
 	"\fstored_bytes\x18\a \x01(\x04H\x00R\vstoredBytes\x88\x01\x01\x12*\n" +
 	"\x11backup_held_bytes\x18\b \x01(\x04R\x0fbackupHeldBytes\x12.\n" +
-	"\x13consumer_held_bytes\x18\t \x01(\x04R\x11consumerHeldBytesB\x0f\n" +
-	"\r_stored_bytes\")\n" +
+	"\x13consumer_held_bytes\x18\t \x01(\x04R\x11consumerHeldBytes\x12'\n" +
+	"\x05users\x18\n" +
+	" \x03(\v2\x11.vipkv.v1.UserUseR\x05usersB\x0f\n" +
+	"\r_stored_bytes\"\x95\x01\n" +
+	"\aUserUse\x12\x1c\n" +
+	"\tpseudonym\x18\x01 \x01(\tR\tpseudonym\x12\x12\n" +
+	"\x04user\x18\x02 \x01(\tR\x04user\x12(\n" +
+	"\x10units_per_second\x18\x03 \x01(\x01R\x0eunitsPerSecond\x12.\n" +
+	"\x13refusals_per_second\x18\x04 \x01(\x01R\x11refusalsPerSecond\")\n" +
 	"\x11TopTenantsRequest\x12\x14\n" +
 	"\x05limit\x18\x01 \x01(\rR\x05limit\"C\n" +
 	"\x12TopTenantsResponse\x12-\n" +
@@ -718,27 +802,29 @@ func file_vipkv_v1_quotas_proto_rawDescGZIP() []byte {
 	return file_vipkv_v1_quotas_proto_rawDescData
 }
 
-var file_vipkv_v1_quotas_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_vipkv_v1_quotas_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_vipkv_v1_quotas_proto_goTypes = []any{
 	(*Quota)(nil),              // 0: vipkv.v1.Quota
 	(*SetQuotaRequest)(nil),    // 1: vipkv.v1.SetQuotaRequest
 	(*GetQuotaRequest)(nil),    // 2: vipkv.v1.GetQuotaRequest
 	(*TenantUse)(nil),          // 3: vipkv.v1.TenantUse
-	(*TopTenantsRequest)(nil),  // 4: vipkv.v1.TopTenantsRequest
-	(*TopTenantsResponse)(nil), // 5: vipkv.v1.TopTenantsResponse
-	(*ListUsageRequest)(nil),   // 6: vipkv.v1.ListUsageRequest
-	(*ListUsageResponse)(nil),  // 7: vipkv.v1.ListUsageResponse
-	(*Usage)(nil),              // 8: vipkv.v1.Usage
+	(*UserUse)(nil),            // 4: vipkv.v1.UserUse
+	(*TopTenantsRequest)(nil),  // 5: vipkv.v1.TopTenantsRequest
+	(*TopTenantsResponse)(nil), // 6: vipkv.v1.TopTenantsResponse
+	(*ListUsageRequest)(nil),   // 7: vipkv.v1.ListUsageRequest
+	(*ListUsageResponse)(nil),  // 8: vipkv.v1.ListUsageResponse
+	(*Usage)(nil),              // 9: vipkv.v1.Usage
 }
 var file_vipkv_v1_quotas_proto_depIdxs = []int32{
 	0, // 0: vipkv.v1.TenantUse.quota:type_name -> vipkv.v1.Quota
-	3, // 1: vipkv.v1.TopTenantsResponse.tenants:type_name -> vipkv.v1.TenantUse
-	8, // 2: vipkv.v1.ListUsageResponse.rows:type_name -> vipkv.v1.Usage
-	3, // [3:3] is the sub-list for method output_type
-	3, // [3:3] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	4, // 1: vipkv.v1.TenantUse.users:type_name -> vipkv.v1.UserUse
+	3, // 2: vipkv.v1.TopTenantsResponse.tenants:type_name -> vipkv.v1.TenantUse
+	9, // 3: vipkv.v1.ListUsageResponse.rows:type_name -> vipkv.v1.Usage
+	4, // [4:4] is the sub-list for method output_type
+	4, // [4:4] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_quotas_proto_init() }
@@ -748,14 +834,14 @@ func file_vipkv_v1_quotas_proto_init() {
 	}
 	file_vipkv_v1_quotas_proto_msgTypes[1].OneofWrappers = []any{}
 	file_vipkv_v1_quotas_proto_msgTypes[3].OneofWrappers = []any{}
-	file_vipkv_v1_quotas_proto_msgTypes[8].OneofWrappers = []any{}
+	file_vipkv_v1_quotas_proto_msgTypes[9].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_quotas_proto_rawDesc), len(file_vipkv_v1_quotas_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   9,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -120,7 +120,9 @@ export function signToken(keyFile: args.Data, options: TokenOptions): string {
     throw invalid('keyFile', 'must be the content of the file from `vipkv tenant token-key create`, with its lines key-id and authority')
   }
   const key = privateKeyOf(file), alg = algorithmOf(key), iat = Math.floor(Date.now() / 1000)
-  const claims = { role: o.role, sub: o.user, authority, iat, exp: iat + Math.floor((o.validMs ?? 300_000) / 1000) }
+  const claims = {
+    role: o.role, sub: o.user, sub_only: o.user ? true : undefined, authority, iat, exp: iat + Math.floor((o.validMs ?? 300_000) / 1000),
+  }
   const body = [{ alg, kid, typ: 'JWT' }, claims].map((part) => Buffer.from(JSON.stringify(part)).toString('base64url')).join('.')
   const signature = sign(alg === 'EdDSA' ? null : 'sha256', Buffer.from(body), { key, dsaEncoding: 'ieee-p1363' })
   return `${body}.${signature.toString('base64url')}`

@@ -264,6 +264,8 @@ type Demand struct {
 	Units         float64                `protobuf:"fixed64,6,opt,name=units,proto3" json:"units,omitempty"`
 	Requests      float64                `protobuf:"fixed64,7,opt,name=requests,proto3" json:"requests,omitempty"`
 	Refusals      float64                `protobuf:"fixed64,8,opt,name=refusals,proto3" json:"refusals,omitempty"`
+	Users         []*v1.UserUse          `protobuf:"bytes,9,rep,name=users,proto3" json:"users,omitempty"`
+	Crowd         float64                `protobuf:"fixed64,10,opt,name=crowd,proto3" json:"crowd,omitempty"` // the units of all callers, divided by those of the heaviest; 0: no user calls
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -350,6 +352,20 @@ func (x *Demand) GetRequests() float64 {
 func (x *Demand) GetRefusals() float64 {
 	if x != nil {
 		return x.Refusals
+	}
+	return 0
+}
+
+func (x *Demand) GetUsers() []*v1.UserUse {
+	if x != nil {
+		return x.Users
+	}
+	return nil
+}
+
+func (x *Demand) GetCrowd() float64 {
+	if x != nil {
+		return x.Crowd
 	}
 	return 0
 }
@@ -656,7 +672,8 @@ func (x *FullTenants) GetRevision() uint64 {
 type UseViewRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Tenants       []uint32               `protobuf:"varint,1,rep,packed,name=tenants,proto3" json:"tenants,omitempty"`
-	Top           uint32                 `protobuf:"varint,2,opt,name=top,proto3" json:"top,omitempty"` // in place of tenants: this many of the busiest
+	Top           uint32                 `protobuf:"varint,2,opt,name=top,proto3" json:"top,omitempty"`                        // in place of tenants: this many of the busiest
+	UserIds       bool                   `protobuf:"varint,3,opt,name=user_ids,json=userIds,proto3" json:"user_ids,omitempty"` // the view is for the tenant itself
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -703,6 +720,13 @@ func (x *UseViewRequest) GetTop() uint32 {
 		return x.Top
 	}
 	return 0
+}
+
+func (x *UseViewRequest) GetUserIds() bool {
+	if x != nil {
+		return x.UserIds
+	}
+	return false
 }
 
 type UseView struct {
@@ -782,7 +806,7 @@ const file_vipkv_node_v1_quotas_proto_rawDesc = "" +
 	"\ademands\x18\x02 \x03(\v2\x15.vipkv.node.v1.DemandR\ademands\x121\n" +
 	"\x06ranges\x18\x03 \x03(\v2\x19.vipkv.node.v1.RangeBytesR\x06ranges\x12\x12\n" +
 	"\x04term\x18\x04 \x01(\x04R\x04term\x12#\n" +
-	"\rfull_revision\x18\x05 \x01(\x04R\ffullRevision\"\xd5\x01\n" +
+	"\rfull_revision\x18\x05 \x01(\x04R\ffullRevision\"\x94\x02\n" +
 	"\x06Demand\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12%\n" +
@@ -791,7 +815,10 @@ const file_vipkv_node_v1_quotas_proto_rawDesc = "" +
 	"\x04held\x18\x05 \x01(\x01R\x04held\x12\x14\n" +
 	"\x05units\x18\x06 \x01(\x01R\x05units\x12\x1a\n" +
 	"\brequests\x18\a \x01(\x01R\brequests\x12\x1a\n" +
-	"\brefusals\x18\b \x01(\x01R\brefusals\"\xae\x03\n" +
+	"\brefusals\x18\b \x01(\x01R\brefusals\x12'\n" +
+	"\x05users\x18\t \x03(\v2\x11.vipkv.v1.UserUseR\x05users\x12\x14\n" +
+	"\x05crowd\x18\n" +
+	" \x01(\x01R\x05crowd\"\xae\x03\n" +
 	"\n" +
 	"RangeBytes\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12#\n" +
@@ -827,10 +854,11 @@ const file_vipkv_node_v1_quotas_proto_rawDesc = "" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x1a9\n" +
 	"\vStoredEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"<\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"W\n" +
 	"\x0eUseViewRequest\x12\x18\n" +
 	"\atenants\x18\x01 \x03(\rR\atenants\x12\x10\n" +
-	"\x03top\x18\x02 \x01(\rR\x03top\"T\n" +
+	"\x03top\x18\x02 \x01(\rR\x03top\x12\x19\n" +
+	"\buser_ids\x18\x03 \x01(\bR\auserIds\"T\n" +
 	"\aUseView\x12-\n" +
 	"\atenants\x18\x01 \x03(\v2\x13.vipkv.v1.TenantUseR\atenants\x12\x1a\n" +
 	"\bwarnings\x18\x02 \x03(\tR\bwarningsB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
@@ -864,25 +892,27 @@ var file_vipkv_node_v1_quotas_proto_goTypes = []any{
 	nil,                    // 12: vipkv.node.v1.UseAnswer.SharesEntry
 	nil,                    // 13: vipkv.node.v1.FullTenants.StoredEntry
 	(*v1.Quota)(nil),       // 14: vipkv.v1.Quota
-	(*v1.TenantUse)(nil),   // 15: vipkv.v1.TenantUse
+	(*v1.UserUse)(nil),     // 15: vipkv.v1.UserUse
+	(*v1.TenantUse)(nil),   // 16: vipkv.v1.TenantUse
 }
 var file_vipkv_node_v1_quotas_proto_depIdxs = []int32{
 	14, // 0: vipkv.node.v1.QuotasRecord.for_new_tenants:type_name -> vipkv.v1.Quota
 	3,  // 1: vipkv.node.v1.UseReport.demands:type_name -> vipkv.node.v1.Demand
 	4,  // 2: vipkv.node.v1.UseReport.ranges:type_name -> vipkv.node.v1.RangeBytes
 	14, // 3: vipkv.node.v1.Demand.quota:type_name -> vipkv.v1.Quota
-	10, // 4: vipkv.node.v1.RangeBytes.tenants:type_name -> vipkv.node.v1.RangeBytes.TenantsEntry
-	11, // 5: vipkv.node.v1.RangeBytes.held:type_name -> vipkv.node.v1.RangeBytes.HeldEntry
-	12, // 6: vipkv.node.v1.UseAnswer.shares:type_name -> vipkv.node.v1.UseAnswer.SharesEntry
-	7,  // 7: vipkv.node.v1.UseAnswer.full:type_name -> vipkv.node.v1.FullTenants
-	13, // 8: vipkv.node.v1.FullTenants.stored:type_name -> vipkv.node.v1.FullTenants.StoredEntry
-	15, // 9: vipkv.node.v1.UseView.tenants:type_name -> vipkv.v1.TenantUse
-	5,  // 10: vipkv.node.v1.RangeBytes.HeldEntry.value:type_name -> vipkv.node.v1.HeldBytes
-	11, // [11:11] is the sub-list for method output_type
-	11, // [11:11] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	15, // 4: vipkv.node.v1.Demand.users:type_name -> vipkv.v1.UserUse
+	10, // 5: vipkv.node.v1.RangeBytes.tenants:type_name -> vipkv.node.v1.RangeBytes.TenantsEntry
+	11, // 6: vipkv.node.v1.RangeBytes.held:type_name -> vipkv.node.v1.RangeBytes.HeldEntry
+	12, // 7: vipkv.node.v1.UseAnswer.shares:type_name -> vipkv.node.v1.UseAnswer.SharesEntry
+	7,  // 8: vipkv.node.v1.UseAnswer.full:type_name -> vipkv.node.v1.FullTenants
+	13, // 9: vipkv.node.v1.FullTenants.stored:type_name -> vipkv.node.v1.FullTenants.StoredEntry
+	16, // 10: vipkv.node.v1.UseView.tenants:type_name -> vipkv.v1.TenantUse
+	5,  // 11: vipkv.node.v1.RangeBytes.HeldEntry.value:type_name -> vipkv.node.v1.HeldBytes
+	12, // [12:12] is the sub-list for method output_type
+	12, // [12:12] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_quotas_proto_init() }

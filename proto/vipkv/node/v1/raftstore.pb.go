@@ -299,10 +299,12 @@ func (x *Replica) GetRole() ReplicaRole {
 	return ReplicaRole_VOTER
 }
 
+// Epoch counts the changes of a range's descriptor. A command has no effect under another version than that of its
+// evaluation. One that changes the descriptor also needs the same conf.
 type Epoch struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
-	Conf          uint64                 `protobuf:"varint,2,opt,name=conf,proto3" json:"conf,omitempty"`
+	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // grows with each split and merge
+	Conf          uint64                 `protobuf:"varint,2,opt,name=conf,proto3" json:"conf,omitempty"`       // grows with each change of membership
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

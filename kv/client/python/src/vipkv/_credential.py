@@ -116,6 +116,8 @@ def sign_token(key_file: args.Data, *, role: str, user: str | None = None, valid
     claims = {"role": role, "authority": authority[1].decode(), "iat": now, "exp": now + seconds}
     if user is not None:
         claims["sub"] = args.text(user, "user")
+    if user:
+        claims["sub_only"] = True
     algorithm, sign = _signer(file)
     header = {"alg": algorithm, "kid": key_id[1].decode(), "typ": "JWT"}
     body = b".".join(_base64(json.dumps(part, separators=(",", ":")).encode()) for part in (header, claims))
