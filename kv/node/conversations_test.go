@@ -42,12 +42,21 @@ func (c *cluster) chatterOf(tenant string) *chatter {
 		ctx: withCredential(c.t.Context(), c.limited(client.Owner{Tenant: tenant}, "", 0))}
 }
 
-// found returns the answer of a call that must succeed.
-func found[T any](answer T, err error) T {
-	if err != nil {
-		panic(err)
+// callOutcome is what a call has returned.
+type callOutcome[T any] struct {
+	answer T
+	err    error
+}
+
+func outcomeOf[T any](answer T, err error) callOutcome[T] { return callOutcome[T]{answer, err} }
+
+// must returns the answer, and ends the test if the call has failed.
+func (o callOutcome[T]) must(t testing.TB) T {
+	t.Helper()
+	if o.err != nil {
+		t.Fatal(o.err)
 	}
-	return answer
+	return o.answer
 }
 
 func (c *chatter) join(stream string, users ...string) {
@@ -55,25 +64,27 @@ func (c *chatter) join(stream string, users ...string) {
 	for _, user := range users {
 		r.Set = append(r.Set, &vipkvpb.Member{User: user})
 	}
-	found(c.SetMembers(c.ctx, r))
+	outcomeOf(c.SetMembers(c.ctx, r)).must(c.t)
 }
 
 func (c *chatter) leave(stream string, users ...string) {
-	found(c.SetMembers(c.ctx, &vipkvpb.SetMembersRequest{Stream: []byte(stream), Remove: users}))
+	outcomeOf(c.SetMembers(c.ctx, &vipkvpb.SetMembersRequest{Stream: []byte(stream), Remove: users})).must(c.t)
 }
 
 func (c *chatter) post(stream, user, body string) *vipkvpb.SendResponse {
-	return found(c.Send(c.ctx, &vipkvpb.SendRequest{Stream: []byte(stream), User: user, Body: []byte(body)}))
+	return outcomeOf(c.Send(c.ctx, &vipkvpb.SendRequest{Stream: []byte(stream), User: user, Body: []byte(body)})).must(c.t)
 }
 
-func (c *chatter) cut(key []byte) { found(c.admin.Admin().SplitRange(c.t.Context(), key)) }
+func (c *chatter) cut(key []byte) {
+	outcomeOf(c.admin.Admin().SplitRange(c.t.Context(), key)).must(c.t)
+}
 
 // pages reads all pages of an inbox, and fails unless they show want. It returns the last one.
 func (c *chatter) pages(ctx context.Context, r *vipkvpb.InboxRequest, want string) *vipkvpb.InboxResponse {
 	c.t.Helper()
 	var got []string
 	for {
-		page := found(c.Inbox(ctx, r))
+		page := outcomeOf(c.Inbox(ctx, r)).must(c.t)
 		for _, v := range page.Conversations {
 			if v.Left {
 				got = append(got, fmt.Sprintf("%s:left", v.Stream))
@@ -123,7 +134,7 @@ func TestInboxOverRanges(t *testing.T) {
 	}
 	var lastSeqs []uint64
 	names := [][]byte{[]byte("d"), []byte("b"), []byte("none"), []byte("a"), []byte("d")}
-	for _, head := range found(vipkvpb.NewStreamsClient(c.conn).BatchHead(c.ctx, &vipkvpb.BatchHeadRequest{Streams: names})).Heads {
+	for _, head := range outcomeOf(vipkvpb.NewStreamsClient(c.conn).BatchHead(c.ctx, &vipkvpb.BatchHeadRequest{Streams: names})).must(t).Heads {
 		lastSeqs = append(lastSeqs, head.LastSeq)
 	}
 	if !slices.Equal(lastSeqs, []uint64{2, 3, 0, 1, 2}) {
@@ -133,21 +144,21 @@ func TestInboxOverRanges(t *testing.T) {
 		t.Helper()
 		last = c.pages(c.ctx, &vipkvpb.InboxRequest{User: "ann", Since: last.Token, Limit: 1}, want)
 	}
-	found(c.MarkRead(c.ctx, &vipkvpb.MarkReadRequest{Stream: []byte("a"), User: "bob", Seq: 1}))
+	outcomeOf(c.MarkRead(c.ctx, &vipkvpb.MarkReadRequest{Stream: []byte("a"), User: "bob", Seq: 1})).must(t)
 	sync("")
 	c.leave("a", "ann")
 	c.leave("e", "ann")
-	found(c.MarkRead(c.ctx, &vipkvpb.MarkReadRequest{Stream: []byte("c"), User: "ann", Seq: 99}))
+	outcomeOf(c.MarkRead(c.ctx, &vipkvpb.MarkReadRequest{Stream: []byte("c"), User: "ann", Seq: 99})).must(t)
 	c.join("f", "ann")
 	c.must(c.mergeRange(ranges[len(ranges)-2].Id))
 	sync("a:left c:0 e:left f:1")
 
 	// A back end's Replace of a record in another range than the tail reaches the device too.
 	before := last.At
-	found(vipkvpb.NewStreamsClient(c.conn).Replace(c.ctx,
-		&vipkvpb.ReplaceRequest{Stream: []byte("b"), Seq: old.Seq, Body: []byte("new"), IfVersion: old.Version}))
+	outcomeOf(vipkvpb.NewStreamsClient(c.conn).Replace(c.ctx,
+		&vipkvpb.ReplaceRequest{Stream: []byte("b"), Seq: old.Seq, Body: []byte("new"), IfVersion: old.Version})).must(t)
 	sync("b:3")
-	page := found(c.History(c.ctx, &vipkvpb.HistoryRequest{Stream: []byte("b"), User: "ann", ChangedAfter: before}))
+	page := outcomeOf(c.History(c.ctx, &vipkvpb.HistoryRequest{Stream: []byte("b"), User: "ann", ChangedAfter: before})).must(t)
 	if len(page.Records) != 1 || string(page.Records[0].Body) != "new" || page.Records[0].Sender != "bob" {
 		t.Errorf("the changed records are %v", page.Records)
 	}
@@ -175,12 +186,14 @@ func TestInboxWaits(t *testing.T) {
 		want   string
 	}{
 		{func() {
-			found(c.MarkRead(c.ctx, &vipkvpb.MarkReadRequest{Stream: []byte("a"), User: "bob", Seq: 1}))
+			outcomeOf(c.MarkRead(c.ctx, &vipkvpb.MarkReadRequest{Stream: []byte("a"), User: "bob", Seq: 1})).must(t)
 			c.post("a", "bob", "hi")
 		}, "a:2"},
-		{func() { found(c.MarkRead(c.ctx, &vipkvpb.MarkReadRequest{Stream: []byte("a"), User: "ann", Seq: 2})) }, "a:0"},
 		{func() {
-			found(c.Amend(c.ctx, &vipkvpb.AmendRequest{Stream: []byte("a"), User: "bob", Seq: 2, Redact: true}))
+			outcomeOf(c.MarkRead(c.ctx, &vipkvpb.MarkReadRequest{Stream: []byte("a"), User: "ann", Seq: 2})).must(t)
+		}, "a:0"},
+		{func() {
+			outcomeOf(c.Amend(c.ctx, &vipkvpb.AmendRequest{Stream: []byte("a"), User: "bob", Seq: 2, Redact: true})).must(t)
 		}, "a:0"},
 		{func() { c.join("b", "ann") }, "b:1"},
 		{func() { c.leave("a", "ann") }, "a:left"},
@@ -210,9 +223,9 @@ func TestSetMembersIsRepeatable(t *testing.T) {
 		for n := range 1000 {
 			r.Set = append(r.Set, &vipkvpb.Member{User: fmt.Sprint("user", n)})
 		}
-		first := found(c.SetMembers(c.ctx, r))
+		first := outcomeOf(c.SetMembers(c.ctx, r)).must(t)
 		c.leave("a", "user7")
-		if again := found(c.SetMembers(c.ctx, r)); !again.Duplicate || again.Version != first.Version || again.Seq != first.Seq {
+		if again := outcomeOf(c.SetMembers(c.ctx, r)).must(t); !again.Duplicate || again.Version != first.Version || again.Seq != first.Seq {
 			t.Errorf("first %v, and then %v", first, again)
 		}
 		_, err := c.Send(c.ctx, &vipkvpb.SendRequest{Stream: []byte("a"), User: "user7"})
@@ -224,7 +237,7 @@ func TestSetMembersIsRepeatable(t *testing.T) {
 	_, err := c.SetMembers(c.ctx, &vipkvpb.SetMembersRequest{Stream: []byte("none"), Set: []*vipkvpb.Member{{User: "user7"}}})
 	c.refuses(err, &rpcerr.StreamConflictError{})
 	c.pages(c.ctx, &vipkvpb.InboxRequest{User: "user7"}, "")
-	if items := found(vipkvpb.NewKVClient(c.conn).Scan(c.ctx, &vipkvpb.ScanRequest{})).Items; len(items) > 0 {
+	if items := outcomeOf(vipkvpb.NewKVClient(c.conn).Scan(c.ctx, &vipkvpb.ScanRequest{})).must(t).Items; len(items) > 0 {
 		t.Errorf("a scan meets the index: %v", items[0])
 	}
 }
@@ -239,13 +252,13 @@ func TestTokenReachesOnlyItsUser(t *testing.T) {
 	}
 	c.join("room/bob", "bob")
 	signer := c.signer("acme")
-	ann := withCredential(t.Context(), found(signer.SignFor("ann", "user", time.Now(), 10*time.Minute)))
+	ann := withCredential(t.Context(), outcomeOf(signer.SignFor("ann", "user", time.Now(), 10*time.Minute)).must(t))
 	send := func(ctx context.Context, stream, user string) error {
 		_, err := c.Send(ctx, &vipkvpb.SendRequest{Stream: []byte(stream), User: user})
 		return err
 	}
 	c.must(send(ann, "room/a", ""))
-	found(c.MarkRead(ann, &vipkvpb.MarkReadRequest{Stream: []byte("room/news"), Seq: 1}))
+	outcomeOf(c.MarkRead(ann, &vipkvpb.MarkReadRequest{Stream: []byte("room/news"), Seq: 1})).must(t)
 	if page := c.pages(ann, &vipkvpb.InboxRequest{}, "room/a:0 room/news:0"); page.Total != 2 || page.TotalUnread != 0 {
 		t.Errorf("the totals count hidden conversations: %v", page)
 	}
@@ -273,7 +286,7 @@ func TestEraseUser(t *testing.T) {
 	c, ctx := newChatter(t, 1), t.Context()
 	token := c.pages(c.ctx, &vipkvpb.InboxRequest{User: "ann", Sync: true}, "").Token
 	admin, load := c.admin.Admin(), &vipkvpb.LoadRequest{}
-	made := found(admin.BeginRestore(ctx, &vipkvpb.BeginRestoreRequest{Name: "copy", Origin: &vipkvpb.TenantOrigin{Kind: "import", Input: "test"}}))
+	made := outcomeOf(admin.BeginRestore(ctx, &vipkvpb.BeginRestoreRequest{Name: "copy", Origin: &vipkvpb.TenantOrigin{Kind: "import", Input: "test"}})).must(t)
 	for i := range 40 {
 		s := &vipkvpb.LoadedStream{Name: fmt.Appendf(nil, "%02d", i), Head: &vipkvpb.HeadResponse{FloorSeq: 1, LastSeq: 2},
 			Members: []*vipkvpb.Member{{User: "ann", FirstSeq: 1}, {User: "bob", FirstSeq: 1, ReadSeq: 9}}}
@@ -286,20 +299,20 @@ func TestEraseUser(t *testing.T) {
 		load.Streams = append(load.Streams, s)
 	}
 	load.TenantId = made.Id
-	found(admin.Load(ctx, load))
-	found(admin.FinishRestore(ctx, made))
+	outcomeOf(admin.Load(ctx, load)).must(t)
+	outcomeOf(admin.FinishRestore(ctx, made)).must(t)
 	c = c.chatterOf("copy")
 	_, err := c.Inbox(c.ctx, &vipkvpb.InboxRequest{User: "ann", Since: token})
 	c.refuses(err, &rpcerr.GapError{})
 	c.cut(keys.StreamRecord(c.id, []byte("00"), 900))
 	watches := vipkvpb.NewWatchClient(c.conn)
 	watch := &vipkvpb.ChangesRequest{Target: &vipkvpb.WatchTarget{Kind: &vipkvpb.WatchTarget_Stream{Stream: []byte("01")}, Members: true}}
-	watch.Token = found(watches.Changes(c.ctx, watch)).Token
-	before := found(c.Inbox(c.ctx, &vipkvpb.InboxRequest{User: "ann", Sync: true}))
+	watch.Token = outcomeOf(watches.Changes(c.ctx, watch)).must(t).Token
+	before := outcomeOf(c.Inbox(c.ctx, &vipkvpb.InboxRequest{User: "ann", Sync: true})).must(t)
 
 	r, records, calls := &vipkvpb.EraseUserRequest{User: "ann"}, uint64(0), 0
 	for done := false; !done; calls++ {
-		step := found(c.EraseUser(c.ctx, r))
+		step := outcomeOf(c.EraseUser(c.ctx, r)).must(t)
 		if done, records, r.ResumeToken = len(step.ResumeToken) == 0, records+step.Records, step.ResumeToken; calls%2 == 1 {
 			r.ResumeToken = nil
 		}
@@ -308,13 +321,13 @@ func TestEraseUser(t *testing.T) {
 		t.Errorf("%d calls have erased %d records of a member of %d conversations", calls, records, before.Total)
 	}
 	c.pages(c.ctx, &vipkvpb.InboxRequest{User: "ann", Since: before.Token}, "")
-	page := found(c.History(c.ctx, &vipkvpb.HistoryRequest{Stream: []byte("00"), User: "bob", Limit: 2000}))
+	page := outcomeOf(c.History(c.ctx, &vipkvpb.HistoryRequest{Stream: []byte("00"), User: "bob", Limit: 2000})).must(t)
 	for i, rec := range page.Records {
 		if got := rec.Sender + rec.ClientId + string(rec.Body); got != []string{"", "bobidtext"}[i%2] {
 			t.Fatalf("record %d is %v", i+1, rec)
 		}
 	}
-	changes := found(watches.Changes(c.ctx, watch)).Changes
+	changes := outcomeOf(watches.Changes(c.ctx, watch)).must(t).Changes
 	if len(page.Records) != 1200 || page.Member.ReadSeq != 9 || len(changes) != 2 || !changes[1].Erased || changes[0].Record.Sender != "" {
 		t.Errorf("bob is %v and sees %d records; the watch has %v", page.Member, len(page.Records), changes)
 	}

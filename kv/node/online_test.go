@@ -27,7 +27,7 @@ type inboxes struct {
 func (c *chatter) subscribe(ctx context.Context) *inboxes {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	c.t.Cleanup(cancel)
-	return &inboxes{chatter: c, call: found(vipkvpb.NewWatchClient(c.conn).Subscribe(ctx))}
+	return &inboxes{chatter: c, call: outcomeOf(vipkvpb.NewWatchClient(c.conn).Subscribe(ctx)).must(c.t)}
 }
 
 func inboxOf(id uint64, user string) *vipkvpb.WatchStart {
@@ -45,7 +45,7 @@ func (s *inboxes) expect(want ...string) {
 	s.t.Helper()
 	for len(want) > 0 {
 		for len(s.events) == 0 {
-			s.events = found(s.call.Recv()).Events
+			s.events = outcomeOf(s.call.Recv()).must(s.t).Events
 		}
 		e, got := s.events[0], ""
 		switch s.events = s.events[1:]; {
@@ -122,7 +122,7 @@ func TestOnlineUsersSeeWhatTheirRolesAllow(t *testing.T) {
 	as("reader").begin("PermissionDenied", inboxOf(1, "ann"))
 	gateway := as("gateway")
 	gateway.begin("sync", inboxOf(1, "ann"))
-	ann := c.subscribe(withCredential(t.Context(), found(c.signer("acme").SignFor("ann", "user", time.Now(), 10*time.Minute))))
+	ann := c.subscribe(withCredential(t.Context(), outcomeOf(c.signer("acme").SignFor("ann", "user", time.Now(), 10*time.Minute)).must(t)))
 	ann.begin("PermissionDenied", inboxOf(1, "bob"))
 	ann.begin("sync", inboxOf(1, ""))
 	for _, stream := range []string{"room/a", "team/a", "room/a", "team/a"} {

@@ -10,6 +10,7 @@ import (
 	"crypto/x509"
 	"encoding/base64"
 	"errors"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -134,6 +135,21 @@ func TestClaims(t *testing.T) {
 		_, err := verify(must(jwt.Signed(signer).Claims(c.claims).Serialize()), must(publicKey(s.Key)), time.Unix(now, 0))
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%.100v: %v, want %q", c.claims, err, c.want)
+		}
+	}
+}
+
+func TestSubject(t *testing.T) {
+	s := testSigner()
+	signer := must(jose.NewSigner(jose.SigningKey{Algorithm: jose.EdDSA, Key: s.Key}, nil))
+	for claims, want := range map[string]string{
+		`"sub":"ada"`: "ada false true", `"sub":9007199254740993`: "9007199254740993 false true", `"sub":[1]`: " false true",
+		`"sub":null`: " false true", `"sub":"ada","sub_only":true`: "ada true true", `"sub_only":true`: " false false",
+	} {
+		text := must(must(signer.Sign([]byte(`{"role":"r","iat":1,"exp":9,` + claims + "}"))).CompactSerialize())
+		c, err := verify(text, must(publicKey(s.Key)), time.Unix(1, 0))
+		if got := fmt.Sprintf("%s %t %t", c.Subject, c.SubjectOnly, err == nil); got != want {
+			t.Errorf("%s: the user, whether it binds, and the validity are %q, want %q", claims, got, want)
 		}
 	}
 }

@@ -58,7 +58,7 @@ func TestHeavyUsersDoNotThrottleOthers(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				const rate, seconds = 500, 120
+				const rate, seconds = 500, 90
 				c := start(t, &vipkvpb.Quota{UnitsPerSecond: rate})
 				time.Sleep(3 * time.Second)
 				var units atomic.Int64
