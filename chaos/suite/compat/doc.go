@@ -6,7 +6,8 @@
 // and credentials in a sample protect nothing else.
 //
 // Each file testdata/files-N.tar.gz has what such a build has written for its users to keep: backups, an export, and the
-// cursors of consumers in a cluster of one node.
+// cursors of consumers in a cluster of one node. files-0.4.0.tar.gz and later ones also have the states that the three
+// SDKs have stored for a device, with their sync tokens.
 //
 // How to test it: go test ./chaos/suite/compat.
 package compat

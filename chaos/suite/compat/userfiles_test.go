@@ -34,7 +34,8 @@ const (
 // an export, and the cursors of consumers.
 type userFiles struct {
 	Credential string
-	Moments    []moment // all are in the backups; the export has the last one
+	Moments    []moment          // all are in the backups; the export has the last one
+	Devices    map[string]device `json:",omitempty"` // by SDK
 }
 
 type moment struct {
@@ -108,12 +109,14 @@ func checkDigest(t *testing.T, admin *client.Admin, tenant string, want moment) 
 	}
 }
 
-// Both kinds of consumers continue where they were, before the upgrade is finished and after it.
+// Devices and both kinds of consumers continue where they were, before the upgrade is finished and after it.
 func TestSampleCursorsContinue(t *testing.T) {
 	eachUserFiles(t, func(t *testing.T, c *cluster, admin *client.Admin) {
 		user := c.client.WithCredential(c.Files.Credential)
 		checkConsumersGet(t, user, afterCursor)
+		checkDevices(t, user, c.Files.Devices)
 		finishUpgrade(t, admin)
+		checkDevices(t, user, c.Files.Devices)
 		_, err := user.Append(t.Context(), "chat", []client.Record{{Body: []byte("seven")}}, client.AppendOptions{})
 		must(t, err)
 		checkConsumersGet(t, user, "seven")

@@ -62,6 +62,10 @@ func TestWriteUserFiles(t *testing.T) {
 		members, err := c.Open(user.Credential)
 		must(t, err)
 		fillRooms(t, members)
+		if sample.Format >= version.Push {
+			addImported(t, members)
+			sample.Files.Devices = addDevices(t, members, c.Endpoint(1), user.Credential)
+		}
 	}
 	backUp()
 	mark("kv put colour green", "kv del doomed", "stream replace chat 3 drei")
