@@ -44,8 +44,9 @@ func (s *scenario) refuseConversations() {
 }
 
 // useConversations adds members to a stream that the release has made. The release's commands must go on reading backups
-// and exports until these have conversations, and refuse them from then on.
-func (s *scenario) useConversations(releaseHasBackups bool) {
+// and exports. If the release has no conversations, they must refuse those that have some.
+func (s *scenario) useConversations(released version.Version) {
+	releaseHasBackups := released >= version.Backups
 	dir, user := s.t.TempDir(), s.operator
 	user.credential = s.oldUser.credential
 	copyAs := func(name string) {
@@ -72,6 +73,16 @@ func (s *scenario) useConversations(releaseHasBackups bool) {
 	}
 
 	copyAs("members")
+	if released >= version.Members {
+		s.oldUser.expect(0, "", "conversation", "send", "visits", "hi", "--user", "ada")
+		s.oldOperator.expect(0, "", "import", "--format", "export", "--as", "a", "--file", filepath.Join(dir, "members.ndjson"))
+		s.oldOperator.expect(0, "", "tenant", "clone", "user", "--as", "b")
+		byRelease := "dir:" + filepath.Join(dir, "by-release")
+		s.oldOperator.expect(0, "", "backup", "run", "--tenant", "user", "--to", byRelease)
+		s.oldOperator.expect(0, `"members":2`, "--json", "restore", "--tenant", "user", "--as", "c", "--from", byRelease)
+		s.operator.expect(0, `"members":2`, "--json", "restore", "--tenant", "user", "--as", "d", "--from", byRelease)
+		return
+	}
 	s.oldOperator.expect(0, "", "import", "--format", "export", "--dry-run", "--file", filepath.Join(dir, "plain.ndjson"))
 	s.oldOperator.expect(exitOther, "version 2", "import", "--format", "export", "--dry-run", "--file", filepath.Join(dir, "members.ndjson"))
 	s.oldOperator.expect(exitOther, "use a newer vipkv", "restore", "--tenant", "user", "--as", "a", "--from", "dir:"+filepath.Join(dir, "members"))

@@ -74,13 +74,15 @@ func TestRollingUpgrade(t *testing.T) {
 	if released < version.Settings {
 		s.operator.expect(exitConflict, "vipkv upgrade finish", "config", "set", "lost-after", "2m")
 	}
-	s.refuseConversations()
+	if released < version.Members {
+		s.refuseConversations()
+	}
 	s.operator.expect(0, "", "upgrade", "finish", "--yes")
 	s.operator.expect(0, "", "config", "set", "lost-after", "2m")
 	s.operator.expect(0, `"step":"none"`, "--json", "upgrade", "status")
 	s.work()
 	s.useOldCommands()
-	s.useConversations(released >= version.Backups)
+	s.useConversations(released)
 	for n := 1; n <= 3; n++ {
 		s.refuseOldBinary(n)
 	}
@@ -112,8 +114,8 @@ func start(t *testing.T, bin binaries) *scenario {
 	s.run, err = live.StartSession(ctx, live.SessionConfig{
 		Name: "load", Tenant: c.Tenant, Timeout: patience, Audit: true, Load: load.Config{Pace: pace},
 		Options: workload.Options{Prefix: "load/", Tenants: []string{"a", "b"}},
-		// Every operation must be answered, and conversations are refused until the upgrade is finished.
-		Workloads: slices.DeleteFunc(workload.Names(), func(name string) bool { return name == "conversations" }),
+		// Every operation must be answered, and conversations of an older release are refused until the upgrade is finished.
+		Workloads: slices.DeleteFunc(workload.Names(), func(name string) bool { return name == "conversations" && *release != "" }),
 	})
 	must(t, err)
 	t.Cleanup(s.run.Stop)
