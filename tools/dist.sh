@@ -15,7 +15,7 @@ for platform; do
 done
 version=${VERSION:-$(./tools/version.sh)}
 [[ $version =~ ^v?[0-9]+\.[0-9]+\.[0-9]+(-[0-9A-Za-z.-]+)?(\+[0-9A-Za-z.]+)?$ ]] ||
-	fail "'$version' is no version such as v1.2.3: build in a git clone, or set VERSION"
+	fail "'$version' is no version such as v1.2.3: correct VERSION or cmd/vipkv/VERSION"
 version=${version#v}
 SOURCE_DATE_EPOCH=${SOURCE_DATE_EPOCH:-$(git log -1 --format=%ct 2>/dev/null || date +%s)}
 export SOURCE_DATE_EPOCH

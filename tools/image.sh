@@ -17,6 +17,9 @@ trap 'rm -rf "$context"' EXIT
 umask 022
 mkdir "$context/empty"
 install -m 0644 "$bundle" "$context/ca-certificates.crt"
+mkdir "$context/licences"
+install -m 0644 LICENSE "$context/licences"
+./tools/notices.sh >"$context/licences/THIRD-PARTY-NOTICES"
 arch=$(go env GOARCH)
 CGO_ENABLED=0 GOOS=linux go build -trimpath -buildvcs=false -ldflags "-s -w -X main.buildVersion=$(./tools/version.sh)" \
 	-o "$context/vipkv" ./cmd/vipkv

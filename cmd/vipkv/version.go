@@ -1,8 +1,10 @@
 package main
 
 import (
+	_ "embed"
 	"runtime"
 	"runtime/debug"
+	"strings"
 
 	"github.com/spf13/cobra"
 )
@@ -20,22 +22,23 @@ func newVersion(a *app) *cobra.Command {
 // buildVersion is set by the linker in make build and make dist. Other builds leave it empty.
 var buildVersion string
 
-// version returns the version that the build recorded: buildVersion, the module's version, or the commit hash.
+// release is the version of all that is built from this source: the binary, the SDKs' packages and the chart.
+//
+//go:embed VERSION
+var release string
+
+// version returns buildVersion, or else the release with the commit that Go has recorded.
 func version() string {
 	if buildVersion != "" {
 		return buildVersion
 	}
-	info, ok := debug.ReadBuildInfo()
-	if !ok {
-		return "unknown"
-	}
-	if v := info.Main.Version; v != "" && v != "(devel)" {
-		return v
-	}
-	for _, s := range info.Settings {
-		if s.Key == "vcs.revision" {
-			return "devel-" + s.Value[:min(12, len(s.Value))]
+	v := "v" + strings.TrimSpace(release)
+	if info, ok := debug.ReadBuildInfo(); ok {
+		for _, s := range info.Settings {
+			if s.Key == "vcs.revision" {
+				return v + "+" + s.Value[:min(8, len(s.Value))]
+			}
 		}
 	}
-	return "devel"
+	return v
 }

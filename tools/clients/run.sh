@@ -18,7 +18,7 @@ for language; do
 done
 version=${VERSION:-$(./tools/version.sh)}
 [[ $version =~ ^v?([0-9]+\.[0-9]+\.[0-9]+(-[0-9A-Za-z.-]+)?)(\+[0-9A-Za-z.]+)?$ ]] ||
-	fail "'$version' is no version such as v1.2.3: build in a git clone, or set VERSION"
+	fail "'$version' is no version such as v1.2.3: correct VERSION or cmd/vipkv/VERSION"
 version=${BASH_REMATCH[1]}
 
 work=$(mktemp -d)

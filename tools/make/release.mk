@@ -1,5 +1,10 @@
 # Generated files, packages, and compatibility with earlier releases.
 
+version: ## copy the version in cmd/vipkv/VERSION to the chart; all other packages read it when they are built
+	@mkdir -p bin
+	sed -E "s/^(version|appVersion): .*/\1: $$(cat cmd/vipkv/VERSION)/" deploy/helm/vipkv/Chart.yaml >bin/Chart.yaml
+	mv bin/Chart.yaml deploy/helm/vipkv
+
 image: ## build the container image vipkv:latest with podman or docker (IMAGE=NAME:TAG)
 	./tools/image.sh $(IMAGE)
 
@@ -25,7 +30,7 @@ upgrade-oldest: ## the same from 0.2.0, the oldest release that can be upgraded
 migration: ## migrate three nodes of 0.1.0 to this build (needs the git history)
 	go test ./chaos/suite/upgrade -run TestMigration -count=1 -v -timeout=20m -migration
 
-api-check: ## check that Go programs written for the latest release still compile (needs the git history)
+api-check: ## check that the packages and chart values of the latest release still work (needs the git history; PARTS='go typescript python chart')
 	./tools/api-check.sh
 
 sample: ## save a small cluster in this build's format, which make test opens from then on (COMMIT=C: in that commit's)
@@ -34,4 +39,4 @@ sample: ## save a small cluster in this build's format, which make test opens fr
 govulncheck: ## look for known vulnerabilities in dependencies (needs vuln.go.dev)
 	go run golang.org/x/vuln/cmd/govulncheck@latest ./...
 
-.PHONY: chart-alerts image openapi reference reference-check upgrade upgrade-oldest migration api-check sample govulncheck
+.PHONY: version chart-alerts image openapi reference reference-check upgrade upgrade-oldest migration api-check sample govulncheck

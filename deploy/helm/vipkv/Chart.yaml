@@ -2,6 +2,8 @@ apiVersion: v2
 name: vipkv
 description: A distributed, replicated, encrypted store for the tenants of a messaging cloud
 type: application
-version: 0.1.0
+# make version copies these two from cmd/vipkv/VERSION.
+version: 0.5.0-dev
+appVersion: 0.5.0-dev
 kubeVersion: ">=1.28.0-0"
 home: https://github.com/vipkv/vipkv
