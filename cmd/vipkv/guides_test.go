@@ -2,12 +2,15 @@ package main
 
 import (
 	"context"
+	"flag"
+	"fmt"
 	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -15,6 +18,8 @@ import (
 
 	"github.com/vipkv/vipkv/proto/porttest"
 )
+
+var rewriteGuides = flag.Bool("rewrite-guides", false, "replace the outputs in the guides that differ from the real ones")
 
 func readPage(t *testing.T, name string) string {
 	t.Helper()
@@ -47,14 +52,6 @@ func TestGuideToChatQuotesItsExample(t *testing.T) {
 	}
 }
 
-// shellBlocks returns the blocks of a page that are marked "sh". Blocks that a reader has to adapt are not marked.
-func shellBlocks(page string) (script string) {
-	for _, block := range regexp.MustCompile("(?sm)^ *```(?:sh|bash|shell)\n(.*?)```").FindAllStringSubmatch(page, -1) {
-		script += block[1]
-	}
-	return script
-}
-
 // guides returns the README, and then the user's pages that its table lists, in the order of the table.
 func guides(t *testing.T) []string {
 	t.Helper()
@@ -70,7 +67,7 @@ func TestEveryGuideIsInTheReadmesTable(t *testing.T) {
 		if page == "docs/internals" {
 			return fs.SkipDir
 		}
-		if err == nil && filepath.Ext(page) == ".md" && shellBlocks(readPage(t, page)) != "" {
+		if err == nil && filepath.Ext(page) == ".md" && len(examplesOf(t, page)) > 0 {
 			if found++; !slices.Contains(listed, page) {
 				t.Errorf("%s has blocks marked sh, so the README's table must list it", page)
 			}
@@ -82,13 +79,37 @@ func TestEveryGuideIsInTheReadmesTable(t *testing.T) {
 	}
 }
 
-// guideScript returns the commands of all guides. After each guide, the shell must be fit for the next one.
-func guideScript(t *testing.T) (script string) {
+// examplesOf returns the examples of some pages, in order.
+func examplesOf(t *testing.T, pages ...string) (all []example) {
 	t.Helper()
-	for _, page := range guides(t) {
-		if commands := shellBlocks(readPage(t, page)); commands != "" {
-			script += ": ======== " + page + "\n" + commands +
-				`test -z "${VIPKV_CREDENTIAL+set}${VIPKV_ENDPOINTS+set}${VIPKV_CONTEXT+set}"` + "\n"
+	for _, page := range pages {
+		text := readPage(t, page)
+		examples, unchecked := parseExamples(page, text), strings.Count(text, "```text")
+		for _, e := range examples {
+			if e.shown != "" {
+				unchecked--
+			}
+		}
+		if unchecked > 0 {
+			t.Errorf("%s has a block marked text that is empty, or does not directly follow one marked sh", page)
+		}
+		all = append(all, examples...)
+	}
+	return all
+}
+
+// guideScript returns the commands of the examples. If example i shows an output, the real one goes to $OUTPUTS/i. After
+// each page, the shell must be fit for the next one.
+func guideScript(examples []example) (script string) {
+	for i, e := range examples {
+		script += ": ======== " + e.page + "\n"
+		if e.shown == "" {
+			script += e.commands
+		} else {
+			script += fmt.Sprintf("{\n%s} >\"$OUTPUTS/%d\"\n", e.commands, i)
+		}
+		if i+1 == len(examples) || examples[i+1].page != e.page {
+			script += `test -z "${VIPKV_CREDENTIAL+set}${VIPKV_ENDPOINTS+set}${VIPKV_CONTEXT+set}"` + "\n"
 		}
 	}
 	return script
@@ -107,8 +128,8 @@ func withFreePorts(t *testing.T, script string) string {
 	return address.ReplaceAllStringFunc(script, func(fixed string) string { return free[fixed] })
 }
 
-// The guides work when they are pasted one after the other into one terminal, beside a running demo. Afterwards the demo
-// starts again as `make run` starts it.
+// The guides print what they show when they are pasted one after the other into one terminal, beside a running demo.
+// Afterwards the demo starts again as `make run` starts it.
 func TestGuides(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs time: starts two clusters, and moves a tenant between nodes")
@@ -118,8 +139,32 @@ func TestGuides(t *testing.T) {
 			t.Skip("needs jq and curl")
 		}
 	}
-	dir := t.TempDir()
-	data, bin := filepath.Join(dir, ".vipkv"), filepath.Join(dir, "bin")
+	data := filepath.Join(t.TempDir(), ".vipkv")
+	demo := startDemo(t, data)
+	paste(t, data, examplesOf(t, guides(t)...))
+
+	demo.stop(t)
+	startDemo(t, data)
+	again := &contextShell{t: t, env: map[string]string{"VIPKV_CONTEXT_FILE": filepath.Join(data, "contexts.json")}}
+	again.want(exitOK, "blue", "kv get colour --timeout 5m")
+}
+
+// The README's first screen is also checked with -short, on one node.
+func TestQuickStart(t *testing.T) {
+	first := examplesOf(t, "README.md")[:1]
+	if first[0].shown == "" {
+		t.Fatal("the README's first example shows no output")
+	}
+	data := filepath.Join(t.TempDir(), ".vipkv")
+	startDemo(t, data, "--nodes", "1", "--set", "tick-interval=20ms")
+	paste(t, data, first)
+}
+
+// paste runs the examples in one shell, beside the directory of a running demo, and compares their outputs.
+func paste(t *testing.T, data string, examples []example) {
+	t.Helper()
+	dir, outputs := filepath.Dir(data), t.TempDir()
+	bin := filepath.Join(dir, "bin")
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
@@ -130,13 +175,12 @@ func TestGuides(t *testing.T) {
 	if err := os.Symlink(self, filepath.Join(bin, "vipkv")); err != nil {
 		t.Fatal(err)
 	}
-	demo := startDemo(t, data)
 
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Minute)
 	defer cancel()
-	shell := exec.CommandContext(ctx, "sh", "-exc", withFreePorts(t, guideScript(t)))
+	shell := exec.CommandContext(ctx, "sh", "-exc", withFreePorts(t, guideScript(examples)))
 	shell.Dir = dir
-	shell.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + dir, beVipkv + "=1",
+	shell.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + dir, "OUTPUTS=" + outputs, beVipkv + "=1",
 		"VIPKV_CONTEXT_FILE=" + filepath.Join(data, "contexts.json")}
 	shell.Stdout, shell.Stderr = t.Output(), t.Output()
 	shell.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
@@ -146,12 +190,35 @@ func TestGuides(t *testing.T) {
 	}
 	// If a command fails, the nodes that the script has started are still running.
 	defer func() { _ = syscall.Kill(-shell.Process.Pid, syscall.SIGKILL) }()
-	if err := shell.Wait(); err != nil {
-		t.Fatalf("the last command in the output above failed: %v", err)
+	failed := shell.Wait()
+	for i, e := range slices.Backward(examples) { // a rewrite then moves no output that is still to come
+		if e.shown == "" {
+			continue
+		}
+		printed, err := os.ReadFile(filepath.Join(outputs, strconv.Itoa(i)))
+		switch {
+		case err != nil && failed != nil: // the example has not run
+		case err != nil:
+			t.Error(err)
+		case e.shows(string(printed)):
+		case *rewriteGuides && failed == nil:
+			rewriteExample(t, e, string(printed))
+		default:
+			t.Errorf("%s:\n%sprints:\n%s\nbut the page shows (-rewrite-guides updates it):\n%s", e.page, e.commands, printed, e.shown)
+		}
 	}
+	if failed != nil {
+		t.Fatalf("the last command in the shell's trace failed: %v", failed)
+	}
+}
 
-	demo.stop(t)
-	startDemo(t, data)
-	again := &contextShell{t: t, env: map[string]string{"VIPKV_CONTEXT_FILE": filepath.Join(data, "contexts.json")}}
-	again.want(exitOK, "blue", "kv get colour --timeout 5m")
+// rewriteExample replaces the output that a page shows. It shortens credentials, so that nobody takes them for leaked ones.
+func rewriteExample(t *testing.T, e example, printed string) {
+	t.Helper()
+	printed = regexp.MustCompile(`(vipkv1_\w{12})\S+`).ReplaceAllString(strings.TrimSuffix(printed, "\n"), "$1...")
+	text := readPage(t, e.page)
+	text = text[:e.shownAt] + printed + "\n" + text[e.shownAt+len(e.shown):]
+	if err := os.WriteFile(filepath.Join("..", "..", e.page), []byte(text), 0o644); err != nil {
+		t.Fatal(err)
+	}
 }
