@@ -37,6 +37,18 @@ func (c *cluster) brokenStreams() []*mvcc.BrokenStream {
 	return survey.Broken()
 }
 
+// writeMended is mvcc.Mending.Write.
+func (c *cluster) writeMended(k, v []byte, delta int64) error {
+	var batch storage.Batch
+	if v == nil {
+		batch.Delete(k)
+	} else {
+		batch.Set(k, v)
+	}
+	key, _, _ := keys.ParseData(k)
+	return c.apply(c.find(mvcc.Route{Key: key}), &mvcc.Result{Batch: &batch, DeltaBytes: delta})
+}
+
 // recoverFrom gives each range the data of a view, or none if that is nil, and mends the streams.
 func (c *cluster) recoverFrom(t rapid.TB, views []storage.Reader) []*mvcc.BrokenStream {
 	c.store, c.windows = txntest.NewStore(), map[string]*mvcc.Window{}
@@ -49,16 +61,7 @@ func (c *cluster) recoverFrom(t rapid.TB, views []storage.Reader) []*mvcc.Broken
 	clear(c.past)
 	broken := c.brokenStreams()
 	for _, b := range broken {
-		check(t, b.Mend(mvcc.Mending{Now: c.tick(1), Draw: c.draw, Write: func(k, v []byte, delta int64) error {
-			var batch storage.Batch
-			if v == nil {
-				batch.Delete(k)
-			} else {
-				batch.Set(k, v)
-			}
-			key, _, _ := keys.ParseData(k)
-			return c.apply(c.find(mvcc.Route{Key: key}), &mvcc.Result{Batch: &batch, DeltaBytes: delta})
-		}}))
+		check(t, b.Mend(mvcc.Mending{Now: c.tick(1), Draw: c.draw, Write: c.writeMended}))
 	}
 	c.tick(1000)
 	return broken
