@@ -32,9 +32,9 @@ func roleOf(c *cobra.Command) role {
 	switch c.Name() {
 	case "demo", "start", "kubernetes":
 		return roleNone
-	case "kv", "export", "txn", "stream", "conversation", "watch", "bench", "debug":
+	case "kv", "export", "txn", "stream", "watch", "bench", "debug":
 		return roleTenant
-	case "consumer": // only an administrator names the tenant
+	case "consumer", "conversation": // only an administrator names the tenant
 		if !namesTenant {
 			return roleTenant
 		}

@@ -226,9 +226,12 @@ the client id of every message that the user has sent, also in conversations tha
 has left. Restores from later backups leave them out too.
 
 It does not touch keys, or records that were appended without a sender. If it is interrupted,
-run it again.`
+run it again.
+
+With --tenant and the admin credential, it also works before vipkv cluster recover confirm.`
 
 func newEraseUser(a *app) *cobra.Command {
+	var tenant string
 	var yes bool
 	c := &cobra.Command{
 		Use: "erase-user USER", Short: "Erase a user's memberships and messages permanently (GDPR)", Long: eraseUserHelp,
@@ -250,12 +253,20 @@ func newEraseUser(a *app) *cobra.Command {
 			counts := func(e client.Erased) string {
 				return plural(int(e.Records), "message") + " in " + plural(int(e.Conversations), "conversation")
 			}
-			done, err := cl.EraseUser(c.Context(), user, client.EraseOptions{
+			erase := cl.EraseUser
+			if c.Flags().Changed("tenant") {
+				erase = func(ctx context.Context, user string, o client.EraseOptions) (client.Erased, error) {
+					return cl.Admin().EraseUser(ctx, tenant, user, o)
+				}
+			}
+			done, err := erase(c.Context(), user, client.EraseOptions{
 				Progress: func(e client.Erased) { a.showProgress("erased " + counts(e)) }})
 			if a.showProgress(""); err != nil {
 				code, hint := explain(err)
 				if _, ambiguous := errors.AsType[*rpcerr.AmbiguousError](err); ambiguous || done != (client.Erased{}) {
 					hint = "the user may be erased in part; run the command again"
+				} else if _, inactive := errors.AsType[*rpcerr.TenantStateError](err); inactive && tenant == "" {
+					hint = "until a recovery is confirmed, give --tenant NAME and the admin credential"
 				}
 				return failf(code, hint, "user %s: %w", shown, err)
 			}
@@ -267,5 +278,6 @@ func newEraseUser(a *app) *cobra.Command {
 		},
 	}
 	c.Flags().BoolVar(&yes, "yes", false, "erase without confirmation")
+	c.Flags().StringVar(&tenant, "tenant", "", "as an administrator: the tenant of the user")
 	return c
 }

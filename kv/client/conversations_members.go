@@ -130,10 +130,15 @@ type Erased struct {
 // that the user has left, and removes the sender and the client id from them. It works in steps, and Options.Timeout
 // applies to each step. After an error, call it again.
 func (c *Client) EraseUser(ctx context.Context, user string, o EraseOptions) (total Erased, err error) {
-	for token := []byte(nil); ; {
-		req := &vipkvpb.EraseUserRequest{User: user, ResumeToken: token}
-		res, err := callConversations(ctx, c, vipkvpb.ConversationsClient.EraseUser, req,
+	return eraseInSteps(o, func(token []byte) (*vipkvpb.EraseUserResponse, error) {
+		return callConversations(ctx, c, vipkvpb.ConversationsClient.EraseUser, &vipkvpb.EraseUserRequest{User: user, ResumeToken: token},
 			call{name: "erase user", writes: true, extraTime: eraseStepTime})
+	})
+}
+
+func eraseInSteps(o EraseOptions, step func(token []byte) (*vipkvpb.EraseUserResponse, error)) (total Erased, err error) {
+	for token := []byte(nil); ; {
+		res, err := step(token)
 		if err != nil {
 			return total, err
 		}

@@ -24,7 +24,7 @@ func (n *Node) enforceRetention(ctx context.Context) error {
 		}
 		for _, t := range tenants {
 			if n.registry.IsRestoring(ctx, t) {
-				continue // its streams may still lack records
+				continue // its streams may still lack records, or a change of their retention
 			}
 			truncated, err := r.Sweep(ctx, t)
 			if err != nil && ctx.Err() == nil {

@@ -131,7 +131,7 @@ func byID(ctx context.Context, kv SystemKV, id proto.TenantID) (*internalpb.Tena
 }
 
 // KeysOf returns a tenant's wrapped keys. An encryption.Keyring calls it to load them. For a tenant that is suspended
-// or deleted it returns *rpcerr.TenantStateError.
+// or deleted it returns *rpcerr.TenantStateError, unless only a recovery has suspended it.
 func (r *Registry) KeysOf(ctx context.Context, id proto.TenantID) (*internalpb.TenantKeys, error) {
 	record, err := r.ByID(ctx, id)
 	var gone *NotFoundError
@@ -141,7 +141,7 @@ func (r *Registry) KeysOf(ctx context.Context, id proto.TenantID) (*internalpb.T
 	if err != nil {
 		return nil, err
 	}
-	if err := checkActive(record); err != nil && record.Phase != restoring {
+	if err := r.CheckActiveOrHeld(ctx, record); err != nil && record.Phase != restoring {
 		return nil, err
 	}
 	return record.Keys, nil

@@ -62,13 +62,18 @@ func (r *Registry) CheckRestoring(ctx context.Context, id proto.TenantID) error 
 		record.Name, proto.Word(record.Phase))
 }
 
-// IsRestoring reports whether the tenant is in the phase restoring, or that cannot be ruled out now.
+// IsRestoring reports whether the tenant is in the phase restoring or waits for ConfirmRecovery, or that cannot be ruled
+// out now.
 func (r *Registry) IsRestoring(ctx context.Context, id proto.TenantID) bool {
 	if !r.cfg.ClusterVersion.Open(version.Restores) {
 		return false
 	}
 	record, err := r.ByID(ctx, id)
-	return err != nil || record.Phase == restoring
+	if err != nil || record.Phase == restoring {
+		return true
+	}
+	held, err := r.isHeld(ctx, record)
+	return err != nil || held
 }
 
 // FinishRestore makes a restoring tenant active. Its history begins at now, which must be a timestamp from after the

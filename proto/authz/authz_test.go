@@ -85,7 +85,7 @@ func TestRules(t *testing.T) {
 			want["/vipkv.v1."+service+"/"+m] = Rule{Writes: true, Manages: admin, roles: role}
 		}
 	}
-	for _, m := range strings.Fields("BeginRestore Load FinishRestore ReplaceTenant OpenFrame") {
+	for _, m := range strings.Fields("BeginRestore Load FinishRestore EraseTenantUser ReplaceTenant OpenFrame") {
 		want["/vipkv.v1.Restore/"+m] = Rule{Writes: true, Manages: true, roles: RoleAdmin}
 	}
 	for _, m := range strings.Fields("GetOwnAccess GetOwnQuota ListOwnUsage") {

@@ -262,7 +262,6 @@ type BeginBackupResponse struct {
 	ClusterId       string                 `protobuf:"bytes,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	LastRun         uint64                 `protobuf:"varint,3,opt,name=last_run,json=lastRun,proto3" json:"last_run,omitempty"`                        // the timestamp of the job's newest stored run; 0: none is known
 	LastDestination string                 `protobuf:"bytes,4,opt,name=last_destination,json=lastDestination,proto3" json:"last_destination,omitempty"` // the destination of the job before this call
-	Ancestors       []*ClusterAncestor     `protobuf:"bytes,20,rep,name=ancestors,proto3" json:"ancestors,omitempty"`                                   // the cluster's lineage, newest first
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -323,13 +322,6 @@ func (x *BeginBackupResponse) GetLastDestination() string {
 		return x.LastDestination
 	}
 	return ""
-}
-
-func (x *BeginBackupResponse) GetAncestors() []*ClusterAncestor {
-	if x != nil {
-		return x.Ancestors
-	}
-	return nil
 }
 
 type RenewBackupRequest struct {
@@ -1387,14 +1379,13 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\x02at\x18\a \x01(\x04R\x02at\x12\x1d\n" +
 	"\n" +
 	"former_job\x18\b \x01(\tR\tformerJob\x12\x18\n" +
-	"\apartial\x18\t \x01(\bR\apartial\"\xc3\x01\n" +
+	"\apartial\x18\t \x01(\bR\apartial\"\x8a\x01\n" +
 	"\x13BeginBackupResponse\x12\x0e\n" +
 	"\x02to\x18\x01 \x01(\x04R\x02to\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x02 \x01(\tR\tclusterId\x12\x19\n" +
 	"\blast_run\x18\x03 \x01(\x04R\alastRun\x12)\n" +
-	"\x10last_destination\x18\x04 \x01(\tR\x0flastDestination\x127\n" +
-	"\tancestors\x18\x14 \x03(\v2\x19.vipkv.v1.ClusterAncestorR\tancestors\"<\n" +
+	"\x10last_destination\x18\x04 \x01(\tR\x0flastDestination\"<\n" +
 	"\x12RenewBackupRequest\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x14\n" +
 	"\x05owner\x18\x02 \x01(\tR\x05owner\"\x15\n" +
@@ -1529,41 +1520,39 @@ var file_vipkv_v1_backup_proto_goTypes = []any{
 	(*BackupTenant)(nil),              // 16: vipkv.v1.BackupTenant
 	(*ReadBackupRequest)(nil),         // 17: vipkv.v1.ReadBackupRequest
 	(*ReadBackupResponse)(nil),        // 18: vipkv.v1.ReadBackupResponse
-	(*ClusterAncestor)(nil),           // 19: vipkv.v1.ClusterAncestor
-	(TenantPhase)(0),                  // 20: vipkv.v1.TenantPhase
-	(*Succession)(nil),                // 21: vipkv.v1.Succession
+	(TenantPhase)(0),                  // 19: vipkv.v1.TenantPhase
+	(*Succession)(nil),                // 20: vipkv.v1.Succession
 }
 var file_vipkv_v1_backup_proto_depIdxs = []int32{
 	0,  // 0: vipkv.v1.BackupFrame.section:type_name -> vipkv.v1.BackupSection
-	19, // 1: vipkv.v1.BeginBackupResponse.ancestors:type_name -> vipkv.v1.ClusterAncestor
-	7,  // 2: vipkv.v1.FinishBackupRequest.failed:type_name -> vipkv.v1.BackupFailure
-	13, // 3: vipkv.v1.ListBackupsResponse.jobs:type_name -> vipkv.v1.BackupJob
-	7,  // 4: vipkv.v1.BackupJob.failed:type_name -> vipkv.v1.BackupFailure
-	16, // 5: vipkv.v1.ListBackupTenantsResponse.tenants:type_name -> vipkv.v1.BackupTenant
-	7,  // 6: vipkv.v1.ListBackupTenantsResponse.failed:type_name -> vipkv.v1.BackupFailure
-	20, // 7: vipkv.v1.BackupTenant.phase:type_name -> vipkv.v1.TenantPhase
-	21, // 8: vipkv.v1.BackupTenant.successions:type_name -> vipkv.v1.Succession
-	0,  // 9: vipkv.v1.ReadBackupRequest.section:type_name -> vipkv.v1.BackupSection
-	1,  // 10: vipkv.v1.ReadBackupResponse.frames:type_name -> vipkv.v1.BackupFrame
-	2,  // 11: vipkv.v1.Backup.BeginBackup:input_type -> vipkv.v1.BeginBackupRequest
-	4,  // 12: vipkv.v1.Backup.RenewBackup:input_type -> vipkv.v1.RenewBackupRequest
-	6,  // 13: vipkv.v1.Backup.FinishBackup:input_type -> vipkv.v1.FinishBackupRequest
-	9,  // 14: vipkv.v1.Backup.ReleaseBackup:input_type -> vipkv.v1.ReleaseBackupRequest
-	11, // 15: vipkv.v1.Backup.ListBackups:input_type -> vipkv.v1.ListBackupsRequest
-	14, // 16: vipkv.v1.Backup.ListBackupTenants:input_type -> vipkv.v1.ListBackupTenantsRequest
-	17, // 17: vipkv.v1.Backup.ReadBackup:input_type -> vipkv.v1.ReadBackupRequest
-	3,  // 18: vipkv.v1.Backup.BeginBackup:output_type -> vipkv.v1.BeginBackupResponse
-	5,  // 19: vipkv.v1.Backup.RenewBackup:output_type -> vipkv.v1.RenewBackupResponse
-	8,  // 20: vipkv.v1.Backup.FinishBackup:output_type -> vipkv.v1.FinishBackupResponse
-	10, // 21: vipkv.v1.Backup.ReleaseBackup:output_type -> vipkv.v1.ReleaseBackupResponse
-	12, // 22: vipkv.v1.Backup.ListBackups:output_type -> vipkv.v1.ListBackupsResponse
-	15, // 23: vipkv.v1.Backup.ListBackupTenants:output_type -> vipkv.v1.ListBackupTenantsResponse
-	18, // 24: vipkv.v1.Backup.ReadBackup:output_type -> vipkv.v1.ReadBackupResponse
-	18, // [18:25] is the sub-list for method output_type
-	11, // [11:18] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	7,  // 1: vipkv.v1.FinishBackupRequest.failed:type_name -> vipkv.v1.BackupFailure
+	13, // 2: vipkv.v1.ListBackupsResponse.jobs:type_name -> vipkv.v1.BackupJob
+	7,  // 3: vipkv.v1.BackupJob.failed:type_name -> vipkv.v1.BackupFailure
+	16, // 4: vipkv.v1.ListBackupTenantsResponse.tenants:type_name -> vipkv.v1.BackupTenant
+	7,  // 5: vipkv.v1.ListBackupTenantsResponse.failed:type_name -> vipkv.v1.BackupFailure
+	19, // 6: vipkv.v1.BackupTenant.phase:type_name -> vipkv.v1.TenantPhase
+	20, // 7: vipkv.v1.BackupTenant.successions:type_name -> vipkv.v1.Succession
+	0,  // 8: vipkv.v1.ReadBackupRequest.section:type_name -> vipkv.v1.BackupSection
+	1,  // 9: vipkv.v1.ReadBackupResponse.frames:type_name -> vipkv.v1.BackupFrame
+	2,  // 10: vipkv.v1.Backup.BeginBackup:input_type -> vipkv.v1.BeginBackupRequest
+	4,  // 11: vipkv.v1.Backup.RenewBackup:input_type -> vipkv.v1.RenewBackupRequest
+	6,  // 12: vipkv.v1.Backup.FinishBackup:input_type -> vipkv.v1.FinishBackupRequest
+	9,  // 13: vipkv.v1.Backup.ReleaseBackup:input_type -> vipkv.v1.ReleaseBackupRequest
+	11, // 14: vipkv.v1.Backup.ListBackups:input_type -> vipkv.v1.ListBackupsRequest
+	14, // 15: vipkv.v1.Backup.ListBackupTenants:input_type -> vipkv.v1.ListBackupTenantsRequest
+	17, // 16: vipkv.v1.Backup.ReadBackup:input_type -> vipkv.v1.ReadBackupRequest
+	3,  // 17: vipkv.v1.Backup.BeginBackup:output_type -> vipkv.v1.BeginBackupResponse
+	5,  // 18: vipkv.v1.Backup.RenewBackup:output_type -> vipkv.v1.RenewBackupResponse
+	8,  // 19: vipkv.v1.Backup.FinishBackup:output_type -> vipkv.v1.FinishBackupResponse
+	10, // 20: vipkv.v1.Backup.ReleaseBackup:output_type -> vipkv.v1.ReleaseBackupResponse
+	12, // 21: vipkv.v1.Backup.ListBackups:output_type -> vipkv.v1.ListBackupsResponse
+	15, // 22: vipkv.v1.Backup.ListBackupTenants:output_type -> vipkv.v1.ListBackupTenantsResponse
+	18, // 23: vipkv.v1.Backup.ReadBackup:output_type -> vipkv.v1.ReadBackupResponse
+	17, // [17:24] is the sub-list for method output_type
+	10, // [10:17] is the sub-list for method input_type
+	10, // [10:10] is the sub-list for extension type_name
+	10, // [10:10] is the sub-list for extension extendee
+	0,  // [0:10] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_backup_proto_init() }

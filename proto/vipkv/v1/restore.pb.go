@@ -131,6 +131,66 @@ func (x *BeginRestoreRequest) GetKeyService() string {
 	return ""
 }
 
+type EraseTenantUserRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Tenant        string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	User          string                 `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
+	ResumeToken   []byte                 `protobuf:"bytes,3,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"` // as in EraseUserRequest
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EraseTenantUserRequest) Reset() {
+	*x = EraseTenantUserRequest{}
+	mi := &file_vipkv_v1_restore_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EraseTenantUserRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EraseTenantUserRequest) ProtoMessage() {}
+
+func (x *EraseTenantUserRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_restore_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EraseTenantUserRequest.ProtoReflect.Descriptor instead.
+func (*EraseTenantUserRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *EraseTenantUserRequest) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *EraseTenantUserRequest) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *EraseTenantUserRequest) GetResumeToken() []byte {
+	if x != nil {
+		return x.ResumeToken
+	}
+	return nil
+}
+
 type LoadRequest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	TenantId uint32                 `protobuf:"varint,1,opt,name=tenant_id,json=tenantId,proto3" json:"tenant_id,omitempty"`
@@ -143,7 +203,7 @@ type LoadRequest struct {
 
 func (x *LoadRequest) Reset() {
 	*x = LoadRequest{}
-	mi := &file_vipkv_v1_restore_proto_msgTypes[1]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -155,7 +215,7 @@ func (x *LoadRequest) String() string {
 func (*LoadRequest) ProtoMessage() {}
 
 func (x *LoadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_restore_proto_msgTypes[1]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -168,7 +228,7 @@ func (x *LoadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadRequest.ProtoReflect.Descriptor instead.
 func (*LoadRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{1}
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *LoadRequest) GetTenantId() uint32 {
@@ -208,7 +268,7 @@ type LoadedStream struct {
 
 func (x *LoadedStream) Reset() {
 	*x = LoadedStream{}
-	mi := &file_vipkv_v1_restore_proto_msgTypes[2]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -220,7 +280,7 @@ func (x *LoadedStream) String() string {
 func (*LoadedStream) ProtoMessage() {}
 
 func (x *LoadedStream) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_restore_proto_msgTypes[2]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -233,7 +293,7 @@ func (x *LoadedStream) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadedStream.ProtoReflect.Descriptor instead.
 func (*LoadedStream) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{2}
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *LoadedStream) GetName() []byte {
@@ -273,7 +333,7 @@ type LoadResponse struct {
 
 func (x *LoadResponse) Reset() {
 	*x = LoadResponse{}
-	mi := &file_vipkv_v1_restore_proto_msgTypes[3]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -285,7 +345,7 @@ func (x *LoadResponse) String() string {
 func (*LoadResponse) ProtoMessage() {}
 
 func (x *LoadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_restore_proto_msgTypes[3]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -298,7 +358,7 @@ func (x *LoadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LoadResponse.ProtoReflect.Descriptor instead.
 func (*LoadResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{3}
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *LoadResponse) GetWritten() uint32 {
@@ -318,7 +378,7 @@ type FinishRestoreRequest struct {
 
 func (x *FinishRestoreRequest) Reset() {
 	*x = FinishRestoreRequest{}
-	mi := &file_vipkv_v1_restore_proto_msgTypes[4]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -330,7 +390,7 @@ func (x *FinishRestoreRequest) String() string {
 func (*FinishRestoreRequest) ProtoMessage() {}
 
 func (x *FinishRestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_restore_proto_msgTypes[4]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -343,7 +403,7 @@ func (x *FinishRestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishRestoreRequest.ProtoReflect.Descriptor instead.
 func (*FinishRestoreRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{4}
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *FinishRestoreRequest) GetName() string {
@@ -377,7 +437,7 @@ type ReplaceTenantRequest struct {
 
 func (x *ReplaceTenantRequest) Reset() {
 	*x = ReplaceTenantRequest{}
-	mi := &file_vipkv_v1_restore_proto_msgTypes[5]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -389,7 +449,7 @@ func (x *ReplaceTenantRequest) String() string {
 func (*ReplaceTenantRequest) ProtoMessage() {}
 
 func (x *ReplaceTenantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_restore_proto_msgTypes[5]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -402,7 +462,7 @@ func (x *ReplaceTenantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceTenantRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceTenantRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{5}
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ReplaceTenantRequest) GetName() string {
@@ -474,7 +534,7 @@ type RedactionSearch struct {
 
 func (x *RedactionSearch) Reset() {
 	*x = RedactionSearch{}
-	mi := &file_vipkv_v1_restore_proto_msgTypes[6]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -486,7 +546,7 @@ func (x *RedactionSearch) String() string {
 func (*RedactionSearch) ProtoMessage() {}
 
 func (x *RedactionSearch) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_restore_proto_msgTypes[6]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -499,7 +559,7 @@ func (x *RedactionSearch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RedactionSearch.ProtoReflect.Descriptor instead.
 func (*RedactionSearch) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{6}
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *RedactionSearch) GetRepeated() uint64 {
@@ -576,7 +636,7 @@ type ReplaceTenantResponse struct {
 
 func (x *ReplaceTenantResponse) Reset() {
 	*x = ReplaceTenantResponse{}
-	mi := &file_vipkv_v1_restore_proto_msgTypes[7]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -588,7 +648,7 @@ func (x *ReplaceTenantResponse) String() string {
 func (*ReplaceTenantResponse) ProtoMessage() {}
 
 func (x *ReplaceTenantResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_restore_proto_msgTypes[7]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -601,7 +661,7 @@ func (x *ReplaceTenantResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceTenantResponse.ProtoReflect.Descriptor instead.
 func (*ReplaceTenantResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{7}
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ReplaceTenantResponse) GetCurrent() *Tenant {
@@ -637,7 +697,7 @@ type OpenFrameRequest struct {
 
 func (x *OpenFrameRequest) Reset() {
 	*x = OpenFrameRequest{}
-	mi := &file_vipkv_v1_restore_proto_msgTypes[8]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -649,7 +709,7 @@ func (x *OpenFrameRequest) String() string {
 func (*OpenFrameRequest) ProtoMessage() {}
 
 func (x *OpenFrameRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_restore_proto_msgTypes[8]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -662,7 +722,7 @@ func (x *OpenFrameRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenFrameRequest.ProtoReflect.Descriptor instead.
 func (*OpenFrameRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{8}
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *OpenFrameRequest) GetKeys() []byte {
@@ -703,7 +763,7 @@ type OpenFrameResponse struct {
 
 func (x *OpenFrameResponse) Reset() {
 	*x = OpenFrameResponse{}
-	mi := &file_vipkv_v1_restore_proto_msgTypes[9]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -715,7 +775,7 @@ func (x *OpenFrameResponse) String() string {
 func (*OpenFrameResponse) ProtoMessage() {}
 
 func (x *OpenFrameResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_restore_proto_msgTypes[9]
+	mi := &file_vipkv_v1_restore_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -728,7 +788,7 @@ func (x *OpenFrameResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenFrameResponse.ProtoReflect.Descriptor instead.
 func (*OpenFrameResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{9}
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *OpenFrameResponse) GetRows() []*Change {
@@ -754,7 +814,11 @@ const file_vipkv_v1_restore_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12.\n" +
 	"\x06origin\x18\x02 \x01(\v2\x16.vipkv.v1.TenantOriginR\x06origin\x12\x1f\n" +
 	"\vkey_service\x18\x03 \x01(\tR\n" +
-	"keyService\"\x82\x01\n" +
+	"keyService\"g\n" +
+	"\x16EraseTenantUserRequest\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x12\n" +
+	"\x04user\x18\x02 \x01(\tR\x04user\x12!\n" +
+	"\fresume_token\x18\x03 \x01(\fR\vresumeToken\"\x82\x01\n" +
 	"\vLoadRequest\x12\x1b\n" +
 	"\ttenant_id\x18\x01 \x01(\rR\btenantId\x12$\n" +
 	"\x05items\x18\x02 \x03(\v2\x0e.vipkv.v1.ItemR\x05items\x120\n" +
@@ -804,12 +868,13 @@ const file_vipkv_v1_restore_proto_rawDesc = "" +
 	"\x10ReplaceRetention\x12!\n" +
 	"\x1dREPLACE_RETENTION_UNSPECIFIED\x10\x00\x12\x1d\n" +
 	"\x19REPLACE_RETENTION_CURRENT\x10\x01\x12\x1b\n" +
-	"\x17REPLACE_RETENTION_OTHER\x10\x022\xdc\x02\n" +
+	"\x17REPLACE_RETENTION_OTHER\x10\x022\xae\x03\n" +
 	"\aRestore\x12?\n" +
 	"\fBeginRestore\x12\x1d.vipkv.v1.BeginRestoreRequest\x1a\x10.vipkv.v1.Tenant\x125\n" +
 	"\x04Load\x12\x15.vipkv.v1.LoadRequest\x1a\x16.vipkv.v1.LoadResponse\x12A\n" +
 	"\rFinishRestore\x12\x1e.vipkv.v1.FinishRestoreRequest\x1a\x10.vipkv.v1.Tenant\x12P\n" +
-	"\rReplaceTenant\x12\x1e.vipkv.v1.ReplaceTenantRequest\x1a\x1f.vipkv.v1.ReplaceTenantResponse\x12D\n" +
+	"\rReplaceTenant\x12\x1e.vipkv.v1.ReplaceTenantRequest\x1a\x1f.vipkv.v1.ReplaceTenantResponse\x12P\n" +
+	"\x0fEraseTenantUser\x12 .vipkv.v1.EraseTenantUserRequest\x1a\x1b.vipkv.v1.EraseUserResponse\x12D\n" +
 	"\tOpenFrame\x12\x1a.vipkv.v1.OpenFrameRequest\x1a\x1b.vipkv.v1.OpenFrameResponseB/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
@@ -825,54 +890,58 @@ func file_vipkv_v1_restore_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_v1_restore_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_vipkv_v1_restore_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
+var file_vipkv_v1_restore_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_vipkv_v1_restore_proto_goTypes = []any{
-	(ReplaceRetention)(0),         // 0: vipkv.v1.ReplaceRetention
-	(*BeginRestoreRequest)(nil),   // 1: vipkv.v1.BeginRestoreRequest
-	(*LoadRequest)(nil),           // 2: vipkv.v1.LoadRequest
-	(*LoadedStream)(nil),          // 3: vipkv.v1.LoadedStream
-	(*LoadResponse)(nil),          // 4: vipkv.v1.LoadResponse
-	(*FinishRestoreRequest)(nil),  // 5: vipkv.v1.FinishRestoreRequest
-	(*ReplaceTenantRequest)(nil),  // 6: vipkv.v1.ReplaceTenantRequest
-	(*RedactionSearch)(nil),       // 7: vipkv.v1.RedactionSearch
-	(*ReplaceTenantResponse)(nil), // 8: vipkv.v1.ReplaceTenantResponse
-	(*OpenFrameRequest)(nil),      // 9: vipkv.v1.OpenFrameRequest
-	(*OpenFrameResponse)(nil),     // 10: vipkv.v1.OpenFrameResponse
-	(*TenantOrigin)(nil),          // 11: vipkv.v1.TenantOrigin
-	(*Item)(nil),                  // 12: vipkv.v1.Item
-	(*Record)(nil),                // 13: vipkv.v1.Record
-	(*HeadResponse)(nil),          // 14: vipkv.v1.HeadResponse
-	(*Member)(nil),                // 15: vipkv.v1.Member
-	(*Tenant)(nil),                // 16: vipkv.v1.Tenant
-	(*BackupFrame)(nil),           // 17: vipkv.v1.BackupFrame
-	(*Change)(nil),                // 18: vipkv.v1.Change
+	(ReplaceRetention)(0),          // 0: vipkv.v1.ReplaceRetention
+	(*BeginRestoreRequest)(nil),    // 1: vipkv.v1.BeginRestoreRequest
+	(*EraseTenantUserRequest)(nil), // 2: vipkv.v1.EraseTenantUserRequest
+	(*LoadRequest)(nil),            // 3: vipkv.v1.LoadRequest
+	(*LoadedStream)(nil),           // 4: vipkv.v1.LoadedStream
+	(*LoadResponse)(nil),           // 5: vipkv.v1.LoadResponse
+	(*FinishRestoreRequest)(nil),   // 6: vipkv.v1.FinishRestoreRequest
+	(*ReplaceTenantRequest)(nil),   // 7: vipkv.v1.ReplaceTenantRequest
+	(*RedactionSearch)(nil),        // 8: vipkv.v1.RedactionSearch
+	(*ReplaceTenantResponse)(nil),  // 9: vipkv.v1.ReplaceTenantResponse
+	(*OpenFrameRequest)(nil),       // 10: vipkv.v1.OpenFrameRequest
+	(*OpenFrameResponse)(nil),      // 11: vipkv.v1.OpenFrameResponse
+	(*TenantOrigin)(nil),           // 12: vipkv.v1.TenantOrigin
+	(*Item)(nil),                   // 13: vipkv.v1.Item
+	(*Record)(nil),                 // 14: vipkv.v1.Record
+	(*HeadResponse)(nil),           // 15: vipkv.v1.HeadResponse
+	(*Member)(nil),                 // 16: vipkv.v1.Member
+	(*Tenant)(nil),                 // 17: vipkv.v1.Tenant
+	(*BackupFrame)(nil),            // 18: vipkv.v1.BackupFrame
+	(*Change)(nil),                 // 19: vipkv.v1.Change
+	(*EraseUserResponse)(nil),      // 20: vipkv.v1.EraseUserResponse
 }
 var file_vipkv_v1_restore_proto_depIdxs = []int32{
-	11, // 0: vipkv.v1.BeginRestoreRequest.origin:type_name -> vipkv.v1.TenantOrigin
-	12, // 1: vipkv.v1.LoadRequest.items:type_name -> vipkv.v1.Item
-	3,  // 2: vipkv.v1.LoadRequest.streams:type_name -> vipkv.v1.LoadedStream
-	13, // 3: vipkv.v1.LoadedStream.records:type_name -> vipkv.v1.Record
-	14, // 4: vipkv.v1.LoadedStream.head:type_name -> vipkv.v1.HeadResponse
-	15, // 5: vipkv.v1.LoadedStream.members:type_name -> vipkv.v1.Member
+	12, // 0: vipkv.v1.BeginRestoreRequest.origin:type_name -> vipkv.v1.TenantOrigin
+	13, // 1: vipkv.v1.LoadRequest.items:type_name -> vipkv.v1.Item
+	4,  // 2: vipkv.v1.LoadRequest.streams:type_name -> vipkv.v1.LoadedStream
+	14, // 3: vipkv.v1.LoadedStream.records:type_name -> vipkv.v1.Record
+	15, // 4: vipkv.v1.LoadedStream.head:type_name -> vipkv.v1.HeadResponse
+	16, // 5: vipkv.v1.LoadedStream.members:type_name -> vipkv.v1.Member
 	0,  // 6: vipkv.v1.ReplaceTenantRequest.retention:type_name -> vipkv.v1.ReplaceRetention
-	7,  // 7: vipkv.v1.ReplaceTenantRequest.search:type_name -> vipkv.v1.RedactionSearch
-	16, // 8: vipkv.v1.ReplaceTenantResponse.current:type_name -> vipkv.v1.Tenant
-	16, // 9: vipkv.v1.ReplaceTenantResponse.replaced:type_name -> vipkv.v1.Tenant
-	7,  // 10: vipkv.v1.ReplaceTenantResponse.search:type_name -> vipkv.v1.RedactionSearch
-	17, // 11: vipkv.v1.OpenFrameRequest.frame:type_name -> vipkv.v1.BackupFrame
-	18, // 12: vipkv.v1.OpenFrameResponse.rows:type_name -> vipkv.v1.Change
+	8,  // 7: vipkv.v1.ReplaceTenantRequest.search:type_name -> vipkv.v1.RedactionSearch
+	17, // 8: vipkv.v1.ReplaceTenantResponse.current:type_name -> vipkv.v1.Tenant
+	17, // 9: vipkv.v1.ReplaceTenantResponse.replaced:type_name -> vipkv.v1.Tenant
+	8,  // 10: vipkv.v1.ReplaceTenantResponse.search:type_name -> vipkv.v1.RedactionSearch
+	18, // 11: vipkv.v1.OpenFrameRequest.frame:type_name -> vipkv.v1.BackupFrame
+	19, // 12: vipkv.v1.OpenFrameResponse.rows:type_name -> vipkv.v1.Change
 	1,  // 13: vipkv.v1.Restore.BeginRestore:input_type -> vipkv.v1.BeginRestoreRequest
-	2,  // 14: vipkv.v1.Restore.Load:input_type -> vipkv.v1.LoadRequest
-	5,  // 15: vipkv.v1.Restore.FinishRestore:input_type -> vipkv.v1.FinishRestoreRequest
-	6,  // 16: vipkv.v1.Restore.ReplaceTenant:input_type -> vipkv.v1.ReplaceTenantRequest
-	9,  // 17: vipkv.v1.Restore.OpenFrame:input_type -> vipkv.v1.OpenFrameRequest
-	16, // 18: vipkv.v1.Restore.BeginRestore:output_type -> vipkv.v1.Tenant
-	4,  // 19: vipkv.v1.Restore.Load:output_type -> vipkv.v1.LoadResponse
-	16, // 20: vipkv.v1.Restore.FinishRestore:output_type -> vipkv.v1.Tenant
-	8,  // 21: vipkv.v1.Restore.ReplaceTenant:output_type -> vipkv.v1.ReplaceTenantResponse
-	10, // 22: vipkv.v1.Restore.OpenFrame:output_type -> vipkv.v1.OpenFrameResponse
-	18, // [18:23] is the sub-list for method output_type
-	13, // [13:18] is the sub-list for method input_type
+	3,  // 14: vipkv.v1.Restore.Load:input_type -> vipkv.v1.LoadRequest
+	6,  // 15: vipkv.v1.Restore.FinishRestore:input_type -> vipkv.v1.FinishRestoreRequest
+	7,  // 16: vipkv.v1.Restore.ReplaceTenant:input_type -> vipkv.v1.ReplaceTenantRequest
+	2,  // 17: vipkv.v1.Restore.EraseTenantUser:input_type -> vipkv.v1.EraseTenantUserRequest
+	10, // 18: vipkv.v1.Restore.OpenFrame:input_type -> vipkv.v1.OpenFrameRequest
+	17, // 19: vipkv.v1.Restore.BeginRestore:output_type -> vipkv.v1.Tenant
+	5,  // 20: vipkv.v1.Restore.Load:output_type -> vipkv.v1.LoadResponse
+	17, // 21: vipkv.v1.Restore.FinishRestore:output_type -> vipkv.v1.Tenant
+	9,  // 22: vipkv.v1.Restore.ReplaceTenant:output_type -> vipkv.v1.ReplaceTenantResponse
+	20, // 23: vipkv.v1.Restore.EraseTenantUser:output_type -> vipkv.v1.EraseUserResponse
+	11, // 24: vipkv.v1.Restore.OpenFrame:output_type -> vipkv.v1.OpenFrameResponse
+	19, // [19:25] is the sub-list for method output_type
+	13, // [13:19] is the sub-list for method input_type
 	13, // [13:13] is the sub-list for extension type_name
 	13, // [13:13] is the sub-list for extension extendee
 	0,  // [0:13] is the sub-list for field type_name
@@ -896,7 +965,7 @@ func file_vipkv_v1_restore_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_restore_proto_rawDesc), len(file_vipkv_v1_restore_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   10,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -19,11 +19,12 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Restore_BeginRestore_FullMethodName  = "/vipkv.v1.Restore/BeginRestore"
-	Restore_Load_FullMethodName          = "/vipkv.v1.Restore/Load"
-	Restore_FinishRestore_FullMethodName = "/vipkv.v1.Restore/FinishRestore"
-	Restore_ReplaceTenant_FullMethodName = "/vipkv.v1.Restore/ReplaceTenant"
-	Restore_OpenFrame_FullMethodName     = "/vipkv.v1.Restore/OpenFrame"
+	Restore_BeginRestore_FullMethodName    = "/vipkv.v1.Restore/BeginRestore"
+	Restore_Load_FullMethodName            = "/vipkv.v1.Restore/Load"
+	Restore_FinishRestore_FullMethodName   = "/vipkv.v1.Restore/FinishRestore"
+	Restore_ReplaceTenant_FullMethodName   = "/vipkv.v1.Restore/ReplaceTenant"
+	Restore_EraseTenantUser_FullMethodName = "/vipkv.v1.Restore/EraseTenantUser"
+	Restore_OpenFrame_FullMethodName       = "/vipkv.v1.Restore/OpenFrame"
 )
 
 // RestoreClient is the client API for Restore service.
@@ -45,6 +46,9 @@ type RestoreClient interface {
 	// Before the swap, it redacts those records of the successor that are redacted in the tenant, and erases the users
 	// that are erased there.
 	ReplaceTenant(ctx context.Context, in *ReplaceTenantRequest, opts ...grpc.CallOption) (*ReplaceTenantResponse, error)
+	// EraseTenantUser is Conversations.EraseUser for any tenant. It also works while the tenant waits for
+	// Admin.ConfirmRecovery, so that lost erasures can be repeated before users return.
+	EraseTenantUser(ctx context.Context, in *EraseTenantUserRequest, opts ...grpc.CallOption) (*EraseUserResponse, error)
 	// OpenFrame decrypts a frame of a backup. It changes nothing, but counts as a write, so that viewers and backup jobs
 	// cannot call it.
 	OpenFrame(ctx context.Context, in *OpenFrameRequest, opts ...grpc.CallOption) (*OpenFrameResponse, error)
@@ -98,6 +102,16 @@ func (c *restoreClient) ReplaceTenant(ctx context.Context, in *ReplaceTenantRequ
 	return out, nil
 }
 
+func (c *restoreClient) EraseTenantUser(ctx context.Context, in *EraseTenantUserRequest, opts ...grpc.CallOption) (*EraseUserResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(EraseUserResponse)
+	err := c.cc.Invoke(ctx, Restore_EraseTenantUser_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *restoreClient) OpenFrame(ctx context.Context, in *OpenFrameRequest, opts ...grpc.CallOption) (*OpenFrameResponse, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(OpenFrameResponse)
@@ -127,6 +141,9 @@ type RestoreServer interface {
 	// Before the swap, it redacts those records of the successor that are redacted in the tenant, and erases the users
 	// that are erased there.
 	ReplaceTenant(context.Context, *ReplaceTenantRequest) (*ReplaceTenantResponse, error)
+	// EraseTenantUser is Conversations.EraseUser for any tenant. It also works while the tenant waits for
+	// Admin.ConfirmRecovery, so that lost erasures can be repeated before users return.
+	EraseTenantUser(context.Context, *EraseTenantUserRequest) (*EraseUserResponse, error)
 	// OpenFrame decrypts a frame of a backup. It changes nothing, but counts as a write, so that viewers and backup jobs
 	// cannot call it.
 	OpenFrame(context.Context, *OpenFrameRequest) (*OpenFrameResponse, error)
@@ -151,6 +168,9 @@ func (UnimplementedRestoreServer) FinishRestore(context.Context, *FinishRestoreR
 }
 func (UnimplementedRestoreServer) ReplaceTenant(context.Context, *ReplaceTenantRequest) (*ReplaceTenantResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReplaceTenant not implemented")
+}
+func (UnimplementedRestoreServer) EraseTenantUser(context.Context, *EraseTenantUserRequest) (*EraseUserResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method EraseTenantUser not implemented")
 }
 func (UnimplementedRestoreServer) OpenFrame(context.Context, *OpenFrameRequest) (*OpenFrameResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method OpenFrame not implemented")
@@ -248,6 +268,24 @@ func _Restore_ReplaceTenant_Handler(srv interface{}, ctx context.Context, dec fu
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Restore_EraseTenantUser_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(EraseTenantUserRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RestoreServer).EraseTenantUser(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Restore_EraseTenantUser_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RestoreServer).EraseTenantUser(ctx, req.(*EraseTenantUserRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Restore_OpenFrame_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(OpenFrameRequest)
 	if err := dec(in); err != nil {
@@ -288,6 +326,10 @@ var Restore_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ReplaceTenant",
 			Handler:    _Restore_ReplaceTenant_Handler,
+		},
+		{
+			MethodName: "EraseTenantUser",
+			Handler:    _Restore_EraseTenantUser_Handler,
 		},
 		{
 			MethodName: "OpenFrame",
