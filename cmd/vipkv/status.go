@@ -98,7 +98,7 @@ func statusJSON(s *vipkvpb.StatusResponse) object {
 		details = append(details, object{"kind": p.Kind, "text": p.Text, "reason": p.Reason, "remedy": p.Remedy,
 			"command": p.Command, "age_ms": p.AgeMs, "outage": p.Outage, "node": p.NodeId})
 	}
-	o["problem_details"] = details
+	o["problem_details"], o["ancestors"] = details, ancestorsJSON(s)
 	if s.Survival != nil {
 		o["survival"] = survivalJSON(s.Survival)
 	}
@@ -134,7 +134,7 @@ func survivalLine(s *vipkvpb.Survival) string {
 
 func (a *app) printStatus(s *vipkvpb.StatusResponse, backups *vipkvpb.ListBackupsResponse) error {
 	err := a.printf("cluster %s, version %s, answered by node %d\n%s",
-		s.ClusterId, s.Version, s.AnsweringNode, versionAndPins(s))
+		s.ClusterId, s.Version, s.AnsweringNode, versionAndPins(s)+lineageLines(s))
 	if err != nil {
 		return err
 	}

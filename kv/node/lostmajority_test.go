@@ -149,6 +149,7 @@ func TestLostMajorityTheLastNodeIsRecoveredAndGrowsToThree(t *testing.T) {
 		t.Fatalf("once more: %+v, %v", again, err)
 	}
 
+	c.start(2) // a lost node returns, and changes nothing
 	r := c.recovered(result)
 	r.problems("vipkv cluster recover confirm")
 	if _, err := r.open(credential).Get(ctx, []byte("a")); err == nil || !strings.Contains(err.Error(), "suspended") {
@@ -160,7 +161,6 @@ func TestLostMajorityTheLastNodeIsRecoveredAndGrowsToThree(t *testing.T) {
 	if done, err := r.admin.Admin().ConfirmRecovery(ctx); err != nil || !slices.Equal(done.Resumed, []string{"acme"}) {
 		t.Fatalf("%v, %v", done, err)
 	}
-	c.start(2) // a lost node returns, and changes nothing
 	r.start(2)
 	r.start(3)
 	r.healthy(1, 4, 5)

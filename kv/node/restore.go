@@ -15,6 +15,7 @@ import (
 	"github.com/vipkv/vipkv/placement"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
+	"github.com/vipkv/vipkv/proto/lineage"
 	"github.com/vipkv/vipkv/proto/storage"
 	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -61,6 +62,16 @@ const restoringRecord = "restoring"
 // kept running after its copy was made (see checkNoStaleCopy). Another call with the same copies completes an
 // interrupted restoration.
 func Restore(keyfile string, copies []Copy) (out []Restored, err error) {
+	return restore(keyfile, copies, descent{kind: lineage.Copy})
+}
+
+// Supersede is Restore for a cluster that replaces the old one, whose nodes stop serving when they meet it. peerAddresses
+// are their last known addresses.
+func Supersede(keyfile string, copies []Copy, peerAddresses []string) ([]Restored, error) {
+	return restore(keyfile, copies, descent{kind: lineage.Recovery, peerAddresses: peerAddresses})
+}
+
+func restore(keyfile string, copies []Copy, from descent) (out []Restored, err error) {
 	k, err := encryption.LoadKeyfile(keyfile)
 	if err != nil {
 		return nil, err
@@ -105,11 +116,11 @@ func Restore(keyfile string, copies []Copy) (out []Restored, err error) {
 	if err := found.checkComplete(); err != nil {
 		return nil, err
 	}
-	signer, err := found.readRecords(system, stores)
+	signer, err := found.readRecords(system, stores, &from)
 	if err != nil {
 		return nil, err
 	}
-	return formNewCluster(stores, k, signer)
+	return formNewCluster(stores, k, signer, from)
 }
 
 func openCopy(c Copy, k *encryption.Keyfile) (*openedCopy, error) {
@@ -268,9 +279,12 @@ func checkSameCluster(stores []*openedCopy) error {
 	return nil
 }
 
-// readRecords reads the system range. It returns the certificate authority, and sets certificateNumber in each store.
+var errNoRecord = errors.New("the record does not exist")
+
+// readRecords reads the system range. It returns the certificate authority, and sets certificateNumber in each store,
+// and from.boundMs.
 func (r ranges) readRecords(
-	system *encryption.Domain, stores []*openedCopy,
+	system *encryption.Domain, stores []*openedCopy, from *descent,
 ) (*authority.Authority, error) {
 	found := r[proto.SystemRange]
 	get := func(key string, into gproto.Message) error {
@@ -278,7 +292,7 @@ func (r ranges) readRecords(
 			&vipkvpb.GetRequest{Key: []byte(key)})
 		if err == nil {
 			answer := mvcc.AnswerOf[*vipkvpb.GetResponse](res.Response)
-			err = errors.New("the record does not exist")
+			err = errNoRecord
 			if answer.Found {
 				err = gproto.Unmarshal(answer.Value, into)
 			}
@@ -295,6 +309,11 @@ func (r ranges) readRecords(
 		}
 		o.certificateNumber = rec.Issue
 	}
+	oracle := &internalpb.OracleRecord{}
+	if err := get(placement.OracleKey, oracle); err != nil && !errors.Is(err, errNoRecord) { // the oracle may never have run
+		return nil, err
+	}
+	from.boundMs = int64(oracle.UpperBoundMs)
 	rec := &internalpb.AuthorityRecord{}
 	if err := get(placement.AuthorityKey, rec); err != nil {
 		return nil, err
@@ -305,9 +324,12 @@ func (r ranges) readRecords(
 // formNewCluster makes the stores members of a new cluster: it writes the new cluster id, an address book with the new
 // addresses, and new identities for the nodes.
 func formNewCluster(
-	stores []*openedCopy, k *encryption.Keyfile, signer *authority.Authority,
+	stores []*openedCopy, k *encryption.Keyfile, signer *authority.Authority, from descent,
 ) (out []Restored, err error) {
 	cluster, err := markRestoring(stores)
+	if err == nil {
+		err = from.record(stores, cluster)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -16,10 +16,15 @@ func (n *Node) newVerifier() *verify.Verifier {
 		Events: n.events.Record, Logger: n.log, Registerer: n.metrics})
 }
 
-// alarms returns the problems that are recorded in the system range.
+// alarms returns the problems that are recorded in the system range, and the old nodes that serve.
 func (n *Node) alarms(ctx context.Context) ([]*vipkvpb.Problem, error) {
 	differing, err := n.verifier.Problems(ctx)
 	held, heldErr := n.registry.RecoveryProblems(ctx, n.member.ClusterMs())
 	damaged, damagedErr := n.damage.Problems(ctx)
-	return slices.Concat(damaged, differing, held), errors.Join(err, heldErr, damagedErr)
+	return slices.Concat(n.guard.Problems(), damaged, differing, held), errors.Join(err, heldErr, damagedErr)
+}
+
+func (n *Node) warnings(ctx context.Context) ([]string, error) {
+	uncompared, err := n.verifier.Warnings(ctx)
+	return append(n.guard.Warnings(), uncompared...), err
 }

@@ -18,16 +18,6 @@ const (
 // tenants.
 type Steps []*vipkvpb.ClusterAncestor
 
-// Parent returns the recovery or copy that has made a cluster, or nil if none is known.
-func (s Steps) Parent(cluster string) *vipkvpb.ClusterAncestor {
-	for _, step := range s {
-		if step.GetHeirId() == cluster && (step.GetKind() == Recovery || step.GetKind() == Copy) {
-			return step
-		}
-	}
-	return nil
-}
-
 // Descends reports whether heir has got data from another cluster, ancestor, by steps of any kind.
 func (s Steps) Descends(heir, ancestor string) bool {
 	return s.leads(heir, ancestor, func(string) bool { return true })
@@ -48,4 +38,18 @@ func (s Steps) leads(heir, ancestor string, follow func(kind string) bool) bool 
 		}
 	}
 	return slices.Contains(reached[1:], ancestor)
+}
+
+// Describe completes a sentence that begins with the heir of a step.
+func Describe(step *vipkvpb.ClusterAncestor) string {
+	verb := "descends from"
+	switch step.GetKind() {
+	case Recovery:
+		verb = "was recovered from"
+	case Copy:
+		verb = "was copied from"
+	case Restore:
+		verb = "has restored backups of"
+	}
+	return verb + " cluster " + step.GetClusterId()
 }

@@ -29,9 +29,4 @@ func TestOnlyRecoveriesSupersede(t *testing.T) {
 			t.Errorf("got descends %t and supersedes %t, want %+v", d, r, c)
 		}
 	}
-	for heir, want := range map[string]string{"third": "second", "staging": "second", "west": "", "first": ""} {
-		if got := s.Parent(heir).GetClusterId(); got != want {
-			t.Errorf("the parent of %s is %q, want %q", heir, got, want)
-		}
-	}
 }

@@ -32,6 +32,7 @@ const (
 	Alarm        Kind = "alarm"
 	MoreAlarms   Kind = "more-alarms"
 	Recovery     Kind = "recovery"
+	OldCluster   Kind = "old-cluster"
 	KeyService   Kind = "key-service"
 	NoAnswer     Kind = "no-answer"
 	Refused      Kind = "refused"
@@ -85,6 +86,9 @@ func adviceByKind() map[Kind]advice {
 			"This ends by itself when the clocks are right. Compare them.", "vipkv node list"},
 		Policy: {false, "Too few nodes have the labels that the data needs. A policy is never weakened.",
 			"Let nodes with these labels join, or change the policy with `vipkv tenant place`.", "vipkv node join-token create"},
+		OldCluster: {false, "This cluster was recovered from that node's. The node has not stopped by itself, because its release " +
+			"or its keyfile is older, or because the recovery was made from copies of nodes that ran on.",
+			"If this cluster is a drill, make it again with `--rehearsal`. Otherwise stop the old node on its machine.", "systemctl stop vipkv"},
 		NoQuorum: {true, "Most replicas are down, so these keys can be neither read nor written.", majority, StartCommand},
 		NoLeader: {true, "The leader is gone, and calls for these keys wait for an election.",
 			"This ends by itself within seconds. If it does not, look at the range.", "vipkv range show {id}"},

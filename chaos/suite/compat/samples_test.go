@@ -73,6 +73,9 @@ func openSample(t *testing.T, archive string) {
 			checkImported(t, c.client.WithCredential(c.Rooms.Credential))
 			checkSystemRange(t, admin)
 		}
+		if c.Format >= version.Succession {
+			checkAncestor(t, admin)
+		}
 		if c.Format >= version.Lifecycle {
 			checkLineage(t, admin, c.client)
 		}
@@ -210,6 +213,7 @@ func (c *cluster) checkRegistry(t *testing.T, admin *client.Admin) {
 	}
 	tenants, err := admin.ListTenants(t.Context())
 	must(t, err)
+	tenants = slices.DeleteFunc(tenants, func(t *vipkvpb.Tenant) bool { return t.Name == "abandoned" }) // see addAncestor
 	tenants = slices.DeleteFunc(tenants, func(t *vipkvpb.Tenant) bool { // see checkLoaded and checkMembers
 		return t.Origin != nil || c.Rooms != nil && t.Name == roomsTenant
 	})

@@ -97,6 +97,9 @@ func TestWriteSample(t *testing.T) {
 		addImported(t, fillers[0].c.WithCredential(sample.Rooms.Credential))
 		placeSystemRange(t, admin)
 	}
+	if format >= version.Succession {
+		addAncestor(t, admin)
+	}
 	if format >= version.Backups {
 		addBackupJob(t, admin)
 	}

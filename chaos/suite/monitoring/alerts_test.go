@@ -69,6 +69,7 @@ func alertInputs() map[string][]input {
 			{`vipkv_cluster_failure_domains{level="zone",`, "3+0", "1+0"}},
 		"MemberMissing":         {{"vipkv_cluster_nodes{", "3+0", "3+0"}, {"vipkv_cluster_live_nodes{", "2+0", "3+0"}},
 		"NodeDamaged":           {{`vipkv_cluster_node_damaged{node="2",address="node2:7400",`, "1+0", "0+0"}},
+		"OldClusterServes":      {{"vipkv_old_nodes_serving{", "2+0", "0+0"}},
 		"RangesUnavailable":     {{"vipkv_cluster_ranges_without_leader{", "1+0", "0+0"}},
 		"DriverUnreachable":     {{"vipkv_cluster_report_age_seconds{", "0+60", "0.5+0"}},
 		"RangesUnderReplicated": {{"vipkv_cluster_ranges_under_replicated{", "4+0", "0+0"}},

@@ -13,6 +13,7 @@
 //	pending.pem       key of a joining node; Certify adds the two certificates once the cluster admits the node
 //	generation        a copy of the data directory's generation
 //	order.json        an operator's instruction to create or join a cluster (see Instruction)
+//	superseded        the id of the cluster that has replaced the node's (see Dir.MarkSuperseded)
 //	admin.credential  the first admin credential of a new cluster (see Dir.AdminCredentialPath)
 //
 // Invariants:

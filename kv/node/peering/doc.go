@@ -34,6 +34,7 @@
 //	    goes to Config.Join, which checks the token.
 //	I2. A caller checks the certificate of the called node before it sends the Hello, which may contain a token.
 //	I3. A connection belongs to one process as long as it lasts. PeerOf returns that process.
+//	I4. Kin hears only of nodes that have proved both a certificate of the authority and the keyfile.
 //
 // How to test it: go test ./kv/node/peering.
 //

@@ -71,7 +71,7 @@ type Gate interface {
 	Admit(ctx context.Context, member authority.Member, p Process) error
 }
 
-// Config configures a Handshaker. All fields are required.
+// Config configures a Handshaker. All fields but Kin are required.
 type Config struct {
 	Identity Identity
 	// Secrets has one secret derived from each root key in the keyfile. Each side of a connection proves that it knows
@@ -80,6 +80,7 @@ type Config struct {
 	// Self returns the current state of this process.
 	Self func() Process
 	Gate Gate
+	Kin  Kin
 	// Join checks the token of a node that has no certificate yet, and answers its request.
 	Join func(ctx context.Context, token string, r *internalpb.JoinRequest) (*internalpb.JoinResponse,
 		error)
@@ -105,6 +106,7 @@ type Peer struct {
 	credentials.CommonAuthInfo
 	Member  authority.Member
 	Process Process
+	Kinship *internalpb.Kinship // only from a node of a related cluster, which Call has refused
 }
 
 // AuthType implements credentials.AuthInfo.
@@ -203,14 +205,15 @@ func checkProofs(state tls.ConnectionState, secrets [][]byte, role string, proof
 		"every node needs a copy of the cluster's keyfile")
 }
 
-// memberOf checks the other side's certificate and returns the member that the certificate names.
+// memberOf checks the other side's certificate and returns the member that the certificate names. It refuses a member of
+// another cluster, but returns it too if the authority has signed its certificate.
 func (i *Identity) memberOf(state tls.ConnectionState) (authority.Member, error) {
 	if len(state.PeerCertificates) == 0 {
 		return authority.Member{}, Refuse("the other node presented no certificate")
 	}
 	m, err := authority.MemberOf(state.PeerCertificates[0], i.Authority)
 	if err != nil {
-		return m, Refuse("%v", err)
+		return authority.Member{}, Refuse("%v", err)
 	}
 	if m.Cluster != i.Member.Cluster {
 		return m, Refuse("the nodes belong to different clusters, %x and %x", m.Cluster,
@@ -237,6 +240,9 @@ func (h *Handshaker) Call(
 	stop := closeOnCancel(ctx, raw)
 	defer stop()
 	m, err := h.cfg.Identity.memberOf(conn.ConnectionState())
+	if h.isKin(m) {
+		return nil, Peer{Member: m, Kinship: h.callKin(ctx, conn, Meeting{Member: m, InMembersPlace: node != 0})}, err
+	}
 	if err != nil {
 		return nil, Peer{}, err
 	}
@@ -260,7 +266,7 @@ func (h *Handshaker) Call(
 	return conn, newPeer(m, p), nil
 }
 
-// exchange sends a Hello and reads the Welcome.
+// exchange sends a Hello and reads the Welcome. If that is a proven refusal, it returns it together with the error.
 func exchange(
 	conn *tls.Conn, secrets [][]byte, hello *internalpb.Hello,
 ) (w *internalpb.Welcome, err error) {
@@ -280,7 +286,7 @@ func exchange(
 		return nil, err
 	}
 	if w.Refusal != "" {
-		return nil, &RefusedError{Reason: w.Refusal, ByPeer: true}
+		return w, &RefusedError{Reason: w.Refusal, ByPeer: true}
 	}
 	return w, nil
 }
@@ -313,6 +319,9 @@ func (h *Handshaker) answer(raw net.Conn) (net.Conn, Peer, error) {
 		return nil, Peer{}, h.answerJoin(ctx, conn, hello)
 	}
 	from, refusal := h.admit(ctx, conn, hello)
+	if h.isKin(from.Member) {
+		return nil, Peer{}, h.answerKin(ctx, conn, from.Member, hello, refusal)
+	}
 	sendErr := h.sendWelcome(conn, &internalpb.Welcome{Process: encodeProcess(h.cfg.Self())}, refusal)
 	if err := errors.Join(refusal, sendErr); err != nil {
 		return nil, Peer{}, err
@@ -328,7 +337,7 @@ func (h *Handshaker) sendWelcome(
 	conn *tls.Conn, w *internalpb.Welcome, refusal error,
 ) (err error) {
 	if refusal != nil {
-		w = &internalpb.Welcome{Refusal: refusal.Error()}
+		w = &internalpb.Welcome{Refusal: refusal.Error(), Kinship: w.GetKinship()}
 		var refused *RefusedError
 		if errors.As(refusal, &refused) {
 			w.Refusal = refused.Reason
@@ -346,7 +355,7 @@ func (h *Handshaker) admit(
 ) (Peer, error) {
 	m, err := h.cfg.Identity.memberOf(conn.ConnectionState())
 	if err != nil {
-		return Peer{}, err
+		return Peer{Member: m}, err
 	}
 	p, err := decodeProcess(hello.Process)
 	if err != nil {

@@ -100,6 +100,9 @@ func (r *Report) checkIdentity(m Machine) (cluster string) {
 	if id == nil {
 		return ""
 	}
+	if superseded, ok := errors.AsType[*identity.SupersededError](m.Identity.CheckNotSuperseded()); ok {
+		found(superseded.Remedy(), "%v", superseded)
+	}
 	return hex.EncodeToString(id.Member.Cluster[:])
 }
 
