@@ -57,7 +57,8 @@ type Cluster struct {
 	Net *Network
 
 	opts       Options
-	subnet     int // third byte of the nodes' addresses; the clients' host has subnet+1
+	subnet     int  // third byte of the nodes' addresses; the clients' host has subnet+1
+	lastSubnet *int // of all clusters on the network
 	clientHost *Host
 	members    []*member
 	unpowered  []*process // cancelled by PowerLoss; Close waits for their goroutines
@@ -104,15 +105,27 @@ func NewEmpty(o Options) (*Cluster, error) {
 	c := &Cluster{opts: o}
 	c.View = observe.New(c, o.Dir, waitTimeout)
 	if o.Neighbor == nil {
-		c.Net = NewNetwork(o.Seed)
+		c.Net, c.lastSubnet = NewNetwork(o.Seed), new(0)
 	} else {
-		c.Net, c.subnet = o.Neighbor.Net, o.Neighbor.subnet+2
+		c.Net, c.lastSubnet = o.Neighbor.Net, o.Neighbor.lastSubnet
+		*c.lastSubnet += 2
+		c.subnet = *c.lastSubnet
 	}
 	c.clientHost = c.Net.AddHost(c.ClientAddr())
 	if o.Neighbor != nil {
 		return c, nil
 	}
 	return c, encryption.CreateKeyfile(c.Keyfile())
+}
+
+// NewNeighbor makes a cluster without nodes that has the network, the keyfile and the options of c.
+func (c *Cluster) NewNeighbor() (_ *Cluster, err error) {
+	o := c.opts
+	o.Neighbor = c
+	if o.Dir, err = os.MkdirTemp(c.opts.Dir, "neighbor"); err != nil {
+		return nil, err
+	}
+	return NewEmpty(o)
 }
 
 // Keyfile returns the path of the keyfile, which each node reads when it starts.

@@ -154,12 +154,7 @@ func (c *Cluster) CopyToDisk(copies []Dirs, addr func(i int) string) (out []node
 // RestoreStopped creates a new cluster on the same network, from copies of the nodes of c. copies[i] becomes node i+1.
 // The nodes are not started.
 func (c *Cluster) RestoreStopped(copies []Dirs) (r *Cluster, err error) {
-	o := c.opts
-	o.Neighbor = c
-	if o.Dir, err = os.MkdirTemp(c.opts.Dir, "restored"); err != nil {
-		return nil, err
-	}
-	if r, err = NewEmpty(o); err != nil {
+	if r, err = c.NewNeighbor(); err != nil {
 		return nil, err
 	}
 	r.AdminFile = c.AdminFile

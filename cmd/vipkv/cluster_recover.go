@@ -39,13 +39,14 @@ survivor, give the address at which other nodes will reach it (--listen-peer or 
   vipkv cluster recover apply --keyfile ./keyfile --out ./recovered ./store=10.0.0.1:7401
 
 The survivors' directories are only read. After an interruption, run the same command again.
-The new cluster has another id, so a lost node that returns cannot join or disturb it.`
+The new cluster replaces the old one: a lost node that returns stops serving when it meets the new
+cluster, and keeps its data. For a drill, give --rehearsal, which stops no node.`
 
 const recoverConfirmHelp = `Resumes the tenants that a recovery has suspended. It needs the admin credential.
 
 The last changes to credentials, token keys, roles and tenants may have been lost, so a revoked
-credential may be valid again. Repeat these changes first. vipkv tenant resume NAME resumes a
-single tenant.`
+credential may be valid again. Repeat these changes first, and the latest erasures with
+vipkv conversation erase-user USER --tenant NAME. vipkv tenant resume NAME resumes a single tenant.`
 
 func newClusterRecover(a *app) *cobra.Command {
 	c := newGroup("recover", "Make a new cluster from the nodes left after the loss of a majority",
@@ -109,7 +110,7 @@ func newRecoverPlan(a *app) *cobra.Command {
 
 func newRecoverApply(a *app) *cobra.Command {
 	var keyfile, out string
-	var yes bool
+	var yes, rehearsal bool
 	c := &cobra.Command{
 		Use: "apply --keyfile FILE --out DIR DIR=ADDRESS...", Short: "Build the new cluster from copies of the survivors",
 		Long: recoverApplyHelp, Args: argsBetween(1, -1),
@@ -121,6 +122,7 @@ func newRecoverApply(a *app) *cobra.Command {
 			if out == "" {
 				return usagef("give a new directory for the recovered nodes", "--out is missing")
 			}
+			cfg.Rehearsal = rehearsal
 			result, err := recovery.Apply(c.Context(), cfg, out, func(plan *recovery.Plan) error {
 				a.showProgress("")
 				return a.agreeToPlan(c.Context(), plan, yes)
@@ -135,6 +137,7 @@ func newRecoverApply(a *app) *cobra.Command {
 	c.Flags().StringVar(&keyfile, "keyfile", "", "the cluster's keyfile")
 	c.Flags().StringVar(&out, "out", "", "new directory for the recovered nodes")
 	c.Flags().BoolVar(&yes, "yes", false, "accept the possible losses without a question")
+	c.Flags().BoolVar(&rehearsal, "rehearsal", false, "make a copy for a drill, which never stops the nodes of the old cluster")
 	return c
 }
 

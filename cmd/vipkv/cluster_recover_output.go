@@ -24,6 +24,11 @@ created at the end may be gone with its keys. So all tenants will be suspended u
 vipkv cluster recover confirm.
 `
 
+// afterNewCluster applies to a recovered cluster, and to a copy.
+const afterNewCluster = `Backup jobs stop until they get a new destination, or run once with --take-over. Restore damaged tenants first.
+All sync tokens and consumers get Gap.
+`
+
 func nodeIDs(ids []proto.NodeID) []uint64 {
 	out := []uint64{}
 	for _, id := range ids {
@@ -89,6 +94,7 @@ func (a *app) printRecovered(r *recovery.Result) error {
 	}
 	if a.json {
 		return a.printJSON(object{"cluster_id": fmt.Sprintf("%x", r.Cluster), "nodes": nodes, "repeated": r.Repeated,
+			"rehearsal": r.Rehearsal, "index_entries_added": r.Index.Added, "index_entries_dropped": r.Index.Dropped,
 			"suspended": append([]string{}, r.Suspended...), "plan": planJSON(r.Plan)})
 	}
 	head := "\ncluster %x is ready to be started\n\n"
@@ -103,8 +109,17 @@ func (a *app) printRecovered(r *recovery.Result) error {
 	}
 	next := "\nStart each node with its new data and identity directories, and never on its old ones.\n" +
 		"Each range has one replica now, so let new nodes join soon (vipkv node join).\n"
+	next += afterNewCluster
+	if r.Rehearsal {
+		next += "This is a rehearsal: the old cluster goes on serving. Keep applications away from the new one.\n"
+	} else {
+		next += "Nodes of the old cluster stop serving when they meet the new one. For a drill, use --rehearsal instead.\n"
+	}
+	if r.Index != (recovery.IndexRepairs{}) {
+		next += fmt.Sprintf("The index of conversations was rebuilt. Entries added: %d, dropped: %d.\n", r.Index.Added, r.Index.Dropped)
+	}
 	if len(r.Suspended) > 0 {
-		next += fmt.Sprintf("Suspended tenants: %d. Repeat the latest revocations, then run vipkv cluster recover confirm.\n",
+		next += fmt.Sprintf("Suspended tenants: %d. Repeat the latest revocations and erasures, then run vipkv cluster recover confirm.\n",
 			len(r.Suspended))
 	}
 	return a.printf("%s", next)

@@ -77,5 +77,5 @@ func (a *app) printRestored(restored []node.Restored) error {
 	if err := a.table(rows); err != nil {
 		return err
 	}
-	return a.printf("\ncluster %s is ready to be started\n", cluster)
+	return a.printf("\ncluster %s is ready to be started\n%s", cluster, afterNewCluster)
 }

@@ -168,6 +168,7 @@ func TestLostMajorityTheLastNodeIsRecoveredAndGrowsToThree(t *testing.T) {
 	r.verified(nil)
 	r.verified(keys.TenantPrefix(2))
 	r.waitEvent("cluster", "confirmed the recovery")
+	r.waitEvent("cluster", "has stopped serving")
 	r.stop(1)
 	acme = r.open(credential)
 	for _, m := range both {

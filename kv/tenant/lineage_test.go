@@ -90,7 +90,7 @@ func TestReplacementKeepsAnOperatorsSuspension(t *testing.T) {
 		case "meanwhile":
 			meanwhile = suspend
 		case "recovery":
-			must(tenant.Hold(t.Context(), f.kv, 1))
+			must(tenant.Hold(t.Context(), f.kv, 1, 0))
 		}
 		f.create(t, "copy")
 		p := must(f.replace(t, "acme", "copy", 0, meanwhile))

@@ -23,7 +23,8 @@ const lostTenantIDs = 1000
 
 // Hold suspends all active tenants until Registry.ConfirmRecovery, and returns their names. It also makes sure that new
 // tenants get ids above highest, so that they inherit no data of a tenant whose record was lost. No node may run on kv.
-func Hold(ctx context.Context, kv SystemKV, highest proto.TenantID) (names []string, err error) {
+// now is the timestamp until which the tenants count as active, or 0 while the gate version.Lifecycle is closed.
+func Hold(ctx context.Context, kv SystemKV, highest proto.TenantID, now proto.Timestamp) (names []string, err error) {
 	items, err := kv.Scan(ctx, idPrefix)
 	if err != nil {
 		return nil, fmt.Errorf("list the tenants: %w", err)
@@ -35,6 +36,9 @@ func Hold(ctx context.Context, kv SystemKV, highest proto.TenantID) (names []str
 		}
 		if record.Phase != active && !record.SuspendedForSwap { // a replacement would lift its own suspension
 			continue
+		}
+		if now != 0 && record.Phase == active {
+			addPast(record, now)
 		}
 		record.Phase, record.SuspendedForSwap = suspended, false
 		m, err := putRecord(item.Key, record)

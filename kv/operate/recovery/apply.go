@@ -14,6 +14,7 @@ import (
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/kv/node"
 	"github.com/vipkv/vipkv/kv/node/identity"
+	"github.com/vipkv/vipkv/kv/node/member"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/input"
 	"github.com/vipkv/vipkv/raftstore/engine"
@@ -35,7 +36,9 @@ type Result struct {
 	Cluster   [16]byte // the new cluster's id
 	Nodes     []Node
 	Suspended []string // names of the tenants that wait for the operator's confirmation
-	Repeated  bool     `json:"-"` // an earlier call has done the work
+	Index     IndexRepairs
+	Rehearsal bool // as in Config
+	Repeated  bool `json:"-"` // an earlier call has done the work
 }
 
 // Node is a node of a recovered cluster. Its paths are absolute.
@@ -55,14 +58,14 @@ func Apply(ctx context.Context, cfg Config, out string, agree func(*Plan) error)
 		return nil, err
 	}
 	if _, err := os.Lstat(out); !errors.Is(err, fs.ErrNotExist) {
-		return earlierResult(out, cfg.Survivors)
+		return earlierResult(out, cfg)
 	}
 	s := &site{cfg: cfg}
 	defer func() { err = errors.Join(err, s.close()) }()
 	if err := s.open(); err != nil {
 		return nil, err
 	}
-	result = &Result{}
+	result = &Result{Rehearsal: cfg.Rehearsal}
 	if result.Plan, err = s.examine(ctx); err != nil {
 		return nil, err
 	}
@@ -107,12 +110,13 @@ func resolve(out string, survivors []node.Copy) (_ string, err error) {
 	return out, nil
 }
 
-func earlierResult(out string, survivors []node.Copy) (*Result, error) {
+func earlierResult(out string, cfg Config) (*Result, error) {
 	const resultBytesMax = 1 << 30
 	result := &Result{Repeated: true}
 	saved, err := input.ReadAtMost(filepath.Join(out, resultFile), resultBytesMax)
 	if err != nil || json.Unmarshal(saved, result) != nil || result.Plan == nil || len(result.Plan.Spans) == 0 ||
-		!slices.EqualFunc(result.Nodes, survivors, func(n Node, c node.Copy) bool { return n.Source == c }) {
+		result.Rehearsal != cfg.Rehearsal ||
+		!slices.EqualFunc(result.Nodes, cfg.Survivors, func(n Node, c node.Copy) bool { return n.Source == c }) {
 		return nil, fmt.Errorf("%s: %w, and is not the result of this recovery: choose another place", out, fs.ErrExist)
 	}
 	return result, syncDir(filepath.Dir(out))
@@ -162,7 +166,7 @@ func (s *site) build(ctx context.Context, partial, out string, result *Result) (
 	if err := s.rebuild(ctx, copies, result); err != nil {
 		return err
 	}
-	restored, err := node.Restore(s.cfg.Keyfile, copies)
+	restored, err := s.found(copies)
 	if err != nil {
 		return err
 	}
@@ -172,6 +176,25 @@ func (s *site) build(ctx context.Context, partial, out string, result *Result) (
 		return err
 	}
 	return errors.Join(encryption.WritePrivate(filepath.Join(partial, resultFile), saved), syncDir(partial), ctx.Err())
+}
+
+// found makes the rebuilt stores a cluster of their own.
+func (s *site) found(copies []node.Copy) ([]node.Restored, error) {
+	if s.cfg.Rehearsal {
+		return node.Restore(s.cfg.Keyfile, copies)
+	}
+	var addresses []string
+	for _, st := range s.stores {
+		peers, err := member.OpenPeers(st.e)
+		if err != nil {
+			return nil, err
+		}
+		for _, other := range peers.Others(0) {
+			addresses = append(addresses, other.Addr)
+		}
+	}
+	slices.Sort(addresses)
+	return node.Supersede(s.cfg.Keyfile, copies, slices.Compact(addresses))
 }
 
 // copyNode copies a node's store and its audit log. The audit log has the calls that were made while the majority was

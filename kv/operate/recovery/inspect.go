@@ -1,25 +1,17 @@
 package recovery
 
 import (
-	"crypto/rand"
-	"errors"
 	"maps"
 	"slices"
-	"sort"
 
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/kv/node/member"
 	"github.com/vipkv/vipkv/proto"
-	"github.com/vipkv/vipkv/proto/keys"
-	"github.com/vipkv/vipkv/proto/storage"
 	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
-
-// mendBatchBytes is the size at which a batch of repairs is written.
-const mendBatchBytes = 4 << 20
 
 // Unreadable describes the values of a tenant whose data keys are not in the system range. That happens if the keys were
 // rotated between the ages of the system range and of another range, or if the tenant's record is lost.
@@ -56,6 +48,9 @@ func (in *inspection) add(t proto.TenantID, engineKey, value []byte) {
 	in.streams.Add(engineKey, value)
 	envelopes, _ := mvcc.Envelopes(engineKey, value) // a damaged row must not stop a recovery; reading it reports the damage
 	for _, envelope := range envelopes {
+		if len(envelope) == 0 { // an entry of the index from an earlier recovery
+			continue
+		}
 		if in.sealed[t] == nil {
 			in.sealed[t] = map[uint32]int64{}
 		}
@@ -66,13 +61,16 @@ func (in *inspection) add(t proto.TenantID, engineKey, value []byte) {
 // tenants holds the records of the system range.
 type tenants map[proto.TenantID]*internalpb.TenantRecord
 
-// brokenStreams returns the streams that need a repair. It leaves out tenants that are being loaded or erased, whose
-// streams are incomplete anyway, and those without a record.
+// complete is false for tenants that are being loaded or erased, whose rows are incomplete anyway, and for those without a
+// record.
+func (all tenants) complete(t proto.TenantID) bool {
+	phase := all[t].GetPhase()
+	return phase == vipkvpb.TenantPhase_TENANT_PHASE_ACTIVE || phase == vipkvpb.TenantPhase_TENANT_PHASE_SUSPENDED
+}
+
+// brokenStreams returns the streams of complete tenants that need a repair.
 func (in *inspection) brokenStreams(all tenants) []*mvcc.BrokenStream {
-	return slices.DeleteFunc(slices.Clone(in.streams.Broken()), func(b *mvcc.BrokenStream) bool {
-		phase := all[b.Tenant].GetPhase()
-		return phase != vipkvpb.TenantPhase_TENANT_PHASE_ACTIVE && phase != vipkvpb.TenantPhase_TENANT_PHASE_SUSPENDED
-	})
+	return slices.DeleteFunc(slices.Clone(in.streams.Broken()), func(b *mvcc.BrokenStream) bool { return !all.complete(b.Tenant) })
 }
 
 // unreadable returns the tenants that have values without a key, except those that are being deleted.
@@ -89,39 +87,4 @@ func (in *inspection) unreadable(all tenants) (list []Unreadable) {
 		}
 	}
 	return list
-}
-
-// mendStreams repairs streams on the stores of their pieces, and updates the pieces' sizes. now is above all stored
-// timestamps.
-func mendStreams(broken []*mvcc.BrokenStream, all tenants, pieces []*piece, now proto.Timestamp) error {
-	batches := map[*store]*storage.Batch{}
-	write := func(engineKey, value []byte, deltaBytes int64) error {
-		p := pieces[sort.Search(len(pieces)-1, func(i int) bool { return keys.Compare(engineKey, keys.Data(pieces[i].End)) < 0 })]
-		if batches[p.store] == nil {
-			batches[p.store] = &storage.Batch{}
-		}
-		b := batches[p.store]
-		if p.Bytes += deltaBytes; value == nil {
-			b.Delete(engineKey)
-		} else {
-			b.Set(engineKey, value)
-		}
-		if b.SizeBytes() < mendBatchBytes {
-			return nil
-		}
-		delete(batches, p.store)
-		return p.store.e.Commit(b, false)
-	}
-	var err error
-	for _, b := range broken {
-		err = b.Mend(mvcc.Mending{Now: now, KeepForever: all[b.Tenant].KeepMs != 0, Write: write,
-			Draw: func(b []byte) { _, _ = rand.Read(b) }}) // Read never fails
-		if err != nil {
-			return err
-		}
-	}
-	for st, b := range batches {
-		err = errors.Join(err, st.e.Commit(b, false))
-	}
-	return err
 }

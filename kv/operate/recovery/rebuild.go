@@ -11,6 +11,7 @@ import (
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/storage"
+	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/raftstore/engine"
 	"github.com/vipkv/vipkv/raftstore/replica"
@@ -47,7 +48,11 @@ func (s *site) rebuild(ctx context.Context, copies []node.Copy, result *Result) 
 	}
 	// Unlike Examine, this survey has seen what the ends of the logs delete.
 	result.Plan.Streams, result.Plan.Unreadable = s.inspected.brokenStreams(all), s.inspected.unreadable(all)
-	if err := mendStreams(result.Plan.Streams, all, pieces, records.now); err != nil {
+	m := &mender{pieces: pieces, tenants: all, now: records.now, batches: map[*store]*storage.Batch{}}
+	if err := m.mendStreams(result.Plan.Streams); err != nil {
+		return err
+	}
+	if result.Index, err = m.mendIndex(ctx, &s.cfg); err != nil {
 		return err
 	}
 	descs := descriptors(pieces)
@@ -121,7 +126,11 @@ func rewriteRecords(
 		for _, p := range pieces {
 			highest = max(highest, p.highestTenant)
 		}
-		suspended, err = tenant.Hold(ctx, records, highest)
+		var now proto.Timestamp
+		if version.Of(remains.Version.GetVersion()) >= version.Lifecycle {
+			now = proto.MakeTimestamp(int64(remains.BoundMs), 0)
+		}
+		suspended, err = tenant.Hold(ctx, records, highest, now)
 	}
 	system.Bytes += records.addedBytes
 	return suspended, err

@@ -8,10 +8,11 @@
 //     Examine does this in memory, with only the system range's data.
 //  2. choose gives each key to the newest replica that holds it. Keys that nobody holds get an empty range.
 //  3. An inspection of all rows finds what is wrong between ranges: streams that lack records or their head, and values
-//     whose data key the system range does not have. mendStreams makes these streams valid.
+//     whose data key the system range does not have. mendStreams makes these streams valid, and mendIndex
+//     rebuilds the index of conversations from them.
 //  4. rebuild makes each chosen replica the only voter of a range with an empty log, and deletes all others. It rewrites
 //     the driver's records. If the system range may have lost writes, it suspends the tenants (tenant.Hold).
-//  5. node.Restore gives the stores a new cluster id, which locks the lost nodes out.
+//  5. node.Supersede gives the stores a new cluster id and records the old one, so that lost nodes stop when they return.
 //
 // Invariants:
 //
@@ -19,8 +20,9 @@
 //	I2. The result appears by one rename. So an interruption leaves nothing that a repetition relies on.
 //	I3. A span is called Whole only if the survivors are a quorum of each membership that its log leads to.
 //	I4. Each stream of the result is valid (mvcc I4 and I5), so it can be read, appended to, backed up and restored.
+//	I5. Each member of a stream has it in the inbox, and an erasure finds each stream that has rows of the user.
 //
-// Intents need no treatment. A transaction's primary key decides its outcome, and a primary key that has neither an
+// Only the intents in the index need treatment. A transaction's primary key decides its outcome, and a primary key that has neither an
 // intent nor a mark aborts the transaction when a command meets one of its other intents.
 package recovery
 
@@ -96,6 +98,8 @@ type Config struct {
 	Keyfile string
 	// Survivors are the data directories of all nodes that are left. Only Apply needs their addresses.
 	Survivors []node.Copy
+	// Rehearsal makes the new cluster a copy, which never stops the nodes of the old one.
+	Rehearsal bool
 	// Progress, if set, is told about the work: done of total units of a step.
 	Progress func(step string, done, total int64)
 }
