@@ -100,6 +100,7 @@ func newTransport(endpoint *url.URL, o Options) (http.RoundTripper, error) {
 	if err != nil {
 		return nil, err
 	}
+	base.MaxIdleConnsPerHost = base.MaxIdleConns // a restore reads for many tenants at a time
 	if config := base.TLSClientConfig; o.CAFile != "" && config != nil {
 		certificates, err := input.ReadFile(o.CAFile)
 		if err == nil && config.RootCAs == nil {
