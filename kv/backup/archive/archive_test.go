@@ -49,6 +49,8 @@ type fixture struct {
 	keys    map[string]*internalpb.TenantKeys
 	adjust  func(*Part) // if not nil, changes each part of a run
 	omitted []Omission
+	cluster string // that makes the runs
+	only    []string
 	members bool // each part gets a frame of members
 	times   bool // each part gets a record with an original time
 }
@@ -62,12 +64,12 @@ func openFixture(t *testing.T, dir string) *fixture {
 	must(t, err)
 	s, err := store.Open(t.Context(), "dir:"+dir, store.Options{})
 	must(t, err)
-	return &fixture{Archive: New(s), t: t, dir: dir, keyfile: keyfile, keys: map[string]*internalpb.TenantKeys{}}
+	return &fixture{Archive: New(s), t: t, dir: dir, cluster: "cluster", keyfile: keyfile, keys: map[string]*internalpb.TenantKeys{}}
 }
 
 // run stores a run on a day. from has the day that each tenant continues; a name with a plus is a second part.
 func (f *fixture) run(to int64, from map[string]int64) {
-	ctx, t, w := f.t.Context(), f.t, f.NewWriter("cluster", day(to))
+	ctx, t, w := f.t.Context(), f.t, f.NewWriter(f.cluster, day(to))
 	var parts []*Part
 	for _, name := range slices.Backward(slices.Sorted(maps.Keys(from))) {
 		since, name := from[name], strings.TrimSuffix(name, "+")
@@ -103,7 +105,7 @@ func (f *fixture) run(to int64, from map[string]int64) {
 			f.adjust(p)
 		}
 	}
-	_, _, err := w.Commit(ctx, parts, nil, f.omitted)
+	_, _, err := w.Commit(ctx, parts, f.only, f.omitted)
 	must(t, err)
 }
 
@@ -448,7 +450,7 @@ func FuzzManifest(f *testing.F) {
 			t.Fatal(err)
 		}
 		if m, err := parseManifest(body); err == nil {
-			c := &Catalog{byDomain: map[uint64]*Summary{}}
+			c := newCatalog(nil, nil, scope{})
 			c.add(m)
 			c.finish()
 			for _, s := range c.Tenants {

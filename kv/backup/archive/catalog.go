@@ -21,6 +21,12 @@ type Catalog struct {
 	byDomain map[uint64]*Summary
 	byName   map[string][]*Summary // also by former names
 	pruned   pruneMarks
+	scope    scope
+
+	forgotten map[uint64]bool     // by domain
+	lastRun   map[uint64]*Run     // by domain, also for the parts that the scope lacks
+	takeOvers map[uint64]TakeOver // by domain, the newest
+	takenOver map[clusterPair]bool
 
 	successions []Succession // of all tenants, also of those that are in no run; the oldest first
 }
@@ -40,8 +46,10 @@ type Summary struct {
 	Name   string // the newest one that the archive knows
 	// Successions has the replacements in which the tenant took part, the oldest first.
 	Successions []Succession
-	// Gone is true if a later run would have included the tenant, had it still existed.
+	// Gone is true if a later run would have included the tenant, had it still existed, or if it has moved.
 	Gone bool
+	// MovedTo has its successors in other clusters, which were restored from it under its name.
+	MovedTo []*Summary
 	// Forgotten is true if Forget has deleted its keys, and Forgetting if Forget has begun but some keys are left.
 	Forgotten, Forgetting bool
 	// Broken is true if a run is missing that a later one continues.
@@ -57,6 +65,7 @@ type Summary struct {
 	ids     []uint32 // that it has had; a copy of the cluster may give it another
 	names   []naming // the oldest first
 	keys    []keysUse
+	origin  copyOf
 }
 
 // keysUse is an object with wrapped keys, and the first run that refers to it. All later parts that refer to it continue
@@ -89,17 +98,30 @@ func (s *Summary) ChainCount() int { return len(s.spans) }
 // Newest returns the timestamp of the newest run that has the tenant.
 func (s *Summary) Newest() proto.Timestamp { return s.newest.To }
 
+// ID returns the id that the tenant had last. The parts and frames of a run are roughly ordered by it.
+func (s *Summary) ID() uint32 { return s.ids[len(s.ids)-1] }
+
 // Catalog reads all manifests, a few at a time.
 func (a *Archive) Catalog(ctx context.Context) (*Catalog, error) {
 	l, err := a.list(ctx)
 	if err != nil {
 		return nil, err
 	}
-	c := &Catalog{archive: a, listing: l, byDomain: map[uint64]*Summary{}}
+	return a.catalog(ctx, l, scope{})
+}
+
+func newCatalog(a *Archive, l *listing, within scope) *Catalog {
+	return &Catalog{archive: a, listing: l, scope: within, byDomain: map[uint64]*Summary{}, lastRun: map[uint64]*Run{},
+		takeOvers: map[uint64]TakeOver{}, takenOver: map[clusterPair]bool{}}
+}
+
+func (a *Archive) catalog(ctx context.Context, l *listing, within scope) (_ *Catalog, err error) {
+	c := newCatalog(a, l, within)
+	runs := slices.DeleteFunc(slices.Clone(l.runs), func(run []folder) bool { return !within.includesAll(Window{run[0].to, run[0].to}) })
 	if c.pruned, c.Damaged, err = a.readPruneMarks(ctx); err != nil {
 		return nil, err
 	}
-	for r := range a.manifests(ctx, l, l.runs) {
+	for r := range a.manifests(ctx, l, runs) {
 		if r.err == nil {
 			c.add(r.m)
 		} else if unusable(r.err) {
@@ -134,10 +156,16 @@ func (c *Catalog) add(m *Manifest) {
 	run := len(c.Runs)
 	c.Runs = append(c.Runs, m.Run)
 	for _, p := range m.Parts {
+		if c.noteCluster(p); c.scope.lacks(p) {
+			continue
+		}
 		s := c.byDomain[p.Domain]
 		if s == nil {
 			s = &Summary{Domain: p.Domain}
 			c.byDomain[p.Domain], c.Tenants = s, append(c.Tenants, s)
+		}
+		if len(s.origin.sources) == 0 {
+			s.origin = copyOf{p.Sources, m.Cluster, p.Since}
 		}
 		s.noteName(p)
 		s.newest = m.Run
@@ -197,20 +225,21 @@ func (c *Catalog) finish() {
 	for _, s := range c.Tenants {
 		slices.SortStableFunc(s.spans, func(a, b Window) int { return cmp.Compare(a.First, b.First) })
 		newest, _ := c.indexOf(s.Newest())
-		s.Gone = slices.ContainsFunc(c.Runs[newest+1:], s.wouldBeIn)
+		s.Gone = c.wouldBeIn(s, c.Runs[newest+1:]...)
 	}
+	c.resolveMoves()
 	slices.SortStableFunc(c.Tenants, func(a, b *Summary) int { return cmp.Compare(a.Name, b.Name) })
 }
 
-// wouldBeIn reports whether a run would have a part of the tenant, if the tenant existed at that time.
-func (s *Summary) wouldBeIn(r *Run) bool {
-	return r.Cluster == s.newest.Cluster && (len(r.Only) == 0 || slices.Contains(r.Only, s.NameAt(r.To))) &&
-		!slices.ContainsFunc(r.Omitted, func(o Omission) bool { return o.Domain == s.Domain })
+// wouldBeIn reports whether one of the runs would have a part of the tenant, if the tenant existed at that time.
+func (c *Catalog) wouldBeIn(s *Summary, runs ...*Run) bool {
+	return slices.ContainsFunc(runs, func(r *Run) bool { return c.speaksFor(r, s.Cluster()) && r.isFor(s.NameAt(r.To)) && !r.omits(s.Domain) })
 }
 
 // markForgotten sets Forgotten and Forgetting.
 func (c *Catalog) markForgotten(ctx context.Context) error {
 	marked, err := c.archive.forgotten(ctx)
+	c.forgotten = marked
 	for domain := range marked {
 		if s := c.byDomain[domain]; s != nil {
 			s.Forgotten = true

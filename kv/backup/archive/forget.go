@@ -15,13 +15,17 @@ func (e *UnsafeNameError) Error() string { return e.Text }
 
 // ToForget returns the tenant that a user means with a name or the id of a domain. A name counts only if it is the
 // newest name of exactly one tenant, and a later run of all tenants lacks that one. Until then, the tenant may have
-// replaced another and be serving under that one's name. Errors are *UnsafeNameError or *NotFoundError.
+// replaced another and be serving under that one's name. The name of a tenant that has moved means its successor.
+// Errors are *UnsafeNameError or *NotFoundError.
 func (c *Catalog) ToForget(name string) (*Summary, error) {
 	candidates, err := c.Named(name)
 	if err != nil {
 		return nil, err
 	}
 	found := slices.DeleteFunc(slices.Clone(candidates), func(s *Summary) bool { return !s.answersTo(name) })
+	if staying := slices.DeleteFunc(slices.Clone(found), func(s *Summary) bool { return len(s.MovedTo) > 0 }); len(staying) > 0 {
+		found = staying
+	}
 	refuse := func(reason string, tenants []*Summary) error {
 		var texts []string
 		for _, s := range tenants {
@@ -36,12 +40,37 @@ func (c *Catalog) ToForget(name string) (*Summary, error) {
 		return nil, refuse("does not name exactly one tenant, but the domains", found)
 	}
 	s := found[0]
-	// To a job with a list of names, a tenant that has taken another name looks gone.
-	showsGone := func(r *Run) bool { return r.To > s.Newest() && len(r.Only) == 0 && s.wouldBeIn(r) }
-	if name != DomainText(s.Domain) && !s.Forgotten && !s.Forgetting && (!slices.ContainsFunc(c.Runs, showsGone) || len(c.Damaged) > 0) {
+	if name != DomainText(s.Domain) && !s.Forgotten && !s.Forgetting && (!c.showsDeleted(s) || len(c.Damaged) > 0) {
 		return nil, refuse("may still be serving, also under another name, because no later backup of all tenants shows that it is gone; its domain is", found)
 	}
 	return s, nil
+}
+
+// OfCluster returns the tenants whose newest backup is by a cluster, except the forgotten ones. Those in retired are gone,
+// and the others may still be needed. If no run is by that cluster, the error is a *NotFoundError.
+func (c *Catalog) OfCluster(id string) (retired, others []*Summary, err error) {
+	if len(c.Damaged) > 0 {
+		return nil, nil, c.Damaged[0]
+	}
+	if !slices.ContainsFunc(c.Runs, func(r *Run) bool { return r.Cluster == id }) {
+		return nil, nil, c.notFound("%s has no backup of the cluster %q; `vipkv backup list --json` shows each tenant's cluster", c.archive, id)
+	}
+	for _, s := range c.Tenants {
+		switch {
+		case s.Cluster() != id || s.Forgotten:
+		case len(s.MovedTo) > 0 && !slices.ContainsFunc(s.MovedTo, func(o *Summary) bool { return o.Broken }) || c.showsDeleted(s):
+			retired = append(retired, s)
+		default:
+			others = append(others, s)
+		}
+	}
+	return retired, others, nil
+}
+
+// showsDeleted reports whether a later run of all tenants lacks the tenant. To a job with a list of names, a tenant that
+// has taken another name looks gone.
+func (c *Catalog) showsDeleted(s *Summary) bool {
+	return slices.ContainsFunc(c.Runs, func(r *Run) bool { return r.To > s.Newest() && len(r.Only) == 0 && c.wouldBeIn(s, r) })
 }
 
 // Forget deletes a tenant's wrapped keys with all their versions and temporary files, so that its frames cannot be opened

@@ -156,8 +156,13 @@ func (l *listing) find(f folder, name string) (store.Object, bool) {
 
 // editions returns those of a run that is in l.runs.
 func (l *listing) editions(to proto.Timestamp) []folder {
-	i, _ := slices.BinarySearchFunc(l.runs, to, func(run []folder, to proto.Timestamp) int { return cmp.Compare(run[0].to, to) })
+	i, _ := searchRuns(l.runs, to)
 	return l.runs[i]
+}
+
+// searchRuns returns the index of the first run at or after a timestamp, and whether it has that timestamp.
+func searchRuns(runs [][]folder, to proto.Timestamp) (int, bool) {
+	return slices.BinarySearchFunc(runs, to, func(run []folder, to proto.Timestamp) int { return cmp.Compare(run[0].to, to) })
 }
 
 // complete reports whether all data objects of a run exist with their sizes.

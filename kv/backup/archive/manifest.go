@@ -33,7 +33,8 @@ type Run struct {
 // Omission is a tenant that a run has left out.
 type Omission struct {
 	Domain uint64          `json:"domain,string"`
-	Newest proto.Timestamp `json:"newest,string"` // the newest earlier run that has the tenant; 0: none was found
+	Newest proto.Timestamp `json:"newest,string"`  // the newest earlier run that has the tenant; 0: none was found
+	Name   string          `json:"name,omitempty"` // empty: unknown
 }
 
 // Manifest describes a run. It holds no key, value or name of a stream.
@@ -55,6 +56,9 @@ type Part struct {
 	Since proto.Timestamp `json:"since,string,omitempty"`
 	// Successions has the replacements of the tenant and of its predecessors, the oldest first.
 	Successions []Succession `json:"successions,omitempty"`
+	// Sources has, in a full part, the domain of the tenant from which this one was restored or cloned, and then the
+	// sources of that one.
+	Sources []uint64 `json:"sources,omitempty"`
 	// OldestKey is the id of the oldest data key that the tenant had while the part was read; 0: unknown.
 	OldestKey uint32 `json:"oldest_key,omitempty"`
 	// Conversations is true if the rows have members or senders. The manifest then has format 3.

@@ -111,7 +111,7 @@ func (c *Catalog) inferPredecessor(r *Succession) bool {
 		if s == successor || s.newest.Cluster != successor.newest.Cluster || s.names[0].from > r.At || s.NameAt(r.At) != r.Name {
 			continue
 		}
-		if newest, _ := c.indexOf(s.Newest()); newest+1 >= before || !slices.ContainsFunc(c.Runs[newest+1:before], s.wouldBeIn) {
+		if newest, _ := c.indexOf(s.Newest()); newest+1 >= before || !c.wouldBeIn(s, c.Runs[newest+1:before]...) {
 			found = s
 		}
 	}
@@ -149,15 +149,26 @@ func (s *Summary) NameAt(at proto.Timestamp) string {
 }
 
 // Successors returns the tenants that have taken the place of s after a moment, directly or through others, in the order
-// in which they did. Forgotten tenants are among them, but not those that are in no run.
-func (c *Catalog) Successors(s *Summary, at proto.Timestamp) (found []*Summary) {
-	line := map[uint64]bool{s.Domain: true}
-	for _, r := range c.successions {
-		if r.At > at && line[r.Predecessor] && !line[r.Successor] {
-			if line[r.Successor] = true; c.byDomain[r.Successor] != nil {
-				found = append(found, c.byDomain[r.Successor])
+// in which they did within a cluster. Forgotten tenants are among them, but not those that are in no run.
+func (c *Catalog) Successors(s *Summary, at proto.Timestamp) []*Summary {
+	line, found := map[uint64]bool{s.Domain: true}, []*Summary{s}
+	add := func(domain uint64) {
+		if !line[domain] && c.byDomain[domain] != nil {
+			found = append(found, c.byDomain[domain])
+		}
+		line[domain] = true
+	}
+	for followed := 0; followed < len(found); { // one round for each cluster
+		for _, r := range c.successions {
+			if r.At > at && line[r.Predecessor] && !slices.Contains(found[:followed], c.byDomain[r.Predecessor]) {
+				add(r.Successor)
+			}
+		}
+		for end := len(found); followed < end; followed++ {
+			for _, successor := range found[followed].MovedTo {
+				add(successor.Domain)
 			}
 		}
 	}
-	return found
+	return found[1:]
 }

@@ -63,7 +63,7 @@ func TestAFailedTenantIsNotGone(t *testing.T) {
 	f := openFixture(t, t.TempDir())
 	f.run(1, map[string]int64{"failing": 0, "deleted": 0, "a": 0})
 	domain := f.keys["failing"].DomainId
-	f.omitted = []Omission{{domain, day(1)}}
+	f.omitted = []Omission{{Domain: domain, Newest: day(1)}}
 	f.run(2, map[string]int64{"a": 1})
 	f.run(3, map[string]int64{"a": 2})
 	f.expectToForget("failing", "")

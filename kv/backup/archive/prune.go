@@ -30,6 +30,8 @@ type Pruned struct {
 	Bytes    int64    // that were freed
 	// Ended has the tenants that are gone, and whose backups end before the window. They keep their last chain.
 	Ended []*Summary
+	// Stale has the other tenants whose backups end before the window, as when their job or cluster has stopped.
+	Stale []*Summary
 	// Locked has an error, which wraps store.ErrRefused, for each run or other object that could not be deleted.
 	Locked []error
 	// Problems has the damage for which Prune has kept more than it otherwise would.
@@ -95,8 +97,12 @@ func (p *pruning) findFloors(ctx context.Context) error {
 	err := g.Wait()
 	for i, s := range p.Tenants {
 		p.floors[s.Domain], p.result.Problems = floors[i], append(p.result.Problems, problems[i]...)
-		if !s.Forgotten && s.Gone && p.ended(s) {
+		switch {
+		case s.Forgotten || !p.ended(s):
+		case s.Gone:
 			p.result.Ended = append(p.result.Ended, s)
+		default:
+			p.result.Stale = append(p.result.Stale, s)
 		}
 	}
 	return err

@@ -3,11 +3,12 @@ package archive
 import (
 	"cmp"
 	"context"
-	"math"
+	"fmt"
 	"slices"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/vipkv/vipkv/kv/backup/store"
 	"github.com/vipkv/vipkv/proto"
 )
 
@@ -38,7 +39,7 @@ type Tenant struct {
 
 // Load reads the parts of a tenant from the manifests.
 func (c *Catalog) Load(ctx context.Context, s *Summary) (*Tenant, error) {
-	return c.load(ctx, s, Window{0, math.MaxUint64})
+	return c.load(ctx, s, Window{0, forever})
 }
 
 // load is Load for the runs within an interval.
@@ -60,7 +61,7 @@ func (c *Catalog) load(ctx context.Context, s *Summary, within Window) (*Tenant,
 	}
 	t := &Tenant{Summary: s, Catalog: c}
 	for _, p := range slices.Concat(byRun...) {
-		if !t.add(p) && !c.pruned.cover(p) {
+		if !t.add(p) && !c.pruned.cover(p) && !c.scope.lacks(p) {
 			t.Orphans = append(t.Orphans, p)
 		}
 	}
@@ -88,6 +89,50 @@ func (t *Tenant) add(p *Part) bool {
 		}
 	}
 	return false
+}
+
+// IncompleteError means that a run lacks a data object, as in a bucket whose replication lags.
+type IncompleteError struct {
+	Err    error           // names the object, and wraps store.ErrMissing
+	Usable proto.Timestamp // the tenant's newest earlier moment whose objects exist; 0: none
+}
+
+func (e *IncompleteError) Error() string {
+	if e.Usable == 0 {
+		return e.Err.Error()
+	}
+	return fmt.Sprintf("%v; the last complete backup before it is of %s", e.Err, Clock(e.Usable))
+}
+
+func (e *IncompleteError) Unwrap() error { return e.Err }
+
+// CheckObjects returns an *IncompleteError if a data object that the parts need did not exist when the catalog was read.
+func (t *Tenant) CheckObjects(needed Chain) error {
+	_, missing := t.Catalog.wholeUpTo(needed)
+	if missing == "" {
+		return nil
+	}
+	e := &IncompleteError{Err: t.Catalog.archive.wrap(missing, store.ErrMissing)}
+	for _, chain := range t.Chains {
+		if last, _ := t.Catalog.wholeUpTo(chain.UpTo(needed.Last())); last < needed.Last() {
+			e.Usable = max(e.Usable, last)
+		}
+	}
+	return e
+}
+
+// wholeUpTo returns the first missing object of a chain, or "", and the last moment before it, or 0.
+func (c *Catalog) wholeUpTo(chain Chain) (last proto.Timestamp, missing string) {
+	for _, p := range chain {
+		for _, ref := range p.Frames {
+			name := p.Run.folder().object(ref.Object)
+			if _, ok := c.listing.find(p.Run.folder(), name); !ok {
+				return last, name
+			}
+		}
+		last = p.To
+	}
+	return last, ""
 }
 
 // PrunedAfter reports whether Prune has deleted changes of the tenant after a moment. That can happen if an older chain

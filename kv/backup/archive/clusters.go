@@ -1,0 +1,105 @@
+package archive
+
+import (
+	"slices"
+
+	"github.com/vipkv/vipkv/proto"
+)
+
+// A tenant passes from one cluster to another in two ways. A recovered or copied cluster has it under the same domain, and
+// may take its backups over (TakeOver). A restore gives it a new domain (Summary.MovedTo). The catalog derives both from the
+// parts, because it needs to know who has continued the backups, and a cluster's descent does not say that.
+
+// TakeOver says that a recovery or a copy of a cluster has continued a tenant's backups.
+type TakeOver struct {
+	Last  *Run // the tenant's last run by the former cluster
+	First *Run // its first run by the other
+}
+
+// clusterPair is a cluster, and one that has taken over backups of it.
+type clusterPair struct{ from, to string }
+
+// Cluster returns the id of the cluster that has made the tenant's newest backup.
+func (s *Summary) Cluster() string { return s.newest.Cluster }
+
+// noteCluster records a take-over if another cluster has made the previous part of the tenant, or of one that it has
+// replaced since.
+func (c *Catalog) noteCluster(p *Part) {
+	for _, r := range p.Successions {
+		if last := c.lastRun[r.Predecessor]; r.Successor == p.Domain && last != nil && last.To < r.At && last.Cluster != p.Run.Cluster {
+			c.takenOver[clusterPair{last.Cluster, p.Run.Cluster}] = true
+		}
+	}
+	last := c.lastRun[p.Domain]
+	if c.lastRun[p.Domain] = p.Run; last == nil || last.Cluster == p.Run.Cluster {
+		return
+	}
+	c.takenOver[clusterPair{last.Cluster, p.Run.Cluster}] = true
+	if c.scope.includesAll(Window{last.To, p.To}) {
+		c.takeOvers[p.Domain] = TakeOver{last, p.Run}
+	}
+}
+
+// LastTakeOver returns the newest take-over of a tenant's backups, if the catalog has one.
+func (c *Catalog) LastTakeOver(s *Summary) (TakeOver, bool) {
+	t, ok := c.takeOvers[s.Domain]
+	return t, ok
+}
+
+// speaksFor reports whether a run shows which tenants of a cluster exist. That is so if it is by that cluster, or by one
+// that has taken its backups over for good.
+func (c *Catalog) speaksFor(r *Run, cluster string) bool {
+	return r.Cluster == cluster || c.takenOver[clusterPair{cluster, r.Cluster}] && !c.takenOver[clusterPair{r.Cluster, cluster}]
+}
+
+// copyOf is what the first part of a restored or cloned tenant says about its origin.
+type copyOf struct {
+	sources []uint64 // see Part.Sources
+	cluster string   // in which it was made
+	since   proto.Timestamp
+}
+
+// resolveMoves sets MovedTo. A copy that another cluster has under the tenant's name succeeds the tenant, unless the
+// tenant's own cluster has gone on with it, as after a drill.
+func (c *Catalog) resolveMoves() {
+	for _, successor := range c.Tenants {
+		for _, domain := range successor.origin.sources {
+			s := c.byDomain[domain]
+			if s == nil || s == successor || s.Cluster() == successor.origin.cluster || !slices.Contains(c.byName[s.Name], successor) {
+				continue
+			}
+			later, _ := c.indexOf(successor.origin.since)
+			if s.Gone || !slices.ContainsFunc(c.Runs[later:], func(r *Run) bool { return r.Cluster == s.Cluster() }) {
+				s.MovedTo = append(s.MovedTo, successor)
+			}
+		}
+	}
+	for _, s := range c.Tenants {
+		s.Gone = s.Gone || len(s.MovedTo) > 0
+	}
+}
+
+// MovedAt returns when the tenant's first successor in another cluster was complete, or 0 if it has none.
+func (s *Summary) MovedAt() proto.Timestamp {
+	if len(s.MovedTo) == 0 {
+		return 0
+	}
+	return s.MovedTo[0].origin.since
+}
+
+// MovedFrom returns the tenants of other clusters that s succeeds, except the forgotten ones.
+func (c *Catalog) MovedFrom(s *Summary) (found []*Summary) {
+	for _, domain := range s.origin.sources {
+		if source := c.byDomain[domain]; source != nil && !source.Forgotten && slices.Contains(source.MovedTo, s) {
+			found = append(found, source)
+		}
+	}
+	return found
+}
+
+// Namesakes returns the tenants of other clusters that have the name of s, and are neither gone nor its successors.
+func (c *Catalog) Namesakes(s *Summary) []*Summary {
+	return slices.DeleteFunc(slices.Clone(c.byName[s.Name]), func(o *Summary) bool {
+		return o.Name != s.Name || o.Cluster() == s.Cluster() || o.Gone || o.Forgotten || slices.Contains(s.MovedTo, o)
+	})
+}

@@ -1,0 +1,114 @@
+package archive
+
+import (
+	"errors"
+	"slices"
+	"testing"
+
+	"github.com/vipkv/vipkv/proto"
+)
+
+// restoredAs returns an adjustment for the runs in which the tenant "copy" is a restore of "app", complete at a moment.
+func (f *fixture) restoredAs(name string, since proto.Timestamp) func(*Part) {
+	return func(p *Part) {
+		if p.Name == "copy" {
+			if p.Name, p.Since = name, since; p.From == 0 {
+				p.Sources = []uint64{f.keys["app"].DomainId}
+			}
+		}
+	}
+}
+
+// expectTenants compares tenants with the names that they have in the fixture.
+func (f *fixture) expectTenants(what string, got []*Summary, want ...string) {
+	f.t.Helper()
+	if !slices.EqualFunc(got, want, func(s *Summary, name string) bool { return s.Domain == f.keys[name].DomainId }) {
+		f.t.Errorf("%s: got %d tenants, want %q", what, len(got), want)
+	}
+}
+
+func TestOnlyARestoreThatTakesATenantsPlaceSucceedsIt(t *testing.T) {
+	for _, c := range []struct {
+		story, name string
+		afterwards  map[string]int64 // a later run of the first cluster
+		successors  []string
+		namesakes   []string
+	}{
+		{story: "the cluster is lost", name: "app", successors: []string{"copy"}},
+		{story: "a move", name: "app", afterwards: map[string]int64{"other": 1}, successors: []string{"copy"}},
+		{story: "a drill", name: "app", afterwards: map[string]int64{"app": 1, "other": 1}, namesakes: []string{"app"}},
+		{story: "an inspection", name: "check"},
+	} {
+		t.Run(c.story, func(t *testing.T) {
+			f := openFixture(t, t.TempDir())
+			if f.run(1, map[string]int64{"app": 0, "other": 0}); c.afterwards != nil {
+				f.run(3, c.afterwards)
+			}
+			f.cluster, f.adjust = "new", f.restoredAs(c.name, day(2))
+			f.run(4, map[string]int64{"copy": 0})
+			catalog := f.catalog()
+			f.expectTenants("successors", catalog.Successors(catalog.byDomain[f.keys["app"].DomainId], day(1)), c.successors...)
+			f.expectTenants("namesakes", catalog.Namesakes(catalog.byDomain[f.keys["copy"].DomainId]), c.namesakes...)
+		})
+	}
+}
+
+func TestPruneAndForgetNameTheChainsOfALostCluster(t *testing.T) {
+	f := openFixture(t, t.TempDir())
+	f.run(1, map[string]int64{"app": 0, "deleted": 0, "unrestored": 0})
+	f.run(2, map[string]int64{"app": 1, "unrestored": 1})
+	f.expectTenants("stale before a restore", f.prune(3).Stale, "app", "unrestored")
+
+	f.cluster, f.adjust = "new", f.restoredAs("app", day(3))
+	f.run(8, map[string]int64{"copy": 0})
+	pruned := f.prune(3)
+	f.expectTenants("ended", pruned.Ended, "app", "deleted")
+	f.expectTenants("stale", pruned.Stale, "unrestored")
+	retired, others, err := f.catalog().OfCluster("cluster")
+	must(t, err)
+	f.expectTenants("retired", retired, "app", "deleted")
+	f.expectTenants("others", others, "unrestored")
+	f.expectToForget("app", "")
+
+	f.run(9, map[string]int64{"later": 0})
+	f.expectToForget("app", "copy")
+	c := f.catalog()
+	f.expectTenants("the chains that stay readable", c.MovedFrom(c.byDomain[f.keys["copy"].DomainId]), "app")
+}
+
+func TestAClusterThatHasTakenOverShowsWhichTenantsAreGone(t *testing.T) {
+	f := openFixture(t, t.TempDir())
+	f.run(1, map[string]int64{"app": 0, "deleted": 0})
+	f.cluster = "recovered"
+	f.run(2, map[string]int64{"app": 0})
+	f.expectToForget("deleted", "deleted")
+
+	f.cluster = "cluster" // both clusters serve
+	f.run(3, map[string]int64{"app": 1, "deleted": 1})
+	f.cluster = "recovered"
+	f.run(4, map[string]int64{"app": 2})
+	f.expectToForget("deleted", "")
+}
+
+func TestATenantThatARecoveredClusterHasReplacedIsGone(t *testing.T) {
+	f := openFixture(t, t.TempDir())
+	f.run(1, map[string]int64{"app": 0})
+	f.cluster, f.adjust = "recovered", f.replaced("app", "copy", day(2))
+	f.run(3, map[string]int64{"copy": 0})
+	f.expectToForget("copy", "app")
+}
+
+func TestARunWithoutItsFramesNamesTheLastCompleteOne(t *testing.T) {
+	for _, newest := range []map[string]int64{{"a": 2}, {"a+": 2, "a": 0}} {
+		f := openFixture(t, t.TempDir())
+		f.run(1, map[string]int64{"a": 0})
+		f.run(2, map[string]int64{"a": 1})
+		f.run(3, newest)
+		must(t, f.store.Delete(t.Context(), folder{to: day(3)}.object(0)))
+		tenant, chain, err := f.catalogSince(0).Find(t.Context(), "a", 0)
+		must(t, err)
+		if e, ok := errors.AsType[*IncompleteError](tenant.CheckObjects(chain)); !ok || e.Usable != day(2) {
+			t.Errorf("after the run %v: %v", newest, e)
+		}
+	}
+}
