@@ -17,6 +17,7 @@
 //	I2. The hold moves only after the manifest is stored. After a crash, the next run continues from the archive's state.
 //	I3. A round fails if versions are missing. So a lost hold costs a full run, and never leaves a gap in a chain.
 //	I4. A tenant fails alone, and keeps its F. A failure of the destination ends the run.
+//	I5. A recovered or copied cluster does not supersede the backups of its source without Config.TakeOver, nor the reverse.
 //
 // Job.Run owns its goroutines: one renews the hold, and Config.Parallel others read tenants.
 //

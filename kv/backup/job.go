@@ -48,6 +48,8 @@ type Config struct {
 	FullAfterBytes int64
 	// NewDestination lets the first run that stores something go ahead although the archive lacks the job's last run.
 	NewDestination bool
+	// TakeOver lets the first run that stores something go ahead despite an InheritedError.
+	TakeOver bool
 	// Hold is how long the cluster keeps the versions for the next run.
 	Hold time.Duration
 	// BytesPerSecond limits the rows that are read, before compression. 0: no limit.
@@ -115,6 +117,19 @@ func (e *LastRunMissingError) Error() string {
 	return fmt.Sprintf("%s lacks this job's last backup, of %s", e.Destination, archive.Clock(e.Run))
 }
 
+// InheritedError means that the newest backup of one of the job's tenants is by another cluster. One of the two is a
+// recovery or a copy of the other, and only the operator knows whose data a restore should find.
+type InheritedError struct {
+	Destination string
+	Cluster     string // the other one
+	Run         proto.Timestamp
+}
+
+func (e *InheritedError) Error() string {
+	return fmt.Sprintf("the job waits for --take-over or another destination: the last backup of its tenants in %s, of %s, "+
+		"is by the cluster %s, of which this one is a recovery or a copy, or the reverse", e.Destination, archive.Clock(e.Run), e.Cluster)
+}
+
 // Run makes one run. With full, it begins new chains. If only some tenants fail, it stores the others, and returns both
 // a manifest and an error.
 func (j *Job) Run(ctx context.Context, full bool) (Result, error) {
@@ -137,7 +152,7 @@ func (j *Job) Run(ctx context.Context, full bool) (Result, error) {
 		err = fmt.Errorf("tenants that were not backed up: %d; %w", len(r.result.Failed), r.result.Failed[0])
 	}
 	if r.result.Manifest != nil {
-		j.cfg.NewDestination = false
+		j.cfg.NewDestination, j.cfg.TakeOver = false, false
 	}
 	reported := r.finish(context.WithoutCancel(ctx), err)
 	return r.result, cmp.Or(err, reported)

@@ -68,6 +68,9 @@ func (r *run) store(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := r.checkInherited(tips); err != nil {
+		return err
+	}
 	p := &r.Progress
 	p.Tenants.Store(int64(len(tenants)))
 	p.TenantsDone.Store(0)
@@ -88,6 +91,21 @@ func (r *run) store(ctx context.Context) error {
 	r.result.Manifest = m
 	slices.SortFunc(r.result.Gaps, func(a, b Gap) int { return cmp.Compare(a.Tenant, b.Tenant) })
 	return r.failSuperseded(ctx, tips)
+}
+
+// checkInherited returns an *InheritedError if another cluster has made the newest backup of a tenant, and the job has
+// stored nothing here since (I5).
+func (r *run) checkInherited(tips map[uint64]archive.Tip) error {
+	var newest *archive.Run
+	for _, tip := range tips {
+		if p := tip.Newest; p != nil && p.Run.Cluster != r.cluster && (newest == nil || p.To > newest.To) {
+			newest = p.Run
+		}
+	}
+	if newest == nil || r.cfg.TakeOver || newest.To < r.last && !r.cfg.NewDestination {
+		return nil
+	}
+	return &InheritedError{Destination: r.cfg.Archive.Place(), Cluster: newest.Cluster, Run: newest.To}
 }
 
 // failSuperseded fails the tenants whose only part continues a chain that was pruned during the run.
@@ -128,6 +146,9 @@ func (r *run) tenants(ctx context.Context) (all []*vipkvpb.BackupTenant, err err
 // continued, so that the gap is reported.
 func (r *run) tips(ctx context.Context, tenants []*vipkvpb.BackupTenant) (map[uint64]archive.Tip, error) {
 	oldestMs := min(r.result.To.Physical()-historyMax.Milliseconds(), cmp.Or(r.last, r.result.To).Physical())
+	if r.result.OtherCluster != "" { // its backups of these tenants count for checkInherited, however old they are
+		oldestMs = 0
+	}
 	oldest := make(map[uint64]proto.Timestamp, len(tenants))
 	for _, t := range tenants {
 		oldest[t.Domain] = proto.MakeTimestamp(max(oldestMs, t.CreatedMs-skewMax.Milliseconds(), 0), 0)
@@ -172,7 +193,7 @@ func (r *run) backUp(ctx context.Context, t *vipkvpb.BackupTenant, tip archive.T
 
 // omit records a tenant that has no part in the run. failure may be nil.
 func (r *run) omit(t *vipkvpb.BackupTenant, tip archive.Tip, failure error) {
-	o := archive.Omission{Domain: t.Domain}
+	o := archive.Omission{Domain: t.Domain, Name: t.Name}
 	if tip.Newest != nil {
 		o.Newest = tip.Newest.To
 	}

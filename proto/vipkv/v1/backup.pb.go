@@ -1089,9 +1089,10 @@ type BackupTenant struct {
 	Domain        uint64                 `protobuf:"fixed64,3,opt,name=domain,proto3" json:"domain,omitempty"` // identifies the tenant's keys, also across clusters
 	Phase         TenantPhase            `protobuf:"varint,4,opt,name=phase,proto3,enum=vipkv.v1.TenantPhase" json:"phase,omitempty"`
 	CreatedMs     int64                  `protobuf:"varint,5,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
-	Region        string                 `protobuf:"bytes,6,opt,name=region,proto3" json:"region,omitempty"`                               // the region that its placement requires; empty: none
-	HistoryFrom   uint64                 `protobuf:"varint,7,opt,name=history_from,json=historyFrom,proto3" json:"history_from,omitempty"` // it was restored at this timestamp, and cannot be read at earlier ones
-	Successions   []*Succession          `protobuf:"bytes,20,rep,name=successions,proto3" json:"successions,omitempty"`                    // those of the tenant and of its predecessors, the oldest first
+	Region        string                 `protobuf:"bytes,6,opt,name=region,proto3" json:"region,omitempty"`                                              // the region that its placement requires; empty: none
+	HistoryFrom   uint64                 `protobuf:"varint,7,opt,name=history_from,json=historyFrom,proto3" json:"history_from,omitempty"`                // it was restored at this timestamp, and cannot be read at earlier ones
+	Successions   []*Succession          `protobuf:"bytes,20,rep,name=successions,proto3" json:"successions,omitempty"`                                   // those of the tenant and of its predecessors, the oldest first
+	SourceDomains []uint64               `protobuf:"fixed64,21,rep,packed,name=source_domains,json=sourceDomains,proto3" json:"source_domains,omitempty"` // of a restored or cloned tenant; see TenantOrigin.domain_ids
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1178,6 +1179,13 @@ func (x *BackupTenant) GetHistoryFrom() uint64 {
 func (x *BackupTenant) GetSuccessions() []*Succession {
 	if x != nil {
 		return x.Successions
+	}
+	return nil
+}
+
+func (x *BackupTenant) GetSourceDomains() []uint64 {
+	if x != nil {
+		return x.SourceDomains
 	}
 	return nil
 }
@@ -1443,7 +1451,7 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\x19ListBackupTenantsResponse\x120\n" +
 	"\atenants\x18\x01 \x03(\v2\x16.vipkv.v1.BackupTenantR\atenants\x12\"\n" +
 	"\rnext_after_id\x18\x02 \x01(\rR\vnextAfterId\x12/\n" +
-	"\x06failed\x18\x03 \x03(\v2\x17.vipkv.v1.BackupFailureR\x06failed\"\x89\x02\n" +
+	"\x06failed\x18\x03 \x03(\v2\x17.vipkv.v1.BackupFailureR\x06failed\"\xb0\x02\n" +
 	"\fBackupTenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -1453,7 +1461,8 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"created_ms\x18\x05 \x01(\x03R\tcreatedMs\x12\x16\n" +
 	"\x06region\x18\x06 \x01(\tR\x06region\x12!\n" +
 	"\fhistory_from\x18\a \x01(\x04R\vhistoryFrom\x126\n" +
-	"\vsuccessions\x18\x14 \x03(\v2\x14.vipkv.v1.SuccessionR\vsuccessions\"\xbf\x01\n" +
+	"\vsuccessions\x18\x14 \x03(\v2\x14.vipkv.v1.SuccessionR\vsuccessions\x12%\n" +
+	"\x0esource_domains\x18\x15 \x03(\x06R\rsourceDomains\"\xbf\x01\n" +
 	"\x11ReadBackupRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
