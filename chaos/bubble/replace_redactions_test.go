@@ -2,6 +2,7 @@ package bubble_test
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -154,7 +155,7 @@ func TestRestoreReportsAPrunedSuccessor(t *testing.T) {
 			source, err := restore.FromBackup(ctx, restore.Backup{Archive: a, Admin: c.admin}, stored, chain, moment)
 			must(t, err)
 			defer source.Close()
-			return source.SuccessorPruned
+			return len(source.Warnings) == 1 && strings.Contains(source.Warnings[0], "runs of its successor were pruned")
 		}
 		c.clone("copy")
 		c.replace("copy")

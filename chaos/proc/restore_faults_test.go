@@ -87,8 +87,9 @@ func TestRestoreNamesItsFaults(t *testing.T) {
 	home.refuse("not completely restored", "tenant", "replace", "acme", "--by", "copy")
 	whole[len(whole)*3/4] ^= 1
 	must(t, os.WriteFile(object, whole, 0o600))
-	home.run("backup", "run", "--to", "dir:"+dir) // the repetition keeps its moment
-	home.run(restore...)
+	home.run("backup", "run", "--to", "dir:"+dir)
+	home.refuse("but the newest backup is of", restore...)
+	home.run(append(restore, "--resume")...)
 	want := home.run("tenant", "digest", "acme")
 	if got := home.run("tenant", "digest", "copy"); got != want || want.Records != 1024 {
 		t.Errorf("digest %v, want %v", got, want)

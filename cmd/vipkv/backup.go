@@ -10,6 +10,7 @@ import (
 
 	"github.com/vipkv/vipkv/kv/backup"
 	"github.com/vipkv/vipkv/kv/backup/archive"
+	"github.com/vipkv/vipkv/kv/backup/restore"
 	"github.com/vipkv/vipkv/kv/backup/store"
 	"github.com/vipkv/vipkv/proto/input"
 	"github.com/vipkv/vipkv/proto/wait"
@@ -22,7 +23,10 @@ between them can be restored. All data stays encrypted with the tenants' keys: k
 the keyfile apart from the backups.
 
 Between backups, the cluster keeps old versions for --hold. If none follows, free them with
-"vipkv backup release".`
+"vipkv backup release".
+
+In a recovered or copied cluster, a job stops until you give --take-over once, or another
+destination. Otherwise its backups would become the newest ones of the former cluster's tenants.`
 
 func newBackup(a *app) *cobra.Command {
 	return newGroup("backup", "Back up a running cluster, and manage the backups",
@@ -74,6 +78,7 @@ func newBackupRun(a *app) *cobra.Command {
 	f.Var(input.SizeFlag(&cfg.FullAfterBytes), "full-after-size",
 		"also begin a new chain when a tenant's incremental backups have stored this much, such as 10GiB")
 	f.BoolVar(&cfg.NewDestination, "new-destination", false, "go ahead although the destination lacks the job's last backup")
+	f.BoolVar(&cfg.TakeOver, "take-over", false, "continue the backups of the cluster from which this one was recovered or copied")
 	f.DurationVar(&cfg.Hold, "hold", 25*time.Hour, "how long the cluster keeps old versions for the next backup")
 	f.StringVar(&cfg.Name, "job", "", "the job's name in status and metrics (default: from destination and tenants)")
 	f.StringVar(&cfg.Region, "region", "", "the region of the destination; needed for tenants whose placement requires one")
@@ -181,7 +186,19 @@ func explainBackup(err error) error {
 	_, notFound := errors.AsType[*archive.NotFoundError](err)
 	_, unsafeName := errors.AsType[*archive.UnsafeNameError](err)
 	_, lastRunMissing := errors.AsType[*backup.LastRunMissingError](err)
+	_, inherited := errors.AsType[*backup.InheritedError](err)
+	_, earlier := errors.AsType[*restore.EarlierAttemptError](err)
+	incomplete, _ := errors.AsType[*archive.IncompleteError](err)
 	switch {
+	case inherited:
+		return &cliError{code: exitConflict, err: err, hint: "if this cluster replaces the other, restore the tenants that have lost data, " +
+			"and then give --take-over once. If both serve, give this one a destination of its own, and end the job with vipkv backup release"}
+	case earlier:
+		return &cliError{code: exitConflict, err: err, hint: "for the newest data, delete the tenant that a drill or an interrupted restore " +
+			"has left, and run the command again. --resume keeps its older time"}
+	case incomplete != nil && incomplete.Usable != 0:
+		return &cliError{code: exitOther, err: err,
+			hint: fmt.Sprintf("copy the object back, or restore that backup with --at %d --skip-later-runs", uint64(incomplete.Usable))}
 	case unsafeName:
 		return &cliError{code: exitUsage, err: err, hint: "after deleting a tenant, back up all tenants once more. You can also " +
 			"give its domain from vipkv backup list, but a domain is forgotten even if its tenant still serves"}

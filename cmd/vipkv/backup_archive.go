@@ -42,6 +42,14 @@ func catalogOf(ctx context.Context, ar *archive.Archive, name string) (*archive.
 	return c, tenants, err
 }
 
+func domainTexts(tenants []*archive.Summary) []string {
+	texts := []string{}
+	for _, t := range tenants {
+		texts = append(texts, archive.DomainText(t.Domain))
+	}
+	return texts
+}
+
 func errorTexts(errs []error) []string {
 	texts := []string{}
 	for _, err := range errs {
@@ -72,7 +80,12 @@ func newBackupList(a *app) *cobra.Command {
 			if former != "" {
 				texts = append(texts, fmt.Sprintf("named %s until %s", quote([]byte(former)), archive.Clock(until)))
 			}
-			if t.Gone {
+			if taken, ok := cat.LastTakeOver(t); ok {
+				texts = append(texts, "by a recovered or copied cluster since "+archive.Clock(taken.First.To))
+			}
+			if len(t.MovedTo) > 0 {
+				texts = append(texts, "restored in another cluster as "+archive.DomainText(t.MovedTo[0].Domain))
+			} else if t.Gone {
 				texts = append(texts, "gone from later backups")
 			}
 			if t.Forgotten {
@@ -86,7 +99,7 @@ func newBackupList(a *app) *cobra.Command {
 				size(uint64(t.Bytes)), strings.Join(texts, ", ")})
 			list = append(list, object{"name": t.Name, "domain": archive.DomainText(t.Domain), "runs": t.PartCount, "chains": t.ChainCount(),
 				"bytes": t.Bytes, "windows": windows, "forgotten": t.Forgotten, "forgetting": t.Forgetting, "gone": t.Gone,
-				"former_name": former})
+				"former_name": former, "cluster": t.Cluster(), "moved_to": domainTexts(t.MovedTo)})
 		}
 		for _, damage := range cat.Damaged {
 			a.note(damage.Error())

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -17,8 +18,9 @@ import (
 const backupPruneHelp = `Deletes old backups. Each point in time within --keep stays restorable, and each tenant keeps its
 newest intact chain, however old. Prune verifies a chain before it deletes older ones.
 
-A deleted tenant keeps its last chain until "vipkv backup forget". Prune copies that chain out of
-the backups that it shares with other tenants, and deletes those.
+Prune names each tenant whose last chain is older than --keep, such as a deleted one or one of a
+lost cluster. That chain stays until "vipkv backup forget". Prune copies it out of the backups
+that it shares with other tenants, and deletes those.
 
 Backups that an object lock or a policy protects stay restorable. Prune names them, deletes the
 others, and exits with 1.`
@@ -27,7 +29,10 @@ const backupForgetHelp = `Deletes a tenant's wrapped keys from the destination, 
 can never be opened again, and prune deletes them. Copies of the destination are not affected.
 
 TENANT is the domain from "vipkv backup list", or the tenant's last name. A name is accepted only
-if one tenant has it, and a later backup of all tenants shows that this tenant is gone.`
+if one tenant has it, and a later backup of all tenants shows that this tenant is gone.
+
+--cluster retires the backups of a lost cluster. It forgets the tenants of that cluster that were
+deleted, or that another cluster has restored and backed up here. It names the others.`
 
 func newBackupPrune(a *app) *cobra.Command {
 	var o archive.PruneOptions
@@ -75,27 +80,53 @@ func (a *app) printPruned(pruned archive.Pruned, dryRun bool) error {
 	if text += fmt.Sprintf(" %d runs, %s", len(pruned.Runs), size(uint64(max(pruned.Bytes, 0)))); len(pruned.Repacked) > 0 {
 		text += fmt.Sprintf("; %s %d runs without the tenants that no longer need them", repacked, len(pruned.Repacked))
 	}
-	ended, lines := []object{}, []string{}
-	for _, t := range pruned.Ended {
-		ended = append(ended, object{"name": t.Name, "domain": archive.DomainText(t.Domain), "last_time": archive.Clock(t.Newest())})
-		lines = append(lines, fmt.Sprintf("tenant %s is gone, and keeps its last chain, of %s, until: vipkv backup forget %s",
-			quote([]byte(t.Name)), archive.Clock(t.Newest()), archive.DomainText(t.Domain)))
-	}
-	for _, line := range slices.Concat(firstLines(lines), firstLines(errorTexts(pruned.Locked))) {
+	for _, line := range slices.Concat(keptLines(pruned.Ended), keptLines(pruned.Stale), firstLines(errorTexts(pruned.Locked))) {
 		text += "\n" + line
 	}
 	return a.result(object{"runs": append([]string{}, pruned.Runs...), "repacked": append([]string{}, pruned.Repacked...),
-		"bytes": pruned.Bytes, "dry_run": dryRun, "ended": ended, "locked": errorTexts(pruned.Locked),
-		"problems": errorTexts(pruned.Problems)}, "%s\n", text)
+		"bytes": pruned.Bytes, "dry_run": dryRun, "ended": lastChainsJSON(pruned.Ended), "stale": lastChainsJSON(pruned.Stale),
+		"locked": errorTexts(pruned.Locked), "problems": errorTexts(pruned.Problems)}, "%s\n", text)
+}
+
+// keptLines says why tenants keep their last chains, and how to delete these.
+func keptLines(tenants []*archive.Summary) (lines []string) {
+	for _, t := range tenants {
+		state, until := "has no newer backup", " it is backed up again or its domain "+archive.DomainText(t.Domain)+" is forgotten"
+		if len(t.MovedTo) > 0 {
+			state, until = "was restored in another cluster", ": vipkv backup forget --cluster "+t.Cluster()
+		} else if t.Gone {
+			state, until = "is gone", ": vipkv backup forget "+archive.DomainText(t.Domain)
+		}
+		lines = append(lines, fmt.Sprintf("tenant %s %s, and keeps its last chain, of %s, until%s",
+			quote([]byte(t.Name)), state, archive.Clock(t.Newest()), until))
+	}
+	return firstLines(lines)
+}
+
+func lastChainsJSON(tenants []*archive.Summary) []object {
+	list := []object{}
+	for _, t := range tenants {
+		list = append(list, object{"name": t.Name, "domain": archive.DomainText(t.Domain), "last_time": archive.Clock(t.Newest()),
+			"cluster": t.Cluster(), "moved_to": domainTexts(t.MovedTo)})
+	}
+	return list
 }
 
 func newBackupForget(a *app) *cobra.Command {
 	var yes bool
-	c := &cobra.Command{Use: "forget TENANT --from DESTINATION --yes", Short: "Make a deleted tenant's backups unreadable for good",
-		Long: backupForgetHelp, Example: "  vipkv backup forget acme --from dir:/var/backups/vipkv --yes", Args: argsBetween(1, 1)}
+	var cluster string
+	c := &cobra.Command{Use: "forget (TENANT | --cluster ID) --from DESTINATION --yes",
+		Short: "Make a deleted tenant's backups unreadable for good",
+		Long:  backupForgetHelp, Example: "  vipkv backup forget acme --from dir:/var/backups/vipkv --yes", Args: argsBetween(0, 1)}
+	c.Flags().StringVar(&cluster, "cluster", "", "forget the deleted and the restored tenants of the cluster with this `ID`")
 	c.Flags().BoolVar(&yes, "yes", false, "confirm that the backups become unreadable")
 	return a.withArchive(c, func(ctx context.Context, ar *archive.Archive, args []string) error {
-		if args[0] == "" {
+		switch {
+		case (cluster == "") == (len(args) == 0):
+			return usagef("usage: "+c.UseLine(), "give either a tenant or --cluster")
+		case cluster != "":
+			return a.forgetCluster(ctx, ar, cluster, yes)
+		case args[0] == "":
 			return usagef("give the domain from vipkv backup list", "the tenant's name is empty")
 		}
 		catalog, _, err := catalogOf(ctx, ar, "")
@@ -114,7 +145,46 @@ func newBackupForget(a *app) *cobra.Command {
 		if err := ar.Forget(ctx, t.Domain); err != nil {
 			return err
 		}
-		return a.result(object{"name": t.Name, "domain": domain, "forgotten": true},
+		sources := catalog.MovedFrom(t)
+		for _, s := range sources {
+			a.note(fmt.Sprintf("warning: the backups of tenant %s by its former cluster, up to %s, stay readable until: vipkv backup forget %s",
+				s.Name, archive.Clock(s.Newest()), archive.DomainText(s.Domain)))
+		}
+		return a.result(object{"name": t.Name, "domain": domain, "forgotten": true, "kept": lastChainsJSON(sources)},
 			"the keys of tenant %s are deleted from %s\n", t.Name, ar)
 	})
+}
+
+func (a *app) forgetCluster(ctx context.Context, ar *archive.Archive, id string, yes bool) error {
+	catalog, _, err := catalogOf(ctx, ar, "")
+	if err != nil {
+		return err
+	}
+	retired, others, err := catalog.OfCluster(id)
+	if err != nil {
+		return err
+	}
+	if !yes {
+		return usagef("give --yes", "this makes the backups of %d tenants of cluster %s in %s unreadable for good, and keeps those of %d",
+			len(retired), id, ar, len(others))
+	}
+	var done atomic.Uint64
+	stop := a.showEvery(func() string { return progressBar(done.Load(), uint64(len(retired))) + "deleting keys" })
+	for _, t := range retired {
+		if err = ar.Forget(ctx, t.Domain); err != nil {
+			err = fmt.Errorf("tenant %s: %w", t.Name, err)
+			break
+		}
+		done.Add(1)
+	}
+	if stop(); err != nil {
+		return err
+	}
+	var kept []string
+	for _, t := range others {
+		kept = append(kept, fmt.Sprintf("tenant %s (domain %s) is kept, because it is neither deleted nor has an intact successor here",
+			quote([]byte(t.Name)), archive.DomainText(t.Domain)))
+	}
+	lines := append([]string{fmt.Sprintf("the keys of %d tenants are deleted from %s", len(retired), ar)}, firstLines(kept)...)
+	return a.result(object{"cluster": id, "tenants": lastChainsJSON(retired), "kept": lastChainsJSON(others)}, "%s\n", strings.Join(lines, "\n"))
 }

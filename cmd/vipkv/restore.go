@@ -27,10 +27,12 @@ then puts the new tenant in the place of the old one.
 
 The new tenant gets the roles, quota, retention, placement policy and key service of the old one.
 Records that were redacted later stay redacted. It serves nobody until it is complete. If the
-command is interrupted, run it again.
+command is interrupted, run it again. If the backup has a newer time by then, it refuses: delete
+the tenant to get the newest data, or give --resume to keep the time of the first attempt.
 
-With --all, it fills an empty cluster with all tenants of the backup, under their own names. With
---at, it skips those that did not exist at that time.`
+With --all, it fills an empty cluster with all tenants of the backup, under their own names. It
+names and skips those that were deleted, or did not exist at the time of --at. A tenant that
+all backups have omitted counts as failed.`
 
 const restoreExample = `  vipkv restore --from dir:/backups --tenant acme --at 2026-12-27T09:30:00Z --as acme-restored
   vipkv tenant replace acme --by acme-restored
@@ -48,7 +50,8 @@ type restoreFlags struct {
 	tenant                           string
 	to                               restore.Target
 	at                               readTime
-	all, skipLater, skipBroken       bool
+	options                          restore.AllOptions
+	all, skipLater                   bool
 	keyfile, keyServices, credential string
 }
 
@@ -71,7 +74,10 @@ func newRestore(a *app) *cobra.Command {
 	flags.StringVar(&f.keyServices, "key-services", "", "with --source-keyfile: the `FILE` that names the key services, as for vipkv start")
 	flags.BoolVar(&f.to.NoRetention, "no-retention", false, "remove the retention of streams, which would soon truncate old records again")
 	flags.BoolVar(&f.skipLater, "skip-later-runs", false, "do not read the later backups; records that were redacted in them come back")
-	flags.BoolVar(&f.skipBroken, "skip-broken-streams", false, skipBrokenHelp)
+	flags.BoolVar(&f.options.SkipBrokenStreams, "skip-broken-streams", false, skipBrokenHelp)
+	flags.BoolVar(&f.options.Resume, "resume", false, "keep the time of an earlier attempt, although the backup has a newer one")
+	flags.BoolVar(&f.options.IncludeDeleted, "include-deleted", false, "with --all: also restore the tenants that were deleted or shredded")
+	flags.IntVar(&f.options.Parallel, "parallel", restore.DefaultParallel, "with --all: the most tenants that are restored at a time")
 	return c
 }
 
@@ -84,6 +90,12 @@ func (f *restoreFlags) check() error {
 		return usagef(hint, "--all cannot be combined with --tenant or --as")
 	case f.all != (f.credential != ""):
 		return usagef(hint, "--all and --credentials-out FILE need each other")
+	case f.options.Parallel < 1 || f.options.Parallel > 128:
+		return usagef("", "--parallel must be between 1 and 128")
+	case f.at.timestamp != 0 && (f.options.Resume || f.options.IncludeDeleted):
+		return usagef(hint, "--at cannot be combined with --resume or --include-deleted")
+	case f.options.IncludeDeleted && !f.all:
+		return usagef("--tenant also restores a deleted tenant", "--include-deleted needs --all")
 	case f.all:
 		return nil
 	case f.tenant == "" || f.to.Name == "":
@@ -119,26 +131,21 @@ func (a *app) restore(ctx context.Context, f *restoreFlags) (err error) {
 	if b.Archive, err = f.from.open(ctx); err != nil {
 		return err
 	}
-	catalog, err := b.Archive.Catalog(ctx)
-	if err != nil {
-		return err
-	}
-	for _, damage := range catalog.Damaged {
-		a.note("warning: " + damage.Error())
-	}
 	cl, err := a.open(ctx)
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
+	f.options.At, f.options.NoRetention = proto.Timestamp(f.at.timestamp), f.to.NoRetention
 	if b.Admin = cl.Admin(); f.all {
-		return a.restoreAll(ctx, b, catalog, f)
+		return a.restoreAll(ctx, b, f)
 	}
-	at, err := momentFor(ctx, b.Admin, f.to.Name, restore.KindRestore, f.at.timestamp, false)
+	catalog, err := b.Archive.Catalog(ctx)
 	if err != nil {
 		return err
 	}
-	source, err := f.findSource(ctx, b, catalog, f.tenant, at)
+	a.noteDamage(catalog)
+	source, err := restore.Open(ctx, b, catalog, f.tenant, f.to.Name, f.options.Options)
 	if err != nil {
 		return err
 	}
@@ -146,21 +153,17 @@ func (a *app) restore(ctx context.Context, f *restoreFlags) (err error) {
 	return a.makeTenant(ctx, b.Admin, source, f.to)
 }
 
-func (f *restoreFlags) findSource(ctx context.Context, b restore.Backup, catalog *archive.Catalog, name string, at uint64) (*restore.Source, error) {
-	t, chain, err := catalog.Find(ctx, name, proto.Timestamp(at))
-	if err != nil {
-		return nil, err
+func (a *app) noteDamage(catalog *archive.Catalog) { a.noteWarnings(errorTexts(catalog.Damaged)) }
+
+func (a *app) noteWarnings(warnings []string) {
+	for _, warning := range warnings {
+		a.note("warning: " + warning)
 	}
-	source, err := restore.FromBackup(ctx, b, t, chain, proto.Timestamp(at))
-	if err == nil {
-		source.SkipBrokenStreams = f.skipBroken
-	}
-	return source, err
 }
 
-// momentFor returns the moment with which to fill the named tenant. If the user gave none, it is that of an interrupted
-// command for this name, or of any earlier one if alsoComplete is true. Otherwise it is 0.
-func momentFor(ctx context.Context, admin *client.Admin, name, kind string, given uint64, alsoComplete bool) (uint64, error) {
+// cloneMoment returns the moment with which to fill the named clone. If the user gave none, it is that of an interrupted
+// command for this name, or else 0.
+func (a *app) cloneMoment(ctx context.Context, admin *client.Admin, name string, given uint64) (uint64, error) {
 	if given != 0 {
 		return given, nil
 	}
@@ -168,15 +171,12 @@ func momentFor(ctx context.Context, admin *client.Admin, name, kind string, give
 	if status.Code(err) == codes.NotFound {
 		return 0, nil
 	}
-	if err != nil || t.Origin.GetKind() != kind || !alsoComplete && !interrupted(t) {
+	if err != nil || t.Origin.GetKind() != restore.KindClone || !restore.Interrupted(t) {
 		return 0, err
 	}
+	a.note(fmt.Sprintf("warning: tenant %s keeps the time of an earlier attempt, %s; for newer data, delete it and clone again",
+		name, restore.TimeText(t.Origin.At)))
 	return t.Origin.At, nil
-}
-
-// interrupted reports whether the command that filled a tenant has ended before it made the credential.
-func interrupted(t *vipkvpb.Tenant) bool {
-	return t.Phase == vipkvpb.TenantPhase_TENANT_PHASE_RESTORING || t.Credentials == 0
 }
 
 // makeTenant fills a new tenant, and prints its credential.
@@ -185,7 +185,7 @@ func (a *app) makeTenant(ctx context.Context, admin *client.Admin, source *resto
 	if err != nil {
 		return err
 	}
-	if r.Earlier && !interrupted(r.Tenant) {
+	if r.Earlier && !restore.Interrupted(r.Tenant) {
 		return failf(exitConflict, "vipkv tenant credential create makes a credential for it",
 			"there is a tenant %q already, which was made from the same moment", to.Name)
 	}
@@ -198,7 +198,7 @@ func (a *app) makeTenant(ctx context.Context, admin *client.Admin, source *resto
 		a.note(fmt.Sprintf("note: tenant %s keeps records %s, but %s keeps them %s; vipkv tenant replace will need --retention",
 			to.Name, tenant.RetentionText(r.Tenant.KeepMs), serving.Name, tenant.RetentionText(serving.KeepMs)))
 	}
-	o, counts := restoredJSON(r), ""
+	o, counts := restoredJSON(r, source.Warnings), ""
 	if o["credential"] = made.Credential; !r.Earlier {
 		counts = ": " + copiedText(r.Counts)
 	}
@@ -214,8 +214,9 @@ func copiedText(c load.Counts) string {
 	return fmt.Sprintf("%d keys, %d streams with %d records%s, %s", c.Keys, c.Streams, c.Records, members, size(c.Bytes))
 }
 
-func restoredJSON(r restore.Result) object {
+func restoredJSON(r restore.Result, warnings []string) object {
 	o := tenantJSON(r.Tenant)
+	o["warnings"] = append([]string{}, warnings...)
 	if !r.Earlier {
 		o["keys"], o["streams"], o["records"], o["members"], o["bytes"] = r.Keys, r.Streams, r.Records, r.Members, r.Bytes
 	}
@@ -241,10 +242,7 @@ func (a *app) noteBrokenStreams(name string, broken []*restore.BrokenStreamError
 
 // fill calls source.Into. If that leaves an incomplete tenant, the error says so.
 func (a *app) fill(ctx context.Context, admin *client.Admin, source *restore.Source, to restore.Target) (restore.Result, error) {
-	if source.SuccessorPruned {
-		a.note(fmt.Sprintf("warning: tenant %s was replaced later, and runs of its successor were pruned. Records that were "+
-			"redacted in those runs, and then truncated or deleted, are readable in %s.", source.Origin.Tenant, to.Name))
-	}
+	a.noteWarnings(source.Warnings)
 	stop := a.showFrames(source, to.Name)
 	r, err := source.Into(ctx, admin, to)
 	stop()
@@ -252,7 +250,7 @@ func (a *app) fill(ctx context.Context, admin *client.Admin, source *restore.Sou
 		a.noteBrokenStreams(to.Name, r.BrokenStreams)
 		return r, nil
 	}
-	code, hint := explain(explainBackup(err))
+	code, hint := explain(explainFill(to.Name, err))
 	t, getErr := admin.GetTenant(ctx, to.Name)
 	restoring := t.GetPhase() == vipkvpb.TenantPhase_TENANT_PHASE_RESTORING
 	_, broken := errors.AsType[*restore.BrokenStreamError](err)
@@ -260,12 +258,18 @@ func (a *app) fill(ctx context.Context, admin *client.Admin, source *restore.Sou
 	case taken && getErr == nil && !restoring:
 		return r, failf(code, "a restore or clone never changes a tenant; give another name with --as",
 			"this cluster has a tenant %q already", to.Name)
-	case broken:
-		return r, failf(exitCorrupt, "delete the incomplete tenant "+to.Name+", and run the command with --skip-broken-streams", "%w", err)
-	case restoring && !taken:
+	case restoring && !taken && !broken:
 		err = fmt.Errorf("%w; tenant %s is incomplete and serves nobody: run the command again, or delete the tenant", err, to.Name)
 	}
 	return r, failf(code, hint, "%w", err)
+}
+
+// explainFill gives the error of a restore or clone into a tenant its exit code and hint.
+func explainFill(name string, err error) error {
+	if _, broken := errors.AsType[*restore.BrokenStreamError](err); broken {
+		return failf(exitCorrupt, "delete the incomplete tenant "+name+", and run the command with --skip-broken-streams", "%w", err)
+	}
+	return explainBackup(err)
 }
 
 // showFrames shows how much of a source is read, until stop is called.

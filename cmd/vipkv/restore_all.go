@@ -3,106 +3,146 @@ package main
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"sync"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/vipkv/vipkv/kv/backup/archive"
 	"github.com/vipkv/vipkv/kv/backup/restore"
-	"github.com/vipkv/vipkv/kv/client"
-	"github.com/vipkv/vipkv/proto"
 )
 
 // restoreAll restores each tenant of a backup under its name. One that fails does not stop the others.
-func (a *app) restoreAll(ctx context.Context, b restore.Backup, catalog *archive.Catalog, f *restoreFlags) error {
-	saved, err := loadCredentials(f.credential)
-	if err == nil {
-		err = writeJSONFile(f.credential, saved.byTenant) // fail before the work, if the file cannot be written
-	}
+func (a *app) restoreAll(ctx context.Context, b restore.Backup, f *restoreFlags) error {
+	saved, err := openCredentialsFile(f.credential)
 	if err != nil {
 		return err
 	}
-	names, absent := restore.NamesAt(ctx, b, catalog, proto.Timestamp(f.at.timestamp))
-	skipped := []object{}
-	for _, s := range absent {
-		if skipped = append(skipped, object{"name": s.Name, "reason": s.Reason}); !a.json {
+	began := time.Now()
+	stop := a.showEvery(func() string {
+		return fmt.Sprintf("reading the list of backups, %v", time.Since(began).Round(time.Second))
+	})
+	plan, err := restore.PlanAll(ctx, b, f.options)
+	if stop(); err != nil {
+		return err
+	}
+	a.noteDamage(plan.Catalog)
+	for _, s := range plan.Skipped {
+		if !a.json {
 			a.note("tenant " + s.Name + " is skipped: " + s.Reason)
 		}
 	}
-	if len(names) == 0 {
+	stop = a.showEvery(func() string {
+		done := plan.Progress.TenantsDone.Load()
+		return fmt.Sprintf("%s%d of %d tenants, %d frames, %v", progressBar(done, uint64(len(plan.Names))), done, len(plan.Names),
+			plan.Progress.FramesRead.Load(), time.Since(began).Round(time.Second))
+	})
+	outcomes, err := plan.Run(ctx, restore.IssueCredentials(b.Admin, saved))
+	if stop(); err != nil {
+		return err
+	}
+	if len(outcomes) == 0 {
 		text := "the backup has no tenants"
-		if len(absent) > 0 {
+		if f.at.timestamp != 0 {
 			text += " at " + restore.TimeText(f.at.timestamp)
 		}
 		return failf(exitNotFound, "vipkv backup list shows what a destination holds", "%s", text)
 	}
-	done, failed := []object{}, []object{}
-	rows := [][]string{{"TENANT", "RESTORED TO", "KEYS", "STREAMS", "RECORDS"}}
-	var firstErr error
-	for _, name := range names {
-		r, err := a.restoreNamed(ctx, b, catalog, f, name, saved)
-		switch {
-		case ctx.Err() != nil:
-			return ctx.Err()
-		case err != nil:
-			if !a.json {
-				a.note("tenant " + name + ": " + messageOf(err))
-			}
-			failed, firstErr = append(failed, object{"name": name, "error": messageOf(err)}), cmp.Or(firstErr, err)
-			continue
-		case r.Earlier:
-			rows = append(rows, []string{name, restore.TimeText(r.Tenant.Origin.At), "-", "-", "-"})
-		default:
-			rows = append(rows, []string{name, restore.TimeText(r.Tenant.Origin.At), u64(r.Keys), u64(r.Streams), u64(r.Records)})
-		}
-		done = append(done, restoredJSON(r))
-	}
-	if err := a.resultTable(object{"tenants": done, "failed": failed, "skipped": skipped, "credentials_file": f.credential}, rows); err != nil {
+	if err := a.printRestoredTenants(outcomes, plan.Skipped, object{"credentials_file": f.credential}); err != nil || a.json {
 		return err
-	}
-	if firstErr != nil {
-		code, hint := explain(explainBackup(firstErr))
-		// A repetition would fail in the same way, unless the cause is a precondition, such as the keyfile.
-		if code == exitNotFound || code == exitConflict && status.Code(firstErr) != codes.FailedPrecondition {
-			hint = "restore such a tenant by itself, with --tenant, and --as for another name or --at for another time"
-		}
-		return failf(code, cmp.Or(hint, "fix the cause, and run the same command again"),
-			"%d of %d tenants were not restored; the first: %w", len(failed), len(names), firstErr)
-	}
-	if a.json {
-		return nil
 	}
 	return a.printf("their credentials are in %s\n", f.credential)
 }
 
-// restoreNamed restores one tenant of restoreAll, unless an earlier command has, and saves a credential for it.
-func (a *app) restoreNamed(
-	ctx context.Context, b restore.Backup, catalog *archive.Catalog, f *restoreFlags, name string, saved *credentials,
-) (r restore.Result, err error) {
-	at, err := momentFor(ctx, b.Admin, name, restore.KindRestore, f.at.timestamp, true)
-	if err != nil {
-		return r, err
+// printRestoredTenants adds the outcomes to a result, and prints it. It returns an error if a tenant has failed.
+func (a *app) printRestoredTenants(outcomes []restore.Outcome, absent []restore.Skipped, result object) error {
+	done, failed, skipped := []object{}, []object{}, []object{}
+	for _, s := range absent {
+		skipped = append(skipped, object{"name": s.Name, "reason": s.Reason})
 	}
-	source, err := f.findSource(ctx, b, catalog, name, at)
-	if err != nil {
-		return r, err
+	rows := [][]string{{"TENANT", "RESTORED TO", "KEYS", "STREAMS", "RECORDS"}}
+	var firstErr error
+	for _, o := range outcomes {
+		switch {
+		case o.Err != nil:
+			failed, firstErr = append(failed, object{"name": o.Name, "error": messageOf(o.Err)}), cmp.Or(firstErr, explainFill(o.Name, o.Err))
+			continue
+		case o.Earlier:
+			rows = append(rows, []string{o.Name, restore.TimeText(o.Tenant.Origin.At), "-", "-", "-"})
+		default:
+			rows = append(rows, []string{o.Name, restore.TimeText(o.Tenant.Origin.At), u64(o.Keys), u64(o.Streams), u64(o.Records)})
+		}
+		done = append(done, restoredJSON(o.Result, o.Warnings))
 	}
-	defer source.Close()
-	if r, err = a.fill(ctx, b.Admin, source, restore.Target{Name: name, NoRetention: f.to.NoRetention}); err != nil {
-		return r, err
+	result["tenants"], result["failed"], result["skipped"] = done, failed, skipped
+	if err := a.resultTable(result, rows); err != nil {
+		return err
 	}
-	if !interrupted(r.Tenant) && saved.byTenant[name] != "" {
-		return r, nil
-	}
-	if source.Suspended() && interrupted(r.Tenant) { // before it has a credential, so that it never serves
-		if r.Tenant, err = b.Admin.SuspendTenant(ctx, name); err != nil {
-			return r, err
+	for _, o := range outcomes { // after the table, which may fill the screen
+		if o.Err == nil {
+			a.noteWarnings(o.Warnings)
+			a.noteBrokenStreams(o.Name, o.BrokenStreams)
+		} else if !a.json {
+			a.note("tenant " + o.Name + ": " + messageOf(o.Err))
 		}
 	}
-	made, err := b.Admin.CreateCredential(ctx, client.Owner{Tenant: name}, "")
-	if err != nil {
-		return r, err
+	if firstErr == nil {
+		return nil
 	}
-	r.Tenant.Credentials++
-	return r, saved.set(name, made.Credential)
+	code, hint := explain(firstErr)
+	_, earlier := errors.AsType[*restore.EarlierAttemptError](firstErr)
+	// A repetition would fail in the same way, unless the cause is a precondition, such as the keyfile.
+	if errors.Is(firstErr, restore.ErrNoBackup) {
+		code, hint = exitNotFound, "look for such a tenant in the destinations of other jobs, such as that of its region"
+	} else if code == exitNotFound || code == exitConflict && !earlier && status.Code(firstErr) != codes.FailedPrecondition {
+		hint = "restore such a tenant by itself, with --tenant, and --as for another name or --at for another time"
+	}
+	return failf(code, cmp.Or(hint, "fix the cause, and run the same command again"),
+		"%d of %d tenants were not restored; the first: %w", len(failed), len(outcomes), firstErr)
+}
+
+// credentialsFile is a restore.Keeper. The credentials that arrive during one write of the file share the next.
+type credentialsFile struct {
+	mu      sync.Mutex
+	all     *credentials
+	writing sync.Mutex
+	written map[string]string // guarded by writing
+}
+
+// openCredentialsFile reads a file of credentials, and fails unless it can write it.
+func openCredentialsFile(file string) (*credentialsFile, error) {
+	all, err := loadCredentials(file)
+	if err != nil {
+		return nil, err
+	}
+	return &credentialsFile{all: all}, writeJSONFile(file, all.byTenant)
+}
+
+func (f *credentialsFile) Has(tenant string) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.all.byTenant[tenant] != ""
+}
+
+func (f *credentialsFile) Keep(tenant, credential string) error {
+	f.mu.Lock()
+	f.all.byTenant[tenant] = credential
+	f.mu.Unlock()
+
+	f.writing.Lock()
+	defer f.writing.Unlock()
+	if f.written[tenant] == credential {
+		return nil
+	}
+	f.mu.Lock()
+	content := maps.Clone(f.all.byTenant)
+	f.mu.Unlock()
+	if err := writeJSONFile(f.all.file, content); err != nil {
+		return err
+	}
+	f.written = content
+	return nil
 }

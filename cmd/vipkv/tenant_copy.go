@@ -60,7 +60,7 @@ func newTenantClone(a *app) *cobra.Command {
 				return err
 			}
 			return a.withClient(func(c *cobra.Command, cl *client.Client, args []string) error {
-				moment, err := momentFor(c.Context(), cl.Admin(), to.Name, restore.KindClone, at.timestamp, false)
+				moment, err := a.cloneMoment(c.Context(), cl.Admin(), to.Name, at.timestamp)
 				if err != nil {
 					return err
 				}

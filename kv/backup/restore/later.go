@@ -35,6 +35,9 @@ type future struct {
 func openFuture(ctx context.Context, b Backup, own *backupReader, at proto.Timestamp) (*future, error) {
 	f, catalog := &future{at: at, line: []*backupReader{own}}, own.tenant.Catalog
 	for _, s := range catalog.Successors(own.tenant.Summary, at) {
+		if s.Domain == b.target {
+			continue
+		}
 		t, err := catalog.Load(ctx, s)
 		var r *backupReader
 		if err == nil {
@@ -100,7 +103,7 @@ func (f *future) successorPruned() bool {
 // passes over those that cannot be read.
 func (f *future) newest(ctx context.Context, lenient bool) (*internalpb.TenantDescription, error) {
 	line, name := slices.Clone(f.line), f.line[0].tenant.NameAt(f.at)
-	if i := slices.IndexFunc(line, func(r *backupReader) bool { return r.tenant.Name == name }); i >= 0 {
+	if i := slices.IndexFunc(line, func(r *backupReader) bool { return r.tenant.Name == name && len(r.tenant.MovedTo) == 0 }); i >= 0 {
 		line = append(slices.Delete(line, i, i+1), f.line[i]) // after an undone replacement, that is not the last successor
 	}
 	for _, r := range slices.Backward(line) {

@@ -37,9 +37,8 @@ type Source struct {
 	// the streams twice. Otherwise Copy fails with a *BrokenStreamError.
 	SkipBrokenStreams bool
 	BrokenStreams     []*BrokenStreamError
-	// SuccessorPruned is true if Prune has deleted runs of a tenant that has replaced this one. Of the redactions in these
-	// runs, only those are known whose records were still there in a later one.
-	SuccessorPruned bool
+	// Warnings says how the state may differ from what the user expects.
+	Warnings []string
 
 	// then describes the tenant at the moment, and newest as it was last seen.
 	then, newest *internalpb.TenantDescription
@@ -47,6 +46,8 @@ type Source struct {
 	releases     []func()
 	// conversations is false if the state has neither members nor senders.
 	conversations bool
+	loadingBytes  int64     // an estimate of the memory that Into needs
+	progress      *Progress // of the plan that restores it; may be nil
 }
 
 func originOf(kind string, record *internalpb.TenantRecord, at uint64) *vipkvpb.TenantOrigin {
@@ -106,6 +107,9 @@ type Result struct {
 func (s *Source) Into(ctx context.Context, admin *client.Admin, to Target) (Result, error) {
 	settings := load.Settings{Roles: s.then.Roles, Quota: s.then.Record.GetQuota(), Policy: s.newest.Policy,
 		KeepMs: s.then.Record.GetKeepMs(), HistoryMs: s.then.HistoryMs}
+	if settings.Quota == nil { // no limits, and not the default for new tenants
+		settings.Quota = &vipkvpb.Quota{}
+	}
 	var inputs []string
 	if to.NoRetention {
 		settings.KeepMs, inputs = 0, append(inputs, "without retention")

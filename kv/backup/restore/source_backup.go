@@ -5,6 +5,8 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
+	"sync"
 
 	"github.com/vipkv/vipkv/encryption"
 	"github.com/vipkv/vipkv/kv/backup/archive"
@@ -15,6 +17,9 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
+// describesMax is the number of a tenant's descriptions that are read at a time.
+const describesMax = 8
+
 // Backup says how to read a backup.
 type Backup struct {
 	Archive *archive.Archive
@@ -24,6 +29,8 @@ type Backup struct {
 	// SkipLaterRuns leaves the rows of the runs after the moment unread, so their redactions and erasures are lost. The
 	// key service and the placement policy are those of the newest run that can be read.
 	SkipLaterRuns bool
+
+	target uint64 // the domain of the tenant that an earlier attempt has made, whose own backups are not read; 0: none
 }
 
 // backupReader reads the parts of one tenant.
@@ -79,13 +86,16 @@ func openReader(ctx context.Context, b Backup, t *archive.Tenant, s *Source) (*b
 func (r *backupReader) prepare(ctx context.Context, b Backup, needed archive.Chain, at proto.Timestamp) (err error) {
 	s, last := r.source, needed[len(needed)-1]
 	var before, after *internalpb.TenantDescription
-	for _, part := range needed {
-		before = after
-		if after, err = r.describe(ctx, part); err != nil {
+	for parts := range slices.Chunk(needed, describesMax) {
+		descriptions, err := r.describeAll(ctx, parts)
+		if err != nil {
 			return err
 		}
-		s.Frames += uint64(len(part.Frames) - 1)
-		s.conversations = s.conversations || frame.Counts(after.Frames).HasConversations()
+		for i, part := range parts {
+			before, after = after, descriptions[i]
+			s.Frames += uint64(len(part.Frames) - 1)
+			s.conversations = s.conversations || frame.Counts(after.Frames).HasConversations()
+		}
 	}
 	if last.To == at {
 		before = nil
@@ -101,7 +111,11 @@ func (r *backupReader) prepare(ctx context.Context, b Backup, needed archive.Cha
 	if s.newest, err = future.newest(ctx, b.SkipLaterRuns); err != nil {
 		return err
 	}
-	s.newest, s.SuccessorPruned = cmp.Or(s.newest, after), future.successorPruned()
+	s.newest, s.loadingBytes = cmp.Or(s.newest, after), loadingBytes(needed)
+	if future.successorPruned() {
+		s.warnf("tenant %s was replaced later, and runs of its successor were pruned. Records that were redacted in those runs, "+
+			"and then truncated or deleted, are readable again.", s.Origin.Tenant)
+	}
 	later := future.toSearch(last, b.SkipLaterRuns)
 	for _, part := range later {
 		s.Frames += uint64(len(part.Section(frame.Records)) + len(part.Section(frame.Members)))
@@ -117,6 +131,17 @@ func (r *backupReader) prepare(ctx context.Context, b Backup, needed archive.Cha
 		return st, err
 	}
 	return nil
+}
+
+// describeAll calls describe for some parts at once.
+func (r *backupReader) describeAll(ctx context.Context, parts archive.Chain) ([]*internalpb.TenantDescription, error) {
+	descriptions, errs := make([]*internalpb.TenantDescription, len(parts)), make([]error, len(parts))
+	var calls sync.WaitGroup
+	for i, part := range parts {
+		calls.Go(func() { descriptions[i], errs[i] = r.describe(ctx, part) })
+	}
+	calls.Wait()
+	return descriptions, cmp.Or(errs...)
 }
 
 // describe opens the description of a part. It is encrypted, unlike the manifest, so it proves that no frame is missing.
@@ -158,7 +183,9 @@ func (r *backupReader) pages(ctx context.Context, part *archive.Part, s vipkvpb.
 			return nil, partError(part, err)
 		}
 		p.Index++
-		r.source.FramesRead.Add(1)
+		if r.source.FramesRead.Add(1); r.source.progress != nil {
+			r.source.progress.FramesRead.Add(1)
+		}
 		return rows, nil
 	}
 }
