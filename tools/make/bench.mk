@@ -70,6 +70,9 @@ bench-repair: ## measure the repair of REPAIR_MIB=2048 against a plain copy, and
 bench-backup: ## measure puts during a backup, an incremental run, and 2 GiB against 200 MiB (ten minutes, 12 GiB of disk)
 	go test ./chaos/suite/backups -run TestCost -count=1 -v -timeout=2h -small-mib=200 -large-mib=2048 $(BENCH)
 
+bench-restore-all: ## measure restore --all of 1,000 small tenants from MinIO, with and without 20 ms for each request (needs minio)
+	go test -tags integration ./chaos/suite/backups -run TestRestoreAllTime -count=1 -v -timeout=1h -tenants=1000 $(BENCH)
+
 bench-backup-memory: ## measure the memory of run, list, prune and restore with 10,000 tenants, at 10 and 100 runs (five minutes)
 	go test ./chaos/suite/backups -run TestMemory -count=1 -v -timeout=1h -tenants=10000 $(BENCH)
 
@@ -108,4 +111,4 @@ load: build ## measure a running cluster (LOAD="bin/vipkv bench ...": another co
 
 .PHONY: bench-report bench-conversations bench-online bench-chat bench-plain bench-single bench-watch bench-http bench-all bench-contention bench-growth bench-saturated \
 	bench-others bench-large bench-planner bench-restore bench-repair bench-backup bench-monitor bench-scrub bench-restart \
-	bench-backup-memory bench-console bench-browser build-bench density neighbour cpu load
+	bench-backup-memory bench-restore-all bench-console bench-browser build-bench density neighbour cpu load

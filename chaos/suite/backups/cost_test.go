@@ -18,7 +18,8 @@ func TestMain(m *testing.M) {
 	flag.Int("small-mib", 0, "TestCost: the smaller size of the data; 0: skip the test")
 	flag.Int("large-mib", 0, "TestCost: the larger size")
 	flag.String("rate", "", "TestCost: --rate of the run during the puts; empty: its default")
-	flag.Int("tenants", 0, "TestMemory: the number of tenants; 0: skip the test")
+	flag.Int("tenants", 0, "TestMemory and TestRestoreAllTime: the number of tenants; 0: skip the test")
+	flag.Int("chain", 30, "TestRestoreAllTime: the number of backups in the chains")
 	os.Exit(m.Run())
 }
 
