@@ -13,7 +13,11 @@ import (
 type Admin struct{ c *Client }
 
 // Admin returns the administrative operations. They use c's credential.
-func (c *Client) Admin() *Admin { return &Admin{c} }
+func (c *Client) Admin() *Admin {
+	apart := *c
+	apart.administers = true
+	return &Admin{&apart}
+}
 
 // callAdmin carries out op by sending req to a method of the service Admin.
 func callAdmin[Request, Answer any](

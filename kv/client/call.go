@@ -33,6 +33,9 @@ const (
 // has lost all others still answers reads while its leases last, which is four fifths of the default timeout.
 const busyDivisor = 6
 
+// With one endpoint, an attempt gets this time for each byte of its request, because gRPC reports no progress of an upload.
+const uploadTimePerByte = 5 * time.Microsecond
+
 // call describes one operation. It stays the same in all attempts, except for the request id.
 type call struct {
 	name       string        // prefix of error messages
@@ -45,6 +48,7 @@ type call struct {
 	withoutID  any           // the request, if it has no id field and its refusals may be temporary
 	extraTime  time.Duration // extends the timeouts of the call and of each attempt
 	longPoll   time.Duration // how long the node may wait for something to happen before it answers
+	waits      bool          // invoke uses the connections for waiting calls (see dial.Waits)
 	invoke     invoke
 }
 
@@ -71,8 +75,8 @@ type callState struct {
 	backoffs      int            // pauses so far; each one doubles the backoff
 	reroutes      int            // immediate retries since the last pause
 	recurringErrs int            // errors with verdict.likelyToRecur so far
-	// timeouts grows by 1 with each timeout, and by len(Options.Endpoints) more if the node was busy. The attempt
-	// timeout doubles each time timeouts has grown by len(Options.Endpoints).
+	// timeouts grows by 1 with each timeout, and by Client.round more if the node was busy. The attempt
+	// timeout doubles each time timeouts has grown by Client.round.
 	timeouts int
 }
 
@@ -129,6 +133,7 @@ func (c *Client) do(ctx context.Context, op call) error {
 func (c *Client) forLongPoll(op call) (*Client, call) {
 	apart, invoke := *c, op.invoke
 	apart.gate = newGate(c.opts.World.Wait)
+	op.waits = true
 	op.extraTime += min(op.longPoll, time.Minute)
 	op.invoke = func(ctx context.Context, conn connection, opts ...grpc.CallOption) error {
 		return invoke(ctx, conn, append(opts, dial.Waits())...)
@@ -140,17 +145,16 @@ func (c *Client) forLongPoll(op call) (*Client, call) {
 func (c *Client) attempt(
 	ctx context.Context, op call, state *callState,
 ) (addr string, sent bool, err error) {
-	addr, conn, hasOthers, err := c.pool.pick(c.endpointsFor(ctx, op, state), state.nextAddr, state.failures)
+	preferred := c.endpointsFor(ctx, op, state)
+	addr, conn, hasOthers, err := c.pool.pick(preferred, state.nextAddr, state.failures)
 	state.nextAddr = ""
 	if err != nil {
 		return addr, false, err
 	}
-	if hasOthers {
-		limit := c.attemptTimeout(op, state)
-		if left, ok := wait.Left(ctx, c.opts.World.Wait); ok && limit < left {
-			ctx = state.caller // the operation then needs no timer besides that of the attempt
-		}
-		limited, cancel := c.opts.World.Wait.WithTimeout(ctx, limit)
+	// A single endpoint may be a balancer, unless the route has only this node, as its leader and its replica.
+	l, isLink := conn.(*link)
+	if alone := len(preferred) == 1 || len(preferred) == 2; hasOthers || isLink && !alone && !c.administers {
+		limited, cancel := c.limitAttempt(ctx, op, state, l)
 		defer cancel()
 		ctx = limited
 	}
@@ -167,7 +171,9 @@ func (c *Client) attempt(
 		err = c.invokeTraced(ctx, op, conn, grpc.Peer(&server))
 	}
 	if err == nil {
-		c.pool.setResponsive(addr, true)
+		if c.pool.setResponsive(addr, true); isLink && c.follower == nil { // a node that is cut off serves stale reads
+			l.trafficOf(op).lastAnswer.setNow()
+		}
 		return addr, true, nil
 	}
 	if trustErr := c.pool.trustError(addr); trustErr != nil && server.Addr == nil {
@@ -176,8 +182,32 @@ func (c *Client) attempt(
 	if status.Code(err) == codes.Internal && op.hasInvalidText() {
 		return addr, false, rpcerr.Invalid("request", "has a text that is not UTF-8, such as a client id or a user")
 	}
-	return addr, server.Addr != nil, rpcerr.Decode(err)
+	if err = rpcerr.Decode(err); isLink && isUnreachable(err) {
+		givenUp := op.longPoll > 0 && state.caller.Err() != nil // the node was right to be silent
+		if !givenUp && l.trafficOf(op).lastAnswer.age() >= c.opts.AttemptTimeout/busyDivisor {
+			retire(l)
+		}
+		if patient, ok := ctx.(*patientContext); ok && !time.Now().Before(patient.deadline) && status.Code(err) != codes.DeadlineExceeded {
+			err = status.FromContextError(context.DeadlineExceeded).Err() // the node has given up at the deadline
+		}
+	}
+	return addr, server.Addr != nil, err
 }
+
+// limitAttempt returns the context for an attempt. l is nil if the connection is simulated.
+func (c *Client) limitAttempt(ctx context.Context, op call, state *callState, l *link) (context.Context, context.CancelFunc) {
+	limit := c.attemptTimeout(op, state)
+	if left, ok := wait.Left(ctx, c.opts.World.Wait); ok && limit < left {
+		ctx = state.caller // the operation then needs no timer besides that of the attempt
+		if l != nil && !op.writes {
+			return l.trafficOf(op).withPatience(ctx, limit, c.opts.AttemptTimeout, left)
+		}
+	}
+	return c.opts.World.Wait.WithTimeout(ctx, limit)
+}
+
+// round returns the number of timeouts after which attempts get twice the time. One endpoint may stand for several nodes.
+func (c *Client) round() int { return max(len(c.opts.Endpoints), 2) }
 
 // hasInvalidText reports whether the request cannot be encoded. gRPC reports that like a failure of the server.
 func (op call) hasInvalidText() bool {
@@ -189,16 +219,19 @@ func (op call) hasInvalidText() bool {
 	return err != nil
 }
 
-// attemptTimeout returns the timeout for one attempt. It applies only if there are other endpoints to try. The timeout
-// starts at Options.AttemptTimeout, and doubles once per len(Options.Endpoints) timeouts, up to six times. After a
+// attemptTimeout returns the timeout for one attempt. It applies only if another node could serve the call. The timeout
+// starts at Options.AttemptTimeout, and doubles once per Client.round timeouts, up to six times. After a
 // timeout at a busy node it doubles at once (see handleError).
 //
 // An operation that must not be sent twice gets at least half of Options.Timeout. It cannot be retried after a timeout,
 // so a short timeout would often leave its outcome unknown.
 func (c *Client) attemptTimeout(op call, state *callState) time.Duration {
-	limit := c.opts.AttemptTimeout << min(state.timeouts/len(c.opts.Endpoints), 6)
+	limit := c.opts.AttemptTimeout << min(state.timeouts/c.round(), 6)
 	if op.atMostOnce {
 		return max(limit, c.opts.Timeout/2)
+	}
+	if request, ok := cmp.Or[any](op.request, op.withoutID).(gproto.Message); ok && len(c.opts.Endpoints) == 1 {
+		limit += time.Duration(gproto.Size(request)) * uploadTimePerByte
 	}
 	return limit + op.extraTime
 }
@@ -257,6 +290,9 @@ func (c *Client) locate(ctx context.Context, key []byte) {
 		if !refreshing && classify(rpcerr.Decode(err)).noAnswer {
 			c.pool.setResponsive(addr, false)
 			c.routes.dropLeader(addr)
+			if !c.pool.answeredWithin(addr, limit/busyDivisor) {
+				retire(conn)
+			}
 		}
 		return
 	}
@@ -291,7 +327,7 @@ func (c *Client) handleError(
 	if v.timeout && c.pool.answeredWithin(addr, c.opts.AttemptTimeout/busyDivisor) {
 		// The node answers other calls, so it is busy rather than down. Retry it with twice the timeout.
 		retrySameNode = true
-		state.timeouts += len(c.opts.Endpoints)
+		state.timeouts += c.round()
 	} else if v.noAnswer && ctx.Err() == nil {
 		c.pool.setResponsive(addr, false)
 		c.routes.dropLeader(addr)

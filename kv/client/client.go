@@ -37,9 +37,9 @@ type Options struct {
 	// a Commit, Timeout and AttemptTimeout both grow by one second for each full MiB of keys and values in its
 	// Mutations, and by one second for each 4,096 Mutations and Numbers.
 	Timeout time.Duration
-	// AttemptTimeout bounds one attempt while there are other endpoints to try, so that a hung node costs no more than
-	// this. The timeout doubles each time all endpoints have timed out. Calls that must not be sent twice, such as
-	// CreateTenant, get at least half of Timeout for an attempt. Default: 1 s.
+	// AttemptTimeout is how long a node may stay silent before the call tries another endpoint, or a new connection to
+	// the same one. It grows with further timeouts. A read goes on while its answer arrives. Calls that must not be sent
+	// twice, such as CreateTenant, get at least half of Timeout for an attempt. Default: 1 s.
 	AttemptTimeout time.Duration
 	// Locality says where this process runs, with the labels region, zone, rack and host that the nodes have too. Reads
 	// of a FollowerReader then go to the nearest replica, which may be the leader. Default: they go to any follower.
@@ -99,6 +99,9 @@ type Client struct {
 	// follows makes calls wait for a turn in pool.followTurns. It is set only in FollowInbox's copy of the Client, except
 	// while the loop has a turn in pool.followStarts.
 	follows bool
+	// administers is set only in an Admin's copy of the Client. Its calls may take long, so with one endpoint their
+	// attempts have no limit.
+	administers bool
 	// credentialErr, if set, is returned by every call. WithCredential sets it if the credential is malformed or
 	// belongs to another cluster.
 	credentialErr error

@@ -25,10 +25,11 @@
 //  3. Client.endpointsFor looks the key up in the route cache, or, on a miss, asks a node with the RPC Locate.
 //     pool.pick chooses the leader's endpoint, or another one if the leader is unknown, not connected or silent.
 //  4. For a write, the first attempt generates the request id, which contains the cluster's current time.
-//  5. Client.attempt sends the request. If there are other endpoints to try, the attempt has its own, shorter deadline.
+//  5. Client.attempt sends the request. If another node could serve it, the attempt has its own, shorter deadline.
 //     Calls to one node share a gRPC stream (package pipe), unless the node is too old to support that.
 //  6. After an error, Client.handleError decides whether to give up, try another endpoint, or wait and retry. It also
 //     corrects the route cache after NotLeader (the leader has changed) and StaleEpoch (the range has changed).
+//     The connections to a silent endpoint are replaced, because it may be a load balancer (type link).
 //  7. Client.finalError builds the error that is returned to the caller.
 //
 // The cluster refuses a write if the time in its request id is more than ten minutes in the past or more than a second
@@ -59,8 +60,8 @@
 //   - I4. The route cache is a hint: a wrong route may cost an extra network hop, but never causes a wrong answer.
 //     Routes do not overlap.
 //
-// Goroutines and locks. The package starts goroutines only for Transaction.Progress and for each call of
-// Watch.Subscribe; the goroutines of the connections belong to gRPC and the packages pipe and dial, and end with
+// Goroutines and locks. The package starts goroutines only for Transaction.Progress, for each call of
+// Watch.Subscribe, and to close a retired link. The goroutines of the connections belong to gRPC and the packages pipe and dial, and end with
 // Client.Close. routeCache.mu, pool.mu and gate.mu are never held across I/O, except that pool.mu is held while a
 // connection is closed. A Client is safe for concurrent use.
 //

@@ -45,12 +45,14 @@ type pool struct {
 	followStarts *wait.Turns[string] // by credential; see followCallsMax
 	followTurns  *wait.Turns[string] // likewise
 	waitingLocks atomic.Int32        // calls in progress that may wait for an advisory lock
+	closing      sync.WaitGroup      // retired links that are being closed
 
 	mu struct { // not held across I/O, except to close a connection
 		sync.Mutex
 		closed    bool
 		endpoints map[string]*endpoint
-		firstSeed int // index of the seed that calls without a route try first
+		retired   []*link // still open; the oldest first
+		firstSeed int     // index of the seed that calls without a route try first
 	}
 }
 
@@ -105,7 +107,7 @@ func newPool(o Options) (*pool, error) {
 		if err != nil {
 			return nil, errors.Join(err, p.close())
 		}
-		if c, ok := conn.(*dial.Conn); ok {
+		if c, ok := conn.(*link); ok {
 			c.Connect()
 		}
 	}
@@ -139,20 +141,22 @@ func (p *pool) connectLocked(addr string) (connection, error) {
 }
 
 // dial returns a new connection.
-func (p *pool) dial(addr string) (*dial.Conn, error) {
-	conn, err := p.newClient(addr)
+func (p *pool) dial(addr string) (*link, error) {
+	l := &link{pool: p, addr: addr, openedAt: time.Now()}
+	conn, err := p.newClient(addr, &l.main)
 	if err != nil {
 		return nil, err
 	}
-	return dial.NewConn(pipe.New(conn), streamsMax, func() (*grpc.ClientConn, error) { return p.newClient(addr) }), nil
+	l.Conn = dial.NewConn(pipe.New(conn), streamsMax, func() (*grpc.ClientConn, error) { return p.newClient(addr, &l.lanes) })
+	return l, nil
 }
 
-func (p *pool) newClient(addr string) (*grpc.ClientConn, error) {
+func (p *pool) newClient(addr string, t *traffic) (*grpc.ClientConn, error) {
 	transport, err := p.trust.transport(addr, func(err error) { p.onHandshake(addr, err) })
 	if err != nil {
 		return nil, err
 	}
-	options := append(p.dialer.Options(p.connect, transport),
+	options := append(p.dialer.Options(p.connect, meteredTransport{transport, t}),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(messageBytesMax), grpc.MaxCallSendMsgSize(messageBytesMax)),
 		// With keepalive enabled, gRPC also sets TCP_USER_TIMEOUT on the socket.
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: keepaliveTime, Timeout: 3 * time.Second}),
@@ -184,7 +188,7 @@ func (p *pool) trustError(addr string) error {
 
 // closeConn closes a connection. Simulated connections need no closing.
 func closeConn(conn grpc.ClientConnInterface) error {
-	if c, ok := conn.(*dial.Conn); ok {
+	if c, ok := conn.(*link); ok {
 		return c.Close()
 	}
 	return nil
@@ -268,7 +272,7 @@ func (p *pool) reachableLocked(addr string, now time.Time) bool {
 		}
 		e = p.mu.endpoints[addr]
 	}
-	conn, ok := e.conn.(*dial.Conn) // simulated connections have no state
+	conn, ok := e.conn.(*link) // simulated connections have no state
 	if !e.learned || !ok {
 		return true
 	}
@@ -310,6 +314,7 @@ func (p *pool) answeredWithin(addr string, within time.Duration) bool {
 
 func (p *pool) close() error {
 	defer p.dialer.Close()
+	defer p.closing.Wait()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.mu.closed = true
@@ -317,6 +322,11 @@ func (p *pool) close() error {
 	for _, e := range p.mu.endpoints {
 		errs = append(errs, closeConn(e.conn))
 	}
+	for _, l := range p.mu.retired {
+		l.drain.Stop()
+		errs = append(errs, l.Close())
+	}
 	clear(p.mu.endpoints)
+	p.mu.retired = nil
 	return errors.Join(errs...)
 }

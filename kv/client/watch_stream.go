@@ -82,7 +82,7 @@ func (c *Client) startWatch(ctx context.Context, t Target, o WatchOptions, since
 	if !utf8.ValidString(t.message.GetInbox()) { // so would a message that cannot be encoded
 		return nil, rpcerr.Invalid("user", "must be valid UTF-8")
 	}
-	err = c.do(ctx, call{name: "watch", key: t.routingKey,
+	err = c.do(ctx, call{name: "watch", key: t.routingKey, waits: true,
 		invoke: func(ctx context.Context, conn connection, _ ...grpc.CallOption) error {
 			w = c.pool.watches.start(ctx, watchRoute{conn, c.opts.Credential}, &vipkvpb.WatchStart{Target: t.message, Token: o.Token,
 				Since: since, InitialState: o.InitialState, KeysOnly: o.KeysOnly, WindowBytes: watchWindowBytes})
@@ -239,6 +239,9 @@ func (w *activeWatch) deliver(ctx context.Context, yield func(queuedBatch) bool)
 			}
 		}
 		if err != nil {
+			if isUnreachable(err) {
+				retire(s.route.conn)
+			}
 			return err
 		}
 	}
