@@ -5,15 +5,18 @@
 //   I3. A credential is sent only to servers that were verified against the authority that it names.
 import { create, type DescMethod, fromBinary, type Message, type MessageInitShape, type MessageShape, toBinary } from '@bufbuild/protobuf'
 import { MethodOptions_IdempotencyLevel } from '@bufbuild/protobuf/wkt'
-import { type Connection, pathOf } from './connection.js'
+import { type AnswerBounds, type Connection, pathOf } from './connection.js'
 import { Bearer, type Credential } from './credential.js'
 import * as errors from './errors.js'
 import { Gate } from './gate.js'
 import { KV } from './gen/vipkv/v1/kv_pb.js'
 import type { RequestId } from './gen/vipkv/v1/request_pb.js'
 import { type Node, type Pool, timeOf } from './pool.js'
-import { ambiguous, classify, provesNoEffect } from './retry.js'
+import { ambiguous, classify, isUnreachable, provesNoEffect } from './retry.js'
 import { type Bounds, share } from './wait.js'
+
+/** With one endpoint, an attempt gets the time to send its request at this rate, because gRPC reports no progress. */
+const uploadBytesPerMs = 200
 
 export interface Settings {
   timeoutMs: number
@@ -34,10 +37,12 @@ export interface RunOptions {
   harmless?: boolean
 }
 
-export interface Attempt extends Bounds {
+export interface Attempt extends AnswerBounds {
   node: Node
   connection: Connection
   authorization: string
+  /** If set, a large request extends the deadline, at most to this time. */
+  uploadUntil: number | undefined
 }
 
 /** What stays the same in all attempts of a call. */
@@ -53,10 +58,13 @@ export interface Operation<T> extends RunOptions {
 class Progress {
   failures: Map<Node, number> | undefined
   node: Node | undefined
+  connection: Connection | undefined
+  /** When the newest attempt got its connection. */
+  connectedAt = 0
   authorization = ''
   /** The newest attempt may have left this process. */
   sent = false
-  /** The attempt timeout doubles each time this has grown by the number of nodes. */
+  /** The attempt timeout doubles each time this has grown by Pool.round. */
   timeouts = 0
   pauses = 0
   recurring = 0
@@ -123,7 +131,11 @@ export class Caller {
       } catch (err) {
         const pauseMs = this.#judge(op, p, err)
         if (pauseMs === undefined || performance.now() + pauseMs >= bounds.deadline) throw finalError(op, p, err)
-        await this.pool.sleep(pauseMs, op.signal).catch((reason: unknown) => { throw finalError(op, p, reason) })
+        try {
+          await this.pool.sleep(pauseMs, op.signal)
+        } catch (reason) {
+          throw finalError(op, p, reason)
+        }
       }
     }
   }
@@ -131,7 +143,7 @@ export class Caller {
   async #attempt<T>(op: Operation<T>, p: Progress, bounds: Bounds, extraMs: number): Promise<T> {
     const { pool } = this
     p.sent = false
-    p.node = undefined
+    p.node = p.connection = undefined
     op.signal?.throwIfAborted()
     pool.closed.throwIfAborted()
     const turn = op.waitMs ? undefined : this.#gate.enter(bounds)
@@ -142,11 +154,14 @@ export class Caller {
       const authorization = p.authorization = typeof header === 'string' ? header : await share(bounds, header)
       if (this.settings.pinned && this.#bearer.authority !== pool.authority) await this.#checkAuthority(bounds)
       const node = p.node = pool.pick(p.failures)
-      const limitMs = this.settings.attemptTimeoutMs * 2 ** Math.min(Math.floor(p.timeouts / pool.nodes.length), 6) + extraMs
-      const deadline = pool.nodes.length > 1 ? Math.min(bounds.deadline, performance.now() + limitMs) : bounds.deadline
+      const limitMs = this.settings.attemptTimeoutMs * 2 ** Math.min(Math.floor(p.timeouts / pool.round), 6) + extraMs
+      const patience = op.write ? undefined : { until: bounds.deadline, gapMs: this.settings.attemptTimeoutMs }
+      const uploadUntil = pool.nodes.length === 1 ? bounds.deadline : undefined
       let attempt: Attempt | undefined
       while (!attempt) { // nothing is awaited between finding room on a connection and taking it
-        const connection = node.available(), next = { node, authorization, deadline, signal: op.signal }
+        p.connectedAt = performance.now()
+        const connection = p.connection = node.available(), deadline = Math.min(bounds.deadline, p.connectedAt + limitMs)
+        const next = { node, authorization, deadline, signal: op.signal, patience, uploadUntil }
         if (!connection) await share(next, node.connect())
         else if (op.id?.id.length === 0 && !pool.clock.known && !p.askedForTime) await share(next, this.#askForTime({ ...next, connection }, p))
         else attempt = { ...next, connection }
@@ -156,8 +171,8 @@ export class Caller {
       pool.closed.throwIfAborted()
       p.sent = true
       const answer = await op.send(attempt)
-      node.lastAnswer = performance.now()
-      node.avoidUntil = 0
+      attempt.connection.lastAnswer = performance.now()
+      attempt.connection.abortedMs = node.avoidUntil = 0
       return answer
     } catch (err) {
       overloaded = err instanceof errors.TimeoutError || err instanceof errors.ThrottledError
@@ -191,7 +206,17 @@ export class Caller {
     const v = classify(err), { pool } = this, timeout = err instanceof errors.TimeoutError
     if (p.sent && v.maybeDone && op.write) p.maybeDone = true
     if (!timeout) p.keyError = err instanceof errors.KeyUnavailableError ? err : undefined
-    if (!p.node || op.signal?.aborted) return undefined
+    if (!p.node) return undefined
+    const { connection } = p, answers = performance.now() - (connection?.lastAnswer ?? -Infinity) < this.settings.attemptTimeoutMs / 6
+    if (op.signal?.aborted) {
+      // A caller whose signals abort before the attempt timeout must get away from a bad node too.
+      if (connection && !answers && !op.waitMs && (connection.abortedMs += performance.now() - p.connectedAt) >= this.settings.attemptTimeoutMs) {
+        pool.avoid(p.node)
+        connection.retire()
+      }
+      return undefined
+    }
+    if (isUnreachable(err) && !answers) connection?.retire()
     if (err instanceof errors.RequestOutsideWindowError) {
       pool.clock.observe(err.nowMs)
       if (op.id && p.ownId && !p.maybeDone && !err.clientId) { // I1
@@ -205,8 +230,8 @@ export class Caller {
       v.retry = p.renewedCredential = this.#bearer.refused(p.authorization)
     }
     // A node that answers other calls is busy rather than down, so it gets the call again, with twice the time.
-    const busy = timeout && performance.now() - p.node.lastAnswer < this.settings.attemptTimeoutMs / 6
-    if (timeout) p.timeouts += busy ? pool.nodes.length + 1 : 1
+    const busy = timeout && answers
+    if (timeout) p.timeouts += busy ? pool.round + 1 : 1
     if (v.silent && !busy) pool.avoid(p.node)
     if (!busy && !v.pauseMs) (p.failures ??= new Map<Node, number>()).set(p.node, (p.failures.get(p.node) ?? 0) + 1)
     if (!v.retry || v.likelyToRecur && ++p.recurring >= 3) return undefined
@@ -217,7 +242,9 @@ export class Caller {
 
 /** Sends a request once. */
 export async function invoke<M extends DescMethod>(a: Attempt, method: M, request: Message, waits: boolean): Promise<MessageShape<M['output']>> {
-  const response = await a.node.call(a.connection, pathOf(method), toBinary(method.input, request), a.authorization, a, waits)
+  const encoded = toBinary(method.input, request)
+  const bounds = a.uploadUntil ? { ...a, deadline: Math.min(a.uploadUntil, a.deadline + encoded.length / uploadBytesPerMs) } : a
+  const response = await a.node.call(a.connection, pathOf(method), encoded, a.authorization, bounds, waits)
   return fromBinary<M['output']>(method.output, response)
 }
 
@@ -225,5 +252,6 @@ export async function invoke<M extends DescMethod>(a: Attempt, method: M, reques
 function finalError(op: Operation<unknown>, p: Progress, last: unknown): unknown {
   const err = last instanceof errors.TimeoutError ? p.keyError ?? last : last
   // Only the node's answer proves anything. An error that arose here says nothing about an earlier attempt.
-  return p.maybeDone && op.write && !(p.sent && provesNoEffect(err, op.write)) ? ambiguous(err) : err
+  const inDoubt = p.maybeDone && op.write && !(p.sent && provesNoEffect(err, op.write))
+  return errors.withCallersStack(inDoubt ? ambiguous(err) : err, op.signal)
 }

@@ -27,7 +27,7 @@ export interface ConnectOptions {
   plaintext?: boolean | undefined
   /** Bounds a call with all its retries. Default: 10 s. */
   timeoutMs?: number | undefined
-  /** Bounds an attempt while there are other nodes to try. It doubles when all have timed out. Default: 1 s. */
+  /** How long a node may stay silent before the call tries another connection. It grows with further timeouts. Default: 1 s. */
   attemptTimeoutMs?: number | undefined
 }
 

@@ -8,6 +8,13 @@ import { type Bounds, within } from './wait.js'
 
 /** A node serves 1,024 calls on a connection. Further ones would wait without an error. */
 const callsMax = 1000
+/** A message of this size may have held up the answers behind it. */
+const bulkBytes = 16 << 10
+/**
+ * A connection is kept for this time, and for a multiple of the time that it took to open. That limits the handshakes during
+ * an outage, on a slow link, and on a busy machine.
+ */
+const lifeMinMs = 500, lifePerOpening = 3
 
 const channelOptions: grpc.ChannelOptions = {
   'grpc.max_receive_message_length': 32 << 20,
@@ -20,6 +27,12 @@ const channelOptions: grpc.ChannelOptions = {
   'grpc.service_config_disable_resolution': 1,
   'grpc.use_local_subchannel_pool': 1,
   'grpc-node.flow_control_window': 4 << 20,
+}
+
+/** When to stop waiting for the answer to a request. */
+export interface AnswerBounds extends Bounds {
+  /** If set, the wait goes on past the deadline while answers arrive, with no gap longer than `gapMs`. */
+  patience?: { until: number, gapMs: number } | undefined
 }
 
 /** The client's end of a streaming call. */
@@ -42,12 +55,19 @@ export interface DuplexEvents<T> {
  * connection has certainly not been sent.
  */
 export class Connection {
+  lastAnswer = -Infinity
+  /** How long the calls that were aborted since the last answer had waited, together. */
+  abortedMs = 0
+  #lastBulk = -Infinity
+  #retired = false
+  readonly #keepUntil: number
   readonly #client: grpc.Client
   /** A function for each call in progress, which ends it. */
   readonly #calls = new Set<(err: VipkvError) => void>()
 
-  private constructor(client: grpc.Client) {
+  private constructor(client: grpc.Client, openingMs: number) {
     this.#client = client
+    this.#keepUntil = performance.now() + lifeMinMs + lifePerOpening * openingMs
   }
 
   /** Connects with TLS, or without it if there are no roots. */
@@ -58,13 +78,13 @@ export class Connection {
     // Newer versions of Node.js refuse to send an IP address as the server's name.
     const name = roots && isIP(address.host) ? { 'grpc.ssl_target_name_override': 'vipkv' } : {}
     const client = new grpc.Client(`dns:${address.name}`, credentials, { ...channelOptions, ...name })
-    const channel = client.getChannel()
+    const channel = client.getChannel(), began = performance.now()
     try {
       return await within(bounds, (resolve, reject) => {
         const check = () => {
           const state = channel.getConnectivityState(true)
           if (state === grpc.connectivityState.READY) {
-            resolve(new Connection(client))
+            resolve(new Connection(client, performance.now() - began))
           } else if (state === grpc.connectivityState.IDLE || state === grpc.connectivityState.CONNECTING) {
             channel.watchConnectivityState(state, Infinity, check)
           } else {
@@ -81,8 +101,9 @@ export class Connection {
     }
   }
 
-  get broken(): boolean {
-    return this.#client.getChannel().getConnectivityState(false) !== grpc.connectivityState.READY
+  /** It is broken or retired, and takes no more calls. */
+  get spent(): boolean {
+    return this.#retired || this.#client.getChannel().getConnectivityState(false) !== grpc.connectivityState.READY
   }
 
   get full(): boolean {
@@ -93,14 +114,40 @@ export class Connection {
     return this.#calls.size === 0
   }
 
-  unary(path: string, request: Uint8Array, authorization: string, bounds: Bounds): Promise<Uint8Array> {
-    return within(bounds, (resolve, reject) => {
-      const deadline = Date.now() + bounds.deadline - performance.now()
+  /** Makes further calls open a new connection, which a balancer may lead to another node. Calls in progress go on. */
+  retire(): void {
+    this.#retired ||= performance.now() >= this.#keepUntil
+    this.#closeIfDrained()
+  }
+
+  #closeIfDrained(): void {
+    if (this.#retired && this.idle) this.#client.close()
+  }
+
+  /** Takes note of a message with answers. */
+  received(bytes: number): void {
+    if (bytes >= bulkBytes) this.#lastBulk = performance.now()
+  }
+
+  /** Returns until when an answer may be on its way behind those that have arrived. */
+  arrivingUntil({ patience }: AnswerBounds): number {
+    return patience ? Math.min(patience.until, this.#lastBulk + patience.gapMs) : 0
+  }
+
+  unary(path: string, request: Uint8Array, authorization: string, bounds: AnswerBounds): Promise<Uint8Array> {
+    // A node sends the headers together with the answer. gRPC reports no progress between them and the answer's end.
+    let begun = false
+    const latest = bounds.patience?.until ?? bounds.deadline, extended = () => begun ? latest : this.arrivingUntil(bounds)
+    return within({ deadline: bounds.deadline, signal: bounds.signal, extended }, (resolve, reject) => {
+      const deadline = Date.now() + latest - performance.now()
       const call = this.#client.makeUnaryRequest(path, asBuffer, (answer) => answer, request, headers(authorization), { deadline }, (err, answer) => {
         this.#calls.delete(end)
+        this.#closeIfDrained()
+        this.received(answer?.length ?? 0)
         if (err) reject(errorOf(err))
         else resolve(answer ?? Buffer.alloc(0))
       })
+      call.on('metadata', () => { begun = true })
       const end = (err: VipkvError) => {
         reject(err)
         call.cancel()
@@ -118,6 +165,7 @@ export class Connection {
       if (!this.#calls.delete(cancel)) return
       call.cancel()
       events.ended(err)
+      this.#closeIfDrained()
     }
     this.#calls.add(cancel)
     call.on('metadata', () => { if (this.#calls.has(cancel)) events.opened?.() })

@@ -187,6 +187,17 @@ export function fromStatus(encoded: Uint8Array): VipkvError {
   }
 }
 
+/**
+ * @internal Returns a copy of an error, whose stack has the functions that await the running one. The original comes from
+ * an event of a connection, and several calls may share it.
+ */
+export function withCallersStack(err: unknown, signal: AbortSignal | undefined): unknown {
+  if (!(err instanceof VipkvError) || err === signal?.reason) return err
+  const copy = Object.assign(new (err.constructor as typeof VipkvError)(err.message, 'cause' in err ? { cause: err.cause } : {}), err)
+  Error.captureStackTrace(copy, withCallersStack)
+  return copy
+}
+
 /** @internal */
 export function invalid(field: string, reason: string): InvalidArgumentError {
   return Object.assign(new InvalidArgumentError(`${field}: ${reason}`), { field, reason })

@@ -1,9 +1,10 @@
 // A pipe carries many small calls on one gRPC stream, at a fraction of the cost of unary calls. See pipe.proto.
 import type { MessageInitShape } from '@bufbuild/protobuf'
-import type { Connection, Duplex } from './connection.js'
-import { ClosedError, fromStatus, UnavailableError, type VipkvError } from './errors.js'
+import type { AnswerBounds, Connection, Duplex } from './connection.js'
+import { ClosedError, fromStatus, TimeoutError, UnavailableError, type VipkvError } from './errors.js'
 import { type Answers, type CallSchema, type CallsSchema, Pipe as Service } from './gen/vipkv/v1/pipe_pb.js'
-import { type Bounds, within } from './wait.js'
+import { isUnreachable } from './retry.js'
+import { within } from './wait.js'
 
 /** The node ends a pipe with more calls in progress. */
 const callsMax = 1024
@@ -25,6 +26,12 @@ interface Call {
   reject(err: unknown): void
 }
 
+/** The node gives a call up at its deadline. That is a timeout, also if the client has waited for longer. */
+function errorOf(call: Call, status: Uint8Array): VipkvError {
+  const err = fromStatus(status)
+  return isUnreachable(err) && performance.now() >= call.deadline ? new TimeoutError('no answer in time') : err
+}
+
 export class Pipe {
   /** The time after which another pipe may replace this one. */
   replaceAt = Infinity
@@ -39,7 +46,7 @@ export class Pipe {
   readonly #idle: NodeJS.Timeout
 
   /** The cluster must have accepted the credential just now, or one bad credential could keep the pipe shut for all. */
-  constructor(connection: Connection, authorization: string) {
+  constructor(private readonly connection: Connection, authorization: string) {
     this.#stream = connection.duplex(Service.method.share, authorization, {
       opened: () => { if (this.#state === 'opening') this.#state = 'open' },
       message: (answers) => { this.#receive(answers) },
@@ -54,8 +61,9 @@ export class Pipe {
     return this.#state === 'open' && this.#calls.size < callsMax && request.length <= requestBytesMax
   }
 
-  call(method: string, request: Uint8Array, authorization: string, bounds: Bounds): Promise<Uint8Array> {
-    return within(bounds, (resolve, reject) => {
+  call(method: string, request: Uint8Array, authorization: string, bounds: AnswerBounds): Promise<Uint8Array> {
+    const extended = () => this.connection.arrivingUntil(bounds)
+    return within({ deadline: bounds.deadline, signal: bounds.signal, extended }, (resolve, reject) => {
       const call: Call = { id: ++this.#lastId, method, request, authorization, deadline: bounds.deadline, sent: false, parts: [], resolve, reject }
       this.#schedule()
       this.#calls.set(call.id, call)
@@ -98,6 +106,7 @@ export class Pipe {
   }
 
   #receive({ answers, closing }: Answers): void {
+    this.connection.received(answers.reduce((bytes, { response }) => bytes + response.length, 0))
     for (const { id, response, more, status } of answers) {
       const call = this.#calls.get(id)
       if (!call) {
@@ -109,7 +118,7 @@ export class Pipe {
         continue
       }
       this.#calls.delete(id)
-      if (status.length > 0) call.reject(fromStatus(status))
+      if (status.length > 0) call.reject(errorOf(call, status))
       else call.resolve(call.parts.length > 0 ? Buffer.concat([...call.parts, response]) : response)
     }
     if (closing) this.#close()

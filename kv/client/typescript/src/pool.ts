@@ -1,6 +1,6 @@
 import { randomFillSync } from 'node:crypto'
 import { isIP } from 'node:net'
-import { Connection } from './connection.js'
+import { type AnswerBounds, Connection } from './connection.js'
 import { ClosedError, invalid, UnavailableError } from './errors.js'
 import { Pipe } from './pipe.js'
 import { type Address, fetchRoots } from './trust.js'
@@ -9,56 +9,80 @@ import { type Bounds, onAbort, within } from './wait.js'
 const connectMs = 10_000
 /** How long a failure to connect is remembered. */
 const reconnectMs = 100
+/** After this time, another attempt to connect may begin beside those in progress. Each of those doubles it. */
+const connectAgainMs = 500
+/** How many connections to one endpoint may stay open only for their calls and watches in progress. */
+const spentMax = 8
 /** How long other nodes are preferred to one that has not answered. */
 const avoidMs = 1000
 
 /** Returns the roots for a connection, or undefined for plaintext. */
 type Roots = (address: Address, bounds: Bounds) => Promise<Buffer | undefined>
 
-/** One endpoint. */
+/** One endpoint. If it is a balancer, each connection may lead to another node. */
 export class Node {
-  lastAnswer = -Infinity
   avoidUntil = 0
   #connections: Connection[] = []
-  #connecting: Promise<unknown> | undefined
-  #pipe: Pipe | undefined
-  #pipeConnection: Connection | undefined
+  /** The newest attempt to connect, which callers share until #connectAgainAt. */
+  #connecting: Promise<void> = Promise.resolve()
+  #connectAgainAt = 0
+  /** Functions that end the waits for the attempts in progress. */
+  readonly #waiting = new Set<() => void>()
+  /** Those of the last connection, which save the next one a handshake. */
+  #knownRoots: Buffer | undefined
+  readonly #pipes = new WeakMap<Connection, Pipe>()
 
   constructor(readonly address: Address, private readonly roots: Roots, private readonly closed: AbortSignal) {}
 
   /** Returns a connection with room for a call, if there is one. */
   available(): Connection | undefined {
-    return this.#connections.find((c) => !c.full && !c.broken)
+    return this.#connections.find((c) => !c.full && !c.spent)
   }
 
-  /** Adds a connection. Concurrent callers share the attempt. */
-  connect(): Promise<unknown> {
-    return this.#connecting ??= this.#open().then(() => { this.#connecting = undefined }, (err: unknown) => {
-      setTimeout(() => { this.#connecting = undefined }, reconnectMs).unref()
-      throw err
+  /** Adds a connection. An attempt that takes long may have met a frozen node or a slow link, so the first to succeed wins. */
+  connect(): Promise<void> {
+    if (performance.now() < this.#connectAgainAt) return this.#connecting
+    this.#connectAgainAt = performance.now() + connectAgainMs * 2 ** this.#waiting.size
+    const attempt: Promise<void> = new Promise<void>((resolve, reject) => {
+      this.#waiting.add(resolve)
+      this.#open().catch((err: unknown) => {
+        this.#waiting.delete(resolve)
+        if (this.#connecting === attempt) this.#connectAgainAt = performance.now() + reconnectMs
+        reject(err)
+      })
     })
+    return this.#connecting = attempt
   }
 
   async #open(): Promise<void> {
     // A node that is stopping completes the calls in progress, so a connection is closed only after its last one.
-    const spent = this.#connections.filter((c) => c.broken && c.idle)
-    this.#connections = this.#connections.filter((c) => !spent.includes(c))
-    for (const c of spent) c.close(new UnavailableError('the connection has ended'))
+    const draining = this.#connections.filter((c) => c.spent && !c.idle).slice(-spentMax)
+    const ended = this.#connections.filter((c) => c.spent && !draining.includes(c))
+    this.#connections = this.#connections.filter((c) => !ended.includes(c))
+    for (const c of ended) c.close(new UnavailableError('the connection has ended'))
+
     const bounds = { deadline: performance.now() + connectMs, signal: this.closed }
-    this.#connections.push(await Connection.open(this.address, await this.roots(this.address, bounds), bounds))
-    if (this.closed.aborted) this.close()
+    const roots = this.#knownRoots ??= await this.roots(this.address, bounds)
+    const connection = await Connection.open(this.address, roots, bounds).catch((err: unknown) => {
+      this.#knownRoots = undefined // the authority may have a successor
+      throw err
+    })
+    if (this.closed.aborted || this.available()) connection.close(new UnavailableError('the connection is not needed'))
+    else this.#connections.push(connection)
+    this.closed.throwIfAborted()
+    this.#connectAgainAt = 0
+    for (const resolve of this.#waiting) resolve()
+    this.#waiting.clear()
   }
 
   /** Makes a call on the pipe if that accepts it. A call that waits at the node would take a place there for too long. */
-  call(connection: Connection, path: string, request: Uint8Array, authorization: string, bounds: Bounds, waits: boolean): Promise<Uint8Array> {
+  call(connection: Connection, path: string, request: Uint8Array, authorization: string, bounds: AnswerBounds, waits: boolean): Promise<Uint8Array> {
     if (waits) return connection.unary(path, request, authorization, bounds)
-    if (this.#pipe?.accepts(request)) return this.#pipe.call(path, request, authorization, bounds)
+    const pipe = this.#pipes.get(connection)
+    if (pipe?.accepts(request)) return pipe.call(path, request, authorization, bounds)
     return connection.unary(path, request, authorization, bounds).then((response) => {
-      const replace = !this.#pipe || performance.now() >= this.#pipe.replaceAt || this.#pipeConnection?.broken
-      if (replace && !connection.broken && !connection.full) {
-        this.#pipe = new Pipe(connection, authorization)
-        this.#pipeConnection = connection
-      }
+      const replace = performance.now() >= (this.#pipes.get(connection)?.replaceAt ?? 0)
+      if (replace && !connection.spent && !connection.full) this.#pipes.set(connection, new Pipe(connection, authorization))
       return response
     })
   }
@@ -82,6 +106,11 @@ export class Pool {
     const roots: Roots = async (address, bounds) => plaintext ? undefined : ca ?? await fetchRoots(address, this.authority, bounds)
     this.nodes = [...new Set(endpoints)].map((endpoint) => new Node(addressOf(endpoint, plaintext), roots, this.closed))
     this.#first = Math.floor(Math.random() * this.nodes.length)
+  }
+
+  /** The number of timeouts after which a call's attempts get twice the time. One endpoint may stand for several nodes. */
+  get round(): number {
+    return Math.max(this.nodes.length, 2)
   }
 
   /** Aborts with a ClosedError. */

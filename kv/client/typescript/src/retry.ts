@@ -20,6 +20,8 @@ export interface Verdict {
 
 /** A pause makes no room for a watch, but another node may have some. */
 const tooManyWatches = 'the tenant has too many watches on this node'
+/** The outcome of an append in a batch. */
+const rangeNotReached = 'the range of the stream was not reached in time'
 
 export function classify(err: unknown): Verdict {
   if (!(err instanceof errors.VipkvError) || err instanceof errors.ClosedError) return { maybeDone: true }
@@ -42,6 +44,12 @@ export function classify(err: unknown): Verdict {
     default:
       return {}
   }
+}
+
+/** Reports whether an error may mean that the node is down, or cut off from the others. */
+export function isUnreachable(err: unknown): boolean {
+  if (err instanceof errors.ThrottledError) return err.reason === rangeNotReached
+  return err instanceof errors.AmbiguousError || err instanceof errors.NotLeaderError || (classify(err).silent ?? false)
 }
 
 /** Reports whether a watch or a consumer should go on after an error. */

@@ -5,6 +5,8 @@ export interface Bounds {
   /** On the clock of performance.now(). */
   deadline: number
   signal: AbortSignal | undefined
+  /** Called at the deadline. If it returns a time in the future, that is the next deadline. */
+  extended?: (() => number) | undefined
 }
 
 const listeners = new WeakMap<AbortSignal, Set<() => void>>()
@@ -29,7 +31,7 @@ export function onAbort(signal: AbortSignal, f: () => void): () => void {
  * rejects with a TimeoutError or with the signal's reason.
  */
 export function within<T>(
-  { deadline, signal }: Bounds,
+  { deadline, signal, extended }: Bounds,
   start: (resolve: (value: T) => void, reject: (err: unknown) => void) => (() => void) | undefined,
 ): Promise<T> {
   return new Promise((resolve, reject) => {
@@ -46,8 +48,12 @@ export function within<T>(
       fail(err)
       cancel?.()
     }
-    const timer = deadline === Infinity ? undefined
-      : setTimeout(() => { giveUp(new TimeoutError('no answer in time')) }, Math.max(1, Math.ceil(deadline - performance.now())))
+    const expireAt = (time: number): NodeJS.Timeout => setTimeout(() => {
+      const next = extended?.() ?? 0
+      if (next > performance.now()) timer = expireAt(next)
+      else giveUp(new TimeoutError('no answer in time'))
+    }, Math.max(1, Math.ceil(time - performance.now())))
+    let timer = deadline === Infinity ? undefined : expireAt(deadline)
     const forget = signal && onAbort(signal, () => { giveUp(signal.reason) })
     let cancel: (() => void) | undefined
     try {

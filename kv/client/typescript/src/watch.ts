@@ -1,12 +1,11 @@
-// Watches that go to the same node with the same credential share a call of Subscribe. The client always reads that call,
+// Watches that have the same connection and credential share a call of Subscribe. The client always reads that call,
 // and credit bounds what a node sends ahead of each watch's caller. So a slow caller loses nothing and delays no other.
 import { create, toBinary } from '@bufbuild/protobuf'
 import type { Attempt, Caller } from './caller.js'
-import type { Duplex } from './connection.js'
-import { fromCode, fromDetail, TooLargeError, UnauthenticatedError, UnavailableError, type VipkvError } from './errors.js'
+import type { Connection, Duplex } from './connection.js'
+import { fromCode, fromDetail, TooLargeError, UnauthenticatedError, UnavailableError, type VipkvError, withCallersStack } from './errors.js'
 import * as pb from './gen/vipkv/v1/watch_pb.js'
-import type { Node } from './pool.js'
-import { isTransient, transientPauseMs } from './retry.js'
+import { isTransient, isUnreachable, transientPauseMs } from './retry.js'
 import { type Bounds, within } from './wait.js'
 
 /** The node's limit for one call. */
@@ -19,7 +18,7 @@ const startsMax = 200
 /** A larger start would end the call for all its watches. */
 const startBytesMax = 20 << 10
 
-const subscriptions = new WeakMap<Node, Set<Subscription>>()
+const subscriptions = new WeakMap<Connection, Set<Subscription>>()
 
 /** One watch on one call. */
 export class Feed {
@@ -27,22 +26,25 @@ export class Feed {
   #error: VipkvError | undefined
   #wake: (() => void) | undefined
   #owed = 0
+  #begun = false
 
   constructor(private readonly subscription: Subscription, readonly id: bigint) {}
 
   push(event: pb.WatchEvent): void {
     const last = this.#queue.at(-1)
     if (event.error) {
-      this.#error = fromDetail(event.error.detail, event.error.message) ?? fromCode(event.error.code || 1, event.error.message)
+      this.fail(fromDetail(event.error.detail, event.error.message) ?? fromCode(event.error.code || 1, event.error.message))
     } else if (last && this.#queue.length > 1 && event.bytes === 0 && event.changes.length === 0 && !event.sync) {
       this.#queue.splice(-1, 1, { ...last, token: event.token, resolved: event.resolved }) // the window does not bound mere progress
     } else {
       this.#queue.push(event)
+      this.#begun = true
     }
     this.#wake?.()
   }
 
   fail(err: VipkvError): void {
+    if (this.#begun && isUnreachable(err)) this.subscription.leaveNode() // the retry loop judges a start that fails
     this.#error ??= err
     this.#wake?.()
   }
@@ -53,7 +55,7 @@ export class Feed {
       bounds.signal?.throwIfAborted()
       const event = this.#queue.shift()
       if (event) return event
-      if (this.#error) throw this.#error
+      if (this.#error) throw withCallersStack(this.#error, bounds.signal)
       await within<undefined>(bounds, (resolve) => {
         this.#wake = () => { resolve(undefined) }
         return undefined
@@ -77,6 +79,8 @@ export class Feed {
 class Subscription {
   readonly feeds = new Map<bigint, Feed>()
   readonly authorization: string
+  /** Makes further watches and calls begin elsewhere. */
+  readonly leaveNode: () => void
   readonly #stream: Duplex<pb.SubscribeRequest>
   #unsent: pb.SubscribeRequest | undefined
   #lastId = 0n
@@ -84,8 +88,11 @@ class Subscription {
 
   constructor(caller: Caller, { node, connection, authorization }: Attempt, all: Set<Subscription>) {
     this.authorization = authorization
+    this.leaveNode = () => {
+      if (!connection.spent) caller.pool.avoid(node)
+      connection.retire()
+    }
     const silence = setTimeout(() => {
-      caller.pool.avoid(node)
       this.#stream.cancel(new UnavailableError(`${node.address.name} has been silent for too long`))
     }, silenceMs)
     this.#stream = connection.duplex(pb.Watch.method.subscribe, authorization, {
@@ -142,8 +149,8 @@ export async function startFeed(caller: Caller, start: pb.WatchStart, signal: Ab
   return caller.run({
     signal,
     async send(attempt): Promise<[Feed, pb.WatchEvent]> {
-      const all = subscriptions.get(attempt.node) ?? new Set()
-      subscriptions.set(attempt.node, all)
+      const all = subscriptions.get(attempt.connection) ?? new Set()
+      subscriptions.set(attempt.connection, all)
       const shared = [...all].find((s) => s.authorization === attempt.authorization && s.feeds.size < watchesMax)
       const feed = (shared ?? new Subscription(caller, attempt, all)).add({ ...start, windowBytes })
       try {

@@ -64,6 +64,9 @@ export class Proxy {
   dropping = false
   /** What the client has sent on each connection. */
   sent = []
+  /** Limits the answers on each connection, unless it is 0. */
+  bytesPerMs = 0
+  receivedBytes = 0
   #sockets = new Set()
 
   /** target is an endpoint, or a function that returns one for each connection. */
@@ -83,7 +86,13 @@ export class Proxy {
     const [host, port] = (typeof target === 'function' ? target() : target).split(':'), node = net.connect({ host, port, noDelay: true }), sent = []
     this.sent.push(sent)
     client.on('data', (bytes) => sent.push(bytes)).pipe(node)
-    node.on('data', (bytes) => this.dropping || client.write(bytes))
+    node.on('data', (bytes) => {
+      this.receivedBytes += bytes.length
+      if (!this.dropping) client.write(bytes)
+      if (this.bytesPerMs === 0) return
+      node.pause()
+      setTimeout(() => node.resume(), bytes.length / this.bytesPerMs)
+    })
     for (const [socket, other] of [[client, node], [node, client]]) {
       this.#sockets.add(socket)
       socket.on('error', () => {}).on('close', () => {
@@ -91,6 +100,11 @@ export class Proxy {
         other.destroy()
       })
     }
+  }
+
+  /** Passes nothing more on the present connections, but leaves them open. */
+  forget() {
+    for (const socket of this.#sockets) socket.unpipe().removeAllListeners('data')
   }
 
   /** Breaks all connections, and passes answers again. */

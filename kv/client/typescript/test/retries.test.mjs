@@ -5,7 +5,7 @@ import { createRequire } from 'node:module'
 import { test } from 'node:test'
 import { promisify } from 'node:util'
 import * as vipkv from 'vipkv'
-import { checkout, open } from './cluster.mjs'
+import { checkout, open, patienceMs } from './cluster.mjs'
 
 const require = createRequire(import.meta.url)
 const grpc = require('@grpc/grpc-js'), { create, fromBinary, fromJson, toBinary, toJson } = require('@bufbuild/protobuf')
@@ -71,7 +71,7 @@ async function scriptedServer(t, attempts) {
 
 test(`the ${table.cases.length} shared retry cases`, async (t) => {
   const attempts = table.cases.map(() => [])
-  const root = open(t, { endpoints: await scriptedServer(t, attempts), credential: 'root', plaintext: true })
+  const root = open(t, { endpoints: await scriptedServer(t, attempts), credential: 'root', plaintext: true, attemptTimeoutMs: patienceMs })
   await Promise.all(table.cases.map(async (expected, index) => {
     const err = await calls[expected.request](root.withCredential(String(index))).then(() => undefined, (e) => e)
     const ids = [...new Set(attempts[index].map((a) => a.id))]
