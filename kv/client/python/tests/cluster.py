@@ -71,7 +71,10 @@ class Proxy:
         self.refusing = False  # refuse new connections
         self.dropping = False  # pass requests on, but no answers
         self.sent = []  # what the client has sent on each connection
+        self.bytes_per_second = 0  # limits the answers on each connection, unless it is 0
+        self.received_bytes = 0
         self._sockets = []
+        self._forgotten = set()
         self._server = socket.create_server((host, 0))
         self.endpoint = f"{host}:{self._server.getsockname()[1]}"
         threading.Thread(target=self._accept, args=[target], daemon=True).start()
@@ -98,8 +101,14 @@ class Proxy:
     def _copy(self, source, sink, log):
         with contextlib.suppress(OSError):
             while chunk := source.recv(1 << 16):
+                if source in self._forgotten:
+                    continue
                 if log is not None:
                     log += chunk
+                else:
+                    self.received_bytes += len(chunk)
+                    if self.bytes_per_second:
+                        time.sleep(len(chunk) / self.bytes_per_second)
                 if log is not None or not self.dropping:
                     sink.sendall(chunk)
         self._shut(sink)
@@ -108,6 +117,10 @@ class Proxy:
     def _shut(end):
         with contextlib.suppress(OSError):
             end.shutdown(socket.SHUT_RDWR)
+
+    def forget(self):
+        """Pass nothing more on the present connections, but leave them open."""
+        self._forgotten.update(self._sockets)
 
     def cut(self):
         """Break all connections, and pass answers again."""

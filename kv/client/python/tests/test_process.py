@@ -70,3 +70,43 @@ def test_fork_works_before_the_first_call_and_gets_a_clear_error_after_it(run):
         in_child(vipkv.connect())
     """)
     assert output.splitlines() == ["True", "gRPC does not work after a fork"]
+
+
+def test_signal_handler_closes_the_client_at_any_line_of_a_call(run):
+    output = run("""
+        import itertools, signal, sys
+        def interrupt_at(line):
+            lines = itertools.count()
+            def trace(frame, event, _):
+                if event == "line" and next(lines) == line:
+                    signal.raise_signal(signal.SIGTERM)
+                return trace
+            sys.settrace(trace)
+        for line in itertools.count():
+            db, closed = vipkv.connect(timeout=PATIENCE), []
+            signal.signal(signal.SIGTERM, lambda *_: closed.append(db.close()))
+            db.get("k")
+            try:
+                interrupt_at(line)
+                db.get("k")
+            except vipkv.ClosedError:
+                assert closed
+            sys.settrace(None)
+            if not closed:
+                break
+        db.close()
+        print(line > 20, any(thread.name == "vipkv" for thread in threading.enumerate()))
+    """)
+    assert output == "True False\n"
+
+
+def test_thread_that_outlives_the_main_one_looks_up_names_and_credentials(run):
+    output = run("""
+        def work():
+            threading.main_thread().join()
+            names = os.environ["VIPKV_ENDPOINTS"].replace("127.0.0.1", "localhost")
+            with vipkv.connect(names, lambda: open("credential").read(), timeout=PATIENCE) as db:
+                print(db.put("k", "v").version > 0)
+        threading.Thread(target=work).start()
+    """)
+    assert output == "True\n"

@@ -83,7 +83,8 @@ def outcomes():
     server = grpc.server(ThreadPoolExecutor(4), [script])
     port = server.add_insecure_port("127.0.0.1:0")
     server.start()
-    with vipkv.connect(f"127.0.0.1:{port}", "root", plaintext=True, timeout=PATIENCE) as root, ThreadPoolExecutor(16) as threads:
+    root = vipkv.connect(f"127.0.0.1:{port}", "root", plaintext=True, timeout=PATIENCE, attempt_timeout=PATIENCE)
+    with root, ThreadPoolExecutor(16) as threads:
         calls = [threads.submit(CALLS[case["request"]], root.with_credential(str(i))) for i, case in enumerate(TABLE["cases"])]
         errors = [call.exception() for call in calls]
     server.stop(0).wait()

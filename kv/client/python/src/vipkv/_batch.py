@@ -65,7 +65,7 @@ async def batch_append(caller: Caller, appends: list[pb.AppendRequest], request_
 
     try:
         if entries:
-            await caller.run(Call(send, write=pb.BatchAppendRequest(), id=request_id))
+            await caller.run(Call(send, write=pb.BatchAppendRequest(appends=appends), id=request_id))
     except Exception as err:
         # Whether an append is in doubt is decided for each one.
         cause = err.__cause__ if isinstance(err, errors.AmbiguousError) else None

@@ -1,7 +1,5 @@
 """The blocking client. Its methods take their signatures and their documentation from those of the asyncio client."""
 
-import asyncio
-import contextlib
 import dataclasses
 import functools
 import inspect
@@ -12,10 +10,12 @@ from vipkv import aio
 from vipkv._args import Data, Duration
 from vipkv._changes import Change, Target
 from vipkv._failure import FailurePolicy
-from vipkv._runner import HandOver, Runner
+from vipkv._live import LiveIterator
+from vipkv._runner import BlockingIterator, HandOver, Runner
 from vipkv._state import FollowState
 from vipkv._status import invalid
 from vipkv._sync import Update
+from vipkv._threads import in_thread
 from vipkv._txn import TxnResult
 from vipkv._types import Record
 from vipkv.aio import AsyncClient, AsyncConversations, AsyncStreams, AsyncTx
@@ -46,6 +46,14 @@ def _iterating(
     @functools.wraps(method)
     def call(self: _Wrapper, /, *values: P.args, **options: P.kwargs) -> Generator[T, None, None]:
         return self._runner.iterate(method(self._inner, *values, **options), ahead)
+
+    return call
+
+
+def _live(method: Callable[Concatenate[Any, P], AsyncGenerator[T, None]]) -> Callable[Concatenate[_Wrapper, P], Generator[T, None, None]]:
+    @functools.wraps(method)
+    def call(self: _Wrapper, /, *values: P.args, **options: P.kwargs) -> Generator[T, None, None]:
+        return BlockingIterator(self._runner, method(self._inner, *values, **options))
 
     return call
 
@@ -120,17 +128,8 @@ class Conversations(_Wrapper):
         on_live: Callable[[], object] | None = None,
     ) -> Generator[Update, None, None]:
         """Like `AsyncConversations.follow_inbox`. `on_live` runs on the thread of the loop over the updates."""
-        source = self._runner.iterate(self._inner._follow(user, state, recent, from_now, since), 1)
-
-        def updates() -> Generator[Update, None, None]:
-            with contextlib.closing(source):
-                for update in source:
-                    if update:
-                        yield update
-                    elif on_live:
-                        on_live()
-
-        return updates()
+        start = functools.partial(self._inner._follow, user, state, recent, from_now, since)
+        return BlockingIterator(self._runner, LiveIterator(self._inner._caller.pool, start), on_live)
 
 
 class Client(_Wrapper):
@@ -158,7 +157,7 @@ class Client(_Wrapper):
     commit = _blocking(AsyncClient.commit)
     new_request_id = _blocking(AsyncClient.new_request_id)
     changes = _blocking(AsyncClient.changes)
-    watch = _iterating(AsyncClient.watch)
+    watch = _live(AsyncClient.watch)
 
     def txn(self, f: Callable[[Tx], T]) -> TxnResult[T]:
         """Run `f` on this thread as a serializable transaction, and commit its writes when it returns.
@@ -232,9 +231,12 @@ class Client(_Wrapper):
         return Client(self._inner.with_credential(_off_loop(credential)), self._runner)
 
     def close(self) -> None:
-        """Close the connections. Calls in progress fail. On a client from `with_credential` it does nothing."""
+        """Close the connections. Calls in progress fail. On a client from `with_credential` it does nothing.
+
+        Any thread may call it, and so may a signal handler.
+        """
         if self._inner._owns_connections:
-            self._runner.close(self._inner.close)
+            self._runner.close()
 
     def __enter__(self) -> Self:
         return self
@@ -259,7 +261,7 @@ def _reporting_here(hand_over: HandOver[Any], policy: FailurePolicy | None) -> F
 
 def _off_loop(credential: str | Callable[[], str]) -> str | Callable[[], Coroutine[Any, Any, str]]:
     """A function that fetches a token may block, so it gets a thread of its own."""
-    return functools.partial(asyncio.to_thread, credential) if callable(credential) else credential
+    return functools.partial(in_thread, credential) if callable(credential) else credential
 
 
 def connect(
@@ -276,4 +278,5 @@ def connect(
     By default it reads VIPKV_ENDPOINTS and VIPKV_CREDENTIAL. It connects with its first call.
     """
     source = None if credential is None else _off_loop(credential)
-    return Client(aio.connect(endpoints, source, ca=ca, plaintext=plaintext, timeout=timeout, attempt_timeout=attempt_timeout), Runner())
+    inner = aio.connect(endpoints, source, ca=ca, plaintext=plaintext, timeout=timeout, attempt_timeout=attempt_timeout)
+    return Client(inner, Runner(inner.close))

@@ -16,10 +16,11 @@ from typing import Generic, TypeVar
 from google.protobuf.message import Message
 
 from vipkv import errors
+from vipkv._arrival import Patience
 from vipkv._credential import Bearer, Credential
 from vipkv._gate import Gate
 from vipkv._pool import Connection, M, Method, Node, Pool
-from vipkv._retry import ambiguous, classify, proves_no_effect
+from vipkv._retry import ambiguous, classify, is_unreachable, proves_no_effect
 from vipkv._types import time_of
 from vipkv.v1 import kv_pb2
 from vipkv.v1.request_pb2 import RequestId
@@ -27,6 +28,9 @@ from vipkv.v1.request_pb2 import RequestId
 T = TypeVar("T")
 
 LOCATE = Method("KV/Locate", kv_pb2.LocateResponse)
+
+# With one endpoint, an attempt gets the time to send its request at this rate, because gRPC reports no progress.
+_UPLOAD_BYTES_PER_SECOND = 200_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,10 +52,11 @@ class Call(Generic[T]):
 
     own_id: bool = False  # the client has made the id
     node: Node | None = None  # of the newest attempt
+    connection: Connection | None = None
     header: str = ""
     sent: bool = False  # the newest attempt may have left this process
     failures: dict[Node, int] = field(default_factory=dict)
-    timeouts: int = 0  # the attempt timeout doubles each time this has grown by the number of nodes
+    timeouts: int = 0  # the attempt timeout doubles each time this has grown by Pool.round
     pauses: int = 0
     recurring: int = 0
     renewed_credential: bool = False
@@ -81,12 +86,15 @@ class Caller:
     def with_credential(self, credential: Credential) -> "Caller":
         return Caller(self.pool, self._settings, credential, self._root)
 
-    def read(self, method: Method[M], request: Message, wait_ms: int = 0) -> Awaitable[M]:
+    async def read(self, method: Method[M], request: Message, wait_ms: int = 0) -> M:
         """Make a call that can be repeated at will."""
-        call = Call(lambda _, connection, header, deadline: connection.call(method, request, header, deadline, wait_ms > 0))
-        if wait_ms:
-            call.waits, call.extra = True, min(wait_ms / 1000, 60)
-        return self.run(call)
+
+        def send(_: Node, connection: Connection, header: str, deadline: float) -> Awaitable[M]:
+            return connection.call(method, request, header, deadline, patience, wait_ms > 0)
+
+        extra = min(wait_ms / 1000, 60)
+        patience = Patience(time.monotonic() + self._settings.timeout + extra, self._settings.attempt_timeout)
+        return await self.run(Call(send, extra=extra, waits=wait_ms > 0))
 
     async def write(self, method: Method[M], request: Message, *, extra: float = 0, resumed: bool = False) -> M:
         """Make a call that changes data. `resumed` means that an earlier call has sent the request, with an unknown outcome."""
@@ -125,7 +133,7 @@ class Caller:
 
     async def _attempt(self, call: Call[T], deadline: float) -> T:
         pool, bearer = self.pool, self._bearer
-        call.sent, call.node = False, None
+        call.sent, call.node, call.connection = False, None, None
         if not call.waits and not self._gate.try_enter():
             await self._gate.enter(deadline)
         overloaded = False
@@ -140,25 +148,44 @@ class Caller:
             now = time.monotonic()
             node = call.node = pool.pick(call.failures, now)
             header = call.header = bearer.header
-            if len(pool.nodes) > 1:
-                limit = self._settings.attempt_timeout * (1 << min(call.timeouts // len(pool.nodes), 6))
-                deadline = min(deadline, now + limit + call.extra)
+            limit = self._settings.attempt_timeout * (1 << min(call.timeouts // pool.round, 6)) + call.extra
+            needs_time = call.id is not None and not call.id.id
+            while True:  # nothing is awaited between finding room on a connection and taking it
+                now = time.monotonic()
+                connection = call.connection = node.available()
+                if connection is None:
+                    await pool.share(node.connect(), min(deadline, now + limit))
+                elif needs_time and pool.clock.offset is None:
+                    await self._ask_for_time(connection, header, min(deadline, now + limit))
+                    needs_time = False
+                else:
+                    break
             if call.id is not None and not call.id.id:
-                if pool.clock.offset is None:
-                    await self._ask_for_time(node, header, deadline)
                 call.id.id, call.own_id = pool.clock.new_id(), True
-            while (connection := node.available()) is None:
-                await pool.share(node.connect(), deadline)
+            if call.write is not None and len(pool.nodes) == 1:
+                limit += call.write.ByteSize() / _UPLOAD_BYTES_PER_SECOND
             call.sent = True
-            answer = await call.send(node, connection, header, deadline)
-            node.last_answer, node.avoid_until = time.monotonic(), 0
+            answer = await call.send(node, connection, header, min(deadline, now + limit))
+            connection.last_answer, connection.cancelled_seconds, node.avoid_until = time.monotonic(), 0, 0
             return answer
+        except asyncio.CancelledError:
+            # A caller who cancels before the attempt timeout must get away from a bad node too.
+            if call.connection and not call.waits and not self._answers(call.connection):
+                call.connection.cancelled_seconds += time.monotonic() - now
+                if call.connection.cancelled_seconds >= self._settings.attempt_timeout:
+                    pool.avoid(node)
+                    call.connection.retire()
+            raise
         except (errors.DeadlineExceededError, errors.ThrottledError):
             overloaded = True
             raise
         finally:
             if not call.waits:
                 self._gate.leave(overloaded)
+
+    def _answers(self, connection: Connection | None) -> bool:
+        """Report whether another call has just succeeded on the connection."""
+        return connection is not None and time.monotonic() - connection.last_answer < self._settings.attempt_timeout / 6
 
     async def _check_authority(self, deadline: float) -> None:
         """Fail unless the credential names the authority by which the pool verifies its nodes (I3)."""
@@ -171,13 +198,11 @@ class Caller:
                 "the client was connected: call connect() for it"
             )
 
-    async def _ask_for_time(self, node: Node, header: str, deadline: float) -> None:
+    async def _ask_for_time(self, connection: Connection, header: str, deadline: float) -> None:
         """If the node refuses to tell the time, the id has this machine's, and the refusal of a wrong id corrects that."""
         pool = self.pool
 
         async def ask() -> None:
-            while (connection := node.available()) is None:
-                await pool.share(node.connect(), deadline)
             try:
                 pool.clock.observe((await connection.call(LOCATE, kv_pb2.LocateRequest(limit=1), header, deadline)).now_ms)
             except errors.VipkvError as err:
@@ -206,9 +231,12 @@ class Caller:
         if isinstance(err, errors.UnauthenticatedError) and not call.renewed_credential:
             verdict.retry = call.renewed_credential = self._bearer.refused(call.header)
         # A node that answers other calls is busy rather than down, so it gets the call again, with twice the time.
-        busy = timeout and time.monotonic() - node.last_answer < self._settings.attempt_timeout / 6
+        answers = self._answers(call.connection)
+        busy = timeout and answers
         if timeout:
-            call.timeouts += len(pool.nodes) + 1 if busy else 1
+            call.timeouts += pool.round + 1 if busy else 1
+        if call.connection and is_unreachable(err) and not answers:
+            call.connection.retire()
         if verdict.silent and not busy:
             pool.avoid(node)
         if not busy and not verdict.pause:

@@ -8,10 +8,12 @@ from vipkv import _types as t
 from vipkv._args import Data, Duration
 from vipkv._caller import Caller
 from vipkv._follow import Follower, Turns, calling_on_live
+from vipkv._live import LiveIterator
 from vipkv._pool import Method
 from vipkv._state import FollowState, SyncState
 from vipkv._status import invalid
 from vipkv._sync import Reads, Syncer, Update
+from vipkv._watch import Feed
 from vipkv.v1 import conversations_pb2 as pb
 from vipkv.v1.streams_pb2 import AppendResponse
 
@@ -273,11 +275,11 @@ class AsyncConversations:
         A gateway calls this for each user who is connected to it. The loops of one credential share their calls to a
         node, and a slow one delays no other.
         """
-        return calling_on_live(self._follow(user, state, recent, from_now, since), on_live)
+        return LiveIterator(self._caller.pool, lambda: calling_on_live(self._follow(user, state, recent, from_now, since), on_live))
 
     def _follow(
         self, user: str, state: FollowState, recent: int | None, from_now: bool, since: bytes | None
-    ) -> AsyncGenerator[Update | None, None]:
+    ) -> AsyncGenerator[Update | Feed | None, None]:
         if (token := args.opaque(since, "since")) and from_now:
             raise invalid("from_now, since", "exclude each other")
         turns = Turns(self._caller)

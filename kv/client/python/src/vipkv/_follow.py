@@ -12,12 +12,14 @@ from vipkv._status import invalid
 from vipkv._sync import Reads, Syncer, Update, Updates
 from vipkv._txn import call_function
 from vipkv._types import Head, Member, Record
-from vipkv._watch import may_restart, start_feed
+from vipkv._watch import Feed, may_restart, start_feed
 from vipkv.errors import GapError, VipkvError
 from vipkv.v1 import watch_pb2 as pb
 
 
-async def calling_on_live(source: AsyncGenerator[Update | None, None], on_live: Callable[[], object] | None) -> Updates:
+async def calling_on_live(
+    source: AsyncGenerator[Update | Feed | None, None], on_live: Callable[[], object] | None
+) -> AsyncGenerator[Update | Feed, None]:
     async with aclosing(source):
         async for update in source:
             if update:
@@ -61,7 +63,7 @@ class Follower:
         self._state = state
         self._recent = recent
 
-    async def run(self, caller: Caller, turns: Turns, from_now: bool, since: bytes) -> AsyncGenerator[Update | None, None]:
+    async def run(self, caller: Caller, turns: Turns, from_now: bool, since: bytes) -> AsyncGenerator[Update | Feed | None, None]:
         """Yield the updates, and None after each catch-up."""
         if since and not self._state._token and not self._state._positions:
             await self._start_at(since)
@@ -86,6 +88,7 @@ class Follower:
                         self._state._token = event.token
                         self._advance(event.resolved)
                     feed.consumed(event)
+                    yield feed  # see LiveIterator
                     event = await feed.next()
             except VipkvError as err:
                 # After a gap the tenant has been replaced, and the next catch-up loads everything anew.

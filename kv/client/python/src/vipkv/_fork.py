@@ -2,6 +2,8 @@
 
 import os
 
+from vipkv._threads import require_real_threads
+
 _caller_pid = 0  # of the process that has made the first call
 
 
@@ -19,4 +21,5 @@ def claim_process() -> None:
                 "gRPC does not work after a fork of a process that has made a call: make the first call after the fork, "
                 'or use the start method "spawn" or "forkserver" of multiprocessing'
             )
+        require_real_threads()
         _caller_pid = pid

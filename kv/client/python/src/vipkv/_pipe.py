@@ -10,6 +10,8 @@ from typing import Any, Literal
 
 import grpc
 
+from vipkv._arrival import AnswerTimer, Arrivals, Patience
+from vipkv._retry import is_unreachable
 from vipkv._status import from_status
 from vipkv.errors import DeadlineExceededError, UnavailableError
 from vipkv.v1 import kv_pb2
@@ -48,19 +50,20 @@ class _Call:
 class Pipe:
     """The cluster must have accepted `header` just now, or one bad credential could keep the pipe shut for all."""
 
-    def __init__(self, channel: Any, header: str, spawn: Spawn, on_end: Callable[[], None]) -> None:
+    def __init__(self, channel: Any, header: str, arrivals: Arrivals, spawn: Spawn, on_end: Callable[[], None]) -> None:
         self.replace_at = math.inf  # the time after which another pipe may replace this one
         self._state: Literal["opening", "open", "closing", "ended"] = "opening"
         self._calls: dict[int, _Call] = {}  # a call that was sent counts until its last answer, also if nobody waits for it
         self._unsent: deque[_Call] = deque()
         self._cancelled: list[int] = []
         self._last_id = _PROBE_ID
+        self._arrivals = arrivals
         self._on_end = on_end
         self._loop = asyncio.get_running_loop()
         self._wake = asyncio.Event()
         self._linger: asyncio.TimerHandle | None = None
         self._idle = self._loop.call_later(_IDLE_SECONDS, self._close_if_idle, self._last_id)
-        stub = channel.stream_stream("/vipkv.v1.Pipe/Share", pb.Calls.SerializeToString, pb.Answers.FromString)
+        stub = channel.stream_stream("/vipkv.v1.Pipe/Share", pb.Calls.SerializeToString, self._decode)
         self._stream: Any = stub(metadata=(("authorization", header),))
         self._tasks = [spawn(self._read()), spawn(self._write(header))]
         self._tasks[0].add_done_callback(lambda _: self._end("CANCELLED"))
@@ -68,7 +71,7 @@ class Pipe:
     def accepts(self, request: bytes) -> bool:
         return self._state == "open" and len(self._calls) < _CALLS_MAX and len(request) <= _REQUEST_BYTES_MAX
 
-    async def call(self, method: str, request: bytes, header: str, deadline: float) -> bytes:
+    async def call(self, method: str, request: bytes, header: str, deadline: float, patience: Patience | None) -> bytes:
         self._last_id += 1
         call = self._calls[self._last_id] = _Call(self._last_id, method, request, header, deadline, self._loop.create_future())
         self._unsent.append(call)
@@ -76,7 +79,7 @@ class Pipe:
             self._wake.set()
         elif self._linger is None:
             self._linger = self._loop.call_later(_LINGER_SECONDS, self._wake.set)
-        timer = self._loop.call_later(deadline - time.monotonic(), call.expire)
+        timer = AnswerTimer(self._arrivals, deadline, patience, call.expire)
         try:
             return await call.answer
         except asyncio.CancelledError:  # the node knows of a timeout by itself
@@ -123,6 +126,10 @@ class Pipe:
                 size += len(call.request) + len(call.header)
         return message
 
+    def _decode(self, encoded: bytes) -> pb.Answers:
+        self._arrivals.received(len(encoded))
+        return pb.Answers.FromString(encoded)
+
     async def _read(self) -> None:
         try:
             while (message := await self._stream.read()) is not grpc.aio.EOF:
@@ -147,7 +154,11 @@ class Pipe:
             return
         del self._calls[call.id]
         if answer.status:
-            call.fail(from_status(answer.status))
+            # The node gives a call up at its deadline. That is a timeout, also if the client has waited for longer.
+            if is_unreachable(err := from_status(answer.status)) and time.monotonic() >= call.deadline:
+                call.expire()
+            else:
+                call.fail(err)
         elif not call.answer.done():
             call.answer.set_result(b"".join((*call.parts, answer.response)))
 

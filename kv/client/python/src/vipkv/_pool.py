@@ -13,8 +13,9 @@ from typing import Any, Generic, TypeVar
 import grpc
 from google.protobuf.message import Message
 
+from vipkv._arrival import AnswerTimer, Arrivals, Patience
 from vipkv._fork import claim_process
-from vipkv._pipe import Pipe, Spawn
+from vipkv._pipe import Pipe
 from vipkv._status import from_rpc, invalid
 from vipkv._trust import Address, explain_refusal, fetch_roots
 from vipkv.errors import ClosedError, DeadlineExceededError, UnavailableError
@@ -24,6 +25,11 @@ M = TypeVar("M", bound=Message)
 _CALLS_MAX = 1000  # a node serves 1,024 calls on a connection, and further ones would wait without an error
 _CONNECT_SECONDS = 10
 _RECONNECT_SECONDS = 0.1  # how long a failure to connect is remembered
+_CONNECT_AGAIN_SECONDS = 0.5  # after this time, another attempt to connect may begin beside those in progress; each of those doubles it
+# A connection is kept for this time, and for a multiple of the time that it took to open. That limits the handshakes during
+# an outage, on a slow link, and on a busy machine.
+_LIFE_MIN_SECONDS, _LIFE_PER_OPENING = 0.5, 3
+_SPENT_MAX = 8  # how many connections to one endpoint may stay open only for their calls and watches in progress
 _AVOID_SECONDS = 1  # how long other nodes are preferred to one that has not answered
 _STATE = grpc.ChannelConnectivity
 _CHANNEL_OPTIONS = [
@@ -31,6 +37,7 @@ _CHANNEL_OPTIONS = [
     ("grpc.max_send_message_length", -1),  # the node's TooLarge proves that a write had no effect, and gRPC's error does not
     ("grpc.keepalive_time_ms", 10_000),
     ("grpc.keepalive_timeout_ms", 5000),
+    ("grpc.http2.ping_timeout_ms", 5000),  # or gRPC would wait a minute, whatever the keepalive timeout
     ("grpc.http2.max_pings_without_data", 0),
     ("grpc.enable_retries", 0),
     ("grpc.enable_http_proxy", 0),
@@ -50,51 +57,93 @@ class Method(Generic[M]):
 class Connection:
     """One established connection. It is not used again after it has broken, so a request that found none was not sent."""
 
-    def __init__(self, channel: Any, spawn: Spawn) -> None:
+    def __init__(self, channel: Any, pool: "Pool", opening: float) -> None:
         self.channel = channel
-        self.calls = 0  # in progress
+        self.calls = 0  # in progress; each ends with `leave`
         self.closed = False
-        self._spawn = spawn
-        self._stubs: dict[str, Any] = {}
+        self.last_answer = -math.inf
+        self.cancelled_seconds = 0.0  # how long the calls that were cancelled since the last answer had waited, together
+        self._pool = pool
+        self._keep_until = time.monotonic() + _LIFE_MIN_SECONDS + _LIFE_PER_OPENING * opening
+        self._retired = False
+        self._arrivals = Arrivals()
+        self._stubs: dict[tuple[str, bool], Any] = {}
         self._pipe: Pipe | None = None
 
     def is_ready(self) -> bool:
-        return self.channel.get_state() is _STATE.READY
+        return not self._retired and not self.closed and self.channel.get_state() is _STATE.READY
 
-    async def call(self, method: Method[M], request: Message, header: str, deadline: float, waits: bool = False) -> M:
+    def retire(self) -> None:
+        """Make further calls open a new connection, which a balancer may lead to another node. Calls in progress go on."""
+        self._retired |= time.monotonic() >= self._keep_until
+        self._close_if_drained()
+
+    def leave(self) -> None:
+        self.calls -= 1
+        self._close_if_drained()
+
+    def _close_if_drained(self) -> None:
+        if self._retired and not self.calls and not self.closed:
+            self._pool.spawn(self.close())
+
+    async def call(
+        self, method: Method[M], request: Message, header: str, deadline: float, patience: Patience | None = None, waits: bool = False
+    ) -> M:
         """Use the pipe if that accepts the call. One that waits at the node would take a place there for too long."""
         encoded = request.SerializeToString()
         if self._pipe and not waits and self._pipe.accepts(encoded):
-            return method.response.FromString(await self._pipe.call(method.path, encoded, header, deadline))
-        response = await self._unary(method.path, encoded, header, deadline)
+            return method.response.FromString(await self._pipe.call(method.path, encoded, header, deadline, patience))
+        response = await self._unary(method.path, encoded, header, deadline, patience)
         # A pipe pays only while calls overlap.
-        if self.calls and not waits and (not self._pipe or time.monotonic() >= self._pipe.replace_at) and self._has_room_for_pipe():
-            self._pipe = Pipe(self.channel, header, self._spawn, self._pipe_ended)
+        if self.calls and not waits and (not self._pipe or time.monotonic() >= self._pipe.replace_at) and self.has_room():
+            self._pipe = Pipe(self.channel, header, self._arrivals, self._pool.spawn, self.leave)
             self.calls += 1
         return method.response.FromString(response)
 
-    def _has_room_for_pipe(self) -> bool:
-        return not self.closed and self.calls < _CALLS_MAX and self.is_ready()
+    def has_room(self) -> bool:
+        return self.calls < _CALLS_MAX and self.is_ready()
 
-    def _pipe_ended(self) -> None:
-        self.calls -= 1
-
-    async def _unary(self, path: str, request: bytes, header: str, deadline: float) -> bytes:
-        stub = self._stubs.get(path)
+    async def _unary(self, path: str, request: bytes, header: str, deadline: float, patience: Patience | None) -> bytes:
+        stub = self._stubs.get(key := (path, patience is None))
         if stub is None:
-            stub = self._stubs[path] = self.channel.unary_unary(path)
+            # Both are the same on the wire, but gRPC reports the headers of a stream before its first message is complete.
+            stub = self._stubs[key] = (self.channel.unary_stream if patience else self.channel.unary_unary)(path)
         self.calls += 1
         try:
-            response: bytes = await stub(request, timeout=max(deadline - time.monotonic(), 0.001), metadata=(("authorization", header),))
+            timeout = max((patience.until if patience else deadline) - time.monotonic(), 0.001)
+            call = stub(request, timeout=timeout, metadata=(("authorization", header),))
+            response: bytes = await (self._read_answer(call, deadline, patience) if patience else call)
         except grpc.aio.AioRpcError as err:
             raise from_rpc(err) from None
         except (asyncio.CancelledError, grpc.aio.UsageError):
             task = asyncio.current_task()
             if not self.closed or (task and task.cancelling()):
                 raise
-            raise ClosedError("the client is closed") from None  # that is how gRPC ends the calls of a closed channel
+            # That is how gRPC ends the calls of a closed channel.
+            raise ClosedError("the client is closed") if self._pool.closed else UnavailableError("the connection has ended") from None
         finally:
-            self.calls -= 1
+            self.leave()
+        self._arrivals.received(len(response))
+        return response
+
+    async def _read_answer(self, call: Any, deadline: float, patience: Patience) -> bytes:
+        """A node sends the headers together with the answer. gRPC reports no progress between them and the answer's end."""
+        try:
+            async with asyncio.timeout(None) as limit:
+                timer = AnswerTimer(self._arrivals, deadline, patience, lambda: limit.reschedule(0))
+                try:
+                    await call.initial_metadata()
+                finally:
+                    timer.cancel()
+            response: bytes = await call.read()
+            if await call.code() is not grpc.StatusCode.OK:
+                await call.read()  # raises the error
+        except TimeoutError:
+            raise DeadlineExceededError("no answer in time") from None
+        finally:
+            call.cancel()
+        if response is grpc.aio.EOF:
+            raise UnavailableError("the call has ended without an answer")
         return response
 
     async def close(self) -> None:
@@ -103,51 +152,64 @@ class Connection:
 
 
 class Node:
-    """One endpoint."""
+    """One endpoint. If it is a balancer, each connection may lead to another node."""
 
     def __init__(self, address: Address, pool: "Pool") -> None:
         self.address = address
-        self.last_answer = -math.inf
         self.avoid_until = 0.0
         self.connections: list[Connection] = []
         self._pool = pool
-        self._connecting: asyncio.Task[None] | None = None
-        self._reconnect_at = 0.0
+        self._connecting: asyncio.Task[None] | None = None  # the newest attempt, which callers share until _connect_again_at
+        self._connect_again_at = 0.0
+        self._attempts: set[asyncio.Timeout] = set()  # the limits of the attempts in progress
+        self._known_roots: bytes | None = None  # those of the last connection, which save the next one a handshake
 
     def available(self) -> Connection | None:
         for connection in self.connections:
-            if connection.calls < _CALLS_MAX and connection.is_ready():
+            if connection.has_room():
                 return connection
         return None
 
     def connect(self) -> asyncio.Task[None]:
-        """Add a connection. Concurrent callers share the attempt."""
-        if self._connecting is None or (self._connecting.done() and time.monotonic() >= self._reconnect_at):
+        """Add a connection. An attempt that takes long may have met a frozen node or a slow link, so the first to succeed wins."""
+        if self._connecting is None or time.monotonic() >= self._connect_again_at:
+            self._connect_again_at = time.monotonic() + _CONNECT_AGAIN_SECONDS * 2 ** len(self._attempts)
             self._connecting = self._pool.spawn(self._connect())
         return self._connecting
 
     async def _connect(self) -> None:
         # A node that is stopping completes the calls in progress, so a connection is closed only after its last one.
-        for spent in [c for c in self.connections if not c.calls and not c.is_ready()]:
-            self.connections.remove(spent)
-            await spent.close()
+        draining = [c for c in self.connections if c.calls and not c.is_ready()][-_SPENT_MAX:]
+        ended = [c for c in self.connections if not c.is_ready() and c not in draining]
+        self.connections = [c for c in self.connections if c not in ended]
+        for connection in ended:
+            await connection.close()
         try:
-            async with asyncio.timeout(_CONNECT_SECONDS):
+            async with asyncio.timeout(_CONNECT_SECONDS) as limit:
+                self._attempts.add(limit)
                 self.connections.append(await self._open())
         except TimeoutError:
-            raise UnavailableError(f"cannot connect to {self.address.name}: no answer") from None
+            if not self.available():
+                raise UnavailableError(f"cannot connect to {self.address.name}: no answer") from None
         except Exception:
-            self._reconnect_at = time.monotonic() + _RECONNECT_SECONDS
+            if self._connecting is asyncio.current_task():
+                self._connect_again_at = time.monotonic() + _RECONNECT_SECONDS
             raise
+        finally:
+            self._attempts.discard(limit)
+        self._connect_again_at = 0
+        for other in self._attempts:
+            if not other.expired():
+                other.reschedule(0)
 
     async def _open(self) -> Connection:
-        pool, target = self._pool, f"dns:///{self.address.name}"
-        roots = None if pool.plaintext else pool.ca or await fetch_roots(self.address, pool.authority)
+        pool, target, known = self._pool, f"dns:///{self.address.name}", self._known_roots
+        roots = self._known_roots = None if pool.plaintext else known or pool.ca or await fetch_roots(self.address, pool.authority)
         if roots is None:
             channel = grpc.aio.insecure_channel(target, _CHANNEL_OPTIONS)
         else:
             channel = grpc.aio.secure_channel(target, grpc.ssl_channel_credentials(roots), _CHANNEL_OPTIONS)
-        state = None
+        state, began = None, time.monotonic()
         try:
             while (state := channel.get_state(try_to_connect=True)) in (_STATE.IDLE, _STATE.CONNECTING):
                 await channel.wait_for_state_change(state)
@@ -155,8 +217,9 @@ class Node:
             if state is not _STATE.READY:
                 await channel.close()
         if state is _STATE.READY:
-            return Connection(channel, pool.spawn)
-        if roots is not None:
+            return Connection(channel, pool, time.monotonic() - began)
+        self._known_roots = None  # the authority may have a successor
+        if roots is not None and not known:
             await explain_refusal(self.address, roots)
         raise UnavailableError(f"cannot connect to {self.address.name}")
 
@@ -195,7 +258,9 @@ class Pool:
         nodes = [Node(_address_of(name, plaintext), self) for name in dict.fromkeys(endpoints)]
         first = os.urandom(1)[0] % len(nodes)
         self.nodes = nodes[first:] + nodes[:first]  # in the order in which they are tried
-        self.subscriptions: dict[tuple[Node, str], list[Any]] = {}  # see _watch.py
+        # The number of timeouts after which a call's attempts get twice the time. One endpoint may stand for several nodes.
+        self.round = max(len(nodes), 2)
+        self.subscriptions: dict[tuple[Connection, str], list[Any]] = {}  # see _watch.py
         self._tasks: set[asyncio.Task[None]] = set()
         self._closing: asyncio.Future[None] | None = None
         self._loop: asyncio.AbstractEventLoop | None = None  # of the first call

@@ -10,6 +10,7 @@ from vipkv.v1 import conversations_pb2, kv_pb2, streams_pb2
 
 # A pause makes no room for a watch, but another node may have some.
 _TOO_MANY_WATCHES = "the tenant has too many watches on this node"
+_RANGE_NOT_REACHED = "the range of the stream was not reached in time"  # the outcome of an append in a batch
 
 
 @dataclass(slots=True)
@@ -49,6 +50,13 @@ def classify(err: BaseException) -> Verdict:
         case "RESOURCE_EXHAUSTED":  # a message was too large for gRPC, and it may have been the answer
             return Verdict(maybe_done=True)
     return Verdict()
+
+
+def is_unreachable(err: BaseException) -> bool:
+    """Report whether an error may mean that the node is down, or cut off from the others."""
+    if isinstance(err, errors.ThrottledError):
+        return err.reason == _RANGE_NOT_REACHED
+    return isinstance(err, errors.AmbiguousError | errors.NotLeaderError) or classify(err).silent
 
 
 def is_transient(err: BaseException) -> bool:

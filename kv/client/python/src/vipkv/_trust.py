@@ -7,12 +7,14 @@ a handshake that sends nothing else, and makes it the only root of the real conn
 import asyncio
 import contextlib
 import hashlib
+import socket
 import ssl
 from typing import NamedTuple
 
 from cryptography import exceptions, x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
+from vipkv._threads import in_thread
 from vipkv.errors import UnavailableError, UntrustedServerError
 
 _WRONG_HOST = (62, 64)  # OpenSSL's codes for a certificate with other names or addresses
@@ -50,7 +52,7 @@ async def _handshake(address: Address, context: ssl.SSLContext) -> list[bytes]:
     """Return the server's chain in DER form."""
     context.set_alpn_protocols(["h2"])
     try:
-        transport, _ = await asyncio.get_running_loop().create_connection(asyncio.Protocol, address.host, address.port, ssl=context)
+        transport = await _connect(address, context)
     except ssl.SSLCertVerificationError as err:
         remedy = f": start the node with --names {address.host}" if err.verify_code in _WRONG_HOST else ""
         raise UntrustedServerError(f"{address.name}: {err.verify_message.rstrip('.')}{remedy}") from err
@@ -66,6 +68,19 @@ async def _handshake(address: Address, context: ssl.SSLContext) -> list[bytes]:
         return [ssl.PEM_cert_to_DER_cert(c.public_bytes()) for c in tls._sslobj.get_unverified_chain()]  # before Python 3.13
     finally:
         transport.abort()
+
+
+async def _connect(address: Address, context: ssl.SSLContext) -> asyncio.Transport:
+    """Connect to the first of the host's addresses that accepts. asyncio's own look-up would need its executor."""
+    loop, failure = asyncio.get_running_loop(), OSError(f"{address.host} has no address")
+    for *_, (ip, *_) in await in_thread(lambda: socket.getaddrinfo(address.host, address.port, type=socket.SOCK_STREAM)):
+        try:
+            return (await loop.create_connection(asyncio.Protocol, str(ip), address.port, ssl=context, server_hostname=address.host))[0]
+        except ssl.SSLError:
+            raise
+        except OSError as err:
+            failure = err
+    raise failure
 
 
 def _authorities(chain: list[bytes]) -> list[tuple[str, x509.Certificate]]:

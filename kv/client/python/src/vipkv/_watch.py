@@ -1,4 +1,4 @@
-"""Watches that go to the same node with the same credential share a call of Subscribe.
+"""Watches that have the same connection and credential share a call of Subscribe.
 
 The client always reads that call, and credit bounds what a node sends ahead of each watch's caller. So a slow caller loses
 nothing and delays no other.
@@ -17,7 +17,7 @@ from vipkv import errors
 from vipkv._caller import Call, Caller
 from vipkv._changes import Batch, Change
 from vipkv._pool import Connection, Node, Pool
-from vipkv._retry import is_transient, transient_pause
+from vipkv._retry import is_transient, is_unreachable, transient_pause
 from vipkv._status import from_code, from_detail, from_rpc, with_fields
 from vipkv.v1 import watch_pb2 as pb
 
@@ -38,6 +38,7 @@ class Feed:
         self._error: errors.VipkvError | None = None
         self._ready = asyncio.Event()
         self._owed = 0
+        self._begun = False
 
     def push(self, event: pb.WatchEvent) -> None:
         if event.HasField("error"):
@@ -47,19 +48,26 @@ class Feed:
             last.token, last.resolved = event.token, event.resolved
         else:
             self._queue.append(event)
+            self._begun = True
         self._ready.set()
 
     def fail(self, err: errors.VipkvError) -> None:
+        if self._begun and is_unreachable(err):  # the retry loop judges a start that fails
+            self._subscription.leave_node()
         self._error = self._error or err
         self._ready.set()
 
-    async def next(self) -> pb.WatchEvent:
-        """Return the next event. The feed's error comes after all its events."""
-        while not self._queue:
-            if self._error:
-                raise self._error
+    async def wait(self) -> None:
+        """Wait until `next` need not."""
+        while not self._queue and not self._error:
             self._ready.clear()
             await self._ready.wait()
+
+    async def next(self) -> pb.WatchEvent:
+        """Return the next event. The feed's error comes after all its events."""
+        await self.wait()
+        if self._error and not self._queue:
+            raise self._error
         return self._queue.popleft()
 
     def consumed(self, event: pb.WatchEvent) -> None:
@@ -79,7 +87,8 @@ class _Subscription:
     def __init__(self, pool: Pool, node: Node, connection: Connection, header: str) -> None:
         self.feeds: dict[int, Feed] = {}
         self._pool = pool
-        self._route = node, header
+        self._node = node
+        self._route = connection, header
         self._connection = connection
         self._unsent = pb.SubscribeRequest()
         self._starts: dict[int, pb.WatchStart] = {}  # not sent yet
@@ -109,6 +118,12 @@ class _Subscription:
             self._end(errors.UnavailableError("the last watch has ended"))
         elif self._starts.pop(feed.id, None) is None:
             self.unsent().cancel.append(feed.id)
+
+    def leave_node(self) -> None:
+        """Make further watches and calls begin elsewhere."""
+        if self._connection.is_ready():
+            self._pool.avoid(self._node)
+        self._connection.retire()
 
     def unsent(self) -> pb.SubscribeRequest:
         """Return the message that is sent next."""
@@ -140,9 +155,7 @@ class _Subscription:
         except grpc.aio.AioRpcError as err:
             self._end(from_rpc(err))
         except TimeoutError:
-            node = self._route[0]
-            self._pool.avoid(node)
-            self._end(errors.UnavailableError(f"{node.address.name} has been silent for too long"))
+            self._end(errors.UnavailableError(f"{self._node.address.name} has been silent for too long"))
         finally:
             if not self._pool.closed:  # gRPC ends a read with a cancellation if a write has failed first
                 self._end(errors.UnavailableError("the call was interrupted"))
@@ -151,7 +164,7 @@ class _Subscription:
         if self._ended:
             return
         self._ended = True
-        self._connection.calls -= 1
+        self._connection.leave()
         self._call.cancel()
         for task in self._tasks:
             task.cancel()
@@ -170,7 +183,7 @@ async def start_feed(caller: Caller, start: pb.WatchStart) -> tuple[Feed, pb.Wat
         raise with_fields(err, what="target and token", size=size, limit=_START_BYTES_MAX)
 
     async def send(node: Node, connection: Connection, header: str, deadline: float) -> tuple[Feed, pb.WatchEvent]:
-        shared = (s for s in caller.pool.subscriptions.get((node, header), ()) if len(s.feeds) < _WATCHES_MAX)
+        shared = (s for s in caller.pool.subscriptions.get((connection, header), ()) if len(s.feeds) < _WATCHES_MAX)
         feed: Feed = (next(shared, None) or _Subscription(caller.pool, node, connection, header)).add(start)
         try:
             async with asyncio.timeout(deadline - time.monotonic()):
@@ -189,8 +202,8 @@ def may_restart(err: errors.VipkvError, was_running: bool) -> bool:
     return is_transient(err) or (was_running and isinstance(err, errors.UnauthenticatedError))
 
 
-async def watch(caller: Caller, start: pb.WatchStart) -> AsyncGenerator[Batch, None]:
-    """Yield the batches of a watch, and start it again from the latest token whenever it is interrupted."""
+async def watch(caller: Caller, start: pb.WatchStart) -> AsyncGenerator[Batch | Feed, None]:
+    """Yield the batches of a watch for a LiveIterator, and start it again from the latest token whenever it is interrupted."""
     begun = False
     while True:
         feed = None
@@ -201,6 +214,7 @@ async def watch(caller: Caller, start: pb.WatchStart) -> AsyncGenerator[Batch, N
                 start.token = event.token
                 yield Batch([Change._of(m) for m in event.changes], event.token, event.resolved)
                 feed.consumed(event)
+                yield feed
                 event = await feed.next()
         except errors.VipkvError as err:
             if not begun or not may_restart(err, feed is not None):

@@ -17,6 +17,7 @@ from vipkv._conversations import AsyncConversations
 from vipkv._credential import Credential
 from vipkv._failure import FailurePolicy
 from vipkv._keys import Keys
+from vipkv._live import LiveIterator
 from vipkv._pool import Pool
 from vipkv._status import invalid
 from vipkv._streams import AsyncStreams
@@ -47,7 +48,7 @@ def connect(
     ca: certificates in PEM form to trust instead of the cluster's authority, for a proxy that terminates TLS.
     plaintext: no TLS, for nodes on this machine that were started with --plaintext. Default: VIPKV_PLAINTEXT.
     timeout: bounds a call with all its retries.
-    attempt_timeout: bounds an attempt while there are other nodes to try. It doubles when all have timed out.
+    attempt_timeout: how long a node may stay silent before the call tries another connection. It grows with further timeouts.
     """
     endpoints = os.environ.get("VIPKV_ENDPOINTS", "") if endpoints is None else endpoints
     names = endpoints.split(",") if isinstance(endpoints, str) else args.several(endpoints, "endpoints")
@@ -144,10 +145,12 @@ class AsyncClient(Keys):
 
         The first batch is empty, and says that the watch has begun. From then on it reconnects by itself. After a reconnect,
         a watch on several ranges may repeat changes above the last `resolved`. It never skips one, but fails with a GapError.
+
+        It survives a cancelled wait, such as a timeout of `asyncio.wait_for`. Any task or thread may close it.
         """
         given = args.opaque(token, "token")
         start = watch_pb2.WatchStart(target=target_message(target), token=given, initial_state=initial_state, keys_only=keys_only)
-        return _watch.watch(self._caller, start)
+        return LiveIterator(self._caller.pool, lambda: _watch.watch(self._caller, start))
 
     async def consume(
         self,
