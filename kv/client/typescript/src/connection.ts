@@ -14,7 +14,7 @@ const bulkBytes = 16 << 10
  * A connection is kept for this time, and for a multiple of the time that it took to open. That limits the handshakes during
  * an outage, on a slow link, and on a busy machine.
  */
-const lifeMinMs = 500, lifePerOpening = 3
+const lifeMinMs = 500, lifePerOpening = 3, keepMaxMs = 3000
 
 const channelOptions: grpc.ChannelOptions = {
   'grpc.max_receive_message_length': 32 << 20,
@@ -67,7 +67,7 @@ export class Connection {
 
   private constructor(client: grpc.Client, openingMs: number) {
     this.#client = client
-    this.#keepUntil = performance.now() + lifeMinMs + lifePerOpening * openingMs
+    this.#keepUntil = performance.now() + Math.min(lifeMinMs + lifePerOpening * openingMs, keepMaxMs)
   }
 
   /** Connects with TLS, or without it if there are no roots. */

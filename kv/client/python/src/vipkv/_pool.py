@@ -28,7 +28,7 @@ _RECONNECT_SECONDS = 0.1  # how long a failure to connect is remembered
 _CONNECT_AGAIN_SECONDS = 0.5  # after this time, another attempt to connect may begin beside those in progress; each of those doubles it
 # A connection is kept for this time, and for a multiple of the time that it took to open. That limits the handshakes during
 # an outage, on a slow link, and on a busy machine.
-_LIFE_MIN_SECONDS, _LIFE_PER_OPENING = 0.5, 3
+_LIFE_MIN_SECONDS, _LIFE_PER_OPENING, _KEEP_MAX_SECONDS = 0.5, 3, 3
 _SPENT_MAX = 8  # how many connections to one endpoint may stay open only for their calls and watches in progress
 _AVOID_SECONDS = 1  # how long other nodes are preferred to one that has not answered
 _STATE = grpc.ChannelConnectivity
@@ -64,7 +64,7 @@ class Connection:
         self.last_answer = -math.inf
         self.cancelled_seconds = 0.0  # how long the calls that were cancelled since the last answer had waited, together
         self._pool = pool
-        self._keep_until = time.monotonic() + _LIFE_MIN_SECONDS + _LIFE_PER_OPENING * opening
+        self._keep_until = time.monotonic() + min(_LIFE_MIN_SECONDS + _LIFE_PER_OPENING * opening, _KEEP_MAX_SECONDS)
         self._retired = False
         self._arrivals = Arrivals()
         self._stubs: dict[tuple[str, bool], Any] = {}
