@@ -1,5 +1,6 @@
 # The Python client's part of run.sh.
 py=$cache/python
+floor=$cache/python-floor
 
 # python_tools sets $python to an interpreter with the libraries and the tools, which lie beside it or on PATH. It takes the
 # one on PATH if that has them all, and otherwise installs them with micromamba, or else with pip.
@@ -26,12 +27,19 @@ python_tools() {
 }
 
 python_dist() {
-	local runtime release
+	local generator runtime release
 	python_tools
 	rm -rf "$py"/{src,tests} "$out"/vipkv-*.whl
 	mkdir -p "$py"
 	cp -R kv/client/python/{src,tests,README.md} LICENSE "$py"
-	"$python" -m grpc_tools.protoc -I "$work/proto" --python_out="$py/src" --pyi_out="$py/src" "${protos[@]}"
+	if command -v micromamba >/dev/null; then
+		python_floor
+		generator=("$floor/bin/protoc")
+	else
+		echo "Without micromamba, the wheel will need a protobuf as new as this machine's."
+		generator=("$python" -m grpc_tools.protoc)
+	fi
+	"${generator[@]}" -I "$work/proto" --python_out="$py/src" --pyi_out="$py/src" "${protos[@]}"
 	touch "$py/src/vipkv/v1/__init__.py"
 	runtime=$(sed -n 's/^# Protobuf Python Version: //p' "$py/src/vipkv/v1/kv_pb2.py")
 	[ -n "$runtime" ] || fail "the stubs do not name their version of protobuf: install grpcio-tools 1.66 or later"
@@ -69,6 +77,12 @@ oldest_python() {
 	fi
 }
 
+# python_floor installs the oldest libraries that the wheel allows. Stubs refuse a protobuf that is older than their
+# generator, so this protoc generates them.
+python_floor() {
+	conda python-floor python=3.11 grpcio=1.65.5 protobuf=5.27.5 libprotobuf=5.27.5 cryptography=42.0 pip pytest gevent eventlet
+}
+
 # run_pytest INTERPRETER FILE...
 run_pytest() { [ $# = 1 ] || PYTHONPATH=$PWD/site "$1" -m pytest -q -W error::RuntimeWarning --tb=short "${@:2}"; }
 
@@ -83,6 +97,19 @@ python_test() (
 		step "python: test on $("$oldest" --version)"
 		run_pytest "$oldest" $(selected test_trust.py test_process.py)
 	fi
+	if command -v micromamba >/dev/null; then
+		step "python: test with the oldest libraries"
+		"$floor/bin/python" -m pip install --quiet --no-index --disable-pip-version-check --root-user-action=ignore --dry-run "$out"/vipkv-*.whl
+		run_pytest "$floor/bin/python" $(selected test_retries.py test_trust.py test_watching.py green_threads.py)
+	else
+		echo "SKIPPED: the tests with the oldest libraries need micromamba"
+	fi
 )
+
+python_writer() {
+	python_tools
+	cp "$work/project/writer.py" "$work/project/site"
+	writers+=(-python "$work/project/site/writer.py" -interpreter "$python")
+}
 
 python_bench() { (python_tools && cd "$work/project" && PYTHONPATH=$PWD/site "$python" bench.py); }

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds, tests or measures the clients: run.sh dist|test|bench LANGUAGE...
-# Each language has a file beside this one, with the functions LANGUAGE_dist, _lint, _install, _test and _bench. They work
-# on copies in bin/.clients, so the checkout holds no stubs or dependencies, and Go's tools pass over them.
+# Each language has a file beside this one, with the functions LANGUAGE_dist, _lint, _install, _test, _writer and _bench.
+# They work on copies in bin/.clients, so the checkout holds no stubs or dependencies, and Go's tools pass over them.
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 fail() { echo "clients: $*" >&2; exit 2; }
@@ -89,6 +89,18 @@ clusters() {
 	admin foreign cluster authority replace
 }
 
+# balancer runs the clients, and Go's, behind HAProxy. LANGUAGE_writer adds the flags for its program to $writers.
+balancer() {
+	local writers=()
+	if ! command -v haproxy >/dev/null; then
+		[ -z "${CHAOS_REQUIRE:-}" ] || fail "haproxy is missing: install it"
+		echo "SKIPPED: the test behind a load balancer needs haproxy"
+		return
+	fi
+	for language; do "${language}_writer"; done
+	go test -vet=off -count=1 -v ./chaos/suite/balancer -vipkv "$root/bin/vipkv" "${writers[@]}"
+}
+
 out=$work/dist
 [ "$action" != dist ] || out=$root/bin/dist
 mkdir -p "$out"
@@ -117,6 +129,10 @@ for language; do
 done
 [ "$prepared" = yes ] || exit 1
 [ "$action" != dist ] || exit 0
+if [ "$action" = test ] && [ -n "$(selected balancer)" ]; then
+	step "behind a load balancer"
+	balancer "$@"
+fi
 step "start the nodes"
 clusters
 for language; do

@@ -79,4 +79,6 @@ typescript_test() (
 	fi
 )
 
+typescript_writer() { writers+=(-typescript "$work/app/writer.mjs"); }
+
 typescript_bench() { (cd "$work/app" && node bench.mjs); }
