@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/vipkv/vipkv/chaos/suite/balancer"
 	"github.com/vipkv/vipkv/kv/client"
 )
 
@@ -29,10 +30,12 @@ type release struct {
 	values, backups string // paths
 	shop            *client.Client
 	load            *load
+	typescript      *balancer.Writer
 }
 
 // TestChart follows docs/deploy/kubernetes.md, under load. It reports times, and does not judge them.
 func TestChart(t *testing.T) {
+	installTypeScript(t)
 	if !enterBox(t) {
 		return
 	}
@@ -40,11 +43,13 @@ func TestChart(t *testing.T) {
 	r.values, r.backups = r.file(oneMachine), r.addBackupClaim()
 	r.install()
 	r.load = startLoad(t, r.shop, "a", "m", "x")
+	r.typescript = r.startTypeScript()
 	for _, step := range []struct {
 		name string
 		run  func()
 	}{
 		{"rolling update (target for the longest put: 300ms)", r.roll},
+		{"pods that are cut off", r.cutOff},
 		{"eviction", r.evict},
 		{"loss of the first pod's volume", r.loseVolume},
 		{"three to five to three pods", r.scale},
@@ -55,7 +60,11 @@ func TestChart(t *testing.T) {
 		r.load.longestPut()
 		step.run()
 		t.Logf("%s: took %v; the longest put took %v", step.name, time.Since(began).Round(time.Second), r.load.longestPut())
+		r.typescript.AwaitProgress()
+		appends, watch := r.typescript.Pauses(began)
+		t.Logf("%s: TypeScript's writes paused for %v, and its watch for %v", step.name, appends, watch)
 	}
+	r.typescript.Finish(r.shop)
 	r.load.stop()
 	r.reinstall()
 	checkKeys(t, r.shop, r.load.acknowledged())
