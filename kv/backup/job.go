@@ -139,6 +139,7 @@ func (j *Job) Run(ctx context.Context, full bool) (Result, error) {
 	}
 	r := &run{Job: j, cluster: begun.ClusterId, full: full, last: proto.Timestamp(begun.LastRun),
 		result: Result{To: proto.Timestamp(begun.To)}}
+	r.clusterRecords = begun.ClusterRecords
 	r.rate.Set(uint64(j.cfg.BytesPerSecond))
 	r.writer = j.cfg.Archive.NewWriter(r.cluster, r.result.To)
 	g, working := errgroup.WithContext(ctx)
@@ -151,6 +152,7 @@ func (j *Job) Run(ctx context.Context, full bool) (Result, error) {
 	if err = g.Wait(); err == nil && len(r.result.Failed) > 0 {
 		err = fmt.Errorf("tenants that were not backed up: %d; %w", len(r.result.Failed), r.result.Failed[0])
 	}
+	err = cmp.Or(err, r.recordsErr)
 	if r.result.Manifest != nil {
 		j.cfg.NewDestination, j.cfg.TakeOver = false, false
 	}

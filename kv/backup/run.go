@@ -37,6 +37,9 @@ type run struct {
 	rate       byterate.Limiter
 	committing bool // the manifest may have been stored
 
+	clusterRecords bool  // the cluster gives them
+	recordsErr     error // why the run lacks some of them
+
 	mu       sync.Mutex
 	parts    []*archive.Part
 	omitted  []archive.Omission
@@ -82,6 +85,9 @@ func (r *run) store(ctx context.Context) error {
 		g.Go(func() error { return r.backUp(reading, t, tips[t.Domain]) })
 	}
 	if err := g.Wait(); err != nil || len(r.parts) == 0 {
+		return err
+	}
+	if err := r.storeClusterRecords(ctx); err != nil {
 		return err
 	}
 	m, committing, err := r.writer.Commit(ctx, r.parts, r.cfg.Tenants, r.omitted)

@@ -66,3 +66,9 @@ func (a *Admin) ReadBackup(ctx context.Context, req *vipkvpb.ReadBackupRequest) 
 	op := call{name: "read a backup", extraTime: 20 * time.Second, impatient: true}
 	return callBackup(ctx, a, vipkvpb.BackupClient.ReadBackup, req, op)
 }
+
+// ReadClusterRecords returns the clients' certificate authority and the operators' credentials, or a page of usage,
+// encrypted for LoadClusterRecords.
+func (a *Admin) ReadClusterRecords(ctx context.Context, req *vipkvpb.ReadClusterRecordsRequest) (*vipkvpb.ReadClusterRecordsResponse, error) {
+	return callBackup(ctx, a, vipkvpb.BackupClient.ReadClusterRecords, req, call{name: "read the cluster's records", extraTime: 20 * time.Second})
+}

@@ -40,8 +40,17 @@ func (a *Admin) Load(ctx context.Context, req *vipkvpb.LoadRequest) (written int
 
 // FinishRestore makes a tenant from BeginRestore active. It has no credential until CreateCredential makes one.
 func (a *Admin) FinishRestore(ctx context.Context, t *vipkvpb.Tenant) (*vipkvpb.Tenant, error) {
-	return callRestore(ctx, a, vipkvpb.RestoreClient.FinishRestore,
-		&vipkvpb.FinishRestoreRequest{Name: t.GetName(), Id: t.GetId()}, call{name: "finish a restore"})
+	return a.FinishRestoreWith(ctx, &vipkvpb.FinishRestoreRequest{Name: t.GetName(), Id: t.GetId()})
+}
+
+// FinishRestoreWith is FinishRestore for a request, which may give the tenant the credentials of its backup.
+func (a *Admin) FinishRestoreWith(ctx context.Context, req *vipkvpb.FinishRestoreRequest) (*vipkvpb.Tenant, error) {
+	return callRestore(ctx, a, vipkvpb.RestoreClient.FinishRestore, req, call{name: "finish a restore", extraTime: 20 * time.Second})
+}
+
+// LoadClusterRecords takes a result of ReadClusterRecords from a cluster with the same keyfile.
+func (a *Admin) LoadClusterRecords(ctx context.Context, req *vipkvpb.LoadClusterRecordsRequest) (*vipkvpb.LoadClusterRecordsResponse, error) {
+	return callRestore(ctx, a, vipkvpb.RestoreClient.LoadClusterRecords, req, call{name: "load the cluster's records", extraTime: 20 * time.Second})
 }
 
 // ReplaceTenant gives the name, credentials, token keys, roles and quota of a tenant to the tenant by, and the reverse.

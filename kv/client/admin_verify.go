@@ -15,7 +15,7 @@ func (a *Admin) VerifyRange(ctx context.Context, key []byte) (*vipkvpb.Verificat
 	return callAdmin(ctx, a, vipkvpb.AdminClient.VerifyRange, req, call{name: "verify range", extraTime: time.Minute})
 }
 
-// ConfirmRecovery resumes the tenants that the recovery from a lost majority has suspended. Revoke lost revocations
+// ConfirmRecovery resumes the tenants that a recovery, or a restore with credentials, has suspended. Revoke lost revocations
 // again first. Repeating the call is harmless.
 func (a *Admin) ConfirmRecovery(ctx context.Context) (*vipkvpb.ConfirmRecoveryResponse, error) {
 	return callAdmin(ctx, a, vipkvpb.AdminClient.ConfirmRecovery, &vipkvpb.ConfirmRecoveryRequest{},

@@ -4,8 +4,10 @@ import (
 	"context"
 	"encoding/hex"
 	"errors"
+	"time"
 
 	"github.com/vipkv/vipkv/encryption"
+	"github.com/vipkv/vipkv/kv/backup/clusterrecords"
 	"github.com/vipkv/vipkv/kv/backup/source"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/rpcerr"
@@ -18,7 +20,7 @@ func (n *Node) openBackups() (err error) {
 		return err
 	}
 	n.backups = source.New(source.Config{Reader: source.Reader{Send: n.member.Router().Send},
-		KV: n.member.SystemKV(), Registry: n.registry, Domain: n.backupDomain,
+		KV: n.member.SystemKV(), Registry: n.registry, Domain: n.backupDomain, ClusterRecords: n.clusterRecords(),
 		Now: n.member.Commits().Begin, NowMs: n.member.ClusterMs, Yield: n.member.Yield, Events: n.events.Record,
 		ClusterID: hex.EncodeToString(n.id.Member.Cluster[:]), ClusterVersion: n.member.Version, InUseSince: n.member.InUseSince})
 	return n.metrics.Register(n.backups)
@@ -49,4 +51,12 @@ func (n *Node) backupSealerFor(ctx context.Context, t proto.TenantID) (mvcc.Seal
 		return nil, err
 	}
 	return d, nil
+}
+
+// clusterRecords returns the service that backs up and restores the records that belong to no tenant.
+func (n *Node) clusterRecords() *clusterrecords.Service {
+	return &clusterrecords.Service{KV: n.member.SystemKV(), Registry: n.registry, Usage: n.internal, Keyfile: n.keyfile,
+		Codec: n.backupCodec, Authority: n.authority.export, Adopt: n.authority.adopt, AdoptionTime: signersCheckEvery + time.Second,
+		Now: n.member.Commits().Begin, ClusterID: hex.EncodeToString(n.id.Member.Cluster[:]), ClusterVersion: n.member.Version,
+		Events: n.events.Record}
 }

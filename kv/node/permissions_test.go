@@ -253,7 +253,7 @@ func TestEveryRPCWithEveryCredential(t *testing.T) {
 		return m.ofTenants() && m.readOnly() && m.Name() != "Progress" && (m.Parent().Name() != "Watch" || m.Name() == "ListConsumers")
 	})
 	views := func(m rpc) bool {
-		return !m.ofTenants() && m.readOnly() && m.Name() != "ReadBackup" && m.Name() != "ListBackupTenants"
+		return !m.ofTenants() && m.readOnly() && m.Name() != "ReadBackup" && m.Name() != "ListBackupTenants" && m.Name() != "ReadClusterRecords"
 	}
 	viewer := only(func(m rpc, _ bool) bool { return views(m) })
 	backup := only(func(m rpc, _ bool) bool { return views(m) || m.Parent().Name() == "Backup" })

@@ -34,6 +34,8 @@ const (
 	renewalGainMin = 24 * time.Hour
 	// certificateCheckEvery is the time between two checks of the certificate's expiry and names.
 	certificateCheckEvery = time.Minute
+	// signersCheckEvery is the time between two checks of the authority. After a restore, clients wait for that.
+	signersCheckEvery = 5 * time.Second
 	// certificateTimeout bounds one attempt to get a certificate; certificateRetry is the pause after a failed one.
 	certificateTimeout = 10 * time.Second
 	certificateRetry   = time.Second
@@ -169,8 +171,7 @@ func (c *serverCertificate) expirySeconds() float64 {
 
 // run keeps the certificate valid for the node's current names until ctx ends.
 func (c *serverCertificate) run(ctx context.Context) error {
-	w := wait.Real{}
-	for pause := time.Duration(0); w.Sleep(ctx, pause) == nil; {
+	for pause := time.Duration(0); c.sleep(ctx, pause) == nil; {
 		pause = certificateCheckEvery
 		if err := c.renew(ctx); err != nil && ctx.Err() == nil {
 			pause = certificateRetry
@@ -179,6 +180,18 @@ func (c *serverCertificate) run(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// sleep waits for the given time, or until the authority has changed.
+func (c *serverCertificate) sleep(ctx context.Context, pause time.Duration) error {
+	limited, cancel := context.WithTimeout(ctx, pause)
+	defer cancel()
+	for (wait.Real{}).Sleep(limited, signersCheckEvery) == nil {
+		if cert := c.current(); cert != nil && c.signersChanged(limited, cert) {
+			break
+		}
+	}
+	return ctx.Err()
 }
 
 // renew obtains a certificate if the node has none. It also replaces a certificate that expires soon, covers the wrong

@@ -121,7 +121,7 @@ type lookupResult struct {
 	tokenKey     *tokenKey       // set instead of secretHMAC for a token key that exists
 	principal    authz.Principal // for a token key: without the role, which each token names
 	expiresMs    int64           // 0: never
-	refusal      error           // set if the tenant is not active; returned only if the secret matches
+	refusal      error           // set if the tenant is not active or the credential held; returned only if the secret matches
 	startedAt    time.Time       // when the lookup began
 }
 

@@ -47,6 +47,9 @@ func (a *Authenticator) readCredential(ctx context.Context, keyID string, found 
 		return err
 	}
 	found.secretHMAC, found.expiresMs = record.Hmac, record.ExpiresMs
+	if record.Held {
+		found.refusal = heldCredential()
+	}
 	if record.TenantRole == "" {
 		return nil
 	}

@@ -52,6 +52,8 @@
 //	tenant/cred/<10 digits>/<key id> CredentialRecord, used to list credentials; tenant 0 has the admin credentials
 //	tenant/deletion/<10 digits>      DeletionRecord: a tenant that is being deleted
 //	tenant/fence/<10 digits>         exists while the tenant is suspended; tenant/fences is written with each change
+//	tenant/held/<10 digits>          a recovery or a restore has suspended the tenant until ConfirmRecovery
+//	tenant/held-operators            exists while restored credentials of operators wait for ConfirmRecovery
 //	tenant/role/<10 digits>/<name>   vipkvpb.Role
 //	tenant/tokenkey/<10 digits>/<id> TokenKeyRecord, used to list token keys
 //	tokenkey/<id>                    TokenKeyRecord, with which a token is checked

@@ -2,7 +2,6 @@ package tenant
 
 import (
 	"context"
-	"strings"
 
 	"github.com/vipkv/vipkv/proto"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -15,7 +14,7 @@ func (r *Registry) isHeld(ctx context.Context, record *internalpb.TenantRecord) 
 		return false, nil
 	}
 	id := proto.TenantID(record.Id)
-	_, _, marked, err := r.cfg.KV.Get(ctx, heldPrefix+strings.TrimPrefix(idKey(id), idPrefix))
+	_, _, marked, err := r.cfg.KV.Get(ctx, heldKey(id))
 	if err != nil || !marked {
 		return false, err
 	}

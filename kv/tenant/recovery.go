@@ -18,6 +18,8 @@ import (
 // suspended. A mark is written together with the tenant's record, so their versions differ once the record has changed.
 const heldPrefix = "tenant/held/"
 
+func heldKey(t proto.TenantID) string { return fmt.Sprintf("%s%010d", heldPrefix, t) }
+
 // lostTenantIDs is how many ids Hold skips, for tenants whose creation was lost.
 const lostTenantIDs = 1000
 
@@ -85,18 +87,23 @@ func AllRecords(ctx context.Context, kv SystemKV) (map[proto.TenantID]*internalp
 // RecoveryProblems tells the cluster's status whether a recovery waits for its confirmation. nowMs is the cluster's
 // time.
 func (r *Registry) RecoveryProblems(ctx context.Context, nowMs int64) ([]*vipkvpb.Problem, error) {
-	marks, err := r.cfg.KV.Scan(ctx, heldPrefix)
+	marks, err := r.cfg.KV.ScanSpan(ctx, Span{Start: heldOperatorsKey, End: PrefixSpan(heldPrefix).End}) // they are adjacent
 	if len(marks) == 0 {
 		return nil, err
 	}
-	p := problem.New(problem.Recovery, 0, fmt.Sprintf("the recovery from a lost majority has suspended %d tenants, because revoked "+
-		"credentials may be valid again: revoke those again, then run vipkv cluster recover confirm", len(marks)))
+	what := fmt.Sprintf("a recovery has suspended %d tenants", len(marks))
+	if marks[0].Key == heldOperatorsKey {
+		what = fmt.Sprintf("a restore has suspended %d tenants and the restored credentials of operators", len(marks)-1)
+	}
+	p := problem.New(problem.Recovery, 0, what+", because revoked credentials may be valid again: "+
+		"revoke those again, then run vipkv cluster recover confirm")
 	p.AgeMs = max(0, nowMs-proto.Timestamp(marks[0].Version).Physical())
 	return []*vipkvpb.Problem{p}, nil
 }
 
 // ConfirmRecovery resumes the tenants that Hold has suspended. A suspended tenant whose record has changed since stays
 // suspended, because an administrator may have decided so; kept names these. After an error, the call can be repeated.
+// It does the same after FinishRestore with credentials, and releases the credentials of AdoptOperators.
 func (r *Registry) ConfirmRecovery(ctx context.Context) (resumed, kept []string, err error) {
 	marks, err := r.cfg.KV.Scan(ctx, heldPrefix)
 	if err != nil {
@@ -123,5 +130,5 @@ func (r *Registry) ConfirmRecovery(ctx context.Context) (resumed, kept []string,
 			kept = append(kept, record.Name)
 		}
 	}
-	return resumed, kept, nil
+	return resumed, kept, retryChange(func() error { return r.tryReleaseOperators(ctx) })
 }

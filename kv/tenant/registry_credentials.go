@@ -61,20 +61,22 @@ func roleOf(owner proto.TenantID) authz.Role {
 func (r *Registry) credentialMutations(
 	c Credential, owner proto.TenantID, info CredentialInfo,
 ) ([]Mutation, error) {
-	record := &internalpb.ApiKeyRecord{
-		KeyId: c.KeyID(), Hmac: c.secretHMAC(r.cfg.Pepper), Tenant: uint32(owner),
-		Role: roleOf(owner).String(),
-	}
-	applyLimits(record, info)
-	key, err := putRecord(apiKeyRecordKey(c.KeyID()), record)
-	if err != nil {
-		return nil, err
-	}
-	listEntry, err := putRecord(credentialKey(owner, c.KeyID()),
-		&internalpb.CredentialRecord{
-			Label: info.Label, CreatedMs: info.CreatedMs, Authority: info.Authority,
-			Role: info.Role, ExpiresMs: info.ExpiresMs})
-	return []Mutation{key, listEntry}, err
+	e, err := credentialEntry(&internalpb.HashedCredential{KeyId: c.KeyID(), Hmac: c.secretHMAC(r.cfg.Pepper), Record: info.record()}, owner, false)
+	return []Mutation{e.checked, e.listed}, err
+}
+
+// credentialEntry returns the records of a credential. For held, see AdoptOperators.
+func credentialEntry(c *internalpb.HashedCredential, owner proto.TenantID, held bool) (accessEntry, error) {
+	record := &internalpb.ApiKeyRecord{KeyId: c.KeyId, Hmac: c.Hmac, Tenant: uint32(owner), Role: roleOf(owner).String(), Held: held}
+	applyLimits(record, c.Record)
+	checked, err1 := putRecord(apiKeyRecordKey(c.KeyId), record)
+	listed, err2 := putRecord(credentialKey(owner, c.KeyId), c.Record)
+	return accessEntry{checked, listed}, cmp.Or(err1, err2)
+}
+
+func (info CredentialInfo) record() *internalpb.CredentialRecord {
+	return &internalpb.CredentialRecord{Label: info.Label, CreatedMs: info.CreatedMs, Authority: info.Authority,
+		Role: info.Role, ExpiresMs: info.ExpiresMs}
 }
 
 // issue generates a credential and returns it with its description. It stores nothing.
@@ -180,8 +182,8 @@ func credentialsIn(items []Item) ([]CredentialInfo, error) {
 	return list, nil
 }
 
-// CountByAuthority returns how many credentials contain the given fingerprint of a certificate authority.
-func (r *Registry) CountByAuthority(ctx context.Context, fingerprint string) (n int, err error) {
+// CountByAuthority returns how many credentials contain one of the given fingerprints of certificate authorities.
+func (r *Registry) CountByAuthority(ctx context.Context, fingerprints ...string) (n int, err error) {
 	items, err := r.cfg.KV.Scan(ctx, credentialPrefix)
 	if err != nil {
 		return 0, fmt.Errorf("count credentials: %w", err)
@@ -191,7 +193,7 @@ func (r *Registry) CountByAuthority(ctx context.Context, fingerprint string) (n 
 		if err := unmarshal(item, record); err != nil {
 			return 0, fmt.Errorf("count credentials: %w", err)
 		}
-		if record.Authority == fingerprint {
+		if slices.Contains(fingerprints, record.Authority) {
 			n++
 		}
 	}

@@ -62,7 +62,7 @@ func (r *Registry) checkLimits(ctx context.Context, owner proto.TenantID, limits
 }
 
 // applyLimits writes the role and the expiry in info into the record of a credential.
-func applyLimits(record *internalpb.ApiKeyRecord, info CredentialInfo) {
+func applyLimits(record *internalpb.ApiKeyRecord, info *internalpb.CredentialRecord) {
 	if info.Role == "" && info.ExpiresMs == 0 {
 		return
 	}

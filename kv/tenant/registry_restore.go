@@ -10,6 +10,7 @@ import (
 	pb "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -78,8 +79,11 @@ func (r *Registry) IsRestoring(ctx context.Context, id proto.TenantID) bool {
 
 // FinishRestore makes a restoring tenant active. Its history begins at now, which must be a timestamp from after the
 // last load. For a tenant whose restore has ended, FinishRestore changes nothing.
+//
+// access is that of the tenant's customer in another cluster, or nil. It may have credentials that were revoked since, so
+// the tenant is then suspended as by Hold.
 func (r *Registry) FinishRestore(
-	ctx context.Context, name string, id proto.TenantID, now proto.Timestamp,
+	ctx context.Context, name string, id proto.TenantID, now proto.Timestamp, access *internalpb.Access,
 ) (record *internalpb.TenantRecord, err error) {
 	err = retryChange(func() (err error) {
 		var unchanged Condition
@@ -93,11 +97,59 @@ func (r *Registry) FinishRestore(
 			return nil
 		}
 		record.Phase, record.HistoryFrom = active, uint64(now)
+		var also []Mutation
+		if access != nil {
+			if also, err = r.keepAccess(ctx, record, access, unchanged); err != nil {
+				return err
+			}
+		}
 		m, err := putRecord(unchanged.Key, record)
 		if err != nil {
 			return err
 		}
-		return r.cfg.KV.Commit(ctx, []Condition{unchanged}, []Mutation{m})
+		return r.cfg.KV.Commit(ctx, []Condition{unchanged}, append(also, m))
 	})
 	return record, err
+}
+
+// keepAccess gives a restoring tenant its credentials, and suspends it in record. It returns the writes that must be
+// committed with the record. Until then, the phase refuses the credentials.
+func (r *Registry) keepAccess(ctx context.Context, record *internalpb.TenantRecord, a *internalpb.Access, unchanged Condition) ([]Mutation, error) {
+	if err := r.cfg.ClusterVersion.Require(version.Succession, "a restore with credentials"); err != nil {
+		return nil, err
+	}
+	if a.Name != record.Name {
+		return nil, rpcerr.Invalid("access", "belongs to a tenant with another name")
+	}
+	if err := r.setAccess(ctx, proto.TenantID(record.Id), a, unchanged); err != nil {
+		return nil, err
+	}
+	if record.Phase, record.Customer = suspended, a.Customer; a.Suspended {
+		return r.fenceMutations(ctx, record)
+	}
+	return []Mutation{{Key: heldKey(proto.TenantID(record.Id)), Value: []byte(record.Name)}}, nil
+}
+
+// NextID returns the id of the next new tenant.
+func (r *Registry) NextID(ctx context.Context) (uint64, error) {
+	alloc := &internalpb.AllocatorRecord{Next: 1}
+	_, err := getRecord(ctx, r.cfg.KV, allocKey, alloc)
+	return alloc.Next, err
+}
+
+// SkipIDs makes new tenants get ids from next on, or higher ones. Restored customers keep the ids under which another
+// cluster has billed them, so no new customer may get one of these.
+func (r *Registry) SkipIDs(ctx context.Context, next uint64) error {
+	return retryChange(func() error {
+		alloc := &internalpb.AllocatorRecord{Next: 1}
+		stored, err := getRecord(ctx, r.cfg.KV, allocKey, alloc)
+		if err != nil || alloc.Next >= next {
+			return err
+		}
+		m, err := putRecord(allocKey, &internalpb.AllocatorRecord{Next: min(next, uint64(keys.InternalTenant))})
+		if err != nil {
+			return err
+		}
+		return r.cfg.KV.Commit(ctx, []Condition{{allocKey, stored}}, []Mutation{m})
+	})
 }

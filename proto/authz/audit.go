@@ -7,8 +7,10 @@ func bulkMethods() []string {
 	return []string{
 		vipkvpb.Admin_VerifyRange_FullMethodName,
 		vipkvpb.Backup_ReadBackup_FullMethodName,
+		vipkvpb.Backup_ReadClusterRecords_FullMethodName,
 		vipkvpb.Backup_RenewBackup_FullMethodName,
 		vipkvpb.Restore_Load_FullMethodName,
+		vipkvpb.Restore_LoadClusterRecords_FullMethodName,
 		vipkvpb.Restore_OpenFrame_FullMethodName,
 	}
 }

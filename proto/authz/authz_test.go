@@ -85,7 +85,7 @@ func TestRules(t *testing.T) {
 			want["/vipkv.v1."+service+"/"+m] = Rule{Writes: true, Manages: admin, roles: role}
 		}
 	}
-	for _, m := range strings.Fields("BeginRestore Load FinishRestore EraseTenantUser ReplaceTenant OpenFrame") {
+	for _, m := range strings.Fields("BeginRestore Load FinishRestore EraseTenantUser ReplaceTenant OpenFrame LoadClusterRecords") {
 		want["/vipkv.v1.Restore/"+m] = Rule{Writes: true, Manages: true, roles: RoleAdmin}
 	}
 	for _, m := range strings.Fields("GetOwnAccess GetOwnQuota ListOwnUsage") {
@@ -98,7 +98,7 @@ func TestRules(t *testing.T) {
 		want["/vipkv.v1.Audit/"+m] = Rule{roles: RoleAdmin}
 	}
 	want["/vipkv.v1.Backup/ListBackups"] = Rule{roles: RoleAdmin}
-	for _, m := range strings.Fields("ListBackupTenants ReadBackup") {
+	for _, m := range strings.Fields("ListBackupTenants ReadBackup ReadClusterRecords") {
 		want["/vipkv.v1.Backup/"+m] = Rule{notViewers: true, roles: RoleAdmin | RoleBackup}
 	}
 	for _, m := range strings.Fields("BeginBackup RenewBackup FinishBackup ReleaseBackup") {

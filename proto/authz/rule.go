@@ -73,7 +73,8 @@ func Rules() map[string]Rule {
 func backupJobMethods() []string {
 	return []string{vipkvpb.Backup_BeginBackup_FullMethodName, vipkvpb.Backup_RenewBackup_FullMethodName,
 		vipkvpb.Backup_FinishBackup_FullMethodName, vipkvpb.Backup_ReleaseBackup_FullMethodName,
-		vipkvpb.Backup_ListBackupTenants_FullMethodName, vipkvpb.Backup_ReadBackup_FullMethodName}
+		vipkvpb.Backup_ListBackupTenants_FullMethodName, vipkvpb.Backup_ReadBackup_FullMethodName,
+		vipkvpb.Backup_ReadClusterRecords_FullMethodName}
 }
 
 // Check returns a *DeniedError unless the principal may call the method that r describes. The parameter method is used

@@ -103,7 +103,7 @@ func adviceByKind() map[Kind]advice {
 			"When the differing replica has been replaced, compare them again.", "vipkv range verify {id}"},
 		MoreAlarms: {false, "Comparisons have found different data in the replicas of many ranges.",
 			"List the ranges, and verify each again.", "vipkv events --kind alarm"},
-		Recovery: {true, "Revocations may have been lost with the majority, so the tenants' calls are refused.",
+		Recovery: {true, "Revocations may have been lost with the majority or since the backup, so the tenants' calls are refused.",
 			"Revoke those credentials again, then resume the tenants.", "vipkv cluster recover confirm"},
 		KeyService: {true, "Tenants with keys in this Vault are served from memory until its grace ends, or refused " +
 			"at once if it refuses the token. Other tenants are not affected.",

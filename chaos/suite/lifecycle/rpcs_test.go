@@ -20,7 +20,7 @@ func notDrawn() map[string]string {
 		"decides who may call, and changes no data; see kv/tenant and proto/authz": `Admin.ListCredentials
 			Admin.RevokeCredential Admin.CreateLimitedCredential Admin.SetRole Admin.GetRole Admin.ListRoles Admin.DeleteRole
 			Admin.AddTokenKey Admin.ListTokenKeys Admin.RevokeTokenKey Admin.GetAuthority Admin.ReplaceAuthority Admin.EndAuthority
-			Account.GetOwnAccess`,
+			Account.GetOwnAccess Restore.LoadClusterRecords`,
 		"changes nodes or replicas, below what the model knows; see chaos/sim and chaos/bubble": `Admin.TransferLeader
 			Admin.CreateJoinToken Admin.CorrectClock Admin.RemoveNode Admin.DrainNode Admin.DecommissionNode
 			Admin.GetDecommission Admin.MarkNodeDead Admin.PlaceTenant Admin.GetTenantPlacement Admin.ConfirmTenantPlacement

@@ -22,6 +22,8 @@ type Run struct {
 	To      proto.Timestamp `json:"to,string"`
 	Edition uint64          `json:"edition,omitempty"` // not 0 if Prune has copied the run without some tenants
 	Objects []int64         `json:"objects"`           // the size of each data object
+	// ClusterRecords is true if the run has an object with ClusterRecords.
+	ClusterRecords bool `json:"cluster_records,omitempty"`
 	// Only has the names of the job's tenants; empty: all, or unknown in format 1.
 	Only []string `json:"only,omitempty"`
 	// Omitted has the job's tenants that have no part in the run, as after a failure.

@@ -67,6 +67,9 @@ func (a *Archive) Prune(ctx context.Context, o PruneOptions) (Pruned, error) {
 	if err := p.findFloors(ctx); err != nil {
 		return p.result, err
 	}
+	if err := p.sweepUsage(ctx); err != nil {
+		return p.result, err
+	}
 	for i := range slices.Backward(c.Runs) { // the newest first, so that a locked run keeps the runs that it continues
 		if err := p.pruneRun(ctx, i); err != nil {
 			return p.result, err

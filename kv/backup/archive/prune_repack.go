@@ -57,6 +57,9 @@ func (p *pruning) hasAll(ctx context.Context, f folder, parts []*Part) (bool, er
 
 // copy stores parts of a run as the writer's run. Its results are those of Commit.
 func (w *Writer) copy(ctx context.Context, parts []*Part, of *Run) (committing bool, err error) {
+	if err := w.copyClusterRecords(ctx, of); err != nil {
+		return false, err
+	}
 	for _, p := range parts {
 		refs := p.Frames
 		p.Frames = nil

@@ -26,6 +26,9 @@ type Verifier struct {
 
 // Tenants returns the damage of a catalog, and the problems of some of its tenants. err is a failure to reach the store.
 func (v *Verifier) Tenants(ctx context.Context, c *Catalog, tenants []*Summary) (problems []error, err error) {
+	if problems, err = c.checkClusterRecords(ctx); err != nil {
+		return nil, err
+	}
 	found := make([][]error, len(tenants))
 	g, ctx := errgroup.WithContext(ctx)
 	if g.SetLimit(requestsMax); v.TryRestore != nil {
@@ -41,7 +44,7 @@ func (v *Verifier) Tenants(ctx context.Context, c *Catalog, tenants []*Summary) 
 		})
 	}
 	err = g.Wait()
-	return slices.Concat(c.Damaged, slices.Concat(found...)), err
+	return slices.Concat(c.Damaged, slices.Concat(found...), problems), err
 }
 
 func (v *Verifier) tenant(ctx context.Context, c *Catalog, s *Summary) (problems []error, err error) {

@@ -23,7 +23,7 @@ type Writer struct {
 	mu      sync.Mutex
 	run     Run
 	pending []byte   // the next data object
-	keys    []string // the objects that StoreKeys has stored, or tried to
+	keys    []string // the objects that StoreKeys and StoreClusterRecords have stored, or tried to
 	failed  error
 }
 

@@ -105,7 +105,7 @@ func (s *Service) BeginBackup(ctx context.Context, req *vipkvpb.BeginBackupReque
 	if i := slices.IndexFunc(others, func(h storedHold) bool { return h.Job == req.FormerJob }); i >= 0 && req.FormerJob != req.Job {
 		former = others[i].HoldRecord
 	}
-	resp, createdMs := &vipkvpb.BeginBackupResponse{ClusterId: s.cfg.ClusterID}, int64(0)
+	resp, createdMs := &vipkvpb.BeginBackupResponse{ClusterId: s.cfg.ClusterID, ClusterRecords: s.cfg.ClusterVersion.Open(version.Succession)}, int64(0)
 	err = s.change(ctx, req.Job, func(h *internalpb.HoldRecord, now proto.Timestamp) error {
 		switch {
 		case req.At > uint64(now):

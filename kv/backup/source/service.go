@@ -12,6 +12,7 @@ import (
 	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/encryption"
+	"github.com/vipkv/vipkv/kv/backup/clusterrecords"
 	"github.com/vipkv/vipkv/kv/backup/frame"
 	"github.com/vipkv/vipkv/kv/tenant"
 	"github.com/vipkv/vipkv/proto"
@@ -43,6 +44,8 @@ type Config struct {
 	Reader
 	KV       tenant.SystemKV
 	Registry *tenant.Registry
+	// ClusterRecords reads what belongs to no tenant.
+	ClusterRecords *clusterrecords.Service
 	// Domain returns a tenant's keys, also if the tenant is suspended.
 	Domain func(context.Context, proto.TenantID) (*encryption.Domain, error)
 	// Now returns a fresh timestamp, and NowMs the cluster's time as the node knows it.
@@ -299,7 +302,7 @@ func (s *Service) addDescription(ctx context.Context, r *reading) (err error) {
 	if d.Roles, err = s.cfg.Registry.Roles(ctx, r.Tenant); err != nil {
 		return err
 	}
-	if d.TokenKeys, err = s.cfg.Registry.TokenKeys(ctx, r.Tenant); err != nil {
+	if err := s.addAccess(ctx, d, r.To); err != nil {
 		return err
 	}
 	policies, err := s.policies(ctx, fmt.Sprintf("%s%010d", policyPrefix, r.Tenant))

@@ -93,11 +93,11 @@ func (p *page) addTenant(ctx context.Context, name string, start, end []byte) er
 			p.out.NextPageToken = start
 			break
 		}
-		first, err := p.firstKey(ctx, start, end)
-		if err != nil || first == nil {
+		first, err := firstItems(ctx, p.store, &vipkvpb.ScanRequest{Start: start, End: end, Limit: 1, KeysOnly: true})
+		if len(first) == 0 {
 			return err
 		}
-		id, err := parseKey(first)
+		id, err := parseKey(first[0].Key)
 		if err != nil {
 			return err
 		}
@@ -113,17 +113,12 @@ func (p *page) addTenant(ctx context.Context, name string, start, end []byte) er
 	return nil
 }
 
-// firstKey returns the first key of a span, or nil.
-func (p *page) firstKey(ctx context.Context, start, end []byte) ([]byte, error) {
-	for req := (&vipkvpb.ScanRequest{Start: start, End: end, Limit: 1, KeysOnly: true}); ; {
-		resp, err := p.store.Scan(ctx, req)
-		switch {
-		case err != nil:
-			return nil, err
-		case len(resp.Items) > 0:
-			return resp.Items[0].Key, nil
-		case len(resp.ResumeToken) == 0:
-			return nil, nil
+// firstItems returns the first page of a scan that has items, or nil.
+func firstItems(ctx context.Context, store Store, req *vipkvpb.ScanRequest) ([]*vipkvpb.Item, error) {
+	for {
+		resp, err := store.Scan(ctx, req)
+		if err != nil || len(resp.Items) > 0 || len(resp.ResumeToken) == 0 {
+			return resp.GetItems(), err
 		}
 		req.ResumeToken = resp.ResumeToken
 	}

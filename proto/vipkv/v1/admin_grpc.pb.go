@@ -192,7 +192,7 @@ type AdminClient interface {
 	VerifyRange(ctx context.Context, in *VerifyRangeRequest, opts ...grpc.CallOption) (*Verification, error)
 	// ListEvents returns one page of the events that say what has moved, when and why.
 	ListEvents(ctx context.Context, in *ListEventsRequest, opts ...grpc.CallOption) (*ListEventsResponse, error)
-	// ConfirmRecovery resumes the tenants that the recovery from a lost majority has suspended.
+	// ConfirmRecovery resumes the tenants that a recovery, or a restore with credentials, has suspended.
 	ConfirmRecovery(ctx context.Context, in *ConfirmRecoveryRequest, opts ...grpc.CallOption) (*ConfirmRecoveryResponse, error)
 	// CreateJoinToken makes a token with which nodes join the cluster until it expires.
 	CreateJoinToken(ctx context.Context, in *CreateJoinTokenRequest, opts ...grpc.CallOption) (*CreateJoinTokenResponse, error)
@@ -1044,7 +1044,7 @@ type AdminServer interface {
 	VerifyRange(context.Context, *VerifyRangeRequest) (*Verification, error)
 	// ListEvents returns one page of the events that say what has moved, when and why.
 	ListEvents(context.Context, *ListEventsRequest) (*ListEventsResponse, error)
-	// ConfirmRecovery resumes the tenants that the recovery from a lost majority has suspended.
+	// ConfirmRecovery resumes the tenants that a recovery, or a restore with credentials, has suspended.
 	ConfirmRecovery(context.Context, *ConfirmRecoveryRequest) (*ConfirmRecoveryResponse, error)
 	// CreateJoinToken makes a token with which nodes join the cluster until it expires.
 	CreateJoinToken(context.Context, *CreateJoinTokenRequest) (*CreateJoinTokenResponse, error)

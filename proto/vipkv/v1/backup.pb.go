@@ -260,6 +260,7 @@ type BeginBackupResponse struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	To              uint64                 `protobuf:"varint,1,opt,name=to,proto3" json:"to,omitempty"`
 	ClusterId       string                 `protobuf:"bytes,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	ClusterRecords  bool                   `protobuf:"varint,30,opt,name=cluster_records,json=clusterRecords,proto3" json:"cluster_records,omitempty"`  // all nodes know ReadClusterRecords
 	LastRun         uint64                 `protobuf:"varint,3,opt,name=last_run,json=lastRun,proto3" json:"last_run,omitempty"`                        // the timestamp of the job's newest stored run; 0: none is known
 	LastDestination string                 `protobuf:"bytes,4,opt,name=last_destination,json=lastDestination,proto3" json:"last_destination,omitempty"` // the destination of the job before this call
 	unknownFields   protoimpl.UnknownFields
@@ -308,6 +309,13 @@ func (x *BeginBackupResponse) GetClusterId() string {
 		return x.ClusterId
 	}
 	return ""
+}
+
+func (x *BeginBackupResponse) GetClusterRecords() bool {
+	if x != nil {
+		return x.ClusterRecords
+	}
+	return false
 }
 
 func (x *BeginBackupResponse) GetLastRun() uint64 {
@@ -1368,6 +1376,136 @@ func (x *ReadBackupResponse) GetOriginalTimes() bool {
 	return false
 }
 
+type ReadClusterRecordsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	UsageDay      uint32                 `protobuf:"varint,1,opt,name=usage_day,json=usageDay,proto3" json:"usage_day,omitempty"` // in days since 1970, UTC; 0: the authority and the credentials instead of usage
+	Tenants       []string               `protobuf:"bytes,2,rep,name=tenants,proto3" json:"tenants,omitempty"`                    // whose usage to read; at most 1,000; empty: all
+	Cursor        []byte                 `protobuf:"bytes,3,opt,name=cursor,proto3" json:"cursor,omitempty"`                      // from the previous answer for this day
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadClusterRecordsRequest) Reset() {
+	*x = ReadClusterRecordsRequest{}
+	mi := &file_vipkv_v1_backup_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadClusterRecordsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadClusterRecordsRequest) ProtoMessage() {}
+
+func (x *ReadClusterRecordsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_backup_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadClusterRecordsRequest.ProtoReflect.Descriptor instead.
+func (*ReadClusterRecordsRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *ReadClusterRecordsRequest) GetUsageDay() uint32 {
+	if x != nil {
+		return x.UsageDay
+	}
+	return 0
+}
+
+func (x *ReadClusterRecordsRequest) GetTenants() []string {
+	if x != nil {
+		return x.Tenants
+	}
+	return nil
+}
+
+func (x *ReadClusterRecordsRequest) GetCursor() []byte {
+	if x != nil {
+		return x.Cursor
+	}
+	return nil
+}
+
+type ReadClusterRecordsResponse struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Sealed  []byte                 `protobuf:"bytes,1,opt,name=sealed,proto3" json:"sealed,omitempty"`                   // for LoadClusterRecords; empty for a page without usage
+	Cursor  []byte                 `protobuf:"bytes,2,opt,name=cursor,proto3" json:"cursor,omitempty"`                   // empty: this is the day's last page
+	NextDay uint32                 `protobuf:"varint,3,opt,name=next_day,json=nextDay,proto3" json:"next_day,omitempty"` // with the last page: the next day that has usage; 0: none
+	// Without usage_day: names the root key and the restores of usage. While it stays the same, the pages of a day that
+	// has passed need not be read again.
+	Generation    uint64 `protobuf:"fixed64,4,opt,name=generation,proto3" json:"generation,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReadClusterRecordsResponse) Reset() {
+	*x = ReadClusterRecordsResponse{}
+	mi := &file_vipkv_v1_backup_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReadClusterRecordsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReadClusterRecordsResponse) ProtoMessage() {}
+
+func (x *ReadClusterRecordsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_backup_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReadClusterRecordsResponse.ProtoReflect.Descriptor instead.
+func (*ReadClusterRecordsResponse) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_backup_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *ReadClusterRecordsResponse) GetSealed() []byte {
+	if x != nil {
+		return x.Sealed
+	}
+	return nil
+}
+
+func (x *ReadClusterRecordsResponse) GetCursor() []byte {
+	if x != nil {
+		return x.Cursor
+	}
+	return nil
+}
+
+func (x *ReadClusterRecordsResponse) GetNextDay() uint32 {
+	if x != nil {
+		return x.NextDay
+	}
+	return 0
+}
+
+func (x *ReadClusterRecordsResponse) GetGeneration() uint64 {
+	if x != nil {
+		return x.Generation
+	}
+	return 0
+}
+
 var File_vipkv_v1_backup_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_backup_proto_rawDesc = "" +
@@ -1387,11 +1525,12 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\x02at\x18\a \x01(\x04R\x02at\x12\x1d\n" +
 	"\n" +
 	"former_job\x18\b \x01(\tR\tformerJob\x12\x18\n" +
-	"\apartial\x18\t \x01(\bR\apartial\"\x8a\x01\n" +
+	"\apartial\x18\t \x01(\bR\apartial\"\xb3\x01\n" +
 	"\x13BeginBackupResponse\x12\x0e\n" +
 	"\x02to\x18\x01 \x01(\x04R\x02to\x12\x1d\n" +
 	"\n" +
-	"cluster_id\x18\x02 \x01(\tR\tclusterId\x12\x19\n" +
+	"cluster_id\x18\x02 \x01(\tR\tclusterId\x12'\n" +
+	"\x0fcluster_records\x18\x1e \x01(\bR\x0eclusterRecords\x12\x19\n" +
 	"\blast_run\x18\x03 \x01(\x04R\alastRun\x12)\n" +
 	"\x10last_destination\x18\x04 \x01(\tR\x0flastDestination\"<\n" +
 	"\x12RenewBackupRequest\x12\x10\n" +
@@ -1477,14 +1616,25 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\x04rows\x18\x04 \x01(\x04R\x04rows\x12\x1b\n" +
 	"\trow_bytes\x18\x05 \x01(\x04R\browBytes\x12$\n" +
 	"\rconversations\x18\x06 \x01(\bR\rconversations\x12%\n" +
-	"\x0eoriginal_times\x18\a \x01(\bR\roriginalTimes*\xba\x01\n" +
+	"\x0eoriginal_times\x18\a \x01(\bR\roriginalTimes\"j\n" +
+	"\x19ReadClusterRecordsRequest\x12\x1b\n" +
+	"\tusage_day\x18\x01 \x01(\rR\busageDay\x12\x18\n" +
+	"\atenants\x18\x02 \x03(\tR\atenants\x12\x16\n" +
+	"\x06cursor\x18\x03 \x01(\fR\x06cursor\"\x87\x01\n" +
+	"\x1aReadClusterRecordsResponse\x12\x16\n" +
+	"\x06sealed\x18\x01 \x01(\fR\x06sealed\x12\x16\n" +
+	"\x06cursor\x18\x02 \x01(\fR\x06cursor\x12\x19\n" +
+	"\bnext_day\x18\x03 \x01(\rR\anextDay\x12\x1e\n" +
+	"\n" +
+	"generation\x18\x04 \x01(\x06R\n" +
+	"generation*\xba\x01\n" +
 	"\rBackupSection\x12\x1e\n" +
 	"\x1aBACKUP_SECTION_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13BACKUP_SECTION_KEYS\x10\x01\x12\x18\n" +
 	"\x14BACKUP_SECTION_HEADS\x10\x02\x12\x1a\n" +
 	"\x16BACKUP_SECTION_RECORDS\x10\x03\x12\x1e\n" +
 	"\x1aBACKUP_SECTION_DESCRIPTION\x10\x04\x12\x1a\n" +
-	"\x16BACKUP_SECTION_MEMBERS\x10\x052\xc3\x04\n" +
+	"\x16BACKUP_SECTION_MEMBERS\x10\x052\xa9\x05\n" +
 	"\x06Backup\x12J\n" +
 	"\vBeginBackup\x12\x1c.vipkv.v1.BeginBackupRequest\x1a\x1d.vipkv.v1.BeginBackupResponse\x12J\n" +
 	"\vRenewBackup\x12\x1c.vipkv.v1.RenewBackupRequest\x1a\x1d.vipkv.v1.RenewBackupResponse\x12M\n" +
@@ -1493,7 +1643,8 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\vListBackups\x12\x1c.vipkv.v1.ListBackupsRequest\x1a\x1d.vipkv.v1.ListBackupsResponse\"\x03\x90\x02\x01\x12a\n" +
 	"\x11ListBackupTenants\x12\".vipkv.v1.ListBackupTenantsRequest\x1a#.vipkv.v1.ListBackupTenantsResponse\"\x03\x90\x02\x01\x12L\n" +
 	"\n" +
-	"ReadBackup\x12\x1b.vipkv.v1.ReadBackupRequest\x1a\x1c.vipkv.v1.ReadBackupResponse\"\x03\x90\x02\x01B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"ReadBackup\x12\x1b.vipkv.v1.ReadBackupRequest\x1a\x1c.vipkv.v1.ReadBackupResponse\"\x03\x90\x02\x01\x12d\n" +
+	"\x12ReadClusterRecords\x12#.vipkv.v1.ReadClusterRecordsRequest\x1a$.vipkv.v1.ReadClusterRecordsResponse\"\x03\x90\x02\x01B/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_backup_proto_rawDescOnce sync.Once
@@ -1508,29 +1659,31 @@ func file_vipkv_v1_backup_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_v1_backup_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_vipkv_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_vipkv_v1_backup_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_vipkv_v1_backup_proto_goTypes = []any{
-	(BackupSection)(0),                // 0: vipkv.v1.BackupSection
-	(*BackupFrame)(nil),               // 1: vipkv.v1.BackupFrame
-	(*BeginBackupRequest)(nil),        // 2: vipkv.v1.BeginBackupRequest
-	(*BeginBackupResponse)(nil),       // 3: vipkv.v1.BeginBackupResponse
-	(*RenewBackupRequest)(nil),        // 4: vipkv.v1.RenewBackupRequest
-	(*RenewBackupResponse)(nil),       // 5: vipkv.v1.RenewBackupResponse
-	(*FinishBackupRequest)(nil),       // 6: vipkv.v1.FinishBackupRequest
-	(*BackupFailure)(nil),             // 7: vipkv.v1.BackupFailure
-	(*FinishBackupResponse)(nil),      // 8: vipkv.v1.FinishBackupResponse
-	(*ReleaseBackupRequest)(nil),      // 9: vipkv.v1.ReleaseBackupRequest
-	(*ReleaseBackupResponse)(nil),     // 10: vipkv.v1.ReleaseBackupResponse
-	(*ListBackupsRequest)(nil),        // 11: vipkv.v1.ListBackupsRequest
-	(*ListBackupsResponse)(nil),       // 12: vipkv.v1.ListBackupsResponse
-	(*BackupJob)(nil),                 // 13: vipkv.v1.BackupJob
-	(*ListBackupTenantsRequest)(nil),  // 14: vipkv.v1.ListBackupTenantsRequest
-	(*ListBackupTenantsResponse)(nil), // 15: vipkv.v1.ListBackupTenantsResponse
-	(*BackupTenant)(nil),              // 16: vipkv.v1.BackupTenant
-	(*ReadBackupRequest)(nil),         // 17: vipkv.v1.ReadBackupRequest
-	(*ReadBackupResponse)(nil),        // 18: vipkv.v1.ReadBackupResponse
-	(TenantPhase)(0),                  // 19: vipkv.v1.TenantPhase
-	(*Succession)(nil),                // 20: vipkv.v1.Succession
+	(BackupSection)(0),                 // 0: vipkv.v1.BackupSection
+	(*BackupFrame)(nil),                // 1: vipkv.v1.BackupFrame
+	(*BeginBackupRequest)(nil),         // 2: vipkv.v1.BeginBackupRequest
+	(*BeginBackupResponse)(nil),        // 3: vipkv.v1.BeginBackupResponse
+	(*RenewBackupRequest)(nil),         // 4: vipkv.v1.RenewBackupRequest
+	(*RenewBackupResponse)(nil),        // 5: vipkv.v1.RenewBackupResponse
+	(*FinishBackupRequest)(nil),        // 6: vipkv.v1.FinishBackupRequest
+	(*BackupFailure)(nil),              // 7: vipkv.v1.BackupFailure
+	(*FinishBackupResponse)(nil),       // 8: vipkv.v1.FinishBackupResponse
+	(*ReleaseBackupRequest)(nil),       // 9: vipkv.v1.ReleaseBackupRequest
+	(*ReleaseBackupResponse)(nil),      // 10: vipkv.v1.ReleaseBackupResponse
+	(*ListBackupsRequest)(nil),         // 11: vipkv.v1.ListBackupsRequest
+	(*ListBackupsResponse)(nil),        // 12: vipkv.v1.ListBackupsResponse
+	(*BackupJob)(nil),                  // 13: vipkv.v1.BackupJob
+	(*ListBackupTenantsRequest)(nil),   // 14: vipkv.v1.ListBackupTenantsRequest
+	(*ListBackupTenantsResponse)(nil),  // 15: vipkv.v1.ListBackupTenantsResponse
+	(*BackupTenant)(nil),               // 16: vipkv.v1.BackupTenant
+	(*ReadBackupRequest)(nil),          // 17: vipkv.v1.ReadBackupRequest
+	(*ReadBackupResponse)(nil),         // 18: vipkv.v1.ReadBackupResponse
+	(*ReadClusterRecordsRequest)(nil),  // 19: vipkv.v1.ReadClusterRecordsRequest
+	(*ReadClusterRecordsResponse)(nil), // 20: vipkv.v1.ReadClusterRecordsResponse
+	(TenantPhase)(0),                   // 21: vipkv.v1.TenantPhase
+	(*Succession)(nil),                 // 22: vipkv.v1.Succession
 }
 var file_vipkv_v1_backup_proto_depIdxs = []int32{
 	0,  // 0: vipkv.v1.BackupFrame.section:type_name -> vipkv.v1.BackupSection
@@ -1539,8 +1692,8 @@ var file_vipkv_v1_backup_proto_depIdxs = []int32{
 	7,  // 3: vipkv.v1.BackupJob.failed:type_name -> vipkv.v1.BackupFailure
 	16, // 4: vipkv.v1.ListBackupTenantsResponse.tenants:type_name -> vipkv.v1.BackupTenant
 	7,  // 5: vipkv.v1.ListBackupTenantsResponse.failed:type_name -> vipkv.v1.BackupFailure
-	19, // 6: vipkv.v1.BackupTenant.phase:type_name -> vipkv.v1.TenantPhase
-	20, // 7: vipkv.v1.BackupTenant.successions:type_name -> vipkv.v1.Succession
+	21, // 6: vipkv.v1.BackupTenant.phase:type_name -> vipkv.v1.TenantPhase
+	22, // 7: vipkv.v1.BackupTenant.successions:type_name -> vipkv.v1.Succession
 	0,  // 8: vipkv.v1.ReadBackupRequest.section:type_name -> vipkv.v1.BackupSection
 	1,  // 9: vipkv.v1.ReadBackupResponse.frames:type_name -> vipkv.v1.BackupFrame
 	2,  // 10: vipkv.v1.Backup.BeginBackup:input_type -> vipkv.v1.BeginBackupRequest
@@ -1550,15 +1703,17 @@ var file_vipkv_v1_backup_proto_depIdxs = []int32{
 	11, // 14: vipkv.v1.Backup.ListBackups:input_type -> vipkv.v1.ListBackupsRequest
 	14, // 15: vipkv.v1.Backup.ListBackupTenants:input_type -> vipkv.v1.ListBackupTenantsRequest
 	17, // 16: vipkv.v1.Backup.ReadBackup:input_type -> vipkv.v1.ReadBackupRequest
-	3,  // 17: vipkv.v1.Backup.BeginBackup:output_type -> vipkv.v1.BeginBackupResponse
-	5,  // 18: vipkv.v1.Backup.RenewBackup:output_type -> vipkv.v1.RenewBackupResponse
-	8,  // 19: vipkv.v1.Backup.FinishBackup:output_type -> vipkv.v1.FinishBackupResponse
-	10, // 20: vipkv.v1.Backup.ReleaseBackup:output_type -> vipkv.v1.ReleaseBackupResponse
-	12, // 21: vipkv.v1.Backup.ListBackups:output_type -> vipkv.v1.ListBackupsResponse
-	15, // 22: vipkv.v1.Backup.ListBackupTenants:output_type -> vipkv.v1.ListBackupTenantsResponse
-	18, // 23: vipkv.v1.Backup.ReadBackup:output_type -> vipkv.v1.ReadBackupResponse
-	17, // [17:24] is the sub-list for method output_type
-	10, // [10:17] is the sub-list for method input_type
+	19, // 17: vipkv.v1.Backup.ReadClusterRecords:input_type -> vipkv.v1.ReadClusterRecordsRequest
+	3,  // 18: vipkv.v1.Backup.BeginBackup:output_type -> vipkv.v1.BeginBackupResponse
+	5,  // 19: vipkv.v1.Backup.RenewBackup:output_type -> vipkv.v1.RenewBackupResponse
+	8,  // 20: vipkv.v1.Backup.FinishBackup:output_type -> vipkv.v1.FinishBackupResponse
+	10, // 21: vipkv.v1.Backup.ReleaseBackup:output_type -> vipkv.v1.ReleaseBackupResponse
+	12, // 22: vipkv.v1.Backup.ListBackups:output_type -> vipkv.v1.ListBackupsResponse
+	15, // 23: vipkv.v1.Backup.ListBackupTenants:output_type -> vipkv.v1.ListBackupTenantsResponse
+	18, // 24: vipkv.v1.Backup.ReadBackup:output_type -> vipkv.v1.ReadBackupResponse
+	20, // 25: vipkv.v1.Backup.ReadClusterRecords:output_type -> vipkv.v1.ReadClusterRecordsResponse
+	18, // [18:26] is the sub-list for method output_type
+	10, // [10:18] is the sub-list for method input_type
 	10, // [10:10] is the sub-list for extension type_name
 	10, // [10:10] is the sub-list for extension extendee
 	0,  // [0:10] is the sub-list for field type_name
@@ -1577,7 +1732,7 @@ func file_vipkv_v1_backup_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_backup_proto_rawDesc), len(file_vipkv_v1_backup_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   18,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

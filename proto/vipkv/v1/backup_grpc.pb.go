@@ -19,13 +19,14 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Backup_BeginBackup_FullMethodName       = "/vipkv.v1.Backup/BeginBackup"
-	Backup_RenewBackup_FullMethodName       = "/vipkv.v1.Backup/RenewBackup"
-	Backup_FinishBackup_FullMethodName      = "/vipkv.v1.Backup/FinishBackup"
-	Backup_ReleaseBackup_FullMethodName     = "/vipkv.v1.Backup/ReleaseBackup"
-	Backup_ListBackups_FullMethodName       = "/vipkv.v1.Backup/ListBackups"
-	Backup_ListBackupTenants_FullMethodName = "/vipkv.v1.Backup/ListBackupTenants"
-	Backup_ReadBackup_FullMethodName        = "/vipkv.v1.Backup/ReadBackup"
+	Backup_BeginBackup_FullMethodName        = "/vipkv.v1.Backup/BeginBackup"
+	Backup_RenewBackup_FullMethodName        = "/vipkv.v1.Backup/RenewBackup"
+	Backup_FinishBackup_FullMethodName       = "/vipkv.v1.Backup/FinishBackup"
+	Backup_ReleaseBackup_FullMethodName      = "/vipkv.v1.Backup/ReleaseBackup"
+	Backup_ListBackups_FullMethodName        = "/vipkv.v1.Backup/ListBackups"
+	Backup_ListBackupTenants_FullMethodName  = "/vipkv.v1.Backup/ListBackupTenants"
+	Backup_ReadBackup_FullMethodName         = "/vipkv.v1.Backup/ReadBackup"
+	Backup_ReadClusterRecords_FullMethodName = "/vipkv.v1.Backup/ReadClusterRecords"
 )
 
 // BackupClient is the client API for Backup service.
@@ -49,6 +50,9 @@ type BackupClient interface {
 	ListBackupTenants(ctx context.Context, in *ListBackupTenantsRequest, opts ...grpc.CallOption) (*ListBackupTenantsResponse, error)
 	// ReadBackup returns the next frames of one tenant.
 	ReadBackup(ctx context.Context, in *ReadBackupRequest, opts ...grpc.CallOption) (*ReadBackupResponse, error)
+	// ReadClusterRecords returns the clients' certificate authority and the operators' credentials, or a page of usage.
+	// They are encrypted under the root key, and no call reveals them.
+	ReadClusterRecords(ctx context.Context, in *ReadClusterRecordsRequest, opts ...grpc.CallOption) (*ReadClusterRecordsResponse, error)
 }
 
 type backupClient struct {
@@ -129,6 +133,16 @@ func (c *backupClient) ReadBackup(ctx context.Context, in *ReadBackupRequest, op
 	return out, nil
 }
 
+func (c *backupClient) ReadClusterRecords(ctx context.Context, in *ReadClusterRecordsRequest, opts ...grpc.CallOption) (*ReadClusterRecordsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReadClusterRecordsResponse)
+	err := c.cc.Invoke(ctx, Backup_ReadClusterRecords_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // BackupServer is the server API for Backup service.
 // All implementations must embed UnimplementedBackupServer
 // for forward compatibility.
@@ -150,6 +164,9 @@ type BackupServer interface {
 	ListBackupTenants(context.Context, *ListBackupTenantsRequest) (*ListBackupTenantsResponse, error)
 	// ReadBackup returns the next frames of one tenant.
 	ReadBackup(context.Context, *ReadBackupRequest) (*ReadBackupResponse, error)
+	// ReadClusterRecords returns the clients' certificate authority and the operators' credentials, or a page of usage.
+	// They are encrypted under the root key, and no call reveals them.
+	ReadClusterRecords(context.Context, *ReadClusterRecordsRequest) (*ReadClusterRecordsResponse, error)
 	mustEmbedUnimplementedBackupServer()
 }
 
@@ -180,6 +197,9 @@ func (UnimplementedBackupServer) ListBackupTenants(context.Context, *ListBackupT
 }
 func (UnimplementedBackupServer) ReadBackup(context.Context, *ReadBackupRequest) (*ReadBackupResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method ReadBackup not implemented")
+}
+func (UnimplementedBackupServer) ReadClusterRecords(context.Context, *ReadClusterRecordsRequest) (*ReadClusterRecordsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method ReadClusterRecords not implemented")
 }
 func (UnimplementedBackupServer) mustEmbedUnimplementedBackupServer() {}
 func (UnimplementedBackupServer) testEmbeddedByValue()                {}
@@ -328,6 +348,24 @@ func _Backup_ReadBackup_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Backup_ReadClusterRecords_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ReadClusterRecordsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(BackupServer).ReadClusterRecords(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Backup_ReadClusterRecords_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(BackupServer).ReadClusterRecords(ctx, req.(*ReadClusterRecordsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Backup_ServiceDesc is the grpc.ServiceDesc for Backup service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -362,6 +400,10 @@ var Backup_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "ReadBackup",
 			Handler:    _Backup_ReadBackup_Handler,
+		},
+		{
+			MethodName: "ReadClusterRecords",
+			Handler:    _Backup_ReadClusterRecords_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

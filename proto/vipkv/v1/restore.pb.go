@@ -369,9 +369,12 @@ func (x *LoadResponse) GetWritten() uint32 {
 }
 
 type FinishRestoreRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Id            uint32                 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"` // the tenant's
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Id    uint32                 `protobuf:"varint,2,opt,name=id,proto3" json:"id,omitempty"` // the tenant's
+	// The credentials and token keys from the tenant's description in a backup, after LoadClusterRecords. With them, the
+	// tenant is suspended until ConfirmRecovery, or until ResumeTenant if an operator had suspended it.
+	Access        []byte `protobuf:"bytes,30,opt,name=access,proto3" json:"access,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -418,6 +421,13 @@ func (x *FinishRestoreRequest) GetId() uint32 {
 		return x.Id
 	}
 	return 0
+}
+
+func (x *FinishRestoreRequest) GetAccess() []byte {
+	if x != nil {
+		return x.Access
+	}
+	return nil
 }
 
 type ReplaceTenantRequest struct {
@@ -805,6 +815,142 @@ func (x *OpenFrameResponse) GetDescription() []byte {
 	return nil
 }
 
+type LoadClusterRecordsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Sealed        []byte                 `protobuf:"bytes,1,opt,name=sealed,proto3" json:"sealed,omitempty"`
+	ClusterId     string                 `protobuf:"bytes,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`  // records of another cluster are refused
+	NotBefore     uint64                 `protobuf:"varint,3,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"` // and so are those that were read before this timestamp
+	CheckOnly     bool                   `protobuf:"varint,4,opt,name=check_only,json=checkOnly,proto3" json:"check_only,omitempty"` // only open the records
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LoadClusterRecordsRequest) Reset() {
+	*x = LoadClusterRecordsRequest{}
+	mi := &file_vipkv_v1_restore_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LoadClusterRecordsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LoadClusterRecordsRequest) ProtoMessage() {}
+
+func (x *LoadClusterRecordsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_restore_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LoadClusterRecordsRequest.ProtoReflect.Descriptor instead.
+func (*LoadClusterRecordsRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *LoadClusterRecordsRequest) GetSealed() []byte {
+	if x != nil {
+		return x.Sealed
+	}
+	return nil
+}
+
+func (x *LoadClusterRecordsRequest) GetClusterId() string {
+	if x != nil {
+		return x.ClusterId
+	}
+	return ""
+}
+
+func (x *LoadClusterRecordsRequest) GetNotBefore() uint64 {
+	if x != nil {
+		return x.NotBefore
+	}
+	return 0
+}
+
+func (x *LoadClusterRecordsRequest) GetCheckOnly() bool {
+	if x != nil {
+		return x.CheckOnly
+	}
+	return false
+}
+
+type LoadClusterRecordsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Operators     uint32                 `protobuf:"varint,1,opt,name=operators,proto3" json:"operators,omitempty"`                           // the number of operators' credentials in the records
+	UsageRecords  uint32                 `protobuf:"varint,2,opt,name=usage_records,json=usageRecords,proto3" json:"usage_records,omitempty"` // the number of usage records in them
+	ReadyInMs     int64                  `protobuf:"varint,3,opt,name=ready_in_ms,json=readyInMs,proto3" json:"ready_in_ms,omitempty"`        // the time that the nodes need to get certificates from the adopted authority
+	Warnings      []string               `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`                              // what could not be kept
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LoadClusterRecordsResponse) Reset() {
+	*x = LoadClusterRecordsResponse{}
+	mi := &file_vipkv_v1_restore_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LoadClusterRecordsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LoadClusterRecordsResponse) ProtoMessage() {}
+
+func (x *LoadClusterRecordsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_restore_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LoadClusterRecordsResponse.ProtoReflect.Descriptor instead.
+func (*LoadClusterRecordsResponse) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_restore_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *LoadClusterRecordsResponse) GetOperators() uint32 {
+	if x != nil {
+		return x.Operators
+	}
+	return 0
+}
+
+func (x *LoadClusterRecordsResponse) GetUsageRecords() uint32 {
+	if x != nil {
+		return x.UsageRecords
+	}
+	return 0
+}
+
+func (x *LoadClusterRecordsResponse) GetReadyInMs() int64 {
+	if x != nil {
+		return x.ReadyInMs
+	}
+	return 0
+}
+
+func (x *LoadClusterRecordsResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
 var File_vipkv_v1_restore_proto protoreflect.FileDescriptor
 
 const file_vipkv_v1_restore_proto_rawDesc = "" +
@@ -829,10 +975,11 @@ const file_vipkv_v1_restore_proto_rawDesc = "" +
 	"\x04head\x18\x03 \x01(\v2\x16.vipkv.v1.HeadResponseR\x04head\x12*\n" +
 	"\amembers\x18\x04 \x03(\v2\x10.vipkv.v1.MemberR\amembers\"(\n" +
 	"\fLoadResponse\x12\x18\n" +
-	"\awritten\x18\x01 \x01(\rR\awritten\":\n" +
+	"\awritten\x18\x01 \x01(\rR\awritten\"R\n" +
 	"\x14FinishRestoreRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\rR\x02id\"\xf5\x01\n" +
+	"\x02id\x18\x02 \x01(\rR\x02id\x12\x16\n" +
+	"\x06access\x18\x1e \x01(\fR\x06access\"\xf5\x01\n" +
 	"\x14ReplaceTenantRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\rR\x02id\x12\x0e\n" +
@@ -864,18 +1011,32 @@ const file_vipkv_v1_restore_proto_rawDesc = "" +
 	"\x05frame\x18\x04 \x01(\v2\x15.vipkv.v1.BackupFrameR\x05frame\"[\n" +
 	"\x11OpenFrameResponse\x12$\n" +
 	"\x04rows\x18\x01 \x03(\v2\x10.vipkv.v1.ChangeR\x04rows\x12 \n" +
-	"\vdescription\x18\x02 \x01(\fR\vdescription*q\n" +
+	"\vdescription\x18\x02 \x01(\fR\vdescription\"\x90\x01\n" +
+	"\x19LoadClusterRecordsRequest\x12\x16\n" +
+	"\x06sealed\x18\x01 \x01(\fR\x06sealed\x12\x1d\n" +
+	"\n" +
+	"cluster_id\x18\x02 \x01(\tR\tclusterId\x12\x1d\n" +
+	"\n" +
+	"not_before\x18\x03 \x01(\x04R\tnotBefore\x12\x1d\n" +
+	"\n" +
+	"check_only\x18\x04 \x01(\bR\tcheckOnly\"\x9b\x01\n" +
+	"\x1aLoadClusterRecordsResponse\x12\x1c\n" +
+	"\toperators\x18\x01 \x01(\rR\toperators\x12#\n" +
+	"\rusage_records\x18\x02 \x01(\rR\fusageRecords\x12\x1e\n" +
+	"\vready_in_ms\x18\x03 \x01(\x03R\treadyInMs\x12\x1a\n" +
+	"\bwarnings\x18\x04 \x03(\tR\bwarnings*q\n" +
 	"\x10ReplaceRetention\x12!\n" +
 	"\x1dREPLACE_RETENTION_UNSPECIFIED\x10\x00\x12\x1d\n" +
 	"\x19REPLACE_RETENTION_CURRENT\x10\x01\x12\x1b\n" +
-	"\x17REPLACE_RETENTION_OTHER\x10\x022\xae\x03\n" +
+	"\x17REPLACE_RETENTION_OTHER\x10\x022\x8f\x04\n" +
 	"\aRestore\x12?\n" +
 	"\fBeginRestore\x12\x1d.vipkv.v1.BeginRestoreRequest\x1a\x10.vipkv.v1.Tenant\x125\n" +
 	"\x04Load\x12\x15.vipkv.v1.LoadRequest\x1a\x16.vipkv.v1.LoadResponse\x12A\n" +
 	"\rFinishRestore\x12\x1e.vipkv.v1.FinishRestoreRequest\x1a\x10.vipkv.v1.Tenant\x12P\n" +
 	"\rReplaceTenant\x12\x1e.vipkv.v1.ReplaceTenantRequest\x1a\x1f.vipkv.v1.ReplaceTenantResponse\x12P\n" +
 	"\x0fEraseTenantUser\x12 .vipkv.v1.EraseTenantUserRequest\x1a\x1b.vipkv.v1.EraseUserResponse\x12D\n" +
-	"\tOpenFrame\x12\x1a.vipkv.v1.OpenFrameRequest\x1a\x1b.vipkv.v1.OpenFrameResponseB/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
+	"\tOpenFrame\x12\x1a.vipkv.v1.OpenFrameRequest\x1a\x1b.vipkv.v1.OpenFrameResponse\x12_\n" +
+	"\x12LoadClusterRecords\x12#.vipkv.v1.LoadClusterRecordsRequest\x1a$.vipkv.v1.LoadClusterRecordsResponseB/Z-github.com/vipkv/vipkv/proto/vipkv/v1;vipkvpbb\x06proto3"
 
 var (
 	file_vipkv_v1_restore_proto_rawDescOnce sync.Once
@@ -890,58 +1051,62 @@ func file_vipkv_v1_restore_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_v1_restore_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_vipkv_v1_restore_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_vipkv_v1_restore_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
 var file_vipkv_v1_restore_proto_goTypes = []any{
-	(ReplaceRetention)(0),          // 0: vipkv.v1.ReplaceRetention
-	(*BeginRestoreRequest)(nil),    // 1: vipkv.v1.BeginRestoreRequest
-	(*EraseTenantUserRequest)(nil), // 2: vipkv.v1.EraseTenantUserRequest
-	(*LoadRequest)(nil),            // 3: vipkv.v1.LoadRequest
-	(*LoadedStream)(nil),           // 4: vipkv.v1.LoadedStream
-	(*LoadResponse)(nil),           // 5: vipkv.v1.LoadResponse
-	(*FinishRestoreRequest)(nil),   // 6: vipkv.v1.FinishRestoreRequest
-	(*ReplaceTenantRequest)(nil),   // 7: vipkv.v1.ReplaceTenantRequest
-	(*RedactionSearch)(nil),        // 8: vipkv.v1.RedactionSearch
-	(*ReplaceTenantResponse)(nil),  // 9: vipkv.v1.ReplaceTenantResponse
-	(*OpenFrameRequest)(nil),       // 10: vipkv.v1.OpenFrameRequest
-	(*OpenFrameResponse)(nil),      // 11: vipkv.v1.OpenFrameResponse
-	(*TenantOrigin)(nil),           // 12: vipkv.v1.TenantOrigin
-	(*Item)(nil),                   // 13: vipkv.v1.Item
-	(*Record)(nil),                 // 14: vipkv.v1.Record
-	(*HeadResponse)(nil),           // 15: vipkv.v1.HeadResponse
-	(*Member)(nil),                 // 16: vipkv.v1.Member
-	(*Tenant)(nil),                 // 17: vipkv.v1.Tenant
-	(*BackupFrame)(nil),            // 18: vipkv.v1.BackupFrame
-	(*Change)(nil),                 // 19: vipkv.v1.Change
-	(*EraseUserResponse)(nil),      // 20: vipkv.v1.EraseUserResponse
+	(ReplaceRetention)(0),              // 0: vipkv.v1.ReplaceRetention
+	(*BeginRestoreRequest)(nil),        // 1: vipkv.v1.BeginRestoreRequest
+	(*EraseTenantUserRequest)(nil),     // 2: vipkv.v1.EraseTenantUserRequest
+	(*LoadRequest)(nil),                // 3: vipkv.v1.LoadRequest
+	(*LoadedStream)(nil),               // 4: vipkv.v1.LoadedStream
+	(*LoadResponse)(nil),               // 5: vipkv.v1.LoadResponse
+	(*FinishRestoreRequest)(nil),       // 6: vipkv.v1.FinishRestoreRequest
+	(*ReplaceTenantRequest)(nil),       // 7: vipkv.v1.ReplaceTenantRequest
+	(*RedactionSearch)(nil),            // 8: vipkv.v1.RedactionSearch
+	(*ReplaceTenantResponse)(nil),      // 9: vipkv.v1.ReplaceTenantResponse
+	(*OpenFrameRequest)(nil),           // 10: vipkv.v1.OpenFrameRequest
+	(*OpenFrameResponse)(nil),          // 11: vipkv.v1.OpenFrameResponse
+	(*LoadClusterRecordsRequest)(nil),  // 12: vipkv.v1.LoadClusterRecordsRequest
+	(*LoadClusterRecordsResponse)(nil), // 13: vipkv.v1.LoadClusterRecordsResponse
+	(*TenantOrigin)(nil),               // 14: vipkv.v1.TenantOrigin
+	(*Item)(nil),                       // 15: vipkv.v1.Item
+	(*Record)(nil),                     // 16: vipkv.v1.Record
+	(*HeadResponse)(nil),               // 17: vipkv.v1.HeadResponse
+	(*Member)(nil),                     // 18: vipkv.v1.Member
+	(*Tenant)(nil),                     // 19: vipkv.v1.Tenant
+	(*BackupFrame)(nil),                // 20: vipkv.v1.BackupFrame
+	(*Change)(nil),                     // 21: vipkv.v1.Change
+	(*EraseUserResponse)(nil),          // 22: vipkv.v1.EraseUserResponse
 }
 var file_vipkv_v1_restore_proto_depIdxs = []int32{
-	12, // 0: vipkv.v1.BeginRestoreRequest.origin:type_name -> vipkv.v1.TenantOrigin
-	13, // 1: vipkv.v1.LoadRequest.items:type_name -> vipkv.v1.Item
+	14, // 0: vipkv.v1.BeginRestoreRequest.origin:type_name -> vipkv.v1.TenantOrigin
+	15, // 1: vipkv.v1.LoadRequest.items:type_name -> vipkv.v1.Item
 	4,  // 2: vipkv.v1.LoadRequest.streams:type_name -> vipkv.v1.LoadedStream
-	14, // 3: vipkv.v1.LoadedStream.records:type_name -> vipkv.v1.Record
-	15, // 4: vipkv.v1.LoadedStream.head:type_name -> vipkv.v1.HeadResponse
-	16, // 5: vipkv.v1.LoadedStream.members:type_name -> vipkv.v1.Member
+	16, // 3: vipkv.v1.LoadedStream.records:type_name -> vipkv.v1.Record
+	17, // 4: vipkv.v1.LoadedStream.head:type_name -> vipkv.v1.HeadResponse
+	18, // 5: vipkv.v1.LoadedStream.members:type_name -> vipkv.v1.Member
 	0,  // 6: vipkv.v1.ReplaceTenantRequest.retention:type_name -> vipkv.v1.ReplaceRetention
 	8,  // 7: vipkv.v1.ReplaceTenantRequest.search:type_name -> vipkv.v1.RedactionSearch
-	17, // 8: vipkv.v1.ReplaceTenantResponse.current:type_name -> vipkv.v1.Tenant
-	17, // 9: vipkv.v1.ReplaceTenantResponse.replaced:type_name -> vipkv.v1.Tenant
+	19, // 8: vipkv.v1.ReplaceTenantResponse.current:type_name -> vipkv.v1.Tenant
+	19, // 9: vipkv.v1.ReplaceTenantResponse.replaced:type_name -> vipkv.v1.Tenant
 	8,  // 10: vipkv.v1.ReplaceTenantResponse.search:type_name -> vipkv.v1.RedactionSearch
-	18, // 11: vipkv.v1.OpenFrameRequest.frame:type_name -> vipkv.v1.BackupFrame
-	19, // 12: vipkv.v1.OpenFrameResponse.rows:type_name -> vipkv.v1.Change
+	20, // 11: vipkv.v1.OpenFrameRequest.frame:type_name -> vipkv.v1.BackupFrame
+	21, // 12: vipkv.v1.OpenFrameResponse.rows:type_name -> vipkv.v1.Change
 	1,  // 13: vipkv.v1.Restore.BeginRestore:input_type -> vipkv.v1.BeginRestoreRequest
 	3,  // 14: vipkv.v1.Restore.Load:input_type -> vipkv.v1.LoadRequest
 	6,  // 15: vipkv.v1.Restore.FinishRestore:input_type -> vipkv.v1.FinishRestoreRequest
 	7,  // 16: vipkv.v1.Restore.ReplaceTenant:input_type -> vipkv.v1.ReplaceTenantRequest
 	2,  // 17: vipkv.v1.Restore.EraseTenantUser:input_type -> vipkv.v1.EraseTenantUserRequest
 	10, // 18: vipkv.v1.Restore.OpenFrame:input_type -> vipkv.v1.OpenFrameRequest
-	17, // 19: vipkv.v1.Restore.BeginRestore:output_type -> vipkv.v1.Tenant
-	5,  // 20: vipkv.v1.Restore.Load:output_type -> vipkv.v1.LoadResponse
-	17, // 21: vipkv.v1.Restore.FinishRestore:output_type -> vipkv.v1.Tenant
-	9,  // 22: vipkv.v1.Restore.ReplaceTenant:output_type -> vipkv.v1.ReplaceTenantResponse
-	20, // 23: vipkv.v1.Restore.EraseTenantUser:output_type -> vipkv.v1.EraseUserResponse
-	11, // 24: vipkv.v1.Restore.OpenFrame:output_type -> vipkv.v1.OpenFrameResponse
-	19, // [19:25] is the sub-list for method output_type
-	13, // [13:19] is the sub-list for method input_type
+	12, // 19: vipkv.v1.Restore.LoadClusterRecords:input_type -> vipkv.v1.LoadClusterRecordsRequest
+	19, // 20: vipkv.v1.Restore.BeginRestore:output_type -> vipkv.v1.Tenant
+	5,  // 21: vipkv.v1.Restore.Load:output_type -> vipkv.v1.LoadResponse
+	19, // 22: vipkv.v1.Restore.FinishRestore:output_type -> vipkv.v1.Tenant
+	9,  // 23: vipkv.v1.Restore.ReplaceTenant:output_type -> vipkv.v1.ReplaceTenantResponse
+	22, // 24: vipkv.v1.Restore.EraseTenantUser:output_type -> vipkv.v1.EraseUserResponse
+	11, // 25: vipkv.v1.Restore.OpenFrame:output_type -> vipkv.v1.OpenFrameResponse
+	13, // 26: vipkv.v1.Restore.LoadClusterRecords:output_type -> vipkv.v1.LoadClusterRecordsResponse
+	20, // [20:27] is the sub-list for method output_type
+	13, // [13:20] is the sub-list for method input_type
 	13, // [13:13] is the sub-list for extension type_name
 	13, // [13:13] is the sub-list for extension extendee
 	0,  // [0:13] is the sub-list for field type_name
@@ -965,7 +1130,7 @@ func file_vipkv_v1_restore_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_restore_proto_rawDesc), len(file_vipkv_v1_restore_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   11,
+			NumMessages:   13,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -19,12 +19,13 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Restore_BeginRestore_FullMethodName    = "/vipkv.v1.Restore/BeginRestore"
-	Restore_Load_FullMethodName            = "/vipkv.v1.Restore/Load"
-	Restore_FinishRestore_FullMethodName   = "/vipkv.v1.Restore/FinishRestore"
-	Restore_ReplaceTenant_FullMethodName   = "/vipkv.v1.Restore/ReplaceTenant"
-	Restore_EraseTenantUser_FullMethodName = "/vipkv.v1.Restore/EraseTenantUser"
-	Restore_OpenFrame_FullMethodName       = "/vipkv.v1.Restore/OpenFrame"
+	Restore_BeginRestore_FullMethodName       = "/vipkv.v1.Restore/BeginRestore"
+	Restore_Load_FullMethodName               = "/vipkv.v1.Restore/Load"
+	Restore_FinishRestore_FullMethodName      = "/vipkv.v1.Restore/FinishRestore"
+	Restore_ReplaceTenant_FullMethodName      = "/vipkv.v1.Restore/ReplaceTenant"
+	Restore_EraseTenantUser_FullMethodName    = "/vipkv.v1.Restore/EraseTenantUser"
+	Restore_OpenFrame_FullMethodName          = "/vipkv.v1.Restore/OpenFrame"
+	Restore_LoadClusterRecords_FullMethodName = "/vipkv.v1.Restore/LoadClusterRecords"
 )
 
 // RestoreClient is the client API for Restore service.
@@ -52,6 +53,10 @@ type RestoreClient interface {
 	// OpenFrame decrypts a frame of a backup. It changes nothing, but counts as a write, so that viewers and backup jobs
 	// cannot call it.
 	OpenFrame(ctx context.Context, in *OpenFrameRequest, opts ...grpc.CallOption) (*OpenFrameResponse, error)
+	// LoadClusterRecords takes a result of ReadClusterRecords from a cluster with the same keyfile. This cluster adopts the
+	// other's certificate authority for clients, and its own credentials stay valid. The other's operators are refused
+	// until ConfirmRecovery. What was loaded before is not loaded again. Usage is added to this cluster's.
+	LoadClusterRecords(ctx context.Context, in *LoadClusterRecordsRequest, opts ...grpc.CallOption) (*LoadClusterRecordsResponse, error)
 }
 
 type restoreClient struct {
@@ -122,6 +127,16 @@ func (c *restoreClient) OpenFrame(ctx context.Context, in *OpenFrameRequest, opt
 	return out, nil
 }
 
+func (c *restoreClient) LoadClusterRecords(ctx context.Context, in *LoadClusterRecordsRequest, opts ...grpc.CallOption) (*LoadClusterRecordsResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(LoadClusterRecordsResponse)
+	err := c.cc.Invoke(ctx, Restore_LoadClusterRecords_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // RestoreServer is the server API for Restore service.
 // All implementations must embed UnimplementedRestoreServer
 // for forward compatibility.
@@ -147,6 +162,10 @@ type RestoreServer interface {
 	// OpenFrame decrypts a frame of a backup. It changes nothing, but counts as a write, so that viewers and backup jobs
 	// cannot call it.
 	OpenFrame(context.Context, *OpenFrameRequest) (*OpenFrameResponse, error)
+	// LoadClusterRecords takes a result of ReadClusterRecords from a cluster with the same keyfile. This cluster adopts the
+	// other's certificate authority for clients, and its own credentials stay valid. The other's operators are refused
+	// until ConfirmRecovery. What was loaded before is not loaded again. Usage is added to this cluster's.
+	LoadClusterRecords(context.Context, *LoadClusterRecordsRequest) (*LoadClusterRecordsResponse, error)
 	mustEmbedUnimplementedRestoreServer()
 }
 
@@ -174,6 +193,9 @@ func (UnimplementedRestoreServer) EraseTenantUser(context.Context, *EraseTenantU
 }
 func (UnimplementedRestoreServer) OpenFrame(context.Context, *OpenFrameRequest) (*OpenFrameResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method OpenFrame not implemented")
+}
+func (UnimplementedRestoreServer) LoadClusterRecords(context.Context, *LoadClusterRecordsRequest) (*LoadClusterRecordsResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method LoadClusterRecords not implemented")
 }
 func (UnimplementedRestoreServer) mustEmbedUnimplementedRestoreServer() {}
 func (UnimplementedRestoreServer) testEmbeddedByValue()                 {}
@@ -304,6 +326,24 @@ func _Restore_OpenFrame_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Restore_LoadClusterRecords_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(LoadClusterRecordsRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(RestoreServer).LoadClusterRecords(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Restore_LoadClusterRecords_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(RestoreServer).LoadClusterRecords(ctx, req.(*LoadClusterRecordsRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Restore_ServiceDesc is the grpc.ServiceDesc for Restore service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -334,6 +374,10 @@ var Restore_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "OpenFrame",
 			Handler:    _Restore_OpenFrame_Handler,
+		},
+		{
+			MethodName: "LoadClusterRecords",
+			Handler:    _Restore_LoadClusterRecords_Handler,
 		},
 	},
 	Streams:  []grpc.StreamDesc{},

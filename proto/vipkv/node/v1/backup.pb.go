@@ -76,6 +76,7 @@ type TenantDescription struct {
 	Policy        *v1.PlacementPolicy    `protobuf:"bytes,4,opt,name=policy,proto3" json:"policy,omitempty"`
 	HistoryMs     int64                  `protobuf:"varint,5,opt,name=history_ms,json=historyMs,proto3" json:"history_ms,omitempty"`
 	Frames        []uint32               `protobuf:"varint,6,rep,packed,name=frames,proto3" json:"frames,omitempty"` // the number of frames in each section; see frame.Counts
+	Access        *Access                `protobuf:"bytes,30,opt,name=access,proto3" json:"access,omitempty"`        // behind the gate version.Succession
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -148,6 +149,13 @@ func (x *TenantDescription) GetHistoryMs() int64 {
 func (x *TenantDescription) GetFrames() []uint32 {
 	if x != nil {
 		return x.Frames
+	}
+	return nil
+}
+
+func (x *TenantDescription) GetAccess() *Access {
+	if x != nil {
+		return x.Access
 	}
 	return nil
 }
@@ -398,10 +406,10 @@ var File_vipkv_node_v1_backup_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_backup_proto_rawDesc = "" +
 	"\n" +
-	"\x1avipkv/node/v1/backup.proto\x12\rvipkv.node.v1\x1a\x1bvipkv/node/v1/records.proto\x1a\x15vipkv/v1/backup.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x18vipkv/v1/placement.proto\x1a\x14vipkv/v1/watch.proto\"2\n" +
+	"\x1avipkv/node/v1/backup.proto\x12\rvipkv.node.v1\x1a\x1avipkv/node/v1/access.proto\x1a\x1bvipkv/node/v1/records.proto\x1a\x15vipkv/v1/backup.proto\x1a\x1avipkv/v1/permissions.proto\x1a\x18vipkv/v1/placement.proto\x1a\x14vipkv/v1/watch.proto\"2\n" +
 	"\n" +
 	"BackupRows\x12$\n" +
-	"\x04rows\x18\x01 \x03(\v2\x10.vipkv.v1.ChangeR\x04rows\"\x8b\x02\n" +
+	"\x04rows\x18\x01 \x03(\v2\x10.vipkv.v1.ChangeR\x04rows\"\xba\x02\n" +
 	"\x11TenantDescription\x123\n" +
 	"\x06record\x18\x01 \x01(\v2\x1b.vipkv.node.v1.TenantRecordR\x06record\x12$\n" +
 	"\x05roles\x18\x02 \x03(\v2\x0e.vipkv.v1.RoleR\x05roles\x121\n" +
@@ -410,7 +418,8 @@ const file_vipkv_node_v1_backup_proto_rawDesc = "" +
 	"\x06policy\x18\x04 \x01(\v2\x19.vipkv.v1.PlacementPolicyR\x06policy\x12\x1d\n" +
 	"\n" +
 	"history_ms\x18\x05 \x01(\x03R\thistoryMs\x12\x16\n" +
-	"\x06frames\x18\x06 \x03(\rR\x06frames\"\x9f\x01\n" +
+	"\x06frames\x18\x06 \x03(\rR\x06frames\x12-\n" +
+	"\x06access\x18\x1e \x01(\v2\x15.vipkv.node.v1.AccessR\x06access\"\x9f\x01\n" +
 	"\fBackupCursor\x121\n" +
 	"\asection\x18\x01 \x01(\x0e2\x17.vipkv.v1.BackupSectionR\asection\x12\x1d\n" +
 	"\n" +
@@ -467,8 +476,9 @@ var file_vipkv_node_v1_backup_proto_goTypes = []any{
 	(*v1.Role)(nil),            // 6: vipkv.v1.Role
 	(*v1.TokenKey)(nil),        // 7: vipkv.v1.TokenKey
 	(*v1.PlacementPolicy)(nil), // 8: vipkv.v1.PlacementPolicy
-	(v1.BackupSection)(0),      // 9: vipkv.v1.BackupSection
-	(*v1.BackupFailure)(nil),   // 10: vipkv.v1.BackupFailure
+	(*Access)(nil),             // 9: vipkv.node.v1.Access
+	(v1.BackupSection)(0),      // 10: vipkv.v1.BackupSection
+	(*v1.BackupFailure)(nil),   // 11: vipkv.v1.BackupFailure
 }
 var file_vipkv_node_v1_backup_proto_depIdxs = []int32{
 	4,  // 0: vipkv.node.v1.BackupRows.rows:type_name -> vipkv.v1.Change
@@ -476,13 +486,14 @@ var file_vipkv_node_v1_backup_proto_depIdxs = []int32{
 	6,  // 2: vipkv.node.v1.TenantDescription.roles:type_name -> vipkv.v1.Role
 	7,  // 3: vipkv.node.v1.TenantDescription.token_keys:type_name -> vipkv.v1.TokenKey
 	8,  // 4: vipkv.node.v1.TenantDescription.policy:type_name -> vipkv.v1.PlacementPolicy
-	9,  // 5: vipkv.node.v1.BackupCursor.section:type_name -> vipkv.v1.BackupSection
-	10, // 6: vipkv.node.v1.HoldRecord.failed:type_name -> vipkv.v1.BackupFailure
-	7,  // [7:7] is the sub-list for method output_type
-	7,  // [7:7] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	9,  // 5: vipkv.node.v1.TenantDescription.access:type_name -> vipkv.node.v1.Access
+	10, // 6: vipkv.node.v1.BackupCursor.section:type_name -> vipkv.v1.BackupSection
+	11, // 7: vipkv.node.v1.HoldRecord.failed:type_name -> vipkv.v1.BackupFailure
+	8,  // [8:8] is the sub-list for method output_type
+	8,  // [8:8] is the sub-list for method input_type
+	8,  // [8:8] is the sub-list for extension type_name
+	8,  // [8:8] is the sub-list for extension extendee
+	0,  // [0:8] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_backup_proto_init() }
@@ -490,6 +501,7 @@ func file_vipkv_node_v1_backup_proto_init() {
 	if File_vipkv_node_v1_backup_proto != nil {
 		return
 	}
+	file_vipkv_node_v1_access_proto_init()
 	file_vipkv_node_v1_records_proto_init()
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -642,6 +642,7 @@ type ApiKeyRecord struct {
 	Role          string `protobuf:"bytes,4,opt,name=role,proto3" json:"role,omitempty"`
 	TenantRole    string `protobuf:"bytes,5,opt,name=tenant_role,json=tenantRole,proto3" json:"tenant_role,omitempty"` // the name of one of the tenant's roles; empty: none
 	ExpiresMs     int64  `protobuf:"varint,6,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"`   // 0: never
+	Held          bool   `protobuf:"varint,7,opt,name=held,proto3" json:"held,omitempty"`                              // an operator's credential from a backup, refused until ConfirmRecovery; gate version.Succession
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -716,6 +717,13 @@ func (x *ApiKeyRecord) GetExpiresMs() int64 {
 		return x.ExpiresMs
 	}
 	return 0
+}
+
+func (x *ApiKeyRecord) GetHeld() bool {
+	if x != nil {
+		return x.Held
+	}
+	return false
 }
 
 // TokenKeyRecord is used to check a tenant's tokens.
@@ -1022,7 +1030,7 @@ type ClientAuthorityRecord struct {
 	Certificate []byte                 `protobuf:"bytes,1,opt,name=certificate,proto3" json:"certificate,omitempty"` // DER
 	Key         []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`                 // PKCS #8; its holder can pose as a node to clients
 	// Certificates for clients that trust the previous authority: its endorsement of this one, and its own certificate.
-	// Empty once the previous authority has ended.
+	// After a restore with credentials there may be several such pairs. Empty once the previous authorities have ended.
 	Before        [][]byte `protobuf:"bytes,3,rep,name=before,proto3" json:"before,omitempty"`
 	CreatedMs     int64    `protobuf:"varint,4,opt,name=created_ms,json=createdMs,proto3" json:"created_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1572,7 +1580,7 @@ const file_vipkv_node_v1_records_proto_rawDesc = "" +
 	"\x05check\x18\x05 \x01(\fR\x05check\x12\x1d\n" +
 	"\n" +
 	"created_ms\x18\x06 \x01(\x03R\tcreatedMs\x12\x14\n" +
-	"\x05state\x18\a \x01(\tR\x05state\"\xa5\x01\n" +
+	"\x05state\x18\a \x01(\tR\x05state\"\xb9\x01\n" +
 	"\fApiKeyRecord\x12\x15\n" +
 	"\x06key_id\x18\x01 \x01(\tR\x05keyId\x12\x12\n" +
 	"\x04hmac\x18\x02 \x01(\fR\x04hmac\x12\x16\n" +
@@ -1581,7 +1589,8 @@ const file_vipkv_node_v1_records_proto_rawDesc = "" +
 	"\vtenant_role\x18\x05 \x01(\tR\n" +
 	"tenantRole\x12\x1d\n" +
 	"\n" +
-	"expires_ms\x18\x06 \x01(\x03R\texpiresMs\"N\n" +
+	"expires_ms\x18\x06 \x01(\x03R\texpiresMs\x12\x12\n" +
+	"\x04held\x18\a \x01(\bR\x04held\"N\n" +
 	"\x0eTokenKeyRecord\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12$\n" +
 	"\x03key\x18\x02 \x01(\v2\x12.vipkv.v1.TokenKeyR\x03key\"\x8e\x01\n" +
