@@ -41,6 +41,8 @@ type Options struct {
 	Binary string
 	// Dir is an existing directory for all files. Required.
 	Dir string
+	// Keyfile is the path of another cluster's keyfile. Default: a new one in Dir.
+	Keyfile string
 	// Nodes is the number of nodes at the start. Default 3.
 	Nodes int
 	// Set holds tunables (configuration settings) for all nodes, as KEY=VALUE arguments of the flag --set.
@@ -102,9 +104,11 @@ func New(ctx context.Context, o Options) (c *Cluster, err error) {
 			err = errors.Join(err, c.Close())
 		}
 	}()
-	out, err := exec.CommandContext(ctx, o.Binary, "keyfile", "create", c.Keyfile()).CombinedOutput()
-	if err != nil {
-		return c, fmt.Errorf("make the keyfile: %w: %s", err, out)
+	if o.Keyfile == "" {
+		out, err := exec.CommandContext(ctx, o.Binary, "keyfile", "create", c.Keyfile()).CombinedOutput()
+		if err != nil {
+			return c, fmt.Errorf("make the keyfile: %w: %s", err, out)
+		}
 	}
 	for n := 1; n <= o.Nodes; n++ {
 		if _, err := c.AddNode(ctx); err != nil {
@@ -118,7 +122,9 @@ func New(ctx context.Context, o Options) (c *Cluster, err error) {
 func (c *Cluster) Close() error { return errors.Join(c.KillAll(), c.CloseClients()) }
 
 // Keyfile returns the path of the cluster's keyfile.
-func (c *Cluster) Keyfile() string { return filepath.Join(c.opts.Dir, "keyfile") }
+func (c *Cluster) Keyfile() string {
+	return cmp.Or(c.opts.Keyfile, filepath.Join(c.opts.Dir, "keyfile"))
+}
 
 // DataDir returns the data directory of a node.
 func (c *Cluster) DataDir(n int) string { return c.nodes[n-1].site.Data }

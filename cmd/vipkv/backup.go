@@ -199,6 +199,9 @@ func explainBackup(err error) error {
 	case incomplete != nil && incomplete.Usable != 0:
 		return &cliError{code: exitOther, err: err,
 			hint: fmt.Sprintf("copy the object back, or restore that backup with --at %d --skip-later-runs", uint64(incomplete.Usable))}
+	case errors.Is(err, restore.ErrNoCredentials):
+		return &cliError{code: exitConflict, err: err, hint: "give --credentials-out FILE instead of --keep-credentials; " +
+			"the applications then need new credentials and JWT signing keys"}
 	case unsafeName:
 		return &cliError{code: exitUsage, err: err, hint: "after deleting a tenant, back up all tenants once more. You can also " +
 			"give its domain from vipkv backup list, but a domain is forgotten even if its tenant still serves"}

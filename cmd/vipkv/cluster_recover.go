@@ -42,7 +42,8 @@ The survivors' directories are only read. After an interruption, run the same co
 The new cluster replaces the old one: a lost node that returns stops serving when it meets the new
 cluster, and keeps its data. For a drill, give --rehearsal, which stops no node.`
 
-const recoverConfirmHelp = `Resumes the tenants that a recovery has suspended. It needs the admin credential.
+const recoverConfirmHelp = `Resumes the tenants that a recovery, or vipkv restore --keep-credentials, has suspended. It also
+admits the restored credentials of operators. It needs the admin credential.
 
 The last changes to credentials, token keys, roles and tenants may have been lost, so a revoked
 credential may be valid again. Repeat these changes first, and the latest erasures with

@@ -38,6 +38,9 @@ const restoreExample = `  vipkv restore --from dir:/backups --tenant acme --at 2
   vipkv tenant replace acme --by acme-restored
 
   # after the loss of a cluster
+  vipkv restore --from s3://backups/prod --all --keep-credentials
+
+  # the same with new credentials, in a cluster with another keyfile
   vipkv restore --from s3://backups/prod --all --source-keyfile old-keyfile --credentials-out tenants.json`
 
 const skipBrokenHelp = "leave out the streams that lack records, and name them"
@@ -51,7 +54,7 @@ type restoreFlags struct {
 	to                               restore.Target
 	at                               readTime
 	options                          restore.AllOptions
-	all, skipLater                   bool
+	all, keep, skipLater             bool
 	keyfile, keyServices, credential string
 }
 
@@ -60,7 +63,7 @@ func newRestore(a *app) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "restore --from DEST (--tenant NAME --as NAME | --all)",
 		Short: "Make a new tenant from a point in time of a backup (needs the admin credential)",
-		Long:  restoreHelp, Example: restoreExample, Args: argsBetween(0, 0),
+		Long:  restoreHelp + keepCredentialsHelp, Example: restoreExample, Args: argsBetween(0, 0),
 		RunE: func(c *cobra.Command, _ []string) error { return explainBackup(a.restore(c.Context(), &f)) },
 	}
 	f.from.add(c, "from")
@@ -69,7 +72,8 @@ func newRestore(a *app) *cobra.Command {
 	flags.StringVar(&f.to.Name, "as", "", "the name of the new tenant")
 	flags.Var(&f.at, "at", "the point in time, such as 2026-12-27T09:30:00Z or -5m, or a version (default: the newest)")
 	flags.BoolVar(&f.all, "all", false, "restore all tenants under their own names")
-	flags.StringVar(&f.credential, "credentials-out", "", "with --all: the JSON `FILE` that gets a credential for each tenant")
+	flags.BoolVar(&f.keep, "keep-credentials", false, "with --all: bring back credentials, JWT signing keys, the clients' CA and usage")
+	flags.StringVar(&f.credential, "credentials-out", "", "with --all: the JSON `FILE` that gets a new credential for each tenant")
 	flags.StringVar(&f.keyfile, "source-keyfile", "", "the keyfile of the cluster that was backed up, if this cluster has another `FILE`")
 	flags.StringVar(&f.keyServices, "key-services", "", "with --source-keyfile: the `FILE` that names the key services, as for vipkv start")
 	flags.BoolVar(&f.to.NoRetention, "no-retention", false, "remove the retention of streams, which would soon truncate old records again")
@@ -88,8 +92,10 @@ func (f *restoreFlags) check() error {
 		return usagef(hint, "--key-services needs --source-keyfile")
 	case f.all && (f.tenant != "" || f.to.Name != ""):
 		return usagef(hint, "--all cannot be combined with --tenant or --as")
-	case f.all != (f.credential != ""):
-		return usagef(hint, "--all and --credentials-out FILE need each other")
+	case f.keep && !f.all:
+		return usagef("vipkv tenant replace gives one restored tenant the credentials of another", "--keep-credentials needs --all")
+	case !f.keep && f.all != (f.credential != ""):
+		return usagef("or give --all --keep-credentials, so that the old credentials work", "--all and --credentials-out FILE need each other")
 	case f.options.Parallel < 1 || f.options.Parallel > 128:
 		return usagef("", "--parallel must be between 1 and 128")
 	case f.at.timestamp != 0 && (f.options.Resume || f.options.IncludeDeleted):

@@ -16,10 +16,14 @@ import (
 )
 
 // restoreAll restores each tenant of a backup under its name. One that fails does not stop the others.
-func (a *app) restoreAll(ctx context.Context, b restore.Backup, f *restoreFlags) error {
-	saved, err := openCredentialsFile(f.credential)
-	if err != nil {
-		return err
+func (a *app) restoreAll(ctx context.Context, b restore.Backup, f *restoreFlags) (err error) {
+	var saved restore.Keeper
+	result := object{}
+	if f.credential != "" {
+		if saved, err = openCredentialsFile(f.credential); err != nil {
+			return err
+		}
+		result["credentials_file"] = f.credential
 	}
 	began := time.Now()
 	stop := a.showEvery(func() string {
@@ -30,6 +34,13 @@ func (a *app) restoreAll(ctx context.Context, b restore.Backup, f *restoreFlags)
 		return err
 	}
 	a.noteDamage(plan.Catalog)
+	admit := restore.IssueCredentials(b.Admin, saved)
+	if f.keep {
+		if plan.Target.Keep, err = restore.KeepCredentials(ctx, b, plan.Catalog); err != nil {
+			return err
+		}
+		admit = plan.Target.Keep.Admit(saved)
+	}
 	for _, s := range plan.Skipped {
 		if !a.json {
 			a.note("tenant " + s.Name + " is skipped: " + s.Reason)
@@ -40,7 +51,7 @@ func (a *app) restoreAll(ctx context.Context, b restore.Backup, f *restoreFlags)
 		return fmt.Sprintf("%s%d of %d tenants, %d frames, %v", progressBar(done, uint64(len(plan.Names))), done, len(plan.Names),
 			plan.Progress.FramesRead.Load(), time.Since(began).Round(time.Second))
 	})
-	outcomes, err := plan.Run(ctx, restore.IssueCredentials(b.Admin, saved))
+	outcomes, err := plan.Run(ctx, admit)
 	if stop(); err != nil {
 		return err
 	}
@@ -51,7 +62,10 @@ func (a *app) restoreAll(ctx context.Context, b restore.Backup, f *restoreFlags)
 		}
 		return failf(exitNotFound, "vipkv backup list shows what a destination holds", "%s", text)
 	}
-	if err := a.printRestoredTenants(outcomes, plan.Skipped, object{"credentials_file": f.credential}); err != nil || a.json {
+	if f.keep {
+		return a.finishKeeping(ctx, plan, outcomes, result)
+	}
+	if err := a.printRestoredTenants(outcomes, plan.Skipped, result); err != nil || a.json {
 		return err
 	}
 	return a.printf("their credentials are in %s\n", f.credential)

@@ -214,7 +214,7 @@ func (c *cluster) checkRegistry(t *testing.T, admin *client.Admin) {
 	tenants, err := admin.ListTenants(t.Context())
 	must(t, err)
 	tenants = slices.DeleteFunc(tenants, func(t *vipkvpb.Tenant) bool { return t.Name == "abandoned" }) // see addAncestor
-	tenants = slices.DeleteFunc(tenants, func(t *vipkvpb.Tenant) bool { // see checkLoaded and checkMembers
+	tenants = slices.DeleteFunc(tenants, func(t *vipkvpb.Tenant) bool {                                 // see checkLoaded and checkMembers
 		return t.Origin != nil || c.Rooms != nil && t.Name == roomsTenant
 	})
 	if len(tenants) != len(c.Tenants) {

@@ -36,6 +36,7 @@ type userFiles struct {
 	Credential string
 	Moments    []moment          // all are in the backups; the export has the last one
 	Devices    map[string]device `json:",omitempty"` // by SDK
+	Adopted    string            `json:",omitempty"` // the credential from addAdopted
 }
 
 type moment struct {

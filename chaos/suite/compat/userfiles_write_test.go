@@ -80,6 +80,9 @@ func TestWriteUserFiles(t *testing.T) {
 	mark("stream append chat " + afterCursor)
 	run(user, "export --file "+exportFile)
 	backUp()
+	if sample.Format >= version.Succession {
+		sample.Files.Adopted = addAdopted(t, c, admin)
+	}
 
 	must(t, c.Stop(1))
 	must(t, c.Start(1)) // a restart writes a table

@@ -120,11 +120,16 @@ func IssueCredentials(admin *client.Admin, keeper Keeper) Admit {
 				return err
 			}
 		}
-		made, err := admin.CreateCredential(ctx, client.Owner{Tenant: name}, "")
-		if err != nil {
-			return err
-		}
-		r.Tenant.Credentials++
-		return keeper.Keep(name, made.Credential)
+		return issue(ctx, admin, keeper, r)
 	}
+}
+
+// issue gives a restored tenant a new credential with all rights.
+func issue(ctx context.Context, admin *client.Admin, keeper Keeper, r *Result) error {
+	made, err := admin.CreateCredential(ctx, client.Owner{Tenant: r.Tenant.Name}, "")
+	if err != nil {
+		return err
+	}
+	r.Tenant.Credentials++
+	return keeper.Keep(r.Tenant.Name, made.Credential)
 }

@@ -37,7 +37,7 @@ func describeAt(at uint64, name string, before, after *internalpb.TenantDescript
 		record.Name, record.Phase = name, before.Record.Phase
 	}
 	if record.Name != after.Record.Name && record.Name == before.Record.Name {
-		then.Roles, record.Quota = before.Roles, before.Record.Quota
+		then.Roles, then.Access, record.Quota = before.Roles, before.Access, before.Record.Quota
 	}
 	// Nor did a change of the retention leave its time. The longer one destroys nothing.
 	if len(record.Past) == 0 && record.KeepMs != 0 && (before.Record.KeepMs == 0 || before.Record.KeepMs > record.KeepMs) {

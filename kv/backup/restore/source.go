@@ -89,6 +89,8 @@ type Target struct {
 	Name string
 	// NoRetention removes the retention of all streams, which would soon truncate old records again.
 	NoRetention bool
+	// Keep, if set, gives the tenant its former credentials, and leaves it suspended. Name must be its former name.
+	Keep *AccessKeeper
 }
 
 // Result describes the tenant that Into has made.
@@ -116,6 +118,12 @@ func (s *Source) Into(ctx context.Context, admin *client.Admin, to Target) (Resu
 	}
 	if s.SkipBrokenStreams { // an earlier attempt without it has left the start of such a stream
 		inputs = append(inputs, "without broken streams")
+	}
+	if to.Keep != nil {
+		if err := to.Keep.prepare(ctx, s, &settings); err != nil {
+			return Result{}, err
+		}
+		inputs = append(inputs, "with credentials")
 	}
 	open := sync.OnceValues(func() (state, error) { return s.state(ctx) })
 	if s.conversations { // an attempt from before an erasure has left the user's memberships, so it is not continued

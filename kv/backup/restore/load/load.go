@@ -37,6 +37,7 @@ type Counts struct {
 type Loader struct {
 	admin  *client.Admin
 	tenant *vipkvpb.Tenant
+	access []byte // see Settings
 
 	calls   *errgroup.Group
 	send    func(*vipkvpb.LoadRequest) error // starts a call, or returns the error of an earlier one
@@ -65,7 +66,7 @@ func Begin(ctx context.Context, admin *client.Admin, req *vipkvpb.BeginRestoreRe
 	if err != nil {
 		return nil, err
 	}
-	l := &Loader{admin: admin, tenant: t, pending: &vipkvpb.LoadRequest{TenantId: t.Id}}
+	l := &Loader{admin: admin, tenant: t, access: s.Access, pending: &vipkvpb.LoadRequest{TenantId: t.Id}}
 	if !l.Finished() {
 		if err := s.apply(ctx, admin, t.Name); err != nil {
 			return nil, err
@@ -220,7 +221,7 @@ func (l *Loader) Finish(ctx context.Context) (*vipkvpb.Tenant, error) {
 	if err := l.calls.Wait(); err != nil || flushErr != nil {
 		return nil, cmp.Or(err, flushErr)
 	}
-	return l.admin.FinishRestore(ctx, l.tenant)
+	return l.admin.FinishRestoreWith(ctx, &vipkvpb.FinishRestoreRequest{Name: l.tenant.Name, Id: l.tenant.Id, Access: l.access})
 }
 
 // Close ends the calls in flight. Without Finish, the tenant stays in the phase RESTORING.

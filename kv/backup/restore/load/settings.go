@@ -27,6 +27,8 @@ type Settings struct {
 	KeepMs int64 // the default retention of streams
 	// HistoryMs is how long old versions are kept, if that is longer than in the cluster's setting.
 	HistoryMs int64
+	// Access is FinishRestoreRequest.access. With it, the tenant ends suspended, and has its former credentials.
+	Access []byte
 }
 
 func (s Settings) apply(ctx context.Context, admin *client.Admin, name string) error {
