@@ -45,11 +45,11 @@ func (a *Admin) SuspendTenant(ctx context.Context, name string) (*vipkvpb.Tenant
 		call{name: "suspend tenant", writes: true, extraTime: 20 * time.Second})
 }
 
-// ResumeTenant reverses SuspendTenant. Calling it again is harmless.
+// ResumeTenant reverses SuspendTenant. It takes a second, after which no node refuses the tenant. Calling it again is harmless.
 func (a *Admin) ResumeTenant(ctx context.Context, name string) (*vipkvpb.Tenant, error) {
 	req := &vipkvpb.ResumeTenantRequest{Name: name}
 	return callAdmin(ctx, a, vipkvpb.AdminClient.ResumeTenant, req,
-		call{name: "resume tenant", writes: true})
+		call{name: "resume tenant", writes: true, extraTime: 2 * time.Second})
 }
 
 // DeleteTenant destroys a tenant's encryption keys for good. Without the keys, the data cannot be decrypted. The
