@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"strconv"
 	"strings"
 	"time"
 	"unicode"
@@ -77,8 +76,8 @@ func quote(b []byte) string {
 	needsQuotes := func(r rune) bool {
 		return r == utf8.RuneError || r == '"' || r == '\\' || !unicode.IsPrint(r)
 	}
-	if s == "" || strings.TrimSpace(s) != s || strings.ContainsFunc(s, needsQuotes) {
-		return strconv.Quote(s)
+	if s == "" || strings.TrimSpace(s) != s || printable.ContainsFunc(s, needsQuotes) {
+		return printable.Quote(s)
 	}
 	return s
 }
@@ -90,8 +89,8 @@ func formatValue(b []byte) string {
 	needsQuotes := func(r rune) bool {
 		return r == utf8.RuneError || (!unicode.IsPrint(r) && r != '\n' && r != '\t')
 	}
-	if strings.ContainsFunc(s, needsQuotes) {
-		return strconv.Quote(s)
+	if printable.ContainsFunc(s, needsQuotes) {
+		return printable.Quote(s)
 	}
 	return s
 }
