@@ -38,6 +38,9 @@ func TestConfigFileIsStrict(t *testing.T) {
 	for _, c := range []struct{ file, says string }{
 		{"data: /d\ncolour: blue\n", "line 2: field colour not found"},
 		{"data: [1]\n", "line 1"},
+		{"```yaml\ndata: d\n```\n", "line 1: ``` is a fence"},
+		{"data: @d\n", "line 1: found character"},
+		{"data: a: b\n", "line 1: mapping values"},
 		{"data: a\ndata: b\n", "already defined"},
 		{"data: a\n---\ndata: b\n", "more than one YAML document"},
 	} {

@@ -45,7 +45,14 @@ func explainYAML(b []byte, t reflect.Type, err error) error {
 			return fmt.Errorf("%s (line %d is indented with a tab; YAML needs spaces)",
 				strings.TrimPrefix(err.Error(), "yaml: "), input.LineAt(b, at[0]))
 		}
-		return errors.New(strings.TrimPrefix(err.Error(), "yaml: "))
+		if at := regexp.MustCompile("(?m)^\ufeff?```").FindIndex(b); at != nil {
+			return fmt.Errorf("line %d: ``` is a fence of Markdown, and no YAML; remove it", input.LineAt(b, at[0]))
+		}
+		text := strings.TrimPrefix(err.Error(), "yaml: ")
+		if strings.HasPrefix(text, "found ") || strings.HasSuffix(text, " in this context") && !strings.HasPrefix(text, "line ") {
+			text = "line 1: " + text // package yaml names each line but the first
+		}
+		return errors.New(text)
 	}
 	unknown := regexp.MustCompile(`(?s)^(line \d+: field (.*) not found) in type (\S+)$`)
 	wrongKind := regexp.MustCompile(`(?s)^(line \d+): cannot unmarshal .* into (\S+)$`)
