@@ -20,6 +20,7 @@ recognised by the content, and a file may be compressed with gzip.
 
 For Slack, give the ZIP archive or its folder, and for Telegram result.json. Both need --tenant.
 Their conversations get senders and members, and the records keep their original times.
+A chat is known by its id: it continues after a renaming, and chats of one name stay apart.
 
 Any other file has one JSON object on each line, or a JSON array of objects, or CSV with a
 header. Each conversation becomes a stream, with its messages in the order of the file. These
@@ -27,7 +28,8 @@ fields are required, and --map says what the file calls them:
 
   tenant        name of the tenant, which is created if it does not exist; or give --tenant
   conversation  name of the stream; or give --conversation
-  from, text    strings; together with ts, they are stored as JSON in the record's body
+  from, text    strings; together with ts, they are stored as JSON in the record's body.
+                from is also the record's sender, so conversation erase-user reaches it
   client_id     unique in its conversation
   ts            seconds since 1970, or a time such as 2026-12-27T09:29:34Z or 2026/12/27 9:29
 

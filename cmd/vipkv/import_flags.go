@@ -15,13 +15,14 @@ import (
 type importFlags struct {
 	file, credentials, format, as, keyService string
 	extra, zone, encoding, timeFormat, times  string
+	sameName                                  string
 	columns                                   []string
 }
 
 // messageFlags returns the flags that do not apply to --format export.
 func messageFlags() []string {
 	return []string{"tenant", "conversation", "map", "encoding", "time-format", "times", "time-zone", "extra", "continue",
-		"assume-imported", "max-errors", "batch", "parallel"}
+		"assume-imported", "same-name", "user-names", "max-errors", "batch", "parallel"}
 }
 
 func (flags *importFlags) register(f *pflag.FlagSet, cfg *importer.Config) {
@@ -46,6 +47,9 @@ func (flags *importFlags) register(f *pflag.FlagSet, cfg *importer.Config) {
 	f.BoolVar(&cfg.Continue, "continue", false, "append the messages whose client ids the streams do not have")
 	f.BoolVar(&cfg.AssumeImported, "assume-imported", false,
 		"take messages as imported if their records were truncated, replaced or redacted")
+	f.StringVar(&flags.sameName, "same-name", "refuse",
+		"if a conversation of unknown origin has a chat's name, but seems to be another one: refuse, join or separate")
+	f.BoolVar(&cfg.UserNames, "user-names", false, "store the names of all users of a Slack export as keys; erase-user does not delete these")
 	f.IntVar(&cfg.Batch, "batch", 64,
 		"maximum number of records in one append; an append is also limited to 256 KiB")
 	f.IntVar(&cfg.Parallel, "parallel", 16,
@@ -81,6 +85,10 @@ func (flags *importFlags) apply(cfg *importer.Config, changed func(string) bool)
 	}
 	if len(flags.columns) > 0 && (cfg.Format == importer.FormatSlack || cfg.Format == importer.FormatTelegram) {
 		return usagef("", "--map does not apply to --format %s", flags.format)
+	}
+	choices := map[string]importer.SameName{"refuse": importer.SameNameRefuse, "join": importer.SameNameJoin, "separate": importer.SameNameSeparate}
+	if cfg.SameName, ok = choices[flags.sameName]; !ok {
+		return usagef("refuse, join or separate", "--same-name: unknown choice %q", flags.sameName)
 	}
 	return flags.applyReading(cfg)
 }

@@ -89,7 +89,7 @@ func TestImportDayByDay(t *testing.T) {
 	day1, day2 := line("acme", "1", "hi"), line("acme", "2", "next day")
 	expect(t, exitOK, "not compared with the cluster: 1", day1, "import", "--file", "-", "--dry-run")
 	step(day1+line("acme.", "1", "hi"), "--dry-run", exitOK, "tenants to create: acme acme.\n")
-	if _, err := os.Stat(keys); err == nil || len(cluster.Calls("CreateTenant"))+len(cluster.Calls("Append")) > 0 {
+	if _, err := os.Stat(keys); err == nil || len(cluster.Calls("CreateTenant"))+len(cluster.Calls("Import")) > 0 {
 		t.Fatal("the dry run has written")
 	}
 	step(day1, "", exitOK, "appended: 1, imported before: 0\ncreated tenants: acme\n")

@@ -76,6 +76,9 @@ func openSample(t *testing.T, archive string) {
 		if c.Format >= version.Succession {
 			checkAncestor(t, admin)
 		}
+		if c.Format >= version.Users {
+			checkCatalogue(t, c.client, c.Rooms.Credential)
+		}
 		if c.Format >= version.Lifecycle {
 			checkLineage(t, admin, c.client)
 		}

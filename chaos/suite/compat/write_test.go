@@ -100,6 +100,9 @@ func TestWriteSample(t *testing.T) {
 	if format >= version.Succession {
 		addAncestor(t, admin)
 	}
+	if format >= version.Users {
+		addCatalogue(t, fillers[0].c.WithCredential(sample.Admin), sample.Rooms.Credential)
+	}
 	if format >= version.Backups {
 		addBackupJob(t, admin)
 	}

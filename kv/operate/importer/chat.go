@@ -59,6 +59,9 @@ type chat struct {
 	convert  func(sameTime []*entry) error
 	members  map[string]string // the names of the members, by user
 	readOnly bool
+	origin   origin
+	users    map[string]bool // the members, and the senders of the held entries
+	filed    bool            // name is final; see importer.file
 
 	held      entries
 	heldBytes int
@@ -70,7 +73,7 @@ type chat struct {
 // newChat begins a conversation. Its messages keep their times, unless the configuration says otherwise.
 func (r *reader) newChat(name string) *chat {
 	r.times = cmp.Or(r.times, TimesOriginal)
-	return &chat{r: r, name: name, members: make(map[string]string)}
+	return &chat{r: r, name: name, members: make(map[string]string), users: make(map[string]bool)}
 }
 
 // needTenant fails unless the configuration names the tenant, as no export does.
@@ -115,7 +118,8 @@ func (c *chat) fieldsOf(e *entry) (fieldSet, error) {
 type post struct {
 	id, sender, from, text string
 	further                fieldSet
-	fromEdit               bool // see message.fromEdit
+	fromEdit               bool      // see message.fromEdit
+	verbatimTime           time.Time // optional: the time without regard to other messages; see message.verbatim
 }
 
 // pass makes a message of a post.
@@ -126,7 +130,6 @@ func (c *chat) pass(e *entry, p post) (err error) {
 	if err := r.checkNames(m); err != nil {
 		return err
 	}
-	c.last = m
 	further := make(map[string]any, len(p.further))
 	for name, f := range p.further {
 		if r.extra != ExtraDrop && !inBody(name) {
@@ -136,7 +139,35 @@ func (c *chat) pass(e *entry, p post) (err error) {
 	if m.body, err = encodeBody(p.from, at.Unix(), p.text, further); err != nil {
 		return r.malformed(e.line, "%v", err)
 	}
+	if !p.verbatimTime.IsZero() && p.verbatimTime.Unix() != at.Unix() {
+		m.verbatim, _ = encodeBody(p.from, p.verbatimTime.Unix(), p.text, further) // fails only for a body that no stream can hold
+	}
+	if err := c.fileOnce(m); err != nil {
+		return err
+	}
+	m.conversation = c.name
+	c.last = m
+	c.last.body, c.last.verbatim = nil, nil
 	return r.pass(m, at)
+}
+
+// fileOnce replaces c.name by that of the chat's conversation, when the first message is passed on.
+func (c *chat) fileOnce(first message) (err error) {
+	if c.filed || c.r.fileChat == nil || c.origin.id == "" && c.origin.idInName {
+		return nil
+	}
+	if c.filed = true; c.r.times == TimesOriginal {
+		first.timeMs = first.sentMs
+	}
+	c.name, err = c.r.fileChat(c, first)
+	return err
+}
+
+// meet adds a user to c.users.
+func (c *chat) meet(user string) {
+	if user != "" && len(user) <= userBytesMax && len(c.users) < membersMax {
+		c.users[user] = true
+	}
 }
 
 // join makes a user a member. name may be empty.
@@ -148,6 +179,7 @@ func (c *chat) join(line int, user, name string) {
 		c.r.warn(line, fmt.Sprintf("the conversation has more than %d members; the others are left out", membersMax))
 	default:
 		c.members[user] = shortName(cmp.Or(name, known))
+		c.meet(user)
 	}
 }
 

@@ -1,12 +1,12 @@
 // Package importer appends the messages of a file to streams, one stream for each conversation. The file holds JSON
-// objects or CSV, or is an export of Slack or Telegram, whose conversations also get senders and members. The importer is an
+// objects or CSV, or is an export of Slack or Telegram, whose conversations also get members. The importer is an
 // ordinary user of package client.
 //
 // The life of a message:
 //
 //  1. reader.open decodes the file, and reader.readSource or reader.readFolder finds its format.
 //  2. reader.message turns each object or row into a message. For an export, a chat sorts them first, and ends with the
-//     members. reader.pass checks each message against the earlier ones.
+//     members. importer.file finds its conversation. reader.pass checks each message against the earlier ones.
 //  3. importer.dispatch creates the tenant if necessary, and passes the message to the worker of its conversation.
 //  4. stream.add collects a batch. stream.settle removes the messages that the stream already has.
 //  5. stream.flush appends the rest, on condition that the stream has not grown since settle. If it has, or if the
@@ -18,10 +18,12 @@
 //	    is counted in Summary.Unverified. A message of an export also counts as found, with a warning, if the record has
 //	    its client id and its original time.
 //	I2. No run appends a message that its stream holds, wherever earlier runs were interrupted. Between runs, the importer
-//	    keeps no state outside the streams.
+//	    keeps no state outside the streams and the catalogue.
 //	I3. The body of a message never changes between releases, because I1 compares bodies.
 //	I4. Memory does not grow with the number of messages or conversations. What must be remembered of each lies in a table.
 //	I5. A message with an original time is appended only after all older messages and records of its conversation.
+//	I6. A chat with an id gets its conversation in the catalogue before its first message is appended to a new stream. No chat
+//	    with another id goes there afterwards, unless Config.Conversation names it.
 //
 // Goroutines: Run owns one reader and Config.Parallel workers. Each stream belongs to one worker. The only lock guards the
 // type shared.

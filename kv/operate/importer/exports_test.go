@@ -223,7 +223,7 @@ private_group (5) 3  {"from":"","ts":1700000000,"text":"c"}
 		`{"name":"a","id":1,"messages":[{"id":1,"date":"2020-01-29T11:41:46"}]}`:              "with --time-zone",
 		`{"name":"a","id":1,"messages":[{"id":1,"date_unixtime":"1700000000","text":[1]}]}`:   `line 1: field "text" must be`,
 		`{"name":"a","id":1,"messages":[{"id":1,"date_unixtime":"60000000000","text":"hi"}]}`: "lies in the future",
-		`{"type":"bot_chat","id":1,"messages":[],"name":"a"}`:                                 "give --conversation",
+		`{"type":"bot_chat","id":1,"messages":[],"name":"a"}`:                                 "the conversation has no messages",
 		`{"messages":[],"id":1}`:      "give --conversation",
 		telegramGroup + telegramGroup: "text follows the JSON document",
 	} {

@@ -27,6 +27,9 @@ func OpenZip(file io.ReaderAt, size int64) (fs.FS, error) {
 		return nil, &Error{Malformed, fmt.Sprintf("the ZIP archive is damaged or was cut off: %v", err), "download it again"}
 	}
 	limited.left = 1 << 62
+	for _, f := range archive.File { // package zip finds the files of such paths, but lists them under their whole path
+		f.Name = strings.ReplaceAll(f.Name, `\`, "/")
+	}
 	return archive, nil
 }
 
@@ -107,6 +110,9 @@ func eachEntry(folder fs.FS, name string, f func(fs.DirEntry) error) error {
 		page, err := dir.ReadDir(pageEntries)
 		if err == io.EOF {
 			return nil
+		} else if err != nil && strings.Contains(err.Error(), "invalid file name") { // package zip has no value for it
+			return &Error{Malformed, "the names of the archive's files are not in UTF-8, as after packing it again on Windows",
+				"unpack the archive on the machine that packed it, and give the folder with --file; or give the original export"}
 		} else if err != nil {
 			return err
 		}

@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/vipkv/vipkv/kv/client"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 const (
@@ -71,6 +72,10 @@ type Config struct {
 	// AssumeImported takes a message as imported if its record was truncated, replaced or redacted. Otherwise that
 	// needs another message of the conversation that equals its record.
 	AssumeImported bool
+	// SameName applies only where the catalogue does not know which chat a conversation is.
+	SameName SameName
+	// UserNames stores the names of all users of a Slack workspace as keys, which the erasure of a user does not reach.
+	UserNames bool
 	// DryRun writes nothing. The summary says what an import would do.
 	DryRun bool
 	// ProblemsMax is the number of bad lines after which a dry run stops; 0: the first.
@@ -129,9 +134,10 @@ type importer struct {
 	shared  shared
 
 	// Only the reader uses these fields.
-	tenants   map[string]tenantState
-	created   []string
-	mayImport bool // checkCluster has passed
+	tenants map[string]tenantState
+	created []string
+	status  *vipkvpb.StatusResponse // nil until checkCluster has asked for it
+	filed   digestTable             // a hash of the id of each chat, by its conversation; a dry run has no other catalogue
 }
 
 // Run imports a file. With an error, the summary says what was done until then, and running it again is safe. After an
@@ -150,6 +156,7 @@ func run(ctx context.Context, cfg Config, read func(context.Context, *reader) er
 	im := &importer{Config: cfg, memory: semaphore.NewWeighted(memoryBytesMax), tenants: make(map[string]tenantState)}
 	im.shared.onWarning = cfg.OnWarning
 	defer im.shared.close()
+	defer im.filed.close()
 	g, ctx := errgroup.WithContext(ctx)
 	for range cfg.Parallel {
 		w := &worker{im: im, jobs: make(chan job, queueLength), streams: make(map[string]*stream)}
@@ -188,8 +195,11 @@ func (im *importer) newReader(ctx context.Context) *reader {
 	r := &reader{format: im.Format, tenant: im.Tenant, conversation: im.Conversation, columns: im.Columns, encoding: im.Encoding,
 		extra: im.Extra, zone: im.Zone, timeFormat: im.TimeFormat, times: im.Times, uniqueIDs: im.DryRun || im.Continue,
 		emit: func(m message) error { return im.dispatch(ctx, m) }}
+	r.fileChat = func(c *chat, first message) (string, error) { return im.file(ctx, c, first) }
 	if im.DryRun {
 		r.problemsMax = im.ProblemsMax
+	} else if im.UserNames {
+		r.storeUserNames = func(names map[string]string) error { return im.storeUserNames(ctx, names) }
 	}
 	return r
 }
@@ -227,11 +237,8 @@ func interruptible(ctx context.Context, r io.Reader) io.Reader {
 // dispatch sends a message to the worker of its conversation. It waits while the message would exceed memoryBytesMax,
 // and while the worker's queue is full.
 func (im *importer) dispatch(ctx context.Context, m message) error {
-	if m.needsImport() && !im.mayImport {
-		if err := im.checkCluster(ctx); err != nil {
-			return err
-		}
-		im.mayImport = true
+	if err := im.checkCluster(ctx, &m); err != nil {
+		return err
 	}
 	t, err := im.tenant(ctx, m.tenant, m.timeMs != 0)
 	if err != nil {

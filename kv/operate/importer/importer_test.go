@@ -141,7 +141,7 @@ func TestImportKilledHalfWayIsFinishedByTheNext(t *testing.T) {
 		var appends atomic.Int32
 		// The append in progress is executed, but its answer is lost.
 		c.cluster.After(func(ctx context.Context, call clienttest.Call) error {
-			if call.Method == "Append" && appends.Add(1) == after {
+			if call.Method == "Import" && appends.Add(1) == after {
 				cancel()
 				<-ctx.Done()
 			}
@@ -167,7 +167,7 @@ func TestImportThroughFaults(t *testing.T) {
 	var n atomic.Int32
 	expired := &rpcerr.RequestOutsideWindowError{RequestOutsideWindow: &vipkvpb.RequestOutsideWindow{}}
 	lose := func(_ context.Context, call clienttest.Call) error {
-		if call.Method != "Append" {
+		if call.Method != "Import" {
 			return nil
 		}
 		switch n.Add(1) % 7 {

@@ -2,12 +2,15 @@ package importer
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
 const (
@@ -20,11 +23,11 @@ const (
 //
 // The cursors move last, so they show that an earlier run has finished this step. setMembers then adds nobody, because a
 // user who is missing has been removed since. Nor does it add a user whose messages it has found erased.
-func (s *stream) setMembers(ctx context.Context, wanted []client.Member) error {
+func (s *stream) setMembers(ctx context.Context, end message) error {
 	if err := s.finish(ctx); err != nil {
 		return err
 	}
-	wanted = slices.DeleteFunc(wanted, func(m client.Member) bool { return s.erased[m.User] })
+	wanted := slices.DeleteFunc(end.members, func(m client.Member) bool { return s.erased[m.User] })
 	s.erased = nil
 	cursors, err := s.cursorsOf(ctx, wanted)
 	if err != nil {
@@ -50,10 +53,14 @@ func (s *stream) setMembers(ctx context.Context, wanted []client.Member) error {
 		return nil
 	}
 	for part := range slices.Chunk(missing, membersPerCall) {
-		if _, err := s.cl.SetMembers(ctx, s.name, client.MemberChanges{Set: part}); err != nil {
+		full, err := s.addMembers(ctx, part)
+		if err != nil {
 			return s.wrapError(err)
 		}
-		s.members += uint64(len(part))
+		for _, user := range full {
+			s.shared.warn(end, fmt.Sprintf("the user %q has as many conversations as a user may have, and becomes no member of this one", user))
+			unread = slices.DeleteFunc(unread, func(other string) bool { return other == user })
+		}
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(marksAtOnce)
@@ -67,6 +74,27 @@ func (s *stream) setMembers(ctx context.Context, wanted []client.Member) error {
 		return s.wrapError(err)
 	}
 	return nil
+}
+
+// addMembers adds members, except the users who are at their limit of conversations, as a workspace's bot may be. It
+// returns those, and changes the slice.
+func (s *stream) addMembers(ctx context.Context, members []client.Member) (full []string, err error) {
+	for len(members) > 0 {
+		if _, err = s.cl.SetMembers(ctx, s.name, client.MemberChanges{Set: members}); err == nil {
+			break
+		}
+		limit, ok := errors.AsType[*rpcerr.TooLargeError](err)
+		i := slices.IndexFunc(members, func(m client.Member) bool {
+			return ok && limit.What == fmt.Sprintf("number of conversations of the user %q", m.User)
+		})
+		if i < 0 {
+			return nil, err
+		}
+		full = append(full, members[i].User)
+		members = slices.Delete(members, i, i+1)
+	}
+	s.members += uint64(len(members))
+	return full, nil
 }
 
 // cursorsOf returns the read cursors of those of the wanted users who are members. wanted is ordered by user.
@@ -88,6 +116,9 @@ func (s *stream) cursorsOf(ctx context.Context, wanted []client.Member) (map[str
 
 // noteErased remembers that the record of a message has lost its sender.
 func (s *stream) noteErased(m message) {
+	if !m.mayChange { // only the conversations of an export get members
+		return
+	}
 	if s.erased == nil {
 		s.erased = make(map[string]bool)
 	}

@@ -17,6 +17,9 @@ import (
 
 const bodyBytesMax = 1 << 20 // the limit of a record
 
+// notErasable ends the warnings about a record without a sender.
+const notErasable = "erasing the author will not reach it"
+
 // message is one object or row of the file.
 type message struct {
 	file         string // see source.file
@@ -26,13 +29,13 @@ type message struct {
 	conversation string
 	clientID     string
 	body         []byte // compact JSON: from, ts, text, and further fields by name
-	// verbatim is the body with ts as the file has it, if that is a JSON integer in a unit other than seconds. Streams
-	// that were imported without the conversion hold this body (I3).
+	// verbatim is the body with ts as the file has it, if that is a JSON integer in a unit other than seconds, or a
+	// local time that occurs twice. Streams that were imported without the conversion hold this body (I3).
 	verbatim []byte
 
 	sender string // empty: the record gets none
 	timeMs int64  // its original time; 0: the record gets none
-	sentMs int64  // of a message of an export: its time, also if the record gets none
+	sentMs int64  // its time, also if the record gets none
 	// mayChange is true if another export can have the message with another body, as after an edit or a reaction.
 	mayChange bool
 	// fromEdit is true if the export has only an edit of the message, which may be far older than the export.
@@ -43,6 +46,11 @@ type message struct {
 
 // needsImport reports whether the record has more than Append stores.
 func (m *message) needsImport() bool { return m.timeMs != 0 || m.sender != "" }
+
+// hasBody reports whether the body of a record is that of the message.
+func (m *message) hasBody(body digest) bool {
+	return body == digestOf(m.body) || m.verbatim != nil && body == digestOf(m.verbatim)
+}
 
 func (m *message) place() string { return place(m.file, m.line) }
 
@@ -119,7 +127,20 @@ func (r *reader) message(line int, fields []field) error {
 	if n, err := strconv.ParseInt(string(known["ts"].raw), 10, 64); err == nil && n != ts {
 		m.verbatim, _ = encodeBody(from, n, text, extra) // fails only for a body that no stream can hold
 	}
+	if hasNeedlessPoint(from) || hasNeedlessPoint(m.clientID) {
+		r.warn(line, "from or client_id is a whole number with .0, as some tools write it; it is stored so, and 12.0 is another id than 12")
+	}
+	if m.sentMs = at.UnixMilli(); len(from) <= userBytesMax {
+		m.sender = from
+	} else {
+		r.warn(line, fmt.Sprintf("from is longer than the %d bytes of a user's id, so the record gets no sender; %s", userBytesMax, notErasable))
+	}
 	return r.pass(m, at)
+}
+
+func hasNeedlessPoint(id string) bool {
+	digits, cut := strings.CutSuffix(id, ".0")
+	return cut && digits != "" && strings.Trim(digits, "0123456789") == ""
 }
 
 // sortFields separates the fields of fieldNames, of which the required ones must be there, from the further fields to keep.

@@ -13,8 +13,9 @@ import (
 )
 
 const (
-	itemBytesMax = 2 << 20 // maximum length of a line, an object or a row
-	space        = " \t\r\n"
+	itemBytesMax   = 2 << 20 // maximum length of a line, an object or a row
+	listedBytesMax = 8 << 20 // the same for an object of a list of Slack, which may name membersMax members
+	space          = " \t\r\n"
 )
 
 // reader reads the messages of one file or folder. The first fields are those of Config.
@@ -30,6 +31,9 @@ type reader struct {
 	problemsMax          int
 	uniqueIDs            bool                // look for client ids that repeat anywhere in a conversation
 	emit                 func(message) error // receives the messages, in order
+	// fileChat and storeUserNames are optional; see importer.file and importer.storeUserNames.
+	fileChat       func(c *chat, first message) (conversation string, err error)
+	storeUserNames func(byUser map[string]string) error
 
 	source
 	dates    dates
@@ -45,6 +49,15 @@ type source struct {
 	decoded  Encoding // from which in converts
 	line     int      // the line of the next byte of in
 	seenJSON bool     // an object was read, so an empty array is not the whole file
+	isList   bool     // it lists the users or conversations of a Slack export
+}
+
+// objectBytesMax returns the maximum length of a JSON value.
+func (s *source) objectBytesMax() int {
+	if s.isList {
+		return listedBytesMax
+	}
+	return itemBytesMax
 }
 
 // read passes each message of a file to r.emit.
@@ -156,6 +169,9 @@ func (r *reader) readError(err error) error {
 }
 
 func (r *reader) tooLong(line int) error {
+	if r.isList {
+		return r.malformed(line, "the entry, with its list of members, is longer than the limit of %s", input.FormatSize(listedBytesMax))
+	}
 	return r.malformed(line, "the message is longer than the limit of %s", input.FormatSize(itemBytesMax))
 }
 

@@ -127,6 +127,7 @@ func (r *reader) findHeader() (header, error) {
 	first := r.line
 	var columns []string // of the widest line so far, which may be a header with other names
 	var titles []int
+	var firstText []byte
 	for r.line < first+titleLinesMax {
 		line := r.line
 		b, err := r.nextLine()
@@ -138,6 +139,9 @@ func (r *reader) findHeader() (header, error) {
 		}
 		if bytes.Contains(bytes.TrimRight(b, space), []byte("\r")) {
 			return header{}, r.malformed(line, "some lines end with CR alone; save the file with LF or CRLF")
+		}
+		if line == first {
+			firstText = bytes.TrimSpace(b)
 		}
 		h, known, widest := r.parseHeader(b)
 		if known >= 2 || filled(widest) >= len(r.required())-2 { // a title may have any bytes
@@ -151,6 +155,9 @@ func (r *reader) findHeader() (header, error) {
 				r.warn(title, "text above the header is skipped")
 			}
 			return h, r.checkHeader(line, h)
+		case line > first && opensJSON(b):
+			return header{}, &Error{Malformed, fmt.Sprintf("%s: %.60q comes before the JSON", place(r.file, first), firstText),
+				"remove comments, titles and the fences of Markdown; JSON allows none"}
 		case bytes.Contains(b, []byte(`":`)):
 			return header{}, r.noHeader(first, nil)
 		case cells >= len(r.required()):
@@ -168,6 +175,13 @@ func (r *reader) findHeader() (header, error) {
 		}
 	}
 	return header{}, r.noHeader(first, columns)
+}
+
+// opensJSON reports whether a line looks like the first one of a JSON file.
+func opensJSON(line []byte) bool {
+	rest, ok := bytes.CutPrefix(bytes.TrimLeft(line, space+"["), []byte("{"))
+	rest = bytes.TrimSpace(rest)
+	return ok && (len(rest) == 0 || rest[0] == '"')
 }
 
 // checkHeader fails if a header lacks a column.

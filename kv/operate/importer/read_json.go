@@ -83,7 +83,7 @@ func (r *reader) readArray(take func(line int, b []byte) error) error {
 // there is no such brace, it returns what it has read.
 func (r *reader) nextObject() (b []byte, err error) {
 	inString, escaped := false, false
-	for depth := 0; len(b) <= itemBytesMax; {
+	for depth := 0; len(b) <= r.objectBytesMax(); {
 		c, err := r.in.ReadByte()
 		if err == io.EOF {
 			break
@@ -123,7 +123,7 @@ func (r *reader) object(line int, b []byte, take func(line int, b []byte) error)
 	if err == nil {
 		err = take(line, b)
 	}
-	if len(b) > itemBytesMax { // its end is unknown, so nothing after it can be read
+	if len(b) > r.objectBytesMax() { // its end is unknown, so nothing after it can be read
 		return err
 	}
 	return r.tolerate(err)
@@ -137,7 +137,7 @@ func (r *reader) checkObject(line int, b []byte) error {
 	switch syntax, isSyntax := errors.AsType[*json.SyntaxError](err); {
 	case isSyntax:
 		return r.malformed(lineAt(int(syntax.Offset)-1), "%s", input.SyntaxCause(b, int(syntax.Offset)-1))
-	case len(b) > itemBytesMax:
+	case len(b) > r.objectBytesMax():
 		return r.tooLong(line)
 	case err != nil:
 		return r.malformed(line, "the object is not closed; it may have been cut off")

@@ -79,7 +79,7 @@ func (r *reader) eachField(read func(name string) error) error {
 	})
 }
 
-// nextField returns a value of up to itemBytesMax, as a field without a name.
+// nextField returns a value of up to objectBytesMax, as a field without a name.
 func (r *reader) nextField() (f field, err error) {
 	line := r.line
 	if f.raw, err = r.nextValue(true); err != nil {
@@ -101,7 +101,7 @@ func (r *reader) skipValue() error {
 }
 
 // nextValue finds the end of a value by its quotes and brackets, and checks nothing else. With keep, it returns the value,
-// which must not be longer than itemBytesMax.
+// which must not be longer than objectBytesMax.
 func (r *reader) nextValue(keep bool) (b []byte, err error) {
 	line, inString, escaped := r.line, false, false
 	for depth, length := 0, 0; ; length++ {
@@ -119,7 +119,7 @@ func (r *reader) nextValue(keep bool) (b []byte, err error) {
 			return b, r.in.UnreadByte()
 		}
 		if keep {
-			if b = append(b, c); len(b) > itemBytesMax {
+			if b = append(b, c); len(b) > r.objectBytesMax() {
 				return nil, r.tooLong(line)
 			}
 		}

@@ -16,14 +16,15 @@ const (
 
 // indexEntry is what a comparison needs of a record, besides its client id.
 type indexEntry struct {
-	seq    uint64
-	body   digest
-	state  client.RecordState
-	timeMs int64 // its original time, or 0
+	seq       uint64
+	body      digest
+	state     client.RecordState
+	timeMs    int64 // its original time, or 0
+	hasSender bool
 }
 
 func entryOf(r client.Record) indexEntry {
-	e := indexEntry{seq: r.Seq, body: digestOf(r.Body), state: r.State}
+	e := indexEntry{seq: r.Seq, body: digestOf(r.Body), state: r.State, hasSender: r.Sender != ""}
 	if !r.OriginalTime.IsZero() {
 		e.timeMs = r.OriginalTime.UnixMilli()
 	}
@@ -134,7 +135,10 @@ func (s *stream) compare(m message, e indexEntry) error {
 	switch s.messageSeq = max(s.messageSeq, e.seq); {
 	case e.state != client.RecordAppended:
 		s.cannotVerify(m, e.seq, e.state.String())
-	case e.body == digestOf(m.body), m.verbatim != nil && e.body == digestOf(m.verbatim):
+	case m.hasBody(e.body):
+		if m.sender != "" && !e.hasSender {
+			s.shared.warn(m, "the message was imported before without its sender, and stays so; "+notErasable)
+		}
 		if s.verified = true; m.timeMs != 0 && e.timeMs == 0 {
 			s.shared.warn(m, "the message was imported before without its original time, and stays so")
 		}

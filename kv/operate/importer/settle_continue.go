@@ -105,14 +105,17 @@ func (s *stream) extendIndex(ctx context.Context) error {
 }
 
 func (s *stream) remember(key digest, e indexEntry) error {
-	le := binary.LittleEndian
-	return s.shared.put(&s.shared.index, key, e.seq, le.Uint64(e.body[:]), le.Uint64(e.body[8:]), uint64(e.state), uint64(e.timeMs))
+	le, state := binary.LittleEndian, uint64(e.state)<<1
+	if e.hasSender {
+		state |= 1
+	}
+	return s.shared.put(&s.shared.index, key, e.seq, le.Uint64(e.body[:]), le.Uint64(e.body[8:]), state, uint64(e.timeMs))
 }
 
 func (s *stream) lookUp(key digest) (e indexEntry, found bool, err error) {
 	var words [5]uint64
 	found, err = s.shared.get(&s.shared.index, key, words[:])
-	e = indexEntry{seq: words[0], state: client.RecordState(words[3]), timeMs: int64(words[4])}
+	e = indexEntry{seq: words[0], state: client.RecordState(words[3] >> 1), hasSender: words[3]&1 != 0, timeMs: int64(words[4])}
 	binary.LittleEndian.PutUint64(e.body[:], words[1])
 	binary.LittleEndian.PutUint64(e.body[8:], words[2])
 	return e, found, err

@@ -60,7 +60,7 @@ func TestInterruptedContinuationAppendsEachMessageOnce(t *testing.T) {
 	defer cancel()
 	var appends atomic.Int32
 	c.cluster.After(func(_ context.Context, call clienttest.Call) error {
-		if call.Method != "Append" {
+		if call.Method != "Import" {
 			return nil
 		}
 		switch n := appends.Add(1); {
@@ -166,7 +166,7 @@ func TestImportAfterTheStreamWasDeleted(t *testing.T) {
 		deleteStream()
 		var lost atomic.Bool
 		c.cluster.After(func(_ context.Context, call clienttest.Call) error {
-			if call.Method == "Append" && !lost.Swap(true) {
+			if call.Method == "Import" && !lost.Swap(true) {
 				return rpcerr.Ambiguous("leader lost")
 			}
 			return nil
@@ -188,7 +188,7 @@ func TestDeletionDuringAnImportStopsIt(t *testing.T) {
 	cl := c.client("acme")
 	var appends atomic.Int32
 	c.cluster.Before(func(_ context.Context, call clienttest.Call) error {
-		if call.Method != "Append" || appends.Add(1) != 2 {
+		if call.Method != "Import" || appends.Add(1) != 2 {
 			return nil
 		}
 		_, err := cl.DeleteStream(t.Context(), "c", nil)

@@ -3,6 +3,7 @@ package importer
 import (
 	"bytes"
 	"cmp"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -81,6 +82,9 @@ func (c *slackChat) take(line int, raw []byte) error {
 	case !ok:
 		return c.r.malformed(line, `field "ts" is %.40q; a message of Slack has one such as "1700000000.000200"`, ts)
 	case !inLog:
+		if !c.listed {
+			c.meet(f.text("user"))
+		}
 		return c.add(line, raw, micros, 0)
 	case micros <= c.passed:
 		c.r.warn(line, "an edit or a deletion lies too far after its message, and is not applied")
@@ -151,7 +155,8 @@ func (c *slackChat) passMessage(e *entry, f fieldSet, fromEdit bool) (err error)
 		profile := f.object("user_profile")
 		c.join(e.line, p.sender, cmp.Or(c.names[p.sender], profile.text("real_name"), profile.text("display_name")))
 	}
-	if c.r.extra != ExtraDrop && bytes.Contains(f["files"].raw, []byte("t=xox")) {
+	hasToken := func(field string) bool { return bytes.Contains(f[field].raw, []byte("t=xox")) }
+	if c.r.extra != ExtraDrop && slices.ContainsFunc([]string{"files", "file", "attachments", "root"}, hasToken) {
 		c.r.warn(e.line, "the links to files contain a token of the export, which all members can read; revoke it in Slack")
 	}
 	p.further = f.without("type", "user", "user_profile", "team", "user_team", "source_team")

@@ -7,6 +7,8 @@ import (
 	"path"
 	"regexp"
 	"slices"
+	"strconv"
+	"time"
 
 	"golang.org/x/text/encoding/charmap"
 	"golang.org/x/text/unicode/norm"
@@ -60,7 +62,10 @@ func (x *slackExport) read(top []fs.DirEntry) error {
 			return err
 		}
 	}
-	return x.eachFolder(x.readUnlisted)
+	if err := x.eachFolder(x.readUnlisted); err != nil || r.storeUserNames == nil {
+		return err
+	}
+	return r.storeUserNames(x.names)
 }
 
 // eachFolder calls f with the name of each folder at the top of the export.
@@ -116,6 +121,7 @@ func folderNames(name string) []string {
 
 // readList reads a file that is one array of objects.
 func (r *reader) readList(take func(line int, raw []byte) error) error {
+	r.isList = true
 	if err := r.eachObject(take); err != nil {
 		return err
 	}
@@ -151,7 +157,10 @@ func (x *slackExport) takeConversation(line int, raw []byte) error {
 	if raw := f["members"].raw; !listed && raw != nil && string(raw) != "null" {
 		return x.r.malformed(line, `field "members" must be a list of ids`)
 	}
-	c.listed, c.readOnly = listed, string(f["is_archived"].raw) == "true"
+	public := x.r.file == "channels.json" && string(f["is_private"].raw) != "true"
+	c.origin, c.readOnly = slackOrigin(f, public), string(f["is_archived"].raw) == "true"
+	// An archived channel may have lost its list. Those who wrote in a private one may have been removed on purpose.
+	c.listed = listed && (len(members) > 0 || !c.readOnly || !public)
 	for _, user := range members {
 		c.join(line, user, x.names[user])
 	}
@@ -166,7 +175,24 @@ func (x *slackExport) takeConversation(line int, raw []byte) error {
 			break
 		}
 	}
-	return c.end(line)
+	if err = c.end(line); err == nil && c.last.line != 0 && len(c.members) == 0 {
+		x.r.warn(line, "the conversation has no members, so it is in nobody's inbox")
+	}
+	return err
+}
+
+// slackOrigin returns the origin of a listed conversation. One that is named after its id needs no entry in the catalogue.
+func slackOrigin(f fieldSet, public bool) origin {
+	id := f.text("id")
+	if id == "" || f.text("name") == "" {
+		return origin{idInName: id != ""}
+	}
+	o := origin{id: "slack/" + id, suffix: id, chatEntry: chatEntry{Name: norm.NFC.String(f.text("name")), Private: !public,
+		Topic: f.object("topic").text("value"), Purpose: f.object("purpose").text("value")}}
+	if seconds, err := strconv.ParseUint(f.text("created"), 10, 32); err == nil && seconds > 0 {
+		o.created = time.Unix(int64(seconds), 0)
+	}
+	return o
 }
 
 // readDays passes the files of a conversation's folder to c.

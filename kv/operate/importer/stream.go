@@ -45,7 +45,7 @@ type stream struct {
 	pending      []message // messages that are not known to be in the stream
 	pendingBytes int       // total size of the bodies in pending
 	// lines holds the line of each client id of the batch. Unless reader.uniqueIDs is set, it is left to the stream to
-	// refuse an id of an earlier batch.
+	// refuse an id that the sender has used in an earlier batch.
 	lines map[digest]int
 
 	indexed  uint64 // with Config.Continue: shared.index needs no record up to this number

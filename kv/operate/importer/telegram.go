@@ -19,6 +19,7 @@ import (
 type telegramExport struct {
 	r                *reader
 	owner, ownerName string // the account's user, if the export names it
+	hasChats         bool   // a chat was read
 }
 
 func (r *reader) readTelegram() error {
@@ -26,7 +27,8 @@ func (r *reader) readTelegram() error {
 		return err
 	}
 	r.in = bufio.NewReaderSize(&hexEscapes{in: r.in}, bufferBytes)
-	x, single := &telegramExport{r: r}, fieldSet{}
+	x := &telegramExport{r: r}
+	single := x.newChat("")
 	err := r.eachField(func(name string) error {
 		switch name {
 		case "personal_information":
@@ -34,8 +36,11 @@ func (r *reader) readTelegram() error {
 		case "chats", "left_chats":
 			return x.readChats(name)
 		}
-		return x.readChatField("", single, name)
+		return single.readField(name)
 	})
+	if err == nil {
+		err = single.finish()
+	}
 	if err != nil {
 		return err
 	}
@@ -43,6 +48,9 @@ func (r *reader) readTelegram() error {
 }
 
 func (x *telegramExport) readOwner() error {
+	if x.hasChats {
+		x.r.warn(x.r.line, "the account's owner is named after the chats, and becomes a member only of those in which they wrote")
+	}
 	f, err := x.r.nextField()
 	about := fieldSet{"": f}.object("")
 	x.owner = telegramUser(about.text("user_id"))
@@ -61,84 +69,65 @@ func (x *telegramExport) readChats(list string) error {
 			return r.skipValue()
 		}
 		return r.eachPart('[', ']', func() error {
-			about := fieldSet{}
-			return r.eachField(func(name string) error { return x.readChatField(list, about, name) })
+			c := x.newChat(list)
+			if err := r.eachField(c.readField); err != nil {
+				return err
+			}
+			return c.finish()
 		})
 	})
-}
-
-// telegramName returns the name of a chat's conversation, or "" if about lacks what that needs. The id is a part of it
-// wherever two chats may have one name: in an account's list, with one other user, and without a name of its own.
-func telegramName(about fieldSet, inList bool) string {
-	name, id := about.text("name"), about.text("id")
-	if name != "" && !inList && !isPersonal(about) {
-		return name
-	}
-	// The name is null for a deleted account, and missing for these types.
-	if about["name"].raw != nil || slices.Contains([]string{"saved_messages", "replies", "verification_codes"}, about.text("type")) {
-		name = cmp.Or(name, about.text("type"))
-	}
-	if name == "" || id == "" {
-		return ""
-	}
-	return fmt.Sprintf("%s (%s)", name, id)
-}
-
-// isPersonal reports whether a chat is one with a single other user, whose name and id it has.
-func isPersonal(about fieldSet) bool {
-	return about.text("type") == "personal_chat" || about.text("type") == "bot_chat"
-}
-
-// readChatField reads the value of a chat's field. list names the account's list that has the chat, if any. about collects the
-// fields that precede the messages.
-func (x *telegramExport) readChatField(list string, about fieldSet, field string) (err error) {
-	r, line := x.r, x.r.line
-	switch field {
-	case "name", "type", "id":
-		about[field], err = r.nextField()
-		return err
-	case "messages":
-	default:
-		return r.skipValue()
-	}
-	name := cmp.Or(r.conversation, telegramName(about, list != ""))
-	if name == "" {
-		return r.malformed(line, `the chat's "name" and "id" must precede its messages; for a single chat, give --conversation`)
-	}
-	c := &telegramChat{chat: r.newChat(name), byName: make(map[string][]string)}
-	c.convert = c.convertEntries
-	if list == "chats" {
-		c.saw(line, x.owner, x.ownerName)
-	}
-	if isPersonal(about) {
-		c.saw(line, telegramUser(about.text("id")), about.text("name"))
-	}
-	if err := r.eachObject(c.take); err != nil {
-		return err
-	}
-	if err := c.release(0); err != nil {
-		return err
-	}
-	if list == "left_chats" { // a large group has no message about a user who leaves
-		delete(c.members, x.owner)
-	}
-	return c.end(line)
-}
-
-// telegramUser returns the id of a sender as newer exports write it, such as user123 or channel456. Older ones have a number.
-func telegramUser(id string) string {
-	if _, err := strconv.ParseUint(id, 10, 64); err == nil {
-		return "user" + id
-	}
-	return id
 }
 
 // telegramChat reads the messages of one chat. An export lists no members, so they are the users who have written or
 // acted, and were not removed afterwards.
 type telegramChat struct {
 	*chat
+	export *telegramExport
+	list   string   // the account's list that has the chat, if any
+	about  fieldSet // its name, type and id
+	line   int      // on which its messages begin; 0: there were none so far
+
+	previous time.Time // of the latest message in the file
+	old      bool      // its id may be shifted; see telegramSender
+
 	byName map[string][]string // the users who have had a name; service messages name users only so
 	named  int                 // the number of users in byName
+}
+
+func (x *telegramExport) newChat(list string) *telegramChat {
+	c := &telegramChat{chat: x.r.newChat(""), export: x, list: list, about: fieldSet{}, byName: make(map[string][]string)}
+	c.convert = c.convertEntries
+	return c
+}
+
+// readField reads the value of a chat's field.
+func (c *telegramChat) readField(field string) (err error) {
+	switch field {
+	case "name", "type", "id":
+		c.about[field], err = c.r.nextField()
+		return err
+	case "messages":
+		c.line, c.export.hasChats = c.r.line, true
+		return c.r.eachObject(c.take)
+	}
+	return c.r.skipValue()
+}
+
+// finish passes on the rest of the chat, after all its fields.
+func (c *telegramChat) finish() error {
+	if c.line == 0 {
+		return nil
+	}
+	if err := c.identify(); err != nil {
+		return err
+	}
+	if err := c.release(0); err != nil {
+		return err
+	}
+	if c.list == "left_chats" { // a large group has no message about a user who leaves
+		delete(c.members, c.export.owner)
+	}
+	return c.end(c.line)
 }
 
 // take receives an object of the chat's messages.
@@ -151,11 +140,42 @@ func (c *telegramChat) take(line int, raw []byte) error {
 		c.r.warn(line, "Telegram has exported neither time nor content of a message, which is left out")
 		return nil
 	}
+	if f["ts"].raw != nil && f["date"].raw == nil && f["date_unixtime"].raw == nil {
+		c.r.problemsMax = 0 // each further message would be bad too
+		return &Error{Malformed, place(c.r.file, line) + `: this is no export of Slack or Telegram, but an object with a list of "messages"`,
+			"import the list itself: jq .messages FILE | vipkv import --file - --tenant NAME --conversation NAME"}
+	}
 	at, err := telegramTime(f, c.r.zone)
 	if err != nil {
 		return c.r.malformed(line, "%v", err)
 	}
+	if f["date_unixtime"].raw == nil {
+		at = nextReading(at, c.previous)
+	}
+	sender, old := telegramSender(f)
+	if strings.HasPrefix(sender, "user") {
+		c.meet(sender)
+	}
+	c.previous, c.old = at, c.old || old
 	return c.add(line, raw, at.UnixMicro(), 0)
+}
+
+// nextReading chooses between the two readings that a local time has when the clocks go back. It returns the earlier one,
+// unless that lies before the previous message. Any other time is returned as it is.
+func nextReading(at, previous time.Time) time.Time {
+	const disorderMax = time.Minute // of messages that follow each other in the file
+	_, before := at.Add(-12 * time.Hour).Zone()
+	_, after := at.Add(12 * time.Hour).Zone()
+	back := time.Duration(before-after) * time.Second
+	if back <= 0 {
+		return at
+	}
+	for _, reading := range []time.Time{at.Add(-back), at, at.Add(back)} {
+		if reading.Format(time.DateTime) == at.Format(time.DateTime) && previous.Sub(reading) <= disorderMax {
+			return reading
+		}
+	}
+	return at
 }
 
 // telegramTime returns the time of a message. Older exports have it only in the zone of the machine that made them.
@@ -177,6 +197,9 @@ func telegramTime(f fieldSet, zone *time.Location) (time.Time, error) {
 }
 
 func (c *telegramChat) convertEntries(sameTime []*entry) error {
+	if err := c.identify(); err != nil {
+		return err
+	}
 	for _, e := range sameTime {
 		if err := c.r.tolerate(c.passMessage(e)); err != nil {
 			return err
@@ -191,8 +214,9 @@ func (c *telegramChat) passMessage(e *entry) error {
 		return err
 	}
 	name := cmp.Or(f.text("from"), f.text("actor"))
-	p := post{id: f.text("id"), sender: telegramUser(cmp.Or(f.text("from_id"), f.text("actor_id")))}
-	if p.from = cmp.Or(name, p.sender); p.id == "" {
+	p := post{id: f.text("id"), from: cmp.Or(name, telegramUser(writtenSender(f)))}
+	p.verbatimTime, _ = telegramTime(f, c.r.zone) // take has checked it
+	if p.sender, _ = telegramSender(f); p.id == "" {
 		return c.r.malformed(e.line, `field "id" is missing, or not a whole number`)
 	}
 	formatted := false

@@ -16,21 +16,26 @@ import (
 const retentionWarning = "the message is older than the retention of its stream, which deletes it within an hour; " +
 	"to keep it, raise the retention (vipkv tenant retain, vipkv stream retain)"
 
-// checkCluster fails if the cluster says that it is too old for senders and original times. So a dry run shows that, and an
-// import stops before it creates a tenant.
-func (im *importer) checkCluster(ctx context.Context) error {
-	if im.Admin == nil {
+// checkCluster fails if the cluster says that it is too old for a message's sender or original time. So a dry run shows that,
+// and an import stops before it creates a tenant. A message of JSON or CSV that needs only a sender loses it instead.
+func (im *importer) checkCluster(ctx context.Context, m *message) error {
+	if im.Admin == nil || !m.needsImport() {
 		return nil
 	}
-	s, err := im.Admin.Admin().Status(ctx)
-	if err != nil {
-		return fmt.Errorf("ask for the cluster's version: %w", err)
+	if im.status == nil {
+		s, err := im.Admin.Admin().Status(ctx)
+		if err != nil {
+			return fmt.Errorf("ask for the cluster's version: %w", err)
+		}
+		im.status = s
 	}
-	current := cmp.Or(im.clusterVersion, s.ClusterVersion)
-	if current == 0 { // it does not say, so the first append decides
-		return nil
-	}
-	if err := version.Fixed(version.Of(current)).Require(version.Push, "importing records with senders or original times"); err != nil {
+	current := cmp.Or(im.clusterVersion, im.status.ClusterVersion)
+	switch err := version.Fixed(version.Of(current)).Require(version.Push, "importing records with senders or original times"); {
+	case err == nil:
+	case m.timeMs == 0 && !m.mayChange:
+		im.shared.warn(*m, "the cluster is too old to store the message's sender; "+notErasable)
+		m.sender = ""
+	case current != 0: // otherwise it does not say, so the first append decides
 		return &Error{Mismatch, err.Error(), "import again after the upgrade"}
 	}
 	return nil
