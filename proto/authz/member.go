@@ -47,11 +47,13 @@ func (c *checker) conversationRequest(request any) {
 	switch r := request.(type) {
 	case *vipkvpb.SetMembersRequest: // a caller cannot give members more than it has itself
 		for _, a := range []vipkvpb.Action{read, appendTo, amend} {
-			c.stream(a, r.Stream)
+			c.stream(a, r.GetStream())
 		}
-		if len(r.Remove) > 0 {
+		if len(r.GetRemove()) > 0 {
 			c.stream(remove, r.Stream)
 		}
+	case *vipkvpb.SetMembersIfRequest:
+		c.conversationRequest(r.Change)
 	case *vipkvpb.ImportRequest: // it speaks for any sender
 		for _, a := range []vipkvpb.Action{read, appendTo, amend} {
 			c.stream(a, r.Append.GetStream())

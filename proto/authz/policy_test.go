@@ -133,6 +133,8 @@ func TestRequestsAgainstNaiveCheck(t *testing.T) {
 				&vipkvpb.ListConsumersRequest{}:                   true,
 				&vipkvpb.RegisterConsumerRequest{Cursor: a, Target: &vipkvpb.WatchTarget{
 					Kind: &vipkvpb.WatchTarget_Stream{Stream: b}}}: n.may(a, read, write) && n.may(b, read, watch),
+				&vipkvpb.SetMembersIfRequest{Change: &vipkvpb.SetMembersRequest{
+					Stream: a, Remove: []string{"u"}}}: n.may(a, read, appendTo, amend, remove),
 				"a request of a later version": false,
 			} {
 				if err := rule.CheckRequest(p, "m", request); (err == nil) != want {

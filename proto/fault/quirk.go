@@ -21,6 +21,7 @@ func Quirks() []QuirkRow {
 		{"sync-anyway", "a log write is synced although it need not be", 0.25},
 		{"delay-commit", "a leader delays its commit index and omits heartbeats as if it were busy", 0.25},
 		{"gather-appends", "a leader gathers the entries for one of two followers as if it were busy", 0.9},
+		{"count-short-list", "a join stores the count of a user's few conversations", 0.3},
 		{"short-gap", "a scan reports a few deleted keys as a span that later scans may skip", 0.9},
 		{"drop-cache", "an applied entry is evicted from the entry cache at once", 0.25},
 		{"truncate-eagerly", "a leader truncates the log as far as it may", 0.25},

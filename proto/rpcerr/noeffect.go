@@ -30,6 +30,11 @@ func ProvesNoEffect(err error, request any) bool {
 		if _, full := errors.AsType[*TooLargeError](err); full {
 			return false // a conversation or an inbox that is full now may have room later
 		}
+	case *vipkvpb.SetMembersIfRequest:
+		if failed, ok := errors.AsType[*ConditionFailedError](err); ok { // a user who is a member may be removed later
+			return int(failed.Index) < len(r.Conditions) && r.Conditions[failed.Index].GetVersion() != 0
+		}
+		return ProvesNoEffect(err, r.Change)
 	case *vipkvpb.CommitRequest:
 		var conflict *StreamConflictError
 		if errors.As(err, &conflict) {

@@ -208,6 +208,121 @@ func (x *SetMembersRequest) GetRequestId() *RequestId {
 	return nil
 }
 
+type SetMembersIfRequest struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Change *SetMembersRequest     `protobuf:"bytes,1,opt,name=change,proto3" json:"change,omitempty"` // without a request id of its own
+	// 1 to 1,000. They may also name users that the change leaves alone, such as the moderator who makes it. They are
+	// checked in order, and before the change's expectations of the stream.
+	Conditions    []*MemberCondition `protobuf:"bytes,2,rep,name=conditions,proto3" json:"conditions,omitempty"`
+	RequestId     *RequestId         `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetMembersIfRequest) Reset() {
+	*x = SetMembersIfRequest{}
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetMembersIfRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetMembersIfRequest) ProtoMessage() {}
+
+func (x *SetMembersIfRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetMembersIfRequest.ProtoReflect.Descriptor instead.
+func (*SetMembersIfRequest) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *SetMembersIfRequest) GetChange() *SetMembersRequest {
+	if x != nil {
+		return x.Change
+	}
+	return nil
+}
+
+func (x *SetMembersIfRequest) GetConditions() []*MemberCondition {
+	if x != nil {
+		return x.Conditions
+	}
+	return nil
+}
+
+func (x *SetMembersIfRequest) GetRequestId() *RequestId {
+	if x != nil {
+		return x.RequestId
+	}
+	return nil
+}
+
+// MemberCondition requires a user's membership to be as it was read. Sends and read cursors do not change its version.
+type MemberCondition struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	User          string                 `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
+	Version       uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"` // Member.version; 0: the user must not be a member
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MemberCondition) Reset() {
+	*x = MemberCondition{}
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MemberCondition) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MemberCondition) ProtoMessage() {}
+
+func (x *MemberCondition) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MemberCondition.ProtoReflect.Descriptor instead.
+func (*MemberCondition) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *MemberCondition) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *MemberCondition) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
 type SetMembersResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`     // the commit timestamp
@@ -219,7 +334,7 @@ type SetMembersResponse struct {
 
 func (x *SetMembersResponse) Reset() {
 	*x = SetMembersResponse{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[2]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -231,7 +346,7 @@ func (x *SetMembersResponse) String() string {
 func (*SetMembersResponse) ProtoMessage() {}
 
 func (x *SetMembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[2]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -244,7 +359,7 @@ func (x *SetMembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMembersResponse.ProtoReflect.Descriptor instead.
 func (*SetMembersResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{2}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *SetMembersResponse) GetVersion() uint64 {
@@ -280,7 +395,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[3]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -292,7 +407,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[3]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -305,7 +420,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{3}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *MembersRequest) GetStream() []byte {
@@ -347,7 +462,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[4]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -359,7 +474,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[4]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -372,7 +487,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{4}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *MembersResponse) GetMembers() []*Member {
@@ -413,7 +528,7 @@ type SendRequest struct {
 
 func (x *SendRequest) Reset() {
 	*x = SendRequest{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[5]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -425,7 +540,7 @@ func (x *SendRequest) String() string {
 func (*SendRequest) ProtoMessage() {}
 
 func (x *SendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[5]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -438,7 +553,7 @@ func (x *SendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendRequest.ProtoReflect.Descriptor instead.
 func (*SendRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{5}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *SendRequest) GetStream() []byte {
@@ -502,7 +617,7 @@ type SendResponse struct {
 
 func (x *SendResponse) Reset() {
 	*x = SendResponse{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[6]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -514,7 +629,7 @@ func (x *SendResponse) String() string {
 func (*SendResponse) ProtoMessage() {}
 
 func (x *SendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[6]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -527,7 +642,7 @@ func (x *SendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SendResponse.ProtoReflect.Descriptor instead.
 func (*SendResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{6}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *SendResponse) GetSeq() uint64 {
@@ -570,7 +685,7 @@ type MarkReadRequest struct {
 
 func (x *MarkReadRequest) Reset() {
 	*x = MarkReadRequest{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[7]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -582,7 +697,7 @@ func (x *MarkReadRequest) String() string {
 func (*MarkReadRequest) ProtoMessage() {}
 
 func (x *MarkReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[7]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -595,7 +710,7 @@ func (x *MarkReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkReadRequest.ProtoReflect.Descriptor instead.
 func (*MarkReadRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{7}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *MarkReadRequest) GetStream() []byte {
@@ -636,7 +751,7 @@ type MarkReadResponse struct {
 
 func (x *MarkReadResponse) Reset() {
 	*x = MarkReadResponse{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[8]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -648,7 +763,7 @@ func (x *MarkReadResponse) String() string {
 func (*MarkReadResponse) ProtoMessage() {}
 
 func (x *MarkReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[8]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -661,7 +776,7 @@ func (x *MarkReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkReadResponse.ProtoReflect.Descriptor instead.
 func (*MarkReadResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{8}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *MarkReadResponse) GetReadSeq() uint64 {
@@ -696,7 +811,7 @@ type HistoryRequest struct {
 
 func (x *HistoryRequest) Reset() {
 	*x = HistoryRequest{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[9]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -708,7 +823,7 @@ func (x *HistoryRequest) String() string {
 func (*HistoryRequest) ProtoMessage() {}
 
 func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[9]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -721,7 +836,7 @@ func (x *HistoryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryRequest.ProtoReflect.Descriptor instead.
 func (*HistoryRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{9}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *HistoryRequest) GetStream() []byte {
@@ -794,7 +909,7 @@ type HistoryResponse struct {
 
 func (x *HistoryResponse) Reset() {
 	*x = HistoryResponse{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[10]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -806,7 +921,7 @@ func (x *HistoryResponse) String() string {
 func (*HistoryResponse) ProtoMessage() {}
 
 func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[10]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -819,7 +934,7 @@ func (x *HistoryResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HistoryResponse.ProtoReflect.Descriptor instead.
 func (*HistoryResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{10}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *HistoryResponse) GetRecords() []*Record {
@@ -872,7 +987,7 @@ type AmendRequest struct {
 
 func (x *AmendRequest) Reset() {
 	*x = AmendRequest{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[11]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -884,7 +999,7 @@ func (x *AmendRequest) String() string {
 func (*AmendRequest) ProtoMessage() {}
 
 func (x *AmendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[11]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -897,7 +1012,7 @@ func (x *AmendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AmendRequest.ProtoReflect.Descriptor instead.
 func (*AmendRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{11}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *AmendRequest) GetStream() []byte {
@@ -959,7 +1074,7 @@ type AmendResponse struct {
 
 func (x *AmendResponse) Reset() {
 	*x = AmendResponse{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[12]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -971,7 +1086,7 @@ func (x *AmendResponse) String() string {
 func (*AmendResponse) ProtoMessage() {}
 
 func (x *AmendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[12]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -984,7 +1099,7 @@ func (x *AmendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AmendResponse.ProtoReflect.Descriptor instead.
 func (*AmendResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{12}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *AmendResponse) GetVersion() uint64 {
@@ -1024,7 +1139,7 @@ type InboxRequest struct {
 
 func (x *InboxRequest) Reset() {
 	*x = InboxRequest{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[13]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1036,7 +1151,7 @@ func (x *InboxRequest) String() string {
 func (*InboxRequest) ProtoMessage() {}
 
 func (x *InboxRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[13]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1049,7 +1164,7 @@ func (x *InboxRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InboxRequest.ProtoReflect.Descriptor instead.
 func (*InboxRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{13}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *InboxRequest) GetUser() string {
@@ -1131,7 +1246,7 @@ type InboxResponse struct {
 
 func (x *InboxResponse) Reset() {
 	*x = InboxResponse{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[14]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1143,7 +1258,7 @@ func (x *InboxResponse) String() string {
 func (*InboxResponse) ProtoMessage() {}
 
 func (x *InboxResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[14]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1156,7 +1271,7 @@ func (x *InboxResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InboxResponse.ProtoReflect.Descriptor instead.
 func (*InboxResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{14}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *InboxResponse) GetConversations() []*Conversation {
@@ -1232,7 +1347,7 @@ type Conversation struct {
 
 func (x *Conversation) Reset() {
 	*x = Conversation{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[15]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1244,7 +1359,7 @@ func (x *Conversation) String() string {
 func (*Conversation) ProtoMessage() {}
 
 func (x *Conversation) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[15]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1257,7 +1372,7 @@ func (x *Conversation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Conversation.ProtoReflect.Descriptor instead.
 func (*Conversation) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{15}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Conversation) GetStream() []byte {
@@ -1312,7 +1427,7 @@ type EraseUserRequest struct {
 
 func (x *EraseUserRequest) Reset() {
 	*x = EraseUserRequest{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[16]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1324,7 +1439,7 @@ func (x *EraseUserRequest) String() string {
 func (*EraseUserRequest) ProtoMessage() {}
 
 func (x *EraseUserRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[16]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1337,7 +1452,7 @@ func (x *EraseUserRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseUserRequest.ProtoReflect.Descriptor instead.
 func (*EraseUserRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{16}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *EraseUserRequest) GetUser() string {
@@ -1365,7 +1480,7 @@ type EraseUserResponse struct {
 
 func (x *EraseUserResponse) Reset() {
 	*x = EraseUserResponse{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[17]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1377,7 +1492,7 @@ func (x *EraseUserResponse) String() string {
 func (*EraseUserResponse) ProtoMessage() {}
 
 func (x *EraseUserResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[17]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1390,7 +1505,7 @@ func (x *EraseUserResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EraseUserResponse.ProtoReflect.Descriptor instead.
 func (*EraseUserResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{17}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *EraseUserResponse) GetResumeToken() []byte {
@@ -1423,7 +1538,7 @@ type ImportRequest struct {
 
 func (x *ImportRequest) Reset() {
 	*x = ImportRequest{}
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[18]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1435,7 +1550,7 @@ func (x *ImportRequest) String() string {
 func (*ImportRequest) ProtoMessage() {}
 
 func (x *ImportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_conversations_proto_msgTypes[18]
+	mi := &file_vipkv_v1_conversations_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1448,7 +1563,7 @@ func (x *ImportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ImportRequest.ProtoReflect.Descriptor instead.
 func (*ImportRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{18}
+	return file_vipkv_v1_conversations_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ImportRequest) GetAppend() *AppendRequest {
@@ -1479,7 +1594,17 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\fexpect_epoch\x18\x06 \x01(\fR\vexpectEpoch\x122\n" +
 	"\n" +
 	"request_id\x18\a \x01(\v2\x13.vipkv.v1.RequestIdR\trequestIdB\x12\n" +
-	"\x10_expect_last_seq\"^\n" +
+	"\x10_expect_last_seq\"\xb9\x01\n" +
+	"\x13SetMembersIfRequest\x123\n" +
+	"\x06change\x18\x01 \x01(\v2\x1b.vipkv.v1.SetMembersRequestR\x06change\x129\n" +
+	"\n" +
+	"conditions\x18\x02 \x03(\v2\x19.vipkv.v1.MemberConditionR\n" +
+	"conditions\x122\n" +
+	"\n" +
+	"request_id\x18\x03 \x01(\v2\x13.vipkv.v1.RequestIdR\trequestId\"?\n" +
+	"\x0fMemberCondition\x12\x12\n" +
+	"\x04user\x18\x01 \x01(\tR\x04user\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\"^\n" +
 	"\x12SetMembersResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x1c\n" +
 	"\tduplicate\x18\x02 \x01(\bR\tduplicate\x12\x10\n" +
@@ -1582,10 +1707,11 @@ const file_vipkv_v1_conversations_proto_rawDesc = "" +
 	"\rconversations\x18\x02 \x01(\rR\rconversations\x12\x18\n" +
 	"\arecords\x18\x03 \x01(\x04R\arecords\"@\n" +
 	"\rImportRequest\x12/\n" +
-	"\x06append\x18\x01 \x01(\v2\x17.vipkv.v1.AppendRequestR\x06append2\xd8\x04\n" +
+	"\x06append\x18\x01 \x01(\v2\x17.vipkv.v1.AppendRequestR\x06append2\xa5\x05\n" +
 	"\rConversations\x12G\n" +
 	"\n" +
-	"SetMembers\x12\x1b.vipkv.v1.SetMembersRequest\x1a\x1c.vipkv.v1.SetMembersResponse\x12C\n" +
+	"SetMembers\x12\x1b.vipkv.v1.SetMembersRequest\x1a\x1c.vipkv.v1.SetMembersResponse\x12K\n" +
+	"\fSetMembersIf\x12\x1d.vipkv.v1.SetMembersIfRequest\x1a\x1c.vipkv.v1.SetMembersResponse\x12C\n" +
 	"\aMembers\x12\x18.vipkv.v1.MembersRequest\x1a\x19.vipkv.v1.MembersResponse\"\x03\x90\x02\x01\x125\n" +
 	"\x04Send\x12\x15.vipkv.v1.SendRequest\x1a\x16.vipkv.v1.SendResponse\x12A\n" +
 	"\bMarkRead\x12\x19.vipkv.v1.MarkReadRequest\x1a\x1a.vipkv.v1.MarkReadResponse\x12C\n" +
@@ -1607,72 +1733,79 @@ func file_vipkv_v1_conversations_proto_rawDescGZIP() []byte {
 	return file_vipkv_v1_conversations_proto_rawDescData
 }
 
-var file_vipkv_v1_conversations_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_vipkv_v1_conversations_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_vipkv_v1_conversations_proto_goTypes = []any{
-	(*Member)(nil),             // 0: vipkv.v1.Member
-	(*SetMembersRequest)(nil),  // 1: vipkv.v1.SetMembersRequest
-	(*SetMembersResponse)(nil), // 2: vipkv.v1.SetMembersResponse
-	(*MembersRequest)(nil),     // 3: vipkv.v1.MembersRequest
-	(*MembersResponse)(nil),    // 4: vipkv.v1.MembersResponse
-	(*SendRequest)(nil),        // 5: vipkv.v1.SendRequest
-	(*SendResponse)(nil),       // 6: vipkv.v1.SendResponse
-	(*MarkReadRequest)(nil),    // 7: vipkv.v1.MarkReadRequest
-	(*MarkReadResponse)(nil),   // 8: vipkv.v1.MarkReadResponse
-	(*HistoryRequest)(nil),     // 9: vipkv.v1.HistoryRequest
-	(*HistoryResponse)(nil),    // 10: vipkv.v1.HistoryResponse
-	(*AmendRequest)(nil),       // 11: vipkv.v1.AmendRequest
-	(*AmendResponse)(nil),      // 12: vipkv.v1.AmendResponse
-	(*InboxRequest)(nil),       // 13: vipkv.v1.InboxRequest
-	(*InboxResponse)(nil),      // 14: vipkv.v1.InboxResponse
-	(*Conversation)(nil),       // 15: vipkv.v1.Conversation
-	(*EraseUserRequest)(nil),   // 16: vipkv.v1.EraseUserRequest
-	(*EraseUserResponse)(nil),  // 17: vipkv.v1.EraseUserResponse
-	(*ImportRequest)(nil),      // 18: vipkv.v1.ImportRequest
-	(*Record)(nil),             // 19: vipkv.v1.Record
-	(*RequestId)(nil),          // 20: vipkv.v1.RequestId
-	(*HeadResponse)(nil),       // 21: vipkv.v1.HeadResponse
-	(*AppendRequest)(nil),      // 22: vipkv.v1.AppendRequest
-	(*AppendResponse)(nil),     // 23: vipkv.v1.AppendResponse
+	(*Member)(nil),              // 0: vipkv.v1.Member
+	(*SetMembersRequest)(nil),   // 1: vipkv.v1.SetMembersRequest
+	(*SetMembersIfRequest)(nil), // 2: vipkv.v1.SetMembersIfRequest
+	(*MemberCondition)(nil),     // 3: vipkv.v1.MemberCondition
+	(*SetMembersResponse)(nil),  // 4: vipkv.v1.SetMembersResponse
+	(*MembersRequest)(nil),      // 5: vipkv.v1.MembersRequest
+	(*MembersResponse)(nil),     // 6: vipkv.v1.MembersResponse
+	(*SendRequest)(nil),         // 7: vipkv.v1.SendRequest
+	(*SendResponse)(nil),        // 8: vipkv.v1.SendResponse
+	(*MarkReadRequest)(nil),     // 9: vipkv.v1.MarkReadRequest
+	(*MarkReadResponse)(nil),    // 10: vipkv.v1.MarkReadResponse
+	(*HistoryRequest)(nil),      // 11: vipkv.v1.HistoryRequest
+	(*HistoryResponse)(nil),     // 12: vipkv.v1.HistoryResponse
+	(*AmendRequest)(nil),        // 13: vipkv.v1.AmendRequest
+	(*AmendResponse)(nil),       // 14: vipkv.v1.AmendResponse
+	(*InboxRequest)(nil),        // 15: vipkv.v1.InboxRequest
+	(*InboxResponse)(nil),       // 16: vipkv.v1.InboxResponse
+	(*Conversation)(nil),        // 17: vipkv.v1.Conversation
+	(*EraseUserRequest)(nil),    // 18: vipkv.v1.EraseUserRequest
+	(*EraseUserResponse)(nil),   // 19: vipkv.v1.EraseUserResponse
+	(*ImportRequest)(nil),       // 20: vipkv.v1.ImportRequest
+	(*Record)(nil),              // 21: vipkv.v1.Record
+	(*RequestId)(nil),           // 22: vipkv.v1.RequestId
+	(*HeadResponse)(nil),        // 23: vipkv.v1.HeadResponse
+	(*AppendRequest)(nil),       // 24: vipkv.v1.AppendRequest
+	(*AppendResponse)(nil),      // 25: vipkv.v1.AppendResponse
 }
 var file_vipkv_v1_conversations_proto_depIdxs = []int32{
 	0,  // 0: vipkv.v1.SetMembersRequest.set:type_name -> vipkv.v1.Member
-	19, // 1: vipkv.v1.SetMembersRequest.record:type_name -> vipkv.v1.Record
-	20, // 2: vipkv.v1.SetMembersRequest.request_id:type_name -> vipkv.v1.RequestId
-	0,  // 3: vipkv.v1.MembersResponse.members:type_name -> vipkv.v1.Member
-	21, // 4: vipkv.v1.MembersResponse.head:type_name -> vipkv.v1.HeadResponse
-	20, // 5: vipkv.v1.SendRequest.request_id:type_name -> vipkv.v1.RequestId
-	19, // 6: vipkv.v1.HistoryResponse.records:type_name -> vipkv.v1.Record
-	21, // 7: vipkv.v1.HistoryResponse.head:type_name -> vipkv.v1.HeadResponse
-	0,  // 8: vipkv.v1.HistoryResponse.member:type_name -> vipkv.v1.Member
-	20, // 9: vipkv.v1.AmendRequest.request_id:type_name -> vipkv.v1.RequestId
-	15, // 10: vipkv.v1.InboxResponse.conversations:type_name -> vipkv.v1.Conversation
-	21, // 11: vipkv.v1.Conversation.head:type_name -> vipkv.v1.HeadResponse
-	0,  // 12: vipkv.v1.Conversation.member:type_name -> vipkv.v1.Member
-	19, // 13: vipkv.v1.Conversation.last_record:type_name -> vipkv.v1.Record
-	22, // 14: vipkv.v1.ImportRequest.append:type_name -> vipkv.v1.AppendRequest
-	1,  // 15: vipkv.v1.Conversations.SetMembers:input_type -> vipkv.v1.SetMembersRequest
-	3,  // 16: vipkv.v1.Conversations.Members:input_type -> vipkv.v1.MembersRequest
-	5,  // 17: vipkv.v1.Conversations.Send:input_type -> vipkv.v1.SendRequest
-	7,  // 18: vipkv.v1.Conversations.MarkRead:input_type -> vipkv.v1.MarkReadRequest
-	9,  // 19: vipkv.v1.Conversations.History:input_type -> vipkv.v1.HistoryRequest
-	11, // 20: vipkv.v1.Conversations.Amend:input_type -> vipkv.v1.AmendRequest
-	13, // 21: vipkv.v1.Conversations.Inbox:input_type -> vipkv.v1.InboxRequest
-	16, // 22: vipkv.v1.Conversations.EraseUser:input_type -> vipkv.v1.EraseUserRequest
-	18, // 23: vipkv.v1.Conversations.Import:input_type -> vipkv.v1.ImportRequest
-	2,  // 24: vipkv.v1.Conversations.SetMembers:output_type -> vipkv.v1.SetMembersResponse
-	4,  // 25: vipkv.v1.Conversations.Members:output_type -> vipkv.v1.MembersResponse
-	6,  // 26: vipkv.v1.Conversations.Send:output_type -> vipkv.v1.SendResponse
-	8,  // 27: vipkv.v1.Conversations.MarkRead:output_type -> vipkv.v1.MarkReadResponse
-	10, // 28: vipkv.v1.Conversations.History:output_type -> vipkv.v1.HistoryResponse
-	12, // 29: vipkv.v1.Conversations.Amend:output_type -> vipkv.v1.AmendResponse
-	14, // 30: vipkv.v1.Conversations.Inbox:output_type -> vipkv.v1.InboxResponse
-	17, // 31: vipkv.v1.Conversations.EraseUser:output_type -> vipkv.v1.EraseUserResponse
-	23, // 32: vipkv.v1.Conversations.Import:output_type -> vipkv.v1.AppendResponse
-	24, // [24:33] is the sub-list for method output_type
-	15, // [15:24] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	21, // 1: vipkv.v1.SetMembersRequest.record:type_name -> vipkv.v1.Record
+	22, // 2: vipkv.v1.SetMembersRequest.request_id:type_name -> vipkv.v1.RequestId
+	1,  // 3: vipkv.v1.SetMembersIfRequest.change:type_name -> vipkv.v1.SetMembersRequest
+	3,  // 4: vipkv.v1.SetMembersIfRequest.conditions:type_name -> vipkv.v1.MemberCondition
+	22, // 5: vipkv.v1.SetMembersIfRequest.request_id:type_name -> vipkv.v1.RequestId
+	0,  // 6: vipkv.v1.MembersResponse.members:type_name -> vipkv.v1.Member
+	23, // 7: vipkv.v1.MembersResponse.head:type_name -> vipkv.v1.HeadResponse
+	22, // 8: vipkv.v1.SendRequest.request_id:type_name -> vipkv.v1.RequestId
+	21, // 9: vipkv.v1.HistoryResponse.records:type_name -> vipkv.v1.Record
+	23, // 10: vipkv.v1.HistoryResponse.head:type_name -> vipkv.v1.HeadResponse
+	0,  // 11: vipkv.v1.HistoryResponse.member:type_name -> vipkv.v1.Member
+	22, // 12: vipkv.v1.AmendRequest.request_id:type_name -> vipkv.v1.RequestId
+	17, // 13: vipkv.v1.InboxResponse.conversations:type_name -> vipkv.v1.Conversation
+	23, // 14: vipkv.v1.Conversation.head:type_name -> vipkv.v1.HeadResponse
+	0,  // 15: vipkv.v1.Conversation.member:type_name -> vipkv.v1.Member
+	21, // 16: vipkv.v1.Conversation.last_record:type_name -> vipkv.v1.Record
+	24, // 17: vipkv.v1.ImportRequest.append:type_name -> vipkv.v1.AppendRequest
+	1,  // 18: vipkv.v1.Conversations.SetMembers:input_type -> vipkv.v1.SetMembersRequest
+	2,  // 19: vipkv.v1.Conversations.SetMembersIf:input_type -> vipkv.v1.SetMembersIfRequest
+	5,  // 20: vipkv.v1.Conversations.Members:input_type -> vipkv.v1.MembersRequest
+	7,  // 21: vipkv.v1.Conversations.Send:input_type -> vipkv.v1.SendRequest
+	9,  // 22: vipkv.v1.Conversations.MarkRead:input_type -> vipkv.v1.MarkReadRequest
+	11, // 23: vipkv.v1.Conversations.History:input_type -> vipkv.v1.HistoryRequest
+	13, // 24: vipkv.v1.Conversations.Amend:input_type -> vipkv.v1.AmendRequest
+	15, // 25: vipkv.v1.Conversations.Inbox:input_type -> vipkv.v1.InboxRequest
+	18, // 26: vipkv.v1.Conversations.EraseUser:input_type -> vipkv.v1.EraseUserRequest
+	20, // 27: vipkv.v1.Conversations.Import:input_type -> vipkv.v1.ImportRequest
+	4,  // 28: vipkv.v1.Conversations.SetMembers:output_type -> vipkv.v1.SetMembersResponse
+	4,  // 29: vipkv.v1.Conversations.SetMembersIf:output_type -> vipkv.v1.SetMembersResponse
+	6,  // 30: vipkv.v1.Conversations.Members:output_type -> vipkv.v1.MembersResponse
+	8,  // 31: vipkv.v1.Conversations.Send:output_type -> vipkv.v1.SendResponse
+	10, // 32: vipkv.v1.Conversations.MarkRead:output_type -> vipkv.v1.MarkReadResponse
+	12, // 33: vipkv.v1.Conversations.History:output_type -> vipkv.v1.HistoryResponse
+	14, // 34: vipkv.v1.Conversations.Amend:output_type -> vipkv.v1.AmendResponse
+	16, // 35: vipkv.v1.Conversations.Inbox:output_type -> vipkv.v1.InboxResponse
+	19, // 36: vipkv.v1.Conversations.EraseUser:output_type -> vipkv.v1.EraseUserResponse
+	25, // 37: vipkv.v1.Conversations.Import:output_type -> vipkv.v1.AppendResponse
+	28, // [28:38] is the sub-list for method output_type
+	18, // [18:28] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_conversations_proto_init() }
@@ -1689,7 +1822,7 @@ func file_vipkv_v1_conversations_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_conversations_proto_rawDesc), len(file_vipkv_v1_conversations_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   19,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

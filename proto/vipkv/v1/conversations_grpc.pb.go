@@ -19,15 +19,16 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Conversations_SetMembers_FullMethodName = "/vipkv.v1.Conversations/SetMembers"
-	Conversations_Members_FullMethodName    = "/vipkv.v1.Conversations/Members"
-	Conversations_Send_FullMethodName       = "/vipkv.v1.Conversations/Send"
-	Conversations_MarkRead_FullMethodName   = "/vipkv.v1.Conversations/MarkRead"
-	Conversations_History_FullMethodName    = "/vipkv.v1.Conversations/History"
-	Conversations_Amend_FullMethodName      = "/vipkv.v1.Conversations/Amend"
-	Conversations_Inbox_FullMethodName      = "/vipkv.v1.Conversations/Inbox"
-	Conversations_EraseUser_FullMethodName  = "/vipkv.v1.Conversations/EraseUser"
-	Conversations_Import_FullMethodName     = "/vipkv.v1.Conversations/Import"
+	Conversations_SetMembers_FullMethodName   = "/vipkv.v1.Conversations/SetMembers"
+	Conversations_SetMembersIf_FullMethodName = "/vipkv.v1.Conversations/SetMembersIf"
+	Conversations_Members_FullMethodName      = "/vipkv.v1.Conversations/Members"
+	Conversations_Send_FullMethodName         = "/vipkv.v1.Conversations/Send"
+	Conversations_MarkRead_FullMethodName     = "/vipkv.v1.Conversations/MarkRead"
+	Conversations_History_FullMethodName      = "/vipkv.v1.Conversations/History"
+	Conversations_Amend_FullMethodName        = "/vipkv.v1.Conversations/Amend"
+	Conversations_Inbox_FullMethodName        = "/vipkv.v1.Conversations/Inbox"
+	Conversations_EraseUser_FullMethodName    = "/vipkv.v1.Conversations/EraseUser"
+	Conversations_Import_FullMethodName       = "/vipkv.v1.Conversations/Import"
 )
 
 // ConversationsClient is the client API for Conversations service.
@@ -43,8 +44,8 @@ const (
 //
 // A back end names any user, and needs the actions that each call lists. A token with the claim "sub", whose role allows
 // the action member, acts for that user alone: it may leave the field user empty, and is denied if it names another. The
-// action member stands in for read, append and amend in all calls but SetMembers, EraseUser and Import, unless the role
-// denies those.
+// action member stands in for read, append and amend in all calls but SetMembers, SetMembersIf, EraseUser and Import,
+// unless the role denies those.
 type ConversationsClient interface {
 	// SetMembers adds, changes and removes members, and may append a record, all or none. A removal holds as soon as the
 	// call returns. It needs read, append and amend, and to remove members also delete.
@@ -52,6 +53,9 @@ type ConversationsClient interface {
 	// A stream may have 100,000 members, which may take 32 MiB. A member counts as 128 bytes, plus its data, plus twice its
 	// id and the stream's name. A user may be a member of 10,000 streams. A call past these limits fails with TooLarge.
 	SetMembers(ctx context.Context, in *SetMembersRequest, opts ...grpc.CallOption) (*SetMembersResponse, error)
+	// SetMembersIf is SetMembers if all conditions hold, and otherwise fails with ConditionFailed. Use it to change a member
+	// without undoing a concurrent change or removal. It needs the same actions as SetMembers.
+	SetMembersIf(ctx context.Context, in *SetMembersIfRequest, opts ...grpc.CallOption) (*SetMembersResponse, error)
 	// Members returns a page of members with their read cursors, ordered by user. It needs read.
 	Members(ctx context.Context, in *MembersRequest, opts ...grpc.CallOption) (*MembersResponse, error)
 	// Send appends a member's record, and raises the member's read cursor to it. If the stream has the record already, Send
@@ -104,6 +108,16 @@ func (c *conversationsClient) SetMembers(ctx context.Context, in *SetMembersRequ
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(SetMembersResponse)
 	err := c.cc.Invoke(ctx, Conversations_SetMembers_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *conversationsClient) SetMembersIf(ctx context.Context, in *SetMembersIfRequest, opts ...grpc.CallOption) (*SetMembersResponse, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(SetMembersResponse)
+	err := c.cc.Invoke(ctx, Conversations_SetMembersIf_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -203,8 +217,8 @@ func (c *conversationsClient) Import(ctx context.Context, in *ImportRequest, opt
 //
 // A back end names any user, and needs the actions that each call lists. A token with the claim "sub", whose role allows
 // the action member, acts for that user alone: it may leave the field user empty, and is denied if it names another. The
-// action member stands in for read, append and amend in all calls but SetMembers, EraseUser and Import, unless the role
-// denies those.
+// action member stands in for read, append and amend in all calls but SetMembers, SetMembersIf, EraseUser and Import,
+// unless the role denies those.
 type ConversationsServer interface {
 	// SetMembers adds, changes and removes members, and may append a record, all or none. A removal holds as soon as the
 	// call returns. It needs read, append and amend, and to remove members also delete.
@@ -212,6 +226,9 @@ type ConversationsServer interface {
 	// A stream may have 100,000 members, which may take 32 MiB. A member counts as 128 bytes, plus its data, plus twice its
 	// id and the stream's name. A user may be a member of 10,000 streams. A call past these limits fails with TooLarge.
 	SetMembers(context.Context, *SetMembersRequest) (*SetMembersResponse, error)
+	// SetMembersIf is SetMembers if all conditions hold, and otherwise fails with ConditionFailed. Use it to change a member
+	// without undoing a concurrent change or removal. It needs the same actions as SetMembers.
+	SetMembersIf(context.Context, *SetMembersIfRequest) (*SetMembersResponse, error)
 	// Members returns a page of members with their read cursors, ordered by user. It needs read.
 	Members(context.Context, *MembersRequest) (*MembersResponse, error)
 	// Send appends a member's record, and raises the member's read cursor to it. If the stream has the record already, Send
@@ -262,6 +279,9 @@ type UnimplementedConversationsServer struct{}
 
 func (UnimplementedConversationsServer) SetMembers(context.Context, *SetMembersRequest) (*SetMembersResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method SetMembers not implemented")
+}
+func (UnimplementedConversationsServer) SetMembersIf(context.Context, *SetMembersIfRequest) (*SetMembersResponse, error) {
+	return nil, status.Error(codes.Unimplemented, "method SetMembersIf not implemented")
 }
 func (UnimplementedConversationsServer) Members(context.Context, *MembersRequest) (*MembersResponse, error) {
 	return nil, status.Error(codes.Unimplemented, "method Members not implemented")
@@ -322,6 +342,24 @@ func _Conversations_SetMembers_Handler(srv interface{}, ctx context.Context, dec
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(ConversationsServer).SetMembers(ctx, req.(*SetMembersRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Conversations_SetMembersIf_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(SetMembersIfRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(ConversationsServer).SetMembersIf(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Conversations_SetMembersIf_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(ConversationsServer).SetMembersIf(ctx, req.(*SetMembersIfRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -480,6 +518,10 @@ var Conversations_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "SetMembers",
 			Handler:    _Conversations_SetMembers_Handler,
+		},
+		{
+			MethodName: "SetMembersIf",
+			Handler:    _Conversations_SetMembersIf_Handler,
 		},
 		{
 			MethodName: "Members",

@@ -2397,11 +2397,13 @@ func (x *Lock) GetUntilMs() int64 {
 	return 0
 }
 
-// Lockable is a key or a stream.
+// Lockable is a key, a stream, or a stream's entry in the inbox of a user.
 type Lockable struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          []byte                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Stream        bool                   `protobuf:"varint,2,opt,name=stream,proto3" json:"stream,omitempty"`
+	User          string                 `protobuf:"bytes,3,opt,name=user,proto3" json:"user,omitempty"`  // if set, the lock is on the stream's entry in this user's inbox
+	Left          bool                   `protobuf:"varint,4,opt,name=left,proto3" json:"left,omitempty"` // with user: the entry is among the conversations that the user has left
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2446,6 +2448,20 @@ func (x *Lockable) GetName() []byte {
 func (x *Lockable) GetStream() bool {
 	if x != nil {
 		return x.Stream
+	}
+	return false
+}
+
+func (x *Lockable) GetUser() string {
+	if x != nil {
+		return x.User
+	}
+	return ""
+}
+
+func (x *Lockable) GetLeft() bool {
+	if x != nil {
+		return x.Left
 	}
 	return false
 }
@@ -2496,7 +2512,7 @@ func (x *LocksRequest) GetResumeToken() []byte {
 
 type LocksResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Locks         []*Lock                `protobuf:"bytes,1,rep,name=locks,proto3" json:"locks,omitempty"`                                // keys, then streams, each in their order
+	Locks         []*Lock                `protobuf:"bytes,1,rep,name=locks,proto3" json:"locks,omitempty"`                                // keys, then streams, then entries of inboxes, each in their order
 	ResumeToken   []byte                 `protobuf:"bytes,2,opt,name=resume_token,json=resumeToken,proto3" json:"resume_token,omitempty"` // empty: no more locks. A page without locks may have one: continue with it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2911,10 +2927,12 @@ const file_vipkv_v1_kv_proto_rawDesc = "" +
 	"\x02on\x18\x01 \x01(\v2\x12.vipkv.v1.LockableR\x02on\x12,\n" +
 	"\aprimary\x18\x02 \x01(\v2\x12.vipkv.v1.LockableR\aprimary\x12 \n" +
 	"\vtransaction\x18\x03 \x01(\x04R\vtransaction\x12\x19\n" +
-	"\buntil_ms\x18\x04 \x01(\x03R\auntilMs\"6\n" +
+	"\buntil_ms\x18\x04 \x01(\x03R\auntilMs\"^\n" +
 	"\bLockable\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\fR\x04name\x12\x16\n" +
-	"\x06stream\x18\x02 \x01(\bR\x06stream\"1\n" +
+	"\x06stream\x18\x02 \x01(\bR\x06stream\x12\x12\n" +
+	"\x04user\x18\x03 \x01(\tR\x04user\x12\x12\n" +
+	"\x04left\x18\x04 \x01(\bR\x04left\"1\n" +
 	"\fLocksRequest\x12!\n" +
 	"\fresume_token\x18\x01 \x01(\fR\vresumeToken\"X\n" +
 	"\rLocksResponse\x12$\n" +

@@ -482,6 +482,7 @@ type EditRequest struct {
 	Until         uint64                 `protobuf:"varint,2,opt,name=until,proto3" json:"until,omitempty"`                             // from EditResponse; the request then goes to the range of the record
 	FindAnswer    bool                   `protobuf:"varint,3,opt,name=find_answer,json=findAnswer,proto3" json:"find_answer,omitempty"` // go to the range of the record, and only answer a retry
 	Unanswered    bool                   `protobuf:"varint,4,opt,name=unanswered,proto3" json:"unanswered,omitempty"`                   // that range knows of no earlier attempt
+	LeaseMs       int64                  `protobuf:"varint,5,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`          // the length of a lease, if one is needed; 0: the longest
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -542,6 +543,13 @@ func (x *EditRequest) GetUnanswered() bool {
 		return x.Unanswered
 	}
 	return false
+}
+
+func (x *EditRequest) GetLeaseMs() int64 {
+	if x != nil {
+		return x.LeaseMs
+	}
+	return 0
 }
 
 type EditResponse struct {
@@ -638,7 +646,10 @@ type EraseSenderRequest struct {
 	User    string                 `protobuf:"bytes,2,opt,name=user,proto3" json:"user,omitempty"`
 	FromSeq uint64                 `protobuf:"varint,3,opt,name=from_seq,json=fromSeq,proto3" json:"from_seq,omitempty"`
 	// The time of the erasure, in this tenant or one that it replaces; 0: the present. Records that were sent since are kept.
-	ErasedAt      uint64 `protobuf:"varint,4,opt,name=erased_at,json=erasedAt,proto3" json:"erased_at,omitempty"`
+	ErasedAt uint64 `protobuf:"varint,4,opt,name=erased_at,json=erasedAt,proto3" json:"erased_at,omitempty"`
+	// The next two follow a response with needs_lease.
+	LeaseMs       int64  `protobuf:"varint,5,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"` // if not 0, the request goes to the range of the tail, and only takes a lease of this length
+	Until         uint64 `protobuf:"varint,6,opt,name=until,proto3" json:"until,omitempty"`                    // the end of that lease
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -701,11 +712,28 @@ func (x *EraseSenderRequest) GetErasedAt() uint64 {
 	return 0
 }
 
+func (x *EraseSenderRequest) GetLeaseMs() int64 {
+	if x != nil {
+		return x.LeaseMs
+	}
+	return 0
+}
+
+func (x *EraseSenderRequest) GetUntil() uint64 {
+	if x != nil {
+		return x.Until
+	}
+	return 0
+}
+
 type EraseSenderResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Records       uint64                 `protobuf:"varint,1,opt,name=records,proto3" json:"records,omitempty"`
-	NextSeq       uint64                 `protobuf:"varint,2,opt,name=next_seq,json=nextSeq,proto3" json:"next_seq,omitempty"` // from_seq of the next request; 0: the stream is done
-	Kept          bool                   `protobuf:"varint,3,opt,name=kept,proto3" json:"kept,omitempty"`                      // a record of the user is newer than erased_at
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Records uint64                 `protobuf:"varint,1,opt,name=records,proto3" json:"records,omitempty"`
+	NextSeq uint64                 `protobuf:"varint,2,opt,name=next_seq,json=nextSeq,proto3" json:"next_seq,omitempty"` // from_seq of the next request; 0: the stream is done
+	Kept    bool                   `protobuf:"varint,3,opt,name=kept,proto3" json:"kept,omitempty"`                      // a record of the user is newer than erased_at
+	// The record next_seq is to be erased, but lies outside the range of the tail, and until has passed (gate version.Users).
+	NeedsLease    bool   `protobuf:"varint,4,opt,name=needs_lease,json=needsLease,proto3" json:"needs_lease,omitempty"`
+	Until         uint64 `protobuf:"varint,5,opt,name=until,proto3" json:"until,omitempty"` // to lease_ms: see EditResponse.until
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -761,6 +789,20 @@ func (x *EraseSenderResponse) GetKept() bool {
 	return false
 }
 
+func (x *EraseSenderResponse) GetNeedsLease() bool {
+	if x != nil {
+		return x.NeedsLease
+	}
+	return false
+}
+
+func (x *EraseSenderResponse) GetUntil() uint64 {
+	if x != nil {
+		return x.Until
+	}
+	return 0
+}
+
 var File_vipkv_node_v1_conversations_proto protoreflect.FileDescriptor
 
 const file_vipkv_node_v1_conversations_proto_rawDesc = "" +
@@ -796,7 +838,7 @@ const file_vipkv_node_v1_conversations_proto_rawDesc = "" +
 	"\fconversation\x18\x01 \x01(\v2\x16.vipkv.v1.ConversationR\fconversation\x12\x18\n" +
 	"\achanged\x18\x02 \x01(\x04R\achanged\x12\x1f\n" +
 	"\vedits_until\x18\x03 \x01(\x04R\n" +
-	"editsUntil\"\x92\x01\n" +
+	"editsUntil\"\xad\x01\n" +
 	"\vEditRequest\x12,\n" +
 	"\x05amend\x18\x01 \x01(\v2\x16.vipkv.v1.AmendRequestR\x05amend\x12\x14\n" +
 	"\x05until\x18\x02 \x01(\x04R\x05until\x12\x1f\n" +
@@ -804,7 +846,8 @@ const file_vipkv_node_v1_conversations_proto_rawDesc = "" +
 	"findAnswer\x12\x1e\n" +
 	"\n" +
 	"unanswered\x18\x04 \x01(\bR\n" +
-	"unanswered\"\xcc\x01\n" +
+	"unanswered\x12\x19\n" +
+	"\blease_ms\x18\x05 \x01(\x03R\aleaseMs\"\xcc\x01\n" +
 	"\fEditResponse\x121\n" +
 	"\aamended\x18\x01 \x01(\v2\x17.vipkv.v1.AmendResponseR\aamended\x12\x14\n" +
 	"\x05until\x18\x02 \x01(\x04R\x05until\x12\x18\n" +
@@ -814,16 +857,21 @@ const file_vipkv_node_v1_conversations_proto_rawDesc = "" +
 	"findAnswer\x12\x1e\n" +
 	"\n" +
 	"unanswered\x18\x06 \x01(\bR\n" +
-	"unanswered\"x\n" +
+	"unanswered\"\xa9\x01\n" +
 	"\x12EraseSenderRequest\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\fR\x06stream\x12\x12\n" +
 	"\x04user\x18\x02 \x01(\tR\x04user\x12\x19\n" +
 	"\bfrom_seq\x18\x03 \x01(\x04R\afromSeq\x12\x1b\n" +
-	"\terased_at\x18\x04 \x01(\x04R\berasedAt\"^\n" +
+	"\terased_at\x18\x04 \x01(\x04R\berasedAt\x12\x19\n" +
+	"\blease_ms\x18\x05 \x01(\x03R\aleaseMs\x12\x14\n" +
+	"\x05until\x18\x06 \x01(\x04R\x05until\"\x95\x01\n" +
 	"\x13EraseSenderResponse\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x19\n" +
 	"\bnext_seq\x18\x02 \x01(\x04R\anextSeq\x12\x12\n" +
-	"\x04kept\x18\x03 \x01(\bR\x04keptB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
+	"\x04kept\x18\x03 \x01(\bR\x04kept\x12\x1f\n" +
+	"\vneeds_lease\x18\x04 \x01(\bR\n" +
+	"needsLease\x12\x14\n" +
+	"\x05until\x18\x05 \x01(\x04R\x05untilB7Z5github.com/vipkv/vipkv/proto/vipkv/node/v1;internalpbb\x06proto3"
 
 var (
 	file_vipkv_node_v1_conversations_proto_rawDescOnce sync.Once

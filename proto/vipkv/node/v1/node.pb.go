@@ -437,25 +437,27 @@ func (*Locked) Descriptor() ([]byte, []int) {
 type PrewriteRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Start   uint64                 `protobuf:"varint,1,opt,name=start,proto3" json:"start,omitempty"`    // start timestamp of the transaction, which is also its id
-	Primary []byte                 `protobuf:"bytes,2,opt,name=primary,proto3" json:"primary,omitempty"` // key of the first mutation, or else the head of the first stream: its intent decides the outcome
+	Primary []byte                 `protobuf:"bytes,2,opt,name=primary,proto3" json:"primary,omitempty"` // the key whose intent decides the outcome
 	Others  [][]byte               `protobuf:"bytes,3,rep,name=others,proto3" json:"others,omitempty"`   // only with the primary key: all other keys that get an intent
 	// Only with the primary key: the transaction is committed as soon as it has all its intents. Otherwise it is committed
 	// when the primary key has its new version.
 	OneRound bool   `protobuf:"varint,4,opt,name=one_round,json=oneRound,proto3" json:"one_round,omitempty"`
 	UntilMs  int64  `protobuf:"varint,5,opt,name=until_ms,json=untilMs,proto3" json:"until_ms,omitempty"` // until this time of the cluster, only the coordinator may abort the transaction
-	Digest   []byte `protobuf:"bytes,6,opt,name=digest,proto3" json:"digest,omitempty"`                   // of the client's whole request; only with the primary key
+	Digest   []byte `protobuf:"bytes,6,opt,name=digest,proto3" json:"digest,omitempty"`                   // of the client's whole request; only with part.request_id
 	// The mutations and appends in the range, and the conditions to check. A key with only conditions gets a lock-only
-	// intent. Each append carries the request id. The part itself carries it only if it contains the primary key.
+	// intent. Each append carries the request id. The part itself carries it only if it has the first mutation,
+	// or without mutations the first append.
 	Part         *v1.CommitRequest `protobuf:"bytes,7,opt,name=part,proto3" json:"part,omitempty"`
 	ChecksExpiry bool              `protobuf:"varint,8,opt,name=checks_expiry,json=checksExpiry,proto3" json:"checks_expiry,omitempty"` // the coordinator compares expires_ms with the commit timestamp before it commits
 	IssuedMs     int64             `protobuf:"varint,9,opt,name=issued_ms,json=issuedMs,proto3" json:"issued_ms,omitempty"`             // the time in the request id: older requests come first in the queue for a key
 	Heartbeats   bool              `protobuf:"varint,10,opt,name=heartbeats,proto3" json:"heartbeats,omitempty"`                        // the coordinator sends KeepAliveRequests, and the intents may be written after until_ms
 	Large        bool              `protobuf:"varint,11,opt,name=large,proto3" json:"large,omitempty"`                                  // the transaction writes its intents in several batches
 	// The next two are for a SetMembers (gate version.Members).
-	Index         bool                  `protobuf:"varint,12,opt,name=index,proto3" json:"index,omitempty"`    // the keys of the mutations lie in the index of conversations
-	Members       *v1.SetMembersRequest `protobuf:"bytes,13,opt,name=members,proto3" json:"members,omitempty"` // with the request id; only in the part that has the stream's head
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Index            bool                  `protobuf:"varint,12,opt,name=index,proto3" json:"index,omitempty"`                                              // the keys of the mutations lie in the index of conversations
+	Members          *v1.SetMembersRequest `protobuf:"bytes,13,opt,name=members,proto3" json:"members,omitempty"`                                           // with the request id; only in the part that has the stream's head
+	MemberConditions []*v1.MemberCondition `protobuf:"bytes,14,rep,name=member_conditions,json=memberConditions,proto3" json:"member_conditions,omitempty"` // with members (gate version.Users)
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *PrewriteRequest) Reset() {
@@ -579,16 +581,26 @@ func (x *PrewriteRequest) GetMembers() *v1.SetMembersRequest {
 	return nil
 }
 
+func (x *PrewriteRequest) GetMemberConditions() []*v1.MemberCondition {
+	if x != nil {
+		return x.MemberConditions
+	}
+	return nil
+}
+
 type PrewriteResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Written   uint64                 `protobuf:"varint,1,opt,name=written,proto3" json:"written,omitempty"`     // newest timestamp of the intents: the transaction commits at this timestamp or later
 	Duplicate uint64                 `protobuf:"varint,2,opt,name=duplicate,proto3" json:"duplicate,omitempty"` // an earlier attempt of the request was committed at this timestamp; there are no intents
 	Aborted   bool                   `protobuf:"varint,3,opt,name=aborted,proto3" json:"aborted,omitempty"`     // the transaction was aborted by others, or has ended; there are no intents
-	// With aborted: a condition or the change of a number needs a value that may expire before the commit timestamp.
-	Expiring      bool                 `protobuf:"varint,4,opt,name=expiring,proto3" json:"expiring,omitempty"`
-	Appended      []*v1.AppendResponse `protobuf:"bytes,5,rep,name=appended,proto3" json:"appended,omitempty"`                     // for each append of the part, without a version
-	Known         bool                 `protobuf:"varint,6,opt,name=known,proto3" json:"known,omitempty"`                          // the primary key is the head of a stream that has its records already; there are no intents
-	ExpiresMs     int64                `protobuf:"varint,7,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"` // earliest expiry of the values that the part needs; 0: none expires
+	// With aborted: a condition or the change of a number needs a value that may expire before the commit timestamp, or a
+	// transaction of one round would get edits_until.
+	Expiring  bool                 `protobuf:"varint,4,opt,name=expiring,proto3" json:"expiring,omitempty"`
+	Appended  []*v1.AppendResponse `protobuf:"bytes,5,rep,name=appended,proto3" json:"appended,omitempty"`                     // for each append of the part, without a version
+	Known     bool                 `protobuf:"varint,6,opt,name=known,proto3" json:"known,omitempty"`                          // the primary key is the head of a stream that has its records already; there are no intents
+	ExpiresMs int64                `protobuf:"varint,7,opt,name=expires_ms,json=expiresMs,proto3" json:"expires_ms,omitempty"` // earliest expiry of the values that the part needs; 0: none expires
+	// A member that the transaction changes has a lease for edits. It must commit above this timestamp (gate version.Users).
+	EditsUntil    uint64 `protobuf:"varint,8,opt,name=edits_until,json=editsUntil,proto3" json:"edits_until,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -668,6 +680,13 @@ func (x *PrewriteResponse) GetKnown() bool {
 func (x *PrewriteResponse) GetExpiresMs() int64 {
 	if x != nil {
 		return x.ExpiresMs
+	}
+	return 0
+}
+
+func (x *PrewriteResponse) GetEditsUntil() uint64 {
+	if x != nil {
+		return x.EditsUntil
 	}
 	return 0
 }
@@ -4272,7 +4291,7 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\bcommands\x18\x01 \x03(\v2\x1d.vipkv.node.v1.ExecuteRequestR\bcommands\"N\n" +
 	"\x12ExecuteAllResponse\x128\n" +
 	"\aanswers\x18\x01 \x03(\v2\x1e.vipkv.node.v1.ExecuteResponseR\aanswers\"\b\n" +
-	"\x06Locked\"\x9b\x03\n" +
+	"\x06Locked\"\xe3\x03\n" +
 	"\x0fPrewriteRequest\x12\x14\n" +
 	"\x05start\x18\x01 \x01(\x04R\x05start\x12\x18\n" +
 	"\aprimary\x18\x02 \x01(\fR\aprimary\x12\x16\n" +
@@ -4289,7 +4308,8 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"heartbeats\x12\x14\n" +
 	"\x05large\x18\v \x01(\bR\x05large\x12\x14\n" +
 	"\x05index\x18\f \x01(\bR\x05index\x125\n" +
-	"\amembers\x18\r \x01(\v2\x1b.vipkv.v1.SetMembersRequestR\amembers\"\xeb\x01\n" +
+	"\amembers\x18\r \x01(\v2\x1b.vipkv.v1.SetMembersRequestR\amembers\x12F\n" +
+	"\x11member_conditions\x18\x0e \x03(\v2\x19.vipkv.v1.MemberConditionR\x10memberConditions\"\x8c\x02\n" +
 	"\x10PrewriteResponse\x12\x18\n" +
 	"\awritten\x18\x01 \x01(\x04R\awritten\x12\x1c\n" +
 	"\tduplicate\x18\x02 \x01(\x04R\tduplicate\x12\x18\n" +
@@ -4298,7 +4318,9 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\bappended\x18\x05 \x03(\v2\x18.vipkv.v1.AppendResponseR\bappended\x12\x14\n" +
 	"\x05known\x18\x06 \x01(\bR\x05known\x12\x1d\n" +
 	"\n" +
-	"expires_ms\x18\a \x01(\x03R\texpiresMs\"G\n" +
+	"expires_ms\x18\a \x01(\x03R\texpiresMs\x12\x1f\n" +
+	"\vedits_until\x18\b \x01(\x04R\n" +
+	"editsUntil\"G\n" +
 	"\x12FindAppendsRequest\x121\n" +
 	"\aappends\x18\x01 \x03(\v2\x17.vipkv.v1.AppendRequestR\aappends\"K\n" +
 	"\x13FindAppendsResponse\x124\n" +
@@ -4729,200 +4751,202 @@ var file_vipkv_node_v1_node_proto_goTypes = []any{
 	nil,                                // 63: vipkv.node.v1.NodeInfo.StartedWithEntry
 	(*v1.CommitRequest)(nil),           // 64: vipkv.v1.CommitRequest
 	(*v1.SetMembersRequest)(nil),       // 65: vipkv.v1.SetMembersRequest
-	(*v1.AppendResponse)(nil),          // 66: vipkv.v1.AppendResponse
-	(*v1.AppendRequest)(nil),           // 67: vipkv.v1.AppendRequest
-	(*v1.LockWait)(nil),                // 68: vipkv.v1.LockWait
-	(*v1.Condition)(nil),               // 69: vipkv.v1.Condition
-	(*v1.Unchanged)(nil),               // 70: vipkv.v1.Unchanged
-	(*Epoch)(nil),                      // 71: vipkv.node.v1.Epoch
-	(Border)(0),                        // 72: vipkv.node.v1.Border
-	(*Descriptor)(nil),                 // 73: vipkv.node.v1.Descriptor
-	(*VersionRecord)(nil),              // 74: vipkv.node.v1.VersionRecord
-	(*SettingsRecord)(nil),             // 75: vipkv.node.v1.SettingsRecord
-	(*LoadReport)(nil),                 // 76: vipkv.node.v1.LoadReport
-	(*VersionReport)(nil),              // 77: vipkv.node.v1.VersionReport
-	(*v1.CapacityResponse)(nil),        // 78: vipkv.v1.CapacityResponse
-	(*v1.Survival)(nil),                // 79: vipkv.v1.Survival
-	(v1.NodeState)(0),                  // 80: vipkv.v1.NodeState
-	(*v1.Problem)(nil),                 // 81: vipkv.v1.Problem
-	(*RaftBatch)(nil),                  // 82: vipkv.node.v1.RaftBatch
-	(*SnapshotChunk)(nil),              // 83: vipkv.node.v1.SnapshotChunk
-	(*PollRequest)(nil),                // 84: vipkv.node.v1.PollRequest
-	(*VacateRequest)(nil),              // 85: vipkv.node.v1.VacateRequest
-	(*v1.CorrectClockRequest)(nil),     // 86: vipkv.v1.CorrectClockRequest
-	(*v1.RemoveNodeRequest)(nil),       // 87: vipkv.v1.RemoveNodeRequest
-	(*v1.MergeRangeRequest)(nil),       // 88: vipkv.v1.MergeRangeRequest
-	(*v1.DrainNodeRequest)(nil),        // 89: vipkv.v1.DrainNodeRequest
-	(*v1.TopRangesRequest)(nil),        // 90: vipkv.v1.TopRangesRequest
-	(*v1.CapacityRequest)(nil),         // 91: vipkv.v1.CapacityRequest
-	(*PolicyRecord)(nil),               // 92: vipkv.node.v1.PolicyRecord
-	(*PlacementOfRequest)(nil),         // 93: vipkv.node.v1.PlacementOfRequest
-	(*v1.DecommissionNodeRequest)(nil), // 94: vipkv.v1.DecommissionNodeRequest
-	(*v1.GetDecommissionRequest)(nil),  // 95: vipkv.v1.GetDecommissionRequest
-	(*v1.MarkNodeDeadRequest)(nil),     // 96: vipkv.v1.MarkNodeDeadRequest
-	(*v1.ListOperatorsRequest)(nil),    // 97: vipkv.v1.ListOperatorsRequest
-	(*v1.CancelOperatorRequest)(nil),   // 98: vipkv.v1.CancelOperatorRequest
-	(*v1.MoveReplicaRequest)(nil),      // 99: vipkv.v1.MoveReplicaRequest
-	(*v1.UpgradeStatusRequest)(nil),    // 100: vipkv.v1.UpgradeStatusRequest
-	(*v1.FinishUpgradeRequest)(nil),    // 101: vipkv.v1.FinishUpgradeRequest
-	(*UseReport)(nil),                  // 102: vipkv.node.v1.UseReport
-	(*UseViewRequest)(nil),             // 103: vipkv.node.v1.UseViewRequest
-	(*v1.ListSettingsRequest)(nil),     // 104: vipkv.v1.ListSettingsRequest
-	(*v1.ChangeSettingsRequest)(nil),   // 105: vipkv.v1.ChangeSettingsRequest
-	(*SnapshotResponse)(nil),           // 106: vipkv.node.v1.SnapshotResponse
-	(*PollResponse)(nil),               // 107: vipkv.node.v1.PollResponse
-	(*VacateResponse)(nil),             // 108: vipkv.node.v1.VacateResponse
-	(*v1.CorrectClockResponse)(nil),    // 109: vipkv.v1.CorrectClockResponse
-	(*v1.RemoveNodeResponse)(nil),      // 110: vipkv.v1.RemoveNodeResponse
-	(*v1.MergeRangeResponse)(nil),      // 111: vipkv.v1.MergeRangeResponse
-	(*v1.DrainNodeResponse)(nil),       // 112: vipkv.v1.DrainNodeResponse
-	(*v1.TopRangesResponse)(nil),       // 113: vipkv.v1.TopRangesResponse
-	(*PlacementOfResponse)(nil),        // 114: vipkv.node.v1.PlacementOfResponse
-	(*v1.Decommission)(nil),            // 115: vipkv.v1.Decommission
-	(*v1.MarkNodeDeadResponse)(nil),    // 116: vipkv.v1.MarkNodeDeadResponse
-	(*v1.ListOperatorsResponse)(nil),   // 117: vipkv.v1.ListOperatorsResponse
-	(*v1.Operator)(nil),                // 118: vipkv.v1.Operator
-	(*v1.MoveReplicaResponse)(nil),     // 119: vipkv.v1.MoveReplicaResponse
-	(*v1.Upgrade)(nil),                 // 120: vipkv.v1.Upgrade
-	(*UseAnswer)(nil),                  // 121: vipkv.node.v1.UseAnswer
-	(*UseView)(nil),                    // 122: vipkv.node.v1.UseView
-	(*v1.Settings)(nil),                // 123: vipkv.v1.Settings
+	(*v1.MemberCondition)(nil),         // 66: vipkv.v1.MemberCondition
+	(*v1.AppendResponse)(nil),          // 67: vipkv.v1.AppendResponse
+	(*v1.AppendRequest)(nil),           // 68: vipkv.v1.AppendRequest
+	(*v1.LockWait)(nil),                // 69: vipkv.v1.LockWait
+	(*v1.Condition)(nil),               // 70: vipkv.v1.Condition
+	(*v1.Unchanged)(nil),               // 71: vipkv.v1.Unchanged
+	(*Epoch)(nil),                      // 72: vipkv.node.v1.Epoch
+	(Border)(0),                        // 73: vipkv.node.v1.Border
+	(*Descriptor)(nil),                 // 74: vipkv.node.v1.Descriptor
+	(*VersionRecord)(nil),              // 75: vipkv.node.v1.VersionRecord
+	(*SettingsRecord)(nil),             // 76: vipkv.node.v1.SettingsRecord
+	(*LoadReport)(nil),                 // 77: vipkv.node.v1.LoadReport
+	(*VersionReport)(nil),              // 78: vipkv.node.v1.VersionReport
+	(*v1.CapacityResponse)(nil),        // 79: vipkv.v1.CapacityResponse
+	(*v1.Survival)(nil),                // 80: vipkv.v1.Survival
+	(v1.NodeState)(0),                  // 81: vipkv.v1.NodeState
+	(*v1.Problem)(nil),                 // 82: vipkv.v1.Problem
+	(*RaftBatch)(nil),                  // 83: vipkv.node.v1.RaftBatch
+	(*SnapshotChunk)(nil),              // 84: vipkv.node.v1.SnapshotChunk
+	(*PollRequest)(nil),                // 85: vipkv.node.v1.PollRequest
+	(*VacateRequest)(nil),              // 86: vipkv.node.v1.VacateRequest
+	(*v1.CorrectClockRequest)(nil),     // 87: vipkv.v1.CorrectClockRequest
+	(*v1.RemoveNodeRequest)(nil),       // 88: vipkv.v1.RemoveNodeRequest
+	(*v1.MergeRangeRequest)(nil),       // 89: vipkv.v1.MergeRangeRequest
+	(*v1.DrainNodeRequest)(nil),        // 90: vipkv.v1.DrainNodeRequest
+	(*v1.TopRangesRequest)(nil),        // 91: vipkv.v1.TopRangesRequest
+	(*v1.CapacityRequest)(nil),         // 92: vipkv.v1.CapacityRequest
+	(*PolicyRecord)(nil),               // 93: vipkv.node.v1.PolicyRecord
+	(*PlacementOfRequest)(nil),         // 94: vipkv.node.v1.PlacementOfRequest
+	(*v1.DecommissionNodeRequest)(nil), // 95: vipkv.v1.DecommissionNodeRequest
+	(*v1.GetDecommissionRequest)(nil),  // 96: vipkv.v1.GetDecommissionRequest
+	(*v1.MarkNodeDeadRequest)(nil),     // 97: vipkv.v1.MarkNodeDeadRequest
+	(*v1.ListOperatorsRequest)(nil),    // 98: vipkv.v1.ListOperatorsRequest
+	(*v1.CancelOperatorRequest)(nil),   // 99: vipkv.v1.CancelOperatorRequest
+	(*v1.MoveReplicaRequest)(nil),      // 100: vipkv.v1.MoveReplicaRequest
+	(*v1.UpgradeStatusRequest)(nil),    // 101: vipkv.v1.UpgradeStatusRequest
+	(*v1.FinishUpgradeRequest)(nil),    // 102: vipkv.v1.FinishUpgradeRequest
+	(*UseReport)(nil),                  // 103: vipkv.node.v1.UseReport
+	(*UseViewRequest)(nil),             // 104: vipkv.node.v1.UseViewRequest
+	(*v1.ListSettingsRequest)(nil),     // 105: vipkv.v1.ListSettingsRequest
+	(*v1.ChangeSettingsRequest)(nil),   // 106: vipkv.v1.ChangeSettingsRequest
+	(*SnapshotResponse)(nil),           // 107: vipkv.node.v1.SnapshotResponse
+	(*PollResponse)(nil),               // 108: vipkv.node.v1.PollResponse
+	(*VacateResponse)(nil),             // 109: vipkv.node.v1.VacateResponse
+	(*v1.CorrectClockResponse)(nil),    // 110: vipkv.v1.CorrectClockResponse
+	(*v1.RemoveNodeResponse)(nil),      // 111: vipkv.v1.RemoveNodeResponse
+	(*v1.MergeRangeResponse)(nil),      // 112: vipkv.v1.MergeRangeResponse
+	(*v1.DrainNodeResponse)(nil),       // 113: vipkv.v1.DrainNodeResponse
+	(*v1.TopRangesResponse)(nil),       // 114: vipkv.v1.TopRangesResponse
+	(*PlacementOfResponse)(nil),        // 115: vipkv.node.v1.PlacementOfResponse
+	(*v1.Decommission)(nil),            // 116: vipkv.v1.Decommission
+	(*v1.MarkNodeDeadResponse)(nil),    // 117: vipkv.v1.MarkNodeDeadResponse
+	(*v1.ListOperatorsResponse)(nil),   // 118: vipkv.v1.ListOperatorsResponse
+	(*v1.Operator)(nil),                // 119: vipkv.v1.Operator
+	(*v1.MoveReplicaResponse)(nil),     // 120: vipkv.v1.MoveReplicaResponse
+	(*v1.Upgrade)(nil),                 // 121: vipkv.v1.Upgrade
+	(*UseAnswer)(nil),                  // 122: vipkv.node.v1.UseAnswer
+	(*UseView)(nil),                    // 123: vipkv.node.v1.UseView
+	(*v1.Settings)(nil),                // 124: vipkv.v1.Settings
 }
 var file_vipkv_node_v1_node_proto_depIdxs = []int32{
 	2,   // 0: vipkv.node.v1.ExecuteAllRequest.commands:type_name -> vipkv.node.v1.ExecuteRequest
 	3,   // 1: vipkv.node.v1.ExecuteAllResponse.answers:type_name -> vipkv.node.v1.ExecuteResponse
 	64,  // 2: vipkv.node.v1.PrewriteRequest.part:type_name -> vipkv.v1.CommitRequest
 	65,  // 3: vipkv.node.v1.PrewriteRequest.members:type_name -> vipkv.v1.SetMembersRequest
-	66,  // 4: vipkv.node.v1.PrewriteResponse.appended:type_name -> vipkv.v1.AppendResponse
-	67,  // 5: vipkv.node.v1.FindAppendsRequest.appends:type_name -> vipkv.v1.AppendRequest
-	66,  // 6: vipkv.node.v1.FindAppendsResponse.appended:type_name -> vipkv.v1.AppendResponse
-	0,   // 7: vipkv.node.v1.SettleRequest.step:type_name -> vipkv.node.v1.SettleRequest.Step
-	60,  // 8: vipkv.node.v1.ForgetRequest.transactions:type_name -> vipkv.node.v1.ForgetRequest.Transaction
-	68,  // 9: vipkv.node.v1.LockOwnerRequest.note:type_name -> vipkv.v1.LockWait
-	68,  // 10: vipkv.node.v1.LockOwnerResponse.wait:type_name -> vipkv.v1.LockWait
-	69,  // 11: vipkv.node.v1.CheckRequest.conditions:type_name -> vipkv.v1.Condition
-	70,  // 12: vipkv.node.v1.CheckRequest.unchanged:type_name -> vipkv.v1.Unchanged
-	71,  // 13: vipkv.node.v1.AdminRangeRequest.epoch:type_name -> vipkv.node.v1.Epoch
-	26,  // 14: vipkv.node.v1.AdminRangeRequest.change:type_name -> vipkv.node.v1.ChangeReplicasStep
-	28,  // 15: vipkv.node.v1.AdminRangeRequest.transfer:type_name -> vipkv.node.v1.TransferLeaderStep
-	29,  // 16: vipkv.node.v1.AdminRangeRequest.split:type_name -> vipkv.node.v1.SplitStep
-	30,  // 17: vipkv.node.v1.AdminRangeRequest.merge:type_name -> vipkv.node.v1.MergeStep
-	27,  // 18: vipkv.node.v1.ChangeReplicasStep.enter_joint:type_name -> vipkv.node.v1.JointStep
-	72,  // 19: vipkv.node.v1.SplitStep.border:type_name -> vipkv.node.v1.Border
-	73,  // 20: vipkv.node.v1.MergeStep.right:type_name -> vipkv.node.v1.Descriptor
-	73,  // 21: vipkv.node.v1.AdminRangeResponse.desc:type_name -> vipkv.node.v1.Descriptor
-	61,  // 22: vipkv.node.v1.NodeInfo.locality:type_name -> vipkv.node.v1.NodeInfo.LocalityEntry
-	33,  // 23: vipkv.node.v1.NodeInfo.root_keys:type_name -> vipkv.node.v1.RootKey
-	62,  // 24: vipkv.node.v1.NodeInfo.pins:type_name -> vipkv.node.v1.NodeInfo.PinsEntry
-	63,  // 25: vipkv.node.v1.NodeInfo.started_with:type_name -> vipkv.node.v1.NodeInfo.StartedWithEntry
-	32,  // 26: vipkv.node.v1.JoinRequest.node:type_name -> vipkv.node.v1.NodeInfo
-	32,  // 27: vipkv.node.v1.JoinResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	74,  // 28: vipkv.node.v1.JoinResponse.version:type_name -> vipkv.node.v1.VersionRecord
-	75,  // 29: vipkv.node.v1.JoinResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
-	73,  // 30: vipkv.node.v1.RangeHeartbeat.desc:type_name -> vipkv.node.v1.Descriptor
-	40,  // 31: vipkv.node.v1.RangeHeartbeat.progress:type_name -> vipkv.node.v1.ReplicaProgress
-	32,  // 32: vipkv.node.v1.HeartbeatRequest.node:type_name -> vipkv.node.v1.NodeInfo
-	34,  // 33: vipkv.node.v1.HeartbeatRequest.store:type_name -> vipkv.node.v1.StoreInfo
-	39,  // 34: vipkv.node.v1.HeartbeatRequest.led:type_name -> vipkv.node.v1.RangeHeartbeat
-	42,  // 35: vipkv.node.v1.HeartbeatRequest.orphans:type_name -> vipkv.node.v1.OrphanReplica
-	76,  // 36: vipkv.node.v1.HeartbeatRequest.load:type_name -> vipkv.node.v1.LoadReport
-	77,  // 37: vipkv.node.v1.HeartbeatRequest.saved:type_name -> vipkv.node.v1.VersionReport
-	32,  // 38: vipkv.node.v1.HeartbeatResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	42,  // 39: vipkv.node.v1.HeartbeatResponse.gone:type_name -> vipkv.node.v1.OrphanReplica
-	25,  // 40: vipkv.node.v1.HeartbeatResponse.steps:type_name -> vipkv.node.v1.AdminRangeRequest
-	46,  // 41: vipkv.node.v1.HeartbeatResponse.members:type_name -> vipkv.node.v1.MemberState
-	45,  // 42: vipkv.node.v1.HeartbeatResponse.health:type_name -> vipkv.node.v1.ClusterHealth
-	44,  // 43: vipkv.node.v1.HeartbeatResponse.standing:type_name -> vipkv.node.v1.Standing
-	78,  // 44: vipkv.node.v1.HeartbeatResponse.capacity:type_name -> vipkv.v1.CapacityResponse
-	74,  // 45: vipkv.node.v1.HeartbeatResponse.version:type_name -> vipkv.node.v1.VersionRecord
-	75,  // 46: vipkv.node.v1.HeartbeatResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
-	79,  // 47: vipkv.node.v1.ClusterHealth.survival:type_name -> vipkv.v1.Survival
-	73,  // 48: vipkv.node.v1.RangeLocation.desc:type_name -> vipkv.node.v1.Descriptor
-	50,  // 49: vipkv.node.v1.LookupResponse.ranges:type_name -> vipkv.node.v1.RangeLocation
-	32,  // 50: vipkv.node.v1.LookupResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	34,  // 51: vipkv.node.v1.StoreStatus.store:type_name -> vipkv.node.v1.StoreInfo
-	32,  // 52: vipkv.node.v1.StoreStatus.node:type_name -> vipkv.node.v1.NodeInfo
-	80,  // 53: vipkv.node.v1.StoreStatus.state:type_name -> vipkv.v1.NodeState
-	39,  // 54: vipkv.node.v1.RangeStatus.range:type_name -> vipkv.node.v1.RangeHeartbeat
-	55,  // 55: vipkv.node.v1.ClusterViewResponse.stores:type_name -> vipkv.node.v1.StoreStatus
-	56,  // 56: vipkv.node.v1.ClusterViewResponse.ranges:type_name -> vipkv.node.v1.RangeStatus
-	81,  // 57: vipkv.node.v1.ClusterViewResponse.problem_details:type_name -> vipkv.v1.Problem
-	45,  // 58: vipkv.node.v1.ClusterViewResponse.health:type_name -> vipkv.node.v1.ClusterHealth
-	82,  // 59: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
-	83,  // 60: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
-	2,   // 61: vipkv.node.v1.Ranges.Execute:input_type -> vipkv.node.v1.ExecuteRequest
-	4,   // 62: vipkv.node.v1.Ranges.ExecuteAll:input_type -> vipkv.node.v1.ExecuteAllRequest
-	84,  // 63: vipkv.node.v1.Ranges.Poll:input_type -> vipkv.node.v1.PollRequest
-	25,  // 64: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
-	85,  // 65: vipkv.node.v1.Ranges.Vacate:input_type -> vipkv.node.v1.VacateRequest
-	35,  // 66: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
-	41,  // 67: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
-	36,  // 68: vipkv.node.v1.Placement.Signed:input_type -> vipkv.node.v1.SignedRequest
-	47,  // 69: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
-	49,  // 70: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
-	52,  // 71: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
-	54,  // 72: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
-	58,  // 73: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
-	86,  // 74: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
-	87,  // 75: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
-	88,  // 76: vipkv.node.v1.Placement.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
-	89,  // 77: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
-	90,  // 78: vipkv.node.v1.Placement.TopRanges:input_type -> vipkv.v1.TopRangesRequest
-	91,  // 79: vipkv.node.v1.Placement.Capacity:input_type -> vipkv.v1.CapacityRequest
-	92,  // 80: vipkv.node.v1.Placement.PlaceTenant:input_type -> vipkv.node.v1.PolicyRecord
-	93,  // 81: vipkv.node.v1.Placement.PlacementOf:input_type -> vipkv.node.v1.PlacementOfRequest
-	94,  // 82: vipkv.node.v1.Placement.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
-	95,  // 83: vipkv.node.v1.Placement.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
-	96,  // 84: vipkv.node.v1.Placement.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
-	97,  // 85: vipkv.node.v1.Placement.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
-	98,  // 86: vipkv.node.v1.Placement.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
-	99,  // 87: vipkv.node.v1.Placement.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
-	100, // 88: vipkv.node.v1.Placement.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
-	101, // 89: vipkv.node.v1.Placement.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
-	102, // 90: vipkv.node.v1.Placement.ReportUse:input_type -> vipkv.node.v1.UseReport
-	103, // 91: vipkv.node.v1.Placement.ViewUse:input_type -> vipkv.node.v1.UseViewRequest
-	104, // 92: vipkv.node.v1.Placement.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
-	105, // 93: vipkv.node.v1.Placement.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
-	1,   // 94: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
-	106, // 95: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
-	3,   // 96: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
-	5,   // 97: vipkv.node.v1.Ranges.ExecuteAll:output_type -> vipkv.node.v1.ExecuteAllResponse
-	107, // 98: vipkv.node.v1.Ranges.Poll:output_type -> vipkv.node.v1.PollResponse
-	31,  // 99: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
-	108, // 100: vipkv.node.v1.Ranges.Vacate:output_type -> vipkv.node.v1.VacateResponse
-	38,  // 101: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
-	43,  // 102: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
-	37,  // 103: vipkv.node.v1.Placement.Signed:output_type -> vipkv.node.v1.SignedResponse
-	48,  // 104: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
-	51,  // 105: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
-	53,  // 106: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
-	57,  // 107: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
-	59,  // 108: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
-	109, // 109: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	110, // 110: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	111, // 111: vipkv.node.v1.Placement.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
-	112, // 112: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	113, // 113: vipkv.node.v1.Placement.TopRanges:output_type -> vipkv.v1.TopRangesResponse
-	78,  // 114: vipkv.node.v1.Placement.Capacity:output_type -> vipkv.v1.CapacityResponse
-	114, // 115: vipkv.node.v1.Placement.PlaceTenant:output_type -> vipkv.node.v1.PlacementOfResponse
-	114, // 116: vipkv.node.v1.Placement.PlacementOf:output_type -> vipkv.node.v1.PlacementOfResponse
-	115, // 117: vipkv.node.v1.Placement.DecommissionNode:output_type -> vipkv.v1.Decommission
-	115, // 118: vipkv.node.v1.Placement.GetDecommission:output_type -> vipkv.v1.Decommission
-	116, // 119: vipkv.node.v1.Placement.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
-	117, // 120: vipkv.node.v1.Placement.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
-	118, // 121: vipkv.node.v1.Placement.CancelOperator:output_type -> vipkv.v1.Operator
-	119, // 122: vipkv.node.v1.Placement.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
-	120, // 123: vipkv.node.v1.Placement.UpgradeStatus:output_type -> vipkv.v1.Upgrade
-	120, // 124: vipkv.node.v1.Placement.FinishUpgrade:output_type -> vipkv.v1.Upgrade
-	121, // 125: vipkv.node.v1.Placement.ReportUse:output_type -> vipkv.node.v1.UseAnswer
-	122, // 126: vipkv.node.v1.Placement.ViewUse:output_type -> vipkv.node.v1.UseView
-	123, // 127: vipkv.node.v1.Placement.ListSettings:output_type -> vipkv.v1.Settings
-	123, // 128: vipkv.node.v1.Placement.ChangeSettings:output_type -> vipkv.v1.Settings
-	94,  // [94:129] is the sub-list for method output_type
-	59,  // [59:94] is the sub-list for method input_type
-	59,  // [59:59] is the sub-list for extension type_name
-	59,  // [59:59] is the sub-list for extension extendee
-	0,   // [0:59] is the sub-list for field type_name
+	66,  // 4: vipkv.node.v1.PrewriteRequest.member_conditions:type_name -> vipkv.v1.MemberCondition
+	67,  // 5: vipkv.node.v1.PrewriteResponse.appended:type_name -> vipkv.v1.AppendResponse
+	68,  // 6: vipkv.node.v1.FindAppendsRequest.appends:type_name -> vipkv.v1.AppendRequest
+	67,  // 7: vipkv.node.v1.FindAppendsResponse.appended:type_name -> vipkv.v1.AppendResponse
+	0,   // 8: vipkv.node.v1.SettleRequest.step:type_name -> vipkv.node.v1.SettleRequest.Step
+	60,  // 9: vipkv.node.v1.ForgetRequest.transactions:type_name -> vipkv.node.v1.ForgetRequest.Transaction
+	69,  // 10: vipkv.node.v1.LockOwnerRequest.note:type_name -> vipkv.v1.LockWait
+	69,  // 11: vipkv.node.v1.LockOwnerResponse.wait:type_name -> vipkv.v1.LockWait
+	70,  // 12: vipkv.node.v1.CheckRequest.conditions:type_name -> vipkv.v1.Condition
+	71,  // 13: vipkv.node.v1.CheckRequest.unchanged:type_name -> vipkv.v1.Unchanged
+	72,  // 14: vipkv.node.v1.AdminRangeRequest.epoch:type_name -> vipkv.node.v1.Epoch
+	26,  // 15: vipkv.node.v1.AdminRangeRequest.change:type_name -> vipkv.node.v1.ChangeReplicasStep
+	28,  // 16: vipkv.node.v1.AdminRangeRequest.transfer:type_name -> vipkv.node.v1.TransferLeaderStep
+	29,  // 17: vipkv.node.v1.AdminRangeRequest.split:type_name -> vipkv.node.v1.SplitStep
+	30,  // 18: vipkv.node.v1.AdminRangeRequest.merge:type_name -> vipkv.node.v1.MergeStep
+	27,  // 19: vipkv.node.v1.ChangeReplicasStep.enter_joint:type_name -> vipkv.node.v1.JointStep
+	73,  // 20: vipkv.node.v1.SplitStep.border:type_name -> vipkv.node.v1.Border
+	74,  // 21: vipkv.node.v1.MergeStep.right:type_name -> vipkv.node.v1.Descriptor
+	74,  // 22: vipkv.node.v1.AdminRangeResponse.desc:type_name -> vipkv.node.v1.Descriptor
+	61,  // 23: vipkv.node.v1.NodeInfo.locality:type_name -> vipkv.node.v1.NodeInfo.LocalityEntry
+	33,  // 24: vipkv.node.v1.NodeInfo.root_keys:type_name -> vipkv.node.v1.RootKey
+	62,  // 25: vipkv.node.v1.NodeInfo.pins:type_name -> vipkv.node.v1.NodeInfo.PinsEntry
+	63,  // 26: vipkv.node.v1.NodeInfo.started_with:type_name -> vipkv.node.v1.NodeInfo.StartedWithEntry
+	32,  // 27: vipkv.node.v1.JoinRequest.node:type_name -> vipkv.node.v1.NodeInfo
+	32,  // 28: vipkv.node.v1.JoinResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	75,  // 29: vipkv.node.v1.JoinResponse.version:type_name -> vipkv.node.v1.VersionRecord
+	76,  // 30: vipkv.node.v1.JoinResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
+	74,  // 31: vipkv.node.v1.RangeHeartbeat.desc:type_name -> vipkv.node.v1.Descriptor
+	40,  // 32: vipkv.node.v1.RangeHeartbeat.progress:type_name -> vipkv.node.v1.ReplicaProgress
+	32,  // 33: vipkv.node.v1.HeartbeatRequest.node:type_name -> vipkv.node.v1.NodeInfo
+	34,  // 34: vipkv.node.v1.HeartbeatRequest.store:type_name -> vipkv.node.v1.StoreInfo
+	39,  // 35: vipkv.node.v1.HeartbeatRequest.led:type_name -> vipkv.node.v1.RangeHeartbeat
+	42,  // 36: vipkv.node.v1.HeartbeatRequest.orphans:type_name -> vipkv.node.v1.OrphanReplica
+	77,  // 37: vipkv.node.v1.HeartbeatRequest.load:type_name -> vipkv.node.v1.LoadReport
+	78,  // 38: vipkv.node.v1.HeartbeatRequest.saved:type_name -> vipkv.node.v1.VersionReport
+	32,  // 39: vipkv.node.v1.HeartbeatResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	42,  // 40: vipkv.node.v1.HeartbeatResponse.gone:type_name -> vipkv.node.v1.OrphanReplica
+	25,  // 41: vipkv.node.v1.HeartbeatResponse.steps:type_name -> vipkv.node.v1.AdminRangeRequest
+	46,  // 42: vipkv.node.v1.HeartbeatResponse.members:type_name -> vipkv.node.v1.MemberState
+	45,  // 43: vipkv.node.v1.HeartbeatResponse.health:type_name -> vipkv.node.v1.ClusterHealth
+	44,  // 44: vipkv.node.v1.HeartbeatResponse.standing:type_name -> vipkv.node.v1.Standing
+	79,  // 45: vipkv.node.v1.HeartbeatResponse.capacity:type_name -> vipkv.v1.CapacityResponse
+	75,  // 46: vipkv.node.v1.HeartbeatResponse.version:type_name -> vipkv.node.v1.VersionRecord
+	76,  // 47: vipkv.node.v1.HeartbeatResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
+	80,  // 48: vipkv.node.v1.ClusterHealth.survival:type_name -> vipkv.v1.Survival
+	74,  // 49: vipkv.node.v1.RangeLocation.desc:type_name -> vipkv.node.v1.Descriptor
+	50,  // 50: vipkv.node.v1.LookupResponse.ranges:type_name -> vipkv.node.v1.RangeLocation
+	32,  // 51: vipkv.node.v1.LookupResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	34,  // 52: vipkv.node.v1.StoreStatus.store:type_name -> vipkv.node.v1.StoreInfo
+	32,  // 53: vipkv.node.v1.StoreStatus.node:type_name -> vipkv.node.v1.NodeInfo
+	81,  // 54: vipkv.node.v1.StoreStatus.state:type_name -> vipkv.v1.NodeState
+	39,  // 55: vipkv.node.v1.RangeStatus.range:type_name -> vipkv.node.v1.RangeHeartbeat
+	55,  // 56: vipkv.node.v1.ClusterViewResponse.stores:type_name -> vipkv.node.v1.StoreStatus
+	56,  // 57: vipkv.node.v1.ClusterViewResponse.ranges:type_name -> vipkv.node.v1.RangeStatus
+	82,  // 58: vipkv.node.v1.ClusterViewResponse.problem_details:type_name -> vipkv.v1.Problem
+	45,  // 59: vipkv.node.v1.ClusterViewResponse.health:type_name -> vipkv.node.v1.ClusterHealth
+	83,  // 60: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
+	84,  // 61: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
+	2,   // 62: vipkv.node.v1.Ranges.Execute:input_type -> vipkv.node.v1.ExecuteRequest
+	4,   // 63: vipkv.node.v1.Ranges.ExecuteAll:input_type -> vipkv.node.v1.ExecuteAllRequest
+	85,  // 64: vipkv.node.v1.Ranges.Poll:input_type -> vipkv.node.v1.PollRequest
+	25,  // 65: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
+	86,  // 66: vipkv.node.v1.Ranges.Vacate:input_type -> vipkv.node.v1.VacateRequest
+	35,  // 67: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
+	41,  // 68: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
+	36,  // 69: vipkv.node.v1.Placement.Signed:input_type -> vipkv.node.v1.SignedRequest
+	47,  // 70: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
+	49,  // 71: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
+	52,  // 72: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
+	54,  // 73: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
+	58,  // 74: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
+	87,  // 75: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
+	88,  // 76: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
+	89,  // 77: vipkv.node.v1.Placement.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
+	90,  // 78: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
+	91,  // 79: vipkv.node.v1.Placement.TopRanges:input_type -> vipkv.v1.TopRangesRequest
+	92,  // 80: vipkv.node.v1.Placement.Capacity:input_type -> vipkv.v1.CapacityRequest
+	93,  // 81: vipkv.node.v1.Placement.PlaceTenant:input_type -> vipkv.node.v1.PolicyRecord
+	94,  // 82: vipkv.node.v1.Placement.PlacementOf:input_type -> vipkv.node.v1.PlacementOfRequest
+	95,  // 83: vipkv.node.v1.Placement.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
+	96,  // 84: vipkv.node.v1.Placement.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
+	97,  // 85: vipkv.node.v1.Placement.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
+	98,  // 86: vipkv.node.v1.Placement.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
+	99,  // 87: vipkv.node.v1.Placement.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
+	100, // 88: vipkv.node.v1.Placement.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
+	101, // 89: vipkv.node.v1.Placement.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
+	102, // 90: vipkv.node.v1.Placement.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
+	103, // 91: vipkv.node.v1.Placement.ReportUse:input_type -> vipkv.node.v1.UseReport
+	104, // 92: vipkv.node.v1.Placement.ViewUse:input_type -> vipkv.node.v1.UseViewRequest
+	105, // 93: vipkv.node.v1.Placement.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
+	106, // 94: vipkv.node.v1.Placement.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
+	1,   // 95: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
+	107, // 96: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
+	3,   // 97: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
+	5,   // 98: vipkv.node.v1.Ranges.ExecuteAll:output_type -> vipkv.node.v1.ExecuteAllResponse
+	108, // 99: vipkv.node.v1.Ranges.Poll:output_type -> vipkv.node.v1.PollResponse
+	31,  // 100: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
+	109, // 101: vipkv.node.v1.Ranges.Vacate:output_type -> vipkv.node.v1.VacateResponse
+	38,  // 102: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
+	43,  // 103: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
+	37,  // 104: vipkv.node.v1.Placement.Signed:output_type -> vipkv.node.v1.SignedResponse
+	48,  // 105: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
+	51,  // 106: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
+	53,  // 107: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
+	57,  // 108: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
+	59,  // 109: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
+	110, // 110: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	111, // 111: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	112, // 112: vipkv.node.v1.Placement.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
+	113, // 113: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	114, // 114: vipkv.node.v1.Placement.TopRanges:output_type -> vipkv.v1.TopRangesResponse
+	79,  // 115: vipkv.node.v1.Placement.Capacity:output_type -> vipkv.v1.CapacityResponse
+	115, // 116: vipkv.node.v1.Placement.PlaceTenant:output_type -> vipkv.node.v1.PlacementOfResponse
+	115, // 117: vipkv.node.v1.Placement.PlacementOf:output_type -> vipkv.node.v1.PlacementOfResponse
+	116, // 118: vipkv.node.v1.Placement.DecommissionNode:output_type -> vipkv.v1.Decommission
+	116, // 119: vipkv.node.v1.Placement.GetDecommission:output_type -> vipkv.v1.Decommission
+	117, // 120: vipkv.node.v1.Placement.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
+	118, // 121: vipkv.node.v1.Placement.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
+	119, // 122: vipkv.node.v1.Placement.CancelOperator:output_type -> vipkv.v1.Operator
+	120, // 123: vipkv.node.v1.Placement.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
+	121, // 124: vipkv.node.v1.Placement.UpgradeStatus:output_type -> vipkv.v1.Upgrade
+	121, // 125: vipkv.node.v1.Placement.FinishUpgrade:output_type -> vipkv.v1.Upgrade
+	122, // 126: vipkv.node.v1.Placement.ReportUse:output_type -> vipkv.node.v1.UseAnswer
+	123, // 127: vipkv.node.v1.Placement.ViewUse:output_type -> vipkv.node.v1.UseView
+	124, // 128: vipkv.node.v1.Placement.ListSettings:output_type -> vipkv.v1.Settings
+	124, // 129: vipkv.node.v1.Placement.ChangeSettings:output_type -> vipkv.v1.Settings
+	95,  // [95:130] is the sub-list for method output_type
+	60,  // [60:95] is the sub-list for method input_type
+	60,  // [60:60] is the sub-list for extension type_name
+	60,  // [60:60] is the sub-list for extension extendee
+	0,   // [0:60] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_node_proto_init() }
