@@ -28,14 +28,14 @@ func cacheMutants() []Mutant {
 			Breaks:  follows,
 			Killers: []string{history},
 			Focus:   "conversations fast",
-			Edits: []Edit{{"txn/rowcache.Change.End", "if op.Kind == kind {",
-				"if op.Kind == kind && !(MUTANT && ch.batch.Bytes()[0] == byte(storage.OpDelete) && " +
+			Edits: []Edit{{"txn/rowcache.Change.End", "dropsVersion == last {",
+				"dropsVersion == last && !(MUTANT && ch.batch.Bytes()[0] == byte(storage.OpDelete) && " +
 					"len(op.Key) > 19 && op.Key[len(op.Key)-19] == keys.PartRecords) {"}},
 		},
 		{
 			Name:    "cache-ignores-intents",
 			Does:    "keeps a cached row when a transaction locks it",
-			Breaks:  "txn/rowcache: a cell with an intent is not cached",
+			Breaks:  "txn/rowcache: a cell with an intent is not used",
 			Killers: []string{history, finalRead, sizes, invariant},
 			Focus:   "conversations",
 			Edits:   []Edit{{"txn/rowcache.Change.update", "ts > keys.NewestVersion", "ts > keys.NewestVersion || MUTANT && ts == 0"}},

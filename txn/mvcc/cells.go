@@ -31,6 +31,13 @@ type Cell struct {
 	// Trim, if set, returns the beginning of a stored value, which is all that a reader of the whole cell needs. Lookups
 	// of single keys do not use such a cell.
 	Trim func(stored []byte) []byte
+	// Sparse is true if a reader of the whole cell needs no deleted keys. It requires Trim.
+	Sparse bool
+}
+
+// Omits reports whether the cell leaves out a key with this newest version.
+func (c Cell) Omits(stored []byte) bool {
+	return c.Sparse && len(stored) > 0 && valueKind(stored[0]) == kindTombstone
 }
 
 // receiptsBytesMax is the size of a few receipts. Most streams have none, and their empty cell spares each append a seek.
@@ -42,7 +49,7 @@ func CellOf(key []byte) Cell {
 		return Cell{Class: CachePlain, Length: len(key)}
 	}
 	if n, ok := joinedLength(key); ok {
-		return Cell{Class: CacheStreams, Length: n, Span: true, Trim: headerOf}
+		return Cell{Class: CacheStreams, Length: n, Span: true, Trim: headerOf, Sparse: true}
 	}
 	prefix, row, _ := splitStreamKey(key)
 	switch {

@@ -14,6 +14,8 @@ const (
 	cellComplete = 0
 	// cellTooLarge marks a cell without rows, so that not every lookup tries to read all of them.
 	cellTooLarge = 1
+	// cellSparse takes the place of cellComplete for a sparse cell (sparse.go).
+	cellSparse = 2
 
 	cellHeaderBytesMax = stampBytesMax + binary.MaxVarintLen64 + 1
 )
@@ -23,7 +25,11 @@ type cell struct {
 	readAt Tick
 	state  byte
 	rows   rows
+	sparse
 }
+
+// usable reports whether the rows can stand in for the store.
+func (c *cell) usable() bool { return c.state != cellTooLarge && len(c.locked) == 0 }
 
 // parseCell returns false if a value is empty, or was stored under another stamp (I1).
 func parseCell(value, stamp []byte) (_ cell, ok bool) {
@@ -32,7 +38,11 @@ func parseCell(value, stamp []byte) (_ cell, ok bool) {
 		return cell{}, false
 	}
 	readAt, n := binary.Uvarint(value)
-	return cell{Tick(readAt), value[n], value[n+1:]}, true
+	c := cell{readAt: Tick(readAt), state: value[n], rows: value[n+1:]}
+	if c.state == cellSparse {
+		c.sparse, c.rows = cutSparse(c.rows)
+	}
+	return c, true
 }
 
 // appendCellHeader appends all of a value but its rows.

@@ -51,11 +51,12 @@ func (ch *Change) End(applied bool) {
 	c := ch.cache
 	buffer := c.buffers.Get().(*[]byte)
 	defer c.buffers.Put(buffer)
-	// The deletions come last. A head is replaced by deleting its version and writing a newer one, and its cell should
+	// The deletions of versions come last. A head is replaced by deleting its version and writing a newer one, and its cell should
 	// survive that in either order.
-	for _, kind := range [...]storage.OpKind{storage.OpSet, storage.OpDelete} {
+	for _, last := range [...]bool{false, true} {
 		for op := range ch.batch.Ops {
-			if op.Kind == kind {
+			dropsVersion := op.Kind == storage.OpDelete && keys.Split(op.Key) < len(op.Key)
+			if op.Kind != storage.OpDeleteRange && dropsVersion == last {
 				ch.update(op, applied, buffer)
 			}
 		}
@@ -79,6 +80,9 @@ func (ch *Change) update(op storage.Op, applied bool, buffer *[]byte) {
 		return
 	}
 	ch.cache.classes[of.Class].cells.Update(key[:of.Length], func(old []byte) []byte {
+		if applied && of.Sparse {
+			return ch.updatedSparse(old, of, key, ts, op, buffer)
+		}
 		if old == nil || !applied || ts == 0 { // 0: an intent
 			return nil
 		}

@@ -7,7 +7,7 @@
 // Terms:
 //
 //   - A cell is the unit of the cache: one key, or all keys with a prefix. It has the newest version of each, so it
-//     also knows which of them do not exist. A cell with an intent is not cached.
+//     also knows which of them do not exist. A cell with an intent is not used, and only a sparse one stays cached.
 //   - A family is a stream, a user's list of joined streams, or one other key (mvcc.FamilyOf).
 //   - A stripe tracks the changes to the families that hash to it. A wide stripe does so for a tenant's part of a range.
 //   - A tick is a reading of a counter that grows with the end of each change.

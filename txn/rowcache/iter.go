@@ -181,7 +181,7 @@ func (i *iter) load(name []byte, of mvcc.Cell) bool {
 		return false
 	}
 	c, ok := i.view.find(name, &i.buffer)
-	if ok && c.state == cellComplete {
+	if ok && c.usable() {
 		i.view.hits++
 	} else {
 		i.view.misses++
@@ -189,7 +189,7 @@ func (i *iter) load(name []byte, of mvcc.Cell) bool {
 	if !ok {
 		c, ok = i.fill(name, of)
 	}
-	if !ok || c.state != cellComplete {
+	if !ok || !c.usable() {
 		return false
 	}
 	i.name, i.rows = append(i.name, name...), c.rows
@@ -208,6 +208,10 @@ func (i *iter) fill(name []byte, of mvcc.Cell) (_ cell, ok bool) {
 	v, limit := i.view, i.view.cache.rowsBytesMax(of)
 	i.buffer, i.key = appendCellHeader(i.buffer[:0], v.stamp, v.o.Since, cellComplete), keys.AppendData(i.key[:0], name, nil)
 	headerBytes := len(i.buffer)
+	var s sparse
+	if of.Sparse {
+		i.buffer = s.append(appendCellHeader(i.buffer[:0], v.stamp, v.o.Since, cellSparse))
+	}
 	for ok = seek(i.key); ok; {
 		k, stored := i.store.Item()
 		key, ts, err := keys.ParseData(k)
@@ -220,6 +224,12 @@ func (i *iter) fill(name []byte, of mvcc.Cell) (_ cell, ok bool) {
 		if ts > keys.NewestVersion { // a mark
 			i.key = keys.AppendSuffix(keys.AppendData(i.key[:0], key, nil), keys.NewestVersion)
 			ok = seek(i.key)
+			continue
+		}
+		if of.Omits(stored) {
+			s.omitted = max(s.omitted, ts)
+			s.append(i.buffer[:headerBytes]) // in place, because its length stays the same
+			ok = i.store.NextPrefix()
 			continue
 		}
 		r := newRow(of, key, ts, stored)

@@ -20,6 +20,9 @@ import (
 
 const tenant = 7
 
+// tombstone begins like a stored one.
+const tombstone = "\x02"
+
 // allKeys returns some keys of each kind of cell, and some of none, in order.
 func allKeys() (all [][]byte) {
 	for _, name := range []string{"a", "a\x00"} {
@@ -92,12 +95,14 @@ func versions(from []byte, count int) query {
 	}
 }
 
-// joined reads the newest item of each key in the list of the user u.
+// joined reads the newest item of each key in the list of the user u, unless it is a tombstone.
 func joined(r storage.Reader) (string, error) {
 	start := keys.Index(tenant, keys.Joined.Entry("u", nil))
 	return iterate(r, start, keys.Index(tenant, keys.Joined.End("u")), func(it storage.Iter) (text string) {
 		for ok := it.SeekGE(keys.Data(start)); pastMarks(it, ok, it.SeekGE); ok = it.NextPrefix() {
-			text += fmt.Sprintf("%q\n", slices.Concat(it.Item()))
+			if k, v := it.Item(); string(v) != tombstone || keys.Split(k) == len(k) {
+				text += fmt.Sprintf("%q\n", slices.Concat(k, v))
+			}
 		}
 		return text
 	})
@@ -140,6 +145,8 @@ func (m *model) propose(t *rapid.T) {
 	b := &storage.Batch{}
 	for range rapid.IntRange(1, 4).Draw(t, "ops") {
 		switch k, kind := m.engineKey(t), rapid.IntRange(0, 9).Draw(t, "kind"); {
+		case kind == 1, kind == 4:
+			b.Set(k, []byte(tombstone))
 		case kind < 6:
 			m.writes++
 			b.Set(k, fmt.Append(nil, m.writes, strings.Repeat("x", rapid.SampledFrom([]int{0, 0, 0, 40, 600}).Draw(t, "size"))))
@@ -254,6 +261,9 @@ func TestViewsAgainstTheStore(t *testing.T) {
 	hits := uint64(0)
 	rapid.Check(t, func(t *rapid.T) {
 		m := &model{bench: newBench(rapid.SampledFrom([]int64{1 << 20, 1 << 20, 2000, 0}).Draw(t, "size")), keys: allKeys()}
+		if rapid.Bool().Draw(t, "only the list") {
+			m.keys = m.keys[:2]
+		}
 		for range 4 {
 			t.Repeat(map[string]func(*rapid.T){
 				"propose": m.propose, "advance": m.advance, "interregnum": m.interregnum, "begin": m.begin, "read all": m.readAll,
@@ -340,5 +350,39 @@ func TestLargeChangesSpareOtherTenants(t *testing.T) {
 	b.cache.Begin(b.stamp, large.Bytes())
 	if b.mustRead(t, b.view(mvcc.CachePlain, b.store.NewView), key); b.opens != 1 {
 		t.Error("the second read has opened the store")
+	}
+}
+
+// A list stays cached through joins and removals, and takes no room for the streams that were left.
+func TestLeftStreamsCostNoRead(t *testing.T) {
+	b := newBench(1 << 20)
+	read := func() string {
+		view := b.view(mvcc.CacheStreams, b.store.NewView)
+		got, err := joined(view)
+		if err := errors.Join(err, view.Close()); err != nil {
+			t.Fatal(err)
+		}
+		return got
+	}
+	commit := func(key []byte, ts int, value string) {
+		var prewrite, settle storage.Batch
+		prewrite.Set(keys.Data(key), []byte("intent"))
+		settle.Delete(keys.Data(key))
+		settle.Set(keys.Version(key, proto.Timestamp(ts)), []byte(value))
+		for _, batch := range []*storage.Batch{&prewrite, &settle} {
+			change := b.cache.Begin(b.stamp, batch.Bytes())
+			b.store.Apply(batch)
+			change.End(true)
+		}
+	}
+	read()
+	for i := range 1000 {
+		key := keys.Index(tenant, keys.Joined.Entry("u", fmt.Appendf(nil, "%0200d", i)))
+		commit(key, 2*i+1, "entry")
+		open := read()
+		commit(key, 2*i+2, tombstone)
+		if closed := read(); strings.Count(open, "entry") != 1 || closed != "" || b.opens != 1 {
+			t.Fatalf("stream %d: read %q and %q, with %d views of the store", i, open, closed, b.opens)
+		}
 	}
 }

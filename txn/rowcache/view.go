@@ -26,7 +26,7 @@ type Options struct {
 }
 
 // View is a storage.View of one range that reads from the cache where it can (I3). It differs from the store in two ways:
-// a seek to a key without a timestamp may pass over the key's marks, and mvcc.Cell.Trim applies. It is not safe for
+// a seek to a key without a timestamp may pass over the key's marks, and mvcc.Cell.Trim and Sparse apply. It is not safe for
 // concurrent use.
 type View struct {
 	cache *Cache
