@@ -28,15 +28,17 @@ func (s state) copyMembers(name []byte, lastSeq uint64, rows *merge, sink Sink) 
 // nextMember passes all rows of one user in one stream. It returns the member at the timestamp, or nil if the user was
 // none. A run has only the last position of a cursor, so the member gets the newest one that belongs to that membership.
 func (s state) nextMember(rows *merge) (m *vipkvpb.Member) {
-	readSeq, ended := uint64(0), false // ended: a removal after the timestamp has been passed
+	var readSeq, ended uint64 // ended is the version of the first removal after the timestamp
 	first := rows.peek()
 	for row := first; row != nil && comparePlace(first, row) == 0; row = rows.peek() {
 		switch {
-		case ended:
+		case ended != 0 && row.Version >= ended: // in one run, all cursors follow all members
 		case row.Kind == vipkvpb.ChangeKind_CHANGE_KIND_CURSOR:
 			readSeq = row.Member.GetReadSeq()
 		case row.Version > s.at:
-			ended = row.Removed
+			if row.Removed {
+				ended = row.Version
+			}
 		case row.Removed:
 			m, readSeq = nil, 0
 		default:

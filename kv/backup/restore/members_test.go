@@ -40,6 +40,26 @@ func TestCursorBelongsToTheMembershipAtTheMoment(t *testing.T) {
 	}
 }
 
+// One run has all versions of a member, and then those of its cursor, with 0 for a removal.
+func TestCursorsOfOneRun(t *testing.T) {
+	cursor := func(version, seq uint64) *vipkvpb.Change {
+		return &vipkvpb.Change{Kind: vipkvpb.ChangeKind_CHANGE_KIND_CURSOR, Version: version, Member: &vipkvpb.Member{ReadSeq: seq}}
+	}
+	for at, want := range map[uint64]uint64{1: 20, 2: 20, 4: 0, 6: 70} {
+		rows := []*vipkvpb.Change{{Version: 1, Member: &vipkvpb.Member{}}, {Version: 3, Removed: true}, {Version: 4, Member: &vipkvpb.Member{}},
+			{Version: 5, Removed: true}, {Version: 6, Member: &vipkvpb.Member{}}, cursor(2, 20), cursor(3, 0), cursor(5, 0), cursor(7, 70)}
+		run := func() (page []*vipkvpb.Change, err error) {
+			if page, rows = rows, nil; page == nil {
+				err = io.EOF
+			}
+			return page, err
+		}
+		if got := (state{at: at}).nextMember(newMerge([]pages{run}, 9)); got == nil || got.ReadSeq != want {
+			t.Errorf("at %d: got %v, want the cursor %d", at, got, want)
+		}
+	}
+}
+
 // The user sends record 1, is erased at 2, and sends record 3 to a copy. A replacement repeats the erasure there at 5.
 func TestKnownErasureKeepsItsTime(t *testing.T) {
 	m := &model{now: 4, log: map[vipkvpb.BackupSection][]*vipkvpb.Change{}}
