@@ -476,6 +476,7 @@ func (c *command) evaluate(r storage.Reader, now proto.Timestamp) (*mvcc.Result,
 	env.IntentCutoff, env.Pushed, env.Recent, env.Gaps = c.intentCutoff, c.pushed, c.recentKeys, c.knownGaps
 	env.SafePoint, env.Applied = safepoint.Of(c.state.Past, c.Tenant), c.state.Applied
 	env.RequestWindow, env.HistoryMillis = c.e.requestWindow, c.e.cfg.History.Milliseconds()
+	env.Users = c.e.cfg.ClusterVersion.Open(version.Users)
 	if c.Kind == mvcc.KindWrite {
 		env.Queues, env.StreamPast = &c.e.intentQueues, c.e.cfg.ClusterVersion.Open(version.Watches)
 		env.Lifecycle = env.StreamPast && c.e.cfg.ClusterVersion.Open(version.Lifecycle)

@@ -18,7 +18,25 @@ func conversationMutants() []Mutant {
 			Killers: []string{history, sizes},
 			Focus:   "conversations fast command-again prewrite-again",
 			Edits: []Edit{{"txn/mvcc.eval.commitStream", "max(a.h.lastVersion, a.h.membersVersion) >= commit",
-				"a.h.lastVersion >= commit || a.h.membersVersion >= commit && !MUTANT"}},
+				"a.h.lastVersion >= commit || a.h.membersVersion >= commit && !MUTANT"},
+				// As in release 0.4.0, the primary key lies in the index. Otherwise its mark refuses the copy first.
+				{"txn/coordinator.newTransaction", "for _, m := range req.Mutations", "if MUTANT { t.primaryAt = 0 }; for _, m := range req.Mutations"}},
+		},
+		{
+			Name:    "stray-index-intents",
+			Does:    "recovers the intents that a crashed change of members has left in the index one by one",
+			Breaks:  "txn/coordinator: the intents of a failed coordinator are resolved",
+			Killers: []string{script},
+			Focus:   "crowd fast",
+			Edits:   []Edit{{"txn/coordinator.settler.ownKeys", "l.Transaction ==", `!(MUTANT && l.On.User != "") && l.Transaction ==`}},
+		},
+		{
+			Name:    "members-without-condition",
+			Does:    "changes members although a condition does not hold",
+			Breaks:  "txn/mvcc: a removed member does not come back",
+			Killers: []string{script},
+			Focus:   "crowd fast",
+			Edits:   []Edit{{"txn/mvcc.appender.checkMembers", "!= c.Version", "!= c.Version && !MUTANT"}},
 		},
 		{
 			Name:    "lower-cursor",

@@ -134,7 +134,11 @@ func lockJSON(l *vipkvpb.Lock) object {
 	if l == nil {
 		return nil
 	}
-	return object{"transaction": l.Transaction, "until_ms": l.UntilMs}.withText("transaction").
+	o := object{"transaction": l.Transaction, "until_ms": l.UntilMs}
+	if l.On.GetUser() != "" {
+		o["user"], o["left"] = l.On.User, l.On.Left
+	}
+	return o.withText("transaction").
 		bytes(lockableKind(l.On), l.On.GetName()).
 		bytes("primary_"+lockableKind(l.Primary), l.Primary.GetName())
 }
@@ -147,7 +151,16 @@ func lockableKind(l *vipkvpb.Lockable) string {
 	return "key"
 }
 
-func lockableText(l *vipkvpb.Lockable) string { return lockableKind(l) + " " + quote(l.GetName()) }
+func lockableText(l *vipkvpb.Lockable) string {
+	text := lockableKind(l) + " " + quote(l.GetName())
+	switch {
+	case l.GetLeft():
+		return text + " as left by " + quote([]byte(l.User))
+	case l.GetUser() != "":
+		return text + " as joined by " + quote([]byte(l.User))
+	}
+	return text
+}
 
 // timeText formats a time given in milliseconds since 1970. It returns "-" for 0.
 func timeText(ms int64) string {

@@ -71,7 +71,7 @@ func TestLocks(t *testing.T) {
 		if !slices.Equal(got, append(want, "z", "stream s")) || pages != 3 {
 			t.Errorf("%d locks on %d pages", len(got), pages)
 		}
-		for _, token := range []string{"i", "t"} {
+		for _, token := range []string{"h", "j", "t"} {
 			if _, err := s.Locks(s.ctx, &vipkvpb.LocksRequest{ResumeToken: []byte(token)}); !errors.As(err, new(*rpcerr.InvalidArgumentError)) {
 				t.Errorf("token %s: %v", token, err)
 			}

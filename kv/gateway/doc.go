@@ -29,7 +29,7 @@
 //
 //	I1. No message is read before its call is admitted. A command may touch only keys of the caller's tenant (see
 //	    checkOwnership). Gateway.barriers also reads and writes the tenant's garbage collection barriers in the system
-//	    range, and package conversation the tenant's index.
+//	    range, and package conversation the tenant's index, whose intents Gateway.Locks lists.
 //	I2. A write takes effect at most once under its request id (package route). execute retries under a new id only if
 //	    the gateway generated the old id, and it is certain that no attempt under the old id was executed.
 //	I3. If one page of a scan's results spans several ranges, all of them are read at the same timestamp.

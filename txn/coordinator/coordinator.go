@@ -14,7 +14,6 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/txn"
-	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
 const (
@@ -144,25 +143,9 @@ func (c *Coordinator) Commit(
 	return c.commit(ctx, tenant, req, nil)
 }
 
-// SetMembers changes the members of a stream together with the index of conversations. The request must be valid and
-// have a request id.
-func (c *Coordinator) SetMembers(
-	ctx context.Context, tenant proto.TenantID, req *vipkvpb.SetMembersRequest,
-) (*vipkvpb.SetMembersResponse, error) {
-	done, err := c.commit(ctx, tenant, mvcc.CommitOfMembers(req), req)
-	if err != nil {
-		return nil, err
-	}
-	resp := &vipkvpb.SetMembersResponse{Version: done.Version, Duplicate: done.Duplicate}
-	if req.Record != nil {
-		resp.Seq = done.Appended[0].FirstSeq
-	}
-	return resp, nil
-}
-
 // commit makes the attempts at a request. members is nil unless req is its mvcc.CommitOfMembers.
 func (c *Coordinator) commit(
-	ctx context.Context, tenant proto.TenantID, req *vipkvpb.CommitRequest, members *vipkvpb.SetMembersRequest,
+	ctx context.Context, tenant proto.TenantID, req *vipkvpb.CommitRequest, members *vipkvpb.SetMembersIfRequest,
 ) (*vipkvpb.CommitResponse, error) {
 	if _, ok := ctx.Deadline(); !ok {
 		var cancel context.CancelFunc
@@ -191,6 +174,7 @@ func (c *Coordinator) commit(
 			fault.Reached("two-rounds-after-all")
 			t.oneRound = false // the request needs more time than one round allows
 		}
+		t.oneRound = t.oneRound && (members == nil || t.inOneRange(ctx)) // (C8)
 		inOrder := attempt > 1 || !t.large() && c.contended.Any(t.locks)
 		if !inOrder {
 			t.lockReads()

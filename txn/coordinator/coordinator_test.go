@@ -24,6 +24,7 @@ import (
 	"github.com/vipkv/vipkv/proto/reqid"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/storage"
+	"github.com/vipkv/vipkv/proto/version"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/txn"
@@ -60,11 +61,14 @@ type world struct {
 	pushDelay time.Duration // of each push
 }
 
-func newWorld(t *testing.T) *world {
+func newWorld(t *testing.T) *world { return newWorldAt(t, version.First) }
+
+func newWorldAt(t *testing.T, v version.Version) *world {
 	w := &world{t: t, engine: txntest.NewEngine(nil)}
 	w.split("b")
 	w.split("c")
 	cfg := txn.DefaultConfig()
+	cfg.ClusterVersion = version.Fixed(v)
 	w.counting.Engine = w.engine
 	cfg.Engine, cfg.Oracle, cfg.Draw = &w.counting, &w.clock, func([]byte) {}
 	cfg.SealerFor = func(context.Context, proto.TenantID) (mvcc.Sealer, error) { return txntest.Sealer{}, nil }

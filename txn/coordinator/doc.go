@@ -35,7 +35,8 @@
 // decides whether the request is a duplicate, that is, a retry of a request that has committed. For a duplicate, the
 // coordinator reads the sequence numbers of the records from the streams (transaction.committedResponse).
 //
-// A SetMembers is such a transaction, with keys of the index of conversations as its mutations (Coordinator.SetMembers).
+// A SetMembers is such a transaction, with keys of the index of conversations as its mutations (members.go). Its
+// first mutation recognises a duplicate, but its primary key is the stream's head (C8).
 //
 // If a range refuses its part, the coordinator aborts the transaction, starting with the primary key. If the cause is
 // the intent of another transaction, the coordinator starts again, this time range by range in the order of the keys,
@@ -56,7 +57,8 @@
 //
 // Invariants:
 //
-//	C1. The commit timestamp is the greatest timestamp of the intents. A prewrite takes its timestamp while holding
+//	C1. The commit timestamp is the greatest timestamp of the intents, or a later one from the oracle (awaitEdits).
+//	    A prewrite takes its timestamp while holding
 //	    its latches, like every write, and a read waits for all intents at or below its read timestamp. A read
 //	    therefore sees the whole transaction if the read timestamp is at or above the commit timestamp, and none of the
 //	    transaction otherwise.
@@ -81,6 +83,9 @@
 //	    checked. Otherwise the request's own writes could be the cause of the failure. The primary key's prewrite checks
 //	    for an earlier commit, and from then on its intent keeps other attempts from committing. If recovery has removed
 //	    that intent meanwhile, the coordinator starts again instead of reporting the failure.
+//	C8. An intent on a head holds back the watches of its whole range, so that of a SetMembers depends on no other range.
+//	    It is the primary key, it is written last, and the transaction takes two rounds unless it lies in one range. For
+//	    C7, the first mutation has its intent when the head checks the conditions, or else the head has an abort mark.
 //
 // Step 4, heartbeats and Recover run on background goroutines, which Drain waits for. Coordinator.mu guards the set of
 // running recoveries, the finished transactions and the counts of background work. Each transaction has a mutex for its

@@ -8,6 +8,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/fault"
+	"github.com/vipkv/vipkv/proto/keys"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
@@ -41,7 +42,7 @@ func (t *transaction) makeBatches(sizes []int) (batches [][]int) {
 		for size := 0; n < min(len(all), keysMax) && size < bytesMax; n++ {
 			size += sizes[all[n]] + len(t.primary)
 		}
-		slices.Sort(all[:n]) // the primary key must be the first one of its prewrite
+		slices.Sort(all[:n]) // locks[0] must be the first one of its prewrite
 		batches, all = append(batches, all[:n]), all[n:]
 	}
 	return batches
@@ -56,14 +57,14 @@ func (t *transaction) prewriteBatches(ctx context.Context, inOrder bool) (err er
 	key := func(i int) []byte { return t.locks[i] }
 	send := func(part []int) error { return t.prewritePart(ctx, part, inOrder) }
 	first := 0
-	if !inOrder { // start after the batch with index 0, the primary key
-		first = 1 + slices.IndexFunc(t.batches, func(batch []int) bool { return batch[0] == 0 })
+	if !inOrder { // start after the batch with the primary key
+		first = 1 + slices.IndexFunc(t.batches, func(batch []int) bool { return slices.Contains(batch, t.primaryAt) })
 	}
 	var firstDoneMs int64
 	for i := 0; i < len(t.batches) && err == nil; i++ {
 		batch := t.batches[(first+i)%len(t.batches)]
 		if t.answers.refusal != nil && batch[0] != 0 {
-			// A range has refused the request, so skip this batch. The batch with the primary key is still sent, to
+			// A range has refused the request, so skip this batch. The batch with locks[0] is still sent, to
 			// find out whether an earlier attempt has committed.
 			continue
 		}
@@ -78,6 +79,8 @@ func (t *transaction) prewriteBatches(ctx context.Context, inOrder bool) (err er
 		}
 		if inOrder {
 			err = PerRange(ctx, t.c.cfg.Ranges, batch, key, send)
+		} else if t.members != nil && i == len(t.batches)-1 {
+			err = t.prewriteHeadLast(ctx, batch)
 		} else {
 			err = PerRangeParallel(ctx, t.c, batch, key, send)
 		}
@@ -91,8 +94,8 @@ func (t *transaction) sentOthers() (others [][]byte) {
 		return t.others
 	}
 	for _, i := range slices.Concat(t.sent...) {
-		if i > 0 {
-			others = append(others, t.others[i-1])
+		if i != t.primaryAt {
+			others = append(others, keys.Routing(t.locks[i]))
 		}
 	}
 	return others

@@ -210,10 +210,11 @@ func (s *settler) abortRange(ctx context.Context, key []byte) error {
 	if err != nil {
 		return err
 	}
-	var from []byte
-	if bytes.Compare(d.Start, keys.Plain(s.tenant, nil)) > 0 {
-		from = keys.Routing(d.Start)
+	first := keys.Plain(s.tenant, nil)
+	if bytes.Compare(key, first) < 0 { // the locks in the index are listed apart
+		first = keys.Index(s.tenant, nil)
 	}
+	from := keys.Routing(slices.MaxFunc([][]byte{first, d.Start}, bytes.Compare))
 	for {
 		resp, err := s.send(ctx, mvcc.Request{Message: &vipkvpb.LocksRequest{ResumeToken: from}})
 		if err != nil {
@@ -232,12 +233,8 @@ func (s *settler) abortRange(ctx context.Context, key []byte) error {
 // ownKeys selects the locks that belong to the transaction, and returns their keys without the tenant prefix.
 func (s *settler) ownKeys(locks []*vipkvpb.Lock) (own [][]byte) {
 	for _, l := range locks {
-		switch {
-		case l.Transaction != uint64(s.start):
-		case l.On.Stream:
-			own = append(own, keys.Routing(keys.StreamHead(s.tenant, l.On.Name)))
-		default:
-			own = append(own, keys.Routing(keys.Plain(s.tenant, l.On.Name)))
+		if l.Transaction == uint64(s.start) {
+			own = append(own, keys.Routing(mvcc.LockedKey(s.tenant, l.On)))
 		}
 	}
 	return own

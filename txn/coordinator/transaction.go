@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
@@ -26,14 +28,15 @@ type transaction struct {
 	req     *vipkvpb.CommitRequest
 	appends []*vipkvpb.AppendRequest // copies of req.Appends with req's request id
 	// members is set for a SetMembers. The mutations then lie in the index, and the only append stands for members.
-	members *vipkvpb.SetMembersRequest
+	members *vipkvpb.SetMembersIfRequest
 	// locks are the replicated keys that get intents: first the mutations' keys, then the heads of the streams, then
-	// the keys that lockReads adds. The first is the primary key.
-	locks   [][]byte
-	others  [][]byte // locks[1:], without the tenant prefix (keys.Routing)
-	batches [][]int  // indexes into locks: see makeBatches
-	sent    [][]int  // the batches of a large transaction that were sent
-	sliced  bool     // the batches are slices
+	// the keys that lockReads adds. The first one recognises a duplicate, and is the primary key except in a SetMembers.
+	locks     [][]byte
+	primaryAt int      // index of the primary key in locks
+	others    [][]byte // the other locks, without the tenant prefix (keys.Routing)
+	batches   [][]int  // indexes into locks: see makeBatches
+	sent      [][]int  // the batches of a large transaction that were sent
+	sliced    bool     // the batches are slices
 
 	// The next three fields hold indexes into req.Conditions.
 	conditions         map[string][]int // by changed key: checked by the key's prewrite
@@ -44,6 +47,7 @@ type transaction struct {
 	oneRound    bool  // the transaction is committed as soon as all its intents are written
 	deferChecks bool  // see newTransaction
 	ttlMillis   int64 // time limit, relative to the start or the last heartbeat
+	commitSent  bool  // the primary key of a two-round transaction may have been committed
 	answers     answers
 }
 
@@ -54,12 +58,13 @@ type answers struct {
 	duplicate uint64          // commit timestamp of an earlier attempt of the request, or 0
 	// hasRecords is true if the request has only appends, and its first stream already contains the records.
 	hasRecords       bool
-	notDuplicate     bool        // the primary key's range has answered, and reported no duplicate
-	refusal          error       // an error that no retry can fix
-	refusedByPrimary bool        // the refusal came from the primary key's range
-	retry            *retryError // set if another attempt may succeed
-	expiring         bool        // a value that the attempt relies on may expire before the commit
-	expires          int64       // earliest expiry of such values, in Unix ms; 0: none expires
+	notDuplicate     bool            // the range of locks[0] has answered, and reported no duplicate
+	refusal          error           // an error that no retry can fix
+	refusedByPrimary bool            // the refusal came from that range
+	retry            *retryError     // set if another attempt may succeed
+	expiring         bool            // a value that the attempt relies on may expire before the commit
+	expires          int64           // earliest expiry of such values, in Unix ms; 0: none expires
+	editsUntil       proto.Timestamp // see awaitEdits
 
 	appended []*vipkvpb.AppendResponse // one per append; Version is set after the commit
 }
@@ -80,7 +85,7 @@ func (c *Coordinator) conflict() *retryError {
 // timestamp instead of in the prewrites, and so is the expiry of values that Add or SetMax mutations change. Commit
 // sets deferChecks after an attempt has failed because such a value might expire before the commit.
 func newTransaction(
-	c *Coordinator, tenant proto.TenantID, req *vipkvpb.CommitRequest, members *vipkvpb.SetMembersRequest,
+	c *Coordinator, tenant proto.TenantID, req *vipkvpb.CommitRequest, members *vipkvpb.SetMembersIfRequest,
 	start proto.Timestamp, deferChecks bool,
 ) *transaction {
 	t := &transaction{settler: settler{c: c, tenant: tenant, start: start}, req: req, members: members,
@@ -93,7 +98,7 @@ func newTransaction(
 	sizes := make([]int, 0, len(req.Mutations)+len(req.Appends))
 	keyOf := keys.Plain
 	if members != nil {
-		keyOf = keys.Index
+		keyOf, t.primaryAt = keys.Index, len(req.Mutations)
 	}
 	for _, m := range req.Mutations {
 		t.addLock(keyOf(tenant, m.Key))
@@ -129,9 +134,9 @@ func (t *transaction) fitsOneRound(n, size int) bool {
 		len(t.others)+n < oneRoundKeys && t.keyBytes+size <= oneRoundBytes
 }
 
-// addLock adds a key to t.locks. The first key becomes the primary key.
+// addLock adds a key to t.locks.
 func (t *transaction) addLock(key []byte) {
-	if t.locks = append(t.locks, key); len(t.locks) == 1 {
+	if t.locks = append(t.locks, key); len(t.locks) == t.primaryAt+1 {
 		t.primary = keys.Routing(key)
 	} else {
 		t.others = append(t.others, keys.Routing(key))
@@ -152,10 +157,14 @@ func (t *transaction) commit(
 	stopHeartbeats := t.startHeartbeats(ctx)
 	commit, err := t.prewrite(ctx, inOrder)
 	if err == nil {
+		commit, err = t.awaitEdits(ctx, commit)
+	}
+	if err == nil {
 		err = t.check(ctx, commit, true)
 	}
 	stopHeartbeats()
 	if err == nil && !t.oneRound {
+		t.commitSent = true
 		err = t.commitPrimary(ctx, commit)
 	}
 	if err != nil {
@@ -194,6 +203,13 @@ func (t *transaction) abort(ctx context.Context, err error) (*vipkvpb.CommitResp
 	}
 	version, hasRecords := t.answers.duplicate, t.answers.hasRecords
 	t.runSettling(ctx, func(ctx context.Context) {
+		if abortErr != nil && !t.oneRound && !t.commitSent {
+			// Only this coordinator could commit the attempt, so no range has to wait for that of the primary key.
+			wait.All(t.c.cfg.Wait,
+				func() { _, _ = t.settlePrimary(ctx, internalpb.SettleRequest_STEP_ABORT, 0) },
+				func() { _, _ = t.settleOthers(ctx, internalpb.SettleRequest_STEP_ABORT, 0, t.sentOthers()) })
+			return
+		}
 		if abortErr != nil {
 			outcome, err := t.settlePrimary(ctx, internalpb.SettleRequest_STEP_ABORT, 0)
 			if err != nil {
@@ -225,13 +241,13 @@ func (t *transaction) abort(ctx context.Context, err error) (*vipkvpb.CommitResp
 // itself. If so, another attempt of the request may have committed and caused a condition to fail (C7). abortResp is
 // the response to the abort.
 //
-// mayHaveLostPrimary returns false for a one-round attempt and for an attempt with a single intent. Both evaluate their
-// conditions only at timestamps before any recovery.
+// mayHaveLostPrimary returns false for a one-round attempt, an attempt with a single intent, and a SetMembers (C8). All
+// evaluate their conditions only at timestamps before any recovery.
 func (t *transaction) mayHaveLostPrimary(
 	ctx context.Context, abortResp *internalpb.SettleResponse,
 ) bool {
 	hadIntent := t.answers.notDuplicate && !t.answers.refusedByPrimary
-	if !hadIntent || t.oneRound || len(t.others) == 0 || len(abortResp.Others) > 0 {
+	if !hadIntent || t.oneRound || t.members != nil || len(t.others) == 0 || len(abortResp.Others) > 0 {
 		return false
 	}
 	// The abort found no intent on the primary key. Either recovery removed it, or the abort was delivered twice.
@@ -247,7 +263,7 @@ func (t *transaction) mayHaveLostPrimary(
 func (t *transaction) committedResponse(
 	ctx context.Context, version uint64, duplicate bool,
 ) (*vipkvpb.CommitResponse, error) {
-	if t.members != nil && t.members.Record == nil {
+	if t.members != nil && t.members.Change.Record == nil {
 		return &vipkvpb.CommitResponse{Version: version, Duplicate: duplicate}, nil
 	}
 	appended := make([]*vipkvpb.AppendResponse, len(t.appends))
@@ -306,9 +322,12 @@ func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool
 		UntilMs: t.start.Physical() + t.ttlMillis, Part: &vipkvpb.CommitRequest{},
 		ChecksExpiry: t.deferChecks, Index: t.members != nil}
 	r.IssuedMs, r.Heartbeats = reqid.ID(t.req.RequestId.Id).Millis(), !t.oneRound
-	primary := part[0] == 0
-	if primary {
-		r.OneRound, r.Others, r.Digest = t.oneRound, t.others, t.digest()
+	if slices.Contains(part, t.primaryAt) {
+		r.OneRound, r.Others = t.oneRound, t.others
+	}
+	findsDuplicate := part[0] == 0
+	if findsDuplicate {
+		r.Digest = t.digest()
 		r.Part.RequestId = t.req.RequestId
 	}
 	firstAppend, firstLockOnly := len(t.req.Mutations), len(t.req.Mutations)+len(t.appends)
@@ -320,7 +339,7 @@ func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool
 			r.Part.Mutations = append(r.Part.Mutations, m)
 			conditions = append(conditions, t.conditions[string(m.Key)]...)
 		case t.members != nil:
-			r.Members, appends = t.members, append(appends, 0)
+			r.Members, r.MemberConditions, appends = t.members.Change, t.members.Conditions, append(appends, 0)
 		case i < firstLockOnly:
 			n := i - firstAppend
 			r.Part.Appends, appends = append(r.Part.Appends, t.appends[n]), append(appends, n)
@@ -342,9 +361,9 @@ func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool
 	defer a.Unlock()
 	switch retry := rpcerr.RetryOf(err); {
 	case err != nil && retry == rpcerr.Final:
-		a.refuse(renumber(err, conditions), primary)
-		a.notDuplicate = a.notDuplicate || primary
-		if !primary { // go on: the primary key's range may still report a duplicate (see refuse)
+		a.refuse(renumber(err, conditions), findsDuplicate)
+		a.notDuplicate = a.notDuplicate || findsDuplicate
+		if !findsDuplicate { // go on: the range of locks[0] may still report a duplicate (see refuse)
 			return nil
 		}
 	case err != nil && retry == rpcerr.Later:
@@ -363,8 +382,9 @@ func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool
 		if t.progress != nil {
 			t.progress.prepared.Add(uint32(len(part)))
 		}
+		a.editsUntil = max(a.editsUntil, proto.Timestamp(prewritten.EditsUntil))
 		a.written = max(a.written, proto.Timestamp(prewritten.Written))
-		a.notDuplicate = a.notDuplicate || primary
+		a.notDuplicate = a.notDuplicate || findsDuplicate
 		return nil
 	}
 	return errStop
@@ -372,7 +392,7 @@ func (t *transaction) prewritePart(ctx context.Context, part []int, inOrder bool
 
 func (t *transaction) digest() []byte {
 	if t.members != nil {
-		return mvcc.DigestOfMembers(t.members)
+		return mvcc.DigestOfMembers(t.members.Change, t.members.Conditions)
 	}
 	return mvcc.Digest(t.req)
 }
@@ -381,9 +401,9 @@ func (t *transaction) digest() []byte {
 var errStop = errors.New("the transaction cannot be committed")
 
 // refuse records that a range has refused the request, and chooses which refusal to report. The parameter primary is
-// true if err comes from the primary key's range. Among failed conditions, the one with the lowest index is reported.
+// true if err comes from the range of locks[0]. Among failed conditions, the one with the lowest index is reported.
 //
-// A refusal from the primary key's range overrides all others, because only that range detects duplicates. A condition
+// A refusal from that range overrides all others, because only it detects duplicates. A condition
 // in another range may have failed merely because an earlier attempt of the same request has committed and changed the
 // key. Reporting that failure would make the client believe that the request had no effect.
 func (a *answers) refuse(err error, primary bool) {

@@ -190,7 +190,9 @@ func (a *appender) find(id recordID, body []byte) (*matchedRecord, error) {
 	if err != nil {
 		return nil, err
 	}
-	if rec.id.source != id.source || !bytes.Equal(rec.id.id, id.id) {
+	// An erasure removes the id, so the hash decides. The stub of a lost record (mend.go) has the version of its append.
+	erased := rec.state == recordRedacted && rec.id.source == idNone && f.ts > rec.appended
+	if !erased && (rec.id.source != id.source || !bytes.Equal(rec.id.id, id.id)) {
 		return nil, nil // another id with the same hash
 	}
 	match := &matchedRecord{seq: seq, version: rec.appended, same: true}

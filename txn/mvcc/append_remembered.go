@@ -16,19 +16,14 @@ import (
 
 // An AppendRemembered writes a row into the tail block for each client id, in the batch that appends the records. The
 // rows are looked up one by one, so they take no memory. They stay with the head in a split, and a truncation does not
-// touch them. They expire like plain keys, and only garbage collection deletes them. A tail block cannot be split, so
-// one more row, the ledger, bounds their size.
+// touch them. They expire like plain keys, and only garbage collection deletes them. A ledger bounds their size
+// (append_ledger.go).
 
 const (
-	rowLedger     = 'b' // the bytes of the rows of rowRemembered, by the time at which they expire
 	rowRemembered = 'c' // a client id; its hash follows
 
 	rememberedHashBytes = 16
 	rememberMillisMax   = 7 * 24 * 3600 * 1000
-	// RememberedBytesMax limits the unexpired rows of one stream's remembered ids, counting engine keys and values.
-	RememberedBytesMax = 16 << 20
-	// ledgerStepMillis is the unit to which the ledger rounds expiry times up. So it has at most 15 entries.
-	ledgerStepMillis = 12 * 3600 * 1000
 )
 
 func (c *Command) appendRemembered(r *vipkvpb.AppendRememberedRequest) error {
@@ -125,8 +120,13 @@ func (a *appender) rememberedKey(clientID string) []byte {
 	if a.sender != "" {
 		id = slices.Insert(id, 0, 0xFF) // no client id begins so, because it is valid UTF-8
 	}
+	return a.hashedRow(rowRemembered, id)
+}
+
+// hashedRow returns the key of a row of the tail block that is named by a hash of the stream's epoch and of id.
+func (a *appender) hashedRow(kind byte, id []byte) []byte {
 	sum := sha256.Sum256(slices.Concat(a.h.epoch[:], id))
-	return a.keys.row(rowRemembered, sum[:rememberedHashBytes]...)
+	return a.keys.row(kind, sum[:rememberedHashBytes]...)
 }
 
 // rememberedDuplicate is matchIDs for the remembered ids. It puts those of the request into a window of their own.
@@ -148,47 +148,4 @@ func (a *appender) rememberedDuplicate(r *vipkvpb.AppendRequest) (*vipkvpb.Appen
 	search := *a
 	search.window = found
 	return search.matchIDs(r)
-}
-
-// charge adds rows that expire at the given time to the ledger. It fails with TailFull if they do not fit. The ledger
-// is a list of pairs: an expiry (8 bytes), and the size of the rows that have expired by then (8 bytes).
-func (a *appender) charge(size, expiry int64) error {
-	const entryBytes = 16
-	if size > RememberedBytesMax {
-		return rpcerr.TooLarge("stored size of the client ids", int(size), RememberedBytesMax)
-	}
-	key, now := a.keys.row(rowLedger), a.Now.Physical()
-	stored, ts, _, err := a.row(key)
-	switch {
-	case err != nil:
-		return err
-	case ts >= a.Now:
-		return errTimestampOrder(a.Now, ts)
-	case len(stored)%entryBytes != 0:
-		return errMalformed("ledger of remembered ids", stored)
-	}
-	be := binary.BigEndian
-	expiry += ledgerStepMillis - expiry%ledgerStepMillis
-	h := header{kind: kindRow, start: a.Now, expiry: expiry}
-	var ledger []byte
-	used, atExpiry, soonest := int64(0), size, expiry
-	for entry := range slices.Chunk(stored, entryBytes) {
-		until, bytes := int64(be.Uint64(entry)), int64(be.Uint64(entry[8:]))
-		if until <= now {
-			continue
-		}
-		used, soonest, h.expiry = used+bytes, min(soonest, until), max(h.expiry, until)
-		if until == expiry {
-			atExpiry += bytes
-		} else {
-			ledger = append(ledger, entry...)
-		}
-	}
-	if used+size > RememberedBytesMax {
-		return &rpcerr.TailFullError{TailFull: &vipkvpb.TailFull{
-			Bytes: uint64(used), Limit: RememberedBytesMax, RetryAfterMs: soonest - now}}
-	}
-	ledger = be.AppendUint64(be.AppendUint64(ledger, uint64(expiry)), uint64(atExpiry))
-	a.set(keys.Version(key, a.Now), append(h.append(nil), ledger...))
-	return nil
 }

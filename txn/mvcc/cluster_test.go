@@ -37,8 +37,9 @@ type cluster struct {
 
 	windows map[string]*mvcc.Window // by stream; a third of them is dropped before each use
 
-	lifecycle bool // the gates Watches and Lifecycle are open
-	keys      keyring
+	lifecycle   bool // the gates Watches, Lifecycle and Users are open
+	beforeUsers bool // but not Users
+	keys        keyring
 
 	requests reqid.Window
 	past     map[string]*internalpb.Past // by the start of the range
@@ -129,7 +130,7 @@ func (c *cluster) eval(n int, ts proto.Timestamp, req *mvcc.Request) (*mvcc.Resp
 	env := &mvcc.Env{
 		Reader: view, Sealer: countingSealer{&c.keys, &c.opened}, Tenant: req.Tenant, Now: ts, Draw: c.draw,
 		Start: start, End: end, SafePoint: safepoint.Of(c.past[string(start)], req.Tenant), RequestWindow: c.requests,
-		StreamPast: c.lifecycle, Lifecycle: c.lifecycle,
+		StreamPast: c.lifecycle, Lifecycle: c.lifecycle, Users: c.lifecycle && !c.beforeUsers,
 	}
 	cmd, err := mvcc.Parse(*req)
 	if err != nil {

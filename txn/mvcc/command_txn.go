@@ -70,13 +70,13 @@ func (c *Command) prewrite(r *internalpb.PrewriteRequest) error {
 		}
 	}
 	if c.initCommit(r.Part); r.Index {
-		c.addIndexLatches(r.Part.Mutations)
+		c.addIndex(r.Part.Mutations)
 	}
 	if r.Members != nil {
 		if err := ValidSetMembers(r.Members); err != nil {
 			return err
 		}
-		c.addMembers(r.Members)
+		c.addMembers(r.Members, r.MemberConditions)
 	}
 	lockOnly := c.latchLockOnlyKeys()
 	intents := len(r.Part.Mutations) + len(r.Part.Appends) + len(lockOnly)
@@ -148,6 +148,9 @@ func (c *Command) settle(r *internalpb.SettleRequest) error {
 		if prefix, _, ok := splitStreamKey(key); ok && commits {
 			c.Streams, c.HasTimestamp = append(c.Streams, string(prefix)), false // see commitStream
 		}
+	}
+	if c.Settles && c.latchJoinedLists() {
+		c.HasTimestamp = false // for their counts
 	}
 	c.run = func(e *eval) (gproto.Message, error) { return e.settle(r) }
 	return nil

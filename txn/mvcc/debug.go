@@ -66,7 +66,8 @@ func (e *eval) describe(locked *LockedError) *vipkvpb.Lock {
 			return &vipkvpb.Lockable{Name: streamName(prefix), Stream: true}
 		}
 		if key[keys.TenantLength] == byte(keys.SpaceInternal) {
-			return &vipkvpb.Lockable{} // a key of the index, which has no name for clients
+			user, list, stream := parseIndexKey(key)
+			return &vipkvpb.Lockable{Name: stream, Stream: true, User: user, Left: list == keys.Left}
 		}
 		return &vipkvpb.Lockable{Name: key[keys.TenantLength+1:]}
 	}
@@ -74,9 +75,25 @@ func (e *eval) describe(locked *LockedError) *vipkvpb.Lock {
 		On: lockable(locked.Key), Primary: lockable(keys.FromRouting(e.Tenant, locked.Primary))}
 }
 
-// locks parses a request to list the tenant's intents. The resume token is a key in routing form.
+// LockedKey returns the replicated key of what a Lock names.
+func LockedKey(tenant proto.TenantID, l *vipkvpb.Lockable) []byte {
+	switch {
+	case l.User != "":
+		return keys.Index(tenant, listOf(l.Left).Entry(l.User, l.Name))
+	case l.Stream:
+		return keys.StreamHead(tenant, l.Name)
+	}
+	return keys.Plain(tenant, l.Name)
+}
+
+// locks parses a request to list the tenant's intents. The resume token is a key in routing form. The index has the lowest
+// keys but is listed last, because nodes of all releases must agree on the range of the first page.
 func (c *Command) locks(r *vipkvpb.LocksRequest) error {
 	s := span{keys.Plain(c.Tenant, nil), keys.Replicated(c.Tenant, keys.SpaceStreams+1, nil)}
+	inIndex := len(r.ResumeToken) > 0 && r.ResumeToken[0] == byte(keys.SpaceInternal)
+	if inIndex {
+		s = span{keys.Index(c.Tenant, nil), keys.Replicated(c.Tenant, keys.SpaceInternal+1, nil)}
+	}
 	if len(r.ResumeToken) > 0 {
 		from := keys.FromRouting(c.Tenant, r.ResumeToken)
 		if len(from) > 2*MaxKeyBytes || !keys.Within(from, s.lo, s.hi) {
@@ -85,7 +102,13 @@ func (c *Command) locks(r *vipkvpb.LocksRequest) error {
 		s.lo = from
 	}
 	c.Spans = []Span{{Start: s.lo, End: s.hi}}
-	c.run = func(e *eval) (gproto.Message, error) { return e.locks(s) }
+	c.run = func(e *eval) (gproto.Message, error) {
+		resp, err := e.locks(s)
+		if err == nil && len(resp.ResumeToken) == 0 && !inIndex && e.Users {
+			resp.ResumeToken = []byte{byte(keys.SpaceInternal)}
+		}
+		return resp, err
+	}
 	return nil
 }
 

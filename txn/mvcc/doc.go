@@ -48,6 +48,7 @@
 //	P | 'z' | 'w' | seq (8, big endian)                 id block: the ids of the records from seq on
 //	P | 'z' | 'd' | user | 0x00 0x01 | 0 or 1           a member, or its read cursor
 //	tenant | 'i' | 'j' or 'l' | user | 0x00 0x01 | name  index: a stream that the user has joined, or left
+//	tenant | 'i' | 'j' | user | 0x00 0x01               the count of a long list of joined streams
 //
 // RowKinds (kinds.go) lists all kinds of rows, with what rotation, backups, exports and digests must do with each.
 //
@@ -104,7 +105,8 @@
 // The payload of an id block has two fields per record: the hash of the record's id (8 bytes; 0 if it has no id), and
 // the milliseconds since the previous record (a uvarint). It also has the tags of the records (idBlock.append).
 //
-// Heads, id blocks and read cursors have only one version each: writing a new version deletes the old one. In a tail
+// Heads, id blocks and read cursors have only one version each: writing a new version deletes the old one. But the last
+// cursor of a removed member stays below a tombstone, until garbage collection or an erasure removes both. In a tail
 // block, only members are sealed: stream names, ids, sequence numbers and times are metadata that the envelope does not
 // cover.
 //
@@ -115,7 +117,7 @@
 // 10 minutes. The leader keeps windows between evaluations (Env.Window). If the window is not cached, the Append
 // rebuilds it from the id blocks and the open records. The ids of the open records are saved in a new block when there
 // are enough of them (idBlockRecords, idBlockBytes), and before a Truncate removes the records. When a hash matches,
-// the Append compares the full id with the id in the stored record, unless the record was truncated or lies in another
+// the Append compares the full id with the id in the stored record, unless the record was erased, truncated or lies in another
 // range. A deletion ends a stream's client ids, but a request that is sent again still gets its answer (receipt.go).
 //
 // A small window has no index, and can be flattened to a byte string (window_flat.go).
@@ -191,7 +193,7 @@
 //
 // The index lists the streams of each user. Its keys are versioned like plain keys, and have empty values. Only
 // SetMembers changes members: it is a transaction on the index, whose changes to the members follow the records in the
-// intent on the head. A user's list of joined streams is never split, so a prewrite can count it.
+// intent on the head. A user's list of joined streams is never split, so it can be counted (members_count.go).
 //
 // # Invariants
 //
@@ -227,11 +229,13 @@
 //	    request id is accepted. That holds after every later change of the stream, also its deletion (Env.Lifecycle).
 //	    Only the version of an append may be missing, if its first record lies in another range by then.
 //	I12. Only a member's row grants access, and every command reads the head with it. So once a SetMembers has committed,
-//	    no command sees the members from before. The index only says where to look.
+//	    no command sees the members from before. Nor does a member's edit commit after it, because it waits for their leases.
+//	    The index only says where to look.
 //	I13. After a timestamp T, any change to a stream with members leaves a timestamp above T in its head or in the
-//	    cursor, which garbage collection never removes. So a sync needs no old versions (ChangedBetween).
+//	    cursor, which garbage collection never removes. So a sync needs no old versions (ChangedSince).
 //	I14. The times of a stream's readable records (RecordTimeMs) never fall, and none lies after its record's append. An
 //	    original time serves only Seek and retention. Ids, rounds and garbage collection go by versions.
+//	I15. If a list of joined streams has a count, it is the number of keys whose newest version or intent is an entry.
 //
 // To test: go test ./txn/mvcc. The tests compare plain keys and streams with models, under random splits and garbage
 // collection, and recount the stored bytes after each command. testdata holds data-driven tests of garbage collection.

@@ -86,6 +86,9 @@ type Env struct {
 	// Lifecycle is true if writes to streams leave what a retry needs after a deletion (see receipt.go), and an event
 	// when a deleted stream is made again (gate version.Lifecycle). It implies StreamPast.
 	Lifecycle bool
+	// Users is true if writes may leave the counts of inboxes, the leases and ledgers of members, and the cursors of removed
+	// members, and if a list of locks goes on to the index (gate version.Users).
+	Users bool
 	// NewestReceipt, if not 0, is a timestamp above which the streams of the command have no receipts (see receipt.go).
 	NewestReceipt proto.Timestamp
 	// Recent narrows the keys that a round visits.

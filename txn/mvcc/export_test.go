@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"reflect"
 
@@ -88,4 +89,15 @@ func Reencode(b []byte) error {
 		return fmt.Errorf("head row %x: %+v", b, h)
 	}
 	return nil
+}
+
+// JoinedCounts returns the stored count of the list of joined streams with a prefix, or -1, and what counting it gives.
+func JoinedCounts(env *Env, prefix []byte) (stored, counted int, err error) {
+	e, list := &eval{Env: env}, span{prefix, streamEnd(prefix)}
+	c, readErr := e.readJoinedCount(list)
+	if c.row.ts == 0 {
+		c.places = -1
+	}
+	counted, _, err = e.countPlaces(list)
+	return c.places, counted, errors.Join(readErr, err, e.close())
 }

@@ -316,8 +316,8 @@ func (e *eval) prewrite(
 			return resp, err
 		}
 	}
-	if m := r.Members; m != nil {
-		return resp, e.lockStream(r, m.Stream, func() (pendingAppend, error) { return e.reserveMembers(m) }, resp)
+	if r.Members != nil {
+		return resp, e.lockMembers(r, resp)
 	}
 	return resp, nil
 }
@@ -352,7 +352,7 @@ func (e *eval) lockMutation(
 		return 0, errTimestampOrder(e.Now, last.ts)
 	}
 	if e.inIndex && !m.Delete && last.kind != kindPut {
-		if err := e.checkInboxRoom(key); err != nil {
+		if err := e.takePlace(key); err != nil {
 			return 0, err
 		}
 	}

@@ -26,7 +26,7 @@ type Copies int
 
 // The values of Copies. A clone has what a backup has.
 const (
-	// InNoCopy is for rows that only recognise retries, which a copy of the tenant does not get.
+	// InNoCopy is for rows that a copy of the tenant does not need, such as those that recognise retries.
 	InNoCopy Copies = iota + 1
 	// InAllCopies is for data: backups and exports carry it, and it counts in the digest.
 	InAllCopies
@@ -43,7 +43,7 @@ const (
 // Add a new kind here first: the tests of this package refuse a write of any other key. TestEveryKindOfRow (here, for
 // rotation and garbage collection) and TestEveryKindOfRowIsCopied (chaos/suite/streams, for backup, clone, export and
 // digest) then fail until they have an example of it, and until each feature treats the example as the table says.
-func rowKinds() [13]RowKind {
+func rowKinds() [15]RowKind {
 	const tail = string(rune(keys.PartTail))
 	return [...]RowKind{
 		{"key", keys.SpacePlain, "", "", true, InAllCopies},
@@ -55,12 +55,17 @@ func rowKinds() [13]RowKind {
 		{"ledger", keys.SpaceStreams, tail + string(rowLedger), "", false, InNoCopy},
 		{"receipt", keys.SpaceStreams, tail + string(rowReceipt), "", false, InNoCopy},
 		{"old epoch", keys.SpaceStreams, tail + string(rowOldEpoch), "", false, InNoCopy},
+		{"lease", keys.SpaceStreams, tail + string(rowLease), "", false, InNoCopy},
 		{"member", keys.SpaceStreams, tail + string(rune(rowMembers)), string(rune(keys.OfMember)), true, InAllCopies},
 		{"cursor", keys.SpaceStreams, tail + string(rune(rowMembers)), string(rune(keys.OfCursor)), false, InCopiesNotDigest},
+		{joinedCountKind, keys.SpaceInternal, string(rune(keys.Joined)), "", false, InNoCopy},
 		{"joined", keys.SpaceInternal, string(rune(keys.Joined)), "", true, Derived},
 		{"left", keys.SpaceInternal, string(rune(keys.Left)), "", true, Derived},
 	}
 }
+
+// joinedCountKind names the only kind that its Part and Suffix do not tell from another: its key lacks a stream's name.
+const joinedCountKind = "joined count"
 
 // RowKinds returns all kinds of rows.
 func RowKinds() []RowKind {
@@ -77,6 +82,9 @@ func KindOf(key []byte) (RowKind, error) {
 			part = key[keys.TenantLength+1:]
 		}
 		for _, kind := range rowKinds() {
+			if kind.Name == joinedCountKind && !isJoinedCount(key) {
+				continue
+			}
 			if kind.Space == space && bytes.HasPrefix(part, []byte(kind.Part)) && bytes.HasSuffix(part, []byte(kind.Suffix)) {
 				return kind, nil
 			}

@@ -27,7 +27,14 @@ func kindExamples(c *cluster) map[string]kindExample {
 	ofMembers := kindExample{[]gproto.Message{adding("s", "ann", "bob"), &vipkvpb.SendRequest{Stream: s, User: "ann"},
 		removing("s", "bob")}, &vipkvpb.SetMembersRequest{Stream: s, Set: []*vipkvpb.Member{{User: "bob"}}}, &vipkvpb.EraseUserRequest{}}
 	ofCursors := kindExample{write: ofMembers.write, remove: ofMembers.remove}
+	inboxes := &internalpb.LoadIndexRequest{}
+	for i := range 40 {
+		inboxes.Keys = append(inboxes.Keys, keys.Joined.Entry("ann", []byte{byte(i)}))
+	}
 	return map[string]kindExample{
+		"joined count": {write: []gproto.Message{inboxes, adding("s", "ann")}, remove: ofMembers.remove},
+		"lease": {write: []gproto.Message{adding("s", "ann"), records("s", 200),
+			&vipkvpb.AmendRequest{Stream: s, User: "ann", Seq: 1, Redact: true}}, remove: ofMembers.remove},
 		"member": ofMembers, "cursor": ofCursors, "joined": ofMembers, "left": ofMembers,
 		"key": {[]gproto.Message{put("k", "v"), &vipkvpb.DeleteRequest{Key: k, RequestId: id}, put("k", "w")},
 			&vipkvpb.CommitRequest{Mutations: []*vipkvpb.Mutation{{Key: k}}}, &vipkvpb.DeleteRequest{Key: k}},
@@ -83,8 +90,15 @@ func (c *cluster) carryOut(t *testing.T, m gproto.Message) error {
 	switch r := m.(type) {
 	case *vipkvpb.SetMembersRequest:
 		return c.setMembers(r)
+	case *vipkvpb.AmendRequest: // only its lease, for which the range is split and merged again
+		c.split(keys.StreamRecord(testTenant, r.Stream, r.Seq+1))
+		defer func() { c.splits, c.bytes = nil, []int64{c.bytes[0] + c.bytes[1]} }()
+		m = &internalpb.EditRequest{Amend: r}
 	case *vipkvpb.EraseUserRequest:
 		must(t, c.setMembers(removing("s", "ann", "bob")))
+		for _, entry := range c.listed(t, "ann", false, 0) {
+			loadAnswer[*internalpb.Empty](t, c, &internalpb.DropIndexRequest{User: "ann", Entry: entry})
+		}
 		c.eraseLeft(t, "ann")
 		c.eraseLeft(t, "bob")
 		m = &vipkvpb.DeleteStreamRequest{Stream: []byte("s")}

@@ -175,7 +175,11 @@ type cursor struct {
 	size    int // of the stored row
 }
 
+// cursorSeq returns the position in a version of a cursor, which is 0 for the tombstone of a removal.
 func cursorSeq(f *foundVersion) (uint64, error) {
+	if f.kind == kindTombstone {
+		return 0, nil
+	}
 	if f.kind != kindRow || len(f.rest) != seqBytes {
 		return 0, errMalformed("read cursor", f.rest)
 	}
@@ -189,14 +193,14 @@ func (e *eval) readCursor(s streamKeys, user string) (cursor, error) {
 func (e *eval) cursorAt(key []byte) (cursor, error) {
 	c := cursor{key: key}
 	f, err := e.lookup(c.key, 0)
-	if err == nil && f.ts != 0 {
+	if err == nil && f.ts != 0 && f.kind != kindTombstone {
 		c.version, c.size = f.ts, f.size
 		c.seq, err = cursorSeq(&f)
 	}
 	return c, err
 }
 
-// moveCursor replaces the only version of a cursor.
+// moveCursor replaces the only version that a cursor has in the present membership.
 func (e *eval) moveCursor(c cursor, seq uint64) error {
 	return e.replaceRow(c.key, c.version, c.size, binary.BigEndian.AppendUint64(make([]byte, 0, seqBytes), seq))
 }

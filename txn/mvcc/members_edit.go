@@ -13,18 +13,11 @@ import (
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
-// This file replaces and redacts the records of conversations. A sync reads only the tail block, so the head must tell of
-// each such edit (I13). If the record lies in the tail range, one command changes both. Otherwise the head first gets a
-// lease: a timestamp up to which the record's range accepts the edit. A sync reports the stream when the lease begins,
-// and again when it has ended. So no failure between the two commands can hide an edit.
+// This file replaces and redacts the records of conversations. If the record lies in the tail range, one command changes
+// it and the head. Otherwise the edit first takes a lease (members_lease.go).
 //
 // Only the record's range can recognise the retry of a replacement (I11). So before the tail range refuses one, that range
 // is asked.
-
-const (
-	editLeaseMillis = 5000
-	editLeasesMax   = 3 // for one request
-)
 
 func replaceOfAmend(r *vipkvpb.AmendRequest) *vipkvpb.ReplaceRequest {
 	return &vipkvpb.ReplaceRequest{Stream: r.Stream, Seq: r.Seq, Body: r.Body, IfVersion: r.IfVersion, RequestId: r.RequestId}
@@ -77,7 +70,7 @@ func (e *eval) edit(step *internalpb.EditRequest) (*internalpb.EditResponse, err
 		return &internalpb.EditResponse{Unanswered: true}, nil
 	}
 	if until == 0 {
-		resp, err := e.admitEdit(r, elsewhere != nil)
+		resp, err := e.admitEdit(r, elsewhere != nil, step.LeaseMs)
 		if elsewhere != nil && !r.Redact && !step.Unanswered && (resp.GetMissing() || refusesEdit(err)) {
 			return &internalpb.EditResponse{FindAnswer: true}, nil
 		}
@@ -105,7 +98,7 @@ func amended(version uint64, duplicate bool) *internalpb.EditResponse {
 
 // admitEdit checks an edit against the tail block. It returns nil, nil if this command may go on to change the record. If
 // the record lies elsewhere, it writes a lease.
-func (e *eval) admitEdit(r *vipkvpb.AmendRequest, elsewhere bool) (*internalpb.EditResponse, error) {
+func (e *eval) admitEdit(r *vipkvpb.AmendRequest, elsewhere bool, leaseMillis int64) (*internalpb.EditResponse, error) {
 	a, err := e.newAppender(r.Stream)
 	if err != nil {
 		return nil, err
@@ -129,8 +122,8 @@ func (e *eval) admitEdit(r *vipkvpb.AmendRequest, elsewhere bool) (*internalpb.E
 	case !elsewhere:
 		return nil, nil
 	}
-	a.h.edited, a.h.editsUntil = a.Now, proto.MakeTimestamp(a.Now.Physical()+editLeaseMillis, 0)
-	return &internalpb.EditResponse{Until: uint64(a.h.editsUntil)}, a.replaceHead()
+	until, err := a.takeLease(r.User, leaseMillis)
+	return &internalpb.EditResponse{Until: uint64(until)}, err
 }
 
 // refusesEdit reports whether err is one of the refusals of admitEdit.
@@ -166,20 +159,20 @@ func (e *eval) noteEdit(s streamKeys, h headRow) error {
 
 // EditPlan drives the replacement or redaction of a record in a stream with members.
 type EditPlan struct {
-	tenant proto.TenantID
-	req    *vipkvpb.AmendRequest
-	last   *internalpb.EditResponse
-	leases int
+	tenant      proto.TenantID
+	req         *vipkvpb.AmendRequest
+	last        *internalpb.EditResponse
+	leaseMillis int64
 }
 
 // NewEditPlan validates the request and returns a plan for it. Without a user, it edits any record.
 func NewEditPlan(tenant proto.TenantID, req *vipkvpb.AmendRequest) (*EditPlan, error) {
-	return &EditPlan{tenant: tenant, req: req}, validAmend(req)
+	return &EditPlan{tenant: tenant, req: req, leaseMillis: leaseMillisMin}, validAmend(req)
 }
 
 // Next returns the command to send; ok is false when the edit is done.
 func (p *EditPlan) Next() (step Step, ok bool) {
-	r := &internalpb.EditRequest{Amend: p.req, Until: p.last.GetUntil(),
+	r := &internalpb.EditRequest{Amend: p.req, Until: p.last.GetUntil(), LeaseMs: p.leaseMillis,
 		FindAnswer: p.last.GetFindAnswer(), Unanswered: p.last.GetUnanswered()}
 	if step.Route.Key = keys.StreamTail(p.tenant, p.req.Stream); goesToRecord(r) {
 		step.Route.Key = keys.StreamRecord(p.tenant, p.req.Stream, p.req.Seq)
@@ -189,17 +182,14 @@ func (p *EditPlan) Next() (step Step, ok bool) {
 }
 
 // Answer takes the response to the command that Next returned.
-func (p *EditPlan) Answer(resp *Response) error {
+func (p *EditPlan) Answer(resp *Response) (err error) {
 	if p.last = AnswerOf[*internalpb.EditResponse](resp); p.last == nil {
 		return errAnswer
 	}
-	if p.last.Until != 0 {
-		p.leases++
+	if p.last.Expired {
+		p.leaseMillis, err = nextLease(p.leaseMillis)
 	}
-	if p.last.Expired && p.leases == editLeasesMax {
-		return rpcerr.Throttled("the range of the record answers too slowly", 0)
-	}
-	return nil
+	return err
 }
 
 // Response returns the response when Next has returned false. It is nil if the stream has no such record yet.

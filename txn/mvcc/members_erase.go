@@ -25,39 +25,67 @@ const (
 
 func (c *Command) eraseSender(r *internalpb.EraseSenderRequest) error {
 	c.initWrite(r, nil, c.headKey(r.Stream))
-	c.OwnEntry, c.Price = true, eraseRecordsMax*versionOverhead
-	c.Route.Key = keys.StreamRecord(c.Tenant, r.Stream, r.FromSeq)
-	c.run = func(e *eval) (gproto.Message, error) { return e.eraseSender(r) }
+	c.Window, c.Route = keys.StreamPrefix(c.Tenant, r.Stream), eraseRoute(c.Tenant, r)
+	if r.LeaseMs != 0 {
+		c.run = func(e *eval) (gproto.Message, error) { return e.leaseForErasure(r) }
+	} else {
+		c.OwnEntry, c.Price = true, eraseRecordsMax*versionOverhead
+		c.run = func(e *eval) (gproto.Message, error) { return e.eraseSender(r) }
+	}
 	return cmp.Or(validRecord(r.Stream, r.FromSeq), ValidUser("user", r.User))
 }
 
-// eraseSender visits the records that are stored, whether or not they are truncated or their stream is deleted.
+func eraseRoute(tenant proto.TenantID, r *internalpb.EraseSenderRequest) Route {
+	if r.LeaseMs != 0 {
+		return Route{Key: keys.StreamTail(tenant, r.Stream)}
+	}
+	return Route{Key: keys.StreamRecord(tenant, r.Stream, r.FromSeq)}
+}
+
+func (e *eval) leaseForErasure(r *internalpb.EraseSenderRequest) (*internalpb.EraseSenderResponse, error) {
+	a, err := e.newAppender(r.Stream)
+	if err != nil {
+		return nil, err
+	}
+	until, err := a.takeLease("", r.LeaseMs)
+	return &internalpb.EraseSenderResponse{NextSeq: r.FromSeq, Until: uint64(until)}, err
+}
+
+// eraseSender visits the records that are stored, whether or not they are truncated or their stream is deleted. Each step
+// that erases any shows in the head, by itself or through a lease (I13).
 func (e *eval) eraseSender(r *internalpb.EraseSenderRequest) (*internalpb.EraseSenderResponse, error) {
 	s := streamKeys{keys.StreamPrefix(e.Tenant, r.Stream)}
 	if err := e.checkInRange(s.record(r.FromSeq)); err != nil {
 		return nil, err
 	}
-	resp := &internalpb.EraseSenderResponse{}
-	if err := e.eraseRecords(s, r, resp); err != nil || resp.NextSeq != 0 {
+	resp, inTail := &internalpb.EraseSenderResponse{}, e.checkTailInRange(s) == nil
+	mayErase := inTail || !e.Users || uint64(e.Now) <= r.Until
+	if err := e.eraseRecords(s, r, mayErase, resp); err != nil || resp.NextSeq != 0 && (!inTail || resp.Records == 0) {
 		return resp, err
 	}
-	h, err := e.readHead(s)
+	a, err := e.newAppender(r.Stream)
+	if err == nil && resp.NextSeq == 0 {
+		err = e.eraseMember(s, r.User, proto.Timestamp(r.ErasedAt))
+	}
 	if err != nil {
 		return nil, err
 	}
-	if m, err := e.findMember(s, r.User); err != nil {
-		return nil, err
-	} else if m == nil { // otherwise the user was added again, and the caller finds that in the index
-		if err := e.eraseMember(s.ofUser(r.User, keys.OfMember), proto.Timestamp(r.ErasedAt)); err != nil {
-			return nil, err
-		}
+	if resp.Records == 0 || cmp.Or(resp.NextSeq, a.h.last+1) <= a.h.savedSeq+1 {
+		return resp, e.noteEdit(s, a.h)
 	}
-	return resp, e.noteEdit(s, h)
+	// Open records may be losing their ids. A retry needs their hashes, so these move to an id block (I11).
+	if err := a.loadWindow(); err != nil {
+		return nil, err
+	}
+	a.h.edited = e.Now
+	return resp, a.finish(nil, true)
 }
 
 // eraseRecords redacts the user's records from r.FromSeq on, and removes their ids. It sets resp.NextSeq unless it has
-// passed the stream's last record.
-func (e *eval) eraseRecords(s streamKeys, r *internalpb.EraseSenderRequest, resp *internalpb.EraseSenderResponse) (err error) {
+// passed the stream's last record. If mayErase is false, it stops at the first such record, and asks for a lease.
+func (e *eval) eraseRecords(
+	s streamKeys, r *internalpb.EraseSenderRequest, mayErase bool, resp *internalpb.EraseSenderResponse,
+) (err error) {
 	end := e.seqsInRange(s).hi
 	lower, upper := keys.DataSpan(s.record(r.FromSeq), s.record(end))
 	it, err := e.Reader.NewIter(storage.IterOptions{Lower: lower, Upper: upper})
@@ -91,6 +119,10 @@ func (e *eval) eraseRecords(s streamKeys, r *internalpb.EraseSenderRequest, resp
 			resp.Kept = true
 			continue
 		}
+		if !mayErase {
+			resp.NextSeq, resp.NeedsLease = seq, true
+			return nil
+		}
 		if f.ts >= e.Now {
 			return errTimestampOrder(e.Now, f.ts)
 		}
@@ -108,10 +140,14 @@ func (e *eval) eraseRecords(s streamKeys, r *internalpb.EraseSenderRequest, resp
 	return nil
 }
 
-// eraseMember replaces all versions of a former member by a tombstone that tells backups of the erasure. at is the time of
-// the erasure, or 0 for the present.
-func (e *eval) eraseMember(key []byte, at proto.Timestamp) error {
-	lower, upper := keys.DataSpan(key, append(bytes.Clone(key), 0))
+// eraseMember replaces all versions of a former member and its cursor by a tombstone that tells backups of the erasure. at
+// is the time of the erasure, or 0 for the present.
+func (e *eval) eraseMember(s streamKeys, user string, at proto.Timestamp) error {
+	if m, err := e.findMember(s, user); err != nil || m != nil {
+		return err // a user who was added again stays, and the caller finds that in the index
+	}
+	key := s.ofUser(user, keys.OfMember)
+	lower, upper := keys.DataSpan(key, s.ofUser(user, keys.OfCursor+1))
 	err := e.each(lower, upper, func(k, v []byte) error {
 		f, err := parseItem(k, v)
 		if at != 0 {
@@ -139,4 +175,48 @@ func (f *foundVersion) erasedAt() proto.Timestamp {
 		return proto.Timestamp(binary.BigEndian.Uint64(original))
 	}
 	return f.ts
+}
+
+// ErasePlan drives some steps of the erasure of a user from one stream, with the leases that they need.
+type ErasePlan struct {
+	tenant      proto.TenantID
+	next        *internalpb.EraseSenderRequest
+	stepsLeft   int
+	leaseMillis int64 // of the last lease, until a step has used it
+	total       *internalpb.EraseSenderResponse
+}
+
+// NewErasePlan returns a plan that begins with req, and ends with the stream or after the given number of steps.
+func NewErasePlan(tenant proto.TenantID, req *internalpb.EraseSenderRequest, steps int) *ErasePlan {
+	return &ErasePlan{tenant: tenant, next: req, stepsLeft: steps, total: &internalpb.EraseSenderResponse{NextSeq: req.FromSeq}}
+}
+
+// Next returns the command to send; ok is false when the plan has ended.
+func (p *ErasePlan) Next() (step Step, ok bool) {
+	return Step{eraseRoute(p.tenant, p.next), Request{Tenant: p.tenant, Message: p.next}}, p.total.NextSeq != 0 && p.stepsLeft > 0
+}
+
+// Answer takes the response to the command that Next returned.
+func (p *ErasePlan) Answer(resp *Response) (err error) {
+	part := AnswerOf[*internalpb.EraseSenderResponse](resp)
+	if part == nil {
+		return errAnswer
+	}
+	p.total.NextSeq, p.total.Records, p.total.Kept = part.NextSeq, p.total.Records+part.Records, p.total.Kept || part.Kept
+	p.next = gproto.CloneOf(p.next) // an earlier attempt of the command may still read its request
+	switch p.next.FromSeq = part.NextSeq; {
+	case part.NeedsLease:
+		p.leaseMillis, err = nextLease(p.leaseMillis)
+		p.next.LeaseMs = p.leaseMillis
+	case part.Until != 0:
+		p.next.LeaseMs, p.next.Until = 0, part.Until
+	default:
+		p.stepsLeft, p.leaseMillis = p.stepsLeft-1, 0
+	}
+	return err
+}
+
+// Response returns the sum of the steps so far, and the number of steps that are unused.
+func (p *ErasePlan) Response() (total *internalpb.EraseSenderResponse, stepsLeft int) {
+	return p.total, p.stepsLeft
 }

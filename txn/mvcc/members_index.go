@@ -44,35 +44,21 @@ func joinedLength(key []byte) (n int, ok bool) {
 	return nameEnd(key, at+2)
 }
 
-// addIndexLatches adds a latch on each list of joined streams that a prewrite adds to, so that checkInboxRoom sees all
-// earlier additions. Entries in the other list only come from removals, which a full disk must not refuse.
-func (c *Command) addIndexLatches(mutations []*vipkvpb.Mutation) {
-	c.AddsData = false
-	for _, m := range mutations {
-		if list, ok := joinedSpan(keys.Index(c.Tenant, m.Key)); ok && !m.Delete {
-			c.Spans, c.AddsData = append(c.Spans, pointSpan(list.lo, true)), true
-		}
+// parseIndexKey returns the parts of a replicated key of the index. stream aliases key.
+func parseIndexKey(key []byte) (user string, list keys.List, stream []byte) {
+	const at = keys.TenantLength + 2
+	end, ok := nameEnd(key, at)
+	if !ok {
+		return "", 0, nil
 	}
+	return string(unescapeName(key[at : end-2])), keys.List(key[at-1]), key[end:]
 }
 
-// checkInboxRoom fails if a new key belongs to a list of joined streams that is full. Keys with intents count as entries.
-func (e *eval) checkInboxRoom(key []byte) error {
-	list, ok := joinedSpan(key)
-	if !ok {
-		return nil
-	}
-	count := 1
-	err := e.eachEntry(list, 0, func(_, intent []byte, f *foundVersion) (bool, error) {
-		if intent != nil || f.kind == kindPut {
-			count++
-		}
-		return true, nil
-	})
-	if err == nil && count > MaxConversations {
-		user := unescapeName(list.lo[keys.TenantLength+2 : len(list.lo)-2])
-		err = rpcerr.TooLarge(fmt.Sprintf("number of conversations of the user %q", user), count, MaxConversations)
-	}
-	return err
+// addIndex completes a prewrite whose mutations lie in the index. Only joins add data: the entries in the other list come
+// from removals, which a full disk must not refuse.
+func (c *Command) addIndex(mutations []*vipkvpb.Mutation) {
+	c.latchJoinedLists()
+	c.AddsData = slices.ContainsFunc(mutations, func(m *vipkvpb.Mutation) bool { return !m.Delete && m.Key[0] == byte(keys.Joined) })
 }
 
 // eachEntry calls visit with each key of a span of the index, its stored intent or nil, and its newest version. It may pass
@@ -168,13 +154,14 @@ func (e *eval) index(r *internalpb.IndexRequest, whole span) (*internalpb.IndexR
 func (c *Command) dropIndex(r *internalpb.DropIndexRequest) error {
 	key := keys.Index(c.Tenant, listOf(r.Left).Entry(r.User, r.Entry.GetStream()))
 	c.initWrite(r, nil, key)
+	c.latchJoinedLists()
 	c.run = func(e *eval) (gproto.Message, error) {
 		if err := e.checkInRange(key); err != nil {
 			return nil, err
 		}
 		last, err := e.lookup(key, 0)
 		if err == nil && last.kind == kindPut && uint64(last.ts) == r.Entry.Version {
-			err = e.write(key, &last, &header{kind: kindTombstone, start: e.Now}, nil, nil)
+			err = cmp.Or(e.write(key, &last, &header{kind: kindTombstone, start: e.Now}, nil, nil), e.adjustJoined(key, -1))
 		}
 		return &internalpb.Empty{}, err
 	}
@@ -250,8 +237,13 @@ func (e *eval) inboxEntry(a *inboxAnswer, s streamKeys, user string, withRecord 
 	return entry, err
 }
 
-// ChangedBetween reports whether a sync that has read an entry at a timestamp must return it to the holder of the token
-// since (I13).
+// ChangedSince reports whether a sync must return an entry to the holder of the token since (I13).
+func ChangedSince(entry *internalpb.InboxEntry, since proto.Timestamp) bool {
+	return max(entry.Changed, entry.EditsUntil) > uint64(since)
+}
+
+// ChangedBetween reports whether an entry that was read at a timestamp ends the wait of a sync. Unlike ChangedSince, it
+// passes over a lease that began before the token and has not ended, during which each wait would end at once.
 func ChangedBetween(entry *internalpb.InboxEntry, since, at proto.Timestamp) bool {
 	return entry.Changed > uint64(since) || uint64(since) < entry.EditsUntil && entry.EditsUntil <= uint64(at)
 }

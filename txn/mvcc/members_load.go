@@ -90,16 +90,25 @@ func (c *Command) loadIndex(r *internalpb.LoadIndexRequest) error {
 	for _, entry := range r.Keys {
 		c.Spans, c.Price = append(c.Spans, pointSpan(keys.Index(c.Tenant, entry), true)), c.Price+len(entry)+versionOverhead
 	}
+	c.latchJoinedLists()
 	c.run = func(e *eval) (gproto.Message, error) {
-		for _, s := range c.Spans {
-			if err := e.checkInRange(s.Start); err != nil {
+		added := map[string]int{} // by family, which for a joined stream is the key of its list's count
+		for _, entry := range r.Keys {
+			key := keys.Index(e.Tenant, entry)
+			if err := e.checkInRange(key); err != nil {
 				return nil, err
 			}
-			last, err := e.lookup(s.Start, 0)
+			last, err := e.lookup(key, 0)
 			if err == nil && last.ts == 0 {
-				err = e.write(s.Start, &last, &header{kind: kindPut, start: e.Now}, nil, nil)
+				err = e.write(key, &last, &header{kind: kindPut, start: e.Now}, nil, nil)
+				added[string(FamilyOf(key))]++
 			}
 			if err != nil {
+				return nil, err
+			}
+		}
+		for _, s := range c.Spans {
+			if err := e.adjustJoined(s.Start, added[string(s.Start)]); err != nil {
 				return nil, err
 			}
 		}

@@ -122,7 +122,22 @@ func (m *chat) setMembers(t *rapid.T) {
 		req.Record = &vipkvpb.Record{Body: []byte("changed")}
 	}
 	x := m.c.membersTxn(req)
+	head, failing := x.prewrites[len(x.keys)-1], -1
+	for i, user := range rapid.SliceOfN(rapid.SampledFrom(userNames()), 0, 2).Draw(t, "conditions") {
+		actual := r.members[user].GetVersion()
+		version := rapid.SampledFrom([]uint64{actual, actual, actual, 0, 1}).Draw(t, "version")
+		head.MemberConditions = append(head.MemberConditions, &vipkvpb.MemberCondition{User: user, Version: version})
+		if version != actual && failing < 0 {
+			failing = i
+		}
+	}
 	err := x.prewrite()
+	if failed := (*rpcerr.ConditionFailedError)(nil); failing >= 0 {
+		if !isAs(err, &failed) || int(failed.Index) != failing || failed.ActualVersion != r.members[head.MemberConditions[failing].User].GetVersion() {
+			t.Fatalf("got %v, but condition %d fails", err, failing)
+		}
+		return
+	}
 	if refused[*rpcerr.StreamConflictError](t, !r.exists && req.Record == nil, err) {
 		return
 	}
@@ -347,7 +362,7 @@ func (m *chat) sync(t *rapid.T) {
 	}
 	for _, joined := range m.c.listed(t, user, false, 0) {
 		entry := m.c.inboxEntry(t, user, joined.Stream)
-		if !mvcc.ChangedBetween(entry, m.synced, at) {
+		if !mvcc.ChangedSince(entry, m.synced) {
 			continue
 		}
 		now, own := entry.Conversation, m.device[string(joined.Stream)]
@@ -366,7 +381,6 @@ func (m *chat) sync(t *rapid.T) {
 }
 
 func (m *chat) checkDevice(t *rapid.T) {
-	m.c.tick(6000) // all leases end
 	m.sync(t)
 	user := userNames()[0]
 	for _, r := range m.rooms {
@@ -381,7 +395,7 @@ func (m *chat) checkDevice(t *rapid.T) {
 		if own.Unread != r.unread(user) || int(own.Head.Members) != len(r.members) {
 			t.Fatalf("the device has %v, and there are %d unread", own.Conversation, r.unread(user))
 		}
-		if mvcc.ChangedBetween(m.c.inboxEntry(t, user, []byte(r.name)), m.synced, m.c.tick(1)) {
+		if mvcc.ChangedBetween(m.c.inboxEntry(t, user, []byte(r.name)), m.synced, m.synced) {
 			t.Fatalf("the next sync would report %q without a change", r.name)
 		}
 	}
@@ -434,8 +448,16 @@ func (m *chat) watch(t *rapid.T) {
 			backedUp[i].Member.Version = c.Version
 		}
 	}
-	same(t, "a backup", m.c.round(t, &internalpb.RoundRequest{From: from, To: to, Backup: vipkvpb.BackupSection_BACKUP_SECTION_MEMBERS}),
-		backedUp)
+	// A backup also has the cursors of past memberships, up to the 0 of the last removal.
+	var present []*vipkvpb.Change
+	for _, c := range m.c.round(t, &internalpb.RoundRequest{From: from, To: to, Backup: vipkvpb.BackupSection_BACKUP_SECTION_MEMBERS}) {
+		if present = append(present, c); c.Kind == vipkvpb.ChangeKind_CHANGE_KIND_CURSOR && c.Member.ReadSeq == 0 {
+			present = slices.DeleteFunc(present, func(o *vipkvpb.Change) bool {
+				return o.Kind == c.Kind && bytes.Equal(o.Key, c.Key) && o.Member.User == c.Member.User
+			})
+		}
+	}
+	same(t, "a backup", present, backedUp)
 	m.replay(t, "the watcher's member", m.seen, changes)
 	m.watched = proto.Timestamp(to)
 }
@@ -522,8 +544,10 @@ func TestConversationsAgainstModel(t *testing.T) {
 		for _, name := range roomNames() {
 			m.rooms = append(m.rooms, &room{name: name, records: map[uint64]*vipkvpb.Record{}, members: map[string]*vipkvpb.Member{}})
 		}
+		m.c.beforeUsers = rapid.Bool().Draw(t, "upgrades")
+		upgrade := func(*rapid.T) { m.c.beforeUsers = false }
 		actions := []func(*rapid.T){m.send, m.setMembers, m.amend, m.split, m.send, m.checkDevice, m.amend, m.markRead, m.send, m.setMembers,
-			m.deliverLate, m.truncate, m.deleteStream, m.erase, m.collect, m.watch, m.copy, m.rotate}
+			m.deliverLate, m.truncate, m.deleteStream, m.erase, m.collect, m.watch, m.copy, m.rotate, upgrade}
 		steps := map[string]func(*rapid.T){"": func(t *rapid.T) { m.compare(t, m.c) }}
 		steps["some calls"] = func(t *rapid.T) {
 			for range 3 {

@@ -8,6 +8,7 @@ import (
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/rpcerr"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -46,6 +47,26 @@ func ValidSetMembers(r *vipkvpb.SetMembersRequest) error {
 	return cmp.Or(validStream(r.Stream), validRequestID(r.RequestId))
 }
 
+// ValidSetMembersIf is ValidSetMembers for a request with conditions.
+func ValidSetMembersIf(r *vipkvpb.SetMembersIfRequest) error {
+	switch n := len(r.Conditions); {
+	case r.Change == nil:
+		return rpcerr.Invalid("change", "must be set")
+	case r.Change.RequestId != nil:
+		return rpcerr.Invalid("change.request_id", "must not be set; use the request_id of SetMembersIf")
+	case n == 0:
+		return rpcerr.Invalid("conditions", "must not be empty; SetMembers makes a change without conditions")
+	case n > maxMemberChanges:
+		return rpcerr.TooLarge("number of conditions", n, maxMemberChanges)
+	}
+	for _, c := range r.Conditions {
+		if err := ValidUser("conditions.user", c.GetUser()); err != nil {
+			return err
+		}
+	}
+	return cmp.Or(ValidSetMembers(r.Change), validRequestID(r.RequestId))
+}
+
 // appendOfMembers returns the append of a SetMembers, which may have no record.
 func appendOfMembers(r *vipkvpb.SetMembersRequest) *vipkvpb.AppendRequest {
 	add := &vipkvpb.AppendRequest{Stream: r.Stream, ExpectLastSeq: r.ExpectLastSeq, ExpectEpoch: r.ExpectEpoch,
@@ -74,7 +95,7 @@ func CommitOfMembers(r *vipkvpb.SetMembersRequest) *vipkvpb.CommitRequest {
 }
 
 // DigestOfMembers is Digest for a SetMembers.
-func DigestOfMembers(r *vipkvpb.SetMembersRequest) []byte {
+func DigestOfMembers(r *vipkvpb.SetMembersRequest, conditions []*vipkvpb.MemberCondition) []byte {
 	d := newDigester('M')
 	d.bytes(Digest(CommitOfMembers(r)))
 	for _, m := range r.Set {
@@ -85,15 +106,19 @@ func DigestOfMembers(r *vipkvpb.SetMembersRequest) []byte {
 			d.number(0)
 		}
 	}
+	for _, c := range conditions {
+		d.bytes([]byte(c.User))
+		d.number(c.Version)
+	}
 	return d.sum()
 }
 
 // addMembers adds the head of a SetMembers to a prewrite.
-func (c *Command) addMembers(r *vipkvpb.SetMembersRequest) {
+func (c *Command) addMembers(r *vipkvpb.SetMembersRequest, conditions []*vipkvpb.MemberCondition) {
 	add := []*vipkvpb.AppendRequest{appendOfMembers(r)}
 	addsData := c.AddsData || len(r.Set) > 0 || r.Record != nil
 	c.addAppends(add)
-	c.AddsData, c.Price = addsData, c.Price+priceAppends(add)+len(r.Remove)*(MaxUserBytes+headerBytes)
+	c.AddsData, c.Price = addsData, c.Price+priceAppends(add)+(len(r.Remove)+len(conditions))*(MaxUserBytes+headerBytes)
 	for _, m := range r.Set {
 		c.Price += memberCost(r.Stream, m)
 	}
@@ -129,9 +154,39 @@ func (p *pendingMembers) versions() (all [][]byte) {
 	return all
 }
 
+// lockMembers is lockStream for a SetMembers.
+func (e *eval) lockMembers(r *internalpb.PrewriteRequest, resp *internalpb.PrewriteResponse) error {
+	reserve := func() (pendingAppend, error) { return e.reserveMembers(r.Members, r.MemberConditions) }
+	err := e.lockStream(r, r.Members.Stream, reserve, resp)
+	if err == nil {
+		resp.EditsUntil, err = e.leasedUntil(r.Members)
+	}
+	if resp.Expiring = resp.EditsUntil != 0 && r.OneRound; resp.Expiring { // it could not choose its commit timestamp
+		return errEnded
+	}
+	return err
+}
+
+// checkMembers fails at the first condition that does not hold.
+func (a *appender) checkMembers(conditions []*vipkvpb.MemberCondition) error {
+	for i, c := range conditions {
+		m, err := a.findMember(a.keys, c.User)
+		if err != nil {
+			return err
+		}
+		if m.GetVersion() != c.Version {
+			return &rpcerr.ConditionFailedError{ConditionFailed: &vipkvpb.ConditionFailed{Index: uint32(i), ActualVersion: m.GetVersion()}}
+		}
+	}
+	return nil
+}
+
 // reserveMembers is reserve for a SetMembers.
-func (e *eval) reserveMembers(r *vipkvpb.SetMembersRequest) (p pendingAppend, err error) {
+func (e *eval) reserveMembers(r *vipkvpb.SetMembersRequest, conditions []*vipkvpb.MemberCondition) (p pendingAppend, err error) {
 	a, err := e.newAppender(r.Stream)
+	if err == nil {
+		err = a.checkMembers(conditions)
+	}
 	switch add := appendOfMembers(r); {
 	case err != nil:
 	case r.Record != nil:
@@ -193,7 +248,9 @@ func (a *appender) publishMembers(p *pendingMembers, commit proto.Timestamp) err
 		if err != nil {
 			return err
 		}
-		if h.kind == kindTombstone {
+		if h.kind == kindTombstone && a.Users { // a copy from before the removal needs the cursor
+			a.set(keys.Version(a.keys.ofUser(user, keys.OfCursor), commit), stored)
+		} else if h.kind == kindTombstone {
 			c, err := a.readCursor(a.keys, user)
 			if err != nil {
 				return err

@@ -26,11 +26,12 @@ func ask[M gproto.Message](c *cluster, request gproto.Message) (M, error) {
 
 // membersTxn is a SetMembers, with one command for each key. The last key is the head.
 type membersTxn struct {
-	c         *cluster
-	start     proto.Timestamp
-	keys      [][]byte
-	prewrites []*internalpb.PrewriteRequest
-	commit    uint64
+	c          *cluster
+	start      proto.Timestamp
+	keys       [][]byte
+	prewrites  []*internalpb.PrewriteRequest
+	commit     uint64
+	editsUntil uint64
 }
 
 func (c *cluster) membersTxn(r *vipkvpb.SetMembersRequest) *membersTxn {
@@ -55,7 +56,7 @@ func (x *membersTxn) prewrite() error {
 			_ = x.settle(0)
 			return err
 		}
-		x.commit = max(x.commit, resp.Written)
+		x.commit, x.editsUntil = max(x.commit, resp.Written), resp.EditsUntil
 	}
 	return nil
 }
@@ -117,11 +118,8 @@ func (c *cluster) listed(t rapid.TB, user string, left bool, since proto.Timesta
 // eraseLeft erases a user from the streams that the user has left.
 func (c *cluster) eraseLeft(t rapid.TB, user string) {
 	for _, entry := range c.listed(t, user, true, 0) {
-		for seq := uint64(1); seq != 0; {
-			resp, err := ask[*internalpb.EraseSenderResponse](c, &internalpb.EraseSenderRequest{Stream: entry.Stream, User: user, FromSeq: seq})
-			check(t, err)
-			seq = resp.NextSeq
-		}
+		first := &internalpb.EraseSenderRequest{Stream: entry.Stream, User: user, FromSeq: 1}
+		check(t, c.run(mvcc.NewErasePlan(testTenant, first, 1000), nil))
 		_, err := ask[*internalpb.Empty](c, &internalpb.DropIndexRequest{User: user, Left: true, Entry: entry})
 		check(t, err)
 	}

@@ -358,6 +358,9 @@ func (r *roundReader) change(key []byte, f *foundVersion) (*vipkvpb.Change, erro
 	if r.req.Streams {
 		return r.streamChange(key[len(r.stream.prefix):], f)
 	}
+	if isJoinedCount(key) {
+		return nil, nil
+	}
 	c := &vipkvpb.Change{Kind: vipkvpb.ChangeKind_CHANGE_KIND_PUT, Key: key[keys.TenantLength+1 : len(key) : len(key)],
 		Version: uint64(f.ts), ExpiresMs: f.expiry}
 	var err error

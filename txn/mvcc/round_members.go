@@ -2,6 +2,7 @@ package mvcc
 
 import (
 	"bytes"
+	"slices"
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
@@ -15,7 +16,7 @@ func (r *roundReader) backsUpMembers() bool {
 }
 
 // visitMembers is visit for the keys of a stream that the round passes over because of its interest in members, or its
-// lack of one, and for the cursors of a backup. handled is false for all other keys. after is as in visit.
+// lack of one, and for cursors. handled is false for all other keys. after is as in visit.
 func (r *roundReader) visitMembers(key []byte, after proto.Timestamp) (ok, handled bool, err error) {
 	row := key[len(r.stream.prefix):]
 	var next []byte
@@ -26,6 +27,11 @@ func (r *roundReader) visitMembers(key []byte, after proto.Timestamp) (ok, handl
 			err = r.addErasure(key, after)
 		}
 		return false, err != nil || r.full, err
+	case ofMember && row[len(row)-1] == keys.OfCursor && (r.backsUpMembers() || r.req.Cursors):
+		if err := r.addCursor(key, after); err != nil || r.full {
+			return false, true, err
+		}
+		next = append(bytes.Clone(key), 0)
 	case !r.backsUpMembers() && (!ofMember || r.req.Members || r.req.Cursors):
 		return false, false, nil
 	case !r.backsUpMembers():
@@ -34,21 +40,48 @@ func (r *roundReader) visitMembers(key []byte, after proto.Timestamp) (ok, handl
 		if next = r.stream.row(rowMembers); bytes.Compare(key, next) >= 0 {
 			next = streamEnd(r.stream.prefix)
 		}
-	case row[len(row)-1] != keys.OfCursor:
+	default:
 		err := r.addErasure(key, after)
 		return false, err != nil || r.full, err
-	default: // a cursor has one version, which may be newer than the round
-		f, err := parseItem(r.iter.Item())
-		if f.ts = min(f.ts, r.Now); err == nil && f.ts > after {
-			err = r.add(key, &f)
-		}
-		if err != nil || r.full {
-			return false, true, err
-		}
-		next = append(bytes.Clone(key), 0)
 	}
 	r.lastKey, r.lastVersion = key, r.Now
 	return r.iter.SeekGE(keys.Data(next)), true, nil
+}
+
+// addCursor adds the changes of a cursor, on whose newest version the iterator stands. A cursor has at most one position
+// for each membership, and a tombstone for each removal. A watch gets only the position in the present membership. A backup
+// gets all versions, with 0 for a tombstone. A position after the round's end stands in for the one that it has replaced.
+func (r *roundReader) addCursor(key []byte, after proto.Timestamp) error {
+	var changes []*vipkvpb.Change // the newest first
+	for ok, prefix := true, keys.Data(key); ok && isVersionOf(r.iter, prefix); ok = r.backsUpMembers() && r.iter.Next() {
+		f, err := parseItem(r.iter.Item())
+		if err != nil {
+			return err
+		}
+		later := f.ts > r.Now
+		if f.ts = min(f.ts, r.Now); f.ts <= after || later && !r.backsUpMembers() {
+			break
+		}
+		if r.work++; f.ts == r.Now {
+			changes = nil // they belong to later memberships
+		}
+		if f.kind != kindTombstone || !later && r.req.From != 0 {
+			c, err := r.change(key, &f)
+			if err != nil {
+				return err
+			}
+			changes = append(changes, c)
+		}
+		if !later && r.req.From == 0 {
+			break
+		}
+	}
+	for _, c := range slices.Backward(changes) {
+		if r.put(key, c); r.full {
+			break
+		}
+	}
+	return nil
 }
 
 // addErasure adds the tombstone of an erased member, unless visit will. That is always the key's oldest version. A backup
@@ -78,7 +111,7 @@ func (r *roundReader) memberChange(row []byte, f *foundVersion) (*vipkvpb.Change
 		Member: &vipkvpb.Member{User: user}}
 	wanted := r.req.Members
 	if of == keys.OfCursor {
-		wanted = r.req.Cursors
+		wanted = r.req.Cursors && f.kind != kindTombstone
 	}
 	switch {
 	case err != nil || !wanted && !r.backsUpMembers():

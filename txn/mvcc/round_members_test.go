@@ -44,3 +44,35 @@ func TestRoundReportsALaterErasure(t *testing.T) {
 		}
 	}
 }
+
+// A backup has the cursor of the membership at its moment, whatever has happened since. Watches get only the present one.
+func TestCursorOutlivesItsMember(t *testing.T) {
+	c := withMembers(t, "ada")
+	moments := []uint64{uint64(c.tick(1))}
+	read := func() error { _, err := c.send(&vipkvpb.SendRequest{User: "ada"}); return err }
+	leave := func() error { return c.setMembers(removing("s", "ada")) }
+	join := func() error { return c.setMembers(adding("s", "ada")) }
+	for _, step := range []func() error{read, leave, join, leave, join, read} {
+		must(t, step())
+		moments = append(moments, uint64(c.tick(1)))
+	}
+	want := func(r *internalpb.RoundRequest, want string) {
+		t.Helper()
+		var got []uint64
+		for _, change := range c.round(t, r) {
+			if change.Kind == vipkvpb.ChangeKind_CHANGE_KIND_CURSOR {
+				got = append(got, change.Member.ReadSeq)
+			}
+		}
+		if fmt.Sprint(got) != want {
+			t.Errorf("%v: got %v, want %s", r, got, want)
+		}
+	}
+	const members = vipkvpb.BackupSection_BACKUP_SECTION_MEMBERS
+	for i, cursors := range []string{"[2]", "[2]", "[]", "[]", "[5]", "[5]", "[5]"} {
+		want(&internalpb.RoundRequest{To: moments[i], Backup: members}, cursors)
+	}
+	want(&internalpb.RoundRequest{From: moments[0], To: moments[6], Backup: members}, "[2 0 0 5]")
+	want(&internalpb.RoundRequest{From: moments[0], To: moments[6], Cursors: true}, "[5]")
+	want(&internalpb.RoundRequest{From: moments[0], To: moments[3], Cursors: true}, "[]")
+}

@@ -51,6 +51,7 @@ func (e *eval) settleKey(
 			resp.Aborted = true
 			e.writeMark(key, txnMark{})
 		}
+		return e.settlePlace(key, &in, false)
 	case internalpb.SettleRequest_STEP_COMMIT:
 		e.drop(keys.Data(key), size)
 		if in.lockOnly {
@@ -105,12 +106,15 @@ func (e *eval) commitIntent(key []byte, in *intent, commit proto.Timestamp) erro
 		return e.commitStream(prefix, in, commit)
 	}
 	last, err := e.lookup(key, 0)
-	if err != nil || last.ts >= commit {
+	if err != nil {
 		return err
+	}
+	if last.ts >= commit {
+		return e.settlePlace(key, in, false)
 	}
 	if commit < in.written {
 		if commit <= e.SafePoint {
-			return nil // a late prewrite; garbage collection has removed the committed version
+			return e.settlePlace(key, in, false) // a late prewrite; garbage collection has removed the committed version
 		}
 		return fmt.Errorf("%w: commit at %s, intent of %s", ErrTimestampOrder, commit, in.written)
 	}
@@ -120,7 +124,7 @@ func (e *eval) commitIntent(key []byte, in *intent, commit proto.Timestamp) erro
 	}
 	h.ahead = e.aheadAfter(&last, &h, commit)
 	e.set(keys.Version(key, commit), append(h.append(nil), rest...))
-	return nil
+	return e.settlePlace(key, in, true)
 }
 
 // forget removes the list of keys from the mark of a committed transaction, once all its intents are gone.

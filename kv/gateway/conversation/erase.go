@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/vipkv/vipkv/kv/gateway/route"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
@@ -74,16 +75,13 @@ func (e *erasure) eraseStream(ctx context.Context, left bool, entry *internalpb.
 	if err != nil {
 		return err
 	}
-	for first := true; e.at.number != 0; first = false {
-		if e.steps++; e.steps > eraseStepsMax && !first {
-			return nil
-		}
-		resp, err := send[*internalpb.EraseSenderResponse](ctx, e.Service,
-			&internalpb.EraseSenderRequest{Stream: entry.Stream, User: e.user, FromSeq: e.at.number, ErasedAt: uint64(now)})
-		if err != nil {
-			return err
-		}
-		e.at.number, e.resp.Records = resp.NextSeq, e.resp.Records+resp.Records
+	p := mvcc.NewErasePlan(e.Tenant, &internalpb.EraseSenderRequest{
+		Stream: entry.Stream, User: e.user, FromSeq: e.at.number, ErasedAt: uint64(now)}, max(eraseStepsMax-e.steps, 1))
+	err = e.Router.Run(ctx, p, route.AllowAll)
+	total, stepsLeft := p.Response()
+	e.at.number, e.resp.Records, e.steps = total.NextSeq, e.resp.Records+total.Records, eraseStepsMax-stepsLeft
+	if err != nil || total.NextSeq != 0 {
+		return err
 	}
 	_, err = send[*internalpb.Empty](ctx, e.Service, &internalpb.DropIndexRequest{User: e.user, Left: left, Entry: entry})
 	e.resp.Conversations++

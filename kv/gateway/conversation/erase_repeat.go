@@ -2,9 +2,12 @@ package conversation
 
 import (
 	"context"
+	"math"
 
+	"github.com/vipkv/vipkv/kv/gateway/route"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
 // RepeatErasure repeats an EraseUser that another tenant has carried out at a timestamp. It erases the memberships and
@@ -52,14 +55,8 @@ func (s *Service) removeOlder(ctx context.Context, user string, before uint64, r
 // eraseOlder erases the records that the user has sent to a stream before a timestamp. It returns the sum of the answers,
 // also with an error.
 func (s *Service) eraseOlder(ctx context.Context, stream []byte, user string, before uint64) (*internalpb.EraseSenderResponse, error) {
-	total := &internalpb.EraseSenderResponse{NextSeq: 1}
-	for total.NextSeq != 0 {
-		resp, err := send[*internalpb.EraseSenderResponse](ctx, s,
-			&internalpb.EraseSenderRequest{Stream: stream, User: user, FromSeq: total.NextSeq, ErasedAt: before})
-		if err != nil {
-			return total, err
-		}
-		total.NextSeq, total.Records, total.Kept = resp.NextSeq, total.Records+resp.Records, total.Kept || resp.Kept
-	}
-	return total, nil
+	p := mvcc.NewErasePlan(s.Tenant, &internalpb.EraseSenderRequest{Stream: stream, User: user, FromSeq: 1, ErasedAt: before}, math.MaxInt)
+	err := s.Router.Run(ctx, p, route.AllowAll)
+	total, _ := p.Response()
+	return total, err
 }

@@ -1,0 +1,70 @@
+package coordinator
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/vipkv/vipkv/proto"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/txn/mvcc"
+)
+
+// This file has what differs in the transaction of a SetMembers (C8).
+
+// SetMembers changes the members of a stream together with the index of conversations, if the conditions hold. The request
+// must be valid and have a request id.
+func (c *Coordinator) SetMembers(
+	ctx context.Context, tenant proto.TenantID, req *vipkvpb.SetMembersRequest, conditions ...*vipkvpb.MemberCondition,
+) (*vipkvpb.SetMembersResponse, error) {
+	done, err := c.commit(ctx, tenant, mvcc.CommitOfMembers(req), &vipkvpb.SetMembersIfRequest{Change: req, Conditions: conditions})
+	if err != nil {
+		return nil, err
+	}
+	resp := &vipkvpb.SetMembersResponse{Version: done.Version, Duplicate: done.Duplicate}
+	if req.Record != nil {
+		resp.Seq = done.Appended[0].FirstSeq
+	}
+	return resp, nil
+}
+
+// inOneRange reports whether all keys of the transaction are known to lie in one range.
+func (t *transaction) inOneRange(ctx context.Context) bool {
+	parts, err := DivideByRange(ctx, t.c.cfg.Ranges, t.locks, func(key []byte) []byte { return key })
+	return err == nil && len(parts) == 1
+}
+
+// prewriteHeadLast sends the last batch of a parallel attempt. The range of the head gets its part when all others have
+// answered. That part has the greatest keys, so it may wait for other transactions.
+func (t *transaction) prewriteHeadLast(ctx context.Context, batch []int) error {
+	key := func(i int) []byte { return t.locks[i] }
+	parts, err := DivideByRange(ctx, t.c.cfg.Ranges, batch, key)
+	if err != nil {
+		return err
+	}
+	n := slices.IndexFunc(parts, func(part []int) bool { return slices.Contains(part, t.primaryAt) })
+	if len(parts) > 1 {
+		others := slices.Concat(slices.Concat(parts[:n], parts[n+1:])...)
+		slices.Sort(others) // the first mutation must be the first of its prewrite, also if ranges have merged since
+		if err := PerRangeParallel(ctx, t.c, others, key, func(part []int) error { return t.prewritePart(ctx, part, false) }); err != nil {
+			return err
+		}
+	}
+	waits := !t.oneRound && n == len(parts)-1
+	return PerRange(ctx, t.c.cfg.Ranges, parts[n], key, func(part []int) error { return t.prewritePart(ctx, part, waits) })
+}
+
+// awaitEdits returns a commit timestamp that is at least written, and lies after the leases for edits that the changed
+// members hold. It waits for that time if necessary.
+func (t *transaction) awaitEdits(ctx context.Context, written proto.Timestamp) (commit proto.Timestamp, err error) {
+	for commit = written; err == nil && commit <= t.answers.editsUntil; {
+		left := time.Duration(t.answers.editsUntil.Physical()-commit.Physical()+1) * time.Millisecond
+		if err = t.c.cfg.Wait.Sleep(ctx, left); err == nil {
+			commit, err = t.c.cfg.Oracle.Timestamps(ctx, 1)
+		}
+	}
+	if err != nil {
+		return 0, t.c.conflict()
+	}
+	return commit, nil
+}
