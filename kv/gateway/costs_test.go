@@ -86,6 +86,8 @@ func costs() []cost {
 		{"Conversations/SetMembers", "set {} set {}", 4, 0, fullRefused},
 		{"Conversations/SetMembers", `remove: "a" record {body: BODY}`, 5, 0, fullRefused},
 		{"Conversations/SetMembers", `remove: "a"`, 2, 0, fullServed},
+		{"Conversations/SetMembersIf", "change {set {}} conditions {} conditions {}", 4, 0, fullRefused},
+		{"Conversations/SetMembersIf", `change {remove: "a"} conditions {}`, 3, 0, fullServed},
 		{"Conversations/Members", "", 1, batch, fullServed},
 		{"Conversations/Send", "body: BODY", 3, 0, fullRefused},
 		{"Conversations/Send", "remember_ms: 1", 2, 0, fullRefused},

@@ -15,6 +15,15 @@ func (n *testNode) setMembers(stream, fields string) {
 		`{"stream":"`+base64.StdEncoding.EncodeToString([]byte(stream))+`",`+fields+`}`)
 }
 
+func TestSetMembersIf(t *testing.T) {
+	n := start(t)
+	const route = "/vipkv.v1.Conversations/SetMembersIf"
+	const invite = `{"change":{"stream":"cw==","set":[{"user":"ada"}],"record":{}},"conditions":[{"user":"ada"}]}`
+	n.expect(200, `"version"`, "POST", route, invite)
+	n.expect(412, `"conditionFailed"`, "POST", route, invite)
+	n.expect(400, `change`, "POST", route, `{"conditions":[{"user":"ada"}]}`)
+}
+
 func TestConversationRoutes(t *testing.T) {
 	n := start(t)
 	const messages, members, cursors = "/v1/messages/room/1", "/v1/members/room/1", "/v1/cursors/room/1"

@@ -119,6 +119,11 @@ func priceOf(request any) (p price) {
 		if r.Record != nil {
 			p.units += writeUnits(nil, r.Record.Body)
 		}
+	case *vipkvpb.SetMembersIfRequest:
+		if r.Change != nil {
+			p = priceOf(r.Change)
+		}
+		p.units += int64(len(r.Conditions))
 	case *vipkvpb.AmendRequest:
 		p.units, p.addsData = writeUnits(nil, r.Body), !r.Redact
 	case *vipkvpb.EraseUserRequest:

@@ -243,6 +243,8 @@ func TestPrices(t *testing.T) {
 			"stranger's send": {&vipkvpb.SendRequest{}, nil, codes.PermissionDenied, 0},
 			"members": {&vipkvpb.SetMembersRequest{Set: []*vipkvpb.Member{{}}, Remove: []string{"a"}, Record: &vipkvpb.Record{}},
 				nil, codes.OK, 5},
+			"members if": {&vipkvpb.SetMembersIfRequest{Change: &vipkvpb.SetMembersRequest{Remove: []string{"a"}},
+				Conditions: []*vipkvpb.MemberCondition{{}, {}}}, nil, codes.OK, 4},
 			"page of 63 records": {&vipkvpb.ReadRequest{}, encodedPage(t, 63, 1), codes.OK, 1},
 			"page of 64 records": {&vipkvpb.ReadRequest{}, encodedPage(t, 64, 1), codes.OK, 2},
 			"inbox":              {&vipkvpb.InboxRequest{}, &vipkvpb.InboxResponse{Total: 105}, codes.OK, 11},
