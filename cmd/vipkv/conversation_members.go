@@ -22,11 +22,12 @@ If the conversation does not exist, it is created. Its first record is --message
 "` + firstMessage + `".
 
 A user who is a member already keeps the read cursor, and gets the --read-only and --data of
-this command.`
+this command. --if-absent and --if-version keep that from undoing somebody else's change.`
 
 func newMembersAdd(a *app) *cobra.Command {
 	var each client.Member
-	var history bool
+	var history, ifAbsent bool
+	var conditions memberConditions
 	var data, message string
 	c := &cobra.Command{
 		Use: "add NAME USER...", Short: "Add members to a conversation, and create it if necessary", Long: membersAddHelp,
@@ -41,15 +42,19 @@ func newMembersAdd(a *app) *cobra.Command {
 			}
 			users, m := distinct(args[1:]), client.MemberChanges{Record: announcement(c, message)}
 			for _, each.User = range users {
-				m.Set = append(m.Set, each)
+				if m.Set = append(m.Set, each); ifAbsent {
+					conditions = append(conditions, client.MemberCondition{User: each.User})
+				}
 			}
-			return a.changeMembers(c.Context(), args[0], users, m)
+			return a.changeMembers(c.Context(), args[0], users, m, conditions)
 		},
 	}
 	f := c.Flags()
 	f.BoolVar(&history, "history", false, "let the users see all earlier messages")
 	f.Uint64Var(&each.FirstSeq, "first-seq", 0, "let the users see the messages from this number on")
 	f.BoolVar(&each.ReadOnly, "read-only", false, "the users may not send or edit")
+	f.BoolVar(&ifAbsent, "if-absent", false, "only if none of the users is a member")
+	f.Var(&conditions, "if-version", ifMemberVersionHelp)
 	f.StringVar(&data, "data", "", "up to 256 bytes for the application, such as a role; all members can read it")
 	f.StringVar(&message, "message", "", "append this record in the same step")
 	return c
@@ -57,15 +62,17 @@ func newMembersAdd(a *app) *cobra.Command {
 
 func newMembersRemove(a *app) *cobra.Command {
 	var message string
+	var conditions memberConditions
 	c := &cobra.Command{
 		Use: "remove NAME USER...", Short: "Remove members from a conversation", Args: argsBetween(2, -1),
 		Long: "Removes up to 1,000 members, all or none. They lose access at once, and their messages stay.\n" +
 			"A user who is not a member is no error.",
 		RunE: func(c *cobra.Command, args []string) error {
 			users := distinct(args[1:])
-			return a.changeMembers(c.Context(), args[0], users, client.MemberChanges{Remove: users, Record: announcement(c, message)})
+			return a.changeMembers(c.Context(), args[0], users, client.MemberChanges{Remove: users, Record: announcement(c, message)}, conditions)
 		},
 	}
+	c.Flags().Var(&conditions, "if-version", ifMemberVersionHelp)
 	c.Flags().StringVar(&message, "message", "", "append this record in the same step")
 	return c
 }
@@ -81,7 +88,7 @@ func announcement(c *cobra.Command, message string) *client.Record {
 }
 
 // changeMembers carries out m, which either adds or removes the users.
-func (a *app) changeMembers(ctx context.Context, name string, users []string, m client.MemberChanges) error {
+func (a *app) changeMembers(ctx context.Context, name string, users []string, m client.MemberChanges, conditions memberConditions) error {
 	if err := checkUsers(users...); err != nil {
 		return err
 	}
@@ -105,9 +112,9 @@ func (a *app) changeMembers(ctx context.Context, name string, users []string, m 
 	if err != nil {
 		return conversationError(name, err)
 	}
-	res, err := cl.SetMembers(ctx, name, m)
+	res, err := conditions.setMembers(ctx, cl, name, m)
 	if err != nil {
-		return conversationError(name, err)
+		return err
 	}
 	for i := 0; i < len(strangers) && !a.json; i++ {
 		a.note("warning: " + quote([]byte(strangers[i])) + " was not a member")
@@ -189,7 +196,8 @@ func (a *app) printMembers(members []client.Member, h client.Head) error {
 		if len(m.Data) > 0 {
 			data = quoteValue(m.Data)
 		}
-		list = append(list, o)
+		o["version"] = m.Version
+		list = append(list, o.withText("version"))
 		rows = append(rows, []string{quote([]byte(m.User)), u64(m.FirstSeq), u64(m.ReadSeq), u64(m.Unread(h)), may, data})
 	}
 	return a.resultTable(object{"members": list, "head": headJSON(h)}, rows)

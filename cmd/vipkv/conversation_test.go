@@ -32,6 +32,19 @@ func TestMembersAndMessages(t *testing.T) {
 	want(exitConflict, `its own --client-id`, "conversation send room other --user ada --client-id m1")
 	want(exitOK, `"seq":3`, "conversation send room -u bob --json")
 	want(exitOK, `added 1 user to room`, "conversation add room cy --read-only --data guest")
+	want(exitConflict, `not changed: cy is a member already`, "conversation add room cy dee --if-absent")
+	want(exitConflict, `not changed: cy has the version \d+`, "conversation remove room cy --if-version eve=0 --if-version cy=1")
+	want(exitConflict, `a=b.? is not a member`, "conversation add room cy --if-version a=b=1")
+	want(exitUsage, `USER=VERSION`, "conversation add room cy --if-version 7")
+	var listed struct {
+		Members []struct {
+			Version string `json:"version_text"`
+		}
+	}
+	if err := json.Unmarshal([]byte(want(exitOK, `"cy"`, "conversation members room --json")), &listed); err != nil {
+		t.Fatal(err)
+	}
+	want(exitOK, `added 1 user`, "conversation add room cy --read-only --data guest --if-version cy="+listed.Members[2].Version)
 	want(exitUsage, `--user is missing`, "conversation send room hi")
 	want(exitUsage, `1 to 128 bytes`, "conversation send room hi --user=")
 	want(exitDenied, `(?s)not a member.*conversation add`, "conversation send room hi --user eve")

@@ -53,16 +53,43 @@ type MembersChanged struct {
 // returns. The call fails with *rpcerr.StreamConflictError if the stream does not exist and m has no Record. It fails with
 // *rpcerr.TooLargeError if the stream would have more than 100,000 members, or a user more than 10,000 conversations.
 func (c *Client) SetMembers(ctx context.Context, stream string, m MemberChanges) (MembersChanged, error) {
-	req := &vipkvpb.SetMembersRequest{Stream: []byte(stream), Remove: m.Remove, ExpectLastSeq: m.ExpectLastSeq,
-		ExpectEpoch: m.ExpectEpoch, RequestId: requestID(m.RequestID)}
+	req := m.message(stream)
+	req.RequestId = requestID(m.RequestID)
+	return c.membersChanged(callConversations(ctx, c, vipkvpb.ConversationsClient.SetMembers, req,
+		call{name: "set members", key: streamRoutingKey(stream), writes: true}))
+}
+
+// MemberCondition requires a user's membership to be as it was read. Sends and read cursors do not change its version.
+type MemberCondition struct {
+	User    string
+	Version uint64 // Member.Version; 0: the user must not be a member
+}
+
+// SetMembersIf is SetMembers if all of 1 to 1,000 conditions hold. Otherwise it fails with *rpcerr.ConditionFailedError,
+// which has the index of the first one that does not. Use it to change a member without undoing a concurrent change or
+// removal. A condition may also name a user that m leaves alone, such as the moderator who makes the change.
+func (c *Client) SetMembersIf(ctx context.Context, stream string, m MemberChanges, conditions ...MemberCondition) (MembersChanged, error) {
+	req := &vipkvpb.SetMembersIfRequest{Change: m.message(stream), RequestId: requestID(m.RequestID)}
+	for _, cond := range conditions {
+		req.Conditions = append(req.Conditions, &vipkvpb.MemberCondition{User: cond.User, Version: cond.Version})
+	}
+	return c.membersChanged(callConversations(ctx, c, vipkvpb.ConversationsClient.SetMembersIf, req,
+		call{name: "set members", key: streamRoutingKey(stream), writes: true}))
+}
+
+// message returns the request without its id.
+func (m MemberChanges) message(stream string) *vipkvpb.SetMembersRequest {
+	req := &vipkvpb.SetMembersRequest{Stream: []byte(stream), Remove: m.Remove, ExpectLastSeq: m.ExpectLastSeq, ExpectEpoch: m.ExpectEpoch}
 	for _, s := range m.Set {
 		req.Set = append(req.Set, &vipkvpb.Member{User: s.User, FirstSeq: s.FirstSeq, ReadOnly: s.ReadOnly, Data: s.Data})
 	}
 	if m.Record != nil {
 		req.Record = m.Record.message()
 	}
-	res, err := callConversations(ctx, c, vipkvpb.ConversationsClient.SetMembers, req,
-		call{name: "set members", key: streamRoutingKey(stream), writes: true})
+	return req
+}
+
+func (c *Client) membersChanged(res *vipkvpb.SetMembersResponse, err error) (MembersChanged, error) {
 	if err != nil {
 		return MembersChanged{}, err
 	}

@@ -96,6 +96,10 @@ func retryCalls() map[string]retryCall {
 		"set_members": func(ctx context.Context, c *client.Client) error {
 			return errorOf(c.SetMembers(ctx, "s", client.MemberChanges{Set: []client.Member{{User: "u"}}}))
 		},
+		"set_members_if": func(ctx context.Context, c *client.Client) error {
+			return errorOf(c.SetMembersIf(ctx, "s", client.MemberChanges{Set: []client.Member{{User: "u"}}},
+				client.MemberCondition{User: "u"}, client.MemberCondition{User: "v", Version: 7}))
+		},
 		"send": func(ctx context.Context, c *client.Client) error {
 			return errorOf(c.Send(ctx, "s", "u", withID[0], client.SendOptions{}))
 		},

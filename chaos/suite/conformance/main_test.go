@@ -31,6 +31,7 @@ var scenarios = []struct {
 	name string
 	run  func(t tenant)
 }{
+	{"conditional-members", conditionalMembers},
 	{"members", members}, {"messages", messages}, {"amendments", amendments}, {"inbox", inbox}, {"erasure", erasure},
 	{"tokens", tokens}, {"devices", devices}, {"changes", changes}, {"watches", watches}, {"consumers", consumers},
 	{"following", following}, {"following-since", followingSince}, {"followers", followers}, {"slow-follower", slowFollower},

@@ -224,6 +224,18 @@ def test_streams(db):
     assert [streams.delete(s), streams.delete(s), streams.delete(other)] == [True, False, True]
 
 
+def test_a_conditional_change_of_a_member_undoes_no_removal(db):
+    c, room, ada = db.conversations, unique("room"), unique("ada")
+    c.set_members_if(room, [ada], record="created", versions={ada: 0})
+    as_read = {m.user: m.version for m in c.members(room)}
+    c.set_members_if(room, remove=[ada], versions=as_read)
+    with pytest.raises(vipkv.ConditionFailedError):
+        c.set_members_if(room, [Member(ada, data=b"owner")], versions=as_read)
+    with pytest.raises(vipkv.InvalidArgumentError, match="versions"):
+        c.set_members_if(room, [ada], versions=[ada])
+    assert list(c.members(room)) == []
+
+
 def test_conversations_and_a_device_that_syncs(db):
     c, room, ada, bob = db.conversations, unique("room"), unique("ada"), unique("bob")
     c.set_members(room, [ada, Member(bob, data=b"guest")], record="created")

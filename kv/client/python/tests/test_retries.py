@@ -40,6 +40,7 @@ CALLS = {
     "delete_range": lambda db: db.delete_range(start="k", end="v", at=7),
     "replace": lambda db: db.streams.replace("s", 1, "v", if_version=7),
     "set_members": lambda db: db.conversations.set_members("s", ["u"]),
+    "set_members_if": lambda db: db.conversations.set_members_if("s", ["u"], versions={"u": 0, "v": 7}),
     "send": lambda db: db.conversations.send("s", "u", WITH_ID),
     "import": lambda db: db.conversations.import_records("s", [ImportedRecord("v", "u", WITH_TIME.client_id_time)], expect_last_seq=3),
     "mark_read": lambda db: db.conversations.mark_read("s", "u", 1),

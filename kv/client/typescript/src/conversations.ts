@@ -26,6 +26,13 @@ export interface MemberChanges extends r.Expectations, args.WriteOptions {
   record?: r.NewRecord | undefined
 }
 
+/** Requires a user's membership to be as it was read. A `Member` will do. */
+export interface MemberCondition {
+  user: string
+  /** `Member.version`, which sends and read cursors do not change. `0n`: the user must not be a member. */
+  version: bigint
+}
+
 /** A record from another system. */
 export interface ImportedRecord {
   body: args.Data
@@ -111,6 +118,13 @@ function newMember(value: unknown, name: string): { user: string } {
   return { ...m, user: args.required(m.user, `${name}.user`) }
 }
 
+const changesChecks = { set: args.list(newMember), remove: args.list(args.text), record: r.newRecord, ...r.expectations, ...writing }
+
+function memberCondition(value: unknown, name: string): MemberCondition {
+  const given = value as Partial<MemberCondition> | undefined
+  return { user: args.text(given?.user, `${name}.user`), version: args.versionOrZero(given?.version, `${name}.version`) }
+}
+
 function importedRecord(value: unknown, name: string): { body: Buffer } {
   const timeMs = (time: unknown, field: string) => BigInt(args.between(1, Number.MAX_SAFE_INTEGER)(time, field))
   const record = args.fields(value, { body: args.data, clientId: args.text, clientIdMs: args.wide, sender: args.text, timeMs }, name)
@@ -132,9 +146,19 @@ export class Conversations {
 
   /** Adds, changes and removes members, and may append a record, all or none. `seq` is that record's number, or 0. */
   async setMembers(stream: string, changes: MemberChanges): Promise<Written & { seq: number }> {
-    const { signal, requestId = {}, ...o } = args.fields(changes,
-      { set: args.list(newMember), remove: args.list(args.text), record: r.newRecord, ...r.expectations, ...writing })
+    const { signal, requestId = {}, ...o } = args.fields(changes, changesChecks)
     const { version, duplicate, seq } = await this.#caller.call(Service.method.setMembers, { stream: r.streamName(stream), requestId, ...o }, { signal })
+    return { version, duplicate, seq: Number(seq) }
+  }
+
+  /**
+   * Is `setMembers` if all conditions hold, and otherwise throws a `ConditionFailedError` with the index of the first one
+   * that does not. Use it to change a member without undoing a concurrent change or removal.
+   */
+  async setMembersIf(stream: string, changes: MemberChanges, conditions: MemberCondition[]): Promise<Written & { seq: number }> {
+    const { signal, requestId = {}, ...o } = args.fields(changes, changesChecks)
+    const request = { change: { stream: r.streamName(stream), ...o }, conditions: args.list(memberCondition)(conditions, 'conditions'), requestId }
+    const { version, duplicate, seq } = await this.#caller.call(Service.method.setMembersIf, request, { signal })
     return { version, duplicate, seq: Number(seq) }
   }
 

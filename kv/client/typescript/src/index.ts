@@ -6,7 +6,7 @@ export { BatchError, type FailureAction, type FailurePolicy } from './consume-fa
 export type { ConsumeOptions } from './consume.js'
 export type {
   Conversation, Conversations, HistoryOptions, HistoryPage, ImportedRecord, InboxOptions, InboxPage, InboxPageOptions, MemberChanges,
-  NewMember, Sent,
+  MemberCondition, NewMember, Sent,
 } from './conversations.js'
 export { type Credential, signToken, type TokenOptions } from './credential.js'
 export {

@@ -1,7 +1,7 @@
 // What an error means for a retry. kv/client/testdata/retries.json has the cases that all clients must agree on.
 import { isMessage, type Message } from '@bufbuild/protobuf'
 import * as errors from './errors.js'
-import { ImportRequestSchema, SetMembersRequestSchema } from './gen/vipkv/v1/conversations_pb.js'
+import { ImportRequestSchema, SetMembersIfRequestSchema, SetMembersRequestSchema } from './gen/vipkv/v1/conversations_pb.js'
 import { CommitRequestSchema, DeleteRangeRequestSchema, DeleteRequestSchema, PutRequestSchema } from './gen/vipkv/v1/kv_pb.js'
 import { AppendRememberedRequestSchema, type AppendRequest, AppendRequestSchema } from './gen/vipkv/v1/streams_pb.js'
 
@@ -73,6 +73,10 @@ export function transientPauseMs(err: unknown): number {
 export function provesNoEffect(err: unknown, request: Message): boolean {
   if ((isMessage(request, AppendRememberedRequestSchema) || isMessage(request, ImportRequestSchema)) && request.append) {
     return provesNoEffect(err, request.append)
+  }
+  if (isMessage(request, SetMembersIfRequestSchema) && request.change) {
+    if (!(err instanceof errors.ConditionFailedError)) return provesNoEffect(err, request.change)
+    return (request.conditions[err.index]?.version ?? 0n) !== 0n
   }
   if (err instanceof errors.ConditionFailedError) {
     if (isMessage(request, PutRequestSchema) || isMessage(request, DeleteRequestSchema)) return request.ifVersion !== 0n

@@ -176,6 +176,16 @@ test('streams', async (t) => {
   assert.deepEqual([await streams.delete(s), await streams.delete(s)], [true, false])
 })
 
+test('a conditional change of a member undoes no removal', async (t) => {
+  const { conversations: c } = open(t), room = unique('room'), ada = unique('ada')
+  await c.setMembersIf(room, { set: [ada], record: 'created' }, [{ user: ada, version: 0n }])
+  const asRead = await all(c.members(room))
+  await c.setMembersIf(room, { remove: [ada] }, asRead)
+  await assert.rejects(c.setMembersIf(room, { set: [{ user: ada, data: 'owner' }] }, asRead), v.ConditionFailedError)
+  await assert.rejects(c.setMembersIf(room, { set: [ada] }, [{ user: ada }]), v.InvalidArgumentError)
+  assert.deepEqual(await all(c.members(room)), [])
+})
+
 test('conversations, and a device that syncs', async (t) => {
   const { conversations: c } = open(t), room = unique('room'), ada = unique('ada'), bob = unique('bob')
   await c.setMembers(room, { set: [ada, { user: bob, data: 'guest' }], record: 'created' })

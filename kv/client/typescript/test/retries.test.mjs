@@ -36,6 +36,7 @@ const calls = {
   delete_range: (db) => db.deleteRange({ start: 'k', end: 'v', at: 7n }),
   replace: (db) => db.streams.replace('s', { seq: 1, version: 7n }, 'v'),
   set_members: (db) => db.conversations.setMembers('s', { set: ['u'] }),
+  set_members_if: (db) => db.conversations.setMembersIf('s', { set: ['u'] }, [{ user: 'u', version: 0n }, { user: 'v', version: 7n }]),
   send: (db) => db.conversations.send('s', 'u', withId),
   import: (db) => db.conversations.importRecords('s', [{ body: 'v', sender: 'u', timeMs: 1000 }], { expectLastSeq: 3 }),
   mark_read: (db) => db.conversations.markRead('s', 'u', 1),

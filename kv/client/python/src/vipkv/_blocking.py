@@ -104,6 +104,7 @@ class Conversations(_Wrapper):
     """The calls on conversations, which are streams with members. With a user's token, `user` may be empty."""
 
     set_members = _blocking(AsyncConversations.set_members)
+    set_members_if = _blocking(AsyncConversations.set_members_if)
     members = _iterating(AsyncConversations.members, _AHEAD)
     send = _blocking(AsyncConversations.send)
     edit = _blocking(AsyncConversations.edit)

@@ -18,6 +18,7 @@ from vipkv.v1 import conversations_pb2 as pb
 from vipkv.v1.streams_pb2 import AppendResponse
 
 _SET_MEMBERS = Method("Conversations/SetMembers", pb.SetMembersResponse)
+_SET_MEMBERS_IF = Method("Conversations/SetMembersIf", pb.SetMembersResponse)
 _MEMBERS = Method("Conversations/Members", pb.MembersResponse)
 _SEND = Method("Conversations/Send", pb.SendResponse)
 _AMEND = Method("Conversations/Amend", pb.AmendResponse)
@@ -60,6 +61,24 @@ def _member(given: str | t.Member) -> pb.Member:
     return pb.Member(user=args.text(m.user, "user"), first_seq=first_seq, read_only=m.read_only, data=args.data(m.data, "data"))
 
 
+def _changes(
+    stream: str,
+    members: Iterable[str | t.Member],
+    remove: Iterable[str],
+    record: Data | t.NewRecord | None,
+    expect_last_seq: int | None,
+    expect_epoch: bytes | None,
+) -> pb.SetMembersRequest:
+    return pb.SetMembersRequest(
+        stream=args.stream(stream),
+        set=[_member(m) for m in args.several(members, "members")],
+        remove=[args.text(user, "remove") for user in args.several(remove, "remove")],
+        record=None if record is None else t.record_message(record),
+        expect_last_seq=None if expect_last_seq is None else args.whole(expect_last_seq, "expect_last_seq"),
+        expect_epoch=args.opaque(expect_epoch, "expect_epoch"),
+    )
+
+
 class AsyncConversations:
     """The calls on conversations, which are streams with members. With a user's token, `user` may be empty."""
 
@@ -81,16 +100,37 @@ class AsyncConversations:
 
         Members who are not named stay as they are. A new conversation needs a record, such as "Ada has joined".
         """
-        request = pb.SetMembersRequest(
-            stream=args.stream(stream),
-            set=[_member(m) for m in args.several(members, "members")],
-            remove=[args.text(user, "remove") for user in args.several(remove, "remove")],
-            record=None if record is None else t.record_message(record),
-            expect_last_seq=None if expect_last_seq is None else args.whole(expect_last_seq, "expect_last_seq"),
-            expect_epoch=args.opaque(expect_epoch, "expect_epoch"),
+        request = _changes(stream, members, remove, record, expect_last_seq, expect_epoch)
+        request.MergeFrom(pb.SetMembersRequest(request_id=args.request_id(request_id)))
+        answer = await self._caller.write(_SET_MEMBERS, request)
+        return MembersChanged(answer.version, answer.duplicate, answer.seq)
+
+    async def set_members_if(
+        self,
+        stream: str,
+        members: Iterable[str | t.Member] = (),
+        *,
+        versions: dict[str, int],
+        remove: Iterable[str] = (),
+        record: Data | t.NewRecord | None = None,
+        expect_last_seq: int | None = None,
+        expect_epoch: bytes | None = None,
+        request_id: bytes | None = None,
+    ) -> MembersChanged:
+        """Do what `set_members` does, if each user in `versions` has that `Member.version`; 0 stands for no member.
+
+        Otherwise raise ConditionFailedError, with the index of the first user that has another version. Use this to change
+        a member without undoing a concurrent change or removal.
+        """
+        request = pb.SetMembersIfRequest(
+            change=_changes(stream, members, remove, record, expect_last_seq, expect_epoch),
+            conditions=[
+                pb.MemberCondition(user=args.text(user, "a user in versions"), version=args.whole(version, "a version in versions"))
+                for user, version in args.instance(versions, dict, "versions").items()
+            ],
             request_id=args.request_id(request_id),
         )
-        answer = await self._caller.write(_SET_MEMBERS, request)
+        answer = await self._caller.write(_SET_MEMBERS_IF, request)
         return MembersChanged(answer.version, answer.duplicate, answer.seq)
 
     async def members(self, stream: str, *, user: str = "", after: str = "") -> AsyncGenerator[t.Member, None]:

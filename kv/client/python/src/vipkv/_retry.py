@@ -85,6 +85,8 @@ def proves_no_effect(err: BaseException, request: Message) -> bool:
             return version != 0
         case errors.ConditionFailedError(index=index), kv_pb2.CommitRequest(conditions=conditions, unchanged=unchanged):
             return conditions[index].version != 0 if index < len(conditions) else index < len(conditions) + len(unchanged)
+        case errors.ConditionFailedError(index=index), conversations_pb2.SetMembersIfRequest(conditions=members):
+            return index < len(members) and members[index].version != 0
         case errors.StreamConflictError() as conflict, streams_pb2.AppendRequest() as append:
             return _is_permanent(conflict, append)
         case errors.StreamConflictError() as conflict, kv_pb2.CommitRequest(mutations=mutations, appends=appends):
@@ -97,7 +99,7 @@ def proves_no_effect(err: BaseException, request: Message) -> bool:
         # A timestamp in the future becomes valid, and what is too full now may have room later.
         case errors.VipkvError(code="INVALID_ARGUMENT"), kv_pb2.DeleteRangeRequest():
             return type(err) is errors.VipkvError
-        case errors.TooLargeError(), conversations_pb2.SetMembersRequest():
+        case errors.TooLargeError(), conversations_pb2.SetMembersRequest() | conversations_pb2.SetMembersIfRequest():
             return False
         case errors.TooLargeError(), kv_pb2.CommitRequest(unchanged=unchanged):
             return not unchanged
