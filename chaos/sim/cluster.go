@@ -38,6 +38,7 @@ type cluster struct {
 	policies       *policies
 	zones          *zones
 	feeds          *feeds // nil unless the run has watches
+	crowd          *crowd // nil unless the run has that script
 	history        []history.Op
 	counts         Counts
 	codec          *encryption.Codec

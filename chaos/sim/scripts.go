@@ -29,7 +29,7 @@ type script struct {
 	writes []ackedWrite // recorded by script.overwrite
 }
 
-// scriptNames lists the values of UpperOptions.Script.
+// scriptNames lists the values of UpperOptions.Script that a seed draws from.
 func scriptNames() []string { return []string{"ledger", "resend", "sweep", "followers", "barrier"} }
 
 // startScript starts the fibers of the run's script. A round that returns an error is not counted as completed, but
@@ -38,10 +38,12 @@ func (c *cluster) startScript() {
 	cl := newClient(c, nil, -1)
 	c.clients = append(c.clients, cl)
 	s := &script{Client: cl.byTenant[""], c: c, proc: cl.proc}
+	c.crowd = newCrowd(s)
 	for _, round := range map[string][]func(context.Context, int64) error{
 		"ledger": {s.addEntry, s.addEntry, s.audit}, "resend": {s.resend}, "sweep": {s.sweep},
 		"followers": {s.writeAndReadFollower, s.writeAndReadFollower, s.readFollower},
 		"barrier":   {s.overwrite, s.holdBarrier},
+		crowdScript: {c.crowd.toggle, c.crowd.toggle},
 	}[c.o.Upper.Script] {
 		c.inFlight++
 		cl.proc.Go(func() {

@@ -60,6 +60,8 @@ func focused(t *testing.T, seed uint64, focus string) Options {
 			u.Workloads = append(u.Workloads, word)
 		case slices.Contains(scriptNames(), word):
 			u.Script = word
+		case word == crowdScript:
+			u.Script, u.SplitEarly, o.Duration = word, false, 15*sec
 		case classOf(word) != nil:
 			o.Faults, o.Duration = append(o.Faults, word), 15*sec
 			if strings.HasSuffix(word, "-zone") {
