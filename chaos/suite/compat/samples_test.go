@@ -69,6 +69,9 @@ func openSample(t *testing.T, archive string) {
 		if c.Rooms != nil {
 			checkMembers(t, c.client.WithCredential(c.Rooms.Credential), c.Rooms)
 		}
+		if c.Format >= version.Users {
+			checkTickets(t, c.client.WithCredential(c.Rooms.Credential))
+		}
 		if c.Format >= version.Push {
 			checkImported(t, c.client.WithCredential(c.Rooms.Credential))
 			checkSystemRange(t, admin)

@@ -93,6 +93,9 @@ func TestWriteSample(t *testing.T) {
 	if format >= version.Members {
 		sample.Rooms = addMembers(t, admin, fillers[0].c)
 	}
+	if format >= version.Users {
+		addTickets(t, fillers[0].c.WithCredential(sample.Rooms.Credential))
+	}
 	if format >= version.Push {
 		addImported(t, fillers[0].c.WithCredential(sample.Rooms.Credential))
 		placeSystemRange(t, admin)

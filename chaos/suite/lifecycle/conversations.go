@@ -10,7 +10,6 @@ import (
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
-	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 // This file has the writes of the service Conversations. The actions of streams.go and retention.go also draw
@@ -65,7 +64,7 @@ func (s *sequence) setMembers() bool {
 		want = streamConflict
 	}
 	s.logf("%v %s set %v, remove %q, with a record: %t", t, name, c.Set, c.Remove, c.Record != nil)
-	got, err := t.client.SetMembers(s.ctx, name, c)
+	got, want, err := s.changeMembers(t, name, c, want)
 	if !s.expect(err, want) {
 		return false
 	}
@@ -223,11 +222,6 @@ func (s *sequence) eraseUser() bool {
 		}
 	}
 	t.settle(e.call.last)
-	// The ids that recognise the retry of a Send are erased too.
-	s.answered = slices.DeleteFunc(s.answered, func(a answered) bool {
-		r, ok := a.request.(*vipkvpb.SendRequest)
-		return ok && a.tenant == t && r.User == user
-	})
 	s.compare(t)
 	s.judgeInbox(t, user, client.InboxOptions{})
 	return done.Records > 0

@@ -100,13 +100,16 @@ func (p promises) knownErasures(line []*tenant, at uint64) (known []erasure) {
 }
 
 // cursorsFrom returns the positions that a copy of a moment may give to a read cursor. Cursors have no past, so it may be
-// a later one. If the member has been removed since, the cursor may be gone.
+// a later one of the same membership. If the user has been erased since, the cursor may be gone.
 func (t *tenant) cursorsFrom(at uint64, name, user string) window {
-	then := t.at(at).streams[name]
+	then, erased := t.at(at).streams[name], covered(t.erasures, user, at)
 	allowed := window{then.members[user].readSeq, then.members[user].readSeq}
 	for _, p := range filter(t.past, func(p period) bool { return p.from > at }) {
-		seq := p.streams[name].members[user].readSeq
-		allowed = window{min(allowed.first, seq), max(allowed.last, min(seq, then.last))}
+		m, stays := p.streams[name].members[user]
+		if !stays && !erased {
+			break
+		}
+		allowed = window{min(allowed.first, m.readSeq), max(allowed.last, min(m.readSeq, then.last))}
 	}
 	return allowed
 }

@@ -65,6 +65,12 @@ func examples() map[string]example {
 			return second(cl.MarkRead(ctx, "read", "ada", 1, client.MarkReadOptions{}))
 		}, members("read")},
 		"joined": {func(ctx context.Context, cl *client.Client) error {
+			for n := range 40 { // so that the list has a count, which the copies must pass over
+				join := client.MemberChanges{Set: []client.Member{{User: "eve"}}, Record: &client.Record{}}
+				if _, err := cl.SetMembers(ctx, fmt.Sprint("ticket/", n), join); err != nil {
+					return err
+				}
+			}
 			return second(cl.SetMembers(ctx, "retained", client.MemberChanges{Set: []client.Member{{User: "eve", FirstSeq: 1}}}))
 		}, func(ctx context.Context, cl *client.Client) (string, error) {
 			inbox, err := cl.InboxPage(ctx, "eve", client.InboxOptions{})
