@@ -548,11 +548,8 @@ func TestScanPages(t *testing.T) {
 func TestLatestIsOldestFirst(t *testing.T) {
 	cluster := clienttest.Start(t, 1)
 	cl := open(t, cluster, client.Options{})
-	for i := range 2500 {
-		_, err := cl.Append(t.Context(), "s", []client.Record{{Body: fmt.Append(nil, i)}}, client.AppendOptions{})
-		if err != nil {
-			t.Fatal(err)
-		}
+	if _, err := cl.Append(t.Context(), "s", make([]client.Record, 2500), client.AppendOptions{}); err != nil {
+		t.Fatal(err)
 	}
 	for _, n := range []int{1, 50, 2200, 9000} {
 		got, err := cl.Latest(t.Context(), "s", n)

@@ -55,8 +55,6 @@ func workspace() map[string]string {
 }
 
 func (c *importCase) runFolder(folder fs.FS) (Summary, error) {
-	c.cfg.Admin = must(client.Open(c.t.Context(), client.Options{Endpoints: c.cluster.Endpoints(), Credential: c.cluster.AdminCredential()}))
-	defer c.cfg.Admin.Close()
 	return RunFolder(c.t.Context(), c.cfg, folder, "export")
 }
 

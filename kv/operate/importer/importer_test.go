@@ -43,19 +43,14 @@ func newImportCase(t *testing.T) *importCase {
 		c.cfg.Credentials[tenant] = credential
 		return nil
 	}
+	c.cfg.Admin = must(client.Open(t.Context(), client.Options{
+		Endpoints: c.cluster.Endpoints(), Credential: c.cluster.AdminCredential(),
+		Timeout: 10 * time.Minute, AttemptTimeout: 2 * time.Minute})) // a slow machine may need minutes
+	t.Cleanup(func() { _ = c.cfg.Admin.Close() })
 	return c
 }
 
 func (c *importCase) run(ctx context.Context, file string) (Summary, error) {
-	c.t.Helper()
-	cl, err := client.Open(c.t.Context(), client.Options{
-		Endpoints: c.cluster.Endpoints(), Credential: c.cluster.AdminCredential(),
-		Timeout: 10 * time.Minute, AttemptTimeout: 2 * time.Minute}) // a slow machine may need minutes
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	defer cl.Close()
-	c.cfg.Admin = cl
 	return Run(ctx, c.cfg, strings.NewReader(file))
 }
 
@@ -82,11 +77,7 @@ func (c *importCase) verify(file string) {
 		c.t.Fatal(err)
 	}
 	for id, messages := range want {
-		cl, err := client.Open(c.t.Context(), client.Options{
-			Endpoints: c.cluster.Endpoints(), Credential: c.cfg.Credentials[messages[0].tenant]})
-		if err != nil {
-			c.t.Fatal(err)
-		}
+		cl := c.client(messages[0].tenant)
 		got, err := cl.Latest(c.t.Context(), messages[0].conversation, 1_000_000)
 		if err != nil || len(got) != len(messages) {
 			c.t.Fatalf("%s: %d records, want %d; %v", id, len(got), len(messages), err)
@@ -96,7 +87,6 @@ func (c *importCase) verify(file string) {
 				c.t.Fatalf("%s: record %d is %s %s", id, i+1, r.ClientID, r.Body)
 			}
 		}
-		cl.Close()
 	}
 }
 

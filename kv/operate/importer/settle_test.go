@@ -17,12 +17,7 @@ import (
 func part(from, to int) string { return strings.TrimPrefix(sample(to), sample(from)) }
 
 func (c *importCase) client(tenant string) *client.Client {
-	cl, err := client.Open(c.t.Context(), client.Options{Endpoints: c.cluster.Endpoints(), Credential: c.cfg.Credentials[tenant]})
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	c.t.Cleanup(func() { _ = cl.Close() })
-	return cl
+	return c.cfg.Admin.WithCredential(c.cfg.Credentials[tenant])
 }
 
 func (c *importCase) expect(file string, appended, duplicates, unverified uint64) {
