@@ -47,13 +47,13 @@ func (a *clientAuthority) adopt(ctx context.Context, other *internalpb.ClientAut
 	} else {
 		next.crossChain = [][]byte{endorsement, own.Certificate()}
 	}
-	var inherited [][]byte // they come first, because OpenSSL follows only the first endorsement
-	for pair := range slices.Chunk(other.Before, 2) {
-		if !next.accepts(pair[len(pair)-1]) {
-			inherited = append(inherited, pair...)
+	ownPairs := next.crossChain
+	next.crossChain = slices.Clone(other.Before) // they come first, because OpenSSL follows only the first endorsement
+	for pair := range slices.Chunk(ownPairs, 2) {
+		if !next.accepts(pair[1]) {
+			next.crossChain = append(next.crossChain, pair...)
 		}
 	}
-	next.crossChain = append(inherited, next.crossChain...)
 	_, old, err := next.fingerprints()
 	if err != nil {
 		return nil, err
