@@ -40,6 +40,13 @@ groups:
         annotations:
           summary: "Node {{ $labels.node }} ({{ $labels.address }}) has exited because its store is damaged. Replace it."
           runbook: docs/runbooks.md#vipkvnodedamaged
+      - alert: VIPKVOldClusterServes
+        expr: max by (job) (vipkv_old_nodes_serving) > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} nodes of the cluster from before a recovery are back, and may take writes."
+          runbook: docs/runbooks.md#vipkvoldclusterserves
       - alert: VIPKVRangesUnavailable
         expr: max by (job) (vipkv_cluster_ranges_without_leader) > 0
         for: 30s
