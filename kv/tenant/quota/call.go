@@ -155,9 +155,7 @@ func (c *Call) End(outcome codes.Code, receivedBytes, sentBytes int) {
 		a.offered += spent - c.taken
 		if c.answered && c.answer != fixedAnswer {
 			a.surcharges[c.answer] = c.surcharge
-			if u := a.users.find(c.user); u != nil {
-				u.surcharges[c.answer] = c.surcharge
-			}
+			a.users.answered(c.user, c.answer, c.surcharge, spent-c.taken)
 		}
 	}
 	a.mu.Unlock()

@@ -34,6 +34,7 @@ type user struct {
 	// Space-Saving algorithm: a user with many small calls stays, even if others come and go with large ones.
 	unseen     float64
 	surcharges [answerKinds]int64 // as in account; -1: unknown
+	unforeseen float64            // what its recent answers have cost beyond their estimates
 }
 
 // users has the heaviest users of one account, in bounded memory. The id "" stands for the application, that is, for all
@@ -46,6 +47,7 @@ type users struct {
 	application, total float64    // recent units
 	heaviest           float64    // the most units in list
 	largest            [4]float64 // the highest prices of recent calls
+	unforeseen         float64    // the most that one user has recently had
 }
 
 // userOf returns the user for whom a back end makes a request, or "".
@@ -120,16 +122,25 @@ func (s *users) add(id string, units float64) {
 	}
 }
 
-// depth returns the largest debt at which any user is served. It covers the debt that a few large calls leave.
+// answered notes the surcharge of a user's answer, and by how much its price has exceeded the estimate.
+func (s *users) answered(id string, answer answerKind, surcharge, excess int64) {
+	if u := s.find(id); u != nil {
+		u.surcharges[answer], u.unforeseen = surcharge, max(u.unforeseen+float64(excess), 0)
+		s.unforeseen = max(s.unforeseen, u.unforeseen)
+	}
+}
+
+// depth returns the largest debt at which any user is served. It covers the debt that a few large calls leave, or one
+// user's concurrent reads.
 func (s *users) depth(b *bucket) float64 {
 	if s.list == nil {
 		return 0
 	}
-	depth := max(b.share, b.even) * burst.Seconds()
+	var large float64
 	for _, price := range s.largest {
-		depth += price
+		large += price
 	}
-	return depth
+	return max(b.share, b.even)*burst.Seconds() + max(large, s.unforeseen)
 }
 
 // overdraft returns the debt up to which a user is served. The application works for many users, so it counts as
@@ -173,12 +184,15 @@ func (s *users) decay(seconds float64, inDebt bool) {
 	}
 	left := math.Exp(-seconds / userMemory.Seconds())
 	s.application, s.total, s.unseen, s.heaviest = s.application*left, s.total*left, s.unseen*left, s.heaviest*left
-	for i := 0; i < len(s.largest) && !inDebt; i++ {
-		s.largest[i] *= left
+	if !inDebt {
+		s.unforeseen *= left
+		for i := range s.largest {
+			s.largest[i] *= left
+		}
 	}
 	for i := range s.list {
 		u := &s.list[i]
-		u.units, u.refusals, u.unseen = u.units*left, u.refusals*left, u.unseen*left
+		u.units, u.refusals, u.unseen, u.unforeseen = u.units*left, u.refusals*left, u.unseen*left, u.unforeseen*left
 	}
 	if active := slices.DeleteFunc(s.list, func(u user) bool { return u.units+u.refusals < unitsForgotten }); len(active) == 0 {
 		*s = users{}

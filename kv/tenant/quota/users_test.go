@@ -151,3 +151,41 @@ func TestTheBusiestOfAMillionUsersIsFoundInBoundedMemory(t *testing.T) {
 		}
 	})
 }
+
+// A new device reads many conversations at once, and their price is known only afterwards.
+func TestConcurrentReadsOfOneUserDoNotThrottleOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := start(t, &vipkvpb.Quota{UnitsPerSecond: 500})
+		page := &vipkvpb.HistoryResponse{Records: []*vipkvpb.Record{{Body: make([]byte, 1<<20)}}}
+		time.Sleep(3 * time.Second)
+		refused := 0
+		for i := range 300 {
+			if i == 30 {
+				c.readAtOnce(t, "ada", 32, page)
+			} else if i == 100 && c.send(0, "ada", false, nil) == nil {
+				t.Error("the reader is served before its debt is paid")
+			}
+			if time.Sleep(100 * time.Millisecond); c.send(0, "bob", false, nil) != nil {
+				refused++
+			}
+		}
+		if refused > 0 {
+			t.Errorf("%d of 300 sends of another user were refused", refused)
+		}
+	})
+}
+
+// readAtOnce begins n reads of a user before it answers any.
+func (c *cluster) readAtOnce(t *testing.T, user string, n int, page *vipkvpb.HistoryResponse) {
+	for range n {
+		call, err := c.nodes[0].Begin(t.Context(), 1, user, anyConversationCall)
+		if err == nil {
+			err = call.Charge(&vipkvpb.HistoryRequest{})
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		call.Answered(page)
+		defer call.End(codes.OK, 0, 0)
+	}
+}
