@@ -20,6 +20,7 @@ import (
 	"github.com/vipkv/vipkv/kv/backup"
 	"github.com/vipkv/vipkv/kv/backup/archive"
 	"github.com/vipkv/vipkv/kv/backup/restore"
+	"github.com/vipkv/vipkv/kv/backup/restore/load"
 	"github.com/vipkv/vipkv/kv/backup/store"
 	"github.com/vipkv/vipkv/kv/client"
 	"github.com/vipkv/vipkv/proto"
@@ -254,6 +255,32 @@ func TestKeptCredentialsFollowTheCustomer(t *testing.T) {
 		sure(b.admin.ConfirmRecovery(ctx))(t)
 		for name, text := range credentials {
 			sure(sure(b.Open(text))(t).Get(ctx, []byte(name)))(t)
+		}
+	})
+}
+
+// The source makes another backup between two attempts to restore the same moment.
+func TestKeptCredentialsOfAnEarlierAttempt(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		a, ctx := newKeptSite(t, nil), t.Context()
+		b := newKeptSite(t, a.Cluster)
+		defer func() { must(t, errors.Join(b.Close(), a.Close())) }()
+		leaked, moment := sure(a.NewTenant(ctx, "app"))(t), a.backUp()
+		sure(b.restore(a, moment))(t)
+		a.revoke(client.Owner{Tenant: "app"}, leaked)
+		a.backUp()
+		if kept := sure(b.restore(a, moment))(t); kept.AsOf != moment {
+			t.Errorf("the operator is told to repeat the revocations since %d, but the credentials are of %d", kept.AsOf, moment)
+		}
+
+		interrupted := &vipkvpb.BeginRestoreRequest{Name: "half", Origin: &vipkvpb.TenantOrigin{Kind: "import"}}
+		access, deleted := sure(gproto.Marshal(&internalpb.Access{Name: "half"}))(t), writerOf("")
+		deleted.Name = "deleted"
+		for _, roles := range [][]*vipkvpb.Role{{deleted, writerOf("own/")}, {writerOf("own/")}} {
+			sure(load.Begin(ctx, b.admin, interrupted, load.Settings{Roles: roles, Access: access}))(t).Close()
+		}
+		if roles := sure(b.admin.ListRoles(ctx, "half"))(t); len(roles) != 1 || roles[0].Name != "user" {
+			t.Errorf("the tenant has the roles %v", roles)
 		}
 	})
 }

@@ -45,7 +45,7 @@ type AccessKeeper struct {
 // Kept is what an AccessKeeper has brought back, in this restore or in an earlier attempt.
 type Kept struct {
 	Credentials, TokenKeys, Operators, UsageRecords int
-	// AsOf is the time of the oldest backup from which credentials were taken. Later revocations must be repeated.
+	// AsOf is the time of the oldest backup from which credentials may have been taken. Later revocations must be repeated.
 	AsOf     proto.Timestamp
 	Warnings []string
 }
@@ -114,6 +114,14 @@ func (k *AccessKeeper) prepare(ctx context.Context, s *Source, settings *load.Se
 		k.warn("the %d newest credentials of tenant %s did not fit into its backup, and must be replaced", access.Omitted, name)
 	}
 	return nil
+}
+
+// keptEarlier notes that a tenant has its credentials from an earlier attempt. Any backup after the moment of its data may
+// have been made since, so the tenant may lack that backup's revocations.
+func (k *AccessKeeper) keptEarlier(s *Source) {
+	k.turn <- struct{}{}
+	defer func() { <-k.turn }()
+	k.takenAt(proto.Timestamp(s.Origin.At))
 }
 
 // adopt loads the authority and the operators of a cluster.

@@ -141,6 +141,9 @@ func (s *Source) Into(ctx context.Context, admin *client.Admin, to Target) (Resu
 	}
 	defer l.Close()
 	if l.Finished() {
+		if to.Keep != nil {
+			to.Keep.keptEarlier(s)
+		}
 		return Result{Tenant: l.Tenant(), Earlier: true}, nil
 	}
 	sink := Sink(l)

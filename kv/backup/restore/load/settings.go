@@ -3,6 +3,7 @@ package load
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -37,6 +38,11 @@ func (s Settings) apply(ctx context.Context, admin *client.Admin, name string) e
 			return err
 		}
 	}
+	if len(s.Access) > 0 {
+		if err := s.deleteOtherRoles(ctx, admin, name); err != nil {
+			return err
+		}
+	}
 	if q := s.Quota; q != nil {
 		change := client.QuotaChange{UnitsPerSecond: &q.UnitsPerSecond, StorageBytes: &q.StorageBytes, Weight: new(max(1, q.Weight))}
 		if _, err := admin.SetQuota(ctx, name, change); err != nil {
@@ -55,6 +61,23 @@ func (s Settings) apply(ctx context.Context, admin *client.Admin, name string) e
 		return nil
 	}
 	return place(ctx, admin, name, s.Policy)
+}
+
+// deleteOtherRoles deletes the roles that an earlier attempt has taken from an older backup. Kept credentials may name them.
+func (s Settings) deleteOtherRoles(ctx context.Context, admin *client.Admin, name string) error {
+	present, err := admin.ListRoles(ctx, name)
+	if err != nil {
+		return err
+	}
+	for _, role := range present {
+		if slices.ContainsFunc(s.Roles, func(r *vipkvpb.Role) bool { return r.Name == role.Name }) {
+			continue
+		}
+		if _, err := admin.DeleteRole(ctx, name, role.Name); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // place sets a tenant's policy. If that requires labels, place waits until the tenant has no replica on other nodes, so
