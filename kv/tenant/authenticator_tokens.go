@@ -111,20 +111,22 @@ func (a *Authenticator) tokenPrincipal(found *lookupResult, claims token.Claims)
 	if found.tokenKey == nil {
 		return authz.Principal{}, unknownToken()
 	}
-	if err := claims.Check(a.cfg.ClusterTime()); err != nil {
-		return found.refuse(&UnauthenticatedError{Reason: err.Error()})
-	}
-	if found.refusal != nil {
-		return found.refuse(found.refusal)
-	}
 	policy := found.tokenKey.roles[claims.Role]
 	if policy == nil {
 		policy = authz.MissingRole(claims.Role)
 	}
+	p := found.principal.Restrict(policy).WithSubject(claims.Subject)
 	if claims.SubjectOnly {
-		return found.principal.Restrict(policy).OnlyFor(claims.Subject), nil
+		p = p.OnlyFor(claims.Subject)
 	}
-	return found.principal.Restrict(policy).WithSubject(claims.Subject), nil
+	refusal := found.refusal
+	if err := claims.Check(a.cfg.ClusterTime()); err != nil {
+		refusal = &UnauthenticatedError{Reason: err.Error()}
+	}
+	if refusal != nil { // the audit log tells the token's user from others
+		return authz.Principal{}, &authz.RefusedError{Holder: p, Err: refusal}
+	}
+	return p, nil
 }
 
 // readTokenKey fills in found from the token key with this record key, and from its tenant's roles. If the token key
