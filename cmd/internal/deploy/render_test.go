@@ -116,6 +116,17 @@ func TestRenderRefusesBadValues(t *testing.T) {
 	}
 }
 
+// Argo CD may overwrite the instance label of a Service.
+func TestRenderMonitorNeedsNoInstanceLabel(t *testing.T) {
+	const label = "vipkv/release: vipkv"
+	objects := render(t, "-f", "testdata/everything.yaml")
+	_, selector, _ := strings.Cut(objects["ServiceMonitor/vipkv"], "matchLabels:")
+	if strings.Contains(selector, "app.kubernetes.io/instance") || !strings.Contains(selector, label) ||
+		!strings.Contains(objects["Service/vipkv-nodes"], label) {
+		t.Errorf("the selector is%s\nand the Service:\n%s", selector, objects["Service/vipkv-nodes"])
+	}
+}
+
 func TestRenderBackupIdentity(t *testing.T) {
 	objects := render(t, "-f", "testdata/everything.yaml", "--set=backup.serviceAccountName=writer,backup.prune.serviceAccountName=deleter",
 		"--set=backup.podAnnotations.team=db,backup.volumeClaim=share,backup.prune.args={--dry-run}",

@@ -12,7 +12,7 @@ spec:
   # The headless Service also lists the pods that are not ready.
   selector:
     matchLabels:
-      {{- include "vipkv.selector" . | nindent 6 }}
+      vipkv/release: {{ include "vipkv.name" $ }}
       app.kubernetes.io/component: nodes
   endpoints:
     - port: http

@@ -6,6 +6,8 @@ metadata:
   labels:
     {{- include "vipkv.labels" . | nindent 4 }}
     app.kubernetes.io/component: nodes
+    # For the ServiceMonitor. Argo CD may overwrite the instance label.
+    vipkv/release: {{ include "vipkv.name" $ }}
 spec:
   clusterIP: None
   # A node is ready only when it reaches a majority, so it needs the names of nodes that are not ready.
