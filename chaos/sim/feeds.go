@@ -57,6 +57,7 @@ type feed struct {
 
 func (f *front) newHub() *watch.Hub {
 	hub := watch.NewHub(watch.Config{Send: f.member.Router().Send, Now: f.member.Commits().Begin, Poll: f.member.Poll,
+		Range:          f.member.Router().Range,
 		DomainOf:       func(_ context.Context, t proto.TenantID) (uint64, error) { return uint64(t), nil },
 		ClusterVersion: f.member.Version, InUseSince: f.member.InUseSince, Wait: f.proc})
 	f.member.OnLeader(hub.LeaderChanged)

@@ -155,7 +155,7 @@ func (f *front) assemble(id engine.Identity) {
 	control := admission.New(admit)
 	g.Register(registrar{f.services, gateway.Unary(control)})
 	f.hub = f.newHub()
-	watches := &gateway.Watches{Hub: f.hub, Control: control}
+	watches := &gateway.Watches{Hub: f.hub, Online: g.NewOnline(f.hub, prometheus.NewRegistry()), Control: control}
 	vipkvpb.RegisterWatchServer(registrar{f.services, gateway.Unary(control)}, watches)
 	vipkvpb.RegisterConversationsServer(registrar{f.services, gateway.Unary(control)}, &gateway.Conversations{Gateway: g, Watches: watches})
 	f.proc.Go(func() { f.calls.RunSplits(context.Background()) })

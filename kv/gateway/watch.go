@@ -29,7 +29,7 @@ const silenceMax = 4 * time.Second
 type Watches struct {
 	vipkvpb.UnimplementedWatchServer
 	Hub       *watch.Hub
-	Online    *online.Service // needed for Subscribe
+	Online    *online.Service // needed for Subscribe and Conversations.Inbox
 	Consumers *consumer.Registry
 	Control   *admission.Control
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/vipkv/vipkv/kv/gateway/admission"
 	"github.com/vipkv/vipkv/kv/gateway/conversation"
 	"github.com/vipkv/vipkv/kv/gateway/online"
 	"github.com/vipkv/vipkv/kv/gateway/watch"
@@ -18,7 +19,7 @@ import (
 
 // NewOnline returns the value for Watches.Online.
 func (g *Gateway) NewOnline(hub *watch.Hub, metrics prometheus.Registerer) *online.Service {
-	return online.New(online.Config{Now: g.cfg.Commits.Begin, ClusterVersion: g.cfg.ClusterVersion, Registerer: metrics,
+	return online.New(online.Config{Now: g.cfg.Commits.Begin, ClusterVersion: g.cfg.ClusterVersion, Registerer: metrics, Wait: g.cfg.Wait,
 		Conversations: func(ctx context.Context, t proto.TenantID, user string) ([]*vipkvpb.Conversation, proto.Timestamp, error) {
 			return g.conversationsOf(t).Conversations(ctx, user)
 		},
@@ -38,12 +39,16 @@ func (g *Gateway) NewOnline(hub *watch.Hub, metrics prometheus.Registerer) *onli
 // syncTokens implements online.Tokens.
 type syncTokens watch.Origin
 
-func (o syncTokens) Of(user string, at proto.Timestamp) []byte {
-	return conversation.SyncToken(watch.Origin(o), user, at)
+func (o syncTokens) Of(user string, rights uint64, at proto.Timestamp) []byte {
+	return conversation.SyncToken(watch.Origin(o), user, rights, at)
 }
 
-func (o syncTokens) At(user string, token []byte) proto.Timestamp {
-	return conversation.SyncedAt(watch.Origin(o), user, token)
+func (o syncTokens) At(user string, rights uint64, token []byte) proto.Timestamp {
+	return conversation.SyncedAt(watch.Origin(o), user, rights, token)
+}
+
+func budgetsOf(b admission.WatchBudget) online.Budgets {
+	return online.Budgets{Caller: b, Tenant: b.OfTenant()}
 }
 
 func isInbox(start *vipkvpb.WatchStart) bool {
@@ -53,9 +58,10 @@ func isInbox(start *vipkvpb.WatchStart) bool {
 
 // openInboxes returns the session of a subscriber whose Subscription is set.
 func (s *subscriber) openInboxes(service *online.Service) *online.Session {
-	return service.Open(s.principal.Tenant(), s.share.WatchBudget().OfTenant(), online.Reader{
+	return service.Open(s.principal.Tenant(), budgetsOf(s.share.WatchBudget()), online.Reader{
 		Describe: s.describe, Wake: s.Wake,
-		Sees: func(name []byte) bool { return s.current().WatchesConversation(name) },
+		Rights: func() uint64 { return s.current().InboxRights() },
+		Sees:   func(name []byte) bool { return s.current().WatchesConversation(name) },
 		Bill: func(ctx context.Context, conversations int) error {
 			return s.share.BillWatch(ctx, &vipkvpb.InboxResponse{Total: uint32(conversations)}, 0)
 		}})

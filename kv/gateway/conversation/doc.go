@@ -8,14 +8,19 @@
 //  4. It sorts the conversations, or selects those that have changed and adds those that were left, and cuts a page.
 //  5. If the caller wants last records, it reads the conversations of the page again, with these records.
 //
+// A call that waits takes steps 2 and 3 from an online.Inbox, which reads only what has changed. From the third page on, a
+// large inbox has its order in Listings, and only the conversations of the page are read.
+//
 // Invariants:
 //
 //	I1. All reads follow the token's timestamp, and see the newest state. So an answer has every change up to its token,
 //	    and the next sync finds every later one by its version. No old version is needed, so tokens never expire.
 //	I2. The index grants nothing: a conversation is returned only if the stream has the user's member row.
 //	I3. EraseUser deletes an entry of the index only after it has erased that stream. So it can be interrupted anywhere.
+//	I4. A token has a digest of the caller's rights. If they differ at a sync, it returns all conversations. So a device gets
+//	    those that a role reveals, and then learns from the total that others are hidden.
 //
-// The package has no state and no locks. Its goroutines end with the call that has started them.
+// Listings is the package's only state, and has its own lock. The package's goroutines end with the call that has started them.
 //
 // To test: go test ./kv/node -run "Inbox|EraseUser"; go test ./txn/mvcc -run Conversations.
 //

@@ -1,80 +1,115 @@
 package conversation
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"slices"
 	"time"
 
+	"github.com/vipkv/vipkv/kv/gateway/online"
 	"github.com/vipkv/vipkv/kv/gateway/watch"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/rpcerr"
-	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	"github.com/vipkv/vipkv/proto/version"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/txn/mvcc"
 )
 
 const (
 	limitDefault  = 100
 	waitMillisMax = 30_000
-	// envelopeBytes is the room for the tokens in an answer, which clients accept up to mvcc.MaxPageBytes.
-	envelopeBytes = 2 << 10
 )
+
+// Node is what an Inbox needs of the node that serves it.
+type Node struct {
+	Hub            *watch.Hub
+	Online         *online.Service
+	Listings       *Listings
+	ClusterVersion version.Source
+	NowMs          func() int64
+	Wait           wait.Scheduler
+}
 
 // Caller is what an Inbox needs to know of its caller.
 type Caller struct {
 	// Sees reports whether the caller may be shown a stream.
 	Sees func(stream []byte) bool
+	// Rights returns a digest of what Sees allows, or 0 while tokens may not have one (I4).
+	Rights func() uint64
 	// Check is called while the call waits, and before it reads again. Its error ends the call.
 	Check func(context.Context) error
-	// Budget is charged with the memory of the wait.
-	Budget watch.Budget
+	// Budgets are charged with the memory of the wait.
+	Budgets online.Budgets
 }
 
 // inbox is one call of Inbox.
 type inbox struct {
 	*Service
+	Node
+	Caller
 	req   *vipkvpb.InboxRequest
-	sees  func([]byte) bool
 	limit int
 
-	base  token // has the origin and the user, if the call uses tokens
-	since proto.Timestamp
-	page  token // its stream is empty for the first page
+	base        token // has the origin and the user, if the call uses tokens
+	since       proto.Timestamp
+	sinceRights uint64
+	page        token // its stream is empty for the first page
 
-	joined [][]byte // the streams that the last read has found in the index
+	copy  *online.Inbox // nil unless the call waits
+	reads int           // conversations that were read from their ranges
+	// news is true if a sync has found a reason to end its wait. The lease of an edit is none while it runs.
+	news bool
 }
 
 // Inbox carries out Conversations.Inbox.
-func (s *Service) Inbox(ctx context.Context, req *vipkvpb.InboxRequest, c Caller) (*vipkvpb.InboxResponse, error) {
+func (s *Service) Inbox(ctx context.Context, req *vipkvpb.InboxRequest, n Node, c Caller) (*vipkvpb.InboxResponse, error) {
 	if err := validInbox(req); err != nil {
 		return nil, err
 	}
-	in := &inbox{Service: s, req: req, sees: c.Sees, limit: cmp.Or(int(req.Limit), limitDefault)}
+	in := &inbox{Service: s, Node: n, Caller: c, req: req, limit: cmp.Or(int(req.Limit), limitDefault)}
 	if err := in.parseTokens(ctx); err != nil {
 		return nil, err
 	}
-	resp, err := in.read(ctx)
-	if err != nil || req.WaitMs == 0 || len(req.Page) > 0 || len(resp.Conversations) > 0 {
-		return resp, err
+	if req.WaitMs == 0 || len(req.Page) > 0 {
+		return in.read(ctx)
 	}
-	// The watch begins at the present, which costs no read of the past. The next read covers the time until then.
-	w, err := s.Hub.WatchInbox(ctx, s.Tenant, c.Budget, req.User, in.joined, time.Duration(req.WaitMs)*time.Millisecond)
-	if err != nil {
-		return nil, err
-	}
-	defer w.Close()
-	for changed := true; changed; {
-		if resp, err = in.read(ctx); err != nil || len(resp.Conversations) > 0 {
+	resp, err := in.await(ctx)
+	if rpcerr.IsTooManyWatches(err) { // a caller who has news needs no room to wait
+		in.copy = nil
+		if resp, err := in.read(ctx); err != nil || in.news {
 			return resp, err
 		}
-		if changed, err = w.Wait(ctx, c.Check); err != nil {
+	}
+	return resp, err
+}
+
+// await reads the first page of a sync, and again after each change, until it has news or its time is over.
+func (in *inbox) await(ctx context.Context) (resp *vipkvpb.InboxResponse, err error) {
+	timer, cancel := in.Wait.WithTimeout(ctx, time.Duration(in.req.WaitMs)*time.Millisecond)
+	defer cancel()
+	if in.copy, err = in.Online.OpenInbox(ctx, in.Tenant, in.Budgets, in.req.User); err != nil {
+		return nil, err
+	}
+	defer in.copy.Close()
+	defer in.Hub.CountWait()()
+	for changed := true; ; {
+		if changed || in.rightsChanged() {
+			if resp, err = in.read(ctx); err != nil || in.news {
+				return resp, err
+			}
+		}
+		if timer.Err() != nil {
+			return resp, ctx.Err()
+		}
+		changed, err = in.copy.Wait(timer, proto.Timestamp(resp.At))
+		if err = cmp.Or(ctx.Err(), in.Check(ctx), err); err != nil {
 			return nil, err
 		}
 	}
-	return resp, nil
 }
+
+// rightsChanged reports whether the caller may see other streams than when it got its token (I4).
+func (in *inbox) rightsChanged() bool { return otherRights(in.sinceRights, in.Rights()) }
 
 func validInbox(r *vipkvpb.InboxRequest) error {
 	switch {
@@ -107,7 +142,7 @@ func (in *inbox) parseTokens(ctx context.Context) (err error) {
 		if err != nil {
 			return err
 		}
-		if in.since, in.page.kind = proto.Timestamp(since.at), tokenSyncPage; in.since == 0 {
+		if in.since, in.sinceRights, in.page.kind = proto.Timestamp(since.at), since.number, tokenSyncPage; in.since == 0 {
 			return rpcerr.Invalid("since", "is damaged")
 		}
 	}
@@ -121,157 +156,4 @@ func (in *inbox) parseTokens(ctx context.Context) (err error) {
 		return rpcerr.Invalid("page", "is from a request with other values of sync and since")
 	}
 	return nil
-}
-
-// read reads the page as it is now (I1).
-func (in *inbox) read(ctx context.Context) (*vipkvpb.InboxResponse, error) {
-	resp := &vipkvpb.InboxResponse{At: in.page.at, SinceAt: uint64(in.since)}
-	if in.wantsToken() && resp.At == 0 {
-		now, err := in.now(ctx)
-		if err != nil {
-			return nil, err
-		}
-		if resp.At = uint64(now); in.since > now {
-			return nil, rpcerr.Invalid("since", "lies in the future")
-		}
-	}
-	all, err := in.readAll(ctx)
-	if err != nil {
-		return nil, err
-	}
-	for _, e := range all {
-		resp.Total, resp.TotalUnread = resp.Total+1, resp.TotalUnread+e.Conversation.Unread
-	}
-	var rest []*vipkvpb.Conversation // of this page and the later ones
-	if in.since == 0 {
-		rest = in.byActivity(all)
-	} else if rest, err = in.changed(ctx, all, proto.Timestamp(resp.At)); err != nil {
-		return nil, err
-	}
-	n, err := in.fill(ctx, rest[:min(len(rest), in.limit)], resp)
-	if err != nil {
-		return nil, err
-	}
-	if n < len(rest) {
-		next := in.page
-		next.at, next.stream = resp.At, rest[n-1].Stream
-		next.number = cmp.Or(uint64(in.since), rest[n-1].Head.GetLastVersion())
-		resp.NextPage = next.encode()
-	}
-	if in.since != 0 && n < len(rest) {
-		resp.Token = in.req.Since
-	} else if sync := in.token(tokenSync); in.wantsToken() {
-		sync.at = resp.At
-		resp.Token = sync.encode()
-	}
-	return resp, nil
-}
-
-// readAll returns the user's conversations, ordered by name.
-func (in *inbox) readAll(ctx context.Context) ([]*internalpb.InboxEntry, error) {
-	listed, err := in.list(ctx, &internalpb.IndexRequest{User: in.req.User}, in.sees)
-	if err != nil {
-		return nil, err
-	}
-	in.joined = make([][]byte, len(listed))
-	for i, e := range listed {
-		in.joined[i] = e.Stream
-	}
-	all, err := in.entries(ctx, in.req.User, in.joined, 0)
-	return slices.DeleteFunc(all, func(e *internalpb.InboxEntry) bool { return e.GetConversation() == nil }), err // (I2)
-}
-
-func newestFirst(a, b *vipkvpb.Conversation) int {
-	return cmp.Or(cmp.Compare(b.Head.LastVersion, a.Head.LastVersion), byName(a, b))
-}
-
-func byName(a, b *vipkvpb.Conversation) int { return bytes.Compare(a.Stream, b.Stream) }
-
-// byActivity returns the conversations after the previous page of a list.
-func (in *inbox) byActivity(all []*internalpb.InboxEntry) []*vipkvpb.Conversation {
-	passed := &vipkvpb.Conversation{Stream: in.page.stream, Head: &vipkvpb.HeadResponse{LastVersion: in.page.number}}
-	rest := make([]*vipkvpb.Conversation, 0, len(all))
-	for _, e := range all {
-		if len(passed.Stream) == 0 || newestFirst(passed, e.Conversation) < 0 {
-			rest = append(rest, e.Conversation)
-		}
-	}
-	slices.SortFunc(rest, newestFirst)
-	return rest
-}
-
-// changed returns the conversations after the previous page of a sync: all of them, or more than a page holds.
-func (in *inbox) changed(ctx context.Context, all []*internalpb.InboxEntry, at proto.Timestamp) (rest []*vipkvpb.Conversation, err error) {
-	for _, e := range all {
-		if bytes.Compare(e.Conversation.Stream, in.page.stream) > 0 && mvcc.ChangedBetween(e, in.since, at) {
-			rest = append(rest, e.Conversation)
-		}
-	}
-	r := &internalpb.IndexRequest{User: in.req.User, Left: true, Since: uint64(in.since), Limit: uint32(in.limit + 1),
-		From: append(bytes.Clone(in.page.stream), 0)}
-	left, err := in.list(ctx, r, func(name []byte) bool {
-		_, member := slices.BinarySearchFunc(all, name, func(e *internalpb.InboxEntry, name []byte) int {
-			return bytes.Compare(e.Conversation.Stream, name)
-		})
-		return !member && in.sees(name)
-	})
-	for _, e := range left {
-		rest = append(rest, &vipkvpb.Conversation{Stream: e.Stream, Left: true})
-	}
-	slices.SortFunc(rest, byName)
-	return rest, err
-}
-
-// fill adds the first conversations of page to resp, as many as fit. It returns how many it has dealt with, which is at
-// least one if there are any.
-func (in *inbox) fill(ctx context.Context, page []*vipkvpb.Conversation, resp *vipkvpb.InboxResponse) (n int, err error) {
-	maxBytes := min(cmp.Or(int(in.req.MaxBytes), mvcc.MaxPageBytes), mvcc.MaxPageBytes-envelopeBytes)
-	if page = fitting(page, maxBytes); in.req.LastRecords {
-		if page, err = in.withRecords(ctx, page, maxBytes); err != nil {
-			return 0, err
-		}
-		page = fitting(page, maxBytes)
-	}
-	n = len(page)
-	resp.Conversations = slices.DeleteFunc(slices.Clone(page), func(c *vipkvpb.Conversation) bool { return c == nil })
-	if in.since == 0 && in.req.LastRecords {
-		slices.SortFunc(resp.Conversations, newestFirst)
-	}
-	return n, nil
-}
-
-// fitting returns the first conversations that fit into maxBytes, and at least one.
-func fitting(page []*vipkvpb.Conversation, maxBytes int) []*vipkvpb.Conversation {
-	for i, c := range page {
-		if maxBytes -= mvcc.ConversationBytes(c); maxBytes < 0 && i > 0 {
-			return page[:i]
-		}
-	}
-	return page
-}
-
-// withRecords reads the first conversations of page again, with their last records. One from which the user has just
-// been removed becomes nil; the next sync reports it.
-func (in *inbox) withRecords(ctx context.Context, page []*vipkvpb.Conversation, maxBytes int) ([]*vipkvpb.Conversation, error) {
-	var names [][]byte
-	for _, c := range page {
-		if !c.Left {
-			names = append(names, c.Stream)
-		}
-	}
-	entries, err := in.entries(ctx, in.req.User, names, maxBytes)
-	if err != nil {
-		return nil, err
-	}
-	fresh := make([]*vipkvpb.Conversation, 0, len(page))
-	for _, c := range page {
-		if !c.Left {
-			if entries[0] == nil {
-				break
-			}
-			c, entries = entries[0].Conversation, entries[1:]
-		}
-		fresh = append(fresh, c)
-	}
-	return fresh, nil
 }

@@ -11,18 +11,29 @@ import (
 
 // This file has what the watch of an inbox needs (package online).
 
-// Conversations returns all conversations of a user, without last records. Each is current at some moment of the call.
-// A sync with a token from changed or later would return none of them.
-func (s *Service) Conversations(ctx context.Context, user string) (all []*vipkvpb.Conversation, changed proto.Timestamp, err error) {
-	listed, err := s.list(ctx, &internalpb.IndexRequest{User: user}, nil)
-	if err != nil {
-		return nil, 0, err
-	}
+// Joined implements online.Store.
+func (s *Service) Joined(ctx context.Context, user string, after proto.Timestamp) ([][]byte, error) {
+	listed, err := s.list(ctx, &internalpb.IndexRequest{User: user, Since: uint64(after)}, nil)
 	names := make([][]byte, len(listed))
 	for i, e := range listed {
 		names[i] = e.Stream
 	}
-	entries, err := s.entries(ctx, user, names, 0)
+	return names, err
+}
+
+// Entries implements online.Store.
+func (s *Service) Entries(ctx context.Context, user string, streams [][]byte) ([]*internalpb.InboxEntry, error) {
+	return s.entries(ctx, user, streams, 0)
+}
+
+// Conversations returns all conversations of a user, without last records. Each is current at some moment of the call.
+// A sync with a token from changed or later would return none of them.
+func (s *Service) Conversations(ctx context.Context, user string) (all []*vipkvpb.Conversation, changed proto.Timestamp, err error) {
+	names, err := s.Joined(ctx, user, 0)
+	if err != nil {
+		return nil, 0, err
+	}
+	entries, err := s.Entries(ctx, user, names)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -35,14 +46,14 @@ func (s *Service) Conversations(ctx context.Context, user string) (all []*vipkvp
 }
 
 // SyncToken returns the InboxRequest.since of a user who has all changes up to a timestamp.
-func SyncToken(origin watch.Origin, user string, at proto.Timestamp) []byte {
-	return token{kind: tokenSync, origin: origin, user: hashOf(user), at: uint64(at)}.encode()
+func SyncToken(origin watch.Origin, user string, rights uint64, at proto.Timestamp) []byte {
+	return token{kind: tokenSync, origin: origin, user: hashOf(user), at: uint64(at), number: rights}.encode()
 }
 
-// SyncedAt is the inverse of SyncToken. It returns 0 for a token that Inbox would refuse.
-func SyncedAt(origin watch.Origin, user string, since []byte) proto.Timestamp {
+// SyncedAt is the inverse of SyncToken. It returns 0 for a token that Inbox would refuse, or that is from other rights.
+func SyncedAt(origin watch.Origin, user string, rights uint64, since []byte) proto.Timestamp {
 	t, err := token{kind: tokenSync, origin: origin, user: hashOf(user)}.decode("since", since)
-	if err != nil {
+	if err != nil || otherRights(t.number, rights) {
 		return 0
 	}
 	return proto.Timestamp(t.at)

@@ -10,7 +10,6 @@ import (
 	gproto "google.golang.org/protobuf/proto"
 
 	"github.com/vipkv/vipkv/kv/gateway/route"
-	"github.com/vipkv/vipkv/kv/gateway/watch"
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/keys"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
@@ -24,7 +23,6 @@ type Service struct {
 	Tenant  proto.TenantID
 	Router  *route.Router
 	Commits *coordinator.Coordinator
-	Hub     *watch.Hub // needed for Inbox
 }
 
 // send executes one command, and returns its answer.

@@ -13,6 +13,11 @@ func FuzzToken(f *testing.F) {
 	if got, err := want.decode("page", valid.encode()); err != nil || got.at != 7 || got.number != 8 || string(got.stream) != "room" {
 		f.Fatalf("%+v, %v", got, err)
 	}
+	f.Add(valid.encode())
+	valid.listing, valid.rights = 9, 10
+	if got, err := want.decode("page", valid.encode()); err != nil || got.listing != 9 || got.rights != 10 || string(got.stream) != "room" {
+		f.Fatalf("%+v, %v", got, err)
+	}
 	for n := range len(valid.encode()) + 1 {
 		f.Add(valid.encode()[:n])
 	}

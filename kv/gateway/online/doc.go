@@ -1,5 +1,5 @@
-// Package online serves the watches of users' inboxes (vipkvpb.WatchTarget.inbox). It keeps no history: a caller catches
-// up with Inbox and History. It authorises nothing; package gateway does that.
+// Package online serves the watches of users' inboxes (vipkvpb.WatchTarget.inbox), and the calls of Inbox that wait. It keeps
+// no history: a caller catches up with Inbox and History. It authorises nothing; package gateway does that.
 //
 // The life of a watch:
 //
@@ -12,18 +12,26 @@
 //     and removals.
 //  5. A follower for whose event there is no room is lost: it gets no changes until there is room for another sync.
 //
+// The life of a wait:
+//
+//  1. Service.OpenInbox returns the node's copy of the user's conversations, and starts the feed if necessary.
+//  2. Inbox.Read reads the conversations that are new or stale. Inbox.Wait returns when the feed has marked another.
+//  3. After Inbox.Close, the feed keeps marking the copy for a while, for the user's next call.
+//
 // Invariants:
 //
 //	I1. The feed applies each stream's changes by version. So at each change, the stream's members are those of that time.
 //	I2. After a sync, a follower gets exactly the user's changes above follower.from, until it is lost. from is a timestamp
 //	    from after the watch's start, so no body is sent that was redacted by then.
-//	I3. The feed never waits for a client. Followers and queued events are charged to the tenant's budget.
+//	I3. The feed never waits for a client. Followers and queued events are charged to their caller's budget.
 //	I4. A follower resumes, with its token's timestamp as from, only if its streams have had no change since. The read has
 //	    seen each change that the feed had applied before it began, and touches has those during the load. So all changes
 //	    above from are newer than the watch, as I2 requires, and the feed has yet to apply them.
+//	I5. Inbox.Read misses no change up to its timestamp, however far the feed is behind. A stream is listed in the feed before
+//	    it is read. Each later change has been marked, or Changes.LookAhead finds it. New streams come from the index.
 //
-// Each feed has a goroutine, and up to loadersMax more while watches start. tenant.mu guards all state of one tenant, and
-// is not held during a read. Service.Close waits for the goroutines.
+// Each feed has a goroutine, and up to loadersMax more while watches start. So has each Inbox that no call uses. tenant.mu
+// guards all state of one tenant, and is not held during a read. Service.Close waits for the goroutines.
 //
 // To test: go test ./kv/gateway/online; go test ./kv/node ./chaos/bubble -run Online. Decided in ADR 0074.
 package online

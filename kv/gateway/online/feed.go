@@ -17,6 +17,12 @@ type feed struct {
 	users   map[string][]*follower
 	streams map[string]*stream
 
+	inboxes   map[string]*Inbox              // by user
+	copies    map[string]map[*Inbox]struct{} // by stream
+	keptBytes int                            // of the inboxes that no call uses
+
+	begun    chan struct{}   // closed when the watch has begun or failed
+	source   Changes         // set before that, unless it has failed
 	tokens   Tokens          // nil until the watch has begun
 	newest   proto.Timestamp // the greatest version applied
 	resolved proto.Timestamp // all changes up to it are applied
@@ -28,10 +34,11 @@ type feed struct {
 	offered []*Session // those with recipients of the change that is being applied
 }
 
-// feedLocked returns the tenant's feed, and starts it if necessary. The caller must add a follower.
+// feedLocked returns the tenant's feed, and starts it if necessary. The caller must add a follower or an Inbox.
 func (t *tenant) feedLocked() *feed {
 	if t.feed == nil {
-		f := &feed{tenant: t, users: map[string][]*follower{}, streams: map[string]*stream{}}
+		f := &feed{tenant: t, users: map[string][]*follower{}, streams: map[string]*stream{},
+			inboxes: map[string]*Inbox{}, copies: map[string]map[*Inbox]struct{}{}, begun: make(chan struct{})}
 		f.ctx, f.cancel = context.WithCancel(t.open)
 		t.feed = f
 		t.spawn(f.run)
@@ -39,10 +46,13 @@ func (t *tenant) feedLocked() *feed {
 	return t.feed
 }
 
-// end stops a feed that has no followers.
-func (f *feed) end() {
+// endIfUnused stops the feed if it has neither followers nor inboxes.
+func (f *feed) endIfUnused() {
+	if len(f.users)+len(f.inboxes) > 0 {
+		return
+	}
 	for _, w := range f.waiting {
-		f.budget.RemoveWatch(w.size())
+		w.session.budget.RemoveWatch(w.size())
 	}
 	f.waiting, f.tenant.feed = nil, nil
 	f.cancel()
@@ -53,7 +63,17 @@ func (f *feed) run() {
 	err := f.follow()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.ctx.Err() != nil { // nobody is left, or the node is stopping
+	stopped := f.ctx.Err() != nil // nobody is left, or the node is stopping
+	if stopped {
+		err = errStopping()
+	}
+	for _, in := range f.inboxes {
+		in.dropLocked(err)
+	}
+	if f.source == nil {
+		close(f.begun)
+	}
+	if stopped {
 		return
 	}
 	for _, followers := range f.users {
@@ -64,13 +84,14 @@ func (f *feed) run() {
 }
 
 func (f *feed) follow() error {
-	source, tokens, err := f.cfg.Watch(f.ctx, f.id, f.budget)
+	source, tokens, err := f.cfg.Watch(f.ctx, f.id, f.feedBudget)
 	if err != nil {
 		return err
 	}
 	defer source.Close()
 	f.mu.Lock()
-	f.tokens = tokens
+	f.source, f.tokens = source, tokens
+	close(f.begun)
 	f.startLoaders()
 	f.mu.Unlock()
 	for {
@@ -87,6 +108,9 @@ func (f *feed) follow() error {
 
 // applyAll applies changes that are ordered by version (I1).
 func (f *feed) applyAll(changes []*vipkvpb.Change) {
+	for _, c := range changes {
+		f.markInboxes(c)
+	}
 	for _, c := range f.hideErased(changes) {
 		f.newest = max(f.newest, proto.Timestamp(c.Version))
 		f.touches.note(c.Key)
@@ -164,10 +188,11 @@ func (f *feed) applyMember(w *follower, c *vipkvpb.Change) {
 		return
 	}
 	switch m := f.memberOf(w, c.Key); {
-	case m == nil && c.Removed, m != nil && c.Version <= m.version: // the load has read a later state
+	case m == nil && c.Removed && !c.Erased, m != nil && c.Version <= m.version: // the load has read a later state
 		return
 	case c.Erased && !c.Removed: // the erasure itself follows
 		return
+	case m == nil && c.Removed: // a catch-up may have read a join that an erasure has deleted before the feed saw it
 	case m == nil:
 		if err := f.join(w, c.Key, c.Member); err != nil {
 			f.fail(w, err)

@@ -44,7 +44,7 @@ func (f *feed) dequeue() *follower {
 		if w.state != ended {
 			return w
 		}
-		f.budget.RemoveWatch(w.size())
+		w.session.budget.RemoveWatch(w.size())
 	}
 	f.waiting = nil
 	return nil
@@ -67,7 +67,7 @@ func (f *feed) beginLoad(w *follower) *load {
 		if f.touches == nil {
 			f.touches = new(touches)
 		}
-		l.since, l.began, w.since = f.tokens.At(w.user, w.since), f.touches.count, nil
+		l.since, l.began, w.since = f.tokens.At(w.user, w.session.reader.Rights(), w.since), f.touches.count, nil
 	}
 	return l
 }

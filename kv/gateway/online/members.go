@@ -63,11 +63,17 @@ type member struct {
 
 // memberOf returns the follower's membership in a stream, or nil.
 func (f *feed) memberOf(w *follower, name []byte) *member {
-	if s := f.streams[string(name)]; s != nil {
-		for _, m := range w.joined {
-			if m.stream == s {
-				return m
-			}
+	s := f.streams[string(name)]
+	if s == nil {
+		return nil
+	}
+	shorter := w.joined
+	if len(s.members) < len(shorter) {
+		shorter = s.members
+	}
+	for _, m := range shorter {
+		if m.stream == s && m.follower == w {
+			return m
 		}
 	}
 	return nil
@@ -75,7 +81,7 @@ func (f *feed) memberOf(w *follower, name []byte) *member {
 
 // join adds a follower to a stream of which it is no member yet.
 func (f *feed) join(w *follower, name []byte, row *vipkvpb.Member) error {
-	if err := f.budget.AddWatch(memberBytes + len(name)); err != nil {
+	if err := w.session.budget.AddWatch(memberBytes + len(name)); err != nil {
 		return err
 	}
 	s := f.streams[string(name)]
@@ -103,7 +109,7 @@ func (f *feed) unlist(m *member) {
 	if s.members[last], s.members = nil, s.members[:last]; last == 0 {
 		delete(f.streams, s.name)
 	}
-	f.budget.RemoveWatch(memberBytes + len(s.name))
+	m.follower.session.budget.RemoveWatch(memberBytes + len(s.name))
 }
 
 // add registers a new follower, whose size has been charged.
@@ -115,7 +121,7 @@ func (f *feed) add(w *follower) {
 	f.metrics.watches.Inc()
 }
 
-// remove ends a follower without an event. The feed ends with its last follower.
+// remove ends a follower without an event.
 func (f *feed) remove(w *follower) {
 	for _, m := range w.joined {
 		f.unlist(m)
@@ -123,7 +129,7 @@ func (f *feed) remove(w *follower) {
 	w.state, w.joined, w.early = ended, nil, nil
 	delete(w.session.followers, w.id)
 	if !w.queued {
-		f.budget.RemoveWatch(w.size())
+		w.session.budget.RemoveWatch(w.size())
 	}
 	f.metrics.watches.Dec()
 	// The list is replaced, because apply may be iterating over it.
@@ -131,9 +137,7 @@ func (f *feed) remove(w *follower) {
 		delete(f.users, w.user)
 		f.metrics.users.Add(-1)
 	}
-	if len(f.users) == 0 {
-		f.end()
-	}
+	f.endIfUnused()
 }
 
 // fail ends a follower with an error.

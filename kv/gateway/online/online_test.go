@@ -28,8 +28,10 @@ type world struct {
 	changes chan []*vipkvpb.Change // nil makes the watch fail
 	read    func(user string) []*vipkvpb.Conversation
 	version version.Version
+	ahead   []*vipkvpb.Change // not yet published
 
 	charged, budget, watching atomic.Int64
+	rights                    atomic.Uint64
 }
 
 func inWorld(t *testing.T, story func(*world)) {
@@ -59,11 +61,11 @@ func inWorld(t *testing.T, story func(*world)) {
 
 type tokens struct{}
 
-func (tokens) Of(user string, at proto.Timestamp) []byte {
+func (tokens) Of(user string, _ uint64, at proto.Timestamp) []byte {
 	return fmt.Append(nil, user, "@", uint64(at))
 }
 
-func (tokens) At(user string, token []byte) (at proto.Timestamp) {
+func (tokens) At(user string, _ uint64, token []byte) (at proto.Timestamp) {
 	_, _ = fmt.Sscanf(string(token), user+"@%d", &at)
 	return at
 }
@@ -80,6 +82,10 @@ func (s source) Next(ctx context.Context) ([]*vipkvpb.Change, proto.Timestamp, e
 	case <-ctx.Done():
 		return nil, 0, ctx.Err()
 	}
+}
+
+func (s source) LookAhead(context.Context, [][]byte, proto.Timestamp, proto.Timestamp) ([]*vipkvpb.Change, [][]byte) {
+	return s.ahead, nil
 }
 
 func (s source) Close() { s.watching.Add(-1) }
@@ -108,7 +114,7 @@ type call struct {
 
 // open returns a call that watches the inboxes of the users, with the ids 1, 2 and so on.
 func (w *world) open(window uint32, users ...string) call {
-	c := call{w.Open(1, w, Reader{Wake: func() {}, Bill: func(context.Context, int) error { return nil },
+	c := call{w.Open(1, Budgets{w, w}, Reader{Rights: w.rights.Load, Wake: func() {}, Bill: func(context.Context, int) error { return nil },
 		Sees:     func(name []byte) bool { return string(name) != "hidden" },
 		Describe: func(err error) *vipkvpb.WatchError { return &vipkvpb.WatchError{Message: err.Error()} }}), w}
 	w.Cleanup(c.Close)
@@ -254,9 +260,9 @@ func TestAnErasedUserGetsNothingAfterTheLostRemoval(t *testing.T) {
 		w.publish(erasure("ada", "room", 16, false), joins("ada", "room", 17), message("room", 17))
 		c.expect("[2] room 12", "[2] room 14", "[2] room 15", "[1] room 16", "[1] room 17", "[1 2] room 17")
 
-		// The join is from a page that was read before the erasure.
+		// The join is from a page that was read before the erasure. A catch-up may have read it too, so the removal is sent.
 		w.publish(joins("ada", "brief", 18), message("brief", 20), erasure("ada", "brief", 21, false))
-		c.expect()
+		c.expect("[1] brief 21")
 
 		answer := make(chan []*vipkvpb.Conversation)
 		w.read = func(string) []*vipkvpb.Conversation { return <-answer }

@@ -10,23 +10,31 @@ import (
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/version"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/proto/wait"
 )
 
 // Changes is the source of a feed. *watch.OrderedWatch implements it.
 type Changes interface {
 	Next(ctx context.Context) (changes []*vipkvpb.Change, resolved proto.Timestamp, err error)
+	LookAhead(ctx context.Context, streams [][]byte, after, upTo proto.Timestamp) (changes []*vipkvpb.Change, unknown [][]byte)
 	Close()
 }
 
 // Tokens converts between timestamps and values of InboxRequest.since.
 type Tokens interface {
-	// Of returns the token of a user who has all changes up to a timestamp.
-	Of(user string, at proto.Timestamp) []byte
+	// Of returns the token of a user who has all changes up to a timestamp, as far as the rights show them.
+	Of(user string, rights uint64, at proto.Timestamp) []byte
 	// At is the inverse of Of. It returns 0 for any other token.
-	At(user string, token []byte) proto.Timestamp
+	At(user string, rights uint64, token []byte) proto.Timestamp
 }
 
-// Config has the dependencies of a Service. All are required.
+// Budgets limit the memory of a session or an Inbox.
+type Budgets struct {
+	Caller watch.Budget // for what only this caller needs
+	Tenant watch.Budget // for the feed; the same for all callers of a tenant
+}
+
+// Config has the dependencies of a Service. All but Wait are required.
 type Config struct {
 	// Watch starts to follow all streams of a tenant, as watch.Hub.WatchInOrder does.
 	Watch func(context.Context, proto.TenantID, watch.Budget) (Changes, Tokens, error)
@@ -36,6 +44,8 @@ type Config struct {
 	Now            func(context.Context) (proto.Timestamp, error)
 	ClusterVersion version.Source
 	Registerer     prometheus.Registerer
+	// Wait provides the timeouts and goroutines of feeds and of Inbox. Default: wait.Real.
+	Wait wait.Scheduler
 }
 
 // Service serves the watches of inboxes on one node.
@@ -55,17 +65,18 @@ type Service struct {
 // tenant has the state of one tenant on this node.
 type tenant struct {
 	*Service
-	id       proto.TenantID
-	budget   watch.Budget
-	sessions int // guarded by Service.mu
+	id         proto.TenantID
+	feedBudget watch.Budget
+	sessions   int // and inboxes; guarded by Service.mu
 
 	mu          sync.Mutex
-	feed        *feed // nil without followers
+	feed        *feed // nil without followers and inboxes
 	queuedBytes int   // of the changes in the outboxes of all sessions
 }
 
 // New returns a service. It starts goroutines only for watches.
 func New(cfg Config) *Service {
+	cfg.Wait = wait.OrReal(cfg.Wait)
 	s := &Service{cfg: cfg, metrics: newMetrics(cfg.Registerer), tenants: map[proto.TenantID]*tenant{}}
 	s.open, s.stop = context.WithCancel(context.Background())
 	return s
@@ -82,12 +93,24 @@ func (s *Service) Close() {
 // Users returns the number of users whose inboxes are watched on this node.
 func (s *Service) Users() int { return int(s.metrics.users.Load()) }
 
+// TokenRights returns a digest of rights as tokens may have it: 0 while the gate version.Users is closed.
+func (s *Service) TokenRights(digest uint64) uint64 {
+	if !s.cfg.ClusterVersion.Open(version.Users) {
+		return 0
+	}
+	return digest
+}
+
 // spawn runs f on a goroutine, unless the service is closed.
 func (s *Service) spawn(f func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.open.Err() == nil {
-		s.running.Go(f)
+		s.running.Add(1)
+		s.cfg.Wait.Go(func() {
+			defer s.running.Done()
+			f()
+		})
 	}
 }
 
@@ -97,7 +120,7 @@ func (s *Service) enter(id proto.TenantID, b watch.Budget) *tenant {
 	defer s.mu.Unlock()
 	t := s.tenants[id]
 	if t == nil {
-		t = &tenant{Service: s, id: id, budget: b}
+		t = &tenant{Service: s, id: id, feedBudget: b}
 		s.tenants[id] = t
 	}
 	t.sessions++

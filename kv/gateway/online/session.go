@@ -30,6 +30,8 @@ const (
 	// adds at most takeTokens, so that those of a large group do not hold up messages.
 	tokenInterval = 10 * time.Second
 	takeTokens    = 128
+	// settleTime is how long another node may still apply a role that has changed.
+	settleTime = 5 * time.Second
 	// fullPause is how long Start waits before it looks at a full outbox again.
 	fullPause = 10 * time.Millisecond
 )
@@ -40,6 +42,8 @@ type Reader struct {
 	Bill func(ctx context.Context, conversations int) error
 	// Sees reports whether the caller may be shown a stream, by its present rights.
 	Sees func(stream []byte) bool
+	// Rights returns a digest of the present rights, for Tokens.
+	Rights func() uint64
 	// Describe converts the error that ends a watch.
 	Describe func(error) *vipkvpb.WatchError
 	// Wake is called when there are events to take. It must not block.
@@ -50,6 +54,7 @@ type Reader struct {
 type Session struct {
 	tenant *tenant
 	reader Reader
+	budget watch.Budget
 
 	// Guarded by tenant.mu.
 	followers   map[uint64]*follower
@@ -59,6 +64,9 @@ type Session struct {
 	overflowed  bool        // followers were lost for want of room in the outbox or the budget, or by Review
 	owed        []owedToken // the earliest first
 	closed      bool
+	// rights are those with which the followers have surely caught up. After a Review, they change at settleAt.
+	rights   uint64
+	settleAt time.Time
 }
 
 // queuedEvent is an event in the outbox. Only those with a change are charged to the budget.
@@ -73,9 +81,9 @@ type owedToken struct {
 	due time.Time
 }
 
-// Open returns a session without watches. All sessions of a tenant must have the same budget. The caller must call Close.
-func (s *Service) Open(t proto.TenantID, b watch.Budget, r Reader) *Session {
-	return &Session{tenant: s.enter(t, b), reader: r, followers: map[uint64]*follower{}}
+// Open returns a session without watches. The caller must call Close.
+func (s *Service) Open(t proto.TenantID, b Budgets, r Reader) *Session {
+	return &Session{tenant: s.enter(t, b.Tenant), budget: b.Caller, reader: r, rights: r.Rights(), followers: map[uint64]*follower{}}
 }
 
 // Close ends all watches, and releases their memory.
@@ -117,7 +125,7 @@ func (s *Session) Start(ctx context.Context, start *vipkvpb.WatchStart, user str
 		w.since = start.Since
 	}
 	if refusal == nil {
-		refusal = t.budget.AddWatch(w.size())
+		refusal = s.budget.AddWatch(w.size())
 	}
 	if refusal != nil {
 		s.refuse(w.id, refusal)
@@ -171,29 +179,44 @@ func (s *Session) Credit(id uint64, n int) {
 }
 
 // Review applies a change of the caller's rights. It ends the watches whose users permit refuses, and makes the others
-// sync, since they may see other conversations now.
+// sync, since they may see other conversations now. They sync again after settleTime, because the first catch-up may reach
+// a node that has the old rights.
 func (s *Session) Review(permit func(user string) error) {
 	s.tenant.mu.Lock()
 	defer s.tenant.mu.Unlock()
-	s.overflowed = true
 	for _, w := range s.followers {
 		if err := permit(w.user); err != nil {
 			s.tenant.feed.fail(w, err)
-		} else if w.state == live {
+		}
+	}
+	if s.loseAll(); s.rights != s.reader.Rights() {
+		s.settleAt = time.Now().Add(settleTime)
+	}
+	s.reader.Wake()
+}
+
+// loseAll makes all followers sync.
+func (s *Session) loseAll() {
+	s.overflowed = true
+	for _, w := range s.followers {
+		if w.state == live {
 			w.state = lost
 		}
 	}
-	s.reader.Wake()
 }
 
 // Take returns the queued events, about 2 MiB at most. It does not wait. Call it at least once a second.
 func (s *Session) Take() []*vipkvpb.WatchEvent {
 	s.tenant.mu.Lock()
 	defer s.tenant.mu.Unlock()
+	now := time.Now()
+	if !s.settleAt.IsZero() && !now.Before(s.settleAt) {
+		s.rights, s.settleAt = s.reader.Rights(), time.Time{}
+		s.loseAll()
+	}
 	if s.outboxBytes < takeBytes { // a reader that is still far behind would soon lose them again
 		s.syncLost()
 	}
-	now := time.Now()
 	s.sendTokens(now)
 	events := s.take()
 	if len(s.outbox) > 0 || s.overflowed || s.tokenIsDue(now) {
@@ -215,7 +238,7 @@ func (s *Session) take() (events []*vipkvpb.WatchEvent) {
 	if s.outbox, s.outboxBytes = slices.Delete(s.outbox, 0, len(events)), s.outboxBytes-size; len(s.outbox) == 0 {
 		s.outbox = nil
 	}
-	s.tenant.budget.Release(charged)
+	s.budget.Release(charged)
 	s.tenant.queuedBytes -= charged
 	return events
 }
@@ -259,7 +282,8 @@ func (s *Session) sendTokens(now time.Time) {
 		}
 		if w.saved < min(w.delivered, f.resolved) && !s.full() {
 			w.saved = f.resolved
-			s.queue(&vipkvpb.WatchEvent{Ids: []uint64{w.id}, Token: f.tokens.Of(w.user, w.saved), Resolved: uint64(w.saved)})
+			token := f.tokens.Of(w.user, f.TokenRights(s.rights), w.saved)
+			s.queue(&vipkvpb.WatchEvent{Ids: []uint64{w.id}, Token: token, Resolved: uint64(w.saved)})
 		}
 		if w.saved < w.delivered {
 			s.oweToken(w)
@@ -281,7 +305,7 @@ func (s *Session) deliver(c *vipkvpb.Change) {
 			e.Ids = append(e.Ids, w.id)
 		}
 	}
-	full := len(e.Ids) > 0 && (s.full() || t.budget.Take(sizeOf(e)) != nil)
+	full := len(e.Ids) > 0 && (s.full() || s.budget.Take(sizeOf(e)) != nil)
 	for _, w := range recipients {
 		if full || w.paused() {
 			w.state = lost

@@ -92,6 +92,12 @@ func (h *Hub) Close() {
 // Watches returns the number of watches, including calls that wait for a change.
 func (h *Hub) Watches() int { return int(h.watches.Load()) }
 
+// CountWait adds a call that waits without a watch of its own to Watches, until the caller calls done.
+func (h *Hub) CountWait() (done func()) {
+	h.watches.Add(1)
+	return func() { h.watches.Add(-1) }
+}
+
 // Pages returns the number of pages of rounds that the hub has asked ranges for.
 func (h *Hub) Pages() uint64 { return h.pages.Load() }
 
@@ -193,7 +199,7 @@ type page struct {
 
 // fetch reads the page at a cursor from one range. If the cursor is between rounds, the range's leader begins one.
 func (h *Hub) fetch(ctx context.Context, q query, at cursor) (page, error) {
-	r := &internalpb.RoundRequest{Streams: q.streams, Members: q.members, Cursors: q.cursors, Index: q.index, LaterErasures: q.ordered,
+	r := &internalpb.RoundRequest{Streams: q.streams, Members: q.members, Cursors: q.cursors, LaterErasures: q.ordered,
 		Start: []byte(q.lo), End: []byte(q.hi), From: uint64(at.from), To: uint64(at.to), KeysOnly: q.keysOnly,
 		Limit: uint32(q.limit), MaxBytes: uint32(q.maxBytes), WaitMs: uint32(q.wait.Milliseconds())}
 	if q.intake != nil {

@@ -28,6 +28,8 @@ type OrderedWatch struct {
 	held      []*vipkvpb.Change
 	heldBytes int   // charged to the budget
 	failure   error // guarded by sub.feeds.mu
+	// returned is how far the last call of Next has got, and handled how far the reader has. Guarded by sub.feeds.mu.
+	returned, handled []progress
 }
 
 // WatchInOrder starts an OrderedWatch. It misses no change that a read which begins after its return can miss. The caller
@@ -60,6 +62,9 @@ func (h *Hub) WatchInOrder(ctx context.Context, t proto.TenantID, b Budget) (*Or
 // Of the changes with one version, members come first and cursors last. A member who is erased but not removed announces an
 // erasure that a later call returns (see RoundRequest.later_erasures).
 func (w *OrderedWatch) Next(ctx context.Context) (changes []*vipkvpb.Change, resolved proto.Timestamp, err error) {
+	w.sub.feeds.mu.Lock()
+	w.handled = append(w.handled[:0], w.returned...)
+	w.sub.feeds.mu.Unlock()
 	pause := CheckInterval
 	if len(w.held) > 0 {
 		pause = heldPause
@@ -77,6 +82,10 @@ func (w *OrderedWatch) Next(ctx context.Context) (changes []*vipkvpb.Change, res
 	}
 	if err = w.failure; err == nil {
 		changes, resolved = w.releaseLocked(), w.watcher.position().from
+		w.returned = w.returned[:0]
+		for _, p := range w.watcher.parts {
+			w.returned = append(w.returned, progress{p.span, p.position().from})
+		}
 	}
 	w.sub.feeds.mu.Unlock()
 	if err = cmp.Or(err, w.chargeHeld()); err != nil {

@@ -37,7 +37,7 @@ func (h *Hub) isOutage(ctx context.Context, err error) bool {
 // rangeEnd returns the end of the range that has the page at a cursor, in routing form. It returns "" if that is unknown, or
 // if the query's span ends in that range.
 func (h *Hub) rangeEnd(ctx context.Context, q query, at cursor) string {
-	lo, hi := mvcc.RoundSpan(q.tenant, &internalpb.RoundRequest{Streams: q.streams, Index: q.index, Start: []byte(q.lo), End: []byte(q.hi)})
+	lo, hi := mvcc.RoundSpan(q.tenant, &internalpb.RoundRequest{Streams: q.streams, Start: []byte(q.lo), End: []byte(q.hi)})
 	if at.key > string(keys.Routing(lo)) {
 		lo = keys.FromRouting(q.tenant, []byte(at.key))
 	}

@@ -43,7 +43,6 @@ type Subscription struct {
 	feeds    *tenantFeeds
 	budget   Budget
 	describe func(error) *vipkvpb.WatchError
-	limit    int           // of its watches
 	ready    chan struct{} // signalled when the outbox has events
 	drained  chan struct{} // signalled when it has been emptied
 
@@ -75,7 +74,7 @@ func (h *Hub) Subscribe(t proto.TenantID, b Budget, describe func(error) *vipkvp
 		h.tenants[t] = f
 	}
 	f.users++
-	return &Subscription{feeds: f, budget: b, describe: describe, limit: WatchesMax, byID: map[uint64]*watcher{},
+	return &Subscription{feeds: f, budget: b, describe: describe, byID: map[uint64]*watcher{},
 		ready: make(chan struct{}, 1), drained: make(chan struct{}, 1)}
 }
 
@@ -134,8 +133,8 @@ func (s *Subscription) Start(ctx context.Context, starts []*vipkvpb.WatchStart, 
 }
 
 func (s *Subscription) startLocked(start *vipkvpb.WatchStart, o opening, now proto.Timestamp) error {
-	if len(s.watchers) == s.limit {
-		return rpcerr.TooLarge("number of watches", s.limit+1, s.limit)
+	if len(s.watchers) == WatchesMax {
+		return rpcerr.TooLarge("number of watches", WatchesMax+1, WatchesMax)
 	}
 	if o.cursor.horizon() > now {
 		return rpcerr.Invalid("token", "lies in the future")

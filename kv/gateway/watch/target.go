@@ -61,7 +61,7 @@ type target struct {
 
 // source is the kind of a target's names and changes. Its fields are those of internalpb.RoundRequest, but for ordered,
 // which is set for an OrderedWatch.
-type source struct{ streams, members, cursors, index, ordered bool }
+type source struct{ streams, members, cursors, ordered bool }
 
 // nameSpan returns the span of one name.
 func nameSpan(name []byte) span { return span{string(name), string(name) + "\x00"} }

@@ -172,7 +172,7 @@ func surchargeOf(request, answer any) (units int64) {
 			pageBytes += itemBytes + len(m.User) + len(m.Data)
 		}
 	case *vipkvpb.InboxResponse:
-		units = int64(a.GetTotal() / inboxUnitConversations)
+		units = int64((a.GetTotal() - a.GetCached()) / inboxUnitConversations)
 		for _, c := range a.GetConversations() {
 			pageBytes += itemBytes + len(c.Stream) + len(c.LastRecord.GetBody())
 		}

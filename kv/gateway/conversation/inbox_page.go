@@ -1,0 +1,216 @@
+package conversation
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"slices"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/version"
+	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/txn/mvcc"
+)
+
+// envelopeBytes is the room for the tokens in an answer, which clients accept up to mvcc.MaxPageBytes.
+const envelopeBytes = 2 << 10
+
+// read reads the page as it is now (I1).
+func (in *inbox) read(ctx context.Context) (_ *vipkvpb.InboxResponse, err error) {
+	resp := &vipkvpb.InboxResponse{At: in.page.at, SinceAt: uint64(in.since)}
+	if in.wantsToken() && resp.At == 0 {
+		now, err := in.now(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if resp.At = uint64(now); in.since > now {
+			return nil, rpcerr.Invalid("since", "lies in the future")
+		}
+	}
+	var l *listing
+	key := listingKey{in.Tenant, in.req.User, in.page.listing, resp.At, uint64(in.since), in.Rights(), in.rightsChanged()}
+	if key.digest != 0 {
+		l = in.Listings.find(key, in.NowMs())
+	}
+	kept := l != nil
+	if !kept {
+		if l, err = in.readListing(ctx, proto.Timestamp(resp.At)); err != nil {
+			return nil, err
+		}
+	}
+	last, more := item{stream: in.page.stream}, true
+	if in.since == 0 {
+		last.lastVersion = in.page.number
+	}
+	for more && len(resp.Conversations) == 0 { // all conversations of a page may have moved or gone
+		if last, more, err = in.fill(ctx, l, last, resp); err != nil {
+			return nil, err
+		}
+	}
+	resp.Total, resp.TotalUnread, resp.Cached = uint32(len(l.joined)), l.unread, uint32(max(0, len(l.joined)-in.reads))
+	in.addTokens(resp, l, last, more)
+	if kept && !more {
+		in.Listings.remove(key)
+	} else if !kept && more && key.digest != 0 && len(l.joined) >= listingMin { // most callers want only the first page
+		in.Listings.keep(key, l, in.NowMs())
+	}
+	return resp, nil
+}
+
+// addTokens sets the tokens of a page that ends with last.
+func (in *inbox) addTokens(resp *vipkvpb.InboxResponse, l *listing, last item, more bool) {
+	next := in.page
+	if len(in.req.Page) == 0 { // the later pages pass these on, so the next sync notices a change of rights between them
+		if next.rights = in.Rights(); more && in.ClusterVersion.Open(version.Users) {
+			next.listing = l.digest()
+		}
+	}
+	if more {
+		next.at, next.stream, next.number = resp.At, last.stream, cmp.Or(uint64(in.since), last.lastVersion)
+		resp.NextPage = next.encode()
+	}
+	if in.since != 0 && more {
+		resp.Token = in.req.Since
+	} else if sync := in.token(tokenSync); in.wantsToken() {
+		sync.at, sync.number = resp.At, next.rights
+		resp.Token = sync.encode()
+	}
+}
+
+// readListing reads all conversations of the user, and orders those that the request selects.
+func (in *inbox) readListing(ctx context.Context, at proto.Timestamp) (*listing, error) {
+	all, err := in.readAll(ctx, at)
+	if err != nil {
+		return nil, err
+	}
+	l, rightsChanged := &listing{joined: make([][]byte, 0, len(all))}, in.rightsChanged()
+	if in.news = rightsChanged; in.since == 0 {
+		l.items = make([]item, 0, len(all))
+	}
+	for _, e := range all {
+		v := e.GetConversation()
+		if v == nil || !in.Sees(v.Stream) { // (I2)
+			continue
+		}
+		l.joined, l.unread, l.bytes = append(l.joined, v.Stream), l.unread+v.Unread, l.bytes+itemBytes+len(v.Stream)
+		if in.since == 0 {
+			l.items = append(l.items, item{v.Stream, v.Head.LastVersion, v})
+		} else if rightsChanged || mvcc.ChangedSince(e, in.since) {
+			in.news = in.news || mvcc.ChangedBetween(e, in.since, at)
+			l.items = append(l.items, item{v.Stream, 0, v})
+		}
+	}
+	slices.SortFunc(l.items, item.compare)
+	return l, nil
+}
+
+// readAll returns the user's entries, ordered by name.
+func (in *inbox) readAll(ctx context.Context, at proto.Timestamp) ([]*internalpb.InboxEntry, error) {
+	if in.copy != nil {
+		all, reads, err := in.copy.Read(ctx, in.Service, at)
+		in.reads += reads
+		return all, err
+	}
+	names, err := in.Joined(ctx, in.req.User, 0)
+	if err != nil {
+		return nil, err
+	}
+	names = slices.DeleteFunc(names, func(name []byte) bool { return !in.Sees(name) })
+	in.reads += len(names)
+	return in.Entries(ctx, in.req.User, names)
+}
+
+// fill adds the conversations after a place to resp, as many as fit. It returns the last one that it has dealt with, and
+// whether there are more.
+func (in *inbox) fill(ctx context.Context, l *listing, passed item, resp *vipkvpb.InboxResponse) (last item, more bool, err error) {
+	rest := l.after(passed, in.limit+1)
+	if in.since != 0 {
+		if rest, err = in.withLeft(ctx, l, passed, rest); err != nil {
+			return last, false, err
+		}
+	}
+	maxBytes := min(cmp.Or(int(in.req.MaxBytes), mvcc.MaxPageBytes), mvcc.MaxPageBytes-envelopeBytes)
+	page, err := in.complete(ctx, fitting(rest[:min(len(rest), in.limit)], maxBytes), maxBytes)
+	if err != nil {
+		return last, false, err
+	}
+	page = fitting(page, maxBytes)
+	resp.Conversations = make([]*vipkvpb.Conversation, 0, len(page))
+	for _, last = range page {
+		if last.value != nil {
+			resp.Conversations = append(resp.Conversations, last.value)
+		}
+	}
+	if in.since == 0 && in.req.LastRecords {
+		slices.SortFunc(resp.Conversations, func(a, b *vipkvpb.Conversation) int {
+			return item{a.Stream, a.Head.LastVersion, a}.compare(item{b.Stream, b.Head.LastVersion, b})
+		})
+	}
+	return last, len(page) < len(rest), nil
+}
+
+// withLeft adds the conversations after a place that the user has left: all of them, or more than a page holds.
+func (in *inbox) withLeft(ctx context.Context, l *listing, passed item, rest []item) ([]item, error) {
+	r := &internalpb.IndexRequest{User: in.req.User, Left: true, Since: uint64(in.since), Limit: uint32(in.limit + 1),
+		From: append(bytes.Clone(passed.stream), 0)}
+	left, err := in.list(ctx, r, func(name []byte) bool {
+		_, member := slices.BinarySearchFunc(l.joined, name, bytes.Compare)
+		return !member && in.Sees(name)
+	})
+	in.news = in.news || len(left) > 0
+	for _, e := range left {
+		rest = append(rest, item{e.Stream, 0, &vipkvpb.Conversation{Stream: e.Stream, Left: true}})
+	}
+	slices.SortFunc(rest, item.compare)
+	return rest, err
+}
+
+// fitting returns the first items that fit into maxBytes, and at least one.
+func fitting(page []item, maxBytes int) []item {
+	for i, it := range page {
+		if maxBytes -= mvcc.ConversationBytes(it.value); maxBytes < 0 && i > 0 {
+			return page[:i]
+		}
+	}
+	return page
+}
+
+// complete reads what the first items of a page lack: their values, or their last records. An item has no value afterwards if
+// the user has been removed, or if it has moved to the front since its listing was kept. The next sync reports both.
+func (in *inbox) complete(ctx context.Context, page []item, maxBytes int) ([]item, error) {
+	lacks := func(it item) bool { return it.value == nil || in.req.LastRecords && !it.value.Left }
+	var names [][]byte
+	for _, it := range page {
+		if lacks(it) {
+			names = append(names, it.stream)
+		}
+	}
+	if len(names) == 0 {
+		return page, nil
+	}
+	if !in.req.LastRecords {
+		maxBytes = 0
+	}
+	entries, err := in.entries(ctx, in.req.User, names, maxBytes)
+	if err != nil {
+		return nil, err
+	}
+	for i, it := range page {
+		if !lacks(it) {
+			continue
+		}
+		if entries[0] == nil {
+			return page[:i], nil
+		}
+		v := entries[0].Conversation
+		if it.value == nil {
+			if in.reads++; in.since == 0 && v.GetHead().GetLastVersion() != it.lastVersion {
+				v = nil
+			}
+		}
+		page[i].value, entries = v, entries[1:]
+	}
+	return page, nil
+}
