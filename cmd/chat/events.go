@@ -10,6 +10,9 @@ import (
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
+// A page that has missed more than missedMax messages of a room gets only the newest ones.
+const missedMax = 1000
+
 // event is what the server pushes to a page. It has one of these groups of fields, or none if it only keeps the
 // connection open.
 type event struct {
@@ -44,22 +47,20 @@ func (r rooms) followInbox(ctx context.Context, user string, from client.SyncSta
 	state, live := &client.FollowState{SyncState: from}, false
 	var updates []update
 	flush := func() {
-		for i, u := range updates {
-			updates[i].Position = state.Conversations[u.Room]
-		}
 		if err := deliver(event{Updates: updates, Token: state.Token}); err != nil {
 			cancel(err)
 		}
 		updates, live = nil, true
 	}
-	for u, err := range r.c.FollowInbox(ctx, user, state, client.FollowOptions{Recent: pageMessages, OnLive: flush}) {
+	o := client.FollowOptions{Recent: pageMessages, MaxBehind: missedMax, OnLive: flush}
+	for u, err := range r.c.FollowInbox(ctx, user, state, o) {
 		if err != nil {
 			return cmp.Or(context.Cause(ctx), err)
 		}
 		if !validRoom.MatchString(u.Stream) { // other programs may have conversations in this tenant
 			continue
 		}
-		updates = append(updates, update{Room: u.Stream, Left: u.Left, Reset: u.Reset, Unread: u.Unread,
+		updates = append(updates, update{Room: u.Stream, Left: u.Left, Reset: u.Reset, Unread: u.Unread, Position: u.Position,
 			First: max(u.Member.FirstSeq, u.Head.FloorSeq), Last: u.Head.LastSeq, Messages: messagesOf(u.Records)})
 		if live {
 			flush()

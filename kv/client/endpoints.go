@@ -44,6 +44,7 @@ type pool struct {
 	watches      watchStreams
 	followStarts *wait.Turns[string] // by credential; see followCallsMax
 	followTurns  *wait.Turns[string] // likewise
+	readsAhead   atomic.Int32        // see readAheadMax
 	waitingLocks atomic.Int32        // calls in progress that may wait for an advisory lock
 	closing      sync.WaitGroup      // retired links that are being closed
 

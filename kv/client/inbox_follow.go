@@ -49,7 +49,8 @@ type FollowOptions struct {
 	Since []byte
 	// OnLive, if set, is called whenever the loop has caught up: at its start, and after each interruption. It runs on the
 	// loop's goroutine.
-	OnLive func()
+	OnLive    func()
+	MaxBehind int // see SyncOptions
 }
 
 // FollowInbox yields what Sync does, and then each change of the user's conversations as it happens: new, edited and
@@ -69,7 +70,7 @@ func (c *Client) FollowInbox(ctx context.Context, user string, state *FollowStat
 	return func(yield func(Update, error) bool) {
 		queued := *c
 		queued.follows = true
-		f := follower{c: &queued, user: user, state: state, o: o, yield: yield}
+		f := follower{c: &queued, user: user, state: state, o: o, yield: yield, left: map[string]uint64{}}
 		if err := f.run(ctx); !errors.Is(err, errSyncStopped) {
 			yield(Update{}, cmp.Or(ctx.Err(), err))
 		}
@@ -83,6 +84,8 @@ type follower struct {
 	state *FollowState
 	o     FollowOptions
 	yield func(Update, error) bool
+	// left has the newest version yielded of each conversation that a read has found left, while the watch may be behind that.
+	left map[string]uint64
 }
 
 // start waits for a turn in pool.followStarts, and starts the watch. The loop's calls need no other turn until endStart,
@@ -106,7 +109,7 @@ func (f *follower) endStart() {
 
 // run returns only with an error.
 func (f *follower) run(ctx context.Context) error {
-	if f.o.Recent < 0 {
+	if min(f.o.Recent, f.o.MaxBehind) < 0 {
 		return rpcerr.Invalid("options", "must not be negative")
 	}
 	if f.o.FromNow && len(f.o.Since) > 0 {
@@ -124,6 +127,7 @@ func (f *follower) run(ctx context.Context) error {
 		f.state.Delivered = map[string]*Delivered{}
 	}
 	for begun := false; ; {
+		clear(f.left) // a new watch begins after all that has been read
 		w, err := f.start(ctx)
 		if err == nil {
 			var stopped error
@@ -200,6 +204,7 @@ func (f *follower) hasExactly(names [][]byte) bool {
 
 // advance notes that all changes up to a timestamp have been yielded.
 func (f *follower) advance(resolved uint64) {
+	maps.DeleteFunc(f.left, func(_ string, version uint64) bool { return version <= resolved })
 	for stream, at := range f.state.Conversations {
 		at.ChangedAfter = max(at.ChangedAfter, resolved)
 		f.state.Conversations[stream] = at
@@ -211,8 +216,8 @@ func (f *follower) advance(resolved uint64) {
 
 // syncer returns a syncer whose updates pass through f.filter.
 func (f *follower) syncer() *syncer {
-	return &syncer{c: f.c, user: f.user, state: &f.state.SyncState, o: SyncOptions{Recent: f.o.Recent},
-		yield: func(u Update, _ error) bool { return f.filter(u) == nil }}
+	return &syncer{c: f.c, user: f.user, state: &f.state.SyncState, o: SyncOptions{Recent: f.o.Recent, MaxBehind: f.o.MaxBehind},
+		delivered: f.state.Delivered, yield: func(u Update, _ error) bool { return f.filter(u) == nil }}
 }
 
 func (f *follower) catchUp(ctx context.Context) error {
@@ -229,26 +234,36 @@ func (f *follower) catchUp(ctx context.Context) error {
 // skipToNow takes the present as the position of each conversation that is new. It reports whether that ends the catch-up.
 func (f *follower) skipToNow(ctx context.Context) (complete bool, err error) {
 	complete = len(f.state.Conversations) == 0
-	for o := (&InboxOptions{Sync: true, Limit: listLimit}); o != nil; {
-		page, err := f.c.InboxPage(ctx, f.user, *o)
+	token, paged, err := f.skipPages(ctx, InboxOptions{Sync: true, Limit: listLimit})
+	if err == nil && paged { // pages miss the conversations that move to the front; the watch has the changes of the others
+		_, _, err = f.skipPages(ctx, InboxOptions{Since: token, Limit: listLimit})
+	}
+	if err == nil && complete {
+		f.state.Token = token
+	}
+	return complete, err
+}
+
+// skipPages starts the new conversations of all pages at the present. It returns the last token, and whether there were several.
+func (f *follower) skipPages(ctx context.Context, o InboxOptions) (token []byte, paged bool, err error) {
+	for {
+		page, err := f.c.InboxPage(ctx, f.user, o)
 		if err != nil {
-			return false, err
+			return nil, false, err
 		}
 		for _, v := range page.Conversations {
-			if _, known := f.state.Conversations[v.Stream]; known {
+			if _, known := f.state.Conversations[v.Stream]; known || v.Left {
 				continue
 			}
 			if err := f.reset(v, v.Head.LastSeq, page.At); err != nil {
-				return false, err
+				return nil, false, err
 			}
 		}
-		if o = page.Next; o != nil { // later pages miss the conversations that move to the front
-			complete = false
-		} else if complete {
-			f.state.Token = page.Token
+		if page.Next == nil {
+			return page.Token, paged, nil
 		}
+		o, paged = *page.Next, true
 	}
-	return complete, nil
 }
 
 // reset starts a conversation after a record and a timestamp, and yields it without records.
@@ -261,6 +276,9 @@ func (f *follower) reset(v Conversation, lastSeq, at uint64) error {
 // filter yields an update of a catch-up, without what has been yielded before.
 func (f *follower) filter(u Update) error {
 	if u.Left {
+		if d := f.state.Delivered[u.Stream]; d != nil {
+			f.left[u.Stream] = d.newest()
+		}
 		return f.leave(u.Stream)
 	}
 	if u.Reset {
@@ -278,6 +296,7 @@ func (f *follower) filter(u Update) error {
 			u.Records = append(u.Records, r)
 		}
 	}
+	f.state.Conversations[u.Stream] = f.state.Conversations[u.Stream].raised(u.Position.ChangedAfter)
 	same := len(u.Records) == 0 && u.Member.Version == d.Member.Version && u.Member.ReadSeq == d.Member.ReadSeq &&
 		u.Head.FloorSeq == d.Head.FloorSeq && u.Head.Members == d.Head.Members
 	if d.Head, d.Member = u.Head, u.Member; same {
@@ -300,6 +319,15 @@ func completeUpTo(first Update) uint64 {
 	return 0
 }
 
+// newest returns the greatest version of the conversation that is known to have been read.
+func (d *Delivered) newest() uint64 {
+	version := max(d.Head.LastVersion, d.Member.Version)
+	for _, edit := range d.Edits {
+		version = max(version, edit)
+	}
+	return version
+}
+
 // take reports whether this version of a record has not been yielded yet, and notes it.
 func (d *Delivered) take(r Record, changedAfter uint64) bool {
 	edited := r.State != RecordAppended && r.Version > max(changedAfter, d.Edits[r.Seq])
@@ -319,6 +347,8 @@ func (f *follower) apply(ctx context.Context, c *Change) error {
 	d := f.state.Delivered[c.Stream]
 	switch {
 	case d != nil && (c.Kind == ChangeMember || c.Kind == ChangeCursor) && c.Version <= d.Member.Version:
+		return nil
+	case d == nil && c.Version <= f.left[c.Stream]:
 		return nil
 	case c.Removed:
 		return f.leave(c.Stream)
@@ -367,18 +397,18 @@ func (d *Delivered) apply(c *Change, changedAfter uint64) (records []Record, cha
 // the change.
 func (f *follower) load(ctx context.Context, c *Change) error {
 	joined := c.Kind == ChangeMember
-	now, err := f.c.HistoryPage(ctx, c.Stream, f.user, HistoryOptions{Before: 1})
+	now, err := f.c.HistoryPage(ctx, c.Stream, f.user, HistoryOptions{Before: 1, Limit: 1})
 	if _, removed := errors.AsType[*rpcerr.NotMemberError](err); err != nil && !removed {
 		return err
 	}
 	if err == nil && (!joined || now.Member.FirstSeq == c.Member.FirstSeq) {
 		at := max(c.Version, f.state.Conversations[c.Stream].ChangedAfter)
-		err := f.syncer().update(ctx, Conversation{Stream: c.Stream, Head: now.Head, Member: now.Member}, at)
+		err := f.syncer().updateAll(ctx, []Conversation{{Stream: c.Stream, Head: now.Head, Member: now.Member}}, at)
 		if err != nil || f.state.Delivered[c.Stream] != nil {
 			return err
 		}
 	}
-	if !joined {
+	if !joined || c.Version <= f.left[c.Stream] {
 		return nil
 	}
 	// This membership has ended already. The watch has its records, and then its end.
@@ -397,6 +427,7 @@ func (f *follower) leave(stream string) error {
 }
 
 func (f *follower) emit(u Update) error {
+	u.Position, u.Token = f.state.Conversations[u.Stream], f.state.Token
 	if f.endStart(); !f.yield(u, nil) {
 		return errSyncStopped
 	}

@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"iter"
@@ -34,6 +35,9 @@ type SyncOptions struct {
 	// Recent, if not 0, loads only about this many of the newest records of a conversation that is new to the device. Read
 	// older ones with History. Their later edits and recalls are delivered all the same.
 	Recent int
+	// MaxBehind, if not 0, bounds the catch-up of each conversation. One in which the device has missed more new, edited or
+	// recalled records begins anew, with Update.Reset and the Recent newest records. It is also the default of Recent.
+	MaxBehind int
 }
 
 // Update is a change to a device's copy of one conversation. To apply it:
@@ -47,11 +51,18 @@ type Update struct {
 	Conversation      // without LastRecord
 	Reset        bool // the conversation is new to the device, or the copy is out of date as a whole
 	Records      []Record
+
+	// Position and Token let a device keep its own SyncState, without being sent the whole of it. With the update, it stores
+	// Position as that of Stream, or deletes that if Left is true. It stores Token unless that is empty. The state gets a newer
+	// token at the end of a catch-up; a device without that one only reads more the next time.
+	Position SyncPosition
+	Token    []byte
 }
 
 // Sync yields the updates that bring a device up to date, however long it was away: new, edited and recalled records,
 // unread counts, and the conversations that the user has joined or left. After a restore of the tenant, it loads everything
-// anew. To stay up to date, call it in a loop with SyncOptions.Wait.
+// anew. It reads many conversations at a time, and yields the one with the newest record first. To stay up to date, call it
+// in a loop with SyncOptions.Wait.
 //
 // Sync advances state as the caller's loop goes on. So state is never ahead of the updates that were applied, and may be
 // stored at any point. The iteration ends after the first error.
@@ -68,11 +79,12 @@ var errSyncStopped = errors.New("the caller has left the loop")
 
 // syncer is one call of Sync.
 type syncer struct {
-	c     *Client
-	user  string
-	state *SyncState
-	o     SyncOptions
-	yield func(Update, error) bool
+	c         *Client
+	user      string
+	state     *SyncState
+	o         SyncOptions
+	yield     func(Update, error) bool
+	delivered map[string]*Delivered // of FollowInbox; nil for Sync
 
 	unlisted map[string]SyncPosition // in list: the device's conversations that the inbox has not shown yet
 	paged    bool                    // the inbox had several pages
@@ -80,7 +92,7 @@ type syncer struct {
 }
 
 func (s *syncer) run(ctx context.Context) error {
-	if s.o.Recent < 0 {
+	if min(s.o.Recent, s.o.MaxBehind) < 0 {
 		return rpcerr.Invalid("options", "must not be negative")
 	}
 	if s.state.Conversations == nil {
@@ -130,66 +142,85 @@ func (s *syncer) list(ctx context.Context) error {
 
 // applyInbox updates the conversations of all pages, and returns the last page.
 func (s *syncer) applyInbox(ctx context.Context, o InboxOptions) (InboxPage, error) {
+	var changed []Conversation
 	for o.Limit = syncPageLimit; ; {
 		page, err := s.c.InboxPage(ctx, s.user, o)
 		if err != nil {
 			return page, err
 		}
 		for _, v := range page.Conversations {
-			delete(s.unlisted, v.Stream)
-			if err := s.update(ctx, v, page.At); err != nil {
+			if delete(s.unlisted, v.Stream); !v.Left {
+				changed = append(changed, v)
+			} else if err := s.leave(v.Stream); err != nil {
 				return page, err
 			}
 		}
 		if page.Next == nil {
-			return page, nil
+			slices.SortStableFunc(changed, func(a, b Conversation) int { return cmp.Compare(b.Head.LastVersion, a.Head.LastVersion) })
+			return page, s.updateAll(ctx, changed, page.At)
 		}
 		o, s.paged = *page.Next, true
 	}
 }
 
-// update yields the records of a conversation that have changed since its position, and then moves the position to at.
-func (s *syncer) update(ctx context.Context, v Conversation, at uint64) error {
-	if v.Left {
-		return s.leave(v.Stream)
-	}
-	from := s.state.Conversations[v.Stream]
-	u, o := Update{Conversation: v}, &HistoryOptions{Limit: syncPageLimit, ChangedAfter: from.ChangedAfter}
-	if u.Reset = !from.matches(v.Head, v.Member); u.Reset {
-		from, o.ChangedAfter = SyncPosition{Epoch: v.Head.Epoch, FirstSeq: v.Member.FirstSeq}, 0
-		if s.o.Recent > 0 {
-			o.After = v.Head.LastSeq - min(v.Head.LastSeq, uint64(s.o.Recent))
+// updateAll updates conversations in turn, while it reads the next ones. It returns after all its goroutines.
+func (s *syncer) updateAll(ctx context.Context, changed []Conversation, at uint64) error {
+	ctx, cancel := context.WithCancel(ctx)
+	var window []*catchUp // of the first of changed
+	defer func() {
+		cancel()
+		for _, r := range window {
+			if r.ahead != nil {
+				_, _ = r.take(ctx, s.c)
+			}
+		}
+	}()
+	for ; len(changed) > 0; changed, window = changed[1:], window[1:] {
+		for len(window) < min(len(changed), 1+readAheadWindow) {
+			r := s.newCatchUp(changed[len(window)])
+			if len(window) > 0 && !r.readAhead(ctx, s.c) {
+				break
+			}
+			window = append(window, r)
+		}
+		if err := s.update(ctx, window[0], at); err != nil {
+			return err
 		}
 	}
-	for o != nil {
-		page, err := s.c.HistoryPage(ctx, v.Stream, s.user, *o)
-		if _, removed := errors.AsType[*rpcerr.NotMemberError](err); removed {
-			s.removed = true
-			return s.leave(v.Stream)
-		}
+	return nil
+}
+
+// update yields the records of a conversation that have changed since its position, and then raises the position to at.
+func (s *syncer) update(ctx context.Context, r *catchUp, at uint64) error {
+	for stream, positions := r.stream, s.state.Conversations; ; {
+		u, err := r.take(ctx, s.c)
 		if err != nil {
 			return err
 		}
-		u.Head, u.Member, u.Records, o = page.Head, page.Member, page.Records, page.Next
-		u.Unread = u.Member.Unread(u.Head)
-		if !from.matches(u.Head, u.Member) { // the user has left and joined again since the inbox was read
-			s.invalidate(v.Stream)
-			return s.update(ctx, u.Conversation, at)
-		}
-		if len(u.Records) == 0 && o != nil {
-			continue
+		if u.Left {
+			s.removed = true
+			return s.leave(stream)
 		}
 		if u.Reset {
-			s.state.Conversations[v.Stream] = SyncPosition{}
+			positions[stream] = SyncPosition{}
+		}
+		if u.Position, u.Token = positions[stream], s.state.Token; r.next == nil {
+			u.Position = r.from.raised(at)
 		}
 		if !s.yield(u, nil) {
 			return errSyncStopped
 		}
-		u.Reset = false
+		if r.next == nil {
+			positions[stream] = u.Position.raised(positions[stream].ChangedAfter) // FollowInbox may have got further
+			return nil
+		}
 	}
-	from.ChangedAfter = at
-	s.state.Conversations[v.Stream] = from
-	return nil
+}
+
+// raised returns the position with a ChangedAfter of at least at.
+func (p SyncPosition) raised(at uint64) SyncPosition {
+	p.ChangedAfter = max(p.ChangedAfter, at)
+	return p
 }
 
 // matches reports whether the position belongs to this incarnation of the stream, and to the same visible history.
@@ -197,20 +228,13 @@ func (p SyncPosition) matches(h Head, m Member) bool {
 	return bytes.Equal(p.Epoch, h.Epoch) && p.FirstSeq == m.FirstSeq
 }
 
-// invalidate makes the next update of a conversation that the device has begin anew.
-func (s *syncer) invalidate(stream string) {
-	if _, known := s.state.Conversations[stream]; known {
-		s.state.Conversations[stream] = SyncPosition{}
-	}
-}
-
 // leave drops a conversation, if the device has it.
 func (s *syncer) leave(stream string) error {
 	if _, known := s.state.Conversations[stream]; !known {
 		return nil
 	}
-	s.invalidate(stream) // in case the caller applies the update and stops, and the user then joins again
-	if !s.yield(Update{Conversation: Conversation{Stream: stream, Left: true}}, nil) {
+	s.state.Conversations[stream] = SyncPosition{} // in case the caller applies the update and stops, and the user then joins again
+	if !s.yield(Update{Conversation: Conversation{Stream: stream, Left: true}, Token: s.state.Token}, nil) {
 		return errSyncStopped
 	}
 	delete(s.state.Conversations, stream)

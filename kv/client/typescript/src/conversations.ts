@@ -1,10 +1,11 @@
 import * as args from './args.js'
 import type { Caller } from './caller.js'
 import type { Written } from './commit.js'
+import type { Conversation, HistoryOptions, HistoryPage, InboxOptions, InboxPage, InboxPageOptions } from './conversation-pages.js'
 import { followInbox, type FollowOptions } from './follow.js'
 import { Conversations as Service } from './gen/vipkv/v1/conversations_pb.js'
 import * as r from './records.js'
-import { recordsChecks, type RecordsOptions } from './streams.js'
+import { recordsChecks } from './streams.js'
 import type { FollowState, SyncState } from './sync-state.js'
 import { sync, type SyncOptions, type Update } from './sync.js'
 
@@ -48,63 +49,6 @@ export interface ImportedRecord {
 export interface Sent extends Written {
   seq: number
   epoch: Buffer
-}
-
-export interface HistoryOptions extends RecordsOptions {
-  /** Only records that were sent, edited or recalled after this timestamp. It cannot be combined with `reverse`. */
-  changedAfter?: bigint | undefined
-}
-
-export interface HistoryPage {
-  records: r.StreamRecord[]
-  head: r.Head
-  member: r.Member
-  /** The options for the next page, if there may be one. */
-  next: HistoryOptions | undefined
-}
-
-/** An entry of a user's inbox. */
-export interface Conversation {
-  stream: string
-  /** Only in a sync: the user is no member any more, and the other fields are empty. */
-  left: boolean
-  head: r.Head
-  member: r.Member
-  unread: number
-  /** With the option `lastRecords`. */
-  lastRecord?: r.StreamRecord | undefined
-}
-
-export interface InboxOptions extends args.CallOptions {
-  /** The most conversations. A page has 100 by default, and at most 10,000. An iterator has no limit by default. */
-  limit?: number | undefined
-  lastRecords?: boolean | undefined
-}
-
-/** `sync` uses the last three for you. */
-export interface InboxPageOptions extends InboxOptions {
-  /** Where to continue, as in `InboxPage.next`. */
-  page?: Uint8Array | undefined
-  /** Return a token. */
-  sync?: boolean | undefined
-  /** A token: return only the conversations that have changed since. */
-  since?: Uint8Array | undefined
-  /** With `since`: if nothing has changed, wait this long for a change; at most 30 s. */
-  waitMs?: number | undefined
-}
-
-export interface InboxPage {
-  conversations: Conversation[]
-  /** The number of all the user's conversations. */
-  total: number
-  totalUnread: number
-  /** The options for the next page, if there is one. */
-  next: InboxPageOptions | undefined
-  token: Buffer
-  /** A timestamp from before the first page was read. */
-  at: bigint
-  /** With `since`: the `at` of that token. */
-  sinceAt: bigint
 }
 
 const calling = { signal: args.signal }
@@ -251,10 +195,11 @@ export class Conversations {
 
   /**
    * Yields the updates that bring a device up to date, however long it was away. It advances `state` as the caller's loop
-   * goes on, so the state is never ahead of the updates that were applied, and may be stored at any point.
+   * goes on, so the state is never ahead of the updates that were applied, and may be stored at any point. It reads many
+   * conversations at a time, and yields the one with the newest record first.
    */
   sync(user: string, state: SyncState, options?: SyncOptions): AsyncGenerator<Update, void, undefined> {
-    return sync(this, user, state, options)
+    return sync({ inTurn: this, direct: this, shared: this.#caller.pool }, user, state, options)
   }
 
   /**

@@ -3,19 +3,25 @@
 import { create } from '@bufbuild/protobuf'
 import * as args from './args.js'
 import type { Caller } from './caller.js'
+import type { Source } from './catch-up.js'
 import { type Change, changeOf } from './changes.js'
-import type { InboxPage, InboxPageOptions } from './conversations.js'
+import type { InboxPage, InboxPageOptions, Reads } from './conversation-pages.js'
 import { GapError, invalid, NotMemberError } from './errors.js'
 import { type WatchEvent, WatchStartSchema } from './gen/vipkv/v1/watch_pb.js'
-import { type Head, headOf, type Member, type StreamRecord } from './records.js'
+import { type Head, headOf, type Member, type StreamRecord, textOf } from './records.js'
 import { transientPauseMs } from './retry.js'
-import { type Delivered, FollowState, type Position } from './sync-state.js'
-import { departure, type Reads, Syncer, type Update, updateOf, type Updates } from './sync.js'
+import { type Delivered, FollowState, nowhere, type Position, raised } from './sync-state.js'
+import { departure, Syncer, type Update, updateOf, type Updates } from './sync.js'
 import { type Feed, mayRestart, startFeed } from './watch.js'
 
 export interface FollowOptions extends args.CallOptions {
   /** Of a conversation that is new to the state, load only about this many of the newest records. */
   recent?: number | undefined
+  /**
+   * A conversation in which the device has missed more new, edited or recalled records than this begins anew, with `reset` and
+   * the `recent` newest records. It is also the default of `recent`.
+   */
+  maxBehind?: number | undefined
   /** With a new state: yield the user's conversations without their records, and then only what happens later. */
   fromNow?: boolean | undefined
   /**
@@ -32,7 +38,8 @@ type StreamChange = Extract<Change, { stream: string }>
 /** @internal */
 export async function* followInbox(caller: Caller, reads: Reads, user: string, state: FollowState, options: FollowOptions | undefined): Updates {
   if (!(state instanceof FollowState)) throw invalid('state', 'must be a FollowState: use new FollowState() or FollowState.parse()')
-  const o = args.fields(options, { recent: args.positive, fromNow: args.flag, since: args.opaque, onLive: args.callable, signal: args.signal })
+  const o = args.fields(options,
+    { recent: args.positive, maxBehind: args.positive, fromNow: args.flag, since: args.opaque, onLive: args.callable, signal: args.signal })
   const { signal, since } = o
   if (o.fromNow && since?.length) throw invalid('options', 'fromNow and since exclude each other')
   const start = create(WatchStartSchema, { target: { kind: { case: 'inbox', value: args.text(user, 'user') } } })
@@ -43,17 +50,19 @@ export async function* followInbox(caller: Caller, reads: Reads, user: string, s
     starting = false
   }
   const inTurn = <T>(call: () => Promise<T>) => starting ? call() : caller.inTurn(signal, call)
-  const follower = new Follower({
+  const queued: Reads = {
     inboxPage: (...values) => inTurn(() => reads.inboxPage(...values)),
     historyPage: (...values) => inTurn(() => reads.historyPage(...values)),
-  }, user, state, o)
+  }
+  const follower = new Follower({ inTurn: queued, direct: reads, shared: caller.pool }, user, state, o)
   if (since?.length && state.token.length === 0 && state.positions.size === 0) await follower.startAt(since)
   for (let begun = false; ;) {
     let feed: Feed | undefined, event: WatchEvent
     try {
       await caller.followStarts.enter({ deadline: Infinity, signal })
       starting = true;
-      [feed, event] = await startFeed(caller, start, signal)
+      [feed, event] = await startFeed(caller, { ...start, since: state.token }, signal)
+      follower.left.clear() // a new watch begins after all that has been read
       for (begun = true; ; event = await feed.next({ deadline: Infinity, signal })) {
         for await (const update of follower.handle(event)) {
           endStart()
@@ -74,7 +83,10 @@ export async function* followInbox(caller: Caller, reads: Reads, user: string, s
 }
 
 class Follower {
-  constructor(private readonly reads: Reads, private readonly user: string, private readonly state: FollowState, private readonly o: FollowOptions) {}
+  /** The newest version yielded of each conversation that a read has found left, while the watch may be behind that. */
+  readonly left = new Map<string, bigint>()
+
+  constructor(private readonly source: Source, private readonly user: string, private readonly state: FollowState, private readonly o: FollowOptions) {}
 
   /** Makes the state that of a device which has synced up to a token. */
   async startAt(token: Buffer): Promise<void> {
@@ -83,7 +95,7 @@ class Follower {
     // The sync adds the conversations that were left, and those that the pages of the list have missed.
     for (const since of [undefined, token]) {
       for (let o: InboxPageOptions | undefined = { since, limit: 10_000, signal: this.o.signal }; o;) {
-        const page: InboxPage = await this.reads.inboxPage(this.user, o)
+        const page: InboxPage = await this.source.inTurn.inboxPage(this.user, o)
         for (const { stream, head, member } of page.conversations) positions.set(stream, { epoch: head.epoch, firstSeq: member.firstSeq, changedAfter: 0n })
         at = page.sinceAt
         o = page.next
@@ -95,9 +107,11 @@ class Follower {
     this.#advance(at)
   }
 
-  async *handle({ sync, changes, token, resolved }: WatchEvent): Updates {
+  async *handle({ sync, unchanged, conversations, changes, token, resolved }: WatchEvent): Updates {
     if (sync) {
-      const complete = this.o.fromNow && this.state.token.length === 0 && (yield* this.#skipToNow())
+      const { positions } = this.state
+      const complete = unchanged && conversations.length === positions.size && conversations.every((name) => positions.has(textOf(name))) ||
+        this.o.fromNow && this.state.token.length === 0 && (yield* this.#skipToNow())
       if (!complete) yield* this.#filter(this.#syncer().run())
       this.#advance(0n)
       this.o.onLive?.()
@@ -112,7 +126,7 @@ class Follower {
   }
 
   #syncer(): Syncer {
-    return new Syncer(this.reads, this.user, this.state, this.o)
+    return new Syncer(this.source, this.user, this.state, this.o, this.state.delivered)
   }
 
   #changedAfter(stream: string): bigint {
@@ -122,6 +136,7 @@ class Follower {
   /** Notes that all changes up to a timestamp have been yielded. */
   #advance(resolved: bigint): void {
     const { positions, delivered } = this.state
+    this.left.forEach((version, stream) => { if (version <= resolved) this.left.delete(stream) })
     for (const [stream, position] of positions) {
       const changedAfter = greater(position.changedAfter, resolved), edits = delivered.get(stream)?.edits
       positions.set(stream, { ...position, changedAfter })
@@ -131,24 +146,30 @@ class Follower {
 
   /** Takes the present as the position of each conversation that is new, and reports whether that ends the catch-up. */
   async *#skipToNow(): Updates<boolean> {
-    let complete = this.state.positions.size === 0
-    for (let o: InboxPageOptions | undefined = { sync: true, limit: 10_000, signal: this.o.signal }; o;) {
-      const page: InboxPage = await this.reads.inboxPage(this.user, o)
-      for (const { stream, head, member } of page.conversations) {
-        if (!this.state.positions.has(stream)) yield this.#reset(stream, head, member, page.at)
-      }
-      o = page.next
-      if (o) complete = false // later pages miss the conversations that move to the front
-      else if (complete) this.state.token = page.token
-    }
+    const complete = this.state.positions.size === 0, { token, paged } = yield* this.#skipPages({ sync: true })
+    // Pages miss the conversations that move to the front. The watch has the changes of the others.
+    if (paged) yield* this.#skipPages({ since: token })
+    if (complete) this.state.token = token
     return complete
+  }
+
+  /** Starts the new conversations of all pages at the present. */
+  async *#skipPages(first: InboxPageOptions): Updates<{ token: Buffer, paged: boolean }> {
+    for (let o: InboxPageOptions = { ...first, limit: 10_000, signal: this.o.signal }; ;) {
+      const page = await this.source.inTurn.inboxPage(this.user, o)
+      for (const { stream, left, head, member } of page.conversations) {
+        if (!left && !this.state.positions.has(stream)) yield this.#reset(stream, head, member, page.at)
+      }
+      if (!page.next) return { token: page.token, paged: o.page !== undefined }
+      o = page.next
+    }
   }
 
   /** Starts a conversation after its last record and a timestamp. */
   #reset(stream: string, head: Head, member: Member, changedAfter: bigint): Update {
     this.state.positions.set(stream, { epoch: head.epoch, firstSeq: member.firstSeq, changedAfter })
     this.state.delivered.set(stream, { head, member, lastSeq: head.lastSeq, edits: new Map() })
-    return updateOf(stream, head, member, true, [])
+    return updateOf(this.state, { stream, head, member }, true, [])
   }
 
   /** Yields the updates of a catch-up, without what has been yielded before. */
@@ -157,6 +178,8 @@ class Follower {
     for await (const update of updates) {
       const { stream, head, member } = update
       if (update.left) {
+        const known = delivered.get(stream)
+        if (known) this.left.set(stream, [known.head.lastVersion, ...known.edits.values()].reduce(greater, known.member.version))
         yield* this.#leave(stream)
         continue
       }
@@ -164,9 +187,10 @@ class Follower {
       const old = update.reset ? undefined : delivered.get(stream), d = { lastSeq: 0, edits: new Map<number, bigint>(), ...old, head, member }
       delivered.set(stream, d)
       const records = update.records.filter((record) => take(d, record, this.#changedAfter(stream)))
+      positions.set(stream, raised(positions.get(stream) ?? nowhere, BigInt(update.position.changed_after)))
       const same = records.length === 0 && member.version === old?.member.version && member.readSeq === old.member.readSeq &&
         head.floorSeq === old.head.floorSeq && head.members === old.head.members
-      if (!same) yield { ...update, records }
+      if (!same) yield updateOf(this.state, update, update.reset, records)
     }
   }
 
@@ -174,33 +198,39 @@ class Follower {
   async *#apply(change: StreamChange): Updates {
     const { stream } = change, d = this.state.delivered.get(stream)
     if (d && (change.kind === 'member' || change.kind === 'cursor') && change.version <= d.member.version) return
+    if (!d && this.#isPast(change)) return
     if (change.kind === 'member' && change.removed) {
       yield* this.#leave(stream)
     } else if (!d || change.kind === 'member' && change.member.firstSeq !== d.member.firstSeq) {
       yield* this.#load(change)
     } else {
       const records = applyTo(d, change, this.#changedAfter(stream))
-      if (records) yield updateOf(stream, d.head, d.member, false, records)
+      if (records) yield updateOf(this.state, { stream, ...d }, false, records)
     }
   }
 
   /** Reads a conversation that is new to the state, or in which the member has got another firstSeq. The read includes the change. */
   async *#load(change: StreamChange): Updates {
     const { stream, version } = change, joined = change.kind === 'member' ? change.member : undefined
-    const now = await this.reads.historyPage(stream, this.user, { before: 1, signal: this.o.signal }).catch((err: unknown) => {
+    const now = await this.source.inTurn.historyPage(stream, this.user, { before: 1, limit: 1, signal: this.o.signal }).catch((err: unknown) => {
       if (!(err instanceof NotMemberError)) throw err
     })
     if (now && (!joined || now.member.firstSeq === joined.firstSeq)) {
-      yield* this.#filter(this.#syncer().update({ stream, ...now }, greater(version, this.#changedAfter(stream))))
+      yield* this.#filter(this.#syncer().updateAll([{ stream, ...now }], greater(version, this.#changedAfter(stream))))
       if (this.state.delivered.has(stream)) return
     }
+    if (!joined || this.#isPast(change)) return
     // This membership has ended already. The watch has its records, and then its end.
-    if (joined) yield this.#reset(stream, { ...headOf(), exists: true, lastSeq: joined.firstSeq - 1, floorSeq: 1 }, joined, version)
+    yield this.#reset(stream, { ...headOf(), exists: true, lastSeq: joined.firstSeq - 1, floorSeq: 1 }, joined, version)
+  }
+
+  #isPast({ stream, version }: StreamChange): boolean {
+    return version <= (this.left.get(stream) ?? 0n)
   }
 
   *#leave(stream: string): Generator<Update, void, undefined> {
     this.state.delivered.delete(stream)
-    if (this.state.positions.delete(stream)) yield departure(stream)
+    if (this.state.positions.delete(stream)) yield departure(this.state, stream)
   }
 }
 

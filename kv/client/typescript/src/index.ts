@@ -4,10 +4,8 @@ export { Client, connect, type ConnectOptions } from './client.js'
 export { type Commit, type Committed, type Mutation, UnresolvedError, type Written } from './commit.js'
 export { BatchError, type FailureAction, type FailurePolicy } from './consume-failure.js'
 export type { ConsumeOptions } from './consume.js'
-export type {
-  Conversation, Conversations, HistoryOptions, HistoryPage, ImportedRecord, InboxOptions, InboxPage, InboxPageOptions, MemberChanges,
-  MemberCondition, NewMember, Sent,
-} from './conversations.js'
+export type { Conversation, HistoryOptions, HistoryPage, InboxOptions, InboxPage, InboxPageOptions } from './conversation-pages.js'
+export type { Conversations, ImportedRecord, MemberChanges, MemberCondition, NewMember, Sent } from './conversations.js'
 export { type Credential, signToken, type TokenOptions } from './credential.js'
 export {
   AmbiguousError, BelowFloorError, BelowSafePointError, ClosedError, type Code, ConditionFailedError, DeadlockError, DiskFullError,
@@ -21,6 +19,6 @@ export type { AddOptions, Counted, DeleteOptions, PutOptions, ReadOptions } from
 export type { Item, ScanOptions, Span } from './reads.js'
 export type { Append, Appended, Expectations, Head, Member, NewRecord, StreamRecord } from './records.js'
 export type { AppendOptions, RecordsOptions, RecordsPage, Streams } from './streams.js'
-export { FollowState, SyncState } from './sync-state.js'
+export { FollowState, type SyncPosition, SyncState } from './sync-state.js'
 export type { SyncOptions, Update } from './sync.js'
 export type { Tx, TxnResult } from './txn.js'

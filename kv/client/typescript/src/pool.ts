@@ -94,6 +94,8 @@ export class Node {
 
 /** The nodes of a cluster, which all clients from one call of `connect` share. Any node serves any call. */
 export class Pool {
+  /** The calls in progress with which syncs read ahead. */
+  readsAhead = 0
   readonly nodes: Node[]
   readonly clock = new Clock()
   /** The fingerprint of the certificate authority by which nodes are verified; empty until the first credential is known. */

@@ -9,6 +9,23 @@ export interface Position {
   changedAfter: bigint
 }
 
+/** The value for one stream under `conversations` in the JSON of a SyncState. */
+export interface SyncPosition {
+  epoch: string
+  first_seq: number
+  changed_after: string
+}
+
+/** @internal */
+export function stored(p: Position): SyncPosition {
+  return { epoch: p.epoch.toString('base64'), first_seq: p.firstSeq, changed_after: String(p.changedAfter) }
+}
+
+/** @internal Returns the position with a changedAfter of at least `at`. */
+export function raised(p: Position, at: bigint): Position {
+  return at > p.changedAfter ? { ...p, changedAfter: at } : p
+}
+
 /** @internal The copy must be loaded anew. */
 export const nowhere: Position = { epoch: Buffer.alloc(0), firstSeq: 0, changedAfter: 0n }
 
@@ -67,8 +84,7 @@ export class SyncState {
   toJSON(): object {
     return {
       token: this.token.toString('base64'),
-      conversations: Object.fromEntries([...this.positions].map(([stream, p]) =>
-        [stream, { epoch: p.epoch.toString('base64'), first_seq: p.firstSeq, changed_after: String(p.changedAfter) }])),
+      conversations: Object.fromEntries([...this.positions].map(([stream, p]) => [stream, stored(p)])),
     }
   }
 }

@@ -1,14 +1,23 @@
 import * as args from './args.js'
-import type { Conversation, Conversations, HistoryOptions, InboxPage, InboxPageOptions } from './conversations.js'
-import { GapError, invalid, NotMemberError } from './errors.js'
-import { type Head, headOf, type Member, memberOf, type StreamRecord } from './records.js'
-import { nowhere, type Position, SyncState } from './sync-state.js'
+import { CatchUp, type Source } from './catch-up.js'
+import type { Conversation, InboxPage, InboxPageOptions } from './conversation-pages.js'
+import { GapError, invalid } from './errors.js'
+import { headOf, memberOf, type StreamRecord } from './records.js'
+import { type Delivered, nowhere, raised, stored, type SyncPosition, SyncState } from './sync-state.js'
+
+/** The number of further conversations whose first pages a sync reads ahead. */
+const readAheadWindow = 32
 
 export interface SyncOptions extends args.CallOptions {
   /** If nothing has changed, wait this long for a change; at most 30 s. */
   waitMs?: number | undefined
   /** Of a conversation that is new to the device, load only about this many of the newest records. */
   recent?: number | undefined
+  /**
+   * A conversation in which the device has missed more new, edited or recalled records than this begins anew, with `reset` and
+   * the `recent` newest records. It is also the default of `recent`.
+   */
+  maxBehind?: number | undefined
 }
 
 /**
@@ -18,33 +27,36 @@ export interface SyncOptions extends args.CallOptions {
 export interface Update extends Omit<Conversation, 'lastRecord'> {
   reset: boolean
   records: StreamRecord[]
+  /**
+   * `position` and `token` let a device keep its own state, `{ token, conversations: { [stream]: position } }`, which `parse`
+   * accepts as JSON. With the update, it stores the position, or deletes it if `left` is true, and the token unless that is ''.
+   */
+  position: SyncPosition
+  token: string
 }
 
 /** @internal */
 export type Updates<T = void> = AsyncGenerator<Update, T, undefined>
 
 /** @internal */
-export async function* sync(calls: Conversations, user: string, state: SyncState, options: SyncOptions | undefined): Updates {
+export async function* sync(source: Source, user: string, state: SyncState, options: SyncOptions | undefined): Updates {
   if (!(state instanceof SyncState)) throw invalid('state', 'must be a SyncState: use new SyncState() or SyncState.parse()')
-  yield* new Syncer(calls, user, state, args.fields(options, { waitMs: args.count, recent: args.positive, signal: args.signal })).run()
+  const o = args.fields(options, { waitMs: args.count, recent: args.positive, maxBehind: args.positive, signal: args.signal })
+  yield* new Syncer(source, user, state, o).run()
 }
 
-/** @internal */
-export type Reads = Pick<Conversations, 'inboxPage' | 'historyPage'>
+type Listed = Pick<Conversation, 'stream' | 'head' | 'member'>
 
-/** @internal */
-export function updateOf(stream: string, head: Head, member: Member, reset: boolean, records: StreamRecord[]): Update {
+/** @internal Returns an update with the state's present position. */
+export function updateOf(state: SyncState, { stream, head, member }: Listed, reset: boolean, records: StreamRecord[]): Update {
   const unread = Math.max(0, head.lastSeq - Math.max(member.readSeq, member.firstSeq - 1, head.floorSeq - 1))
-  return { stream, left: false, head, member, unread, reset, records }
+  const position = stored(state.positions.get(stream) ?? nowhere)
+  return { stream, left: false, head, member, unread, reset, records, position, token: state.token.toString('base64') }
 }
 
 /** @internal */
-export function departure(stream: string): Update {
-  return { ...updateOf(stream, headOf(), memberOf(undefined), false, []), left: true }
-}
-
-function matches(position: Position, head: Head, member: Member): boolean {
-  return position.epoch.equals(head.epoch) && position.firstSeq === member.firstSeq
+export function departure(state: SyncState, stream: string): Update {
+  return { ...updateOf(state, { stream, head: headOf(), member: memberOf(undefined) }, false, []), left: true }
 }
 
 /** @internal */
@@ -55,7 +67,10 @@ export class Syncer {
   /** The user has left a conversation after the inbox had counted it, so equal numbers prove nothing. */
   #removed = false
 
-  constructor(private readonly calls: Reads, private readonly user: string, private readonly state: SyncState, private readonly o: SyncOptions) {}
+  constructor(
+    private readonly source: Source, private readonly user: string, private readonly state: SyncState, private readonly o: SyncOptions,
+    private readonly delivered?: ReadonlyMap<string, Delivered>,
+  ) {}
 
   async *run(): Updates {
     const { state } = this
@@ -75,60 +90,63 @@ export class Syncer {
     this.#unlisted = new Set(state.positions.keys())
     let last = yield* this.#applyInbox({ sync: true })
     if (this.#paged) last = yield* this.#applyInbox({ since: last.token }) // pages miss what has moved to the front meanwhile
-    for (const stream of this.#unlisted) yield* this.#leave(stream)
+    for (const stream of [...this.#unlisted].sort()) yield* this.#leave(stream)
     state.token = last.token
   }
 
   /** Updates the conversations of all pages, and returns the last page. */
   async *#applyInbox(first: InboxPageOptions): Updates<InboxPage> {
+    const changed: Listed[] = []
     for (let o: InboxPageOptions = { ...first, limit: 1000, signal: this.o.signal }; ;) {
-      const page = await this.calls.inboxPage(this.user, o)
+      const page = await this.source.inTurn.inboxPage(this.user, o)
       for (const conversation of page.conversations) {
         this.#unlisted.delete(conversation.stream)
-        yield* conversation.left ? this.#leave(conversation.stream) : this.update(conversation, page.at)
+        if (conversation.left) yield* this.#leave(conversation.stream)
+        else changed.push(conversation)
       }
-      if (!page.next) return page
+      if (!page.next) {
+        yield* this.updateAll(changed.sort((a, b) => Number(b.head.lastVersion - a.head.lastVersion)), page.at)
+        return page
+      }
       o = page.next
       this.#paged = true
     }
   }
 
-  /** Yields the records that have changed since the conversation's position, and then moves that to `at`. */
-  async *update(listed: Pick<Conversation, 'stream' | 'head' | 'member'>, at: bigint): Updates {
-    const { stream } = listed, { positions } = this.state, { recent, signal } = this.o
-    let from = positions.get(stream) ?? nowhere, reset = !matches(from, listed.head, listed.member)
-    if (reset) from = { epoch: listed.head.epoch, firstSeq: listed.member.firstSeq, changedAfter: 0n }
-    const after = reset && recent ? Math.max(0, listed.head.lastSeq - recent) : 0
-    for (let o: HistoryOptions | undefined = { after, limit: 1000, changedAfter: from.changedAfter, signal }; o;) {
-      let page
-      try {
-        page = await this.calls.historyPage(stream, this.user, o)
-      } catch (err) {
-        if (!(err instanceof NotMemberError)) throw err
-        this.#removed = true
-        yield* this.#leave(stream)
-        return
-      }
-      const { head, member, records } = page
-      if (!matches(from, head, member)) { // the user has left and joined again since the inbox was read
-        if (positions.has(stream)) positions.set(stream, nowhere)
-        yield* this.update({ stream, head, member }, at)
-        return
-      }
-      o = page.next
-      if (records.length === 0 && o) continue
-      if (reset) positions.set(stream, nowhere)
-      yield updateOf(stream, head, member, reset, records)
-      reset = false
+  /** Updates conversations in turn, while it reads the next ones. */
+  async *updateAll(changed: Listed[], at: bigint): Updates {
+    const all = changed.map((c) =>
+      new CatchUp(this.source, this.user, this.o, c, this.state.positions.get(c.stream) ?? nowhere, this.delivered?.get(c.stream)?.lastSeq ?? 0))
+    let ahead = 0
+    for (const [i, catchUp] of all.entries()) {
+      for (ahead = Math.max(ahead, i + 1); ahead <= i + readAheadWindow && all[ahead]?.readAhead();) ahead++
+      yield* this.#update(catchUp, at)
     }
-    positions.set(stream, { ...from, changedAfter: at })
+  }
+
+  /** Yields the records that have changed since the conversation's position, and then raises that to `at`. */
+  async *#update(catchUp: CatchUp, at: bigint): Updates {
+    const { stream } = catchUp, { positions } = this.state
+    for (let page = await catchUp.take(); page; page = await catchUp.take()) {
+      if (page.reset) positions.set(stream, nowhere)
+      const update = updateOf(this.state, { stream, ...page }, page.reset, page.records)
+      if (!page.next) {
+        const end = raised(catchUp.from, at)
+        yield { ...update, position: stored(end) }
+        positions.set(stream, raised(end, positions.get(stream)?.changedAfter ?? 0n)) // followInbox may have got further
+        return
+      }
+      yield update
+    }
+    this.#removed = true
+    yield* this.#leave(stream)
   }
 
   *#leave(stream: string): Generator<Update, void, undefined> {
     const { positions } = this.state
     if (!positions.has(stream)) return
     positions.set(stream, nowhere) // in case the caller applies the update and stops, and the user then joins again
-    yield departure(stream)
+    yield departure(this.state, stream)
     positions.delete(stream)
   }
 }

@@ -6,7 +6,7 @@ from vipkv._changes import Batch, Change, Target
 from vipkv._conversations import Erased, Marked, MembersChanged, Sent
 from vipkv._credential import sign_token
 from vipkv._failure import BatchError, FailurePolicy
-from vipkv._state import FollowState, SyncState
+from vipkv._state import FollowState, SyncPosition, SyncState
 from vipkv._streams import RecordsPage
 from vipkv._sync import Update
 from vipkv._txn import TxnResult
@@ -126,6 +126,7 @@ __all__ = [
     "StaleEpochError",
     "StreamConflictError",
     "Streams",
+    "SyncPosition",
     "SyncState",
     "TailFullError",
     "Target",

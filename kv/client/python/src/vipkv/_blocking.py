@@ -124,12 +124,13 @@ class Conversations(_Wrapper):
         state: FollowState,
         *,
         recent: int | None = None,
+        max_behind: int | None = None,
         from_now: bool = False,
         since: bytes | None = None,
         on_live: Callable[[], object] | None = None,
     ) -> Generator[Update, None, None]:
         """Like `AsyncConversations.follow_inbox`. `on_live` runs on the thread of the loop over the updates."""
-        start = functools.partial(self._inner._follow, user, state, recent, from_now, since)
+        start = functools.partial(self._inner._follow, user, state, recent, max_behind, from_now, since)
         return BlockingIterator(self._runner, LiveIterator(self._inner._caller.pool, start), on_live)
 
 

@@ -7,12 +7,13 @@ from vipkv import _args as args
 from vipkv import _types as t
 from vipkv._args import Data, Duration
 from vipkv._caller import Caller
+from vipkv._catch_up import Limits, Reads
 from vipkv._follow import Follower, Turns, calling_on_live
 from vipkv._live import LiveIterator
 from vipkv._pool import Method
 from vipkv._state import FollowState, SyncState
 from vipkv._status import invalid
-from vipkv._sync import Reads, Syncer, Update
+from vipkv._sync import Syncer, Update
 from vipkv._watch import Feed
 from vipkv.v1 import conversations_pb2 as pb
 from vipkv.v1.streams_pb2 import AppendResponse
@@ -77,6 +78,10 @@ def _changes(
         expect_last_seq=None if expect_last_seq is None else args.whole(expect_last_seq, "expect_last_seq"),
         expect_epoch=args.opaque(expect_epoch, "expect_epoch"),
     )
+
+
+def _limits(recent: int | None, max_behind: int | None) -> Limits:
+    return Limits(args.positive(recent, "recent"), args.positive(max_behind, "max_behind"))
 
 
 class AsyncConversations:
@@ -286,14 +291,18 @@ class AsyncConversations:
                 yield conversation
             left, next_page = left - len(page.conversations), page.next_page
 
-    def sync(self, user: str, state: SyncState, *, wait: Duration = 0, recent: int | None = None) -> AsyncGenerator[Update, None]:
+    def sync(
+        self, user: str, state: SyncState, *, wait: Duration = 0, recent: int | None = None, max_behind: int | None = None
+    ) -> AsyncGenerator[Update, None]:
         """Yield the updates that bring a device up to date, however long it was away.
 
         `state` advances as the caller's loop goes on, so it is never ahead of the updates that were applied, and may be
-        stored at any point. Of a conversation that is new to the device, only about `recent` records are loaded.
+        stored at any point. Of a conversation that is new to the device, only about `recent` records are loaded. One in
+        which the device has missed more than `max_behind` new, edited or recalled records begins anew in the same way, with `reset`.
+        `max_behind` is also the default of `recent`. Many conversations are read at a time, the one with the newest record first.
         """
-        reads = Reads(self.inbox_page, self.history_page)
-        return Syncer(reads, user, args.instance(state, SyncState, "state"), args.positive(recent, "recent")).run(wait)
+        reads = Reads(self.inbox_page, self.history_page, self._caller.pool.reads_ahead)
+        return Syncer(reads, user, args.instance(state, SyncState, "state"), _limits(recent, max_behind), {}).run(wait)
 
     def follow_inbox(
         self,
@@ -301,6 +310,7 @@ class AsyncConversations:
         state: FollowState,
         *,
         recent: int | None = None,
+        max_behind: int | None = None,
         from_now: bool = False,
         since: bytes | None = None,
         on_live: Callable[[], object] | None = None,
@@ -315,16 +325,18 @@ class AsyncConversations:
         A gateway calls this for each user who is connected to it. The loops of one credential share their calls to a
         node, and a slow one delays no other.
         """
-        return LiveIterator(self._caller.pool, lambda: calling_on_live(self._follow(user, state, recent, from_now, since), on_live))
+        return LiveIterator(
+            self._caller.pool, lambda: calling_on_live(self._follow(user, state, recent, max_behind, from_now, since), on_live)
+        )
 
     def _follow(
-        self, user: str, state: FollowState, recent: int | None, from_now: bool, since: bytes | None
+        self, user: str, state: FollowState, recent: int | None, max_behind: int | None, from_now: bool, since: bytes | None
     ) -> AsyncGenerator[Update | Feed | None, None]:
         if (token := args.opaque(since, "since")) and from_now:
             raise invalid("from_now, since", "exclude each other")
         turns = Turns(self._caller)
-        reads = Reads(self.inbox_page, self.history_page, turns)
-        follower = Follower(reads, args.text(user, "user"), args.instance(state, FollowState, "state"), args.positive(recent, "recent"))
+        reads = Reads(self.inbox_page, self.history_page, self._caller.pool.reads_ahead, turns)
+        follower = Follower(reads, args.text(user, "user"), args.instance(state, FollowState, "state"), _limits(recent, max_behind))
         return follower.run(self._caller, turns, from_now, token)
 
     async def import_records(

@@ -4,14 +4,16 @@ from collections.abc import AsyncGenerator, Callable, Iterator
 from contextlib import aclosing
 from dataclasses import replace
 
+from vipkv._args import stream_name
 from vipkv._caller import Caller
+from vipkv._catch_up import Limits, Reads
 from vipkv._changes import Change
 from vipkv._retry import transient_pause
 from vipkv._state import Delivered, FollowState, Position
 from vipkv._status import invalid
-from vipkv._sync import Reads, Syncer, Update, Updates
+from vipkv._sync import Syncer, Update, Updates, placed
 from vipkv._txn import call_function
-from vipkv._types import Head, Member, Record
+from vipkv._types import Head, InboxPage, Member, Record
 from vipkv._watch import Feed, may_restart, start_feed
 from vipkv.errors import GapError, VipkvError
 from vipkv.v1 import watch_pb2 as pb
@@ -57,33 +59,36 @@ class Turns:
 
 
 class Follower:
-    def __init__(self, reads: Reads, user: str, state: FollowState, recent: int) -> None:
+    def __init__(self, reads: Reads, user: str, state: FollowState, limits: Limits) -> None:
         self._reads = reads
         self._user = user
         self._state = state
-        self._recent = recent
+        self._limits = limits
+        # The newest version yielded of each conversation that a read has found left, while the watch may be behind that.
+        self._left: dict[str, int] = {}
 
     async def run(self, caller: Caller, turns: Turns, from_now: bool, since: bytes) -> AsyncGenerator[Update | Feed | None, None]:
         """Yield the updates, and None after each catch-up."""
         if since and not self._state._token and not self._state._positions:
             await self._start_at(since)
-        start, begun = pb.WatchStart(target=pb.WatchTarget(inbox=self._user)), False
+        target, begun = pb.WatchTarget(inbox=self._user), False
         while True:
             feed = None
             try:
                 await turns.start()
-                feed, event = await start_feed(caller, start)
+                feed, event = await start_feed(caller, pb.WatchStart(target=target, since=self._state._token))
+                self._left.clear()  # a new watch begins after all that has been read
                 begun = True
                 while True:
                     if event.sync:
-                        async for update in self._catch_up(from_now):
+                        async for update in self._catch_up(event, from_now):
                             turns.end_start()
-                            yield update
+                            yield placed(update, self._state)
                         turns.end_start()
                         yield None
                     for message in event.changes:
                         async for update in self._apply(Change._of(message)):
-                            yield update
+                            yield placed(update, self._state)
                     if event.token:
                         self._state._token = event.token
                         self._advance(event.resolved)
@@ -116,13 +121,14 @@ class Follower:
         self._advance(at)
 
     def _syncer(self) -> Syncer:
-        return Syncer(self._reads, self._user, self._state, self._recent)
+        return Syncer(self._reads, self._user, self._state, self._limits, self._state._delivered)
 
     def _changed_after(self, stream: str) -> int:
         return self._state._positions.get(stream, Position()).changed_after
 
     def _advance(self, resolved: int) -> None:
         """Note that all changes up to a timestamp have been yielded."""
+        self._left = {stream: version for stream, version in self._left.items() if version > resolved}
         positions = self._state._positions
         for stream, position in positions.items():
             changed_after = max(position.changed_after, resolved)
@@ -130,22 +136,32 @@ class Follower:
             if (d := self._state._delivered.get(stream)) and d.edits:
                 d.edits = {seq: version for seq, version in d.edits.items() if version > changed_after}
 
-    async def _catch_up(self, from_now: bool) -> Updates:
+    async def _catch_up(self, event: pb.WatchEvent, from_now: bool) -> Updates:
         state = self._state
-        if from_now and not state._token:  # take the present as the position of each conversation that is new
-            complete = not state._positions
+        if event.unchanged and set(map(stream_name, event.conversations)) == state._positions.keys():
+            return
+        if from_now and not state._token:
+            complete, paged = not state._positions, False
             async for page in self._reads.inbox(self._user, sync=True, limit=10_000):
-                for entry in page.conversations:
-                    if entry.stream not in state._positions:
-                        yield self._reset(entry.stream, entry.head, entry.member, page.at)
-                complete = complete and not page.next_page  # later pages miss the conversations that move to the front
-                if complete:
-                    state._token = page.token
+                for update in self._skip(page):
+                    yield update
+                paged = paged or bool(page.next_page)
+            if paged:  # pages miss the conversations that move to the front; the watch has the changes of the others
+                async for moved in self._reads.inbox(self._user, since=page.token, limit=10_000):
+                    for update in self._skip(moved):
+                        yield update
             if complete:
+                state._token = page.token
                 return
         async for update in self._filter(self._syncer().run()):
             yield update
         self._advance(0)
+
+    def _skip(self, page: InboxPage) -> Iterator[Update]:
+        """Start the new conversations of a page at the present."""
+        for entry in page.conversations:
+            if not entry.left and entry.stream not in self._state._positions:
+                yield self._reset(entry.stream, entry.head, entry.member, page.at)
 
     def _reset(self, stream: str, head: Head, member: Member, changed_after: int) -> Update:
         """Start a conversation after its last record and a timestamp."""
@@ -158,6 +174,8 @@ class Follower:
         async for update in updates:
             stream, head, member = update.stream, update.head, update.member
             if update.left:
+                if known := self._state._delivered.get(stream):
+                    self._left[stream] = max(known.head.last_version, known.member.version, *known.edits.values())
                 for departure in self._leave(stream):
                     yield departure
                 continue
@@ -166,6 +184,7 @@ class Follower:
             old = None if update.reset else self._state._delivered.get(stream)
             d = self._state._delivered[stream] = replace(old, head=head, member=member) if old else Delivered(head, member)
             records = [record for record in update.records if _take(d, record, self._changed_after(stream))]
+            self._state._positions[stream] = self._state._positions[stream].raised(int(update.position["changed_after"]))
             if records or not old or _visible(old) != _visible(d):
                 yield replace(update, records=records)
 
@@ -174,6 +193,8 @@ class Follower:
         d = self._state._delivered.get(change.stream)
         joined = change.member if change.kind == "member" else None
         if d and change.member and change.version <= d.member.version:
+            return
+        if not d and change.version <= self._left.get(change.stream, 0):
             return
         if change.removed:
             for update in self._leave(change.stream):
@@ -186,14 +207,14 @@ class Follower:
 
     async def _load(self, stream: str, version: int, joined: Member | None) -> Updates:
         """Read a conversation that is new to the state, or in which the member has got another first_seq."""
-        now = await self._reads.history(stream, self._user, before=1)
+        now = await self._reads.history(stream, self._user, before=1, limit=1)
         if now and (not joined or now.member.first_seq == joined.first_seq):
-            at = max(version, self._changed_after(stream))
-            async for update in self._filter(self._syncer().update(stream, now.head, now.member, at)):
+            syncer, at = self._syncer(), max(version, self._changed_after(stream))
+            async for update in self._filter(syncer.update(syncer.catch_up(stream, now.head, now.member), at)):
                 yield update
             if stream in self._state._delivered:
                 return
-        if joined:  # this membership has ended already; the watch has its records, and then its end
+        if joined and version > self._left.get(stream, 0):  # this membership has ended already; the watch has its records, and then its end
             yield self._reset(stream, Head(True, joined.first_seq - 1, 1), joined, version)
 
     def _leave(self, stream: str) -> Iterator[Update]:

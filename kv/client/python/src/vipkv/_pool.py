@@ -261,6 +261,7 @@ class Pool:
         # The number of timeouts after which a call's attempts get twice the time. One endpoint may stand for several nodes.
         self.round = max(len(nodes), 2)
         self.subscriptions: dict[tuple[Connection, str], list[Any]] = {}  # see _watch.py
+        self.reads_ahead: set[object] = set()  # the tasks with which syncs read ahead
         self._tasks: set[asyncio.Task[None]] = set()
         self._closing: asyncio.Future[None] | None = None
         self._loop: asyncio.AbstractEventLoop | None = None  # of the first call

@@ -4,11 +4,19 @@ import json
 from base64 import b64decode, b64encode
 from dataclasses import dataclass, field
 from datetime import timedelta
-from typing import Any, NamedTuple, Self
+from typing import Any, NamedTuple, Self, TypedDict
 
 from vipkv import _args as args
 from vipkv._status import invalid
 from vipkv._types import Head, Member
+
+
+class SyncPosition(TypedDict):
+    """The value for one stream under "conversations" in the JSON of a SyncState."""
+
+    epoch: str
+    first_seq: int
+    changed_after: str
 
 
 class Position(NamedTuple):
@@ -20,6 +28,12 @@ class Position(NamedTuple):
 
     def matches(self, head: Head, member: Member) -> bool:
         return self.epoch == head.epoch and self.first_seq == member.first_seq
+
+    def raised(self, at: int) -> Self:
+        return self._replace(changed_after=max(self.changed_after, at))
+
+    def stored(self) -> SyncPosition:
+        return {"epoch": _encode(self.epoch), "first_seq": self.first_seq, "changed_after": str(self.changed_after)}
 
 
 @dataclass(slots=True)
@@ -66,10 +80,7 @@ class SyncState:
         return state
 
     def _fields(self) -> dict[str, Any]:
-        conversations = {
-            stream: {"epoch": _encode(p.epoch), "first_seq": p.first_seq, "changed_after": str(p.changed_after)}
-            for stream, p in self._positions.items()
-        }
+        conversations = {stream: p.stored() for stream, p in self._positions.items()}
         return {"token": _encode(self._token), "conversations": conversations}
 
     def _load(self, fields: Any) -> None:

@@ -1,14 +1,17 @@
 """Brings a device's copy of a user's conversations up to date."""
 
-import contextlib
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
-from dataclasses import dataclass, field
+from base64 import b64encode
+from collections.abc import AsyncGenerator, Iterator, Mapping
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from vipkv._args import Duration
-from vipkv._state import Position, SyncState
-from vipkv._types import Head, HistoryPage, InboxPage, Member, Record
-from vipkv.errors import GapError, NotMemberError
+from vipkv._catch_up import CatchUp, Limits, Reads
+from vipkv._state import Delivered, Position, SyncPosition, SyncState
+from vipkv._types import Conversation, Head, Member, Record
+from vipkv.errors import GapError
+
+_READ_AHEAD_WINDOW = 32  # further conversations whose first pages a sync reads ahead
 
 
 @dataclass(frozen=True, slots=True)
@@ -17,6 +20,9 @@ class Update:
 
     If `left` is true, delete the conversation. If `reset` is true, delete its records; in any case, delete those below
     `head.floor_seq`. Then store each record in place of the one with its number.
+
+    `position` and `token` let a device keep its own state, `{"token": token, "conversations": {stream: position}}`, which `loads`
+    accepts as JSON. With the update, it stores the position, or deletes it if `left` is true, and the token unless that is "".
     """
 
     stream: str
@@ -25,6 +31,8 @@ class Update:
     records: list[Record] = field(default_factory=list)
     reset: bool = False
     left: bool = False
+    position: SyncPosition = field(default_factory=Position().stored, compare=False)
+    token: str = field(default="", compare=False)
 
     @property
     def unread(self) -> int:
@@ -34,36 +42,19 @@ class Update:
 Updates = AsyncGenerator[Update, None]
 
 
-@dataclass(frozen=True, slots=True)
-class Reads:
-    """The calls with which a sync reads. Each is made within `turn`."""
-
-    inbox_page: Callable[..., Awaitable[InboxPage]]
-    history_page: Callable[..., Awaitable[HistoryPage]]
-    turn: contextlib.AbstractAsyncContextManager[Any] = field(default_factory=contextlib.nullcontext)
-
-    async def inbox(self, user: str, **options: Any) -> AsyncGenerator[InboxPage, None]:
-        """Yield all pages."""
-        while options.get("page") != b"":
-            async with self.turn:
-                page = await self.inbox_page(user, **options)
-            yield page
-            options.update(page=page.next_page, wait=0)
-
-    async def history(self, stream: str, user: str, **options: Any) -> HistoryPage | None:
-        """Return None if the user is no member."""
-        async with self.turn:
-            with contextlib.suppress(NotMemberError):
-                return await self.history_page(stream, user, **options)
-        return None
+def placed(update: Update, state: SyncState, position: Position | None = None) -> Update:
+    """Return the update with the state's token, and by default its position."""
+    position = position or state._positions.get(update.stream, Position())
+    return replace(update, position=position.stored(), token=b64encode(state._token).decode())
 
 
 class Syncer:
-    def __init__(self, reads: Reads, user: str, state: SyncState, recent: int) -> None:
+    def __init__(self, reads: Reads, user: str, state: SyncState, limits: Limits, delivered: Mapping[str, Delivered]) -> None:
         self._reads = reads
         self._user = user
         self._state = state
-        self._recent = recent
+        self._limits = limits
+        self._delivered = delivered
         self._unlisted: set[str] = set()  # in a listing: the device's conversations that the inbox has not shown yet
         self._paged = False
         self._removed = False  # the user has left a conversation after the inbox had counted it
@@ -95,6 +86,7 @@ class Syncer:
         state._token = self._token
 
     async def _apply_inbox(self, **options: Any) -> Updates:
+        changed: list[Conversation] = []
         async for page in self._reads.inbox(self._user, limit=1000, **options):
             for entry in page.conversations:
                 self._unlisted.discard(entry.stream)
@@ -102,39 +94,47 @@ class Syncer:
                     for update in self._leave(entry.stream):
                         yield update
                 else:
-                    async for update in self.update(entry.stream, entry.head, entry.member, page.at):
-                        yield update
+                    changed.append(entry)
             self._token, self._total, self._paged = page.token, page.total, self._paged or bool(page.next_page)
-
-    async def update(self, stream: str, head: Head, member: Member, at: int) -> Updates:
-        """Yield the records that have changed since the conversation's position, and then move that to `at`."""
-        positions = self._state._positions
-        start, reset = positions.get(stream, Position()), False
-        after: int | None = 0
-        while after is not None:
-            if not start.matches(head, member):  # it is new, or the user has left and joined again
-                start, reset = Position(head.epoch, member.first_seq), True
-                after = max(0, head.last_seq - self._recent) if self._recent else 0
-            page = await self._reads.history(stream, self._user, after=after, limit=1000, changed_after=start.changed_after)
-            if page is None:
-                self._removed = True
-                for update in self._leave(stream):
+        changed.sort(key=lambda entry: -entry.head.last_version)
+        catch_ups, ahead = [self.catch_up(entry.stream, entry.head, entry.member) for entry in changed], 0
+        try:
+            for i, catch_up in enumerate(catch_ups):
+                ahead = max(ahead, i + 1)
+                while ahead < min(len(catch_ups), i + 1 + _READ_AHEAD_WINDOW) and catch_ups[ahead].read_ahead():
+                    ahead += 1
+                async for update in self.update(catch_up, page.at):
                     yield update
+        finally:
+            for catch_up in catch_ups:
+                catch_up.cancel()
+
+    def catch_up(self, stream: str, head: Head, member: Member) -> CatchUp:
+        start, d = self._state._positions.get(stream, Position()), self._delivered.get(stream)
+        catch_up = CatchUp(self._reads, self._user, self._limits, stream, start, d.last_seq if d else 0)
+        if not start.matches(head, member):
+            catch_up.restart(head, member)
+        return catch_up
+
+    async def update(self, catch_up: CatchUp, at: int) -> Updates:
+        """Yield the records that have changed since the conversation's position, and then raise that to `at`."""
+        stream, positions = catch_up.stream, self._state._positions
+        while (page := await catch_up.take()) is not None:
+            reset, catch_up.reset = catch_up.reset, False
+            if reset:
+                positions[stream] = Position()
+            end = catch_up.start.raised(at) if page.resume_seq is None else None
+            yield placed(Update(stream, page.head, page.member, page.records, reset), self._state, end)
+            if end:
+                positions[stream] = end.raised(positions[stream].changed_after)  # follow_inbox may have got further
                 return
-            head, member = page.head, page.member
-            if not start.matches(head, member):
-                continue
-            after = page.resume_seq
-            if page.records or after is None:
-                if reset:
-                    positions[stream] = Position()
-                yield Update(stream, head, member, page.records, reset)
-                reset = False
-        positions[stream] = start._replace(changed_after=at)
+        self._removed = True
+        for update in self._leave(stream):
+            yield update
 
     def _leave(self, stream: str) -> Iterator[Update]:
         positions = self._state._positions
         if stream in positions:
             positions[stream] = Position()  # in case the caller applies the update and stops, and the user then joins again
-            yield Update(stream, left=True)
+            yield placed(Update(stream, left=True), self._state)
             positions.pop(stream, None)

@@ -1,0 +1,67 @@
+// The pages of a history and of an inbox, which the calls on conversations return and a sync reads.
+import type * as args from './args.js'
+import type * as r from './records.js'
+import type { RecordsOptions } from './streams.js'
+
+export interface HistoryOptions extends RecordsOptions {
+  /** Only records that were sent, edited or recalled after this timestamp. It cannot be combined with `reverse`. */
+  changedAfter?: bigint | undefined
+}
+
+export interface HistoryPage {
+  records: r.StreamRecord[]
+  head: r.Head
+  member: r.Member
+  /** The options for the next page, if there may be one. */
+  next: HistoryOptions | undefined
+}
+
+/** An entry of a user's inbox. */
+export interface Conversation {
+  stream: string
+  /** Only in a sync: the user is no member any more, and the other fields are empty. */
+  left: boolean
+  head: r.Head
+  member: r.Member
+  unread: number
+  /** With the option `lastRecords`. */
+  lastRecord?: r.StreamRecord | undefined
+}
+
+export interface InboxOptions extends args.CallOptions {
+  /** The most conversations. A page has 100 by default, and at most 10,000. An iterator has no limit by default. */
+  limit?: number | undefined
+  lastRecords?: boolean | undefined
+}
+
+/** `sync` uses the last three for you. */
+export interface InboxPageOptions extends InboxOptions {
+  /** Where to continue, as in `InboxPage.next`. */
+  page?: Uint8Array | undefined
+  /** Return a token. */
+  sync?: boolean | undefined
+  /** A token: return only the conversations that have changed since. */
+  since?: Uint8Array | undefined
+  /** With `since`: if nothing has changed, wait this long for a change; at most 30 s. */
+  waitMs?: number | undefined
+}
+
+export interface InboxPage {
+  conversations: Conversation[]
+  /** The number of all the user's conversations. */
+  total: number
+  totalUnread: number
+  /** The options for the next page, if there is one. */
+  next: InboxPageOptions | undefined
+  token: Buffer
+  /** A timestamp from before the first page was read. */
+  at: bigint
+  /** With `since`: the `at` of that token. */
+  sinceAt: bigint
+}
+
+/** @internal */
+export interface Reads {
+  inboxPage: (user: string, options?: InboxPageOptions) => Promise<InboxPage>
+  historyPage: (stream: string, user: string, options?: HistoryOptions) => Promise<HistoryPage>
+}

@@ -1,0 +1,78 @@
+// Runs the syncs and follows that all clients share, against a server that replays them. kv/client/devices_test.go has the format.
+import assert from 'node:assert/strict'
+import { EventEmitter, once } from 'node:events'
+import { readFileSync } from 'node:fs'
+import { createRequire } from 'node:module'
+import { test } from 'node:test'
+import { promisify } from 'node:util'
+import { FollowState, SyncState } from 'vipkv'
+import { checkout, open, patienceMs } from './cluster.mjs'
+
+const require = createRequire(import.meta.url)
+const grpc = require('@grpc/grpc-js'), { create, fromBinary, fromJson, toBinary, toJson } = require('@bufbuild/protobuf')
+/** @param {string} name */
+const stubs = (name) => require(`./node_modules/vipkv/dist/gen/vipkv/v1/${name}_pb.js`)
+/** @param {string} name */
+const table = (name) => JSON.parse(readFileSync(`${checkout}/kv/client/testdata/${name}.json`))
+/** @type {(schema: object, json: object) => Buffer} */
+const encode = (schema, json) => Buffer.from(toBinary(schema, fromJson(schema, json)))
+
+/** @param {string} name */
+function statusOf(name) {
+  const { code, detail } = table('retries').errors[name], metadata = new grpc.Metadata(), { StatusSchema } = stubs('status')
+  const details = [{ typeUrl: 'type.googleapis.com/vipkv.v1.ErrorDetail', value: encode(stubs('errors').ErrorDetailSchema, detail) }]
+  metadata.set('grpc-status-details-bin', Buffer.from(toBinary(StatusSchema, create(StatusSchema, { code, details }))))
+  return { code, details: name, metadata }
+}
+
+/**
+ * Starts a server that stores each request in its exchange, and returns its address.
+ * @param {import('node:test').TestContext} t
+ * @param {{ calls: object[], events: object[], together: number }} script
+ */
+async function replay(t, { calls, events, together }) {
+  const server = new grpc.Server(), same = (bytes) => bytes, arrivals = new EventEmitter()
+  const { inbox, history } = stubs('conversations').Conversations.method, { subscribe } = stubs('watch').Watch.method
+  server.register('/vipkv.v1.KV/Locate', (_, answer) => answer(null, Buffer.alloc(0)), same, same, 'unary')
+  for (const method of [inbox, history]) {
+    server.register(`/vipkv.v1.Conversations/${method.name}`, async (call, answer) => {
+      if (method === history && --together > 0) await once(arrivals, 'all')
+      arrivals.emit('all')
+      const request = toJson(method.input, fromBinary(method.input, call.request))
+      const exchange = calls.find((e) => e.stream === atob(request.stream ?? '') && !e.request)
+      if (!exchange) return answer({ code: grpc.status.FAILED_PRECONDITION, details: `unexpected call ${JSON.stringify(request)}` })
+      exchange.request = request
+      answer(exchange.error ? statusOf(exchange.error) : null, encode(method.output, exchange.response ?? {}))
+    }, same, same, 'unary')
+  }
+  server.register('/vipkv.v1.Watch/Subscribe', (call) => call.on('data', (bytes) => {
+    for (const { id, since } of fromBinary(subscribe.input, bytes).start) {
+      call.write(encode(subscribe.output, { events: events.map((e) => ({ ...e, ids: [String(id)], unchanged: !!e.unchanged && since.length > 0 })) }))
+    }
+  }), same, same, 'bidi')
+  t.after(() => server.forceShutdown())
+  return `127.0.0.1:${await promisify(server.bindAsync).call(server, '127.0.0.1:0', grpc.ServerCredentials.createInsecure())}`
+}
+
+/** @param {import('vipkv').Update} update */
+function describe({ stream, left, reset, records, unread, position: p, token }) {
+  if (left) return `${stream} left, token ${atob(token)}`
+  const words = [stream, ...reset ? ['reset'] : [], ...records.map((r) => `${r.seq}@${r.version}=${r.body}`)]
+  return `${words.join(' ')}, ${unread} unread, position ${atob(p.epoch)}/${p.first_seq}/${p.changed_after}, token ${atob(token)}`
+}
+
+for (const expected of table('devices')) {
+  test(expected.name, { timeout: patienceMs }, async (t) => {
+    const calls = expected.calls.map((e) => ({ ...e, request: undefined })), follows = expected.events.length > 0, updates = []
+    const db = open(t, { endpoints: await replay(t, { ...expected, calls }), credential: 'any', plaintext: true })
+    const state = (follows ? FollowState : SyncState).parse(JSON.stringify(expected.state)), options = { ...expected.options }
+    if (options.since) options.since = Buffer.from(options.since, 'base64')
+    for await (const update of db.conversations[follows ? 'followInbox' : 'sync']('u', state, options)) {
+      updates.push(describe(update))
+      if (updates.at(-1).includes('=end,')) break
+    }
+    assert.deepEqual(updates, expected.updates)
+    assert.deepEqual(calls, expected.calls)
+    assert.deepEqual(SyncState.parse(JSON.stringify(state)), SyncState.parse(JSON.stringify(expected.end)))
+  })
+}
