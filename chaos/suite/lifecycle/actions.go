@@ -54,6 +54,8 @@ func actions() []action {
 		// online.go
 		{"watch inboxes", 3, (*sequence).watchInboxes},
 		{"follow inboxes", 3, (*sequence).followInboxes},
+		// online_midway.go
+		{"connect midway", 2, (*sequence).connectMidway},
 		// imports.go
 		{"import records", 14, (*sequence).importRecords},
 		// retention.go

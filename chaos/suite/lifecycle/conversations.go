@@ -204,8 +204,13 @@ func (s *sequence) amend() bool {
 func (s *sequence) eraseUser() bool {
 	t := s.drawActive()
 	_, _, user := s.drawMember(t)
+	return s.erase(t, user, s.now())
+}
+
+// erase carries out or completes an erasure that has begun after a timestamp.
+func (s *sequence) erase(t *tenant, user string, began uint64) bool {
 	s.logf("%v %q", t, user)
-	e := erasure{user: user, call: window{first: s.now()}, traced: len(t.conversationsOf(user)) > 0}
+	e := erasure{user: user, call: window{first: began}, traced: len(t.conversationsOf(user)) > 0}
 	done, err := t.client.EraseUser(s.ctx, user, client.EraseOptions{})
 	s.must(err)
 	e.call.last, e.traced = s.now(), e.traced || done.Conversations > 0

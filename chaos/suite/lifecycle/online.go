@@ -129,6 +129,25 @@ type onlineDevice struct {
 	follow client.FollowState
 	last   map[string]client.Update // by stream
 	newest map[string]uint64        // by stream: the greatest number since the last reset
+	tenant *tenant
+	seen   map[recordKey]record // the newest versions that it has ever got from that tenant
+}
+
+func newOnlineDevice(c *client.Client, user string) *onlineDevice {
+	return &onlineDevice{last: map[string]client.Update{}, newest: map[string]uint64{},
+		device: device{client: c, user: user, copies: map[string]*conversationCopy{}}}
+}
+
+// followUntil collects updates until ctx ends, with a pause after each catch-up.
+func (d *onlineDevice) followUntil(ctx context.Context, pause time.Duration) (updates []client.Update, failure error) {
+	for u, err := range d.client.FollowInbox(ctx, d.user, &d.follow, client.FollowOptions{OnLive: func() { time.Sleep(pause) }}) {
+		if err == nil {
+			updates = append(updates, u)
+		} else if ctx.Err() == nil {
+			failure = err
+		}
+	}
+	return updates, failure
 }
 
 // followInboxes lets some devices come online, catch up, and stay during some writes. Between two such steps, anything may
@@ -138,8 +157,7 @@ func (s *sequence) followInboxes() (updated bool) {
 		return slices.ContainsFunc(s.inPhase(active, suspended), func(t *tenant) bool { return t.client == d.client })
 	})
 	for len(s.online) < 3 {
-		s.online = append(s.online, &onlineDevice{last: map[string]client.Update{}, newest: map[string]uint64{},
-			device: device{client: s.drawActive().client, user: pick(s, users()...), copies: map[string]*conversationCopy{}}})
+		s.online = append(s.online, newOnlineDevice(s.drawActive().client, pick(s, users()...)))
 	}
 	devices := filter(s.online, func(d *onlineDevice) bool { return s.serving(&d.device) != nil })
 	ctx, cancel := context.WithCancel(s.ctx)
@@ -147,25 +165,14 @@ func (s *sequence) followInboxes() (updated bool) {
 	updates, failures := make([][]client.Update, len(devices)), make([]error, len(devices))
 	var loops sync.WaitGroup
 	for i, d := range devices {
-		loops.Go(func() {
-			for u, err := range d.client.FollowInbox(ctx, d.user, &d.follow, client.FollowOptions{}) {
-				if err == nil {
-					updates[i] = append(updates[i], u)
-				} else if ctx.Err() == nil {
-					failures[i] = err
-				}
-			}
-		})
+		loops.Go(func() { updates[i], failures[i] = d.followUntil(ctx, 0) })
 	}
 	s.converse() // its first writes meet the catch-up
 	cancel()
 	loops.Wait()
 	for i, d := range devices {
 		s.must(failures[i])
-		for _, u := range updates[i] {
-			s.applyOnce(d, u)
-		}
-		s.judgeOnlineDevice(d, s.serving(&d.device))
+		s.judgeUpdates(d, s.serving(&d.device), updates[i])
 		updated = updated || len(updates[i]) > 0
 	}
 	return updated
