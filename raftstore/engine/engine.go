@@ -77,5 +77,6 @@ type Metrics struct {
 	CacheHits, CacheMisses uint64
 
 	RowsWritten uint64 // sets and deletes in committed batches
+	RowsRead    uint64 // by iterators that are closed
 	Seeks       uint64 // point reads, and seeks of iterators that are closed
 }

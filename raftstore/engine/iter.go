@@ -16,6 +16,7 @@ type pebbleIter struct {
 	e       *pebbleEngine // nil if the store is open for reading only
 	it      *pebble.Iterator
 	seeks   uint64      // Close adds them to those of the engine
+	rows    uint64      // likewise
 	lender  *pebbleView // the view from which Pebble's iterator is borrowed, or nil
 	valid   bool        // the iterator is at an item
 	value   []byte      // the value of that item
@@ -36,6 +37,7 @@ func (i *pebbleIter) finishMove(ok bool) bool {
 	}
 	i.valid, i.value = ok && i.err == nil, nil
 	if i.valid {
+		i.rows++
 		v, err := i.it.ValueAndErr()
 		if err != nil {
 			i.err, i.valid = err, false
@@ -77,6 +79,7 @@ func (i *pebbleIter) Close() error {
 	}
 	if i.e != nil {
 		i.e.seeks.Add(i.seeks)
+		i.e.rowsRead.Add(i.rows)
 	}
 	var err error
 	if v := i.lender; v != nil && v.base != nil {

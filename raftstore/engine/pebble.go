@@ -35,6 +35,7 @@ type pebbleEngine struct {
 
 	writeStalls atomic.Uint64
 	rowsWritten atomic.Uint64
+	rowsRead    atomic.Uint64
 	seeks       atomic.Uint64
 	lock        *pebble.Lock
 	db          *pebble.DB
@@ -425,6 +426,7 @@ func (e *pebbleEngine) Metrics() Metrics {
 		CacheMisses:         uint64(p.BlockCache.Misses),
 
 		RowsWritten: e.rowsWritten.Load(),
+		RowsRead:    e.rowsRead.Load(),
 		Seeks:       e.seeks.Load(),
 	}
 	if u, err := e.opts.FS.GetDiskUsage(e.dir); err == nil { // not reported by in-memory file systems

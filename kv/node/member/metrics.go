@@ -127,6 +127,8 @@ func (m *Member) RegisterMetrics(r prometheus.Registerer) {
 				func(e engine.Metrics) uint64 { return e.CacheMisses }),
 			size("rows_written_total", "Rows written to the engine or deleted, including those of the Raft logs.",
 				func(e engine.Metrics) uint64 { return e.RowsWritten }),
+			size("rows_read_total", "Rows that iterators of the engine have visited.",
+				func(e engine.Metrics) uint64 { return e.RowsRead }),
 			size("seeks_total", "Searches for a key in the engine.",
 				func(e engine.Metrics) uint64 { return e.Seeks }),
 		}})
