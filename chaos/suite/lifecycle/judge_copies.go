@@ -127,7 +127,7 @@ func (s *sequence) judgeRepeatedRedactions(t, by *tenant, search *vipkvpb.Redact
 			switch {
 			case i < 0 && must:
 				s.failf("record %d of %s is readable again", r.seq, name)
-			case i >= 0 && !slices.ContainsFunc(s.tenants, func(o *tenant) bool { return o.redactions[id] != 0 }):
+			case i >= 0 && !must && !slices.ContainsFunc(s.tenants, func(o *tenant) bool { return o.redactions[id] != 0 }):
 				s.failf("the replacement has redacted record %d of %s, which nobody had redacted", r.seq, name)
 			case i >= 0:
 				r.body, r.state, r.version = "", client.RecordRedacted, got.streams[name].records[i].version
