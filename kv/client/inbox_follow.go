@@ -234,35 +234,36 @@ func (f *follower) catchUp(ctx context.Context) error {
 // skipToNow takes the present as the position of each conversation that is new. It reports whether that ends the catch-up.
 func (f *follower) skipToNow(ctx context.Context) (complete bool, err error) {
 	complete = len(f.state.Conversations) == 0
-	token, paged, err := f.skipPages(ctx, InboxOptions{Sync: true, Limit: listLimit})
-	if err == nil && paged { // pages miss the conversations that move to the front; the watch has the changes of the others
-		_, _, err = f.skipPages(ctx, InboxOptions{Since: token, Limit: listLimit})
+	last, err := f.skipPages(ctx, InboxOptions{Sync: true, Limit: listLimit})
+	// Pages miss the conversations that move to the front. The watch has the changes of the others.
+	if err == nil && len(f.state.Conversations) < last.Total {
+		_, err = f.skipPages(ctx, InboxOptions{Since: last.Token, Limit: listLimit})
 	}
 	if err == nil && complete {
-		f.state.Token = token
+		f.state.Token = last.Token
 	}
 	return complete, err
 }
 
-// skipPages starts the new conversations of all pages at the present. It returns the last token, and whether there were several.
-func (f *follower) skipPages(ctx context.Context, o InboxOptions) (token []byte, paged bool, err error) {
+// skipPages starts the new conversations of all pages at the present, and returns the last page.
+func (f *follower) skipPages(ctx context.Context, o InboxOptions) (InboxPage, error) {
 	for {
 		page, err := f.c.InboxPage(ctx, f.user, o)
 		if err != nil {
-			return nil, false, err
+			return page, err
 		}
 		for _, v := range page.Conversations {
 			if _, known := f.state.Conversations[v.Stream]; known || v.Left {
 				continue
 			}
 			if err := f.reset(v, v.Head.LastSeq, page.At); err != nil {
-				return nil, false, err
+				return page, err
 			}
 		}
 		if page.Next == nil {
-			return page.Token, paged, nil
+			return page, nil
 		}
-		o, paged = *page.Next, true
+		o = *page.Next
 	}
 }
 

@@ -8,7 +8,7 @@
 //  4. It sorts the conversations, or selects those that have changed and adds those that were left, and cuts a page.
 //  5. If the caller wants last records, it reads the conversations of the page again, with these records.
 //
-// A call that waits takes steps 2 and 3 from an online.Inbox, which reads only what has changed. From the third page on, a
+// A call that waits takes steps 2 and 3 from an online.Inbox, which reads only what has changed. For its later pages, a
 // large inbox has its order in Listings, and only the conversations of the page are read.
 //
 // Invariants:

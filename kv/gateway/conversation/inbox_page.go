@@ -50,17 +50,18 @@ func (in *inbox) read(ctx context.Context) (_ *vipkvpb.InboxResponse, err error)
 		}
 	}
 	resp.Total, resp.TotalUnread, resp.Cached = uint32(len(l.joined)), l.unread, uint32(max(0, len(l.joined)-in.reads))
-	in.addTokens(resp, l, last, more)
+	key.digest = in.addTokens(resp, l, last, more)
+	goesOn := more && (in.wantsToken() || len(in.req.Page) > 0) // most callers of a plain list want only its first page
 	if kept && !more {
 		in.Listings.remove(key)
-	} else if !kept && more && key.digest != 0 && len(l.joined) >= listingMin { // most callers want only the first page
+	} else if !kept && goesOn && key.digest != 0 && len(l.joined) >= listingMin {
 		in.Listings.keep(key, l, in.NowMs())
 	}
 	return resp, nil
 }
 
-// addTokens sets the tokens of a page that ends with last.
-func (in *inbox) addTokens(resp *vipkvpb.InboxResponse, l *listing, last item, more bool) {
+// addTokens sets the tokens of a page that ends with last. It returns the digest by which later pages find the listing, or 0.
+func (in *inbox) addTokens(resp *vipkvpb.InboxResponse, l *listing, last item, more bool) uint64 {
 	next := in.page
 	if len(in.req.Page) == 0 { // the later pages pass these on, so the next sync notices a change of rights between them
 		if next.rights = in.Rights(); more && in.ClusterVersion.Open(version.Users) {
@@ -77,6 +78,7 @@ func (in *inbox) addTokens(resp *vipkvpb.InboxResponse, l *listing, last item, m
 		sync.at, sync.number = resp.At, next.rights
 		resp.Token = sync.encode()
 	}
+	return next.listing
 }
 
 // readListing reads all conversations of the user, and orders those that the request selects.

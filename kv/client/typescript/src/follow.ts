@@ -146,21 +146,21 @@ class Follower {
 
   /** Takes the present as the position of each conversation that is new, and reports whether that ends the catch-up. */
   async *#skipToNow(): Updates<boolean> {
-    const complete = this.state.positions.size === 0, { token, paged } = yield* this.#skipPages({ sync: true })
+    const complete = this.state.positions.size === 0, { token, total } = yield* this.#skipPages({ sync: true })
     // Pages miss the conversations that move to the front. The watch has the changes of the others.
-    if (paged) yield* this.#skipPages({ since: token })
+    if (this.state.positions.size < total) yield* this.#skipPages({ since: token })
     if (complete) this.state.token = token
     return complete
   }
 
-  /** Starts the new conversations of all pages at the present. */
-  async *#skipPages(first: InboxPageOptions): Updates<{ token: Buffer, paged: boolean }> {
+  /** Starts the new conversations of all pages at the present, and returns the last page. */
+  async *#skipPages(first: InboxPageOptions): Updates<InboxPage> {
     for (let o: InboxPageOptions = { ...first, limit: 10_000, signal: this.o.signal }; ;) {
       const page = await this.source.inTurn.inboxPage(this.user, o)
       for (const { stream, left, head, member } of page.conversations) {
         if (!left && !this.state.positions.has(stream)) yield this.#reset(stream, head, member, page.at)
       }
-      if (!page.next) return { token: page.token, paged: o.page !== undefined }
+      if (!page.next) return page
       o = page.next
     }
   }

@@ -141,12 +141,12 @@ class Follower:
         if event.unchanged and set(map(stream_name, event.conversations)) == state._positions.keys():
             return
         if from_now and not state._token:
-            complete, paged = not state._positions, False
+            complete = not state._positions
             async for page in self._reads.inbox(self._user, sync=True, limit=10_000):
                 for update in self._skip(page):
                     yield update
-                paged = paged or bool(page.next_page)
-            if paged:  # pages miss the conversations that move to the front; the watch has the changes of the others
+            # Pages miss the conversations that move to the front. The watch has the changes of the others.
+            if len(state._positions) < page.total:
                 async for moved in self._reads.inbox(self._user, since=page.token, limit=10_000):
                     for update in self._skip(moved):
                         yield update
