@@ -22,7 +22,7 @@ import (
 	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/chaos/proc"
 	"github.com/vipkv/vipkv/chaos/proc/proctest"
-	"github.com/vipkv/vipkv/chaos/suite/balancer"
+	"github.com/vipkv/vipkv/chaos/suite/balancer/writertest"
 	"github.com/vipkv/vipkv/kv/client"
 )
 
@@ -122,12 +122,12 @@ func startCluster(t *testing.T) (*proc.Cluster, *netns.Network) {
 }
 
 // startWriters starts a writer in each language, and waits until all are at work.
-func startWriters(t *testing.T, prefix, endpoint, credential string) []*balancer.Writer {
-	writers := []*balancer.Writer{balancer.Start(t, prefix+"/Go", goProgram(endpoint, credential))}
+func startWriters(t *testing.T, prefix, endpoint, credential string) []*writertest.Writer {
+	writers := []*writertest.Writer{writertest.Start(t, prefix+"/Go", goProgram(endpoint, credential))}
 	for _, p := range []struct{ language, runner, file string }{{"TypeScript", "node", *typescript}, {"Python", *interpreter, *python}} {
 		if p.file != "" {
-			program := balancer.Command(endpoint, credential, p.runner, p.file, fmt.Sprint(balancer.Patience.Seconds()))
-			writers = append(writers, balancer.Start(t, prefix+"/"+p.language, program))
+			program := writertest.Command(endpoint, credential, p.runner, p.file, fmt.Sprint(writertest.Patience.Seconds()))
+			writers = append(writers, writertest.Start(t, prefix+"/"+p.language, program))
 		}
 	}
 	for _, w := range writers {
@@ -137,7 +137,7 @@ func startWriters(t *testing.T, prefix, endpoint, credential string) []*balancer
 }
 
 // goProgram is the Program for Go. It cannot reach the addresses that the nodes advertise.
-func goProgram(endpoint, credential string) balancer.Program {
+func goProgram(endpoint, credential string) writertest.Program {
 	dial := func(ctx context.Context, addr string) (net.Conn, error) {
 		if addr != endpoint {
 			return nil, errors.New("only the balancer is reachable")
@@ -145,7 +145,7 @@ func goProgram(endpoint, credential string) balancer.Program {
 		return new(net.Dialer).DialContext(ctx, "tcp", addr)
 	}
 	return func(stop context.Context, stream string, out io.Writer) error {
-		c, err := client.Open(stop, client.Options{Endpoints: []string{endpoint}, Credential: credential, Dial: dial, Timeout: balancer.Patience})
+		c, err := client.Open(stop, client.Options{Endpoints: []string{endpoint}, Credential: credential, Dial: dial, Timeout: writertest.Patience})
 		if err != nil {
 			return err
 		}

@@ -14,7 +14,7 @@ import (
 
 	"github.com/vipkv/vipkv/chaos/observe"
 	"github.com/vipkv/vipkv/chaos/proc"
-	"github.com/vipkv/vipkv/chaos/suite/balancer"
+	"github.com/vipkv/vipkv/chaos/suite/balancer/writertest"
 )
 
 // Like kube-proxy, this balancer keeps the connections of a node that fails its check.
@@ -58,7 +58,7 @@ func startHAProxy(t *testing.T, c *proc.Cluster) haproxy {
 			t.Log(proc.Logs(dir))
 		}
 	})
-	observe.Poll(t.Context(), balancer.Patience, func() bool { return !p.Running() || observe.Listens(t.Context(), h.admin) })
+	observe.Poll(t.Context(), writertest.Patience, func() bool { return !p.Running() || observe.Listens(t.Context(), h.admin) })
 	return h
 }
 
@@ -67,7 +67,7 @@ func (h haproxy) command(line string) []byte {
 	conn, err := net.Dial("tcp", h.admin)
 	must(h.t, err)
 	defer conn.Close()
-	must(h.t, conn.SetDeadline(time.Now().Add(balancer.Patience)))
+	must(h.t, conn.SetDeadline(time.Now().Add(writertest.Patience)))
 	_, err = fmt.Fprintln(conn, line)
 	must(h.t, err)
 	answer, err := io.ReadAll(conn)
@@ -78,7 +78,7 @@ func (h haproxy) command(line string) []byte {
 // await waits until a node has a status, such as UP.
 func (h haproxy) await(node int, status string) {
 	row := regexp.MustCompile(fmt.Sprintf(`(?m)^vipkv,node%d,.*,%s,`, node, status))
-	if !observe.Poll(h.t.Context(), balancer.Patience, func() bool { return row.Match(h.command("show stat")) }) {
+	if !observe.Poll(h.t.Context(), writertest.Patience, func() bool { return row.Match(h.command("show stat")) }) {
 		h.t.Fatalf("node %d is not %s:\n%s", node, status, h.command("show stat"))
 	}
 }

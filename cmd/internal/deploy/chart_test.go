@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/vipkv/vipkv/chaos/suite/balancer"
+	"github.com/vipkv/vipkv/chaos/suite/balancer/writertest"
 	"github.com/vipkv/vipkv/kv/client"
 )
 
@@ -30,7 +30,7 @@ type release struct {
 	values, backups string // paths
 	shop            *client.Client
 	load            *load
-	typescript      *balancer.Writer
+	typescript      *writertest.Writer
 }
 
 // TestChart follows docs/deploy/kubernetes.md, under load. It reports times, and does not judge them.

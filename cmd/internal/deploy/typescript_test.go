@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/vipkv/vipkv/chaos/suite/balancer"
+	"github.com/vipkv/vipkv/chaos/suite/balancer/writertest"
 )
 
 // npmProject is the variable that tells a test in a box where installTypeScript has put the package.
@@ -33,10 +33,10 @@ func installTypeScript(t *testing.T) {
 }
 
 // startTypeScript starts a client with the default timeout of 10 s. Unlike Go's, it connects only to the Service.
-func (r *release) startTypeScript() *balancer.Writer {
+func (r *release) startTypeScript() *writertest.Writer {
 	credential := r.vipkv("tenant", "credential", "create", "shop")
-	program := balancer.Command(clientsEndpoint, credential, "node", filepath.Join(os.Getenv(npmProject), "writer.mjs"), "10")
-	w := balancer.Start(r.t, "typescript", program)
+	program := writertest.Command(clientsEndpoint, credential, "node", filepath.Join(os.Getenv(npmProject), "writer.mjs"), "10")
+	w := writertest.Start(r.t, "typescript", program)
 	w.AwaitProgress()
 	return w
 }

@@ -90,7 +90,7 @@ func restrictions() []restrictedImport {
 	return []restrictedImport{
 		{"github.com/cockroachdb/pebble", []string{"raftstore/engine"}, "raftstore/engine hides the engine's library"},
 		{"go.etcd.io/raft", []string{"raftstore", "chaos"}, "Raft stays inside raftstore; the simulator drives it"},
-		{module + "/chaos", []string{"chaos", "cmd/vipkv", "cmd/bench"}, "only cmd may import the test harness"},
+		{module + "/chaos", []string{"chaos", "cmd/vipkv", "cmd/bench", "cmd/internal/deploy"}, "only cmd may import the test harness"},
 		{"github.com/hashicorp/vault", []string{"encryption/vault", "chaos"}, "encryption/vault hides Vault's library"},
 		{"github.com/spf13/cobra", []string{"cmd"}, "only cmd parses flags: packages take a Config"},
 		{"go.yaml.in/yaml", []string{"cmd"}, "only cmd reads the configuration file"},

@@ -1,4 +1,4 @@
-"""writer.py TIMEOUT-SECONDS STREAM is a Program of the Go package chaos/suite/balancer."""
+"""writer.py TIMEOUT-SECONDS STREAM is a Program of the Go package chaos/suite/balancer/writertest."""
 
 import contextlib
 import os

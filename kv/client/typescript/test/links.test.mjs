@@ -40,7 +40,7 @@ describe('links', { concurrency: true }, () => {
   test('the stack of an error names the caller', async (t) => {
     const db = open(t), key = unique('stack')
     await db.put(key, 'v')
-    await assert.rejects(async function register() { await db.put(key, 'v', { ifAbsent: true }) },
+    await assert.rejects(async function register() { await db.put(key, 'v', { ifVersion: 1n }) },
       (err) => err instanceof v.ConditionFailedError && err.actualVersion > 0n && /^ConditionFailedError: .*at async register /s.test(err.stack))
   })
 })

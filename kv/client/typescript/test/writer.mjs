@@ -1,4 +1,4 @@
-// writer.mjs TIMEOUT-SECONDS STREAM is a Program of the Go package chaos/suite/balancer.
+// writer.mjs TIMEOUT-SECONDS STREAM is a Program of the Go package chaos/suite/balancer/writertest.
 import { setTimeout as sleep } from 'node:timers/promises'
 import { connect } from 'vipkv'
 

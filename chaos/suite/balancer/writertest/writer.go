@@ -1,4 +1,5 @@
-package balancer
+// Package writertest runs a program that writes and watches through one of the SDKs, and checks its records.
+package writertest
 
 import (
 	"bufio"
