@@ -1,5 +1,7 @@
 """gRPC's threads do not survive a fork. In the child, the calls of any client would time out or hang."""
 
+import atexit
+import gc
 import os
 
 from vipkv._threads import require_real_threads
@@ -22,4 +24,7 @@ def claim_process() -> None:
                 'or use the start method "spawn" or "forkserver" of multiprocessing'
             )
         require_real_threads()
+        # When its last object is freed, gRPC waits for its thread. The interpreter's last collection comes after that thread
+        # has been stopped, and some versions of gRPC then wait forever.
+        atexit.register(gc.collect)
         _caller_pid = pid

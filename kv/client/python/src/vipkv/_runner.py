@@ -67,6 +67,8 @@ class _SharedLoop:
     def _serve(loop: asyncio.AbstractEventLoop) -> None:
         with contextlib.closing(loop):
             loop.run_forever()
+            if tasks := asyncio.all_tasks(loop):  # gRPC logs an error if one of its calls ends after its loop
+                loop.run_until_complete(asyncio.wait(tasks, timeout=0.2))
             if tasks := asyncio.all_tasks(loop):
                 for task in tasks:
                     task.cancel()
