@@ -1,15 +1,18 @@
 // A Socket.IO cluster adapter. The servers of a namespace share one stream, and each applies its messages, also its own,
 // in the order of that stream. So the number of the last record that a client has got says exactly what it has missed.
-import { createHash, randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import {
-  Adapter, type ClusterAdapterOptions, ClusterAdapterWithHeartbeat, type ClusterMessage, type ClusterResponse, MessageType, type Room,
-  type Session, type SocketId,
+  Adapter, type BroadcastOptions, type ClusterAdapterOptions, ClusterAdapterWithHeartbeat, type ClusterMessage, type ClusterResponse,
+  MessageType, type Room, type Session, type SocketId,
 } from 'socket.io-adapter'
 import * as args from './args.js'
 import type { Batch, Change } from './changes.js'
 import { Client } from './client.js'
-import { BelowFloorError, ClosedError, ConditionFailedError, GapError, invalid } from './errors.js'
+import { ClosedError, GapError, invalid } from './errors.js'
+import { PacketOrder, type Socket } from './socketio-order.js'
+import { Assembler, decode, encode, eventOf, eventPacket, type Packet, type Part, recordBytesMax, split, tagOf } from './socketio-records.js'
+import { offsetOf, Sessions } from './socketio-sessions.js'
+import { register, sweep } from './socketio-sweep.js'
 
 export interface AdapterOptions extends ClusterAdapterOptions {
   /** The names of the adapter's streams and keys begin with this. Default: 'socket.io'. */
@@ -25,7 +28,7 @@ export interface AdapterOptions extends ClusterAdapterOptions {
 /** What the adapter uses of Socket.IO's Namespace. */
 interface Namespace {
   name: string
-  sockets: Map<SocketId, unknown>
+  sockets: Map<SocketId, Socket>
   server: { _opts: { connectionStateRecovery?: { maxDisconnectionDuration?: number } } }
 }
 
@@ -41,81 +44,135 @@ export function createAdapter(client: Client, options?: AdapterOptions): (namesp
   }
 }
 
-const recordBytesMax = 1 << 20
 const batchBytesMax = 2 << 20
 const batchRecordsMax = 1000
-/** A client that has missed more records of its namespace gets a new session. */
-const recoveredRecordsMax = 100_000
-/** The type of Socket.IO's packets that carry events. */
-const eventPacket = 2
+/** The cluster's limit for a time to live and for retention: 100 years. */
+const keepMsMax = 100 * 365 * 86_400_000
+const sweepIntervalMs = 3_600_000
 
 /** A message of this server that it has not seen in the stream yet. */
 interface Outgoing {
   tag: string
   body: Buffer
-  settled: Promise<string>
+  /** Called when the message's turn in the stream has come. */
   resolve(offset: string): void
   reject(err: unknown): void
-}
-
-/** A session that is being restored, with the events for it that have arrived since. */
-interface Recovery {
-  rooms: Room[]
-  events: unknown[][]
 }
 
 class StreamAdapter extends ClusterAdapterWithHeartbeat {
   readonly #namespace: Namespace
   readonly #client: Client
   readonly #options: AdapterOptions
+  readonly #prefix: string
   readonly #stream: string
-  readonly #disconnectionMs: number
+  readonly #retentionMs: number
+  readonly #recoverable: boolean
   readonly #stop = new AbortController()
   /** Settles when the watch has begun, or has failed to. */
   #begun: Promise<void> = Promise.resolve()
   #epoch = ''
   /** The number of the last record that was applied. */
   #seq = 0
-  /** The offset of this server's own message while the base class has yet to apply it. */
-  #applying: string | undefined
   readonly #outgoing = new Map<string, Outgoing>()
   #outgoingBytes = 0
   #unsent: Outgoing[] = []
   #flushing: Promise<void> | undefined
-  readonly #saving = new Map<string, Promise<unknown>>()
-  readonly #recoveries = new Map<SocketId, Recovery>()
+  readonly #sessions: Sessions
+  readonly #order = new PacketOrder()
+  readonly #assembler = new Assembler()
 
   constructor(namespace: Namespace, client: Client, options: AdapterOptions) {
     super(namespace, options)
     this.#namespace = namespace
     this.#client = client
     this.#options = options
-    this.#stream = `${options.prefix ?? 'socket.io'}${namespace.name}`
-    this.#disconnectionMs = Math.ceil(namespace.server._opts.connectionStateRecovery?.maxDisconnectionDuration ?? 0)
+    this.#prefix = options.prefix ?? 'socket.io'
+    this.#stream = this.#prefix + namespace.name
+    const recovery = namespace.server._opts.connectionStateRecovery
+    const disconnectionMs = Math.min(keepMsMax, Math.ceil(recovery?.maxDisconnectionDuration ?? 0))
+    this.#recoverable = Boolean(recovery)
+    this.#retentionMs = Math.min(keepMsMax, options.retentionMs ?? Math.max(600_000, 2 * disconnectionMs))
+    this.#sessions = new Sessions(client, this.#stream, disconnectionMs, {
+      position: () => ({ epoch: this.#epoch, seq: this.#seq }),
+      catchUp: async (seq) => {
+        await this.#begun
+        if (seq > this.#seq) await this.publishAndReturnOffset({ type: MessageType.HEARTBEAT })
+      },
+      report: (what, cause) => { this.#report(what, cause) },
+    })
     void this.#follow()
+    if (namespace.name === '/') void this.#sweep()
+    super.init()
+  }
+
+  override init(): void {
+    // The constructor has started the heartbeats, because Socket.IO calls this method only from 4.8.2 on.
+  }
+
+  /** Delivers the stored copy here too, so that all clients get the same data even if the caller changes it afterwards. */
+  override async broadcast(packet: Packet, opts: BroadcastOptions): Promise<void> {
+    if (opts.flags?.local) return super.broadcast(packet, opts)
+    const rooms = [...opts.rooms], except = [...opts.except ?? []], { flags = {} } = opts
+    const message: ClusterMessage = { type: MessageType.BROADCAST, uid: this.uid, nsp: this.#namespace.name, data: { packet, opts: { rooms, except, flags } } }
+    let body: Buffer
+    try {
+      body = encode(message)
+    } catch (err) {
+      this.#report('a message was not sent to the other servers', err)
+      return super.broadcast(packet, { ...opts, flags: { ...flags, local: true } })
+    }
+    const stored = () => (decode(body) as { data: { packet: Packet } }).data.packet, hasOffset = this.#recoverable && eventOf(message)
+    const socket = this.#recoverable && rooms.length === 1 && except.length === 0 ? this.#namespace.sockets.get(rooms[0] ?? '') : undefined
+    const inTurn = socket ? this.#order.reserve(socket, stored, flags) : (deliver: () => void) => { deliver() }
+    await new Promise<void>((delivered) => {
+      const settle = (offset?: string) => {
+        inTurn(() => {
+          try {
+            const copy = stored()
+            if (offset && hasOffset) copy.data.push(offset)
+            Adapter.prototype.broadcast.call(this, copy, opts)
+          } catch (err) {
+            this.#report("a broadcast was not delivered to this server's clients", err)
+          }
+          delivered()
+        })
+      }
+      this.#enqueue(() => [body], settle, () => { settle() })
+    })
   }
 
   /** Resolves when the message's turn in the stream has come. After that, or after a failure, the base class applies it here. */
-  protected doPublish(message: ClusterMessage | ClusterResponse): Promise<string> {
-    let out: Outgoing
+  protected doPublish(message: ClusterMessage): Promise<string> {
+    return new Promise((resolve, reject) => { this.#enqueue(() => [encode(message)], resolve, reject) })
+  }
+
+  protected async doPublishResponse(requester: string, response: ClusterResponse): Promise<void> {
+    await new Promise((resolve, reject) => { this.#enqueue(() => split(response, requester), resolve, reject) })
+  }
+
+  /** Queues all records of a message, each with these callbacks, or rejects the message at once. */
+  #enqueue(records: () => Buffer[], resolve: Outgoing['resolve'], reject: Outgoing['reject']): void {
+    let bodies: Buffer[], bytes = 0
     try {
-      out = outgoing(message)
-      if (out.body.length > recordBytesMax) throw new Error(`it has ${out.body.length} bytes, and the limit is ${recordBytesMax}`)
-      if (this.#outgoingBytes + out.body.length > (this.#options.queueBytes ?? 64 << 20)) throw new Error('too many are waiting for the cluster')
+      bodies = records()
+      for (const { length } of bodies) {
+        if (length > recordBytesMax) throw new Error(`it has ${length} bytes, and the limit is ${recordBytesMax}`)
+        bytes += length
+      }
+      if (this.#outgoingBytes + bytes > (this.#options.queueBytes ?? 64 << 20)) throw new Error('too many are waiting for the cluster')
       this.#stop.signal.throwIfAborted()
     } catch (err) {
       if (!this.#stop.signal.aborted) this.#report('a message was not sent to the other servers', err)
-      return Promise.reject(err)
+      reject(err)
+      return
     }
-    this.#outgoing.set(out.tag, out)
-    this.#outgoingBytes += out.body.length
-    this.#unsent.push(out)
+    for (const body of bodies) {
+      const out = { tag: tagOf(body), body, resolve, reject }
+      this.#outgoing.set(out.tag, out)
+      this.#unsent.push(out)
+    }
+    this.#outgoingBytes += bytes
     this.#flushing ??= this.#flush()
-    return out.settled
-  }
-
-  protected async doPublishResponse(_: string, response: ClusterResponse): Promise<void> {
-    await this.doPublish(response)
   }
 
   /** Keeps one append in flight, because concurrent ones may overtake each other. */
@@ -174,100 +231,76 @@ class StreamAdapter extends ClusterAdapterWithHeartbeat {
     const { signal } = this.#stop, { streams } = this.#client
     await watch.next()
     const { epoch, lastSeq } = await streams.append(this.#stream, '', { signal })
-    await streams.retain(this.#stream, this.#options.retentionMs ?? Math.max(600_000, 2 * this.#disconnectionMs), { signal })
+    await streams.retain(this.#stream, this.#retentionMs, { signal })
     this.#epoch = epoch.toString('hex')
     this.#seq = lastSeq
+    this.#sessions.dropBacklog()
+    if (this.#namespace.name === '/') return
+    await register(this.#client, this.#prefix, this.#namespace.name, signal).catch((err: unknown) => {
+      if (!signal.aborted) this.#report('the stream will not be removed when it is unused', err)
+    })
+  }
+
+  /** The first sweep waits for some heartbeats, so that a server that starts has written to its own streams. */
+  async #sweep(): Promise<void> {
+    const { signal } = this.#stop, firstMs = Math.min(sweepIntervalMs, 12 * (this.#options.heartbeatInterval ?? 5000))
+    for (let ms = firstMs; await sleep(ms, true, { signal, ref: false }).catch(() => false); ms = sweepIntervalMs) {
+      try {
+        await sweep(this.#client, this.#prefix, signal)
+      } catch (err) {
+        if (signal.aborted || err instanceof ClosedError) return
+        this.#report('unused streams were not removed', err)
+      }
+    }
   }
 
   async #apply(change: Change): Promise<void> {
     if (change.kind === 'deleteStream' && change.floorSeq > this.#seq) throw new GapError('the stream was deleted')
+    if (change.kind === 'redact' || change.kind === 'replace' || change.kind === 'truncate') this.#sessions.dropBacklog()
     if (change.kind !== 'append' || change.record.seq <= this.#seq) return
     if (change.truncated) throw new GapError('the stream was truncated')
-    const { seq, body } = change.record, offset = this.#offset(this.#seq = seq)
+    const { seq, body } = change.record, offset = offsetOf(this.#epoch, this.#seq = seq)
     if (body.length === 0) return
     const own = this.#take(tagOf(body))
     try {
-      if (!own || this.#recoveries.size > 0) {
-        const message = decode(body) as ClusterMessage
-        for (const { rooms, events } of this.#recoveries.values()) events.push(...eventsFor(rooms, message, offset))
-        if (!own) this.onMessage(message, offset)
+      this.#sessions.observe(seq, body)
+      if (!own) {
+        const message = decode(body) as ClusterMessage & { part?: Part }
+        this.onMessage(message, offset)
+        const response = message.part?.to === this.uid && this.#assembler.add(message.part)
+        if (response) this.onResponse(response)
       }
     } catch (err) {
       this.#report(`record ${seq} was not applied`, err)
     }
     if (!own) return
-    own.resolve(this.#applying = offset)
-    await own.settled // the base class has awaited it first, so it applies the message before the next record
-    this.#applying = undefined
-  }
-
-  #offset(seq: number): string {
-    return `${this.#epoch}-${seq}`
-  }
-
-  /** Whoever knows the private id can take the session over, and the names of keys are not encrypted. */
-  #sessionKey(pid: string): string {
-    return `${this.#stream}#${createHash('sha256').update(pid).digest('base64url')}`
+    own.resolve(offset)
+    await Promise.resolve() // the base class awaits the result of doPublish, so it applies the message before the next record
   }
 
   override persistSession(session: Omit<Session, 'missedPackets'>): void {
-    const save = async () => this.#client.put(this.#sessionKey(session.pid), encode(session), { ttlMs: Math.max(1, this.#disconnectionMs) })
-    this.#saving.set(session.pid, save()
-      .catch((err: unknown) => { this.#report('a session was not saved', err) })
-      .finally(() => this.#saving.delete(session.pid)))
+    this.#sessions.save(session)
   }
 
-  /** Both arguments come from a client. Socket.IO takes null for "make a new session", although its types lack that. */
+  /**
+   * Socket.IO takes null for "make a new session", although its types lack that. It would send missedPackets before the
+   * middlewares run, and so again with each attempt. Therefore addAll sends them.
+   */
   override async restoreSession(pid: string, offset: string): Promise<Session> {
-    const [, epoch, seq] = /^([0-9a-f]{32})-(\d{1,15})$/.exec(offset) ?? []
-    try {
-      const session = epoch && /^[\w-]{1,64}$/.test(pid) ? await this.#restore(pid, epoch, Number(seq)) : undefined
-      if (session) return session
-    } catch (err) {
-      if (!(err instanceof BelowFloorError || err instanceof ConditionFailedError)) this.#report('a session was not restored', err)
-    }
-    return null as unknown as Session
-  }
-
-  async #restore(pid: string, epoch: string, after: number): Promise<Session | undefined> {
-    await Promise.all([this.#begun, this.#saving.get(pid)])
-    const item = await this.#client.get(this.#sessionKey(pid))
-    if (!item) return undefined
-    await this.#client.delete(item.key, { ifVersion: item.version }) // only one connection gets the session
-    if (after > this.#seq) await this.publishAndReturnOffset({ type: MessageType.HEARTBEAT }) // catch up with the client's old server
-    const upTo = this.#seq, session = decode(item.value) as Session
-    if (epoch !== this.#epoch || after > upTo || upTo - after > recoveredRecordsMax) return undefined
-    const recovery = { rooms: session.rooms, events: [] }, missedPackets: unknown[][] = []
-    const forget = () => { if (this.#recoveries.get(session.sid) === recovery) this.#recoveries.delete(session.sid) }
-    this.#recoveries.set(session.sid, recovery)
-    try {
-      let seq = after
-      for await (const record of this.#client.streams.records(this.#stream, { after, limit: upTo - after })) {
-        if (record.seq !== ++seq) throw new BelowFloorError('the records were truncated')
-        if (record.body.length > 0) missedPackets.push(...eventsFor(session.rooms, decode(record.body) as ClusterMessage, this.#offset(seq)))
-      }
-      if (seq !== upTo) throw new BelowFloorError('the records were truncated')
-    } catch (err) {
-      forget()
-      throw err
-    }
-    setTimeout(forget, 120_000).unref() // in case a middleware never answers
-    return { ...session, missedPackets }
+    const session = await this.#sessions.restore(pid, offset)
+    return session ? { ...session, missedPackets: [] } : null as unknown as Session
   }
 
   /** A restored socket gets broadcasts only once it is connected, which is when it joins its own room for the last time. */
   override addAll(id: SocketId, rooms: Set<Room>): void {
     void super.addAll(id, rooms)
-    const recovery = this.#recoveries.get(id)
-    if (!recovery || !this.#namespace.sockets.has(id)) return
-    this.#recoveries.delete(id)
-    for (const data of recovery.events.filter((event) => event.at(-1) !== this.#applying)) {
-      Adapter.prototype.broadcast.call(this, { type: eventPacket, data }, { rooms: new Set([id]) })
-    }
+    const socket = this.#namespace.sockets.get(id)
+    if (!socket) return
+    for (const data of this.#sessions.complete(id)) socket.packet({ type: eventPacket, data })
   }
 
   override delAll(id: SocketId): void {
-    this.#recoveries.delete(id)
+    this.#sessions.abandon(id)
     super.delAll(id)
   }
 
@@ -275,7 +308,7 @@ class StreamAdapter extends ClusterAdapterWithHeartbeat {
   // eslint-disable-next-line @typescript-eslint/no-misused-promises -- Socket.IO awaits the result
   override async close(): Promise<void> {
     super.close()
-    await Promise.all([this.#flushing, ...this.#saving.values()])
+    await Promise.all([this.#flushing, this.#sessions.close()])
     this.#stop.abort()
   }
 
@@ -284,45 +317,4 @@ class StreamAdapter extends ClusterAdapterWithHeartbeat {
     const { onError = (e: Error) => { process.emitWarning(e) } } = this.#options
     queueMicrotask(() => { onError(err) })
   }
-}
-
-/** Returns the event that a message has for a socket in these rooms, if it has one that can be recovered. */
-function eventsFor(rooms: Room[], message: ClusterMessage, offset: string): unknown[][] {
-  if (message.type !== MessageType.BROADCAST || message.data.requestId !== undefined) return []
-  const { opts } = message.data, packet = message.data.packet as { type: number, id?: number, data: unknown[] }
-  const recoverable = packet.type === eventPacket && packet.id === undefined && (opts.flags as typeof opts.flags | undefined)?.volatile === undefined
-  const addressed = (opts.rooms.length === 0 || rooms.some((room) => opts.rooms.includes(room))) && !rooms.some((room) => opts.except.includes(room))
-  return recoverable && addressed ? [[...packet.data, offset]] : []
-}
-
-function outgoing(message: unknown): Outgoing {
-  const body = encode(message), out = { tag: tagOf(body), body } as Outgoing
-  out.settled = new Promise((resolve, reject) => Object.assign(out, { resolve, reject }))
-  return out
-}
-
-// A stored value is a random tag, followed by JSON, as in Socket.IO's own packets. Binary data is an object whose only
-// property is named by the tag, so no application's data can be mistaken for it.
-const tagLength = 16
-
-function tagOf(body: Buffer): string {
-  return body.toString('latin1', 0, tagLength)
-}
-
-function encode(value: unknown): Buffer {
-  const tag = randomBytes(tagLength * 3 / 4).toString('base64url')
-  return Buffer.from(tag + JSON.stringify(value, function (this: Record<string, unknown>, key, converted: unknown) {
-    const v = this[key]
-    if (ArrayBuffer.isView(v)) return { [tag]: Buffer.from(v.buffer, v.byteOffset, v.byteLength).toString('base64') }
-    return v instanceof ArrayBuffer ? { [tag]: Buffer.from(v).toString('base64') } : converted
-  }))
-}
-
-function decode(body: Buffer): unknown {
-  const tag = tagOf(body), json = body.toString('utf8', tagLength)
-  if (!json.includes(tag)) return JSON.parse(json)
-  return JSON.parse(json, (_, value: unknown) => {
-    const binary = (value as Record<string, unknown> | null)?.[tag]
-    return typeof binary === 'string' ? Buffer.from(binary, 'base64') : value
-  })
 }
