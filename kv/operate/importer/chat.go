@@ -140,6 +140,7 @@ func (c *chat) pass(e *entry, p post) (err error) {
 		return r.malformed(e.line, "%v", err)
 	}
 	if !p.verbatimTime.IsZero() && p.verbatimTime.Unix() != at.Unix() {
+		m.verbatimMs = p.verbatimTime.UnixMilli()
 		m.verbatim, _ = encodeBody(p.from, p.verbatimTime.Unix(), p.text, further) // fails only for a body that no stream can hold
 	}
 	if err := c.fileOnce(m); err != nil {

@@ -31,7 +31,8 @@ type message struct {
 	body         []byte // compact JSON: from, ts, text, and further fields by name
 	// verbatim is the body with ts as the file has it, if that is a JSON integer in a unit other than seconds, or a
 	// local time that occurs twice. Streams that were imported without the conversion hold this body (I3).
-	verbatim []byte
+	verbatim   []byte
+	verbatimMs int64 // the original time that goes with it, if that differs; otherwise 0
 
 	sender string // empty: the record gets none
 	timeMs int64  // its original time; 0: the record gets none

@@ -27,8 +27,11 @@ func (s *stream) missingByID(ctx context.Context) (missing []message, err error)
 		switch {
 		case err != nil:
 		case found:
+			taken := s.found.seq
 			s.found.position, s.found.seq = m.position, e.seq
-			err = s.compare(m, e)
+			if missing, err = s.dropErasedBefore(missing, taken); err == nil {
+				err = s.compare(m, e)
+			}
 		case m.timeMs != 0 && s.floorSeq > 1 && uint64(m.timeMs) < s.oldestMs:
 			s.cannotVerify(m, s.floorSeq-1, "truncated")
 		default:
@@ -38,30 +41,68 @@ func (s *stream) missingByID(ctx context.Context) (missing []message, err error)
 			return nil, err
 		}
 	}
-	return missing, nil
+	newest, found, err := s.lookUp(s.untimedKey(0))
+	for _, m := range missing {
+		if found && m.sender != "" && m.sentMs <= newest.timeMs {
+			s.shared.warn(m, "the message is appended, but may be one that was erased; erase the conversation's erased users again")
+		}
+	}
+	return missing, err
 }
 
 // lookUpErased looks for the record of a message among those whose sender was erased. Such a record has no client id, so
-// its original time identifies it. Without one, it must follow the record of the previous message, and must not have been
-// appended before the message was sent.
+// its original time identifies it. Without one, it must follow the record of the previous message, or begin a stream that
+// has no other records.
 func (s *stream) lookUpErased(m message) (e indexEntry, found bool, err error) {
-	if m.timeMs != 0 {
-		if e, found, err = s.lookUp(s.indexKey("", m.timeMs)); err != nil || found {
+	for _, ms := range []int64{cmp.Or(m.timeMs, m.sentMs), m.verbatimMs} {
+		if ms <= 0 {
+			continue
+		}
+		if e, found, err = s.lookUp(s.indexKey("", ms)); err != nil || found {
 			return e, found, err
 		}
 	}
-	if s.found.seq != 0 && s.found.position+1 == m.position {
-		if e, found, err = s.lookUp(s.untimedKey(s.found.seq + 1)); err != nil {
-			return e, false, err
-		} else if found && m.sentMs <= e.timeMs {
-			s.shared.warn(m, "an erased record lies in the place of the message, which is therefore left out")
-			return e, true, nil
+	switch {
+	case s.found.seq != 0 && s.found.position+1 == m.position:
+		return s.erasedAt(s.found.seq+1, m)
+	case m.position == 1:
+		for seq := s.floorSeq; seq <= s.lastSeq; seq++ {
+			if e, found, err = s.lookUp(s.untimedKey(seq)); err != nil || !found {
+				return e, false, err
+			}
 		}
+		return s.erasedAt(s.floorSeq, m)
 	}
-	if e, found, err = s.lookUp(s.untimedKey(0)); found && m.sentMs <= e.timeMs {
-		s.shared.warn(m, "the message is appended, but may be one that was erased; erase the conversation's erased users again")
+	return e, false, nil
+}
+
+// dropErasedBefore removes the missing messages that directly precede s.found, as far as erased records precede its record.
+// The records up to taken belong to other messages.
+func (s *stream) dropErasedBefore(missing []message, taken uint64) ([]message, error) {
+	for back := uint64(1); len(missing) > 0 && taken+back < s.found.seq; back++ {
+		m := missing[len(missing)-1]
+		if m.position+back != s.found.position || m.sender == "" {
+			break
+		}
+		e, found, err := s.erasedAt(s.found.seq-back, m)
+		if err != nil || !found {
+			return missing, err
+		}
+		s.noteErased(m)
+		s.cannotVerify(m, e.seq, e.state.String())
+		missing = missing[:len(missing)-1]
 	}
-	return e, false, err
+	return missing, nil
+}
+
+// erasedAt takes the record seq for that of a message if it is erased, has no original time, and was not appended before the
+// message was sent.
+func (s *stream) erasedAt(seq uint64, m message) (e indexEntry, found bool, err error) {
+	if e, found, err = s.lookUp(s.untimedKey(seq)); err != nil || !found || m.sentMs > e.timeMs {
+		return e, false, err
+	}
+	s.shared.warn(m, "an erased record lies in the place of the message, which is therefore left out")
+	return e, true, nil
 }
 
 // untimedKey returns the key in shared.index of an erased record without an original time. The number 0 stands for the
