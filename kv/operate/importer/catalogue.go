@@ -55,7 +55,8 @@ type filing struct {
 	chat     *chat
 	first    message
 	cl       *client.Client // nil in a dry run that cannot read the tenant
-	tx       *client.Tx     // nil if cl is
+	tx       *client.Tx     // nil if cl is, or if its role cannot read the catalogue
+	readOnly bool           // nothing is entered
 	warnings []string
 }
 
@@ -69,15 +70,20 @@ func (im *importer) file(ctx context.Context, c *chat, first message) (name stri
 		return "", fmt.Errorf("%s: %w", first.place(), err)
 	}
 	var f filing
+	readOnly := im.DryRun
 	attempt := func(tx *client.Tx) (err error) {
-		f = filing{importer: im, chat: c, first: first, cl: t.cl, tx: tx}
+		f = filing{importer: im, chat: c, first: first, cl: t.cl, tx: tx, readOnly: readOnly}
 		name, err = f.decide(ctx)
 		return err
 	}
 	if t.cl == nil {
 		err = attempt(nil)
-	} else {
-		_, err = t.cl.Txn(ctx, attempt)
+	} else if _, err = t.cl.Txn(ctx, attempt); isDenied(err) {
+		readOnly = true
+		if _, err = t.cl.Txn(ctx, attempt); isDenied(err) {
+			err = attempt(nil)
+		}
+		f.warn("the saved credential may not write the keys under vipkv-import/, so later imports will not know the chat by its id")
 	}
 	if err != nil {
 		return "", fmt.Errorf("%s: %w", first.where(), err)
@@ -138,7 +144,7 @@ func (f *filing) useGivenName(ctx context.Context) error {
 		return nil
 	}
 	head, err := f.cl.Head(ctx, f.chat.name)
-	if err == nil && !head.Exists && !f.DryRun {
+	if err == nil && !head.Exists && !f.readOnly {
 		f.tx.Put([]byte(key), []byte(id))
 	}
 	return err
@@ -167,7 +173,7 @@ func (f *filing) match(ctx context.Context, name string) (verdict, error) {
 // enter writes the chat's keys, unless they would stay as they were.
 func (f *filing) enter(conversation string, was chatEntry) error {
 	o := f.chat.origin
-	if o.Conversation = conversation; f.DryRun || o.id == "" || o.chatEntry == was {
+	if o.Conversation = conversation; f.readOnly || o.id == "" || o.chatEntry == was {
 		return nil
 	}
 	value, err := json.Marshal(o.chatEntry)

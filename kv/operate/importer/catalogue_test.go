@@ -80,6 +80,12 @@ func TestChatsOfOneNameStayApart(t *testing.T) {
 			map[string]string{"verification_codes (9)": "1 user1 user9", "verification_codes (9) (user3)": "1 user3 user9"}},
 		"two groups": {telegramFiles(chatOf("Choir", "private_group", 5, said(1, 1, "a"))),
 			telegramFiles(chatOf("Choir", "private_group", 6, said(7, 3, "b"))), map[string]string{"Choir": "1 user1", "Choir (6)": "1 user3"}},
+		"a group with one more user": {telegramFiles(chatOf("Choir", "private_group", 5, said(1, 1, "a"))),
+			telegramFiles(chatOf("Choir", "private_group", 6, said(7, 1, "b"), said(8, 3, "c"))),
+			map[string]string{"Choir": "1 user1", "Choir (6)": "2 user1 user3"}},
+		"a group with one user less": {telegramFiles(chatOf("Choir", "private_group", 5, said(1, 1, "a"), said(2, 3, "b"))),
+			telegramFiles(chatOf("Choir", "private_group", 6, said(7, 1, "c"))),
+			map[string]string{"Choir": "2 user1 user3", "Choir (6)": "1 user1"}},
 		"a channel with other members": {files{"groups.json": `[{"id":"G1","name":"ops","members":["U1","U2"]}]`, "ops/2023-11-14.json": dayOf("U1", 0)},
 			files{"channels.json": `[{"id":"C2","name":"ops","members":["U1","U3"]}]`, "ops/2023-11-15.json": dayOf("U3", 9)},
 			map[string]string{"ops": "1 U1 U2", "ops (C2)": "1 U1 U3"}},
@@ -129,7 +135,7 @@ func TestConversationWithoutACatalogueContinues(t *testing.T) {
 	}{
 		"3 user1 user2":             {choir(said(3, 1, "the same users")), SameNameRefuse, "[]"},
 		"4 user1 user2 user3 user4": {choir(said(2, 2, "b"), said(3, 3, "the exports"), said(4, 4, "overlap")), SameNameRefuse, "[]"},
-		"5 user1 user2 user3":       {choir(said(3, 1, "one"), said(4, 2, "new"), said(5, 3, "user")), SameNameRefuse, "only its name"},
+		"5 user1 user2 user3":       {choir(said(3, 1, "one"), said(4, 2, "new"), said(5, 3, "user")), SameNameJoin, "[]"},
 		"3 user1 user2 user3":       {choir(said(3, 3, "only a stranger")), SameNameJoin, "[]"},
 	} {
 		c := newExportCase(t)
@@ -193,4 +199,22 @@ vipkv-import/conversation/ops slack/G1
 		}
 		want += "vipkv-import/user/U7 Kim\n"
 	}
+}
+
+func TestTruncatedConversationWithoutACatalogueContinues(t *testing.T) {
+	c := newExportCase(t)
+	c.expect(chatOf("Choir", "private_group", 5, said(1, 1, "a"), said(2, 1, "b")), 2, 0, 0)
+	c.forgetCatalogue()
+	must(c.client("acme").Truncate(t.Context(), "Choir", 2))
+	c.expect(chatOf("Choir", "private_group", 5, said(1, 1, "a"), said(2, 1, "b"), said(3, 2, "c")), 1, 2, 1)
+}
+
+func TestPersonalChatsThatWereJoinedArePointedOut(t *testing.T) {
+	c, first := newExportCase(t), telegramFiles(chatOf("Kim", "personal_chat", 2, said(1, 1, "a")))
+	c.cfg.Conversation = "Kim (2)"
+	c.load(first, "[]")
+	c.load(telegramFiles(chatOf("Kim", "personal_chat", 2, said(7, 3, "b"))), "another chat")
+	c.forgetCatalogue()
+	c.cfg.Conversation = ""
+	c.load(first, "more than two members")
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -190,6 +191,9 @@ func (s *stream) append(ctx context.Context) (client.Appended, error) {
 	}
 	for expectedSeq := s.lastSeq; ; {
 		reply, err := send(ctx, s.name, records, client.AppendOptions{ExpectLastSeq: &expectedSeq})
+		if isDenied(err) && s.dropSenders() {
+			return s.append(ctx)
+		}
 		full, ok := errors.AsType[*rpcerr.TailFullError](err)
 		if !ok {
 			return reply, err
@@ -198,6 +202,20 @@ func (s *stream) append(ctx context.Context) (client.Appended, error) {
 			return reply, err
 		}
 	}
+}
+
+// dropSenders lets a role that may only append store the pending messages. It reports whether it has changed them.
+func (s *stream) dropSenders() (dropped bool) {
+	if slices.ContainsFunc(s.pending, func(m message) bool { return m.timeMs != 0 || m.mayChange }) {
+		return false
+	}
+	for i, m := range s.pending {
+		if m.sender != "" {
+			s.shared.warn(m, "the saved credential needs the action amend to store the message's sender; "+notErasable)
+			s.pending[i].sender, dropped = "", true
+		}
+	}
+	return dropped
 }
 
 // takePending empties s.pending, and returns how many messages it had.

@@ -110,4 +110,7 @@ func (im *importer) checkOwner(ctx context.Context, name, saved string) error {
 	return nil
 }
 
+// isDenied reports whether the role of a saved credential forbids a call.
+func isDenied(err error) bool { return status.Code(err) == codes.PermissionDenied }
+
 const removeSaved = "remove the tenant from the file of --credentials; the import then makes a new credential"
