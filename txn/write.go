@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"runtime/debug"
 	"slices"
+	"time"
 
 	"github.com/vipkv/vipkv/proto"
 	"github.com/vipkv/vipkv/proto/fault"
@@ -217,11 +218,11 @@ func (g *group) confirm(ctx context.Context) error {
 }
 
 // revealsState reports whether an evaluation that returned err gives the client information about the stored state.
-// That is true of success, of final errors, and of a TailFullError, which only the client retries. It is false of all
-// errors after which a node runs the command again, including a LockedError.
+// That is true of success, of final errors, and of those that only the client retries: a TailFullError, and a ThrottledError
+// with a long pause. It is false of all errors after which a node runs the command again, including a LockedError.
 func revealsState(err error) bool {
 	var locked *mvcc.LockedError
 	var full *rpcerr.TailFullError
-	return err == nil || errors.As(err, &full) ||
+	return err == nil || errors.As(err, &full) || rpcerr.PauseOf(err) >= time.Second ||
 		rpcerr.RetryOf(err) == rpcerr.Final && !errors.As(err, &locked)
 }
