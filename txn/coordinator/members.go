@@ -54,7 +54,7 @@ func (t *transaction) prewriteHeadLast(ctx context.Context, batch []int) error {
 	return PerRange(ctx, t.c.cfg.Ranges, parts[n], key, func(part []int) error { return t.prewritePart(ctx, part, waits) })
 }
 
-// awaitEdits returns a commit timestamp that is at least written, and lies after the leases for edits that the changed
+// awaitEdits returns a commit timestamp that is at least written, and lies after the leases for edits that the restricted
 // members hold. It waits for that time if necessary.
 func (t *transaction) awaitEdits(ctx context.Context, written proto.Timestamp) (commit proto.Timestamp, err error) {
 	for commit = written; err == nil && commit <= t.answers.editsUntil; {

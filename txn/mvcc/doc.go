@@ -229,7 +229,7 @@
 //	    request id is accepted. That holds after every later change of the stream, also its deletion (Env.Lifecycle).
 //	    Only the version of an append may be missing, if its first record lies in another range by then.
 //	I12. Only a member's row grants access, and every command reads the head with it. So once a SetMembers has committed,
-//	    no command sees the members from before. Nor does a member's edit commit after it, because it waits for their leases.
+//	    no command sees the members from before. Nor does an edit that it forbids commit after it, because it waits for the lease.
 //	    The index only says where to look.
 //	I13. After a timestamp T, any change to a stream with members leaves a timestamp above T in its head or in the
 //	    cursor, which garbage collection never removes. So a sync needs no old versions (ChangedSince).

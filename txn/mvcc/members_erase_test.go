@@ -69,7 +69,15 @@ func TestOnlyTheHolderOfALeaseHasToWaitForIt(t *testing.T) {
 	}
 	waits(removing("s", "ann"), 0)
 	waits(removing("s", "eve"), lease.Until)
-	waits(adding("s", "eve"), lease.Until)
+	update := func(m *vipkvpb.Member) *vipkvpb.SetMembersRequest {
+		return &vipkvpb.SetMembersRequest{Stream: []byte("s"), Set: []*vipkvpb.Member{m}}
+	}
+	nickname := update(&vipkvpb.Member{User: "eve", FirstSeq: 1, Data: []byte("E")})
+	waits(adding("s", "eve"), 0)
+	waits(nickname, 0)
+	must(t, c.setMembers(nickname)) // the lease outlasts it
+	waits(update(&vipkvpb.Member{User: "eve", ReadOnly: true}), lease.Until)
+	waits(update(&vipkvpb.Member{User: "eve", FirstSeq: 3}), lease.Until)
 	x := c.membersTxn(removing("s", "eve"))
 	x.prewrites[2].OneRound = true
 	if resp := loadAnswer[*internalpb.PrewriteResponse](t, c, x.prewrites[2]); !resp.Aborted || !resp.Expiring {

@@ -15,7 +15,8 @@ import (
 // change. Each sync with a token from before the lease's end reports the stream. So no failure between the two commands can
 // hide a change.
 //
-// A member's lease also leaves a row, and a SetMembers that names the member commits only after the lease has ended (I12).
+// A member's lease also leaves a row, and a SetMembers that restricts the member commits only after the lease has ended (I12).
+// Its intent holds back the stream and the watches of its range meanwhile, so no other change of a member waits.
 
 const (
 	rowLease = 'L' // the end of a member's last lease; a hash of the user follows (gate version.Users)
@@ -51,16 +52,16 @@ func (a *appender) takeLease(user string, millis int64) (until proto.Timestamp, 
 	return until, a.replaceHead()
 }
 
-// leasedUntil returns the end of the last lease of the users that a SetMembers changes, or 0 if all had ended when its
+// leasedUntil returns the end of the last lease of the users that a SetMembers restricts, or 0 if all had ended when its
 // transaction started. The intent on the head keeps them from getting another.
 func (e *eval) leasedUntil(r *vipkvpb.SetMembersRequest) (until uint64, err error) {
 	a, err := e.newAppender(r.Stream)
 	if err != nil || a.h.editsUntil < e.txnStart {
 		return 0, err
 	}
-	users := slices.Clone(r.Remove)
-	for _, m := range r.Set {
-		users = append(users, m.User)
+	users, err := a.restrictedUsers(r)
+	if err != nil {
+		return 0, err
 	}
 	for _, user := range users {
 		switch end, ts, _, err := a.row(a.hashedRow(rowLease, []byte(user))); {
@@ -74,4 +75,19 @@ func (e *eval) leasedUntil(r *vipkvpb.SetMembersRequest) (until uint64, err erro
 		}
 	}
 	return until, nil
+}
+
+// restrictedUsers returns the users from whom a SetMembers may take the right to an edit (see admitEdit).
+func (a *appender) restrictedUsers(r *vipkvpb.SetMembersRequest) ([]string, error) {
+	users := slices.Clone(r.Remove)
+	for _, m := range r.Set {
+		old, err := a.findMember(a.keys, m.User)
+		if err != nil {
+			return nil, err
+		}
+		if old != nil && (m.ReadOnly && !old.ReadOnly || m.FirstSeq > old.FirstSeq) {
+			users = append(users, m.User)
+		}
+	}
+	return users, nil
 }
