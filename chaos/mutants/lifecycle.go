@@ -3,7 +3,7 @@ package mutants
 // Lifecycle lists the mutants that the sequences of chaos/suite/lifecycle must find. Each needs several features to
 // meet.
 func Lifecycle() []Mutant {
-	return []Mutant{
+	return append(disasterMutants(), []Mutant{
 		{
 			Name:    "retry-after-deletion",
 			Does:    "appends a retried record again if its stream was deleted meanwhile",
@@ -114,5 +114,5 @@ func Lifecycle() []Mutant {
 				{"kv/gateway/online.feed.apply", "c.Record.Seq >= m.firstSeq", "(c.Record.Seq > m.firstSeq || c.Record.Seq == m.firstSeq && !MUTANT)"},
 			},
 		},
-	}
+	}...)
 }

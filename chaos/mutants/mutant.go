@@ -16,7 +16,9 @@ type Mutant struct {
 	// spaces. The search for the bug uses short runs with only these features (docs/internals/mutants.md). If Focus is empty, the
 	// search uses ordinary runs.
 	Focus string
-	Edits []Edit // the changes to the source that introduce the bug
+	// ThreeNodes says that only lifecycle sequences on three nodes can find the bug.
+	ThreeNodes bool
+	Edits      []Edit // the changes to the source that introduce the bug
 }
 
 // Edit replaces a text in a function.

@@ -111,6 +111,16 @@ func actions() []action {
 		{"clone", 2, (*sequence).clone},
 		{"restore", 4, (*sequence).restore},
 		{"export and import", 1, (*sequence).exportAndImport},
+		// access.go
+		{"grant access", 3, (*sequence).grantAccess},
+		{"change role", 2, (*sequence).changeRole},
+		{"revoke access", 2, (*sequence).revokeAccess},
+		{"check access", 2, (*sequence).checkAccess},
+		// recoveries.go, sites.go
+		{"rehearse recovery", 1, (*sequence).rehearseRecovery},
+		{"lose majority", 1, (*sequence).loseMajority},
+		{"rehearse loss", 1, (*sequence).rehearseLoss},
+		{"lose cluster", 1, (*sequence).loseCluster},
 	}
 }
 

@@ -21,6 +21,8 @@ type destination struct {
 	name    string
 	tenants []string // those that the job names; empty: all
 	archive *archive.Archive
+	// takesOver is true from a disaster until the job's next run.
+	takesOver bool
 }
 
 // includes reports whether the job's next run stores a tenant.
@@ -52,7 +54,7 @@ func (s *sequence) drawFilled() *destination {
 // job returns a new process of a destination's job.
 func (s *sequence) job(d *destination) *backup.Job {
 	return backup.NewJob(backup.Config{Admin: s.admin, Archive: d.archive, Name: d.name, Tenants: d.tenants,
-		FullAfter: 4, Hold: 25 * time.Hour, Parallel: 2})
+		FullAfter: 4, Hold: 25 * time.Hour, Parallel: 2, TakeOver: d.takesOver})
 }
 
 func (s *sequence) backUp() bool { return s.backUpTo(s.drawDestination()) }
@@ -79,6 +81,7 @@ func (s *sequence) backUpTo(d *destination) bool {
 		s.failf("the run ended with %v and the failures %v, but must fail for %v alone", err, result.Failed, missing)
 	}
 	s.logf("up to %d", result.To)
+	d.takesOver = false
 	d.backedUp(tenants, uint64(result.To))
 	return true
 }

@@ -56,8 +56,10 @@ func (s *sequence) drawMemberChanges(st stream, exists bool) (c client.MemberCha
 	return c
 }
 
-func (s *sequence) setMembers() bool {
-	t, name := s.drawActive(), s.drawConversation()
+func (s *sequence) setMembers() bool { return s.setMembersIn(s.drawActive()) }
+
+func (s *sequence) setMembersIn(t *tenant) bool {
+	name := s.drawConversation()
 	st, exists := t.stream(name)
 	c, want := s.drawMemberChanges(st, exists), accepted
 	if !exists && c.Record == nil || slices.ContainsFunc(c.Set, func(m client.Member) bool { return m.FirstSeq > st.last+1 }) {
@@ -209,9 +211,14 @@ func (s *sequence) eraseUser() bool {
 
 // erase carries out or completes an erasure that has begun after a timestamp.
 func (s *sequence) erase(t *tenant, user string, began uint64) bool {
+	return s.eraseWith(t, user, began, func() (client.Erased, error) { return t.client.EraseUser(s.ctx, user, client.EraseOptions{}) })
+}
+
+// eraseWith is erase with any call, after which the tenant must serve.
+func (s *sequence) eraseWith(t *tenant, user string, began uint64, call func() (client.Erased, error)) bool {
 	s.logf("%v %q", t, user)
 	e := erasure{user: user, call: window{first: began}, traced: len(t.conversationsOf(user)) > 0}
-	done, err := t.client.EraseUser(s.ctx, user, client.EraseOptions{})
+	done, err := call()
 	s.must(err)
 	e.call.last, e.traced = s.now(), e.traced || done.Conversations > 0
 	t.erasures = append(t.erasures, e)

@@ -11,6 +11,8 @@
 //  2. deal shuffles a deck from the table in actions.go.
 //  3. Each step runs one action: it draws arguments, calls the SDK or the packages behind a command, compares the
 //     answer with the model, and updates the model. The first difference ends the sequence.
+//     Drills run in a second cluster. After a disaster, the sequence continues in the recovered cluster
+//     (recoveries.go), or in the one at the second site (sites.go).
 //  4. The steps of finale read all tenants, and each recovery window at its ends and at sampled moments.
 //
 // The model is model.go (each tenant's states and changes), model_writes.go (the rules of writes), model_members.go

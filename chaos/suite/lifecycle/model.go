@@ -63,6 +63,7 @@ type state struct {
 	phase   vipkvpb.TenantPhase
 	keep    time.Duration // the default retention
 	quota   uint64        // of storage
+	role    string        // the key that the tenant's role may read; empty: it has no role
 	keys    map[string]item
 	streams map[string]stream
 }

@@ -219,6 +219,7 @@ func (t *tenant) replaceBy(by *tenant, keep time.Duration, at uint64) {
 	t.name, by.name = by.name, t.name
 	t.client, by.client = by.client, t.client
 	t.quota, by.quota = by.quota, t.quota
+	t.role, by.role = by.role, t.role
 	t.phase, by.phase = suspended, t.phase
 	t.successors, by.predecessor = append(t.successors, succession{by, at}), t
 	by.keep, by.since = keep, at

@@ -33,8 +33,8 @@ func TestMutants(t *testing.T) {
 		t.Run(m.Name, func(t *testing.T) {
 			t.Parallel()
 			for seed, tried, steps := uint64(1), 0, 0; tried < huntMax; seed++ {
-				if shape := shapeOf(seed); shape.nodes > 1 || shape.sweeps {
-					continue // those cost more
+				if shape := shapeOf(seed); (shape.nodes > 1) != m.ThreeNodes || shape.sweeps {
+					continue // those cost more, or cannot find it
 				}
 				p := play(t, seed, "-mutant="+m.Name)
 				if tried, steps = tried+1, steps+p.Steps; p.Failure != "" {

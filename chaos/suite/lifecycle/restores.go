@@ -190,6 +190,10 @@ func (s *sequence) fill(from source) *tenant {
 	if !slices.ContainsFunc(from.tenant.past, func(e period) bool { return e.quota == t.quota }) {
 		s.failf("the copy has the quota %d, which %v never had", t.quota, from.tenant)
 	}
+	t.role = s.readRole(t)
+	if t.past[0].role = t.role; !slices.ContainsFunc(from.tenant.past, func(e period) bool { return e.role == t.role }) {
+		s.failf("the copy has a role for %q, which %v never had", t.role, from.tenant)
+	}
 	return t
 }
 

@@ -17,17 +17,14 @@ func notDrawn() map[string]string {
 		"carries the other calls": "Pipe.Connect Pipe.Share",
 		"happens only in a call that lasts for seconds, with more data than a sequence has": "KV.Progress Backup.RenewBackup",
 		"needs a Vault, which cannot run in virtual time; see chaos/suite/custody":          "Admin.CreateTenantUnder",
-		"decides who may call, and changes no data; see kv/tenant and proto/authz": `Admin.ListCredentials
-			Admin.RevokeCredential Admin.CreateLimitedCredential Admin.SetRole Admin.GetRole Admin.ListRoles Admin.DeleteRole
-			Admin.AddTokenKey Admin.ListTokenKeys Admin.RevokeTokenKey Admin.GetAuthority Admin.ReplaceAuthority Admin.EndAuthority
-			Account.GetOwnAccess Restore.LoadClusterRecords`,
+		"decides who may call, and changes no data; see kv/tenant and proto/authz": `Admin.GetRole
+			Admin.GetAuthority Admin.ReplaceAuthority Admin.EndAuthority Account.GetOwnAccess`,
 		"changes nodes or replicas, below what the model knows; see chaos/sim and chaos/bubble": `Admin.TransferLeader
 			Admin.CreateJoinToken Admin.CorrectClock Admin.RemoveNode Admin.DrainNode Admin.DecommissionNode
 			Admin.GetDecommission Admin.MarkNodeDead Admin.PlaceTenant Admin.GetTenantPlacement Admin.ConfirmTenantPlacement
 			Admin.PlaceSystemRange Admin.GetSystemRangePlacement Admin.MoveReplica Admin.ListOperators Admin.CancelOperator`,
-		"follows the loss of a majority, which loses writes by design; see kv/operate/recovery": "Admin.ConfirmRecovery",
-		"needs nodes of an older release; see chaos/suite/upgrade":                              "Admin.UpgradeStatus Admin.FinishUpgrade",
-		"the model relies on fixed settings":                                                    "Admin.ListSettings Admin.ChangeSettings",
+		"needs nodes of an older release; see chaos/suite/upgrade": "Admin.UpgradeStatus Admin.FinishUpgrade",
+		"the model relies on fixed settings":                       "Admin.ListSettings Admin.ChangeSettings",
 		"reports figures or activity, which the model does not predict": `Admin.TopTenants Admin.ListTenantUse
 			Admin.ListUsage Admin.ListNodes Admin.TopRanges Admin.KeyMap Admin.Capacity Admin.Status Admin.GetRange
 			Admin.ListEvents Admin.Profile Account.GetOwnQuota Account.ListOwnUsage Monitor.GetFigures

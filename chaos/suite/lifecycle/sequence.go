@@ -57,6 +57,7 @@ type sequence struct {
 	action string     // of the current step
 
 	cluster *bubble.Cluster
+	spare   *site // the second cluster; may be nil
 	wire    wire
 	root    *client.Client // has the admin credential; all other clients share its connections
 	admin   *client.Admin
@@ -72,6 +73,7 @@ type sequence struct {
 	sent         map[recordID]uint64 // the versions at which members have sent their records
 	watches      []*watch
 	consumers    map[*tenant]*consumer
+	passes       map[*client.Client][]*pass // by tenant.client
 	devices      []*device
 	online       []*onlineDevice
 	destinations []*destination
@@ -101,11 +103,13 @@ type failure string
 // Run starts a cluster, plays one sequence on it, and stops it. Call it in a bubble of testing/synctest.
 func Run(ctx context.Context, cfg Config) Result {
 	s := &sequence{ctx: ctx, cfg: cfg, began: time.Now(), rand: rand.New(rand.NewPCG(cfg.Seed, 0)), action: "start",
-		wire: wire{calls: map[string]int{}}, sent: map[recordID]uint64{}, consumers: map[*tenant]*consumer{}}
+		wire: wire{calls: map[string]int{}}, sent: map[recordID]uint64{}, consumers: map[*tenant]*consumer{},
+		passes: map[*client.Client][]*pass{}}
 	s.result = Result{Nodes: shapeOf(cfg.Seed).nodes, Drawn: map[string]int{}, Effects: map[string]int{}, Calls: s.wire.calls}
 	s.attempt(s.play)
 	s.result.Virtual = time.Since(s.began)
-	s.attempt(s.stop)
+	s.attempt(s.closeSecondSite)
+	s.attempt(s.closeCluster)
 	return s.result
 }
 
@@ -161,9 +165,7 @@ func (s *sequence) start() {
 			t.TickInterval, t.HeartbeatInterval = 250*time.Millisecond, time.Second // idle time costs less
 		}})
 	s.must(err)
-	s.root, err = s.wire.open(s.ctx, s.cluster)
-	s.must(err)
-	s.admin = s.root.Admin()
+	s.connect()
 	s.clock = s.create("clock")
 	s.create("a")
 	s.create("b")
@@ -172,7 +174,14 @@ func (s *sequence) start() {
 	s.openDestinations()
 }
 
-func (s *sequence) stop() {
+func (s *sequence) connect() {
+	var err error
+	s.root, err = s.wire.open(s.ctx, s.cluster)
+	s.must(err)
+	s.admin = s.root.Admin()
+}
+
+func (s *sequence) closeCluster() {
 	if s.root != nil {
 		s.must(errors.Join(s.root.Close(), s.wire.close()))
 	}

@@ -17,9 +17,9 @@ import (
 // tenantsMax bounds the tenants that are not deleted, so that each gets enough steps. At least one is always active.
 const tenantsMax = 4
 
-// inPhase returns the tenants in some phases, without the clock.
+// inPhase returns the tenants in some phases, without the clocks of this cluster and of lost ones.
 func (s *sequence) inPhase(phases ...vipkvpb.TenantPhase) []*tenant {
-	return filter(s.tenants, func(t *tenant) bool { return t != s.clock && slices.Contains(phases, t.phase) })
+	return filter(s.tenants, func(t *tenant) bool { return t.name != s.clock.name && slices.Contains(phases, t.phase) })
 }
 
 // named returns the tenant with a name that is not deleted, or nil.

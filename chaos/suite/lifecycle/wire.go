@@ -85,6 +85,7 @@ func (w *wire) close() (err error) {
 	for _, c := range w.conns {
 		err = errors.Join(err, c.Close())
 	}
+	w.conns = nil
 	return err
 }
 
