@@ -159,8 +159,8 @@ func TestPageContinuesFromItsState(t *testing.T) {
 	f.say("Ada", direct, "sorry")
 	f.do("leave", request{User: "Bob", Room: left})
 	got := f.open(request{User: "Bob", State: state}).until(isSync).Updates
-	if len(got) != 2 || got[0].Reset || !slices.Equal(lines(got[0].Messages), []string{"Ada: (recalled)", "Ada: sorry"}) ||
-		got[1].Room != left || !got[1].Left {
+	if len(got) != 2 || got[1].Reset || !slices.Equal(lines(got[1].Messages), []string{"Ada: (recalled)", "Ada: sorry"}) ||
+		got[0].Room != left || !got[0].Left {
 		t.Errorf("the page has missed %+v", got)
 	}
 

@@ -158,7 +158,7 @@ func followingSince(t tenant) {
 
 	state, o := &client.FollowState{}, client.FollowOptions{Since: page.Token}
 	ada := t.follow("ada", state, o)
-	ada.expect("busy unread=3 [2 bob: (redacted); 3 bob: after]", "gone left", "new unread=1 [1 created]", "live")
+	ada.expect("gone left", "new unread=1 [1 created]", "busy unread=3 [2 bob: (redacted); 3 bob: after]", "live")
 	t.send("quiet", "bob", "", "live")
 	ada.expect("quiet unread=3 [3 bob: live]")
 	ada.stop()
