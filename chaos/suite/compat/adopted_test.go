@@ -18,12 +18,13 @@ import (
 
 // addAdopted restores another cluster with its credentials, and returns that of its tenant.
 func addAdopted(t *testing.T, c *proc.Cluster, admin proctest.CLI) string {
-	other, dest := proctest.NewCluster(t, proc.Options{Binary: admin.Binary, Nodes: 1, Keyfile: c.Keyfile()}), "dir:"+t.TempDir()
+	other, dest := proctest.NewCluster(t, proc.Options{Binary: admin.Binary, Nodes: 1, Keyfile: c.Keyfile()}), "dir:"+filepath.Join(admin.Dir, movedDir)
 	credential, err := other.NewTenant(t.Context(), "adopted")
 	must(t, err)
 	proctest.CLI{T: t, Binary: admin.Binary, Endpoints: other.Endpoints(), Credential: "@" + other.AdminFile}.Expect(0, "", "backup", "run", "--to", dest)
 	admin.Expect(0, "", "restore", "--from", dest, "--all", "--keep-credentials")
 	admin.Expect(0, "", "cluster", "recover", "confirm")
+	addManifests(t, other, admin)
 	return credential
 }
 
