@@ -112,7 +112,7 @@ func (s *shred) findCopies(ctx context.Context) error {
 	}
 	for _, domain := range slices.Sorted(maps.Keys(unseen)) {
 		s.remains("The values that it shares with its %s with the domain id %016x, which was deleted without a shred "+
-			"or is in another cluster.", unseen[domain], domain)
+			"or is in another cluster. If that tenant used Vault, the names of its transit keys begin with vipkv-%016[2]x.", unseen[domain], domain)
 	}
 	if len(s.deleted.Successions) == tenant.SuccessionsMax {
 		s.remains("The values of its predecessors before the last %d replacements, which are not recorded.", tenant.SuccessionsMax)
