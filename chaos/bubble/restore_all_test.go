@@ -84,6 +84,47 @@ func TestRestoreAllRefusesTheTimeOfADrill(t *testing.T) {
 	})
 }
 
+func TestARestoreDoesNotTakeADrillsCopyForTheOriginal(t *testing.T) {
+	for name, goesOn := range map[string]bool{"the original goes on": true, "the drill takes an older backup": false} {
+		t.Run(name, func(t *testing.T) {
+			withConsumers(t, func(t *testing.T, c *consumers) {
+				ctx, a := t.Context(), emptyArchive(t)
+				old := c.backUp(a)
+				original := sure(a.NewestCluster(ctx))(t)
+				c.put("later")
+				newest := c.backUp(a)
+				c.withSecondSite(func(drill *consumers) {
+					drill.restoreAll(a, restore.AllOptions{Options: restore.Options{At: old}})
+					if time.Sleep(10 * time.Second); goesOn {
+						newest = c.backUp(a)
+					}
+					time.Sleep(10 * time.Second)
+					drill.backUp(a)
+					drill.withSecondSite(func(site *consumers) {
+						b := restore.Backup{Archive: a, Admin: site.admin}
+						_, one := restore.Open(ctx, b, sure(a.Catalog(ctx))(t), "acme", "acme", restore.Options{})
+						plan, all := restore.PlanAll(ctx, b, restore.AllOptions{})
+						if all == nil && !goesOn {
+							all = sure(plan.Run(ctx, nil))(t)[0].Err
+						}
+						for _, err := range []error{one, all} {
+							if _, ok := errors.AsType[*restore.AmbiguousError](err); !ok || !strings.Contains(err.Error(), original) {
+								t.Fatalf("one tenant: %v; all: %v", one, all)
+							}
+						}
+						got, _ := site.restoreAll(a, restore.AllOptions{Options: restore.Options{Cluster: original}})
+						if o := got["acme"]; o.Err != nil || o.Keys != 1 || o.Tenant.Origin.At != uint64(newest) {
+							t.Errorf("with the original's id: %+v", got)
+						} else if !goesOn {
+							expectWarning(t, o, "are not applied")
+						}
+					})
+				})
+			})
+		})
+	}
+}
+
 func TestRestoreAllNamesWhatItLacksAndKeepsQuotas(t *testing.T) {
 	withConsumers(t, func(t *testing.T, c *consumers) {
 		ctx, a := t.Context(), emptyArchive(t)
@@ -135,6 +176,21 @@ func TestRestoreHasTheRedactionsOfTheNextCluster(t *testing.T) {
 			site.backUp(b.Archive)
 			if got := site.digestOfBackup(b, before); got.Records != 1 || got.Bytes != 0 {
 				t.Errorf("the former cluster's backup has %d records with %d bytes, want one without a body", got.Records, got.Bytes)
+			}
+		})
+	})
+}
+
+func TestAShredAfterARestoreNamesTheFormerTransitKey(t *testing.T) {
+	withConsumers(t, func(t *testing.T, c *consumers) {
+		c.withSecondSite(func(site *consumers) {
+			a := emptyArchive(t)
+			c.backUp(a)
+			site.restoreAll(a, restore.AllOptions{})
+			want := "vipkv-" + archive.DomainText(sure(c.admin.GetTenant(t.Context(), "acme"))(t).DomainId)
+			report := sure(site.admin.ShredTenantWith(t.Context(), &vipkvpb.ShredTenantRequest{Tenant: "acme"}))(t)
+			if !strings.Contains(string(report), want) {
+				t.Errorf("the report lacks %s: %s", want, report)
 			}
 		})
 	})

@@ -115,8 +115,8 @@ func (a *app) runBackups(ctx context.Context, job *backup.Job, full bool, every 
 func (a *app) runBackup(ctx context.Context, job *backup.Job, full bool) error {
 	began, p := time.Now(), &job.Progress
 	stop := a.showEvery(func() string {
-		return fmt.Sprintf("%s%d of %d tenants  %d rows  %s", progressBar(uint64(p.TenantsDone.Load()), uint64(p.Tenants.Load())),
-			p.TenantsDone.Load(), p.Tenants.Load(), p.Rows.Load(), size(uint64(p.Bytes.Load())))
+		return fmt.Sprintf("%s%d of %d tenants  %s  %s", progressBar(uint64(p.TenantsDone.Load()), uint64(p.Tenants.Load())),
+			p.TenantsDone.Load(), p.Tenants.Load(), plural(uint64(p.Rows.Load()), "row"), size(uint64(p.Bytes.Load())))
 	})
 	result, err := job.Run(ctx, full)
 	stop()
@@ -134,8 +134,8 @@ func (a *app) runBackup(ctx context.Context, job *backup.Job, full bool) error {
 	}
 	gaps := a.reportGaps(result)
 	if result.OtherCluster != "" {
-		a.note("warning: the destination also has backups of the cluster " + result.OtherCluster + ", and a restore by name takes " +
-			"the newest backup of either; if that cluster still serves, give this one a destination of its own")
+		a.note("warning: the destination also has backups of the cluster " + result.OtherCluster + ", and a restore by name may " +
+			"need --cluster; if that cluster still serves, give this one a destination of its own")
 	}
 	var fulls, rows, bytes uint64
 	tenants := map[uint64]bool{}
@@ -149,8 +149,8 @@ func (a *app) runBackup(ctx context.Context, job *backup.Job, full bool) error {
 	return errors.Join(err, a.result(object{"job": job.Name(), "run": result.Manifest.ID(), "to": uint64(result.To),
 		"time": archive.Clock(result.To), "full": fulls, "incremental": incrementals, "rows": rows, "bytes": bytes,
 		"took_ms": took.Milliseconds(), "failed": failed, "gaps": gaps, "damage": errorTexts(result.Damage)}.withText("to"),
-		"backed up to %s: tenants %d full, %d incremental; %d rows, %s, %s\n",
-		archive.Clock(result.To), fulls, incrementals, rows, size(bytes), took.Round(time.Millisecond)))
+		"backed up to %s: tenants %d full, %d incremental; %s, %s, %s\n",
+		archive.Clock(result.To), fulls, incrementals, plural(rows, "row"), size(bytes), took.Round(time.Millisecond)))
 }
 
 // reportGaps warns of the chains that a run has not continued, and returns the gaps for --json.
@@ -189,7 +189,10 @@ func explainBackup(err error) error {
 	_, inherited := errors.AsType[*backup.InheritedError](err)
 	_, earlier := errors.AsType[*restore.EarlierAttemptError](err)
 	incomplete, _ := errors.AsType[*archive.IncompleteError](err)
+	_, ambiguous := errors.AsType[*restore.AmbiguousError](err)
 	switch {
+	case ambiguous:
+		return &cliError{code: exitConflict, err: err, hint: "give --cluster with the id of the cluster that has served your users"}
 	case inherited:
 		return &cliError{code: exitConflict, err: err, hint: "if this cluster replaces the other, restore the tenants that have lost data, " +
 			"and then give --take-over once. If both serve, give this one a destination of its own, and end the job with vipkv backup release"}

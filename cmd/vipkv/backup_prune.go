@@ -77,8 +77,8 @@ func (a *app) printPruned(pruned archive.Pruned, dryRun bool) error {
 	if dryRun {
 		text, repacked = "would delete", "would repack"
 	}
-	if text += fmt.Sprintf(" %d runs, %s", len(pruned.Runs), size(uint64(max(pruned.Bytes, 0)))); len(pruned.Repacked) > 0 {
-		text += fmt.Sprintf("; %s %d runs without the tenants that no longer need them", repacked, len(pruned.Repacked))
+	if text += fmt.Sprintf(" %s, %s", plural(len(pruned.Runs), "run"), size(uint64(max(pruned.Bytes, 0)))); len(pruned.Repacked) > 0 {
+		text += fmt.Sprintf("; %s %s without the tenants that no longer need them", repacked, plural(len(pruned.Repacked), "run"))
 	}
 	for _, line := range slices.Concat(keptLines(pruned.Ended), keptLines(pruned.Stale), firstLines(errorTexts(pruned.Locked))) {
 		text += "\n" + line
@@ -165,8 +165,13 @@ func (a *app) forgetCluster(ctx context.Context, ar *archive.Archive, id string,
 		return err
 	}
 	if !yes {
-		return usagef("give --yes", "this makes the backups of %d tenants of cluster %s in %s unreadable for good, and keeps those of %d",
-			len(retired), id, ar, len(others))
+		last, err := catalog.LastRunOf(id)
+		if err != nil {
+			return err
+		}
+		return usagef("give --yes only if that cluster no longer serves: until its next backup, a drill's copies count as successors",
+			"this makes the backups of %s of cluster %s in %s unreadable for good, and keeps those of %d; its last backup is of %s",
+			plural(len(retired), "tenant"), id, ar, len(others), archive.Clock(last.To))
 	}
 	var done atomic.Uint64
 	stop := a.showEvery(func() string { return progressBar(done.Load(), uint64(len(retired))) + "deleting keys" })
@@ -185,6 +190,6 @@ func (a *app) forgetCluster(ctx context.Context, ar *archive.Archive, id string,
 		kept = append(kept, fmt.Sprintf("tenant %s (domain %s) is kept, because it is neither deleted nor has an intact successor here",
 			quote([]byte(t.Name)), archive.DomainText(t.Domain)))
 	}
-	lines := append([]string{fmt.Sprintf("the keys of %d tenants are deleted from %s", len(retired), ar)}, firstLines(kept)...)
+	lines := append([]string{fmt.Sprintf("the keys of %s are deleted from %s", plural(len(retired), "tenant"), ar)}, firstLines(kept)...)
 	return a.result(object{"cluster": id, "tenants": lastChainsJSON(retired), "kept": lastChainsJSON(others)}, "%s\n", strings.Join(lines, "\n"))
 }

@@ -71,7 +71,7 @@ func withHint[E error](err error, hint string) error {
 }
 
 // plural returns a number with a noun whose plural ends in s.
-func plural(n int, noun string) string {
+func plural[N int | uint64](n N, noun string) string {
 	if n != 1 {
 		noun += "s"
 	}

@@ -71,6 +71,7 @@ func newRestore(a *app) *cobra.Command {
 	flags.StringVar(&f.tenant, "tenant", "", "the tenant in the backup")
 	flags.StringVar(&f.to.Name, "as", "", "the name of the new tenant")
 	flags.Var(&f.at, "at", "the point in time, such as 2026-12-27T09:30:00Z or -5m, or a version (default: the newest)")
+	flags.StringVar(&f.options.Cluster, "cluster", "", "take the tenants of the cluster with this `ID`, if several have backed up here")
 	flags.BoolVar(&f.all, "all", false, "restore all tenants under their own names")
 	flags.BoolVar(&f.keep, "keep-credentials", false, "with --all: bring back credentials, JWT signing keys, the clients' CA and usage")
 	flags.StringVar(&f.credential, "credentials-out", "", "with --all: the JSON `FILE` that gets a new credential for each tenant")
@@ -215,9 +216,10 @@ func (a *app) makeTenant(ctx context.Context, admin *client.Admin, source *resto
 func copiedText(c load.Counts) string {
 	members := ""
 	if c.Members > 0 {
-		members = fmt.Sprintf(" and %d members", c.Members)
+		members = " and " + plural(c.Members, "member")
 	}
-	return fmt.Sprintf("%d keys, %d streams with %d records%s, %s", c.Keys, c.Streams, c.Records, members, size(c.Bytes))
+	return fmt.Sprintf("%s, %s with %s%s, %s", plural(c.Keys, "key"), plural(c.Streams, "stream"), plural(c.Records, "record"),
+		members, size(c.Bytes))
 }
 
 func restoredJSON(r restore.Result, warnings []string) object {

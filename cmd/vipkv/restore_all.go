@@ -108,10 +108,11 @@ func (a *app) printRestoredTenants(outcomes []restore.Outcome, absent []restore.
 	}
 	code, hint := explain(firstErr)
 	_, earlier := errors.AsType[*restore.EarlierAttemptError](firstErr)
+	_, ambiguous := errors.AsType[*restore.AmbiguousError](firstErr)
 	// A repetition would fail in the same way, unless the cause is a precondition, such as the keyfile.
 	if errors.Is(firstErr, restore.ErrNoBackup) {
 		code, hint = exitNotFound, "look for such a tenant in the destinations of other jobs, such as that of its region"
-	} else if code == exitNotFound || code == exitConflict && !earlier && status.Code(firstErr) != codes.FailedPrecondition {
+	} else if code == exitNotFound || code == exitConflict && !earlier && !ambiguous && status.Code(firstErr) != codes.FailedPrecondition {
 		hint = "restore such a tenant by itself, with --tenant, and --as for another name or --at for another time"
 	}
 	return failf(code, cmp.Or(hint, "fix the cause, and run the same command again"),

@@ -1,6 +1,7 @@
 package backups_test
 
 import (
+	"fmt"
 	"path/filepath"
 	"regexp"
 	"testing"
@@ -28,13 +29,18 @@ func TestALostClustersBackupsAreRestoredAndRetired(t *testing.T) {
 	next.expect(4, "tenant shop keeps the time of the earlier attempt", append(all, "--resume", "--include-deleted")...)
 	next.backUp(to)
 
+	one := []string{"restore", "--from", to, "--credential=@" + next.AdminFile, "--source-keyfile", lost.Keyfile(), "--tenant=shop", "--as=again"}
+	refusal, hint := next.expect(4, "give --cluster", one...)
+	next.expect(3, "of the cluster", append(one, "--cluster=other")...)
+	next.expect(0, "has the data of shop", append(one, "--cluster", regexp.MustCompile(`; cluster (\w+) has`).FindStringSubmatch(fmt.Sprint(refusal, hint))[1])...)
+
 	// The first cluster has backed shop up after its restore, so only leaver has a successor.
 	out, _ := next.expect(0, "tenant leaver was restored in another cluster", "backup", "prune", "--from", to, "--keep", "0")
 	forget := []string{"backup", "forget", "--from", to, "--cluster", regexp.MustCompile(`--cluster (\w+)`).FindStringSubmatch(out)[1]}
 	next.expect(3, "no backup of the cluster", "backup", "forget", "--from", to, "--cluster", "other", "--yes")
 	next.expect(2, "either a tenant or --cluster", append(forget, "shop", "--yes")...)
 	next.expect(2, "keeps those of 2", forget...)
-	next.expect(0, "the keys of 1 tenants are deleted", append(forget, "--yes")...)
+	next.expect(0, "the keys of 1 tenant are deleted", append(forget, "--yes")...)
 	next.expect(0, "no: forgotten", "backup", "list", "--from", to, "--tenant", "leaver")
 	next.expect(0, "ok", "backup", "verify", "--from", to)
 }

@@ -99,7 +99,7 @@ func TestIntegrationS3AsItReallyBehaves(t *testing.T) {
 		f := &fault{match: "[?&]versions", status: http.StatusOK, body: "<ListBucketResult><Marker/></ListBucketResult>"}
 		google := "--s3-endpoint=" + s.proxy(t, f, 1000)
 		c.expect(3, "no backup", "backup", "prune", "--from", to+"uction", "--keep", "0", google)
-		c.expect(0, "deleted 1 runs", "backup", "prune", "--from", to, "--keep", "0", google)
+		c.expect(0, "deleted 1 run,", "backup", "prune", "--from", to, "--keep", "0", google)
 		must(t, s.client.EnableVersioning(ctx, "versions-of-google"))
 		c.expect(1, "without versioning", "backup", "forget", domainIn(c, to), "--from", to, "--yes", google)
 	})
@@ -129,7 +129,7 @@ func TestIntegrationS3AsItReallyBehaves(t *testing.T) {
 		c.expect(0, "runs 2", "backup", "verify", "--from", to)
 
 		c.env = append(c.env, s.withPolicy(t, "prune-policy.json", "policies", "prod")...)
-		c.expect(0, "deleted 1 runs", "backup", "prune", "--from", to, "--keep", "0")
+		c.expect(0, "deleted 1 run,", "backup", "prune", "--from", to, "--keep", "0")
 		// As after a lifecycle rule, the keys are old versions behind delete markers.
 		domain, keys := domainIn(c, to), minio.ListObjectsOptions{Prefix: "prod/keys/"}
 		for o := range s.client.ListObjectsIter(ctx, "policies", keys) {

@@ -167,7 +167,7 @@ func TestIntegrationBackupsToS3(t *testing.T) {
 	}
 
 	admin := "--credential=@" + c.AdminFile
-	c.expect(0, "81 keys, 1 streams with 1 records", "restore", admin, "--from", to, "--tenant", "acme", "--as", "restored")
+	c.expect(0, "81 keys, 1 stream with 1 record,", "restore", admin, "--from", to, "--tenant", "acme", "--as", "restored")
 	want, _ := c.expect(0, "81 keys", "tenant", "digest", admin, "acme")
 	c.expect(0, strings.Fields(want)[0]+"  restored", "tenant", "digest", admin, "restored")
 	c.expect(0, "deleting", "tenant", "delete", admin, "restored", "--yes")

@@ -46,8 +46,8 @@ type Summary struct {
 	Name   string // the newest one that the archive knows
 	// Successions has the replacements in which the tenant took part, the oldest first.
 	Successions []Succession
-	// Gone is true if a later run would have included the tenant, had it still existed, or if it has moved.
-	Gone bool
+	// Deleted is true if a later run would have included the tenant, had it still existed. Gone is also true if it has moved.
+	Deleted, Gone bool
 	// MovedTo has its successors in other clusters, which were restored from it under its name.
 	MovedTo []*Summary
 	// Forgotten is true if Forget has deleted its keys, and Forgetting if Forget has begun but some keys are left.
@@ -225,7 +225,7 @@ func (c *Catalog) finish() {
 	for _, s := range c.Tenants {
 		slices.SortStableFunc(s.spans, func(a, b Window) int { return cmp.Compare(a.First, b.First) })
 		newest, _ := c.indexOf(s.Newest())
-		s.Gone = c.wouldBeIn(s, c.Runs[newest+1:]...)
+		s.Deleted = c.wouldBeIn(s, c.Runs[newest+1:]...)
 	}
 	c.resolveMoves()
 	slices.SortStableFunc(c.Tenants, func(a, b *Summary) int { return cmp.Compare(a.Name, b.Name) })

@@ -59,6 +59,11 @@ type copyOf struct {
 	since   proto.Timestamp
 }
 
+// IsCopyOf reports whether the tenant was restored or cloned from another, directly or not.
+func (s *Summary) IsCopyOf(source *Summary) bool {
+	return slices.Contains(s.origin.sources, source.Domain)
+}
+
 // resolveMoves sets MovedTo. A copy that another cluster has under the tenant's name succeeds the tenant, unless the
 // tenant's own cluster has gone on with it, as after a drill.
 func (c *Catalog) resolveMoves() {
@@ -69,13 +74,13 @@ func (c *Catalog) resolveMoves() {
 				continue
 			}
 			later, _ := c.indexOf(successor.origin.since)
-			if s.Gone || !slices.ContainsFunc(c.Runs[later:], func(r *Run) bool { return r.Cluster == s.Cluster() }) {
+			if s.Deleted || !slices.ContainsFunc(c.Runs[later:], func(r *Run) bool { return r.Cluster == s.Cluster() }) {
 				s.MovedTo = append(s.MovedTo, successor)
 			}
 		}
 	}
 	for _, s := range c.Tenants {
-		s.Gone = s.Gone || len(s.MovedTo) > 0
+		s.Gone = s.Deleted || len(s.MovedTo) > 0
 	}
 }
 
@@ -102,4 +107,25 @@ func (c *Catalog) Namesakes(s *Summary) []*Summary {
 	return slices.DeleteFunc(slices.Clone(c.byName[s.Name]), func(o *Summary) bool {
 		return o.Name != s.Name || o.Cluster() == s.Cluster() || o.Gone || o.Forgotten || slices.Contains(s.MovedTo, o)
 	})
+}
+
+// Rivals returns the namesakes of s at a moment (0: the newest) where one of the two is a copy. The age of their backups does
+// not show which has the customer's data: a drill's cluster may outlive the original, and the source of a move its target.
+func (c *Catalog) Rivals(s *Summary, at proto.Timestamp) []*Summary {
+	return slices.DeleteFunc(c.Namesakes(s), func(o *Summary) bool {
+		if len(o.origin.sources) == 0 {
+			return len(s.origin.sources) == 0
+		}
+		return at != 0 && at < o.origin.since && o.IsCopyOf(s)
+	})
+}
+
+// LastRunOf returns the newest run of a cluster, or a *NotFoundError.
+func (c *Catalog) LastRunOf(cluster string) (*Run, error) {
+	for _, r := range slices.Backward(c.Runs) {
+		if r.Cluster == cluster {
+			return r, nil
+		}
+	}
+	return nil, c.notFound("%s has no backup of the cluster %q; `vipkv backup list --json` shows each tenant's cluster", c.archive, cluster)
 }

@@ -112,3 +112,18 @@ func TestARunWithoutItsFramesNamesTheLastCompleteOne(t *testing.T) {
 		}
 	}
 }
+
+func TestPruneKeepsTheWindowOfATenantThatADrillHasCopied(t *testing.T) {
+	f := openFixture(t, t.TempDir())
+	f.run(1, map[string]int64{"app": 0})
+	f.run(2, map[string]int64{"app": 1})
+	f.cluster, f.adjust = "drill", f.restoredAs("app", day(2)+1)
+	f.run(3, map[string]int64{"copy": 0})
+	f.run(4, map[string]int64{"copy": 0})
+	if pruned := f.prune(3); len(pruned.Runs) != 1 {
+		t.Errorf("it has deleted %v, want the drill's first run", pruned.Runs)
+	}
+	if _, chain, err := f.catalog().FindIn(t.Context(), "cluster", "app", 0); err != nil || len(chain) != 2 {
+		t.Errorf("the original has %d parts: %v", len(chain), err)
+	}
+}

@@ -50,9 +50,19 @@ func (c *Catalog) Named(name string) ([]*Summary, error) {
 // name at that moment, or else its newest name, or the id of its domain. If there is no such chain, the error is a
 // *NotFoundError.
 func (c *Catalog) Find(ctx context.Context, name string, at proto.Timestamp) (*Tenant, Chain, error) {
+	return c.FindIn(ctx, "", name, at)
+}
+
+// FindIn is Find among the tenants whose newest backup is by a cluster, or among all if cluster is empty.
+func (c *Catalog) FindIn(ctx context.Context, cluster, name string, at proto.Timestamp) (*Tenant, Chain, error) {
 	candidates, err := c.Named(name)
 	if err != nil {
 		return nil, nil, err
+	}
+	candidates = slices.DeleteFunc(candidates, func(s *Summary) bool { return cluster != "" && s.Cluster() != cluster })
+	if len(candidates) == 0 {
+		return nil, nil, c.notFound("%s has no tenant %q of the cluster %q; `vipkv backup list --json` shows each tenant's cluster",
+			c.archive, name, cluster)
 	}
 	var best Chain
 	var owner *Tenant
@@ -74,7 +84,7 @@ func (c *Catalog) Find(ctx context.Context, name string, at proto.Timestamp) (*T
 		}
 		reasons = append(reasons, t.coverage(name)...)
 	}
-	if best != nil && (at != 0 || !c.hidesNewer(owner, best, name)) {
+	if best != nil && (at != 0 || !c.hidesNewer(owner, best, name, candidates)) {
 		return owner, best, nil
 	}
 	moment := "its newest backup"
@@ -101,14 +111,14 @@ func (t *Tenant) coverage(name string) (texts []string) {
 
 // hidesNewer reports whether the chain's end may not be the newest moment of a name: a later run cannot be used, or the
 // name has passed to another tenant. A predecessor thus never stands in for a successor that is forgotten or broken.
-func (c *Catalog) hidesNewer(t *Tenant, chain Chain, name string) bool {
+func (c *Catalog) hidesNewer(t *Tenant, chain Chain, name string, candidates []*Summary) bool {
 	damaged := func(err error) bool {
 		run, ok := errors.AsType[*DamagedRunError](err)
 		return ok && run.To > chain.Last()
 	}
 	passedOn := func(s *Summary) bool { return s.Name == name && s.Newest() > t.Newest() }
 	return slices.ContainsFunc(t.Orphans, func(p *Part) bool { return p.To > chain.Last() }) ||
-		slices.ContainsFunc(c.Damaged, damaged) || slices.ContainsFunc(c.byName[name], passedOn)
+		slices.ContainsFunc(c.Damaged, damaged) || slices.ContainsFunc(candidates, passedOn)
 }
 
 // rank orders the chains for Find; higher is better. It is nil if the chain lacks the moment, or if the name does not

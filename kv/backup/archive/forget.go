@@ -52,8 +52,8 @@ func (c *Catalog) OfCluster(id string) (retired, others []*Summary, err error) {
 	if len(c.Damaged) > 0 {
 		return nil, nil, c.Damaged[0]
 	}
-	if !slices.ContainsFunc(c.Runs, func(r *Run) bool { return r.Cluster == id }) {
-		return nil, nil, c.notFound("%s has no backup of the cluster %q; `vipkv backup list --json` shows each tenant's cluster", c.archive, id)
+	if _, err := c.LastRunOf(id); err != nil {
+		return nil, nil, err
 	}
 	for _, s := range c.Tenants {
 		switch {

@@ -38,6 +38,10 @@ func openFuture(ctx context.Context, b Backup, own *backupReader, at proto.Times
 		if s.Domain == b.target {
 			continue
 		}
+		if b.cluster != "" && s.Cluster() != b.cluster {
+			own.source.warnf("the redactions and erasures that cluster %s has made in its tenant %s are not applied", s.Cluster(), s.Name)
+			continue
+		}
 		t, err := catalog.Load(ctx, s)
 		var r *backupReader
 		if err == nil {

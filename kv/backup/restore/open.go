@@ -16,6 +16,9 @@ import (
 // Options say which state of a backup is restored.
 type Options struct {
 	At proto.Timestamp // 0: the newest moment
+	// Cluster, if set, is the id of the cluster whose tenants are meant. See AmbiguousError. Nothing is taken from
+	// their successors in other clusters, whose erasures and credentials may be those of a drill.
+	Cluster string
 	// Resume keeps the moment of an earlier attempt although the backup has a newer one. At takes precedence.
 	Resume            bool
 	SkipBrokenStreams bool // see Source
@@ -38,7 +41,7 @@ func Interrupted(t *vipkvpb.Tenant) bool {
 }
 
 // Open returns the source for a restore of a tenant, which is named as for Catalog.Find, into the new tenant as. Errors
-// include *EarlierAttemptError, *archive.NotFoundError and *archive.IncompleteError.
+// include *AmbiguousError, *EarlierAttemptError, *archive.NotFoundError and *archive.IncompleteError.
 func Open(ctx context.Context, b Backup, catalog *archive.Catalog, name, as string, o Options) (*Source, error) {
 	existing, err := b.Admin.GetTenant(ctx, as)
 	if err != nil && status.Code(err) != codes.NotFound {
@@ -59,7 +62,7 @@ func open(ctx context.Context, b Backup, catalog *archive.Catalog, name string, 
 	if at == 0 && o.Resume {
 		at = proto.Timestamp(attempt.GetAt())
 	}
-	t, chain, err := catalog.Find(ctx, name, at)
+	t, chain, err := catalog.FindIn(ctx, o.Cluster, name, at)
 	if err == nil && attempt != nil && t.Domain == existing.DomainId && t.Cluster() != attempt.ClusterId {
 		// The new cluster has backed the restored tenant up to the same destination since. That is no newer state to load.
 		t, chain, err = catalog.Find(ctx, archive.DomainText(attempt.DomainIds[0]), at)
@@ -73,7 +76,7 @@ func open(ctx context.Context, b Backup, catalog *archive.Catalog, name string, 
 	if err := t.CheckObjects(chain.UpTo(cmp.Or(at, chain.Last()))); err != nil {
 		return nil, err
 	}
-	b.target = existing.GetDomainId()
+	b.target, b.cluster = existing.GetDomainId(), o.Cluster
 	s, err := FromBackup(ctx, b, t, chain, at)
 	if err != nil {
 		return nil, err
@@ -81,8 +84,15 @@ func open(ctx context.Context, b Backup, catalog *archive.Catalog, name string, 
 	if s.SkipBrokenStreams = o.SkipBrokenStreams; o.At == 0 {
 		s.warnOfOtherMoments(t)
 	}
+	if o.Cluster != "" || name == archive.DomainText(t.Domain) {
+		return s, nil
+	}
+	if err := s.checkUnambiguous(t, at, existing.GetDomainId()); err != nil {
+		s.Close()
+		return nil, err
+	}
 	for _, other := range catalog.Namesakes(t.Summary) {
-		if name != archive.DomainText(t.Domain) && other.Domain != existing.GetDomainId() {
+		if other.Domain != existing.GetDomainId() {
 			s.warnf("tenant %s is that of cluster %s, but cluster %s has one of this name too, last backed up at %s; --tenant %s restores that one",
 				t.Name, t.Cluster(), other.Cluster(), archive.Clock(other.Newest()), archive.DomainText(other.Domain))
 		}

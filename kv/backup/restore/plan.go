@@ -46,7 +46,7 @@ type Plan struct {
 	absent   []Outcome
 }
 
-// PlanAll decides which tenants to restore. It changes nothing.
+// PlanAll decides which tenants to restore. It changes nothing. Errors include *AmbiguousError.
 func PlanAll(ctx context.Context, b Backup, o AllOptions) (*Plan, error) {
 	tenants, err := b.Admin.ListTenants(ctx)
 	if err != nil {
@@ -61,15 +61,20 @@ func PlanAll(ctx context.Context, b Backup, o AllOptions) (*Plan, error) {
 			since = min(cmp.Or(since, attempt), attempt)
 		}
 	}
-	if p.Catalog, err = b.Archive.CatalogSince(ctx, since, o.IncludeDeleted); err != nil {
+	if p.Catalog, err = b.Archive.CatalogSince(ctx, since, o.IncludeDeleted || o.Cluster != ""); err != nil {
+		return nil, err
+	}
+	if _, err := p.Catalog.LastRunOf(o.Cluster); o.Cluster != "" && err != nil {
 		return nil, err
 	}
 	p.backup.Archive = p.Catalog.Archive()
-	p.choose(ctx)
+	if err := p.choose(ctx); err != nil {
+		return nil, err
+	}
 	return p, ctx.Err()
 }
 
-func (p *Plan) choose(ctx context.Context) {
+func (p *Plan) choose(ctx context.Context) error {
 	at, chosen, left := p.options.At, map[string]*archive.Summary{}, map[*archive.Summary]string{}
 	for _, s := range p.Catalog.Tenants {
 		name := s.Name
@@ -83,7 +88,7 @@ func (p *Plan) choose(ctx context.Context) {
 	for _, s := range p.Catalog.Tenants {
 		switch other := chosen[s.Name]; {
 		case left[s] == "":
-		case other == nil && (at != 0 || len(s.MovedTo) == 0): // otherwise its successor is listed
+		case other == nil && (at != 0 || !p.moved(s)): // otherwise its successor is listed
 			p.Skipped = append(p.Skipped, Skipped{s.Name, left[s]})
 		case other != nil && at == 0 && other.Cluster() != s.Cluster() && other.Newest() < s.Newest():
 			p.domains[s.Name] = archive.DomainText(other.Domain)
@@ -91,7 +96,7 @@ func (p *Plan) choose(ctx context.Context) {
 	}
 	for _, t := range p.Catalog.AbsentAt(at) {
 		switch other := chosen[t.Name]; {
-		case other != nil && other.Newest() > t.Run.To:
+		case other != nil && other.Newest() > t.Run.To, p.excludes(t.Run.Cluster):
 		case t.Forgotten:
 			p.Skipped = append(p.Skipped, Skipped{t.Name, forgotten})
 		case p.existing[t.Name].GetDomainId() != t.Domain: // otherwise it is in this cluster
@@ -102,23 +107,39 @@ func (p *Plan) choose(ctx context.Context) {
 	p.Names = slices.SortedFunc(maps.Keys(chosen), func(a, b string) int {
 		return cmp.Or(cmp.Compare(chosen[a].ID(), chosen[b].ID()), cmp.Compare(a, b))
 	})
+	// One tenant with a rival puts all in doubt: a drill's cluster may also have tenants that the original has deleted since.
+	for _, name := range p.Names {
+		if err := ambiguity(chosen[name], p.Catalog.Rivals(chosen[name], at)); err != nil && p.options.Cluster == "" && p.existing[name] == nil {
+			return err
+		}
+	}
+	return nil
 }
+
+func (p *Plan) excludes(cluster string) bool {
+	return p.options.Cluster != "" && cluster != p.options.Cluster
+}
+
+// moved reports whether a successor in another cluster stands for the tenant.
+func (p *Plan) moved(s *archive.Summary) bool { return p.options.Cluster == "" && len(s.MovedTo) > 0 }
 
 const forgotten = "its keys were deleted by `vipkv backup forget`"
 
 // reasonToSkip says why a tenant is left out, or returns "".
 func (p *Plan) reasonToSkip(ctx context.Context, s *archive.Summary) string {
 	const deleted = "it was shredded or deleted after its last backup"
-	at, windows, moved := p.options.At, s.Windows(), len(s.MovedTo) > 0
+	at, windows, moved := p.options.At, s.Windows(), p.moved(s)
 	switch {
+	case p.excludes(s.Cluster()):
+		return "its last backup is by the cluster " + s.Cluster()
 	case s.Forgotten:
 		return forgotten
 	case moved && (at == 0 || max(s.Newest(), s.MovedAt()) < at):
 		return "it was restored in another cluster"
-	case at == 0 && s.Gone && !p.options.IncludeDeleted:
+	case at == 0 && s.Deleted && !p.options.IncludeDeleted:
 		return deleted + "; --include-deleted restores it"
 	case at == 0:
-	case s.Gone && !moved && s.Newest() < at:
+	case s.Deleted && !moved && s.Newest() < at:
 		return deleted
 	case len(windows) > 0 && windows[0].First > at && createdAfter(ctx, p.backup, p.Catalog, s, at):
 		return "it was created after the moment"

@@ -30,7 +30,8 @@ type Backup struct {
 	// key service and the placement policy are those of the newest run that can be read.
 	SkipLaterRuns bool
 
-	target uint64 // the domain of the tenant that an earlier attempt has made, whose own backups are not read; 0: none
+	target  uint64 // the domain of the tenant that an earlier attempt has made, whose own backups are not read; 0: none
+	cluster string // see Options
 }
 
 // backupReader reads the parts of one tenant.
