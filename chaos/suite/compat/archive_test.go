@@ -46,6 +46,10 @@ func TestSampleBackupsContinuePruneAndForget(t *testing.T) {
 			return nil
 		}
 
+		if c.Files.Adopted != "" { // it came after the last backup
+			_, err := admin.DeleteTenant(ctx, "adopted")
+			must(t, err)
+		}
 		result, err := backup.NewJob(backup.Config{Admin: admin, Archive: a, FullAfter: 100, Hold: time.Hour}).Run(ctx, false)
 		must(t, err)
 		part := result.Manifest.Parts[0]
