@@ -6,6 +6,7 @@ import type { Packet } from './socketio-records.js'
 /** What the adapter uses of Socket.IO's Socket. */
 export interface Socket {
   nsp: { name: string }
+  conn: { close(): void }
   client: { encoder: { encode(packet: Packet): unknown[] }, writeToEngine(encoded: unknown[], flags: BroadcastFlags): void }
   packet(packet: Packet, flags?: BroadcastFlags): void
   notifyOutgoingListeners(packet: Packet): void

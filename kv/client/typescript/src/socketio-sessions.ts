@@ -74,9 +74,7 @@ export class Sessions {
     const attempt = Promise.resolve(this.#restoring.get(pid)).then(() => this.#attempt(pid, epoch, Number(seq)))
     track(this.#restoring, pid, attempt.then(() => nextTurn()))
     const session = await attempt
-    // Any result would connect the client to a server that is closing, which saves no more sessions. Without a result,
-    // the client keeps its session for the next server.
-    return this.#closed ? new Promise(() => undefined) : session
+    return this.#closed ? undefined : session // close puts it back
   }
 
   /** Ends the recovery of a socket that has connected, and returns the events that it has missed. */

@@ -30,6 +30,10 @@ interface Namespace {
   name: string
   sockets: Map<SocketId, Socket>
   server: { _opts: { connectionStateRecovery?: { maxDisconnectionDuration?: number } } }
+  /** The middlewares. */
+  _fns: ((socket: Socket) => void)[]
+  /** Connects a socket that has passed or skipped them. */
+  _doConnect(socket: Socket): void
 }
 
 /** Returns the value for the option `adapter` of a Socket.IO server. Close the server before the client. */
@@ -308,7 +312,13 @@ class StreamAdapter extends ClusterAdapterWithHeartbeat {
   // eslint-disable-next-line @typescript-eslint/no-misused-promises -- Socket.IO awaits the result
   override async close(): Promise<void> {
     super.close()
-    await Promise.all([this.#flushing, this.#sessions.close()])
+    const saved = this.#sessions.close()
+    // Socket.IO goes on connecting sockets to a closed namespace, where they would get no events. A client whose transport
+    // ends instead keeps its session, and tries again. An error from a middleware would make it give up.
+    const turnAway = (socket: Socket) => { void saved.then(() => { socket.conn.close() }) }
+    this.#namespace._fns.unshift(turnAway)
+    this.#namespace._doConnect = turnAway
+    await Promise.all([this.#flushing, saved])
     this.#stop.abort()
   }
 

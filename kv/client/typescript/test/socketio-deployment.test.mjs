@@ -23,7 +23,7 @@ async function deploy(t, ...each) {
     const db = (released ? connectReleased : connect)({ endpoints: demo.endpoints, credential: demo.credential, timeoutMs: patienceMs })
     const adapter = (released ? createReleased : createAdapter)(db, { prefix, heartbeatTimeout: patienceMs, onError: (err) => errors.push(err.message), ...tuning })
     const web = http.createServer().listen({ port: 0, host: '127.0.0.1', backlog: 4096 })
-    const io = new Class(web, { adapter, connectionStateRecovery, pingTimeout: patienceMs, connectTimeout: patienceMs, ...options })
+    const io = new Class(web, { adapter, connectionStateRecovery, pingTimeout: patienceMs, connectTimeout: 2 * patienceMs, ...options })
     await once(web, 'listening')
     return Object.assign(io, { port: web.address().port, db, prefix })
   }))
@@ -134,6 +134,36 @@ for (const failure of ['its connection breaks', 'a middleware refuses it', 'its 
     await say(a, 'end', socket)
     assert.deepEqual([socket.recovered, ...socket.heard], [true, 'welcome', 'missed', 'end'])
   })
+}
+
+for (const [version, Class] of [['newest', Server], ['oldest', OldestServer]]) {
+  for (const stage of ['its read', 'a middleware']) {
+    test(`a client recovers although its namespace closes during ${stage} (${version} Socket.IO)`, async (t) => {
+      const [io] = await deploy(t, { Class, cleanupEmptyChildNamespaces: true, connectionStateRecovery: { skipMiddlewares: false } })
+      let proceed
+      io.of(/^\/room$/).use((socket, next) => {
+        if (stage === 'a middleware' && socket.recovered && !proceed) proceed = next
+        else next()
+      })
+      const last = await join(io, '/room'), socket = await join(io, '/room'), room = io.of('/room'), reads = holdReads(io)
+      await say(room, 'welcome', socket)
+      await drop(socket, { db: io.db, prefix: `${io.prefix}/room#` })
+      await say(room, 'missed', last)
+      let closed = false
+      move(socket, io).io.once('close', () => { closed = true })
+      if (stage === 'a middleware') reads.release()
+      await until('the recovery waits', () => stage === 'a middleware' ? proceed : reads.calls > 0)
+      last.close()
+      await until('the namespace has closed', () => room.sockets.size === 0)
+      reads.release()
+      proceed?.()
+      await until('the attempt has ended', () => closed || socket.connected)
+      assert.deepEqual({ connected: socket.connected, triesAgain: socket.active }, { connected: false, triesAgain: true })
+      await once(move(socket, io), 'connect')
+      await say(io.of('/room'), 'end', socket)
+      assert.deepEqual([socket.recovered, ...socket.heard], [true, 'welcome', 'missed', 'end'])
+    })
+  }
 }
 
 for (const lost of [false, true]) {
