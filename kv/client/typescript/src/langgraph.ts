@@ -45,6 +45,8 @@ interface ChannelHistory {
 
 /** The checkpoints that one scan of a history reads. By default, a DeltaChannel has a snapshot every 100 updates. */
 const historyPage = 256
+/** A graph that keeps writing must not keep deleteThread from returning. */
+const deletePassesMax = 8
 
 /** Stores the checkpoints of LangGraph. Each appears atomically, whatever its size. */
 export class VipkvSaver extends BaseCheckpointSaver {
@@ -163,7 +165,12 @@ export class VipkvSaver extends BaseCheckpointSaver {
 
   /** The checkpoints are deleted first, so an interrupted call leaves none without its values. */
   async deleteThread(threadId: string): Promise<void> {
-    await this.#client.deleteRange({ prefix: this.#values.key(args.required(placeOf({ configurable: { thread_id: threadId } }).thread_id, 'threadId')) })
+    const prefix = this.#values.key(args.required(placeOf({ configurable: { thread_id: threadId } }).thread_id, 'threadId'))
+    // A pass spares a checkpoint that is committed meanwhile, but not the older parts and values that it needs.
+    for (let pass = 0; pass < deletePassesMax; pass++) {
+      await this.#client.deleteRange({ prefix })
+      if ((await this.#client.scan({ prefix, keysOnly: true, limit: 1 }).next()).done) return
+    }
   }
 
   async #tuple(thread: string, ns: string, id: string, stored: Stored, at: bigint): Promise<CheckpointTuple> {

@@ -109,3 +109,13 @@ test('a checkpoint of 17 MiB appears whole or not at all, and the release reads 
   await saver.deleteThread('a/ü')
   expect(await all(db.scan({ prefix, keysOnly: true }))).toEqual([])
 })
+
+test('a large checkpoint that is committed during deleteThread does not stay without its parts', async () => {
+  const { saver, prefix } = savers(), versions = { photos: 1 }, commits = vi.spyOn(db, 'commit')
+  await saver.put(thread, { ...emptyCheckpoint(), channel_versions: versions, channel_values: { photos: 'x'.repeat(13 << 20) } }, {}, versions)
+  const firstStage = await commits.mock.results[0].value
+  vi.spyOn(db, 'begin').mockResolvedValueOnce(firstStage.version) // the deletion took its timestamp then
+  await saver.deleteThread('a/ü')
+  expect(await saver.getTuple(thread)).toBeUndefined()
+  expect(await all(db.scan({ prefix, keysOnly: true }))).toEqual([])
+})
