@@ -64,13 +64,19 @@ func (s *Summary) IsCopyOf(source *Summary) bool {
 	return slices.Contains(s.origin.sources, source.Domain)
 }
 
+// hasHad reports whether the tenant has or had a name. Its replacements show that also when the runs of that time are pruned.
+func (s *Summary) hasHad(name string) bool {
+	return slices.ContainsFunc(s.names, func(n naming) bool { return n.name == name }) ||
+		slices.ContainsFunc(s.Successions, func(r Succession) bool { return r.Name == name || r.OtherName == name })
+}
+
 // resolveMoves sets MovedTo. A copy that another cluster has under the tenant's name succeeds the tenant, unless the
 // tenant's own cluster has gone on with it, as after a drill.
 func (c *Catalog) resolveMoves() {
 	for _, successor := range c.Tenants {
 		for _, domain := range successor.origin.sources {
 			s := c.byDomain[domain]
-			if s == nil || s == successor || s.Cluster() == successor.origin.cluster || !slices.Contains(c.byName[s.Name], successor) {
+			if s == nil || s == successor || s.Cluster() == successor.origin.cluster || !successor.hasHad(s.Name) {
 				continue
 			}
 			later, _ := c.indexOf(successor.origin.since)

@@ -127,3 +127,23 @@ func TestPruneKeepsTheWindowOfATenantThatADrillHasCopied(t *testing.T) {
 		t.Errorf("the original has %d parts: %v", len(chain), err)
 	}
 }
+
+func TestAMoveOutlastsTheRunsInWhichTheSuccessorHadTheName(t *testing.T) {
+	f := openFixture(t, t.TempDir())
+	f.run(1, map[string]int64{"app": 0})
+	f.cluster, f.adjust = "new", f.restoredAs("app", day(2))
+	f.run(3, map[string]int64{"copy": 0, "next": 0})
+	f.adjust = func(p *Part) {
+		p.Successions = []Succession{{f.keys["copy"].DomainId, f.keys["next"].DomainId, day(4), "app", "next"}}
+		if p.Name == "next" {
+			p.Name, p.Since = "app", day(4)
+		}
+		f.restoredAs("next", day(2))(p)
+	}
+	f.run(5, map[string]int64{"copy": 0, "next": 0})
+	if pruned := f.prune(3); len(pruned.Runs) != 1 {
+		t.Fatalf("it has deleted %v", pruned.Runs)
+	}
+	c := f.catalog()
+	f.expectTenants("successors", c.Successors(c.byDomain[f.keys["app"].DomainId], day(1)), "copy", "next")
+}
