@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/kv/client"
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/keys"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -88,6 +90,33 @@ func TestAWaitingSyncEqualsAPlainOne(t *testing.T) {
 			if want.Token, want.At, last = got.Token, got.At, got; !reflect.DeepEqual(got, want) {
 				t.Fatalf("step %d:\n got %+v\nwant %+v", step, got, want)
 			}
+		}
+	})
+}
+
+// A node cannot tell whether a token from within a lease precedes the lease's edit, so it must not hold that back for long.
+func TestAWaitingSyncEndsWithALease(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		w, acme, _ := quiet(t, 1)
+		defer func() { must(t, w.Close()) }()
+		ctx := t.Context()
+		for range 25 { // a short stream is not split
+			must(t, failure(acme.Append(ctx, "long", make([]client.Record, 100), client.AppendOptions{})))
+		}
+		must(t, joinChat(ctx, acme, "long"))
+		admin, err := w.Admin(ctx)
+		must(t, err)
+		tenant, err := admin.GetTenant(ctx, "acme")
+		must(t, err)
+		must(t, failure(admin.SplitRange(ctx, keys.StreamRecord(proto.TenantID(tenant.Id), []byte("long"), 1500))))
+		w.sleep(5 * time.Second)
+		must(t, failure(acme.Redact(ctx, "long", 1)))
+		first, err := acme.InboxPage(ctx, "ada", client.InboxOptions{Sync: true})
+		must(t, err)
+		began := time.Now()
+		page, err := acme.InboxPage(ctx, "ada", client.InboxOptions{Since: first.Token, Wait: 30 * time.Second})
+		if must(t, err); len(page.Conversations) != 1 || time.Since(began) > 10*time.Second {
+			t.Errorf("after %v: %+v", time.Since(began), page.Conversations)
 		}
 	})
 }

@@ -93,7 +93,8 @@ func (in *inbox) await(ctx context.Context) (resp *vipkvpb.InboxResponse, err er
 	defer in.copy.Close()
 	defer in.Hub.CountWait()()
 	for changed := true; ; {
-		if changed || in.rightsChanged() {
+		// Conversations that are no news have a lease. If its edit preceded the read, no change is going to end the wait.
+		if changed || in.rightsChanged() || len(resp.Conversations) > 0 {
 			if resp, err = in.read(ctx); err != nil || in.news {
 				return resp, err
 			}
