@@ -234,10 +234,16 @@ func (f *follower) catchUp(ctx context.Context) error {
 // skipToNow takes the present as the position of each conversation that is new. It reports whether that ends the catch-up.
 func (f *follower) skipToNow(ctx context.Context) (complete bool, err error) {
 	complete = len(f.state.Conversations) == 0
-	last, err := f.skipPages(ctx, InboxOptions{Sync: true, Limit: listLimit})
+	var began uint64 // the present of an earlier call, whose state was stored without a token
+	for _, p := range f.state.Conversations {
+		if p.ChangedAfter != 0 && (began == 0 || p.ChangedAfter < began) {
+			began = p.ChangedAfter
+		}
+	}
+	last, err := f.skipPages(ctx, InboxOptions{Sync: true, Limit: listLimit}, began)
 	// Pages miss the conversations that move to the front. The watch has the changes of the others.
 	if err == nil && len(f.state.Conversations) < last.Total {
-		_, err = f.skipPages(ctx, InboxOptions{Since: last.Token, Limit: listLimit})
+		_, err = f.skipPages(ctx, InboxOptions{Since: last.Token, Limit: listLimit}, began)
 	}
 	if err == nil && complete {
 		f.state.Token = last.Token
@@ -245,8 +251,8 @@ func (f *follower) skipToNow(ctx context.Context) (complete bool, err error) {
 	return complete, err
 }
 
-// skipPages starts the new conversations of all pages at the present, and returns the last page.
-func (f *follower) skipPages(ctx context.Context, o InboxOptions) (InboxPage, error) {
+// skipPages starts the new conversations of all pages at began, or else at the present, and returns the last page.
+func (f *follower) skipPages(ctx context.Context, o InboxOptions, began uint64) (InboxPage, error) {
 	for {
 		page, err := f.c.InboxPage(ctx, f.user, o)
 		if err != nil {
@@ -256,7 +262,11 @@ func (f *follower) skipPages(ctx context.Context, o InboxOptions) (InboxPage, er
 			if _, known := f.state.Conversations[v.Stream]; known || v.Left {
 				continue
 			}
-			if err := f.reset(v, v.Head.LastSeq, page.At); err != nil {
+			lastSeq := v.Head.LastSeq
+			if began != 0 && v.Head.LastVersion > began { // the catch-up finds its new records
+				lastSeq = 0
+			}
+			if err := f.reset(v, lastSeq, cmp.Or(began, page.At)); err != nil {
 				return page, err
 			}
 		}
@@ -298,6 +308,7 @@ func (f *follower) filter(u Update) error {
 		}
 	}
 	f.state.Conversations[u.Stream] = f.state.Conversations[u.Stream].raised(u.Position.ChangedAfter)
+	f.state.Token = u.Token
 	same := len(u.Records) == 0 && u.Member.Version == d.Member.Version && u.Member.ReadSeq == d.Member.ReadSeq &&
 		u.Head.FloorSeq == d.Head.FloorSeq && u.Head.Members == d.Head.Members
 	if d.Head, d.Member = u.Head, u.Member; same {
@@ -404,7 +415,7 @@ func (f *follower) load(ctx context.Context, c *Change) error {
 	}
 	if err == nil && (!joined || now.Member.FirstSeq == c.Member.FirstSeq) {
 		at := max(c.Version, f.state.Conversations[c.Stream].ChangedAfter)
-		err := f.syncer().updateAll(ctx, []Conversation{{Stream: c.Stream, Head: now.Head, Member: now.Member}}, at)
+		err := f.syncer().updateAll(ctx, []Conversation{{Stream: c.Stream, Head: now.Head, Member: now.Member}}, InboxPage{At: at})
 		if err != nil || f.state.Delivered[c.Stream] != nil {
 			return err
 		}

@@ -53,8 +53,8 @@ type Update struct {
 	Records      []Record
 
 	// Position and Token let a device keep its own SyncState, without being sent the whole of it. With the update, it stores
-	// Position as that of Stream, or deletes that if Left is true. It stores Token unless that is empty. The state gets a newer
-	// token at the end of a catch-up; a device without that one only reads more the next time.
+	// Position as that of Stream, or deletes that if Left is true. It stores Token unless that is empty. The last update of a
+	// catch-up usually has a new token; a device without that one only reads more the next time.
 	Position SyncPosition
 	Token    []byte
 }
@@ -112,13 +112,17 @@ func (s *syncer) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// No sync reports what EraseUser has removed, or a changed role hides or shows. Nor does it report a removal if the
-	// user joins again during the call. After s.removed, equal numbers prove nothing.
-	if len(s.state.Conversations) != last.Total || s.removed {
+	if !s.agreesWith(last) {
 		return s.list(ctx)
 	}
 	s.state.Token = last.Token
 	return nil
+}
+
+// agreesWith reports whether the state has the conversations that a page counts. No sync reports what EraseUser has removed,
+// or a changed role hides, or a removal if the user joins again during the call. After s.removed, equal numbers prove nothing.
+func (s *syncer) agreesWith(page InboxPage) bool {
+	return len(s.state.Conversations) == page.Total && !s.removed && len(s.unlisted) == 0
 }
 
 // list applies the whole inbox, and then drops the conversations that were not in it.
@@ -157,14 +161,14 @@ func (s *syncer) applyInbox(ctx context.Context, o InboxOptions) (InboxPage, err
 		}
 		if page.Next == nil {
 			slices.SortStableFunc(changed, func(a, b Conversation) int { return cmp.Compare(b.Head.LastVersion, a.Head.LastVersion) })
-			return page, s.updateAll(ctx, changed, page.At)
+			return page, s.updateAll(ctx, changed, page)
 		}
 		o, s.paged = *page.Next, true
 	}
 }
 
 // updateAll updates conversations in turn, while it reads the next ones. It returns after all its goroutines.
-func (s *syncer) updateAll(ctx context.Context, changed []Conversation, at uint64) error {
+func (s *syncer) updateAll(ctx context.Context, changed []Conversation, page InboxPage) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var window []*catchUp // of the first of changed
 	defer func() {
@@ -183,15 +187,16 @@ func (s *syncer) updateAll(ctx context.Context, changed []Conversation, at uint6
 			}
 			window = append(window, r)
 		}
-		if err := s.update(ctx, window[0], at); err != nil {
+		if err := s.update(ctx, window[0], page, len(changed) == 1); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// update yields the records of a conversation that have changed since its position, and then raises the position to at.
-func (s *syncer) update(ctx context.Context, r *catchUp, at uint64) error {
+// update yields the records of a conversation that have changed since its position, and then raises the position to page.At.
+// The last conversation's last update gets the page's token, if the device then lacks nothing.
+func (s *syncer) update(ctx context.Context, r *catchUp, page InboxPage, last bool) error {
 	for stream, positions := r.stream, s.state.Conversations; ; {
 		u, err := r.take(ctx, s.c)
 		if err != nil {
@@ -205,7 +210,9 @@ func (s *syncer) update(ctx context.Context, r *catchUp, at uint64) error {
 			positions[stream] = SyncPosition{}
 		}
 		if u.Position, u.Token = positions[stream], s.state.Token; r.next == nil {
-			u.Position = r.from.raised(at)
+			if u.Position = r.from.raised(page.At); last && len(page.Token) > 0 && s.agreesWith(page) {
+				u.Token = page.Token
+			}
 		}
 		if !s.yield(u, nil) {
 			return errSyncStopped

@@ -146,29 +146,35 @@ class Follower {
 
   /** Takes the present as the position of each conversation that is new, and reports whether that ends the catch-up. */
   async *#skipToNow(): Updates<boolean> {
-    const complete = this.state.positions.size === 0, { token, total } = yield* this.#skipPages({ sync: true })
+    let began = 0n // the present of an earlier call, whose state was stored without a token
+    for (const { changedAfter } of this.state.positions.values()) {
+      if (changedAfter !== 0n && (began === 0n || changedAfter < began)) began = changedAfter
+    }
+    const complete = this.state.positions.size === 0, { token, total } = yield* this.#skipPages({ sync: true }, began)
     // Pages miss the conversations that move to the front. The watch has the changes of the others.
-    if (this.state.positions.size < total) yield* this.#skipPages({ since: token })
+    if (this.state.positions.size < total) yield* this.#skipPages({ since: token }, began)
     if (complete) this.state.token = token
     return complete
   }
 
-  /** Starts the new conversations of all pages at the present, and returns the last page. */
-  async *#skipPages(first: InboxPageOptions): Updates<InboxPage> {
+  /** Starts the new conversations of all pages at `began`, or else at the present, and returns the last page. */
+  async *#skipPages(first: InboxPageOptions, began: bigint): Updates<InboxPage> {
     for (let o: InboxPageOptions = { ...first, limit: 10_000, signal: this.o.signal }; ;) {
       const page = await this.source.inTurn.inboxPage(this.user, o)
       for (const { stream, left, head, member } of page.conversations) {
-        if (!left && !this.state.positions.has(stream)) yield this.#reset(stream, head, member, page.at)
+        if (left || this.state.positions.has(stream)) continue
+        const behind = began !== 0n && head.lastVersion > began // the catch-up finds its new records
+        yield this.#reset(stream, head, member, began === 0n ? page.at : began, behind ? 0 : head.lastSeq)
       }
       if (!page.next) return page
       o = page.next
     }
   }
 
-  /** Starts a conversation after its last record and a timestamp. */
-  #reset(stream: string, head: Head, member: Member, changedAfter: bigint): Update {
+  /** Starts a conversation after a record and a timestamp. */
+  #reset(stream: string, head: Head, member: Member, changedAfter: bigint, lastSeq = head.lastSeq): Update {
     this.state.positions.set(stream, { epoch: head.epoch, firstSeq: member.firstSeq, changedAfter })
-    this.state.delivered.set(stream, { head, member, lastSeq: head.lastSeq, edits: new Map() })
+    this.state.delivered.set(stream, { head, member, lastSeq, edits: new Map() })
     return updateOf(this.state, { stream, head, member }, true, [])
   }
 
@@ -188,6 +194,7 @@ class Follower {
       delivered.set(stream, d)
       const records = update.records.filter((record) => take(d, record, this.#changedAfter(stream)))
       positions.set(stream, raised(positions.get(stream) ?? nowhere, BigInt(update.position.changed_after)))
+      this.state.token = Buffer.from(update.token, 'base64')
       const same = records.length === 0 && member.version === old?.member.version && member.readSeq === old.member.readSeq &&
         head.floorSeq === old.head.floorSeq && head.members === old.head.members
       if (!same) yield updateOf(this.state, update, update.reset, records)

@@ -77,7 +77,7 @@ export class Syncer {
     if (state.token.length > 0) {
       try {
         const last = yield* this.#applyInbox({ since: state.token, waitMs: this.o.waitMs })
-        if (state.positions.size === last.total && !this.#removed) { // otherwise the user was erased, or a changed role hides or shows some
+        if (this.#agreesWith(last)) {
           state.token = last.token
           return
         }
@@ -94,6 +94,11 @@ export class Syncer {
     state.token = last.token
   }
 
+  /** Reports whether the state has the conversations that a page counts. No sync reports an erasure, or what a changed role hides. */
+  #agreesWith({ total }: InboxPage): boolean {
+    return this.state.positions.size === total && !this.#removed && this.#unlisted.size === 0
+  }
+
   /** Updates the conversations of all pages, and returns the last page. */
   async *#applyInbox(first: InboxPageOptions): Updates<InboxPage> {
     const changed: Listed[] = []
@@ -105,7 +110,7 @@ export class Syncer {
         else changed.push(conversation)
       }
       if (!page.next) {
-        yield* this.updateAll(changed.sort((a, b) => Number(b.head.lastVersion - a.head.lastVersion)), page.at)
+        yield* this.updateAll(changed.sort((a, b) => Number(b.head.lastVersion - a.head.lastVersion)), page.at, page)
         return page
       }
       o = page.next
@@ -113,26 +118,26 @@ export class Syncer {
     }
   }
 
-  /** Updates conversations in turn, while it reads the next ones. */
-  async *updateAll(changed: Listed[], at: bigint): Updates {
+  /** Updates conversations in turn, while it reads the next ones. The last update gets the token of `inbox`, if the device then lacks nothing. */
+  async *updateAll(changed: Listed[], at: bigint, inbox?: InboxPage): Updates {
     const all = changed.map((c) =>
       new CatchUp(this.source, this.user, this.o, c, this.state.positions.get(c.stream) ?? nowhere, this.delivered?.get(c.stream)?.lastSeq ?? 0))
     let ahead = 0
     for (const [i, catchUp] of all.entries()) {
       for (ahead = Math.max(ahead, i + 1); ahead <= i + readAheadWindow && all[ahead]?.readAhead();) ahead++
-      yield* this.#update(catchUp, at)
+      yield* this.#update(catchUp, at, i === all.length - 1 ? inbox : undefined)
     }
   }
 
   /** Yields the records that have changed since the conversation's position, and then raises that to `at`. */
-  async *#update(catchUp: CatchUp, at: bigint): Updates {
+  async *#update(catchUp: CatchUp, at: bigint, inbox: InboxPage | undefined): Updates {
     const { stream } = catchUp, { positions } = this.state
     for (let page = await catchUp.take(); page; page = await catchUp.take()) {
       if (page.reset) positions.set(stream, nowhere)
       const update = updateOf(this.state, { stream, ...page }, page.reset, page.records)
       if (!page.next) {
         const end = raised(catchUp.from, at)
-        yield { ...update, position: stored(end) }
+        yield { ...update, position: stored(end), token: inbox && this.#agreesWith(inbox) ? inbox.token.toString('base64') : update.token }
         positions.set(stream, raised(end, positions.get(stream)?.changedAfter ?? 0n)) // followInbox may have got further
         return
       }

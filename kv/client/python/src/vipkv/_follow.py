@@ -1,5 +1,6 @@
 """Joins the watch of an inbox, which has no history, with catch-ups. See WatchTarget.inbox in watch.proto for the steps."""
 
+from base64 import b64decode
 from collections.abc import AsyncGenerator, Callable, Iterator
 from contextlib import aclosing
 from dataclasses import replace
@@ -142,13 +143,15 @@ class Follower:
             return
         if from_now and not state._token:
             complete = not state._positions
+            # The present of an earlier call, whose state was stored without a token.
+            began = min((p.changed_after for p in state._positions.values() if p.changed_after), default=0)
             async for page in self._reads.inbox(self._user, sync=True, limit=10_000):
-                for update in self._skip(page):
+                for update in self._skip(page, began):
                     yield update
             # Pages miss the conversations that move to the front. The watch has the changes of the others.
             if len(state._positions) < page.total:
                 async for moved in self._reads.inbox(self._user, since=page.token, limit=10_000):
-                    for update in self._skip(moved):
+                    for update in self._skip(moved, began):
                         yield update
             if complete:
                 state._token = page.token
@@ -157,11 +160,14 @@ class Follower:
             yield update
         self._advance(0)
 
-    def _skip(self, page: InboxPage) -> Iterator[Update]:
-        """Start the new conversations of a page at the present."""
+    def _skip(self, page: InboxPage, began: int) -> Iterator[Update]:
+        """Start the new conversations of a page at `began`, or else at the present."""
         for entry in page.conversations:
             if not entry.left and entry.stream not in self._state._positions:
-                yield self._reset(entry.stream, entry.head, entry.member, page.at)
+                update = self._reset(entry.stream, entry.head, entry.member, began or page.at)
+                if 0 < began < entry.head.last_version:  # the catch-up finds its new records
+                    self._state._delivered[entry.stream].last_seq = 0
+                yield update
 
     def _reset(self, stream: str, head: Head, member: Member, changed_after: int) -> Update:
         """Start a conversation after its last record and a timestamp."""
@@ -185,6 +191,7 @@ class Follower:
             d = self._state._delivered[stream] = replace(old, head=head, member=member) if old else Delivered(head, member)
             records = [record for record in update.records if _take(d, record, self._changed_after(stream))]
             self._state._positions[stream] = self._state._positions[stream].raised(int(update.position["changed_after"]))
+            self._state._token = b64decode(update.token)
             if records or not old or _visible(old) != _visible(d):
                 yield replace(update, records=records)
 

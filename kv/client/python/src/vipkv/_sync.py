@@ -70,8 +70,7 @@ class Syncer:
             except GapError:  # the tenant was restored
                 state._positions.update(dict.fromkeys(state._positions, Position()))
                 state._token = b""
-            # No sync reports that the user was erased, or that a changed role hides or shows conversations.
-            if state._token and len(state._positions) == self._total and not self._removed:
+            if state._token and self._agrees():
                 state._token = self._token
                 return
         self._unlisted = set(state._positions)
@@ -84,6 +83,10 @@ class Syncer:
             for update in self._leave(stream):
                 yield update
         state._token = self._token
+
+    def _agrees(self) -> bool:
+        """Report whether the state has the conversations that the inbox counts. No sync reports an erasure, or what a role hides."""
+        return len(self._state._positions) == self._total and not self._removed and not self._unlisted
 
     async def _apply_inbox(self, **options: Any) -> Updates:
         changed: list[Conversation] = []
@@ -103,7 +106,7 @@ class Syncer:
                 ahead = max(ahead, i + 1)
                 while ahead < min(len(catch_ups), i + 1 + _READ_AHEAD_WINDOW) and catch_ups[ahead].read_ahead():
                     ahead += 1
-                async for update in self.update(catch_up, page.at):
+                async for update in self.update(catch_up, page.at, last=i == len(catch_ups) - 1):
                     yield update
         finally:
             for catch_up in catch_ups:
@@ -116,7 +119,7 @@ class Syncer:
             catch_up.restart(head, member)
         return catch_up
 
-    async def update(self, catch_up: CatchUp, at: int) -> Updates:
+    async def update(self, catch_up: CatchUp, at: int, *, last: bool = False) -> Updates:
         """Yield the records that have changed since the conversation's position, and then raise that to `at`."""
         stream, positions = catch_up.stream, self._state._positions
         while (page := await catch_up.take()) is not None:
@@ -124,7 +127,10 @@ class Syncer:
             if reset:
                 positions[stream] = Position()
             end = catch_up.start.raised(at) if page.resume_seq is None else None
-            yield placed(Update(stream, page.head, page.member, page.records, reset), self._state, end)
+            update = placed(Update(stream, page.head, page.member, page.records, reset), self._state, end)
+            if end and last and self._agrees():  # with this update, the device lacks nothing
+                update = replace(update, token=b64encode(self._token).decode())
+            yield update
             if end:
                 positions[stream] = end.raised(positions[stream].changed_after)  # follow_inbox may have got further
                 return
