@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/rpcerr"
@@ -92,9 +91,9 @@ func (a *appender) charge(size, expiry int64) error {
 		}
 		fits = fits || own.used+size <= (RememberedBytesMax+reserveBytes-all.used)/reserveShares
 		if !fits && a.sender != "" {
-			return rpcerr.Throttled(fmt.Sprintf("the conversation remembers %d bytes of client ids, and this user's share is used up; "+
-				"send without remember_ms, and give each retry the client id of the first attempt", all.used),
-				time.Duration(all.waitMillis)*time.Millisecond)
+			return &rpcerr.ThrottledError{Throttled: &vipkvpb.Throttled{RetryAfterMs: all.waitMillis,
+				Reason: fmt.Sprintf("the conversation remembers %d bytes of client ids, and this user's share is used up; "+
+					"send without remember_ms, and give each retry the client id of the first attempt", all.used)}}
 		}
 		a.set(own.key, own.value) // an error below discards it
 	}
