@@ -300,7 +300,8 @@ func TestSeedReplays(t *testing.T) {
 func TestSameCore(t *testing.T) {
 	for _, same := range []struct{ what, in string }{
 		{"raftstore/replica", "raftstore"}, {"raftstore", "kv/node/member"}, {"kv/node/member", "kv/node"},
-		{"placement", "kv/node/member"}, {"placement/tso", "kv/node/member"}, {"kv/gateway", "kv/node/member"},
+		{"placement", "kv/node/member"}, {"placement/tso", "kv/node/member"}, {"kv/gateway", "kv/node"},
+		{"kv/gateway/admin", "kv/node/member"},
 		{"txn/mvcc", "kv/node/member"}, {"encryption", "kv/node/member"}, {"kv/client", "cmd/vipkv"},
 	} {
 		for _, dir := range []string{".", "../../" + same.in} {

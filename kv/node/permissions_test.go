@@ -90,7 +90,7 @@ func fillNames(m protoreflect.Message, name string) (named bool) {
 		switch {
 		case f.Message() != nil && f.IsList():
 			named = fillNames(m.Mutable(f).List().AppendMutable().Message(), name) || named
-		case f.Name() == "target" || f.Name() == "append":
+		case f.Name() == "target" || f.Name() == "append" || f.Name() == "change":
 			named = fillNames(m.Mutable(f).Message(), name) || named
 		case f.Kind() != protoreflect.BytesKind:
 		case f.Name() == "end":
