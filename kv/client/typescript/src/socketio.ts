@@ -12,7 +12,7 @@ import { ClosedError, GapError, invalid } from './errors.js'
 import { PacketOrder, type Socket } from './socketio-order.js'
 import { Assembler, decode, encode, eventOf, eventPacket, type Packet, type Part, recordBytesMax, split, tagOf } from './socketio-records.js'
 import { offsetOf, Sessions } from './socketio-sessions.js'
-import { register, sweep } from './socketio-sweep.js'
+import { protect, register, sweep } from './socketio-sweep.js'
 
 export interface AdapterOptions extends ClusterAdapterOptions {
   /** The names of the adapter's streams and keys begin with this. Default: 'socket.io'. */
@@ -233,6 +233,7 @@ class StreamAdapter extends ClusterAdapterWithHeartbeat {
   /** An empty record makes the stream if needed, and tells its epoch and the number from which the watch is complete. */
   async #begin(watch: AsyncGenerator<Batch>): Promise<void> {
     const { signal } = this.#stop, { streams } = this.#client
+    if (this.#namespace.name !== '/') await protect(this.#client, this.#prefix, this.#namespace.name, signal)
     await watch.next()
     const { epoch, lastSeq } = await streams.append(this.#stream, '', { signal })
     await streams.retain(this.#stream, this.#retentionMs, { signal })

@@ -246,3 +246,22 @@ test("a closed namespace's stream is deleted once it is empty, and no other", as
   await until('the sweep has run', async () => await markers() === 1)
   assert.deepEqual((await all(db.streams.list({ prefix }))).map(({ stream }) => stream.slice(prefix.length)), ['/', '/foreign', '/recent'])
 })
+
+test('a namespace that opens while a sweep deletes its stream loses no broadcast', async (t) => {
+  const [io] = await deploy(t, {}), { db, prefix } = io, stream = `${prefix}/back`
+  await db.streams.truncate(stream, (await db.streams.append(stream, '')).lastSeq + 1)
+  await db.put(`${prefix}/#namespace/back`, '')
+  const streams = Object.getPrototypeOf(db.streams), remove = streams.delete
+  const stored = async () => (await all(db.streams.records(stream))).some(({ body }) => body.includes('kept'))
+  const polls = t.mock.method(db, 'get').mock
+  let deleted = false
+  t.mock.method(streams, 'delete', async function (...args) {
+    io.of('/back').emit('say', 'kept')
+    await until('the server waits, or has stored its broadcast', () => polls.callCount() > 1 || stored())
+    await remove.apply(this, args)
+    deleted = true
+  })
+  const sweeper = new Server(http.createServer(), { adapter: createAdapter(db, { prefix, heartbeatInterval: 20 }) })
+  await until('the sweep has deleted the stream', () => deleted).finally(() => sweeper.close())
+  await until('the broadcast is in the new stream', stored)
+})
