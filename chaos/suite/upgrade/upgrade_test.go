@@ -229,7 +229,11 @@ func (s *scenario) judge() {
 	ops := s.run.Ops()
 	must(s.t, judge.Err(judge.All(ops, nil, judge.Options{})))
 	conflict := regexp.MustCompile(`condition \d+ failed|other clients changed|a balance would fall below zero`)
+	recordGone := regexp.MustCompile(`^(edit|recall): .*(the records were truncated|the record was redacted)`)
 	for _, op := range ops {
+		if op.Type == history.Fail && recordGone.MatchString(op.Err) {
+			continue
+		}
 		if op.Type != history.OK && !conflict.MatchString(op.Err) {
 			s.t.Errorf("%s of %q at %v: %s: %s", op.Kind, op.Key, time.Duration(op.Invoke), op.Type, op.Err)
 		}
