@@ -230,6 +230,17 @@ func Throttled(reason string, retryAfter time.Duration) error {
 	return &ThrottledError{&vipkvpb.Throttled{Reason: reason, RetryAfterMs: ms}}
 }
 
+// Overloaded makes the ThrottledError of a call that is shed because a node has more load than it can serve.
+func Overloaded(reason string, retryAfter time.Duration) error {
+	return &ThrottledError{&vipkvpb.Throttled{Reason: reason, RetryAfterMs: retryAfter.Milliseconds(), Overloaded: true}}
+}
+
+// IsOverloaded reports whether err is, or wraps, an error of Overloaded.
+func IsOverloaded(err error) bool {
+	throttled, ok := errors.AsType[*ThrottledError](err)
+	return ok && throttled.GetOverloaded()
+}
+
 // Ambiguous makes an AmbiguousError.
 func Ambiguous(reason string) error {
 	return &AmbiguousError{&vipkvpb.Ambiguous{Reason: reason}}

@@ -708,9 +708,12 @@ func (x *RangeRoute) GetReplicaEndpoints() []string {
 
 // Throttled: a queue or a limit is full. Nothing was done. Retry after retry_after_ms.
 type Throttled struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Reason        string                 `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
-	RetryAfterMs  int64                  `protobuf:"varint,2,opt,name=retry_after_ms,json=retryAfterMs,proto3" json:"retry_after_ms,omitempty"`
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Reason       string                 `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
+	RetryAfterMs int64                  `protobuf:"varint,2,opt,name=retry_after_ms,json=retryAfterMs,proto3" json:"retry_after_ms,omitempty"`
+	// The cause is the load on the node, and not a quota or another limit of the caller. Retries add to that load, so a
+	// client should bound their number.
+	Overloaded    bool `protobuf:"varint,3,opt,name=overloaded,proto3" json:"overloaded,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -757,6 +760,13 @@ func (x *Throttled) GetRetryAfterMs() int64 {
 		return x.RetryAfterMs
 	}
 	return 0
+}
+
+func (x *Throttled) GetOverloaded() bool {
+	if x != nil {
+		return x.Overloaded
+	}
+	return false
 }
 
 // Ambiguous: the write was proposed, and its outcome is unknown. A retry with the same request id is safe and returns
@@ -1929,10 +1939,13 @@ const file_vipkv_v1_errors_proto_rawDesc = "" +
 	"\x05start\x18\x03 \x01(\fR\x05start\x12\x10\n" +
 	"\x03end\x18\x04 \x01(\fR\x03end\x12'\n" +
 	"\x0fleader_endpoint\x18\x05 \x01(\tR\x0eleaderEndpoint\x12+\n" +
-	"\x11replica_endpoints\x18\x06 \x03(\tR\x10replicaEndpoints\"I\n" +
+	"\x11replica_endpoints\x18\x06 \x03(\tR\x10replicaEndpoints\"i\n" +
 	"\tThrottled\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12$\n" +
-	"\x0eretry_after_ms\x18\x02 \x01(\x03R\fretryAfterMs\"#\n" +
+	"\x0eretry_after_ms\x18\x02 \x01(\x03R\fretryAfterMs\x12\x1e\n" +
+	"\n" +
+	"overloaded\x18\x03 \x01(\bR\n" +
+	"overloaded\"#\n" +
 	"\tAmbiguous\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\"N\n" +
 	"\x0fConditionFailed\x12\x14\n" +

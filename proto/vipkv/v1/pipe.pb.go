@@ -87,6 +87,9 @@ type Call struct {
 	Request   []byte `protobuf:"bytes,4,opt,name=request,proto3" json:"request,omitempty"`                       // the method's request, encoded; send large ones as unary calls
 	// Only on a pipe from Share: what the header "authorization" of a unary call would hold. At most 8 KiB.
 	Authorization string `protobuf:"bytes,5,opt,name=authorization,proto3" json:"authorization,omitempty"`
+	// How many calls with this credential the client has shed since it last reported any, because they found no room in
+	// Answers.window. The node counts them as demand.
+	Unsent        uint32 `protobuf:"varint,6,opt,name=unsent,proto3" json:"unsent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -156,10 +159,21 @@ func (x *Call) GetAuthorization() string {
 	return ""
 }
 
+func (x *Call) GetUnsent() uint32 {
+	if x != nil {
+		return x.Unsent
+	}
+	return 0
+}
+
 type Answers struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Answers       []*Answer              `protobuf:"bytes,1,rep,name=answers,proto3" json:"answers,omitempty"`
-	Closing       bool                   `protobuf:"varint,2,opt,name=closing,proto3" json:"closing,omitempty"` // the server is about to end the pipe: begin no more calls, and close your side
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Answers []*Answer              `protobuf:"bytes,1,rep,name=answers,proto3" json:"answers,omitempty"`
+	Closing bool                   `protobuf:"varint,2,opt,name=closing,proto3" json:"closing,omitempty"` // the server is about to end the pipe: begin no more calls, and close your side
+	// While the node is overloaded: how many calls the client should have in progress on this connection, on all its pipes
+	// together, not counting those that wait for changes or locks. It holds until the next message, for 2 s at most. Further
+	// calls should wait in the client. 0: no advice.
+	Window        uint32 `protobuf:"varint,3,opt,name=window,proto3" json:"window,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -206,6 +220,13 @@ func (x *Answers) GetClosing() bool {
 		return x.Closing
 	}
 	return false
+}
+
+func (x *Answers) GetWindow() uint32 {
+	if x != nil {
+		return x.Window
+	}
+	return 0
 }
 
 // Answer ends a call, unless more is set. Large responses come in parts, between the answers to other calls.
@@ -284,17 +305,19 @@ const file_vipkv_v1_pipe_proto_rawDesc = "" +
 	"\x13vipkv/v1/pipe.proto\x12\bvipkv.v1\"D\n" +
 	"\x05Calls\x12$\n" +
 	"\x05calls\x18\x01 \x03(\v2\x0e.vipkv.v1.CallR\x05calls\x12\x15\n" +
-	"\x06gap_ns\x18\x02 \x01(\x04R\x05gapNs\"\x8d\x01\n" +
+	"\x06gap_ns\x18\x02 \x01(\x04R\x05gapNs\"\xa5\x01\n" +
 	"\x04Call\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06method\x18\x02 \x01(\tR\x06method\x12\x1d\n" +
 	"\n" +
 	"timeout_ms\x18\x03 \x01(\rR\ttimeoutMs\x12\x18\n" +
 	"\arequest\x18\x04 \x01(\fR\arequest\x12$\n" +
-	"\rauthorization\x18\x05 \x01(\tR\rauthorization\"O\n" +
+	"\rauthorization\x18\x05 \x01(\tR\rauthorization\x12\x16\n" +
+	"\x06unsent\x18\x06 \x01(\rR\x06unsent\"g\n" +
 	"\aAnswers\x12*\n" +
 	"\aanswers\x18\x01 \x03(\v2\x10.vipkv.v1.AnswerR\aanswers\x12\x18\n" +
-	"\aclosing\x18\x02 \x01(\bR\aclosing\"`\n" +
+	"\aclosing\x18\x02 \x01(\bR\aclosing\x12\x16\n" +
+	"\x06window\x18\x03 \x01(\rR\x06window\"`\n" +
 	"\x06Answer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x1a\n" +
 	"\bresponse\x18\x02 \x01(\fR\bresponse\x12\x12\n" +

@@ -99,6 +99,11 @@ func (m *Call) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Unsent != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Unsent))
+		i--
+		dAtA[i] = 0x30
+	}
 	if len(m.Authorization) > 0 {
 		i -= len(m.Authorization)
 		copy(dAtA[i:], m.Authorization)
@@ -162,6 +167,11 @@ func (m *Answers) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.Window != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Window))
+		i--
+		dAtA[i] = 0x18
 	}
 	if m.Closing {
 		i--
@@ -290,7 +300,7 @@ func (m *Call) PlainVT() bool {
 
 // If this does not compile, run make proto.
 func _(m *Call) {
-	_ = &Call{protoimpl.MessageState{}, m.Id, m.Method, m.TimeoutMs, m.Request, m.Authorization, nil, 0}
+	_ = &Call{protoimpl.MessageState{}, m.Id, m.Method, m.TimeoutMs, m.Request, m.Authorization, m.Unsent, nil, 0}
 }
 
 // PlainVT reports whether the other VT methods treat m as the protobuf library does. See package codec.
@@ -308,7 +318,7 @@ func (m *Answers) PlainVT() bool {
 
 // If this does not compile, run make proto.
 func _(m *Answers) {
-	_ = &Answers{protoimpl.MessageState{}, m.Answers, m.Closing, nil, 0}
+	_ = &Answers{protoimpl.MessageState{}, m.Answers, m.Closing, m.Window, nil, 0}
 }
 
 // PlainVT reports whether the other VT methods treat m as the protobuf library does. See package codec.
@@ -370,6 +380,9 @@ func (m *Call) SizeVT() (n int) {
 	if l > 0 {
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
+	if m.Unsent != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.Unsent))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -388,6 +401,9 @@ func (m *Answers) SizeVT() (n int) {
 	}
 	if m.Closing {
 		n += 2
+	}
+	if m.Window != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.Window))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -686,6 +702,25 @@ func (m *Call) UnmarshalVT(dAtA []byte) error {
 			}
 			m.Authorization = string(dAtA[iNdEx:postIndex])
 			iNdEx = postIndex
+		case 6:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Unsent", wireType)
+			}
+			m.Unsent = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Unsent |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
@@ -791,6 +826,25 @@ func (m *Answers) UnmarshalVT(dAtA []byte) error {
 				}
 			}
 			m.Closing = bool(v != 0)
+		case 3:
+			if wireType != 0 {
+				return fmt.Errorf("proto: wrong wireType = %d for field Window", wireType)
+			}
+			m.Window = 0
+			for shift := uint(0); ; shift += 7 {
+				if shift >= 64 {
+					return protohelpers.ErrIntOverflow
+				}
+				if iNdEx >= l {
+					return io.ErrUnexpectedEOF
+				}
+				b := dAtA[iNdEx]
+				iNdEx++
+				m.Window |= uint32(b&0x7F) << shift
+				if b < 0x80 {
+					break
+				}
+			}
 		default:
 			iNdEx = preIndex
 			skippy, err := protohelpers.Skip(dAtA[iNdEx:])
