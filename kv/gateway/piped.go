@@ -27,6 +27,7 @@ func (r *Registrar) servePiped(
 	opener := ctx.Value(callerKey{}).(*caller)
 	call := opener.Call
 	call.Method, call.Stream = req.Method, false
+	call.Piped = admission.Piped{Sent: req.Sent, Unsent: req.Unsent}
 	if req.Shared {
 		call.Credential, call.Arrived = parseBearer(req.Authorization), req
 	}

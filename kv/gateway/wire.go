@@ -56,6 +56,7 @@ func newWire(
 	if s.Rule.OpensPipe {
 		w.ctx = pipe.WithArrival(ctx, &w.arrived)
 		w.ctx = pipe.WithRetirement(w.ctx, s.Retired)
+		w.ctx = pipe.WithWindow(w.ctx, s.Window)
 	}
 	return w, w.answerUncompressed()
 }

@@ -36,6 +36,7 @@ type clientPipe struct {
 	wake        chan struct{} // capacity 1: there is something to write, or the pipe is closing
 	responseMax int           // size of the largest accepted response, in bytes
 	shared      bool          // each call carries its credential
+	advice      *advice       // of the connection
 
 	mu struct { // never held across I/O
 		sync.Mutex
@@ -70,7 +71,7 @@ type call struct {
 var errNotSent = errors.New("not sent")
 
 func newClientPipe() *clientPipe {
-	p := &clientPipe{wake: make(chan struct{}, 1), responseMax: responseBytesMax}
+	p := &clientPipe{wake: make(chan struct{}, 1), responseMax: responseBytesMax, advice: new(advice)}
 	p.mu.calls = map[uint64]*call{}
 	return p
 }
@@ -164,15 +165,9 @@ func (p *clientPipe) end(err error) {
 
 // invoke makes a call, and stores the server's address in *server. If sent is false, the call has not left this
 // process, and the caller must make an ordinary gRPC call.
+// On a shared pipe, credential is the call's own; otherwise it must be empty. unsent is vipkvpb.Call.Unsent.
 func (p *clientPipe) invoke(
-	ctx context.Context, method string, request, response proto.Message, server *peer.Peer,
-) (sent bool, err error) {
-	return p.invokeAs(ctx, "", method, request, response, server)
-}
-
-// invokeAs is like invoke. On a shared pipe, credential is the call's own; otherwise it must be empty.
-func (p *clientPipe) invokeAs(
-	ctx context.Context, credential, method string, request, response proto.Message, server *peer.Peer,
+	ctx context.Context, credential string, unsent uint32, method string, request, response proto.Message, server *peer.Peer,
 ) (sent bool, err error) {
 	encoded, err := codec.Marshal(request)
 	if err != nil {
@@ -184,6 +179,7 @@ func (p *clientPipe) invokeAs(
 	})
 	out, c := &both.out, &both.c
 	out.Method, out.Request, out.Authorization, c.done = method, encoded, credential, make(chan struct{})
+	out.Unsent = unsent
 	c.deadline, _ = ctx.Deadline()
 	if !p.begin(out, c, server) {
 		return false, nil
@@ -303,6 +299,7 @@ func (p *clientPipe) take(now time.Time) (batch []*vipkvpb.Call, last bool) {
 
 // receive passes answers to their callers.
 func (p *clientPipe) receive(in *vipkvpb.Answers) error {
+	p.advice.set(in.Window)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, a := range in.Answers {

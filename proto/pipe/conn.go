@@ -34,7 +34,7 @@ const (
 // on the same connection if:
 //   - no pipe is open for the call's credential, or the pipe is full,
 //   - the call has no credential, or has other headers as well,
-//   - the call has options other than grpc.Peer and grpc.StaticMethod, or
+//   - the call has options other than grpc.Peer, grpc.StaticMethod and Unsent, or
 //   - the request is larger than requestBytesMax.
 type Conn struct {
 	*grpc.ClientConn
@@ -42,6 +42,7 @@ type Conn struct {
 	responseMax int      // size of the largest response on a pipe, in bytes
 
 	running sync.WaitGroup // the goroutines of all pipes
+	advice  advice
 
 	// shared is the pipe for the calls of all credentials. It is nil until there are more than pipesMax credentials,
 	// and is replaced under mu.
@@ -88,10 +89,13 @@ func (c *Conn) Invoke(
 	out, outOK := response.(proto.Message)
 	canUsePipe := inOK && outOK && ctx.Err() == nil && codec.Size(in) <= requestBytesMax
 	var server *peer.Peer
+	var unsent uint32
 	for _, o := range opts {
 		switch o := o.(type) {
 		case grpc.PeerCallOption:
 			server = o.PeerAddr
+		case unsentOption:
+			unsent = o.calls
 		case grpc.StaticMethodCallOption: // generated clients add it
 		default:
 			canUsePipe = false
@@ -105,12 +109,12 @@ func (c *Conn) Invoke(
 		server = new(peer.Peer)
 	}
 	if p := c.shared.Load(); p != nil && canShare(credential) {
-		if sent, err := p.invokeAs(ctx, credential, method, in, out, server); sent {
+		if sent, err := p.invoke(ctx, credential, unsent, method, in, out, server); sent {
 			return err
 		}
 	}
 	if p := c.pipeFor(credential); p != nil {
-		if sent, err := p.invoke(ctx, method, in, out, server); sent {
+		if sent, err := p.invoke(ctx, "", unsent, method, in, out, server); sent {
 			return err
 		}
 	}
@@ -151,7 +155,7 @@ func (c *Conn) pipeFor(credential string) *clientPipe {
 		return nil
 	}
 	p = newClientPipe()
-	p.responseMax = c.responseMax
+	p.responseMax, p.advice = c.responseMax, &c.advice
 	c.mu.pipes[credential] = p
 	c.running.Go(func() { p.run(c.ClientConn, credential) })
 	return nil

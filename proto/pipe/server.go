@@ -42,7 +42,9 @@ type Request struct {
 	*vipkvpb.Call
 	// Shared is true if the call arrived on a shared pipe. Its credential is then Call.Authorization alone.
 	Shared bool
-	pipe   *serverPipe // nil after MarkCharged
+	// Sent is when the client has sent the call, at the latest (I7).
+	Sent time.Time
+	pipe *serverPipe // nil after MarkCharged
 	// size is the length of the encoded request. It is kept here because the handler may free the request.
 	size int
 	// groupPending is shared by the requests that serverPipe.startCalls began together. It counts the requests in this
@@ -140,6 +142,7 @@ func (s *Server) serve(ctx context.Context, stream vipkvpb.Pipe_ConnectServer, s
 	defer cancel()
 	p := &serverPipe{server: s, stream: stream, shared: shared, retire: make(chan struct{}, 1),
 		wake: make(chan struct{}, 1), room: make(chan struct{}, 1)}
+	p.window, _ = ctx.Value(windowKey{}).(func() uint32)
 	p.chargeTimer = time.NewTimer(chargeTimeout)
 	p.chargeTimer.Stop()
 	p.mu.cancels = map[uint64]context.CancelFunc{}
@@ -164,6 +167,7 @@ type serverPipe struct {
 	wake   chan struct{}  // capacity 1: an answer was queued, or mu.finished was set
 	room   chan struct{}  // capacity 1: the result of hasRoom may have changed
 	calls  sync.WaitGroup // in progress
+	window func() uint32  // see WithWindow; may be nil
 
 	chargeTimer *time.Timer // runs only while startCalls waits
 
@@ -244,7 +248,7 @@ func (p *serverPipe) startCalls(ctx context.Context, calls []*vipkvpb.Call, sent
 		if err = p.checkAuthorization(c); err != nil {
 			break
 		}
-		r := &Request{Call: c, Shared: p.shared, pipe: p, size: len(c.Request), groupPending: groupPending}
+		r := &Request{Call: c, Shared: p.shared, Sent: sent, pipe: p, size: len(c.Request), groupPending: groupPending}
 		var callCtx context.Context
 		var g *getCall
 		if callCtx, g, err = p.register(ctx, r, sent, age); err != nil {
@@ -405,7 +409,9 @@ func (p *serverPipe) write() {
 				}
 				break
 			}
-			batch.Closing, closing = closing, false
+			if batch.Closing, closing = closing, false; p.window != nil {
+				batch.Window = p.window()
+			}
 			err := p.stream.Send(batch)
 			for _, o := range answers {
 				o.updateCharge(err != nil || len(o.Bytes) == 0)

@@ -28,7 +28,7 @@ func (c *Conn) openShared(credential string) {
 		return
 	}
 	p := newClientPipe()
-	p.shared, p.responseMax = true, c.responseMax
+	p.shared, p.responseMax, p.advice = true, c.responseMax, &c.advice
 	c.shared.Store(p)
 	c.running.Go(func() { p.run(c.ClientConn, credential) })
 }

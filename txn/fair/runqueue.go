@@ -2,6 +2,7 @@ package fair
 
 import (
 	"runtime/metrics"
+	"sync"
 	"time"
 )
 
@@ -21,4 +22,25 @@ func RunQueue() func() time.Duration {
 		sumBefore, countBefore = sum, count
 		return time.Duration(mean * float64(time.Second))
 	}
+}
+
+// runQueue shares the results of Config.RunQueueDelay between its readers.
+type runQueue struct {
+	measure func() time.Duration // may be nil
+
+	mu       sync.Mutex
+	at, last time.Duration
+}
+
+// delay returns the mean wait for a processor in about the last tick.
+func (q *runQueue) delay(now time.Duration) time.Duration {
+	if q.measure == nil {
+		return 0
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if now-q.at >= tickInterval/2 {
+		q.at, q.last = now, q.measure()
+	}
+	return q.last
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/wait"
 	"github.com/vipkv/vipkv/txn/fair/policy"
+	"github.com/vipkv/vipkv/txn/fair/shed"
 )
 
 const (
@@ -30,13 +31,13 @@ type Config struct {
 	// Weight returns a tenant's weight, which must be positive. It must not block. Default: 1 for all tenants.
 	Weight func(proto.TenantID) float64
 	// RunQueueDelay, if set, returns the mean time for which goroutines have waited for a processor since its last call.
-	// Without it, the scheduler hardly notices the harm to tenants that only read. See RunQueue.
+	// Without it, the scheduler hardly notices the harm to tenants that only read, and lets more calls run. See RunQueue.
 	RunQueueDelay func() time.Duration
 	// Wait performs all blocking. Default wait.Real.
 	Wait wait.Scheduler
 }
 
-// Scheduler admits the commands of one store.
+// Scheduler admits the calls that a node receives, and the commands of its store.
 type Scheduler struct {
 	cfg Config
 
@@ -46,6 +47,8 @@ type Scheduler struct {
 	nextObserved     [policy.Kinds]atomic.Int64 // from when a command of that kind may be observed
 	verdict          atomic.Pointer[verdict]    // never nil
 	delayed, refused atomic.Uint64
+	runQueue         runQueue
+	calls            calls
 
 	mu struct {
 		sync.Mutex
@@ -81,6 +84,8 @@ func New(cfg Config) *Scheduler {
 	}
 	s := &Scheduler{cfg: cfg}
 	s.verdict.Store(&verdict{})
+	s.runQueue.measure, s.calls.node = cfg.RunQueueDelay, shed.NewNode(cfg.Weight)
+	s.calls.load.Store(s.calls.node.Load())
 	return s
 }
 

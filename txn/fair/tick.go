@@ -52,11 +52,7 @@ func (s *Scheduler) tickLocked() {
 		}
 		usages = append(usages, u)
 	}
-	var delay time.Duration
-	if s.cfg.RunQueueDelay != nil {
-		delay = s.cfg.RunQueueDelay()
-	}
-	v := s.mu.store.Tick(seconds(now), usages, seconds(delay))
+	v := s.mu.store.Tick(seconds(now), usages, seconds(s.runQueue.delay(now)))
 	s.verdict.Store(&verdict{v, encodeReport(v.Report)})
 	listed := s.mu.listed[:0]
 	for i, a := range s.mu.listed {
@@ -104,7 +100,8 @@ func (s *Scheduler) sweepLocked(now time.Duration) {
 	}
 }
 
-// SetEnabled turns the scheduler on or off. While it is off, all commands begin at once, and it makes no reports.
+// SetEnabled turns the scheduler on or off. While it is off, all commands begin at once, and it makes no reports. The limit on
+// running calls always holds.
 func (s *Scheduler) SetEnabled(on bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -133,10 +130,10 @@ func (s *Scheduler) Limit() float64 { return s.current().Level }
 // Guarding reports whether a tenant rests for the sake of light ones, on this store or one that shares ranges with it.
 func (s *Scheduler) Guarding() bool { return s.current().Guarding }
 
-// Yield delays one step of background work while light tenants suffer. The delay is bounded, so that the work goes on under
-// any load.
+// Yield delays one step of background work while light tenants suffer, or the node sheds load. The delay is bounded, so that
+// the work goes on under any load.
 func (s *Scheduler) Yield(ctx context.Context) error {
-	if !s.current().Congested {
+	if !s.current().Congested && !s.Shedding() {
 		return nil
 	}
 	return s.cfg.Wait.Sleep(ctx, yieldTime)

@@ -104,7 +104,8 @@ func restrictions() []restrictedImport {
 func purePackages() []string {
 	return []string{
 		"proto/authz", "proto/invariant", "proto/keys", "proto/reqid", "proto/safepoint", "proto/storage", "proto/version",
-		"raftstore/replica", "raftstore/support", "txn/mvcc", "txn/fair/policy", "txn/push", "placement/schedule",
+		"raftstore/replica", "raftstore/support", "txn/mvcc", "txn/fair/policy", "txn/fair/shed", "txn/push",
+		"placement/schedule",
 	}
 }
 

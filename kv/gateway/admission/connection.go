@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/vipkv/vipkv/txn/fair"
 )
 
 // Listen wraps l so that the Control admits and tracks its connections. A server whose calls go through Do must accept
@@ -50,6 +52,7 @@ type Connection struct {
 	calls        atomic.Int32  // see CountCall
 	closed       chan struct{} // closed by Close
 	closeOnce    sync.Once
+	window       fair.Window // for the calls on its pipes
 
 	anonymousBytesRead int64 // bytes read before authentication; used only by Read
 

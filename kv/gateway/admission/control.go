@@ -17,6 +17,7 @@ import (
 	"github.com/vipkv/vipkv/proto/authz"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	"github.com/vipkv/vipkv/proto/wait"
+	"github.com/vipkv/vipkv/txn/fair"
 )
 
 // Limits that are not configurable.
@@ -90,13 +91,15 @@ type Authenticator interface {
 	Authenticate(ctx context.Context, credential string) (authz.Principal, error)
 }
 
-// Config configures a Control. All fields are required, except Quotas, Slices, Monitor, Audit and Wait.
+// Config configures a Control. All fields are required, except Quotas, Scheduler, Slices, Monitor, Audit and Wait.
 type Config struct {
 	Authenticator Authenticator
 	// Active returns nil if the tenant may be served, and else the error for the caller.
 	Active func(ctx context.Context, t proto.TenantID) error
 	// Quotas charges the calls of tenants. Default: all calls are free.
 	Quotas *quota.Limiter
+	// Scheduler limits the running calls of tenants, and sheds the excess. Default: only RequestsMax limits them.
+	Scheduler *fair.Scheduler
 	// Slices reports whether a tenant may have only one large request at a time (fair.Scheduler.Slices). Default: no.
 	Slices func(proto.TenantID) bool
 	// Monitor keeps figures of the calls of tenants. Default: none are kept, and no call is timed.
@@ -220,6 +223,8 @@ type Call struct {
 	Stream bool
 	// Arrived is set for a call on a shared pipe. Do then charges the request, so Work must not call Share.Receive.
 	Arrived Arrived
+	// Piped is set for a call on any pipe.
+	Piped Piped
 	// Trace is set if the caller asks for the phases of a unary call.
 	Trace *Trace
 }
@@ -234,7 +239,7 @@ type Work func(context.Context, *Share) error
 func (c *Control) Do(ctx context.Context, call Call, work Work) (err error) {
 	began := time.Now()
 	method := c.method(call.Method)
-	s, caller := &Share{control: c, call: call, Rule: method.rule}, ctx
+	s, caller := &Share{control: c, call: call, Rule: method.rule, load: loadShare{class: method.class}}, ctx
 	defer func() {
 		if p := recover(); p != nil {
 			c.cfg.Logger.Error("a request panicked", "method", call.Method, "panic", p,
@@ -243,6 +248,7 @@ func (c *Control) Do(ctx context.Context, call Call, work Work) (err error) {
 		}
 		s.end()
 		code := status.Code(err)
+		s.stopRunning(isResult(code))
 		if err != nil || s.act != nil {
 			s.endRecord(code)
 		}
@@ -259,7 +265,7 @@ func (c *Control) Do(ctx context.Context, call Call, work Work) (err error) {
 		defer cancel()
 		ctx = limited
 	}
-	err = s.enter(ctx)
+	err = s.enter(ctx, began)
 	ctx = s.beginTiming(ctx, began)
 	if err != nil {
 		err = c.errorForCaller(s, err)

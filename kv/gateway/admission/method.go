@@ -12,13 +12,14 @@ import (
 // method is what a Control knows of an RPC.
 type method struct {
 	rule      authz.Rule
+	class     loadClass
 	succeeded atomic.Pointer[prometheus.Observer] // the latency of the calls with the code OK; nil before the first
 }
 
 func newMethods() map[string]*method {
 	all := map[string]*method{}
 	for name, rule := range authz.Rules() {
-		all[name] = &method{rule: rule}
+		all[name] = &method{rule: rule, class: loadClassOfMethod(name)}
 	}
 	return all
 }

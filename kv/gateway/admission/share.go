@@ -41,6 +41,7 @@ type Share struct {
 
 	receivedBytes, sentBytes int // bytes of all messages of the call, for the metrics
 
+	load loadShare
 	bill quota.Call
 	act  *act.Act // the audit record of an administrative call; see beginRecord
 	// refused is whose credential or token enter has verified and refused, for the audit record.
@@ -59,7 +60,7 @@ type Share struct {
 }
 
 // enter authenticates the caller, checks that it may call the method, and takes a slot for the call.
-func (s *Share) enter(ctx context.Context) error {
+func (s *Share) enter(ctx context.Context, began time.Time) error {
 	c := s.control
 	if s.Rule.Public {
 		if err := s.takeSlot(c.anonymousOwner(s.call.From)); err != nil {
@@ -91,6 +92,11 @@ func (s *Share) enter(ctx context.Context) error {
 	if s.Rule.SharesPipe {
 		payer.pool = c.sharedPipes
 	}
+	if p.Role() == authz.RoleTenant {
+		if err := s.screen(ctx, began); err != nil {
+			return err
+		}
+	}
 	if err := s.takeSlot(payer); err != nil {
 		return err
 	}
@@ -107,8 +113,9 @@ func (s *Share) enter(ctx context.Context) error {
 }
 
 // Authorize returns a *authz.DeniedError unless the caller's role permits all that the decoded request asks for. Every
-// protocol must call it for each request, before it carries out any part of the request. It also charges the request
-// to the tenant's quota, and returns the errors of quota.Call.Charge.
+// protocol must call it for each request, before it carries out any part of the request. It also waits until the node
+// has room for the call, and charges the request to the tenant's quota. It returns the errors of fair.Scheduler.Start and
+// of quota.Call.Charge.
 func (s *Share) Authorize(request any) error {
 	if err := s.Rule.CheckRequest(s.Principal, s.call.Method, request); err != nil {
 		return err
@@ -121,11 +128,15 @@ func (s *Share) Authorize(request any) error {
 			return err
 		}
 	}
+	if err := s.startRunning(request); err != nil {
+		return err
+	}
 	return s.bill.Charge(request)
 }
 
 // Answered adds the answer of a unary call to its price. Every protocol must call it before it encodes the answer.
 func (s *Share) Answered(answer any) {
+	s.stopRunning(true) // a client that reads slowly must not count as load
 	if s.act != nil {
 		s.noteAnswer(answer)
 	}

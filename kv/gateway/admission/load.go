@@ -1,0 +1,124 @@
+package admission
+
+import (
+	"context"
+	"time"
+
+	"google.golang.org/grpc/codes"
+
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/txn/fair"
+)
+
+// This file passes the unary calls of tenants through the node's limit on running calls (fair.Scheduler.Start). Streams,
+// and the calls of operators and of other nodes, never wait for it.
+
+// Piped describes how a call has come on a pipe.
+type Piped struct {
+	Sent   time.Time // when the client has sent it, at the latest
+	Unsent uint32    // vipkvpb.Call.Unsent
+}
+
+// loadClass says how the limit treats a call.
+type loadClass uint8
+
+const (
+	ordinary loadClass = iota
+	// An exempt call ends work, keeps it alive or directs it, and costs little.
+	exempt
+	// A call that waits for a lock or for changes takes its turn, but does not count while it runs.
+	waits
+	// Background work pauses while the node sheds load, and is then ordinary.
+	background
+)
+
+// loadClassOfMethod returns the class of a method's calls, unless loadClassOfRequest changes it.
+func loadClassOfMethod(name string) loadClass {
+	switch name {
+	case vipkvpb.KV_Lock_FullMethodName, vipkvpb.KV_Progress_FullMethodName, vipkvpb.KV_Locate_FullMethodName,
+		vipkvpb.KV_ReleaseBarrier_FullMethodName, vipkvpb.Watch_RegisterConsumer_FullMethodName:
+		return exempt
+	case vipkvpb.Conversations_Import_FullMethodName:
+		return background
+	}
+	return ordinary
+}
+
+func loadClassOfRequest(ofMethod loadClass, request any) loadClass {
+	switch r := request.(type) {
+	case *vipkvpb.LockRequest:
+		if !r.Release && len(r.Holds) == 0 {
+			return waits
+		}
+	case interface{ GetWaitMs() uint32 }:
+		if r.GetWaitMs() > 0 {
+			return waits
+		}
+	}
+	return ofMethod
+}
+
+// loadShare is the part of a Share that concerns the limit.
+type loadShare struct {
+	ctx     context.Context // nil unless the call may have to wait
+	class   loadClass
+	running bool
+	call    fair.Call
+}
+
+// screen refuses an authenticated call of a tenant if the node has no room for it. Its request has not been read.
+func (s *Share) screen(ctx context.Context, began time.Time) error {
+	scheduler := s.control.cfg.Scheduler
+	if scheduler == nil || s.call.Stream {
+		return nil
+	}
+	by := fair.Caller{Tenant: s.Principal.Tenant(), User: s.Principal.User(), Writes: s.Rule.Writes}
+	if piped := s.call.Piped; !piped.Sent.IsZero() {
+		by.Window, by.Age, by.Unsent = &s.call.From.window, max(0, began.Sub(piped.Sent)), piped.Unsent
+	}
+	s.load.ctx = ctx
+	if s.load.call.Init(by); s.load.class == exempt {
+		return nil
+	}
+	return scheduler.Screen(ctx, &s.load.call)
+}
+
+// startRunning waits until the node has room for the call. It does nothing the second time.
+func (s *Share) startRunning(request any) error {
+	scheduler, ctx, class := s.control.cfg.Scheduler, s.load.ctx, loadClassOfRequest(s.load.class, request)
+	if s.load.ctx = nil; ctx == nil || class == exempt {
+		return nil
+	}
+	if class == background && scheduler.Shedding() {
+		if err := scheduler.Yield(ctx); err != nil {
+			return err
+		}
+	}
+	if err := scheduler.Start(ctx, &s.load.call); err != nil {
+		return err
+	}
+	if s.load.running = true; class == waits {
+		s.stopRunning(false)
+	}
+	return nil
+}
+
+// stopRunning gives the call's room to the next call, if it holds any.
+func (s *Share) stopRunning(served bool) {
+	if s.load.running {
+		s.load.running = false
+		s.control.cfg.Scheduler.Finish(&s.load.call, served)
+	}
+}
+
+// isResult reports whether a call that fails with the code was carried out, as one whose condition did not hold.
+func isResult(code codes.Code) bool {
+	switch code {
+	case codes.Canceled, codes.DeadlineExceeded, codes.Unavailable, codes.Unknown, codes.ResourceExhausted, codes.InvalidArgument:
+		return false
+	}
+	return true
+}
+
+// Window returns how many calls the client should have in progress on the call's connection, or 0 for any number.
+func (s *Share) Window() uint32 { return s.call.From.window.Size() }

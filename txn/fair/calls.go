@@ -1,0 +1,204 @@
+package fair
+
+import (
+	"context"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/proto/rpcerr"
+	"github.com/vipkv/vipkv/proto/wait"
+	"github.com/vipkv/vipkv/txn/fair/shed"
+)
+
+// callsPoll is the time between two looks at the waiting calls while none arrives or ends.
+const callsPoll = 25 * time.Millisecond
+
+// calls is the part of a Scheduler that limits the running calls of all tenants. Package shed makes its decisions.
+type calls struct {
+	// What the last change has left, for readers without the lock.
+	busy, shedding atomic.Bool
+	load           atomic.Pointer[shed.Load] // never nil
+
+	mu      sync.Mutex
+	node    *shed.Node
+	serving bool         // Scheduler.serveCalls runs
+	decided []*shed.Call // reused by advanceCallsLocked
+}
+
+// Call is a tenant's call on the node that has received it. It must not be copied after its first use.
+type Call struct {
+	call   shed.Call
+	window *Window
+}
+
+// Caller describes who makes a call.
+type Caller struct {
+	Tenant proto.TenantID
+	User   string // of the token, if any
+	Writes bool
+	// For a call on a pipe: the window of its connection, how long it has been delayed on its way, and how many calls its
+	// client reports as shed.
+	Window *Window
+	Age    time.Duration
+	Unsent uint32
+}
+
+// Init prepares an unused Call.
+func (c *Call) Init(by Caller) {
+	c.call = shed.Call{Tenant: by.Tenant, User: by.User, Writes: by.Writes, Age: seconds(by.Age), Unsent: by.Unsent}
+	if c.window = by.Window; by.Window != nil {
+		c.call.Window = &by.Window.state
+	}
+}
+
+// Window is the advice for one connection of a client. The zero value advises nothing.
+type Window struct {
+	state shed.Window // guarded by calls.mu
+	size  atomic.Uint32
+}
+
+// Size returns how many calls the client should have in progress on the connection, or 0 if it need not hold any back.
+func (w *Window) Size() uint32 { return w.size.Load() }
+
+func (w *Window) publishLocked() {
+	if w != nil && w.size.Load() != uint32(w.state.Size()) {
+		w.size.Store(uint32(w.state.Size()))
+	}
+}
+
+// Screen returns the error of Start if that is already certain, so that the call's request need not be read. It does not
+// block.
+func (s *Scheduler) Screen(ctx context.Context, c *Call) error {
+	if !s.calls.busy.Load() {
+		return nil
+	}
+	c.call.Left = s.left(ctx)
+	now := s.lockCalls()
+	defer s.calls.mu.Unlock()
+	if s.calls.node.Screen(now, &c.call) {
+		return s.shedLocked(c)
+	}
+	return nil
+}
+
+// Start waits until a call may run. The caller then calls Finish. Start fails with the context's error, or with the error of
+// rpcerr.Overloaded as soon as it is clear that the call cannot end in time.
+func (s *Scheduler) Start(ctx context.Context, c *Call) error {
+	c.call.Left = s.left(ctx)
+	now := s.lockCalls()
+	defer s.calls.mu.Unlock()
+	var err error
+	if s.calls.node.Arrive(now, &c.call); c.call.State == shed.Waiting {
+		err = s.awaitCallLocked(ctx, c, now)
+	}
+	if err == nil && c.call.State == shed.Refused {
+		return s.shedLocked(c)
+	}
+	return err
+}
+
+// awaitCallLocked waits until a call is started or refused. It releases calls.mu meanwhile.
+func (s *Scheduler) awaitCallLocked(ctx context.Context, c *Call, now float64) error {
+	decided, serves := make(chan struct{}), !s.calls.serving
+	c.call.Wake, s.calls.serving = decided, true
+	s.advanceCallsLocked(now)
+	s.calls.mu.Unlock()
+	if serves {
+		s.cfg.Wait.Go(s.serveCalls)
+	}
+	err := s.cfg.Wait.Await(ctx, decided)
+	if now = s.lockCalls(); err != nil {
+		s.calls.node.End(now, &c.call, false)
+		s.advanceCallsLocked(now)
+	}
+	return err
+}
+
+// Finish ends a call that Start has admitted. served is true if the call has got its result, and not an error such as a
+// timeout or a refusal.
+func (s *Scheduler) Finish(c *Call, served bool) {
+	now := s.lockCalls()
+	defer s.calls.mu.Unlock()
+	s.calls.node.End(now, &c.call, served)
+	c.window.publishLocked()
+	s.advanceCallsLocked(now)
+}
+
+func (s *Scheduler) left(ctx context.Context) float64 {
+	if left, ok := wait.Left(ctx, s.cfg.Wait); ok {
+		return seconds(left)
+	}
+	return math.Inf(1)
+}
+
+func (s *Scheduler) shedLocked(c *Call) error {
+	c.window.publishLocked()
+	return rpcerr.Overloaded("the node is overloaded", time.Duration(s.calls.node.Pause()*float64(time.Second)))
+}
+
+// lockCalls takes calls.mu, makes a tick if one is due, and returns the time.
+func (s *Scheduler) lockCalls() float64 {
+	s.calls.mu.Lock()
+	clock := s.cfg.Clock()
+	now, node := seconds(clock), s.calls.node
+	if node.TickDue(now) {
+		node.Tick(now, seconds(s.runQueue.delay(clock)))
+		s.calls.load.Store(node.Load())
+		s.calls.busy.Store(node.Busy(now))
+		s.calls.shedding.Store(node.Busy(now) && node.Load().Shed > 0)
+		s.advanceCallsLocked(now)
+	}
+	return now
+}
+
+// advanceCallsLocked wakes the waiting calls that the policy starts or refuses now.
+func (s *Scheduler) advanceCallsLocked(now float64) {
+	decided := s.calls.node.Advance(now, s.calls.decided)
+	for _, c := range decided {
+		close(c.Wake)
+	}
+	clear(decided)
+	s.calls.decided = decided[:0]
+}
+
+// serveCalls ends the waits of calls on time. It returns when none waits.
+func (s *Scheduler) serveCalls() {
+	for serving := true; serving; {
+		_ = s.cfg.Wait.Sleep(context.Background(), callsPoll) // this context never ends
+		s.advanceCallsLocked(s.lockCalls())
+		_, waiting := s.calls.node.Calls()
+		serving = waiting > 0
+		s.calls.serving = serving
+		s.calls.mu.Unlock()
+	}
+}
+
+// Shedding reports whether the node is full, and has lately shed calls.
+func (s *Scheduler) Shedding() bool {
+	if !s.calls.shedding.Load() {
+		return false
+	}
+	s.lockCalls()
+	defer s.calls.mu.Unlock()
+	return s.calls.shedding.Load()
+}
+
+// Load returns the rates of served and shed calls in the last few seconds.
+func (s *Scheduler) Load() *shed.Load {
+	s.lockCalls()
+	defer s.calls.mu.Unlock()
+	return s.calls.node.Load()
+}
+
+// Demand returns how many calls the tenant has lately made on this node for each that was served. It does not block.
+func (s *Scheduler) Demand(t proto.TenantID) float64 { return s.calls.load.Load().Demand(t) }
+
+// CallCounts returns how many calls have waited, and how many were shed.
+func (s *Scheduler) CallCounts() shed.Counts {
+	s.calls.mu.Lock()
+	defer s.calls.mu.Unlock()
+	return s.calls.node.Counts()
+}

@@ -1,0 +1,303 @@
+package shed
+
+import (
+	"math"
+	"slices"
+
+	"github.com/vipkv/vipkv/proto"
+)
+
+// Tick is the time between two calls of Node.Tick on a node that is in use.
+const Tick = 0.1
+
+const (
+	// A node is overloaded once a call has waited for burstTime, or for as long as its deadline allows. It then refuses the
+	// calls that would wait for longer than queueTime, until none has come for overloadLife.
+	burstTime, queueTime, overloadLife = 1.0, 0.2, 1.0
+	// A call waits for at most patienceShare of the time until its deadline, and for at most waitMax.
+	patienceShare, waitMax = 0.5, 10.0
+	// On a busy node, a call needs spreadFactor times the mean time that load adds to its tenant's calls, but at most
+	// neededMax. The latter is well below the time of an SDK's attempt.
+	spreadFactor, neededMax = 2.5, 0.6
+	// Tenants below half of their share may exceed the limit by this factor (I4).
+	overdraft = 1.5
+	// A refusal asks for a pause of pauseFactor times the refused calls for each one that starts, within these bounds. So
+	// the retries of clients without a window cannot take the node's time.
+	pauseMin, pauseMax, pauseFactor = 0.1, 5.0, 2
+)
+
+// State is the state of a call.
+type State uint8
+
+// The states of a call.
+const (
+	Idle State = iota // it has not arrived, or has ended
+	Running
+	Waiting
+	Refused
+)
+
+// Call is a call of a tenant. The caller sets the exported fields, except State, before the call arrives.
+type Call struct {
+	Tenant proto.TenantID
+	Writes bool
+	State  State
+	// User is the user of the caller's token, if any.
+	User string
+	// Window is that of the call's connection, if the call has come on a pipe.
+	Window *Window
+	// Age is how long the call has been delayed before it arrives, and Left the time until its deadline, which may be +Inf.
+	Age, Left float64
+	// Unsent is the number of calls that the client reports to have shed before this one.
+	Unsent uint32
+	// Wake is for the caller.
+	Wake chan struct{}
+
+	tenant     *tenant
+	at         float64 // when it arrived, or started
+	until      float64 // when its wait ends
+	crowd      int     // how many calls were running when it started, with itself
+	prev, next *Call   // in Node.running; nil if it does not count
+}
+
+// kinds is the number of values of Call.kind. Reads and writes take such different times that one mean would hide either.
+const kinds = 2
+
+func (c *Call) kind() int {
+	if c.Writes {
+		return 1
+	}
+	return 0
+}
+
+// Node has the calls of one node. It must not be copied.
+type Node struct {
+	weight  func(proto.TenantID) float64
+	limit   limit
+	tenants map[proto.TenantID]*tenant
+	turns   turns
+	running Call // the head of a ring of the calls that count, in the order in which they started
+
+	tickedAt, overloadedUntil float64
+	nextUntil                 float64 // at or before the until of all waiting calls
+	// starts and refusals are sums, and span their time, of the recent ticks in which the node was busy. They fade.
+	starts, refusals, span float64
+
+	all     demand
+	sweptAt float64
+	load    *Load
+	counts  Counts
+}
+
+// NewNode returns an idle node. weight returns a tenant's weight, which must be positive.
+func NewNode(weight func(proto.TenantID) float64) *Node {
+	n := &Node{weight: weight, limit: newLimit(), tenants: map[proto.TenantID]*tenant{}, load: &Load{Limit: limitFirst}}
+	n.running.prev, n.running.next = &n.running, &n.running
+	return n
+}
+
+// Screen refuses a call that Arrive would refuse now, and reports whether it has.
+func (n *Node) Screen(now float64, c *Call) (refused bool) {
+	n.attach(c)
+	if refused = n.decide(now, c) == Refused; refused {
+		n.refuse(now, c)
+	}
+	return refused
+}
+
+// Arrive sets the call's state to Running, Waiting or Refused.
+func (n *Node) Arrive(now float64, c *Call) {
+	n.attach(c)
+	c.at = now
+	switch n.decide(now, c) {
+	case Running:
+		n.start(now, c)
+	case Refused:
+		n.refuse(now, c)
+	default:
+		c.State, c.until = Waiting, now+min(patienceShare*c.Left, c.Left-n.needed(c, spreadFactor), waitMax)
+		if n.turns.waiting == 0 || c.until < n.nextUntil {
+			n.nextUntil = c.until
+		}
+		n.limit.busyUntil = now + calmTime
+		n.counts.Queued++
+		n.turns.push(c)
+	}
+}
+
+// attach finds the call's tenant, and counts what its client has shed.
+func (n *Node) attach(c *Call) {
+	if c.tenant = n.tenants[c.Tenant]; c.tenant == nil {
+		c.tenant = &tenant{id: c.Tenant, weight: n.weight(c.Tenant)}
+		n.tenants[c.Tenant] = c.tenant
+	}
+	if unsent := min(c.Unsent, unsentMax); unsent > 0 {
+		c.tenant.shed, n.all.shed = c.tenant.shed+float64(unsent), n.all.shed+float64(unsent)
+		n.counts.Unsent, c.Unsent = n.counts.Unsent+uint64(unsent), 0
+	}
+}
+
+func (n *Node) decide(now float64, c *Call) State {
+	switch t := c.tenant; {
+	case n.isLate(now, c):
+		return Refused
+	case t.waiting == 0 && (n.turns.waiting == 0 && float64(n.turns.running) < n.limit.value || n.mayOverdraw(t)):
+		return Running
+	case n.Overloaded(now) && n.turns.ahead(c, n.limit.value) > max(queueTime*n.rate(), limitMin): // I2, I3
+		return Refused
+	}
+	return Waiting
+}
+
+// isLate reports whether a call would probably not end before its deadline. It judges by the tenant's own calls, because those
+// of another may be slow for reasons of its own. A tenant without running calls always gets to try.
+func (n *Node) isLate(now float64, c *Call) bool {
+	if running := c.tenant.running; n.Busy(now) && running > 0 {
+		return c.Left < n.needed(c, spreadFactor)
+	}
+	return c.tenant.running >= limitMin && c.Left < n.needed(c, 1)
+}
+
+// needed returns the time that a call takes if load adds the given multiple of what it has lately added on average.
+func (n *Node) needed(c *Call, spread float64) float64 {
+	took := c.tenant.took[c.kind()]
+	base := min(took, n.limit.kinds[c.kind()].base)
+	return base + min(spread*(took-base), neededMax)
+}
+
+// mayOverdraw reports whether a call of the tenant may start although the limit is reached (I4).
+func (n *Node) mayOverdraw(t *tenant) bool {
+	return float64(t.running) < n.turns.share(t, n.limit.value)/2 && float64(n.turns.running) < overdraft*n.limit.value
+}
+
+// rate returns the calls that start in a second while the node is busy.
+func (n *Node) rate() float64 { return n.starts / max(n.span, Tick) }
+
+func (n *Node) start(now float64, c *Call) {
+	n.turns.change(c.tenant, 1, 0)
+	c.State, c.Age, c.at, c.crowd = Running, c.Age+now-c.at, now, n.turns.running
+	c.prev, c.next = n.running.prev, &n.running
+	c.prev.next, c.next.prev = c, c
+	c.tenant.started, n.all.started = c.tenant.started+1, n.all.started+1
+	if n.Busy(now) {
+		n.starts++
+	}
+}
+
+// refuse ends a call that is not in a lane.
+func (n *Node) refuse(now float64, c *Call) {
+	if c.State == Waiting || n.Overloaded(now) && n.turns.waiting > 0 {
+		n.overloadedUntil = now + overloadLife
+	}
+	c.State = Refused
+	c.tenant.shed, n.all.shed, n.refusals = c.tenant.shed+1, n.all.shed+1, n.refusals+1
+	n.counts.Refused++
+	if c.Left >= neededMax { // a smaller window would not help a call that comes late
+		c.Window.observe(now, 0, 0, true)
+	}
+}
+
+// Advance starts and refuses waiting calls, and appends them to decided. While calls wait, it must be called after each End
+// and Tick.
+func (n *Node) Advance(now float64, decided []*Call) []*Call {
+	if n.turns.waiting > 0 && now >= n.nextUntil {
+		decided = n.expire(now, decided)
+	}
+	for n.turns.waiting > 0 {
+		t := n.turns.tenants[0]
+		if float64(n.turns.running) >= n.limit.value && !n.mayOverdraw(t) {
+			n.limit.busyUntil = now + calmTime
+			break
+		}
+		c := n.turns.pop(t)
+		if now-c.at >= burstTime {
+			n.overloadedUntil = now + overloadLife
+		}
+		n.start(now, c)
+		decided = append(decided, c)
+	}
+	return decided
+}
+
+// expire refuses the waiting calls whose time is up. So that it need not visit all calls for each of them, it also refuses
+// those whose time is nearly up.
+func (n *Node) expire(now float64, decided []*Call) []*Call {
+	n.nextUntil = math.Inf(1)
+	for _, t := range slices.Clone(n.turns.tenants) {
+		n.turns.remove(t, func(c *Call) bool {
+			if c.until > now+Tick/10 {
+				n.nextUntil = min(n.nextUntil, c.until)
+				return false
+			}
+			n.refuse(now, c)
+			decided = append(decided, c)
+			return true
+		})
+	}
+	return decided
+}
+
+// End ends a call, in any state. served is true if the call has run and got its result, so that its time shows what the node
+// can do.
+func (n *Node) End(now float64, c *Call, served bool) {
+	switch c.State {
+	case Waiting:
+		n.turns.remove(c.tenant, func(other *Call) bool { return other == c })
+	case Running:
+		if n.uncount(c); served {
+			took, usual := now-c.at, &c.tenant.took[c.kind()]
+			*usual += (min(took, n.limit.stallTime) - *usual) / 8
+			n.limit.observe(c, took)
+			c.Window.observe(now, c.Age, took, false)
+		}
+	}
+	c.State = Idle
+}
+
+func (n *Node) uncount(c *Call) {
+	if c.next != nil {
+		c.prev.next, c.next.prev, c.prev, c.next = c.next, c.prev, nil, nil
+		n.turns.change(c.tenant, -1, 0)
+	}
+}
+
+// TickDue reports whether Tick should be called.
+func (n *Node) TickDue(now float64) bool { return now >= n.tickedAt+Tick }
+
+// Tick adjusts the limit. runQueueDelay is the mean time for which goroutines have lately waited for a processor.
+func (n *Node) Tick(now, runQueueDelay float64) {
+	span := now - n.tickedAt
+	n.tickedAt = now
+	n.limit.tick(now, span/Tick, runQueueDelay)
+	for c := n.running.next; c != &n.running && now-c.at > n.limit.stallTime; c = n.running.next {
+		n.uncount(c) // I4
+	}
+	if fade := math.Exp(-span / calmTime); n.Busy(now) {
+		n.starts, n.refusals, n.span = fade*n.starts, fade*n.refusals, fade*(n.span+min(span, 2*Tick))
+	} else {
+		n.starts, n.refusals, n.span = 0, 0, 0
+	}
+	if now >= n.sweptAt+sweepTime {
+		n.sweep(now)
+	}
+}
+
+// Busy reports whether a call has lately found no room.
+func (n *Node) Busy(now float64) bool { return now < n.limit.busyUntil }
+
+// Overloaded reports whether the node's queue stands.
+func (n *Node) Overloaded(now float64) bool { return now < n.overloadedUntil }
+
+// Calls returns the number of running calls that count towards the limit, and of the waiting ones.
+func (n *Node) Calls() (running, waiting int) { return n.turns.running, n.turns.waiting }
+
+// Pause returns how long a refused caller should wait before it tries again.
+func (n *Node) Pause() float64 {
+	return min(max(pauseFactor*n.refusals/max(n.starts, limitFirst), pauseMin), pauseMax)
+}
+
+// Load describes the time up to a recent Tick.
+func (n *Node) Load() *Load { return n.load }
+
+// Counts returns the totals since NewNode.
+func (n *Node) Counts() Counts { return n.counts }
