@@ -35,7 +35,7 @@ func (c *Client) SetBarrier(ctx context.Context, owner string, at uint64, ttl ti
 // the cluster could not distinguish the new SetBarrier from a delayed attempt that was sent before the release.
 func (c *Client) ReleaseBarrier(ctx context.Context, owner string, at uint64) error {
 	req := &vipkvpb.ReleaseBarrierRequest{Owner: owner, At: at}
-	return c.do(ctx, call{name: "release barrier", writes: true,
+	return c.do(ctx, call{name: "release barrier", writes: true, ungated: true,
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) error {
 			_, err := vipkvpb.NewKVClient(conn).ReleaseBarrier(ctx, req, opts...)
 			return err

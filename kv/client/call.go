@@ -16,6 +16,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto/dial"
 	"github.com/vipkv/vipkv/proto/fault"
+	"github.com/vipkv/vipkv/proto/pipe"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
@@ -49,7 +50,10 @@ type call struct {
 	extraTime  time.Duration // extends the timeouts of the call and of each attempt
 	longPoll   time.Duration // how long the node may wait for something to happen before it answers
 	waits      bool          // invoke uses the connections for waiting calls (see dial.Waits)
-	invoke     invoke
+	// ungated is true for a call that takes no place in a node's window, because it waits for a lock, or because it ends
+	// work or keeps it alive. Calls with waits take none either.
+	ungated bool
+	invoke  invoke
 }
 
 // requestWithID is a message with a request id.
@@ -72,6 +76,8 @@ type callState struct {
 	generatedID   bool           // the client made the request id, not the caller
 	lastErr       error          // error of the newest attempt
 	keyErr        error          // a KeyUnavailableError, if only timeouts have followed it
+	shed          bool           // lastErr says that the node is overloaded
+	sendBy        time.Time      // see Client.sendBy
 	backoffs      int            // pauses so far; each one doubles the backoff
 	reroutes      int            // immediate retries since the last pause
 	recurringErrs int            // errors with verdict.likelyToRecur so far
@@ -95,26 +101,34 @@ func (c *Client) do(ctx context.Context, op call) error {
 		defer c.pool.followTurns.Release(c.opts.Credential)
 	}
 	if op.longPoll > 0 {
-		c, op = c.forLongPoll(op)
+		op = forLongPoll(op)
 	}
 	state := callState{caller: ctx, failures: make(map[string]int), maybeDone: op.resumed}
 	ctx, cancel := wait.WithLazyTimeout(ctx, c.opts.World.Wait, c.opts.Timeout+op.extraTime)
 	defer cancel()
 	state.generatedID = op.request != nil && len(op.request.GetRequestId().GetId()) == 0
 	for {
-		if c.gate.Acquire(ctx, gateKey{}) != nil {
-			if state.lastErr == nil {
-				state.lastErr = errNotSent
+		to, err, gateErr := c.awaitTarget(ctx, op, &state)
+		if gateErr != nil {
+			if errors.Is(gateErr, errNoRetryToken) && c.pause(ctx, classify(state.lastErr), &state) {
+				continue
+			}
+			if state.lastErr == nil || rpcerr.IsOverloaded(gateErr) {
+				state.lastErr = gateErr
 			}
 			return c.finalError(ctx, op, &state, false)
 		}
-		addr, sent, err := c.attempt(ctx, op, &state)
+		var sent bool
+		if state.nextAddr = ""; err == nil {
+			sent, err = c.attempt(ctx, op, to, &state)
+		}
 		if err == nil {
-			c.gate.leave(false, c.opts.World.Now())
+			to.leave(nil)
 			return nil
 		}
-		v := c.handleError(ctx, op, addr, err, &state)
-		c.gate.leave(v.timeout || v.throttled, c.opts.World.Now())
+		v := c.handleError(ctx, op, to.addr, err, &state)
+		to.leave(err) // only now, so that the next call at the gate knows what this one has found
+		state.shed = v.shed
 		if sent && v.maybeDone && op.writes {
 			state.maybeDone = true
 		}
@@ -128,32 +142,23 @@ func (c *Client) do(ctx context.Context, op call) error {
 	}
 }
 
-// forLongPoll returns the client and the call for an operation that waits at the node. It gets more time, and takes
-// neither a place at the client's gate nor one on the connection of the other calls.
-func (c *Client) forLongPoll(op call) (*Client, call) {
-	apart, invoke := *c, op.invoke
-	apart.gate = newGate(c.opts.World.Wait)
+// forLongPoll returns the call for an operation that waits at the node. It gets more time, and takes neither a place in
+// the node's window nor one on the connection of the other calls.
+func forLongPoll(op call) call {
+	invoke := op.invoke
 	op.waits = true
 	op.extraTime += min(op.longPoll, time.Minute)
 	op.invoke = func(ctx context.Context, conn connection, opts ...grpc.CallOption) error {
 		return invoke(ctx, conn, append(opts, dial.Waits())...)
 	}
-	return &apart, op
+	return op
 }
 
 // attempt sends op once. sent is false if the request certainly did not leave this process.
-func (c *Client) attempt(
-	ctx context.Context, op call, state *callState,
-) (addr string, sent bool, err error) {
-	preferred := c.endpointsFor(ctx, op, state)
-	addr, conn, hasOthers, err := c.pool.pick(preferred, state.nextAddr, state.failures)
-	state.nextAddr = ""
-	if err != nil {
-		return addr, false, err
-	}
-	// A single endpoint may be a balancer, unless the route has only this node, as its leader and its replica.
+func (c *Client) attempt(ctx context.Context, op call, to target, state *callState) (sent bool, err error) {
+	addr, conn := to.addr, to.conn
 	l, isLink := conn.(*link)
-	if alone := len(preferred) == 1 || len(preferred) == 2; hasOthers || isLink && !alone && !c.administers {
+	if to.limited {
 		limited, cancel := c.limitAttempt(ctx, op, state, l)
 		defer cancel()
 		ctx = limited
@@ -165,22 +170,25 @@ func (c *Client) attempt(
 	}
 	// gRPC sets server.Addr only if the attempt got a connection. If it stays nil, nothing was sent.
 	var server peer.Peer
-	if c.opts.OnTrace == nil {
-		err = op.invoke(ctx, conn, grpc.Peer(&server))
-	} else {
+	switch {
+	case c.opts.OnTrace != nil:
 		err = c.invokeTraced(ctx, op, conn, grpc.Peer(&server))
+	case to.turn.unsent > 0:
+		err = op.invoke(ctx, conn, grpc.Peer(&server), pipe.Unsent(to.turn.unsent))
+	default:
+		err = op.invoke(ctx, conn, grpc.Peer(&server))
 	}
 	if err == nil {
 		if c.pool.setResponsive(addr, true); isLink && c.follower == nil { // a node that is cut off serves stale reads
 			l.trafficOf(op).lastAnswer.setNow()
 		}
-		return addr, true, nil
+		return true, nil
 	}
 	if trustErr := c.pool.trustError(addr); trustErr != nil && server.Addr == nil {
-		return addr, false, trustErr
+		return false, trustErr
 	}
 	if status.Code(err) == codes.Internal && op.hasInvalidText() {
-		return addr, false, rpcerr.Invalid("request", "has a text that is not UTF-8, such as a client id or a user")
+		return false, rpcerr.Invalid("request", "has a text that is not UTF-8, such as a client id or a user")
 	}
 	if err = rpcerr.Decode(err); isLink && isUnreachable(err) {
 		givenUp := op.longPoll > 0 && state.caller.Err() != nil // the node was right to be silent
@@ -191,7 +199,7 @@ func (c *Client) attempt(
 			err = status.FromContextError(context.DeadlineExceeded).Err() // the node has given up at the deadline
 		}
 	}
-	return addr, server.Addr != nil, err
+	return server.Addr != nil, err
 }
 
 // limitAttempt returns the context for an attempt. l is nil if the connection is simulated.
@@ -397,6 +405,10 @@ func (c *Client) pause(ctx context.Context, v verdict, state *callState) bool {
 	state.backoffs++
 	d = max(d/2+time.Duration(c.opts.World.Draw(int64(d/2))), v.wait)
 	if deadline, ok := ctx.Deadline(); ok && deadline.Sub(c.opts.World.Now()) <= d {
+		return false
+	}
+	// An attempt with little time left would add to the overload, and might end without an answer.
+	if v.shed && !state.maybeDone && c.sendBy(ctx, state).Sub(c.opts.World.Now()) <= d {
 		return false
 	}
 	return c.opts.World.Wait.Sleep(ctx, d) == nil

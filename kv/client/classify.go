@@ -17,7 +17,7 @@ type verdict struct {
 	reroute       bool          // retry at once if there is a better endpoint
 	newRoutes     bool          // the error brought new routes
 	wait          time.Duration // shortest pause before the retry, as the server asked
-	throttled     bool          // the server is overloaded
+	shed          bool          // the server is overloaded
 	maybeDone     bool          // the write may have been executed
 	noEffect      bool          // the error proves that no attempt has taken effect or ever will
 	noAnswer      bool          // the endpoint did not answer
@@ -68,8 +68,7 @@ func classifyTyped(e rpcerr.Error) verdict {
 		stale, _ := e.(*rpcerr.StaleEpochError)
 		return verdict{retry: true, reroute: true, newRoutes: stale != nil && len(stale.Ranges) > 0}
 	case rpcerr.Later:
-		_, throttled := e.(*rpcerr.ThrottledError)
-		return verdict{retry: true, wait: rpcerr.PauseOf(e), throttled: throttled}
+		return verdict{retry: true, wait: rpcerr.PauseOf(e), shed: rpcerr.IsOverloaded(e)}
 	case rpcerr.Unknown:
 		return verdict{retry: true, maybeDone: true}
 	}

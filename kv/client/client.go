@@ -87,13 +87,8 @@ type Client struct {
 	sharedRoutes *sharedRoutes
 	near         *nearness // likewise
 	clock        *clusterClock
-	gate         *gate
-	// lockGate replaces gate for calls that wait for an advisory lock (see TxnOptions.Lock). With a single gate, the
-	// waiting calls could take all its slots. The transaction that holds the lock could then make no calls, and would
-	// never finish.
-	lockGate   *gate
-	lockWaits  *wait.KeyWaiters // keys that this client's transactions are waiting to lock
-	sharesPool bool             // created by WithCredential; the original Client owns the pool
+	lockWaits    *wait.KeyWaiters // keys that this client's transactions are waiting to lock
+	sharesPool   bool             // created by WithCredential; the original Client owns the pool
 	// follower, if set, makes all reads follower reads. It is set only in a FollowerReader's copy of the Client.
 	follower *vipkvpb.FollowerRead
 	// follows makes calls wait for a turn in pool.followTurns. It is set only in FollowInbox's copy of the Client, except
@@ -138,8 +133,8 @@ func Open(ctx context.Context, o Options) (*Client, error) {
 	}
 	clock := &clusterClock{localNow: o.World.Clock}
 	return &Client{
-		opts: o, pool: p, routes: newRouteCache(), sharedRoutes: newSharedRoutes(), gate: newGate(o.World.Wait), clock: clock,
-		lockGate: newGate(o.World.Wait), lockWaits: new(wait.KeyWaiters), near: near}, nil
+		opts: o, pool: p, routes: newRouteCache(), sharedRoutes: newSharedRoutes(), clock: clock,
+		lockWaits: new(wait.KeyWaiters), near: near}, nil
 }
 
 // WithCredential returns a client for another credential of the same cluster. The new client shares c's connections,
@@ -156,8 +151,8 @@ func (c *Client) WithCredential(credential string) *Client {
 	o.Credential = credential
 	return &Client{
 		opts: o, pool: c.pool, routes: c.sharedRoutes.of(credential), sharedRoutes: c.sharedRoutes,
-		gate: newGate(o.World.Wait), clock: c.clock, near: c.near,
-		lockGate: newGate(o.World.Wait), lockWaits: new(wait.KeyWaiters),
+		clock: c.clock, near: c.near,
+		lockWaits:  new(wait.KeyWaiters),
 		sharesPool: true, credentialErr: c.pool.trust.checkCredential(credential)}
 }
 

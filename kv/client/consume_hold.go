@@ -43,7 +43,7 @@ func (cs *consumer) register(ctx context.Context) error {
 	req := &vipkvpb.RegisterConsumerRequest{Cursor: cs.o.Cursor, Target: cs.target.message, Position: cs.saved,
 		InitialState: cs.o.InitialState, HoldMs: ceilMs(cs.o.Hold), Records: cs.records}
 	var res *vipkvpb.RegisterConsumerResponse
-	err := cs.c.do(ctx, call{name: "register the consumer", // it can be repeated, so it does not count as a write
+	err := cs.c.do(ctx, call{name: "register the consumer", ungated: true, // it can be repeated, so it does not count as a write
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) (err error) {
 			res, err = vipkvpb.NewWatchClient(conn).RegisterConsumer(ctx, req, opts...)
 			return err

@@ -21,9 +21,10 @@
 // The life of one call:
 //
 //  1. A method builds the request, chooses the key to route it by, and calls Client.do.
-//  2. If the client has too many attempts in flight, the call waits. Type gate adapts this limit to the cluster's load.
-//  3. Client.endpointsFor looks the key up in the route cache, or, on a miss, asks a node with the RPC Locate.
+//  2. Client.endpointsFor looks the key up in the route cache, or, on a miss, asks a node with the RPC Locate.
 //     pool.pick chooses the leader's endpoint, or another one if the leader is unknown, not connected or silent.
+//  3. If the node's window is full, the call waits in the client (type gate). If its turn does not come in time, it fails
+//     unsent, with an error for which rpcerr.IsOverloaded is true.
 //  4. For a write, the first attempt generates the request id, which contains the cluster's current time.
 //  5. Client.attempt sends the request. If another node could serve it, the attempt has its own, shorter deadline.
 //     Calls to one node share a gRPC stream (package pipe), unless the node is too old to support that.
@@ -38,7 +39,8 @@
 // a new id if that is safe (I1).
 //
 // Calls return wrapped errors of package rpcerr; use errors.As to inspect them. The client retries after:
-//   - NotLeader, StaleEpoch, Throttled, TailFull, Ambiguous, and KeyUnavailable unless the key was revoked,
+//   - NotLeader, StaleEpoch, Throttled, TailFull, Ambiguous, and KeyUnavailable unless the key was revoked; after an overloaded
+//     node's Throttled, only within a budget (type retryBudget),
 //   - RequestOutsideWindow, if the client may replace the request id (I1), or must keep one that is only seconds early,
 //   - a failed connection or an attempt that timed out,
 //   - an internal error of the server or an untrusted certificate, but the third such error ends the call.

@@ -44,6 +44,7 @@ type pool struct {
 	watches      watchStreams
 	followStarts *wait.Turns[string] // by credential; see followCallsMax
 	followTurns  *wait.Turns[string] // likewise
+	lockTurns    *wait.Turns[string] // by credential; see firstLocksMax
 	readsAhead   atomic.Int32        // see readAheadMax
 	waitingLocks atomic.Int32        // calls in progress that may wait for an advisory lock
 	closing      sync.WaitGroup      // retired links that are being closed
@@ -71,6 +72,7 @@ type endpoint struct {
 func newPool(o Options) (*pool, error) {
 	seeds := slices.Clone(o.Endpoints)
 	p := &pool{seeds: seeds, plaintext: o.Plaintext, world: o.World,
+		lockTurns:    wait.NewTurns[string](firstLocksMax, o.World.Wait),
 		followStarts: wait.NewTurns[string](followCallsMax, o.World.Wait),
 		followTurns:  wait.NewTurns[string](followCallsMax, o.World.Wait)}
 	p.mu.endpoints = make(map[string]*endpoint, len(seeds))
@@ -143,7 +145,7 @@ func (p *pool) connectLocked(addr string) (connection, error) {
 
 // dial returns a new connection.
 func (p *pool) dial(addr string) (*link, error) {
-	l := &link{pool: p, addr: addr, openedAt: time.Now()}
+	l := &link{pool: p, addr: addr, openedAt: time.Now(), gate: newGate(p.world)}
 	conn, err := p.newClient(addr, &l.main)
 	if err != nil {
 		return nil, err

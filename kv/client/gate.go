@@ -1,58 +1,214 @@
 package client
 
 import (
+	"container/list"
+	"context"
 	"errors"
 	"sync"
 	"time"
 
-	"github.com/vipkv/vipkv/proto/wait"
+	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
 const (
-	gateMin      = 64                     // the lowest limit on attempts in flight
-	gateStart    = 1024                   // the initial limit
-	gateMax      = 16_384                 // the highest limit
-	gateIncrease = 0.1                    // added to the limit after an attempt without overload
-	gateCooldown = 250 * time.Millisecond // the shortest time between two halvings of the limit
+	// windowMax is the window of a node that advises none. A pipe holds a few more calls, for those that were given up.
+	windowMax = 1000
+	// queueMax bounds the calls that wait at one gate.
+	queueMax = 100_000
+	// A waiting call is shed when the time until its deadline has fallen to sendMargin, or to half if that is less.
+	sendMargin = 500 * time.Millisecond
+	// unsentPause is the pause that the error of such a call asks for.
+	unsentPause = 500 * time.Millisecond
+	// A party's newest call goes first if its queue would take more than 1/standingDivisor of the time that this call can wait.
+	standingDivisor = 4
+	// unsentPartiesMax bounds the parties whose shed calls a gate remembers until it can report them.
+	unsentPartiesMax = 4096
 )
 
-// errNotSent is the error of a call that timed out while waiting at the gate.
+// errNotSent is the error of a call whose context ended while it waited for its turn.
 var errNotSent = errors.New("not sent: the cluster cannot keep up with this client's calls")
 
-// gate limits the number of attempts that a client has in flight. Further calls wait in the client, in order of
-// arrival. Without the limit, an overloaded cluster would spend its time on refusals and retries. The limit halves when
-// the cluster refuses a call because of load or does not answer in time. Any other outcome raises the limit by
-// gateIncrease, but only if calls are waiting.
+// gate limits the attempts in flight on one link to the window that the node advises. Further calls wait here, where they
+// cost the node nothing, and fail unsent if their turn does not come in time. All clients of a pool share the gate, and
+// their credentials take turns.
 //
-// Call gate.Acquire before an attempt and gate.leave after it.
+// Only the node sizes the window. So no quota, missing key or stalled range of one tenant can shrink it.
 type gate struct {
-	*wait.Turns[gateKey] // a semaphore that serves waiting calls in order
+	world   *World
+	retries retryBudget
 
-	mu       sync.Mutex
-	limit    float64   // how many attempts may be in flight
-	halvedAt time.Time // when the limit was last halved
+	mu               sync.Mutex
+	window           int
+	running, waiting int
+	parties          map[partyKey]*party // those with running or waiting calls
+	spare            *party              // unused ones, linked by party.nextSpare
+	// Each party with waiting calls is in one of these lists. One whose queue was empty is fresh until its next turn, and
+	// goes before the others. So a quiet tenant does not wait for a whole round of loud ones.
+	fresh, rota list.List
+	attemptTime time.Duration       // moving average
+	unsent      map[partyKey]uint32 // shed calls that the node has not been told of
 }
 
-// gateKey is the key type for wait.Turns, which keeps a separate limit for each key. The type has only one value, so
-// all attempts share one limit.
-type gateKey struct{}
+// partyKey stands for a credential. Clients with the same credential share their cache of routes.
+type partyKey = *routeCache
 
-func newGate(w wait.Scheduler) *gate {
-	return &gate{Turns: wait.NewTurns[gateKey](gateStart, w), limit: gateStart}
+// party has the calls of one credential at a gate.
+type party struct {
+	key       partyKey
+	running   int
+	waiters   list.List     // of *waiter, the oldest first
+	listed    *list.Element // in gate.fresh or gate.rota, while there are waiters
+	nextSpare *party
 }
 
-// leave ends an attempt and adjusts the limit. overloaded means that the cluster refused the attempt because of load,
-// or did not answer in time.
-func (g *gate) leave(overloaded bool, now time.Time) {
-	othersWaiting := g.Release(gateKey{})
+type waiter struct {
+	patience time.Duration
+	queued   *list.Element // nil once decided is closed
+	admitted bool
+	decided  chan struct{}
+}
+
+// turn is an attempt's place in the window.
+type turn struct {
+	gate   *gate // nil: the attempt needs none
+	party  *party
+	began  time.Time
+	unsent uint32 // for the attempt to report
+}
+
+func newGate(w *World) *gate {
+	return &gate{world: w, window: windowMax, parties: map[partyKey]*party{}, unsent: map[partyKey]uint32{}}
+}
+
+// enter waits for a turn, until the time that sendBy returns. It calls sendBy only if the call has to wait, and then sets
+// waited. The caller ends the turn with leave.
+func (g *gate) enter(ctx context.Context, key partyKey, sendBy func() time.Time) (t turn, waited bool, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	switch {
-	case !overloaded && othersWaiting:
-		g.limit = min(g.limit+gateIncrease, gateMax)
-		g.SetMax(int(g.limit))
-	case overloaded && now.Sub(g.halvedAt) >= gateCooldown:
-		g.limit, g.halvedAt = max(g.limit/2, gateMin), now
-		g.SetMax(int(g.limit))
+	p := g.partyLocked(key)
+	if p.waiters.Len() == 0 && (g.waiting == 0 && g.running < g.window || g.isOwedLocked(p)) {
+		p.running, g.running = p.running+1, g.running+1
+		return g.turnLocked(p), false, nil
 	}
+	w := g.enqueueLocked(p, sendBy().Sub(g.world.Now()))
+	g.mu.Unlock()
+	patience, cancel := g.world.Wait.WithTimeout(ctx, w.patience)
+	_ = g.world.Wait.Await(patience, w.decided) // w.admitted has the result
+	cancel()
+	g.mu.Lock()
+	if w.admitted {
+		return g.turnLocked(p), true, nil
+	}
+	if w.queued != nil {
+		g.dequeueLocked(p, w)
+		g.forgetLocked(p)
+	}
+	if ctx.Err() != nil {
+		return turn{}, true, errNotSent
+	}
+	if n := g.unsent[key]; n > 0 || len(g.unsent) < unsentPartiesMax {
+		g.unsent[key] = n + 1
+	}
+	return turn{}, true, rpcerr.Overloaded("not sent, because the node cannot keep up with this client's calls", unsentPause)
+}
+
+func (g *gate) partyLocked(key partyKey) *party {
+	p := g.parties[key]
+	if p == nil {
+		if p = g.spare; p == nil {
+			p = new(party)
+		}
+		p.key, g.spare, g.parties[key] = key, p.nextSpare, p
+	}
+	return p
+}
+
+// forgetLocked drops a party if it has no calls.
+func (g *gate) forgetLocked(p *party) {
+	if p.running+p.waiters.Len() == 0 {
+		delete(g.parties, p.key)
+		p.key, p.nextSpare, g.spare = nil, g.spare, p
+	}
+}
+
+// isOwedLocked reports whether a party has less than half of an equal share of the window in flight. It may then exceed the
+// window, which the calls of a tenant with a stalled range may have filled.
+func (g *gate) isOwedLocked(p *party) bool {
+	return p.running < g.window/(2*len(g.parties)) && g.running < g.window+g.window/2
+}
+
+func (g *gate) turnLocked(p *party) turn {
+	t := turn{gate: g, party: p, began: g.world.Now()}
+	if len(g.unsent) > 0 {
+		t.unsent = g.unsent[p.key]
+		delete(g.unsent, p.key)
+	}
+	return t
+}
+
+// enqueueLocked adds a waiter. If the gate is full, it sheds the party's oldest one.
+func (g *gate) enqueueLocked(p *party, patience time.Duration) *waiter {
+	w := &waiter{patience: patience, decided: make(chan struct{})}
+	if w.queued, g.waiting = p.waiters.PushBack(w), g.waiting+1; p.waiters.Len() == 1 {
+		p.listed = g.fresh.PushBack(p)
+	} else if g.waiting > queueMax {
+		g.dequeueLocked(p, p.waiters.Front().Value.(*waiter))
+	}
+	return w
+}
+
+// dequeueLocked ends a wait.
+func (g *gate) dequeueLocked(p *party, w *waiter) {
+	p.waiters.Remove(w.queued)
+	w.queued, g.waiting = nil, g.waiting-1
+	close(w.decided)
+	if p.waiters.Len() == 0 {
+		g.unlistLocked(p)
+	}
+}
+
+func (g *gate) unlistLocked(p *party) {
+	g.fresh.Remove(p.listed) // a list ignores the elements of other lists
+	g.rota.Remove(p.listed)
+}
+
+// admitLocked gives a turn to one of the party's waiters. That is the oldest, unless the queue stands: in order of arrival,
+// all calls would then wait for nearly as long as they can, and the same number would be shed.
+func (g *gate) admitLocked(p *party) {
+	w := p.waiters.Back().Value.(*waiter)
+	if queueTime := g.attemptTime * time.Duration(p.waiters.Len()) / time.Duration(p.running+1); queueTime <= w.patience/standingDivisor {
+		w = p.waiters.Front().Value.(*waiter)
+	}
+	w.admitted, p.running, g.running = true, p.running+1, g.running+1
+	if g.dequeueLocked(p, w); p.waiters.Len() > 0 {
+		g.unlistLocked(p)
+		p.listed = g.rota.PushBack(p)
+	}
+}
+
+// leave ends a turn. window is the node's present advice, or 0. answered is true if the attempt has succeeded.
+func (t turn) leave(window int, answered bool) {
+	g, p := t.gate, t.party
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if answered {
+		g.attemptTime += (g.world.Now().Sub(t.began) - g.attemptTime) / 16
+	}
+	if g.window = min(window, windowMax); window == 0 {
+		if g.window = windowMax; g.waiting == 0 && len(g.unsent) > 0 {
+			clear(g.unsent) // the overload is over
+		}
+	}
+	p.running, g.running = p.running-1, g.running-1
+	for p.waiters.Len() > 0 && g.isOwedLocked(p) {
+		g.admitLocked(p)
+	}
+	for g.waiting > 0 && g.running < g.window {
+		next := g.fresh.Front()
+		if next == nil {
+			next = g.rota.Front()
+		}
+		g.admitLocked(next.Value.(*party))
+	}
+	g.forgetLocked(p)
 }

@@ -29,6 +29,7 @@ type link struct {
 	pool     *pool
 	addr     string
 	openedAt time.Time
+	gate     *gate
 
 	calls atomic.Int64 // calls and streams in progress
 	// Behind a balancer, the connections for waiting calls may lead to another node than the main one.

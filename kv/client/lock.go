@@ -12,6 +12,7 @@ import (
 	"github.com/vipkv/vipkv/proto/dial"
 	"github.com/vipkv/vipkv/proto/rpcerr"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
+	"github.com/vipkv/vipkv/proto/wait"
 )
 
 const (
@@ -107,9 +108,7 @@ func (l *locks) acquire(ctx context.Context, keys ...[]byte) (err error) {
 	}
 	l.c.lockWaits.Add(keys, 1)
 	defer l.c.lockWaits.Add(keys, -1)
-	// Use a copy of the Client with lockGate, so that waiting for a lock does not hold up other calls.
-	lockClient, began := *l.c, l.c.opts.World.Now()
-	lockClient.gate = l.c.lockGate
+	began := l.c.opts.World.Now()
 	for _, key := range keys {
 		if slices.ContainsFunc(l.held, func(k []byte) bool { return bytes.Equal(k, key) }) {
 			continue
@@ -121,7 +120,7 @@ func (l *locks) acquire(ctx context.Context, keys ...[]byte) (err error) {
 				return fmt.Errorf("lock: %w",
 					rpcerr.Throttled("timed out waiting for another transaction's lock", lockLifetime))
 			}
-			if granted, err = lockClient.lock(ctx, req); err != nil {
+			if granted, err = l.c.lock(ctx, req); err != nil {
 				return err
 			}
 		}
@@ -146,10 +145,22 @@ func (l *locks) release(ctx context.Context) {
 // pipedLocksMax is the number of calls that may wait for locks on the connections of the other calls, which are faster.
 const pipedLocksMax = streamsMax / 4
 
+// firstLocksMax bounds the calls of one credential that wait at nodes for the first lock of a transaction. A node would
+// refuse many more. A transaction that holds locks never waits for these calls, which may be waiting for it.
+const firstLocksMax = 1024
+
 // lock sends one request to acquire or release a lock. After a request to acquire, the result is true if the lock was
 // granted, and false if another transaction still holds it.
 func (c *Client) lock(ctx context.Context, req *vipkvpb.LockRequest) (granted bool, err error) {
-	err = c.do(ctx, call{name: "lock", key: routingKey(req.Key),
+	if !req.Release && len(req.Holds) == 0 {
+		limited, cancel := wait.WithLazyTimeout(ctx, c.opts.World.Wait, c.opts.Timeout)
+		defer cancel()
+		if err := c.pool.lockTurns.Acquire(limited, c.opts.Credential); err != nil {
+			return false, fmt.Errorf("lock: %w: %w", err, errNotSent)
+		}
+		defer c.pool.lockTurns.Release(c.opts.Credential)
+	}
+	err = c.do(ctx, call{name: "lock", key: routingKey(req.Key), ungated: true,
 		invoke: func(ctx context.Context, conn connection, opts ...grpc.CallOption) error {
 			if !req.Release {
 				defer c.pool.waitingLocks.Add(-1)

@@ -1,0 +1,89 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/vipkv/vipkv/proto/rpcerr"
+)
+
+// errNoRetryToken means that a call which the node has shed must pause again before its next attempt.
+var errNoRetryToken = errors.New("no token for a retry")
+
+// target is where an attempt goes.
+type target struct {
+	addr string
+	conn connection
+	// limited is true if the attempt gets a timeout of its own, because another node could serve the call.
+	limited bool
+	turn    turn
+	token   bool // the attempt holds a token of the link's retryBudget
+}
+
+// chooseTarget picks the endpoint for the next attempt.
+func (c *Client) chooseTarget(ctx context.Context, op call, state *callState) (to target, err error) {
+	preferred := c.endpointsFor(ctx, op, state)
+	to.addr, to.conn, to.limited, err = c.pool.pick(preferred, state.nextAddr, state.failures)
+	// A single endpoint may be a balancer, unless the route has only this node, as its leader and its replica.
+	_, isLink := to.conn.(*link)
+	alone := len(preferred) == 1 || len(preferred) == 2
+	to.limited = to.limited || isLink && !alone && !c.administers
+	return to, err
+}
+
+// awaitTarget picks the endpoint for the next attempt, and waits for a turn at its gate. The caller then calls target.leave.
+// pickErr is an error of pool.pick, and gateErr is errNoRetryToken or an error of gate.enter.
+func (c *Client) awaitTarget(ctx context.Context, op call, state *callState) (to target, pickErr, gateErr error) {
+	if to, pickErr = c.chooseTarget(ctx, op, state); pickErr != nil || op.ungated || op.waits {
+		return to, pickErr, nil
+	}
+	for {
+		l, isLink := to.conn.(*link)
+		if !isLink {
+			return to, nil, nil
+		}
+		// A retry that can end the doubt about a write is always worth sending.
+		if to.token = state.shed && !state.maybeDone; to.token && !l.gate.retries.take(c.opts.World.Now()) {
+			return to, nil, errNoRetryToken
+		}
+		var waited bool
+		to.turn, waited, gateErr = l.gate.enter(ctx, c.routes, func() time.Time { return c.sendBy(ctx, state) })
+		if gateErr != nil {
+			to.leave(gateErr)
+			return to, nil, gateErr
+		}
+		if !waited || c.follower != nil { // any replica serves a follower read
+			return to, nil, nil
+		}
+		// Meanwhile the leader may have changed, or the node may have fallen silent.
+		next, err := c.chooseTarget(ctx, op, state)
+		if err == nil && next.conn == to.conn {
+			return to, nil, nil
+		}
+		if to.leave(errNotSent); err != nil {
+			return next, err, nil
+		}
+		to = next
+	}
+}
+
+// sendBy returns the time after which a call no longer waits for an overloaded node.
+func (c *Client) sendBy(ctx context.Context, state *callState) time.Time {
+	if state.sendBy.IsZero() {
+		deadline, _ := ctx.Deadline() // Client.do has set one
+		state.sendBy = deadline.Add(-min(deadline.Sub(c.opts.World.Now())/2, sendMargin))
+	}
+	return state.sendBy
+}
+
+// leave gives up what the attempt holds at its gate. err is the attempt's result.
+func (to target) leave(err error) {
+	l, _ := to.conn.(*link)
+	if to.turn.gate != nil {
+		to.turn.leave(l.Window(), err == nil)
+	}
+	if to.token && (to.turn.gate == nil || !rpcerr.IsOverloaded(err)) {
+		l.gate.retries.refund()
+	}
+}
