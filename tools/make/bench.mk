@@ -103,6 +103,10 @@ density: ## measure 100,000 idle tenants, and 200 and 20,000 active ones against
 neighbour: ## measure a tenant's writes while another overloads the cluster, and how busy tenants share it (40 minutes; LOADS=REGEXP, WINDOWS=5, WINDOW=5s)
 	go test ./chaos/proc -run TestNeighbour -count=1 -timeout=90m -v -windows=$(or $(WINDOWS),5) -window=$(or $(WINDOW),5s) -loads='$(value LOADS)'
 
+bench-overload: ## offer 1.3 times and twice the capacity, and measure a quiet tenant in a crowd, as root (25 minutes; ROWS=REGEXP, RUNS=3; WRITE=1 draws the chart)
+	go test ./chaos/suite/overload -count=1 -timeout=90m -v -runs=$(or $(RUNS),3) -rows='$(value ROWS)' \
+		$(if $(WRITE),-chart=$(CURDIR)/docs/reference/overload.svg) $(BENCH)
+
 cpu: ## compare the processor time of a put and a get with that of an earlier commit (BASE=HEAD~1), in two minutes
 	./tools/cpu.sh $(BASE)
 
@@ -111,4 +115,4 @@ load: build ## measure a running cluster (LOAD="bin/vipkv bench ...": another co
 
 .PHONY: bench-report bench-conversations bench-online bench-chat bench-plain bench-single bench-watch bench-http bench-all bench-contention bench-growth bench-saturated \
 	bench-others bench-large bench-planner bench-restore bench-repair bench-backup bench-monitor bench-scrub bench-restart \
-	bench-backup-memory bench-restore-all bench-console bench-browser build-bench density neighbour cpu load
+	bench-backup-memory bench-restore-all bench-console bench-browser build-bench density neighbour bench-overload cpu load

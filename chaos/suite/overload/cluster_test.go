@@ -1,0 +1,132 @@
+//go:build linux
+
+package overload_test
+
+import (
+	"bytes"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"testing"
+
+	"github.com/vipkv/vipkv/chaos/host/limits"
+	"github.com/vipkv/vipkv/chaos/proc"
+	"github.com/vipkv/vipkv/chaos/proc/proctest"
+	"github.com/vipkv/vipkv/chaos/workload/offer"
+)
+
+var (
+	runs   = flag.Int("runs", 0, "runs of each row; 0: the benchmarks are skipped")
+	only   = flag.String("rows", "", "regular expression: the rows to measure")
+	server = flag.String("binary", "", "the vipkv to measure; empty: a build of this checkout")
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func run(t *testing.T, name string, args ...string) {
+	t.Helper()
+	if out, err := exec.CommandContext(t.Context(), name, args...).CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v\n%s", name, err, out)
+	}
+}
+
+// programs builds what a benchmark needs, when it first does.
+type programs struct {
+	dir                    string
+	server, sdk, formerSDK string
+}
+
+func newPrograms(t *testing.T) *programs {
+	if *runs == 0 {
+		t.Skip("a benchmark: make bench-overload runs it")
+	}
+	p := &programs{dir: t.TempDir(), server: *server}
+	if p.server == "" {
+		p.server = proctest.Build(t)
+	}
+	p.sdk = filepath.Join(p.dir, "offer")
+	run(t, "go", "build", "-o", p.sdk, "./testdata/program")
+	return p
+}
+
+// withFormerSDK returns the load program, built with the SDK of release 0.4.0.
+func (p *programs) withFormerSDK(t *testing.T) string {
+	if p.formerSDK == "" {
+		source, program := filepath.Join(p.dir, "source"), filepath.Join(p.dir, "offer-0.4.0")
+		run(t, "../../../tools/checkout.sh", source, "f0692d4c")
+		must(t, os.CopyFS(filepath.Join(source, "chaos/workload/offer"), os.DirFS("../../workload/offer")))
+		must(t, os.CopyFS(filepath.Join(source, "program"), os.DirFS("testdata/program")))
+		run(t, "go", "build", "-C", source, "-buildvcs=false", "-o", program, "./program")
+		p.formerSDK = program
+	}
+	return p.formerSDK
+}
+
+// newCluster starts three nodes with the default settings, each held to a share of a core unless that is 0. It returns a Spec
+// that has their addresses, and the credentials of new tenants.
+func (p *programs) newCluster(t *testing.T, cpu float64, loud int) (c *proc.Cluster, s offer.Spec) {
+	dir := t.TempDir()
+	apis, err := proc.FreeAddresses(3)
+	must(t, err)
+	c = proctest.NewCluster(t, proc.Options{Binary: p.server, Dir: dir,
+		Args: func(n int) []string { return []string{"--listen-api", apis[n-1]} },
+		Site: func(n int) (proc.Site, error) {
+			name := "node" + strconv.Itoa(n)
+			group, err := limits.New(name)
+			if err != nil {
+				return proc.Site{}, fmt.Errorf("this benchmark needs root, and cgroups of version 1: %w", err)
+			}
+			t.Cleanup(func() {
+				if c != nil {
+					must(t, c.KillAll())
+				}
+				must(t, group.Close())
+			})
+			return proc.Site{Data: filepath.Join(dir, name), Enter: group.Enter}, group.LimitCPU(cpu)
+		}})
+	s.Endpoints, s.CAFile = c.Endpoints(), filepath.Join(dir, "ca.crt")
+	for _, api := range apis {
+		s.URLs = append(s.URLs, "https://"+api)
+	}
+	proctest.CLI{T: t, Binary: p.server, Endpoints: s.Endpoints, Credential: "@" + c.AdminFile}.Expect(0, "", "cluster", "ca", s.CAFile)
+	s.Quiet, err = c.NewTenant(t.Context(), "quiet")
+	must(t, err)
+	for i := range loud {
+		credential, err := c.NewTenant(t.Context(), "loud"+strconv.Itoa(i))
+		must(t, err)
+		s.Loud = append(s.Loud, credential)
+	}
+	return c, s
+}
+
+// play runs a load program, and returns the results of its phases by their names.
+func play(t *testing.T, program string, s offer.Spec) map[string][]offer.Result {
+	spec, err := json.Marshal(s)
+	must(t, err)
+	cmd := exec.CommandContext(t.Context(), program)
+	cmd.Stdin, cmd.Stderr = bytes.NewReader(spec), os.Stderr
+	out, err := cmd.Output()
+	must(t, err)
+	var results []offer.Result
+	must(t, json.Unmarshal(out, &results))
+	byName := map[string][]offer.Result{}
+	for _, r := range results {
+		byName[r.Name] = append(byName[r.Name], r)
+		t.Logf("%-9s %s; quiet: %s", r.Name, describe(r.Loud), describe(r.Quiet))
+	}
+	return byName
+}
+
+func describe(n offer.Tally) string {
+	return fmt.Sprintf("offered %.0f/s, served %.0f/s, shed %d, unknown %d, failed %d, p50 %d ms, p99 %d ms %s",
+		n.Offered, n.Served, n.Shed, n.Unknown, n.Failed, n.P50.Milliseconds(), n.P99.Milliseconds(), n.FirstError)
+}

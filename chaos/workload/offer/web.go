@@ -1,0 +1,57 @@
+package offer
+
+import (
+	"bytes"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net/http"
+	"os"
+
+	"github.com/vipkv/vipkv/proto/rpcerr"
+)
+
+// webClient is a plain HTTP client: it knows no leaders, holds no calls back, and does not retry. As Go's default client
+// does, it speaks HTTP/2 if the server offers that.
+type webClient struct {
+	urls   []string
+	client http.Client
+}
+
+func newWebClient(urls []string, caFile string) (*webClient, error) {
+	pem, err := os.ReadFile(caFile)
+	roots := x509.NewCertPool()
+	if err != nil || !roots.AppendCertsFromPEM(pem) {
+		return nil, errors.Join(fmt.Errorf("%s has no certificate", caFile), err)
+	}
+	return &webClient{urls: urls, client: http.Client{Transport: &http.Transport{
+		TLSClientConfig: &tls.Config{RootCAs: roots}, ForceAttemptHTTP2: true, MaxIdleConnsPerHost: 1024}}}, nil
+}
+
+// append appends a record through a random node, and returns the error that the SDK would.
+func (w *webClient) append(ctx context.Context, credential, stream string, body []byte) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, w.urls[rand.N(len(w.urls))]+"/v1/streams/"+stream, bytes.NewReader(body))
+	if err != nil {
+		return err
+	}
+	req.Header.Set("Authorization", "Bearer "+credential)
+	res, err := w.client.Do(req)
+	if err != nil {
+		return rpcerr.Ambiguous(err.Error())
+	}
+	defer res.Body.Close()
+	text, err := io.ReadAll(res.Body)
+	switch {
+	case res.StatusCode == http.StatusOK:
+		return err
+	case res.StatusCode == http.StatusTooManyRequests:
+		return rpcerr.Throttled(string(text), 0)
+	case res.StatusCode >= http.StatusInternalServerError:
+		return rpcerr.Ambiguous(string(text))
+	}
+	return fmt.Errorf("%s: %s", res.Status, text)
+}
