@@ -123,11 +123,11 @@ func (c *Client) do(ctx context.Context, op call) error {
 			sent, err = c.attempt(ctx, op, to, &state)
 		}
 		if err == nil {
-			to.leave(nil)
+			to.leave(verdict{})
 			return nil
 		}
 		v := c.handleError(ctx, op, to.addr, err, &state)
-		to.leave(err) // only now, so that the next call at the gate knows what this one has found
+		to.leave(v) // only now, so that the next call at the gate knows what this one has found
 		state.shed = v.shed
 		if sent && v.maybeDone && op.writes {
 			state.maybeDone = true

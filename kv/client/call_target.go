@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"time"
-
-	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
 // errNoRetryToken means that a call which the node has shed must pause again before its next attempt.
@@ -50,7 +48,7 @@ func (c *Client) awaitTarget(ctx context.Context, op call, state *callState) (to
 		var waited bool
 		to.turn, waited, gateErr = l.gate.enter(ctx, c.routes, func() time.Time { return c.sendBy(ctx, state) })
 		if gateErr != nil {
-			to.leave(gateErr)
+			to.leave(verdict{retry: true})
 			return to, nil, gateErr
 		}
 		if !waited || c.follower != nil { // any replica serves a follower read
@@ -61,7 +59,7 @@ func (c *Client) awaitTarget(ctx context.Context, op call, state *callState) (to
 		if err == nil && next.conn == to.conn {
 			return to, nil, nil
 		}
-		if to.leave(errNotSent); err != nil {
+		if to.leave(verdict{retry: true}); err != nil {
 			return next, err, nil
 		}
 		to = next
@@ -77,13 +75,18 @@ func (c *Client) sendBy(ctx context.Context, state *callState) time.Time {
 	return state.sendBy
 }
 
-// leave gives up what the attempt holds at its gate. err is the attempt's result.
-func (to target) leave(err error) {
+// leave gives up what the attempt holds at its gate. v is the verdict on its error, if it has failed.
+func (to target) leave(v verdict) {
 	l, _ := to.conn.(*link)
-	if to.turn.gate != nil {
-		to.turn.leave(l.Window(), err == nil)
+	switch g := to.turn.gate; {
+	case g == nil:
+	case v.shed:
+		held := to.turn
+		time.AfterFunc(refusalHold, func() { held.leave(l.Window(), false) })
+	default:
+		to.turn.leave(l.Window(), !v.retry && !v.maybeDone)
 	}
-	if to.token && (to.turn.gate == nil || !rpcerr.IsOverloaded(err)) {
+	if to.token && !v.shed {
 		l.gate.retries.refund()
 	}
 }

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"container/list"
 	"context"
 	"errors"
@@ -11,8 +12,13 @@ import (
 )
 
 const (
-	// windowMax is the window of a node that advises none. A pipe holds a few more calls, for those that were given up.
-	windowMax = 1000
+	// While a node advises no window, the window grows by one with each answer, up to windowMax. A pipe holds a few more calls,
+	// for those that were given up. It never has more than windowFirst places beyond twice the attempts in flight, so a long
+	// queue cannot pour into a node at once.
+	windowFirst, windowMax = 128, 1000
+	// refusalHold is how long an attempt that the node has shed keeps its place. Otherwise refusals, which are quick, would
+	// pass the whole queue to the node.
+	refusalHold = 100 * time.Millisecond
 	// queueMax bounds the calls that wait at one gate.
 	queueMax = 100_000
 	// A waiting call is shed when the time until its deadline has fallen to sendMargin, or to half if that is less.
@@ -32,7 +38,7 @@ var errNotSent = errors.New("not sent: the cluster cannot keep up with this clie
 // cost the node nothing, and fail unsent if their turn does not come in time. All clients of a pool share the gate, and
 // their credentials take turns.
 //
-// Only the node sizes the window. So no quota, missing key or stalled range of one tenant can shrink it.
+// Only the node lowers the window. So no quota, missing key or stalled range of one tenant can shrink it.
 type gate struct {
 	world   *World
 	retries retryBudget
@@ -77,7 +83,7 @@ type turn struct {
 }
 
 func newGate(w *World) *gate {
-	return &gate{world: w, window: windowMax, parties: map[partyKey]*party{}, unsent: map[partyKey]uint32{}}
+	return &gate{world: w, window: windowFirst, parties: map[partyKey]*party{}, unsent: map[partyKey]uint32{}}
 }
 
 // enter waits for a turn, until the time that sendBy returns. It calls sendBy only if the call has to wait, and then sets
@@ -186,18 +192,17 @@ func (g *gate) admitLocked(p *party) {
 	}
 }
 
-// leave ends a turn. window is the node's present advice, or 0. answered is true if the attempt has succeeded.
-func (t turn) leave(window int, answered bool) {
+// leave ends a turn. advice is the window that the node advises, or 0. answered is true if the attempt has got its result.
+func (t turn) leave(advice int, answered bool) {
 	g, p := t.gate, t.party
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if answered {
 		g.attemptTime += (g.world.Now().Sub(t.began) - g.attemptTime) / 16
+		g.window++
 	}
-	if g.window = min(window, windowMax); window == 0 {
-		if g.window = windowMax; g.waiting == 0 && len(g.unsent) > 0 {
-			clear(g.unsent) // the overload is over
-		}
+	if g.window = min(g.window, 2*g.running+windowFirst, cmp.Or(advice, windowMax), windowMax); advice == 0 && g.waiting == 0 {
+		clear(g.unsent) // the overload is over
 	}
 	p.running, g.running = p.running-1, g.running-1
 	for p.waiters.Len() > 0 && g.isOwedLocked(p) {

@@ -186,6 +186,13 @@ func (s *Scheduler) Shedding() bool {
 	return s.calls.shedding.Load()
 }
 
+// ShortOfCPU reports whether goroutines have lately had to wait for processors.
+func (s *Scheduler) ShortOfCPU() bool {
+	s.lockCalls()
+	defer s.calls.mu.Unlock()
+	return s.calls.node.ShortOfCPU()
+}
+
 // Load returns the rates of served and shed calls in the last few seconds.
 func (s *Scheduler) Load() *shed.Load {
 	s.lockCalls()

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"testing"
 
@@ -73,7 +74,7 @@ func (p *programs) withFormerSDK(t *testing.T) string {
 
 // newCluster starts three nodes with the default settings, each held to a share of a core unless that is 0. It returns a Spec
 // that has their addresses, and the credentials of new tenants.
-func (p *programs) newCluster(t *testing.T, cpu float64, loud int) (c *proc.Cluster, s offer.Spec) {
+func (p *programs) newCluster(t *testing.T, cpu float64, loud, quiet int) (c *proc.Cluster, s offer.Spec) {
 	dir := t.TempDir()
 	apis, err := proc.FreeAddresses(3)
 	must(t, err)
@@ -98,13 +99,14 @@ func (p *programs) newCluster(t *testing.T, cpu float64, loud int) (c *proc.Clus
 		s.URLs = append(s.URLs, "https://"+api)
 	}
 	proctest.CLI{T: t, Binary: p.server, Endpoints: s.Endpoints, Credential: "@" + c.AdminFile}.Expect(0, "", "cluster", "ca", s.CAFile)
-	s.Quiet, err = c.NewTenant(t.Context(), "quiet")
-	must(t, err)
-	for i := range loud {
-		credential, err := c.NewTenant(t.Context(), "loud"+strconv.Itoa(i))
+	var credentials []string
+	for i := range loud + quiet {
+		credential, err := c.NewTenant(t.Context(), "tenant"+strconv.Itoa(i))
 		must(t, err)
-		s.Loud = append(s.Loud, credential)
+		credentials = append(credentials, credential)
 	}
+	half := loud / 2 // the keys of the quiet tenants lie amid those of the loud ones
+	s.Loud, s.Quiet = slices.Concat(credentials[:half], credentials[half+quiet:]), credentials[half:half+quiet]
 	return c, s
 }
 

@@ -24,7 +24,7 @@ func TestCrowd(t *testing.T) {
 			continue
 		}
 		t.Run(name, func(t *testing.T) {
-			_, spec := p.newCluster(t, 0, tenants)
+			_, spec := p.newCluster(t, 0, tenants, 1)
 			spec.URLs, spec.Clients, spec.Workload, spec.Deadline = nil, 1, offer.Appends, 10*time.Second
 			for range *runs {
 				spec.Phases = append(spec.Phases,

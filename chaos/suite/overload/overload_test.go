@@ -21,7 +21,8 @@ const (
 	quarterCore = 0.25
 	// The capacity is the rate of this many callers that wait for their answers.
 	capacityCallers = 256
-	quietRate       = 20
+	// The quiet tenants together make quietRate appends a second, so that each asks for far less than an equal share.
+	quietTenants, quietRate = 10, 20
 )
 
 // The ways in which a row calls the cluster.
@@ -36,7 +37,7 @@ type row struct {
 	workload         offer.Workload
 	tenants, clients int
 	deadline         time.Duration
-	quiet            bool // a quiet tenant uses the same clients
+	quiet            bool // quiet tenants use the same clients
 }
 
 func rows() []row {
@@ -83,7 +84,7 @@ type figures struct {
 	capacity float64
 	// offered and served are multiples of the capacity, by the name of the phase.
 	offered, served map[string]float64
-	// Shares of calls: with an unknown outcome at the worse load, failed after the peak, and the quiet tenant's that failed.
+	// Shares of calls: with an unknown outcome at the worse load, failed after the peak, and the quiet tenants' that failed.
 	unknown, failedAfter, quietFailed float64
 	p99                               time.Duration // of the served calls at twice the capacity
 }
@@ -127,7 +128,7 @@ func (r row) measure(t *testing.T, p *programs) figures {
 	if r.through == formerSDK {
 		program = p.withFormerSDK(t)
 	}
-	c, spec := p.newCluster(t, quarterCore, r.tenants)
+	c, spec := p.newCluster(t, quarterCore, r.tenants, quietTenants)
 	if r.through != plainHTTP {
 		spec.URLs = nil
 	}
@@ -143,7 +144,7 @@ func (r row) measure(t *testing.T, p *programs) figures {
 func TestOverload(t *testing.T) {
 	p := newPrograms(t)
 	table := []string{"| client | load | tenants | clients | deadline | capacity, calls/s | served at 1.3 | served at 2 | p99 at 2, ms | unknown | " +
-		"failed afterwards | quiet tenant's failed |", "|" + strings.Repeat("---|", 12)}
+		"failed afterwards | quiet tenants' failed |", "|" + strings.Repeat("---|", 12)}
 	var lines []line
 	for _, r := range rows() {
 		if !regexp.MustCompile(*only).MatchString(r.String()) {

@@ -14,9 +14,8 @@ type Spec struct {
 	// URLs, if set, makes the calls use HTTP instead of the SDK. CAFile then names the cluster's CA.
 	URLs   []string
 	CAFile string
-	// Loud has the credentials of the tenants that share the load equally. Quiet is that of a further tenant, or empty.
-	Loud  []string
-	Quiet string
+	// Loud has the credentials of the tenants that share the load equally. Quiet has those that share Phase.QuietRate.
+	Loud, Quiet []string
 	// Clients is the number of clients, each with connections of its own. All tenants use all of them.
 	Clients  int
 	Workload Workload
@@ -34,7 +33,7 @@ type Phase struct {
 	Callers int
 	// Factor is the rate at which calls begin, as a multiple of the capacity.
 	Factor float64
-	// QuietRate is the rate of the quiet tenant's appends, per second.
+	// QuietRate is the rate of the quiet tenants' appends, per second.
 	QuietRate float64
 }
 

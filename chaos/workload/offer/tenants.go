@@ -33,12 +33,11 @@ const (
 
 // tenants makes the calls of a run.
 type tenants struct {
-	spec    Spec
-	clients []*client.Client
-	loud    [][]*client.Client // by client, then by tenant
-	quiet   []*client.Client   // by client
-	web     []*webClient
-	body    []byte
+	spec        Spec
+	clients     []*client.Client
+	loud, quiet [][]*client.Client // by client, then by tenant
+	web         []*webClient
+	body        []byte
 }
 
 func connect(ctx context.Context, s Spec) (*tenants, error) {
@@ -51,11 +50,7 @@ func connect(ctx context.Context, s Spec) (*tenants, error) {
 		if err != nil {
 			return nil, errors.Join(err, t.close())
 		}
-		var derived []*client.Client
-		for _, credential := range s.Loud {
-			derived = append(derived, c.WithCredential(credential))
-		}
-		t.clients, t.loud, t.quiet = append(t.clients, c), append(t.loud, derived), append(t.quiet, c.WithCredential(s.Quiet))
+		t.clients, t.loud, t.quiet = append(t.clients, c), append(t.loud, derive(c, s.Loud)), append(t.quiet, derive(c, s.Quiet))
 		if len(s.URLs) > 0 {
 			w, err := newWebClient(s.URLs, s.CAFile)
 			if err != nil {
@@ -65,6 +60,13 @@ func connect(ctx context.Context, s Spec) (*tenants, error) {
 		}
 	}
 	return t, nil
+}
+
+func derive(c *client.Client, credentials []string) (derived []*client.Client) {
+	for _, credential := range credentials {
+		derived = append(derived, c.WithCredential(credential))
+	}
+	return derived
 }
 
 func (t *tenants) close() (err error) {
@@ -138,6 +140,7 @@ func (t *tenants) callLoud(ctx context.Context, due time.Time) (err error) {
 func (t *tenants) callQuiet(ctx context.Context, due time.Time) error {
 	ctx, cancel := context.WithDeadline(ctx, due.Add(t.spec.Deadline))
 	defer cancel()
-	_, err := t.quiet[rand.N(len(t.quiet))].Append(ctx, stream(rand.N(perUser)), []client.Record{{Body: t.body}}, client.AppendOptions{})
+	c := t.quiet[rand.N(len(t.clients))][rand.N(len(t.spec.Quiet))]
+	_, err := c.Append(ctx, stream(rand.N(perUser)), []client.Record{{Body: t.body}}, client.AppendOptions{})
 	return err
 }

@@ -10,13 +10,15 @@ import (
 	"io"
 	"math/rand/v2"
 	"net/http"
+	"net/http/httptrace"
 	"os"
+	"sync/atomic"
 
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
-// webClient is a plain HTTP client: it knows no leaders, holds no calls back, and does not retry. As Go's default client
-// does, it speaks HTTP/2 if the server offers that.
+// webClient is a plain HTTP client: it knows no leaders, holds no calls back, and does not retry. It opens a
+// connection whenever none is idle.
 type webClient struct {
 	urls   []string
 	client http.Client
@@ -29,19 +31,23 @@ func newWebClient(urls []string, caFile string) (*webClient, error) {
 		return nil, errors.Join(fmt.Errorf("%s has no certificate", caFile), err)
 	}
 	return &webClient{urls: urls, client: http.Client{Transport: &http.Transport{
-		TLSClientConfig: &tls.Config{RootCAs: roots}, ForceAttemptHTTP2: true, MaxIdleConnsPerHost: 1024}}}, nil
+		TLSClientConfig: &tls.Config{RootCAs: roots}, MaxIdleConnsPerHost: 1024}}}, nil
 }
 
 // append appends a record through a random node, and returns the error that the SDK would.
 func (w *webClient) append(ctx context.Context, credential, stream string, body []byte) error {
+	var connected atomic.Bool
+	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }})
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, w.urls[rand.N(len(w.urls))]+"/v1/streams/"+stream, bytes.NewReader(body))
 	if err != nil {
 		return err
 	}
 	req.Header.Set("Authorization", "Bearer "+credential)
 	res, err := w.client.Do(req)
-	if err != nil {
+	if err != nil && connected.Load() {
 		return rpcerr.Ambiguous(err.Error())
+	} else if err != nil {
+		return err
 	}
 	defer res.Body.Close()
 	text, err := io.ReadAll(res.Body)

@@ -55,6 +55,7 @@ type Connection struct {
 	window       fair.Window // for the calls on its pipes
 
 	anonymousBytesRead int64 // bytes read before authentication; used only by Read
+	begun              bool  // Read has been called; used only by Read
 
 	mu struct {
 		sync.Mutex
@@ -193,6 +194,12 @@ func (c *Connection) Close() error {
 
 // Read implements net.Conn. It waits until mayRead allows it.
 func (c *Connection) Read(b []byte) (int, error) {
+	if !c.begun {
+		c.begun = true
+		if err := c.awaitHandshake(); err != nil {
+			return 0, err
+		}
+	}
 	for !c.mayRead() {
 		t := time.NewTimer(readPause)
 		select {

@@ -142,8 +142,9 @@ type Control struct {
 	// sharedPipes pays for shared pipes and their messages, but not for the calls in them. If the pool of tenants did,
 	// the load of the tenant that has opened a pipe could stall the calls of all others on it.
 	sharedPipes *pool
-	turns       *wait.Turns[party] // limits concurrent large requests
-	soleTurns   *wait.Turns[party] // the same for Config.Slices
+	turns       *wait.Turns[party]  // limits concurrent large requests
+	soleTurns   *wait.Turns[party]  // the same for Config.Slices
+	handshakes  *wait.Turns[string] // by address; see handshakeGap
 	latency     *prometheus.HistogramVec
 	refused     *prometheus.CounterVec
 	usage       *usage
@@ -169,6 +170,7 @@ func New(cfg Config) *Control {
 		sharedPipes: newPool(amounts{pipes: int64(min(cfg.ConnectionsMax, sharedPipesMax)), received: 32 << 20, unsent: 32 << 20}),
 		anonymous:   newPool(amounts{slots: 2048, received: 4 << 20, unsent: 4 << 20}),
 		turns:       wait.NewTurns[party](largeRequestsMax, cfg.Wait),
+		handshakes:  wait.NewTurns[string](handshakeTurns(), cfg.Wait),
 		soleTurns:   wait.NewTurns[party](1, cfg.Wait),
 		latency: prometheus.NewHistogramVec(prometheus.HistogramOpts{
 			Name:    "vipkv_gateway_request_seconds",

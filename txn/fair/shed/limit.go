@@ -1,6 +1,9 @@
 package shed
 
-import "math"
+import (
+	"cmp"
+	"math"
+)
 
 const (
 	// The limit starts at limitFirst, and returns to at least that on a calm node.
@@ -9,19 +12,23 @@ const (
 	// never takes the limit below batchMin, because fewer calls would share too few log entries, syncs and messages.
 	shortTime, longTime, batchMin = 0.15, 0.4, 128
 	// shortOfCPU is the mean wait of goroutines for a processor from which a node is short of CPU.
-	shortOfCPU = 0.001
+	shortOfCPU = 0.0005
 	// stallMin is the least time after which a running call stops counting.
 	stallMin = 0.5
 	// calmTime is how long a node counts as busy after a call has found no room.
 	calmTime = 1.0
+	// baseTime is the time after which latency.base may rise.
+	baseTime = 3.0
 )
 
 // latency has the recent times of the served calls of one kind, reads or writes.
 type latency struct {
 	// The sums fade by half with each tick. crowd sums up how many calls were running when each one started.
 	calls, took, crowd float64
-	// base is the time of a call on a calm node, and 0 if that is not known. fastest is the candidate of this tick.
+	// base is the time of the fastest call lately, or 0 before the first. fastest is that of the current span of baseTime,
+	// and wasCalm is true if a call of that span has started among few others.
 	base, fastest float64
+	wasCalm       bool
 }
 
 // mean returns the mean time of a call, or 0 if none has ended lately.
@@ -38,6 +45,9 @@ type limit struct {
 	value     float64
 	kinds     [kinds]latency
 	busyUntil float64 // see calmTime
+	learnedAt float64 // see baseTime
+	// runQueueDelay is a moving average. One tick says little, least of all where a CPU quota stops the process now and then.
+	runQueueDelay float64
 	// stallTime is the time after which a running call stops counting (I4). It is far more than calls take.
 	stallTime float64
 }
@@ -49,9 +59,8 @@ func (l *limit) observe(c *Call, took float64) {
 	k := &l.kinds[c.kind()]
 	took = min(max(took, 1e-6), 2*l.stallTime)
 	k.calls, k.took, k.crowd = k.calls+1, k.took+took, k.crowd+float64(c.crowd)
-	if c.crowd <= limitMin && (k.fastest == 0 || took < k.fastest) {
-		k.fastest = took
-	}
+	k.base, k.fastest = min(cmp.Or(k.base, took), took), min(cmp.Or(k.fastest, took), took)
+	k.wasCalm = k.wasCalm || c.crowd <= 2*limitMin
 }
 
 // tick adjusts the limit. The given number of ticks have passed since the last call.
@@ -59,9 +68,9 @@ func (l *limit) tick(now, ticks, runQueueDelay float64) {
 	wanted, crowded := math.Inf(1), false
 	allTook := l.kinds[0].took + l.kinds[1].took
 	l.stallTime = stallMin
+	l.runQueueDelay += (min(runQueueDelay, 8*shortOfCPU) - l.runQueueDelay) * (1 - math.Exp2(-ticks/3))
 	for i := range l.kinds {
 		k := &l.kinds[i]
-		k.learnBase()
 		took := k.mean()
 		if took == 0 || k.took < allTook/4 { // calls of this kind hardly occupy the node
 			continue
@@ -69,7 +78,7 @@ func (l *limit) tick(now, ticks, runQueueDelay float64) {
 		l.stallTime = max(l.stallTime, 3*took)
 		crowd := k.crowd / k.calls
 		fits := crowd * (longTime + 2*k.base) / took // I5
-		if runQueueDelay >= shortOfCPU {
+		if l.runQueueDelay >= shortOfCPU {
 			fits = min(fits, max(batchMin, crowd*(shortTime+2*k.base)/took))
 		}
 		wanted, crowded = min(wanted, fits), crowded || crowd > max(fits, limitMin)
@@ -82,28 +91,31 @@ func (l *limit) tick(now, ticks, runQueueDelay float64) {
 	case !math.IsInf(wanted, 1):
 		l.approach(wanted)
 	}
-	fade := math.Exp2(-ticks)
+	fade, learns := math.Exp2(-ticks), now >= l.learnedAt+baseTime
 	for i := range l.kinds {
 		k := &l.kinds[i]
-		k.calls, k.took, k.crowd = k.calls*fade, k.took*fade, k.crowd*fade
+		if k.calls, k.took, k.crowd = k.calls*fade, k.took*fade, k.crowd*fade; learns {
+			k.learnBase()
+			l.learnedAt = now
+		}
 	}
 }
 
-// approach moves the limit towards a value. One tick lowers it by a quarter at most, or doubles it.
+// approach moves the limit towards a value. One tick lowers it by a quarter at most, or doubles it. Below batchMin it falls
+// slowly, because a pause of the node is more likely than calls that are so heavy.
 func (l *limit) approach(wanted float64) {
 	step := min(max(wanted, l.value/2), 3*l.value) - l.value
+	if step < 0 && l.value+step/2 < batchMin {
+		step = min(2*(batchMin-l.value), step/4)
+	}
 	l.value = min(max(l.value+step/2, limitMin), limitMax)
 }
 
-// learnBase ends a tick. The base falls at once and rises slowly, because the first calls of a burst find a calm node and
-// are slow all the same.
+// learnBase ends a span of baseTime. Only a span in which the node was calm at times can raise the base. Otherwise a longer
+// queue would allow a longer queue.
 func (k *latency) learnBase() {
-	switch {
-	case k.fastest == 0:
-	case k.fastest < k.base:
+	if k.wasCalm {
 		k.base = k.fastest
-	default:
-		k.base += (k.fastest - k.base) / 4
 	}
-	k.fastest = 0
+	k.fastest, k.wasCalm = 0, false
 }

@@ -11,14 +11,14 @@ import (
 const Tick = 0.1
 
 const (
-	// A node is overloaded once a call has waited for burstTime, or for as long as its deadline allows. It then refuses the
-	// calls that would wait for longer than queueTime, until none has come for overloadLife.
+	// A node is overloaded once a call has waited for burstTime, or in vain for queueTime. It then refuses the calls that would
+	// wait for longer than queueTime, until none has come for overloadLife.
 	burstTime, queueTime, overloadLife = 1.0, 0.2, 1.0
 	// A call waits for at most patienceShare of the time until its deadline, and for at most waitMax.
 	patienceShare, waitMax = 0.5, 10.0
 	// On a busy node, a call needs spreadFactor times the mean time that load adds to its tenant's calls, but at most
 	// neededMax. The latter is well below the time of an SDK's attempt.
-	spreadFactor, neededMax = 2.5, 0.6
+	spreadFactor, neededMax = 2.5, 0.5
 	// Tenants below half of their share may exceed the limit by this factor (I4).
 	overdraft = 1.5
 	// A refusal asks for a pause of pauseFactor times the refused calls for each one that starts, within these bounds. So
@@ -80,7 +80,7 @@ type Node struct {
 
 	tickedAt, overloadedUntil float64
 	nextUntil                 float64 // at or before the until of all waiting calls
-	// starts and refusals are sums, and span their time, of the recent ticks in which the node was busy. They fade.
+	// starts and refusals are the sums of the recent ticks, and span is their time. All three fade.
 	starts, refusals, span float64
 
 	all     demand
@@ -170,7 +170,7 @@ func (n *Node) mayOverdraw(t *tenant) bool {
 	return float64(t.running) < n.turns.share(t, n.limit.value)/2 && float64(n.turns.running) < overdraft*n.limit.value
 }
 
-// rate returns the calls that start in a second while the node is busy.
+// rate returns the calls that have lately started in a second.
 func (n *Node) rate() float64 { return n.starts / max(n.span, Tick) }
 
 func (n *Node) start(now float64, c *Call) {
@@ -179,14 +179,12 @@ func (n *Node) start(now float64, c *Call) {
 	c.prev, c.next = n.running.prev, &n.running
 	c.prev.next, c.next.prev = c, c
 	c.tenant.started, n.all.started = c.tenant.started+1, n.all.started+1
-	if n.Busy(now) {
-		n.starts++
-	}
+	n.starts++
 }
 
 // refuse ends a call that is not in a lane.
 func (n *Node) refuse(now float64, c *Call) {
-	if c.State == Waiting || n.Overloaded(now) && n.turns.waiting > 0 {
+	if c.State == Waiting && now-c.at >= queueTime || n.Overloaded(now) && n.turns.waiting > 0 {
 		n.overloadedUntil = now + overloadLife
 	}
 	c.State = Refused
@@ -272,11 +270,8 @@ func (n *Node) Tick(now, runQueueDelay float64) {
 	for c := n.running.next; c != &n.running && now-c.at > n.limit.stallTime; c = n.running.next {
 		n.uncount(c) // I4
 	}
-	if fade := math.Exp(-span / calmTime); n.Busy(now) {
-		n.starts, n.refusals, n.span = fade*n.starts, fade*n.refusals, fade*(n.span+min(span, 2*Tick))
-	} else {
-		n.starts, n.refusals, n.span = 0, 0, 0
-	}
+	fade := math.Exp(-span / calmTime)
+	n.starts, n.refusals, n.span = fade*n.starts, fade*n.refusals, fade*(n.span+span)
 	if now >= n.sweptAt+sweepTime {
 		n.sweep(now)
 	}
@@ -287,6 +282,9 @@ func (n *Node) Busy(now float64) bool { return now < n.limit.busyUntil }
 
 // Overloaded reports whether the node's queue stands.
 func (n *Node) Overloaded(now float64) bool { return now < n.overloadedUntil }
+
+// ShortOfCPU reports whether goroutines have lately had to wait for processors.
+func (n *Node) ShortOfCPU() bool { return n.limit.runQueueDelay >= shortOfCPU }
 
 // Calls returns the number of running calls that count towards the limit, and of the waiting ones.
 func (n *Node) Calls() (running, waiting int) { return n.turns.running, n.turns.waiting }
