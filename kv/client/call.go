@@ -132,7 +132,9 @@ func (c *Client) do(ctx context.Context, op call) error {
 		if sent && v.maybeDone && op.writes {
 			state.maybeDone = true
 		}
-		state.lastErr = err
+		if state.lastErr = err; v.shed && state.maybeDone {
+			v.wait = min(v.wait, backoffMax) // the outcome stays unknown until an attempt gets through
+		}
 		if !v.retry || state.recurringErrs >= recurringErrsMax || (op.atMostOnce && state.maybeDone) {
 			return c.finalError(ctx, op, &state, v.noEffect)
 		}

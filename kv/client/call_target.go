@@ -82,9 +82,9 @@ func (to target) leave(v verdict) {
 	case g == nil:
 	case v.shed:
 		held := to.turn
-		time.AfterFunc(refusalHold, func() { held.leave(l.Window(), false) })
+		time.AfterFunc(refusalHold, func() { held.leave(l.Window(), verdict{shed: true}) })
 	default:
-		to.turn.leave(l.Window(), !v.retry && !v.maybeDone)
+		to.turn.leave(l.Window(), v)
 	}
 	if to.token && !v.shed {
 		l.gate.retries.refund()

@@ -16,6 +16,8 @@ const (
 	// for those that were given up. It never has more than windowFirst places beyond twice the attempts in flight, so a long
 	// queue cannot pour into a node at once.
 	windowFirst, windowMax = 128, 1000
+	// Each attempt that the node sheds takes shedPlaces off the window, down to windowMin. Attempts outside pipes get no advice.
+	shedPlaces, windowMin = 2, 4
 	// refusalHold is how long an attempt that the node has shed keeps its place. Otherwise refusals, which are quick, would
 	// pass the whole queue to the node.
 	refusalHold = 100 * time.Millisecond
@@ -84,6 +86,13 @@ type turn struct {
 
 func newGate(w *World) *gate {
 	return &gate{world: w, window: windowFirst, parties: map[partyKey]*party{}, unsent: map[partyKey]uint32{}}
+}
+
+// inherit gives an unused gate the window of the one that it replaces, if that is smaller.
+func (g *gate) inherit(old *gate) {
+	old.mu.Lock()
+	defer old.mu.Unlock()
+	g.window = min(g.window, old.window)
 }
 
 // enter waits for a turn, until the time that sendBy returns. It calls sendBy only if the call has to wait, and then sets
@@ -192,12 +201,14 @@ func (g *gate) admitLocked(p *party) {
 	}
 }
 
-// leave ends a turn. advice is the window that the node advises, or 0. answered is true if the attempt has got its result.
-func (t turn) leave(advice int, answered bool) {
+// leave ends a turn. advice is the window that the node advises, or 0. v is the verdict on the attempt's error, if any.
+func (t turn) leave(advice int, v verdict) {
 	g, p := t.gate, t.party
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if answered {
+	if v.shed {
+		g.window = max(g.window-shedPlaces, windowMin)
+	} else if !v.retry && !v.maybeDone {
 		g.attemptTime += (g.world.Now().Sub(t.began) - g.attemptTime) / 16
 		g.window++
 	}

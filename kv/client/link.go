@@ -100,6 +100,7 @@ func retire(conn connection) {
 	if err != nil { // only invalid options fail, and l was made from the same ones
 		return
 	}
+	next.gate.inherit(l.gate)
 	e.conn, p.mu.retired = next, append(p.mu.retired, l)
 	l.drain = time.AfterFunc(drainInterval, l.closeIfDrained)
 }

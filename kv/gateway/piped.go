@@ -25,12 +25,7 @@ func (r *Registrar) servePiped(
 		return out, err
 	}
 	opener := ctx.Value(callerKey{}).(*caller)
-	call := opener.Call
-	call.Method, call.Stream = req.Method, false
-	call.Piped = admission.Piped{Sent: req.Sent, Unsent: req.Unsent}
-	if req.Shared {
-		call.Credential, call.Arrived = parseBearer(req.Authorization), req
-	}
+	call := pipedCall(opener, req)
 	err = r.control.Do(ctx, call, func(ctx context.Context, s *admission.Share) error {
 		// The principal of an ordinary pipe differs if its role was read again since the pipe was opened.
 		if req.Shared || s.Principal != opener.principal {
@@ -60,6 +55,17 @@ func (r *Registrar) servePiped(
 		return err
 	})
 	return out, err
+}
+
+// pipedCall describes a call on the pipe that opener has opened.
+func pipedCall(opener *caller, req *pipe.Request) admission.Call {
+	call := opener.Call
+	call.Method, call.Stream = req.Method, false
+	call.Piped = admission.Piped{Sent: req.Sent, Unsent: req.Unsent}
+	if req.Shared {
+		call.Credential, call.Arrived = parseBearer(req.Authorization), req
+	}
+	return call
 }
 
 // freeDetailBytes is the size up to which an error's detail is sent without being charged. The uncharged memory is

@@ -90,7 +90,7 @@ func serveWith(t *testing.T, change func(*admission.Config)) *served {
 func serveOn(t *testing.T, l net.Listener, change func(*admission.Config)) *served {
 	t.Helper()
 	control := testControl(t, change)
-	s := grpc.NewServer(ServerOptions()...)
+	s := grpc.NewServer(ServerOptions(control)...)
 	admitting := NewRegistrar(control, s)
 	page := &vipkvpb.ScanResponse{Items: []*vipkvpb.Item{{Key: []byte("k"), Value: make([]byte, 4<<20)}}}
 	kv := &pages{page: page}

@@ -11,7 +11,6 @@ import (
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 	"github.com/vipkv/vipkv/proto/wait"
@@ -50,8 +49,8 @@ type Request struct {
 	// groupPending is shared by the requests that serverPipe.startCalls began together. It counts the requests in this
 	// group for which MarkCharged has not been called yet. Guarded by pipe.mu.
 	groupPending *int
-	// expired is true if the call's deadline passed before the call could begin. The handler is then not called.
-	expired bool
+	// err is set if the call has expired or was refused before it could begin. The handler is then not called.
+	err error
 }
 
 // Size returns the length of the encoded request.
@@ -96,6 +95,10 @@ type Handler func(context.Context, *Request) (Response, error)
 // Server serves pipes.
 type Server struct {
 	vipkvpb.UnimplementedPipeServer
+	// Refuse, if set, is asked before a call gets a goroutine, and must not block. Its error, if any, is the call's answer.
+	// ctx is that of the pipe, and deadline is zero if the call has none.
+	Refuse func(ctx context.Context, r *Request, deadline time.Time) error
+
 	handle  Handler
 	workers workers
 	drain   chan struct{} // closed by Drain
@@ -169,7 +172,8 @@ type serverPipe struct {
 	calls  sync.WaitGroup // in progress
 	window func() uint32  // see WithWindow; may be nil
 
-	chargeTimer *time.Timer // runs only while startCalls waits
+	chargeTimer *time.Timer   // runs only while startCalls waits
+	refused     encodedStatus // the last Request.err; used only by read
 
 	mu struct { // never held across I/O
 		sync.Mutex
@@ -239,6 +243,7 @@ func (p *serverPipe) startCalls(ctx context.Context, calls []*vipkvpb.Call, sent
 	age := time.Since(sent)
 	groupPending := new(int) // see Request.groupPending
 	var gets []*getCall
+	var refused bool
 	var err error
 	for _, c := range calls {
 		if isCancellation(c) {
@@ -249,10 +254,17 @@ func (p *serverPipe) startCalls(ctx context.Context, calls []*vipkvpb.Call, sent
 			break
 		}
 		r := &Request{Call: c, Shared: p.shared, Sent: sent, pipe: p, size: len(c.Request), groupPending: groupPending}
+		if r.err = p.refusal(ctx, r, age); r.err != nil {
+			refused = true
+		}
 		var callCtx context.Context
 		var g *getCall
-		if callCtx, g, err = p.register(ctx, r, sent, age); err != nil {
+		if callCtx, g, err = p.register(ctx, r, sent); err != nil {
 			break
+		}
+		if r.err != nil {
+			p.runCall(callCtx, r)
+			continue
 		}
 		if g != nil {
 			if gets == nil {
@@ -268,6 +280,9 @@ func (p *serverPipe) startCalls(ctx context.Context, calls []*vipkvpb.Call, sent
 	}
 	if len(gets) > 0 {
 		p.runGets(gets)
+	}
+	if refused {
+		wait.Signal(p.wake)
 	}
 	// On a shared pipe, one tenant's slow handler must not delay the others even until chargeTimeout.
 	if err != nil || p.hasRoom(groupPending, p.shared) {
@@ -298,17 +313,29 @@ func (p *serverPipe) hasRoom(groupPending *int, timedOut bool) bool {
 		(*groupPending == 0 || timedOut && p.mu.unchargedBytes <= unchargedBytesMax)
 }
 
+// refusal returns the error of a call that must not begin. age is the time that has passed since it was sent.
+func (p *serverPipe) refusal(ctx context.Context, r *Request, age time.Duration) error {
+	var deadline time.Time
+	if timeout := time.Duration(r.TimeoutMs) * time.Millisecond; timeout > age {
+		deadline = r.Sent.Add(timeout)
+	} else if timeout > 0 {
+		return context.DeadlineExceeded
+	}
+	if p.server.Refuse == nil {
+		return nil
+	}
+	return p.server.Refuse(ctx, r, deadline)
+}
+
 // register records a call, counts its request as uncharged, and returns the call's context. The call's timeout counts
-// from sent, and age is the time that has passed since then. g is set for a Get that shares its goroutine.
-func (p *serverPipe) register(
-	ctx context.Context, r *Request, sent time.Time, age time.Duration,
-) (_ context.Context, g *getCall, _ error) {
+// from sent. g is set for a Get that shares its goroutine.
+func (p *serverPipe) register(ctx context.Context, r *Request, sent time.Time) (_ context.Context, g *getCall, _ error) {
 	var cancel context.CancelFunc
 	switch timeout := time.Duration(r.TimeoutMs) * time.Millisecond; {
+	case r.err != nil:
+		cancel = func() {}
 	case timeout == 0:
 		ctx, cancel = context.WithCancel(ctx)
-	case timeout <= age:
-		r.expired, cancel = true, func() {}
 	case r.Method == vipkvpb.KV_Get_FullMethodName:
 		g = &getCall{pipe: p, request: r}
 		g.ctx.Init(ctx, sent.Add(timeout), g)
@@ -346,21 +373,13 @@ func (p *serverPipe) cancel(id uint64) {
 func (p *serverPipe) runCall(ctx context.Context, r *Request) {
 	defer p.calls.Done()
 	defer r.MarkCharged() // runs after the answer is queued, so that hasRoom counts the answer
-	response, err := Response{}, context.DeadlineExceeded
-	if !r.expired {
+	response, err := Response{}, r.err
+	if err == nil {
 		response, err = p.server.handle(ctx, r)
 	}
 	o := &outgoing{id: r.Id, Response: response}
 	if err != nil {
-		converted, ok := status.FromError(err)
-		if !ok {
-			converted = status.FromContextError(err) // as gRPC does for a unary call
-		}
-		s := converted.Proto()
-		if o.status, err = proto.Marshal(s); err != nil { // the error text is not valid UTF-8
-			s.Message, s.Details = "the error has no readable text", nil
-			o.status, _ = proto.Marshal(s)
-		}
+		o.status = p.encodeStatus(err, r.err != nil)
 	}
 	p.mu.Lock()
 	p.mu.cancels[r.Id]()

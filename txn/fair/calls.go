@@ -19,8 +19,8 @@ const callsPoll = 25 * time.Millisecond
 // calls is the part of a Scheduler that limits the running calls of all tenants. Package shed makes its decisions.
 type calls struct {
 	// What the last change has left, for readers without the lock.
-	busy, shedding atomic.Bool
-	load           atomic.Pointer[shed.Load] // never nil
+	busy, overloaded, shedding atomic.Bool
+	load                       atomic.Pointer[shed.Load] // never nil
 
 	mu      sync.Mutex
 	node    *shed.Node
@@ -70,12 +70,12 @@ func (w *Window) publishLocked() {
 }
 
 // Screen returns the error of Start if that is already certain, so that the call's request need not be read. It does not
-// block.
-func (s *Scheduler) Screen(ctx context.Context, c *Call) error {
+// block. deadline may be zero.
+func (s *Scheduler) Screen(c *Call, deadline time.Time) error {
 	if !s.calls.busy.Load() {
 		return nil
 	}
-	c.call.Left = s.left(ctx)
+	c.call.Left = s.left(deadline)
 	now := s.lockCalls()
 	defer s.calls.mu.Unlock()
 	if s.calls.node.Screen(now, &c.call) {
@@ -87,7 +87,8 @@ func (s *Scheduler) Screen(ctx context.Context, c *Call) error {
 // Start waits until a call may run. The caller then calls Finish. Start fails with the context's error, or with the error of
 // rpcerr.Overloaded as soon as it is clear that the call cannot end in time.
 func (s *Scheduler) Start(ctx context.Context, c *Call) error {
-	c.call.Left = s.left(ctx)
+	deadline, _ := ctx.Deadline()
+	c.call.Left = s.left(deadline)
 	now := s.lockCalls()
 	defer s.calls.mu.Unlock()
 	var err error
@@ -127,16 +128,17 @@ func (s *Scheduler) Finish(c *Call, served bool) {
 	s.advanceCallsLocked(now)
 }
 
-func (s *Scheduler) left(ctx context.Context) float64 {
-	if left, ok := wait.Left(ctx, s.cfg.Wait); ok {
-		return seconds(left)
+// left returns the seconds until a deadline. Only the real clock can be compared with deadlines.
+func (s *Scheduler) left(deadline time.Time) float64 {
+	if _, isReal := s.cfg.Wait.(wait.Real); isReal && !deadline.IsZero() {
+		return seconds(time.Until(deadline))
 	}
 	return math.Inf(1)
 }
 
 func (s *Scheduler) shedLocked(c *Call) error {
 	c.window.publishLocked()
-	return rpcerr.Overloaded("the node is overloaded", time.Duration(s.calls.node.Pause()*float64(time.Second)))
+	return rpcerr.Overloaded("the node is overloaded", time.Duration(math.Round(s.calls.node.Pause()*1000))*time.Millisecond)
 }
 
 // lockCalls takes calls.mu, makes a tick if one is due, and returns the time.
@@ -148,6 +150,7 @@ func (s *Scheduler) lockCalls() float64 {
 		node.Tick(now, seconds(s.runQueue.delay(clock)))
 		s.calls.load.Store(node.Load())
 		s.calls.busy.Store(node.Busy(now))
+		s.calls.overloaded.Store(node.Overloaded(now))
 		s.calls.shedding.Store(node.Busy(now) && node.Load().Shed > 0)
 		s.advanceCallsLocked(now)
 	}
@@ -176,6 +179,9 @@ func (s *Scheduler) serveCalls() {
 	}
 }
 
+// Overloaded reports whether the node's queue stood when a call last came or went. Screen may then refuse many calls.
+func (s *Scheduler) Overloaded() bool { return s.calls.overloaded.Load() }
+
 // Shedding reports whether the node is full, and has lately shed calls.
 func (s *Scheduler) Shedding() bool {
 	if !s.calls.shedding.Load() {
@@ -184,6 +190,20 @@ func (s *Scheduler) Shedding() bool {
 	s.lockCalls()
 	defer s.calls.mu.Unlock()
 	return s.calls.shedding.Load()
+}
+
+// hasQuiet returns shed.Node.HasQuiet.
+func (s *Scheduler) hasQuiet() bool {
+	now := s.lockCalls()
+	defer s.calls.mu.Unlock()
+	return s.calls.node.HasQuiet(now)
+}
+
+// hearQuiet records that another node has active quiet tenants.
+func (s *Scheduler) hearQuiet() {
+	now := s.lockCalls()
+	defer s.calls.mu.Unlock()
+	s.calls.node.HearQuiet(now)
 }
 
 // ShortOfCPU reports whether goroutines have lately had to wait for processors.

@@ -12,6 +12,9 @@ func (s *Scheduler) Report() *internalpb.DemandReport { return s.verdict.Load().
 
 // Hear receives the report of another store, to which this one has sent so many bytes of log entries since its last report.
 func (s *Scheduler) Hear(from proto.StoreID, r *internalpb.DemandReport, sentBytes uint64) {
+	if r.HasQuiet {
+		s.hearQuiet()
+	}
 	report := decodeReport(r)
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -22,12 +25,12 @@ func (s *Scheduler) Hear(from proto.StoreID, r *internalpb.DemandReport, sentByt
 	}
 }
 
-func encodeReport(r *policy.Report) *internalpb.DemandReport {
+func encodeReport(r *policy.Report, hasQuiet bool) *internalpb.DemandReport {
 	if r == nil {
 		return nil
 	}
 	out := &internalpb.DemandReport{Asked: float32(r.Asked), Light: float32(r.Light),
-		Harmed: r.Harmed, Uneasy: r.Uneasy, Probing: r.Probing}
+		Harmed: r.Harmed, Uneasy: r.Uneasy, Probing: r.Probing, HasQuiet: hasQuiet}
 	for _, d := range r.Tenants {
 		out.Tenants = append(out.Tenants, &internalpb.TenantDemand{Tenant: uint32(d.Tenant), Weight: float32(d.Weight),
 			Asked: float32(d.Asked), Done: float32(d.Done), Hidden: float32(d.Hidden),

@@ -53,7 +53,7 @@ func (s *Scheduler) tickLocked() {
 		usages = append(usages, u)
 	}
 	v := s.mu.store.Tick(seconds(now), usages, seconds(s.runQueue.delay(now)))
-	s.verdict.Store(&verdict{v, encodeReport(v.Report)})
+	s.verdict.Store(&verdict{v, encodeReport(v.Report, s.hasQuiet())})
 	listed := s.mu.listed[:0]
 	for i, a := range s.mu.listed {
 		if a.setLimit(now, s.mu.store.LimitOf(&usages[i])); usages[i].Active() || !a.unlist() {
@@ -105,6 +105,9 @@ func (s *Scheduler) sweepLocked(now time.Duration) {
 func (s *Scheduler) SetEnabled(on bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.calls.mu.Lock()
+	s.calls.node.GuardQuiet(on)
+	s.calls.mu.Unlock()
 	if s.off.Store(!on); on {
 		return
 	}

@@ -15,7 +15,7 @@ import (
 // TestCrowd measures a quiet tenant beside many equally loud ones, whose callers wait. As in make neighbour, the nodes may use
 // all cores.
 func TestCrowd(t *testing.T) {
-	const callers, probeRate, window, settle = 768, 200, 6 * time.Second, 2 * time.Second
+	const callers, window, settle = 768, 7 * time.Second, 3 * time.Second
 	p := newPrograms(t)
 	table := []string{"| loud tenants | quiet p99 alone, ms | beside them, ms | ratio | their appends/s alone | share that they keep |", "|" + strings.Repeat("---|", 6)}
 	for _, tenants := range []int{12, 50} {
@@ -28,9 +28,9 @@ func TestCrowd(t *testing.T) {
 			spec.URLs, spec.Clients, spec.Workload, spec.Deadline = nil, 1, offer.Appends, 10*time.Second
 			for range *runs {
 				spec.Phases = append(spec.Phases,
-					offer.Phase{Name: "quiet", Duration: window, Settle: settle, QuietRate: probeRate},
-					offer.Phase{Name: "both", Duration: window, Settle: settle, QuietRate: probeRate, Callers: callers},
-					offer.Phase{Name: "loud", Duration: window, Settle: settle, Callers: callers})
+					offer.Phase{Name: "quiet", Duration: window - settle, Settle: time.Second, QuietCaller: true},
+					offer.Phase{Name: "both", Duration: window, Settle: settle, QuietCaller: true, Callers: callers},
+					offer.Phase{Name: "loud", Duration: window - time.Second, Settle: settle, Callers: callers})
 			}
 			results := play(t, p.sdk, spec)
 			alone := func(run int) float64 { return results["quiet"][run].Quiet.P99.Seconds() * 1000 }

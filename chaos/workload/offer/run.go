@@ -35,6 +35,8 @@ type Phase struct {
 	Factor float64
 	// QuietRate is the rate of the quiet tenants' appends, per second.
 	QuietRate float64
+	// QuietCaller adds one caller of the quiet tenants that waits for each answer.
+	QuietCaller bool
 }
 
 // Result is what became of the calls of a phase.
@@ -62,17 +64,16 @@ func Run(ctx context.Context, s Spec) (results []Result, err error) {
 		loud.begin(i, began)
 		quiet.begin(i, began)
 		var generators sync.WaitGroup
+		callLoud := func(due time.Time) { loud.record(i, due, tenants.callLoud(ctx, due)) }
+		callQuiet := func(due time.Time) { quiet.record(i, due, tenants.callQuiet(ctx, due)) }
 		for range p.Callers {
-			generators.Go(func() {
-				for now := time.Now(); now.Before(end) && ctx.Err() == nil; now = time.Now() {
-					loud.record(i, now, tenants.callLoud(ctx, now))
-				}
-			})
+			generators.Go(func() { inTurn(ctx, end, callLoud) })
 		}
-		generators.Go(func() {
-			atRate(ctx, p.QuietRate, began, end, &calls, func(due time.Time) { quiet.record(i, due, tenants.callQuiet(ctx, due)) })
-		})
-		atRate(ctx, p.Factor*capacity, began, end, &calls, func(due time.Time) { loud.record(i, due, tenants.callLoud(ctx, due)) })
+		if p.QuietCaller {
+			generators.Go(func() { inTurn(ctx, end, callQuiet) })
+		}
+		generators.Go(func() { atRate(ctx, p.QuietRate, began, end, &calls, callQuiet) })
+		atRate(ctx, p.Factor*capacity, began, end, &calls, callLoud)
 		generators.Wait()
 		if time.Sleep(time.Until(end)); p.Callers > 0 {
 			capacity = loud.tally(i).Served
@@ -83,6 +84,13 @@ func Run(ctx context.Context, s Spec) (results []Result, err error) {
 		results = append(results, Result{p, loud.tally(i), quiet.tally(i)})
 	}
 	return results, ctx.Err()
+}
+
+// inTurn makes one call after the other.
+func inTurn(ctx context.Context, end time.Time, call func(due time.Time)) {
+	for now := time.Now(); now.Before(end) && ctx.Err() == nil; now = time.Now() {
+		call(now)
+	}
 }
 
 // atRate starts calls at random times, as independent users do, and passes each the time at which it was due.

@@ -57,6 +57,9 @@ func connect(ctx context.Context, s Spec) (*tenants, error) {
 				return nil, errors.Join(err, t.close())
 			}
 			t.web = append(t.web, w)
+			if err := w.fillPools(ctx, s.Loud[0]); err != nil {
+				return nil, errors.Join(err, t.close())
+			}
 		}
 	}
 	return t, nil

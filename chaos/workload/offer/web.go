@@ -14,11 +14,15 @@ import (
 	"os"
 	"sync/atomic"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )
 
-// webClient is a plain HTTP client: it knows no leaders, holds no calls back, and does not retry. It opens a
-// connection whenever none is idle.
+const poolSize = 768
+
+// webClient is a plain HTTP client: it knows no leaders, holds no calls back, and does not retry. Like a proxy or
+// a back end, it has a pool of connections to each node, for which further calls wait.
 type webClient struct {
 	urls   []string
 	client http.Client
@@ -31,7 +35,31 @@ func newWebClient(urls []string, caFile string) (*webClient, error) {
 		return nil, errors.Join(fmt.Errorf("%s has no certificate", caFile), err)
 	}
 	return &webClient{urls: urls, client: http.Client{Transport: &http.Transport{
-		TLSClientConfig: &tls.Config{RootCAs: roots}, MaxIdleConnsPerHost: 1024}}}, nil
+		TLSClientConfig: &tls.Config{RootCAs: roots}, MaxConnsPerHost: poolSize, MaxIdleConnsPerHost: poolSize}}}, nil
+}
+
+// fillPools opens all connections. An answer that is not read keeps its connection from being used again.
+func (w *webClient) fillPools(ctx context.Context, credential string) error {
+	var g errgroup.Group
+	for _, url := range w.urls {
+		g.Go(func() error {
+			for range poolSize {
+				req, err := http.NewRequestWithContext(ctx, http.MethodGet, url+"/v1/keys/missing", nil)
+				if err != nil {
+					return err
+				}
+				req.Header.Set("Authorization", "Bearer "+credential)
+				res, err := w.client.Do(req)
+				if err != nil {
+					return err
+				}
+				defer res.Body.Close()
+				defer func() { _, _ = io.Copy(io.Discard, res.Body) }() // a failure costs only this connection
+			}
+			return nil
+		})
+	}
+	return g.Wait()
 }
 
 // append appends a record through a random node, and returns the error that the SDK would.

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"runtime/debug"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -148,6 +149,7 @@ type Control struct {
 	latency     *prometheus.HistogramVec
 	refused     *prometheus.CounterVec
 	usage       *usage
+	lastRefusal atomic.Pointer[refusal] // see RefuseEarly
 
 	mu struct {
 		sync.Mutex

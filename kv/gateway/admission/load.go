@@ -2,6 +2,7 @@ package admission
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -24,7 +25,7 @@ type loadClass uint8
 
 const (
 	ordinary loadClass = iota
-	// An exempt call ends work, keeps it alive or directs it, and costs little.
+	// An exempt call is a stream, or ends work, keeps it alive or directs it, and costs little.
 	exempt
 	// A call that waits for a lock or for changes takes its turn, but does not count while it runs.
 	waits
@@ -34,8 +35,12 @@ const (
 
 // loadClassOfMethod returns the class of a method's calls, unless loadClassOfRequest changes it.
 func loadClassOfMethod(name string) loadClass {
+	if !strings.HasPrefix(name, "/vipkv.") {
+		return exempt
+	}
 	switch name {
-	case vipkvpb.KV_Lock_FullMethodName, vipkvpb.KV_Progress_FullMethodName, vipkvpb.KV_Locate_FullMethodName,
+	case vipkvpb.Pipe_Connect_FullMethodName, vipkvpb.Pipe_Share_FullMethodName, vipkvpb.Watch_Subscribe_FullMethodName,
+		vipkvpb.KV_Lock_FullMethodName, vipkvpb.KV_Progress_FullMethodName, vipkvpb.KV_Locate_FullMethodName,
 		vipkvpb.KV_ReleaseBarrier_FullMethodName, vipkvpb.Watch_RegisterConsumer_FullMethodName:
 		return exempt
 	case vipkvpb.Conversations_Import_FullMethodName:
@@ -80,7 +85,8 @@ func (s *Share) screen(ctx context.Context, began time.Time) error {
 	if s.load.call.Init(by); s.load.class == exempt {
 		return nil
 	}
-	return scheduler.Screen(ctx, &s.load.call)
+	deadline, _ := ctx.Deadline()
+	return scheduler.Screen(&s.load.call, deadline)
 }
 
 // startRunning waits until the node has room for the call. It does nothing the second time.

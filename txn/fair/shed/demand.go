@@ -23,7 +23,9 @@ const (
 
 // demand counts the calls of a tenant, or of all.
 type demand struct {
-	started, shed         float64 // since the last sweep
+	started, shed float64 // since the last sweep
+	// The calls that were served since the last sweep, and the sums of their times.
+	served, waited, took  float64
 	startedRate, shedRate float64 // moving averages, per second
 }
 
@@ -34,7 +36,7 @@ func (d *demand) sweep(span float64) {
 	if d.shedRate = keep*d.shedRate + (1-keep)*d.shed/span; d.shedRate < rateMin {
 		d.shedRate = 0
 	}
-	d.started, d.shed = 0, 0
+	*d = demand{startedRate: d.startedRate, shedRate: d.shedRate}
 }
 
 // Load describes the last few seconds of a node. It is immutable.
@@ -66,9 +68,11 @@ func (n *Node) sweep(now float64) {
 	span := now - n.sweptAt
 	n.sweptAt = now
 	n.all.sweep(span)
-	load := &Load{Limit: int(n.limit.value), Served: n.all.startedRate, Shed: n.all.shedRate}
+	load := &Load{Served: n.all.startedRate, Shed: n.all.shedRate}
+	var tenants census
 	for id, t := range n.tenants {
 		used := t.started > 0 || t.running+t.waiting > 0
+		tenants.add(&t.demand, span)
 		if t.sweep(span); t.shedRate > 0 {
 			if load.demand == nil {
 				load.demand = map[proto.TenantID]float64{}
@@ -85,5 +89,6 @@ func (n *Node) sweep(now float64) {
 	}
 	slices.SortFunc(load.Tenants, func(a, b TenantLoad) int { return cmp.Or(cmp.Compare(b.Shed, a.Shed), cmp.Compare(a.Tenant, b.Tenant)) })
 	load.Tenants = slices.Clone(load.Tenants[:min(len(load.Tenants), listedMax)])
-	n.load = load
+	n.crowd.sweep(now, tenants, n.limit.base(), load.Shed > 0)
+	load.Limit, n.load = int(n.room()), load
 }

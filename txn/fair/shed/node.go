@@ -13,7 +13,7 @@ const Tick = 0.1
 const (
 	// A node is overloaded once a call has waited for burstTime, or in vain for queueTime. It then refuses the calls that would
 	// wait for longer than queueTime, until none has come for overloadLife.
-	burstTime, queueTime, overloadLife = 1.0, 0.2, 1.0
+	burstTime, queueTime, overloadLife = 0.5, 0.2, 1.0
 	// A call waits for at most patienceShare of the time until its deadline, and for at most waitMax.
 	patienceShare, waitMax = 0.5, 10.0
 	// On a busy node, a call needs spreadFactor times the mean time that load adds to its tenant's calls, but at most
@@ -76,6 +76,7 @@ type Node struct {
 	limit   limit
 	tenants map[proto.TenantID]*tenant
 	turns   turns
+	crowd   crowd
 	running Call // the head of a ring of the calls that count, in the order in which they started
 
 	tickedAt, overloadedUntil float64
@@ -100,6 +101,7 @@ func NewNode(weight func(proto.TenantID) float64) *Node {
 func (n *Node) Screen(now float64, c *Call) (refused bool) {
 	n.attach(c)
 	if refused = n.decide(now, c) == Refused; refused {
+		n.countUnsent(c)
 		n.refuse(now, c)
 	}
 	return refused
@@ -108,6 +110,7 @@ func (n *Node) Screen(now float64, c *Call) (refused bool) {
 // Arrive sets the call's state to Running, Waiting or Refused.
 func (n *Node) Arrive(now float64, c *Call) {
 	n.attach(c)
+	n.countUnsent(c)
 	c.at = now
 	switch n.decide(now, c) {
 	case Running:
@@ -125,15 +128,18 @@ func (n *Node) Arrive(now float64, c *Call) {
 	}
 }
 
-// attach finds the call's tenant, and counts what its client has shed.
+// attach finds the call's tenant.
 func (n *Node) attach(c *Call) {
 	if c.tenant = n.tenants[c.Tenant]; c.tenant == nil {
 		c.tenant = &tenant{id: c.Tenant, weight: n.weight(c.Tenant)}
 		n.tenants[c.Tenant] = c.tenant
 	}
+}
+
+func (n *Node) countUnsent(c *Call) {
 	if unsent := min(c.Unsent, unsentMax); unsent > 0 {
 		c.tenant.shed, n.all.shed = c.tenant.shed+float64(unsent), n.all.shed+float64(unsent)
-		n.counts.Unsent, c.Unsent = n.counts.Unsent+uint64(unsent), 0
+		n.counts.Unsent += uint64(unsent)
 	}
 }
 
@@ -141,9 +147,9 @@ func (n *Node) decide(now float64, c *Call) State {
 	switch t := c.tenant; {
 	case n.isLate(now, c):
 		return Refused
-	case t.waiting == 0 && (n.turns.waiting == 0 && float64(n.turns.running) < n.limit.value || n.mayOverdraw(t)):
+	case t.waiting == 0 && (n.turns.waiting == 0 && float64(n.turns.running) < n.room() || n.mayOverdraw(t, 1)):
 		return Running
-	case n.Overloaded(now) && n.turns.ahead(c, n.limit.value) > max(queueTime*n.rate(), limitMin): // I2, I3
+	case n.Overloaded(now) && n.turns.ahead(c, n.room()) > max(queueTime*n.rate(), limitMin): // I2, I3
 		return Refused
 	}
 	return Waiting
@@ -160,14 +166,15 @@ func (n *Node) isLate(now float64, c *Call) bool {
 
 // needed returns the time that a call takes if load adds the given multiple of what it has lately added on average.
 func (n *Node) needed(c *Call, spread float64) float64 {
-	took := c.tenant.took[c.kind()]
+	took := c.tenant.usual[c.kind()]
 	base := min(took, n.limit.kinds[c.kind()].base)
 	return base + min(spread*(took-base), neededMax)
 }
 
-// mayOverdraw reports whether a call of the tenant may start although the limit is reached (I4).
-func (n *Node) mayOverdraw(t *tenant) bool {
-	return float64(t.running) < n.turns.share(t, n.limit.value)/2 && float64(n.turns.running) < overdraft*n.limit.value
+// mayOverdraw reports whether a call of the tenant may start although the limit is reached (I4). The tenant may have
+// that many running calls however small its share is.
+func (n *Node) mayOverdraw(t *tenant, atLeast float64) bool {
+	return float64(t.running+1) <= max(n.turns.share(t, n.room())/2, atLeast) && float64(n.turns.running) < overdraft*n.room()
 }
 
 // rate returns the calls that have lately started in a second.
@@ -203,7 +210,7 @@ func (n *Node) Advance(now float64, decided []*Call) []*Call {
 	}
 	for n.turns.waiting > 0 {
 		t := n.turns.tenants[0]
-		if float64(n.turns.running) >= n.limit.value && !n.mayOverdraw(t) {
+		if float64(n.turns.running) >= n.room() && !n.mayOverdraw(t, 0) {
 			n.limit.busyUntil = now + calmTime
 			break
 		}
@@ -240,12 +247,19 @@ func (n *Node) expire(now float64, decided []*Call) []*Call {
 func (n *Node) End(now float64, c *Call, served bool) {
 	switch c.State {
 	case Waiting:
+		if now-c.at >= queueTime { // callers over HTTP tell no deadline, and hang up
+			n.overloadedUntil = now + overloadLife
+		}
 		n.turns.remove(c.tenant, func(other *Call) bool { return other == c })
 	case Running:
 		if n.uncount(c); served {
-			took, usual := now-c.at, &c.tenant.took[c.kind()]
+			took, usual := now-c.at, &c.tenant.usual[c.kind()]
 			*usual += (min(took, n.limit.stallTime) - *usual) / 8
 			n.limit.observe(c, took)
+			c.tenant.served, c.tenant.waited, c.tenant.took = c.tenant.served+1, c.tenant.waited+c.Age, c.tenant.took+took
+			if n.crowd.limit > 0 { // the crowd's calls must wait here, where their number shows
+				c.Age = 0
+			}
 			c.Window.observe(now, c.Age, took, false)
 		}
 	}
@@ -289,9 +303,9 @@ func (n *Node) ShortOfCPU() bool { return n.limit.runQueueDelay >= shortOfCPU }
 // Calls returns the number of running calls that count towards the limit, and of the waiting ones.
 func (n *Node) Calls() (running, waiting int) { return n.turns.running, n.turns.waiting }
 
-// Pause returns how long a refused caller should wait before it tries again.
+// Pause returns how long a refused caller should wait before it tries again. It changes in steps of pauseMin.
 func (n *Node) Pause() float64 {
-	return min(max(pauseFactor*n.refusals/max(n.starts, limitFirst), pauseMin), pauseMax)
+	return min(pauseMin*(1+math.Floor(pauseFactor/pauseMin*n.refusals/max(n.starts, limitFirst))), pauseMax)
 }
 
 // Load describes the time up to a recent Tick.

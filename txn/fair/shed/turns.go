@@ -19,7 +19,7 @@ type tenant struct {
 	tag    float64           // the virtual time of its next turn; see turns.clock
 	heapAt int               // its place in turns.tenants while it has waiting calls
 
-	took [kinds]float64 // moving averages of the times of its served calls
+	usual [kinds]float64 // moving averages of the times of its served calls
 	demand
 }
 

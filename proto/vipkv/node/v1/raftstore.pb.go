@@ -2235,7 +2235,7 @@ type DemandReport struct {
 	Uneasy        bool                   `protobuf:"varint,4,opt,name=uneasy,proto3" json:"uneasy,omitempty"`
 	Probing       bool                   `protobuf:"varint,5,opt,name=probing,proto3" json:"probing,omitempty"`
 	Tenants       []*TenantDemand        `protobuf:"bytes,6,rep,name=tenants,proto3" json:"tenants,omitempty"`
-	Crowded       bool                   `protobuf:"varint,7,opt,name=crowded,proto3" json:"crowded,omitempty"`
+	HasQuiet      bool                   `protobuf:"varint,7,opt,name=has_quiet,json=hasQuiet,proto3" json:"has_quiet,omitempty"` // Node.HasQuiet of package txn/fair/shed
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2312,9 +2312,9 @@ func (x *DemandReport) GetTenants() []*TenantDemand {
 	return nil
 }
 
-func (x *DemandReport) GetCrowded() bool {
+func (x *DemandReport) GetHasQuiet() bool {
 	if x != nil {
-		return x.Crowded
+		return x.HasQuiet
 	}
 	return false
 }
@@ -3421,15 +3421,15 @@ const file_vipkv_node_v1_raftstore_proto_rawDesc = "" +
 	"\tneeds_log\x18\x16 \x01(\bR\bneedsLog\x12!\n" +
 	"\fsnapshot_end\x18\x17 \x01(\fR\vsnapshotEnd\x120\n" +
 	"\x14snapshot_end_version\x18\x1f \x01(\x04R\x12snapshotEndVersion\x120\n" +
-	"\x05merge\x18  \x01(\v2\x1a.vipkv.node.v1.MergeSignalR\x05mergeJ\x04\b\f\x10\r\"\xd5\x01\n" +
+	"\x05merge\x18  \x01(\v2\x1a.vipkv.node.v1.MergeSignalR\x05mergeJ\x04\b\f\x10\r\"\xd8\x01\n" +
 	"\fDemandReport\x12\x14\n" +
 	"\x05asked\x18\x01 \x01(\x02R\x05asked\x12\x14\n" +
 	"\x05light\x18\x02 \x01(\x02R\x05light\x12\x16\n" +
 	"\x06harmed\x18\x03 \x01(\bR\x06harmed\x12\x16\n" +
 	"\x06uneasy\x18\x04 \x01(\bR\x06uneasy\x12\x18\n" +
 	"\aprobing\x18\x05 \x01(\bR\aprobing\x125\n" +
-	"\atenants\x18\x06 \x03(\v2\x1b.vipkv.node.v1.TenantDemandR\atenants\x12\x18\n" +
-	"\acrowded\x18\a \x01(\bR\acrowded\"\xf8\x01\n" +
+	"\atenants\x18\x06 \x03(\v2\x1b.vipkv.node.v1.TenantDemandR\atenants\x12\x1b\n" +
+	"\thas_quiet\x18\a \x01(\bR\bhasQuiet\"\xf8\x01\n" +
 	"\fTenantDemand\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x16\n" +
 	"\x06weight\x18\x02 \x01(\x02R\x06weight\x12\x14\n" +
