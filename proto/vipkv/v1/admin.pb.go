@@ -1666,6 +1666,7 @@ type Node struct {
 	UsedBytes          uint64                 `protobuf:"varint,50,opt,name=used_bytes,json=usedBytes,proto3" json:"used_bytes,omitempty"`                                               // the size of its store's files
 	DiskFreeBytes      uint64                 `protobuf:"varint,51,opt,name=disk_free_bytes,json=diskFreeBytes,proto3" json:"disk_free_bytes,omitempty"`
 	DiskBytes          uint64                 `protobuf:"varint,52,opt,name=disk_bytes,json=diskBytes,proto3" json:"disk_bytes,omitempty"` // 0: unknown
+	Overload           *Overload              `protobuf:"bytes,53,opt,name=overload,proto3" json:"overload,omitempty"`                     // set while it is live and sheds load
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -1859,6 +1860,13 @@ func (x *Node) GetDiskBytes() uint64 {
 		return x.DiskBytes
 	}
 	return 0
+}
+
+func (x *Node) GetOverload() *Overload {
+	if x != nil {
+		return x.Overload
+	}
+	return nil
 }
 
 type ListNodesRequest struct {
@@ -3386,7 +3394,7 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"\x04keys\x18\x01 \x03(\v2\x15.vipkv.v1.RootKeyInfoR\x04keys\"(\n" +
 	"\x16ActivateRootKeyRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\x19\n" +
-	"\x17ActivateRootKeyResponse\"\x95\a\n" +
+	"\x17ActivateRootKeyResponse\"\xc5\a\n" +
 	"\x04Node\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12%\n" +
 	"\x0eclient_address\x18\x02 \x01(\tR\rclientAddress\x12!\n" +
@@ -3413,7 +3421,8 @@ const file_vipkv_v1_admin_proto_rawDesc = "" +
 	"used_bytes\x182 \x01(\x04R\tusedBytes\x12&\n" +
 	"\x0fdisk_free_bytes\x183 \x01(\x04R\rdiskFreeBytes\x12\x1d\n" +
 	"\n" +
-	"disk_bytes\x184 \x01(\x04R\tdiskBytes\x1a;\n" +
+	"disk_bytes\x184 \x01(\x04R\tdiskBytes\x12.\n" +
+	"\boverload\x185 \x01(\v2\x12.vipkv.v1.OverloadR\boverload\x1a;\n" +
 	"\rLocalityEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a7\n" +
@@ -3688,79 +3697,80 @@ var file_vipkv_v1_admin_proto_goTypes = []any{
 	(TenantPhase)(0),                       // 59: vipkv.v1.TenantPhase
 	(*TenantOrigin)(nil),                   // 60: vipkv.v1.TenantOrigin
 	(*Succession)(nil),                     // 61: vipkv.v1.Succession
-	(*Problem)(nil),                        // 62: vipkv.v1.Problem
-	(*Survival)(nil),                       // 63: vipkv.v1.Survival
-	(*ClusterAncestor)(nil),                // 64: vipkv.v1.ClusterAncestor
-	(*CreateTenantUnderRequest)(nil),       // 65: vipkv.v1.CreateTenantUnderRequest
-	(*GetTenantKeysRequest)(nil),           // 66: vipkv.v1.GetTenantKeysRequest
-	(*RotateTenantKeysRequest)(nil),        // 67: vipkv.v1.RotateTenantKeysRequest
-	(*ShredTenantRequest)(nil),             // 68: vipkv.v1.ShredTenantRequest
-	(*CreateLimitedCredentialRequest)(nil), // 69: vipkv.v1.CreateLimitedCredentialRequest
-	(*SetRoleRequest)(nil),                 // 70: vipkv.v1.SetRoleRequest
-	(*GetRoleRequest)(nil),                 // 71: vipkv.v1.GetRoleRequest
-	(*ListRolesRequest)(nil),               // 72: vipkv.v1.ListRolesRequest
-	(*DeleteRoleRequest)(nil),              // 73: vipkv.v1.DeleteRoleRequest
-	(*AddTokenKeyRequest)(nil),             // 74: vipkv.v1.AddTokenKeyRequest
-	(*ListTokenKeysRequest)(nil),           // 75: vipkv.v1.ListTokenKeysRequest
-	(*RevokeTokenKeyRequest)(nil),          // 76: vipkv.v1.RevokeTokenKeyRequest
-	(*SetQuotaRequest)(nil),                // 77: vipkv.v1.SetQuotaRequest
-	(*GetQuotaRequest)(nil),                // 78: vipkv.v1.GetQuotaRequest
-	(*TopTenantsRequest)(nil),              // 79: vipkv.v1.TopTenantsRequest
-	(*ListTenantUseRequest)(nil),           // 80: vipkv.v1.ListTenantUseRequest
-	(*ListUsageRequest)(nil),               // 81: vipkv.v1.ListUsageRequest
-	(*TenantHistory)(nil),                  // 82: vipkv.v1.TenantHistory
-	(*GetTenantHistoryRequest)(nil),        // 83: vipkv.v1.GetTenantHistoryRequest
-	(*ListTenantConsumersRequest)(nil),     // 84: vipkv.v1.ListTenantConsumersRequest
-	(*ReleaseConsumerRequest)(nil),         // 85: vipkv.v1.ReleaseConsumerRequest
-	(*TopRangesRequest)(nil),               // 86: vipkv.v1.TopRangesRequest
-	(*KeyMapRequest)(nil),                  // 87: vipkv.v1.KeyMapRequest
-	(*CapacityRequest)(nil),                // 88: vipkv.v1.CapacityRequest
-	(*VerifyRangeRequest)(nil),             // 89: vipkv.v1.VerifyRangeRequest
-	(*ListEventsRequest)(nil),              // 90: vipkv.v1.ListEventsRequest
-	(*ConfirmRecoveryRequest)(nil),         // 91: vipkv.v1.ConfirmRecoveryRequest
-	(*DecommissionNodeRequest)(nil),        // 92: vipkv.v1.DecommissionNodeRequest
-	(*GetDecommissionRequest)(nil),         // 93: vipkv.v1.GetDecommissionRequest
-	(*MarkNodeDeadRequest)(nil),            // 94: vipkv.v1.MarkNodeDeadRequest
-	(*PlaceTenantRequest)(nil),             // 95: vipkv.v1.PlaceTenantRequest
-	(*TenantPlacementRequest)(nil),         // 96: vipkv.v1.TenantPlacementRequest
-	(*PlaceSystemRangeRequest)(nil),        // 97: vipkv.v1.PlaceSystemRangeRequest
-	(*GetSystemRangePlacementRequest)(nil), // 98: vipkv.v1.GetSystemRangePlacementRequest
-	(*MoveReplicaRequest)(nil),             // 99: vipkv.v1.MoveReplicaRequest
-	(*ListOperatorsRequest)(nil),           // 100: vipkv.v1.ListOperatorsRequest
-	(*CancelOperatorRequest)(nil),          // 101: vipkv.v1.CancelOperatorRequest
-	(*UpgradeStatusRequest)(nil),           // 102: vipkv.v1.UpgradeStatusRequest
-	(*FinishUpgradeRequest)(nil),           // 103: vipkv.v1.FinishUpgradeRequest
-	(*ListSettingsRequest)(nil),            // 104: vipkv.v1.ListSettingsRequest
-	(*ChangeSettingsRequest)(nil),          // 105: vipkv.v1.ChangeSettingsRequest
-	(*TenantKeysInfo)(nil),                 // 106: vipkv.v1.TenantKeysInfo
-	(*ShredTenantResponse)(nil),            // 107: vipkv.v1.ShredTenantResponse
-	(*Role)(nil),                           // 108: vipkv.v1.Role
-	(*ListRolesResponse)(nil),              // 109: vipkv.v1.ListRolesResponse
-	(*DeleteRoleResponse)(nil),             // 110: vipkv.v1.DeleteRoleResponse
-	(*AddTokenKeyResponse)(nil),            // 111: vipkv.v1.AddTokenKeyResponse
-	(*ListTokenKeysResponse)(nil),          // 112: vipkv.v1.ListTokenKeysResponse
-	(*RevokeTokenKeyResponse)(nil),         // 113: vipkv.v1.RevokeTokenKeyResponse
-	(*Quota)(nil),                          // 114: vipkv.v1.Quota
-	(*TenantUse)(nil),                      // 115: vipkv.v1.TenantUse
-	(*TopTenantsResponse)(nil),             // 116: vipkv.v1.TopTenantsResponse
-	(*ListTenantUseResponse)(nil),          // 117: vipkv.v1.ListTenantUseResponse
-	(*ListUsageResponse)(nil),              // 118: vipkv.v1.ListUsageResponse
-	(*ListConsumersResponse)(nil),          // 119: vipkv.v1.ListConsumersResponse
-	(*ReleaseConsumerResponse)(nil),        // 120: vipkv.v1.ReleaseConsumerResponse
-	(*TopRangesResponse)(nil),              // 121: vipkv.v1.TopRangesResponse
-	(*KeyMapResponse)(nil),                 // 122: vipkv.v1.KeyMapResponse
-	(*CapacityResponse)(nil),               // 123: vipkv.v1.CapacityResponse
-	(*Verification)(nil),                   // 124: vipkv.v1.Verification
-	(*ListEventsResponse)(nil),             // 125: vipkv.v1.ListEventsResponse
-	(*ConfirmRecoveryResponse)(nil),        // 126: vipkv.v1.ConfirmRecoveryResponse
-	(*Decommission)(nil),                   // 127: vipkv.v1.Decommission
-	(*MarkNodeDeadResponse)(nil),           // 128: vipkv.v1.MarkNodeDeadResponse
-	(*TenantPlacement)(nil),                // 129: vipkv.v1.TenantPlacement
-	(*MoveReplicaResponse)(nil),            // 130: vipkv.v1.MoveReplicaResponse
-	(*ListOperatorsResponse)(nil),          // 131: vipkv.v1.ListOperatorsResponse
-	(*Operator)(nil),                       // 132: vipkv.v1.Operator
-	(*Upgrade)(nil),                        // 133: vipkv.v1.Upgrade
-	(*Settings)(nil),                       // 134: vipkv.v1.Settings
+	(*Overload)(nil),                       // 62: vipkv.v1.Overload
+	(*Problem)(nil),                        // 63: vipkv.v1.Problem
+	(*Survival)(nil),                       // 64: vipkv.v1.Survival
+	(*ClusterAncestor)(nil),                // 65: vipkv.v1.ClusterAncestor
+	(*CreateTenantUnderRequest)(nil),       // 66: vipkv.v1.CreateTenantUnderRequest
+	(*GetTenantKeysRequest)(nil),           // 67: vipkv.v1.GetTenantKeysRequest
+	(*RotateTenantKeysRequest)(nil),        // 68: vipkv.v1.RotateTenantKeysRequest
+	(*ShredTenantRequest)(nil),             // 69: vipkv.v1.ShredTenantRequest
+	(*CreateLimitedCredentialRequest)(nil), // 70: vipkv.v1.CreateLimitedCredentialRequest
+	(*SetRoleRequest)(nil),                 // 71: vipkv.v1.SetRoleRequest
+	(*GetRoleRequest)(nil),                 // 72: vipkv.v1.GetRoleRequest
+	(*ListRolesRequest)(nil),               // 73: vipkv.v1.ListRolesRequest
+	(*DeleteRoleRequest)(nil),              // 74: vipkv.v1.DeleteRoleRequest
+	(*AddTokenKeyRequest)(nil),             // 75: vipkv.v1.AddTokenKeyRequest
+	(*ListTokenKeysRequest)(nil),           // 76: vipkv.v1.ListTokenKeysRequest
+	(*RevokeTokenKeyRequest)(nil),          // 77: vipkv.v1.RevokeTokenKeyRequest
+	(*SetQuotaRequest)(nil),                // 78: vipkv.v1.SetQuotaRequest
+	(*GetQuotaRequest)(nil),                // 79: vipkv.v1.GetQuotaRequest
+	(*TopTenantsRequest)(nil),              // 80: vipkv.v1.TopTenantsRequest
+	(*ListTenantUseRequest)(nil),           // 81: vipkv.v1.ListTenantUseRequest
+	(*ListUsageRequest)(nil),               // 82: vipkv.v1.ListUsageRequest
+	(*TenantHistory)(nil),                  // 83: vipkv.v1.TenantHistory
+	(*GetTenantHistoryRequest)(nil),        // 84: vipkv.v1.GetTenantHistoryRequest
+	(*ListTenantConsumersRequest)(nil),     // 85: vipkv.v1.ListTenantConsumersRequest
+	(*ReleaseConsumerRequest)(nil),         // 86: vipkv.v1.ReleaseConsumerRequest
+	(*TopRangesRequest)(nil),               // 87: vipkv.v1.TopRangesRequest
+	(*KeyMapRequest)(nil),                  // 88: vipkv.v1.KeyMapRequest
+	(*CapacityRequest)(nil),                // 89: vipkv.v1.CapacityRequest
+	(*VerifyRangeRequest)(nil),             // 90: vipkv.v1.VerifyRangeRequest
+	(*ListEventsRequest)(nil),              // 91: vipkv.v1.ListEventsRequest
+	(*ConfirmRecoveryRequest)(nil),         // 92: vipkv.v1.ConfirmRecoveryRequest
+	(*DecommissionNodeRequest)(nil),        // 93: vipkv.v1.DecommissionNodeRequest
+	(*GetDecommissionRequest)(nil),         // 94: vipkv.v1.GetDecommissionRequest
+	(*MarkNodeDeadRequest)(nil),            // 95: vipkv.v1.MarkNodeDeadRequest
+	(*PlaceTenantRequest)(nil),             // 96: vipkv.v1.PlaceTenantRequest
+	(*TenantPlacementRequest)(nil),         // 97: vipkv.v1.TenantPlacementRequest
+	(*PlaceSystemRangeRequest)(nil),        // 98: vipkv.v1.PlaceSystemRangeRequest
+	(*GetSystemRangePlacementRequest)(nil), // 99: vipkv.v1.GetSystemRangePlacementRequest
+	(*MoveReplicaRequest)(nil),             // 100: vipkv.v1.MoveReplicaRequest
+	(*ListOperatorsRequest)(nil),           // 101: vipkv.v1.ListOperatorsRequest
+	(*CancelOperatorRequest)(nil),          // 102: vipkv.v1.CancelOperatorRequest
+	(*UpgradeStatusRequest)(nil),           // 103: vipkv.v1.UpgradeStatusRequest
+	(*FinishUpgradeRequest)(nil),           // 104: vipkv.v1.FinishUpgradeRequest
+	(*ListSettingsRequest)(nil),            // 105: vipkv.v1.ListSettingsRequest
+	(*ChangeSettingsRequest)(nil),          // 106: vipkv.v1.ChangeSettingsRequest
+	(*TenantKeysInfo)(nil),                 // 107: vipkv.v1.TenantKeysInfo
+	(*ShredTenantResponse)(nil),            // 108: vipkv.v1.ShredTenantResponse
+	(*Role)(nil),                           // 109: vipkv.v1.Role
+	(*ListRolesResponse)(nil),              // 110: vipkv.v1.ListRolesResponse
+	(*DeleteRoleResponse)(nil),             // 111: vipkv.v1.DeleteRoleResponse
+	(*AddTokenKeyResponse)(nil),            // 112: vipkv.v1.AddTokenKeyResponse
+	(*ListTokenKeysResponse)(nil),          // 113: vipkv.v1.ListTokenKeysResponse
+	(*RevokeTokenKeyResponse)(nil),         // 114: vipkv.v1.RevokeTokenKeyResponse
+	(*Quota)(nil),                          // 115: vipkv.v1.Quota
+	(*TenantUse)(nil),                      // 116: vipkv.v1.TenantUse
+	(*TopTenantsResponse)(nil),             // 117: vipkv.v1.TopTenantsResponse
+	(*ListTenantUseResponse)(nil),          // 118: vipkv.v1.ListTenantUseResponse
+	(*ListUsageResponse)(nil),              // 119: vipkv.v1.ListUsageResponse
+	(*ListConsumersResponse)(nil),          // 120: vipkv.v1.ListConsumersResponse
+	(*ReleaseConsumerResponse)(nil),        // 121: vipkv.v1.ReleaseConsumerResponse
+	(*TopRangesResponse)(nil),              // 122: vipkv.v1.TopRangesResponse
+	(*KeyMapResponse)(nil),                 // 123: vipkv.v1.KeyMapResponse
+	(*CapacityResponse)(nil),               // 124: vipkv.v1.CapacityResponse
+	(*Verification)(nil),                   // 125: vipkv.v1.Verification
+	(*ListEventsResponse)(nil),             // 126: vipkv.v1.ListEventsResponse
+	(*ConfirmRecoveryResponse)(nil),        // 127: vipkv.v1.ConfirmRecoveryResponse
+	(*Decommission)(nil),                   // 128: vipkv.v1.Decommission
+	(*MarkNodeDeadResponse)(nil),           // 129: vipkv.v1.MarkNodeDeadResponse
+	(*TenantPlacement)(nil),                // 130: vipkv.v1.TenantPlacement
+	(*MoveReplicaResponse)(nil),            // 131: vipkv.v1.MoveReplicaResponse
+	(*ListOperatorsResponse)(nil),          // 132: vipkv.v1.ListOperatorsResponse
+	(*Operator)(nil),                       // 133: vipkv.v1.Operator
+	(*Upgrade)(nil),                        // 134: vipkv.v1.Upgrade
+	(*Settings)(nil),                       // 135: vipkv.v1.Settings
 }
 var file_vipkv_v1_admin_proto_depIdxs = []int32{
 	59,  // 0: vipkv.v1.Tenant.phase:type_name -> vipkv.v1.TenantPhase
@@ -3776,157 +3786,158 @@ var file_vipkv_v1_admin_proto_depIdxs = []int32{
 	57,  // 10: vipkv.v1.Node.locality:type_name -> vipkv.v1.Node.LocalityEntry
 	1,   // 11: vipkv.v1.Node.state:type_name -> vipkv.v1.NodeState
 	58,  // 12: vipkv.v1.Node.pins:type_name -> vipkv.v1.Node.PinsEntry
-	31,  // 13: vipkv.v1.ListNodesResponse.nodes:type_name -> vipkv.v1.Node
-	2,   // 14: vipkv.v1.ReplicaInfo.role:type_name -> vipkv.v1.ReplicaRole
-	34,  // 15: vipkv.v1.RangeInfo.replicas:type_name -> vipkv.v1.ReplicaInfo
-	35,  // 16: vipkv.v1.ListRangesResponse.ranges:type_name -> vipkv.v1.RangeInfo
-	31,  // 17: vipkv.v1.StatusResponse.nodes:type_name -> vipkv.v1.Node
-	62,  // 18: vipkv.v1.StatusResponse.problem_details:type_name -> vipkv.v1.Problem
-	63,  // 19: vipkv.v1.StatusResponse.survival:type_name -> vipkv.v1.Survival
-	64,  // 20: vipkv.v1.StatusResponse.ancestors:type_name -> vipkv.v1.ClusterAncestor
-	7,   // 21: vipkv.v1.Admin.CreateTenant:input_type -> vipkv.v1.CreateTenantRequest
-	65,  // 22: vipkv.v1.Admin.CreateTenantUnder:input_type -> vipkv.v1.CreateTenantUnderRequest
-	66,  // 23: vipkv.v1.Admin.GetTenantKeys:input_type -> vipkv.v1.GetTenantKeysRequest
-	67,  // 24: vipkv.v1.Admin.RotateTenantKeys:input_type -> vipkv.v1.RotateTenantKeysRequest
-	68,  // 25: vipkv.v1.Admin.ShredTenant:input_type -> vipkv.v1.ShredTenantRequest
-	9,   // 26: vipkv.v1.Admin.GetTenant:input_type -> vipkv.v1.GetTenantRequest
-	10,  // 27: vipkv.v1.Admin.ListTenants:input_type -> vipkv.v1.ListTenantsRequest
-	13,  // 28: vipkv.v1.Admin.CreateCredential:input_type -> vipkv.v1.CreateCredentialRequest
-	15,  // 29: vipkv.v1.Admin.ListCredentials:input_type -> vipkv.v1.ListCredentialsRequest
-	17,  // 30: vipkv.v1.Admin.RevokeCredential:input_type -> vipkv.v1.RevokeCredentialRequest
-	69,  // 31: vipkv.v1.Admin.CreateLimitedCredential:input_type -> vipkv.v1.CreateLimitedCredentialRequest
-	70,  // 32: vipkv.v1.Admin.SetRole:input_type -> vipkv.v1.SetRoleRequest
-	71,  // 33: vipkv.v1.Admin.GetRole:input_type -> vipkv.v1.GetRoleRequest
-	72,  // 34: vipkv.v1.Admin.ListRoles:input_type -> vipkv.v1.ListRolesRequest
-	73,  // 35: vipkv.v1.Admin.DeleteRole:input_type -> vipkv.v1.DeleteRoleRequest
-	74,  // 36: vipkv.v1.Admin.AddTokenKey:input_type -> vipkv.v1.AddTokenKeyRequest
-	75,  // 37: vipkv.v1.Admin.ListTokenKeys:input_type -> vipkv.v1.ListTokenKeysRequest
-	76,  // 38: vipkv.v1.Admin.RevokeTokenKey:input_type -> vipkv.v1.RevokeTokenKeyRequest
-	4,   // 39: vipkv.v1.Admin.SetTenantRetention:input_type -> vipkv.v1.SetTenantRetentionRequest
-	77,  // 40: vipkv.v1.Admin.SetQuota:input_type -> vipkv.v1.SetQuotaRequest
-	78,  // 41: vipkv.v1.Admin.GetQuota:input_type -> vipkv.v1.GetQuotaRequest
-	79,  // 42: vipkv.v1.Admin.TopTenants:input_type -> vipkv.v1.TopTenantsRequest
-	80,  // 43: vipkv.v1.Admin.ListTenantUse:input_type -> vipkv.v1.ListTenantUseRequest
-	81,  // 44: vipkv.v1.Admin.ListUsage:input_type -> vipkv.v1.ListUsageRequest
-	19,  // 45: vipkv.v1.Admin.SuspendTenant:input_type -> vipkv.v1.SuspendTenantRequest
-	20,  // 46: vipkv.v1.Admin.ResumeTenant:input_type -> vipkv.v1.ResumeTenantRequest
-	21,  // 47: vipkv.v1.Admin.DeleteTenant:input_type -> vipkv.v1.DeleteTenantRequest
-	82,  // 48: vipkv.v1.Admin.SetTenantHistory:input_type -> vipkv.v1.TenantHistory
-	83,  // 49: vipkv.v1.Admin.GetTenantHistory:input_type -> vipkv.v1.GetTenantHistoryRequest
-	84,  // 50: vipkv.v1.Admin.ListTenantConsumers:input_type -> vipkv.v1.ListTenantConsumersRequest
-	85,  // 51: vipkv.v1.Admin.ReleaseConsumer:input_type -> vipkv.v1.ReleaseConsumerRequest
-	27,  // 52: vipkv.v1.Admin.ListRootKeys:input_type -> vipkv.v1.ListRootKeysRequest
-	29,  // 53: vipkv.v1.Admin.ActivateRootKey:input_type -> vipkv.v1.ActivateRootKeyRequest
-	23,  // 54: vipkv.v1.Admin.GetAuthority:input_type -> vipkv.v1.GetAuthorityRequest
-	24,  // 55: vipkv.v1.Admin.ReplaceAuthority:input_type -> vipkv.v1.ReplaceAuthorityRequest
-	25,  // 56: vipkv.v1.Admin.EndAuthority:input_type -> vipkv.v1.EndAuthorityRequest
-	32,  // 57: vipkv.v1.Admin.ListNodes:input_type -> vipkv.v1.ListNodesRequest
-	37,  // 58: vipkv.v1.Admin.ListRanges:input_type -> vipkv.v1.ListRangesRequest
-	86,  // 59: vipkv.v1.Admin.TopRanges:input_type -> vipkv.v1.TopRangesRequest
-	87,  // 60: vipkv.v1.Admin.KeyMap:input_type -> vipkv.v1.KeyMapRequest
-	88,  // 61: vipkv.v1.Admin.Capacity:input_type -> vipkv.v1.CapacityRequest
-	39,  // 62: vipkv.v1.Admin.Status:input_type -> vipkv.v1.StatusRequest
-	41,  // 63: vipkv.v1.Admin.TransferLeader:input_type -> vipkv.v1.TransferLeaderRequest
-	43,  // 64: vipkv.v1.Admin.SplitRange:input_type -> vipkv.v1.SplitRangeRequest
-	45,  // 65: vipkv.v1.Admin.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
-	89,  // 66: vipkv.v1.Admin.VerifyRange:input_type -> vipkv.v1.VerifyRangeRequest
-	90,  // 67: vipkv.v1.Admin.ListEvents:input_type -> vipkv.v1.ListEventsRequest
-	91,  // 68: vipkv.v1.Admin.ConfirmRecovery:input_type -> vipkv.v1.ConfirmRecoveryRequest
-	47,  // 69: vipkv.v1.Admin.CreateJoinToken:input_type -> vipkv.v1.CreateJoinTokenRequest
-	49,  // 70: vipkv.v1.Admin.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
-	51,  // 71: vipkv.v1.Admin.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
-	53,  // 72: vipkv.v1.Admin.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
-	92,  // 73: vipkv.v1.Admin.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
-	93,  // 74: vipkv.v1.Admin.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
-	94,  // 75: vipkv.v1.Admin.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
-	95,  // 76: vipkv.v1.Admin.PlaceTenant:input_type -> vipkv.v1.PlaceTenantRequest
-	96,  // 77: vipkv.v1.Admin.GetTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
-	96,  // 78: vipkv.v1.Admin.ConfirmTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
-	97,  // 79: vipkv.v1.Admin.PlaceSystemRange:input_type -> vipkv.v1.PlaceSystemRangeRequest
-	98,  // 80: vipkv.v1.Admin.GetSystemRangePlacement:input_type -> vipkv.v1.GetSystemRangePlacementRequest
-	36,  // 81: vipkv.v1.Admin.GetRange:input_type -> vipkv.v1.GetRangeRequest
-	99,  // 82: vipkv.v1.Admin.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
-	100, // 83: vipkv.v1.Admin.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
-	101, // 84: vipkv.v1.Admin.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
-	102, // 85: vipkv.v1.Admin.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
-	103, // 86: vipkv.v1.Admin.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
-	104, // 87: vipkv.v1.Admin.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
-	105, // 88: vipkv.v1.Admin.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
-	55,  // 89: vipkv.v1.Admin.Profile:input_type -> vipkv.v1.ProfileRequest
-	8,   // 90: vipkv.v1.Admin.CreateTenant:output_type -> vipkv.v1.CreateTenantResponse
-	8,   // 91: vipkv.v1.Admin.CreateTenantUnder:output_type -> vipkv.v1.CreateTenantResponse
-	106, // 92: vipkv.v1.Admin.GetTenantKeys:output_type -> vipkv.v1.TenantKeysInfo
-	106, // 93: vipkv.v1.Admin.RotateTenantKeys:output_type -> vipkv.v1.TenantKeysInfo
-	107, // 94: vipkv.v1.Admin.ShredTenant:output_type -> vipkv.v1.ShredTenantResponse
-	3,   // 95: vipkv.v1.Admin.GetTenant:output_type -> vipkv.v1.Tenant
-	11,  // 96: vipkv.v1.Admin.ListTenants:output_type -> vipkv.v1.ListTenantsResponse
-	14,  // 97: vipkv.v1.Admin.CreateCredential:output_type -> vipkv.v1.CreateCredentialResponse
-	16,  // 98: vipkv.v1.Admin.ListCredentials:output_type -> vipkv.v1.ListCredentialsResponse
-	18,  // 99: vipkv.v1.Admin.RevokeCredential:output_type -> vipkv.v1.RevokeCredentialResponse
-	14,  // 100: vipkv.v1.Admin.CreateLimitedCredential:output_type -> vipkv.v1.CreateCredentialResponse
-	108, // 101: vipkv.v1.Admin.SetRole:output_type -> vipkv.v1.Role
-	108, // 102: vipkv.v1.Admin.GetRole:output_type -> vipkv.v1.Role
-	109, // 103: vipkv.v1.Admin.ListRoles:output_type -> vipkv.v1.ListRolesResponse
-	110, // 104: vipkv.v1.Admin.DeleteRole:output_type -> vipkv.v1.DeleteRoleResponse
-	111, // 105: vipkv.v1.Admin.AddTokenKey:output_type -> vipkv.v1.AddTokenKeyResponse
-	112, // 106: vipkv.v1.Admin.ListTokenKeys:output_type -> vipkv.v1.ListTokenKeysResponse
-	113, // 107: vipkv.v1.Admin.RevokeTokenKey:output_type -> vipkv.v1.RevokeTokenKeyResponse
-	5,   // 108: vipkv.v1.Admin.SetTenantRetention:output_type -> vipkv.v1.SetTenantRetentionResponse
-	114, // 109: vipkv.v1.Admin.SetQuota:output_type -> vipkv.v1.Quota
-	115, // 110: vipkv.v1.Admin.GetQuota:output_type -> vipkv.v1.TenantUse
-	116, // 111: vipkv.v1.Admin.TopTenants:output_type -> vipkv.v1.TopTenantsResponse
-	117, // 112: vipkv.v1.Admin.ListTenantUse:output_type -> vipkv.v1.ListTenantUseResponse
-	118, // 113: vipkv.v1.Admin.ListUsage:output_type -> vipkv.v1.ListUsageResponse
-	3,   // 114: vipkv.v1.Admin.SuspendTenant:output_type -> vipkv.v1.Tenant
-	3,   // 115: vipkv.v1.Admin.ResumeTenant:output_type -> vipkv.v1.Tenant
-	3,   // 116: vipkv.v1.Admin.DeleteTenant:output_type -> vipkv.v1.Tenant
-	82,  // 117: vipkv.v1.Admin.SetTenantHistory:output_type -> vipkv.v1.TenantHistory
-	82,  // 118: vipkv.v1.Admin.GetTenantHistory:output_type -> vipkv.v1.TenantHistory
-	119, // 119: vipkv.v1.Admin.ListTenantConsumers:output_type -> vipkv.v1.ListConsumersResponse
-	120, // 120: vipkv.v1.Admin.ReleaseConsumer:output_type -> vipkv.v1.ReleaseConsumerResponse
-	28,  // 121: vipkv.v1.Admin.ListRootKeys:output_type -> vipkv.v1.ListRootKeysResponse
-	30,  // 122: vipkv.v1.Admin.ActivateRootKey:output_type -> vipkv.v1.ActivateRootKeyResponse
-	22,  // 123: vipkv.v1.Admin.GetAuthority:output_type -> vipkv.v1.Authority
-	22,  // 124: vipkv.v1.Admin.ReplaceAuthority:output_type -> vipkv.v1.Authority
-	22,  // 125: vipkv.v1.Admin.EndAuthority:output_type -> vipkv.v1.Authority
-	33,  // 126: vipkv.v1.Admin.ListNodes:output_type -> vipkv.v1.ListNodesResponse
-	38,  // 127: vipkv.v1.Admin.ListRanges:output_type -> vipkv.v1.ListRangesResponse
-	121, // 128: vipkv.v1.Admin.TopRanges:output_type -> vipkv.v1.TopRangesResponse
-	122, // 129: vipkv.v1.Admin.KeyMap:output_type -> vipkv.v1.KeyMapResponse
-	123, // 130: vipkv.v1.Admin.Capacity:output_type -> vipkv.v1.CapacityResponse
-	40,  // 131: vipkv.v1.Admin.Status:output_type -> vipkv.v1.StatusResponse
-	42,  // 132: vipkv.v1.Admin.TransferLeader:output_type -> vipkv.v1.TransferLeaderResponse
-	44,  // 133: vipkv.v1.Admin.SplitRange:output_type -> vipkv.v1.SplitRangeResponse
-	46,  // 134: vipkv.v1.Admin.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
-	124, // 135: vipkv.v1.Admin.VerifyRange:output_type -> vipkv.v1.Verification
-	125, // 136: vipkv.v1.Admin.ListEvents:output_type -> vipkv.v1.ListEventsResponse
-	126, // 137: vipkv.v1.Admin.ConfirmRecovery:output_type -> vipkv.v1.ConfirmRecoveryResponse
-	48,  // 138: vipkv.v1.Admin.CreateJoinToken:output_type -> vipkv.v1.CreateJoinTokenResponse
-	50,  // 139: vipkv.v1.Admin.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	52,  // 140: vipkv.v1.Admin.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	54,  // 141: vipkv.v1.Admin.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	127, // 142: vipkv.v1.Admin.DecommissionNode:output_type -> vipkv.v1.Decommission
-	127, // 143: vipkv.v1.Admin.GetDecommission:output_type -> vipkv.v1.Decommission
-	128, // 144: vipkv.v1.Admin.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
-	129, // 145: vipkv.v1.Admin.PlaceTenant:output_type -> vipkv.v1.TenantPlacement
-	129, // 146: vipkv.v1.Admin.GetTenantPlacement:output_type -> vipkv.v1.TenantPlacement
-	129, // 147: vipkv.v1.Admin.ConfirmTenantPlacement:output_type -> vipkv.v1.TenantPlacement
-	129, // 148: vipkv.v1.Admin.PlaceSystemRange:output_type -> vipkv.v1.TenantPlacement
-	129, // 149: vipkv.v1.Admin.GetSystemRangePlacement:output_type -> vipkv.v1.TenantPlacement
-	35,  // 150: vipkv.v1.Admin.GetRange:output_type -> vipkv.v1.RangeInfo
-	130, // 151: vipkv.v1.Admin.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
-	131, // 152: vipkv.v1.Admin.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
-	132, // 153: vipkv.v1.Admin.CancelOperator:output_type -> vipkv.v1.Operator
-	133, // 154: vipkv.v1.Admin.UpgradeStatus:output_type -> vipkv.v1.Upgrade
-	133, // 155: vipkv.v1.Admin.FinishUpgrade:output_type -> vipkv.v1.Upgrade
-	134, // 156: vipkv.v1.Admin.ListSettings:output_type -> vipkv.v1.Settings
-	134, // 157: vipkv.v1.Admin.ChangeSettings:output_type -> vipkv.v1.Settings
-	56,  // 158: vipkv.v1.Admin.Profile:output_type -> vipkv.v1.ProfileResponse
-	90,  // [90:159] is the sub-list for method output_type
-	21,  // [21:90] is the sub-list for method input_type
-	21,  // [21:21] is the sub-list for extension type_name
-	21,  // [21:21] is the sub-list for extension extendee
-	0,   // [0:21] is the sub-list for field type_name
+	62,  // 13: vipkv.v1.Node.overload:type_name -> vipkv.v1.Overload
+	31,  // 14: vipkv.v1.ListNodesResponse.nodes:type_name -> vipkv.v1.Node
+	2,   // 15: vipkv.v1.ReplicaInfo.role:type_name -> vipkv.v1.ReplicaRole
+	34,  // 16: vipkv.v1.RangeInfo.replicas:type_name -> vipkv.v1.ReplicaInfo
+	35,  // 17: vipkv.v1.ListRangesResponse.ranges:type_name -> vipkv.v1.RangeInfo
+	31,  // 18: vipkv.v1.StatusResponse.nodes:type_name -> vipkv.v1.Node
+	63,  // 19: vipkv.v1.StatusResponse.problem_details:type_name -> vipkv.v1.Problem
+	64,  // 20: vipkv.v1.StatusResponse.survival:type_name -> vipkv.v1.Survival
+	65,  // 21: vipkv.v1.StatusResponse.ancestors:type_name -> vipkv.v1.ClusterAncestor
+	7,   // 22: vipkv.v1.Admin.CreateTenant:input_type -> vipkv.v1.CreateTenantRequest
+	66,  // 23: vipkv.v1.Admin.CreateTenantUnder:input_type -> vipkv.v1.CreateTenantUnderRequest
+	67,  // 24: vipkv.v1.Admin.GetTenantKeys:input_type -> vipkv.v1.GetTenantKeysRequest
+	68,  // 25: vipkv.v1.Admin.RotateTenantKeys:input_type -> vipkv.v1.RotateTenantKeysRequest
+	69,  // 26: vipkv.v1.Admin.ShredTenant:input_type -> vipkv.v1.ShredTenantRequest
+	9,   // 27: vipkv.v1.Admin.GetTenant:input_type -> vipkv.v1.GetTenantRequest
+	10,  // 28: vipkv.v1.Admin.ListTenants:input_type -> vipkv.v1.ListTenantsRequest
+	13,  // 29: vipkv.v1.Admin.CreateCredential:input_type -> vipkv.v1.CreateCredentialRequest
+	15,  // 30: vipkv.v1.Admin.ListCredentials:input_type -> vipkv.v1.ListCredentialsRequest
+	17,  // 31: vipkv.v1.Admin.RevokeCredential:input_type -> vipkv.v1.RevokeCredentialRequest
+	70,  // 32: vipkv.v1.Admin.CreateLimitedCredential:input_type -> vipkv.v1.CreateLimitedCredentialRequest
+	71,  // 33: vipkv.v1.Admin.SetRole:input_type -> vipkv.v1.SetRoleRequest
+	72,  // 34: vipkv.v1.Admin.GetRole:input_type -> vipkv.v1.GetRoleRequest
+	73,  // 35: vipkv.v1.Admin.ListRoles:input_type -> vipkv.v1.ListRolesRequest
+	74,  // 36: vipkv.v1.Admin.DeleteRole:input_type -> vipkv.v1.DeleteRoleRequest
+	75,  // 37: vipkv.v1.Admin.AddTokenKey:input_type -> vipkv.v1.AddTokenKeyRequest
+	76,  // 38: vipkv.v1.Admin.ListTokenKeys:input_type -> vipkv.v1.ListTokenKeysRequest
+	77,  // 39: vipkv.v1.Admin.RevokeTokenKey:input_type -> vipkv.v1.RevokeTokenKeyRequest
+	4,   // 40: vipkv.v1.Admin.SetTenantRetention:input_type -> vipkv.v1.SetTenantRetentionRequest
+	78,  // 41: vipkv.v1.Admin.SetQuota:input_type -> vipkv.v1.SetQuotaRequest
+	79,  // 42: vipkv.v1.Admin.GetQuota:input_type -> vipkv.v1.GetQuotaRequest
+	80,  // 43: vipkv.v1.Admin.TopTenants:input_type -> vipkv.v1.TopTenantsRequest
+	81,  // 44: vipkv.v1.Admin.ListTenantUse:input_type -> vipkv.v1.ListTenantUseRequest
+	82,  // 45: vipkv.v1.Admin.ListUsage:input_type -> vipkv.v1.ListUsageRequest
+	19,  // 46: vipkv.v1.Admin.SuspendTenant:input_type -> vipkv.v1.SuspendTenantRequest
+	20,  // 47: vipkv.v1.Admin.ResumeTenant:input_type -> vipkv.v1.ResumeTenantRequest
+	21,  // 48: vipkv.v1.Admin.DeleteTenant:input_type -> vipkv.v1.DeleteTenantRequest
+	83,  // 49: vipkv.v1.Admin.SetTenantHistory:input_type -> vipkv.v1.TenantHistory
+	84,  // 50: vipkv.v1.Admin.GetTenantHistory:input_type -> vipkv.v1.GetTenantHistoryRequest
+	85,  // 51: vipkv.v1.Admin.ListTenantConsumers:input_type -> vipkv.v1.ListTenantConsumersRequest
+	86,  // 52: vipkv.v1.Admin.ReleaseConsumer:input_type -> vipkv.v1.ReleaseConsumerRequest
+	27,  // 53: vipkv.v1.Admin.ListRootKeys:input_type -> vipkv.v1.ListRootKeysRequest
+	29,  // 54: vipkv.v1.Admin.ActivateRootKey:input_type -> vipkv.v1.ActivateRootKeyRequest
+	23,  // 55: vipkv.v1.Admin.GetAuthority:input_type -> vipkv.v1.GetAuthorityRequest
+	24,  // 56: vipkv.v1.Admin.ReplaceAuthority:input_type -> vipkv.v1.ReplaceAuthorityRequest
+	25,  // 57: vipkv.v1.Admin.EndAuthority:input_type -> vipkv.v1.EndAuthorityRequest
+	32,  // 58: vipkv.v1.Admin.ListNodes:input_type -> vipkv.v1.ListNodesRequest
+	37,  // 59: vipkv.v1.Admin.ListRanges:input_type -> vipkv.v1.ListRangesRequest
+	87,  // 60: vipkv.v1.Admin.TopRanges:input_type -> vipkv.v1.TopRangesRequest
+	88,  // 61: vipkv.v1.Admin.KeyMap:input_type -> vipkv.v1.KeyMapRequest
+	89,  // 62: vipkv.v1.Admin.Capacity:input_type -> vipkv.v1.CapacityRequest
+	39,  // 63: vipkv.v1.Admin.Status:input_type -> vipkv.v1.StatusRequest
+	41,  // 64: vipkv.v1.Admin.TransferLeader:input_type -> vipkv.v1.TransferLeaderRequest
+	43,  // 65: vipkv.v1.Admin.SplitRange:input_type -> vipkv.v1.SplitRangeRequest
+	45,  // 66: vipkv.v1.Admin.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
+	90,  // 67: vipkv.v1.Admin.VerifyRange:input_type -> vipkv.v1.VerifyRangeRequest
+	91,  // 68: vipkv.v1.Admin.ListEvents:input_type -> vipkv.v1.ListEventsRequest
+	92,  // 69: vipkv.v1.Admin.ConfirmRecovery:input_type -> vipkv.v1.ConfirmRecoveryRequest
+	47,  // 70: vipkv.v1.Admin.CreateJoinToken:input_type -> vipkv.v1.CreateJoinTokenRequest
+	49,  // 71: vipkv.v1.Admin.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
+	51,  // 72: vipkv.v1.Admin.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
+	53,  // 73: vipkv.v1.Admin.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
+	93,  // 74: vipkv.v1.Admin.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
+	94,  // 75: vipkv.v1.Admin.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
+	95,  // 76: vipkv.v1.Admin.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
+	96,  // 77: vipkv.v1.Admin.PlaceTenant:input_type -> vipkv.v1.PlaceTenantRequest
+	97,  // 78: vipkv.v1.Admin.GetTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
+	97,  // 79: vipkv.v1.Admin.ConfirmTenantPlacement:input_type -> vipkv.v1.TenantPlacementRequest
+	98,  // 80: vipkv.v1.Admin.PlaceSystemRange:input_type -> vipkv.v1.PlaceSystemRangeRequest
+	99,  // 81: vipkv.v1.Admin.GetSystemRangePlacement:input_type -> vipkv.v1.GetSystemRangePlacementRequest
+	36,  // 82: vipkv.v1.Admin.GetRange:input_type -> vipkv.v1.GetRangeRequest
+	100, // 83: vipkv.v1.Admin.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
+	101, // 84: vipkv.v1.Admin.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
+	102, // 85: vipkv.v1.Admin.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
+	103, // 86: vipkv.v1.Admin.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
+	104, // 87: vipkv.v1.Admin.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
+	105, // 88: vipkv.v1.Admin.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
+	106, // 89: vipkv.v1.Admin.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
+	55,  // 90: vipkv.v1.Admin.Profile:input_type -> vipkv.v1.ProfileRequest
+	8,   // 91: vipkv.v1.Admin.CreateTenant:output_type -> vipkv.v1.CreateTenantResponse
+	8,   // 92: vipkv.v1.Admin.CreateTenantUnder:output_type -> vipkv.v1.CreateTenantResponse
+	107, // 93: vipkv.v1.Admin.GetTenantKeys:output_type -> vipkv.v1.TenantKeysInfo
+	107, // 94: vipkv.v1.Admin.RotateTenantKeys:output_type -> vipkv.v1.TenantKeysInfo
+	108, // 95: vipkv.v1.Admin.ShredTenant:output_type -> vipkv.v1.ShredTenantResponse
+	3,   // 96: vipkv.v1.Admin.GetTenant:output_type -> vipkv.v1.Tenant
+	11,  // 97: vipkv.v1.Admin.ListTenants:output_type -> vipkv.v1.ListTenantsResponse
+	14,  // 98: vipkv.v1.Admin.CreateCredential:output_type -> vipkv.v1.CreateCredentialResponse
+	16,  // 99: vipkv.v1.Admin.ListCredentials:output_type -> vipkv.v1.ListCredentialsResponse
+	18,  // 100: vipkv.v1.Admin.RevokeCredential:output_type -> vipkv.v1.RevokeCredentialResponse
+	14,  // 101: vipkv.v1.Admin.CreateLimitedCredential:output_type -> vipkv.v1.CreateCredentialResponse
+	109, // 102: vipkv.v1.Admin.SetRole:output_type -> vipkv.v1.Role
+	109, // 103: vipkv.v1.Admin.GetRole:output_type -> vipkv.v1.Role
+	110, // 104: vipkv.v1.Admin.ListRoles:output_type -> vipkv.v1.ListRolesResponse
+	111, // 105: vipkv.v1.Admin.DeleteRole:output_type -> vipkv.v1.DeleteRoleResponse
+	112, // 106: vipkv.v1.Admin.AddTokenKey:output_type -> vipkv.v1.AddTokenKeyResponse
+	113, // 107: vipkv.v1.Admin.ListTokenKeys:output_type -> vipkv.v1.ListTokenKeysResponse
+	114, // 108: vipkv.v1.Admin.RevokeTokenKey:output_type -> vipkv.v1.RevokeTokenKeyResponse
+	5,   // 109: vipkv.v1.Admin.SetTenantRetention:output_type -> vipkv.v1.SetTenantRetentionResponse
+	115, // 110: vipkv.v1.Admin.SetQuota:output_type -> vipkv.v1.Quota
+	116, // 111: vipkv.v1.Admin.GetQuota:output_type -> vipkv.v1.TenantUse
+	117, // 112: vipkv.v1.Admin.TopTenants:output_type -> vipkv.v1.TopTenantsResponse
+	118, // 113: vipkv.v1.Admin.ListTenantUse:output_type -> vipkv.v1.ListTenantUseResponse
+	119, // 114: vipkv.v1.Admin.ListUsage:output_type -> vipkv.v1.ListUsageResponse
+	3,   // 115: vipkv.v1.Admin.SuspendTenant:output_type -> vipkv.v1.Tenant
+	3,   // 116: vipkv.v1.Admin.ResumeTenant:output_type -> vipkv.v1.Tenant
+	3,   // 117: vipkv.v1.Admin.DeleteTenant:output_type -> vipkv.v1.Tenant
+	83,  // 118: vipkv.v1.Admin.SetTenantHistory:output_type -> vipkv.v1.TenantHistory
+	83,  // 119: vipkv.v1.Admin.GetTenantHistory:output_type -> vipkv.v1.TenantHistory
+	120, // 120: vipkv.v1.Admin.ListTenantConsumers:output_type -> vipkv.v1.ListConsumersResponse
+	121, // 121: vipkv.v1.Admin.ReleaseConsumer:output_type -> vipkv.v1.ReleaseConsumerResponse
+	28,  // 122: vipkv.v1.Admin.ListRootKeys:output_type -> vipkv.v1.ListRootKeysResponse
+	30,  // 123: vipkv.v1.Admin.ActivateRootKey:output_type -> vipkv.v1.ActivateRootKeyResponse
+	22,  // 124: vipkv.v1.Admin.GetAuthority:output_type -> vipkv.v1.Authority
+	22,  // 125: vipkv.v1.Admin.ReplaceAuthority:output_type -> vipkv.v1.Authority
+	22,  // 126: vipkv.v1.Admin.EndAuthority:output_type -> vipkv.v1.Authority
+	33,  // 127: vipkv.v1.Admin.ListNodes:output_type -> vipkv.v1.ListNodesResponse
+	38,  // 128: vipkv.v1.Admin.ListRanges:output_type -> vipkv.v1.ListRangesResponse
+	122, // 129: vipkv.v1.Admin.TopRanges:output_type -> vipkv.v1.TopRangesResponse
+	123, // 130: vipkv.v1.Admin.KeyMap:output_type -> vipkv.v1.KeyMapResponse
+	124, // 131: vipkv.v1.Admin.Capacity:output_type -> vipkv.v1.CapacityResponse
+	40,  // 132: vipkv.v1.Admin.Status:output_type -> vipkv.v1.StatusResponse
+	42,  // 133: vipkv.v1.Admin.TransferLeader:output_type -> vipkv.v1.TransferLeaderResponse
+	44,  // 134: vipkv.v1.Admin.SplitRange:output_type -> vipkv.v1.SplitRangeResponse
+	46,  // 135: vipkv.v1.Admin.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
+	125, // 136: vipkv.v1.Admin.VerifyRange:output_type -> vipkv.v1.Verification
+	126, // 137: vipkv.v1.Admin.ListEvents:output_type -> vipkv.v1.ListEventsResponse
+	127, // 138: vipkv.v1.Admin.ConfirmRecovery:output_type -> vipkv.v1.ConfirmRecoveryResponse
+	48,  // 139: vipkv.v1.Admin.CreateJoinToken:output_type -> vipkv.v1.CreateJoinTokenResponse
+	50,  // 140: vipkv.v1.Admin.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	52,  // 141: vipkv.v1.Admin.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	54,  // 142: vipkv.v1.Admin.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	128, // 143: vipkv.v1.Admin.DecommissionNode:output_type -> vipkv.v1.Decommission
+	128, // 144: vipkv.v1.Admin.GetDecommission:output_type -> vipkv.v1.Decommission
+	129, // 145: vipkv.v1.Admin.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
+	130, // 146: vipkv.v1.Admin.PlaceTenant:output_type -> vipkv.v1.TenantPlacement
+	130, // 147: vipkv.v1.Admin.GetTenantPlacement:output_type -> vipkv.v1.TenantPlacement
+	130, // 148: vipkv.v1.Admin.ConfirmTenantPlacement:output_type -> vipkv.v1.TenantPlacement
+	130, // 149: vipkv.v1.Admin.PlaceSystemRange:output_type -> vipkv.v1.TenantPlacement
+	130, // 150: vipkv.v1.Admin.GetSystemRangePlacement:output_type -> vipkv.v1.TenantPlacement
+	35,  // 151: vipkv.v1.Admin.GetRange:output_type -> vipkv.v1.RangeInfo
+	131, // 152: vipkv.v1.Admin.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
+	132, // 153: vipkv.v1.Admin.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
+	133, // 154: vipkv.v1.Admin.CancelOperator:output_type -> vipkv.v1.Operator
+	134, // 155: vipkv.v1.Admin.UpgradeStatus:output_type -> vipkv.v1.Upgrade
+	134, // 156: vipkv.v1.Admin.FinishUpgrade:output_type -> vipkv.v1.Upgrade
+	135, // 157: vipkv.v1.Admin.ListSettings:output_type -> vipkv.v1.Settings
+	135, // 158: vipkv.v1.Admin.ChangeSettings:output_type -> vipkv.v1.Settings
+	56,  // 159: vipkv.v1.Admin.Profile:output_type -> vipkv.v1.ProfileResponse
+	91,  // [91:160] is the sub-list for method output_type
+	22,  // [22:91] is the sub-list for method input_type
+	22,  // [22:22] is the sub-list for extension type_name
+	22,  // [22:22] is the sub-list for extension extendee
+	0,   // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_admin_proto_init() }

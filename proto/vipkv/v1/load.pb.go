@@ -498,6 +498,153 @@ func (x *NodeLoad) GetCapacity() float64 {
 	return 0
 }
 
+// Overload describes a node that sheds load. A call is shed if the node refuses it for lack of room, or if an SDK reports
+// that it has given the call up unsent. The node cannot check such a report. Rates are means over the last few seconds.
+type Overload struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	ServedPerSecond float64                `protobuf:"fixed64,1,opt,name=served_per_second,json=servedPerSecond,proto3" json:"served_per_second,omitempty"`
+	ShedPerSecond   float64                `protobuf:"fixed64,2,opt,name=shed_per_second,json=shedPerSecond,proto3" json:"shed_per_second,omitempty"`
+	CallsLimit      uint32                 `protobuf:"varint,3,opt,name=calls_limit,json=callsLimit,proto3" json:"calls_limit,omitempty"` // how many calls of tenants the node runs at a time
+	AgeMs           int64                  `protobuf:"varint,4,opt,name=age_ms,json=ageMs,proto3" json:"age_ms,omitempty"`                // how long the node has been shedding
+	Tenants         []*TenantOverload      `protobuf:"bytes,5,rep,name=tenants,proto3" json:"tenants,omitempty"`                          // up to 10 with the most shed calls, the worst first
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *Overload) Reset() {
+	*x = Overload{}
+	mi := &file_vipkv_v1_load_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Overload) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Overload) ProtoMessage() {}
+
+func (x *Overload) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_load_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Overload.ProtoReflect.Descriptor instead.
+func (*Overload) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_load_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *Overload) GetServedPerSecond() float64 {
+	if x != nil {
+		return x.ServedPerSecond
+	}
+	return 0
+}
+
+func (x *Overload) GetShedPerSecond() float64 {
+	if x != nil {
+		return x.ShedPerSecond
+	}
+	return 0
+}
+
+func (x *Overload) GetCallsLimit() uint32 {
+	if x != nil {
+		return x.CallsLimit
+	}
+	return 0
+}
+
+func (x *Overload) GetAgeMs() int64 {
+	if x != nil {
+		return x.AgeMs
+	}
+	return 0
+}
+
+func (x *Overload) GetTenants() []*TenantOverload {
+	if x != nil {
+		return x.Tenants
+	}
+	return nil
+}
+
+// TenantOverload is one tenant's part of an Overload.
+type TenantOverload struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	TenantId        uint32                 `protobuf:"varint,1,opt,name=tenant_id,json=tenantId,proto3" json:"tenant_id,omitempty"`
+	Tenant          string                 `protobuf:"bytes,2,opt,name=tenant,proto3" json:"tenant,omitempty"` // its name; set only by Status, and empty if the name cannot be read
+	ServedPerSecond float64                `protobuf:"fixed64,3,opt,name=served_per_second,json=servedPerSecond,proto3" json:"served_per_second,omitempty"`
+	ShedPerSecond   float64                `protobuf:"fixed64,4,opt,name=shed_per_second,json=shedPerSecond,proto3" json:"shed_per_second,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *TenantOverload) Reset() {
+	*x = TenantOverload{}
+	mi := &file_vipkv_v1_load_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TenantOverload) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TenantOverload) ProtoMessage() {}
+
+func (x *TenantOverload) ProtoReflect() protoreflect.Message {
+	mi := &file_vipkv_v1_load_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TenantOverload.ProtoReflect.Descriptor instead.
+func (*TenantOverload) Descriptor() ([]byte, []int) {
+	return file_vipkv_v1_load_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *TenantOverload) GetTenantId() uint32 {
+	if x != nil {
+		return x.TenantId
+	}
+	return 0
+}
+
+func (x *TenantOverload) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *TenantOverload) GetServedPerSecond() float64 {
+	if x != nil {
+		return x.ServedPerSecond
+	}
+	return 0
+}
+
+func (x *TenantOverload) GetShedPerSecond() float64 {
+	if x != nil {
+		return x.ShedPerSecond
+	}
+	return 0
+}
+
 type CapacityRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -506,7 +653,7 @@ type CapacityRequest struct {
 
 func (x *CapacityRequest) Reset() {
 	*x = CapacityRequest{}
-	mi := &file_vipkv_v1_load_proto_msgTypes[6]
+	mi := &file_vipkv_v1_load_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -518,7 +665,7 @@ func (x *CapacityRequest) String() string {
 func (*CapacityRequest) ProtoMessage() {}
 
 func (x *CapacityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_load_proto_msgTypes[6]
+	mi := &file_vipkv_v1_load_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -531,7 +678,7 @@ func (x *CapacityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CapacityRequest.ProtoReflect.Descriptor instead.
 func (*CapacityRequest) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_load_proto_rawDescGZIP(), []int{6}
+	return file_vipkv_v1_load_proto_rawDescGZIP(), []int{8}
 }
 
 type CapacityResponse struct {
@@ -543,7 +690,7 @@ type CapacityResponse struct {
 
 func (x *CapacityResponse) Reset() {
 	*x = CapacityResponse{}
-	mi := &file_vipkv_v1_load_proto_msgTypes[7]
+	mi := &file_vipkv_v1_load_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -555,7 +702,7 @@ func (x *CapacityResponse) String() string {
 func (*CapacityResponse) ProtoMessage() {}
 
 func (x *CapacityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_load_proto_msgTypes[7]
+	mi := &file_vipkv_v1_load_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -568,7 +715,7 @@ func (x *CapacityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CapacityResponse.ProtoReflect.Descriptor instead.
 func (*CapacityResponse) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_load_proto_rawDescGZIP(), []int{7}
+	return file_vipkv_v1_load_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *CapacityResponse) GetPools() []*PoolCapacity {
@@ -599,7 +746,7 @@ type PoolCapacity struct {
 
 func (x *PoolCapacity) Reset() {
 	*x = PoolCapacity{}
-	mi := &file_vipkv_v1_load_proto_msgTypes[8]
+	mi := &file_vipkv_v1_load_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -611,7 +758,7 @@ func (x *PoolCapacity) String() string {
 func (*PoolCapacity) ProtoMessage() {}
 
 func (x *PoolCapacity) ProtoReflect() protoreflect.Message {
-	mi := &file_vipkv_v1_load_proto_msgTypes[8]
+	mi := &file_vipkv_v1_load_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -624,7 +771,7 @@ func (x *PoolCapacity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolCapacity.ProtoReflect.Descriptor instead.
 func (*PoolCapacity) Descriptor() ([]byte, []int) {
-	return file_vipkv_v1_load_proto_rawDescGZIP(), []int{8}
+	return file_vipkv_v1_load_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PoolCapacity) GetPool() string {
@@ -742,7 +889,19 @@ const file_vipkv_v1_load_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x12\n" +
 	"\x04pool\x18\x02 \x01(\tR\x04pool\x12\x12\n" +
 	"\x04load\x18\x03 \x01(\x01R\x04load\x12\x1a\n" +
-	"\bcapacity\x18\x04 \x01(\x01R\bcapacity\"\x11\n" +
+	"\bcapacity\x18\x04 \x01(\x01R\bcapacity\"\xca\x01\n" +
+	"\bOverload\x12*\n" +
+	"\x11served_per_second\x18\x01 \x01(\x01R\x0fservedPerSecond\x12&\n" +
+	"\x0fshed_per_second\x18\x02 \x01(\x01R\rshedPerSecond\x12\x1f\n" +
+	"\vcalls_limit\x18\x03 \x01(\rR\n" +
+	"callsLimit\x12\x15\n" +
+	"\x06age_ms\x18\x04 \x01(\x03R\x05ageMs\x122\n" +
+	"\atenants\x18\x05 \x03(\v2\x18.vipkv.v1.TenantOverloadR\atenants\"\x99\x01\n" +
+	"\x0eTenantOverload\x12\x1b\n" +
+	"\ttenant_id\x18\x01 \x01(\rR\btenantId\x12\x16\n" +
+	"\x06tenant\x18\x02 \x01(\tR\x06tenant\x12*\n" +
+	"\x11served_per_second\x18\x03 \x01(\x01R\x0fservedPerSecond\x12&\n" +
+	"\x0fshed_per_second\x18\x04 \x01(\x01R\rshedPerSecond\"\x11\n" +
 	"\x0fCapacityRequest\"@\n" +
 	"\x10CapacityResponse\x12,\n" +
 	"\x05pools\x18\x01 \x03(\v2\x16.vipkv.v1.PoolCapacityR\x05pools\"\xf3\x02\n" +
@@ -780,7 +939,7 @@ func file_vipkv_v1_load_proto_rawDescGZIP() []byte {
 }
 
 var file_vipkv_v1_load_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_vipkv_v1_load_proto_msgTypes = make([]protoimpl.MessageInfo, 9)
+var file_vipkv_v1_load_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
 var file_vipkv_v1_load_proto_goTypes = []any{
 	(LoadShape)(0),            // 0: vipkv.v1.LoadShape
 	(*TopRangesRequest)(nil),  // 1: vipkv.v1.TopRangesRequest
@@ -789,22 +948,25 @@ var file_vipkv_v1_load_proto_goTypes = []any{
 	(*RangeLoad)(nil),         // 4: vipkv.v1.RangeLoad
 	(*HotSpot)(nil),           // 5: vipkv.v1.HotSpot
 	(*NodeLoad)(nil),          // 6: vipkv.v1.NodeLoad
-	(*CapacityRequest)(nil),   // 7: vipkv.v1.CapacityRequest
-	(*CapacityResponse)(nil),  // 8: vipkv.v1.CapacityResponse
-	(*PoolCapacity)(nil),      // 9: vipkv.v1.PoolCapacity
+	(*Overload)(nil),          // 7: vipkv.v1.Overload
+	(*TenantOverload)(nil),    // 8: vipkv.v1.TenantOverload
+	(*CapacityRequest)(nil),   // 9: vipkv.v1.CapacityRequest
+	(*CapacityResponse)(nil),  // 10: vipkv.v1.CapacityResponse
+	(*PoolCapacity)(nil),      // 11: vipkv.v1.PoolCapacity
 }
 var file_vipkv_v1_load_proto_depIdxs = []int32{
-	3, // 0: vipkv.v1.TopRangesResponse.ranges:type_name -> vipkv.v1.BusyRange
-	6, // 1: vipkv.v1.TopRangesResponse.nodes:type_name -> vipkv.v1.NodeLoad
-	4, // 2: vipkv.v1.BusyRange.load:type_name -> vipkv.v1.RangeLoad
-	0, // 3: vipkv.v1.RangeLoad.shape:type_name -> vipkv.v1.LoadShape
-	5, // 4: vipkv.v1.RangeLoad.hot_spot:type_name -> vipkv.v1.HotSpot
-	9, // 5: vipkv.v1.CapacityResponse.pools:type_name -> vipkv.v1.PoolCapacity
-	6, // [6:6] is the sub-list for method output_type
-	6, // [6:6] is the sub-list for method input_type
-	6, // [6:6] is the sub-list for extension type_name
-	6, // [6:6] is the sub-list for extension extendee
-	0, // [0:6] is the sub-list for field type_name
+	3,  // 0: vipkv.v1.TopRangesResponse.ranges:type_name -> vipkv.v1.BusyRange
+	6,  // 1: vipkv.v1.TopRangesResponse.nodes:type_name -> vipkv.v1.NodeLoad
+	4,  // 2: vipkv.v1.BusyRange.load:type_name -> vipkv.v1.RangeLoad
+	0,  // 3: vipkv.v1.RangeLoad.shape:type_name -> vipkv.v1.LoadShape
+	5,  // 4: vipkv.v1.RangeLoad.hot_spot:type_name -> vipkv.v1.HotSpot
+	8,  // 5: vipkv.v1.Overload.tenants:type_name -> vipkv.v1.TenantOverload
+	11, // 6: vipkv.v1.CapacityResponse.pools:type_name -> vipkv.v1.PoolCapacity
+	7,  // [7:7] is the sub-list for method output_type
+	7,  // [7:7] is the sub-list for method input_type
+	7,  // [7:7] is the sub-list for extension type_name
+	7,  // [7:7] is the sub-list for extension extendee
+	0,  // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_v1_load_proto_init() }
@@ -818,7 +980,7 @@ func file_vipkv_v1_load_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_vipkv_v1_load_proto_rawDesc), len(file_vipkv_v1_load_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   9,
+			NumMessages:   11,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

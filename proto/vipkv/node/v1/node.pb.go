@@ -2738,8 +2738,9 @@ type HeartbeatRequest struct {
 	Unreached    []uint64 `protobuf:"varint,20,rep,packed,name=unreached,proto3" json:"unreached,omitempty"`                    // ids of the nodes that did not answer this node's last two pings
 	// unconfirmed has the ids of the nodes that this process has never both pinged successfully and been pinged by.
 	Unconfirmed   []uint64       `protobuf:"varint,21,rep,packed,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`
-	Load          *LoadReport    `protobuf:"bytes,25,opt,name=load,proto3" json:"load,omitempty"`   // once in each load-interval, and again if changes_only is false
-	Saved         *VersionReport `protobuf:"bytes,30,opt,name=saved,proto3" json:"saved,omitempty"` // absent if the binary knows only version 1
+	Load          *LoadReport    `protobuf:"bytes,25,opt,name=load,proto3" json:"load,omitempty"`         // once in each load-interval, and again if changes_only is false
+	Overload      *v1.Overload   `protobuf:"bytes,26,opt,name=overload,proto3" json:"overload,omitempty"` // set while the node sheds load
+	Saved         *VersionReport `protobuf:"bytes,30,opt,name=saved,proto3" json:"saved,omitempty"`       // absent if the binary knows only version 1
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2910,6 +2911,13 @@ func (x *HeartbeatRequest) GetUnconfirmed() []uint64 {
 func (x *HeartbeatRequest) GetLoad() *LoadReport {
 	if x != nil {
 		return x.Load
+	}
+	return nil
+}
+
+func (x *HeartbeatRequest) GetOverload() *v1.Overload {
+	if x != nil {
+		return x.Overload
 	}
 	return nil
 }
@@ -3796,6 +3804,7 @@ type StoreStatus struct {
 	Leaving            bool                   `protobuf:"varint,24,opt,name=leaving,proto3" json:"leaving,omitempty"`                               // see NodeRecord
 	Unconfirmed        []uint64               `protobuf:"varint,25,rep,packed,name=unconfirmed,proto3" json:"unconfirmed,omitempty"`                // as in the store's last heartbeat
 	Stopping           bool                   `protobuf:"varint,26,opt,name=stopping,proto3" json:"stopping,omitempty"`                             // see HeartbeatRequest.draining
+	Overload           *v1.Overload           `protobuf:"bytes,27,opt,name=overload,proto3" json:"overload,omitempty"`                              // as in the last heartbeat of a live store
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -3961,6 +3970,13 @@ func (x *StoreStatus) GetStopping() bool {
 		return x.Stopping
 	}
 	return false
+}
+
+func (x *StoreStatus) GetOverload() *v1.Overload {
+	if x != nil {
+		return x.Overload
+	}
+	return nil
 }
 
 type RangeStatus struct {
@@ -4491,7 +4507,7 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\x05match\x18\x02 \x01(\x04R\x05match\x12'\n" +
 	"\x0frecently_active\x18\x03 \x01(\bR\x0erecentlyActive\x12\x1f\n" +
 	"\vin_snapshot\x18\x04 \x01(\bR\n" +
-	"inSnapshot\"\x91\x06\n" +
+	"inSnapshot\"\xc1\x06\n" +
 	"\x10HeartbeatRequest\x12+\n" +
 	"\x04node\x18\x01 \x01(\v2\x17.vipkv.node.v1.NodeInfoR\x04node\x12.\n" +
 	"\x05store\x18\x02 \x01(\v2\x18.vipkv.node.v1.StoreInfoR\x05store\x12\x1d\n" +
@@ -4515,7 +4531,8 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\blow_disk\x18\x0f \x01(\bR\alowDisk\x12\x1c\n" +
 	"\tunreached\x18\x14 \x03(\x04R\tunreached\x12 \n" +
 	"\vunconfirmed\x18\x15 \x03(\x04R\vunconfirmed\x12-\n" +
-	"\x04load\x18\x19 \x01(\v2\x19.vipkv.node.v1.LoadReportR\x04load\x122\n" +
+	"\x04load\x18\x19 \x01(\v2\x19.vipkv.node.v1.LoadReportR\x04load\x12.\n" +
+	"\boverload\x18\x1a \x01(\v2\x12.vipkv.v1.OverloadR\boverload\x122\n" +
 	"\x05saved\x18\x1e \x01(\v2\x1c.vipkv.node.v1.VersionReportR\x05saved\"\x91\x01\n" +
 	"\rOrphanReplica\x12\x19\n" +
 	"\brange_id\x18\x01 \x01(\x04R\arangeId\x12\x1d\n" +
@@ -4583,7 +4600,7 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\x0ewithout_ranges\x18\x01 \x01(\bR\rwithoutRanges\x12!\n" +
 	"\franges_limit\x18\x02 \x01(\rR\vrangesLimit\x12\x1f\n" +
 	"\vranges_from\x18\x03 \x01(\fR\n" +
-	"rangesFrom\"\x9d\x05\n" +
+	"rangesFrom\"\xcd\x05\n" +
 	"\vStoreStatus\x12.\n" +
 	"\x05store\x18\x01 \x01(\v2\x18.vipkv.node.v1.StoreInfoR\x05store\x12+\n" +
 	"\x04node\x18\x02 \x01(\v2\x17.vipkv.node.v1.NodeInfoR\x04node\x12)\n" +
@@ -4605,7 +4622,8 @@ const file_vipkv_node_v1_node_proto_rawDesc = "" +
 	"\x06needed\x18\x17 \x01(\rR\x06needed\x12\x18\n" +
 	"\aleaving\x18\x18 \x01(\bR\aleaving\x12 \n" +
 	"\vunconfirmed\x18\x19 \x03(\x04R\vunconfirmed\x12\x1a\n" +
-	"\bstopping\x18\x1a \x01(\bR\bstopping\"y\n" +
+	"\bstopping\x18\x1a \x01(\bR\bstopping\x12.\n" +
+	"\boverload\x18\x1b \x01(\v2\x12.vipkv.v1.OverloadR\boverload\"y\n" +
 	"\vRangeStatus\x123\n" +
 	"\x05range\x18\x01 \x01(\v2\x1d.vipkv.node.v1.RangeHeartbeatR\x05range\x12!\n" +
 	"\fleader_store\x18\x02 \x01(\x04R\vleaderStore\x12\x12\n" +
@@ -4763,53 +4781,54 @@ var file_vipkv_node_v1_node_proto_goTypes = []any{
 	(*VersionRecord)(nil),              // 75: vipkv.node.v1.VersionRecord
 	(*SettingsRecord)(nil),             // 76: vipkv.node.v1.SettingsRecord
 	(*LoadReport)(nil),                 // 77: vipkv.node.v1.LoadReport
-	(*VersionReport)(nil),              // 78: vipkv.node.v1.VersionReport
-	(*v1.CapacityResponse)(nil),        // 79: vipkv.v1.CapacityResponse
-	(*v1.Survival)(nil),                // 80: vipkv.v1.Survival
-	(v1.NodeState)(0),                  // 81: vipkv.v1.NodeState
-	(*v1.Problem)(nil),                 // 82: vipkv.v1.Problem
-	(*RaftBatch)(nil),                  // 83: vipkv.node.v1.RaftBatch
-	(*SnapshotChunk)(nil),              // 84: vipkv.node.v1.SnapshotChunk
-	(*PollRequest)(nil),                // 85: vipkv.node.v1.PollRequest
-	(*VacateRequest)(nil),              // 86: vipkv.node.v1.VacateRequest
-	(*v1.CorrectClockRequest)(nil),     // 87: vipkv.v1.CorrectClockRequest
-	(*v1.RemoveNodeRequest)(nil),       // 88: vipkv.v1.RemoveNodeRequest
-	(*v1.MergeRangeRequest)(nil),       // 89: vipkv.v1.MergeRangeRequest
-	(*v1.DrainNodeRequest)(nil),        // 90: vipkv.v1.DrainNodeRequest
-	(*v1.TopRangesRequest)(nil),        // 91: vipkv.v1.TopRangesRequest
-	(*v1.CapacityRequest)(nil),         // 92: vipkv.v1.CapacityRequest
-	(*PolicyRecord)(nil),               // 93: vipkv.node.v1.PolicyRecord
-	(*PlacementOfRequest)(nil),         // 94: vipkv.node.v1.PlacementOfRequest
-	(*v1.DecommissionNodeRequest)(nil), // 95: vipkv.v1.DecommissionNodeRequest
-	(*v1.GetDecommissionRequest)(nil),  // 96: vipkv.v1.GetDecommissionRequest
-	(*v1.MarkNodeDeadRequest)(nil),     // 97: vipkv.v1.MarkNodeDeadRequest
-	(*v1.ListOperatorsRequest)(nil),    // 98: vipkv.v1.ListOperatorsRequest
-	(*v1.CancelOperatorRequest)(nil),   // 99: vipkv.v1.CancelOperatorRequest
-	(*v1.MoveReplicaRequest)(nil),      // 100: vipkv.v1.MoveReplicaRequest
-	(*v1.UpgradeStatusRequest)(nil),    // 101: vipkv.v1.UpgradeStatusRequest
-	(*v1.FinishUpgradeRequest)(nil),    // 102: vipkv.v1.FinishUpgradeRequest
-	(*UseReport)(nil),                  // 103: vipkv.node.v1.UseReport
-	(*UseViewRequest)(nil),             // 104: vipkv.node.v1.UseViewRequest
-	(*v1.ListSettingsRequest)(nil),     // 105: vipkv.v1.ListSettingsRequest
-	(*v1.ChangeSettingsRequest)(nil),   // 106: vipkv.v1.ChangeSettingsRequest
-	(*SnapshotResponse)(nil),           // 107: vipkv.node.v1.SnapshotResponse
-	(*PollResponse)(nil),               // 108: vipkv.node.v1.PollResponse
-	(*VacateResponse)(nil),             // 109: vipkv.node.v1.VacateResponse
-	(*v1.CorrectClockResponse)(nil),    // 110: vipkv.v1.CorrectClockResponse
-	(*v1.RemoveNodeResponse)(nil),      // 111: vipkv.v1.RemoveNodeResponse
-	(*v1.MergeRangeResponse)(nil),      // 112: vipkv.v1.MergeRangeResponse
-	(*v1.DrainNodeResponse)(nil),       // 113: vipkv.v1.DrainNodeResponse
-	(*v1.TopRangesResponse)(nil),       // 114: vipkv.v1.TopRangesResponse
-	(*PlacementOfResponse)(nil),        // 115: vipkv.node.v1.PlacementOfResponse
-	(*v1.Decommission)(nil),            // 116: vipkv.v1.Decommission
-	(*v1.MarkNodeDeadResponse)(nil),    // 117: vipkv.v1.MarkNodeDeadResponse
-	(*v1.ListOperatorsResponse)(nil),   // 118: vipkv.v1.ListOperatorsResponse
-	(*v1.Operator)(nil),                // 119: vipkv.v1.Operator
-	(*v1.MoveReplicaResponse)(nil),     // 120: vipkv.v1.MoveReplicaResponse
-	(*v1.Upgrade)(nil),                 // 121: vipkv.v1.Upgrade
-	(*UseAnswer)(nil),                  // 122: vipkv.node.v1.UseAnswer
-	(*UseView)(nil),                    // 123: vipkv.node.v1.UseView
-	(*v1.Settings)(nil),                // 124: vipkv.v1.Settings
+	(*v1.Overload)(nil),                // 78: vipkv.v1.Overload
+	(*VersionReport)(nil),              // 79: vipkv.node.v1.VersionReport
+	(*v1.CapacityResponse)(nil),        // 80: vipkv.v1.CapacityResponse
+	(*v1.Survival)(nil),                // 81: vipkv.v1.Survival
+	(v1.NodeState)(0),                  // 82: vipkv.v1.NodeState
+	(*v1.Problem)(nil),                 // 83: vipkv.v1.Problem
+	(*RaftBatch)(nil),                  // 84: vipkv.node.v1.RaftBatch
+	(*SnapshotChunk)(nil),              // 85: vipkv.node.v1.SnapshotChunk
+	(*PollRequest)(nil),                // 86: vipkv.node.v1.PollRequest
+	(*VacateRequest)(nil),              // 87: vipkv.node.v1.VacateRequest
+	(*v1.CorrectClockRequest)(nil),     // 88: vipkv.v1.CorrectClockRequest
+	(*v1.RemoveNodeRequest)(nil),       // 89: vipkv.v1.RemoveNodeRequest
+	(*v1.MergeRangeRequest)(nil),       // 90: vipkv.v1.MergeRangeRequest
+	(*v1.DrainNodeRequest)(nil),        // 91: vipkv.v1.DrainNodeRequest
+	(*v1.TopRangesRequest)(nil),        // 92: vipkv.v1.TopRangesRequest
+	(*v1.CapacityRequest)(nil),         // 93: vipkv.v1.CapacityRequest
+	(*PolicyRecord)(nil),               // 94: vipkv.node.v1.PolicyRecord
+	(*PlacementOfRequest)(nil),         // 95: vipkv.node.v1.PlacementOfRequest
+	(*v1.DecommissionNodeRequest)(nil), // 96: vipkv.v1.DecommissionNodeRequest
+	(*v1.GetDecommissionRequest)(nil),  // 97: vipkv.v1.GetDecommissionRequest
+	(*v1.MarkNodeDeadRequest)(nil),     // 98: vipkv.v1.MarkNodeDeadRequest
+	(*v1.ListOperatorsRequest)(nil),    // 99: vipkv.v1.ListOperatorsRequest
+	(*v1.CancelOperatorRequest)(nil),   // 100: vipkv.v1.CancelOperatorRequest
+	(*v1.MoveReplicaRequest)(nil),      // 101: vipkv.v1.MoveReplicaRequest
+	(*v1.UpgradeStatusRequest)(nil),    // 102: vipkv.v1.UpgradeStatusRequest
+	(*v1.FinishUpgradeRequest)(nil),    // 103: vipkv.v1.FinishUpgradeRequest
+	(*UseReport)(nil),                  // 104: vipkv.node.v1.UseReport
+	(*UseViewRequest)(nil),             // 105: vipkv.node.v1.UseViewRequest
+	(*v1.ListSettingsRequest)(nil),     // 106: vipkv.v1.ListSettingsRequest
+	(*v1.ChangeSettingsRequest)(nil),   // 107: vipkv.v1.ChangeSettingsRequest
+	(*SnapshotResponse)(nil),           // 108: vipkv.node.v1.SnapshotResponse
+	(*PollResponse)(nil),               // 109: vipkv.node.v1.PollResponse
+	(*VacateResponse)(nil),             // 110: vipkv.node.v1.VacateResponse
+	(*v1.CorrectClockResponse)(nil),    // 111: vipkv.v1.CorrectClockResponse
+	(*v1.RemoveNodeResponse)(nil),      // 112: vipkv.v1.RemoveNodeResponse
+	(*v1.MergeRangeResponse)(nil),      // 113: vipkv.v1.MergeRangeResponse
+	(*v1.DrainNodeResponse)(nil),       // 114: vipkv.v1.DrainNodeResponse
+	(*v1.TopRangesResponse)(nil),       // 115: vipkv.v1.TopRangesResponse
+	(*PlacementOfResponse)(nil),        // 116: vipkv.node.v1.PlacementOfResponse
+	(*v1.Decommission)(nil),            // 117: vipkv.v1.Decommission
+	(*v1.MarkNodeDeadResponse)(nil),    // 118: vipkv.v1.MarkNodeDeadResponse
+	(*v1.ListOperatorsResponse)(nil),   // 119: vipkv.v1.ListOperatorsResponse
+	(*v1.Operator)(nil),                // 120: vipkv.v1.Operator
+	(*v1.MoveReplicaResponse)(nil),     // 121: vipkv.v1.MoveReplicaResponse
+	(*v1.Upgrade)(nil),                 // 122: vipkv.v1.Upgrade
+	(*UseAnswer)(nil),                  // 123: vipkv.node.v1.UseAnswer
+	(*UseView)(nil),                    // 124: vipkv.node.v1.UseView
+	(*v1.Settings)(nil),                // 125: vipkv.v1.Settings
 }
 var file_vipkv_node_v1_node_proto_depIdxs = []int32{
 	2,   // 0: vipkv.node.v1.ExecuteAllRequest.commands:type_name -> vipkv.node.v1.ExecuteRequest
@@ -4850,103 +4869,105 @@ var file_vipkv_node_v1_node_proto_depIdxs = []int32{
 	39,  // 35: vipkv.node.v1.HeartbeatRequest.led:type_name -> vipkv.node.v1.RangeHeartbeat
 	42,  // 36: vipkv.node.v1.HeartbeatRequest.orphans:type_name -> vipkv.node.v1.OrphanReplica
 	77,  // 37: vipkv.node.v1.HeartbeatRequest.load:type_name -> vipkv.node.v1.LoadReport
-	78,  // 38: vipkv.node.v1.HeartbeatRequest.saved:type_name -> vipkv.node.v1.VersionReport
-	32,  // 39: vipkv.node.v1.HeartbeatResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	42,  // 40: vipkv.node.v1.HeartbeatResponse.gone:type_name -> vipkv.node.v1.OrphanReplica
-	25,  // 41: vipkv.node.v1.HeartbeatResponse.steps:type_name -> vipkv.node.v1.AdminRangeRequest
-	46,  // 42: vipkv.node.v1.HeartbeatResponse.members:type_name -> vipkv.node.v1.MemberState
-	45,  // 43: vipkv.node.v1.HeartbeatResponse.health:type_name -> vipkv.node.v1.ClusterHealth
-	44,  // 44: vipkv.node.v1.HeartbeatResponse.standing:type_name -> vipkv.node.v1.Standing
-	79,  // 45: vipkv.node.v1.HeartbeatResponse.capacity:type_name -> vipkv.v1.CapacityResponse
-	75,  // 46: vipkv.node.v1.HeartbeatResponse.version:type_name -> vipkv.node.v1.VersionRecord
-	76,  // 47: vipkv.node.v1.HeartbeatResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
-	80,  // 48: vipkv.node.v1.ClusterHealth.survival:type_name -> vipkv.v1.Survival
-	74,  // 49: vipkv.node.v1.RangeLocation.desc:type_name -> vipkv.node.v1.Descriptor
-	50,  // 50: vipkv.node.v1.LookupResponse.ranges:type_name -> vipkv.node.v1.RangeLocation
-	32,  // 51: vipkv.node.v1.LookupResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
-	34,  // 52: vipkv.node.v1.StoreStatus.store:type_name -> vipkv.node.v1.StoreInfo
-	32,  // 53: vipkv.node.v1.StoreStatus.node:type_name -> vipkv.node.v1.NodeInfo
-	81,  // 54: vipkv.node.v1.StoreStatus.state:type_name -> vipkv.v1.NodeState
-	39,  // 55: vipkv.node.v1.RangeStatus.range:type_name -> vipkv.node.v1.RangeHeartbeat
-	55,  // 56: vipkv.node.v1.ClusterViewResponse.stores:type_name -> vipkv.node.v1.StoreStatus
-	56,  // 57: vipkv.node.v1.ClusterViewResponse.ranges:type_name -> vipkv.node.v1.RangeStatus
-	82,  // 58: vipkv.node.v1.ClusterViewResponse.problem_details:type_name -> vipkv.v1.Problem
-	45,  // 59: vipkv.node.v1.ClusterViewResponse.health:type_name -> vipkv.node.v1.ClusterHealth
-	83,  // 60: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
-	84,  // 61: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
-	2,   // 62: vipkv.node.v1.Ranges.Execute:input_type -> vipkv.node.v1.ExecuteRequest
-	4,   // 63: vipkv.node.v1.Ranges.ExecuteAll:input_type -> vipkv.node.v1.ExecuteAllRequest
-	85,  // 64: vipkv.node.v1.Ranges.Poll:input_type -> vipkv.node.v1.PollRequest
-	25,  // 65: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
-	86,  // 66: vipkv.node.v1.Ranges.Vacate:input_type -> vipkv.node.v1.VacateRequest
-	35,  // 67: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
-	41,  // 68: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
-	36,  // 69: vipkv.node.v1.Placement.Signed:input_type -> vipkv.node.v1.SignedRequest
-	47,  // 70: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
-	49,  // 71: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
-	52,  // 72: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
-	54,  // 73: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
-	58,  // 74: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
-	87,  // 75: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
-	88,  // 76: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
-	89,  // 77: vipkv.node.v1.Placement.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
-	90,  // 78: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
-	91,  // 79: vipkv.node.v1.Placement.TopRanges:input_type -> vipkv.v1.TopRangesRequest
-	92,  // 80: vipkv.node.v1.Placement.Capacity:input_type -> vipkv.v1.CapacityRequest
-	93,  // 81: vipkv.node.v1.Placement.PlaceTenant:input_type -> vipkv.node.v1.PolicyRecord
-	94,  // 82: vipkv.node.v1.Placement.PlacementOf:input_type -> vipkv.node.v1.PlacementOfRequest
-	95,  // 83: vipkv.node.v1.Placement.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
-	96,  // 84: vipkv.node.v1.Placement.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
-	97,  // 85: vipkv.node.v1.Placement.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
-	98,  // 86: vipkv.node.v1.Placement.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
-	99,  // 87: vipkv.node.v1.Placement.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
-	100, // 88: vipkv.node.v1.Placement.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
-	101, // 89: vipkv.node.v1.Placement.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
-	102, // 90: vipkv.node.v1.Placement.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
-	103, // 91: vipkv.node.v1.Placement.ReportUse:input_type -> vipkv.node.v1.UseReport
-	104, // 92: vipkv.node.v1.Placement.ViewUse:input_type -> vipkv.node.v1.UseViewRequest
-	105, // 93: vipkv.node.v1.Placement.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
-	106, // 94: vipkv.node.v1.Placement.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
-	1,   // 95: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
-	107, // 96: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
-	3,   // 97: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
-	5,   // 98: vipkv.node.v1.Ranges.ExecuteAll:output_type -> vipkv.node.v1.ExecuteAllResponse
-	108, // 99: vipkv.node.v1.Ranges.Poll:output_type -> vipkv.node.v1.PollResponse
-	31,  // 100: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
-	109, // 101: vipkv.node.v1.Ranges.Vacate:output_type -> vipkv.node.v1.VacateResponse
-	38,  // 102: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
-	43,  // 103: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
-	37,  // 104: vipkv.node.v1.Placement.Signed:output_type -> vipkv.node.v1.SignedResponse
-	48,  // 105: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
-	51,  // 106: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
-	53,  // 107: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
-	57,  // 108: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
-	59,  // 109: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
-	110, // 110: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
-	111, // 111: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
-	112, // 112: vipkv.node.v1.Placement.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
-	113, // 113: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
-	114, // 114: vipkv.node.v1.Placement.TopRanges:output_type -> vipkv.v1.TopRangesResponse
-	79,  // 115: vipkv.node.v1.Placement.Capacity:output_type -> vipkv.v1.CapacityResponse
-	115, // 116: vipkv.node.v1.Placement.PlaceTenant:output_type -> vipkv.node.v1.PlacementOfResponse
-	115, // 117: vipkv.node.v1.Placement.PlacementOf:output_type -> vipkv.node.v1.PlacementOfResponse
-	116, // 118: vipkv.node.v1.Placement.DecommissionNode:output_type -> vipkv.v1.Decommission
-	116, // 119: vipkv.node.v1.Placement.GetDecommission:output_type -> vipkv.v1.Decommission
-	117, // 120: vipkv.node.v1.Placement.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
-	118, // 121: vipkv.node.v1.Placement.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
-	119, // 122: vipkv.node.v1.Placement.CancelOperator:output_type -> vipkv.v1.Operator
-	120, // 123: vipkv.node.v1.Placement.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
-	121, // 124: vipkv.node.v1.Placement.UpgradeStatus:output_type -> vipkv.v1.Upgrade
-	121, // 125: vipkv.node.v1.Placement.FinishUpgrade:output_type -> vipkv.v1.Upgrade
-	122, // 126: vipkv.node.v1.Placement.ReportUse:output_type -> vipkv.node.v1.UseAnswer
-	123, // 127: vipkv.node.v1.Placement.ViewUse:output_type -> vipkv.node.v1.UseView
-	124, // 128: vipkv.node.v1.Placement.ListSettings:output_type -> vipkv.v1.Settings
-	124, // 129: vipkv.node.v1.Placement.ChangeSettings:output_type -> vipkv.v1.Settings
-	95,  // [95:130] is the sub-list for method output_type
-	60,  // [60:95] is the sub-list for method input_type
-	60,  // [60:60] is the sub-list for extension type_name
-	60,  // [60:60] is the sub-list for extension extendee
-	0,   // [0:60] is the sub-list for field type_name
+	78,  // 38: vipkv.node.v1.HeartbeatRequest.overload:type_name -> vipkv.v1.Overload
+	79,  // 39: vipkv.node.v1.HeartbeatRequest.saved:type_name -> vipkv.node.v1.VersionReport
+	32,  // 40: vipkv.node.v1.HeartbeatResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	42,  // 41: vipkv.node.v1.HeartbeatResponse.gone:type_name -> vipkv.node.v1.OrphanReplica
+	25,  // 42: vipkv.node.v1.HeartbeatResponse.steps:type_name -> vipkv.node.v1.AdminRangeRequest
+	46,  // 43: vipkv.node.v1.HeartbeatResponse.members:type_name -> vipkv.node.v1.MemberState
+	45,  // 44: vipkv.node.v1.HeartbeatResponse.health:type_name -> vipkv.node.v1.ClusterHealth
+	44,  // 45: vipkv.node.v1.HeartbeatResponse.standing:type_name -> vipkv.node.v1.Standing
+	80,  // 46: vipkv.node.v1.HeartbeatResponse.capacity:type_name -> vipkv.v1.CapacityResponse
+	75,  // 47: vipkv.node.v1.HeartbeatResponse.version:type_name -> vipkv.node.v1.VersionRecord
+	76,  // 48: vipkv.node.v1.HeartbeatResponse.settings:type_name -> vipkv.node.v1.SettingsRecord
+	81,  // 49: vipkv.node.v1.ClusterHealth.survival:type_name -> vipkv.v1.Survival
+	74,  // 50: vipkv.node.v1.RangeLocation.desc:type_name -> vipkv.node.v1.Descriptor
+	50,  // 51: vipkv.node.v1.LookupResponse.ranges:type_name -> vipkv.node.v1.RangeLocation
+	32,  // 52: vipkv.node.v1.LookupResponse.nodes:type_name -> vipkv.node.v1.NodeInfo
+	34,  // 53: vipkv.node.v1.StoreStatus.store:type_name -> vipkv.node.v1.StoreInfo
+	32,  // 54: vipkv.node.v1.StoreStatus.node:type_name -> vipkv.node.v1.NodeInfo
+	82,  // 55: vipkv.node.v1.StoreStatus.state:type_name -> vipkv.v1.NodeState
+	78,  // 56: vipkv.node.v1.StoreStatus.overload:type_name -> vipkv.v1.Overload
+	39,  // 57: vipkv.node.v1.RangeStatus.range:type_name -> vipkv.node.v1.RangeHeartbeat
+	55,  // 58: vipkv.node.v1.ClusterViewResponse.stores:type_name -> vipkv.node.v1.StoreStatus
+	56,  // 59: vipkv.node.v1.ClusterViewResponse.ranges:type_name -> vipkv.node.v1.RangeStatus
+	83,  // 60: vipkv.node.v1.ClusterViewResponse.problem_details:type_name -> vipkv.v1.Problem
+	45,  // 61: vipkv.node.v1.ClusterViewResponse.health:type_name -> vipkv.node.v1.ClusterHealth
+	84,  // 62: vipkv.node.v1.Raft.Messages:input_type -> vipkv.node.v1.RaftBatch
+	85,  // 63: vipkv.node.v1.Raft.Snapshot:input_type -> vipkv.node.v1.SnapshotChunk
+	2,   // 64: vipkv.node.v1.Ranges.Execute:input_type -> vipkv.node.v1.ExecuteRequest
+	4,   // 65: vipkv.node.v1.Ranges.ExecuteAll:input_type -> vipkv.node.v1.ExecuteAllRequest
+	86,  // 66: vipkv.node.v1.Ranges.Poll:input_type -> vipkv.node.v1.PollRequest
+	25,  // 67: vipkv.node.v1.Ranges.AdminRange:input_type -> vipkv.node.v1.AdminRangeRequest
+	87,  // 68: vipkv.node.v1.Ranges.Vacate:input_type -> vipkv.node.v1.VacateRequest
+	35,  // 69: vipkv.node.v1.Placement.Join:input_type -> vipkv.node.v1.JoinRequest
+	41,  // 70: vipkv.node.v1.Placement.Heartbeat:input_type -> vipkv.node.v1.HeartbeatRequest
+	36,  // 71: vipkv.node.v1.Placement.Signed:input_type -> vipkv.node.v1.SignedRequest
+	47,  // 72: vipkv.node.v1.Placement.Timestamps:input_type -> vipkv.node.v1.TimestampsRequest
+	49,  // 73: vipkv.node.v1.Placement.Lookup:input_type -> vipkv.node.v1.LookupRequest
+	52,  // 74: vipkv.node.v1.Placement.AllocateIds:input_type -> vipkv.node.v1.AllocateIdsRequest
+	54,  // 75: vipkv.node.v1.Placement.ClusterView:input_type -> vipkv.node.v1.ClusterViewRequest
+	58,  // 76: vipkv.node.v1.Placement.ServerCertificate:input_type -> vipkv.node.v1.ServerCertificateRequest
+	88,  // 77: vipkv.node.v1.Placement.CorrectClock:input_type -> vipkv.v1.CorrectClockRequest
+	89,  // 78: vipkv.node.v1.Placement.RemoveNode:input_type -> vipkv.v1.RemoveNodeRequest
+	90,  // 79: vipkv.node.v1.Placement.MergeRange:input_type -> vipkv.v1.MergeRangeRequest
+	91,  // 80: vipkv.node.v1.Placement.DrainNode:input_type -> vipkv.v1.DrainNodeRequest
+	92,  // 81: vipkv.node.v1.Placement.TopRanges:input_type -> vipkv.v1.TopRangesRequest
+	93,  // 82: vipkv.node.v1.Placement.Capacity:input_type -> vipkv.v1.CapacityRequest
+	94,  // 83: vipkv.node.v1.Placement.PlaceTenant:input_type -> vipkv.node.v1.PolicyRecord
+	95,  // 84: vipkv.node.v1.Placement.PlacementOf:input_type -> vipkv.node.v1.PlacementOfRequest
+	96,  // 85: vipkv.node.v1.Placement.DecommissionNode:input_type -> vipkv.v1.DecommissionNodeRequest
+	97,  // 86: vipkv.node.v1.Placement.GetDecommission:input_type -> vipkv.v1.GetDecommissionRequest
+	98,  // 87: vipkv.node.v1.Placement.MarkNodeDead:input_type -> vipkv.v1.MarkNodeDeadRequest
+	99,  // 88: vipkv.node.v1.Placement.ListOperators:input_type -> vipkv.v1.ListOperatorsRequest
+	100, // 89: vipkv.node.v1.Placement.CancelOperator:input_type -> vipkv.v1.CancelOperatorRequest
+	101, // 90: vipkv.node.v1.Placement.MoveReplica:input_type -> vipkv.v1.MoveReplicaRequest
+	102, // 91: vipkv.node.v1.Placement.UpgradeStatus:input_type -> vipkv.v1.UpgradeStatusRequest
+	103, // 92: vipkv.node.v1.Placement.FinishUpgrade:input_type -> vipkv.v1.FinishUpgradeRequest
+	104, // 93: vipkv.node.v1.Placement.ReportUse:input_type -> vipkv.node.v1.UseReport
+	105, // 94: vipkv.node.v1.Placement.ViewUse:input_type -> vipkv.node.v1.UseViewRequest
+	106, // 95: vipkv.node.v1.Placement.ListSettings:input_type -> vipkv.v1.ListSettingsRequest
+	107, // 96: vipkv.node.v1.Placement.ChangeSettings:input_type -> vipkv.v1.ChangeSettingsRequest
+	1,   // 97: vipkv.node.v1.Raft.Messages:output_type -> vipkv.node.v1.Empty
+	108, // 98: vipkv.node.v1.Raft.Snapshot:output_type -> vipkv.node.v1.SnapshotResponse
+	3,   // 99: vipkv.node.v1.Ranges.Execute:output_type -> vipkv.node.v1.ExecuteResponse
+	5,   // 100: vipkv.node.v1.Ranges.ExecuteAll:output_type -> vipkv.node.v1.ExecuteAllResponse
+	109, // 101: vipkv.node.v1.Ranges.Poll:output_type -> vipkv.node.v1.PollResponse
+	31,  // 102: vipkv.node.v1.Ranges.AdminRange:output_type -> vipkv.node.v1.AdminRangeResponse
+	110, // 103: vipkv.node.v1.Ranges.Vacate:output_type -> vipkv.node.v1.VacateResponse
+	38,  // 104: vipkv.node.v1.Placement.Join:output_type -> vipkv.node.v1.JoinResponse
+	43,  // 105: vipkv.node.v1.Placement.Heartbeat:output_type -> vipkv.node.v1.HeartbeatResponse
+	37,  // 106: vipkv.node.v1.Placement.Signed:output_type -> vipkv.node.v1.SignedResponse
+	48,  // 107: vipkv.node.v1.Placement.Timestamps:output_type -> vipkv.node.v1.TimestampsResponse
+	51,  // 108: vipkv.node.v1.Placement.Lookup:output_type -> vipkv.node.v1.LookupResponse
+	53,  // 109: vipkv.node.v1.Placement.AllocateIds:output_type -> vipkv.node.v1.AllocateIdsResponse
+	57,  // 110: vipkv.node.v1.Placement.ClusterView:output_type -> vipkv.node.v1.ClusterViewResponse
+	59,  // 111: vipkv.node.v1.Placement.ServerCertificate:output_type -> vipkv.node.v1.ServerCertificateResponse
+	111, // 112: vipkv.node.v1.Placement.CorrectClock:output_type -> vipkv.v1.CorrectClockResponse
+	112, // 113: vipkv.node.v1.Placement.RemoveNode:output_type -> vipkv.v1.RemoveNodeResponse
+	113, // 114: vipkv.node.v1.Placement.MergeRange:output_type -> vipkv.v1.MergeRangeResponse
+	114, // 115: vipkv.node.v1.Placement.DrainNode:output_type -> vipkv.v1.DrainNodeResponse
+	115, // 116: vipkv.node.v1.Placement.TopRanges:output_type -> vipkv.v1.TopRangesResponse
+	80,  // 117: vipkv.node.v1.Placement.Capacity:output_type -> vipkv.v1.CapacityResponse
+	116, // 118: vipkv.node.v1.Placement.PlaceTenant:output_type -> vipkv.node.v1.PlacementOfResponse
+	116, // 119: vipkv.node.v1.Placement.PlacementOf:output_type -> vipkv.node.v1.PlacementOfResponse
+	117, // 120: vipkv.node.v1.Placement.DecommissionNode:output_type -> vipkv.v1.Decommission
+	117, // 121: vipkv.node.v1.Placement.GetDecommission:output_type -> vipkv.v1.Decommission
+	118, // 122: vipkv.node.v1.Placement.MarkNodeDead:output_type -> vipkv.v1.MarkNodeDeadResponse
+	119, // 123: vipkv.node.v1.Placement.ListOperators:output_type -> vipkv.v1.ListOperatorsResponse
+	120, // 124: vipkv.node.v1.Placement.CancelOperator:output_type -> vipkv.v1.Operator
+	121, // 125: vipkv.node.v1.Placement.MoveReplica:output_type -> vipkv.v1.MoveReplicaResponse
+	122, // 126: vipkv.node.v1.Placement.UpgradeStatus:output_type -> vipkv.v1.Upgrade
+	122, // 127: vipkv.node.v1.Placement.FinishUpgrade:output_type -> vipkv.v1.Upgrade
+	123, // 128: vipkv.node.v1.Placement.ReportUse:output_type -> vipkv.node.v1.UseAnswer
+	124, // 129: vipkv.node.v1.Placement.ViewUse:output_type -> vipkv.node.v1.UseView
+	125, // 130: vipkv.node.v1.Placement.ListSettings:output_type -> vipkv.v1.Settings
+	125, // 131: vipkv.node.v1.Placement.ChangeSettings:output_type -> vipkv.v1.Settings
+	97,  // [97:132] is the sub-list for method output_type
+	62,  // [62:97] is the sub-list for method input_type
+	62,  // [62:62] is the sub-list for extension type_name
+	62,  // [62:62] is the sub-list for extension extendee
+	0,   // [0:62] is the sub-list for field type_name
 }
 
 func init() { file_vipkv_node_v1_node_proto_init() }
