@@ -15,6 +15,9 @@ const wideReadWork = 0.5
 // measure counts a command that has ended, with its answer or nil. Commands that failed count too, unless they were
 // sent to the wrong store or range. Reads are priced by their size and not by their time, because the time depends on
 // the store, and the figure has to hold wherever the range moves.
+//
+// The work counts demand: a command also stands for its share of the tenant's calls that this node has shed. A shed call
+// is not decoded, so its range is unknown, and the served ones are taken as a sample.
 func (c *command) measure(resp *mvcc.Response) {
 	meter := c.e.cfg.Meter
 	if meter == nil || !c.Local && !c.ledHere {
@@ -35,6 +38,9 @@ func (c *command) measure(resp *mvcc.Response) {
 		counted.Bytes, counted.Work = c.answerBytes(resp), wideReadWork
 	}
 	counted.Work += float64(counted.Bytes)/bytesPerWork + float64(max(0, len(c.Spans)-1))*spanWork
+	if scheduler := c.e.cfg.Scheduler; scheduler != nil {
+		counted.Work *= scheduler.Demand(c.Tenant)
+	}
 	if c.Local {
 		meter.CountFollowerRead(counted.Work)
 	} else {

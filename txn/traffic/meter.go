@@ -39,7 +39,7 @@ type Command struct {
 	Low, High []byte
 	Write     bool
 	Bytes     int
-	Work      float64 // in small puts
+	Work      float64 // in small puts, including that of the shed calls for which the command stands
 }
 
 // Meter counts commands by range. It is safe for concurrent use, but only one goroutine may call Collect.

@@ -1,0 +1,45 @@
+package txn_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/vipkv/vipkv/proto"
+	"github.com/vipkv/vipkv/txn"
+	"github.com/vipkv/vipkv/txn/fair"
+	"github.com/vipkv/vipkv/txn/traffic"
+)
+
+func TestLoadCountsTheShedCallsOfItsTenant(t *testing.T) {
+	// loadOfAPut returns the load of one put, after a call of some tenant has reported unsent calls.
+	loadOfAPut := func(of proto.TenantID, unsent uint32) float64 {
+		var now time.Duration
+		clock := func() time.Duration { return now }
+		scheduler, meter := fair.New(fair.Config{Clock: clock}), traffic.New(clock)
+		var call fair.Call
+		call.Init(fair.Caller{Tenant: of, Unsent: unsent})
+		if err := scheduler.Start(t.Context(), &call); err != nil {
+			t.Fatal(err)
+		}
+		now += time.Second
+		scheduler.Finish(&call, true)
+		b := newBench(nil, func(c *txn.Config) { c.Scheduler, c.Meter, c.Clock = scheduler, meter, clock })
+		if _, err := b.call(t.Context(), putRequest("k", "v")); err != nil {
+			t.Fatal(err)
+		}
+		b.exec.Drain()
+		now += 10 * time.Second
+		_, load := meter.Collect(func(proto.RangeID, uint64) bool { return true })
+		return load
+	}
+	served := loadOfAPut(tenant, 0)
+	for _, c := range []struct {
+		of     proto.TenantID
+		unsent uint32
+		want   float64
+	}{{tenant, 2, 3}, {tenant, 1000, 4}, {tenant + 1, 2, 1}} {
+		if got := loadOfAPut(c.of, c.unsent) / served; !(got > c.want-0.01 && got < c.want+0.01) {
+			t.Errorf("%d unsent calls of tenant %d multiply the load by %.2f, want %v", c.unsent, c.of, got, c.want)
+		}
+	}
+}
