@@ -43,6 +43,8 @@ type member struct {
 	slowDisk                  bool   // its disk is slower than those of other nodes
 	lowDisk                   bool   // its disk has less free space than the reserve
 
+	overload *vipkvpb.Overload // nil unless the node sheds load; immutable
+
 	ledRanges map[proto.RangeID]struct{} // the ranges that it leads
 	saved     *internalpb.VersionReport  // its versions; nil if its binary knows only version 1
 	unreached []uint64                   // ids of the nodes that it cannot reach

@@ -14,6 +14,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 var errFenced = errors.New("not the leader in this term")
@@ -142,6 +143,8 @@ type cluster struct {
 	seq    uint64
 	ranges map[uint64]*internalpb.RangeHeartbeat
 	leader map[uint64]uint64 // the leader's store, by range
+
+	overload map[uint64]*vipkvpb.Overload // what each store reports
 }
 
 func newCluster(t *testing.T) *cluster {
@@ -195,7 +198,7 @@ func (c *cluster) heartbeat(store uint64) *internalpb.HeartbeatResponse {
 	info.NodeId = store
 	req := &internalpb.HeartbeatRequest{
 		Node: info, Store: &internalpb.StoreInfo{StoreId: store, NodeId: store, BootEpoch: 1}, Sequence: c.seq,
-		SlowDisk: c.slow[store], LowDisk: c.low[store],
+		SlowDisk: c.slow[store], LowDisk: c.low[store], Overload: c.overload[store],
 		AvailableBytes: 2 << 20, ReserveBytes: 3 << 20,
 	}
 	for id, leader := range c.leader {

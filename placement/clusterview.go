@@ -41,6 +41,8 @@ func (d *Driver) ClusterView(
 		s.Needed = votes[m.store()].Needed
 		if m.state != schedule.Live { // its last heartbeat is out of date, or there was none
 			s.Replicas = a.replicasOn(m.store())
+		} else {
+			s.Overload = m.overload
 		}
 		if m.state == schedule.Lost {
 			s.Leaders = 0

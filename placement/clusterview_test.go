@@ -6,6 +6,7 @@ import (
 
 	"github.com/vipkv/vipkv/proto"
 	internalpb "github.com/vipkv/vipkv/proto/vipkv/node/v1"
+	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
 // view returns the cluster view as operators see it, and its problems as one text.
@@ -165,5 +166,21 @@ func TestLostNodeHasNoStaleCounts(t *testing.T) {
 	v, _ := c.view()
 	if s := v.Stores[2]; proto.Word(s.State) != "lost" || s.Replicas != 0 || s.Leaders != 0 {
 		t.Errorf("its replicas were replaced, and the view has %v", s)
+	}
+}
+
+func TestOverloadIsNoProblemAndEndsWithItsNode(t *testing.T) {
+	c := whole(t)
+	c.overload = map[uint64]*vipkvpb.Overload{2: {ShedPerSecond: 100}}
+	c.second(1, 2, 3)
+	if v, problems := c.view(); problems != "" || v.Stores[0].Overload != nil || v.Stores[1].Overload.GetShedPerSecond() != 100 {
+		t.Errorf("problems %q, stores %v", problems, v.Stores)
+	}
+	c.kill(2)
+	for range 3 {
+		c.second(1, 3)
+	}
+	if v, _ := c.view(); v.Stores[1].Overload != nil {
+		t.Errorf("a dead node is overloaded: %v", v.Stores[1])
 	}
 }

@@ -60,7 +60,7 @@ func (d *Driver) Heartbeat(
 	m.bootEpoch, m.sequence = bootEpoch, req.GetSequence()
 	m.used, m.capacity = req.GetUsedBytes(), req.GetCapacityBytes()
 	m.available, m.reserve = req.GetAvailableBytes(), req.GetReserveBytes()
-	m.lowDisk = req.GetLowDisk()
+	m.lowDisk, m.overload = req.GetLowDisk(), req.GetOverload()
 	m.replicas, m.wantsDrain, m.slowDisk = req.GetReplicas(), draining, req.GetSlowDisk()
 	m.unreached, m.saved = req.GetUnreached(), req.GetSaved()
 	m.unconfirmed, m.stopping = req.GetUnconfirmed(), req.GetDraining()

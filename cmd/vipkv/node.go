@@ -49,8 +49,21 @@ func nodesJSON(nodes []*vipkvpb.Node) []object {
 			"version": n.Version, "clock_offset_ms": n.ClockOffsetMs, "drained": n.Drained,
 			"down_for_ms": n.DownForMs, "needed": n.Needed, "decommissioning": n.Decommissioning,
 		}
+		if n.Overload != nil {
+			out[i]["overload"] = overloadJSON(n.Overload)
+		}
 	}
 	return out
+}
+
+func overloadJSON(o *vipkvpb.Overload) object {
+	tenants := []object{}
+	for _, t := range o.Tenants {
+		tenants = append(tenants, object{"tenant_id": t.TenantId, "tenant": t.Tenant,
+			"served_per_second": t.ServedPerSecond, "shed_per_second": t.ShedPerSecond})
+	}
+	return object{"served_per_second": o.ServedPerSecond, "shed_per_second": o.ShedPerSecond, "calls_limit": o.CallsLimit,
+		"age_ms": o.AgeMs, "tenants": tenants}
 }
 
 func nodeRows(nodes []*vipkvpb.Node) [][]string {

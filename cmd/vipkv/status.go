@@ -29,7 +29,8 @@ With --json, the same result is in the fields "healthy", "problems" and "advice"
 
 A line says which failures the cluster survives now; that is the field "survival". Warnings,
 such as a zone whose loss would stop a range or a tenant at 80 % of a quota, do not change the
-exit code. They are in the field "warnings".
+exit code. They are in the field "warnings". A node that sheds load is a warning too, and has
+the field "overload" in "nodes".
 
 With --watch, the status is shown every 2 s until you interrupt it, also while no node answers.
 With --json, each view is a line of its own.`

@@ -31,6 +31,7 @@ func (n *Node) openMonitor() error {
 		Help: "Bytes of the Go heap that were in use at the last garbage collection."}, liveHeapBytes))
 	cfg := monitor.Config{Node: n.id.Member.Node, NowMs: n.member.ClusterMs, Store: n.engine.Metrics,
 		HashSecret: n.keyfile.Pepper(), Registerer: n.metrics,
+		Shed:        n.shedCalls,
 		InProgress:  func() int { return n.admission.InProgress() },
 		OnlineUsers: func() int { return n.watches.Online.Users() }}
 	if n.cfg.OTLPEndpoint != "" {
@@ -44,6 +45,11 @@ func (n *Node) openMonitor() error {
 	n.monitor.server = &monitor.Server{Local: monitor.New(cfg), Others: n.otherMembers}
 	n.monitor.loops = append(n.monitor.loops, n.monitor.server.Local.Run, n.monitor.server.KeepCopies)
 	return nil
+}
+
+func (n *Node) shedCalls() uint64 {
+	counts := n.member.Scheduler().CallCounts()
+	return counts.Refused + counts.Unsent
 }
 
 func liveHeapBytes() float64 {

@@ -42,7 +42,8 @@ Some appear only when they have a value, or when their feature is in use.
 // TestMetricReference builds the manual's page of metrics from the registry of a running node, which also knows the
 // metrics that have no value yet. `make reference` saves it.
 func TestMetricReference(t *testing.T) {
-	registry := registryOfAFullNode(t)
+	n, _ := startFullNode(t)
+	registry := n.metrics
 	families, err := registry.Gather()
 	mustSucceed(t, err)
 	kinds := map[string]string{}
@@ -91,9 +92,9 @@ func TestMetricReference(t *testing.T) {
 	}
 }
 
-// registryOfAFullNode starts a node with all features that have metrics, and makes a call so that its histograms have
-// values.
-func registryOfAFullNode(t *testing.T) *prometheus.Registry {
+// startFullNode starts a node with all features that have metrics, and makes a call so that its histograms have
+// values. The client has the admin credential, and the node has the tenant acme.
+func startFullNode(t *testing.T) (*Node, *client.Client) {
 	absent := httptest.NewServer(http.NotFoundHandler()) // stands for Vault and the collector, which get no work
 	t.Cleanup(absent.Close)
 	dir := t.TempDir()
@@ -118,12 +119,12 @@ func registryOfAFullNode(t *testing.T) *prometheus.Registry {
 	}
 	c, err := client.Open(ctx, client.Options{Endpoints: []string{cfg.Listen}, Credential: strings.TrimSpace(string(admin)), Timeout: time.Minute})
 	mustSucceed(t, err)
-	defer c.Close()
+	t.Cleanup(func() { c.Close() })
 	_, credential, err := c.Admin().CreateTenant(ctx, "acme")
 	mustSucceed(t, err)
 	_, err = c.WithCredential(credential).Put(ctx, []byte("k"), nil, client.PutOptions{})
 	mustSucceed(t, err)
-	return n.metrics
+	return n, c
 }
 
 func mustSucceed(t *testing.T, err error) {

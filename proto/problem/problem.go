@@ -1,5 +1,5 @@
 // Package problem describes what can be wrong with a cluster: for each kind of problem the reason, the remedy and the
-// command. It also keeps the ages of problems.
+// command. It also keeps the ages of problems, and words the warnings about overload.
 package problem
 
 import (

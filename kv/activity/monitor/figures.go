@@ -18,7 +18,7 @@ type reading struct {
 	goroutines, onlineUsers int
 	inProgress              int
 	uptime                  time.Duration
-	slow                    uint64 // slow calls since the start
+	slow, shed              uint64 // slow and shed calls since the start
 	// The calls of the step.
 	all            tally
 	received, sent uint64
@@ -26,7 +26,7 @@ type reading struct {
 
 func (m *Monitor) read() reading {
 	r := reading{at: time.Now(), store: m.cfg.Store(), goroutines: runtime.NumGoroutine(), slow: m.slow.total(),
-		inProgress: m.cfg.InProgress(), uptime: time.Since(m.started),
+		inProgress: m.cfg.InProgress(), uptime: time.Since(m.started), shed: m.cfg.Shed(),
 		onlineUsers: m.cfg.OnlineUsers(), cpuSeconds: math.NaN(), memoryBytes: math.NaN()}
 	if self, err := procfs.Self(); err == nil {
 		if stat, err := self.Stat(); err == nil {
@@ -74,6 +74,7 @@ func figures() []figure {
 		{"online_users", "count", level, func(r *reading) float64 { return float64(r.onlineUsers) }},
 		{"in_progress", "count", level, func(r *reading) float64 { return float64(r.inProgress) }},
 		{"uptime", "seconds", level, func(r *reading) float64 { return r.uptime.Seconds() }},
+		{"shed", "1/s", fromStart, func(r *reading) float64 { return float64(r.shed) }},
 	}
 }
 

@@ -41,6 +41,8 @@ type Config struct {
 	OnlineUsers func() int
 	// InProgress returns the number of tenants' calls that have not ended, except those that wait by design.
 	InProgress func() int
+	// Shed returns the number of calls that were shed since the node started.
+	Shed func() uint64
 	// HashSecret is a secret that all nodes share. The hashes of keys derive from it.
 	HashSecret []byte
 	// Export receives the calls that came with a header traceparent. It must not block.

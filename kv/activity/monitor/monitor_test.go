@@ -34,6 +34,7 @@ func newNode(id proto.NodeID) *node {
 	n.Monitor = New(Config{Node: id, NowMs: func() int64 { return n.nowMs + settleMs }, HashSecret: []byte("secret"),
 		InProgress:  func() int { return 0 },
 		OnlineUsers: func() int { return 0 },
+		Shed:        func() uint64 { return 0 },
 		Store:       func() engine.Metrics { return engine.Metrics{DiskBytes: 1000} }, Registerer: prometheus.NewRegistry()})
 	n.last = n.read()
 	return n

@@ -15,6 +15,7 @@ import (
 	"github.com/vipkv/vipkv/raftstore"
 	"github.com/vipkv/vipkv/raftstore/engine"
 	"github.com/vipkv/vipkv/raftstore/replica"
+	"github.com/vipkv/vipkv/txn/fair"
 )
 
 // stepsMax bounds the scheduling steps that a node carries out concurrently. The driver resends steps that were dropped
@@ -39,6 +40,8 @@ type reporter struct {
 	time        *clusterTime
 	version     *savedVersion
 	load        *loadReporter
+	scheduler   *fair.Scheduler
+	overload    overloadReporter
 	stepEnded   chan struct{} // capacity 1: signals that a step has ended
 
 	// stopping is set by announceStop. Heartbeats carry it in the field Draining, which is unrelated to DrainNode.
@@ -128,6 +131,7 @@ func (r *reporter) beat(ctx context.Context, sequence uint64) error {
 	req.Draining, req.SlowDisk, req.Unreached = r.stopping.Load(), slow, r.links.unreached()
 	req.Unconfirmed = r.links.unconfirmed()
 	req.Load = r.loadReport(req.ChangesOnly)
+	req.Overload = r.overload.observe(r.monotonicMs(), r.scheduler.Shedding(), r.scheduler.Load(), r.scheduler.CallCounts())
 	req.Saved = r.version.report()
 	req.Saved.SettingsRevision = r.settingsRevision
 	var resp *internalpb.HeartbeatResponse

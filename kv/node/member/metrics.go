@@ -58,6 +58,7 @@ func (m *Member) RegisterMetrics(r prometheus.Registerer) {
 	m.garbage.register(r)
 	m.registerCaches(r)
 	m.registerFairness(r)
+	m.registerOverload(r)
 	r.MustRegister(newPoolMetrics(&m.load))
 	m.registerFollowers(r)
 	r.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
