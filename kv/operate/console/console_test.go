@@ -14,6 +14,7 @@ import (
 	"github.com/vipkv/vipkv/kv/activity/keymap"
 	"github.com/vipkv/vipkv/proto/keys"
 	"github.com/vipkv/vipkv/proto/locality"
+	"github.com/vipkv/vipkv/proto/problem"
 	vipkvpb "github.com/vipkv/vipkv/proto/vipkv/v1"
 )
 
@@ -118,5 +119,21 @@ func TestTheFirstPageNamesAZoneAtRisk(t *testing.T) {
 	}
 	if views := new(source).problemViews(h, tenantList{}); len(views) != 1 || !strings.Contains(views[0].Text, "zone a") || len(h.otherWarnings()) > 0 {
 		t.Errorf("the warnings: %+v", views)
+	}
+}
+
+func TestOnlyALastingOverloadChangesTheVerdict(t *testing.T) {
+	for ageMs, want := range map[int64]string{2000: "Healthy live", 30_000: "Overloaded overloaded"} {
+		nodes := []*vipkvpb.Node{{Id: 2, State: vipkvpb.NodeState_NODE_STATE_LIVE, Overload: &vipkvpb.Overload{
+			ServedPerSecond: 300, ShedPerSecond: 100, AgeMs: ageMs,
+			Tenants: []*vipkvpb.TenantOverload{{TenantId: 7, Tenant: "acme", ShedPerSecond: 90}, {TenantId: 8, ShedPerSecond: 10}}}}}
+		h := health{status: &vipkvpb.StatusResponse{PlacementLeaderNode: 2, Nodes: nodes, Warnings: problem.OverloadWarnings(nodes)}}
+		if got := h.verdict().Word + " " + h.nodeState(nodes[0]).Text; got != want {
+			t.Errorf("after %d ms: %s, want %s", ageMs, got, want)
+		}
+		const text = "node 2 is overloaded and sheds 100 calls a second (25 %): 90 of tenant acme, 10 of tenant #8"
+		if views := new(source).problemViews(h, tenantList{}); len(views) != 1 || views[0].Text != text {
+			t.Errorf("the warnings: %+v", views)
+		}
 	}
 }

@@ -189,6 +189,9 @@ func (h health) verdict() verdict {
 		return verdict{bad, "Outage", cause + ", and some calls fail.", n}
 	case n > 0:
 		return verdict{warn, "Degraded", cause + ", but all data is available." + h.survives(), n}
+	case h.overloadedNodes() > 0:
+		return verdict{warn, "Overloaded", fmt.Sprintf("Calls are shed on %d of %s. The rest is served, and all data is available.%s",
+			h.overloadedNodes(), counted(len(st.Nodes), "node"), h.survives()), 0}
 	}
 	return verdict{good, "Healthy", "All is well: every node is live, and every range has its leader and its replicas." + h.survives(), 0}
 }
@@ -201,8 +204,8 @@ func (h health) survives() string {
 	return " The cluster " + locality.Survives(h.status.Survival) + "."
 }
 
-// otherWarnings returns the status's warnings without those about zones and regions.
+// otherWarnings returns the status's warnings without those about zones, regions and overload.
 func (h health) otherWarnings() []string {
-	ofZones := locality.Warnings(h.status.GetSurvival())
-	return slices.DeleteFunc(slices.Clone(h.status.GetWarnings()), func(text string) bool { return slices.Contains(ofZones, text) })
+	explained := append(locality.Warnings(h.status.GetSurvival()), problem.OverloadWarnings(h.status.GetNodes())...)
+	return slices.DeleteFunc(slices.Clone(h.status.GetWarnings()), func(text string) bool { return slices.Contains(explained, text) })
 }

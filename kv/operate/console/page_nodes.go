@@ -119,6 +119,8 @@ func (h health) nodeState(n *vipkvpb.Node) cell {
 		return badge("drained", warn)
 	case slices.ContainsFunc(h.problems, func(p *vipkvpb.Problem) bool { return p.NodeId == n.Id }):
 		return badge("has a problem", warn)
+	case staysOverloaded(n):
+		return badge("overloaded", warn)
 	}
 	return badge("live", good)
 }

@@ -79,6 +79,7 @@ func (s *source) tilesPart(ctx context.Context, q query) []widget {
 // fillTraffic fills the tiles about calls. A call counts only when it ends, so during an outage, few errors prove nothing.
 func fillTraffic(f figures, outage bool, calls, latency *tile) {
 	failing, waiting := f.series("errors", 0).latest(), f.series("in_progress", 0).latest()
+	shed := f.series("shed", 0).latest()
 	calls.Value = amount(f.series("calls", 0).latest())
 	switch {
 	case outage && waiting > 0:
@@ -87,6 +88,8 @@ func fillTraffic(f figures, outage bool, calls, latency *tile) {
 		calls.Sub, calls.Tone = amount(failing)+" fail", bad
 	case outage:
 		calls.Sub, calls.Tone = "calls wait or fail", bad
+	case shed > 0:
+		calls.Sub, calls.Tone = amount(shed)+" shed", warn
 	case known(failing):
 		calls.Sub = "no errors"
 	}
@@ -109,7 +112,7 @@ func (s *source) trafficPart(ctx context.Context, q query) []widget {
 	reads, writes := f.total("reads"), f.total("writes")
 	return []widget{
 		f.chart("Calls", "per second", "1/s", 4, append([]line{{Name: "reads", Values: reads.GetPerSecond()},
-			{Name: "writes", Values: writes.GetPerSecond()}}, f.failures()...)...),
+			{Name: "writes", Values: writes.GetPerSecond()}, {Name: "shed", Values: f.series("shed", 0), Colour: "line6"}}, f.failures()...)...),
 		f.chart("Latency", "99th percentile", "ms", 4,
 			line{Name: "reads", Values: reads.GetP99Ms()}, line{Name: "writes", Values: writes.GetP99Ms()}),
 		f.byNode("Calls in progress", "", "count", "in_progress"),

@@ -24,6 +24,7 @@ func (s *source) problemViews(h health, tenants tenantList) (views []problemView
 		views = append(views, s.problemView(h, p))
 	}
 	if h.err == nil {
+		views = append(views, h.overloadViews()...)
 		for _, text := range locality.Warnings(h.status.GetSurvival()) {
 			views = append(views, problemView{Tone: info, Text: text, Reason: "Too few of their working replicas are elsewhere.",
 				Remedy:  "Start the nodes that are down, or add nodes in another zone or region. The replicas then spread by themselves.",
