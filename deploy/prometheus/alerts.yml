@@ -146,6 +146,13 @@ groups:
         annotations:
           summary: "The certificate of {{ $labels.instance }} ends within five days."
           runbook: docs/runbooks.md#vipkvcertificateexpiring
+      - alert: VIPKVNodeOverloaded
+        expr: avg_over_time(vipkv_overload_shed_ratio[2m]) > 0.05
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is overloaded, and sheds {{ $value | humanizePercentage }} of its calls."
+          runbook: docs/runbooks.md#vipkvnodeoverloaded
       - alert: VIPKVPoolNeedsNodes
         expr: max by (job, pool) (vipkv_pool_nodes_needed - vipkv_pool_nodes) > 0
         for: 10m
