@@ -161,13 +161,15 @@ func (g *gate) turnLocked(p *party) turn {
 	return t
 }
 
-// enqueueLocked adds a waiter. If the gate is full, it sheds the party's oldest one.
+// enqueueLocked adds a waiter. If the gate is full, it sheds the party's oldest one, which may be the new one.
 func (g *gate) enqueueLocked(p *party, patience time.Duration) *waiter {
 	w := &waiter{patience: patience, decided: make(chan struct{})}
 	if w.queued, g.waiting = p.waiters.PushBack(w), g.waiting+1; p.waiters.Len() == 1 {
 		p.listed = g.fresh.PushBack(p)
-	} else if g.waiting > queueMax {
+	}
+	if g.waiting > queueMax {
 		g.dequeueLocked(p, p.waiters.Front().Value.(*waiter))
+		g.forgetLocked(p)
 	}
 	return w
 }
@@ -218,6 +220,9 @@ func (t turn) leave(advice int, v verdict) {
 	p.running, g.running = p.running-1, g.running-1
 	for p.waiters.Len() > 0 && g.isOwedLocked(p) {
 		g.admitLocked(p)
+	}
+	for g.fresh.Len() > 0 && g.isOwedLocked(g.fresh.Front().Value.(*party)) {
+		g.admitLocked(g.fresh.Front().Value.(*party))
 	}
 	for g.waiting > 0 && g.running < g.window {
 		next := g.fresh.Front()

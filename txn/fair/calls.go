@@ -79,13 +79,13 @@ func (s *Scheduler) Screen(c *Call, deadline time.Time) error {
 	now := s.lockCalls()
 	defer s.calls.mu.Unlock()
 	if s.calls.node.Screen(now, &c.call) {
-		return s.shedLocked(c)
+		return s.shedLocked(now, c)
 	}
 	return nil
 }
 
-// Start waits until a call may run. The caller then calls Finish. Start fails with the context's error, or with the error of
-// rpcerr.Overloaded as soon as it is clear that the call cannot end in time.
+// Start waits until a call may run. The caller then calls Finish. Start fails with the context's error, or with a
+// *rpcerr.ThrottledError as soon as it is clear that the call cannot end in time.
 func (s *Scheduler) Start(ctx context.Context, c *Call) error {
 	deadline, _ := ctx.Deadline()
 	c.call.Left = s.left(deadline)
@@ -96,7 +96,7 @@ func (s *Scheduler) Start(ctx context.Context, c *Call) error {
 		err = s.awaitCallLocked(ctx, c, now)
 	}
 	if err == nil && c.call.State == shed.Refused {
-		return s.shedLocked(c)
+		return s.shedLocked(now, c)
 	}
 	return err
 }
@@ -136,7 +136,10 @@ func (s *Scheduler) left(deadline time.Time) float64 {
 	return math.Inf(1)
 }
 
-func (s *Scheduler) shedLocked(c *Call) error {
+func (s *Scheduler) shedLocked(now float64, c *Call) error {
+	if !s.calls.node.Busy(now) { // only this tenant's calls are slow, so its client must not hold back those of others
+		return rpcerr.Throttled("the tenant's calls take longer than the time until this call's deadline", retryAfter)
+	}
 	c.window.publishLocked()
 	return rpcerr.Overloaded("the node is overloaded", time.Duration(math.Round(s.calls.node.Pause()*1000))*time.Millisecond)
 }

@@ -48,7 +48,7 @@ type programs struct {
 
 func newPrograms(t *testing.T) *programs {
 	if *runs == 0 {
-		t.Skip("a benchmark: make bench-overload runs it")
+		t.Skip("needs -runs: make bench-overload")
 	}
 	p := &programs{dir: t.TempDir(), server: *server}
 	if p.server == "" {

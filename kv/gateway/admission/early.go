@@ -37,7 +37,7 @@ func (c *Control) RefuseEarly(call Call, deadline time.Time) error {
 		by.Window, by.Unsent = &call.From.window, call.Piped.Unsent
 	}
 	load.Init(by)
-	if err = c.cfg.Scheduler.Screen(&load, deadline); err == nil {
+	if err = c.cfg.Scheduler.Screen(&load, deadline); !rpcerr.IsOverloaded(err) {
 		return nil
 	}
 	c.latencyOf(method, call.Method, codes.ResourceExhausted).Observe(0)

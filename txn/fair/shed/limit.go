@@ -11,7 +11,7 @@ const (
 	limitMin, limitFirst, limitMax = 16, 256, 4096
 	// Calls may take longTime more than on a calm node, or shortTime while the node is short of CPU. The shorter time
 	// never takes the limit below batchMin, because fewer calls would share too few log entries, syncs and messages.
-	shortTime, longTime, batchMin = 0.15, 0.4, 128
+	shortTime, longTime, batchMin = 0.15, 0.4, 256
 	// shortOfCPU is the mean wait of goroutines for a processor from which a node is short of CPU.
 	shortOfCPU = 0.0005
 	// stallMin is the least time after which a running call stops counting.
@@ -55,13 +55,13 @@ type limit struct {
 
 func newLimit() limit { return limit{value: limitFirst, stallTime: stallMin} }
 
-// observe adds a call that was served.
+// observe adds a call that has ended.
 func (l *limit) observe(c *Call, took float64) {
 	k := &l.kinds[c.kind()]
 	took = min(max(took, 1e-6), 2*l.stallTime)
 	k.calls, k.took, k.crowd = k.calls+1, k.took+took, k.crowd+float64(c.crowd)
 	k.base, k.fastest = min(cmp.Or(k.base, took), took), min(cmp.Or(k.fastest, took), took)
-	k.wasCalm = k.wasCalm || c.crowd <= 2*limitMin
+	k.wasCalm = k.wasCalm || c.crowd <= overdraft*limitMin
 }
 
 // base returns the time of a call on a calm node, for the kind that occupies the node most.
@@ -83,7 +83,7 @@ func (l *limit) tick(now, ticks, runQueueDelay float64) {
 		}
 		l.stallTime = max(l.stallTime, 3*took)
 		crowd := k.crowd / k.calls
-		fits := crowd * (longTime + 2*k.base) / took // I5
+		fits := crowd * (longTime + k.base) / took // I5
 		if l.runQueueDelay >= shortOfCPU {
 			fits = min(fits, max(batchMin, crowd*(shortTime+2*k.base)/took))
 		}

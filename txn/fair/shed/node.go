@@ -197,7 +197,7 @@ func (n *Node) refuse(now float64, c *Call) {
 	c.State = Refused
 	c.tenant.shed, n.all.shed, n.refusals = c.tenant.shed+1, n.all.shed+1, n.refusals+1
 	n.counts.Refused++
-	if c.Left >= neededMax { // a smaller window would not help a call that comes late
+	if c.Left >= neededMax && n.Busy(now) { // a smaller window would not help a call that comes late
 		c.Window.observe(now, 0, 0, true)
 	}
 }
@@ -252,18 +252,26 @@ func (n *Node) End(now float64, c *Call, served bool) {
 		}
 		n.turns.remove(c.tenant, func(other *Call) bool { return other == c })
 	case Running:
-		if n.uncount(c); served {
-			took, usual := now-c.at, &c.tenant.usual[c.kind()]
-			*usual += (min(took, n.limit.stallTime) - *usual) / 8
-			n.limit.observe(c, took)
-			c.tenant.served, c.tenant.waited, c.tenant.took = c.tenant.served+1, c.tenant.waited+c.Age, c.tenant.took+took
-			if n.crowd.limit > 0 { // the crowd's calls must wait here, where their number shows
-				c.Age = 0
-			}
-			c.Window.observe(now, c.Age, took, false)
+		n.uncount(c)
+		// A call that has timed out may have met a stalled range. But if the CPU is short, it may be that all calls time out,
+		// and nothing else would lower the limit.
+		if took := now - c.at; served || took >= shortTime && n.ShortOfCPU() {
+			n.observe(now, c, took)
 		}
 	}
 	c.State = Idle
+}
+
+// observe adds the times of a call that has run.
+func (n *Node) observe(now float64, c *Call, took float64) {
+	t, waited := c.tenant, c.Age
+	t.usual[c.kind()] += (min(took, n.limit.stallTime) - t.usual[c.kind()]) / 8
+	t.served, t.waited, t.took = t.served+1, t.waited+waited, t.took+took
+	n.limit.observe(c, took)
+	if n.crowd.limit > 0 { // the crowd's calls must wait here, where their number shows
+		waited = 0
+	}
+	c.Window.observe(now, waited, took, false)
 }
 
 func (n *Node) uncount(c *Call) {

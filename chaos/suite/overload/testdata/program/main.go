@@ -4,7 +4,6 @@ package main
 import (
 	"context"
 	"encoding/json"
-	"log"
 	"os"
 
 	"github.com/vipkv/vipkv/chaos/workload/offer"
@@ -13,13 +12,13 @@ import (
 func main() {
 	var spec offer.Spec
 	if err := json.NewDecoder(os.Stdin).Decode(&spec); err != nil {
-		log.Fatal(err)
+		panic(err)
 	}
 	results, err := offer.Run(context.Background(), spec)
 	if err != nil {
-		log.Fatal(err)
+		panic(err)
 	}
 	if err := json.NewEncoder(os.Stdout).Encode(results); err != nil {
-		log.Fatal(err)
+		panic(err)
 	}
 }

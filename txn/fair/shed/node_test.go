@@ -1,0 +1,194 @@
+package shed
+
+import (
+	"fmt"
+	"math"
+	"testing"
+)
+
+func machines() map[string]machine {
+	return map[string]machine{"small": smallMachine, "large": largeMachine, "slow disk": slowDisk, "far apart": farApart, "heavy calls": heavyCalls}
+}
+
+func TestOverloadedNodeServesItsCapacityAndRecovers(t *testing.T) {
+	for name, m := range machines() {
+		for _, row := range []struct {
+			load, deadline   float64
+			tenants, clients int
+		}{{1.3, 1, 1, 16}, {2, 1, 50, 16}, {2, 10, 1, 200}, {2, 1, 50, 0}, {3, 10, 1, 0}} {
+			if m == heavyCalls && row.clients > 16 || m == largeMachine && row.tenants == 1 && row.deadline > 1 {
+				continue // windowMin would be more than the node can take; the run is long
+			}
+			t.Run(fmt.Sprint(name, row), func(t *testing.T) {
+				w := newModel(m)
+				quiet := w.add(source{tenant: 1, rate: min(20, m.capacity/200), deadline: row.deadline})
+				loud := w.addTenants(row.tenants, source{rate: row.load * m.capacity, deadline: row.deadline, clients: newClients(row.clients)})
+				w.run(8)
+				w.run(5)
+				sum := total(loud)
+				if served := float64(sum.served) / 5 / m.capacity; served < 0.85 || sum.late > (sum.served+sum.shed)/100 {
+					t.Errorf("served %.2f of the capacity; %d calls were shed, and %d ended late", served, sum.shed, sum.late)
+				}
+				if quiet.shed+quiet.late > 0 {
+					t.Errorf("of the quiet tenant's calls, %d were shed and %d ended late", quiet.shed, quiet.late)
+				}
+				for _, s := range loud {
+					s.rate = 0.5 * m.capacity / float64(row.tenants)
+				}
+				w.run(1 + row.deadline) // the calls of the peak end
+				if w.run(2); total(loud).shed+total(loud).late > 0 || w.node.Overloaded(w.now) {
+					t.Errorf("after the peak, %d calls were shed, and %d ended late", total(loud).shed, total(loud).late)
+				}
+			})
+		}
+	}
+}
+
+func TestNothingIsShedBelowCapacity(t *testing.T) {
+	for name, m := range machines() {
+		for _, clients := range []int{0, 16} {
+			w := newModel(m)
+			loud := w.addTenants(12, source{rate: 0.85 * m.capacity, deadline: 1, clients: newClients(clients)})
+			w.add(source{tenant: 1, callers: 1, deadline: 1}) // it makes the others a crowd (I6)
+			if m == heavyCalls {
+				for _, s := range loud {
+					s.rate /= 2 // the caller takes the rest
+				}
+			}
+			if w.run(10); total(loud).shed+total(loud).late > 0 {
+				t.Errorf("%s, %d clients: %d calls were shed, and %d ended late", name, clients, total(loud).shed, total(loud).late)
+			}
+		}
+	}
+}
+
+// Distance that appears under load, as after the loss of the nearest follower, is no overload either (I5).
+func TestNewDistanceShedsNothing(t *testing.T) {
+	w := newModel(machine{capacity: 10_000, isCPU: true, distance: 0.002})
+	s := w.add(source{tenant: 1, rate: 5000, deadline: 1})
+	w.run(5)
+	w.distance = 0.24
+	if w.run(10); s.shed+s.late > 0 {
+		t.Errorf("%d calls were shed, and %d ended late", s.shed, s.late)
+	}
+}
+
+func TestBurstThatFitsItsDeadlineIsServed(t *testing.T) {
+	w := newModel(smallMachine)
+	s := w.add(source{tenant: 1, deadline: 10})
+	w.after(1, func() {
+		for range 4000 {
+			w.call(s, false)
+		}
+	})
+	if w.run(10); s.served != 4000 {
+		t.Errorf("%d of 4,000 calls were served, and %d shed", s.served, s.shed)
+	}
+}
+
+func TestStalledRangeKeepsNobodyOut(t *testing.T) {
+	for _, sameTenant := range []bool{false, true} {
+		w := newModel(smallMachine)
+		clients := newClients(1)
+		healthy := w.add(source{tenant: 1, rate: 1500, deadline: 1, clients: clients})
+		w.run(3)
+		stalled := source{tenant: 2, rate: 3000, deadline: 1, stalled: true}
+		if sameTenant {
+			stalled.tenant = 1
+		}
+		w.add(stalled)
+		if w.run(10); healthy.shed+healthy.late > 0 || healthy.p99() > 0.3 {
+			t.Errorf("same tenant %v: %d calls were shed and %d ended late, with a p99 of %.3f s", sameTenant, healthy.shed, healthy.late, healthy.p99())
+		}
+	}
+}
+
+func TestTenantsShareAnOverloadedNodeByWeight(t *testing.T) {
+	w := newModel(smallMachine)
+	w.weights[2] = 4
+	light, heavy := w.add(source{tenant: 1, rate: 6000, deadline: 1}), w.add(source{tenant: 2, rate: 3000, deadline: 1})
+	w.run(3)
+	w.run(5)
+	if ratio := float64(heavy.served) / float64(light.served); math.Abs(ratio-4) > 0.5 {
+		t.Errorf("a weight of 4 got %.1f times the rate of a weight of 1", ratio)
+	}
+}
+
+func TestUserWhoAsksForMostIsShedFirst(t *testing.T) {
+	w := newModel(smallMachine)
+	looping, other := w.add(source{tenant: 1, user: "a", rate: 6000, deadline: 1}), w.add(source{tenant: 1, user: "b", rate: 200, deadline: 1})
+	if w.run(8); other.shed+other.late > 0 || looping.shed == 0 {
+		t.Errorf("%d calls of the looping user were shed, and %d of the other", looping.shed, other.shed+other.late)
+	}
+}
+
+// A client that keeps to its window must not lose its tenant's share to one that knows no windows.
+func TestClientWithWindowKeepsItsShare(t *testing.T) {
+	w := newModel(smallMachine)
+	polite := w.add(source{tenant: 1, rate: 3000, deadline: 1, clients: newClients(1)})
+	rude := w.add(source{tenant: 1, rate: 3000, deadline: 1})
+	w.run(3)
+	if w.run(5); polite.served < rude.served*3/4 {
+		t.Errorf("the client with a window got %d calls served, and the other %d", polite.served, rude.served)
+	}
+}
+
+func TestWindowsKeepTheExcessInTheClients(t *testing.T) {
+	w := newModel(smallMachine)
+	loud := w.addTenants(50, source{rate: 2 * smallMachine.capacity, deadline: 1, clients: newClients(16)})
+	w.run(4)
+	before := w.node.Counts().Refused
+	w.most = 0
+	w.run(5)
+	if refused := int(w.node.Counts().Refused - before); refused > total(loud).shed/20 || w.most > 1000 {
+		t.Errorf("the node refused %d of %d shed calls itself, and held up to %d", refused, total(loud).shed, w.most)
+	}
+}
+
+func TestQuietTenantPassesACrowd(t *testing.T) {
+	m := machine{capacity: 8000, isCPU: true, distance: 0.004}
+	for _, tenants := range []int{12, 50} {
+		for _, guards := range []bool{true, false} {
+			w := newModel(m)
+			w.node.GuardQuiet(guards)
+			quiet := w.add(source{tenant: 1, callers: 1, deadline: 10})
+			w.run(2)
+			alone := quiet.p99()
+			loud := w.addTenants(tenants, source{callers: 768, deadline: 10, clients: newClients(1)})
+			w.run(3)
+			w.run(5)
+			growth, kept := quiet.p99()/alone, float64(total(loud).served)/5/m.capacity
+			if guards != (growth <= 4.5) || kept < 0.7 || total(loud).shed > 0 {
+				t.Errorf("%d tenants, guard %v: the p99 grew %.1f times, and the crowd kept %.2f; %d shed", tenants, guards, growth, kept, total(loud).shed)
+			}
+		}
+	}
+}
+
+func TestLoadNamesWhoseCallsAreShed(t *testing.T) {
+	w := newModel(smallMachine)
+	w.add(source{tenant: 1, rate: 100, deadline: 1})
+	w.add(source{tenant: 2, rate: 4500, deadline: 1})
+	w.run(15)
+	load := w.node.Load()
+	if len(load.Tenants) != 1 || load.Tenants[0].Tenant != 2 || load.Demand(1) != 1 || math.Abs(load.Demand(2)-2) > 0.2 {
+		t.Errorf("load %+v", load)
+	}
+	for _, s := range w.sources {
+		s.rate = 0
+	}
+	if w.run(60); w.node.Load().Shed != 0 || len(w.node.tenants) > 0 || w.node.turns.running+w.node.turns.waiting > 0 {
+		t.Errorf("an idle node has the load %+v, and remembers %d tenants", w.node.Load(), len(w.node.tenants))
+	}
+}
+
+// A client may claim any number of unsent calls.
+func TestUnsentCallsCountWithinBounds(t *testing.T) {
+	w := newModel(smallMachine)
+	c := &Call{Tenant: 1, Left: 1, Unsent: math.MaxUint32}
+	w.node.Arrive(w.now, c)
+	w.node.End(w.now, c, true)
+	if w.run(1); w.node.Counts().Unsent != unsentMax || w.node.Load().Demand(1) != demandMax {
+		t.Errorf("counts %+v, demand %.1f", w.node.Counts(), w.node.Load().Demand(1))
+	}
+}
