@@ -120,6 +120,7 @@ func retryErrors(t *testing.T) map[string]error {
 		"condition_2_failed": `{"conditionFailed": {"index": 2}}`,
 		"stream_at_2":        `{"streamConflict": {"stream": "cw==", "lastSeq": 2}}`,
 		"stream_at_5":        `{"streamConflict": {"stream": "cw==", "lastSeq": 5}}`,
+		"overloaded":         `{"throttled": {"retryAfterMs": 20, "overloaded": true}}`,
 		"key_revoked":        `{"keyUnavailable": {"revoked": true}}`,
 		"client_id_too_old":  `{"requestOutsideWindow": {"clientId": true}}`,
 		"request_early":      `{"requestOutsideWindow": {"nowMs": 1800000000000, "issuedMs": 1800000003000}}`,
