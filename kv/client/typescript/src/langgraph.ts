@@ -52,6 +52,8 @@ const deletePassesMax = 8
 export class VipkvSaver extends BaseCheckpointSaver {
   readonly #client: Client
   readonly #values: Values
+  /** The latest putWrites in progress of each task. */
+  readonly #writing = new Map<string, Promise<void>>()
 
   constructor(client: Client, options?: SaverOptions) {
     super(options?.serde)
@@ -104,10 +106,19 @@ export class VipkvSaver extends BaseCheckpointSaver {
     const { thread_id, checkpoint_ns: ns = '', checkpoint_id } = placeOf(config)
     const task = [args.required(thread_id, 'configurable.thread_id'), 'w', ns, args.required(checkpoint_id, 'configurable.checkpoint_id'), taskId]
     // A task that runs again keeps its first ordinary writes, but replaces its errors and interrupts.
-    await this.#values.add(await Promise.all(writes.map(([channel, value], i) => {
+    const values = Promise.all(writes.map(([channel, value], i) => {
       const index = Object.hasOwn(WRITES_IDX_MAP, channel) ? WRITES_IDX_MAP[channel] ?? i : i
       return this.#dump([...task, String(index)], value, index < 0, { channel, taskPath })
-    })))
+    }))
+    // LangGraph does not wait for one call before it makes the next, and concurrent calls may overtake each other.
+    const key = this.#values.key(...task)
+    const stored = Promise.allSettled([this.#writing.get(key), values]).then(async () => this.#values.add(await values))
+    this.#writing.set(key, stored)
+    try {
+      await stored
+    } finally {
+      if (this.#writing.get(key) === stored) this.#writing.delete(key)
+    }
   }
 
   /** Returns each channel's value at the nearest ancestor that has one, and the writes since, the oldest first. */

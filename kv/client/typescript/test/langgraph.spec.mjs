@@ -35,6 +35,17 @@ test('a value of 3 MiB is stored, and deleted with its thread', async () => {
   expect(await all(db.scan({ prefix, keysOnly: true }))).toEqual([])
 })
 
+test('the writes of a task are stored in the order of their calls, also if the first is slow', async () => {
+  const saver = initializer.createCheckpointer(), config = await saver.put(thread, emptyCheckpoint(), {}, {}), txn = db.txn.bind(db)
+  vi.spyOn(db, 'txn').mockImplementationOnce(async (f) => {
+    await saver.putWrites(config, [['note', 'of another task']], 'other')
+    await saver.getTuple(thread)
+    return txn(f)
+  })
+  await Promise.all(['old', 'new'].map((value) => saver.putWrites(config, [['__resume__', value]], 'task')))
+  expect((await saver.getTuple(thread)).pendingWrites.map((write) => write[2])).toEqual(['of another task', 'new'])
+})
+
 test('an interrupted graph continues with another saver', async () => {
   const prefix = `${unique('graph')}/`, ask = () => ({ messages: [new AIMessage(interrupt('name?'))] })
   await graphOf(ask, prefix).invoke({ messages: ['hello'] }, thread)
