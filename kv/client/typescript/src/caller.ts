@@ -8,15 +8,20 @@ import { MethodOptions_IdempotencyLevel } from '@bufbuild/protobuf/wkt'
 import { type AnswerBounds, type Connection, pathOf } from './connection.js'
 import { Bearer, type Credential } from './credential.js'
 import * as errors from './errors.js'
-import { Gate } from './gate.js'
+import type { Outcome, Turn } from './gate.js'
 import { KV } from './gen/vipkv/v1/kv_pb.js'
 import type { RequestId } from './gen/vipkv/v1/request_pb.js'
 import { type Node, type Pool, timeOf } from './pool.js'
-import { ambiguous, classify, isUnreachable, provesNoEffect } from './retry.js'
+import type { RetryBudget } from './retry-budget.js'
+import { ambiguous, classify, isOverloaded, isUnreachable, provesNoEffect } from './retry.js'
+import { Semaphore } from './semaphore.js'
 import { type Bounds, share } from './wait.js'
 
 /** With one endpoint, an attempt gets the time to send its request at this rate, because gRPC reports no progress. */
 const uploadBytesPerMs = 200
+/** A waiting call is shed when the time until its deadline has fallen to this, or to half if that is less. */
+const sendMarginMs = 500
+const backoffMaxMs = 500
 
 export interface Settings {
   timeoutMs: number
@@ -35,6 +40,8 @@ export interface RunOptions {
   resumed?: boolean
   /** The call can be repeated at will, so it does not count as a write. */
   harmless?: boolean
+  /** The call takes no place in a node's window, because it starts a watch or keeps work alive. Calls with waitMs take none either. */
+  ungated?: boolean
 }
 
 export interface Attempt extends AnswerBounds {
@@ -72,8 +79,37 @@ class Progress {
   askedForTime = false
   /** Set if only timeouts have followed it. */
   keyError: errors.KeyUnavailableError | undefined
+  /** The place that the attempt in progress holds in a window. */
+  turn: Turn | undefined
+  /** The budget of which the attempt in progress holds a token. */
+  token: RetryBudget | undefined
+  #sendBy: number | undefined
 
   constructor(public maybeDone: boolean, readonly ownId: boolean) {}
+
+  /** Returns the time after which the call no longer waits for an overloaded node. */
+  sendBy({ deadline }: Bounds): number {
+    return this.#sendBy ??= deadline - Math.min((deadline - performance.now()) / 2, sendMarginMs)
+  }
+
+  /** Returns the pause before the next attempt. */
+  nextPauseMs(err: unknown): number {
+    const backoffMs = Math.min(10 * 2 ** this.pauses++, backoffMaxMs), askedMs = classify(err).pauseMs ?? 0
+    const urgent = this.maybeDone && isOverloaded(err) // the outcome stays unknown until an attempt gets through
+    return Math.max(backoffMs * (1 + Math.random()) / 2, urgent ? Math.min(askedMs, backoffMaxMs) : askedMs)
+  }
+
+  leaveGate(outcome: Outcome): void {
+    this.turn?.gate.leave(this.turn, outcome)
+    this.turn = undefined
+  }
+
+  /** Gives up what the attempt holds. */
+  endAttempt(outcome: Outcome): void {
+    this.leaveGate(outcome)
+    if (outcome !== 'shed') this.token?.refund()
+    this.token = undefined
+  }
 }
 
 /** Makes the calls of one credential. */
@@ -81,13 +117,12 @@ export class Caller {
   readonly #bearer: Bearer
   /** The credential that was given to `connect`, which decides what cluster the pool trusts. */
   readonly #root: Bearer
-  readonly #gate = new Gate(1024, 16_384)
   /**
    * When a node fails, all loops of `followInbox` start again at once. They must neither crowd out other calls, nor hold up
    * the calls of the loops that are live, which take #followTurns.
    */
-  readonly followStarts = new Gate(32, 32)
-  readonly #followTurns = new Gate(32, 32)
+  readonly followStarts = new Semaphore(32)
+  readonly #followTurns = new Semaphore(32)
 
   constructor(readonly pool: Pool, private readonly settings: Settings, credential: Credential, root?: Bearer) {
     this.#bearer = new Bearer(credential, settings.pinned)
@@ -100,11 +135,11 @@ export class Caller {
 
   /** Makes a call for `followInbox` when it has its turn. The wait does not count towards the timeout. */
   async inTurn<T>(signal: AbortSignal | undefined, call: () => Promise<T>): Promise<T> {
-    await this.#followTurns.enter({ deadline: Infinity, signal })
+    await this.#followTurns.acquire(signal)
     try {
       return await call()
     } finally {
-      this.#followTurns.leave(false)
+      this.#followTurns.release()
     }
   }
 
@@ -127,58 +162,74 @@ export class Caller {
     const p = new Progress(op.resumed ?? false, op.id?.id.length === 0)
     for (;;) {
       try {
-        return await this.#attempt(op, p, bounds, extraMs)
+        const answer = await this.#attempt(op, p, bounds, extraMs)
+        p.endAttempt('answered')
+        return answer
       } catch (err) {
-        const pauseMs = this.#judge(op, p, err)
-        if (pauseMs === undefined || performance.now() + pauseMs >= bounds.deadline) throw finalError(op, p, err)
-        try {
-          await this.pool.sleep(pauseMs, op.signal)
-        } catch (reason) {
-          throw finalError(op, p, reason)
-        }
+        const retry = this.#judge(op, p, err)
+        p.endAttempt(p.sent ? outcomeOf(err) : 'failed') // only now, so that the next call at the gate avoids a bad node
+        const again = retry && await this.#pause(op, p, bounds, err).catch((reason: unknown) => { throw finalError(op, p, reason) })
+        if (!again) throw finalError(op, p, err)
       }
     }
+  }
+
+  /** Waits before the next attempt, and returns false if no time is left for one. */
+  async #pause(op: Operation<unknown>, p: Progress, bounds: Bounds, err: unknown): Promise<boolean> {
+    // An attempt with little time left would add to an overload. But one that can end the doubt about a write is worth sending.
+    const shed = isOverloaded(err) && !p.maybeDone, until = shed ? p.sendBy(bounds) : bounds.deadline
+    const budget = shed && isGated(op) ? p.node?.retries : undefined
+    do {
+      const pauseMs = p.nextPauseMs(err)
+      if (performance.now() + pauseMs >= until) return false
+      await this.pool.sleep(pauseMs, op.signal)
+    } while (budget && !budget.take())
+    p.token = budget
+    return true
   }
 
   async #attempt<T>(op: Operation<T>, p: Progress, bounds: Bounds, extraMs: number): Promise<T> {
     const { pool } = this
     p.sent = false
     p.node = p.connection = undefined
+    const node = p.node = await this.#chooseNode(op, p, bounds), { authorization } = p
+    const limitMs = this.settings.attemptTimeoutMs * 2 ** Math.min(Math.floor(p.timeouts / pool.round), 6) + extraMs
+    const patience = op.write ? undefined : { until: bounds.deadline, gapMs: this.settings.attemptTimeoutMs }
+    const uploadUntil = pool.nodes.length === 1 ? bounds.deadline : undefined
+    let attempt: Attempt | undefined
+    while (!attempt) { // nothing is awaited between finding room on a connection and taking it
+      p.connectedAt = performance.now()
+      const connection = p.connection = node.available(), deadline = Math.min(bounds.deadline, p.connectedAt + limitMs)
+      const next = { node, authorization, deadline, signal: op.signal, patience, uploadUntil }
+      if (!connection) await share(next, node.connect())
+      else if (op.id?.id.length === 0 && !pool.clock.known && !p.askedForTime) await share(next, this.#askForTime({ ...next, connection }, p))
+      else attempt = { ...next, connection }
+    }
+    if (op.id?.id.length === 0) op.id.id = pool.clock.newId()
     op.signal?.throwIfAborted()
     pool.closed.throwIfAborted()
-    const turn = op.waitMs ? undefined : this.#gate.enter(bounds)
-    if (turn) await turn
-    let overloaded = false
-    try {
-      const header = this.#bearer.header()
-      const authorization = p.authorization = typeof header === 'string' ? header : await share(bounds, header)
-      if (this.settings.pinned && this.#bearer.authority !== pool.authority) await this.#checkAuthority(bounds)
-      const node = p.node = pool.pick(p.failures)
-      const limitMs = this.settings.attemptTimeoutMs * 2 ** Math.min(Math.floor(p.timeouts / pool.round), 6) + extraMs
-      const patience = op.write ? undefined : { until: bounds.deadline, gapMs: this.settings.attemptTimeoutMs }
-      const uploadUntil = pool.nodes.length === 1 ? bounds.deadline : undefined
-      let attempt: Attempt | undefined
-      while (!attempt) { // nothing is awaited between finding room on a connection and taking it
-        p.connectedAt = performance.now()
-        const connection = p.connection = node.available(), deadline = Math.min(bounds.deadline, p.connectedAt + limitMs)
-        const next = { node, authorization, deadline, signal: op.signal, patience, uploadUntil }
-        if (!connection) await share(next, node.connect())
-        else if (op.id?.id.length === 0 && !pool.clock.known && !p.askedForTime) await share(next, this.#askForTime({ ...next, connection }, p))
-        else attempt = { ...next, connection }
-      }
-      if (op.id?.id.length === 0) op.id.id = pool.clock.newId()
+    p.sent = true
+    const answer = await op.send(attempt)
+    attempt.connection.lastAnswer = performance.now()
+    attempt.connection.abortedMs = node.avoidUntil = 0
+    return answer
+  }
+
+  /** Sets the credential for an attempt, picks its node, and waits for a turn there. */
+  async #chooseNode(op: Operation<unknown>, p: Progress, bounds: Bounds): Promise<Node> {
+    const { pool } = this
+    for (;;) { // during a wait, the token may have run out, or the node may have fallen silent
       op.signal?.throwIfAborted()
       pool.closed.throwIfAborted()
-      p.sent = true
-      const answer = await op.send(attempt)
-      attempt.connection.lastAnswer = performance.now()
-      attempt.connection.abortedMs = node.avoidUntil = 0
-      return answer
-    } catch (err) {
-      overloaded = err instanceof errors.TimeoutError || err instanceof errors.ThrottledError
-      throw err
-    } finally {
-      if (!op.waitMs) this.#gate.leave(overloaded)
+      const header = this.#bearer.header()
+      p.authorization = typeof header === 'string' ? header : await share(bounds, header)
+      if (this.settings.pinned && this.#bearer.authority !== pool.authority) await this.#checkAuthority(bounds)
+      const node = pool.pick(p.failures)
+      if (!isGated(op) || p.turn?.gate === node.gate) return node
+      p.leaveGate('failed')
+      p.turn = node.gate.tryEnter(p.authorization)
+      if (p.turn) return node
+      p.turn = await node.gate.wait(p.authorization, p.sendBy(bounds) - performance.now(), op.signal)
     }
   }
 
@@ -201,12 +252,12 @@ export class Caller {
     p.askedForTime = true
   }
 
-  /** Takes note of an attempt's error. It returns the pause before the next attempt, or undefined if there is none. */
-  #judge(op: Operation<unknown>, p: Progress, err: unknown): number | undefined {
+  /** Takes note of an attempt's error. It returns whether another attempt may succeed. */
+  #judge(op: Operation<unknown>, p: Progress, err: unknown): boolean {
     const v = classify(err), { pool } = this, timeout = err instanceof errors.TimeoutError
     if (p.sent && v.maybeDone && op.write) p.maybeDone = true
     if (!timeout) p.keyError = err instanceof errors.KeyUnavailableError ? err : undefined
-    if (!p.node) return undefined
+    if (!p.node) return false
     const { connection } = p, answers = performance.now() - (connection?.lastAnswer ?? -Infinity) < this.settings.attemptTimeoutMs / 6
     if (op.signal?.aborted) {
       // A caller whose signals abort before the attempt timeout must get away from a bad node too.
@@ -214,7 +265,7 @@ export class Caller {
         pool.avoid(p.node)
         connection.retire()
       }
-      return undefined
+      return false
     }
     if (isUnreachable(err) && !answers) connection?.retire()
     if (err instanceof errors.RequestOutsideWindowError) {
@@ -234,10 +285,18 @@ export class Caller {
     if (timeout) p.timeouts += busy ? pool.round + 1 : 1
     if (v.silent && !busy) pool.avoid(p.node)
     if (!busy && !v.pauseMs) (p.failures ??= new Map<Node, number>()).set(p.node, (p.failures.get(p.node) ?? 0) + 1)
-    if (!v.retry || v.likelyToRecur && ++p.recurring >= 3) return undefined
-    const backoffMs = Math.min(10 * 2 ** p.pauses++, 500)
-    return Math.max(backoffMs * (1 + Math.random()) / 2, v.pauseMs ?? 0)
+    return Boolean(v.retry) && !(v.likelyToRecur && ++p.recurring >= 3)
   }
+}
+
+function outcomeOf(err: unknown): Outcome {
+  if (isOverloaded(err)) return 'shed'
+  const { retry, maybeDone } = classify(err)
+  return retry || maybeDone ? 'failed' : 'answered'
+}
+
+function isGated({ ungated, waitMs }: RunOptions): boolean {
+  return !ungated && !waitMs
 }
 
 /** Sends a request once. */

@@ -142,7 +142,7 @@ export abstract class Consumer<T> {
     try {
       this.registered = await this.caller.call(Watch.method.registerConsumer,
         { cursor: this.cursor, target: this.target, position: this.#saved, initialState, holdMs: BigInt(holdMs ?? 0), records: this.ofRecords },
-        { signal, harmless: true })
+        { signal, harmless: true, ungated: true })
       this.#renewAt = performance.now() + this.#renewMs()
       this.#warnedUnregistered = false
     } catch (err) {

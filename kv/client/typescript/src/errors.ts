@@ -46,6 +46,8 @@ export class ThrottledError extends VipkvError {
   override readonly code = 'RESOURCE_EXHAUSTED'
   declare readonly reason: string
   declare readonly retryAfterMs: number
+  /** The cause is the load on a node, and not a quota or another limit of the caller. Retries add to that load. */
+  declare readonly overloaded: boolean
 }
 /** A condition did not hold. */
 export class ConditionFailedError extends VipkvError {

@@ -46,7 +46,7 @@ export async function* followInbox(caller: Caller, reads: Reads, user: string, s
   // A start keeps its turn until the caller's code runs, so the users of a storm become live one after the other.
   let starting = false
   const endStart = () => {
-    if (starting) caller.followStarts.leave(false)
+    if (starting) caller.followStarts.release()
     starting = false
   }
   const inTurn = <T>(call: () => Promise<T>) => starting ? call() : caller.inTurn(signal, call)
@@ -59,7 +59,7 @@ export async function* followInbox(caller: Caller, reads: Reads, user: string, s
   for (let begun = false; ;) {
     let feed: Feed | undefined, event: WatchEvent
     try {
-      await caller.followStarts.enter({ deadline: Infinity, signal })
+      await caller.followStarts.acquire(signal)
       starting = true;
       [feed, event] = await startFeed(caller, { ...start, since: state.token }, signal)
       follower.left.clear() // a new watch begins after all that has been read

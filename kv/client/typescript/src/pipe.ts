@@ -2,6 +2,7 @@
 import type { MessageInitShape } from '@bufbuild/protobuf'
 import type { AnswerBounds, Connection, Duplex } from './connection.js'
 import { ClosedError, fromStatus, TimeoutError, UnavailableError, type VipkvError } from './errors.js'
+import type { Gate } from './gate.js'
 import { type Answers, type CallSchema, type CallsSchema, Pipe as Service } from './gen/vipkv/v1/pipe_pb.js'
 import { isUnreachable } from './retry.js'
 import { within } from './wait.js'
@@ -46,7 +47,7 @@ export class Pipe {
   readonly #idle: NodeJS.Timeout
 
   /** The cluster must have accepted the credential just now, or one bad credential could keep the pipe shut for all. */
-  constructor(private readonly connection: Connection, authorization: string) {
+  constructor(private readonly connection: Connection, private readonly gate: Gate, authorization: string) {
     this.#stream = connection.duplex(Service.method.share, authorization, {
       opened: () => { if (this.#state === 'opening') this.#state = 'open' },
       message: (answers) => { this.#receive(answers) },
@@ -98,14 +99,15 @@ export class Pipe {
     for (const call of unsent) {
       const { id, method, request, authorization } = call
       call.sent = true
-      calls.push({ id, method, request, authorization, timeoutMs: Math.max(1, Math.ceil(call.deadline - now)) })
+      calls.push({ id, method, request, authorization, timeoutMs: Math.max(1, Math.ceil(call.deadline - now)), unsent: this.gate.takeUnsent(authorization) })
       if ((bytes += request.length + authorization.length) >= batchBytes) write()
     }
     if (calls.length > 0) write()
     this.#finishClosing()
   }
 
-  #receive({ answers, closing }: Answers): void {
+  #receive({ answers, closing, window }: Answers): void {
+    this.gate.advise(this.connection, window)
     this.connection.received(answers.reduce((bytes, { response }) => bytes + response.length, 0))
     for (const { id, response, more, status } of answers) {
       const call = this.#calls.get(id)

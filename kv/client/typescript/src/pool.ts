@@ -2,7 +2,9 @@ import { randomFillSync } from 'node:crypto'
 import { isIP } from 'node:net'
 import { type AnswerBounds, Connection } from './connection.js'
 import { ClosedError, invalid, UnavailableError } from './errors.js'
+import { Gate } from './gate.js'
 import { Pipe } from './pipe.js'
+import { RetryBudget } from './retry-budget.js'
 import { type Address, fetchRoots } from './trust.js'
 import { type Bounds, onAbort, within } from './wait.js'
 
@@ -22,6 +24,8 @@ type Roots = (address: Address, bounds: Bounds) => Promise<Buffer | undefined>
 /** One endpoint. If it is a balancer, each connection may lead to another node. */
 export class Node {
   avoidUntil = 0
+  readonly gate = new Gate()
+  readonly retries = new RetryBudget()
   #connections: Connection[] = []
   /** The newest attempt to connect, which callers share until #connectAgainAt. */
   #connecting: Promise<void> = Promise.resolve()
@@ -82,7 +86,7 @@ export class Node {
     if (pipe?.accepts(request)) return pipe.call(path, request, authorization, bounds)
     return connection.unary(path, request, authorization, bounds).then((response) => {
       const replace = performance.now() >= (this.#pipes.get(connection)?.replaceAt ?? 0)
-      if (replace && !connection.spent && !connection.full) this.#pipes.set(connection, new Pipe(connection, authorization))
+      if (replace && !connection.spent && !connection.full) this.#pipes.set(connection, new Pipe(connection, this.gate, authorization))
       return response
     })
   }

@@ -52,6 +52,11 @@ export function isUnreachable(err: unknown): boolean {
   return err instanceof errors.AmbiguousError || err instanceof errors.NotLeaderError || (classify(err).silent ?? false)
 }
 
+/** Reports whether a call was shed because a node has more load than it can serve. */
+export function isOverloaded(err: unknown): boolean {
+  return err instanceof errors.ThrottledError && err.overloaded
+}
+
 /** Reports whether a watch or a consumer should go on after an error. */
 export function isTransient(err: unknown): boolean {
   if (err instanceof errors.TenantStateError) return err.replacing

@@ -5,7 +5,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises'
 import type { Session, SocketId } from 'socket.io-adapter'
 import type { Client } from './client.js'
 import { BelowFloorError, ConditionFailedError } from './errors.js'
-import { Gate } from './gate.js'
+import { Semaphore } from './semaphore.js'
 import { Backlog, eventIn } from './socketio-backlog.js'
 import { decode, encode } from './socketio-records.js'
 
@@ -50,7 +50,7 @@ export class Sessions {
   readonly #saving = new Map<string, Promise<unknown>>()
   readonly #restoring = new Map<string, Promise<unknown>>()
   readonly #recoveries = new Map<SocketId, Recovery>()
-  readonly #running = new Gate(runningMax, runningMax)
+  readonly #running = new Semaphore(runningMax)
   #backlog: Backlog | undefined
   #backlogTimer: NodeJS.Timeout | undefined
   #closed = false
@@ -116,14 +116,14 @@ export class Sessions {
   }
 
   async #attempt(pid: string, epoch: string, after: number): Promise<Saved | undefined> {
-    await this.#running.enter({ deadline: Infinity, signal: undefined })
+    await this.#running.acquire()
     try {
       return this.#closed ? undefined : await this.#claim(pid, epoch, after)
     } catch (err) {
       if (!(err instanceof BelowFloorError || err instanceof ConditionFailedError)) this.#follower.report('a session was not restored', err)
       return undefined
     } finally {
-      this.#running.leave(false)
+      this.#running.release()
     }
   }
 

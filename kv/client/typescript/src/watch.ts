@@ -148,6 +148,7 @@ export async function startFeed(caller: Caller, start: pb.WatchStart, signal: Ab
   }
   return caller.run({
     signal,
+    ungated: true,
     async send(attempt): Promise<[Feed, pb.WatchEvent]> {
       const all = subscriptions.get(attempt.connection) ?? new Set()
       subscriptions.set(attempt.connection, all)
