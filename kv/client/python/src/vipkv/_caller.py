@@ -18,9 +18,10 @@ from google.protobuf.message import Message
 from vipkv import errors
 from vipkv._arrival import Patience
 from vipkv._credential import Bearer, Credential
-from vipkv._gate import Gate
+from vipkv._gate import Outcome, Turn
 from vipkv._pool import Connection, M, Method, Node, Pool
-from vipkv._retry import ambiguous, classify, is_unreachable, proves_no_effect
+from vipkv._retry import ambiguous, classify, is_overloaded, is_unreachable, proves_no_effect
+from vipkv._retry_budget import RetryBudget
 from vipkv._types import time_of
 from vipkv.v1 import kv_pb2
 from vipkv.v1.request_pb2 import RequestId
@@ -31,6 +32,9 @@ LOCATE = Method("KV/Locate", kv_pb2.LocateResponse)
 
 # With one endpoint, an attempt gets the time to send its request at this rate, because gRPC reports no progress.
 _UPLOAD_BYTES_PER_SECOND = 200_000
+# A waiting call is shed when the time until its deadline has fallen to this, or to half if that is less.
+_SEND_MARGIN_SECONDS = 0.5
+_BACKOFF_MAX_SECONDS = 0.5
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,6 +52,7 @@ class Call(Generic[T]):
     id: RequestId | None = None  # the request's id; if it is empty, the first attempt fills it in
     extra: float = 0  # extends the timeouts of the call and of each attempt
     waits: bool = False  # the node may wait for something to happen before it answers
+    gated: bool = True  # it takes a place in a node's window, unlike a call that waits, starts a watch or keeps work alive
     maybe_done: bool = False
 
     own_id: bool = False  # the client has made the id
@@ -61,12 +66,47 @@ class Call(Generic[T]):
     recurring: int = 0
     renewed_credential: bool = False
     key_error: errors.KeyUnavailableError | None = None  # set if only timeouts have followed it
+    turn: Turn | None = None  # the place that the attempt in progress holds in a window
+    token: RetryBudget | None = None  # the budget of which the attempt in progress holds a token
+    _send_by: float | None = None
+
+    def send_by(self, deadline: float) -> float:
+        """Return the time after which the call no longer waits for an overloaded node."""
+        if self._send_by is None:
+            self._send_by = deadline - min((deadline - time.monotonic()) / 2, _SEND_MARGIN_SECONDS)
+        return self._send_by
+
+    def next_pause(self, err: Exception) -> float:
+        backoff, asked = min(0.01 * (1 << min(self.pauses, 10)), _BACKOFF_MAX_SECONDS), classify(err).pause
+        self.pauses += 1
+        if self.maybe_done and is_overloaded(err):  # the outcome stays unknown until an attempt gets through
+            asked = min(asked, _BACKOFF_MAX_SECONDS)
+        return max(random.uniform(backoff / 2, backoff), asked)
+
+    def leave_gate(self, outcome: Outcome) -> None:
+        if self.turn:
+            self.turn.gate.leave(self.turn, outcome)
+            self.turn = None
+
+    def end_attempt(self, outcome: Outcome) -> None:
+        """Give up what the attempt holds."""
+        self.leave_gate(outcome)
+        if self.token and outcome != "shed":
+            self.token.refund()
+        self.token = None
 
     def final_error(self, last: Exception) -> Exception:
         """Return the error for the caller (I2). Only the node's answer proves anything about earlier attempts."""
         err = (self.key_error or last) if isinstance(last, errors.DeadlineExceededError) else last
         in_doubt = self.maybe_done and self.write is not None and not (self.sent and proves_no_effect(err, self.write))
         return ambiguous(err) if in_doubt else err
+
+
+def _outcome_of(err: Exception) -> Outcome:
+    if is_overloaded(err):
+        return "shed"
+    verdict = classify(err)
+    return "failed" if verdict.retry or verdict.maybe_done else "answered"
 
 
 class Caller:
@@ -81,12 +121,11 @@ class Caller:
         self._settings = settings
         self._bearer = Bearer(credential, pinned=not pool.plaintext and not pool.ca)
         self._root = root or self._bearer  # the credential given to `connect`, which decides what cluster the pool trusts
-        self._gate = Gate()
 
     def with_credential(self, credential: Credential) -> "Caller":
         return Caller(self.pool, self._settings, credential, self._root)
 
-    async def read(self, method: Method[M], request: Message, wait_ms: int = 0) -> M:
+    async def read(self, method: Method[M], request: Message, wait_ms: int = 0, *, gated: bool = True) -> M:
         """Make a call that can be repeated at will."""
 
         def send(_: Node, connection: Connection, header: str, deadline: float) -> Awaitable[M]:
@@ -94,7 +133,7 @@ class Caller:
 
         extra = min(wait_ms / 1000, 60)
         patience = Patience(time.monotonic() + self._settings.timeout + extra, self._settings.attempt_timeout)
-        return await self.run(Call(send, extra=extra, waits=wait_ms > 0))
+        return await self.run(Call(send, extra=extra, waits=wait_ms > 0, gated=gated and wait_ms <= 0))
 
     async def write(self, method: Method[M], request: Message, *, extra: float = 0, resumed: bool = False) -> M:
         """Make a call that changes data. `resumed` means that an earlier call has sent the request, with an unknown outcome."""
@@ -121,33 +160,34 @@ class Caller:
                 return await self._attempt(call, deadline)
             except Exception as caught:
                 err = caught
-            pause = self._judge(call, err)
-            if pause is None or time.monotonic() + pause >= deadline:
-                raise call.final_error(err)
             try:
-                await self.pool.sleep(pause)
+                if not self._judge(call, err) or not await self._pause(call, err, deadline):
+                    break
             except errors.ClosedError as closed:
-                err = call.final_error(closed)
+                err = closed
                 break
-        raise err
+        raise call.final_error(err)
+
+    async def _pause(self, call: Call[T], err: Exception, deadline: float) -> bool:
+        """Wait before the next attempt, and return False if no time is left for one."""
+        # An attempt with little time left would add to an overload. But one that can end the doubt about a write is worth sending.
+        shed = is_overloaded(err) and not call.maybe_done
+        until = call.send_by(deadline) if shed else deadline
+        budget = call.node.retries if shed and call.gated and call.node else None
+        while time.monotonic() + (pause := call.next_pause(err)) < until:
+            await self.pool.sleep(pause)
+            if budget is None or budget.take():
+                call.token = budget
+                return True
+        return False
 
     async def _attempt(self, call: Call[T], deadline: float) -> T:
-        pool, bearer = self.pool, self._bearer
+        pool = self.pool
+        outcome: Outcome = "failed"
         call.sent, call.node, call.connection = False, None, None
-        if not call.waits and not self._gate.try_enter():
-            await self._gate.enter(deadline)
-        overloaded = False
         try:
-            pool.check_open()
-            if time.monotonic() >= bearer.renew_at:
-                renewal = bearer.renew(pool.spawn)
-                if time.monotonic() >= bearer.usable_until:
-                    await pool.share(renewal, deadline)
-            if bearer.authority != pool.authority:
-                await self._check_authority(deadline)
-            now = time.monotonic()
-            node = call.node = pool.pick(call.failures, now)
-            header = call.header = bearer.header
+            node = call.node = await self._choose_node(call, deadline)
+            header = call.header = self._bearer.header
             limit = self._settings.attempt_timeout * (1 << min(call.timeouts // pool.round, 6)) + call.extra
             needs_time = call.id is not None and not call.id.id
             while True:  # nothing is awaited between finding room on a connection and taking it
@@ -167,6 +207,7 @@ class Caller:
             call.sent = True
             answer = await call.send(node, connection, header, min(deadline, now + limit))
             connection.last_answer, connection.cancelled_seconds, node.avoid_until = time.monotonic(), 0, 0
+            outcome = "answered"
             return answer
         except asyncio.CancelledError:
             # A caller who cancels before the attempt timeout must get away from a bad node too.
@@ -176,12 +217,32 @@ class Caller:
                     pool.avoid(node)
                     call.connection.retire()
             raise
-        except (errors.DeadlineExceededError, errors.ThrottledError):
-            overloaded = True
+        except errors.VipkvError as err:
+            if call.sent:
+                outcome = _outcome_of(err)
             raise
         finally:
-            if not call.waits:
-                self._gate.leave(overloaded)
+            call.end_attempt(outcome)  # the next call at the gate runs only after _judge, so it avoids a bad node
+
+    async def _choose_node(self, call: Call[T], deadline: float) -> Node:
+        """Get a valid credential for an attempt, pick its node, and wait for a turn there."""
+        pool, bearer = self.pool, self._bearer
+        while True:  # during a wait, the token may have run out, or the node may have fallen silent
+            pool.check_open()
+            if time.monotonic() >= bearer.renew_at:
+                renewal = bearer.renew(pool.spawn)
+                if time.monotonic() >= bearer.usable_until:
+                    await pool.share(renewal, deadline)
+            if bearer.authority != pool.authority:
+                await self._check_authority(deadline)
+            node = pool.pick(call.failures, time.monotonic())
+            if not call.gated or (call.turn and call.turn.gate is node.gate):
+                return node
+            call.leave_gate("failed")
+            call.turn = node.gate.try_enter(bearer.header)
+            if call.turn:
+                return node
+            call.turn = await node.gate.wait(bearer.header, call.send_by(deadline) - time.monotonic())
 
     def _answers(self, connection: Connection | None) -> bool:
         """Report whether another call has just succeeded on the connection."""
@@ -213,15 +274,15 @@ class Caller:
             pool.clock.asking = pool.spawn(ask())
         await pool.share(pool.clock.asking, deadline)
 
-    def _judge(self, call: Call[T], err: Exception) -> float | None:
-        """Take note of an attempt's error. Return the pause before the next attempt, or None if there is none."""
+    def _judge(self, call: Call[T], err: Exception) -> bool:
+        """Take note of an attempt's error, and report whether another attempt may succeed."""
         verdict, pool, node = classify(err), self.pool, call.node
         timeout = isinstance(err, errors.DeadlineExceededError)
         call.maybe_done |= call.sent and verdict.maybe_done and call.write is not None
         if not timeout:
             call.key_error = err if isinstance(err, errors.KeyUnavailableError) else None
         if node is None:
-            return None
+            return False
         if isinstance(err, errors.RequestOutsideWindowError):
             pool.clock.observe(err.now_ms)
             if call.id is not None and call.own_id and not call.maybe_done and not err.client_id:  # I1
@@ -242,8 +303,4 @@ class Caller:
         if not busy and not verdict.pause:
             call.failures[node] = call.failures.get(node, 0) + 1
         call.recurring += verdict.likely_to_recur
-        if not verdict.retry or call.recurring >= 3:
-            return None
-        backoff = min(0.01 * (1 << min(call.pauses, 10)), 0.5)
-        call.pauses += 1
-        return max(random.uniform(backoff / 2, backoff), verdict.pause)
+        return verdict.retry and call.recurring < 3

@@ -145,7 +145,7 @@ class Consumer(ABC):
             records=self.of_records,
         )
         try:
-            self.registered = await self.caller.read(_REGISTER, request)
+            self.registered = await self.caller.read(_REGISTER, request, gated=False)
             self._renew_at, self._warned_unregistered = time.monotonic() + self._renew_seconds(), False
         except errors.VipkvError as err:
             too_old = type(err) is errors.VipkvError and err.code in ("UNIMPLEMENTED", "FAILED_PRECONDITION")

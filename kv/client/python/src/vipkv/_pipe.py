@@ -11,6 +11,7 @@ from typing import Any, Literal
 import grpc
 
 from vipkv._arrival import AnswerTimer, Arrivals, Patience
+from vipkv._gate import Gate
 from vipkv._retry import is_unreachable
 from vipkv._status import from_status
 from vipkv.errors import DeadlineExceededError, UnavailableError
@@ -50,14 +51,16 @@ class _Call:
 class Pipe:
     """The cluster must have accepted `header` just now, or one bad credential could keep the pipe shut for all."""
 
-    def __init__(self, channel: Any, header: str, arrivals: Arrivals, spawn: Spawn, on_end: Callable[[], None]) -> None:
+    def __init__(self, channel: Any, header: str, arrivals: Arrivals, gate: Gate, spawn: Spawn, on_end: Callable[[], None]) -> None:
         self.replace_at = math.inf  # the time after which another pipe may replace this one
         self._state: Literal["opening", "open", "closing", "ended"] = "opening"
         self._calls: dict[int, _Call] = {}  # a call that was sent counts until its last answer, also if nobody waits for it
         self._unsent: deque[_Call] = deque()
         self._cancelled: list[int] = []
         self._last_id = _PROBE_ID
+        self._channel = channel
         self._arrivals = arrivals
+        self._gate = gate
         self._on_end = on_end
         self._loop = asyncio.get_running_loop()
         self._wake = asyncio.Event()
@@ -121,7 +124,9 @@ class Pipe:
             call = self._unsent.popleft()
             if not call.answer.done():
                 timeout_ms = max(1, math.ceil((call.deadline - now) * 1000))
-                add(id=call.id, method=call.method, timeout_ms=timeout_ms, request=call.request, authorization=call.header)
+                added = add(id=call.id, method=call.method, timeout_ms=timeout_ms, request=call.request, authorization=call.header)
+                if shed := self._gate.take_unsent(call.header):
+                    added.unsent = shed
                 call.sent = True
                 size += len(call.request) + len(call.header)
         return message
@@ -135,6 +140,7 @@ class Pipe:
             while (message := await self._stream.read()) is not grpc.aio.EOF:
                 if self._state == "opening":
                     self._state = "open"
+                self._gate.advise(self._channel, message.window)
                 for answer in message.answers:
                     self._receive(answer)
                 if message.closing:

@@ -15,7 +15,9 @@ from google.protobuf.message import Message
 
 from vipkv._arrival import AnswerTimer, Arrivals, Patience
 from vipkv._fork import claim_process
+from vipkv._gate import Gate
 from vipkv._pipe import Pipe
+from vipkv._retry_budget import RetryBudget
 from vipkv._status import from_rpc, invalid
 from vipkv._trust import Address, explain_refusal, fetch_roots
 from vipkv.errors import ClosedError, DeadlineExceededError, UnavailableError
@@ -57,13 +59,14 @@ class Method(Generic[M]):
 class Connection:
     """One established connection. It is not used again after it has broken, so a request that found none was not sent."""
 
-    def __init__(self, channel: Any, pool: "Pool", opening: float) -> None:
+    def __init__(self, channel: Any, pool: "Pool", gate: Gate, opening: float) -> None:
         self.channel = channel
         self.calls = 0  # in progress; each ends with `leave`
         self.closed = False
         self.last_answer = -math.inf
         self.cancelled_seconds = 0.0  # how long the calls that were cancelled since the last answer had waited, together
         self._pool = pool
+        self._gate = gate
         self._keep_until = time.monotonic() + min(_LIFE_MIN_SECONDS + _LIFE_PER_OPENING * opening, _KEEP_MAX_SECONDS)
         self._retired = False
         self._arrivals = Arrivals()
@@ -96,7 +99,7 @@ class Connection:
         response = await self._unary(method.path, encoded, header, deadline, patience)
         # A pipe pays only while calls overlap.
         if self.calls and not waits and (not self._pipe or time.monotonic() >= self._pipe.replace_at) and self.has_room():
-            self._pipe = Pipe(self.channel, header, self._arrivals, self._pool.spawn, self.leave)
+            self._pipe = Pipe(self.channel, header, self._arrivals, self._gate, self._pool.spawn, self.leave)
             self.calls += 1
         return method.response.FromString(response)
 
@@ -157,6 +160,8 @@ class Node:
     def __init__(self, address: Address, pool: "Pool") -> None:
         self.address = address
         self.avoid_until = 0.0
+        self.gate = Gate()
+        self.retries = RetryBudget()
         self.connections: list[Connection] = []
         self._pool = pool
         self._connecting: asyncio.Task[None] | None = None  # the newest attempt, which callers share until _connect_again_at
@@ -217,7 +222,7 @@ class Node:
             if state is not _STATE.READY:
                 await channel.close()
         if state is _STATE.READY:
-            return Connection(channel, pool, time.monotonic() - began)
+            return Connection(channel, pool, self.gate, time.monotonic() - began)
         self._known_roots = None  # the authority may have a successor
         if roots is not None and not known:
             await explain_refusal(self.address, roots)

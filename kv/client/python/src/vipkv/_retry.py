@@ -59,6 +59,11 @@ def is_unreachable(err: BaseException) -> bool:
     return isinstance(err, errors.AmbiguousError | errors.NotLeaderError) or classify(err).silent
 
 
+def is_overloaded(err: BaseException) -> bool:
+    """Report whether a call was shed because a node has more load than it can serve."""
+    return isinstance(err, errors.ThrottledError) and err.overloaded
+
+
 def is_transient(err: BaseException) -> bool:
     """Report whether a watch or a consumer should go on after an error."""
     if isinstance(err, errors.TenantStateError):

@@ -194,7 +194,7 @@ async def start_feed(caller: Caller, start: pb.WatchStart) -> tuple[Feed, pb.Wat
                 raise errors.DeadlineExceededError("no answer in time") from None
             raise
 
-    return await caller.run(Call(send))
+    return await caller.run(Call(send, gated=False))
 
 
 def may_restart(err: errors.VipkvError, was_running: bool) -> bool:

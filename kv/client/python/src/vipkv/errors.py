@@ -90,6 +90,8 @@ class ThrottledError(VipkvError):
     code = "RESOURCE_EXHAUSTED"
     reason: str = ""
     retry_after_ms: int = 0
+    overloaded: bool = False
+    """The cause is the load on a node, and not a quota or another limit of the caller. Retries add to that load."""
 
 
 class ConditionFailedError(VipkvError):
