@@ -77,6 +77,11 @@ func newBenchOp(a *app, name, short string, setup benchSetup) *cobra.Command {
 			"is a warm-up, which does not count towards the rate or the latencies.\n\n" +
 			"SLOWEST is the slowest caller's time per operation, divided by the median caller's.\n" +
 			"REFUSED counts the operations that the cluster refused in order to slow its clients down.\n\n" +
+			"With --rate, SERVED counts the operations that succeeded, SHED those that were throttled and\n" +
+			"had no effect, and UNKNOWN those that may have taken effect. GOODPUT is the rate of successes\n" +
+			"within the given time, while RATE includes the backlog that is served afterwards. At most\n" +
+			"100,000 operations, or 1 GiB of values, are in flight. Further ones are shed without being\n" +
+			"started; --json counts them as \"not_started\".\n\n" +
 			"Values are random bytes. All keys and streams have the prefix \"bench/\", and are not deleted\n" +
 			"afterwards. If operations fail, the exit code is 1, unless --failed-max allows them.",
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -124,7 +129,7 @@ func benchRuns(
 	ctx context.Context, op benchOp, o benchOptions,
 ) (runs []benchResult, err error) {
 	if o.rate > 0 {
-		r, err := measureRate(ctx, op, o.rate, o.duration)
+		r, err := measureRate(ctx, op, o.rate, o.duration, benchInFlight(o.valueSize))
 		if err != nil {
 			return nil, err
 		}
@@ -147,15 +152,23 @@ func (a *app) printBench(name string, o benchOptions, runs []benchResult) error 
 	ms := func(micros int64) string { return fmt.Sprintf("%.2f ms", float64(micros)/1000) }
 	rows := [][]string{
 		{"CALLERS", "RATE", "P50", "P99", "P99.9", "MAX", "SLOWEST", "REFUSED", "ERRORS"}}
+	if o.rate > 0 {
+		rows[0] = append(rows[0], "GOODPUT", "SERVED", "SHED", "UNKNOWN")
+	}
 	for _, r := range runs {
 		callers, slowest := strconv.Itoa(r.Callers), fmt.Sprintf("%.1fx", r.Slowest)
 		if r.Callers == 0 {
 			callers, slowest = "-", "-"
 		}
-		rows = append(rows, []string{
+		row := []string{
 			callers, fmt.Sprintf("%.0f/s", r.Rate), ms(r.P50), ms(r.P99), ms(r.P999), ms(r.Max), slowest,
 			strconv.FormatInt(r.Refused, 10), strconv.FormatInt(r.Errors, 10),
-		})
+		}
+		if o.rate > 0 {
+			row = append(row, fmt.Sprintf("%.0f/s", r.Goodput),
+				strconv.FormatInt(r.Served, 10), strconv.FormatInt(r.Shed, 10), strconv.FormatInt(r.Unknown, 10))
+		}
+		rows = append(rows, row)
 	}
 	return a.table(rows)
 }

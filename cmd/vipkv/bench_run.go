@@ -35,6 +35,8 @@ type benchCaller struct {
 	begun    int64                   // operations started
 	refused  int64                   // operations that failed with ThrottledError or TailFullError
 	errors   int64                   // operations that failed with any other error
+	shed     int64                   // of refused: those that were throttled and had no effect
+	unknown  int64                   // of refused and errors: those that may have taken effect
 	busy     time.Duration           // total time spent in operations
 	firstErr error                   // the first error or refusal
 }
@@ -75,6 +77,15 @@ type benchResult struct {
 	Refused    int64   `json:"refused"`
 	Errors     int64   `json:"errors"`
 	FirstError string  `json:"first_error,omitempty"`
+
+	// Served, Shed and Unknown are disjoint parts of Begun. The rest has failed for other reasons.
+	Served     int64 `json:"served"`
+	Shed       int64 `json:"shed"`        // throttled, and without effect
+	Unknown    int64 `json:"unknown"`     // may have taken effect
+	NotStarted int64 `json:"not_started"` // the part of Shed that measureRate did not start
+	// Goodput is the rate of operations that succeeded between the warm-up and the end of the duration. Unlike Rate, it
+	// leaves out the backlog that is served afterwards. With waiting callers there is no backlog, and it equals Rate.
+	Goodput float64 `json:"goodput"`
 }
 
 // measure repeats op with the given number of callers, for the duration d. The first tenth of d is a warm-up.
@@ -95,7 +106,7 @@ func measure(ctx context.Context, op benchOp, callers int, d time.Duration) (ben
 	}
 	slowest := slowestCallerRatio(all) // must come first: summarize modifies all[0]
 	r, err := summarize(all, seconds)
-	r.Callers, r.Slowest = callers, slowest
+	r.Callers, r.Slowest, r.Goodput = callers, slowest, r.Rate
 	return r, err
 }
 
@@ -119,6 +130,8 @@ func summarize(all []*benchCaller, seconds float64) (benchResult, error) {
 		sum.begun += c.begun
 		sum.refused += c.refused
 		sum.errors += c.errors
+		sum.shed += c.shed
+		sum.unknown += c.unknown
 		if sum.firstErr == nil {
 			sum.firstErr = c.firstErr
 		}
@@ -130,6 +143,7 @@ func summarize(all []*benchCaller, seconds float64) (benchResult, error) {
 	r := benchResult{
 		Seconds: seconds, Operations: n, Rate: float64(n) / seconds,
 		Begun: sum.begun, Refused: sum.refused, Errors: sum.errors,
+		Served: sum.succeeded(), Shed: sum.shed, Unknown: sum.unknown,
 		P50: sum.latency.ValueAtQuantile(50), P99: sum.latency.ValueAtQuantile(99),
 		P999: sum.latency.ValueAtQuantile(99.9), Max: sum.latency.Max(),
 	}
@@ -146,6 +160,11 @@ func (c *benchCaller) recordFailure(err error) {
 		c.refused++
 	} else {
 		c.errors++
+	}
+	if _, unknown := errors.AsType[*rpcerr.AmbiguousError](err); unknown {
+		c.unknown++ // even if the last attempt was throttled
+	} else if throttled != nil {
+		c.shed++
 	}
 	if c.firstErr == nil {
 		c.firstErr = err

@@ -32,7 +32,7 @@ func TestTinyRateDoesNotFloodTheCluster(t *testing.T) {
 		}
 		return nil
 	}
-	if _, err := measureRate(ctx, op, 1e-12, time.Second); err != nil {
+	if _, err := measureRate(ctx, op, 1e-12, time.Second, benchInFlightMax); err != nil {
 		t.Errorf("%v after %d operations", err, calls.Load())
 	}
 }
