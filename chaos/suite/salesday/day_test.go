@@ -1,3 +1,5 @@
+//go:build linux
+
 package salesday_test
 
 import (
@@ -15,6 +17,7 @@ import (
 	"time"
 
 	"github.com/vipkv/vipkv/chaos/history"
+	"github.com/vipkv/vipkv/chaos/host/limits"
 	"github.com/vipkv/vipkv/chaos/judge"
 	"github.com/vipkv/vipkv/chaos/live"
 	"github.com/vipkv/vipkv/chaos/observe"
@@ -30,24 +33,27 @@ import (
 
 // The flags are written once, before the first test.
 var (
-	out      = flag.String("out", "", "the directory for the report; without it, the day is not played")
-	peakFlag = flag.Float64("peak", 0, "operations a second at the peak; 0: half of what the machine is measured to carry")
-	interval = flag.Duration("load-interval", 4*time.Second, "the setting load-interval")
-	quiet    = flag.Duration("quiet", 45*time.Second, "how long six balanced nodes are watched for further moves")
+	out          = flag.String("out", "", "the directory for the report; without it, the day is not played")
+	peakFlag     = flag.Float64("peak", 0, "the shop's operations a second at its peak; 0: half of what the machine is measured to carry")
+	interval     = flag.Duration("load-interval", 4*time.Second, "the setting load-interval")
+	quiet        = flag.Duration("quiet", 45*time.Second, "how long six balanced nodes are watched for further moves")
+	overloadOnly = flag.Bool("overload-only", false, "play only the overload")
 )
 
 const (
 	patience = 3 * time.Minute // for each state that the cluster has to reach
 	balanced = 1.25            // the load of the busiest node, as a multiple of the mean
-	victim   = 2               // the node that is killed
+	victim   = 2               // the node that is killed among six
 )
 
-// day is a cluster with its two tenants and its operator.
+// day is a cluster with its tenants and its operator.
 type day struct {
 	t          *testing.T
 	binary     string
 	credential string // the operator's
 	c          *proc.Cluster
+	groups     []*limits.Group // of all nodes
+	share      float64         // of a core, to which each node is held; 0: no limit
 	peak       float64
 	shop       *client.Client
 	load       *load.Load // the shop's; its clock is that of the report
@@ -62,6 +68,17 @@ func TestSalesDay(t *testing.T) {
 	}
 	d := open(t)
 	defer d.writeReport()
+	if *overloadOnly {
+		d.load.SetRate(d.peak / 1000) // as growAndShrink leaves it
+	} else {
+		d.growAndShrink()
+	}
+	d.overload()
+	d.judge()
+}
+
+// growAndShrink plays the shop's part of the day, which begins and ends with three nodes.
+func (d *day) growAndShrink() {
 	d.phase("morning")
 	d.sleep(4 * *interval)
 	_, calm := d.last().busiest()
@@ -86,25 +103,29 @@ func TestSalesDay(t *testing.T) {
 	d.awaitMerges()
 	d.phase("shrink")
 	d.retire(6, 5)
-	must(t, d.c.WaitHealthy(t.Context(), 3))
-	d.sleep(2 * sampleEvery)
-	d.judge()
+	must(d.t, d.c.WaitHealthy(d.t.Context(), 3))
 }
 
-// open starts three nodes, and both tenants at their morning rates.
+// open starts three nodes, and the shop and its neighbour at their morning rates.
 func open(t *testing.T) *day {
 	ctx, dir := t.Context(), t.TempDir()
 	d := &day{t: t, binary: filepath.Join(t.TempDir(), "vipkv"), peak: *peakFlag}
 	must(t, proc.Build(d.binary))
 	d.report = &report.Run{Name: "a sales day", Began: time.Now().UTC(), Reproduce: []string{fmt.Sprintf(
-		"make sales-day DAY='-peak=%v -load-interval=%v -quiet=%v'", *peakFlag, *interval, *quiet)}}
+		"make sales-day DAY='-peak=%v -load-interval=%v -quiet=%v -overload-only=%v'", *peakFlag, *interval, *quiet, *overloadOnly)}}
 	if d.peak == 0 {
 		d.peak = measureMachine(t, d.binary) / 2
 	}
 	d.figure("peak", "%.0f operations a second, on %d processors", d.peak, runtime.NumCPU())
+	t.Cleanup(func() { // after the nodes have ended
+		for _, g := range d.groups {
+			must(t, g.Close())
+		}
+	})
+	site := func(node int) (proc.Site, error) { return d.newSite(dir, node) }
 	var err error
-	d.c, err = proc.New(ctx, proc.Options{Binary: d.binary, Dir: dir, Args: func(node int) []string {
-		if node > 6 {
+	d.c, err = proc.New(ctx, proc.Options{Binary: d.binary, Dir: dir, Site: site, Args: func(node int) []string {
+		if node >= 7 && node <= 9 {
 			return []string{"--locality", "pool=vip"}
 		}
 		return nil
@@ -151,6 +172,35 @@ func open(t *testing.T) *day {
 	watching.Go(func() { d.watcher.run(ctx) })
 	t.Cleanup(watching.Wait)
 	return d
+}
+
+// newSite gives a node a control group, with the present limit.
+func (d *day) newSite(dir string, node int) (proc.Site, error) {
+	name := fmt.Sprint("node", node)
+	g, err := limits.New(name)
+	if err != nil {
+		return proc.Site{}, fmt.Errorf("the sales day needs root, and cgroups of version 1: %w", err)
+	}
+	d.groups = append(d.groups, g)
+	return proc.Site{Data: filepath.Join(dir, name), Enter: g.Enter}, g.LimitCPU(d.share)
+}
+
+// limitCPU holds each node, also those that join later, to a share of a core. 0 lifts the limit.
+func (d *day) limitCPU(share float64) {
+	d.share = share
+	for _, g := range d.groups {
+		must(d.t, g.LimitCPU(share))
+	}
+}
+
+// running returns the nodes whose processes run.
+func (d *day) running() (nodes []int) {
+	for n := 1; n <= d.c.Len(); n++ {
+		if d.c.Running(n) {
+			nodes = append(nodes, n)
+		}
+	}
+	return nodes
 }
 
 // awaitBalance waits until so many nodes have carried at least the given load evenly for two intervals, in which no
@@ -215,17 +265,26 @@ func (d *day) visitPool() {
 
 // loseNode kills a node, and has its replicas replaced.
 func (d *day) loseNode() {
-	held := d.ranges().Replicas()[victim]
-	fault := history.Fault{Name: "kill", Target: fmt.Sprint("node ", victim), Nodes: []uint64{victim},
-		Start: d.phase("a node dies"), Effective: held > 0, Evidence: fmt.Sprintf("it had %d replicas", held)}
-	must(d.t, d.c.Kill(victim))
-	d.awaitDown(victim)
+	d.replace(victim, d.kill(victim, d.phase("a node dies")))
+	d.sleep(2 * *interval)
+}
+
+// kill kills a node, and returns the fault for replace.
+func (d *day) kill(node int, at int64) history.Fault {
+	held := d.ranges().Replicas()[node]
+	must(d.t, d.c.Kill(node))
+	return history.Fault{Name: "kill", Target: fmt.Sprint("node ", node), Nodes: []uint64{uint64(node)},
+		Start: at, Effective: held > 0, Evidence: fmt.Sprintf("it had %d replicas", held)}
+}
+
+// replace has the replicas of a killed node replaced, removes the node, and reports the fault.
+func (d *day) replace(node int, fault history.Fault) {
+	d.awaitDown(node)
 	for _, command := range []string{"dead", "decommission", "remove"} {
-		d.vipkv("node", command, strconv.Itoa(victim))
+		d.vipkv("node", command, strconv.Itoa(node))
 	}
 	fault.End = d.load.Now()
 	d.report.Faults = append(d.report.Faults, fault)
-	d.sleep(2 * *interval)
 }
 
 // awaitMerges waits until at least half of the ranges have merged away.
@@ -276,7 +335,7 @@ func (d *day) awaitDown(nodes ...int) {
 	}))
 }
 
-// judge stops both tenants, reads everything back, and runs the checkers.
+// judge stops the shop and the neighbour, reads everything back, and runs the checkers.
 func (d *day) judge() {
 	ctx, cancel := context.WithTimeout(d.t.Context(), patience)
 	defer cancel()
@@ -288,7 +347,11 @@ func (d *day) judge() {
 	r.Ops = d.load.Ops()
 	dump, err := judge.ReadDump(ctx, map[string]workload.Store{"": d.shop}, r.Ops, keyPrefix)
 	must(d.t, err)
-	r.Verdicts = judge.All(r.Ops, r.Faults, judge.Options{Dump: dump, MinOK: int(d.peak)})
+	minOK := int(d.peak)
+	if *overloadOnly {
+		minOK = 1
+	}
+	r.Verdicts = judge.All(r.Ops, r.Faults, judge.Options{Dump: dump, MinOK: minOK})
 	r.Problems = append(r.Problems, neighbour.Problems...)
 	for _, v := range neighbour.Verdicts {
 		v.Workload = "the neighbour"

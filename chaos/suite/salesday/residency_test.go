@@ -1,3 +1,5 @@
+//go:build linux
+
 package salesday_test
 
 import (

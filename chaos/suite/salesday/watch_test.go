@@ -1,3 +1,5 @@
+//go:build linux
+
 package salesday_test
 
 import (
@@ -25,8 +27,9 @@ type sample struct {
 	ranges        int
 	changes       int // ranges that got a new leader, new replicas or new bounds, since the day began
 	nodes, needed uint32
-	load          map[int]float64 // by node, as vipkv range top shows it
-	processor     map[int]float64 // by node, the seconds that its process has used
+	leaders       map[uint64]leadership // by range, of those that have one
+	load          map[int]float64       // by node, as vipkv range top shows it
+	processor     map[int]float64       // by node, the seconds that its process has used
 }
 
 // busiest returns the load of the busiest node as a multiple of the mean, and the load of all.
@@ -82,6 +85,12 @@ func (w *watcher) take(ctx context.Context) (s sample, err error) {
 	}
 	w.countChanges(ranges)
 	s = sample{at: w.now(), ranges: len(ranges), changes: w.changes, load: map[int]float64{}, processor: map[int]float64{}}
+	s.leaders = map[uint64]leadership{}
+	for _, r := range ranges {
+		if r.LeaderStore != 0 {
+			s.leaders[r.Id] = leadership{r.LeaderStore, r.Term}
+		}
+	}
 	for _, n := range top.Nodes {
 		s.load[int(n.NodeId)] = n.Load
 	}
