@@ -128,7 +128,7 @@ func (c *crowd) send(ctx context.Context) error {
 	sent, err := c.senders.Send(ctx, roomName(room), memberName(room, rand.N(roomMembers)), record, client.SendOptions{})
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.ledger.sends[index] = send{room, sent.Seq, err}
+	c.ledger.sends[index] = send{room, sent.Seq, err, time.Now()}
 	return err
 }
 

@@ -385,7 +385,7 @@ func (d *day) writeReport() {
 // vipkv runs a command as the operator.
 func (d *day) vipkv(args ...string) {
 	d.t.Helper()
-	cli := proctest.CLI{T: d.t, Binary: d.binary, Endpoints: []string{d.c.Endpoint(1)}, Credential: d.credential, Timeout: patience}
+	cli := proctest.CLI{T: d.t, Binary: d.binary, Endpoints: []string{d.c.Endpoint(d.running()[0])}, Credential: d.credential, Timeout: patience}
 	cli.Expect(0, "", append([]string{"--timeout", "1m"}, args...)...)
 	if d.load != nil {
 		d.report.Events = append(d.report.Events, report.Event{At: d.load.Now(), Text: "done: vipkv " + strings.Join(args, " ")})

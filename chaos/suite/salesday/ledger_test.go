@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/vipkv/vipkv/proto/rpcerr"
 )
@@ -37,9 +38,10 @@ func outcomeOf(err error) outcome {
 
 // send is one call that sends a message.
 type send struct {
-	room int
-	seq  uint64 // as acknowledged
-	err  error
+	room  int
+	seq   uint64 // as acknowledged
+	err   error
+	ended time.Time
 }
 
 // message is a record of a room. Its body names the send that has made it.

@@ -21,7 +21,6 @@ import (
 const (
 	overloadShare   = 0.25 // of a core, for each node
 	overloadFactor  = 3    // the offered rate, as a multiple of the capacity
-	overloadVictim  = 3
 	capacityCallers = 256
 	// stageTime is longer than the SDK's timeout, so that each stage sees calls end that have waited for all of it.
 	stageTime = 15 * time.Second
@@ -34,7 +33,7 @@ type stage struct {
 	send int // the index of its first send
 }
 
-// overload offers three nodes three times their capacity. Meanwhile one of them is killed, and two others join.
+// overload offers three nodes three times their capacity. Meanwhile the busiest is killed, and two others join.
 func (d *day) overload() {
 	ctx := d.t.Context()
 	credential, err := d.c.NewTenant(ctx, "crowd")
@@ -64,8 +63,8 @@ func (d *day) overload() {
 	begin("three times the capacity")
 	stopOffer := crowd.offer(ctx, overloadFactor*capacity)
 	d.sleep(stageTime)
-	loaded := d.withdrawals()
-	fault := d.kill(overloadVictim, begin("a node dies under overload"))
+	loaded, busiest := d.withdrawals(), d.last().busiestNode()
+	fault := d.kill(busiest, begin("a node dies under overload"))
 	d.sleep(stageTime)
 	begin("two nodes join under overload")
 	d.join(2)
@@ -73,10 +72,10 @@ func (d *day) overload() {
 	begin("the overload ends")
 	stopOffer()
 	stopStatus()
-	d.judgeElections(d.watcher.since(began), kill{overloadVictim, fault.Start}, calm, loaded)
+	d.judgeElections(d.watcher.since(began), kill{uint64(busiest), fault.Start}, calm, loaded)
 	d.limitCPU(0)
 	d.judgeStages(stages, crowd.sends(), capacity)
-	d.replace(overloadVictim, fault)
+	d.replace(busiest, fault)
 	must(d.t, d.c.WaitHealthy(ctx, 4))
 	d.judgeCrowd(crowd)
 }
@@ -120,11 +119,17 @@ func (d *day) judgeStages(stages []stage, sends []send, capacity float64) {
 				example = "; the last failure: " + s.err.Error()
 			}
 		}
+		inTime := 0 // served within the stage, whenever they began
+		for _, s := range sends {
+			if at := int64(s.ended.Sub(d.load.Began)); s.err == nil && at >= from.at && at < to.at {
+				inTime++
+			}
+		}
 		carried := capacity * time.Duration(to.at-from.at).Seconds()
 		offered = float64(to.send-from.send) / carried
 		d.figure(fmt.Sprintf("sends from %q to %q", from.name, to.name),
-			"%d served, %d shed, %d unknown, %d failed; %.2f times the capacity offered, and %.2f served%s",
-			counts[served], counts[shed], counts[unknown], counts[failed], offered, float64(counts[served])/carried, example)
+			"%d served, %d shed, %d unknown, %d failed; %.2f times the capacity offered, and %.2f served meanwhile%s",
+			counts[served], counts[shed], counts[unknown], counts[failed], offered, float64(inTime)/carried, example)
 		return offered
 	}
 	for i, next := range stages[1:] {
@@ -152,6 +157,9 @@ func (d *day) judgeElections(samples []sample, k kill, calm, loaded map[int]int)
 	terms := explainTerms(samples, d.operators(), k)
 	d.figure("new terms under overload", "%d by transfers, %d by the kill, %d by other elections, in %d samples",
 		terms.transfers, terms.afterKill, len(terms.elections), len(samples))
+	if terms.afterKill == 0 {
+		d.report.AddProblem(errors.New("the samples show no election after the kill, so they prove nothing about others"))
+	}
 	d.requireNone("elections caused by load", terms.elections)
 
 	var suspicions []string

@@ -43,6 +43,16 @@ func (s sample) busiest() (ratio, total float64) {
 	return ratio * float64(len(s.load)) / total, total
 }
 
+// busiestNode returns the node with the most load.
+func (s sample) busiestNode() (node int) {
+	for n, load := range s.load {
+		if node == 0 || load > s.load[node] {
+			node = n
+		}
+	}
+	return node
+}
+
 // watcher takes samples of a cluster.
 type watcher struct {
 	admin *client.Admin
