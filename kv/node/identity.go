@@ -22,11 +22,22 @@ const fingerprintRecord = "keyfile"
 
 // checkKeyfile checks that the keyfile has the root key that was active when this store was last in use.
 func checkKeyfile(e engine.Engine, k *encryption.Keyfile) error {
+	_, err := lastRootKey(e, k)
+	return err
+}
+
+// lastRootKey returns the root key that was active when this store was last in use, or ErrWrongKeyfile.
+func lastRootKey(e engine.Engine, k *encryption.Keyfile) (encryption.RootKey, error) {
 	got, err := e.Get(keys.Store(fingerprintRecord))
 	if err != nil {
-		return fmt.Errorf("read the root key's fingerprint: %w", err)
+		return encryption.RootKey{}, fmt.Errorf("read the root key's fingerprint: %w", err)
 	}
-	return requireRootKey(k, string(got))
+	for _, key := range k.RootKeys() {
+		if key.Fingerprint == string(got) {
+			return key, nil
+		}
+	}
+	return encryption.RootKey{}, requireRootKey(k, string(got))
 }
 
 // requireRootKey returns ErrWrongKeyfile if the keyfile lacks the root key with this fingerprint.

@@ -228,6 +228,7 @@ func (n *Node) createCluster() error {
 	if err := writeIdentity(n.engine, n.keyfile, first, n.cfg.newestVersion()); err != nil {
 		return err
 	}
+	n.founder = true
 	n.log.Info("a new cluster was made", "cluster", fmt.Sprintf("%x", first.Cluster))
 	return n.identityDir.Confirm()
 }

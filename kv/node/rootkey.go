@@ -49,10 +49,14 @@ func (n *Node) onElected(
 
 // watchRootKey periodically looks up the cluster's active root key, and writes its fingerprint to the store. At its
 // next start, the node uses the fingerprint to refuse a keyfile that lacks the key (checkKeyfile). If this node's
-// keyfile lacks the key now, watchRootKey fails, which stops the node.
+// keyfile lacks the key now, watchRootKey fails, which stops the node. The leader of the system range stores the
+// cluster's record of the key if that is missing.
 func (n *Node) watchRootKey(ctx context.Context) error {
 	for pause := time.Duration(0); (wait.Real{}).Sleep(ctx, pause) == nil; pause = rootKeyEvery {
 		record, err := n.registry.RootKey(ctx)
+		if err == nil && n.member.LeadsSystemRange() {
+			record, err = n.registry.EnsureRootKey(ctx)
+		}
 		if err != nil {
 			continue // the system range is unreachable now
 		}

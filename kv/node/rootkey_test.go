@@ -90,6 +90,36 @@ func TestStolenKeyfileOpensTheClusterForEver(t *testing.T) {
 	}
 }
 
+// A cluster that has never activated a root key keeps its first one, whichever key a keyfile marks as active. Otherwise
+// it would call the first key unused without having sealed its records again, and removing that key would lose them.
+func TestAnotherCopyOfTheKeyfileMakesANeededKeyUnused(t *testing.T) {
+	c := newCluster(t, 1)
+	ctx, keyfile := t.Context(), filepath.Join(c.home, "keyfile")
+	acme := c.tenant("acme")
+	if _, err := acme.Put(ctx, []byte("k"), []byte("v"), client.PutOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	_, err := encryption.AddRootKey(keyfile)
+	content, readErr := os.ReadFile(keyfile)
+	marked := strings.Replace(string(content), `"active": "k1"`, `"active": "k2"`, 1)
+	if err := errors.Join(err, readErr, os.WriteFile(keyfile, []byte(marked), 0o600)); err != nil || marked == string(content) {
+		t.Fatalf("the keyfile does not mark k2: %v", err)
+	}
+	c.restart(1)
+	c.rootKeys("k1 active [], k2 unused []")
+	if err := c.admin.Admin().ActivateRootKey(ctx, "k2"); err != nil {
+		t.Fatal(err)
+	}
+	c.rootKeys("k1 unused [], k2 active []")
+	if err := encryption.RemoveRootKey(keyfile, "k1"); err != nil {
+		t.Fatal(err)
+	}
+	c.restart(1)
+	if got, err := acme.Get(ctx, []byte("k")); err != nil || string(got.Value) != "v" {
+		t.Errorf("%v, %v", got, err)
+	}
+}
+
 // rootKeys waits until the list of root keys is as expected.
 func (c *cluster) rootKeys(want string) {
 	c.t.Helper()

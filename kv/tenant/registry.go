@@ -37,9 +37,11 @@ type RegistryConfig struct {
 	KV      SystemKV
 	Service encryption.KeyService // wraps the tenants' encryption keys with a root key
 	Pepper  []byte                // encryption.Keyfile.Pepper
-	// RootKey counts as the active root key until ActivateRootKey is first called. Pass the result of
-	// encryption.Keyfile.Active.
+	// RootKey counts as the active root key while no RootKeyRecord is stored.
 	RootKey encryption.RootKey
+	// OtherRootKeys is true if other root keys may have sealed records while no RootKeyRecord was stored. They count as
+	// needed until a Resealer has rewritten all records.
+	OtherRootKeys bool
 	// Fingerprint returns the certificate authority's fingerprint, which is embedded in new credentials.
 	Fingerprint func(ctx context.Context) (string, error)
 	Now         func() time.Time // default: time.Now

@@ -28,9 +28,19 @@ func (r *Registry) rootKey(ctx context.Context) (*internalpb.RootKeyRecord, uint
 	version, err := getRecord(ctx, r.cfg.KV, RootKeyRecordKey, record)
 	if err == nil && version == 0 {
 		first := r.cfg.RootKey
-		record.Id, record.Fingerprint, record.Done = first.ID, first.Fingerprint, true
+		record.Id, record.Fingerprint, record.Done = first.ID, first.Fingerprint, !r.cfg.OtherRootKeys
 	}
 	return record, version, err
+}
+
+// EnsureRootKey is RootKey, but also stores the record if there is none. From then on, only ActivateRootKey changes the
+// active key. The caller must lead the system range, and seal with RegistryConfig.RootKey unless a record is stored.
+func (r *Registry) EnsureRootKey(ctx context.Context) (*internalpb.RootKeyRecord, error) {
+	record, version, err := r.rootKey(ctx)
+	if err != nil || version != 0 {
+		return record, err
+	}
+	return record, r.putRootKey(ctx, record, 0)
 }
 
 // ActivateRootKey makes a root key the active one. Every node must already have it. From now on the key wraps the keys
@@ -40,14 +50,18 @@ func (r *Registry) ActivateRootKey(ctx context.Context, key encryption.RootKey) 
 	if err != nil || record.Fingerprint == key.Fingerprint {
 		return err
 	}
-	m, err := putRecord(RootKeyRecordKey,
-		&internalpb.RootKeyRecord{Id: key.ID, Fingerprint: key.Fingerprint})
+	return r.putRootKey(ctx, &internalpb.RootKeyRecord{Id: key.ID, Fingerprint: key.Fingerprint}, version)
+}
+
+// putRootKey stores the RootKeyRecord if the stored one has the given version.
+func (r *Registry) putRootKey(ctx context.Context, record *internalpb.RootKeyRecord, version uint64) error {
+	m, err := putRecord(RootKeyRecordKey, record)
 	if err != nil {
 		return err
 	}
 	err = r.cfg.KV.Commit(ctx, []Condition{{RootKeyRecordKey, version}}, []Mutation{m})
 	if err != nil {
-		return fmt.Errorf("activate root key %s: %w", key.ID, err)
+		return fmt.Errorf("activate root key %s: %w", record.Id, err)
 	}
 	return nil
 }

@@ -137,6 +137,22 @@ func TestRootKeyIsReplaced(t *testing.T) {
 	})
 }
 
+// Nodes of a cluster without a RootKeyRecord may have sealed with different keys. One of them decides, and no other key
+// counts as unused before the records are sealed again.
+func TestTheFirstRootKeyRecordBindsAllNodes(t *testing.T) {
+	f, both, _ := rotated(t)
+	for _, key := range both.RootKeys() {
+		registry, err := tenant.NewRegistry(tenant.RegistryConfig{ClusterVersion: version.Fixed(version.Newest), KV: f.kv, Service: both,
+			RootKey: key, OtherRootKeys: true, Pepper: both.Pepper(), Fingerprint: ownAuthority})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if record, err := registry.EnsureRootKey(t.Context()); err != nil || record.Id != "k1" || record.Done {
+			t.Errorf("the node with %s has %v, %v", key.ID, record, err)
+		}
+	}
+}
+
 // flakyRecords fails the second EraseHistory of the RootKeyRecord, which is the last step of a rotation.
 type flakyRecords struct {
 	records
