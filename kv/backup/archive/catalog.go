@@ -225,7 +225,7 @@ func (c *Catalog) finish() {
 	for _, s := range c.Tenants {
 		slices.SortStableFunc(s.spans, func(a, b Window) int { return cmp.Compare(a.First, b.First) })
 		newest, _ := c.indexOf(s.Newest())
-		s.Deleted = c.wouldBeIn(s, c.Runs[newest+1:]...)
+		s.Deleted = c.wouldBeIn(s, c.Runs[newest+1:]...) || c.markedDeleted(s)
 	}
 	c.resolveMoves()
 	slices.SortStableFunc(c.Tenants, func(a, b *Summary) int { return cmp.Compare(a.Name, b.Name) })
@@ -234,6 +234,16 @@ func (c *Catalog) finish() {
 // wouldBeIn reports whether one of the runs would have a part of the tenant, if the tenant existed at that time.
 func (c *Catalog) wouldBeIn(s *Summary, runs ...*Run) bool {
 	return slices.ContainsFunc(runs, func(r *Run) bool { return c.speaksFor(r, s.Cluster()) && r.isFor(s.NameAt(r.To)) && !r.omits(s.Domain) })
+}
+
+// markedDeleted reports whether Prune has recorded the tenant's deletion, and no later run shows that the tenant exists.
+func (c *Catalog) markedDeleted(s *Summary) bool {
+	at := c.pruned.deleted[s.Domain]
+	if at <= s.Newest() {
+		return false
+	}
+	omission := c.LastOmission(s)
+	return omission == nil || omission.To <= at
 }
 
 // markForgotten sets Forgotten and Forgetting.

@@ -90,6 +90,54 @@ func TestAClusterThatHasTakenOverShowsWhichTenantsAreGone(t *testing.T) {
 	f.expectToForget("deleted", "")
 }
 
+func TestPruneBringsADeletedTenantBack(t *testing.T) {
+	for _, c := range []struct {
+		story, cluster, tenant string // of the last runs
+		only                   []string
+	}{
+		{story: "after a recovery", cluster: "recovered", tenant: "app"},
+		{story: "after the loss of the cluster and a forget", cluster: "new", tenant: "copy"},
+		{story: "after a change to a job with a list", cluster: "cluster", tenant: "app", only: []string{"app"}},
+	} {
+		t.Run(c.story, func(t *testing.T) {
+			f := openFixture(t, t.TempDir())
+			f.run(1, map[string]int64{"app": 0, "deleted": 0})
+			f.run(2, map[string]int64{"app": 1})
+			if c.tenant != "app" {
+				must(t, f.Forget(t.Context(), f.keys["app"].DomainId))
+			}
+			f.cluster, f.only = c.cluster, c.only
+			for _, to := range []int64{3, 4} { // the second Prune has only the marks of the first
+				f.run(to, map[string]int64{c.tenant: 0})
+				f.prune(0)
+				for _, catalog := range []*Catalog{f.catalog(), f.catalogSince(0)} {
+					if _, kept := catalog.indexOf(day(2)); kept || !catalog.byDomain[f.keys["deleted"].DomainId].Deleted {
+						t.Fatalf("on day %d the tenant is not deleted, or the run of day 2 is kept (%t)", to, kept)
+					}
+				}
+			}
+		})
+	}
+}
+
+func TestATenantThatOnlyACopyHasDeletedOutlivesPrune(t *testing.T) {
+	for story, omitted := range map[string]bool{"it is backed up again": false, "its backup fails": true} {
+		f := openFixture(t, t.TempDir())
+		f.run(1, map[string]int64{"app": 0, "other": 0})
+		f.cluster = "copy"
+		f.run(2, map[string]int64{"app": 0})
+		f.prune(0)
+		domain, parts := f.keys["other"].DomainId, map[string]int64{"app": 0, "other": 0}
+		if f.cluster = "cluster"; omitted {
+			f.omitted = []Omission{{Domain: domain}}
+			delete(parts, "other")
+		}
+		if f.run(3, parts); f.catalog().byDomain[domain].Deleted {
+			t.Errorf("%s, but the tenant counts as deleted", story)
+		}
+	}
+}
+
 func TestATenantThatARecoveredClusterHasReplacedIsGone(t *testing.T) {
 	f := openFixture(t, t.TempDir())
 	f.run(1, map[string]int64{"app": 0})

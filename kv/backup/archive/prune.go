@@ -218,17 +218,23 @@ func (p *pruning) pin(run int) {
 	}
 }
 
-// mark stores the floors, unless it has done so. That must precede the deletions, or the parts that stay for other
-// tenants would look like broken chains after a crash.
+// mark stores the floors and the deleted tenants, unless it has done so. That must precede the deletions, or the parts
+// that stay for other tenants would look like broken chains after a crash.
 func (p *pruning) mark(ctx context.Context) error {
 	if p.marked || p.DryRun {
 		return nil
 	}
-	marks := pruneMarks{floors: maps.Clone(p.pruned.floors), objects: p.pruned.objects}
+	marks := pruneMarks{floors: maps.Clone(p.pruned.floors), deleted: map[uint64]proto.Timestamp{}, objects: p.pruned.objects}
 	maps.DeleteFunc(marks.floors, func(domain uint64, _ proto.Timestamp) bool { return p.byDomain[domain] == nil })
+	if len(p.Damaged) > 0 { // a damaged manifest may come back from a copy, and its tenants with it
+		maps.Copy(marks.deleted, p.pruned.deleted)
+	}
 	for _, s := range p.Tenants {
 		if floor := min(p.floors[s.Domain], s.Newest()+1); floor > marks.floors[s.Domain] {
 			marks.floors[s.Domain] = floor
+		}
+		if s.Deleted {
+			marks.deleted[s.Domain] = max(p.pruned.deleted[s.Domain], p.Runs[len(p.Runs)-1].To)
 		}
 	}
 	err := p.archive.storePruneMarks(ctx, marks)

@@ -7,23 +7,30 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"regexp"
+	"strings"
 
 	"github.com/vipkv/vipkv/kv/backup/store"
 	"github.com/vipkv/vipkv/proto"
 )
 
-var prunedPattern = regexp.MustCompile(`^` + prunedName + `(\.\d+)?$`)
+// deletedName begins the names of the objects that hold pruneMarks.deleted.
+const deletedName = prunedName + ".deleted"
+
+var prunedPattern = regexp.MustCompile(`^` + prunedName + `(\.\d+|\.deleted\.\d+)?$`)
 
 // pruneMarks says which parts Prune may have deleted. A part that has lost its predecessor in this way is no damage.
 type pruneMarks struct {
-	floors  map[uint64]proto.Timestamp // by domain: the start of the oldest chain that it needs
-	objects []string                   // that hold them
+	floors map[uint64]proto.Timestamp // by domain: the start of the oldest chain that it needs
+	// deleted has, by domain, a timestamp at which the runs showed that the tenant was deleted. A deleted tenant keeps its
+	// last chain, but the later runs that show its deletion are pruned.
+	deleted map[uint64]proto.Timestamp
+	objects []string // that hold them
 }
 
 func (m pruneMarks) cover(p *Part) bool { return p.before(m.floors[p.Domain]) }
 
 func (a *Archive) readPruneMarks(ctx context.Context) (m pruneMarks, damaged []error, err error) {
-	m.floors = map[uint64]proto.Timestamp{}
+	m.floors, m.deleted = map[uint64]proto.Timestamp{}, map[uint64]proto.Timestamp{}
 	for o, err := range a.store.List(ctx, prunedName, nil) {
 		if err != nil {
 			return m, nil, err
@@ -32,9 +39,9 @@ func (a *Archive) readPruneMarks(ctx context.Context) (m pruneMarks, damaged []e
 		}
 	}
 	for _, name := range m.objects {
-		var floors map[uint64]proto.Timestamp
+		var stored map[uint64]proto.Timestamp
 		body, err := a.get(ctx, name)
-		if err == nil && json.Unmarshal(body, &floors) != nil {
+		if err == nil && json.Unmarshal(body, &stored) != nil {
 			err = a.wrap(name, ErrDamaged)
 		}
 		if errors.Is(err, ErrDamaged) {
@@ -42,8 +49,12 @@ func (a *Archive) readPruneMarks(ctx context.Context) (m pruneMarks, damaged []e
 		} else if err != nil && !errors.Is(err, store.ErrMissing) { // another Prune may have replaced it
 			return m, nil, err
 		}
-		for domain, floor := range floors {
-			m.floors[domain] = max(m.floors[domain], floor)
+		marks := m.floors
+		if strings.HasPrefix(name, deletedName) {
+			marks = m.deleted
+		}
+		for domain, at := range stored {
+			marks[domain] = max(marks[domain], at)
 		}
 	}
 	return m, damaged, nil
@@ -52,6 +63,15 @@ func (a *Archive) readPruneMarks(ctx context.Context) (m pruneMarks, damaged []e
 // storePruneMarks stores the marks under a name of their own, which a concurrent Prune cannot overwrite, and deletes the
 // objects from which they were read. It also replaces the object that 0.3.0 reads, unless a lock forbids that.
 func (a *Archive) storePruneMarks(ctx context.Context, m pruneMarks) error {
+	if len(m.deleted) > 0 {
+		body, err := json.Marshal(m.deleted)
+		if err != nil {
+			return err
+		}
+		if err := a.store.Put(ctx, fmt.Sprintf("%s.%d", deletedName, rand.Uint64()), withHeader(body)); err != nil {
+			return err
+		}
+	}
 	body, err := json.Marshal(m.floors)
 	if err != nil {
 		return err
