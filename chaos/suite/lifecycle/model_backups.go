@@ -59,6 +59,18 @@ func (p promises) forget(t *tenant) {
 	p.forgotten[t] = true
 }
 
+// ambiguous reports whether a restore by name must refuse a tenant, because it looks like a drill's copy: it has taken the
+// name of a source in a lost cluster, whose backups are newer than the moment that was copied.
+func (p promises) ambiguous(t *tenant) bool {
+	for u := t.source; u != nil; u = u.source {
+		w := p.windows[u]
+		if u.lost && len(w) > 0 && w[len(w)-1].last > t.sourceAt && slices.ContainsFunc(t.past, func(e period) bool { return e.name == u.name }) {
+			return true
+		}
+	}
+	return false
+}
+
 // knowsRedacted reports whether the destination holds the redaction of a record that a tenant had at a moment, in that
 // tenant or in a successor that it knows of. A restore of the moment must then leave the body out.
 func (p promises) knowsRedacted(t *tenant, at uint64, id recordID) bool {

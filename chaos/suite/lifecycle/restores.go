@@ -181,7 +181,7 @@ func (s *sequence) fill(from source) *tenant {
 	result, err := from.Into(s.ctx, s.admin, to)
 	s.must(err)
 	t := s.adoptCopy(to.Name, from.original)
-	t.source, t.imported = from.tenant, from.tenant.imported
+	t.source, t.sourceAt, t.imported = from.tenant, from.at, from.tenant.imported
 	use, err := s.admin.GetQuota(s.ctx, t.name)
 	s.must(err)
 	t.keep, t.quota = time.Duration(result.Tenant.KeepMs)*time.Millisecond, use.Quota.GetStorageBytes()

@@ -28,12 +28,12 @@ func (s *sequence) backUpAll() uint64 {
 }
 
 // restoreAll does what vipkv restore --all does at the second site.
-func (s *sequence) restoreAll(keepCredentials bool) ([]restore.Outcome, error) {
+func (s *sequence) restoreAll(o restore.Options, keepCredentials bool) ([]restore.Outcome, error) {
 	root, err := s.wire.open(s.ctx, s.spare.Cluster)
 	s.must(err)
 	defer root.Close()
 	b := restore.Backup{Archive: s.destinations[0].archive, Admin: root.Admin(), Keys: s.loadKeyfile(s.keyfiles.all)}
-	plan, err := restore.PlanAll(s.ctx, b, restore.AllOptions{})
+	plan, err := restore.PlanAll(s.ctx, b, restore.AllOptions{Options: o})
 	if err != nil {
 		return nil, err
 	}
@@ -55,7 +55,7 @@ func (s *sequence) fillSecondSite(at uint64, keepCredentials bool) {
 		s.logf("restore into the cluster of the last drill")
 		s.must(s.spare.Start(1))
 		s.must(s.spare.WaitHealthy(s.ctx, 1))
-		outcomes, err := s.restoreAll(false)
+		outcomes, err := s.restoreAll(restore.Options{}, false)
 		refused := func(o restore.Outcome) bool { return o.Name == s.clock.name && is[*restore.EarlierAttemptError](o.Err) }
 		if !is[*restore.EarlierAttemptError](err) && !slices.ContainsFunc(outcomes, refused) {
 			s.failf("the restore was not refused for the earlier attempt: %v, %v", err, outcomes)
@@ -69,8 +69,15 @@ func (s *sequence) fillSecondSite(at uint64, keepCredentials bool) {
 	s.must(err)
 	s.must(c.WaitHealthy(s.ctx, 1))
 	s.logf("restore all tenants at %d, with credentials: %t", at, keepCredentials)
-	outcomes, err := s.restoreAll(keepCredentials)
+	outcomes, err := s.restoreAll(restore.Options{}, keepCredentials)
 	s.must(err)
+	if s.judgeAmbiguity(outcomes) {
+		cluster, err := s.destinations[0].archive.NewestCluster(s.ctx)
+		s.must(err)
+		s.logf("restore again, with the cluster %s", cluster)
+		outcomes, err = s.restoreAll(restore.Options{Cluster: cluster}, keepCredentials)
+		s.must(err)
+	}
 	var got, want []string
 	for _, o := range outcomes {
 		s.must(o.Err)
@@ -81,6 +88,16 @@ func (s *sequence) fillSecondSite(at uint64, keepCredentials bool) {
 	}
 	slices.Sort(want)
 	equalLists(s, "the restored tenants", got, want)
+}
+
+// judgeAmbiguity checks that a restore has refused exactly the ambiguous tenants as such, and reports whether there are any.
+func (s *sequence) judgeAmbiguity(outcomes []restore.Outcome) (refused bool) {
+	for _, t := range s.inPhase(active, suspended) {
+		got := slices.ContainsFunc(outcomes, func(o restore.Outcome) bool { return o.Name == t.name && is[*restore.AmbiguousError](o.Err) })
+		equal(s, fmt.Sprintf("whether %v is refused as ambiguous", t), got, s.destinations[0].ambiguous(t))
+		refused = refused || got
+	}
+	return refused
 }
 
 func (s *sequence) closeSecondSite() {
@@ -159,7 +176,7 @@ func (s *sequence) adoptMoved(t *tenant, at, lostAt uint64) {
 		_, err = s.admin.ResumeTenant(s.ctx, t.name)
 		s.must(err)
 	}
-	t.phase = deleted
+	t.phase, t.lost = deleted, true
 	t.settle(lostAt)
 	if t == s.clock {
 		created, err := s.admin.CreateCredential(s.ctx, client.Owner{Tenant: t.name}, "")
