@@ -77,8 +77,8 @@ func (c *tenantCopy) endsChain(part *archive.Part) bool {
 func (c *tenantCopy) newPart(from proto.Timestamp) *archive.Part {
 	t := c.tenant
 	part := &archive.Part{Name: t.Name, ID: t.Id, Domain: t.Domain, From: from, Since: proto.Timestamp(t.HistoryFrom)}
-	if from == 0 {
-		part.Sources = t.SourceDomains
+	if from == 0 && len(t.SourceDomains) > 0 {
+		part.Sources, part.SourceAt, part.SourceName = t.SourceDomains, proto.Timestamp(t.SourceAt), t.SourceName
 	}
 	for _, s := range t.Successions {
 		if s.At > uint64(c.result.To) && s.PredecessorDomain == t.Domain {

@@ -165,7 +165,7 @@ func (c *Catalog) add(m *Manifest) {
 			c.byDomain[p.Domain], c.Tenants = s, append(c.Tenants, s)
 		}
 		if len(s.origin.sources) == 0 {
-			s.origin = copyOf{p.Sources, m.Cluster, p.Since}
+			s.origin = copyOf{p.Sources, p.SourceAt, p.SourceName, m.Cluster, p.Since}
 		}
 		s.noteName(p)
 		s.newest = m.Run

@@ -54,8 +54,10 @@ func (c *Catalog) speaksFor(r *Run, cluster string) bool {
 
 // copyOf is what the first part of a restored or cloned tenant says about its origin.
 type copyOf struct {
-	sources []uint64 // see Part.Sources
-	cluster string   // in which it was made
+	sources []uint64        // see Part.Sources
+	at      proto.Timestamp // see Part.SourceAt
+	name    string          // see Part.SourceName
+	cluster string          // in which it was made
 	since   proto.Timestamp
 }
 
@@ -70,13 +72,19 @@ func (s *Summary) hasHad(name string) bool {
 		slices.ContainsFunc(s.Successions, func(r Succession) bool { return r.Name == name || r.OtherName == name })
 }
 
+// hasHadNameOf reports whether a copy has or had the name of a source. The source may have got another name after its last
+// run in this archive, if it was copied from another archive.
+func (s *Summary) hasHadNameOf(source *Summary) bool {
+	return s.hasHad(source.Name) || s.origin.sources[0] == source.Domain && s.origin.at > source.Newest() && s.hasHad(s.origin.name)
+}
+
 // resolveMoves sets MovedTo. A copy that another cluster has under the tenant's name succeeds the tenant, unless the
 // tenant's own cluster has gone on with it, as after a drill.
 func (c *Catalog) resolveMoves() {
 	for _, successor := range c.Tenants {
 		for _, domain := range successor.origin.sources {
 			s := c.byDomain[domain]
-			if s == nil || s == successor || s.Cluster() == successor.origin.cluster || !successor.hasHad(s.Name) {
+			if s == nil || s == successor || s.Cluster() == successor.origin.cluster || !successor.hasHadNameOf(s) {
 				continue
 			}
 			later, _ := c.indexOf(successor.origin.since)

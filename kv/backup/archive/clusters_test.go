@@ -53,6 +53,25 @@ func TestOnlyARestoreThatTakesATenantsPlaceSucceedsIt(t *testing.T) {
 	}
 }
 
+// The tenant "app" gets the name "shop" after its last run here, and is restored under that name from another archive.
+func TestErasuresMissATenantThatWasRenamedBeforeItsMove(t *testing.T) {
+	for _, c := range []struct {
+		name       string
+		at         proto.Timestamp
+		successors []string
+	}{{"shop", day(3), []string{"copy"}}, {"check", day(3), nil}, {"shop", day(1), nil}} {
+		f := openFixture(t, t.TempDir())
+		f.run(2, map[string]int64{"app": 0})
+		f.cluster, f.adjust = "new", func(p *Part) {
+			f.restoredAs(c.name, day(4))(p)
+			p.SourceAt, p.SourceName = c.at, "shop"
+		}
+		f.run(5, map[string]int64{"copy": 0})
+		catalog := f.catalog()
+		f.expectTenants(c.name+" from "+Clock(c.at), catalog.Successors(catalog.byDomain[f.keys["app"].DomainId], day(2)), c.successors...)
+	}
+}
+
 func TestPruneAndForgetNameTheChainsOfALostCluster(t *testing.T) {
 	f := openFixture(t, t.TempDir())
 	f.run(1, map[string]int64{"app": 0, "deleted": 0, "unrestored": 0})

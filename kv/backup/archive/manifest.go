@@ -61,6 +61,9 @@ type Part struct {
 	// Sources has, in a full part, the domain of the tenant from which this one was restored or cloned, and then the
 	// sources of that one.
 	Sources []uint64 `json:"sources,omitempty"`
+	// SourceAt is the moment that was copied from Sources[0], and SourceName the name of that tenant then; zero: unknown.
+	SourceAt   proto.Timestamp `json:"source_at,string,omitempty"`
+	SourceName string          `json:"source_name,omitempty"`
 	// OldestKey is the id of the oldest data key that the tenant had while the part was read; 0: unknown.
 	OldestKey uint32 `json:"oldest_key,omitempty"`
 	// Conversations is true if the rows have members or senders. The manifest then has format 3.

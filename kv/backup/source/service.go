@@ -136,7 +136,7 @@ func (s *Service) ListBackupTenants(
 		if CheckPhase(t) == nil {
 			resp.Tenants = append(resp.Tenants, &vipkvpb.BackupTenant{Id: t.Id, Name: t.Name, Domain: t.Keys.GetDomainId(),
 				Phase: t.Phase, CreatedMs: t.CreatedMs, Region: policies[t.Id].GetRequire()["region"], HistoryFrom: t.HistoryFrom,
-				Successions: t.Successions, SourceDomains: t.Origin.GetDomainIds()})
+				Successions: t.Successions, SourceDomains: t.Origin.GetDomainIds(), SourceAt: t.Origin.GetAt(), SourceName: t.Origin.GetTenant()})
 		}
 	}
 	return resp, nil

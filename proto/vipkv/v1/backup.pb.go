@@ -1101,6 +1101,8 @@ type BackupTenant struct {
 	HistoryFrom   uint64                 `protobuf:"varint,7,opt,name=history_from,json=historyFrom,proto3" json:"history_from,omitempty"`                // it was restored at this timestamp, and cannot be read at earlier ones
 	Successions   []*Succession          `protobuf:"bytes,20,rep,name=successions,proto3" json:"successions,omitempty"`                                   // those of the tenant and of its predecessors, the oldest first
 	SourceDomains []uint64               `protobuf:"fixed64,21,rep,packed,name=source_domains,json=sourceDomains,proto3" json:"source_domains,omitempty"` // of a restored or cloned tenant; see TenantOrigin.domain_ids
+	SourceAt      uint64                 `protobuf:"varint,22,opt,name=source_at,json=sourceAt,proto3" json:"source_at,omitempty"`                        // the timestamp whose state was copied from the first of source_domains; 0: unknown
+	SourceName    string                 `protobuf:"bytes,23,opt,name=source_name,json=sourceName,proto3" json:"source_name,omitempty"`                   // the name of that tenant at source_at
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1196,6 +1198,20 @@ func (x *BackupTenant) GetSourceDomains() []uint64 {
 		return x.SourceDomains
 	}
 	return nil
+}
+
+func (x *BackupTenant) GetSourceAt() uint64 {
+	if x != nil {
+		return x.SourceAt
+	}
+	return 0
+}
+
+func (x *BackupTenant) GetSourceName() string {
+	if x != nil {
+		return x.SourceName
+	}
+	return ""
 }
 
 type ReadBackupRequest struct {
@@ -1590,7 +1606,7 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\x19ListBackupTenantsResponse\x120\n" +
 	"\atenants\x18\x01 \x03(\v2\x16.vipkv.v1.BackupTenantR\atenants\x12\"\n" +
 	"\rnext_after_id\x18\x02 \x01(\rR\vnextAfterId\x12/\n" +
-	"\x06failed\x18\x03 \x03(\v2\x17.vipkv.v1.BackupFailureR\x06failed\"\xb0\x02\n" +
+	"\x06failed\x18\x03 \x03(\v2\x17.vipkv.v1.BackupFailureR\x06failed\"\xee\x02\n" +
 	"\fBackupTenant\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\rR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -1601,7 +1617,10 @@ const file_vipkv_v1_backup_proto_rawDesc = "" +
 	"\x06region\x18\x06 \x01(\tR\x06region\x12!\n" +
 	"\fhistory_from\x18\a \x01(\x04R\vhistoryFrom\x126\n" +
 	"\vsuccessions\x18\x14 \x03(\v2\x14.vipkv.v1.SuccessionR\vsuccessions\x12%\n" +
-	"\x0esource_domains\x18\x15 \x03(\x06R\rsourceDomains\"\xbf\x01\n" +
+	"\x0esource_domains\x18\x15 \x03(\x06R\rsourceDomains\x12\x1b\n" +
+	"\tsource_at\x18\x16 \x01(\x04R\bsourceAt\x12\x1f\n" +
+	"\vsource_name\x18\x17 \x01(\tR\n" +
+	"sourceName\"\xbf\x01\n" +
 	"\x11ReadBackupRequest\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x0e\n" +
